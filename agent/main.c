@@ -123,7 +123,8 @@ static int run_validate(int argc, char **argv) {
 
 // What nl_link_supervisor_args gives, and no more.
 struct supervisor_settings {
-    char *state_dir, *agent_id, *lost_tasks, *spool_full, *log_level, *log_format, *docker_socket;
+    char *state_dir, *agent_id, *lost_tasks, *spool_full, *log_level, *log_format, *docker_socket,
+        *task_group;
     uint64_t kill_grace_ms, spool_task_bytes_max, spool_total_bytes_max, spool_keep_ms, tasks_max,
         idle_exit_ms, docker_wait_ms;
 };
@@ -143,6 +144,7 @@ static const struct nl_config_key SUPERVISOR_KEYS[] = {
     {KEY("supervisor-idle-exit", NL_CONFIG_DURATION, idle_exit_ms, "0")},
     {KEY("docker-socket", NL_CONFIG_STRING, docker_socket, NL_SUP_DOCKER_SOCKET)},
     {KEY("docker-wait", NL_CONFIG_DURATION, docker_wait_ms, "0")},
+    {KEY("task-group", NL_CONFIG_STRING, task_group, NULL)},
     {KEY("lost-tasks", NL_CONFIG_STRING, lost_tasks, "kill")},
     {KEY("spool-full", NL_CONFIG_STRING, spool_full, "wait")},
     {KEY("log-level", NL_CONFIG_STRING, log_level, "info")},
@@ -177,6 +179,7 @@ static int run_supervisor(int argc, char **argv) {
         .drainer = "/proc/self/exe",  // also when its file was replaced by an upgrade
         .docker_socket = s.docker_socket,
         .docker_wait_ms = s.docker_wait_ms,
+        .task_group = s.task_group,
         .leave_lost_running = strcmp(s.lost_tasks, "leave") == 0,
         .drop_unread = strcmp(s.spool_full, "drop") == 0,
     };

@@ -114,13 +114,13 @@ void nl_append_remote(struct nl_cluster *cluster, struct nl_serve *peer,
     cluster->append.queued_bytes += bytes;
 }
 
-static bool give_own(void *user, uint8_t *command, size_t len) {
+static enum nl_core_given give_own(void *user, uint8_t *command, size_t len) {
     struct nl_append_batch *batch = user;
     if (batch->frame.count > 0 && batch->frame.len + len > ENTRY_BYTES_MAX) {
-        return false;
+        return NL_CORE_ENOUGH;
     }
     nl_propose_set_time(command, len, batch->time_ms);
-    return nl_frame_add(&batch->frame, command, len) == NL_OK;
+    return nl_frame_add(&batch->frame, command, len) == NL_OK ? NL_CORE_TAKEN : NL_CORE_ENOUGH;
 }
 
 // The proposals of this node that are ready, as one batch; NULL: none.

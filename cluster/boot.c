@@ -13,7 +13,7 @@
 #include "common/base/err.h"
 #include "common/base/failpoint.h"
 
-enum { READ_MS = 1000, RETRY_MS = 100 };
+enum { READ_MS = 10000, RETRY_MS = 100 };
 
 // The directory was lost and made anew, or is an old copy: the node may have forgotten votes and
 // entries.

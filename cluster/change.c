@@ -45,6 +45,12 @@ static void complete(const struct nl_cluster *cluster, char name[32], struct nl_
     m->grpc_address = known != NULL ? known->grpc_address : m->raft_address;
 }
 
+// Since then it counts who answers. What answered long ago may be dead by now.
+static bool is_wanted(const struct nl_cluster *cluster, uint64_t now_ms) {
+    return cluster->change_wanted_ms != 0 &&
+           now_ms <= cluster->change_wanted_ms + cluster->election_timeout_ms;
+}
+
 // One that moves is heard from its old addresses until it is started anew, but doesn't hear us. Its
 // link is new since the change, and knows the other's clock from its first answer on.
 static void judge(struct nl_cluster *cluster, uint64_t now_ms, uint64_t last,
@@ -57,6 +63,8 @@ static void judge(struct nl_cluster *cluster, uint64_t now_ms, uint64_t last,
     m->answers =
         m->id == cluster->id || (link != NULL && link->clock_known && seen != 0 &&
                                  now_ms <= seen + 2 * (uint64_t)cluster->election_timeout_ms);
+    m->unsure =
+        m->id != cluster->id && (!is_wanted(cluster, now_ms) || seen <= cluster->change_wanted_ms);
     // It may have some of the log already, if the change that gave it that was lost with a leader.
     // Then it waits for no leave to take it, and its Raft knows only members of that time.
     m->joins = (link != NULL && link->pinged_ms != 0 && now_ms < link->pinged_ms + ANSWERS_MS) ||
@@ -144,6 +152,7 @@ static int do_step(struct nl_cluster *cluster, struct view *view,
         return nl_raft_transfer(cluster->raft, step->id, on_ended, cluster);
     }
     int rv = nl_raft_change(cluster->raft, list, make_list(view, step, wished, list));
+    cluster->change_wanted_ms = 0;
     // The only voter has moved itself: until it is started anew the others don't reach it, so it
     // gives none a vote.
     if (rv == NL_OK && step->action == NL_MEMBERS_DO_MOVE && step->id == cluster->id) {
@@ -178,11 +187,17 @@ static void log_step(const struct view *view, const struct nl_members_step *step
            NULL);
 }
 
-// A leader writes nothing by itself when it has applied all, and may begin no change before an
-// entry of its own term is committed.
-static void begin_term(struct nl_cluster *cluster, const struct nl_members_step *step) {
-    if (step->action == NL_MEMBERS_WAIT && step->reason == NL_MEMBERS_NEW_LEADER) {
+// What the step waits for, as far as it comes from here. A leader writes nothing by itself when it
+// has applied all, and may begin no change before an entry of its own term is committed.
+static void prepare(struct nl_cluster *cluster, const struct nl_members_step *step) {
+    uint64_t now_ms = nl_clock_mono_ms();
+    if (step->action != NL_MEMBERS_WAIT) {
+        return;
+    }
+    if (step->reason == NL_MEMBERS_NEW_LEADER) {
         (void)nl_raft_barrier(cluster->raft, on_ended, cluster);
+    } else if (step->reason == NL_MEMBERS_UNSURE && !is_wanted(cluster, now_ms)) {
+        cluster->change_wanted_ms = now_ms;
     }
 }
 
@@ -238,7 +253,7 @@ static void answer(struct nl_cluster *cluster, struct view *view,
     } else if (step.action == NL_MEMBERS_WAIT) {
         say_again(ret, "");
         say_why(cluster, view, &step, ret);
-        begin_term(cluster, &step);
+        prepare(cluster, &step);
     } else if (dry) {
         ret->result = NODELINK__V1__MEMBER_CHANGED__RESULT__DONE;
     } else {
@@ -309,7 +324,7 @@ static void tend(struct nl_cluster *cluster, uint64_t now_ms) {
     if (step.action >= NL_MEMBERS_DO_TRANSFER && do_step(cluster, &view, &step, &nobody) == NL_OK) {
         log_step(&view, &step, &nobody);
     }
-    begin_term(cluster, &step);
+    prepare(cluster, &step);
     forget_removed(cluster, &view);
     nl_raft_servers_free(&view.servers);
 }

@@ -194,6 +194,7 @@ static void cluster_free(struct nl_cluster *cluster) {
     nl_roster_close(cluster);
     free(cluster->cluster_name);
     free(cluster->raft_address);
+    free(cluster->http_url);
     free(cluster->own_address);
     if (cluster->secret != NULL) {
         explicit_bzero(cluster->secret, cluster->secret_len);
@@ -240,9 +241,10 @@ static int copy_options(struct nl_cluster *cluster, const struct nl_cluster_opti
         cluster->own_address =
             o->members[i].id == o->id ? strdup(o->members[i].raft_address) : NULL;
     }
+    cluster->http_url = strdup(o->http_url != NULL ? o->http_url : "");
     cluster->secret = malloc(o->secret_len > 0 ? o->secret_len : 1);
     ok = cluster->cluster_name != NULL && cluster->raft_address != NULL &&
-         cluster->own_address != NULL && cluster->secret != NULL;
+         cluster->own_address != NULL && cluster->http_url != NULL && cluster->secret != NULL;
     if (ok && o->secret_len > 0) {
         memcpy(cluster->secret, o->secret, o->secret_len);
     }
@@ -294,7 +296,8 @@ static int open_raft(struct nl_cluster *cluster, const struct nl_cluster_options
     struct nl_raft_member members[NL_CLUSTER_MEMBERS_MAX];
     for (size_t i = 0; i < cluster->n_members; i++) {
         const struct nl_cluster_member *m = &cluster->members[i];
-        members[i] = (struct nl_raft_member){m->id, m->name, m->raft_address};
+        members[i] =
+            (struct nl_raft_member){.id = m->id, .name = m->name, .address = m->raft_address};
     }
     struct nl_raft_options options = {
         .loop = o->loop,

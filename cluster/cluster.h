@@ -53,6 +53,7 @@ struct nl_cluster_options {
     uint32_t snapshot_trailing;    // entries kept behind a snapshot; 0: 4096
     uint64_t snapshot_bytes;       // of log since the last one bring it forward; 0: 128 MiB
     uint64_t disk_free_min;        // bytes; below it writes are refused; 0: 64 MiB
+    const char *http_url;          // "https://host:port", for the others to tell; NULL: none
     struct nl_state_limits limits;
 };
 
@@ -176,6 +177,7 @@ struct nl_cluster_restore {
     uint64_t id;
     const struct nl_cluster_member *members;
     size_t n_members;
+    bool named;           // they are as the cluster had them: from now on the log says so
     const uint8_t *data;  // the snapshot
     size_t len;
     uint64_t index, term, current_term;
@@ -251,6 +253,8 @@ struct nl_cluster_peer_status {
     uint64_t boot;          // as it last said; 0: not known
     // While this node leads: the highest index known to be on that member's disk; else 0.
     uint64_t match_index;
+    const char *http_url;  // of its HTTP API, as it last said; "": not known, or none
+    uint64_t applied;      // as it last said; 0: not known
 };
 
 struct nl_cluster_status {

@@ -86,8 +86,7 @@ struct nl_reader {
     bool under_way;
     uint64_t round_id;  // tells an abandoned round's late word
     uint64_t retry_at_ms;
-    uint64_t round_until_ms;  // no word until then: asked again
-    struct nl_waiter *heap;   // waiting for an index to be applied; least index first
+    struct nl_waiter *heap;  // waiting for an index to be applied; least index first
     size_t n_heap, cap_heap;
 };
 
@@ -119,6 +118,7 @@ struct nl_link_request {
 };
 
 #define NL_LINK_OTHERS_MAX 32
+#define NL_HTTP_URL_SIZE 300
 
 struct nl_link {
     struct nl_cluster *cluster;
@@ -144,6 +144,7 @@ struct nl_link {
     uint64_t detour;           // the session of those; random
     uint64_t detour_heard_ms;  // last answer; 0: none
     uint64_t detour_ping_at_ms;
+    uint64_t detour_read_ms;  // how long a read waits there for its answer
     uint64_t reached_ms;  // last answer on the Link, on any call; at first when this node started
     uint64_t seen_ms;     // last word from the node, on any link
     uint64_t boot;        // as it last said
@@ -153,10 +154,12 @@ struct nl_link {
     // Its wall clock was this far ahead of our monotonic one when it last said, on any link.
     bool clock_known;
     uint64_t clock_ahead_ms;
-    struct nl_cluster_disk disk;  // as it last said
-    uint64_t handed_ms;           // when it last took the lead from this node; 0: never
-    uint64_t prompt_ms;           // last answer to a ping that came soon; 0: none yet
-    bool line_slow;               // as it last said
+    struct nl_cluster_disk disk;      // as it last said
+    uint64_t handed_ms;               // when it last took the lead from this node; 0: never
+    uint64_t prompt_ms;               // last answer to a ping that came soon; 0: none yet
+    bool line_slow;                   // as it last said
+    uint64_t applied;                 // the same
+    char http_url[NL_HTTP_URL_SIZE];  // the same; "": none
 };
 
 // Makes, ends and makes anew what the members need. NL_ENOMEM, NL_EIO.
@@ -167,6 +170,8 @@ struct nl_link *nl_link_of(struct nl_cluster *cluster, uint64_t node_id);
 int nl_link_channel_new(const struct nl_link *link, struct nl_rpc_channel **ret);
 bool nl_link_usable(const struct nl_link *link, uint64_t now_ms);
 bool nl_link_has_room(const struct nl_link *link);
+// The longest command that gets there now.
+size_t nl_link_command_max(const struct nl_link *link, uint64_t now_ms);
 // Sends the commands of a batch. false: not sent.
 bool nl_link_propose(struct nl_link *link, ProtobufCBinaryData *commands,
                      const struct nl_core_batch *batch);
@@ -347,6 +352,7 @@ struct nl_cluster {
     // Own copies of what the options pointed to.
     char *cluster_name;
     char *raft_address;  // to listen on
+    char *http_url;      // of this node; or NULL
     char *own_address;   // where the settings say that the others find it
     uint8_t *secret;
     size_t secret_len;
@@ -354,10 +360,16 @@ struct nl_cluster {
     size_t plain_secret_len;
     struct nl_cluster_member members[NL_CLUSTER_MEMBERS_MAX];  // own texts
     size_t n_members;
-    uint64_t members_index;  // of the log entry that has them; 0: they are the settings'
-    bool members_named;      // the log has their names and addresses, and not the settings
-    bool members_settled;    // that entry is committed
-    bool members_heard;      // another node told of it: this one's log doesn't have it yet
+    struct nl_cluster_member first_members[NL_CLUSTER_MEMBERS_MAX];  // the settings'; own texts
+    size_t n_first_members;
+    uint64_t members_index;   // of the log entry that has them; 0: they are the settings'
+    bool members_named;       // the log has their names and addresses, and not the settings
+    bool members_settled;     // that entry is committed
+    bool members_heard;       // another node told of it: this one's log doesn't have it yet
+    struct nl_roster_place {  // where a member says that it is, if the list has it elsewhere
+        uint64_t id;
+        char *raft_address;
+    } places[NL_CLUSTER_MEMBERS_MAX];
     uint64_t id;
     uint64_t boot;        // of this start
     bool boot_counted;    // it is on the disk; until then nothing that carries it is sent
@@ -412,7 +424,8 @@ struct nl_cluster {
 
     struct nl_backup_waiter *backups;
     struct nl_change *changes;
-    uint64_t change_id;  // the last that was given
+    uint64_t change_id;         // the last that was given
+    uint64_t change_wanted_ms;  // when the leader wished for a step and waits for answers; 0: not
     uint64_t tend_at_ms;
     bool forgetting;  // a removed node is being taken out of the state
     char change_why[256];

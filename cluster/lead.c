@@ -139,6 +139,8 @@ void nl_lead_say(const struct nl_cluster *cluster, uint64_t to, Nodelink__V1__Pe
     reply->retires = cluster->retires;
     reply->line_slow = is_line_slow(cluster, nl_clock_mono_ms());
     reply->take_over = cluster->heir == to;
+    reply->http_url = cluster->http_url;
+    reply->applied = cluster->info.applied;
 }
 
 void nl_lead_hear(struct nl_link *link, const Nodelink__V1__PeerReply *reply, uint64_t trip_ms) {
@@ -148,6 +150,8 @@ void nl_lead_hear(struct nl_link *link, const Nodelink__V1__PeerReply *reply, ui
                                           .free_min = reply->disk_free_min};
     link->retires = reply->retires;
     link->line_slow = reply->line_slow;
+    link->applied = reply->applied;
+    snprintf(link->http_url, sizeof link->http_url, "%s", reply->http_url);
     // The log has its own connection, and may wait for that alone.
     if (trip_ms < PROMPT_TRIP_MS &&
         nl_raft_behind_ms(link->cluster->raft, link->member->id) < PROMPT_TRIP_MS) {

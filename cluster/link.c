@@ -24,9 +24,13 @@ enum {
     BACKOFF_MS_MAX = 500,
     // An answer takes up to a tick, and as long as the leader is busy at a stretch.
     SIDE_MS_MAX = 300,
+    // A read's answer waits for up to two commits, and has no Link to be asked on instead: without
+    // one it gets more time after each silence.
+    DETOUR_READ_MS_MAX = 5000,
     SIDE_PAUSE_MS = 1000,
     DETOUR_AFTER_MS = 500,  // of silence on the Link: more than two pings
     CLOCK_AGE_MS_MAX = 500,
+    REQUEST_BYTES = 128,  // of a Propose with one command, without that
 };
 
 struct nl_link *nl_link_of(struct nl_cluster *cluster, uint64_t node_id) {
@@ -48,6 +52,10 @@ static bool has_detour(const struct nl_link *link, uint64_t now_ms) {
 
 bool nl_link_usable(const struct nl_link *link, uint64_t now_ms) {
     return answers(link, now_ms, USABLE_MS) || has_detour(link, now_ms);
+}
+
+size_t nl_link_command_max(const struct nl_link *link, uint64_t now_ms) {
+    return answers(link, now_ms, USABLE_MS) ? SIZE_MAX : NL_SIDE_BYTES_MAX - REQUEST_BYTES;
 }
 
 bool nl_link_has_room(const struct nl_link *link) {
@@ -99,6 +107,11 @@ static bool send_side(struct nl_link *link, enum nl_link_kind kind,
     return sent;
 }
 
+static void set_detour_read(struct nl_link *link, uint64_t ms) {
+    ms = ms > SIDE_MS_MAX ? ms : SIDE_MS_MAX;
+    link->detour_read_ms = ms < DETOUR_READ_MS_MAX ? ms : DETOUR_READ_MS_MAX;
+}
+
 // Those that no answer came for until `now_ms` may or may not have arrived: they are sent again, by
 // the Link for a while.
 static void give_up_side(struct nl_link *link, uint64_t until_ms, uint64_t now_ms) {
@@ -106,6 +119,9 @@ static void give_up_side(struct nl_link *link, uint64_t until_ms, uint64_t now_m
     DL_FOREACH_SAFE (link->requests, request, next) {
         if (request->side_until_ms != 0 && request->side_until_ms <= until_ms) {
             link->side_at_ms = request->detour ? link->side_at_ms : now_ms + SIDE_PAUSE_MS;
+            if (request->detour && request->kind == NL_LINK_READ) {
+                set_detour_read(link, 2 * link->detour_read_ms);
+            }
             request_fail(link, request, NL_CORE_LOST, 0);
             request_drop(link, request);
         }
@@ -148,7 +164,8 @@ static struct nl_link_request *post(struct nl_link *link, enum nl_link_kind kind
     message->id = ++link->next_id;
     request->detour = kind != NL_LINK_PING && !answers(link, now_ms, USABLE_MS);
     if (request->detour ? send_detour(link, message) : send_side(link, kind, message, now_ms)) {
-        request->side_until_ms = now_ms + SIDE_MS_MAX;
+        bool is_slow = request->detour && kind == NL_LINK_READ;
+        request->side_until_ms = now_ms + (is_slow ? link->detour_read_ms : SIDE_MS_MAX);
     } else if (request->detour || link->call == NULL ||
                nl_rpc_call_send(link->call, &message->base) != NL_OK) {
         free(request);
@@ -279,6 +296,9 @@ static void on_propose_reply(struct nl_link *link, struct nl_link_request *reque
 static void on_read_reply(struct nl_link *link, struct nl_link_request *request,
                           const Nodelink__V1__PeerReply *reply) {
     bool ok = reply->code == NODELINK__V1__PEER_REPLY__CODE__OK;
+    if (ok && request->detour) {
+        set_detour_read(link, 3 * (link->heard_ms - request->sent_ms));
+    }
     if (!link->cluster->closing) {
         nl_read_round_done(link->cluster, request->round_id, ok ? NL_OK : NL_ENOTLEADER,
                            reply->index);
@@ -394,6 +414,17 @@ static void start(struct nl_link *link, uint64_t now_ms) {
     ping(link, now_ms);
 }
 
+// Something that was sent on the Link itself has no answer yet, and could go another way.
+static bool is_waited_for(const struct nl_link *link) {
+    const struct nl_link_request *request;
+    DL_FOREACH (link->requests, request) {
+        if (request->side_until_ms == 0 && request->kind != NL_LINK_PING) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void tick(struct nl_link *link, uint64_t now_ms) {
     give_up_side(link, now_ms, now_ms);
     if (now_ms >= link->detour_ping_at_ms && !answers(link, now_ms, DETOUR_AFTER_MS) &&
@@ -408,8 +439,9 @@ static void tick(struct nl_link *link, uint64_t now_ms) {
     }
     uint64_t since = link->ready ? link->reached_ms : link->started_ms;
     // What is still on a Link that fell silent is sent again once there is another way.
-    bool stuck = link->ready && link->on_link > 0 && has_detour(link, now_ms);
-    if (now_ms > since + (stuck ? USABLE_MS : SILENCE_MS_MAX)) {
+    bool stuck = link->ready && now_ms > since + USABLE_MS && has_detour(link, now_ms) &&
+                 is_waited_for(link);
+    if (stuck || now_ms > since + SILENCE_MS_MAX) {
         nl_rpc_call_cancel(link->call);  // on_closed starts it anew
     } else if (now_ms >= link->ping_at_ms) {
         ping(link, now_ms);
@@ -443,6 +475,7 @@ static struct nl_link *link_new(struct nl_cluster *cluster,
     link->cluster = cluster;
     link->member = copy;
     link->reached_ms = nl_clock_mono_ms();
+    set_detour_read(link, 0);
     nl_random_bytes(&link->detour, sizeof link->detour);
     link->detour += link->detour == 0;
     return link;

@@ -183,6 +183,8 @@ const struct nl_cluster_peer_status *nl_cluster_peer_next(struct nl_cluster *clu
         .retires = link != NULL ? link->retires : cluster->retires,
         .boot = link != NULL ? link->boot : cluster->boot,
         .match_index = nl_raft_match(cluster->raft, m->id),
+        .http_url = link != NULL ? link->http_url : cluster->http_url,
+        .applied = link != NULL ? link->applied : cluster->info.applied,
     };
     return status;
 }

@@ -131,19 +131,24 @@ struct outgoing {
     ProtobufCBinaryData *commands;
     size_t n, cap;
     size_t bytes;
+    size_t command_max;
     uint64_t time_ms;
 };
 
-static bool collect(void *user, uint8_t *command, size_t len) {
+static enum nl_core_given collect(void *user, uint8_t *command, size_t len) {
     struct outgoing *out = user;
+    // Without a Link it waits for one; the others needn't.
+    if (len > out->command_max) {
+        return NL_CORE_PASSED_OVER;
+    }
     if (out->n == BATCH_COMMANDS_MAX || (out->n > 0 && out->bytes + len > BATCH_BYTES_MAX)) {
-        return false;
+        return NL_CORE_ENOUGH;
     }
     if (out->n == out->cap) {
         size_t cap = out->cap > 0 ? 2 * out->cap : 64;
         ProtobufCBinaryData *more = realloc(out->commands, cap * sizeof *more);
         if (more == NULL) {
-            return false;
+            return NL_CORE_ENOUGH;
         }
         out->commands = more;
         out->cap = cap;
@@ -154,11 +159,12 @@ static bool collect(void *user, uint8_t *command, size_t len) {
     out->commands[out->n].len = len;
     out->n++;
     out->bytes += len;
-    return true;
+    return NL_CORE_TAKEN;
 }
 
 static bool send_batch(struct nl_cluster *cluster, struct nl_link *link, uint64_t now_ms) {
-    struct outgoing out = {.time_ms = nl_cluster_wall_ms(cluster)};
+    struct outgoing out = {.command_max = nl_link_command_max(link, now_ms),
+                           .time_ms = nl_cluster_wall_ms(cluster)};
     struct nl_core_batch batch;
     bool sent = false;
     if (nl_core_take(cluster->proposer.core, now_ms, collect, &out, &batch)) {

@@ -172,13 +172,19 @@ bool nl_core_take(struct nl_propose_core *core, uint64_t now_ms, nl_core_give gi
                   struct nl_core_batch *ret) {
     struct nl_core_batch batch = {.id = core->batches + 1};
     uint64_t s = core->first_ready > core->base ? core->first_ready : core->base;
+    uint64_t passed_over = UINT64_MAX;  // the first one
     for (; core->ready > 0 && s < core->next; s++) {
         struct item *item = item_of(core, s);
         if (item == NULL || item->sent) {
             continue;
         }
-        if (!give(user, item->command, item->len)) {
+        enum nl_core_given given = give(user, item->command, item->len);
+        if (given == NL_CORE_ENOUGH) {
             break;
+        }
+        if (given == NL_CORE_PASSED_OVER) {
+            passed_over = s < passed_over ? s : passed_over;
+            continue;
         }
         item->sent = true;
         item->was_maybe = item->maybe_logged;
@@ -191,7 +197,7 @@ bool nl_core_take(struct nl_propose_core *core, uint64_t now_ms, nl_core_give gi
         batch.count++;
         batch.bytes += item->len;
     }
-    core->first_ready = s;
+    core->first_ready = s < passed_over ? s : passed_over;
     if (batch.count == 0) {
         return false;
     }

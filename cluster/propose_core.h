@@ -68,10 +68,16 @@ uint64_t nl_core_ack_below(const struct nl_propose_core *core);
 int nl_core_add(struct nl_propose_core *core, uint8_t *command, size_t len, uint64_t deadline_ms,
                 nl_core_done done, void *user);
 
-// Gives the commands that wait to be sent, by sequence, as long as `give` accepts them; each
+enum nl_core_given {
+    NL_CORE_TAKEN,
+    NL_CORE_PASSED_OVER,  // not this one; those behind it, perhaps
+    NL_CORE_ENOUGH,       // nor any other
+};
+
+// Gives the commands that wait to be sent, by sequence, until `give` has enough; each that it takes
 // becomes SENT. `give` may write the time of the sending into them. false and nothing given while
 // there is none.
-typedef bool (*nl_core_give)(void *user, uint8_t *command, size_t len);
+typedef enum nl_core_given (*nl_core_give)(void *user, uint8_t *command, size_t len);
 bool nl_core_take(struct nl_propose_core *core, uint64_t now_ms, nl_core_give give, void *user,
                   struct nl_core_batch *ret);
 bool nl_core_has_ready(const struct nl_propose_core *core);

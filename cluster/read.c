@@ -2,7 +2,9 @@
 //
 // A round asks the leader for a read index. The leader finds it with a barrier of its own term: an
 // entry that commits only if it still leads, behind everything that was committed when the round
-// began. One round is under way at a time; what is asked for meanwhile shares the next one.
+// began. One round is under way at a time; what is asked for meanwhile shares the next one. A round
+// has no time limit, or none would end while a commit takes longer than that: a barrier ends with
+// its commit or with the lead, a request to the leader with its answer or its connection.
 
 #include <stdlib.h>
 #include <string.h>
@@ -14,7 +16,6 @@
 enum {
     TIMEOUT_MS = 10000,
     RETRY_MS = 10,
-    ROUND_MS = 1000,
 };
 
 // ---- lists -------------------------------------------------------------------
@@ -185,7 +186,6 @@ void nl_read_flush(struct nl_cluster *cluster) {
     r->n_next = 0;
     r->cap_next = cap;
     r->under_way = true;
-    r->round_until_ms = now_ms + ROUND_MS;
 }
 
 // Its requests wait for the next round; without memory to say so they are told now.
@@ -269,9 +269,6 @@ void nl_read_tick(struct nl_cluster *cluster, uint64_t now_ms) {
     expire(&r->next, &r->n_next, now_ms, why);
     expire(&r->round, &r->n_round, now_ms, why);
     expire_heap(r, now_ms);
-    if (r->under_way && now_ms >= r->round_until_ms) {
-        abandon_round(cluster, 0);
-    }
 }
 
 void nl_read_close(struct nl_cluster *cluster) {

@@ -24,7 +24,6 @@
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
-#include "common/base/lz4.h"
 
 struct nl_recover {
     struct nl_data_dir dir;
@@ -301,25 +300,6 @@ void nl_recover_close(struct nl_recover *r) {
 
 // ---- a new directory -------------------------------------------------------------------
 
-static void go_on(void *user) {
-    (void)user;
-}
-
-static int pack(struct nl_state *state, uint8_t **ret, size_t *ret_len) {
-    struct nl_state_snapshot *snapshot;
-    uint8_t *data = NULL;
-    size_t len = 0;
-    int rv = nl_state_snapshot_begin(state, &snapshot);
-    if (rv != NL_OK) {
-        return rv;
-    }
-    rv = nl_state_snapshot_write(snapshot, &data, &len);
-    nl_state_snapshot_end(state, snapshot);
-    rv = rv == NL_OK ? nl_lz4_frame_pack(data, len, go_on, NULL, ret, ret_len) : rv;
-    free(data);
-    return rv;
-}
-
 // A snapshot of everything, in which this node is the only voter since the last entry.
 static int plant(const struct nl_recover *r, const struct nl_data_dir *dir, char *text,
                  size_t size) {
@@ -333,7 +313,7 @@ static int plant(const struct nl_recover *r, const struct nl_data_dir *dir, char
                               .term = r->log.term,
                               .current_term = r->log.current_term};
     uint8_t *data = NULL;
-    int rv = pack(r->state, &data, &p.len);
+    int rv = nl_raft_plant_pack(r->state, &data, &p.len);
     if (rv != NL_OK) {
         snprintf(text, size, "out of memory");
         return rv;

@@ -73,29 +73,57 @@ static int check_rejoin(const struct nl_cluster_restore *r, const struct nl_node
     return NL_OK;
 }
 
-static int plant(const struct nl_cluster_restore *r, const struct nl_data_dir *dir, char *text,
-                 size_t size) {
+// The state that a cluster begins anew with. All its nodes make the same of the same backup.
+static int renew(struct nl_state *state, uint8_t **ret, size_t *ret_len, char *text, size_t size) {
+    int rv = nl_state_forget_proposers(state);
+    rv = rv == NL_OK ? nl_raft_plant_pack(state, ret, ret_len) : rv;
+    if (rv != NL_OK) {
+        snprintf(text, size, "out of memory");
+    }
+    return rv;
+}
+
+// As the log has a member that was changed (raft/servers.c), or as it has those of the settings.
+static char *place_of(const struct nl_cluster_restore *r, const struct nl_cluster_member *m) {
+    char *text = NULL;
+    int n = r->named ? asprintf(&text, "%s %s %s", m->name, m->raft_address, m->grpc_address)
+                     : asprintf(&text, "%s", m->raft_address);
+    return n >= 0 ? text : NULL;
+}
+
+static int plant(const struct nl_cluster_restore *r, const struct nl_data_dir *dir,
+                 const uint8_t *data, size_t len, char *text, size_t size) {
     struct nl_raft_member members[NL_CLUSTER_MEMBERS_MAX];
+    char *places[NL_CLUSTER_MEMBERS_MAX];
+    bool ok = true;
     for (size_t i = 0; i < r->n_members; i++) {
-        members[i] = (struct nl_raft_member){.id = r->members[i].id,
-                                             .name = r->members[i].name,
-                                             .address = r->members[i].raft_address};
+        places[i] = place_of(r, &r->members[i]);
+        ok = ok && places[i] != NULL;
+        members[i] = (struct nl_raft_member){
+            .id = r->members[i].id, .name = r->members[i].name, .address = places[i]};
     }
     struct nl_raft_plant p = {.dir = dir->raft_path,
                               .id = r->id,
                               .members = members,
                               .n_members = r->n_members,
-                              .data = r->data,
-                              .len = r->len,
+                              .data = data,
+                              .len = len,
                               .index = r->index,
                               .term = r->term,
                               .current_term = r->current_term};
-    return nl_raft_plant(&p, text, size);
+    snprintf(text, size, "out of memory");
+    int rv = ok ? nl_raft_plant(&p, text, size) : NL_ENOMEM;
+    for (size_t i = 0; i < r->n_members; i++) {
+        free(places[i]);
+    }
+    return rv;
 }
 
 int nl_cluster_restore(const struct nl_cluster_restore *r, char *error_text, size_t error_size) {
     struct nl_state *state = NULL;
     struct nl_data_dir dir = {.lock_fd = -1};
+    uint8_t *renewed = NULL;
+    size_t len = r->len;
     int rv = load(r, &state, error_text, error_size);
     if (rv != NL_OK) {
         return rv;
@@ -106,9 +134,12 @@ int nl_cluster_restore(const struct nl_cluster_restore *r, char *error_text, siz
     uint64_t boot = self != NULL ? self->boot : 0, now = (uint64_t)time(NULL);
     boot = !r->rejoins && now > boot ? now : boot;
     rv = check_rejoin(r, self, error_text, error_size);
+    rv = rv == NL_OK && !r->rejoins ? renew(state, &renewed, &len, error_text, error_size) : rv;
     nl_state_free(state);
     rv = rv == NL_OK ? nl_data_dir_restore(r->data_dir, &dir, error_text, error_size) : rv;
-    rv = rv == NL_OK ? plant(r, &dir, error_text, error_size) : rv;
+    const uint8_t *data = renewed != NULL ? renewed : r->data;
+    rv = rv == NL_OK ? plant(r, &dir, data, len, error_text, error_size) : rv;
+    free(renewed);
     if (rv == NL_OK) {
         snprintf(dir.incarnation, sizeof dir.incarnation, "%s", r->incarnation);
         rv = nl_data_dir_count_boot(&dir, boot);

@@ -65,7 +65,8 @@ void nl_cluster_member_free(struct nl_cluster_member *member) {
     free(member);
 }
 
-static int replace(struct nl_cluster *cluster, const struct nl_cluster_member *members, size_t n) {
+static int replace(struct nl_cluster_member *list, size_t *ret_n,
+                   const struct nl_cluster_member *members, size_t n) {
     struct nl_cluster_member copies[NL_CLUSTER_MEMBERS_MAX];
     for (size_t i = 0; i < n; i++) {
         if (!copy_one(&members[i], &copies[i])) {
@@ -73,38 +74,89 @@ static int replace(struct nl_cluster *cluster, const struct nl_cluster_member *m
             return NL_ENOMEM;
         }
     }
-    free_texts(cluster->members, cluster->n_members);
-    memcpy(cluster->members, copies, n * sizeof *copies);
-    cluster->n_members = n;
+    free_texts(list, *ret_n);
+    memcpy(list, copies, n * sizeof *copies);
+    *ret_n = n;
     return NL_OK;
+}
+
+static int set_members(struct nl_cluster *cluster, const struct nl_cluster_member *members,
+                       size_t n) {
+    return replace(cluster->members, &cluster->n_members, members, n);
 }
 
 int nl_roster_open(struct nl_cluster *cluster, const struct nl_cluster_member *members, size_t n,
                    uint64_t called) {
-    int rv = replace(cluster, members, n);
+    int rv = set_members(cluster, members, n);
     for (size_t i = 0; i < cluster->n_members; i++) {
         if (cluster->members[i].id == called) {
             cluster->members[i].id = cluster->id;
         }
     }
-    return rv;
+    return rv == NL_OK ? replace(cluster->first_members, &cluster->n_first_members,
+                                 cluster->members, cluster->n_members)
+                       : rv;
 }
 
 void nl_roster_close(struct nl_cluster *cluster) {
     free_texts(cluster->members, cluster->n_members);
-    cluster->n_members = 0;
+    free_texts(cluster->first_members, cluster->n_first_members);
+    cluster->n_members = cluster->n_first_members = 0;
+    for (size_t i = 0; i < NL_CLUSTER_MEMBERS_MAX; i++) {
+        free(cluster->places[i].raft_address);
+        cluster->places[i] = (struct nl_roster_place){0};
+    }
+}
+
+// ---- members that are elsewhere -----------------------------------------------------
+
+static const char *place_of(const struct nl_cluster *cluster, const struct nl_cluster_member *m) {
+    size_t i = 0;
+    while (i < NL_CLUSTER_MEMBERS_MAX && cluster->places[i].id != m->id) {
+        i++;
+    }
+    bool elsewhere =
+        i < NL_CLUSTER_MEMBERS_MAX && strcmp(cluster->places[i].raft_address, m->raft_address) != 0;
+    return elsewhere ? cluster->places[i].raft_address : NULL;
+}
+
+// Takes the room of one that is no member any more, if it has none.
+static int set_place(struct nl_cluster *cluster, uint64_t id, const char *address) {
+    struct nl_roster_place *at = NULL;
+    for (size_t i = 0; i < NL_CLUSTER_MEMBERS_MAX; i++) {
+        struct nl_roster_place *p = &cluster->places[i];
+        if (p->id == id) {
+            at = p;
+            break;
+        }
+        at = nl_cluster_member_of(cluster, p->id) == NULL ? p : at;
+    }
+    char *copy = at != NULL ? strdup(address) : NULL;
+    if (copy == NULL) {
+        return NL_ENOMEM;
+    }
+    free(at->raft_address);
+    *at = (struct nl_roster_place){id, copy};
+    return NL_OK;
 }
 
 // ---- those who talk to them --------------------------------------------------------
 
-static int tell_parts(struct nl_cluster *cluster) {
+static int tell_raft(struct nl_cluster *cluster) {
     struct nl_raft_member members[NL_CLUSTER_MEMBERS_MAX];
     for (size_t i = 0; i < cluster->n_members; i++) {
         const struct nl_cluster_member *m = &cluster->members[i];
-        members[i] =
-            (struct nl_raft_member){.id = m->id, .name = m->name, .address = m->raft_address};
+        members[i] = (struct nl_raft_member){.id = m->id,
+                                             .name = m->name,
+                                             .address = m->raft_address,
+                                             .other = place_of(cluster, m)};
     }
-    int rv = nl_raft_set_peers(cluster->raft, members, cluster->n_members, cluster->members_named);
+    return nl_raft_set_peers(cluster->raft, members, cluster->n_members, cluster->members_named,
+                             cluster->members_settled);
+}
+
+static int tell_parts(struct nl_cluster *cluster) {
+    int rv = tell_raft(cluster);
     rv = rv == NL_OK ? nl_links_follow(cluster) : rv;
     if (cluster->opened && !cluster->closing && cluster->events.on_members != NULL) {
         cluster->events.on_members(cluster->user);
@@ -130,17 +182,32 @@ static void say_moved(const struct nl_cluster *cluster) {
 // Half a list would leave a member without a connection for good.
 static void change(struct nl_cluster *cluster, const struct nl_cluster_member *members, size_t n,
                    uint64_t index) {
+    bool same = cluster->members_named && is_same(cluster, members, n);
+    int rv = same ? NL_OK : set_members(cluster, members, n);
     cluster->members_index = index;
-    if (cluster->members_named && is_same(cluster, members, n)) {
-        return;
-    }
-    int rv = replace(cluster, members, n);
     cluster->members_named = true;
+    if (rv == NL_OK) {
+        rv = same ? tell_raft(cluster) : tell_parts(cluster);
+    }
+    if (rv != NL_OK) {
+        nl_cluster_fatal(cluster, "no memory for the list of members");
+    }
+    if (!same) {
+        say_moved(cluster);
+    }
+}
+
+// The first change of the members was given up: a new leader has cut it off this node's log. So the
+// settings say again who they are.
+static void take_first(struct nl_cluster *cluster, bool committed) {
+    int rv = set_members(cluster, cluster->first_members, cluster->n_first_members);
+    cluster->members_index = 0;
+    cluster->members_named = false;
+    cluster->members_settled = committed;
     rv = rv == NL_OK ? tell_parts(cluster) : rv;
     if (rv != NL_OK) {
         nl_cluster_fatal(cluster, "no memory for the list of members");
     }
-    say_moved(cluster);
 }
 
 void nl_roster_follow(struct nl_cluster *cluster) {
@@ -160,6 +227,9 @@ void nl_roster_follow(struct nl_cluster *cluster) {
         cluster->members_heard = false;
         cluster->members_settled = servers.committed;
         change(cluster, list, servers.n, servers.index);
+    } else if (servers.n > 0 && !servers.named && cluster->members_index > 0 &&
+               !cluster->members_heard) {
+        take_first(cluster, servers.committed);
     }
     nl_raft_servers_free(&servers);
 }
@@ -193,25 +263,28 @@ static void put(struct nl_roster_message *ret, const struct nl_cluster_member *m
 }
 
 // After a start nobody knows whether the last change is committed, before there is a leader. And
-// there may be none before a node that missed the change finds one that it moved or added. So
-// without a leader each says where it is itself, if it is there: a list of one, with index 0.
-static const struct nl_cluster_member *own_place(const struct nl_cluster *cluster) {
+// there may be none before a node that missed the change finds one that it moved or added, or
+// before the others find one that is to move and didn't yet. So without a leader each says where it
+// is itself: a list of one, with index 0.
+static void put_own_place(const struct nl_cluster *cluster, struct nl_roster_message *ret) {
     const struct nl_cluster_member *self = nl_cluster_member_of(cluster, cluster->id);
-    return self != NULL && is_there(cluster, self) && cluster->info.leader == 0 ? self : NULL;
+    if (self != NULL && cluster->info.leader == 0) {
+        struct nl_cluster_member m = *self;
+        m.raft_address = is_there(cluster, self) ? m.raft_address : cluster->own_address;
+        put(ret, &m);
+    }
 }
 
 Nodelink__V1__PeerMembers *nl_roster_tell(struct nl_cluster *cluster, uint64_t known_index,
                                           struct nl_roster_message *ret) {
-    const struct nl_cluster_member *self = own_place(cluster);
     nodelink__v1__peer_members__init(&ret->members);
     ret->members.list = ret->pointers;
-    if (!cluster->members_named || cluster->members_index <= known_index ||
-        (!cluster->members_settled && self == NULL)) {
+    if (!cluster->members_named) {
         return NULL;
     }
-    if (!cluster->members_settled) {
-        put(ret, self);
-        return &ret->members;
+    if (!cluster->members_settled || cluster->members_index <= known_index) {
+        put_own_place(cluster, ret);
+        return ret->members.n_list > 0 ? &ret->members : NULL;
     }
     for (size_t i = 0; i < cluster->n_members; i++) {
         put(ret, &cluster->members[i]);
@@ -220,23 +293,37 @@ Nodelink__V1__PeerMembers *nl_roster_tell(struct nl_cluster *cluster, uint64_t k
     return &ret->members;
 }
 
-// Counts until the log says the same, or something else.
-static void hear_place(struct nl_cluster *cluster, const Nodelink__V1__PeerMember *m) {
-    struct nl_cluster_member list[NL_CLUSTER_MEMBERS_MAX + 1];
-    size_t n = cluster->n_members, i = 0;
+// The list has it elsewhere: from now on this node looks for it at both places.
+static int hear_other_place(struct nl_cluster *cluster, const struct nl_cluster_member *known,
+                            const char *address) {
+    const char *before = place_of(cluster, known);
+    bool same = strcmp(before != NULL ? before : known->raft_address, address) == 0;
+    int rv = same ? NL_OK : set_place(cluster, known->id, address);
+    return same || rv != NL_OK ? rv : tell_raft(cluster);
+}
+
+// One that is unknown is new here, or was removed. Counts until the log says the same, or something
+// else.
+static int hear_new_one(struct nl_cluster *cluster, const Nodelink__V1__PeerMember *m) {
+    struct nl_cluster_member list[NL_CLUSTER_MEMBERS_MAX];
+    size_t n = cluster->n_members;
+    if (cluster->info.leader != 0 || n == NL_CLUSTER_MEMBERS_MAX || m->id <= last_id(cluster)) {
+        return NL_OK;
+    }
     memcpy(list, cluster->members, n * sizeof *list);
-    while (i < n && list[i].id != m->id) {
-        i++;
+    list[n] = (struct nl_cluster_member){m->id, m->name, m->raft_address, m->grpc_address};
+    int rv = set_members(cluster, list, n + 1);
+    return rv == NL_OK ? tell_parts(cluster) : rv;
+}
+
+static void hear_place(struct nl_cluster *cluster, const Nodelink__V1__PeerMember *m) {
+    const struct nl_cluster_member *known = nl_cluster_member_of(cluster, m->id);
+    int rv = NL_OK;
+    if (m->id != cluster->id) {
+        rv = known != NULL ? hear_other_place(cluster, known, m->raft_address)
+                           : hear_new_one(cluster, m);
     }
-    // One that is unknown is new here, or was removed.
-    if (cluster->info.leader != 0 || m->id == cluster->id || i == NL_CLUSTER_MEMBERS_MAX ||
-        (i == n && m->id <= last_id(cluster))) {
-        return;
-    }
-    list[i] = (struct nl_cluster_member){m->id, m->name, m->raft_address, m->grpc_address};
-    n += i == n;
-    if (!is_same(cluster, list, n) &&
-        (replace(cluster, list, n) != NL_OK || tell_parts(cluster) != NL_OK)) {
+    if (rv != NL_OK) {
         nl_cluster_fatal(cluster, "no memory for the list of members");
     }
 }
@@ -244,7 +331,8 @@ static void hear_place(struct nl_cluster *cluster, const Nodelink__V1__PeerMembe
 void nl_roster_hear(struct nl_cluster *cluster, const Nodelink__V1__PeerMembers *members) {
     struct nl_cluster_member list[NL_CLUSTER_MEMBERS_MAX];
     if (members != NULL && members->index == 0 && members->n_list == 1 &&
-        members->list[0]->id != 0 && nl_text_id_ok(members->list[0]->name)) {
+        members->list[0]->id != 0 && members->list[0]->raft_address[0] != '\0' &&
+        nl_text_id_ok(members->list[0]->name)) {
         hear_place(cluster, members->list[0]);
         return;
     }

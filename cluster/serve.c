@@ -11,7 +11,7 @@
 
 enum {
     UNANSWERED_MAX = 1024,
-    READ_TIMEOUT_MS = 5000,
+    READ_TIMEOUT_MS = 10000,  // as long as who asks waits, as a rule
     SIDE_MEMORY_MAX = 8 * 1024 * 1024,
     SILENCE_MS_MAX = 3000,  // of a node without a Link
 };

@@ -34,6 +34,7 @@ class Run:
     not_recovered: str = ""  # after healing: what did not come back in time
     recovered_s: float = None  # after healing, until all was
     retention: int = 1 << 60  # ended tasks that a node keeps
+    founders: list = None  # nodes of the begin: later ones never saw what was pruned; None: all
     loaded: tuple = (0, 1 << 63)  # ns; when load was on
     standstills: list = dataclasses.field(
         default_factory=list
@@ -111,6 +112,7 @@ def check_one_end(run):
     """P1, P3: every acknowledged task has one terminal state, the same on every node for ever."""
     problems, unknowns = [], []
     seen, nodes = all_seen(run), set(run.final)
+    founders = nodes if run.founders is None else nodes & set(run.founders)
     order = acknowledged(run)
     pruned = set(order[: max(0, len(order) - run.retention)])
     for task in order:
@@ -120,8 +122,8 @@ def check_one_end(run):
             said = f"{task}: not ended: {states}" if states else f"{task}: lost"
             # What was pruned before anybody looked proves nothing.
             (unknowns if task in pruned and not states else problems).append(said)
-        elif nodes - set(by_node):
-            said = f"{task}: not ended at {sorted(nodes - set(by_node))}"
+        elif missing := (founders if task in pruned else nodes) - set(by_node):
+            said = f"{task}: not ended at {sorted(missing)}"
             (unknowns if task in pruned else problems).append(said)
     for task, by_node in seen.items():
         found = [s for of_node in by_node.values() for s in of_node]

@@ -1,8 +1,12 @@
 """Wall clocks of processes that can be shifted while they run (clock.c); the machine's own is left
 alone."""
 
+import contextlib
+import email.utils
+import http.client
 import pathlib
 import struct
+import time
 
 from runner import TASK
 
@@ -29,3 +33,11 @@ class Clocks:
             "LD_LIBRARY_PATH": str(LIBRARY.parent),
             "CLOCK_FILE": str(self._file(name)),
         }
+
+
+def ahead(node: http.client.HTTPConnection) -> float:
+    """Seconds that its wall clock is ahead, by its own word."""
+    with contextlib.closing(node) as connection:
+        connection.request("GET", "/healthz")
+        date = str(connection.getresponse().headers["Date"])
+    return email.utils.parsedate_to_datetime(date).timestamp() - time.time()

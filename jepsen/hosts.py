@@ -6,7 +6,6 @@ of `nodelink local` that the harness says.
 """
 
 import contextlib
-import email.utils
 import hashlib
 import os
 import pathlib
@@ -15,14 +14,13 @@ import signal
 import ssl
 import subprocess
 import threading
-import time
 import typing
 
 import grpc
 
 import names
 from certificates import Certificates
-from clocks import Clocks
+from clocks import Clocks, ahead
 from disks import Disks
 from harness import BIN, SANITIZED, SLOW, Cluster, Control, alive, stubs, wait_for
 from http_client import Api
@@ -231,11 +229,7 @@ class Hosts(Cluster):
     # ---- what harness.Cluster knows of its nodes
 
     def clock_of(self, node: str) -> float:
-        """Seconds that its wall clock is ahead, by its own word."""
-        with contextlib.closing(Api(self, node).connect(5)) as connection:
-            connection.request("GET", "/healthz")
-            date = connection.getresponse().headers["Date"]
-        return email.utils.parsedate_to_datetime(date).timestamp() - time.time()
+        return ahead(Api(self, node).connect(5))
 
     def stub(
         self, name: str, token: str | None = None, options: typing.Iterable[tuple[str, int]] = ()

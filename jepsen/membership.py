@@ -82,16 +82,21 @@ class Replace(Change):
 class KillMember(KillNode):
     """It may be removed before it is killed, or could be started again."""
 
-    def hit(self) -> Done:
+    def _unless_gone(self, do) -> Done:
         try:
-            return super().hit()
+            return do()
         except AssertionError:
             if self.victim in self.cluster.names():
                 raise
             return False, {"victim": self.victim, "gone": True}
 
+    def hit(self) -> Done:
+        return self._unless_gone(super().hit)
+
     def heal(self) -> Done | None:
-        return super().heal() if self.victim in self.cluster.names() else None
+        if self.victim not in self.cluster.names():
+            return None
+        return self._unless_gone(super().heal)
 
 
 def lane(cluster, seed) -> list[Fault]:

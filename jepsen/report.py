@@ -21,7 +21,7 @@ REST = [
     "log_findings",
     "harness_errors",
     "not_recovered",
-] + ["retention", "warm_up_s", "gap_limit_s", "lost_agents", "recovered_s"]
+] + ["retention", "founders", "warm_up_s", "gap_limit_s", "lost_agents", "recovered_s"]
 SEEN = {"journal": Line, "ended": Seen, "hashes": Hash, "samples": Sample}
 SEEN |= {"rounds": Round, "statuses": Status, "events": Event}
 EXIT = {True: 0, False: 1, "unknown": 2}

@@ -87,6 +87,7 @@ def one_run(cluster, args, make_nemesis, store):
     changes = events.Changes(cluster) if args.events else None
     run = checkers.Run(
         retention=args.retention,
+        founders=cluster.names(),
         faults_due=nemesis is not None,
         tasks_due=args.tasks,
         warm_up_s=warm_up(args),

@@ -16,6 +16,7 @@ import pytest
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path[:0] = [str(HERE), str(HERE.parent / "tests/integration")]
 
+import beats  # noqa: E402
 import checkers  # noqa: E402
 import connections  # noqa: E402
 import evidence  # noqa: E402
@@ -401,6 +402,16 @@ def pruned_before_anybody_looked(run):
     run.ended = [s for s in run.ended if s.task != "t0"]
 
 
+def pruned_unseen_by(run, node):
+    run.retention, run.founders = 2, ["n1"]
+    run.ended = [s for s in run.ended if (s.task, s.node) != ("t0", node)]
+    run.final = {n: {t: s for t, s in of.items() if t != "t0"} for n, of in run.final.items()}
+
+
+def pruned_before_a_node_of_the_begin_looked(run):
+    pruned_unseen_by(run, "n1")
+
+
 def no_hash_compared(run):
     run.hashes = [Hash("n1", 40, "aa"), Hash("n2", 41, "bb")]
 
@@ -420,6 +431,7 @@ def no_read(run):
         (unread_output, "tasks"),
         (pruned_before_anybody_looked, "one-end"),
         (pruned_before_anybody_looked, "tasks"),
+        (pruned_before_a_node_of_the_begin_looked, "one-end"),
         (no_hash_compared, "nodes-equal"),
         (harness_failed, "run"),
         (no_read, "reads"),
@@ -445,6 +457,12 @@ def test_an_unknown_submit_may_have_happened():
     want = evidence.expected("t4")
     run.journal.append(Line("end", "t4", 1, 5, 601 * MS, want.stdout_sha, want.exit_code))
     assert checkers.judge(run)["valid"] is True
+
+
+def test_a_node_that_came_later_never_saw_what_was_pruned():
+    run = good_run()
+    pruned_unseen_by(run, "n2")
+    assert checkers.judge(run)["one-end"]["valid"] is True
 
 
 def test_late_results_and_the_loss_of_a_tail_are_no_second_end():
@@ -667,6 +685,14 @@ def test_a_stored_run_is_judged_the_same(tmp_path):
         store = report.Store(tmp_path, plant.__name__)
         store.raw(run)
         assert checkers.judge(report.load(store.dir)) == checkers.judge(run)
+
+
+def test_times_of_schedules():
+    beat = "a-b-20261222T0448{}Z-1".format
+    good = [beat(s) for s in (58, 57, 59)] + ["c-20261222T044857Z-1"]
+    assert beats.problems(good) == []
+    assert beats.problems([*good, beat(58)]) == ["a-b: 1797914938 has 2 runs"]
+    assert beats.problems(good[1:]) == ["a-b: 1797914938 has no run"]
 
 
 def test_edn_comes_back():

@@ -27,6 +27,7 @@
 #include "server/control/peer_service.h"
 #include "server/control/upload.h"
 #include "server/http/api.h"
+#include "server/http/page.h"
 #include "server/http/readiness.h"
 #include "server/http/sse.h"
 #include "server/node/backups.h"
@@ -37,6 +38,7 @@
 #include "server/node/node_life.h"
 #include "server/node/runs.h"
 #include "server/node/sharing.h"
+#include "server/node/traces.h"
 #include "server/node/uploads.h"
 #include "server/output/feed.h"
 #include "server/output/output.h"
@@ -69,6 +71,7 @@ static void on_effect(void *user, const struct nl_effect *effect) {
     // What it replays before it is up was counted by those who were.
     if (nl_node_life_is_ready(server->life)) {
         nl_figures_on_effect(&server->figures, effect);
+        nl_traces_on_effect(server->traces, effect);
         if (effect->other_instance) {
             on_other_instance(server, effect->agent);
         }
@@ -165,6 +168,7 @@ static int make_parts(struct nl_server *server, void (*on_ready)(void *user), vo
         !made(server->backups = nl_backups_new(server)) ||
         !made(server->uploads = nl_uploads_new(server)) ||
         !made(server->deliveries = nl_deliveries_new(server)) ||
+        !made(server->traces = nl_traces_new(server)) ||
         !made(server->life = nl_node_life_new(server, on_ready, user))) {
         return NL_ENOMEM;
     }
@@ -263,6 +267,8 @@ static int open_cluster(struct nl_server *server, const char *secret, char *erro
     const struct nl_settings *s = server->settings;
     struct nl_rpc_tls tls = {
         .ca_file = s->tls_ca_file, .cert_file = s->tls_cert_file, .key_file = s->tls_key_file};
+    char http_url[NL_PAGE_URL_SIZE];
+    nl_http_page_url(s, http_url);
     struct nl_cluster_options options = {
         .loop = server->loop,
         .rpc = server->rpc,
@@ -282,6 +288,7 @@ static int open_cluster(struct nl_server *server, const char *secret, char *erro
         .election_timeout_ms = (uint32_t)s->election_timeout_ms,
         .snapshot_threshold = (uint32_t)s->snapshot_threshold,
         .snapshot_trailing = (uint32_t)s->snapshot_trailing,
+        .http_url = http_url,
     };
     return nl_cluster_open(&options, &events, server, &server->cluster, error_text, error_size);
 }

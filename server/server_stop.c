@@ -22,6 +22,7 @@
 #include "server/node/node_life.h"
 #include "server/node/runs.h"
 #include "server/node/sharing.h"
+#include "server/node/traces.h"
 #include "server/node/uploads.h"
 #include "server/output/feed.h"
 #include "server/output/output.h"
@@ -63,6 +64,7 @@ static void on_rpc_closed(void *user) {
 }
 
 static void free_parts(struct nl_server *server) {
+    nl_traces_close(server->traces);
     nl_backups_close(server->backups);
     nl_deliveries_close(server->deliveries);
     nl_uploads_close(server->uploads);

@@ -7,6 +7,7 @@
 #include "common/json/view.h"
 #include "common/proto/labels.h"
 #include "tools/commands.h"
+#include "tools/remove.h"
 #include "tools/view.h"
 
 struct options {
@@ -125,23 +126,14 @@ static int run_list(struct nl_cli *cli, const struct nl_operands *operands, cons
 
 static int run_revoke(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     Nodelink__V1__RevokeJoinTokenRequest request = NODELINK__V1__REVOKE_JOIN_TOKEN_REQUEST__INIT;
-    struct nl_client_call call = {
-        .method = "RevokeJoinToken", .request = &request.base, .repeat = NL_CLIENT_IDEMPOTENT};
-    int rc = NL_EXIT_OK;
     (void)options;
-    request.id = operands->items[0];
-    ProtobufCMessage *message = nl_cli_call(cli, &call, "revoke the join token", &rc);
-    if (message != NULL) {
-        bool existed = ((const Nodelink__V1__RevokeJoinTokenReply *)message)->existed;
-        if (cli->json) {
-            nl_cli_print_json(json_pack("{s:s, s:b}", "id", request.id, "existed", (int)existed));
-        } else {
-            printf(existed ? "join token %s is revoked\n" : "there is no join token %s\n",
-                   request.id);
-        }
-    }
-    nl_rpc_message_free(message);
-    return rc;
+    request.id = nl_token_id(operands->items[0]);
+    return nl_remove(cli, &(struct nl_removal){.method = "RevokeJoinToken",
+                                               .request = &request.base,
+                                               .verb = "revoke",
+                                               .kind = "join token",
+                                               .name = request.id,
+                                               .key = "id"});
 }
 
 const struct nl_command NL_CMD_AGENT_JOIN_TOKEN = {
@@ -168,6 +160,7 @@ const struct nl_command NL_CMD_AGENT_JOIN_TOKEN_REVOKE = {
     .name = "agent join-token revoke",
     .operands = "ID",
     .summary = "no further host joins with it; those that did stay",
+    .details = "ID is what agent join-token list shows, or the whole token.\n",
     .args = NO_ARGS,
     .min = 1,
     .max = 1,

@@ -105,7 +105,24 @@ void nl_args_close(const struct nl_arg_set *set) {
 
 void nl_operands_close(struct nl_operands *operands) {
     free(operands->items);
+    free(operands->flags);
     *operands = (struct nl_operands){0};
+}
+
+bool nl_args_among(const char *name, const char *const *names) {
+    while (*names != NULL && strcmp(name, *names) != 0) {
+        names++;
+    }
+    return *names != NULL;
+}
+
+const char *nl_args_typed_beside(const struct nl_operands *operands, const char *const *names) {
+    for (size_t i = 0; i < operands->n_flags; i++) {
+        if (!nl_args_among(operands->flags[i].name, names)) {
+            return operands->flags[i].name;
+        }
+    }
+    return NULL;
 }
 
 static size_t min3(size_t a, size_t b, size_t c) {
@@ -208,7 +225,28 @@ struct words {
     int at;  // the last one used
     char *error;
     size_t error_size;
+    const struct nl_arg_set *own;  // whose flags are noted in `to`; NULL: none are
+    struct nl_operands *to;
 };
+
+static int note(const struct nl_arg_set *set, const struct nl_arg *arg, const char *value,
+                struct words *w) {
+    struct nl_operands *to = w->to;
+    if (set != w->own) {
+        return NL_OK;
+    }
+    if ((to->n_flags & (to->n_flags - 1)) == 0) {
+        size_t room = to->n_flags == 0 ? 1 : 2 * to->n_flags;
+        struct nl_arg_typed *flags = realloc(to->flags, room * sizeof *flags);
+        if (flags == NULL) {
+            snprintf(w->error, w->error_size, "out of memory");
+            return NL_ENOMEM;
+        }
+        to->flags = flags;
+    }
+    to->flags[to->n_flags++] = (struct nl_arg_typed){arg->name, value};
+    return NL_OK;
+}
 
 // attached: what stands in the same word; NULL: the value is the next one.
 static int take_value(const struct nl_arg_set *set, const struct nl_arg *arg, const char *attached,
@@ -218,7 +256,8 @@ static int take_value(const struct nl_arg_set *set, const struct nl_arg *arg, co
         return NL_EINVAL;
     }
     if (arg->type == NL_ARG_BOOL) {
-        return set_value(set, arg, NULL);
+        set_value(set, arg, NULL);
+        return note(set, arg, NULL, w);
     }
     if (attached == NULL && (w->at + 1 >= w->argc || strcmp(w->argv[w->at + 1], "--") == 0)) {
         snprintf(w->error, w->error_size, "--%s needs a value: --%s %s", arg->name, arg->name,
@@ -227,7 +266,9 @@ static int take_value(const struct nl_arg_set *set, const struct nl_arg *arg, co
     }
     const char *value = attached != NULL ? attached : w->argv[++w->at];
     int rc = set_value(set, arg, value);
-    return rc == NL_EINVAL ? bad_value(arg, value, w->error, w->error_size) : rc;
+    return rc == NL_OK       ? note(set, arg, value, w)
+           : rc == NL_EINVAL ? bad_value(arg, value, w->error, w->error_size)
+                             : rc;
 }
 
 // "-n 7", "-n7", "-f", "-fn7".
@@ -281,7 +322,12 @@ int nl_args_parse(const struct nl_arg_set *sets, int argc, char **argv, struct n
         snprintf(error, error_size, "out of memory");
         return NL_ENOMEM;
     }
-    struct words w = {.argc = argc, .argv = argv, .error = error, .error_size = error_size};
+    struct words w = {.argc = argc,
+                      .argv = argv,
+                      .error = error,
+                      .error_size = error_size,
+                      .own = sets,
+                      .to = ret};
     for (; w.at < argc; w.at++) {
         if (strcmp(argv[w.at], "--") == 0) {
             ret->command = argv + w.at + 1;

@@ -42,12 +42,20 @@ struct nl_arg {
     const char *help;
 };
 
-// What is not a flag.
+// A flag as it was typed: a value may be the default, too.
+struct nl_arg_typed {
+    const char *name;   // without the dashes, also where its letter was typed
+    const char *value;  // NULL: it takes none
+};
+
+// What a command line has, apart from the values that are in the options struct.
 struct nl_operands {
     char **items;    // owned array of argv's strings
     size_t count;    // before `--`
     char **command;  // argv's tail after `--`, NULL-terminated; NULL: there was no `--`
     size_t n_command;
+    struct nl_arg_typed *flags;  // owned array: those of the first set, in their order
+    size_t n_flags;
 };
 
 // A table and the (zeroed) struct that it fills.
@@ -69,6 +77,11 @@ int nl_args_parse_leading(const struct nl_arg_set *sets, int argc, char **argv, 
                           char *error, size_t error_size);
 void nl_args_close(const struct nl_arg_set *set);
 void nl_operands_close(struct nl_operands *operands);
+// The first flag that was typed and is not among `names` (ended by NULL); NULL: none. For commands
+// that some flags say nothing to: one that is new is refused until somebody thinks of it.
+const char *nl_args_typed_beside(const struct nl_operands *operands, const char *const *names);
+// Whether `name` is among `names`.
+bool nl_args_among(const char *name, const char *const *names);
 // Leaves out flags that `hidden` (NULL: none) has, too: those win.
 void nl_args_print_help(FILE *out, const struct nl_arg *args, const struct nl_arg *hidden);
 

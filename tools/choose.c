@@ -23,6 +23,9 @@ struct search {
     struct nl_hosts hosts;  // of the file
     struct nl_buf group;    // what was found last
     struct nl_chosen *chosen;
+    struct nl_client *client;
+    ProtobufCMessage *groups;  // that the cluster keeps; owned, NULL: not asked for yet
+    bool no_answer;            // said why
 };
 
 static int out_of_memory(const struct nl_cli *cli) {
@@ -35,6 +38,9 @@ static int read_selection(struct search *s) {
     const char *text = s->wanted->selection;
     struct nl_choose_error error;
     int rv = text != NULL ? nl_choose_add(s->choose, text, &error) : NL_OK;
+    if (s->no_answer) {
+        return NL_EXIT_CLUSTER;
+    }
     if (rv == NL_EINVAL) {
         return nl_cli_usage(s->cli, "agents '%.*s', character %zu: %s", SHOWN_MAX, text,
                             error.at + 1, error.text);
@@ -60,6 +66,43 @@ static const char *find_group(void *user, const char *name) {
     struct search *s = user;
     nl_buf_clear(&s->group);
     return nl_hosts_group(&s->hosts, name, &s->group) ? (const char *)s->group.data : NULL;
+}
+
+static bool ask_groups(struct search *s) {
+    Nodelink__V1__ListGroupsRequest request = NODELINK__V1__LIST_GROUPS_REQUEST__INIT;
+    Nodelink__V1__ReadOptions read = NODELINK__V1__READ_OPTIONS__INIT;
+    struct nl_client_error error;
+    request.read = &read;
+    read.stale = s->wanted->stale;
+    struct nl_client_call call = {.method = "ListGroups",
+                                  .request = &request.base,
+                                  .min_index = &read.min_index,
+                                  .repeat = NL_CLIENT_READ,
+                                  .timeout_ms = s->cli->timeout_ms};
+    if (nl_client_wait(s->client, &call, &s->groups, &error)) {
+        return true;
+    }
+    // An earlier version has none.
+    s->no_answer = error.code != NL_RPC_UNIMPLEMENTED;
+    if (s->no_answer) {
+        s->chosen->unreachable = error.unreachable;
+        nl_cli_fail_call(s->cli, &error, "list the groups");
+    }
+    return false;
+}
+
+static const char *find_kept_group(void *user, const char *name) {
+    struct search *s = user;
+    if (s->no_answer || (s->groups == NULL && !ask_groups(s))) {
+        return NULL;
+    }
+    const Nodelink__V1__ListGroupsReply *reply = (const void *)s->groups;
+    for (size_t i = 0; i < reply->n_groups; i++) {
+        if (strcmp(reply->groups[i]->name, name) == 0) {
+            return reply->groups[i]->selection;
+        }
+    }
+    return NULL;
 }
 
 // Of standard input: it may be a socket, which has no path. As nl_textfile_read.
@@ -211,7 +254,9 @@ static int check_result(const struct search *s, struct nl_client *client) {
             nl_agents_suggest(client, name);
         }
     } else if (s->chosen->n == 0) {
-        nl_cli_fail(s->cli, &nobody, "no agent matches");
+        const char *more = s->wanted->nobody;
+        nl_cli_fail(s->cli, &nobody, "no agent matches%s%s", more != NULL ? ", and " : "",
+                    more != NULL ? more : "");
     } else {
         say_idle(s);
         return NL_EXIT_OK;
@@ -246,9 +291,14 @@ int nl_choose_agents(struct nl_cli *cli, struct nl_client *client, const struct 
                      struct nl_chosen *ret) {
     struct search s = {.cli = cli, .wanted = wanted, .choose = nl_choose_new(), .chosen = ret};
     *ret = (struct nl_chosen){0};
+    s.client = client;
+    if (s.choose != NULL) {
+        nl_choose_kept_groups(s.choose, find_kept_group, &s);
+    }
     int rc = s.choose != NULL ? read_wanted(&s) : out_of_memory(cli);
     rc = rc == NL_EXIT_OK ? find(&s, client) : rc;
     nl_choose_free(s.choose);
+    nl_rpc_message_free(s.groups);
     nl_hosts_close(&s.hosts);
     nl_buf_close(&s.group);
     nl_labels_close(&s.labels);

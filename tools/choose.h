@@ -14,7 +14,8 @@ struct nl_wanted {
     const struct nl_arg_list *labels;  // narrow it, or all agents; or NULL
     const char *hosts_from;            // a file with names, which narrow, too; "-": standard input
     bool all;
-    bool stale;  // of what one node knows
+    bool stale;          // of what one node knows
+    const char *nobody;  // what else may be wrong if nobody matches; or NULL
     // Optional: called for each that is chosen, sorted by id, before it is certain that all is
     // well.
     int (*each)(void *user, const Nodelink__V1__Agent *agent);

@@ -9,6 +9,8 @@
 #include "common/base/clock.h"
 #include "common/base/config.h"
 #include "common/base/err.h"
+#include "common/base/shown.h"
+#include "common/base/text.h"
 #include "common/proto/names.h"
 #include "tools/tls_reason.h"
 
@@ -44,7 +46,9 @@ struct request {
     bool reached;                   // some node of this round could be connected to
     bool ambiguous;                 // a try may have done the write
     struct nl_client_error answer;  // the last failure that a node told itself; text "": none
+    uint64_t retry_ms;              // the last one was refused, and may come again then; 0: not
     bool stopping;
+    bool remarked;
 };
 
 struct nl_client {
@@ -60,7 +64,7 @@ struct nl_client {
     bool missed;                            // a node failed, and the next one was taken
     uint64_t index;
     char *authorization;                 // "Bearer TOKEN"
-    struct nl_rpc_metadata metadata[3];  // ended by key NULL
+    struct nl_rpc_metadata metadata[4];  // ended by key NULL
     struct request *requests;
 };
 
@@ -176,6 +180,9 @@ static int init_metadata(struct nl_client *client) {
     struct nl_rpc_metadata *next = client->metadata;
     if (client->target->request_id[0] != '\0') {
         *next++ = (struct nl_rpc_metadata){NL_METADATA_REQUEST_ID, client->target->request_id};
+    }
+    if (client->target->traceparent[0] != '\0') {
+        *next++ = (struct nl_rpc_metadata){NL_METADATA_TRACEPARENT, client->target->traceparent};
     }
     if (client->target->token == NULL) {
         return NL_OK;
@@ -426,12 +433,35 @@ static bool may_repeat(const struct request *r, const struct nl_client_error *er
 
 static void on_timer(uv_timer_t *timer);
 
+// Too much at once: nothing was done, so it is safe to wait as told, and ask the same node.
+static bool wait_as_told(struct request *r, const struct nl_client_error *error) {
+    if (r->retry_ms == 0 || error->code != NL_RPC_RESOURCE_EXHAUSTED ||
+        error->outcome != NL_CLIENT_FAILED || r->stopping ||
+        nl_clock_mono_ms() + r->retry_ms >= r->deadline_ms) {
+        return false;
+    }
+    uv_timer_start(&r->timer, on_timer, r->retry_ms, 0);
+    return true;
+}
+
+void nl_client_remark(const struct nl_client_error *error, uint64_t left_ms) {
+    char left[32];
+    nl_text_duration(left, (left_ms + 999) / 1000 * 1000);
+    fprintf(stderr, "nodelink: trying for %s more: ", left);
+    nl_print_shown(stderr, error->text, 0);
+    fputc('\n', stderr);
+}
+
 // After a failed try: the next node at once; after all of them, a pause. False: give up.
 static bool again(struct request *r, const struct nl_client_error *error) {
     if (!may_repeat(r, error)) {
         return false;
     }
     uint64_t pause = 0;
+    if (r->call.remarks && !r->remarked && !error->unreachable) {
+        nl_client_remark(error, r->deadline_ms - nl_clock_mono_ms());
+        r->remarked = true;
+    }
     r->reached |= !error->unreachable;
     nl_client_next(r->client, r->address);
     if (++r->tries >= r->client->n_nodes) {
@@ -464,14 +494,18 @@ static void fail(struct request *r, const struct nl_rpc_status *status) {
     struct nl_client_error error;
     nl_client_read_status(status, r->address, r->call.repeat != NL_CLIENT_READ, &error);
     r->ambiguous |= error.outcome == NL_CLIENT_UNKNOWN;
-    if (!error.unreachable) {
+    // Of a write it matters more that the last word is missing.
+    bool silent = status->code == NL_RPC_DEADLINE_EXCEEDED && r->call.repeat == NL_CLIENT_READ;
+    bool mute = error.unreachable || silent;
+    if (!mute || (silent && *r->answer.text == '\0')) {
         r->answer = error;
     }
-    if (again(r, &error)) {
+    if (wait_as_told(r, &error) || again(r, &error)) {
         return;
     }
-    // What a node said is worth more than that the one asked last is not there.
-    if (error.unreachable && *r->answer.text != '\0') {
+    // What a node said is worth more than that the one asked last is not there, or had no time
+    // left.
+    if (mute && *r->answer.text != '\0') {
         error = r->answer;
     }
     // A later "certainly not" does not take back an earlier "maybe", but a refusal that comes
@@ -493,6 +527,7 @@ static void fail(struct request *r, const struct nl_rpc_status *status) {
 
 static void on_reply(void *user, const struct nl_rpc_status *status, ProtobufCMessage *reply) {
     struct request *r = user;
+    r->retry_ms = r->rpc_call != NULL ? nl_rpc_call_retry_ms(r->rpc_call) : 0;
     r->rpc_call = NULL;
     if (status->code != NL_RPC_OK || reply == NULL) {
         fail(r, status);
@@ -501,6 +536,9 @@ static void on_reply(void *user, const struct nl_rpc_status *status, ProtobufCMe
     note_index(r->client, reply);
     snprintf(r->client->answered, sizeof r->client->answered, "%s", r->address);
     r->client->target_answered |= has_address(r->client->target, r->address);
+    if (r->call.ret_doubt != NULL) {
+        *r->call.ret_doubt = r->ambiguous;
+    }
     finish(r, NULL, reply);
 }
 

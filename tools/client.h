@@ -24,6 +24,7 @@ struct nl_client_target {
     size_t n_addresses;
     char *token;            // owned; NULL: none
     char request_id[65];    // goes with each call, for the logs of nodes and agents; "": none
+    char traceparent[56];   // so does the trace that its user is in (W3C); "": none
     struct nl_rpc_tls tls;  // strings borrowed; used when ca_file is set
     // Nodes beside those of `addresses`, which are tried after them. What the nodes say of each
     // other is kept there when a client ends.
@@ -63,7 +64,9 @@ struct nl_client_call {
     enum nl_client_repeat repeat;
     uint64_t timeout_ms;  // for all tries together; 0: 10 s
     const char *only;     // speak to this address only, once; NULL: fail over
+    bool remarks;         // a person waits: as nl_client_remark, once
     bool at_once;         // sent before nl_client_start returns: the loop may be held up
+    bool *ret_doubt;      // with a reply: whether an earlier try may have done it, too; or NULL
 };
 
 // error is NULL on success; then reply is the callee's (nl_rpc_message_free).
@@ -105,5 +108,8 @@ void nl_client_saw_index(struct nl_client *client, uint64_t index);
 // have happened.
 void nl_client_read_status(const struct nl_rpc_status *status, const char *address, bool write,
                            struct nl_client_error *ret);
+
+// On stderr, for who waits: what keeps it from being done, and for how long it is tried.
+void nl_client_remark(const struct nl_client_error *error, uint64_t left_ms);
 
 #endif

@@ -6,6 +6,17 @@
 
 extern const struct nl_command NL_CMD_RUN;         // run.c
 extern const struct nl_command NL_CMD_TASK_RERUN;  // run/rerun.c
+// run/job.c
+extern const struct nl_command NL_CMD_JOB_SET;
+extern const struct nl_command NL_CMD_JOB_LIST;
+extern const struct nl_command NL_CMD_JOB_SHOW;
+extern const struct nl_command NL_CMD_JOB_RUN;
+extern const struct nl_command NL_CMD_JOB_REMOVE;
+// group.c
+extern const struct nl_command NL_CMD_GROUP_SET;
+extern const struct nl_command NL_CMD_GROUP_LIST;
+extern const struct nl_command NL_CMD_GROUP_SHOW;
+extern const struct nl_command NL_CMD_GROUP_REMOVE;
 // agent_pause.c
 extern const struct nl_command NL_CMD_AGENT_PAUSE;
 extern const struct nl_command NL_CMD_AGENT_RESUME;

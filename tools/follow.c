@@ -7,6 +7,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/err.h"
+#include "common/proto/gap.h"
 #include "tools/tls_reason.h"
 
 enum {
@@ -82,6 +83,18 @@ static void gap(struct nl_follow *f, enum nl_stream stream, uint64_t to, const c
     }
 }
 
+static void take_gap(struct nl_follow *f, const Nodelink__V1__WatchGap *said) {
+    if (nl_gap_is_rest(said)) {
+        for (int i = 0; i < NL_N_STREAMS; i++) {
+            uint64_t at = f->options.offset[i];
+            f->events->on_gap(f->user, (enum nl_stream)i, at, at, said->reason);
+        }
+        return;
+    }
+    gap(f, NL_STDOUT, said->stdout_to, said->reason);
+    gap(f, NL_STDERR, said->stderr_to, said->reason);
+}
+
 // A node may begin before the offset asked for (a stock agent's buffer): what is known is left
 // out. It must not begin behind it without a gap; if it does, that is one.
 static void output(struct nl_follow *f, enum nl_stream stream, uint64_t offset,
@@ -137,8 +150,7 @@ static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
         take_attempt(f, event->attempt);
     }
     if (event->gap != NULL) {
-        gap(f, NL_STDOUT, event->gap->stdout_to, event->gap->reason);
-        gap(f, NL_STDERR, event->gap->stderr_to, event->gap->reason);
+        take_gap(f, event->gap);
     }
     output(f, NL_STDOUT, event->stdout_offset, &event->stdout);
     output(f, NL_STDERR, event->stderr_offset, &event->stderr);
@@ -342,4 +354,14 @@ void nl_follow_stop(struct nl_follow *f) {
     } else if (!f->over) {
         uv_timer_start(&f->retry, on_retry, 0, 0);
     }
+}
+
+const char *nl_follow_gap_text(char text[NL_GAP_TEXT], uint64_t from, uint64_t to) {
+    if (to > from) {
+        snprintf(text, NL_GAP_TEXT, "bytes %" PRIu64 " to %" PRIu64 " are gone", from, to);
+    } else {
+        snprintf(text, NL_GAP_TEXT,
+                 "all from byte %" PRIu64 " on is gone, and nobody knows how much it was", from);
+    }
+    return text;
 }

@@ -19,7 +19,8 @@ struct nl_follow_events {
     // The task's state changed; `task` is valid until the next one.
     void (*on_task)(void *user, const Nodelink__V1__Task *task);
     void (*on_output)(void *user, enum nl_stream stream, const uint8_t *data, size_t len);
-    // Bytes from..to (exclusive) of a stream are gone.
+    // Bytes from..to (exclusive) of a stream are gone; from == to: all that followed, and nobody
+    // knows how much. nl_follow_gap_text says it.
     void (*on_gap)(void *user, enum nl_stream stream, uint64_t from, uint64_t to,
                    const char *reason);
     // From here on offsets are of this attempt of the task and begin at 0. Optional.
@@ -54,5 +55,9 @@ int nl_follow_start(struct nl_client *client, const struct nl_follow_options *op
                     const struct nl_follow_events *events, void *user, struct nl_follow **ret);
 // on_end comes with code CANCELLED, from the loop.
 void nl_follow_stop(struct nl_follow *follow);
+
+#define NL_GAP_TEXT 96
+// "bytes 3 to 9 are gone"; returns text.
+const char *nl_follow_gap_text(char text[NL_GAP_TEXT], uint64_t from, uint64_t to);
 
 #endif

@@ -88,3 +88,11 @@ int nl_interrupt_exit(int exit_code) {
     }
     return 128 + number;
 }
+
+const char *nl_interrupt_left(bool goes_on) {
+    int number = atomic_load(&watcher.first);
+    return number == SIGHUP    ? goes_on ? "left at a hangup; it goes on" : "left at a hangup"
+           : number == SIGTERM ? "left by SIGTERM"
+           : number == SIGINT  ? "left by Ctrl-C"
+                               : "left";
+}

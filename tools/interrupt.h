@@ -3,6 +3,7 @@
 #ifndef NODELINK_TOOLS_INTERRUPT_H
 #define NODELINK_TOOLS_INTERRUPT_H
 
+#include <stdbool.h>
 #include <uv.h>
 
 // `count`: how often so far. One watcher per process at a time. NL_EIO.
@@ -13,6 +14,8 @@ void nl_interrupt_tell(void);
 // The exit code of a program whose command ended with this one, 130 if it was cancelled. A process
 // that a Ctrl-C at a terminal has ended dies of it, so that the shell's loop ends, too.
 int nl_interrupt_exit(int exit_code);
+// How a task was left that is not waited for any more, for a person. goes_on: nobody ended it.
+const char *nl_interrupt_left(bool goes_on);
 // Restores what was there before; the loop still has to run once.
 void nl_interrupt_close(void);
 

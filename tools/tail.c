@@ -24,7 +24,8 @@ struct look {
     // The piece of a stream that is wanted: up to `to`.
     enum nl_stream which;
     uint64_t at, to;
-    bool gap;  // its beginning is gone
+    bool gap;   // its beginning is gone
+    bool lost;  // all of it, and nobody knows how much it was
     struct nl_buf piece;
 };
 
@@ -51,8 +52,8 @@ static void on_output(void *user, enum nl_stream stream, const uint8_t *data, si
 static void on_gap(void *user, enum nl_stream stream, uint64_t from, uint64_t to,
                    const char *reason) {
     struct look *l = user;
-    (void)from;
     (void)reason;
+    l->lost = l->lost || to == from;
     if (stream == l->which) {
         l->gap = true;
         l->at = to;
@@ -147,6 +148,9 @@ bool nl_tail_find(struct nl_client *client, struct nl_follow_options *options, u
     how.offset[NL_STDOUT] = how.offset[NL_STDERR] = BEYOND;
     nl_buf_init(&l.piece, PIECE_BYTES_MAX);
     bool ok = look(client, &how, &l);
+    if (ok && l.lost) {
+        return true;  // who reads from the beginning is told
+    }
     if (ok && !l.counted) {
         ok = false;
         l.error = (struct nl_client_error){

@@ -9,6 +9,7 @@
 #include "common/base/fs.h"
 #include "common/base/text.h"
 #include "common/base/tls_files.h"
+#include "common/trace/traceparent.h"
 
 enum { ERROR_MAX = 768 };
 
@@ -216,6 +217,14 @@ static void choose_request_id(struct nl_cli *cli) {
     }
 }
 
+// A malformed one is as none: the node begins a new trace.
+static void choose_trace(struct nl_cli *cli) {
+    struct nl_trace trace;
+    if (nl_traceparent_parse(getenv("TRACEPARENT"), &trace)) {
+        nl_traceparent_format(&trace, cli->target.traceparent);
+    }
+}
+
 int nl_target_load(struct nl_cli *cli) {
     int rc = load_known(cli);
     rc = rc == NL_EXIT_OK ? load_addresses(cli) : rc;
@@ -223,6 +232,7 @@ int nl_target_load(struct nl_cli *cli) {
         return rc;
     }
     choose_request_id(cli);
+    choose_trace(cli);
     rc = cli->insecure ? NL_EXIT_OK : load_tls(cli);
     return rc == NL_EXIT_OK ? load_token(cli) : rc;
 }

@@ -101,11 +101,13 @@ static void on_gap(void *user, enum nl_stream stream, uint64_t from, uint64_t to
     s->gaps = true;
     s->offset[stream] = to;
     if (s->cli->json) {
-        print_line(s, json_pack("{s:s, s:I, s:I, s:s}", "gap", name_of(stream), "from",
-                                (json_int_t)from, "to", (json_int_t)to, "reason", reason));
+        json_t *up_to = to > from ? json_integer((json_int_t)to) : NULL;  // NULL: left out
+        print_line(s, json_pack("{s:s, s:I, s:o*, s:s}", "gap", name_of(stream), "from",
+                                (json_int_t)from, "to", up_to, "reason", reason));
     } else {
-        fprintf(stderr, "nodelink: %s of task %s: bytes %llu to %llu are gone (%s)\n",
-                name_of(stream), s->id, (unsigned long long)from, (unsigned long long)to, reason);
+        char text[NL_GAP_TEXT];
+        fprintf(stderr, "nodelink: %s of task %s: %s (%s)\n", name_of(stream), s->id,
+                nl_follow_gap_text(text, from, to), reason);
     }
 }
 

@@ -1,11 +1,14 @@
 #include "tools/commands.h"
+#include "tools/task_timing.h"
 #include "tools/view.h"
 
 struct options {
-    bool stale;
+    bool stale, timing;
 };
 
 static const struct nl_arg ARGS[] = {
+    {"timing", 0, NL_ARG_BOOL, offsetof(struct options, timing), NULL, NULL,
+     "where its time went: each wait and each attempt, and the nodes that had its agent"},
     NL_STALE_ARG(struct options),
     {0},
 };
@@ -17,6 +20,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     int rc = NL_EXIT_OK;
     request.task_id = operands->items[0];
     request.read = &read;
+    request.owners = ((const struct options *)options)->timing;
     read.stale = ((const struct options *)options)->stale;
     struct nl_client_call call = {.method = "GetTask",
                                   .request = &request.base,
@@ -25,7 +29,9 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     snprintf(what, sizeof what, "show task %s", request.task_id);
     ProtobufCMessage *message = nl_cli_call(cli, &call, what, &rc);
     const Nodelink__V1__GetTaskReply *reply = (const Nodelink__V1__GetTaskReply *)message;
-    if (reply != NULL && reply->task != NULL && cli->json) {
+    if (reply != NULL && reply->task != NULL && request.owners) {
+        nl_task_timing_print(cli, reply);
+    } else if (reply != NULL && reply->task != NULL && cli->json) {
         nl_cli_print_json(nl_json_task(reply->task, reply->header));
     } else if (reply != NULL && reply->task != NULL) {
         nl_fields_print(nl_task_fields, reply->task, stdout);

@@ -27,6 +27,7 @@ enum {
     CONNECT_MS = 10000,
     LOGIN_MS = 30000,  // of a credential helper; nothing else is under way then
     CANCELLED_FLUSH_MS = 5000,
+    LOG_LAG_MS = 2000,  // so much later than its bytes went out a line may be logged
     STATUS_NOT_UNDERSTOOD = 599,
     URL_SIZE = 4200,
 };
@@ -34,8 +35,8 @@ enum {
 struct output {
     int fd;
     struct nl_buf pending;
-    uint64_t taken;  // of the stream, what was in the spool at the beginning included
-    uint64_t skip;   // of the request under way: so much of it went out already
+    struct dk_last last;  // of the stream, what was in the spool at the beginning included
+    uint64_t skip;        // of the request under way: so much of it went out already
 };
 
 struct driver;
@@ -49,7 +50,7 @@ struct transfer {
     struct curl_slist *headers;
     char *sent_body;
     struct dk_mux mux;
-    uint64_t counted[DK_N_STREAMS];
+    struct dk_place places[DK_N_STREAMS];
     char no_login[DK_WHY_SIZE];  // "": it was sent, or not asked for
     bool accepted;               // its head says 200 or so
     bool open_due;               // DK_EV_OPEN was not given yet
@@ -80,7 +81,7 @@ static void put(void *user, enum dk_stream stream, const uint8_t *data, size_t l
     struct output *o = &d->out[stream];
     size_t n = len < o->skip ? len : (size_t)o->skip;
     o->skip -= n;
-    o->taken += len - n;
+    dk_last_add(&o->last, data + n, len - n);
     d->output_ms = len > n ? nl_clock_wall_ms() : d->output_ms;
     if (len > n && nl_buf_append(&o->pending, data + n, len - n) != NL_OK) {
         d->failed = true;
@@ -89,8 +90,7 @@ static void put(void *user, enum dk_stream stream, const uint8_t *data, size_t l
 
 static void count(void *user, enum dk_stream stream, const uint8_t *data, size_t len) {
     struct transfer *t = user;
-    (void)data;
-    t->counted[stream] += len;
+    dk_place_feed(&t->places[stream], &t->d->out[stream].last, data, len);
 }
 
 static void flush(struct driver *d, struct output *o) {
@@ -152,10 +152,18 @@ static bool take_output(struct transfer *t, const uint8_t *data, size_t len) {
     return !t->bad;
 }
 
+static bool compares(const struct transfer *t) {
+    return t->sink == DK_SINK_COUNT || t->sink == DK_SINK_COUNT_RAW;
+}
+
 static size_t take_body(char *data, size_t size, size_t n, void *user) {
     struct transfer *t = user;
     size_t len = size * n;
     bool output = t->accepted && (t->sink == DK_SINK_MUX || t->sink == DK_SINK_RAW);
+    if (t->accepted && t->sink == DK_SINK_COUNT_RAW) {
+        count(t, DK_STDOUT, (const uint8_t *)data, len);
+        return len;
+    }
     if (t->accepted && t->sink == DK_SINK_COUNT) {
         t->bad = dk_mux_feed(&t->mux, (const uint8_t *)data, len, count, t) != NL_OK;
         return t->bad ? 0 : len;
@@ -228,11 +236,9 @@ static void add_login(struct driver *d, struct transfer *t, const char *registry
     free(login);
 }
 
-// Behind the last output: by a clock of milliseconds.
-static void add_since(const struct driver *d, char *url, size_t size) {
+static void add_time(char *url, size_t size, const char *name, uint64_t ms) {
     size_t len = strlen(url);
-    uint64_t ms = d->output_ms + 1;
-    snprintf(url + len, size - len, "&since=%llu.%03u", (unsigned long long)(ms / 1000),
+    snprintf(url + len, size - len, "&%s=%llu.%03u", name, (unsigned long long)(ms / 1000),
              (unsigned)(ms % 1000));
 }
 
@@ -257,11 +263,14 @@ static void request(struct driver *d, struct dk_action *a) {
         return;
     }
     for (int i = 0; i < DK_N_STREAMS && a->slot == DK_STREAM; i++) {
-        d->out[i].skip = a->from_start ? d->out[i].taken : 0;
+        d->out[i].skip = a->from_start ? d->out[i].last.end : 0;
     }
     snprintf(url, sizeof url, "http://docker%s", a->path);
     if (a->since_last) {
-        add_since(d, url, sizeof url);
+        add_time(url, sizeof url, "since", d->output_ms + 1);  // by a clock of milliseconds
+    }
+    if (a->until_last) {
+        add_time(url, sizeof url, "until", d->output_ms + LOG_LAG_MS);
     }
     t->easy = curl_easy_init();
     t->headers = curl_slist_append(NULL, "Content-Type: application/json");
@@ -336,10 +345,13 @@ static void end_transfer(struct driver *d, struct transfer *t, int status, const
     char no_login[DK_WHY_SIZE];
     bool cut = t->accepted && !dk_mux_whole(&t->mux);  // other sinks leave it as it was
     memcpy(no_login, t->no_login, sizeof no_login);
-    struct dk_event e = {.type = DK_EV_REPLY, .slot = t->slot, .status = status};
+    struct dk_event e = {
+        .type = DK_EV_REPLY, .slot = t->slot, .status = status, .wall_ms = nl_clock_wall_ms()};
     e.text = no_login[0] != '\0' ? no_login : NULL;
-    e.lacks = t->sink == DK_SINK_COUNT && (t->counted[DK_STDOUT] < d->out[DK_STDOUT].taken ||
-                                           t->counted[DK_STDERR] < d->out[DK_STDERR].taken);
+    for (int i = 0; i < DK_N_STREAMS && compares(t); i++) {
+        enum dk_log log = dk_place_is(&t->places[i], &d->out[i].last);
+        e.log = log > e.log ? log : e.log;
+    }
     struct nl_buf body = t->body;
     nl_buf_init(&t->body, 0);
     if (t->bad) {
@@ -501,10 +513,12 @@ int dk_drive(const Nodelink__V1__DockerJob *job, struct dk_op *op, int signal_fd
     struct driver d = {
         .op = op, .socket = job->socket, .signal_fd = signal_fd, .output_ms = job->output_ms};
     const uint64_t offsets[] = {job->stdout_offset, job->stderr_offset};
+    const ProtobufCBinaryData *const last[] = {&job->stdout_last, &job->stderr_last};
     d.reads = job->input;
     d.duplex.fd = -1;
     for (int i = 0; i < DK_N_STREAMS; i++) {
-        d.out[i] = (struct output){.fd = STDOUT_FILENO + i, .taken = offsets[i]};
+        d.out[i].fd = STDOUT_FILENO + i;
+        dk_last_init(&d.out[i].last, offsets[i], last[i]->data, last[i]->len);
         nl_buf_init(&d.out[i].pending, 0);
         fcntl(d.out[i].fd, F_SETFL, fcntl(d.out[i].fd, F_GETFL) | O_NONBLOCK);
     }

@@ -13,6 +13,7 @@
 #define DK_ID_SIZE 80
 #define DK_NAME_SIZE 256
 #define DK_TEXT_SIZE 320
+#define DK_TIME_SIZE 48
 
 // ---- requests; owned texts, NULL: no memory --------------------------------
 
@@ -48,8 +49,9 @@ struct dk_container {
     char id[DK_ID_SIZE], name[DK_NAME_SIZE], image[DK_ID_SIZE], status[24], error[DK_TEXT_SIZE];
     int32_t exit_code;
     bool running, oom_killed, tty;
-    bool log_bounded;     // its log may lack its beginning, or may not be readable
-    uint64_t started_ms;  // wall clock, whole seconds; 0: never, or not understood
+    bool log_bounded;                  // its log may lack its beginning, or may not be readable
+    char started[DK_TIME_SIZE];        // as the engine writes it: another one after each start
+    uint64_t started_ms, finished_ms;  // wall clock; 0: never, or not understood
 };
 bool dk_json_container(const uint8_t *data, size_t len, struct dk_container *ret);
 

@@ -81,14 +81,25 @@ bool dk_json_image_id(const uint8_t *data, size_t len, char out[DK_ID_SIZE]) {
     return out[0] != '\0';
 }
 
-// "2026-12-17T15:21:25.123456789Z"
+// How much later than UTC a clock is whose times end with "+01:00".
+static int zone_seconds(const char *text) {
+    const char *sign = text + strcspn(text, "+-");
+    unsigned hours = 0, minutes = 0;
+    bool ok = *sign != '\0' && sscanf(sign + 1, "%2u:%2u", &hours, &minutes) == 2;
+    int seconds = ok ? (int)(hours * 3600 + minutes * 60) : 0;
+    return *sign == '-' ? -seconds : seconds;
+}
+
+// "2026-12-17T15:21:25.123456789Z"; Podman's are in its host's time zone.
 static uint64_t time_of(json_t *value) {
     const char *text = json_string_value(value);
     struct tm tm = {0};
     const char *rest = text != NULL ? strptime(text, "%Y-%m-%dT%H:%M:%S", &tm) : NULL;
-    time_t seconds = rest != NULL && (*rest == '.' || *rest == 'Z') ? timegm(&tm) : 0;
+    bool ok = rest != NULL && *rest != '\0' && strchr(".Z+-", *rest) != NULL;
+    time_t seconds = ok ? timegm(&tm) - zone_seconds(rest) : 0;
+    bool fraction = seconds > 0 && *rest == '.';
     uint64_t ms = 0;
-    for (unsigned unit = 100; seconds > 0 && *rest != 'Z' && unit > 0; unit /= 10) {
+    for (unsigned unit = 100; fraction && unit > 0; unit /= 10) {
         rest++;  // behind the '.', or a digit
         if (*rest < '0' || *rest > '9') {
             break;
@@ -119,7 +130,9 @@ bool dk_json_container(const uint8_t *data, size_t len, struct dk_container *ret
     ret->exit_code = (int32_t)json_integer_value(json_object_get(state, "ExitCode"));
     ret->running = json_is_true(json_object_get(state, "Running"));
     ret->oom_killed = json_is_true(json_object_get(state, "OOMKilled"));
+    copy_text(ret->started, sizeof ret->started, json_object_get(state, "StartedAt"));
     ret->started_ms = time_of(json_object_get(state, "StartedAt"));
+    ret->finished_ms = time_of(json_object_get(state, "FinishedAt"));
     ret->tty = json_is_true(json_object_get(json_object_get(value, "Config"), "Tty"));
     ret->log_bounded =
         log_bounded(json_object_get(json_object_get(value, "HostConfig"), "LogConfig"));

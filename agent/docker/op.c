@@ -76,6 +76,10 @@ void dk_since_last(struct dk_op *op) {
     op->actions[op->last - 1].since_last = true;
 }
 
+void dk_until_last(struct dk_op *op) {
+    op->actions[op->last - 1].until_last = true;
+}
+
 void dk_both_ways(struct dk_op *op) {
     op->actions[op->last - 1].both_ways = true;
 }

@@ -16,16 +16,19 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "agent/docker/last.h"
+
 // Two requests may be under way: the one that output comes from, and another.
 enum dk_slot { DK_CONTROL, DK_STREAM, DK_N_SLOTS };
 
 // Where the body of an answer goes; one that refuses (400 and up) is always given whole.
 enum dk_sink {
-    DK_SINK_BODY,   // collected
-    DK_SINK_MUX,    // taken apart, to stdout and stderr
-    DK_SINK_RAW,    // to stdout
-    DK_SINK_LINES,  // DK_EV_LINE for each
-    DK_SINK_COUNT,  // taken apart, and only its length is looked at: DK_EV_REPLY's `lacks`
+    DK_SINK_BODY,       // collected
+    DK_SINK_MUX,        // taken apart, to stdout and stderr
+    DK_SINK_RAW,        // to stdout
+    DK_SINK_LINES,      // DK_EV_LINE for each
+    DK_SINK_COUNT,      // taken apart, and only compared with what went out: DK_EV_REPLY's `log`
+    DK_SINK_COUNT_RAW,  // compared, too, with stdout
 };
 
 enum dk_event_type {
@@ -49,13 +52,14 @@ struct dk_event {
     int status;
     const uint8_t *data;
     size_t len;
-    bool lacks;  // of what was counted: of a stream there is less than went out already
+    enum dk_log log;  // of what was compared: whether what went out already is in it
     struct dk_size size;
+    uint64_t wall_ms;  // of a REPLY: when it was there, by the wall clock
     const char *text;  // of a REPLY: why no login went along; NULL: it did, or none was wanted
 };
 
 enum dk_action_type {
-    DK_DO_REQUEST,  // slot, sink, method, path, body (or NULL), from_start, since_last, both_ways
+    DK_DO_REQUEST,  // slot, sink, method, path, body (or NULL), and the flags below
     DK_DO_ABORT,    // slot: no event comes of it any more
     DK_DO_TIMER,    // ms; one timer, the last one counts
     DK_DO_OUTPUT,   // data, len: to stdout
@@ -72,6 +76,7 @@ struct dk_action {
     char *registry;     // owned; the host's login there goes along; NULL: none is wanted
     bool from_start;    // its bytes are the output from its beginning: what went out is skipped
     bool since_last;    // the path gets the time of the last output as `since`
+    bool until_last;    // the same as `until`, and a bit for a log that is behind
     bool both_ways;     // a POST whose connection takes standard input from then on
     uint64_t ms;
     uint8_t *data;  // owned

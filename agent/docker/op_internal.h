@@ -62,17 +62,21 @@ struct dk_op {
     char id[DK_ID_SIZE];  // of the container, or the exec
     unsigned tries;
     bool pulled, pull_failed, conflict;
-    bool start_sent, started;  // of a run's container, of an exec
-    bool start_unknown;        // the engine went away over it
+    bool start_sent, started;  // of a run's container, of an exec; sent: of `docker start`, too
+    char started_before[DK_TIME_SIZE];  // when its container had been started last
+    bool start_unknown;                 // the engine went away over it
     bool stop_sent;
     uint64_t unread_at_ms;  // then the rest of a stopped container's output is left
     bool unread;
-    bool stream_over;  // before the start was answered
-    bool gap;          // the stream of its output was broken: its log has the rest
-    bool follow;       // the log that is measured
-    bool log_cut;      // what had gone out was no longer in it
-    bool log_closed;   // it can't be read
-    bool no_local;     // the engine has no such log driver
+    bool stream_over;                    // before the start was answered
+    uint64_t stream_end_ms, inspect_ms;  // wall clock, of an output that ended; op's, when asked
+    bool gap;         // the stream of its output was broken: its log has the rest
+    bool follow;      // the log that is measured
+    bool log_cut;     // what had gone out was no longer in it
+    bool log_closed;  // it can't be read
+    bool log_read;    // of `docker logs`: some of it may have gone out
+    bool lines_missing;
+    bool no_local;  // the engine has no such log driver
     bool discarding, tty;
     size_t leftover;
     bool leftover_failed;
@@ -104,6 +108,7 @@ __attribute__((format(printf, 6, 7))) void dk_request(struct dk_op *op, enum dk_
 // Of the request that was pushed last.
 void dk_from_start(struct dk_op *op);
 void dk_since_last(struct dk_op *op);
+void dk_until_last(struct dk_op *op);
 void dk_both_ways(struct dk_op *op);
 void dk_abort(struct dk_op *op, enum dk_slot slot);
 void dk_timer(struct dk_op *op, uint64_t ms);

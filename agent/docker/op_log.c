@@ -18,19 +18,24 @@ static void read_log(struct dk_op *op, bool follow) {
 
 void dk_find_rest(struct dk_op *op, bool follow) {
     op->gap = true;
-    if (!op->container.log_bounded || op->log_cut) {
+    // An engine that was killed takes along what it had not logged yet, of any log.
+    if ((!op->container.log_bounded && !op->engine_lost) || op->log_cut) {
         read_log(op, follow);
         return;
     }
     op->step = STEP_MEASURE;
     op->follow = follow;
+    // What was said later doesn't count: it would make up for what was cut.
     dk_request(op, DK_STREAM, DK_SINK_COUNT, "GET", NULL,
                "/containers/%s/logs?stdout=1&stderr=1&follow=0", op->id);
+    dk_until_last(op);
 }
 
 bool dk_measured(struct dk_op *op, const struct dk_event *e) {
     op->log_closed = e->status >= 400;
-    op->log_cut = !op->log_closed && e->lacks;
+    // A line that an engine had not logged yet went with it; else it comes.
+    op->log_cut =
+        !op->log_closed && (e->log == DK_LOG_CUT || (e->log == DK_LOG_BEHIND && op->engine_lost));
     if (!op->log_closed) {
         read_log(op, op->follow);
     } else if (op->follow) {
@@ -46,7 +51,7 @@ void dk_say_what_is_missing(struct dk_op *op) {
     const char *what = op->log_closed ? "what it said while nobody listened is lost: its log "
                                         "driver does not let it be read"
                        : op->log_cut  ? "some of what it said while nobody listened may be "
-                                        "missing: its log had been cut to its size"
+                                        "missing: its log no longer had all that was said before"
                                       : "";
     size_t len = strlen(op->reason);
     snprintf(op->reason + len, sizeof op->reason - len, "%s%s",

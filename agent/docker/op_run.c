@@ -7,7 +7,12 @@
 #include "agent/docker/op_pull.h"
 #include "common/base/crypto.h"
 
-enum { FIND_AGAIN_MAX = 10, AFTER_STOP_MS = 3000 };
+enum {
+    FIND_AGAIN_MAX = 10,
+    AFTER_STOP_MS = 3000,
+    ENGINE_START_MS = 500,   // no engine answers sooner after the death of the one before
+    END_OF_OUTPUT_MS = 100,  // an end is noted so much later than that of the output, at most
+};
 
 static const Nodelink__V1__DockerRun *run_of(const struct dk_op *op) {
     return op->operation->run;
@@ -71,6 +76,7 @@ static void attach(struct dk_op *op) {
 
 static void inspect(struct dk_op *op) {
     op->step = STEP_INSPECT;
+    op->inspect_ms = op->now_ms;
     dk_request(op, DK_CONTROL, DK_SINK_BODY, "GET", NULL, "/containers/%s/json", op->id);
 }
 
@@ -294,11 +300,28 @@ static bool never_ran(const struct dk_container *c) {
             (strcmp(c->status, "dead") == 0 || strcmp(c->status, "removing") == 0));
 }
 
+// The output of an engine that is killed ends as one that is whole does. Where systemd holds its
+// socket nothing else breaks: the next engine answers, late. By then it has ended the container, or
+// it runs on.
+static void look_for_another_engine(struct dk_op *op) {
+    const struct dk_container *c = &op->container;
+    bool late = op->now_ms >= op->inspect_ms + ENGINE_START_MS;
+    bool ended_later = c->finished_ms > op->stream_end_ms + END_OF_OUTPUT_MS;
+    if (op->stream_end_ms != 0 && late && (c->running || ended_later)) {
+        op->engine_lost = op->gap = true;
+    }
+    op->stream_end_ms = 0;
+}
+
 static void on_inspected(struct dk_op *op, const struct dk_event *e) {
+    bool known = e->status < 400 && dk_json_container(e->data, e->len, &op->container);
+    if (known) {
+        look_for_another_engine(op);
+    }
     if (e->status == 404) {
         dk_finish(op, KIND(LOST), 0,
                   "its container is gone, and with it how it ended: was it removed by hand?");
-    } else if (e->status >= 400 || !dk_json_container(e->data, e->len, &op->container)) {
+    } else if (!known) {
         dk_finish(op, KIND(LOST), 0, "the engine can't say how the container is (%d)", e->status);
     } else if (never_ran(&op->container)) {
         on_only_created(op);
@@ -316,6 +339,8 @@ static void on_inspected(struct dk_op *op, const struct dk_event *e) {
 }
 
 static void on_stream_end(struct dk_op *op, const struct dk_event *e) {
+    bool is_output = op->step == STEP_FOLLOW || op->step == STEP_START;
+    op->stream_end_ms = is_output ? e->wall_ms : 0;
     if (e->status == 409 && op->step == STEP_FOLLOW && op->log_closed) {
         dk_timer(op, PAUSE_MS);  // paused: nobody may listen now
     } else if (e->status >= 400 && (op->step == STEP_FOLLOW || op->step == STEP_FINAL)) {

@@ -6,8 +6,8 @@
 #include "agent/docker/op_internal.h"
 #include "common/docker/validate.h"
 
-// Asked again when the answer was lost: a second start, stop or pause changes nothing. A second
-// signal or restart would.
+// Asked again when the answer was lost: a second stop or pause changes nothing, and a second start
+// is looked into before. A second signal or restart would.
 static bool repeatable(const struct dk_op *op) {
     switch (op->operation->operation_case) {
         case OPERATION(KILL):
@@ -33,6 +33,51 @@ static void post_timed(struct dk_op *op, const char *verb, uint64_t timeout_ms) 
     }
 }
 
+// A container that ended meanwhile would run a second time: when it was started last tells whether
+// the start that nobody answered was done. By its id, since another one may get the name.
+static void look_before_start(struct dk_op *op) {
+    op->step = STEP_INSPECT;
+    dk_request(op, DK_CONTROL, DK_SINK_BODY, "GET", NULL, "/containers/%s/json",
+               op->id[0] != '\0' ? op->id : nl_docker_subject(op->operation));
+}
+
+static void start(struct dk_op *op) {
+    op->step = STEP_ASKED;
+    if (!op->start_sent) {
+        memcpy(op->id, op->container.id, sizeof op->id);
+        memcpy(op->started_before, op->container.started, sizeof op->started_before);
+    }
+    op->start_sent = true;
+    dk_request(op, DK_CONTROL, DK_SINK_BODY, "POST", NULL, "/containers/%s/start", op->id);
+}
+
+static void was_started(struct dk_op *op) {
+    const struct dk_container *c = &op->container;
+    dk_keep_container(op, "", nl_docker_subject(op->operation));
+    if (c->running) {
+        dk_finish(op, KIND(EXITED), 0, "%s", "");
+    } else {
+        dk_finish(op, KIND(EXITED), 0,
+                  "it was started, then the Docker engine went away; it has ended, with exit code "
+                  "%d, and was not started again",
+                  c->exit_code);
+    }
+}
+
+static void on_looked(struct dk_op *op, const struct dk_event *e) {
+    if (e->status >= 400 && !op->start_sent) {
+        dk_refused(op, e);
+    } else if (e->status >= 400 || !dk_json_container(e->data, e->len, &op->container)) {
+        dk_finish(op, op->start_sent ? KIND(LOST) : KIND(NOT_STARTED), 0,
+                  "the engine can't say how the container is (%d)%s", e->status,
+                  op->start_sent ? ", so whether it was started is not known" : "");
+    } else if (op->start_sent && strcmp(op->container.started, op->started_before) != 0) {
+        was_started(op);
+    } else {
+        start(op);
+    }
+}
+
 static void ask_list(struct dk_op *op, const char *what, bool all, char *const *filters, size_t n) {
     char *json = dk_json_filters(filters, n), *escaped = dk_escape(json);
     dk_request(op, DK_CONTROL, DK_SINK_BODY, "GET", NULL, "/%s/json?all=%d&filters=%s", what, all,
@@ -46,6 +91,9 @@ static void ready(struct dk_op *op) {
     char *signal;
     op->step = STEP_ASKED;
     switch (o->operation_case) {
+        case OPERATION(START):
+            look_before_start(op);
+            break;
         case OPERATION(STOP):
             post_timed(op, "stop", o->stop->timeout_ms);
             break;
@@ -72,7 +120,7 @@ static void ready(struct dk_op *op) {
         case OPERATION(IMAGES):
             ask_list(op, "images", o->images->all, o->images->filters, o->images->n_filters);
             break;
-        default:  // start, pause, unpause
+        default:  // pause, unpause
             post(op, nl_docker_verb(o));
             break;
     }
@@ -120,7 +168,9 @@ static bool done_before(const struct dk_op *op, const struct dk_event *e) {
 }
 
 static void reply(struct dk_op *op, const struct dk_event *e) {
-    if (e->status >= 400 && !done_before(op, e)) {
+    if (op->step == STEP_INSPECT) {
+        on_looked(op, e);
+    } else if (e->status >= 400 && !done_before(op, e)) {
         dk_refused(op, e);
     } else if (prints(op)) {
         print(op, e);
@@ -137,6 +187,10 @@ static bool broken(struct dk_op *op) {
 
 // The engine goes on with what it was told; only the wait for it ends.
 static void cancel(struct dk_op *op) {
+    if (op->operation->operation_case == OPERATION(START) && !op->start_sent) {
+        dk_finish(op, KIND(NOT_STARTED), 0, "cancelled before the container was started");
+        return;
+    }
     dk_finish(op, KIND(LOST), 0, "cancelled while the engine was at it");
 }
 

@@ -35,10 +35,10 @@ static bool from_the_end(const struct dk_op *op) {
     return logs_of(op)->tail > 0 || logs_of(op)->only_new;
 }
 
-static void read_logs(struct dk_op *op, bool follow) {
+static void request_log(struct dk_op *op, enum dk_sink sink, bool follow) {
     const Nodelink__V1__DockerLogs *logs = logs_of(op);
     char since[48] = "", until[48] = "", tail[32] = "", number[40];
-    if (logs->since_ms > 0 && !logs->only_new) {
+    if (logs->since_ms > 0 && !logs->only_new && !op->log_cut) {
         time_of(number, logs->since_ms);
         snprintf(since, sizeof since, "&since=%s", number);
     }
@@ -51,19 +51,59 @@ static void read_logs(struct dk_op *op, bool follow) {
     } else if (logs->tail > 0) {
         snprintf(tail, sizeof tail, "&tail=%llu", (unsigned long long)logs->tail);
     }
-    op->step = follow ? STEP_FOLLOW : STEP_FINAL;
     // By its id: another container may get the name meanwhile.
-    dk_request(op, DK_STREAM, op->tty ? DK_SINK_RAW : DK_SINK_MUX, "GET", NULL,
+    dk_request(op, DK_STREAM, sink, "GET", NULL,
                "/containers/%s/logs?stdout=1&stderr=1&follow=%d&timestamps=%d%s%s%s", op->id,
                follow, logs->timestamps, since, until, tail);
-    dk_from_start(op);
+}
+
+static void read_logs(struct dk_op *op, bool follow) {
+    op->step = follow ? STEP_FOLLOW : STEP_FINAL;
+    op->log_read = true;
+    request_log(op, op->tty ? DK_SINK_RAW : DK_SINK_MUX, follow);
+    if (op->log_cut) {
+        dk_since_last(op);
+    } else {
+        dk_from_start(op);
+    }
+}
+
+// What went out is skipped, so it has to be there still.
+static void read_on(struct dk_op *op, bool follow) {
+    if (!op->log_read || !op->container.log_bounded || op->log_cut) {
+        read_logs(op, follow);
+        return;
+    }
+    op->step = STEP_MEASURE;
+    op->follow = follow;
+    request_log(op, op->tty ? DK_SINK_COUNT_RAW : DK_SINK_COUNT, false);
+    if (logs_of(op)->until_ms == 0) {
+        dk_until_last(op);
+    }
+}
+
+static void logs_measured(struct dk_op *op, const struct dk_event *e) {
+    bool to_its_end = logs_of(op)->follow && !op->follow;  // it was heard until now
+    op->log_cut = e->log != DK_LOG_WHOLE;
+    op->lines_missing = op->lines_missing || (op->log_cut && !to_its_end);
+    read_logs(op, op->follow);
+}
+
+static void logs_ended(struct dk_op *op) {
+    if (op->lines_missing) {
+        dk_finish(op, KIND(EXITED), 1,
+                  "lines may be missing: the Docker engine went away, and when it was back the log "
+                  "no longer had all that was read before; it was read on by its time");
+    } else {
+        ended(op);
+    }
 }
 
 static void logs_reply(struct dk_op *op, const struct dk_event *e) {
-    bool gone = e->status == 404 || e->status == 409;
-    if (gone && op->step == STEP_FINAL && logs_of(op)->follow) {
-        ended(op);  // removed with its end, as with `--rm`: what was followed is what there is
-    } else if (e->status >= 400) {
+    // With its end, as with `--rm`: what was followed is what there is.
+    bool last = op->step == STEP_FINAL || (op->step == STEP_MEASURE && !op->follow);
+    bool removed = (e->status == 404 || e->status == 409) && last && logs_of(op)->follow;
+    if (e->status >= 400 && !removed) {
         dk_refused(op, e);
     } else if (op->step == STEP_INSPECT) {
         if (!dk_json_container(e->data, e->len, &op->container)) {
@@ -74,11 +114,13 @@ static void logs_reply(struct dk_op *op, const struct dk_event *e) {
         if (op->id[0] == '\0') {
             memcpy(op->id, op->container.id, sizeof op->id);
         }
-        read_logs(op, logs_of(op)->follow);
+        read_on(op, logs_of(op)->follow);
+    } else if (op->step == STEP_MEASURE && !removed) {
+        logs_measured(op, e);
     } else if (op->step == STEP_FOLLOW && !from_the_end(op)) {
-        read_logs(op, false);  // the end of a log is not always told to who follows it
+        read_on(op, false);  // the end of a log is not always told to who follows it
     } else {
-        ended(op);
+        logs_ended(op);
     }
 }
 

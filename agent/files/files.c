@@ -2,10 +2,8 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <grp.h>
 #include <inttypes.h>
 #include <poll.h>
-#include <pwd.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -18,6 +16,7 @@
 #include "common/base/json_text.h"
 #include "common/base/text.h"
 #include "common/base/value.h"
+#include "common/tree/asked.h"
 #include "common/tree/part.h"
 #include "common/tree/sink.h"
 #include "common/tree/source.h"
@@ -89,34 +88,9 @@ static void tell(const struct nl_tree_sink *sink) {
     }
 }
 
-// "user", "user:group", ":group"; names or numbers.
-static bool take_owner(char *text, struct nl_tree_sink_options *o) {
-    char *colon = strchr(text, ':');
-    uint64_t number = 0;
-    if (colon != NULL) {
-        *colon = '\0';
-    }
-    if (*text != '\0') {
-        const struct passwd *user = getpwnam(text);
-        if (user == NULL && nl_parse_u64(text, &number) != NL_OK) {
-            return false;
-        }
-        o->uid = user != NULL ? user->pw_uid : (uid_t)number;
-    }
-    if (colon != NULL && colon[1] != '\0') {
-        const struct group *group = getgrnam(colon + 1);
-        if (group == NULL && nl_parse_u64(colon + 1, &number) != NL_OK) {
-            return false;
-        }
-        o->gid = group != NULL ? group->gr_gid : (gid_t)number;
-    }
-    return true;
-}
-
 // Returns the place of the first operand; 0: wrong; -1: that was said.
 static int take_flags(int argc, char **argv, struct nl_tree_sink_options *o) {
     for (int i = 0; i < argc; i++) {
-        char *end = NULL;
         if (strcmp(argv[i], "--") == 0) {
             return i + 1;
         }
@@ -136,10 +110,10 @@ static int take_flags(int argc, char **argv, struct nl_tree_sink_options *o) {
                 return 0;
             }
         } else if (strcmp(argv[i], "--mode") == 0 && i + 1 < argc) {
-            o->mode = (mode_t)strtoul(argv[++i], &end, 8);
             o->set_mode = true;
-            if (*end != '\0' || o->mode > 07777) {
-                return 0;
+            if (!nl_tree_parse_mode(argv[++i], &o->mode)) {
+                fprintf(stderr, "mode: '%s' is not octal, as 0644 is\n", argv[i]);
+                return -1;
             }
         } else if (strcmp(argv[i], "--key") == 0 && i + 1 < argc) {
             o->key = argv[++i];
@@ -148,9 +122,8 @@ static int take_flags(int argc, char **argv, struct nl_tree_sink_options *o) {
                 return 0;
             }
         } else if (strcmp(argv[i], "--owner") == 0 && i + 1 < argc) {
-            char *owner = argv[++i];
-            if (!take_owner(owner, o)) {
-                fprintf(stderr, "there is no user or group %s here\n", owner);
+            if (!nl_tree_parse_owner(argv[++i], &o->uid, &o->gid)) {
+                fprintf(stderr, "there is no user or group %s here\n", argv[i]);
                 return -1;
             }
         } else {

@@ -16,6 +16,7 @@
 #include "common/base/tls_make.h"
 #include "common/base/tls_root.h"
 #include "common/base/unit.h"
+#include "common/proto/names.h"
 #include "common/rpc/ask.h"
 
 enum { FETCH_MS = 5000, NAME_SIZE = 129, SERVERS_MAX = 64, GRPC_PORT = 7000 };
@@ -183,6 +184,33 @@ static Nodelink__V1__JoinReply *ask(const struct join *j) {
     return (Nodelink__V1__JoinReply *)answer.reply;
 }
 
+// The node that let it join may sign no certificates where others do. If none does, the host has
+// none.
+static void ask_others(const struct join *j, Nodelink__V1__JoinReply *joined) {
+    const struct nl_rpc_tls tls = {.ca_file = j->files.ca,
+                                   .server_name = j->root.any_node ? NL_TLS_ANY_NODE : NULL};
+    const struct nl_rpc_metadata metadata[] = {{NL_METADATA_AGENT_ID, joined->agent_id},
+                                               {NL_METADATA_AGENT_TOKEN, j->secret},
+                                               {NULL, NULL}};
+    Nodelink__V1__RenewRequest request = NODELINK__V1__RENEW_REQUEST__INIT;
+    struct nl_rpc_answer answer;
+    request.csr = (ProtobufCBinaryData){strlen(j->request), (uint8_t *)j->request};
+    const struct nl_rpc_ask call = {.servers = joined->servers,
+                                    .n_servers = joined->n_servers,
+                                    .tls = &tls,
+                                    .service = &nodelink__v1__join_service__descriptor,
+                                    .method = "Renew",
+                                    .request = &request.base,
+                                    .metadata = metadata};
+    if (nl_rpc_ask(&call, &answer)) {
+        Nodelink__V1__RenewReply *renewed = (Nodelink__V1__RenewReply *)answer.reply;
+        char *none = joined->certificate;
+        joined->certificate = renewed->certificate;
+        renewed->certificate = none;
+    }
+    nl_rpc_message_free(answer.reply);
+}
+
 // ---- the host ------------------------------------------------------------------
 
 static bool is_named(const struct join *j, const char *server) {
@@ -298,6 +326,9 @@ static int join(struct join *j) {
     Nodelink__V1__JoinReply *reply = rc == 0 ? ask(j) : NULL;
     if (reply == NULL) {
         return 1;
+    }
+    if (j->request != NULL && reply->certificate[0] == '\0') {
+        ask_others(j, reply);
     }
     rc = write_certificate(j, reply);
     rc = rc == 0 ? write_settings(j, reply) : rc;

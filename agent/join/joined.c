@@ -5,9 +5,43 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "agent/link/state_dir.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
 #include "common/proto/names.h"
+
+// The settings are as old as the host; the agent has learned since where the nodes are. The last
+// one that it was connected to comes first.
+static int find_servers(struct nl_joined *host) {
+    const struct nl_link_settings *s = &host->settings;
+    const struct nl_link_dir dir = {.path = s->state_dir, .lock_fd = -1};
+    struct nl_link_cache cache = {0};
+    struct nl_config_list list = {0};
+    struct nl_config_error error;
+    if (nl_link_server_list(s, &list, &error) != NL_OK) {
+        return nl_join_fail(1, "%s", error.text);
+    }
+    if (!s->servers_only) {
+        nl_link_dir_load_cache(&dir, &cache);
+    }
+    int rv = nl_link_servers_init(&host->known, s->agent_id);
+    if (rv == NL_OK) {
+        nl_link_servers_set_configured(&host->known,
+                                       (struct nl_link_strings){list.items, list.count}, NULL);
+        nl_link_servers_set_learned(&host->known,
+                                    (struct nl_link_strings){cache.servers, cache.count}, NULL);
+    }
+    for (size_t i = 0; i < host->known.count; i++) {
+        char *address = host->known.items[i].address;
+        bool first = cache.last_good != NULL && strcmp(address, cache.last_good) == 0;
+        host->servers[i] = first ? host->servers[0] : address;
+        host->servers[0] = first ? address : host->servers[0];
+    }
+    host->n_servers = host->known.count;
+    nl_link_cache_close(&cache);
+    nl_link_server_list_close(&list);
+    return rv == NL_OK ? 0 : nl_join_fail(1, "no memory");
+}
 
 static int open_host(struct nl_joined *host, const char *by_hand) {
     struct nl_config_error error;
@@ -19,7 +53,7 @@ static int open_host(struct nl_joined *host, const char *by_hand) {
         return nl_join_fail(1, "%s. Is this host an agent?", error.text);
     }
     return strcmp(host->settings.token_file, host->files.token) == 0
-               ? 0
+               ? find_servers(host)
                : nl_join_fail(1, "%s was not written by `nodelink-agent join`: %s %s",
                               host->files.conf, by_hand, host->settings.agent_id);
 }
@@ -40,6 +74,7 @@ int nl_joined_main(int argc, char **argv, const struct nl_config_key *flags, con
              : argi < argc ? nl_join_fail(2, "what is '%s'?", argv[argi])
                            : open_host(&host, by_hand);
     rc = rc == 0 ? run(&host) : rc;
+    nl_link_servers_close(&host.known);
     nl_link_settings_close(&host.settings);
     nl_join_files_close(&host.files);
     nl_config_close(flags, &host);
@@ -59,8 +94,8 @@ bool nl_joined_ask(const struct nl_joined *host, const struct nl_rpc_tls *tls, c
     }
     const struct nl_rpc_metadata metadata[] = {
         {NL_METADATA_AGENT_ID, s->agent_id}, {NL_METADATA_AGENT_TOKEN, token}, {NULL, NULL}};
-    const struct nl_rpc_ask call = {.servers = s->servers.items,
-                                    .n_servers = s->servers.count,
+    const struct nl_rpc_ask call = {.servers = host->servers,
+                                    .n_servers = host->n_servers,
                                     .tls = s->insecure ? NULL : tls,
                                     .service = &nodelink__v1__join_service__descriptor,
                                     .method = method,

@@ -6,6 +6,7 @@
 #include <stddef.h>
 
 #include "agent/join/files.h"
+#include "agent/link/core/servers.h"
 #include "agent/link/settings.h"
 #include "common/rpc/ask.h"
 
@@ -14,6 +15,10 @@ struct nl_joined {
     bool if_due;  // `renew`: only if it is time
     struct nl_join_files files;
     struct nl_link_settings settings;
+    // Whom to ask, in turn: those that the agent itself would connect to. Borrowed from `known`.
+    char *servers[NL_LINK_SERVERS_MAX];
+    size_t n_servers;
+    struct nl_link_servers known;
 };
 
 #define NL_JOINED_DIR                                                                    \

@@ -8,6 +8,7 @@
 #include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
+#include "common/base/tls_again.h"
 #include "common/base/tls_root.h"
 #include "common/base/tls_trust.h"
 
@@ -49,9 +50,31 @@ static int add_settings(const struct nl_joined *host) {
     return rv;
 }
 
+static bool is_valid_now(const char *pem) {
+    uint64_t from_s, until_s, now_s = nl_clock_wall_ms() / 1000;
+    return nl_tls_turn_times(pem, now_s, &from_s, &until_s) && from_s <= now_s && now_s < until_s;
+}
+
+// A node may sign by a clock that is wrong.
+static bool is_worse(const struct nl_joined *host, const char *certificate) {
+    char *old = NULL;
+    size_t len;
+    bool is = !is_valid_now(certificate) &&
+              nl_fs_read(host->files.cert, FILE_BYTES_MAX, &old, &len) == NL_OK &&
+              is_valid_now(old);
+    free(old);
+    return is;
+}
+
 // The key stays, so one file changes, at once: the agent can't find a pair that doesn't fit.
 static int take(const struct nl_joined *host, const char *certificate) {
     const char *bad = host->files.cert;
+    if (is_worse(host, certificate)) {
+        return nl_join_fail(1,
+                            "agent %s keeps its certificate: the new one is not valid now. The "
+                            "clock of this host or of the node that signed it is wrong",
+                            host->settings.agent_id);
+    }
     int rv = nl_fs_write_atomic(bad, certificate, strlen(certificate), 0600);
     bool is_first = host->settings.tls_cert_file == NULL;
     if (rv == NL_OK && is_first) {
@@ -89,29 +112,41 @@ static int renew_certificate(struct nl_joined *host) {
 
 // ---- the cluster's CA ------------------------------------------------------------
 
-// What the first node that answers shows; owned. Each host begins with another one.
-static char *shown_by_nodes(const struct nl_config_list *servers) {
+struct trust {
+    char *mine;       // owned; NULL: the file is not one that `join` has written
+    char *next;       // owned; NULL: nothing new, as far as is known
+    char alone[500];  // why no node could be asked; or ""
+};
+
+// What the first node that answers shows; owned. NULL: `why` not. Each host begins with another
+// one.
+static char *shown_by_nodes(const struct nl_joined *host, char *why, size_t size) {
     char text[200], *shown = NULL;
-    size_t first = (size_t)(nl_clock_mono_ms() % (servers->count > 0 ? servers->count : 1));
-    for (size_t i = 0; shown == NULL && i < servers->count; i++) {
-        shown = nl_tls_root_shown(servers->items[(first + i) % servers->count], LOOK_MS, text,
-                                  sizeof text);
+    size_t n = host->n_servers, first = (size_t)(nl_clock_mono_ms() % (n > 0 ? n : 1));
+    for (size_t i = 0; shown == NULL && i < n; i++) {
+        const char *server = host->servers[(first + i) % n];
+        shown = nl_tls_root_shown(server, LOOK_MS, text, sizeof text);
+        if (shown == NULL) {
+            snprintf(why, size, "%.280s %s", server, text);
+        }
     }
     return shown;
 }
 
-// NULL: nothing new, or the file is not one that `join` has written. Both are owned.
-static char *next_trust(const struct nl_joined *host, char **ret_mine) {
+static void look_at_trust(const struct nl_joined *host, struct trust *ret) {
     size_t len;
     const char *file = host->settings.tls_ca_file;
+    *ret = (struct trust){0};
     if (file == NULL || strcmp(file, host->files.ca) != 0 ||
-        nl_fs_read(file, FILE_BYTES_MAX, ret_mine, &len) != NL_OK) {
-        return NULL;
+        nl_fs_read(file, FILE_BYTES_MAX, &ret->mine, &len) != NL_OK) {
+        return;
     }
-    char *shown = shown_by_nodes(&host->settings.servers);
-    char *next = shown != NULL ? nl_tls_trust_next(*ret_mine, shown) : NULL;
+    char *shown = shown_by_nodes(host, ret->alone, sizeof ret->alone);
+    if (shown != NULL) {
+        ret->alone[0] = '\0';
+        ret->next = nl_tls_trust_next(ret->mine, shown);
+    }
     free(shown);
-    return next;
 }
 
 static bool has_own_certificate(const struct nl_joined *host) {
@@ -119,11 +154,12 @@ static bool has_own_certificate(const struct nl_joined *host) {
     return file != NULL && strcmp(file, host->files.cert) == 0;
 }
 
-static bool is_outdated(const struct nl_joined *host, const char *mine, const char *next) {
+static bool is_outdated(const struct nl_joined *host, const struct trust *t) {
     char *cert = NULL;
     size_t len;
-    bool is = mine != NULL && nl_fs_read(host->files.cert, FILE_BYTES_MAX, &cert, &len) == NL_OK &&
-              nl_tls_trust_outdates(mine, next != NULL ? next : mine, cert);
+    bool is = t->mine != NULL &&
+              nl_fs_read(host->files.cert, FILE_BYTES_MAX, &cert, &len) == NL_OK &&
+              nl_tls_trust_outdates(t->mine, t->next != NULL ? t->next : t->mine, cert);
     free(cert);
     return is;
 }
@@ -131,29 +167,37 @@ static bool is_outdated(const struct nl_joined *host, const char *mine, const ch
 // ---- together --------------------------------------------------------------------
 
 // The certificate first: what was trusted before says whose it was.
-static int renew_both(struct nl_joined *host, const char *mine, const char *next) {
-    bool wanted = !host->if_due ||
-                  (has_own_certificate(host) && (is_outdated(host, mine, next) ||
-                                                 nl_link_renewal_due_in(host->files.cert) == 0));
+static int renew_both(struct nl_joined *host, const struct trust *t) {
+    bool wanted =
+        !host->if_due || (has_own_certificate(host) &&
+                          (is_outdated(host, t) || nl_link_renewal_due_in(host->files.cert) == 0));
     int rc = wanted ? renew_certificate(host) : 0;
-    int rv = rc == 0 && next != NULL ? nl_fs_write_atomic(host->files.ca, next, strlen(next), 0644)
-                                     : NL_OK;
-    return rv != NL_OK
-               ? nl_join_fail(1, "%s: can't be written: %s", host->files.ca, nl_strerror(rv))
-           : rc == 0 && !wanted && next == NULL ? NL_LINK_RENEWAL_NOTHING
-                                                : rc;
+    if (rc != 0 || (wanted && t->next == NULL)) {
+        return rc;
+    }
+    if (t->next == NULL) {
+        return t->alone[0] == '\0' ? NL_LINK_RENEWAL_NOTHING
+                                   : nl_join_fail(1,
+                                                  "agent %s can't learn whether the cluster has a "
+                                                  "new CA: no node answers: %s",
+                                                  host->settings.agent_id, t->alone);
+    }
+    int rv = nl_fs_write_atomic(host->files.ca, t->next, strlen(t->next), 0644);
+    return rv == NL_OK
+               ? 0
+               : nl_join_fail(1, "%s: can't be written: %s", host->files.ca, nl_strerror(rv));
 }
 
 static int renew(struct nl_joined *host) {
-    char *mine = NULL;
+    struct trust trust;
     if (host->settings.insecure) {
         return nl_join_fail(1, "agent %s runs without TLS: it needs no certificate",
                             host->settings.agent_id);
     }
-    char *next = next_trust(host, &mine);
-    int rc = renew_both(host, mine, next);
-    free(next);
-    free(mine);
+    look_at_trust(host, &trust);
+    int rc = renew_both(host, &trust);
+    free(trust.next);
+    free(trust.mine);
     return rc;
 }
 

@@ -64,6 +64,7 @@ static int write_page(const struct nl_link_http *http, struct nl_buf *out) {
     }
     nl_metrics_gauge(&m, "nodelink_uptime_seconds", "Since the start of the link process.",
                      (double)(nl_clock_mono_ms() - http->started_ms) / 1e3);
+    nl_exporter_metrics(http->traces->exporter, &m);
     nl_process_metrics(&m);
     return nl_metrics_end(&m);
 }

@@ -5,11 +5,13 @@
 
 #include "agent/link/core/core.h"
 #include "agent/link/streams.h"
+#include "agent/link/traces.h"
 #include "common/http/http.h"
 
 struct nl_link_http {
     const struct nl_link_core *core;        // set by the caller; borrowed
     const struct nl_link_streams *streams;  // the same
+    const struct nl_link_traces *traces;    // the same
     const char *agent_id;                   // the same
     const char *cert_file;                  // the same; NULL: the agent has no certificate
     struct nl_http_server *server;          // NULL: not wanted, or stopped

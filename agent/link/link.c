@@ -19,6 +19,7 @@
 #include "agent/link/streams.h"
 #include "agent/link/sup_client.h"
 #include "agent/link/tail.h"
+#include "agent/link/traces.h"
 #include "agent/supervisor/client.h"
 #include "common/base/clock.h"
 #include "common/base/crypto.h"
@@ -57,6 +58,7 @@ struct link {
     struct nl_link_sup sup;
     struct nl_link_http http;
     struct nl_link_renewal renewal;
+    struct nl_link_traces traces;
     struct nl_rpc *rpc;
     uv_loop_t loop;
     uv_timer_t timer;  // the core's deadline
@@ -296,7 +298,7 @@ static void on_timer(uv_timer_t *timer) {
 static void on_pump(uv_idle_t *idle);
 
 static void set_timer(struct link *l) {
-    uint64_t at = nl_link_core_deadline_ms(l->core), now = nl_clock_mono_ms();
+    uint64_t at = nl_link_core_deadline_ms(l->core), now = nl_clock_boot_ms();
     if (l->ending || at == UINT64_MAX) {
         uv_timer_stop(&l->timer);
         return;
@@ -314,7 +316,8 @@ static void step(struct link *l, struct nl_link_event *event) {
     struct nl_link_actions actions;
     struct answers a = {.count = 0};
     bool output = false;
-    if (nl_link_core_step(l->core, nl_clock_mono_ms(), event, &actions) != NL_OK) {
+    // A host that slept was as deaf as a process that stood still.
+    if (nl_link_core_step(l->core, nl_clock_boot_ms(), event, &actions) != NL_OK) {
         // The journal has everything, a core that is half-way has not.
         nl_log(NL_LOG_ERROR, MODULE, "out of memory: ending, the tasks go on", NULL);
         _exit(1);
@@ -390,6 +393,7 @@ static void on_stream_event(void *user, const struct nl_link_event *event) {
     struct nl_link_event copy = *event;
     if (event->type == NL_LINK_CALL_MESSAGE) {
         log_request(event->request);
+        nl_link_traces_on_request(&((struct link *)user)->traces, event->request);
     }
     step(user, &copy);
 }
@@ -408,7 +412,11 @@ static void on_sup_up(void *user) {
 }
 
 static void on_sup_message(void *user, const Nodelink__V1__FromSupervisor *message) {
+    struct link *l = user;
     struct nl_link_event event = {.type = NL_LINK_SUP_MESSAGE, .from_sup = message};
+    if (message->body_case == NODELINK__V1__FROM_SUPERVISOR__BODY_TASK) {
+        nl_link_traces_on_task(&l->traces, message->task);
+    }
     step(user, &event);
 }
 
@@ -442,7 +450,7 @@ static void reload(struct link *l) {
     }
     nl_link_settings_close(&l->settings);
     l->settings = fresh;
-    l->http.agent_id = l->settings.agent_id;
+    l->http.agent_id = l->traces.agent_id = l->settings.agent_id;
     l->http.cert_file = l->settings.tls_cert_file;
     nl_log_set_levels(l->settings.log_level);
     struct nl_link_event event = {.type = NL_LINK_CONFIG};
@@ -609,6 +617,8 @@ static struct nl_link_core_options core_options(struct link *l) {
     return (struct nl_link_core_options){
         .servers_only = s->servers_only,
         .docker_off = !nl_link_settings_docker(&l->settings),
+        .not_root = geteuid() != 0,
+        .task_users = {s->task_users.items, s->task_users.count},
         .agent_id = s->agent_id,
         .version = NL_VERSION,
         .hostname = l->os.nodename,
@@ -699,9 +709,16 @@ static int run_on_loop(struct link *l) {
     if (rv == NL_OK) {
         l->http.core = l->core;
         l->http.streams = &l->streams;
+        l->http.traces = &l->traces;
         l->http.agent_id = l->settings.agent_id;
         l->http.cert_file = l->settings.tls_cert_file;
         rv = nl_link_http_open(&l->http, &l->loop, l->settings.http_listen, why, sizeof why);
+    }
+    if (rv == NL_OK) {
+        const char *reason = "";
+        rv = nl_link_traces_open(&l->traces, l->settings.trace_endpoint, l->settings.agent_id,
+                                 &reason);
+        snprintf(why, sizeof why, "%s", reason);
     }
     if (rv == NL_OK) {
         rv = NL_FAILPOINT("link.start.rpc") ? NL_EIO : nl_rpc_new(&l->loop, &l->rpc);
@@ -752,6 +769,7 @@ int nl_link_run(struct nl_link_settings *settings, int argc, char **argv) {
     l->argv = argv;
     l->dir.lock_fd = -1;
     int status = run(l);
+    nl_link_traces_close(&l->traces);
     nl_link_core_free(l->core);
     nl_link_dir_close(&l->dir);
     nl_link_supervisor_args_free(l->supervisor_args);

@@ -44,7 +44,7 @@ uint64_t nl_link_renewal_due_in(const char *cert_file) {
         return UINT64_MAX;
     }
     uint64_t due_ms = (from_s + 2 * until_s) * 1000 / 3;
-    return due_ms > now_ms && until_s > from_s ? due_ms - now_ms : 0;
+    return due_ms > now_ms && until_s > from_s && from_s * 1000 <= now_ms ? due_ms - now_ms : 0;
 }
 
 // Not before it is due, or the look would be for nothing.

@@ -25,8 +25,8 @@ void nl_link_renewal_look(struct nl_link_renewal *renewal);  // soon, not in its
 void nl_link_renewal_close(struct nl_link_renewal *renewal);
 
 enum { NL_LINK_RENEWAL_NOTHING = 4 };  // exit code of `renew --if-due`: it was not time
-// In how many milliseconds two thirds of the certificate's time are over; 0: they are. UINT64_MAX:
-// it can't be read.
+// In how many milliseconds two thirds of the certificate's time are over; 0: they are, or it has
+// not begun, as a clock was wrong. UINT64_MAX: it can't be read.
 uint64_t nl_link_renewal_due_in(const char *cert_file);
 
 #endif

@@ -11,6 +11,7 @@
 #include "common/base/text.h"
 #include "common/base/textfile.h"
 #include "common/base/tls_files.h"
+#include "common/trace/post.h"
 
 enum { SERVERS_FILE_LEN_MAX = 64 * 1024, LABELS_MAX = 64, LABEL_KEY_SIZE = 128 };
 
@@ -42,6 +43,8 @@ static const struct nl_config_key KEYS[] = {
          "name to verify instead of the host in the address")},
     {KEY("label", NL_CONFIG_LIST, labels, NULL, "LABELS", "key=value, for selecting agents"),
      .for_people = true},
+    {KEY("compress", NL_CONFIG_BOOL, compress, "false", "COMPRESS",
+         "what goes to the nodes, for a slow link: output and copied files take processor time")},
     {KEY("capacity", NL_CONFIG_U64, capacity, "0", "CAPACITY",
          "tasks at once that the cluster may give; 0: no limit"),
      .max = 1000000},
@@ -89,6 +92,14 @@ static const struct nl_config_key KEYS[] = {
      .min = 1, .max = 100000},
     {KEY("lost-tasks", NL_CONFIG_STRING, lost_tasks, "kill", "LOST_TASKS",
          "kill or leave: what still runs of tasks whose supervisor died")},
+    {KEY("task-users", NL_CONFIG_LIST, task_users, "*", "TASK_USERS",
+         "users of this host whom tasks may name to run as (run --as), if the agent is root; *: "
+         "all; "
+         "none: nobody")},
+    {KEY("task-group", NL_CONFIG_STRING, task_group, NULL, "TASK_GROUP",
+         "folder of a control group (cgroup v2) below which tasks with bounds get theirs; taken "
+         "over "
+         "when the supervisor starts; unset: the one that systemd has delegated")},
     {KEY("docker", NL_CONFIG_STRING, docker, "on", "DOCKER",
          "on or off: Docker operations, which are carried out as the agent's user")},
     {KEY("docker-socket", NL_CONFIG_STRING, docker_socket, "/var/run/docker.sock", "DOCKER_SOCKET",
@@ -102,6 +113,8 @@ static const struct nl_config_key KEYS[] = {
          "file for the supervisor's log; unset: with the agent's own")},
     {KEY("http-listen", NL_CONFIG_STRING, http_listen, NULL, "HTTP_LISTEN",
          "HOST:PORT on loopback for /healthz and /metrics; unset: none")},
+    {KEY("trace-endpoint", NL_CONFIG_STRING, trace_endpoint, NULL, "TRACE_ENDPOINT",
+         "collector that gets spans of traced tasks (OTLP): http://HOST:4318 or grpc://HOST:4317")},
     {.key = NULL},
 };
 
@@ -187,6 +200,19 @@ static int check_log(const struct nl_link_settings *s, struct nl_config_error *e
 }
 
 // It serves without credentials, to this host only.
+static int check_traces(const struct nl_link_settings *s, struct nl_config_error *error) {
+    struct nl_post_url url;
+    const char *why = "";
+    if (s->trace_endpoint == NULL) {
+        return NL_OK;
+    }
+    int rv = nl_post_url_parse(s->trace_endpoint, &url, &why);
+    nl_post_url_close(&url);
+    return rv == NL_OK ? NL_OK
+                       : nl_config_refuse(&s->origins, error, "trace-endpoint", "'%s' %s",
+                                          s->trace_endpoint, why);
+}
+
 static int check_http(const struct nl_link_settings *s, struct nl_config_error *error) {
     char *host = NULL;
     uint16_t port = 0;
@@ -246,6 +272,9 @@ static int check(const struct nl_link_settings *s, struct nl_config_error *error
     }
     if (rv == NL_OK) {
         rv = check_http(s, error);
+    }
+    if (rv == NL_OK) {
+        rv = check_traces(s, error);
     }
     return rv == NL_OK ? check_servers(s, error) : rv;
 }

@@ -28,12 +28,16 @@ struct nl_link_settings {
     uint64_t tasks_max;
     uint64_t supervisor_idle_exit_ms;
     char *lost_tasks;  // "kill", "leave"
+    struct nl_config_list task_users;
+    char *task_group;  // NULL: as it was delegated
     char *docker;      // a text, so that --docker off can be written with a blank
     char *docker_socket;
     uint64_t docker_wait_ms;
     char *spool_full;  // "wait", "drop"
     char *supervisor_log;
-    char *http_listen;  // NULL: not
+    bool compress;
+    char *http_listen;     // NULL: not
+    char *trace_endpoint;  // NULL: none
     struct nl_config_origins origins;
 };
 

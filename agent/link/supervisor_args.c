@@ -7,7 +7,7 @@
 
 #include "agent/link/link.h"
 
-enum { ARGS_MAX = 32, TEXT_LEN = 64 };
+enum { ARGS_MAX = 40, TEXT_LEN = 64 };
 
 struct builder {
     char **args;
@@ -58,6 +58,10 @@ char **nl_link_supervisor_args(const struct nl_link_settings *settings, const ch
     add(&b, "--docker-socket");
     add(&b, settings->docker_socket);
     add_time(&b, "--docker-wait", settings->docker_wait_ms);
+    if (settings->task_group != NULL) {
+        add(&b, "--task-group");
+        add(&b, settings->task_group);
+    }
     add(&b, "--lost-tasks");
     add(&b, settings->lost_tasks);
     add(&b, "--spool-full");

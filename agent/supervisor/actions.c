@@ -32,6 +32,9 @@ struct sup_io *sup_io_new(struct sup_task *t) {
 }
 
 void sup_io_free(struct sup_driver *d, struct sup_io *io) {
+    if (io->lookup != NULL) {
+        sup_lookup_drop(d->lookups, io->lookup);
+    }
     sup_stdin_free(d, io);
     sup_pipe_free(d, &io->out[0]);
     sup_pipe_free(d, &io->out[1]);
@@ -158,6 +161,7 @@ void sup_maintain_journal(struct sup_driver *d) {
         return;
     }
     int rv = sup_journal_rewrite(d->journal, sup_journal_emit_all, d);
+    sup_read_clocks(d);
     if (rv != NL_OK) {
         nl_log(NL_LOG_ERROR, "supervisor", "the journal can't be rewritten", "error",
                nl_strerror(rv), "broken", broken ? "yes" : "no", NULL);
@@ -218,6 +222,7 @@ static void step_written(struct sup_driver *d, struct sup_io *io, const char *fa
         e.type = SUP_EV_RESULT_WRITTEN;
         (void)NL_FAILPOINT("exit.after_record");
     }
+    sup_read_clocks(d);
     sup_driver_step(d, &e);
 }
 
@@ -241,19 +246,34 @@ void sup_commit(struct sup_driver *d) {
 
 // ---- processes -------------------------------------------------------------
 
-static void step_not_started(struct sup_driver *d, struct sup_task *t, const char *reason,
-                             bool process) {
+void sup_step_not_started(struct sup_driver *d, struct sup_task *t, const char *reason,
+                          bool process) {
     struct sup_event e = {.type = SUP_EV_NOT_STARTED, .task = t, .text = reason, .flag = process};
     sup_driver_step(d, &e);
 }
 
-static void do_spawn(struct sup_driver *d, struct sup_task *t) {
+// The files are the user's whose the task's processes will be.
+static int give_secrets(struct sup_driver *d, struct sup_task *t, char reason[256]) {
+    const struct sup_spec *spec = ((struct sup_io *)t->io)->spec;
+    uid_t uid = spec->user != NULL ? spec->user->uid : geteuid();
+    gid_t gid = spec->user != NULL ? spec->user->gid : getegid();
+    return spec->sealed == NULL
+               ? NL_OK
+               : sup_secrets_write(&d->secrets, t->key, spec->sealed, uid, gid, reason);
+}
+
+void sup_start_process(struct sup_driver *d, struct sup_task *t) {
     struct sup_io *io = t->io;
     struct sup_spawned s;
     char reason[256];
-    int made = t->docker != 0 ? sup_docker_prepare(d, t, reason) : NL_OK;
+    int made = t->docker != 0 ? sup_docker_prepare(d, t, reason) : give_secrets(d, t, reason);
+    if (made == NL_OK && io->spec->bounds != NULL) {
+        made = sup_group_make(&d->groups, t->key, io->spec->bounds, reason, &io->group,
+                              &io->spec->group_fd);
+        io->bounded = made == NL_OK;
+    }
     if (made != NL_OK || sup_spawn(io->spec, &d->spawn_base, reason, &s) != NL_OK) {
-        step_not_started(d, t, reason, false);
+        sup_step_not_started(d, t, reason, false);
         return;
     }
     (void)NL_FAILPOINT("spawn.after_fork");
@@ -269,7 +289,7 @@ static void do_spawn(struct sup_driver *d, struct sup_task *t) {
     if (rv != NL_OK) {
         // epoll without memory: the task can't be served, so it does not run.
         kill(s.pid, SIGKILL);
-        step_not_started(d, t, "the supervisor can't watch its output", true);
+        sup_step_not_started(d, t, "the supervisor can't watch its output", true);
     }
     struct sup_event e = {.type = SUP_EV_SPAWNED, .task = t, .pid = s.pid, .pid_start = s.start};
     sup_driver_step(d, &e);
@@ -277,6 +297,15 @@ static void do_spawn(struct sup_driver *d, struct sup_task *t) {
     if (s.out_fds[1] < 0) {  // a terminal has one stream
         struct sup_event none = {.type = SUP_EV_EOF, .task = t, .stream = 1};
         sup_driver_step(d, &none);
+    }
+}
+
+static void do_spawn(struct sup_driver *d, struct sup_task *t) {
+    const struct sup_spec *spec = ((struct sup_io *)t->io)->spec;
+    if (spec != NULL && spec->request != NULL) {
+        sup_start_as_user(d, t);
+    } else {
+        sup_start_process(d, t);
     }
 }
 
@@ -294,7 +323,7 @@ static void read_status(struct sup_driver *d, struct sup_io *io) {
     if (n == (ssize_t)sizeof status) {
         char reason[256];
         sup_spawn_explain(io->spec, status, reason);
-        step_not_started(d, io->task, reason, true);
+        sup_step_not_started(d, io->task, reason, true);
         return;
     }
     sup_spec_free(io->spec);
@@ -330,9 +359,14 @@ void sup_reap(struct sup_driver *d) {
         }
         struct sup_docker_outcome outcome;
         bool said = t->docker != 0 && sup_docker_outcome(t->io, status, &outcome);
+        const struct sup_io *io = t->io;
         read_status(d, t->io);
+        char verdict[128];
+        bool bounded = io->bounded &&
+                       sup_group_verdict(&d->groups, t->key, io->group, verdict, sizeof verdict);
         struct sup_event e = {.type = SUP_EV_EXITED,
                               .task = t,
+                              .text = bounded ? verdict : NULL,
                               .wait_status = status,
                               .docker_outcome = said ? &outcome : NULL,
                               .user_us = microseconds(&usage.ru_utime),
@@ -362,6 +396,9 @@ bool sup_take_picture(struct sup_driver *d, bool anew) {
 static void do_tree(struct sup_driver *d, struct sup_task *t, int sig) {
     // Without a picture nothing is proven gone.
     size_t count = sup_take_picture(d, false) ? sup_tree_count(d->tree, t) : 1;
+    if (sig == SIGKILL) {
+        sup_group_kill(&d->groups, t->key, ((struct sup_io *)t->io)->group);
+    }
     if (sig != 0) {
         sup_tree_signal(d->tree, t, sig);
     }
@@ -479,6 +516,7 @@ void sup_do(struct sup_driver *d, const struct sup_action *a) {
             break;
         case SUP_DO_CLOSE_OUTPUT:
             sup_close_output(d, t->io);
+            sup_group_end(&d->groups, t->key, ((struct sup_io *)t->io)->group);
             break;
         case SUP_DO_JOURNAL_RESULT:
             do_result(d, t);

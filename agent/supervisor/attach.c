@@ -265,6 +265,7 @@ static int on_attach(struct sup_driver *d, struct sup_conn *conn,
     attached.pid = getpid();
     attached.tasks = count_reported(d);
     attached.journal_id = d->journal_id;
+    attached.sealing_certificate = d->secrets.certificate;
     m.body_case = NODELINK__V1__FROM_SUPERVISOR__BODY_ATTACHED;
     m.attached = &attached;
     sup_send_to_link(d, &m);
@@ -332,7 +333,10 @@ static int new_spec(const Nodelink__V1__SupRun *run, const struct sup_spec_conte
 }
 
 static void on_run(struct sup_driver *d, const Nodelink__V1__SupRun *run) {
-    struct sup_spec_context context = {d->options->agent_id, d->journal_id, d->options->state_dir};
+    const struct sup_spec_context context = {.agent_id = d->options->agent_id,
+                                             .journal_id = d->journal_id,
+                                             .state_dir = d->options->state_dir,
+                                             .secrets_root = d->secrets.root};
     uint8_t digest[NL_SHA256_LEN];
     char reason[256];
     struct sup_event e = {.type = SUP_EV_RUN,
@@ -363,6 +367,8 @@ static void on_run(struct sup_driver *d, const Nodelink__V1__SupRun *run) {
     if (run->options != NULL) {
         e.timeout_ms = run->options->timeout_ms;
         e.grace_ms = run->options->kill_grace_ms;
+        e.start_within_ms = run->options->start_within_ms;
+        e.finish_within_ms = run->options->finish_within_ms;
     }
     sup_driver_step(d, &e);
     sup_spec_free(d->run_spec);  // when the run was refused or known

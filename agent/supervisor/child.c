@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/keyctl.h>
 #include <sched.h>
 #include <signal.h>
 #include <stdbool.h>
@@ -114,17 +115,39 @@ CHILD static long arrange_fds(const struct sup_child_request *r) {
     return rv < 0 ? rv : call(SYS_close_range, r->job >= 0 ? 5 : 4, ~0u, 0, 0);
 }
 
-CHILD static int run(void *user) {
-    const struct sup_child_request *r = user;
-    // Until the exec this process has no mark by which a later supervisor could find it.
+// Until the exec this process has no mark by which a later supervisor could find it.
+CHILD static void die_with_parent(const struct sup_child_request *r, int status) {
     if (r->parent != 0) {
         call(SYS_prctl, PR_SET_PDEATHSIG, SIGKILL, 0, 0);
     }
     if (r->parent != 0 && call(SYS_getppid, 0, 0, 0, 0) != r->parent) {
-        report_and_exit(r->status, SUP_CHILD_SETUP, -ECHILD);
+        report_and_exit(status, SUP_CHILD_SETUP, -ECHILD);
     }
+}
+
+// For good: with the groups, and without the supervisor's keys.
+CHILD static long become(const struct nl_task_user *user) {
+    long uid = (long)user->uid, gid = (long)user->gid;
+    long rv = call(SYS_setgroups, (long)user->n_groups, (long)user->groups, 0, 0);
+    rv = rv < 0 ? rv : call(SYS_setresgid, gid, gid, gid, 0);
+    rv = rv < 0 ? rv : call(SYS_setresuid, uid, uid, uid, 0);
+    if (rv < 0) {
+        return rv;
+    }
+    bool back = uid != 0 && call(SYS_setresuid, -1, 0, -1, 0) >= 0;
+    if (back || call(SYS_getuid, 0, 0, 0, 0) != uid || call(SYS_getegid, 0, 0, 0, 0) != gid) {
+        return -EPERM;
+    }
+    call(SYS_keyctl, KEYCTL_JOIN_SESSION_KEYRING, 0, 0, 0);  // a kernel without keys has none
+    return 0;
+}
+
+CHILD static int run(void *user) {
+    const struct sup_child_request *r = user;
+    die_with_parent(r, r->status);
     call(SYS_setsid, 0, 0, 0, 0);
-    long rv = arrange_fds(r);
+    long rv = r->group >= 0 ? call(SYS_write, r->group, (long)"0", 1, 0) : 0;
+    rv = rv < 0 ? rv : arrange_fds(r);
     if (rv == 0 && r->terminal) {
         rv = call(SYS_ioctl, 0, TIOCSCTTY, 0, 0);
     }
@@ -133,6 +156,13 @@ CHILD static int run(void *user) {
     }
     call(SYS_umask, (long)r->base->umask, 0, 0, 0);
     call(SYS_prlimit64, 0, RLIMIT_NOFILE, (long)&r->base->nofile, 0);
+    if (r->user != NULL) {
+        rv = become(r->user);
+        if (rv < 0) {
+            report_and_exit(3, SUP_CHILD_USER, rv);
+        }
+        die_with_parent(r, 3);  // the kernel forgot it with the user
+    }
     rv = r->working_dir != NULL ? call(SYS_chdir, (long)r->working_dir, 0, 0, 0) : 0;
     if (rv < 0 && r->any_dir) {
         rv = call(SYS_chdir, (long)"/", 0, 0, 0);
@@ -153,6 +183,7 @@ pid_t sup_child_start(struct sup_child *child) {
     }
     return pid;
 #else
-    return clone(run, child->stack + sizeof child->stack, CLONE_VM | SIGCHLD, &child->request);
+    int memory = child->request.user == NULL ? CLONE_VM : 0;
+    return clone(run, child->stack + sizeof child->stack, memory | SIGCHLD, &child->request);
 #endif
 }

@@ -3,6 +3,9 @@
 // than a short command itself, and waiting for the exec (vfork) would let one program or directory
 // on a file system that hangs stop all tasks. So the child writes nothing but its stack: it calls
 // the kernel directly, because the C library would write the supervisor's errno.
+//
+// One that becomes another user gets a copy of the memory all the same: the kernel judges who may
+// trace a process, and read it, by its memory's user.
 #ifndef NODELINK_AGENT_SUPERVISOR_CHILD_H
 #define NODELINK_AGENT_SUPERVISOR_CHILD_H
 
@@ -11,16 +14,19 @@
 #include <sys/types.h>
 
 #include "agent/supervisor/spawn.h"
+#include "agent/supervisor/user.h"
 
 // Where a child failed; the numbers go through the status pipe.
-enum sup_child_stage { SUP_CHILD_SETUP, SUP_CHILD_DIRECTORY, SUP_CHILD_PROGRAM };
+enum sup_child_stage { SUP_CHILD_SETUP, SUP_CHILD_DIRECTORY, SUP_CHILD_PROGRAM, SUP_CHILD_USER };
 
 struct sup_child_request {
     char *const *candidates, *const *argv, *const *envp;  // as in struct sup_spec
     const char *working_dir;                              // or NULL
     bool any_dir;                                         // if it can't be entered: /
     bool terminal;                                        // `in` becomes its controlling terminal
+    const struct nl_task_user *user;                      // that it becomes; NULL: none
     const struct sup_spawn_base *base;
+    int group;               // `cgroup.procs` of the one that it enters; -1: none
     int in, out[2], status;  // all above 2; status is closed by the exec, or gets SUP_STATUS_LEN
                              // bytes: stage and errno
     int job;                 // becomes descriptor 4; -1: none

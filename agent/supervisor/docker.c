@@ -14,7 +14,13 @@
 #include "common/base/err.h"
 #include "common/docker/validate.h"
 
-enum { PATH_SIZE = 4096, REPORT_BYTES_MAX = 64 * 1024, BATCH_MAX = 256, RETRY_MS = 5000 };
+enum {
+    PATH_SIZE = 4096,
+    REPORT_BYTES_MAX = 64 * 1024,
+    BATCH_MAX = 256,
+    RETRY_MS = 5000,
+    LAST_BYTES = 20 * 1024,  // the engine logs a line at its end, or when it has 16 KiB
+};
 
 // ---- the process -----------------------------------------------------------
 
@@ -155,6 +161,22 @@ static void init_job(const struct sup_driver *d, Nodelink__V1__DockerJob *job) {
     job->parent = getpid();
 }
 
+// So that the process can find its place in the container's log. Owned; empty if it can't be read.
+static ProtobufCBinaryData last_of(const struct sup_driver *d, const struct sup_task *t,
+                                   unsigned stream) {
+    const struct sup_stream *out = &t->out[stream];
+    size_t len = out->end - out->base < LAST_BYTES ? (size_t)(out->end - out->base) : LAST_BYTES;
+    ProtobufCBinaryData last = {.data = len > 0 ? malloc(len) : NULL};
+    int fd = last.data != NULL ? sup_spool_open_stream(d->spool_fd, t->key, stream) : -1;
+    if (fd >= 0 && pread(fd, last.data, len, (off_t)(out->end - len)) == (ssize_t)len) {
+        last.len = len;
+    }
+    if (fd >= 0) {
+        close(fd);
+    }
+    return last;
+}
+
 static int make_input(struct sup_driver *d, const struct sup_task *t, const struct sup_spec *spec) {
     Nodelink__V1__DockerJob job;
     init_job(d, &job);
@@ -173,7 +195,11 @@ static int make_input(struct sup_driver *d, const struct sup_task *t, const stru
     job.stdout_offset = t->out[0].end;
     job.stderr_offset = t->out[1].end;
     job.output_ms = sup_spool_written_ms(d->spool_fd, t->key);
+    job.stdout_last = last_of(d, t, 0);
+    job.stderr_last = last_of(d, t, 1);
     int rv = file_of(&job.base);
+    free(job.stdout_last.data);
+    free(job.stderr_last.data);
     if (job.operation != NULL) {
         nodelink__v1__docker_operation__free_unpacked(job.operation, NULL);
     }

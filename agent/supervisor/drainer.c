@@ -78,7 +78,7 @@ static char **list_of(const char *first, const char *second) {
 }
 
 static struct sup_spec *spec_of(const char *program, int in_fd) {
-    struct sup_spec *spec = calloc(1, sizeof *spec);
+    struct sup_spec *spec = sup_spec_empty();
     if (spec == NULL) {
         return NULL;
     }

@@ -8,6 +8,7 @@
 //   left.c        counts what an ended task left running
 //   drainer.c     hands the pipes of what goes on in the background to a process that reads them
 //   docker.c      the processes of Docker operations
+//   as_user.c     tasks as another user of the host: who that is, then the start
 //   sync.c        ended output made durable, on threads of its own
 //   attach.c      the socket and the one attached link
 //
@@ -24,7 +25,10 @@
 #include "agent/supervisor/core/core.h"
 #include "agent/supervisor/core/input.h"
 #include "agent/supervisor/docker.h"
+#include "agent/supervisor/groups.h"
 #include "agent/supervisor/journal.h"
+#include "agent/supervisor/lookup.h"
+#include "agent/supervisor/secrets.h"
 #include "agent/supervisor/spawn.h"
 #include "agent/supervisor/supervisor.h"
 #include "agent/supervisor/sync.h"
@@ -63,7 +67,10 @@ enum { SUP_READS_MAX = 32 };
 // The driver's side of a task; exists as long as the task.
 struct sup_io {
     struct sup_task *task;
-    struct sup_spec *spec;  // from the request until the exec
+    struct sup_spec *spec;      // from the request until the exec
+    bool bounded;               // it has a control group
+    unsigned group;             // which one of its key
+    struct sup_lookup *lookup;  // of its user; NULL: none is under way
     struct sup_watch status;
     struct sup_pipe out[2];
     struct sup_stdin *input;   // NULL: it has none
@@ -110,9 +117,13 @@ struct sup_driver {
     struct sup_watch signals, listener;
     struct sup_syncer *syncer;
     struct sup_watch synced;  // its descriptor is the syncer's
+    struct sup_groups groups;
+    struct sup_lookups *lookups;  // NULL: nobody was looked up yet
+    struct sup_watch found;       // its descriptor is theirs
     struct sup_spawn_base spawn_base;
     uint8_t *buffer;  // SUP_READ_BYTES_MAX
     uint64_t now_ms, wall_ms;
+    uint64_t asleep_ms;  // of the host since its start, as far as the core knows
     bool exiting;
     bool draining;              // actions are being carried out
     bool again;                 // input waits that epoll will not report
@@ -136,6 +147,7 @@ struct sup_driver {
     size_t redraws;                // of them: terminals that have another size for a moment
     struct sup_docker_cleaner cleaner;
     struct sup_drainer *drainer;  // NULL: never needed
+    struct sup_secrets secrets;
     struct nl_log_limit refuse_log, spool_log, journal_log;
 };
 
@@ -143,6 +155,8 @@ struct sup_driver {
 int sup_loop_open(struct sup_driver *d);
 void sup_loop_close(struct sup_driver *d);
 void sup_loop_run(struct sup_driver *d);  // until SUP_DO_EXIT
+// Each event has its own time: what was done for the one before may have waited for the disk.
+void sup_read_clocks(struct sup_driver *d);
 // events 0: out of epoll, which would report a hang-up for ever. NL_ENOMEM, NL_EFULL.
 int sup_watch_set(struct sup_driver *d, struct sup_watch *w, uint32_t events);
 void sup_watch_close(struct sup_driver *d, struct sup_watch *w);
@@ -161,6 +175,11 @@ bool sup_take_picture(struct sup_driver *d, bool anew);
 struct sup_io *sup_io_new(struct sup_task *t);  // sets t->io; NULL: no memory
 void sup_io_free(struct sup_driver *d, struct sup_io *io);
 int sup_journal_emit_all(void *user, struct sup_journal *fresh);
+// Of a task that is STARTING, by io->spec.
+void sup_start_process(struct sup_driver *d, struct sup_task *t);
+// `process`: there is one that will exit.
+void sup_step_not_started(struct sup_driver *d, struct sup_task *t, const char *reason,
+                          bool process);
 
 // left.c
 uint32_t sup_count_left(struct sup_driver *d, const struct sup_task *t);  // when it has ended
@@ -179,6 +198,10 @@ void sup_pipe_free(struct sup_driver *d, struct sup_pipe *p);
 void sup_close_output(struct sup_driver *d, struct sup_io *io);
 int sup_sync_open(struct sup_driver *d);
 void sup_sync_close(struct sup_driver *d);  // waits for what is under way
+
+// as_user.c
+void sup_start_as_user(struct sup_driver *d, struct sup_task *t);  // when it is known who that is
+void sup_lookups_close(struct sup_driver *d);
 
 // input.c
 int sup_stdin_new(struct sup_driver *d, struct sup_io *io);               // NL_ENOMEM

@@ -116,12 +116,19 @@ static bool has_part(const struct sup_stdin *s) {
     return !s->who.closed && sup_input_is_attended(&s->who);
 }
 
-// Nobody reads it any more: the task goes on, its writers hear of it.
+static void step_attended(struct sup_driver *d, const struct sup_stdin *s, bool attended) {
+    struct sup_event e = {.type = SUP_EV_ATTENDED, .task = s->io->task, .flag = attended};
+    sup_driver_step(d, &e);
+}
+
+// Nobody reads it any more: the task goes on, its writers hear of it. They go for good then, so
+// from here on it needs nobody.
 static void broken(struct sup_driver *d, struct sup_stdin *s) {
     close_end(d, s);
     d->attended -= has_part(s);
     s->who.closed = true;
     sup_input_all_due(&s->who);
+    step_attended(d, s, true);
 }
 
 // Returns how much went; 0 also when it is broken now.
@@ -204,13 +211,13 @@ static void take(struct sup_driver *d, struct sup_stdin *s, const uint8_t *data,
 // Whether somebody is there decides how long it may go on alone.
 static void attend(struct sup_driver *d, struct sup_stdin *s, bool before) {
     bool now = sup_input_is_attended(&s->who);
-    if (now != before && !s->who.closed) {
-        d->attended = now ? d->attended + 1 : d->attended - 1;
+    if (now == before) {
+        return;
     }
-    if (now != before) {
-        s->who.alone_at = now ? 0 : d->now_ms;
-        struct sup_event e = {.type = SUP_EV_ATTENDED, .task = s->io->task, .flag = now};
-        sup_driver_step(d, &e);
+    s->who.alone_at = now ? 0 : d->now_ms;
+    if (!s->who.closed) {
+        d->attended = now ? d->attended + 1 : d->attended - 1;
+        step_attended(d, s, now);
     }
 }
 

@@ -9,7 +9,7 @@
 #include "common/base/clock.h"
 #include "common/base/err.h"
 
-enum { EVENTS_MAX = 64, WAIT_MS_MAX = 60000, JOURNAL_LOOK_MS = 1000 };
+enum { EVENTS_MAX = 64, WAIT_MS_MAX = 60000, JOURNAL_LOOK_MS = 1000, SLEEP_MS_MIN = 1000 };
 
 // ---- watches ---------------------------------------------------------------
 
@@ -94,6 +94,7 @@ int sup_loop_open(struct sup_driver *d) {
 
 void sup_loop_close(struct sup_driver *d) {
     sup_sync_close(d);
+    sup_lookups_close(d);
     sup_watch_close(d, &d->signals);
     if (d->epoll_fd >= 0) {
         close(d->epoll_fd);
@@ -116,9 +117,17 @@ void sup_driver_step(struct sup_driver *d, const struct sup_event *e) {
     d->draining = false;
 }
 
-static void read_clocks(struct sup_driver *d) {
+void sup_read_clocks(struct sup_driver *d) {
     d->now_ms = nl_clock_mono_ms();
     d->wall_ms = nl_clock_wall_ms();
+}
+
+static void count_sleep(struct sup_driver *d) {
+    uint64_t asleep_ms = nl_clock_asleep_ms();
+    if (asleep_ms >= d->asleep_ms + SLEEP_MS_MIN) {
+        sup_core_slept(d->core, asleep_ms - d->asleep_ms);
+        d->asleep_ms = asleep_ms;
+    }
 }
 
 static int shorter(int a, int b) {
@@ -144,14 +153,27 @@ static int wait_ms(const struct sup_driver *d, int tell_ms) {
 static void take_ready(struct sup_driver *d, int timeout_ms) {
     struct epoll_event events[EVENTS_MAX];
     int n = epoll_wait(d->epoll_fd, events, EVENTS_MAX, timeout_ms);
-    read_clocks(d);
+    sup_read_clocks(d);
+    count_sleep(d);
     d->tree_fresh = false;
     for (int i = 0; i < n; i++) {
         struct sup_watch *w = events[i].data.ptr;
         if (w->fd >= 0) {  // closed by an earlier event of this turn
             w->ready(d, w, events[i].events);
+            sup_read_clocks(d);
         }
     }
+}
+
+// What ended before its deadline did so in time, however late that is noticed here. The signal that
+// says it may not be among the events of this turn.
+static void tick(struct sup_driver *d) {
+    const struct sup_event e = {.type = SUP_EV_TICK};
+    uint64_t deadline = sup_core_deadline(d->core);
+    if (deadline != 0 && deadline <= d->now_ms) {
+        sup_reap(d);
+    }
+    sup_driver_step(d, &e);
 }
 
 static void bury_garbage(struct sup_driver *d) {
@@ -164,12 +186,11 @@ static void bury_garbage(struct sup_driver *d) {
 }
 
 void sup_loop_run(struct sup_driver *d) {
-    const struct sup_event tick = {.type = SUP_EV_TICK};
     int tell_ms = 0;
     while (!d->exiting) {
         take_ready(d, wait_ms(d, tell_ms));
         sup_process_again(d);
-        sup_driver_step(d, &tick);
+        tick(d);
         sup_commit(d);
         sup_maintain_journal(d);
         tell_ms = sup_flush_link(d);

@@ -336,6 +336,7 @@ void sup_close_output(struct sup_driver *d, struct sup_io *io) {
     t->result.processes_left = sup_count_left(d, t);
     sup_stdin_end(d, io);
     sup_watch_close(d, &io->status);
+    sup_secrets_remove(&d->secrets, t->key);
     if (io->sync.files[0] < 0 && io->sync.files[1] < 0) {
         step_closed(d, io);
     } else {

@@ -81,6 +81,16 @@ static int open_fds(const struct sup_spec *spec, int fds[FD_COUNT]) {
     return 0;
 }
 
+// A program may open /dev/stdout or /dev/tty, and that goes by who owns them. Not /dev/null.
+static void give_to_user(const struct nl_task_user *user, const int fds[FD_COUNT]) {
+    const int its[] = {fds[IN_R], fds[OUT_W], fds[ERR_W]};
+    for (size_t i = 0; user != NULL && i < sizeof its / sizeof its[0]; i++) {
+        if (its[i] >= 0 && fchown(its[i], user->uid, (gid_t)-1) != 0) {
+            continue;  // what it has open it can use
+        }
+    }
+}
+
 static pid_t start_child(struct sup_spec *spec, const struct sup_spawn_base *base,
                          const int fds[FD_COUNT]) {
     if (spec->child == NULL) {
@@ -92,6 +102,7 @@ static pid_t start_child(struct sup_spec *spec, const struct sup_spawn_base *bas
     }
     int in = fds[IN_R] >= 0 ? fds[IN_R] : spec->in_fd >= 0 ? spec->in_fd : base->null_fd;
     bool terminal = spec->terminal != NULL;
+    give_to_user(spec->user, fds);
     spec->child->request = (struct sup_child_request){
         .candidates = spec->candidates,
         .argv = spec->argv,
@@ -99,6 +110,8 @@ static pid_t start_child(struct sup_spec *spec, const struct sup_spawn_base *bas
         .working_dir = spec->working_dir,
         .any_dir = spec->any_dir,
         .terminal = terminal,
+        .user = spec->user,
+        .group = spec->group_fd,
         .base = base,
         .in = terminal ? fds[OUT_W] : in,
         .out = {fds[OUT_W], terminal ? fds[OUT_W] : fds[ERR_W]},
@@ -119,8 +132,9 @@ int sup_spawn(struct sup_spec *spec, const struct sup_spawn_base *base, char rea
         close_all(fds, FD_COUNT);
         return nl_err_from_errno(kept);
     }
-    int its[] = {fds[IN_R], fds[OUT_W], fds[ERR_W], fds[STATUS_W]};
-    close_all(its, 4);
+    int its[] = {fds[IN_R], fds[OUT_W], fds[ERR_W], fds[STATUS_W], spec->group_fd};
+    close_all(its, 5);
+    spec->group_fd = -1;
     *ret = (struct sup_spawned){.pid = pid,
                                 .start = sup_proc_start(pid),
                                 .status_fd = fds[STATUS_R],
@@ -138,6 +152,11 @@ void sup_spawn_explain(const struct sup_spec *spec, const uint8_t status[SUP_STA
         snprintf(reason, 256, "working directory '%.160s': %s", spec->working_dir, why);
     } else if (got[0] == SUP_CHILD_PROGRAM) {
         snprintf(reason, 256, "program '%.160s': %s", spec->argv[0], why);
+    } else if (got[0] == SUP_CHILD_USER) {
+        snprintf(reason, 256,
+                 "the agent can't become user '%.100s': %s. It needs to run as root, with "
+                 "CAP_SETUID and CAP_SETGID",
+                 spec->user->name, why);
     } else {
         snprintf(reason, 256, "can't set the process up: %s", why);
     }

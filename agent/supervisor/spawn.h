@@ -10,6 +10,9 @@
 #include <sys/resource.h>
 #include <sys/types.h>
 
+#include "agent/supervisor/groups.h"
+#include "agent/supervisor/user.h"
+
 struct sup_spec {
     char **argv;                // ends with NULL
     char **envp;                // ends with NULL
@@ -19,11 +22,18 @@ struct sup_spec {
     bool input;                 // it has a standard input, or a terminal
     struct sup_size *terminal;  // owned; NULL: none
     struct sup_child *child;    // once it was started
+    // Of a task as another user of the host: first only the request, since the rest depends on who
+    // that is. Both owned; NULL: none.
+    Nodelink__V1__SupRun *request;
+    struct nl_task_user *user;
+    struct sup_bounds *bounds;  // owned; NULL: none
+    int group_fd;               // as of sup_group_make, until it was spawned; -1: none
     // Of a Docker operation (docker.h).
     uint8_t *docker;  // packed DockerOperation; NULL: none, or only to be found again
     size_t docker_len;
-    int in_fd;      // standard input, or of one that has another descriptor 4; -1: none
-    bool outlives;  // the supervisor, also before its exec: of no task
+    int in_fd;                  // standard input, or of one that has another descriptor 4; -1: none
+    bool outlives;              // the supervisor, also before its exec: of no task
+    struct sup_sealed *sealed;  // its secrets (secrets.h); NULL: none
 };
 
 struct sup_size {
@@ -34,17 +44,25 @@ struct sup_size {
 
 // Whether a command is to have a standard input. NULL is allowed.
 bool sup_wants_input(const Nodelink__V1__ShellOptions *options);
+// Whether it is to run as a user of the host that it names. NULL is allowed.
+bool sup_wants_user(const Nodelink__V1__ShellOptions *options);
 
 struct sup_spec_context {
     const char *agent_id;    // or NULL
     const char *journal_id;  // marks the processes of this supervisor's tasks
     const char *state_dir;   // of it
+    // Who the request's as_user is. NULL: not known yet, or nobody else; then the spec of such a
+    // request can't be spawned, but says what is wrong with it.
+    const struct nl_task_user *user;
+    const char *secrets_root;  // of its tasks (secrets.h); empty: there can't be any
 };
 
 // Copies what it needs of the request. NL_ENOMEM; NL_EINVAL with `reason`: nothing that can
 // be run (no command, an environment entry without '=').
 int sup_spec_new(const Nodelink__V1__SupRun *run, const struct sup_spec_context *context,
                  char reason[256], struct sup_spec **ret);
+// With no descriptor: 0 would be one. NULL: no memory.
+struct sup_spec *sup_spec_empty(void);
 void sup_spec_free(struct sup_spec *spec);  // also NULL; not while a child may read it
 
 // What the supervisor changed for itself and a task must not inherit, and what tasks share.

@@ -7,9 +7,11 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "agent/supervisor/secrets.h"
 #include "agent/supervisor/spawn.h"
 #include "agent/supervisor/tree.h"
 #include "common/base/err.h"
+#include "common/base/seal.h"
 
 static void free_strings(char **list) {
     for (size_t i = 0; list != NULL && list[i] != NULL; i++) {
@@ -29,7 +31,24 @@ void sup_spec_free(struct sup_spec *spec) {
     free(spec->child);
     free(spec->docker);
     free(spec->terminal);
+    nl_task_user_free(spec->user);
+    free(spec->bounds);
+    if (spec->group_fd >= 0) {
+        close(spec->group_fd);
+    }
+    if (spec->request != NULL) {
+        nodelink__v1__sup_run__free_unpacked(spec->request, NULL);
+    }
+    free(spec->sealed);
     free(spec);
+}
+
+struct sup_spec *sup_spec_empty(void) {
+    struct sup_spec *spec = calloc(1, sizeof *spec);
+    if (spec != NULL) {
+        spec->in_fd = spec->group_fd = -1;
+    }
+    return spec;
 }
 
 static char **copy_strings(char *const *from, size_t n) {
@@ -57,6 +76,20 @@ static const struct passwd *own_user(void) {
         found = &entry;
     }
     return found;
+}
+
+struct login {
+    const char *name, *home, *shell;  // name NULL: not known
+};
+
+static struct login login_of(const struct sup_spec_context *context) {
+    const struct nl_task_user *user = context->user;
+    if (user != NULL) {
+        return (struct login){user->name, user->home, user->shell};
+    }
+    const struct passwd *own = own_user();
+    return (struct login){own->pw_name[0] != '\0' ? own->pw_name : NULL, own->pw_dir,
+                          own->pw_shell};
 }
 
 static bool is_login(const Nodelink__V1__SupRun *run) {
@@ -89,8 +122,7 @@ static char **builtin_argv(const Nodelink__V1__ShellOptions *options,
 }
 
 // As login(1) starts it: a name that begins with '-' makes it read the profile.
-static char **login_argv(void) {
-    const char *shell = own_user()->pw_shell;
+static char **login_argv(const char *shell) {
     const char *slash = strrchr(shell, '/');
     char *name = NULL;
     if (asprintf(&name, "-%s", slash != NULL ? slash + 1 : shell) < 0) {
@@ -106,7 +138,7 @@ static int build_argv(const Nodelink__V1__SupRun *run, const struct sup_spec_con
     const Nodelink__V1__ShellOptions *options = run->options;
     const char *cmd = run->shell != NULL ? run->shell->cmd : "";
     if (is_login(run)) {
-        spec->argv = login_argv();
+        spec->argv = login_argv(login_of(context).shell);
     } else if (is_builtin(run)) {
         spec->argv = builtin_argv(options, context);
     } else if (options != NULL && options->n_argv > 0) {
@@ -159,29 +191,35 @@ __attribute__((format(printf, 3, 4))) static int put_env_format(char **list, siz
     return rv;
 }
 
-static int put_base_env(char **list, size_t *count) {
-    const struct passwd *user = own_user();
-    const char *name = user->pw_name[0] != '\0' ? user->pw_name : NULL;
+// The supervisor's own, but for another user only what is the host's.
+static int put_base_env(char **list, size_t *count, const struct sup_spec_context *context) {
+    const struct login user = login_of(context);
     const struct {
         const char *name, *fallback;
-    } base[] = {{"PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"},
-                {"HOME", user->pw_dir},
-                {"USER", name},
-                {"LOGNAME", name},
-                {"SHELL", user->pw_shell},
-                {"LANG", NULL},
-                {"LC_ALL", NULL},
-                {"TZ", NULL},
-                {"TMPDIR", NULL}};
+        bool of_host;
+    } base[] = {{"PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", false},
+                {"HOME", user.home, false},
+                {"USER", user.name, false},
+                {"LOGNAME", user.name, false},
+                {"SHELL", user.shell, false},
+                {"LANG", NULL, true},
+                {"LC_ALL", NULL, true},
+                {"TZ", NULL, true},
+                {"TMPDIR", NULL, false}};
     int rv = NL_OK;
     for (size_t i = 0; i < sizeof base / sizeof base[0] && rv == NL_OK; i++) {
-        const char *value = getenv(base[i].name);
+        bool inherited = context->user == NULL || base[i].of_host;
+        const char *value = inherited ? getenv(base[i].name) : NULL;
         value = value != NULL ? value : base[i].fallback;
         if (value != NULL) {
             rv = put_env_format(list, count, "%s=%s", base[i].name, value);
         }
     }
     return rv;
+}
+
+static bool has_secrets(const Nodelink__V1__SupRun *run) {
+    return run->shell != NULL && run->options != NULL && run->options->sealed_secrets.len > 0;
 }
 
 // The marks come last: a request can't pass its processes off as another task's.
@@ -196,6 +234,10 @@ static int put_marks(char **list, size_t *count, const Nodelink__V1__SupRun *run
     }
     if (rv == NL_OK && context->agent_id != NULL) {
         rv = put_env_format(list, count, "NODELINK_AGENT_ID=%s", context->agent_id);
+    }
+    if (rv == NL_OK && has_secrets(run)) {  // as sup_task.key
+        rv = put_env_format(list, count, "NODELINK_SECRETS=%s/%s.%u", context->secrets_root,
+                            run->task_id, run->attempt);
     }
     return rv;
 }
@@ -218,11 +260,11 @@ static int put_terminal_env(char **list, size_t *count, const Nodelink__V1__SupR
 static int build_env(const Nodelink__V1__SupRun *run, const struct sup_spec_context *context,
                      struct sup_spec *spec, char reason[256]) {
     size_t given = run->shell != NULL ? run->shell->n_env : 0, count = 0;
-    spec->envp = calloc(given + 16, sizeof *spec->envp);
+    spec->envp = calloc(given + 20, sizeof *spec->envp);
     if (spec->envp == NULL) {
         return NL_ENOMEM;
     }
-    int rv = put_base_env(spec->envp, &count);
+    int rv = put_base_env(spec->envp, &count, context);
     if (rv == NL_OK) {
         rv = put_terminal_env(spec->envp, &count, run);
     }
@@ -277,6 +319,10 @@ bool sup_wants_input(const Nodelink__V1__ShellOptions *options) {
     return options != NULL && (options->input || options->terminal != NULL);
 }
 
+bool sup_wants_user(const Nodelink__V1__ShellOptions *options) {
+    return options != NULL && options->as_user[0] != '\0';
+}
+
 static uint16_t cells(uint32_t n, uint16_t fallback) {
     return n == 0 ? fallback : (uint16_t)(n < UINT16_MAX ? n : UINT16_MAX);
 }
@@ -298,10 +344,27 @@ static int build_input(const Nodelink__V1__SupRun *run, struct sup_spec *spec) {
     return size != NULL ? NL_OK : NL_ENOMEM;
 }
 
-static int build_dir(const Nodelink__V1__SupRun *run, struct sup_spec *spec) {
+static int build_bounds(const Nodelink__V1__SupRun *run, struct sup_spec *spec) {
+    const Nodelink__V1__Bounds *given = run->options != NULL ? run->options->bounds : NULL;
+    if (given == NULL) {
+        return NL_OK;
+    }
+    spec->bounds = malloc(sizeof *spec->bounds);
+    if (spec->bounds == NULL) {
+        return NL_ENOMEM;
+    }
+    *spec->bounds = (struct sup_bounds){.memory_bytes = given->memory_bytes,
+                                        .cpu_millis = given->cpu_millis,
+                                        .processes = given->processes};
+    return NL_OK;
+}
+
+// Where the supervisor is another user may not even look.
+static int build_dir(const Nodelink__V1__SupRun *run, const struct sup_spec_context *context,
+                     struct sup_spec *spec) {
     const char *dir = run->shell != NULL ? run->shell->working_dir : "";
-    spec->any_dir = dir[0] == '\0' && (is_login(run) || is_builtin(run));
-    dir = spec->any_dir ? own_user()->pw_dir : dir;
+    spec->any_dir = dir[0] == '\0' && (is_login(run) || is_builtin(run) || context->user != NULL);
+    dir = spec->any_dir ? login_of(context).home : dir;
     if (dir[0] == '\0') {
         return NL_OK;
     }
@@ -309,26 +372,82 @@ static int build_dir(const Nodelink__V1__SupRun *run, struct sup_spec *spec) {
     return spec->working_dir != NULL ? NL_OK : NL_ENOMEM;
 }
 
+static Nodelink__V1__SupRun *copy_request(const Nodelink__V1__SupRun *run) {
+    size_t len = nodelink__v1__sup_run__get_packed_size(run);
+    uint8_t *bytes = malloc(len);
+    if (bytes == NULL) {
+        return NULL;
+    }
+    nodelink__v1__sup_run__pack(run, bytes);
+    Nodelink__V1__SupRun *copy = nodelink__v1__sup_run__unpack(NULL, len, bytes);
+    free(bytes);
+    return copy;
+}
+
+// What the values are for is said by who sealed them; here it is what will run.
+static int build_secrets(const Nodelink__V1__SupRun *run, const struct sup_spec_context *context,
+                         struct sup_spec *spec, char reason[256]) {
+    if (!has_secrets(run)) {
+        return NL_OK;
+    }
+    if (context->secrets_root == NULL || context->secrets_root[0] == '\0') {
+        snprintf(reason, 256,
+                 "the agent finds no file system in memory that it may write to, in /run or "
+                 "/dev/shm, for the task's secrets");
+        return NL_EINVAL;
+    }
+    const Nodelink__V1__ShellOptions *options = run->options;
+    const ProtobufCBinaryData *sealed = &options->sealed_secrets;
+    const Nodelink__V1__Terminal *terminal = options->terminal;
+    const struct nl_seal_use use = {.cmd = run->shell->cmd,
+                                    .argv = options->argv,
+                                    .n_argv = options->n_argv,
+                                    .env = run->shell->env,
+                                    .n_env = run->shell->n_env,
+                                    .working_dir = run->shell->working_dir,
+                                    .as_user = options->as_user,
+                                    .input = options->input,
+                                    .terminal = terminal != NULL,
+                                    .login = terminal != NULL && terminal->login};
+    spec->sealed = malloc(sizeof *spec->sealed + sealed->len);
+    if (spec->sealed == NULL) {
+        return NL_ENOMEM;
+    }
+    nl_seal_use_digest(&use, spec->sealed->use);
+    spec->sealed->len = sealed->len;
+    memcpy(spec->sealed->data, sealed->data, sealed->len);
+    return NL_OK;
+}
+
 int sup_spec_new(const Nodelink__V1__SupRun *run, const struct sup_spec_context *context,
                  char reason[256], struct sup_spec **ret) {
     snprintf(reason, 256, "out of memory");
-    struct sup_spec *spec = calloc(1, sizeof *spec);
+    struct sup_spec *spec = sup_spec_empty();
     int rv = spec == NULL ? NL_ENOMEM : build_argv(run, context, spec, reason);
     if (rv == NL_OK) {
-        spec->in_fd = -1;
         rv = build_env(run, context, spec, reason);
     }
     if (rv == NL_OK) {
         // This program, also when its file was replaced by an upgrade.
-        rv = build_candidates(spec, is_login(run)     ? own_user()->pw_shell
+        rv = build_candidates(spec, is_login(run)     ? login_of(context).shell
                                     : is_builtin(run) ? "/proc/self/exe"
                                                       : spec->argv[0]);
     }
     if (rv == NL_OK) {
-        rv = build_dir(run, spec);
+        rv = build_dir(run, context, spec);
     }
     if (rv == NL_OK) {
         rv = build_input(run, spec);
+    }
+    if (rv == NL_OK) {
+        rv = build_bounds(run, spec);
+    }
+    if (rv == NL_OK) {
+        rv = build_secrets(run, context, spec, reason);
+    }
+    if (rv == NL_OK && sup_wants_user(run->options) && context->user == NULL) {
+        spec->request = copy_request(run);
+        rv = spec->request != NULL ? NL_OK : NL_ENOMEM;
     }
     if (rv != NL_OK) {
         sup_spec_free(spec);

@@ -328,6 +328,7 @@ static void prepare_process(struct sup_driver *d) {
     nl_random_id(d->boot_id);
     d->now_ms = nl_clock_mono_ms();
     d->wall_ms = nl_clock_wall_ms();
+    d->asleep_ms = nl_clock_asleep_ms();
 }
 
 static void fit_tasks(const struct sup_driver *d, struct nl_supervisor_options *options) {
@@ -352,7 +353,7 @@ static int open_memory(struct sup_driver *d) {
 
 static void init_driver(struct sup_driver *d, const struct nl_supervisor_options *options) {
     *d = (struct sup_driver){.options = options, .spool_fd = -1, .lock_fd = -1, .epoll_fd = -1};
-    d->signals.fd = d->listener.fd = -1;
+    d->signals.fd = d->listener.fd = d->secrets.root_fd = -1;
     d->rewrite_size = REWRITE_SIZE_FIRST;
     TAILQ_INIT(&d->waiting);
     TAILQ_INIT(&d->reports);
@@ -382,6 +383,7 @@ static int start(struct sup_driver *d) {
         return fail("can't make the socket or supervisor.pid", d->options->state_dir,
                     nl_strerror(rv));
     }
+    sup_secrets_open(d->options->state_dir, &d->secrets);
     (void)NL_FAILPOINT("supervisor.start.replayed");
     after_replay(d);
     (void)NL_FAILPOINT("supervisor.start.ready");
@@ -423,9 +425,11 @@ static void stop(struct sup_driver *d) {
     }
     sup_sync_close(d);
     sup_drainer_close(d);
+    sup_groups_close(&d->groups);
     free_ios(d);
     sup_loop_close(d);
     sup_docker_cleaner_close(&d->cleaner);
+    sup_secrets_close(&d->secrets);
     sup_tree_free(d->tree);
     sup_core_free(d->core);
     sup_journal_close(d->journal);
@@ -447,6 +451,7 @@ int nl_supervisor_main(const struct nl_supervisor_options *given) {
     init_driver(&d, &options);
     prepare_process(&d);
     fit_tasks(&d, &options);
+    sup_groups_open(&d.groups, options.task_group, options.task_group_plain);
     int rv = start(&d);
     if (rv == NL_SUP_EXIT_OK) {
         sup_loop_run(&d);

@@ -9,6 +9,7 @@
 
 #include "cluster/raft/background.h"
 #include "cluster/raft/libraft.h"
+#include "cluster/raft/push.h"
 #include "cluster/raft/servers.h"
 #include "cluster/raft/side.h"
 #include "cluster/raft/sift.h"
@@ -247,6 +248,9 @@ static void on_tick(struct raft_io *inner) {
     // 0 while a snapshot is being installed; the mark was lowered for it.
     nl_mark_raise(&g->mark, ((const struct raft *)g->io.data)->last_stored);
     nl_elect_keep_lead(&g->elect, g->io.data, g->inner.time(&g->inner));
+    // Before the heartbeat, which would be taken for a push, and not answered, if it were the first
+    // to tell that more is committed: see is_repeated.
+    nl_push_commit(g->io.data, g, true);
     g->tick_cb(&g->io);
     stepped(g);
 }
@@ -255,6 +259,12 @@ void nl_guard_tick(struct nl_guard *g) {
     if (((const struct raft *)g->io.data)->state != RAFT_LEADER) {
         on_tick(&g->inner);
     }
+}
+
+// An empty message that says that more is committed: as a rule a push (push.h).
+static bool is_push(const struct raft *raft, const struct raft_message *message) {
+    return message->type == RAFT_APPEND_ENTRIES && message->append_entries.n_entries == 0 &&
+           message->append_entries.leader_commit > raft->commit_index;
 }
 
 static void on_recv(struct raft_io *inner, struct raft_message *message) {
@@ -272,7 +282,9 @@ static void on_recv(struct raft_io *inner, struct raft_message *message) {
         return;
     }
     if (nl_sift_received(g, message)) {
+        g->hears_commit = is_push(g->io.data, message);
         g->recv_cb(&g->io, message);  // when closing it only frees the message
+        g->hears_commit = false;
     }
     stepped(g);
 }
@@ -658,17 +670,19 @@ static bool has_room(const struct nl_guard_peer *peer, const struct raft_message
            (peer->queued_bytes == 0 || peer->queued_bytes + bytes <= PEER_BYTES_MAX);
 }
 
-// An "accepted" that says what the one before it said, a few milliseconds ago: the answer to a
-// pushed commit index (push.h), as a rule. The leader learns nothing from it, but has to wake and
-// work for it just when the next write is at hand. Raft allows any message to be lost, and the
-// answer to a heartbeat comes again.
-static bool is_repeated(struct nl_guard_peer *peer, const struct raft_message *message) {
+// The answer to a pushed commit index, if it says what the "accepted" before it said, a few
+// milliseconds ago. The leader learns nothing from it, but has to wake and work for it just when
+// the next write is at hand. A heartbeat is always answered: the leader counts from one to the next
+// who is there, and lets the next write to a silent follower wait for a tick.
+static bool is_repeated(const struct nl_guard *g, struct nl_guard_peer *peer,
+                        const struct raft_message *message) {
     const struct raft_append_entries_result *result = &message->append_entries_result;
     uint64_t now_ms = nl_clock_mono_ms();
     if (message->type != RAFT_APPEND_ENTRIES_RESULT || result->rejected != 0) {
         return false;
     }
-    if (peer->answered_term == result->term && peer->answered_index == result->last_log_index &&
+    if (g->hears_commit && peer->answered_term == result->term &&
+        peer->answered_index == result->last_log_index &&
         now_ms < peer->answered_ms + ANSWER_AGAIN_MS) {
         return true;
     }
@@ -701,7 +715,7 @@ static int guard_send(struct raft_io *io, struct raft_io_send *req,
     }
     // An error returned here would end in an assertion of the library; a message that is lost
     // would not.
-    if (g->closing || send == NULL || peer == NULL || is_repeated(peer, message) ||
+    if (g->closing || send == NULL || peer == NULL || is_repeated(g, peer, message) ||
         !has_room(peer, message, bytes)) {
         free(send);
         take_bytes(g, message);
@@ -728,6 +742,9 @@ static int guard_send(struct raft_io *io, struct raft_io_send *req,
             cb(req, rv);
         }
         return 0;
+    }
+    if (g->hooks.sent != NULL) {
+        g->hooks.sent(g->hooks.user, message->server_id);
     }
     if (bounded.type == RAFT_APPEND_ENTRIES &&
         bounded.append_entries.leader_commit > peer->told_commit) {

@@ -44,6 +44,8 @@ struct nl_guard_hooks {
     // The library returned from an event: state may have changed.
     void (*stepped)(void *user);
     void (*fatal)(void *user, const char *why);  // does not return
+    // raft_uv has a message for that member, and has written it if they are connected. May be NULL.
+    void (*sent)(void *user, uint64_t to);
     // A message of our own came from a member, or may be lost on the way to it (side.h).
     void (*side)(void *user, uint64_t from, const uint8_t *data, size_t len);
     void (*side_lost)(void *user, uint64_t to);
@@ -70,7 +72,8 @@ struct nl_guard {
     bool inner_closed;
     struct nl_guard_append *appends;  // under way, oldest first
     bool hold_appends;
-    bool held;  // what the others send is dropped, but our own messages (side.h)
+    bool hears_commit;  // inside of libraft's call for a pushed commit index (push.h)
+    bool held;          // what the others send is dropped, but our own messages (side.h)
     struct nl_guard_snapshot *snapshot;  // under way, or NULL
     uint64_t read_index, read_term;      // of the snapshot that was last read to be sent
     unsigned snapshot_reads;             // under way, to be sent

@@ -206,6 +206,23 @@ static struct nl_members_step lead(const struct nl_members *now,
 
 // ---- any ---------------------------------------------------------------------
 
+// A change that a majority can't store is in force all the same, and without that majority nobody
+// takes it back. So those who would be enough have answered since it was thought of.
+static bool majority_is_sure(const struct nl_members *now, const struct nl_members_step *step) {
+    size_t voters = 0, sure = 0;
+    for (size_t i = 0; i < now->n; i++) {
+        const struct nl_members_one *m = &now->list[i];
+        bool is_it = m->id == step->id;
+        bool votes = m->role == NL_MEMBERS_VOTER || (is_it && step->action == NL_MEMBERS_DO_VOTER);
+        if (!votes || (is_it && step->action == NL_MEMBERS_DO_REMOVE)) {
+            continue;
+        }
+        voters++;
+        sure += m->answers && !m->unsure;
+    }
+    return sure > voters / 2;
+}
+
 // Whether the step can be done now.
 static struct nl_members_step when_ready(const struct nl_members *now,
                                          struct nl_members_step step) {
@@ -220,7 +237,10 @@ static struct nl_members_step when_ready(const struct nl_members *now,
     if (old != NULL && step.action != NL_MEMBERS_DO_TRANSFER) {
         return refuse(old->rules == 0 ? NL_MEMBERS_SILENT : NL_MEMBERS_OLD_PROGRAM, old->id);
     }
-    return now->entry_committed ? step : wait_while(NL_MEMBERS_NEW_LEADER, now->leader);
+    return !now->entry_committed ? wait_while(NL_MEMBERS_NEW_LEADER, now->leader)
+           : step.action != NL_MEMBERS_DO_TRANSFER && !majority_is_sure(now, &step)
+               ? wait_while(NL_MEMBERS_UNSURE, now->leader)
+               : step;
 }
 
 struct nl_members_step nl_members_next(const struct nl_members *now,
@@ -286,8 +306,9 @@ struct nl_members_step nl_members_tend(const struct nl_members *now) {
     struct nl_members_step first = act(NL_MEMBERS_DONE, 0);
     for (size_t i = 0; i < now->n; i++) {
         struct nl_members_step step = when_ready(now, tend_one(now, &now->list[i]));
-        // What a new leader waits for it has to write itself, whatever others wait for.
-        if (step.action >= NL_MEMBERS_DO_TRANSFER || step.reason == NL_MEMBERS_NEW_LEADER) {
+        // What these wait for the leader has to see to itself, whatever others wait for.
+        if (step.action >= NL_MEMBERS_DO_TRANSFER || step.reason == NL_MEMBERS_NEW_LEADER ||
+            step.reason == NL_MEMBERS_UNSURE) {
             return step;
         }
         if (step.action != NL_MEMBERS_DONE && first.action == NL_MEMBERS_DONE) {
@@ -318,6 +339,7 @@ const char *nl_members_reason_text(enum nl_members_reason reason) {
         [NL_MEMBERS_BEHIND] = "is catching up with the log",
         [NL_MEMBERS_NEVER_THERE] =
             "was added with other addresses, and never started; remove it first, then add it anew",
+        [NL_MEMBERS_UNSURE] = "waits for an answer of the other voters",
     };
     return texts[reason];
 }

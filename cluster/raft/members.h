@@ -41,6 +41,7 @@ struct nl_members_one {
     uint64_t last_id;
     uint32_t rules;   // that its program knows (NL_STATE_RULES); 0: it was never up
     bool answers;     // the leader has heard it lately, or is it
+    bool unsure;      // but not since it wants a change: it may have died just now
     bool joins;       // its machine is there, and takes the log
     uint64_t behind;  // entries that aren't on its disk yet
 };
@@ -94,6 +95,7 @@ enum nl_members_reason {
     NL_MEMBERS_ABSENT,
     NL_MEMBERS_BEHIND,
     NL_MEMBERS_NEVER_THERE,
+    NL_MEMBERS_UNSURE,
 };
 
 struct nl_members_step {

@@ -19,7 +19,7 @@
 
 enum {
     WATCH_MS = 100,
-    PUSH_MS = 1,
+    PUSH_MS = 4,
     CONNECT_RETRY_MS = 100,
     INSTALL_SNAPSHOT_MS = 5000,
     INFLIGHT_ENTRIES = 1024,
@@ -146,6 +146,11 @@ static void on_side(void *user, uint64_t from, const uint8_t *data, size_t len) 
     node->events.on_side(node->user, from, data, len);
 }
 
+static void on_sent(void *user, uint64_t to) {
+    struct nl_raft_node *node = user;
+    nl_transport_push(node->transport, to);
+}
+
 static void on_side_lost(void *user, uint64_t to) {
     struct nl_raft_node *node = user;
     node->events.on_side_lost(node->user, to);
@@ -267,6 +272,7 @@ static void configure(struct nl_raft_node *node) {
 static int init_io(struct nl_raft_node *node) {
     static const struct nl_guard_hooks hooks = {.stepped = on_stepped,
                                                 .fatal = on_fatal,
+                                                .sent = on_sent,
                                                 .side = on_side,
                                                 .side_lost = on_side_lost,
                                                 .snapshot_write = on_snapshot_write,
@@ -692,8 +698,22 @@ int nl_raft_change(struct nl_raft_node *node, const struct nl_members_one *list,
 }
 
 int nl_raft_set_peers(struct nl_raft_node *node, const struct nl_raft_member *members, size_t n,
-                      bool by_id) {
-    return nl_transport_set_members(node->transport, members, n, by_id);
+                      bool by_id, bool settled) {
+    struct nl_raft_servers before = {0};
+    struct nl_raft_member *list = NULL;
+    int rv = settled ? NL_OK : nl_servers_read_before(&node->raft, &before);
+    if (rv == NL_OK) {
+        list = calloc(n + before.n + 1, sizeof *list);
+        rv = list != NULL ? NL_OK : NL_ENOMEM;
+    }
+    if (rv == NL_OK) {
+        memcpy(list, members, n * sizeof *list);
+        n = nl_servers_places(&before, list, n);
+        rv = nl_transport_set_members(node->transport, list, n, by_id);
+    }
+    free(list);
+    nl_raft_servers_free(&before);
+    return rv;
 }
 
 void nl_raft_admit(struct nl_raft_node *node) {

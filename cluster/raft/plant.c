@@ -14,6 +14,7 @@
 
 #include "cluster/raft/backend.h"
 #include "common/base/err.h"
+#include "common/base/lz4.h"
 
 enum { MORE_BYTES = 256 * 1024 };  // libraft's other files
 
@@ -83,6 +84,25 @@ static int store(struct nl_backend *backend, void *user) {
         uv_run(w->loop, UV_RUN_DEFAULT);
         rv = w->status;
     }
+    return rv;
+}
+
+static void go_on(void *user) {
+    (void)user;
+}
+
+int nl_raft_plant_pack(struct nl_state *state, uint8_t **ret, size_t *ret_len) {
+    struct nl_state_snapshot *snapshot;
+    uint8_t *data = NULL;
+    size_t len = 0;
+    int rv = nl_state_snapshot_begin(state, &snapshot);
+    if (rv != NL_OK) {
+        return rv;
+    }
+    rv = nl_state_snapshot_write(snapshot, &data, &len);
+    nl_state_snapshot_end(state, snapshot);
+    rv = rv == NL_OK ? nl_lz4_frame_pack(data, len, go_on, NULL, ret, ret_len) : rv;
+    free(data);
     return rv;
 }
 

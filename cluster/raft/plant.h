@@ -6,6 +6,7 @@
 #include <stdint.h>
 
 #include "cluster/raft/wire/member.h"
+#include "cluster/state/state.h"
 
 struct nl_raft_plant {
     const char *dir;  // exists and is empty
@@ -19,6 +20,10 @@ struct nl_raft_plant {
     uint64_t index, term;   // of the last entry in it
     uint64_t current_term;  // the node votes for nobody any more in this one
 };
+
+// A state as `data`, owned (malloc): equal states give the same bytes. Not while a snapshot is
+// being taken. NL_ENOMEM.
+int nl_raft_plant_pack(struct nl_state *state, uint8_t **ret, size_t *ret_len);
 
 // Blocking, with a loop of its own. NL_EIO, NL_EINVAL, NL_ENOMEM with a sentence.
 int nl_raft_plant(const struct nl_raft_plant *plant, char *error_text, size_t error_size);

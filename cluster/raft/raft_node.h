@@ -113,15 +113,17 @@ void nl_raft_servers_free(struct nl_raft_servers *servers);
 // one is committed, and an entry of this term.
 int nl_raft_change(struct nl_raft_node *node, const struct nl_members_one *list, size_t n);
 // Whom this node talks to from now on, and where; copied. by_id: nodes prove their ids to each
-// other, not their addresses, which may be about to change. NL_ENOMEM.
+// other, not their addresses, which may be about to change. settled: the list is committed; if not,
+// this node also looks for them where the last committed configuration has them. NL_ENOMEM.
 int nl_raft_set_peers(struct nl_raft_node *node, const struct nl_raft_member *members, size_t n,
-                      bool by_id);
+                      bool by_id, bool settled);
 // The cluster counts on nothing that this node had and has no more: the log may come.
 void nl_raft_admit(struct nl_raft_node *node);
 // Sends a message to a member on the connection that Raft uses, where it gets there without
 // another thread (side.h). Copies it. false: certainly not sent; there may be another way. true: it
 // may still be lost, without a word.
 bool nl_raft_send_side(struct nl_raft_node *node, uint64_t to, const void *data, size_t len);
+#define NL_SIDE_BYTES_MAX (512u * 1024)  // longer ones are never sent so
 // It leads, and an entry of its term is committed: before that it may not know all that is.
 bool nl_raft_leads_firmly(const struct nl_raft_node *node);
 // Leader only: highest index known to be on that member's disk; else 0.

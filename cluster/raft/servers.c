@@ -52,15 +52,11 @@ static void split(char *text, struct nl_members_one *ret) {
     ret->last_id = number(rest);
 }
 
-int nl_servers_read(const struct raft *raft, struct nl_raft_servers *ret) {
-    const struct raft_configuration *conf = &raft->configuration;
+static int read_list(const struct raft_configuration *conf, struct nl_raft_servers *ret) {
     size_t bytes = conf->n * sizeof *ret->list + 1;
     for (unsigned i = 0; i < conf->n; i++) {
         bytes += strlen(conf->servers[i].address) + 1;
     }
-    *ret = (struct nl_raft_servers){.committed = raft->configuration_uncommitted_index == 0};
-    ret->index = ret->committed ? raft->configuration_committed_index
-                                : raft->configuration_uncommitted_index;
     ret->list = calloc(1, bytes);
     if (ret->list == NULL) {
         return NL_ENOMEM;
@@ -80,9 +76,51 @@ int nl_servers_read(const struct raft *raft, struct nl_raft_servers *ret) {
     return NL_OK;
 }
 
+int nl_servers_read(const struct raft *raft, struct nl_raft_servers *ret) {
+    *ret = (struct nl_raft_servers){.committed = raft->configuration_uncommitted_index == 0};
+    ret->index = ret->committed ? raft->configuration_committed_index
+                                : raft->configuration_uncommitted_index;
+    return read_list(&raft->configuration, ret);
+}
+
+int nl_servers_read_before(const struct raft *raft, struct nl_raft_servers *ret) {
+    *ret =
+        (struct nl_raft_servers){.committed = true, .index = raft->configuration_committed_index};
+    return raft->configuration_uncommitted_index != 0
+               ? read_list(&raft->configuration_committed, ret)
+               : NL_OK;
+}
+
 void nl_raft_servers_free(struct nl_raft_servers *servers) {
     free(servers->list);
     *servers = (struct nl_raft_servers){0};
+}
+
+// ---- where they may be ---------------------------------------------------------
+
+static struct nl_raft_member *find_place(struct nl_raft_member *list, size_t n, uint64_t id) {
+    size_t i = 0;
+    while (i < n && list[i].id != id) {
+        i++;
+    }
+    return i < n ? &list[i] : NULL;
+}
+
+size_t nl_servers_places(const struct nl_raft_servers *before, struct nl_raft_member *list,
+                         size_t n) {
+    size_t known = n;
+    for (size_t i = 0; i < before->n; i++) {
+        const struct nl_members_one *m = &before->list[i];
+        struct nl_raft_member *at = find_place(list, known, m->id);
+        if (at == NULL) {
+            const char *name = m->name != NULL ? m->name : m->raft_address;
+            list[n++] =
+                (struct nl_raft_member){.id = m->id, .name = name, .address = m->raft_address};
+        } else if (at->other == NULL && strcmp(at->address, m->raft_address) != 0) {
+            at->other = m->raft_address;
+        }
+    }
+    return n;
 }
 
 // ---- changing ------------------------------------------------------------------

@@ -21,6 +21,13 @@ uint64_t nl_servers_mark(const struct raft *raft);
 const struct raft_server *nl_servers_find(const struct raft *raft, uint64_t id);  // or NULL
 // As nl_raft_servers and nl_raft_change. NL_ENOMEM of a change: the node can't go on.
 int nl_servers_read(const struct raft *raft, struct nl_raft_servers *ret);
+// The last committed one, if the one in force isn't; else an empty list.
+int nl_servers_read_before(const struct raft *raft, struct nl_raft_servers *ret);
+// A change that is not committed may be given up by a leader who never heard of it, and that leader
+// has to be found: adds to the n members of `list` where they were `before` it, and those whom it
+// removes. There must be room for before->n more, whose texts are those of `before`.
+size_t nl_servers_places(const struct nl_raft_servers *before, struct nl_raft_member *list,
+                         size_t n);
 int nl_servers_change(struct raft *raft, const struct nl_members_one *list, size_t n);
 
 #endif

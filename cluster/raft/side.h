@@ -17,8 +17,7 @@
 #include <stdint.h>
 
 #include "cluster/raft/guard.h"
-
-#define NL_SIDE_BYTES_MAX (512u * 1024)
+#include "cluster/raft/raft_node.h"
 
 // Copies the message. false: not sent, not even in part, and never will be: the connection isn't
 // known to work, much waits for it already, the message is too long, or there is no memory. A

@@ -76,6 +76,15 @@ static bool has_verb_from(const Nodelink__V1__Role *role, const char *first) {
     return strcmp(VERBS[at], first) == 0;
 }
 
+static bool jobs_ok(const Nodelink__V1__Role *role) {
+    for (size_t i = 0; i < role->n_jobs; i++) {
+        if (!name_ok(role->jobs[i])) {
+            return false;
+        }
+    }
+    return true;
+}
+
 static bool host_users_ok(const Nodelink__V1__Role *role) {
     for (size_t i = 0; i < role->n_host_users; i++) {
         if (role->host_users[i][0] == '\0') {
@@ -88,11 +97,13 @@ static bool host_users_ok(const Nodelink__V1__Role *role) {
 // Who may give rights has them all, so `admin` has no limits; and an exact command is none where a
 // shell, a file or a container would do the same without it.
 static bool role_ok(const Nodelink__V1__Role *role) {
-    bool limited = role->n_labels > 0 || role->n_host_users > 0 || role->n_argv > 0;
+    bool exact = role->n_argv > 0 || role->n_jobs > 0;
+    bool limited = role->n_labels > 0 || role->n_host_users > 0 || exact;
     return name_ok(role->name) && find_built_in(role->name) == NULL && verbs_ok(role) &&
            nl_labels_ok(role->labels, role->n_labels, LABELS_MAX) && host_users_ok(role) &&
            (!limited || !has_verb_from(role, "admin")) &&
-           (role->n_argv == 0 || (role->argv[0][0] != '\0' && !has_verb_from(role, "shell"))) &&
+           (role->n_argv == 0 || role->argv[0][0] != '\0') && jobs_ok(role) &&
+           (!exact || !has_verb_from(role, "shell")) &&
            protobuf_c_message_get_packed_size(&role->base) <= ROLE_BYTES_MAX;
 }
 

@@ -17,6 +17,7 @@ void nl_agent_rec_free(struct nl_state *state, struct nl_agent_rec *rec) {
     nl_release(state, agent->all_labels);
     nl_release(state, agent->disconnect_reason);
     nl_release(state, agent->paused);
+    nl_release(state, agent->sealing_certificate);
     nl_release(state, rec);
 }
 
@@ -69,6 +70,9 @@ void nl_agent_count(struct nl_state *state, struct nl_agent *agent, enum nl_agen
     state->counts.agents_paused += agent->paused != NULL;
     state->counts.agents_paused -= agent->counted_paused;
     agent->counted_paused = agent->paused != NULL;
+    state->counts.agents_sealing += agent->sealing_certificate != NULL;
+    state->counts.agents_sealing -= agent->counted_sealing;
+    agent->counted_sealing = agent->sealing_certificate != NULL;
 }
 
 void nl_agent_commit(struct nl_apply *a, struct nl_agent_rec *rec, enum nl_agent_connection old) {

@@ -15,7 +15,8 @@ static int end_tasks(struct nl_apply *a, uint32_t agent_slot) {
     return rv;
 }
 
-static int forget(struct nl_state *state, struct nl_agent *agent) {
+// By earlier rules whoever got the name next was paused, too.
+static int forget(struct nl_state *state, struct nl_agent *agent, uint32_t rules) {
     nl_release(state, agent->set_labels);
     nl_release(state, agent->all_labels);
     agent->set_labels = agent->all_labels = NULL;
@@ -24,7 +25,13 @@ static int forget(struct nl_state *state, struct nl_agent *agent) {
     agent->tokens = 0;
     agent->connection = NL_AGENT_DELETED;
     agent->disconnected_ms = state->clock_ms;
-    return nl_text_replace(state, &agent->disconnect_reason, REASON);
+    int rv = nl_text_replace(state, &agent->disconnect_reason, REASON);
+    if (rv == NL_OK && rules >= NL_STATE_RULES_HOSTS) {
+        nl_release(state, agent->paused);
+        nl_release(state, agent->sealing_certificate);
+        agent->paused = agent->sealing_certificate = NULL;
+    }
+    return rv;
 }
 
 int nl_apply_delete(struct nl_apply *a, const Nodelink__V1__AgentDelete *m) {
@@ -48,7 +55,7 @@ int nl_apply_delete(struct nl_apply *a, const Nodelink__V1__AgentDelete *m) {
         return rv;
     }
     enum nl_agent_connection old = rec->agent.connection;
-    rv = forget(a->state, &rec->agent);
+    rv = forget(a->state, &rec->agent, a->command->rules);
     if (rv == NL_OK) {
         nl_agent_commit(a, rec, old);
         rv = nl_gone_push(a->state, rec);

@@ -1,13 +1,36 @@
-// TaskPrune: terminal tasks go, oldest first; then the specs of others are trimmed.
+// TaskPrune: terminal tasks go, oldest first, failed ones later if so asked; then the specs of
+// others are trimmed.
 
 #include "cluster/state/internal.h"
 
 #define PRUNE_DEFAULT 1000u
 
-static bool should_go(const struct nl_state *state, const struct nl_task *task,
-                      const Nodelink__V1__TaskPrune *m) {
-    return task->finished_ms < m->finished_before_ms ||
-           (m->keep_max > 0 && state->counts.tasks_terminal > m->keep_max);
+static const struct nl_task *first_of(const struct nl_state *state, uint32_t root) {
+    uint32_t slot = nl_order_first(&state->tasks, NL_ORDER_LIFE, root);
+    return slot == NL_SLOT_NONE ? NULL : &nl_task_at(state, slot)->task;
+}
+
+static bool ended_before(const struct nl_task *a, const struct nl_task *b) {
+    return a->finished_ms != b->finished_ms ? a->finished_ms < b->finished_ms
+                                            : strcmp(a->id, b->id) < 0;
+}
+
+const struct nl_task *nl_state_prunes(const struct nl_state *state,
+                                      const Nodelink__V1__TaskPrune *m) {
+    const struct nl_task *next = first_of(state, state->finished);
+    const struct nl_task *failed = first_of(state, state->failed);
+    uint64_t n = state->counts.tasks[NL_TASK_FAILED] + state->counts.tasks[NL_TASK_TIMED_OUT];
+    // Those that stay beyond the others don't count among them.
+    uint64_t beyond = n < m->failed_keep_max ? n : m->failed_keep_max;
+    bool stays =
+        failed == NULL || (n <= m->failed_keep_max && failed->finished_ms >= m->failed_before_ms);
+    if (!stays && (next == NULL || ended_before(failed, next))) {
+        next = failed;
+    }
+    bool goes =
+        next != NULL && (next->finished_ms < m->finished_before_ms ||
+                         (m->keep_max > 0 && state->counts.tasks_terminal - beyond > m->keep_max));
+    return goes ? next : NULL;
 }
 
 static int prune_runs(struct nl_apply *a, uint64_t before_ms, uint32_t limit, uint32_t *gone) {
@@ -28,11 +51,11 @@ int nl_apply_prune(struct nl_apply *a, const Nodelink__V1__TaskPrune *m) {
     uint32_t limit = m->limit == 0 ? PRUNE_DEFAULT : m->limit;
     uint32_t gone = 0;
     for (; gone < limit; gone++) {
-        uint32_t slot = nl_order_first(&state->tasks, NL_ORDER_LIFE, state->finished);
-        if (slot == NL_SLOT_NONE || !should_go(state, &nl_task_at(state, slot)->task, m)) {
+        const struct nl_task *task = nl_state_prunes(state, m);
+        if (task == NULL) {
             break;
         }
-        int rv = nl_task_remove(a, slot);
+        int rv = nl_task_remove(a, nl_table_find(&state->tasks, task->id));
         if (rv != NL_OK) {
             return rv;
         }

@@ -207,7 +207,7 @@ static int settle_tasks(struct nl_apply *a, uint32_t agent_slot, uint64_t epoch,
 }
 
 static int replace_texts(struct nl_state *state, struct nl_agent *agent,
-                         const Nodelink__V1__AgentRegister *m) {
+                         const Nodelink__V1__AgentRegister *m, uint32_t rules) {
     Nodelink__V1__Label **labels;
     int rv = nl_labels_compact(m->labels, m->n_labels, &labels);
     if (rv != NL_OK) {
@@ -221,6 +221,9 @@ static int replace_texts(struct nl_state *state, struct nl_agent *agent,
     NL_AGENT_TEXTS(REPLACE)
     REPLACE(address)
 #undef REPLACE
+    if (rv == NL_OK && rules >= NL_STATE_RULES_HOSTS) {
+        rv = nl_text_replace(state, &agent->sealing_certificate, m->sealing_certificate);
+    }
     return rv == NL_OK ? nl_text_replace(state, &agent->disconnect_reason, NULL) : rv;
 }
 
@@ -249,7 +252,7 @@ static int connect_agent(struct nl_apply *a, uint32_t slot, const Nodelink__V1__
     int rv = nl_agent_edit(a->state, slot, &rec);
     if (rv == NL_OK) {
         a->other_instance = is_other_instance(&rec->agent, m);
-        rv = replace_texts(a->state, &rec->agent, m);
+        rv = replace_texts(a->state, &rec->agent, m, a->command->rules);
     }
     if (rv != NL_OK) {
         return rv;

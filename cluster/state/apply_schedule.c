@@ -43,9 +43,10 @@ static bool plan_ok(const Nodelink__V1__RunPlan *of) {
 
 bool nl_schedule_ok(const Record *m) {
     const Nodelink__V1__Schedule *s = m->schedule;
+    int ways = s != NULL ? (s->cron[0] != '\0') + (s->every_ms != 0) + (s->at_ms != 0) : 0;
     return s != NULL && strcmp(m->name, s->name) == 0 && nl_text_id_ok(s->name) &&
-           strlen(s->name) <= NL_STATE_ACCESS_NAME_MAX && s->selection[0] != '\0' &&
-           (s->cron[0] != '\0') != (s->every_ms != 0) && s->plan != NULL && plan_ok(s->plan);
+           strlen(s->name) <= NL_STATE_ACCESS_NAME_MAX && s->selection[0] != '\0' && ways == 1 &&
+           s->plan != NULL && plan_ok(s->plan);
 }
 
 static int put(struct nl_apply *a, const Record *record, uint64_t value) {
@@ -68,7 +69,8 @@ int nl_apply_schedule_set(struct nl_apply *a, const Nodelink__V1__ScheduleSet *m
     record.version++;
     record.paused = false;
     record.next_ms = m->next_ms;
-    if (!nl_schedule_ok(&record)) {
+    if (!nl_schedule_ok(&record) ||
+        (m->schedule->at_ms != 0 && a->command->rules < NL_STATE_RULES_HOSTS)) {
         return nl_apply_done(a, NL_OUTCOME_INVALID, 0);
     }
     if (old == NULL && a->state->schedules.count >= NL_STATE_SCHEDULES_MAX) {
@@ -130,6 +132,7 @@ static int begin(struct nl_apply *a, const Record *of, const Nodelink__V1__Sched
     plan.n_agents = m->n_agents;
     plan.schedule = of->name;
     plan.planned_ms = m->planned_ms;
+    plan.spec = m->spec != NULL ? m->spec : plan.spec;
     int rv = make_way(a, of, ret_why);
     if (rv == NL_OK && *ret_why == NULL && nl_run_plan_ok(&plan) && nl_text_id_ok(m->run_id)) {
         rv = nl_run_create(a, m->run_id, &plan, &code);

@@ -106,7 +106,7 @@ int nl_task_submit(struct nl_apply *a, const Nodelink__V1__TaskSubmit *m, struct
     if (!nl_text_id_ok(m->task_id) || m->spec == NULL || !nl_task_spec_ok(m->spec)) {
         return done(ret, NL_OUTCOME_INVALID, 0);
     }
-    int rv = nl_message_sha256(&m->spec->base, sha256);
+    int rv = nl_spec_sha256(m->spec, a->command->rules, sha256);
     if (rv != NL_OK) {
         return rv;
     }

@@ -101,17 +101,19 @@ static enum nl_task_state signal_text(const Result *result, char *text, size_t s
 
 // The terminal state that a result means, 0 if it means none. The reason is in `text`, or where
 // *reason points to.
-static enum nl_task_state judge(const struct nl_task *task, const Result *result, char *text,
-                                size_t size, const char **reason) {
+static enum nl_task_state judge(const struct nl_task *task, uint32_t rules, const Result *result,
+                                char *text, size_t size, const char **reason) {
     *reason = text;
     bool said = result->reason[0] != '\0';
+    bool bounded = rules >= NL_STATE_RULES_HOSTS && task->spec->bounds != NULL;
     switch (result->kind) {
         case NODELINK__V1__TASK_RESULT__KIND__EXITED:
             // What an exit code alone doesn't tell: the engine's message, a lack of memory.
-            *reason =
-                result->docker != NULL && said && result->exit_code != 0 ? result->reason : text;
+            bounded = bounded || result->docker != NULL;
+            *reason = bounded && said && result->exit_code != 0 ? result->reason : text;
             return exit_text(result, text, size);
         case NODELINK__V1__TASK_RESULT__KIND__SIGNALLED:
+            *reason = bounded && said ? result->reason : text;
             return signal_text(result, text, size);
         case NODELINK__V1__TASK_RESULT__KIND__TIMED_OUT:
             *reason = nl_task_finish_deadline_ms(task) != 0
@@ -183,8 +185,6 @@ static int finish_late(struct nl_apply *a, struct nl_task_rec *rec, uint32_t att
         return rv;
     }
     if (NL_PLANTED_DEFECT("result-overwritten")) {
-        char text[64];
-        rec->task.state = judge(&rec->task, result, text, sizeof text, &(const char *){NULL});
         nl_release(a->state, rec->task.result);
         rec->task.result = nl_message_compact(&result->base);
     }
@@ -198,7 +198,7 @@ static int finish_now(struct nl_apply *a, struct nl_task_rec *rec,
     char text[64] = "";
     struct nl_attempt_end end = {
         .result = m->result, .tail = m->tail, .retry_on = retry_on(m->result)};
-    end.state = judge(&rec->task, m->result, text, sizeof text, &end.reason);
+    end.state = judge(&rec->task, a->command->rules, m->result, text, sizeof text, &end.reason);
     if (end.state == 0) {
         return nl_apply_done(a, NL_OUTCOME_INVALID, 0);
     }

@@ -14,7 +14,7 @@ struct check {
     size_t why_size;
     struct nl_sum sum;
     struct nl_state_counts counts;
-    uint32_t terminal, active;  // as met in the orders
+    uint32_t terminal, failed, active;  // as met in the orders
     bool no_memory;
     bool loaded;  // only what the bytes of a snapshot could have wrong
 };
@@ -199,6 +199,7 @@ static bool check_agent(struct check *c, const struct nl_rec *rec) {
     c->counts.agents_total += a->connection != NL_AGENT_DELETED;
     c->counts.agents_marked += a->marked;
     c->counts.agents_paused += a->paused != NULL;
+    c->counts.agents_sealing += a->sealing_certificate != NULL;
     return true;
 }
 
@@ -269,6 +270,22 @@ static bool check_schedule(struct check *c, const struct nl_rec *rec) {
         (const Nodelink__V1__ScheduleRecord *)NL_CONTAINER(rec, struct nl_note_rec, head)->message;
     MUST(c, nl_schedule_ok(m) && m->version > 0, "schedule", m->name);
     MUST(c, c->loaded || count_hash(c, rec, nl_hash_note(&m->base)), "schedule", m->name);
+    return true;
+}
+
+static bool check_group(struct check *c, const struct nl_rec *rec) {
+    const Nodelink__V1__GroupSet *m =
+        (const Nodelink__V1__GroupSet *)NL_CONTAINER(rec, struct nl_note_rec, head)->message;
+    MUST(c, nl_group_ok(m), "group", m->name);
+    MUST(c, c->loaded || count_hash(c, rec, nl_hash_note(&m->base)), "group", m->name);
+    return true;
+}
+
+static bool check_job(struct check *c, const struct nl_rec *rec) {
+    const Nodelink__V1__JobSet *m =
+        (const Nodelink__V1__JobSet *)NL_CONTAINER(rec, struct nl_note_rec, head)->message;
+    MUST(c, nl_job_ok(m), "job", m->name);
+    MUST(c, c->loaded || count_hash(c, rec, nl_hash_note(&m->base)), "job", m->name);
     return true;
 }
 
@@ -344,16 +361,16 @@ static bool check_task_links(struct check *c, const struct nl_rec *rec, const st
 }
 
 static bool check_spec(struct check *c, const struct nl_task *t) {
-    uint8_t sha256[32];
     if (nl_task_spec_trimmed(t)) {
         MUST(c, nl_task_is_terminal(t->state), "task", t->id);
         return true;
     }
-    if (nl_message_sha256(&t->spec->base, sha256) != NL_OK) {
+    int fits = nl_spec_sha256_fits(t->spec, t->spec_sha256);
+    if (fits < 0) {
         c->no_memory = true;
         return fail(c, "no memory");
     }
-    MUST(c, memcmp(sha256, t->spec_sha256, sizeof sha256) == 0, "task", t->id);
+    MUST(c, fits == 1, "task", t->id);
     return true;
 }
 
@@ -362,8 +379,9 @@ static void count_spec(struct check *c, const struct nl_task *t) {
     bool terminal = nl_task_is_terminal(t->state);
     c->counts.specs_bytes += bytes;
     c->counts.specs_active_bytes += terminal ? 0 : bytes;
-    c->counts.specs_large += terminal && bytes > NL_SPEC_SMALL;
+    c->counts.specs_large += terminal && bytes > NL_SPEC_SMALL && !nl_task_spec_trimmed(t);
     c->counts.specs_trimmed += nl_task_spec_trimmed(t);
+    c->counts.specs_traced += t->spec->traceparent[0] != '\0';
 }
 
 static bool check_task(struct check *c, const struct nl_rec *rec) {
@@ -418,14 +436,20 @@ static bool check_records(struct check *c) {
            check_table(c, &s->access, "access", check_access) &&
            check_table(c, &s->tasks, "task", check_task) &&
            check_table(c, &s->runs, "run", check_run) &&
-           check_table(c, &s->schedules, "schedule", check_schedule) && check_events(c);
+           check_table(c, &s->schedules, "schedule", check_schedule) &&
+           check_table(c, &s->groups, "group", check_group) &&
+           check_table(c, &s->jobs, "job", check_job) && check_events(c);
 }
 
 static bool check_all(struct check *c) {
     const struct nl_state *s = c->state;
-    if (!check_records(c) || !check_order(c, &s->tasks, NL_ORDER_LIFE, s->finished, &c->terminal)) {
+    if (!check_records(c) || !check_order(c, &s->tasks, NL_ORDER_LIFE, s->finished, &c->terminal) ||
+        !check_order(c, &s->tasks, NL_ORDER_LIFE, s->failed, &c->failed)) {
         return false;
     }
+    c->terminal += c->failed;
+    MUST(c, c->failed == s->counts.tasks[NL_TASK_FAILED] + s->counts.tasks[NL_TASK_TIMED_OUT],
+         "state", "failed tasks");
     MUST(c, c->terminal == s->counts.tasks_terminal, "state", "counts");
     MUST(c, c->terminal + c->active == s->tasks.count, "state", "counts");
     MUST(c, s->counts.tails_bytes <= s->limits.tails_bytes_max, "state", "tails");

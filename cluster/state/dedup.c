@@ -151,6 +151,29 @@ int nl_dedup_retire(struct nl_state *state, uint64_t proposer) {
     return NL_OK;
 }
 
+static int proposer_remove(struct nl_state *state, struct nl_proposer_rec *rec) {
+    uint32_t slot = rec->head.slot;
+    start_boot(state, rec, 0);  // takes its outcomes out of the sum
+    int rv = nl_grave_reserve(state);
+    rv = rv == NL_OK ? nl_table_remove(state, &state->proposers, slot) : rv;
+    if (rv == NL_OK) {
+        nl_order_remove(&state->proposers, NL_ORDER_ALL, &state->proposers.root, slot);
+        nl_sum_sub(&state->sum, rec->head.hash);
+        nl_proposer_rec_free(state, rec);
+    }
+    return rv;
+}
+
+int nl_state_forget_proposers(struct nl_state *state) {
+    int rv = NL_OK;
+    assert(state->snapshot == NULL);
+    for (uint32_t slot = 1; rv == NL_OK && slot < state->proposers.next_slot; slot++) {
+        struct nl_rec *rec = nl_table_get(&state->proposers, slot);
+        rv = rec != NULL ? proposer_remove(state, as_proposer(rec)) : NL_OK;
+    }
+    return rv;
+}
+
 int nl_dedup_begin(struct nl_apply *a, enum nl_dedup_verdict *ret, struct nl_outcome *ret_outcome) {
     const Nodelink__V1__Command *command = a->command;
     *ret = NL_DEDUP_APPLY;

@@ -53,6 +53,13 @@ int nl_ended_push(const struct nl_state *state, struct nl_ended *e, const struct
     return NL_OK;
 }
 
+struct nl_ended *nl_ended_first(const struct nl_state *state, struct nl_ended both[2]) {
+    if (both[0].count == 0 || both[1].count == 0) {
+        return both[0].count > 0 ? &both[0] : both[1].count > 0 ? &both[1] : NULL;
+    }
+    return before(state, &both[1].heap[0], &both[0].heap[0]) ? &both[1] : &both[0];
+}
+
 void nl_ended_pop(const struct nl_state *state, struct nl_ended *e) {
     e->heap[0] = e->heap[--e->count];
     sift_down(state, e);

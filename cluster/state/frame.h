@@ -1,17 +1,18 @@
 // Form of a snapshot, shared by its writer and its reader (private).
 //
 // Frames of u32 length (little endian), u8 type, payload: one HEADER; all NODE, PROPOSER, AGENT,
-// TASK, JOIN_TOKEN, ACCESS, RUN, SCHEDULE records, each type sorted by its key; EVENT records,
-// oldest first; one FOOTER; one CHECKSUM, whose payload is the XXH3-128 (big endian) of every byte
-// before its frame. Payloads of the others are messages of snapshot.proto.
+// TASK, JOIN_TOKEN, ACCESS, RUN, SCHEDULE, GROUP, JOB records, each type sorted by its key; EVENT
+// records, oldest first; one FOOTER; one CHECKSUM, whose payload is the XXH3-128 (big endian) of
+// every byte before its frame. Payloads of the others are messages of snapshot.proto.
 #ifndef NODELINK_CLUSTER_STATE_FRAME_H
 #define NODELINK_CLUSTER_STATE_FRAME_H
 
 // 2: attempts, late results, tails; 3: events; 4: trimmed specs; 5: join tokens, agents that were
 // deleted or have labels from the cluster; 6: users, roles, users' tokens; 7: runs, schedules,
-// agents that are paused.
+// agents that are paused; 8: groups, jobs, agents that take secrets, tasks with a trace.
 // Earlier versions are the same without, and still read.
-#define NL_SNAPSHOT_VERSION 7u
+#define NL_SNAPSHOT_VERSION 8u
+#define NL_SNAPSHOT_VERSION_NO_HOSTS 7u
 #define NL_SNAPSHOT_VERSION_NO_RUNS 6u
 #define NL_SNAPSHOT_VERSION_NO_USERS 5u
 #define NL_SNAPSHOT_VERSION_NO_JOINS 4u
@@ -32,6 +33,8 @@ enum nl_frame_type {
     NL_FRAME_ACCESS,
     NL_FRAME_RUN,
     NL_FRAME_SCHEDULE,
+    NL_FRAME_GROUP = 52,
+    NL_FRAME_JOB,
 };
 
 #endif

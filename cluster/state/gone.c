@@ -57,6 +57,8 @@ static int remove_agent(struct nl_state *state, const struct nl_gone_at *at) {
         nl_order_remove(&state->agents, NL_ORDER_ALL, &state->agents.root, at->slot);
         state->counts.agents[NL_AGENT_DELETED]--;
         state->counts.agents_marked--;
+        state->counts.agents_paused -= rec->agent.counted_paused;
+        state->counts.agents_sealing -= rec->agent.counted_sealing;
         nl_sum_sub(&state->sum, rec->head.hash);
         nl_agent_rec_free(state, rec);
     }

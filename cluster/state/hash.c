@@ -22,7 +22,9 @@ enum item {
     ITEM_ACCESS,
     ITEM_SCHEDULE,
     ITEM_RUN,
-    ITEM_PROGRESS
+    ITEM_PROGRESS,
+    ITEM_GROUP = 52,
+    ITEM_JOB
 };
 
 // Nearly every record fits into `data` and is hashed there at once. Of a larger one protobuf-c
@@ -114,8 +116,12 @@ struct nl_sum nl_hash_join_token(const struct nl_join_token *token) {
 }
 
 struct nl_sum nl_hash_note(const ProtobufCMessage *message) {
-    bool access = message->descriptor == &nodelink__v1__access_record__descriptor;
-    return hash_message(access ? ITEM_ACCESS : ITEM_SCHEDULE, message);
+    const ProtobufCMessageDescriptor *type = message->descriptor;
+    return hash_message(type == &nodelink__v1__access_record__descriptor ? ITEM_ACCESS
+                        : type == &nodelink__v1__group_set__descriptor   ? ITEM_GROUP
+                        : type == &nodelink__v1__job_set__descriptor     ? ITEM_JOB
+                                                                         : ITEM_SCHEDULE,
+                        message);
 }
 
 struct nl_sum nl_hash_run_plan(const struct nl_run *run) {

@@ -57,7 +57,7 @@ struct nl_join_token_rec {
     char id[];
 };
 
-// Of the tables of messages: users, roles, tokens; schedules.
+// Of the tables of messages: users, roles, tokens; schedules; groups; jobs.
 struct nl_note_rec {
     struct nl_rec head;
     char *id;                   // the message's
@@ -121,7 +121,10 @@ struct nl_link {
         uint32_t agent;    // of a task: its agent's slot
         uint32_t running;  // of an agent: how many of its tasks are RUNNING
     };
-    uint32_t active;  // of an agent: root of its active tasks
+    union {
+        uint32_t active;  // of an agent: root of its active tasks
+        uint32_t traits;  // of a task: for search.c; 0: none is here
+    };
 };
 
 struct nl_page {
@@ -178,17 +181,21 @@ struct nl_grave {
 
 struct nl_state {
     struct nl_state_limits limits;
+    uint32_t swaps;  // how often other contents took the place of these: slots are others since
     uint64_t index;
     uint64_t clock_ms;
     struct nl_sum sum;
     struct nl_table nodes, proposers, agents, tasks, join_tokens, access, runs, schedules;
+    struct nl_table groups, jobs;
     uint64_t access_index;          // see nl_state_access_index
     uint32_t runs_open, runs_over;  // roots: by creation, by end
     uint32_t runs_due;              // first of those to look at when the command is applied
     uint64_t runs_bytes;            // of all plans, encoded
     struct nl_gone gone;
-    uint32_t finished;             // root of the terminal tasks
-    struct nl_ended tails, specs;  // with a tail; with a large spec
+    // Roots of the terminal tasks: of those that failed or timed out, and of the others. Whatever
+    // is given up of either is given up in their order.
+    uint32_t failed, finished;
+    struct nl_ended tails[2], specs[2];  // with a tail; with a large spec; [1]: of failed ones
     struct nl_events events;
     struct nl_state_counts counts;
     uint32_t generation;
@@ -226,8 +233,9 @@ struct nl_state_snapshot {
     uint64_t index;
     uint64_t clock_ms;
     struct nl_sum hash;  // as nl_state_hash at begin
-    uint64_t specs_trimmed, agents_marked, agents_paused;
+    uint64_t specs_trimmed, specs_traced, agents_marked, agents_paused, agents_sealing;
     struct nl_frozen nodes, proposers, agents, tasks, join_tokens, access, runs, schedules;
+    struct nl_frozen groups, jobs;
     struct nl_frozen_events events;
     struct nl_grave *graves;  // from the end on; until then they are the state's
 };
@@ -300,6 +308,13 @@ int nl_labels_compact(Nodelink__V1__Label *const *labels, size_t n, Nodelink__V1
 bool nl_message_utf8_ok(const ProtobufCMessage *message);
 // 1 if the encodings are equal, 0 if not, NL_ENOMEM.
 int nl_message_same(const ProtobufCMessage *a, const ProtobufCMessage *b);
+// What makes two submits the same: all but the trace, which each try of a client may have anew. By
+// earlier rules that was an unknown field, which counted. NL_ENOMEM.
+int nl_spec_sha256(const Nodelink__V1__TaskSpec *spec, uint32_t rules, uint8_t out[32]);
+// Whether it is that of the spec by any rules: 1, 0, NL_ENOMEM.
+int nl_spec_sha256_fits(const Nodelink__V1__TaskSpec *spec, const uint8_t sha256[32]);
+// As nl_message_same, in the same sense.
+int nl_plan_same(const Nodelink__V1__RunPlan *a, const Nodelink__V1__RunPlan *b, uint32_t rules);
 int nl_message_sha256(const ProtobufCMessage *message, uint8_t out[32]);
 
 // ---- record.c: records as messages of snapshot.proto; everything is borrowed ----
@@ -503,6 +518,11 @@ bool nl_schedule_ok(const Nodelink__V1__ScheduleRecord *m);
 // Where a schedule stands in the order of the table.
 uint64_t nl_schedule_key(const Nodelink__V1__ScheduleRecord *m);
 
+// ---- apply_named.c ----
+
+bool nl_group_ok(const Nodelink__V1__GroupSet *m);
+bool nl_job_ok(const Nodelink__V1__JobSet *m);
+
 struct nl_task_rec *nl_task_get(const struct nl_state *state, const char *id);
 struct nl_task_rec *nl_task_at(const struct nl_state *state, uint32_t slot);
 // First / next active task of the agent, as slots.
@@ -540,6 +560,15 @@ int nl_ended_push(const struct nl_state *state, struct nl_ended *ended,
                   const struct nl_task_rec *rec);
 // Takes the top off, while its record is still there.
 void nl_ended_pop(const struct nl_state *state, struct nl_ended *ended);
+// Which of the two has the task that ended first; NULL: both are empty.
+struct nl_ended *nl_ended_first(const struct nl_state *state, struct nl_ended both[2]);
+// It ended otherwise than well, and nobody cancelled it.
+bool nl_task_has_failed(const struct nl_task *task);
+
+// ---- search.c ----
+
+// What is looked for most, in 32 bits; never 0.
+uint32_t nl_task_traits(const struct nl_task *task);
 
 // ---- specs.c ----
 
@@ -641,6 +670,8 @@ void nl_emit_run(struct nl_apply *a, const struct nl_run *run);
     DO(SCHEDULE_SET, schedule_set, ScheduleSet, nl_apply_schedule_set) \
     DO(SCHEDULE_CHANGE, schedule_change, ScheduleChange, nl_apply_schedule_change) \
     DO(SCHEDULE_FIRE, schedule_fire, ScheduleFire, nl_apply_schedule_fire) \
+    DO(GROUP_SET, group_set, GroupSet, nl_apply_group_set) \
+    DO(JOB_SET, job_set, JobSet, nl_apply_job_set) \
     DO(TASK_START, task_start, TaskStart, nl_apply_start) \
     DO(TASK_UNKNOWN, task_unknown, TaskUnknown, nl_apply_unknown) \
     DO(TASK_FINISH, task_finish, TaskFinish, nl_apply_finish) \

@@ -331,3 +331,42 @@ int nl_message_sha256(const ProtobufCMessage *message, uint8_t out[32]) {
     free(packed);
     return NL_OK;
 }
+
+static Nodelink__V1__TaskSpec without_trace(const Nodelink__V1__TaskSpec *spec) {
+    Nodelink__V1__TaskSpec copy = *spec;
+    copy.traceparent = (char *)protobuf_c_empty_string;
+    return copy;
+}
+
+int nl_spec_sha256(const Nodelink__V1__TaskSpec *spec, uint32_t rules, uint8_t out[32]) {
+    const Nodelink__V1__TaskSpec bare = without_trace(spec);
+    return nl_message_sha256(rules < NL_STATE_RULES_HOSTS ? &spec->base : &bare.base, out);
+}
+
+int nl_spec_sha256_fits(const Nodelink__V1__TaskSpec *spec, const uint8_t sha256[32]) {
+    uint8_t found[32];
+    int rv = nl_spec_sha256(spec, NL_STATE_RULES_HOSTS, found);
+    if (rv == NL_OK && memcmp(found, sha256, sizeof found) != 0 && spec->traceparent[0] != '\0') {
+        rv = nl_spec_sha256(spec, NL_STATE_RULES_HOSTS - 1, found);
+    }
+    return rv != NL_OK ? rv : memcmp(found, sha256, sizeof found) == 0;
+}
+
+int nl_plan_same(const Nodelink__V1__RunPlan *a, const Nodelink__V1__RunPlan *b, uint32_t rules) {
+    const Nodelink__V1__RunPlan *plans[] = {a, b};
+    Nodelink__V1__RunPlan bare[2];
+    Nodelink__V1__TaskSpec specs[2], checks[2];
+    if (rules < NL_STATE_RULES_HOSTS) {
+        return nl_message_same(&a->base, &b->base);
+    }
+    for (int i = 0; i < 2; i++) {
+        bare[i] = *plans[i];
+        specs[i] = without_trace(plans[i]->spec);
+        bare[i].spec = &specs[i];
+        if (plans[i]->check != NULL) {
+            checks[i] = without_trace(plans[i]->check);
+            bare[i].check = &checks[i];
+        }
+    }
+    return nl_message_same(&bare[0].base, &bare[1].base);
+}

@@ -168,6 +168,11 @@ static int load_schedule(struct nl_state *state, const Nodelink__V1__ScheduleRec
                : NL_ECORRUPT;
 }
 
+static int load_named(struct nl_state *state, struct nl_table *table, const char *name,
+                      const ProtobufCMessage *m, struct last *last) {
+    return id_rises(last, name) ? nl_note_put(state, table, m, 0) : NL_ECORRUPT;
+}
+
 static int load_labels(struct nl_state *state, struct nl_agent *agent,
                        const Nodelink__V1__AgentRecord *m) {
     int rv = nl_labels_compact(m->labels, m->n_labels, &agent->labels);
@@ -188,6 +193,7 @@ static int load_agent_texts(struct nl_state *state, struct nl_agent *agent,
     COPY(address)
     COPY(disconnect_reason)
     COPY(paused)
+    COPY(sealing_certificate)
 #undef COPY
     return rv;
 }
@@ -271,12 +277,8 @@ static int check_spec_hash(const struct nl_task *task) {
     if (nl_task_is_terminal(task->state) && nl_task_spec_trimmed(task)) {
         return NL_OK;
     }
-    uint8_t sha256[sizeof task->spec_sha256];
-    int rv = nl_message_sha256(&task->spec->base, sha256);
-    if (rv == NL_OK && memcmp(sha256, task->spec_sha256, sizeof sha256) != 0) {
-        rv = NL_ECORRUPT;
-    }
-    return rv;
+    int fits = nl_spec_sha256_fits(task->spec, task->spec_sha256);
+    return fits < 0 ? fits : fits == 1 ? NL_OK : NL_ECORRUPT;
 }
 
 // The record says what the message at hand did, so its hash is that of the bytes.
@@ -345,6 +347,8 @@ static int load_record(struct reader *r, enum nl_frame_type type, struct last *l
         [NL_FRAME_ACCESS] = &nodelink__v1__access_record__descriptor,
         [NL_FRAME_RUN] = &nodelink__v1__run_record__descriptor,
         [NL_FRAME_SCHEDULE] = &nodelink__v1__schedule_record__descriptor,
+        [NL_FRAME_GROUP] = &nodelink__v1__group_set__descriptor,
+        [NL_FRAME_JOB] = &nodelink__v1__job_set__descriptor,
     };
     ProtobufCMessage *message;
     int rv = next_message(r, type, descriptors[type], &message);
@@ -365,6 +369,12 @@ static int load_record(struct reader *r, enum nl_frame_type type, struct last *l
         rv = load_run(r->state, (const Nodelink__V1__RunRecord *)message, last);
     } else if (type == NL_FRAME_SCHEDULE) {
         rv = load_schedule(r->state, (const Nodelink__V1__ScheduleRecord *)message, last);
+    } else if (type == NL_FRAME_GROUP) {
+        rv = load_named(r->state, &r->state->groups,
+                        ((const Nodelink__V1__GroupSet *)message)->name, message, last);
+    } else if (type == NL_FRAME_JOB) {
+        rv = load_named(r->state, &r->state->jobs, ((const Nodelink__V1__JobSet *)message)->name,
+                        message, last);
     } else if (type == NL_FRAME_EVENT) {
         rv = load_event(r->state, (const Nodelink__V1__EventRecord *)message);
     } else {
@@ -385,7 +395,8 @@ static int load_records(struct reader *r, enum nl_frame_type type, uint64_t coun
 // ---- the orders of tasks ----
 
 // Tasks came by their ids, which is a random order of time. They are sorted beside their records,
-// which are seldom in the processor's cache. A tree is named by its agent's slot, 0: of no agent.
+// which are seldom in the processor's cache. A tree is named by its agent's slot; 0: of no agent.
+#define TREE_OF_FAILED UINT32_MAX
 
 static int compare_places(const void *x, const void *y) {
     const struct nl_place *a = x, *b = y;
@@ -407,11 +418,13 @@ static uint32_t collect_places(const struct nl_state *state, enum nl_order_kind 
         const struct nl_task *task = &nl_task_at(state, slot)->task;
         const struct nl_link *link = nl_table_link(&state->tasks, slot);
         bool of_agent = kind == NL_ORDER_LIFE && !nl_task_is_terminal(task->state);
-        places[of_agent ? --back : front++] =
-            (struct nl_place){.key = nl_task_order_key(task, kind),
-                              .slot = slot,
-                              .hash = link->hash,
-                              .tree = of_agent ? link->agent : NL_SLOT_NONE};
+        places[of_agent ? --back : front++] = (struct nl_place){
+            .key = nl_task_order_key(task, kind),
+            .slot = slot,
+            .hash = link->hash,
+            .tree = of_agent                                            ? link->agent
+                    : kind == NL_ORDER_LIFE && nl_task_has_failed(task) ? TREE_OF_FAILED
+                                                                        : NL_SLOT_NONE};
     }
     return front;
 }
@@ -470,13 +483,30 @@ static void build_trees(struct nl_state *state, enum nl_order_kind kind, struct 
     }
 }
 
+// Sorted places, those of one tree after those of the other.
+static void part(const struct nl_place *from, struct nl_place *to, uint32_t n) {
+    uint32_t at = 0;
+    for (int failed = 0; failed < 2; failed++) {
+        for (uint32_t i = 0; i < n; i++) {
+            if ((from[i].tree == TREE_OF_FAILED) == failed) {
+                to[at++] = from[i];
+            }
+        }
+    }
+}
+
 static void order_tasks(struct nl_state *state, enum nl_order_kind kind, struct nl_place *places,
                         struct nl_place *spare) {
     uint32_t front = collect_places(state, kind, places);
     uint32_t back = state->tasks.count - front;
     qsort(places + front, back, sizeof *places, compare_places);
     build_trees(state, kind, places + front, back);
-    build_trees(state, kind, sort_by_key(places, spare, front), front);
+    struct nl_place *sorted = sort_by_key(places, spare, front);
+    if (kind == NL_ORDER_LIFE) {
+        part(sorted, sorted == places ? spare : places, front);
+        sorted = sorted == places ? spare : places;
+    }
+    build_trees(state, kind, sorted, front);
 }
 
 static int order_all_tasks(struct nl_state *state) {
@@ -546,6 +576,8 @@ static int read_body(struct reader *r, const Nodelink__V1__SnapshotHeader *heade
         (rv = load_records(r, NL_FRAME_ACCESS, header->access)) != NL_OK ||
         (rv = load_records(r, NL_FRAME_RUN, header->runs)) != NL_OK ||
         (rv = load_records(r, NL_FRAME_SCHEDULE, header->schedules)) != NL_OK ||
+        (rv = load_records(r, NL_FRAME_GROUP, header->groups)) != NL_OK ||
+        (rv = load_records(r, NL_FRAME_JOB, header->jobs)) != NL_OK ||
         (rv = load_records(r, NL_FRAME_EVENT, header->events)) != NL_OK ||
         (rv = order_all_tasks(r->state)) != NL_OK) {
         return rv;
@@ -553,7 +585,7 @@ static int read_body(struct reader *r, const Nodelink__V1__SnapshotHeader *heade
     nl_gone_sort(&r->state->gone);
     return check_footer(r, header->nodes + header->proposers + header->agents + header->tasks +
                                header->join_tokens + header->access + header->runs +
-                               header->schedules + header->events);
+                               header->schedules + header->groups + header->jobs + header->events);
 }
 
 static int read_snapshot(struct reader *r) {
@@ -596,6 +628,8 @@ void nl_state_swap(struct nl_state *a, struct nl_state *b) {
     struct nl_state tmp = *a;
     *a = *b;
     *b = tmp;
+    b->swaps = a->swaps + 1;
+    a->swaps = tmp.swaps + 1;
 }
 
 int nl_state_restore(struct nl_state *state, const uint8_t *data, size_t len) {

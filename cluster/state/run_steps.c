@@ -248,7 +248,21 @@ int nl_runs_go_on(struct nl_apply *a) {
 
 // ---- ends of tasks -----------------------------------------------------------
 
-static enum nl_run_mark mark_of(const struct nl_task *task) {
+// Whether nobody knows how the last attempt ended that was sent.
+static bool is_lost(const struct nl_task *task) {
+    const Nodelink__V1__AttemptRecord *earlier = nl_task_earlier(task, task->attempt - 1);
+    if (task->dispatched_ms == 0 && earlier == NULL) {
+        return false;
+    }
+    const Nodelink__V1__TaskResult *result =
+        task->dispatched_ms != 0 ? task->result : earlier->result;
+    return result == NULL || result->kind == NODELINK__V1__TASK_RESULT__KIND__LOST;
+}
+
+static enum nl_run_mark mark_of(const struct nl_task *task, uint32_t rules) {
+    if (rules >= NL_STATE_RULES_HOSTS && is_lost(task)) {
+        return NL_RUN_LOST;
+    }
     switch (task->state) {
         case NL_TASK_COMPLETED:
             return NL_RUN_SUCCEEDED;
@@ -302,8 +316,9 @@ int nl_runs_task_ended(struct nl_apply *a, const struct nl_task *task) {
         return rv;
     }
     nl_run_note(state, rec);
-    return task->spec->run_place == 0 ? check_ended(state, rec, task)
-                                      : mark(state, rec, task->spec->run_place - 1, mark_of(task));
+    return task->spec->run_place == 0
+               ? check_ended(state, rec, task)
+               : mark(state, rec, task->spec->run_place - 1, mark_of(task, a->command->rules));
 }
 
 // ---- a new one ---------------------------------------------------------------
@@ -328,7 +343,7 @@ int nl_run_create(struct nl_apply *a, const char *id, const Nodelink__V1__RunPla
     uint32_t known = nl_table_find(&state->runs, id);
     bool room;
     if (known != NL_SLOT_NONE) {
-        int same = nl_message_same(&plan->base, &nl_run_at(state, known)->run.plan->base);
+        int same = nl_plan_same(plan, nl_run_at(state, known)->run.plan, a->command->rules);
         *ret = same == 1 ? NL_OUTCOME_EXISTED : NL_OUTCOME_CONFLICT;
         return same < 0 ? same : NL_OK;
     }

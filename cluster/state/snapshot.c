@@ -30,6 +30,8 @@ void nl_state_snapshot_free(struct nl_state_snapshot *snapshot) {
     free(snapshot->access.pages);
     free(snapshot->runs.pages);
     free(snapshot->schedules.pages);
+    free(snapshot->groups.pages);
+    free(snapshot->jobs.pages);
     free((void *)(uintptr_t)snapshot->events.list);
     free(snapshot);
 }
@@ -43,8 +45,10 @@ int nl_state_snapshot_begin(struct nl_state *state, struct nl_state_snapshot **r
     snapshot->index = state->index;
     snapshot->clock_ms = state->clock_ms;
     snapshot->specs_trimmed = state->counts.specs_trimmed;
+    snapshot->specs_traced = state->counts.specs_traced;
     snapshot->agents_marked = state->counts.agents_marked;
     snapshot->agents_paused = state->counts.agents_paused;
+    snapshot->agents_sealing = state->counts.agents_sealing;
     snapshot->hash = nl_hash_final(state->sum, state->clock_ms);
     if (freeze(&state->nodes, &snapshot->nodes) != NL_OK ||
         freeze(&state->proposers, &snapshot->proposers) != NL_OK ||
@@ -54,6 +58,8 @@ int nl_state_snapshot_begin(struct nl_state *state, struct nl_state_snapshot **r
         freeze(&state->access, &snapshot->access) != NL_OK ||
         freeze(&state->runs, &snapshot->runs) != NL_OK ||
         freeze(&state->schedules, &snapshot->schedules) != NL_OK ||
+        freeze(&state->groups, &snapshot->groups) != NL_OK ||
+        freeze(&state->jobs, &snapshot->jobs) != NL_OK ||
         nl_events_freeze(&state->events, &snapshot->events) != NL_OK) {
         nl_state_snapshot_free(snapshot);
         return NL_ENOMEM;
@@ -122,6 +128,8 @@ static struct key key_of(enum nl_frame_type type, const struct nl_rec *rec) {
             return key_of_id(rec, NL_CONTAINER(rec, struct nl_join_token_rec, head)->token.id);
         case NL_FRAME_ACCESS:
         case NL_FRAME_SCHEDULE:
+        case NL_FRAME_GROUP:
+        case NL_FRAME_JOB:
             return key_of_id(rec, NL_CONTAINER(rec, struct nl_note_rec, head)->id);
         case NL_FRAME_RUN:
             return key_of_id(rec, NL_CONTAINER(rec, struct nl_run_rec, head)->run.id);
@@ -250,6 +258,8 @@ static int put_record(struct out *out, enum nl_frame_type type, const struct nl_
             return put(out, type, &token.base);
         case NL_FRAME_ACCESS:
         case NL_FRAME_SCHEDULE:
+        case NL_FRAME_GROUP:
+        case NL_FRAME_JOB:
             return put(out, type, NL_CONTAINER(rec, struct nl_note_rec, head)->message);
         case NL_FRAME_RUN:
             nl_run_to_message(&NL_CONTAINER(rec, struct nl_run_rec, head)->run, &run, &progress);
@@ -297,6 +307,30 @@ static int put_events(struct out *out, const struct nl_frozen_events *events,
     return rv;
 }
 
+// An earlier version would take a role that is for some jobs for one without limits.
+static bool is_role_of_jobs(const void *message) {
+    const Nodelink__V1__AccessRecord *m = message;
+    return m->role != NULL && m->role->n_jobs > 0;
+}
+
+// It would start this one at no time, or at a wrong one.
+static bool is_for_one_time(const void *message) {
+    const Nodelink__V1__ScheduleRecord *m = message;
+    return m->schedule != NULL && m->schedule->at_ms != 0;
+}
+
+static bool has_note(const struct nl_frozen *notes, bool (*is_new)(const void *message)) {
+    for (uint32_t p = 0; p < notes->pages_used; p++) {
+        for (uint32_t i = 0; i < NL_PAGE_SLOTS; i++) {
+            const struct nl_rec *rec = notes->pages[p]->slots[i];
+            if (rec != NULL && is_new(NL_CONTAINER(rec, struct nl_note_rec, head)->message)) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
 static int put_header(struct out *out, const struct nl_state_snapshot *snapshot) {
     Nodelink__V1__SnapshotHeader header = NODELINK__V1__SNAPSHOT_HEADER__INIT;
     bool joins = snapshot->join_tokens.count > 0 || snapshot->agents_marked > 0;
@@ -304,7 +338,12 @@ static int put_header(struct out *out, const struct nl_state_snapshot *snapshot)
     // have to load it.
     bool runs =
         snapshot->runs.count > 0 || snapshot->schedules.count > 0 || snapshot->agents_paused > 0;
-    header.version = runs                          ? NL_SNAPSHOT_VERSION
+    bool hosts = snapshot->groups.count > 0 || snapshot->jobs.count > 0 ||
+                 has_note(&snapshot->access, is_role_of_jobs) ||
+                 has_note(&snapshot->schedules, is_for_one_time) || snapshot->agents_sealing > 0 ||
+                 snapshot->specs_traced > 0;
+    header.version = hosts                         ? NL_SNAPSHOT_VERSION
+                     : runs                        ? NL_SNAPSHOT_VERSION_NO_HOSTS
                      : snapshot->access.count > 0  ? NL_SNAPSHOT_VERSION_NO_RUNS
                      : joins                       ? NL_SNAPSHOT_VERSION_NO_USERS
                      : snapshot->specs_trimmed > 0 ? NL_SNAPSHOT_VERSION_NO_JOINS
@@ -321,6 +360,8 @@ static int put_header(struct out *out, const struct nl_state_snapshot *snapshot)
     header.access = snapshot->access.count;
     header.runs = snapshot->runs.count;
     header.schedules = snapshot->schedules.count;
+    header.groups = snapshot->groups.count;
+    header.jobs = snapshot->jobs.count;
     return put(out, NL_FRAME_HEADER, &header.base);
 }
 
@@ -333,7 +374,7 @@ static int put_end(struct out *out, struct nl_state_snapshot *snapshot) {
     footer.records = (uint64_t)snapshot->tasks.count + snapshot->agents.count +
                      snapshot->nodes.count + snapshot->proposers.count + snapshot->events.count +
                      snapshot->join_tokens.count + snapshot->access.count + snapshot->runs.count +
-                     snapshot->schedules.count;
+                     snapshot->schedules.count + snapshot->groups.count + snapshot->jobs.count;
     int rv = put(out, NL_FRAME_FOOTER, &footer.base);
     if (rv != NL_OK) {
         return rv;
@@ -361,6 +402,8 @@ int nl_state_snapshot_write(struct nl_state_snapshot *snapshot, uint8_t **ret, s
         (rv = put_all(&out, NL_FRAME_ACCESS, &snapshot->access, &snapshot->pace)) != NL_OK ||
         (rv = put_all(&out, NL_FRAME_RUN, &snapshot->runs, &snapshot->pace)) != NL_OK ||
         (rv = put_all(&out, NL_FRAME_SCHEDULE, &snapshot->schedules, &snapshot->pace)) != NL_OK ||
+        (rv = put_all(&out, NL_FRAME_GROUP, &snapshot->groups, &snapshot->pace)) != NL_OK ||
+        (rv = put_all(&out, NL_FRAME_JOB, &snapshot->jobs, &snapshot->pace)) != NL_OK ||
         (rv = put_events(&out, &snapshot->events, &snapshot->pace)) != NL_OK ||
         (rv = put_end(&out, snapshot)) != NL_OK) {
         free(out.data);

@@ -3,14 +3,15 @@
 
 #include "cluster/state/internal.h"
 
-static bool is_large(const struct nl_task *task) {
-    return task->spec_bytes > NL_SPEC_SMALL;
-}
-
 // Each task that was submitted has one of these.
 bool nl_task_spec_trimmed(const struct nl_task *task) {
     const Nodelink__V1__TaskSpec *spec = task->spec;
     return spec->cmd[0] == '\0' && spec->n_argv == 0 && spec->docker == NULL;
+}
+
+// One that can be trimmed: once only, whatever the rest of it takes.
+static bool is_large(const struct nl_task *task) {
+    return task->spec_bytes > NL_SPEC_SMALL && !nl_task_spec_trimmed(task);
 }
 
 void nl_specs_add(struct nl_state *state, struct nl_task_rec *rec) {
@@ -19,6 +20,7 @@ void nl_specs_add(struct nl_state *state, struct nl_task_rec *rec) {
     state->counts.specs_bytes += task->spec_bytes;
     state->counts.specs_active_bytes += nl_task_is_terminal(task->state) ? 0 : task->spec_bytes;
     state->counts.specs_trimmed += nl_task_spec_trimmed(task);
+    state->counts.specs_traced += task->spec->traceparent[0] != '\0';
 }
 
 int nl_specs_ended(struct nl_state *state, const struct nl_task_rec *rec) {
@@ -26,20 +28,22 @@ int nl_specs_ended(struct nl_state *state, const struct nl_task_rec *rec) {
         return NL_OK;
     }
     state->counts.specs_large++;
-    return nl_ended_push(state, &state->specs, rec);
+    return nl_ended_push(state, &state->specs[nl_task_has_failed(&rec->task)], rec);
 }
 
-static void pop(struct nl_state *state) {
-    nl_ended_pop(state, &state->specs);
+static void pop(struct nl_state *state, struct nl_ended *specs) {
+    nl_ended_pop(state, specs);
     state->counts.specs_large--;
 }
 
 void nl_specs_remove(struct nl_state *state, const struct nl_task_rec *rec) {
+    struct nl_ended *specs = &state->specs[nl_task_has_failed(&rec->task)];
     state->counts.specs_bytes -= rec->task.spec_bytes;
     state->counts.specs_trimmed -= nl_task_spec_trimmed(&rec->task);
+    state->counts.specs_traced -= rec->task.spec->traceparent[0] != '\0';
     if (is_large(&rec->task)) {
-        assert(state->specs.count > 0 && state->specs.heap[0].slot == rec->head.slot);
-        pop(state);
+        assert(specs->count > 0 && specs->heap[0].slot == rec->head.slot);
+        pop(state, specs);
     }
 }
 
@@ -49,10 +53,15 @@ static Nodelink__V1__TaskSpec *rest_of(const Nodelink__V1__TaskSpec *spec, uint3
     Nodelink__V1__TaskSpec rest = *spec;
     rest.base.n_unknown_fields = 0;
     rest.cmd = rest.working_dir = (char *)protobuf_c_empty_string;
-    rest.n_argv = rest.n_env = rest.n_retry_on = 0;
+    rest.n_argv = rest.n_env = rest.n_retry_on = rest.n_job_parameters = 0;
     rest.docker = NULL;
+    rest.secrets = NULL;
     if (rules < NL_STATE_RULES_ACCESS) {  // then they were among the unknown fields
         rest.submitted_by = rest.submitted_as = (char *)protobuf_c_empty_string;
+    }
+    if (rules < NL_STATE_RULES_HOSTS) {  // the same
+        rest.traceparent = rest.as_user = rest.job = (char *)protobuf_c_empty_string;
+        rest.bounds = NULL;
     }
     if (protobuf_c_message_get_packed_size(&rest.base) > NL_SPEC_SMALL) {
         rest.n_labels = 0;
@@ -63,13 +72,15 @@ static Nodelink__V1__TaskSpec *rest_of(const Nodelink__V1__TaskSpec *spec, uint3
 static int trim_first(struct nl_apply *a) {
     struct nl_state *state = a->state;
     struct nl_task_rec *rec;
-    int rv = nl_task_edit(state, state->specs.heap[0].slot, &rec);
+    struct nl_ended *specs = nl_ended_first(state, state->specs);
+    int rv = nl_task_edit(state, specs->heap[0].slot, &rec);
     Nodelink__V1__TaskSpec *rest = rv == NL_OK ? rest_of(rec->task.spec, a->command->rules) : NULL;
     if (rest == NULL) {
         return NL_ENOMEM;
     }
-    pop(state);
+    pop(state, specs);
     state->counts.specs_bytes -= rec->task.spec_bytes;
+    state->counts.specs_traced -= rec->task.spec->traceparent[0] != '\0';
     nl_release(state, rec->task.spec);
     rec->task.spec = rest;
     nl_specs_add(state, rec);
@@ -77,10 +88,10 @@ static int trim_first(struct nl_apply *a) {
 }
 
 int nl_specs_trim(struct nl_apply *a, uint64_t bytes_max, uint32_t limit, uint32_t *ret_trimmed) {
-    const struct nl_state *state = a->state;
+    struct nl_state *state = a->state;
     int rv = NL_OK;
     for (*ret_trimmed = 0; rv == NL_OK && *ret_trimmed < limit; ++*ret_trimmed) {
-        if (state->counts.specs_bytes <= bytes_max || state->specs.count == 0) {
+        if (state->counts.specs_bytes <= bytes_max || nl_ended_first(state, state->specs) == NULL) {
             break;
         }
         rv = trim_first(a);

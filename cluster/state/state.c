@@ -31,6 +31,8 @@ int nl_state_new(const struct nl_state_limits *limits, struct nl_state **ret) {
     nl_table_init(&state->access, offsetof(struct nl_note_rec, id));
     nl_table_init(&state->runs, offsetof(struct nl_run_rec, run.id));
     nl_table_init(&state->schedules, offsetof(struct nl_note_rec, id));
+    nl_table_init(&state->groups, offsetof(struct nl_note_rec, id));
+    nl_table_init(&state->jobs, offsetof(struct nl_note_rec, id));
     *ret = state;
     return NL_OK;
 }
@@ -49,7 +51,8 @@ static void free_records(struct nl_state *state, struct nl_table *table) {
             nl_agent_rec_free(state, NL_CONTAINER(rec, struct nl_agent_rec, head));
         } else if (table == &state->join_tokens) {
             nl_join_token_rec_free(state, NL_CONTAINER(rec, struct nl_join_token_rec, head));
-        } else if (table == &state->access || table == &state->schedules) {
+        } else if (table == &state->access || table == &state->schedules ||
+                   table == &state->groups || table == &state->jobs) {
             nl_note_rec_free(state, NL_CONTAINER(rec, struct nl_note_rec, head));
         } else if (table == &state->runs) {
             nl_run_rec_free(state, NL_CONTAINER(rec, struct nl_run_rec, head));
@@ -73,9 +76,13 @@ void nl_state_free(struct nl_state *state) {
     free_records(state, &state->access);
     free_records(state, &state->runs);
     free_records(state, &state->schedules);
+    free_records(state, &state->groups);
+    free_records(state, &state->jobs);
     free(state->gone.list);
-    free(state->tails.heap);
-    free(state->specs.heap);
+    for (int failed = 0; failed < 2; failed++) {
+        free(state->tails[failed].heap);
+        free(state->specs[failed].heap);
+    }
     nl_events_close(&state->events);
     free(state);
 }

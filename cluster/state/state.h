@@ -54,7 +54,7 @@ enum nl_agent_connection {
 #define NL_STATE_ID_MAX 128    // bytes of an agent or task id
 #define NL_STATE_TOKENS_MAX 2  // valid tokens of one agent
 #define NL_STATE_HASH_LEN 16
-#define NL_STATE_RULES 12u          // Command.rules of what is proposed today
+#define NL_STATE_RULES 13u          // Command.rules of what is proposed today
 #define NL_STATE_RULES_UNSAID 1u    // of a node whose version names none
 #define NL_STATE_RULES_TRIM 8u      // the first that trim specs of ended tasks
 #define NL_STATE_RULES_JOIN 9u      // the first by which agents join
@@ -62,6 +62,7 @@ enum nl_agent_connection {
 #define NL_STATE_RULES_INPUT 10u    // the first of nodes that pass input on to tasks
 #define NL_STATE_RULES_ACCESS 11u   // the first by which there are users
 #define NL_STATE_RULES_RUNS 12u     // the first by which there are runs and schedules
+#define NL_STATE_RULES_HOSTS 13u    // the first with groups, jobs, users of hosts, bounds, secrets
 #define NL_STATE_LABELS_MAX 64u     // that the cluster sets for an agent
 #define NL_STATE_JOIN_TOKENS_MAX 1000u
 #define NL_STATE_ACCESS_MAX 10000u  // users, roles and users' tokens together
@@ -74,9 +75,11 @@ enum nl_agent_connection {
 #define NL_STATE_RUN_BATCHES_MAX 1000u
 #define NL_STATE_PERCENT 0x80000000u  // of numbers in a plan: percent of its agents
 #define NL_STATE_SCHEDULES_MAX 20000u
-#define NL_STATE_ATTEMPTS_MAX 100u             // of one task
-#define NL_STATE_RETRY_DELAY_MAX_MS 86400000u  // a longer one counts as this
-#define NL_STATE_TAIL_MAX ((size_t)256 << 10)  // bytes of a task's tail, as they are stored
+#define NL_STATE_NAMED_MAX 1000u                     // groups, and as many jobs
+#define NL_STATE_NAMED_BYTES_MAX ((size_t)64 << 10)  // of one, encoded
+#define NL_STATE_ATTEMPTS_MAX 100u                   // of one task
+#define NL_STATE_RETRY_DELAY_MAX_MS 86400000u        // a longer one counts as this
+#define NL_STATE_TAIL_MAX ((size_t)256 << 10)        // bytes of a task's tail, as they are stored
 
 // Reasons of a task that the agent does not know, as its owner and the state say them.
 #define NL_REASON_NO_RECORD "the agent has no record of this task any more"
@@ -134,6 +137,9 @@ struct nl_agent {
     char *disconnect_reason;  // or NULL
     char *paused;             // why it gets no new tasks; NULL: it does
     bool counted_paused;      // is among counts.agents_paused; derived
+    // PEM: for whom secrets of its tasks are sealed; NULL: it takes none.
+    char *sealing_certificate;
+    bool counted_sealing;  // is among counts.agents_sealing; derived
     uint64_t next_order;
     uint64_t tasks_submitted, tasks_finished;
     uint32_t tasks_active;  // not terminal; derived
@@ -308,6 +314,10 @@ void nl_state_version_text(const char *version, uint32_t rules, char *out, size_
 uint32_t nl_node_rules(const struct nl_node *node);
 // The latest start of this node that a command came from; 0: none ever did.
 uint64_t nl_state_proposer_boot(const struct nl_state *state, uint64_t node);
+// For a cluster that begins anew: nothing that was proposed before can come again, and a node may
+// have the id of one that was removed. Not while a snapshot is being taken. NL_ENOMEM: the state
+// may be half changed.
+int nl_state_forget_proposers(struct nl_state *state);
 // The rules that all of these nodes know, at most this program's: what may be proposed now. If that
 // is less, *ret_node is a node with the fewest.
 uint32_t nl_state_common_rules(const struct nl_state *state, const uint64_t *nodes, size_t n,
@@ -346,6 +356,32 @@ const struct nl_task *nl_state_task_next_older(const struct nl_state *state,
                                                const struct nl_task *after);
 const struct nl_task *nl_state_task_older(const struct nl_state *state, uint64_t created_ms,
                                           const char *id);
+// A search among all tasks, in steps, between which the state may change.
+struct nl_state_wanted {
+    const char *agent_id, *submitted_by;  // borrowed; NULL: any
+    uint32_t states;                      // 1 << of each enum nl_task_state that is wanted
+    bool sessions;                        // only those with a terminal
+    bool exited;                          // only those that exited with this code
+    int32_t exit_code;
+    uint64_t since_ms;     // created then or later
+    uint64_t until_ms;     // created before, or at that time with an id before this one
+    const char *until_id;  // borrowed; NULL: none at that time
+};
+struct nl_state_found {
+    uint64_t created_ms;
+    char id[NL_STATE_ID_MAX + 1];
+};
+struct nl_state_search;
+// For the newest `limit` ones. Freed with free(). NULL: no memory.
+struct nl_state_search *nl_state_search_new(const struct nl_state *state,
+                                            const struct nl_state_wanted *wanted, uint32_t limit);
+// Looks at so many places more. `fits` has the last word, also of what is above. false: it has
+// looked at all.
+bool nl_state_search_step(const struct nl_state *state, struct nl_state_search *search,
+                          uint32_t places, bool (*fits)(void *user, const struct nl_task *task),
+                          void *user);
+// How many there were, newest first in *ret, which belongs to the search. They may be gone by now.
+uint32_t nl_state_search_end(struct nl_state_search *search, const struct nl_state_found **ret);
 // Agents by id, without deleted ones; the first one after `after_id` (NULL or "": the first).
 const struct nl_agent *nl_state_agent_next(const struct nl_state *state, const char *after_id);
 const struct nl_node *nl_state_node_next(const struct nl_state *state, uint64_t after_id);
@@ -391,20 +427,31 @@ const Nodelink__V1__ScheduleRecord *nl_state_schedule(const struct nl_state *sta
 const Nodelink__V1__ScheduleRecord *nl_state_schedule_next(
     const struct nl_state *state, const Nodelink__V1__ScheduleRecord *after);
 
+// Groups of agents and saved jobs, by name; the first one behind `after` (NULL: the first).
+const Nodelink__V1__GroupSet *nl_state_group(const struct nl_state *state, const char *name);
+const Nodelink__V1__GroupSet *nl_state_group_next(const struct nl_state *state, const char *after);
+const Nodelink__V1__JobSet *nl_state_job(const struct nl_state *state, const char *name);
+const Nodelink__V1__JobSet *nl_state_job_next(const struct nl_state *state, const char *after);
+
 struct nl_state_counts {
     uint64_t tasks[9];                                   // by enum nl_task_state
     uint64_t agents[7];                                  // by enum nl_agent_connection
     uint64_t tasks_total, agents_total, tasks_terminal;  // agents: without deleted ones
     uint64_t agents_marked;  // that a snapshot of version 4 can't hold: labelled, deleted
     uint64_t agents_paused;
+    uint64_t agents_sealing;  // with a sealing_certificate
     uint64_t tails_bytes;
     uint64_t specs_bytes, specs_active_bytes;  // encoded; of all tasks, of those not terminal
     uint64_t specs_large;                      // of terminal tasks: can be trimmed
     uint64_t specs_trimmed;
+    uint64_t specs_traced;  // with a traceparent: earlier versions would find their hashes wrong
 };
 void nl_state_counts(const struct nl_state *state, struct nl_state_counts *ret);  // O(1)
 // finished_ms of the oldest terminal task (0: none): tells the leader whether to prune.
 uint64_t nl_state_oldest_finished_ms(const struct nl_state *state);
+// The ended task that would go next by this command; NULL: none would.
+const struct nl_task *nl_state_prunes(const struct nl_state *state,
+                                      const Nodelink__V1__TaskPrune *m);
 
 // ---- events ----------------------------------------------------------------
 

@@ -62,6 +62,7 @@ int nl_task_insert_hashed(struct nl_state *state, struct nl_task_rec *rec, uint3
         return rv;
     }
     nl_table_link(&state->tasks, rec->head.slot)->agent = agent_slot;
+    nl_table_link(&state->tasks, rec->head.slot)->traits = nl_task_traits(task);
     nl_specs_add(state, rec);
     state->counts.tasks[task->state]++;
     state->counts.tasks_total++;
@@ -82,14 +83,19 @@ uint64_t nl_task_order_key(const struct nl_task *task, enum nl_order_kind kind) 
     return nl_task_is_terminal(task->state) ? task->finished_ms : task->order;
 }
 
+bool nl_task_has_failed(const struct nl_task *task) {
+    return task->state == NL_TASK_FAILED || task->state == NL_TASK_TIMED_OUT;
+}
+
 uint32_t *nl_task_order_root(struct nl_state *state, const struct nl_task *task,
                              enum nl_order_kind kind) {
     if (kind == NL_ORDER_ALL) {
         return &state->tasks.root;
     }
     uint32_t agent = nl_table_link(&state->tasks, slot_of(task))->agent;
-    return nl_task_is_terminal(task->state) ? &state->finished
-                                            : &nl_table_link(&state->agents, agent)->active;
+    return nl_task_has_failed(task)           ? &state->failed
+           : nl_task_is_terminal(task->state) ? &state->finished
+                                              : &nl_table_link(&state->agents, agent)->active;
 }
 
 void nl_task_order(struct nl_state *state, const struct nl_task *task, enum nl_order_kind kind) {
@@ -137,6 +143,7 @@ int nl_task_commit(struct nl_apply *a, struct nl_task_rec *rec, enum nl_task_sta
     struct nl_link *of_agent = nl_table_link(&state->agents, slot);
     of_agent->running -= old == NL_TASK_RUNNING;
     of_agent->running += rec->task.state == NL_TASK_RUNNING;
+    nl_table_link(&state->tasks, rec->head.slot)->traits = nl_task_traits(&rec->task);
     rec->task.version++;
     nl_rehash(state, &rec->head, nl_hash_task(&rec->task));
     nl_emit_task(a, NL_EFFECT_TASK, &rec->task, old);
@@ -190,12 +197,14 @@ int nl_task_remove(struct nl_apply *a, uint32_t slot) {
     }
     nl_tails_remove(state, rec);  // while its id can be found by its slot
     nl_specs_remove(state, rec);
+    nl_table_link(&state->tasks, slot)->traits = 0;
     rv = nl_table_remove(state, &state->tasks, slot);
     if (rv != NL_OK) {
         return rv;
     }
     nl_order_remove(&state->tasks, NL_ORDER_ALL, &state->tasks.root, slot);
-    nl_order_remove(&state->tasks, NL_ORDER_LIFE, &state->finished, slot);
+    nl_order_remove(&state->tasks, NL_ORDER_LIFE,
+                    nl_task_has_failed(&rec->task) ? &state->failed : &state->finished, slot);
     state->counts.tasks[rec->task.state]--;
     state->counts.tasks_terminal--;
     state->counts.tasks_total--;
@@ -237,7 +246,12 @@ const struct nl_task *nl_state_task_older(const struct nl_state *state, uint64_t
     return task_at(state, nl_order_below(tasks, NL_ORDER_ALL, tasks->root, created_ms, id));
 }
 
-uint64_t nl_state_oldest_finished_ms(const struct nl_state *state) {
-    uint32_t slot = nl_order_first(&state->tasks, NL_ORDER_LIFE, state->finished);
+static uint64_t first_of(const struct nl_state *state, uint32_t root) {
+    uint32_t slot = nl_order_first(&state->tasks, NL_ORDER_LIFE, root);
     return slot == NL_SLOT_NONE ? 0 : nl_task_at(state, slot)->task.finished_ms;
+}
+
+uint64_t nl_state_oldest_finished_ms(const struct nl_state *state) {
+    uint64_t failed = first_of(state, state->failed), other = first_of(state, state->finished);
+    return failed == 0 || (other != 0 && other < failed) ? other : failed;
 }

@@ -64,9 +64,11 @@ int nl_buf_append(struct nl_buf *b, const void *data, size_t len) {
 }
 
 int nl_buf_printf(struct nl_buf *b, const char *fmt, ...) {
+    // Most texts fit into what is there: formatted once. `tried` is what may be written of it.
+    size_t tried = b->cap - b->len;
     va_list args;
     va_start(args, fmt);
-    int n = vsnprintf(NULL, 0, fmt, args);
+    int n = vsnprintf(tried > 0 ? (char *)b->data + b->len : NULL, tried, fmt, args);
     va_end(args);
     if (n < 0) {
         return NL_EINVAL;
@@ -75,11 +77,14 @@ int nl_buf_printf(struct nl_buf *b, const char *fmt, ...) {
     if (rv != NL_OK) {
         return rv;
     }
-    va_start(args, fmt);
-    int written = vsnprintf((char *)b->data + b->len, (size_t)n + 1, fmt, args);
-    va_end(args);
-    assert(written == n);
-    b->len += (size_t)written;
+    if ((size_t)n >= tried) {
+        va_start(args, fmt);
+        int written = vsnprintf((char *)b->data + b->len, (size_t)n + 1, fmt, args);
+        va_end(args);
+        assert(written == n);
+        (void)written;
+    }
+    b->len += (size_t)n;
     return NL_OK;
 }
 

@@ -23,6 +23,23 @@ uint64_t nl_clock_mono_ms(void) {
     return read_ns(CLOCK_MONOTONIC) / 1000000u;
 }
 
+uint64_t nl_clock_boot_ms(void) {
+    return read_ns(CLOCK_BOOTTIME) / 1000000u;
+}
+
+uint64_t nl_clock_asleep_ms(void) {
+    uint64_t before, boot;
+    do {
+        before = nl_clock_mono_ms();
+        boot = nl_clock_boot_ms();
+    } while (nl_clock_mono_ms() - before > 100);  // this thread had to wait in between
+    return boot - before;
+}
+
+uint64_t nl_clock_wall_ns(void) {
+    return read_ns(CLOCK_REALTIME);
+}
+
 uint64_t nl_clock_wall_ms(void) {
     return read_ns(CLOCK_REALTIME) / 1000000u;
 }

@@ -143,6 +143,23 @@ static int hex_digit(char c) {
     return -1;
 }
 
+int nl_base64_decode(const char *text, uint8_t **ret, size_t *ret_len) {
+    static const char DIGITS[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+    size_t len = strlen(text), digits = strspn(text, DIGITS), padding = len - digits;
+    if (len % 4 != 0 || len > INT32_MAX || padding > 2 || strspn(text + digits, "=") != padding) {
+        return NL_EINVAL;
+    }
+    uint8_t *out = malloc(len / 4 * 3 + 1);
+    if (out == NULL) {
+        return NL_ENOMEM;
+    }
+    int n = len > 0 ? EVP_DecodeBlock(out, (const uint8_t *)text, (int)len) : 0;
+    require(n >= 0, "EVP_DecodeBlock");
+    *ret = out;
+    *ret_len = (size_t)n - padding;
+    return NL_OK;
+}
+
 int nl_hex_decode(const char *hex, uint8_t *out, size_t len) {
     if (strlen(hex) != 2 * len) {
         return NL_EINVAL;

@@ -1,5 +1,5 @@
 // Random bytes, SHA-256, HMAC-SHA-256, hex, constant-time compare (OpenSSL; the only
-// includers of openssl/ are this, tls_files.c and cluster/raft/tls_*.c).
+// includers of openssl/ are this, seal.c, tls_*.c and cluster/raft/wire).
 #ifndef NODELINK_COMMON_BASE_CRYPTO_H
 #define NODELINK_COMMON_BASE_CRYPTO_H
 
@@ -30,5 +30,7 @@ bool nl_equal_const_time(const void *a, const void *b, size_t len);
 void nl_hex_encode(const void *data, size_t len, char *out);
 // NL_EINVAL unless hex is exactly 2 * len hex digits.
 int nl_hex_decode(const char *hex, uint8_t *out, size_t len);
+// *ret is owned. NL_EINVAL: it is not all base64, with its padding; NL_ENOMEM.
+int nl_base64_decode(const char *text, uint8_t **ret, size_t *ret_len);
 
 #endif

@@ -27,6 +27,9 @@ int nl_fs_read_secret(const char *path, char **ret);
 // What to say behind the path when that failed: "holds no secret, or more than one line; ...".
 const char *nl_fs_secret_problem(const char *path, int err);
 int nl_fs_write_atomic(const char *path, const void *data, size_t len, mode_t mode);
+// The same for another user, whose the file is from its first moment on. For root.
+int nl_fs_write_for(const char *path, const void *data, size_t len, mode_t mode, uid_t uid,
+                    gid_t gid);
 // mkdir -p with this mode for the parts it makes.
 int nl_fs_mkdirs(const char *path, mode_t mode);
 // Takes an exclusive lock on path (made if missing) for the life of *ret_fd; NL_EBUSY if held,

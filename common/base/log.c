@@ -33,7 +33,7 @@ static struct module_level {
     {"http", LEVEL_INHERIT},    {"link", LEVEL_INHERIT},     {"node", LEVEL_INHERIT},
     {"output", LEVEL_INHERIT},  {"raft", LEVEL_INHERIT},     {"runs", LEVEL_INHERIT},
     {"session", LEVEL_INHERIT}, {"settings", LEVEL_INHERIT}, {"supervisor", LEVEL_INHERIT},
-    {"task", LEVEL_INHERIT},    {"watch", LEVEL_INHERIT},
+    {"task", LEVEL_INHERIT},    {"trace", LEVEL_INHERIT},    {"watch", LEVEL_INHERIT},
 };
 enum { MODULE_COUNT = sizeof modules / sizeof modules[0] };
 

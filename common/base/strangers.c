@@ -26,6 +26,8 @@
 // so many in a second.
 #define BURST 1000
 #define BURST_RATE 200
+// Already these let those of other addresses go first.
+#define MANY 32
 // Looking through all of them again is worth nothing sooner, if none could go.
 #define PAUSE_MS 10
 #define LOG_PERIOD_MS 10000
@@ -125,6 +127,10 @@ bool nl_strangers_flood(const struct nl_strangers *s, const struct nl_stranger_p
     struct in6_addr key = peer->address;
     const struct nl_stranger_host *host = find_host(s, &key);
     return host != NULL && is_over(s, host) && burst_of(host, now_ms) >= (uint64_t)BURST * 1000;
+}
+
+bool nl_stranger_is_of_many(const struct nl_stranger *x) {
+    return x->host->burst > (uint64_t)MANY * 1000;
 }
 
 // NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too

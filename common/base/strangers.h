@@ -74,6 +74,8 @@ bool nl_stranger_is_large(const struct nl_stranger *x);
 // Calls `shut` for each that has had no call for so long; it then counts no more.
 void nl_strangers_shut_idle(struct nl_strangers *s, uint64_t now_ms, uint64_t idle_ms,
                             void (*shut)(const struct nl_stranger *x));
+// Its address has brought many in a short time, this one among them.
+bool nl_stranger_is_of_many(const struct nl_stranger *x);
 // So many come from this address, and at such a rate, that to serve the next one would leave no
 // time for others.
 bool nl_strangers_flood(const struct nl_strangers *s, const struct nl_stranger_peer *peer,

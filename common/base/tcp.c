@@ -1,10 +1,14 @@
 #include "common/base/tcp.h"
 
 #include <linux/tcp.h>
+#include <netdb.h>
 #include <netinet/in.h>
 #include <stdbool.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <sys/time.h>
+#include <unistd.h>
 
 // Since Linux 6.15; older kernels refuse them.
 #ifndef TCP_RTO_MAX_MS
@@ -109,4 +113,29 @@ void nl_tcp_suit(int fd, struct nl_tcp_path *path, uint64_t now_ms) {
             take_control(fd, "reno");  // every system has it
         }
     }
+}
+
+int nl_tcp_connect(const char *host, uint16_t port, uint32_t timeout_ms) {
+    const struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM};
+    const struct timeval limit = {.tv_sec = timeout_ms / 1000,
+                                  .tv_usec = (suseconds_t)(timeout_ms % 1000) * 1000};
+    struct addrinfo *list = NULL;
+    char service[8];
+    int fd = -1;
+    snprintf(service, sizeof service, "%u", (unsigned)port);
+    if (getaddrinfo(host, service, &hints, &list) != 0) {
+        return -1;
+    }
+    for (const struct addrinfo *to = list; to != NULL && fd < 0; to = to->ai_next) {
+        fd = socket(to->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
+        // Linux ends connect() by the time-out for sending, too (socket(7)).
+        if (fd >= 0 && (setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof limit) != 0 ||
+                        setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit) != 0 ||
+                        connect(fd, to->ai_addr, to->ai_addrlen) != 0)) {
+            close(fd);
+            fd = -1;
+        }
+    }
+    freeaddrinfo(list);
+    return fd;
 }

@@ -41,4 +41,8 @@ void nl_tcp_judge(struct nl_tcp_path *path, const struct nl_tcp_count *now, uint
 // system allows that.
 void nl_tcp_suit(int fd, struct nl_tcp_path *path, uint64_t now_ms);
 
+// Blocks: looks the name up, then tries each address for up to timeout_ms, which is then the limit
+// of each read and write, too. A descriptor, or -1. Any thread.
+int nl_tcp_connect(const char *host, uint16_t port, uint32_t timeout_ms);
+
 #endif

@@ -149,6 +149,15 @@ char *nl_text_shell_join(char *const *argv, size_t n) {
     return finish(&out, rv);
 }
 
+void nl_text_bytes(char out[32], unsigned long long bytes) {
+    static const char *const units[] = {"bytes", "KiB", "MiB", "GiB"};
+    size_t unit = 0;
+    for (; unit < 3 && bytes > 0 && bytes % 1024 == 0; unit++) {
+        bytes /= 1024;
+    }
+    snprintf(out, 32, "%llu %s", bytes, units[unit]);
+}
+
 void nl_text_duration(char out[32], unsigned long long ms) {
     unsigned long long s = ms / 1000, m = s / 60, h = m / 60, d = h / 24;
     if (ms < 1000) {

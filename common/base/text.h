@@ -22,6 +22,8 @@ char *nl_text_shell_quote(const char *word);
 char *nl_text_shell_join(char *const *argv, size_t n);
 // "1.5s", "3m12s", "2h05m": for people. out holds 32.
 void nl_text_duration(char out[32], unsigned long long ms);
+// "512 MiB", "1000 bytes": in the largest unit in which it is whole. out holds 32.
+void nl_text_bytes(char out[32], unsigned long long bytes);
 // "2026-11-23T12:04:31Z" of a wall clock stamp; 0: "-". out holds 32.
 void nl_text_time(char out[32], unsigned long long wall_ms);
 

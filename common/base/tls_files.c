@@ -157,6 +157,11 @@ static void take_turn(struct nl_tls_files *files, char **cert) {
     }
 }
 
+// What comes over the cluster are certificates alone, also for a file that holds its key, too.
+static const char *path_of(const char *path, int file, char stored[NL_TLS_STORED_SIZE]) {
+    return file == KEY ? path : nl_tls_store_path(path, stored);
+}
+
 static int read_all(struct nl_tls_files *files, char *pem[FILES], char *error_text,
                     size_t error_size) {
     char stored[NL_TLS_STORED_SIZE];
@@ -164,7 +169,7 @@ static int read_all(struct nl_tls_files *files, char *pem[FILES], char *error_te
         if (files->paths[i] == NULL) {
             continue;
         }
-        int rc = read_one(nl_tls_store_path(files->paths[i], stored), i == KEY, &pem[i], error_text,
+        int rc = read_one(path_of(files->paths[i], i, stored), i == KEY, &pem[i], error_text,
                           error_size);
         if (rc != NL_OK) {
             files->bad = (enum nl_tls_file)i;
@@ -178,12 +183,12 @@ static int read_all(struct nl_tls_files *files, char *pem[FILES], char *error_te
     return NL_OK;
 }
 
-static struct stamp look(const char *path) {
+static struct stamp look(const char *path, int file) {
     struct stamp stamp;
     memset(&stamp, 0, sizeof stamp);
     struct stat st;
     char stored[NL_TLS_STORED_SIZE];
-    if (path != NULL && stat(nl_tls_store_path(path, stored), &st) == 0) {
+    if (path != NULL && stat(path_of(path, file, stored), &st) == 0) {
         stamp.dev = st.st_dev;
         stamp.inode = st.st_ino;
         stamp.size = st.st_size;
@@ -201,7 +206,7 @@ static bool is_young(const struct stamp *stamp) {
 static bool look_again(struct nl_tls_files *files) {
     bool changed = files->next_s != 0 && nl_clock_wall_ms() / 1000 >= files->next_s;
     for (int i = 0; i < FILES; i++) {
-        struct stamp stamp = look(files->paths[i]);
+        struct stamp stamp = look(files->paths[i], i);
         changed |= memcmp(&stamp, &files->stamps[i], sizeof stamp) != 0 || is_young(&stamp);
         files->stamps[i] = stamp;
     }

@@ -148,7 +148,8 @@ int nl_tls_issuer_open(const char *cert_file, const char *key_file, struct nl_tl
 }
 
 int nl_tls_issue(const struct nl_tls_files *issuer, const struct nl_tls_request *request,
-                 const char *agent_id, uint32_t days, char **ret, char *text, size_t size) {
+                 const char *agent_id, uint32_t days, uint64_t now_s, char **ret, char *text,
+                 size_t size) {
     struct nl_tls_pem pem = nl_tls_files_pem(issuer);
     const struct nl_tls_pair ca = {.cert = (char *)(uintptr_t)pem.cert,
                                    .key = (char *)(uintptr_t)pem.key};
@@ -156,8 +157,12 @@ int nl_tls_issue(const struct nl_tls_files *issuer, const struct nl_tls_request 
     // With a blank it is no host's name, whatever the agent is called. The whole id is in the URI.
     snprintf(name, sizeof name, "agent %.58s", agent_id);
     snprintf(uri, sizeof uri, "urn:nodelink:agent:%.128s", agent_id);
-    const struct nl_tls_order order = {
-        .name = name, .uri = uri, .clients_only = true, .days = days, .request = request};
+    const struct nl_tls_order order = {.name = name,
+                                       .uri = uri,
+                                       .clients_only = true,
+                                       .days = days,
+                                       .now_s = now_s,
+                                       .request = request};
     struct nl_tls_pair pair;
     int rv = nl_tls_make(&order, &ca, &pair, text, size);
     if (rv == NL_OK) {

@@ -37,9 +37,10 @@ bool nl_tls_request_ok(const struct nl_tls_request *request, char *text, size_t 
 // takes no time to speak of. Errors as of nl_tls_files_open.
 int nl_tls_issuer_open(const char *cert_file, const char *key_file, struct nl_tls_files **ret,
                        char *text, size_t size);
-// *ret: the agent's certificate with the issuer's behind it, PEM, owned. NL_EINVAL with a sentence,
-// NL_ENOMEM.
+// *ret: the agent's certificate with the issuer's behind it, PEM, owned. `now_s` as in
+// nl_tls_order. NL_EINVAL with a sentence, NL_ENOMEM.
 int nl_tls_issue(const struct nl_tls_files *issuer, const struct nl_tls_request *request,
-                 const char *agent_id, uint32_t days, char **ret, char *text, size_t size);
+                 const char *agent_id, uint32_t days, uint64_t now_s, char **ret, char *text,
+                 size_t size);
 
 #endif

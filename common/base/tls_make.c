@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 
 #include "common/base/err.h"
 #include "common/base/shown.h"
@@ -53,9 +54,10 @@ static int read_ca(struct maker *m, const struct nl_tls_pair *ca) {
 
 // Never longer than its CA is valid.
 static bool set_dates(const struct maker *m) {
-    ASN1_TIME *end = X509_getm_notAfter(m->cert);
-    if (X509_gmtime_adj(X509_getm_notBefore(m->cert), -NL_TLS_CLOCKS_DIFFER_S) == NULL ||
-        X509_time_adj_ex(end, (int)m->order->days, 0, NULL) == NULL) {
+    ASN1_TIME *end = X509_getm_notAfter(m->cert), *start = X509_getm_notBefore(m->cert);
+    time_t now = m->order->now_s != 0 ? (time_t)m->order->now_s : time(NULL);
+    if (X509_time_adj_ex(start, 0, -NL_TLS_CLOCKS_DIFFER_S, &now) == NULL ||
+        X509_time_adj_ex(end, (int)m->order->days, 0, &now) == NULL) {
         return false;
     }
     const ASN1_TIME *last = m->ca.cert != NULL ? X509_get0_notAfter(m->ca.cert) : end;

@@ -27,6 +27,7 @@ struct nl_tls_order {
     bool is_ca;
     bool clients_only;  // neither it nor what it signs passes as a server's
     uint32_t days;
+    uint64_t now_s;  // from when on they count, by the wall clock; 0: this host's
     const struct nl_tls_request *request;  // whose key it is for; NULL: a new one is made
 };
 // Signed by `ca`, or by itself where that is NULL. Behind a certificate for hosts stands its CA's:

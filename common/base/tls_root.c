@@ -1,7 +1,6 @@
 #include "common/base/tls_root.h"
 
 #include <errno.h>
-#include <netdb.h>
 #include <openssl/err.h>
 #include <openssl/pem.h>
 #include <openssl/ssl.h>
@@ -9,11 +8,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/socket.h>
-#include <sys/time.h>
 #include <unistd.h>
 
 #include "common/base/err.h"
+#include "common/base/tcp.h"
 #include "common/base/tls_make.h"
 #include "common/base/tls_store.h"
 #include "common/base/tls_use.h"
@@ -46,31 +44,6 @@ int nl_tls_root_sha256(const char *cert_file, uint8_t ret[NL_SHA256_LEN]) {
 }
 
 // ---- from a node -------------------------------------------------------------
-
-static int connect_to(const char *host, uint16_t port, uint32_t timeout_ms) {
-    const struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM};
-    const struct timeval limit = {.tv_sec = timeout_ms / 1000,
-                                  .tv_usec = (suseconds_t)(timeout_ms % 1000) * 1000};
-    struct addrinfo *list = NULL;
-    char service[8];
-    int fd = -1;
-    snprintf(service, sizeof service, "%u", (unsigned)port);
-    if (getaddrinfo(host, service, &hints, &list) != 0) {
-        return -1;
-    }
-    for (const struct addrinfo *to = list; to != NULL && fd < 0; to = to->ai_next) {
-        fd = socket(to->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
-        // Linux ends connect() by the time-out for sending, too (socket(7)).
-        if (fd >= 0 && (setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof limit) != 0 ||
-                        setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit) != 0 ||
-                        connect(fd, to->ai_addr, to->ai_addrlen) != 0)) {
-            close(fd);
-            fd = -1;
-        }
-    }
-    freeaddrinfo(list);
-    return fd;
-}
 
 static char *to_pem(X509 *cert) {
     BIO *out = BIO_new(BIO_s_mem());
@@ -155,7 +128,7 @@ static bool ask(const char *address, uint32_t timeout_ms, take_fn take, void *us
         snprintf(text, size, "is not HOST:PORT");
         return false;
     }
-    int fd = connect_to(host, port, timeout_ms);
+    int fd = nl_tcp_connect(host, port, timeout_ms);
     free(host);
     if (fd < 0) {
         snprintf(text, size, "can't be reached");

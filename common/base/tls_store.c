@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "common/base/err.h"
 #include "common/base/fs.h"
@@ -56,4 +57,11 @@ int nl_tls_store_put(const char *path, const char *pem, char *text, size_t size)
                  store, nl_strerror(rv));
     }
     return rv;
+}
+
+void nl_tls_store_drop(const char *path) {
+    char stored[NL_TLS_STORED_SIZE];
+    if (name_of(path, stored)) {
+        unlink(stored);
+    }
 }

@@ -36,18 +36,31 @@ struct label {
     bool seen;
 };
 
+struct group {
+    char *name;                // owned, with its @
+    struct nl_choose *choose;  // owned
+    enum mode mode;
+    bool seen, kept;
+};
+
+struct finder {
+    nl_choose_find find;
+    void *user;
+};
+
 struct nl_choose {
     struct nl_buf storage;  // ids, each with its NUL
     struct name *names;     // owned, as are the other two; sorted once `sorted` is true
     struct wild *wilds;
     struct label *labels;
-    size_t n_names, n_wilds, n_labels;
+    struct group *groups;
+    size_t n_names, n_wilds, n_labels, n_groups;
     size_t names_room;
     size_t terms;                  // so far
     size_t keep_terms, last_keep;  // with '&', of names: how many, and the last one
     bool everybody, sorted;
-    const char *(*find_group)(void *user, const char *name);
-    void *find_user;
+    bool is_group;
+    struct finder given, kept;
 };
 
 struct nl_choose *nl_choose_new(void) {
@@ -65,7 +78,12 @@ void nl_choose_free(struct nl_choose *c) {
     for (size_t i = 0; i < c->n_labels; i++) {
         free(c->labels[i].key);
     }
+    for (size_t i = 0; i < c->n_groups; i++) {
+        nl_choose_free(c->groups[i].choose);
+        free(c->groups[i].name);
+    }
     nl_buf_close(&c->storage);
+    free(c->groups);
     free(c->names);
     free(c->wilds);
     free(c->labels);
@@ -171,10 +189,10 @@ static int add_label(struct nl_choose *c, const char *text, size_t len, enum mod
 
 // A pattern or a label more?
 static bool has_room(const struct nl_choose *c, size_t at, struct nl_choose_error *error) {
-    bool room = c->n_wilds + c->n_labels < NL_CHOOSE_TERMS_MAX;
+    bool room = c->n_wilds + c->n_labels + c->n_groups < NL_CHOOSE_TERMS_MAX;
     if (!room) {
-        snprintf(error->text, sizeof error->text, "these are more than %d patterns and labels",
-                 NL_CHOOSE_TERMS_MAX);
+        snprintf(error->text, sizeof error->text,
+                 "these are more than %d patterns, labels and groups", NL_CHOOSE_TERMS_MAX);
         wrong(error, at, error->text);
     }
     return room;
@@ -259,21 +277,51 @@ static int add_list(struct nl_choose *c, const char *names, enum mode mode, bool
     return rv;
 }
 
+// What the group of this name is. NULL: there is none; *ret_kept: the cluster keeps it.
+static const char *find_group(const struct nl_choose *c, const char *name, bool *ret_kept) {
+    const char *text = c->given.find != NULL ? c->given.find(c->given.user, name) : NULL;
+    *ret_kept = text == NULL;
+    return text == NULL && c->kept.find != NULL ? c->kept.find(c->kept.user, name) : text;
+}
+
+static int add_group(struct nl_choose *c, const struct term *t, const char *text, bool kept,
+                     struct nl_choose_error *error) {
+    struct group *group = add_slow((void **)&c->groups, &c->n_groups, sizeof *group);
+    if (group == NULL || (group->name = strndup(t->text + t->at, t->len)) == NULL ||
+        (group->choose = nl_choose_new()) == NULL) {
+        return NL_ENOMEM;
+    }
+    group->mode = t->mode;
+    group->kept = kept;
+    nl_choose_inside_group(group->choose);
+    int rv = nl_choose_add(group->choose, text, error);
+    if (rv == NL_EINVAL) {
+        char why[sizeof error->text];
+        snprintf(why, sizeof why, "%s", error->text);
+        snprintf(error->text, sizeof error->text, "group %s: %.200s", group->name, why);
+        rv = wrong(error, t->at, error->text);
+    }
+    return rv;
+}
+
 static int read_group(struct nl_choose *c, const struct term *t, struct nl_choose_error *error) {
     char name[GROUP_MAX + 1];
+    bool kept;
     snprintf(name, sizeof name, "%.*s", (int)t->len - 1, t->text + t->at + 1);
-    if (c->find_group == NULL) {
+    if (c->is_group) {
+        return wrong(error, t->at, "a group holds no other groups");
+    }
+    if (c->given.find == NULL && c->kept.find == NULL) {
         return wrong(error, t->at,
                      "groups (@NAME) are not known; give the agents a label and write KEY=VALUE");
     }
-    const char *names = t->len - 1 <= GROUP_MAX ? c->find_group(c->find_user, name) : NULL;
-    if (names == NULL || *names == '\0') {
+    const char *text = t->len - 1 <= GROUP_MAX ? find_group(c, name, &kept) : NULL;
+    if (text == NULL || *text == '\0') {
         snprintf(error->text, sizeof error->text,
-                 names == NULL ? "there is no group %s" : "nobody is in the group %s", name);
+                 text == NULL ? "there is no group %s" : "nobody is in the group %s", name);
         return wrong(error, t->at, error->text);
     }
-    int rv = add_list(c, names, t->mode, false, error);
-    return rv == NL_EINVAL ? wrong(error, t->at, error->text) : rv;
+    return has_room(c, t->at, error) ? add_group(c, t, text, kept, error) : NL_EINVAL;
 }
 
 static int read_term(struct nl_choose *c, struct term *t, struct nl_choose_error *error) {
@@ -309,10 +357,16 @@ int nl_choose_limit(struct nl_choose *c, const char *names, struct nl_choose_err
     return add_list(c, names, KEEP, true, ret_error);
 }
 
-void nl_choose_groups(struct nl_choose *c, const char *(*find)(void *user, const char *name),
-                      void *user) {
-    c->find_group = find;
-    c->find_user = user;
+void nl_choose_groups(struct nl_choose *c, nl_choose_find find, void *user) {
+    c->given = (struct finder){find, user};
+}
+
+void nl_choose_kept_groups(struct nl_choose *c, nl_choose_find find, void *user) {
+    c->kept = (struct finder){find, user};
+}
+
+void nl_choose_inside_group(struct nl_choose *c) {
+    c->is_group = true;
 }
 
 int nl_choose_narrow(struct nl_choose *c, const char *key, const char *value) {
@@ -337,6 +391,9 @@ bool nl_choose_adds(const struct nl_choose *c) {
     }
     for (size_t i = 0; !adds && i < c->n_labels; i++) {
         adds = c->labels[i].mode == ADD;
+    }
+    for (size_t i = 0; !adds && i < c->n_groups; i++) {
+        adds = c->groups[i].mode == ADD;
     }
     return adds;
 }
@@ -442,6 +499,11 @@ bool nl_choose_takes(struct nl_choose *c, const struct nl_choose_agent *agent) {
         say(&o, wild->mode, fits && (wild->mode != ADD || !agent->retired));
     }
     ask_labels(c, agent, &o);
+    for (size_t i = 0; i < c->n_groups; i++) {
+        bool fits = nl_choose_takes(c->groups[i].choose, agent);
+        c->groups[i].seen = c->groups[i].seen || fits;
+        say(&o, c->groups[i].mode, fits);
+    }
     return o.added && !o.dropped && !o.unkept && o.kept == c->keep_terms;
 }
 
@@ -460,19 +522,29 @@ size_t nl_choose_unknown(const struct nl_choose *c, const char **ret_name) {
         *ret_name = *ret_name == NULL || nl_choose_order(last, *ret_name) < 0 ? last : *ret_name;
         n++;
     }
+    for (size_t i = 0; i < c->n_groups; i++) {
+        const char *name = NULL;
+        n += c->groups[i].kept ? 0 : nl_choose_unknown(c->groups[i].choose, &name);
+        *ret_name = *ret_name == NULL ? name : *ret_name;
+    }
     return n;
 }
 
 bool nl_choose_idle(const struct nl_choose *c, size_t *state, char *out, size_t size) {
-    for (size_t i; (i = *state) < c->n_wilds + c->n_labels;) {
+    size_t labels = c->n_wilds, groups = labels + c->n_labels;
+    for (size_t i; (i = *state) < groups + c->n_groups;) {
         ++*state;
-        if (i < c->n_wilds && !c->wilds[i].seen) {
+        if (i < labels && !c->wilds[i].seen) {
             snprintf(out, size, "%s", c->wilds[i].text);
             return true;
         }
-        const struct label *label = i < c->n_wilds ? NULL : &c->labels[i - c->n_wilds];
-        if (label != NULL && !label->seen) {
+        if (i >= labels && i < groups && !c->labels[i - labels].seen) {
+            const struct label *label = &c->labels[i - labels];
             snprintf(out, size, "%s=%s", label->key, label->value);
+            return true;
+        }
+        if (i >= groups && !c->groups[i - groups].seen) {
+            snprintf(out, size, "%s", c->groups[i - groups].name);
             return true;
         }
     }

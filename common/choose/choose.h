@@ -3,7 +3,8 @@
 // Terms are joined by commas, and their order never matters. A plain term adds agents, "&term" has
 // to hold for each, "!term" leaves out. A term is an id, where * and ? stand for any characters and
 // [1-3,9] or [1-9/4] for numbers, or a label KEY=VALUE. Of plain labels with the same key one has
-// to hold, and of each key; the same goes for those with "&". "@NAME" is a group, if there are any.
+// to hold, and of each key; the same goes for those with "&". "@NAME" is a group, if there are any:
+// all that its own selection means, which holds no other groups.
 //
 // Each agent of the list is asked about once; then a name that nobody has is known, too. Not
 // thread-safe.
@@ -44,10 +45,15 @@ void nl_choose_free(struct nl_choose *c);
 // Adds the terms of a text; several texts together are one selection. NL_EINVAL: *ret_error says
 // what is wrong; NL_ENOMEM.
 int nl_choose_add(struct nl_choose *c, const char *text, struct nl_choose_error *ret_error);
-// Says for "@NAME" which names are in the group, joined by commas; NULL: there is no such group.
-// The text is read before the next call. Without this groups are refused.
-void nl_choose_groups(struct nl_choose *c, const char *(*find)(void *user, const char *name),
-                      void *user);
+// Says for "@NAME" what selection the group is; NULL: there is no such group. The text is read
+// before the next call. Without this groups are refused.
+typedef const char *(*nl_choose_find)(void *user, const char *name);
+void nl_choose_groups(struct nl_choose *c, nl_choose_find find, void *user);
+// The same for groups that the cluster keeps, which are looked for after those: an agent that was
+// deleted since may still be named in one.
+void nl_choose_kept_groups(struct nl_choose *c, nl_choose_find find, void *user);
+// What is read is a group itself, and holds no others.
+void nl_choose_inside_group(struct nl_choose *c);
 // Only agents among these names, joined by commas, which need not be known. Errors as above.
 int nl_choose_limit(struct nl_choose *c, const char *names, struct nl_choose_error *ret_error);
 // As "&KEY=VALUE". NL_ENOMEM.

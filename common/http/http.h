@@ -59,6 +59,8 @@ struct nl_http_options {
     uint32_t reply_timeout_ms;  // for a reply to leave; a stream: without any progress; 0: 30 s
     // Pages of these origins may read replies (CORS): "*" or one origin. NULL: none. Borrowed.
     const char *allow_origin;
+    // So may the pages of origins that this takes. Or NULL.
+    bool (*knows_origin)(void *user, const char *origin);
 };
 
 // NL_EBUSY (port in use), NL_EINVAL (address, TLS files), NL_EIO, NL_ENOMEM, with a sentence.

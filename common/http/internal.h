@@ -90,6 +90,9 @@ void nl_http_turn(struct nl_http_server *server);
 // ---- strangers.c: connections without a credential ---------------------------
 
 void nl_http_strangers_init(struct nl_http_server *server);  // options and TLS are there
+// An MHD_AcceptPolicyCallback.
+enum MHD_Result nl_http_stranger_may_come(void *server, const struct sockaddr *address,
+                                          socklen_t len);
 void nl_http_stranger_came(struct nl_http_conn *conn, const struct sockaddr *address);
 void nl_http_stranger_asks(struct nl_http_conn *conn);  // a request's headers are there
 // So much more is kept for its request, body or reply.

@@ -13,7 +13,7 @@
 #include "common/base/config.h"
 #include "common/base/err.h"
 
-enum { BACKLOG = 1024 };
+enum { BACKLOG = 4096 };
 
 static int try_listen(const struct addrinfo *ai) {
     int fd = socket(ai->ai_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);

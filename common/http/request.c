@@ -119,7 +119,7 @@ static void refuse_method(struct nl_http_request *request) {
     if (strcmp(request->method, "OPTIONS") == 0) {
         nl_http_set_header(request, "Access-Control-Allow-Methods", request->match.allow);
         nl_http_set_header(request, "Access-Control-Allow-Headers",
-                           "Authorization, Content-Type, Last-Event-ID, X-Request-Id");
+                           "Authorization, Content-Type, Last-Event-ID, X-Request-Id, traceparent");
         nl_http_set_header(request, "Access-Control-Max-Age", "600");
         nl_http_reply(request, MHD_HTTP_NO_CONTENT, NULL, "", 0);
     } else {
@@ -351,16 +351,18 @@ enum MHD_Result nl_http_on_access(void *cls, struct MHD_Connection *connection, 
 // ---- the answer ------------------------------------------------------------
 
 static void add_cors(struct nl_http_request *request, struct MHD_Response *response) {
+    const struct nl_http_options *o = &request->server->options;
     const char *allowed = request->server->allow_origin;
     const char *origin = nl_http_request_header(request, "Origin");
-    if (allowed == NULL || origin == NULL) {
+    if ((allowed == NULL && o->knows_origin == NULL) || origin == NULL) {
         return;
     }
-    bool any = strcmp(allowed, "*") == 0;
+    bool any = allowed != NULL && strcmp(allowed, "*") == 0;
     if (!any) {
         MHD_add_response_header(response, "Vary", "Origin");
     }
-    if (any || strcmp(allowed, origin) == 0) {
+    if (any || (allowed != NULL && strcmp(allowed, origin) == 0) ||
+        (o->knows_origin != NULL && o->knows_origin(o->user, origin))) {
         MHD_add_response_header(response, "Access-Control-Allow-Origin", any ? "*" : origin);
         MHD_add_response_header(response, "Access-Control-Expose-Headers",
                                 "Nodelink-Index, Nodelink-Term, Nodelink-Node, Nodelink-Stale, "

@@ -51,6 +51,24 @@ static void make_room(struct nl_http_server *server) {
     nl_strangers_tell(&report, "http");
 }
 
+// Before anything is made for it: a flood is turned away as fast as it comes, or others wait in the
+// kernel's queue behind it.
+enum MHD_Result nl_http_stranger_may_come(void *server, const struct sockaddr *address,
+                                          socklen_t len) {
+    struct nl_http_server *to = server;
+    struct nl_stranger_peer peer;
+    (void)len;
+    if (to->options.authorize == NULL || !nl_stranger_peer_of(address, &peer) ||
+        !nl_strangers_flood(&to->strangers, &peer, nl_clock_mono_ms())) {
+        return MHD_YES;
+    }
+    struct nl_strangers_report report = {.closed = 0};
+    to->stats.strangers_closed++;
+    nl_strangers_note(&to->strangers, &(struct nl_stranger){.peer = peer}, &report);
+    nl_strangers_tell(&report, "http");
+    return MHD_NO;
+}
+
 // A server that authorizes nobody has nobody to keep room for.
 void nl_http_stranger_came(struct nl_http_conn *conn, const struct sockaddr *address) {
     struct nl_http_server *server = conn->server;

@@ -129,6 +129,7 @@ const struct nl_field nl_agent_fields[] = {
     {"tasks_submitted", NL_FIELD_U64, .at = AT(tasks_submitted)},
     {"tasks_finished", NL_FIELD_U64, .at = AT(tasks_finished)},
     {"has_token", NL_FIELD_BOOL, AT(has_token), .label = "token", .print = print_token},
+    {"sealing_certificate", NL_FIELD_TEXT, .at = AT(sealing_certificate)},  // empty in lists
     {"extended", NL_FIELD_BOOL, .at = AT(extended)},
     {"created_ms", NL_FIELD_U64, .at = AT(created_ms)},
     {0},

@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/json/fields.h"
 #include "common/proto/messages.h"
@@ -96,6 +97,14 @@ static int take_text(const struct take *t, const char *name, const json_t *value
     return NL_OK;
 }
 
+static int take_bytes(const struct take *t, const char *name, const json_t *value,
+                      ProtobufCBinaryData *ret) {
+    int rv = json_is_string(value)
+                 ? nl_base64_decode(json_string_value(value), &ret->data, &ret->len)
+                 : NL_EINVAL;
+    return rv == NL_EINVAL ? refuse(t, "%s: a string of base64 is needed", name) : rv;
+}
+
 static int take_number(const struct take *t, const ProtobufCFieldDescriptor *field,
                        const char *name, const json_t *value, void *at) {
     if (!json_is_integer(value) || json_integer_value(value) < 0) {
@@ -121,6 +130,8 @@ static int take_one(const struct take *t, const ProtobufCFieldDescriptor *field,
     switch (field->type) {
         case PROTOBUF_C_TYPE_STRING:
             return take_text(t, name, value, at);
+        case PROTOBUF_C_TYPE_BYTES:
+            return take_bytes(t, name, value, at);
         case PROTOBUF_C_TYPE_UINT64:
         case PROTOBUF_C_TYPE_UINT32:
             return take_number(t, field, name, value, at);
@@ -276,6 +287,8 @@ static json_t *one_schema(const ProtobufCFieldDescriptor *field) {
             return enum_schema(field->descriptor);
         case PROTOBUF_C_TYPE_MESSAGE:
             return object_schema(field->descriptor);
+        case PROTOBUF_C_TYPE_BYTES:
+            return json_pack("{s:s, s:s}", "type", "string", "contentEncoding", "base64");
         default:
             return json_loads(NL_SCHEMA_TEXT, 0, NULL);
     }

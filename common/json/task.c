@@ -168,6 +168,15 @@ static json_t *argv(const void *record) {
     return list;
 }
 
+static json_t *secrets(const void *record) {
+    const Nodelink__V1__TaskSpec *spec = ((const Task *)record)->spec;
+    json_t *list = spec != NULL ? json_array() : NULL;
+    for (size_t i = 0; spec != NULL && spec->secrets != NULL && i < spec->secrets->n_names; i++) {
+        json_array_append_new(list, json_string(spec->secrets->names[i]));
+    }
+    return list;
+}
+
 static json_t *working_dir(const void *record) {
     const Nodelink__V1__TaskSpec *spec = ((const Task *)record)->spec;
     return spec != NULL ? json_string(spec->working_dir) : NULL;
@@ -186,6 +195,31 @@ static json_t *submitted_by(const void *record) {
 static json_t *submitted_as(const void *record) {
     const Nodelink__V1__TaskSpec *spec = ((const Task *)record)->spec;
     return spec != NULL ? json_string(spec->submitted_as) : NULL;
+}
+
+static json_t *job(const void *record) {
+    const Nodelink__V1__TaskSpec *spec = ((const Task *)record)->spec;
+    return spec != NULL ? json_string(spec->job) : NULL;
+}
+
+static json_t *as_user(const void *record) {
+    const Nodelink__V1__TaskSpec *spec = ((const Task *)record)->spec;
+    return spec != NULL ? json_string(spec->as_user) : NULL;
+}
+
+static json_t *bounds(const void *record) {
+    const Nodelink__V1__TaskSpec *spec = ((const Task *)record)->spec;
+    const Nodelink__V1__Bounds *b = spec != NULL ? spec->bounds : NULL;
+    if (b == NULL) {
+        return spec != NULL ? json_null() : NULL;
+    }
+    return json_pack("{s:I, s:I, s:I}", "memory_bytes", (json_int_t)b->memory_bytes, "cpu_millis",
+                     (json_int_t)b->cpu_millis, "processes", (json_int_t)b->processes);
+}
+
+static json_t *terminal(const void *record) {
+    const Nodelink__V1__TaskSpec *spec = ((const Task *)record)->spec;
+    return spec != NULL ? json_boolean(spec->terminal != NULL) : NULL;
 }
 
 static json_t *timeout_ms(const void *record) {
@@ -243,12 +277,54 @@ static void print_labels(FILE *out, const char *label, const void *record) {
     }
 }
 
+static void print_as_user(FILE *out, const char *label, const void *record) {
+    const Nodelink__V1__TaskSpec *spec = ((const Task *)record)->spec;
+    if (spec != NULL && spec->as_user[0] != '\0') {
+        nl_field_print_line(out, label, spec->as_user);
+    }
+}
+
+static void print_bounds(FILE *out, const char *label, const void *record) {
+    const Nodelink__V1__TaskSpec *spec = ((const Task *)record)->spec;
+    const Nodelink__V1__Bounds *b = spec != NULL ? spec->bounds : NULL;
+    if (b == NULL) {
+        return;
+    }
+    fprintf(out, "%-10s", label);
+    if (b->memory_bytes > 0) {
+        char text[32];
+        nl_text_bytes(text, b->memory_bytes);
+        fprintf(out, " memory %s", text);
+    }
+    if (b->cpu_millis > 0) {
+        fprintf(out, " cpus %g", (double)b->cpu_millis / 1000);
+    }
+    if (b->processes > 0) {
+        fprintf(out, " processes %" PRIu32, b->processes);
+    }
+    fputc('\n', out);
+}
+
+static void print_secrets(FILE *out, const char *label, const void *record) {
+    const Nodelink__V1__TaskSpec *spec = ((const Task *)record)->spec;
+    for (size_t i = 0; spec != NULL && spec->secrets != NULL && i < spec->secrets->n_names; i++) {
+        nl_field_print_line(out, label, spec->secrets->names[i]);
+    }
+}
+
 static void print_submitted(FILE *out, const char *label, const void *record) {
     const Nodelink__V1__TaskSpec *spec = ((const Task *)record)->spec;
     char text[LABEL_TEXT_MAX];
     if (spec != NULL && spec->submitted_by[0] != '\0') {
         snprintf(text, sizeof text, "%s, as %s", spec->submitted_by, spec->submitted_as);
         nl_field_print_line(out, label, text);
+    }
+}
+
+static void print_job(FILE *out, const char *label, const void *record) {
+    const Nodelink__V1__TaskSpec *spec = ((const Task *)record)->spec;
+    if (spec != NULL && spec->job[0] != '\0') {
+        nl_field_print_line(out, label, spec->job);
     }
 }
 
@@ -349,6 +425,9 @@ static void print_late(FILE *out, const char *label, const void *record) {
 
 #define STATE "{\"$ref\":\"#/components/schemas/TaskState\"}"
 #define SHA256 "{\"type\":[\"string\",\"null\"],\"pattern\":\"^[0-9a-f]{64}$\"}"
+#define BOUNDS                                                                          \
+    "{\"type\":[\"object\",\"null\"],\"properties\":{\"memory_bytes\":" NL_SCHEMA_COUNT \
+    ",\"cpu_millis\":" NL_SCHEMA_COUNT ",\"processes\":" NL_SCHEMA_COUNT "}}"
 #define TEXTS "{\"type\":\"array\",\"items\":{\"type\":\"string\"}}"
 #define ATTEMPTS "{\"type\":\"array\",\"items\":{\"$ref\":\"#/components/schemas/Attempt\"}}"
 #define LATE "{\"anyOf\":[{\"$ref\":\"#/components/schemas/LateResult\"},{\"type\":\"null\"}]}"
@@ -394,11 +473,17 @@ const struct nl_field nl_task_fields[] = {
     {"spec_trimmed", .value = spec_trimmed, .schema = NL_SCHEMA_BOOL},
     {"argv", .value = argv, .schema = TEXTS},
     {"working_dir", .value = working_dir, .schema = NL_SCHEMA_TEXT},
+    {"as_user", .value = as_user, .schema = NL_SCHEMA_TEXT, .label = "as user",
+     .print = print_as_user},
+    {"bounds", .value = bounds, .schema = BOUNDS, .label = "bounds", .print = print_bounds},
+    {"terminal", .value = terminal, .schema = NL_SCHEMA_BOOL},
     {"timeout_ms", .value = timeout_ms, .schema = NL_SCHEMA_COUNT},
     {"labels", .value = labels, .schema = NL_SCHEMA_LABELS, .label = "label",
      .print = print_labels},
+    {"secrets", .value = secrets, .schema = TEXTS, .label = "secret", .print = print_secrets},
     {"submitted_by", .value = submitted_by, .schema = NL_SCHEMA_TEXT, .label = "by",
      .print = print_submitted},
     {"submitted_as", .value = submitted_as, .schema = NL_SCHEMA_TEXT},
+    {"job", .value = job, .schema = NL_SCHEMA_TEXT, .label = "job", .print = print_job},
     {0},
 };

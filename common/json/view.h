@@ -7,6 +7,7 @@
 #include <nodelink/v1/control.pb-c.h>
 #include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
 
 // Lower case, as all interfaces write them: "pending" ... "timed_out"; "unspecified" if not known.
 const char *nl_format_task_state(Nodelink__V1__TaskState state);
@@ -25,8 +26,22 @@ json_t *nl_json_labels(Nodelink__V1__Label *const *labels, size_t n);
 // {"agents": {...}, "tasks": {...}}: how many in which state.
 json_t *nl_json_fleet(const Nodelink__V1__FleetStatus *fleet);
 
+json_t *nl_json_job(const Nodelink__V1__JobSet *job);
+json_t *nl_json_group(const Nodelink__V1__GroupSet *group);
 // The nodes of a cluster. leader_id 0: none is known.
 json_t *nl_json_members(Nodelink__V1__Member *const *members, size_t n, uint64_t leader_id);
+
+// A run as GetRun or ListRuns have it: `hosts`, its agents one by one, if its marks are there.
+json_t *nl_json_run(const Nodelink__V1__Run *run);
+json_t *nl_json_schedule(const Nodelink__V1__ScheduleRecord *schedule);
+// "running", "between batches", "paused", "stopping", "stopped", "cancelled", "completed", ...
+const char *nl_run_state_name(const Nodelink__V1__Run *run);
+// By RunMark: "waiting" ... "skipped".
+enum { NL_RUN_MARK_NAMES = 9 };
+extern const char *const nl_run_mark_names[];
+uint32_t nl_run_count(const Nodelink__V1__Run *run, Nodelink__V1__RunMark mark);
+// Agents on which it did not succeed, as far as is known.
+uint32_t nl_run_failed(const Nodelink__V1__Run *run);
 
 // ---- what people read ------------------------------------------------------
 

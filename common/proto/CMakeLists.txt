@@ -1,3 +1,3 @@
 nl_library(nl_messages
-    SOURCES labels.c messages.c names.c
+    SOURCES again.c labels.c messages.c names.c
     LINK nl_proto nl_base)

@@ -24,6 +24,7 @@ int nl_number_of(const char *const *names, const char *name);
 #define NL_METADATA_AGENT_TOKEN "agent_token"
 #define NL_METADATA_AUTHORIZATION "authorization"     // of a client: "Bearer TOKEN"
 #define NL_METADATA_REQUEST_ID "nodelink-request-id"  // of a client, for logs
+#define NL_METADATA_TRACEPARENT "traceparent"         // of a client: W3C Trace Context
 #define NL_METADATA_PROTOCOL "nodelink-protocol"      // of agent and node: "1" with the extensions
 #define NL_METADATA_NODE "nodelink-node"              // the node's name, for its agents
 #define NL_METADATA_PEER "nodelink-peer"              // of a node, for the others: its id

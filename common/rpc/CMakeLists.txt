@@ -21,7 +21,7 @@ add_custom_command(
     VERBATIM)
 
 nl_library(nl_rpc
-    SOURCES accept.c accept_guard.c args.c ask.c bind_family.c bind_probe.c call.c client.c close.c
+    SOURCES accept.c accept_guard.c accept_queue.c args.c ask.c bind_family.c bind_probe.c call.c client.c close.c
         credentials.c deliver.c ending.c figures.c health.c inflate.c local.c metadata.c pings.c
         poll_again.c
         recv.c reflection.c route.c rpc.c self_check.c send.c server.c stranger_guard.c strangers.c
@@ -29,6 +29,9 @@ nl_library(nl_rpc
         ${descriptors}.c
     LINK nl_messages nl_base nl::protobufc nl::uv
     PRIVATE_LINK nl_rpc_proto nl::grpc nl::zlib Threads::Threads)
+
+nl_library(nl_rpc_once SOURCES once.c LINK nl_messages nl_base nl::protobufc nl::uv
+    PRIVATE_LINK nl::grpc)
 
 # server.c refers to accept_guard.c, so the guard is in every executable with a server; this name
 # is for those who want to say so.

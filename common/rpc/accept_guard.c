@@ -16,6 +16,7 @@
 #include "common/base/clock.h"
 #include "common/base/log.h"
 #include "common/base/tcp.h"
+#include "common/rpc/accept_queue.h"
 #include "common/rpc/poll_again.h"
 #include "common/rpc/stranger_guard.h"
 
@@ -24,15 +25,24 @@
 // So many errors in a row that may have left the connection where it waits: then no more for now.
 #define FAILURES_MAX 16
 #define LOG_PERIOD_MS 10000
-// So many connections are taken in a row before others are served again. To refuse one takes a
-// fraction of the time.
+// So many connections the server gets in a row before others are served again, and so many of an
+// address that brings many: each of them costs it some tenths of a millisecond.
 #define ROW_MAX 32
-#define REFUSED_FOR_ONE 8
+#define ROW_OF_MANY 4
 #define LISTENERS_MAX 8
+// Taken from the kernel at a time, and in all before the server gets them.
+#define TAKE_MAX 512
+#define QUEUE_MAX 4096
 
 // A connection is known by its descriptor and, since descriptors are used again, its inode.
 struct tracked {
     ino_t inode;  // 0: none
+};
+
+struct listener {
+    int bell;      // poll_again.h; 0: none yet
+    uint32_t row;  // what the server got since it was told that none waits, ROW_MAX at most
+    struct nl_accept_queue queue;
 };
 
 struct nl_accept_guard {
@@ -45,9 +55,8 @@ struct nl_accept_guard {
     uint64_t swept_ms;
     uint64_t refused;
     struct nl_stranger_guard *strangers;  // or NULL
-    struct nl_polled listeners[LISTENERS_MAX];
-    // Connections taken from each since it seemed to have none, times REFUSED_FOR_ONE.
-    uint32_t rows[LISTENERS_MAX];
+    struct nl_polled polled[LISTENERS_MAX];
+    struct listener listeners[LISTENERS_MAX];  // of the same places
 };
 
 // All state is under one mutex: a connection's accept is rare against its life.
@@ -155,28 +164,17 @@ static bool admit(struct nl_accept_guard *guard, int fd) {
 // ---- a row without end -------------------------------------------------------
 
 void nl_accept_guard_opens(struct nl_accept_guard *guard) {
-    nl_poll_note(guard != NULL ? guard->listeners : NULL, LISTENERS_MAX);
+    nl_poll_note(guard != NULL ? guard->polled : NULL, LISTENERS_MAX);
 }
 
-static uint32_t *row_of(struct nl_accept_guard *guard, int listener) {
+static struct listener *listener_of(struct nl_accept_guard *guard, int fd) {
     for (size_t i = 0; guard != NULL && i < LISTENERS_MAX; i++) {
-        if (guard->listeners[i].is && guard->listeners[i].fd == listener) {
-            return &guard->rows[i];
+        if (guard->polled[i].is && guard->polled[i].fd == fd) {
+            return &guard->listeners[i];
         }
     }
     return NULL;
 }
-
-// gRPC takes connections for as long as one waits, and does nothing else meanwhile: while many
-// come, nobody is served. So it is told that none waits, and looks again after the others' turn.
-static bool ends_row(struct nl_accept_guard *guard, uint32_t *row) {
-    if (row == NULL || *row < ROW_MAX * REFUSED_FOR_ONE) {
-        return false;
-    }
-    *row = 0;
-    return nl_poll_again(&guard->listeners[row - guard->rows]);
-}
-
 // ---- descriptors run out ---------------------------------------------------
 
 // Accepts the connection that waits with the reserve's descriptor and closes it. False: none
@@ -210,12 +208,12 @@ static bool is_callers(int error) {
 
 // One turn: a descriptor, -1 with errno, or -2 for "refused one, try again".
 static int accept_once(struct nl_accept_guard *guard, int listener, struct sockaddr *addr,
-                       socklen_t *len, int flags) {
+                       socklen_t *len, int flags, bool *ret_of_many) {
     int fd = real_accept4(listener, addr, len, flags);
     if (fd >= 0) {
         bool admitted = admit(guard, fd);
         if (admitted && (guard == NULL || guard->strangers == NULL ||
-                         nl_stranger_guard_accepted(guard->strangers, fd))) {
+                         nl_stranger_guard_accepted(guard->strangers, fd, ret_of_many))) {
             nl_tcp_repeat_soon(fd);
             return fd;
         }
@@ -238,19 +236,15 @@ static int accept_once(struct nl_accept_guard *guard, int listener, struct socka
 
 // -1: EAGAIN for every error that passes. Who still waits then is taken with the next one to come,
 // if the caller asks for changes only (gRPC), else at its next look.
-static int accept_guarded(int listener, struct sockaddr *addr, socklen_t *len, int flags,
-                          int *ret_failure) {
+static int accept_guarded(struct nl_accept_guard *guard, int listener, struct sockaddr *addr,
+                          socklen_t *len, int flags, int *ret_failure) {
     socklen_t room = len != NULL ? *len : 0;
-    struct nl_accept_guard *guard = find_guard(listener);
-    uint32_t *row = row_of(guard, listener);
-    for (int failures = 0; failures < FAILURES_MAX && !ends_row(guard, row);) {
+    bool of_many;
+    for (int failures = 0; failures < FAILURES_MAX;) {
         if (len != NULL) {
             *len = room;
         }
-        int fd = accept_once(guard, listener, addr, len, flags);
-        if (row != NULL) {
-            *row = fd == -1 ? 0 : *row + (fd >= 0 ? REFUSED_FOR_ONE : 1);
-        }
+        int fd = accept_once(guard, listener, addr, len, flags, &of_many);
         if (fd >= 0 || (fd == -1 && is_callers(errno))) {
             return fd;
         }
@@ -261,6 +255,64 @@ static int accept_guarded(int listener, struct sockaddr *addr, socklen_t *len, i
     }
     errno = EAGAIN;
     return -1;
+}
+
+// ---- in turn -----------------------------------------------------------------
+
+// From the kernel's queue to ours. Returns what the kernel said in the end; 0: more may wait there.
+static int take(struct nl_accept_guard *guard, struct nl_accept_queue *queue, int listener,
+                int flags, int *ret_failure) {
+    int failures = 0;
+    for (unsigned i = 0; i < TAKE_MAX && queue->n < QUEUE_MAX; i++) {
+        struct sockaddr_storage address;
+        socklen_t len = sizeof address;
+        bool of_many = false;
+        int fd = accept_once(guard, listener, (struct sockaddr *)&address, &len, flags, &of_many);
+        if (fd >= 0 && !nl_accept_queue_push(queue, fd, &address, len, of_many)) {
+            close(fd);
+        } else if (fd == -1 && is_callers(errno)) {
+            return errno;
+        } else if (fd == -1) {
+            *ret_failure = errno;
+            if (++failures == FAILURES_MAX) {
+                return EAGAIN;
+            }
+        }
+    }
+    return 0;
+}
+
+// gRPC hears that somebody waits, even if the kernel has nobody any more.
+static bool ring(const struct nl_polled *polled, struct listener *l) {
+    if (l->bell <= 0) {
+        l->bell = nl_poll_bell(polled);
+    }
+    if (l->bell > 0) {
+        nl_poll_ring(l->bell);
+    }
+    return l->bell > 0;
+}
+
+// gRPC takes connections for as long as one waits, and does nothing else meanwhile: while many
+// come, nobody is served. So it is told that none waits, and looks again after the others' turn.
+static int accept_in_turn(struct nl_accept_guard *guard, struct listener *l, int listener,
+                          struct sockaddr *addr, socklen_t *len, int flags, int *ret_failure) {
+    const struct nl_polled *polled = &guard->polled[l - guard->listeners];
+    int error = EAGAIN, fd = -1;
+    uint32_t cost = 0;
+    if (l->row < ROW_MAX || !ring(polled, l)) {
+        error = l->row == 0 || l->queue.n == 0
+                    ? take(guard, &l->queue, listener, flags, ret_failure)
+                    : EAGAIN;
+        cost = l->queue.few != NULL ? 1 : ROW_MAX / ROW_OF_MANY;
+        fd = nl_accept_queue_pop(&l->queue, addr, len);
+        if (fd < 0 && error == 0) {
+            ring(polled, l);
+        }
+    }
+    l->row = fd >= 0 ? l->row + cost : 0;
+    errno = error != 0 ? error : EAGAIN;
+    return fd;
 }
 
 static void log_failure(int error) {
@@ -287,7 +339,10 @@ __attribute__((visibility("default"))) int accept4(int listener, struct sockaddr
     int failure = 0;
     pthread_mutex_lock(&mutex);
     refill_reserve();
-    int fd = accept_guarded(listener, addr, len, flags, &failure);
+    struct nl_accept_guard *guard = find_guard(listener);
+    struct listener *l = listener_of(guard, listener);
+    int fd = l != NULL ? accept_in_turn(guard, l, listener, addr, len, flags, &failure)
+                       : accept_guarded(guard, listener, addr, len, flags, &failure);
     int error = errno;
     pthread_mutex_unlock(&mutex);
     if (failure != 0) {
@@ -328,6 +383,12 @@ void nl_accept_guard_free(struct nl_accept_guard *guard) {
         *link = guard->next;
     }
     pthread_mutex_unlock(&mutex);
+    for (size_t i = 0; i < LISTENERS_MAX; i++) {
+        nl_accept_queue_close(&guard->listeners[i].queue);
+        if (guard->listeners[i].bell > 0) {
+            close(guard->listeners[i].bell);
+        }
+    }
     free(guard->by_fd);
     free(guard);
 }

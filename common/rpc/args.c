@@ -94,6 +94,9 @@ void nl_rpc_args_channel(struct nl_rpc_args *args, const struct nl_rpc_channel_o
     add_int(args, GRPC_ARG_ENABLE_HTTP_PROXY, 0);
     add_int(args, GRPC_ARG_SERVICE_CONFIG_DISABLE_RESOLUTION, 1);
     add_int(args, GRPC_ARG_DNS_MIN_TIME_BETWEEN_RESOLUTIONS_MS, NAME_KEPT_MS);
+    if (options->compress) {
+        add_int(args, GRPC_COMPRESSION_CHANNEL_DEFAULT_ALGORITHM, GRPC_COMPRESS_GZIP);
+    }
     uint32_t backoff = options->connect_backoff_ms_max;
     if (backoff > 0) {
         uint32_t initial = backoff < 1000 ? backoff : 1000;

@@ -240,6 +240,24 @@ int nl_rpc_call_send_headers(struct nl_rpc_call *call, const struct nl_rpc_metad
     return rc;
 }
 
+// The reading side is const, the mutex is not.
+static pthread_mutex_t *mutex_of(const struct nl_rpc_call *call) {
+    return (pthread_mutex_t *)(uintptr_t)&call->mutex;
+}
+
+void nl_rpc_call_set_retry(struct nl_rpc_call *call, uint64_t ms) {
+    pthread_mutex_lock(&call->mutex);
+    call->retry_ms = ms;
+    pthread_mutex_unlock(&call->mutex);
+}
+
+uint64_t nl_rpc_call_retry_ms(const struct nl_rpc_call *call) {
+    pthread_mutex_lock(mutex_of(call));
+    uint64_t ms = call->retry_ms;
+    pthread_mutex_unlock(mutex_of(call));
+    return ms;
+}
+
 // ---- what is known about a call --------------------------------------------
 
 const char *nl_rpc_call_metadata(const struct nl_rpc_call *call, const char *key) {

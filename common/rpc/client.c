@@ -271,6 +271,7 @@ static void take_status(struct nl_rpc_call *call) {
                      ? (enum nl_rpc_code)call->recv_code
                      : NL_RPC_UNKNOWN;
     call->message = nl_rpc_slice_text(call->recv_details);
+    call->retry_ms = nl_rpc_trailers_retry_ms(&call->recv_trailers);
 }
 
 static void set_recv_status(struct nl_rpc_call *call, grpc_op *op) {

@@ -129,6 +129,11 @@ struct nl_rpc_headers *nl_rpc_headers_copy(const grpc_metadata_array *array);  /
 struct nl_rpc_headers *nl_rpc_headers_of(const struct nl_rpc_metadata *metadata);  // the same
 const char *nl_rpc_headers_get(const struct nl_rpc_headers *headers, const char *key);
 
+// When a server lets a client try again (gRFC A6).
+#define NL_RPC_RETRY_KEY "grpc-retry-pushback-ms"
+// In the trailers; 0: it isn't said, or is no time.
+uint64_t nl_rpc_trailers_retry_ms(const grpc_metadata_array *trailers);
+
 // Metadata to send: owns its slices. NL_EINVAL: a key or value that gRPC would refuse.
 struct nl_rpc_outgoing {
     size_t count;
@@ -222,6 +227,7 @@ struct nl_rpc_call {
     struct nl_rpc_outgoing outgoing;  // [lock] until headers_sent
     enum nl_rpc_code code;            // [lock] server: to send; client: received
     char *message;                    // [lock] owned; NULL: ""
+    uint64_t retry_ms;                // [lock] goes with it; 0: nothing is said
     uint32_t initial_flags;           // [const] of the initial metadata
 
     // operations

@@ -69,6 +69,18 @@ void nl_rpc_local_writable(struct nl_rpc_call *call) {
     }
 }
 
+int nl_rpc_local_say(struct nl_rpc_call *call, ProtobufCMessage *request) {
+    int rv = call->local->over || call->state == NL_RPC_CALL_CLOSED ? NL_ECLOSED
+             : call->paused                                         ? NL_EFULL
+                                                                    : NL_OK;
+    if (rv == NL_OK) {
+        call->handler.on_message(call, call->user, request);
+    } else {
+        nl_rpc_message_free(request);
+    }
+    return rv;
+}
+
 // ---- start -----------------------------------------------------------------
 
 static const struct nl_rpc_method *find(const struct nl_rpc_service *service, const char *name) {
@@ -79,7 +91,7 @@ static const struct nl_rpc_method *find(const struct nl_rpc_service *service, co
     return method->name != NULL ? method : NULL;
 }
 
-// The one request of a stream; its end never comes.
+// The first request of a stream; its end never comes.
 static void say(struct nl_rpc_call *call, ProtobufCMessage *request) {
     if (call->local->over) {
         nl_rpc_message_free(request);

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/value.h"
 #include "common/rpc/internal.h"
 
 char *nl_rpc_text(const void *data, size_t len) {
@@ -84,6 +85,20 @@ const char *nl_rpc_headers_get(const struct nl_rpc_headers *headers, const char 
         }
     }
     return NULL;
+}
+
+uint64_t nl_rpc_trailers_retry_ms(const grpc_metadata_array *trailers) {
+    uint64_t ms = 0;
+    for (size_t i = 0; i < trailers->count; i++) {
+        char text[24] = "";
+        grpc_slice value = trailers->metadata[i].value;
+        if (grpc_slice_str_cmp(trailers->metadata[i].key, NL_RPC_RETRY_KEY) == 0 &&
+            GRPC_SLICE_LENGTH(value) < sizeof text) {
+            memcpy(text, GRPC_SLICE_START_PTR(value), GRPC_SLICE_LENGTH(value));
+            ms = nl_parse_u64(text, &ms) == NL_OK ? ms : 0;
+        }
+    }
+    return ms;
 }
 
 static bool is_legal(grpc_slice key, grpc_slice value) {

@@ -1,5 +1,6 @@
 #include "common/rpc/poll_again.h"
 
+#include <sys/eventfd.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -33,4 +34,21 @@ __attribute__((visibility("default"))) int epoll_ctl(int epoll, int op, int fd,
 bool nl_poll_again(struct nl_polled *polled) {
     return polled->is &&
            real_epoll_ctl(polled->epoll, EPOLL_CTL_MOD, polled->fd, &polled->event) == 0;
+}
+
+// gRPC finds what is polled by the event's data alone (its ev_epoll1_linux.cc), and what it has for
+// a descriptor stays in memory when that is closed.
+int nl_poll_bell(const struct nl_polled *polled) {
+    int bell = polled->is ? eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK) : -1;
+    struct epoll_event event = {.events = EPOLLIN | EPOLLET, .data = polled->event.data};
+    if (bell >= 0 && real_epoll_ctl(polled->epoll, EPOLL_CTL_ADD, bell, &event) != 0) {
+        close(bell);
+        return -1;
+    }
+    return bell;
+}
+
+// The count is never read: each change of it is told.
+void nl_poll_ring(int bell) {
+    eventfd_write(bell, 1);
 }

@@ -183,6 +183,7 @@ struct nl_rpc_channel_options {
     uint32_t recv_queue_max;          // 0: 64
     uint32_t send_queue_bytes_max;    // 0: 1 MiB
     uint32_t connect_backoff_ms_max;  // gRPC's own reconnect backoff cap; 0: gRPC's default
+    bool compress;                    // what is sent, from 1 KiB on: for slow links
 };
 // Never fails on an unreachable address (calls do). `target`: "host:port". Its own connection,
 // shared with no other channel.
@@ -235,6 +236,11 @@ int nl_rpc_call_send_headers(struct nl_rpc_call *call, const struct nl_rpc_metad
 // Server: ends the call after what is queued was sent. A peer that takes none of it for
 // finish_timeout_ms gets RESOURCE_EXHAUSTED instead of the rest.
 void nl_rpc_call_finish(struct nl_rpc_call *call, enum nl_rpc_code code, const char *message);
+// Server, before nl_rpc_call_finish: a client may try again after so long (gRFC A6, trailing
+// metadata grpc-retry-pushback-ms).
+void nl_rpc_call_set_retry(struct nl_rpc_call *call, uint64_t ms);
+// What was said of that; 0: nothing. On a client from on_closed on, or in `done`.
+uint64_t nl_rpc_call_retry_ms(const struct nl_rpc_call *call);
 // Server: sends message, then finishes with OK.
 void nl_rpc_call_reply(struct nl_rpc_call *call, const ProtobufCMessage *message);
 void nl_rpc_call_cancel(struct nl_rpc_call *call);
@@ -278,13 +284,16 @@ struct nl_rpc_local_options {
     uint64_t timeout_ms;                     // 0: no deadline
     const struct nl_rpc_metadata *metadata;  // as a client's; ended by key NULL; or NULL. Copied
 };
-// Of a stream of requests this one is all that is said, and it stays open. Takes the request in
+// Of a stream of requests this is the first one, and it stays open. Takes the request in
 // every case. *ret is a reference (unref it), set before any callback. The rpc is closed only when
 // the call is over. NL_ENOTFOUND: no such method; NL_ENOMEM.
 int nl_rpc_local_start(struct nl_rpc *rpc, const struct nl_rpc_local_options *options,
                        ProtobufCMessage *request, const struct nl_rpc_local_events *events,
                        void *user, struct nl_rpc_call **ret);
 void nl_rpc_local_writable(struct nl_rpc_call *call);
+// One more request of a stream; takes it in every case. NL_EFULL: the method reads none now;
+// NL_ECLOSED.
+int nl_rpc_local_say(struct nl_rpc_call *call, ProtobufCMessage *request);
 
 void nl_rpc_message_free(ProtobufCMessage *message);  // NULL is allowed
 

@@ -4,12 +4,15 @@
 
 #include <assert.h>
 #include <grpc/byte_buffer.h>
+#include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "common/rpc/internal.h"
 
 // What a queued message costs besides its bytes, so that empty messages are bounded too.
 #define SEND_OVERHEAD 128u
+enum { COMPRESSED_BYTES_MIN = 1024 };
 
 // A batch of send operations, made under the mutex and started without it.
 struct batch {
@@ -17,6 +20,7 @@ struct batch {
     size_t count;
     bool last;  // of a unary call, with the end of it all
     grpc_slice details;
+    grpc_metadata retry;  // with the status; only then its value is one
 };
 
 static void add_headers(struct nl_rpc_call *call, struct batch *batch) {
@@ -29,7 +33,10 @@ static void add_headers(struct nl_rpc_call *call, struct batch *batch) {
 
 static void add_message(struct nl_rpc_call *call, struct batch *batch, bool more) {
     grpc_op *op = &batch->ops[batch->count++];
-    *op = (grpc_op){.op = GRPC_OP_SEND_MESSAGE, .flags = more ? GRPC_WRITE_BUFFER_HINT : 0};
+    bool small = grpc_byte_buffer_length(call->send_head->buffer) < COMPRESSED_BYTES_MIN;
+    *op = (grpc_op){
+        .op = GRPC_OP_SEND_MESSAGE,
+        .flags = (more ? GRPC_WRITE_BUFFER_HINT : 0) | (small ? GRPC_WRITE_NO_COMPRESS : 0)};
     op->data.send_message.send_message = call->send_head->buffer;
     call->send_message_inflight = true;
 }
@@ -47,6 +54,14 @@ static void add_end(struct nl_rpc_call *call, struct batch *batch) {
         batch->details = grpc_slice_from_copied_string(call->message);
         op->data.send_status_from_server.status_details = &batch->details;
     }
+    if (call->retry_ms > 0) {
+        char text[24];
+        snprintf(text, sizeof text, "%" PRIu64, call->retry_ms);
+        batch->retry.key = grpc_slice_from_static_string(NL_RPC_RETRY_KEY);
+        batch->retry.value = grpc_slice_from_copied_string(text);
+        op->data.send_status_from_server.trailing_metadata_count = 1;
+        op->data.send_status_from_server.trailing_metadata = &batch->retry;
+    }
     if (call->close_due) {
         call->close_due = false;
         call->close_inflight = batch->last = true;
@@ -60,7 +75,7 @@ static void add_end(struct nl_rpc_call *call, struct batch *batch) {
 static bool prepare(struct nl_rpc_call *call, struct batch *batch) {
     batch->count = 0;
     batch->last = false;
-    batch->details = grpc_empty_slice();
+    batch->details = batch->retry.value = grpc_empty_slice();
     if (call->send_inflight || call->terminal) {
         return false;
     }
@@ -87,6 +102,7 @@ static void start(struct nl_rpc_call *call, struct batch *batch) {
         nl_rpc_start_batch(call->core, batch->ops, batch->count, &call->op_send);
     }
     grpc_slice_unref(batch->details);
+    grpc_slice_unref(batch->retry.value);
 }
 
 void nl_rpc_send_pump_unlock(struct nl_rpc_call *call) {

@@ -324,7 +324,7 @@ void nl_stranger_guard_close_idle(struct nl_stranger_guard *guard, uint64_t idle
     pthread_mutex_unlock(&mutex);
 }
 
-bool nl_stranger_guard_accepted(struct nl_stranger_guard *guard, int fd) {
+bool nl_stranger_guard_accepted(struct nl_stranger_guard *guard, int fd, bool *ret_of_many) {
     struct nl_stranger_peer peer;
     struct nl_strangers_report report = {.closed = 0};
     if (!peer_of_socket(fd, &peer)) {
@@ -340,6 +340,7 @@ bool nl_stranger_guard_accepted(struct nl_stranger_guard *guard, int fd) {
         nl_strangers_add(&guard->strangers, &x->stranger, fd, &peer, nl_clock_mono_ms())) {
         atomic_fetch_add(mark_of(fd), 1);
         atomic_fetch_add(&guard->count, 1);
+        *ret_of_many = nl_stranger_is_of_many(&x->stranger);
         make_room(guard, &report);
     } else {
         free(x);

@@ -37,7 +37,8 @@ bool nl_stranger_guard_tick(struct nl_stranger_guard *guard);
 // Closes those that have had no call for so long.
 void nl_stranger_guard_close_idle(struct nl_stranger_guard *guard, uint64_t idle_ms);
 // A connection was accepted. False: it is to be closed, too many come from its address.
-bool nl_stranger_guard_accepted(struct nl_stranger_guard *guard, int fd);
+// ret_of_many: its address has brought many, so that others go first.
+bool nl_stranger_guard_accepted(struct nl_stranger_guard *guard, int fd, bool *ret_of_many);
 // gRPC has begun to poll it; for poll_again.c.
 void nl_stranger_guard_polled(int fd, const struct nl_polled *polled);
 // Whether there are any; without a lock, to be asked before the functions below.

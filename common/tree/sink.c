@@ -18,6 +18,7 @@
 #include "common/tree/entry.h"
 #include "common/tree/folders.h"
 #include "common/tree/part.h"
+#include "common/tree/there.h"
 
 enum {
     WAITING_MAX = 64,  // whole files that are not renamed yet: their syncs cost less together
@@ -266,9 +267,18 @@ static int open_parent(struct nl_tree_sink *s, const char *name, char last[256])
     return nl_tree_open_beneath(s->root, path);
 }
 
-static const char *why(int error) {
-    return error == EXDEV || error == ELOOP ? "its folder leads out of the target"
-                                            : strerror(error);
+// `other`: what has its name; NULL: errno says why.
+static void note_not_made(struct nl_tree_sink *s, const struct nl_tree_entry *e,
+                          const char *other) {
+    char path[PATH_SIZE];
+    bool outside = errno == EXDEV || errno == ELOOP;
+    if (other == NULL) {
+        note(s, "%s: %s", e->name,
+             outside ? "its folder leads out of the target" : strerror(errno));
+    } else {
+        path_of(s, e->name, path);
+        note(s, "%s: %s has this name", path, other);
+    }
 }
 
 static bool has_room(struct nl_tree_sink *s, const struct nl_tree_entry *e, int dir,
@@ -342,25 +352,24 @@ static int begin_file(struct nl_tree_sink *s, const struct nl_tree_entry *e, uin
     }
     int dir = open_parent(s, e->name, last);
     if (dir < 0) {
-        note(s, "%s: %s", e->name, why(errno));
+        note_not_made(s, e, NULL);
         s->skipping = true;
         return NL_OK;
     }
-    bool exists = fstatat(dir, last, &old, AT_SYMLINK_NOFOLLOW) == 0;
+    const char *other = nl_tree_blocks_file(dir, last, &old);
     name_temporary(s, last, temporary);
-    int fd = exists && S_ISDIR(old.st_mode) ? -1
-             : there > 0 ? openat(dir, temporary, O_RDWR | O_NOFOLLOW | O_CLOEXEC)
-                         : make_temporary(s, dir, temporary);
+    int fd = other != NULL ? -1
+             : there > 0   ? openat(dir, temporary, O_RDWR | O_NOFOLLOW | O_CLOEXEC)
+                           : make_temporary(s, dir, temporary);
     if (fd < 0) {
-        note(s, "%s: %s", e->name,
-             exists && S_ISDIR(old.st_mode) ? "a folder has this name" : strerror(errno));
+        note_not_made(s, e, other);
         close(dir);
         s->skipping = true;
         return NL_OK;
     }
     s->file =
         (struct file){.dir = dir, .fd = fd, .temporary = strdup(temporary), .name = strdup(last)};
-    const struct stat *before = exists && S_ISREG(old.st_mode) ? &old : NULL;
+    const struct stat *before = S_ISREG(old.st_mode) ? &old : NULL;
     s->file.attributes = nl_tree_choose_attributes(&s->options, e, before);
     snprintf(s->name, sizeof s->name, "%s", e->name);
     s->tell_at = there + UNTOLD_MAX;
@@ -369,17 +378,19 @@ static int begin_file(struct nl_tree_sink *s, const struct nl_tree_entry *e, uin
 
 static int make_dir(struct nl_tree_sink *s, const struct nl_tree_entry *e) {
     char last[256], path[PATH_SIZE];
+    path_of(s, e->name, path);
     int dir = open_parent(s, e->name, last);
     bool owned = s->options.uid != (uid_t)-1 || s->options.gid != (gid_t)-1;
     bool made = dir >= 0 && mkdirat(dir, last, (e->mode & 0777) | 0700) == 0;
+    bool there = dir >= 0 && !made && errno == EEXIST;
+    const char *other = there ? nl_tree_blocks_folder(dir, last, s->root, path) : NULL;
     int rv = NL_OK;
-    if (dir < 0 || (!made && errno != EEXIST)) {
-        note(s, "%s: %s", e->name, why(errno));
+    if (other != NULL || (!made && !there)) {
+        note_not_made(s, e, other);
     } else {
         s->totals.folders++;
         if (s->options.preserve) {
             struct nl_tree_attributes a = nl_tree_choose_attributes(&s->options, e, NULL);
-            path_of(s, e->name, path);
             rv = nl_tree_folders_enter(&s->folders, path, &a);
         } else if (made && owned) {
             // Here and not in the end: who goes on with this copy would take it for an old one.
@@ -397,7 +408,14 @@ static int make_dir(struct nl_tree_sink *s, const struct nl_tree_entry *e) {
 // Under a temporary name first, so that it replaces what is there in one step.
 static int make_link(struct nl_tree_sink *s, const struct nl_tree_entry *e) {
     char last[256], random[27], temporary[256];
+    struct stat old;
     int dir = open_parent(s, e->name, last);
+    const char *other = dir >= 0 ? nl_tree_blocks_file(dir, last, &old) : NULL;
+    if (other != NULL) {
+        note_not_made(s, e, other);
+        close(dir);
+        return NL_OK;
+    }
     nl_random_id(random);
     snprintf(temporary, sizeof temporary, ".%.*s" NL_TREE_TEMPORARY "%s", NAME_PART_MAX, last,
              random);
@@ -427,7 +445,7 @@ static int make_link(struct nl_tree_sink *s, const struct nl_tree_entry *e) {
         errno = kept;
     }
     if (rv != 0) {
-        note(s, "%s: %s", e->name, why(errno));
+        note_not_made(s, e, NULL);
     }
     s->totals.links += rv == 0;
     if (dir >= 0) {

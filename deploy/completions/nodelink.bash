@@ -33,10 +33,10 @@ _nodelink_operands() { # COMMAND, and how many of its operands are there already
     usage=$(nodelink $1 --help 2>/dev/null | sed -n '1s/^usage: nodelink //p')
     [[ $2 -gt 0 && $usage != *"[ID...]"* ]] && return
     case "${usage#"$1"}" in
-        " AGENT"*) _nodelink_ids agent list ;;
+        " AGENT"*) _nodelink_ids agent list; _nodelink_names group list | sed 's/^/@/' ;;
         " NODE"*) _nodelink_nodes ;;
         " RUN"*) _nodelink_names run list ;;
-        " NAME"*) [[ $1 != schedule* || $1 == *add ]] || _nodelink_names schedule list ;;
+        " NAME"*) [[ $1 != @(schedule|job|group)\ * || $1 == *add ]] || _nodelink_names "${1% *}" list ;;
         " ID"*)
             if [[ $1 == "agent join-token"* ]]; then
                 return
@@ -81,6 +81,8 @@ _nodelink() {
         -s | --state) words=$(_nodelink_states) ;;
         --retry-failed | --run) words=$(_nodelink_names run list) ;;
         --schedule) words=$(_nodelink_names schedule list) ;;
+        --job | -j) words=$(_nodelink_names job list) ;;
+        @) words=$(_nodelink_names group list) ;; # where bash takes it for a word of its own
         --agent) words=$(_nodelink_ids agent list) ;;
         *)
             if [[ $current == -* ]]; then

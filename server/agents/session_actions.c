@@ -49,6 +49,13 @@ static bool unwanted(const struct nl_session_core *core, const struct nl_task *t
     return (task != NULL && task->cancel_requested) || (over && !core->config.leave_orphans);
 }
 
+// Whether the cluster has done with this attempt of the agent's. task may be NULL.
+static bool is_over(const struct nl_session_core *core, const struct nl_task *task,
+                    uint32_t attempt) {
+    return task == NULL || strcmp(task->spec->agent_id, core->config.agent_id) != 0 ||
+           nl_task_is_terminal(task->state) || (core->config.extended && task->attempt != attempt);
+}
+
 // Whether the state has the agent's own result of it: its Hello is older than that.
 static bool has_ended(const struct nl_task *task, uint32_t attempt) {
     const Nodelink__V1__AttemptRecord *earlier = nl_task_earlier(task, attempt);
@@ -68,7 +75,7 @@ static int reconcile_ref(struct nl_session_core *core, const struct nl_state *st
     }
     const struct nl_task *task = nl_state_task(state, ref->task_id);
     bool ours = task != NULL && strcmp(task->spec->agent_id, core->config.agent_id) == 0;
-    bool over = !ours || nl_task_is_terminal(task->state) || task->attempt != ref->attempt;
+    bool over = is_over(core, task, ref->attempt);
     slot->sent = true;
     if (ref->phase == NODELINK__V1__TASK_REF__PHASE__RUNNING &&
         !(ours && has_ended(task, ref->attempt))) {
@@ -95,12 +102,13 @@ static int reconcile_hello(struct nl_session_core *core, const struct nl_state *
     return rv;
 }
 
-// After a snapshot: tasks that this stream runs may have ended or been pruned in it.
+// After a snapshot, or when the log refused a start: tasks that this stream runs may have ended or
+// been pruned, or go on with another attempt.
 static void reconcile_slots(struct nl_session_core *core, const struct nl_state *state) {
     struct slot *slot, *tmp;
     HASH_ITER (hh, core->slots, slot, tmp) {
         const struct nl_task *task = nl_state_task(state, slot->id);
-        bool over = task == NULL || nl_task_is_terminal(task->state);
+        bool over = is_over(core, task, slot->attempt);
         if (slot->sent && unwanted(core, task, over)) {
             session_slot_cancel(core, slot);
         }
@@ -231,6 +239,7 @@ static bool next_register(struct nl_session_core *core, const struct nl_state *s
         r->n_tasks = hello->n_tasks;
         r->tasks = hello->tasks;
         r->next_epoch = next_epoch(core, state);
+        r->sealing_certificate = hello->sealing_certificate;
     }
     a->command.body_case = NODELINK__V1__COMMAND__BODY_AGENT_REGISTER;
     a->command.agent_register = r;
@@ -500,8 +509,9 @@ static uint64_t left_of(const struct nl_session_core *core, uint64_t now_ms, uin
     return deadline == 0 ? 0 : deadline > wall ? deadline - wall : 1;
 }
 
-static bool fill_shell(struct nl_session_core *core, const Nodelink__V1__TaskSpec *spec,
+static bool fill_shell(struct nl_session_core *core, const struct nl_task *task,
                        struct nl_session_action *a) {
+    const Nodelink__V1__TaskSpec *spec = task->spec;
     Nodelink__V1__ShellExecute *shell = &a->body.run.shell;
     nodelink__v1__shell_execute__init(shell);
     shell->cmd = spec->cmd;
@@ -519,6 +529,28 @@ static bool fill_shell(struct nl_session_core *core, const Nodelink__V1__TaskSpe
     shell->working_dir = spec->working_dir;
     a->frame.task_case = NODELINK__V1__TASK_REQUEST__TASK_SHELL_EXECUTE;
     a->frame.shell_execute = shell;
+    return session_add_trace(core, task, &shell->n_env, &shell->env);
+}
+
+// What has an environment is copied for it.
+static bool fill_docker(struct nl_session_core *core, const struct nl_task *task,
+                        struct nl_session_action *a) {
+    Nodelink__V1__DockerOperation *docker = &a->body.run.docker;
+    *docker = *task->spec->docker;
+    a->frame.task_case = NODELINK__V1__TASK_REQUEST__TASK_DOCKER_OPERATION;
+    a->frame.docker_operation = docker;
+    if (docker->operation_case == NODELINK__V1__DOCKER_OPERATION__OPERATION_RUN) {
+        Nodelink__V1__DockerRun *run = &a->body.run.docker_run;
+        *run = *docker->run;
+        docker->run = run;
+        return session_add_trace(core, task, &run->n_env, &run->env);
+    }
+    if (docker->operation_case == NODELINK__V1__DOCKER_OPERATION__OPERATION_EXEC) {
+        Nodelink__V1__DockerExec *exec = &a->body.run.docker_exec;
+        *exec = *docker->exec;
+        docker->exec = exec;
+        return session_add_trace(core, task, &exec->n_env, &exec->env);
+    }
     return true;
 }
 
@@ -526,10 +558,7 @@ static bool fill_run(struct nl_session_core *core, uint64_t now_ms, const struct
                      struct nl_session_action *a) {
     const Nodelink__V1__TaskSpec *spec = task->spec;
     begin_send(core, a, NL_SESSION_RUN, task->id, task->attempt);
-    if (spec->docker != NULL) {
-        a->frame.task_case = NODELINK__V1__TASK_REQUEST__TASK_DOCKER_OPERATION;
-        a->frame.docker_operation = spec->docker;
-    } else if (!fill_shell(core, spec, a)) {
+    if (spec->docker != NULL ? !fill_docker(core, task, a) : !fill_shell(core, task, a)) {
         return false;
     }
     if (core->config.extended) {
@@ -543,6 +572,11 @@ static bool fill_run(struct nl_session_core *core, uint64_t now_ms, const struct
         options->terminal = spec->terminal;
         options->unattended_ms = spec->unattended_ms;
         options->builtin = spec->builtin;
+        options->as_user = spec->as_user;
+        options->bounds = spec->bounds;
+        if (spec->secrets != NULL) {
+            options->sealed_secrets = spec->secrets->sealed;
+        }
         options->record = core->config.record_sessions != NULL && *core->config.record_sessions;
         options->start_within_ms = left_of(core, now_ms, nl_task_start_deadline_ms(task));
         options->finish_within_ms = left_of(core, now_ms, nl_task_finish_deadline_ms(task));

@@ -61,6 +61,7 @@ void nl_session_core_free(struct nl_session_core *core) {
     free(core->move_to);
     free(core->why);
     free(core->scratch);
+    free(core->env);
     free(core);
 }
 
@@ -149,6 +150,13 @@ static void on_finish_known(struct nl_session_core *core, struct slot *slot,
     }
 }
 
+// What the agent reports of a task that has ended, or goes on with another attempt: the comparison
+// with the state stops it, or finds that the agent has a newer stream.
+static bool is_refused(struct nl_outcome outcome) {
+    return outcome.code == NL_OUTCOME_NO_TASK || outcome.code == NL_OUTCOME_STALE ||
+           outcome.code == NL_OUTCOME_TOO_LATE || outcome.code == NL_OUTCOME_INVALID;
+}
+
 static void on_proposed(struct nl_session_core *core, uint64_t now_ms,
                         const struct nl_session_event *event) {
     core->in_flight--;
@@ -160,6 +168,9 @@ static void on_proposed(struct nl_session_core *core, uint64_t now_ms,
     bool known = event->result == NL_OK;
     if (!known) {
         core->resume_at_ms = now_ms + SESSION_RETRY_MS;
+    }
+    if (slot->in_flight != NL_SESSION_FINISH && known && slot->busy && is_refused(event->outcome)) {
+        core->reconcile_due = core->reconcile_due || core->state == NL_SESSION_ACTIVE;
     }
     if (slot->in_flight == NL_SESSION_FINISH && known) {
         on_finish_known(core, slot, event->outcome);
@@ -205,6 +216,13 @@ const char *session_unfit(struct nl_session_core *core, uint64_t now_ms,
     if (newer && !core->takes_input) {
         return "the agent's version knows no standard input, terminals and copies: upgrade the "
                "agent";
+    }
+    if ((task->spec->as_user[0] != '\0' || task->spec->bounds != NULL) && !core->takes_hosts) {
+        return "the agent's version knows no other users of its host (--as) and no bounds: upgrade "
+               "the agent";
+    }
+    if (task->spec->secrets != NULL && !core->takes_secrets) {
+        return "the agent's version knows no secrets: upgrade the agent";
     }
     uint64_t wall = (uint64_t)((int64_t)now_ms + core->wall_ahead_ms);
     uint64_t start = nl_task_start_deadline_ms(task), finish = nl_task_finish_deadline_ms(task);
@@ -469,6 +487,11 @@ void nl_session_core_step(struct nl_session_core *core, uint64_t now_ms,
 
 bool nl_session_core_movable(const struct nl_session_core *core) {
     return core->state == NL_SESSION_ACTIVE && core->config.extended && !core->draining;
+}
+
+bool nl_session_core_unsaid(const struct nl_session_core *core, const struct nl_agent *agent) {
+    return core->takes_secrets && agent != NULL && agent->epoch == core->epoch &&
+           agent->sealing_certificate == NULL;
 }
 
 bool nl_session_core_idle(const struct nl_session_core *core) {

@@ -68,6 +68,7 @@ struct nl_session_config {
     uint64_t ping_interval_ms;
     bool leave_orphans;           // what runs although its task has ended is not killed
     const bool *record_sessions;  // a reload may change it; NULL: no
+    bool traces;                  // this node tells of attempts: they are what commands belong to
 };
 
 enum nl_session_event_kind {
@@ -143,6 +144,9 @@ struct nl_session_action {
         Nodelink__V1__TaskCancel cancel;
         struct {
             Nodelink__V1__ShellExecute shell;  // unless it is a Docker operation
+            Nodelink__V1__DockerOperation docker;
+            Nodelink__V1__DockerRun docker_run;
+            Nodelink__V1__DockerExec docker_exec;
             Nodelink__V1__ShellOptions options;
         } run;
         Nodelink__V1__AgentRegister registration;
@@ -191,6 +195,9 @@ size_t nl_session_core_backlog(const struct nl_session_core *core);
 // The agent can be asked to move: it is active and speaks the extensions. And it has nothing to do.
 bool nl_session_core_movable(const struct nl_session_core *core);
 bool nl_session_core_idle(const struct nl_session_core *core);
+// The state lacks what this agent said of itself: it came when not all nodes knew the rules for
+// that.
+bool nl_session_core_unsaid(const struct nl_session_core *core, const struct nl_agent *agent);
 // The task was sent on this stream, or the agent's Hello named it.
 bool nl_session_core_knows(const struct nl_session_core *core, const char *task_id);
 // Why the stream ended, for AgentDisconnect and the log. Never NULL.

@@ -3,6 +3,7 @@
 
 #include "common/base/err.h"
 #include "common/base/failpoint.h"
+#include "common/base/seal.h"
 #include "common/base/text.h"
 #include "common/proto/labels.h"
 #include "common/proto/messages.h"
@@ -36,7 +37,8 @@ static bool refs_ok(struct nl_session_core *core, const Nodelink__V1__Hello *hel
 
 static bool hello_ok(struct nl_session_core *core, const Nodelink__V1__Hello *hello) {
     if (strlen(hello->version) > NAME_LEN_MAX || strlen(hello->boot_id) > NAME_LEN_MAX ||
-        strlen(hello->hostname) > NAME_LEN_MAX || strlen(hello->journal_id) > NAME_LEN_MAX) {
+        strlen(hello->hostname) > NAME_LEN_MAX || strlen(hello->journal_id) > NAME_LEN_MAX ||
+        strlen(hello->sealing_certificate) > NL_SEAL_CERTIFICATE_MAX) {
         return malformed(core, "a text of Hello is too long");
     }
     if (!nl_labels_ok(hello->labels, hello->n_labels, SESSION_LABELS_MAX)) {
@@ -60,6 +62,8 @@ static void on_hello(struct nl_session_core *core, const Nodelink__V1__TaskRespo
     }
     core->beats = frame->hello->beats;
     core->takes_input = frame->hello->input;
+    core->takes_hosts = frame->hello->hosts;
+    core->takes_secrets = frame->hello->sealing_certificate[0] != '\0';
     core->register_due = true;
     core->state = NL_SESSION_REGISTERING;
 }

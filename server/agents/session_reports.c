@@ -78,12 +78,28 @@ bool session_report_is(const Nodelink__V1__TaskResponse *frame) {
     return kind_of(frame) != KINDS;
 }
 
+// The node before this one sent it, and its start was still on the way when the agent said Hello.
+// What the log does not want to hear of it any more is stopped (session_core.c, on_proposed).
+static struct slot *adopt(struct nl_session_core *core, const Nodelink__V1__TaskResponse *frame) {
+    struct slot *slot = session_slot_get(core, frame->task_id, frame->attempt);
+    if (slot == NULL) {
+        session_close(core, NL_RPC_RESOURCE_EXHAUSTED, "too many tasks on one stream");
+        return NULL;
+    }
+    slot->sent = true;
+    session_slot_set_busy(core, slot, true);
+    return slot;
+}
+
 void session_report_heard(struct nl_session_core *core, uint64_t now_ms,
                           const Nodelink__V1__TaskResponse *frame) {
     unsigned k = kind_of(frame);
     struct slot *slot = session_slot_find(core, frame->task_id, frame->attempt);
+    if (slot == NULL && core->config.extended && kinds[k].control == frame->control_case) {
+        slot = adopt(core, frame);
+    }
     if (slot == NULL || (slot->heard & BIT(k)) != 0 || slot->result != NULL || !slot->busy) {
-        return;  // repeated, or of a task that this stream has nothing to do with
+        return;  // repeated, or of a stock agent's earlier stream
     }
     session_doubt_heard(core, slot);
     slot->heard |= BIT(k) | kinds[k].covers;

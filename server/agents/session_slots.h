@@ -4,6 +4,7 @@
 
 #include <uthash.h>
 
+#include "common/trace/traceparent.h"
 #include "server/agents/session_core.h"
 
 #define SESSION_CANCELLED_UNSENT "cancelled before it was sent to the agent"
@@ -86,8 +87,10 @@ struct nl_session_core {
     const struct nl_task *scan;             // where the search goes on; valid within one round
     const struct nl_task *sending;          // of the RUN action that is out; valid until its done
     bool register_due, registering, welcome_due, drain_due, pong_due, ping_due, close_due;
-    bool servers_due;      // the nodes are others than the agent was told
-    bool takes_input;      // the agent knows tasks with a standard input
+    bool servers_due;  // the nodes are others than the agent was told
+    bool takes_input;  // the agent knows tasks with a standard input
+    bool takes_hosts;  // and as other users, and with bounds
+    bool takes_secrets;
     bool beats, beat_due;  // the agent takes them: something is to be said every session_beat_ms
     bool check_due, reconcile_due, pump_due, sweep_due, blocked, draining, pinged, gone;
     struct nl_session_doubt doubt;
@@ -99,6 +102,8 @@ struct nl_session_core {
     char *why;        // owned or NULL
     char *drain_why;  // owned; what the agent is told with a drain, or NULL
     char *scratch;    // owned: text of the action that is out
+    char **env;       // owned: environment of the action that is out, its texts are borrowed
+    char trace[sizeof "TRACEPARENT=" + NL_TRACEPARENT_SIZE];  // one of them
 };
 
 struct slot *session_slot_find(const struct nl_session_core *core, const char *id,
@@ -136,6 +141,10 @@ void session_begin_propose(struct nl_session_action *a, enum nl_session_purpose 
                            const char *task_id, uint32_t attempt);
 void session_close(struct nl_session_core *core, enum nl_rpc_code code, const char *fmt, ...)
     __attribute__((format(printf, 3, 4)));
+// Adds TRACEPARENT to the environment of a command that is to be sent, unless the client gave one
+// (session_trace.c). False: no memory, and the stream is over.
+bool session_add_trace(struct nl_session_core *core, const struct nl_task *task, size_t *n_env,
+                       char ***env);
 uint64_t session_beat_ms(const struct nl_session_core *core);  // 0: no beats
 // Handles one frame in ACTIVE or HELLO (session_frames.c).
 void session_frame(struct nl_session_core *core, uint64_t now_ms,

@@ -313,12 +313,25 @@ static bool room_for(struct nl_server *server, struct nl_rpc_call *call, const c
         refuse(server, call, NL_REJECT_AGENTS_MAX, NL_RPC_RESOURCE_EXHAUSTED, text);
         return false;
     }
+    struct nl_limited limited;
+    if (!nl_limits_agent(server, NL_LIMIT_CONNECTIONS, agent_id, &limited)) {
+        server->figures.connection_failures++;
+        nl_rpc_call_set_retry(call, limited.retry_ms);
+        nl_rpc_call_finish(call, NL_RPC_RESOURCE_EXHAUSTED, limited.text);
+        return false;
+    }
     if (entry != NULL && entry->count >= STREAMS_PER_AGENT_MAX) {
         refuse(server, call, NL_REJECT_AGENTS_MAX, NL_RPC_RESOURCE_EXHAUSTED,
                "too many streams of this agent at once; try again");
         return false;
     }
     return true;
+}
+
+static bool is_known(const struct nl_server *server, const char *agent_id,
+                     const uint8_t hash[NL_SHA256_LEN]) {
+    return server->cluster != NULL &&
+           nl_auth_agent_token_ok(nl_cluster_state(server->cluster), agent_id, hash);
 }
 
 void nl_sessions_serve(struct nl_rpc_call *call, void *user) {
@@ -338,7 +351,10 @@ void nl_sessions_serve(struct nl_rpc_call *call, void *user) {
                "agent_id is not a valid id");
         return;
     }
-    if (!nl_auth_agent_allowed(server->auth, call, agent_id)) {
+    uint8_t hash[NL_SHA256_LEN];
+    nl_sha256_of(token, strlen(token), hash);
+    // Others may send wrong tokens in its name, from its address if a proxy is between.
+    if (!is_known(server, agent_id, hash) && !nl_auth_agent_allowed(server->auth, call, agent_id)) {
         refuse(server, call, NL_REJECT_AGENT_LOCKED_OUT, NL_RPC_UNAUTHENTICATED,
                "too many wrong tokens; try again later");
         return;
@@ -346,7 +362,5 @@ void nl_sessions_serve(struct nl_rpc_call *call, void *user) {
     if (!room_for(server, call, agent_id)) {
         return;
     }
-    uint8_t hash[NL_SHA256_LEN];
-    nl_sha256_of(token, strlen(token), hash);
     nl_session_start(server, call, agent_id, hash, protocol != NULL && strcmp(protocol, "1") == 0);
 }

@@ -65,8 +65,16 @@ static bool on_agent(const struct nl_state *state, const Nodelink__V1__Role *rol
            nl_labels_match(agent->set_labels, agent->n_set_labels, role->labels, role->n_labels);
 }
 
+// As whom: what is to run says it, if the wish doesn't.
+static const char *host_user_of(const struct nl_wish *wish) {
+    const char *user = wish->host_user != NULL ? wish->host_user
+                       : wish->spec != NULL    ? wish->spec->as_user
+                                               : "";
+    return user;
+}
+
 static bool as_host_user(const Nodelink__V1__Role *role, const char *host_user) {
-    if (host_user == NULL || host_user[0] == '\0') {
+    if (host_user[0] == '\0') {
         return true;
     }
     for (size_t i = 0; i < role->n_host_users; i++) {
@@ -86,7 +94,7 @@ static bool is_plain(const char *word) {
 // Nothing beside the arguments, which could make another command of it.
 static bool is_exactly(const Nodelink__V1__Role *role, const Nodelink__V1__TaskSpec *spec) {
     if (spec->n_env > 0 || spec->working_dir[0] != '\0' || spec->input || spec->terminal != NULL ||
-        spec->builtin[0] != '\0' || spec->docker != NULL) {
+        spec->builtin[0] != '\0' || spec->docker != NULL || spec->secrets != NULL) {
         return false;
     }
     if (spec->n_argv == 0) {
@@ -99,6 +107,22 @@ static bool is_exactly(const Nodelink__V1__Role *role, const Nodelink__V1__TaskS
         }
     }
     return spec->n_argv == role->n_argv;
+}
+
+static bool has_job(const Nodelink__V1__Role *role, const char *job) {
+    for (size_t i = 0; i < role->n_jobs; i++) {
+        if (strcmp(role->jobs[i], job) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+// A job's name in a spec is the node's word, as is its command then.
+static bool may_run(const Nodelink__V1__Role *role, const Nodelink__V1__TaskSpec *spec) {
+    return spec == NULL || (role->n_argv == 0 && role->n_jobs == 0) ||
+           (role->n_argv > 0 && is_exactly(role, spec)) ||
+           (spec->job[0] != '\0' && has_job(role, spec->job));
 }
 
 // ---- what it lacks -----------------------------------------------------------
@@ -126,14 +150,17 @@ static void add_argv(char why[NL_ACCESS_WHY], const Nodelink__V1__Role *role) {
     for (size_t i = 0; i < role->n_argv; i++) {
         add(why, " %s", role->argv[i]);
     }
+    for (size_t i = 0; i < role->n_jobs; i++) {
+        add(why, "%s %s", i > 0 ? "," : role->n_argv > 0 ? " and job" : " job", role->jobs[i]);
+    }
 }
 
 // true: it allows the wish.
 static bool allows(const struct nl_state *state, const Nodelink__V1__Role *role,
                    const struct nl_wish *wish, char why[NL_ACCESS_WHY]) {
     bool verb = has_verb(role, wish->verb), agent = on_agent(state, role, wish->agent);
-    bool user = as_host_user(role, wish->host_user);
-    bool exact = role->n_argv == 0 || wish->spec == NULL || is_exactly(role, wish->spec);
+    bool user = as_host_user(role, host_user_of(wish));
+    bool exact = may_run(role, wish->spec);
     if (verb && agent && user && exact) {
         return true;
     }
@@ -144,7 +171,7 @@ static bool allows(const struct nl_state *state, const Nodelink__V1__Role *role,
         } else if (!agent) {
             add_labels(why, role);
         } else if (!user) {
-            add(why, "lacks the host's user %s", wish->host_user);
+            add(why, "lacks the host's user %s", host_user_of(wish));
         } else {
             add_argv(why, role);
         }
@@ -160,7 +187,8 @@ static void begin_why(char why[NL_ACCESS_WHY], const struct nl_who *who,
     add(why, "not allowed: %s may not %s", who->user[0] != '\0' ? who->user : "nobody",
         in_words(wish->verb));
     if (wish->agent != NULL && strcmp(wish->verb, "admin") != 0) {
-        add(why, "%s agent %s", strcmp(wish->verb, "view") == 0 ? "" : " on", wish->agent);
+        add(why, "%s %s%s", strcmp(wish->verb, "view") == 0 ? "" : " on",
+            wish->agent[0] != '\0' ? "agent " : "all agents", wish->agent);
     }
 }
 

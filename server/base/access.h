@@ -20,6 +20,7 @@ struct nl_who {
     enum nl_who_kind kind;
     const char *why;  // of NOBODY and UNSURE, if there is more to say than that it is wrong
     char user[NL_STATE_ACCESS_NAME_MAX + 1], token[NL_STATE_ACCESS_NAME_MAX + 1];  // of a USER
+    uint32_t of_settings;  // which of the tokens there, from 1 on; 0: none
 };
 
 // What somebody wants to do.
@@ -28,7 +29,8 @@ struct nl_wish {
     const char *agent;                   // on this one; NULL: on any, or on none
     const struct nl_task *task;          // with this one; or NULL
     const char *owner;                   // who began what it is about; NULL: as the task says
-    const char *host_user;               // as this user of the host; NULL: as the agent runs
+    const char *host_user;               // as this user of the host; NULL: as `spec` says, else as
+                                         // the agent runs
     const Nodelink__V1__TaskSpec *spec;  // to run this; NULL: something
     const char *what;                    // what is administered, for the audit; or NULL
 };

@@ -30,6 +30,8 @@ struct nl_audit {
     struct writing *writing;  // under way, or NULL
     uv_timer_t timer;         // while lines are gathered
     bool closed, timer_closed, failing;
+    uint64_t second;  // of `time`, the text
+    char time[32];
 };
 
 struct writing {
@@ -143,34 +145,42 @@ static void write_next(struct nl_audit *audit) {
 
 // ---- lines -------------------------------------------------------------------
 
+// `name`: with the comma, quotes and colon around it.
 static int add_text(struct nl_buf *out, const char *name, const char *text) {
     if (text == NULL || text[0] == '\0') {
         return NL_OK;
     }
-    size_t len = strnlen(text, COMMAND_MAX);
-    int rv = nl_buf_printf(out, ",\"%s\":", name);
-    return rv == NL_OK ? nl_json_append_bytes(out, text, len) : rv;
+    int rv = nl_buf_append(out, name, strlen(name));
+    return rv == NL_OK ? nl_json_append_bytes(out, text, strnlen(text, COMMAND_MAX)) : rv;
 }
 
-static int add_line(struct nl_buf *out, const struct nl_audit *audit,
-                    const struct nl_audit_entry *e) {
+static int add_time(struct nl_buf *out, struct nl_audit *audit) {
     uint64_t now = nl_clock_wall_ms();
-    char time[32];
-    nl_text_time(time, now);
-    int rv = nl_buf_printf(out, "{\"time_ms\":%" PRIu64 ",\"time\":\"%s\"", now, time);
+    if (now / 1000 != audit->second || audit->time[0] == '\0') {
+        audit->second = now / 1000;
+        nl_text_time(audit->time, now);
+    }
+    return nl_buf_printf(out, "{\"time_ms\":%" PRIu64 ",\"time\":\"%s\"", now, audit->time);
+}
+
+static int add_line(struct nl_buf *out, struct nl_audit *audit, const struct nl_audit_entry *e) {
+    int rv = add_time(out, audit);
     // Always there: an administrator of the settings has no name.
     rv = rv == NL_OK ? nl_buf_printf(out, ",\"user\":\"%s\"", e->who->user) : rv;
-    const struct {
-        const char *name, *text;
-    } fields[] = {
-        {"token", e->who->token}, {"from", e->peer},          {"verb", e->verb},
-        {"agent", e->agent},      {"agents", e->agents},      {"task", e->task},
-        {"command", e->command},  {"role", e->role},          {"refused", e->why},
-        {"result", e->result},    {"request", e->request_id}, {"node", audit->node},
-    };
-    for (size_t i = 0; rv == NL_OK && i < sizeof fields / sizeof fields[0]; i++) {
-        rv = add_text(out, fields[i].name, fields[i].text);
-    }
+    rv = rv == NL_OK ? add_text(out, ",\"token\":", e->who->token) : rv;
+    rv = rv == NL_OK ? add_text(out, ",\"from\":", e->peer) : rv;
+    rv = rv == NL_OK ? add_text(out, ",\"verb\":", e->verb) : rv;
+    rv = rv == NL_OK ? add_text(out, ",\"agent\":", e->agent) : rv;
+    rv = rv == NL_OK ? add_text(out, ",\"agents\":", e->agents) : rv;
+    rv = rv == NL_OK ? add_text(out, ",\"as_user\":", e->as_user) : rv;
+    rv = rv == NL_OK ? add_text(out, ",\"task\":", e->task) : rv;
+    rv = rv == NL_OK ? add_text(out, ",\"command\":", e->command) : rv;
+    rv = rv == NL_OK ? add_text(out, ",\"job\":", e->job) : rv;
+    rv = rv == NL_OK ? add_text(out, ",\"role\":", e->role) : rv;
+    rv = rv == NL_OK ? add_text(out, ",\"refused\":", e->why) : rv;
+    rv = rv == NL_OK ? add_text(out, ",\"result\":", e->result) : rv;
+    rv = rv == NL_OK ? add_text(out, ",\"request\":", e->request_id) : rv;
+    rv = rv == NL_OK ? add_text(out, ",\"node\":", audit->node) : rv;
     rv = rv == NL_OK && audit->lost > 0
              ? nl_buf_printf(out, ",\"lines_lost_before\":%" PRIu64, audit->lost)
              : rv;

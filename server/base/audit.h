@@ -30,7 +30,9 @@ struct nl_audit_entry {
     const char *peer, *request_id;
     const char *verb, *agent, *task;
     const char *agents;   // of a run: some of them, joined by commas
+    const char *as_user;  // of the host
     const char *command;  // or what is administered
+    const char *job;      // the saved one that it came from
     const char *role;     // that allowed it
     const char *why;      // it was refused; NULL: it was not
     const char *result;   // what became of it

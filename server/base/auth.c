@@ -24,7 +24,8 @@ struct nl_auth {
     uint64_t looked_ms, access_index, next_expiry_ms;
     struct nl_login *login;
     struct nl_audit *audit;  // or NULL
-    bool telling;            // that a token was used
+    struct nl_limits *limits;
+    bool telling;  // that a token was used
 };
 
 static int open_audit(struct nl_auth *auth) {
@@ -47,6 +48,10 @@ struct nl_audit *nl_auth_audit(struct nl_auth *auth) {
     return auth->audit;
 }
 
+struct nl_limits *nl_auth_limits(const struct nl_auth *auth) {
+    return auth->limits;
+}
+
 struct nl_auth *nl_auth_new(struct nl_server *server) {
     struct nl_auth *auth = calloc(1, sizeof *auth);
     if (auth == NULL) {
@@ -56,8 +61,9 @@ struct nl_auth *nl_auth_new(struct nl_server *server) {
     auth->clients = nl_auth_limit_new();
     auth->agents = nl_auth_limit_new();
     auth->login = nl_login_new();
+    auth->limits = nl_limits_new();
     if (auth->clients == NULL || auth->agents == NULL || auth->login == NULL ||
-        open_audit(auth) != NL_OK) {
+        auth->limits == NULL || open_audit(auth) != NL_OK) {
         nl_auth_free(auth);
         return NULL;
     }
@@ -75,6 +81,7 @@ void nl_auth_free(struct nl_auth *auth) {
         }
         nl_audit_close(auth->audit);
         nl_login_free(auth->login);
+        nl_limits_free(auth->limits);
         nl_auth_limit_free(auth->clients);
         nl_auth_limit_free(auth->agents);
         free(auth);
@@ -207,24 +214,32 @@ const char *nl_auth_bearer(const char *value) {
     return value + 7 + strspn(value + 7, " ");
 }
 
-// All hashes are compared, so that the time says nothing about which one matched.
-static bool is_of_settings(const struct nl_settings *settings, const char *token) {
-    char line[TOKEN_LEN_MAX + 2];
-    if (strlen(token) > TOKEN_LEN_MAX) {
-        return false;
+// Which one it is, from 1 on; 0: none. All hashes are compared, so that the time says nothing about
+// which one matched.
+static uint32_t find_hash(const struct nl_settings *settings, const char *text, size_t len) {
+    uint8_t hash[NL_SHA256_LEN];
+    uint32_t found = 0;
+    nl_sha256_of(text, len, hash);
+    for (uint32_t i = 0; i < settings->n_admin_hashes; i++) {
+        uint32_t same = nl_equal_const_time(hash, settings->admin_hashes[i], sizeof hash) ? 1 : 0;
+        found |= same * (i + 1);
+    }
+    return found;
+}
+
+static uint32_t of_settings(const struct nl_settings *settings, const char *token) {
+    char line[TOKEN_LEN_MAX + 1];
+    size_t len = strlen(token);
+    uint32_t found = len <= TOKEN_LEN_MAX ? find_hash(settings, token, len) : 0;
+    if (len > TOKEN_LEN_MAX || found != 0) {
+        return found;
     }
     // Many a hash in the settings was made with `echo`, which adds a newline.
-    int len = snprintf(line, sizeof line, "%s\n", token);
-    uint8_t hashes[2][NL_SHA256_LEN];
-    nl_sha256_of(line, (size_t)len - 1, hashes[0]);
-    nl_sha256_of(line, (size_t)len, hashes[1]);
+    memcpy(line, token, len + 1);
+    line[len] = '\n';
+    found = find_hash(settings, line, len + 1);
     explicit_bzero(line, sizeof line);
-    bool ok = false;
-    for (size_t i = 0; i < settings->n_admin_hashes; i++) {
-        ok |= nl_equal_const_time(hashes[0], settings->admin_hashes[i], NL_SHA256_LEN);
-        ok |= nl_equal_const_time(hashes[1], settings->admin_hashes[i], NL_SHA256_LEN);
-    }
-    return ok;
+    return found;
 }
 
 void nl_auth_who(const struct nl_server *server, const char *token, struct nl_who *ret) {
@@ -233,8 +248,9 @@ void nl_auth_who(const struct nl_server *server, const char *token, struct nl_wh
         ret->kind = strchr(token, '.') != NULL ? look_for_login(server, token, ret)
                                                : look_for_user(server, token, ret);
     }
-    if (token != NULL && ret->kind != NL_WHO_USER && is_of_settings(server->settings, token)) {
-        ret->kind = NL_WHO_SETTINGS;
+    if (token != NULL && ret->kind != NL_WHO_USER) {
+        ret->of_settings = of_settings(server->settings, token);
+        ret->kind = ret->of_settings != 0 ? NL_WHO_SETTINGS : ret->kind;
     }
 }
 

@@ -31,6 +31,7 @@ struct nl_sessions;
 struct nl_sharing;
 struct nl_sse;
 struct nl_takeovers;
+struct nl_traces;
 struct nl_uploads;
 
 // Owned by whoever opened it (server/server.h); the parts borrow it and each other through it.
@@ -49,8 +50,9 @@ struct nl_server {
     struct nl_takeovers *takeovers;
     struct nl_control *control;
     struct nl_issuer *issuer;
-    struct nl_sse *sse;      // readers of events over HTTP
-    struct nl_feeds *feeds;  // and the output that they read
+    struct nl_sse *sse;         // readers of events over HTTP
+    struct nl_feeds *feeds;     // and the output that they read
+    struct nl_typist *typists;  // those of them who type into a task
     struct nl_housekeeping *housekeeping;
     struct nl_runs *runs;
     struct nl_node_life *life;
@@ -59,6 +61,7 @@ struct nl_server {
     struct nl_backups *backups;
     struct nl_uploads *uploads;
     struct nl_deliveries *deliveries;  // of uploads to tasks
+    struct nl_traces *traces;
     struct nl_readiness *readiness;
     const struct nl_rpc_service *services;         // owned
     const struct nl_rpc_service *control_service;  // of them: also for calls from within

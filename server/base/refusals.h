@@ -19,6 +19,9 @@
     PLAIN(NO_QUORUM, "no_quorum") \
     PLAIN(AGENTS_MAX, "agents_max") \
     PLAIN(WATCHES_MAX, "watches_max") \
+    PLAIN(LIMIT_SUBMITS, "limit_submits")            /* too many a second, see limits.h */ \
+    PLAIN(LIMIT_READS, "limit_reads") \
+    PLAIN(LIMIT_CONNECTIONS, "limit_connections") \
     PLAIN(NOT_READY, "not_ready")                    /* stopping, or not yet in the cluster */ \
     OUTCOME(INVALID, "invalid", INVALID, INVALID_ARGUMENT, \
             "", " is not valid") \

@@ -31,3 +31,9 @@ int nl_scans_add(struct nl_scans *scans, struct nl_scan *scan) {
     nl_defer_post(scans->defer, &scans->turn);
     return NL_OK;
 }
+
+void nl_scans_go_on(struct nl_scans *scans, struct nl_scan *scan) {
+    DL_PREPEND(scans->queue, scan);
+    scans->count++;
+    nl_defer_post(scans->defer, &scans->turn);
+}

@@ -26,5 +26,8 @@ struct nl_scans {
 void nl_scans_init(struct nl_scans *scans, struct nl_defer *defer);
 // `run` is called once, in a later turn. NL_EFULL: it is not.
 int nl_scans_add(struct nl_scans *scans, struct nl_scan *scan);
+// From `run`: it has more to look at, and comes before the others, so that only one keeps what it
+// has found. Always succeeds.
+void nl_scans_go_on(struct nl_scans *scans, struct nl_scan *scan);
 
 #endif

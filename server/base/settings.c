@@ -11,6 +11,7 @@
 #include "common/base/text.h"
 #include "common/base/tls_files.h"
 #include "common/base/tls_store.h"
+#include "common/trace/post.h"
 
 #define AT(field) offsetof(struct nl_settings, field)
 #define KEY(name, kind, field, def, environment, text)                           \
@@ -107,6 +108,8 @@ const struct nl_config_key nl_settings_keys[] = {
           "how often an idle agent is heard; silent for three: closed", 100, 600000),
     RANGE("retention-time", DURATION, retention_time_ms, "24h", "RETENTION_TIME",
           "ended tasks are kept for so long", 1000, 0),
+    RANGE("retention-failed-time", DURATION, retention_failed_ms, "7d", "RETENTION_FAILED_TIME",
+          "of those that failed or timed out a tenth of retention-count so long", 1000, 0),
     RANGE("retention-count", U64, retention_count, "100000", "RETENTION_COUNT",
           "and at most so many of them", 1, 10000000),
     RANGE("specs-max", SIZE, specs_max, "256MiB", "SPECS_MAX",
@@ -119,12 +122,33 @@ const struct nl_config_key nl_settings_keys[] = {
           "so many of them stay", 1, 100000),
     RANGE("uploads-max", SIZE, uploads_max, "10GiB", "UPLOADS_MAX",
           "what copies to many agents may take on this node's disk", 1024 * 1024, 0),
+    PLAIN("trace-endpoint", STRING, trace_endpoint, NULL, "TRACE_ENDPOINT",
+          "collector that gets traces of tasks (OTLP): http://HOST:4318 or grpc://HOST:4317"),
+    PLAIN("trace-ratio", STRING, trace_ratio_text, "1", "TRACE_RATIO",
+          "how many of the tasks whose client has no trace get one: 0 to 1"),
     RANGE("agents-max", U64, agents_max, "20000", "AGENTS_MAX",
           "agents connected to this node at once", 1, 1000000),
     RANGE("connections-max", U64, connections_max, "30000", "CONNECTIONS_MAX",
           "connections to this node at once", 16, 1000000),
     RANGE("watches-max", U64, watches_max, "4096", "WATCHES_MAX",
           "readers of task output at this node at once", 1, 1000000),
+    RANGE("limit-submits", U64, limits[NL_LIMIT_SUBMITS], "5000", "LIMIT_SUBMITS",
+          "tasks that a user may submit to this node a second; 0: any number", 0, 1000000),
+    RANGE("limit-reads", U64, limits[NL_LIMIT_READS], "10000", "LIMIT_READS",
+          "how often a user may read here a second; 0: any number", 0, 1000000),
+    RANGE("limit-connections", U64, limits[NL_LIMIT_CONNECTIONS], "5000", "LIMIT_CONNECTIONS",
+          "streams (output, events, input) that a user may open here a second; 0: any number",
+          0, 1000000),
+    RANGE("limit-agent-submits", U64, agent_limits[NL_LIMIT_SUBMITS], "0", "LIMIT_AGENT_SUBMITS",
+          "tasks that an agent may get through this node a second; 0: any number", 0, 1000000),
+    RANGE("limit-agent-reads", U64, agent_limits[NL_LIMIT_READS], "0", "LIMIT_AGENT_READS",
+          "how often an agent and its tasks may be read here a second; 0: any number",
+          0, 1000000),
+    RANGE("limit-agent-connections", U64, agent_limits[NL_LIMIT_CONNECTIONS], "0",
+          "LIMIT_AGENT_CONNECTIONS",
+          "how often an agent may connect here a second; 0: any number", 0, 1000000),
+    PLAIN("limit-settings-tokens", BOOL, limit_settings_tokens, "false", "LIMIT_SETTINGS_TOKENS",
+          "limit-submits, -reads and -connections hold for tokens of the settings, too"),
     RANGE("reader-timeout", DURATION, reader_timeout_ms, "30s", "READER_TIMEOUT",
           "a reader of output that takes nothing for so long is cut off", 100, 0),
     RANGE("drain-notice", DURATION, drain_notice_ms, "0s", "DRAIN_NOTICE",
@@ -151,8 +175,11 @@ static const char *const reloadable[] = {
     "leaderless-grace", "rebalance-after", "node-down-after",
     "unreachable-after",
     "disconnect-grace", "leave-orphans", "record-sessions", "agent-ping-interval", "retention-time",
+    "retention-failed-time",
     "retention-count", "specs-max", "uploads-max", "backup-dir", "backup-every", "backup-keep",
     "agents-max", "watches-max", "reader-timeout", "drain-notice",
+    "limit-submits", "limit-reads", "limit-connections", "limit-agent-submits",
+    "limit-agent-reads", "limit-agent-connections", "limit-settings-tokens",
     "drain-timeout", "log-level",
     NULL,
 };
@@ -433,6 +460,24 @@ static void use_tls_store(const struct nl_settings *s) {
     }
 }
 
+static int check_traces(struct nl_settings *s, struct nl_config_error *error) {
+    const char *text = s->trace_ratio_text, *why = "";
+    char *end = NULL;
+    struct nl_post_url url;
+    s->trace_ratio = text != NULL ? strtod(text, &end) : 1;
+    if (text != NULL && (text[strspn(text, "0123456789.")] != '\0' || end == text || *end != '\0' ||
+                         s->trace_ratio > 1)) {
+        return nl_config_refuse(&s->origins, error, "trace-ratio", "'%s' is not from 0 to 1", text);
+    }
+    int rv = s->trace_endpoint != NULL ? nl_post_url_parse(s->trace_endpoint, &url, &why) : NL_OK;
+    if (s->trace_endpoint != NULL) {
+        nl_post_url_close(&url);
+    }
+    return rv == NL_OK ? NL_OK
+                       : nl_config_refuse(&s->origins, error, "trace-endpoint", "'%s' %s",
+                                          s->trace_endpoint, why);
+}
+
 int nl_settings_check(struct nl_settings *s, struct nl_config_error *error) {
     if (s->data_dir != NULL) {
         use_tls_store(s);
@@ -452,6 +497,9 @@ int nl_settings_check(struct nl_settings *s, struct nl_config_error *error) {
     }
     if (rv == NL_OK) {
         rv = check_login(s, error);
+    }
+    if (rv == NL_OK) {
+        rv = check_traces(s, error);
     }
     return rv;
 }

@@ -15,6 +15,15 @@
 #define NL_SETTINGS_ENV_FILE "NODELINKD_CONFIG"
 #define NL_SETTINGS_MEMBERS_MAX 9
 
+// What has a limit a second.
+enum nl_limit {
+    NL_LIMIT_NONE,
+    NL_LIMIT_SUBMITS,
+    NL_LIMIT_READS,
+    NL_LIMIT_CONNECTIONS,
+    NL_LIMIT_KINDS,
+};
+
 struct nl_settings {
     // As given; the offsets of the key table point here.
     struct nl_config_list members_text, admin_hashes_text;
@@ -30,15 +39,20 @@ struct nl_settings {
     uint64_t leaderless_grace_ms, node_down_after_ms, unreachable_after_ms, disconnect_grace_ms;
     bool leave_orphans, record_sessions;
     uint64_t reader_timeout_ms;
-    uint64_t agent_ping_interval_ms, retention_time_ms, retention_count;
+    uint64_t agent_ping_interval_ms, retention_time_ms, retention_failed_ms, retention_count;
     uint64_t specs_max;  // bytes
     uint64_t uploads_max;
     uint64_t audit_max;  // bytes; 0: none is kept
     bool audit_commands;
     char *jwt_keys_file, *jwt_issuer, *jwt_audience, *jwt_claim;  // or NULL
-    char *backup_dir;                                             // or NULL
+    char *trace_endpoint;                                         // or NULL
+    char *trace_ratio_text;
+    char *backup_dir;  // or NULL
     uint64_t backup_every_ms, backup_keep;
     uint64_t agents_max, connections_max, http_connections_max, watches_max;
+    // A second; 0: none. Of a user, and of an agent.
+    uint64_t limits[NL_LIMIT_KINDS], agent_limits[NL_LIMIT_KINDS];
+    bool limit_settings_tokens;
     uint64_t drain_notice_ms, drain_timeout_ms;
 
     struct nl_config_origins origins;
@@ -49,6 +63,7 @@ struct nl_settings {
     char **member_storage;  // the split texts, one per member
     uint8_t (*admin_hashes)[NL_SHA256_LEN];
     size_t n_admin_hashes;
+    double trace_ratio;           // 0 to 1
     const char *advertised_grpc;  // this node's address as the others and agents know it
 };
 

@@ -1,4 +1,5 @@
 // ControlService: agents.
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -6,11 +7,18 @@
 #include "common/proto/labels.h"
 #include "common/proto/messages.h"
 #include "server/base/auth.h"
+#include "server/base/selection.h"
 #include "server/control/control.h"
 
 // What one call looks at and sends takes a few milliseconds of the loop's time; the rest is on the
 // next page.
-enum { LIST_DEFAULT = 1000, LIST_MAX = 2000, SCAN_MAX = 4000, LIST_BYTES_MAX = 1024 * 1024 };
+enum {
+    LIST_DEFAULT = 1000,
+    LIST_MAX = 2000,
+    SCAN_MAX = 4000,
+    LIST_BYTES_MAX = 1024 * 1024,
+    LABEL_TEXT_MAX = 64 + 256 + 2,
+};
 
 // A task that waits for it wants to know how long that may take. Judging is the leader's, whose
 // clocks begin anew with it: this is what they say as a rule.
@@ -37,6 +45,7 @@ static void get_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header
     Nodelink__V1__GetAgentReply reply = NODELINK__V1__GET_AGENT_REPLY__INIT;
     nl_control_fill_agent(op->control->server, agent, &record);
     fill_absence(op->control->server, agent, &record);
+    record.sealing_certificate = nl_message_text(agent->sealing_certificate);
     reply.header = header;
     reply.agent = &record;
     nl_rpc_call_reply(op->call, &reply.base);
@@ -55,58 +64,149 @@ void nl_control_get_agent(struct nl_rpc_call *call, void *user, ProtobufCMessage
     }
 }
 
-struct list {
-    Nodelink__V1__Agent *records;
-    Nodelink__V1__Agent **pointers;
-    size_t n, limit, bytes, scanned;
-    struct nl_who who;  // for whom
+// What was found until now, over several turns of the loop.
+struct found {
+    struct nl_choose *choose;  // NULL: no selection
+    uint32_t total;
+    bool more;                     // than the page has
+    char at[NL_STATE_ID_MAX + 1];  // the agent that was looked at last
+    size_t n, limit;
+    char ids[][NL_STATE_ID_MAX + 1];  // of the page
 };
 
-// Returns the last agent looked at if there may be more, else NULL.
-static const struct nl_agent *collect(const struct nl_server *server,
-                                      const Nodelink__V1__ListAgentsRequest *request,
-                                      struct list *list) {
-    const struct nl_state *state = nl_cluster_state(server->cluster);
-    const struct nl_agent *agent = nl_state_agent_next(state, request->page_token);
-    for (; agent != NULL; agent = nl_state_agent_next(state, agent->id)) {
-        size_t n_labels;
-        Nodelink__V1__Label **labels = nl_agent_labels(agent, &n_labels);
-        if (nl_labels_match(labels, n_labels, request->labels, request->n_labels) &&
-            nl_access_shows(state, &list->who, agent->id, NULL)) {
-            nl_control_fill_agent(server, agent, &list->records[list->n]);
-            list->pointers[list->n] = &list->records[list->n];
-            list->bytes += protobuf_c_message_get_packed_size(&list->records[list->n].base);
-            list->n++;
-        }
-        list->scanned++;
-        if (list->n == list->limit || list->bytes >= LIST_BYTES_MAX || list->scanned == SCAN_MAX) {
-            return nl_state_agent_next(state, agent->id) != NULL ? agent : NULL;
-        }
-    }
-    return NULL;
+static void drop_found(void *kept) {
+    struct found *found = kept;
+    nl_choose_free(found->choose);
+    free(found);
 }
 
-static void list_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+static struct found *new_found(const Nodelink__V1__ListAgentsRequest *request) {
+    size_t limit = request->limit == 0         ? LIST_DEFAULT
+                   : request->limit < LIST_MAX ? request->limit
+                                               : LIST_MAX;
+    struct found *found = malloc(sizeof *found + limit * sizeof *found->ids);
+    if (found != NULL) {
+        *found = (struct found){.limit = limit};
+        if (!request->count) {
+            snprintf(found->at, sizeof found->at, "%s", request->page_token);
+        }
+    }
+    return found;
+}
+
+static bool has_text(const struct nl_agent *agent, const char *text) {
+    size_t n;
+    Nodelink__V1__Label **labels = nl_agent_labels(agent, &n);
+    char label[LABEL_TEXT_MAX];
+    bool has = strcasestr(agent->id, text) != NULL ||
+               strcasestr(nl_message_text(agent->hostname), text) != NULL ||
+               strcasestr(nl_message_text(agent->address), text) != NULL;
+    for (size_t i = 0; !has && i < n; i++) {
+        snprintf(label, sizeof label, "%s=%s", labels[i]->key, labels[i]->value);
+        has = strcasestr(label, text) != NULL;
+    }
+    return has;
+}
+
+static bool wanted(const Nodelink__V1__ListAgentsRequest *request, struct nl_choose *choose,
+                   const struct nl_agent *agent) {
+    size_t n_labels;
+    Nodelink__V1__Label **labels = nl_agent_labels(agent, &n_labels);
+    bool state = request->n_states == 0;
+    for (size_t i = 0; !state && i < request->n_states; i++) {
+        state = (int)request->states[i] == (int)agent->connection;
+    }
+    return state && nl_labels_match(labels, n_labels, request->labels, request->n_labels) &&
+           (choose == NULL || nl_selection_takes(choose, agent)) &&
+           (request->search[0] == '\0' || has_text(agent, request->search));
+}
+
+// Goes on with the search; false: there is more to look at.
+static bool look(struct nl_control_op *op, struct found *found) {
     const Nodelink__V1__ListAgentsRequest *request = (const void *)op->request;
-    struct list list = {.limit = request->limit == 0         ? LIST_DEFAULT
-                                 : request->limit < LIST_MAX ? request->limit
-                                                             : LIST_MAX};
-    nl_auth_caller(op->control->server, op->call, &list.who);
-    list.records = calloc(list.limit, sizeof *list.records);
-    list.pointers = calloc(list.limit, sizeof *list.pointers);
-    if (list.records != NULL && list.pointers != NULL) {
-        const struct nl_agent *last = collect(op->control->server, request, &list);
-        Nodelink__V1__ListAgentsReply reply = NODELINK__V1__LIST_AGENTS_REPLY__INIT;
-        reply.header = header;
-        reply.n_agents = list.n;
-        reply.agents = list.pointers;
-        reply.next_page_token = nl_message_text(last != NULL ? last->id : NULL);
+    const struct nl_state *state = nl_cluster_state(op->control->server->cluster);
+    for (int scanned = 0; scanned < SCAN_MAX; scanned++) {
+        const struct nl_agent *agent = nl_state_agent_next(state, found->at);
+        if (agent == NULL || (found->more && !request->count)) {
+            return true;
+        }
+        snprintf(found->at, sizeof found->at, "%s", agent->id);
+        if (!wanted(request, found->choose, agent) ||
+            !nl_access_shows(state, &op->who, agent->id, NULL)) {
+            continue;
+        }
+        found->total++;
+        if (strcmp(agent->id, request->page_token) <= 0) {
+            continue;
+        }
+        found->more = found->n == found->limit;
+        if (!found->more) {
+            memcpy(found->ids[found->n++], found->at, sizeof found->at);
+        }
+    }
+    return false;
+}
+
+static void reply_page(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header,
+                       const struct found *found) {
+    const struct nl_server *server = op->control->server;
+    Nodelink__V1__Agent *records = calloc(found->n + 1, sizeof *records);
+    Nodelink__V1__Agent **pointers = calloc(found->n + 1, sizeof(Nodelink__V1__Agent *));
+    Nodelink__V1__ListAgentsReply reply = NODELINK__V1__LIST_AGENTS_REPLY__INIT;
+    size_t i = 0, bytes = 0;
+    for (; records != NULL && pointers != NULL && i < found->n && bytes < LIST_BYTES_MAX; i++) {
+        const struct nl_agent *agent =
+            nl_state_agent(nl_cluster_state(server->cluster), found->ids[i]);
+        if (agent != NULL && agent->connection != NL_AGENT_DELETED) {
+            pointers[reply.n_agents] = &records[reply.n_agents];
+            nl_control_fill_agent(server, agent, pointers[reply.n_agents]);
+            bytes += protobuf_c_message_get_packed_size(&pointers[reply.n_agents]->base);
+            reply.n_agents++;
+        }
+    }
+    reply.header = header;
+    reply.agents = pointers;
+    reply.total = found->total;
+    reply.next_page_token =
+        nl_message_text(i > 0 && (found->more || i < found->n) ? found->ids[i - 1] : NULL);
+    if (records != NULL && pointers != NULL) {
         nl_rpc_call_reply(op->call, &reply.base);
     } else {
         nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
     }
-    free(list.records);
-    free(list.pointers);
+    free(records);
+    free(pointers);
+}
+
+// False: the call is ended.
+static bool begin_list(struct nl_control_op *op) {
+    const Nodelink__V1__ListAgentsRequest *request = (const void *)op->request;
+    struct found *found = new_found(request);
+    char error[512];
+    int rv = found == NULL ? NL_ENOMEM : NL_OK;
+    op->kept = found;
+    op->drop = drop_found;
+    if (rv == NL_OK && request->selection[0] != '\0') {
+        rv = nl_selection_read(nl_cluster_state(op->control->server->cluster), request->selection,
+                               &found->choose, error, sizeof error);
+    }
+    if (rv == NL_EINVAL) {
+        nl_control_fail(op->call, NL_RPC_INVALID_ARGUMENT, "%s", error);
+    } else if (rv != NL_OK) {
+        nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
+    }
+    return rv == NL_OK;
+}
+
+static void list_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+    if (op->kept == NULL && !begin_list(op)) {
+        return;
+    }
+    nl_auth_caller(op->control->server, op->call, &op->who);
+    op->again = !look(op, op->kept);
+    if (!op->again) {
+        reply_page(op, header, op->kept);
+    }
 }
 
 void nl_control_list_agents(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {

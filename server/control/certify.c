@@ -21,6 +21,7 @@ enum { FILE_BYTES_MAX = 1 << 20, FILES = 3, CA = 0, CERT, ISSUER };
 struct set {
     const char *path[FILES];  // of the settings; NULL: not used
     char *pem[FILES];         // owned
+    bool came[FILES];         // over the cluster, before
 };
 
 static void open_set(const struct nl_settings *s, struct set *ret) {
@@ -28,8 +29,9 @@ static void open_set(const struct nl_settings *s, struct set *ret) {
     for (int i = 0; i < FILES; i++) {
         char stored[NL_TLS_STORED_SIZE], *text = NULL;
         size_t len;
-        if (ret->path[i] != NULL && nl_fs_read(nl_tls_store_path(ret->path[i], stored),
-                                               FILE_BYTES_MAX, &text, &len) == NL_OK) {
+        const char *path = ret->path[i] != NULL ? nl_tls_store_path(ret->path[i], stored) : NULL;
+        ret->came[i] = path != ret->path[i];
+        if (path != NULL && nl_fs_read(path, FILE_BYTES_MAX, &text, &len) == NL_OK) {
             ret->pem[i] = nl_tls_certs_of(text);  // a file may hold its key, too
             explicit_bzero(text, len);
             free(text);
@@ -76,6 +78,20 @@ static int reload(struct nl_server *server, char *text, size_t size) {
     return rv == NL_OK ? nl_cluster_reload_tls(server->cluster, text, size) : rv;
 }
 
+// What counted before does so again: with certificates that it can't use a node never starts again.
+static void take_back(struct nl_server *server, const struct set *set,
+                      const char *const new[FILES]) {
+    char text[600];
+    for (int i = FILES - 1; i >= 0; i--) {
+        if (new[i][0] != '\0' && set->came[i]) {
+            nl_tls_store_put(set->path[i], set->pem[i], text, sizeof text);
+        } else if (new[i][0] != '\0') {
+            nl_tls_store_drop(set->path[i]);
+        }
+    }
+    reload(server, text, sizeof text);
+}
+
 static bool take(struct nl_server *server, struct nl_rpc_call *call, const struct set *set,
                  const char *const new[FILES]) {
     char text[600];
@@ -83,6 +99,7 @@ static bool take(struct nl_server *server, struct nl_rpc_call *call, const struc
     if (why == NULL &&
         (put(set, new, text, sizeof text) != NL_OK || reload(server, text, sizeof text) != NL_OK)) {
         why = text;
+        take_back(server, set, new);
     }
     if (why != NULL) {
         nl_control_fail(call, NL_RPC_FAILED_PRECONDITION, "node %s takes no new certificates: %s",

@@ -18,6 +18,8 @@
 #include "common/proto/names.h"
 
 enum { REQUEST_ID_MAX = 64, REFUSAL_LINES = 50, REFUSAL_PERIOD_MS = 1000 };
+// A larger one is stored without a trace: with it the state would refuse it (NL_SPEC_MAX).
+enum { TRACED_SPEC_MAX = 255 * 1024 };
 enum { DEFAULT_TIMEOUT_MS = 10000, TIMEOUT_MS_MAX = 60000, MARGIN_MS = 150 };
 
 #define CONTAINER(ptr, type, member) ((type *)(void *)((char *)(ptr)-offsetof(type, member)))
@@ -53,6 +55,16 @@ void nl_control_free(struct nl_control *control) {
 }
 
 // ---- small things ----------------------------------------------------------
+
+char *nl_control_trace(struct nl_control_op *op, const char *id,
+                       const Nodelink__V1__TaskSpec *spec) {
+    const char *given = spec->traceparent[0] != '\0'
+                            ? spec->traceparent
+                            : nl_rpc_call_metadata(op->call, NL_METADATA_TRACEPARENT);
+    char *trace = nl_traces_begin(op->control->server->traces, given, id, &op->trace);
+    bool fits = protobuf_c_message_get_packed_size(&spec->base) <= TRACED_SPEC_MAX;
+    return fits ? trace : (char *)protobuf_c_empty_string;
+}
 
 const char *nl_control_request_id(const struct nl_rpc_call *call) {
     const char *id = call != NULL ? nl_rpc_call_metadata(call, NL_METADATA_REQUEST_ID) : NULL;
@@ -144,6 +156,7 @@ struct nl_control_op *nl_control_op_again(const struct nl_control_op *op) {
     struct nl_control_op *again = nl_control_op_new(op->control->server, op->call, copy);
     if (again != NULL) {
         again->who = op->who;
+        memcpy(again->role, op->role, sizeof again->role);
     }
     return again;
 }
@@ -154,6 +167,9 @@ static void op_free(struct nl_control_op *op) {
     nl_rpc_call_unref(op->call);
     nl_rpc_message_free(op->request);
     free(op->text);
+    if (op->kept != NULL) {
+        op->drop(op->kept);
+    }
     free(op);
 }
 
@@ -209,12 +225,19 @@ static void read_failed(struct nl_control_op *op, int result) {
     }
 }
 
+static void read_in_turn(struct nl_control_op *op);
+
 static void read_now(struct nl_control_op *op) {
     Nodelink__V1__ReplyHeader header;
     nl_control_header(op->control->server, &header);
     header.stale = op->stale;
+    op->again = false;
     op->read_done(op, &header);
-    op_free(op);
+    if (op->again) {
+        nl_scans_go_on(&op->control->scans, &op->scan);
+    } else {
+        op_free(op);
+    }
 }
 
 static void on_scan(struct nl_scan *scan) {
@@ -321,6 +344,9 @@ static void write_failed(struct nl_control_op *op, int result) {
                                op->what);
             return;
         default:
+            if (op->write_lost != NULL) {
+                op->write_lost(op);
+            }
             nl_control_op_fail(op, NL_RPC_UNAVAILABLE,
                                "unknown: %s: it was sent to the cluster and may have happened "
                                "(%s); look, or repeat it with the same id",

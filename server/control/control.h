@@ -10,6 +10,7 @@
 #include "server/base/access.h"
 #include "server/base/parts.h"
 #include "server/base/scans.h"
+#include "server/node/traces.h"
 
 struct nl_givers;
 struct nl_inputs;
@@ -45,6 +46,10 @@ void nl_control_change_run(struct nl_rpc_call *call, void *user, ProtobufCMessag
 void nl_control_set_schedule(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
 void nl_control_list_schedules(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
 void nl_control_change_schedule(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
+void nl_control_set_job(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
+void nl_control_list_jobs(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
+void nl_control_set_group(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
+void nl_control_list_groups(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
 void nl_control_get_agent(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
 void nl_control_list_agents(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
 void nl_control_create_token(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
@@ -78,16 +83,22 @@ struct nl_control_op {
     uint64_t min_index;
     bool stale;
     bool is_scan;  // read_done looks at many records
+    bool again;    // set by read_done of a scan: there are more, call it in a later turn
     struct nl_scan scan;
-    char *text;           // owned, see nl_control_op_name; or NULL
-    uint64_t spec_bytes;  // its part of specs_under_way
-    struct nl_who who;    // of a submit, for the audit
+    void *kept;  // owned: what read_done keeps until it is called again; or NULL
+    void (*drop)(void *kept);
+    char *text;              // owned, see nl_control_op_name; or NULL
+    uint64_t spec_bytes;     // its part of specs_under_way
+    struct nl_traced trace;  // of a submit
+    struct nl_who who;       // of a submit, for the audit
     char role[NL_STATE_ACCESS_NAME_MAX + 1];
     const char *what;  // "task t1 on agent a1 ..." for error texts; points to `text`
     // Read: the state may be looked at; write: what became of the command.
     void (*read_done)(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header);
     void (*write_done)(struct nl_control_op *op, struct nl_outcome outcome,
                        Nodelink__V1__ReplyHeader *header);
+    // Nobody knows what became of it; told after this. Or NULL.
+    void (*write_lost)(struct nl_control_op *op);
     // How a failure is told; NULL: it ends the call.
     void (*tell)(struct nl_control_op *op, enum nl_rpc_code code, const char *text);
     void *user;  // for the method
@@ -127,6 +138,10 @@ void nl_control_fail(struct nl_rpc_call *call, enum nl_rpc_code code, const char
     __attribute__((format(printf, 3, 4)));
 // How the client calls this request (metadata nodelink-request-id), for logs; NULL: it doesn't.
 const char *nl_control_request_id(const struct nl_rpc_call *call);
+// The trace for what the operation stores, as `spec` or else the call's metadata have it: to be
+// kept as its traceparent. Points into the operation.
+char *nl_control_trace(struct nl_control_op *op, const char *id,
+                       const Nodelink__V1__TaskSpec *spec);
 // A header for a reply about the state as it is here now.
 void nl_control_header(struct nl_server *server, Nodelink__V1__ReplyHeader *ret);
 // How long this call may still wait, leaving time for the answer to get there.

@@ -10,9 +10,12 @@
 #include <string.h>
 
 #include "common/base/err.h"
+#include "common/base/text.h"
 #include "server/base/auth.h"
 #include "server/control/input.h"
 #include "server/control/upload.h"
+
+enum { COMMAND_MAX = 1024 };
 
 // What the caller has to be allowed. No verb: it is enough to be somebody; then the method itself
 // asks for each thing that it does or shows.
@@ -56,6 +59,18 @@ static void of_node(const void *request, struct demand *ret) {
 static void of_new_token(const void *request, struct demand *ret) {
     ret->verb = "admin";
     ret->what = ((const Nodelink__V1__CreateUserTokenRequest *)request)->user;
+}
+
+static void of_job(const void *request, struct demand *ret) {
+    const Nodelink__V1__JobSet *job = ((const Nodelink__V1__SetJobRequest *)request)->job;
+    ret->verb = "admin";
+    ret->what = job != NULL ? job->name : NULL;
+}
+
+static void of_group(const void *request, struct demand *ret) {
+    const Nodelink__V1__GroupSet *group = ((const Nodelink__V1__SetGroupRequest *)request)->group;
+    ret->verb = "admin";
+    ret->what = group != NULL ? group->name : NULL;
 }
 
 static void of_submit(const void *request, struct demand *ret) {
@@ -103,6 +118,10 @@ static void of_get_agent(const void *request, struct demand *ret) {
     REQUEST(SetSchedule, UNARY, nl_control_set_schedule, anybody) \
     REQUEST(ListSchedules, UNARY, nl_control_list_schedules, anybody) \
     REQUEST(ChangeSchedule, UNARY, nl_control_change_schedule, anybody) \
+    REQUEST(SetJob, UNARY, nl_control_set_job, of_job) \
+    REQUEST(ListJobs, UNARY, nl_control_list_jobs, anybody) \
+    REQUEST(SetGroup, UNARY, nl_control_set_group, of_group) \
+    REQUEST(ListGroups, UNARY, nl_control_list_groups, anybody) \
     REQUEST(GetAgent, UNARY, nl_control_get_agent, of_get_agent) \
     REQUEST(ListAgents, UNARY, nl_control_list_agents, anybody) \
     REQUEST(CreateAgentToken, UNARY, nl_control_create_token, admin) \
@@ -139,12 +158,13 @@ void nl_gate_note(struct nl_server *server, const struct nl_rpc_call *call,
                   const char *why) {
     bool own = wish->task != NULL && strcmp(wish->task->spec->submitted_by, who->user) == 0;
     bool looks = strcmp(wish->verb, "view") == 0 || (own && strcmp(wish->verb, "output") == 0);
-    char command[128];
+    char command[COMMAND_MAX];
     if (who->kind == NL_WHO_NODE || (looks && why == NULL)) {
         return;
     }
     snprintf(command, sizeof command, "%s%s%s", method_of(call), wish->what != NULL ? " " : "",
              wish->what != NULL ? wish->what : "");
+    nl_text_utf8_mend(command);  // where it was cut
     nl_audit_note(
         nl_auth_audit(server->auth),
         &(struct nl_audit_entry){.who = who,
@@ -152,6 +172,7 @@ void nl_gate_note(struct nl_server *server, const struct nl_rpc_call *call,
                                  .request_id = nl_control_request_id(call),
                                  .verb = wish->verb,
                                  .agent = wish->agent,
+                                 .as_user = wish->spec != NULL ? wish->spec->as_user : NULL,
                                  .task = wish->task != NULL ? wish->task->id : NULL,
                                  .command = strcmp(wish->verb, "admin") == 0 ? command : NULL,
                                  .role = role,
@@ -186,6 +207,7 @@ bool nl_gate_may_stay(const struct nl_server *server, const struct nl_rpc_call *
 
 struct knock {
     struct nl_server *server;
+    enum nl_limit limit;
     struct nl_rpc_call *call;   // a reference, while it waits
     ProtobufCMessage *message;  // owned; NULL: of a stream
     demand_fn demand;
@@ -207,6 +229,18 @@ static void let_in(const struct knock *k) {
     }
 }
 
+// Not more often than the settings say. `agent_id`: that it is about; or NULL.
+static void enter(const struct knock *k, const struct nl_who *who, const char *agent_id) {
+    struct nl_limited limited;
+    if (k->limit == NL_LIMIT_NONE ||
+        nl_limits_allow(k->server, k->limit, who, NULL, agent_id, &limited)) {
+        let_in(k);
+        return;
+    }
+    nl_rpc_call_set_retry(k->call, limited.retry_ms);
+    refuse(k, NL_RPC_RESOURCE_EXHAUSTED, limited.text);
+}
+
 // What is demanded may not be here yet.
 static bool is_known(const struct nl_state *state, const struct demand *demand) {
     return (demand->task_id == NULL || nl_state_task(state, demand->task_id) != NULL) &&
@@ -223,7 +257,7 @@ static void not_there(const struct knock *k, const struct nl_who *who,
     const char *role;
     if (nl_access_allows(nl_cluster_state(k->server->cluster), who, &everywhere, &role, NULL)) {
         nl_gate_note(k->server, k->call, who, &wish, role, NULL);
-        let_in(k);
+        enter(k, who, NULL);
     } else if (!nl_gate_allows(k->server, k->call, who, &somewhere)) {
         nl_rpc_message_free(k->message);
     } else if (demand->task_id != NULL) {
@@ -270,7 +304,7 @@ static bool judge(const struct knock *k, bool sure) {
                            .task = task,
                            .what = demand.what};
     if (demand.verb == NULL || nl_gate_allows(k->server, k->call, &who, &wish)) {
-        let_in(k);
+        enter(k, &who, wish.agent);
     } else {
         nl_rpc_message_free(k->message);
     }
@@ -348,13 +382,42 @@ static void knock(const struct knock *k) {
 
 // ---- the table ---------------------------------------------------------------
 
+// Which limit holds, by what a method's name begins with. Who ends or changes something is free: it
+// must go through just when there is too much.
+static enum nl_limit limit_of(const char *method) {
+    static const struct {
+        const char *begins;
+        enum nl_limit limit;
+    } LIMITS[] = {
+        {"SubmitTasks", NL_LIMIT_CONNECTIONS},
+        {"Submit", NL_LIMIT_SUBMITS},
+        {"CreateRun", NL_LIMIT_SUBMITS},
+        {"Get", NL_LIMIT_READS},
+        {"List", NL_LIMIT_READS},
+        {"WhoAmI", NL_LIMIT_READS},
+        {"ReadAudit", NL_LIMIT_READS},
+        {"Watch", NL_LIMIT_CONNECTIONS},
+        {"SendInput", NL_LIMIT_CONNECTIONS},
+        {"Upload", NL_LIMIT_CONNECTIONS},
+        {"Backup", NL_LIMIT_CONNECTIONS},
+    };
+    for (size_t i = 0; i < sizeof LIMITS / sizeof LIMITS[0]; i++) {
+        if (strncmp(method, LIMITS[i].begins, strlen(LIMITS[i].begins)) == 0) {
+            return LIMITS[i].limit;
+        }
+    }
+    return NL_LIMIT_NONE;
+}
+
 #define REQUEST(name, kind, serve, asks)                                                        \
     static void enter_##name(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) { \
-        knock(&(struct knock){user, call, message, asks, serve, NULL, false});                  \
+        static enum nl_limit limit = NL_LIMIT_KINDS;                                            \
+        limit = limit == NL_LIMIT_KINDS ? limit_of(#name) : limit;                              \
+        knock(&(struct knock){user, limit, call, message, asks, serve, NULL, false});           \
     }
-#define STREAM(name, serve)                                                    \
-    static void enter_##name(struct nl_rpc_call *call, void *user) {           \
-        knock(&(struct knock){user, call, NULL, anybody, NULL, serve, false}); \
+#define STREAM(name, serve)                                                                     \
+    static void enter_##name(struct nl_rpc_call *call, void *user) {                            \
+        knock(&(struct knock){user, limit_of(#name), call, NULL, anybody, NULL, serve, false}); \
     }
 METHODS(REQUEST, STREAM)
 

@@ -260,14 +260,22 @@ static void connect_to_task(struct input *i, const struct nl_task *task) {
     nl_rpc_call_resume(i->call);
 }
 
-// To say something is to run something; to look on is to read. False: told.
+// To say something is to run something, as whom the task runs; to look on is to read.
+static struct nl_wish wish_of(const char *verb, const struct nl_task *task) {
+    return (struct nl_wish){.verb = verb,
+                            .agent = task->spec->agent_id,
+                            .task = task,
+                            .spec = strcmp(verb, "output") == 0 ? NULL : task->spec};
+}
+
+// False: told.
 static bool is_allowed(struct input *i, const struct nl_task *task) {
     struct nl_server *server = i->owner->server;
     const Nodelink__V1__InputOpen *open = i->request->open;
     struct nl_who who;
     char why[NL_ACCESS_WHY];
     i->verb = open->watch || open->look_at != 0 ? "output" : nl_access_verb(task->spec);
-    const struct nl_wish wish = {.verb = i->verb, .agent = task->spec->agent_id, .task = task};
+    const struct nl_wish wish = wish_of(i->verb, task);
     nl_auth_caller(server, i->call, &who);
     const char *role;
     if (nl_access_allows(nl_cluster_state(server->cluster), &who, &wish, &role, why)) {
@@ -428,10 +436,11 @@ static bool may_stay(const struct input *i) {
     const struct nl_task *task = i->opened && server->cluster != NULL
                                      ? nl_state_task(nl_cluster_state(server->cluster), i->task_id)
                                      : NULL;
-    const struct nl_wish wish = {
-        .verb = i->verb, .agent = task != NULL ? task->spec->agent_id : NULL, .task = task};
-    return task != NULL ? nl_gate_may_stay(server, i->call, &wish)
-                        : nl_auth_client_may_stay(server, i->call);
+    if (task == NULL) {
+        return nl_auth_client_may_stay(server, i->call);
+    }
+    const struct nl_wish wish = wish_of(i->verb, task);
+    return nl_gate_may_stay(server, i->call, &wish);
 }
 
 void nl_inputs_recheck(struct nl_inputs *inputs) {

@@ -101,7 +101,7 @@ bool nl_issuer_signs(const struct nl_issuer *issuer) {
 }
 
 int nl_issuer_sign(const struct nl_issuer *issuer, const struct nl_tls_request *request,
-                   const char *agent_id, char **ret, char *text, size_t size) {
+                   const char *agent_id, uint64_t now_s, char **ret, char *text, size_t size) {
     return nl_tls_issue(issuer->files, request, agent_id,
-                        (uint32_t)issuer->settings->tls_issuer_days, ret, text, size);
+                        (uint32_t)issuer->settings->tls_issuer_days, now_s, ret, text, size);
 }

@@ -32,6 +32,6 @@ int nl_issuer_root(const struct nl_issuer *issuer, uint8_t ret[NL_SHA256_LEN]);
 bool nl_issuer_signs(const struct nl_issuer *issuer);
 // As nl_tls_issue, with the days of the settings. Takes a millisecond or two.
 int nl_issuer_sign(const struct nl_issuer *issuer, const struct nl_tls_request *request,
-                   const char *agent_id, char **ret, char *text, size_t size);
+                   const char *agent_id, uint64_t now_s, char **ret, char *text, size_t size);
 
 #endif

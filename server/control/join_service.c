@@ -33,17 +33,20 @@ static bool csr_ok(struct nl_control_op *op, const ProtobufCBinaryData *csr) {
     return false;
 }
 
-// PEM, owned; NULL: the call is ended.
+// PEM, owned; NULL: the call is ended. Another node may be able to sign: agents go on to the next
+// one when this one is UNAVAILABLE.
 static char *sign(const struct nl_control_op *op, const ProtobufCBinaryData *csr,
                   const char *agent_id) {
     const struct nl_server *server = op->control->server;
     const struct nl_tls_request request = {csr->data, csr->len};
     char text[400], *certificate = NULL;
-    if (nl_issuer_sign(server->issuer, &request, agent_id, &certificate, text, sizeof text) !=
-        NL_OK) {
+    // The other nodes judge it by their clocks.
+    uint64_t now_s = nl_cluster_wall_ms(server->cluster) / 1000;
+    if (nl_issuer_sign(server->issuer, &request, agent_id, now_s, &certificate, text,
+                       sizeof text) != NL_OK) {
         nl_log(NL_LOG_ERROR, "control", "no certificate signed", "agent", agent_id, "why", text,
                NULL);
-        nl_control_fail(op->call, NL_RPC_FAILED_PRECONDITION,
+        nl_control_fail(op->call, NL_RPC_UNAVAILABLE,
                         "node %s can't sign a certificate for agent %s: %s",
                         server->settings->node_name, agent_id, text);
         return NULL;
@@ -262,7 +265,7 @@ static void renew(struct nl_rpc_call *call, void *user, ProtobufCMessage *messag
         return;
     }
     if (!nl_issuer_signs(server->issuer)) {
-        nl_control_op_fail(op, NL_RPC_FAILED_PRECONDITION,
+        nl_control_op_fail(op, NL_RPC_UNAVAILABLE,  // as in sign()
                            "node %s signs no certificates: it has no tls-issuer-cert-file",
                            server->settings->node_name);
     } else if (csr_ok(op, &request->csr)) {

@@ -12,8 +12,10 @@
 #include "common/base/text.h"
 #include "common/proto/messages.h"
 #include "server/base/auth.h"
+#include "server/base/selection.h"
 #include "server/control/control.h"
 #include "server/control/gate.h"
+#include "server/control/job_call.h"
 #include "server/control/runs.h"
 #include "server/control/submit.h"
 
@@ -59,6 +61,10 @@ static const char *task_problem(const Nodelink__V1__TaskSpec *spec) {
                : NULL;
 }
 
+static const char *check_problem(const Nodelink__V1__TaskSpec *check) {
+    return check->job[0] != '\0' ? "the check can't be a saved job" : task_problem(check);
+}
+
 static const char *count_problem(uint32_t count) {
     uint32_t percent = count & ~NL_STATE_PERCENT;
     bool ok = (count & NL_STATE_PERCENT) == 0 ? count > 0 : percent > 0 && percent <= 100;
@@ -72,7 +78,7 @@ const char *nl_run_plan_problem(const Nodelink__V1__RunPlan *plan) {
     const char *problem = task_problem(plan->spec);
     if (problem == NULL && plan->check != NULL) {
         problem = nl_text_id_ok(plan->check->agent_id)
-                      ? task_problem(plan->check)
+                      ? check_problem(plan->check)
                       : "the check needs the agent that it runs on";
     }
     for (size_t i = 0; problem == NULL && i < plan->n_batches; i++) {
@@ -116,7 +122,8 @@ static void note(const struct nl_control_op *op, const char *result, uint64_t in
     const Nodelink__V1__CreateRunRequest *request = (const void *)op->request;
     const struct nl_server *server = op->control->server;
     const Nodelink__V1__RunPlan *plan = request->plan;
-    char agents[AGENTS_OF_LINE + NL_STATE_ID_MAX + 2] = "";
+    char agents[AGENTS_OF_LINE + NL_STATE_ID_MAX + 2] = "", *owned;
+    const char *command = nl_submit_command(server, plan->spec, &owned);
     size_t len = 0;
     for (size_t i = 0; i < plan->n_agents; i++) {
         len += (size_t)snprintf(agents + len, sizeof agents - len, "%s%s", len > 0 ? "," : "",
@@ -126,24 +133,29 @@ static void note(const struct nl_control_op *op, const char *result, uint64_t in
         }
         len = 0;
         nl_audit_note(nl_auth_audit(server->auth),
-                      &(struct nl_audit_entry){
-                          .who = &op->who,
-                          .peer = nl_rpc_call_peer(op->call),
-                          .request_id = nl_control_request_id(op->call),
-                          .verb = nl_access_verb(plan->spec),
-                          .agents = agents,
-                          .task = request->run_id,
-                          .command = server->settings->audit_commands ? plan->spec->cmd : NULL,
-                          .role = op->role,
-                          .result = result,
-                          .index = index});
+                      &(struct nl_audit_entry){.who = &op->who,
+                                               .peer = nl_rpc_call_peer(op->call),
+                                               .request_id = nl_control_request_id(op->call),
+                                               .verb = nl_access_verb(plan->spec),
+                                               .agents = agents,
+                                               .as_user = plan->spec->as_user,
+                                               .task = request->run_id,
+                                               .command = command,
+                                               .job = plan->spec->job,
+                                               .role = op->role,
+                                               .result = result,
+                                               .index = index});
     }
+    free(owned);
+}
+
+static void on_lost(struct nl_control_op *op) {
+    note(op, "unknown", 0);
 }
 
 // On every agent, and on that of the check. Else it is told, and the operation is over.
 static bool is_allowed(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan) {
     const struct nl_server *server = op->control->server;
-    const struct nl_state *state = nl_cluster_state(server->cluster);
     for (size_t i = 0; i <= plan->n_agents; i++) {
         const Nodelink__V1__TaskSpec *spec = i < plan->n_agents ? plan->spec : plan->check;
         const char *role = NULL;
@@ -154,7 +166,7 @@ static bool is_allowed(struct nl_control_op *op, const Nodelink__V1__RunPlan *pl
         const struct nl_wish wish = {.verb = nl_access_verb(spec),
                                      .agent = i < plan->n_agents ? plan->agents[i] : spec->agent_id,
                                      .spec = spec};
-        if (!nl_access_allows(state, &op->who, &wish, &role, why)) {
+        if (!nl_submit_allows(server, &op->who, wish.agent, spec, &role, why)) {
             nl_gate_note(op->control->server, op->call, &op->who, &wish, NULL, why);
             nl_control_op_fail(op, NL_RPC_PERMISSION_DENIED, "%s", why);
             return false;
@@ -164,12 +176,82 @@ static bool is_allowed(struct nl_control_op *op, const Nodelink__V1__RunPlan *pl
     return true;
 }
 
+bool nl_run_knows_check(const struct nl_server *server, const Nodelink__V1__RunPlan *plan) {
+    const struct nl_agent *agent =
+        plan->check != NULL
+            ? nl_state_agent(nl_cluster_state(server->cluster), plan->check->agent_id)
+            : NULL;
+    return plan->check == NULL || (agent != NULL && agent->connection != NL_AGENT_DELETED);
+}
+
+// `anew`: what was uploaded for it has to be the caller's own.
+static bool may_do(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan, const char *where,
+                   bool anew) {
+    struct nl_server *server = op->control->server;
+    const Nodelink__V1__TaskSpec *specs[] = {plan->check, plan->spec};
+    nl_auth_caller(server, op->call, &op->who);
+    for (size_t i = 0; i < 2; i++) {
+        const Nodelink__V1__TaskSpec *spec = specs[i];
+        const char *role = NULL;
+        char why[NL_ACCESS_WHY];
+        if (spec == NULL) {
+            continue;
+        }
+        const struct nl_wish wish = {.verb = nl_access_verb(spec),
+                                     .agent = spec == plan->check ? spec->agent_id : where,
+                                     .spec = spec};
+        bool ok =
+            anew ? nl_submit_allows(server, &op->who, wish.agent, spec, &role, why)
+                 : nl_access_allows(nl_cluster_state(server->cluster), &op->who, &wish, &role, why);
+        if (!ok) {
+            nl_gate_note(server, op->call, &op->who, &wish, NULL, why);
+            nl_figures_reject(&server->figures, NL_REJECT_DENIED);
+            nl_control_fail(op->call, NL_RPC_PERMISSION_DENIED, "%s", why);
+            return false;
+        }
+        snprintf(op->role, sizeof op->role, "%s", role != NULL ? role : "");
+    }
+    return true;
+}
+
+bool nl_run_may_begin(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan,
+                      const char *where) {
+    return may_do(op, plan, where, true);
+}
+
+bool nl_run_may_go_on(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan) {
+    nl_auth_caller(op->control->server, op->call, &op->who);
+    return (op->who.kind == NL_WHO_USER && strcmp(op->who.user, plan->spec->submitted_by) == 0) ||
+           may_do(op, plan, "", false);
+}
+
+void nl_run_audit(const struct nl_control_op *op, const char *name, const char *what,
+                  const Nodelink__V1__RunPlan *plan) {
+    const struct nl_server *server = op->control->server;
+    char *owned = NULL, *text = NULL;
+    const char *command = plan != NULL ? nl_submit_command(server, plan->spec, &owned) : NULL;
+    if (asprintf(&text, "%s%s%s%s%s", name, what[0] != '\0' ? " " : "", what,
+                 command != NULL ? ": " : "", command != NULL ? command : "") >= 0) {
+        const struct nl_wish wish = {.verb = "admin", .what = text};
+        nl_gate_note(op->control->server, op->call, &op->who, &wish, NULL, NULL);
+        free(text);
+    }
+    free(owned);
+}
+
 static void create_done(struct nl_control_op *op, struct nl_outcome outcome,
                         Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__CreateRunRequest *request = (const void *)op->request;
     const struct nl_run *run =
         nl_state_run(nl_cluster_state(op->control->server->cluster), request->run_id);
     note(op, nl_outcome_name(outcome.code), header->index);
+    nl_traces_end(op->control->server->traces, &op->trace,
+                  &(struct nl_traced_end){.method = nl_rpc_call_method(op->call),
+                                          .task_id = request->run_id,
+                                          .accepted = outcome.code == NL_OUTCOME_OK ||
+                                                      outcome.code == NL_OUTCOME_EXISTED,
+                                          .existed = outcome.code == NL_OUTCOME_EXISTED,
+                                          .outcome = nl_outcome_name(outcome.code)});
     if (outcome.code == NL_OUTCOME_CONFLICT) {
         nl_control_fail(op->call, NL_RPC_ALREADY_EXISTS,
                         "%s: there is another one with this id; nothing was done", op->what);
@@ -199,12 +281,14 @@ static void propose(struct nl_control_op *op) {
     Nodelink__V1__TaskSpec spec = *plan.spec, check;
     spec.submitted_by = op->who.user;
     spec.submitted_as = op->role;
+    spec.traceparent = nl_control_trace(op, request->run_id, plan.spec);
     spec.agent_id = spec.run = (char *)protobuf_c_empty_string;
     plan.spec = &spec;
     if (plan.check != NULL) {
         check = *plan.check;
         check.submitted_by = op->who.user;
         check.submitted_as = op->role;
+        check.traceparent = spec.traceparent;
         plan.check = &check;
     }
     plan.schedule = (char *)protobuf_c_empty_string;
@@ -232,7 +316,130 @@ static ProtobufCMessage *with_id(ProtobufCMessage *message) {
     return copy;
 }
 
-void nl_control_create_run(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+// Takes the request.
+static void begin(struct nl_server *server, struct nl_rpc_call *call, ProtobufCMessage *owned) {
+    const Nodelink__V1__CreateRunRequest *request = (const void *)owned;
+    const char *problem = agents_problem(request->plan);
+    if (problem != NULL) {
+        nl_control_fail(call, NL_RPC_INVALID_ARGUMENT, "%s", problem);
+        nl_rpc_message_free(owned);
+        return;
+    }
+    struct nl_control_op *op = nl_control_op_new(server, call, owned);
+    if (op == NULL) {
+        return;
+    }
+    const Nodelink__V1__RunPlan *plan = request->plan;
+    nl_auth_caller(server, call, &op->who);
+    nl_control_op_name(op, "run %s on %zu agents", request->run_id, plan->n_agents);
+    op->write_done = create_done;
+    op->write_lost = on_lost;
+    uint64_t bytes = plan->n_agents * protobuf_c_message_get_packed_size(&plan->spec->base);
+    // Asked for again it is the same run, whoever has gone since.
+    bool known = nl_run_knows_check(server, plan) ||
+                 nl_state_run(nl_cluster_state(server->cluster), request->run_id) != NULL;
+    if (!is_allowed(op, plan)) {
+        return;
+    }
+    if (!known) {
+        nl_control_op_fail(op, NL_RPC_NOT_FOUND, NL_RUN_NO_CHECK, plan->check->agent_id);
+    } else if (nl_control_all_know(op, NL_STATE_RULES_RUNS, "runs") &&
+               nl_submit_all_know(op, plan->spec) &&
+               (plan->check == NULL || nl_submit_all_know(op, plan->check)) &&
+               nl_submit_has_room(op, bytes)) {
+        propose(op);
+    }
+}
+
+// ---- whom a selection means ----------------------------------------------------
+
+// Of those that the caller may see, and that the saved job is for. The ids are the state's, the
+// array is owned.
+static int select_agents(struct nl_control_op *op, const char *selection, const char *job_name,
+                         char ***ret, size_t *ret_n, char *error, size_t error_size) {
+    const struct nl_state *state = nl_cluster_state(op->control->server->cluster);
+    const Nodelink__V1__JobSet *job = nl_state_job(state, job_name);
+    const struct nl_agent *agent = NULL;
+    struct nl_choose *choose, *of_job = NULL;
+    const char *unknown;
+    int rv = nl_selection_read(state, selection, &choose, error, error_size);
+    if (rv == NL_OK && job != NULL && job->selection[0] != '\0') {
+        rv = nl_selection_read(state, job->selection, &of_job, error, error_size);
+    }
+    nl_auth_caller(op->control->server, op->call, &op->who);
+    while (rv == NL_OK &&
+           (agent = nl_state_agent_next(state, agent != NULL ? agent->id : NULL)) != NULL) {
+        if (nl_access_shows(state, &op->who, agent->id, NULL) &&
+            nl_selection_takes(choose, agent) &&
+            (of_job == NULL || nl_selection_takes(of_job, agent))) {
+            rv = nl_selection_add(ret, ret_n, agent->id);
+        }
+    }
+    if (rv == NL_OK && nl_choose_unknown(choose, &unknown) > 0) {
+        snprintf(error, error_size, "agent %s is not known; nothing was done", unknown);
+        rv = NL_EINVAL;
+    } else if (rv == NL_OK && *ret_n == 0) {
+        snprintf(error, error_size, "no agent matches '%.200s'; nothing was done", selection);
+        rv = NL_EINVAL;
+    }
+    nl_choose_free(choose);
+    nl_choose_free(of_job);
+    if (rv == NL_OK) {
+        nl_selection_sort(*ret, *ret_n);
+    }
+    return rv;
+}
+
+static void select_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+    Nodelink__V1__CreateRunRequest request = *(Nodelink__V1__CreateRunRequest *)(void *)op->request;
+    Nodelink__V1__RunPlan plan = *request.plan;
+    const struct nl_run *old =
+        nl_state_run(nl_cluster_state(op->control->server->cluster), request.run_id);
+    char error[512], **agents = NULL;
+    int rv = NL_OK;
+    (void)header;
+    if (plan.what[0] == '\0') {
+        plan.what = request.selection;
+    }
+    // Asked for again it is the same run, whoever has come and gone since.
+    if (old != NULL && strcmp(old->plan->what, plan.what) == 0) {
+        plan.agents = old->plan->agents;
+        plan.n_agents = old->plan->n_agents;
+    } else {
+        rv = select_agents(op, request.selection, plan.spec->job, &agents, &plan.n_agents, error,
+                           sizeof error);
+        plan.agents = agents;
+    }
+    request.plan = &plan;
+    request.selection = (char *)protobuf_c_empty_string;
+    const char *problem = rv == NL_OK ? nl_run_plan_problem(&plan) : NULL;
+    if (problem != NULL) {
+        snprintf(error, sizeof error, "%s", problem);
+        rv = NL_EINVAL;
+    }
+    ProtobufCMessage *copy = rv == NL_OK ? nl_message_clone(&request.base) : NULL;
+    free(agents);
+    if (copy != NULL) {
+        begin(op->control->server, op->call, copy);
+    } else if (rv == NL_EINVAL) {
+        nl_control_fail(op->call, NL_RPC_INVALID_ARGUMENT, "%s", error);
+    } else {
+        nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
+    }
+}
+
+// Now this node is up to date, and can tell whether there is an agent for the check.
+static void begin_now(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+    ProtobufCMessage *copy = nl_message_clone(op->request);
+    (void)header;
+    if (copy != NULL) {
+        begin(op->control->server, op->call, copy);
+    } else {
+        nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
+    }
+}
+
+static void create_run(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
     ProtobufCMessage *owned = with_id(message);
     const Nodelink__V1__CreateRunRequest *request = (const void *)owned;
     if (owned == NULL) {
@@ -240,28 +447,36 @@ void nl_control_create_run(struct nl_rpc_call *call, void *user, ProtobufCMessag
         return;
     }
     const char *problem = nl_run_plan_problem(request->plan);
-    problem = problem == NULL ? agents_problem(request->plan) : problem;
     if (problem == NULL &&
         (!nl_text_id_ok(request->run_id) || strlen(request->run_id) > NL_STATE_RUN_ID_MAX)) {
         problem = "run_id: at most 100 of A-Z a-z 0-9 . _ : -";
     }
+    if (problem == NULL && request->selection[0] != '\0' && request->plan->n_agents > 0) {
+        problem = "either plan.agents or a selection";
+    }
     if (problem != NULL) {
         nl_control_fail(call, NL_RPC_INVALID_ARGUMENT, "%s", problem);
         nl_rpc_message_free(owned);
-        return;
+    } else if (request->selection[0] == '\0' && request->plan->check == NULL) {
+        begin(user, call, owned);
+    } else {
+        bool selects = request->selection[0] != '\0';
+        struct nl_control_op *op = nl_control_op_new(user, call, owned);
+        if (op != NULL) {
+            op->read_done = selects ? select_done : begin_now;
+            op->is_scan = selects;
+            nl_control_read(op, NULL);
+        }
     }
-    struct nl_control_op *op = nl_control_op_new(user, call, owned);
-    if (op == NULL) {
-        return;
-    }
-    const Nodelink__V1__RunPlan *plan = request->plan;
-    nl_auth_caller(user, call, &op->who);
-    nl_control_op_name(op, "run %s on %zu agents", request->run_id, plan->n_agents);
-    op->write_done = create_done;
-    uint64_t bytes = plan->n_agents * protobuf_c_message_get_packed_size(&plan->spec->base);
-    if (is_allowed(op, plan) && nl_control_all_know(op, NL_STATE_RULES_RUNS, "runs") &&
-        nl_submit_all_know(op, plan->spec) && nl_submit_has_room(op, bytes)) {
-        propose(op);
+}
+
+void nl_control_create_run(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+    static const nl_job_serve serve = create_run;
+    const Nodelink__V1__RunPlan *plan = ((Nodelink__V1__CreateRunRequest *)(void *)message)->plan;
+    if (plan != NULL && plan->spec != NULL && plan->spec->job[0] != '\0') {
+        nl_job_call(call, user, message, &serve);
+    } else {
+        create_run(call, user, message);
     }
 }
 
@@ -418,7 +633,14 @@ static void change_done(struct nl_control_op *op, struct nl_outcome outcome,
                         "failed: %s: it is over; nothing was changed", op->what);
         return;
     }
+    static const char *const verbs[] = {
+        [NODELINK__V1__RUN_CHANGE__VERB__PAUSE] = "pause",
+        [NODELINK__V1__RUN_CHANGE__VERB__RESUME] = "resume",
+        [NODELINK__V1__RUN_CHANGE__VERB__CANCEL] = "cancel",
+    };
+    const Nodelink__V1__ChangeRunRequest *request = (const void *)op->request;
     Nodelink__V1__ChangeRunReply reply = NODELINK__V1__CHANGE_RUN_REPLY__INIT;
+    nl_run_audit(op, request->run_id, verbs[request->verb], NULL);
     reply.header = header;
     reply.state = (Nodelink__V1__RunState)outcome.value;
     reply.changed = outcome.code == NL_OUTCOME_OK;
@@ -428,8 +650,11 @@ static void change_done(struct nl_control_op *op, struct nl_outcome outcome,
 // When this node is up to date: only then it knows whose the run is.
 static void change_now(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     Nodelink__V1__ChangeRunRequest *request = (void *)op->request;
+    const struct nl_run *run = find(op, request->run_id, "cancel");
     (void)header;
-    if (find(op, request->run_id, "cancel") == NULL) {
+    nl_auth_caller(op->control->server, op->call, &op->who);
+    if (run == NULL || (request->verb == NODELINK__V1__RUN_CHANGE__VERB__RESUME &&
+                        !nl_run_may_go_on(op, run->plan))) {
         return;
     }
     struct nl_control_op *write = nl_control_op_again(op);

@@ -6,7 +6,20 @@
 
 // What is wrong with it, its agents aside, for a person; NULL: nothing. `plan` may be NULL.
 const char *nl_run_plan_problem(const Nodelink__V1__RunPlan *plan);
+// Whether the agent of its check, if it has one, is there: for a node that is up to date.
+bool nl_run_knows_check(const struct nl_server *server, const Nodelink__V1__RunPlan *plan);
+#define NL_RUN_NO_CHECK "failed: no agent is called %s, for the check; nothing was done"
 // Points into the run; without its plan.
 void nl_run_fill(const struct nl_run *run, Nodelink__V1__Run *ret);
+
+// Whether the caller may begin what the plan does, on the agents `where` (NULL: on any, "": on
+// all), and its check. Else the call is ended. Sets the role.
+bool nl_run_may_begin(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan,
+                      const char *where);
+// Whether he may have it go on: it does what it does with the right of who began it.
+bool nl_run_may_go_on(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan);
+// For the audit: what was done to a run or a schedule. `plan`: with its command; or NULL.
+void nl_run_audit(const struct nl_control_op *op, const char *name, const char *what,
+                  const Nodelink__V1__RunPlan *plan);
 
 #endif

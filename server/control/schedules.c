@@ -11,11 +11,14 @@
 #include "server/base/auth.h"
 #include "server/control/control.h"
 #include "server/control/gate.h"
+#include "server/control/job_call.h"
 #include "server/control/runs.h"
+#include "server/control/submit.h"
 #include "server/node/runs.h"
 #include "server/node/schedule_times.h"
 
 enum { TIMES_SHOWN = 5, EVERY_MS_MIN = 1000 };
+#define EVERY_MS_MAX (3660ULL * 24 * 3600 * 1000)  // ten years
 
 typedef Nodelink__V1__ScheduleRecord Record;
 
@@ -25,11 +28,6 @@ static bool may(struct nl_control_op *op, const char *verb, const Record *record
         .verb = verb, .agent = "", .owner = record->schedule->plan->spec->submitted_by};
     nl_auth_caller(server, op->call, &op->who);
     return nl_access_allows(nl_cluster_state(server->cluster), &op->who, &wish, NULL, NULL);
-}
-
-static void note(struct nl_control_op *op, const char *name) {
-    const struct nl_wish wish = {.verb = "admin", .what = name};
-    nl_gate_note(op->control->server, op->call, &op->who, &wish, NULL, NULL);
 }
 
 // The record, if the caller may change it; else the call is ended.
@@ -65,7 +63,11 @@ static bool times_of(struct nl_rpc_call *call, const Nodelink__V1__Schedule *sch
         }
     }
     if (ret[0] == 0) {
-        nl_control_fail(call, NL_RPC_INVALID_ARGUMENT, "'%s' never comes", schedule->cron);
+        if (schedule->at_ms != 0) {
+            nl_control_fail(call, NL_RPC_INVALID_ARGUMENT, "at_ms: that time is over");
+        } else {
+            nl_control_fail(call, NL_RPC_INVALID_ARGUMENT, "'%s' never comes", schedule->cron);
+        }
     }
     return ret[0] != 0;
 }
@@ -74,9 +76,11 @@ static const char *problem_of(const Nodelink__V1__Schedule *s) {
     return s == NULL ? "schedule is missing"
            : !nl_text_id_ok(s->name) || strlen(s->name) > NL_STATE_ACCESS_NAME_MAX
                ? "name: 1 to 64 of A-Z a-z 0-9 . _ : -"
-           : (s->cron[0] != '\0') == (s->every_ms != 0)     ? "either cron or every_ms"
-           : s->every_ms != 0 && s->every_ms < EVERY_MS_MIN ? "every_ms: at least a second"
-           : s->selection[0] == '\0'                        ? "selection is missing"
+           : (s->cron[0] != '\0') + (s->every_ms != 0) + (s->at_ms != 0) != 1
+               ? "one of cron, every_ms and at_ms"
+           : s->every_ms != 0 && (s->every_ms < EVERY_MS_MIN || s->every_ms > EVERY_MS_MAX)
+               ? "every_ms: a second to ten years"
+           : s->selection[0] == '\0' ? "selection is missing"
            : s->plan != NULL && s->plan->n_agents > 0
                ? "plan.agents: the selection says which, when the time has come"
                : nl_run_plan_problem(s->plan);
@@ -94,11 +98,13 @@ static void set_done(struct nl_control_op *op, struct nl_outcome outcome,
                         NL_STATE_SCHEDULES_MAX);
         return;
     }
-    uint64_t now_ms = nl_cluster_wall_ms(op->control->server->cluster);
+    // Once may have been a moment ago.
+    uint64_t at_ms = request->schedule->at_ms;
+    uint64_t now_ms = at_ms != 0 ? at_ms - 1 : nl_cluster_wall_ms(op->control->server->cluster);
     if (!times_of(op->call, request->schedule, now_ms, times)) {
         return;
     }
-    note(op, request->schedule->name);
+    nl_run_audit(op, request->schedule->name, "", request->schedule->plan);
     reply.header = header;
     reply.next_ms = times;
     while (reply.n_next_ms < TIMES_SHOWN && times[reply.n_next_ms] != 0) {
@@ -111,12 +117,21 @@ static void propose_set(struct nl_control_op *op, uint64_t next_ms) {
     const Nodelink__V1__SetScheduleRequest *request = (const void *)op->request;
     Nodelink__V1__Schedule schedule = *request->schedule;
     Nodelink__V1__RunPlan plan = *schedule.plan;
-    Nodelink__V1__TaskSpec spec = *plan.spec;
+    Nodelink__V1__TaskSpec spec = *plan.spec, check;
     Nodelink__V1__ScheduleSet m = NODELINK__V1__SCHEDULE_SET__INIT;
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
     spec.submitted_by = op->who.user;
-    spec.agent_id = spec.run = (char *)protobuf_c_empty_string;
+    spec.submitted_as = op->role;
+    // Each of its runs would be a part of the trace of this call.
+    spec.agent_id = spec.run = spec.traceparent = (char *)protobuf_c_empty_string;
     plan.spec = &spec;
+    if (plan.check != NULL) {
+        check = *plan.check;
+        check.submitted_by = spec.submitted_by;
+        check.submitted_as = spec.submitted_as;
+        check.run = check.traceparent = spec.run;
+        plan.check = &check;
+    }
     schedule.plan = &plan;
     m.schedule = &schedule;
     m.next_ms = next_ms;
@@ -129,12 +144,9 @@ static void propose_set(struct nl_control_op *op, uint64_t next_ms) {
 static bool may_set(struct nl_control_op *op) {
     const Nodelink__V1__Schedule *schedule =
         ((const Nodelink__V1__SetScheduleRequest *)(const void *)op->request)->schedule;
-    const Nodelink__V1__TaskSpec *spec = schedule->plan->spec;
-    struct nl_server *server = op->control->server;
-    const struct nl_wish wish = {.verb = nl_access_verb(spec), .spec = spec};
-    nl_auth_caller(server, op->call, &op->who);
-    const Record *old = nl_state_schedule(nl_cluster_state(server->cluster), schedule->name);
-    return nl_gate_allows(server, op->call, &op->who, &wish) &&
+    const Record *old =
+        nl_state_schedule(nl_cluster_state(op->control->server->cluster), schedule->name);
+    return nl_run_may_begin(op, schedule->plan, NULL) &&
            (old == NULL || find(op, schedule->name) != NULL);
 }
 
@@ -144,6 +156,11 @@ static void set_now(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header)
     char error[512], **agents;
     size_t n;
     if (!may_set(op) || !times_of(op->call, request->schedule, now_ms, times)) {
+        return;
+    }
+    const Nodelink__V1__RunPlan *asked = request->schedule->plan;
+    if (!nl_run_knows_check(op->control->server, asked)) {
+        nl_control_fail(op->call, NL_RPC_NOT_FOUND, NL_RUN_NO_CHECK, asked->check->agent_id);
         return;
     }
     int rv = nl_schedule_agents(nl_cluster_state(op->control->server->cluster), request->schedule,
@@ -168,12 +185,17 @@ static void set_now(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header)
     }
     write->write_done = set_done;
     nl_control_op_name(write, "schedule %s", request->schedule->name);
-    if (nl_control_all_know(write, NL_STATE_RULES_RUNS, "schedules")) {
+    const Nodelink__V1__RunPlan *plan = request->schedule->plan;
+    if (nl_control_all_know(write, NL_STATE_RULES_RUNS, "schedules") &&
+        (request->schedule->at_ms == 0 ||
+         nl_control_all_know(write, NL_STATE_RULES_HOSTS, "schedules for one time")) &&
+        nl_submit_all_know(write, plan->spec) &&
+        (plan->check == NULL || nl_submit_all_know(write, plan->check))) {
         propose_set(write, times[0]);
     }
 }
 
-void nl_control_set_schedule(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+static void set_schedule(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
     const Nodelink__V1__SetScheduleRequest *request = (const void *)message;
     const char *problem = problem_of(request->schedule);
     if (problem != NULL) {
@@ -186,6 +208,17 @@ void nl_control_set_schedule(struct nl_rpc_call *call, void *user, ProtobufCMess
         op->read_done = set_now;
         op->is_scan = true;
         nl_control_read(op, NULL);
+    }
+}
+
+void nl_control_set_schedule(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+    static const nl_job_serve serve = set_schedule;
+    const Nodelink__V1__Schedule *s =
+        ((Nodelink__V1__SetScheduleRequest *)(void *)message)->schedule;
+    if (s != NULL && s->plan != NULL && s->plan->spec != NULL && s->plan->spec->job[0] != '\0') {
+        nl_job_call(call, user, message, &serve);
+    } else {
+        set_schedule(call, user, message);
     }
 }
 
@@ -235,10 +268,16 @@ static void reply_changed(struct nl_control_op *op, Nodelink__V1__ReplyHeader *h
     const Record *record =
         nl_state_schedule(nl_cluster_state(op->control->server->cluster), request->name);
     Nodelink__V1__ChangeScheduleReply reply = NODELINK__V1__CHANGE_SCHEDULE_REPLY__INIT;
-    note(op, request->name);
+    nl_run_audit(op, request->name,
+                 request->run_id[0] != '\0'                                     ? "run now"
+                 : request->verb == NODELINK__V1__SCHEDULE_CHANGE__VERB__PAUSE  ? "pause"
+                 : request->verb == NODELINK__V1__SCHEDULE_CHANGE__VERB__RESUME ? "resume"
+                                                                                : "remove",
+                 NULL);
     reply.header = header;
     reply.changed = changed;
     reply.next_ms = record != NULL && !record->paused ? record->next_ms : 0;
+    reply.run_id = request->run_id;
     nl_rpc_call_reply(op->call, &reply.base);
 }
 
@@ -279,13 +318,13 @@ static void propose_run(struct nl_control_op *op, const Record *record) {
     int rv = nl_runs_command(op->control->server, record, request->run_id, &m, error, sizeof error);
     if (rv != NL_OK) {
         nl_control_op_fail(op, NL_RPC_FAILED_PRECONDITION, "failed: schedule %s: %s", record->name,
-                           rv == NL_EINVAL ? error : nl_strerror(rv));
+                           error[0] != '\0' ? error : nl_strerror(rv));
         return;
     }
     command.body_case = NODELINK__V1__COMMAND__BODY_SCHEDULE_FIRE;
     command.schedule_fire = &m;
     nl_control_write(op, &command);
-    free(m.agents);
+    nl_runs_command_close(&m);
 }
 
 static void change_now(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
@@ -295,7 +334,10 @@ static void change_now(struct nl_control_op *op, Nodelink__V1__ReplyHeader *head
     bool resume =
         request->run_id[0] == '\0' && request->verb == NODELINK__V1__SCHEDULE_CHANGE__VERB__RESUME;
     (void)header;
-    if (record == NULL || (resume && !times_of(op->call, record->schedule, now_ms, times))) {
+    // Pausing and removing it is like ending a task; this is not.
+    if (record == NULL ||
+        ((resume || request->run_id[0] != '\0') && !nl_run_may_go_on(op, record->schedule->plan)) ||
+        (resume && !times_of(op->call, record->schedule, now_ms, times))) {
         return;
     }
     struct nl_control_op *write = nl_control_op_again(op);

@@ -52,6 +52,8 @@ size_t nl_control_fill_members(struct nl_server *server, Nodelink__V1__Member *r
         m->match_index = peer->match_index;
         m->unreached_ms = peer->unreached_ms;
         m->replaces = peer->replaces;
+        m->http_url = nl_message_text(peer->http_url);
+        m->applied = peer->applied;
         pointers[n++] = m;
     }
     return n;

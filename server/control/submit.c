@@ -6,18 +6,25 @@
 
 #include "common/base/crypto.h"
 #include "common/base/err.h"
+#include "common/base/seal.h"
 #include "common/base/text.h"
 #include "common/docker/validate.h"
 #include "common/proto/labels.h"
 #include "common/proto/messages.h"
 #include "server/base/auth.h"
+#include "server/base/command_text.h"
 #include "server/control/control.h"
+#include "server/control/job_call.h"
 #include "server/control/submit.h"
 #include "server/node/uploads.h"
 
 enum {
     SPEC_BYTES_MAX = 256 * 1024,
     LABELS_MAX = 64,
+    HOST_USER_MAX = 256,
+    MEMORY_MIN = 1024 * 1024,  // of bounds
+    CPU_MILLIS_MIN = 10,
+    CPU_MILLIS_MAX = 1000000,
     RULES_DOCKER = 2,  // Command.rules
 };
 
@@ -64,9 +71,12 @@ static const char *builtin_problem(const Nodelink__V1__TaskSpec *spec) {
     if (spec->builtin[0] == '\0') {
         return NULL;
     }
+    // With these its user could make another program of the agent's own.
+    bool shaped = spec->n_env > 0 || spec->working_dir[0] != '\0' || spec->secrets != NULL;
     return !known                   ? "builtin: receive, send or recording"
            : spec->n_argv == 0      ? "builtin: argv is missing"
            : spec->terminal != NULL ? "builtin excludes terminal"
+           : shaped                 ? "builtin excludes env, working_dir and secrets"
                                     : NULL;
 }
 
@@ -95,6 +105,65 @@ static const char *input_problem(const Nodelink__V1__TaskSpec *spec) {
                               : NULL;
 }
 
+static const char *user_problem(const Nodelink__V1__TaskSpec *spec) {
+    const char *user = spec->as_user;
+    size_t len = strlen(user);
+    if (len == 0) {
+        return NULL;
+    }
+    if (spec->docker != NULL) {
+        return "as_user is for commands of the host: a container's user is docker.run.user or "
+               "docker.exec.user";
+    }
+    if (strcmp(spec->builtin, "recording") == 0) {
+        return "as_user excludes a recording: only the agent's own user can read it";
+    }
+    for (size_t i = 0; i < len; i++) {
+        if ((unsigned char)user[i] < ' ' || user[i] == 0x7f || strchr(":,", user[i]) != NULL) {
+            return "as_user is no user's name: it has a colon, a comma or a control character";
+        }
+    }
+    return len > HOST_USER_MAX ? "as_user: at most 256 bytes" : NULL;
+}
+
+static const char *bounds_problem(const Nodelink__V1__TaskSpec *spec) {
+    const Nodelink__V1__Bounds *b = spec->bounds;
+    if (b == NULL) {
+        return NULL;
+    }
+    return spec->docker != NULL ? "bounds are for commands of the host: docker.run has its own"
+           : b->memory_bytes == 0 && b->cpu_millis == 0 && b->processes == 0
+               ? "bounds: give memory_bytes, cpu_millis or processes"
+           : b->memory_bytes > 0 && b->memory_bytes < MEMORY_MIN
+               ? "bounds.memory_bytes: at least 1 MiB"
+           : b->memory_bytes > INT64_MAX    ? "bounds.memory_bytes: too many"
+           : b->cpu_millis > CPU_MILLIS_MAX ? "bounds.cpu_millis: at most 1000000"
+           : b->cpu_millis > 0 && b->cpu_millis < CPU_MILLIS_MIN
+               ? "bounds.cpu_millis: at least 10, which is a hundredth of a processor"
+               : NULL;
+}
+
+static const char *secrets_problem(const Nodelink__V1__TaskSpec *spec) {
+    const Nodelink__V1__Secrets *secrets = spec->secrets;
+    if (secrets == NULL) {
+        return NULL;
+    }
+    if (spec->docker != NULL || spec->builtin[0] != '\0') {
+        return "secrets are for commands, not for Docker operations and copies";
+    }
+    bool ok = secrets->n_names > 0 && secrets->n_names <= NL_SEAL_SECRETS_MAX;
+    for (size_t i = 0; ok && i < secrets->n_names; i++) {
+        ok = nl_secret_name_ok(secrets->names[i]);
+    }
+    if (!ok) {
+        return "secrets.names: 1 to 64, each of 1 to 64 of A-Z a-z 0-9 . _ -, no dot in front";
+    }
+    return nl_sealed_ok(secrets->sealed.data, secrets->sealed.len)
+               ? NULL
+               : "secrets.sealed: not what nodelink seals for an agent's certificate, or larger "
+                 "than 192 KiB";
+}
+
 const char *nl_submit_spec_problem(const Nodelink__V1__TaskSpec *spec) {
     if (spec == NULL) {
         return "spec is missing";
@@ -107,7 +176,16 @@ const char *nl_submit_spec_problem(const Nodelink__V1__TaskSpec *spec) {
         problem = builtin_problem(spec);
     }
     if (problem == NULL) {
+        problem = user_problem(spec);
+    }
+    if (problem == NULL) {
+        problem = bounds_problem(spec);
+    }
+    if (problem == NULL) {
         problem = upload_problem(spec);
+    }
+    if (problem == NULL) {
+        problem = secrets_problem(spec);
     }
     if (problem != NULL) {
         return problem;
@@ -188,12 +266,41 @@ static bool has_room(struct nl_control_op *op) {
            nl_submit_has_room(op, protobuf_c_message_get_packed_size(&request->spec->base));
 }
 
+// An agent of an earlier version would run the command without them.
+static bool takes_secrets(struct nl_control_op *op, const char *agent_id) {
+    const struct nl_agent *agent =
+        nl_state_agent(nl_cluster_state(op->control->server->cluster), agent_id);
+    if (agent == NULL || agent->sealing_certificate != NULL) {
+        return true;
+    }
+    nl_figures_reject(&op->control->server->figures, NL_REJECT_NOT_READY);
+    nl_control_op_fail(op, NL_RPC_FAILED_PRECONDITION,
+                       "%s: the agent has no key for secrets; nothing was done. Upgrade it and "
+                       "all nodes; a moment after the last one it has a key",
+                       op->what);
+    return false;
+}
+
 bool nl_submit_all_know(struct nl_control_op *op, const Nodelink__V1__TaskSpec *spec) {
+    if (spec->secrets != NULL && (!nl_control_all_know(op, NL_STATE_RULES_HOSTS, "secrets") ||
+                                  !takes_secrets(op, spec->agent_id))) {
+        return false;
+    }
+    if ((spec->as_user[0] != '\0' || spec->bounds != NULL) &&
+        !nl_control_all_know(op, NL_STATE_RULES_HOSTS, "users of hosts (--as) and bounds")) {
+        return false;
+    }
     if (wants_input(spec) || spec->builtin[0] != '\0') {
         return nl_control_all_know(op, NL_STATE_RULES_INPUT,
                                    "terminals, standard input and copies");
     }
     return spec->docker == NULL || nl_control_all_know(op, RULES_DOCKER, "Docker operations");
+}
+
+const char *nl_submit_command(const struct nl_server *server, const Nodelink__V1__TaskSpec *spec,
+                              char **owned) {
+    *owned = NULL;
+    return server->settings->audit_commands ? nl_command_text(spec, owned) : NULL;
 }
 
 // For the audit: at its end, or when it is refused. `index`: of its entry in the log.
@@ -202,21 +309,44 @@ static void note(const struct nl_control_op *op, const char *why, const char *re
     const struct nl_server *server = op->control->server;
     const Nodelink__V1__SubmitTaskRequest *request = (const void *)op->request;
     const Nodelink__V1__TaskSpec *spec = request->spec;
-    if (op->who.kind != NL_WHO_NODE) {
-        nl_audit_note(
-            nl_auth_audit(server->auth),
-            &(struct nl_audit_entry){.who = &op->who,
-                                     .peer = nl_rpc_call_peer(op->call),
-                                     .request_id = nl_control_request_id(op->call),
-                                     .verb = nl_access_verb(spec),
-                                     .agent = spec->agent_id,
-                                     .task = request->task_id,
-                                     .command = server->settings->audit_commands ? spec->cmd : NULL,
-                                     .role = op->role,
-                                     .why = why,
-                                     .result = result,
-                                     .index = index});
+    char *owned;
+    if (op->who.kind == NL_WHO_NODE) {
+        return;
     }
+    nl_audit_note(nl_auth_audit(server->auth),
+                  &(struct nl_audit_entry){.who = &op->who,
+                                           .peer = nl_rpc_call_peer(op->call),
+                                           .request_id = nl_control_request_id(op->call),
+                                           .verb = nl_access_verb(spec),
+                                           .agent = spec->agent_id,
+                                           .as_user = spec->as_user,
+                                           .task = request->task_id,
+                                           .command = nl_submit_command(server, spec, &owned),
+                                           .job = spec->job,
+                                           .role = op->role,
+                                           .why = why,
+                                           .result = result,
+                                           .index = index});
+    free(owned);
+}
+
+static void on_lost(struct nl_control_op *op) {
+    note(op, NULL, "unknown", 0);
+}
+
+bool nl_submit_allows(const struct nl_server *server, const struct nl_who *who, const char *agent,
+                      const Nodelink__V1__TaskSpec *spec, const char **ret_role,
+                      char why[NL_ACCESS_WHY]) {
+    const struct nl_wish wish = {.verb = nl_access_verb(spec), .agent = agent, .spec = spec};
+    if (!nl_access_allows(nl_cluster_state(server->cluster), who, &wish, ret_role, why)) {
+        return false;
+    }
+    bool foreign = spec->upload[0] != '\0' && who->kind == NL_WHO_USER &&
+                   !nl_upload_is_of(spec->upload, who->user);
+    if (foreign) {
+        snprintf(why, NL_ACCESS_WHY, "not allowed: upload %s is somebody else's", spec->upload);
+    }
+    return !foreign;
 }
 
 // Whether the caller may; then the spec says who it is, and nobody else's word counts. Else it is
@@ -224,13 +354,11 @@ static void note(const struct nl_control_op *op, const char *why, const char *re
 static bool is_allowed(struct nl_control_op *op, const struct nl_who *who,
                        Nodelink__V1__TaskSpec *spec) {
     struct nl_server *server = op->control->server;
-    const struct nl_wish wish = {
-        .verb = nl_access_verb(spec), .agent = spec->agent_id, .spec = spec};
     const char *role = NULL;
     char why[NL_ACCESS_WHY];
     op->who = *who;
     if (server->cluster == NULL ||  // then nothing is proposed either
-        nl_access_allows(nl_cluster_state(server->cluster), who, &wish, &role, why)) {
+        nl_submit_allows(server, who, spec->agent_id, spec, &role, why)) {
         snprintf(op->role, sizeof op->role, "%s", role != NULL ? role : "");
         spec->submitted_by = op->who.user;
         spec->submitted_as = op->role;
@@ -252,9 +380,11 @@ void nl_submit_propose(struct nl_control_op *op, const struct nl_who *who) {
     m.task_id = request->task_id;
     m.spec = &spec;
     m.request_id = nl_message_text(id);
+    spec.traceparent = nl_control_trace(op, request->task_id, request->spec);
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
     command.body_case = NODELINK__V1__COMMAND__BODY_TASK_SUBMIT;
     command.task_submit = &m;
+    op->write_lost = on_lost;
     nl_control_op_name(op, "task %s on agent %s", request->task_id, request->spec->agent_id);
     if (is_allowed(op, who, &spec) && has_room(op) && nl_submit_all_know(op, request->spec)) {
         nl_control_write(op, &command);
@@ -264,15 +394,23 @@ void nl_submit_propose(struct nl_control_op *op, const struct nl_who *who) {
 bool nl_submit_accepted(struct nl_control_op *op, struct nl_outcome outcome,
                         Nodelink__V1__ReplyHeader *header, Nodelink__V1__SubmitTaskReply *ret) {
     const Nodelink__V1__SubmitTaskRequest *request = (const void *)op->request;
+    bool existed = outcome.code == NL_OUTCOME_EXISTED;
     note(op, NULL, nl_outcome_name(outcome.code), header->index);
-    if (outcome.code != NL_OUTCOME_OK && outcome.code != NL_OUTCOME_EXISTED) {
+    nl_traces_end(op->control->server->traces, &op->trace,
+                  &(struct nl_traced_end){.method = nl_rpc_call_method(op->call),
+                                          .task_id = request->task_id,
+                                          .agent_id = request->spec->agent_id,
+                                          .accepted = existed || outcome.code == NL_OUTCOME_OK,
+                                          .existed = existed,
+                                          .outcome = nl_outcome_name(outcome.code)});
+    if (outcome.code != NL_OUTCOME_OK && !existed) {
         submit_refused(op, outcome);
         return false;
     }
     nodelink__v1__submit_task_reply__init(ret);
     ret->header = header;
     ret->task_id = request->task_id;
-    ret->existed = outcome.code == NL_OUTCOME_EXISTED;
+    ret->existed = existed;
     ret->state = (Nodelink__V1__TaskState)outcome.value;
     return true;
 }
@@ -305,7 +443,7 @@ static ProtobufCMessage *with_id(ProtobufCMessage *message) {
     return copy;
 }
 
-void nl_control_submit(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+static void submit(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
     ProtobufCMessage *owned = with_id(message);
     Nodelink__V1__SubmitTaskRequest *request = (void *)owned;
     if (owned == NULL) {
@@ -313,6 +451,9 @@ void nl_control_submit(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
         return;
     }
     const char *problem = nl_submit_spec_problem(request->spec);
+    if (problem == NULL && request->spec->job[0] == '\0' && request->spec->n_job_parameters > 0) {
+        problem = "job_parameters goes with job";
+    }
     if (problem == NULL && request->report_end) {
         problem = "report_end is for streams (SubmitTasks); watch the task instead";
     }
@@ -333,5 +474,15 @@ void nl_control_submit(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
         nl_auth_caller(user, call, &who);
         op->write_done = submit_done;
         nl_submit_propose(op, &who);
+    }
+}
+
+void nl_control_submit(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+    static const nl_job_serve serve = submit;
+    const Nodelink__V1__TaskSpec *spec = ((Nodelink__V1__SubmitTaskRequest *)(void *)message)->spec;
+    if (spec != NULL && spec->job[0] != '\0') {
+        nl_job_call(call, user, message, &serve);
+    } else {
+        submit(call, user, message);
     }
 }

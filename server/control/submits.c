@@ -40,6 +40,7 @@ struct nl_submits {
     struct nl_who who;         // whose
     uint32_t under_way;
     bool paused, half_closed, finished, timer_closed;
+    uint64_t slow_until_ms;  // not read until then: limit-submits
     struct nl_ends ends;
     struct nl_defer_item turn;  // ends to look at
     uv_timer_t timer;           // while ends wait for the client
@@ -67,7 +68,7 @@ static void settle(struct nl_submits *s) {
     }
     if (s->half_closed && s->under_way == 0 && s->ends.count == 0) {
         finish(s, NL_RPC_OK, NULL);
-    } else if (s->paused && s->under_way <= UNDER_WAY_MAX / 2) {
+    } else if (s->paused && s->under_way <= UNDER_WAY_MAX / 2 && s->slow_until_ms == 0) {
         s->paused = false;
         nl_rpc_call_resume(s->call);
     }
@@ -180,8 +181,12 @@ static void on_turn(struct nl_defer_item *item) {
         cut_off(s);
         return;
     }
+    uint64_t now = nl_clock_mono_ms();
+    s->slow_until_ms = s->slow_until_ms > now ? s->slow_until_ms : 0;
     if (s->ends.blocked_since_ms != 0) {
         uv_timer_start(&s->timer, on_timer, BEHIND_LOOK_MS, 0);
+    } else if (s->slow_until_ms != 0) {
+        uv_timer_start(&s->timer, on_timer, s->slow_until_ms - now, 0);
     }
     settle(s);
 }
@@ -288,6 +293,9 @@ static bool asks_only(const Nodelink__V1__SubmitTaskRequest *request) {
 
 static const char *problem_of(const Nodelink__V1__SubmitTaskRequest *request) {
     const char *problem = asks_only(request) ? NULL : nl_submit_spec_problem(request->spec);
+    if (problem == NULL && !asks_only(request) && request->spec->job[0] != '\0') {
+        problem = "a saved job is submitted with SubmitTask";
+    }
     if (problem == NULL && !nl_text_id_ok(request->task_id)) {
         problem = "task_id is missing or not valid; on a stream each request needs one";
     }
@@ -313,6 +321,12 @@ static bool refused(struct nl_submits *s, const Nodelink__V1__SubmitTaskRequest 
     if (s->control->server->cluster == NULL) {
         reject(s, request->task_id, NL_REJECT_NOT_READY, NL_RPC_UNAVAILABLE,
                "failed: this node is stopping");
+        return true;
+    }
+    struct nl_limited limited;
+    if (!asks_only(request) &&
+        !nl_limits_agent(s->control->server, NL_LIMIT_SUBMITS, request->spec->agent_id, &limited)) {
+        tell(s, request->task_id, NL_RPC_RESOURCE_EXHAUSTED, limited.text);
         return true;
     }
     // Those under way may all want theirs.
@@ -342,8 +356,20 @@ static void start(struct nl_submits *s, struct nl_control_op *op) {
     nl_control_read(op, NULL);
 }
 
+// Who submits more than he may a second is not refused: he is not read for a while.
+static void slow_down(struct nl_submits *s) {
+    uint64_t ms = nl_limits_slow_ms(s->control->server, &s->who);
+    if (ms > 0 && s->slow_until_ms == 0) {
+        s->slow_until_ms = nl_clock_mono_ms() + ms;
+        s->paused = true;
+        nl_rpc_call_pause(s->call);
+        wake(s);
+    }
+}
+
 static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
     struct nl_submits *s = user;
+    slow_down(s);
     if (refused(s, (const Nodelink__V1__SubmitTaskRequest *)(const void *)message)) {
         nl_rpc_message_free(message);
         return;

@@ -5,11 +5,13 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/clock.h"
 #include "common/base/config.h"
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/log.h"
 #include "common/proto/labels.h"
+#include "common/proto/messages.h"
 #include "server/base/auth.h"
 #include "server/control/control.h"
 
@@ -17,12 +19,51 @@ enum {
     REASON_BYTES_MAX = 1024,
     LIST_DEFAULT = 100,
     LIST_MAX = 1000,
-    SCAN_MAX = 4000,  // records looked at in one call: a few milliseconds of the loop's time
+    SCAN_MAX = 2000,      // of the newest; then what is kept beside the records is searched
+    SEARCH_US = 1000,     // of one turn of the loop
+    SEARCH_PLACES = 512,  // between two looks at the clock
     LIST_BYTES_MAX = 1024 * 1024,
     BRIEF_CMD_MAX = 128,
+    OWNERS_MAX = 64,
 };
 
 // ---- get -------------------------------------------------------------------
+
+struct owners {
+    Nodelink__V1__AgentOwner records[OWNERS_MAX], *list[OWNERS_MAX];
+    size_t n;
+};
+
+static void add_owner(struct owners *o, const struct nl_state *state, uint64_t time_ms,
+                      uint64_t node_id, const char *reason) {
+    const struct nl_node *node = nl_state_node(state, node_id);
+    Nodelink__V1__AgentOwner *record = &o->records[o->n];
+    nodelink__v1__agent_owner__init(record);
+    record->time_ms = time_ms;
+    record->node = nl_message_text(node != NULL ? node->name : NULL);
+    record->reason = nl_message_text(reason);
+    o->list[o->n++] = record;
+}
+
+// The change before the task began is the first one.
+static void find_owners(const struct nl_state *state, const struct nl_task *task,
+                        struct owners *o) {
+    const struct nl_agent *agent = nl_state_agent(state, task->spec->agent_id);
+    const struct nl_event *event;
+    for (uint32_t i = 0; (event = nl_state_event(state, i)) != NULL && o->n < OWNERS_MAX; i++) {
+        if (nl_task_is_terminal(task->state) && event->time_ms > task->finished_ms) {
+            break;
+        }
+        if (event->kind == NL_EVENT_AGENT && strcmp(event->id, task->spec->agent_id) == 0) {
+            o->n = event->time_ms <= task->created_ms ? 0 : o->n;
+            add_owner(o, state, event->time_ms, event->node, event->reason);
+        }
+    }
+    if (o->n == 0 && agent != NULL && agent->owner != 0 &&
+        agent->connected_ms <= task->created_ms) {
+        add_owner(o, state, agent->connected_ms, agent->owner, NULL);
+    }
+}
 
 static void get_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__GetTaskRequest *request = (const void *)op->request;
@@ -36,6 +77,12 @@ static void get_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header
     }
     Nodelink__V1__Task record;
     Nodelink__V1__GetTaskReply reply = NODELINK__V1__GET_TASK_REPLY__INIT;
+    struct owners owners = {.n = 0};
+    if (request->owners) {
+        find_owners(nl_cluster_state(op->control->server->cluster), task, &owners);
+    }
+    reply.n_owners = owners.n;
+    reply.owners = owners.list;
     nl_control_fill_task(task, &record);
     reply.header = header;
     reply.task = &record;
@@ -68,8 +115,7 @@ struct list {
     struct brief *brief;  // NULL: whole records
     Nodelink__V1__Task *records;
     Nodelink__V1__Task **pointers;
-    size_t n, limit, bytes, scanned;
-    struct nl_who who;  // for whom
+    size_t n, limit, bytes;
 };
 
 static bool ended_with(const Nodelink__V1__ListTasksRequest *request, const struct nl_task *task) {
@@ -160,41 +206,111 @@ static void shorten(Nodelink__V1__Task *record, struct brief *brief) {
     }
 }
 
-// Fills the list; returns the last task looked at if there may be more, else NULL.
-static const struct nl_task *collect(const struct nl_server *server,
-                                     const Nodelink__V1__ListTasksRequest *request,
-                                     const struct nl_task *task, struct list *list) {
-    const struct nl_state *state = nl_cluster_state(server->cluster);
-    // Newest first: older ones than wanted are not looked at.
-    for (; task != NULL && task->created_ms >= request->since_ms;
-         task = nl_state_task_next_older(state, task)) {
-        if (wanted(request, task) &&
-            nl_access_shows(state, &list->who, task->spec->agent_id, task)) {
-            nl_control_fill_task(task, &list->records[list->n]);
-            list->records[list->n].earlier = NULL;
-            list->records[list->n].late_result = NULL;
-            if (list->brief != NULL) {
-                shorten(&list->records[list->n], &list->brief[list->n]);
-            }
-            list->pointers[list->n] = &list->records[list->n];
-            list->bytes += protobuf_c_message_get_packed_size(&list->records[list->n].base);
-            list->n++;
-        }
-        list->scanned++;
-        if (list->n == list->limit || list->bytes >= LIST_BYTES_MAX || list->scanned == SCAN_MAX) {
-            return nl_state_task_next_older(state, task) != NULL ? task : NULL;
-        }
+static void add(struct list *list, const struct nl_task *task) {
+    Nodelink__V1__Task *record = &list->records[list->n];
+    nl_control_fill_task(task, record);
+    record->earlier = NULL;
+    record->late_result = NULL;
+    if (list->brief != NULL) {
+        shorten(record, &list->brief[list->n]);
     }
-    return NULL;
+    list->pointers[list->n] = record;
+    list->bytes += protobuf_c_message_get_packed_size(&record->base);
+    list->n++;
 }
 
+static bool is_full(const struct list *list) {
+    return list->n == list->limit || list->bytes >= LIST_BYTES_MAX;
+}
+
+struct filter {
+    const struct nl_state *state;
+    const Nodelink__V1__ListTasksRequest *request;
+    const struct nl_who *who;
+};
+
+static bool fits(void *user, const struct nl_task *task) {
+    const struct filter *f = user;
+    return wanted(f->request, task) &&
+           nl_access_shows(f->state, f->who, task->spec->agent_id, task);
+}
+
+// Most lists end within the newest tasks. False: this one does not.
+static bool collect(struct filter *filter, const struct nl_task *task, struct list *list,
+                    struct nl_state_found *ret_last) {
+    const struct nl_task *last = NULL;
+    size_t looked = 0;
+    // Newest first: older ones than wanted are not looked at.
+    for (; task != NULL && task->created_ms >= filter->request->since_ms && !is_full(list);
+         task = nl_state_task_next_older(filter->state, task)) {
+        if (++looked > SCAN_MAX) {
+            return false;
+        }
+        if (fits(filter, task)) {
+            add(list, task);
+        }
+        last = task;
+    }
+    if (task != NULL && last != NULL && is_full(list)) {
+        ret_last->created_ms = last->created_ms;
+        snprintf(ret_last->id, sizeof ret_last->id, "%s", last->id);
+    }
+    return true;
+}
+
+// ---- list: among all tasks ---------------------------------------------------
+
+static struct nl_state_search *search_for(const struct filter *filter, uint64_t ms, const char *id,
+                                          size_t limit) {
+    const Nodelink__V1__ListTasksRequest *request = filter->request;
+    struct nl_state_wanted w = {.states = UINT32_MAX,
+                                .sessions = request->sessions,
+                                .since_ms = request->since_ms,
+                                .until_ms = ms,
+                                .until_id = id};
+    w.agent_id = request->agent_id[0] != '\0' ? request->agent_id : NULL;
+    w.submitted_by = request->submitted_by[0] != '\0' ? request->submitted_by : NULL;
+    w.exited = request->n_exit_codes == 1;
+    w.exit_code = w.exited ? request->exit_codes[0] : 0;
+    for (size_t i = 0; i < request->n_states; i++) {
+        w.states = (i == 0 ? 0 : w.states) | 1u << ((uint32_t)request->states[i] & 31);
+    }
+    return nl_state_search_new(filter->state, &w, (uint32_t)limit);
+}
+
+// For some time of this turn. True: all was looked at.
+static bool search_on(struct filter *filter, struct nl_state_search *search) {
+    uint64_t begun = nl_clock_mono_us();
+    bool more = true;
+    while (more && nl_clock_mono_us() - begun < SEARCH_US) {
+        more = nl_state_search_step(filter->state, search, SEARCH_PLACES, fits, filter);
+    }
+    return !more;
+}
+
+// What was found may have gone meanwhile; then there is the next page.
+static void take_found(const struct filter *filter, struct nl_state_search *search,
+                       struct list *list, struct nl_state_found *ret_last) {
+    const struct nl_state_found *found;
+    uint32_t n = nl_state_search_end(search, &found);
+    for (uint32_t i = 0; i < n && !is_full(list); i++) {
+        const struct nl_task *task = nl_state_task(filter->state, found[i].id);
+        if (task != NULL && fits((void *)(uintptr_t)filter, task)) {
+            add(list, task);
+        }
+        *ret_last = found[i];
+    }
+    if (n < list->limit && !is_full(list)) {
+        ret_last->id[0] = '\0';
+    }
+}
+
+// ---- list: the answer --------------------------------------------------------
+
 static void list_reply(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header,
-                       struct list *list, const struct nl_task *first) {
-    const struct nl_server *server = op->control->server;
-    nl_auth_caller(server, op->call, &list->who);
-    const struct nl_task *last = collect(server, (const void *)op->request, first, list);
+                       struct list *list, const struct nl_state_found *last) {
     char next[NL_STATE_ID_MAX + 32] = "";
-    if (last != NULL) {
+    if (last->id[0] != '\0') {
         snprintf(next, sizeof next, "%" PRIu64 ".%s", last->created_ms, last->id);
     }
     Nodelink__V1__ListTasksReply reply = NODELINK__V1__LIST_TASKS_REPLY__INIT;
@@ -205,19 +321,45 @@ static void list_reply(struct nl_control_op *op, Nodelink__V1__ReplyHeader *head
     nl_rpc_call_reply(op->call, &reply.base);
 }
 
+// Below (ms, id), where the page before ended; id NULL: all of that time are newer.
+static void list_from(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header,
+                      struct list *list, uint64_t ms, const char *id) {
+    const struct nl_server *server = op->control->server;
+    struct nl_who who;
+    struct filter filter = {nl_cluster_state(server->cluster), (const void *)op->request, &who};
+    struct nl_state_found last = {.id = ""};
+    nl_auth_caller(server, op->call, &who);
+    if (op->kept != NULL) {
+        take_found(&filter, op->kept, list, &last);
+        list_reply(op, header, list, &last);
+    } else if (collect(&filter, nl_state_task_older(filter.state, ms, id), list, &last)) {
+        list_reply(op, header, list, &last);
+    } else if ((op->kept = search_for(&filter, ms, id, list->limit)) != NULL) {
+        op->drop = free;
+        op->again = true;
+    } else {
+        nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
+    }
+}
+
+static bool goes_on(struct nl_control_op *op) {
+    const struct nl_server *server = op->control->server;
+    struct nl_who who;
+    struct filter filter = {nl_cluster_state(server->cluster), (const void *)op->request, &who};
+    nl_auth_caller(server, op->call, &who);
+    op->again = op->kept != NULL && !search_on(&filter, op->kept);
+    return op->again;
+}
+
 static void list_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__ListTasksRequest *request = (const void *)op->request;
-    const struct nl_state *state = nl_cluster_state(op->control->server->cluster);
+    if (goes_on(op)) {
+        return;
+    }
     struct list list = {.limit = request->limit == 0 ? LIST_DEFAULT : request->limit};
-    const struct nl_task *first = NULL;
-    uint64_t ms = 0;
+    uint64_t ms = request->until_ms != 0 ? request->until_ms : UINT64_MAX;
     const char *id = NULL;
-    if (request->page_token[0] == '\0') {
-        first = request->until_ms != 0 ? nl_state_task_older(state, request->until_ms, NULL)
-                                       : nl_state_task_next_older(state, NULL);
-    } else if (parse_page(request->page_token, &ms, &id)) {
-        first = nl_state_task_older(state, ms, id);
-    } else {
+    if (request->page_token[0] != '\0' && !parse_page(request->page_token, &ms, &id)) {
         nl_control_fail(op->call, NL_RPC_INVALID_ARGUMENT,
                         "page_token is not one of an earlier reply");
         return;
@@ -227,7 +369,7 @@ static void list_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *heade
     list.pointers = calloc(list.limit, sizeof *list.pointers);
     list.brief = request->brief ? calloc(list.limit, sizeof *list.brief) : NULL;
     if (list.records != NULL && list.pointers != NULL && (list.brief != NULL || !request->brief)) {
-        list_reply(op, header, &list, first);
+        list_from(op, header, &list, ms, id);
     } else {
         nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
     }

@@ -27,6 +27,7 @@ struct giver {
     struct nl_givers *owner;
     struct nl_rpc_call *call;  // a reference
     struct nl_upload *upload;  // NULL: nothing has come yet
+    char user[NL_STATE_ACCESS_NAME_MAX + 1];
     // Of one that can be gone on with; "": it is none.
     char key[NL_UPLOAD_KEY_LEN + 1], id[NL_UPLOAD_ID_SIZE];
     uint64_t left_until_ms;
@@ -243,7 +244,8 @@ static void ask_for_copy(struct giver *g) {
 static bool begin(struct giver *g) {
     char error[256];
     const char *key = g->key[0] != '\0' ? g->key : NULL;
-    if (nl_upload_begin(g->owner->server->uploads, key, &g->upload, error, sizeof error) != NL_OK) {
+    if (nl_upload_begin(g->owner->server->uploads, g->user, key, &g->upload, error, sizeof error) !=
+        NL_OK) {
         char text[300];
         snprintf(text, sizeof text, "failed: %s", error);
         finish(g, NL_RPC_UNAVAILABLE, text);
@@ -268,9 +270,9 @@ static bool begin_without_key(struct giver *g) {
 // What is there of it, or a new one.
 static void claim(struct giver *g) {
     uint64_t now = nl_clock_mono_ms();
-    int rv = g->left_until_ms != 0
-                 ? nl_upload_take_over(g->owner->server->uploads, g->key, g->id, &g->upload)
-                 : NL_ENOTFOUND;
+    int rv = g->left_until_ms != 0 ? nl_upload_take_over(g->owner->server->uploads, g->user, g->key,
+                                                         g->id, &g->upload)
+                                   : NL_ENOTFOUND;
     if (rv == NL_EBUSY && now < g->left_until_ms) {
         uv_timer_start(&g->timer, on_timer, SOON_MS, 0);
         return;
@@ -352,12 +354,11 @@ static void on_half_close(struct nl_rpc_call *call, void *user) {
 }
 
 // It is for tasks with input, of which one may submit some. False: told.
-static bool is_allowed(struct nl_server *server, struct nl_rpc_call *call) {
+static bool is_allowed(struct nl_server *server, struct nl_rpc_call *call,
+                       const struct nl_who *who) {
     const struct nl_wish run = {.verb = "run"}, put = {.verb = "put"};
-    struct nl_who who;
-    nl_auth_caller(server, call, &who);
-    return nl_access_allows(nl_cluster_state(server->cluster), &who, &run, NULL, NULL) ||
-           nl_gate_allows(server, call, &who, &put);
+    return nl_access_allows(nl_cluster_state(server->cluster), who, &run, NULL, NULL) ||
+           nl_gate_allows(server, call, who, &put);
 }
 
 void nl_control_upload(struct nl_rpc_call *call, void *user) {
@@ -365,7 +366,9 @@ void nl_control_upload(struct nl_rpc_call *call, void *user) {
         .on_message = on_message, .on_half_close = on_half_close, .on_closed = on_closed};
     struct nl_server *server = user;
     struct nl_givers *givers = server->control->givers;
-    if (!is_allowed(server, call)) {
+    struct nl_who who;
+    nl_auth_caller(server, call, &who);
+    if (!is_allowed(server, call, &who)) {
         return;
     }
     bool full = givers->count >= GIVERS_MAX;
@@ -377,6 +380,7 @@ void nl_control_upload(struct nl_rpc_call *call, void *user) {
         return;
     }
     *g = (struct giver){.owner = givers, .call = call};
+    snprintf(g->user, sizeof g->user, "%s", who.user);
     DL_APPEND(givers->all, g);
     givers->count++;
     uv_timer_init(server->loop, &g->timer);

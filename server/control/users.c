@@ -11,6 +11,8 @@
 #include "server/base/auth.h"
 #include "server/control/control.h"
 
+enum { VERBS_MAX = 32 };
+
 static const struct nl_state *state_of(const struct nl_control_op *op) {
     return nl_cluster_state(op->control->server->cluster);
 }
@@ -25,17 +27,32 @@ static void answer_wish(struct nl_control_op *op, const struct nl_who *who,
     const char *role = NULL;
     spec.n_argv = request->n_argv;
     spec.argv = request->argv;
-    wish.spec = request->n_argv > 0 ? &spec : NULL;
+    spec.job = request->job;
+    wish.spec = request->n_argv > 0 || request->job[0] != '\0' ? &spec : NULL;
     wish.agent = request->agent_id[0] != '\0' ? request->agent_id : NULL;
     reply->allowed = nl_access_allows(state_of(op), who, &wish, &role, why);
     reply->role = nl_message_text(role);
     reply->why = nl_message_text(reply->allowed ? NULL : why);
 }
 
+// `agent`: NULL: on any; "": on all.
+static size_t verbs_on(struct nl_control_op *op, const struct nl_who *who, const char *agent,
+                       char *ret[VERBS_MAX]) {
+    size_t n = 0;
+    for (size_t i = 0; nl_role_verb(i) != NULL && n < VERBS_MAX; i++) {
+        const struct nl_wish wish = {.verb = nl_role_verb(i), .agent = agent};
+        if (nl_access_allows(state_of(op), who, &wish, NULL, NULL)) {
+            ret[n++] = nl_message_text(wish.verb);
+        }
+    }
+    return n;
+}
+
 static void who_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__WhoAmIRequest *request = (const void *)op->request;
     Nodelink__V1__WhoAmIReply reply = NODELINK__V1__WHO_AM_IREPLY__INIT;
     Nodelink__V1__Role *roles[32];
+    char *verbs[VERBS_MAX], *everywhere[VERBS_MAX];
     struct nl_who who;
     char why[NL_ACCESS_WHY];
     nl_auth_caller(op->control->server, op->call, &who);
@@ -49,6 +66,10 @@ static void who_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header
     reply.user = who.user;
     reply.token = who.token;
     reply.roles = roles;
+    reply.verbs = verbs;
+    reply.n_verbs = verbs_on(op, &who, NULL, verbs);
+    reply.verbs_everywhere = everywhere;
+    reply.n_verbs_everywhere = verbs_on(op, &who, "", everywhere);
     if (request->verb[0] != '\0') {
         answer_wish(op, &who, &reply, why);
     }
@@ -172,12 +193,13 @@ static void change_refused(struct nl_control_op *op, struct nl_outcome outcome) 
     } else if (request->set_user != NULL) {
         user_refused(op, request->set_user, outcome);
     } else if (request->set_role != NULL) {
-        nl_control_fail(op->call, NL_RPC_INVALID_ARGUMENT,
-                        "role %s is not valid: a name of its own has " NAMES
-                        "; verbs are view, output, run, cancel, shell, put, get, docker, admin, "
-                        "each once; with admin there are no limits; with a command there are no "
-                        "verbs but view, output, run and cancel",
-                        request->set_role->name);
+        nl_control_fail(
+            op->call, NL_RPC_INVALID_ARGUMENT,
+            "role %s is not valid: a name of its own has " NAMES
+            "; verbs are view, output, run, cancel, shell, put, get, docker, admin, "
+            "each once; with admin there are no limits; with a command or a job there are "
+            "no verbs but view, output, run and cancel",
+            request->set_role->name);
     } else {
         nl_control_fail(op->call, NL_RPC_FAILED_PRECONDITION,
                         "failed: role %s is in use (users with it: %" PRIu64
@@ -263,7 +285,9 @@ void nl_control_change_access(struct nl_rpc_call *call, void *user, ProtobufCMes
     op->write_done = change_done;
     if (!make_change(op, &command, &user_set, &role_set, &remove)) {
         nl_control_op_fail(op, NL_RPC_INVALID_ARGUMENT, "one change is to be named");
-    } else if (nl_control_all_know(op, NL_STATE_RULES_ACCESS, "users and roles")) {
+    } else if (role_set.role != NULL && role_set.role->n_jobs > 0
+                   ? nl_control_all_know(op, NL_STATE_RULES_HOSTS, "roles of jobs")
+                   : nl_control_all_know(op, NL_STATE_RULES_ACCESS, "users and roles")) {
         nl_control_write(op, &command);
     }
 }

@@ -10,7 +10,9 @@
 #include "server/control/upload.h"
 #include "server/http/call.h"
 #include "server/http/openapi.h"
+#include "server/http/page.h"
 #include "server/http/sse.h"
+#include "server/http/typist.h"
 
 // Of each reader: a thousand that stand still hold a quarter of a gigabyte, not more.
 enum { STREAM_BYTES_MAX = 256 * 1024 };
@@ -18,7 +20,9 @@ enum { OF_EVENTS = NL_HTTP_LASTING | NL_HTTP_QUERY_TOKEN | NL_HTTP_EVENTS };
 
 static void openapi(struct nl_http_request *request, void *user) {
     const char *text = nl_openapi_text();
-    (void)user;
+    if (!nl_http_limit(request, user, NL_LIMIT_READS, NULL)) {
+        return;
+    }
     if (text == NULL) {
         nl_http_fail(request, 503, "RESOURCE_EXHAUSTED", "try again later",
                      "failed: this node is out of memory");
@@ -32,19 +36,40 @@ static const struct nl_http_route routes[] = {
     {"GET", "/v1/tasks", nl_http_tasks_list, 0},
     {"GET", "/v1/tasks/{id}", nl_http_tasks_show, 0},
     {"DELETE", "/v1/tasks/{id}", nl_http_tasks_cancel, 0},
+    {"POST", "/v1/tasks/{id}/rerun", nl_http_tasks_rerun, 0},
     {"GET", "/v1/tasks/{id}/output", nl_http_task_output, NL_HTTP_LASTING},
     {"GET", "/v1/tasks/{id}/events", nl_http_task_events, OF_EVENTS},
+    {"POST", "/v1/tasks/{id}/input", nl_http_task_input, 0},
     {"GET", "/v1/events", nl_http_events, OF_EVENTS},
     {"GET", "/v1/agents", nl_http_agents_list, 0},
     {"GET", "/v1/agents/{id}", nl_http_agents_show, 0},
     {"GET", "/v1/agents/{id}/files", nl_http_files_get, NL_HTTP_LASTING},
     {"PUT", "/v1/agents/{id}/files", nl_http_files_put, NL_HTTP_LASTING | NL_HTTP_ANY_BODY},
+    {"GET", "/v1/runs", nl_http_runs_list, 0},
+    {"POST", "/v1/runs", nl_http_runs_begin, 0},
+    {"GET", "/v1/runs/{id}", nl_http_runs_show, 0},
+    {"POST", "/v1/runs/{id}/pause", nl_http_runs_pause, 0},
+    {"POST", "/v1/runs/{id}/resume", nl_http_runs_resume, 0},
+    {"POST", "/v1/runs/{id}/cancel", nl_http_runs_cancel, 0},
+    {"GET", "/v1/schedules", nl_http_schedules_list, 0},
+    {"GET", "/v1/schedules/{name}", nl_http_schedules_show, 0},
+    {"PUT", "/v1/schedules/{name}", nl_http_schedules_set, 0},
+    {"DELETE", "/v1/schedules/{name}", nl_http_schedules_remove, 0},
+    {"POST", "/v1/schedules/{name}/pause", nl_http_schedules_pause, 0},
+    {"POST", "/v1/schedules/{name}/resume", nl_http_schedules_resume, 0},
+    {"POST", "/v1/schedules/{name}/run-now", nl_http_schedules_run_now, 0},
+    {"GET", "/v1/whoami", nl_http_whoami, 0},
+    {"GET", "/v1/audit", nl_http_audit, 0},
+    {"GET", "/v1/jobs", nl_http_jobs_list, 0},
+    {"POST", "/v1/jobs/{name}/run", nl_http_jobs_run, 0},
+    {"GET", "/v1/groups", nl_http_groups_list, 0},
     {"GET", "/v1/cluster", nl_http_cluster_show, 0},
     {"GET", "/v1/nodes", nl_http_nodes_list, 0},
     {"POST", "/v1/nodes", nl_http_nodes_add, 0},
     {"PUT", "/v1/nodes/{name}", nl_http_nodes_move, 0},
     {"DELETE", "/v1/nodes/{name}", nl_http_nodes_remove, 0},
     {"POST", "/v1/nodes/{name}/lead", nl_http_nodes_lead, 0},
+    {"GET", "/", nl_http_page, NL_HTTP_PUBLIC},
     {"GET", "/v1/openapi.json", openapi, NL_HTTP_PUBLIC},
     {"GET", "/healthz", nl_health_healthz, NL_HTTP_PUBLIC},
     {"GET", "/readyz", nl_health_readyz, NL_HTTP_PUBLIC},
@@ -121,6 +146,7 @@ int nl_http_api_open(struct nl_server *server, char *error_text, size_t error_si
         .stream_bytes_max = STREAM_BYTES_MAX,
         .reply_timeout_ms = (uint32_t)s->reader_timeout_ms,
         .allow_origin = s->http_allow_origin,
+        .knows_origin = nl_http_page_is_nodes,
     };
     return nl_http_server_new(server->loop, &options, &server->http, error_text, error_size);
 }

@@ -21,15 +21,37 @@ void nl_http_tasks_list(struct nl_http_request *request, void *user);
 void nl_http_tasks_show(struct nl_http_request *request, void *user);
 void nl_http_tasks_cancel(struct nl_http_request *request, void *user);
 void nl_http_task_output(struct nl_http_request *request, void *user);
+void nl_http_tasks_rerun(struct nl_http_request *request, void *user);
+void nl_http_cluster_show(struct nl_http_request *request, void *user);
+// agents.c
 void nl_http_agents_list(struct nl_http_request *request, void *user);
 void nl_http_agents_show(struct nl_http_request *request, void *user);
-void nl_http_cluster_show(struct nl_http_request *request, void *user);
+// runs.c, schedules.c
+void nl_http_runs_list(struct nl_http_request *request, void *user);
+void nl_http_runs_show(struct nl_http_request *request, void *user);
+void nl_http_runs_begin(struct nl_http_request *request, void *user);
+void nl_http_runs_pause(struct nl_http_request *request, void *user);
+void nl_http_runs_resume(struct nl_http_request *request, void *user);
+void nl_http_runs_cancel(struct nl_http_request *request, void *user);
+void nl_http_schedules_list(struct nl_http_request *request, void *user);
+void nl_http_schedules_show(struct nl_http_request *request, void *user);
+void nl_http_schedules_set(struct nl_http_request *request, void *user);
+void nl_http_schedules_remove(struct nl_http_request *request, void *user);
+void nl_http_schedules_pause(struct nl_http_request *request, void *user);
+void nl_http_schedules_resume(struct nl_http_request *request, void *user);
+void nl_http_schedules_run_now(struct nl_http_request *request, void *user);
+// access.c
+void nl_http_whoami(struct nl_http_request *request, void *user);
+void nl_http_audit(struct nl_http_request *request, void *user);
 // nodes.c
 void nl_http_nodes_list(struct nl_http_request *request, void *user);
 void nl_http_nodes_add(struct nl_http_request *request, void *user);
 void nl_http_nodes_move(struct nl_http_request *request, void *user);
 void nl_http_nodes_remove(struct nl_http_request *request, void *user);
 void nl_http_nodes_lead(struct nl_http_request *request, void *user);
+void nl_http_jobs_list(struct nl_http_request *request, void *user);
+void nl_http_jobs_run(struct nl_http_request *request, void *user);
+void nl_http_groups_list(struct nl_http_request *request, void *user);
 // fetch.c, put.c
 void nl_http_files_get(struct nl_http_request *request, void *user);
 void nl_http_files_put(struct nl_http_request *request, void *user);

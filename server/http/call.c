@@ -67,12 +67,37 @@ static const char *hint_of(const struct nl_rpc_status *status) {
     }
 }
 
-void nl_http_fail_status(struct nl_http_request *request, const struct nl_rpc_status *status) {
+static void fail_later(struct nl_http_request *request, const struct nl_rpc_status *status,
+                       uint64_t retry_ms) {
     if (status->code == NL_RPC_RESOURCE_EXHAUSTED) {
-        nl_http_set_header(request, "Retry-After", "1");
+        char seconds[24];
+        snprintf(seconds, sizeof seconds, "%" PRIu64, retry_ms > 0 ? (retry_ms + 999) / 1000 : 1);
+        nl_http_set_header(request, "Retry-After", seconds);
     }
     nl_http_fail(request, http_status(status->code), nl_rpc_code_name(status->code),
                  hint_of(status), "%s", status->message);
+}
+
+void nl_http_fail_status(struct nl_http_request *request, const struct nl_rpc_status *status) {
+    fail_later(request, status, 0);
+}
+
+void nl_http_fail_call(struct nl_http_request *request, const struct nl_rpc_call *call,
+                       const struct nl_rpc_status *status) {
+    fail_later(request, status, nl_rpc_call_retry_ms(call));
+}
+
+bool nl_http_limit(struct nl_http_request *request, struct nl_server *server, enum nl_limit kind,
+                   const struct nl_who *who) {
+    static const struct nl_who nobody = {.kind = NL_WHO_NOBODY};
+    struct nl_limited limited;
+    if (nl_limits_allow(server, kind, who != NULL ? who : &nobody, nl_http_request_peer(request),
+                        NULL, &limited)) {
+        return true;
+    }
+    const struct nl_rpc_status status = {NL_RPC_RESOURCE_EXHAUSTED, limited.text};
+    fail_later(request, &status, limited.retry_ms);
+    return false;
 }
 
 void nl_http_refuse(struct nl_http_request *request, const char *fmt, ...) {
@@ -82,6 +107,15 @@ void nl_http_refuse(struct nl_http_request *request, const char *fmt, ...) {
     vsnprintf(text, sizeof text, fmt, args);
     va_end(args);
     nl_http_fail(request, 400, "INVALID_ARGUMENT", "see /v1/openapi.json", "%s", text);
+}
+
+bool nl_http_taken(struct nl_http_request *request, int result, const char *why) {
+    if (result == NL_EINVAL) {
+        nl_http_refuse(request, "%s", why);
+    } else if (result != NL_OK) {
+        nl_http_no_memory(request);
+    }
+    return result == NL_OK;
 }
 
 // ---- whose it is -----------------------------------------------------------
@@ -97,7 +131,7 @@ const char *nl_http_token(struct nl_http_request *request) {
 bool nl_http_who(struct nl_http_request *request, struct nl_server *server, struct nl_who *ret) {
     nl_auth_who(server, nl_http_token(request), ret);
     if (ret->kind > NL_WHO_UNSURE) {
-        return true;
+        return nl_http_limit(request, server, NL_LIMIT_CONNECTIONS, ret);
     }
     struct nl_rpc_status status = {
         NL_RPC_UNAUTHENTICATED,
@@ -118,7 +152,7 @@ static int on_message(void *user, const ProtobufCMessage *message) {
 static void on_end(void *user, const struct nl_rpc_status *status) {
     struct call *call = user;
     if (status->code != NL_RPC_OK) {
-        nl_http_fail_status(call->request, status);
+        nl_http_fail_call(call->request, call->rpc, status);
     }
     nl_http_request_unref(call->request);
     nl_rpc_call_unref(call->rpc);
@@ -134,15 +168,20 @@ int nl_http_start(struct nl_http_request *request, struct nl_server *server, con
                   const ProtobufCMessage *message, const struct nl_rpc_local_events *events,
                   void *user, struct nl_rpc_call **ret) {
     const char *token = nl_http_token(request),
-               *id = nl_http_request_header(request, "X-Request-Id");
+               *id = nl_http_request_header(request, "X-Request-Id"),
+               *trace = nl_http_request_header(request, "traceparent");
     char *bearer = NULL;
     // Without a name it would be the node's own call.
     if (asprintf(&bearer, "Bearer %s", token != NULL ? token : "") < 0) {
         return NL_ENOMEM;
     }
-    const struct nl_rpc_metadata metadata[] = {{NL_METADATA_AUTHORIZATION, bearer},
-                                               {id != NULL ? NL_METADATA_REQUEST_ID : NULL, id},
-                                               {NULL, NULL}};
+    struct nl_rpc_metadata metadata[4] = {{NL_METADATA_AUTHORIZATION, bearer}}, *next = metadata;
+    if (id != NULL) {
+        *++next = (struct nl_rpc_metadata){NL_METADATA_REQUEST_ID, id};
+    }
+    if (trace != NULL) {
+        *++next = (struct nl_rpc_metadata){NL_METADATA_TRACEPARENT, trace};
+    }
     struct nl_rpc_local_options options = {.metadata = metadata,
                                            .service = server->control_service,
                                            .method = method,
@@ -245,6 +284,15 @@ bool nl_http_query_u64(struct nl_http_request *request, const char *key, uint64_
     }
     nl_http_refuse(request, "%s: '%.64s' is not a whole number", key, text);
     return false;
+}
+
+bool nl_http_query_limit(struct nl_http_request *request, uint32_t *ret) {
+    uint64_t limit = 0;
+    if (!nl_http_query_u64(request, "limit", &limit)) {
+        return false;
+    }
+    *ret = limit < UINT32_MAX ? (uint32_t)limit : UINT32_MAX;
+    return true;
 }
 
 bool nl_http_query_bool(struct nl_http_request *request, const char *key, bool *ret) {

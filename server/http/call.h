@@ -11,12 +11,14 @@
 #include "common/http/http.h"
 #include "common/proto/labels.h"
 #include "server/base/access.h"
+#include "server/base/limits.h"
 #include "server/base/parts.h"
 
 // The token that came with the request; NULL: none. A browser's EventSource can't send headers:
 // streams of events take it from the address.
 const char *nl_http_token(struct nl_http_request *request);
-// Whose it is, for routes that don't call ControlService. Nobody's: the request is answered.
+// Whose it is, for streams that don't call ControlService. Nobody's, or he opens too many: the
+// request is answered.
 bool nl_http_who(struct nl_http_request *request, struct nl_server *server, struct nl_who *ret);
 
 // Turns the reply into the answer of the request.
@@ -35,9 +37,18 @@ int nl_http_start(struct nl_http_request *request, struct nl_server *server, con
 void nl_http_no_memory(struct nl_http_request *request);  // 503
 // A status other than OK as an answer.
 void nl_http_fail_status(struct nl_http_request *request, const struct nl_rpc_status *status);
+// The same of a call that has ended with it: when to try again is said, too.
+void nl_http_fail_call(struct nl_http_request *request, const struct nl_rpc_call *call,
+                       const struct nl_rpc_status *status);
+// How often the caller may do what needs no call: else the request is refused. who NULL: its
+// address may.
+bool nl_http_limit(struct nl_http_request *request, struct nl_server *server, enum nl_limit kind,
+                   const struct nl_who *who);
 // 400 with the text.
 void nl_http_refuse(struct nl_http_request *request, const char *fmt, ...)
     __attribute__((format(printf, 2, 3)));
+// What came of reading the body: NL_OK, NL_EINVAL with `why`, NL_ENOMEM. False: it is refused.
+bool nl_http_taken(struct nl_http_request *request, int result, const char *why);
 // Adds index, term, node and stale to the object and to the reply's head, and sends it. Takes the
 // object; NULL: no memory.
 void nl_http_reply_json(struct nl_http_request *request, unsigned status,
@@ -50,6 +61,7 @@ bool nl_http_query_known(struct nl_http_request *request, const char *const *key
 // Absent: *ret stays.
 bool nl_http_query_u64(struct nl_http_request *request, const char *key, uint64_t *ret);
 bool nl_http_query_bool(struct nl_http_request *request, const char *key, bool *ret);
+bool nl_http_query_limit(struct nl_http_request *request, uint32_t *ret);  // ?limit=
 // ?stale= and ?min-index=.
 bool nl_http_query_read(struct nl_http_request *request, Nodelink__V1__ReadOptions *ret);
 // Every ?label=KEY=VALUE. To be closed in every case.

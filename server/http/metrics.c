@@ -9,6 +9,7 @@
 #include "server/base/version.h"
 #include "server/control/control.h"
 #include "server/node/sharing.h"
+#include "server/node/traces.h"
 
 enum { LATE_MS = 60000 };
 
@@ -220,6 +221,7 @@ int nl_metrics_page(struct nl_server *server, struct nl_buf *out) {
     write_queues(server, &m);
     nl_cluster_metrics(server->cluster, &m);
     nl_rpc_server_metrics(server->grpc, &m);
+    nl_exporter_metrics(nl_traces_exporter(server->traces), &m);
     write_http(server, &m);
     write_certificates(server->settings, &m);
     nl_process_metrics(&m);

@@ -14,6 +14,21 @@ static json_t *names_schema(const char *const *names) {
     return json_pack("{s:s, s:o}", "type", "string", "enum", list);
 }
 
+// Whoever has to show a token may be told to come again later.
+static void add_too_many(json_t *paths) {
+    const char *path, *method;
+    json_t *item, *operation;
+    json_object_foreach(paths, path, item) {
+        json_object_foreach(item, method, operation) {
+            json_t *responses = json_object_get(operation, "responses");
+            if (responses != NULL && json_object_get(operation, "security") == NULL) {
+                json_object_set_new(responses, "429",
+                                    json_pack("{s:s}", "$ref", "#/components/responses/TooMany"));
+            }
+        }
+    }
+}
+
 const char *nl_openapi_text(void) {
     static char *text;
     if (text != NULL) {
@@ -25,7 +40,10 @@ const char *nl_openapi_text(void) {
     json_object_set_new(schemas, "AgentState", names_schema(nl_connection_names));
     json_object_set_new(schemas, "Task", nl_fields_schema(nl_task_fields));
     json_object_set_new(schemas, "Agent", nl_fields_schema(nl_agent_fields));
-    json_object_set_new(schemas, "Submit", nl_http_spec_schema());
+    json_object_set_new(schemas, "Submit", nl_http_spec_schema(NL_SPEC_SUBMIT));
+    json_object_set_new(schemas, "TaskOfRun", nl_http_spec_schema(NL_SPEC_OF_RUN));
+    json_object_set_new(schemas, "Check", nl_http_spec_schema(NL_SPEC_CHECK));
+    add_too_many(json_object_get(document, "paths"));
     text = json_dumps(document, JSON_COMPACT);
     json_decref(document);
     return text;

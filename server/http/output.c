@@ -2,14 +2,16 @@
 // are.
 //
 // A piece that nobody has any more can't be told in the middle of bytes: the connection is cut, so
-// that the reply is seen to be incomplete; at the beginning it is 410 with the offset to go on at.
-// So the head waits for what comes first; of a task that says nothing, not for long.
+// that the reply is seen to be incomplete; at the beginning it is 410, with the offset to go on at
+// if there is one. So the head waits for what comes first; of a task that says nothing, not for
+// long.
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "common/base/err.h"
+#include "common/proto/gap.h"
 #include "common/proto/messages.h"
 #include "server/http/api.h"
 #include "server/http/call.h"
@@ -130,12 +132,20 @@ static int take_bytes(struct output *o, const Nodelink__V1__WatchTaskEvent *even
 static bool take_gap(struct output *o, const Nodelink__V1__WatchGap *gap) {
     uint64_t from = o->stream == 0 ? gap->stdout_from : gap->stderr_from;
     uint64_t to = o->stream == 0 ? gap->stdout_to : gap->stderr_to;
-    if (to <= from) {
+    bool is_rest = nl_gap_is_rest(gap);
+    if ((to <= from && !is_rest) || o->left == 0) {
         return false;
     }
     if (o->begun) {
         nl_http_stream_abort(o->request);
         return false;
+    }
+    if (is_rest) {
+        nl_http_fail(o->request, 410, "DATA_LOSS", "",
+                     "what the command wrote from byte %" PRIu64
+                     " on is gone, and nobody knows how much that was: %s",
+                     from, gap->reason);
+        return true;
     }
     char hint[64];
     snprintf(hint, sizeof hint, "go on at offset=%" PRIu64, to);

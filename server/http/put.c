@@ -14,7 +14,9 @@
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/proto/messages.h"
+#include "common/tree/asked.h"
 #include "common/tree/entry.h"
+#include "server/base/auth.h"
 #include "server/control/control.h"
 #include "server/http/api.h"
 #include "server/http/call.h"
@@ -310,7 +312,9 @@ static void on_body_end(struct nl_http_request *request, void *user) {
 
 static bool open_upload(struct put *p) {
     char error[512] = "";
-    int rv = nl_upload_begin(p->server->uploads, NULL, &p->upload, error, sizeof error);
+    struct nl_who who;
+    nl_auth_who(p->server, nl_http_token(p->request), &who);
+    int rv = nl_upload_begin(p->server->uploads, who.user, NULL, &p->upload, error, sizeof error);
     if (rv == NL_OK) {
         put_begin(p);
     } else {
@@ -357,8 +361,8 @@ static bool path_ok(struct nl_http_request *request, const char *path, bool tree
 }
 
 static bool mode_ok(struct nl_http_request *request, const char *mode) {
-    if (mode == NULL ||
-        (strlen(mode) <= 4 && *mode != '\0' && strspn(mode, "01234567") == strlen(mode))) {
+    mode_t ignored;
+    if (mode == NULL || nl_tree_parse_mode(mode, &ignored)) {
         return true;
     }
     nl_http_refuse(request, "mode: '%.64s' is not octal, as 0644 is", mode);

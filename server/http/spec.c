@@ -43,6 +43,9 @@ static const struct field {
     {"terminal", SPEC, "terminal", NULL},
     {"unattended_ms", SPEC, "unattended_ms", NULL},
     {"builtin", SPEC, "builtin", NULL},
+    {"as_user", SPEC, "as_user", NULL},
+    {"bounds", SPEC, "bounds", NULL},
+    {"secrets", SPEC, "secrets", NULL},
     {NULL, NULL, NULL, NULL},
 };
 
@@ -50,10 +53,15 @@ static const ProtobufCFieldDescriptor *member_of(const struct field *field) {
     return protobuf_c_message_descriptor_get_field_by_name(field->of, field->member);
 }
 
-static int take_field(Nodelink__V1__SubmitTaskRequest *request, const char *key, json_t *value,
-                      char *error_text, size_t error_size) {
+static bool has_field(enum nl_spec_kind kind, const struct field *field) {
+    return kind == NL_SPEC_SUBMIT ||
+           (field->of == SPEC && (kind == NL_SPEC_CHECK || strcmp(field->name, "agent") != 0));
+}
+
+static int take_field(Nodelink__V1__SubmitTaskRequest *request, enum nl_spec_kind kind,
+                      const char *key, json_t *value, char *error_text, size_t error_size) {
     for (const struct field *f = FIELDS; f->name != NULL; f++) {
-        if (strcmp(key, f->name) == 0) {
+        if (strcmp(key, f->name) == 0 && has_field(kind, f)) {
             ProtobufCMessage *message = f->of == SUBMIT ? &request->base : &request->spec->base;
             return nl_json_take(message, member_of(f), key, value, error_text, error_size);
         }
@@ -62,8 +70,8 @@ static int take_field(Nodelink__V1__SubmitTaskRequest *request, const char *key,
     return NL_EINVAL;
 }
 
-static int take_body(Nodelink__V1__SubmitTaskRequest *request, json_t *body, char *error_text,
-                     size_t error_size) {
+static int take_body(Nodelink__V1__SubmitTaskRequest *request, enum nl_spec_kind kind, json_t *body,
+                     char *error_text, size_t error_size) {
     const char *key;
     json_t *value;
     request->spec = (void *)nl_message_new(SPEC);
@@ -71,19 +79,19 @@ static int take_body(Nodelink__V1__SubmitTaskRequest *request, json_t *body, cha
         return NL_ENOMEM;
     }
     json_object_foreach(body, key, value) {
-        int rv = take_field(request, key, value, error_text, error_size);
+        int rv = take_field(request, kind, key, value, error_text, error_size);
         if (rv != NL_OK) {
             return rv;
         }
     }
-    if (request->spec->agent_id[0] == '\0') {
+    if (kind != NL_SPEC_OF_RUN && request->spec->agent_id[0] == '\0') {
         snprintf(error_text, error_size, "agent: which one is missing");
         return NL_EINVAL;
     }
     return NL_OK;
 }
 
-static json_t *parse_body(const char *text, size_t len, char *error_text, size_t error_size) {
+json_t *nl_http_body_parse(const char *text, size_t len, char *error_text, size_t error_size) {
     json_error_t error;
     size_t mark = len >= 3 && memcmp(text, "\xef\xbb\xbf", 3) == 0 ? 3 : 0;  // as Windows saves it
     json_t *body = json_loadb(text + mark, len - mark, JSON_REJECT_DUPLICATES, &error);
@@ -100,31 +108,58 @@ static json_t *parse_body(const char *text, size_t len, char *error_text, size_t
     return NULL;
 }
 
+static int take_request(json_t *body, enum nl_spec_kind kind, Nodelink__V1__SubmitTaskRequest **ret,
+                        char *error_text, size_t error_size) {
+    Nodelink__V1__SubmitTaskRequest *request = (void *)nl_message_new(SUBMIT);
+    int rv = request != NULL ? take_body(request, kind, body, error_text, error_size) : NL_ENOMEM;
+    if (rv != NL_OK && request != NULL) {
+        protobuf_c_message_free_unpacked(&request->base, NULL);
+    }
+    *ret = rv == NL_OK ? request : NULL;
+    return rv;
+}
+
 int nl_http_spec_parse(const char *text, size_t len, Nodelink__V1__SubmitTaskRequest **ret,
                        char *error_text, size_t error_size) {
     *ret = NULL;
-    json_t *body = parse_body(text, len, error_text, error_size);
+    json_t *body = nl_http_body_parse(text, len, error_text, error_size);
     if (body == NULL) {
         return NL_EINVAL;
     }
-    Nodelink__V1__SubmitTaskRequest *request = (void *)nl_message_new(SUBMIT);
-    int rv = request != NULL ? take_body(request, body, error_text, error_size) : NL_ENOMEM;
+    int rv = take_request(body, NL_SPEC_SUBMIT, ret, error_text, error_size);
     json_decref(body);
+    return rv;
+}
+
+int nl_http_spec_take(json_t *object, enum nl_spec_kind kind, Nodelink__V1__TaskSpec **ret,
+                      char *error_text, size_t error_size) {
+    Nodelink__V1__SubmitTaskRequest *request;
+    if (!json_is_object(object)) {
+        snprintf(error_text, error_size, "an object is needed");
+        return NL_EINVAL;
+    }
+    int rv = take_request(object, kind, &request, error_text, error_size);
     if (rv == NL_OK) {
-        *ret = request;
-    } else if (request != NULL) {
+        *ret = request->spec;
+        request->spec = NULL;
         protobuf_c_message_free_unpacked(&request->base, NULL);
     }
     return rv;
 }
 
-json_t *nl_http_spec_schema(void) {
+json_t *nl_http_spec_schema(enum nl_spec_kind kind) {
     json_t *properties = json_object();
     for (const struct field *f = FIELDS; f->name != NULL; f++) {
-        json_object_set_new(
-            properties, f->name,
-            f->schema != NULL ? json_loads(f->schema, 0, NULL) : nl_json_schema(member_of(f)));
+        if (has_field(kind, f)) {
+            json_object_set_new(
+                properties, f->name,
+                f->schema != NULL ? json_loads(f->schema, 0, NULL) : nl_json_schema(member_of(f)));
+        }
     }
-    return json_pack("{s:s, s:o, s:[s], s:b}", "type", "object", "properties", properties,
-                     "required", "agent", "additionalProperties", 0);
+    json_t *required = json_array();
+    if (kind != NL_SPEC_OF_RUN) {
+        json_array_append_new(required, json_string("agent"));
+    }
+    return json_pack("{s:s, s:o, s:o, s:b}", "type", "object", "properties", properties, "required",
+                     required, "additionalProperties", 0);
 }

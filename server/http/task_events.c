@@ -8,10 +8,13 @@
 #include "common/base/err.h"
 #include "common/base/json_text.h"
 #include "common/json/view.h"
+#include "server/base/audit.h"
+#include "server/base/auth.h"
 #include "server/control/control.h"
 #include "server/http/api.h"
 #include "server/http/call.h"
 #include "server/http/sse.h"
+#include "server/http/typist.h"
 #include "server/output/feed.h"
 
 #define CONTAINER(ptr, type, member) ((type *)(void *)((char *)(ptr)-offsetof(type, member)))
@@ -19,9 +22,11 @@
 struct task_sub {
     struct nl_sse_sub base;
     struct nl_feed_reader reader;
-    struct nl_who who;  // whose
-    uint64_t version;   // of the task, as it was told last
-    bool over;          // the feed has ended; what is left to say is in these
+    struct nl_who who;         // whose
+    struct nl_typist *typist;  // who types, too; or NULL
+    bool typist_due;           // there is news of him
+    uint64_t version;          // of the task, as it was told last
+    bool over;                 // the feed has ended; what is left to say is in these
     bool over_ok;
     char why[256];
 };
@@ -131,16 +136,16 @@ static int tell_changes(struct task_sub *sub) {
 
 // Its events have the output in them.
 static bool is_allowed(const struct task_sub *sub, const struct nl_task *task,
-                       char why[NL_ACCESS_WHY]) {
+                       const char **ret_role, char why[NL_ACCESS_WHY]) {
     const struct nl_wish wish = {.verb = "output", .agent = task->spec->agent_id, .task = task};
-    return nl_access_allows(state_of(sub), &sub->who, &wish, NULL, why);
+    return nl_access_allows(state_of(sub), &sub->who, &wish, ret_role, why);
 }
 
 // A place that stood still while others changed would soon be one that nobody remembers.
 static void keep_up(struct nl_sse_sub *base) {
     struct task_sub *sub = of_sub(base);
     const struct nl_task *task = nl_state_task(state_of(sub), task_id(sub));
-    if (task != NULL && !is_allowed(sub, task, NULL)) {  // a role has changed
+    if (task != NULL && !is_allowed(sub, task, NULL, NULL)) {  // a role has changed
         nl_http_stream_abort(base->request);
     } else if (task != NULL && task->version == sub->version) {
         base->at.index = nl_state_index(state_of(sub));
@@ -158,12 +163,14 @@ static int tell_gap(struct task_sub *sub, const struct nl_feed_piece *piece,
                     const struct nl_cursor *at) {
     struct nl_buf json;
     nl_buf_init(&json, 0);
-    int rv = nl_buf_printf(&json,
-                           "{\"stream\":\"%s\",\"attempt\":%" PRIu32 ",\"from\":%" PRIu64
-                           ",\"to\":%" PRIu64 ",\"reason\":",
-                           piece->stream == 0 ? "stdout" : "stderr", piece->attempt, piece->offset,
-                           piece->offset + piece->len);
-    if (rv == NL_OK && (rv = nl_json_append_text(&json, piece->why)) == NL_OK &&
+    int rv =
+        nl_buf_printf(&json, "{\"stream\":\"%s\",\"attempt\":%" PRIu32 ",\"from\":%" PRIu64 ",",
+                      piece->stream == 0 ? "stdout" : "stderr", piece->attempt, piece->offset);
+    if (rv == NL_OK && piece->len > 0) {  // else nobody knows up to where
+        rv = nl_buf_printf(&json, "\"to\":%" PRIu64 ",", piece->offset + piece->len);
+    }
+    if (rv == NL_OK && (rv = nl_buf_append(&json, "\"reason\":", 9)) == NL_OK &&
+        (rv = nl_json_append_text(&json, piece->why)) == NL_OK &&
         (rv = nl_buf_append(&json, "}", 1)) == NL_OK) {
         rv = nl_sse_write(&sub->base, "gap", at, json.data, json.len);
     }
@@ -200,6 +207,29 @@ static int on_piece(struct nl_feed_reader *reader, const struct nl_feed_piece *p
     }
     at.output.offset[piece->stream] = piece->offset + piece->len;
     return piece->data != NULL ? tell_bytes(sub, piece, &at) : tell_gap(sub, piece, &at);
+}
+
+// ---- who types -------------------------------------------------------------
+
+static int tell_typist(struct task_sub *sub) {
+    struct nl_buf json;
+    if (!sub->typist_due) {
+        return NL_OK;
+    }
+    nl_buf_init(&json, 0);
+    int rv = nl_typist_tell(sub->typist, &json);
+    if (rv == NL_OK) {
+        rv = nl_sse_write(&sub->base, "input", &sub->base.at, json.data, json.len);
+    }
+    nl_buf_close(&json);
+    sub->typist_due = rv == NL_EFULL;
+    return rv;
+}
+
+static void on_news(void *user) {
+    struct task_sub *sub = user;
+    sub->typist_due = true;
+    tell_typist(sub);
 }
 
 // ---- the end ---------------------------------------------------------------
@@ -249,7 +279,7 @@ static void writable(struct nl_sse_sub *base) {
     struct task_sub *sub = of_sub(base);
     if (sub->over) {
         finish(sub);
-    } else if (tell_changes(sub) != NL_EFULL &&
+    } else if (tell_typist(sub) != NL_EFULL && tell_changes(sub) != NL_EFULL &&
                nl_feed_resume(server_of(sub)->feeds, task_id(sub), &sub->reader) != NL_OK) {
         cut_off(sub);
     }
@@ -265,7 +295,23 @@ static void tell_missed(struct task_sub *sub) {
     }
 }
 
+// Whether he may, the call beneath says.
+static bool let_type(struct task_sub *sub) {
+    struct nl_http_request *request = sub->base.request;
+    if (nl_http_request_query(request, "writer") == NULL) {
+        return true;
+    }
+    int rv = nl_typist_open(server_of(sub), request, &sub->who, on_news, sub, &sub->typist);
+    if (rv == NL_ENOMEM) {
+        nl_http_no_memory(request);
+    }
+    return rv == NL_OK;
+}
+
 static void begin(struct task_sub *sub, const struct nl_task *task) {
+    if (!let_type(sub)) {
+        return;
+    }
     nl_sse_begin(&sub->base);
     if (sub->base.resumed) {
         tell_missed(sub);
@@ -281,16 +327,35 @@ static void begin(struct task_sub *sub, const struct nl_task *task) {
     }
 }
 
+// Who reads another one's output is noted, as by every other way to it.
+static void note(const struct task_sub *sub, const struct nl_task *task, const char *role,
+                 const char *why) {
+    bool own = strcmp(task->spec->submitted_by, sub->who.user) == 0;
+    if (why != NULL || !own) {
+        nl_audit_note(nl_auth_audit(server_of(sub)->auth),
+                      &(struct nl_audit_entry){.who = &sub->who,
+                                               .peer = nl_http_request_peer(sub->base.request),
+                                               .verb = "output",
+                                               .agent = task->spec->agent_id,
+                                               .task = task->id,
+                                               .role = role,
+                                               .why = why,
+                                               .index = nl_state_index(state_of(sub))});
+    }
+}
+
 static void ready(struct nl_sse_sub *base) {
     struct task_sub *sub = of_sub(base);
     const struct nl_task *task = nl_state_task(state_of(sub), task_id(sub));
     struct nl_rpc_status denied = {.code = NL_RPC_PERMISSION_DENIED};
     char why[NL_ACCESS_WHY];
+    const char *role = NULL;
     if (!nl_http_who(base->request, server_of(sub), &sub->who)) {
         return;
     }
-    if (task != NULL && !is_allowed(sub, task, why)) {
+    if (task != NULL && !is_allowed(sub, task, &role, why)) {
         denied.message = why;
+        note(sub, task, NULL, why);
         nl_figures_reject(&server_of(sub)->figures, NL_REJECT_DENIED);
         nl_http_fail_status(base->request, &denied);
     } else if (task == NULL) {
@@ -303,11 +368,15 @@ static void ready(struct nl_sse_sub *base) {
                (base->at.output.attempt == 0 || base->at.output.attempt > task->attempt)) {
         nl_http_refuse(base->request, "the cursor is not one of an earlier event here");
     } else {
+        if (!base->resumed) {
+            note(sub, task, role, NULL);
+        }
         begin(sub, task);
     }
 }
 
 static void task_free(struct nl_sse_sub *base) {
+    nl_typist_close(of_sub(base)->typist);
     nl_feed_leave(&of_sub(base)->reader);
     free(of_sub(base));
 }
@@ -315,7 +384,7 @@ static void task_free(struct nl_sse_sub *base) {
 void nl_http_task_events(struct nl_http_request *request, void *user) {
     static const struct nl_sse_kind kind = {
         .ready = ready, .writable = writable, .keep_up = keep_up, .free = task_free};
-    static const char *const known[] = {"cursor", "stale", "access_token", NULL};
+    static const char *const known[] = {"cursor", "stale", "access_token", "writer", "watch", NULL};
     struct task_sub *sub = calloc(1, sizeof *sub);
     if (sub == NULL) {
         nl_http_fail(request, 503, "RESOURCE_EXHAUSTED", "try again later",

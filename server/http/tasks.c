@@ -1,4 +1,4 @@
-// Tasks over HTTP: submit, list, show, cancel.
+// Tasks over HTTP: submit, list, show, cancel, run again; the cluster.
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -7,6 +7,7 @@
 #include "common/base/err.h"
 #include "common/base/value.h"
 #include "common/json/view.h"
+#include "common/proto/again.h"
 #include "common/proto/messages.h"
 #include "server/http/api.h"
 #include "server/http/call.h"
@@ -16,7 +17,7 @@ enum { STATES_MAX = 16, EXIT_CODES_MAX = 32, PATH_MAX_LEN = 200, REASON_MAX = 10
 
 // ---- submit ----------------------------------------------------------------
 
-static void submitted(struct nl_http_request *request, const ProtobufCMessage *message) {
+void nl_http_submitted(struct nl_http_request *request, const ProtobufCMessage *message) {
     const Nodelink__V1__SubmitTaskReply *reply = (const void *)message;
     char path[PATH_MAX_LEN];
     snprintf(path, sizeof path, "/v1/tasks/%s", reply->task_id);
@@ -36,14 +37,8 @@ void nl_http_tasks_submit(struct nl_http_request *request, void *user) {
     if (!nl_http_query_known(request, known)) {
         return;
     }
-    int rv = nl_http_spec_parse(body, len, &m, text, sizeof text);
-    if (rv == NL_EINVAL) {
-        nl_http_refuse(request, "%s", text);
-    } else if (rv != NL_OK) {
-        nl_http_fail(request, 503, "RESOURCE_EXHAUSTED", "try again later",
-                     "failed: this node is out of memory");
-    } else {
-        nl_http_call(request, user, "SubmitTask", &m->base, submitted);
+    if (nl_http_taken(request, nl_http_spec_parse(body, len, &m, text, sizeof text), text)) {
+        nl_http_call(request, user, "SubmitTask", &m->base, nl_http_submitted);
         protobuf_c_message_free_unpacked(&m->base, NULL);
     }
 }
@@ -79,15 +74,6 @@ static bool query_states(struct nl_http_request *request, Nodelink__V1__TaskStat
         }
         states[(*ret_n)++] = state;
     }
-    return true;
-}
-
-static bool query_limit(struct nl_http_request *request, uint32_t *ret) {
-    uint64_t limit = 0;
-    if (!nl_http_query_u64(request, "limit", &limit)) {
-        return false;
-    }
-    *ret = limit < UINT32_MAX ? (uint32_t)limit : UINT32_MAX;
     return true;
 }
 
@@ -130,7 +116,7 @@ void nl_http_tasks_list(struct nl_http_request *request, void *user) {
     m.agent_id = nl_message_text(nl_http_request_query(request, "agent"));
     m.page_token = nl_message_text(nl_http_request_query(request, "page"));
     if (nl_http_query_known(request, known) && nl_http_query_read(request, &read) &&
-        query_states(request, states, &m.n_states) && query_limit(request, &m.limit) &&
+        query_states(request, states, &m.n_states) && nl_http_query_limit(request, &m.limit) &&
         nl_http_query_bool(request, "brief", &brief) &&
         nl_http_query_bool(request, "sessions", &sessions) && query_search(request, &m) &&
         nl_http_query_labels(request, &labels)) {
@@ -187,51 +173,72 @@ void nl_http_tasks_cancel(struct nl_http_request *request, void *user) {
     }
 }
 
-// ---- agents ----------------------------------------------------------------
+// ---- once more ---------------------------------------------------------------
 
-static void agents_listed(struct nl_http_request *request, const ProtobufCMessage *message) {
-    const Nodelink__V1__ListAgentsReply *reply = (const void *)message;
-    json_t *agents = json_array();
-    for (size_t i = 0; i < reply->n_agents; i++) {
-        json_array_append_new(agents, nl_json_agent(reply->agents[i]));
+// The task is looked at first, then submitted anew.
+struct rerun {
+    struct nl_http_request *request;  // a reference
+    struct nl_server *server;
+    struct nl_rpc_call *rpc;  // a reference
+    ProtobufCMessage *task;   // GetTaskReply; owned
+};
+
+static int on_task(void *user, const ProtobufCMessage *message) {
+    struct rerun *rerun = user;
+    rerun->task = nl_message_clone(message);
+    return rerun->task != NULL ? NL_OK : NL_ENOMEM;
+}
+
+static void submit_again(const struct rerun *rerun) {
+    const Nodelink__V1__Task *task =
+        ((const Nodelink__V1__GetTaskReply *)(void *)rerun->task)->task;
+    Nodelink__V1__SubmitTaskRequest m = NODELINK__V1__SUBMIT_TASK_REQUEST__INIT;
+    Nodelink__V1__TaskSpec spec;
+    const char *problem = nl_task_again(task, &spec);
+    if (problem != NULL) {
+        nl_http_fail(rerun->request, 409, "FAILED_PRECONDITION", "submit it anew",
+                     "failed: task %s can't run again: %s", task->id, problem);
+        return;
     }
-    nl_http_reply_json(
-        request, 200, reply->header,
-        json_pack("{s:o, s:s}", "agents", agents, "next_page", reply->next_page_token));
+    m.task_id = nl_message_text(nl_http_request_query(rerun->request, "id"));
+    m.spec = &spec;
+    nl_http_call(rerun->request, rerun->server, "SubmitTask", &m.base, nl_http_submitted);
 }
 
-void nl_http_agents_list(struct nl_http_request *request, void *user) {
-    static const char *const known[] = {"label", "limit", "page", "min-index", "stale", NULL};
-    struct nl_labels labels = {0};
-    Nodelink__V1__ReadOptions read;
-    Nodelink__V1__ListAgentsRequest m = NODELINK__V1__LIST_AGENTS_REQUEST__INIT;
-    m.read = &read;
-    m.page_token = nl_message_text(nl_http_request_query(request, "page"));
-    if (nl_http_query_known(request, known) && nl_http_query_read(request, &read) &&
-        query_limit(request, &m.limit) && nl_http_query_labels(request, &labels)) {
-        m.n_labels = labels.count;
-        m.labels = labels.pointers;
-        nl_http_call(request, user, "ListAgents", &m.base, agents_listed);
+static void on_looked(void *user, const struct nl_rpc_status *status) {
+    struct rerun *rerun = user;
+    if (status->code != NL_RPC_OK) {
+        nl_http_fail_call(rerun->request, rerun->rpc, status);
+    } else if (rerun->task == NULL) {
+        nl_http_no_memory(rerun->request);
+    } else {
+        submit_again(rerun);
     }
-    nl_labels_close(&labels);
+    nl_http_request_unref(rerun->request);
+    nl_rpc_call_unref(rerun->rpc);
+    nl_rpc_message_free(rerun->task);
+    free(rerun);
 }
 
-static void agent_shown(struct nl_http_request *request, const ProtobufCMessage *message) {
-    const Nodelink__V1__GetAgentReply *reply = (const void *)message;
-    json_t *object = nl_json_agent(reply->agent);
-    // "node" of an agent is its owner, so the answering one stands in the reply's head only.
-    json_t *wrapped = json_pack("{s:o}", "agent", object);
-    nl_http_reply_json(request, 200, reply->header, wrapped);
-}
-
-void nl_http_agents_show(struct nl_http_request *request, void *user) {
-    static const char *const known[] = {"min-index", "stale", NULL};
-    Nodelink__V1__ReadOptions read;
-    Nodelink__V1__GetAgentRequest m = NODELINK__V1__GET_AGENT_REQUEST__INIT;
-    m.read = &read;
-    m.agent_id = nl_message_text(nl_http_request_param(request, 0));
-    if (nl_http_query_known(request, known) && nl_http_query_read(request, &read)) {
-        nl_http_call(request, user, "GetAgent", &m.base, agent_shown);
+void nl_http_tasks_rerun(struct nl_http_request *request, void *user) {
+    static const char *const known[] = {"id", NULL};
+    static const struct nl_rpc_local_events events = {on_task, on_looked};
+    Nodelink__V1__GetTaskRequest m = NODELINK__V1__GET_TASK_REQUEST__INIT;
+    if (!nl_http_query_known(request, known)) {
+        return;
+    }
+    struct rerun *rerun = calloc(1, sizeof *rerun);
+    if (rerun == NULL) {
+        nl_http_no_memory(request);
+        return;
+    }
+    nl_http_request_ref(request);
+    *rerun = (struct rerun){.request = request, .server = user};
+    m.task_id = nl_message_text(nl_http_request_param(request, 0));
+    if (nl_http_start(request, user, "GetTask", &m.base, &events, rerun, &rerun->rpc) != NL_OK) {
+        nl_http_no_memory(request);
+        nl_http_request_unref(request);
+        free(rerun);
     }
 }
 
@@ -239,11 +246,12 @@ void nl_http_agents_show(struct nl_http_request *request, void *user) {
 
 static json_t *member_json(const Nodelink__V1__Member *m) {
     return json_pack(
-        "{s:s, s:I, s:s, s:s, s:b, s:o, s:o}", "name", m->name, "id", (json_int_t)m->id, "address",
-        m->grpc_address, "role", m->role, "up", (int)m->up, "last_seen_ms",
+        "{s:s, s:I, s:s, s:s, s:b, s:o, s:o, s:o, s:s}", "name", m->name, "id", (json_int_t)m->id,
+        "address", m->grpc_address, "role", m->role, "up", (int)m->up, "last_seen_ms",
         m->last_seen_ms == UINT64_MAX ? json_null() : json_integer((json_int_t)m->last_seen_ms),
-        "match_index",
-        m->match_index == 0 ? json_null() : json_integer((json_int_t)m->match_index));
+        "match_index", m->match_index == 0 ? json_null() : json_integer((json_int_t)m->match_index),
+        "applied", m->applied == 0 ? json_null() : json_integer((json_int_t)m->applied), "http_url",
+        m->http_url);
 }
 
 static void cluster_shown(struct nl_http_request *request, const ProtobufCMessage *message) {
@@ -266,6 +274,13 @@ static void cluster_shown(struct nl_http_request *request, const ProtobufCMessag
                   (json_int_t)r->uptime_ms, "boot", (json_int_t)r->boot, "fsync_p99_us",
                   (json_int_t)r->fsync_p99_us, "loop_lag_us", (json_int_t)r->loop_lag_us,
                   "rss_bytes", (json_int_t)r->rss_bytes, "state_hash", hash, "nodes", nodes);
+    json_t *trouble =
+        json_pack("{s:s, s:I, s:I, s:I, s:s}", "not_serving", r->not_serving, "disk_free_bytes",
+                  (json_int_t)r->disk_free_bytes, "disk_free_min", (json_int_t)r->disk_free_min,
+                  "certificate_end_s", (json_int_t)r->certificate_end_s, "first_certificate",
+                  r->first_certificate);
+    json_object_update(object, trouble);
+    json_decref(trouble);
     if (r->fleet != NULL) {
         json_t *fleet = nl_json_fleet(r->fleet);
         json_object_update(object, fleet);

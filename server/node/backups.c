@@ -19,6 +19,7 @@ enum {
     AGAIN_MS = 10 * 60 * 1000,  // a try costs a snapshot, and a line of the log
     LEFT_OVER_S = 24 * 3600,
     HEAD_MAX = 16384,
+    CLOCKS_DIFFER_S = 60,
 };
 
 // idle -> looking at what is there -> waiting for a snapshot -> writing -> idle
@@ -26,13 +27,15 @@ struct nl_backups {
     struct nl_server *server;
     uv_timer_t timer;
     uv_work_t work;
-    bool busy, stopped;
+    bool busy, stopped, warned;
     // Of the work under way; settings may change meanwhile.
     char *dir;  // owned
     char prefix[160], path[4400], head[HEAD_MAX];
     size_t head_len;
     uint64_t keep;
+    time_t now;         // by the cluster's clock, if it is known
     time_t newest;      // 0: there is none
+    char ahead[256];    // name of one from the future; or ""
     uint64_t again_ms;  // after a failure: not before
     int fd, error;
 };
@@ -56,15 +59,23 @@ static time_t time_of(const struct nl_backups *b, const char *name) {
     return timegm(&tm);
 }
 
+// Made while a clock was wrong. It says nothing of when the next one is due, nor of its own age.
+static bool is_ahead(const struct nl_backups *b, const char *name) {
+    return time_of(b, name) > b->now + CLOCKS_DIFFER_S;
+}
+
 // ---- in the pool -----------------------------------------------------------
 
 static void look(uv_work_t *work) {
     struct nl_backups *b = work->data;
     DIR *dir = opendir(b->dir);
     b->newest = 0;
+    b->ahead[0] = '\0';
     b->error = dir == NULL ? errno : 0;
     for (struct dirent *e; dir != NULL && (e = readdir(dir)) != NULL;) {
-        if (is_ours(b, e->d_name, true)) {
+        if (is_ours(b, e->d_name, true) && is_ahead(b, e->d_name)) {
+            snprintf(b->ahead, sizeof b->ahead, "%s", e->d_name);
+        } else if (is_ours(b, e->d_name, true)) {
             time_t at = time_of(b, e->d_name);
             b->newest = at > b->newest ? at : b->newest;
         }
@@ -76,7 +87,7 @@ static void look(uv_work_t *work) {
 
 // A part that was being written when the node was killed.
 static bool is_left_over(const struct nl_backups *b, const char *name) {
-    return is_ours(b, name, false) && time(NULL) > time_of(b, name) + LEFT_OVER_S;
+    return is_ours(b, name, false) && b->now > time_of(b, name) + LEFT_OVER_S;
 }
 
 // The oldest ones go.
@@ -87,7 +98,8 @@ static void clean_up(const struct nl_backups *b) {
     for (int i = n - 1; i >= 0; i--) {
         char path[4400];
         const char *name = names[i]->d_name;
-        if ((is_ours(b, name, true) && ++ours > b->keep) || is_left_over(b, name)) {
+        if ((is_ours(b, name, true) && !is_ahead(b, name) && ++ours > b->keep) ||
+            is_left_over(b, name)) {
             snprintf(path, sizeof path, "%s/%s", b->dir, name);
             unlink(path);
         }
@@ -128,14 +140,13 @@ static void after_write(uv_work_t *work, int status) {
 static void on_snapshot(void *user, int result, const struct nl_cluster_backup *from) {
     struct nl_backups *b = user;
     char stamp[32];
-    time_t now = time(NULL);
     struct tm tm;
     if (result != NL_OK) {
         b->busy = false;
         fail(b, "not made, tried again in a while", b->dir, nl_strerror(result));
         return;
     }
-    strftime(stamp, sizeof stamp, "%Y%m%dT%H%M%SZ", gmtime_r(&now, &tm));
+    strftime(stamp, sizeof stamp, "%Y%m%dT%H%M%SZ", gmtime_r(&b->now, &tm));
     snprintf(b->path, sizeof b->path, "%s/%s%s.backup", b->dir, b->prefix, stamp);
     b->fd = from->fd;
     b->head_len = nl_backup_head(b->server, from, b->head, sizeof b->head);
@@ -146,6 +157,15 @@ static void on_snapshot(void *user, int result, const struct nl_cluster_backup *
     }
 }
 
+static void warn_of_clock(struct nl_backups *b) {
+    if (b->ahead[0] != '\0' && !b->warned) {
+        nl_log(NL_LOG_WARN, "backup",
+               "one has a name from the future, as a clock was wrong: it doesn't count. Remove it",
+               "path", b->dir, "file", b->ahead, NULL);
+    }
+    b->warned = b->ahead[0] != '\0';
+}
+
 static void after_look(uv_work_t *work, int status) {
     struct nl_backups *b = work->data;
     const struct nl_server *server = b->server;
@@ -154,9 +174,15 @@ static void after_look(uv_work_t *work, int status) {
     if (b->error != 0) {
         fail(b, "backup-dir can't be read", b->dir, strerror(b->error));
     }
+    warn_of_clock(b);
     bool due =
-        b->error == 0 && time(NULL) >= b->newest + every && !b->stopped && server->cluster != NULL;
+        b->error == 0 && b->now >= b->newest + every && !b->stopped && server->cluster != NULL;
     b->busy = due && nl_cluster_backup(server->cluster, on_snapshot, b) == NL_OK;
+}
+
+static time_t now_of(const struct nl_server *server) {
+    uint64_t ms = server->cluster != NULL ? nl_cluster_wall_ms(server->cluster) : 0;
+    return ms != 0 ? (time_t)(ms / 1000) : time(NULL);
 }
 
 static void on_timer(uv_timer_t *timer) {
@@ -169,6 +195,7 @@ static void on_timer(uv_timer_t *timer) {
     free(b->dir);
     b->dir = strdup(s->backup_dir);
     b->keep = s->backup_keep;
+    b->now = now_of(b->server);
     snprintf(b->prefix, sizeof b->prefix, "nodelink-%s-", s->cluster_name);
     b->busy = b->dir != NULL && uv_queue_work(b->server->loop, &b->work, look, after_look) == 0;
 }

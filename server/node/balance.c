@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "common/base/clock.h"
 #include "common/base/log.h"
@@ -20,11 +21,17 @@ enum {
     SILENCE_MS_MAX = 2000,
 };
 
+struct way {
+    struct nl_balance_way core;
+    char agent[NL_STATE_ID_MAX + 1];  // that was asked
+};
+
 struct nl_balance {
     struct nl_server *server;
     uv_timer_t timer;
     uint64_t settled_at_ms;      // the nodes are what they were since long enough
     uint64_t places[NODES_MAX];  // nodes that agents may be asked to go to
+    struct way ways[NODES_MAX];  // to each of them
     size_t n_places;
     // The agents of each of them, as far as they are counted: up to `counted`, by id.
     struct nl_balance_node nodes[NODES_MAX];
@@ -84,7 +91,39 @@ static bool find_places(struct nl_balance *b, const struct nl_state *state) {
     }
     changed = changed || n != b->n_places;
     b->n_places = n;
+    if (changed) {
+        memset(b->ways, 0, sizeof b->ways);
+    }
     return changed;
+}
+
+static void note_asked(struct nl_balance *b, uint64_t to, const char *agent, uint64_t now_ms) {
+    for (size_t i = 0; i < b->n_places; i++) {
+        struct way *way = &b->ways[i];
+        if (b->places[i] == to && nl_balance_way_asked(&way->core, now_ms + MOVE_MS)) {
+            snprintf(way->agent, sizeof way->agent, "%s", agent);
+        }
+    }
+}
+
+static void look(struct nl_balance *b, const struct nl_state *state, uint64_t now_ms) {
+    for (size_t i = 0; i < b->n_places; i++) {
+        struct way *way = &b->ways[i];
+        if (way->core.look_at_ms == 0 || now_ms < way->core.look_at_ms) {
+            continue;
+        }
+        const struct nl_agent *agent = nl_state_agent(state, way->agent);
+        if (agent == NULL || agent->connection != NL_AGENT_CONNECTED) {
+            way->core.look_at_ms = 0;  // that says nothing of the node
+        } else if (nl_balance_way_seen(&way->core, now_ms, agent->owner == b->places[i])) {
+            const struct nl_node *node = nl_state_node(state, b->places[i]);
+            b->to_ask = 0;  // the next count leaves it out
+            nl_log(NL_LOG_WARN, "node",
+                   "agents that are asked to move to a node don't get there: none is asked for ten "
+                   "minutes; see its agents-max, and whether its address can be reached from them",
+                   "to", node->name, "address", node->grpc_address, NULL);
+        }
+    }
 }
 
 static void wait_for_calm(struct nl_balance *b) {
@@ -94,9 +133,11 @@ static void wait_for_calm(struct nl_balance *b) {
 // ---- count -----------------------------------------------------------------
 
 static void begin_count(struct nl_balance *b, uint64_t now_ms) {
-    b->n_nodes = b->n_places;
-    for (size_t i = 0; i < b->n_nodes; i++) {
-        b->nodes[i] = (struct nl_balance_node){b->places[i], 0};
+    b->n_nodes = 0;
+    for (size_t i = 0; i < b->n_places; i++) {
+        if (nl_balance_way_open(&b->ways[i].core, now_ms)) {
+            b->nodes[b->n_nodes++] = (struct nl_balance_node){b->places[i], 0};
+        }
     }
     b->counted[0] = '\0';
     b->counting = true;
@@ -152,6 +193,9 @@ static void ask_one(struct nl_balance *b, const struct nl_state *state, struct n
     uint64_t after_ms = b->server->settings->rebalance_after_ms;
     s->moves_until_ms = now_ms + MOVE_MS;
     s->stays_until_ms = now_ms + (after_ms > MOVE_MS ? after_ms : MOVE_MS);
+    if (to->id != nl_cluster_id(b->server->cluster)) {
+        note_asked(b, to->id, s->agent_id, now_ms);
+    }
     nl_session_post(
         s, &(struct nl_session_event){.kind = NL_SESSION_EV_MOVE, .text = node->grpc_address});
 }
@@ -175,6 +219,23 @@ static void ask(struct nl_balance *b, const struct nl_state *state, uint64_t now
     }
 }
 
+// An upgrade of agents before that of the last node: they come once more, so that the state has all
+// that they say of themselves.
+static void ask_unsaid(struct nl_balance *b, const struct nl_state *state, uint64_t now_ms) {
+    struct nl_session *s = nl_sessions_first(b->server->sessions);
+    unsigned left = ASKED_PER_TICK;
+    if (b->n_nodes < 2 || nl_cluster_rules(b->server->cluster, NULL) < NL_STATE_RULES_HOSTS) {
+        return;
+    }
+    for (; s != NULL && left > 0; s = s->all_next) {
+        if (now_ms >= s->moves_until_ms && nl_session_core_movable(s->core) &&
+            nl_session_core_unsaid(s->core, nl_state_agent(state, s->agent_id))) {
+            ask_one(b, state, s, now_ms);
+            left--;
+        }
+    }
+}
+
 // ---- time ------------------------------------------------------------------
 
 static void on_timer(uv_timer_t *timer) {
@@ -185,6 +246,7 @@ static void on_timer(uv_timer_t *timer) {
     if (find_places(b, state)) {
         wait_for_calm(b);
     }
+    look(b, state, now_ms);
     if (b->server->settings->rebalance_after_ms == 0 || now_ms < b->settled_at_ms ||
         !nl_node_life_takes_agents(b->server->life, &why)) {
         b->counting = false;
@@ -194,6 +256,7 @@ static void on_timer(uv_timer_t *timer) {
     } else if (b->counting) {
         count(b, state, now_ms);
     } else if (now_ms >= b->count_at_ms) {
+        ask_unsaid(b, state, now_ms);
         begin_count(b, now_ms);
     }
 }

@@ -6,6 +6,7 @@
 #ifndef NODELINK_SERVER_NODE_BALANCE_CORE_H
 #define NODELINK_SERVER_NODE_BALANCE_CORE_H
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -21,5 +22,20 @@ uint64_t nl_balance_surplus(const struct nl_balance_node *nodes, size_t n, uint6
 void nl_balance_depart(struct nl_balance_node *nodes, size_t n, uint64_t own);
 // The node that lacks most; the agent that goes there is counted. `n` > 0.
 const struct nl_balance_node *nl_balance_place(struct nl_balance_node *nodes, size_t n);
+
+// What became of agents that were asked to go to a node, one at a time. It may take none
+// (agents-max), or be out of their reach (a firewall): agents of earlier versions go to a third
+// node then, which would ask the next one, for ever.
+struct nl_balance_way {
+    uint64_t look_at_ms;  // whether the one that was asked is there; 0: none was
+    unsigned missed;      // in a row
+    uint64_t closed_until_ms;
+};
+
+bool nl_balance_way_open(const struct nl_balance_way *way, uint64_t now_ms);
+// true: it is this one that will be looked for.
+bool nl_balance_way_asked(struct nl_balance_way *way, uint64_t look_at_ms);
+// true: nobody gets there, and none is to be asked for the next ten minutes.
+bool nl_balance_way_seen(struct nl_balance_way *way, uint64_t now_ms, bool arrived);
 
 #endif

@@ -8,7 +8,7 @@
 #include "common/proto/messages.h"
 
 // A pruned task costs every node a few microseconds of its loop, and all of a command's go at once.
-enum { AGAIN_MS = 1000, PRUNE_MAX = 250 };
+enum { AGAIN_MS = 1000, PRUNE_MAX = 250, PART_OF_FAILED = 10 };
 
 enum kind { AGENT_UNREACHABLE, AGENT_LOST, TASK_WAITED, TASK_DEADLINE, TASK_SILENT };
 
@@ -303,20 +303,19 @@ bool nl_housekeeper_prune(const struct nl_state *state, uint64_t wall_ms,
                           const struct nl_retention *keep, Nodelink__V1__TaskPrune *ret) {
     struct nl_state_counts counts;
     nl_state_counts(state, &counts);
-    uint64_t oldest = nl_state_oldest_finished_ms(state);
     uint64_t before = wall_ms > keep->time_ms ? wall_ms - keep->time_ms : 0;
     bool trims = keep->specs_bytes_max > 0 && counts.specs_bytes > keep->specs_bytes_max &&
                  counts.specs_large > 0;
     uint64_t oldest_run = nl_state_oldest_run_ms(state);
     bool runs = oldest_run != 0 && oldest_run < before;
-    if (!trims && !runs && counts.tasks_terminal <= keep->count &&
-        (oldest == 0 || oldest >= before)) {
-        return false;
-    }
     nodelink__v1__task_prune__init(ret);
     ret->finished_before_ms = before;
     ret->keep_max = keep->count;
     ret->specs_bytes_max = keep->specs_bytes_max;
     ret->limit = PRUNE_MAX;
-    return true;
+    if (keep->failed_time_ms > keep->time_ms) {
+        ret->failed_keep_max = keep->count / PART_OF_FAILED;
+        ret->failed_before_ms = wall_ms > keep->failed_time_ms ? wall_ms - keep->failed_time_ms : 0;
+    }
+    return trims || runs || nl_state_prunes(state, ret) != NULL;
 }

@@ -54,6 +54,9 @@ size_t nl_housekeeper_count(const struct nl_housekeeper *hk);
 struct nl_retention {
     uint64_t time_ms, count;
     uint64_t specs_bytes_max;  // of all tasks; 0: no bound, for a node knows none
+    // Of those that failed or timed out a tenth of `count` stay so long, beyond the others. 0: a
+    // node knows nothing of that.
+    uint64_t failed_time_ms;
 };
 // Which ended tasks are to go or to be trimmed: fills *ret and returns true if there are any.
 // wall_ms: for ages.

@@ -3,12 +3,14 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <time.h>
 
 #include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/base/log.h"
 #include "common/proto/messages.h"
+#include "server/base/saved_job.h"
 #include "server/node/schedule_times.h"
 
 enum {
@@ -17,14 +19,16 @@ enum {
     TURN_MS = 5,  // of the loop's time, for schedules that are due together
     LINES = 20,
     LINES_PERIOD_MS = 1000,
+    WAITED_MS = 60000,  // before this leader saw that there is no room
 };
 
 struct nl_runs {
     struct nl_server *server;
     uv_timer_t timer;
     struct nl_defer_item again;
+    uint64_t no_room_since_ms;  // by the cluster's clock: schedules wait for that; 0: none does
     uint32_t in_flight;
-    bool leads, stopped;
+    bool leads, stopped, waits;  // waits: one does, as of this look
 };
 
 #define CONTAINER(ptr, type, member) ((type *)(void *)((char *)(ptr)-offsetof(type, member)))
@@ -66,6 +70,61 @@ static void go_on(struct nl_runs *runs, uint64_t now_ms) {
 
 // ---- schedules ---------------------------------------------------------------
 
+// The command of a saved job as it is now; *ret is owned, NULL: it has none. NL_EINVAL, NL_ENOMEM.
+static int job_now(const struct nl_state *state, const Nodelink__V1__TaskSpec *spec,
+                   Nodelink__V1__TaskSpec **ret, char *error, size_t error_size) {
+    const Nodelink__V1__JobSet *job = nl_state_job(state, spec->job);
+    char why[NL_SAVED_JOB_WHY] = "";
+    *ret = NULL;
+    if (spec->job[0] == '\0') {
+        return NL_OK;
+    }
+    Nodelink__V1__TaskSpec asked = nl_saved_job_asked(spec);
+    int rv = job != NULL ? nl_saved_job_fill(job, &asked, ret, why) : NL_EINVAL;
+    if (job == NULL) {
+        snprintf(error, error_size, "there is no job %s any more", spec->job);
+    } else if (rv == NL_EINVAL) {
+        snprintf(error, error_size, "%s", why);
+    } else if (rv == NL_OK) {
+        (*ret)->submitted_by = strdup(spec->submitted_by);
+        (*ret)->submitted_as = strdup(spec->submitted_as);
+    }
+    return rv;
+}
+
+// Each task keeps its request until it has ended. NL_EFULL: not now; NL_EINVAL: never.
+static int room_for(const struct nl_server *server, const Nodelink__V1__TaskSpec *spec,
+                    size_t n_agents, char *error, size_t error_size) {
+    struct nl_state_counts counts;
+    uint64_t max = server->settings->specs_max;
+    uint64_t bytes = n_agents * protobuf_c_message_get_packed_size(&spec->base);
+    nl_state_counts(nl_cluster_state(server->cluster), &counts);
+    if (counts.specs_active_bytes + bytes <= max) {
+        return NL_OK;
+    }
+    snprintf(error, error_size,
+             "its requests take %" PRIu64 " bytes, those of unfinished tasks %" PRIu64
+             " of at most %" PRIu64 " (specs-max)",
+             bytes, counts.specs_active_bytes, max);
+    return bytes > max ? NL_EINVAL : NL_EFULL;
+}
+
+void nl_runs_command_close(Nodelink__V1__ScheduleFire *m) {
+    free(m->agents);
+    if (m->spec != NULL) {
+        protobuf_c_message_free_unpacked(&m->spec->base, NULL);
+    }
+}
+
+// A time that has been waiting for room was not missed.
+static uint64_t judged_at(const struct nl_server *server,
+                          const Nodelink__V1__ScheduleRecord *record, uint64_t now_ms) {
+    uint64_t since_ms = server->runs->no_room_since_ms;
+    return since_ms != 0 && record->next_ms <= now_ms && since_ms < record->next_ms + WAITED_MS
+               ? record->next_ms
+               : now_ms;
+}
+
 int nl_runs_command(struct nl_server *server, const Nodelink__V1__ScheduleRecord *record,
                     const char *run_id, Nodelink__V1__ScheduleFire *m, char *error,
                     size_t error_size) {
@@ -73,14 +132,30 @@ int nl_runs_command(struct nl_server *server, const Nodelink__V1__ScheduleRecord
     uint64_t now_ms = nl_cluster_wall_ms(server->cluster);
     struct nl_due due = {0};
     nodelink__v1__schedule_fire__init(m);
-    int rv = run_id == NULL ? nl_schedule_judge(record, now_ms, &due, error, error_size) : NL_OK;
+    int rv = run_id == NULL ? nl_schedule_judge(record, judged_at(server, record, now_ms), &due,
+                                                error, error_size)
+                            : NL_OK;
     if (rv == NL_OK && due.reason == NULL) {
-        rv = nl_schedule_agents(state, record->schedule, &m->agents, &m->n_agents, error,
-                                error_size);
-        due.reason = m->n_agents == 0 ? "no agent matches, or none that its owner may use" : NULL;
+        rv = job_now(state, record->schedule->plan->spec, &m->spec, error, error_size);
+        rv = rv == NL_OK ? nl_schedule_agents(state, record->schedule, &m->agents, &m->n_agents,
+                                              error, error_size)
+                         : rv;
+        // Asked for again it stores nothing.
+        bool begun = run_id != NULL && nl_state_run(state, run_id) != NULL;
+        rv = rv == NL_OK && !begun
+                 ? room_for(server, m->spec != NULL ? m->spec : record->schedule->plan->spec,
+                            m->n_agents, error, error_size)
+                 : rv;
+        due.reason = rv == NL_EINVAL && run_id == NULL ? error
+                     : m->n_agents == 0 ? "no agent matches, or none that its owner may use"
+                     : !nl_schedule_check_ok(state, record->schedule)
+                         ? "its owner may not run its check any more"
+                         : NULL;
+        // A group or a job that is gone leaves this time out, and the schedule goes on.
+        rv = due.reason == error ? NL_OK : rv;
     }
     if (rv != NL_OK) {
-        free(m->agents);
+        nl_runs_command_close(m);
         return rv;
     }
     m->name = record->name;
@@ -108,9 +183,11 @@ static void fire(struct nl_runs *runs, const Nodelink__V1__ScheduleRecord *recor
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
     char error[512] = "", id[NL_STATE_ID_MAX];
     int rv = nl_runs_command(runs->server, record, NULL, &m, error, sizeof error);
-    if (rv == NL_EINVAL) {
+    runs->waits = runs->waits || rv == NL_EFULL;
+    if (rv == NL_EINVAL || rv == NL_EFULL) {
         nl_log_limited(&limit, nl_clock_mono_ms(), LINES, LINES_PERIOD_MS, NL_LOG_ERROR, "runs",
-                       "a schedule can't fire", "schedule", record->name, "why", error, NULL);
+                       rv == NL_EFULL ? "a schedule waits for room" : "a schedule can't fire",
+                       "schedule", record->name, "why", error, NULL);
     }
     if (rv != NL_OK) {
         return;
@@ -121,7 +198,7 @@ static void fire(struct nl_runs *runs, const Nodelink__V1__ScheduleRecord *recor
     command.schedule_fire = &m;
     rv = nl_cluster_propose(runs->server->cluster, &command, 0, on_proposed, runs);
     runs->in_flight += rv == NL_OK;
-    free(m.agents);
+    nl_runs_command_close(&m);
 }
 
 // Those that can't fire stay due, and must not keep the others.
@@ -129,11 +206,15 @@ static void fire_all(struct nl_runs *runs, uint64_t now_ms) {
     const struct nl_state *state = nl_cluster_state(runs->server->cluster);
     const Nodelink__V1__ScheduleRecord *record = nl_state_schedule_next(state, NULL);
     uint64_t begun = nl_clock_mono_ms();
+    runs->waits = false;
     while (record != NULL && !record->paused && record->next_ms != 0 && record->next_ms <= now_ms &&
            runs->in_flight < IN_FLIGHT_MAX && nl_clock_mono_ms() - begun < TURN_MS) {
         fire(runs, record);
         record = nl_state_schedule_next(state, record);
     }
+    runs->no_room_since_ms = !runs->waits                  ? 0
+                             : runs->no_room_since_ms == 0 ? now_ms
+                                                           : runs->no_room_since_ms;
 }
 
 // ---- time and changes --------------------------------------------------------

@@ -17,9 +17,11 @@ void nl_runs_on_effect(struct nl_runs *runs, const struct nl_effect *effect);
 void nl_runs_on_role(struct nl_runs *runs, enum nl_cluster_role role);
 
 // The command for a run of the schedule: for the time that has come, or, with `run_id`, now. Points
-// into the state; m->agents is owned. NL_EINVAL: error says why not; NL_ENOMEM.
+// into the state and to `error`; to be closed after NL_OK. NL_EINVAL, NL_EFULL (there may be room
+// soon): error says why not; NL_ENOMEM.
 int nl_runs_command(struct nl_server *server, const Nodelink__V1__ScheduleRecord *record,
                     const char *run_id, Nodelink__V1__ScheduleFire *m, char *error,
                     size_t error_size);
+void nl_runs_command_close(Nodelink__V1__ScheduleFire *m);
 
 #endif

@@ -5,9 +5,9 @@
 #include <string.h>
 
 #include "common/base/err.h"
-#include "common/choose/choose.h"
 #include "server/base/access.h"
 #include "server/base/cron.h"
+#include "server/base/selection.h"
 #include "server/base/zone.h"
 
 // A time that nobody saw to for so long was missed: no node led, or none had a quorum.
@@ -16,8 +16,12 @@ enum { LATE_MS = 60000 };
 int nl_schedule_next(const Nodelink__V1__Schedule *schedule, uint64_t after_ms, uint64_t *ret,
                      char *error, size_t error_size) {
     struct nl_cron cron;
+    if (schedule->at_ms != 0) {
+        *ret = schedule->at_ms > after_ms ? schedule->at_ms : 0;
+        return NL_OK;
+    }
     if (schedule->cron[0] == '\0') {
-        *ret = after_ms + schedule->every_ms;
+        *ret = schedule->every_ms < UINT64_MAX - after_ms ? after_ms + schedule->every_ms : 0;
         return NL_OK;
     }
     int rv = nl_cron_parse(schedule->cron, &cron, error, error_size);
@@ -53,6 +57,10 @@ int nl_schedule_judge(const Nodelink__V1__ScheduleRecord *record, uint64_t now_m
     ret->reason = late && schedule->missed == NODELINK__V1__SCHEDULE__MISSED__SKIP
                       ? "the cluster was not there at that time"
                       : NULL;
+    if (schedule->at_ms != 0) {
+        ret->next_ms = 0;
+        return NL_OK;
+    }
     if (schedule->cron[0] == '\0') {
         ret->next_ms = next_of_interval(record, after);
         return NL_OK;
@@ -62,10 +70,6 @@ int nl_schedule_judge(const Nodelink__V1__ScheduleRecord *record, uint64_t now_m
 
 // ---- whom it is for ----------------------------------------------------------
 
-static int by_order(const void *a, const void *b) {
-    return nl_choose_order(*(char *const *)a, *(char *const *)b);
-}
-
 static struct nl_who owner_of(const Nodelink__V1__Schedule *schedule) {
     const char *user = schedule->plan->spec->submitted_by;
     struct nl_who who = {.kind = user[0] != '\0' ? NL_WHO_USER : NL_WHO_SETTINGS};
@@ -73,32 +77,32 @@ static struct nl_who owner_of(const Nodelink__V1__Schedule *schedule) {
     return who;
 }
 
-static int add(char ***list, size_t *n, char *id) {
-    if ((*n & (*n - 1)) == 0) {
-        char **more = realloc(*list, (*n == 0 ? 1 : 2 * *n) * sizeof *more);
-        if (more == NULL) {
-            return NL_ENOMEM;
-        }
-        *list = more;
+bool nl_schedule_check_ok(const struct nl_state *state, const Nodelink__V1__Schedule *schedule) {
+    const Nodelink__V1__TaskSpec *check = schedule->plan->check;
+    const struct nl_who who = owner_of(schedule);
+    if (check == NULL) {
+        return true;
     }
-    (*list)[(*n)++] = id;
-    return NL_OK;
+    const struct nl_wish wish = {
+        .verb = nl_access_verb(check), .agent = check->agent_id, .spec = check};
+    return nl_access_allows(state, &who, &wish, NULL, NULL);
 }
 
+// `of_job`: on which its saved job may run; NULL: on all.
 static int collect(const struct nl_state *state, const Nodelink__V1__Schedule *schedule,
-                   struct nl_choose *choose, char ***ret, size_t *ret_n) {
+                   struct nl_choose *choose, struct nl_choose *of_job, char ***ret, size_t *ret_n) {
     const Nodelink__V1__TaskSpec *spec = schedule->plan->spec;
     const struct nl_who who = owner_of(schedule);
     const struct nl_agent *agent = NULL;
     int rv = NL_OK;
     while (rv == NL_OK &&
            (agent = nl_state_agent_next(state, agent != NULL ? agent->id : NULL)) != NULL) {
-        struct nl_choose_agent asked = {.id = agent->id, .retired = agent->tokens == 0};
         const struct nl_wish wish = {
             .verb = nl_access_verb(spec), .agent = agent->id, .spec = spec};
-        asked.labels = nl_agent_labels(agent, &asked.n_labels);
-        if (nl_choose_takes(choose, &asked) && nl_access_allows(state, &who, &wish, NULL, NULL)) {
-            rv = add(ret, ret_n, agent->id);
+        if (nl_selection_takes(choose, agent) &&
+            (of_job == NULL || nl_selection_takes(of_job, agent)) &&
+            nl_access_allows(state, &who, &wish, NULL, NULL)) {
+            rv = nl_selection_add(ret, ret_n, agent->id);
         }
     }
     return rv;
@@ -106,22 +110,19 @@ static int collect(const struct nl_state *state, const Nodelink__V1__Schedule *s
 
 int nl_schedule_agents(const struct nl_state *state, const Nodelink__V1__Schedule *schedule,
                        char ***ret, size_t *ret_n, char *error, size_t error_size) {
-    struct nl_choose_error why;
-    struct nl_choose *choose = nl_choose_new();
+    const Nodelink__V1__JobSet *job = nl_state_job(state, schedule->plan->spec->job);
+    struct nl_choose *choose = NULL, *of_job = NULL;
     *ret = NULL;
     *ret_n = 0;
-    int rv = choose == NULL ? NL_ENOMEM : nl_choose_add(choose, schedule->selection, &why);
-    if (rv == NL_EINVAL) {
-        snprintf(error, error_size, "agents '%.200s', character %zu: %s", schedule->selection,
-                 why.at + 1, why.text);
-    } else if (rv == NL_OK && !nl_choose_adds(choose)) {
-        snprintf(error, error_size, "agents '%.200s': nothing in it adds any", schedule->selection);
-        rv = NL_EINVAL;
+    int rv = nl_selection_read(state, schedule->selection, &choose, error, error_size);
+    if (rv == NL_OK && job != NULL && job->selection[0] != '\0') {
+        rv = nl_selection_read(state, job->selection, &of_job, error, error_size);
     }
-    rv = rv == NL_OK ? collect(state, schedule, choose, ret, ret_n) : rv;
+    rv = rv == NL_OK ? collect(state, schedule, choose, of_job, ret, ret_n) : rv;
     nl_choose_free(choose);
-    if (rv == NL_OK && *ret_n > 0) {
-        qsort(*ret, *ret_n, sizeof **ret, by_order);
+    nl_choose_free(of_job);
+    if (rv == NL_OK) {
+        nl_selection_sort(*ret, *ret_n);
     }
     return rv;
 }

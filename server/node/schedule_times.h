@@ -24,4 +24,7 @@ int nl_schedule_judge(const Nodelink__V1__ScheduleRecord *record, uint64_t now_m
 int nl_schedule_agents(const struct nl_state *state, const Nodelink__V1__Schedule *schedule,
                        char ***ret, size_t *ret_n, char *error, size_t error_size);
 
+// Whether who has set it may have its check done.
+bool nl_schedule_check_ok(const struct nl_state *state, const Nodelink__V1__Schedule *schedule);
+
 #endif

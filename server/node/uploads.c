@@ -16,7 +16,7 @@
 #include "common/base/err.h"
 #include "server/node/uploads_own.h"
 
-enum { AT_ONCE = 2, KEEP_MS = 10 * 60 * 1000, SWEEP_MS = 5000, RANDOM_LEN = 13 };
+enum { AT_ONCE = 2, KEEP_MS = 10 * 60 * 1000, SWEEP_MS = 5000 };
 
 #define FREE_MIN ((uint64_t)256 << 20)  // that a node needs to lead, and room for its log
 
@@ -84,33 +84,6 @@ uint64_t nl_upload_sum(const struct nl_upload *u) {
     return XXH3_64bits_digest(u->sum);
 }
 
-// ---- ids: NODE.RANDOM, or NODE.KEY.RANDOM ----------------------------------
-
-static void name_it(const struct nl_uploads *uploads, const char *key,
-                    char out[NL_UPLOAD_ID_SIZE]) {
-    char random[27];
-    nl_random_id(random);
-    int at =
-        snprintf(out, NL_UPLOAD_ID_SIZE, "%" PRIu64 ".", nl_cluster_id(uploads->server->cluster));
-    if (key != NULL) {
-        random[RANDOM_LEN] = '\0';
-        snprintf(out + at, NL_UPLOAD_ID_SIZE - (size_t)at, "%s.%s", key, random);
-    } else {
-        snprintf(out + at, NL_UPLOAD_ID_SIZE - (size_t)at, "%s", random);
-    }
-}
-
-// NULL: it has none.
-static const char *key_of(const struct nl_upload *u) {
-    const char *rest = strchr(u->id, '.');
-    return rest != NULL && strlen(rest + 1) == NL_UPLOAD_KEY_LEN + 1 + RANDOM_LEN ? rest + 1 : NULL;
-}
-
-static bool has_key(const struct nl_upload *u, const char *key) {
-    const char *own = key_of(u);
-    return own != NULL && strncmp(own, key, NL_UPLOAD_KEY_LEN) == 0;
-}
-
 // ---- a file without a name -------------------------------------------------
 
 static int open_unnamed(const char *dir) {
@@ -158,7 +131,7 @@ static void drop(struct nl_upload *u) {
 
 // Somebody may go on with it.
 static bool is_left(const struct nl_upload *u) {
-    return !u->finished && !u->broken && u->size > 0 && key_of(u) != NULL;
+    return !u->finished && !u->broken && u->size > 0 && nl_upload_id_key(u->id) != NULL;
 }
 
 static void drop_if_useless(struct nl_upload *u) {
@@ -344,10 +317,10 @@ static struct nl_upload *take(struct nl_upload *u) {
     return u;
 }
 
-int nl_upload_begin(struct nl_uploads *uploads, const char *key, struct nl_upload **ret,
-                    char *error, size_t size) {
+int nl_upload_begin(struct nl_uploads *uploads, const char *user, const char *key,
+                    struct nl_upload **ret, char *error, size_t size) {
     char id[NL_UPLOAD_ID_SIZE];
-    name_it(uploads, key, id);
+    nl_upload_id_make(nl_cluster_id(uploads->server->cluster), user, key, id);
     struct nl_upload *u = nl_upload_make(uploads, id, error, size);
     if (u == NULL) {
         return NL_EIO;
@@ -356,23 +329,28 @@ int nl_upload_begin(struct nl_uploads *uploads, const char *key, struct nl_uploa
     return NL_OK;
 }
 
+static bool has_key(const char *id, const char *key) {
+    const char *own = nl_upload_id_key(id);
+    return own != NULL && strncmp(own, key, NL_UPLOAD_KEY_LEN) == 0;
+}
+
 // By its key only one that nobody is at, or that is whole: the same copy may go on beside this one.
-static struct nl_upload *find_left(const struct nl_uploads *uploads, const char *key,
-                                   const char *id) {
+static struct nl_upload *find_left(const struct nl_uploads *uploads, const char *user,
+                                   const char *key, const char *id) {
     struct nl_upload *u, *found = NULL;
     DL_FOREACH (uploads->all, u) {
         bool unused = u->refs == 0 || u->finished || (u->original && !u->has_writer);
         bool named = *id != '\0' ? strcmp(u->id, id) == 0 : unused;
-        if (named && !u->broken && has_key(u, key)) {
+        if (named && !u->broken && has_key(u->id, key) && nl_upload_is_of(u->id, user)) {
             found = u;
         }
     }
     return found;
 }
 
-int nl_upload_take_over(struct nl_uploads *uploads, const char *key, const char *id,
-                        struct nl_upload **ret) {
-    struct nl_upload *u = find_left(uploads, key, id);
+int nl_upload_take_over(struct nl_uploads *uploads, const char *user, const char *key,
+                        const char *id, struct nl_upload **ret) {
+    struct nl_upload *u = find_left(uploads, user, key, id);
     if (u == NULL) {
         return NL_ENOTFOUND;
     }
@@ -390,7 +368,7 @@ int nl_upload_take_over(struct nl_uploads *uploads, const char *key, const char 
     }
     // The node that it came from may have more of it, under the old id, and never get the rest.
     if (strtoull(u->id, NULL, 10) != nl_cluster_id(uploads->server->cluster)) {
-        name_it(uploads, key, u->id);
+        nl_upload_id_make(nl_cluster_id(uploads->server->cluster), user, key, u->id);
     }
     *ret = take(u);
     return NL_OK;
@@ -434,7 +412,7 @@ void nl_upload_unref(struct nl_upload *u) {
         return;
     }
     u->writing = u->has_writer = false;
-    if (!u->finished && key_of(u) == NULL) {
+    if (!u->finished && nl_upload_id_key(u->id) == NULL) {
         nl_upload_break(u, "its client went away before all of it had come");
     }
     release(u);

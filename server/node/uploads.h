@@ -30,15 +30,19 @@ void nl_uploads_close(struct nl_uploads *uploads);
 // nl_upload_error().
 typedef void (*nl_upload_written)(void *user, int rv);
 
-// A new one, with a reference for the caller. NL_ENOMEM, or NL_EIO with a sentence. With a key
-// (NL_UPLOAD_KEY_LEN; or NULL) it stays for some minutes if its writer goes before all was written.
-int nl_upload_begin(struct nl_uploads *uploads, const char *key, struct nl_upload **ret,
-                    char *error, size_t size);
+// A new one of this user ("": of the settings), with a reference for the caller. NL_ENOMEM, or
+// NL_EIO with a sentence. With a key (NL_UPLOAD_KEY_LEN; or NULL) it stays for some minutes if its
+// writer goes before all was written.
+int nl_upload_begin(struct nl_uploads *uploads, const char *user, const char *key,
+                    struct nl_upload **ret, char *error, size_t size);
+// Records of tasks show the ids, so an id alone gives nobody what was uploaded: whose it is, it
+// says itself.
+bool nl_upload_is_of(const char *id, const char *user);
 // Goes on with one that has lost its writer, or whose other copy has: the one that was called `id`,
 // or if that is "" the last one with this key. Its id may change. If it is whole nothing may be
 // written. NL_ENOTFOUND; NL_EBUSY: soon.
-int nl_upload_take_over(struct nl_uploads *uploads, const char *key, const char *id,
-                        struct nl_upload **ret);
+int nl_upload_take_over(struct nl_uploads *uploads, const char *user, const char *key,
+                        const char *id, struct nl_upload **ret);
 bool nl_upload_is_finished(const struct nl_upload *upload);
 uint64_t nl_upload_sum(const struct nl_upload *upload);  // XXH3 of what is there
 // One write at a time, of at most NL_UPLOAD_PIECE_MAX; `done` comes later, never from inside. Else

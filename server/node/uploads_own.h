@@ -35,6 +35,11 @@ void nl_upload_break(struct nl_upload *upload, const char *why);
 struct nl_server *nl_uploads_server(const struct nl_uploads *uploads);
 bool nl_uploads_stopping(const struct nl_uploads *uploads);
 
+// A new id; `key` or NULL (upload_id.c).
+void nl_upload_id_make(uint64_t node, const char *user, const char *key,
+                       char out[NL_UPLOAD_ID_SIZE]);
+const char *nl_upload_id_key(const char *id);  // where it begins; NULL: it has none
+
 // Begins to copy it from the nodes that may have it: into upload->fetch. NL_ENOMEM.
 int nl_upload_fetch_start(struct nl_upload *upload);
 void nl_upload_fetch_stop(struct nl_upload *upload);  // also when there is none

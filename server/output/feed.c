@@ -11,6 +11,7 @@
 #include "common/base/err.h"
 #include "common/base/json_text.h"
 #include "common/base/text.h"
+#include "common/proto/gap.h"
 #include "common/proto/messages.h"
 
 #define CONTAINER(ptr, type, member) ((type *)(void *)((char *)(ptr)-offsetof(type, member)))
@@ -36,6 +37,7 @@ struct nl_feed {
     bool doomed;
     uint32_t attempt;
     uint64_t base[2], next[2];  // what is kept, and where it goes on
+    bool rest_told[2];          // that the rest of the attempt is gone
     struct kept *head, **tail;
     size_t kept_bytes;
     struct nl_feed_reader *readers;
@@ -139,10 +141,11 @@ static struct kept *keep(struct nl_feed *feed, const struct nl_feed_piece *piece
 static int give(struct nl_feed_reader *reader, const struct nl_feed_piece *piece) {
     struct nl_output_place *at = reader->at;
     uint64_t have = at->attempt == piece->attempt ? at->offset[piece->stream] : 0;
-    if (piece->attempt < at->attempt || piece->offset + piece->len <= have) {
+    bool is_rest = piece->data == NULL && piece->len == 0;
+    if (piece->attempt < at->attempt || (!is_rest && piece->offset + piece->len <= have)) {
         return NL_OK;
     }
-    if (piece->offset >= have) {
+    if (is_rest || piece->offset >= have) {
         return reader->on_piece(reader, piece);
     }
     struct nl_feed_piece rest = *piece;
@@ -259,6 +262,7 @@ static int take_bytes(struct nl_feed *feed, unsigned stream, uint64_t offset,
 static int take_gap(struct nl_feed *feed, const Nodelink__V1__WatchGap *gap) {
     const uint64_t from[2] = {gap->stdout_from, gap->stderr_from};
     const uint64_t to[2] = {gap->stdout_to, gap->stderr_to};
+    bool is_rest = nl_gap_is_rest(gap);
     drop_all(feed);
     for (unsigned s = 0; s < 2; s++) {
         struct nl_feed_piece piece = {.attempt = feed->attempt,
@@ -266,10 +270,12 @@ static int take_gap(struct nl_feed *feed, const Nodelink__V1__WatchGap *gap) {
                                       .offset = from[s],
                                       .len = to[s] - from[s],
                                       .why = gap->reason};
-        int rv = to[s] > from[s] ? spread(feed, &piece) : NL_OK;
+        bool due = is_rest ? !feed->rest_told[s] : to[s] > from[s];
+        int rv = due ? spread(feed, &piece) : NL_OK;
         if (rv != NL_OK) {
             return rv;
         }
+        feed->rest_told[s] = is_rest;
         if (to[s] > from[s]) {
             feed->base[s] = feed->next[s] = to[s];
         }
@@ -298,6 +304,7 @@ static void set_attempt(struct nl_feed *feed, uint32_t attempt) {
         feed->attempt = attempt;
         memset(feed->base, 0, sizeof feed->base);
         memset(feed->next, 0, sizeof feed->next);
+        memset(feed->rest_told, 0, sizeof feed->rest_told);
     }
 }
 

@@ -26,7 +26,7 @@ struct nl_feed_piece {
     uint32_t attempt;
     unsigned stream;  // 0 stdout, 1 stderr
     uint64_t offset, len;
-    const uint8_t *data;  // NULL: a gap, the bytes are gone
+    const uint8_t *data;  // NULL: a gap, the bytes are gone; with len 0 all that followed
     const char *why;      // of a gap
     // The same as JSON, made once for all who take it whole; NULL: no memory.
     const char *json;

@@ -67,7 +67,9 @@ static void look_at_current(struct nl_watch_core *w, const struct nl_task *task)
     bool begun = w->attempt == task->attempt;
     w->started = begun && task->state != NL_TASK_PENDING && task->state != NL_TASK_DISPATCHED;
     w->terminal = nl_task_is_terminal(task->state);
-    w->never_sent = w->terminal && (!begun || task->dispatched_ms == 0);
+    // Cancelled without a result: its agent knew for sure that it had never begun.
+    bool never_begun = task->state == NL_TASK_CANCELLED && task->result == NULL;
+    w->never_sent = w->terminal && (!begun || task->dispatched_ms == 0 || never_begun);
     look_at_result(w, begun ? task->result : NULL, task->tail);
     look_at_tail(w, begun ? task->tail : NULL);
 }

@@ -79,7 +79,7 @@ void nl_watch_core_advance(struct nl_watch_core *w);
 void nl_watch_core_no_tail(struct nl_watch_core *w);
 // From what was delivered to the tail; what lies between counts as said.
 void nl_watch_core_to_tail(struct nl_watch_core *w, struct nl_watch_gap *ret);
-// The rest that nobody has; where totals are not known it begins and ends at next.
+// The rest that nobody has; where totals are not known it begins and ends at next, in both streams.
 void nl_watch_core_rest(const struct nl_watch_core *w, struct nl_watch_gap *ret);
 // How much output the attempt has made so far; false: nobody said.
 bool nl_watch_core_totals(const struct nl_watch_core *w, uint64_t ret[2]);

@@ -19,7 +19,7 @@
 #include "server/setup/say.h"
 #include "server/setup/setup.h"
 
-enum { SECRET_BYTES = 32 };
+enum { SECRET_BYTES = 32, CA_BYTES_MAX = 1 << 20 };
 
 struct init {
     // Flags.
@@ -33,6 +33,7 @@ struct init {
     char *members;    // as in the settings
     char *addresses;  // as --addr takes them
     struct nl_tls_pair authority;
+    bool goes_on;  // with the CA that is in dir
 };
 
 #define KEY(key, type, field, fallback, help)                                                      \
@@ -139,22 +140,55 @@ static int make_members(struct init *s) {
     return ok ? 0 : fail(1, "no memory");
 }
 
-static int make_ca(struct init *s) {
-    char text[400], name[NL_TLS_NAME_MAX + 1];
+static bool has_file(const struct init *s, const char *name, const char *ending) {
+    char *path = NULL;
+    bool has = asprintf(&path, "%s/%s%s", s->dir, name, ending) < 0 || access(path, F_OK) == 0;
+    free(path);
+    return has;
+}
+
+static int open_ca(struct init *s, const char *cert, const char *key) {
+    char text[400];
     struct nl_tls_files *files = NULL;
-    if (s->ca == NULL) {
-        snprintf(name, sizeof name, "%.50s CA", s->name);
-        const struct nl_tls_order order = {.name = name, .is_ca = true, .days = NL_NODE_CA_DAYS};
-        int rv = nl_tls_make(&order, NULL, &s->authority, text, sizeof text);
-        return rv == NL_OK ? 0 : fail(1, "%s", text);
-    }
-    if (nl_tls_files_open(NULL, s->ca, s->ca_key, &files, text, sizeof text) != NL_OK) {
+    if (nl_tls_files_open(NULL, cert, key, &files, text, sizeof text) != NL_OK) {
         return fail(1, "%s", text);
     }
     struct nl_tls_pem pem = nl_tls_files_pem(files);
     s->authority = (struct nl_tls_pair){.cert = strdup(pem.cert), .key = strdup(pem.key)};
     nl_tls_files_close(files);
     return s->authority.cert != NULL && s->authority.key != NULL ? 0 : fail(1, "no memory");
+}
+
+// Its key may be the only one, and nodes may run with what it has signed.
+static int go_on_with_ca(struct init *s) {
+    char *cert = NULL, *key = NULL;
+    bool ok = asprintf(&cert, "%s/ca.pem", s->dir) >= 0 && asprintf(&key, "%s/ca.key", s->dir) >= 0;
+    int rc = ok ? open_ca(s, cert, key) : fail(1, "no memory");
+    s->goes_on = true;
+    if (rc == 0) {
+        nl_setup_say(
+            "init",
+            "%s has no admin.token: that and the nodes' files are made anew, for the CA in "
+            "%s. A node that was set up with an earlier file doesn't fit them",
+            s->dir, key);
+    }
+    free(cert);
+    free(key);
+    return rc;
+}
+
+static int make_ca(struct init *s) {
+    char text[400], name[NL_TLS_NAME_MAX + 1];
+    if (s->ca != NULL) {
+        return open_ca(s, s->ca, s->ca_key);
+    }
+    if (has_file(s, "ca.key", "")) {
+        return go_on_with_ca(s);
+    }
+    snprintf(name, sizeof name, "%.50s CA", s->name);
+    const struct nl_tls_order order = {.name = name, .is_ca = true, .days = NL_NODE_CA_DAYS};
+    int rv = nl_tls_make(&order, NULL, &s->authority, text, sizeof text);
+    return rv == NL_OK ? 0 : fail(1, "%s", text);
 }
 
 // ---- what is written ---------------------------------------------------------------
@@ -209,11 +243,31 @@ static int write_node(const struct init *s, size_t i) {
     return rc;
 }
 
-static bool is_complete(const struct init *s) {
-    char *last = NULL;
-    bool complete = asprintf(&last, "%s/admin.token", s->dir) < 0 || access(last, F_OK) == 0;
-    free(last);
-    return complete;
+// A run that was cut off leaves no other one than this one has: with a key or a node's file beside
+// it, it is somebody's.
+static bool has_other_ca(const struct init *s) {
+    char *path = NULL, *text = NULL;
+    size_t len;
+    bool other = asprintf(&path, "%s/ca.pem", s->dir) < 0 ||
+                 (nl_fs_read(path, CA_BYTES_MAX, &text, &len) == NL_OK &&
+                  strcmp(text, s->authority.cert) != 0);
+    free(text);
+    free(path);
+    return other && (has_file(s, "ca.key", "") || has_file(s, s->nodes.items[0], ".node"));
+}
+
+static int write_ca(const struct init *s) {
+    if (s->goes_on) {
+        return 0;
+    }
+    if (has_other_ca(s)) {
+        return fail(1,
+                    "%s/ca.pem is of another CA, and stays as it is. If its ca.key was moved away, "
+                    "bring it back; for another cluster, name another --dir",
+                    s->dir);
+    }
+    int rc = write_text(s, "ca.pem", s->authority.cert, 0644);
+    return rc == 0 && s->ca == NULL ? write_text(s, "ca.key", s->authority.key, 0600) : rc;
 }
 
 // The token last: with it the files are complete, and may be in use.
@@ -222,10 +276,7 @@ static int write_all(const struct init *s) {
     if (rv != NL_OK) {
         return fail(1, "%s: can't be made: %s", s->dir, nl_strerror(rv));
     }
-    int rc = write_text(s, "ca.pem", s->authority.cert, 0644);
-    if (rc == 0 && s->ca == NULL) {
-        rc = write_text(s, "ca.key", s->authority.key, 0600);
-    }
+    int rc = write_ca(s);
     for (size_t i = 0; rc == 0 && i < s->nodes.count; i++) {
         rc = write_node(s, i);
     }
@@ -365,7 +416,7 @@ int nl_setup_init(int argc, char **argv) {
                            : check(&s);
     rc = rc == 0 ? make_members(&s) : rc;
     if (rc == 0) {
-        rc = is_complete(&s) ? finish(&s) : make_cluster(&s);
+        rc = has_file(&s, "admin.token", "") ? finish(&s) : make_cluster(&s);
     }
     close_all(&s);
     return rc;

@@ -6,7 +6,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -20,6 +19,7 @@
 #include "common/proto/names.h"
 #include "common/rpc/ask.h"
 #include "server/base/settings.h"
+#include "server/setup/owner.h"
 #include "server/setup/say.h"
 #include "server/setup/setup.h"
 
@@ -115,19 +115,6 @@ static int check_empty(const struct rejoin *r) {
                         "%s still holds data. If the node can't be started with it, empty the "
                         "directory first: mkdir %s.old && mv %s/* %s.old",
                         path, path, path, path);
-}
-
-// Who runs the node owns its directory; where that is gone, too, its secret.
-static int find_user(struct rejoin *r) {
-    struct stat st;
-    const char *dir = r->settings.data_dir, *secret = r->settings.cluster_secret_file;
-    r->uid = geteuid();
-    r->gid = getegid();
-    if (r->uid == 0 && ((stat(dir, &st) == 0 && st.st_uid != 0) || stat(secret, &st) == 0)) {
-        r->uid = st.st_uid;
-        r->gid = st.st_gid;
-    }
-    return 0;
 }
 
 // ---- the others ----------------------------------------------------------------------
@@ -310,7 +297,7 @@ int nl_setup_rejoin(int argc, char **argv) {
     int rc = load(&r, argc, argv);
     rc = rc == 0 ? check_empty(&r) : rc;
     rc = rc == 0 ? read_secret(&r) : rc;
-    rc = rc == 0 ? find_user(&r) : rc;
+    nl_setup_find_owner(&r.settings, &r.uid, &r.gid);
     rc = rc == 0 ? come_back(&r) : rc;
     if (r.secret != NULL) {
         explicit_bzero(r.secret, strlen(r.secret));

@@ -22,11 +22,13 @@
 
 #define MAGIC "nodelink-backup 1\n"
 #define BYTES_MAX ((size_t)64 << 30)
+enum { MEMBERS_MAX = 16 };  // that a cluster opens with
 
 #define fail(...) nl_setup_fail("restore", __VA_ARGS__)
 
 struct restore {
     const char *path, *incarnation, *config;  // config: the settings' file, or NULL
+    const char *members;                      // whose: "settings", "backup"; NULL: not said
     bool rejoins;
     char *file;  // owned: all of it
     size_t len;
@@ -48,6 +50,9 @@ static int help(void) {
         "With --rejoin the cluster goes on as it is. The backup has to be one that was made after\n"
         "this node was gone. `nodelinkd rejoin` does the same without a backup.\n\n"
         "  --incarnation ID   as the first node's restore has printed it\n"
+        "  --members-of backup|settings\n"
+        "                     the cluster's members, where the two differ: those that it had\n"
+        "                     then, or those that the settings name\n"
         "  --rejoin           take this node's place in the running cluster again\n");
     return 0;
 }
@@ -63,6 +68,8 @@ static int take_flags(struct restore *r, int argc, char **argv, int *ret_argc, c
             r->rejoins = true;
         } else if (strcmp(argv[i], "--incarnation") == 0 && i + 1 < argc) {
             r->incarnation = argv[++i];
+        } else if (strcmp(argv[i], "--members-of") == 0 && i + 1 < argc) {
+            r->members = argv[++i];
         } else if (argv[i][0] != '-' && r->path == NULL) {
             r->path = argv[i];
         } else {
@@ -75,6 +82,10 @@ static int take_flags(struct restore *r, int argc, char **argv, int *ret_argc, c
     *ret_argc = n;
     if (r->path == NULL) {
         return fail(2, "name the backup: nodelinkd restore FILE (see --help)");
+    }
+    if (r->members != NULL && (r->rejoins || (strcmp(r->members, "backup") != 0 &&
+                                              strcmp(r->members, "settings") != 0))) {
+        return fail(2, "--members-of: backup or settings, for a cluster that begins anew");
     }
     if (r->rejoins && r->incarnation != NULL) {
         return fail(2,
@@ -166,8 +177,92 @@ static int check_members(const struct restore *r) {
                        "backup");
 }
 
+// ---- whose members ---------------------------------------------------------
+
+struct list {
+    struct nl_cluster_member members[MEMBERS_MAX];
+    size_t n;
+};
+
+// Those that had a vote when the backup was made. Earlier versions did not say where they are: then
+// none.
+static struct list voters_of(const struct restore *r) {
+    const json_t *members = json_object_get(r->head, "members");
+    struct list ret = {.n = 0};
+    for (size_t i = 0; i < json_array_size(members) && ret.n < MEMBERS_MAX; i++) {
+        struct nl_cluster_member *m = &ret.members[ret.n];
+        const char *role = "";
+        json_int_t id = 0;
+        int rv = json_unpack(json_array_get(members, i), "{s:I, s:s, s:s, s:s, s:s}", "id", &id,
+                             "name", &m->name, "raft_address", &m->raft_address, "grpc_address",
+                             &m->grpc_address, "role", &role);
+        m->id = (uint64_t)id;
+        ret.n += rv == 0 && strcmp(role, NL_MEMBER_ROLE_VOTER) == 0;
+    }
+    return ret;
+}
+
+// By name and place: a node that lost its disk has another id since.
+static const struct nl_cluster_member *find_place(const struct list *list,
+                                                  const struct nl_cluster_member *m) {
+    for (size_t i = 0; i < list->n; i++) {
+        const struct nl_cluster_member *other = &list->members[i];
+        if (strcmp(other->name, m->name) == 0 &&
+            strcmp(other->raft_address, m->raft_address) == 0 &&
+            strcmp(other->grpc_address, m->grpc_address) == 0) {
+            return other;
+        }
+    }
+    return NULL;
+}
+
+static void print_names(char *out, size_t size, const struct nl_cluster_member *members, size_t n) {
+    size_t len = 0;
+    out[0] = '\0';
+    for (size_t i = 0; i < n && len < size; i++) {
+        len += (size_t)snprintf(out + len, size - len, "%s%s", i > 0 ? ", " : "", members[i].name);
+    }
+}
+
+// Settings have the members of the time when their node was set up. If the node is where it was, it
+// is likely that they are only old, and a cluster of members that are gone never gets a quorum.
+static int choose_members(struct restore *r, const struct list *was,
+                          struct nl_cluster_restore *restore) {
+    const struct nl_settings *s = &r->settings;
+    const struct nl_cluster_member *self = NULL;
+    bool same = was->n == s->n_members;
+    char then[512], now[512];
+    for (size_t i = 0; i < s->n_members; i++) {
+        const struct nl_cluster_member *found = find_place(was, &s->members[i]);
+        same = same && found != NULL;
+        self = s->members[i].id == s->node_id ? found : self;
+    }
+    if (r->members != NULL && strcmp(r->members, "backup") == 0) {
+        if (self == NULL) {
+            return fail(1,
+                        "node %s had no vote in the cluster when the backup was made, or was at "
+                        "another address: add it when the others run (`nodelink node add`)",
+                        s->node_name);
+        }
+        restore->members = was->members;
+        restore->n_members = was->n;
+        restore->id = self->id;
+        restore->named = true;
+    } else if (r->members == NULL && self != NULL && !same) {
+        print_names(then, sizeof then, was->members, was->n);
+        print_names(now, sizeof now, s->members, s->n_members);
+        return fail(
+            1,
+            "the cluster's members were %s, the settings name %s. Say which it is to "
+            "have: `--members-of backup`, the same for all nodes, or `--members-of settings`",
+            then, now);
+    }
+    return 0;
+}
+
 static int make(struct restore *r) {
     const struct nl_settings *s = &r->settings;
+    const struct list was = voters_of(r);
     char fresh[27], error[512];
     nl_random_id(fresh);
     const char *incarnation = r->rejoins               ? text(r, "incarnation")
@@ -194,16 +289,20 @@ static int make(struct restore *r) {
         .incarnation = incarnation,
         .rejoins = r->rejoins,
     };
+    if (!r->rejoins && choose_members(r, &was, &restore) != 0) {
+        return 1;
+    }
     if (nl_cluster_restore(&restore, error, sizeof error) != NL_OK) {
         return fail(1, "%s", error);
     }
     printf("node %s has the cluster's state as of entry %" PRIu64 ", in %s\n", s->node_name,
            restore.index, s->data_dir);
-    if (!r->rejoins && r->incarnation == NULL && s->n_members > 1) {
+    if (!r->rejoins && r->incarnation == NULL && restore.n_members > 1) {
         printf(
-            "next: on each other node: nodelinkd restore %s --config %s --incarnation %s\n"
+            "next: on each other node: nodelinkd restore %s --config %s --incarnation %s%s%s\n"
             "then: start them all\n",
-            r->path, r->config != NULL ? r->config : "FILE", incarnation);
+            r->path, r->config != NULL ? r->config : "FILE", incarnation,
+            r->members != NULL ? " --members-of " : "", r->members != NULL ? r->members : "");
     } else {
         printf("next: start it\n");
     }
@@ -222,6 +321,7 @@ int nl_setup_restore(int argc, char **argv) {
     int rc = rest != NULL ? take_flags(&r, argc, argv, &n, rest) : 1;
     rc = rc == 0 ? load_settings(&r, n, rest) : rc;
     rc = rc == 0 ? read_file(&r) : rc;
+    rc = rc == 0 ? nl_setup_give_data_dir("restore", &r.settings) : rc;
     rc = rc == 0 ? nl_setup_become_owner("restore", r.settings.data_dir) : rc;
     rc = rc == 0 ? make(&r) : rc;
     nl_settings_close(&r.settings);

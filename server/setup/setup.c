@@ -144,10 +144,9 @@ static int check_data(struct setup *s) {
 
 static int write_own(const struct setup *s, const char *name, const char *text) {
     char *path = in_dir(s, name);
-    int rv = path != NULL ? nl_fs_write_atomic(path, text, strlen(text), 0600) : NL_ENOMEM;
-    if (rv == NL_OK && s->as_root && chown(path, s->uid, s->gid) != 0) {
-        rv = nl_err_from_errno(errno);
-    }
+    int rv = path == NULL ? NL_ENOMEM
+             : s->as_root ? nl_fs_write_for(path, text, strlen(text), 0600, s->uid, s->gid)
+                          : nl_fs_write_atomic(path, text, strlen(text), 0600);
     int rc =
         rv == NL_OK ? 0 : fail(1, "%s/%s: can't be written: %s", s->dir, name, nl_strerror(rv));
     free(path);

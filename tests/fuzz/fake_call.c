@@ -81,6 +81,10 @@ const char *nl_rpc_call_peer(const struct nl_rpc_call *call) {
     return call->peer;
 }
 
+void nl_rpc_call_set_retry(struct nl_rpc_call *call, uint64_t ms) {
+    (void)call, (void)ms;
+}
+
 void nl_rpc_call_known(struct nl_rpc_call *call) {
     (void)call;
 }

@@ -497,10 +497,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     nl_defer_init(&server.defer, &loop);
     fuzz_require(nl_state_new(&limits, &state) == NL_OK, "memory");
     server.control = nl_control_new(&server);
+    server.traces = nl_traces_new(&server);
     server.auth = nl_auth_new(&server);
     char why[256];
     fuzz_require(nl_issuer_new(&settings, &server.issuer, why, sizeof why) == NL_OK, "an issuer");
-    fuzz_require(server.control != NULL && server.auth != NULL && server.sharing != NULL, "memory");
+    fuzz_require(server.control != NULL && server.auth != NULL && server.sharing != NULL &&
+                     server.traces != NULL,
+                 "memory");
     prepare();
     prepare_viewer();
     run(&server, data, size);
@@ -513,6 +516,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     fuzz_require(uv_loop_close(&loop) == 0, "nothing is left in the loop");
     nl_control_free(server.control);
     nl_sharing_free(server.sharing);
+    nl_traces_close(server.traces);
     nl_state_free(state);
     return 0;
 }

@@ -155,8 +155,8 @@ int nl_raft_transfer(struct nl_raft_node *node, uint64_t id, nl_raft_done done, 
 }
 
 int nl_raft_set_peers(struct nl_raft_node *node, const struct nl_raft_member *members, size_t n,
-                      bool by_id) {
-    (void)node;
+                      bool by_id, bool settled) {
+    (void)node, (void)settled;
     fuzz_require(n > 0 && members[0].id != 0 && by_id, "there are members");
     return NL_OK;
 }

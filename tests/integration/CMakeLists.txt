@@ -24,6 +24,8 @@ foreach(file IN LISTS files)
         set_tests_properties(${name} PROPERTIES RESOURCE_LOCK docker PROCESSORS 2)
     elseif(short STREQUAL guards)  # strace slows what it looks at
         set_tests_properties(${name} PROPERTIES PROCESSORS 2)
+    elseif(short STREQUAL strangers)  # how long others wait: a busy machine makes them wait, too
+        set_tests_properties(${name} PROPERTIES RUN_SERIAL ON)
     endif()
     if(short MATCHES "^(alerts|package)$")  # what it shows does not depend on the build
         set_tests_properties(${name} PROPERTIES LABELS "integration;release_only")

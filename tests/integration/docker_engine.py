@@ -9,6 +9,7 @@ import shutil
 import signal
 import socket
 import subprocess
+import sys
 import tarfile
 import tempfile
 import urllib.parse
@@ -82,16 +83,17 @@ class Engine:
 
     # ---- processes
 
-    def _popen(self, name, *args):
+    def _popen(self, name, *args, before=(), **options):
         log = open(self.dir / f"{name}.log", "ab")
         path = os.environ["PATH"] + ":/usr/sbin:/sbin"
         program = shutil.which(name, path=path)
         return subprocess.Popen(
-            [program, *map(str, args)],
+            [*before, program, *map(str, args)],
             stdin=subprocess.DEVNULL,
             stdout=log,
             stderr=log,
             env=dict(os.environ, PATH=path, CONTAINERS_CONF=str(self.dir / "containers.conf")),
+            **options,
         )
 
     def start_containerd(self):
@@ -110,12 +112,18 @@ class Engine:
         # The pid file of a killed one names a pid that may be another's by now.
         (d / "dockerd.pid").unlink(missing_ok=True)
         self.dockerd = self._popen(
-            "dockerd", "-H", f"unix://{self.socket}", "--containerd", d / "containerd.sock",
+            "dockerd", "-H", self.host(), "--containerd", d / "containerd.sock",
             "--data-root", d / "data", "--exec-root", d / "run", "-p", d / "dockerd.pid",
             "--storage-driver=overlay2", "--iptables=false", "--ip6tables=false",
-            "--ip-forward=false", "--ip-masq=false", "--bridge=none", *self.flags,
+            "--ip-forward=false", "--ip-masq=false", "--bridge=none", *self.flags, **self.options(),
         )  # fmt: skip
         wait_for("the Docker engine", self.answers, 30)
+
+    def host(self):
+        return f"unix://{self.socket}"
+
+    def options(self):
+        return {}
 
     def answers(self):
         assert self.dockerd.poll() is None, (self.dir / "dockerd.log").read_text()[-3000:]
@@ -186,6 +194,33 @@ class Engine:
 
     def wait_gone(self, task):
         wait_for(f"no container of {task}", lambda: not self.containers(task), 20)
+
+
+class HeldEngine(Engine):
+    """Its socket outlives it, as one that systemd holds: who asks meanwhile waits."""
+
+    held = None
+    AS_SYSTEMD = (
+        "import os, sys; os.dup2(int(sys.argv[1]), 3);"
+        "os.environ.update(LISTEN_PID=str(os.getpid()), LISTEN_FDS='1');"
+        "os.execv(sys.argv[2], sys.argv[2:])"
+    )
+
+    def host(self):
+        return "fd://"
+
+    def options(self):
+        if self.held is None:
+            self.held = socket.socket(socket.AF_UNIX)
+            self.held.bind(str(self.socket))
+            self.held.listen(64)
+        fd = self.held.fileno()
+        return {"before": [sys.executable, "-c", self.AS_SYSTEMD, str(fd)], "pass_fds": [fd]}
+
+    def close(self):
+        super().close()
+        if self.held:
+            self.held.close()
 
 
 class Podman(Engine):

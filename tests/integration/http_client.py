@@ -248,7 +248,9 @@ class Follower(threading.Thread):
             with self.apis[self.node].events(self.path, self.last_id, timeout=15) as stream:
                 self.connects += 1
                 for event, cursor, data in stream:
-                    assert self.events == [] or cursor != self.events[-1][1], "the same id twice"
+                    # `input` is no place of its own: it comes with the last one's id.
+                    places = [c for e, c, _ in self.events[-9:] if e != "input"]
+                    assert event == "input" or cursor not in places, "the same id twice"
                     self.events.append((event, cursor, data))
                     self.last_id = cursor
                     if event == "end" or self.stopped:

@@ -31,6 +31,20 @@ def samples(page):
     return {name: float(value) for name, value in (l.rsplit(" ", 1) for l in lines)}
 
 
+def figures(node):
+    """samples() of a page that was made after this call: a node may answer with that of a moment
+    ago, which is a long one while the machine is busy."""
+
+    def now():
+        status, text = fetch(node["http"], "/metrics")
+        assert status == 200, text
+        return samples(text)
+
+    made = "nodelink_uptime_seconds"
+    old = now()[made]
+    return wait_for("a new page", lambda: (new := now())[made] != old and new, every=0.005)
+
+
 def check_page(page):
     """Prometheus' own linter finds nothing to say."""
     r = subprocess.run(

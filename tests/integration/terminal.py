@@ -82,6 +82,11 @@ class Terminal:
     def end(self, seconds=30):
         """Its exit code (as a shell has it), when it ends by itself."""
         code = self.process.wait(seconds * SLOW)
+        # The last it wrote may still be on its way to the reader; this comes behind it.
+        last = b"\0last\0"
+        os.write(self.slave, last)
+        self.wait(last)
+        self.text = self.text.replace(last, b"")
         return code if code >= 0 else 128 - code
 
     def close(self):

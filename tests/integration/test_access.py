@@ -10,49 +10,12 @@ import pytest
 
 from harness import SLOW, Cluster, new_id, stubs, wait_for
 from http_client import Api
+from people import USERS, People
 
-ALL = "view,output,run,cancel,shell,put,get,docker"
 OUT = {grpc.StatusCode.UNAUTHENTICATED, 401}
 DENIED = {grpc.StatusCode.PERMISSION_DENIED, 403}
 
 
-class People:
-    """Users of a cluster in which a1 is a web server. a2 only says that it is one."""
-
-    def __init__(self, cluster):
-        self.cluster = cluster
-        self.do("agent", "label", "a1", "role=web")
-        self.do("role", "add", "web-ops", "--verb", ALL, "--label", "role=web")
-        self.tokens = {name: self.user(name, role) for name, role in USERS.items()}
-        self.tokens["none"] = ""
-        self.tokens["wrong"] = "nlu_" + "a" * 26 + "_" + "b" * 26
-        self.tokens["forged"] = self.tokens["admin"][:-1] + "-"
-        self.tokens["expired"] = self.token("admin", "--expires", "1ms")
-        self.tokens["revoked"] = self.token("admin")
-        self.do("token", "revoke", self.tokens["revoked"].split("_")[1])
-        make = stubs()["control"].CreateAgentTokenRequest(agent_id="spare")
-        self.tokens["agent's"] = cluster.control("n1").CreateAgentToken(make).token
-        self.tasks = {a: cluster.submit(a, "echo hello") for a in ("a1", "a2")}
-        for task in self.tasks.values():
-            cluster.wait_task(task)
-
-    def do(self, *args):
-        done = self.cluster.nl(*args)
-        assert done.returncode == 0, done.stderr
-        return done.stdout.strip()
-
-    def token(self, user, *more):
-        return self.do("token", "create", "--user", user, *more)
-
-    def user(self, name, role):
-        self.do("user", "add", name, "--role", role)
-        return self.token(name)
-
-    def nl(self, user, *args, **kw):
-        return self.cluster.nl(*args, env={"NODELINK_TOKEN": self.tokens[user]}, **kw)
-
-
-USERS = {"viewer": "viewer", "operator": "web-ops", "admin": "admin"}
 STRANGERS = ["none", "wrong", "forged", "expired", "revoked", "agent's"]
 
 
@@ -93,6 +56,10 @@ METHODS = {
     "SetSchedule": (SOMEWHERE, lambda a, t: {"schedule": HOURLY, "dry_run": True}),
     "ListSchedules": (ANYBODY, lambda a, t: {}),
     "ChangeSchedule": (ANYBODY, lambda a, t: {"name": "none", "verb": 3}),
+    "SetJob": (ADMINS, lambda a, t: {"job": {"name": "none"}}),
+    "ListJobs": (ANYBODY, lambda a, t: {}),
+    "SetGroup": (ADMINS, lambda a, t: {"group": {"name": "none"}}),
+    "ListGroups": (ANYBODY, lambda a, t: {}),
     "GetAgent": (READERS, lambda a, t: {"agent_id": a}),
     "ListAgents": (ANYBODY, lambda a, t: {}),
     "CreateAgentToken": (ADMINS, lambda a, t: {"agent_id": "spare"}),
@@ -118,13 +85,18 @@ METHODS = {
 PUBLIC = None
 FILE = "files?path=/etc/hostname"
 NODE, DRY = {"raft_address": "localhost:1", "grpc_address": "localhost:2"}, "?dry-run=true"
+SCHEDULE, EACH_HOUR = "/v1/schedules/", {"every_ms": 3600000, "selection": "*",
+                                         "spec": {"cmd": "true"}}
 ROUTES = {
     ("POST", "/v1/tasks"): (OPERATORS, lambda a, t: ("/v1/tasks", {"agent": a, "cmd": "true"})),
     ("GET", "/v1/tasks"): (ANYBODY, lambda a, t: ("/v1/tasks", None)),
     ("GET", "/v1/tasks/{id}"): (READERS, lambda a, t: (f"/v1/tasks/{t}", None)),
     ("DELETE", "/v1/tasks/{id}"): (OPERATORS, lambda a, t: (f"/v1/tasks/{t}", None)),
+    ("POST", "/v1/tasks/{id}/rerun"): (OPERATORS, lambda a, t: (f"/v1/tasks/{t}/rerun", None)),
     ("GET", "/v1/tasks/{id}/output"): (READERS, lambda a, t: (f"/v1/tasks/{t}/output", None)),
     ("GET", "/v1/tasks/{id}/events"): (READERS, lambda a, t: (f"/v1/tasks/{t}/events", None)),
+    ("POST", "/v1/tasks/{id}/input"): (
+        ANYBODY, lambda a, t: (f"/v1/tasks/{t}/input?writer=nobody", None)),
     ("GET", "/v1/events"): (ANYBODY, lambda a, t: ("/v1/events", None)),
     ("GET", "/v1/agents"): (ANYBODY, lambda a, t: ("/v1/agents", None)),
     ("GET", "/v1/agents/{id}"): (READERS, lambda a, t: (f"/v1/agents/{a}", None)),
@@ -133,12 +105,36 @@ ROUTES = {
         OPERATORS,
         lambda a, t: (f"/v1/agents/{a}/files?path=/dev/shm/{new_id('nl-access')}/none", "x"),
     ),
+    ("GET", "/v1/runs"): (ANYBODY, lambda a, t: ("/v1/runs", None)),
+    ("POST", "/v1/runs"): (
+        OPERATORS, lambda a, t: ("/v1/runs", {"agents": [a], "spec": {"cmd": "true"}}),
+    ),
+    ("GET", "/v1/runs/{id}"): (ANYBODY, lambda a, t: ("/v1/runs/none", None)),
+    ("POST", "/v1/runs/{id}/pause"): (ANYBODY, lambda a, t: ("/v1/runs/none/pause", None)),
+    ("POST", "/v1/runs/{id}/resume"): (ANYBODY, lambda a, t: ("/v1/runs/none/resume", None)),
+    ("POST", "/v1/runs/{id}/cancel"): (ANYBODY, lambda a, t: ("/v1/runs/none/cancel", None)),
+    ("GET", "/v1/schedules"): (ANYBODY, lambda a, t: ("/v1/schedules", None)),
+    ("GET", "/v1/schedules/{name}"): (ANYBODY, lambda a, t: (f"{SCHEDULE}none", None)),
+    ("PUT", "/v1/schedules/{name}"): (SOMEWHERE, lambda a, t: (f"{SCHEDULE}x{DRY}", EACH_HOUR)),
+    ("DELETE", "/v1/schedules/{name}"): (ANYBODY, lambda a, t: (f"{SCHEDULE}none", None)),
+    ("POST", "/v1/schedules/{name}/pause"): (ANYBODY, lambda a, t: (f"{SCHEDULE}x/pause", None)),
+    ("POST", "/v1/schedules/{name}/resume"): (ANYBODY, lambda a, t: (f"{SCHEDULE}x/resume", None)),
+    ("POST", "/v1/schedules/{name}/run-now"): (
+        ANYBODY, lambda a, t: (f"{SCHEDULE}none/run-now", None),
+    ),
+    ("GET", "/v1/whoami"): (ANYBODY, lambda a, t: ("/v1/whoami?verb=admin", None)),
+    ("GET", "/v1/audit"): (ADMINS, lambda a, t: ("/v1/audit?limit=1", None)),
+    ("GET", "/v1/jobs"): (ANYBODY, lambda a, t: ("/v1/jobs", None)),
+    ("POST", "/v1/jobs/{name}/run"): (
+        ANYBODY, lambda a, t: ("/v1/jobs/none/run", {"agent": a})),
+    ("GET", "/v1/groups"): (ANYBODY, lambda a, t: ("/v1/groups", None)),
     ("GET", "/v1/cluster"): (ANYBODY, lambda a, t: ("/v1/cluster", None)),
     ("GET", "/v1/nodes"): (ANYBODY, lambda a, t: ("/v1/nodes", None)),
     ("POST", "/v1/nodes"): (ADMINS, lambda a, t: (f"/v1/nodes{DRY}", dict(NODE, name="x"))),
     ("PUT", "/v1/nodes/{name}"): (ADMINS, lambda a, t: (f"/v1/nodes/x{DRY}", NODE)),
     ("DELETE", "/v1/nodes/{name}"): (ADMINS, lambda a, t: (f"/v1/nodes/x{DRY}", None)),
     ("POST", "/v1/nodes/{name}/lead"): (ADMINS, lambda a, t: (f"/v1/nodes/x/lead{DRY}", None)),
+    ("GET", "/"): (PUBLIC, lambda a, t: ("/", None)),
     ("GET", "/v1/openapi.json"): (PUBLIC, lambda a, t: ("/v1/openapi.json", None)),
     ("GET", "/healthz"): (PUBLIC, lambda a, t: ("/healthz", None)),
     ("GET", "/readyz"): (PUBLIC, lambda a, t: ("/readyz", None)),
@@ -321,6 +317,23 @@ def test_a_token_works_everywhere_at_once(people):
         control, channel = people.cluster.stub(f"n{n % 3 + 1}", token=token)
         with channel:
             control.ListAgents(stubs()["control"].ListAgentsRequest())
+
+
+@pytest.mark.parametrize("what", ["user remove", "role remove", "token revoke", "job remove",
+                                  "group remove", "agent join-token revoke"])
+def test_what_is_not_there_is_not_removed(people, what):
+    done = people.cluster.nl(*what.split(), "nothing")
+    assert (done.returncode, done.stdout) == (1, "") and "there is no " in done.stderr, done
+
+
+def test_a_whole_token_is_revoked(people):
+    """Its id is in it; the rest is said nowhere."""
+    token, join = people.token("viewer"), people.do("agent", "join-token")
+    for whole, revoke in (token, ["token"]), (join, ["agent", "join-token"]):
+        said = people.do(*revoke, "revoke", whole)
+        assert whole.split("_")[1] in said and whole.split("_")[2] not in said
+        assert whole.split("_")[1] not in people.cluster.nl(*revoke, "list").stdout
+    assert people.cluster.nl("whoami", env={"NODELINK_TOKEN": token}).returncode != 0
 
 
 def test_the_last_use_of_a_token_is_known(people):

@@ -451,9 +451,15 @@ def lose(cluster, evidence, go, agent="a1"):
 
 def test_what_was_given_up_is_killed(fast, evidence, go):
     """A task that was declared failed and still runs when its agent returns is killed; its result
-    is kept as late and changes nothing (P3)."""
+    is kept as late and changes nothing (P3). Nor is it told as a success by who would try again."""
+    run = fast.nl("run", "a2", "--batch", "1", "--detach", "--", until(go)).stdout.strip()
     task, before = lose(fast, evidence, go, "a2")
     assert alive(evidence.pid("k"))
+    again = ["run", "--retry-failed", run, "--dry-run"]
+    wait_for("the run's end", lambda: fast.json("run", "show", run)["finished_ms"])
+    done = fast.nl(*again)
+    assert done.returncode == 1 and "on 1 agent nobody knows" in done.stderr, done.stderr
+    assert fast.nl(*again, "--retry-unknown").stdout == "a2\n"
     back(fast, "a2")
     wait_for("its late result", lambda: fast.task(task)["late_results"] == 1)
     assert not alive(evidence.pid("k"))

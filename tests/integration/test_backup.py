@@ -1,6 +1,7 @@
 """`nodelink backup`, `nodelinkd restore`: a cluster that begins anew, a node that comes back."""
 
 import os
+import re
 import shutil
 import subprocess
 
@@ -84,6 +85,37 @@ def test_begins_anew(cluster, tmp_path):
     cluster.verify()
 
 
+def test_begins_anew_after_a_rejoin(cluster, tmp_path):
+    """The node that lost its disk had got a new id; the settings have the old one, and that counts
+    again."""
+    names = cluster.names()
+    lost = next(n for n in names if n != cluster.leader())
+    cluster.kill(lost)
+    shutil.rmtree(data_dir(cluster, lost))
+    r = subprocess.run([BIN / "nodelinkd", "rejoin", "--yes", "--config", config_of(cluster, lost)],
+                       env=cluster.env, capture_output=True, text=True, check=False)
+    assert r.returncode == 0, r.stdout + r.stderr
+    cluster.start(lost)
+    wait_for("it has a vote", lambda: [n["role"] for n in cluster.json("node", "list")] ==
+             ["voter"] * 3, 60)
+    cluster.wait_healthy(60)
+    run_some(cluster, 0, 2)
+    file = backup(cluster, tmp_path / "backup")
+    for name in names:
+        cluster.kill(name)
+    set_aside(cluster, *names)
+    said = restore(cluster, names[0], file)
+    flag = said.split("--incarnation ")[1].split()[0]
+    for name in names[1:]:
+        restore(cluster, name, file, "--incarnation", flag)
+    for name in names:
+        cluster.start(name)
+    cluster.wait_healthy(60)
+    r = cluster.nl("run", "a1", "--addr", cluster.addr(lost), "--", "echo back")
+    assert r.stdout == "back\n", r.stderr
+    cluster.verify()
+
+
 def test_lost_disk(cluster, tmp_path):
     """One node's directory is lost: it comes back with a backup of the others, and nobody stops."""
     run_some(cluster, 0, 3)
@@ -134,7 +166,8 @@ def test_what_is_damaged_is_refused(cluster, tmp_path):
 
 
 def test_the_directory_stays_its_users(cluster, tmp_path):
-    """root restores, another user runs the node."""
+    """root restores, another user runs the node. Where the directory is gone, too, the cluster's
+    secret says who."""
     if os.geteuid() != 0:
         pytest.skip("needs root")
     name = cluster.names()[0]
@@ -146,13 +179,26 @@ def test_the_directory_stays_its_users(cluster, tmp_path):
     for path in (cluster.dir, folder.parent):
         path.chmod(0o755)
     os.chown(folder, 65534, 65534)
+    # LeakSanitizer can't look at a process that has changed its user.
+    options = os.environ.get("ASAN_OPTIONS", "")
+    cluster.env["ASAN_OPTIONS"] = f"{options}:detect_leaks=0".lstrip(":")
     restore(cluster, name, file)
     made = [folder, *folder.rglob("*")]
     assert len(made) > 6 and {p.stat().st_uid for p in made} == {65534}
+    secret = re.search(r"cluster-secret-file = (.*)", config_of(cluster, name).read_text())[1]
+    os.chown(secret, 65534, 65534)
+    for is_there in (False, True):
+        shutil.rmtree(folder)
+        if is_there:
+            folder.mkdir()  # by root
+        restore(cluster, name, file)
+        made = [folder, *folder.rglob("*")]
+        assert len(made) > 6 and {p.stat().st_uid for p in made} == {65534}
 
 
 def test_by_the_clock(tmp_path):
-    """A node writes them by itself and keeps the last ones; each can be restored."""
+    """A node writes them by itself and keeps the last ones; each can be restored. One that was made
+    while the clock was wrong stops none."""
     folder = tmp_path / "backups"
     sets = [f"backup-dir={folder}", "backup-every=1s", "backup-keep=2"]
     with Cluster(nodes=1, agents=1, sets=sets) as cluster:
@@ -162,11 +208,16 @@ def test_by_the_clock(tmp_path):
         (folder / "another file").touch()
         left_over = folder / "nodelink-local-20200101T000000Z.backup.abcdef"
         left_over.touch()
+        ahead = folder / "nodelink-local-20990101T000000Z.backup"
+        ahead.touch()
         run_some(cluster, 0, 1)
-        first = wait_for("the first", lambda: list(folder.glob("nodelink-local-*.backup")))[0]
+        real = "nodelink-local-20[2-8]*.backup"
+        first = wait_for("the first", lambda: list(folder.glob(real)))[0]
         wait_for("it is old", lambda: not first.exists())
         assert not left_over.exists()
-        assert len(list(folder.glob("nodelink-local-*.backup"))) in (1, 2)
+        assert len(list(folder.glob(real))) in (1, 2)
+        assert log.read_text().count("name from the future") == 1
+        ahead.unlink()
         assert (folder / "another file").exists()
         cluster.kill("n1")
         set_aside(cluster, "n1")

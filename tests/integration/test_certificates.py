@@ -22,12 +22,19 @@ from test_setup import HOSTS, init, run
 
 
 class Certified(Cluster):
-    """Every connection has TLS, and nodes want a certificate of agents."""
+    """Every connection has TLS, and nodes want a certificate of agents. n3 has its own one and the
+    key in one file."""
 
     def start(self, name):
         conf = self.directory / name / "etc/nodelinkd.conf"
         if "tls-client-auth" not in conf.read_text():
             conf.write_text(conf.read_text() + "tls-client-auth = true\n")
+            if name == "n3":
+                key = conf.with_name("node.key")
+                with open(conf.with_name("node.pem"), "a") as pem:
+                    pem.write(key.read_text())
+                key.unlink()
+                conf.write_text(conf.read_text().replace("/node.key", "/node.pem"))
         super().start(name)
 
     def cert(self, *args):

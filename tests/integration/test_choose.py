@@ -137,7 +137,7 @@ def test_refusals(cluster, tmp_path):
     refused(126, "no agent matches", "--label", "role=none")
     refused(2, "character 6: 3-1 runs backwards", "a1,a[3-1]")
     refused(2, "'*,!a2'", "!a2")
-    refused(2, "groups (@NAME) are not known", "@web")
+    refused(2, "there is no group web", "@web")
     refused(2, "names no agent", "--hosts-from", "-", "-l", "role=web", input="")
     refused(2, "not found", "--hosts-from", tmp_path / "none")
     refused(2, "line 2", "--hosts-from", "-", input="a1\na*\n")

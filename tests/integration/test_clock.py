@@ -1,9 +1,8 @@
 """One node whose clock is a year ahead neither ends nor forgets a task, and delays none."""
 
-import subprocess
 import time
 
-from harness import Cluster
+from harness import Cluster, preload
 from test_guards import log_of, make_leader
 
 YEAR = 365 * 24 * 3600
@@ -23,11 +22,8 @@ int clock_gettime(clockid_t id, struct timespec *ts) {{
 
 
 def start_ahead(cluster, name):
-    library = cluster.dir / "ahead.so"
-    if not library.exists():
-        cc = ["cc", "-shared", "-fPIC", "-x", "c", "-", "-o", library]
-        subprocess.run(cc, input=AHEAD, text=True, check=True)
-    r = cluster.nl("local", "start", name, "--dir", cluster.dir, env={"LD_PRELOAD": str(library)})
+    env = preload(cluster.dir, AHEAD)
+    r = cluster.nl("local", "start", name, "--dir", cluster.dir, env=env)
     assert r.returncode == 0, r.stderr
 
 

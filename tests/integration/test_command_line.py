@@ -218,3 +218,13 @@ def test_stale_needs_no_quorum():
             assert r.returncode == 0 and answer in r.stdout and "stale" in r.stderr, r
             r = c.nl(*at, "--stale", "-o", "json")
             assert r.returncode == 0 and '"stale": true' in r.stdout and not r.stderr, r
+        # What is tried for long says why at once.
+        waiting = [c.spawn("backup", c.dir / "backup"), c.spawn("node", "lead", "n1")]
+        r = c.nl("backup", c.dir / "backup", "--timeout", "4s", timeout=30)
+        assert r.returncode == 1 and "has no quorum" in r.stderr, r
+        assert not (c.dir / "backup").exists()
+        for process in waiting:
+            line = process.stderr.readline().decode()
+            process.kill()
+            process.communicate()
+            assert line.startswith("nodelink: trying for ") and "no quorum" in line, line

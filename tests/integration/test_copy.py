@@ -51,6 +51,31 @@ def test_both_ways(cluster, there, tmp_path):
     assert cp(cluster, f"a1:{there}/piped", "-").stdout == "from a pipe\n"
 
 
+def test_mode_and_owner_of_what_is_fetched(cluster, there, tmp_path):
+    """A secret that is fetched is nobody else's."""
+    (there / "secret").write_text("x")
+    (there / "secret").chmod(0o755)
+    asked = ["--mode", "0600", "--owner", "1:2"] if os.geteuid() == 0 else ["--mode", "0600"]
+    cp(cluster, *asked, f"a1:{there}/secret", tmp_path / "one")
+    cp(cluster, *asked, "--all", f":{there}/secret", tmp_path / "all")
+    for file in (tmp_path / "one", *(tmp_path / f"all/a{n}/secret" for n in (1, 2, 3))):
+        made = file.stat()
+        assert made.st_mode & 0o7777 == 0o600
+        assert os.geteuid() != 0 or (made.st_uid, made.st_gid) == (1, 2)
+
+
+@pytest.mark.parametrize("agents", ["a1", "a[1-3]"])
+def test_a_bad_mode_is_refused_before_anything_runs(cluster, there, tmp_path, agents):
+    (tmp_path / "file").write_text("new")
+    before = {t["id"] for t in cluster.json("task", "list")}
+    for mode in ("u+x", "9z", "", "17777", "-1"):
+        for args in ((tmp_path / "file", f"{agents}:{there}/"), (f"{agents}:/etc/passwd", there)):
+            r = cp(cluster, *args, f"--mode={mode}", code=2)
+            assert f"'{mode}' is not octal, as 0644 is" in r.stderr
+    assert {t["id"] for t in cluster.json("task", "list")} == before
+    assert list(there.iterdir()) == []
+
+
 def test_what_is_wrong_is_said(cluster, there, tmp_path):
     (tmp_path / "file").write_text("new")
     for args, code, text in [
@@ -58,7 +83,8 @@ def test_what_is_wrong_is_said(cluster, there, tmp_path):
         ((f"a1:{there}/none", tmp_path), 1, "No such file or directory"),
         ((tmp_path / "file", f"a1:{there}/no/such/folder"), 1, "No such file or directory"),
         ((tmp_path / "file", f"nobody:{there}/"), 126, "nobody"),
-        ((tmp_path / "file", there), 2, "AGENT:PATH"),
+        ((tmp_path / "file", there), 2, "nodelink: one side has to be AGENT:PATH"),
+        ((f"a1:{there}", tmp_path / "x", "--owner", "nobody-here"), 1, "nobody-here"),
         ((f"a1:{there}/x", f"a2:{there}/y"), 2, "between two agents nothing is copied"),
         ((tmp_path / "file", f"a1:{there}/x", "--owner", "nobody-here"), 1, "nobody-here"),
     ]:

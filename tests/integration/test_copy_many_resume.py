@@ -4,14 +4,13 @@ cluster twice. Proxies before the nodes count it."""
 import contextlib
 import json
 import os
-import re
 import signal
 import subprocess
 
-import http_client
 import pytest
 
 from harness import BIN, SLOW, Cluster, sha256, wait_for
+from prometheus import figures
 from proxy import Proxy
 
 SIZE = 150_000_000
@@ -72,8 +71,7 @@ def test_node_dies(cluster, tmp_path, data, source):
 
 
 def calls_open(cluster, name):
-    page = http_client.Api(cluster, name).ask("GET", "/metrics").body.decode()
-    return float(re.search(r"^nodelink_rpc_calls_open (\S+)$", page, re.M)[1])
+    return figures(cluster.node(name))["nodelink_rpc_calls_open"]
 
 
 def test_client_dies(cluster, tmp_path, data):

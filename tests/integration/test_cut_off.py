@@ -97,8 +97,9 @@ def test_node_that_cant_serve_gives_its_agents_away(net_cluster, cut):
     wait_for("it says that it isn't ready", lambda: ready(cluster, name)[0] == 503)
     wait_for("and why", lambda: cause in ready(cluster, name)[1])
     wait_note(cluster, 1, f"{name} ", cause)
-    for agent in ("a1", "a2", "a3"):
-        wait_for(f"{agent} is elsewhere", lambda: cluster.owner(agent) != name)
+    # All may have gone to one node at first: then it asks one of them to move on.
+    others = {leader, followers[1]}
+    wait_for("they are with both others", lambda: set(cluster.owners().values()) == others)
     before = asked_to_move(cluster)
     time.sleep(LOOKS * SLOW)  # time itself: a count after which nobody is asked leaves no trace
     assert asked_to_move(cluster) == before

@@ -114,6 +114,20 @@ def test_at_night_and_in_maintenance(fleet):
     assert fleet.cluster.json("agent", "show", "a2")["paused"] == "new disk"
 
 
+def test_a_job_for_a_colleague(fleet):
+    """Who may run it and nothing else does, on the agents that it is for."""
+    done = fleet.type("nodelink job set")
+    assert done.returncode == 0, done.stderr
+    for command in (["role", "add", "backups", "--verb", "run", "--job", "backup"],
+                    ["user", "add", "colleague", "--role", "backups"]):
+        assert fleet.cluster.nl(*command).returncode == 0
+    token = fleet.cluster.nl("token", "create", "--user", "colleague").stdout.strip()
+    colleague = {"NODELINK_TOKEN": token}
+    task = fleet.cluster.nl("job", "run", "backup", "a4", "--detach", env=colleague).stdout.strip()
+    assert fleet.cluster.wait_task(task)["cmd"] == "./backup"
+    assert fleet.cluster.nl("run", "a4", "--", "./backup", env=colleague).returncode == 125
+
+
 def test_an_upgrade_of_all_agents(fleet):
     """The package's commands restart the agent that runs them."""
     assert fleet.cluster.nl("agent", "resume", "a2").returncode == 0

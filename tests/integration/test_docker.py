@@ -138,8 +138,13 @@ def test_restarts_are_one_task(cluster, engine):
 def test_cancel_ends_restarts(cluster, engine):
     task = run_detached(cluster, "exit 3", "--restart", "always")
     name = f"nodelink-{task}-1"
-    wait_for("the engine starts it again", lambda: engine.containers(task))
-    wait_for("and again", lambda: engine.inspect(name)["RestartCount"] > 1)
+
+    def restarts():
+        # One that is still being made is in the list, but its name isn't known yet.
+        made = [c for c in engine.containers(task) if c["State"] != "created"]
+        return engine.inspect(name)["RestartCount"] if made else 0
+
+    wait_for("the engine starts it again and again", lambda: restarts() > 1)
     cancel(cluster, task)
     assert engine.inspect(name)["State"]["Running"] is False
     engine.remove(name)

@@ -1,9 +1,11 @@
 """kill -9 of link, supervisor, owner node and engine in the middle of Docker operations."""
 
+import os
+
 import pytest
 
-from docker_engine import IMAGE, Engine, missing
-from harness import SLOW, Cluster, new_id, wait_for
+from docker_engine import IMAGE, Engine, HeldEngine, missing
+from harness import SLOW, Cluster, alive, new_id, wait_for
 
 pytestmark = pytest.mark.skipif(missing() is not None, reason=str(missing()))
 
@@ -121,6 +123,36 @@ def test_a_run_whose_log_is_not_whole(cluster, engine, log):
         assert "does not let it be read" in reason, reason
 
 
+def test_a_log_that_was_cut_and_grew(cluster, engine, tmp_path):
+    """While no agent is there. It is longer than what went out, and has another beginning."""
+    task = new_id()
+    steps = "while ! test -e /here/{}; do sleep 0.1; done"
+    script = f"seq 1 200; {steps.format('go')}; seq 201 30000; touch /here/said; "
+    script += f"{steps.format('end')}; exit 3"
+    r = cluster.nl(
+        "docker", "run", "a1", IMAGE, "-d", "--task-id", task, "--network", "none", "-v",
+        f"{tmp_path}:/here", "--log-opt", "max-size=20k", "--log-opt", "max-file=2", "--", "sh",
+        "-c", script,
+    )  # fmt: skip
+    assert r.returncode == 0, r.stderr
+    first = "".join(f"{i}\n" for i in range(1, 201))
+    wait_for("its first lines", lambda: cluster.nl("logs", task).stdout == first)
+    pids = cluster.agent("a1")
+    cluster.kill("a1")
+    cluster.kill("a1", "--supervisor")
+    wait_for("its end", lambda: not alive(pids["pid"]) and not alive(pids["supervisor_pid"]))
+    (tmp_path / "go").touch()
+    wait_for("it says more", (tmp_path / "said").exists)
+    cluster.start("a1")
+    cluster.wait_healthy()
+    (tmp_path / "end").touch()
+    ended = cluster.wait_task(task)
+    assert ended["exit_code"] == 3 and "may be missing" in ended["reason"], ended
+    log = cluster.nl("docker", "logs", "a1", f"nodelink-{task}-1").stdout
+    assert len(log) > len(first) and log.endswith("\n30000\n")
+    assert cluster.nl("logs", task).stdout == first + log
+
+
 @pytest.mark.parametrize("victim", ["link", "owner", "supervisor", "engine"])
 def test_exec(cluster, engine, box, victim):
     """The engine can't find an exec again: then it is said that its end is not known."""
@@ -155,18 +187,51 @@ def test_logs(cluster, engine, victim, tmp_path):
     assert victim == "engine" or out == WHOLE
 
 
-def test_an_engine_that_takes_its_containers_along(cluster):
-    """The engine's default: back again, it ends what ran under it. The task says so."""
-    with Engine() as engine:
+def test_logs_of_which_the_beginning_is_gone(cluster, engine, tmp_path):
+    """When the engine is back its log is shorter than what was read: what is new comes all the
+    same."""
+    task = new_id("box")
+    script = f"seq 1 1000; while ! test -e /here/go; do sleep 0.1; done; seq 1001 1100; {SLEEPS}"
+    run = ["docker", "run", "a1", IMAGE, "--detach", "--task-id", task, "--network", "none"]
+    run += ["-v", f"{tmp_path}:/here"]
+    assert cluster.nl(*run, "--", "sh", "-c", script).returncode == 0
+    wait_for("it runs", lambda: engine.running(task))
+    (container,) = engine.containers(task)
+    p = cluster.spawn("docker", "logs", "a1", container["Id"], "--follow", bufsize=1 << 20)
+    seen = [int(p.stdout.readline()) for _ in range(1000)]
+    engine.kill()
+    # As when it has been cut to its size, which this engine's own followers don't survive.
+    log = engine.dir / "data/containers" / container["Id"] / "local-logs/container.log"
+    os.truncate(log, 0)
+    engine.start()
+    (tmp_path / "go").touch()
+    seen += [int(p.stdout.readline()) for _ in range(100)]
+    assert seen == list(range(1, 1101))
+    cluster.nl("task", "cancel", task)
+    assert p.wait(60 * SLOW) == 1 and b"lines may be missing" in p.stderr.read()
+
+
+@pytest.mark.parametrize("kind", [Engine, HeldEngine])
+def test_an_engine_that_takes_its_containers_along(cluster, kind):
+    """The engine's default: back again, it ends what ran under it. The task says so, and has what
+    the container said until then."""
+    flags = ["--rm"] if kind is Engine else []  # or its log shows what it said
+    with kind() as engine:
         sets = [f"docker-socket={engine.socket}", "docker-wait=30s"]
         with Cluster(nodes=1, agents=1, agent_sets=sets) as c:
             code, out, err, task = through_a_kill(
-                c, engine, "engine", "run", IMAGE, "--network", "none", "--rm", "--", "sh", "-c",
-                f"{COUNT}; sleep 600",
+                c, engine, "engine", "run", IMAGE, "--network", "none", *flags, "--", "sh", "-c",
+                f"trap 'exit 9' TERM; {COUNT}; sleep 600 & wait",
             )  # fmt: skip
             assert code not in (0, 125) and task["state"] == "failed", (code, err, task)
             assert "engine went away" in task["reason"], task
-            engine.wait_gone(task["id"])
+            seen = numbers(out)
+            assert seen == sorted(set(seen))
+            if flags:
+                engine.wait_gone(task["id"])
+            else:
+                log = c.nl("docker", "logs", "a1", f"nodelink-{task['id']}-1").stdout
+                assert seen[-1] == numbers(log)[-1]
 
 
 @pytest.mark.parametrize("policy", ["always", "unless-stopped"])

@@ -27,6 +27,9 @@ OVER_GRPC_ONLY = {
     "nodelink.v1.TaskSpec.upload": "over HTTP the body of PUT .../files",
     "nodelink.v1.TaskSpec.submitted_by": "the node says it",
     "nodelink.v1.TaskSpec.submitted_as": "the node says it",
+    "nodelink.v1.TaskSpec.job": "POST /v1/jobs/{name}/run",
+    "nodelink.v1.TaskSpec.job_parameters": "POST /v1/jobs/{name}/run",
+    "nodelink.v1.TaskSpec.traceparent": "over HTTP a header",
     "nodelink.v1.TaskSpec.run": "the state says it",
     "nodelink.v1.TaskSpec.run_place": "the state says it",
 }
@@ -88,12 +91,14 @@ OPERATIONS = [
     ("stats", dict(C, stream=True)),
     ("events", {"since_ms": 1, "until_ms": 2, "filters": ["type=container"]}),
 ]
+BOUNDS = {"memory_bytes": 1 << 30, "cpu_millis": 500, "processes": 100}
 SUBMITS = [
-    dict(LIMITS, cmd="true", env=["A=b"], working_dir="/"),
+    dict(LIMITS, cmd="true", env=["A=b"], working_dir="/", as_user="nobody", bounds=BOUNDS),
     {"argv": ["/bin/true"]},
     *({"docker": {verb: fields}} for verb, fields in OPERATIONS),
     {"docker": {"run": {"image": "busybox"}, "detached": True}},
     {"cmd": "true", "input": True, "unattended_ms": 1000},
+    {"cmd": "true", "secrets": {"names": ["a"], "sealed": "MIENBgsqhkiG9w0BCRABFw=="}},
     {"cmd": "copy", "builtin": "send", "argv": ["/nothing"]},
     {"cmd": "shell", "terminal": {"login": True, "term": "xterm", "columns": 80, "rows": 24}},
 ]
@@ -195,6 +200,7 @@ def test_the_description_is_fit_for_generators(api):
     assert len(set(names)) == len(names) > 10
     for operation in operations:
         assert operation["summary"] and {"200", "4XX"} <= set(operation["responses"])
+        assert ("429" in operation["responses"]) == ("security" not in operation)
     used = set()
     for where, part in parts_of(document):
         if "integer" in part.get("type", ""):
@@ -202,8 +208,9 @@ def test_the_description_is_fit_for_generators(api):
             assert part["format"] == ("int64" if wide else "int32"), where
         if "$ref" in part:
             assert description.resolve(part), where
-            used.add(part["$ref"].rsplit("/", 1)[-1])
-    assert set(document["components"]["schemas"]) == used
+            used.add(part["$ref"].removeprefix("#/components/"))
+    parts = document["components"]
+    assert {f"{kind}/{name}" for kind in ("schemas", "responses") for name in parts[kind]} == used
 
 
 def test_health_answers_are_described(api):

@@ -9,6 +9,7 @@ import pytest
 
 from harness import SLOW, Cluster, stubs, wait_for
 from http_client import Api
+from prometheus import figures
 
 WATCHES = CONNECTIONS = 16
 READERS = 15  # the others stay for short requests
@@ -47,9 +48,7 @@ def open_readers(api, task, n):
 
 
 def figure(api, name):
-    page = api.get("/metrics").body.decode()
-    found = re.search(rf"^{re.escape(name)} (\d+)$", page, re.M)
-    return int(found[1]) if found else 0
+    return figures({"http": f"{api.host}:{api.port}"}).get(name, 0)
 
 
 def streams(api):
@@ -126,6 +125,7 @@ def test_requests_one_by_one_at_the_limit(api):
         assert api.get("/healthz", timeout=3).status == 200
     for s in readers:
         s.close()
+    wait_for("found gone", lambda: streams(api) == 0, 10, every=0.2)
     api.ask("DELETE", f"/v1/tasks/{task}")
 
 

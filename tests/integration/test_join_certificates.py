@@ -4,6 +4,7 @@ import contextlib
 import datetime
 import json
 import os
+import re
 import signal
 import subprocess
 import time
@@ -13,7 +14,9 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
-from harness import BIN, SLOW, stubs, wait_for
+from harness import BIN, SLOW, preload, stubs, wait_for
+from ports import free_ports
+from test_clock import AHEAD
 from test_join import Cluster, Host
 from test_setup import HOSTS, init, run
 from test_tls import openssl
@@ -141,6 +144,28 @@ def test_the_agent_renews_it(cluster, host):
     assert "certificate renewed" in (host.root / "log").read_text()
 
 
+def test_it_asks_where_the_agent_connects(cluster, host):
+    """The nodes were replaced since it joined: its settings name none that there is."""
+    assert host.join(cluster.token()).returncode == 0
+    host.start()
+    wait_for("a task", lambda: runs_a_task(cluster, "web-1"))
+    host.stop()
+    text = host.conf.read_text()
+    servers = re.search(r"^servers = .*$", text, re.M)[0]
+    host.conf.write_text(text.replace(servers, f"servers = 127.0.0.1:{free_ports(1)}"))
+    renew = ["nodelink-agent", "renew", "--dir", host.conf.parent]
+    assert run(*renew, "--if-due").returncode == 4
+    got = run(*renew)
+    assert got.returncode == 0, got.stderr
+    learned = host.conf.read_text()
+    host.conf.write_text(learned + "servers-only = true\n")
+    got = run(*renew, "--if-due")
+    assert got.returncode == 1 and "no node answers: 127.0.0.1:" in got.stderr, got
+    host.conf.write_text(learned)
+    left = host.leave()
+    assert left.returncode == 0, left.stderr
+
+
 def give(cluster, host, since, left):
     """A certificate of a node's issuer for the host's key, valid since so many seconds ago."""
     etc, issuer = host.root / "etc", cluster.directory / "n2/etc/issuer"
@@ -159,6 +184,18 @@ def give(cluster, host, since, left):
     ).sign(key, hashes.SHA256())
     pem = new.public_bytes(serialization.Encoding.PEM) + issuer.with_suffix(".pem").read_bytes()
     (etc / "agent.pem").write_bytes(pem)
+
+
+def test_one_that_counts_is_kept(cluster, host, tmp_path):
+    """What it gets is no better by its own clock, which is a year ahead."""
+    assert host.join(cluster.token()).returncode == 0
+    give(cluster, host, 60, 500 * 86400)
+    before = (host.root / "etc/agent.pem").read_bytes()
+    renew = ["nodelink-agent", "renew", "--dir", host.conf.parent]
+    got = run(*renew, env={**os.environ, **preload(tmp_path, AHEAD)})
+    assert got.returncode == 1 and "clock of this host or" in got.stderr, got
+    assert (host.root / "etc/agent.pem").read_bytes() == before
+    assert run(*renew).returncode == 0
 
 
 def test_at_two_thirds_of_its_life(cluster, host):
@@ -327,6 +364,21 @@ def test_what_nodes_sign_with_makes_no_node(cluster):
     assert healthy.returncode == 0, healthy.stdout
 
 
+def test_a_node_keeps_what_it_can_use(cluster):
+    """It takes no certificates when its key can't be read; then it starts with those of before."""
+    key = cluster.directory / "n3/etc/node.key"
+    key.chmod(0o644)
+    renewed = cluster.nodelink("cert", "renew", "--dir", cluster.directory)
+    key.chmod(0o600)
+    assert renewed.returncode == 1 and "gives others access" in renewed.stderr, renewed.stderr
+    assert list((cluster.directory / "n2/data.tls").iterdir())
+    assert not list((cluster.directory / "n3/data.tls").iterdir())
+    cluster.kill("n3")
+    cluster.start("n3")
+    healthy = cluster.nodelink("status", "--wait", "healthy", "--timeout", "30s")
+    assert healthy.returncode == 0, healthy.stdout
+
+
 # ---- clusters of before ------------------------------------------------------------
 
 
@@ -355,18 +407,21 @@ def test_a_cluster_that_has_no_issuer_yet(tmp_path):
         assert got.returncode == 1 and "has no tls-issuer-cert-file" in got.stderr, got.stderr
 
         ca = ["--ca", nodes.directory / "ca.pem", "--ca-key", nodes.directory / "ca.key"]
-        etc = nodes.directory / "n1/etc"
-        made = run("nodelink", "cert", "issue", "n1-issuer", "--issuer", "--dir", etc, *ca)
+        etc = nodes.directory / "n2/etc"  # not the first one that is asked
+        made = run("nodelink", "cert", "issue", "n2-issuer", "--issuer", "--dir", etc, *ca)
         assert made.returncode == 0, made.stderr
-        text = run("nodelink", "cert", "show", etc / "n1-issuer.pem").stdout
+        text = run("nodelink", "cert", "show", etc / "n2-issuer.pem").stdout
         assert "(a CA for hosts that join)" in text
         with open(etc / "nodelinkd.conf", "a") as conf:
             for end, file in (("cert", "pem"), ("key", "key")):
-                conf.write(f"tls-issuer-{end}-file = {etc}/n1-issuer.{file}\n")
-        nodes.kill("n1")
-        nodes.start("n1")
+                conf.write(f"tls-issuer-{end}-file = {etc}/n2-issuer.{file}\n")
+        nodes.kill("n2")
+        nodes.start("n2")
         wait_for("a certificate", lambda: run(*renew).returncode == 0)
         assert "tls-cert-file = " in host.conf.read_text()
+        late = Host(nodes, tmp_path, "late-1")
+        assert late.join(nodes.token()).returncode == 0  # at n1, which signs none
+        assert "tls-cert-file = " in late.conf.read_text()
         host.start()
         wait_for("a task", lambda: runs_a_task(nodes, "old-1"))
     finally:

@@ -56,6 +56,13 @@ def test_files_and_life():
         c.wait_healthy()
         assert c.nl("run", "a1", "--", "true").returncode == 0
 
+        # Also when the cluster does not know its agents any more.
+        assert c.nl("agent", "delete", "a1", "--force").returncode == 0
+        assert c.nl("agent", "token", "revoke", "a2").returncode == 0
+        assert c.local("down").returncode == 0
+        c.up()
+        assert c.nl("run", "a1,a2", "--", "true").returncode == 0
+
 
 def test_nodes_are_added_and_removed():
     """1, 3, and 1 again; then the only one is replaced."""

@@ -9,7 +9,7 @@ import time
 from clone import QUICK_AGENTS, Clone
 from harness import Cluster, Evidence, wait_for
 from ports import free_port
-from prometheus import fetch, samples
+from prometheus import figures
 from test_start import config_of, data_dir
 
 
@@ -166,7 +166,7 @@ def test_host_that_was_cloned():
             clone.start("a1")
             for name in cluster.names():
                 wait_for(f"{name} knows both hosts", lambda: hosts_of_a1(cluster, name))
-                page = samples(fetch(cluster.node(name)["http"], "/metrics")[1])
+                page = figures(cluster.node(name))
                 assert page["nodelink_agents_shared"] == 1
             check_told(cluster)
             r = cluster.nl("agent", "token", "create", "a2", "--out", clone.dir / "own-token")

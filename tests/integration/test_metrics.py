@@ -14,7 +14,7 @@ import grpc
 import pytest
 from harness import ROOT, Cluster, new_id, stubs, wait_for
 from ports import free_port
-from prometheus import check_page, fetch, samples
+from prometheus import check_page, fetch, figures, samples
 from test_guards import Inject
 
 BASIC = (
@@ -41,16 +41,7 @@ def http(cluster, name):
 
 
 def page(cluster, name):
-    """One that was made after this call: a node may answer with that of a moment ago."""
-
-    def now():
-        status, text = fetch(http(cluster, name), "/metrics")
-        assert status == 200
-        return samples(text)
-
-    made = "nodelink_uptime_seconds"
-    old = now()[made]
-    return wait_for("a new page", lambda: (new := now())[made] != old and new, every=0.005)
+    return figures(cluster.node(name))
 
 
 def total(cluster, sample):

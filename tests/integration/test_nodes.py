@@ -210,6 +210,39 @@ def test_replaces(nodes):
     nodes.ok("cluster", "verify")
 
 
+def test_a_backup_of_replaced_nodes(nodes):
+    """Settings have the members of the day when their node came; the backup has the last ones."""
+    nodes.add("n2")
+    nodes.add("n3")
+    nodes.kill("n3")
+    said = nodes.json("node", "replace", "n3", f"n4={nodes.place('n4')}", "--dir", nodes.directory)
+    nodes.join("n4", said)
+    nodes.ok("user", "add", "kept", "--role", "viewer")
+    nodes.ok("backup", nodes.root / "backup")
+    names = sorted(nodes.list())
+    for name in names:
+        nodes.kill(name)
+        shutil.rmtree(nodes.data(name))
+
+    def restore(name, *flags):
+        return run("nodelinkd", "restore", nodes.root / "backup", "--config", nodes.conf(name),
+                   *flags)
+
+    refused = restore("n1")
+    assert refused.returncode == 1 and "--members-of backup" in refused.stderr, refused
+    assert "were n1, n2, n4, the settings name n1" in refused.stderr
+    said = restore("n1", "--members-of", "backup").stdout
+    more = said.split("--incarnation ")[1].split("\n")[0].split()
+    assert more[1:] == ["--members-of", "backup"]
+    for name in names[1:]:
+        assert restore(name, "--incarnation", *more).returncode == 0
+    for name in names:
+        nodes.start(name)
+    nodes.ok("status", "--wait", "healthy", "--timeout", "30s")
+    assert sorted(nodes.list()) == names and "kept" in nodes.ok("user", "list")
+    nodes.ok("cluster", "verify")
+
+
 def test_a_new_machine_with_the_old_name_and_address(nodes):
     nodes.add("n2")
     nodes.add("n3")

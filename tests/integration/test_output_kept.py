@@ -1,13 +1,15 @@
 """A task's output after its end: through any node, from any offset, while the agent keeps it, and
 what is left when the agent is gone. Readers that do not read."""
 
+import http.client
 import json
 import shutil
 import time
 
 import pytest
 
-from harness import SLOW, Cluster, alive, new_id, sha256, wait_for
+from harness import SLOW, Cluster, alive, sha256, wait_for
+from http_client import Api
 
 TAIL = 64 * 1024
 
@@ -45,20 +47,61 @@ def run_detached(cluster, agent, command, seconds=60):
     return task, t
 
 
+def check_lost(cluster, task, follower, events):
+    """Nobody may take what little is left for all that there was."""
+    rest = "all from byte 0 on is gone, and nobody knows how much it was (the agent is lost"
+    for name in cluster.names():
+        r = cluster.nl("logs", task, "--addr", cluster.addr(name))
+        assert (r.stdout, r.returncode) == ("", 0)
+        assert f"stdout of task {task}: {rest}" in r.stderr, r.stderr
+        r = cluster.nl("logs", "--tail", 3, task, "--addr", cluster.addr(name))
+        assert (r.stdout, r.returncode) == ("", 0) and rest in r.stderr, r.stderr
+        reply = Api(cluster, name).get(f"/v1/tasks/{task}/output")
+        assert reply.status == 410 and b"from byte 0 on is gone" in reply.body, reply.body
+    lines = [json.loads(s) for s in cluster.nl("logs", task, "-o", "json").stdout.splitlines()]
+    assert [(x["gap"], x["from"], "to" in x) for x in lines if "gap" in x] == [
+        ("stdout", 0, False),
+        ("stderr", 0, False),
+    ]
+    with pytest.raises((http.client.IncompleteRead, ConnectionResetError)):
+        follower.read()
+    told = [(event, data) for event, _, data in events if event in ("gap", "end")]
+    assert [(e, d.get("stream"), d.get("from"), "to" in d) for e, d in told] == [
+        ("gap", "stdout", 108894, False),
+        ("gap", "stderr", 0, False),
+        ("end", None, None, False),
+    ]
+
+
 def test_small_output_outlives_its_agent(kept):
-    """All of it, byte by byte, through every node, also after the nodes were started again."""
+    """All of it, byte by byte, through every node, also after the nodes were started again. What a
+    task had said that had no result yet is gone, and is said to be."""
     command = "printf 'a\\000b\\377c'; echo problem >&2; exit 3"
     task, t = run_detached(kept, "a1", command)
     quiet, _ = run_detached(kept, "a1", "true")
+    lost = kept.submit("a1", "seq 20000; exec sleep 60")
+    wait_for("its output", lambda: len(kept.nl("logs", lost).stdout) == 108894)
+    connection = Api(kept, "n1").connect(60)
+    path = f"/v1/tasks/{lost}/output?follow=true"
+    connection.request("GET", path, headers=Api(kept, "n1").headers())
+    follower = connection.getresponse()
+    assert len(follower.read(108894)) == 108894
+    events = Api(kept, "n2").events(f"/v1/tasks/{lost}/events", timeout=60)
     destroy(kept, "a1")
+    kept.wait_task(lost)
+    check_lost(kept, lost, follower, events)
+    late = kept.submit("a1", "echo never", options=["--wait-for-agent", "100ms"])  # it never ran
+    assert kept.wait_task(late)["state"] == "failed"
 
     def check(name):
         r = kept.nl("logs", "-f", task, "--addr", kept.addr(name), text=False)
         assert (r.stdout, r.stderr, r.returncode) == (b"a\0b\377c", b"problem\n", 3)
         r = kept.nl("logs", task, "--from", 2, "--addr", kept.addr(name), text=False)
         assert (r.stdout, r.stderr, r.returncode) == (b"b\377c", b"oblem\n", 0)
-        r = kept.nl("logs", quiet, "--addr", kept.addr(name))
-        assert (r.stdout, r.stderr, r.returncode) == ("", "", 0)
+        for nothing in (quiet, late):
+            r = kept.nl("logs", nothing, "--addr", kept.addr(name))
+            assert (r.stdout, r.stderr, r.returncode) == ("", "", 0)
+            assert Api(kept, name).get(f"/v1/tasks/{nothing}/output").status == 200
 
     for name in kept.names():
         check(name)

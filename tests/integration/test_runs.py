@@ -99,6 +99,26 @@ def test_the_first_failure_stops_it(cluster, journal):
     assert again.stdout.split() == ["a2", "a3", "a4"]
 
 
+def test_the_same_key_is_the_same_run(cluster, journal, tmp_path):
+    """Typed again it is followed; another one is told, and secrets are sealed anew each time."""
+    (tmp_path / "pw").write_text("open sesame")
+    args = ["run", "a[1-2]", "--idempotency-key", new_id("key"), "--batch", "1,100%",
+            "--secret", f"pw={tmp_path / 'pw'}"]
+    command = journal.command("cat $NODELINK_SECRETS/pw")
+    for _ in range(2):
+        done = cluster.nl(*args, "--", command)
+        assert done.returncode == 0, done.stderr
+        assert sorted(done.stdout.splitlines()) == [f"{a} | open sesame" for a in ("a1", "a2")]
+    done = cluster.nl(*args, "-d", "-o", "json", "--", command)
+    said = json.loads(done.stdout)
+    assert (said["outcome"], said["existed"]) == ("submitted", True)
+    assert show(cluster, said["run"])["state"] == "completed"
+    assert journal.begun() == {"a1", "a2"}
+    done = cluster.nl(*args, "--", journal.command("true"))
+    assert done.returncode == 125 and f"run show {said['run']}" in done.stderr, done.stderr
+    assert journal.begun() == {"a1", "a2"}
+
+
 def test_it_waits_for_a_word_and_can_be_cancelled(cluster, journal):
     run = begin(cluster, "a[1-3]", "--batch", "1", "--pause", "ask", journal=journal)
     wait_run(cluster, run, "paused")
@@ -216,11 +236,37 @@ def test_an_agent_that_is_called_as_a_command(cluster):
         (["--batch", "1", "--pause", "soon"], "--pause soon"),
         (["--stop-after", "101%"], "--stop-after 101%"),
         (["--batch", "1", "--check-on", "a1"], "--check-on"),
+        (["--stop-after", "1", "--wait-for-agent", "0s"], "--wait-for-agent 0s"),
     ],
 )
 def test_what_makes_no_sense_is_said(cluster, args, why):
     done = cluster.nl("run", "*", *args, "--", "true")
     assert done.returncode == 2 and why in done.stderr, done.stderr
+
+
+def test_a_check_on_nobody_begins_nothing(cluster, journal):
+    args = ["run", ALL, "--batch", "1", "--check", "true", "--check-on"]
+    done = cluster.nl(*args, "a99", "--", journal.command())
+    assert done.returncode == 126 and "no agent is called a99" in done.stderr, done.stderr
+    assert journal.begun() == set()
+
+
+def test_refused_everywhere_is_no_failure_of_some(cluster):
+    args = ["run", "a1,a2", "--idempotency-key", new_id("key")]
+    assert cluster.nl(*args, "--detach", "--", "true").returncode == 0
+    done = cluster.nl(*args, "--", "false")
+    assert done.returncode == 125 and "another request" in done.stderr, done
+
+
+@pytest.mark.parametrize("agents", ["a1", "a[1-2]"])
+def test_a_hangup_cancels_nothing(cluster, journal, agents):
+    process = cluster.spawn("run", agents, "--", journal.command("echo began; sleep 1"))
+    assert b"began" in process.stdout.readline()
+    process.send_signal(signal.SIGHUP)
+    said = process.communicate()[1].decode()
+    assert process.returncode == 129 and "left at a hangup; it goes on" in said, said
+    assert "cancelled" not in said and "Ctrl-C" not in said
+    wait_for("it ends", lambda: set(journal.lines("end")) == journal.begun())
 
 
 # ---- care of hosts, looking back ----------------------------------------------------
@@ -229,6 +275,8 @@ def test_what_makes_no_sense_is_said(cluster, args, why):
 def test_a_host_is_taken_out_for_maintenance(cluster, journal):
     pause = cluster.nl("agent", "pause", "a3", "--reason", "new disk")
     assert pause.returncode == 0 and "0 tasks go on there" in pause.stdout, pause.stderr
+    done = cluster.nl("run", "a3", "--wait-for-agent", "0s", "--", journal.command())
+    assert done.returncode == 126 and "a3 is paused (new disk); nothing was run" in done.stderr
     waits = cluster.submit("a3", journal.command())
     done = cluster.nl("run", "a[2-4]", "--", journal.command())
     assert done.returncode == 1 and "skipped: the agent is paused" in done.stderr
@@ -302,6 +350,20 @@ def test_times_are_shown_before_they_count(cluster):
 def test_a_schedule_that_makes_no_sense(cluster, args, why):
     done = cluster.nl("schedule", "add", "x", *args, "--", "true")
     assert done.returncode != 0 and why in done.stderr, done.stderr
+
+
+def test_once(cluster, tmp_path):
+    """At a time that is told, and never again."""
+    add = ["schedule", "add", "once", "a1", "--at"]
+    done = cluster.nl(*add, "2020-01-01T00:00:00Z", "--", "true")
+    assert done.returncode != 0 and "is over" in done.stderr, done.stderr
+    assert cluster.nl(*add, "1s", "--every", "1s", "--", "true").returncode == 2
+    assert cluster.nl(*add, "1s", "--", f"echo x >> {tmp_path}/beats").returncode == 0
+    wait_for("it has run", (tmp_path / "beats").exists)
+    seen, = (s for s in cluster.json("schedule", "list") if s["name"] == "once")
+    assert seen["next_ms"] == 0 and seen["at_ms"] == seen["last_ms"], seen
+    assert len(cluster.json("run", "list", "--schedule", "once", "-n", "0")) == 1
+    assert cluster.nl("schedule", "remove", "once").returncode == 0
 
 
 def test_each_time_fires_once_whoever_leads(cluster, tmp_path):

@@ -238,6 +238,15 @@ def run_with(cluster, input, *args, **kw):
                           capture_output=True, timeout=120 * SLOW, **kw)
 
 
+@pytest.mark.parametrize("text", [b"", b"cat\nhello\n"])
+def test_a_shell_ends_with_its_input(cluster, text):
+    """Whatever its terminal forgets while the shell begins, or a command runs."""
+    r = subprocess.run([BIN / "nodelink", "shell", "a1"], input=text, env=cluster.env,
+                       capture_output=True, timeout=30 * SLOW)
+    assert r.returncode == 0, r
+    assert cluster.json("session", "list") == []
+
+
 def test_standard_input(cluster):
     """Byte-exact, with a real end of file; a command without -i reads nothing of it."""
     data = os.urandom(3_000_000)

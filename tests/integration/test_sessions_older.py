@@ -1,5 +1,5 @@
 """A node of the released version leaves out what it doesn't know of a task, and runs the rest: a
-command that is to have a standard input must never get there."""
+command that is to have a standard input, or to run as somebody else, must never get there."""
 
 import os
 import re
@@ -62,8 +62,10 @@ def run(node, *args):
     ["docker", "exec", "-i", "a1", "web", "--", "cat"],
     ["cp", __file__, "a1:/tmp/"],
     ["cp", "a1:/etc/hostname", "."],
+    ["run", "--as", "daemon", "a1", "--", "id"],
+    ["run", "--memory", "64M", "a1", "--", "id"],
 ])
-def test_it_gets_no_input_task(node, command):
+def test_it_gets_no_newer_task(node, command):
     """The refusal names the node, and says that nothing ran."""
     r = run(node, *command)
     assert "SubmitTask" not in node.called and "SubmitTasks" not in node.called

@@ -8,9 +8,10 @@ import pathlib
 import shutil
 import signal
 import subprocess
+import tempfile
 
 import pytest
-from harness import BIN, ROOT, SLOW
+from harness import BIN, ROOT, SLOW, preload
 from ports import free_ports
 
 HOSTS = {"n1": "127.0.0.1", "n2": "127.0.0.2", "n3": "127.0.0.3"}
@@ -137,9 +138,62 @@ def test_init_goes_on_after_a_crash_and_never_twice(tmp_path):
     again = init(d)
     assert again.returncode == 1 and "holds the files of a cluster already" in again.stderr
     assert (d / "n1.node").read_text() == secrets
-    (d / "admin.token").unlink()  # as if it had ended before the last file
-    assert init(d).returncode == 0
+    (d / "admin.token").unlink()  # it ended before the last file, or that was moved away
+    ca = [(d / name).read_bytes() for name in ("ca.pem", "ca.key")]
+    again = init(d)
+    assert again.returncode == 0 and "has no admin.token" in again.stderr
     assert (d / "n1.node").read_text() != secrets
+    assert [(d / name).read_bytes() for name in ("ca.pem", "ca.key")] == ca
+    assert set_up(d, "n1").returncode == 0
+    chain = ["openssl", "verify", "-CAfile", d / "ca.pem", d / "n1/etc/node.pem"]
+    assert subprocess.run(chain, capture_output=True).returncode == 0
+
+
+def test_init_keeps_the_ca_whose_key_was_moved_away(tmp_path):
+    d = tmp_path / "prod"
+    assert init(d).returncode == 0
+    (d / "admin.token").unlink()
+    (d / "ca.key").rename(tmp_path / "safe")
+    ca = (d / "ca.pem").read_bytes()
+    again = init(d)
+    assert again.returncode == 1 and "bring it back" in again.stderr
+    assert (d / "ca.pem").read_bytes() == ca and not (d / "ca.key").exists()
+    (d / "n1.node").unlink()  # it was cut off before the key
+    assert init(d).returncode == 0 and (d / "ca.key").exists()
+
+
+KILLED = """
+#include <fcntl.h>
+#include <signal.h>
+#include <stdio.h>
+#include <string.h>
+
+int rename(const char *from, const char *to) {
+    int rv = renameat(AT_FDCWD, from, AT_FDCWD, to);
+    if (strstr(to, "/nodelinkd.conf") != NULL) {
+        raise(SIGKILL);
+    }
+    return rv;
+}
+"""
+
+
+def test_setup_killed_at_its_last_file(tmp_path):
+    """By root, for another user: the same line finishes it, and the node can read all."""
+    if os.geteuid() != 0:
+        pytest.skip("needs root")
+    d = tmp_path / "prod"
+    assert init(d).returncode == 0
+    with tempfile.TemporaryDirectory() as host:  # other users get there
+        os.chmod(host, 0o755)
+        dirs = ["--dir", f"{host}/etc", "--data-dir", f"{host}/data", "--user", "nobody"]
+        line = ["nodelinkd", "setup", d / "n1.node", *dirs]
+        killed = run(*line, env={**os.environ, **preload(tmp_path, KILLED)})
+        assert killed.returncode == -signal.SIGKILL, killed.stderr
+        again = run(*line)
+        assert again.returncode == 0, again.stderr
+        files = pathlib.Path(host, "etc").iterdir()
+        assert {p.name: p.owner() for p in files if p.owner() != "nobody"} == {}
 
 
 def listed():

@@ -19,8 +19,6 @@ from strangers import MIB, SOURCE, Strangers
 
 MORE_MAX = (256 if SANITIZED else 64) * MIB
 WAIT_MAX = 0.1 * SLOW
-# To connect where thousands do at the same time: the kernel has one queue for all.
-CONNECT_MAX = SLOW
 SECONDS = float(os.environ.get("NL_STRANGERS_SECONDS", "3"))
 ROUNDS = 3
 
@@ -150,8 +148,7 @@ def test_what_strangers_send(cluster, calm, kind, count, bytes_min):
         assert witness.errors == []
         assert made >= count and sent >= bytes_min
         assert more < MORE_MAX, (witness.before, witness.most)
-        late = {name: wait for name, wait in delays.items()
-                if wait > (CONNECT_MAX if "new" in name and count > 1000 else WAIT_MAX)}
+        late = {name: wait for name, wait in delays.items() if wait > WAIT_MAX}
         if not late:
             break
     assert not late, delays

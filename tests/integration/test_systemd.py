@@ -159,7 +159,8 @@ def test_agent_restarts_under_a_task(machine):
     machine.run("systemctl", "stop", "nodelink-agent")
     assert machine.unit("nodelink-agent")["ActiveState"] == "inactive"
     pid = machine.path("/tmp/pid").read_text().strip()
-    group = "/system.slice/nodelink-agent.service"
+    below = machine.unit("nodelink-agent").get("DelegateSubgroup")  # from systemd 254 on
+    group = "/system.slice/nodelink-agent.service" + (f"/{below}" if below else "")
     machine.run("kill", "-0", pid)
     machine.run("systemctl", "start", "nodelink-agent")
     machine.run("systemctl", "restart", "nodelink-agent")

@@ -12,6 +12,7 @@ set(wrapped
     nl_fs_free_bytes
     nl_segments_last nl_segments_finish_install
     nl_transport_new nl_transport_set_members nl_transport_raft nl_transport_free nl_transport_abandon
+    nl_transport_push
     raft_init nl_state_apply nl_state_swap nl_raft_append
     membershipCanChangeConfiguration nl_raft_leads_firmly
     nl_rpc_channel_new nl_rpc_channel_free nl_rpc_channel_reset_backoff nl_rpc_call_start
@@ -21,7 +22,7 @@ set(wrapped
 
 nl_executable(sim
     SOURCES agent_faults.c agent_scenario.c agents.c check.c clients.c conf.c disk.c faults.c files.c
-        history.c host.c link.c loop.c main.c members.c node.c nursing.c plant.c random.c raft_net.c
+        history.c host.c link.c loop.c main.c member_scenarios.c members.c node.c nursing.c plant.c random.c raft_net.c
         rpc.c scenario.c session.c socket.c stats.c stream.c truth.c work.c world.c
         ../unit/state/generate.c
     LINK nl_server nl_link_core nl_supervisor nl_cluster nl_raft_node nl_state nl_rpc nl_base
@@ -46,8 +47,9 @@ nl_test(sim_found_before COMMAND sim --seeds-file ${CMAKE_CURRENT_SOURCE_DIR}/se
 nl_test(sim_same_trace COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/same-trace $<TARGET_FILE:sim>
     101 5 TIMEOUT 300 LABELS sim release_only)
 foreach(name IN ITEMS figure-8 install-and-kill all-off hand-over newer-snapshot late-snapshot
-    wrong-clock late-registration late-and-past-deadline late-and-cancelled lost-journal
-    cancel-unheard lost-disk unheard-joiner moved-unheard half-joined)
+    wrong-clock slow-commits late-registration late-and-past-deadline late-and-cancelled lost-journal
+    cancel-unheard lost-disk unheard-joiner moved-unheard half-joined withdrawn-move
+    withdrawn-removal)
     nl_test(sim_scenario_${name} COMMAND sim --scenario ${name} --seed 1 --count ${scenario_seeds}
         --quiet
         TIMEOUT 300 LABELS sim)

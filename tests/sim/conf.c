@@ -178,11 +178,13 @@ static void commit(const struct sim_conf *conf) {
 void sim_conf_turn(const struct sim_node *node) {
     const struct raft *r = node->raft;
     uint64_t index = r->configuration_committed_index;
-    if (r->configuration_uncommitted_index != 0 || r->configuration.n == 0 ||
-        index < truth.committed.index) {
+    // A leader may begin the next change in the turn that committed the last one.
+    const struct raft_configuration *committed =
+        r->configuration_uncommitted_index != 0 ? &r->configuration_committed : &r->configuration;
+    if (committed->n == 0 || index < truth.committed.index) {
         return;
     }
-    struct sim_conf conf = read_conf(index, 0, &r->configuration);
+    struct sim_conf conf = read_conf(index, 0, committed);
     if (index > truth.committed.index) {
         commit(&conf);
     }

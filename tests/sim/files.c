@@ -182,8 +182,15 @@ int __wrap_nl_transport_set_members(struct nl_transport *t, const struct nl_raft
         peer->id = members[i].id;
         snprintf(peer->name, sizeof peer->name, "%s", members[i].name);
         snprintf(peer->address, sizeof peer->address, "%s", members[i].address);
+        snprintf(peer->other, sizeof peer->other, "%s",
+                 members[i].other != NULL ? members[i].other : "");
     }
     return NL_OK;
+}
+
+void __wrap_nl_transport_push(struct nl_transport *t, uint64_t id) {
+    (void)t;
+    (void)id;
 }
 
 void __wrap_nl_transport_free(struct nl_transport *t) {

@@ -378,6 +378,8 @@ static void run(struct host *h, const Nodelink__V1__SupRun *run) {
     if (run->options != NULL) {
         e.timeout_ms = run->options->timeout_ms;
         e.grace_ms = run->options->kill_grace_ms;
+        e.start_within_ms = run->options->start_within_ms;
+        e.finish_within_ms = run->options->finish_within_ms;
     }
     step(index_of(h), &e);
 }

@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <getopt.h>
+#include <malloc.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -20,7 +21,9 @@ enum {
     CLIENTS_BESIDE_CHANGES = 4,
     WORKERS = 4,
     JOBS_MAX = 64,
-    SEED_SECONDS_MAX = 120
+    SEED_SECONDS_MAX = 120,
+    KEPT_BYTES = 1 << 30,
+    TOP_PAD_BYTES = 64 << 20
 };
 
 static const char usage[] =
@@ -387,7 +390,15 @@ static int run_file(const char *path) {
     return ok ? 0 : 1;
 }
 
+// Nodes that start and end all the time would give their memory back each time: half of the run.
+static void keep_memory(void) {
+    mallopt(M_TRIM_THRESHOLD, KEPT_BYTES);
+    mallopt(M_MMAP_THRESHOLD, KEPT_BYTES);
+    mallopt(M_TOP_PAD, TOP_PAD_BYTES);
+}
+
 int main(int argc, char **argv) {
+    keep_memory();
     struct options o;
     if (!parse(&o, argc, argv)) {
         fputs(usage, stderr);

@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "common/base/err.h"
+#include "tests/sim/members.h"
 #include "tests/sim/sim.h"
 
 #define U(x) ((unsigned long long)(x))
@@ -228,6 +229,12 @@ static void refused(struct ask *a, const char *why) {
     }
 }
 
+// It was to be removed because nothing ran there, and by now something does.
+static bool is_alive_again(const struct ask *a) {
+    const struct sim_node *node = &sim.nodes[a->machine];
+    return a->verb == NL_CLUSTER_REMOVE && node->id == a->id && node->installed;
+}
+
 static void on_changed(void *user, int result, const struct nl_cluster_changed *changed) {
     struct ask *a = user;
     struct sim_node *node = sim.current;
@@ -238,7 +245,7 @@ static void on_changed(void *user, int result, const struct nl_cluster_changed *
     if (result == NL_OK) {
         sim_conf_turn(node);
         done(a, node, changed->id);
-    } else if (result == NL_EINVAL && !a->must) {
+    } else if (result == NL_EINVAL && (!a->must || is_alive_again(a))) {
         refused(a, changed->why);
     } else {
         sim_note("asked again: %s", changed->why);
@@ -313,7 +320,7 @@ static struct sim_node *node_of(uint64_t id) {
 }
 
 // A machine without a node, or one that lost its disk: its next node takes the old one's place.
-static void add(const struct sim_node *node, uint64_t replaces) {
+void sim_members_add(const struct sim_node *node, uint64_t replaces) {
     struct machine *m = machine_of(node);
     struct ask a = {.verb = NL_CLUSTER_ADD, .machine = node->index, .replaces = replaces};
     if (m->state != FREE && m->state != DEAD) {
@@ -331,7 +338,7 @@ static void add(const struct sim_node *node, uint64_t replaces) {
     }
 }
 
-static void change(enum nl_cluster_verb verb, uint64_t id) {
+void sim_members_change(enum nl_cluster_verb verb, uint64_t id) {
     const struct sim_node *node = node_of(id);
     struct ask a = {.verb = verb,
                     .machine = node != NULL ? node->index : 0,
@@ -368,7 +375,7 @@ static bool has_its_disk(uint64_t id, void *arg) {
            !is_moving(node);
 }
 
-static void start_without_disk(uint64_t index) {
+void sim_members_start_emptied(uint64_t index) {
     struct sim_node *node = &sim.nodes[index];
     if (machine_of(node)->state != BROKEN) {
         return;
@@ -387,7 +394,7 @@ static void start_without_disk(uint64_t index) {
 }
 
 // It is off for so long that no leader counts on it in a change that it begins.
-static void lose_disk(struct sim_node *node) {
+void sim_members_lose_disk(struct sim_node *node) {
     if (machine_of(node)->state != RUNS || node->emptied) {
         return;
     }
@@ -396,7 +403,7 @@ static void lose_disk(struct sim_node *node) {
     }
     node->installed = false;
     machine_of(node)->state = BROKEN;
-    sim_at(sim.now_us + 2 * SIM_S + sim_below(2 * SIM_S), start_without_disk, node->index);
+    sim_at(sim.now_us + 2 * SIM_S + sim_below(2 * SIM_S), sim_members_start_emptied, node->index);
 }
 
 // ---- what an operator does next
@@ -413,15 +420,15 @@ static void step(uint64_t arg) {
     }
     uint64_t id = conf->list[sim_below(conf->n)].id, what = sim_below(100);
     if (what < 45) {
-        add(&sim.nodes[sim_below(sim.n)], what < 15 ? id : 0);
+        sim_members_add(&sim.nodes[sim_below(sim.n)], what < 15 ? id : 0);
     } else if (what < 65) {
-        change(NL_CLUSTER_REMOVE, id);
+        sim_members_change(NL_CLUSTER_REMOVE, id);
     } else if (what < 77) {
-        change(NL_CLUSTER_MOVE, id);
+        sim_members_change(NL_CLUSTER_MOVE, id);
     } else if (what < 90) {
-        change(NL_CLUSTER_LEAD, id);
+        sim_members_change(NL_CLUSTER_LEAD, id);
     } else if (node_of(id) != NULL) {
-        lose_disk(node_of(id));
+        sim_members_lose_disk(node_of(id));
     }
 }
 
@@ -432,7 +439,7 @@ void sim_members_start(void) {
 // ---- the end of a run
 // --------------------------------------------------------------------------------
 
-static bool all_answered(void *arg) {
+bool sim_members_answered(void *arg) {
     bool any = false;
     (void)arg;
     for (unsigned i = 0; i < ASKS_MAX; i++) {
@@ -448,7 +455,7 @@ static bool remove_dead(void) {
     for (unsigned i = 0; i < conf.n; i++) {
         const struct sim_node *node = node_of(conf.list[i].id);
         if (node == NULL || !node->installed) {
-            change(NL_CLUSTER_REMOVE, conf.list[i].id);
+            sim_members_change(NL_CLUSTER_REMOVE, conf.list[i].id);
             any = true;
         }
     }
@@ -467,17 +474,40 @@ static bool all_vote(void *arg) {
     return true;
 }
 
+// One that lost its disk on its way to another address finds out there.
+static bool vote_or_dead(void *arg) {
+    const struct sim_conf *conf = sim_conf_committed();
+    for (unsigned i = 0; i < conf->n; i++) {
+        const struct sim_node *node = node_of(conf->list[i].id);
+        if (node != NULL && machine_of(node)->state == DEAD) {
+            return true;
+        }
+    }
+    return all_vote(arg);
+}
+
+static void replace_dead(void) {
+    for (unsigned i = 0; i < ROUNDS_MAX && remove_dead(); i++) {
+        sim_demand(sim_members_answered, NULL, "dead members are removed");
+    }
+    for (unsigned i = 0; i < sim.n; i++) {
+        install(i);
+        move(i);
+    }
+}
+
 // Who was removed while it was away, and knows nobody who is still there, hears of nothing.
 static bool is_alone(const struct sim_node *node) {
     const struct sim_conf *conf = sim_conf_committed();
-    for (size_t i = 0; sim_conf_find(conf, node->id) == NULL && i < node->peers.n; i++) {
-        const struct sim_node *other = sim_node_at(node->peers.list[i].address);
+    size_t n = node->up ? node->cluster->n_members : 0;
+    for (size_t i = 0; sim_conf_find(conf, node->id) == NULL && i < n; i++) {
+        const struct sim_node *other = sim_node_at(node->cluster->members[i].raft_address);
         if (other != NULL && other != node && other->installed &&
             sim_conf_find(conf, other->id) != NULL) {
             return false;
         }
     }
-    return sim_conf_find(conf, node->id) == NULL;
+    return node->up && sim_conf_find(conf, node->id) == NULL;
 }
 
 static bool lost_ones_stopped(void *arg) {
@@ -515,187 +545,46 @@ static void stop_alone(void) {
 void sim_members_finish(void) {
     members.finishing = true;
     for (unsigned i = 0; i < sim.n; i++) {
-        start_without_disk(i);
+        sim_members_start_emptied(i);
         install(i);
     }
-    sim_demand(all_answered, NULL, "every change of the members has an answer");
+    sim_demand(sim_members_answered, NULL, "every change of the members has an answer");
     sim_demand(lost_ones_stopped, NULL, "nodes that lost their disk say so and stop");
-    for (unsigned i = 0; i < ROUNDS_MAX && remove_dead(); i++) {
-        sim_demand(all_answered, NULL, "dead members are removed");
-    }
-    for (unsigned i = 0; i < sim.n; i++) {
-        install(i);
-        move(i);
-    }
-    sim_demand(all_vote, NULL, "every member has a vote");
+    unsigned rounds = 0;
+    do {
+        SIM_CHECK(rounds++ < ROUNDS_MAX, "members go on to die after healing");
+        replace_dead();
+        sim_demand(vote_or_dead, NULL, "every member has a vote");
+    } while (!all_vote(NULL));
     sim_demand(others_left, NULL, "who was removed hears of it and stops");
     stop_alone();
 }
 
-// ---- by hand
-// --------------------------------------------------------------------------------------------
+// ---- for scenarios -----------------------------------------------------------------------------
 
-static void reach(bool (*holds)(void *arg), void *arg, const char *what) {
-    SIM_CHECK(sim_run_until(holds, arg, 30 * SIM_S), "the scenario doesn't get to: %s", what);
+void sim_members_ask(struct sim_node *node) {
+    members.through = node;
 }
 
-static bool runs(void *arg) {
-    return machine_of(arg)->state == RUNS;
+void sim_members_withdraw(void) {
+    members.through = NULL;
+    for (unsigned i = 0; i < ASKS_MAX; i++) {
+        members.asks[i].used = false;
+    }
 }
 
-static bool is_known(void *arg) {
-    const struct sim_conf *conf = sim_conf_committed();
-    return conf != NULL && sim_conf_find(conf, ((struct sim_node *)arg)->id) != NULL;
+bool sim_members_runs(const struct sim_node *node) {
+    return machine_of(node)->state == RUNS;
 }
 
-static struct sim_node *free_machine(void) {
+bool sim_members_is_dead(const struct sim_node *node) {
+    return machine_of(node)->state == DEAD;
+}
+
+struct sim_node *sim_members_free(void) {
     unsigned i = 0;
     while (members.machines[i].state != FREE) {
         i++;
     }
     return &sim.nodes[i];
-}
-
-// The others start at the same moment: who leads then has not applied yet that the node was up.
-void sim_lost_disk(void) {
-    sim_start_all();
-    sim_run_for(4 * SIM_S);
-    for (unsigned round = 0; round < 4; round++) {
-        struct sim_node *node = &sim.nodes[round % sim.n];
-        if (!runs(node) || !is_known(node)) {
-            continue;
-        }
-        lose_disk(node);
-        sim_run_for(19 * SIM_S / 10);
-        for (unsigned i = 0; i < sim.n; i++) {
-            if (sim.nodes[i].up) {
-                sim_node_crash(&sim.nodes[i], true);
-            }
-        }
-        sim_start_all();
-        start_without_disk(node->index);
-        sim_run_for(3 * SIM_S);
-        SIM_CHECK(machine_of(node)->state == DEAD, "node %u runs on without its disk",
-                  node->index + 1);
-        add(node, 0);
-        reach(runs, node, "the machine has a new node");
-        sim_run_for(2 * SIM_S);
-    }
-}
-
-// A node that joins finds one at first that has not heard of it, and knows older members.
-void sim_unheard_joiner(void) {
-    sim_start_all();
-    sim_run_for(4 * SIM_S);
-    struct sim_node *node = free_machine();
-    add(node, 0);
-    reach(runs, node, "a first change");
-    sim_run_for(2 * SIM_S);
-    struct sim_node *late = &sim.nodes[sim_leader() == &sim.nodes[0]];
-    node = free_machine();
-    for (unsigned i = 0; i < sim.n; i++) {
-        for (unsigned j = 0; j < sim.n; j++) {
-            bool cut = i == late->index || i == node->index;
-            if (cut != (j == late->index || j == node->index)) {
-                sim_net_block(i, j, SIM_DROP);
-            }
-        }
-    }
-    add(node, 0);
-    reach(runs, node, "the second one");
-    sim_run_for(3 * SIM_S);
-}
-
-// ---- by hand: the only voter moves -----------------------------------------------------------
-
-// One voter is left of those that began.
-static struct sim_node *only_voter(void) {
-    sim_start_all();
-    sim_run_for(4 * SIM_S);
-    for (unsigned i = 1; i < sim.n; i++) {
-        if (is_known(&sim.nodes[i])) {
-            change(NL_CLUSTER_REMOVE, sim.nodes[i].id);
-            reach(all_answered, NULL, "only one node is left");
-        }
-    }
-    sim_run_for(3 * SIM_S);
-    return &sim.nodes[0];
-}
-
-static bool has_new_address(void *arg) {
-    struct sim_node old = {.index = ((struct sim_node *)arg)->index};
-    const struct sim_server *server =
-        sim_conf_find(sim_conf_committed(), ((struct sim_node *)arg)->id);
-    sim_node_address(&old, 0);
-    return strcmp(server->address, old.address) != 0;
-}
-
-static bool is_at_new_address(void *arg) {
-    const struct sim_node *node = arg;
-    return node->up && sim_machine_of(node->address) == node->index &&
-           strcmp(node->address, sim_conf_find(sim_conf_committed(), node->id)->address) == 0 &&
-           has_new_address(arg);
-}
-
-// The leader learns that a node lacks the log, and never that it has it.
-static bool without_acceptance(unsigned from, unsigned to, struct raft_message *message) {
-    (void)to;
-    return from == 0 || message->type != RAFT_APPEND_ENTRIES_RESULT ||
-           message->append_entries_result.rejected != 0;
-}
-
-static bool was_up(void *arg) {
-    const struct nl_state *state = nl_cluster_state(sim.nodes[0].cluster);
-    return nl_state_node(state, ((struct sim_node *)arg)->id) != NULL;
-}
-
-// A second node that has stored nothing, as far as is known, so that it gets no vote.
-static struct sim_node *late_one(void) {
-    struct sim_node *other = free_machine();
-    sim.filter = without_acceptance;
-    add(other, 0);
-    reach(runs, other, "a second node");
-    reach(was_up, other, "it gets the log");
-    sim_run_for(2 * SIM_S);
-    return other;
-}
-
-// Who was asked looks for it at its new address, where it is not before somebody heard the answer.
-void sim_moved_unheard(void) {
-    struct sim_node *voter = only_voter();
-    members.through = late_one();
-    change(NL_CLUSTER_MOVE, voter->id);
-    reach(is_at_new_address, voter, "the only voter is told to move");
-    members.through = NULL;
-    sim.filter = NULL;
-}
-
-// ---- by hand: a change is lost with its leader -------------------------------------------------
-
-static bool has_log(void *arg) {
-    const struct sim_node *node = arg;
-    return node->disk.snapshot.index > 0 || node->disk.n > 0;
-}
-
-static bool is_gone(void *arg) {
-    return !is_known(arg);
-}
-
-// The leader sends a node the log, and dies before that change is on its own disk. When the node is
-// back others lead, of whom its log knows nothing.
-void sim_half_joined(void) {
-    struct sim_node *voter = only_voter(), *late = free_machine();
-    add(late, 0);
-    reach(runs, late, "a second node");
-    uint64_t latency_us = voter->disk.latency_us;
-    voter->disk.latency_us = SIM_S;
-    reach(has_log, late, "it has some of the log");
-    sim_node_crash(voter, true);
-    sim_node_crash(late, false);
-    voter->disk.latency_us = latency_us;
-    sim_node_start(voter);
-    struct sim_node *heir = free_machine();
-    add(heir, voter->id);
-    reach(is_gone, voter, "another node takes the leader's place");
-    sim_node_start(late);
 }

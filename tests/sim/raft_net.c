@@ -68,12 +68,18 @@ static void free_content(struct raft_message *m) {
     }
 }
 
+static struct sim_node *find_at(const char *address, uint64_t id) {
+    struct sim_node *node = address[0] != '\0' ? sim_node_at(address) : NULL;
+    return node != NULL && node->id == id ? node : NULL;
+}
+
 // Where a node's transport looks for this one, if it is there: both prove their ids.
 static struct sim_node *find(const struct sim_node *node, uint64_t id) {
     for (size_t i = 0; i < node->peers.n; i++) {
-        if (node->peers.list[i].id == id) {
-            struct sim_node *other = sim_node_at(node->peers.list[i].address);
-            return other != NULL && other->id == id ? other : NULL;
+        const struct sim_known *k = &node->peers.list[i];
+        if (k->id == id) {
+            struct sim_node *there = find_at(k->address, id);
+            return there != NULL ? there : find_at(k->other, id);
         }
     }
     return NULL;

@@ -5,6 +5,7 @@
 
 #include "cluster/raft/libraft.h"
 #include "cluster/raft/side.h"
+#include "common/base/err.h"
 #include "tests/sim/agents.h"
 #include "tests/sim/sim.h"
 
@@ -315,6 +316,54 @@ static void wrong_clock(void) {
     }
 }
 
+// ---- slow commits ----------------------------------------------------------------------
+
+struct read {
+    bool ended;
+    int result;
+};
+
+static void on_read(void *user, int result, uint64_t index, uint64_t term) {
+    struct read *read = user;
+    (void)index, (void)term;
+    read->ended = true;
+    read->result = result;
+}
+
+static void read_body(struct sim_node *node, void *arg) {
+    struct read *read = arg;
+    read->ended = nl_cluster_read(node->cluster, 30000, on_read, read) != NL_OK;
+    read->result = NL_EFULL;
+}
+
+static bool has_ended(void *arg) {
+    return ((struct read *)arg)->ended;
+}
+
+static bool is_counted(void *arg) {
+    const struct sim_node *node = arg;
+    return node->up && node->cluster->boot_counted;
+}
+
+// No commit takes less than a second: reads wait for one, and so does a node that starts.
+static void slow_commits(void) {
+    settle();
+    struct sim_node *away = &sim.nodes[(leader_or_fail()->index + 1) % sim.n];
+    sim_node_crash(away, false);
+    for (unsigned i = 0; i < sim.n; i++) {
+        sim.nodes[i].disk.latency_us = 21 * SIM_S / 10;
+    }
+    sim_node_start(away);
+    reach(sim_run_until(is_counted, away, 30 * SIM_S), "a node starts while commits are slow");
+    for (unsigned i = 0; i < sim.n; i++) {
+        struct read read = {0};
+        sim_as_node(&sim.nodes[i], read_body, &read);
+        sim_node_wake(&sim.nodes[i]);
+        reach(sim_run_until(has_ended, &read, 40 * SIM_S), "a read ends");
+        SIM_CHECK(read.result == NL_OK, "a read through node %u ends with %d", i + 1, read.result);
+    }
+}
+
 static const struct {
     const char *name;
     unsigned nodes;  // 0: members change
@@ -327,6 +376,7 @@ static const struct {
     {"newer-snapshot", 3, newer_snapshot},
     {"late-snapshot", 3, late_snapshot},
     {"wrong-clock", 3, wrong_clock},
+    {"slow-commits", 3, slow_commits},
     {"late-registration", 3, sim_late_registration},
     {"late-and-past-deadline", 3, sim_late_and_past_deadline},
     {"late-and-cancelled", 3, sim_late_and_cancelled},
@@ -336,6 +386,8 @@ static const struct {
     {"unheard-joiner", 0, sim_unheard_joiner},
     {"moved-unheard", 0, sim_moved_unheard},
     {"half-joined", 0, sim_half_joined},
+    {"withdrawn-move", 0, sim_withdrawn_move},
+    {"withdrawn-removal", 0, sim_withdrawn_removal},
 };
 
 bool sim_scenario_changes(const char *name) {

@@ -194,13 +194,15 @@ void sim_disk_clear_log(struct sim_disk *disk);                 // what a snapsh
 
 // ---- node ------------------------------------------------------------------------
 
-// Who is where, as a node's settings or its transport have it.
+// Who is where, as a node's settings or its transport have it. The latter also has those whom a
+// change removes that is not committed.
 struct sim_roster {
     size_t n;
     struct sim_known {
         uint64_t id;
         char name[16], address[32];
-    } list[NL_CLUSTER_MEMBERS_MAX];
+        char other[32];  // "": nowhere else
+    } list[2 * NL_CLUSTER_MEMBERS_MAX];
 };
 
 struct sim_timer {
@@ -377,6 +379,8 @@ void sim_lost_disk(void);
 void sim_unheard_joiner(void);
 void sim_moved_unheard(void);
 void sim_half_joined(void);
+void sim_withdrawn_move(void);
+void sim_withdrawn_removal(void);
 
 // ---- faults ------------------------------------------------------------------------
 

@@ -25,9 +25,22 @@ enum { ASKED_MAX = sizeof asked / sizeof asked[0] };
 
 static void submit_somewhere(uint64_t number);
 
+// One that was removed while it was away, and can't hear of it, answers nothing for seconds.
+static bool takes_work(const struct sim_node *node) {
+    return node->up &&
+           (!sim_members_any() || sim_conf_find(sim_conf_committed(), node->id) != NULL);
+}
+
+// By chance; at the end of a run, when it counts how fast work gets on, the next one that can.
 static struct sim_node *some_node(void) {
-    struct sim_node *node = &sim.nodes[sim_below(sim.n)];
-    return node->up ? node : NULL;
+    unsigned at = (unsigned)sim_below(sim.n);
+    for (unsigned i = 0; stopped && i < sim.n; i++) {
+        struct sim_node *node = &sim.nodes[(at + i) % sim.n];
+        if (takes_work(node)) {
+            return node;
+        }
+    }
+    return sim.nodes[at].up ? &sim.nodes[at] : NULL;
 }
 
 static void again(const struct sim_task *task) {

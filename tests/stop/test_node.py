@@ -1,5 +1,6 @@
 """nodelinkd: told to stop, made to fail and killed at each step of its start."""
 
+import pathlib
 import resource
 import shutil
 import socket
@@ -40,7 +41,8 @@ ALONE = {
     "serving": (0, None),
 }
 TOGETHER = ["peer_in", "peer_out", "peer_link", "leader", "node_up", "ready"]
-PARTS = 18
+# What server/server.c makes, one after the other.
+PARTS = (pathlib.Path(__file__).parents[2] / "server/server.c").read_text().count("!made(")
 
 
 class Nodes:

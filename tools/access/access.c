@@ -4,6 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "tools/remove.h"
+
 Nodelink__V1__ListAccessReply *nl_access_list(const struct nl_cli *cli, int *ret_exit) {
     Nodelink__V1__ListAccessRequest request = NODELINK__V1__LIST_ACCESS_REQUEST__INIT;
     Nodelink__V1__ReadOptions read = NODELINK__V1__READ_OPTIONS__INIT;
@@ -16,31 +18,22 @@ Nodelink__V1__ListAccessReply *nl_access_list(const struct nl_cli *cli, int *ret
 }
 
 int nl_access_change(const struct nl_cli *cli, const Nodelink__V1__ChangeAccessRequest *request,
-                     const char *what, bool *ret_existed) {
+                     const char *what) {
     struct nl_client_call call = {
         .method = "ChangeAccess", .request = &request->base, .repeat = NL_CLIENT_IDEMPOTENT};
     int rc = NL_EXIT_OK;
-    ProtobufCMessage *message = nl_cli_call(cli, &call, what, &rc);
-    if (message != NULL && ret_existed != NULL) {
-        *ret_existed = ((const Nodelink__V1__ChangeAccessReply *)(void *)message)->existed;
-    }
-    nl_rpc_message_free(message);
+    nl_rpc_message_free(nl_cli_call(cli, &call, what, &rc));
     return rc;
 }
 
 int nl_access_take_away(const struct nl_cli *cli, const Nodelink__V1__ChangeAccessRequest *request,
                         const char *kind, const char *name) {
-    char what[256];
-    bool existed = false;
-    snprintf(what, sizeof what, "remove %s %s", kind, name);
-    int rc = nl_access_change(cli, request, what, &existed);
-    if (rc == NL_EXIT_OK && cli->json) {
-        nl_cli_print_json(
-            json_pack("{s:o, s:b}", kind, nl_cli_json_text(name), "existed", (int)existed));
-    } else if (rc == NL_EXIT_OK) {
-        printf(existed ? "%s %s is removed\n" : "there is no %s %s\n", kind, name);
-    }
-    return rc;
+    return nl_remove(cli, &(struct nl_removal){.method = "ChangeAccess",
+                                               .request = &request->base,
+                                               .verb = "remove",
+                                               .kind = kind,
+                                               .name = name,
+                                               .key = kind});
 }
 
 bool nl_access_split(const struct nl_arg_list *list, struct nl_access_words *ret) {

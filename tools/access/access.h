@@ -8,10 +8,9 @@
 
 // All users, roles and tokens. NULL: told, *ret_exit is set. To be freed with nl_rpc_message_free.
 Nodelink__V1__ListAccessReply *nl_access_list(const struct nl_cli *cli, int *ret_exit);
-// One change. `what`: for a failure ("add user ann"). Told; the exit code. *ret_existed may be
-// NULL.
+// One change. `what`: for a failure ("add user ann"). Told; the exit code.
 int nl_access_change(const struct nl_cli *cli, const Nodelink__V1__ChangeAccessRequest *request,
-                     const char *what, bool *ret_existed);
+                     const char *what);
 // Removes something that `kind` ("user") calls `name`, says so, and gives the exit code.
 int nl_access_take_away(const struct nl_cli *cli, const Nodelink__V1__ChangeAccessRequest *request,
                         const char *kind, const char *name);

@@ -8,7 +8,7 @@
 #include "tools/view.h"
 
 struct options {
-    struct nl_arg_list verbs, labels, host_users;
+    struct nl_arg_list verbs, labels, host_users, jobs;
 };
 
 #define ARG(f) offsetof(struct options, f)
@@ -19,13 +19,15 @@ static const struct nl_arg ADD_ARGS[] = {
      "only on agents to which the cluster has given all of these labels"},
     {"as", 0, NL_ARG_LIST, ARG(host_users), "USER[,...]", NULL,
      "also as these users of the host; '*': as any"},
+    {"job", 'j', NL_ARG_LIST, ARG(jobs), "JOB[,...]", NULL,
+     "run these saved jobs, and no other commands"},
     {0},
 };
 static const struct nl_arg NO_ARGS[] = {{0}};
 
 static int add(struct nl_cli *cli, const struct nl_operands *operands,
                const struct nl_access_words *verbs, const struct nl_access_words *host_users,
-               const struct nl_labels *labels) {
+               const struct nl_access_words *jobs, const struct nl_labels *labels) {
     Nodelink__V1__ChangeAccessRequest request = NODELINK__V1__CHANGE_ACCESS_REQUEST__INIT;
     Nodelink__V1__Role role = NODELINK__V1__ROLE__INIT;
     char what[256];
@@ -38,9 +40,11 @@ static int add(struct nl_cli *cli, const struct nl_operands *operands,
     role.host_users = host_users->items;
     role.n_argv = operands->n_command;
     role.argv = operands->command;
+    role.n_jobs = jobs->count;
+    role.jobs = jobs->items;
     request.set_role = &role;
     snprintf(what, sizeof what, "add role %s", role.name);
-    int rc = nl_access_change(cli, &request, what, NULL);
+    int rc = nl_access_change(cli, &request, what);
     if (rc == NL_EXIT_OK && cli->json) {
         nl_cli_print_json(json_pack("{s:s}", "role", role.name));
     }
@@ -49,34 +53,37 @@ static int add(struct nl_cli *cli, const struct nl_operands *operands,
 
 static int run_add(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     const struct options *o = options;
-    struct nl_access_words verbs, host_users = {0};
+    struct nl_access_words verbs, host_users = {0}, jobs = {0};
     struct nl_labels labels = {0};
     const char *bad = "";
     int rc = NL_EXIT_FAILED;
     if (o->verbs.count == 0) {
         return nl_cli_usage(cli, "--verb is missing: what does %s allow?", operands->items[0]);
     }
-    if (nl_access_split(&o->verbs, &verbs) && nl_access_split(&o->host_users, &host_users)) {
+    if (nl_access_split(&o->verbs, &verbs) && nl_access_split(&o->host_users, &host_users) &&
+        nl_access_split(&o->jobs, &jobs)) {
         rc = nl_labels_parse_lists(o->labels.items, o->labels.count, &labels, &bad) == NL_OK
-                 ? add(cli, operands, &verbs, &host_users, &labels)
+                 ? add(cli, operands, &verbs, &host_users, &jobs, &labels)
                  : nl_cli_usage(cli, "--label %s is not KEY=VALUE", bad);
         nl_labels_close(&labels);
     }
     nl_access_words_close(&verbs);
     nl_access_words_close(&host_users);
+    nl_access_words_close(&jobs);
     return rc;
 }
 
 // ---- list ----------------------------------------------------------------------
 
-static const char *const TITLES[] = {"ROLE", "VERBS", "AGENTS", "AS", "COMMAND", NULL};
+static const char *const TITLES[] = {"ROLE", "VERBS", "AGENTS", "AS", "COMMAND", "JOBS", NULL};
 
 static json_t *to_json(const Nodelink__V1__Role *role) {
-    return json_pack("{s:s, s:o, s:o, s:o, s:o}", "role", role->name, "verbs",
+    return json_pack("{s:s, s:o, s:o, s:o, s:o, s:o}", "role", role->name, "verbs",
                      nl_access_texts(role->verbs, role->n_verbs), "labels",
                      nl_json_labels(role->labels, role->n_labels), "host_users",
                      nl_access_texts(role->host_users, role->n_host_users), "argv",
-                     nl_access_texts(role->argv, role->n_argv));
+                     nl_access_texts(role->argv, role->n_argv), "jobs",
+                     nl_access_texts(role->jobs, role->n_jobs));
 }
 
 static void add_row(struct nl_table *table, const Nodelink__V1__Role *role) {
@@ -90,6 +97,8 @@ static void add_row(struct nl_table *table, const Nodelink__V1__Role *role) {
     nl_access_join(role->host_users, role->n_host_users, ",", text, sizeof text);
     nl_table_add(table, "%s", text);
     nl_access_join(role->argv, role->n_argv, " ", text, sizeof text);
+    nl_table_add(table, "%s", text);
+    nl_access_join(role->jobs, role->n_jobs, ",", text, sizeof text);
     nl_table_add(table, "%s", text);
 }
 
@@ -131,7 +140,9 @@ const struct nl_command NL_CMD_ROLE_ADD = {
     .details =
         "viewer, operator and admin are there without it. Roles only add up.\n"
         "With a command users of the role can run exactly that, and nothing else:\n"
-        "  nodelink role add reload --verb run --label role=web -- systemctl reload nginx\n",
+        "  nodelink role add reload --verb run --label role=web -- systemctl reload nginx\n"
+        "and with --job that saved job, with the parameters that it has:\n"
+        "  nodelink role add backup --verb run --job backup\n",
     .args = ADD_ARGS,
     .options_size = sizeof(struct options),
     .min = 1,

@@ -3,6 +3,7 @@
 #include "common/base/text.h"
 #include "tools/access/access.h"
 #include "tools/commands.h"
+#include "tools/remove.h"
 #include "tools/view.h"
 
 struct options {
@@ -91,8 +92,8 @@ static int run_list(struct nl_cli *cli, const struct nl_operands *operands, cons
 static int run_revoke(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     Nodelink__V1__ChangeAccessRequest request = NODELINK__V1__CHANGE_ACCESS_REQUEST__INIT;
     (void)options;
-    request.revoke_token = operands->items[0];
-    return nl_access_take_away(cli, &request, "token", operands->items[0]);
+    request.revoke_token = nl_token_id(operands->items[0]);
+    return nl_access_take_away(cli, &request, "token", request.revoke_token);
 }
 
 const struct nl_command NL_CMD_TOKEN_CREATE = {
@@ -119,6 +120,7 @@ const struct nl_command NL_CMD_TOKEN_REVOKE = {
     .name = "token revoke",
     .operands = "ID",
     .summary = "nobody gets in with it any more; what is open with it ends",
+    .details = "ID is what token list shows, or the whole token.\n",
     .args = NO_ARGS,
     .min = 1,
     .max = 1,

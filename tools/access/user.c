@@ -33,7 +33,7 @@ static int run_add(struct nl_cli *cli, const struct nl_operands *operands, const
         user.roles = roles.items;
         request.set_user = &user;
         snprintf(what, sizeof what, "add user %s", user.name);
-        rc = nl_access_change(cli, &request, what, NULL);
+        rc = nl_access_change(cli, &request, what);
         if (rc == NL_EXIT_OK && cli->json) {
             nl_cli_print_json(json_pack("{s:s, s:o}", "user", user.name, "roles",
                                         nl_access_texts(user.roles, user.n_roles)));

@@ -5,12 +5,13 @@
 #include "tools/commands.h"
 
 struct options {
-    const char *host_user;
+    const char *host_user, *job;
 };
 
 #define ARG(f) offsetof(struct options, f)
 static const struct nl_arg CAN_ARGS[] = {
     {"as", 0, NL_ARG_STRING, ARG(host_user), "USER", NULL, "as this user of the host"},
+    {"job", 'j', NL_ARG_STRING, ARG(job), "JOB", NULL, "with run: this saved job"},
     {0},
 };
 static const struct nl_arg NO_ARGS[] = {{0}};
@@ -74,6 +75,7 @@ static int run_can(struct nl_cli *cli, const struct nl_operands *operands, const
     request.verb = operands->items[0];
     request.agent_id = operands->count > 1 ? operands->items[1] : request.agent_id;
     request.host_user = o->host_user != NULL ? (char *)(uintptr_t)o->host_user : request.host_user;
+    request.job = o->job != NULL ? (char *)(uintptr_t)o->job : request.job;
     request.n_argv = operands->n_command;
     request.argv = operands->command;
     Nodelink__V1__WhoAmIReply *reply = ask(cli, &request, &rc);

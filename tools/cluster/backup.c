@@ -14,7 +14,11 @@
 #include "tools/commands.h"
 #include "tools/format.h"
 
-enum { BACKOFF_MS = 300 };
+enum {
+    BACKOFF_MS = 300,
+    LOOK_MS = 500,  // a node that has a quorum begins sooner, or has much to write
+    ASK_MS = 2000,
+};
 
 struct options {
     uint64_t patience_ms;
@@ -35,12 +39,16 @@ struct backup {
     int fd;
     struct nl_rpc_call *call;
     char address[NL_CLIENT_ADDRESS_SIZE];
-    uv_timer_t retry;
-    uint64_t until_ms, bytes;
+    uv_timer_t retry, look;
+    Nodelink__V1__GetStatusRequest ask;
+    char why[200];      // nothing comes, as far as is known
+    uint64_t until_ms;  // it begins anew
+    uint64_t end_ms;    // of --timeout; 0: none
+    uint64_t bytes;
     struct nl_sha256 *sha256;    // of all but the end
     uint8_t end[NL_SHA256_LEN];  // the last bytes so far: in the end the digest of the others
     size_t end_len;
-    bool over;
+    bool over, remarked;
     int write_error;
     struct nl_client_error error;
 };
@@ -72,6 +80,7 @@ static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
     }
     hash(b, data.data, data.len);
     b->bytes += data.len;
+    b->why[0] = '\0';
     nl_rpc_message_free(message);
 }
 
@@ -90,6 +99,39 @@ static bool may_help(const struct backup *b, enum nl_rpc_code code) {
            (b->path != NULL || b->bytes == 0) && nl_clock_mono_ms() < b->until_ms;
 }
 
+static void remark(struct backup *b, const struct nl_client_error *error) {
+    uint64_t now = nl_clock_mono_ms();
+    if (!b->remarked && !b->over && !b->cli->json && now < b->until_ms) {
+        nl_client_remark(error, b->until_ms - now);
+        b->remarked = true;
+    }
+}
+
+static void on_status(void *user, const struct nl_client_error *error, ProtobufCMessage *message) {
+    struct backup *b = user;
+    const Nodelink__V1__GetStatusReply *reply = (const void *)message;
+    if (error == NULL && !reply->quorum) {
+        struct nl_client_error none = {.code = NL_RPC_UNAVAILABLE};
+        snprintf(b->why, sizeof b->why, "node %s has no quorum", reply->name);
+        snprintf(none.text, sizeof none.text, "%s", b->why);
+        remark(b, &none);
+    }
+    nl_rpc_message_free(message);
+}
+
+// A node without a quorum hopes for one before it refuses.
+static void on_look(uv_timer_t *timer) {
+    struct backup *b = timer->data;
+    struct nl_client_call call = {.method = "GetStatus",
+                                  .request = &b->ask.base,
+                                  .repeat = NL_CLIENT_READ,
+                                  .timeout_ms = ASK_MS,
+                                  .only = b->address};
+    if (b->bytes == 0 && b->why[0] == '\0') {
+        nl_client_start(b->client, &call, on_status, b);
+    }
+}
+
 static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_status *status) {
     (void)call;
     struct backup *b = user;
@@ -103,7 +145,13 @@ static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_
         snprintf(b->error.text, sizeof b->error.text,
                  "this node's version knows no backups of a running cluster: upgrade it");
     }
+    if (status->code == NL_RPC_DEADLINE_EXCEEDED && b->why[0] != '\0') {
+        snprintf(b->error.text, sizeof b->error.text, "%s", b->why);
+    }
     if (may_help(b, status->code)) {
+        if (!b->error.unreachable) {
+            remark(b, &b->error);
+        }
         nl_client_next(b->client, b->address);
         uv_timer_again(&b->retry);
     } else {
@@ -118,6 +166,10 @@ static void begin(uv_timer_t *timer) {
     struct backup *b = timer->data;
     struct nl_rpc_channel *channel = nl_client_channel(b->client);
     struct nl_rpc_call_options options = {.metadata = nl_client_metadata(b->client)};
+    uint64_t now = nl_clock_mono_ms();
+    if (b->end_ms != 0) {
+        options.timeout_ms = b->end_ms > now ? b->end_ms - now : 1;
+    }
     Nodelink__V1__BackupRequest request = NODELINK__V1__BACKUP_REQUEST__INIT;
     uv_timer_stop(timer);
     snprintf(b->address, sizeof b->address, "%s", nl_client_address(b->client));
@@ -136,17 +188,21 @@ static void begin(uv_timer_t *timer) {
     }
     nl_rpc_call_send(b->call, &request.base);
     nl_rpc_call_half_close(b->call);
+    uv_timer_start(&b->look, on_look, LOOK_MS, 0);
 }
 
 static void receive(struct backup *b) {
     uv_loop_t *loop = nl_client_loop(b->client);
     uv_timer_init(loop, &b->retry);
-    b->retry.data = b;
+    uv_timer_init(loop, &b->look);
+    b->retry.data = b->look.data = b;
+    nodelink__v1__get_status_request__init(&b->ask);
     uv_timer_start(&b->retry, begin, 0, BACKOFF_MS);
     while (!b->over) {
         uv_run(loop, UV_RUN_ONCE);
     }
     uv_close((uv_handle_t *)&b->retry, NULL);
+    uv_close((uv_handle_t *)&b->look, NULL);
     uv_run(loop, UV_RUN_NOWAIT);
 }
 
@@ -212,10 +268,13 @@ static int finish(struct backup *b) {
 static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     const struct options *o = options;
     const char *path = operands->items[0];
+    bool sooner = cli->timeout_ms != 0 && cli->timeout_ms < o->patience_ms;
+    uint64_t now = nl_clock_mono_ms();
     struct backup b = {.cli = cli,
                        .path = strcmp(path, "-") == 0 ? NULL : path,
                        .fd = -1,
-                       .until_ms = nl_clock_mono_ms() + o->patience_ms};
+                       .until_ms = now + (sooner ? cli->timeout_ms : o->patience_ms),
+                       .end_ms = cli->timeout_ms != 0 ? now + cli->timeout_ms : 0};
     b.client = nl_cli_client(cli);
     if (b.client == NULL) {
         return NL_EXIT_FAILED;

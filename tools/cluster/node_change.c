@@ -146,7 +146,8 @@ Nodelink__V1__ChangeNodeReply *nl_node_change(const struct nl_cli *cli,
     struct nl_client_call call = {.method = "ChangeNode",
                                   .request = &request->base,
                                   .repeat = NL_CLIENT_IDEMPOTENT,
-                                  .timeout_ms = request->timeout_ms + MARGIN_MS};
+                                  .timeout_ms = request->timeout_ms + MARGIN_MS,
+                                  .remarks = !cli->json};
     struct nl_client_error error;
     ProtobufCMessage *reply = NULL;
     struct nl_client *client = nl_cli_client(cli);

@@ -2,12 +2,14 @@
 #ifndef NODELINK_TOOLS_COPY_COPY_H
 #define NODELINK_TOOLS_COPY_COPY_H
 
+#include <sys/types.h>
+
 #include "tools/choose.h"
 #include "tools/cli.h"
 
 struct nl_copy_options {
     bool all, preserve;
-    const char *mode, *owner;
+    const char *mode, *owner, *as_user;
     uint64_t parallel;
     uint64_t patience_ms;
     struct nl_arg_list labels;
@@ -17,10 +19,16 @@ struct nl_copy_options {
 
 struct nl_copy {
     const struct nl_copy_options *options;
-    bool put;      // to agents; else from them
-    char **paths;  // the sources, without their agent
+    const struct nl_operands *typed;  // its flags
+    bool put;                         // to agents; else from them
+    char **paths;                     // the sources, without their agent
     size_t n_paths;
     const char *target;  // the same
+    // Of a copy from agents; those that get one know their users themselves.
+    bool set_mode;
+    mode_t mode;
+    uid_t uid;  // -1: not asked for
+    gid_t gid;
 };
 
 // In the environment of a copy with -o json: it says on standard output how far it is.

@@ -4,8 +4,10 @@
 
 #include "common/base/text.h"
 #include "common/choose/choose.h"
+#include "common/tree/asked.h"
 #include "tools/commands.h"
 #include "tools/copy/copy.h"
+#include "tools/run/run.h"
 
 enum { PARALLEL_MAX = 200 };
 
@@ -15,6 +17,7 @@ static const struct nl_arg ARGS[] = {
      "mode, owner and times as they are at the source"},
     {"mode", 0, NL_ARG_STRING, ARG(mode), "OCTAL", NULL, "of the files that are made"},
     {"owner", 0, NL_ARG_STRING, ARG(owner), "USER[:GROUP]", NULL, "the same"},
+    NL_RUN_AS_ARG(ARG(as_user)),
     {"label", 'l', NL_ARG_LIST, ARG(labels), "KEY=VALUE", NULL,
      "all agents with it; their side is then :PATH"},
     {"all", 0, NL_ARG_BOOL, ARG(all), NULL, NULL, "every agent"},
@@ -80,11 +83,11 @@ static int sort_out(const struct nl_cli *cli, struct nl_copy *copy, char **items
         const char *agent = NULL;
         char *path = split(items[i], side, &agent);
         if ((path != NULL) == copy->put) {
-            return nl_cli_usage(cli,
-                                side == FLAGS ? "%s the agents' side is written :PATH"
-                                              : "%s one side has to be AGENT:PATH, the other a "
-                                                "path of this machine",
-                                copy->put ? "between two agents nothing is copied;" : "");
+            return nl_cli_usage(cli, "%s%s",
+                                copy->put ? "between two agents nothing is copied; " : "",
+                                side == FLAGS ? "the agents' side is written :PATH"
+                                              : "one side has to be AGENT:PATH, the other a path "
+                                                "of this machine");
         }
         if (path != NULL && side != FLAGS && *ret_agent != NULL && strcmp(agent, *ret_agent) != 0) {
             return nl_cli_usage(cli, "from one agent at a time: %s and %s are two", *ret_agent,
@@ -92,6 +95,21 @@ static int sort_out(const struct nl_cli *cli, struct nl_copy *copy, char **items
         }
         *ret_agent = path != NULL ? agent : *ret_agent;
         items[i] = path != NULL ? path : items[i];
+    }
+    return NL_EXIT_OK;
+}
+
+// Before anything is begun anywhere.
+static int read_asked(const struct nl_cli *cli, struct nl_copy *copy) {
+    const struct nl_copy_options *o = copy->options;
+    copy->set_mode = o->mode != NULL;
+    if (o->mode != NULL && !nl_tree_parse_mode(o->mode, &copy->mode)) {
+        return nl_cli_usage(cli, "--mode: '%s' is not octal, as 0644 is", o->mode);
+    }
+    if (!copy->put && o->owner != NULL && !nl_tree_parse_owner(o->owner, &copy->uid, &copy->gid)) {
+        nl_cli_fail(cli, &(struct nl_failure){.code = "NOT_FOUND", .outcome = "failed"},
+                    "--owner: there is no user or group %s here", o->owner);
+        return NL_EXIT_FAILED;
     }
     return NL_EXIT_OK;
 }
@@ -110,7 +128,7 @@ static int copy_many(struct nl_cli *cli, const struct nl_copy *copy, const struc
 
 static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     const struct nl_copy_options *o = options;
-    struct nl_copy copy = {.options = o};
+    struct nl_copy copy = {.options = o, .typed = operands, .uid = (uid_t)-1, .gid = (gid_t)-1};
     const char *agent = NULL;
     char **items = operands->items;
     size_t n = operands->count;
@@ -127,6 +145,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
         return nl_cli_usage(cli, "standard output is for one agent's files; name a folder");
     }
     int rc = sort_out(cli, &copy, items, n, side, &agent);
+    rc = rc == NL_EXIT_OK ? read_asked(cli, &copy) : rc;
     if (rc != NL_EXIT_OK) {
         return rc;
     }

@@ -38,6 +38,8 @@ struct many {
     const struct nl_copy *copy;
     uv_loop_t loop;
     uv_timer_t progress;
+    char **flags;  // owned, with its strings: of the processes
+    size_t n_flags;
     struct job *jobs;
     size_t n, next, active, failed, finished;
     bool stopped, shown;
@@ -156,25 +158,31 @@ static size_t global_args(const struct nl_cli *cli, char **args) {
     return n;
 }
 
-static size_t own_args(const struct nl_copy_options *o, char **args) {
-    size_t n = 0;
-    const char *const given[][2] = {{"--mode", o->mode}, {"--owner", o->owner}};
-    for (size_t i = 0; i < 2; i++) {
-        if (given[i][1] != NULL) {
-            args[n++] = (char *)(uintptr_t)given[i][0];
-            args[n++] = (char *)(uintptr_t)given[i][1];
+// The flags of this command as they were typed, but for those that say which agents.
+static int make_flags(struct many *m) {
+    static const char *const OURS[] = {"all", "label", "hosts-from", "dry-run", "parallel", NULL};
+    const struct nl_operands *typed = m->copy->typed;
+    m->flags = calloc(typed->n_flags + 1, sizeof *m->flags);
+    for (size_t i = 0; m->flags != NULL && i < typed->n_flags; i++) {
+        const struct nl_arg_typed *flag = &typed->flags[i];
+        bool has_value = flag->value != NULL;
+        if (nl_args_among(flag->name, OURS)) {
+            continue;
         }
+        if (asprintf(&m->flags[m->n_flags], "--%s%s%s", flag->name, has_value ? "=" : "",
+                     has_value ? flag->value : "") < 0) {
+            m->flags[m->n_flags] = NULL;
+            return NL_ENOMEM;
+        }
+        m->n_flags++;
     }
-    if (o->preserve) {
-        args[n++] = (char *)(uintptr_t) "--preserve";
-    }
-    return n;
+    return m->flags != NULL ? NL_OK : NL_ENOMEM;
 }
 
 static int spawn(struct job *job) {
     struct many *m = job->many;
     const struct nl_copy *copy = m->copy;
-    char **args = calloc(copy->n_paths + ARGS_MAX, sizeof *args);
+    char **args = calloc(copy->n_paths + m->n_flags + ARGS_MAX, sizeof *args);
     if (args == NULL) {
         return NL_ENOMEM;
     }
@@ -182,7 +190,8 @@ static int spawn(struct job *job) {
     size_t n = sizeof first / sizeof first[0];
     memcpy(args, first, sizeof first);
     n += global_args(m->cli, args + n);
-    n += own_args(copy->options, args + n);
+    memcpy(args + n, m->flags, m->n_flags * sizeof *args);
+    n += m->n_flags;
     for (size_t i = 0; i < copy->n_paths; i++) {
         args[n++] = job->from[i];
     }
@@ -266,7 +275,7 @@ static int fill(struct job *job, const struct nl_copy *copy) {
 
 static int add_jobs(struct many *m, const struct nl_chosen *chosen) {
     m->jobs = calloc(chosen->n, sizeof *m->jobs);
-    int rv = m->jobs != NULL ? NL_OK : NL_ENOMEM;
+    int rv = m->jobs != NULL ? make_flags(m) : NL_ENOMEM;
     for (size_t i = 0; rv == NL_OK && i < chosen->n; i++) {
         struct job *job = &m->jobs[m->n++];
         job->agent = strdup(chosen->ids[i]);
@@ -329,6 +338,10 @@ static void free_jobs(struct many *m) {
         nl_buf_close(&job->complained);
     }
     free(m->jobs);
+    for (size_t i = 0; i < m->n_flags; i++) {
+        free(m->flags[i]);
+    }
+    free(m->flags);
 }
 
 static void run_all(struct many *m) {

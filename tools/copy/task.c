@@ -58,6 +58,8 @@ int nl_copy_task_init(struct nl_copy_task *task, const struct nl_copy *copy) {
     task->spec.builtin = (char *)(uintptr_t)(copy->put ? "receive" : "send");
     task->spec.cmd = task->cmd;  // for lists
     task->spec.working_dir = (char *)(uintptr_t) "";
+    task->spec.as_user =
+        (char *)(uintptr_t)(copy->options->as_user != NULL ? copy->options->as_user : "");
     task->spec.input = true;  // also of one that sends: it ends when nobody is there any more
     task->spec.unattended_ms = NL_COPY_KEEP_MS;
     return task->cmd != NULL ? NL_OK : NL_ENOMEM;

@@ -6,6 +6,7 @@
 #include "common/base/err.h"
 #include "common/docker/validate.h"
 #include "common/docker/values.h"
+#include "tools/bounds.h"
 #include "tools/commands.h"
 #include "tools/docker/request.h"
 
@@ -51,22 +52,11 @@ static const struct nl_arg RUN_ARGS[] = {
     {0},
 };
 
-// "1.5" -> 1500; false: no such number.
-static bool parse_cpus(const char *text, uint64_t *ret_millis) {
-    char *end = NULL;
-    double value = strtod(text, &end);
-    bool ok = end != text && *end == '\0' && value > 0 && value <= 1000;
-    *ret_millis = ok ? (uint64_t)(value * 1000 + 0.5) : 0;
-    return ok && *ret_millis > 0;
-}
-
 static int set_limits(struct nl_cli *cli, const struct run_options *o,
                       Nodelink__V1__DockerRun *run) {
-    if (o->memory != NULL && nl_parse_size(o->memory, &run->memory_bytes) != NL_OK) {
-        return nl_cli_usage(cli, "--memory %s is no size; write 512m", o->memory);
-    }
-    if (o->cpus != NULL && !parse_cpus(o->cpus, &run->cpu_millis)) {
-        return nl_cli_usage(cli, "--cpus %s is no number from 0.001 to 1000", o->cpus);
+    int rc = nl_bounds_read(cli, o->memory, o->cpus, &run->memory_bytes, &run->cpu_millis);
+    if (rc != NL_EXIT_OK) {
+        return rc;
     }
     run->pull = strcmp(o->pull, "always") == 0  ? NODELINK__V1__DOCKER_RUN__PULL__PULL_ALWAYS
                 : strcmp(o->pull, "never") == 0 ? NODELINK__V1__DOCKER_RUN__PULL__PULL_NEVER

@@ -130,35 +130,65 @@ static bool has_token(const struct nl_local_agent *agent) {
     return ok;
 }
 
-int nl_local_make_tokens(const struct nl_cli *cli, struct nl_local *local) {
-    struct nl_client_target target;
-    int rc = nl_local_target(cli, local, &target);
-    struct nl_client *client = rc == NL_EXIT_OK ? nl_client_new(&target) : NULL;
-    if (rc == NL_EXIT_OK && client == NULL) {
-        rc = nl_cli_usage(cli, "out of memory");
+struct fleet {
+    struct nl_local *local;
+    bool *found;  // per agent of local
+};
+
+static int note_token(void *user, const Nodelink__V1__Agent *agent) {
+    struct fleet *fleet = user;
+    const struct nl_local_agent *ours = nl_local_agent_by_id(fleet->local, agent->id);
+    if (ours != NULL) {
+        fleet->found[ours - fleet->local->agents] = agent->has_token;
     }
-    for (size_t i = 0; i < local->n_agents && rc == NL_EXIT_OK; i++) {
-        if (!has_token(&local->agents[i])) {
-            rc = make_token(cli, client, &local->agents[i]);
+    return NL_OK;
+}
+
+// One that was deleted, or whose tokens were revoked, would never connect.
+static int make_missing(const struct nl_cli *cli, struct nl_client *client, struct fleet *fleet) {
+    static const struct nl_agents_query ALL = {0};
+    struct nl_client_error error;
+    int rc = NL_EXIT_OK;
+    if (!nl_agents_each(client, &ALL, note_token, fleet, &error)) {
+        nl_cli_fail_call(cli, &error, "list agents");
+        return NL_EXIT_FAILED;
+    }
+    for (size_t i = 0; i < fleet->local->n_agents && rc == NL_EXIT_OK; i++) {
+        const struct nl_local_agent *agent = &fleet->local->agents[i];
+        bool had = has_token(agent);
+        if (had && !fleet->found[i] && !cli->json) {
+            fprintf(stderr, "agent %s was deleted, or its token revoked: it gets a new one\n",
+                    agent->id);
+        }
+        if (!had || !fleet->found[i]) {
+            rc = make_token(cli, client, agent);
         }
     }
+    return rc;
+}
+
+int nl_local_make_tokens(const struct nl_cli *cli, struct nl_local *local) {
+    struct nl_client_target target;
+    struct fleet fleet = {local, calloc(local->n_agents + 1, sizeof(bool))};
+    int rc = nl_local_target(cli, local, &target);
+    struct nl_client *client = rc == NL_EXIT_OK ? nl_client_new(&target) : NULL;
+    if (rc == NL_EXIT_OK && (client == NULL || fleet.found == NULL)) {
+        rc = nl_cli_usage(cli, "out of memory");
+    }
+    rc = rc == NL_EXIT_OK ? make_missing(cli, client, &fleet) : rc;
     nl_client_free(client);
     nl_client_target_close(&target);
+    free(fleet.found);
     return rc;
 }
 
 // ---- agents ----------------------------------------------------------------
 
-struct fleet {
-    struct nl_local *local;
-    bool *connected;  // per agent of local
-};
-
 static int note_agent(void *user, const Nodelink__V1__Agent *agent) {
     struct fleet *fleet = user;
     struct nl_local_agent *ours = nl_local_agent_by_id(fleet->local, agent->id);
     if (ours != NULL) {
-        fleet->connected[ours - fleet->local->agents] =
+        fleet->found[ours - fleet->local->agents] =
             agent->connection == NODELINK__V1__AGENT_CONNECTION__AGENT_CONNECTED;
     }
     return NL_OK;
@@ -176,7 +206,7 @@ static int fail_agent(const struct nl_cli *cli, const struct nl_local_agent *age
 
 static const struct nl_local_agent *missing_agent(const struct fleet *fleet) {
     for (size_t i = 0; i < fleet->local->n_agents; i++) {
-        if (!fleet->connected[i]) {
+        if (!fleet->found[i]) {
             return &fleet->local->agents[i];
         }
     }
@@ -211,7 +241,7 @@ int nl_local_wait_agents(const struct nl_cli *cli, struct nl_local *local, uint6
     struct fleet fleet = {local, calloc(local->n_agents + 1, sizeof(bool))};
     int rc = nl_local_target(cli, local, &target);
     struct nl_client *client = rc == NL_EXIT_OK ? nl_client_new(&target) : NULL;
-    if (rc == NL_EXIT_OK && (client == NULL || fleet.connected == NULL)) {
+    if (rc == NL_EXIT_OK && (client == NULL || fleet.found == NULL)) {
         rc = nl_cli_usage(cli, "out of memory");
     }
     if (rc == NL_EXIT_OK) {
@@ -219,6 +249,6 @@ int nl_local_wait_agents(const struct nl_cli *cli, struct nl_local *local, uint6
     }
     nl_client_free(client);
     nl_client_target_close(&target);
-    free(fleet.connected);
+    free(fleet.found);
     return rc;
 }

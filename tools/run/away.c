@@ -160,21 +160,48 @@ void nl_run_away_over(struct nl_run_away *a) {
 
 // ---- not waiting -----------------------------------------------------------
 
+// It was taken back: says why it could not start.
+static void on_asked(void *user, const struct nl_client_error *error, ProtobufCMessage *message) {
+    const struct nl_run_take_back *b = user;
+    const Nodelink__V1__GetAgentReply *reply = (const Nodelink__V1__GetAgentReply *)message;
+    const char *paused = error == NULL && reply->agent != NULL ? reply->agent->paused : "";
+    struct nl_client_error told = {.code = NL_RPC_FAILED_PRECONDITION};
+    bool is_paused = paused[0] != '\0';
+    snprintf(told.text, sizeof told.text,
+             "agent %s is %s%.400s%s; nothing was run. Give a time to wait for it "
+             "(--wait-for-agent) if the task may start later",
+             b->agent, is_paused ? "paused (" : "not connected now", paused, is_paused ? ")" : "");
+    nl_rpc_message_free(message);
+    b->done(b->user, &told);
+}
+
+static void ask_why(struct nl_run_take_back *b) {
+    static const struct nl_client_error none = {.code = NL_RPC_INTERNAL};
+    nodelink__v1__get_agent_request__init(&b->ask);
+    nodelink__v1__read_options__init(&b->read);
+    b->ask.agent_id = (char *)b->agent;
+    b->ask.read = &b->read;
+    b->read.stale = true;
+    struct nl_client_call call = {.method = "GetAgent",
+                                  .request = &b->ask.base,
+                                  .min_index = &b->read.min_index,
+                                  .repeat = NL_CLIENT_READ,
+                                  .timeout_ms = ASK_MS};
+    if (nl_client_start(b->client, &call, on_asked, b) != NL_OK) {
+        on_asked(b, &none, NULL);
+    }
+}
+
 static void on_taken_back(void *user, const struct nl_client_error *error,
                           ProtobufCMessage *message) {
-    const struct nl_run_take_back *b = user;
+    struct nl_run_take_back *b = user;
     const Nodelink__V1__CancelTaskReply *reply = (const Nodelink__V1__CancelTaskReply *)message;
-    struct nl_client_error told = {.code = NL_RPC_FAILED_PRECONDITION};
     if (error != NULL) {
-        told = *error;
+        struct nl_client_error told = *error;
         told.outcome = NL_CLIENT_UNKNOWN;
         b->done(b->user, &told);
     } else if (reply->outcome == NODELINK__V1__CANCEL_TASK_REPLY__OUTCOME__CANCELLED) {
-        snprintf(told.text, sizeof told.text,
-                 "agent %s is not connected now; nothing was run. Give a time to wait for it "
-                 "(--wait-for-agent) if the task may start later",
-                 b->agent);
-        b->done(b->user, &told);
+        ask_why(b);
     } else {
         b->done(b->user, NULL);
     }
@@ -182,6 +209,7 @@ static void on_taken_back(void *user, const struct nl_client_error *error,
 }
 
 void nl_run_take_back(struct nl_client *client, struct nl_run_take_back *b) {
+    b->client = client;
     nodelink__v1__cancel_task_request__init(&b->request);
     b->request.task_id = (char *)b->task_id;
     b->request.reason = (char *)"its agent was not connected, and it was not to wait";

@@ -39,7 +39,10 @@ struct nl_run_take_back {
     void (*done)(void *user, const struct nl_client_error *error);
     void *user;
 
+    struct nl_client *client;
     Nodelink__V1__CancelTaskRequest request;
+    Nodelink__V1__GetAgentRequest ask;
+    Nodelink__V1__ReadOptions read;
 };
 void nl_run_take_back(struct nl_client *client, struct nl_run_take_back *back);
 

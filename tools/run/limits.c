@@ -4,6 +4,8 @@
 
 #include "common/base/config.h"
 #include "common/base/err.h"
+#include "common/base/text.h"
+#include "tools/bounds.h"
 #include "tools/run/run.h"
 
 enum {
@@ -55,8 +57,8 @@ static int parse_ends(const struct nl_cli *cli, struct nl_run_plan *plan, const 
 
 // A duration counts from the submit, and a time is one: repeated with the same words it is the same
 // request (P8).
-static int parse_deadline(const struct nl_cli *cli, const char *flag, const char *text,
-                          uint64_t *ret_by, uint64_t *ret_within) {
+int nl_run_deadline(const struct nl_cli *cli, const char *flag, const char *text, uint64_t *ret_by,
+                    uint64_t *ret_within) {
     if (text == NULL) {
         return NL_EXIT_OK;
     }
@@ -122,6 +124,15 @@ int nl_run_wait(const struct nl_cli *cli, struct nl_run_plan *plan) {
     return NL_EXIT_OK;
 }
 
+int nl_run_must_wait(const struct nl_cli *cli, const struct nl_run_plan *plan) {
+    return plan->no_wait
+               ? nl_cli_usage(cli,
+                              "--wait-for-agent 0s: in steps (--batch and the like), with "
+                              "--retry-failed and in schedules an agent that is away is waited "
+                              "for; give it a moment, as 1s")
+               : NL_EXIT_OK;
+}
+
 int nl_run_limits(const struct nl_cli *cli, struct nl_run_plan *plan) {
     const struct nl_run_options *o = plan->options;
     if (o->attempts == 0 || o->attempts > ATTEMPTS_MAX) {
@@ -139,12 +150,32 @@ int nl_run_limits(const struct nl_cli *cli, struct nl_run_plan *plan) {
     if (o->retry_on != NULL && parse_ends(cli, plan, o->retry_on) != NL_EXIT_OK) {
         return NL_EXIT_USAGE;
     }
-    int rc = parse_deadline(cli, "start-by", o->start_by, &plan->spec.start_by_ms,
-                            &plan->spec.start_within_ms);
+    int rc = nl_run_deadline(cli, "start-by", o->start_by, &plan->spec.start_by_ms,
+                             &plan->spec.start_within_ms);
     return rc != NL_EXIT_OK
                ? rc
-               : parse_deadline(cli, "finish-by", o->finish_by, &plan->spec.finish_by_ms,
-                                &plan->spec.finish_within_ms);
+               : nl_run_deadline(cli, "finish-by", o->finish_by, &plan->spec.finish_by_ms,
+                                 &plan->spec.finish_within_ms);
+}
+
+int nl_run_set_host(const struct nl_cli *cli, struct nl_run_plan *plan) {
+    const struct nl_run_options *o = plan->options;
+    if (o->as_user != NULL &&
+        (*o->as_user == '\0' || !nl_text_utf8_ok(o->as_user, strlen(o->as_user)))) {
+        return nl_cli_usage(cli, "--as: give a user of the agent's host");
+    }
+    if (o->processes > UINT32_MAX) {
+        return nl_cli_usage(cli, "--processes: too many");
+    }
+    plan->spec.as_user = (char *)(uintptr_t)(o->as_user != NULL ? o->as_user : "");
+    if (o->memory == NULL && o->cpus == NULL && o->processes == 0) {
+        return NL_EXIT_OK;
+    }
+    nodelink__v1__bounds__init(&plan->bounds);
+    plan->bounds.processes = (uint32_t)o->processes;
+    plan->spec.bounds = &plan->bounds;
+    return nl_bounds_read(cli, o->memory, o->cpus, &plan->bounds.memory_bytes,
+                          &plan->bounds.cpu_millis);
 }
 
 void nl_run_name_flags(char *text) {
@@ -154,6 +185,7 @@ void nl_run_name_flags(char *text) {
         {"wait_for_agent_ms", "--wait-for-agent"},
         {"start_by_ms", "--start-by"},
         {"finish_by_ms", "--finish-by"},
+        {"as_user", "--as"},
     };
     for (size_t i = 0; i < sizeof NAMES / sizeof NAMES[0]; i++) {
         size_t field_len = strlen(NAMES[i].field), flag_len = strlen(NAMES[i].flag);

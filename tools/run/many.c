@@ -123,9 +123,9 @@ static void on_gap(void *user, enum nl_stream stream, uint64_t from, uint64_t to
         return;
     }
     nl_run_many_clear(job->many);
-    fprintf(stderr, "nodelink: %s: %s bytes %llu to %llu are gone (%s)\n", job->agent,
-            stream == NL_STDOUT ? "stdout" : "stderr", (unsigned long long)from,
-            (unsigned long long)to, reason);
+    char text[NL_GAP_TEXT];
+    fprintf(stderr, "nodelink: %s: %s: %s (%s)\n", job->agent,
+            stream == NL_STDOUT ? "stdout" : "stderr", nl_follow_gap_text(text, from, to), reason);
 }
 
 static void on_attempt(void *user, uint32_t attempt) {
@@ -168,7 +168,9 @@ static void on_end(void *user, const struct nl_client_error *error,
     if (task != NULL) {
         job->json = nl_json_task(task, NULL);
     }
-    const char *why = error != NULL ? error->text : task != NULL ? task->reason : NULL;
+    const char *why = error == NULL     ? task != NULL ? task->reason : NULL
+                      : job->many->left ? nl_interrupt_left(!job->cancel_sent)
+                                        : error->text;
     job->verdict = nl_verdict_of_task(error == NULL ? task : NULL, job->cancel_sent);
     if (job->many->look != NULL) {
         nl_run_look_end(job, task);
@@ -299,8 +301,8 @@ static void start_job(struct nl_run_job *job) {
     job->submit.task_id = (char *)job->task_id;
     job->submit.spec = &job->spec;
     m->active++;
-    if (nl_run_submit(m->client, &job->submit, m->plan->options->patience_ms, on_submitted, job) !=
-        NL_OK) {
+    if (nl_run_submit(m->client, &job->submit, m->plan->secrets, m->plan->options->patience_ms,
+                      on_submitted, job) != NL_OK) {
         finish_job(job, (struct nl_verdict){"not_started", NL_EXIT_CLUSTER}, "out of memory");
     }
 }
@@ -445,6 +447,18 @@ static bool more_to_come(const struct nl_run_many *m) {
     return m->roll != NULL && !m->left && m->next < m->n && !nl_run_roll_is_over(m->roll);
 }
 
+// Of what did not succeed everywhere: as of one agent, if nothing was begun on any.
+static int exit_of(const struct nl_run_many *m) {
+    int rc = NL_EXIT_AGENT;
+    bool none = m->plan->report == NULL && !m->cancelled && m->done > 0;
+    for (size_t i = 0; none && i < m->n; i++) {
+        const struct nl_run_job *job = &m->jobs[i];
+        none = strcmp(job->verdict.outcome, "not_started") == 0;
+        rc = job->done && job->verdict.exit_code != NL_EXIT_AGENT ? NL_EXIT_CLUSTER : rc;
+    }
+    return none ? rc : NL_EXIT_FAILED;
+}
+
 static int run_jobs(struct nl_run_many *m) {
     uv_loop_t *loop = nl_client_loop(m->client);
     bool watching = nl_interrupt_watch(loop, on_interrupt, m) == NL_OK;
@@ -485,7 +499,7 @@ static int run_jobs(struct nl_run_many *m) {
     if (ok && m->unwritten) {
         return NL_EXIT_UNREAD;
     }
-    return ok ? NL_EXIT_OK : NL_EXIT_FAILED;
+    return ok ? NL_EXIT_OK : exit_of(m);
 }
 
 // The cluster has to begin the tasks, not this program.
@@ -498,7 +512,8 @@ static bool has_to_be_carried(const struct nl_run_many *m) {
 static bool may_be_carried(const struct nl_run_many *m) {
     const struct nl_run_plan *plan = m->plan;
     return !plan->options->detach && plan->options->idempotency_key == NULL && !plan->no_wait &&
-           plan->report == NULL && !plan->spec.input && plan->spec.builtin[0] == '\0';
+           plan->report == NULL && !plan->spec.input && plan->spec.builtin[0] == '\0' &&
+           plan->secrets == NULL;  // each agent gets its own
 }
 
 int nl_run_many(struct nl_cli *cli, const struct nl_run_plan *plan) {
@@ -515,7 +530,7 @@ int nl_run_many(struct nl_cli *cli, const struct nl_run_plan *plan) {
         rc = nl_run_roll_begin(&m, has_to_be_carried(&m), &m.roll);
     }
     if (rc == NL_EXIT_OK && m.roll != NULL && plan->options->detach) {
-        puts(nl_run_roll_id(m.roll));
+        nl_run_roll_print(m.roll, cli);
     } else if (rc == NL_EXIT_OK) {
         rc = run_jobs(&m);
     }

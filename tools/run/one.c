@@ -253,9 +253,11 @@ static void on_gap(void *user, enum nl_stream stream, uint64_t from, uint64_t to
     struct session *s = user;
     s->gaps = true;
     if (!s->cli->json) {
-        fprintf(stderr, "nodelink: %s of task %s: bytes %llu to %llu are gone (%s)\n",
-                stream == NL_STDOUT ? "stdout" : "stderr", s->task_id, (unsigned long long)from,
-                (unsigned long long)to, reason != NULL && *reason != '\0' ? reason : "no reason");
+        char text[NL_GAP_TEXT];
+        fprintf(stderr, "nodelink: %s of task %s: %s (%s)\n",
+                stream == NL_STDOUT ? "stdout" : "stderr", s->task_id,
+                nl_follow_gap_text(text, from, to),
+                reason != NULL && *reason != '\0' ? reason : "no reason");
     }
 }
 
@@ -353,8 +355,7 @@ static void print_unknown(const struct session *s, const struct nl_client_error 
 static void on_end(void *user, const struct nl_client_error *error,
                    const Nodelink__V1__Task *task) {
     struct session *s = user;
-    static const struct nl_client_error LEFT = {
-        .code = NL_RPC_CANCELLED, .outcome = NL_CLIENT_UNKNOWN, .text = "left by Ctrl-C"};
+    struct nl_client_error left = {.code = NL_RPC_CANCELLED, .outcome = NL_CLIENT_UNKNOWN};
     struct nl_verdict verdict =
         nl_verdict_of_task(error == NULL ? task : NULL, s->cancel_sent && !s->reader_gone);
     close_console(s);
@@ -369,7 +370,9 @@ static void on_end(void *user, const struct nl_client_error *error,
         return;
     }
     s->exit_code = s->reader_gone ? NL_EXIT_UNREAD : verdict.exit_code;
-    error = s->left ? &LEFT : error;
+    bool goes_on = !s->cancel_sent && s->plan->transfer == NULL;  // a copy needs its client
+    snprintf(left.text, sizeof left.text, "%s", nl_interrupt_left(goes_on));
+    error = s->left ? &left : error;
     if (s->cli->json && s->plan->transfer == NULL) {
         print_json(s, &verdict, task, error);
     } else if (error != NULL) {
@@ -514,7 +517,8 @@ static int start_submit(struct session *s) {
     nodelink__v1__submit_task_request__init(&s->submit);
     s->submit.task_id = (char *)s->task_id;
     s->submit.spec = &s->spec;
-    return nl_run_submit(s->client, &s->submit, s->plan->options->patience_ms, on_submitted, s);
+    return nl_run_submit(s->client, &s->submit, s->plan->secrets, s->plan->options->patience_ms,
+                         on_submitted, s);
 }
 
 int nl_run_one(struct nl_cli *cli, const struct nl_run_plan *plan, const char *agent) {
@@ -545,8 +549,9 @@ int nl_run_one(struct nl_cli *cli, const struct nl_run_plan *plan, const char *a
     }
     if (s.left && !s.accepted) {
         s.exit_code = NL_EXIT_UNKNOWN;
-        print_unknown(
-            &s, &(struct nl_client_error){.code = NL_RPC_CANCELLED, .text = "left by Ctrl-C"});
+        struct nl_client_error left = {.code = NL_RPC_CANCELLED};
+        snprintf(left.text, sizeof left.text, "%s", nl_interrupt_left(false));
+        print_unknown(&s, &left);
     }
     if (watching) {
         nl_interrupt_close();

@@ -1,4 +1,5 @@
 // `nodelink task rerun`: the same command once more.
+#include "common/proto/again.h"
 #include "tools/commands.h"
 #include "tools/run/run.h"
 
@@ -9,15 +10,6 @@ static const struct nl_arg ARGS[] = {
      "of a task that runs: give up after this long without an answer of any node"},
     {0},
 };
-
-// What only the first one could have.
-static const char *problem_of(const Nodelink__V1__Task *task) {
-    const Nodelink__V1__TaskSpec *spec = task->spec;
-    return task->spec_trimmed ? "it ended long ago, and its command is not kept any more"
-           : spec->input || spec->terminal != NULL || spec->builtin[0] != '\0'
-               ? "it had a terminal or standard input, which nobody says again"
-               : NULL;
-}
 
 static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     struct nl_run_plan plan = {.options = options};
@@ -35,17 +27,12 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
         return NL_EXIT_CLUSTER;
     }
     const Nodelink__V1__Task *task = ((const Nodelink__V1__GetTaskReply *)message)->task;
-    const char *problem = problem_of(task);
+    const char *problem = nl_task_again(task, &plan.spec);
     if (problem != NULL) {
         nl_cli_fail(cli, &(struct nl_failure){.code = "FAILED_PRECONDITION", .outcome = "failed"},
                     "task %s can't run again: %s", request.task_id, problem);
         rc = NL_EXIT_CLUSTER;
     } else {
-        plan.spec = *task->spec;
-        plan.spec.submitted_by = plan.spec.submitted_as = plan.spec.run = (char *)"";
-        // Those times are over.
-        plan.spec.start_by_ms = plan.spec.finish_by_ms = 0;
-        plan.spec.run_place = 0;
         rc = nl_run_one(cli, &plan, task->spec->agent_id);
     }
     nl_rpc_message_free(message);

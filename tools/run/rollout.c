@@ -18,7 +18,7 @@ struct nl_run_roll {
     uint8_t *marks;  // of each job
     size_t n;
     Nodelink__V1__RunState state;
-    bool over, asking, stopped, cancelled;
+    bool existed, over, asking, stopped, cancelled;
     char reason[768];
     uint64_t begun_ms;
     uv_timer_t timer;
@@ -29,6 +29,15 @@ struct nl_run_roll {
 
 const char *nl_run_roll_id(const struct nl_run_roll *roll) {
     return roll->id;
+}
+
+void nl_run_roll_print(const struct nl_run_roll *roll, const struct nl_cli *cli) {
+    if (cli->json) {
+        nl_cli_print_json(json_pack("{s:s, s:s, s:b}", "outcome", "submitted", "run", roll->id,
+                                    "existed", (int)roll->existed));
+    } else {
+        puts(roll->id);
+    }
 }
 
 bool nl_run_roll_is_over(const struct nl_run_roll *roll) {
@@ -156,17 +165,68 @@ static bool knows_no_runs(const struct nl_client_error *error) {
     return error->code == NL_RPC_UNIMPLEMENTED || error->code == NL_RPC_FAILED_PRECONDITION;
 }
 
+static bool ask_create(struct nl_run_many *m, const Nodelink__V1__CreateRunRequest *request,
+                       ProtobufCMessage **ret, struct nl_client_error *ret_error) {
+    uint64_t patience_ms = m->plan->options->patience_ms;
+    struct nl_client_call call = {
+        .method = "CreateRun",
+        .request = &request->base,
+        .repeat = NL_CLIENT_IDEMPOTENT,
+        .timeout_ms = patience_ms < BEGIN_MS_MAX ? patience_ms : BEGIN_MS_MAX};
+    return nl_client_wait(m->client, &call, ret, ret_error);
+}
+
+// There is a run with this id. What was sealed or uploaded again looks like something else: as with
+// a task (submit.c) that of the first time goes with it, and the node compares the rest.
+static bool ask_again(struct nl_run_many *m, Nodelink__V1__CreateRunRequest *request,
+                      ProtobufCMessage **ret, struct nl_client_error *ret_error) {
+    Nodelink__V1__GetRunRequest get = NODELINK__V1__GET_RUN_REQUEST__INIT;
+    Nodelink__V1__ReadOptions read = NODELINK__V1__READ_OPTIONS__INIT;
+    Nodelink__V1__TaskSpec *spec = request->plan->spec;
+    struct nl_client_call call = {.method = "GetRun",
+                                  .request = &get.base,
+                                  .min_index = &read.min_index,
+                                  .repeat = NL_CLIENT_READ,
+                                  .timeout_ms = BEGIN_MS_MAX};
+    struct nl_client_error error;
+    ProtobufCMessage *before = NULL;
+    bool begun = false;
+    get.run_id = request->run_id;
+    get.read = &read;
+    if ((spec->secrets != NULL || spec->upload[0] != '\0') &&
+        nl_client_wait(m->client, &call, &before, &error)) {
+        const Nodelink__V1__Run *run = ((const Nodelink__V1__GetRunReply *)before)->run;
+        Nodelink__V1__Secrets *mine = spec->secrets, *old = run->plan->spec->secrets;
+        char *uploaded = spec->upload;
+        spec->secrets = nl_run_secrets_alike(mine, old) ? old : mine;
+        spec->upload = run->plan->spec->upload;
+        begun = ask_create(m, request, ret, ret_error);
+        spec->secrets = mine;
+        spec->upload = uploaded;
+        nl_rpc_message_free(before);
+    }
+    return begun;
+}
+
 // *ret_old: the cluster knows no runs, which matters only to who has to have one.
 static int create(struct nl_run_many *m, struct nl_run_roll *roll, struct nl_run_batches *batches,
                   char **agents, bool *ret_old) {
     Nodelink__V1__CreateRunRequest request = NODELINK__V1__CREATE_RUN_REQUEST__INIT;
     Nodelink__V1__RunPlan *plan = &batches->plan;
     Nodelink__V1__TaskSpec spec = m->plan->spec;
-    uint64_t patience_ms = m->plan->options->patience_ms;
     struct nl_client_error error;
     ProtobufCMessage *reply;
     for (size_t i = 0; i < m->n; i++) {
         agents[i] = m->jobs[i].agent;
+    }
+    Nodelink__V1__Secrets sealed = NODELINK__V1__SECRETS__INIT;
+    if (m->plan->secrets != NULL) {
+        if (!nl_run_seal_for_all(m->plan->secrets, &spec, m->client, agents, m->n, &sealed,
+                                 &error)) {
+            nl_cli_fail_call(m->cli, &error, "begin the run");
+            return nl_verdict_of_submit(&error).exit_code;
+        }
+        spec.secrets = &sealed;
     }
     plan->spec = &spec;
     plan->agents = agents;
@@ -180,21 +240,27 @@ static int create(struct nl_run_many *m, struct nl_run_roll *roll, struct nl_run
     }
     request.run_id = roll->id;
     request.plan = plan;
-    struct nl_client_call call = {
-        .method = "CreateRun",
-        .request = &request.base,
-        .repeat = NL_CLIENT_IDEMPOTENT,
-        .timeout_ms = patience_ms < BEGIN_MS_MAX ? patience_ms : BEGIN_MS_MAX};
-    bool begun = nl_client_wait(m->client, &call, &reply, &error);
+    bool begun = ask_create(m, &request, &reply, &error);
+    if (!begun && error.code == NL_RPC_ALREADY_EXISTS) {
+        begun = ask_again(m, &request, &reply, &error);
+    }
+    free(sealed.sealed.data);
     if (!begun && knows_no_runs(&error) && *ret_old) {
         return NL_EXIT_OK;
     }
     *ret_old = false;
     if (!begun) {
         nl_run_name_flags(error.text);
+        if (error.code == NL_RPC_ALREADY_EXISTS) {
+            snprintf(error.next, sizeof error.next,
+                     "nodelink run show %s says what that one does, and where; another one needs "
+                     "another key",
+                     roll->id);
+        }
         nl_cli_fail_call(m->cli, &error, "begin the run");
         return nl_verdict_of_submit(&error).exit_code;
     }
+    roll->existed = ((const Nodelink__V1__CreateRunReply *)reply)->existed;
     take(roll, ((const Nodelink__V1__CreateRunReply *)reply)->run);
     nl_rpc_message_free(reply);
     return NL_EXIT_OK;
@@ -204,6 +270,7 @@ int nl_run_roll_begin(struct nl_run_many *m, bool has_to, struct nl_run_roll **r
     struct nl_run_batches batches;
     bool old = !has_to;
     int rc = nl_run_read_batches(m->cli, m->plan->options, &batches);
+    batches.check.as_user = m->plan->spec.as_user;  // not with more rights than what it looks at
     struct nl_run_roll *roll = rc == NL_EXIT_OK ? calloc(1, sizeof *roll) : NULL;
     char **agents = calloc(m->n, sizeof *agents);
     *ret = roll;
@@ -224,7 +291,8 @@ int nl_run_roll_begin(struct nl_run_many *m, bool has_to, struct nl_run_roll **r
         take(roll, m->plan->run);
     } else {
         batches.plan.parallel = m->plan->options->batch != NULL ? 0 : (uint32_t)m->parallel;
-        nl_random_id(roll->id);
+        char made[NL_TASK_ID_SIZE];
+        snprintf(roll->id, sizeof roll->id, "%s", nl_run_task_id(m->plan->options, "", made));
         rc = create(m, roll, &batches, agents, &old);
     }
     free(agents);

@@ -21,13 +21,16 @@ bool nl_run_has_batches(const struct nl_run_options *options);
 
 struct nl_run_roll;
 
-// Begins it on the agents of the jobs, or with plan->run finds the one that is there. *ret is
-// owned. Exit codes as of `run`; what went wrong is said. Nodes of an earlier version know no runs:
-// then, unless it `has_to` be one, *ret is NULL and all is well.
+// Begins it on the agents of the jobs, or with plan->run finds the one that is there; so it does
+// with an --idempotency-key that began the same one before. *ret is owned. Exit codes as of `run`;
+// what went wrong is said. Nodes of an earlier version know no runs: then, unless it `has_to` be
+// one, *ret is NULL and all is well.
 int nl_run_roll_begin(struct nl_run_many *m, bool has_to, struct nl_run_roll **ret);
 void nl_run_roll_free(
     struct nl_run_roll *roll);  // the loop has turned since the end; NULL: nothing
 const char *nl_run_roll_id(const struct nl_run_roll *roll);
+// For who does not wait for it: its id, or an object.
+void nl_run_roll_print(const struct nl_run_roll *roll, const struct nl_cli *cli);
 // Asks now and then how far it is.
 void nl_run_roll_watch(struct nl_run_roll *roll);
 void nl_run_roll_unwatch(struct nl_run_roll *roll);

@@ -14,6 +14,7 @@
 #include "tools/run/rollout.h"
 #include "tools/run/runs.h"
 #include "tools/run/script.h"
+#include "tools/run/secrets.h"
 
 enum { PARALLEL_MAX = 1000 };
 
@@ -23,11 +24,15 @@ static const struct nl_arg ARGS[] = {
     {"task-id", 0, NL_ARG_STRING, ARG(task_id), "ID", NULL,
      "the same id and request again is the same task"},
     {"idempotency-key", 0, NL_ARG_STRING, ARG(idempotency_key), "KEY", NULL,
-     "the same key on the same agent is the same task"},
+     "the same key on the same agent is the same task; in steps: the same run"},
     {"timeout", 0, NL_ARG_DURATION, ARG(timeout_ms), "DURATION", NULL,
      "kill the command after this long (exit code 124)"},
     {"env", 'e', NL_ARG_LIST, ARG(env), "KEY=VALUE", NULL, "environment of the command"},
+    {"secret", 0, NL_ARG_LIST, ARG(secrets), "NAME=FILE", NULL,
+     "a file that only the command can read: $NODELINK_SECRETS/NAME; -: standard input"},
     {"cwd", 0, NL_ARG_STRING, ARG(cwd), "DIR", NULL, "directory it runs in"},
+    NL_RUN_AS_ARG(ARG(as_user)),
+    NL_RUN_BOUNDS_ARGS(ARG(memory), ARG(cpus), ARG(processes)),
     {"kill-grace", 0, NL_ARG_DURATION, ARG(kill_grace_ms), "DURATION", "",
      "between SIGTERM and SIGKILL (default: the agent's)"},
     {"wait-for-agent", 0, NL_ARG_STRING, ARG(wait_for_agent), "DURATION", NULL,
@@ -80,14 +85,7 @@ static const struct nl_arg ARGS[] = {
      "with it: also where it may have run"},
     {"agent", 0, NL_ARG_STRING, ARG(agent), "AGENT", NULL,
      "an agent whose name is a command, too, like list"},
-    {"no-prefix", 0, NL_ARG_BOOL, ARG(no_prefix), NULL, NULL,
-     "of many agents: no name before each line"},
-    {"gather", 'b', NL_ARG_BOOL, ARG(gather), NULL, NULL,
-     "of many agents: in the end, once for all that said the same"},
-    {"diff", 0, NL_ARG_BOOL, ARG(diff), NULL, NULL,
-     "of many agents: only how they differ from what most of them said"},
-    {"output-dir", 0, NL_ARG_STRING, ARG(output_dir), "DIR", NULL,
-     "of many agents: a file for each in this folder, instead of their lines"},
+    NL_RUN_LOOK_ARGS,
     {"patience", 0, NL_ARG_DURATION, ARG(patience_ms), "DURATION", "30s",
      "of a task that runs: give up after this long without an answer of any node"},
     {0},
@@ -129,6 +127,9 @@ static int check_text(const struct nl_cli *cli, const char *what, const char *te
 
 static int set_command(struct nl_cli *cli, struct nl_run_plan *plan,
                        const struct nl_operands *operands, size_t script_operand) {
+    if (plan->spec.job[0] != '\0') {
+        return NL_EXIT_OK;  // the node knows it
+    }
     bool bare_dash =
         operands->count > script_operand && strcmp(operands->items[script_operand], "-") == 0;
     bool script = bare_dash || (operands->n_command == 1 && strcmp(operands->command[0], "-") == 0);
@@ -202,7 +203,8 @@ static int make_plan(struct nl_cli *cli, struct nl_run_plan *plan, bool many) {
     plan->spec.working_dir = o->cwd != NULL ? (char *)o->cwd : (char *)"";
     plan->spec.timeout_ms = o->timeout_ms;
     plan->spec.kill_grace_ms = nl_arg_given(o->kill_grace_ms);
-    if (nl_run_wait(cli, plan) != NL_EXIT_OK || nl_run_limits(cli, plan) != NL_EXIT_OK) {
+    if (nl_run_wait(cli, plan) != NL_EXIT_OK || nl_run_limits(cli, plan) != NL_EXIT_OK ||
+        nl_run_set_host(cli, plan) != NL_EXIT_OK) {
         return NL_EXIT_USAGE;
     }
     if (!many) {
@@ -251,6 +253,11 @@ static int check_look(const struct nl_cli *cli, const struct nl_run_options *o) 
     return NL_EXIT_OK;
 }
 
+int nl_run_check(const struct nl_cli *cli, const struct nl_run_options *options, bool many) {
+    int rc = check_options(cli, options, many);
+    return rc == NL_EXIT_OK ? check_look(cli, options) : rc;
+}
+
 // Which agents; *ret_many: not just one that is named, or treated as several are.
 static int find_who(const struct nl_cli *cli, const struct nl_operands *operands,
                     struct nl_run_plan *plan, bool *ret_many) {
@@ -262,7 +269,8 @@ static int find_who(const struct nl_cli *cli, const struct nl_operands *operands
     *ret_many = o->all || o->hosts_from != NULL || selection ||
                 (named && (wants_look(o) || nl_run_has_batches(o))) ||
                 (o->labels.count > 0 && !named);
-    plan->who = (struct nl_wanted){.all = o->all, .hosts_from = o->hosts_from};
+    plan->who =
+        (struct nl_wanted){.all = o->all, .hosts_from = o->hosts_from, .nobody = plan->who.nobody};
     // Beside --all a word is no agent, but a command that lacks its --.
     if (named && (selection || !o->all)) {
         plan->who.selection = first;
@@ -282,6 +290,7 @@ static int find_who(const struct nl_cli *cli, const struct nl_operands *operands
 int nl_run_read_plan(struct nl_cli *cli, struct nl_run_plan *plan,
                      const struct nl_operands *operands, size_t script_operand) {
     int rc = make_plan(cli, plan, true);
+    rc = rc == NL_EXIT_OK ? nl_run_must_wait(cli, plan) : rc;
     rc = rc == NL_EXIT_OK ? set_command(cli, plan, operands, script_operand) : rc;
     return rc == NL_EXIT_OK && plan->script.large
                ? nl_cli_usage(cli, "the script is longer than 120 KiB: copy it there (nodelink cp)")
@@ -291,15 +300,16 @@ int nl_run_read_plan(struct nl_cli *cli, struct nl_run_plan *plan,
 void nl_run_plan_close(struct nl_run_plan *plan) {
     nl_labels_close(&plan->labels);
     nl_run_script_close(&plan->script);
+    nl_run_secrets_free(plan->secrets);
     free(plan->cmd);
 }
 
 static int run_plan(struct nl_cli *cli, struct nl_run_plan *plan,
                     const struct nl_operands *operands, bool many) {
     const struct nl_run_options *o = plan->options;
-    int rc = check_options(cli, o, many);
-    rc = rc == NL_EXIT_OK ? check_look(cli, o) : rc;
+    int rc = nl_run_check(cli, o, many);
     rc = rc == NL_EXIT_OK ? make_plan(cli, plan, many) : rc;
+    rc = rc == NL_EXIT_OK && many && nl_run_has_batches(o) ? nl_run_must_wait(cli, plan) : rc;
     rc = rc == NL_EXIT_OK ? nl_run_set_terminal(cli, plan) : rc;
     if (rc == NL_EXIT_OK && o->dry_run) {
         struct nl_chosen chosen;
@@ -311,6 +321,11 @@ static int run_plan(struct nl_cli *cli, struct nl_run_plan *plan,
     if (rc == NL_EXIT_OK) {
         bool by_operand = plan->who.selection != NULL && o->agent == NULL;
         rc = set_command(cli, plan, operands, by_operand ? 1 : 0);
+    }
+    if (rc == NL_EXIT_OK) {
+        bool input = o->interactive || plan->script.len > 0 ||
+                     (o->hosts_from != NULL && strcmp(o->hosts_from, "-") == 0);
+        rc = nl_run_read_secrets(cli, &o->secrets, input, &plan->secrets);
     }
     if (rc == NL_EXIT_OK && plan->script.large) {
         rc = nl_run_give_script(cli, &plan->script, o->patience_ms);
@@ -326,23 +341,25 @@ static int run_plan(struct nl_cli *cli, struct nl_run_plan *plan,
     return rc;
 }
 
+int nl_run_go(struct nl_cli *cli, struct nl_run_plan *plan, const struct nl_operands *operands) {
+    bool many = false;
+    int rc = find_who(cli, operands, plan, &many);
+    if (rc == NL_EXIT_OK && cli->timeout_ms != 0) {
+        rc = nl_cli_usage(cli, "--timeout of run is the task's and goes behind run");
+    }
+    rc = rc == NL_EXIT_OK ? run_plan(cli, plan, operands, many) : rc;
+    nl_run_plan_close(plan);
+    return rc;
+}
+
 static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     struct nl_run_plan plan = {.options = options, .spec = NODELINK__V1__TASK_SPEC__INIT};
     const struct nl_run_options *o = options;
-    bool many = false;
     if (o->retry_failed != NULL) {
         return nl_run_retry(cli, &plan, operands);
     }
-    int rc = find_who(cli, operands, &plan, &many);
-    if (rc != NL_EXIT_OK) {
-        return rc;
-    }
-    if (cli->timeout_ms != 0) {
-        return nl_cli_usage(cli, "--timeout of run is the task's and goes behind run");
-    }
-    rc = run_plan(cli, &plan, operands, many);
-    nl_run_plan_close(&plan);
-    if (!o->no_input && !o->detach && !o->interactive) {
+    int rc = nl_run_go(cli, &plan, operands);
+    if (rc != NL_EXIT_USAGE && !o->no_input && !o->detach && !o->interactive) {
         nl_run_say_unread(cli);
     }
     return rc;

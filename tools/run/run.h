@@ -15,6 +15,38 @@
 #include "tools/view.h"
 
 struct nl_run_many;
+struct nl_run_secrets;
+
+// Flags that every command with a struct nl_run_options in its options has.
+#define NL_RUN_AS_ARG(at)                                                  \
+    {                                                                      \
+        "as", 0, NL_ARG_STRING, (at), "USER", NULL,                        \
+            "as this user of the host, if your role and the agent let you" \
+    }
+#define NL_RUN_BOUNDS_ARGS(memory, cpus, processes)                               \
+    {"memory",                                                                    \
+     0,                                                                           \
+     NL_ARG_STRING,                                                               \
+     (memory),                                                                    \
+     "SIZE",                                                                      \
+     NULL,                                                                        \
+     "bound for it and all that it starts, as 512M"},                             \
+        {"cpus", 0, NL_ARG_STRING, (cpus), "NUMBER", NULL, "the same, as 1.5"}, { \
+        "processes", 0, NL_ARG_U64, (processes), "N", "0", "the same; 0: none"    \
+    }
+
+// How the output of many agents is shown, of commands whose options are a struct nl_run_options.
+// clang-format off
+#define NL_RUN_LOOK_ARGS \
+    {"no-prefix", 0, NL_ARG_BOOL, offsetof(struct nl_run_options, no_prefix), NULL, NULL, \
+     "of many agents: no name before each line"}, \
+    {"gather", 'b', NL_ARG_BOOL, offsetof(struct nl_run_options, gather), NULL, NULL, \
+     "of many agents: in the end, once for all that said the same"}, \
+    {"diff", 0, NL_ARG_BOOL, offsetof(struct nl_run_options, diff), NULL, NULL, \
+     "of many agents: only how they differ from what most of them said"}, \
+    {"output-dir", 0, NL_ARG_STRING, offsetof(struct nl_run_options, output_dir), "DIR", NULL, \
+     "of many agents: a file for each in this folder, instead of their lines"}
+// clang-format on
 
 struct nl_run_options {
     bool detach;
@@ -37,6 +69,9 @@ struct nl_run_options {
     const char *task_id;
     const char *idempotency_key;
     const char *cwd;
+    const char *as_user;        // of the host
+    const char *memory, *cpus;  // bounds; NULL: none
+    uint64_t processes;
     uint64_t timeout_ms;  // of the task
     uint64_t kill_grace_ms;
     const char *wait_for_agent;  // a duration; NULL: as long as it is expected back
@@ -48,6 +83,7 @@ struct nl_run_options {
     uint64_t parallel;
     struct nl_arg_list env;
     struct nl_arg_list labels;
+    struct nl_arg_list secrets;
 };
 
 enum { NL_RETRY_ON_MAX = 5 };
@@ -76,10 +112,12 @@ struct nl_run_plan {
     const char *retry_of;            // the run whose failures are tried again; or NULL
     Nodelink__V1__TaskSpec spec;     // agent_id is set per task; points into the rest of this
     struct nl_labels labels;
-    char *cmd;                    // owned
-    struct nl_run_script script;  // if there is one
+    char *cmd;                       // owned
+    struct nl_run_script script;     // if there is one
+    struct nl_run_secrets *secrets;  // owned; NULL: none. Sealed when it is known for which agent
     Nodelink__V1__RetryOn retry_on[NL_RETRY_ON_MAX];
     Nodelink__V1__Terminal terminal;  // if the spec points to it
+    Nodelink__V1__Bounds bounds;      // the same
     uint8_t escape;
     // Not NULL: the task is there, and is gone on with from here.
     const struct nl_follow_options *existing;
@@ -106,16 +144,26 @@ struct nl_run_plan {
 };
 
 enum { NL_TASK_ID_SIZE = 65 };
-// The id of the task on `agent`: --task-id, or made from --idempotency-key and the agent, or
-// random. out holds NL_TASK_ID_SIZE for the last two; the result is borrowed.
+// The id of the task on `agent` ("": of a run that the cluster carries out): --task-id, or made
+// from --idempotency-key and the agent, or random. out holds NL_TASK_ID_SIZE for the last two; the
+// result is borrowed.
 const char *nl_run_task_id(const struct nl_run_options *options, const char *agent, char *out);
 
+// Flags that exclude each other, or don't go with many agents. NL_EXIT_OK or NL_EXIT_USAGE.
+int nl_run_check(const struct nl_cli *cli, const struct nl_run_options *options, bool many);
 // --wait-for-agent into the plan. NL_EXIT_OK or NL_EXIT_USAGE, said on stderr.
 int nl_run_wait(const struct nl_cli *cli, struct nl_run_plan *plan);
+// For what the cluster begins by itself: it can't take a task back that would wait. The same.
+int nl_run_must_wait(const struct nl_cli *cli, const struct nl_run_plan *plan);
 // --attempts, --retry-on, --retry-delay, --retry-delay-max, --start-by, --finish-by into the spec.
 // Says on stderr what is wrong. NL_EXIT_OK or NL_EXIT_USAGE.
 int nl_run_limits(const struct nl_cli *cli, struct nl_run_plan *plan);
+// The text of a flag, a time or a duration from now; one of both is set. NULL: neither.
+int nl_run_deadline(const struct nl_cli *cli, const char *flag, const char *text, uint64_t *ret_by,
+                    uint64_t *ret_within);
 
+// --as, --memory, --cpus and --processes into the spec. NL_EXIT_OK or NL_EXIT_USAGE.
+int nl_run_set_host(const struct nl_cli *cli, struct nl_run_plan *plan);
 // --env. NL_EXIT_OK or NL_EXIT_USAGE.
 int nl_run_check_env(const struct nl_cli *cli, const struct nl_arg_list *env);
 // The terminal of -t, and what else a session wants, into the plan. NL_EXIT_OK or NL_EXIT_USAGE.
@@ -129,6 +177,10 @@ void nl_run_name_flags(char *text);
 int nl_run_read_plan(struct nl_cli *cli, struct nl_run_plan *plan,
                      const struct nl_operands *operands, size_t script_operand);
 void nl_run_plan_close(struct nl_run_plan *plan);
+
+// On the agents that the operands and options choose, what the spec has: a saved job. Closes the
+// plan.
+int nl_run_go(struct nl_cli *cli, struct nl_run_plan *plan, const struct nl_operands *operands);
 
 // Exit codes.
 int nl_run_one(struct nl_cli *cli, const struct nl_run_plan *plan, const char *agent);

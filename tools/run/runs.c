@@ -7,77 +7,17 @@
 #include "common/base/err.h"
 #include "common/base/shown.h"
 #include "common/choose/choose.h"
+#include "common/json/view.h"
+#include "common/proto/again.h"
 #include "tools/commands.h"
 #include "tools/run/rollout.h"
+#include "tools/run/secrets.h"
 
 typedef Nodelink__V1__Run Run;
 
 enum { PAGE = 500, RUN_PARALLEL = 50 };
 
-#define STATE(name) NODELINK__V1__RUN_STATE__RUN_##name
 #define MARK(name) NODELINK__V1__RUN_MARK__RUN_##name
-
-static uint32_t count(const Run *run, Nodelink__V1__RunMark mark) {
-    return run->n_counts > (size_t)mark ? run->counts[mark] : 0;
-}
-
-static uint32_t failures(const Run *run) {
-    return count(run, MARK(FAILED)) + count(run, MARK(TIMED_OUT)) + count(run, MARK(LOST)) +
-           count(run, MARK(UNREACHED));
-}
-
-const char *nl_run_state_name(const Run *run) {
-    bool over = run->finished_ms != 0;
-    switch (run->state) {
-        case STATE(GOES):
-            return run->resume_ms != 0 ? "between batches" : "running";
-        case STATE(PAUSED):
-            return "paused";
-        case STATE(STOPPED):
-            return over ? "stopped" : "stopping";
-        case STATE(CANCELLED):
-            return over ? "cancelled" : "cancelling";
-        case STATE(ENDED):
-            return failures(run) > 0 || count(run, MARK(TAKEN_BACK)) > 0 ? "failed" : "completed";
-        default:
-            return "?";
-    }
-}
-
-// ---- as JSON -----------------------------------------------------------------
-
-static const char *const MARKS[] = {"waiting",   "running", "succeeded",   "failed", "timed_out",
-                                    "cancelled", "unknown", "not_reached", "skipped"};
-enum { N_MARKS = sizeof MARKS / sizeof MARKS[0] };
-
-static json_t *agents_json(const Run *run) {
-    json_t *list = json_array();
-    for (size_t i = 0; i < run->plan->n_agents && i < run->marks.len; i++) {
-        uint8_t mark = run->marks.data[i];
-        json_array_append_new(list, json_pack("{s:s, s:s}", "agent", run->plan->agents[i], "state",
-                                              mark < N_MARKS ? MARKS[mark] : "?"));
-    }
-    return list;
-}
-
-json_t *nl_run_json(const Run *run) {
-    const Nodelink__V1__RunPlan *plan = run->plan;
-    json_t *counts = json_object();
-    for (size_t i = 0; i < N_MARKS; i++) {
-        json_object_set_new(counts, MARKS[i], json_integer(count(run, (Nodelink__V1__RunMark)i)));
-    }
-    json_t *object =
-        json_pack("{s:s, s:s, s:s, s:o, s:I, s:I, s:I, s:s, s:s, s:s, s:s, s:s}", "id", run->id,
-                  "state", nl_run_state_name(run), "reason", run->reason, "agents", counts, "batch",
-                  (json_int_t)run->batch, "created_ms", (json_int_t)run->created_ms, "finished_ms",
-                  (json_int_t)run->finished_ms, "cmd", plan->spec->cmd, "submitted_by",
-                  plan->spec->submitted_by, "selection", plan->what, "schedule", plan->schedule,
-                  "retry_of", plan->retry_of);
-    if (object != NULL && run->marks.len > 0) {
-        json_object_set_new(object, "hosts", agents_json(run));
-    }
-    return object;
-}
 
 // ---- list --------------------------------------------------------------------
 
@@ -104,8 +44,8 @@ static void add_row(struct nl_table *table, const Run *run) {
     nl_table_add(table, "%s", run->id);
     nl_table_add(table, "%s", nl_run_state_name(run));
     nl_table_add(table, "%u", all);
-    nl_table_add(table, "%u", count(run, MARK(SUCCEEDED)));
-    nl_table_add(table, "%u", failures(run));
+    nl_table_add(table, "%u", nl_run_count(run, MARK(SUCCEEDED)));
+    nl_table_add(table, "%u", nl_run_failed(run));
     nl_table_add(table, "%s", nl_format_time(time, run->created_ms));
     nl_table_add(table, "%s", run->plan->spec->submitted_by);
     nl_table_add(table, "%.60s", run->plan->spec->cmd);
@@ -127,7 +67,7 @@ static int list_page(struct nl_cli *cli, struct nl_client *client,
     const Nodelink__V1__ListRunsReply *reply = (const Nodelink__V1__ListRunsReply *)*ret;
     for (size_t i = 0; i < reply->n_runs; i++) {
         if (cli->json) {
-            nl_cli_print_json_item(nl_run_json(reply->runs[i]), n_json);
+            nl_cli_print_json_item(nl_json_run(reply->runs[i]), n_json);
         } else {
             add_row(table, reply->runs[i]);
         }
@@ -201,7 +141,7 @@ static void print_agents(const Run *run, Nodelink__V1__RunMark mark) {
         }
     }
     if (n > 0 && nl_choose_fold(ids, n, &text) == NL_OK && nl_buf_append(&text, "", 1) == NL_OK) {
-        printf("%-13s %zu: %s\n", MARKS[mark], n, (const char *)text.data);
+        printf("%-13s %zu: %s\n", nl_run_mark_names[mark], n, (const char *)text.data);
     }
     nl_buf_close(&text);
     free(ids);
@@ -222,7 +162,7 @@ static void print_run(const Run *run) {
     printf("\nbegun         %s%s%s\nended         %s\nbatch         %u\n", begun,
            run->plan->spec->submitted_by[0] != '\0' ? " by " : "", run->plan->spec->submitted_by,
            ended, run->batch);
-    for (int mark = 0; mark < N_MARKS; mark++) {
+    for (int mark = 0; mark < NL_RUN_MARK_NAMES; mark++) {
         print_agents(run, (Nodelink__V1__RunMark)mark);
     }
 }
@@ -233,7 +173,7 @@ static int run_show(struct nl_cli *cli, const struct nl_operands *operands, cons
     (void)options;
     const Run *run = get(cli, operands->items[0], &message, &rc);
     if (run != NULL && cli->json) {
-        nl_cli_print_json(nl_run_json(run));
+        nl_cli_print_json(nl_json_run(run));
     } else if (run != NULL) {
         print_run(run);
     }
@@ -271,26 +211,45 @@ static bool is_retried(const struct nl_run_options *o, uint8_t mark) {
            (mark == MARK(LOST) && o->retry_unknown);
 }
 
+// Nothing certainly did not succeed.
+static int nothing_to_retry(const struct nl_cli *cli, const Run *run, uint32_t unknown) {
+    if (unknown > 0) {
+        nl_cli_fail(cli,
+                    &(struct nl_failure){.code = "FAILED_PRECONDITION",
+                                         .outcome = "failed",
+                                         .next = "look there; --retry-unknown runs it there again"},
+                    "nothing was done: on %u agent%s nobody knows whether run %s succeeded, and on "
+                    "the others it did",
+                    unknown, unknown == 1 ? "" : "s", run->id);
+        return NL_EXIT_FAILED;
+    }
+    fprintf(stderr, "nodelink: nothing to do: run %s succeeded on all its agents\n", run->id);
+    return NL_EXIT_OK;
+}
+
 static int retry(struct nl_cli *cli, struct nl_run_plan *plan, const Run *run) {
-    uint32_t unknown = count(run, MARK(LOST));
+    uint32_t unknown = plan->options->retry_unknown ? 0 : nl_run_count(run, MARK(LOST));
     if (run->finished_ms == 0) {
         return nl_cli_usage(cli, "run %s still goes on; nodelink run cancel ends it", run->id);
     }
     struct nl_chosen chosen = {.ids = calloc(run->plan->n_agents, sizeof(char *))};
-    for (size_t i = 0; chosen.ids != NULL && i < run->plan->n_agents; i++) {
+    if (chosen.ids == NULL) {
+        return nl_cli_usage(cli, "out of memory");
+    }
+    for (size_t i = 0; i < run->plan->n_agents; i++) {
         if (is_retried(plan->options, run->marks.data[i])) {
             chosen.ids[chosen.n++] = run->plan->agents[i];
         }
     }
-    if (unknown > 0 && !plan->options->retry_unknown) {
+    if (unknown > 0 && chosen.n > 0) {
         fprintf(stderr,
-                "nodelink: note: on %u agents it may have run; --retry-unknown takes them, "
+                "nodelink: note: on %u agent%s it may have run; --retry-unknown takes them, "
                 "too\n",
-                unknown);
+                unknown, unknown == 1 ? "" : "s");
     }
     int rc = NL_EXIT_OK;
     if (chosen.n == 0) {
-        fprintf(stderr, "nodelink: nothing to do: run %s succeeded wherever it began\n", run->id);
+        rc = nothing_to_retry(cli, run, unknown);
     } else if (plan->options->dry_run) {
         rc = nl_chosen_print(cli, &chosen);
     } else {
@@ -302,11 +261,36 @@ static int retry(struct nl_cli *cli, struct nl_run_plan *plan, const Run *run) {
     return rc;
 }
 
+// The run says where, and without a command also what: a flag that would not count is refused.
+static int check_retry(const struct nl_cli *cli, const struct nl_run_options *o,
+                       const struct nl_operands *operands) {
+    static const char *const COUNT[] = {
+        "retry-failed", "retry-unknown", "detach",   "idempotency-key",
+        "secret",       "dry-run",       "parallel", "batch",
+        "pause",        "stop-after",    "check",    "check-on",
+        "no-prefix",    "gather",        "diff",     "output-dir",
+        "patience",     "no-input",      NULL};
+    const char *lost = nl_args_typed_beside(operands, COUNT);
+    if (operands->count > 0 || o->all || o->labels.count > 0 || o->agent != NULL ||
+        o->hosts_from != NULL) {
+        return nl_cli_usage(cli,
+                            "--retry-failed takes the agents from the run; on others, or some of "
+                            "them, run the command itself");
+    }
+    if (operands->n_command == 0 && lost != NULL) {
+        return nl_cli_usage(cli,
+                            "--retry-failed without a command runs the same one in the same way: "
+                            "with --%s give the command, too",
+                            lost);
+    }
+    return nl_run_check(cli, o, true);
+}
+
 int nl_run_retry(struct nl_cli *cli, struct nl_run_plan *plan, const struct nl_operands *operands) {
     ProtobufCMessage *message;
-    int rc = NL_EXIT_OK;
-    if (operands->count > 0 || plan->options->all || plan->options->labels.count > 0) {
-        return nl_cli_usage(cli, "--retry-failed takes the agents from the run");
+    int rc = check_retry(cli, plan->options, operands);
+    if (rc != NL_EXIT_OK) {
+        return rc;
     }
     const Run *run = get(cli, plan->options->retry_failed, &message, &rc);
     if (run == NULL) {
@@ -317,6 +301,10 @@ int nl_run_retry(struct nl_cli *cli, struct nl_run_plan *plan, const struct nl_o
     } else {
         plan->spec = *run->plan->spec;
         plan->spec.submitted_by = plan->spec.submitted_as = (char *)"";
+        nl_job_ask(&plan->spec);
+    }
+    if (rc == NL_EXIT_OK) {
+        rc = nl_run_read_secrets(cli, &plan->options->secrets, false, &plan->secrets);
     }
     rc = rc == NL_EXIT_OK ? retry(cli, plan, run) : rc;
     nl_run_plan_close(plan);

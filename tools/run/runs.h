@@ -7,8 +7,4 @@
 // --retry-failed: again where that run did not succeed. Exit codes as of `run`.
 int nl_run_retry(struct nl_cli *cli, struct nl_run_plan *plan, const struct nl_operands *operands);
 
-// "goes", "paused", "stopping", "stopped", "cancelled", "ended", ...
-const char *nl_run_state_name(const Nodelink__V1__Run *run);
-json_t *nl_run_json(const Nodelink__V1__Run *run);
-
 #endif

@@ -3,16 +3,20 @@
 #include <string.h>
 
 #include "common/base/buf.h"
+#include "common/base/clock.h"
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/text.h"
+#include "common/json/view.h"
 #include "tools/commands.h"
 #include "tools/run/rollout.h"
 #include "tools/run/run.h"
+#include "tools/run/secrets.h"
 
 struct options {
     struct nl_run_options run;  // first: the flags of `run` that make sense here
-    const char *cron, *timezone, *missed, *overlap;
+    const char *cron, *timezone, *at, *missed, *overlap, *job;
+    struct nl_arg_list parameters;
     uint64_t every_ms;
 };
 
@@ -24,6 +28,8 @@ static const struct nl_arg ADD_ARGS[] = {
     {"timezone", 0, NL_ARG_STRING, ARG(timezone), "NAME", NULL,
      "of --cron, as Europe/Berlin (default: UTC)"},
     {"every", 0, NL_ARG_DURATION, ARG(every_ms), "DURATION", NULL, "instead of --cron"},
+    {"at", 0, NL_ARG_STRING, ARG(at), "WHEN", NULL,
+     "instead of --cron: once, after a duration or at a time (2026-11-24T06:00:00Z)"},
     {"missed", 0, NL_ARG_STRING, ARG(missed), "once|skip|all", NULL,
      "times at which the cluster was not there: one run for all of them (default),\n"
      "none, or one for each"},
@@ -31,10 +37,18 @@ static const struct nl_arg ADD_ARGS[] = {
      "while the run before goes on: leave the time out (default), begin, or cancel that one"},
     {"label", 'l', NL_ARG_LIST, RUN(labels), "KEY=VALUE", NULL, "on all agents with it"},
     {"all", 0, NL_ARG_BOOL, RUN(all), NULL, NULL, "on every agent"},
+    {"job", 'j', NL_ARG_STRING, ARG(job), "JOB", NULL,
+     "instead of a command: the saved job, as it is at that time"},
+    {"param", 'p', NL_ARG_LIST, ARG(parameters), "NAME=VALUE", NULL, "of --job"},
     {"timeout", 0, NL_ARG_DURATION, RUN(timeout_ms), "DURATION", NULL,
      "kill the command after this long"},
     {"env", 'e', NL_ARG_LIST, RUN(env), "KEY=VALUE", NULL, "environment of the command"},
+    {"secret", 0, NL_ARG_LIST, RUN(secrets), "NAME=FILE", NULL,
+     "a file that only the command can read: $NODELINK_SECRETS/NAME. For the agents that\n"
+     "are chosen now: for others set it again"},
     {"cwd", 0, NL_ARG_STRING, RUN(cwd), "DIR", NULL, "directory it runs in"},
+    NL_RUN_AS_ARG(RUN(as_user)),
+    NL_RUN_BOUNDS_ARGS(RUN(memory), RUN(cpus), RUN(processes)),
     {"wait-for-agent", 0, NL_ARG_STRING, RUN(wait_for_agent), "DURATION", NULL,
      "wait so long for an agent that is offline"},
     {"attempts", 0, NL_ARG_U64, RUN(attempts), "N", "1",
@@ -89,9 +103,14 @@ static int read_times(const struct nl_cli *cli, const struct options *o,
     static const char *const MISSED[] = {"once", "skip", "all"};
     static const char *const OVERLAP[] = {"forbid", "allow", "replace"};
     int missed, overlap;
-    if ((o->cron != NULL) == (o->every_ms != 0)) {
-        return nl_cli_usage(cli, "when? --cron '0 2 * * *' or --every 1h");
+    if ((o->cron != NULL) + (o->every_ms != 0) + (o->at != NULL) != 1) {
+        return nl_cli_usage(cli, "when? --cron '0 2 * * *', --every 1h or --at 10m");
     }
+    uint64_t within_ms = 0;
+    if (nl_run_deadline(cli, "at", o->at, &ret->at_ms, &within_ms) != NL_EXIT_OK) {
+        return NL_EXIT_USAGE;
+    }
+    ret->at_ms += within_ms != 0 ? nl_clock_wall_ms() + within_ms : 0;
     if (choice(cli, "missed", o->missed, MISSED, &missed) != NL_EXIT_OK ||
         choice(cli, "overlap", o->overlap, OVERLAP, &overlap) != NL_EXIT_OK) {
         return NL_EXIT_USAGE;
@@ -129,6 +148,54 @@ static int set(struct nl_cli *cli, Nodelink__V1__Schedule *schedule, bool dry_ru
     return rc;
 }
 
+// Into a zeroed plan.
+static int read_job(const struct nl_cli *cli, const struct options *o,
+                    const struct nl_operands *operands, struct nl_run_plan *plan) {
+    // What is said of the schedule; a job says the rest itself.
+    static const char *const OURS[] = {"cron",    "timezone", "every",      "at",  "missed",
+                                       "overlap", "label",    "all",        "job", "param",
+                                       "batch",   "dry-run",  "stop-after", NULL};
+    const char *bad = "", *other = nl_args_typed_beside(operands, OURS);
+    if (operands->n_command > 0) {
+        return nl_cli_usage(cli, "either --job or a command");
+    }
+    if (other != NULL) {
+        return nl_cli_usage(cli, "job %s says itself how it runs, without --%s: nodelink job set",
+                            o->job, other);
+    }
+    if (nl_labels_parse(o->parameters.items, o->parameters.count, &plan->labels, &bad) != NL_OK) {
+        return nl_cli_usage(cli, "--param %s is not NAME=VALUE", bad);
+    }
+    plan->spec.job = (char *)(uintptr_t)o->job;
+    plan->spec.job_parameters = plan->labels.pointers;
+    plan->spec.n_job_parameters = plan->labels.count;
+    return NL_EXIT_OK;
+}
+
+// Which agents these are later nobody knows now.
+static int seal(struct nl_cli *cli, struct nl_run_plan *plan, const char *selection,
+                Nodelink__V1__Secrets *ret) {
+    const struct nl_wanted who = {.selection = selection};
+    struct nl_client_error error;
+    struct nl_chosen chosen = {0};
+    int rc = nl_run_read_secrets(cli, &plan->options->secrets, false, &plan->secrets);
+    if (rc != NL_EXIT_OK || plan->secrets == NULL) {
+        return rc;
+    }
+    struct nl_client *client = nl_cli_client(cli);
+    rc = client != NULL ? nl_choose_agents(cli, client, &who, &chosen) : NL_EXIT_CLUSTER;
+    if (rc == NL_EXIT_OK && nl_run_seal_for_all(plan->secrets, &plan->spec, client, chosen.ids,
+                                                chosen.n, ret, &error)) {
+        plan->spec.secrets = ret;
+    } else if (rc == NL_EXIT_OK) {
+        nl_cli_fail_call(cli, &error, "set the schedule");
+        rc = NL_EXIT_FAILED;
+    }
+    nl_chosen_close(&chosen);
+    nl_client_free(client);
+    return rc;
+}
+
 static int run_add(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     const struct options *o = options;
     struct nl_run_options run = o->run;
@@ -138,13 +205,19 @@ static int run_add(struct nl_cli *cli, const struct nl_operands *operands, const
     struct nl_buf selection;
     nl_buf_init(&selection, 0);
     run.kill_grace_ms = NL_ARG_NONE;
-    int rc = read_times(cli, o, &schedule);
+    int rc = o->job == NULL && o->parameters.count > 0
+                 ? nl_cli_usage(cli, "--param is of a saved job: --job is missing")
+                 : read_times(cli, o, &schedule);
     rc =
         rc == NL_EXIT_OK
             ? make_selection(cli, &run, operands->count > 1 ? operands->items[1] : NULL, &selection)
             : rc;
     rc = rc == NL_EXIT_OK ? nl_run_read_batches(cli, &run, &batches) : rc;
-    rc = rc == NL_EXIT_OK ? nl_run_read_plan(cli, &plan, operands, operands->count) : rc;
+    rc = rc != NL_EXIT_OK ? rc
+         : o->job != NULL ? read_job(cli, o, operands, &plan)
+                          : nl_run_read_plan(cli, &plan, operands, operands->count);
+    Nodelink__V1__Secrets sealed = NODELINK__V1__SECRETS__INIT;
+    rc = rc == NL_EXIT_OK ? seal(cli, &plan, (const char *)selection.data, &sealed) : rc;
     if (rc == NL_EXIT_OK) {
         batches.plan.spec = &plan.spec;
         batches.plan.what = schedule.selection = (char *)selection.data;
@@ -152,6 +225,7 @@ static int run_add(struct nl_cli *cli, const struct nl_operands *operands, const
         schedule.plan = &batches.plan;
         rc = set(cli, &schedule, run.dry_run);
     }
+    free(sealed.sealed.data);
     nl_run_plan_close(&plan);
     nl_buf_close(&selection);
     return rc;
@@ -164,24 +238,15 @@ static const char *const TITLES[] = {"NAME",     "WHEN",   "NEXT",    "LAST RUN"
 
 static const char *when(const Nodelink__V1__Schedule *s, char out[128]) {
     char every[32];
-    if (s->cron[0] == '\0') {
+    if (s->at_ms != 0) {
+        snprintf(out, 128, "once, %s", nl_format_time(every, s->at_ms));
+    } else if (s->cron[0] == '\0') {
         nl_text_duration(every, s->every_ms);
         snprintf(out, 128, "every %s", every);
     } else {
         snprintf(out, 128, "%.60s%s%.60s", s->cron, s->timezone[0] != '\0' ? " " : "", s->timezone);
     }
     return out;
-}
-
-static json_t *as_json(const Nodelink__V1__ScheduleRecord *r) {
-    const Nodelink__V1__Schedule *s = r->schedule;
-    return json_pack("{s:s, s:s, s:s, s:I, s:s, s:s, s:b, s:I, s:s, s:I, s:s, s:I, s:s}", "name",
-                     r->name, "cron", s->cron, "timezone", s->timezone, "every_ms",
-                     (json_int_t)s->every_ms, "selection", s->selection, "cmd", s->plan->spec->cmd,
-                     "paused", (int)r->paused, "next_ms", (json_int_t)(r->paused ? 0 : r->next_ms),
-                     "last_run", r->last_run, "last_ms", (json_int_t)r->last_ms, "last_reason",
-                     r->last_reason, "left_out", (json_int_t)r->left_out, "submitted_by",
-                     s->plan->spec->submitted_by);
 }
 
 static void add_row(struct nl_table *table, const Nodelink__V1__ScheduleRecord *r) {
@@ -213,9 +278,9 @@ static int list(struct nl_cli *cli, const char *name) {
     nl_table_init(&table, TITLES);
     for (size_t i = 0; reply != NULL && i < reply->n_schedules; i++) {
         if (cli->json && name[0] != '\0') {
-            nl_cli_print_json(as_json(reply->schedules[i]));
+            nl_cli_print_json(nl_json_schedule(reply->schedules[i]));
         } else if (cli->json) {
-            nl_cli_print_json_item(as_json(reply->schedules[i]), &n);
+            nl_cli_print_json_item(nl_json_schedule(reply->schedules[i]), &n);
         } else {
             add_row(&table, reply->schedules[i]);
         }

@@ -38,6 +38,8 @@ static const struct nl_arg ARGS[] = {
      "what the terminal shows, for asciinema play"},
     {"env", 'e', NL_ARG_LIST, ARG(env), "KEY=VALUE", NULL, "environment of the shell"},
     {"cwd", 0, NL_ARG_STRING, ARG(cwd), "DIR", NULL, "directory it begins in (default: home)"},
+    NL_RUN_AS_ARG(ARG(as_user)),
+    NL_RUN_BOUNDS_ARGS(ARG(memory), ARG(cpus), ARG(processes)),
     {0},
 };
 
@@ -50,6 +52,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     if (rc == NL_EXIT_OK) {
         rc = nl_run_set_terminal(cli, &plan);
     }
+    rc = rc == NL_EXIT_OK ? nl_run_set_host(cli, &plan) : rc;
     if (rc != NL_EXIT_OK) {
         return rc;
     }

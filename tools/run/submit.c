@@ -2,13 +2,15 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "common/base/err.h"
 
 enum { SUBMIT_MS_MAX = 10000, ASK_MS = 2000 };
 
+// (asking for the agent's certificate ->)
 // submitting (-> an earlier node refused: asking what it is called) -> done
-//            (-> the id is known: asking for its upload -> submitting)
+//            (-> the id is known: asking for its upload, or what it had sealed -> submitting)
 struct submit {
     struct nl_client *client;
     Nodelink__V1__SubmitTaskRequest *request;
@@ -20,6 +22,9 @@ struct submit {
     struct nl_client_error error;
     Nodelink__V1__GetStatusRequest status;
     Nodelink__V1__GetTaskRequest get;
+    Nodelink__V1__GetAgentRequest agent;
+    const struct nl_run_secrets *secrets;  // NULL: none
+    Nodelink__V1__Secrets sealed;
     Nodelink__V1__ReadOptions read;
 };
 
@@ -28,8 +33,12 @@ static void finish(struct submit *s, const struct nl_client_error *error,
     if (s->given != NULL) {
         s->request->spec->upload = s->given;
     }
+    if (s->secrets != NULL) {
+        s->request->spec->secrets = NULL;
+    }
     s->done(s->user, error, message);
     nl_rpc_message_free(s->before != NULL ? &s->before->base : NULL);
+    free(s->sealed.sealed.data);
     free(s);
 }
 
@@ -40,8 +49,8 @@ static int start(struct submit *s);
 static void refuse(struct submit *s, const char *name, const char *version) {
     struct nl_client_error *e = &s->error;
     snprintf(e->text, sizeof e->text,
-             "node %s (version %s, %s) knows no standard input, terminals and copies; nothing was "
-             "done",
+             "node %s (version %s, %s) knows no standard input, terminals, copies, other users "
+             "of a host and bounds; nothing was done",
              name, version, e->address);
     snprintf(e->next, sizeof e->next, "upgrade node %s, then try again", name);
     finish(s, e, NULL);
@@ -70,14 +79,18 @@ static bool ask_status(struct submit *s) {
 
 // ---- the same task again -------------------------------------------------------
 
-// What was uploaded again has another id, and `cmd` says whether it is the same. So the id of the
-// first time goes with it, and the node compares the rest.
+// What was uploaded again has another id, and `cmd` says whether it is the same. What was sealed
+// again looks like something else, and nobody can say whether it is. So those of the first time go
+// with it, and the node compares the rest.
 static void on_task(void *user, const struct nl_client_error *error, ProtobufCMessage *message) {
     struct submit *s = user;
     s->before = (Nodelink__V1__GetTaskReply *)message;
     if (error == NULL) {
-        s->given = s->request->spec->upload;
-        s->request->spec->upload = s->before->task->spec->upload;
+        Nodelink__V1__TaskSpec *spec = s->request->spec, *before = s->before->task->spec;
+        s->given = spec->upload;
+        spec->upload = before->upload;
+        spec->secrets =
+            nl_run_secrets_alike(spec->secrets, before->secrets) ? before->secrets : spec->secrets;
     }
     if (error != NULL || start(s) != NL_OK) {
         finish(s, &s->error, NULL);
@@ -104,7 +117,8 @@ static void on_submitted(void *user, const struct nl_client_error *error,
     struct submit *s = user;
     bool asked = false;
     if (error != NULL) {
-        bool again = s->request->spec->upload[0] != '\0' && s->before == NULL;
+        bool again =
+            (s->request->spec->upload[0] != '\0' || s->secrets != NULL) && s->before == NULL;
         s->error = *error;
         asked = error->code == NL_RPC_UNIMPLEMENTED             ? ask_status(s)
                 : error->code == NL_RPC_ALREADY_EXISTS && again ? ask_task(s)
@@ -117,9 +131,10 @@ static void on_submitted(void *user, const struct nl_client_error *error,
 
 static int start(struct submit *s) {
     const Nodelink__V1__TaskSpec *spec = s->request->spec;
-    bool input = spec->input || spec->terminal != NULL || spec->builtin[0] != '\0';
+    bool newer = spec->input || spec->terminal != NULL || spec->builtin[0] != '\0' ||
+                 spec->as_user[0] != '\0' || spec->bounds != NULL;
     struct nl_client_call call = {
-        .method = input ? "SubmitInputTask" : "SubmitTask",
+        .method = newer ? "SubmitInputTask" : "SubmitTask",
         .request = &s->request->base,
         .repeat = NL_CLIENT_IDEMPOTENT,
         .timeout_ms = s->patience_ms < SUBMIT_MS_MAX ? s->patience_ms : SUBMIT_MS_MAX,
@@ -127,18 +142,59 @@ static int start(struct submit *s) {
     return nl_client_start(s->client, &call, on_submitted, s);
 }
 
+// ---- secrets -----------------------------------------------------------------------
+
+static void on_agent(void *user, const struct nl_client_error *error, ProtobufCMessage *message) {
+    struct submit *s = user;
+    char *certificate = NULL;
+    if (error != NULL) {
+        s->error = *error;
+    } else {
+        certificate = nl_run_certificate((const void *)message, &s->error);
+    }
+    bool sealed = certificate != NULL &&
+                  nl_run_seal(s->secrets, s->request->spec, &certificate, 1, &s->sealed, &s->error);
+    nl_rpc_message_free(message);
+    s->request->spec->secrets = &s->sealed;
+    if (sealed && start(s) != NL_OK) {
+        s->error =
+            (struct nl_client_error){.code = NL_RPC_RESOURCE_EXHAUSTED, .text = "out of memory"};
+        sealed = false;
+    }
+    if (!sealed) {
+        finish(s, &s->error, NULL);
+    }
+}
+
+static int ask_agent(struct submit *s) {
+    nodelink__v1__get_agent_request__init(&s->agent);
+    nodelink__v1__read_options__init(&s->read);
+    s->agent.agent_id = s->request->spec->agent_id;
+    s->agent.read = &s->read;
+    struct nl_client_call call = {
+        .method = "GetAgent",
+        .request = &s->agent.base,
+        .min_index = &s->read.min_index,
+        .repeat = NL_CLIENT_READ,
+        .timeout_ms = s->patience_ms < SUBMIT_MS_MAX ? s->patience_ms : SUBMIT_MS_MAX,
+    };
+    return nl_client_start(s->client, &call, on_agent, s);
+}
+
 int nl_run_submit(struct nl_client *client, Nodelink__V1__SubmitTaskRequest *request,
-                  uint64_t patience_ms, nl_client_cb done, void *user) {
+                  const struct nl_run_secrets *secrets, uint64_t patience_ms, nl_client_cb done,
+                  void *user) {
     struct submit *s = calloc(1, sizeof *s);
     if (s == NULL) {
         return NL_ENOMEM;
     }
     *s = (struct submit){.client = client,
                          .request = request,
+                         .secrets = secrets,
                          .patience_ms = patience_ms,
                          .done = done,
                          .user = user};
-    int rv = start(s);
+    int rv = secrets != NULL ? ask_agent(s) : start(s);
     if (rv != NL_OK) {
         free(s);
     }

@@ -24,6 +24,8 @@ static const char HELP[] =
     "~.  ends the session      ~d  leaves it running (nodelink attach)\r\n"
     "~^Z suspends nodelink     ~~  is one ~          ~?  is this\r\n";
 
+enum { END_AGAIN_MS = 200, END_AGAIN_MS_MAX = 10000 };
+
 struct nl_console {
     struct nl_console_options options;
     const struct nl_console_events *events;
@@ -34,6 +36,8 @@ struct nl_console {
     struct nl_modes modes;
     struct nl_record *record;
     uv_signal_t resized;
+    uv_timer_t end_again;
+    uint64_t end_again_ms;
     char who[65];
     bool raw;
     bool held;            // the next piece is asked for when there is room
@@ -125,6 +129,18 @@ static void take_keys(struct nl_console *c, const uint8_t *data, size_t len) {
     free(keys);
 }
 
+// A terminal forgets the character when its program takes it over, as a shell does once it has
+// begun, and after each command. The end of a file stays, so this comes again until the task ends.
+static void on_end_again(uv_timer_t *timer) {
+    static const uint8_t end = 4;
+    struct nl_console *c = timer->data;
+    if (nl_typing_has_room(c->typing)) {
+        say(c, &end, 1, false);
+    }
+    c->end_again_ms += c->end_again_ms < END_AGAIN_MS_MAX ? c->end_again_ms / 4 : 0;
+    uv_timer_start(timer, on_end_again, c->end_again_ms, 0);
+}
+
 // A terminal has no other end than its character, which counts at the beginning of a line; in the
 // middle of one the first only ends that.
 static void end_of_input(struct nl_console *c) {
@@ -136,6 +152,10 @@ static void end_of_input(struct nl_console *c) {
         c->events->on_refused(c->user, strerror(error));
     } else if (c->options.terminal) {
         say(c, ends, c->line_open ? 2 : 1, false);
+        c->end_again_ms = END_AGAIN_MS;
+        if (!c->options.redraw) {  // one that was there before is not only this user's
+            uv_timer_start(&c->end_again, on_end_again, c->end_again_ms, 0);
+        }
     } else {
         say(c, NULL, 0, true);
     }
@@ -312,6 +332,8 @@ int nl_console_open(struct nl_client *client, const struct nl_console_options *o
     uv_signal_init(nl_client_loop(client), &c->resized);
     c->resized.data = c;
     uv_signal_start(&c->resized, on_resized, SIGWINCH);
+    uv_timer_init(nl_client_loop(client), &c->end_again);
+    c->end_again.data = c;
     c->raw =
         rv == NL_OK && options->terminal && isatty(STDIN_FILENO) == 1 && nl_raw_enter() == NL_OK;
     if (rv == NL_OK) {
@@ -324,8 +346,13 @@ int nl_console_open(struct nl_client *client, const struct nl_console_options *o
     return rv;
 }
 
-static void on_signal_closed(uv_handle_t *handle) {
+static void on_timer_closed(uv_handle_t *handle) {
     free(handle->data);
+}
+
+static void on_signal_closed(uv_handle_t *handle) {
+    struct nl_console *c = handle->data;
+    uv_close((uv_handle_t *)&c->end_again, on_timer_closed);
 }
 
 void nl_console_hush(struct nl_console *c) {
@@ -342,6 +369,7 @@ void nl_console_close(struct nl_console *c) {
     if (c == NULL) {
         return;
     }
+    uv_timer_stop(&c->end_again);
     nl_stdin_stop(c->in);
     nl_typing_stop(c->typing);
     nl_raw_leave();

@@ -89,6 +89,7 @@ static void do_send(struct nl_link_core *core, struct nl_link_conn *conn,
         return;
     }
     conn->sent = true;
+    conn->said_at_ms = core->now_ms;
     append(core, (struct nl_link_action){.type = NL_LINK_SEND,
                                          .call = conn->call,
                                          .tail = tail,

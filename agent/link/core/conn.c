@@ -15,7 +15,7 @@ enum {
     CODE_UNAUTHENTICATED = 16
 };
 
-enum { REPLACED_MAX = 3 };
+enum { REPLACED_MAX = 3, STARTS_MS = 1000 };
 
 struct nl_link_conn *nl_link_conn_find(struct nl_link_core *core, uint64_t call) {
     if (call == 0) {
@@ -61,14 +61,35 @@ static void pause_round(struct nl_link_core *core) {
 // the others, and a node that is still there refuses us.
 const char *nl_link_conn_next_server(const struct nl_link_core *core) {
     bool leaves = core->main.draining && !core->main.any_node && !core->options.servers_only;
-    return nl_link_servers_pick(&core->servers, leaves ? core->main.address : NULL);
+    const char *next = nl_link_servers_pick(&core->servers, leaves ? core->main.address : NULL);
+    bool unwished =
+        core->main.wish && next != NULL && !nl_link_servers_prefers(&core->servers, next);
+    return unwished ? NULL : next;
+}
+
+// A third node would find that it has too many agents now, and send us on, for ever.
+static void stay(struct nl_link_core *core) {
+    nl_link_log_conn(core, NL_LOG_INFO, "stays: the server it was asked to move to did not take it",
+                     &core->main, NULL);
+    core->main.wish = core->main.draining = false;
+    core->round_refused = core->round_failed = false;
+    nl_link_servers_reset(&core->servers);
+    core->retry_at_ms = core->now_ms;  // if its labels have changed
+}
+
+static void no_server_left(struct nl_link_core *core) {
+    if (core->main.wish) {
+        stay(core);
+    } else {
+        pause_round(core);
+    }
 }
 
 static void schedule_retry(struct nl_link_core *core) {
     if (nl_link_conn_next_server(core) != NULL) {
         core->retry_at_ms = core->now_ms;
     } else {
-        pause_round(core);
+        no_server_left(core);
     }
 }
 
@@ -87,7 +108,7 @@ static struct nl_link_conn *wanted(struct nl_link_core *core) {
 static void connect_next(struct nl_link_core *core, struct nl_link_conn *conn) {
     const char *address = nl_link_conn_next_server(core);
     if (address == NULL) {
-        pause_round(core);
+        no_server_left(core);
         return;
     }
     char *copy = nl_link_strdup(core, address);
@@ -97,6 +118,7 @@ static void connect_next(struct nl_link_core *core, struct nl_link_conn *conn) {
     nl_link_servers_tried(&core->servers, address);
     conn->address = copy;
     conn->call = ++core->next_call;
+    conn->outdated = false;
     enter(core, conn, NL_LINK_CONNECTING, core->options.connect_ms);
     nl_link_do_connect(core, conn);
     nl_link_race_begin(core);
@@ -183,7 +205,7 @@ static void closed(struct nl_link_core *core, struct nl_link_conn *conn, int cod
                    const char *message) {
     char reason[400];
     snprintf(reason, sizeof reason, "%s (code %d)", message, code);
-    core->round_refused |= is_refusal(code);
+    core->round_refused |= is_refusal(code) && !conn->outdated;
     core->round_failed |= !is_refusal(code);
     count_replaced(core, conn, code);
     if (code == CODE_UNAUTHENTICATED) {
@@ -203,10 +225,33 @@ static void closed(struct nl_link_core *core, struct nl_link_conn *conn, int cod
 
 // ---- steps of a stream -----------------------------------------------------
 
+// A task that the supervisor is about to start can't be named yet, and may have been given up by
+// the cluster: its next attempt would begin beside it. While another stream serves nothing is given
+// up.
+static bool awaits_starts(const struct nl_link_core *core, const struct nl_link_conn *conn) {
+    const struct nl_link_task *task;
+    if (conn != &core->main || core->now_ms >= conn->hello_by_ms) {
+        return false;
+    }
+    TAILQ_FOREACH(task, &core->tasks.live, in_order) {
+        if (task->phase == NL_LINK_STARTING && task->run_sent) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool owes_hello(const struct nl_link_core *core, const struct nl_link_conn *conn) {
+    return conn->state == NL_LINK_HELLO && !conn->said_hello && core->sup_attached;
+}
+
 static void send_hello(struct nl_link_core *core, struct nl_link_conn *conn) {
-    nl_link_report_hello(core, conn);
-    conn->said_hello = true;
-    enter(core, conn, NL_LINK_HELLO, core->options.welcome_ms);
+    if (owes_hello(core, conn) && !awaits_starts(core, conn)) {
+        nl_link_report_hello(core, conn);
+        conn->said_hello = true;
+        enter(core, conn, NL_LINK_HELLO, core->options.welcome_ms);
+        nl_link_silence_opening(core, conn);
+    }
 }
 
 // `spare` has its stream: the old one is left only now (make before break).
@@ -255,11 +300,9 @@ static void headers(struct nl_link_core *core, struct nl_link_conn *conn,
         return;
     }
     conn = nl_link_race_won(core, conn);
-    if (core->sup_attached) {
-        send_hello(core, conn);
-    } else {
-        enter(core, conn, NL_LINK_HELLO, core->options.welcome_ms);
-    }
+    enter(core, conn, NL_LINK_HELLO, core->options.welcome_ms);
+    conn->hello_by_ms = core->now_ms + STARTS_MS;
+    send_hello(core, conn);
 }
 
 // An agent that can't run anything, and can't say what became of what ran, is not connected: the
@@ -283,12 +326,8 @@ void nl_link_conn_supervisor_ready(struct nl_link_core *core) {
         core->retry_at_ms = core->now_ms;
         nl_link_servers_new_round(&core->servers);
     }
-    struct nl_link_conn *conns[] = {&core->main, &core->spare};
-    for (size_t i = 0; i < 2; i++) {
-        if (conns[i]->state == NL_LINK_HELLO && !conns[i]->said_hello) {
-            send_hello(core, conns[i]);
-        }
-    }
+    send_hello(core, &core->main);
+    send_hello(core, &core->spare);
 }
 
 // Where its own server is not among them, that one says so itself when it stops.
@@ -322,6 +361,7 @@ void nl_link_conn_welcome(struct nl_link_core *core, struct nl_link_conn *conn,
     nl_link_conn_learn(core, welcome->servers, welcome->n_servers);
     // Acting on an epoch that a crash could make us forget would let an older owner back in.
     enter(core, conn, NL_LINK_SAVING, 0);
+    nl_link_silence_opening(core, conn);
     core->epoch_pending = welcome->epoch;
     nl_link_do_save_epoch(core, welcome->epoch);
 }
@@ -338,8 +378,9 @@ static void epoch_saved(struct nl_link_core *core, bool ok) {
         return;
     }
     core->epoch = core->epoch_pending;
-    nl_link_silence_begin(core, conn);
-    serve(core, conn, NL_LINK_UP);
+    if (nl_link_silence_begin(core, conn)) {
+        serve(core, conn, NL_LINK_UP);
+    }
 }
 
 // With servers_only: those of the list that are known. The others may be out of reach.
@@ -378,6 +419,11 @@ void nl_link_conn_drain(struct nl_link_core *core, struct nl_link_conn *conn,
     }
     conn->draining = true;
     conn->any_node = drain->n_servers == 0;
+    conn->wish = false;
+    const char *first = nl_link_conn_next_server(core);
+    // One that is not in the list any more has to be left, whatever it wishes.
+    conn->wish = first != NULL && nl_link_servers_prefers(&core->servers, first) &&
+                 nl_link_servers_has(&core->servers, conn->address);
 }
 
 void nl_link_conn_servers_changed(struct nl_link_core *core) {
@@ -386,14 +432,30 @@ void nl_link_conn_servers_changed(struct nl_link_core *core) {
         nl_link_log_conn(core, NL_LOG_INFO, "its server is no longer in the list: moving", conn,
                          NULL);
         conn->draining = true;
+        conn->wish = false;
     }
     nl_link_servers_new_round(&core->servers);
     core->retry_at_ms = core->now_ms;
 }
 
-void nl_link_conn_labels_changed(struct nl_link_core *core) {
-    if (core->main.said_hello) {
-        core->main.renew = true;
+// What kept it out may be mended: its token, a certificate. An attempt under way has the old ones.
+void nl_link_conn_settings_read(struct nl_link_core *core) {
+    core->main.outdated = core->spare.outdated = true;
+    for (int i = 0; i < NL_LINK_RIVALS_MAX; i++) {
+        core->rivals[i].outdated = true;
+    }
+    core->round_refused = false;
+    if (nl_link_conn_serving(core) == NULL) {
+        nl_link_servers_new_round(&core->servers);
+        core->retry_at_ms = core->now_ms;
+    }
+}
+
+// Also of the stream that is about to take the other's place.
+void nl_link_conn_hello_changed(struct nl_link_core *core) {
+    core->main.renew = core->main.said_hello;
+    core->spare.renew = core->spare.said_hello;
+    if (core->main.renew || core->spare.renew) {
         nl_link_servers_new_round(&core->servers);
         core->retry_at_ms = core->now_ms;
     }
@@ -433,8 +495,12 @@ static void deadline(struct nl_link_core *core, struct nl_link_conn *conn) {
 static void tick_conn(struct nl_link_core *core, struct nl_link_conn *conn) {
     if (conn->deadline_ms != 0 && conn->deadline_ms <= core->now_ms) {
         deadline(core, conn);
-    } else if (conn->state == NL_LINK_UP && conn->ping_at_ms <= core->now_ms) {
+    } else if (conn->ping_at_ms > core->now_ms) {
+        return;
+    } else if (conn->state == NL_LINK_UP) {
         nl_link_silence_tick(core, conn);
+    } else if (nl_link_silence_opens(conn)) {
+        nl_link_silence_opening(core, conn);
     }
 }
 
@@ -443,7 +509,21 @@ static uint64_t stable_at_ms(const struct nl_link_core *core) {
     return counts ? core->main.up_at_ms + core->options.stable_ms : UINT64_MAX;
 }
 
+void nl_link_conn_awake(struct nl_link_core *core) {
+    // In this order: the first may take the other's place.
+    struct nl_link_conn *conns[] = {&core->spare, &core->main};
+    for (size_t i = 0; i < 2; i++) {
+        bool late = conns[i]->deadline_ms != 0 && conns[i]->deadline_ms <= core->now_ms;
+        if (late && conns[i]->state == NL_LINK_HELLO) {
+            deadline(core, conns[i]);  // its Welcome may be there, and be as old
+        } else {
+            nl_link_silence_awake(core, conns[i]);
+        }
+    }
+}
+
 void nl_link_conn_tick(struct nl_link_core *core) {
+    send_hello(core, &core->main);
     tick_conn(core, &core->main);
     tick_conn(core, &core->spare);
     for (size_t i = 0; i < NL_LINK_RIVALS_MAX; i++) {
@@ -474,9 +554,12 @@ uint64_t nl_link_conn_deadline_ms(const struct nl_link_core *core) {
         if (conns[i]->deadline_ms != 0) {
             at = earlier(at, conns[i]->deadline_ms);
         }
-        if (conns[i]->state == NL_LINK_UP) {
+        if (conns[i]->state == NL_LINK_UP || nl_link_silence_opens(conns[i])) {
             at = earlier(at, conns[i]->ping_at_ms);
         }
+    }
+    if (owes_hello(core, &core->main)) {
+        at = earlier(at, core->main.hello_by_ms);
     }
     for (size_t i = 0; i < NL_LINK_RIVALS_MAX; i++) {
         if (core->rivals[i].deadline_ms != 0) {

@@ -21,6 +21,7 @@ enum {
     TASKS_MAX = 16384,
     SUBS_MAX = 1024,
     HOUSEKEEP_MS = 1000,
+    SLEPT_MS = 2000,  // later than it wanted to be
 };
 
 // ---- life ------------------------------------------------------------------
@@ -135,6 +136,7 @@ void nl_link_core_free(struct nl_link_core *core) {
     }
     free(core->boot_id);
     free(core->journal_id);
+    free(core->sealing_certificate);
     free((char *)core->options.agent_id);
     free((char *)core->options.version);
     free((char *)core->options.hostname);
@@ -162,7 +164,20 @@ static bool is_settled_on_stock(const struct nl_link_core *core, const struct nl
            task->result_at_ms + core->options.stock_settle_ms <= core->now_ms;
 }
 
+// What a stock server has only time can tell, and time without a connection tells nothing.
+static void begin_settling_anew(struct nl_link_core *core) {
+    struct nl_link_task *task;
+    TAILQ_FOREACH(task, &core->tasks.live, in_order) {
+        if (core->main.state == NL_LINK_STOCK && task->phase == NL_LINK_FINISHED) {
+            task->result_at_ms = core->now_ms;
+        }
+    }
+}
+
 static void housekeep(struct nl_link_core *core) {
+    if (core->now_ms > core->housekeep_ms + SLEPT_MS) {
+        begin_settling_anew(core);
+    }
     core->housekeep_ms = 0;
     struct nl_link_task *task = TAILQ_FIRST(&core->tasks.live);
     while (task != NULL) {
@@ -229,13 +244,14 @@ static void config(struct nl_link_core *core, const struct nl_link_event *event)
     const struct nl_link_strings *labels = &event->config.labels;
     if (!nl_labels_are(&core->labels, (const char *const *)labels->items, labels->count)) {
         set_labels(core, event->config.labels);
-        nl_link_conn_labels_changed(core);
+        nl_link_conn_hello_changed(core);
     }
     core->no_memory |=
         nl_link_servers_set_configured(&core->servers, event->config.servers, &changed) != 0;
     if (changed) {
         nl_link_conn_servers_changed(core);
     }
+    nl_link_conn_settings_read(core);
 }
 
 static void dispatch(struct nl_link_core *core, const struct nl_link_event *event) {
@@ -275,6 +291,7 @@ int nl_link_core_step(struct nl_link_core *core, uint64_t now_ms, const struct n
     core->now_ms = now_ms;
     core->random = event->random;
     if (!core->exited) {
+        nl_link_conn_awake(core);
         dispatch(core, event);
     }
     if (!core->exited) {

@@ -16,14 +16,20 @@ struct nl_link_conn {
     bool extended;
     bool draining;  // main: asked to leave
     bool any_node;  // main: any other node will do, also one that has the same address
+    bool wish;      // main: only to the servers that were named; if none takes it, it stays
     bool renew;     // main: another stream, to the same server too, has to say the new labels
     bool said_hello;
+    uint64_t hello_by_ms;  // it waits until then for starts that are under way
+    bool outdated;         // begun before the settings were read again
     uint64_t deadline_ms;  // of the state; 0: none
     uint64_t epoch;
     uint64_t up_at_ms;  // Welcome, or taken for stock
     uint64_t ping_ms;   // interval
     uint64_t beat_ms;   // the node says something at least so often; 0: only when it is pinged
     uint64_t ping_at_ms;
+    uint64_t said_at_ms;   // something was sent
+    uint64_t ping_nonce;   // of the last Ping that was sent
+    uint64_t behind_ms;    // what comes may have waited in the socket for so long (silence.c)
     bool heard, sent;      // since the last ping time; sent: with beats, since the one before
     uint32_t beats;        // since something was sent
     uint32_t missed;       // ping times without a word from the node
@@ -70,6 +76,7 @@ struct nl_link_core {
     uint32_t sup_due;            // SupTasks that still belong to the attach
     bool sup_forgot;             // since the last whole attach there is another journal
     char *boot_id, *journal_id;  // owned; NULL before the first attach
+    char *sealing_certificate;   // the same
     uint32_t sup_version;        // of its protocol
     bool inputs;                 // somebody on `main` opened one
 
@@ -114,6 +121,9 @@ char *nl_link_strdup(struct nl_link_core *core, const char *s);  // the same
 
 // Connects if one is wanted and its time has come; checks the time limits.
 void nl_link_conn_tick(struct nl_link_core *core);
+// Before anything else of a step: gives up the streams that were over while this process stood
+// still. What waits in them is not to be obeyed.
+void nl_link_conn_awake(struct nl_link_core *core);
 uint64_t nl_link_conn_deadline_ms(const struct nl_link_core *core);
 void nl_link_conn_event(struct nl_link_core *core, const struct nl_link_event *event);
 void nl_link_conn_supervisor_ready(struct nl_link_core *core);  // a Hello may be waiting for it
@@ -125,7 +135,8 @@ void nl_link_conn_learn(struct nl_link_core *core, char *const *servers, size_t 
 void nl_link_conn_drain(struct nl_link_core *core, struct nl_link_conn *conn,
                         const Nodelink__V1__Drain *drain);
 void nl_link_conn_servers_changed(struct nl_link_core *core);
-void nl_link_conn_labels_changed(struct nl_link_core *core);
+void nl_link_conn_hello_changed(struct nl_link_core *core);
+void nl_link_conn_settings_read(struct nl_link_core *core);
 // Ends a connection that is still open: sends nothing more.
 void nl_link_conn_drop(struct nl_link_core *core, struct nl_link_conn *conn, const char *why);
 void nl_link_conn_goodbye(struct nl_link_core *core, struct nl_link_conn *conn, const char *why);
@@ -150,10 +161,18 @@ bool nl_link_race_goes_on(struct nl_link_core *core);
 // ---- whether the node is still there: silence.c -----------------------
 
 void nl_link_silence_welcome(struct nl_link_conn *conn, const Nodelink__V1__Welcome *welcome);
-void nl_link_silence_begin(struct nl_link_core *core, struct nl_link_conn *conn);  // it is UP
+// Hello is said, and the stream not up yet.
+bool nl_link_silence_opens(const struct nl_link_conn *conn);
+// Opens, and did not stand still until now.
+void nl_link_silence_opening(struct nl_link_core *core, struct nl_link_conn *conn);
+// It is about to be UP; false: it was dropped, as the node has given it up.
+bool nl_link_silence_begin(struct nl_link_core *core, struct nl_link_conn *conn);
 void nl_link_silence_heard(struct nl_link_core *core, struct nl_link_conn *conn);  // any message
 void nl_link_silence_beat(struct nl_link_core *core, struct nl_link_conn *conn);   // an empty one
 void nl_link_silence_tick(struct nl_link_core *core, struct nl_link_conn *conn);   // ping_at_ms
+// After a pause of this process: may drop the stream.
+void nl_link_silence_awake(struct nl_link_core *core, struct nl_link_conn *conn);
+void nl_link_silence_pong(struct nl_link_conn *conn, uint64_t nonce);
 
 // ---- requests of a server: request.c ----------------------------------
 

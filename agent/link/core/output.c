@@ -313,6 +313,7 @@ void nl_link_output_event(struct nl_link_core *core, const struct nl_link_event 
         return;
     }
     core->main.sent = true;
+    core->main.said_at_ms = core->now_ms;
     nl_link_subs_sent(&core->subs, &chunk);
     if (chunk.sub->push) {
         nl_link_sup_release(core, chunk.sub->task);

@@ -94,12 +94,14 @@ void nl_link_report_hello(struct nl_link_core *core, struct nl_link_conn *conn) 
         h.message.version = (char *)core->options.version;
         h.message.boot_id = core->boot_id;
         h.message.journal_id = core->journal_id;
+        h.message.sealing_certificate = core->sealing_certificate;
         h.message.capacity = core->options.capacity;
         h.message.last_epoch = core->epoch;
         h.message.hostname = (char *)core->options.hostname;
         h.message.os = (char *)core->options.os;
         h.message.beats = true;
         h.message.input = true;
+        h.message.hosts = true;
         h.message.n_labels = core->labels.count;
         h.message.labels = core->labels.pointers;
         fill_refs(core, conn, &h);

@@ -47,16 +47,20 @@ static ProtobufCMessage *run_message(struct nl_link_core *core, const struct nl_
     return nl_link_clone(core, &message.base);
 }
 
-static uint64_t deadline(const struct nl_link_core *core, uint64_t within_ms) {
-    bool is = within_ms != 0 && within_ms < UINT64_MAX - core->now_ms;
-    return is ? core->now_ms + within_ms : 0;
+// What is left of it counts from when the node sent it.
+static uint64_t deadline(const struct nl_link_core *core, const struct nl_link_conn *conn,
+                         uint64_t within_ms) {
+    if (within_ms == 0 || within_ms >= UINT64_MAX - core->now_ms) {
+        return 0;
+    }
+    return core->now_ms + (within_ms > conn->behind_ms ? within_ms - conn->behind_ms : 0);
 }
 
-static void take_deadlines(const struct nl_link_core *core, struct nl_link_task *task,
-                           const Nodelink__V1__ShellOptions *options) {
+static void take_deadlines(const struct nl_link_core *core, const struct nl_link_conn *conn,
+                           struct nl_link_task *task, const Nodelink__V1__ShellOptions *options) {
     if (options != NULL) {
-        task->start_by_ms = deadline(core, options->start_within_ms);
-        task->finish_by_ms = deadline(core, options->finish_within_ms);
+        task->start_by_ms = deadline(core, conn, options->start_within_ms);
+        task->finish_by_ms = deadline(core, conn, options->finish_within_ms);
         task->timeout_ms = options->timeout_ms;
     }
 }
@@ -94,7 +98,7 @@ static void run(struct nl_link_core *core, struct nl_link_conn *conn,
     if (nl_text_id_ok(request->request_id)) {
         task->request_id = nl_link_strdup(core, request->request_id);
     }
-    take_deadlines(core, task, request->shell_options);
+    take_deadlines(core, conn, task, request->shell_options);
     task->docker = request->task_case == NODELINK__V1__TASK_REQUEST__TASK_DOCKER_OPERATION;
     task->run = (Nodelink__V1__ToSupervisor *)run_message(core, task, conn->epoch, request);
     if (task->run != NULL) {
@@ -105,11 +109,36 @@ static void run(struct nl_link_core *core, struct nl_link_conn *conn,
 // A supervisor of the version before lives on as long as its tasks do.
 static const char *input_problem(const struct nl_link_core *core,
                                  const Nodelink__V1__ShellOptions *options) {
+    bool sealed = options != NULL && options->sealed_secrets.len > 0;
+    if (sealed && core->sup_attached && core->sealing_certificate[0] == '\0') {
+        return "the agent was upgraded, and its supervisor, which knows no secrets, goes on until "
+               "its tasks have ended: try again then";
+    }
     bool wanted = options != NULL && (options->input || options->terminal != NULL);
     return wanted && core->sup_attached && core->sup_version < NL_SUP_PROTOCOL_INPUT
                ? "the agent was upgraded, and its supervisor, which knows no standard input or "
                  "terminals, goes on until its tasks have ended: try again then"
                : NULL;
+}
+
+static const char *user_problem(const struct nl_link_core *core,
+                                const Nodelink__V1__ShellOptions *options) {
+    if (options == NULL || options->as_user[0] == '\0') {
+        return NULL;
+    }
+    if (core->options.not_root) {
+        return "the agent doesn't run as root, so its tasks can't run as another user: leave --as "
+               "out, or run the agent as root";
+    }
+    const struct nl_link_strings *allowed = &core->options.task_users;
+    for (size_t i = 0; i < allowed->count; i++) {
+        if (strcmp(allowed->items[i], "*") == 0 ||
+            strcmp(allowed->items[i], options->as_user) == 0) {
+            return NULL;
+        }
+    }
+    return "the agent's setting task-users doesn't have this user: add it in the agent's file on "
+           "that host and restart the agent, or choose another one";
 }
 
 static const char *work_problem(const struct nl_link_core *core,
@@ -119,6 +148,7 @@ static const char *work_problem(const struct nl_link_core *core,
     }
     if (request->task_case == NODELINK__V1__TASK_REQUEST__TASK_SHELL_EXECUTE) {
         const char *wrong = nl_link_validate_shell(request->shell_execute, request->shell_options);
+        wrong = wrong == NULL ? user_problem(core, request->shell_options) : wrong;
         return wrong == NULL ? input_problem(core, request->shell_options) : wrong;
     }
     if (core->options.docker_off) {
@@ -238,6 +268,7 @@ static bool control(struct nl_link_core *core, struct nl_link_conn *conn,
             pong(core, conn, request->ping->nonce);
             return true;
         case NODELINK__V1__TASK_REQUEST__CONTROL_PONG:
+            nl_link_silence_pong(conn, request->pong->nonce);
             if (is_main) {
                 nl_link_conn_learn(core, request->pong->servers, request->pong->n_servers);
             }

@@ -156,6 +156,11 @@ bool nl_link_servers_has(const struct nl_link_servers *s, const char *address) {
     return find(s, address) != NULL;
 }
 
+bool nl_link_servers_prefers(const struct nl_link_servers *s, const char *address) {
+    const struct nl_link_server *item = find(s, address);
+    return item != NULL && item->preference != 0;
+}
+
 // ---- order -----------------------------------------------------------------
 
 static bool is_last_good(const struct nl_link_servers *s, const struct nl_link_server *item) {

@@ -55,6 +55,7 @@ int nl_link_servers_set_learned(struct nl_link_servers *s, struct nl_link_string
 // nl_link_servers_reset.
 int nl_link_servers_prefer(struct nl_link_servers *s, struct nl_link_strings list);
 bool nl_link_servers_has(const struct nl_link_servers *s, const char *address);
+bool nl_link_servers_prefers(const struct nl_link_servers *s, const char *address);
 
 // Best server not yet tried in this round, other than `except` (may be NULL). NULL: none left.
 // Borrowed until the list changes.

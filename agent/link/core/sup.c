@@ -11,18 +11,19 @@ enum { RELEASE_BYTES_MIN = 256 * 1024 };
 
 // ---- to the supervisor -----------------------------------------------------
 
-// The supervisor knows one limit, from the start on: the earlier one of timeout and deadline.
+// What is left of the deadlines counts from here on, the timeout from the start on: that may come
+// late, when a disk is slow or a user is looked up. An earlier supervisor knows the timeout only.
 static void set_limits(const struct nl_link_core *core, const struct nl_link_task *task) {
     Nodelink__V1__ShellOptions *options = task->run->run->options;
     if (options == NULL) {
         return;
     }
-    options->start_within_ms = options->finish_within_ms = 0;
+    options->start_within_ms = task->start_by_ms != 0 ? task->start_by_ms - core->now_ms : 0;
+    options->finish_within_ms = task->finish_by_ms != 0 ? task->finish_by_ms - core->now_ms : 0;
     options->timeout_ms = task->timeout_ms;
-    if (task->finish_by_ms != 0) {
-        uint64_t left = task->finish_by_ms - core->now_ms;
-        bool sooner = task->timeout_ms == 0 || left < task->timeout_ms;
-        options->timeout_ms = sooner ? left : task->timeout_ms;
+    uint64_t left = options->finish_within_ms;
+    if (left != 0 && (task->timeout_ms == 0 || left < task->timeout_ms)) {
+        options->timeout_ms = left;
     }
 }
 
@@ -38,6 +39,10 @@ static void expect_word(struct nl_link_core *core) {
     }
 }
 
+static bool needs_hosts(const Nodelink__V1__ShellOptions *options) {
+    return options != NULL && (options->as_user[0] != '\0' || options->bounds != NULL);
+}
+
 // Also again, to a supervisor that has never got it.
 void nl_link_sup_run(struct nl_link_core *core, struct nl_link_task *task) {
     if (!core->sup_attached || task->run == NULL) {
@@ -46,6 +51,14 @@ void nl_link_sup_run(struct nl_link_core *core, struct nl_link_task *task) {
     if (is_past(core, task->start_by_ms) || is_past(core, task->finish_by_ms)) {
         nl_link_finish_locally(core, task, NODELINK__V1__TASK_RESULT__KIND__NOT_STARTED,
                                "not started by its deadline");
+        return;
+    }
+    if (core->sup_version < NL_SUP_PROTOCOL_HOSTS && needs_hosts(task->run->run->options)) {
+        // It would run it as the agent's own user, and without bounds.
+        nl_link_finish_locally(core, task, NODELINK__V1__TASK_RESULT__KIND__NOT_STARTED,
+                               "the agent was upgraded, and its supervisor, which knows no other "
+                               "users and no bounds, goes on until its tasks have ended: try again "
+                               "then");
         return;
     }
     set_limits(core, task);
@@ -332,9 +345,15 @@ static void attached_message(struct nl_link_core *core, const Nodelink__V1__SupA
         return;
     }
     bool other = core->journal_id != NULL && strcmp(core->journal_id, message->journal_id) != 0;
+    bool other_key = core->sealing_certificate != NULL &&
+                     strcmp(core->sealing_certificate, message->sealing_certificate) != 0;
     core->sup_version = message->version;
     replace(core, &core->boot_id, message->boot_id);
     replace(core, &core->journal_id, message->journal_id);
+    replace(core, &core->sealing_certificate, message->sealing_certificate);
+    if (other_key) {
+        nl_link_conn_hello_changed(core);
+    }
     struct nl_link_task *task;
     TAILQ_FOREACH(task, &core->tasks.live, in_order) {
         task->seen = false;

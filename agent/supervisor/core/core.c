@@ -98,6 +98,7 @@ static uint64_t find_next_tick(const struct sup_core *c) {
         earliest(&next, m->retry_at);
         earliest(&next, m->keep_at);
         earliest(&next, m->alone_at);
+        earliest(&next, m->look_at);
     }
     if (idle(c)) {
         earliest(&next, c->idle_since + c->limits.idle_exit_ms);
@@ -312,6 +313,9 @@ static void on_exited(struct sup_core *c, const struct sup_event *e) {
     t->result.user_us = e->user_us;
     t->result.system_us = e->system_us;
     t->result.max_rss_kb = e->max_rss_kb;
+    if (e->text != NULL) {
+        sup_note(&t->result, e->text);
+    }
     sup_docker_take(t, e->docker_outcome);
     t->phase = SUP_DRAINING;
     t->timers.timeout_at = 0;
@@ -431,7 +435,10 @@ static void cancel(struct sup_core *c, struct sup_task *t, const char *reason) {
         t->why = SUP_WHY_CANCEL;
         sup_note(&t->result, reason != NULL && reason[0] != '\0' ? reason : "cancelled");
     }
-    if (t->phase != SUP_INTENT) {
+    if (t->looking) {
+        t->looking = false;
+        end_unstarted(c, t);
+    } else if (t->phase != SUP_INTENT) {
         start_kill(c, t);
     }
 }
@@ -504,9 +511,25 @@ static void on_run(struct sup_core *c, const struct sup_event *e) {
     t->docker = e->docker;
     t->never_waits = e->flag;
     t->unattended_ms = e->unattended_ms;
+    t->start_by_ms = e->start_within_ms != 0 ? c->now + e->start_within_ms : 0;
+    t->finish_by_ms = e->finish_within_ms != 0 ? c->now + e->finish_within_ms : 0;
     t->phase = SUP_INTENT;
     c->running++;
     sup_push(c, SUP_DO_JOURNAL_INTENT, t);
+}
+
+static bool is_past(const struct sup_core *c, uint64_t deadline_ms) {
+    return deadline_ms != 0 && c->now >= deadline_ms;
+}
+
+static void on_not_started(struct sup_core *c, const struct sup_event *e) {
+    struct sup_task *t = e->task;
+    t->not_started = true;
+    t->looking = false;
+    sup_note(&t->result, e->text);
+    if (!e->flag) {
+        end_unstarted(c, t);
+    }
 }
 
 static void on_intent_written(struct sup_core *c, const struct sup_event *e) {
@@ -523,12 +546,55 @@ static void on_intent_written(struct sup_core *c, const struct sup_event *e) {
         end_unstarted(c, t);
         return;
     }
+    if (is_past(c, t->start_by_ms) || is_past(c, t->finish_by_ms)) {
+        const struct sup_event late = {
+            .task = t,
+            .text = "not started by its deadline: the disk with the agent's state was too slow"};
+        on_not_started(c, &late);
+        return;
+    }
     t->phase = SUP_STARTING;
     sup_push(c, SUP_DO_SPAWN, t);
 }
 
+static void on_looking(struct sup_core *c, struct sup_task *t) {
+    uint64_t left = t->start_by_ms > c->now ? t->start_by_ms - c->now : 0;
+    t->looking = true;
+    sup_set_timer(c, &t->timers.look_at, t->start_by_ms != 0 && left < LOOK_MS ? left : LOOK_MS);
+    if (t->finish_by_ms != 0) {
+        sup_set_timer(c, &t->timers.timeout_at,
+                      is_past(c, t->finish_by_ms) ? 0 : t->finish_by_ms - c->now);
+    }
+}
+
+static void stop_looking(struct sup_core *c, struct sup_task *t, bool timeout) {
+    bool late = timeout || is_past(c, t->start_by_ms);
+    const struct sup_event e = {
+        .task = t,
+        .text = late ? "not started in time: its user was still being looked up on this host"
+                     : "its user could not be looked up within 30 s: see whether the host's user "
+                       "database answers (getent passwd NAME)"};
+    on_not_started(c, &e);
+}
+
+// At the latest when it has to have finished, however late it started.
+static void set_timeout(struct sup_core *c, struct sup_task *t) {
+    uint64_t *at = &t->timers.timeout_at;
+    if (t->timeout_ms > 0 && *at == 0) {
+        sup_set_timer(c, at, t->docker_again ? sup_docker_time_left(c, t) : t->timeout_ms);
+    }
+    if (t->finish_by_ms != 0 && (*at == 0 || t->finish_by_ms < *at)) {
+        sup_set_timer(c, at, is_past(c, t->finish_by_ms) ? 0 : t->finish_by_ms - c->now);
+    }
+}
+
 static void on_spawned(struct sup_core *c, const struct sup_event *e) {
     struct sup_task *t = e->task;
+    if (t->looking) {
+        t->timers.timeout_at = 0;  // its time begins now
+    }
+    t->looking = false;
+    t->timers.look_at = 0;
     t->pid = e->pid;
     t->pid_start = e->pid_start;
     t->by_pid = true;
@@ -537,10 +603,7 @@ static void on_spawned(struct sup_core *c, const struct sup_event *e) {
     if (t->unattended_ms > 0 && !t->attended) {
         on_attended(c, t, false);
     }
-    if (t->timeout_ms > 0 && t->timers.timeout_at == 0) {
-        sup_set_timer(c, &t->timers.timeout_at,
-                      t->docker_again ? sup_docker_time_left(c, t) : t->timeout_ms);
-    }
+    set_timeout(c, t);
     if (!t->docker_again) {
         sup_push(c, SUP_DO_JOURNAL_STARTED, t);
     }
@@ -550,15 +613,6 @@ static void on_exec_ok(struct sup_core *c, const struct sup_event *e) {
     if (e->task->phase == SUP_STARTING) {
         e->task->phase = SUP_RUNNING;
         sup_push(c, SUP_DO_REPORT, e->task);
-    }
-}
-
-static void on_not_started(struct sup_core *c, const struct sup_event *e) {
-    struct sup_task *t = e->task;
-    t->not_started = true;
-    sup_note(&t->result, e->text);
-    if (!e->flag) {
-        end_unstarted(c, t);
     }
 }
 
@@ -658,12 +712,18 @@ static void on_recover(struct sup_core *c) {
 
 static void tick_task(struct sup_core *c, struct sup_task *t) {
     struct sup_timers *m = &t->timers;
+    if (t->looking && fires(c, &m->timeout_at)) {
+        stop_looking(c, t, true);
+    }
     if (fires(c, &m->timeout_at) && !t->exited && t->why == SUP_WHY_NONE) {
         t->why = SUP_WHY_TIMEOUT;
         start_kill(c, t);
     }
     if (fires(c, &m->alone_at)) {
         end_alone(c, t);
+    }
+    if (fires(c, &m->look_at) && t->looking) {
+        stop_looking(c, t, false);
     }
     if (fires(c, &m->kill_at)) {
         kill_hard(c, t);
@@ -745,6 +805,9 @@ static void dispatch(struct sup_core *c, const struct sup_event *e) {
         case SUP_EV_INTENT_WRITTEN:
             on_intent_written(c, e);
             break;
+        case SUP_EV_LOOKING:
+            on_looking(c, e->task);
+            break;
         case SUP_EV_SPAWNED:
             on_spawned(c, e);
             break;
@@ -810,35 +873,4 @@ uint64_t sup_core_held_bytes(const struct sup_core *c) {
 
 bool sup_core_stopping(const struct sup_core *c) {
     return c->stopping;
-}
-
-const char *sup_phase_name(enum sup_phase phase) {
-    static const char *const names[] = {"intent",    "starting", "running",   "draining",
-                                        "recording", "finished", "forgotten", "spent"};
-    return names[phase];
-}
-
-const char *sup_action_name(enum sup_action_type type) {
-    static const char *const names[] = {"journal-intent",
-                                        "refuse",
-                                        "spawn",
-                                        "journal-started",
-                                        "report",
-                                        "signal",
-                                        "scan",
-                                        "read",
-                                        "read-last",
-                                        "pause",
-                                        "resume",
-                                        "retry",
-                                        "cut",
-                                        "drop",
-                                        "close-output",
-                                        "journal-result",
-                                        "journal-forgotten",
-                                        "delete-spool",
-                                        "clean-docker",
-                                        "free",
-                                        "exit"};
-    return names[type];
 }

@@ -110,7 +110,8 @@ struct sup_stream {
 };
 
 struct sup_timers {  // monotonic ms, 0: not set
-    uint64_t timeout_at, kill_at, scan_at, give_up_at, drain_at, retry_at, keep_at, alone_at;
+    uint64_t timeout_at, kill_at, scan_at, give_up_at, drain_at, retry_at, keep_at, alone_at,
+        look_at;
 };
 
 struct sup_task {
@@ -124,6 +125,7 @@ struct sup_task {
     enum sup_kill kill;
     uint64_t timeout_ms, grace_ms;
     uint64_t unattended_ms;  // it has a standard input: ended when nobody was there for so long
+    uint64_t start_by_ms, finish_by_ms;  // monotonic; 0: no matter
     bool attended;
     int32_t pid;         // 0: none yet; process group and session have the same number
     uint64_t pid_start;  // from /proc, with pid it names one process of this boot
@@ -135,6 +137,7 @@ struct sup_task {
     bool old_reader;   // a link that can't notice when what it reads goes
     bool freeing;      // SUP_DO_FREE is under way: no longer found
     bool not_started;  // the result's reason says why
+    bool looking;      // STARTING: its user is being looked up, there is no process yet
     struct sup_stream out[2];
     uint64_t beside;  // bytes that its spool holds beside the output: when a session said it
     struct sup_timers timers;
@@ -156,7 +159,8 @@ TAILQ_HEAD(sup_task_list, sup_task);
 
 enum sup_event_type {
     SUP_EV_RUN,             // id, attempt, epoch, digest, timeout_ms, grace_ms, text (refusal),
-                            // flag (never waits), unattended_ms
+                            // flag (never waits), unattended_ms, start_within_ms,
+                            // finish_within_ms
     SUP_EV_CANCEL,          // id, attempt, text (reason)
     SUP_EV_ATTENDED,        // task, flag: somebody is at its standard input
     SUP_EV_FORGET,          // id, attempt
@@ -164,10 +168,12 @@ enum sup_event_type {
     SUP_EV_STOP,            // flag: kill the tasks
     SUP_EV_RECOVER,         // once, after the journal was read
     SUP_EV_INTENT_WRITTEN,  // task, flag (durable), text (why not)
+    SUP_EV_LOOKING,         // task: before it is spawned its user is looked up, which may take long
     SUP_EV_SPAWNED,         // task, pid, pid_start
     SUP_EV_EXEC_OK,         // task
     SUP_EV_NOT_STARTED,     // task, text; flag: there is a process that will exit
-    SUP_EV_EXITED,          // task, wait_status, user_us, system_us, max_rss_kb
+    SUP_EV_EXITED,          // task, wait_status, user_us, system_us, max_rss_kb, text (what its
+                            // bounds did to it; or NULL)
     SUP_EV_READABLE,        // task, stream
     SUP_EV_OUTPUT,         // task, stream, bytes: written to the spool; flag: nothing is left over;
                            // beside: bytes written there beside the output
@@ -187,7 +193,7 @@ struct sup_event {
     uint32_t attempt;
     uint64_t epoch;
     const uint8_t *digest;
-    uint64_t timeout_ms, grace_ms, unattended_ms;
+    uint64_t timeout_ms, grace_ms, unattended_ms, start_within_ms, finish_within_ms;
     uint8_t docker;                                   // RUN
     const struct sup_docker_outcome *docker_outcome;  // EXITED; NULL: it said nothing
     const char *text;
@@ -205,7 +211,7 @@ struct sup_event {
 enum sup_action_type {
     SUP_DO_JOURNAL_INTENT,  // then SUP_EV_INTENT_WRITTEN
     SUP_DO_REFUSE,          // id, attempt, text; task NULL
-    SUP_DO_SPAWN,           // then SPAWNED or NOT_STARTED
+    SUP_DO_SPAWN,           // then SPAWNED or NOT_STARTED; before it LOOKING, if that comes later
     SUP_DO_JOURNAL_STARTED,
     SUP_DO_REPORT,          // tell the link
     SUP_DO_SIGNAL,          // arg: signal for the whole tree, then SUP_EV_TREE
@@ -261,6 +267,9 @@ void sup_core_step(struct sup_core *core, uint64_t now_ms, uint64_t wall_ms,
                    const struct sup_event *event);
 // False: nothing to do.
 bool sup_core_next(struct sup_core *core, struct sup_action *ret);
+// The host slept for so long, which no now_ms counts: deadlines are nearer, timeouts are not.
+// Before the next event.
+void sup_core_slept(struct sup_core *core, uint64_t ms);
 // Monotonic ms of the next SUP_EV_TICK that is needed, 0: none.
 uint64_t sup_core_deadline(const struct sup_core *core);
 // Answers SUP_DO_FREE.

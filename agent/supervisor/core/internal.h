@@ -14,6 +14,7 @@ enum {
     DOCKER_LOOK_BACK_MS = 3600 * 1000,
     // A process in an uninterruptible wait can't be killed; a result must come all the same.
     GIVE_UP_MS = 60000,
+    LOOK_MS = 30000,  // for the host's databases to say who a user is
 };
 
 struct sup_core {

@@ -20,7 +20,10 @@ struct nl_known {
     struct nl_known_socket accepted;
     struct nl_known_socket sending;  // the TCP connection that we opened
     struct nl_tcp_path path;         // and how it fares
-    unsigned turn;  // which address of its name is tried next: it may listen on one of them only
+    bool sends_to_other;             // `sending` goes to the member's other address
+    // Which of its addresses is tried next, and which address of that one's host name: it may
+    // listen on one of them only.
+    unsigned turn;
 };
 
 struct nl_known_socket nl_known_socket(int fd);

@@ -8,6 +8,9 @@ struct nl_raft_member {
     uint64_t id;
     const char *name;
     const char *address;
+    // NULL, or where else it may be: by the last configuration that is committed, if the one with
+    // `address` is not.
+    const char *other;
 };
 
 // Files in PEM. The certificate must be for the host of this node's address in the member list,

@@ -17,23 +17,40 @@ struct nl_peer *nl_peers_find(struct nl_peer *peers, uint64_t id) {
 static void free_texts(struct nl_raft_member *member) {
     free((char *)(uintptr_t)member->name);
     free((char *)(uintptr_t)member->address);
+    free((char *)(uintptr_t)member->other);
+}
+
+static bool is_same(const char *a, const char *b) {
+    return a == b || (a != NULL && b != NULL && strcmp(a, b) == 0);
 }
 
 static bool copy(const struct nl_raft_member *from, struct nl_raft_member *to) {
-    *to = (struct nl_raft_member){from->id, strdup(from->name), strdup(from->address)};
-    if (to->name == NULL || to->address == NULL) {
+    *to = (struct nl_raft_member){from->id, strdup(from->name), strdup(from->address),
+                                  from->other != NULL ? strdup(from->other) : NULL};
+    if (to->name == NULL || to->address == NULL || (to->other == NULL) != (from->other == NULL)) {
         free_texts(to);
         return false;
     }
     return true;
 }
 
+// Handshakes that prove addresses have borrowed the other texts.
+static int set_name(struct nl_peer *p, const char *name) {
+    char *copy = strdup(name);
+    if (copy == NULL) {
+        return NL_ENOMEM;
+    }
+    free((char *)(uintptr_t)p->member.name);
+    p->member.name = copy;
+    return NL_OK;
+}
+
 static int set_one(struct nl_peer **peers, const struct nl_raft_member *member,
-                   void (*changed)(void *user, struct nl_peer *peer), void *user) {
+                   nl_peer_changed *changed, void *user) {
     struct nl_peer *p = nl_peers_find(*peers, member->id);
-    if (p != NULL && strcmp(p->member.name, member->name) == 0 &&
-        strcmp(p->member.address, member->address) == 0) {
-        return NL_OK;
+    if (p != NULL && is_same(p->member.address, member->address) &&
+        is_same(p->member.other, member->other)) {
+        return is_same(p->member.name, member->name) ? NL_OK : set_name(p, member->name);
     }
     struct nl_raft_member texts;
     struct nl_peer *new = p == NULL ? calloc(1, sizeof *new) : NULL;
@@ -42,9 +59,7 @@ static int set_one(struct nl_peer **peers, const struct nl_raft_member *member,
         return NL_ENOMEM;
     }
     if (p != NULL) {
-        if (strcmp(p->member.address, member->address) != 0) {
-            changed(user, p);
-        }
+        changed(user, p, !is_same(p->member.address, member->address));
         free_texts(&p->member);
     } else {
         p = new;
@@ -64,11 +79,11 @@ static bool is_among(const struct nl_raft_member *members, size_t n, uint64_t id
 }
 
 int nl_peers_set(struct nl_peer **peers, const struct nl_raft_member *members, size_t n,
-                 void (*changed)(void *user, struct nl_peer *peer), void *user) {
+                 nl_peer_changed *changed, void *user) {
     int rv = NL_OK;
     for (struct nl_peer *p = *peers; p != NULL; p = p->next) {
         if (!p->gone && !is_among(members, n, p->member.id)) {
-            changed(user, p);
+            changed(user, p, true);
             p->gone = true;
         }
     }

@@ -19,10 +19,12 @@ struct nl_peer {
 
 // One that is a member, or NULL.
 struct nl_peer *nl_peers_find(struct nl_peer *peers, uint64_t id);
-// These are the members now. `changed` is called for each known one that has gone or has another
-// address, before its texts are exchanged. NL_ENOMEM: some are as before.
+// Called before a member's texts are exchanged. moved: it has gone, or has another address; else
+// only `other` is another.
+typedef void nl_peer_changed(void *user, struct nl_peer *peer, bool moved);
+// These are the members now. NL_ENOMEM: some are as before.
 int nl_peers_set(struct nl_peer **peers, const struct nl_raft_member *members, size_t n,
-                 void (*changed)(void *user, struct nl_peer *peer), void *user);
+                 nl_peer_changed *changed, void *user);
 void nl_peers_free(struct nl_peer **peers);
 
 #endif

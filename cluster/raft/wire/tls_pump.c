@@ -1,11 +1,14 @@
 #include "cluster/raft/wire/tls_pump.h"
 
 #include <assert.h>
+#include <linux/sockios.h>
 #include <raft.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
+#include <unistd.h>
 #include <utlist.h>
 
 #include "common/base/clock.h"
@@ -13,6 +16,9 @@
 
 enum {
     CHUNK = 64 * 1024,
+    // libuv reads up to 32 times in one turn of the loop while buffers get full, and libraft works
+    // for what comes: 1 MiB at most.
+    OUTER_CHUNK = 32 * 1024,
     PENDING_MAX = 2 * CHUNK,
     LINGER_MS = 2000,
     ENDING_MAX = 64,  // strangers whose handshakes fail must not pile up
@@ -35,6 +41,10 @@ enum state { RUNNING, ENDING, CLOSING };
 struct nl_tls_pump {
     struct nl_tls_pumps *pumps;
     void *owner;
+    uint64_t member;      // 0: not handed over
+    uv_stream_t *reader;  // the user's end while libraft may be read into; not owned
+    bool accepted;        // the member connected to us
+    bool direct;          // nothing is in the pair, and nothing comes into it any more
     bool released;
     enum state state;
     struct nl_tls_session *session;
@@ -178,13 +188,51 @@ static bool user_listens(const struct nl_tls_pump *p) {
     return p->state != CLOSING && !p->inner_ended && !p->failed;
 }
 
+// What went into the pair before has to be read first.
+static bool is_direct(struct nl_tls_pump *p) {
+    uv_os_fd_t fd;
+    int unread = 1;
+    if (p->reader == NULL || !uv_is_active((uv_handle_t *)p->reader)) {
+        return false;
+    }
+    if (!p->direct && uv_fileno((uv_handle_t *)&p->inner, &fd) == 0) {
+        p->direct = ioctl(fd, SIOCOUTQ, &unread) == 0 && unread == 0;
+    }
+    return p->direct;
+}
+
+// As libuv does it, which ends with an empty read, too. libraft may close the reader, or all.
+static ssize_t read_into(struct nl_tls_pump *p, uv_stream_t *reader) {
+    uv_buf_t buf = uv_buf_init(NULL, 0);
+    reader->alloc_cb((uv_handle_t *)reader, CHUNK, &buf);
+    if (buf.base == NULL || buf.len == 0) {
+        reader->read_cb(reader, UV_ENOBUFS, &buf);
+        return 0;
+    }
+    ssize_t n = nl_tls_session_read(p->session, buf.base, buf.len);
+    reader->read_cb(reader, n > 0 ? n : 0, &buf);
+    return n;
+}
+
+static ssize_t read_out(struct nl_tls_pump *p) {
+    if (is_direct(p)) {
+        return read_into(p, p->reader);
+    }
+    ssize_t n = nl_tls_session_read(p->session, p->plain.data, sizeof p->plain.data);
+    if (n > 0) {
+        outlet_send(p, &p->plain, (size_t)n);
+    }
+    return n;
+}
+
 // Also does the handshake.
 static void move_in(struct nl_tls_pump *p) {
     while (user_listens(p) && !p->plain.busy) {
-        ssize_t n = nl_tls_session_read(p->session, p->plain.data, sizeof p->plain.data);
+        ssize_t n = read_out(p);
         if (n > 0) {
-            outlet_send(p, &p->plain, (size_t)n);
-        } else if (n == 0) {
+            continue;
+        }
+        if (n == 0 || !user_listens(p)) {
             return;
         } else if (n == NL_ECLOSED) {
             p->outer_ended = true;
@@ -216,9 +264,10 @@ static bool all_sent(const struct nl_tls_pump *p) {
 static char scratch[CHUNK];
 
 static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buf) {
-    (void)handle;
+    const struct nl_tls_pump *p = handle->data;
+    bool is_outer = handle == (uv_handle_t *)p->outer;
     (void)suggested;
-    *buf = uv_buf_init(scratch, sizeof scratch);
+    *buf = uv_buf_init(scratch, is_outer ? OUTER_CHUNK : sizeof scratch);
 }
 
 static void on_inner_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buf) {
@@ -254,14 +303,16 @@ static void set_reading(uv_stream_t *stream, bool wanted, uv_read_cb cb) {
     }
 }
 
+static bool hears_user(const struct nl_tls_pump *p) {
+    return user_listens(p) && !p->outer_ended && nl_tls_session_ready(p->session) && all_sent(p);
+}
+
 static void arm(struct nl_tls_pump *p) {
-    bool from_user =
-        user_listens(p) && !p->outer_ended && nl_tls_session_ready(p->session) && all_sent(p);
     // Not only when all is sent: if both ends waited for that, neither would ever read. What the
     // peer can make TLS answer (key updates) is bounded all the same.
     bool from_peer = !p->outer_ended && !p->plain.busy &&
                      (nl_tls_session_pending(p->session) <= PENDING_MAX || !user_listens(p));
-    set_reading((uv_stream_t *)&p->inner, from_user, on_inner_read);
+    set_reading((uv_stream_t *)&p->inner, hears_user(p), on_inner_read);
     set_reading(p->outer, from_peer, on_outer_read);
 }
 
@@ -372,8 +423,56 @@ void nl_tls_pump_release(struct nl_tls_pump *p) {
     }
 }
 
+void nl_tls_pump_hand_over(struct nl_tls_pump *p, uint64_t member, uv_stream_t *reader) {
+    p->member = member;
+    p->reader = reader;
+    p->accepted = reader != NULL;
+}
+
 const struct nl_tls_session *nl_tls_pump_session(const struct nl_tls_pump *p) {
     return p->session;
+}
+
+// An end or an error is left to the loop, which meets it again.
+static void push(struct nl_tls_pump *p) {
+    uv_os_fd_t fd;
+    if (!hears_user(p) || uv_fileno((uv_handle_t *)&p->inner, &fd) != 0) {
+        return;
+    }
+    ssize_t n = read(fd, scratch, sizeof scratch);
+    if (n > 0) {
+        uv_buf_t buf = uv_buf_init(scratch, sizeof scratch);
+        on_inner_read((uv_stream_t *)&p->inner, n, &buf);
+    }
+}
+
+void nl_tls_pumps_push(struct nl_tls_pumps *pumps, uint64_t member) {
+    struct nl_tls_pump *p;
+    DL_FOREACH (pumps->list, p) {
+        if (p->member == member && !p->accepted) {
+            push(p);
+        }
+    }
+}
+
+void nl_tls_pumps_release(struct nl_tls_pumps *pumps, const uv_stream_t *reader) {
+    struct nl_tls_pump *p;
+    DL_FOREACH (pumps->list, p) {
+        if (p->reader == reader) {
+            p->reader = NULL;
+            nl_tls_pump_end(p);
+        }
+    }
+}
+
+void nl_tls_pumps_cut(struct nl_tls_pumps *pumps, uint64_t member) {
+    struct nl_tls_pump *p;
+    DL_FOREACH (pumps->list, p) {
+        if (p->member == member && p->accepted) {
+            p->reader = NULL;
+            nl_tls_pump_end(p);
+        }
+    }
 }
 
 void nl_tls_pumps_sweep(struct nl_tls_pumps *pumps, uint64_t now_ms) {

@@ -11,7 +11,9 @@
 #include <utlist.h>
 
 #include "cluster/raft/wire/handshake.h"
+#include "cluster/raft/wire/nowhere.h"
 #include "cluster/raft/wire/peers.h"
+#include "cluster/raft/wire/place.h"
 #include "cluster/raft/wire/tls_pump.h"
 #include "common/base/clock.h"
 #include "common/base/config.h"
@@ -26,7 +28,6 @@ enum {
     HANDSHAKES_MAX = 64,
     SWEEP_MS = 100,
     USER_TIMEOUT_MS = 5000,  // unacknowledged bytes for this long: the kernel drops the connection
-    BACKLOG = 64,
 };
 
 // A connection until libraft gets it:
@@ -55,6 +56,7 @@ struct conn {
     uint8_t binding[NL_TLS_BINDING_LEN];
     char address[64];  // the peer's, for the log
     bool outgoing;
+    bool to_other;   // outgoing: to the other address that the member may have
     bool resolving;  // the resolver still holds `resolve`
     unsigned writes_pending;
     uint64_t deadline_ms;
@@ -108,6 +110,14 @@ static struct nl_known *known_of(const struct conn *c) {
     return &c->peer->known;
 }
 
+// Where the member is, as this connection takes it. One that proves addresses knows of no change of
+// the members, so of none that is not committed.
+static const char *address_of(const struct conn *c) {
+    const struct nl_raft_member *m = &c->peer->member;
+    bool other = c->outgoing ? c->to_other : m->other != NULL && !c->hs.by_id;
+    return other ? m->other : m->address;
+}
+
 // ---- end of a connection -----------------------------------------------------
 
 static void maybe_closed(struct nl_transport *t) {
@@ -133,11 +143,13 @@ static void conn_on_closed(uv_handle_t *handle) {
     struct conn *c = handle->data;
     struct nl_transport *t = c->transport;
     struct raft_uv_connect *request = c->request;
-    int status = c->status;
+    bool is_gone = request != NULL && c->peer == NULL && !t->closing;
+    uv_stream_t *nowhere = is_gone ? nl_nowhere_new(t->options.loop) : NULL;
+    int status = nowhere != NULL ? 0 : c->status;
     raft_free(c->stream);
     conn_free(c);
     if (request != NULL) {
-        request->cb(request, NULL, status);
+        request->cb(request, nowhere, status);
     }
     maybe_closed(t);
 }
@@ -147,7 +159,7 @@ static void conn_abort(struct conn *c, int status) {
     if (c->state == CLOSING) {
         return;
     }
-    if (c->state == CONNECTING) {
+    if (c->state == CONNECTING || (c->outgoing && c->peer->member.other != NULL)) {
         known_of(c)->turn++;
     }
     c->state = CLOSING;
@@ -173,6 +185,7 @@ static void remember_accepted(struct conn *c) {
     struct nl_known_socket *slot = &known_of(c)->accepted;
     uv_os_fd_t fd;
     nl_known_cut(slot);
+    nl_tls_pumps_cut(&c->transport->pumps, c->peer->member.id);
     if (uv_fileno((uv_handle_t *)c->stream, &fd) == 0) {
         *slot = nl_known_socket(fd);
     }
@@ -186,6 +199,9 @@ static void conn_hand_over(struct conn *c) {
     (void)NL_FAILPOINT(c->outgoing ? "start.peer_out" : "start.peer_in");
     if (!c->outgoing) {
         remember_accepted(c);
+    }
+    if (c->pump != NULL) {
+        nl_tls_pump_hand_over(c->pump, peer->member.id, c->outgoing ? NULL : stream);
     }
     conn_free(c);
     if (request != NULL) {
@@ -212,18 +228,11 @@ static void conn_on_written(uv_write_t *write, int status) {
 
 // ---- TLS -----------------------------------------------------------------------
 
-// Owned by the caller; NULL: no memory.
-static char *host_of(const char *address) {
-    char *host = NULL;
-    uint16_t port;
-    return nl_parse_address(address, &host, &port) == NL_OK ? host : NULL;
-}
-
 // Files that are replaced serve the next connection. Bad ones are told by whoever asks for the
 // reload (SIGHUP); here they could be half of a replacement.
 static int conn_session(struct conn *c, struct nl_tls_session **ret) {
     char ignored[256];
-    char *host = c->outgoing ? host_of(c->peer->member.address) : NULL;
+    char *host = c->outgoing ? nl_place_host(address_of(c)) : NULL;
     if (c->outgoing && host == NULL) {
         return NL_ENOMEM;
     }
@@ -287,14 +296,18 @@ static bool conn_bind(struct conn *c) {
     return true;
 }
 
+static bool cert_names(const struct conn *c, const char *address) {
+    char *host = address != NULL ? nl_place_host(address) : NULL;
+    bool ok = host != NULL && nl_tls_session_names(nl_tls_pump_session(c->pump), host);
+    free(host);
+    return ok;
+}
+
 // Of an incoming connection, once it has said whose it is. TLS itself has checked the CA, and the
 // name of an outgoing one.
 static bool cert_is_of(const struct conn *c, const struct nl_peer *peer) {
-    char *host = c->pump != NULL ? host_of(peer->member.address) : NULL;
-    bool ok = c->pump == NULL ||
-              (host != NULL && nl_tls_session_names(nl_tls_pump_session(c->pump), host));
-    free(host);
-    return ok;
+    return c->pump == NULL || cert_names(c, peer->member.address) ||
+           cert_names(c, peer->member.other);
 }
 
 // ---- handshake -----------------------------------------------------------------
@@ -332,7 +345,7 @@ static void conn_finish(struct conn *c) {
 }
 
 static void conn_prove(struct conn *c, uint64_t client, uint64_t server) {
-    const char *own = c->transport->own_address, *other = c->peer->member.address;
+    const char *own = c->transport->own_address, *other = address_of(c);
     c->hs.client_id = client;
     c->hs.server_id = server;
     c->hs.client_address = c->outgoing ? own : other;
@@ -482,7 +495,7 @@ static void conn_tune(struct conn *c) {
         nl_tcp_repeat_soon(fd);
         if (c->outgoing) {
             struct nl_known *k = known_of(c);
-            *k = (struct nl_known){k->accepted, nl_known_socket(fd), {0}, k->turn};
+            *k = (struct nl_known){k->accepted, nl_known_socket(fd), {0}, c->to_other, k->turn};
         }
     }
 }
@@ -552,6 +565,11 @@ static void on_connection(uv_stream_t *listener, int status) {
     bound_handshakes(t);
 }
 
+static void transport_release(struct raft_uv_transport *raft, uv_stream_t *stream) {
+    struct nl_transport *t = raft->impl;
+    nl_tls_pumps_release(&t->pumps, stream);
+}
+
 static int transport_listen(struct raft_uv_transport *raft, raft_uv_accept_cb cb) {
     struct nl_transport *t = raft->impl;
     t->accept_cb = cb;
@@ -590,17 +608,6 @@ static void conn_connect(struct conn *c, const struct sockaddr *addr) {
     }
 }
 
-static const struct addrinfo *choose(const struct addrinfo *list, unsigned turn) {
-    unsigned n = 0;
-    for (const struct addrinfo *a = list; a != NULL; a = a->ai_next) {
-        n++;
-    }
-    for (turn %= n; turn > 0; turn--) {
-        list = list->ai_next;
-    }
-    return list;
-}
-
 static void conn_on_resolved(uv_getaddrinfo_t *req, int status, struct addrinfo *res) {
     struct conn *c = req->data;
     c->resolving = false;
@@ -609,14 +616,10 @@ static void conn_on_resolved(uv_getaddrinfo_t *req, int status, struct addrinfo 
     } else if (status != 0) {
         conn_refuse(c, "its host name can't be resolved");
     } else {
-        conn_connect(c, choose(res, known_of(c)->turn)->ai_addr);
+        unsigned places = c->peer->member.other != NULL ? 2 : 1;
+        conn_connect(c, nl_place_choose(res, known_of(c)->turn / places)->ai_addr);
     }
     uv_freeaddrinfo(res);
-}
-
-static bool numeric_address(const char *host, uint16_t port, struct sockaddr_storage *ret) {
-    return uv_ip4_addr(host, port, (struct sockaddr_in *)ret) == 0 ||
-           uv_ip6_addr(host, port, (struct sockaddr_in6 *)ret) == 0;
 }
 
 static int conn_resolve(struct conn *c, const char *address) {
@@ -628,7 +631,7 @@ static int conn_resolve(struct conn *c, const char *address) {
     if (nl_parse_address(address, &host, &port) != NL_OK) {
         return -1;
     }
-    if (numeric_address(host, port, &numeric)) {
+    if (nl_place_numeric(host, port, &numeric)) {
         free(host);
         conn_connect(c, (struct sockaddr *)&numeric);
         return 0;
@@ -649,20 +652,24 @@ static int transport_connect(struct raft_uv_transport *raft, struct raft_uv_conn
     struct nl_transport *t = raft->impl;
     struct nl_peer *peer = nl_peers_find(t->peers, id);
     (void)address;
-    if (peer == NULL) {
-        return RAFT_NOCONNECTION;
-    }
     struct conn *c = conn_new(t, true);
     if (c == NULL) {
         return RAFT_NOMEM;
     }
     req->cb = cb;
     c->request = req;
+    if (peer == NULL) {  // no member: see nowhere.h
+        c->state = CLOSING;
+        c->status = RAFT_NOCONNECTION;
+        uv_close((uv_handle_t *)c->stream, conn_on_closed);
+        return 0;
+    }
     c->peer = peer;
+    c->to_other = peer->member.other != NULL && peer->known.turn % 2 != 0;
     c->hs.by_id = t->by_id;
     conn_prove(c, t->options.id, id);
     c->deadline_ms = nl_clock_mono_ms() + t->options.connect_timeout_ms;
-    if (conn_resolve(c, peer->member.address) != 0) {
+    if (conn_resolve(c, address_of(c)) != 0) {
         conn_abort(c, RAFT_NOCONNECTION);
     }
     return 0;
@@ -755,42 +762,12 @@ uint16_t nl_transport_port(const struct nl_transport *t) {
                                             : ((struct sockaddr_in *)&addr)->sin_port);
 }
 
-static int listen_on(struct nl_transport *t, char *error_text, size_t error_size) {
-    const char *address = t->options.listen_address;
-    char *host;
-    uint16_t port;
-    char service[8];
-    struct addrinfo hints = {
-        .ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM, .ai_flags = AI_PASSIVE};
-    struct addrinfo *res;
-    if (nl_parse_address(address, &host, &port) != NL_OK) {
-        snprintf(error_text, error_size, "raft address %s: not host:port", address);
-        return NL_EINVAL;
-    }
-    snprintf(service, sizeof service, "%u", port);
-    int rv = getaddrinfo(host, service, &hints, &res);
-    free(host);
-    if (rv != 0) {
-        snprintf(error_text, error_size, "raft address %s: %s", address, gai_strerror(rv));
-        return NL_EINVAL;
-    }
-    rv = uv_tcp_bind(&t->listener, res->ai_addr, 0);
-    freeaddrinfo(res);
-    rv = rv != 0 ? rv : uv_listen((uv_stream_t *)&t->listener, BACKLOG, on_connection);
-    if (rv != 0) {
-        snprintf(error_text, error_size, "can't listen on raft address %s: %s", address,
-                 uv_strerror(rv));
-        return rv == UV_EADDRINUSE ? NL_EBUSY : NL_EIO;
-    }
-    return NL_OK;
-}
-
 static int open_tls(struct nl_transport *t, char *error_text, size_t error_size) {
     const struct nl_raft_tls *tls = t->options.tls;
     if (tls == NULL) {
         return NL_OK;
     }
-    char *host = host_of(t->own_address);
+    char *host = nl_place_host(t->own_address);
     int rv = nl_tls_context_new(tls->ca_file, tls->cert_file, tls->key_file, host, &t->tls,
                                 error_text, error_size);
     free(host);
@@ -799,22 +776,32 @@ static int open_tls(struct nl_transport *t, char *error_text, size_t error_size)
 
 // Handshakes hold the address, and libraft has the connections that are up: it connects anew when
 // they end.
-static void on_peer_changed(void *user, struct nl_peer *peer) {
+static void on_peer_changed(void *user, struct nl_peer *peer, bool moved) {
     struct nl_transport *t = user;
     struct conn *c, *next;
     DL_FOREACH_SAFE (t->conns, c, next) {
-        if (c->peer == peer) {
+        // A handshake that proves addresses has borrowed the texts.
+        if (c->peer == peer && (moved || c->to_other || !c->hs.by_id)) {
             conn_abort(c, RAFT_NOCONNECTION);
         }
     }
-    nl_known_cut(&peer->known.sending);
-    nl_known_cut(&peer->known.accepted);
+    if (moved || peer->known.sends_to_other) {
+        nl_known_cut(&peer->known.sending);
+    }
+    if (moved) {
+        nl_known_cut(&peer->known.accepted);
+        nl_tls_pumps_cut(&t->pumps, peer->member.id);
+    }
 }
 
 int nl_transport_set_members(struct nl_transport *t, const struct nl_raft_member *members, size_t n,
                              bool by_id) {
     t->by_id = by_id;
     return nl_peers_set(&t->peers, members, n, on_peer_changed, t);
+}
+
+void nl_transport_push(struct nl_transport *t, uint64_t id) {
+    nl_tls_pumps_push(&t->pumps, id);
 }
 
 uint32_t nl_transport_behind_ms(const struct nl_transport *t, uint64_t id) {
@@ -863,10 +850,11 @@ int nl_transport_new(const struct nl_transport_options *options, struct nl_trans
     }
     t->options = *options;
     set_defaults(&t->options);
-    t->raft.version = 1;
+    t->raft.version = 2;
     t->raft.impl = t;
     t->raft.init = transport_init;
     t->raft.listen = transport_listen;
+    t->raft.release = transport_release;
     t->raft.connect = transport_connect;
     t->raft.close = transport_close;
     uv_tcp_init(options->loop, &t->listener);
@@ -878,7 +866,10 @@ int nl_transport_new(const struct nl_transport_options *options, struct nl_trans
         .loop = options->loop, .on_failed = on_tls_failed, .on_empty = on_pumps_empty, .user = t};
     int rv = open_tls(t, error_text, error_size);
     t->options.tls = NULL;
-    rv = rv == NL_OK ? listen_on(t, error_text, error_size) : rv;
+    if (rv == NL_OK) {
+        rv = nl_place_listen(t->options.listen_address, &t->listener, on_connection, error_text,
+                             error_size);
+    }
     if (rv == NL_OK && NL_FAILPOINT("start.raft_listen")) {
         snprintf(error_text, error_size, "fail point");
         rv = NL_EBUSY;

@@ -281,6 +281,16 @@ static const char *find(void *user, const char *name) {
                                        : NULL;
 }
 
+static const char *find_kept(void *user, const char *name) {
+    (void)user;
+    return strcmp(name, "apps") == 0     ? "role=app,!a2"
+           : strcmp(name, "web") == 0    ? "role=web"
+           : strcmp(name, "two") == 0    ? "a9"
+           : strcmp(name, "left") == 0   ? "a1,a99"
+           : strcmp(name, "nested") == 0 ? "@web"
+                                         : NULL;
+}
+
 // Groups that the caller knows, and a list of names that are all there is to choose from.
 static void groups(void **state) {
     static const char *const rows[][2] = {
@@ -299,6 +309,24 @@ static void groups(void **state) {
         nl_choose_groups(c, find, NULL);
         choose(c, rows[i][0], got);
         assert_string_equal(got, rows[i][1]);
+        nl_choose_free(c);
+    }
+    // Those that the cluster keeps are selections, too, and come after the caller's.
+    static const char *const kept[][2] = {
+        {"@apps", "a1 a3 a4 a5 a6 a7 a8 a9 a10 a11 a12"},
+        {"a[1-4],&@apps", "a1 a3 a4"},
+        {"w*,!@web", "X nobody"},
+        {"@two,w1,!@apps", "a2 w1"},
+        {"@left", "a1"},
+        {"a1,!@typo", "X 4 there is no group typo"},
+        {"@nested", "X 0 group @nested: a group holds no other groups"},
+    };
+    for (size_t i = 0; i < COUNT(kept); i++) {
+        struct nl_choose *c = nl_choose_new();
+        nl_choose_groups(c, find, NULL);
+        nl_choose_kept_groups(c, find_kept, NULL);
+        choose(c, kept[i][0], got);
+        assert_string_equal(got, kept[i][1]);
         nl_choose_free(c);
     }
     struct nl_choose *c = nl_choose_new();

@@ -7,6 +7,8 @@
 // cmocka needs the four above first
 #include <cmocka.h>
 #include <fcntl.h>
+#include <limits.h>
+#include <pthread.h>
 #include <signal.h>
 #include <stdio.h>
 #include <sys/resource.h>
@@ -53,6 +55,57 @@ static void write_and_read(void **state) {
     struct stat st;
     assert_int_equal(stat(path, &st), 0);
     assert_int_equal(st.st_mode & 0777, 0640);
+    unlink(path);
+}
+
+// What a kill left between the two last steps.
+static void leftovers_go_with_the_next_write(void **state) {
+    (void)state;
+    const char *path = in_dir("killed");
+    char part[PATH_MAX];
+    snprintf(part, sizeof part, "%s.nodelink-new", path);
+    int fd = open(part, O_CREAT | O_WRONLY | O_CLOEXEC, 0600);
+    assert_true(fd >= 0);
+    close(fd);
+    assert_int_equal(nl_fs_write_atomic(path, "new", 3, 0600), NL_OK);
+    assert_int_equal(access(part, F_OK), -1);
+    unlink(path);
+}
+
+enum { WRITERS = 4, WRITES = 200, CONTENT = 5000 };
+
+static void *write_often(void *content) {
+    static const char path[] = "/together";
+    char file[PATH_MAX], data[CONTENT];
+    intptr_t failed = 0;
+    snprintf(file, sizeof file, "%s%s", dir, path);
+    memset(data, *(const char *)content, sizeof data);
+    for (int i = 0; i < WRITES; i++) {
+        failed += nl_fs_write_atomic(file, data, sizeof data, 0600) != NL_OK;
+    }
+    return (void *)failed;
+}
+
+static void several_write_the_same_file(void **state) {
+    (void)state;
+    pthread_t threads[WRITERS];
+    char *data = NULL;
+    size_t len = 0;
+    for (int i = 0; i < WRITERS; i++) {
+        assert_int_equal(pthread_create(&threads[i], NULL, write_often, (void *)&"abcd"[i]), 0);
+    }
+    for (int i = 0; i < WRITERS; i++) {
+        void *failed;
+        assert_int_equal(pthread_join(threads[i], &failed), 0);
+        assert_null(failed);
+    }
+    const char *path = in_dir("together");
+    assert_int_equal(nl_fs_read(path, CONTENT, &data, &len), NL_OK);
+    assert_int_equal(len, CONTENT);
+    for (size_t i = 1; i < len; i++) {
+        assert_int_equal(data[i], data[0]);
+    }
+    free(data);
     unlink(path);
 }
 
@@ -176,10 +229,15 @@ static void free_space(void **state) {
 
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(write_and_read), cmocka_unit_test(failed_write_changes_nothing),
-        cmocka_unit_test(secrets),        cmocka_unit_test(given_secrets),
-        cmocka_unit_test(directories),    cmocka_unit_test(locks),
+        cmocka_unit_test(write_and_read),
+        cmocka_unit_test(failed_write_changes_nothing),
+        cmocka_unit_test(secrets),
+        cmocka_unit_test(given_secrets),
+        cmocka_unit_test(directories),
+        cmocka_unit_test(locks),
         cmocka_unit_test(free_space),
+        cmocka_unit_test(leftovers_go_with_the_next_write),
+        cmocka_unit_test(several_write_the_same_file),
     };
     return cmocka_run_group_tests(tests, setup, teardown);
 }

@@ -6,6 +6,7 @@
 // cmocka needs the four above first
 #include <cmocka.h>
 #include <fcntl.h>
+#include <libgen.h>
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>
 #include <stdlib.h>
@@ -232,6 +233,39 @@ static void what_was_written_last_counts(void **state) {
     nl_tls_pair_free(&three);
 }
 
+// Its settings name it twice. What is put for it holds no key.
+static void a_file_may_hold_its_key(void **state) {
+    (void)state;
+    char dir[] = "/tmp/nl-again-XXXXXX", path[64], store[64], stored[NL_TLS_STORED_SIZE];
+    char both[8192];
+    struct nl_tls_pair ca = make_ca("one"), node = make_node(&ca);
+    struct nl_tls_files *files = NULL;
+    assert_non_null(mkdtemp(dir));
+    snprintf(path, sizeof path, "%s/node.pem", dir);
+    snprintf(store, sizeof store, "%s/kept", dir);
+    nl_tls_store_use(store);  // the first one stays, if there was one
+    snprintf(both, sizeof both, "%s%s", node.cert, node.key);
+    write_at(path, both, time(NULL) - 100);
+    char *renewed = again(node.cert, &ca, 200);
+    assert_int_equal(nl_tls_store_put(path, renewed, text, sizeof text), NL_OK);
+    if (nl_tls_files_open(NULL, path, path, &files, text, sizeof text) != NL_OK) {
+        fail_msg("%s", text);
+    }
+    assert_string_equal(nl_tls_files_pem(files).cert, renewed);
+    nl_tls_files_close(files);
+    assert_string_not_equal(nl_tls_store_path(path, stored), path);
+    nl_tls_store_drop(path);
+    assert_string_equal(nl_tls_store_path(path, stored), path);
+    *strrchr(stored, '/') = '\0';
+    rmdir(stored);
+    unlink(path);
+    rmdir(dir);
+    rmdir(dirname(stored));
+    free(renewed);
+    nl_tls_pair_free(&node);
+    nl_tls_pair_free(&ca);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(they_follow_one_another),
@@ -240,6 +274,7 @@ int main(void) {
         cmocka_unit_test(trust_follows),
         cmocka_unit_test(a_ca_stays_one),
         cmocka_unit_test(what_was_written_last_counts),
+        cmocka_unit_test(a_file_may_hold_its_key),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

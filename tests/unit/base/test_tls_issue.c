@@ -105,7 +105,7 @@ static void a_host_gets_a_certificate_for_clients(void **state) {
     // The longest id: its end is in the URI only.
     char id[129] = "n1.example.org";
     memset(id + 14, 'x', 114);
-    assert_int_equal(nl_tls_issue(files, &request, id, 90, &pem, text, sizeof text), NL_OK);
+    assert_int_equal(nl_tls_issue(files, &request, id, 90, 0, &pem, text, sizeof text), NL_OK);
     assert_int_equal(verdict(pem, X509_PURPOSE_SSL_CLIENT), X509_V_OK);
     assert_int_equal(verdict(pem, X509_PURPOSE_SSL_SERVER), X509_V_ERR_INVALID_PURPOSE);
     X509 *cert = nl_tls_parse_cert(pem), *signer = nl_tls_parse_cert(issuer.cert);
@@ -242,7 +242,7 @@ static void it_takes_no_time(void **state) {
     const struct nl_tls_request request = request_of(csr);
     clock_t begun = clock();  // of the processor: the machine may be busy
     for (int i = 0; i < TIMES; i++) {
-        assert_int_equal(nl_tls_issue(files, &request, "web-1", 90, &pem, text, sizeof text),
+        assert_int_equal(nl_tls_issue(files, &request, "web-1", 90, 0, &pem, text, sizeof text),
                          NL_OK);
         free(pem);
     }

@@ -14,6 +14,7 @@
 
 #include "common/base/columns.h"
 #include "common/base/err.h"
+#include "common/tree/asked.h"
 #include "common/tree/entry.h"
 #include "common/tree/sink.h"
 #include "common/tree/source.h"
@@ -92,6 +93,44 @@ static void what_is_there_is_replaced_whole(void **state) {
     assert_int_equal(sh("test $(cat d/a) = new && test $(cat d/other) = old"), 0);
     copy("a", "d/named", 100);
     assert_int_equal(sh("test $(cat d/named) = new"), 0);
+    leave();
+}
+
+// A rename would do it: /dev/null would be a file from then on.
+static void only_files_and_links_are_replaced(void **state) {
+    (void)state;
+    notes[0] = '\0';
+    enter(
+        "echo new > a && ln -s a link && mkdir -p d/folder && mkfifo d/pipe d/link && ln -s x d/l"
+        " && (test $(id -u) != 0 || mknod d/null c 1 3 || rm -f d/null)");
+    copy("a", "d/pipe", 100);
+    assert_string_equal(notes, "pipe: a FIFO has this name\n");
+    notes[0] = '\0';
+    copy("link", "d", 100);
+    assert_string_equal(notes, "link: a FIFO has this name\n");
+    notes[0] = '\0';
+    copy("a", "d/l", 100);
+    assert_string_equal(notes, "");
+    assert_int_equal(sh("test -p d/pipe && test -p d/link && test -f d/l && test ! -L d/l"), 0);
+    if (access("d/null", F_OK) == 0) {
+        copy("a", "d/null", 100);
+        assert_string_equal(notes, "null: a device has this name\n");
+        assert_int_equal(sh("test -c d/null"), 0);
+    }
+    leave();
+}
+
+// An empty folder has nothing in it that would fail.
+static void what_has_a_folders_name_is_told(void **state) {
+    (void)state;
+    enter(
+        "mkdir -p a/d a/there a/out b/a/inner other && echo x > b/a/d &&"
+        " ln -s inner b/a/there && ln -s ../../other b/a/out");
+    struct nl_tree_totals totals = copy_as("a", "b", 100, false);
+    assert_int_equal(totals.folders, 2);
+    assert_int_equal(totals.notes, 2);
+    assert_non_null(strstr(notes, "a/d: a file has this name\n"));
+    assert_non_null(strstr(notes, "a/out: a link that leads to no folder in the target has"));
     leave();
 }
 
@@ -229,15 +268,36 @@ static void what_is_damaged_or_cut_off_is_not_made(void **state) {
     leave();
 }
 
+static void mode_and_owner_are_read(void **state) {
+    static const char *const bad[] = {"", "8", "u+x", "-1", " 7", "0x1", "17777", "644 "};
+    mode_t mode = 0;
+    uid_t uid = 7;
+    gid_t gid = 7;
+    (void)state;
+    for (size_t i = 0; i < sizeof bad / sizeof bad[0]; i++) {
+        assert_false(nl_tree_parse_mode(bad[i], &mode));
+    }
+    assert_true(nl_tree_parse_mode("04755", &mode) && mode == 04755);
+    assert_true(nl_tree_parse_owner(":5", &uid, &gid) && uid == 7 && gid == 5);
+    assert_true(nl_tree_parse_owner("root:", &uid, &gid) && uid == 0 && gid == 5);
+    assert_true(nl_tree_parse_owner("12:root", &uid, &gid) && uid == 12 && gid == 0);
+    assert_false(nl_tree_parse_owner("nobody-here", &uid, &gid));
+    assert_false(nl_tree_parse_owner("4294967296", &uid, &gid));  // not root
+    assert_false(nl_tree_parse_owner("4294967295", &uid, &gid));  // nor nobody at all
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_tree_is_copied),
         cmocka_unit_test(folders_and_links_keep_what_they_had),
         cmocka_unit_test(what_is_there_is_replaced_whole),
+        cmocka_unit_test(only_files_and_links_are_replaced),
+        cmocka_unit_test(what_has_a_folders_name_is_told),
         cmocka_unit_test(one_that_grows_is_what_it_was),
         cmocka_unit_test(nothing_leads_out),
         cmocka_unit_test(a_link_leads_nobody_out),
         cmocka_unit_test(what_is_damaged_or_cut_off_is_not_made),
+        cmocka_unit_test(mode_and_owner_are_read),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -19,6 +19,7 @@ target_link_options(test_guard_disk PRIVATE -Wl,--wrap=nl_clock_mono_ms)
 nl_unit_test(test_side SOURCES test_side.c LINK nl_raft_node nl::raft)
 nl_unit_test(test_link_side SOURCES test_link_side.c LINK nl_test_cluster nl_raft_node)
 nl_unit_test(test_addresses SOURCES test_addresses.c LINK nl_test_cluster)
+nl_unit_test(test_other_place SOURCES test_other_place.c LINK nl_test_cluster nl_raft_node nl::raft)
 nl_unit_test(test_peer_calls SOURCES test_peer_calls.c LINK nl_test_cluster nl_raft_node)
 nl_unit_test(test_background SOURCES test_background.c LINK nl_raft_node)
 target_link_options(test_background PRIVATE ${NL_WRAP_MALLOC})
@@ -35,8 +36,9 @@ target_link_options(test_lead_choice PRIVATE
     -Wl,--wrap=nl_clock_mono_ms,--wrap=nl_fs_free_bytes,--wrap=nl_raft_seen_ms
     -Wl,--wrap=nl_raft_member_role,--wrap=nl_raft_match,--wrap=nl_raft_transfer
     -Wl,--wrap=nl_raft_hold_back,--wrap=nl_raft_behind_ms,--wrap=nl_raft_take_over)
-nl_unit_test(test_change SOURCES test_change.c LINK nl_test_cluster TIMEOUT 180)
+nl_unit_test(test_change SOURCES test_change.c LINK nl_test_cluster nl_raft_node nl::raft TIMEOUT 180)
 nl_unit_test(test_recover SOURCES test_recover.c LINK nl_test_cluster TIMEOUT 180)
 target_link_options(test_recover PRIVATE -Wl,--wrap=rename)
+nl_unit_test(test_restore SOURCES test_restore.c LINK nl_state_fixture nl_cluster nl_raft_node)
 nl_unit_test(test_fail_stop SOURCES test_fail_stop.c LINK nl_test_cluster TIMEOUT 120)
 set_tests_properties(test_fail_stop PROPERTIES SKIP_RETURN_CODE 77)

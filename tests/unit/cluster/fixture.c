@@ -380,7 +380,7 @@ void fixture_node_up(struct fixture *f, unsigned node) {
 void fixture_node_up_as(struct fixture *f, unsigned node, const char *version) {
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
     Nodelink__V1__NodeUp up = NODELINK__V1__NODE_UP__INIT;
-    struct result r = {0};
+    struct result r;
     up.node = nl_cluster_id(f->nodes[node].cluster);
     up.name = f->nodes[node].name;
     up.grpc_address = f->nodes[node].grpc_address;
@@ -388,9 +388,14 @@ void fixture_node_up_as(struct fixture *f, unsigned node, const char *version) {
     up.version = (char *)(uintptr_t)version;
     command.body_case = NODELINK__V1__COMMAND__BODY_NODE_UP;
     command.node_up = &up;
-    assert_int_equal(nl_cluster_propose(f->nodes[node].cluster, &command, 0, on_proposed, &r),
-                     NL_OK);
-    fixture_wait(f, &r);
+    // On a machine that stands still for seconds nobody may know what became of it. Said again it
+    // is the same.
+    do {
+        r = (struct result){0};
+        assert_int_equal(nl_cluster_propose(f->nodes[node].cluster, &command, 0, on_proposed, &r),
+                         NL_OK);
+        fixture_wait(f, &r);
+    } while (r.result == NL_EUNKNOWN);
     assert_int_equal(r.result, NL_OK);
     assert_int_equal(r.outcome.code, NL_OUTCOME_OK);
 }

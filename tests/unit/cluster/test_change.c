@@ -6,6 +6,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "cluster/internal.h"
+#include "cluster/raft/node_own.h"
 #include "common/base/err.h"
 #include "tests/unit/cluster/fixture.h"
 
@@ -245,6 +247,44 @@ static void a_dead_one_is_replaced(void **state) {
     fixture_assert_equal(&f);
 }
 
+struct waiting {
+    unsigned at;
+    uint64_t id;
+};
+
+static size_t count_waiting(const struct waiting *w) {
+    const struct nl_guard *guard = &f.nodes[w->at].cluster->raft->guard;
+    size_t n = 0;
+    for (unsigned i = 0; i < guard->n_peers; i++) {
+        n += guard->peers[i].id == w->id ? guard->peers[i].queued_messages : 0;
+    }
+    return n;
+}
+
+static bool none_wait(struct fixture *fixture, void *arg) {
+    (void)fixture;
+    return count_waiting(arg) == 0;
+}
+
+// More than are on their way while the connection is up.
+static bool some_wait(struct fixture *fixture, void *arg) {
+    (void)fixture;
+    return count_waiting(arg) >= 3;
+}
+
+// They would take memory, and one of the places for peers, for good.
+static void no_messages_wait_for_a_removed_one(void **state) {
+    (void)state;
+    found(3);
+    unsigned leader = (unsigned)fixture_leader(&f), dead = leader == 2 ? 1 : 2;
+    struct waiting waiting = {leader, ids[dead]};
+    fixture_stop(&f, dead);
+    assert_true(fixture_until(&f, WAIT_MS, some_wait, &waiting));
+    take_away(dead, leader);
+    assert_true(fixture_until(&f, WAIT_MS, none_wait, &waiting));
+    write_through(leader, "a");
+}
+
 // All that it knew have been replaced; those that there are know it.
 static void one_that_was_away_finds_the_others(void **state) {
     (void)state;
@@ -361,6 +401,7 @@ int main(void) {
         TEST(grows_and_shrinks),
         TEST(a_removed_one_stays_away),
         TEST(a_dead_one_is_replaced),
+        TEST(no_messages_wait_for_a_removed_one),
         TEST(one_that_was_away_finds_the_others),
         TEST(one_that_was_away_may_know_more_than_its_log),
         TEST(one_moves),

@@ -321,6 +321,13 @@ static void largest_command(void **state) {
     fixture_assert_equal(&f);
 }
 
+static bool has_no_leader(struct fixture *fixture, void *node) {
+    struct nl_cluster_status status;
+    (void)fixture;
+    nl_cluster_status(((struct node *)node)->cluster, &status);
+    return status.leader == 0;
+}
+
 // Alone among three: no read is answered, no write is done, and both say so in time.
 static void cut_off_node_answers_nothing(void **state) {
     struct result read = {0}, write;
@@ -339,6 +346,11 @@ static void cut_off_node_answers_nothing(void **state) {
     fixture_wait(&f, &read);
     fixture_wait(&f, &write);
     assert_true(read.result == NL_ENOQUORUM || read.result == NL_ETIMEOUT);
+    // It may have sent the write to the leader before it heard of its end.
+    assert_true(write.result == NL_ENOQUORUM || write.result == NL_EUNKNOWN);
+    assert_true(fixture_until(&f, 10000, has_no_leader, &f.nodes[alone]));
+    assert_int_equal(propose_register(&f, alone, "a", 800, &write), NL_OK);
+    fixture_wait(&f, &write);
     assert_int_equal(write.result, NL_ENOQUORUM);
     struct nl_cluster_status status;
     nl_cluster_status(f.nodes[alone].cluster, &status);

@@ -426,23 +426,28 @@ static void vote_request_is_no_rejection(void **state) {
     server_close(&leader);
 }
 
+// Server 1 holds what was there before, server 3 the leader's first entry, too; nobody has heard
+// that it is committed.
+static void commit_first(struct server *leader) {
+    struct raft_message stored = {.type = RAFT_APPEND_ENTRIES_RESULT};
+    elect(leader);
+    result(leader, 0, 40);
+    stored.append_entries_result.term = 8;
+    stored.append_entries_result.last_log_index = 41;
+    deliver(leader, stored, 3);
+    assert_int_equal(leader->n_appends, 1);
+    leader->append_cbs[0](leader->appends[0], 0);
+    assert_int_equal(raft_commit_index(&leader->raft), 41);
+    leader->n_sent = 0;
+}
+
 // A commit index is told to a follower whose own write of the entry is still under way: its clients
 // don't wait for its disk when a majority without it has the entry.
 static void push_before_the_followers_write(void **state) {
     struct server leader = {.term = 7, .first = 1, .last = 40};
-    struct raft_message stored = {.type = RAFT_APPEND_ENTRIES_RESULT};
     (void)state;
     server_open(&leader, 2);
-    elect(&leader);
-    // Both hold what was there before; the leader's first entry goes to them.
-    result(&leader, 0, 40);
-    stored.append_entries_result.term = 8;
-    stored.append_entries_result.last_log_index = 41;
-    deliver(&leader, stored, 3);
-    assert_int_equal(leader.n_appends, 1);
-    leader.append_cbs[0](leader.appends[0], 0);
-    assert_int_equal(raft_commit_index(&leader.raft), 41);
-    leader.n_sent = 0;
+    commit_first(&leader);
     nl_push_hurry(&leader.guard, 1);
     assert_true(nl_push_commit(&leader.raft, &leader.guard, false));  // 3 hears it later
     assert_int_equal(leader.n_sent, 1);
@@ -453,6 +458,23 @@ static void push_before_the_followers_write(void **state) {
     assert_int_equal(leader.sent[0].append_entries.leader_commit, 41);
     nl_push_commit(&leader.raft, &leader.guard, false);
     assert_int_equal(leader.n_sent, 1);  // once
+    server_close(&leader);
+}
+
+// What tells a follower that more is committed may get no answer, and a heartbeat needs one.
+static void push_before_the_heartbeat(void **state) {
+    struct server leader = {.term = 7, .first = 1, .last = 40};
+    unsigned n = 0;
+    (void)state;
+    server_open(&leader, 2);
+    commit_first(&leader);
+    leader.now += HEARTBEAT_MS;
+    leader.tick(&leader.guard.inner);
+    for (unsigned i = 0; i < leader.n_sent; i++) {
+        n += leader.sent[i].server_id == 3 && leader.sent[i].append_entries.n_entries == 0 &&
+             leader.sent[i].append_entries.leader_commit == 41;
+    }
+    assert_int_equal(n, 2);
     server_close(&leader);
 }
 
@@ -822,6 +844,7 @@ int main(void) {
         cmocka_unit_test(a_lost_snapshot_is_sent_again_after_a_newer_one),
         cmocka_unit_test(a_late_answer_changes_nothing),
         cmocka_unit_test(push_before_the_followers_write),
+        cmocka_unit_test(push_before_the_heartbeat),
         cmocka_unit_test(a_silent_leader_is_given_up),
         cmocka_unit_test(followers_stand_in_turn),
         cmocka_unit_test(a_candidate_asks_again_soon),

@@ -215,6 +215,7 @@ static bool is_forgotten(struct fixture *fixture, void *arg) {
 static void without_a_link(void **state) {
     struct pair p;
     struct result r, read = {0};
+    struct asked asked = {&p, NL_LINK_READ};
     (void)state;
     start(&p);
     nl_rpc_call_cancel(p.link->call);
@@ -227,6 +228,16 @@ static void without_a_link(void **state) {
     nl_link_side_lost(p.link->cluster, p.link->member->id);
     assert_applied(&p, &r, 2);
     assert_int_equal(nl_cluster_read(f.nodes[p.follower].cluster, 0, on_read, &read), NL_OK);
+    assert_true(fixture_until(&f, 20000, is_under_way, &asked));
+    // A commit may be slow: after a silence there is more time.
+    struct nl_link_request *request =
+        (struct nl_link_request *)(uintptr_t)under_way(&p, NL_LINK_READ);
+    uint64_t first_ms = request->side_until_ms - request->sent_ms;
+    request->side_until_ms = 1;
+    nl_links_tick(p.link->cluster, nl_clock_mono_ms());
+    assert_true(fixture_until(&f, 20000, is_under_way, &asked));
+    request = (struct nl_link_request *)(uintptr_t)under_way(&p, NL_LINK_READ);
+    assert_int_equal(request->side_until_ms - request->sent_ms, 2 * first_ms);
     fixture_wait(&f, &read);
     assert_int_equal(read.result, NL_OK);
     assert_false(nl_cluster_is_cut_off(f.nodes[p.follower].cluster));
@@ -238,6 +249,70 @@ static void without_a_link(void **state) {
     assert_applied(&p, &r, 3);
     assert_true(fixture_until(&f, 20000, is_forgotten, &p));
     fixture_assert_equal(&f);
+}
+
+// Longer than what goes on a Raft connection. Its agent has no valid name, which the log doesn't
+// mind.
+static void propose_long(const struct pair *p, struct result *r) {
+    static char name[600 * 1024];
+    Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
+    Nodelink__V1__AgentTokenCreate create = NODELINK__V1__AGENT_TOKEN_CREATE__INIT;
+    memset(name, 'a', sizeof name - 1);
+    create.agent_id = name;
+    command.body_case = NODELINK__V1__COMMAND__BODY_AGENT_TOKEN_CREATE;
+    command.agent_token_create = &create;
+    memset(r, 0, sizeof *r);
+    assert_int_equal(
+        nl_cluster_propose(f.nodes[p->follower].cluster, &command, 60000, on_proposed, r), NL_OK);
+}
+
+static void a_long_command_holds_up_no_other(void **state) {
+    struct pair p;
+    struct result r, slow;
+    (void)state;
+    start(&p);
+    nl_rpc_call_cancel(p.link->call);
+    assert_true(fixture_until(&f, 20000, has_only_detour, &p));
+    propose_long(&p, &slow);
+    assert_true(propose(&p, &r)->detour);
+    assert_applied(&p, &r, 1);
+    assert_int_equal(slow.calls, 0);
+    p.link->retry_at_ms = 0;
+    fixture_wait(&f, &slow);
+    assert_int_equal(slow.result, NL_OK);
+}
+
+struct session {
+    const struct nl_link *link;
+    uint64_t number;
+};
+
+static bool has_lost_link(struct fixture *fixture, void *arg) {
+    const struct session *s = arg;
+    (void)fixture;
+    return s->link->call == NULL || s->link->session != s->number;
+}
+
+// A read on a Link that falls silent is asked anew as soon as there is another way.
+static void a_read_leaves_a_silent_link(void **state) {
+    struct pair p;
+    struct result read = {0};
+    struct asked asked = {&p, NL_LINK_READ};
+    (void)state;
+    start(&p);
+    p.link->side_at_ms = UINT64_MAX;
+    assert_int_equal(nl_cluster_read(f.nodes[p.follower].cluster, 0, on_read, &read), NL_OK);
+    assert_true(fixture_until(&f, 20000, is_under_way, &asked));
+    assert_true(under_way(&p, NL_LINK_READ)->side_until_ms == 0);
+    uint64_t now_ms = nl_clock_mono_ms();
+    p.link->reached_ms = now_ms - 1500;
+    p.link->detour_heard_ms = now_ms;
+    nl_links_tick(p.link->cluster, now_ms);
+    p.link->detour_heard_ms = 0;  // there is none really
+    struct session session = {p.link, p.link->session};
+    assert_true(fixture_until(&f, 20000, has_lost_link, &session));
+    fixture_wait(&f, &read);
+    assert_int_equal(read.result, NL_OK);
 }
 
 static bool is_cut_off(struct fixture *fixture, void *arg) {
@@ -285,6 +360,8 @@ int main(void) {
         cmocka_unit_test_setup_teardown(silence_is_a_loss, setup, teardown),
         cmocka_unit_test_setup_teardown(of_another_session_is_dropped, setup, teardown),
         cmocka_unit_test_setup_teardown(without_a_link, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_long_command_holds_up_no_other, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_read_leaves_a_silent_link, setup, teardown),
         cmocka_unit_test_setup_teardown(cut_off_from_the_leader, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

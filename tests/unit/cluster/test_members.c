@@ -137,6 +137,22 @@ static void dead_one_is_removed(void **state) {
     expect(ask(&v, NL_MEMBERS_REMOVE, 3), NL_MEMBERS_DO_REMOVE, 3);
 }
 
+// Another voter may have died a moment ago: those who are left answer once more before the change.
+static void voters_answer_before_one_is_removed(void **state) {
+    struct view v;
+    (void)state;
+    look(&v);
+    v.list[1].unsure = true;
+    expect_wait(ask(&v, NL_MEMBERS_REMOVE, 3), NL_MEMBERS_UNSURE, 1);
+    expect(ask(&v, NL_MEMBERS_REMOVE, 2), NL_MEMBERS_DO_REMOVE, 2);
+    expect(add(&v, N5), NL_MEMBERS_DO_SPARE, 11);  // two of three are enough
+    struct nl_members_one *n5 = put(&v, N5);
+    n5->unsure = true;
+    expect_wait(nl_members_tend(&v.now), NL_MEMBERS_UNSURE, 1);
+    v.list[1].unsure = false;
+    expect(nl_members_tend(&v.now), NL_MEMBERS_DO_VOTER, 11);
+}
+
 static void one_is_moved(void **state) {
     struct view v;
     struct nl_members_wish wish = {.verb = NL_MEMBERS_MOVE, .member = N5};
@@ -384,6 +400,7 @@ int main(void) {
         cmocka_unit_test(one_is_removed),
         cmocka_unit_test(leader_hands_over_first),
         cmocka_unit_test(dead_one_is_removed),
+        cmocka_unit_test(voters_answer_before_one_is_removed),
         cmocka_unit_test(one_is_moved),
         cmocka_unit_test(one_was_never_there),
         cmocka_unit_test(one_is_to_lead),

@@ -43,7 +43,7 @@ struct taken {
     uint64_t last;
 };
 
-static bool give(void *user, uint8_t *command, size_t len) {
+static enum nl_core_given give(void *user, uint8_t *command, size_t len) {
     struct taken *t = user;
     uint64_t sequence;
     assert_int_equal(len, 9);
@@ -52,7 +52,7 @@ static bool give(void *user, uint8_t *command, size_t len) {
     t->last = sequence;
     t->commands++;
     t->noops += command[0] == 'n';
-    return true;
+    return NL_CORE_TAKEN;
 }
 
 static uint8_t *command_of(char kind, uint64_t sequence) {
@@ -298,6 +298,37 @@ static void without_memory_for_a_noop(void **state) {
     nl_core_free(core);
 }
 
+static enum nl_core_given give_but_second(void *user, uint8_t *command, size_t len) {
+    uint64_t sequence;
+    memcpy(&sequence, command + 1, 8);
+    return sequence == 2 ? NL_CORE_PASSED_OVER : give(user, command, len);
+}
+
+static void one_is_passed_over(void **state) {
+    struct nl_core_options options = {.make_noop = make_noop};
+    struct nl_propose_core *core;
+    struct nl_core_batch batch;
+    struct taken taken = {0};
+    (void)state;
+    assert_int_equal(nl_core_new(&options, &core), NL_OK);
+    for (uint64_t i = 1; i <= 3; i++) {
+        assert_int_equal(nl_core_add(core, command_of('c', i), 9, 100, done, NULL), NL_OK);
+    }
+    assert_true(nl_core_take(core, 0, give_but_second, &taken, &batch));
+    assert_true(batch.count == 2 && batch.first == 1 && batch.last == 3);
+    assert_true(nl_core_has_ready(core));
+    assert_false(nl_core_take(core, 0, give_but_second, &taken, &batch));
+    nl_core_verdict(core, &batch, NL_CORE_REFUSED);
+    taken = (struct taken){0};
+    assert_true(nl_core_take(core, 0, give_but_second, &taken, &batch));
+    assert_int_equal(taken.commands, 2);
+    taken = (struct taken){0};
+    assert_true(nl_core_take(core, 0, give, &taken, &batch));
+    assert_true(batch.count == 1 && batch.first == 2 && batch.last == 2);
+    assert_false(nl_core_has_ready(core));
+    nl_core_free(core);
+}
+
 // Random events against a model of one log: each proposal is answered once, NL_OK only when it is
 // in the log, "not done" only when it never gets there.
 struct model {
@@ -306,12 +337,13 @@ struct model {
     bool logged[4096];
 };
 
-static bool give_all(void *user, uint8_t *command, size_t len) {
+static enum nl_core_given give_all(void *user, uint8_t *command, size_t len) {
     struct nl_core_batch *unused = user;
     (void)unused;
     (void)command;
     (void)len;
-    return rand() % 8 != 0;
+    int dice = rand() % 16;
+    return dice == 0 ? NL_CORE_ENOUGH : dice == 1 ? NL_CORE_PASSED_OVER : NL_CORE_TAKEN;
 }
 
 static void drain(struct nl_propose_core *core, struct model *m) {
@@ -410,6 +442,7 @@ int main(void) {
         cmocka_unit_test(busy_is_not_for_ever),
         cmocka_unit_test(bytes_are_bounded),
         cmocka_unit_test(without_memory_for_a_noop),
+        cmocka_unit_test(one_is_passed_over),
         cmocka_unit_test(random_events),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -32,6 +33,7 @@ static struct fixture f;  // for its loop and its waiting
 static struct nl_tls_context *context[2];
 static struct nl_tls_pumps pumps;
 static struct side sides[2];
+static uv_stream_t *outer[2];
 static unsigned empty;
 
 static uint8_t byte_at(const struct side *from, size_t i) {
@@ -73,8 +75,9 @@ static void open_side(int which, int fd) {
     side->seed = (uint8_t)(which * 100);
     shrink(fd);
     assert_int_equal(nl_tls_session_new(context[which], host, &session), NL_OK);
+    outer[which] = stream_of(fd);
     assert_int_equal(
-        nl_tls_pump_new(&pumps, stream_of(fd), session, side, "test", &side->pump, &side->user),
+        nl_tls_pump_new(&pumps, outer[which], session, side, "test", &side->pump, &side->user),
         NL_OK);
     assert_int_equal(uv_fileno((uv_handle_t *)side->user, &side->fd), 0);
     shrink(side->fd);
@@ -402,13 +405,157 @@ static void abort_meanwhile(void **state) {
     close_both();
 }
 
+// ---- handed over -----------------------------------------------------------------
+
+enum { CLIENT_ID = 7, SERVER_ID = 8 };
+
+// As libraft reads: into buffers of the sizes that it wants, and it may close in the middle.
+static struct reader {
+    char data[300];
+    size_t want, stop_at;
+    bool closed;
+} reader;
+
+static void reader_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buf) {
+    (void)handle;
+    (void)suggested;
+    assert_false(reader.closed);
+    reader.want = reader.want % sizeof reader.data + 1;
+    *buf = uv_buf_init(reader.data, (unsigned)reader.want);
+}
+
+static void reader_close(void) {
+    reader.closed = true;
+    nl_tls_pumps_release(&pumps, sides[SERVER].user);
+    uv_close((uv_handle_t *)sides[SERVER].user, free_handle);
+    sides[SERVER].user = NULL;
+}
+
+static void reader_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buf) {
+    struct side *side = &sides[SERVER];
+    assert_false(reader.closed);
+    assert_ptr_equal(stream, side->user);
+    for (ssize_t i = 0; i < n; i++) {
+        assert_int_equal(buf->base[i], (char)byte_at(&sides[CLIENT], side->got++));
+    }
+    if (n < 0 || (reader.stop_at != 0 && side->got >= reader.stop_at)) {
+        side->ended = true;
+        reader_close();
+    }
+}
+
+static bool reader_done(struct fixture *fixture, void *arg) {
+    (void)fixture;
+    (void)arg;
+    user_send(&sides[CLIENT], plan.total[CLIENT]);
+    return reader.closed || sides[SERVER].got == plan.total[CLIENT];
+}
+
+static bool reader_closed(struct fixture *fixture, void *arg) {
+    (void)fixture;
+    (void)arg;
+    return reader.closed;
+}
+
+static bool pair_holds(struct fixture *fixture, void *arg) {
+    int unread = 0;
+    (void)fixture;
+    assert_int_equal(ioctl(sides[SERVER].fd, FIONREAD, &unread), 0);
+    return (size_t)unread == *(size_t *)arg;
+}
+
+// The server's user reads the rest as libraft does; before that `behind` bytes wait in the pair.
+static void hand_over(size_t behind, size_t stop_at) {
+    uv_stream_t *user;
+    open_both();
+    exchange(10, 10);
+    user_send(&sides[CLIENT], 10 + behind);
+    plan = (struct plan){{10 + behind, 10}, true};
+    assert_true(fixture_until(&f, 5000, pair_holds, &behind));
+    reader = (struct reader){.stop_at = stop_at};
+    user = sides[SERVER].user;
+    nl_tls_pump_hand_over(sides[SERVER].pump, CLIENT_ID, user);
+    nl_tls_pump_hand_over(sides[CLIENT].pump, SERVER_ID, NULL);
+    assert_int_equal(uv_read_start(user, reader_alloc, reader_read), 0);
+}
+
+static void reader_gets_all_in_order(void **state) {
+    (void)state;
+    for (size_t behind = 0; behind < 3000; behind += 999) {
+        hand_over(behind, 0);
+        plan.total[CLIENT] = 3000000;
+        assert_true(fixture_until(&f, 20000, reader_done, NULL));
+        assert_false(reader.closed);
+        user_close(CLIENT);
+        // It sees the end behind the last byte.
+        assert_true(fixture_until(&f, 5000, reader_closed, NULL));
+        assert_int_equal(sides[SERVER].got, 3000000);
+        close_both();
+    }
+}
+
+static void reader_that_closes_gets_nothing_more(void **state) {
+    (void)state;
+    for (size_t stop_at = 11; stop_at < 100000; stop_at = stop_at * 3 / 2) {
+        hand_over(0, stop_at);
+        plan.total[CLIENT] = 200000;
+        assert_true(fixture_until(&f, 20000, reader_done, NULL));
+        fixture_until(&f, 5, never, NULL);
+        close_both();
+    }
+}
+
+// A newer connection of the same member has taken its place.
+static void reader_that_is_cut_off_gets_nothing_more(void **state) {
+    (void)state;
+    hand_over(0, 0);
+    plan.total[CLIENT] = 100;
+    assert_true(fixture_until(&f, 20000, reader_done, NULL));
+    nl_tls_pumps_cut(&pumps, SERVER_ID);  // connects to us: not meant
+    plan.total[CLIENT] = 200;
+    assert_true(fixture_until(&f, 20000, reader_done, NULL));
+    nl_tls_pumps_cut(&pumps, CLIENT_ID);
+    plan.total[CLIENT] = 300;
+    assert_true(fixture_until(&f, 5000, reader_done, NULL));
+    assert_true(reader.closed);  // it sees the end
+    assert_int_equal(sides[SERVER].got, 200);
+    close_both();
+}
+
+static void what_is_pushed_goes_out_at_once(void **state) {
+    uv_os_fd_t fd;
+    int before = 0, after = 0;
+    (void)state;
+    hand_over(0, 0);
+    user_send(&sides[CLIENT], 20);
+    assert_int_equal(uv_fileno((uv_handle_t *)outer[SERVER], &fd), 0);
+    nl_tls_pumps_push(&pumps, CLIENT_ID);  // from there it comes
+    assert_int_equal(ioctl(fd, FIONREAD, &before), 0);
+    nl_tls_pumps_push(&pumps, SERVER_ID);
+    assert_int_equal(ioctl(fd, FIONREAD, &after), 0);
+    assert_int_equal(before, 0);
+    assert_true(after > 10);
+    plan.total[CLIENT] = 20;
+    assert_true(fixture_until(&f, 20000, reader_done, NULL));
+    reader_close();
+    close_both();
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(bytes_both_ways),    cmocka_unit_test(slow_reader),
-        cmocka_unit_test(user_ends),          cmocka_unit_test(wrong_certificate),
-        cmocka_unit_test(plain_peer),         cmocka_unit_test(silent_peer),
-        cmocka_unit_test(cut_at_every_point), cmocka_unit_test(change_at_every_point),
+        cmocka_unit_test(bytes_both_ways),
+        cmocka_unit_test(slow_reader),
+        cmocka_unit_test(user_ends),
+        cmocka_unit_test(wrong_certificate),
+        cmocka_unit_test(plain_peer),
+        cmocka_unit_test(silent_peer),
+        cmocka_unit_test(cut_at_every_point),
+        cmocka_unit_test(change_at_every_point),
         cmocka_unit_test(abort_meanwhile),
+        cmocka_unit_test(reader_gets_all_in_order),
+        cmocka_unit_test(reader_that_closes_gets_nothing_more),
+        cmocka_unit_test(reader_that_is_cut_off_gets_nothing_more),
+        cmocka_unit_test(what_is_pushed_goes_out_at_once),
     };
     return cmocka_run_group_tests(tests, setup, teardown);
 }

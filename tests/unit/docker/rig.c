@@ -26,6 +26,7 @@ static void take_request(struct rig *r, struct dk_action *a) {
     q->sink = a->sink;
     q->from_start = a->from_start;
     q->since_last = a->since_last;
+    q->until_last = a->until_last;
     q->both_ways = a->both_ways;
     snprintf(q->registry, sizeof q->registry, "%s", a->registry != NULL ? a->registry : "");
     q->body = a->body;
@@ -102,10 +103,11 @@ void rig_give(struct rig *r, enum dk_event_type type, enum dk_slot slot, int sta
     if (len > 0) {
         memcpy(exact, text, len);
     }
-    struct dk_event e = {.type = type, .slot = slot, .status = status, .len = len};
+    struct dk_event e = {
+        .type = type, .slot = slot, .status = status, .len = len, .wall_ms = r->wall_ms};
     e.data = len > 0 ? exact : NULL;
     e.text = type != DK_EV_BROKEN ? r->no_login : len > 0 ? text : "the connection was closed";
-    e.lacks = r->lacks && r->asked[slot].sink == DK_SINK_COUNT;
+    e.log = r->asked[slot].sink >= DK_SINK_COUNT ? r->log : DK_LOG_WHOLE;
     if (type == DK_EV_REPLY || type == DK_EV_BROKEN) {
         forget(&r->asked[slot]);
     }

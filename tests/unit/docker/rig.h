@@ -20,7 +20,7 @@
 #define RIG_COUNT(list) (sizeof(list) / sizeof(list)[0])
 
 struct rig_request {
-    bool busy, opened, from_start, since_last, both_ways;
+    bool busy, opened, from_start, since_last, until_last, both_ways;
     enum dk_sink sink;
     char text[4200];    // "GET /containers/json?all=1"; the API's version is in rig.api
     char *body;         // NULL: none
@@ -39,8 +39,9 @@ struct rig {
     int32_t pid;
     char signalled[80];
     bool finished;
+    uint64_t wall_ms;      // of replies
     const char *no_login;  // what replies say of it
-    bool lacks;            // the same, of a log that is measured
+    enum dk_log log;       // the same, of a log that is measured
 };
 
 void rig_open(struct rig *r, const Nodelink__V1__DockerJob *job);

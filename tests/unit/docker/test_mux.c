@@ -8,6 +8,7 @@
 
 #include <cmocka.h>
 
+#include "agent/docker/last.h"
 #include "agent/docker/mux.h"
 #include "common/base/err.h"
 
@@ -125,12 +126,79 @@ static void big_frames(void **state) {
     free(data);
 }
 
+// ---- what went out, and the log --------------------------------------------
+
+static enum dk_log compare(const char *out, const char *log, size_t known, size_t piece) {
+    static struct dk_last last;
+    struct dk_place place = {0};
+    size_t len = strlen(out), log_len = strlen(log);
+    known = known < len ? known : len;
+    // What an earlier process had sent out, then what this one does.
+    dk_last_init(&last, len - known / 2, (const uint8_t *)out + len - known, known - known / 2);
+    dk_last_add(&last, (const uint8_t *)out + len - known / 2, known / 2);
+    assert_int_equal(last.end, len);
+    for (size_t at = 0; at < log_len; at += piece) {
+        size_t n = log_len - at < piece ? log_len - at : piece;
+        dk_place_feed(&place, &last, (const uint8_t *)log + at, n);
+    }
+    return dk_place_is(&place, &last);
+}
+
+static void a_log_has_what_went_out(void **state) {
+    (void)state;
+    static const struct {
+        const char *out, *log;
+        size_t known;
+        enum dk_log is;
+    } cases[] = {
+        {"1\n2\n3\n", "1\n2\n3\n", 99, DK_LOG_WHOLE},
+        {"1\n2\n3\n", "1\n2\n3\n4\n", 99, DK_LOG_WHOLE},
+        {"1\n2\n3\n", "2\n3\n", 99, DK_LOG_CUT},
+        {"1\n2\n3\n", "3\n4\n5\n6\n", 99, DK_LOG_CUT},   // it was cut, and is longer
+        {"1\n2\n3\n", "3\n4\n5\n6\n", 1, DK_LOG_WHOLE},  // of which a newline says nothing
+        {"1\n2\n3\n", "3\n4\n5\n6\n", 2, DK_LOG_CUT},
+        {"1\nName: ", "1\n", 99, DK_LOG_BEHIND},
+        {"Name: ", "", 99, DK_LOG_BEHIND},
+        {"1\nName: ", "2\n", 99, DK_LOG_CUT},
+        {"1\n2\n", "1\n", 99, DK_LOG_CUT},
+        {"1\n", "", 0, DK_LOG_CUT},
+        {"", "1\n", 0, DK_LOG_WHOLE},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        for (size_t piece = 1; piece < 10; piece++) {
+            assert_int_equal(compare(cases[i].out, cases[i].log, cases[i].known, piece),
+                             cases[i].is);
+        }
+    }
+}
+
+// However much there was, the end of it is known.
+static void the_last_bytes_are_kept(void **state) {
+    (void)state;
+    static struct dk_last last;
+    static uint8_t all[8 * DK_LAST_BYTES];
+    static const size_t lens[] = {1, 4096, DK_LAST_BYTES - 1, DK_LAST_BYTES, 7, 2 * DK_LAST_BYTES};
+    for (size_t i = 0; i < sizeof all; i++) {
+        all[i] = (uint8_t)(i * 31 + i / 251);
+    }
+    for (size_t first = 0; first < sizeof lens / sizeof lens[0]; first++) {
+        size_t at = 0;
+        dk_last_init(&last, 0, NULL, 0);
+        for (size_t i = first; at + lens[i % 6] <= sizeof all; i++) {
+            dk_last_add(&last, all + at, lens[i % 6]);
+            at += lens[i % 6];
+            assert_int_equal(last.end, at);
+            assert_in_range(last.len, at < DK_LAST_BYTES ? at : DK_LAST_BYTES, sizeof last.data);
+            assert_memory_equal(last.data, all + at - last.len, last.len);
+        }
+    }
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(in_any_pieces),
-        cmocka_unit_test(a_stream_that_is_cut),
-        cmocka_unit_test(what_is_no_such_stream),
-        cmocka_unit_test(big_frames),
+        cmocka_unit_test(in_any_pieces),           cmocka_unit_test(a_stream_that_is_cut),
+        cmocka_unit_test(what_is_no_such_stream),  cmocka_unit_test(big_frames),
+        cmocka_unit_test(a_log_has_what_went_out), cmocka_unit_test(the_last_bytes_are_kept),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -174,6 +174,7 @@ static const struct talk TALKS[] = {
       STARTED,
       {ATTACH, 200, ""},
       HAS_EXITED,
+      {WHOLE_LOG, 200, ""},  // compared, then read
       {WHOLE_LOG, 200, ""}},
      {EXITED, 3, "the Docker engine went away"}},
     {"by ours, which is not wanted any more",
@@ -372,16 +373,72 @@ static void a_log_is_measured_before_it_is_read(void **state) {
     rig_open(&r, &job);
     rig_talk(&r, turns, RIG_COUNT(turns));
     assert_int_equal(r.asked[DK_STREAM].sink, DK_SINK_COUNT);
+    assert_true(r.asked[DK_STREAM].until_last);  // what came later would hide what was cut
+    r.log = DK_LOG_BEHIND;                       // a line has no end yet
     rig_talk(&r, measured, RIG_COUNT(measured));
     assert_true(r.asked[DK_STREAM].from_start && !r.asked[DK_STREAM].since_last);
     rig_talk(&r, end, RIG_COUNT(end));
     assert_int_equal(r.asked[DK_STREAM].sink, DK_SINK_COUNT);
-    r.lacks = true;  // cut meanwhile
+    r.log = DK_LOG_CUT;  // meanwhile
     rig_talk(&r, measured, RIG_COUNT(measured));
     assert_int_equal(r.asked[DK_STREAM].sink, DK_SINK_MUX);
     assert_true(!r.asked[DK_STREAM].from_start && r.asked[DK_STREAM].since_last);
     rig_talk(&r, measured, RIG_COUNT(measured));
     rig_ends(&r, (struct ending){EXITED, 3, "may be missing"});
+}
+
+// A line that the engine had read and not logged never comes.
+static void a_line_that_went_with_the_engine(void **state) {
+    (void)state;
+    Nodelink__V1__DockerJob job = rig_job(NULL);
+    static const struct turn turns[] = {HELLO, FOUND, RUNS_WITH_LOG, {WHOLE_LOG, BREAK, ""},
+                                        AWAY,  FOUND, RUNS_WITH_LOG};
+    static const struct turn measured[] = {{WHOLE_LOG, 200, ""}};
+    rig_open(&r, &job);
+    rig_talk(&r, turns, RIG_COUNT(turns));
+    r.log = DK_LOG_BEHIND;
+    rig_talk(&r, measured, RIG_COUNT(measured));
+    assert_true(!r.asked[DK_STREAM].from_start && r.asked[DK_STREAM].since_last);
+}
+
+#define ENDED_AT(time) \
+    TURN(INSPECT, 200, \
+         RIG_INSPECT("exited", "false", "137", ",\"FinishedAt\":\"2026-12-17T15:21:" time "Z\""))
+
+// systemd holds its socket: the output ends, and the next question waits for the next engine.
+static void an_engine_that_is_replaced_unseen(void **state) {
+    (void)state;
+    static const struct {
+        uint64_t answer_ms;
+        struct turn turns[4];
+        struct ending ending;
+    } cases[] = {
+        {5, {ENDED_AT("24.9")}, {EXITED, 137, NULL}},
+        {900, {ENDED_AT("24.9")}, {EXITED, 137, NULL}},  // only slow
+        {3000, {ENDED_AT("27.5"), {WHOLE_LOG, 200, ""}}, {EXITED, 137, "engine went away"}},
+        {3000,
+         {IS_RUNNING, {WHOLE_LOG, 200, ""}, {FOLLOW, 200, ""}, HAS_EXITED},
+         {EXITED, 3, "engine went away"}},
+        {5, {IS_RUNNING, {FOLLOW, 200, ""}, HAS_EXITED}, {EXITED, 3, NULL}},
+    };
+    static const struct turn begin[] = {HELLO, NOT_FOUND, CREATED, STARTED, {ATTACH, 200, ""}};
+    static const struct turn log[] = {{WHOLE_LOG, 200, ""}};
+    for (size_t i = 0; i < RIG_COUNT(cases); i++) {
+        Nodelink__V1__DockerRun run = NODELINK__V1__DOCKER_RUN__INIT;
+        Nodelink__V1__DockerOperation operation = rig_operation(RIG_CASE(RUN), &run);
+        Nodelink__V1__DockerJob job = rig_job(&operation);
+        run.image = (char *)"busybox";
+        rig_open(&r, &job);
+        r.wall_ms = 1797520885000;  // 15:21:25
+        rig_talk(&r, begin, RIG_COUNT(begin));
+        r.now_ms += cases[i].answer_ms;
+        rig_talk(&r, cases[i].turns, RIG_COUNT(cases[i].turns));
+        for (int k = 0; k < 2 && !r.finished; k++) {
+            rig_talk(&r, log, 1);
+        }
+        rig_ends(&r, cases[i].ending);
+        rig_close(&r);
+    }
 }
 
 // Its driver can't be read: the container is followed all the same, and cancelled.
@@ -452,6 +509,8 @@ static const struct CMUnitTest OTHERS[] = {
     cmocka_unit_test_teardown(a_log_is_read_from_its_beginning, tear_down),
     cmocka_unit_test_teardown(a_log_is_measured_before_it_is_read, tear_down),
     cmocka_unit_test_teardown(a_log_that_is_closed, tear_down),
+    cmocka_unit_test_teardown(an_engine_that_is_replaced_unseen, tear_down),
+    cmocka_unit_test_teardown(a_line_that_went_with_the_engine, tear_down),
     cmocka_unit_test_teardown(a_container_that_never_ran_and_is_removed_by_hand, tear_down),
     cmocka_unit_test_teardown(names, tear_down),
 };

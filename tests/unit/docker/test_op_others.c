@@ -13,6 +13,14 @@
     TURN("GET /containers/bb/json", 200,                                                     \
          "{\"Id\":\"bb\",\"State\":{\"Status\":\"running\",\"Running\":true,\"ExitCode\":0," \
          "\"StartedAt\":\"" time "\"}}")
+#define STARTED(running, time)                                                     \
+    TURN("GET ", 200,                                                              \
+         "{\"Id\":\"" RIG_ID "\",\"State\":{\"Status\":\"x\",\"Running\":" running \
+         ",\"ExitCode\":4,"                                                        \
+         "\"StartedAt\":\"" time "\"}}")
+#define AT_NINE "2026-12-17T09:00:00.123456789Z"
+#define LATER "2026-12-17T09:00:00.123456790Z"
+#define START "POST /containers/" RIG_ID "/start"
 #define LOGS "GET /containers/" RIG_ID "/logs?stdout=1&stderr=1"
 #define PULL "POST /images/create?fromImage=host%3A5000%2Fa&tag=1.0"
 #define IMAGE TURN("GET /images/host%3A5000%2Fa%3A1.0/json", 200, "{\"Id\":\"sha256:22\"}")
@@ -117,15 +125,43 @@ static const struct talk TALKS[] = {
      {HELLO, {PULL, OPEN, ""}, {NULL, CANCEL, ""}},
      {EXITED, 1, "cancelled"}},
     // one request
-    {"start", START_IT, {HELLO, {"POST " WEB "/start", 204, ""}}, {EXITED, 0, NULL}},
+    {"start", START_IT, {HELLO, STARTED("false", AT_NINE), {START, 204, ""}}, {EXITED, 0, NULL}},
     {"start: no such container",
      START_IT,
-     {HELLO, {"POST " WEB "/start", 404, "{\"message\":\"No such container: web\"}"}},
+     {HELLO, {"GET " WEB "/json", 404, "{\"message\":\"No such container: web\"}"}},
      {NOT_STARTED, 0, "No such container: web"}},
     {"start: the engine fails",
      START_IT,
-     {HELLO, {"POST " WEB "/start", 500, "no JSON\n"}},
+     {HELLO, STARTED("false", AT_NINE), {START, 500, "no JSON\n"}},
      {EXITED, 1, "(500): no JSON"}},
+    {"start: not done, and the engine breaks",
+     START_IT,
+     {HELLO,
+      STARTED("false", AT_NINE),
+      {START, BREAK, ""},
+      AWAY,
+      STARTED("false", AT_NINE),
+      {START, BREAK, ""},
+      AWAY,
+      STARTED("false", AT_NINE),
+      {START, 204, ""}},
+     {EXITED, 0, NULL}},
+    {"start: done, and the answer is lost",
+     START_IT,
+     {HELLO, STARTED("false", AT_NINE), {START, BREAK, ""}, AWAY, STARTED("true", LATER)},
+     {EXITED, 0, NULL}},
+    {"start: done, and the job ended before the engine was back",
+     START_IT,
+     {HELLO, STARTED("false", AT_NINE), {START, BREAK, ""}, AWAY, STARTED("false", LATER)},
+     {EXITED, 0, "exit code 4, and was not started again"}},
+    {"start: cancelled before it is asked for",
+     START_IT,
+     {HELLO, {"GET " WEB "/json", BREAK, ""}, {NULL, CANCEL, ""}},
+     {NOT_STARTED, 0, "cancelled before"}},
+    {"start: the answer is lost, and the container gone",
+     START_IT,
+     {HELLO, STARTED("false", AT_NINE), {START, BREAK, ""}, AWAY, {"GET ", 404, ""}},
+     {LOST, 0, "whether it was started is not known"}},
     {"stop: the answer is lost",
      STOP_IT,
      {HELLO, {"POST " WEB "/stop?t=2", BREAK, ""}, AWAY, {"POST " WEB "/stop?t=2", 304, ""}},
@@ -431,15 +467,53 @@ static void a_list_is_a_line_for_each(void **state) {
 
 static void the_engines_status_is_kept(void **state) {
     (void)state;
-    BEGIN_WITH(START_IT, HELLO, {"POST " WEB "/start", 304, ""});
+    BEGIN_WITH(START_IT, HELLO, STARTED("true", AT_NINE), {START, 304, ""});
     assert_true(dk_op_report(r.op)->response->container->unchanged);
     assert_string_equal(dk_op_report(r.op)->response->container->name, "web");
     rig_close(&r);
-    BEGIN_WITH(START_IT, HELLO, {"POST " WEB "/start", 204, ""});
+    BEGIN_WITH(START_IT, HELLO, STARTED("false", AT_NINE), {START, 204, ""});
     assert_false(dk_op_report(r.op)->response->container->unchanged);
     rig_close(&r);
-    BEGIN_WITH(START_IT, HELLO, {"POST " WEB "/start", 404, ""});
+    BEGIN_WITH(START_IT, HELLO, STARTED("false", AT_NINE), {START, 404, ""});
     assert_int_equal(dk_op_report(r.op)->response->engine_status, 404);
+}
+
+#define IS_BOUNDED                                               \
+    TURN("GET ", 200,                                            \
+         "{\"Id\":\"" RIG_ID                                     \
+         "\",\"State\":{\"Status\":\"running\",\"ExitCode\":0}," \
+         "\"HostConfig\":{\"LogConfig\":{\"Type\":\"local\"}}}")
+
+// What went out would be skipped in a log that no longer has it, and new lines with it.
+static void a_log_that_was_cut_is_read_on_by_its_time(void **state) {
+    (void)state;
+    followed.since_ms = 1005;
+    BEGIN_WITH(LOGS_FOLLOW, HELLO, IS_BOUNDED);
+    assert_true(r.asked[DK_STREAM].from_start);  // nothing went out yet
+    RIG_TALK(&r, {LOGS "&follow=1", BREAK, ""}, AWAY, IS_BOUNDED);
+    assert_int_equal(r.asked[DK_STREAM].sink, DK_SINK_COUNT);
+    assert_true(r.asked[DK_STREAM].until_last);
+    r.log = DK_LOG_CUT;
+    RIG_TALK(&r, {LOGS "&follow=0&timestamps=0&since=1.005", 200, ""});
+    assert_true(r.asked[DK_STREAM].since_last && !r.asked[DK_STREAM].from_start);
+    assert_null(strstr(r.asked[DK_STREAM].text, "since"));
+    RIG_TALK(&r, {LOGS "&follow=1", 200, ""});
+    assert_true(r.asked[DK_STREAM].since_last);
+    RIG_TALK(&r, {LOGS "&follow=0", 200, ""});
+    rig_ends(&r, (struct ending){EXITED, 1, "lines may be missing"});
+    followed.since_ms = 0;
+}
+
+// It was heard all the time: nothing is missing, and nothing comes twice.
+static void a_log_that_was_cut_while_it_was_followed(void **state) {
+    (void)state;
+    BEGIN_WITH(LOGS_FOLLOW, HELLO, IS_BOUNDED, {LOGS "&follow=1", 200, ""});
+    assert_int_equal(r.asked[DK_STREAM].sink, DK_SINK_COUNT);
+    r.log = DK_LOG_CUT;
+    RIG_TALK(&r, {LOGS "&follow=0", 200, ""});
+    assert_true(r.asked[DK_STREAM].since_last);
+    RIG_TALK(&r, {LOGS "&follow=0", 200, ""});
+    rig_ends(&r, (struct ending){EXITED, 0, NULL});
 }
 
 // A terminal's log is not framed.
@@ -461,6 +535,8 @@ static const struct CMUnitTest OTHERS[] = {
     cmocka_unit_test_teardown(a_list_is_a_line_for_each, tear_down),
     cmocka_unit_test_teardown(the_engines_status_is_kept, tear_down),
     cmocka_unit_test_teardown(logs_of_a_terminal_are_raw, tear_down),
+    cmocka_unit_test_teardown(a_log_that_was_cut_is_read_on_by_its_time, tear_down),
+    cmocka_unit_test_teardown(a_log_that_was_cut_while_it_was_followed, tear_down),
 };
 
 int main(void) {

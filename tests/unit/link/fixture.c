@@ -100,6 +100,7 @@ static void say_response(struct fixture *f, const Nodelink__V1__TaskResponse *r)
             say_hello(f, r->hello);
             break;
         case NODELINK__V1__TASK_RESPONSE__CONTROL_PING:
+            f->pinged = r->ping->nonce;
             say(f, "ping");
             break;
         case NODELINK__V1__TASK_RESPONSE__CONTROL_PONG:
@@ -128,6 +129,12 @@ static void say_response(struct fixture *f, const Nodelink__V1__TaskResponse *r)
     }
 }
 
+static void say_left(struct fixture *f, const char *deadline, uint64_t ms) {
+    if (ms != 0) {
+        say(f, " %s=%llu", deadline, (unsigned long long)ms);
+    }
+}
+
 static void say_sup(struct fixture *f, const Nodelink__V1__ToSupervisor *m) {
     switch (m->body_case) {
         case NODELINK__V1__TO_SUPERVISOR__BODY_ATTACH:
@@ -136,9 +143,9 @@ static void say_sup(struct fixture *f, const Nodelink__V1__ToSupervisor *m) {
         case NODELINK__V1__TO_SUPERVISOR__BODY_RUN:
             say(f, "sup run %s/%u", m->run->task_id, m->run->attempt);
             if (m->run->options != NULL) {
-                assert_int_equal(m->run->options->start_within_ms, 0);
-                assert_int_equal(m->run->options->finish_within_ms, 0);
                 say(f, " timeout=%llu", (unsigned long long)m->run->options->timeout_ms);
+                say_left(f, "start", m->run->options->start_within_ms);
+                say_left(f, "finish", m->run->options->finish_within_ms);
             }
             say(f, "\n");
             break;
@@ -457,13 +464,14 @@ void fx_welcome(struct fixture *f, uint64_t call, uint64_t epoch) {
     f->epoch_to_save = 0;
     fx_request(f, call, &request);
     if (f->epoch_to_save != 0) {
+        f->now_ms += f->disk_ms;
         struct nl_link_event event = {.type = NL_LINK_EPOCH_SAVED, .ok = true};
         fx_step(f, &event);
     }
 }
 
-static void shell_with(struct fixture *f, uint64_t call, const char *id, uint64_t epoch,
-                       Nodelink__V1__ShellOptions *options) {
+void fx_shell_with(struct fixture *f, uint64_t call, const char *id, uint64_t epoch,
+                   Nodelink__V1__ShellOptions *options) {
     Nodelink__V1__ShellExecute shell = NODELINK__V1__SHELL_EXECUTE__INIT;
     shell.cmd = "true";
     Nodelink__V1__TaskRequest request = NODELINK__V1__TASK_REQUEST__INIT;
@@ -478,7 +486,7 @@ static void shell_with(struct fixture *f, uint64_t call, const char *id, uint64_
 }
 
 void fx_shell(struct fixture *f, uint64_t call, const char *id, uint64_t epoch) {
-    shell_with(f, call, id, epoch, NULL);
+    fx_shell_with(f, call, id, epoch, NULL);
 }
 
 void fx_shell_within(struct fixture *f, uint64_t call, const char *id, uint64_t epoch,
@@ -487,7 +495,7 @@ void fx_shell_within(struct fixture *f, uint64_t call, const char *id, uint64_t 
     options.timeout_ms = timeout_ms;
     options.start_within_ms = start_ms;
     options.finish_within_ms = finish_ms;
-    shell_with(f, call, id, epoch, &options);
+    fx_shell_with(f, call, id, epoch, &options);
 }
 
 void fx_cancel(struct fixture *f, uint64_t call, const char *id) {

@@ -18,6 +18,8 @@ struct fixture {
     char connect_to[64];  // its address
     uint64_t looked_at;   // call of the last LOOK; it is up unless fx_late says otherwise
     uint64_t epoch_to_save;
+    uint64_t disk_ms;              // what saving it takes
+    uint64_t pinged;               // nonce of the last Ping
     uint64_t beat_ms;              // of the next Welcome; 0: none
     uint64_t tail_base, tail_end;  // of stdout, where the last response's tail is; equal: none
     const char *journal_id;        // of the supervisor; NULL: "journal"
@@ -63,6 +65,8 @@ void fx_closed(struct fixture *f, uint64_t call, int code, const char *message);
 void fx_request(struct fixture *f, uint64_t call, Nodelink__V1__TaskRequest *request);
 void fx_welcome(struct fixture *f, uint64_t call, uint64_t epoch);  // and saves the epoch
 void fx_shell(struct fixture *f, uint64_t call, const char *id, uint64_t epoch);
+void fx_shell_with(struct fixture *f, uint64_t call, const char *id, uint64_t epoch,
+                   Nodelink__V1__ShellOptions *options);
 // The same, with limits in ms.
 void fx_shell_within(struct fixture *f, uint64_t call, const char *id, uint64_t epoch,
                      uint64_t timeout_ms, uint64_t start_ms, uint64_t finish_ms);

@@ -594,6 +594,24 @@ def test_stopped_supervisor_is_waited_for(one):
     assert stream.wait_final("t").result.exit_code == 3
 
 
+def test_stream_given_up_during_a_pause(one, tmp_path):
+    """P2: what its node sent before it closed the stream waits in the socket. It may go on with
+    another attempt by now."""
+    node, agent, stream = one
+    agent.process.send_signal(signal.SIGSTOP)
+    stopped = time.monotonic()
+    stream.run("t", f"echo 1 >> {tmp_path}/runs")
+    stream.end()
+    # Three ping intervals, and what the agent's timer may have been set to.
+    wait_for("the node's patience to end", lambda: time.monotonic() > stopped + 5)
+    agent.process.send_signal(signal.SIGCONT)
+    second = node.wait_stream(1)
+    second.run("t", f"echo 2 >> {tmp_path}/runs", attempt=2)
+    second.wait_final("t")
+    assert (tmp_path / "runs").read_text() == "2\n"
+    assert "this process stood still" in agent.log()
+
+
 def test_refusals_do_not_fill_the_log(tmp_path, cleanup):
     """It lies on the disk whose being full is a reason to refuse."""
     node = Node()

@@ -124,6 +124,50 @@ static void newer_supervisor(void **state) {
     fx_close(&f);
 }
 
+static void ask_as(struct fixture *f, const char *id, const char *user) {
+    Nodelink__V1__ShellOptions options = NODELINK__V1__SHELL_OPTIONS__INIT;
+    options.as_user = (char *)(uintptr_t)user;
+    fx_shell_with(f, 1, id, 1, &options);
+}
+
+// One of the version before leaves out what it doesn't know, and would run it as its own user; also
+// when it comes after the task.
+static void other_users_need_a_supervisor_that_knows_them(void **state) {
+    (void)state;
+    struct fixture f;
+    const char *users[] = {"www", "db"};
+    struct nl_link_core_options options = {.agent_id = "agent-1",
+                                           .version = "1",
+                                           .hostname = "h",
+                                           .os = "o",
+                                           .backoff_start_ms = 1000,
+                                           .backoff_factor_percent = 150,
+                                           .backoff_cap_ms = 60000,
+                                           .task_users = {(char **)(uintptr_t)users, 2}};
+    fx_init_with(&f, "a:1", &options);
+    fx_up(&f, 1);
+    ask_as(&f, "good", "db");
+    fx_expect(&f, "sup run good/1 timeout=0\n");
+    ask_as(&f, "other", "root");
+    assert_non_null(strstr(
+        f.transcript, "final other failure exit=-1 not-started 'the agent's setting task-users"));
+    fx_sup_down(&f);
+    ask_as(&f, "early", "www");
+    fx_forget(&f);
+    fx_attach_to(&f, NL_SUP_PROTOCOL_HOSTS - 1, 0);
+    assert_null(strstr(f.transcript, "sup run"));
+    assert_non_null(
+        strstr(f.transcript, "final early failure exit=-1 not-started 'the agent was upgraded"));
+    fx_close(&f);
+    options.not_root = true;
+    fx_init_with(&f, "a:1", &options);
+    fx_up(&f, 1);
+    ask_as(&f, "t", "www");
+    assert_non_null(
+        strstr(f.transcript, "final t failure exit=-1 not-started 'the agent doesn't run as root"));
+    fx_close(&f);
+}
+
 // Nothing is said to it, its tasks are not reported as if they were known, no node is bothered;
 // when it has ended the next one is as any.
 static void supervisor_too_old(void **state) {
@@ -275,6 +319,7 @@ static void run_asked_for_again_is_not_forgotten(void **state) {
     fx_closed(&f, 1, UNAVAILABLE, "gone");
     fx_advance(&f, 2000);
     fx_headers(&f, 2, true);
+    fx_advance(&f, 1000);  // the Hello waits for its start
     fx_welcome(&f, 2, 2);
     fx_shell(&f, 2, "t", 2);
     fx_sup_down(&f);
@@ -359,6 +404,8 @@ int main(void) {
         cmocka_unit_test(attach_counts_tasks_not_messages),
         cmocka_unit_test(newer_supervisor),
         cmocka_unit_test(supervisor_too_old),
+        cmocka_unit_test(other_users_need_a_supervisor_that_knows_them),
+        cmocka_unit_test(other_users_need_a_supervisor_that_knows_them),
         cmocka_unit_test(supervisor_that_does_not_answer),
         cmocka_unit_test(supervisor_that_falls_silent),
         cmocka_unit_test(supervisor_that_ignores_a_cancel),

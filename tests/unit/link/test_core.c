@@ -234,6 +234,29 @@ static void wrong_token_tries_slowly(void **state) {
     fx_close(&f);
 }
 
+static void settings_read_again_end_the_pause(void **state) {
+    (void)state;
+    struct fixture f;
+    fx_init(&f, "a:1");
+    fx_attach(&f, 0);
+    fx_closed(&f, f.call, UNAUTHENTICATED, "bad token");
+    fx_forget(&f);
+    fx_advance(&f, 500);
+    fx_expect(&f, "");
+    char *servers[] = {"a:1"};
+    struct nl_link_event event = {.type = NL_LINK_CONFIG};
+    event.config.servers = (struct nl_link_strings){servers, 1};
+    fx_step(&f, &event);
+    fx_expect(&f, "connect 2 a:1\n");
+    // What was under way had the old token.
+    fx_step(&f, &event);
+    fx_closed(&f, f.call, UNAUTHENTICATED, "bad token");
+    fx_forget(&f);
+    fx_advance(&f, 2000);
+    assert_int_equal(f.connects, 3);
+    fx_close(&f);
+}
+
 static void old_epoch_is_refused(void **state) {
     (void)state;
     struct fixture f;
@@ -559,6 +582,27 @@ static void stock_result_is_sent_again_after_a_break(void **state) {
     fx_close(&f);
 }
 
+// While the host slept the connection may have died, and the result with it.
+static void stock_result_is_kept_after_a_sleep(void **state) {
+    (void)state;
+    struct fixture f;
+    struct nl_link_event tick = {.type = NL_LINK_TICK};
+    fx_init(&f, "a:1");
+    fx_attach(&f, 0);
+    fx_headers(&f, 1, false);
+    fx_shell(&f, 1, "t", 0);
+    fx_sup_task(&f, "t", FINISHED, 0);
+    fx_forget(&f);
+    f.now_ms += 3600000;
+    fx_step(&f, &tick);
+    fx_expect(&f, "sup release t 0 no-reader\n");  // not "forget"
+    fx_advance(&f, 14000);
+    fx_expect(&f, "");
+    fx_advance(&f, 2000);
+    fx_expect(&f, "sup forget t\n");
+    fx_close(&f);
+}
+
 // Its headers are as empty as a stock server's.
 static void refusal_is_no_stock_server(void **state) {
     (void)state;
@@ -721,6 +765,40 @@ static void new_labels_are_said_by_a_new_stream(void **state) {
     fx_close(&f);
 }
 
+static void set_label(struct fixture *f, char *label) {
+    char *servers[] = {"a:1"};
+    struct nl_link_event event = {.type = NL_LINK_CONFIG};
+    event.config.servers = (struct nl_link_strings){servers, 1};
+    event.config.labels = (struct nl_link_strings){&label, 1};
+    fx_step(f, &event);
+}
+
+// The new stream has said the old ones by then, and takes the place of the one before it.
+static void labels_change_while_the_stream_does(void **state) {
+    (void)state;
+    for (int breaks = 0; breaks < 2; breaks++) {
+        struct fixture f;
+        fx_init(&f, "a:1");
+        fx_up(&f, 1);
+        set_label(&f, "role=db");
+        fx_headers(&f, 2, true);
+        fx_forget(&f);
+        set_label(&f, "role=web");
+        if (breaks == 1) {
+            fx_closed(&f, 1, 10, "replaced");
+        }
+        fx_welcome(&f, 2, 2);
+        assert_int_equal(f.call, 3);
+        fx_forget(&f);
+        fx_headers(&f, 3, true);
+        fx_expect(&f, "3: hello last=2 role:web\n");
+        fx_welcome(&f, 3, 3);
+        fx_advance_alive(&f, 3, 20000);
+        assert_int_equal(f.connects, 3);
+        fx_close(&f);
+    }
+}
+
 static void settings_change_before_the_welcome(void **state) {
     (void)state;
     struct fixture f;
@@ -771,6 +849,7 @@ int main(void) {
         cmocka_unit_test(stop_ends_all_attempts),
         cmocka_unit_test(hung_node_times_out),
         cmocka_unit_test(wrong_token_tries_slowly),
+        cmocka_unit_test(settings_read_again_end_the_pause),
         cmocka_unit_test(old_epoch_is_refused),
         cmocka_unit_test(old_epoch_is_refused_from_the_start),
         cmocka_unit_test(epoch_that_is_not_saved_is_not_used),
@@ -784,6 +863,7 @@ int main(void) {
         cmocka_unit_test(too_many_tasks_are_refused),
         cmocka_unit_test(stock_server),
         cmocka_unit_test(stock_result_is_sent_again_after_a_break),
+        cmocka_unit_test(stock_result_is_kept_after_a_sleep),
         cmocka_unit_test(refusal_is_no_stock_server),
         cmocka_unit_test(silent_server_is_taken_for_a_stock_one),
         cmocka_unit_test(stock_refusals_say_why),
@@ -795,6 +875,7 @@ int main(void) {
         cmocka_unit_test(settings_change),
         cmocka_unit_test(settings_change_before_the_welcome),
         cmocka_unit_test(new_labels_are_said_by_a_new_stream),
+        cmocka_unit_test(labels_change_while_the_stream_does),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

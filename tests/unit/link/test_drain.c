@@ -41,6 +41,35 @@ static void drain_makes_before_it_breaks(void **state) {
     fx_close(&f);
 }
 
+// Else it came to a third node, which would then have too many.
+static void wish_that_no_server_grants_is_forgotten(void **state) {
+    (void)state;
+    struct fixture f;
+    fx_init(&f, "a:1 b:1 c:1");
+    fx_up(&f, 1);
+    fx_advance_alive(&f, 1, 11000);
+    for (int i = 0; i < 3; i++) {
+        fx_forget(&f);
+        char *to[] = {"x:1"};
+        fx_drain(&f, 1, to, 1);
+        assert_string_equal(f.connect_to, "x:1");
+        if (i == 2) {
+            break;
+        }
+        fx_closed(&f, f.call, 8, "it has as many agents as it takes");
+        fx_advance_alive(&f, 1, 120000);
+        assert_int_equal(f.connects, 2 + i);
+        assert_int_equal(nl_link_core_state(f.core), NL_LINK_UP);
+    }
+    fx_drain(&f, 1, NULL, 0);  // meanwhile the node stops: that is no wish
+    fx_closed(&f, f.call, 8, "it has as many agents as it takes");
+    assert_int_equal(f.connects, 5);
+    fx_headers(&f, f.call, true);
+    fx_welcome(&f, f.call, 2);
+    assert_non_null(strstr(f.transcript, "1: goodbye\nleave 1\n"));
+    fx_close(&f);
+}
+
 // One address may stand for several nodes, whose own can't be reached from here.
 static void only_given_servers_are_used(void **state) {
     (void)state;
@@ -173,6 +202,7 @@ static void one_address_may_be_of_many_nodes(void **state) {
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(drain_makes_before_it_breaks),
+        cmocka_unit_test(wish_that_no_server_grants_is_forgotten),
         cmocka_unit_test(only_given_servers_are_used),
         cmocka_unit_test(new_node_may_send_it_on),
         cmocka_unit_test(nodes_that_all_drain_are_paced),

@@ -27,15 +27,16 @@ static void a_deadline_to_finish_is_a_timeout(void **state) {
     fx_shell_within(&f, 1, "t3", 1, 7000, 100, 5000);
     fx_shell_within(&f, 1, "t4", 1, 7000, 0, 0);
     fx_expect(&f,
-              "sup run t1/1 timeout=5000\nsup run t2/1 timeout=3000\nsup run t3/1 timeout=5000\n"
-              "sup run t4/1 timeout=7000\n");
+              "sup run t1/1 timeout=5000 finish=5000\nsup run t2/1 timeout=3000 finish=5000\n"
+              "sup run t3/1 timeout=5000 start=100 finish=5000\nsup run t4/1 timeout=7000\n");
     // To another supervisor, which never got them: what is left counts.
     fx_sup_down(&f);
     fx_advance_alive(&f, 1, 3000);
     fx_forget(&f);
     fx_attach(&f, 0);
     fx_expect(&f,
-              "sup attach\nsup run t1/1 timeout=2000\nsup run t2/1 timeout=2000\n"
+              "sup attach\nsup run t1/1 timeout=2000 finish=2000\n"
+              "sup run t2/1 timeout=2000 finish=2000\n"
               "1: final t3 failure exit=-1 not-started 'not started by its deadline'\n"
               "sup run t4/1 timeout=7000\n");
     fx_close(&f);

@@ -60,14 +60,14 @@ static void node_whose_loop_was_busy_for_two_seconds_stays(void **state) {
     fx_close(&f);
 }
 
-// However long, and whenever before the last question went unanswered.
+// Whenever before the last question went unanswered, as long as the node waits.
 static void own_pause_is_no_silence(void **state) {
     (void)state;
     for (uint64_t before = 0; before < LIMIT_MS; before += 50) {
         struct fixture f;
         up(&f);
         fx_advance(&f, before);
-        f.now_ms += 3600000;
+        f.now_ms += 10000;
         struct nl_link_event event = {.type = NL_LINK_TICK};
         if (before < LIMIT_MS - 250) {
             fx_step(&f, &event);
@@ -153,11 +153,178 @@ static void pause_of_the_process_is_one_interval(void **state) {
     fx_init(&f, "a:1 b:1");
     fx_up(&f, 1);
     fx_advance(&f, 5000);
-    f.now_ms += 3600000;  // stopped for an hour
+    f.now_ms += 9999;
     struct nl_link_event event = {.type = NL_LINK_TICK};
     fx_step(&f, &event);
     assert_int_equal(nl_link_core_state(f.core), NL_LINK_UP);
-    fx_expect(&f, "1: ping\n");
+    fx_expect(&f, "1: ping\n1: ping\n");
+    fx_close(&f);
+}
+
+// The node has given the stream up, and the cluster may have begun the task's next attempt.
+static void what_waits_in_a_stream_given_up_is_not_obeyed(void **state) {
+    (void)state;
+    for (int beats = 0; beats < 2; beats++) {
+        for (int ticks = 0; ticks < 2; ticks++) {
+            struct fixture f;
+            fx_init(&f, "a:1 b:1");
+            f.beat_ms = beats == 1 ? BEAT_MS : 0;
+            fx_up(&f, 1);
+            fx_advance(&f, 1000);
+            f.now_ms += 15000;  // three intervals
+            struct nl_link_event event = {.type = NL_LINK_TICK};
+            if (ticks == 1) {
+                fx_step(&f, &event);
+            }
+            fx_shell(&f, 1, "t", 1);
+            assert_null(strstr(f.transcript, "sup run"));
+            assert_non_null(strstr(f.transcript, "drop 1\nconnect 2"));
+            welcome_again(&f, 2);
+            fx_forget(&f);
+            fx_shell(&f, f.call, "t", 2);  // what is still wanted comes again
+            fx_expect(&f, "sup run t/1\n");
+            fx_close(&f);
+        }
+    }
+}
+
+// The supervisor stood still, too, and finds the request when it goes on.
+static void start_that_is_under_way_is_waited_for(void **state) {
+    (void)state;
+    for (int comes = 0; comes < 2; comes++) {
+        struct fixture f;
+        up(&f);
+        fx_shell(&f, 1, "t", 1);
+        f.now_ms += 20000;
+        struct nl_link_event event = {.type = NL_LINK_TICK};
+        fx_step(&f, &event);
+        fx_headers(&f, 2, true);
+        fx_forget(&f);
+        fx_advance(&f, 999);
+        fx_expect(&f, "");
+        if (comes == 1) {
+            fx_sup_task(&f, "t", NODELINK__V1__TASK_REF__PHASE__RUNNING, 0);
+            fx_expect(&f, "2: hello last=1 t/1=running\n");
+        } else {
+            fx_advance(&f, 1);  // looking up a user may take long
+            fx_expect(&f, "2: hello last=1\n");
+        }
+        fx_close(&f);
+    }
+}
+
+static void welcome_that_waited_too_long_is_not_taken(void **state) {
+    (void)state;
+    struct fixture f;
+    fx_init(&f, "a:1 b:1");
+    fx_attach(&f, 0);
+    fx_headers(&f, 1, true);
+    fx_forget(&f);
+    f.now_ms += 20000;
+    fx_welcome(&f, 1, 1);
+    assert_non_null(strstr(f.transcript, "drop 1\nconnect 2"));
+    assert_null(strstr(f.transcript, "save epoch"));
+    fx_close(&f);
+}
+
+// Has said Hello on its first stream, and waits long for the Welcome.
+static void opens(struct fixture *f) {
+    const struct nl_link_core_options options = {
+        .agent_id = "agent-1",
+        .version = "1",
+        .hostname = "h",
+        .os = "o",
+        .backoff_start_ms = 1000,
+        .backoff_factor_percent = 150,
+        .backoff_cap_ms = 60000,
+        .connect_ms = 3000,
+        .welcome_ms = 60000,
+    };
+    fx_init_with(f, "a:1 b:1", &options);
+    fx_attach(f, 0);
+    fx_headers(f, 1, true);
+}
+
+// Its Welcome and what came behind it waited, or the disk that keeps the epoch did not answer.
+static void stream_given_up_while_it_opened_is_left(void **state) {
+    (void)state;
+    for (int disk = 0; disk < 2; disk++) {
+        struct fixture f;
+        opens(&f);
+        fx_advance(&f, 2500);  // the cluster takes its time: no pause
+        if (disk == 1) {
+            f.disk_ms = 15000;  // three intervals
+        } else {
+            f.now_ms += 15000;
+        }
+        fx_welcome(&f, 1, 1);
+        fx_shell(&f, 1, "t", 1);
+        assert_null(strstr(f.transcript, "sup run"));
+        assert_non_null(strstr(f.transcript, "drop 1\nconnect 2"));
+        f.disk_ms = 0;
+        welcome_again(&f, 2);
+        fx_forget(&f);
+        fx_shell(&f, f.call, "t", 2);
+        fx_expect(&f, "sup run t/1\n");
+        fx_close(&f);
+    }
+}
+
+// Nor does a short pause behind it make it one that the node has given up.
+static void slow_welcome_is_no_pause(void **state) {
+    (void)state;
+    for (uint64_t pause_ms = 0; pause_ms < 10000; pause_ms += 3000) {
+        struct fixture f;
+        opens(&f);
+        fx_advance(&f, 20000);
+        f.now_ms += pause_ms;
+        fx_welcome(&f, 1, 1);
+        assert_int_equal(nl_link_core_state(f.core), NL_LINK_UP);
+        assert_int_equal(strstr(f.transcript, "1: ping") != NULL, pause_ms > 0);
+        fx_close(&f);
+    }
+}
+
+static void pong(struct fixture *f, uint64_t nonce) {
+    Nodelink__V1__Pong message = NODELINK__V1__PONG__INIT;
+    message.nonce = nonce;
+    Nodelink__V1__TaskRequest request = NODELINK__V1__TASK_REQUEST__INIT;
+    request.control_case = NODELINK__V1__TASK_REQUEST__CONTROL_PONG;
+    request.pong = &message;
+    fx_request(f, 1, &request);
+}
+
+// The node said how much was left when it sent the task.
+static void deadlines_of_what_waited_are_nearer(void **state) {
+    (void)state;
+    struct fixture f;
+    up(&f);
+    f.now_ms += BEAT_MS + 1250 + 8000;  // the beat is late by 8 s
+    fx_shell_within(&f, 1, "t1", 1, 0, 10000, 0);
+    fx_expect(&f, "1: ping\nsup run t1/1 timeout=0 start=2000\n");
+    fx_shell_within(&f, 1, "t2", 1, 0, 7000, 0);
+    fx_expect(&f, "1: final t2 failure exit=-1 not-started 'not started by its deadline'\n");
+    pong(&f, f.pinged + 1);  // of an earlier ping
+    fx_shell_within(&f, 1, "t3", 1, 0, 0, 9000);
+    fx_expect(&f, "sup run t3/1 timeout=1000 finish=1000\n");
+    pong(&f, f.pinged);
+    fx_shell_within(&f, 1, "t4", 1, 0, 7000, 0);
+    fx_expect(&f, "sup run t4/1 timeout=0 start=7000\n");
+    fx_close(&f);
+}
+
+// The node's beats say how much of the time had gone by when it sent what lies between them.
+static void beats_in_the_backlog_tell_its_age(void **state) {
+    (void)state;
+    struct fixture f;
+    up(&f);
+    f.now_ms += BEAT_MS + 1250 + 8000;
+    for (uint64_t waited = 0; waited < 8000; waited += BEAT_MS) {
+        beat(&f, 1);
+    }
+    fx_forget(&f);
+    fx_shell_within(&f, 1, "t1", 1, 0, 5000, 0);
+    fx_expect(&f, "sup run t1/1 timeout=0 start=5000\n");
     fx_close(&f);
 }
 
@@ -186,6 +353,13 @@ int main(void) {
         cmocka_unit_test(stream_lasts_from_its_tenth_second_on),
         cmocka_unit_test(silent_node_without_beats_is_left_after_three_pings),
         cmocka_unit_test(pause_of_the_process_is_one_interval),
+        cmocka_unit_test(what_waits_in_a_stream_given_up_is_not_obeyed),
+        cmocka_unit_test(start_that_is_under_way_is_waited_for),
+        cmocka_unit_test(welcome_that_waited_too_long_is_not_taken),
+        cmocka_unit_test(stream_given_up_while_it_opened_is_left),
+        cmocka_unit_test(slow_welcome_is_no_pause),
+        cmocka_unit_test(deadlines_of_what_waited_are_nearer),
+        cmocka_unit_test(beats_in_the_backlog_tell_its_age),
         cmocka_unit_test(pings_are_answered),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

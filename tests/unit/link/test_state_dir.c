@@ -1,4 +1,5 @@
-// The epoch on the disk: it must be there after a crash, and on a disk that is full.
+// The epoch on the disk: it must be there after a crash, and on a disk that is full. And when the
+// certificate there is renewed.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -11,9 +12,12 @@
 
 #include <cmocka.h>
 
+#include "agent/link/renewal.h"
 #include "agent/link/state_dir.h"
+#include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
+#include "common/base/tls_make.h"
 
 static char path[64], file[80];
 static struct nl_link_dir dir;
@@ -135,6 +139,31 @@ static void removed_while_it_is_used(void **state) {
     expect_epoch(9);
 }
 
+enum { DAYS = 90, DAY_S = 86400, DAY_MS = 86400000 };
+
+// Of a certificate that a node makes whose clock says that.
+static uint64_t due_in(int64_t days_from_now) {
+    const struct nl_tls_order order = {
+        .name = "agent web-1",
+        .days = DAYS,
+        .now_s = (uint64_t)((int64_t)(nl_clock_wall_ms() / 1000) + days_from_now * DAY_S)};
+    struct nl_tls_pair pair;
+    char text[200];
+    assert_int_equal(nl_tls_make(&order, NULL, &pair, text, sizeof text), NL_OK);
+    write_file(pair.cert);
+    nl_tls_pair_free(&pair);
+    return nl_link_renewal_due_in(file);
+}
+
+static void a_certificate_is_due(void **state) {
+    (void)state;
+    assert_in_range(due_in(0), 59ull * DAY_MS, 60ull * DAY_MS);
+    assert_in_range(due_in(-50), 9ull * DAY_MS, 10ull * DAY_MS);
+    assert_int_equal(due_in(-61), 0);
+    assert_int_equal(due_in(-365), 0);
+    assert_int_equal(due_in(365), 0);  // no node lets it in with that one
+}
+
 int main(void) {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
@@ -142,6 +171,7 @@ int main(void) {
         TEST(torn_write),
         TEST(file_of_an_earlier_version),
         TEST(removed_while_it_is_used),
+        TEST(a_certificate_is_due),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

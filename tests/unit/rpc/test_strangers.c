@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "common/base/strangers.h"
+#include "common/rpc/accept_queue.h"
 #include "tests/unit/rpc/fixture.h"
 
 #define CONNECTION 10000
@@ -113,10 +114,34 @@ static void test_a_flood(void **state) {
         assert_int_equal(nl_strangers_flood(&s, &peer, 1999), n >= 1000);
         from.port = (in_port_t)(10000 + n);
         assert_true(nl_strangers_add(&s, x, 10000 + n, &from, 1999));
+        assert_int_equal(nl_stranger_is_of_many(x), n >= 32);
     }
     assert_false(nl_strangers_flood(&s, &other, 1999));
     assert_false(nl_strangers_flood(&s, &peer, 10000));
     go_all(&s);
+}
+
+// One that comes after many of another address is served before them, those in their order.
+static void test_others_go_first(void **state) {
+    (void)state;
+    struct nl_accept_queue queue = {.n = 0};
+    struct sockaddr_in address = {.sin_family = AF_INET}, got;
+    struct sockaddr_storage storage = {0};
+    socklen_t len = sizeof got;
+    for (int fd = 101; fd <= 104; fd++) {
+        address.sin_port = (in_port_t)fd;
+        memcpy(&storage, &address, sizeof address);
+        assert_true(nl_accept_queue_push(&queue, fd, &storage, sizeof address, fd != 103));
+    }
+    assert_int_equal(queue.n, 4);
+    assert_int_equal(nl_accept_queue_pop(&queue, (struct sockaddr *)&got, &len), 103);
+    assert_int_equal(got.sin_port, 103);
+    assert_int_equal(len, sizeof got);
+    assert_int_equal(nl_accept_queue_pop(&queue, NULL, NULL), 101);
+    assert_int_equal(nl_accept_queue_pop(&queue, NULL, NULL), 102);
+    assert_int_equal(nl_accept_queue_pop(&queue, NULL, NULL), 104);
+    assert_int_equal(nl_accept_queue_pop(&queue, NULL, NULL), -1);
+    assert_int_equal(queue.n, 0);
 }
 
 static void test_one_that_only_keeps_awake(void **state) {
@@ -268,6 +293,7 @@ int main(void) {
         cmocka_unit_test(test_those_that_come_stay),
         cmocka_unit_test(test_a_crowd),
         cmocka_unit_test(test_a_flood),
+        cmocka_unit_test(test_others_go_first),
         cmocka_unit_test(test_one_that_only_keeps_awake),
         cmocka_unit_test(test_idle_ones_go),
         cmocka_unit_test(test_the_address_that_takes_most_pays),

@@ -102,11 +102,34 @@ static void comes_to_rest(void **state) {
     }
 }
 
+// Three in a row, and after ten minutes one that tries.
+static void nobody_is_asked_to_go_where_nobody_gets(void **state) {
+    struct nl_balance_way way = {0};
+    uint64_t now_ms = 1000;
+    (void)state;
+    static const bool arrived[] = {false, false, true, false, false, false};
+    for (size_t i = 0; i < N(arrived); i++) {
+        assert_true(nl_balance_way_open(&way, now_ms));
+        assert_true(nl_balance_way_asked(&way, now_ms + 10));
+        assert_false(nl_balance_way_asked(&way, now_ms + 20));  // one at a time
+        assert_int_equal(way.look_at_ms, now_ms + 10);
+        now_ms += 10;
+        assert_int_equal(nl_balance_way_seen(&way, now_ms, arrived[i]), i == N(arrived) - 1);
+    }
+    assert_false(nl_balance_way_open(&way, now_ms + 599999));
+    now_ms += 600000;
+    assert_true(nl_balance_way_open(&way, now_ms));
+    assert_true(nl_balance_way_asked(&way, now_ms));
+    assert_true(nl_balance_way_seen(&way, now_ms, false));
+    assert_false(nl_balance_way_open(&way, now_ms));
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(who_gives_away),
         cmocka_unit_test(who_was_asked_is_asked_for),
         cmocka_unit_test(comes_to_rest),
+        cmocka_unit_test(nobody_is_asked_to_go_where_nobody_gets),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -292,7 +292,7 @@ static void a_journals_task_is_left_to_its_agent(void **state) {
 static void old_tasks_and_too_many_of_them_go(void **state) {
     (void)state;
     Nodelink__V1__TaskPrune prune;
-    const struct nl_retention one = {1000, 1, 0}, two = {1000, 2, 0}, three = {1000, 3, 0};
+    const struct nl_retention one = {1000, 1, 0, 0}, two = {1000, 2, 0, 0}, three = {1000, 3, 0, 0};
     fx_register(&fx, (struct fx_hello){.agent = "a1"});
     assert_false(nl_housekeeper_prune(fx.state, 1000000, &one, &prune));
     for (int i = 0; i < 3; i++) {
@@ -309,11 +309,35 @@ static void old_tasks_and_too_many_of_them_go(void **state) {
     assert_int_equal(prune.keep_max, 2);
 }
 
+static void of_failed_ones_some_stay_longer(void **state) {
+    (void)state;
+    Nodelink__V1__TaskPrune prune;
+    struct nl_retention keep = {1000, 10, 0, 5000};
+    fx_register(&fx, (struct fx_hello){.agent = "a1"});
+    fx_submit(&fx, "bad", "a1", "false", 0);
+    fx_finish(&fx, "bad", "a1", 1, NODELINK__V1__TASK_RESULT__KIND__EXITED, 1);
+    uint64_t ended = nl_state_oldest_finished_ms(fx.state);
+    assert_false(nl_housekeeper_prune(fx.state, ended + 1001, &keep, &prune));
+    assert_true(nl_housekeeper_prune(fx.state, ended + 5001, &keep, &prune));
+    fx_submit(&fx, "good", "a1", "true", 0);
+    fx_finish(&fx, "good", "a1", 1, NODELINK__V1__TASK_RESULT__KIND__EXITED, 0);
+    assert_true(nl_housekeeper_prune(fx.state, fx.time_ms + 1001, &keep, &prune));
+    assert_string_equal(nl_state_prunes(fx.state, &prune)->id, "good");
+    // Beyond a tenth the older one is as any other.
+    fx_submit(&fx, "worse", "a1", "false", 0);
+    fx_finish(&fx, "worse", "a1", 1, NODELINK__V1__TASK_RESULT__KIND__EXITED, 1);
+    assert_true(nl_housekeeper_prune(fx.state, fx.time_ms + 1001, &keep, &prune));
+    assert_string_equal(nl_state_prunes(fx.state, &prune)->id, "bad");
+    keep.failed_time_ms = 0;  // a node knows nothing of that
+    assert_true(nl_housekeeper_prune(fx.state, ended + 1001, &keep, &prune));
+    assert_int_equal(prune.failed_keep_max, 0);
+}
+
 static void large_specs_are_trimmed_when_all_take_too_much(void **state) {
     (void)state;
     static char cmd[3000];
     Nodelink__V1__TaskPrune prune;
-    struct nl_retention keep = {1000000, 100, 0};
+    struct nl_retention keep = {1000000, 100, 0, 0};
     memset(cmd, 'x', sizeof cmd - 1);
     fx_register(&fx, (struct fx_hello){.agent = "a1"});
     fx_submit(&fx, "active", "a1", cmd, 0);
@@ -350,6 +374,7 @@ int main(void) {
         TEST(each_in_its_turn),
         TEST(a_journals_task_is_left_to_its_agent),
         TEST(old_tasks_and_too_many_of_them_go),
+        TEST(of_failed_ones_some_stay_longer),
         TEST(large_specs_are_trimmed_when_all_take_too_much),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -309,6 +309,26 @@ static void orphans_are_left_if_so_set(void **state) {
     }
 }
 
+// It would leave out what it doesn't know, and run the rest as its own user.
+static void an_older_agent_gets_no_other_user_and_no_bounds(void **state) {
+    (void)state;
+    Nodelink__V1__Bounds bounds = NODELINK__V1__BOUNDS__INIT;
+    for (int what = 0; what < 2; what++) {
+        Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
+        spec.as_user = what == 0 ? nl_message_text("www") : spec.as_user;
+        spec.bounds = what == 0 ? NULL : &bounds;
+        rig_close(&rig);
+        rig_open(&rig, true);
+        rig_active(&rig, 0);
+        submit_spec("t1", &spec);
+        rig_expect(&rig, "finish t1");
+        rig_commit(&rig);
+        const struct nl_task *task = nl_state_task(rig.fx.state, "t1");
+        assert_int_equal(task->state, NL_TASK_FAILED);
+        assert_non_null(strstr(task->reason, "upgrade the agent"));
+    }
+}
+
 // ---- deadlines -------------------------------------------------------------
 
 static uint64_t wall_now(void) {
@@ -744,6 +764,7 @@ int main(void) {
         EXTENDED(a_node_judged_down_loses_its_streams),
         EXTENDED(a_closing_stream_has_no_deadline),
         EXTENDED(no_hello_ends_it),
+        EXTENDED(an_older_agent_gets_no_other_user_and_no_bounds),
         EXTENDED(a_drain_gives_time_and_takes_no_tasks),
         EXTENDED(asked_to_move_it_goes_on),
         EXTENDED(asked_to_move_anywhere_it_goes_on),

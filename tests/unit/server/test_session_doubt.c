@@ -238,6 +238,73 @@ static void a_deadline_that_passed_on_the_way(void **state) {
     assert_string_equal(task("t2")->reason, "not started by its deadline");
 }
 
+// Nor of what the agent says to have started, though this stream never sent it.
+static void a_start_that_was_still_on_its_way(void **state) {
+    (void)state;
+    earlier_stream();
+    submit_to_start_within("t1", 1);
+    nl_session_core_set_wall(rig.core, rig.now, nl_state_clock_ms(rig.fx.state) + 1000);
+    late_registration(NULL, NULL);
+    rig_started(&rig, "t1");
+    rig_wait(&rig, 20);
+    rig_expect(&rig, "register; welcome; ask; start t1");
+    rig_commit(&rig);
+    for (int i = 0; i < 10; i++) {
+        rig_pong(&rig);
+        rig_wait(&rig, 1000);
+    }
+    assert_int_equal(task("t1")->state, NL_TASK_RUNNING);
+    rig.text[0] = '\0';
+    rig_result(&rig, "t1", 0);
+    rig_commit(&rig);
+    rig_expect(&rig, "finish t1; ack t1");
+    assert_int_equal(task("t1")->state, NL_TASK_COMPLETED);
+}
+
+// The cluster has given it up: it is stopped, unless orphans are left.
+static void a_start_of_what_is_over(void **state) {
+    (void)state;
+    for (int leave = 0; leave < 2; leave++) {
+        rig_close(&rig);
+        rig_open(&rig, true);
+        rig.leave_orphans = leave != 0;
+        rig_again(&rig);
+        earlier_stream();
+        fx_submit(&rig.fx, "t1", "a1", "true", 0);
+        fx_finish(&rig.fx, "t1", "a1", 1, NODELINK__V1__TASK_RESULT__KIND__NOT_STARTED, 0);
+        late_registration(NULL, NULL);
+        rig_started(&rig, "t1");
+        rig_started(&rig, "forgotten");
+        rig_wait(&rig, 20);
+        rig_commit(&rig);
+        rig_expect(&rig, leave ? "register; welcome; start t1; start forgotten"
+                               : "register; welcome; start t1; start forgotten; cancel t1; "
+                                 "cancel forgotten");
+    }
+}
+
+// Two attempts don't run side by side.
+static void a_start_of_the_attempt_before(void **state) {
+    (void)state;
+    Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
+    spec.agent_id = nl_message_text("a1");
+    spec.cmd = nl_message_text("true");
+    spec.attempts = 2;
+    spec.retry_delay_ms = 500;
+    earlier_stream();
+    assert_int_equal(fx_submit_spec(&rig.fx, "t1", &spec).code, NL_OUTCOME_OK);
+    fx_finish(&rig.fx, "t1", "a1", 1, NODELINK__V1__TASK_RESULT__KIND__EXITED, 1);
+    nl_session_core_set_wall(rig.core, rig.now, nl_state_clock_ms(rig.fx.state));
+    late_registration(NULL, NULL);
+    rig_started(&rig, "t1");
+    rig_wait(&rig, 20);
+    rig_commit(&rig);
+    rig_wait(&rig, 900);
+    rig_expect(&rig, "register; welcome; start t1; cancel t1");
+    rig_result(&rig, "t1", 1);
+    rig_expect(&rig, "finish t1; run t1#2");
+}
+
 static void another_journal(void **state) {
     (void)state;
     fx_register(&rig.fx, (struct fx_hello){.agent = "a1", .journal = "before"});
@@ -426,6 +493,9 @@ int main(void) {
         cmocka_unit_test_setup_teardown(a_later_cancel_is_repeated_too, setup, teardown),
         cmocka_unit_test_setup_teardown(a_cancel_waits_until_it_is_known_to_run, setup, teardown),
         cmocka_unit_test_setup_teardown(a_deadline_that_passed_on_the_way, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_start_that_was_still_on_its_way, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_start_of_what_is_over, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_start_of_the_attempt_before, setup, teardown),
         cmocka_unit_test_setup_teardown(another_journal, setup, teardown),
         cmocka_unit_test_setup_teardown(what_has_ended_since_takes_no_place, setup, teardown),
         cmocka_unit_test_setup_teardown(a_result_overtakes_its_cancel, setup, teardown),

@@ -78,6 +78,44 @@ static void a_task(void **state) {
     assert_int_equal(frame->shell_options->start_within_ms, 0);
 }
 
+#define TRACE "00-0af7651916cd43dd8448eb211c80319c-"
+
+static void the_trace(void **state) {
+    (void)state;
+    char *env[] = {nl_message_text("A=1"), nl_message_text("TRACEPARENTS=2")};
+    char *own[] = {nl_message_text("TRACEPARENT=mine")};
+    Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
+    Nodelink__V1__DockerOperation docker = NODELINK__V1__DOCKER_OPERATION__INIT;
+    Nodelink__V1__DockerRun run = NODELINK__V1__DOCKER_RUN__INIT;
+    spec.cmd = nl_message_text("true");
+    spec.traceparent = nl_message_text(TRACE "b7ad6b7169203331-01");
+    spec.env = env;
+    spec.n_env = 2;
+    rig_active(&rig, 0);
+    submit("t1", &spec);
+    assert_int_equal(rig.last->shell_execute->n_env, 3);
+    assert_string_equal(rig.last->shell_execute->env[1], "TRACEPARENTS=2");
+    assert_string_equal(rig.last->shell_execute->env[2],
+                        "TRACEPARENT=" TRACE "b7ad6b7169203331-01");
+    spec.env = own;
+    spec.n_env = 1;
+    submit("t2", &spec);
+    assert_int_equal(rig.last->shell_execute->n_env, 1);
+    assert_string_equal(rig.last->shell_execute->env[0], "TRACEPARENT=mine");
+    spec.cmd = nl_message_text(NULL);
+    spec.n_env = 0;
+    spec.docker = &docker;
+    docker.operation_case = NODELINK__V1__DOCKER_OPERATION__OPERATION_RUN;
+    docker.run = &run;
+    run.image = nl_message_text("busybox");
+    submit("t3", &spec);
+    assert_string_equal(rig.last->docker_operation->run->image, "busybox");
+    assert_int_equal(rig.last->docker_operation->run->n_env, 1);
+    assert_string_equal(rig.last->docker_operation->run->env[0],
+                        "TRACEPARENT=" TRACE "b7ad6b7169203331-01");
+    assert_int_equal(nl_state_task(rig.fx.state, "t3")->spec->docker->run->n_env, 0);
+}
+
 static void a_stock_agents_task(void **state) {
     (void)state;
     char *argv[] = {nl_message_text("echo")};
@@ -284,6 +322,63 @@ static void a_start(void **state) {
     assert_int_equal(s->epoch, 1);
 }
 
+// An agent that knows none would run the command without them.
+static void secrets_go_only_to_who_can_open_them(void **state) {
+    (void)state;
+    for (int opens = 0; opens < 2; opens++) {
+        Nodelink__V1__TaskResponse frame = NODELINK__V1__TASK_RESPONSE__INIT;
+        Nodelink__V1__Hello hello = NODELINK__V1__HELLO__INIT;
+        rig_close(&rig);
+        rig_open(&rig, true);
+        rig_kind(&rig, NL_SESSION_EV_AUTHORIZED);
+        hello.sealing_certificate = nl_message_text(opens == 1 ? "certificate" : "");
+        frame.agent_id = nl_message_text("a1");
+        frame.control_case = NODELINK__V1__TASK_RESPONSE__CONTROL_HELLO;
+        frame.hello = &hello;
+        rig_frame(&rig, &frame);
+        rig_commit(&rig);
+        rig_expect(&rig, "register; welcome");
+        const char *kept = nl_state_agent(rig.fx.state, "a1")->sealing_certificate;
+        assert_string_equal(nl_message_text(kept), hello.sealing_certificate);
+        Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
+        Nodelink__V1__Secrets secrets = NODELINK__V1__SECRETS__INIT;
+        uint8_t sealed[] = "sealed";
+        spec.agent_id = nl_message_text("a1");
+        spec.cmd = nl_message_text("true");
+        spec.secrets = &secrets;
+        secrets.sealed = (ProtobufCBinaryData){sizeof sealed, sealed};
+        assert_int_equal(fx_submit_spec(&rig.fx, "t1", &spec).code, NL_OUTCOME_OK);
+        rig_tell_task(&rig, "t1");
+        rig_expect(&rig, opens == 1 ? "run t1" : "finish t1");
+        if (opens == 1) {
+            assert_int_equal(rig.last->shell_options->sealed_secrets.len, sizeof sealed);
+        } else {
+            const Nodelink__V1__TaskFinish *f = rig.pending[0].command->task_finish;
+            assert_int_equal(f->result->kind, NODELINK__V1__TASK_RESULT__KIND__NOT_STARTED);
+        }
+    }
+}
+
+static void what_older_nodes_did_not_keep_is_known(void **state) {
+    (void)state;
+    for (uint32_t rules = NL_STATE_RULES_HOSTS - 1; rules <= NL_STATE_RULES_HOSTS; rules++) {
+        Nodelink__V1__TaskResponse frame = NODELINK__V1__TASK_RESPONSE__INIT;
+        Nodelink__V1__Hello hello = NODELINK__V1__HELLO__INIT;
+        rig_close(&rig);
+        rig_open(&rig, true);
+        rig.fx.rules = rules;
+        rig_kind(&rig, NL_SESSION_EV_AUTHORIZED);
+        hello.sealing_certificate = nl_message_text("certificate");
+        frame.agent_id = nl_message_text("a1");
+        frame.control_case = NODELINK__V1__TASK_RESPONSE__CONTROL_HELLO;
+        frame.hello = &hello;
+        rig_frame(&rig, &frame);
+        rig_commit(&rig);
+        const struct nl_agent *agent = nl_state_agent(rig.fx.state, "a1");
+        assert_int_equal(nl_session_core_unsaid(rig.core, agent), rules < NL_STATE_RULES_HOSTS);
+    }
+}
+
 // A tail that is not the end of this output is left out; the result counts.
 static void a_tail(void **state) {
     (void)state;
@@ -341,6 +436,7 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         EXTENDED(the_welcome),
         EXTENDED(a_task),
+        EXTENDED(the_trace),
         STOCK(a_stock_agents_task),
         EXTENDED(why_it_is_cancelled),
         STOCK(a_stock_agents_timeout),
@@ -351,6 +447,8 @@ int main(void) {
         EXTENDED(so_many_are_under_way),
         EXTENDED(a_registration),
         EXTENDED(a_start),
+        EXTENDED(secrets_go_only_to_who_can_open_them),
+        EXTENDED(what_older_nodes_did_not_keep_is_known),
         EXTENDED(a_tail),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

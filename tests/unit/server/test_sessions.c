@@ -11,6 +11,7 @@
 #include "server/agents/leaving.h"
 #include "server/agents/sessions.h"
 #include "server/base/auth.h"
+#include "server/base/limits.h"
 #include "server/node/node_life.h"
 
 enum { NODE = 1, BOOT = 7 };
@@ -25,6 +26,12 @@ static uint64_t disconnected;  // this epoch was
 static int thing;              // where only a pointer is wanted
 
 // ---- made up ---------------------------------------------------------------
+
+bool nl_limits_agent(struct nl_server *server, enum nl_limit kind, const char *agent_id,
+                     struct nl_limited *ret) {
+    (void)server, (void)kind, (void)agent_id, (void)ret;
+    return true;
+}
 
 struct nl_leaving *nl_leaving_new(struct nl_server *server) {
     (void)server;
@@ -99,6 +106,12 @@ enum nl_session_state nl_session_core_state(const struct nl_session_core *core) 
 const char *nl_session_core_why(const struct nl_session_core *core) {
     (void)core;
     return "";
+}
+
+bool nl_auth_agent_token_ok(const struct nl_state *state, const char *agent_id,
+                            const uint8_t token_sha256[32]) {
+    (void)state, (void)agent_id, (void)token_sha256;
+    return false;
 }
 
 bool nl_auth_agent_allowed(struct nl_auth *auth, struct nl_rpc_call *call, const char *agent_id) {

@@ -9,11 +9,14 @@ nl_unit_test(test_state_join SOURCES test_join.c LINK nl_state_fixture)
 nl_unit_test(test_state_access SOURCES test_access.c LINK nl_state_fixture)
 nl_unit_test(test_state_runs SOURCES test_runs.c LINK nl_state_fixture)
 nl_unit_test(test_state_schedules SOURCES test_schedules.c LINK nl_state_fixture)
+nl_unit_test(test_state_named SOURCES test_named.c LINK nl_state_fixture)
+nl_unit_test(test_state_search SOURCES test_search.c LINK nl_state_fixture)
 nl_unit_test(test_state_dedup SOURCES test_dedup.c LINK nl_state_fixture)
 nl_unit_test(test_state_docker SOURCES test_docker.c LINK nl_state_fixture)
 nl_unit_test(test_state_events SOURCES test_events.c LINK nl_state_fixture)
 nl_unit_test(test_state_decode SOURCES test_decode.c LINK nl_state_fixture)
-nl_unit_test(test_state_model SOURCES test_model.c model.c model_access.c LINK nl_state_fixture TIMEOUT 300)
+nl_unit_test(test_state_model SOURCES test_model.c model.c model_access.c model_dedup.c
+    model_prune.c LINK nl_state_fixture TIMEOUT 300)
 nl_unit_test(test_state_snapshot SOURCES test_snapshot.c LINK nl_state_fixture Threads::Threads
     TIMEOUT 300)
 target_compile_definitions(test_state_snapshot PRIVATE

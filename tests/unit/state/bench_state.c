@@ -75,6 +75,7 @@ static void submit(uint32_t i) {
     spec.env = env;
     spec.n_env = 1;
     spec.timeout_ms = 60000;
+    spec.submitted_by = i % 5000 == 0 ? (char *)"ann" : spec.submitted_by;
     m.task_id = task;
     m.spec = &spec;
     command.body_case = NODELINK__V1__COMMAND__BODY_TASK_SUBMIT;
@@ -105,6 +106,7 @@ static void finish(uint32_t i) {
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
     names(i, agent, task);
     r.kind = NODELINK__V1__TASK_RESULT__KIND__EXITED;
+    r.exit_code = i % 1000 == 7;
     r.stdout_bytes = i;
     r.stdout_sha256 = r.stderr_sha256 = (ProtobufCBinaryData){sizeof sha256, sha256};
     r.started_ms = r.finished_ms = begin_ms;
@@ -270,6 +272,23 @@ static void scan(uint32_t i) {
     latency_ns[n_latency++] = (uint32_t)(nl_clock_mono_ns() - before);
 }
 
+static bool fits(void *user, const struct nl_task *task) {
+    return strcmp(task->spec->agent_id, user) == 0 && task->state == NL_TASK_FAILED;
+}
+
+// All of them, for the failed ones of one agent.
+static void search(uint32_t i) {
+    const struct nl_state_wanted wanted = {
+        .agent_id = "host-0007", .states = 1 << NL_TASK_FAILED, .until_ms = UINT64_MAX};
+    uint64_t before = nl_clock_mono_ns();
+    struct nl_state_search *s = nl_state_search_new(state, &wanted, 50);
+    (void)i;
+    while (nl_state_search_step(state, s, 512, fits, (char *)"host-0007")) {
+    }
+    free(s);
+    latency_ns[n_latency++] = (uint32_t)(nl_clock_mono_ns() - before);
+}
+
 static void make_tasks(uint32_t tasks) {
     prepare();
     for (uint32_t i = 0; i < tasks; i++) {
@@ -320,6 +339,7 @@ int main(int argc, char **argv) {
            (double)(in_use() - before) / tasks);
     bench_snapshot(tasks);
     phase("scan of 5000", scan, 0, 20);
+    phase("search of all", search, 0, 20);
     phase("prune of 1000", prune, 0, tasks / 1000);
     free(latency_ns);
     nl_state_free(state);

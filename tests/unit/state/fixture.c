@@ -151,6 +151,13 @@ struct nl_outcome fx_revoke(struct fx *fx, const char *agent) {
     return fx_apply(fx, &command);
 }
 
+struct nl_outcome fx_pause(struct fx *fx, const char *agent, const char *reason) {
+    COMMAND(agent_pause, AGENT_PAUSE, AgentPause, AGENT_PAUSE);
+    m.agent_id = (char *)agent;
+    m.reason = (char *)reason;
+    return fx_apply(fx, &command);
+}
+
 struct nl_outcome fx_register(struct fx *fx, struct fx_hello hello) {
     COMMAND(agent_register, AGENT_REGISTER, AgentRegister, AGENT_REGISTER);
     Nodelink__V1__TaskRef ref = NODELINK__V1__TASK_REF__INIT;
@@ -171,6 +178,9 @@ struct nl_outcome fx_register(struct fx *fx, struct fx_hello hello) {
     label.value = (char *)hello.zone;
     m.labels = labels;
     m.n_labels = hello.zone != NULL;
+    if (hello.sealing_certificate != NULL) {
+        m.sealing_certificate = (char *)hello.sealing_certificate;
+    }
     const struct nl_agent *agent = nl_state_agent(fx->state, hello.agent);
     m.next_epoch = hello.next_epoch != 0 ? hello.next_epoch
                    : agent != NULL       ? agent->epoch - hello.unseen + 1

@@ -54,6 +54,8 @@ struct nl_outcome fx_node_remove(struct fx *fx, uint64_t node);
 // `token` fills the 32 bytes of the hash.
 struct nl_outcome fx_token(struct fx *fx, const char *agent, uint8_t token);
 struct nl_outcome fx_revoke(struct fx *fx, const char *agent);
+// reason "": it goes on.
+struct nl_outcome fx_pause(struct fx *fx, const char *agent, const char *reason);
 
 struct fx_hello {
     const char *agent;
@@ -66,8 +68,9 @@ struct fx_hello {
     const char *listed;   // one task in its journal, or NULL
     uint32_t attempt;     // of it; 0: 1
     Nodelink__V1__TaskRef__Phase phase;
-    const char *boot_id, *hostname;  // NULL: not said
-    const char *zone;                // its label of that name; NULL: it has none
+    const char *boot_id, *hostname;   // NULL: not said
+    const char *zone;                 // its label of that name; NULL: it has none
+    const char *sealing_certificate;  // NULL: it takes no secrets
 };
 struct nl_outcome fx_register(struct fx *fx, struct fx_hello hello);
 struct nl_outcome fx_disconnect(struct fx *fx, const char *agent, uint64_t epoch);

@@ -96,6 +96,7 @@ union body {
     Nodelink__V1__NodeDown node_down;
     Nodelink__V1__AgentTokenCreate token_create;
     Nodelink__V1__AgentTokenRevoke token_revoke;
+    Nodelink__V1__AgentDelete agent_delete;
     Nodelink__V1__AgentRegister agent_register;
     Nodelink__V1__AgentDisconnect agent_disconnect;
     Nodelink__V1__AgentTimeout agent_timeout;
@@ -151,6 +152,14 @@ static void token_create(struct generator *g, const struct nl_state *state, stru
     d->body.token_create.token_sha256 = token(g);
 }
 
+static void agent_delete(struct generator *g, const struct nl_state *state, struct draft *d) {
+    (void)state;
+    nodelink__v1__agent_delete__init(&d->body.agent_delete);
+    d->body.agent_delete.agent_id = agent_id(g);
+    d->body.agent_delete.connected = chance(g, 50);
+    d->body.agent_delete.busy = chance(g, 50);
+}
+
 static void token_revoke(struct generator *g, const struct nl_state *state, struct draft *d) {
     (void)state;
     nodelink__v1__agent_token_revoke__init(&d->body.token_revoke);
@@ -200,6 +209,7 @@ static void agent_register(struct generator *g, const struct nl_state *state, st
     m->address = words(g);
     m->capacity = (uint32_t)generator_below(g, 3);
     m->extended = chance(g, 75);
+    m->sealing_certificate = (char *)(m->capacity == 1 ? "certificate" : "");
     m->journal_id = chance(g, 85) ? (char *)"journal" : words(g);
     m->next_epoch = chance(g, 90) ? epoch_of(g, state, m->agent_id) + 1 : 0;
     if (m->capacity == 2) {  // it comes from another cluster
@@ -325,6 +335,10 @@ static void prune(struct generator *g, const struct nl_state *state, struct draf
     d->body.prune.finished_before_ms = chance(g, 50) ? 0 : oldest + generator_below(g, 200);
     d->body.prune.keep_max = generator_below(g, 12);
     d->body.prune.limit = (uint32_t)generator_below(g, 4);
+    if (chance(g, 50)) {
+        d->body.prune.failed_keep_max = generator_below(g, 5);
+        d->body.prune.failed_before_ms = oldest + generator_below(g, 100);
+    }
 }
 
 // ---- users ----
@@ -414,6 +428,7 @@ static const struct kind {
     {4, BODY(NODE_DOWN), node_down},
     {8, BODY(AGENT_TOKEN_CREATE), token_create},
     {1, BODY(AGENT_TOKEN_REVOKE), token_revoke},
+    {2, BODY(AGENT_DELETE), agent_delete},
     {20, BODY(AGENT_REGISTER), agent_register},
     {8, BODY(AGENT_DISCONNECT), agent_disconnect},
     {10, BODY(AGENT_TIMEOUT), agent_timeout},

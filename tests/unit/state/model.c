@@ -219,6 +219,65 @@ static bool token_known(const struct model_agent *a, const ProtobufCBinaryData *
     return false;
 }
 
+// Not a deleted one.
+static struct model_agent *present(struct model *model, const char *id) {
+    struct model_agent *a = model_agent(model, id);
+    return a != NULL && a->connection != NL_AGENT_DELETED ? a : NULL;
+}
+
+// A deleted agent's record is there as long as a task that ended before that may be.
+static void sweep(struct model *model) {
+    uint64_t oldest = UINT64_MAX;
+    for (int i = 0; i < MODEL_TASKS; i++) {
+        const struct model_task *t = &model->tasks[i];
+        if (t->used && t->state >= NL_TASK_COMPLETED && t->finished_ms < oldest) {
+            oldest = t->finished_ms;
+        }
+    }
+    for (int i = 0; i < MODEL_AGENTS; i++) {
+        struct model_agent *a = &model->agents[i];
+        if (a->used && a->connection == NL_AGENT_DELETED && a->disconnected_ms < oldest) {
+            memset(a, 0, sizeof *a);
+        }
+    }
+}
+
+static void agent_delete(struct model *model, const Nodelink__V1__AgentDelete *m) {
+    static const char reason[] = "the agent was deleted";
+    struct model_agent *a = present(model, m->agent_id);
+    if (a == NULL) {
+        answer(model, NL_OUTCOME_NO_AGENT, 0);
+        return;
+    }
+    uint32_t active = model_active(model, a->id);
+    if ((a->connection == NL_AGENT_CONNECTED && !m->connected) || (active > 0 && !m->busy)) {
+        answer(model, NL_OUTCOME_CONFLICT, active);
+        return;
+    }
+    for (struct model_task *t; (t = next_active(model, a->id, 0, UINT64_MAX)) != NULL;) {
+        change(model, t, NL_TASK_FAILED, reason);
+    }
+    disconnect(model, a, reason);
+    a->connection = NL_AGENT_DELETED;
+    a->n_tokens = 0;
+    memset(a->tokens, 0, sizeof a->tokens);
+    if (model->rules >= 13) {
+        set_text(a->sealing_certificate, "");
+    }
+    sweep(model);
+    answer(model, NL_OUTCOME_OK, 0);
+}
+
+// Its epochs go on.
+static void come_back(struct model *model, struct model_agent *a) {
+    a->created_ms = model->clock_ms;
+    a->connection = a->epoch == 0 ? NL_AGENT_NEVER_CONNECTED : NL_AGENT_LOST;
+    if (a->epoch == 0) {
+        a->disconnected_ms = 0;
+        set_text(a->disconnect_reason, "");
+    }
+}
+
 static struct model_agent *agent_new(struct model *model, const char *id) {
     uint32_t n = 0;
     struct model_agent *free_one = NULL;
@@ -228,6 +287,11 @@ static struct model_agent *agent_new(struct model *model, const char *id) {
     }
     if (n >= model->limits.agents_max) {
         return NULL;
+    }
+    struct model_agent *deleted = model_agent(model, id);
+    if (deleted != NULL) {
+        come_back(model, deleted);
+        return deleted;
     }
     assert(free_one != NULL);
     memset(free_one, 0, sizeof *free_one);
@@ -243,7 +307,7 @@ static void token_create(struct model *model, const Nodelink__V1__AgentTokenCrea
         answer(model, NL_OUTCOME_INVALID, 0);
         return;
     }
-    struct model_agent *a = model_agent(model, m->agent_id);
+    struct model_agent *a = present(model, m->agent_id);
     if (a != NULL && token_known(a, &m->token_sha256)) {
         answer(model, NL_OUTCOME_EXISTED, 0);
         return;
@@ -261,7 +325,7 @@ static void token_create(struct model *model, const Nodelink__V1__AgentTokenCrea
 }
 
 static void token_revoke(struct model *model, const Nodelink__V1__AgentTokenRevoke *m) {
-    struct model_agent *a = model_agent(model, m->agent_id);
+    struct model_agent *a = present(model, m->agent_id);
     if (a == NULL) {
         answer(model, NL_OUTCOME_NO_AGENT, 0);
     } else if (a->n_tokens == 0) {
@@ -343,6 +407,9 @@ static void fill_agent(struct model *model, struct model_agent *a,
     set_text(a->address, m->address);
     set_text(a->hostname, m->hostname);
     set_text(a->disconnect_reason, "");
+    if (model->rules >= 13) {
+        set_text(a->sealing_certificate, m->sealing_certificate);
+    }
     a->labels[0] = '\0';
     for (size_t i = 0; i < m->n_labels; i++) {
         size_t at = strlen(a->labels);
@@ -352,7 +419,7 @@ static void fill_agent(struct model *model, struct model_agent *a,
 }
 
 static void agent_register(struct model *model, const Nodelink__V1__AgentRegister *m) {
-    struct model_agent *a = model_agent(model, m->agent_id);
+    struct model_agent *a = present(model, m->agent_id);
     const struct model_node *n = node_of(model, m->node);
     if (a == NULL) {
         answer(model, NL_OUTCOME_NO_AGENT, 0);
@@ -493,7 +560,7 @@ static void task_submit(struct model *model, const Nodelink__V1__TaskSubmit *m) 
     assert(nodelink__v1__task_spec__get_packed_size(m->spec) <= sizeof spec);
     size_t len = nodelink__v1__task_spec__pack(m->spec, spec);
     struct model_task *t = model_task(model, m->task_id);
-    struct model_agent *a = model_agent(model, m->spec->agent_id);
+    struct model_agent *a = present(model, m->spec->agent_id);
     if (t != NULL) {
         bool same = t->spec_len == len && memcmp(t->spec, spec, len) == 0;
         answer(model, same ? NL_OUTCOME_EXISTED : NL_OUTCOME_CONFLICT,
@@ -710,36 +777,14 @@ static void task_expire(struct model *model, const Nodelink__V1__TaskExpire *m) 
     answer(model, NL_OUTCOME_OK, 0);
 }
 
-static struct model_task *oldest_finished(struct model *model, uint64_t *ret_terminal) {
-    struct model_task *oldest = NULL;
-    *ret_terminal = 0;
-    for (int i = 0; i < MODEL_TASKS; i++) {
-        struct model_task *t = &model->tasks[i];
-        if (!t->used || t->state < NL_TASK_COMPLETED) {
-            continue;
-        }
-        ++*ret_terminal;
-        if (oldest == NULL || t->finished_ms < oldest->finished_ms ||
-            (t->finished_ms == oldest->finished_ms && strcmp(t->id, oldest->id) < 0)) {
-            oldest = t;
-        }
-    }
-    return oldest;
-}
-
 static void task_prune(struct model *model, const Nodelink__V1__TaskPrune *m) {
     uint32_t limit = m->limit == 0 ? 1000 : m->limit;
     uint32_t n = 0;
-    while (n < limit) {
-        uint64_t terminal;
-        struct model_task *t = oldest_finished(model, &terminal);
-        if (t == NULL || !(t->finished_ms < m->finished_before_ms ||
-                           (m->keep_max != 0 && terminal > m->keep_max))) {
-            break;
-        }
+    struct model_task *t;
+    for (; n < limit && (t = model_next_to_go(model, m)) != NULL; n++) {
         memset(t, 0, sizeof *t);
-        n++;
     }
+    sweep(model);
     answer(model, NL_OUTCOME_OK, n);
 }
 
@@ -776,6 +821,9 @@ static void execute(struct model *model, const Command *c) {
         case NODELINK__V1__COMMAND__BODY_AGENT_TOKEN_REVOKE:
             token_revoke(model, c->agent_token_revoke);
             return;
+        case NODELINK__V1__COMMAND__BODY_AGENT_DELETE:
+            agent_delete(model, c->agent_delete);
+            return;
         case NODELINK__V1__COMMAND__BODY_AGENT_REGISTER:
             agent_register(model, c->agent_register);
             return;
@@ -808,80 +856,10 @@ static void execute(struct model *model, const Command *c) {
     }
 }
 
-static struct model_proposer *proposer_of(struct model *model, const Command *c) {
-    for (int i = 0; i < MODEL_PROPOSERS; i++) {
-        struct model_proposer *p = &model->proposers[i];
-        if (!p->used) {
-            p->used = true;
-            p->id = c->proposer;
-            p->boot = c->boot;
-        }
-        if (p->id == c->proposer) {
-            return p;
-        }
-    }
-    abort();
-}
-
-static uint32_t forget_below(struct model_proposer *p, uint64_t below) {
-    uint32_t left = 0;
-    p->done_below = below > p->done_below ? below : p->done_below;
-    for (int i = 0; i <= MODEL_OUTCOMES; i++) {
-        struct model_outcome *o = &p->outcomes[i];
-        o->used = o->used && o->sequence >= p->done_below;
-        left += o->used;
-    }
-    return left;
-}
-
-// Whether the command is answered without being applied.
-static bool answered(struct model *model, struct model_proposer *p, const Command *c) {
-    if (c->boot < p->boot) {
-        answer(model, NL_OUTCOME_STALE_BOOT, 0);
-        return true;
-    }
-    if (c->boot > p->boot) {
-        memset(p->outcomes, 0, sizeof p->outcomes);
-        p->boot = c->boot;
-        p->done_below = 0;
-    }
-    if (c->sequence < p->done_below) {
-        answer(model, NL_OUTCOME_STALE, 0);
-        model->duplicate = true;
-        return true;
-    }
-    uint32_t n = 0;
-    for (int i = 0; i <= MODEL_OUTCOMES; i++) {
-        const struct model_outcome *o = &p->outcomes[i];
-        n += o->used;
-        if (o->used && o->sequence == c->sequence) {
-            model->outcome = o->outcome;
-            model->duplicate = true;
-            return true;
-        }
-    }
-    if (n >= model->limits.outcomes_per_proposer_max &&
-        forget_below(p, c->ack_below) >= model->limits.outcomes_per_proposer_max) {
-        answer(model, NL_OUTCOME_INVALID, 0);
-        return true;
-    }
-    return false;
-}
-
-static void remember(struct model *model, struct model_proposer *p, const Command *c) {
-    for (int i = 0; i <= MODEL_OUTCOMES; i++) {
-        if (!p->outcomes[i].used) {
-            p->outcomes[i] = (struct model_outcome){true, c->sequence, model->outcome};
-            break;
-        }
-    }
-    forget_below(p, c->ack_below);
-}
-
 void model_apply(struct model *model, const Command *c) {
     model->duplicate = false;
-    struct model_proposer *p = c->proposer == 0 ? NULL : proposer_of(model, c);
-    if (p != NULL && answered(model, p, c)) {
+    struct model_proposer *p = c->proposer == 0 ? NULL : model_proposer(model, c);
+    if (p != NULL && model_answered(model, p, c)) {
         return;
     }
     model->clock_ms = c->time_ms > model->clock_ms ? c->time_ms : model->clock_ms;
@@ -892,6 +870,6 @@ void model_apply(struct model *model, const Command *c) {
         execute(model, c);
     }
     if (p != NULL) {
-        remember(model, p, c);
+        model_remember(model, p, c);
     }
 }

@@ -60,7 +60,7 @@ struct model_agent {
     int connection;
     uint64_t epoch, owner, owner_boot;
     char version[MODEL_TEXT], boot_id[MODEL_TEXT], journal_id[MODEL_TEXT], address[MODEL_TEXT];
-    char hostname[MODEL_TEXT], disconnect_reason[MODEL_TEXT];
+    char hostname[MODEL_TEXT], disconnect_reason[MODEL_TEXT], sealing_certificate[MODEL_TEXT];
     char labels[MODEL_TEXT];  // "key=value;" of each
     uint32_t capacity;
     bool extended;
@@ -114,5 +114,14 @@ struct model_agent *model_agent(struct model *model, const char *id);
 struct model_access *model_access(struct model *model, char kind, const char *name);
 struct nl_outcome model_access_apply(struct model *model, const Nodelink__V1__Command *command);
 uint32_t model_active(const struct model *model, const char *agent);
+
+// model_dedup.c. The command's proposer; whether the command is answered without being applied; and
+// what it came to.
+struct model_proposer *model_proposer(struct model *model, const Nodelink__V1__Command *c);
+bool model_answered(struct model *model, struct model_proposer *p, const Nodelink__V1__Command *c);
+void model_remember(struct model *model, struct model_proposer *p, const Nodelink__V1__Command *c);
+
+// model_prune.c. NULL: none goes.
+struct model_task *model_next_to_go(struct model *model, const Nodelink__V1__TaskPrune *m);
 
 #endif

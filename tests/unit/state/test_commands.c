@@ -574,6 +574,31 @@ static void expect_end(struct fx *fx, Nodelink__V1__TaskResult result, enum nl_t
     }
 }
 
+// The agent says that a bound of the task ended it; without one only the signal counts, as before.
+static void test_result_of_bounds(void **unused) {
+    (void)unused;
+    static struct fx fx;
+    Nodelink__V1__Bounds bounds = NODELINK__V1__BOUNDS__INIT;
+    Nodelink__V1__TaskResult r = NODELINK__V1__TASK_RESULT__INIT;
+    fx_open(&fx, NULL);
+    fx_agent(&fx, "a");
+    r.kind = NODELINK__V1__TASK_RESULT__KIND__SIGNALLED;
+    r.signal = 9;
+    r.reason = (char *)"over its memory bound";
+    for (int bounded = 0; bounded < 2; bounded++) {
+        Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
+        const char *id = bounded ? "with" : "without";
+        spec.agent_id = (char *)"a";
+        spec.cmd = (char *)"true";
+        spec.bounds = bounded ? &bounds : NULL;
+        fx_expect(fx_submit_spec(&fx, id, &spec), NL_OUTCOME_OK);
+        fx_expect(fx_finish_result(&fx, id, "a", 1, &r), NL_OUTCOME_OK);
+        assert_string_equal(nl_state_task(fx.state, id)->reason,
+                            bounded ? r.reason : "killed by signal 9 (SIGKILL)");
+    }
+    fx_close(&fx);
+}
+
 static void test_results(void **unused) {
     (void)unused;
     static struct fx fx;
@@ -755,6 +780,7 @@ int main(void) {
         cmocka_unit_test(test_submit_validates),
         cmocka_unit_test(test_submit_limits),
         cmocka_unit_test(test_results),
+        cmocka_unit_test(test_result_of_bounds),
         cmocka_unit_test(test_lost_agent_keeps_what_may_wait),
         cmocka_unit_test(test_prune_oldest_first),
         cmocka_unit_test(test_orders),

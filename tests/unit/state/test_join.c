@@ -245,6 +245,50 @@ static void test_a_deleted_one_comes_back(void **state) {
     fx_close(&fx);
 }
 
+// Whoever gets the name next begins anew. By earlier rules it was still paused.
+static void test_a_pause_ends_with_the_agent(void **state) {
+    (void)state;
+    for (uint32_t rules = NL_STATE_RULES_HOSTS - 1; rules <= NL_STATE_RULES_HOSTS; rules++) {
+        struct fx fx;
+        fx_open(&fx, NULL);
+        fx_agent(&fx, "a");
+        fx_expect(fx_submit(&fx, "t", "a", "true", 0), NL_OUTCOME_OK);
+        fx_expect(
+            fx_register(&fx, (struct fx_hello){.agent = "a", .sealing_certificate = "certificate"}),
+            NL_OUTCOME_OK);
+        fx_expect(fx_pause(&fx, "a", "disk"), NL_OUTCOME_OK);
+        fx.rules = rules;
+        fx_expect(delete_agent(&fx, "a", true), NL_OUTCOME_OK);
+        fx_expect(fx_token(&fx, "a", 2), NL_OUTCOME_OK);
+        const struct nl_agent *agent = nl_state_agent(fx.state, "a");
+        assert_int_equal(agent->paused != NULL, rules < NL_STATE_RULES_HOSTS);
+        assert_int_equal(agent->sealing_certificate != NULL, rules < NL_STATE_RULES_HOSTS);
+        fx_close(&fx);
+    }
+}
+
+// Its record goes at once, by whatever rules; fx_check counts again.
+static void test_nothing_is_left_of_one_without_tasks(void **state) {
+    (void)state;
+    for (uint32_t rules = NL_STATE_RULES_HOSTS - 1; rules <= NL_STATE_RULES_HOSTS; rules++) {
+        struct fx fx;
+        struct nl_state_counts counts;
+        fx_open(&fx, NULL);
+        fx_agent(&fx, "a");
+        fx_expect(
+            fx_register(&fx, (struct fx_hello){.agent = "a", .sealing_certificate = "certificate"}),
+            NL_OUTCOME_OK);
+        fx_expect(fx_pause(&fx, "a", "disk"), NL_OUTCOME_OK);
+        fx.rules = rules;
+        fx_expect(delete_agent(&fx, "a", true), NL_OUTCOME_OK);
+        assert_null(nl_state_agent(fx.state, "a"));
+        nl_state_counts(fx.state, &counts);
+        assert_int_equal(counts.agents_paused, 0);
+        assert_int_equal(counts.agents_sealing, 0);
+        fx_close(&fx);
+    }
+}
+
 // Nodes of the version before may have to load it as long as nothing of this was used.
 static void test_snapshot_version(void **state) {
     (void)state;
@@ -273,6 +317,8 @@ int main(void) {
         cmocka_unit_test(test_labels_of_the_cluster_outrank),
         cmocka_unit_test(test_delete),
         cmocka_unit_test(test_a_deleted_one_comes_back),
+        cmocka_unit_test(test_a_pause_ends_with_the_agent),
+        cmocka_unit_test(test_nothing_is_left_of_one_without_tasks),
         cmocka_unit_test(test_snapshot_version),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -132,6 +132,7 @@ static void compare_agent(const struct nl_agent *a, const struct model_agent *m)
     SAME(same_text(a->address, m->address));
     SAME(same_text(a->hostname, m->hostname));
     SAME(same_text(a->disconnect_reason, m->disconnect_reason));
+    SAME(same_text(a->sealing_certificate, m->sealing_certificate));
     SAME(a->capacity == m->capacity);
     SAME(a->extended == m->extended);
     SAME(a->created_ms == m->created_ms);
@@ -226,7 +227,10 @@ static void compare_all(void) {
         if (m->agents[i].used) {
             compare_agent(nl_state_agent(state, m->agents[i].id), &m->agents[i]);
             expected.agents[m->agents[i].connection]++;
-            expected.agents_total++;
+            bool deleted = m->agents[i].connection == NL_AGENT_DELETED;
+            expected.agents_total += !deleted;
+            expected.agents_marked += deleted;
+            expected.agents_sealing += m->agents[i].sealing_certificate[0] != '\0';
         }
     }
     for (int i = 0; i < MODEL_TASKS; i++) {
@@ -263,6 +267,16 @@ static const struct fx_effect *find_effect(enum nl_effect_kind kind, const char 
     return found;
 }
 
+static const struct fx_effect *find_last_effect(enum nl_effect_kind kind, const char *id) {
+    for (size_t i = run.fx.n_effects; i > 0; i--) {
+        const struct fx_effect *e = &run.fx.effects[i - 1];
+        if (e->kind == kind && strcmp(e->id, id) == 0) {
+            return e;
+        }
+    }
+    return NULL;
+}
+
 static void compare_task_effects(const char *id) {
     const struct model_task *old = model_task(&run.before, id);
     const struct model_task *now = model_task(&run.model, id);
@@ -286,10 +300,13 @@ static void compare_agent_effects(const char *id) {
     const struct model_agent *now = model_agent(&run.model, id);
     size_t n;
     const struct fx_effect *effect = find_effect(NL_EFFECT_AGENT, id, &n);
+    const struct fx_effect *last = find_last_effect(NL_EFFECT_AGENT, id);
     bool touched = now != NULL && (old == NULL || memcmp(old, now, sizeof *now) != 0);
-    SAME((n > 0) == touched);
-    SAME(!touched || (int)effect->old_connection == (old == NULL ? 0 : old->connection));
-    SAME(!touched || (int)effect->connection == now->connection);
+    // One that is deleted may be gone at once, and goes without a word later.
+    int gone = old != NULL && now == NULL ? NL_AGENT_DELETED : 0;
+    SAME((n > 0) == (touched || (gone != 0 && old->connection != NL_AGENT_DELETED)));
+    SAME(n == 0 || (int)effect->old_connection == (old == NULL ? 0 : old->connection));
+    SAME(n == 0 || (int)last->connection == (gone != 0 ? gone : now->connection));
 }
 
 static void compare_effects(void) {

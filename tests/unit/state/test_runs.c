@@ -26,7 +26,7 @@ static void open_fleet(struct fx *fx, size_t n) {
 }
 
 static struct nl_outcome create(struct fx *fx, const char *id, const Plan *of, size_t n) {
-    Nodelink__V1__TaskSpec spec = SPEC;
+    Nodelink__V1__TaskSpec spec = of->spec != NULL ? *of->spec : SPEC;
     Nodelink__V1__RunCreate m = NODELINK__V1__RUN_CREATE__INIT;
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
     Plan plan = *of;
@@ -201,6 +201,64 @@ static void test_who_is_not_reached_counts_as_a_failure(void **state) {
     end(&fx, "s", 4, 0);
     expect(&fx, "s", "+0?+", NL_RUN_ENDED, true);
     fx_close(&fx);
+}
+
+// Attempt `attempt` on agent `place` runs and ends.
+static void end_attempt(struct fx *fx, unsigned place, uint32_t attempt,
+                        Nodelink__V1__TaskResult__Kind kind) {
+    char task[16], agent[8];
+    snprintf(task, sizeof task, "r-%u", place);
+    snprintf(agent, sizeof agent, "a%u", place);
+    fx->attempt = attempt;
+    fx_expect(fx_start(fx, task, agent, 1), NL_OUTCOME_OK);
+    fx_expect(fx_finish(fx, task, agent, 1, kind, 7), NL_OUTCOME_OK);
+}
+
+static void give_up(struct fx *fx, const char *task) {
+    fx_expect(fx_expire(fx, task, nl_state_task(fx->state, task)->version), NL_OUTCOME_OK);
+}
+
+// What may have run is not "failed": that would be run again. The last attempt that was sent
+// counts.
+static void test_what_nobody_knows(void **state) {
+    (void)state;
+    const Nodelink__V1__TaskResult__Kind exited = NODELINK__V1__TASK_RESULT__KIND__EXITED,
+                                         lost = NODELINK__V1__TASK_RESULT__KIND__LOST;
+    for (uint32_t rules = NL_STATE_RULES_HOSTS - 1; rules <= NL_STATE_RULES_HOSTS; rules++) {
+        struct fx fx;
+        open_fleet(&fx, 8);
+        fx.rules = rules;
+        Nodelink__V1__TaskSpec spec = SPEC;
+        Plan plan = PLAN;
+        spec.attempts = 2;
+        spec.wait_for_agent_ms = 1000;
+        plan.spec = &spec;
+        fx_expect(create(&fx, "r", &plan, 8), NL_OUTCOME_OK);
+        for (unsigned place = 1; place <= 2; place++) {
+            end_attempt(&fx, place, 1, exited);
+            end_attempt(&fx, place, 2, place == 1 ? exited : lost);
+        }
+        end_attempt(&fx, 3, 1, exited);
+        give_up(&fx, "r-3");  // the second was sent
+        give_up(&fx, "r-4");  // the first
+        // The second waits, and is never sent.
+        for (unsigned place = 5; place <= 8; place++) {
+            char agent[8], task[16];
+            snprintf(agent, sizeof agent, "a%u", place);
+            snprintf(task, sizeof task, "r-%u", place);
+            fx_expect(fx_pause(&fx, agent, "disk"), NL_OUTCOME_OK);
+            end_attempt(&fx, place, 1, place % 2 == 1 ? exited : lost);
+            assert_int_equal(fx_task_state(&fx, task), NL_TASK_PENDING);
+            if (place <= 6) {
+                give_up(&fx, task);
+            } else {
+                fx_expect(fx_cancel(&fx, task, "by hand"), NL_OUTCOME_OK);
+            }
+        }
+        expect(&fx, "r", rules < NL_STATE_RULES_HOSTS ? "xxx?xxcc" : "x???x?c?", NL_RUN_ENDED,
+               true);
+        fx_close(&fx);
+    }
 }
 
 static void test_a_pause_between_batches(void **state) {
@@ -404,16 +462,6 @@ static void test_old_ones_go(void **state) {
     fx_close(&fx);
 }
 
-static struct nl_outcome pause_agent(struct fx *fx, const char *agent, const char *reason) {
-    Nodelink__V1__AgentPause m = NODELINK__V1__AGENT_PAUSE__INIT;
-    Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
-    m.agent_id = (char *)(uintptr_t)agent;
-    m.reason = (char *)(uintptr_t)reason;
-    command.body_case = NODELINK__V1__COMMAND__BODY_AGENT_PAUSE;
-    command.agent_pause = &m;
-    return fx_apply(fx, &command);
-}
-
 static void test_a_paused_agent_gets_nothing_new(void **state) {
     (void)state;
     struct fx fx, other;
@@ -421,8 +469,8 @@ static void test_a_paused_agent_gets_nothing_new(void **state) {
     open_fleet(&fx, 3);
     fx_expect(fx_submit(&fx, "before", "a2", "sleep", 0), NL_OUTCOME_OK);
     fx_expect(fx_start(&fx, "before", "a2", 1), NL_OUTCOME_OK);
-    fx_expect(pause_agent(&fx, "nobody", "disk"), NL_OUTCOME_NO_AGENT);
-    fx_expect(pause_agent(&fx, "a2", "disk"), NL_OUTCOME_OK);
+    fx_expect(fx_pause(&fx, "nobody", "disk"), NL_OUTCOME_NO_AGENT);
+    fx_expect(fx_pause(&fx, "a2", "disk"), NL_OUTCOME_OK);
     fx_expect(fx_submit(&fx, "after", "a2", "true", 0), NL_OUTCOME_OK);
     assert_int_equal(fx_task_state(&fx, "after"), NL_TASK_PENDING);
     assert_int_equal(fx_task_state(&fx, "before"), NL_TASK_RUNNING);
@@ -443,7 +491,7 @@ static void test_a_paused_agent_gets_nothing_new(void **state) {
     free(data);
     assert_string_equal(nl_state_agent(other.state, "a2")->paused, "disk");
     fx_close(&other);
-    fx_expect(pause_agent(&fx, "a2", ""), NL_OUTCOME_OK);
+    fx_expect(fx_pause(&fx, "a2", ""), NL_OUTCOME_OK);
     assert_int_equal(fx_task_state(&fx, "after"), NL_TASK_DISPATCHED);
     fx_close(&fx);
 }
@@ -455,6 +503,7 @@ int main(void) {
         cmocka_unit_test(test_no_more_at_a_time),
         cmocka_unit_test(test_the_last_allowed_failure_stops_it),
         cmocka_unit_test(test_who_is_not_reached_counts_as_a_failure),
+        cmocka_unit_test(test_what_nobody_knows),
         cmocka_unit_test(test_a_pause_between_batches),
         cmocka_unit_test(test_it_waits_for_a_word),
         cmocka_unit_test(test_paused_by_hand),

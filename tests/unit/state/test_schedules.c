@@ -1,13 +1,17 @@
 // Schedules: each time fires once, whoever says that it has come, and however often.
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
+#include "cluster/state/frame.h"
 #include "tests/unit/state/fixture.h"
 
 enum { MINUTE = 60000, FIRST = 10 * MINUTE };
 
-static struct nl_outcome set(struct fx *fx, Nodelink__V1__Schedule__Overlap overlap) {
+// at_ms: the one time of a schedule; 0: each minute.
+static struct nl_outcome set_at(struct fx *fx, uint64_t at_ms,
+                                Nodelink__V1__Schedule__Overlap overlap) {
     Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
     Nodelink__V1__RunPlan plan = NODELINK__V1__RUN_PLAN__INIT;
     Nodelink__V1__Schedule schedule = NODELINK__V1__SCHEDULE__INIT;
@@ -16,7 +20,8 @@ static struct nl_outcome set(struct fx *fx, Nodelink__V1__Schedule__Overlap over
     spec.cmd = (char *)"backup";
     plan.spec = &spec;
     schedule.name = (char *)"nightly";
-    schedule.every_ms = MINUTE;
+    schedule.every_ms = at_ms != 0 ? 0 : MINUTE;
+    schedule.at_ms = at_ms;
     schedule.selection = (char *)"*";
     schedule.plan = &plan;
     schedule.overlap = overlap;
@@ -25,6 +30,10 @@ static struct nl_outcome set(struct fx *fx, Nodelink__V1__Schedule__Overlap over
     command.body_case = NODELINK__V1__COMMAND__BODY_SCHEDULE_SET;
     command.schedule_set = &m;
     return fx_apply(fx, &command);
+}
+
+static struct nl_outcome set(struct fx *fx, Nodelink__V1__Schedule__Overlap overlap) {
+    return set_at(fx, 0, overlap);
 }
 
 static struct nl_outcome change(struct fx *fx, Nodelink__V1__ScheduleChange__Verb verb,
@@ -162,12 +171,36 @@ static void test_nobody_to_run_on_is_said(void **state) {
     fx_close(&fx);
 }
 
+static uint8_t snapshot_version(const struct fx *fx) {
+    size_t len;
+    uint8_t *data = fx_snapshot(fx->state, &len);
+    uint8_t version = data[NL_FRAME_HEAD + 1];
+    free(data);
+    return version;
+}
+
+// Nodes of earlier versions know no such schedule: they must not take one from a snapshot.
+static void test_one_time_needs_nodes_that_know_it(void **state) {
+    (void)state;
+    struct fx fx;
+    fx_open(&fx, NULL);
+    fx_expect(set(&fx, NODELINK__V1__SCHEDULE__OVERLAP__FORBID), NL_OUTCOME_OK);
+    assert_int_equal(snapshot_version(&fx), NL_SNAPSHOT_VERSION_NO_HOSTS);
+    fx.rules = NL_STATE_RULES_HOSTS - 1;
+    fx_expect(set_at(&fx, FIRST, NODELINK__V1__SCHEDULE__OVERLAP__FORBID), NL_OUTCOME_INVALID);
+    fx.rules = NL_STATE_RULES;
+    fx_expect(set_at(&fx, FIRST, NODELINK__V1__SCHEDULE__OVERLAP__FORBID), NL_OUTCOME_OK);
+    assert_int_equal(snapshot_version(&fx), NL_SNAPSHOT_VERSION);
+    fx_close(&fx);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_time_fires_once),
         cmocka_unit_test(test_what_a_run_that_goes_on_means),
         cmocka_unit_test(test_paused_it_fires_not),
         cmocka_unit_test(test_nobody_to_run_on_is_said),
+        cmocka_unit_test(test_one_time_needs_nodes_that_know_it),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

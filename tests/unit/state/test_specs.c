@@ -165,12 +165,81 @@ static void test_earlier_versions_come_to_the_same_state(void **unused) {
     fx_close(&fx);
 }
 
+// What stays of a trimmed task may be more than what is small: it is trimmed once, and pruned.
+static void test_a_task_of_a_job_is_trimmed_and_pruned(void **unused) {
+    (void)unused;
+    open_state();
+    Nodelink__V1__Label parameter = NODELINK__V1__LABEL__INIT, *parameters[] = {&parameter};
+    Nodelink__V1__Bounds bounds = NODELINK__V1__BOUNDS__INIT;
+    Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
+    parameter.key = (char *)(uintptr_t) "version";
+    parameter.value = large;
+    spec.agent_id = (char *)(uintptr_t) "a";
+    spec.cmd = (char *)(uintptr_t) "true";
+    spec.as_user = spec.job = large;
+    spec.bounds = &bounds;
+    spec.job_parameters = parameters;
+    spec.n_job_parameters = 1;
+    for (uint32_t rules = NL_STATE_RULES_HOSTS - 1; rules <= NL_STATE_RULES_HOSTS; rules++) {
+        fx.rules = rules;
+        fx_expect(fx_submit_spec(&fx, "t", &spec), NL_OUTCOME_OK);
+        run_task("other", large);
+        fx_finish(&fx, "t", "a", 1, NODELINK__V1__TASK_RESULT__KIND__EXITED, 0);
+        assert_int_equal(trim(1, 10), 2);
+        assert_int_equal(trim(1, 10), 0);
+        const Nodelink__V1__TaskSpec *rest = nl_state_task(fx.state, "t")->spec;
+        assert_int_equal(rest->n_job_parameters, 0);
+        // To earlier versions they were unknown fields, which go.
+        assert_int_equal(rest->job[0] != '\0', rules == NL_STATE_RULES_HOSTS);
+        assert_int_equal(rest->bounds != NULL, rules == NL_STATE_RULES_HOSTS);
+        reload();
+        fx_prune(&fx, UINT64_MAX, 0, 10);
+        assert_int_equal(counts().specs_large, 0);
+        assert_int_equal(counts().specs_bytes, 0);
+    }
+    fx_close(&fx);
+}
+
+// Each try of a client may be a part of another trace.
+static void test_a_trace_makes_no_other_task(void **unused) {
+    (void)unused;
+    size_t len;
+    open_state();
+    Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
+    char first[] = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
+    char second[] = "00-0af7651916cd43dd8448eb211c80319c-00f067aa0ba902b7-01";
+    spec.agent_id = (char *)(uintptr_t) "a";
+    spec.cmd = (char *)(uintptr_t) "true";
+    spec.traceparent = first;
+    fx_expect(fx_submit_spec(&fx, "t", &spec), NL_OUTCOME_OK);
+    spec.traceparent = second;
+    for (int i = 0; i < 2; i++) {
+        fx_expect(fx_submit_spec(&fx, "t", &spec), NL_OUTCOME_EXISTED);
+        fx_expect(fx_submit(&fx, "t", "a", "true", 0), NL_OUTCOME_EXISTED);
+        fx_expect(fx_submit(&fx, "t", "a", "false", 0), NL_OUTCOME_CONFLICT);
+        assert_string_equal(nl_state_task(fx.state, "t")->spec->traceparent, first);
+        uint8_t *data = fx_snapshot(fx.state, &len);
+        assert_int_equal(data[NL_FRAME_HEAD + 1], NL_SNAPSHOT_VERSION);
+        free(data);
+        reload();
+    }
+    // To earlier versions it was a field like any other.
+    fx.rules = NL_STATE_RULES_HOSTS - 1;
+    fx_expect(fx_submit_spec(&fx, "old", &spec), NL_OUTCOME_OK);
+    spec.traceparent = first;
+    fx_expect(fx_submit_spec(&fx, "old", &spec), NL_OUTCOME_CONFLICT);
+    reload();
+    fx_close(&fx);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_specs_are_counted_from_submit_to_prune),
         cmocka_unit_test(test_the_large_specs_that_ended_first_are_trimmed),
         cmocka_unit_test(test_a_trimmed_task_is_known_by_its_id),
         cmocka_unit_test(test_few_labels_stay),
+        cmocka_unit_test(test_a_task_of_a_job_is_trimmed_and_pruned),
+        cmocka_unit_test(test_a_trace_makes_no_other_task),
         cmocka_unit_test(test_earlier_versions_come_to_the_same_state),
     };
     return cmocka_run_group_tests_name("specs", tests, NULL, NULL);

@@ -247,6 +247,10 @@ void harness_run(struct harness *h, const struct run *run) {
     options.kill_grace_ms = run->grace_ms;
     options.terminal = run->terminal;
     options.record = run->record;
+    options.input = run->input;
+    options.unattended_ms = run->unattended_ms;
+    options.bounds = run->bounds;
+    options.as_user = (char *)(uintptr_t)(run->as_user != NULL ? run->as_user : "");
     r.shell = &shell;
     r.options = &options;
     m.body_case = NODELINK__V1__TO_SUPERVISOR__BODY_RUN;

@@ -49,10 +49,12 @@ struct run {
     const char *cmd;
     char *const *argv;  // ends with NULL
     char *const *env;
-    const char *working_dir;
+    const char *working_dir, *as_user;
     uint64_t timeout_ms, grace_ms;
+    Nodelink__V1__Bounds *bounds;
     Nodelink__V1__Terminal *terminal;
-    bool record;
+    bool record, input;
+    uint64_t unattended_ms;
 };
 
 void harness_open(struct harness *h);   // a fresh directory, short times

@@ -163,6 +163,26 @@ static void it_holds_nothing_else(void **state) {
     until_drainers(h, 0);
 }
 
+static void read_standard_input(const struct harness *h, char target[300]) {
+    char path[64];
+    snprintf(path, sizeof path, "/proc/%d/fd/0", (int)h->pid);
+    ssize_t len = readlink(path, target, 299);
+    target[len > 0 ? len : 0] = '\0';
+}
+
+// If it closed its own descriptor 0, the next task's output would be that.
+static void its_start_closes_nothing_else(void **state) {
+    struct harness *h = *state;
+    char before[300], after[300];
+    read_standard_input(h, before);
+    assert_string_not_equal(before, "");
+    harness_shell(h, "first", "sleep 600 & echo x");
+    harness_finished(h, "first");
+    until_drainers(h, 1);
+    read_standard_input(h, after);
+    assert_string_equal(after, before);
+}
+
 static void it_outlives_supervisors(void **state) {
     struct harness *h = *state;
     for (int stopped = 0; stopped < 2; stopped++) {
@@ -304,6 +324,7 @@ int main(int argc, char **argv) {
     const struct CMUnitTest tests[] = {
         STARTED(it_writes_on),
         STARTED(it_holds_nothing_else),
+        STARTED(its_start_closes_nothing_else),
         STARTED(it_outlives_supervisors),
         STARTED(counts),
         STARTED(a_kill_leaves_nothing),

@@ -1,4 +1,4 @@
-// Terminals under a real supervisor: who is there, and what is recorded.
+// Terminals and standard inputs under a real supervisor: who is there, and what is recorded.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -112,6 +112,65 @@ static void who_is_there(void **state) {
     assert_true(there->alone_ms > 0);
     harness_cancel(h, "cat", "over");
     harness_finished(h, "cat");
+}
+
+static void run_with_input(struct harness *h, const char *id, const char *cmd) {
+    enum { ALONE_MS = 3000 };
+    harness_run(
+        h,
+        &(struct run){
+            .id = id, .cmd = cmd, .working_dir = h->dir, .input = true, .unattended_ms = ALONE_MS});
+    harness_running(h, id);
+}
+
+static bool has_taken(struct harness *h, void *sub) {
+    return h->taken[0] != NULL && h->taken[0]->sub == *(const uint64_t *)sub;
+}
+
+static bool has_closed(struct harness *h, void *sub) {
+    return has_taken(h, sub) && h->taken[0]->end == NODELINK__V1__INPUT_TAKEN__END__CLOSED;
+}
+
+static bool has_said_something(struct harness *h, void *id) {
+    return harness_seen(h, id)->end[0] > 0;
+}
+
+static void make_file(struct harness *h, const char *name) {
+    FILE *f = fopen(harness_path(h, name), "w");
+    assert_non_null(f);
+    fclose(f);
+}
+
+#define WAIT_FOR(name) "until [ -e " name " ]; do sleep 0.02; done; "
+
+// Its client is told, and rightly never comes back: that is no reason to end the task. One closes
+// it while its client is there, another one after that; the third waits for its input to the last.
+static void nobody_is_needed_at_a_closed_input(void **state) {
+    struct harness *h = *state;
+    static char much[200000];  // more than a pipe holds
+    uint64_t early = 1, late = 2;
+    memset(much, 'x', sizeof much - 1);
+    harness_start(h);
+    run_with_input(h, "early", "exec </dev/null; echo; " WAIT_FOR("end"));
+    harness_until(h, has_said_something, (void *)(uintptr_t) "early", "it has closed its input");
+    come(h, "early", early, "anna", false, 0);
+    harness_until(h, has_taken, &early, "its client is there");
+    say(h, early, "x", 0);
+    harness_until(h, has_closed, &early, "its client hears of it");
+    run_with_input(h, "late", WAIT_FOR("close") "exec </dev/null; " WAIT_FOR("end"));
+    come(h, "late", late, "bob", false, 0);
+    harness_until(h, has_taken, &late, "its client is there");
+    say(h, late, much, 0);
+    go(h, early);
+    go(h, late);
+    make_file(h, "close");
+    run_with_input(h, "waits", "cat");
+    const Nodelink__V1__TaskResult *r = harness_finished(h, "waits");
+    assert_int_equal(r->kind, NODELINK__V1__TASK_RESULT__KIND__CANCELLED);
+    assert_string_equal(r->reason, "nobody was at its standard input for 3s");
+    make_file(h, "end");
+    assert_int_equal(harness_finished(h, "early")->kind, NODELINK__V1__TASK_RESULT__KIND__EXITED);
+    assert_int_equal(harness_finished(h, "late")->kind, NODELINK__V1__TASK_RESULT__KIND__EXITED);
 }
 
 // ---- recording -------------------------------------------------------------
@@ -286,6 +345,8 @@ static void what_is_no_recording(void **state) {
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(who_is_there, harness_setup, harness_teardown),
+        cmocka_unit_test_setup_teardown(nobody_is_needed_at_a_closed_input, harness_setup,
+                                        harness_teardown),
         cmocka_unit_test_setup_teardown(what_it_showed, harness_setup, harness_teardown),
         cmocka_unit_test_setup_teardown(too_much_output, harness_setup, harness_teardown),
         cmocka_unit_test_setup_teardown(a_full_disk, harness_setup, harness_teardown),

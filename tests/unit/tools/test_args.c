@@ -94,6 +94,22 @@ static void test_flags_stand_anywhere(void **state) {
     close_fixture(&f);
 }
 
+static void test_flags_are_known_as_they_were_typed(void **state) {
+    (void)state;
+    struct fixture f;
+    parse(&f, ARGV("-fn7", "one", "--text", "x", "--addr", "h:1", "--number=100", "--", "--list"));
+    assert_int_equal(f.operands.n_flags, 4);
+    assert_string_equal(f.operands.flags[0].name, "flag");
+    assert_null(f.operands.flags[0].value);
+    assert_string_equal(f.operands.flags[1].value, "7");
+    assert_string_equal(f.operands.flags[3].value, "100");
+    const char *const some[] = {"flag", "number", NULL}, *const all[] = {"flag", "number", "text",
+                                                                         NULL};
+    assert_string_equal(nl_args_typed_beside(&f.operands, some), "text");
+    assert_null(nl_args_typed_beside(&f.operands, all));
+    close_fixture(&f);
+}
+
 static void test_nothing_behind_dashes_is_touched(void **state) {
     (void)state;
     struct fixture f;
@@ -217,6 +233,7 @@ static void test_nearest(void **state) {
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_flags_stand_anywhere),
+        cmocka_unit_test(test_flags_are_known_as_they_were_typed),
         cmocka_unit_test(test_nothing_behind_dashes_is_touched),
         cmocka_unit_test(test_letters_in_one_word),
         cmocka_unit_test(test_seconds),

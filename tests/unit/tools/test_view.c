@@ -378,7 +378,10 @@ static void check_full_json(Nodelink__V1__Task *task) {
         "'late_results':2,'late_result':{'attempt':2,'exit_code':null,'signal':9,"
         "'reason':'why','stdout_bytes':20,'stderr_bytes':21,'started_ms':20000,"
         "'finished_ms':20500},'cmd':'','spec_trimmed':false,'argv':['make','all'],"
-        "'working_dir':'/srv','timeout_ms':5,'labels':{},'submitted_by':'','submitted_as':''}");
+        "'working_dir':'/"
+        "srv','as_user':'','bounds':null,'terminal':false,'timeout_ms':5,'labels':{},"
+        "'secrets':[],"
+        "'submitted_by':'','submitted_as':'','job':''}");
 }
 
 static void check_full_lines(Nodelink__V1__Task *task) {
@@ -489,7 +492,8 @@ static void test_a_full_agent(void **state) {
                 "'disconnected_ms':2000,'disconnect_reason':'','paused':'','hostname':'','address':"
                 "'','shared_by':[],"
                 "'version':'','labels':{'os':'linux','zone':'a'},'capacity':0,'tasks_running':1,"
-                "'tasks_submitted':3,'tasks_finished':2,'has_token':true,'extended':true,"
+                "'tasks_submitted':3,'tasks_finished':2,'has_token':true,'sealing_certificate':'',"
+                "'extended':true,"
                 "'created_ms':0}");
     char *lines = shown(nl_agent_fields, &agent);
     assert_string_equal(lines,

@@ -1,0 +1,29 @@
+// What the host itself knows of traced tasks: when their processes ran, as spans for a collector.
+//
+// Loop thread; a thread of its own sends them, and nobody waits for it. A task whose start another
+// link process saw has no such span.
+#ifndef NODELINK_AGENT_LINK_TRACES_H
+#define NODELINK_AGENT_LINK_TRACES_H
+
+#include <nodelink/v1/supervisor.pb-c.h>
+
+#include "common/trace/exporter.h"
+
+struct nl_link_traced;
+
+struct nl_link_traces {
+    const char *agent_id;          // borrowed
+    struct nl_exporter *exporter;  // NULL: none is wanted
+    struct nl_link_traced *tasks;  // that run; uthash
+};
+
+// NL_EINVAL with a sentence about the endpoint; NL_ENOMEM. endpoint NULL: nothing is told.
+int nl_link_traces_open(struct nl_link_traces *traces, const char *endpoint, const char *agent_id,
+                        const char **why);
+void nl_link_traces_close(struct nl_link_traces *traces);
+
+void nl_link_traces_on_request(struct nl_link_traces *traces,
+                               const Nodelink__V1__TaskRequest *request);
+void nl_link_traces_on_task(struct nl_link_traces *traces, const Nodelink__V1__SupTask *task);
+
+#endif

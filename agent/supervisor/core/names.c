@@ -1,0 +1,33 @@
+// What phases and actions are called, in logs and tests.
+#include "agent/supervisor/core/core.h"
+
+const char *sup_phase_name(enum sup_phase phase) {
+    static const char *const names[] = {"intent",    "starting", "running",   "draining",
+                                        "recording", "finished", "forgotten", "spent"};
+    return names[phase];
+}
+
+const char *sup_action_name(enum sup_action_type type) {
+    static const char *const names[] = {"journal-intent",
+                                        "refuse",
+                                        "spawn",
+                                        "journal-started",
+                                        "report",
+                                        "signal",
+                                        "scan",
+                                        "read",
+                                        "read-last",
+                                        "pause",
+                                        "resume",
+                                        "retry",
+                                        "cut",
+                                        "drop",
+                                        "close-output",
+                                        "journal-result",
+                                        "journal-forgotten",
+                                        "delete-spool",
+                                        "clean-docker",
+                                        "free",
+                                        "exit"};
+    return names[type];
+}

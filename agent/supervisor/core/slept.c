@@ -1,0 +1,28 @@
+#include "agent/supervisor/core/internal.h"
+
+// Never to 0: that is none.
+static void bring_nearer(uint64_t *deadline_ms, uint64_t ms) {
+    if (*deadline_ms != 0) {
+        *deadline_ms = *deadline_ms > ms ? *deadline_ms - ms : 1;
+    }
+}
+
+// A timer that is set fires at its deadline at the latest.
+static void limit(struct sup_core *c, uint64_t *timer, uint64_t deadline_ms) {
+    if (deadline_ms != 0 && deadline_ms < *timer) {
+        *timer = deadline_ms;
+        c->next_tick = deadline_ms < c->next_tick ? deadline_ms : c->next_tick;
+    }
+}
+
+void sup_core_slept(struct sup_core *c, uint64_t ms) {
+    struct sup_task *t;
+    TAILQ_FOREACH(t, &c->tasks, order) {
+        if (t->phase < SUP_RECORDING) {
+            bring_nearer(&t->start_by_ms, ms);
+            bring_nearer(&t->finish_by_ms, ms);
+            limit(c, &t->timers.look_at, t->start_by_ms);
+            limit(c, &t->timers.timeout_at, t->finish_by_ms);
+        }
+    }
+}

@@ -1,0 +1,157 @@
+// Looking for tasks among all. What most people ask for (agent, who submitted it, state, exit code,
+// session) is kept beside the records, where a million are looked at in some milliseconds; a tree
+// for each of these would cost every submit.
+
+#include "cluster/state/internal.h"
+
+enum { STATE_BITS = 4, EXIT_BITS = 9, USER_AT = STATE_BITS + EXIT_BITS + 1, EXITED = 1 << 8 };
+
+// A part of a hash: what has another one is somebody else's.
+static uint32_t user_bits(const char *user) {
+    return nl_hash_id(user) >> USER_AT << USER_AT;
+}
+
+static uint32_t exit_bits(int32_t code) {
+    return (EXITED | ((uint32_t)code & 0xff)) << STATE_BITS;
+}
+
+uint32_t nl_task_traits(const struct nl_task *task) {
+    const Nodelink__V1__TaskResult *result = task->result;
+    bool exited = result != NULL && result->kind == NODELINK__V1__TASK_RESULT__KIND__EXITED;
+    return (uint32_t)task->state | (exited ? exit_bits(result->exit_code) : 0) |
+           (uint32_t)(task->spec->terminal != NULL) << (STATE_BITS + EXIT_BITS) |
+           user_bits(task->spec->submitted_by);
+}
+
+// ---- what is found -----------------------------------------------------------
+
+struct nl_state_search {
+    struct nl_state_wanted wanted;
+    uint32_t swaps;  // of the state, when the search began
+    uint32_t slot;   // the next one; then those below
+    uint32_t n, limit;
+    struct nl_state_found found[];  // a heap: the oldest on top
+};
+
+static int compare(const struct nl_state_found *a, uint64_t created_ms, const char *id) {
+    return a->created_ms != created_ms ? (a->created_ms > created_ms ? 1 : -1) : strcmp(a->id, id);
+}
+
+static void sift_down(struct nl_state_search *s, uint32_t i, uint32_t n) {
+    for (;;) {
+        uint32_t least = i;
+        for (uint32_t child = 2 * i + 1; child <= 2 * i + 2 && child < n; child++) {
+            const struct nl_state_found *best = &s->found[least];
+            least = compare(&s->found[child], best->created_ms, best->id) < 0 ? child : least;
+        }
+        if (least == i) {
+            return;
+        }
+        struct nl_state_found tmp = s->found[i];
+        s->found[i] = s->found[least];
+        s->found[least] = tmp;
+        i = least;
+    }
+}
+
+static void take(struct nl_state_search *s, const struct nl_task *task) {
+    uint32_t i = s->n < s->limit ? s->n++ : 0;
+    s->found[i].created_ms = task->created_ms;
+    memcpy(s->found[i].id, task->id, strlen(task->id) + 1);
+    if (i == 0) {
+        sift_down(s, 0, s->n);
+    }
+    for (; i > 0; i = (i - 1) / 2) {
+        const struct nl_state_found up = s->found[(i - 1) / 2];
+        if (compare(&s->found[i], up.created_ms, up.id) >= 0) {
+            return;
+        }
+        s->found[(i - 1) / 2] = s->found[i];
+        s->found[i] = up;
+    }
+}
+
+// ---- looking -----------------------------------------------------------------
+
+static void begin(struct nl_state_search *s, const struct nl_state *state) {
+    s->swaps = state->swaps;
+    s->slot = state->tasks.next_slot - 1;
+    s->n = 0;
+}
+
+struct nl_state_search *nl_state_search_new(const struct nl_state *state,
+                                            const struct nl_state_wanted *wanted, uint32_t limit) {
+    struct nl_state_search *s = malloc(sizeof *s + limit * sizeof *s->found);
+    if (s != NULL) {
+        s->wanted = *wanted;
+        s->limit = limit;
+        begin(s, state);
+    }
+    return s;
+}
+
+// Beside the record: whether it may be one, and new enough to be among those that are told.
+static bool may_fit(const struct nl_state_search *s, const struct nl_link *link, uint32_t agent,
+                    uint32_t mask, uint32_t traits) {
+    uint64_t created_ms = link->order[NL_ORDER_ALL].key;
+    const struct nl_state_wanted *w = &s->wanted;
+    return (link->traits & mask) == traits && link->traits != 0 &&
+           (w->states >> (link->traits & ((1 << STATE_BITS) - 1)) & 1) != 0 &&
+           (agent == NL_SLOT_NONE || link->agent == agent) && created_ms >= w->since_ms &&
+           created_ms <= w->until_ms && (s->n < s->limit || created_ms >= s->found[0].created_ms);
+}
+
+// Older than where the page before ended, and than all that is found if there is no more room.
+static bool has_place(const struct nl_state_search *s, const struct nl_task *task) {
+    const struct nl_state_wanted *w = &s->wanted;
+    bool before = task->created_ms < w->until_ms ||
+                  (w->until_id != NULL && strcmp(task->id, w->until_id) < 0);
+    return before && (s->n < s->limit || compare(&s->found[0], task->created_ms, task->id) < 0);
+}
+
+bool nl_state_search_step(const struct nl_state *state, struct nl_state_search *s, uint32_t slots,
+                          bool (*fits)(void *user, const struct nl_task *task), void *user) {
+    const struct nl_state_wanted *w = &s->wanted;
+    uint32_t agent = NL_SLOT_NONE, mask = 0, traits = 0;
+    if (s->swaps != state->swaps) {
+        begin(s, state);
+    }
+    if (w->agent_id != NULL) {
+        agent = nl_table_find(&state->agents, w->agent_id);
+        s->slot = agent == NL_SLOT_NONE ? 0 : s->slot;  // then it has no tasks either
+    }
+    if (w->submitted_by != NULL) {
+        mask |= UINT32_MAX << USER_AT;
+        traits |= user_bits(w->submitted_by);
+    }
+    if (w->exited) {
+        mask |= exit_bits(0xff);
+        traits |= exit_bits(w->exit_code);
+    }
+    if (w->sessions) {
+        mask |= 1u << (STATE_BITS + EXIT_BITS);
+        traits |= 1u << (STATE_BITS + EXIT_BITS);
+    }
+    // What came to the table since is newer than the question.
+    for (; s->slot > 0 && slots > 0; s->slot--, slots--) {
+        if (may_fit(s, nl_table_link(&state->tasks, s->slot), agent, mask, traits)) {
+            const struct nl_task *task = &nl_task_at(state, s->slot)->task;
+            if (has_place(s, task) && fits(user, task)) {
+                take(s, task);
+            }
+        }
+    }
+    return s->slot > 0;
+}
+
+uint32_t nl_state_search_end(struct nl_state_search *s, const struct nl_state_found **ret) {
+    // The oldest goes to the end, again and again.
+    for (uint32_t n = s->n; n > 1; n--) {
+        struct nl_state_found last = s->found[n - 1];
+        s->found[n - 1] = s->found[0];
+        s->found[0] = last;
+        sift_down(s, 0, n - 1);
+    }
+    *ret = s->found;
+    return s->n;
+}

@@ -1,0 +1,31 @@
+// Saved jobs and groups of agents.
+#include "common/json/view.h"
+
+static json_t *texts(char *const *list, size_t n) {
+    json_t *array = json_array();
+    for (size_t i = 0; i < n; i++) {
+        json_array_append_new(array, json_string(list[i]));
+    }
+    return array;
+}
+
+static json_t *parameter(const Nodelink__V1__JobParameter *p) {
+    json_t *fallback = p->has_default ? json_string(p->default_value) : json_null();
+    return json_pack("{s:s, s:o, s:o}", "name", p->name, "default", fallback, "choices",
+                     texts(p->choices, p->n_choices));
+}
+
+json_t *nl_json_job(const Nodelink__V1__JobSet *job) {
+    json_t *parameters = json_array();
+    for (size_t i = 0; i < job->n_parameters; i++) {
+        json_array_append_new(parameters, parameter(job->parameters[i]));
+    }
+    return json_pack("{s:s, s:s, s:s, s:o, s:o, s:s, s:s}", "name", job->name, "about", job->about,
+                     "cmd", job->spec->cmd, "argv", texts(job->spec->argv, job->spec->n_argv),
+                     "parameters", parameters, "selection", job->selection, "set_by", job->set_by);
+}
+
+json_t *nl_json_group(const Nodelink__V1__GroupSet *group) {
+    return json_pack("{s:s, s:s, s:s}", "name", group->name, "selection", group->selection,
+                     "set_by", group->set_by);
+}

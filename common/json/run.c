@@ -1,0 +1,81 @@
+// Runs over many agents, and schedules.
+#include "common/json/view.h"
+
+typedef Nodelink__V1__Run Run;
+
+#define STATE(name) NODELINK__V1__RUN_STATE__RUN_##name
+#define MARK(name) NODELINK__V1__RUN_MARK__RUN_##name
+
+const char *const nl_run_mark_names[] = {"waiting",   "running",   "succeeded", "failed",
+                                         "timed_out", "cancelled", "unknown",   "not_reached",
+                                         "skipped",   NULL};
+
+uint32_t nl_run_count(const Run *run, Nodelink__V1__RunMark mark) {
+    return run->n_counts > (size_t)mark ? run->counts[mark] : 0;
+}
+
+uint32_t nl_run_failed(const Run *run) {
+    return nl_run_count(run, MARK(FAILED)) + nl_run_count(run, MARK(TIMED_OUT)) +
+           nl_run_count(run, MARK(LOST)) + nl_run_count(run, MARK(UNREACHED));
+}
+
+const char *nl_run_state_name(const Run *run) {
+    bool over = run->finished_ms != 0;
+    switch (run->state) {
+        case STATE(GOES):
+            return run->resume_ms != 0 ? "between batches" : "running";
+        case STATE(PAUSED):
+            return "paused";
+        case STATE(STOPPED):
+            return over ? "stopped" : "stopping";
+        case STATE(CANCELLED):
+            return over ? "cancelled" : "cancelling";
+        case STATE(ENDED):
+            return nl_run_failed(run) > 0 || nl_run_count(run, MARK(TAKEN_BACK)) > 0 ? "failed"
+                                                                                     : "completed";
+        default:
+            return "?";
+    }
+}
+
+static json_t *hosts_json(const Run *run) {
+    json_t *list = json_array();
+    for (size_t i = 0; i < run->plan->n_agents && i < run->marks.len; i++) {
+        uint8_t mark = run->marks.data[i];
+        json_array_append_new(list,
+                              json_pack("{s:s, s:s}", "agent", run->plan->agents[i], "state",
+                                        mark < NL_RUN_MARK_NAMES ? nl_run_mark_names[mark] : "?"));
+    }
+    return list;
+}
+
+json_t *nl_json_run(const Run *run) {
+    const Nodelink__V1__RunPlan *plan = run->plan;
+    json_t *counts = json_object();
+    for (int i = 0; i < NL_RUN_MARK_NAMES; i++) {
+        json_object_set_new(counts, nl_run_mark_names[i],
+                            json_integer(nl_run_count(run, (Nodelink__V1__RunMark)i)));
+    }
+    json_t *object =
+        json_pack("{s:s, s:s, s:s, s:o, s:I, s:I, s:I, s:s, s:s, s:s, s:s, s:s}", "id", run->id,
+                  "state", nl_run_state_name(run), "reason", run->reason, "agents", counts, "batch",
+                  (json_int_t)run->batch, "created_ms", (json_int_t)run->created_ms, "finished_ms",
+                  (json_int_t)run->finished_ms, "cmd", plan->spec->cmd, "submitted_by",
+                  plan->spec->submitted_by, "selection", plan->what, "schedule", plan->schedule,
+                  "retry_of", plan->retry_of);
+    if (object != NULL && run->marks.len > 0) {
+        json_object_set_new(object, "hosts", hosts_json(run));
+    }
+    return object;
+}
+
+json_t *nl_json_schedule(const Nodelink__V1__ScheduleRecord *r) {
+    const Nodelink__V1__Schedule *s = r->schedule;
+    return json_pack("{s:s, s:s, s:s, s:I, s:I, s:s, s:s, s:b, s:I, s:s, s:I, s:s, s:I, s:s}",
+                     "name", r->name, "cron", s->cron, "timezone", s->timezone, "every_ms",
+                     (json_int_t)s->every_ms, "at_ms", (json_int_t)s->at_ms, "selection",
+                     s->selection, "cmd", s->plan->spec->cmd, "paused", (int)r->paused, "next_ms",
+                     (json_int_t)(r->paused ? 0 : r->next_ms), "last_run", r->last_run, "last_ms",
+                     (json_int_t)r->last_ms, "last_reason", r->last_reason, "left_out",
+                     (json_int_t)r->left_out, "submitted_by", s->plan->spec->submitted_by);
+}

@@ -1,0 +1,30 @@
+#include "common/proto/again.h"
+
+void nl_job_ask(Nodelink__V1__TaskSpec *spec) {
+    const Nodelink__V1__TaskSpec old = *spec;
+    if (old.job[0] != '\0') {
+        nodelink__v1__task_spec__init(spec);
+        spec->agent_id = old.agent_id;
+        spec->job = old.job;
+        spec->job_parameters = old.job_parameters;
+        spec->n_job_parameters = old.n_job_parameters;
+    }
+}
+
+const char *nl_task_again(const Nodelink__V1__Task *task, Nodelink__V1__TaskSpec *ret) {
+    const Nodelink__V1__TaskSpec *spec = task->spec;
+    if (task->spec_trimmed) {
+        return "it ended long ago, and its command is not kept any more";
+    }
+    // What only the first one could have.
+    if (spec->input || spec->terminal != NULL || spec->builtin[0] != '\0') {
+        return "it had a terminal or standard input, which nobody says again";
+    }
+    *ret = *spec;
+    ret->submitted_by = ret->submitted_as = ret->run = (char *)protobuf_c_empty_string;
+    ret->run_place = 0;
+    // Those times are over.
+    ret->start_by_ms = ret->finish_by_ms = 0;
+    nl_job_ask(ret);
+    return NULL;
+}

@@ -1,0 +1,46 @@
+// Spans in the encoding of OTLP (opentelemetry/proto/trace/v1/trace.proto). Pure.
+#ifndef NODELINK_COMMON_TRACE_SPANS_H
+#define NODELINK_COMMON_TRACE_SPANS_H
+
+#include <stddef.h>
+#include <stdint.h>
+
+#include "common/trace/traceparent.h"
+
+#define NL_SPAN_BYTES_MAX 4096  // of one, encoded
+#define NL_SPAN_HEAD_MAX 2048
+
+enum nl_span_kind { NL_SPAN_INTERNAL = 1, NL_SPAN_SERVER = 2, NL_SPAN_CLIENT = 3 };
+enum nl_span_status { NL_SPAN_UNSET = 0, NL_SPAN_OK = 1, NL_SPAN_ERROR = 2 };
+
+struct nl_span_attribute {
+    const char *key;   // NULL: left out
+    const char *text;  // UTF-8; cut when it is long. NULL: `number`
+    int64_t number;
+};
+
+struct nl_span {
+    const uint8_t *trace_id, *id;
+    const uint8_t *parent, *link;  // of the same trace; NULL: none
+    const char *name;
+    enum nl_span_kind kind;
+    uint64_t start_ns, end_ns;
+    const struct nl_span_attribute *attributes;
+    size_t n_attributes;
+    enum nl_span_status status;
+    const char *why;  // of an error; or NULL
+};
+
+// To the end of `buffer`, as one element of ScopeSpans.spans. *ret: where it begins; returns its
+// length, 0: it is too long.
+size_t nl_span_encode(const struct nl_span *span, uint8_t buffer[NL_SPAN_BYTES_MAX],
+                      const uint8_t **ret);
+
+// What stands before `spans_len` bytes of such elements in an ExportTraceServiceRequest.
+struct nl_span_source {
+    const char *service, *version, *instance;
+};
+size_t nl_span_head(const struct nl_span_source *source, size_t spans_len,
+                    uint8_t buffer[NL_SPAN_HEAD_MAX], const uint8_t **ret);
+
+#endif

@@ -1,0 +1,71 @@
+#include "common/trace/timing.h"
+
+struct list {
+    struct nl_phase *out;
+    size_t n, max;
+    uint64_t at_ms;  // end of the last one
+};
+
+const char *nl_phase_name(enum nl_phase_kind kind) {
+    static const char *const names[] = {"wait", "dispatch", "run", "report"};
+    return names[kind];
+}
+
+static void add(struct list *list, struct nl_phase phase) {
+    phase.to_ms = phase.to_ms > phase.from_ms ? phase.to_ms : phase.from_ms;
+    list->at_ms = phase.to_ms;
+    if (list->n < list->max &&
+        (phase.to_ms > phase.from_ms || phase.open || phase.kind == NL_PHASE_RUN)) {
+        list->out[list->n++] = phase;
+    }
+}
+
+// The agent's own stamps say how long the command ran. Its clock may be another one, so they are
+// moved to where the cluster knows that it was.
+static void place_run(const Nodelink__V1__TaskResult *result, uint64_t low_ms, uint64_t high_ms,
+                      struct nl_phase *run) {
+    uint64_t took =
+        result->finished_ms > result->started_ms ? result->finished_ms - result->started_ms : 0;
+    took = took < high_ms - low_ms ? took : high_ms - low_ms;
+    uint64_t from = result->started_ms > low_ms ? result->started_ms : low_ms;
+    run->from_ms = from < high_ms - took ? from : high_ms - took;
+    run->to_ms = run->from_ms + took;
+}
+
+// What became of one attempt that could begin at dispatched_ms.
+static void add_attempt(struct list *list, const struct nl_timing *t) {
+    uint64_t end = t->ended ? t->finished_ms : t->now_ms;
+    uint64_t begin = t->dispatched_ms != 0 ? t->dispatched_ms : end;
+    end = end > begin ? end : begin;
+    bool waits = t->dispatched_ms == 0 && !t->ended;
+    add(list, (struct nl_phase){NL_PHASE_WAIT, t->attempt, list->at_ms, begin, waits, NULL});
+    if (t->dispatched_ms == 0) {
+        return;
+    }
+    struct nl_phase run = {NL_PHASE_RUN, t->attempt, t->started_ms, end, !t->ended, t->result};
+    if (t->result != NULL && t->result->started_ms != 0) {
+        place_run(t->result, begin, end, &run);
+    }
+    bool ran = run.from_ms != 0;
+    add(list, (struct nl_phase){NL_PHASE_DISPATCH, t->attempt, begin, ran ? run.from_ms : end,
+                                !ran && !t->ended, NULL});
+    if (ran) {
+        add(list, run);
+        add(list, (struct nl_phase){NL_PHASE_REPORT, t->attempt, run.to_ms, end, false, NULL});
+    }
+}
+
+size_t nl_timing_phases(const struct nl_timing *timing, struct nl_phase *out, size_t max) {
+    struct list list = {.out = out, .max = max, .at_ms = timing->created_ms};
+    for (size_t i = 0; timing->earlier != NULL && i < timing->earlier->n_attempts; i++) {
+        const Nodelink__V1__AttemptRecord *a = timing->earlier->attempts[i];
+        add_attempt(&list, &(struct nl_timing){.dispatched_ms = a->dispatched_ms,
+                                               .started_ms = a->started_ms,
+                                               .finished_ms = a->finished_ms,
+                                               .attempt = a->attempt,
+                                               .ended = true,
+                                               .result = a->result});
+    }
+    add_attempt(&list, timing);
+    return list.n;
+}

@@ -1,0 +1,40 @@
+// Where a task's time went, from what the cluster records of it. Pure.
+#ifndef NODELINK_COMMON_TRACE_TIMING_H
+#define NODELINK_COMMON_TRACE_TIMING_H
+
+#include <nodelink/v1/command.pb-c.h>
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+// Cluster time, in ms since the epoch; 0: not yet. Borrowed.
+struct nl_timing {
+    uint64_t created_ms, dispatched_ms, started_ms, finished_ms;  // of the latest attempt
+    uint32_t attempt;
+    bool ended;
+    const Nodelink__V1__TaskResult *result;       // or NULL
+    const Nodelink__V1__AttemptRecords *earlier;  // or NULL
+    uint64_t now_ms;                              // for what still goes on
+};
+
+enum nl_phase_kind {
+    NL_PHASE_WAIT,      // nobody could take it: its agent was away, or paused
+    NL_PHASE_DISPATCH,  // from when its agent could have it to the start of the command
+    NL_PHASE_RUN,
+    NL_PHASE_REPORT,  // the command had ended, and the cluster did not know yet
+};
+const char *nl_phase_name(enum nl_phase_kind kind);  // "wait"
+
+struct nl_phase {
+    enum nl_phase_kind kind;
+    uint32_t attempt;
+    uint64_t from_ms, to_ms;
+    bool open;                               // it goes on
+    const Nodelink__V1__TaskResult *result;  // of RUN; or NULL
+};
+
+// In the order of time, without those that took nothing, but each run; at most `max`. Returns how
+// many.
+size_t nl_timing_phases(const struct nl_timing *timing, struct nl_phase *out, size_t max);
+
+#endif

@@ -1,0 +1,16 @@
+// What has a name already that something else is to get.
+#ifndef NODELINK_COMMON_TREE_THERE_H
+#define NODELINK_COMMON_TREE_THERE_H
+
+#include <sys/stat.h>
+
+// Each returns what keeps it from its name in `dir`, for a sentence ("a device"); NULL: nothing.
+
+// Of a file or a link, which replace only files and links: a rename would do it to a device, too,
+// and whoever opens that would find a file. *ret: what is there; st_mode 0: nothing.
+const char *nl_tree_blocks_file(int dir, const char *name, struct stat *ret);
+// Of a folder that could not be made since the name is there: it may be a folder, or a link to one
+// below `root`, from where it is `path`.
+const char *nl_tree_blocks_folder(int dir, const char *name, int root, const char *path);
+
+#endif

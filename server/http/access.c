@@ -1,0 +1,82 @@
+// Over HTTP: who the caller is, and what he may; who did what.
+#include <string.h>
+
+#include "common/proto/messages.h"
+#include "server/http/api.h"
+#include "server/http/call.h"
+
+// Lines of the audit are read and written again on the loop's thread: a few milliseconds.
+enum { LINES_DEFAULT = 100, LINES_MAX = 1000 };
+
+// ---- who am I ------------------------------------------------------------------
+
+static json_t *texts(char *const *list, size_t n) {
+    json_t *array = json_array();
+    for (size_t i = 0; i < n; i++) {
+        json_array_append_new(array, json_string(list[i]));
+    }
+    return array;
+}
+
+static void told(struct nl_http_request *request, const ProtobufCMessage *message) {
+    const Nodelink__V1__WhoAmIReply *reply = (const void *)message;
+    json_t *roles = json_array();
+    for (size_t i = 0; i < reply->n_roles; i++) {
+        json_array_append_new(roles, json_string(reply->roles[i]->name));
+    }
+    json_t *object =
+        json_pack("{s:s, s:s, s:o, s:o, s:o}", "user", reply->user, "token", reply->token, "roles",
+                  roles, "may", texts(reply->verbs, reply->n_verbs), "may_everywhere",
+                  texts(reply->verbs_everywhere, reply->n_verbs_everywhere));
+    if (nl_http_request_query(request, "verb") != NULL) {
+        json_t *answer = json_pack("{s:b, s:s, s:s}", "allowed", (int)reply->allowed, "role",
+                                   reply->role, "why", reply->why);
+        json_object_update(object, answer);
+        json_decref(answer);
+    }
+    nl_http_reply_json(request, 200, reply->header, object);
+}
+
+void nl_http_whoami(struct nl_http_request *request, void *user) {
+    static const char *const known[] = {"verb", "agent", "as", "min-index", "stale", NULL};
+    Nodelink__V1__ReadOptions read;
+    Nodelink__V1__WhoAmIRequest m = NODELINK__V1__WHO_AM_IREQUEST__INIT;
+    m.read = &read;
+    m.verb = nl_message_text(nl_http_request_query(request, "verb"));
+    m.agent_id = nl_message_text(nl_http_request_query(request, "agent"));
+    m.host_user = nl_message_text(nl_http_request_query(request, "as"));
+    if (nl_http_query_known(request, known) && nl_http_query_read(request, &read)) {
+        nl_http_call(request, user, "WhoAmI", &m.base, told);
+    }
+}
+
+// ---- the audit -----------------------------------------------------------------
+
+static void read_lines(struct nl_http_request *request, const ProtobufCMessage *message) {
+    const Nodelink__V1__ReadAuditReply *reply = (const void *)message;
+    const char *at = (const char *)reply->lines.data, *end = at + reply->lines.len;
+    json_t *lines = json_array();
+    while (at < end) {
+        const char *newline = memchr(at, '\n', (size_t)(end - at));
+        size_t len = newline != NULL ? (size_t)(newline - at) : (size_t)(end - at);
+        json_t *line = json_loadb(at, len, 0, NULL);  // NULL: cut off, as by a full disk
+        if (line != NULL) {
+            json_array_append_new(lines, line);
+        }
+        at += newline != NULL ? len + 1 : len;
+    }
+    nl_http_reply_json(request, 200, reply->header, json_pack("{s:o}", "lines", lines));
+}
+
+void nl_http_audit(struct nl_http_request *request, void *user) {
+    static const char *const known[] = {"user", "agent", "since_ms", "limit", NULL};
+    Nodelink__V1__ReadAuditRequest m = NODELINK__V1__READ_AUDIT_REQUEST__INIT;
+    m.user = nl_message_text(nl_http_request_query(request, "user"));
+    m.agent_id = nl_message_text(nl_http_request_query(request, "agent"));
+    if (nl_http_query_known(request, known) &&
+        nl_http_query_u64(request, "since_ms", &m.since_ms) &&
+        nl_http_query_limit(request, &m.limit)) {
+        m.limit = m.limit == 0 ? LINES_DEFAULT : m.limit < LINES_MAX ? m.limit : LINES_MAX;
+        nl_http_call(request, user, "ReadAudit", &m.base, read_lines);
+    }
+}

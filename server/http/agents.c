@@ -1,0 +1,84 @@
+// Agents over HTTP: list, show.
+#include <string.h>
+
+#include "common/json/view.h"
+#include "common/proto/messages.h"
+#include "common/proto/names.h"
+#include "server/http/api.h"
+#include "server/http/call.h"
+
+enum { STATES_MAX = 16 };
+
+static void listed(struct nl_http_request *request, const ProtobufCMessage *message) {
+    const Nodelink__V1__ListAgentsReply *reply = (const void *)message;
+    json_t *agents = json_array();
+    for (size_t i = 0; i < reply->n_agents; i++) {
+        json_array_append_new(agents, nl_json_agent(reply->agents[i]));
+    }
+    json_t *object = json_pack("{s:o, s:s}", "agents", agents, "next_page", reply->next_page_token);
+    if (nl_http_request_query(request, "count") != NULL) {
+        json_object_set_new(object, "total", json_integer((json_int_t)reply->total));
+    }
+    nl_http_reply_json(request, 200, reply->header, object);
+}
+
+static bool query_states(struct nl_http_request *request, Nodelink__V1__AgentConnection *states,
+                         size_t *ret_n) {
+    const char *key, *value;
+    for (size_t i = 0; nl_http_request_query_at(request, i, &key, &value); i++) {
+        if (strcmp(key, "state") != 0) {
+            continue;
+        }
+        int state = nl_number_of(nl_connection_names, value);
+        if (state == 0 || *ret_n == STATES_MAX) {
+            nl_http_refuse(request, "state: '%.64s' is none, or there are more than %d", value,
+                           STATES_MAX);
+            return false;
+        }
+        states[(*ret_n)++] = (Nodelink__V1__AgentConnection)state;
+    }
+    return true;
+}
+
+void nl_http_agents_list(struct nl_http_request *request, void *user) {
+    static const char *const known[] = {"selection", "search", "state",     "label", "limit",
+                                        "page",      "count",  "min-index", "stale", NULL};
+    struct nl_labels labels = {0};
+    Nodelink__V1__AgentConnection states[STATES_MAX];
+    Nodelink__V1__ReadOptions read;
+    Nodelink__V1__ListAgentsRequest m = NODELINK__V1__LIST_AGENTS_REQUEST__INIT;
+    bool count = false;
+    m.read = &read;
+    m.states = states;
+    m.page_token = nl_message_text(nl_http_request_query(request, "page"));
+    m.selection = nl_message_text(nl_http_request_query(request, "selection"));
+    m.search = nl_message_text(nl_http_request_query(request, "search"));
+    if (nl_http_query_known(request, known) && nl_http_query_read(request, &read) &&
+        nl_http_query_limit(request, &m.limit) && nl_http_query_bool(request, "count", &count) &&
+        query_states(request, states, &m.n_states) && nl_http_query_labels(request, &labels)) {
+        m.count = count;
+        m.n_labels = labels.count;
+        m.labels = labels.pointers;
+        nl_http_call(request, user, "ListAgents", &m.base, listed);
+    }
+    nl_labels_close(&labels);
+}
+
+static void shown(struct nl_http_request *request, const ProtobufCMessage *message) {
+    const Nodelink__V1__GetAgentReply *reply = (const void *)message;
+    json_t *object = nl_json_agent(reply->agent);
+    // "node" of an agent is its owner, so the answering one stands in the reply's head only.
+    json_t *wrapped = json_pack("{s:o}", "agent", object);
+    nl_http_reply_json(request, 200, reply->header, wrapped);
+}
+
+void nl_http_agents_show(struct nl_http_request *request, void *user) {
+    static const char *const known[] = {"min-index", "stale", NULL};
+    Nodelink__V1__ReadOptions read;
+    Nodelink__V1__GetAgentRequest m = NODELINK__V1__GET_AGENT_REQUEST__INIT;
+    m.read = &read;
+    m.agent_id = nl_message_text(nl_http_request_param(request, 0));
+    if (nl_http_query_known(request, known) && nl_http_query_read(request, &read)) {
+        nl_http_call(request, user, "GetAgent", &m.base, shown);
+    }
+}

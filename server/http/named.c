@@ -1,0 +1,104 @@
+// Saved jobs and groups over HTTP; a task of a job.
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/err.h"
+#include "common/json/message.h"
+#include "common/json/view.h"
+#include "common/proto/messages.h"
+#include "server/http/api.h"
+#include "server/http/call.h"
+#include "server/http/spec.h"
+
+// ---- lists -------------------------------------------------------------------
+
+static void jobs_listed(struct nl_http_request *request, const ProtobufCMessage *message) {
+    const Nodelink__V1__ListJobsReply *reply = (const void *)message;
+    json_t *jobs = json_array();
+    for (size_t i = 0; i < reply->n_jobs; i++) {
+        json_array_append_new(jobs, nl_json_job(reply->jobs[i]));
+    }
+    nl_http_reply_json(request, 200, reply->header, json_pack("{s:o}", "jobs", jobs));
+}
+
+static const char *const READS[] = {"min-index", "stale", NULL};
+
+void nl_http_jobs_list(struct nl_http_request *request, void *user) {
+    Nodelink__V1__ReadOptions read;
+    Nodelink__V1__ListJobsRequest m = NODELINK__V1__LIST_JOBS_REQUEST__INIT;
+    m.read = &read;
+    if (nl_http_query_known(request, READS) && nl_http_query_read(request, &read)) {
+        nl_http_call(request, user, "ListJobs", &m.base, jobs_listed);
+    }
+}
+
+static void groups_listed(struct nl_http_request *request, const ProtobufCMessage *message) {
+    const Nodelink__V1__ListGroupsReply *reply = (const void *)message;
+    json_t *groups = json_array();
+    for (size_t i = 0; i < reply->n_groups; i++) {
+        json_array_append_new(groups, nl_json_group(reply->groups[i]));
+    }
+    nl_http_reply_json(request, 200, reply->header, json_pack("{s:o}", "groups", groups));
+}
+
+void nl_http_groups_list(struct nl_http_request *request, void *user) {
+    Nodelink__V1__ReadOptions read;
+    Nodelink__V1__ListGroupsRequest m = NODELINK__V1__LIST_GROUPS_REQUEST__INIT;
+    m.read = &read;
+    if (nl_http_query_known(request, READS) && nl_http_query_read(request, &read)) {
+        nl_http_call(request, user, "ListGroups", &m.base, groups_listed);
+    }
+}
+
+// ---- run ---------------------------------------------------------------------
+
+// The body is that of a submit, with `parameters` and without a command. Errors as of
+// nl_http_spec_parse.
+static int parse(const char *text, size_t len, const char *job,
+                 Nodelink__V1__SubmitTaskRequest **ret, char *error, size_t error_size) {
+    json_t *body = json_loadb(text, len, JSON_REJECT_DUPLICATES, NULL);
+    json_t *parameters = json_incref(json_object_get(body, "parameters"));
+    json_object_del(body, "parameters");
+    char *rest = parameters != NULL ? json_dumps(body, JSON_COMPACT) : NULL;
+    int rv = parameters != NULL && rest == NULL
+                 ? NL_ENOMEM
+                 : nl_http_spec_parse(rest != NULL ? rest : text, rest != NULL ? strlen(rest) : len,
+                                      ret, error, error_size);
+    if (rv == NL_OK && parameters != NULL) {
+        const ProtobufCFieldDescriptor *field = protobuf_c_message_descriptor_get_field_by_name(
+            &nodelink__v1__task_spec__descriptor, "job_parameters");
+        rv = nl_json_take(&(*ret)->spec->base, field, "parameters", parameters, error, error_size);
+    }
+    if (rv == NL_OK) {
+        char *name = strdup(job);
+        rv = name != NULL ? NL_OK : NL_ENOMEM;
+        (*ret)->spec->job = name != NULL ? name : (*ret)->spec->job;
+    }
+    free(rest);
+    json_decref(parameters);
+    json_decref(body);
+    return rv;
+}
+
+void nl_http_jobs_run(struct nl_http_request *request, void *user) {
+    static const char *const known[] = {NULL};
+    Nodelink__V1__SubmitTaskRequest *m = NULL;
+    char error[256];
+    size_t len = 0;
+    const char *body = nl_http_request_body(request, &len);
+    if (!nl_http_query_known(request, known)) {
+        return;
+    }
+    int rv = parse(body, len, nl_http_request_param(request, 0), &m, error, sizeof error);
+    if (rv == NL_EINVAL) {
+        nl_http_refuse(request, "%s", error);
+    } else if (rv != NL_OK) {
+        nl_http_no_memory(request);
+    } else {
+        nl_http_call(request, user, "SubmitTask", &m->base, nl_http_submitted);
+    }
+    if (m != NULL) {
+        protobuf_c_message_free_unpacked(&m->base, NULL);
+    }
+}

@@ -1,0 +1,170 @@
+#include "server/http/page.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+#include <zlib.h>
+
+#include "common/base/buf.h"
+#include "common/base/crypto.h"
+#include "common/base/err.h"
+#include "common/base/json_text.h"
+#include "server/base/parts.h"
+
+enum { GZIP_WINDOW = 15 + 16 };  // zlib: with a header of gzip
+
+// Made at the first request, then kept.
+static struct {
+    struct nl_buf policy;  // what is the same each time of Content-Security-Policy, with its NUL
+    uint8_t *zipped;       // NULL: not made yet
+    size_t len;
+} page;
+
+// What is between the tag's begin and its end, as browsers hash it.
+static int allow(struct nl_buf *policy, const char *directive, const char *begin, const char *end) {
+    uint8_t hash[NL_SHA256_LEN];
+    const char *from = strstr(nl_page_html, begin) + strlen(begin);
+    nl_sha256_of(from, (size_t)(strstr(from, end) - from), hash);
+    int rv = nl_buf_printf(policy, "%s 'sha256-", directive);
+    size_t quote = policy->len;
+    if (rv == NL_OK && (rv = nl_json_append_base64(policy, hash, sizeof hash)) == NL_OK) {
+        memmove(policy->data + quote, policy->data + quote + 1, policy->len - quote - 1);
+        policy->len -= 2;  // the quotes of JSON
+        rv = nl_buf_printf(policy, "'; ");
+    }
+    return rv;
+}
+
+static int make_policy(struct nl_buf *policy) {
+    int rv = nl_buf_printf(policy, "default-src 'none'; img-src data:; ");
+    if (rv == NL_OK && (rv = allow(policy, "style-src", "<style>", "</style>")) == NL_OK &&
+        (rv = allow(policy, "script-src", "<script type=\"module\">", "</script>")) == NL_OK) {
+        rv = nl_buf_printf(policy, "base-uri 'none'; form-action 'none'; frame-ancestors 'none'");
+    }
+    return rv == NL_OK ? nl_buf_append(policy, "", 1) : rv;
+}
+
+static int zip(const char *text, size_t len, uint8_t **ret, size_t *ret_len) {
+    z_stream z = {.next_in = (void *)(uintptr_t)text, .avail_in = (uInt)len};
+    if (deflateInit2(&z, Z_BEST_COMPRESSION, Z_DEFLATED, GZIP_WINDOW, 9, Z_DEFAULT_STRATEGY) !=
+        Z_OK) {
+        return NL_ENOMEM;
+    }
+    uLong most = deflateBound(&z, (uLong)len);
+    uint8_t *out = malloc(most);
+    z.next_out = out;
+    z.avail_out = (uInt)most;
+    bool ok = out != NULL && deflate(&z, Z_FINISH) == Z_STREAM_END;
+    *ret_len = z.total_out;
+    deflateEnd(&z);
+    if (!ok) {
+        free(out);
+        return NL_ENOMEM;
+    }
+    *ret = out;
+    return NL_OK;
+}
+
+static int make_page(void) {
+    if (page.zipped != NULL) {
+        return NL_OK;
+    }
+    nl_buf_close(&page.policy);
+    nl_buf_init(&page.policy, 0);
+    int rv = make_policy(&page.policy);
+    return rv == NL_OK ? zip(nl_page_html, strlen(nl_page_html), &page.zipped, &page.len) : rv;
+}
+
+// ---- the other nodes ---------------------------------------------------------
+
+void nl_http_page_url(const struct nl_settings *s, char out[NL_PAGE_URL_SIZE]) {
+    const char *port = s->http_listen != NULL ? strrchr(s->http_listen, ':') : NULL;
+    const char *host = s->http_listen, *scheme = s->tls_cert_file != NULL ? "https" : "http";
+    out[0] = '\0';
+    if (port == NULL || strcmp(port, ":0") == 0) {
+        return;
+    }
+    size_t len = (size_t)(port - host);
+    if (len == 0 || strncmp(host, "0.0.0.0:", 8) == 0 || strncmp(host, "[::]:", 5) == 0) {
+        // On all addresses of its host: the others know one.
+        const char *end = s->advertised_grpc != NULL ? strrchr(s->advertised_grpc, ':') : NULL;
+        host = s->advertised_grpc;
+        len = end != NULL ? (size_t)(end - host) : 0;
+    }
+    bool usual = strcmp(port, s->tls_cert_file != NULL ? ":443" : ":80") == 0;
+    if (len > 0) {
+        snprintf(out, NL_PAGE_URL_SIZE, "%s://%.*s%s", scheme, (int)len, host, usual ? "" : port);
+    }
+}
+
+bool nl_http_page_is_nodes(void *user, const char *origin) {
+    const struct nl_server *server = user;
+    const struct nl_cluster_peer_status *peer = NULL;
+    uint64_t id = 0;
+    while (server->cluster != NULL && (peer = nl_cluster_peer_next(server->cluster, id)) != NULL) {
+        if (*peer->http_url != '\0' && strcasecmp(peer->http_url, origin) == 0) {
+            return true;
+        }
+        id = peer->id;
+    }
+    return false;
+}
+
+// A policy has words with a meaning and marks between them: an address is neither.
+static bool is_address(const char *url) {
+    return strncmp(url, "http", 4) == 0 &&
+           url[strspn(url,
+                      "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.:/[]_-")] ==
+               '\0';
+}
+
+// With whom the page may talk.
+static void set_policy(struct nl_http_request *request, const struct nl_server *server) {
+    const struct nl_cluster_peer_status *peer = NULL;
+    uint64_t id = 0;
+    struct nl_buf text;
+    nl_buf_init(&text, 0);
+    int rv = nl_buf_printf(&text, "connect-src 'self'");
+    while (rv == NL_OK && server->cluster != NULL &&
+           (peer = nl_cluster_peer_next(server->cluster, id)) != NULL) {
+        rv = is_address(peer->http_url) ? nl_buf_printf(&text, " %s", peer->http_url) : NL_OK;
+        id = peer->id;
+    }
+    if (rv == NL_OK && nl_buf_printf(&text, "; %s", (const char *)page.policy.data) == NL_OK &&
+        nl_buf_append(&text, "", 1) == NL_OK) {
+        nl_http_set_header(request, "Content-Security-Policy", (const char *)text.data);
+    } else {
+        nl_http_set_header(request, "Content-Security-Policy", (const char *)page.policy.data);
+    }
+    nl_buf_close(&text);
+}
+
+// ---- the page ----------------------------------------------------------------
+
+static bool takes_gzip(const struct nl_http_request *request) {
+    const char *accept = nl_http_request_header(request, "Accept-Encoding");
+    const char *gzip = accept != NULL ? strstr(accept, "gzip") : NULL;
+    return gzip != NULL && (strncmp(gzip, "gzip;q=0", 8) != 0 || gzip[8] == '.');
+}
+
+void nl_http_page(struct nl_http_request *request, void *user) {
+    static const char type[] = "text/html; charset=utf-8";
+    if (make_page() != NL_OK) {
+        nl_http_fail(request, 503, "RESOURCE_EXHAUSTED", "try again later",
+                     "failed: this node is out of memory");
+        return;
+    }
+    set_policy(request, user);
+    nl_http_set_header(request, "Referrer-Policy", "no-referrer");
+    nl_http_set_header(request, "Cross-Origin-Opener-Policy", "same-origin");
+    nl_http_set_header(request, "Cross-Origin-Resource-Policy", "same-origin");
+    nl_http_set_header(request, "X-Frame-Options", "DENY");
+    nl_http_set_header(request, "Vary", "Accept-Encoding");
+    if (takes_gzip(request)) {
+        nl_http_set_header(request, "Content-Encoding", "gzip");
+        nl_http_reply(request, 200, type, page.zipped, page.len);
+    } else {
+        nl_http_reply(request, 200, type, nl_page_html, strlen(nl_page_html));
+    }
+}

@@ -1,0 +1,214 @@
+// #/agents : the hosts, filtered by the nodes. #/agents/ID : one of them.
+
+import { get } from "./api.js";
+import { badge, errorNote, fields, fill, follow, h, place, when } from "./dom.js";
+import { keepFresh, latest } from "./live.js";
+import { LABEL, pager, search } from "./search.js";
+import { runButton } from "./runs.js";
+import { table } from "./table.js";
+import { shellButton } from "./terminal.js";
+import { taskColumns } from "./tasks.js";
+
+const PAGE = 100;
+const TASKS = 50;
+
+/** Each leads to all that have it. @param {Record<string, string>} labels */
+export function labelLinks(labels) {
+  return Object.entries(labels).map(([key, value]) =>
+    h(
+      "a",
+      { class: "tag", href: place("agents", { label: `${key}=${value}` }) },
+      `${key}=${value}`,
+    ),
+  );
+}
+
+/** @param {any} a */
+const sinceOf = (a) =>
+  a.state === "connected" || !a.disconnected_ms ? a.connected_ms : a.disconnected_ms;
+
+const STATES = {
+  "": "Any",
+  connected: "Connected",
+  disconnected: "Reconnecting",
+  unreachable: "Unreachable",
+  lost: "Lost",
+};
+
+/**
+ * The agents of a list as a selection, for a run; "": there is none that means just these. A label
+ * is one by itself; of another filter that is so for their names, if all are here.
+ * @param {URLSearchParams} query @param {any} reply
+ */
+function selected(query, reply) {
+  const filters = [...query].filter(([key, value]) => key !== "page" && value);
+  if (filters.length === 0) return "*";
+  const [[key, value]] = filters;
+  if (filters.length === 1 && key === "label" && /^[\w.:-]+=[\w.:-]+$/.test(value)) return value;
+  if (reply.total !== reply.agents.length) return "";
+  return reply.agents
+    .filter((/** @type {any} */ a) => a.has_token) // else no pattern means it either
+    .map((/** @type {any} */ a) => a.id)
+    .join(",");
+}
+
+/** @type {import("./main.js").View} */
+export async function agents(page) {
+  const rows = table(
+    "Agents",
+    [
+      {
+        name: "Agent",
+        sorted: "ascending",
+        of: (a) => h("a", { href: place("agents", a.id) }, a.id),
+      },
+      { name: "State", look: "tight", of: (a) => [badge(a.state), a.paused && " (paused)"] },
+      { name: "Since", look: "tight", of: (a) => when(sinceOf(a)) },
+      { name: "Running", look: "number", of: (a) => a.tasks_running },
+      { name: "Labels", look: "wide", of: (a) => labelLinks(a.labels) },
+      { name: "Host", look: "wide", of: (a) => a.hostname },
+      { name: "Version", look: "wide", of: (a) => a.version },
+    ],
+    () =>
+      page.query.size > 0
+        ? "No agent is like this. Take a filter away."
+        : [
+            "No agent yet. Next: on a node, ",
+            h("code", {}, "nodelink agent join-token"),
+            " prints the line that lets a host join.",
+          ],
+  );
+  const more = h("div", { class: "more" });
+  const actions = h("div", { class: "actions" });
+  const form = search(page, [
+    { key: "search", name: "Name or host has", type: "search" },
+    LABEL,
+    { key: "state", name: "State", choices: STATES },
+  ]);
+
+  const refresh = latest(
+    () => {
+      const query = new URLSearchParams([
+        ...page.query,
+        ["limit", String(PAGE)],
+        ["count", "true"],
+      ]);
+      return get("/v1/agents?" + query, page.signal);
+    },
+    (reply) => {
+      rows.show(reply.agents);
+      form.counted(reply.total, false, "agent");
+      fill(more, pager(page, reply.next_page, "First", "Next"));
+      const these = selected(page.query, reply);
+      follow(actions, these, () => these && runButton(these, "Run a command on these\u2026"));
+    },
+  );
+  await refresh();
+  keepFresh(page.signal, refresh);
+  return {
+    title: "Agents",
+    body: [
+      h("div", { class: "head" }, h("h1", { tabindex: "-1" }, "Agents"), actions),
+      form.node,
+      rows.node,
+      more,
+    ],
+    update: async () => {
+      form.read();
+      await refresh();
+    },
+  };
+}
+
+/** @param {any} a */
+function warnings(a) {
+  const [one, two] = a.shared_by;
+  return [
+    a.paused &&
+      h(
+        "div",
+        { class: "note warn" },
+        "Paused: ",
+        a.paused,
+        ". It begins no new task of runs until it is resumed.",
+      ),
+    a.state !== "connected" &&
+      h(
+        "div",
+        { class: "note warn" },
+        "Not connected",
+        a.disconnect_reason && [": ", a.disconnect_reason],
+        ". Next: look whether nodelink-agent runs on the host.",
+      ),
+    two &&
+      h(
+        "div",
+        { class: "note bad" },
+        `${one.hostname} (${one.address}) and ${two.hostname} (${two.address}) take this id from `,
+        "each other. Next: give one of them an id and a state directory of its own.",
+      ),
+  ];
+}
+
+/** @type {import("./main.js").View} */
+export async function agent(page) {
+  const id = page.path[1];
+  const top = h("div");
+  const said = h("div");
+  const rows = table(
+    `Tasks of ${id}`,
+    taskColumns({ agent: true }),
+    () => "It has run nothing that is remembered.",
+  );
+
+  async function refresh() {
+    const where = encodeURIComponent(id);
+    const [reply, list] = await Promise.allSettled([
+      get(`/v1/agents/${where}`, page.signal),
+      get(`/v1/tasks?agent=${where}&brief=true&limit=${TASKS}`, page.signal),
+    ]);
+    if (reply.status === "rejected") throw reply.reason;
+    const a = reply.value.agent;
+    follow(top, a, () => [
+      h(
+        "div",
+        { class: "head" },
+        h("h1", { tabindex: "-1" }, a.id),
+        badge(a.state),
+        h("div", { class: "actions" }, shellButton(a.id, said), runButton(a.id)),
+      ),
+      warnings(a),
+      fields([
+        ["Since", when(sinceOf(a))],
+        ["Labels", (Object.keys(a.labels).length > 0 && labelLinks(a.labels)) || "none"],
+        ["Host", `${a.hostname} (${a.address})`],
+        ["Connected to", a.node],
+        [
+          "Tasks",
+          `${a.tasks_running} running, ${a.tasks_submitted} submitted, ` +
+            `${a.tasks_finished} finished` +
+            (a.capacity ? `; at most ${a.capacity} at once` : ""),
+        ],
+        ["Version", a.version],
+      ]),
+    ]);
+    if (list.status === "fulfilled") rows.show(list.value.tasks);
+    else fill(rows.node, errorNote(list.reason));
+  }
+  await refresh();
+  keepFresh(page.signal, refresh, ({ data }) => data.agent === id || data.id === id);
+  return {
+    title: id,
+    body: [
+      said,
+      top,
+      h(
+        "div",
+        { class: "bar" },
+        h("h2", {}, "Its tasks"),
+        h("a", { class: "right", href: place("tasks", { agent: id }) }, "All, with filters"),
+      ),
+      rows.node,
+    ],
+  };
+}

@@ -1,0 +1,285 @@
+// The API of the nodes. The token is in memory and in this tab's sessionStorage, and goes out in a
+// header only. When a node doesn't answer, the next one is asked.
+
+import { learnTime } from "./dom.js";
+
+/** An answer that says no. */
+export class Refusal extends Error {
+  /** @param {number} status @param {{message: string, hint?: string}} error */
+  constructor(status, error) {
+    super(error.message);
+    this.status = status;
+    this.hint =
+      status === 401 ? "sign in with another one, or copy it once more, whole" : error.hint || "";
+  }
+}
+
+const SILENCE_MS = 10000; // then another node is asked
+const EACH_MS = 2000; // where all are asked nobody waits longer for one
+const EVENTS_SILENCE_MS = 25000; // a comment comes every 10 s
+const VISIT_MS = 3000;
+
+/** What has to be known before any other reply is shown. @type {Promise<any>} */
+let first = Promise.resolve();
+/** A view may ask while these come: it gets its replies after them. @param {Promise<any>} replies */
+export const afterThese = (replies) => (first = replies);
+
+/** @type {(error: Refusal | null, node: string) => void} */
+let tellTrouble = () => {};
+/** @type {Refusal | null} */
+let trouble = null;
+/**
+ * No node answers, or none takes the token any more (null: it is over); or another node than the
+ * first is asked from now on.
+ * @param {(error: Refusal | null, node: string) => void} tell
+ */
+export const onTrouble = (tell) => (tellTrouble = tell);
+
+/** @param {Refusal | null} error */
+function noteTrouble(error) {
+  if (error === trouble) return;
+  trouble = error;
+  tellTrouble(trouble, node());
+}
+
+const session = { token: sessionStorage.getItem("token") || "" };
+/** Where the nodes are; the first is the one that gave this page. @type {string[]} */
+let nodes = [""];
+let at = 0;
+
+export const hasToken = () => session.token !== "";
+export const token = () => session.token;
+/** The node that is asked now; "": the one that gave the page. */
+export const node = () => nodes[at];
+
+/** @param {string} text */
+export function signIn(text) {
+  session.token = text;
+  sessionStorage.setItem("token", text);
+}
+export function signOut() {
+  session.token = "";
+  sessionStorage.removeItem("token");
+}
+
+/** Addresses that the cluster tells of its nodes. @param {string[]} urls */
+export function learnNodes(urls) {
+  const current = node();
+  nodes = ["", ...urls.filter((url) => url !== location.origin && /^https?:\/\//.test(url))];
+  at = Math.max(0, nodes.indexOf(current));
+}
+
+/** On to the next node, unless another request has moved on already. @param {string} from */
+function leave(from) {
+  if (from !== node() || nodes.length === 1) return;
+  at = (at + 1) % nodes.length;
+  tellTrouble(trouble, node());
+}
+
+/** @param {Response} reply */
+async function refusal(reply) {
+  const body = await reply.json().catch(() => null);
+  const error = body && body.error;
+  return new Refusal(reply.status, error || { message: `the node answered ${reply.status}` });
+}
+
+/**
+ * @param {string} path @param {RequestInit} options
+ * @param {number} silence  ms until it is given up @param {string} from  the node
+ */
+async function send(path, options, silence, from) {
+  const late = new AbortController();
+  const timer = setTimeout(() => late.abort(new Error("no answer")), silence);
+  const signals = options.signal ? [options.signal, late.signal] : [late.signal];
+  const headers = { Authorization: `Bearer ${session.token}`, ...options.headers };
+  try {
+    return await fetch(from + path, {
+      ...options,
+      headers,
+      signal: AbortSignal.any(signals),
+      cache: "no-store",
+      credentials: "same-origin",
+      redirect: "error",
+    });
+  } finally {
+    clearTimeout(timer);
+  }
+}
+
+/**
+ * A request, to each node in turn until one answers. So what it asks for must be the same when it
+ * comes twice: tasks and runs have an id from here.
+ * @param {string} method @param {string} path
+ * @param {{body?: any, signal?: AbortSignal, early?: boolean}} [more]  early: see afterThese
+ */
+export async function ask(method, path, { body, signal, early } = {}) {
+  const options = { method, signal, body: body && JSON.stringify(body) };
+  /** @type {any} */
+  let last = null;
+  for (let tries = 0; tries < Math.max(2, nodes.length); tries++) {
+    const from = node();
+    try {
+      const reply = await send(path, options, SILENCE_MS, from);
+      if (reply.ok) {
+        if (from === "") learnTime(reply.headers.get("Date"));
+        noteTrouble(null);
+        const [said] = await Promise.all([reply.json(), early || first]);
+        return said;
+      }
+      last = await refusal(reply);
+      if (reply.status === 401) noteTrouble(last);
+      if (reply.status !== 503) throw last;
+    } catch (error) {
+      if (signal?.aborted || error instanceof Refusal) throw error;
+      last = last instanceof Refusal ? last : unreached(method);
+    }
+    leave(from);
+  }
+  noteTrouble(last);
+  throw last;
+}
+
+/**
+ * To this node only: bytes that another one would have no use for. Whether they got there.
+ * @param {string} from @param {string} path @param {any} body
+ */
+export const sayTo = (from, path, body) =>
+  send(path, { method: "POST", body }, SILENCE_MS, from).then(
+    (reply) => reply.ok,
+    () => false,
+  );
+
+/** @param {string} method */
+function unreached(method) {
+  return new Refusal(0, {
+    message:
+      method === "GET"
+        ? "No node answers."
+        : "No node answers: it is not known whether this was done.",
+    hint: "look at the network, and whether nodelinkd runs; this page goes on by itself",
+  });
+}
+
+/** @param {string} path @param {AbortSignal} [signal] */
+export const get = (path, signal) => ask("GET", path, { signal });
+
+/**
+ * What each node says for itself. `failed`: so many did not answer.
+ * @param {string} path @param {AbortSignal} signal
+ */
+export async function getFromAll(path, signal) {
+  const all = await Promise.allSettled(
+    nodes.map(async (from) => {
+      const reply = await send(path, { signal }, EACH_MS, from);
+      if (!reply.ok) throw await refusal(reply);
+      return reply.json();
+    }),
+  );
+  const replies = all.flatMap((r) => (r.status === "fulfilled" ? [r.value] : []));
+  const refused = all.find((r) => r.status === "rejected" && r.reason instanceof Refusal);
+  if (replies.length === 0) throw refused ? /** @type {any} */ (refused).reason : unreached("GET");
+  return { replies, failed: all.length - replies.length };
+}
+
+/** An id for something new. @param {string} prefix */
+export function newId(prefix) {
+  const random = crypto.getRandomValues(new Uint8Array(8));
+  return prefix + "-" + [...random].map((b) => b.toString(16).padStart(2, "0")).join("");
+}
+
+// ---- events ------------------------------------------------------------------
+
+/** @param {string} block */
+function parseEvent(block) {
+  const event = { event: "", id: "", data: "" };
+  for (const line of block.split("\n")) {
+    // Not with a dot: U+2028 in what a command said is no end of a line here.
+    const [, name, value] = /^(\w+): ?([^]*)$/.exec(line) || [];
+    if (name === "event" || name === "id" || name === "data") event[name] += value;
+  }
+  return event;
+}
+
+/** @param {Response} reply @param {AbortController} stop */
+async function* eventsOf(reply, stop) {
+  const reader = /** @type {ReadableStream<Uint8Array>} */ (reply.body).getReader();
+  const decoder = new TextDecoder();
+  let text = "";
+  for (;;) {
+    const timer = setTimeout(() => stop.abort(), EVENTS_SILENCE_MS);
+    const { done, value } = await reader.read().finally(() => clearTimeout(timer));
+    if (done) return;
+    text += decoder.decode(value, { stream: true });
+    const blocks = text.split("\n\n");
+    text = /** @type {string} */ (blocks.pop());
+    for (const block of blocks) yield parseEvent(block);
+  }
+}
+
+/**
+ * Until the tab is looked at, or `signal`, or so many ms have gone by.
+ * @param {AbortSignal} signal @param {number} [most]  0: any number
+ */
+const looked = (signal, most = 0) =>
+  new Promise((/** @type {(value?: any) => void} */ resolve) => {
+    const end = () => {
+      clearTimeout(timer);
+      document.removeEventListener("visibilitychange", look);
+      resolve();
+    };
+    const timer = most && setTimeout(end, most);
+    const look = () => {
+      if (!document.hidden || signal.aborted) end();
+    };
+    document.addEventListener("visibilitychange", look);
+    signal.addEventListener("abort", look, { once: true });
+    look();
+  });
+
+/**
+ * Server-sent events until the stream's end; behind a break they go on at the same place, on
+ * another node if need be. A hidden tab has no connection: browsers open six to a node, no more.
+ * @param {string} path @param {string} cursor  "": from now, or the begin
+ * @param {AbortSignal} signal
+ * @param {(live: boolean, from: string) => void} told  whether they come now, and which node's
+ * @param {number} [visits]  a hidden tab has them for a moment every so many ms: somebody is there
+ */
+export async function* events(path, cursor, signal, told, visits = 0) {
+  for (let pause = 0; !signal.aborted; pause = Math.min(5000, pause * 2 + 100)) {
+    await looked(signal, visits);
+    const from = node();
+    const stop = new AbortController();
+    const hide = () => document.hidden && stop.abort();
+    const visit = document.hidden ? setTimeout(hide, VISIT_MS) : 0;
+    document.addEventListener("visibilitychange", hide);
+    const both = AbortSignal.any([signal, stop.signal]);
+    try {
+      const query = cursor && (path.includes("?") ? "&" : "?") + "cursor=" + cursor;
+      const reply = await send(path + query, { signal: both }, SILENCE_MS, from);
+      if (reply.status === 204) return;
+      if (!reply.ok && reply.status !== 503 && reply.status !== 429) throw await refusal(reply);
+      told(reply.ok, from);
+      if (reply.ok) {
+        for await (const event of eventsOf(reply, stop)) {
+          pause = 0;
+          cursor = event.id || cursor;
+          if (event.data) yield { ...event, data: JSON.parse(event.data) };
+          if (event.event === "end") return;
+        }
+      }
+    } catch (error) {
+      if (signal.aborted || error instanceof Refusal) throw error;
+    } finally {
+      clearTimeout(visit);
+      document.removeEventListener("visibilitychange", hide);
+      stop.abort();
+    }
+    if (document.hidden) {
+      told(false, from);
+      continue;
+    }
+    told(false, from);
+    leave(from);
+    await new Promise((resolve) => setTimeout(resolve, pause));
+  }
+}

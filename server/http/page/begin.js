@@ -1,0 +1,125 @@
+// #/run : a command on a selection of agents. Nothing begins before it was shown where.
+
+import { ask, get, newId } from "./api.js";
+import { confirmed, count, errorNote, fill, h, place } from "./dom.js";
+import { latest } from "./live.js";
+
+const NAMED = 8;
+const TYPING_MS = 250;
+
+/** What a selection stands for now. @param {string} on @param {AbortSignal} [signal] */
+async function chosen(on, signal) {
+  const query = new URLSearchParams({ selection: on, count: "true", limit: String(NAMED) });
+  const reply = await get("/v1/agents?" + query, signal);
+  const names = reply.agents.map((/** @type {any} */ a) => a.id);
+  const rest = reply.total - names.length;
+  return { total: reply.total, text: names.join(", ") + (rest > 0 ? ` and ${rest} more` : "") };
+}
+
+/** A field where agents are chosen, and below it who that is. @param {AbortSignal} signal */
+export function selection(signal, value = "") {
+  const said = h("span", { class: "soft", role: "status" });
+  const input = h("input", {
+    name: "selection",
+    value,
+    required: true,
+    spellcheck: "false",
+    autocomplete: "off",
+    placeholder: "web-*, role=db, !web-3",
+  });
+  let timer = 0;
+  const look = latest(
+    async () => {
+      const on = input.value.trim();
+      if (!on) return "Names, patterns (web-*), labels (role=db), !but not these; * is all of them.";
+      try {
+        const { total, text } = await chosen(on, signal);
+        return total === 0 ? "No agent is like this." : `${count(total, "agent")}: ${text}`;
+      } catch (/** @type {any} */ error) {
+        return error.message;
+      }
+    },
+    (text) => fill(said, text),
+  );
+  input.addEventListener("input", () => {
+    clearTimeout(timer);
+    timer = setTimeout(look, TYPING_MS);
+  });
+  look();
+  return { node: h("div", {}, h("label", {}, "On which agents", input), said), input };
+}
+
+/** "1, 10%, 50%" as the API takes it. @param {string} text */
+const batchesOf = (text) =>
+  text
+    .split(",")
+    .map((t) => t.trim())
+    .filter(Boolean);
+
+/** @type {import("./main.js").View} */
+export async function begin(page) {
+  const id = newId("web"); // the same for each try: it begins once
+  const on = selection(page.signal, page.query.get("on") || "");
+  const said = h("div");
+  const command = h("textarea", {
+    name: "command",
+    rows: "4",
+    required: true,
+    spellcheck: "false",
+  });
+  const batches = h("input", { name: "batches", placeholder: "1, 10%, 50%" });
+  const stop = h("input", { name: "stop", placeholder: "1" });
+  const timeout = h("input", { name: "timeout", type: "number", min: "1", placeholder: "none" });
+
+  async function start(/** @type {Event} */ e) {
+    e.preventDefault();
+    const where = on.input.value.trim();
+    try {
+      const { total, text } = await chosen(where, page.signal);
+      if (total === 0) throw new Error("No agent is like this.");
+      const yes = await confirmed(
+        `Run this on ${count(total, "agent")}?`,
+        [h("code", {}, command.value), h("br"), h("br"), text],
+        `Run on ${count(total, "agent")}`,
+      );
+      if (!yes) return;
+      const spec = {
+        cmd: command.value,
+        ...(timeout.value && { timeout_ms: Number(timeout.value) * 1000 }),
+      };
+      const reply = await ask("POST", "/v1/runs", {
+        body: {
+          id,
+          selection: where,
+          spec,
+          ...(batches.value.trim() && { batches: batchesOf(batches.value) }),
+          ...(stop.value.trim() && { stop_after: stop.value.trim() }),
+        },
+      });
+      location.replace(place("runs", reply.id));
+    } catch (error) {
+      fill(said, errorNote(error));
+    }
+  }
+  return {
+    title: "Run a command",
+    body: [
+      h("div", { class: "head" }, h("h1", { tabindex: "-1" }, "Run a command")),
+      said,
+      h(
+        "form",
+        { class: "stack", onsubmit: start },
+        on.node,
+        h("label", {}, "Command, for /bin/sh", command),
+        h(
+          "div",
+          { class: "filters" },
+          h("label", {}, "In batches of", batches),
+          h("label", {}, "Stop after failures", stop),
+          h("label", {}, "Timeout in seconds", timeout),
+        ),
+        h("div", {}, h("button", { class: "main" }, "Look where it runs\u2026")),
+      ),
+    ],
+  };
+}

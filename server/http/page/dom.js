@@ -1,0 +1,248 @@
+// What stands on the page. Everything that hosts and people wrote goes through `h` or `shown`: it
+// is text, never markup, and what would hide or turn it becomes visible.
+
+// The same set as common/base/shown.c.
+const HARMFUL = /[\x00-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]/g;
+
+/** @param {string} c */
+function spell(c) {
+  const code = c.charCodeAt(0);
+  if (c === "\n" || c === "\t") return c === "\n" ? "\\n" : "\\t";
+  const hex = code.toString(16);
+  return code < 0x80 ? "\\x" + hex.padStart(2, "0") : "\\u" + hex.padStart(4, "0");
+}
+
+/**
+ * @param {unknown} text
+ * @param {boolean} lines  line breaks and tabs stay
+ */
+export function shown(text, lines = false) {
+  const keep = lines ? /[\n\t]/ : /[]/;
+  return String(text).replace(HARMFUL, (c) => (keep.test(c) ? c : spell(c)));
+}
+
+/**
+ * An element. `on...` are listeners, the rest attributes; false, null and undefined are left out.
+ * Links lead to places of this page only.
+ * @param {string} tag
+ * @param {Record<string, any>} [with_]
+ * @param {...(Node | string | number | null | undefined | false | any[])} children
+ * @returns {any}
+ */
+export function h(tag, with_ = {}, ...children) {
+  const element = document.createElement(tag);
+  for (const [name, value] of Object.entries(with_)) {
+    if (name.startsWith("on")) element.addEventListener(name.slice(2), value);
+    else if (name === "href" && !value.startsWith("#/")) throw new Error("a link to elsewhere");
+    else if (value !== false && value !== null && value !== undefined)
+      element.setAttribute(name, value === true ? "" : value);
+  }
+  put(element, children);
+  return element;
+}
+
+/** @param {Element} element @param {any[]} children */
+function put(element, children) {
+  for (const child of children.flat(9)) {
+    if (child === null || child === undefined || child === false) continue;
+    element.append(child instanceof Node ? child : shown(child));
+  }
+}
+
+/** @param {Element} element @param {...any} children */
+export function fill(element, ...children) {
+  element.replaceChildren();
+  put(element, children);
+}
+
+const FOCUSABLE = "a, button, summary";
+/** @type {WeakMap<Element, string>} */
+const records = new WeakMap();
+
+/**
+ * As `fill`, but what stands there stays while the record is the same, and so does the focus.
+ * @param {HTMLElement} element @param {any} record @param {() => any} build
+ */
+export function follow(element, record, build) {
+  const text = JSON.stringify(record);
+  if (records.get(element) === text) return;
+  records.set(element, text);
+  const focused = document.activeElement;
+  const at = [...element.querySelectorAll(FOCUSABLE)].findIndex((one) => one === focused);
+  fill(element, build());
+  if (at >= 0) /** @type {any} */ (element.querySelectorAll(FOCUSABLE)[at])?.focus();
+}
+
+/**
+ * The address of a view: place("tasks", id), place("tasks", {state: "failed"}).
+ * @param {...(string | Record<string, any>)} parts
+ */
+export function place(...parts) {
+  const query = new URLSearchParams();
+  const path = parts.map((part) => {
+    if (typeof part === "string") return "/" + encodeURIComponent(part);
+    for (const [key, value] of Object.entries(part)) {
+      for (const one of [value].flat()) if (one !== "" && one != null) query.append(key, one);
+    }
+    return "";
+  });
+  const text = query.toString();
+  return "#" + path.join("") + (text && "?" + text);
+}
+
+// ---- times -------------------------------------------------------------------
+
+let skew = 0; // of the nodes' clock against this one's
+
+/** @param {string | null} date  of a reply */
+export function learnTime(date) {
+  const off = date ? Date.parse(date) - Date.now() : 0;
+  skew = Math.abs(off) > 3000 ? off : 0;
+}
+export const now = () => Date.now() + skew;
+
+/** @param {number} ms */
+export function duration(ms) {
+  const s = ms / 1000;
+  if (s < 1) return `${Math.round(ms)} ms`;
+  if (s < 60) return `${s < 10 ? s.toFixed(1) : Math.floor(s)} s`;
+  if (s < 3600) return `${Math.floor(s / 60)} min ${Math.floor(s % 60)} s`;
+  if (s < 86400) return `${Math.floor(s / 3600)} h ${Math.floor((s % 3600) / 60)} min`;
+  return `${Math.floor(s / 86400)} d ${Math.floor((s % 86400) / 3600)} h`;
+}
+
+/** @param {number} ms */
+function relative(ms) {
+  const s = Math.round((now() - ms) / 1000);
+  const far = Math.abs(s);
+  if (far < 2) return "now";
+  const text =
+    far < 60
+      ? `${far} s`
+      : far < 3600
+        ? `${Math.floor(far / 60)} min`
+        : far < 86400
+          ? `${Math.floor(far / 3600)} h`
+          : `${Math.floor(far / 86400)} d`;
+  return s < 0 ? `in ${text}` : `${text} ago`;
+}
+
+// Made once: they take longer to make than a hundred times to use.
+const [CLOCK, DAY, DAY_AND_YEAR] = [
+  { timeStyle: "medium" },
+  { day: "numeric", month: "short" },
+  { day: "numeric", month: "short", year: "numeric" },
+].map((how) => new Intl.DateTimeFormat("en-GB", /** @type {any} */ (how)));
+
+/** @param {number} ms */
+function absolute(ms) {
+  const [date, today] = [new Date(ms), new Date(now())];
+  const clock = CLOCK.format(date);
+  if (date.toDateString() === today.toDateString()) return clock;
+  const day = date.getFullYear() === today.getFullYear() ? DAY : DAY_AND_YEAR;
+  return `${day.format(date)} ${clock}`;
+}
+
+/** How long ago, and when. @param {number | null | undefined} ms */
+export function when(ms) {
+  if (!ms) return "\u2013";
+  const date = new Date(ms);
+  return h(
+    "time",
+    { datetime: date.toISOString(), title: date.toString(), "data-ms": ms },
+    h("span", {}, relative(ms)),
+    " ",
+    h("span", { class: "absolute" }, absolute(ms)),
+  );
+}
+
+/** For how long already. @param {number} ms  since then */
+export const elapsed = (ms) => h("span", { "data-since": ms }, duration(now() - ms));
+
+setInterval(() => {
+  for (const span of document.querySelectorAll("[data-since]")) {
+    span.textContent = duration(now() - Number(span.getAttribute("data-since")));
+  }
+  for (const time of document.querySelectorAll("time[data-ms]")) {
+    const text = relative(Number(time.getAttribute("data-ms")));
+    if (time.firstChild && time.firstChild.textContent !== text) time.firstChild.textContent = text;
+  }
+}, 1000);
+
+// ---- small things ------------------------------------------------------------
+
+const LOOKS = {
+  good: ["completed", "connected", "ok", "leader", "follower", "ended", "succeeded", "active"],
+  bad: ["failed", "timed_out", "lost", "down", "stopped", "no quorum", "unreachable"],
+  warn: ["unknown", "disconnected", "degraded", "paused", "isolated"],
+  busy: ["running", "dispatched", "pending", "goes", "waiting", "begun"],
+};
+
+/** A state as a word, with a mark. @param {string} state @param {string} [text] */
+export function badge(state, text = state.replaceAll("_", " ")) {
+  const look = Object.entries(LOOKS).find(([, states]) => states.includes(state));
+  return h("span", { class: "state " + (look ? look[0] : "") }, text);
+}
+
+/** @param {number} n @param {string} one @param {string} [many] */
+export function count(n, one, many = one + "s") {
+  return `${n.toLocaleString("en")} ${n === 1 ? one : many}`;
+}
+
+/** @param {number} n */
+export function bytes(n) {
+  if (n < 1024) return count(n, "byte");
+  const power = Math.min(4, Math.floor(Math.log2(n) / 10));
+  return `${(n / 2 ** (10 * power)).toFixed(1)} ${["", "KiB", "MiB", "GiB", "TiB"][power]}`;
+}
+
+/** @param {any} error */
+export function errorNote(error) {
+  const message = error.message.replace(/\.$/, "");
+  return h(
+    "div",
+    { class: "note bad", role: "alert" },
+    message,
+    ".",
+    error.hint && [" Next: ", error.hint],
+  );
+}
+
+/** Pairs of a name and what it is; those without anything are left out. @param {any[][]} pairs */
+export function fields(pairs) {
+  const there = pairs.filter(([, value]) => value !== "" && value !== null && value !== undefined);
+  return h(
+    "dl",
+    { class: "fields" },
+    there.map(([name, value]) => [h("dt", {}, name), h("dd", {}, value)]),
+  );
+}
+
+/**
+ * Asks before something is done, elsewhere than where the first click was.
+ * @param {string} title @param {any} text @param {string} yes
+ * @returns {Promise<boolean>}
+ */
+export function confirmed(title, text, yes) {
+  return new Promise((resolve) => {
+    const close = (/** @type {boolean} */ answer) => () => {
+      resolve(answer);
+      dialog.close(); // what had the focus gets it back
+      dialog.remove();
+    };
+    const dialog = h(
+      "dialog",
+      { "aria-labelledby": "asked", onclose: close(false) },
+      h("h1", { id: "asked" }, title),
+      h("p", {}, text),
+      h(
+        "div",
+        { class: "actions" },
+        h("button", { class: "main", onclick: close(true) }, yes),
+        h("button", { onclick: close(false), autofocus: true }, "Leave it"),
+      ),
+    );
+    document.body.append(dialog);
+    dialog.showModal();
+  });
+}

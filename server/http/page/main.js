@@ -1,0 +1,286 @@
+// Which view there is for which address, and who is signed in.
+
+import { activity } from "./activity.js";
+import { agent, agents } from "./agents.js";
+import { afterThese, ask, hasToken, learnNodes, onTrouble, signIn, signOut, token } from "./api.js";
+import { begin } from "./begin.js";
+import { errorNote, fill, h, place } from "./dom.js";
+import { startLive, stopLive } from "./live.js";
+import { overview } from "./overview.js";
+import { run, runs } from "./runs.js";
+import { newSchedule, schedules } from "./schedules.js";
+import { task } from "./task.js";
+import { tasks } from "./tasks.js";
+import { learnWho, may, userName } from "./who.js";
+
+/**
+ * What a view gets. `path` and `query` are those of the address, behind `#/`.
+ * @typedef {object} Page
+ * @property {string[]} path
+ * @property {URLSearchParams} query
+ * @property {AbortSignal} signal  aborted when the view is left
+ * @property {(ms: number, run: () => Promise<any>) => void} every
+ */
+/**
+ * What it makes; `update`: the query has changed.
+ * @typedef {(page: Page) => Promise<{title: string, body: any, update?: () => Promise<void>}>} View
+ */
+
+/**
+ * Path, name (none: not among the links), view, that of one thing.
+ * @type {[string, string, View, View?][]}
+ */
+const VIEWS = [
+  ["", "Overview", overview],
+  ["agents", "Agents", agents, agent],
+  ["tasks", "Tasks", tasks, task],
+  ["runs", "Runs", runs, run],
+  ["schedules", "Schedules", schedules, newSchedule],
+  ["activity", "Activity", activity],
+  ["run", "", begin],
+];
+/** @type {Record<string, string>} */
+const NEEDS = { activity: "admin" };
+/** These need nothing but replies of the node that gave the page. */
+const EARLY = ["agents", "tasks", "runs"];
+const SHARE_MS = 150; // for another tab to say the token
+
+const [header, trouble, main] = ["top", "trouble", "main"].map(
+  (id) => /** @type {HTMLElement} */ (document.getElementById(id)),
+);
+/** @type {{page: Page, update?: () => Promise<void>, leave: AbortController} | null} */
+let current = null;
+
+// ---- who ---------------------------------------------------------------------
+
+// A link that is opened in a new tab: its token comes from the others. Only pages of this very
+// address hear that.
+const tabs = new BroadcastChannel("tabs");
+tabs.onmessage = ({ data }) => {
+  if (data.asks && hasToken()) {
+    tabs.postMessage({ token: token() });
+  } else if (data.token && !hasToken()) {
+    signIn(data.token);
+    begun();
+  }
+  if (data.gone && data.gone === token()) leave();
+};
+
+/** @param {string} [text]  the token, if it is new here */
+async function start(text) {
+  if (text) signIn(text);
+  const cluster = ask("GET", "/v1/cluster", { early: true });
+  const known = Promise.all([learnWho(), cluster]);
+  afterThese(known);
+  // One who has just signed in may not be let in.
+  const early = !text && EARLY.includes(address().path[0]) && show(known);
+  if (early) early.catch(() => {}); // it is `known` that failed
+  learnNodes((await known)[1].nodes.map((/** @type {any} */ n) => n.http_url));
+  startLive();
+  await (early || show());
+}
+
+const begun = () =>
+  start().catch((error) => (error.status === 401 ? leave(error) : showError(error)));
+
+/** @param {any} [error]  why */
+function leave(error) {
+  signOut();
+  stopLive();
+  current?.leave.abort();
+  current = null;
+  showHeader();
+  showSignIn(error);
+}
+
+/** @param {any} [error] */
+function showSignIn(error) {
+  const input = h("input", {
+    type: "password",
+    name: "token",
+    autocomplete: "off",
+    required: true,
+  });
+  const said = h("div", {}, error && errorNote(error));
+  const enter = (/** @type {Event} */ e) => {
+    e.preventDefault();
+    start(input.value.trim()).catch((problem) => {
+      signOut();
+      fill(said, errorNote(problem));
+      input.select();
+    });
+  };
+  document.title = "Sign in \u2013 nodelink";
+  fill(trouble);
+  fill(
+    main,
+    h(
+      "form",
+      { class: "stack", onsubmit: enter },
+      h("h1", { tabindex: "-1" }, "Sign in"),
+      said,
+      h("label", {}, "Token", input),
+      h("div", {}, h("button", { class: "main" }, "Sign in")),
+      h(
+        "p",
+        { class: "soft" },
+        "The one that ",
+        h("code", {}, "nodelink"),
+        " uses, too: ",
+        h("code", {}, "$NODELINK_TOKEN"),
+        ", or what ",
+        h("code", {}, "nodelink token create"),
+        " printed. It stays in this browser's tabs until you close them or sign out.",
+      ),
+    ),
+  );
+  input.focus();
+}
+
+onTrouble((error, node) => {
+  if (!current) return;
+  if (error?.status === 401) leave(error);
+  else if (error) fill(trouble, errorNote(error));
+  else
+    fill(
+      trouble,
+      node &&
+        h(
+          "div",
+          { class: "note" },
+          "The node that gave this page does not ",
+          "answer. It goes on through ",
+          h("b", {}, new URL(node).host),
+          ".",
+        ),
+    );
+});
+
+// ---- views -------------------------------------------------------------------
+
+/** @returns {{path: string[], query: URLSearchParams}} */
+function address() {
+  const [path, query] = location.hash.replace(/^#\/?/, "").split("?");
+  const part = (/** @type {string} */ text) => {
+    try {
+      return decodeURIComponent(text);
+    } catch {
+      return text;
+    }
+  };
+  return { path: path.split("/").map(part), query: new URLSearchParams(query) };
+}
+
+function showHeader() {
+  const at = address().path[0] === "run" ? "runs" : address().path[0];
+  const links = VIEWS.filter(([path, name]) => name && (!NEEDS[path] || may(NEEDS[path])));
+  const out = () => {
+    tabs.postMessage({ gone: token() });
+    leave();
+  };
+  fill(
+    header,
+    h(
+      "div",
+      {},
+      h("a", { class: "name", href: "#/" }, "nodelink"),
+      hasToken() && [
+        h(
+          "nav",
+          { "aria-label": "Views" },
+          links.map(([path, name]) =>
+            h(
+              "a",
+              { href: path ? place(path) : "#/", "aria-current": path === at && "page" },
+              name,
+            ),
+          ),
+        ),
+        h(
+          "div",
+          { class: "who" },
+          h("span", {}, userName() || "administrator"),
+          h("button", { class: "plain", onclick: out }, "Sign out"),
+        ),
+      ],
+    ),
+  );
+}
+
+/** @param {any} error */
+function showError(error) {
+  const title =
+    error.status === 404 ? "Not there" : error.status === 403 ? "Not allowed" : "This did not work";
+  fill(
+    main,
+    h("h1", { tabindex: "-1" }, title),
+    errorNote(error),
+    h("p", {}, h("button", { onclick: () => (current ? show() : begun()) }, "Try again")),
+  );
+}
+
+/** @param {string[]} path @param {URLSearchParams} query */
+function open(path, query) {
+  current?.leave.abort();
+  const leaves = new AbortController();
+  const every = (/** @type {number} */ ms, /** @type {() => Promise<any>} */ run) => {
+    const timer = setInterval(() => document.hidden || run().catch(() => {}), ms);
+    leaves.signal.addEventListener("abort", () => clearInterval(timer));
+  };
+  current = { page: { path, query, signal: leaves.signal, every }, leave: leaves };
+  return current;
+}
+
+/** @param {Promise<any>} [known]  who is signed in; the view asks for its own meanwhile */
+async function show(known) {
+  const { path, query } = address();
+  if (known) known.then(showHeader, () => {});
+  else showHeader();
+  if (current?.update && String(current.page.path) === String(path)) {
+    const same = current;
+    same.page.query = query;
+    await same.update?.().catch((error) => {
+      if (current !== same) return;
+      same.update = undefined; // the view is gone: it is made anew
+      showError(error);
+    });
+    return;
+  }
+  const mine = open(path, query);
+  const found = VIEWS.find(([name]) => name === path[0]);
+  const view = found && (path[1] ? found[3] : found[2]);
+  try {
+    if (!view) throw Object.assign(new Error("There is no such view."), { status: 404 });
+    const made = await view(mine.page);
+    if (current !== mine) return;
+    mine.update = made.update;
+    document.title = `${made.title} \u2013 nodelink`;
+    fill(main, made.body);
+  } catch (error) {
+    if (current !== mine) return;
+    if (known) await known; // what went wrong there is told there
+    showError(error);
+  }
+  const first = main.querySelector("[autofocus]") || main.querySelector("h1");
+  /** @type {HTMLElement | null} */ (first)?.focus({ preventScroll: true });
+  scrollTo(0, 0);
+}
+
+document.getElementById("skip")?.addEventListener("click", () => main.focus());
+addEventListener("hashchange", () => current && show());
+addEventListener("keydown", (e) => {
+  const typing = /** @type {HTMLElement} */ (e.target).closest?.("input, textarea, select, dialog");
+  const box = /** @type {HTMLElement | null} */ (main.querySelector("input[type=search]"));
+  if (e.key === "/" && !typing && box) {
+    e.preventDefault();
+    box.focus();
+  }
+});
+
+showHeader();
+if (hasToken()) {
+  begun();
+} else {
+  tabs.postMessage({ asks: true });
+  setTimeout(() => hasToken() || showSignIn(), SHARE_MS);
+}

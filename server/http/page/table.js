@@ -1,0 +1,64 @@
+// Real tables, whose rows stay where they are while what they say changes.
+
+import { fill, h } from "./dom.js";
+
+/**
+ * @typedef {object} Column
+ * @property {string} name
+ * @property {(row: any) => any} of
+ * @property {string} [look]   classes of its cells: tight, number, clip, wide
+ * @property {"ascending" | "descending"} [sorted]  by the server
+ */
+
+/**
+ * @param {string} caption  for those who can't see where it stands
+ * @param {Column[]} columns
+ * @param {() => any} empty  what stands there instead of no rows
+ * @param {(row: any) => string} key
+ */
+export function table(caption, columns, empty, key = (row) => row.id) {
+  const body = h("tbody");
+  const head = columns.map((c) =>
+    h("th", { scope: "col", class: c.look, "aria-sort": c.sorted }, c.name),
+  );
+  const whole = h(
+    "table",
+    {},
+    h("caption", { class: "hidden-text" }, caption),
+    h("thead", {}, h("tr", {}, head)),
+    body,
+  );
+  const node = h("div", { class: "scroll", tabindex: "0", role: "region", "aria-label": caption });
+  /** @type {Map<string, {text: string, row: any}>} */
+  let known = new Map();
+
+  /** @param {any} record */
+  const rowOf = (record) =>
+    h(
+      "tr",
+      {},
+      columns.map((c) => h("td", { class: c.look }, c.of(record))),
+    );
+
+  /** @param {any[]} records */
+  function show(records) {
+    const focused =
+      body.contains(document.activeElement) && document.activeElement?.getAttribute("href");
+    const next = new Map();
+    for (const record of records) {
+      const text = JSON.stringify(record);
+      const old = known.get(key(record));
+      next.set(key(record), old && old.text === text ? old : { text, row: rowOf(record) });
+    }
+    known = next;
+    const rows = [...next.values()].map((entry) => entry.row);
+    if (rows.length !== body.children.length || rows.some((row, i) => row !== body.children[i])) {
+      body.replaceChildren(...rows);
+    }
+    if (focused) body.querySelector(`[href="${CSS.escape(focused)}"]`)?.focus();
+    const wanted = records.length > 0 ? whole : null;
+    if (!wanted) fill(node, h("div", { class: "empty" }, empty()));
+    else if (node.firstChild !== wanted) fill(node, wanted);
+  }
+  return { node, show };
+}

@@ -1,0 +1,165 @@
+// #/tasks/ID : one task, and its output as it comes.
+
+import { ask, events, get, newId } from "./api.js";
+import { badge, bytes, confirmed, errorNote, fields, fill, follow, h, place, when } from "./dom.js";
+import { labelLinks } from "./agents.js";
+import { output } from "./output.js";
+import { terminal } from "./terminal.js";
+import { may } from "./who.js";
+import { commandOf, ENDED, outcome, took } from "./tasks.js";
+
+const TITLE = 200; // characters
+
+/** @param {any} t */
+function allFields(t) {
+  const { stdout_bytes: out, stderr_bytes: err } = t;
+  return fields([
+    [
+      "Command",
+      commandOf(t).length > TITLE || t.spec_trimmed
+        ? h("code", {}, commandOf(t), t.spec_trimmed && " \u2026")
+        : "",
+    ],
+    ["Agent", h("a", { href: place("agents", t.agent) }, t.agent)],
+    [
+      "Submitted",
+      [
+        when(t.created_ms),
+        t.submitted_by && ` by ${t.submitted_by}`,
+        t.submitted_as && ` (${t.submitted_as})`,
+      ],
+    ],
+    ["Started", (t.started_ms && when(t.started_ms)) || ""],
+    ["Ended", (t.finished_ms && when(t.finished_ms)) || ""],
+    ["Took", took(t)],
+    ["Folder", t.working_dir],
+    ["Timeout", (t.timeout_ms && `${t.timeout_ms / 1000} s`) || ""],
+    ["Attempt", t.attempts > 1 ? `${t.attempt} of ${t.attempts}` : ""],
+    ["Labels", Object.keys(t.labels).length > 0 ? labelLinks(t.labels) : ""],
+    ["Output", ENDED.includes(t.state) ? `${bytes(out)} of stdout, ${bytes(err)} of stderr` : ""],
+    ["Left behind", t.processes_left ? `${t.processes_left} processes in the background` : ""],
+    ["Process", t.pid && !ENDED.includes(t.state) ? t.pid : ""],
+    ["Id", h("code", {}, t.id)],
+  ]);
+}
+
+/** Everything that the API tells. @param {any} t */
+function raw(t) {
+  return h(
+    "details",
+    {},
+    h("summary", {}, "All fields"),
+    h(
+      "pre",
+      { class: "output", tabindex: "0" },
+      ...JSON.stringify(t, null, 1)
+        .split("\n")
+        .flatMap((line) => [line, document.createTextNode("\n")]),
+    ),
+  );
+}
+
+/** @type {import("./main.js").View} */
+export async function task(page) {
+  const id = page.path[1];
+  const path = `/v1/tasks/${encodeURIComponent(id)}`;
+  const said = h("div");
+  const top = h("div");
+  const more = h("div");
+
+  async function cancel() {
+    if (
+      !(await confirmed(
+        "Cancel this task?",
+        "Its processes get SIGTERM, then SIGKILL. What it has done stays done.",
+        "Cancel the task",
+      ))
+    ) {
+      return;
+    }
+    try {
+      await ask("DELETE", `${path}?reason=${encodeURIComponent("cancelled on the web page")}`);
+      fill(said);
+    } catch (error) {
+      fill(said, errorNote(error));
+    }
+  }
+
+  async function again() {
+    if (
+      !(await confirmed(
+        "Run it again?",
+        [
+          "The same command on ",
+          h("b", {}, current.agent),
+          ": ",
+          h("code", {}, commandOf(current)),
+        ],
+        "Run it again",
+      ))
+    ) {
+      return;
+    }
+    try {
+      const reply = await ask("POST", `${path}/rerun?id=${newId("web")}`);
+      location.hash = place("tasks", reply.id);
+    } catch (error) {
+      fill(said, errorNote(error));
+    }
+  }
+
+  /** @type {any} */
+  let current = null;
+  /** @param {any} t */
+  function show({ index, term, node, stale, ...t }) {
+    current = { ...t, index };
+    const ended = ENDED.includes(t.state);
+    const button = !may(ended ? "run" : "cancel")
+      ? null
+      : ended
+        ? h("button", { class: "main", onclick: again }, "Run again\u2026")
+        : h(
+            "button",
+            { class: "danger", onclick: cancel, disabled: t.cancel_requested },
+            t.cancel_requested ? "Being cancelled" : "Cancel\u2026",
+          );
+    follow(top, t, () => [
+      h(
+        "div",
+        { class: "head" },
+        h("h1", { tabindex: "-1", class: "mono" }, commandOf(t).slice(0, TITLE)),
+        badge(t.state),
+        h("span", {}, outcome(t)),
+        h("div", { class: "actions" }, button),
+      ),
+      t.reason &&
+        t.reason !== `exit code ${t.exit_code}` &&
+        h("div", { class: `note ${t.state === "completed" ? "" : "warn"}` }, t.reason),
+      !t.terminal && allFields(t),
+    ]);
+    // A terminal needs the height.
+    follow(more, t, () => [t.terminal && h("div", { class: "below" }, allFields(t)), raw(t)]);
+  }
+
+  /** The whole record, after a change. */
+  const reload = async () => show(await get(path, page.signal));
+
+  async function listen() {
+    const cursor = text.begin(current);
+    try {
+      const from = `${path}/events${text.query}`;
+      for await (const e of events(from, cursor, page.signal, text.live, text.visits)) {
+        if (e.event === "task" || e.event === "end") show(e.data);
+        else if (e.event === "state") await reload();
+        else text.add(e);
+      }
+      text.ended();
+    } catch (error) {
+      if (!page.signal.aborted) text.failed(error);
+    }
+  }
+  await reload();
+  const text = current.terminal ? terminal(path, current) : output(`${path}/output`, id);
+  listen();
+  return { title: commandOf(current).slice(0, 60), body: [said, top, text.node, more] };
+}

@@ -1,0 +1,135 @@
+// #/tasks : tasks, filtered by the nodes.
+
+import { get } from "./api.js";
+import { badge, duration, elapsed, fill, h, now, place, when } from "./dom.js";
+import { keepFresh, latest } from "./live.js";
+import { LABEL, pager, search } from "./search.js";
+import { table } from "./table.js";
+
+const PAGE = 100;
+const SPANS = { "1h": 3600000, "24h": 86400000, "7d": 7 * 86400000, "30d": 30 * 86400000 };
+export const ENDED = ["completed", "failed", "timed_out", "cancelled"];
+
+/** "exit 3", "signal 9": how it ended. @param {any} t */
+export function outcome(t) {
+  if (t.signal) return `signal ${t.signal}`;
+  return t.exit_code === null ? "" : `exit ${t.exit_code}`;
+}
+
+/** How long it ran, or has run. @param {any} t */
+export function took(t) {
+  if (t.started_ms && t.state === "running") return elapsed(t.started_ms);
+  return t.started_ms && t.finished_ms >= t.started_ms
+    ? duration(t.finished_ms - t.started_ms)
+    : "\u2013";
+}
+
+/** @param {any} t */
+export const commandOf = (t) => t.cmd || t.argv?.join(" ") || "\u2013";
+
+/** @param {{agent?: boolean}} without */
+export function taskColumns(without) {
+  const columns = [
+    {
+      name: "Command",
+      look: "clip",
+      of: (/** @type {any} */ t) =>
+        h("a", { href: place("tasks", t.id), class: "mono", title: commandOf(t) }, commandOf(t)),
+    },
+    {
+      name: "State",
+      look: "tight",
+      of: (/** @type {any} */ t) => [badge(t.state), " ", h("span", { class: "soft" }, outcome(t))],
+    },
+    {
+      name: "Agent",
+      look: "",
+      of: (/** @type {any} */ t) => h("a", { href: place("agents", t.agent) }, t.agent),
+    },
+    {
+      name: "Submitted",
+      look: "tight",
+      sorted: /** @type {const} */ ("descending"),
+      of: (/** @type {any} */ t) => when(t.created_ms),
+    },
+    { name: "Took", look: "tight number wide", of: took },
+    { name: "By", look: "wide", of: (/** @type {any} */ t) => t.submitted_by || "\u2013" },
+  ];
+  return columns.filter((c) => !(without.agent && c.name === "Agent"));
+}
+
+const STATES = {
+  "": "Any",
+  failed: "Failed",
+  running: "Running",
+  pending: "Waiting",
+  completed: "Completed",
+  timed_out: "Timed out",
+  cancelled: "Cancelled",
+  unknown: "Unknown",
+};
+
+/** The words of the address as those of the API. @param {URLSearchParams} query */
+function request(query) {
+  const to = new URLSearchParams({ brief: "true", limit: String(PAGE) });
+  for (const [key, value] of query) {
+    const span = SPANS[/** @type {keyof typeof SPANS} */ (value)];
+    if (key === "since" && span)
+      to.set("since_ms", String(Math.floor((now() - span) / 1000) * 1000));
+    else if (key === "by") to.set("submitted_by", value);
+    else if (key !== "since") to.append(key, value);
+  }
+  return "/v1/tasks?" + to;
+}
+
+/** @type {import("./main.js").View} */
+export async function tasks(page) {
+  const rows = table("Tasks", taskColumns({}), () =>
+    page.query.size > 0
+      ? "No task is like this. Take a filter away, or look further back."
+      : ["Nothing has run yet. Next: ", h("a", { href: place("run") }, "run a command"), "."],
+  );
+  const more = h("div", { class: "more" });
+  const form = search(page, [
+    { key: "command", name: "Command has", type: "search" },
+    { key: "state", name: "State", choices: STATES },
+    {
+      key: "since",
+      name: "Submitted",
+      choices: {
+        "": "Any time",
+        "1h": "Last hour",
+        "24h": "Last 24 hours",
+        "7d": "Last 7 days",
+        "30d": "Last 30 days",
+      },
+    },
+    { key: "agent", name: "Agent" },
+    { key: "by", name: "By" },
+    LABEL,
+  ]);
+
+  const refresh = latest(
+    () => get(request(page.query), page.signal),
+    (reply) => {
+      rows.show(reply.tasks);
+      form.counted(reply.tasks.length, reply.next_page !== "", "task");
+      fill(more, pager(page, reply.next_page, "Newest", "Older"));
+    },
+  );
+  await refresh();
+  keepFresh(page.signal, refresh, (change) => change.event !== "agent");
+  return {
+    title: "Tasks",
+    body: [
+      h("div", { class: "head" }, h("h1", { tabindex: "-1" }, "Tasks")),
+      form.node,
+      rows.node,
+      more,
+    ],
+    update: async () => {
+      form.read();
+      await refresh();
+    },
+  };
+}

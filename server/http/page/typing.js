@@ -1,0 +1,77 @@
+// What is typed, on its way to a task: each byte once and in order, whichever node dies. A piece
+// goes to the node that the task's events come from; they say what the task has taken.
+
+import { sayTo } from "./api.js";
+
+const AGAIN_MS = 300;
+
+/** @param {string} path  of the task @param {string} writer */
+export function typing(path, writer) {
+  let bytes = new Uint8Array(0); // not known to be taken
+  let taken = 0;
+  let sent = 0;
+  let limit = 0;
+  let from = "";
+  let call = ""; // which of them the task listens to
+  let open = false;
+  let busy = false;
+  let size = { columns: 0, rows: 0, size: 0, redraw: false };
+  let sizeDue = false;
+
+  async function pump() {
+    if (busy || !open) return;
+    const piece = bytes.subarray(sent - taken, Math.max(0, limit - taken));
+    if (piece.length === 0 && !sizeDue) return;
+    const query = new URLSearchParams({ writer, offset: String(sent) });
+    if (sizeDue) Object.entries(size).forEach(([name, value]) => query.set(name, String(value)));
+    const [mine, resized, end] = [call, sizeDue, sent + piece.length];
+    busy = true;
+    sizeDue = false;
+    const ok = await sayTo(from, `${path}/input?${query}`, piece);
+    busy = false;
+    if (ok && mine === call) sent = Math.max(sent, end); // the event may have come first
+    if (!ok && resized) sizeDue = true;
+    if (ok) pump();
+    else setTimeout(pump, AGAIN_MS);
+  }
+
+  return {
+    /** @param {string} text */
+    say(text) {
+      const more = new TextEncoder().encode(text);
+      const all = new Uint8Array(bytes.length + more.length);
+      all.set(bytes);
+      all.set(more, bytes.length);
+      bytes = all;
+      pump();
+    },
+    /** @param {number} columns @param {number} rows @param {boolean} [redraw] */
+    resize(columns, rows, redraw = false) {
+      size = { columns, rows, size: size.size + 1, redraw };
+      sizeDue = true;
+      pump();
+    },
+    /** An event `input`. @param {any} data @param {string} node  that told it */
+    told(data, node) {
+      const now = `${node} ${data.opened}`;
+      open = data.state === "open";
+      if (!open) return;
+      bytes = bytes.slice(Math.max(0, data.taken - taken));
+      taken = data.taken;
+      limit = data.limit;
+      from = node;
+      if (now !== call) {
+        call = now;
+        sent = taken; // what is behind it may be lost
+        sizeDue = size.columns > 0;
+      }
+      sent = Math.max(sent, taken);
+      pump();
+    },
+    /** The connection is gone: what comes next is another call. */
+    lost() {
+      open = false;
+      call = "";
+    },
+  };
+}

@@ -1,0 +1,18 @@
+// Who is signed in, and what he may do anywhere. The nodes decide each time; this only keeps the
+// page from offering what would be refused.
+
+import { ask } from "./api.js";
+
+/** @type {{user: string, may: string[] | null}} */
+let who = { user: "", may: [] };
+
+export async function learnWho() {
+  who = await ask("GET", "/v1/whoami", { early: true }).catch((error) => {
+    if (error.status !== 404) throw error;
+    return { user: "", may: null }; // a node of an earlier version, in the middle of an upgrade
+  });
+}
+/** "": a token of the nodes' settings, which has no name. */
+export const userName = () => who.user;
+/** @param {string} verb  run, cancel, admin, ... */
+export const may = (verb) => who.may === null || who.may.includes(verb);

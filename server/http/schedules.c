@@ -1,0 +1,156 @@
+// Schedules, over HTTP.
+#include <stdio.h>
+#include <string.h>
+
+#include "common/base/crypto.h"
+#include "common/base/err.h"
+#include "common/json/view.h"
+#include "common/proto/messages.h"
+#include "server/http/api.h"
+#include "server/http/call.h"
+#include "server/http/plan.h"
+
+enum { PATH_MAX_LEN = 200 };
+
+typedef Nodelink__V1__ListSchedulesReply List;
+
+// ---- list, show --------------------------------------------------------------
+
+static void listed(struct nl_http_request *request, const ProtobufCMessage *message) {
+    const List *reply = (const void *)message;
+    json_t *schedules = json_array();
+    for (size_t i = 0; i < reply->n_schedules; i++) {
+        json_array_append_new(schedules, nl_json_schedule(reply->schedules[i]));
+    }
+    nl_http_reply_json(request, 200, reply->header, json_pack("{s:o}", "schedules", schedules));
+}
+
+static void shown(struct nl_http_request *request, const ProtobufCMessage *message) {
+    const List *reply = (const void *)message;
+    nl_http_reply_json(request, 200, reply->header, nl_json_schedule(reply->schedules[0]));
+}
+
+static void list(struct nl_http_request *request, struct nl_server *server, const char *name,
+                 nl_http_render render) {
+    static const char *const known[] = {"min-index", "stale", NULL};
+    Nodelink__V1__ReadOptions read;
+    Nodelink__V1__ListSchedulesRequest m = NODELINK__V1__LIST_SCHEDULES_REQUEST__INIT;
+    m.read = &read;
+    m.name = nl_message_text(name);
+    if (nl_http_query_known(request, known) && nl_http_query_read(request, &read)) {
+        nl_http_call(request, server, "ListSchedules", &m.base, render);
+    }
+}
+
+void nl_http_schedules_list(struct nl_http_request *request, void *user) {
+    list(request, user, NULL, listed);
+}
+
+void nl_http_schedules_show(struct nl_http_request *request, void *user) {
+    list(request, user, nl_http_request_param(request, 0), shown);
+}
+
+// ---- set ---------------------------------------------------------------------
+
+static void was_set(struct nl_http_request *request, const ProtobufCMessage *message) {
+    const Nodelink__V1__SetScheduleReply *reply = (const void *)message;
+    json_t *times = json_array();
+    for (size_t i = 0; i < reply->n_next_ms; i++) {
+        json_array_append_new(times, json_integer((json_int_t)reply->next_ms[i]));
+    }
+    nl_http_reply_json(
+        request, 200, reply->header,
+        json_pack("{s:s, s:o}", "name", nl_http_request_param(request, 0), "next_ms", times));
+}
+
+static int take_body(struct nl_http_request *request, Nodelink__V1__SetScheduleRequest *m,
+                     char *why, size_t why_size) {
+    static const char *const fields[][2] = {{"cron", "cron"},           {"timezone", "timezone"},
+                                            {"every_ms", "every_ms"},   {"at_ms", "at_ms"},
+                                            {"missed", "missed"},       {"overlap", "overlap"},
+                                            {"selection", "selection"}, {NULL, NULL}};
+    size_t len = 0;
+    const char *text = nl_http_request_body(request, &len);
+    m->schedule = (void *)nl_message_new(&nodelink__v1__schedule__descriptor);
+    char *name = m->schedule != NULL ? strdup(nl_http_request_param(request, 0)) : NULL;
+    if (name == NULL) {
+        return NL_ENOMEM;
+    }
+    m->schedule->name = name;
+    const struct nl_plan_body body = {&m->schedule->base, fields, &m->schedule->plan};
+    return nl_http_plan_parse(text, len, &body, why, why_size);
+}
+
+void nl_http_schedules_set(struct nl_http_request *request, void *user) {
+    static const char *const known[] = {"dry-run", NULL};
+    char why[512] = "";
+    bool dry_run = false;
+    Nodelink__V1__SetScheduleRequest *m =
+        (void *)nl_message_new(&nodelink__v1__set_schedule_request__descriptor);
+    if (m == NULL) {
+        nl_http_no_memory(request);
+        return;
+    }
+    if (nl_http_query_known(request, known) && nl_http_query_bool(request, "dry-run", &dry_run) &&
+        nl_http_taken(request, take_body(request, m, why, sizeof why), why)) {
+        m->dry_run = dry_run;
+        nl_http_call(request, user, "SetSchedule", &m->base, was_set);
+    }
+    protobuf_c_message_free_unpacked(&m->base, NULL);
+}
+
+// ---- change ------------------------------------------------------------------
+
+static void changed(struct nl_http_request *request, const ProtobufCMessage *message) {
+    const Nodelink__V1__ChangeScheduleReply *reply = (const void *)message;
+    nl_http_reply_json(
+        request, 200, reply->header,
+        json_pack("{s:s, s:b, s:I}", "name", nl_http_request_param(request, 0), "changed",
+                  (int)reply->changed, "next_ms", (json_int_t)reply->next_ms));
+}
+
+static void change(struct nl_http_request *request, struct nl_server *server,
+                   Nodelink__V1__ScheduleChange__Verb verb) {
+    static const char *const known[] = {NULL};
+    Nodelink__V1__ChangeScheduleRequest m = NODELINK__V1__CHANGE_SCHEDULE_REQUEST__INIT;
+    m.name = nl_message_text(nl_http_request_param(request, 0));
+    m.verb = verb;
+    if (nl_http_query_known(request, known)) {
+        nl_http_call(request, server, "ChangeSchedule", &m.base, changed);
+    }
+}
+
+void nl_http_schedules_remove(struct nl_http_request *request, void *user) {
+    change(request, user, NODELINK__V1__SCHEDULE_CHANGE__VERB__REMOVE);
+}
+
+void nl_http_schedules_pause(struct nl_http_request *request, void *user) {
+    change(request, user, NODELINK__V1__SCHEDULE_CHANGE__VERB__PAUSE);
+}
+
+void nl_http_schedules_resume(struct nl_http_request *request, void *user) {
+    change(request, user, NODELINK__V1__SCHEDULE_CHANGE__VERB__RESUME);
+}
+
+static void begun(struct nl_http_request *request, const ProtobufCMessage *message) {
+    const Nodelink__V1__ChangeScheduleReply *reply = (const void *)message;
+    char path[PATH_MAX_LEN];
+    snprintf(path, sizeof path, "/v1/runs/%s", reply->run_id);
+    nl_http_set_header(request, "Location", path);
+    nl_http_reply_json(
+        request, reply->changed ? 201 : 200, reply->header,
+        json_pack("{s:s, s:s}", "name", nl_http_request_param(request, 0), "run", reply->run_id));
+}
+
+void nl_http_schedules_run_now(struct nl_http_request *request, void *user) {
+    static const char *const known[] = {"id", NULL};
+    Nodelink__V1__ChangeScheduleRequest m = NODELINK__V1__CHANGE_SCHEDULE_REQUEST__INIT;
+    const char *id = nl_http_request_query(request, "id");
+    char made[27];
+    nl_random_id(made);
+    m.name = nl_message_text(nl_http_request_param(request, 0));
+    m.run_id = nl_message_text(id != NULL && id[0] != '\0' ? id : made);
+    if (nl_http_query_known(request, known)) {
+        nl_http_call(request, user, "ChangeSchedule", &m.base, begun);
+    }
+}

@@ -1,0 +1,353 @@
+#include "server/node/traces.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <uthash.h>
+
+#include "common/base/clock.h"
+#include "common/base/crypto.h"
+#include "common/base/err.h"
+#include "common/base/log.h"
+#include "common/trace/timing.h"
+#include "server/base/version.h"
+
+enum { CLOSE_GRACE_MS = 1000, PHASES_MAX = 4 * NL_STATE_ATTEMPTS_MAX, NS_PER_MS = 1000000 };
+enum { RANDOM_LEN = 4096 };
+
+// An agent that has no node, or had none until now: what the state forgets when it is back.
+struct away {
+    UT_hash_handle hh;
+    uint64_t since_ms, owner;
+    char id[];
+};
+
+struct nl_traces {
+    struct nl_server *server;
+    struct nl_exporter *exporter;  // NULL: none is wanted
+    struct away *away;
+    // For ids: asking the kernel for each would cost more than the rest.
+    uint8_t random[RANDOM_LEN];
+    size_t random_left;
+};
+
+struct nl_traces *nl_traces_new(struct nl_server *server) {
+    const struct nl_settings *s = server->settings;
+    const struct nl_span_source source = {"nodelinkd", NL_VERSION, s->node_name};
+    struct nl_traces *t = calloc(1, sizeof *t);
+    const char *why = "";
+    if (t == NULL) {
+        return NULL;
+    }
+    t->server = server;
+    if (s->trace_endpoint != NULL &&
+        nl_exporter_new(s->trace_endpoint, &source, &t->exporter, &why) != NL_OK) {
+        free(t);
+        return NULL;
+    }
+    return t;
+}
+
+static void forget(struct nl_traces *t, struct away *away) {
+    HASH_DEL(t->away, away);
+    free(away);
+}
+
+void nl_traces_close(struct nl_traces *t) {
+    if (t != NULL) {
+        struct away *away = t->away, *next;
+        HASH_CLEAR(hh, t->away);  // only the table
+        for (; away != NULL; away = next) {
+            next = away->hh.next;
+            free(away);
+        }
+        nl_exporter_close(t->exporter, CLOSE_GRACE_MS);
+        free(t);
+    }
+}
+
+struct nl_exporter *nl_traces_exporter(const struct nl_traces *t) {
+    return t->exporter;
+}
+
+// ---- submits ---------------------------------------------------------------
+
+static bool is_chosen(const struct nl_traces *t, const uint8_t trace_id[NL_TRACE_ID_LEN]) {
+    uint32_t random;
+    memcpy(&random, trace_id + NL_TRACE_ID_LEN - sizeof random, sizeof random);
+    return random < t->server->settings->trace_ratio * ((double)UINT32_MAX + 1);
+}
+
+static void take_random(struct nl_traces *t, uint8_t *out, size_t len) {
+    if (t->random_left < len) {
+        nl_random_bytes(t->random, sizeof t->random);
+        t->random_left = sizeof t->random;
+    }
+    t->random_left -= len;
+    memcpy(out, t->random + t->random_left, len);
+}
+
+char *nl_traces_begin(struct nl_traces *t, const char *given, const char *task_id,
+                      struct nl_traced *ret) {
+    const struct nl_cluster *cluster = t->server->cluster;
+    *ret = (struct nl_traced){.begun_ns = nl_clock_wall_ns()};
+    bool has_parent = nl_traceparent_parse(given, &ret->parent);
+    // Nodes of earlier versions would take another submit with the same id for another task.
+    if ((!has_parent && t->exporter == NULL) || cluster == NULL ||
+        nl_cluster_rules(cluster, NULL) < NL_STATE_RULES_HOSTS) {
+        *ret = (struct nl_traced){0};
+        return ret->text;
+    }
+    if (t->exporter == NULL) {
+        nl_traceparent_format(&ret->parent, ret->text);
+        return ret->text;
+    }
+    if (has_parent) {
+        // When the first node dies under a submit, the one that is asked next tells of the same
+        // span.
+        ret->own = ret->parent;
+        nl_trace_span_id(&ret->parent, task_id, "submit", 0, ret->own.span_id);
+    } else {
+        ret->parent = (struct nl_trace){0};
+        take_random(t, ret->own.trace_id, sizeof ret->own.trace_id);
+        take_random(t, ret->own.span_id, sizeof ret->own.span_id);
+        ret->own.sampled = is_chosen(t, ret->own.trace_id);
+    }
+    take_random(t, ret->commit, sizeof ret->commit);
+    nl_traceparent_format(&ret->own, ret->text);
+    return ret->text;
+}
+
+static const uint8_t *id_or_null(const uint8_t id[NL_SPAN_ID_LEN]) {
+    static const uint8_t zeros[NL_SPAN_ID_LEN];
+    return memcmp(id, zeros, sizeof zeros) != 0 ? id : NULL;
+}
+
+// A repeated submit that brought no trace belongs to that of the first one.
+static void join_first(const struct nl_traces *t, const char *task_id, struct nl_traced *traced) {
+    const struct nl_task *task = nl_state_task(nl_cluster_state(t->server->cluster), task_id);
+    struct nl_trace first;
+    if (id_or_null(traced->parent.span_id) == NULL && task != NULL &&
+        nl_traceparent_parse(task->spec->traceparent, &first)) {
+        traced->parent = first;
+        memcpy(traced->own.trace_id, first.trace_id, sizeof first.trace_id);
+        traced->own.sampled = first.sampled;
+    }
+}
+
+void nl_traces_end(struct nl_traces *t, const struct nl_traced *traced,
+                   const struct nl_traced_end *end) {
+    struct nl_traced copy = *traced;
+    if (t->exporter == NULL || id_or_null(copy.own.span_id) == NULL) {
+        return;
+    }
+    if (end->existed) {
+        join_first(t, end->task_id, &copy);
+    }
+    if (!copy.own.sampled) {
+        return;
+    }
+    const char *slash = strrchr(end->method, '/');
+    char method[100];
+    snprintf(method, sizeof method, "nodelink.v1.ControlService/%s",
+             slash != NULL ? slash + 1 : end->method);
+    const struct nl_span_attribute attributes[] = {
+        {"rpc.system.name", "grpc", 0},
+        {"rpc.method", method, 0},
+        {"nodelink.task.id", end->task_id, 0},
+        {end->agent_id != NULL ? "nodelink.agent.id" : NULL, end->agent_id, 0},
+        {end->accepted ? NULL : "error.type", end->outcome, 0},
+    };
+    struct nl_span span = {.trace_id = copy.own.trace_id,
+                           .id = copy.own.span_id,
+                           .parent = id_or_null(copy.parent.span_id),
+                           .name = "submit",
+                           .kind = NL_SPAN_SERVER,
+                           .start_ns = copy.begun_ns,
+                           .end_ns = nl_clock_wall_ns(),
+                           .attributes = attributes,
+                           .n_attributes = sizeof attributes / sizeof attributes[0],
+                           .status = end->accepted ? NL_SPAN_UNSET : NL_SPAN_ERROR,
+                           .why = end->outcome};
+    nl_exporter_put(t->exporter, &span);
+    span.parent = copy.own.span_id;
+    span.id = copy.commit;
+    span.name = "commit";
+    span.kind = NL_SPAN_INTERNAL;
+    span.n_attributes = 0;
+    span.status = NL_SPAN_UNSET;
+    nl_exporter_put(t->exporter, &span);
+}
+
+// ---- tasks -----------------------------------------------------------------
+
+// One node tells of it: that of the agent, or the leader while it has none.
+static bool is_ours(const struct nl_server *server, const struct nl_agent *agent) {
+    struct nl_cluster_status status;
+    if (agent != NULL && agent->owner != 0) {
+        return agent->owner == nl_cluster_id(server->cluster);
+    }
+    nl_cluster_status(server->cluster, &status);
+    return status.role == NL_ROLE_LEADER;
+}
+
+static const char *span_name(enum nl_phase_kind kind) {
+    return kind == NL_PHASE_RUN ? NL_TRACE_ATTEMPT : nl_phase_name(kind);
+}
+
+// What one phase of a task says of itself.
+static void put_phase(struct nl_traces *t, const struct nl_task *task, const struct nl_trace *trace,
+                      const struct nl_phase *phase) {
+    const Nodelink__V1__TaskResult *result = phase->result;
+    bool is_run = phase->kind == NL_PHASE_RUN, is_last = phase->attempt == task->attempt;
+    bool exited = is_run && result != NULL && result->signal == 0 &&
+                  result->kind == NODELINK__V1__TASK_RESULT__KIND__EXITED;
+    const Nodelink__V1__AttemptRecord *earlier = nl_task_earlier(task, phase->attempt);
+    enum nl_task_state state = is_last           ? task->state
+                               : earlier != NULL ? (enum nl_task_state)earlier->state
+                                                 : NL_TASK_FAILED;
+    bool failed = is_run && state != NL_TASK_COMPLETED;
+    const struct nl_span_attribute attributes[] = {
+        {"nodelink.task.id", task->id, 0},
+        {"nodelink.agent.id", task->spec->agent_id, 0},
+        {"nodelink.attempt", NULL, phase->attempt},
+        {exited ? "process.exit.code" : NULL, NULL, exited ? result->exit_code : 0},
+        {is_run && is_last && task->pid != 0 ? "process.pid" : NULL, NULL, task->pid},
+        {failed ? "error.type" : NULL, nl_task_state_name(state), 0},
+    };
+    bool has_link = is_run && phase->attempt > 1;
+    uint8_t id[NL_SPAN_ID_LEN], before[NL_SPAN_ID_LEN];
+    nl_trace_span_id(trace, task->id, span_name(phase->kind), phase->attempt, id);
+    if (has_link) {
+        nl_trace_span_id(trace, task->id, NL_TRACE_ATTEMPT, phase->attempt - 1, before);
+    }
+    nl_exporter_put(t->exporter,
+                    &(struct nl_span){.trace_id = trace->trace_id,
+                                      .id = id,
+                                      .parent = trace->span_id,
+                                      .link = has_link ? before : NULL,
+                                      .name = span_name(phase->kind),
+                                      .kind = NL_SPAN_INTERNAL,
+                                      .start_ns = phase->from_ms * NS_PER_MS,
+                                      .end_ns = phase->to_ms * NS_PER_MS,
+                                      .attributes = attributes,
+                                      .n_attributes = sizeof attributes / sizeof attributes[0],
+                                      .status = failed ? NL_SPAN_ERROR : NL_SPAN_UNSET,
+                                      .why = is_last           ? task->reason
+                                             : earlier != NULL ? earlier->reason
+                                                               : NULL});
+}
+
+static void on_task_ended(struct nl_traces *t, const struct nl_task *task) {
+    const struct nl_server *server = t->server;
+    struct nl_phase phases[PHASES_MAX];
+    struct nl_trace trace;
+    if (!nl_traceparent_parse(task->spec->traceparent, &trace) || !trace.sampled ||
+        !is_ours(server, nl_state_agent(nl_cluster_state(server->cluster), task->spec->agent_id))) {
+        return;
+    }
+    const struct nl_timing timing = {.created_ms = task->created_ms,
+                                     .dispatched_ms = task->dispatched_ms,
+                                     .started_ms = task->started_ms,
+                                     .finished_ms = task->finished_ms,
+                                     .attempt = task->attempt,
+                                     .ended = true,
+                                     .result = task->result,
+                                     .earlier = task->earlier};
+    size_t n = nl_timing_phases(&timing, phases, PHASES_MAX);
+    for (size_t i = 0; i < n; i++) {
+        put_phase(t, task, &trace, &phases[i]);
+    }
+}
+
+// ---- agents ----------------------------------------------------------------
+
+// NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
+static void on_agent_left(struct nl_traces *t, const struct nl_effect *effect) {
+    const char *id = effect->agent->id;
+    size_t size = strlen(id) + 1;
+    struct away *away = malloc(sizeof *away + size);
+    if (away != NULL) {  // else it seems to have come back at once
+        memcpy(away->id, id, size);
+        away->since_ms = effect->agent->disconnected_ms;
+        away->owner = effect->old_owner;
+        HASH_ADD_STR(t->away, id, away);
+    }
+}
+
+static void put_takeover(struct nl_traces *t, const struct nl_task *task, const char *before,
+                         uint64_t from_ms, uint64_t to_ms) {
+    uint8_t id[NL_SPAN_ID_LEN], attempt[NL_SPAN_ID_LEN];
+    struct nl_trace trace;
+    if (!nl_traceparent_parse(task->spec->traceparent, &trace) || !trace.sampled) {
+        return;
+    }
+    const struct nl_span_attribute attributes[] = {
+        {"nodelink.task.id", task->id, 0},
+        {"nodelink.agent.id", task->spec->agent_id, 0},
+        {"nodelink.attempt", NULL, task->attempt},
+        {before != NULL ? "nodelink.node.before" : NULL, before, 0},
+    };
+    nl_trace_span_id(&trace, task->id, "takeover", to_ms, id);
+    nl_trace_span_id(&trace, task->id, NL_TRACE_ATTEMPT, task->attempt, attempt);
+    nl_exporter_put(t->exporter,
+                    &(struct nl_span){.trace_id = trace.trace_id,
+                                      .id = id,
+                                      .parent = trace.span_id,
+                                      .link = attempt,
+                                      .name = "takeover",
+                                      .kind = NL_SPAN_INTERNAL,
+                                      .start_ns = from_ms * NS_PER_MS,
+                                      .end_ns = to_ms * NS_PER_MS,
+                                      .attributes = attributes,
+                                      .n_attributes = sizeof attributes / sizeof attributes[0]});
+}
+
+// What its earlier owner had sent goes on here.
+static void on_agent_came(struct nl_traces *t, const struct nl_effect *effect,
+                          const struct away *away) {
+    const struct nl_state *state = nl_cluster_state(t->server->cluster);
+    const struct nl_agent *agent = effect->agent;
+    const struct nl_node *before =
+        nl_state_node(state, away != NULL ? away->owner : effect->old_owner);
+    uint64_t to_ms = agent->connected_ms, from_ms = away != NULL ? away->since_ms : to_ms;
+    const struct nl_task *task = NULL;
+    while ((task = nl_state_agent_task_next(state, agent, task)) != NULL) {
+        if (task->epoch != 0 && !nl_task_is_terminal(task->state)) {
+            put_takeover(t, task, before != NULL ? before->name : NULL,
+                         from_ms < to_ms ? from_ms : to_ms, to_ms);
+        }
+    }
+}
+
+// NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
+static void on_agent(struct nl_traces *t, const struct nl_effect *effect) {
+    const struct nl_agent *agent = effect->agent;
+    struct away *away = NULL;
+    if (agent->connection == effect->old_connection && !effect->registered) {
+        return;
+    }
+    HASH_FIND_STR(t->away, agent->id, away);
+    if (effect->registered && agent->owner == nl_cluster_id(t->server->cluster)) {
+        on_agent_came(t, effect, away);
+    }
+    bool stays =
+        agent->connection == NL_AGENT_DISCONNECTED || agent->connection == NL_AGENT_UNREACHABLE;
+    if (away != NULL && !stays) {
+        forget(t, away);
+    } else if (away == NULL && stays) {
+        on_agent_left(t, effect);
+    }
+}
+
+void nl_traces_on_effect(struct nl_traces *t, const struct nl_effect *effect) {
+    if (t->exporter == NULL) {
+        return;
+    }
+    if (effect->kind == NL_EFFECT_AGENT) {
+        on_agent(t, effect);
+    } else if (effect->kind == NL_EFFECT_TASK && nl_task_is_terminal(effect->task->state) &&
+               !nl_task_is_terminal(effect->old_state)) {
+        on_task_ended(t, effect->task);
+    }
+}

@@ -1,0 +1,62 @@
+// A browser, tabs of the page in it, and the cluster's command line, for the tests.
+
+import { execFileSync } from "node:child_process";
+import { readFileSync } from "node:fs";
+import { createRequire } from "node:module";
+import { chromium } from "playwright-core";
+
+export const cluster = JSON.parse(process.env.NL_PAGE);
+const axe = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
+const SECONDS = 20; // for what should be there soon
+
+/** `nodelink`; what it prints. A command's exit code other than 0 is no error with `any`. */
+export function nl(args, { any = false } = {}) {
+  try {
+    return execFileSync(cluster.nodelink, args, { encoding: "utf8", stdio: "pipe" }).trim();
+  } catch (error) {
+    if (any) return String(error.stdout).trim();
+    throw error;
+  }
+}
+export const local = (...args) => nl(["local", ...args, "--dir", cluster.dir]);
+
+export const browser = await chromium.launch({
+  executablePath: process.env.CHROMIUM || "/usr/bin/chromium",
+  args: ["--no-sandbox"],
+});
+
+/** A tab; `problems` are errors of its scripts and what its policy kept out. */
+export async function tab(
+  hash = "#/",
+  { token = cluster.token, node = "n1", context, ...options } = {},
+) {
+  const mine = context || (await browser.newContext(options));
+  const page = await mine.newPage();
+  page.setDefaultTimeout(SECONDS * 1000);
+  page.problems = [];
+  page.on("pageerror", (e) => page.problems.push(String(e)));
+  page.on("console", (m) => {
+    if (m.type() === "error" && !/Failed to load resource/.test(m.text()))
+      page.problems.push(m.text());
+  });
+  await page.addInitScript((t) => t && sessionStorage.setItem("token", t), token);
+  await page.addInitScript(() =>
+    new MutationObserver((_, observer) => {
+      if (!document.querySelector("tbody tr")) return;
+      performance.mark("first-row");
+      observer.disconnect();
+    }).observe(document, { childList: true, subtree: true }),
+  );
+  await page.goto(`${cluster.nodes[node]}/${hash}`);
+  return page;
+}
+
+/** What axe-core finds, in a few words; by all of its rules, or by these. */
+export async function barriers(page, rules) {
+  if (!(await page.evaluate(() => "axe" in globalThis))) await page.evaluate(axe);
+  const { violations } = await page.evaluate(
+    (only) => globalThis.axe.run(only ? { runOnly: { type: "rule", values: only } } : {}),
+    rules,
+  );
+  return violations.map((v) => `${v.id}: ${v.nodes.map((n) => n.html.slice(0, 120)).join(" | ")}`);
+}

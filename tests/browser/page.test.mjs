@@ -1,0 +1,320 @@
+// The page as people use it, on a real cluster.
+
+import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import { after, before, test } from "node:test";
+import { barriers, browser, cluster, local, nl, tab } from "./browser.mjs";
+
+const HOSTILE = "<img src=x onerror=globalThis.hacked=1>";
+let failed;
+
+before(() => {
+  nl(["run", "a1", "--", "echo backing up; echo no space left >&2; exit 3"], { any: true });
+  nl(["run", "a1", "--", "true"]);
+  failed = JSON.parse(nl(["task", "list", "--state", "failed", "-o", "json"]))[0].id;
+});
+after(() => browser.close());
+
+test("signs in with a token, and says what is wrong with another one", async () => {
+  const page = await tab("#/tasks", { token: "" });
+  assert.deepEqual(await barriers(page), []);
+  await page.getByLabel("Token").fill("wrong");
+  await page.keyboard.press("Enter");
+  await page.getByRole("alert").filter({ hasText: /token/ }).waitFor();
+  await page.getByLabel("Token").fill(cluster.token);
+  await page.keyboard.press("Enter");
+  await page.getByRole("heading", { name: "Tasks" }).waitFor();
+  assert.ok(!page.url().includes(cluster.token));
+  await page.getByRole("button", { name: "Sign out" }).click();
+  await page.getByLabel("Token").waitFor();
+  assert.equal(await page.evaluate(() => sessionStorage.length), 0);
+  assert.deepEqual(page.problems, []);
+});
+
+test("comes with a policy that lets nothing in, compressed or not", async () => {
+  for (const coding of ["gzip", "identity"]) {
+    const reply = await fetch(cluster.nodes.n1 + "/", { headers: { "Accept-Encoding": coding } });
+    assert.equal(reply.headers.get("content-encoding"), coding === "gzip" ? "gzip" : null);
+    assert.match(await reply.text(), /<\/html>\s*$/);
+    const policy = reply.headers.get("content-security-policy");
+    assert.match(policy, /default-src 'none'/);
+    assert.doesNotMatch(policy, /unsafe|\*/);
+  }
+});
+
+const VIEWS = {
+  overview: ["#/", "Nodes"],
+  agents: ["#/agents", "Agents"],
+  agent: ["#/agents/a1", "a1"],
+  tasks: ["#/tasks", "Tasks"],
+  task: [() => `#/tasks/${failed}`, "Output"],
+  runs: ["#/runs", "Runs"],
+  begin: ["#/run?on=a1", "Run a command"],
+  schedules: ["#/schedules", "Schedules"],
+  schedule: ["#/schedules/new", "New schedule"],
+  activity: ["#/activity", "Activity"],
+};
+for (const [name, [hash, heading]] of Object.entries(VIEWS)) {
+  test(`${name}: no barriers, light, dark and on a phone`, async () => {
+    const page = await tab(typeof hash === "string" ? hash : hash());
+    await page.getByRole("heading", { name: heading, exact: true }).waitFor();
+    assert.deepEqual(await barriers(page), []);
+    await page.emulateMedia({ colorScheme: "dark" });
+    assert.deepEqual(await barriers(page, ["color-contrast"]), []);
+    await page.setViewportSize({ width: 360, height: 700 });
+    assert.deepEqual(await barriers(page, ["color-contrast", "target-size"]), []);
+    const wide = await page.evaluate(() => document.documentElement.scrollWidth - innerWidth);
+    assert.ok(wide <= 0, `it is ${wide} pixels too wide`);
+    assert.deepEqual(page.problems, []);
+    await page.context().close();
+  });
+}
+
+test("what commands say is text, and what would hide it is visible", async () => {
+  const id = nl([
+    "run",
+    "a2",
+    "--detach",
+    "--label",
+    `x=${HOSTILE}`,
+    "--",
+    `printf '\\033[2J${HOSTILE}\\342\\200\\256txt\\n'; printf 'a\\342\\200\\250b\\342\\200\\251c'; : '${HOSTILE}'`,
+  ]);
+  const page = await tab(`#/tasks/${id}`);
+  const output = page.getByRole("region", { name: "Output" });
+  await output.filter({ hasText: `\\x1b[2J${HOSTILE}\\u202etxt` }).waitFor();
+  await output.filter({ hasText: "a\\u2028b\\u2029c" }).waitFor();
+  for (const hash of [
+    "#/",
+    "#/tasks",
+    "#/agents/a2",
+    `#/tasks?command=${encodeURIComponent(HOSTILE)}`,
+  ]) {
+    await page.goto(`${cluster.nodes.n1}/${hash}`);
+    await page.getByRole("heading", { level: 1 }).first().waitFor();
+  }
+  await page.getByText(HOSTILE).first().waitFor();
+  assert.equal(await page.locator("img").count(), 0);
+  assert.equal(await page.evaluate(() => globalThis.hacked), undefined);
+  assert.deepEqual(page.problems, []);
+});
+
+test("from / to a failure, its host's other tasks and another try in six clicks", async () => {
+  const page = await tab("#/");
+  let clicks = 0;
+  const click = (role, name) =>
+    page
+      .getByRole(role, { name })
+      .first()
+      .click()
+      .then(() => clicks++);
+  await click("link", /^echo backing up/);
+  await page.getByRole("region", { name: "Output" }).filter({ hasText: "no space left" }).waitFor();
+  await click("link", "a1");
+  await page
+    .getByRole("table", { name: "Tasks of a1" })
+    .getByText("true", { exact: true })
+    .waitFor();
+  await click("link", /^echo backing up/);
+  await click("button", "Run again");
+  await click("button", "Run it again");
+  await page.waitForURL((url) => /#\/tasks\/web-/.test(url.hash));
+  await page.getByText("exit 3").first().waitFor();
+  assert.ok(clicks <= 6, `${clicks} clicks`);
+});
+
+test("cancels a task, but not by two clicks at the same place", async () => {
+  const id = nl(["run", "a2", "--detach", "--", "sleep 600"]);
+  const page = await tab(`#/tasks/${id}`);
+  await page.getByText("running", { exact: true }).waitFor();
+  const first = page.getByRole("button", { name: "Cancel" });
+  const at = await first.boundingBox();
+  await page.mouse.dblclick(at.x + at.width / 2, at.y + at.height / 2);
+  const second = page.getByRole("button", { name: "Cancel the task" });
+  await second.waitFor();
+  assert.doesNotMatch(nl(["task", "show", id, "-o", "json"]), /"cancel_requested": ?true/);
+  await second.click();
+  await page.getByText("cancelled").first().waitFor();
+});
+
+test("filters on the server, and keeps them in the address", async () => {
+  const page = await tab("#/agents");
+  await page.getByRole("table", { name: "Agents" }).waitFor();
+  await page.keyboard.press("/");
+  await page.keyboard.type("a3");
+  const table = page.getByRole("table", { name: "Agents" });
+  await table.getByRole("link", { name: "a1", exact: true }).waitFor({ state: "detached" });
+  await table.getByRole("link", { name: "a3", exact: true }).waitFor();
+  assert.match(page.url(), /search=a3/);
+  await page.reload();
+  await table.getByRole("link", { name: "a3", exact: true }).waitFor();
+  assert.equal(await table.getByRole("row").count(), 2);
+});
+
+test("asks for no label that is half typed, and a filter that is refused is not the end", async () => {
+  const page = await tab("#/agents");
+  await page.getByLabel("Label").fill("ro");
+  await page.locator("input[name=label]:invalid").waitFor(); // and so the address stays
+  await page.evaluate(() => (location.hash = "#/agents?label=ro"));
+  await page.getByRole("heading", { name: "This did not work" }).waitFor();
+  await page.evaluate(() => (location.hash = "#/agents?search=a3"));
+  await page.getByRole("table", { name: "Agents" }).getByRole("link", { name: "a3" }).waitFor();
+});
+
+test("offers to run on just the agents that are listed, or not at all", async () => {
+  const page = await tab("#/agents");
+  const these = page.getByRole("link", { name: "Run a command on these" });
+  const leads = (on) => page.locator(`.actions a[href="#/run?${new URLSearchParams({ on })}"]`);
+  const go = (query) => page.evaluate((q) => (location.hash = `#/agents?${q}`), query);
+  nl(["agent", "label", "a2", "page=yes"]);
+  await leads("*").waitFor();
+  await go("state=lost");
+  await page.getByText("No agent is like this").waitFor();
+  assert.equal(await these.count(), 0);
+  await go("label=page%3Dyes");
+  await leads("page=yes").waitFor();
+  await go("search=127.0.0.1"); // in no name
+  await leads("a1,a2,a3,a4").waitFor();
+  assert.deepEqual(page.problems, []);
+});
+
+test("drops an answer to filters that are others by now", async () => {
+  const page = await tab("#/tasks");
+  const table = page.getByRole("table", { name: "Tasks" });
+  const succeeded = table.getByRole("link", { name: "true", exact: true });
+  await succeeded.first().waitFor();
+  let letGo;
+  const held = new Promise((resolve) => (letGo = resolve));
+  await page.route(/state=completed/, (route) => held.then(() => route.continue()));
+  const asked = page.waitForRequest(/state=completed/);
+  await page.evaluate(() => (location.hash = "#/tasks?state=completed"));
+  await asked;
+  await page.evaluate(() => (location.hash = "#/tasks?state=failed"));
+  await succeeded.first().waitFor({ state: "detached" });
+  const late = page.waitForResponse(/state=completed/);
+  letGo();
+  await (await late).finished();
+  await page.evaluate(() => fetch("/").then((reply) => reply.text())); // it has been read by now
+  assert.equal(await succeeded.count(), 0);
+  await table.getByRole("link", { name: /^echo backing up/ }).first().waitFor();
+});
+
+test("runs a command on a selection: shows where, pauses, resumes, cancels", async () => {
+  const page = await tab("#/run");
+  await page.getByLabel("On which agents").fill("a[1-3],!a2");
+  await page.getByText("2 agents: a1, a3").waitFor();
+  await page.getByLabel("Command, for /bin/sh").fill("sleep 600");
+  await page.getByLabel("In batches of").fill("1");
+  await page.getByRole("button", { name: "Look where it runs" }).click();
+  await page.getByRole("button", { name: "Run on 2 agents" }).click();
+  await page.getByRole("button", { name: "Pause" }).click();
+  await page.getByRole("button", { name: "Resume" }).click();
+  await page.getByRole("button", { name: "Pause" }).waitFor();
+  await page.getByRole("button", { name: "Cancel" }).click();
+  await page.getByRole("button", { name: "Cancel the run" }).click();
+  await page.getByRole("button", { name: "Pause" }).waitFor({ state: "detached" });
+  assert.deepEqual(page.problems, []);
+});
+
+test("sets a schedule, runs it now, removes it; the activity has it", async () => {
+  const page = await tab("#/schedules/new");
+  await page.getByLabel("Name").fill("nightly");
+  await page.getByLabel(/^Minute/).fill("30 2 * * *");
+  await page.getByText(/Next: .*02:30:00/).waitFor();
+  await page.getByLabel("On which agents").fill("a4");
+  await page.getByLabel("Command, for /bin/sh").fill("echo by night");
+  await page.getByRole("button", { name: "Save the schedule" }).click();
+  await page.getByRole("button", { name: "Run now" }).click();
+  await page.getByRole("button", { name: "Run it now" }).click();
+  await page.getByRole("link", { name: "Output of a4" }).click();
+  await page.getByRole("region", { name: "Output" }).filter({ hasText: "by night" }).waitFor();
+  await page.getByRole("link", { name: "Schedules" }).click();
+  await page.getByRole("button", { name: "Remove" }).click();
+  await page.getByRole("button", { name: "Remove it" }).click();
+  await page.getByText("Nothing begins by itself").waitFor();
+  await page.getByRole("link", { name: "Activity" }).click();
+  await page.getByText("SetSchedule nightly").first().waitFor();
+});
+
+test("offers a viewer nothing that would be refused", async () => {
+  nl(["user", "add", "eve", "--role", "viewer"]);
+  const token = nl(["token", "create", "--user", "eve"]).split("\n").at(-1);
+  const page = await tab(`#/tasks/${failed}`, { token });
+  await page.getByText("eve").waitFor();
+  await page.getByRole("region", { name: "Output" }).filter({ hasText: "no space left" }).waitFor();
+  assert.equal(await page.getByRole("button", { name: "Run again" }).count(), 0);
+  assert.equal(await page.getByRole("link", { name: "Activity" }).count(), 0);
+  await page.goto(`${cluster.nodes.n1}/#/activity`);
+  await page.getByRole("alert").waitFor();
+});
+
+test("all tabs share one stream of changes, and it moves when its tab closes", async () => {
+  const context = await browser.newContext();
+  const streams = new Set();
+  context.on("request", (r) => new URL(r.url()).pathname === "/v1/events" && streams.add(r));
+  for (const end of ["requestfinished", "requestfailed"]) context.on(end, (r) => streams.delete(r));
+  const tabs = [];
+  for (let i = 0; i < 3; i++) {
+    tabs.push(await tab("#/tasks", { context }));
+    await tabs[i].getByRole("table", { name: "Tasks" }).waitFor();
+  }
+  const seen = async (page, text) => {
+    nl(["run", "a1", "--", `: ${text}`]);
+    await page.getByRole("link", { name: `: ${text}` }).waitFor();
+  };
+  await seen(tabs[2], "first");
+  assert.equal(streams.size, 1);
+  await tabs[0].close();
+  await seen(tabs[1], "second");
+  await context.close();
+});
+
+test("a hidden tab has no stream, and goes on at the same place when it is looked at", async () => {
+  const go = `${cluster.dir}/go`;
+  const command = `echo one; while ! [ -e ${go} ]; do sleep 0.1; done; echo two`;
+  const id = nl(["run", "a3", "--detach", "--", command]);
+  const page = await tab(`#/tasks/${id}`);
+  const streams = new Set();
+  page.on("request", (r) => r.url().includes("/events") && streams.add(r));
+  for (const end of ["requestfinished", "requestfailed"]) page.on(end, (r) => streams.delete(r));
+  const output = page.getByRole("region", { name: "Output" });
+  await output.filter({ hasText: "one" }).waitFor();
+  const look = (hidden) =>
+    page.evaluate((value) => {
+      Object.defineProperty(document, "hidden", { value, configurable: true });
+      document.dispatchEvent(new Event("visibilitychange"));
+    }, hidden);
+  const gone = page.waitForEvent("requestfailed", (r) => r.url().includes(`${id}/events`));
+  await look(true);
+  await gone;
+  assert.equal([...streams].filter((r) => r.url().includes(id)).length, 0);
+  writeFileSync(go, "");
+  nl(["task", "logs", id, "-f"]);
+  await look(false);
+  await page.getByText("complete", { exact: true }).waitFor();
+  assert.equal(await output.textContent(), "one\ntwo\n");
+});
+
+test("goes on at the same place when its node is killed", async () => {
+  const lines = 60;
+  const id = nl([
+    "run",
+    "a3",
+    "--detach",
+    "--",
+    `i=0; while [ $i -lt ${lines} ]; do echo line $i; i=$((i+1)); sleep 0.1; done`,
+  ]);
+  const page = await tab(`#/tasks/${id}`);
+  const output = page.getByRole("region", { name: "Output" });
+  await output.filter({ hasText: "line 5\n" }).waitFor();
+  local("kill", "n1");
+  try {
+    await page.getByText("complete", { exact: true }).waitFor({ timeout: 60000 });
+    const all = Array.from({ length: lines }, (_, i) => `line ${i}\n`).join("");
+    assert.equal(await output.textContent(), all);
+    await page.getByRole("link", { name: "Overview" }).click();
+    await page.getByText(/n1 is down/).waitFor();
+  } finally {
+    local("start", "n1");
+  }
+});

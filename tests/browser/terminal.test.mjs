@@ -1,0 +1,96 @@
+// A terminal on the page, on a real host.
+
+import assert from "node:assert/strict";
+import { after, test } from "node:test";
+import { barriers, browser, cluster, local, nl, tab } from "./browser.mjs";
+
+after(() => browser.close());
+
+/** Opens a shell on the agent and waits for its prompt. */
+async function shell(agent, options) {
+  const page = await tab(`#/agents/${agent}`, options);
+  await page.getByRole("button", { name: "Open a terminal" }).click();
+  await page
+    .getByRole("region", { name: "Screen" })
+    .filter({ hasText: /[$#%>] / })
+    .waitFor();
+  return page;
+}
+const screen = (page, text) =>
+  page.getByRole("region", { name: "Screen" }).filter({ hasText: text }).waitFor();
+
+test("a shell: keys, size, colors, its end", async () => {
+  const page = await shell("a1");
+  await page.keyboard.type("PS1='$ '; echo is $(stty size) now; echo $((6 * 7))a$TERM\n");
+  await screen(page, /42axterm-256color/);
+  const size = async () => {
+    await screen(page, /is \d+ \d+ now/);
+    const text = await page.locator(".terminal").innerText();
+    return /is (\d+) (\d+) now/.exec(text).slice(1).map(Number);
+  };
+  const [rows, columns] = await size();
+  assert.ok(rows >= 20 && columns >= 100, `${rows} rows, ${columns} columns`);
+  assert.deepEqual(await barriers(page), []);
+  await page.keyboard.type("clear; printf '\\033[1;31mred\\033[0m<b>\\n'; sleep 99\n");
+  await page.locator(".terminal .f-1.t-b").filter({ hasText: "red" }).waitFor();
+  await screen(page, /red<b>/);
+  await page.keyboard.press("Control+c");
+  await page.setViewportSize({ width: 700, height: 600 });
+  await page.keyboard.type("clear; echo is $(stty size) now\n");
+  assert.ok((await size())[1] < columns);
+  await page.keyboard.press("Control+.");
+  assert.equal(await page.evaluate(() => document.activeElement.textContent), "Save");
+  await page.locator(".keys").focus();
+  await page.keyboard.type("exit 3\n");
+  await page.locator(".head").filter({ hasText: "exit 3" }).waitFor();
+  await page.getByText("ended", { exact: true }).waitFor();
+  assert.deepEqual(page.problems, []);
+});
+
+test("goes on when its node is killed: each key once", async () => {
+  const page = await shell("a2");
+  await page.keyboard.type("stty -echo; PS1=; clear\n");
+  await page.waitForFunction(() => !document.querySelector(".terminal").innerText.trim());
+  await page.keyboard.type("cat > /dev/null; echo over\n");
+  await page.keyboard.type("before ");
+  local("kill", "n1");
+  try {
+    for (let i = 0; i < 40; i++) await page.keyboard.type(`${i} `);
+    await page.keyboard.press("Enter");
+    await page.keyboard.press("Control+d");
+    await screen(page, /over/);
+    await page.keyboard.type("echo $((40 + 2))\n");
+    await screen(page, /42/);
+  } finally {
+    local("start", "n1");
+  }
+});
+
+test("a tab in the background is there now and then", async () => {
+  const context = await browser.newContext();
+  await context.addInitScript(() => {
+    const real = globalThis.setTimeout;
+    globalThis.setTimeout = (run, ms, ...more) => real(run, ms === 240000 ? 1000 : ms, ...more);
+  });
+  const page = await shell("a4", { context });
+  const visit = page.waitForRequest(/events\?writer=/);
+  await page.evaluate(() => {
+    Object.defineProperty(document, "hidden", { get: () => true });
+    document.dispatchEvent(new Event("visibilitychange"));
+  });
+  await visit;
+});
+
+test("another one looks at the same session", async () => {
+  const page = await shell("a3");
+  await page.keyboard.type("echo one$((1 + 1))\n");
+  await screen(page, /one2/);
+  const other = await tab(page.url().slice(page.url().indexOf("#")), { node: "n2" });
+  await screen(other, /one2/);
+  await page.getByText("also here: administrator (web)").waitFor();
+  await other.keyboard.type("echo two$((1 + 1))\n");
+  await screen(page, /two2/);
+  const sessions = JSON.parse(nl(["session", "list", "-o", "json"]));
+  assert.ok(sessions.some((s) => page.url().endsWith(s.id)));
+  assert.ok(cluster.token);
+});

@@ -1,0 +1,26 @@
+"""Starts a cluster, runs a command with its addresses in NL_PAGE, ends with its exit code:
+with_cluster.py COMMAND..."""
+
+import json
+import os
+import pathlib
+import signal
+import subprocess
+import sys
+
+sys.path.append(str(pathlib.Path(__file__).resolve().parent.parent / "integration"))
+
+from harness import BIN, Cluster  # noqa: E402
+
+signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # not without an end of the cluster
+with Cluster(nodes=3, agents=4) as cluster:
+    cluster.wait_healthy()
+    about = {
+        "nodes": {n: "http://" + cluster.node(n)["http"] for n in cluster.names()},
+        "token": cluster.env["NODELINK_TOKEN"],
+        "dir": str(cluster.dir),
+        "nodelink": str(BIN / "nodelink"),
+    }
+    env = dict(os.environ, **cluster.env, NL_PAGE=json.dumps(about))
+    code = subprocess.run(sys.argv[1:], env=env, check=False).returncode
+sys.exit(code)

@@ -1,0 +1,43 @@
+"""The web page as the nodes serve it; what it does in a browser: tests/browser."""
+
+import base64
+import gzip
+import hashlib
+import re
+
+from harness import wait_for
+from http_client import Api
+
+
+def test_only_its_own_script_may_run(shared):
+    reply = Api(shared, "n1", token="").ask("GET", "/")
+    policy = reply.headers["Content-Security-Policy"]
+    html = reply.body.decode()
+    for tag, directive in (('script type="module"', "script-src"), ("style", "style-src")):
+        (text,) = re.findall(f"<{tag}>(.*?)</{tag.split()[0]}>", html, re.DOTALL)
+        digest = base64.b64encode(hashlib.sha256(text.encode()).digest()).decode()
+        assert f"{directive} 'sha256-{digest}'" in policy
+    assert "default-src 'none'" in policy and "unsafe" not in policy
+    zipped = Api(shared, "n1", token="").ask("GET", "/", headers={"Accept-Encoding": "br, gzip"})
+    assert zipped.headers["Content-Encoding"] == "gzip" and len(zipped.body) < 64 << 10
+    assert gzip.decompress(zipped.body) == reply.body
+
+
+def test_nodes_let_each_others_pages_read(shared):
+    """And nobody else's; a page of a stranger gets no answer that it could read."""
+    urls = {name: "http://" + shared.node(name)["http"] for name in shared.names()}
+
+    def known(api):
+        return {n["name"]: n["http_url"] for n in api.get("/v1/cluster").json()["nodes"]}
+
+    for name in urls:
+        api = Api(shared, name)
+        wait_for(f"{name} knows the others' addresses", lambda a=api: known(a) == urls)
+        for origin in urls.values():
+            reply = api.get("/v1/cluster", headers={"Origin": origin})
+            assert reply.headers["Access-Control-Allow-Origin"] == origin
+            assert reply.headers["Access-Control-Allow-Credentials"] is None
+            assert origin in api.get("/").headers["Content-Security-Policy"]
+        for origin in ("http://127.0.0.1:1", "null", "", urls[name] + "0"):
+            reply = api.get("/v1/cluster", headers={"Origin": origin})
+            assert reply.headers["Access-Control-Allow-Origin"] is None, origin

@@ -1,0 +1,211 @@
+"""Traces of tasks: what a client brings, what a command gets, what a collector is told, and that
+nobody waits for it."""
+
+import secrets
+import time
+
+import grpc
+import pytest
+from collector import Collector
+from harness import Cluster, alive, new_id, wait_for
+from http_client import Api
+from prometheus import figures
+
+
+@pytest.fixture(scope="module")
+def collector():
+    with Collector() as c:
+        yield c
+
+
+@pytest.fixture(scope="module")
+def world(collector):
+    sets = (f"trace-endpoint={collector.endpoint}",)
+    with Cluster(nodes=3, agents=2, sets=sets) as c:
+        yield c
+
+
+def new_parent(sampled=True):
+    """A client's trace, its span, and how it says so."""
+    trace, span = secrets.token_hex(16), secrets.token_hex(8)
+    return trace, span, {"TRACEPARENT": f"00-{trace}-{span}-0{int(sampled)}"}
+
+
+def figure(world, sample):
+    return sum(figures(world.node(n)).get(sample, 0) for n in world.names())
+
+
+def test_one_trace_from_the_client_to_the_command(world, collector):
+    trace, span, env = new_parent()
+    command = ("run", "a1", "--idempotency-key", new_id(), "--")
+    command += ("sleep 0.2; echo $TRACEPARENT; exit 3",)
+    r = world.nl(*command, env=env)
+    assert r.returncode == 3, r.stderr
+    (attempt,) = wait_for("the attempt", lambda: collector.of(trace, "attempt"))
+    (submit,) = wait_for("the submit", lambda: collector.of(trace, "submit"))
+    (commit,) = collector.of(trace, "commit")
+    assert submit.parent == span and submit.kind == 2 and not submit.failed
+    assert submit.attributes["rpc.method"].startswith("nodelink.v1.ControlService/Submit")
+    assert commit.parent == attempt.parent == submit.id
+    assert r.stdout == f"00-{trace}-{attempt.id}-01\n"
+    assert attempt.attributes["process.exit.code"] == 3 and attempt.failed
+    assert 0.2 <= attempt.end - attempt.start < 10
+    assert attempt.node == world.owner("a1")
+    # A second try, at another node: the same span, in case the first node couldn't tell of it.
+    at = world.addr(next(n for n in world.names() if n != submit.node))
+    again = world.nl(*command[:-2], "--addr", at, *command[-2:], env=env)
+    assert (again.returncode, again.stdout) == (3, r.stdout)
+    wait_for("the second try", lambda: len(collector.of(trace, "submit")) == 2)
+    assert {s.id for s in collector.of(trace, "submit")} == {submit.id}
+    # Again, within another trace: the same task.
+    other, _, env = new_parent()
+    again = world.nl(*command, env=env)
+    assert (again.returncode, again.stdout) == (3, r.stdout)
+    assert wait_for("the second submit", lambda: collector.of(other))
+    assert not collector.of(other, "attempt")
+
+
+def test_agents_tell_too_and_over_grpc():
+    """What the host saw is a part of the attempt, in the same trace; a refusal is sent again."""
+    with Collector("grpc") as collector:
+        collector.answers = [grpc.StatusCode.UNAVAILABLE]
+        sets = (f"trace-endpoint={collector.endpoint}",)
+        with Cluster(nodes=1, agents=1, sets=sets, agent_sets=sets) as world:
+            trace, _, env = new_parent()
+            r = world.nl("run", "a1", "--", "sleep 0.2; exit 3", env=env)
+            assert r.returncode == 3, r.stderr
+            (process,) = wait_for("the agent's word", lambda: collector.of(trace, "process"))
+            (attempt,) = wait_for("the node's word", lambda: collector.of(trace, "attempt"))
+            assert process.parent == attempt.id and process.node == "a1" and process.failed
+            assert process.attributes["process.exit.code"] == 3
+            assert process.attributes["process.pid"] == attempt.attributes["process.pid"]
+            assert 0.2 <= process.end - process.start < 10
+            assert collector.answers == []
+            exported = 'nodelink_trace_spans_total{result="exported"}'
+            wait_for("it is counted", lambda: figure(world, exported) >= 3)
+
+
+def test_what_is_no_trace_begins_a_new_one(world, collector):
+    seen = set()
+    for bad in ("", "00-0-0-01", f"00-{'0' * 32}-{'1' * 16}-01", f"ff-{'1' * 32}-{'1' * 16}-01"):
+        r = world.nl("run", "a1", "--", "echo $TRACEPARENT", env={"TRACEPARENT": bad})
+        version, trace, span, flags = r.stdout.strip().split("-")
+        assert (version, flags) == ("00", "01") and trace not in ("0" * 32, "1" * 32)
+        seen.add(trace)
+        (submit,) = wait_for("its submit", lambda: collector.of(trace, "submit"))
+        assert submit.parent is None
+    assert len(seen) == 4
+
+
+def test_over_http_and_unsampled(world, collector):
+    api = Api(world, "n1")
+    traces = [new_parent(), new_parent(sampled=False)]
+    tasks = []
+    for _, _, env in traces:
+        body = {"agent": "a1", "cmd": "echo $TRACEPARENT"}
+        headers = {"traceparent": env["TRACEPARENT"]}
+        tasks.append(api.ask("POST", "/v1/tasks", body, headers=headers).json()["id"])
+    said = []
+    for task in tasks:
+        world.wait_task(task)
+        said.append(world.nl("task", "logs", task).stdout.strip())
+    assert [s.split("-")[1::2] for s in said] == [[traces[0][0], "01"], [traces[1][0], "00"]]
+    (submit,) = wait_for("the submit", lambda: collector.of(traces[0][0], "submit"))
+    assert submit.parent == traces[0][1]
+    assert submit.attributes["rpc.method"] == "nodelink.v1.ControlService/SubmitTask"
+    wait_for("the attempt", lambda: collector.of(traces[0][0], "attempt"))
+    assert not collector.of(traces[1][0])
+
+
+def test_one_trace_for_all_agents_of_a_run(world, collector):
+    trace, _, env = new_parent()
+    r = world.nl("run", "--all", "--batch", "1", "--", "true", env=env)
+    assert r.returncode == 0, r.stdout + r.stderr
+    wait_for("both attempts", lambda: len(collector.of(trace, "attempt")) == 2)
+
+
+def test_attempts_are_linked_also_across_the_death_of_a_node(world, collector):
+    """The node that was asked, and had the agent, dies while the first attempt runs."""
+    trace, _, env = new_parent()
+    owner = world.owner("a2")
+    command = 'test "$NODELINK_ATTEMPT" = 2 || { sleep 3; exit 1; }'
+    submitted = world.nl(
+        *("run", "a2", "--detach", "--attempts", "2", "--addr", world.addr(owner), "--", command),
+        env=env,
+    )
+    task = submitted.stdout.strip()
+    wait_for("the submit's span is out", lambda: collector.of(trace, "submit"))
+    world.kill(owner)
+    try:
+        assert world.wait_task(task)["state"] == "completed"
+        wait_for("both attempts", lambda: len(collector.of(trace, "attempt")) == 2)
+        first, second = sorted(collector.of(trace, "attempt"), key=lambda s: s.start)
+        assert second.links == [first.id] and first.failed and not second.failed
+        assert first.end - first.start >= 3 and owner not in (first.node, second.node)
+        (takeover,) = collector.of(trace, "takeover")
+        assert takeover.links == [first.id] and takeover.attributes["nodelink.node.before"] == owner
+        timing = world.json("task", "show", task, "--timing")
+        assert timing["trace_id"] == trace
+        assert [p["attempt"] for p in timing["phases"] if p["phase"] == "run"] == [1, 2]
+        nodes = [o["node"] for o in timing["owners"]]
+        assert nodes[0] == owner and nodes[-1] == first.node
+        text = world.nl("task", "show", task, "--timing").stdout
+        assert f"trace {trace}" in text and f"agent at {owner}" in text
+    finally:
+        world.start(owner)
+        world.wait_healthy()
+
+
+def test_a_busy_collector_gets_them_when_it_said(world, collector):
+    trace, _, env = new_parent()
+    collector.answers += [(503, {"Retry-After": "2"})] * 3  # whichever node comes
+    begun = time.monotonic()
+    assert world.nl("run", "a1", "--", "true", env=env).returncode == 0
+    wait_for("the attempt", lambda: collector.of(trace, "attempt"))
+    wait_for("the submit", lambda: collector.of(trace, "submit"))
+    assert time.monotonic() - begun >= 2
+    assert len(collector.of(trace, "attempt")) == 1
+
+
+def test_what_it_refuses_is_dropped_and_counted(world, collector):
+    trace, _, env = new_parent()
+    dropped = 'nodelink_trace_spans_total{result="dropped"}'
+    before = figure(world, dropped)
+    collector.answers += [(400, {})] * 3
+    assert world.nl("run", "a1", "--", "true", env=env).returncode == 0
+    wait_for("drops", lambda: figure(world, dropped) >= before + 3)
+    collector.answers.clear()
+
+
+def test_nobody_waits_for_a_collector_that_hangs_or_is_dead(world, collector):
+    def take():
+        begun = time.monotonic()
+        for _ in range(10):
+            assert world.nl("run", "a1", "--", "true").returncode == 0
+        return time.monotonic() - begun
+
+    well = take()
+    collector.hang.clear()
+    hanging = collector.requests
+    wait_for("somebody hangs", lambda: take() and collector.requests > hanging)
+    assert take() < 3 * well + 2
+    collector.stop()
+    assert take() < 3 * well + 2
+    assert world.nl("status").returncode == 0
+    collector.start()
+
+
+def test_a_node_stops_although_its_collector_hangs(world, collector):
+    collector.hang.clear()
+    before = collector.requests
+    pid = world.node("n1")["pid"]
+    try:
+        for name in world.names():
+            assert world.nl("run", "a1", "--addr", world.addr(name), "--", "true").returncode == 0
+        wait_for("all hang", lambda: collector.requests >= before + 3)
+        world.terminate("n1")
+        wait_for("n1 ends", lambda: not alive(pid))
+    finally:
+        collector.hang.set()
+    world.start("n1")
+    world.wait_healthy()

@@ -1,0 +1,180 @@
+#!/usr/bin/python3
+"""One command on many hosts beside clush and ansible, on thousands of agents, and idle schedules.
+
+    tests/scale/fleet.py build/release/bin [--only many,instant,schedules,return,tls]
+
+many: `run --all -- true` on 200 agents, by turns with clush (and with ansible, if it is
+installed), whose hosts are all a sshd of its own on loopback; needs root, clustershell and
+openssh-server. instant: the same on 5,000 agents that answer at once. schedules: what 10,000 of
+them cost a cluster on which nothing runs. return: 2,000 agents with TLS after the death of their
+node. tls: submits through the leader, with TLS on every link and without, by turns.
+"""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import json
+import os
+import pathlib
+import shutil
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from copies import ssh_server
+
+TESTS = pathlib.Path(__file__).resolve().parent.parent
+ROUNDS = 3
+IDLE_S = 30
+
+
+def took(command: list[str], env: dict[str, str]) -> float:
+    begun = time.monotonic()
+    subprocess.run(command, env=env, check=True, stdout=subprocess.DEVNULL, timeout=600)
+    return time.monotonic() - begun
+
+
+@contextlib.contextmanager
+def somebody(folder: pathlib.Path, config: pathlib.Path) -> Iterator[None]:
+    """A user without start-up files of a shell, which may take any time; ssh logs in as him."""
+    name = f"nlf{os.getpid()}"
+    home = folder / "home"
+    home.mkdir()
+    subprocess.run(["useradd", "-M", "-s", "/bin/sh", "-d", home, "-p", "*", name], check=True)
+    shutil.chown(home, name)
+    for path in (folder, folder / "ssh"):
+        path.chmod(0o711)
+    config.write_text(config.read_text() + f"  User {name}\n")
+    try:
+        yield
+    finally:
+        subprocess.run(["userdel", name], check=False, stderr=subprocess.DEVNULL)
+
+
+def many(cluster: Any, folder: pathlib.Path) -> str:
+    n = len(cluster.config()["agents"])
+    hosts = folder / "hosts"
+    hosts.write_text("".join(f"host{i}\n" for i in range(1, n + 1)))
+    with ssh_server(folder) as config, somebody(folder, config):
+        runs = {
+            "nodelink": [str(cluster.bin / "nodelink"), "run", "--all", "--", "true"],
+            "clush": ["clush", "-q", "-o", f"-F {config}", "-w", f"host[1-{n}]", "true"],
+        }
+        if shutil.which("ansible"):
+            runs["ansible"] = ["ansible", "-i", str(hosts), "all", "-a", "true",
+                               "--ssh-common-args", f"-F {config}"]
+        seconds: dict[str, list[float]] = {name: [] for name in runs}
+        for _ in range(ROUNDS):
+            for name, command in runs.items():
+                seconds[name].append(took(command, cluster.env))
+    ours = statistics.median(seconds["nodelink"])
+    return f"{n} agents in {ours:.2f} s" + "".join(
+        f"; {name} {statistics.median(s):.1f} s, {statistics.median(s) / ours:.0f} times as long"
+        for name, s in seconds.items() if name != "nodelink")
+
+
+def bench_agents(cluster: Any, n: int, *args: str) -> subprocess.Popen[str]:
+    from harness import wait_for
+    process = cluster.spawn("bench", "agents", "-n", str(n), "--check", *args, "-o", "json")
+    wait_for("the agents", lambda: cluster.status()["agents"]["connected"] >= n, 120, every=0.5)
+    assert isinstance(process, subprocess.Popen)
+    return process
+
+
+def instant(cluster: Any, _: pathlib.Path) -> str:
+    process = bench_agents(cluster, 5000, "--hold", "60s")
+    command = [str(cluster.bin / "nodelink"), "run", "--all", "--parallel", "1000", "--", "true"]
+    seconds = [took(command, cluster.env) for _ in range(ROUNDS)]
+    process.terminate()
+    process.wait()
+    return f"5000 agents in {statistics.median(seconds):.2f} s"
+
+
+def used(pids: list[int]) -> float:
+    ticks = 0
+    for pid in pids:
+        fields = pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+        ticks += int(fields[11]) + int(fields[12])
+    return ticks / os.sysconf("SC_CLK_TCK")
+
+
+def idle(pids: list[int]) -> float:
+    """Share of one processor."""
+    before = used(pids)
+    time.sleep(IDLE_S)  # what is measured
+    return (used(pids) - before) / IDLE_S
+
+
+def schedules(cluster: Any, _: pathlib.Path) -> str:
+    from harness import stubs
+    pids = [n["pid"] for n in cluster.config()["nodes"]]
+    without = idle(pids)
+    control, command = stubs()["control"], stubs()["command"]
+    stub, channel = cluster.stub("n1")
+    for i in range(10000):
+        plan = command.RunPlan(spec=command.TaskSpec(cmd="true"), what="a1")
+        stub.SetSchedule(control.SetScheduleRequest(schedule=command.Schedule(
+            name=f"s{i}", cron=f"{i % 60} 3 1 1 *", timezone="UTC", selection="a1", plan=plan)))
+    channel.close()
+    return f"three nodes take {without:.2%} of a processor without, {idle(pids):.2%} with 10000"
+
+
+def back(cluster: Any, _: pathlib.Path) -> str:
+    process = bench_agents(cluster, 2000, "--hold", "40s", "--first")
+    cluster.kill(sorted(cluster.names())[0])
+    out, _err = process.communicate(timeout=120)
+    # Some had been moved to other nodes before.
+    usable, away = (json.loads(out)[key] for key in ("usable", "away"))
+    return (f"{usable['count']} of {away['count']} agents that lost their node usable again after "
+            f"{usable['max_us'] / 1e6:.1f} s")
+
+
+def through_leader(cluster: Any) -> int:
+    leader = cluster.addr(cluster.leader())
+    out = cluster.nl("bench", "submit", "-c", "1", "--duration", "2", "--warmup", "1", "--addr",
+                     leader, "-o", "json")
+    return int(json.loads(out.stdout)["p50_us"])
+
+
+def tls(cluster: Any, _: pathlib.Path) -> str:
+    from harness import Cluster
+    with Cluster(agents=1) as plain:
+        pairs = [(through_leader(cluster), through_leader(plain)) for _ in range(3 * ROUNDS)]
+    ratio = statistics.median(a / b for a, b in pairs)
+    return (f"submit p50 {statistics.median(a for a, _ in pairs)} us, plain "
+            f"{statistics.median(b for _, b in pairs)} us, {ratio:.2f} times as long")
+
+
+RUNS: dict[str, tuple[Callable[[Any, pathlib.Path], str], int]] = {
+    "many": (many, 200), "instant": (instant, 1), "schedules": (schedules, 1), "return": (back, 1),
+    "tls": (tls, 1)}
+WITH_TLS = {"return", "tls"}
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__,
+                                     formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("bin", type=pathlib.Path)
+    parser.add_argument("--only", default=",".join(RUNS))
+    args = parser.parse_args()
+    os.environ["NL_BIN"] = str(args.bin.resolve())
+    sys.path[:0] = [str(TESTS / "integration"), str(TESTS)]
+    from harness import Cluster
+    for name in args.only.split(","):
+        run, agents = RUNS[name]
+        with tempfile.TemporaryDirectory(prefix=f"nl-{name}-") as folder:
+            cluster = Cluster(agents=agents)
+            cluster.args += ["--tls"] * (name in WITH_TLS)
+            with cluster:
+                cluster.bin = args.bin.resolve()
+                print(f"{name}: {run(cluster, pathlib.Path(folder))}", flush=True)
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

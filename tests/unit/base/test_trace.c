@@ -1,0 +1,344 @@
+// Traces: what is read, what is written, and when it is sent again.
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+// cmocka needs the four above first
+#include <cmocka.h>
+#include <string.h>
+
+#include "common/base/err.h"
+#include "common/trace/exporter.h"
+#include "common/trace/post.h"
+#include "common/trace/spans.h"
+#include "common/trace/timing.h"
+#include "common/trace/traceparent.h"
+
+#define TRACE "0af7651916cd43dd8448eb211c80319c"
+#define SPAN "b7ad6b7169203331"
+
+static void traceparents(void **state) {
+    (void)state;
+    static const struct {
+        const char *text;
+        bool ok, sampled;
+    } cases[] = {
+        {"00-" TRACE "-" SPAN "-01", true, true},
+        {"00-" TRACE "-" SPAN "-00", true, false},
+        {"00-" TRACE "-" SPAN "-ff", true, true},
+        {"00-" TRACE "-" SPAN "-02", true, false},
+        {"01-" TRACE "-" SPAN "-01", true, true},
+        {"cc-" TRACE "-" SPAN "-01-what-the-future-will-be-like", true, true},
+        {"cc-" TRACE "-" SPAN "-01.what", false, false},
+        {"00-" TRACE "-" SPAN "-01-more", false, false},
+        {"00-" TRACE "-" SPAN "-01 ", false, false},
+        {" 00-" TRACE "-" SPAN "-01", false, false},
+        {"ff-" TRACE "-" SPAN "-01", false, false},
+        {"00-" TRACE "-" SPAN "-1", false, false},
+        {"00-" TRACE "-" SPAN, false, false},
+        {"00-0AF7651916CD43DD8448EB211C80319C-" SPAN "-01", false, false},
+        {"00-0af7651916cd43dd8448eb211c80319g-" SPAN "-01", false, false},
+        {"00-00000000000000000000000000000000-" SPAN "-01", false, false},
+        {"00-" TRACE "-0000000000000000-01", false, false},
+        {"00_" TRACE "-" SPAN "-01", false, false},
+        {"00-" TRACE "_" SPAN "-01", false, false},
+        {"00-" TRACE "-" SPAN "_01", false, false},
+        {"0-" TRACE "-" SPAN "-010", false, false},
+        {"", false, false},
+        {NULL, false, false},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        struct nl_trace trace;
+        char text[NL_TRACEPARENT_SIZE];
+        bool ok = nl_traceparent_parse(cases[i].text, &trace);
+        if (ok != cases[i].ok || (ok && trace.sampled != cases[i].sampled)) {
+            fail_msg("'%s'", cases[i].text);
+        }
+        if (ok) {
+            nl_traceparent_format(&trace, text);
+            assert_string_equal(
+                text, trace.sampled ? "00-" TRACE "-" SPAN "-01" : "00-" TRACE "-" SPAN "-00");
+        }
+    }
+}
+
+static void span_ids(void **state) {
+    (void)state;
+    struct nl_trace trace;
+    uint8_t one[NL_SPAN_ID_LEN], other[NL_SPAN_ID_LEN];
+    char task[300];
+    assert_true(nl_traceparent_parse("00-" TRACE "-" SPAN "-01", &trace));
+    memset(task, 'x', sizeof task - 1);
+    task[sizeof task - 1] = '\0';
+    nl_trace_span_id(&trace, task, "attempt", 1, one);
+    nl_trace_span_id(&trace, task, "attempt", 1, other);
+    assert_memory_equal(one, other, sizeof one);
+    nl_trace_span_id(&trace, task, "attempt", 2, other);
+    assert_memory_not_equal(one, other, sizeof one);
+    nl_trace_span_id(&trace, "t", "attempt", 1, one);
+    nl_trace_span_id(&trace, "u", "attempt", 1, other);
+    assert_memory_not_equal(one, other, sizeof one);
+}
+
+// ---- OTLP --------------------------------------------------------------------
+
+struct bytes {
+    const uint8_t *at;
+    size_t len;
+};
+
+static uint64_t take_varint(struct bytes *b) {
+    uint64_t value = 0;
+    for (unsigned shift = 0;; shift += 7) {
+        assert_true(b->len > 0 && shift < 64);
+        uint8_t byte = *b->at++;
+        b->len--;
+        value |= (uint64_t)(byte & 0x7f) << shift;
+        if (byte < 0x80) {
+            return value;
+        }
+    }
+}
+
+// The n-th value of a field; numbers come in *number. Fails if the message is malformed.
+static struct bytes field(struct bytes b, unsigned wanted, unsigned n, uint64_t *number) {
+    struct bytes found = {NULL, 0};
+    while (b.len > 0) {
+        uint64_t tag = take_varint(&b), value = 0;
+        struct bytes data = {b.at, 0};
+        switch (tag & 7) {
+            case 0:
+                value = take_varint(&b);
+                break;
+            case 1:
+            case 5:
+                data.len = (tag & 7) == 1 ? 8 : 4;
+                break;
+            case 2:
+                data.len = take_varint(&b);
+                data.at = b.at;
+                break;
+            default:
+                fail();
+        }
+        assert_true(data.len <= b.len);
+        b.at += data.len;
+        b.len -= data.len;
+        for (size_t i = data.len; (tag & 7) != 2 && i > 0; i--) {
+            value = value << 8 | data.at[i - 1];
+        }
+        if (tag >> 3 == wanted && n-- == 0) {
+            found = data;
+            if (number != NULL) {
+                *number = value;
+            }
+        }
+    }
+    return found;
+}
+
+static uint64_t number(struct bytes b, unsigned wanted) {
+    uint64_t value = 0;
+    field(b, wanted, 0, &value);
+    return value;
+}
+
+static void assert_text(struct bytes b, const char *text) {
+    assert_int_equal(b.len, strlen(text));
+    assert_memory_equal(b.at, text, b.len);
+}
+
+static const uint8_t TRACE_ID[] = "0123456789abcdef", ID[] = "own-span", PARENT[] = "parent..",
+                     BEFORE[] = "before..";
+
+static struct nl_span a_span(const struct nl_span_attribute *attributes, size_t n) {
+    return (struct nl_span){.trace_id = TRACE_ID,
+                            .id = ID,
+                            .parent = PARENT,
+                            .link = BEFORE,
+                            .name = "attempt",
+                            .kind = NL_SPAN_SERVER,
+                            .start_ns = 1797915104838000000u,
+                            .end_ns = 1797915104839000001u,
+                            .attributes = attributes,
+                            .n_attributes = n,
+                            .status = NL_SPAN_ERROR,
+                            .why = "exit 3"};
+}
+
+static void spans(void **state) {
+    (void)state;
+    const struct nl_span_attribute attributes[] = {
+        {"nodelink.task.id", "t1", 0}, {NULL, "left out", 0}, {"process.exit.code", NULL, 300}};
+    const struct nl_span_source source = {"nodelinkd", "1.2", "n1"};
+    struct nl_span span = a_span(attributes, 3);
+    uint8_t buffer[NL_SPAN_BYTES_MAX], head_buffer[NL_SPAN_HEAD_MAX], all[8192];
+    const uint8_t *at;
+    size_t spans_len = nl_span_encode(&span, buffer, &at);
+    assert_in_range(spans_len, 1, 1000);
+    memcpy(all + 2000, at, spans_len);
+    memcpy(all + 2000 + spans_len, at, spans_len);
+    size_t head_len = nl_span_head(&source, 2 * spans_len, head_buffer, &at);
+    assert_in_range(head_len, 1, 2000);
+    memcpy(all + 2000 - head_len, at, head_len);
+    struct bytes request = {all + 2000 - head_len, head_len + 2 * spans_len};
+    struct bytes resource_spans = field(request, 1, 0, NULL);
+    struct bytes service = field(field(resource_spans, 1, 0, NULL), 1, 0, NULL);
+    assert_text(field(service, 1, 0, NULL), "service.name");
+    assert_text(field(field(service, 2, 0, NULL), 1, 0, NULL), "nodelinkd");
+    struct bytes scope_spans = field(resource_spans, 2, 0, NULL);
+    assert_text(field(field(scope_spans, 1, 0, NULL), 1, 0, NULL), "nodelink");
+    for (unsigned i = 0; i < 2; i++) {
+        struct bytes s = field(scope_spans, 2, i, NULL);
+        assert_text(field(s, 1, 0, NULL), (const char *)TRACE_ID);
+        assert_text(field(s, 2, 0, NULL), (const char *)ID);
+        assert_text(field(s, 4, 0, NULL), (const char *)PARENT);
+        assert_text(field(s, 5, 0, NULL), "attempt");
+        assert_int_equal(number(s, 6), 2);
+        assert_int_equal(number(s, 7), span.start_ns);
+        assert_int_equal(number(s, 8), span.end_ns);
+        assert_text(field(field(s, 9, 0, NULL), 1, 0, NULL), "nodelink.task.id");
+        assert_int_equal(number(field(field(s, 9, 1, NULL), 2, 0, NULL), 3), 300);
+        assert_null(field(s, 9, 2, NULL).at);
+        assert_text(field(field(s, 13, 0, NULL), 1, 0, NULL), (const char *)TRACE_ID);
+        assert_text(field(field(s, 13, 0, NULL), 2, 0, NULL), (const char *)BEFORE);
+        assert_text(field(field(s, 15, 0, NULL), 2, 0, NULL), "exit 3");
+        assert_int_equal(number(field(s, 15, 0, NULL), 3), 2);
+        assert_int_equal(number(s, 16), 1);
+    }
+}
+
+static void long_texts(void **state) {
+    (void)state;
+    char text[600] = "";
+    struct nl_span_attribute attributes[40];
+    uint8_t buffer[NL_SPAN_BYTES_MAX];
+    const uint8_t *at;
+    memset(text, 'x', 255);
+    memcpy(text + 255, "\xc3\xbc and more", 12);  // no half a character
+    for (size_t i = 0; i < 40; i++) {
+        attributes[i] = (struct nl_span_attribute){"key", text, 0};
+    }
+    struct nl_span span = a_span(attributes, 1);
+    size_t len = nl_span_encode(&span, buffer, &at);
+    struct bytes s = field((struct bytes){at, len}, 2, 0, NULL);
+    assert_int_equal(field(field(field(s, 9, 0, NULL), 2, 0, NULL), 1, 0, NULL).len, 255);
+    span.n_attributes = 40;
+    assert_int_equal(nl_span_encode(&span, buffer, &at), 0);
+}
+
+// ---- where the time went -------------------------------------------------------
+
+static void expect(const struct nl_phase *phase, enum nl_phase_kind kind, uint32_t attempt,
+                   uint64_t from_ms, uint64_t to_ms) {
+    assert_int_equal(phase->kind, kind);
+    assert_int_equal(phase->attempt, attempt);
+    assert_int_equal(phase->from_ms, from_ms);
+    assert_int_equal(phase->to_ms, to_ms);
+}
+
+static void phases(void **state) {
+    (void)state;
+    struct nl_phase out[16];
+    Nodelink__V1__TaskResult first = NODELINK__V1__TASK_RESULT__INIT, second = first;
+    Nodelink__V1__AttemptRecord record = NODELINK__V1__ATTEMPT_RECORD__INIT, *list = &record;
+    Nodelink__V1__AttemptRecords earlier = NODELINK__V1__ATTEMPT_RECORDS__INIT;
+    earlier.n_attempts = 1;
+    earlier.attempts = &list;
+    record.attempt = 1;
+    record.dispatched_ms = 1500;
+    record.finished_ms = 2000;
+    record.result = &first;
+    first.started_ms = 1510;
+    first.finished_ms = 1990;
+    second.started_ms = 100;  // a clock that is far behind: only the difference counts
+    second.finished_ms = 400;
+    struct nl_timing timing = {.created_ms = 1000,
+                               .dispatched_ms = 2000,
+                               .finished_ms = 2600,
+                               .attempt = 2,
+                               .ended = true,
+                               .result = &second,
+                               .earlier = &earlier};
+    assert_int_equal(nl_timing_phases(&timing, out, 16), 6);
+    expect(&out[0], NL_PHASE_WAIT, 1, 1000, 1500);
+    expect(&out[1], NL_PHASE_DISPATCH, 1, 1500, 1510);
+    expect(&out[2], NL_PHASE_RUN, 1, 1510, 1990);
+    expect(&out[3], NL_PHASE_REPORT, 1, 1990, 2000);
+    expect(&out[4], NL_PHASE_RUN, 2, 2000, 2300);
+    expect(&out[5], NL_PHASE_REPORT, 2, 2300, 2600);
+    assert_int_equal(nl_timing_phases(&timing, out, 2), 2);
+    // Still waiting; then running.
+    timing = (struct nl_timing){.created_ms = 1000, .attempt = 1, .now_ms = 1700};
+    assert_int_equal(nl_timing_phases(&timing, out, 16), 1);
+    expect(&out[0], NL_PHASE_WAIT, 1, 1000, 1700);
+    assert_true(out[0].open);
+    timing.dispatched_ms = 1100;
+    timing.started_ms = 1200;
+    assert_int_equal(nl_timing_phases(&timing, out, 16), 3);
+    expect(&out[2], NL_PHASE_RUN, 1, 1200, 1700);
+    assert_true(out[2].open && !out[1].open && !out[0].open);
+}
+
+// ---- the collector -------------------------------------------------------------
+
+static void retries(void **state) {
+    (void)state;
+    static const struct {
+        unsigned status;
+        uint64_t retry_after_ms;
+        uint32_t tries;
+        uint64_t low, high;
+    } cases[] = {
+        {503, UINT64_MAX, 1, 500, 1000},
+        {429, UINT64_MAX, 2, 1000, 2000},
+        {502, UINT64_MAX, 5, 8000, 16000},
+        {504, 7000, 1, 7000, 7000},
+        {503, 0, 1, 0, 0},
+        {503, 86400000, 1, UINT64_MAX, UINT64_MAX},
+        {0, UINT64_MAX, 1, 500, 1000},
+        {503, 1000, 6, UINT64_MAX, UINT64_MAX},
+        {400, 1000, 1, UINT64_MAX, UINT64_MAX},
+        {500, 1000, 1, UINT64_MAX, UINT64_MAX},
+        {301, UINT64_MAX, 1, UINT64_MAX, UINT64_MAX},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        for (uint64_t random = 0; random < UINT64_MAX / 2; random = random * 3 + 7) {
+            struct nl_post_answer answer = {.status = cases[i].status,
+                                            .retry_after_ms = cases[i].retry_after_ms};
+            uint64_t ms = nl_exporter_retry_ms(&answer, cases[i].tries, random);
+            assert_in_range(ms, cases[i].low, cases[i].high);
+        }
+    }
+}
+
+static void urls(void **state) {
+    (void)state;
+    static const char *const bad[] = {"",           "127.0.0.1:4318", "ftp://a:1",   "http://",
+                                      "http://a:b", "http://u:p@a:1", "http://a/?x", "http://a b",
+                                      "grpc://a/v1"};
+    struct nl_post_url url;
+    const char *why;
+    assert_int_equal(nl_post_url_parse("http://[::1]:4318/otlp/", &url, &why), NL_OK);
+    assert_string_equal(url.address, "[::1]:4318");
+    assert_string_equal(url.path, "/otlp");
+    nl_post_url_close(&url);
+    assert_int_equal(nl_post_url_parse("https://collector", &url, &why), NL_OK);
+    assert_true(url.tls && url.port == 443);
+    nl_post_url_close(&url);
+    assert_int_equal(nl_post_url_parse("grpc://collector", &url, &why), NL_OK);
+    assert_true(url.grpc && !url.tls && url.port == 4317);
+    nl_post_url_close(&url);
+    for (size_t i = 0; i < sizeof bad / sizeof bad[0]; i++) {
+        assert_int_equal(nl_post_url_parse(bad[i], &url, &why), NL_EINVAL);
+        nl_post_url_close(&url);
+    }
+}
+
+int main(void) {
+    const struct CMUnitTest tests[] = {cmocka_unit_test(traceparents), cmocka_unit_test(span_ids),
+                                       cmocka_unit_test(spans),        cmocka_unit_test(long_texts),
+                                       cmocka_unit_test(phases),       cmocka_unit_test(retries),
+                                       cmocka_unit_test(urls)};
+    return cmocka_run_group_tests_name("trace", tests, NULL, NULL);
+}

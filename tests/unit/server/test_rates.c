@@ -1,0 +1,87 @@
+// So many a second: a table of times, and who shares a place with others.
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "server/base/rates.h"
+
+#define MS UINT64_C(1000000)
+enum { KEY = 42 };
+
+// Rate, then steps: at which ms, whether it is owed, and how long it has to wait.
+static void a_table_of_times(void **state) {
+    static const struct {
+        uint64_t rate, at_ms;
+        bool owes;
+        uint64_t wait_ms;
+    } steps[] = {
+        {4, 0, false, 0},        // a second's worth at once
+        {4, 0, false, 0},        //
+        {4, 0, false, 0},        //
+        {4, 0, false, 0},        //
+        {4, 0, false, 250},      // the fifth waits for the next quarter,
+        {4, 100, false, 150},    // and a refusal costs nothing
+        {4, 250, false, 0},      //
+        {4, 250, false, 250},    //
+        {4, 250, true, 250},     // owed: taken, and paid back by the next ones
+        {4, 500, false, 250},    //
+        {4, 750, false, 0},      //
+        {4, 60000, false, 0},    // a minute of silence is a second's worth, not more
+        {4, 60000, false, 0},    //
+        {4, 60000, false, 0},    //
+        {4, 60000, false, 0},    //
+        {4, 60000, false, 250},  //
+        {8, 60000, false, 125},  // a new rate holds from now on
+        {8, 60125, false, 0},    //
+        {1, 90000, false, 0},    //
+        {1, 90999, false, 1},    //
+        {1, 91000, false, 0},    //
+    };
+    struct nl_rates *rates = nl_rates_new();
+    (void)state;
+    for (size_t i = 0; i < sizeof steps / sizeof *steps; i++) {
+        uint64_t wait =
+            nl_rates_step(rates, steps[i].at_ms * MS, KEY, steps[i].rate, steps[i].owes);
+        assert_int_equal(wait, steps[i].wait_ms * MS);
+    }
+    nl_rates_free(rates);
+}
+
+static void keys_have_buckets_of_their_own(void **state) {
+    struct nl_rates *rates = nl_rates_new();
+    (void)state;
+    for (uint64_t key = 0; key < 1000; key++) {
+        assert_int_equal(nl_rates_step(rates, MS, key * 7919, 1, false), 0);
+    }
+    for (uint64_t key = 1; key < 1000; key++) {
+        assert_int_equal(nl_rates_step(rates, MS, key * 7919, 1, false), 1000 * MS);
+    }
+    nl_rates_free(rates);
+}
+
+// Any number of strangers makes nobody forget who has asked for most.
+static void the_fullest_is_forgotten_first(void **state) {
+    struct nl_rates *rates = nl_rates_new();
+    (void)state;
+    for (int i = 0; i < 10; i++) {
+        nl_rates_step(rates, MS, KEY, 10, true);
+    }
+    for (uint64_t n = 1; n < 100; n++) {
+        uint64_t same_place = KEY + n * NL_RATES_BUCKETS;
+        assert_int_equal(nl_rates_step(rates, MS, same_place, 10, false), 0);
+    }
+    assert_int_equal(nl_rates_step(rates, MS, KEY, 10, false), 100 * MS);
+    nl_rates_free(rates);
+}
+
+int main(void) {
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_table_of_times),
+        cmocka_unit_test(keys_have_buckets_of_their_own),
+        cmocka_unit_test(the_fullest_is_forgotten_first),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,165 @@
+// What can be a saved job, and that a parameter never is more than a part of its argument.
+
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "common/base/err.h"
+#include "server/base/saved_job.h"
+
+enum { ARGV_MAX = 8, PARAMETERS_MAX = 3, PARAMETER_SIZE = 5 };
+
+struct job {
+    const char *argv[ARGV_MAX];
+    const char *parameters[PARAMETERS_MAX][PARAMETER_SIZE];  // name, default, choices
+};
+
+// Only one at a time.
+static Nodelink__V1__JobSet *make(const struct job *of) {
+    static Nodelink__V1__JobSet job;
+    static Nodelink__V1__TaskSpec spec;
+    static Nodelink__V1__JobParameter parameters[PARAMETERS_MAX], *pointers[PARAMETERS_MAX];
+    nodelink__v1__job_set__init(&job);
+    nodelink__v1__task_spec__init(&spec);
+    job.name = (char *)"j";
+    job.spec = &spec;
+    spec.argv = (char **)(uintptr_t)of->argv;
+    while (spec.n_argv < ARGV_MAX && of->argv[spec.n_argv] != NULL) {
+        spec.n_argv++;
+    }
+    job.parameters = pointers;
+    for (size_t i = 0; i < PARAMETERS_MAX && of->parameters[i][0] != NULL; i++) {
+        Nodelink__V1__JobParameter *p = pointers[i] = &parameters[i];
+        nodelink__v1__job_parameter__init(p);
+        p->name = (char *)(uintptr_t)of->parameters[i][0];
+        p->has_default = of->parameters[i][1] != NULL;
+        p->default_value =
+            p->has_default ? (char *)(uintptr_t)of->parameters[i][1] : p->default_value;
+        p->choices = (char **)(uintptr_t)&of->parameters[i][2];
+        while (p->n_choices < 3 && p->choices[p->n_choices] != NULL) {
+            p->n_choices++;
+        }
+        job.n_parameters++;
+    }
+    return &job;
+}
+
+static void test_what_can_be_one(void **state) {
+    static const struct {
+        struct job job;
+        const char *why;  // NULL: it can
+    } rows[] = {
+        {{{"uptime"}, {{0}}}, NULL},
+        {{{"tar", "c", "{dir}"}, {{"dir"}}}, NULL},
+        {{{"tar", "c", "{dri}"}, {{"dir"}}}, "in no argument"},
+        {{{"awk", "{print}"}, {{0}}}, NULL},
+        {{{"{prog}", "x"}, {{"prog"}}}, "which program"},
+        {{{"{prog}", "x"}, {{"prog", NULL, "ls", "df"}}}, NULL},
+        {{{"ls", "{d}"}, {{"d", "/a", "/b"}}}, "not one of its choices"},
+        {{{"ls", "{d}"}, {{"d"}, {"d"}}}, "there twice"},
+        {{{"ls", "{a b}"}, {{"a b"}}}, "a name has"},
+        {{{"sh", "-c", "ls {d}"}, {{"d"}}}, "a shell would"},
+        {{{"env", "A=1", "/bin/bash", "-l", "-ec", "ls {d}"}, {{"d"}}}, "a shell would"},
+        {{{"sh", "-c", "ls \"$1\"", "sh", "{d}"}, {{"d"}}}, NULL},
+        {{{0}, {{"d"}}}, "takes no parameters"},
+    };
+    (void)state;
+    for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
+        char why[NL_SAVED_JOB_WHY] = "";
+        bool ok = nl_saved_job_ok(make(&rows[i].job), why);
+        assert_int_equal(ok, rows[i].why == NULL);
+        if (rows[i].why != NULL && strstr(why, rows[i].why) == NULL) {
+            fail_msg("row %zu: %s", i, why);
+        }
+    }
+}
+
+static void test_what_a_request_means(void **state) {
+    static const struct {
+        struct job job;
+        const char *given[4];  // names and values in turn
+        const char *line;      // the arguments, each in []; or why not
+    } rows[] = {
+        {{{"ls", "{d}"}, {{"d"}}}, {"d", "/a b; id"}, "[ls][/a b; id]"},
+        {{{"ls", "{d}"}, {{"d", "/x"}}}, {NULL}, "[ls][/x]"},
+        {{{"ls", "{d}"}, {{"d"}}}, {NULL}, "job j needs d=VALUE"},
+        {{{"ls", "{d}"}, {{"d"}}}, {"e", "1"}, "job j has no parameter e"},
+        {{{"ls", "{d}"}, {{"d"}}}, {"d", "1", "d", "2"}, "job j: d is given twice"},
+        {{{"ls", "{d}"}, {{"d"}}}, {"d", "{d}{e}"}, "[ls][{d}{e}]"},
+        {{{"cp", "{a}{b}", "x{b}/{a}{c}"}, {{"a"}, {"b"}}}, {"a", "1", "b", ""}, "[cp][1][x/1{c}]"},
+        {{{"tar", "{d}"}, {{"d"}}},
+         {"d", "--to-command=id"},
+         "job j: d can't begin with '-': the command would take it for an option"},
+        {{{"tar", "{a}{b}"}, {{"a"}, {"b"}}},
+         {"a", "", "b", "-x"},
+         "job j: b can't begin with '-': the command would take it for an option"},
+        {{{"tar", "-C{d}"}, {{"d"}}}, {"d", "-x"}, "[tar][-C-x]"},
+        {{{"ls", "{d}"}, {{"d", NULL, "-l", "-a"}}}, {"d", "-l"}, "[ls][-l]"},
+        {{{"ls", "{d}"}, {{"d", NULL, "-l", "-a"}}}, {"d", "-R"}, "job j: d is one of -l, -a"},
+    };
+    (void)state;
+    for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
+        Nodelink__V1__TaskSpec asked = NODELINK__V1__TASK_SPEC__INIT, *got;
+        Nodelink__V1__Label labels[2], *pointers[2];
+        char text[NL_SAVED_JOB_WHY] = "";
+        asked.job = (char *)"j";
+        asked.agent_id = (char *)"a1";
+        asked.job_parameters = pointers;
+        for (size_t k = 0; k < 4 && rows[i].given[k] != NULL; k += 2) {
+            Nodelink__V1__Label *label = pointers[asked.n_job_parameters] =
+                &labels[asked.n_job_parameters];
+            nodelink__v1__label__init(label);
+            label->key = (char *)(uintptr_t)rows[i].given[k];
+            label->value = (char *)(uintptr_t)rows[i].given[k + 1];
+            asked.n_job_parameters++;
+        }
+        int rv = nl_saved_job_fill(make(&rows[i].job), &asked, &got, text);
+        for (size_t k = 0; rv == NL_OK && k < got->n_argv; k++) {
+            size_t len = strlen(text);
+            snprintf(text + len, sizeof text - len, "[%s]", got->argv[k]);
+        }
+        assert_string_equal(text, rows[i].line);
+        if (rv == NL_OK) {
+            assert_string_equal(got->agent_id, "a1");
+            assert_string_equal(got->job, "j");
+            protobuf_c_message_free_unpacked(&got->base, NULL);
+        }
+    }
+}
+
+static void test_a_request_adds_nothing_to_what_runs(void **state) {
+    static const struct job job = {{"ls"}, {{0}}};
+    static char *env[] = {(char *)"LD_PRELOAD=/x"};
+    (void)state;
+    for (int i = 0; i < 6; i++) {
+        Nodelink__V1__TaskSpec asked = NODELINK__V1__TASK_SPEC__INIT, *got;
+        char why[NL_SAVED_JOB_WHY];
+        asked.timeout_ms = 1000;
+        asked.env = env;
+        asked.n_env = i == 1;
+        asked.working_dir = i == 2 ? (char *)"/tmp" : asked.working_dir;
+        asked.cmd = i == 3 ? (char *)"id" : asked.cmd;
+        asked.input = i == 4;
+        asked.as_user = i == 5 ? (char *)"root" : asked.as_user;
+        int rv = nl_saved_job_fill(make(&job), &asked, &got, why);
+        assert_int_equal(rv, i == 0 ? NL_OK : NL_EINVAL);
+        if (rv == NL_OK) {
+            assert_int_equal(got->timeout_ms, 1000);
+            protobuf_c_message_free_unpacked(&got->base, NULL);
+        }
+    }
+}
+
+int main(void) {
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_what_can_be_one),
+        cmocka_unit_test(test_what_a_request_means),
+        cmocka_unit_test(test_a_request_adds_nothing_to_what_runs),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,154 @@
+// Groups of agents and saved jobs: kept by a name, replaced, removed, and part of snapshots.
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "tests/unit/state/fixture.h"
+
+static struct nl_outcome set_group(struct fx *fx, const char *name, const char *selection) {
+    Nodelink__V1__GroupSet m = NODELINK__V1__GROUP_SET__INIT;
+    Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
+    m.name = (char *)(uintptr_t)name;
+    m.selection = (char *)(uintptr_t)selection;
+    command.body_case = NODELINK__V1__COMMAND__BODY_GROUP_SET;
+    command.group_set = &m;
+    return fx_apply(fx, &command);
+}
+
+// cmd NULL: it is removed.
+static struct nl_outcome set_job(struct fx *fx, const char *name, const char *cmd,
+                                 const char *agent) {
+    Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
+    Nodelink__V1__JobParameter parameter = NODELINK__V1__JOB_PARAMETER__INIT,
+                               *parameters[] = {&parameter};
+    Nodelink__V1__JobSet m = NODELINK__V1__JOB_SET__INIT;
+    Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
+    parameter.name = (char *)"dir";
+    m.name = (char *)(uintptr_t)name;
+    spec.agent_id = (char *)(uintptr_t)agent;
+    if (cmd != NULL) {
+        spec.cmd = (char *)(uintptr_t)cmd;
+        m.spec = &spec;
+        m.parameters = parameters;
+        m.n_parameters = 1;
+    }
+    command.body_case = NODELINK__V1__COMMAND__BODY_JOB_SET;
+    command.job_set = &m;
+    return fx_apply(fx, &command);
+}
+
+// A copy by a snapshot is the same state; returns the snapshot's version.
+static uint32_t copy(const struct fx *fx) {
+    struct nl_state *other;
+    const struct nl_state_limits limits = {0};
+    uint8_t hash[NL_STATE_HASH_LEN], copied[NL_STATE_HASH_LEN];
+    size_t len;
+    uint8_t *data = fx_snapshot(fx->state, &len);
+    assert_int_equal(nl_state_new(&limits, &other), 0);
+    assert_int_equal(nl_state_restore(other, data, len), 0);
+    nl_state_hash(fx->state, hash);
+    nl_state_hash(other, copied);
+    assert_memory_equal(hash, copied, sizeof hash);
+    fx_check(other);
+    const Nodelink__V1__GroupSet *group = NULL;
+    while ((group = nl_state_group_next(fx->state, group != NULL ? group->name : NULL)) != NULL) {
+        assert_string_equal(nl_state_group(other, group->name)->selection, group->selection);
+    }
+    nl_state_free(other);
+    uint32_t version = data[6];  // behind the head of the frame and the field's tag
+    free(data);
+    return version;
+}
+
+static void test_groups(void **state) {
+    (void)state;
+    struct fx fx;
+    fx_open(&fx, NULL);
+    assert_true(copy(&fx) < 8);
+    fx_expect(set_group(&fx, "web", "role=web"), NL_OUTCOME_OK);
+    assert_int_equal(fx.outcome.value, 0);
+    fx_expect(set_group(&fx, "db", "db-[1-3]"), NL_OUTCOME_OK);
+    fx_expect(set_group(&fx, "web", "web-*"), NL_OUTCOME_OK);
+    assert_int_equal(fx.outcome.value, 1);
+    assert_string_equal(nl_state_group(fx.state, "web")->selection, "web-*");
+    assert_string_equal(nl_state_group_next(fx.state, NULL)->name, "db");
+    assert_string_equal(nl_state_group_next(fx.state, "db")->name, "web");
+    assert_null(nl_state_group_next(fx.state, "web"));
+    assert_int_equal(copy(&fx), 8);
+    fx_expect(set_group(&fx, "-x", "*"), NL_OUTCOME_INVALID);
+    fx_expect(set_group(&fx, "web", ""), NL_OUTCOME_OK);
+    fx_expect(set_group(&fx, "web", ""), NL_OUTCOME_NOTHING);
+    assert_null(nl_state_group(fx.state, "web"));
+    fx_expect(set_group(&fx, "db", ""), NL_OUTCOME_OK);
+    assert_true(copy(&fx) < 8);
+    fx_close(&fx);
+}
+
+static void test_jobs(void **state) {
+    (void)state;
+    struct fx fx;
+    fx_open(&fx, NULL);
+    fx_expect(set_job(&fx, "backup", "tar", "a1"), NL_OUTCOME_INVALID);
+    fx_expect(set_job(&fx, "backup", "", ""), NL_OUTCOME_INVALID);
+    fx_expect(set_job(&fx, "backup", "tar", ""), NL_OUTCOME_OK);
+    fx_expect(set_job(&fx, "backup", "rsync", ""), NL_OUTCOME_OK);
+    assert_string_equal(nl_state_job(fx.state, "backup")->spec->cmd, "rsync");
+    assert_string_equal(nl_state_job(fx.state, "backup")->parameters[0]->name, "dir");
+    assert_int_equal(copy(&fx), 8);
+    fx_expect(set_job(&fx, "backup", NULL, ""), NL_OUTCOME_OK);
+    fx_expect(set_job(&fx, "backup", NULL, ""), NL_OUTCOME_NOTHING);
+    assert_null(nl_state_job_next(fx.state, NULL));
+    fx_close(&fx);
+}
+
+static void test_there_are_so_many(void **state) {
+    (void)state;
+    struct fx fx;
+    char name[32];
+    fx_open(&fx, NULL);
+    for (unsigned i = 0; i < NL_STATE_NAMED_MAX; i++) {
+        snprintf(name, sizeof name, "g%u", i);
+        assert_int_equal(set_group(&fx, name, "*").code, NL_OUTCOME_OK);
+    }
+    fx_expect(set_group(&fx, "more", "*"), NL_OUTCOME_LIMIT);
+    fx_expect(set_group(&fx, "g7", "a1"), NL_OUTCOME_OK);
+    assert_int_equal(copy(&fx), 8);
+    fx_close(&fx);
+}
+
+// An earlier version would read such a role as one without limits.
+static void test_a_role_of_jobs_is_none_of_earlier_versions(void **state) {
+    (void)state;
+    struct fx fx;
+    char *verbs[] = {(char *)"run"}, *jobs[] = {(char *)"backup"};
+    Nodelink__V1__Role role = NODELINK__V1__ROLE__INIT;
+    Nodelink__V1__RoleSet m = NODELINK__V1__ROLE_SET__INIT;
+    Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
+    role.name = (char *)"saver";
+    role.verbs = verbs;
+    role.n_verbs = 1;
+    m.role = &role;
+    command.body_case = NODELINK__V1__COMMAND__BODY_ROLE_SET;
+    command.role_set = &m;
+    fx_open(&fx, NULL);
+    fx_expect(fx_apply(&fx, &command), NL_OUTCOME_OK);
+    assert_true(copy(&fx) < 8);
+    role.jobs = jobs;
+    role.n_jobs = 1;
+    fx_expect(fx_apply(&fx, &command), NL_OUTCOME_OK);
+    assert_int_equal(copy(&fx), 8);
+    verbs[0] = (char *)"shell";  // in which the job's limits would mean nothing
+    fx_expect(fx_apply(&fx, &command), NL_OUTCOME_INVALID);
+    fx_close(&fx);
+}
+
+int main(void) {
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_groups),
+        cmocka_unit_test(test_jobs),
+        cmocka_unit_test(test_there_are_so_many),
+        cmocka_unit_test(test_a_role_of_jobs_is_none_of_earlier_versions),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,434 @@
+// `nodelink job`: commands that the cluster keeps by a name, for everybody who may run them.
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/buf.h"
+#include "common/base/err.h"
+#include "tools/commands.h"
+#include "tools/remove.h"
+#include "tools/run/run.h"
+
+typedef Nodelink__V1__JobSet Job;
+typedef Nodelink__V1__JobParameter Parameter;
+
+enum { PARAMETERS_MAX = 32, CHOICES_MAX = 64 };
+
+// ---- set ---------------------------------------------------------------------
+
+struct set_options {
+    struct nl_run_options run;  // first: the flags of `run` that make sense here
+    const char *about, *on;
+    struct nl_arg_list parameters, choices;
+};
+
+#define RUN(f) offsetof(struct set_options, run.f)
+#define ARG(f) offsetof(struct set_options, f)
+static const struct nl_arg SET_ARGS[] = {
+    {"param", 'p', NL_ARG_LIST, ARG(parameters), "NAME[=DEFAULT]", NULL,
+     "{NAME} in an argument is what job run says"},
+    {"choice", 0, NL_ARG_LIST, ARG(choices), "NAME=VALUE,...", NULL,
+     "a parameter that is one of these"},
+    {"on", 0, NL_ARG_STRING, ARG(on), "AGENTS", NULL,
+     "it runs on no others, and on all of these if none are named"},
+    {"about", 0, NL_ARG_STRING, ARG(about), "TEXT", NULL, "what it is for"},
+    {"timeout", 0, NL_ARG_DURATION, RUN(timeout_ms), "DURATION", NULL,
+     "kill the command after this long"},
+    {"env", 'e', NL_ARG_LIST, RUN(env), "KEY=VALUE", NULL, "environment of the command"},
+    {"cwd", 0, NL_ARG_STRING, RUN(cwd), "DIR", NULL, "directory it runs in"},
+    {"kill-grace", 0, NL_ARG_DURATION, RUN(kill_grace_ms), "DURATION", "",
+     "between SIGTERM and SIGKILL (default: the agent's)"},
+    {"attempts", 0, NL_ARG_U64, RUN(attempts), "N", "1",
+     "start it at most so often, until it succeeds"},
+    {0},
+};
+
+struct parameters {
+    Parameter list[PARAMETERS_MAX], *pointers[PARAMETERS_MAX];
+    char *choices[CHOICES_MAX];
+    size_t n, n_choices;
+    char *texts;  // owned: a copy of all that was given, one behind the other
+    size_t used;
+};
+
+static size_t size_of(const struct nl_arg_list *list) {
+    size_t size = 1;
+    for (size_t i = 0; i < list->count; i++) {
+        size += strlen(list->items[i]) + 1;
+    }
+    return size;
+}
+
+// NAME[=VALUE] as a new one. NULL: too many; said.
+static Parameter *add_parameter(const struct nl_cli *cli, struct parameters *p, const char *text,
+                                char **ret_value) {
+    if (p->n == PARAMETERS_MAX) {
+        nl_cli_usage(cli, "a job has at most %d parameters", PARAMETERS_MAX);
+        return NULL;
+    }
+    size_t size = strlen(text) + 1;
+    char *copy = memcpy(p->texts + p->used, text, size);
+    Parameter *one = &p->list[p->n++];
+    p->used += size;
+    nodelink__v1__job_parameter__init(one);
+    one->name = copy;
+    *ret_value = strchr(copy, '=');
+    if (*ret_value != NULL) {
+        *(*ret_value)++ = '\0';
+    }
+    return one;
+}
+
+static Parameter *find_parameter(struct parameters *p, const char *name) {
+    for (size_t i = 0; i < p->n; i++) {
+        if (strcmp(p->list[i].name, name) == 0) {
+            return &p->list[i];
+        }
+    }
+    return NULL;
+}
+
+// Its values, one behind the other. The first of the same name, from --param, gets them.
+static int add_choices(const struct nl_cli *cli, struct parameters *p, const char *text) {
+    char *values;
+    Parameter *one = add_parameter(cli, p, text, &values);
+    if (one == NULL) {
+        return NL_EXIT_USAGE;
+    }
+    if (values == NULL || *values == '\0') {
+        return nl_cli_usage(cli, "--choice %s: NAME=VALUE,VALUE", text);
+    }
+    Parameter *known = find_parameter(p, one->name);
+    known->choices = &p->choices[p->n_choices];
+    for (char *at = values; at != NULL; known->n_choices++) {
+        if (p->n_choices == CHOICES_MAX) {
+            return nl_cli_usage(cli, "a job has at most %d choices", CHOICES_MAX);
+        }
+        p->choices[p->n_choices++] = strsep(&at, ",");
+    }
+    return NL_EXIT_OK;
+}
+
+static int read_parameters(const struct nl_cli *cli, const struct set_options *o,
+                           struct parameters *p) {
+    int rc = NL_EXIT_OK;
+    p->texts = malloc(size_of(&o->parameters) + size_of(&o->choices));
+    if (p->texts == NULL) {
+        return nl_cli_usage(cli, "out of memory");
+    }
+    for (size_t i = 0; rc == NL_EXIT_OK && i < o->parameters.count; i++) {
+        char *value;
+        Parameter *one = add_parameter(cli, p, o->parameters.items[i], &value);
+        rc = one != NULL ? NL_EXIT_OK : NL_EXIT_USAGE;
+        if (one != NULL && value != NULL) {
+            one->has_default = true;
+            one->default_value = value;
+        }
+    }
+    for (size_t i = 0; rc == NL_EXIT_OK && i < o->choices.count; i++) {
+        rc = add_choices(cli, p, o->choices.items[i]);
+    }
+    return rc;
+}
+
+// What --choice named is listed once.
+static void put_parameters(struct parameters *p, Job *job) {
+    job->parameters = p->pointers;
+    for (size_t i = 0; i < p->n; i++) {
+        if (find_parameter(p, p->list[i].name) == &p->list[i]) {
+            p->pointers[job->n_parameters++] = &p->list[i];
+        }
+    }
+}
+
+static int save(struct nl_cli *cli, Job *job) {
+    Nodelink__V1__SetJobRequest request = NODELINK__V1__SET_JOB_REQUEST__INIT;
+    int rc = NL_EXIT_OK;
+    request.job = job;
+    struct nl_client_call call = {
+        .method = "SetJob", .request = &request.base, .repeat = NL_CLIENT_IDEMPOTENT};
+    ProtobufCMessage *message = nl_cli_call(cli, &call, "save the job", &rc);
+    const Nodelink__V1__SetJobReply *reply = (const void *)message;
+    if (reply != NULL && cli->json) {
+        nl_cli_print_json(
+            json_pack("{s:s, s:b}", "name", job->name, "existed", (int)reply->existed));
+    } else if (reply != NULL) {
+        printf("job %s is saved\n", job->name);
+    }
+    nl_rpc_message_free(message);
+    return rc;
+}
+
+static int run_set(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+    const struct set_options *o = options;
+    struct nl_run_plan plan = {.options = &o->run, .spec = NODELINK__V1__TASK_SPEC__INIT};
+    struct parameters parameters = {.n = 0};
+    Job job = NODELINK__V1__JOB_SET__INIT;
+    int rc = read_parameters(cli, o, &parameters);
+    rc = rc == NL_EXIT_OK ? nl_run_read_plan(cli, &plan, operands, operands->count) : rc;
+    if (rc == NL_EXIT_OK) {
+        put_parameters(&parameters, &job);
+        job.name = operands->items[0];
+        job.spec = &plan.spec;
+        job.about = o->about != NULL ? (char *)(uintptr_t)o->about : job.about;
+        job.selection = o->on != NULL ? (char *)(uintptr_t)o->on : job.selection;
+        rc = save(cli, &job);
+    }
+    nl_run_plan_close(&plan);
+    free(parameters.texts);
+    return rc;
+}
+
+static int run_remove(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+    Nodelink__V1__SetJobRequest request = NODELINK__V1__SET_JOB_REQUEST__INIT;
+    Job job = NODELINK__V1__JOB_SET__INIT;
+    (void)options;
+    job.name = operands->items[0];
+    request.job = &job;
+    return nl_remove(cli, &(struct nl_removal){.method = "SetJob",
+                                               .request = &request.base,
+                                               .verb = "remove",
+                                               .kind = "job",
+                                               .name = job.name,
+                                               .key = "name"});
+}
+
+// ---- list, show --------------------------------------------------------------
+
+static ProtobufCMessage *ask(const struct nl_cli *cli, const char *name, int *ret_exit) {
+    Nodelink__V1__ListJobsRequest request = NODELINK__V1__LIST_JOBS_REQUEST__INIT;
+    Nodelink__V1__ReadOptions read = NODELINK__V1__READ_OPTIONS__INIT;
+    request.read = &read;
+    request.name = (char *)(uintptr_t)name;
+    struct nl_client_call call = {.method = "ListJobs",
+                                  .request = &request.base,
+                                  .min_index = &read.min_index,
+                                  .repeat = NL_CLIENT_READ};
+    return nl_cli_call(cli, &call, "look for saved jobs", ret_exit);
+}
+
+// "dir=/srv level=full|new": as job run wants them.
+static void add_parameters(struct nl_table *table, const Job *job) {
+    struct nl_buf out = {0};
+    int rv = NL_OK;
+    for (size_t i = 0; rv == NL_OK && i < job->n_parameters; i++) {
+        const Parameter *p = job->parameters[i];
+        rv = nl_buf_printf(&out, "%s%s=%s", i > 0 ? " " : "", p->name,
+                           p->has_default      ? p->default_value
+                           : p->n_choices == 0 ? "..."
+                                               : "");
+        for (size_t k = 0; rv == NL_OK && !p->has_default && k < p->n_choices; k++) {
+            rv = nl_buf_printf(&out, "%s%s", k > 0 ? "|" : "", p->choices[k]);
+        }
+    }
+    nl_table_add(table, "%s", out.len > 0 ? (const char *)out.data : "");
+    nl_buf_close(&out);
+}
+
+static int list(struct nl_cli *cli, const char *name) {
+    static const char *const titles[] = {"NAME", "PARAMETERS", "AGENTS", "COMMAND", "ABOUT", NULL};
+    int rc = NL_EXIT_OK;
+    ProtobufCMessage *message = ask(cli, name, &rc);
+    const Nodelink__V1__ListJobsReply *reply = (const void *)message;
+    struct nl_table table;
+    uint64_t n = 0;
+    nl_table_init(&table, titles);
+    for (size_t i = 0; reply != NULL && i < reply->n_jobs; i++) {
+        const Job *job = reply->jobs[i];
+        if (cli->json && name[0] != '\0') {
+            nl_cli_print_json(nl_json_job(job));
+        } else if (cli->json) {
+            nl_cli_print_json_item(nl_json_job(job), &n);
+        } else {
+            nl_table_add(&table, "%s", job->name);
+            add_parameters(&table, job);
+            nl_table_add(&table, "%s", job->selection[0] != '\0' ? job->selection : "all");
+            nl_table_add(&table, name[0] != '\0' ? "%s" : "%.60s", job->spec->cmd);
+            nl_table_add(&table, "%s", job->about);
+        }
+    }
+    if (reply != NULL && cli->json && name[0] == '\0') {
+        nl_cli_end_json_items(n);
+    } else if (reply != NULL && !cli->json) {
+        nl_table_print(&table, stdout);
+    }
+    nl_table_close(&table);
+    nl_rpc_message_free(message);
+    return rc;
+}
+
+static int run_list(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+    (void)operands;
+    (void)options;
+    return list(cli, "");
+}
+
+static int run_show(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+    (void)options;
+    return list(cli, operands->items[0]);
+}
+
+// ---- run ---------------------------------------------------------------------
+
+#define OF(f) offsetof(struct nl_run_options, f)
+static const struct nl_arg RUN_ARGS[] = {
+    {"detach", 'd', NL_ARG_BOOL, OF(detach), NULL, NULL, "print the task id, don't follow"},
+    {"task-id", 0, NL_ARG_STRING, OF(task_id), "ID", NULL,
+     "the same id and request again is the same task"},
+    {"idempotency-key", 0, NL_ARG_STRING, OF(idempotency_key), "KEY", NULL,
+     "the same key on the same agent is the same task; in steps: the same run"},
+    {"timeout", 0, NL_ARG_DURATION, OF(timeout_ms), "DURATION", NULL,
+     "kill the command after this long (default: as the job says)"},
+    {"wait-for-agent", 0, NL_ARG_STRING, OF(wait_for_agent), "DURATION", NULL,
+     "wait so long for an agent that is offline"},
+    {"start-by", 0, NL_ARG_STRING, OF(start_by), "WHEN", NULL,
+     "a duration or a time: no attempt starts later"},
+    {"finish-by", 0, NL_ARG_STRING, OF(finish_by), "WHEN", NULL,
+     "the same: what still runs then is killed (exit code 124)"},
+    {"label", 'l', NL_ARG_LIST, OF(labels), "KEY=VALUE", NULL, "on those of the agents with it"},
+    NL_DRY_RUN_ARG(struct nl_run_options),
+    {"parallel", 0, NL_ARG_U64, OF(parallel), "N", "50", "agents at once, of many"},
+    {"batch", 0, NL_ARG_STRING, OF(batch), "LIST", NULL, "so many agents at a time, as 1,10%"},
+    {"pause", 0, NL_ARG_STRING, OF(pause), "DURATION", NULL,
+     "between batches; ask: until nodelink run resume"},
+    {"stop-after", 0, NL_ARG_STRING, OF(stop_after), "N or P%", NULL,
+     "begin no more after so many failures"},
+    NL_RUN_LOOK_ARGS,
+    {"patience", 0, NL_ARG_DURATION, OF(patience_ms), "DURATION", "30s",
+     "give up after this long without an answer of any node"},
+    {0},
+};
+
+static bool has_parameter(const Job *job, const char *text) {
+    size_t len = strcspn(text, "=");
+    for (size_t i = 0; text[len] == '=' && i < job->n_parameters; i++) {
+        const char *name = job->parameters[i]->name;
+        if (strlen(name) == len && memcmp(name, text, len) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+// Which agents may come first; of what looks like both a parameter is meant.
+static int split(const struct nl_cli *cli, const struct nl_operands *operands, const Job *job,
+                 const char **ret_agents, struct nl_labels *ret) {
+    size_t first = operands->count > 1 && !has_parameter(job, operands->items[1]) ? 2 : 1;
+    const char *bad = "";
+    *ret_agents = first == 2 ? operands->items[1] : job->selection;
+    for (size_t i = first; i < operands->count; i++) {
+        if (!has_parameter(job, operands->items[i])) {
+            return nl_cli_usage(cli, "'%s' is no parameter of job %s: nodelink job show %s",
+                                operands->items[i], job->name, job->name);
+        }
+    }
+    int rv = nl_labels_parse((const char *const *)operands->items + first, operands->count - first,
+                             ret, &bad);
+    return rv == NL_OK ? NL_EXIT_OK : nl_cli_usage(cli, "'%s' is not NAME=VALUE", bad);
+}
+
+// What looks like labels may have been meant as a parameter.
+static const char *doubt(const Job *job, const char *agents, char *out, size_t size) {
+    size_t len = strcspn(agents, "=,&!*[@");
+    snprintf(out, size, "job %s has no parameter %.*s", job->name, (int)len, agents);
+    return agents != job->selection && agents[len] == '=' ? out : NULL;
+}
+
+static int run_job(struct nl_cli *cli, const struct nl_operands *operands,
+                   const struct nl_run_options *given, const Job *job) {
+    struct nl_run_options o = *given;
+    struct nl_run_plan plan = {.options = &o, .spec = NODELINK__V1__TASK_SPEC__INIT};
+    struct nl_labels parameters = {0};
+    const char *agents;
+    char no_parameter[300];
+    int rc = split(cli, operands, job, &agents, &parameters);
+    if (rc == NL_EXIT_OK && agents[0] == '\0' && o.labels.count == 0) {
+        rc = nl_cli_usage(cli, "run on which agents? nodelink job run %s AGENTS", job->name);
+    }
+    if (rc == NL_EXIT_OK) {
+        char *who[] = {(char *)(uintptr_t)agents, NULL};
+        const struct nl_operands chosen = {.items = who, .count = agents[0] != '\0'};
+        o.attempts = 1;
+        o.kill_grace_ms = NL_ARG_NONE;
+        plan.who.nobody = doubt(job, agents, no_parameter, sizeof no_parameter);
+        plan.spec.job = job->name;
+        plan.spec.job_parameters = parameters.pointers;
+        plan.spec.n_job_parameters = parameters.count;
+        rc = nl_run_go(cli, &plan, &chosen);
+    }
+    nl_labels_close(&parameters);
+    return rc;
+}
+
+static int run_run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+    int rc = NL_EXIT_OK;
+    ProtobufCMessage *message = ask(cli, operands->items[0], &rc);
+    if (message == NULL) {
+        return NL_EXIT_CLUSTER;
+    }
+    rc = run_job(cli, operands, options, ((const Nodelink__V1__ListJobsReply *)message)->jobs[0]);
+    nl_rpc_message_free(message);
+    return rc;
+}
+
+// ---- commands ----------------------------------------------------------------
+
+static const struct nl_arg NO_ARGS[] = {{0}};
+
+const struct nl_command NL_CMD_JOB_SET = {
+    .name = "job set",
+    .operands = "NAME",
+    .summary = "save a command by a name; of one that is there: from now on this",
+    .details =
+        "  nodelink job set backup --on role=db --param dir=/srv -- /usr/local/bin/backup {dir}\n"
+        "  nodelink job run backup dir=/home\n"
+        "\n"
+        "A parameter's value is a part of its argument, whatever is in it, and never an option\n"
+        "(--choice may name some). Who may run the job and nothing else: role add --job.\n",
+    .args = SET_ARGS,
+    .options_size = sizeof(struct set_options),
+    .min = 1,
+    .max = 1,
+    .takes_command = true,
+    .run = run_set,
+};
+
+const struct nl_command NL_CMD_JOB_LIST = {
+    .name = "job list",
+    .operands = "",
+    .summary = "saved jobs that you may run",
+    .args = NO_ARGS,
+    .run = run_list,
+};
+
+const struct nl_command NL_CMD_JOB_SHOW = {
+    .name = "job show",
+    .operands = "NAME",
+    .summary = "one saved job, with all of its command",
+    .args = NO_ARGS,
+    .min = 1,
+    .max = 1,
+    .run = run_show,
+};
+
+const struct nl_command NL_CMD_JOB_RUN = {
+    .name = "job run",
+    .operands = "NAME [AGENTS] [PARAMETER=VALUE...]",
+    .summary = "run a saved job, on its agents or some of them, and follow it",
+    .details = "Output and exit codes as of nodelink run.\n",
+    .args = RUN_ARGS,
+    .options_size = sizeof(struct nl_run_options),
+    .min = 1,
+    .max = 2 + PARAMETERS_MAX,
+    .run = run_run,
+};
+
+const struct nl_command NL_CMD_JOB_REMOVE = {
+    .name = "job remove",
+    .operands = "NAME",
+    .summary = "remove a saved job; what runs goes on",
+    .args = NO_ARGS,
+    .min = 1,
+    .max = 1,
+    .run = run_remove,
+};

@@ -1,0 +1,223 @@
+#include "tools/run/secrets.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <unistd.h>
+
+#include "common/base/err.h"
+#include "common/base/seal.h"
+
+// Of a run that the cluster carries out: each of its tasks has the keys for all of its agents.
+enum { AGENTS_MAX = 100 };
+
+struct nl_run_secrets {
+    size_t n;
+    struct nl_secret items[NL_SEAL_SECRETS_MAX];
+    char *names[NL_SEAL_SECRETS_MAX];
+    size_t len;
+    uint8_t values[NL_SEAL_VALUES_MAX + 1];
+};
+
+// ---- reading -----------------------------------------------------------------
+
+// Into the place behind the others, so that no copy is left anywhere. Returns errno, or 0.
+static int read_value(struct nl_run_secrets *s, struct nl_secret *item, int fd) {
+    item->value = s->values + s->len;
+    while (s->len < sizeof s->values) {
+        ssize_t n = read(fd, s->values + s->len, sizeof s->values - s->len);
+        if (n < 0 && errno != EINTR) {
+            return errno;
+        }
+        if (n == 0) {
+            break;
+        }
+        s->len += n > 0 ? (size_t)n : 0;
+    }
+    item->len = (size_t)(s->values + s->len - item->value);
+    return 0;
+}
+
+static int read_one(const struct nl_cli *cli, struct nl_run_secrets *s, const char *given) {
+    struct nl_secret *item = &s->items[s->n];
+    const char *file = strchr(given, '=');
+    size_t len = file != NULL ? (size_t)(file - given) : 0;
+    if (len > 0 && len < sizeof item->name) {
+        memcpy(item->name, given, len);
+    }
+    if (file == NULL || file[1] == '\0' || !nl_secret_name_ok(item->name)) {
+        return nl_cli_usage(cli,
+                            "--secret %s is not NAME=FILE (a name has 1 to 64 of A-Z a-z 0-9 . _ - "
+                            "and begins with no dot)",
+                            file != NULL ? given : "...");
+    }
+    for (size_t i = 0; i < s->n; i++) {
+        if (strcmp(s->items[i].name, item->name) == 0) {
+            return nl_cli_usage(cli, "--secret %s is given twice", item->name);
+        }
+    }
+    bool is_stdin = strcmp(file + 1, "-") == 0;
+    int fd = is_stdin ? STDIN_FILENO : open(file + 1, O_RDONLY | O_CLOEXEC | O_NOCTTY);
+    int failed = fd < 0 ? errno : read_value(s, item, fd);
+    if (fd >= 0 && !is_stdin) {
+        close(fd);
+    }
+    if (failed != 0) {
+        return nl_cli_usage(cli, "--secret %s: %s: %s", item->name, file + 1, strerror(failed));
+    }
+    if (s->len > NL_SEAL_VALUES_MAX) {
+        return nl_cli_usage(cli,
+                            "--secret %s: all values together have at most 64 KiB: seal a key, and "
+                            "encrypt the rest with it",
+                            item->name);
+    }
+    s->names[s->n++] = item->name;
+    return NL_EXIT_OK;
+}
+
+// At most one has standard input.
+static int check_stdin(const struct nl_cli *cli, const struct nl_arg_list *given, bool input) {
+    for (size_t i = 0; i < given->count; i++) {
+        const char *file = strchr(given->items[i], '=');
+        if (file == NULL || strcmp(file, "=-") != 0) {
+            continue;
+        }
+        if (input) {
+            return nl_cli_usage(cli, "--secret %s: standard input has something else already",
+                                given->items[i]);
+        }
+        input = true;
+    }
+    return NL_EXIT_OK;
+}
+
+int nl_run_read_secrets(const struct nl_cli *cli, const struct nl_arg_list *given, bool input,
+                        struct nl_run_secrets **ret) {
+    *ret = NULL;
+    if (given->count == 0) {
+        return NL_EXIT_OK;
+    }
+    if (given->count > NL_SEAL_SECRETS_MAX) {
+        return nl_cli_usage(cli, "--secret: at most %u", NL_SEAL_SECRETS_MAX);
+    }
+    struct nl_run_secrets *s = calloc(1, sizeof *s);
+    if (s == NULL) {
+        return nl_cli_usage(cli, "out of memory");
+    }
+    prctl(PR_SET_DUMPABLE, 0);  // no core of this process from here on
+    int rc = check_stdin(cli, given, input);
+    for (size_t i = 0; rc == NL_EXIT_OK && i < given->count; i++) {
+        rc = read_one(cli, s, given->items[i]);
+    }
+    if (rc != NL_EXIT_OK) {
+        nl_run_secrets_free(s);
+        return rc;
+    }
+    *ret = s;
+    return NL_EXIT_OK;
+}
+
+bool nl_run_secrets_alike(const Nodelink__V1__Secrets *a, const Nodelink__V1__Secrets *b) {
+    bool same = a != NULL && b != NULL && a->n_names == b->n_names;
+    for (size_t i = 0; same && i < a->n_names; i++) {
+        same = strcmp(a->names[i], b->names[i]) == 0;
+    }
+    return same;
+}
+
+void nl_run_secrets_free(struct nl_run_secrets *secrets) {
+    if (secrets != NULL) {
+        explicit_bzero(secrets, sizeof *secrets);
+        free(secrets);
+    }
+}
+
+// ---- sealing -----------------------------------------------------------------
+
+char *nl_run_certificate(const Nodelink__V1__GetAgentReply *reply,
+                         struct nl_client_error *ret_error) {
+    const Nodelink__V1__Agent *agent = reply->agent;
+    if (agent->sealing_certificate[0] != '\0') {
+        return agent->sealing_certificate;
+    }
+    *ret_error = (struct nl_client_error){.code = NL_RPC_FAILED_PRECONDITION};
+    snprintf(
+        ret_error->text, sizeof ret_error->text,
+        "agent %s has no key for secrets: it, or a node, is of an earlier version; nothing was "
+        "done",
+        agent->id);
+    snprintf(ret_error->next, sizeof ret_error->next,
+             "upgrade the agent and all nodes; a moment after the last one it has a key");
+    return NULL;
+}
+
+bool nl_run_seal(const struct nl_run_secrets *secrets, const Nodelink__V1__TaskSpec *spec,
+                 char *const *certificates, size_t n, Nodelink__V1__Secrets *ret,
+                 struct nl_client_error *ret_error) {
+    const struct nl_seal_use use = {.cmd = spec->cmd,
+                                    .argv = spec->argv,
+                                    .n_argv = spec->n_argv,
+                                    .env = spec->env,
+                                    .n_env = spec->n_env,
+                                    .working_dir = spec->working_dir,
+                                    .as_user = spec->as_user,
+                                    .input = spec->input,
+                                    .terminal = spec->terminal != NULL,
+                                    .login = spec->terminal != NULL && spec->terminal->login};
+    uint8_t digest[NL_SHA256_LEN];
+    nodelink__v1__secrets__init(ret);
+    ret->names = (char **)(uintptr_t)secrets->names;
+    ret->n_names = secrets->n;
+    nl_seal_use_digest(&use, digest);
+    int rv = nl_seal(certificates, n, digest, secrets->items, secrets->n, &ret->sealed.data,
+                     &ret->sealed.len);
+    if (rv != NL_OK) {
+        *ret_error = (struct nl_client_error){.code = NL_RPC_INTERNAL};
+        snprintf(ret_error->text, sizeof ret_error->text,
+                 "the secrets can't be sealed: %s; nothing was done",
+                 rv == NL_EINVAL ? "the agent's certificate is none" : nl_strerror(rv));
+    }
+    return rv == NL_OK;
+}
+
+static ProtobufCMessage *ask(struct nl_client *client, char *agent,
+                             struct nl_client_error *ret_error) {
+    Nodelink__V1__GetAgentRequest request = NODELINK__V1__GET_AGENT_REQUEST__INIT;
+    Nodelink__V1__ReadOptions read = NODELINK__V1__READ_OPTIONS__INIT;
+    ProtobufCMessage *reply = NULL;
+    request.agent_id = agent;
+    request.read = &read;
+    const struct nl_client_call call = {.method = "GetAgent",
+                                        .request = &request.base,
+                                        .min_index = &read.min_index,
+                                        .repeat = NL_CLIENT_READ};
+    return nl_client_wait(client, &call, &reply, ret_error) ? reply : NULL;
+}
+
+bool nl_run_seal_for_all(const struct nl_run_secrets *secrets, const Nodelink__V1__TaskSpec *spec,
+                         struct nl_client *client, char *const *agents, size_t n,
+                         Nodelink__V1__Secrets *ret, struct nl_client_error *ret_error) {
+    if (n > AGENTS_MAX) {
+        *ret_error = (struct nl_client_error){.code = NL_RPC_INVALID_ARGUMENT};
+        snprintf(
+            ret_error->text, sizeof ret_error->text,
+            "a run in batches can have secrets on at most %d agents, not %zu; nothing was done",
+            AGENTS_MAX, n);
+        return false;
+    }
+    ProtobufCMessage *replies[AGENTS_MAX];
+    char *certificates[AGENTS_MAX];
+    size_t asked = 0;
+    bool ok = true;
+    while (ok && asked < n && (replies[asked] = ask(client, agents[asked], ret_error)) != NULL) {
+        certificates[asked] = nl_run_certificate((const void *)replies[asked], ret_error);
+        ok = certificates[asked++] != NULL;
+    }
+    ok = ok && asked == n && nl_run_seal(secrets, spec, certificates, n, ret, ret_error);
+    while (asked > 0) {
+        nl_rpc_message_free(replies[--asked]);
+    }
+    return ok;
+}
