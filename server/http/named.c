@@ -57,27 +57,16 @@ void nl_http_groups_list(struct nl_http_request *request, void *user) {
 // nl_http_spec_parse.
 static int parse(const char *text, size_t len, const char *job,
                  Nodelink__V1__SubmitTaskRequest **ret, char *error, size_t error_size) {
-    json_t *body = json_loadb(text, len, JSON_REJECT_DUPLICATES, NULL);
-    json_t *parameters = json_incref(json_object_get(body, "parameters"));
-    json_object_del(body, "parameters");
-    char *rest = parameters != NULL ? json_dumps(body, JSON_COMPACT) : NULL;
-    int rv = parameters != NULL && rest == NULL
-                 ? NL_ENOMEM
-                 : nl_http_spec_parse(rest != NULL ? rest : text, rest != NULL ? strlen(rest) : len,
-                                      ret, error, error_size);
-    if (rv == NL_OK && parameters != NULL) {
-        const ProtobufCFieldDescriptor *field = protobuf_c_message_descriptor_get_field_by_name(
-            &nodelink__v1__task_spec__descriptor, "job_parameters");
-        rv = nl_json_take(&(*ret)->spec->base, field, "parameters", parameters, error, error_size);
+    int rv = nl_http_spec_parse(text, len, ret, error, error_size);
+    if (rv == NL_OK && (*ret)->spec->job != protobuf_c_empty_string) {
+        snprintf(error, error_size, "job: the path names it; leave it out");
+        return NL_EINVAL;
     }
     if (rv == NL_OK) {
         char *name = strdup(job);
         rv = name != NULL ? NL_OK : NL_ENOMEM;
         (*ret)->spec->job = name != NULL ? name : (*ret)->spec->job;
     }
-    free(rest);
-    json_decref(parameters);
-    json_decref(body);
     return rv;
 }
 

@@ -42,6 +42,11 @@ test("comes with a policy that lets nothing in, compressed or not", async () => 
   }
 });
 
+nl([
+  ...["job", "set", "greet", "--on", "a[1-2]", "--about", "Says <b>hello</b>"],
+  ...["--param", "who=world", "--choice", "how=hello,bye", "--", "echo", "{how}", "{who}"],
+]);
+
 const VIEWS = {
   overview: ["#/", "Nodes"],
   agents: ["#/agents", "Agents"],
@@ -50,6 +55,8 @@ const VIEWS = {
   task: [() => `#/tasks/${failed}`, "Output"],
   runs: ["#/runs", "Runs"],
   begin: ["#/run?on=a1", "Run a command"],
+  jobs: ["#/jobs", "Jobs"],
+  job: ["#/jobs/greet", "Run greet"],
   schedules: ["#/schedules", "Schedules"],
   schedule: ["#/schedules/new", "New schedule"],
   activity: ["#/activity", "Activity"],
@@ -213,6 +220,26 @@ test("runs a command on a selection: shows where, pauses, resumes, cancels", asy
   await page.getByRole("button", { name: "Cancel" }).click();
   await page.getByRole("button", { name: "Cancel the run" }).click();
   await page.getByRole("button", { name: "Pause" }).waitFor({ state: "detached" });
+  assert.deepEqual(page.problems, []);
+});
+
+test("who may run a job and nothing else runs it, with its parameters", async () => {
+  nl(["role", "add", "greeter", "--verb", "run", "--job", "greet"]);
+  nl(["user", "add", "joe", "--role", "greeter"]);
+  const page = await tab("#/jobs", { token: nl(["token", "create", "--user", "joe"]) });
+  await page.getByText("Says <b>hello</b>").waitFor();
+  await page.getByRole("link", { name: "greet" }).click();
+  await page.getByText("2 agents: a1, a2").waitFor();
+  assert.equal(await page.getByLabel("who").inputValue(), "world");
+  await page.getByLabel("who").fill("$(id); x");
+  await page.getByLabel("how").selectOption("bye");
+  await page.getByLabel("On which agents").fill("a[2-3]");
+  await page.getByRole("button", { name: "Look where it runs" }).click();
+  await page.getByRole("button", { name: "Run on at most 2 agents" }).click();
+  await page.getByRole("link", { name: "Output of a2" }).waitFor();
+  assert.equal(await page.getByRole("link", { name: "a3" }).count(), 0);
+  await page.getByRole("link", { name: "Output of a2" }).click();
+  await page.getByRole("region", { name: "Output" }).filter({ hasText: "bye $(id); x" }).waitFor();
   assert.deepEqual(page.problems, []);
 });
 

@@ -141,6 +141,18 @@ def test_over_http(cluster):
     assert api.get("/v1/groups").json()["groups"] == []
 
 
+def test_a_run_over_http(cluster):
+    api = Api(cluster, "n3", cluster.ann)
+    spec = {"job": "say", "parameters": {"what": "to many"}}
+    reply = api.ask("POST", "/v1/runs", {"selection": "a1", "spec": spec})
+    assert reply.status == 201, reply.body
+    assert "to many" in do(cluster, "run", "follow", reply.json()["id"])
+    for wrong in ({"cmd": "id"}, {"parameters": {"other": "x"}}, {"job": "none"}):
+        body = {"selection": "a1", "spec": {**spec, **wrong}}
+        assert api.ask("POST", "/v1/runs", body).status == 400, wrong
+    assert api.ask("POST", "/v1/jobs/say/run", {"agent": "a1", **spec}).status == 400
+
+
 def test_again_is_the_job_as_it_is_now(cluster):
     do(cluster, "job", "set", "now", "--param", "x", "--", "echo", "old", "{x}")
     task = do(cluster, "job", "run", "now", "a1", "x=1", "--detach")

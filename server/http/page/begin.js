@@ -56,17 +56,51 @@ const batchesOf = (text) =>
     .map((t) => t.trim())
     .filter(Boolean);
 
+/**
+ * What a form runs.
+ * @typedef {object} Work
+ * @property {string} title
+ * @property {any} fields  where it is typed
+ * @property {() => any} spec  as the API takes it
+ * @property {() => string} text  as it is shown before it begins
+ * @property {string} [only]  the agents that it is for
+ */
+
 /** @type {import("./main.js").View} */
 export async function begin(page) {
-  const id = newId("web"); // the same for each try: it begins once
-  const on = selection(page.signal, page.query.get("on") || "");
-  const said = h("div");
   const command = h("textarea", {
     name: "command",
     rows: "4",
     required: true,
     spellcheck: "false",
   });
+  return runForm(page, {
+    title: "Run a command",
+    fields: h("label", {}, "Command, for /bin/sh", command),
+    spec: () => ({ cmd: command.value }),
+    text: () => command.value,
+  });
+}
+
+/** Shows where, and asks. @param {Work} work @param {string} where @param {AbortSignal} signal */
+async function agreed(work, where, signal) {
+  const { total, text } = await chosen(where, signal);
+  if (total === 0) throw new Error("No agent is like this.");
+  const narrowed = work.only && work.only !== where;
+  const agents = (narrowed ? "at most " : "") + count(total, "agent");
+  const names = narrowed ? `${text}; of these only ${work.only}` : text;
+  return confirmed(
+    `Run this on ${agents}?`,
+    [h("code", {}, work.text()), h("br"), h("br"), names],
+    `Run on ${agents}`,
+  );
+}
+
+/** @param {import("./main.js").Page} page @param {Work} work */
+export function runForm(page, work) {
+  const id = newId("web"); // the same for each try: it begins once
+  const on = selection(page.signal, page.query.get("on") || work.only || "");
+  const said = h("div");
   const batches = h("input", { name: "batches", placeholder: "1, 10%, 50%" });
   const stop = h("input", { name: "stop", placeholder: "1" });
   const timeout = h("input", { name: "timeout", type: "number", min: "1", placeholder: "none" });
@@ -75,16 +109,9 @@ export async function begin(page) {
     e.preventDefault();
     const where = on.input.value.trim();
     try {
-      const { total, text } = await chosen(where, page.signal);
-      if (total === 0) throw new Error("No agent is like this.");
-      const yes = await confirmed(
-        `Run this on ${count(total, "agent")}?`,
-        [h("code", {}, command.value), h("br"), h("br"), text],
-        `Run on ${count(total, "agent")}`,
-      );
-      if (!yes) return;
+      if (!(await agreed(work, where, page.signal))) return;
       const spec = {
-        cmd: command.value,
+        ...work.spec(),
         ...(timeout.value && { timeout_ms: Number(timeout.value) * 1000 }),
       };
       const reply = await ask("POST", "/v1/runs", {
@@ -102,15 +129,15 @@ export async function begin(page) {
     }
   }
   return {
-    title: "Run a command",
+    title: work.title,
     body: [
-      h("div", { class: "head" }, h("h1", { tabindex: "-1" }, "Run a command")),
+      h("div", { class: "head" }, h("h1", { tabindex: "-1" }, work.title)),
       said,
       h(
         "form",
         { class: "stack", onsubmit: start },
         on.node,
-        h("label", {}, "Command, for /bin/sh", command),
+        work.fields,
         h(
           "div",
           { class: "filters" },

@@ -5,6 +5,7 @@ import { agent, agents } from "./agents.js";
 import { afterThese, ask, hasToken, learnNodes, onTrouble, signIn, signOut, token } from "./api.js";
 import { begin } from "./begin.js";
 import { errorNote, fill, h, place } from "./dom.js";
+import { job, jobs } from "./jobs.js";
 import { startLive, stopLive } from "./live.js";
 import { overview } from "./overview.js";
 import { run, runs } from "./runs.js";
@@ -35,6 +36,7 @@ const VIEWS = [
   ["agents", "Agents", agents, agent],
   ["tasks", "Tasks", tasks, task],
   ["runs", "Runs", runs, run],
+  ["jobs", "Jobs", jobs, job],
   ["schedules", "Schedules", schedules, newSchedule],
   ["activity", "Activity", activity],
   ["run", "", begin],
