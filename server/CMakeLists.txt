@@ -26,7 +26,7 @@ nl_library(nl_server
         setup/init.c setup/owner.c setup/recover.c setup/rejoin.c setup/restore.c setup/say.c
         setup/setup.c
         base/saved_job.c base/selection.c control/named.c control/job_call.c
-        base/access.c base/audit.c base/command_text.c base/cron.c base/jwt.c base/login.c base/zone.c
+        base/access.c base/audit.c base/command_text.c base/cron.c base/download.c base/jwt.c base/login.c base/zone.c
         agents/agent_inputs.c agents/agent_readers.c agents/leaving.c agents/output_reader.c agents/session.c
         agents/session_actions.c agents/session_core.c agents/session_doubt.c
         agents/session_frames.c agents/session_reports.c agents/session_slots.c agents/session_trace.c agents/sessions.c agents/stock.c
@@ -47,7 +47,7 @@ nl_library(nl_server
         dev.c notify.c program.c server.c server_stop.c
         ${CMAKE_CURRENT_BINARY_DIR}/openapi.c ${CMAKE_CURRENT_BINARY_DIR}/page_html.c
     LINK nl_cluster nl_state nl_rpc nl_http nl_json nl_known nl_tree nl_trace nl_choose nl_base nl_docker_rules nl_proto nl::uv nl::xxhash
-    PRIVATE_LINK nl::glib nl::zlib)
+    PRIVATE_LINK nl::curl nl::glib nl::zlib)
 target_compile_definitions(nl_server PUBLIC NL_VERSION="${PROJECT_VERSION}")
 
 nl_executable(nodelinkd SOURCES main.c LINK nl_server nl_accept_guard)

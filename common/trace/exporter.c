@@ -1,7 +1,6 @@
 #include "common/trace/exporter.h"
 
 #include <pthread.h>
-#include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -12,6 +11,7 @@
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/log.h"
+#include "common/base/thread.h"
 #include "common/trace/grpc_post.h"
 
 enum {
@@ -238,21 +238,13 @@ static void *work(void *user) {
 
 // ---- life ------------------------------------------------------------------
 
-// Signals are for the loop thread.
 static int start_thread(struct nl_exporter *e) {
     pthread_t thread;
-    pthread_attr_t attributes;
-    sigset_t all, old;
-    sigfillset(&all);
-    if (pthread_attr_init(&attributes) != 0) {
-        return NL_ENOMEM;
+    int rv = nl_thread_start(&thread, work, e);
+    if (rv == NL_OK) {
+        pthread_detach(thread);
     }
-    pthread_attr_setdetachstate(&attributes, PTHREAD_CREATE_DETACHED);
-    pthread_sigmask(SIG_SETMASK, &all, &old);
-    int rv = pthread_create(&thread, &attributes, work, e);
-    pthread_sigmask(SIG_SETMASK, &old, NULL);
-    pthread_attr_destroy(&attributes);
-    return rv == 0 ? NL_OK : NL_ENOMEM;
+    return rv;
 }
 
 static void init_waits(struct nl_exporter *e) {

@@ -305,6 +305,8 @@ static const char *claims_problem(const json_t *claims, const struct nl_jwt_rule
 
 // ---- the whole -----------------------------------------------------------------------
 
+const char nl_jwt_unknown_key[] = "the token is not signed by a key that is known here";
+
 static json_t *object_of(const char *text, size_t len) {
     uint8_t data[TOKEN_MAX];
     size_t n = decode(text, len, data, sizeof data);
@@ -336,7 +338,7 @@ const char *nl_jwt_check(const struct nl_jwt_keys *keys, const struct nl_jwt_rul
     }
     problem = problem == NULL ? header_problem(header) : problem;
     if (problem == NULL && !is_signed(keys, header, token, len, signature, signature_len)) {
-        problem = "the token is not signed by a key that is known here";
+        problem = nl_jwt_unknown_key;
     }
     problem = problem == NULL ? claims_problem(claims, rules, ret) : problem;
     json_decref(header);

@@ -25,6 +25,8 @@ struct nl_jwt {
     char user[NL_JWT_TEXT];
     uint64_t expires_s;
 };
+// The one reason that newer keys may change.
+extern const char nl_jwt_unknown_key[];
 // NULL: it is valid. Else why not.
 const char *nl_jwt_check(const struct nl_jwt_keys *keys, const struct nl_jwt_rules *rules,
                          const char *token, struct nl_jwt *ret);

@@ -1,5 +1,5 @@
-// Who comes with a token of an identity provider (JWT): keys from a file that is read again when it
-// has changed, and what was checked a moment ago.
+// Who comes with a token of an identity provider (JWT): keys from a file or a URL, kept
+// fresh, and what was checked a moment ago.
 //
 // Loop thread. Settings are looked at anew each time: a reload may change them.
 #ifndef NODELINK_SERVER_BASE_LOGIN_H
@@ -15,7 +15,7 @@ struct nl_login;
 
 struct nl_login *nl_login_new(void);         // NULL: no memory
 void nl_login_free(struct nl_login *login);  // NULL is allowed
-// Looks at the file of the keys. True: they are others now.
+// Looks after the keys; once a second. True: they are others than at the call before.
 bool nl_login_refresh(struct nl_login *login, const struct nl_settings *settings);
 // NULL: it is valid now. Else why not.
 const char *nl_login_check(struct nl_login *login, const struct nl_settings *settings,

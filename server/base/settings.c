@@ -12,6 +12,7 @@
 #include "common/base/tls_files.h"
 #include "common/base/tls_store.h"
 #include "common/trace/post.h"
+#include "server/base/download.h"
 
 #define AT(field) offsetof(struct nl_settings, field)
 #define KEY(name, kind, field, def, environment, text)                           \
@@ -56,6 +57,12 @@ const struct nl_config_key nl_settings_keys[] = {
     PLAIN("jwt-keys-file", STRING, jwt_keys_file, NULL, "JWT_KEYS_FILE",
           "public keys (JWKS) of an identity provider, whose tokens users may use; read again "
           "when it changes"),
+    PLAIN("jwt-keys-url", STRING, jwt_keys_url, NULL, "JWT_KEYS_URL",
+          "instead of the file: where the provider publishes them (its jwks_uri)"),
+    PLAIN("jwt-keys-ca-file", STRING, jwt_keys_ca_file, NULL, "JWT_KEYS_CA_FILE",
+          "the CA of that server, instead of those that the host trusts"),
+    RANGE("jwt-keys-every", DURATION, jwt_keys_every_ms, "10m", "JWT_KEYS_EVERY",
+          "they are fetched so often", 1000, 0),
     PLAIN("jwt-issuer", STRING, jwt_issuer, NULL, "JWT_ISSUER",
           "what its tokens have as iss"),
     PLAIN("jwt-audience", STRING, jwt_audience, NULL, "JWT_AUDIENCE",
@@ -171,7 +178,8 @@ const struct nl_config_key nl_settings_keys[] = {
 };
 
 static const char *const reloadable[] = {
-    "admin-token-sha256", "jwt-keys-file", "audit-max", "audit-commands",
+    "admin-token-sha256", "jwt-keys-file", "jwt-keys-url", "jwt-keys-ca-file", "jwt-keys-every",
+    "audit-max", "audit-commands",
     "leaderless-grace", "rebalance-after", "node-down-after",
     "unreachable-after",
     "disconnect-grace", "leave-orphans", "record-sessions", "agent-ping-interval", "retention-time",
@@ -437,12 +445,21 @@ static int check_values(const struct nl_settings *s, struct nl_config_error *err
     return rv == NL_OK ? check_issuer(s, error) : rv;
 }
 
-// Without them a token that the provider made for something else would do.
 static int check_login(const struct nl_settings *s, struct nl_config_error *error) {
-    if (s->jwt_keys_file != NULL && (s->jwt_issuer == NULL || s->jwt_audience == NULL)) {
+    const char *problem = s->jwt_keys_url == NULL ? NULL
+                          : s->jwt_keys_file != NULL
+                              ? "stands beside jwt-keys-file; keys come from one of them"
+                              : nl_download_url_problem(s->jwt_keys_url);
+    if (problem != NULL) {
+        return nl_config_refuse(&s->origins, error, "jwt-keys-url", "%s", problem);
+    }
+    // Without them a token that the provider made for something else would do.
+    if ((s->jwt_keys_file != NULL || s->jwt_keys_url != NULL) &&
+        (s->jwt_issuer == NULL || s->jwt_audience == NULL)) {
         return nl_config_refuse(&s->origins, error,
                                 s->jwt_issuer == NULL ? "jwt-issuer" : "jwt-audience",
-                                "is missing; jwt-keys-file needs jwt-issuer and jwt-audience");
+                                "is missing; %s needs jwt-issuer and jwt-audience",
+                                s->jwt_keys_url != NULL ? "jwt-keys-url" : "jwt-keys-file");
     }
     return NL_OK;
 }

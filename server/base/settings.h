@@ -45,7 +45,9 @@ struct nl_settings {
     uint64_t audit_max;  // bytes; 0: none is kept
     bool audit_commands;
     char *jwt_keys_file, *jwt_issuer, *jwt_audience, *jwt_claim;  // or NULL
-    char *trace_endpoint;                                         // or NULL
+    char *jwt_keys_url, *jwt_keys_ca_file;                        // or NULL
+    uint64_t jwt_keys_every_ms;
+    char *trace_endpoint;  // or NULL
     char *trace_ratio_text;
     char *backup_dir;  // or NULL
     uint64_t backup_every_ms, backup_keep;

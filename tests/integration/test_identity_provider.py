@@ -1,7 +1,11 @@
 """People who come with a token of an identity provider (JWT)."""
 
 import base64
+import http.server
 import json
+import ssl
+import subprocess
+import threading
 import time
 
 import pytest
@@ -9,8 +13,10 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature
 
-from harness import Cluster, stubs, wait_for
+from harness import Cluster, free_ports, stubs, wait_for
 from http_client import Api
+
+SETS = ["jwt-issuer=https://id", "jwt-audience=nodelink", "jwt-claim=email"]
 
 
 def b64(data):
@@ -51,8 +57,7 @@ def provider(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def cluster(provider):
-    sets = ["jwt-issuer=https://id", "jwt-audience=nodelink", "jwt-claim=email"]
-    with Cluster(nodes=1, agents=1, sets=[*sets, f"jwt-keys-file={provider.file}"]) as c:
+    with Cluster(nodes=1, agents=1, sets=[*SETS, f"jwt-keys-file={provider.file}"]) as c:
         assert c.nl("user", "add", "ann@example.org", "--role", "operator").returncode == 0
         yield c
 
@@ -91,3 +96,110 @@ def test_keys_are_read_again(cluster, provider):
     assert cluster.nl("whoami", env={"NODELINK_TOKEN": old}).returncode == 1
     channel.close()
     other.close()
+
+
+class Keys(http.server.BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+
+    def do_GET(self):
+        site = self.server
+        site.asked += 1
+        site.answers.wait()
+        status, headers, body = site.instead or (200, {}, site.provider.file.read_bytes())
+        self.send_response(status)
+        for name, value in {**headers, "Transfer-Encoding": "chunked"}.items():
+            self.send_header(name, value)
+        self.end_headers()
+        self.wfile.write(b"%x\r\n%s\r\n0\r\n\r\n" % (len(body), body))
+
+    def log_message(self, *_):
+        pass
+
+
+class Site(http.server.ThreadingHTTPServer):
+    """Publishes a provider's keys over HTTPS."""
+
+    def __init__(self, folder):
+        super().__init__(("127.0.0.1", free_ports(1)), Keys)
+        self.provider, self.asked, self.instead = Provider(folder), 0, None
+        self.answers = threading.Event()
+        self.answers.set()
+        self.ca, key = folder / "site.pem", folder / "site.key"
+        subprocess.run(["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj",
+                        "/CN=id", "-addext", "subjectAltName=IP:127.0.0.1", "-out", self.ca,
+                        "-keyout", key], check=True, capture_output=True)
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(self.ca, key)
+        self.socket = context.wrap_socket(self.socket, server_side=True)
+
+    def handle_error(self, *_):
+        """The node hangs up on what it refuses."""
+
+    def cluster(self, *sets, trusted=True):
+        url = f"jwt-keys-url=https://127.0.0.1:{self.server_port}/keys"
+        trust = [f"jwt-keys-ca-file={self.ca}"] * trusted
+        cluster = Cluster(nodes=1, agents=0, sets=[*SETS, url, *trust, *sets])
+        cluster.env["no_proxy"] = "127.0.0.1"
+        return cluster
+
+
+@pytest.fixture
+def site(tmp_path):
+    with Site(tmp_path) as s:
+        threading.Thread(target=s.serve_forever, daemon=True).start()
+        yield s
+        s.answers.set()
+        s.shutdown()
+
+
+def whoami(cluster, token):
+    return cluster.nl("whoami", env={"NODELINK_TOKEN": token})
+
+
+def let_in(cluster, token):
+    assert cluster.nl("user", "add", "ann", "--role", "viewer").returncode == 0
+    wait_for("the key", lambda: whoami(cluster, token).returncode == 0)
+
+
+def test_an_unknown_key_is_fetched_once(site):
+    with site.cluster() as cluster:
+        old = site.provider.token()
+        let_in(cluster, old)
+        site.provider.rotate()
+        begun = time.monotonic()
+        assert "try again" in whoami(cluster, site.provider.token()).stderr
+        let_in(cluster, site.provider.token())
+        for _ in range(5):
+            assert "not signed" in whoami(cluster, old).stderr
+        assert site.asked <= 2 + (time.monotonic() - begun) // 30
+
+
+def test_keys_stay_while_the_url_fails_and_go_when_withdrawn(site):
+    with site.cluster("jwt-keys-every=1s") as cluster:
+        old = site.provider.token()
+        let_in(cluster, old)
+        for site.instead, why in (
+            ((503, {}, b"later"), "status 503"),
+            ((302, {"Location": f"http://127.0.0.1:{site.server_port}/"}, b"."), "without https"),
+            ((200, {}, b" " * (2 << 20)), "more than 1048576 bytes"),
+        ):
+            wait_for(why, lambda: why in cluster.logs())
+            assert whoami(cluster, old).returncode == 0
+        site.provider.rotate()
+        site.instead = None
+        wait_for("the end of the old key", lambda: "not signed" in whoami(cluster, old).stderr)
+
+
+def test_keys_of_a_server_that_is_not_trusted_are_not_taken(site):
+    with site.cluster(trusted=False) as cluster:
+        wait_for("the reason", lambda: "SSL certificate problem" in cluster.logs())
+        assert "no keys of the identity provider" in whoami(cluster, site.provider.token()).stderr
+        assert site.asked == 0
+
+
+def test_a_silent_provider_holds_nobody_up(site):
+    site.answers.clear()
+    with site.cluster() as cluster:
+        wait_for("the request", lambda: site.asked)
+        assert cluster.nl("user", "add", "ann", "--role", "viewer").returncode == 0
+        assert "no keys of the identity provider" in whoami(cluster, site.provider.token()).stderr

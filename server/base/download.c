@@ -1,0 +1,161 @@
+#include "server/base/download.h"
+
+#include <arpa/inet.h>
+#include <curl/curl.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/buf.h"
+#include "common/base/err.h"
+#include "common/base/thread.h"
+
+enum { TIMEOUT_MS = 10000, REDIRECTS_MAX = 3 };
+
+struct nl_download {
+    pthread_t thread;
+    atomic_bool cut, over;
+    // The thread's, until it is over.
+    CURLM *multi;
+    CURL *easy;
+    struct nl_buf body;
+    size_t bytes_max;
+    char why[CURL_ERROR_SIZE];  // "": it came
+};
+
+// ---- where from --------------------------------------------------------------
+
+// libcurl takes localhost for loopback, whatever DNS says (lib/hostip.c).
+static bool is_loopback(const char *host) {
+    struct in_addr address;
+    return strcmp(host, "localhost") == 0 || strcmp(host, "[::1]") == 0 ||
+           (inet_pton(AF_INET, host, &address) == 1 && ntohl(address.s_addr) >> 24 == 127);
+}
+
+static bool is_plain(const char *url) {
+    return strncmp(url, "http://", strlen("http://")) == 0;
+}
+
+const char *nl_download_url_problem(const char *url) {
+    CURLU *parts = curl_url();
+    char *host = NULL;
+    const char *problem = NULL;
+    CURLUcode code = curl_url_set(parts, CURLUPART_URL, url, CURLU_DISALLOW_USER);
+    if (code == CURLUE_USER_NOT_ALLOWED) {
+        problem = "has a user or a password, which the log would show; leave them out";
+    } else if (code != CURLUE_OK || curl_url_get(parts, CURLUPART_HOST, &host, 0) != CURLUE_OK ||
+               (!is_plain(url) && strncmp(url, "https://", strlen("https://")) != 0)) {
+        problem = "is not of the form https://HOST/PATH";
+    } else if (is_plain(url) && !is_loopback(host)) {
+        problem = "is without TLS, so anybody on the way could answer; use https://";
+    }
+    curl_free(host);
+    curl_url_cleanup(parts);
+    return problem;
+}
+
+// ---- the thread --------------------------------------------------------------
+
+static size_t on_bytes(char *data, size_t one, size_t len, void *user) {
+    struct nl_download *d = user;
+    (void)one;
+    return nl_buf_append(&d->body, data, len) == NL_OK ? len : 0;
+}
+
+static void judge(struct nl_download *d, CURLcode code) {
+    long status = 0;
+    curl_easy_getinfo(d->easy, CURLINFO_RESPONSE_CODE, &status);
+    if (code == CURLE_OK && status == 200) {
+        d->why[0] = '\0';
+    } else if (code == CURLE_OK) {
+        snprintf(d->why, sizeof d->why, "the server answered with status %ld", status);
+    } else if (code == CURLE_WRITE_ERROR) {
+        snprintf(d->why, sizeof d->why, "it has more than %zu bytes", d->bytes_max);
+    } else if (code == CURLE_UNSUPPORTED_PROTOCOL && status / 100 == 3) {
+        snprintf(d->why, sizeof d->why, "the server redirects to an address without https://");
+    } else if (d->why[0] == '\0') {
+        snprintf(d->why, sizeof d->why, "%s", curl_easy_strerror(code));
+    }
+}
+
+static void *fetch(void *user) {
+    struct nl_download *d = user;
+    int running = 0, left = 0;
+    CURLMcode code = curl_multi_add_handle(d->multi, d->easy);
+    while (code == CURLM_OK && !atomic_load(&d->cut) &&
+           curl_multi_perform(d->multi, &running) == CURLM_OK && running > 0) {
+        code = curl_multi_poll(d->multi, NULL, 0, TIMEOUT_MS, NULL);
+    }
+    const CURLMsg *end = curl_multi_info_read(d->multi, &left);
+    judge(d, end != NULL ? end->data.result : CURLE_FAILED_INIT);
+    curl_multi_remove_handle(d->multi, d->easy);
+    atomic_store(&d->over, true);
+    return NULL;
+}
+
+// ---- life --------------------------------------------------------------------
+
+#define SET(option, value) (curl_easy_setopt(d->easy, CURLOPT_##option, (value)) == CURLE_OK)
+
+static bool set_trust(struct nl_download *d, const char *url, const char *ca_file) {
+    // Through a proxy of the environment plain text would leave the host.
+    return (!is_plain(url) || SET(PROXY, "")) && SET(REDIR_PROTOCOLS_STR, "https") &&
+           (ca_file == NULL || (SET(CAINFO, ca_file) && SET(CAPATH, NULL)));
+}
+
+static bool set_request(struct nl_download *d, const char *url) {
+    return SET(URL, url) && SET(USERAGENT, "nodelink") && SET(FOLLOWLOCATION, 1L) &&
+           SET(MAXREDIRS, (long)REDIRECTS_MAX) && SET(WRITEFUNCTION, on_bytes) &&
+           SET(WRITEDATA, d) && SET(ERRORBUFFER, d->why);
+}
+
+// Without QUICK_EXIT the end waits for a name server that is silent (CURLOPT_QUICK_EXIT(3)).
+static bool set_end(struct nl_download *d) {
+    return SET(TIMEOUT_MS, (long)TIMEOUT_MS) && SET(NOSIGNAL, 1L) && SET(QUICK_EXIT, 1L) &&
+           SET(FORBID_REUSE, 1L);
+}
+
+static void release(struct nl_download *d) {
+    curl_easy_cleanup(d->easy);
+    curl_multi_cleanup(d->multi);
+    nl_buf_close(&d->body);
+    free(d);
+}
+
+struct nl_download *nl_download_begin(const char *url, const char *ca_file, size_t bytes_max) {
+    struct nl_download *d = calloc(1, sizeof *d);
+    if (d == NULL) {
+        return NULL;
+    }
+    nl_buf_init(&d->body, bytes_max);
+    d->bytes_max = bytes_max;
+    d->easy = curl_easy_init();  // sets the library up, the first time
+    d->multi = curl_multi_init();
+    if (d->easy == NULL || d->multi == NULL || !set_request(d, url) ||
+        !set_trust(d, url, ca_file) || !set_end(d) ||
+        nl_thread_start(&d->thread, fetch, d) != NL_OK) {
+        release(d);
+        return NULL;
+    }
+    return d;
+}
+
+bool nl_download_is_over(const struct nl_download *d) {
+    return atomic_load(&d->over);
+}
+
+const char *nl_download_result(const struct nl_download *d, const char **ret, size_t *ret_len) {
+    *ret = d->body.len > 0 ? (const char *)d->body.data : "";
+    *ret_len = d->body.len;
+    return d->why[0] != '\0' ? d->why : NULL;
+}
+
+void nl_download_free(struct nl_download *d) {
+    if (d != NULL) {
+        atomic_store(&d->cut, true);
+        curl_multi_wakeup(d->multi);
+        pthread_join(d->thread, NULL);
+        release(d);
+    }
+}
