@@ -213,7 +213,8 @@ void sup_stdin_shown(const struct sup_io *io, const uint8_t *data, size_t len); 
 void sup_on_input(struct sup_driver *d, const Nodelink__V1__SupInput *m);
 void sup_inputs_leave(struct sup_driver *d);  // the link is gone, and all who came by it
 void sup_pack_inputs(struct sup_driver *d);
-// Returns ms until the next one is due, -1: none.
+// Both return ms until the next one is due, -1: none.
+int sup_tick_inputs(struct sup_driver *d);
 int sup_end_redraws(struct sup_driver *d);
 // Log and clients hear of it, once, if the recording of this session lacks something now.
 void sup_check_recording(struct sup_io *io);

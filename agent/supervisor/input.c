@@ -93,6 +93,16 @@ void sup_pack_inputs(struct sup_driver *d) {
     }
 }
 
+int sup_tick_inputs(struct sup_driver *d) {
+    struct sup_stdin *s;
+    uint64_t next = 0;
+    TAILQ_FOREACH(s, &d->stdins, all) {
+        uint64_t at = sup_input_tick(&s->who, d->now_ms);
+        next = at != 0 && (next == 0 || at < next) ? at : next;
+    }
+    return next != 0 ? (int)(next - d->now_ms) : -1;
+}
+
 void sup_check_recording(struct sup_io *io) {
     char lack[LACK_SIZE];
     if (!io->lacks_told && describe_lack(io, lack)[0] != '\0') {
@@ -336,7 +346,7 @@ static void on_data(struct sup_driver *d, uint64_t stream, const Nodelink__V1__I
     if ((resized || redraw) && s->watch.fd >= 0) {
         set_size(d, s, redraw);
     }
-    const char *wrong = sup_input_take(&s->who, w, data, &skip, &len);
+    const char *wrong = sup_input_take(&s->who, w, d->now_ms, data, &skip, &len);
     if (wrong != NULL) {
         bool before = sup_input_is_attended(&s->who);
         refuse(d, stream, data->sub, wrong);

@@ -193,7 +193,8 @@ void sup_loop_run(struct sup_driver *d) {
         tick(d);
         sup_commit(d);
         sup_maintain_journal(d);
-        tell_ms = sup_flush_link(d);
+        tell_ms = sup_tick_inputs(d);
+        tell_ms = shorter(tell_ms, sup_flush_link(d));
         tell_ms = shorter(tell_ms, sup_end_redraws(d));
         tell_ms = shorter(tell_ms, sup_docker_clean_go_on(d));
         bury_garbage(d);

@@ -105,7 +105,7 @@ bool sup_input_is_attended(const struct sup_input *in) {
 
 // ---- what they say ---------------------------------------------------------
 
-const char *sup_input_take(struct sup_input *in, struct sup_writer *w,
+const char *sup_input_take(struct sup_input *in, struct sup_writer *w, uint64_t now_ms,
                            const Nodelink__V1__InputData *data, size_t *ret_skip, size_t *ret_len) {
     uint64_t end = data->offset + data->data.len;
     *ret_len = 0;
@@ -115,7 +115,11 @@ const char *sup_input_take(struct sup_input *in, struct sup_writer *w,
     if (end > w->limit) {
         return "it sent more than it may";
     }
-    w->due = true;
+    if (!in->terminal || data->data.len == 0 || data->data.len > SUP_KEYS_BYTES_MAX) {
+        w->due = true;
+    } else if (w->due_at == 0) {
+        w->due_at = now_ms + SUP_KEYS_TOLD_MS;
+    }
     w->turn = ++in->turn;
     if (w->watch || in->ended || end < w->taken) {
         return NULL;
@@ -197,6 +201,7 @@ bool sup_input_next(struct sup_input *in, size_t room, struct sup_input_word *re
             add_others(in, w, ret);
         }
         w->due = w->writers_due = false;
+        w->due_at = 0;
         return true;
     }
     return false;
@@ -206,6 +211,20 @@ void sup_input_all_due(struct sup_input *in) {
     for (size_t i = 0; i < in->n; i++) {
         in->writers[i].due = in->writers[i].stream != 0;
     }
+}
+
+uint64_t sup_input_tick(struct sup_input *in, uint64_t now_ms) {
+    uint64_t next = 0;
+    for (size_t i = 0; i < in->n; i++) {
+        struct sup_writer *w = &in->writers[i];
+        if (w->due_at > now_ms) {
+            next = next == 0 || w->due_at < next ? w->due_at : next;
+        } else if (w->due_at != 0) {
+            w->due = w->stream != 0;
+            w->due_at = 0;
+        }
+    }
+    return next;
 }
 
 void sup_input_has_room(struct sup_input *in, size_t room) {

@@ -15,6 +15,9 @@ enum {
     SUP_WRITER_TEXT_MAX = 64,
     SUP_INPUT_WINDOW_MAX = 4 << 20,   // bytes taken and not written, of all tasks
     SUP_INPUT_WINDOW_MIN = 32 << 10,  // of one
+    // That keys were taken is told later: the word would go all the way ahead of their echo.
+    SUP_KEYS_BYTES_MAX = 64,
+    SUP_KEYS_TOLD_MS = 200,
 };
 
 struct sup_writer {
@@ -30,6 +33,7 @@ struct sup_writer {
     uint16_t columns, rows;
     bool due;          // it is to be told how far it got
     bool writers_due;  // and who else is there
+    uint64_t due_at;   // when it is due for its keys; 0: none are untold
 };
 
 struct sup_input {
@@ -54,7 +58,7 @@ bool sup_input_is_attended(const struct sup_input *in);
 
 // How many of these bytes are new, from *ret_skip on; they count as taken. Not NULL: what is wrong
 // with them.
-const char *sup_input_take(struct sup_input *in, struct sup_writer *w,
+const char *sup_input_take(struct sup_input *in, struct sup_writer *w, uint64_t now_ms,
                            const Nodelink__V1__InputData *data, size_t *ret_skip, size_t *ret_len);
 // Whether the terminal gets another size now: that of the one who typed, or changed it, last.
 bool sup_input_resize(struct sup_input *in, struct sup_writer *w,
@@ -75,6 +79,8 @@ void sup_input_look(struct sup_input *in, uint64_t now_ms, struct sup_input_word
 // All of them hear again who is there, and what else is said of it.
 void sup_input_tell_all(struct sup_input *in);
 void sup_input_all_due(struct sup_input *in);
+// Whose keys have waited long enough is due. Returns when the next one is; 0: nobody waits.
+uint64_t sup_input_tick(struct sup_input *in, uint64_t now_ms);
 // There is room again: who can send much more than before hears of it.
 void sup_input_has_room(struct sup_input *in, size_t room);
 

@@ -12,6 +12,8 @@
 
 enum { ROOM = 1 << 20 };
 
+static uint64_t now_ms = 1000;
+
 static struct sup_writer *come(struct sup_input *in, uint64_t stream, uint64_t sub,
                                const char *writer, bool watch) {
     Nodelink__V1__InputOpen open = NODELINK__V1__INPUT_OPEN__INIT;
@@ -32,7 +34,7 @@ static size_t say(struct sup_input *in, struct sup_writer *w, uint64_t offset, s
     data.offset = offset;
     data.data = (ProtobufCBinaryData){len, bytes};
     data.end = end;
-    const char *wrong = sup_input_take(in, w, &data, &skip, &taken);
+    const char *wrong = sup_input_take(in, w, now_ms, &data, &skip, &taken);
     assert_true(wrong != NULL || skip + taken <= len);
     return wrong != NULL ? SIZE_MAX : taken;
 }
@@ -170,6 +172,29 @@ static void who_only_asks_changes_nothing(void **state) {
     assert_false(sup_input_next(&in, ROOM, &word));
 }
 
+static void keys_are_told_later_and_together(void **state) {
+    (void)state;
+    struct sup_input in = {.terminal = true};
+    struct sup_input_word word;
+    struct sup_writer *a = come(&in, 7, 1, "a", false), *b = come(&in, 7, 2, "b", false);
+    while (sup_input_next(&in, ROOM, &word)) {
+    }
+    uint64_t due = now_ms + SUP_KEYS_TOLD_MS;
+    assert_int_equal(say(&in, b, 0, 1, false), 1);
+    now_ms += 10;
+    say(&in, a, 0, 1, false);
+    say(&in, b, 1, SUP_KEYS_BYTES_MAX, false);
+    assert_int_equal(sup_input_tick(&in, due - 1), due);
+    assert_false(sup_input_next(&in, ROOM, &word));
+    assert_int_equal(sup_input_tick(&in, due), due + 10);
+    assert_true(sup_input_next(&in, ROOM, &word));
+    assert_int_equal(word.taken.taken, 1 + SUP_KEYS_BYTES_MAX);
+    assert_false(sup_input_next(&in, ROOM, &word));
+    say(&in, a, 1, SUP_KEYS_BYTES_MAX + 1, false);  // pasted
+    assert_true(sup_input_next(&in, ROOM, &word));
+    assert_int_equal(sup_input_tick(&in, due), 0);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(each_byte_is_taken_once),
@@ -178,6 +203,7 @@ int main(void) {
         cmocka_unit_test(a_pipe_has_one_writer_and_an_end),
         cmocka_unit_test(a_terminal_has_many_and_no_end),
         cmocka_unit_test(the_last_to_type_sets_the_size),
+        cmocka_unit_test(keys_are_told_later_and_together),
         cmocka_unit_test(who_only_asks_changes_nothing),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
