@@ -18,7 +18,7 @@ enum {
     CONNS_MAX = 8,
     // A link that does not read gets no more than this; what it missed is state, not a queue.
     OUT_BYTES_HIGH = 256 * 1024,
-    IN_BYTES_STEP = 64 * 1024,
+    IN_BYTES_STEP = 256 * 1024,  // a piece of input
     FRAMES_PER_TURN = 1024,
     SPOOL_TELL_MS = 5,
     ECHO_BYTES_MAX = 512,

@@ -28,6 +28,7 @@ enum {
     UNTOLD_MAX = 4 << 20,
     WAITING_BYTES_MAX = 16 << 20,
     TELL_EVERY = 256 << 20,  // what nobody has touched for a day is removed
+    WRITE_BEHIND = 8 << 20,  // the disk works while more comes, not only at the sync
     PIECE = 256 * 1024,
 };
 
@@ -303,20 +304,6 @@ static int make_temporary(struct nl_tree_sink *s, int dir, const char *temporary
     return openat(dir, temporary, flags, 0600);
 }
 
-// Without holes: they count as little as in a file that comes whole.
-static uint64_t count_data(int fd, uint64_t len) {
-    uint64_t bytes = 0;
-    off_t hole = 0, data;
-    while ((uint64_t)hole < len && (data = lseek(fd, hole, SEEK_DATA)) >= 0) {
-        hole = lseek(fd, data, SEEK_HOLE);
-        if (hole < data) {
-            break;
-        }
-        bytes += (uint64_t)(hole - data);
-    }
-    return bytes < len ? bytes : len;
-}
-
 // What is there of it counts for the digest.
 static int hash_part(struct nl_tree_sink *s, uint64_t len) {
     uint8_t *piece = malloc(PIECE);
@@ -335,7 +322,7 @@ static int hash_part(struct nl_tree_sink *s, uint64_t len) {
         }
     }
     free(piece);
-    uint64_t bytes = count_data(s->file.fd, len);
+    uint64_t bytes = nl_tree_count_data(s->file.fd, len);
     s->totals.bytes += bytes;
     s->totals.resumed += bytes;
     return rv;
@@ -691,6 +678,9 @@ static int write_bytes(struct nl_tree_sink *s, const uint8_t *data, size_t len) 
             return fail(s, "%s: %s", to_fd ? "the output" : s->file.name, strerror(errno));
         }
         done += n > 0 ? (size_t)n : 0;
+    }
+    if (!to_fd && (s->offset + len) / WRITE_BEHIND != s->offset / WRITE_BEHIND) {
+        sync_file_range(s->file.fd, 0, (off_t)(s->offset + len), SYNC_FILE_RANGE_WRITE);
     }
     s->offset += len;
     s->totals.bytes += len;

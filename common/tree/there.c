@@ -43,3 +43,16 @@ const char *nl_tree_blocks_folder(int dir, const char *name, int root, const cha
     }
     return fd >= 0 || S_ISDIR(st.st_mode) ? NULL : describe(st.st_mode);
 }
+
+uint64_t nl_tree_count_data(int fd, uint64_t len) {
+    uint64_t bytes = 0;
+    off_t hole = 0, data;
+    while ((uint64_t)hole < len && (data = lseek(fd, hole, SEEK_DATA)) >= 0) {
+        hole = lseek(fd, data, SEEK_HOLE);
+        if (hole < data) {
+            break;
+        }
+        bytes += (uint64_t)(hole - data);
+    }
+    return bytes < len ? bytes : len;
+}

@@ -2,6 +2,7 @@
 #ifndef NODELINK_COMMON_TREE_THERE_H
 #define NODELINK_COMMON_TREE_THERE_H
 
+#include <stdint.h>
 #include <sys/stat.h>
 
 // Each returns what keeps it from its name in `dir`, for a sentence ("a device"); NULL: nothing.
@@ -12,5 +13,9 @@ const char *nl_tree_blocks_file(int dir, const char *name, struct stat *ret);
 // Of a folder that could not be made since the name is there: it may be a folder, or a link to one
 // below `root`, from where it is `path`.
 const char *nl_tree_blocks_folder(int dir, const char *name, int root, const char *path);
+
+// Of the first `len` bytes of a file that is there, those that are not in holes: holes count as
+// little as in a file that comes whole.
+uint64_t nl_tree_count_data(int fd, uint64_t len);
 
 #endif
