@@ -743,9 +743,6 @@ static int guard_send(struct raft_io *io, struct raft_io_send *req,
         }
         return 0;
     }
-    if (g->hooks.sent != NULL) {
-        g->hooks.sent(g->hooks.user, message->server_id);
-    }
     if (bounded.type == RAFT_APPEND_ENTRIES &&
         bounded.append_entries.leader_commit > peer->told_commit) {
         peer->told_commit = bounded.append_entries.leader_commit;

@@ -44,8 +44,6 @@ struct nl_guard_hooks {
     // The library returned from an event: state may have changed.
     void (*stepped)(void *user);
     void (*fatal)(void *user, const char *why);  // does not return
-    // raft_uv has a message for that member, and has written it if they are connected. May be NULL.
-    void (*sent)(void *user, uint64_t to);
     // A message of our own came from a member, or may be lost on the way to it (side.h).
     void (*side)(void *user, uint64_t from, const uint8_t *data, size_t len);
     void (*side_lost)(void *user, uint64_t to);

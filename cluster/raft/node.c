@@ -146,11 +146,6 @@ static void on_side(void *user, uint64_t from, const uint8_t *data, size_t len) 
     node->events.on_side(node->user, from, data, len);
 }
 
-static void on_sent(void *user, uint64_t to) {
-    struct nl_raft_node *node = user;
-    nl_transport_push(node->transport, to);
-}
-
 static void on_side_lost(void *user, uint64_t to) {
     struct nl_raft_node *node = user;
     node->events.on_side_lost(node->user, to);
@@ -272,7 +267,6 @@ static void configure(struct nl_raft_node *node) {
 static int init_io(struct nl_raft_node *node) {
     static const struct nl_guard_hooks hooks = {.stepped = on_stepped,
                                                 .fatal = on_fatal,
-                                                .sent = on_sent,
                                                 .side = on_side,
                                                 .side_lost = on_side_lost,
                                                 .snapshot_write = on_snapshot_write,

@@ -12,7 +12,6 @@ set(wrapped
     nl_fs_free_bytes
     nl_segments_last nl_segments_finish_install
     nl_transport_new nl_transport_set_members nl_transport_raft nl_transport_free nl_transport_abandon
-    nl_transport_push
     raft_init nl_state_apply nl_state_swap nl_raft_append
     membershipCanChangeConfiguration nl_raft_leads_firmly
     nl_rpc_channel_new nl_rpc_channel_free nl_rpc_channel_reset_backoff nl_rpc_call_start

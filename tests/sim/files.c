@@ -188,11 +188,6 @@ int __wrap_nl_transport_set_members(struct nl_transport *t, const struct nl_raft
     return NL_OK;
 }
 
-void __wrap_nl_transport_push(struct nl_transport *t, uint64_t id) {
-    (void)t;
-    (void)id;
-}
-
 void __wrap_nl_transport_free(struct nl_transport *t) {
     (void)t;
 }

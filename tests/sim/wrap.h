@@ -64,7 +64,6 @@ int __wrap_nl_transport_new(const struct nl_transport_options *options, struct n
 struct raft_uv_transport *__wrap_nl_transport_raft(struct nl_transport *transport);
 int __wrap_nl_transport_set_members(struct nl_transport *t, const struct nl_raft_member *members,
                                     size_t n, bool by_id);
-void __wrap_nl_transport_push(struct nl_transport *transport, uint64_t id);
 void __wrap_nl_transport_free(struct nl_transport *transport);
 void __wrap_nl_transport_abandon(struct nl_transport *transport, void (*done)(void *user),
                                  void *user);

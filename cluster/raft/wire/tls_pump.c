@@ -41,10 +41,12 @@ enum state { RUNNING, ENDING, CLOSING };
 struct nl_tls_pump {
     struct nl_tls_pumps *pumps;
     void *owner;
-    uint64_t member;      // 0: not handed over
-    uv_stream_t *reader;  // the user's end while libraft may be read into; not owned
-    bool accepted;        // the member connected to us
-    bool direct;          // nothing is in the pair, and nothing comes into it any more
+    uint64_t member;            // 0: not handed over
+    uv_stream_t *reader;        // the user's end while libraft may be read into; not owned
+    const uv_stream_t *writer;  // the same where it writes; only compared, it may be gone
+    bool drained;               // all that the writer has written was read
+    bool accepted;              // the member connected to us
+    bool direct;                // nothing is in the pair, and nothing comes into it any more
     bool released;
     enum state state;
     struct nl_tls_session *session;
@@ -201,25 +203,29 @@ static bool is_direct(struct nl_tls_pump *p) {
     return p->direct;
 }
 
-// As libuv does it, which ends with an empty read, too. libraft may close the reader, or all.
-static ssize_t read_into(struct nl_tls_pump *p, uv_stream_t *reader) {
-    uv_buf_t buf = uv_buf_init(NULL, 0);
-    reader->alloc_cb((uv_handle_t *)reader, CHUNK, &buf);
-    if (buf.base == NULL || buf.len == 0) {
-        reader->read_cb(reader, UV_ENOBUFS, &buf);
-        return 0;
+// As libuv does it. libraft asks for a message part by part, and may close the reader, or all.
+static void read_into(struct nl_tls_pump *p, const char *data, size_t len) {
+    while (len > 0 && p->reader != NULL && user_listens(p)) {
+        uv_stream_t *reader = p->reader;
+        uv_buf_t buf = uv_buf_init(NULL, 0);
+        reader->alloc_cb((uv_handle_t *)reader, CHUNK, &buf);
+        if (buf.base == NULL || buf.len == 0) {
+            reader->read_cb(reader, UV_ENOBUFS, &buf);  // and it closes
+            return;
+        }
+        size_t n = len < buf.len ? len : buf.len;
+        memcpy(buf.base, data, n);
+        reader->read_cb(reader, (ssize_t)n, &buf);
+        data += n;
+        len -= n;
     }
-    ssize_t n = nl_tls_session_read(p->session, buf.base, buf.len);
-    reader->read_cb(reader, n > 0 ? n : 0, &buf);
-    return n;
 }
 
 static ssize_t read_out(struct nl_tls_pump *p) {
-    if (is_direct(p)) {
-        return read_into(p, p->reader);
-    }
     ssize_t n = nl_tls_session_read(p->session, p->plain.data, sizeof p->plain.data);
-    if (n > 0) {
+    if (n > 0 && is_direct(p)) {
+        read_into(p, p->plain.data, (size_t)n);
+    } else if (n > 0) {
         outlet_send(p, &p->plain, (size_t)n);
     }
     return n;
@@ -278,6 +284,7 @@ static void on_inner_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buf) {
     } else if (n > 0 && nl_tls_session_write(p->session, buf->base, (size_t)n) != NL_OK) {
         fail(p);
     }
+    move_out(p);  // somebody waits for it
     step(p);
 }
 
@@ -423,36 +430,56 @@ void nl_tls_pump_release(struct nl_tls_pump *p) {
     }
 }
 
-void nl_tls_pump_hand_over(struct nl_tls_pump *p, uint64_t member, uv_stream_t *reader) {
+void nl_tls_pump_hand_over(struct nl_tls_pump *p, uint64_t member, uv_stream_t *user,
+                           bool accepted) {
+    struct nl_tls_pump *other;
+    DL_FOREACH (p->pumps->list, other) {
+        if (other->writer == user) {
+            other->writer = NULL;  // it was freed, and this one has its address
+        }
+    }
     p->member = member;
-    p->reader = reader;
-    p->accepted = reader != NULL;
+    p->reader = accepted ? user : NULL;
+    p->writer = accepted ? NULL : user;
+    p->accepted = accepted;
 }
 
 const struct nl_tls_session *nl_tls_pump_session(const struct nl_tls_pump *p) {
     return p->session;
 }
 
-// An end or an error is left to the loop, which meets it again.
-static void push(struct nl_tls_pump *p) {
+// Nothing may overtake what is in the pair, or waits for room there.
+static bool is_drained(const struct nl_tls_pump *p, const uv_stream_t *writer) {
     uv_os_fd_t fd;
-    if (!hears_user(p) || uv_fileno((uv_handle_t *)&p->inner, &fd) != 0) {
-        return;
-    }
-    ssize_t n = read(fd, scratch, sizeof scratch);
-    if (n > 0) {
-        uv_buf_t buf = uv_buf_init(scratch, sizeof scratch);
-        on_inner_read((uv_stream_t *)&p->inner, n, &buf);
-    }
+    int unread = 1;
+    return p->drained || (uv_stream_get_write_queue_size(writer) == 0 &&
+                          uv_fileno((const uv_handle_t *)&p->inner, &fd) == 0 &&
+                          ioctl(fd, SIOCINQ, &unread) == 0 && unread == 0);
 }
 
-void nl_tls_pumps_push(struct nl_tls_pumps *pumps, uint64_t member) {
+bool nl_tls_pumps_take(struct nl_tls_pumps *pumps, const uv_stream_t *writer, const uv_buf_t *bufs,
+                       size_t n_bufs) {
     struct nl_tls_pump *p;
-    DL_FOREACH (pumps->list, p) {
-        if (p->member == member && !p->accepted) {
-            push(p);
+    size_t len = 0;
+    DL_SEARCH_SCALAR(pumps->list, p, writer, writer);
+    if (p == NULL) {
+        return false;
+    }
+    for (size_t i = 0; i < n_bufs; i++) {
+        len += bufs[i].len;
+    }
+    p->drained = len <= sizeof scratch && hears_user(p) && is_drained(p, writer);
+    if (!p->drained) {
+        return false;
+    }
+    for (size_t i = 0, at = 0; i < n_bufs; at += bufs[i++].len) {
+        if (bufs[i].len > 0) {
+            memcpy(scratch + at, bufs[i].base, bufs[i].len);
         }
     }
+    const uv_buf_t all = uv_buf_init(scratch, sizeof scratch);
+    on_inner_read((uv_stream_t *)&p->inner, (ssize_t)len, &all);
+    return true;
 }
 
 void nl_tls_pumps_release(struct nl_tls_pumps *pumps, const uv_stream_t *reader) {

@@ -5,8 +5,8 @@
 //   user  <- inner: socket pair ->  pump (TLS session)  <- outer: TCP ->  peer
 //
 // The pair costs more than TLS does, so a user that has been handed its end meets less of it: what
-// comes for it goes straight into its buffers, and what it writes is taken in the same turn of the
-// loop.
+// comes for it goes straight into its buffers, and what it writes is taken from them while
+// the connection keeps up.
 //
 // What the pump holds is bounded: one chunk in each direction, and what TLS adds. It reads from
 // one side only when what it read before has gone out at the other, so a slow reader is felt by
@@ -53,16 +53,19 @@ void nl_tls_pump_start(struct nl_tls_pump *pump);
 // The user has closed its end, or is about to. The pump sees that by itself only once the handshake
 // is done.
 void nl_tls_pump_end(struct nl_tls_pump *pump);
-// The user's end belongs to libraft now, and that member is at the other side. `reader`: that end,
-// if the member connected to us, and libraft reads there; it tells when it closes it.
-void nl_tls_pump_hand_over(struct nl_tls_pump *pump, uint64_t member, uv_stream_t *reader);
+// The user's end belongs to libraft now, and that member is at the other side. `accepted`: the
+// member connected to us, and libraft reads there; it tells when it closes it.
+void nl_tls_pump_hand_over(struct nl_tls_pump *pump, uint64_t member, uv_stream_t *user,
+                           bool accepted);
 // The owner lets go: the pump works on, and frees itself at its end. NULL is allowed.
 void nl_tls_pump_release(struct nl_tls_pump *pump);
 const struct nl_tls_session *nl_tls_pump_session(const struct nl_tls_pump *pump);
 
-// What libraft has written for that member goes out now. By itself it would in the loop's next
-// turn, behind all that this turn still does: a leader's own write to the disk, for instance.
-void nl_tls_pumps_push(struct nl_tls_pumps *pumps, uint64_t member);
+// libraft is about to write this to `writer`. True: all of it is on its way, ahead of what this
+// turn of the loop still does (a leader's own write to the disk, for instance). False: none of it,
+// and the caller has to write it.
+bool nl_tls_pumps_take(struct nl_tls_pumps *pumps, const uv_stream_t *writer, const uv_buf_t *bufs,
+                       size_t n_bufs);
 // libraft is about to close this `reader`.
 void nl_tls_pumps_release(struct nl_tls_pumps *pumps, const uv_stream_t *reader);
 // Nothing more comes out of connections from that member that libraft has.

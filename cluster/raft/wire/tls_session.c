@@ -136,11 +136,24 @@ static int outcome_of(struct nl_tls_session *s, int rv) {
     }
 }
 
+// SSL_get_error needs an empty queue. A look costs far less than emptying it (crypto/err/err.c).
+static void forget_errors(void) {
+    if (ERR_peek_error() != 0) {
+        ERR_clear_error();
+    }
+}
+
+// Most reads find nothing, and OpenSSL takes long to say so.
+static bool has_nothing(const struct nl_tls_session *s) {
+    return nl_tls_session_ready(s) && SSL_has_pending(s->ssl) == 0 &&
+           BIO_ctrl_pending(s->in) == 0 && SSL_get_shutdown(s->ssl) == 0;
+}
+
 ssize_t nl_tls_session_read(struct nl_tls_session *s, void *data, size_t size) {
     size_t got = 0, n = 0;
     int rv = s->error;
-    ERR_clear_error();
-    while (rv == 0 && got < size) {  // a record at a time
+    while (rv == 0 && got < size && !has_nothing(s)) {  // a record at a time
+        forget_errors();
         int ok = SSL_read_ex(s->ssl, (char *)data + got, size - got, &n);
         if (ok != 1) {
             rv = outcome_of(s, ok);
@@ -157,7 +170,7 @@ int nl_tls_session_write(struct nl_tls_session *s, const void *data, size_t len)
     if (s->error != 0) {
         return s->error;
     }
-    ERR_clear_error();
+    forget_errors();
     int rv = SSL_write_ex(s->ssl, data, len, &n);
     if (rv == 1 && n == len) {
         return NL_OK;

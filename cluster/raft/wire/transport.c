@@ -201,7 +201,7 @@ static void conn_hand_over(struct conn *c) {
         remember_accepted(c);
     }
     if (c->pump != NULL) {
-        nl_tls_pump_hand_over(c->pump, peer->member.id, c->outgoing ? NULL : stream);
+        nl_tls_pump_hand_over(c->pump, peer->member.id, stream, !c->outgoing);
     }
     conn_free(c);
     if (request != NULL) {
@@ -570,6 +570,12 @@ static void transport_release(struct raft_uv_transport *raft, uv_stream_t *strea
     nl_tls_pumps_release(&t->pumps, stream);
 }
 
+static bool transport_take(struct raft_uv_transport *raft, uv_stream_t *stream,
+                           const uv_buf_t bufs[], unsigned n_bufs) {
+    struct nl_transport *t = raft->impl;
+    return nl_tls_pumps_take(&t->pumps, stream, bufs, n_bufs);
+}
+
 static int transport_listen(struct raft_uv_transport *raft, raft_uv_accept_cb cb) {
     struct nl_transport *t = raft->impl;
     t->accept_cb = cb;
@@ -800,10 +806,6 @@ int nl_transport_set_members(struct nl_transport *t, const struct nl_raft_member
     return nl_peers_set(&t->peers, members, n, on_peer_changed, t);
 }
 
-void nl_transport_push(struct nl_transport *t, uint64_t id) {
-    nl_tls_pumps_push(&t->pumps, id);
-}
-
 uint32_t nl_transport_behind_ms(const struct nl_transport *t, uint64_t id) {
     struct nl_peer *peer = nl_peers_find(t->peers, id);
     return peer != NULL ? peer->known.path.behind_ms : 0;
@@ -855,6 +857,7 @@ int nl_transport_new(const struct nl_transport_options *options, struct nl_trans
     t->raft.init = transport_init;
     t->raft.listen = transport_listen;
     t->raft.release = transport_release;
+    t->raft.take = transport_take;
     t->raft.connect = transport_connect;
     t->raft.close = transport_close;
     uv_tcp_init(options->loop, &t->listener);

@@ -51,8 +51,6 @@ int nl_transport_reload_tls(struct nl_transport *transport, char *error_text, si
 // that; else addresses, too, as nodes of earlier versions do. NL_ENOMEM.
 int nl_transport_set_members(struct nl_transport *transport, const struct nl_raft_member *members,
                              size_t n, bool by_id);
-// libraft has just written a message for that member: it goes out in this turn of the loop.
-void nl_transport_push(struct nl_transport *transport, uint64_t id);
 // How long what is sent to that member now takes to get there and be acknowledged, as of the last
 // half second. 0: not known.
 uint32_t nl_transport_behind_ms(const struct nl_transport *transport, uint64_t id);

@@ -1,6 +1,7 @@
 // The pump between a user and a connection, over local sockets with small buffers.
 
 #include <errno.h>
+#include <poll.h>
 #include <raft.h>
 #include <signal.h>
 #include <stdio.h>
@@ -474,8 +475,8 @@ static void hand_over(size_t behind, size_t stop_at) {
     assert_true(fixture_until(&f, 5000, pair_holds, &behind));
     reader = (struct reader){.stop_at = stop_at};
     user = sides[SERVER].user;
-    nl_tls_pump_hand_over(sides[SERVER].pump, CLIENT_ID, user);
-    nl_tls_pump_hand_over(sides[CLIENT].pump, SERVER_ID, NULL);
+    nl_tls_pump_hand_over(sides[SERVER].pump, CLIENT_ID, user, true);
+    nl_tls_pump_hand_over(sides[CLIENT].pump, SERVER_ID, sides[CLIENT].user, false);
     assert_int_equal(uv_read_start(user, reader_alloc, reader_read), 0);
 }
 
@@ -522,21 +523,48 @@ static void reader_that_is_cut_off_gets_nothing_more(void **state) {
     close_both();
 }
 
-static void what_is_pushed_goes_out_at_once(void **state) {
-    uv_os_fd_t fd;
-    int before = 0, after = 0;
+// The client's next bytes, as libraft writes them. True: they went past the pair.
+static bool offer(size_t len) {
+    static char data[70000];
+    struct side *side = &sides[CLIENT];
+    for (size_t i = 0; i < len; i++) {
+        data[i] = (char)byte_at(side, side->sent + i);
+    }
+    const uv_buf_t bufs[] = {{data, 3}, {NULL, 0}, {data + 3, len - 3}};
+    bool taken = nl_tls_pumps_take(&pumps, side->user, bufs, 3);
+    plan.total[CLIENT] = side->sent + len;
+    side->sent += taken ? len : 0;
+    user_send(side, plan.total[CLIENT]);
+    return taken;
+}
+
+static void what_is_taken_goes_out_at_once(void **state) {
+    struct pollfd peer = {.events = POLLIN};
     (void)state;
     hand_over(0, 0);
-    user_send(&sides[CLIENT], 20);
-    assert_int_equal(uv_fileno((uv_handle_t *)outer[SERVER], &fd), 0);
-    nl_tls_pumps_push(&pumps, CLIENT_ID);  // from there it comes
-    assert_int_equal(ioctl(fd, FIONREAD, &before), 0);
-    nl_tls_pumps_push(&pumps, SERVER_ID);
-    assert_int_equal(ioctl(fd, FIONREAD, &after), 0);
-    assert_int_equal(before, 0);
-    assert_true(after > 10);
-    plan.total[CLIENT] = 20;
+    assert_int_equal(uv_fileno((uv_handle_t *)outer[SERVER], &peer.fd), 0);
+    assert_int_equal(poll(&peer, 1, 0), 0);
+    assert_true(offer(10));
+    assert_int_equal(poll(&peer, 1, 5000), 1);  // without a turn of the loop
     assert_true(fixture_until(&f, 20000, reader_done, NULL));
+    reader_close();
+    close_both();
+}
+
+static void what_is_taken_overtakes_nothing(void **state) {
+    (void)state;
+    hand_over(0, 0);
+    assert_true(offer(10));
+    assert_false(offer(70000));  // too large
+    assert_false(offer(10));
+    assert_true(fixture_until(&f, 20000, reader_done, NULL));
+    assert_true(offer(10));
+    for (int i = 0; offer(60000); i++) {  // until the connection is full
+        assert_true(i < 1000);
+    }
+    assert_false(offer(10));
+    assert_true(fixture_until(&f, 20000, reader_done, NULL));
+    assert_int_equal(sides[SERVER].got, plan.total[CLIENT]);
     reader_close();
     close_both();
 }
@@ -555,7 +583,8 @@ int main(void) {
         cmocka_unit_test(reader_gets_all_in_order),
         cmocka_unit_test(reader_that_closes_gets_nothing_more),
         cmocka_unit_test(reader_that_is_cut_off_gets_nothing_more),
-        cmocka_unit_test(what_is_pushed_goes_out_at_once),
+        cmocka_unit_test(what_is_taken_goes_out_at_once),
+        cmocka_unit_test(what_is_taken_overtakes_nothing),
     };
     return cmocka_run_group_tests(tests, setup, teardown);
 }
