@@ -5,7 +5,7 @@ import { request } from "node:http";
 import { browser, cluster, nl, tab } from "./browser.mjs";
 
 const [agents, streams] = [process.argv[2] ?? 10000, process.argv[3] ?? 200].map(Number);
-const LOADS = 9;
+const LOADS = 21;
 const TASKS = 2000; // each makes several events
 const headers = { Authorization: `Bearer ${cluster.token}` };
 const ask = async (path) => (await fetch(cluster.nodes.n1 + path, { headers })).json();

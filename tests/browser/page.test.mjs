@@ -263,6 +263,28 @@ test("sets a schedule, runs it now, removes it; the activity has it", async () =
   await page.getByText("SetSchedule nightly").first().waitFor();
 });
 
+test("the overview waits for no node that hangs, and judges when all have spoken", async () => {
+  const context = await browser.newContext();
+  let letGo;
+  const held = new Promise((resolve) => (letGo = resolve));
+  await context.route(`${cluster.nodes.n2}/**`, (route) => held.then(() => route.continue()));
+  await context.clock.install({ time: 0 });
+  await context.clock.pauseAt(Date.now()); // so it never gives that node up
+  const page = await tab("#/", { context });
+  await page.getByText("agents connected").waitFor();
+  assert.equal(await page.getByText("Healthy").count(), 0);
+  letGo();
+  await page.getByText("Healthy").waitFor();
+  await context.close();
+});
+
+test("a list that is longer than the screen becomes whole", async () => {
+  for (let i = 0; i < 30; i++) nl(["run", "a3", "--", "true one-of-thirty"]);
+  const page = await tab("#/tasks?agent=a3");
+  await page.getByRole("row").filter({ hasText: "one-of-thirty" }).nth(29).waitFor();
+  await page.context().close();
+});
+
 test("offers a viewer nothing that would be refused", async () => {
   nl(["user", "add", "eve", "--role", "viewer"]);
   const token = nl(["token", "create", "--user", "eve"]).split("\n").at(-1);

@@ -127,20 +127,19 @@ function relative(ms) {
   return s < 0 ? `in ${text}` : `${text} ago`;
 }
 
-// Made once: they take longer to make than a hundred times to use.
-const [CLOCK, DAY, DAY_AND_YEAR] = [
-  { timeStyle: "medium" },
-  { day: "numeric", month: "short" },
-  { day: "numeric", month: "short", year: "numeric" },
-].map((how) => new Intl.DateTimeFormat("en-GB", /** @type {any} */ (how)));
+// Dates and numbers go without Intl, whose tables would have to be loaded before the first view.
+const MONTHS = "Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec".split(" ");
 
 /** @param {number} ms */
 function absolute(ms) {
   const [date, today] = [new Date(ms), new Date(now())];
-  const clock = CLOCK.format(date);
-  if (date.toDateString() === today.toDateString()) return clock;
-  const day = date.getFullYear() === today.getFullYear() ? DAY : DAY_AND_YEAR;
-  return `${day.format(date)} ${clock}`;
+  const clock = [date.getHours(), date.getMinutes(), date.getSeconds()]
+    .map((n) => String(n).padStart(2, "0"))
+    .join(":");
+  const year = date.getFullYear() === today.getFullYear() ? "" : ` ${date.getFullYear()}`;
+  if (!year && date.getMonth() === today.getMonth() && date.getDate() === today.getDate())
+    return clock;
+  return `${date.getDate()} ${MONTHS[date.getMonth()]}${year} ${clock}`;
 }
 
 /** How long ago, and when. @param {number | null | undefined} ms */
@@ -149,7 +148,7 @@ export function when(ms) {
   const date = new Date(ms);
   return h(
     "time",
-    { datetime: date.toISOString(), title: date.toString(), "data-ms": ms },
+    { datetime: date.toISOString(), title: date.toUTCString(), "data-ms": ms },
     h("span", {}, relative(ms)),
     " ",
     h("span", { class: "absolute" }, absolute(ms)),
@@ -184,9 +183,12 @@ export function badge(state, text = state.replaceAll("_", " ")) {
   return h("span", { class: "state " + (look ? look[0] : "") }, text);
 }
 
+/** 12,345. @param {number} n */
+export const whole = (n) => String(n).replace(/\B(?=(\d{3})+$)/g, ",");
+
 /** @param {number} n @param {string} one @param {string} [many] */
 export function count(n, one, many = one + "s") {
-  return `${n.toLocaleString("en")} ${n === 1 ? one : many}`;
+  return `${whole(n)} ${n === 1 ? one : many}`;
 }
 
 /** @param {number} n */

@@ -44,7 +44,7 @@ const VIEWS = [
 /** @type {Record<string, string>} */
 const NEEDS = { activity: "admin" };
 /** These need nothing but replies of the node that gave the page. */
-const EARLY = ["agents", "tasks", "runs"];
+const EARLY = ["", "agents", "tasks", "runs"];
 const SHARE_MS = 150; // for another tab to say the token
 
 const [header, trouble, main] = ["top", "trouble", "main"].map(

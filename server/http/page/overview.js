@@ -2,7 +2,7 @@
 
 import { advice, clusterOf, stateOf } from "./advice.js";
 import { get, getFromAll, learnNodes } from "./api.js";
-import { badge, duration, errorNote, fill, follow, h, now, place } from "./dom.js";
+import { badge, duration, errorNote, fill, follow, h, now, place, whole } from "./dom.js";
 import { keepFresh } from "./live.js";
 import { runButton } from "./runs.js";
 import { table } from "./table.js";
@@ -14,12 +14,7 @@ const DAY_MS = 86400000;
 
 /** @param {number} n @param {string} what @param {string} href @param {string} [look] */
 function figure(n, what, href, look) {
-  return h(
-    "a",
-    { href, class: n > 0 && look },
-    h("b", {}, n.toLocaleString("en")),
-    h("span", {}, what),
-  );
+  return h("a", { href, class: n > 0 && look }, h("b", {}, whole(n)), h("span", {}, what));
 }
 
 /** @param {any} view */
@@ -97,6 +92,9 @@ function nodeRows(c) {
 
 /** @type {import("./main.js").View} */
 export async function overview(page) {
+  const title = h("h1", { tabindex: "-1" });
+  const health = h("span", {}, badge("asking", "Asking the nodes\u2026"));
+  const actions = h("div", { class: "actions" });
   const top = h("div");
   const counts = h("div");
   const nodes = nodesTable();
@@ -114,17 +112,9 @@ export async function overview(page) {
     follow(
       top,
       notes.map(([, ...text]) => text.map((part) => part.textContent || part)),
-      () => [
-        h(
-          "div",
-          { class: "head" },
-          h("h1", { tabindex: "-1" }, c.view.cluster || "Cluster"),
-          headline(notes),
-          h("div", { class: "actions" }, runButton("")),
-        ),
-        notes.map(([look, ...text]) => h("div", { class: `note ${look}` }, text)),
-      ],
+      () => notes.map(([look, ...text]) => h("div", { class: `note ${look}` }, text)),
     );
+    fill(health, headline(notes));
     follow(counts, [c.view.agents, c.view.tasks], () => figures(c.view));
     nodes.show(nodeRows(c));
   }
@@ -143,15 +133,27 @@ export async function overview(page) {
       fill(failed.node, errorNote(error));
     }
   }
+  // What the first node knows comes at once. How the nodes are only all of them together can say,
+  // and one that hangs takes seconds.
+  async function showFirst() {
+    const c = clusterOf([await get("/v1/cluster", page.signal)]);
+    learnNodes(c.view.nodes.map((/** @type {any} */ n) => n.http_url));
+    fill(title, c.view.cluster || "Cluster");
+    fill(actions, runButton(""));
+    fill(counts, figures(c.view));
+    nodes.show(nodeRows(c).map((/** @type {any} */ n) => ({ ...n, state: "asking", lag: null })));
+  }
   const refresh = async () => {
     await Promise.all([refreshCluster(), refreshFailed()]);
   };
-  await refresh();
+  await Promise.all([showFirst(), refreshFailed()]);
+  refreshCluster().catch(() => {}); // it is asked again
   keepFresh(page.signal, refresh);
   page.every(ASK_MS, refreshCluster);
   return {
     title: "Overview",
     body: [
+      h("div", { class: "head" }, title, health, actions),
       top,
       counts,
       h("h2", {}, "Nodes"),

@@ -14,6 +14,7 @@ import {
   h,
   place,
   when,
+  whole,
 } from "./dom.js";
 import { keepFresh, latest } from "./live.js";
 import { pager } from "./search.js";
@@ -197,7 +198,7 @@ export async function run(page) {
             h(
               "div",
               { class: BAD.includes(s) && "bad" },
-              h("b", {}, r.agents[s].toLocaleString("en")),
+              h("b", {}, whole(r.agents[s])),
               h("span", {}, nameOf(s, over)),
             ),
           ),

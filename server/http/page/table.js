@@ -2,6 +2,8 @@
 
 import { fill, h } from "./dom.js";
 
+const FIRST_ROWS = 25; // a screen of them is drawn before the others are made
+
 /**
  * @typedef {object} Column
  * @property {string} name
@@ -41,7 +43,7 @@ export function table(caption, columns, empty, key = (row) => row.id) {
     );
 
   /** @param {any[]} records */
-  function show(records) {
+  function draw(records) {
     const focused =
       body.contains(document.activeElement) && document.activeElement?.getAttribute("href");
     const next = new Map();
@@ -59,6 +61,16 @@ export function table(caption, columns, empty, key = (row) => row.id) {
     const wanted = records.length > 0 ? whole : null;
     if (!wanted) fill(node, h("div", { class: "empty" }, empty()));
     else if (node.firstChild !== wanted) fill(node, wanted);
+  }
+
+  /** @type {any[] | null} */
+  let newest = null;
+  /** @param {any[]} records */
+  function show(records) {
+    const inTwo = newest === null && records.length > FIRST_ROWS;
+    newest = records;
+    draw(inTwo ? records.slice(0, FIRST_ROWS) : records);
+    if (inTwo) requestAnimationFrame(() => setTimeout(() => draw(newest ?? [])));
   }
   return { node, show };
 }
