@@ -1,19 +1,21 @@
 #!/usr/bin/python3
 """One command on many hosts beside clush and ansible, on thousands of agents, and idle schedules.
 
-    tests/scale/fleet.py build/release/bin [--only many,instant,schedules,return,tls]
+    tests/scale/fleet.py build/release/bin [--only many,instant,schedules,return,tls,traces]
 
 many: `run --all -- true` on 200 agents, by turns with clush (and with ansible, if it is
 installed), whose hosts are all a sshd of its own on loopback; needs root, clustershell and
 openssh-server. instant: the same on 5,000 agents that answer at once. schedules: what 10,000 of
 them cost a cluster on which nothing runs. return: 2,000 agents with TLS after the death of their
-node. tls: submits through the leader, with TLS on every link and without, by turns.
+node. tls: submits through the leader, with TLS on every link and without, by turns. traces:
+submits a second of 64 clients, with all of them traced and with none.
 """
 
 from __future__ import annotations
 
 import argparse
 import contextlib
+import http.server
 import json
 import os
 import pathlib
@@ -22,6 +24,7 @@ import statistics
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 from collections.abc import Callable, Iterator
 from typing import Any
@@ -30,6 +33,7 @@ from copies import ssh_server
 
 TESTS = pathlib.Path(__file__).resolve().parent.parent
 ROUNDS = 3
+PAIRS = 40
 IDLE_S = 30
 
 
@@ -134,25 +138,56 @@ def back(cluster: Any, _: pathlib.Path) -> str:
             f"{usable['max_us'] / 1e6:.1f} s")
 
 
-def through_leader(cluster: Any) -> int:
+def through_leader(cluster: Any, clients: int) -> dict[str, float]:
     leader = cluster.addr(cluster.leader())
-    out = cluster.nl("bench", "submit", "-c", "1", "--duration", "2", "--warmup", "1", "--addr",
-                     leader, "-o", "json")
-    return int(json.loads(out.stdout)["p50_us"])
+    out = cluster.nl("bench", "submit", "-c", str(clients), "--duration", "1", "--warmup", "200ms",
+                     "--addr", leader, "-o", "json")
+    return dict(json.loads(out.stdout))
+
+
+def by_turns(one: Any, other: Any, clients: int, figure: str) -> str:
+    """Many short runs, and each goes first as often: the machine drifts more than they differ."""
+    pairs = []
+    for i in range(PAIRS):
+        order = 1 if i % 2 else -1
+        pairs.append([through_leader(c, clients)[figure] for c in (one, other)[::order]][::order])
+    low, median, high = statistics.quantiles((a / b for a, b in pairs), n=4)
+    with_it, without = map(statistics.median, zip(*pairs))
+    return (f"{figure} {with_it:.0f}, without {without:.0f}; ratio {median:.3f}, of half of "
+            f"{PAIRS} pairs {low:.2f} to {high:.2f}")
 
 
 def tls(cluster: Any, _: pathlib.Path) -> str:
     from harness import Cluster
     with Cluster(agents=1) as plain:
-        pairs = [(through_leader(cluster), through_leader(plain)) for _ in range(3 * ROUNDS)]
-    ratio = statistics.median(a / b for a, b in pairs)
-    return (f"submit p50 {statistics.median(a for a, _ in pairs)} us, plain "
-            f"{statistics.median(b for _, b in pairs)} us, {ratio:.2f} times as long")
+        return by_turns(cluster, plain, 1, "p50_us")
+
+
+class Sink(http.server.BaseHTTPRequestHandler):
+    """A collector that decodes nothing: a real one has processors of its own."""
+
+    taken = 0
+
+    def do_POST(self) -> None:
+        Sink.taken += len(self.rfile.read(int(self.headers["Content-Length"])))
+        self.send_response_only(200)
+        self.end_headers()
+
+
+def traces(cluster: Any, _: pathlib.Path) -> str:
+    from harness import Cluster
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Sink) as sink:
+        threading.Thread(target=sink.serve_forever, daemon=True).start()
+        endpoint = f"trace-endpoint=http://127.0.0.1:{sink.server_port}"
+        with Cluster(agents=1, sets=[endpoint]) as traced:
+            figures = by_turns(traced, cluster, 64, "ops_per_s")
+        sink.shutdown()
+    return f"{figures}; {Sink.taken >> 20} MiB of spans"
 
 
 RUNS: dict[str, tuple[Callable[[Any, pathlib.Path], str], int]] = {
     "many": (many, 200), "instant": (instant, 1), "schedules": (schedules, 1), "return": (back, 1),
-    "tls": (tls, 1)}
+    "tls": (tls, 1), "traces": (traces, 1)}
 WITH_TLS = {"return", "tls"}
 
 
