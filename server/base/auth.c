@@ -325,6 +325,9 @@ static const char *come_in(struct nl_server *server, const char *token, const ch
         (ret_who->kind == NL_WHO_UNSURE && may_be_new(server, peer))) {
         return NULL;
     }
+    if (nl_login_cannot_tell(ret_who->why)) {
+        return ret_who->why;  // not held against its address
+    }
     if (token == NULL) {
         refuse(server, peer, method, "no token");
         return "no token: send authorization: Bearer TOKEN";
@@ -343,7 +346,8 @@ bool nl_auth_client(struct nl_rpc_call *call, void *user) {
     struct nl_who who;
     const char *why = come_in(user, token, nl_rpc_call_peer(call), nl_rpc_call_method(call), &who);
     if (why != NULL) {
-        nl_rpc_call_finish(call, NL_RPC_UNAUTHENTICATED, why);
+        nl_rpc_call_finish(
+            call, nl_login_cannot_tell(why) ? NL_RPC_UNAVAILABLE : NL_RPC_UNAUTHENTICATED, why);
         return false;
     }
     if (who.kind != NL_WHO_UNSURE) {

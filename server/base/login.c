@@ -16,6 +16,14 @@ enum { KEYS_BYTES_MAX = 1 << 20, SEEN = 4096 };
 // Anybody can name a key that is not known: that must not flood the provider.
 enum { UNKNOWN_KEY_MS = 30000, RETRY_MS = 5000 };
 
+static const char NO_KEYS[] =
+    "failed: this node has no keys of the identity provider yet; if that lasts, its log says why";
+static const char FETCHING[] =
+    "failed: this node does not know the token's key, and asks the identity provider now; try "
+    "again";
+static const char NO_NEWER_KEYS[] =
+    "failed: this node does not know the token's key, and can't fetch newer ones; its log says why";
+
 // A token that was valid: a signature costs a node up to a tenth of a millisecond. Its place is
 // that of its hash, and another one of the same place takes it.
 struct seen {
@@ -187,12 +195,9 @@ static const char *on_unknown_key(struct remote *remote, const struct nl_setting
         remote->deaf_until_ms = now_ms + UNKNOWN_KEY_MS;
         begin_download(remote, settings);
     }
-    return remote->failed ? "the token is not signed by a key that is known here, and this node "
-                            "can't fetch newer ones; its log says why"
-           : remote->download != NULL
-               ? "the token is not signed by a key that is known here; this node asks the identity "
-                 "provider for new ones now: try again"
-               : nl_jwt_unknown_key;
+    return remote->failed             ? NO_NEWER_KEYS
+           : remote->download != NULL ? FETCHING
+                                      : nl_jwt_unknown_key;
 }
 
 // ---- tokens --------------------------------------------------------------------
@@ -206,8 +211,7 @@ const char *nl_login_check(struct nl_login *login, const struct nl_settings *set
     uint8_t sha256[NL_SHA256_LEN];
     end_download(login);
     if (login->keys == NULL && (login->looked || login->remote.url != NULL)) {
-        return "this node has no keys of the identity provider yet; if that lasts, its log says "
-               "why";
+        return NO_KEYS;
     }
     if (login->keys == NULL || rules.issuer == NULL || rules.audience == NULL) {
         return "wrong token";
@@ -226,6 +230,10 @@ const char *nl_login_check(struct nl_login *login, const struct nl_settings *set
         seen->jwt = *ret;
     }
     return why == nl_jwt_unknown_key ? on_unknown_key(&login->remote, settings) : why;
+}
+
+bool nl_login_cannot_tell(const char *why) {
+    return why == NO_KEYS || why == FETCHING || why == NO_NEWER_KEYS;
 }
 
 uint64_t nl_login_next_expiry_ms(const struct nl_login *login, uint64_t now_ms) {

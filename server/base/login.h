@@ -20,6 +20,8 @@ bool nl_login_refresh(struct nl_login *login, const struct nl_settings *settings
 // NULL: it is valid now. Else why not.
 const char *nl_login_check(struct nl_login *login, const struct nl_settings *settings,
                            const char *token, uint64_t now_ms, struct nl_jwt *ret);
+// That reason is this node's, not the token's: another node may take it, or this one later.
+bool nl_login_cannot_tell(const char *why);
 // When the next token expires that was valid; UINT64_MAX: none does.
 uint64_t nl_login_next_expiry_ms(const struct nl_login *login, uint64_t now_ms);
 

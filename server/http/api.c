@@ -5,6 +5,7 @@
 
 #include "common/base/err.h"
 #include "server/base/auth.h"
+#include "server/base/login.h"
 #include "server/control/control.h"
 #include "server/control/input.h"
 #include "server/control/upload.h"
@@ -89,6 +90,10 @@ static bool authorize(struct nl_http_request *request, void *user) {
         nl_auth_client_token(server, nl_http_token(request), nl_http_request_peer(request), "http");
     if (why == NULL) {
         return true;
+    }
+    if (nl_login_cannot_tell(why)) {
+        nl_http_fail(request, 503, "UNAVAILABLE", "ask again, or another node", "%s", why);
+        return false;
     }
     nl_http_set_header(request, "WWW-Authenticate", "Bearer");
     nl_http_fail(request, 401, "UNAUTHENTICATED", "send the header Authorization: Bearer TOKEN",

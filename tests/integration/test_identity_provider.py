@@ -156,6 +156,13 @@ def whoami(cluster, token):
     return cluster.nl("whoami", env={"NODELINK_TOKEN": token})
 
 
+def assert_no_keys(cluster, token):
+    """Not 401, at which the page forgets the token."""
+    reply = Api(cluster, "n1", token).get("/v1/agents")
+    assert reply.status == 503
+    assert "no keys of the identity provider" in reply.json()["error"]["message"]
+
+
 def let_in(cluster, token):
     assert cluster.nl("user", "add", "ann", "--role", "viewer").returncode == 0
     wait_for("the key", lambda: whoami(cluster, token).returncode == 0)
@@ -167,8 +174,7 @@ def test_an_unknown_key_is_fetched_once(site):
         let_in(cluster, old)
         site.provider.rotate()
         begun = time.monotonic()
-        assert "try again" in whoami(cluster, site.provider.token()).stderr
-        let_in(cluster, site.provider.token())
+        assert whoami(cluster, site.provider.token()).stdout == "ann (viewer)\n"
         for _ in range(5):
             assert "not signed" in whoami(cluster, old).stderr
         assert site.asked <= 2 + (time.monotonic() - begun) // 30
@@ -193,7 +199,7 @@ def test_keys_stay_while_the_url_fails_and_go_when_withdrawn(site):
 def test_keys_of_a_server_that_is_not_trusted_are_not_taken(site):
     with site.cluster(trusted=False) as cluster:
         wait_for("the reason", lambda: "SSL certificate problem" in cluster.logs())
-        assert "no keys of the identity provider" in whoami(cluster, site.provider.token()).stderr
+        assert_no_keys(cluster, site.provider.token())
         assert site.asked == 0
 
 
@@ -202,4 +208,4 @@ def test_a_silent_provider_holds_nobody_up(site):
     with site.cluster() as cluster:
         wait_for("the request", lambda: site.asked)
         assert cluster.nl("user", "add", "ann", "--role", "viewer").returncode == 0
-        assert "no keys of the identity provider" in whoami(cluster, site.provider.token()).stderr
+        assert_no_keys(cluster, site.provider.token())
