@@ -378,6 +378,11 @@ static int select_agents(struct nl_control_op *op, const char *selection, const 
     if (rv == NL_OK && nl_choose_unknown(choose, &unknown) > 0) {
         snprintf(error, error_size, "agent %s is not known; nothing was done", unknown);
         rv = NL_EINVAL;
+    } else if (rv == NL_OK && *ret_n == 0 && of_job != NULL) {
+        snprintf(error, error_size,
+                 "no agent matches '%.200s' among '%.100s', which job %s is for; nothing was done",
+                 selection, job->selection, job->name);
+        rv = NL_EINVAL;
     } else if (rv == NL_OK && *ret_n == 0) {
         snprintf(error, error_size, "no agent matches '%.200s'; nothing was done", selection);
         rv = NL_EINVAL;

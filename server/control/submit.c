@@ -168,6 +168,9 @@ const char *nl_submit_spec_problem(const Nodelink__V1__TaskSpec *spec) {
     if (spec == NULL) {
         return "spec is missing";
     }
+    if (spec->job[0] == '\0' && spec->n_job_parameters > 0) {
+        return "parameters (job_parameters) go with a job";
+    }
     const char *problem = spec->docker != NULL ? docker_problem(spec) : command_problem(spec);
     if (problem == NULL) {
         problem = input_problem(spec);
@@ -451,9 +454,6 @@ static void submit(struct nl_rpc_call *call, void *user, ProtobufCMessage *messa
         return;
     }
     const char *problem = nl_submit_spec_problem(request->spec);
-    if (problem == NULL && request->spec->job[0] == '\0' && request->spec->n_job_parameters > 0) {
-        problem = "job_parameters goes with job";
-    }
     if (problem == NULL && request->report_end) {
         problem = "report_end is for streams (SubmitTasks); watch the task instead";
     }

@@ -56,8 +56,9 @@ static const ProtobufCFieldDescriptor *member_of(const struct field *field) {
 }
 
 static bool has_field(enum nl_spec_kind kind, const struct field *field) {
-    return kind == NL_SPEC_SUBMIT ||
-           (field->of == SPEC && (kind == NL_SPEC_CHECK || strcmp(field->name, "agent") != 0));
+    bool left_out = kind == NL_SPEC_CHECK ? strncmp(field->member, "job", strlen("job")) == 0
+                                          : strcmp(field->name, "agent") == 0;
+    return kind == NL_SPEC_SUBMIT || (field->of == SPEC && !left_out);
 }
 
 static int take_field(Nodelink__V1__SubmitTaskRequest *request, enum nl_spec_kind kind,

@@ -15,7 +15,7 @@ int nl_http_spec_parse(const char *text, size_t len, Nodelink__V1__SubmitTaskReq
 // The same fields where they are a part of something else.
 enum nl_spec_kind {
     NL_SPEC_SUBMIT,  // all
-    NL_SPEC_CHECK,   // without an id
+    NL_SPEC_CHECK,   // without an id and a job
     NL_SPEC_OF_RUN,  // without an id and an agent: there are many
 };
 // Freed as above. Results as above; the sentence does not say in which field of the whole it is.

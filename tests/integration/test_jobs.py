@@ -147,7 +147,8 @@ def test_a_run_over_http(cluster):
     reply = api.ask("POST", "/v1/runs", {"selection": "a1", "spec": spec})
     assert reply.status == 201, reply.body
     assert "to many" in do(cluster, "run", "follow", reply.json()["id"])
-    for wrong in ({"cmd": "id"}, {"parameters": {"other": "x"}}, {"job": "none"}):
+    for wrong in ({"cmd": "id"}, {"parameters": {"other": "x"}}, {"job": "none"},
+                  {"job": "", "cmd": "echo {what}"}):
         body = {"selection": "a1", "spec": {**spec, **wrong}}
         assert api.ask("POST", "/v1/runs", body).status == 400, wrong
     assert api.ask("POST", "/v1/jobs/say/run", {"agent": "a1", **spec}).status == 400

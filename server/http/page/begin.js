@@ -63,6 +63,7 @@ const batchesOf = (text) =>
  * @property {any} fields  where it is typed
  * @property {() => any} spec  as the API takes it
  * @property {() => string} text  as it is shown before it begins
+ * @property {string} [timeout]  what holds if none is given
  * @property {string} [only]  the agents that it is for
  */
 
@@ -103,7 +104,12 @@ export function runForm(page, work) {
   const said = h("div");
   const batches = h("input", { name: "batches", placeholder: "1, 10%, 50%" });
   const stop = h("input", { name: "stop", placeholder: "1" });
-  const timeout = h("input", { name: "timeout", type: "number", min: "1", placeholder: "none" });
+  const timeout = h("input", {
+    name: "timeout",
+    type: "number",
+    min: "1",
+    placeholder: work.timeout ?? "none",
+  });
 
   async function start(/** @type {Event} */ e) {
     e.preventDefault();

@@ -4,6 +4,7 @@ import { Refusal, get } from "./api.js";
 import { runForm } from "./begin.js";
 import { h, place } from "./dom.js";
 import { table } from "./table.js";
+import { commandOf } from "./tasks.js";
 import { may } from "./who.js";
 
 /** @type {import("./main.js").View} */
@@ -20,7 +21,7 @@ export async function jobs(page) {
       {
         name: "Command",
         look: "clip wide",
-        of: (j) => h("span", { class: "mono", title: j.cmd }, j.cmd),
+        of: (j) => h("span", { class: "mono", title: commandOf(j) }, commandOf(j)),
       },
       { name: "On", look: "wide", of: (j) => j.selection || "any agent" },
     ],
@@ -62,9 +63,10 @@ export async function job(page) {
   const values = () => inputs.map(([key, field]) => [key, field.value]);
   return runForm(page, {
     title: `Run ${name}`,
+    timeout: "the job's",
     only: saved.selection,
     fields: [
-      h("div", {}, saved.about && [saved.about, ": "], h("code", {}, saved.cmd)),
+      h("div", {}, saved.about && [saved.about, ": "], h("code", {}, commandOf(saved))),
       inputs.map(([key, field]) => h("label", {}, key, field)),
     ],
     spec: () => ({ job: name, parameters: Object.fromEntries(values()) }),
