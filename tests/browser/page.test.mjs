@@ -275,6 +275,9 @@ test("the overview waits for no node that hangs, and judges when all have spoken
   assert.equal(await page.getByText("Healthy").count(), 0);
   letGo();
   await page.getByText("Healthy").waitFor();
+  await context.route("**/v1/cluster", (route) => route.abort());
+  await context.clock.runFor(5000);
+  await page.getByText("Not known").waitFor();
   await context.close();
 });
 

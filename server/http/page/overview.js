@@ -104,8 +104,13 @@ export async function overview(page) {
     () => "Nothing failed in the last 24 hours.",
   );
 
-  async function refreshCluster() {
-    const { replies } = await getFromAll("/v1/cluster", page.signal);
+  const refreshCluster = () =>
+    getFromAll("/v1/cluster", page.signal).then(showCluster, (error) => {
+      fill(health, badge("unknown", "Not known"));
+      follow(top, error.message, () => errorNote(error));
+    });
+  /** @param {{replies: any[]}} answered */
+  function showCluster({ replies }) {
     const c = clusterOf(replies);
     const notes = advice(c);
     learnNodes(c.view.nodes.map((/** @type {any} */ n) => n.http_url));
@@ -146,8 +151,8 @@ export async function overview(page) {
   const refresh = async () => {
     await Promise.all([refreshCluster(), refreshFailed()]);
   };
-  await Promise.all([showFirst(), refreshFailed()]);
-  refreshCluster().catch(() => {}); // it is asked again
+  await showFirst();
+  refresh();
   keepFresh(page.signal, refresh);
   page.every(ASK_MS, refreshCluster);
   return {
