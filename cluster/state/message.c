@@ -263,7 +263,7 @@ int nl_labels_compact(Nodelink__V1__Label *const *labels, size_t n, Nodelink__V1
 static bool value_utf8_ok(ProtobufCType type, const uint8_t *at) {
     if (type == PROTOBUF_C_TYPE_STRING) {
         const char *text = *(char *const *)(const void *)at;
-        return text == NULL || nl_text_utf8_ok(text, strlen(text));
+        return text == NULL || text[0] == '\0' || nl_text_utf8_ok(text, strlen(text));
     }
     if (type == PROTOBUF_C_TYPE_MESSAGE) {
         const ProtobufCMessage *inner = *(ProtobufCMessage *const *)(const void *)at;

@@ -30,6 +30,13 @@ nl_library(nl_rpc
     LINK nl_messages nl_base nl::protobufc nl::uv
     PRIVATE_LINK nl_rpc_proto nl::grpc nl::zlib Threads::Threads)
 
+# rpc.c calls one function of Abseil, whose name in C++ has a namespace that each release renames.
+find_file(NL_ABSL_OPTIONS absl/base/options.h REQUIRED)
+file(STRINGS ${NL_ABSL_OPTIONS} space REGEX "^#define ABSL_OPTION_INLINE_NAMESPACE_NAME ")
+string(REGEX REPLACE ".* " "" space "${space}")
+string(LENGTH "${space}" length)
+set_source_files_properties(rpc.c PROPERTIES COMPILE_DEFINITIONS NL_ABSL="4absl${length}${space}")
+
 nl_library(nl_rpc_once SOURCES once.c LINK nl_messages nl_base nl::protobufc nl::uv
     PRIVATE_LINK nl::grpc)
 

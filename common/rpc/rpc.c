@@ -153,11 +153,19 @@ static int start_threads(struct nl_rpc *rpc, unsigned count) {
     return rpc->poller_count > 0 ? NL_OK : NL_ENOMEM;
 }
 
+// Debian's Abseil notes the order of all of gRPC's locks, to find deadlocks: 2 % of what a submit
+// takes. This is SetMutexDeadlockDetectionMode of absl/synchronization/mutex.h; 0 is kIgnore.
+extern void set_deadlock_detection(int mode) __asm__(
+    "_ZN" NL_ABSL "29SetMutexDeadlockDetectionModeENS0_15OnDeadlockCycleE") __attribute__((weak));
+
 static int start_core(struct nl_rpc *rpc, unsigned pollers) {
     sigset_t all, before;
     sigfillset(&all);
     pthread_sigmask(SIG_SETMASK, &all, &before);
     gpr_set_log_function(log_core);
+    if (set_deadlock_detection != NULL) {
+        set_deadlock_detection(0);
+    }
     grpc_init();
     rpc->queue = grpc_completion_queue_create_for_next(NULL);
     int rc = start_threads(rpc, pollers);

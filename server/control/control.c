@@ -62,7 +62,8 @@ char *nl_control_trace(struct nl_control_op *op, const char *id,
                             ? spec->traceparent
                             : nl_rpc_call_metadata(op->call, NL_METADATA_TRACEPARENT);
     char *trace = nl_traces_begin(op->control->server->traces, given, id, &op->trace);
-    bool fits = protobuf_c_message_get_packed_size(&spec->base) <= TRACED_SPEC_MAX;
+    bool fits =
+        trace[0] == '\0' || protobuf_c_message_get_packed_size(&spec->base) <= TRACED_SPEC_MAX;
     return fits ? trace : (char *)protobuf_c_empty_string;
 }
 
