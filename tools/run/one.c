@@ -321,8 +321,9 @@ static void print_json(const struct session *s, const struct nl_verdict *verdict
 static void print_remark(const struct session *s, const Nodelink__V1__Task *task) {
     char took[32];
     const Nodelink__V1__TaskResult *result = task->has_result ? task->result : NULL;
-    bool plain = result != NULL && result->kind == NODELINK__V1__TASK_RESULT__KIND__EXITED &&
-                 (result->docker == NULL || result->reason[0] == '\0');
+    bool plain =
+        result != NULL && result->kind == NODELINK__V1__TASK_RESULT__KIND__EXITED &&
+        ((result->docker == NULL && s->plan->spec.bounds == NULL) || result->reason[0] == '\0');
     if (task->state == NODELINK__V1__TASK_STATE__TASK_COMPLETED ||
         (task->state == NODELINK__V1__TASK_STATE__TASK_FAILED && plain)) {
         return;
