@@ -22,25 +22,31 @@ enum { COMMAND_MAX = 1024, LINES_MAX = 10000 };
 // Lines wait so long for others, or until there are so many bytes.
 enum { GATHER_MS = 100, GATHER_BYTES = 256 * 1024 };
 
+struct writing {
+    uv_work_t work;
+    struct nl_audit *audit;
+    struct nl_buf lines;
+    uint64_t size_max;
+    int error;                // errno, or 0
+    struct reading *readers;  // for whom it opens the files then
+};
+
 struct nl_audit {
     uv_loop_t *loop;
     char *path, *old_path, *node;  // owned
     uint64_t size_max, lost;
     struct nl_buf pending;
-    struct writing *writing;  // under way, or NULL
+    struct writing turn;
+    struct writing *writing;  // `turn` while it is under way, or NULL
+    struct reading *readers;  // wait until what is pending is in the file
     uv_timer_t timer;         // while lines are gathered
     bool closed, timer_closed, failing;
     uint64_t second;  // of `time`, the text
     char time[32];
 };
 
-struct writing {
-    uv_work_t work;
-    struct nl_audit *audit;
-    struct nl_buf lines;
-    uint64_t size_max;
-    int error;  // errno, or 0
-};
+static void open_files(struct reading *readers, const struct nl_audit *audit);
+static void begin_reading(struct reading *readers, uv_loop_t *loop);
 
 // ---- writing -----------------------------------------------------------------
 
@@ -101,7 +107,8 @@ static void on_gathered(uv_timer_t *timer) {
 
 static void work(uv_work_t *request) {
     struct writing *w = request->data;
-    w->error = append(w->audit, &w->lines, w->size_max);
+    w->error = w->lines.len > 0 ? append(w->audit, &w->lines, w->size_max) : 0;
+    open_files(w->readers, w->audit);
 }
 
 // Said once, until it works again.
@@ -118,10 +125,14 @@ static void after(uv_work_t *request, int status) {
     struct nl_audit *audit = w->audit;
     (void)status;
     audit->writing = NULL;
-    note_error(audit, w->error);
+    if (w->lines.len > 0) {
+        note_error(audit, w->error);
+    }
+    begin_reading(w->readers, audit->loop);
     nl_buf_close(&w->lines);
-    free(w);
-    if (audit->closed) {
+    if (audit->readers != NULL) {
+        write_next(audit);
+    } else if (audit->closed) {
         free_if_over(audit);
     } else if (audit->pending.len > 0) {
         uv_timer_start(&audit->timer, on_gathered, GATHER_MS, 0);
@@ -129,14 +140,15 @@ static void after(uv_work_t *request, int status) {
 }
 
 static void write_next(struct nl_audit *audit) {
-    if (audit->writing != NULL || audit->pending.len == 0) {
+    if (audit->writing != NULL || (audit->pending.len == 0 && audit->readers == NULL)) {
         return;
     }
-    struct writing *w = calloc(1, sizeof *w);
-    if (w == NULL) {
-        return;  // with the next line
-    }
-    *w = (struct writing){.audit = audit, .lines = audit->pending, .size_max = audit->size_max};
+    struct writing *w = &audit->turn;
+    *w = (struct writing){.audit = audit,
+                          .lines = audit->pending,
+                          .size_max = audit->size_max,
+                          .readers = audit->readers};
+    audit->readers = NULL;
     w->work.data = w;
     nl_buf_init(&audit->pending, PENDING_MAX);
     audit->writing = w;
@@ -250,7 +262,8 @@ void nl_audit_close(struct nl_audit *audit) {
 
 struct reading {
     uv_work_t work;
-    char *paths[2];  // owned; the older one first
+    FILE *files[2];  // owned, or NULL; the older one first
+    struct reading *later;
     struct nl_audit_query query;
     char **lines;  // a ring of the last ones; owned
     size_t n, next, bytes;
@@ -308,27 +321,38 @@ static void keep(struct reading *r, const char *line) {
     }
 }
 
-static void read_file(struct reading *r, const char *path) {
-    FILE *file = fopen(path, "re");
+// By the thread that writes, so that no file moves between the two.
+static void open_files(struct reading *readers, const struct nl_audit *audit) {
+    for (struct reading *r = readers; r != NULL; r = r->later) {
+        for (int i = 0; i < 2; i++) {
+            r->files[i] = fopen(i == 0 ? audit->old_path : audit->path, "re");
+            r->failed = r->failed || (r->files[i] == NULL && errno != ENOENT);
+        }
+    }
+}
+
+static void read_file(struct reading *r, FILE *file) {
     char *line = NULL;
     size_t cap = 0;
+    ssize_t len;
     if (file == NULL) {
-        r->failed = r->failed || errno != ENOENT;
         return;
     }
-    while (getline(&line, &cap, file) > 0) {
+    // A line without its end is being written.
+    while ((len = getline(&line, &cap, file)) > 0 && line[len - 1] == '\n') {
         if (is_wanted(&r->query, line)) {
             keep(r, line);
         }
     }
+    r->failed = r->failed || ferror(file);
     free(line);
     fclose(file);
 }
 
 static void read_work(uv_work_t *request) {
     struct reading *r = request->data;
-    read_file(r, r->paths[0]);
-    read_file(r, r->paths[1]);
+    read_file(r, r->files[0]);
+    read_file(r, r->files[1]);
     for (size_t i = 0; i < r->query.limit; i++) {
         const char *line = r->lines[(r->next + i) % r->query.limit];
         r->failed =
@@ -342,8 +366,6 @@ static void reading_free(struct reading *r) {
     }
     nl_buf_close(&r->answer);
     free(r->lines);
-    free(r->paths[0]);
-    free(r->paths[1]);
     free(r);
 }
 
@@ -358,6 +380,12 @@ static void read_after(uv_work_t *request, int status) {
     reading_free(r);
 }
 
+static void begin_reading(struct reading *readers, uv_loop_t *loop) {
+    for (struct reading *r = readers; r != NULL; r = r->later) {
+        uv_queue_work(loop, &r->work, read_work, read_after);
+    }
+}
+
 int nl_audit_read(struct nl_audit *audit, const struct nl_audit_query *query,
                   void (*done)(void *user, const char *lines, size_t len), void *user) {
     struct reading *r = calloc(1, sizeof *r);
@@ -367,13 +395,13 @@ int nl_audit_read(struct nl_audit *audit, const struct nl_audit_query *query,
     *r = (struct reading){.query = *query, .done = done, .user = user};
     r->query.limit = query->limit > 0 && query->limit < LINES_MAX ? query->limit : LINES_MAX;
     r->lines = calloc(r->query.limit, sizeof *r->lines);
-    r->paths[0] = strdup(audit->old_path);
-    r->paths[1] = strdup(audit->path);
     r->work.data = r;
-    if (r->lines == NULL || r->paths[0] == NULL || r->paths[1] == NULL ||
-        uv_queue_work(audit->loop, &r->work, read_work, read_after) != 0) {
+    if (r->lines == NULL) {
         reading_free(r);
         return NL_ENOMEM;
     }
+    r->later = audit->readers;
+    audit->readers = r;
+    write_next(audit);
     return NL_OK;
 }

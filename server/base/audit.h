@@ -47,8 +47,8 @@ struct nl_audit_query {
     uint64_t since_ms;
     uint32_t limit;  // of lines; the last ones
 };
-// Reads on uv's pool; then `done` with the lines, borrowed (NULL: no memory, or it can't be read).
-// NL_ENOMEM: without `done`.
+// Reads on uv's pool, all that was noted before the call; then `done` with the lines, borrowed
+// (NULL: no memory, or it can't be read). NL_ENOMEM: without `done`.
 int nl_audit_read(struct nl_audit *audit, const struct nl_audit_query *query,
                   void (*done)(void *user, const char *lines, size_t len), void *user);
 

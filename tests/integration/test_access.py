@@ -450,6 +450,13 @@ def test_the_audit_says_who_did_what(people):
             assert not token or token.split("_")[-1] not in file.read_text()
 
 
+def test_the_audit_has_what_was_answered_a_moment_ago(people):
+    control, messages = people.cluster.control("n1"), stubs()["control"]
+    for _ in range(10):
+        task = control.SubmitTask(messages.SubmitTaskRequest(**spec("a1"))).task_id
+        assert task.encode() in control.ReadAudit(messages.ReadAuditRequest(limit=5)).lines
+
+
 def test_the_audit_is_bounded(tmp_path):
     with Cluster(nodes=1, agents=1, sets=["audit-max=64KiB", "audit-commands=no"]) as cluster:
         for n in range(4):
