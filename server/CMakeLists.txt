@@ -21,7 +21,7 @@ add_custom_command(
 nl_library(nl_server
     SOURCES
         base/addresses.c base/auth.c base/auth_limit.c base/defer.c base/figures.c base/refusals.c base/scans.c
-        base/limits.c base/rates.c
+        base/catch_up.c base/limits.c base/rates.c
         base/settings.c base/topics.c
         setup/init.c setup/owner.c setup/recover.c setup/rejoin.c setup/restore.c setup/say.c
         setup/setup.c
@@ -40,7 +40,7 @@ nl_library(nl_server
         control/issuer.c control/join_service.c control/join_tokens.c control/log.c control/nodes.c
         control/peer_service.c control/records.c control/runs.c control/schedules.c control/status.c control/submit.c
         control/submits.c control/task.c control/token.c control/upload.c control/watch.c
-        http/api.c http/call.c http/copy_task.c http/cursor.c http/events.c http/fetch.c
+        http/api.c http/call.c http/copy_task.c http/cursor.c http/door.c http/events.c http/fetch.c
         http/health.c http/metrics.c http/named.c http/nodes.c http/openapi.c http/output.c http/put.c http/readiness.c
         http/page.c http/access.c http/agents.c http/plan.c http/runs.c http/schedules.c
         http/spec.c http/sse.c http/task_events.c http/tasks.c http/typist.c

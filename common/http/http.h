@@ -46,7 +46,8 @@ struct nl_http_options {
     const struct nl_http_tls *tls;       // NULL: plain
     const struct nl_http_route *routes;  // ended by method NULL; must outlive the server
     void *user;
-    // Called when the headers are there, before a body is read; false: it has answered. Or NULL.
+    // Called when the headers are there, before a body is read. False: it has answered, or later
+    // (with a reference of its own) answers or calls nl_http_admit. Or NULL.
     bool (*authorize)(struct nl_http_request *request, void *user);
     // Each answer, for counters: the route's pattern (NULL: none matched) and the status. Or NULL.
     void (*on_reply)(void *user, const char *pattern, unsigned status);
@@ -111,6 +112,9 @@ const char *nl_http_request_header(const struct nl_http_request *request, const 
 const char *nl_http_request_body(const struct nl_http_request *request, size_t *ret_len);
 const char *nl_http_request_peer(const struct nl_http_request *request);  // "10.0.0.1:80", for logs
 bool nl_http_request_is_closed(const struct nl_http_request *request);
+
+// Lets in a request that `authorize` has left unanswered; nothing happens to one that is closed.
+void nl_http_admit(struct nl_http_request *request);
 
 // The connection is gone, or was cut off, before the request was answered: called once, never from
 // inside a function of this header. Who waits for an answer is looked after each second; one that

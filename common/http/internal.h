@@ -110,7 +110,7 @@ void nl_http_stranger_unqueue(struct nl_http_request *request);
 // READING -> HANDLING -> ANSWERED -> SENDING -> over. ANSWERED: there is a response, which MHD gets
 // when it next asks. Suspended in HANDLING while nobody has answered, and as a stream while there
 // is nothing to send. With a body of any length HANDLING comes before READING, too, and it is
-// suspended in READING while nobody takes the next piece.
+// suspended in READING while nobody takes the next piece. So it does for one that is unjudged.
 enum nl_http_phase { NL_HTTP_READING, NL_HTTP_HANDLING, NL_HTTP_ANSWERED, NL_HTTP_SENDING };
 
 struct nl_http_request {
@@ -123,6 +123,7 @@ struct nl_http_request {
     bool lasting;                      // counted in server->lasting
     bool any_body;                     // of its route's flags
     bool undecided;  // suspended in MHD's first call, which comes again: the body is not wanted yet
+    bool unjudged;   // so too: `authorize` has not decided yet
     bool gone;       // its client is, and MHD is to close it
     bool unframed;   // a stream would end with the connection
     bool told;       // the answer was sent before the body had come

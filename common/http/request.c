@@ -192,16 +192,38 @@ static void refuse_stopping(struct nl_http_request *request) {
                  "failed: this node is stopping");
 }
 
-static bool is_allowed(struct nl_http_request *request) {
+// Of a request that is allowed: what its headers alone refuse.
+static void look_for_room(struct nl_http_request *request) {
+    if (!request->any_body && body_announced(request) > body_read_max(request)) {
+        refuse_body(request);
+    } else if (!has_place(request)) {
+        refuse_place(request);
+    } else if (request->any_body && request->server->stopping) {
+        refuse_stopping(request);
+    }
+}
+
+static void judge(struct nl_http_request *request) {
     const struct nl_http_options *o = &request->server->options;
     if (o->authorize == NULL || (request->route->flags & NL_HTTP_PUBLIC) != 0) {
-        return true;
+        look_for_room(request);
+    } else if (o->authorize(request, o->user)) {
+        nl_http_stranger_known(request->conn);
+        look_for_room(request);
+    } else if (request->response == NULL) {
+        request->unjudged = true;
+        request->phase = NL_HTTP_HANDLING;
+        nl_http_suspend(request);
     }
-    if (!o->authorize(request, o->user)) {
-        return false;
+}
+
+void nl_http_admit(struct nl_http_request *request) {
+    if (request->connection != NULL && request->response == NULL) {
+        request->phase = NL_HTTP_READING;
+        nl_http_stranger_known(request->conn);
+        look_for_room(request);
+        nl_http_wake(request);
     }
-    nl_http_stranger_known(request->conn);
-    return true;
 }
 
 // The headers are there. Answers what can be answered without the body.
@@ -234,14 +256,8 @@ static void begin(struct nl_http_request *request, const char *url, const char *
                      "there is no such path");
     } else if (request->route == NULL) {
         refuse_method(request);
-    } else if (!is_allowed(request)) {
-        assert(request->response != NULL);
-    } else if (!request->any_body && body_announced(request) > body_read_max(request)) {
-        refuse_body(request);
-    } else if (!has_place(request)) {
-        refuse_place(request);
-    } else if (request->any_body && server->stopping) {
-        refuse_stopping(request);
+    } else {
+        judge(request);
     }
 }
 
@@ -312,6 +328,13 @@ static enum MHD_Result handle(struct nl_http_request *request) {
     return MHD_YES;
 }
 
+static enum MHD_Result judged(struct nl_http_request *request) {
+    request->unjudged = false;
+    return request->response != NULL ? nl_http_queue_answer(request)
+           : request->any_body       ? nl_http_body_open(request)
+                                     : MHD_YES;
+}
+
 enum MHD_Result nl_http_on_access(void *cls, struct MHD_Connection *connection, const char *url,
                                   const char *method, const char *version, const char *upload,
                                   size_t *upload_size, void **con_cls) {
@@ -325,12 +348,13 @@ enum MHD_Result nl_http_on_access(void *cls, struct MHD_Connection *connection, 
         request->calling = true;
         begin(request, url, version);
         request->calling = false;
-        return request->response != NULL ? nl_http_queue_answer(request)
-               : request->any_body       ? nl_http_body_open(request)
-                                         : MHD_YES;
+        return request->unjudged ? MHD_YES : judged(request);
     }
     if (request->gone) {
         return MHD_NO;
+    }
+    if (request->unjudged) {
+        return judged(request);
     }
     if (request->undecided) {
         return nl_http_body_again(request);

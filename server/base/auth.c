@@ -292,8 +292,7 @@ void nl_auth_used(struct nl_server *server, const struct nl_who *who) {
         nl_cluster_propose(server->cluster, &command, TELL_MS, on_told, server->auth) == NL_OK;
 }
 
-// A client is not shut out by others behind the same address: only the log is limited, and how many
-// unknown tokens the cluster is asked about.
+// A client is not shut out by others behind the same address: only the log is limited.
 static const char *refuse(struct nl_server *server, const char *peer, const char *method,
                           const char *why) {
     char host[HOST_LEN];
@@ -307,22 +306,15 @@ static const char *refuse(struct nl_server *server, const char *peer, const char
     return why;
 }
 
-static bool may_be_new(struct nl_server *server, const char *peer) {
-    char host[HOST_LEN];
-    nl_auth_peer_host(peer, host, sizeof host);
-    return nl_auth_limit_allows(server->auth->clients, host, nl_clock_mono_ms());
-}
-
 const char *nl_auth_client_unknown(struct nl_server *server, const struct nl_who *who,
                                    const char *peer, const char *method) {
     return refuse(server, peer, method, who->why != NULL ? who->why : "wrong token");
 }
 
-static const char *come_in(struct nl_server *server, const char *token, const char *peer,
-                           const char *method, struct nl_who *ret_who) {
+const char *nl_auth_client_token(struct nl_server *server, const char *token, const char *peer,
+                                 const char *method, struct nl_who *ret_who) {
     nl_auth_who(server, token, ret_who);
-    if (ret_who->kind > NL_WHO_UNSURE ||
-        (ret_who->kind == NL_WHO_UNSURE && may_be_new(server, peer))) {
+    if (ret_who->kind >= NL_WHO_UNSURE) {
         return NULL;
     }
     if (nl_login_cannot_tell(ret_who->why)) {
@@ -335,16 +327,11 @@ static const char *come_in(struct nl_server *server, const char *token, const ch
     return nl_auth_client_unknown(server, ret_who, peer, method);
 }
 
-const char *nl_auth_client_token(struct nl_server *server, const char *token, const char *peer,
-                                 const char *method) {
-    struct nl_who who;
-    return come_in(server, token, peer, method, &who);
-}
-
 bool nl_auth_client(struct nl_rpc_call *call, void *user) {
     const char *token = nl_auth_bearer(nl_rpc_call_metadata(call, NL_METADATA_AUTHORIZATION));
     struct nl_who who;
-    const char *why = come_in(user, token, nl_rpc_call_peer(call), nl_rpc_call_method(call), &who);
+    const char *why =
+        nl_auth_client_token(user, token, nl_rpc_call_peer(call), nl_rpc_call_method(call), &who);
     if (why != NULL) {
         nl_rpc_call_finish(
             call, nl_login_cannot_tell(why) ? NL_RPC_UNAVAILABLE : NL_RPC_UNAUTHENTICATED, why);

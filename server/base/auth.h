@@ -29,9 +29,9 @@ void nl_auth_caller(const struct nl_server *server, const struct nl_rpc_call *ca
 void nl_auth_used(struct nl_server *server, const struct nl_who *who);
 // NULL: a client may come in with it; otherwise why not, logged (limited per address) with the
 // peer's address and what it called. A user's token that this node doesn't know may be newer than
-// its state: it comes in as UNSURE, and whoever serves it looks again when the node is up to date.
+// its state: it comes in as UNSURE, and whoever serves it looks again after nl_catch_up.
 const char *nl_auth_client_token(struct nl_server *server, const char *token, const char *peer,
-                                 const char *method);
+                                 const char *method, struct nl_who *ret_who);
 // It is still not known.
 const char *nl_auth_client_unknown(struct nl_server *server, const struct nl_who *who,
                                    const char *peer, const char *method);

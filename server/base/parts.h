@@ -9,6 +9,7 @@
 #include "cluster/cluster.h"
 #include "common/rpc/rpc.h"
 #include "server/base/addresses.h"
+#include "server/base/catch_up.h"
 #include "server/base/defer.h"
 #include "server/base/figures.h"
 #include "server/base/settings.h"
@@ -45,6 +46,7 @@ struct nl_server {
     struct nl_defer defer;
     struct nl_topics *task_topics, *agent_topics;
     struct nl_auth *auth;
+    struct nl_catch_up catch_up;
     struct nl_sessions *sessions;
     struct nl_outputs *outputs;
     struct nl_takeovers *takeovers;

@@ -5,11 +5,11 @@
 
 #include "common/base/err.h"
 #include "server/base/auth.h"
-#include "server/base/login.h"
 #include "server/control/control.h"
 #include "server/control/input.h"
 #include "server/control/upload.h"
 #include "server/http/call.h"
+#include "server/http/door.h"
 #include "server/http/openapi.h"
 #include "server/http/page.h"
 #include "server/http/sse.h"
@@ -80,27 +80,6 @@ static const struct nl_http_route routes[] = {
     {NULL, NULL, NULL, 0},
 };
 
-static bool authorize(struct nl_http_request *request, void *user) {
-    struct nl_server *server = user;
-    if (server->cluster == NULL) {
-        nl_http_fail(request, 503, "UNAVAILABLE", "ask another node", "this node is not running");
-        return false;
-    }
-    const char *why =
-        nl_auth_client_token(server, nl_http_token(request), nl_http_request_peer(request), "http");
-    if (why == NULL) {
-        return true;
-    }
-    if (nl_login_cannot_tell(why)) {
-        nl_http_fail(request, 503, "UNAVAILABLE", "ask again, or another node", "%s", why);
-        return false;
-    }
-    nl_http_set_header(request, "WWW-Authenticate", "Bearer");
-    nl_http_fail(request, 401, "UNAUTHENTICATED", "send the header Authorization: Bearer TOKEN",
-                 "%s", why);
-    return false;
-}
-
 static bool may_stay(struct nl_http_request *request, void *user) {
     const struct nl_server *server = user;
     return nl_auth_token_may_stay(server, nl_http_token(request));
@@ -145,7 +124,7 @@ int nl_http_api_open(struct nl_server *server, char *error_text, size_t error_si
         .tls = s->tls_cert_file != NULL ? &tls : NULL,
         .routes = routes,
         .user = server,
-        .authorize = authorize,
+        .authorize = nl_http_door,
         .on_reply = on_reply,
         .connections_max = (uint32_t)s->http_connections_max,
         .stream_bytes_max = STREAM_BYTES_MAX,

@@ -1,6 +1,6 @@
 """Users of a cluster, each with a role and a token."""
 
-from harness import stubs, wait_for
+from harness import stubs
 
 ALL = "view,output,run,cancel,shell,put,get,docker"
 USERS = {"viewer": "viewer", "operator": "web-ops", "admin": "admin"}
@@ -36,15 +36,7 @@ class People:
 
     def user(self, name, role):
         self.do("user", "add", name, "--role", role)
-        token = self.token(name)
-        for node in self.cluster.names():
-            wait_for(f"{node} knows it", lambda: self.is_known(node, token))
-        return token
-
-    def is_known(self, node, token):
-        """So many wrong tokens come from here that a node which is behind asks nobody about it."""
-        env = {"NODELINK_TOKEN": token, "NODELINK_ADDR": self.cluster.addr(node)}
-        return self.cluster.nl("whoami", env=env).returncode == 0
+        return self.token(name)
 
     def nl(self, user, *args, **kw):
         return self.cluster.nl(*args, env={"NODELINK_TOKEN": self.tokens[user]}, **kw)

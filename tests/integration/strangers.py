@@ -104,6 +104,10 @@ def get(path, more=b""):
 
 HEAD = b"GET /healthz HTTP/1.1\r\nHost: node\r\n" + b"x: y\r\n" * 2000
 BODY = get(b"/healthz", b"Content-Length: %d\r\n" % MIB) + bytes(MIB - 1)
+# Has the form of a user's: a node can't tell at once that it is wrong.
+MADE_UP = "Bearer nlu_" + "a" * 26 + "_" + "b" * 26
+AS_USER = b"Authorization: %s\r\n" % MADE_UP.encode()
+SUBMIT = b"POST /v1/tasks HTTP/1.1\r\nHost: node\r\n%sContent-Length: %d\r\n\r\n" % (AS_USER, MIB)
 
 KINDS = {
     # gRPC
@@ -122,6 +126,8 @@ KINDS = {
     "http-metrics": lambda a: Http(a, b"", get(b"/metrics"), reads=True),
     "http-bad-tokens": lambda a: Http(
         a, b"", get(b"/v1/tasks", b"Authorization: Bearer " + b"x" * 8000 + b"\r\n"), reads=True),
+    "http-made-up-tokens": lambda a: Http(a, b"", get(b"/v1/tasks", AS_USER), reads=True),
+    "http-made-up-bodies": lambda a: Http(a, SUBMIT + bytes(MIB - 1)),
 }
 
 

@@ -310,15 +310,6 @@ def is_cut_off(stream):
 # ---- the life of a token ------------------------------------------------------------
 
 
-def test_a_token_works_everywhere_at_once(people):
-    """Also at a node that has not heard of it yet."""
-    for n in range(9):
-        token = people.token("viewer", "--name", f"t{n}")
-        control, channel = people.cluster.stub(f"n{n % 3 + 1}", token=token)
-        with channel:
-            control.ListAgents(stubs()["control"].ListAgentsRequest())
-
-
 @pytest.mark.parametrize("what", ["user remove", "role remove", "token revoke", "job remove",
                                   "group remove", "agent join-token revoke"])
 def test_what_is_not_there_is_not_removed(people, what):

@@ -133,6 +133,8 @@ def calm():
     ("http-unread", 1000, MIB),
     ("http-metrics", 500, MIB // 10),
     ("http-bad-tokens", 500, MIB),
+    ("http-made-up-tokens", 500, MIB // 10),
+    ("http-made-up-bodies", 500, MIB),
 ])
 def test_what_strangers_send(cluster, calm, kind, count, bytes_min):
     """A delay that only the machine made is not there each time."""

@@ -1,0 +1,108 @@
+#include "server/base/catch_up.h"
+
+#include <stdlib.h>
+#include <utlist.h>
+
+#include "common/base/clock.h"
+#include "common/base/err.h"
+#include "server/base/parts.h"
+
+enum { EVERY_MS = 20 };
+// Unpacked, a request may take forty times its bytes. One alone may have any size.
+enum { BYTES_MAX = 256 * 1024, CALLER_BYTES = 512 };
+
+struct nl_catch_up_caller {
+    struct nl_server *server;
+    size_t bytes;
+    uint64_t timeout_ms;
+    nl_read_cb done;
+    void *user;
+    struct nl_catch_up_caller *prev, *next;
+};
+
+static void on_read(void *user, int result, uint64_t index, uint64_t term) {
+    struct nl_catch_up_caller *caller = user;
+    caller->server->catch_up.bytes -= caller->bytes;
+    caller->done(caller->user, result, index, term);
+    free(caller);
+}
+
+static int begin_read(struct nl_catch_up_caller *caller) {
+    struct nl_server *server = caller->server;
+    server->catch_up.next_ms = nl_clock_mono_ms() + EVERY_MS;
+    return server->cluster != NULL
+               ? nl_cluster_read(server->cluster, caller->timeout_ms, on_read, caller)
+               : NL_ECANCELED;
+}
+
+static void on_timer_closed(uv_handle_t *timer) {
+    free(timer);
+}
+
+static void on_turn(uv_timer_t *timer) {
+    struct nl_catch_up *all = timer->data;
+    struct nl_catch_up_caller *caller = all->queue;
+    all->queue = NULL;
+    uv_close((uv_handle_t *)timer, on_timer_closed);
+    while (caller != NULL) {
+        struct nl_catch_up_caller *next = caller->next;
+        int rv = begin_read(caller);
+        if (rv != NL_OK) {
+            on_read(caller, rv, 0, 0);
+        }
+        caller = next;
+    }
+}
+
+static int wait_for_turn(struct nl_catch_up_caller *caller, uint64_t wait_ms) {
+    struct nl_catch_up *all = &caller->server->catch_up;
+    if (all->queue == NULL) {
+        uv_timer_t *timer = malloc(sizeof *timer);
+        if (timer == NULL) {
+            return NL_ENOMEM;
+        }
+        uv_timer_init(caller->server->loop, timer);
+        timer->data = all;
+        uv_timer_start(timer, on_turn, wait_ms, 0);
+    }
+    DL_APPEND(all->queue, caller);
+    return NL_OK;
+}
+
+int nl_catch_up(struct nl_server *server, size_t bytes, uint64_t timeout_ms, nl_read_cb done,
+                void *user) {
+    struct nl_catch_up *all = &server->catch_up;
+    uint64_t now_ms = nl_clock_mono_ms();
+    bytes += CALLER_BYTES;
+    if (all->bytes > 0 && all->bytes + bytes > BYTES_MAX) {
+        return NL_EFULL;
+    }
+    struct nl_catch_up_caller *caller = malloc(sizeof *caller);
+    if (caller == NULL) {
+        return NL_ENOMEM;
+    }
+    *caller = (struct nl_catch_up_caller){
+        .server = server, .bytes = bytes, .timeout_ms = timeout_ms, .done = done, .user = user};
+    int rv =
+        now_ms < all->next_ms ? wait_for_turn(caller, all->next_ms - now_ms) : begin_read(caller);
+    if (rv != NL_OK) {
+        free(caller);
+        return rv;
+    }
+    all->bytes += bytes;
+    return NL_OK;
+}
+
+const char *nl_catch_up_failure(int result) {
+    switch (result) {
+        case NL_EFULL:
+        case NL_ENOMEM:
+            return "failed: this node is too busy to confirm that it knows all tokens and tasks; "
+                   "try again, or another";
+        case NL_ECANCELED:
+            return "failed: this node is stopping; try another";
+        default:
+            return "failed: no quorum: this node could not confirm that it knows all users and "
+                   "tasks; try another";
+    }
+}

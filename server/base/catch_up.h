@@ -1,0 +1,30 @@
+// Reads for callers whose token this node doesn't know: it may be newer than the node's state, so
+// only a node that has caught up with the leader calls it wrong. Anybody can send such a token, and
+// a round of reads writes to every node's log, so these reads begin together, at a bounded rate.
+//
+// Loop thread. Zeroed, it is ready; it holds nothing while nobody waits.
+#ifndef NODELINK_SERVER_BASE_CATCH_UP_H
+#define NODELINK_SERVER_BASE_CATCH_UP_H
+
+#include <stddef.h>
+#include <stdint.h>
+
+#include "cluster/cluster.h"
+
+struct nl_server;
+
+struct nl_catch_up {
+    struct nl_catch_up_caller *queue;  // their read has not begun
+    size_t bytes;                      // of all who wait, for their turn or for the read
+    uint64_t next_ms;                  // monotonic: no read begins before
+};
+
+// As nl_cluster_read; the server has to outlive `done`. `bytes`: of the request that is kept
+// meanwhile. NL_EFULL: too many wait.
+int nl_catch_up(struct nl_server *server, size_t bytes, uint64_t timeout_ms, nl_read_cb done,
+                void *user);
+
+// What a caller is told, as UNAVAILABLE, for a result of nl_catch_up or `done` that is not NL_OK.
+const char *nl_catch_up_failure(int result);
+
+#endif

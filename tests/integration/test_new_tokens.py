@@ -1,0 +1,103 @@
+"""A token that a node doesn't know may be newer than its state: it is called wrong only by a node
+that is up to date, whatever else comes from the same address."""
+
+import contextlib
+import json
+import os
+import signal
+import time
+
+import grpc
+import pytest
+
+from harness import Cluster, stubs
+from http_client import Api
+from strangers import MADE_UP
+
+WRONG = MADE_UP.split()[1]
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with Cluster(agents=1) as c:
+        assert c.nl("user", "add", "ann", "--role", "operator").returncode == 0
+        yield c
+
+
+@contextlib.contextmanager
+def stopped(cluster, *names):
+    pids = [cluster.node(name)["pid"] for name in names]
+    for pid in pids:
+        os.kill(pid, signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        for pid in pids:
+            os.kill(pid, signal.SIGCONT)
+
+
+def behind(cluster):
+    """A follower that has seen many wrong tokens from here, and another node."""
+    cluster.wait_healthy()
+    leader = cluster.leader()
+    name = next(n for n in cluster.names() if n != leader)
+    for _ in range(12):
+        assert Api(cluster, name, WRONG).get("/v1/agents").status == 401
+    return name, leader
+
+
+def new_token(cluster, node):
+    request = stubs()["control"].CreateUserTokenRequest(user="ann")
+    return cluster.control(node).CreateUserToken(request).token
+
+
+def test_over_grpc(cluster):
+    name, other = behind(cluster)
+    control, channel = cluster.stub(name)
+    request = stubs()["control"].WhoAmIRequest()
+    with channel:
+        control.WhoAmI(request)
+        with stopped(cluster, name):
+            control, same = cluster.stub(name, token=new_token(cluster, other))
+            reply = control.ask("WhoAmI", request)
+        with same:
+            assert reply.result().user == "ann"
+
+
+@pytest.mark.parametrize("method, path, body, status", [
+    ("GET", "/v1/agents?stale=true", None, 200),
+    ("GET", "/v1/events?cursor=0-0", None, 200),
+    ("POST", "/v1/tasks", json.dumps({"agent": "a1", "cmd": ": " + "x" * 30000}), 201),
+    ("PUT", "/v1/agents/a1/files?path={}/file", "y" * 30000, 201),
+], ids=["list", "events", "submit", "file"])
+def test_over_http(cluster, tmp_path, method, path, body, status):
+    name, other = behind(cluster)
+    with contextlib.closing(Api(cluster, name).connect(30)) as connection:
+        with stopped(cluster, name):
+            headers = {"Authorization": f"Bearer {new_token(cluster, other)}"}
+            connection.request(method, path.format(tmp_path), body, headers)
+        response = connection.getresponse()
+        assert response.status == status, response.read()
+    assert method != "PUT" or (tmp_path / "file").read_text() == body
+
+
+def test_wrong_ones_write_little_to_the_log(cluster):
+    """Each turn of catching up is an entry."""
+    api, stranger = Api(cluster, "n1"), Api(cluster, "n1", WRONG)
+    before, begin = api.get("/v1/agents?stale=true").json()["index"], time.monotonic()
+    for _ in range(50):
+        assert stranger.get("/v1/agents").status == 401
+    entries = api.get("/v1/agents?stale=true").json()["index"] - before
+    assert entries <= 10 + (time.monotonic() - begin) / 0.02
+
+
+def test_without_a_quorum_nobody_can_tell(cluster):
+    name, _ = behind(cluster)
+    control, channel = cluster.stub(name, token=WRONG)
+    with channel, stopped(cluster, *(n for n in cluster.names() if n != name)):
+        with pytest.raises(grpc.RpcError) as error:
+            control.WhoAmI(stubs()["control"].WhoAmIRequest(), timeout=1)
+        assert error.value.code() == grpc.StatusCode.UNAVAILABLE
+        assert "could not confirm" in error.value.details()
+        reply = Api(cluster, name, WRONG).get("/v1/events?stale=true")
+        assert reply.status == 503 and b"could not confirm" in reply.body
