@@ -76,6 +76,10 @@ class Terminal:
         end = self.wait(b">", seconds, begin)
         return self.text[begin:end - 1].decode().replace("\r\n", "\n")
 
+    def wait_raw(self):
+        """Until the session is there. Before, this terminal itself echoes what is typed."""
+        wait_for("a raw terminal", lambda: not termios.tcgetattr(self.slave)[3] & termios.ECHO)
+
     def is_restored(self):
         return termios.tcgetattr(self.slave) == self.before
 

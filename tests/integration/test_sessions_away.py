@@ -59,6 +59,7 @@ def test_it_says_so(cluster):
     others = [name for name in names if name != owner]
     at = ",".join(cluster.addr(name) for name in others)
     with Terminal(cluster, "run", "-it", "--addr", at, "a1", "--", "cat") as terminal:
+        terminal.wait_raw()
         terminal.type("one\r")
         terminal.wait("one\r\none\r\n")
         cluster.kill("a1")
@@ -70,7 +71,8 @@ def test_it_says_so(cluster):
         cluster.kill(others[0])
         terminal.wait(f"going on at {cluster.addr(others[1])}\r\n")
         terminal.type("three\r")
-        terminal.wait("three\r\nthree\r\n")
+        # The agent may have been at that node, too: then news of it can stand between the two.
+        terminal.wait("three\r\n", start=terminal.wait("three\r\n"))
         terminal.type("\x04")
         assert terminal.end() == 0
     restart(cluster, others[0])
@@ -94,6 +96,7 @@ def test_not_into_a_program_that_has_the_screen(cluster):
 def test_a_lost_agent(cluster, command):
     """Nobody knows how it ended: 127. When the agent is away before, nothing runs: 126."""
     with Terminal(cluster, *command) as terminal:
+        terminal.wait_raw()
         terminal.type("\recho $((40 + 2))\r")
         terminal.wait("echo $((40 + 2))\r\n")
         task = cluster.json("session", "list")[0]["id"]
