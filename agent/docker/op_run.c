@@ -10,7 +10,6 @@
 enum {
     FIND_AGAIN_MAX = 10,
     AFTER_STOP_MS = 3000,
-    ENGINE_START_MS = 500,   // no engine answers sooner after the death of the one before
     END_OF_OUTPUT_MS = 100,  // an end is noted so much later than that of the output, at most
 };
 
@@ -301,13 +300,16 @@ static bool never_ran(const struct dk_container *c) {
 }
 
 // The output of an engine that is killed ends as one that is whole does. Where systemd holds its
-// socket nothing else breaks: the next engine answers, late. By then it has ended the container, or
-// it runs on.
+// socket nothing else breaks: the next engine answers. By then it has ended the container, or that
+// runs on, and not because its policy has started it again. How long that took says little: an
+// engine can be back in a third of a second.
 static void look_for_another_engine(struct dk_op *op) {
     const struct dk_container *c = &op->container;
-    bool late = op->now_ms >= op->inspect_ms + ENGINE_START_MS;
+    bool runs_on = c->running && strcmp(c->status, "restarting") != 0 &&
+                   c->started_ms < op->stream_end_ms &&
+                   op->now_ms > op->inspect_ms + END_OF_OUTPUT_MS;
     bool ended_later = c->finished_ms > op->stream_end_ms + END_OF_OUTPUT_MS;
-    if (op->stream_end_ms != 0 && late && (c->running || ended_later)) {
+    if (op->stream_end_ms != 0 && (runs_on || ended_later)) {
         op->engine_lost = op->gap = true;
     }
     op->stream_end_ms = 0;
