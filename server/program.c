@@ -1,6 +1,7 @@
 #include "server/program.h"
 
 #include <assert.h>
+#include <fcntl.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -308,6 +309,20 @@ static void raise_limits(void) {
     }
 }
 
+// Once a process has threads, each doubling of its table of descriptors stops all who open one for
+// tens of milliseconds (synchronize_rcu in expand_fdtable, Linux's fs/file.c): just when many
+// connect. It never shrinks, and takes 8 bytes a place.
+static void enlarge_descriptor_table(uint64_t connections) {
+    struct rlimit limit;
+    if (getrlimit(RLIMIT_NOFILE, &limit) == 0) {
+        uint64_t places = connections < limit.rlim_cur ? connections : limit.rlim_cur;
+        int fd = fcntl(STDERR_FILENO, F_DUPFD_CLOEXEC, (int)places - 1);
+        if (fd >= 0) {
+            close(fd);
+        }
+    }
+}
+
 // Locked while we live: a second start by mistake must not take the first one's away.
 static int take_pid_file(struct nl_program *p) {
     const char *path = p->settings.pid_file;
@@ -347,6 +362,7 @@ int nl_program_prepare(struct nl_program *p) {
     }
     signal(SIGPIPE, SIG_IGN);
     raise_limits();
+    enlarge_descriptor_table(p->settings.connections_max);
     if (NL_FAILPOINT("start.loop") || uv_loop_init(&p->loop) != 0) {
         return complain(NL_EXIT_FAILURE, "no event loop: out of memory or descriptors");
     }
