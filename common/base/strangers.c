@@ -19,6 +19,7 @@
 // use for longer than a handshake may take.
 #define SILENT_MS 500
 #define COMING_MS 10000
+#define COMING_WHILE_OTHERS_WAIT_MS 3000
 // Of bytes_max: what an address may take, and what all may with those that have just come.
 #define HOST_PART 2
 #define CROWD 4
@@ -26,6 +27,9 @@
 // so many in a second.
 #define BURST 1000
 #define BURST_RATE 200
+// In a queue: of one address, and of all until one that brings many is refused.
+#define QUEUED_OF_HOST_MAX 2048
+#define QUEUED_MAX 3072
 // Already these let those of other addresses go first.
 #define MANY 32
 // Looking through all of them again is worth nothing sooner, if none could go.
@@ -36,7 +40,7 @@
 
 struct nl_stranger_host {
     struct in6_addr address;
-    size_t connections, bytes;
+    size_t connections, queued, bytes;
     uint64_t burst, came_ms;  // thousandths of those that count for BURST, and when that was so
     // Those that hold no more than usual, and more; the one that has been silent for the longest
     // first.
@@ -62,7 +66,7 @@ static bool is_crowd(const struct nl_strangers *s, const struct nl_stranger_host
 }
 
 static void add_bytes(struct nl_strangers *s, const struct nl_stranger *x, size_t bytes) {
-    if (!x->shut) {
+    if (!x->shut && !x->queued) {
         s->hosts_over -= is_over(s, x->host);
         s->bytes += bytes;
         x->host->bytes += bytes;
@@ -126,6 +130,10 @@ bool nl_strangers_flood(const struct nl_strangers *s, const struct nl_stranger_p
                         uint64_t now_ms) {
     struct in6_addr key = peer->address;
     const struct nl_stranger_host *host = find_host(s, &key);
+    if (host != NULL && s->has_queue) {
+        return host->queued >= QUEUED_OF_HOST_MAX ||
+               (s->queued >= QUEUED_MAX && burst_of(host, now_ms) >= (uint64_t)MANY * 1000);
+    }
     return host != NULL && is_over(s, host) && burst_of(host, now_ms) >= (uint64_t)BURST * 1000;
 }
 
@@ -158,18 +166,42 @@ bool nl_strangers_add(struct nl_strangers *s, struct nl_stranger *x, int fd,
     x->peer = *peer;
     x->host = host;
     x->id = ++s->last_id;
-    x->came_ms = x->heard_ms = now_ms;
+    x->came_ms = now_ms;
     HASH_ADD_INT(s->by_fd, fd, x);
     HASH_ADD(hh_peer, s->by_peer, peer, sizeof x->peer, x);
-    enter_list(x);
-    add_bytes(s, x, s->connection_bytes);
+    x->queued = true;
+    host->queued++;
+    s->queued++;
+    if (!s->has_queue) {
+        nl_strangers_let_in(s, x, now_ms);
+    }
     return true;
+}
+
+static void leave_queue(struct nl_strangers *s, struct nl_stranger *x) {
+    x->host->queued -= x->queued;
+    s->queued -= x->queued;
+    x->queued = false;
+}
+
+void nl_strangers_let_in(struct nl_strangers *s, struct nl_stranger *x, uint64_t now_ms) {
+    if (x->queued) {
+        leave_queue(s, x);
+        x->came_ms = x->heard_ms = now_ms;
+        enter_list(x);
+        add_bytes(s, x, s->connection_bytes);
+    }
+}
+
+bool nl_strangers_has_room(const struct nl_strangers *s, const struct nl_stranger *x) {
+    return x->host->bytes == 0 || x->host->bytes + s->connection_bytes <= s->bytes_max / HOST_PART;
 }
 
 // NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
 void nl_strangers_remove(struct nl_strangers *s, struct nl_stranger *x) {
     take_bytes(s, x, s->connection_bytes + holds(x));
     leave_list(x);
+    leave_queue(s, x);
     if (--x->host->connections == 0) {
         HASH_DEL(s->hosts, x->host);
         free(x->host);
@@ -219,7 +251,8 @@ void nl_strangers_call_ends(struct nl_strangers *s, struct nl_stranger *x, uint6
 }
 
 static bool is_coming(const struct nl_strangers *s, const struct nl_stranger *x, uint64_t now_ms) {
-    return (now_ms - x->heard_ms < SILENT_MS && now_ms - x->came_ms < COMING_MS) || s->is_unread(x);
+    uint64_t coming_ms = x->host->queued > 0 ? COMING_WHILE_OTHERS_WAIT_MS : COMING_MS;
+    return (now_ms - x->heard_ms < SILENT_MS && now_ms - x->came_ms < coming_ms) || s->is_unread(x);
 }
 
 // Of one address: the one that holds most, or else has been silent for the longest. NULL: none.
@@ -266,6 +299,15 @@ struct nl_stranger *nl_strangers_shut(struct nl_strangers *s, uint64_t now_ms) {
         return NULL;
     }
     mark_shut(s, worst);
+    return worst;
+}
+
+struct nl_stranger *nl_strangers_make_way(struct nl_strangers *s, const struct nl_stranger *x,
+                                          uint64_t now_ms) {
+    struct nl_stranger *worst = worst_of(s, x->host, now_ms);
+    if (worst != NULL) {
+        mark_shut(s, worst);
+    }
     return worst;
 }
 

@@ -4,7 +4,9 @@
 //
 // The address whose connections take most pays first, so that one that sends little is served
 // however much another one sends. One that has just come, and has sent no more than every caller
-// does, has to go only when there is a crowd of them: a thousand agents may come back at once.
+// does, has to go only when there is a crowd of them. A server with a queue lets thousands that
+// come back at once wait there, where they take nothing, instead of closing them in their
+// handshakes.
 #ifndef NODELINK_COMMON_BASE_STRANGERS_H
 #define NODELINK_COMMON_BASE_STRANGERS_H
 
@@ -33,6 +35,7 @@ struct nl_stranger {
     uint64_t heard_ms;  // when it came, or sent something
     size_t received;    // bytes, since it had no call open
     unsigned calls;     // open ones
+    bool queued;        // the server doesn't have it yet
     bool shut;          // told to go; counts no more
     UT_hash_handle hh, hh_peer;
     struct nl_stranger **list;  // of its host, that it is in
@@ -42,7 +45,8 @@ struct nl_stranger {
 struct nl_strangers {
     size_t bytes_max;         // of all; an address has half of it, a crowd four times as much
     size_t connection_bytes;  // what one takes that says nothing
-    size_t bytes;
+    bool has_queue;           // each comes as `queued`
+    size_t bytes, queued;
     size_t hosts_over;  // addresses that take more than they may
     uint64_t last_id;
     uint64_t none_until_ms;  // nobody may be closed until then, but for a crowd
@@ -59,6 +63,13 @@ bool nl_stranger_peer_of(const struct sockaddr *address, struct nl_stranger_peer
 // there with this fd or this peer.
 bool nl_strangers_add(struct nl_strangers *s, struct nl_stranger *x, int fd,
                       const struct nl_stranger_peer *peer, uint64_t now_ms);
+// Of one that is queued: its address can have one more without taking more than it may.
+bool nl_strangers_has_room(const struct nl_strangers *s, const struct nl_stranger *x);
+// One of the same address to close for it, which then counts no more; NULL: none may.
+struct nl_stranger *nl_strangers_make_way(struct nl_strangers *s, const struct nl_stranger *x,
+                                          uint64_t now_ms);
+// The server takes it from the queue.
+void nl_strangers_let_in(struct nl_strangers *s, struct nl_stranger *x, uint64_t now_ms);
 void nl_strangers_remove(struct nl_strangers *s, struct nl_stranger *x);
 struct nl_stranger *nl_strangers_at(const struct nl_strangers *s, int fd);
 struct nl_stranger *nl_strangers_from(const struct nl_strangers *s,
@@ -77,7 +88,7 @@ void nl_strangers_shut_idle(struct nl_strangers *s, uint64_t now_ms, uint64_t id
 // Its address has brought many in a short time, this one among them.
 bool nl_stranger_is_of_many(const struct nl_stranger *x);
 // So many come from this address, and at such a rate, that to serve the next one would leave no
-// time for others.
+// time for others; with a queue: no room there.
 bool nl_strangers_flood(const struct nl_strangers *s, const struct nl_stranger_peer *peer,
                         uint64_t now_ms);
 

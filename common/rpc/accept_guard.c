@@ -24,6 +24,7 @@
 #define SWEEP_INTERVAL_MS 100
 // So many errors in a row that may have left the connection where it waits: then no more for now.
 #define FAILURES_MAX 16
+#define QUEUE_SWEEP_MS 250
 #define LOG_PERIOD_MS 10000
 // So many connections the server gets in a row before others are served again, and so many of an
 // address that brings many: each of them costs it some tenths of a millisecond.
@@ -43,6 +44,7 @@ struct listener {
     int bell;      // poll_again.h; 0: none yet
     uint32_t row;  // what the server got since it was told that none waits, ROW_MAX at most
     struct nl_accept_queue queue;
+    uint64_t swept_ms;  // the queue
 };
 
 struct nl_accept_guard {
@@ -208,12 +210,12 @@ static bool is_callers(int error) {
 
 // One turn: a descriptor, -1 with errno, or -2 for "refused one, try again".
 static int accept_once(struct nl_accept_guard *guard, int listener, struct sockaddr *addr,
-                       socklen_t *len, int flags, bool *ret_of_many) {
+                       socklen_t *len, int flags, const void **ret_lane) {
     int fd = real_accept4(listener, addr, len, flags);
     if (fd >= 0) {
         bool admitted = admit(guard, fd);
         if (admitted && (guard == NULL || guard->strangers == NULL ||
-                         nl_stranger_guard_accepted(guard->strangers, fd, ret_of_many))) {
+                         nl_stranger_guard_accepted(guard->strangers, fd, ret_lane))) {
             nl_tcp_repeat_soon(fd);
             return fd;
         }
@@ -239,12 +241,15 @@ static int accept_once(struct nl_accept_guard *guard, int listener, struct socka
 static int accept_guarded(struct nl_accept_guard *guard, int listener, struct sockaddr *addr,
                           socklen_t *len, int flags, int *ret_failure) {
     socklen_t room = len != NULL ? *len : 0;
-    bool of_many;
+    const void *lane;
     for (int failures = 0; failures < FAILURES_MAX;) {
         if (len != NULL) {
             *len = room;
         }
-        int fd = accept_once(guard, listener, addr, len, flags, &of_many);
+        int fd = accept_once(guard, listener, addr, len, flags, &lane);
+        if (fd >= 0 && guard != NULL && guard->strangers != NULL) {
+            nl_stranger_guard_let_in(guard->strangers, fd, false);
+        }
         if (fd >= 0 || (fd == -1 && is_callers(errno))) {
             return fd;
         }
@@ -266,9 +271,9 @@ static int take(struct nl_accept_guard *guard, struct nl_accept_queue *queue, in
     for (unsigned i = 0; i < TAKE_MAX && queue->n < QUEUE_MAX; i++) {
         struct sockaddr_storage address;
         socklen_t len = sizeof address;
-        bool of_many = false;
-        int fd = accept_once(guard, listener, (struct sockaddr *)&address, &len, flags, &of_many);
-        if (fd >= 0 && !nl_accept_queue_push(queue, fd, &address, len, of_many)) {
+        const void *lane = NULL;
+        int fd = accept_once(guard, listener, (struct sockaddr *)&address, &len, flags, &lane);
+        if (fd >= 0 && !nl_accept_queue_push(queue, fd, &address, len, lane)) {
             close(fd);
         } else if (fd == -1 && is_callers(errno)) {
             return errno;
@@ -301,12 +306,12 @@ static int accept_in_turn(struct nl_accept_guard *guard, struct listener *l, int
     int error = EAGAIN, fd = -1;
     uint32_t cost = 0;
     if (l->row < ROW_MAX || !ring(polled, l)) {
-        error = l->row == 0 || l->queue.n == 0
-                    ? take(guard, &l->queue, listener, flags, ret_failure)
-                    : EAGAIN;
+        bool takes = l->row == 0 || l->queue.n == 0;
+        error = takes ? take(guard, &l->queue, listener, flags, ret_failure) : EAGAIN;
         cost = l->queue.few != NULL ? 1 : ROW_MAX / ROW_OF_MANY;
         fd = nl_accept_queue_pop(&l->queue, addr, len);
-        if (fd < 0 && error == 0) {
+        // The kernel may have more.
+        if (fd < 0 && (error == 0 || !takes)) {
             ring(polled, l);
         }
     }
@@ -364,6 +369,10 @@ void nl_accept_guard_watch(struct nl_accept_guard *guard, uint16_t port, uint32_
     guard->port = port;
     guard->max = connections_max;
     guard->strangers = strangers;
+    for (size_t i = 0; strangers != NULL && i < LISTENERS_MAX; i++) {
+        guard->listeners[i].queue.may_come = nl_stranger_guard_let_in;
+        guard->listeners[i].queue.user = strangers;
+    }
     refill_reserve();
     guard->next = guards;
     guards = guard;
@@ -391,6 +400,22 @@ void nl_accept_guard_free(struct nl_accept_guard *guard) {
     }
     free(guard->by_fd);
     free(guard);
+}
+
+bool nl_accept_guard_tick(struct nl_accept_guard *guard) {
+    bool more = false;
+    pthread_mutex_lock(&mutex);
+    uint64_t now = nl_clock_mono_ms();
+    for (size_t i = 0; guard != NULL && i < LISTENERS_MAX; i++) {
+        struct listener *l = &guard->listeners[i];
+        if (l->queue.lanes != NULL && now - l->swept_ms >= QUEUE_SWEEP_MS &&
+            !nl_accept_queue_sweep(&l->queue)) {
+            l->swept_ms = now;
+        }
+        more = (l->queue.n > 0 && ring(&guard->polled[i], l)) || more;
+    }
+    pthread_mutex_unlock(&mutex);
+    return more;
 }
 
 uint64_t nl_accept_guard_refused(const struct nl_accept_guard *guard) {

@@ -9,6 +9,7 @@
 #ifndef NODELINK_COMMON_RPC_ACCEPT_GUARD_H
 #define NODELINK_COMMON_RPC_ACCEPT_GUARD_H
 
+#include <stdbool.h>
 #include <stdint.h>
 
 struct nl_accept_guard;
@@ -23,6 +24,9 @@ void nl_accept_guard_opens(struct nl_accept_guard *guard);
 // connection, and outlives the guard; or NULL.
 void nl_accept_guard_watch(struct nl_accept_guard *guard, uint16_t port, uint32_t connections_max,
                            struct nl_stranger_guard *strangers);
+// For connections that wait for room among the strangers: to be called with nl_stranger_guard_tick,
+// and as long. NULL is allowed.
+bool nl_accept_guard_tick(struct nl_accept_guard *guard);
 // Connections closed instead of served: over the cap, or for want of descriptors.
 uint64_t nl_accept_guard_refused(const struct nl_accept_guard *guard);
 

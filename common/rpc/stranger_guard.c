@@ -104,13 +104,18 @@ static void shut(const struct nl_stranger *x) {
 }
 
 // The mutex is held. What is to be logged waits until it is free.
+static void shut_for_room(struct nl_stranger_guard *guard, const struct nl_stranger *x,
+                          struct nl_strangers_report *report) {
+    shut(x);
+    guard->closed++;
+    nl_strangers_note(&guard->strangers, x, report);
+}
+
 static void make_room(struct nl_stranger_guard *guard, struct nl_strangers_report *report) {
     uint64_t now = nl_clock_mono_ms();
     struct nl_stranger *x;
     while ((x = nl_strangers_shut(&guard->strangers, now)) != NULL) {
-        shut(x);
-        guard->closed++;
-        nl_strangers_note(&guard->strangers, x, report);
+        shut_for_room(guard, x, report);
     }
 }
 
@@ -282,6 +287,7 @@ struct nl_stranger_guard *nl_stranger_guard_new(size_t bytes_max, size_t connect
         guard->strangers.bytes_max = bytes_max;
         guard->strangers.connection_bytes = connection_bytes;
         guard->strangers.is_unread = is_unread;
+        guard->strangers.has_queue = true;
         pthread_mutex_lock(&mutex);
         DL_APPEND(guards, guard);
         pthread_mutex_unlock(&mutex);
@@ -324,7 +330,7 @@ void nl_stranger_guard_close_idle(struct nl_stranger_guard *guard, uint64_t idle
     pthread_mutex_unlock(&mutex);
 }
 
-bool nl_stranger_guard_accepted(struct nl_stranger_guard *guard, int fd, bool *ret_of_many) {
+bool nl_stranger_guard_accepted(struct nl_stranger_guard *guard, int fd, const void **ret_lane) {
     struct nl_stranger_peer peer;
     struct nl_strangers_report report = {.closed = 0};
     if (!peer_of_socket(fd, &peer)) {
@@ -340,8 +346,7 @@ bool nl_stranger_guard_accepted(struct nl_stranger_guard *guard, int fd, bool *r
         nl_strangers_add(&guard->strangers, &x->stranger, fd, &peer, nl_clock_mono_ms())) {
         atomic_fetch_add(mark_of(fd), 1);
         atomic_fetch_add(&guard->count, 1);
-        *ret_of_many = nl_stranger_is_of_many(&x->stranger);
-        make_room(guard, &report);
+        *ret_lane = nl_stranger_is_of_many(&x->stranger) ? x->stranger.host : NULL;
     } else {
         free(x);
     }
@@ -352,6 +357,36 @@ bool nl_stranger_guard_accepted(struct nl_stranger_guard *guard, int fd, bool *r
     pthread_mutex_unlock(&mutex);
     tell(&report);
     return !refused;
+}
+
+// The mutex is held.
+static bool find_room(struct nl_stranger_guard *guard, const struct nl_stranger *x,
+                      struct nl_strangers_report *report) {
+    while (!nl_strangers_has_room(&guard->strangers, x)) {
+        struct nl_stranger *other = nl_strangers_make_way(&guard->strangers, x, nl_clock_mono_ms());
+        if (other == NULL) {
+            return false;
+        }
+        shut_for_room(guard, other, report);
+    }
+    return true;
+}
+
+bool nl_stranger_guard_let_in(void *user, int fd, bool of_many) {
+    struct nl_stranger_guard *guard = user;
+    struct nl_strangers_report report = {.closed = 0};
+    pthread_mutex_lock(&mutex);
+    struct nl_stranger *x = nl_strangers_at(&guard->strangers, fd);
+    bool waits = x != NULL && of_many && guard->waits != NULL && !find_room(guard, x, &report);
+    if (waits) {
+        uv_async_send(guard->waits);
+    } else if (x != NULL) {
+        nl_strangers_let_in(&guard->strangers, x, nl_clock_mono_ms());
+        make_room(guard, &report);
+    }
+    pthread_mutex_unlock(&mutex);
+    tell(&report);
+    return !waits;
 }
 
 uint64_t nl_stranger_guard_call(struct nl_stranger_guard *guard, const char *peer) {

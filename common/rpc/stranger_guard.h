@@ -7,7 +7,8 @@
 //   closed.
 // - They are read from in turns, no faster than their calls can be judged, and at a bounded rate: a
 //   poller that has nothing else to do for them has time for others.
-// - An address from which a thousand come at once has the next ones closed before they cost much.
+// - An address that brings many has its connections handed to gRPC as fast as they show a
+//   credential. The others wait in accept_queue.h; beyond 2048 they are closed.
 //
 // recvmsg() and close() for the whole program: the one to count and to give turns, the other so
 // that no descriptor is shut down that is another one's by now. For all but strangers that is one
@@ -37,8 +38,10 @@ bool nl_stranger_guard_tick(struct nl_stranger_guard *guard);
 // Closes those that have had no call for so long.
 void nl_stranger_guard_close_idle(struct nl_stranger_guard *guard, uint64_t idle_ms);
 // A connection was accepted. False: it is to be closed, too many come from its address.
-// ret_of_many: its address has brought many, so that others go first.
-bool nl_stranger_guard_accepted(struct nl_stranger_guard *guard, int fd, bool *ret_of_many);
+// ret_lane: as nl_accept_queue_push wants it.
+bool nl_stranger_guard_accepted(struct nl_stranger_guard *guard, int fd, const void **ret_lane);
+// `may_come` of nl_accept_queue; `guard` is one. False: it is to be asked again at the next tick.
+bool nl_stranger_guard_let_in(void *guard, int fd, bool of_many);
 // gRPC has begun to poll it; for poll_again.c.
 void nl_stranger_guard_polled(int fd, const struct nl_polled *polled);
 // Whether there are any; without a lock, to be asked before the functions below.

@@ -48,7 +48,8 @@ static void on_look(uv_timer_t *timer) {
 
 static void on_tick(uv_timer_t *timer) {
     struct nl_rpc_server *server = timer->data;
-    if (server->destroyed || !nl_stranger_guard_tick(server->strangers)) {
+    bool queued = !server->destroyed && nl_accept_guard_tick(server->guard);
+    if (server->destroyed || (!nl_stranger_guard_tick(server->strangers) && !queued)) {
         uv_timer_stop(timer);
     }
 }

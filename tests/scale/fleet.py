@@ -85,7 +85,7 @@ def many(cluster: Any, folder: pathlib.Path) -> str:
 def bench_agents(cluster: Any, n: int, *args: str) -> subprocess.Popen[str]:
     from harness import wait_for
     process = cluster.spawn("bench", "agents", "-n", str(n), "--check", *args, "-o", "json")
-    wait_for("the agents", lambda: cluster.status()["agents"]["connected"] >= n, 120, every=0.5)
+    wait_for("the agents", lambda: cluster.status()["agents"]["connected"] > n, 120, every=0.5)
     assert isinstance(process, subprocess.Popen)
     return process
 
@@ -129,12 +129,15 @@ def schedules(cluster: Any, _: pathlib.Path) -> str:
 
 
 def back(cluster: Any, _: pathlib.Path) -> str:
-    process = bench_agents(cluster, 2000, "--hold", "40s", "--first")
-    cluster.kill(sorted(cluster.names())[0])
-    out, _err = process.communicate(timeout=120)
-    # Some had been moved to other nodes before.
-    usable, away = (json.loads(out)[key] for key in ("usable", "away"))
-    return (f"{usable['count']} of {away['count']} agents that lost their node usable again after "
+    """All of them are at the leader, and come at once."""
+    leader = cluster.leader()
+    names = sorted(cluster.names(), key=lambda name: name != leader)
+    process = bench_agents(cluster, 2000, "--hold", "30s", "--first", "--rate", "300",
+                           "--addr", ",".join(map(cluster.addr, names)))
+    cluster.kill(leader)
+    figures = json.loads(process.communicate(timeout=120)[0])
+    usable = figures["usable"]
+    return (f"{figures['streams_lost']} streams lost, {usable['count']} agents usable again after "
             f"{usable['max_us'] / 1e6:.1f} s")
 
 
@@ -203,7 +206,7 @@ def main() -> int:
     for name in args.only.split(","):
         run, agents = RUNS[name]
         with tempfile.TemporaryDirectory(prefix=f"nl-{name}-") as folder:
-            cluster = Cluster(agents=agents)
+            cluster = Cluster(agents=agents, sets=["rebalance-after=0"] * (name == "return"))
             cluster.args += ["--tls"] * (name in WITH_TLS)
             with cluster:
                 cluster.bin = args.bin.resolve()

@@ -131,7 +131,8 @@ static void test_others_go_first(void **state) {
     for (int fd = 101; fd <= 104; fd++) {
         address.sin_port = (in_port_t)fd;
         memcpy(&storage, &address, sizeof address);
-        assert_true(nl_accept_queue_push(&queue, fd, &storage, sizeof address, fd != 103));
+        assert_true(
+            nl_accept_queue_push(&queue, fd, &storage, sizeof address, fd != 103 ? &queue : NULL));
     }
     assert_int_equal(queue.n, 4);
     assert_int_equal(nl_accept_queue_pop(&queue, (struct sockaddr *)&got, &len), 103);
@@ -142,6 +143,101 @@ static void test_others_go_first(void **state) {
     assert_int_equal(nl_accept_queue_pop(&queue, NULL, NULL), 104);
     assert_int_equal(nl_accept_queue_pop(&queue, NULL, NULL), -1);
     assert_int_equal(queue.n, 0);
+}
+
+static void test_those_in_a_queue_take_nothing(void **state) {
+    (void)state;
+    struct nl_strangers s = strangers(5 * CONNECTION);  // two for an address
+    s.has_queue = true;
+    for (int fd = 101; fd < 200; fd++) {
+        come(&s, fd, 0);
+    }
+    assert_int_equal(s.bytes, 0);
+    assert_int_equal(next(&s, 20000), 0);
+    struct nl_stranger *third = nl_strangers_at(&s, 103);
+    for (int fd = 101; fd <= 102; fd++) {
+        assert_true(nl_strangers_has_room(&s, third));
+        nl_strangers_let_in(&s, nl_strangers_at(&s, fd), 20000);
+    }
+    assert_false(nl_strangers_has_room(&s, third));
+    assert_true(nl_strangers_has_room(&s, come(&s, 201, 20000)));
+    // Their time began when they were let in.
+    assert_null(nl_strangers_make_way(&s, third, 20400));
+    nl_strangers_received(&s, nl_strangers_at(&s, 101), 1, 20400);
+    assert_int_equal(nl_strangers_make_way(&s, third, 20500)->fd, 102);
+    assert_true(nl_strangers_has_room(&s, third));
+    // To keep awake is not enough while others wait.
+    nl_strangers_received(&s, nl_strangers_at(&s, 101), 1, 22900);
+    assert_null(nl_strangers_make_way(&s, third, 22999));
+    assert_int_equal(nl_strangers_make_way(&s, third, 23000)->fd, 101);
+    go_all(&s);
+    assert_int_equal(s.queued, 0);
+}
+
+// Until it is refused; returns how many came.
+static int fill_queue(struct nl_strangers *s, int first_fd) {
+    struct nl_stranger_peer from = come(s, first_fd, 0)->peer;
+    int n = 1;
+    for (; !nl_strangers_flood(s, &from, 0); n++) {
+        from.port = (in_port_t)(10000 + n);
+        assert_true(nl_strangers_add(s, calloc(1, sizeof(struct nl_stranger)), first_fd * 10000 + n,
+                                     &from, 0));
+    }
+    return n;
+}
+
+static void test_a_queue_keeps_room_for_others(void **state) {
+    (void)state;
+    struct nl_strangers s = strangers(10 * CONNECTION);
+    s.has_queue = true;
+    assert_int_equal(fill_queue(&s, 101), 2048);
+    assert_int_equal(fill_queue(&s, 201), 1024);
+    assert_int_equal(fill_queue(&s, 301), 32);
+    go_all(&s);
+}
+
+static bool is_not(void *user, int fd, bool of_many) {
+    return !of_many || fd != *(int *)user;
+}
+
+static void test_addresses_take_turns(void **state) {
+    (void)state;
+    static const char lanes[3];
+    int held = 102;
+    struct nl_accept_queue queue = {.may_come = is_not, .user = &held};
+    const struct sockaddr_storage address = {0};
+    static const int came[] = {101, 102, 103, 201, 202, 203}, order[] = {101, 201, 202, 203, -1};
+    for (size_t i = 0; i < sizeof came / sizeof came[0]; i++) {
+        assert_true(nl_accept_queue_push(&queue, came[i], &address, 0, &lanes[came[i] / 100]));
+    }
+    for (size_t i = 0; i < sizeof order / sizeof order[0]; i++) {
+        assert_int_equal(nl_accept_queue_pop(&queue, NULL, NULL), order[i]);
+    }
+    held = 0;
+    assert_int_equal(nl_accept_queue_pop(&queue, NULL, NULL), 102);
+    assert_int_equal(nl_accept_queue_pop(&queue, NULL, NULL), 103);
+    assert_null(queue.lanes);
+}
+
+static void test_who_has_gone_or_sends_much_leaves_the_queue(void **state) {
+    (void)state;
+    static const char much[MANY];
+    struct nl_accept_queue queue = {.n = 0};
+    const struct sockaddr_storage address = {0};
+    int pairs[3][2];
+    for (int i = 0; i < 3; i++) {
+        assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM, 0, pairs[i]), 0);
+        assert_true(nl_accept_queue_push(&queue, pairs[i][0], &address, 0, much));
+    }
+    close(pairs[0][1]);
+    assert_int_equal(write(pairs[1][1], much, sizeof much), sizeof much);
+    assert_int_equal(write(pairs[2][1], much, 2000), 2000);
+    nl_accept_queue_sweep(&queue);
+    assert_int_equal(queue.n, 1);
+    assert_int_equal(nl_accept_queue_pop(&queue, NULL, NULL), pairs[2][0]);
+    close(pairs[1][1]);
+    close(pairs[2][0]);
+    close(pairs[2][1]);
 }
 
 static void test_one_that_only_keeps_awake(void **state) {
@@ -294,6 +390,10 @@ int main(void) {
         cmocka_unit_test(test_a_crowd),
         cmocka_unit_test(test_a_flood),
         cmocka_unit_test(test_others_go_first),
+        cmocka_unit_test(test_those_in_a_queue_take_nothing),
+        cmocka_unit_test(test_a_queue_keeps_room_for_others),
+        cmocka_unit_test(test_addresses_take_turns),
+        cmocka_unit_test(test_who_has_gone_or_sends_much_leaves_the_queue),
         cmocka_unit_test(test_one_that_only_keeps_awake),
         cmocka_unit_test(test_idle_ones_go),
         cmocka_unit_test(test_the_address_that_takes_most_pays),
