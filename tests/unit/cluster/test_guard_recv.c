@@ -506,14 +506,19 @@ static void snapshot_that_cant_be_read(void **state) {
     raft_heap_set_default();
 }
 
-// Server 1 answers one more heartbeat behind the snapshot; time goes on, and 3 is alive.
-static void heartbeat_answered(struct server *leader, raft_index rejected, raft_index last) {
+// Time goes on, and 3 is alive.
+static void heartbeat(struct server *leader) {
     struct raft_message alive = {.type = RAFT_APPEND_ENTRIES_RESULT};
     alive.append_entries_result.term = raft_current_term(&leader->raft);
     leader->now += HEARTBEAT_MS;
     leader->n_sent = 0;
     deliver(leader, alive, 3);
     leader->tick(&leader->guard.inner);
+}
+
+// Server 1 answers one more heartbeat behind the snapshot.
+static void heartbeat_answered(struct server *leader, raft_index rejected, raft_index last) {
+    heartbeat(leader);
     result(leader, rejected, last);
     assert_int_equal(raft_state(&leader->raft), RAFT_LEADER);
 }
@@ -545,6 +550,30 @@ static void a_snapshot_on_its_way_is_not_read_again(void **state) {
     assert_int_equal(leader.n_gets, 1);
     result(&leader, 0, 35);
     raft_index match = 0;
+    assert_int_equal(raft_match_index(&leader.raft, 1, &match), 0);
+    assert_int_equal(match, 35);
+    server_close(&leader);
+}
+
+// Heartbeats wait behind a large one, so nothing is answered. Without fix 18 libraft reads it anew
+// at each tick of an election timeout.
+static void a_silent_follower_gets_one_snapshot(void **state) {
+    struct server leader = {.term = 7, .first = 30, .last = 40, .snapshot_index = 35};
+    raft_index match = 0;
+    (void)state;
+    server_open(&leader, 2);
+    elect(&leader);
+    result(&leader, 40, 3);
+    leader.get_cb(leader.get, make_snapshot(&leader), 0);
+    for (unsigned i = 0; i < 3 * ELECTION_MS / HEARTBEAT_MS; i++) {
+        heartbeat(&leader);
+    }
+    leader.snapshot_sent(leader.snapshot_send, 0);
+    for (unsigned i = 0; i < 5; i++) {  // while it is installed
+        heartbeat_answered(&leader, 0, 0);
+    }
+    result(&leader, 0, 35);
+    assert_int_equal(leader.n_gets, 1);
     assert_int_equal(raft_match_index(&leader.raft, 1, &match), 0);
     assert_int_equal(match, 35);
     server_close(&leader);
@@ -840,6 +869,7 @@ int main(void) {
         cmocka_unit_test(vote_request_is_no_rejection),
         cmocka_unit_test(snapshot_that_cant_be_read),
         cmocka_unit_test(a_snapshot_on_its_way_is_not_read_again),
+        cmocka_unit_test(a_silent_follower_gets_one_snapshot),
         cmocka_unit_test(a_lost_snapshot_is_sent_again),
         cmocka_unit_test(a_lost_snapshot_is_sent_again_after_a_newer_one),
         cmocka_unit_test(a_late_answer_changes_nothing),
