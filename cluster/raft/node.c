@@ -22,7 +22,9 @@ enum {
     PUSH_MS = 4,
     CONNECT_RETRY_MS = 100,
     INSTALL_SNAPSHOT_MS = 5000,
-    INFLIGHT_ENTRIES = 1024,
+    // A follower that catches up applies so many in one turn of its loop, at some 12 us each. One
+    // that is 100 ms away still gets 5,000 a second, more than a busy leader makes.
+    INFLIGHT_ENTRIES = 512,
     TRAILING_MIN = 16,
     LOG_BYTES_MIN = 16 << 20,  // two segments
     // A write that failed is not tried again: the watchdog stops the node, and its log is read

@@ -57,6 +57,7 @@ void nl_free_large(void *block, size_t len) {
     while (len > PIECE && from < to) {
         size_t n = to - from < PIECE ? to - from : PIECE;
         (void)madvise((void *)from, n, MADV_DONTNEED);
+        nl_background_pause(NULL);
         from += n;
     }
     free(block);
