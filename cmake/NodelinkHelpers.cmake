@@ -93,7 +93,7 @@ endfunction()
 # Tests that take longest start first, in this order: else one of them runs alone at the end.
 set(NL_LONG_TESTS
     integration_docker integration_docker_faults integration_failover integration_guards
-    jepsen_matrix integration_tls lint link_agent integration_start integration_reads
+    jepsen_matrix integration_tls link_agent integration_start integration_reads
     integration_attempts integration_http_events integration_alerts integration_crash_matrix
     jepsen_kill_run jepsen_tasks_run stop_node integration_output_kept sim_scenario_hand-over
     sim_scenario_wrong-clock sim_seeds test_install_crash integration_cut_off sim_more_seeds

@@ -100,7 +100,7 @@ def test_agent_without_libmicrohttpd(tmp_path):
     dirs = [f"--token-file={tmp_path}/token", f"--state-dir={tmp_path}/a1"]
     to = ["--agent-id=a1", "--servers=127.0.0.1:1", "--insecure", "--http-listen=127.0.0.1:0"]
     r = subprocess.run(
-        [BIN / "nodelink-agent", *dirs, *to],
+        [BIN / "nodelink-agent", *dirs, *to, "--supervisor-idle-exit=1s"],
         env={**os.environ, "LD_LIBRARY_PATH": str(tmp_path)},
         capture_output=True,
         text=True,

@@ -33,7 +33,7 @@ from copies import ssh_server
 
 TESTS = pathlib.Path(__file__).resolve().parent.parent
 ROUNDS = 3
-PAIRS = 40
+PAIRS = 160  # the median of 40 moves by 0.02 from run to run
 IDLE_S = 30
 
 
