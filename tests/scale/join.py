@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""How long a new node takes to get a large state and a vote, and how long its loop and the others' stand.
+"""How long a new node takes to get a large state and a vote, and the longest turns of all loops.
 
     join.py BIN_DIR WORK_DIR [TASKS]
 
