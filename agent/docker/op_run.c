@@ -301,15 +301,15 @@ static bool never_ran(const struct dk_container *c) {
 
 // The output of an engine that is killed ends as one that is whole does. Where systemd holds its
 // socket nothing else breaks: the next engine answers. By then it has ended the container, or that
-// runs on, and not because its policy has started it again. How long that took says little: an
-// engine can be back in a third of a second.
+// runs on, and not because its policy has started it again. It can be back in a third of a second;
+// what is answered at once may come from an engine whose clock is ahead.
 static void look_for_another_engine(struct dk_op *op) {
     const struct dk_container *c = &op->container;
-    bool runs_on = c->running && strcmp(c->status, "restarting") != 0 &&
-                   c->started_ms < op->stream_end_ms &&
-                   op->now_ms > op->inspect_ms + END_OF_OUTPUT_MS;
+    bool runs_on =
+        c->running && strcmp(c->status, "restarting") != 0 && c->started_ms < op->stream_end_ms;
+    bool late = op->now_ms > op->inspect_ms + END_OF_OUTPUT_MS;
     bool ended_later = c->finished_ms > op->stream_end_ms + END_OF_OUTPUT_MS;
-    if (op->stream_end_ms != 0 && (runs_on || ended_later)) {
+    if (op->stream_end_ms != 0 && late && (runs_on || ended_later)) {
         op->engine_lost = op->gap = true;
     }
     op->stream_end_ms = 0;
@@ -342,7 +342,7 @@ static void on_inspected(struct dk_op *op, const struct dk_event *e) {
 
 static void on_stream_end(struct dk_op *op, const struct dk_event *e) {
     bool is_output = op->step == STEP_FOLLOW || op->step == STEP_START;
-    op->stream_end_ms = is_output ? e->wall_ms : 0;
+    op->stream_end_ms = is_output && e->status < 400 ? e->wall_ms : 0;
     if (e->status == 409 && op->step == STEP_FOLLOW && op->log_closed) {
         dk_timer(op, PAUSE_MS);  // paused: nobody may listen now
     } else if (e->status >= 400 && (op->step == STEP_FOLLOW || op->step == STEP_FINAL)) {

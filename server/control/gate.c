@@ -326,7 +326,8 @@ static void on_caught_up(void *user, int result, uint64_t index, uint64_t term) 
         nl_rpc_message_free(k->message);
     } else if (result != NL_OK || k->server->cluster == NULL) {
         refuse(k, NL_RPC_UNAVAILABLE,
-               nl_catch_up_failure(k->server->cluster != NULL ? result : NL_ECANCELED));
+               "failed: no quorum: this node could not confirm that it knows all users and tasks; "
+               "try another");
     } else {
         judge(k, true);
         if (k->stream != NULL) {
@@ -350,17 +351,6 @@ static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_
     k->closed = true;
 }
 
-static int begin_read(struct knock *k) {
-    uint64_t timeout_ms = nl_control_timeout_ms(k->call);
-    struct nl_who who;
-    nl_auth_caller(k->server, k->call, &who);
-    if (who.kind > NL_WHO_UNSURE) {
-        return nl_cluster_read(k->server->cluster, timeout_ms, on_caught_up, k);
-    }
-    size_t bytes = k->message != NULL ? protobuf_c_message_get_packed_size(k->message) : 0;
-    return nl_catch_up(k->server, bytes, timeout_ms, on_caught_up, k);
-}
-
 static void wait(const struct knock *knock) {
     static const struct nl_rpc_handler handler = {.on_message = on_message, .on_closed = on_closed};
     struct nl_server *server = knock->server;
@@ -370,9 +360,9 @@ static void wait(const struct knock *knock) {
         return;
     }
     *k = *knock;
-    int rv = begin_read(k);
-    if (rv != NL_OK) {
-        refuse(k, NL_RPC_UNAVAILABLE, nl_catch_up_failure(rv));
+    if (nl_cluster_read(server->cluster, nl_control_timeout_ms(k->call), on_caught_up, k) !=
+        NL_OK) {
+        refuse(k, NL_RPC_UNAVAILABLE, "failed: this node is too busy, or stopping; try another");
         free(k);
         return;
     }

@@ -54,7 +54,7 @@ if(TARGET nl_server)
     nl_fuzz_target(fuzz_control
         SOURCES fuzz_control.c fake_call.c ${unpack} ${control} ${server}/base/access.c ${server}/base/audit.c ${server}/base/auth.c
             ${server}/base/limits.c ${server}/base/rates.c ${server}/base/saved_job.c ${server}/base/selection.c
-            ${server}/base/auth_limit.c ${server}/base/catch_up.c ${server}/base/defer.c ${server}/base/download.c ${server}/base/jwt.c ${server}/base/login.c ${server}/base/refusals.c
+            ${server}/base/auth_limit.c ${server}/base/defer.c ${server}/base/download.c ${server}/base/jwt.c ${server}/base/login.c ${server}/base/refusals.c
             ${server}/base/scans.c ${server}/base/topics.c ${server}/node/sharing.c
             ${server}/base/command_text.c ${server}/base/cron.c ${server}/base/zone.c ${server}/node/upload_id.c ${server}/node/runs.c ${server}/node/schedule_times.c ${server}/node/traces.c
         LINK nl_trace nl_choose nl_docker_rules nl_state nl_messages nl_base nl_proto nl::curl nl::glib nl::jansson nl::ssl nl::uv

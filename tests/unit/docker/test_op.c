@@ -414,6 +414,7 @@ static void an_engine_that_is_replaced_unseen(void **state) {
         struct ending ending;
     } cases[] = {
         {5, {ENDED_AT("24.9")}, {EXITED, 137, NULL}},
+        {5, {ENDED_AT("27.5")}, {EXITED, 137, NULL}},    // its clock is ahead
         {900, {ENDED_AT("24.9")}, {EXITED, 137, NULL}},  // only slow
         {3000, {ENDED_AT("27.5"), {WHOLE_LOG, 200, ""}}, {EXITED, 137, "engine went away"}},
         {300, {ENDED_AT("25.2"), {WHOLE_LOG, 200, ""}}, {EXITED, 137, "engine went away"}},
