@@ -85,7 +85,7 @@ static void leave_list(struct nl_stranger *x) {
 }
 
 static void enter_list(struct nl_stranger *x) {
-    if (x->shut) {
+    if (x->shut || x->queued) {
         return;
     }
     leave_list(x);
@@ -132,7 +132,7 @@ bool nl_strangers_flood(const struct nl_strangers *s, const struct nl_stranger_p
     const struct nl_stranger_host *host = find_host(s, &key);
     if (host != NULL && s->has_queue) {
         return host->queued >= QUEUED_OF_HOST_MAX ||
-               (s->queued >= QUEUED_MAX && burst_of(host, now_ms) >= (uint64_t)MANY * 1000);
+               (s->queued >= QUEUED_MAX && burst_of(host, now_ms) + 1000 > (uint64_t)MANY * 1000);
     }
     return host != NULL && is_over(s, host) && burst_of(host, now_ms) >= (uint64_t)BURST * 1000;
 }
@@ -187,9 +187,9 @@ static void leave_queue(struct nl_strangers *s, struct nl_stranger *x) {
 void nl_strangers_let_in(struct nl_strangers *s, struct nl_stranger *x, uint64_t now_ms) {
     if (x->queued) {
         leave_queue(s, x);
-        x->came_ms = x->heard_ms = now_ms;
+        x->let_in_ms = x->came_ms = x->heard_ms = now_ms;
         enter_list(x);
-        add_bytes(s, x, s->connection_bytes);
+        add_bytes(s, x, s->connection_bytes + holds(x));
     }
 }
 
@@ -251,8 +251,9 @@ void nl_strangers_call_ends(struct nl_strangers *s, struct nl_stranger *x, uint6
 }
 
 static bool is_coming(const struct nl_strangers *s, const struct nl_stranger *x, uint64_t now_ms) {
-    uint64_t coming_ms = x->host->queued > 0 ? COMING_WHILE_OTHERS_WAIT_MS : COMING_MS;
-    return (now_ms - x->heard_ms < SILENT_MS && now_ms - x->came_ms < coming_ms) || s->is_unread(x);
+    bool in_time = x->host->queued > 0 ? now_ms - x->let_in_ms < COMING_WHILE_OTHERS_WAIT_MS
+                                       : now_ms - x->came_ms < COMING_MS;
+    return (now_ms - x->heard_ms < SILENT_MS && in_time) || s->is_unread(x);
 }
 
 // Of one address: the one that holds most, or else has been silent for the longest. NULL: none.

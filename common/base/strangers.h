@@ -30,7 +30,8 @@ struct nl_stranger {
     int fd;
     struct nl_stranger_peer peer;
     struct nl_stranger_host *host;
-    uint64_t id;        // never used again
+    uint64_t id;  // never used again
+    uint64_t let_in_ms;
     uint64_t came_ms;   // when it came, or its last call ended
     uint64_t heard_ms;  // when it came, or sent something
     size_t received;    // bytes, since it had no call open

@@ -338,9 +338,13 @@ bool nl_stranger_guard_accepted(struct nl_stranger_guard *guard, int fd, const v
     }
     struct guarded *x = calloc(1, sizeof *x);
     pthread_mutex_lock(&mutex);
-    // One that was closed unseen, and one that its peer has given up.
-    forget(guard, nl_strangers_at(&guard->strangers, fd));
-    forget(guard, nl_strangers_from(&guard->strangers, &peer));
+    forget(guard, nl_strangers_at(&guard->strangers, fd));  // it was closed unseen
+    // Its peer has given it up; or it goes to another address of ours, and would have no bounds.
+    struct nl_stranger *older = nl_strangers_from(&guard->strangers, &peer);
+    if (older != NULL) {
+        shut(older);
+        forget(guard, older);
+    }
     bool refused = nl_strangers_flood(&guard->strangers, &peer, nl_clock_mono_ms());
     if (x != NULL && !refused &&
         nl_strangers_add(&guard->strangers, &x->stranger, fd, &peer, nl_clock_mono_ms())) {

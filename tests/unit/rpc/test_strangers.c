@@ -193,6 +193,14 @@ static void test_a_queue_keeps_room_for_others(void **state) {
     assert_int_equal(fill_queue(&s, 101), 2048);
     assert_int_equal(fill_queue(&s, 201), 1024);
     assert_int_equal(fill_queue(&s, 301), 32);
+    // Nor does one get into a lane by waiting a little.
+    assert_true(nl_strangers_flood(&s, &nl_strangers_at(&s, 301)->peer, 4));
+    assert_false(nl_strangers_flood(&s, &nl_strangers_at(&s, 301)->peer, 5));
+    // A call of an older connection from the same port.
+    nl_strangers_call_begins(&s, nl_strangers_at(&s, 101));
+    nl_strangers_let_in(&s, nl_strangers_at(&s, 101), 5);
+    nl_strangers_call_ends(&s, nl_strangers_at(&s, 101), 5);
+    assert_int_equal(s.bytes, CONNECTION);
     go_all(&s);
 }
 
