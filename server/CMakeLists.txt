@@ -35,7 +35,7 @@ nl_library(nl_server
         node/backup_file.c node/backups.c node/balance.c node/balance_core.c node/change_log.c node/deliveries.c node/housekeeping.c
         node/housekeeping_core.c node/node_life.c node/runs.c node/schedule_times.c node/serving.c node/sharing.c
         node/traces.c node/upload_fetch.c node/upload_id.c node/uploads.c
-        control/audit.c control/certify.c control/gate.c control/users.c
+        control/audit.c control/certify.c control/door.c control/gate.c control/users.c
         control/agent.c control/backup.c control/control.c control/ends_core.c control/fleet.c control/input.c
         control/issuer.c control/join_service.c control/join_tokens.c control/log.c control/nodes.c
         control/peer_service.c control/records.c control/runs.c control/schedules.c control/status.c control/submit.c

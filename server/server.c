@@ -21,6 +21,7 @@
 #include "server/base/auth.h"
 #include "server/base/version.h"
 #include "server/control/control.h"
+#include "server/control/door.h"
 #include "server/control/input.h"
 #include "server/control/issuer.h"
 #include "server/control/join_service.h"
@@ -191,7 +192,7 @@ static bool is_open(struct nl_rpc_call *call, void *user) {
 }
 
 static bool may_control(struct nl_rpc_call *call, void *user) {
-    return is_open(call, user) && nl_auth_client(call, user);
+    return is_open(call, user) && nl_control_door(call, user);
 }
 
 static bool may_be_peer(struct nl_rpc_call *call, void *user) {

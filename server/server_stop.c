@@ -89,7 +89,8 @@ static void free_parts(struct nl_server *server) {
 }
 
 static bool parts_idle(const struct nl_server *server) {
-    return (server->control == NULL ||
+    return server->catch_up.callers == 0 &&
+           (server->control == NULL ||
             (server->control->operations == 0 && server->control->submits == NULL &&
              nl_watches_count(server->control->watches) == 0 &&
              nl_inputs_count(server->control->inputs) == 0 &&

@@ -89,6 +89,22 @@ static bool is_stranger(const struct nl_rpc_call *call) {
            !call->route->service->open && !nl_rpc_call_has_certificate(call);
 }
 
+static void admit(struct nl_rpc_call *call) {
+    pthread_mutex_lock(&call->mutex);
+    call->recv_window = call->limits.recv_queue_max;
+    pthread_mutex_unlock(&call->mutex);
+    nl_rpc_awaited_add(call);
+    if (is_stream(call->route)) {
+        call->route->method->stream(call, call->route->service->user);
+    }
+}
+
+void nl_rpc_call_admit(struct nl_rpc_call *call) {
+    nl_rpc_call_known(call);
+    nl_rpc_call_resume(call);  // what has come is delivered in a later turn
+    admit(call);
+}
+
 void nl_rpc_accept_on_loop(struct nl_rpc_call *call, bool ended) {
     call->state = NL_RPC_CALL_OPEN;
     if (call->stranger != 0) {
@@ -114,16 +130,10 @@ void nl_rpc_accept_on_loop(struct nl_rpc_call *call, bool ended) {
         return;
     }
     const struct nl_rpc_service *service = call->route->service;
-    if (service->authorize != NULL && !service->authorize(call, service->user)) {
-        call->discard = true;
-        return;
-    }
-    pthread_mutex_lock(&call->mutex);
-    call->recv_window = call->limits.recv_queue_max;
-    pthread_mutex_unlock(&call->mutex);
-    nl_rpc_awaited_add(call);
-    if (is_stream(call->route)) {
-        call->route->method->stream(call, service->user);
+    if (service->authorize == NULL || service->authorize(call, service->user)) {
+        admit(call);
+    } else if (!call->discard) {
+        nl_rpc_call_pause(call);
     }
 }
 

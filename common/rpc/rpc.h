@@ -118,7 +118,8 @@ struct nl_rpc_service {
     const struct nl_rpc_method *methods;  // ended by name NULL; a method not listed: UNIMPLEMENTED
     void *user;
     // Called for each call before anything else; false: the hook has ended the call with
-    // nl_rpc_call_finish. NULL: no check.
+    // nl_rpc_call_finish, or does that or nl_rpc_call_admit later, with a reference of its own.
+    // NULL: no check.
     bool (*authorize)(struct nl_rpc_call *call, void *user);
     bool open;  // clients without a certificate may use it where the others want one
 };
@@ -258,6 +259,8 @@ const char *nl_rpc_call_peer_name(const struct nl_rpc_call *call);
 // The peer has shown a certificate that is for clients only, or from a CA that is.
 bool nl_rpc_call_peer_is_client_only(const struct nl_rpc_call *call);
 const char *nl_rpc_call_method(const struct nl_rpc_call *call);  // "/package.Service/Method"
+// Server: an open call that `authorize` has left undecided goes to its method, and is known.
+void nl_rpc_call_admit(struct nl_rpc_call *call);
 // Server: its caller has shown a credential, so its connection is no stranger's any more.
 void nl_rpc_call_known(struct nl_rpc_call *call);
 // Time left until the client's deadline in ms; UINT64_MAX: none.

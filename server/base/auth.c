@@ -327,17 +327,18 @@ const char *nl_auth_client_token(struct nl_server *server, const char *token, co
     return nl_auth_client_unknown(server, ret_who, peer, method);
 }
 
-bool nl_auth_client(struct nl_rpc_call *call, void *user) {
+bool nl_auth_client(struct nl_rpc_call *call, struct nl_server *server, bool *ret_unsure) {
     const char *token = nl_auth_bearer(nl_rpc_call_metadata(call, NL_METADATA_AUTHORIZATION));
     struct nl_who who;
     const char *why =
-        nl_auth_client_token(user, token, nl_rpc_call_peer(call), nl_rpc_call_method(call), &who);
+        nl_auth_client_token(server, token, nl_rpc_call_peer(call), nl_rpc_call_method(call), &who);
     if (why != NULL) {
         nl_rpc_call_finish(
             call, nl_login_cannot_tell(why) ? NL_RPC_UNAVAILABLE : NL_RPC_UNAUTHENTICATED, why);
         return false;
     }
-    if (who.kind != NL_WHO_UNSURE) {
+    *ret_unsure = who.kind == NL_WHO_UNSURE;
+    if (!*ret_unsure) {
         nl_rpc_call_known(call);
     }
     return true;

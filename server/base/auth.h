@@ -35,9 +35,8 @@ const char *nl_auth_client_token(struct nl_server *server, const char *token, co
 // It is still not known.
 const char *nl_auth_client_unknown(struct nl_server *server, const struct nl_who *who,
                                    const char *peer, const char *method);
-// ControlService's authorize hook; user is the nl_server. Wrong or missing token: ends the call
-// with UNAUTHENTICATED, returns false, logs (limited per address).
-bool nl_auth_client(struct nl_rpc_call *call, void *user);
+// The same for a call. Wrong or missing token: ends it with UNAUTHENTICATED, returns false.
+bool nl_auth_client(struct nl_rpc_call *call, struct nl_server *server, bool *ret_unsure);
 // Whether who came in once may stay: its token may have been revoked, or taken out of the settings.
 bool nl_auth_token_may_stay(const struct nl_server *server, const char *token);
 bool nl_auth_client_may_stay(const struct nl_server *server, const struct nl_rpc_call *call);

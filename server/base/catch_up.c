@@ -7,23 +7,23 @@
 #include "common/base/err.h"
 #include "server/base/parts.h"
 
-enum { EVERY_MS = 20 };
-// Unpacked, a request may take forty times its bytes. One alone may have any size.
-enum { BYTES_MAX = 256 * 1024, CALLER_BYTES = 512 };
+enum { EVERY_MS = 20, CALLERS_MAX = 512 };
 
 struct nl_catch_up_caller {
     struct nl_server *server;
-    size_t bytes;
     uint64_t timeout_ms;
-    nl_read_cb done;
+    nl_caught_up_cb done;
     void *user;
     struct nl_catch_up_caller *prev, *next;
 };
 
 static void on_read(void *user, int result, uint64_t index, uint64_t term) {
     struct nl_catch_up_caller *caller = user;
-    caller->server->catch_up.bytes -= caller->bytes;
-    caller->done(caller->user, result, index, term);
+    struct nl_server *server = caller->server;
+    (void)index;
+    (void)term;
+    server->catch_up.callers--;
+    caller->done(server, caller->user, server->cluster != NULL ? result : NL_ECANCELED);
     free(caller);
 }
 
@@ -69,12 +69,10 @@ static int wait_for_turn(struct nl_catch_up_caller *caller, uint64_t wait_ms) {
     return NL_OK;
 }
 
-int nl_catch_up(struct nl_server *server, size_t bytes, uint64_t timeout_ms, nl_read_cb done,
-                void *user) {
+int nl_catch_up(struct nl_server *server, uint64_t timeout_ms, nl_caught_up_cb done, void *user) {
     struct nl_catch_up *all = &server->catch_up;
     uint64_t now_ms = nl_clock_mono_ms();
-    bytes += CALLER_BYTES;
-    if (all->bytes > 0 && all->bytes + bytes > BYTES_MAX) {
+    if (all->callers == CALLERS_MAX) {
         return NL_EFULL;
     }
     struct nl_catch_up_caller *caller = malloc(sizeof *caller);
@@ -82,14 +80,14 @@ int nl_catch_up(struct nl_server *server, size_t bytes, uint64_t timeout_ms, nl_
         return NL_ENOMEM;
     }
     *caller = (struct nl_catch_up_caller){
-        .server = server, .bytes = bytes, .timeout_ms = timeout_ms, .done = done, .user = user};
+        .server = server, .timeout_ms = timeout_ms, .done = done, .user = user};
     int rv =
         now_ms < all->next_ms ? wait_for_turn(caller, all->next_ms - now_ms) : begin_read(caller);
     if (rv != NL_OK) {
         free(caller);
         return rv;
     }
-    all->bytes += bytes;
+    all->callers++;
     return NL_OK;
 }
 
@@ -97,12 +95,12 @@ const char *nl_catch_up_failure(int result) {
     switch (result) {
         case NL_EFULL:
         case NL_ENOMEM:
-            return "failed: this node is too busy to confirm that it knows all tokens and tasks; "
-                   "try again, or another";
+            return "failed: this node is too busy to confirm that it knows all tokens; try again, "
+                   "or another";
         case NL_ECANCELED:
             return "failed: this node is stopping; try another";
         default:
-            return "failed: no quorum: this node could not confirm that it knows all users and "
-                   "tasks; try another";
+            return "failed: no quorum: this node could not confirm that it knows all tokens; try "
+                   "another";
     }
 }

@@ -6,23 +6,20 @@
 #ifndef NODELINK_SERVER_BASE_CATCH_UP_H
 #define NODELINK_SERVER_BASE_CATCH_UP_H
 
-#include <stddef.h>
 #include <stdint.h>
-
-#include "cluster/cluster.h"
 
 struct nl_server;
 
 struct nl_catch_up {
     struct nl_catch_up_caller *queue;  // their read has not begun
-    size_t bytes;                      // of all who wait, for their turn or for the read
+    unsigned callers;                  // all who wait, for their turn or for the read
     uint64_t next_ms;                  // monotonic: no read begins before
 };
 
-// As nl_cluster_read; the server has to outlive `done`. `bytes`: of the request that is kept
-// meanwhile. NL_EFULL: too many wait.
-int nl_catch_up(struct nl_server *server, size_t bytes, uint64_t timeout_ms, nl_read_cb done,
-                void *user);
+// With NL_OK the server's cluster is open, and up to date.
+typedef void (*nl_caught_up_cb)(struct nl_server *server, void *user, int result);
+// NL_OK: `done` will be called, never from inside this call. NL_EFULL: too many wait.
+int nl_catch_up(struct nl_server *server, uint64_t timeout_ms, nl_caught_up_cb done, void *user);
 
 // What a caller is told, as UNAVAILABLE, for a result of nl_catch_up or `done` that is not NL_OK.
 const char *nl_catch_up_failure(int result);

@@ -1,20 +1,11 @@
 #include "server/http/door.h"
 
-#include <stdlib.h>
-
 #include "common/base/err.h"
 #include "server/base/auth.h"
 #include "server/base/login.h"
-#include "server/control/control.h"
 #include "server/http/call.h"
 
 enum { CATCH_UP_MS = 10000 };
-
-// A request whose token this node doesn't know, or not yet.
-struct unsure {
-    struct nl_server *server;
-    struct nl_http_request *request;  // a reference
-};
 
 static void cannot_tell(struct nl_http_request *request, const char *why) {
     nl_http_fail(request, 503, "UNAVAILABLE", "ask again, or another node", "%s", why);
@@ -41,32 +32,22 @@ static void judge_again(struct nl_server *server, struct nl_http_request *reques
     }
 }
 
-static void on_caught_up(void *user, int result, uint64_t index, uint64_t term) {
-    struct unsure *u = user;
-    (void)index;
-    (void)term;
-    u->server->control->operations--;
-    result = u->server->cluster != NULL ? result : NL_ECANCELED;
+static void on_caught_up(struct nl_server *server, void *request, int result) {
     if (result != NL_OK) {
-        cannot_tell(u->request, nl_catch_up_failure(result));
-    } else if (!nl_http_request_is_closed(u->request)) {
-        judge_again(u->server, u->request);
+        cannot_tell(request, nl_catch_up_failure(result));
+    } else if (!nl_http_request_is_closed(request)) {
+        judge_again(server, request);
     }
-    nl_http_request_unref(u->request);
-    free(u);
+    nl_http_request_unref(request);
 }
 
 static void judge_later(struct nl_server *server, struct nl_http_request *request) {
-    struct unsure *u = malloc(sizeof *u);
-    int rv = u != NULL ? nl_catch_up(server, 0, CATCH_UP_MS, on_caught_up, u) : NL_ENOMEM;
-    if (rv != NL_OK) {
+    int rv = nl_catch_up(server, CATCH_UP_MS, on_caught_up, request);
+    if (rv == NL_OK) {
+        nl_http_request_ref(request);
+    } else {
         cannot_tell(request, nl_catch_up_failure(rv));
-        free(u);
-        return;
     }
-    *u = (struct unsure){server, request};
-    nl_http_request_ref(request);
-    server->control->operations++;
 }
 
 bool nl_http_door(struct nl_http_request *request, void *user) {

@@ -50,7 +50,7 @@ if(TARGET nl_server)
     set(unpack ${PROJECT_SOURCE_DIR}/common/rpc/unpack.c)
     file(GLOB control CONFIGURE_DEPENDS ${server}/control/*.c)
     list(REMOVE_ITEM control ${server}/control/backup.c ${server}/control/input.c ${server}/control/peer_service.c
-        ${server}/control/upload.c ${server}/control/watch.c)
+        ${server}/control/door.c ${server}/control/upload.c ${server}/control/watch.c)
     nl_fuzz_target(fuzz_control
         SOURCES fuzz_control.c fake_call.c ${unpack} ${control} ${server}/base/access.c ${server}/base/audit.c ${server}/base/auth.c
             ${server}/base/limits.c ${server}/base/rates.c ${server}/base/saved_job.c ${server}/base/selection.c

@@ -21,12 +21,12 @@ MIB = 1024 * 1024
 SOURCE = "127.0.0.66"
 
 
-def unfinished(path, size, calls=4):
+def unfinished(path, size, calls=4, metadata=()):
     """Calls whose message never ends, as much of it as there is a window for."""
     def make(address):
         connection = Connection(address, SOURCE)
         for _ in range(calls):
-            connection.begin(path, size)
+            connection.begin(path, size, metadata)
         return connection
     return make
 
@@ -113,6 +113,8 @@ KINDS = {
     # gRPC
     "submits": unfinished("/nodelink.v1.ControlService/SubmitTask", 4 * MIB),
     "agents": unfinished("/nodelink.v1.TaskService/StreamTasks", 4 * MIB),
+    "made-up-tokens": unfinished("/nodelink.v1.ControlService/SubmitTask", 4 * MIB,
+                                 metadata={"authorization": MADE_UP}),
     # Takes no credential, and gRPC any length.
     "health": unfinished("/grpc.health.v1.Health/Check", 1024 * MIB),
     "garbage": lambda a: Garbage(a, SOURCE),

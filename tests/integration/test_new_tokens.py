@@ -10,7 +10,7 @@ import time
 import grpc
 import pytest
 
-from harness import Cluster, stubs
+from harness import SLOW, Cluster, new_id, stubs
 from http_client import Api
 from strangers import MADE_UP
 
@@ -64,6 +64,25 @@ def test_over_grpc(cluster):
             assert reply.result().user == "ann"
 
 
+@pytest.mark.parametrize("method", ["SubmitTask", "SubmitTasks"])
+def test_on_a_connection_without_a_credential_so_far(cluster, method):
+    """Its request is not read until the token is known."""
+    name, other = behind(cluster)
+    channel = grpc.insecure_channel(cluster.addr(name), [("grpc.use_local_subchannel_pool", 1)])
+    call = getattr(stubs()["control_grpc"].ControlServiceStub(channel), method)
+    request = stubs()["control"].SubmitTaskRequest(
+        task_id=new_id(), spec={"agent_id": "a1", "cmd": ": " + "x" * 30000})
+    with channel:
+        grpc.channel_ready_future(channel).result(30 * SLOW)
+        with stopped(cluster, name):
+            options = {"metadata": [("authorization", f"Bearer {new_token(cluster, other)}")],
+                       "timeout": 30 * SLOW}
+            replies = (call(iter([request]), **options) if method == "SubmitTasks"
+                       else call.future(request, **options))
+        assert list(replies) if method == "SubmitTasks" else replies.result()
+    assert cluster.task(request.task_id)["submitted_by"] == "ann"
+
+
 @pytest.mark.parametrize("method, path, body, status", [
     ("GET", "/v1/agents?stale=true", None, 200),
     ("GET", "/v1/events?cursor=0-0", None, 200),
@@ -96,7 +115,7 @@ def test_without_a_quorum_nobody_can_tell(cluster):
     control, channel = cluster.stub(name, token=WRONG)
     with channel, stopped(cluster, *(n for n in cluster.names() if n != name)):
         with pytest.raises(grpc.RpcError) as error:
-            control.WhoAmI(stubs()["control"].WhoAmIRequest(), timeout=1)
+            control.WhoAmI(stubs()["control"].WhoAmIRequest(), timeout=8)
         assert error.value.code() == grpc.StatusCode.UNAVAILABLE
         assert "could not confirm" in error.value.details()
         reply = Api(cluster, name, WRONG).get("/v1/events?stale=true")

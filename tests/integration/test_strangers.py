@@ -122,6 +122,7 @@ def calm():
 
 @pytest.mark.parametrize("kind, count, bytes_min", [
     ("submits", 50, 2 * MIB),
+    ("made-up-tokens", 50, 2 * MIB),
     ("agents", 50, 2 * MIB),
     ("health", 50, 2 * MIB),
     ("garbage", 50, 2 * MIB),
