@@ -10,7 +10,8 @@
 enum {
     FIND_AGAIN_MAX = 10,
     AFTER_STOP_MS = 3000,
-    END_OF_OUTPUT_MS = 100,  // an end is noted so much later than that of the output, at most
+    ENGINE_START_MS = 100,  // no engine answers sooner after the death of the one before
+    END_OF_OUTPUT_MS = 10,  // an end is noted so much later than that of the output, at most
 };
 
 static const Nodelink__V1__DockerRun *run_of(const struct dk_op *op) {
@@ -301,13 +302,13 @@ static bool never_ran(const struct dk_container *c) {
 
 // The output of an engine that is killed ends as one that is whole does. Where systemd holds its
 // socket nothing else breaks: the next engine answers. By then it has ended the container, or that
-// runs on, and not because its policy has started it again. It can be back in a third of a second;
+// runs on, and not because its policy has started it again. It may have ended it within 0.1 s;
 // what is answered at once may come from an engine whose clock is ahead.
 static void look_for_another_engine(struct dk_op *op) {
     const struct dk_container *c = &op->container;
     bool runs_on =
         c->running && strcmp(c->status, "restarting") != 0 && c->started_ms < op->stream_end_ms;
-    bool late = op->now_ms > op->inspect_ms + END_OF_OUTPUT_MS;
+    bool late = op->now_ms > op->inspect_ms + ENGINE_START_MS;
     bool ended_later = c->finished_ms > op->stream_end_ms + END_OF_OUTPUT_MS;
     if (op->stream_end_ms != 0 && late && (runs_on || ended_later)) {
         op->engine_lost = op->gap = true;

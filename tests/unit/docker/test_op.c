@@ -417,7 +417,7 @@ static void an_engine_that_is_replaced_unseen(void **state) {
         {5, {ENDED_AT("27.5")}, {EXITED, 137, NULL}},    // its clock is ahead
         {900, {ENDED_AT("24.9")}, {EXITED, 137, NULL}},  // only slow
         {3000, {ENDED_AT("27.5"), {WHOLE_LOG, 200, ""}}, {EXITED, 137, "engine went away"}},
-        {300, {ENDED_AT("25.2"), {WHOLE_LOG, 200, ""}}, {EXITED, 137, "engine went away"}},
+        {250, {ENDED_AT("25.05"), {WHOLE_LOG, 200, ""}}, {EXITED, 137, "engine went away"}},
         {300,
          {IS_RUNNING, {WHOLE_LOG, 200, ""}, {FOLLOW, 200, ""}, HAS_EXITED},
          {EXITED, 3, "engine went away"}},
