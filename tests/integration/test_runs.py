@@ -7,6 +7,7 @@ import signal
 import pytest
 
 from harness import BIN, Cluster, new_id, wait_for
+from proxy import Proxy
 
 AGENTS = 8
 FLEET = [f"a{n + 1}" for n in range(AGENTS)]
@@ -195,6 +196,25 @@ def test_ctrl_c_cancels_it(cluster, journal):
     assert journal.begun() == {"a1"}
 
 
+@pytest.mark.parametrize("flags", [[], ["--detach"]])
+def test_ctrl_c_before_the_cluster_has_answered(cluster, journal, flags):
+    with Proxy(cluster.addr("n1")) as slow:
+        slow.rate = 500
+        process = cluster.spawn("run", "a[1-4]", "--batch", "1", "--addr", slow.address, *flags,
+                                "--", journal.command("sleep 60"))
+        wait_for("it began", journal.begun)
+        process.send_signal(signal.SIGTERM)
+        slow.rate = None
+        said = process.communicate()[0].decode()
+    run = cluster.json("run", "list", "-n", "1")[0]["id"]
+    if flags and run in said:  # this test was slower than the answer
+        assert cluster.nl("run", "cancel", run).returncode == 0
+    else:
+        assert process.returncode == 1
+    wait_run(cluster, run, "cancelled")
+    assert journal.begun() == {"a1"}
+
+
 def test_it_goes_on_without_client_leader_and_owner(cluster, journal):
     """kill -9 of all of them in the middle: each host once, the batches in order."""
     client = cluster.spawn("run", ALL, "--batch", "1,2", "--", journal.command("sleep 0.5"))
@@ -259,13 +279,15 @@ def test_refused_everywhere_is_no_failure_of_some(cluster):
 
 
 @pytest.mark.parametrize("agents", ["a1", "a[1-2]"])
-def test_a_hangup_cancels_nothing(cluster, journal, agents):
-    process = cluster.spawn("run", agents, "--", journal.command("echo began; sleep 1"))
+def test_a_hangup_cancels_nothing(cluster, journal, agents, tmp_path):
+    waits = f"echo began; until test -e {tmp_path}/go; do sleep 0.05; done"
+    process = cluster.spawn("run", agents, "--", journal.command(waits))
     assert b"began" in process.stdout.readline()
     process.send_signal(signal.SIGHUP)
     said = process.communicate()[1].decode()
     assert process.returncode == 129 and "left at a hangup; it goes on" in said, said
     assert "cancelled" not in said and "Ctrl-C" not in said
+    (tmp_path / "go").touch()
     wait_for("it ends", lambda: set(journal.lines("end")) == journal.begun())
 
 

@@ -359,16 +359,26 @@ static void cancel_all(struct nl_run_many *m) {
     }
 }
 
+// Whether the cluster has the run is not known yet.
+static void leave_beginning(const struct nl_run_many *m) {
+    fprintf(stderr, "nodelink: %s; the run may have begun: nodelink run show %s\n",
+            nl_interrupt_left(false), nl_run_roll_id(m->roll));
+    _exit(nl_interrupt_exit(NL_EXIT_UNKNOWN));
+}
+
 static void on_interrupt(void *user, unsigned count) {
     struct nl_run_many *m = user;
     m->cancelled = true;
     m->left = count > 1;
+    if (m->left && m->beginning) {
+        leave_beginning(m);
+    }
     for (size_t i = 0; m->left && i < m->next; i++) {
         if (m->jobs[i].follow != NULL) {
             nl_follow_stop(m->jobs[i].follow);
         }
     }
-    if (!m->left) {
+    if (!m->left && !m->beginning) {
         cancel_all(m);
     }
     nl_run_many_clear(m);  // last: stderr may be stuck, too
@@ -459,9 +469,8 @@ static int exit_of(const struct nl_run_many *m) {
     return none ? rc : NL_EXIT_FAILED;
 }
 
-static int run_jobs(struct nl_run_many *m) {
+static void run_jobs(struct nl_run_many *m) {
     uv_loop_t *loop = nl_client_loop(m->client);
-    bool watching = nl_interrupt_watch(loop, on_interrupt, m) == NL_OK;
     m->terminal = !m->cli->json && isatty(STDERR_FILENO) == 1;
     m->colours[NL_STDOUT] = isatty(STDOUT_FILENO) == 1;
     m->colours[NL_STDERR] = isatty(STDERR_FILENO) == 1;
@@ -474,6 +483,9 @@ static int run_jobs(struct nl_run_many *m) {
         nl_run_roll_watch(m->roll);
     }
     nl_run_many_launch(m);
+    if (m->cancelled) {
+        cancel_all(m);  // while it was begun
+    }
     while (m->active > 0 || more_to_come(m)) {
         uv_run(loop, UV_RUN_ONCE);
     }
@@ -482,9 +494,9 @@ static int run_jobs(struct nl_run_many *m) {
     }
     uv_close((uv_handle_t *)&m->progress, NULL);
     nl_run_many_clear(m);
-    if (watching) {
-        nl_interrupt_close();
-    }
+}
+
+static int report(struct nl_run_many *m) {
     bool ok = m->done == m->n && m->failed == 0;
     if (m->plan->report != NULL) {
         m->plan->report(m, ok);
@@ -516,6 +528,28 @@ static bool may_be_carried(const struct nl_run_many *m) {
            plan->secrets == NULL;  // each agent gets its own
 }
 
+// The cluster starts tasks before it has answered, so Ctrl-C counts from before it is asked.
+static int begin_and_follow(struct nl_run_many *m) {
+    bool watching = nl_interrupt_watch(nl_client_loop(m->client), on_interrupt, m) == NL_OK;
+    int rc = NL_EXIT_OK;
+    if (has_to_be_carried(m) || may_be_carried(m)) {
+        m->beginning = true;
+        rc = nl_run_roll_begin(m, has_to_be_carried(m), &m->roll);
+        m->beginning = false;
+    }
+    bool detaches = m->roll != NULL && m->plan->options->detach && !m->cancelled;
+    if (rc == NL_EXIT_OK && !detaches) {
+        run_jobs(m);
+    }
+    if (watching) {
+        nl_interrupt_close();
+    }
+    if (rc == NL_EXIT_OK && detaches) {
+        nl_run_roll_print(m->roll, m->cli);
+    }
+    return rc == NL_EXIT_OK && !detaches ? report(m) : rc;
+}
+
 int nl_run_many(struct nl_cli *cli, const struct nl_run_plan *plan) {
     struct nl_run_many m = {.cli = cli, .plan = plan, .client = nl_cli_client(cli)};
     if (m.client == NULL) {
@@ -526,14 +560,7 @@ int nl_run_many(struct nl_cli *cli, const struct nl_run_plan *plan) {
     if (rc == NL_EXIT_OK && wants_look(&m) && (m.look = nl_run_look_new(&m)) == NULL) {
         rc = NL_EXIT_USAGE;
     }
-    if (rc == NL_EXIT_OK && (has_to_be_carried(&m) || may_be_carried(&m))) {
-        rc = nl_run_roll_begin(&m, has_to_be_carried(&m), &m.roll);
-    }
-    if (rc == NL_EXIT_OK && m.roll != NULL && plan->options->detach) {
-        nl_run_roll_print(m.roll, cli);
-    } else if (rc == NL_EXIT_OK) {
-        rc = run_jobs(&m);
-    }
+    rc = rc == NL_EXIT_OK ? begin_and_follow(&m) : rc;
     nl_client_free(m.client);
     nl_run_roll_free(m.roll);
     nl_run_look_free(m.look);

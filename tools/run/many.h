@@ -51,6 +51,7 @@ struct nl_run_many {
     bool terminal;               // a progress line is shown on stderr
     bool shown;                  // and stands there now
     bool colours[NL_N_STREAMS];  // a terminal shows them
+    bool beginning;              // the cluster is being asked for the run
     bool cancelled;              // Ctrl-C
     bool left;                   // twice
     bool unwritten;              // output was lost: nobody reads it, or the disk is full

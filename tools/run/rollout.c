@@ -228,6 +228,11 @@ static int create(struct nl_run_many *m, struct nl_run_roll *roll, struct nl_run
         }
         spec.secrets = &sealed;
     }
+    if (m->cancelled) {  // while keys were asked for
+        free(sealed.sealed.data);
+        *ret_old = false;
+        return NL_EXIT_FAILED;
+    }
     plan->spec = &spec;
     plan->agents = agents;
     plan->n_agents = m->n;
