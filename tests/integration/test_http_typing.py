@@ -92,6 +92,7 @@ def test_who_else_is_there_is_shown(cluster):
     wait_for("one is there", one.input)
     other = Typist(cluster, task, watch=True)
     wait_for("it is told", lambda: one.input()["others"])
+    wait_for("the other is told", lambda: (told := other.input()) and told["others"])
     assert one.input()["others"] == [{"who": "administrator (web)", "watches": True}]
     assert other.input()["others"] == [{"who": "administrator (web)", "watches": False}]
     one.type(b"\x04")

@@ -118,10 +118,13 @@ def test_a_retry_policy_waits_as_told(limited):
 def test_our_own_client_waits(limited):
     env = {"NODELINK_TOKEN": limited.tokens["bob"]}
     before = limited.refusals("submits")
-    for _ in range(6):
+
+    def was_refused():
         done = limited.cluster.nl("run", "--detach", "a1", "--", "true", env=env)
         assert done.returncode == 0, done.stderr
-    assert limited.refusals("submits") > before
+        return limited.refusals("submits") > before
+
+    wait_for("a refusal, which the client waits out", was_refused, every=0)
 
 
 def test_a_stream_of_submits_is_slowed(limited):

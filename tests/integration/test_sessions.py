@@ -140,6 +140,7 @@ def test_several_clients(cluster):
         first.wait("from-42\r\n")
         second.wait("from-42\r\n")
         assert second.ask("stty size") == "20 70"  # the last to type
+        first.wait("<20 70>")
         assert first.ask("stty size") == "30 90"
         with Terminal(cluster, "attach", "--watch", task) as third:
             first.wait("(watches)")
