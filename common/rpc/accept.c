@@ -89,6 +89,19 @@ static bool is_stranger(const struct nl_rpc_call *call) {
            !call->route->service->open && !nl_rpc_call_has_certificate(call);
 }
 
+// A node that is late does not do what nobody waits for any more.
+static bool ends_late(struct nl_rpc_call *call) {
+    bool late = is_unary(call) && nl_rpc_call_time_left_ms(call) == 0;
+    if (late) {
+        nl_rpc_call_finish(call, NL_RPC_DEADLINE_EXCEEDED, "too late when its turn came");
+    }
+    return late;
+}
+
+bool nl_rpc_call_reads_ahead(const struct nl_rpc_call *call) {
+    return call->stranger == 0;
+}
+
 static void admit(struct nl_rpc_call *call) {
     pthread_mutex_lock(&call->mutex);
     call->recv_window = call->limits.recv_queue_max;
@@ -100,6 +113,9 @@ static void admit(struct nl_rpc_call *call) {
 }
 
 void nl_rpc_call_admit(struct nl_rpc_call *call) {
+    if (ends_late(call)) {
+        return;
+    }
     nl_rpc_call_known(call);
     nl_rpc_call_resume(call);  // what has come is delivered in a later turn
     admit(call);
@@ -117,9 +133,7 @@ void nl_rpc_accept_on_loop(struct nl_rpc_call *call, bool ended) {
         call->discard = true;
         return;
     }
-    // A node that is late does not do what nobody waits for any more.
-    if (is_unary(call) && nl_rpc_call_time_left_ms(call) == 0) {
-        nl_rpc_call_finish(call, NL_RPC_DEADLINE_EXCEEDED, "too late when its turn came");
+    if (ends_late(call)) {
         return;
     }
     if (is_stranger(call)) {

@@ -259,6 +259,8 @@ const char *nl_rpc_call_peer_name(const struct nl_rpc_call *call);
 // The peer has shown a certificate that is for clients only, or from a CA that is.
 bool nl_rpc_call_peer_is_client_only(const struct nl_rpc_call *call);
 const char *nl_rpc_call_method(const struct nl_rpc_call *call);  // "/package.Service/Method"
+// Server: its first message is read before it is authorized, since its connection is known.
+bool nl_rpc_call_reads_ahead(const struct nl_rpc_call *call);
 // Server: an open call that `authorize` has left undecided goes to its method, and is known.
 void nl_rpc_call_admit(struct nl_rpc_call *call);
 // Server: its caller has shown a credential, so its connection is no stranger's any more.

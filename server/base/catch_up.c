@@ -7,10 +7,11 @@
 #include "common/base/err.h"
 #include "server/base/parts.h"
 
-enum { EVERY_MS = 20, CALLERS_MAX = 512 };
+enum { EVERY_MS = 20, CALLERS_MAX = 512, HOLDING_MAX = 16 };
 
 struct nl_catch_up_caller {
     struct nl_server *server;
+    bool holds_request;
     uint64_t timeout_ms;
     nl_caught_up_cb done;
     void *user;
@@ -23,6 +24,7 @@ static void on_read(void *user, int result, uint64_t index, uint64_t term) {
     (void)index;
     (void)term;
     server->catch_up.callers--;
+    server->catch_up.holding -= caller->holds_request;
     caller->done(server, caller->user, server->cluster != NULL ? result : NL_ECANCELED);
     free(caller);
 }
@@ -69,18 +71,22 @@ static int wait_for_turn(struct nl_catch_up_caller *caller, uint64_t wait_ms) {
     return NL_OK;
 }
 
-int nl_catch_up(struct nl_server *server, uint64_t timeout_ms, nl_caught_up_cb done, void *user) {
+int nl_catch_up(struct nl_server *server, bool holds_request, uint64_t timeout_ms,
+                nl_caught_up_cb done, void *user) {
     struct nl_catch_up *all = &server->catch_up;
     uint64_t now_ms = nl_clock_mono_ms();
-    if (all->callers == CALLERS_MAX) {
+    if (all->callers == CALLERS_MAX || (holds_request && all->holding == HOLDING_MAX)) {
         return NL_EFULL;
     }
     struct nl_catch_up_caller *caller = malloc(sizeof *caller);
     if (caller == NULL) {
         return NL_ENOMEM;
     }
-    *caller = (struct nl_catch_up_caller){
-        .server = server, .timeout_ms = timeout_ms, .done = done, .user = user};
+    *caller = (struct nl_catch_up_caller){.server = server,
+                                          .holds_request = holds_request,
+                                          .timeout_ms = timeout_ms,
+                                          .done = done,
+                                          .user = user};
     int rv =
         now_ms < all->next_ms ? wait_for_turn(caller, all->next_ms - now_ms) : begin_read(caller);
     if (rv != NL_OK) {
@@ -88,6 +94,7 @@ int nl_catch_up(struct nl_server *server, uint64_t timeout_ms, nl_caught_up_cb d
         return rv;
     }
     all->callers++;
+    all->holding += holds_request;
     return NL_OK;
 }
 

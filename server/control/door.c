@@ -2,6 +2,7 @@
 
 #include "common/base/err.h"
 #include "server/base/auth.h"
+#include "server/base/login.h"
 #include "server/control/control.h"
 
 static void judge_again(struct nl_server *server, struct nl_rpc_call *call) {
@@ -11,9 +12,10 @@ static void judge_again(struct nl_server *server, struct nl_rpc_call *call) {
         nl_rpc_call_admit(call);
         return;
     }
+    const char *why =
+        nl_auth_client_unknown(server, &who, nl_rpc_call_peer(call), nl_rpc_call_method(call));
     nl_rpc_call_finish(
-        call, NL_RPC_UNAUTHENTICATED,
-        nl_auth_client_unknown(server, &who, nl_rpc_call_peer(call), nl_rpc_call_method(call)));
+        call, nl_login_cannot_tell(why) ? NL_RPC_UNAVAILABLE : NL_RPC_UNAUTHENTICATED, why);
 }
 
 static void on_caught_up(struct nl_server *server, void *call, int result) {
@@ -29,7 +31,8 @@ bool nl_control_door(struct nl_rpc_call *call, struct nl_server *server) {
     bool unsure = false;
     bool comes = nl_auth_client(call, server, &unsure);
     if (comes && unsure) {
-        int rv = nl_catch_up(server, nl_control_timeout_ms(call), on_caught_up, call);
+        int rv = nl_catch_up(server, nl_rpc_call_reads_ahead(call), nl_control_timeout_ms(call),
+                             on_caught_up, call);
         if (rv == NL_OK) {
             nl_rpc_call_ref(call);
         } else {

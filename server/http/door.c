@@ -42,7 +42,7 @@ static void on_caught_up(struct nl_server *server, void *request, int result) {
 }
 
 static void judge_later(struct nl_server *server, struct nl_http_request *request) {
-    int rv = nl_catch_up(server, CATCH_UP_MS, on_caught_up, request);
+    int rv = nl_catch_up(server, false, CATCH_UP_MS, on_caught_up, request);
     if (rv == NL_OK) {
         nl_http_request_ref(request);
     } else {
