@@ -10,6 +10,7 @@
 #include "agent/supervisor/drain.h"
 #include "agent/supervisor/recording.h"
 #include "agent/supervisor/supervisor.h"
+#include "common/base/config.h"
 #include "common/base/err.h"
 #include "common/base/failpoint.h"
 #include "common/base/log.h"
@@ -88,6 +89,10 @@ static int run_link(int argc, char **argv) {
 }
 
 static int run_validate(int argc, char **argv) {
+    if (nl_config_asks_for_help(argv[argc - 1])) {
+        usage();
+        return 0;
+    }
     if (argc != 3) {
         return usage_error("validate: give one file");
     }
@@ -196,7 +201,7 @@ int main(int argc, char **argv) {
     nl_process_reset_signals();
     nl_process_keep_memory();
     const char *first = argc > 1 ? argv[1] : "";
-    if (strcmp(first, "--help") == 0 || strcmp(first, "-h") == 0 || strcmp(first, "help") == 0) {
+    if (nl_config_asks_for_help(first) || strcmp(first, "help") == 0) {
         usage();
         return 0;
     }

@@ -10,6 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "common/base/config.h"
 #include "common/base/err.h"
 #include "common/base/failpoint.h"
 #include "common/base/fs.h"
@@ -133,14 +134,14 @@ bool nl_program_answer(struct nl_program *p, int *ret_exit) {
         *ret_exit = nl_setup_recover(p->argc - 1, p->argv + 1);
         return true;
     }
-    if (strcmp(command, "validate") == 0) {
+    if (strcmp(command, "validate") == 0 && !nl_config_asks_for_help(p->argv[p->argc - 1])) {
         *ret_exit = p->argc == 3 ? validate(p->argv[2])
                                  : complain(NL_EXIT_USAGE, "usage: nodelinkd validate FILE");
         return true;
     }
     *ret_exit = NL_EXIT_OK;
     for (int i = 1; i < p->argc; i++) {
-        if (strcmp(p->argv[i], "--help") == 0 || strcmp(p->argv[i], "-h") == 0) {
+        if (nl_config_asks_for_help(p->argv[i])) {
             print_help();
             return true;
         }

@@ -14,6 +14,7 @@
 
 #include "agent/docker/driver.h"
 #include "agent/docker/op.h"
+#include "common/base/config.h"
 #include "common/base/err.h"
 
 enum { JOB_FD = 4, JOB_BYTES_MAX = 4 << 20, EXIT_USAGE = 2 };
@@ -72,7 +73,7 @@ static int answer(const char *argument) {
         puts("nodelink-docker " NL_VERSION);
         return EXIT_SUCCESS;
     }
-    bool asked = strcmp(argument, "--help") == 0 || strcmp(argument, "-h") == 0;
+    bool asked = nl_config_asks_for_help(argument);
     fputs(
         "usage: nodelink-docker --version | -V | --help | -h\n\n"
         "Carries out one Docker operation for nodelink-agent, which starts it.\n",

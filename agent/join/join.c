@@ -8,6 +8,7 @@
 
 #include "agent/join/files.h"
 #include "agent/link/settings.h"
+#include "common/base/config.h"
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
@@ -359,7 +360,7 @@ int nl_join_main(int argc, char **argv) {
     struct join j = {0};
     struct nl_config_error error;
     int argi = 0;
-    if (argc < 2 || strcmp(argv[1], "--help") == 0 || strcmp(argv[1], "-h") == 0) {
+    if (argc < 2 || nl_config_asks_for_help(argv[1])) {
         printf(
             "nodelink-agent join: makes this host an agent of a cluster\n\n"
             "  nodelink-agent join NODE[:PORT][,NODE...] --token TOKEN [flags]\n\n");

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "agent/link/state_dir.h"
+#include "common/base/config.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
 #include "common/proto/names.h"
@@ -63,7 +64,7 @@ int nl_joined_main(int argc, char **argv, const struct nl_config_key *flags, con
     struct nl_joined host = {0};
     struct nl_config_error error;
     int argi = 0;
-    if (argc > 1 && (strcmp(argv[1], "--help") == 0 || strcmp(argv[1], "-h") == 0)) {
+    if (argc > 1 && nl_config_asks_for_help(argv[1])) {
         fputs(help, stdout);
         nl_config_print_help(flags);
         return 0;

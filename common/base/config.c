@@ -572,6 +572,10 @@ void nl_config_close(const struct nl_config_key *keys, void *target) {
     }
 }
 
+bool nl_config_asks_for_help(const char *argument) {
+    return strcmp(argument, "--help") == 0 || strcmp(argument, "-h") == 0;
+}
+
 void nl_config_print_help(const struct nl_config_key *keys) {
     static const char *const values[] = {
         [NL_CONFIG_STRING] = " TEXT", [NL_CONFIG_LIST] = " A,B,...",  [NL_CONFIG_BOOL] = "",

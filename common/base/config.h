@@ -76,5 +76,7 @@ int nl_config_load(const struct nl_config_key *keys, void *target, const char *f
 const char *nl_config_file_arg(int argc, char **argv, const char *env);
 void nl_config_close(const struct nl_config_key *keys, void *target);
 void nl_config_print_help(const struct nl_config_key *keys);
+// --help or -h.
+bool nl_config_asks_for_help(const char *argument);
 
 #endif

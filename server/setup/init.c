@@ -405,7 +405,7 @@ int nl_setup_init(int argc, char **argv) {
     struct nl_config_error error;
     int argi = 0;
     for (int i = 1; i < argc; i++) {
-        if (strcmp(argv[i], "--help") == 0 || strcmp(argv[i], "-h") == 0) {
+        if (nl_config_asks_for_help(argv[i])) {
             print_help();
             return 0;
         }

@@ -410,7 +410,7 @@ int nl_setup_recover(int argc, char **argv) {
     struct recover r = {0};
     int n = 0;
     for (int i = 1; i < argc; i++) {
-        if (strcmp(argv[i], "--help") == 0 || strcmp(argv[i], "-h") == 0) {
+        if (nl_config_asks_for_help(argv[i])) {
             return help();
         }
     }

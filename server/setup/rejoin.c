@@ -290,7 +290,7 @@ static int come_back(const struct rejoin *r) {
 int nl_setup_rejoin(int argc, char **argv) {
     struct rejoin r = {0};
     for (int i = 1; i < argc; i++) {
-        if (strcmp(argv[i], "--help") == 0 || strcmp(argv[i], "-h") == 0) {
+        if (nl_config_asks_for_help(argv[i])) {
             return help();
         }
     }

@@ -313,7 +313,7 @@ int nl_setup_restore(int argc, char **argv) {
     struct restore r = {0};
     int n = 0;
     for (int i = 1; i < argc; i++) {
-        if (strcmp(argv[i], "--help") == 0 || strcmp(argv[i], "-h") == 0) {
+        if (nl_config_asks_for_help(argv[i])) {
             return help();
         }
     }

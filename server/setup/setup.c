@@ -374,7 +374,7 @@ int nl_setup_node(int argc, char **argv) {
     struct setup s = {0};
     struct nl_config_error error;
     int argi = 0;
-    if (argc < 2 || strcmp(argv[1], "--help") == 0 || strcmp(argv[1], "-h") == 0) {
+    if (argc < 2 || nl_config_asks_for_help(argv[1])) {
         print_help();
         return argc < 2 ? 2 : 0;
     }

@@ -83,6 +83,20 @@ def test_good_config_validates(stopped):
     assert r.returncode == 0, r.stderr + r.stdout
 
 
+@pytest.mark.parametrize("flag", ["--help", "-h"])
+@pytest.mark.parametrize("program", ["nodelinkd", "nodelink-agent"])
+def test_every_command_that_the_help_names_has_a_help(program, flag):
+    def help_of(*command):
+        r = subprocess.run([BIN / program, *command, flag], capture_output=True, text=True)
+        assert (r.returncode, r.stderr) == (0, ""), command
+        return r.stdout
+
+    commands = re.findall(rf"^ +{program} ([a-z]+)", help_of(), re.M)
+    assert "validate" in commands
+    for command in commands:
+        assert f"{program} {command}" in help_of(command)
+
+
 def test_examples_name_the_same_ports():
     """Who copies all of deploy/ has agents that find the nodes, and a Prometheus that does."""
     node, agent, scrape = (
