@@ -28,6 +28,22 @@ void nl_run_task_id(const char *run, uint32_t place, uint32_t batch,
     }
 }
 
+const struct nl_task *nl_state_run_id_taken(const struct nl_state *state, const char *run_id,
+                                            const Nodelink__V1__RunPlan *plan) {
+    const struct nl_task *task = NULL;
+    char id[NL_RUN_TASK_ID_SIZE];
+    // There are no more batches than agents.
+    for (uint32_t n = 1; task == NULL && n <= plan->n_agents; n++) {
+        nl_run_task_id(run_id, n, 0, id);
+        task = nl_state_task(state, id);
+        if (task == NULL && plan->check != NULL) {
+            nl_run_task_id(run_id, 0, n, id);
+            task = nl_state_task(state, id);
+        }
+    }
+    return task;
+}
+
 // ---- what is in bounds -------------------------------------------------------
 
 static bool count_ok(uint32_t count) {

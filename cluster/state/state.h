@@ -406,6 +406,10 @@ const Nodelink__V1__Role *nl_role_built_in(size_t n);
 const char *nl_role_verb(size_t n);
 
 const struct nl_run *nl_state_run(const struct nl_state *state, const char *run_id);
+// A task that has an id which a new run would give to one of its own, or NULL. Failed tasks outlive
+// the record of their run.
+const struct nl_task *nl_state_run_id_taken(const struct nl_state *state, const char *run_id,
+                                            const Nodelink__V1__RunPlan *plan);
 // Newest first: falling (created_ms, id). nl_state_run_older: as nl_state_task_older.
 const struct nl_run *nl_state_run_next_older(const struct nl_state *state,
                                              const struct nl_run *after);

@@ -120,6 +120,24 @@ def test_the_same_key_is_the_same_run(cluster, journal, tmp_path):
     assert journal.begun() == {"a1", "a2"}
 
 
+@pytest.mark.parametrize("command, check, left", [
+    ("[ $NODELINK_AGENT_ID = a1 ]", "true", "-2"),
+    ("true", "false", "-check-1"),
+])
+def test_a_key_is_taken_while_a_failed_task_outlives_its_run(journal, command, check, left):
+    args = ["run", "a[1-2]", "--idempotency-key", "k", "--batch", "1", "--check", check,
+            "--", journal.command(command)]
+    with Cluster(nodes=1, agents=2, sets=["retention-time=3s"]) as cluster:
+        run = json.loads(cluster.nl("run", "-d", "-o", "json", *args[1:]).stdout)["run"]
+        wait_for("the run is forgotten", lambda: "no run" in cluster.nl("run", "show", run).stderr)
+        wait_for("and its first task", lambda: cluster.nl("task", "show", f"{run}-1").returncode)
+        begun = journal.begun()
+        again = cluster.nl(*args)
+        assert again.returncode == 125, again.stderr
+        assert f"task {run}{left} is still remembered" in again.stderr
+        assert "a1" in begun and journal.begun() == begun
+
+
 def test_it_waits_for_a_word_and_can_be_cancelled(cluster, journal):
     run = begin(cluster, "a[1-3]", "--batch", "1", "--pause", "ask", journal=journal)
     wait_run(cluster, run, "paused")
