@@ -17,6 +17,7 @@ after(() => browser.close());
 
 test("signs in with a token, and says what is wrong with another one", async () => {
   const page = await tab("#/tasks", { token: "" });
+  await page.getByRole("heading", { name: "Sign in" }).waitFor(); // other tabs are asked first
   assert.deepEqual(await barriers(page), []);
   await page.getByLabel("Token").fill("wrong");
   await page.keyboard.press("Enter");
