@@ -5,6 +5,7 @@
 
 #include <dirent.h>
 #include <signal.h>
+#include <spawn.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -207,16 +208,37 @@ static unsigned voters(const struct nl_recover_found *found) {
     return n;
 }
 
-// Whether the process ended by itself.
-static bool recover_until(unsigned step) {
-    int status = 0;
-    pid_t pid = fork();
-    assert_true(pid >= 0);
-    if (pid == 0) {
-        killed_at = step;
-        recover(0);
-        _exit(0);
+// STEP DIRECTORY, then the two addresses of each member.
+static int run_as_child(char **args) {
+    killed_at = (unsigned)strtoul(args[0], NULL, 10);
+    snprintf(f.nodes[0].dir, sizeof f.nodes[0].dir, "%s", args[1]);
+    for (; args[2 + f.n] != NULL; f.n++) {
+        struct node *node = &f.nodes[f.n];
+        snprintf(node->name, sizeof node->name, "n%u", f.n + 1);
+        assert_int_equal(sscanf(args[2 + f.n], "%31s %31s", node->raft_address, node->grpc_address),
+                         2);
+        f.members[f.n] = (struct nl_cluster_member){.id = f.n + 1,
+                                                    .name = node->name,
+                                                    .raft_address = node->raft_address,
+                                                    .grpc_address = node->grpc_address};
     }
+    recover(0);
+    return 0;
+}
+
+// Whether the process ended by itself. It is this program anew: a mere fork would wait for good for
+// a lock of the allocator that a thread of gRPC held just then.
+static bool recover_until(unsigned step) {
+    char name[] = "test_recover", number[16], addresses[3][80];
+    char *args[] = {name, number, f.nodes[0].dir, addresses[0], addresses[1], addresses[2], NULL};
+    int status = 0;
+    pid_t pid = 0;
+    snprintf(number, sizeof number, "%u", step);
+    for (unsigned i = 0; i < 3; i++) {
+        snprintf(addresses[i], sizeof addresses[i], "%s %s", f.nodes[i].raft_address,
+                 f.nodes[i].grpc_address);
+    }
+    assert_int_equal(posix_spawn(&pid, "/proc/self/exe", NULL, NULL, args, environ), 0);
     assert_int_equal(waitpid(pid, &status, 0), pid);
     assert_true(WIFSIGNALED(status) || WEXITSTATUS(status) == 0);
     return WIFEXITED(status);
@@ -288,7 +310,10 @@ static void test_refused(void **state) {
     assert_int_equal(access(missing, F_OK), -1);
 }
 
-int main(void) {
+int main(int argc, char **argv) {
+    if (argc > 3) {
+        return run_as_child(argv + 1);
+    }
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(test_goes_on_alone, setup, teardown),
         cmocka_unit_test_setup_teardown(test_old_directory_stays_out, setup, teardown),
