@@ -347,6 +347,12 @@ int nl_run_create(struct nl_apply *a, const char *id, const Nodelink__V1__RunPla
         *ret = same == 1 ? NL_OUTCOME_EXISTED : NL_OUTCOME_CONFLICT;
         return same < 0 ? same : NL_OK;
     }
+    // It would run again on some agents, and call the others unreached.
+    if (a->command->rules >= NL_STATE_RULES_RUN_IDS &&
+        nl_state_run_id_taken(state, id, plan) != NULL) {
+        *ret = NL_OUTCOME_CONFLICT;
+        return NL_OK;
+    }
     int rv = make_room(state, protobuf_c_message_get_packed_size(&plan->base), &room);
     *ret = room ? NL_OUTCOME_OK : NL_OUTCOME_LIMIT;
     if (rv != NL_OK || !room) {

@@ -239,6 +239,22 @@ void nl_run_audit(const struct nl_control_op *op, const char *name, const char *
     free(owned);
 }
 
+static void refuse_id(struct nl_control_op *op, bool is_of_a_run) {
+    const Nodelink__V1__CreateRunRequest *request = (const void *)op->request;
+    const struct nl_state *state = nl_cluster_state(op->control->server->cluster);
+    const struct nl_task *taken =
+        is_of_a_run ? NULL : nl_state_run_id_taken(state, request->run_id, request->plan);
+    if (taken == NULL) {
+        nl_control_fail(op->call, NL_RPC_ALREADY_EXISTS,
+                        "%s: there is another one with this id; nothing was done", op->what);
+        return;
+    }
+    nl_control_fail(op->call, NL_RPC_INVALID_ARGUMENT,
+                    "failed: %s: this id was used before, and task %s is still remembered; "
+                    "nothing was done, take another id or key",
+                    op->what, taken->id);
+}
+
 static void create_done(struct nl_control_op *op, struct nl_outcome outcome,
                         Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__CreateRunRequest *request = (const void *)op->request;
@@ -253,8 +269,7 @@ static void create_done(struct nl_control_op *op, struct nl_outcome outcome,
                                           .existed = outcome.code == NL_OUTCOME_EXISTED,
                                           .outcome = nl_outcome_name(outcome.code)});
     if (outcome.code == NL_OUTCOME_CONFLICT) {
-        nl_control_fail(op->call, NL_RPC_ALREADY_EXISTS,
-                        "%s: there is another one with this id; nothing was done", op->what);
+        refuse_id(op, run != NULL);
         return;
     }
     if ((outcome.code != NL_OUTCOME_OK && outcome.code != NL_OUTCOME_EXISTED) || run == NULL) {
@@ -316,26 +331,6 @@ static ProtobufCMessage *with_id(ProtobufCMessage *message) {
     return copy;
 }
 
-// Else it is told, and the operation is over. Not for a run that is there: asked for again it is
-// the same one, whoever has gone since.
-static bool can_be_new(struct nl_control_op *op, const Nodelink__V1__CreateRunRequest *request) {
-    const struct nl_server *server = op->control->server;
-    if (!nl_run_knows_check(server, request->plan)) {
-        nl_control_op_fail(op, NL_RPC_NOT_FOUND, NL_RUN_NO_CHECK, request->plan->check->agent_id);
-        return false;
-    }
-    // The state would call its agent unreached.
-    const struct nl_task *taken =
-        nl_state_run_id_taken(nl_cluster_state(server->cluster), request->run_id, request->plan);
-    if (taken != NULL) {
-        nl_control_op_fail(op, NL_RPC_INVALID_ARGUMENT,
-                           "failed: %s: this id was used before, and task %s is still remembered; "
-                           "nothing was done, take another id or key",
-                           op->what, taken->id);
-    }
-    return taken == NULL;
-}
-
 // Takes the request.
 static void begin(struct nl_server *server, struct nl_rpc_call *call, ProtobufCMessage *owned) {
     const Nodelink__V1__CreateRunRequest *request = (const void *)owned;
@@ -355,12 +350,18 @@ static void begin(struct nl_server *server, struct nl_rpc_call *call, ProtobufCM
     op->write_done = create_done;
     op->write_lost = on_lost;
     uint64_t bytes = plan->n_agents * protobuf_c_message_get_packed_size(&plan->spec->base);
-    bool is_there = nl_state_run(nl_cluster_state(server->cluster), request->run_id) != NULL;
-    if (is_allowed(op, plan) && (is_there || can_be_new(op, request)) &&
-        nl_control_all_know(op, NL_STATE_RULES_RUNS, "runs") &&
-        nl_submit_all_know(op, plan->spec) &&
-        (plan->check == NULL || nl_submit_all_know(op, plan->check)) &&
-        nl_submit_has_room(op, bytes)) {
+    // Asked for again it is the same run, whoever has gone since.
+    bool known = nl_run_knows_check(server, plan) ||
+                 nl_state_run(nl_cluster_state(server->cluster), request->run_id) != NULL;
+    if (!is_allowed(op, plan)) {
+        return;
+    }
+    if (!known) {
+        nl_control_op_fail(op, NL_RPC_NOT_FOUND, NL_RUN_NO_CHECK, plan->check->agent_id);
+    } else if (nl_control_all_know(op, NL_STATE_RULES_RUNS, "runs") &&
+               nl_submit_all_know(op, plan->spec) &&
+               (plan->check == NULL || nl_submit_all_know(op, plan->check)) &&
+               nl_submit_has_room(op, bytes)) {
         propose(op);
     }
 }

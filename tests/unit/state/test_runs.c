@@ -396,13 +396,35 @@ static void test_a_false_task_changes_nothing(void **state) {
     spec.agent_id = (char *)"a2";
     spec.run = (char *)"r";
     spec.run_place = 2;
-    fx_expect(fx_submit_spec(&fx, "r-2", &spec), NL_OUTCOME_OK);
     fx_expect(create(&fx, "r", &plan, 2), NL_OUTCOME_OK);
+    fx_expect(fx_submit_spec(&fx, "r-2", &spec), NL_OUTCOME_OK);
     end(&fx, "r", 2, 0);
     expect(&fx, "r", "r.", NL_RUN_GOES, false);
     end(&fx, "r", 1, 0);
     expect(&fx, "r", "+0", NL_RUN_ENDED, true);
     fx_close(&fx);
+}
+
+// Of the last agent, and of the last check that there can be.
+static void test_its_tasks_ids_are_taken(void **state) {
+    (void)state;
+    static const char *const ids[] = {"r-2", "r-check-2"};
+    Nodelink__V1__TaskSpec spec = SPEC;
+    Plan plan = PLAN;
+    spec.cmd = (char *)"true";
+    spec.agent_id = (char *)"a2";
+    plan.check = &spec;
+    for (size_t i = 0; i < 2; i++) {
+        struct fx fx;
+        open_fleet(&fx, 2);
+        fx_expect(fx_submit_spec(&fx, ids[i], &spec), NL_OUTCOME_OK);
+        fx_expect(create(&fx, "r", &plan, 2), NL_OUTCOME_CONFLICT);
+        assert_null(nl_state_run(fx.state, "r"));
+        assert_null(nl_state_task(fx.state, "r-1"));
+        fx.rules = NL_STATE_RULES_RUN_IDS - 1;
+        fx_expect(create(&fx, "r", &plan, 2), NL_OUTCOME_OK);
+        fx_close(&fx);
+    }
 }
 
 // A frozen view keeps what it was, and a restored state goes on as the other one.
@@ -511,6 +533,7 @@ int main(void) {
         cmocka_unit_test(test_cancelled_with_its_tasks),
         cmocka_unit_test(test_a_large_one_in_pieces),
         cmocka_unit_test(test_a_false_task_changes_nothing),
+        cmocka_unit_test(test_its_tasks_ids_are_taken),
         cmocka_unit_test(test_a_snapshot_in_the_middle),
         cmocka_unit_test(test_old_ones_go),
         cmocka_unit_test(test_a_paused_agent_gets_nothing_new),
