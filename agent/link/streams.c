@@ -93,7 +93,6 @@ static void on_headers(struct nl_rpc_call *call, void *user) {
     const char *protocol = nl_rpc_call_metadata(call, NL_METADATA_PROTOCOL);
     struct nl_link_event event = {.type = NL_LINK_CALL_HEADERS, .call = stream->number};
     event.headers.extended = protocol != NULL && strcmp(protocol, "1") == 0;
-    event.headers.node = nl_rpc_call_metadata(call, NL_METADATA_NODE);
     stream->owner->on_event(stream->owner->user, &event);
 }
 

@@ -233,7 +233,6 @@ static void tell_link(struct sim_stream *s, const struct frame *f) {
     } else if (f->kind == HEADERS) {
         event.type = NL_LINK_CALL_HEADERS;
         event.headers.extended = true;
-        event.headers.node = s->node->address;
         sim_link_event(s->agent, &event);
     } else if (f->kind == CLOSE) {
         event.type = NL_LINK_CALL_CLOSED;

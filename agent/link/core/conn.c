@@ -284,9 +284,6 @@ static void serve(struct nl_link_core *core, struct nl_link_conn *conn, enum nl_
 
 static void headers(struct nl_link_core *core, struct nl_link_conn *conn,
                     const struct nl_link_event *event) {
-    if (event->headers.node != NULL) {
-        snprintf(conn->node, sizeof conn->node, "%s", event->headers.node);
-    }
     conn->extended = event->headers.extended;
     if (conn->state == NL_LINK_STOCK && conn->extended) {
         nl_link_conn_drop(core, conn, "taken for a stock server, but it was only slow");
@@ -357,7 +354,6 @@ void nl_link_conn_welcome(struct nl_link_core *core, struct nl_link_conn *conn,
     }
     conn->epoch = welcome->epoch;
     nl_link_silence_welcome(conn, welcome);
-    snprintf(conn->node, sizeof conn->node, "%s", welcome->node);
     nl_link_conn_learn(core, welcome->servers, welcome->n_servers);
     // Acting on an epoch that a crash could make us forget would let an older owner back in.
     enter(core, conn, NL_LINK_SAVING, 0);

@@ -94,8 +94,7 @@ struct nl_link_event {
     uint64_t call;  // CALL_*: number given by NL_LINK_CONNECT
     union {
         struct {
-            bool extended;     // nodelink-protocol: 1
-            const char *node;  // nodelink-node; or NULL
+            bool extended;  // nodelink-protocol: 1
         } headers;
         struct {
             int code;  // enum nl_rpc_code

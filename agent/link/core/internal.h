@@ -12,7 +12,6 @@ struct nl_link_conn {
     enum nl_link_state state;
     uint64_t call;  // 0: none
     char *address;  // owned
-    char node[130];
     bool extended;
     bool draining;  // main: asked to leave
     bool any_node;  // main: any other node will do, also one that has the same address
