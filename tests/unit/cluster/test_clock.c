@@ -93,6 +93,24 @@ static void what_a_node_has_heard(void **state) {
     assert_int_equal(nl_cluster_wall_ms(&c), NOW + YEAR);
 }
 
+static void a_wrong_clock_is_said_now_and_then(void **state) {
+    static struct nl_link links[2] = {{.clock_known = true, .clock_ahead_ms = NOW - 5000},
+                                      {.clock_known = true, .clock_ahead_ms = NOW - 5000}};
+    static struct nl_cluster c = {
+        .n_members = 3, .links = {&links[0], &links[1]}, .n_links = 2, .boot_counted = true};
+    (void)state;
+    nl_clock_tick(&c, 5000);
+    assert_int_equal(c.clock_say_at_ms, 0);
+    links[0].clock_ahead_ms = links[1].clock_ahead_ms = NOW + YEAR;
+    nl_clock_tick(&c, 5000);
+    uint64_t again = c.clock_say_at_ms;
+    assert_true(again > 5000);
+    nl_clock_tick(&c, again - 1);
+    assert_int_equal(c.clock_say_at_ms, again);
+    nl_clock_tick(&c, again);
+    assert_true(c.clock_say_at_ms > again);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(own_clock_while_it_agrees),
@@ -100,6 +118,7 @@ int main(void) {
         cmocka_unit_test(one_word_against_another),
         cmocka_unit_test(apart_by_a_second_they_agree),
         cmocka_unit_test(what_a_node_has_heard),
+        cmocka_unit_test(a_wrong_clock_is_said_now_and_then),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

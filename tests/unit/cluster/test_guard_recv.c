@@ -15,6 +15,7 @@
 
 #include "cluster/raft/guard.h"
 #include "cluster/raft/push.h"
+#include "cluster/raft/sift.h"
 #include "tests/unit/cluster/heap.h"
 
 int configurationEncode(const struct raft_configuration *conf, struct raft_buffer *buf);
@@ -859,6 +860,38 @@ static void only_a_follower_forgets_its_leader(void **state) {
     assert_int_equal(raft.follower_state.current_leader.id, 0);
 }
 
+static void who_is_heard_is_noted(void **state) {
+    struct server s = {.term = 3, .first = 1, .last = 5};
+    (void)state;
+    server_open(&s, 1);
+    heartbeat_behind(&s, 5);
+    assert_int_not_equal(nl_guard_peer(&s.guard, 2)->seen_ms, 0);
+    assert_int_equal(nl_guard_peer(&s.guard, 3)->seen_ms, 0);
+    server_close(&s);
+}
+
+static void a_silent_leader_is_kept_until_somebody_stands(void **state) {
+    struct server s = {.term = 3, .first = 1, .last = 5};
+    (void)state;
+    server_open(&s, 1);
+    heartbeat_behind(&s, 5);
+    s.now += ELECTION_MS * 4 / 3;
+    deliver(&s, (struct raft_message){.type = RAFT_APPEND_ENTRIES_RESULT}, 3);
+    assert_int_equal(s.raft.follower_state.current_leader.id, 2);
+    server_close(&s);
+}
+
+// Messages share their memory: where entries would be, a request for a vote has numbers.
+static void only_entries_are_freed_as_such(void **state) {
+    struct raft_message vote;
+    (void)state;
+    memset(&vote, 0x20, sizeof vote);
+    vote.type = RAFT_REQUEST_VOTE;
+    const struct raft_message before = vote;
+    nl_sift_free(&vote);
+    assert_memory_equal(&vote.request_vote, &before.request_vote, sizeof vote.request_vote);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(answer_to_an_old_term),
@@ -886,6 +919,9 @@ int main(void) {
         cmocka_unit_test(only_a_follower_forgets_its_leader),
         cmocka_unit_test(no_lead_is_taken_over),
         cmocka_unit_test(a_lead_is_taken_over_by_word),
+        cmocka_unit_test(who_is_heard_is_noted),
+        cmocka_unit_test(a_silent_leader_is_kept_until_somebody_stands),
+        cmocka_unit_test(only_entries_are_freed_as_such),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

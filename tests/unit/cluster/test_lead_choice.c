@@ -357,7 +357,9 @@ static void a_leader_far_from_most_hands_over(void **state) {
         pass(2900);  // the last good answers count for one second
         assert_int_equal(heir(), 0);
         assert_false(says_slow());
-        pass(100);
+        pass(50);
+        assert_int_equal(heir() != 0, says_slow() && ROWS[i].heir != 0);  // both in one tick
+        pass(50);
         if (heir() != ROWS[i].heir || says_slow() != ROWS[i].slow) {
             fail_msg("row %zu: %d %d", i, (int)heir(), says_slow());
         }

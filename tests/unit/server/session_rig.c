@@ -30,6 +30,7 @@ void rig_open(struct rig *rig, bool extended) {
     rig->now = 1000000;
     rig->sends_before_full = SIZE_MAX;
     rig->attempt = 1;
+    rig->extended = extended;
     fx_open(&rig->fx, NULL);
     fx_node_up(&rig->fx, 1, 1);
     fx_token(&rig->fx, "a1", 1);
@@ -60,7 +61,7 @@ void rig_close(struct rig *rig) {
 void rig_again(struct rig *rig) {
     forget_pending(rig);
     nl_session_core_free(rig->core);
-    open_core(rig, true);
+    open_core(rig, rig->extended);
 }
 
 // ---- doing -----------------------------------------------------------------

@@ -23,6 +23,7 @@ struct rig {
     char text[RIG_TEXT_MAX];                     // "register; welcome; run t1; finish t1#2; ..."
     uint32_t attempt;                            // of the agent's frames; 1
     uint64_t last_epoch;                         // the highest that the agent says to have seen
+    bool extended;                               // for rig_again
     bool leave_orphans;                          // for rig_again
     bool beats;                                  // the agent takes them
     uint64_t start_within_ms, finish_within_ms;  // of the last run

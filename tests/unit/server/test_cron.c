@@ -96,7 +96,7 @@ static void test_lines_that_are_wrong(void **state) {
     const char *const bad[] = {
         "",          "* * * *",     "* * * * * *", "60 * * * *",  "5/15 * * * *", "* 5-3 * * *",
         "* * 0 * *", "* * * 13 *",  "* * * * 8",   "*/0 * * * *", "a * * * *",    "1, * * * *",
-        "@reboot",   "1-* * * * *", "-1 * * * *",  "* * * foo *"};
+        "@reboot",   "1-* * * * *", "-1 * * * *",  "* * * foo *", "*/100 * * * *"};
     for (size_t i = 0; i < sizeof bad / sizeof bad[0]; i++) {
         error[0] = '\0';
         if (nl_cron_parse(bad[i], &cron, error, sizeof error) != NL_EINVAL || error[0] == '\0') {

@@ -51,7 +51,10 @@ static void an_agent_away_becomes_unreachable_then_lost(void **state) {
     fx_register(&fx, (struct fx_hello){.agent = "a1"});
     fx_submit(&fx, "t1", "a1", "true", 0);
     fx_disconnect(&fx, "a1", 1);
+    assert_string_equal(due(2000), "");
     agent_changed(2000, NL_AGENT_CONNECTED);
+    agent_changed(3000, NL_AGENT_DISCONNECTED);  // something else of it
+    assert_int_equal(nl_housekeeper_count(hk), 2);
     assert_string_equal(due(6999), "");
     assert_string_equal(due(7000), "agent unreachable");
     assert_string_equal(due(7000), "");
@@ -347,7 +350,9 @@ static void large_specs_are_trimmed_when_all_take_too_much(void **state) {
     assert_false(nl_housekeeper_prune(fx.state, 1000, &keep, &prune));  // nothing could go
     fx_submit(&fx, "large", "a1", cmd, 0);
     fx_finish(&fx, "large", "a1", 1, NODELINK__V1__TASK_RESULT__KIND__EXITED, 0);
-    keep.specs_bytes_max = 10000;
+    struct nl_state_counts counts;
+    nl_state_counts(fx.state, &counts);
+    keep.specs_bytes_max = counts.specs_bytes;
     assert_false(nl_housekeeper_prune(fx.state, 1000, &keep, &prune));
     keep.specs_bytes_max = 5000;
     assert_true(nl_housekeeper_prune(fx.state, 1000, &keep, &prune));

@@ -660,6 +660,37 @@ static void a_stock_agents_result_comes_before_its_disconnect(void **state) {
     assert_true(nl_session_core_settled(rig.core));
 }
 
+static void results_of_an_epoch_that_is_over_are_not_repeated(void **state) {
+    (void)state;
+    rig_active(&rig, 0);
+    rig_submit(&rig, "t1");
+    rig_result(&rig, "t1", 0);
+    rig_kind(&rig, NL_SESSION_EV_GONE);
+    rig_lose(&rig, NL_EUNKNOWN);
+    rig_expect(&rig, "run t1; finish t1");
+    fx_register(&rig.fx, (struct fx_hello){.agent = "a1"});
+    rig_wait(&rig, 500);
+    rig_expect(&rig, "");
+    assert_true(nl_session_core_finished(rig.core));
+}
+
+// It may run there still, so a drain waits for it.
+static void a_stock_agents_task_of_an_earlier_stream_is_held(void **state) {
+    (void)state;
+    rig_active(&rig, 0);
+    rig_submit(&rig, "t1");
+    rig_expect(&rig, "run t1");
+    rig_again(&rig);
+    rig_active(&rig, 0);
+    assert_int_equal(fx_task_state(&rig.fx, "t1"), NL_TASK_UNKNOWN);
+    rig_event(&rig, &(struct nl_session_event){
+                        .kind = NL_SESSION_EV_DRAIN, .text = "stopping", .grace_ms = 700});
+    rig_wait(&rig, 699);
+    rig_expect(&rig, "");
+    rig_wait(&rig, 1);
+    rig_expect(&rig, "end UNAVAILABLE");
+}
+
 // ---- every event in every state --------------------------------------------
 
 static void bring_to(enum nl_session_state to) {
@@ -774,6 +805,8 @@ int main(void) {
         EXTENDED(results_of_the_dead_are_given_up_in_the_end),
         STOCK(a_stock_agents_result_comes_before_its_disconnect),
         EXTENDED(every_event_in_every_state),
+        EXTENDED(results_of_an_epoch_that_is_over_are_not_repeated),
+        STOCK(a_stock_agents_task_of_an_earlier_stream_is_held),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -192,6 +192,14 @@ static void memory_is_bounded(void **state) {
     assert_int_equal(count(), 0);
 }
 
+static void one_that_comes_again_has_not_returned(void **state) {
+    (void)state;
+    registers(original);
+    for (int i = 0; i < 10; i++) {
+        assert_false(nl_sharing_on_register(sharing, now_ms, nl_state_agent(fx.state, "a1")));
+    }
+}
+
 int main(void) {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
@@ -204,6 +212,7 @@ int main(void) {
         TEST(without_a_boot_id_the_host_tells),
         TEST(many_clones_are_found),
         TEST(memory_is_bounded),
+        TEST(one_that_comes_again_has_not_returned),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

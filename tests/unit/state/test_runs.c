@@ -518,6 +518,192 @@ static void test_a_paused_agent_gets_nothing_new(void **state) {
     fx_close(&fx);
 }
 
+static void test_plans_at_their_bounds(void **state) {
+    (void)state;
+    static uint32_t sizes[NL_STATE_RUN_BATCHES_MAX + 1];
+    static const struct {
+        size_t batches;
+        uint32_t last_size, failures_max;
+        enum nl_outcome_code outcome;
+    } rows[] = {
+        {NL_STATE_RUN_BATCHES_MAX, 1, 0, NL_OUTCOME_OK},
+        {NL_STATE_RUN_BATCHES_MAX + 1, 1, 0, NL_OUTCOME_INVALID},
+        {2, 0, 0, NL_OUTCOME_INVALID},
+        {2, NL_STATE_PERCENT | 0, 0, NL_OUTCOME_INVALID},
+        {2, NL_STATE_PERCENT | 1, NL_STATE_PERCENT | 100, NL_OUTCOME_OK},
+        {2, NL_STATE_PERCENT | 101, 0, NL_OUTCOME_INVALID},
+        {2, 101, 101, NL_OUTCOME_OK},
+        {2, 1, NL_STATE_PERCENT | 0, NL_OUTCOME_INVALID},
+        {2, 1, NL_STATE_PERCENT | 101, NL_OUTCOME_INVALID},
+    };
+    char id[NL_STATE_RUN_ID_MAX + 2] = "";
+    struct fx fx;
+    open_fleet(&fx, 2);
+    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+        Plan plan = PLAN;
+        for (size_t k = 0; k < rows[i].batches; k++) {
+            sizes[k] = k + 1 < rows[i].batches ? 1 : rows[i].last_size;
+        }
+        plan.batches = sizes;
+        plan.n_batches = rows[i].batches;
+        plan.failures_max = rows[i].failures_max;
+        snprintf(id, sizeof id, "r%zu", i);
+        fx_expect(create(&fx, id, &plan, 2), rows[i].outcome);
+    }
+    memset(id, 'r', NL_STATE_RUN_ID_MAX);
+    fx_expect(create(&fx, id, &PLAN, 2), NL_OUTCOME_OK);
+    id[NL_STATE_RUN_ID_MAX] = 'r';
+    fx_expect(create(&fx, id, &PLAN, 2), NL_OUTCOME_INVALID);
+    fx_expect(create(&fx, "two words", &PLAN, 2), NL_OUTCOME_INVALID);
+    fx_expect(create(&fx, "nobody", &PLAN, 0), NL_OUTCOME_INVALID);
+    agents[1] = (char *)"two words";
+    fx_expect(create(&fx, "odd", &PLAN, 2), NL_OUTCOME_INVALID);
+    fx_close(&fx);
+}
+
+// Its one agent is unknown: it is over at once.
+static struct nl_outcome create_void(struct fx *fx, unsigned number, const Plan *plan) {
+    char id[16];
+    snprintf(id, sizeof id, "v%u", number);
+    agents[0] = (char *)"unknown";
+    return create(fx, id, plan, 1);
+}
+
+static void test_ended_ones_make_room_and_open_ones_stay(void **state) {
+    (void)state;
+    enum { FIT = 64 };
+    static uint8_t filling[NL_STATE_RUNS_BYTES_MAX / FIT - 100];
+    ProtobufCMessageUnknownField field = {
+        .tag = 1000, .wire_type = PROTOBUF_C_WIRE_TYPE_LENGTH_PREFIXED, .data = filling};
+    size_t len = sizeof filling - 3;  // as a varint before them
+    filling[0] = (uint8_t)(len | 0x80);
+    filling[1] = (uint8_t)(len >> 7 | 0x80);
+    filling[2] = (uint8_t)(len >> 14);
+    field.len = sizeof filling;
+    struct fx fx;
+    Plan large = PLAN;
+    large.base.unknown_fields = &field;
+    large.base.n_unknown_fields = 1;
+    open_fleet(&fx, 1);
+    fx_expect(create(&fx, "open", &large, 1), NL_OUTCOME_OK);
+    for (unsigned i = 1; i < FIT; i++) {
+        fx_expect(create_void(&fx, i, &large), NL_OUTCOME_OK);
+    }
+    assert_non_null(nl_state_run(fx.state, "v1"));
+    fx_expect(create_void(&fx, FIT, &large), NL_OUTCOME_OK);
+    assert_null(nl_state_run(fx.state, "v1"));
+    assert_non_null(nl_state_run(fx.state, "v2"));
+    assert_non_null(nl_state_run(fx.state, "open"));
+    fx_close(&fx);
+}
+
+// "r" on three agents, the first two of which have begun.
+static void bring_to(struct fx *fx, enum nl_run_state to) {
+    Plan plan = PLAN;
+    plan.parallel = 2;
+    plan.failures_max = 1;
+    open_fleet(fx, 3);
+    fx_expect(create(fx, "r", &plan, 3), NL_OUTCOME_OK);
+    if (to == NL_RUN_STOPPED) {
+        end(fx, "r", 1, 1);
+    } else if (to != NL_RUN_GOES) {
+        change(fx, "r",
+               to == NL_RUN_PAUSED ? NODELINK__V1__RUN_CHANGE__VERB__PAUSE
+                                   : NODELINK__V1__RUN_CHANGE__VERB__CANCEL);
+    }
+    assert_int_equal(nl_state_run(fx->state, "r")->state, to);
+}
+
+static bool is_told(const struct fx *fx) {
+    bool told = false;
+    for (size_t i = 0; i < fx->n_effects; i++) {
+        told = told || fx->effects[i].kind == NL_EFFECT_RUN;
+    }
+    return told;
+}
+
+static void test_each_word_and_a_failure_in_each_state(void **state) {
+    (void)state;
+    static const Nodelink__V1__RunChange__Verb verbs[] = {NODELINK__V1__RUN_CHANGE__VERB__PAUSE,
+                                                          NODELINK__V1__RUN_CHANGE__VERB__RESUME,
+                                                          NODELINK__V1__RUN_CHANGE__VERB__CANCEL};
+    // Before; after each of the verbs; after a failure.
+    static const enum nl_run_state rows[][5] = {
+        {NL_RUN_GOES, NL_RUN_PAUSED, NL_RUN_GOES, NL_RUN_CANCELLED, NL_RUN_STOPPED},
+        {NL_RUN_PAUSED, NL_RUN_PAUSED, NL_RUN_GOES, NL_RUN_CANCELLED, NL_RUN_STOPPED},
+        {NL_RUN_STOPPED, NL_RUN_STOPPED, NL_RUN_STOPPED, NL_RUN_CANCELLED, NL_RUN_STOPPED},
+        {NL_RUN_CANCELLED, NL_RUN_CANCELLED, NL_RUN_CANCELLED, NL_RUN_CANCELLED, NL_RUN_CANCELLED},
+    };
+    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+        for (size_t k = 0; k < 4; k++) {
+            struct fx fx;
+            bool changes = rows[i][k + 1] != rows[i][0];
+            bring_to(&fx, rows[i][0]);
+            if (k < 3) {
+                fx_expect(change(&fx, "r", verbs[k]), changes ? NL_OUTCOME_OK : NL_OUTCOME_NOTHING);
+            } else {
+                end(&fx, "r", 2, 1);
+            }
+            assert_int_equal(nl_state_run(fx.state, "r")->state, rows[i][k + 1]);
+            assert_int_equal(is_told(&fx), changes || k == 3);
+            fx_close(&fx);
+        }
+    }
+}
+
+static void test_cancelled_during_its_check(void **state) {
+    (void)state;
+    struct fx fx;
+    uint32_t sizes[] = {1};
+    Nodelink__V1__TaskSpec check = SPEC;
+    Plan plan = PLAN;
+    check.cmd = (char *)"curl";
+    check.agent_id = (char *)"a2";
+    plan.batches = sizes;
+    plan.n_batches = 1;
+    plan.check = &check;
+    open_fleet(&fx, 2);
+    fx_expect(create(&fx, "r", &plan, 2), NL_OUTCOME_OK);
+    end(&fx, "r", 1, 0);
+    fx_expect(change(&fx, "r", NODELINK__V1__RUN_CHANGE__VERB__CANCEL), NL_OUTCOME_OK);
+    assert_true(nl_state_task(fx.state, "r-check-1")->cancel_requested);
+    expect(&fx, "r", "+.", NL_RUN_CANCELLED, false);
+    fx_finish(&fx, "r-check-1", "a2", 1, NODELINK__V1__TASK_RESULT__KIND__CANCELLED, 0);
+    expect(&fx, "r", "+.", NL_RUN_CANCELLED, true);
+    fx_close(&fx);
+}
+
+static void test_listed_also_after_a_snapshot(void **state) {
+    (void)state;
+    static const char *const ids[] = {"a", "b", "c"};
+    struct fx fx;
+    size_t len;
+    open_fleet(&fx, 1);
+    for (size_t i = 0; i < 3; i++) {
+        fx_expect(create(&fx, ids[i], &PLAN, 1), NL_OUTCOME_OK);
+    }
+    assert_int_equal(nl_state_oldest_run_ms(fx.state), 0);
+    end(&fx, "b", 1, 0);
+    uint8_t *data = fx_snapshot(fx.state, &len);
+    assert_int_equal(nl_state_restore(fx.state, data, len), NL_OK);
+    free(data);
+    const struct nl_run *b = nl_state_run(fx.state, "b"), *run = NULL;
+    expect(&fx, "b", "+", NL_RUN_ENDED, true);
+    assert_int_equal(nl_state_oldest_run_ms(fx.state), b->finished_ms);
+    assert_string_equal(nl_state_run_older(fx.state, b->created_ms, "b")->id, "a");
+    for (size_t i = 3; i > 0; i--) {
+        run = nl_state_run_next_older(fx.state, run);
+        assert_string_equal(run->id, ids[i - 1]);
+    }
+    assert_null(nl_state_run_next_older(fx.state, run));
+    run = nl_state_run_open_next(fx.state, NULL);
+    assert_string_equal(run->id, "a");
+    run = nl_state_run_open_next(fx.state, run);
+    assert_string_equal(run->id, "c");
+    assert_null(nl_state_run_open_next(fx.state, run));
+    fx_close(&fx);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_batches_follow_each_other),
@@ -537,6 +723,11 @@ int main(void) {
         cmocka_unit_test(test_a_snapshot_in_the_middle),
         cmocka_unit_test(test_old_ones_go),
         cmocka_unit_test(test_a_paused_agent_gets_nothing_new),
+        cmocka_unit_test(test_plans_at_their_bounds),
+        cmocka_unit_test(test_ended_ones_make_room_and_open_ones_stay),
+        cmocka_unit_test(test_each_word_and_a_failure_in_each_state),
+        cmocka_unit_test(test_cancelled_during_its_check),
+        cmocka_unit_test(test_listed_also_after_a_snapshot),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -9,14 +9,22 @@
 
 enum { MINUTE = 60000, FIRST = 10 * MINUTE };
 
+static struct nl_outcome set_this(struct fx *fx, Nodelink__V1__Schedule *schedule) {
+    Nodelink__V1__ScheduleSet m = NODELINK__V1__SCHEDULE_SET__INIT;
+    Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
+    m.schedule = schedule;
+    m.next_ms = FIRST;
+    command.body_case = NODELINK__V1__COMMAND__BODY_SCHEDULE_SET;
+    command.schedule_set = &m;
+    return fx_apply(fx, &command);
+}
+
 // at_ms: the one time of a schedule; 0: each minute.
 static struct nl_outcome set_at(struct fx *fx, uint64_t at_ms,
                                 Nodelink__V1__Schedule__Overlap overlap) {
     Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
     Nodelink__V1__RunPlan plan = NODELINK__V1__RUN_PLAN__INIT;
     Nodelink__V1__Schedule schedule = NODELINK__V1__SCHEDULE__INIT;
-    Nodelink__V1__ScheduleSet m = NODELINK__V1__SCHEDULE_SET__INIT;
-    Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
     spec.cmd = (char *)"backup";
     plan.spec = &spec;
     schedule.name = (char *)"nightly";
@@ -25,11 +33,7 @@ static struct nl_outcome set_at(struct fx *fx, uint64_t at_ms,
     schedule.selection = (char *)"*";
     schedule.plan = &plan;
     schedule.overlap = overlap;
-    m.schedule = &schedule;
-    m.next_ms = FIRST;
-    command.body_case = NODELINK__V1__COMMAND__BODY_SCHEDULE_SET;
-    command.schedule_set = &m;
-    return fx_apply(fx, &command);
+    return set_this(fx, &schedule);
 }
 
 static struct nl_outcome set(struct fx *fx, Nodelink__V1__Schedule__Overlap overlap) {
@@ -194,6 +198,38 @@ static void test_one_time_needs_nodes_that_know_it(void **state) {
     fx_close(&fx);
 }
 
+static void test_one_with_any_fault_is_refused(void **state) {
+    (void)state;
+    enum { FAULTS = 8 };
+    char name[NL_STATE_ACCESS_NAME_MAX + 2] = "", *agents[] = {(char *)"a1"};
+    struct fx fx;
+    fx_open(&fx, NULL);
+    fx_expect(set(&fx, NODELINK__V1__SCHEDULE__OVERLAP__FORBID), NL_OUTCOME_OK);
+    memset(name, 'n', sizeof name - 1);
+    const Nodelink__V1__Schedule *good = record_of(&fx)->schedule;
+    Nodelink__V1__Schedule s[FAULTS + 1];
+    Nodelink__V1__RunPlan with_agents = *good->plan, empty = NODELINK__V1__RUN_PLAN__INIT;
+    with_agents.agents = agents;
+    with_agents.n_agents = 1;
+    for (size_t i = 0; i <= FAULTS; i++) {
+        s[i] = *good;
+    }
+    s[0].name = name;
+    s[1].name = (char *)"two words";
+    s[2].selection = (char *)"";
+    s[3].every_ms = 0;
+    s[4].cron = (char *)"* * * * *";
+    s[5].plan = NULL;
+    s[6].plan = &with_agents;
+    s[7].plan = &empty;
+    s[FAULTS].name = name + 1;
+    fx_expect(set_this(&fx, NULL), NL_OUTCOME_INVALID);
+    for (size_t i = 0; i <= FAULTS; i++) {
+        fx_expect(set_this(&fx, &s[i]), i < FAULTS ? NL_OUTCOME_INVALID : NL_OUTCOME_OK);
+    }
+    fx_close(&fx);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_time_fires_once),
@@ -201,6 +237,7 @@ int main(void) {
         cmocka_unit_test(test_paused_it_fires_not),
         cmocka_unit_test(test_nobody_to_run_on_is_said),
         cmocka_unit_test(test_one_time_needs_nodes_that_know_it),
+        cmocka_unit_test(test_one_with_any_fault_is_refused),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -13,22 +13,26 @@ static bool fits(void *user, const struct nl_task *task) {
     const struct nl_state_wanted *w = user;
     return (w->agent_id == NULL || strcmp(task->spec->agent_id, w->agent_id) == 0) &&
            (w->submitted_by == NULL || strcmp(task->spec->submitted_by, w->submitted_by) == 0) &&
-           (w->states >> task->state & 1) != 0 &&
+           (w->states >> task->state & 1) != 0 && task->created_ms >= w->since_ms &&
+           (!w->sessions || task->spec->terminal != NULL) &&
            (!w->exited || (task->result != NULL && task->result->exit_code == w->exit_code));
 }
 
 static void make(struct fx *fx, unsigned i) {
     static const char *const users[] = {"", "ann", "bob"};
     char id[32], agent[8];
+    Nodelink__V1__Terminal terminal = NODELINK__V1__TERMINAL__INIT;
     Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
     snprintf(id, sizeof id, "%c%u", 'a' + (char)(i * 7 % 26), i);
     snprintf(agent, sizeof agent, "a%u", i % 3);
     spec.agent_id = agent;
     spec.cmd = (char *)"x";
     spec.submitted_by = (char *)(uintptr_t)users[i * 5 % 3];
-    fx->time_ms -= i % 4 != 0;  // some share their time
+    spec.terminal = i % 7 == 0 ? &terminal : NULL;
+    fx->time_ms = 1000000 + i / 11 * 100;  // more than a page share their time
     fx_expect(fx_submit_spec(fx, id, &spec), NL_OUTCOME_OK);
     if (i % 5 != 0) {
+        fx->time_ms = 0;  // the state's clock stays
         fx_expect(fx_start(fx, id, agent, 1), NL_OUTCOME_OK);
         fx_expect(fx_finish(fx, id, agent, 1, NODELINK__V1__TASK_RESULT__KIND__EXITED, i % 6 == 0),
                   NL_OUTCOME_OK);
@@ -78,6 +82,8 @@ static void compare_all(const struct fx *fx) {
         {.states = UINT32_MAX, .submitted_by = "ann"},
         {.states = UINT32_MAX, .submitted_by = "", .agent_id = "a2"},
         {.states = UINT32_MAX, .exited = true, .exit_code = 1},
+        {.states = UINT32_MAX, .sessions = true},
+        {.states = UINT32_MAX, .since_ms = 1001010},
     };
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
         compare(fx, rows[i]);
