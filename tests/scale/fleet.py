@@ -39,7 +39,9 @@ IDLE_S = 30
 
 def took(command: list[str], env: dict[str, str]) -> float:
     begun = time.monotonic()
-    subprocess.run(command, env=env, check=True, stdout=subprocess.DEVNULL, timeout=600)
+    done = subprocess.run(command, env=env, check=False, stdout=subprocess.DEVNULL,
+                          stderr=subprocess.PIPE, timeout=600)
+    assert done.returncode == 0, (command, done.returncode, done.stderr[-2000:])
     return time.monotonic() - begun
 
 
