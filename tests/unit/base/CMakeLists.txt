@@ -1,5 +1,6 @@
 nl_unit_test(test_base_buf SOURCES test_buf.c LINK nl_base)
 nl_unit_test(test_choose SOURCES test_choose.c LINK nl_choose)
+target_link_options(test_choose PRIVATE ${NL_WRAP_MALLOC})
 nl_unit_test(test_base_columns SOURCES test_columns.c LINK nl_base)
 nl_unit_test(test_base_config SOURCES test_config.c LINK nl_base)
 nl_unit_test(test_base_crypto SOURCES test_crypto.c LINK nl_base)

@@ -11,6 +11,8 @@
 
 #include "common/base/err.h"
 #include "common/choose/choose.h"
+#include "common/choose/pattern.h"
+#include "tests/unit/no_memory.h"
 
 #define COUNT(list) (sizeof(list) / sizeof(list)[0])
 
@@ -133,6 +135,12 @@ static void meanings(void **state) {
         {"[a-b,w]*1", "a1 a11 w01 w1"},
         {"a[1-2][0-1]", "X a20 unknown"},
         {" a1 , ! a1 ,\ta2\n", "a2"},
+        {"role=web,zone=eu,role=app", "w01"},
+        {"zone=eu,!role=app,zone=us,&role=web", "w01"},
+        {"a[9-10]", "a9 a10"},
+        {"a[0-1]", "X a0 unknown"},
+        {"[y-z]", "X y unknown"},
+        {"[A-Z]1", "X A1 unknown"},
     };
     (void)state;
     for (size_t i = 0; i < COUNT(rows); i++) {
@@ -170,6 +178,10 @@ static void refusals(void **state) {
         {"a1,b/c", 4, "'/'"},
         {"a1,b\x1b", 4, "this character"},
         {"a]", 1, "']'"},
+        {"a~", 1, "'~'"},
+        {"a\x7f", 1, "this character"},
+        {"a[ab]", 2, "single letters"},
+        {"a[01-2]", 2, "differ in width"},
         {"-a", 0, "begins"},
         {"a1,.b", 3, "begins"},
         {"@web", 0, "groups"},
@@ -179,6 +191,7 @@ static void refusals(void **state) {
         {"a b=web", 0, "KEY=VALUE"},
         {"a1,&!=web", 4, "KEY=VALUE"},
         {"a[1-100001]", 0, "100000 names"},
+        {"a[1-100000],b", 12, "100000 names"},
         {"a[1-1000],a[1-1000][1-1000]", 10, "100000 names"},
         {"a[0-4294967295][0-4294967295]", 0, "100000 names"},  // 2^64
         {"a[0-999999999999999999][0-999999999999999999][0-999999999999999999]", 0, "names"},
@@ -286,6 +299,7 @@ static const char *find_kept(void *user, const char *name) {
     return strcmp(name, "apps") == 0     ? "role=app,!a2"
            : strcmp(name, "web") == 0    ? "role=web"
            : strcmp(name, "two") == 0    ? "a9"
+           : strcmp(name, "nobody") == 0 ? "role=none"
            : strcmp(name, "left") == 0   ? "a1,a99"
            : strcmp(name, "nested") == 0 ? "@web"
                                          : NULL;
@@ -349,6 +363,10 @@ static void folding(void **state) {
         {{"w1.dc2", "w2.dc2", "w3.dc2"}, "w[1-3].dc2"},
         {{"r1n1", "r1n2", "r2n1", "r2n2"}, "r1n[1-2],r2n[1-2]"},
         {{"x", "y"}, "x,y"},
+        {{"z", "b2", "y", "b1", "x"}, "x,y,z,b[1-2]"},
+        {{"ab1", "a1", "ab2", "a2"}, "a[1-2],ab[1-2]"},
+        {{"a0", "a1", "a10", "a9"}, "a[0-1,9-10]"},
+        {{"a123456789012345678", "a1"}, "a[1,123456789012345678]"},
         {{"a1234567890123456789", "a1"}, "a1234567890123456789,a1"},
     };
     (void)state;
@@ -374,11 +392,152 @@ static void ids_are_none(void **state) {
     }
 }
 
+static void long_keys(void **state) {
+    char key[66] = "", text[80];
+    (void)state;
+    memset(key, 'k', 65);
+    snprintf(text, sizeof text, "%.64s=v", key);
+    expect(text, "X nobody");
+    snprintf(text, sizeof text, "%s=v", key);
+    expect(text, "X 0 a label is KEY=VALUE, and this key can't be one");
+    snprintf(text, sizeof text, "%.64s!=v", key);
+    expect(text, "X 0 a label is KEY=VALUE, and this key can't be one");
+}
+
+static void an_idle_group_is_named(void **state) {
+    char got[TEXT_MAX], text[32];
+    size_t at = 0;
+    struct nl_choose *c = nl_choose_new();
+    (void)state;
+    nl_choose_kept_groups(c, find_kept, NULL);
+    choose(c, "@web,@nobody,@apps", got);
+    assert_true(nl_choose_idle(c, &at, text, sizeof text));
+    assert_string_equal(text, "@nobody");
+    assert_false(nl_choose_idle(c, &at, text, sizeof text));
+    nl_choose_free(c);
+}
+
+static void order(void **state) {
+    static const char *const ids[] = {
+        "",    "-1", "0",   "00x",  "2",     "10",  ":",  "a",    "a-1", "a00",
+        "a01", "a1", "a1-", "a1b2", "a1b10", "a09", "a9", "a010", "a10", "a99999999999999999999",
+        "aa",  "b1"};
+    (void)state;
+    for (size_t i = 0; i < COUNT(ids); i++) {
+        for (size_t k = 0; k < COUNT(ids); k++) {
+            int found = nl_choose_order(ids[i], ids[k]);
+            if ((found < 0) != (i < k) || (found > 0) != (i > k)) {
+                fail_msg("'%s' and '%s': %d", ids[i], ids[k], found);
+            }
+        }
+    }
+}
+
+static bool matches(const char *text, const char *id) {
+    struct nl_pattern pattern;
+    char error[200];
+    size_t at;
+    assert_int_equal(nl_pattern_parse(text, strlen(text), &pattern, &at, error, sizeof error),
+                     NL_OK);
+    bool found = nl_pattern_matches(&pattern, id);
+    nl_pattern_close(&pattern);
+    return found;
+}
+
+static void edges_of_patterns(void **state) {
+    static const char *const rows[][3] = {
+        // What it takes, and what not.
+        {"*[0-9]", "a0", "a:"},
+        {"?[0-10]", "a10", "a00"},
+        {"?[0-10]", "a9", "a09"},
+        {"?[08-10]", "a08", "a8"},
+        {"?[08-10]", "a10", "a11"},
+        {"?[2-8/3]", "a8", "a7"},
+        {"?[2-8/3]", "a2", "a1"},
+        {"?[a-z]", "1z", "1Z"},
+        {"?[A-Z]", "1A", "1a"},
+        {"?[A-Z]", "1Z", "1ZZ"},
+        {"?[48-57]", "a49", "a1"},
+        {"?[0-9]x", "a1x", "a1yx"},
+        {"a?", "ab", "a"},
+        {"a*b", "ab", "abc"},
+        {"*ab", "aab", "a"},
+        {"*[123456789012345678]", "123456789012345678", "12345678901234567"},
+    };
+    char id[130] = "";
+    (void)state;
+    for (size_t i = 0; i < COUNT(rows); i++) {
+        if (!matches(rows[i][0], rows[i][1]) || matches(rows[i][0], rows[i][2])) {
+            fail_msg("%s: %s, not %s", rows[i][0], rows[i][1], rows[i][2]);
+        }
+    }
+    memset(id, 'a', 129);
+    assert_false(matches("*", id));
+    assert_true(matches("*", id + 1));
+}
+
+// Whichever of these ids are folded, the text means exactly them.
+static void what_is_folded_is_read_again(void **state) {
+    static const char *const ids[] = {"a",   "a0",  "a1",   "a9",   "a09", "a10",
+                                      "ab1", "a1b", "1a1b", "2a1b", "a010"};
+    struct nl_choose_error error;
+    (void)state;
+    for (unsigned set = 1; set < 1u << COUNT(ids); set++) {
+        const char *some[COUNT(ids)], *unknown;
+        struct nl_buf text = {0};
+        size_t n = 0;
+        for (size_t i = COUNT(ids); i-- > 0;) {
+            some[n] = ids[i];
+            n += set >> i & 1;
+        }
+        struct nl_choose *c = nl_choose_new();
+        assert_int_equal(nl_choose_fold(some, n, &text), NL_OK);
+        assert_int_equal(nl_buf_append(&text, "", 1), NL_OK);
+        assert_int_equal(nl_choose_add(c, (const char *)text.data, &error), NL_OK);
+        for (size_t i = 0; i < COUNT(ids); i++) {
+            assert_int_equal(nl_choose_takes(c, &(struct nl_choose_agent){.id = ids[i]}),
+                             set >> i & 1);
+        }
+        assert_int_equal(nl_choose_unknown(c, &unknown), 0);
+        nl_choose_free(c);
+        nl_buf_close(&text);
+    }
+}
+
+// Never a selection that lacks a term.
+static void without_memory(void **state) {
+    struct nl_choose_error error;
+    int rv = NL_ENOMEM;
+    (void)state;
+    only_one = true;
+    for (long n = 0; rv != NL_OK; n++) {
+        struct nl_choose *c = nl_choose_new();
+        nl_choose_kept_groups(c, find_kept, NULL);
+        fail_after = n;
+        rv = nl_choose_add(c, "a[1-3,5],w*,!zone=eu,@left", &error);
+        assert_int_equal(rv, fail_after < 0 ? NL_ENOMEM : NL_OK);
+        fail_after = -1;
+        nl_choose_free(c);
+    }
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(meanings), cmocka_unit_test(refusals), cmocka_unit_test(limits),
-        cmocka_unit_test(together), cmocka_unit_test(retired),  cmocka_unit_test(idle),
-        cmocka_unit_test(groups),   cmocka_unit_test(folding),  cmocka_unit_test(ids_are_none),
+        cmocka_unit_test(meanings),
+        cmocka_unit_test(refusals),
+        cmocka_unit_test(limits),
+        cmocka_unit_test(together),
+        cmocka_unit_test(retired),
+        cmocka_unit_test(idle),
+        cmocka_unit_test(groups),
+        cmocka_unit_test(folding),
+        cmocka_unit_test(ids_are_none),
+        cmocka_unit_test(long_keys),
+        cmocka_unit_test(an_idle_group_is_named),
+        cmocka_unit_test(order),
+        cmocka_unit_test(edges_of_patterns),
+        cmocka_unit_test(what_is_folded_is_read_again),
+        cmocka_unit_test(without_memory),
     };
     return cmocka_run_group_tests(tests, make_fleet, NULL);
 }

@@ -244,6 +244,9 @@ static void test_an_agent_of_two_hosts(void **state) {
     one.hostname = one.address = two.hostname = two.address = longest;
     nl_agent_shared_text(&agent, text);
     assert_non_null(strstr(text, "(docs/maintenance.md)"));  // what to do is never cut off
+    memcpy(longest + 63, "\xc3\xa4", 2);                     // but this letter is
+    nl_agent_shared_text(&agent, text);
+    assert_null(strchr(text, '\xc3'));
 }
 
 // The schema names what the record has, each field with a schema of its own.
@@ -674,6 +677,67 @@ static void test_lists_of_labels(void **state) {
     nl_labels_close(&labels);
 }
 
+static void expect_line(const Nodelink__V1__Task *task, const char *line, bool there) {
+    char *lines = shown(nl_task_fields, task);
+    if ((strstr(lines, line) != NULL) != there) {
+        fail_msg("%s\"%s\" in\n%s", there ? "no " : "", line, lines);
+    }
+    free(lines);
+}
+
+static void test_what_a_task_may_do_on_its_host(void **state) {
+    (void)state;
+    static const char *const lines[] = {" deploy\n", "\nsecret     one\nsecret     two\n",
+                                        "\njob        backup\n", " ann, as operator\n"};
+    char *names[] = {(char *)"one", (char *)"two"};
+    Nodelink__V1__Task task = NODELINK__V1__TASK__INIT;
+    Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
+    Nodelink__V1__Secrets secrets = NODELINK__V1__SECRETS__INIT;
+    task.spec = &spec;
+    secrets.names = names;
+    secrets.n_names = 2;
+    spec.secrets = &secrets;
+    spec.as_user = (char *)"deploy";
+    spec.job = (char *)"backup";
+    spec.submitted_by = (char *)"ann";
+    spec.submitted_as = (char *)"operator";
+    for (size_t i = 0; i < sizeof lines / sizeof *lines; i++) {
+        expect_line(&task, lines[i], true);
+    }
+    json_t *object = nl_json_task(&task, NULL);
+    expect_json(json_incref(json_object_get(object, "secrets")), "['one','two']");
+    json_decref(object);
+}
+
+static void test_bounds_of_a_task(void **state) {
+    (void)state;
+    Nodelink__V1__Task task = NODELINK__V1__TASK__INIT;
+    Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
+    Nodelink__V1__Bounds bounds = NODELINK__V1__BOUNDS__INIT;
+    task.spec = &spec;
+    expect_line(&task, "bounds", false);
+    spec.bounds = &bounds;
+    bounds.processes = 7;
+    expect_line(&task, "\nbounds     processes 7\n", true);
+    bounds.processes = 0;
+    bounds.cpu_millis = 1500;
+    bounds.memory_bytes = 2 << 20;
+    expect_line(&task, "\nbounds     memory 2 MiB cpus 1.5\n", true);
+    json_t *object = nl_json_task(&task, NULL);
+    expect_json(json_incref(json_object_get(object, "bounds")),
+                "{'memory_bytes':2097152,'cpu_millis':1500,'processes':0}");
+    json_decref(object);
+}
+
+static void test_no_exit_code_is_a_dash(void **state) {
+    (void)state;
+    char text[32];
+    Nodelink__V1__TaskResult result = NODELINK__V1__TASK_RESULT__INIT;
+    result.kind = NODELINK__V1__TASK_RESULT__KIND__LOST;
+    assert_string_equal(nl_result_exit_text(text, &result), "-");
+    assert_string_equal(nl_result_exit_text(text, NULL), "-");
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_pending_task),
@@ -694,6 +758,9 @@ int main(void) {
         cmocka_unit_test(test_labels_compared),
         cmocka_unit_test(test_messages),
         cmocka_unit_test(test_no_memory),
+        cmocka_unit_test(test_what_a_task_may_do_on_its_host),
+        cmocka_unit_test(test_bounds_of_a_task),
+        cmocka_unit_test(test_no_exit_code_is_a_dash),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
