@@ -224,7 +224,7 @@ static void limits(void **state) {
     strncat(text, ",b*", sizeof text - strlen(text) - 1);
     choose(c, text, got);
     nl_choose_free(c);
-    assert_non_null(strstr(got, "more than 200"));
+    assert_non_null(strstr(got, "X 798 these are more than 200"));
     memset(text, 'a', 129);
     text[129] = '\0';
     expect(text, "X 0 an id has at most 128 characters");
@@ -352,7 +352,7 @@ static void groups(void **state) {
 
 static void folding(void **state) {
     static const struct {
-        const char *ids[8], *text;
+        const char *ids[12], *text;
     } rows[] = {
         {{"a1"}, "a1"},
         {{"a2", "a1", "a10", "a3"}, "a[1-3,10]"},
@@ -363,6 +363,8 @@ static void folding(void **state) {
         {{"w1.dc2", "w2.dc2", "w3.dc2"}, "w[1-3].dc2"},
         {{"r1n1", "r1n2", "r2n1", "r2n2"}, "r1n[1-2],r2n[1-2]"},
         {{"x", "y"}, "x,y"},
+        {{"a99", "a100"}, "a[99-100]"},
+        {{"0", "1", "2", "3", "4", "5", "6", "7", "8", "9", "10"}, "[0-10]"},
         {{"z", "b2", "y", "b1", "x"}, "x,y,z,b[1-2]"},
         {{"ab1", "a1", "ab2", "a2"}, "a[1-2],ab[1-2]"},
         {{"a0", "a1", "a10", "a9"}, "a[0-1,9-10]"},
@@ -373,7 +375,7 @@ static void folding(void **state) {
     for (size_t i = 0; i < COUNT(rows); i++) {
         size_t n = 0;
         struct nl_buf out = {0};
-        while (n < 8 && rows[i].ids[n] != NULL) {
+        while (rows[i].ids[n] != NULL) {
             n++;
         }
         assert_int_equal(nl_choose_fold(rows[i].ids, n, &out), NL_OK);
@@ -410,7 +412,7 @@ static void an_idle_group_is_named(void **state) {
     struct nl_choose *c = nl_choose_new();
     (void)state;
     nl_choose_kept_groups(c, find_kept, NULL);
-    choose(c, "@web,@nobody,@apps", got);
+    choose(c, "@nobody,@web,@apps", got);
     assert_true(nl_choose_idle(c, &at, text, sizeof text));
     assert_string_equal(text, "@nobody");
     assert_false(nl_choose_idle(c, &at, text, sizeof text));
