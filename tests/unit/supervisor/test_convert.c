@@ -137,11 +137,52 @@ static void a_task_as_a_message(void **state) {
     }
 }
 
+static void a_docker_response_is_kept_if_it_fits(void **state) {
+    (void)state;
+    static uint8_t bytes[SUP_DOCKER_RESPONSE_MAX];
+    enum { FITS = SUP_DOCKER_RESPONSE_MAX - 3 };  // with its tag and length
+    static const size_t ROWS[][2] = {{0, 0}, {FITS, SUP_DOCKER_RESPONSE_MAX}, {FITS + 1, 0}};
+    for (size_t i = 0; i < sizeof ROWS / sizeof *ROWS; i++) {
+        Nodelink__V1__DockerOperationResponse docker =
+            NODELINK__V1__DOCKER_OPERATION_RESPONSE__INIT;
+        Nodelink__V1__TaskResult m = NODELINK__V1__TASK_RESULT__INIT;
+        struct sup_result to;
+        docker.stdout = (ProtobufCBinaryData){ROWS[i][0], bytes};
+        m.kind = NODELINK__V1__TASK_RESULT__KIND__EXITED;
+        m.docker = &docker;
+        assert_int_equal(sup_result_from_message(&m, &to), NL_OK);
+        assert_true(to.docker_said);
+        assert_int_equal(to.docker_len, ROWS[i][1]);
+    }
+}
+
+static void a_docker_task_goes_over_the_wire(void **state) {
+    (void)state;
+    static struct sup_task task = {
+        .id = "t", .key = "t.1", .attempt = 1, .phase = SUP_FINISHED, .docker = SUP_DOCKER};
+    struct sup_task_message said = {0};
+    uint8_t packed[1000];
+    task.result = full_result();
+    task.result.docker_said = true;
+    sup_task_to_message(&task, &said);
+    size_t len = nodelink__v1__sup_task__pack(&said.message, packed);
+    sup_task_message_close(&said);
+    assert_null(said.result.docker);
+    Nodelink__V1__SupTask *got = nodelink__v1__sup_task__unpack(NULL, len, packed);
+    assert_true(got->docker && !got->lost);
+    assert_string_equal(got->spool->task_id, "t");
+    assert_string_equal(got->result->reason, "why");
+    assert_non_null(got->result->docker);
+    nodelink__v1__sup_task__free_unpacked(got, NULL);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_result_goes_and_comes_back),
         cmocka_unit_test(results_that_make_no_sense),
         cmocka_unit_test(a_task_as_a_message),
+        cmocka_unit_test(a_docker_response_is_kept_if_it_fits),
+        cmocka_unit_test(a_docker_task_goes_over_the_wire),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

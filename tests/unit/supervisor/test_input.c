@@ -195,6 +195,185 @@ static void keys_are_told_later_and_together(void **state) {
     assert_int_equal(sup_input_tick(&in, due), 0);
 }
 
+// How many were due.
+static unsigned tell(struct sup_input *in, size_t room) {
+    struct sup_input_word word;
+    unsigned n = 0;
+    while (n <= SUP_WRITERS_MAX && sup_input_next(in, room, &word)) {
+        n++;
+    }
+    return n;
+}
+
+static void the_first_to_leave_loses_its_place(void **state) {
+    (void)state;
+    struct sup_input in = {.terminal = true};
+    for (size_t i = 0; i < SUP_WRITERS_MAX; i++) {
+        char name[8];
+        snprintf(name, sizeof name, "w%zu", i);
+        say(&in, come(&in, 7, i, name, false), 0, 10, false);
+    }
+    say(&in, sup_input_find(&in, 7, 2), 10, 1, false);
+    for (uint64_t sub = 2; sub < 5; sub++) {
+        sup_input_leave(&in, sup_input_find(&in, 7, sub));
+    }
+    assert_int_equal(come(&in, 8, 1, "new", false)->taken, 0);
+    assert_int_equal(come(&in, 8, 2, "w2", false)->taken, 11);
+    assert_int_equal(come(&in, 8, 4, "w4", false)->taken, 10);
+    assert_null(come(&in, 8, 3, "w3", false));
+}
+
+static void a_pipe_is_not_taken_by_watching(void **state) {
+    (void)state;
+    struct sup_input in = {0};
+    come(&in, 7, 1, "watcher", true);
+    struct sup_writer *w = come(&in, 7, 2, "a", false);
+    assert_non_null(w);
+    assert_null(sup_input_find(&in, 8, 2));
+    assert_null(sup_input_find(&in, 7, 3));
+    sup_input_leave(&in, w);
+    assert_null(come(&in, 7, 3, "b", false));  // a may come back
+}
+
+static void an_end_may_come_without_bytes(void **state) {
+    (void)state;
+    struct sup_input in = {0};
+    struct sup_writer *w = come(&in, 7, 1, "a", false);
+    assert_int_equal(say(&in, w, 0, SUP_INPUT_WINDOW_MIN, false), SUP_INPUT_WINDOW_MIN);
+    assert_int_equal(say(&in, w, 0, 10, true), 0);  // not where its input ends
+    assert_false(in.ended);
+    assert_int_equal(say(&in, w, SUP_INPUT_WINDOW_MIN, 0, true), 0);
+    assert_true(in.ended);
+}
+
+static void a_closed_input_swallows_and_says_so(void **state) {
+    (void)state;
+    struct sup_input in = {0};
+    struct sup_input_word word;
+    struct sup_writer *w = come(&in, 7, 1, "a", false);
+    assert_true(sup_input_next(&in, ROOM, &word));
+    assert_int_equal(word.taken.end, NODELINK__V1__INPUT_TAKEN__END__OPEN);
+    in.closed = true;
+    assert_int_equal(say(&in, w, 0, 10, false), 0);
+    memset(&word, 0xff, sizeof word);
+    assert_true(sup_input_next(&in, ROOM, &word));
+    assert_int_equal(word.taken.end, NODELINK__V1__INPUT_TAKEN__END__CLOSED);
+    assert_int_equal(word.taken.taken, 10);
+    assert_null(word.taken.others);  // they are the same as before
+}
+
+static void only_keys_are_told_later(void **state) {
+    (void)state;
+    static const struct {
+        size_t len;
+        bool terminal;
+        unsigned told;
+    } ROWS[] = {{1, false, 1},
+                {0, true, 1},
+                {1, true, 0},
+                {SUP_KEYS_BYTES_MAX, true, 0},
+                {SUP_KEYS_BYTES_MAX + 1, true, 1}};
+    for (size_t i = 0; i < sizeof ROWS / sizeof *ROWS; i++) {
+        struct sup_input in = {.terminal = ROWS[i].terminal};
+        struct sup_writer *w = come(&in, 7, 1, "a", false);
+        tell(&in, ROOM);
+        assert_int_equal(say(&in, w, 0, ROWS[i].len, false), ROWS[i].len);
+        assert_int_equal(tell(&in, ROOM), ROWS[i].told);
+        sup_input_tick(&in, now_ms + SUP_KEYS_TOLD_MS);
+        assert_int_equal(tell(&in, ROOM), 1 - ROWS[i].told);
+    }
+}
+
+static void the_earliest_keys_decide(void **state) {
+    (void)state;
+    struct sup_input in = {.terminal = true};
+    struct sup_writer *a = come(&in, 7, 1, "a", false), *b = come(&in, 7, 2, "b", false);
+    uint64_t due = now_ms + SUP_KEYS_TOLD_MS;
+    say(&in, a, 0, 1, false);
+    now_ms += 10;
+    say(&in, b, 0, 1, false);
+    assert_int_equal(sup_input_tick(&in, now_ms), due);
+}
+
+static void who_is_there_hears_of_changes(void **state) {
+    (void)state;
+    struct sup_input in = {.terminal = true};
+    struct sup_input_word word;
+    struct sup_writer *a = come(&in, 7, 1, "a", false);
+    come(&in, 8, 2, "b", false);
+    assert_int_equal(tell(&in, ROOM), 2);
+    sup_input_leave(&in, a);
+    assert_true(sup_input_is_attended(&in));
+    assert_true(sup_input_next(&in, ROOM, &word));
+    assert_int_equal(word.stream, 8);
+    assert_non_null(word.taken.others);
+    assert_int_equal(word.taken.others->n_writers, 0);
+    assert_int_equal(tell(&in, ROOM), 0);
+    sup_input_all_due(&in);
+    assert_true(sup_input_next(&in, ROOM, &word));
+    assert_int_equal(word.stream, 8);
+    assert_int_equal(tell(&in, ROOM), 0);
+}
+
+static void room_is_told_when_it_is_worth_a_word(void **state) {
+    (void)state;
+    enum { WORTH = SUP_INPUT_WINDOW_MIN + SUP_INPUT_WINDOW_MIN / 2 };
+    struct sup_input in = {.terminal = true};
+    come(&in, 7, 1, "a", false);
+    come(&in, 7, 2, "watcher", true);
+    tell(&in, 0);
+    sup_input_has_room(&in, WORTH - 1);
+    assert_int_equal(tell(&in, 0), 0);
+    sup_input_has_room(&in, WORTH);
+    assert_int_equal(tell(&in, 0), 1);
+}
+
+static void sizes_that_a_terminal_takes(void **state) {
+    (void)state;
+    static const struct {
+        uint32_t columns, rows;
+        bool changes;
+        uint16_t then_columns, then_rows;
+    } ROWS[] = {
+        {80, 24, true, 80, 24},     {80, 24, false, 80, 24}, {80, 25, true, 80, 25},
+        {0, 30, false, 80, 25},     {90, 0, false, 80, 25},  {65536, 1, true, 65535, 1},
+        {1, 65536, true, 1, 65535},
+    };
+    struct sup_input in = {.terminal = true}, pipe = {0};
+    struct sup_writer *w = come(&in, 7, 1, "a", false);
+    Nodelink__V1__TerminalSize size = NODELINK__V1__TERMINAL_SIZE__INIT;
+    for (size_t i = 0; i < sizeof ROWS / sizeof *ROWS; i++) {
+        size.columns = ROWS[i].columns;
+        size.rows = ROWS[i].rows;
+        size.count++;
+        assert_int_equal(sup_input_resize(&in, w, &size), ROWS[i].changes);
+        assert_int_equal(in.columns, ROWS[i].then_columns);
+        assert_int_equal(in.rows, ROWS[i].then_rows);
+    }
+    assert_false(resize(&pipe, come(&pipe, 7, 1, "a", false), 80, 1));
+}
+
+// An uninitialised message can't be packed; the word is on the driver's stack.
+static void words_are_whole_messages(void **state) {
+    (void)state;
+    struct sup_input in = {.terminal = true};
+    come(&in, 7, 1, "a", false);
+    come(&in, 7, 2, "b", false);
+    for (int asks = 0; asks < 2; asks++) {
+        struct sup_input_word word = {0};
+        uint8_t packed[200];
+        if (asks) {
+            sup_input_look(&in, now_ms, &word);
+        } else {
+            assert_true(sup_input_next(&in, ROOM, &word));
+        }
+        size_t len = nodelink__v1__input_taken__pack(&word.taken, packed);
+        Nodelink__V1__InputTaken *got = nodelink__v1__input_taken__unpack(NULL, len, packed);
+        assert_string_equal(got->others->writers[0]->who, asks ? "a" : "b");
+        nodelink__v1__input_taken__free_unpacked(got, NULL);
+    }
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(each_byte_is_taken_once),
@@ -205,6 +384,16 @@ int main(void) {
         cmocka_unit_test(the_last_to_type_sets_the_size),
         cmocka_unit_test(keys_are_told_later_and_together),
         cmocka_unit_test(who_only_asks_changes_nothing),
+        cmocka_unit_test(the_first_to_leave_loses_its_place),
+        cmocka_unit_test(a_pipe_is_not_taken_by_watching),
+        cmocka_unit_test(an_end_may_come_without_bytes),
+        cmocka_unit_test(a_closed_input_swallows_and_says_so),
+        cmocka_unit_test(only_keys_are_told_later),
+        cmocka_unit_test(the_earliest_keys_decide),
+        cmocka_unit_test(who_is_there_hears_of_changes),
+        cmocka_unit_test(room_is_told_when_it_is_worth_a_word),
+        cmocka_unit_test(sizes_that_a_terminal_takes),
+        cmocka_unit_test(words_are_whole_messages),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -101,12 +101,29 @@ static void timeout_is_time_to_run(void **state) {
     assert_int_equal(tick(21000), 1);
 }
 
+static void sleep_that_ends_at_the_deadline(void **state) {
+    (void)state;
+    spawned(task("by", 0, 10000, 0), 77);
+    sup_core_slept(core, 11000);  // all that the clock has counted, too
+    assert_int_equal(tick(1001), 1);
+}
+
+static void timeout_that_is_still_nearer(void **state) {
+    (void)state;
+    spawned(task("by", 0, 10000, 2000), 77);
+    sup_core_slept(core, 4000);
+    assert_int_equal(tick(2999), 0);
+    assert_int_equal(tick(3000), 1);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(deadline_to_finish, setup, teardown),
         cmocka_unit_test_setup_teardown(deadline_that_passed_in_the_sleep, setup, teardown),
         cmocka_unit_test_setup_teardown(deadline_to_start, setup, teardown),
         cmocka_unit_test_setup_teardown(timeout_is_time_to_run, setup, teardown),
+        cmocka_unit_test_setup_teardown(sleep_that_ends_at_the_deadline, setup, teardown),
+        cmocka_unit_test_setup_teardown(timeout_that_is_still_nearer, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

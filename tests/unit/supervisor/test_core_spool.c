@@ -1,0 +1,391 @@
+// The supervisor's core, how much output is kept, who waits, and a disk that fails.
+#include "tests/unit/supervisor/machine.h"
+
+// A task over its bound is slowed; it goes on when its readers have caught up.
+static void bound_slows(void **state) {
+    struct machine *m = *state;
+    struct sup_task *t = start(m, "t", 0);
+    EXPECT(m, "", .type = SUP_EV_OUTPUT, .task = t, .stream = 0, .bytes = 60);
+    EXPECT(m, "read(t.1 err 40)", .type = SUP_EV_READABLE, .task = t, .stream = 1);
+    EXPECT(m, "", .type = SUP_EV_OUTPUT, .task = t, .stream = 1, .bytes = 40);
+    EXPECT(m, "pause(t.1 out)", .type = SUP_EV_READABLE, .task = t, .stream = 0);
+    EXPECT(m, "pause(t.1 err)", .type = SUP_EV_READABLE, .task = t, .stream = 1);
+    EXPECT(m, "resume(t.1 out) resume(t.1 err)", .type = SUP_EV_RELEASE, .id = "t", .attempt = 1,
+           .offsets = {20, 0});
+    EXPECT(m, "drop(t.1 20 0) read(t.1 out 20)", .type = SUP_EV_READABLE, .task = t, .stream = 0);
+    EXPECT(m, "", .type = SUP_EV_OUTPUT, .task = t, .stream = 0, .bytes = 20);
+    EXPECT(m, "pause(t.1 out)", .type = SUP_EV_READABLE, .task = t, .stream = 0);
+    // Its end is not held up by the bound: what the pipe holds is read beyond it.
+    EXPECT(m, "resume(t.1 out)", .type = SUP_EV_EXITED, .task = t);
+    EXPECT(m, "read(t.1 out 65536)", .type = SUP_EV_READABLE, .task = t, .stream = 0);
+}
+
+// Only what readers have had may go: the rest waits for one, unless asked otherwise.
+static void nobody_reads(void **state) {
+    struct machine *m = *state;
+    struct sup_task *t = start(m, "t", 0);
+    EXPECT(m, "", .type = SUP_EV_OUTPUT, .task = t, .stream = 0, .bytes = 100);
+    EXPECT(m, "", .type = SUP_EV_RELEASE, .id = "t", .attempt = 1, .flag = true);
+    EXPECT(m, "pause(t.1 out)", .type = SUP_EV_READABLE, .task = t, .stream = 0);
+    EXPECT(m, "resume(t.1 out)", .type = SUP_EV_RELEASE, .id = "t", .attempt = 1, .flag = true,
+           .offsets = {30, 0});
+    EXPECT(m, "drop(t.1 30 0) read(t.1 out 30)", .type = SUP_EV_READABLE, .task = t, .stream = 0);
+}
+
+// A reader whose node dies comes back for what was on its way to it; unless all spools are full.
+static void what_is_on_its_way_stays(void **state) {
+    struct machine *m = *state;
+    struct sup_limits l = limits();
+    const uint64_t mib = 1 << 20;
+    for (int full = 0; full < 2; full++) {
+        sup_core_free(m->core);
+        nl_buf_close(&m->said);
+        l.task_bytes_max = 128 * mib;
+        l.total_bytes_max = full ? 128 * mib : 1024 * mib;
+        open_with(m, &l);
+        struct sup_task *t = start(m, "t", 0);
+        EXPECT(m, "", .type = SUP_EV_OUTPUT, .task = t, .stream = 0, .bytes = 128 * mib);
+        EXPECT(m, "", .type = SUP_EV_RELEASE, .id = "t", .attempt = 1, .offsets = {10 * mib, 0});
+        EXPECT(m,
+               full ? "drop(t.1 10485760 0) read(t.1 out 65536)"
+                    : "drop(t.1 2097152 0) read(t.1 out 65536)",
+               .type = SUP_EV_READABLE, .task = t, .stream = 0);
+    }
+}
+
+static void unread_may_be_dropped(void **state) {
+    struct machine *m = *state;
+    struct sup_limits l = limits();
+    l.drop_unread = true;
+    sup_core_free(m->core);
+    nl_buf_close(&m->said);
+    open_with(m, &l);
+    struct sup_task *t = start(m, "t", 0);
+    EXPECT(m, "", .type = SUP_EV_RELEASE, .id = "t", .attempt = 1, .flag = true);
+    EXPECT(m, "", .type = SUP_EV_OUTPUT, .task = t, .stream = 0, .bytes = 100);
+    EXPECT(m, "drop(t.1 100 0) read(t.1 out 100)", .type = SUP_EV_READABLE, .task = t, .stream = 0);
+    assert_int_equal(t->out[0].base, 100);
+    assert_int_equal(t->out[0].end, 100);
+}
+
+// Its oldest output goes, read or not, before it waits for room.
+static void one_that_never_waits(void **state) {
+    struct machine *m = *state;
+    EXPECT(m, "journal-intent(t.1)", .type = SUP_EV_RUN, .id = "t", .attempt = 1, .digest = DIGEST,
+           .flag = true);
+    struct sup_task *t = sup_core_find(m->core, "t", 1);
+    EXPECT(m, "spawn(t.1)", .type = SUP_EV_INTENT_WRITTEN, .task = t, .flag = true);
+    EXPECT(m, "", .type = SUP_EV_OUTPUT, .task = t, .stream = 0, .bytes = 100);
+    EXPECT(m, "", .type = SUP_EV_RELEASE, .id = "t", .attempt = 1, .offsets = {10, 0});
+    EXPECT(m, "drop(t.1 100 0) read(t.1 out 100)", .type = SUP_EV_READABLE, .task = t, .stream = 0);
+    EXPECT(m, "", .type = SUP_EV_OUTPUT, .task = t, .stream = 0, .bytes = 100);
+    // A link that could take the hole for output is waited for.
+    EXPECT(m, "", .type = SUP_EV_RELEASE, .id = "t", .attempt = 1, .offsets = {100, 0},
+           .old_link = true);
+    EXPECT(m, "pause(t.1 out)", .type = SUP_EV_READABLE, .task = t, .stream = 0);
+    EXPECT(m, "resume(t.1 out)", .type = SUP_EV_RELEASE, .id = "t", .attempt = 1,
+           .offsets = {100, 0});
+    // What could not be written leaves no hole in the middle.
+    EXPECT(m, "drop(t.1 209 0)", .type = SUP_EV_OUTPUT_LOST, .task = t, .stream = 0, .bytes = 9);
+    assert_int_equal(sup_core_held_bytes(m->core), 0);
+}
+
+static void one_that_never_waits_for_others(void **state) {
+    struct machine *m = *state;
+    struct sup_task *a = start(m, "a", 0), *b = start(m, "b", 0), *t = start(m, "t", 0);
+    t->never_waits = true;
+    EXPECT(m, "", .type = SUP_EV_OUTPUT, .task = a, .stream = 0, .bytes = 100);
+    EXPECT(m, "", .type = SUP_EV_OUTPUT, .task = b, .stream = 0, .bytes = 150);
+    EXPECT(m, "read(t.1 err 65536)", .type = SUP_EV_READABLE, .task = t, .stream = 1);
+    EXPECT(m, "", .type = SUP_EV_OUTPUT, .task = t, .stream = 1, .bytes = 50);
+    EXPECT(m, "drop(t.1 0 50) read(t.1 err 65536)", .type = SUP_EV_READABLE, .task = t,
+           .stream = 1);
+}
+
+// The bound of all: old spools for late readers go first, then others' delivered bytes.
+static void total_bound(void **state) {
+    struct machine *m = *state;
+    struct sup_task *a = start(m, "a", 0);
+    EXPECT(m, "", .type = SUP_EV_OUTPUT, .task = a, .stream = 0, .bytes = 90);
+    finish(m, a);
+    EXPECT(m, "journal-forgotten(a.1)", .type = SUP_EV_FORGET, .id = "a", .attempt = 1);
+    struct sup_task *b = start(m, "b", 0);
+    EXPECT(m, "", .type = SUP_EV_OUTPUT, .task = b, .stream = 0, .bytes = 90);
+    struct sup_task *c = start(m, "c", 0);
+    EXPECT(m, "", .type = SUP_EV_OUTPUT, .task = c, .stream = 0, .bytes = 70);
+    EXPECT(m, "delete-spool(a.1) read(c.1 out 30)", .type = SUP_EV_READABLE, .task = c,
+           .stream = 0);
+    EXPECT(m, "", .type = SUP_EV_OUTPUT, .task = c, .stream = 0, .bytes = 30);
+    struct sup_task *d = start(m, "d", 0);
+    EXPECT(m, "", .type = SUP_EV_OUTPUT, .task = d, .stream = 0, .bytes = 60);
+    EXPECT(m, "pause(d.1 out)", .type = SUP_EV_READABLE, .task = d, .stream = 0);
+    EXPECT(m, "resume(d.1 out)", .type = SUP_EV_RELEASE, .id = "b", .attempt = 1,
+           .offsets = {50, 0});
+    EXPECT(m, "drop(b.1 50 0) read(d.1 out 40)", .type = SUP_EV_READABLE, .task = d, .stream = 0);
+}
+
+// What is acknowledged may go: whoever waits for that room must hear of it.
+static void acknowledged_output_makes_room(void **state) {
+    struct machine *m = *state;
+    struct sup_task *a = start(m, "a", 0);
+    EXPECT(m, "", .type = SUP_EV_OUTPUT, .task = a, .stream = 0, .bytes = 100);
+    finish(m, a);
+    struct sup_task *b = start(m, "b", 0);
+    EXPECT(m, "", .type = SUP_EV_OUTPUT, .task = b, .stream = 0, .bytes = 100);
+    finish(m, b);
+    struct sup_task *t = start(m, "t", 0);
+    EXPECT(m, "", .type = SUP_EV_OUTPUT, .task = t, .stream = 0, .bytes = 50);
+    EXPECT(m, "pause(t.1 out)", .type = SUP_EV_READABLE, .task = t, .stream = 0);
+    EXPECT(m, "journal-forgotten(a.1) resume(t.1 out)", .type = SUP_EV_FORGET, .id = "a",
+           .attempt = 1);
+    EXPECT(m, "delete-spool(a.1) read(t.1 out 50)", .type = SUP_EV_READABLE, .task = t,
+           .stream = 0);
+    EXPECT(m, "journal-forgotten(b.1)", .type = SUP_EV_FORGET, .id = "b", .attempt = 1);
+}
+
+static void spool_fails_and_recovers(void **state) {
+    struct machine *m = *state;
+    struct sup_task *t = start(m, "t", 0);
+    EXPECT(m, "pause(t.1 out)", .type = SUP_EV_SPOOL_FAILED, .task = t, .stream = 0, .text = "x");
+    tick_at(m, 1250, "retry(t.1 out)");
+    EXPECT(m, "", .type = SUP_EV_SPOOL_FAILED, .task = t, .stream = 0, .text = "x");
+    tick_at(m, 1500, "retry(t.1 out)");
+    EXPECT(m, "resume(t.1 out)", .type = SUP_EV_OUTPUT, .task = t, .stream = 0, .bytes = 9,
+           .flag = true);
+    finish(m, t);
+    assert_string_equal(t->result.reason, "");
+}
+
+// The disk takes a part of what waits and is full again: that is no recovery.
+static void spool_takes_a_part(void **state) {
+    struct machine *m = *state;
+    struct sup_task *t = start(m, "t", 0);
+    EXPECT(m, "", .type = SUP_EV_EXITED, .task = t);
+    EXPECT(m, "", .type = SUP_EV_EOF, .task = t, .stream = 1);
+    tick_at(m, 1200, "read-last(t.1 out)");
+    EXPECT(m, "pause(t.1 out)", .type = SUP_EV_SPOOL_FAILED, .task = t, .stream = 0, .text = "x");
+    EXPECT(m, "", .type = SUP_EV_EOF, .task = t, .stream = 0);
+    tick_at(m, 1450, "retry(t.1 out)");
+    EXPECT(m, "", .type = SUP_EV_OUTPUT, .task = t, .stream = 0, .bytes = 9);
+    EXPECT(m, "", .type = SUP_EV_SPOOL_FAILED, .task = t, .stream = 0, .text = "x");
+    tick_at(m, 1700, "retry(t.1 out)");
+    EXPECT(m, "close-output(t.1)", .type = SUP_EV_OUTPUT, .task = t, .stream = 0, .bytes = 1,
+           .flag = true);
+    tick_at(m, 1950, "");
+    EXPECT(m, "journal-result(t.1)", .type = SUP_EV_OUTPUT_CLOSED, .task = t);
+    EXPECT(m, "report(t.1)", .type = SUP_EV_RESULT_WRITTEN, .task = t, .flag = true);
+    assert_int_equal(sup_core_running(m->core), 0);
+    assert_int_equal(t->out[0].end, 10);
+    assert_string_equal(t->result.reason, "");
+}
+
+static void spool_fails_at_the_clocks_begin(void **state) {
+    struct machine *m = *state;
+    m->now = 0;
+    struct sup_task *t = start(m, "t", 0);
+    EXPECT(m, "pause(t.1 out)", .type = SUP_EV_SPOOL_FAILED, .task = t, .stream = 0, .text = "x");
+    tick_at(m, 250, "retry(t.1 out)");
+}
+
+static void spool_fails_for_good(void **state) {
+    struct machine *m = *state;
+    struct sup_task *t = start(m, "t", 0);
+    EXPECT(m, "", .type = SUP_EV_OUTPUT, .task = t, .stream = 1, .bytes = 12);
+    EXPECT(m, "pause(t.1 err)", .type = SUP_EV_SPOOL_FAILED, .task = t, .stream = 1,
+           .text = "No space");
+    tick_at(m, 3900, "retry(t.1 err)");
+    m->now = 4000;
+    EXPECT(m, "cut(t.1 err) resume(t.1 err)", .type = SUP_EV_SPOOL_FAILED, .task = t, .stream = 1,
+           .text = "No space");
+    EXPECT(m, "read(t.1 err 65536)", .type = SUP_EV_READABLE, .task = t, .stream = 1);
+    finish(m, t);
+    assert_int_equal(t->result.kind, SUP_KIND_EXITED);  // the task was not killed
+    assert_string_equal(t->result.reason, "stderr cut at byte 12: No space");
+}
+
+static void a_stuck_stream_holds_up_the_end(void **state) {
+    static const char *const SAID[2][4] = {
+        {"pause(t.1 out)", "read-last(t.1 err)", "retry(t.1 out)", "read-last(t.1 out)"},
+        {"pause(t.1 err)", "read-last(t.1 out)", "retry(t.1 err)", "read-last(t.1 err)"}};
+    struct machine *m = *state;
+    for (unsigned i = 0; i < 2; i++) {
+        reopen(m, limits());
+        struct sup_task *t = start(m, "t", 0);
+        EXPECT(m, SAID[i][0], .type = SUP_EV_SPOOL_FAILED, .task = t, .stream = i, .text = "x");
+        EXPECT(m, "", .type = SUP_EV_EXITED, .task = t);
+        wakes_at(m, 1200, SAID[i][1]);
+        EXPECT(m, "", .type = SUP_EV_EOF, .task = t, .stream = 1 - i);
+        wakes_at(m, 1250, SAID[i][2]);
+        EXPECT(m, i == 0 ? "resume(t.1 out)" : "resume(t.1 err)", .type = SUP_EV_OUTPUT, .task = t,
+               .stream = i, .bytes = 1, .flag = true);
+        wakes_at(m, 1450, SAID[i][3]);
+    }
+}
+
+static void a_cut_ends_the_wait_for_the_last_bytes(void **state) {
+    struct machine *m = *state;
+    for (unsigned i = 0; i < 2; i++) {
+        reopen(m, limits());
+        struct sup_task *t = start(m, "t", 0);
+        close_pipes(m, t, "");
+        readable(m, t, i, "");
+        EXPECT(m, "", .type = SUP_EV_SPOOL_FAILED, .task = t, .stream = i, .text = "x");
+        EXPECT(m, "", .type = SUP_EV_EXITED, .task = t);
+        m->now = 4000;
+        EXPECT(m, i == 0 ? "cut(t.1 out) close-output(t.1)" : "cut(t.1 err) close-output(t.1)",
+               .type = SUP_EV_SPOOL_FAILED, .task = t, .stream = i, .text = "x");
+    }
+}
+
+static void what_is_beside_the_output_counts(void **state) {
+    struct machine *m = *state;
+    struct sup_task *t = start(m, "t", 0);
+    EXPECT(m, "", .type = SUP_EV_OUTPUT, .task = t, .bytes = 10, .beside = 20, .flag = true);
+    readable(m, t, 0, "read(t.1 out 70)");
+    assert_int_equal(sup_core_held_bytes(m->core), 30);
+    finish(m, t);
+    EXPECT(m, "journal-forgotten(t.1)", .type = SUP_EV_FORGET, .id = "t", .attempt = 1);
+    tick_at(m, 6000, "delete-spool(t.1)");
+    assert_int_equal(sup_core_held_bytes(m->core), 0);
+}
+
+// Of a task with 100 bytes, whose reader has had 10.
+static void who_may_lose_what(void **state) {
+    static const char ALL[] = "drop(t.1 60 40) read(t.1 out 100)",
+                      READ[] = "drop(t.1 10 0) read(t.1 out 10)";
+    static const struct {
+        bool never_waits, drop_unread, no_reader, old_link;
+        const char *want;
+    } ROWS[] = {
+        {false, true, false, false, READ}, {false, true, true, false, ALL},
+        {false, false, true, true, READ},  {true, false, false, true, READ},
+        {true, false, true, true, ALL},    {true, false, false, false, ALL},
+    };
+    struct machine *m = *state;
+    for (size_t i = 0; i < ROWS_OF(ROWS); i++) {
+        struct sup_limits l = limits();
+        l.drop_unread = ROWS[i].drop_unread;
+        reopen(m, l);
+        struct sup_task *t = launch(m, (struct sup_event){.flag = ROWS[i].never_waits});
+        writes(m, t, 0, 60);
+        writes(m, t, 1, 40);
+        EXPECT(m, "", .type = SUP_EV_RELEASE, .id = "t", .attempt = 1, .offsets = {10, 0},
+               .flag = ROWS[i].no_reader, .old_link = ROWS[i].old_link);
+        readable(m, t, 0, ROWS[i].want);
+    }
+}
+
+static void the_smallest_bound_that_keeps_what_is_on_its_way(void **state) {
+    struct machine *m = *state;
+    const uint64_t mib = 1 << 20;
+    for (unsigned less = 0; less < 2; less++) {
+        struct sup_limits l = limits();
+        l.task_bytes_max = 64 * mib - less;
+        l.total_bytes_max = 1024 * mib;
+        reopen(m, l);
+        struct sup_task *t = start(m, "t", 0);
+        writes(m, t, 0, 64 * mib);
+        EXPECT(m, "", .type = SUP_EV_RELEASE, .id = "t", .attempt = 1, .offsets = {mib, 0});
+        readable(m, t, 0, less ? "drop(t.1 1048576 0) read(t.1 out 65536)" : "pause(t.1 out)");
+    }
+}
+
+static void old_outputs_go_until_there_is_room(void **state) {
+    struct machine *m = *state;
+    restored(m, "empty", SUP_FORGOTTEN, 0);
+    restored(m, "a", SUP_FORGOTTEN, 0)->out[0].end = 10;
+    restored(m, "b", SUP_FORGOTTEN, 0)->out[1].end = 20;
+    restored(m, "c", SUP_FORGOTTEN, 0)->out[0].end = 230;
+    EXPECT(m, "", .type = SUP_EV_RECOVER);
+    struct sup_task *t = start(m, "t", 0);
+    readable(m, t, 0, "delete-spool(a.1) delete-spool(b.1) read(t.1 out 20)");
+    writes(m, t, 0, 20);
+    readable(m, t, 0, "delete-spool(c.1) read(t.1 out 80)");
+}
+
+static void its_own_output_goes_before_that_of_others(void **state) {
+    struct machine *m = *state;
+    struct sup_task *a = start(m, "a", 0), *t = start(m, "t", 0);
+    writes(m, a, 0, 200);
+    writes(m, t, 0, 50);
+    EXPECT(m, "", .type = SUP_EV_RELEASE, .id = "a", .attempt = 1, .offsets = {30, 0});
+    EXPECT(m, "", .type = SUP_EV_RELEASE, .id = "t", .attempt = 1, .offsets = {20, 0});
+    readable(m, t, 0, "drop(t.1 20 0) read(t.1 out 20)");
+}
+
+static void both_streams_wait_for_the_room_of_all(void **state) {
+    struct machine *m = *state;
+    struct sup_task *a = start(m, "a", 0), *t = start(m, "t", 0);
+    writes(m, a, 0, 250);
+    readable(m, t, 0, "pause(t.1 out)");
+    readable(m, t, 1, "pause(t.1 err)");
+    readable(m, t, 1, "");
+    EXPECT(m, "resume(t.1 out) resume(t.1 err)", .type = SUP_EV_RELEASE, .id = "a", .attempt = 1,
+           .offsets = {30, 0});
+}
+
+// Not the one that waits at its own bound.
+static void an_output_that_expires_wakes_who_has_room(void **state) {
+    struct machine *m = *state;
+    restored(m, "old", SUP_FORGOTTEN, 0);
+    EXPECT(m, "", .type = SUP_EV_RECOVER);
+    struct sup_task *full = start(m, "full", 0), *a = start(m, "a", 0), *t = start(m, "t", 0);
+    writes(m, full, 0, 100);
+    readable(m, full, 0, "pause(full.1 out)");
+    writes(m, a, 0, 150);
+    readable(m, t, 1, "pause(t.1 err)");
+    EXPECT(m, "drop(a.1 151 0)", .type = SUP_EV_OUTPUT_LOST, .task = a, .bytes = 1);
+    tick_at(m, 6000, "delete-spool(old.1) resume(t.1 err)");
+}
+
+// Those that have gone take no place among the most that are kept.
+static void what_expired_makes_room_for_more(void **state) {
+    struct machine *m = *state;
+    struct sup_limits l = limits();
+    l.total_bytes_max = 10 * SUP_FORGOTTEN_MAX;
+    reopen(m, l);
+    for (unsigned i = 0; i < SUP_FORGOTTEN_MAX; i++) {
+        char id[20];
+        snprintf(id, sizeof id, "f%u", i);
+        restored(m, id, SUP_FORGOTTEN, 0)->out[0].end = 1;
+    }
+    EXPECT(m, "", .type = SUP_EV_RECOVER);
+    EXPECT(m, "delete-spool(f0.1) free(f0.1) journal-intent(f0.1)", .type = SUP_EV_RUN, .id = "f0",
+           .attempt = 1, .digest = OTHER_DIGEST);
+    struct sup_task *a = start(m, "a", 0), *b = start(m, "b", 0);
+    writes(m, a, 0, 1);
+    writes(m, b, 0, 1);
+    finish(m, a);
+    finish(m, b);
+    EXPECT(m, "journal-forgotten(a.1)", .type = SUP_EV_FORGET, .id = "a", .attempt = 1);
+    EXPECT(m, "journal-forgotten(b.1) delete-spool(f1.1)", .type = SUP_EV_FORGET, .id = "b",
+           .attempt = 1);
+}
+
+int test_core_spool(void) {
+    const struct CMUnitTest tests[] = {
+        TEST(bound_slows),
+        TEST(nobody_reads),
+        TEST(what_is_on_its_way_stays),
+        TEST(unread_may_be_dropped),
+        TEST(one_that_never_waits),
+        TEST(one_that_never_waits_for_others),
+        TEST(total_bound),
+        TEST(acknowledged_output_makes_room),
+        TEST(spool_fails_and_recovers),
+        TEST(spool_takes_a_part),
+        TEST(spool_fails_at_the_clocks_begin),
+        TEST(spool_fails_for_good),
+        TEST(a_stuck_stream_holds_up_the_end),
+        TEST(a_cut_ends_the_wait_for_the_last_bytes),
+        TEST(what_is_beside_the_output_counts),
+        TEST(who_may_lose_what),
+        TEST(the_smallest_bound_that_keeps_what_is_on_its_way),
+        TEST(old_outputs_go_until_there_is_room),
+        TEST(its_own_output_goes_before_that_of_others),
+        TEST(both_streams_wait_for_the_room_of_all),
+        TEST(an_output_that_expires_wakes_who_has_room),
+        TEST(what_expired_makes_room_for_more),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
