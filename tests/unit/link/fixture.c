@@ -195,6 +195,7 @@ static void take(struct fixture *f, const struct nl_link_action *action) {
             f->looked_at = action->call;
             break;
         case NL_LINK_SEND:
+            f->sent = action;
             say(f, "%llu: ", (unsigned long long)action->call);
             say_response(f, action->response);
             f->tail_base = action->tail.spool_dir != NULL ? action->tail.base[0] : 0;
@@ -227,6 +228,7 @@ static void take(struct fixture *f, const struct nl_link_action *action) {
             say(f, "output\n");
             break;
         case NL_LINK_LOG:
+            f->logged = action;
             if (!f->hide_logs) {
                 say(f, "log %s%s%s\n", action->log.event, action->log.reason == NULL ? "" : ": ",
                     action->log.reason == NULL ? "" : action->log.reason);
@@ -240,6 +242,20 @@ static void take(struct fixture *f, const struct nl_link_action *action) {
 
 void fx_expect(struct fixture *f, const char *transcript) {
     assert_string_equal(f->transcript, transcript);
+    fx_forget(f);
+}
+
+void fx_expect_part(struct fixture *f, const char *part) {
+    if (strstr(f->transcript, part) == NULL) {
+        fail_msg("\"%s\" is not in \"%s\"", part, f->transcript);
+    }
+    fx_forget(f);
+}
+
+void fx_expect_no(struct fixture *f, const char *part) {
+    if (strstr(f->transcript, part) != NULL) {
+        fail_msg("\"%s\" is in \"%s\"", part, f->transcript);
+    }
     fx_forget(f);
 }
 
@@ -265,8 +281,8 @@ void fx_init_with(struct fixture *f, const char *servers,
     free(copy);
 }
 
-void fx_init(struct fixture *f, const char *servers) {
-    const struct nl_link_core_options options = {
+struct nl_link_core_options fx_options(void) {
+    return (struct nl_link_core_options){
         .agent_id = "agent-1",
         .version = "1",
         .hostname = "h",
@@ -276,6 +292,10 @@ void fx_init(struct fixture *f, const char *servers) {
         .backoff_cap_ms = 60000,
         .connect_ms = 3000,
     };
+}
+
+void fx_init(struct fixture *f, const char *servers) {
+    const struct nl_link_core_options options = fx_options();
     fx_init_with(f, servers, &options);
 }
 
@@ -288,6 +308,7 @@ void fx_close(struct fixture *f) {
 
 void fx_step(struct fixture *f, struct nl_link_event *event) {
     struct nl_link_actions actions;
+    f->sent = f->logged = NULL;
     event->random = next_random(f);
     assert_int_equal(nl_link_core_step(f->core, f->now_ms, event, &actions), NL_OK);
     for (size_t i = 0; i < actions.count; i++) {
@@ -306,6 +327,12 @@ void fx_advance(struct fixture *f, uint64_t ms) {
         assert_true(++ticks < 1000000);
     }
     f->now_ms = until;
+}
+
+void fx_jump(struct fixture *f, uint64_t ms) {
+    struct nl_link_event event = {.type = NL_LINK_TICK};
+    f->now_ms += ms;
+    fx_step(f, &event);
 }
 
 // ---- the supervisor --------------------------------------------------------
@@ -327,11 +354,30 @@ void fx_attach_to(struct fixture *f, uint32_t version, uint32_t tasks) {
     attached.pid = 7;
     attached.boot_id = "boot";
     attached.journal_id = f->journal_id != NULL ? (char *)f->journal_id : "journal";
+    attached.sealing_certificate = f->certificate != NULL ? (char *)f->certificate : "";
     attached.tasks = tasks;
     Nodelink__V1__FromSupervisor message = NODELINK__V1__FROM_SUPERVISOR__INIT;
     message.body_case = NODELINK__V1__FROM_SUPERVISOR__BODY_ATTACHED;
     message.attached = &attached;
     from_sup(f, &message);
+}
+
+void fx_sup_says(struct fixture *f, Nodelink__V1__SupTask *task) {
+    Nodelink__V1__FromSupervisor message = NODELINK__V1__FROM_SUPERVISOR__INIT;
+    message.body_case = NODELINK__V1__FROM_SUPERVISOR__BODY_TASK;
+    message.task = task;
+    from_sup(f, &message);
+}
+
+void fx_sup_ended(struct fixture *f, const char *id, Nodelink__V1__TaskResult *result,
+                  bool forgotten) {
+    Nodelink__V1__SupTask task = NODELINK__V1__SUP_TASK__INIT;
+    task.task_id = (char *)id;
+    task.attempt = 1;
+    task.phase = NODELINK__V1__TASK_REF__PHASE__FINISHED;
+    task.result = result;
+    task.forgotten = forgotten;
+    fx_sup_says(f, &task);
 }
 
 void fx_sup_task(struct fixture *f, const char *id, Nodelink__V1__TaskRef__Phase phase,
@@ -347,10 +393,7 @@ void fx_sup_task(struct fixture *f, const char *id, Nodelink__V1__TaskRef__Phase
     task.spool = &spool;
     task.spool_dir = "spool/x";
     task.result = phase == NODELINK__V1__TASK_REF__PHASE__FINISHED ? &result : NULL;
-    Nodelink__V1__FromSupervisor message = NODELINK__V1__FROM_SUPERVISOR__INIT;
-    message.body_case = NODELINK__V1__FROM_SUPERVISOR__BODY_TASK;
-    message.task = &task;
-    from_sup(f, &message);
+    fx_sup_says(f, &task);
 }
 
 void fx_sup_lost(struct fixture *f, const char *id) {
@@ -359,10 +402,7 @@ void fx_sup_lost(struct fixture *f, const char *id) {
     task.attempt = 1;
     task.phase = NODELINK__V1__TASK_REF__PHASE__RUNNING;
     task.lost = true;
-    Nodelink__V1__FromSupervisor message = NODELINK__V1__FROM_SUPERVISOR__INIT;
-    message.body_case = NODELINK__V1__FROM_SUPERVISOR__BODY_TASK;
-    message.task = &task;
-    from_sup(f, &message);
+    fx_sup_says(f, &task);
 }
 
 void fx_sup_spool(struct fixture *f, const char *id, uint64_t stdout_base, uint64_t stdout_end,
@@ -564,6 +604,15 @@ void fx_advance_alive(struct fixture *f, uint64_t call, uint64_t ms) {
     }
 }
 
+void fx_close_reader(struct fixture *f, uint64_t call, uint64_t sub) {
+    Nodelink__V1__OutputClose close = NODELINK__V1__OUTPUT_CLOSE__INIT;
+    close.sub = sub;
+    Nodelink__V1__TaskRequest request = NODELINK__V1__TASK_REQUEST__INIT;
+    request.control_case = NODELINK__V1__TASK_REQUEST__CONTROL_OUTPUT_CLOSE;
+    request.output_close = &close;
+    fx_request(f, call, &request);
+}
+
 void fx_output_sent(struct fixture *f) {
     struct nl_link_event event = {.type = NL_LINK_OUTPUT_SENT};
     fx_step(f, &event);
@@ -580,6 +629,12 @@ void fx_drain(struct fixture *f, uint64_t call, char **servers, size_t n) {
     fx_request(f, call, &request);
 }
 
+void fx_config(struct fixture *f, char **servers, size_t n) {
+    struct nl_link_event event = {.type = NL_LINK_CONFIG};
+    event.config.servers = (struct nl_link_strings){servers, n};
+    fx_step(f, &event);
+}
+
 void fx_stop(struct fixture *f, bool kill) {
     struct nl_link_event event = {.type = NL_LINK_STOP, .kill_tasks = kill};
     fx_step(f, &event);
@@ -590,5 +645,19 @@ void fx_up(struct fixture *f, uint64_t epoch) {
     fx_headers(f, f->call, true);
     fx_welcome(f, f->call, epoch);
     assert_int_equal(nl_link_core_state(f->core), NL_LINK_UP);
+    fx_forget(f);
+}
+
+void fx_up_stock(struct fixture *f) {
+    fx_attach(f, 0);
+    fx_headers(f, f->call, false);
+    fx_advance(f, 500);
+    assert_int_equal(nl_link_core_state(f->core), NL_LINK_STOCK);
+    fx_forget(f);
+}
+
+void fx_running(struct fixture *f, const char *id, uint64_t stdout_end) {
+    fx_shell(f, f->call, id, nl_link_core_epoch(f->core));
+    fx_sup_task(f, id, NODELINK__V1__TASK_REF__PHASE__RUNNING, stdout_end);
     fx_forget(f);
 }

@@ -23,7 +23,10 @@ struct fixture {
     uint64_t beat_ms;              // of the next Welcome; 0: none
     uint64_t tail_base, tail_end;  // of stdout, where the last response's tail is; equal: none
     const char *journal_id;        // of the supervisor; NULL: "journal"
-    bool quiet;                    // keeps no transcript
+    const char *certificate;       // its sealing certificate; NULL: none
+    // The last of the last step, or NULL; the core's, until the next step.
+    const struct nl_link_action *sent, *logged;
+    bool quiet;  // keeps no transcript
     bool hide_logs;
     int connects;
 };
@@ -32,22 +35,30 @@ struct fixture {
 void fx_init(struct fixture *f, const char *servers);
 void fx_init_with(struct fixture *f, const char *servers,
                   const struct nl_link_core_options *options);
+struct nl_link_core_options fx_options(void);  // those defaults
 void fx_close(struct fixture *f);
 
 // The transcript since the last call is exactly this; then it is emptied.
 void fx_expect(struct fixture *f, const char *transcript);
-void fx_forget(struct fixture *f);  // empties it
+void fx_expect_part(struct fixture *f, const char *part);  // the same, if it has this in it
+void fx_expect_no(struct fixture *f, const char *part);    // or has not
+void fx_forget(struct fixture *f);                         // empties it
 
 void fx_step(struct fixture *f, struct nl_link_event *event);
 // Moves time on; ticks whenever the core asks for it.
 void fx_advance(struct fixture *f, uint64_t ms);
-// The same, with a server that answers pings.
+// Moves time on at once, as for a process that stood still; then one tick.
+void fx_jump(struct fixture *f, uint64_t ms);
+// The same as fx_advance, with a server that answers pings.
 void fx_advance_alive(struct fixture *f, uint64_t call, uint64_t ms);
 
 void fx_attach(struct fixture *f, uint32_t tasks);  // SUP_UP and SupAttached
 void fx_attach_to(struct fixture *f, uint32_t version, uint32_t tasks);
 void fx_sup_task(struct fixture *f, const char *id, Nodelink__V1__TaskRef__Phase phase,
-                 uint64_t stdout_end);                // FINISHED: exit code 0
+                 uint64_t stdout_end);  // FINISHED: exit code 0
+void fx_sup_says(struct fixture *f, Nodelink__V1__SupTask *task);
+void fx_sup_ended(struct fixture *f, const char *id, Nodelink__V1__TaskResult *result,
+                  bool forgotten);
 void fx_sup_lost(struct fixture *f, const char *id);  // what is left of it is being taken down
 void fx_sup_spool(struct fixture *f, const char *id, uint64_t stdout_base, uint64_t stdout_end,
                   uint32_t releases);
@@ -77,11 +88,17 @@ void fx_open(struct fixture *f, uint64_t call, uint64_t sub, const char *id, uin
 void fx_open_now(struct fixture *f, uint64_t call, uint64_t sub, const char *id, uint64_t offset,
                  uint64_t credit);
 void fx_credit(struct fixture *f, uint64_t call, uint64_t sub, uint64_t bytes);
+void fx_close_reader(struct fixture *f, uint64_t call, uint64_t sub);
 void fx_output_sent(struct fixture *f);
 void fx_drain(struct fixture *f, uint64_t call, char **servers, size_t n);
+void fx_config(struct fixture *f, char **servers, size_t n);  // without labels
 void fx_stop(struct fixture *f, bool kill);
 
 // Attached without tasks, connected and welcomed with this epoch; the transcript is empty.
 void fx_up(struct fixture *f, uint64_t epoch);
+// The same with a stock server.
+void fx_up_stock(struct fixture *f);
+// Asked for on the newest stream and started; the transcript is empty.
+void fx_running(struct fixture *f, const char *id, uint64_t stdout_end);
 
 #endif

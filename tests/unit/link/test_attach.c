@@ -395,6 +395,262 @@ static void supervisor_that_does_not_come_back(void **state) {
     fx_close(&f);
 }
 
+static void attach_has_ten_seconds(void **state) {
+    (void)state;
+    struct fixture f;
+    fx_init(&f, "a:1");
+    fx_attach(&f, 2);
+    fx_sup_task(&f, "t", RUNNING, 0);
+    assert_false(nl_link_core_attached(f.core));
+    fx_advance(&f, 9999);
+    fx_expect_no(&f, "sup drop");
+    fx_advance(&f, 1);
+    fx_expect(&f, "sup drop\n");
+    fx_sup_down(&f);
+    fx_attach(&f, 1);
+    fx_sup_task(&f, "t", RUNNING, 0);
+    assert_true(nl_link_core_attached(f.core));
+    fx_close(&f);
+}
+
+static void what_came_while_it_was_away_is_passed_on(void **state) {
+    (void)state;
+    struct fixture f;
+    fx_init(&f, "a:1");
+    fx_up(&f, 1);
+    fx_running(&f, "runs", 0);
+    fx_running(&f, "acked", 0);
+    fx_sup_task(&f, "acked", FINISHED, 0);
+    fx_sup_down(&f);
+    fx_forget(&f);
+    fx_attach(&f, 2);
+    fx_ack(&f, 1, "acked");
+    fx_cancel(&f, 1, "runs");
+    fx_cancel(&f, 1, "unknown");  // the supervisor may know it yet
+    fx_sup_task(&f, "runs", RUNNING, 0);
+    fx_expect(&f, "sup attach\n");
+    fx_sup_task(&f, "acked", FINISHED, 0);
+    fx_expect(&f, "sup cancel runs 'why not'\nsup release runs 0\nsup forget acked\n");
+    assert_int_equal(nl_link_core_tasks(f.core), 1);
+    fx_close(&f);
+}
+
+static void result_outlives_the_journal(void **state) {
+    (void)state;
+    struct fixture f;
+    fx_init(&f, "a:1");
+    fx_up(&f, 1);
+    fx_running(&f, "t", 100);
+    fx_sup_task(&f, "t", FINISHED, 100);
+    fx_sup_down(&f);
+    fx_forget(&f);
+    f.journal_id = "another";
+    f.hide_logs = false;
+    fx_attach(&f, 0);
+    fx_expect(&f, "sup attach\nlog the supervisor has another journal: another\n");
+    fx_shell(&f, 1, "t", 1);
+    fx_expect(&f, "1: final t completed exit=0 exited\n");
+    assert_null(f.sent->tail.spool_dir);
+    fx_advance_alive(&f, 1, 32000);
+    fx_ack(&f, 1, "t");
+    fx_expect_no(&f, "sup ");  // it knows nothing of it
+    assert_int_equal(nl_link_core_tasks(f.core), 0);
+    fx_shell(&f, 1, "u", 1);
+    fx_sup_down(&f);
+    fx_attach(&f, 0);  // this journal is whole
+    fx_expect(&f, "sup run u/1\nsup attach\nsup run u/1\n");
+    fx_close(&f);
+}
+
+static void lost_journal_is_remembered_over_a_broken_attach(void **state) {
+    (void)state;
+    struct fixture f;
+    fx_init(&f, "a:1");
+    fx_up(&f, 1);
+    fx_shell(&f, 1, "t", 1);
+    f.journal_id = "another";
+    fx_sup_down(&f);
+    fx_attach(&f, 1);
+    fx_sup_down(&f);
+    fx_attach(&f, 0);
+    fx_expect_part(&f, "1: final t failure exit=-1 lost");
+    fx_close(&f);
+}
+
+static void forgotten_task_is_told_only_when_asked_for(void **state) {
+    (void)state;
+    struct fixture f;
+    Nodelink__V1__TaskResult result = NODELINK__V1__TASK_RESULT__INIT;
+    result.kind = NODELINK__V1__TASK_RESULT__KIND__EXITED;
+    fx_init(&f, "a:1");
+    fx_up(&f, 1);
+    fx_shell(&f, 1, "asked", 1);
+    fx_sup_ended(&f, "asked", &result, true);
+    fx_expect(&f, "sup run asked/1\n1: final asked completed exit=0 exited\n");
+    fx_running(&f, "ran", 0);
+    fx_sup_ended(&f, "ran", &result, true);
+    fx_sup_down(&f);
+    fx_attach(&f, 1);
+    fx_sup_ended(&f, "old", &result, true);
+    fx_expect(&f, "sup attach\n");
+    assert_int_equal(nl_link_core_tasks(f.core), 0);
+    fx_close(&f);
+}
+
+// Readers may come for so long, whoever forgot it.
+static void forgotten_task_is_kept_for_an_hour(void **state) {
+    (void)state;
+    Nodelink__V1__TaskResult result = NODELINK__V1__TASK_RESULT__INIT;
+    for (int acked = 0; acked < 2; acked++) {
+        struct fixture f;
+        fx_init(&f, "a:1");
+        fx_up(&f, 1);
+        fx_sup_ended(&f, "t", &result, !acked);
+        if (acked) {
+            fx_ack(&f, 1, "t");
+        }
+        f.quiet = true;
+        fx_advance_alive(&f, 1, 3599999);
+        f.quiet = false;
+        fx_open(&f, 1, 1, "t", 0, 10);
+        fx_expect_part(&f, "end sub=1 complete");
+        fx_advance(&f, 1);
+        fx_open(&f, 1, 2, "t", 0, 10);
+        fx_expect_part(&f, "end sub=2 gone");
+        fx_close(&f);
+    }
+}
+
+static void words_that_make_no_sense_change_nothing(void **state) {
+    (void)state;
+    struct fixture f;
+    fx_init(&f, "a:1");
+    fx_up(&f, 1);
+    fx_running(&f, "t", 0);
+    fx_sup_refused(&f, "t", "it runs");
+    fx_sup_refused(&f, "unknown", "no");
+    fx_sup_spool(&f, "unknown", 0, 10, 0);
+    fx_sup_ended(&f, "t", NULL, false);
+    fx_ack(&f, 1, "t");
+    fx_ack(&f, 1, "unknown");
+    fx_expect(&f, "");
+    fx_sup_task(&f, "t", FINISHED, 0);
+    fx_expect(&f, "1: final t completed exit=0 exited\n");
+    Nodelink__V1__TaskResult other = NODELINK__V1__TASK_RESULT__INIT;
+    fx_sup_ended(&f, "t", &other, false);
+    fx_sup_task(&f, "t", RUNNING, 0);
+    fx_shell(&f, 1, "t", 1);
+    fx_expect(&f, "1: final t completed exit=0 exited\n");
+    fx_close(&f);
+}
+
+// Secrets are sealed for the key that the last Hello named.
+static void another_key_is_said_by_a_new_stream(void **state) {
+    (void)state;
+    struct fixture f;
+    fx_init(&f, "a:1");
+    f.certificate = "old";
+    fx_up(&f, 1);
+    fx_sup_down(&f);
+    fx_attach(&f, 0);
+    fx_expect(&f, "sup attach\n");
+    fx_sup_down(&f);
+    f.certificate = "new";
+    fx_attach(&f, 0);
+    fx_expect(&f, "sup attach\nconnect 2 a:1\n");
+    fx_headers(&f, 2, true);
+    assert_string_equal(f.sent->response->hello->sealing_certificate, "new");
+    fx_close(&f);
+}
+
+enum feature { PLAIN, SECRETS, INPUT, TERMINAL, BOUNDS };
+
+static void ask_with(struct fixture *f, enum feature feature) {
+    Nodelink__V1__ShellOptions options = NODELINK__V1__SHELL_OPTIONS__INIT;
+    Nodelink__V1__Terminal terminal = NODELINK__V1__TERMINAL__INIT;
+    Nodelink__V1__Bounds bounds = NODELINK__V1__BOUNDS__INIT;
+    uint8_t sealed[1] = {0};
+    options.sealed_secrets = (ProtobufCBinaryData){feature == SECRETS, sealed};
+    options.input = feature == INPUT;
+    options.terminal = feature == TERMINAL ? &terminal : NULL;
+    options.bounds = feature == BOUNDS ? &bounds : NULL;
+    fx_shell_with(f, 1, "t", 1, &options);
+}
+
+static void each_feature_needs_a_supervisor_that_knows_it(void **state) {
+    (void)state;
+    static const struct {
+        enum feature feature;
+        uint32_t version;
+        const char *certificate, *said;
+    } CASES[] = {
+        {PLAIN, NL_SUP_PROTOCOL_OLDEST, NULL, "sup run t/1"},
+        {SECRETS, NL_SUP_PROTOCOL_OLDEST, NULL, "knows no secrets"},
+        {SECRETS, NL_SUP_PROTOCOL_VERSION, "key", "sup run t/1"},
+        {INPUT, NL_SUP_PROTOCOL_INPUT, NULL, "sup run t/1"},
+        {TERMINAL, NL_SUP_PROTOCOL_INPUT - 1, NULL, "knows no standard input"},
+        {TERMINAL, NL_SUP_PROTOCOL_INPUT, NULL, "sup run t/1"},
+        {BOUNDS, NL_SUP_PROTOCOL_HOSTS - 1, NULL, "no bounds"},
+        {BOUNDS, NL_SUP_PROTOCOL_HOSTS, NULL, "sup run t/1"},
+    };
+    for (size_t i = 0; i < sizeof CASES / sizeof *CASES; i++) {
+        struct fixture f;
+        fx_init(&f, "a:1");
+        f.certificate = CASES[i].certificate;
+        fx_attach_to(&f, CASES[i].version, 0);
+        fx_headers(&f, 1, true);
+        fx_welcome(&f, 1, 1);
+        ask_with(&f, CASES[i].feature);
+        fx_expect_part(&f, CASES[i].said);
+        fx_close(&f);
+    }
+}
+
+// It says other things, and so has thirty seconds more; then it says nothing.
+static void supervisor_that_leaves_a_run_unanswered(void **state) {
+    (void)state;
+    struct fixture f;
+    fx_init(&f, "a:1");
+    fx_up(&f, 1);
+    fx_shell(&f, 1, "t", 1);
+    fx_sup_spool(&f, "other", 0, 0, 0);
+    fx_advance_alive(&f, 1, 59999);
+    fx_expect_no(&f, "sup drop");
+    fx_advance(&f, 1);
+    fx_expect_part(&f, "sup drop\n");
+    fx_close(&f);
+}
+
+static void answered_supervisor_owes_nothing(void **state) {
+    (void)state;
+    struct fixture f;
+    fx_init(&f, "a:1");
+    fx_up(&f, 1);
+    fx_running(&f, "cancelled", 0);
+    fx_running(&f, "ended", 0);
+    fx_running(&f, "unread", 0);  // its release is not waited for
+    fx_cancel(&f, 1, "cancelled");
+    fx_cancel(&f, 1, "ended");
+    fx_sup_spool(&f, "cancelled", 0, 0, 2);
+    fx_sup_task(&f, "ended", FINISHED, 0);
+    fx_advance_alive(&f, 1, 100000);
+    fx_expect_no(&f, "sup drop");
+    fx_close(&f);
+}
+
+static void stock_run_waits_for_the_supervisor_over_streams(void **state) {
+    (void)state;
+    struct fixture f;
+    fx_init(&f, "a:1");
+    fx_up_stock(&f);
+    fx_sup_down(&f);
+    fx_shell(&f, 1, "t", 0);
+    fx_closed(&f, 1, UNAVAILABLE, "gone");
+    fx_attach(&f, 0);
+    fx_expect(&f, "sup attach\nsup run t/1\n");
+    fx_close(&f);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(forget_that_was_lost_is_repeated),
@@ -415,6 +671,18 @@ int main(void) {
         cmocka_unit_test(supervisor_without_its_journal),
         cmocka_unit_test(lost_task_is_said_to_be_uncertain),
         cmocka_unit_test(supervisor_that_does_not_come_back),
+        cmocka_unit_test(attach_has_ten_seconds),
+        cmocka_unit_test(what_came_while_it_was_away_is_passed_on),
+        cmocka_unit_test(result_outlives_the_journal),
+        cmocka_unit_test(lost_journal_is_remembered_over_a_broken_attach),
+        cmocka_unit_test(forgotten_task_is_told_only_when_asked_for),
+        cmocka_unit_test(forgotten_task_is_kept_for_an_hour),
+        cmocka_unit_test(words_that_make_no_sense_change_nothing),
+        cmocka_unit_test(another_key_is_said_by_a_new_stream),
+        cmocka_unit_test(each_feature_needs_a_supervisor_that_knows_it),
+        cmocka_unit_test(supervisor_that_leaves_a_run_unanswered),
+        cmocka_unit_test(answered_supervisor_owes_nothing),
+        cmocka_unit_test(stock_run_waits_for_the_supervisor_over_streams),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -9,6 +9,7 @@
 
 #include "tests/unit/link/fixture.h"
 
+#define FINISHED NODELINK__V1__TASK_REF__PHASE__FINISHED
 #define RUNNING NODELINK__V1__TASK_REF__PHASE__RUNNING
 
 enum { UNAVAILABLE = 14 };
@@ -199,6 +200,193 @@ static void one_address_may_be_of_many_nodes(void **state) {
     fx_close(&f);
 }
 
+// Stream 1 has lasted and has a task; stream 2 is being opened.
+static void begin_move(struct fixture *f, const char *servers) {
+    fx_init(f, servers);
+    fx_up(f, 1);
+    fx_advance_alive(f, 1, 11000);
+    fx_running(f, "t", 100);
+    fx_drain(f, 1, NULL, 0);
+    assert_int_equal(f->call, 2);
+    fx_forget(f);
+}
+
+static void stop_ends_both_streams_and_all_readers(void **state) {
+    (void)state;
+    struct fixture f;
+    struct nl_link_output output;
+    begin_move(&f, "a:1 b:1");
+    fx_open(&f, 1, 1, "t", 0, 100);
+    fx_stop(&f, false);
+    fx_expect(&f, "output\nsup stop\n1: goodbye\nleave 1\ndrop 2\nexit\n");
+    assert_false(nl_link_core_output_next(f.core, &output));
+    fx_close(&f);
+}
+
+static void readers_stay_behind(void **state) {
+    (void)state;
+    struct fixture f;
+    struct nl_link_output output;
+    begin_move(&f, "a:1 b:1");
+    fx_open(&f, 1, 1, "t", 0, 100);
+    fx_headers(&f, 2, true);
+    fx_welcome(&f, 2, 2);
+    assert_false(nl_link_core_output_next(f.core, &output));
+    fx_close(&f);
+}
+
+static void new_stream_has_no_say_before_its_welcome(void **state) {
+    (void)state;
+    struct fixture f;
+    struct nl_link_output output;
+    begin_move(&f, "a:1 b:1");
+    fx_sup_task(&f, "t", FINISHED, 100);
+    fx_open(&f, 1, 1, "t", 0, 10);
+    fx_headers(&f, 2, true);
+    fx_forget(&f);
+    fx_ack(&f, 2, "t");
+    fx_open(&f, 2, 2, "t", 0, 100);
+    fx_credit(&f, 2, 1, 50);
+    fx_close_reader(&f, 2, 1);
+    fx_expect(&f, "");
+    assert_true(nl_link_core_output_next(f.core, &output));
+    assert_int_equal(output.len, 10);
+    fx_close(&f);
+}
+
+// For its tasks, but not for starts: the old stream still serves.
+static void hello_of_the_new_stream_waits_for_the_supervisor(void **state) {
+    (void)state;
+    struct fixture f;
+    begin_move(&f, "a:1 b:1");
+    fx_shell(&f, 1, "starts", 1);
+    fx_sup_down(&f);
+    fx_forget(&f);
+    fx_headers(&f, 2, true);
+    fx_attach(&f, 1);
+    fx_expect(&f, "sup attach\n");
+    fx_sup_task(&f, "t", RUNNING, 100);
+    fx_expect(&f, "sup run starts/1\n2: hello last=1 t/1=running\n");
+    fx_close(&f);
+}
+
+static void new_stream_has_its_time_limits(void **state) {
+    (void)state;
+    struct fixture f;
+    begin_move(&f, "a:1 b:1");
+    fx_advance_alive(&f, 1, 3000);
+    fx_expect_part(&f, "probe 2\n");
+    fx_headers(&f, 2, true);
+    fx_advance_alive(&f, 1, 10000);
+    fx_expect_part(&f, "drop 2\n");
+    assert_int_equal(nl_link_core_state(f.core), NL_LINK_UP);
+    fx_close(&f);
+}
+
+static void lost_supervisor_ends_all_streams(void **state) {
+    (void)state;
+    struct fixture f;
+    struct nl_link_output output;
+    begin_move(&f, "a:1 b:1 c:1");
+    fx_open(&f, 1, 1, "t", 0, 100);
+    fx_sup_down(&f);
+    fx_advance(&f, 500);
+    fx_late(&f, 2);
+    fx_advance_alive(&f, 1, 5000);
+    fx_sup_down(&f);  // the time counts from the first
+    fx_advance_alive(&f, 1, 4500);
+    fx_expect_part(&f, "drop 2\ndrop 3\n1: goodbye\nleave 1\n");
+    assert_false(nl_link_core_output_next(f.core, &output));
+    fx_attach(&f, 0);
+    fx_expect_part(&f, "connect 4 ");
+    fx_close(&f);
+}
+
+static void refusals_of_the_old_token_do_not_slow_a_move(void **state) {
+    (void)state;
+    struct fixture f;
+    char *servers[] = {"a:1", "b:1", "c:1", "d:1"};
+    begin_move(&f, "a:1 b:1 c:1 d:1");
+    fx_closed(&f, 2, 16, "no");
+    fx_advance(&f, 500);
+    fx_late(&f, 3);
+    fx_config(&f, servers, 4);
+    fx_closed(&f, 3, 16, "no");
+    fx_closed(&f, 4, 16, "no");
+    assert_int_equal(f.connects, 4);
+    fx_advance(&f, 1000);
+    assert_int_equal(f.connects, 5);
+    fx_close(&f);
+}
+
+static void wish_for_a_given_server_is_granted(void **state) {
+    (void)state;
+    char *to[] = {"x:1", "b:1", "x:1", "c:1"};
+    for (size_t i = 0; i < 4; i += 2) {
+        struct fixture f;
+        struct nl_link_core_options options = fx_options();
+        options.servers_only = true;
+        options.last_good = "a:1";
+        fx_init_with(&f, "a:1 b:1 c:1", &options);
+        fx_up(&f, 1);
+        fx_advance_alive(&f, 1, 11000);
+        fx_drain(&f, 1, to + i, 2);
+        assert_string_equal(f.connect_to, to[i + 1]);
+        fx_close(&f);
+    }
+}
+
+static void move_is_logged_once(void **state) {
+    (void)state;
+    struct fixture f;
+    char *to[] = {"x:1"};
+    fx_init(&f, "a:1");
+    fx_up(&f, 4);
+    fx_advance_alive(&f, 1, 11000);
+    fx_forget(&f);
+    f.hide_logs = false;
+    fx_drain(&f, 1, to, 1);
+    assert_int_equal(f.logged->log.epoch, 4);
+    fx_drain(&f, 1, to, 1);
+    fx_expect(&f, "log asked to move: stopping\nconnect 2 x:1\n");
+    fx_close(&f);
+}
+
+// No wish holds it there, and no pause of the round before.
+static void server_that_is_no_longer_given_is_left(void **state) {
+    (void)state;
+    struct fixture f;
+    char *to[] = {"x:1"}, *servers[] = {"b:1"};
+    fx_init(&f, "a:1");
+    fx_up(&f, 1);
+    fx_advance_alive(&f, 1, 11000);
+    fx_drain(&f, 1, to, 1);
+    fx_config(&f, servers, 1);
+    fx_closed(&f, 2, UNAVAILABLE, "gone");
+    assert_string_equal(f.connect_to, "x:1");
+    fx_closed(&f, 3, UNAVAILABLE, "gone");
+    assert_string_equal(f.connect_to, "b:1");
+    fx_drain(&f, 1, to, 1);
+    fx_closed(&f, 4, UNAVAILABLE, "gone");
+    fx_closed(&f, 5, UNAVAILABLE, "gone");
+    assert_int_equal(f.call, 6);
+    assert_string_equal(f.connect_to, "b:1");
+    fx_close(&f);
+}
+
+static void another_server_in_the_list_is_no_reason_to_move(void **state) {
+    (void)state;
+    struct fixture f;
+    char *servers[] = {"a:1", "b:1"};
+    fx_init(&f, "a:1");
+    fx_config(&f, servers, 1);
+    fx_up(&f, 1);
+    fx_config(&f, servers, 2);
+    fx_advance(&f, 2000);
+    fx_expect(&f, "");
+    fx_close(&f);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(drain_makes_before_it_breaks),
@@ -209,6 +397,17 @@ int main(void) {
         cmocka_unit_test(drained_stream_may_break_first),
         cmocka_unit_test(node_that_sent_us_away_is_asked_last),
         cmocka_unit_test(one_address_may_be_of_many_nodes),
+        cmocka_unit_test(stop_ends_both_streams_and_all_readers),
+        cmocka_unit_test(readers_stay_behind),
+        cmocka_unit_test(new_stream_has_no_say_before_its_welcome),
+        cmocka_unit_test(hello_of_the_new_stream_waits_for_the_supervisor),
+        cmocka_unit_test(new_stream_has_its_time_limits),
+        cmocka_unit_test(lost_supervisor_ends_all_streams),
+        cmocka_unit_test(refusals_of_the_old_token_do_not_slow_a_move),
+        cmocka_unit_test(wish_for_a_given_server_is_granted),
+        cmocka_unit_test(move_is_logged_once),
+        cmocka_unit_test(server_that_is_no_longer_given_is_left),
+        cmocka_unit_test(another_server_in_the_list_is_no_reason_to_move),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -103,11 +103,41 @@ static void an_old_supervisor_is_told_of_no_terminal(void **state) {
     fx_close(&f);
 }
 
+static void writers_are_gone_once(void **state) {
+    (void)state;
+    enum { MOVED, CUT, AWAY, WAYS };
+    for (int way = 0; way < WAYS; way++) {
+        struct fixture f;
+        fx_init(&f, "a:1 b:1");
+        fx_up(&f, 3);
+        fx_advance_alive(&f, 1, 10000);
+        come(&f, 1, 3);
+        fx_drain(&f, 1, NULL, 0);
+        fx_headers(&f, 2, true);
+        fx_forget(&f);
+        come(&f, 2, 0);  // not welcomed yet
+        fx_expect(&f, "");
+        if (way == CUT) {
+            fx_closed(&f, 1, 14, "gone");
+        } else if (way == AWAY) {
+            fx_sup_down(&f);
+            fx_attach(&f, 0);
+        }
+        fx_welcome(&f, 2, 4);
+        assert_int_equal(strstr(f.transcript, "sup inputs gone\n") == NULL, way == AWAY);
+        fx_forget(&f);
+        fx_sup_down(&f);
+        fx_expect(&f, "");
+        fx_close(&f);
+    }
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(it_passes_both_ways),
         cmocka_unit_test(its_writers_hear_when_a_side_goes),
         cmocka_unit_test(an_old_supervisor_is_told_of_no_terminal),
+        cmocka_unit_test(writers_are_gone_once),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -294,6 +294,292 @@ static void a_failed_allocation_is_told(void **state) {
     only_one = false;
 }
 
+// ---- requests ------------------------------------------------------------------
+
+static void deadlines_end_at_their_millisecond(void **state) {
+    (void)state;
+    for (int i = 0; i < 4; i++) {
+        struct fixture f;
+        bool finish = i / 2 == 1, past = i % 2 == 1;
+        fx_init(&f, "a:1");
+        fx_up(&f, 1);
+        fx_sup_down(&f);
+        fx_shell_within(&f, 1, "t", 1, 0, finish ? 0 : 500, finish ? 500 : 0);
+        fx_cancel(&f, 1, "t");
+        fx_advance(&f, past ? 500 : 499);
+        fx_attach(&f, 0);
+        assert_int_equal(strstr(f.transcript, "sup cancel") == NULL, past);
+        fx_expect_part(&f, past ? "not started by its deadline" : "=1\n");
+        fx_close(&f);
+    }
+}
+
+static void a_deadline_beyond_the_clock_is_none(void **state) {
+    (void)state;
+    struct fixture f;
+    fx_init(&f, "a:1");
+    fx_up(&f, 1);
+    fx_shell_within(&f, 1, "t", 1, 0, UINT64_MAX, UINT64_MAX - f.now_ms);
+    fx_expect(&f, "sup run t/1 timeout=0\n");
+    fx_close(&f);
+}
+
+static void a_tail_may_be_of_either_stream(void **state) {
+    (void)state;
+    static const struct {
+        uint64_t out_base, err_base;
+        bool tail;
+    } CASES[] = {{99, 50, true}, {100, 49, true}, {100, 50, false}};
+    for (size_t i = 0; i < sizeof CASES / sizeof *CASES; i++) {
+        struct fixture f;
+        fx_init(&f, "a:1");
+        fx_up(&f, 1);
+        fx_running(&f, "t", 0);
+        fx_sup_spool(&f, "t", CASES[i].out_base, 100, 0);
+        fx_sup_stderr(&f, "t", CASES[i].err_base, 50);
+        fx_sup_task(&f, "t", FINISHED, 100);
+        assert_int_equal(f.sent->tail.spool_dir != NULL, CASES[i].tail);
+        fx_close(&f);
+    }
+}
+
+static void answers_name_their_request_if_its_id_is_valid(void **state) {
+    (void)state;
+    for (int valid = 0; valid < 2; valid++) {
+        struct fixture f;
+        Nodelink__V1__TaskRequest request = attempt_of("t", 0);
+        request.request_id = valid ? "r-1" : "r 1";
+        fx_init(&f, "a:1");
+        fx_up(&f, 1);
+        fx_request(&f, 1, &request);
+        fx_sup_task(&f, "t", RUNNING, 0);
+        assert_string_equal(f.sent->response->request_id, valid ? "r-1" : "");
+        assert_int_equal(f.sent->response->attempt, 1);
+        assert_int_equal(f.sent->response->response_case,
+                         NODELINK__V1__TASK_RESPONSE__RESPONSE_SHELL_EXECUTE);
+        fx_close(&f);
+    }
+}
+
+// The cluster forgets ids. Only the supervisor can tell, and only by the time of creation.
+static void an_acknowledged_id_may_be_used_again(void **state) {
+    (void)state;
+    static const struct {
+        bool acked, attached;
+        uint64_t created_ms;
+        bool runs;
+    } CASES[] = {
+        {true, true, 5, true},
+        {false, true, 5, false},
+        {true, false, 5, false},
+        {true, true, 0, false},
+    };
+    for (size_t i = 0; i < sizeof CASES / sizeof *CASES; i++) {
+        struct fixture f;
+        Nodelink__V1__TaskRequest request = attempt_of("t", 1);
+        request.created_ms = CASES[i].created_ms;
+        fx_init(&f, "a:1");
+        fx_up(&f, 1);
+        fx_running(&f, "t", 10);
+        fx_sup_task(&f, "t", FINISHED, 10);
+        fx_open(&f, 1, 1, "t", 0, 0);
+        fx_ack(&f, 1, CASES[i].acked ? "t" : "other");
+        if (!CASES[i].attached) {
+            fx_sup_down(&f);
+        }
+        fx_forget(&f);
+        fx_request(&f, 1, &request);
+        fx_expect(&f, CASES[i].runs ? "1: end sub=1 gone base=0 total=10\nsup run t/1\n"
+                                    : "1: final t completed exit=0 exited\n");
+        fx_close(&f);
+    }
+}
+
+static void a_stock_server_knows_no_attempts(void **state) {
+    (void)state;
+    struct fixture f;
+    Nodelink__V1__TaskCancel cancel = NODELINK__V1__TASK_CANCEL__INIT;
+    Nodelink__V1__TaskRequest request = attempt_of("t", 3);
+    fx_init(&f, "a:1");
+    fx_up_stock(&f);
+    fx_request(&f, 1, &request);
+    request.task_case = NODELINK__V1__TASK_REQUEST__TASK_TASK_CANCEL;
+    request.task_cancel = &cancel;
+    fx_request(&f, 1, &request);
+    fx_expect(&f, "sup run t/1\nsup cancel t ''\n");
+    fx_close(&f);
+}
+
+static void only_ids_of_a_kibibyte_are_echoed(void **state) {
+    (void)state;
+    struct fixture f;
+    char id[1026] = {0};
+    fx_init(&f, "a:1");
+    fx_up(&f, 1);
+    fx_cancel(&f, 1, id);
+    fx_expect(&f, "");
+    memset(id, 'x', 1024);
+    fx_cancel(&f, 1, id);
+    fx_expect_part(&f, "x failure exit=-1 not-started 'a cancel without a valid task id'\n");
+    id[1024] = 'x';
+    fx_cancel(&f, 1, id);
+    fx_expect(&f, "");
+    fx_close(&f);
+}
+
+static void cancels_do_not_fill_the_table(void **state) {
+    (void)state;
+    struct fixture f;
+    struct nl_link_core_options options = fx_options();
+    options.tasks_max = 1;
+    fx_init_with(&f, "a:1", &options);
+    fx_up(&f, 1);
+    fx_cancel(&f, 1, "t");
+    fx_expect_part(&f, "1: final t failure exit=-1 cancelled");
+    fx_cancel(&f, 1, "u");
+    fx_expect(&f, "");
+    fx_cancel(&f, 1, "t");
+    fx_expect_part(&f, "1: final t failure exit=-1 cancelled");
+    fx_close(&f);
+}
+
+static void docker_is_refused_when_off_or_wrong(void **state) {
+    (void)state;
+    static const char *const SAID[] = {"docker not-started 'docker: no operation is chosen",
+                                       "docker not-started 'Docker operations are switched off"};
+    Nodelink__V1__DockerOperation docker = NODELINK__V1__DOCKER_OPERATION__INIT;
+    for (int off = 0; off < 2; off++) {
+        struct fixture f;
+        struct nl_link_core_options options = fx_options();
+        Nodelink__V1__TaskRequest request = attempt_of("t", 1);
+        request.task_case = NODELINK__V1__TASK_REQUEST__TASK_DOCKER_OPERATION;
+        request.docker_operation = &docker;
+        options.docker_off = off == 1;
+        fx_init_with(&f, "a:1", &options);
+        fx_up(&f, 1);
+        fx_request(&f, 1, &request);
+        fx_expect_part(&f, SAID[off]);
+        fx_close(&f);
+    }
+}
+
+static void a_star_allows_any_user(void **state) {
+    (void)state;
+    struct fixture f;
+    char *users[] = {"*"};
+    struct nl_link_core_options options = fx_options();
+    Nodelink__V1__ShellOptions shell = NODELINK__V1__SHELL_OPTIONS__INIT;
+    options.task_users = (struct nl_link_strings){users, 1};
+    shell.as_user = "www";
+    fx_init_with(&f, "a:1", &options);
+    fx_up(&f, 1);
+    fx_shell_with(&f, 1, "t", 1, &shell);
+    fx_expect(&f, "sup run t/1 timeout=0\n");
+    fx_close(&f);
+}
+
+// Else each would be logged as a request without a task.
+static void control_frames_are_no_requests(void **state) {
+    (void)state;
+    struct fixture f;
+    Nodelink__V1__Ping ping = NODELINK__V1__PING__INIT;
+    Nodelink__V1__InputClose close = NODELINK__V1__INPUT_CLOSE__INIT;
+    Nodelink__V1__TaskRequest request = NODELINK__V1__TASK_REQUEST__INIT;
+    fx_init(&f, "a:1");
+    fx_up(&f, 1);
+    f.hide_logs = false;
+    fx_request(&f, 1, &request);  // of a node that gives no beats
+    fx_expect(&f, "log request refused: a request without a task\n");
+    fx_advance_alive(&f, 1, 1);
+    fx_ack(&f, 1, "t");
+    fx_open(&f, 1, 1, "t", 0, 0);
+    fx_credit(&f, 1, 1, 1);
+    fx_close_reader(&f, 1, 1);
+    request.control_case = NODELINK__V1__TASK_REQUEST__CONTROL_PING;
+    request.ping = &ping;
+    fx_request(&f, 1, &request);
+    request.control_case = NODELINK__V1__TASK_REQUEST__CONTROL_INPUT_CLOSE;
+    request.input_close = &close;
+    fx_request(&f, 1, &request);
+    fx_sup_down(&f);
+    fx_request(&f, 1, &request);
+    fx_expect(&f,
+              "1: end sub=1 gone base=0 total=0\n1: pong 0\nsup input of 1\n1: input 0 taken 0 "
+              "end=3 epoch=1\n");
+    fx_close(&f);
+}
+
+// ---- no memory, of other events --------------------------------------------------
+
+static void a_core_is_made_whole_or_not_at_all(void **state) {
+    (void)state;
+    char *labels[] = {"role=db"};
+    struct nl_link_core_options options = fx_options();
+    options.labels = (struct nl_link_strings){labels, 1};
+    options.last_good = "a:1";
+    only_one = true;
+    bool failed = true;
+    for (long n = 0; failed; n++) {
+        struct nl_link_core *core = NULL;
+        fail_after = n;
+        int rv = nl_link_core_new(&options, &core);
+        failed = fail_after < 0;
+        fail_after = -1;
+        assert_int_equal(rv, failed ? NL_ENOMEM : NL_OK);
+        assert_int_equal(core == NULL, failed);
+        nl_link_core_free(core);
+    }
+    only_one = false;
+}
+
+enum { FIRST_ACTION, NEW_TASK, PUSH, UNKNOWN_CANCEL, OTHER_KINDS };
+
+static struct nl_link_event other_event(struct fixture *f, int kind) {
+    static Nodelink__V1__SupTask task = NODELINK__V1__SUP_TASK__INIT;
+    static Nodelink__V1__FromSupervisor message = NODELINK__V1__FROM_SUPERVISOR__INIT;
+    static Nodelink__V1__TaskRequest request;
+    struct nl_link_event event = {.type = NL_LINK_SUP_MESSAGE, .from_sup = &message};
+    if (kind == FIRST_ACTION) {
+        return (struct nl_link_event){.type = NL_LINK_SUP_UP};
+    }
+    if (kind == PUSH) {
+        fx_up_stock(f);
+    } else {
+        fx_up(f, 1);
+    }
+    if (kind == UNKNOWN_CANCEL) {
+        fill_event(CANCEL, &event, &request);
+    } else {
+        task.task_id = task.spool_dir = "t";
+        task.phase = RUNNING;
+        message.body_case = NODELINK__V1__FROM_SUPERVISOR__BODY_TASK;
+        message.task = &task;
+    }
+    return event;
+}
+
+static void a_failed_allocation_is_told_of_other_events(void **state) {
+    (void)state;
+    only_one = true;
+    for (int kind = 0; kind < OTHER_KINDS; kind++) {
+        bool failed = true;
+        for (long n = 0; failed; n++) {
+            struct fixture f;
+            struct nl_link_actions actions;
+            fx_init(&f, "a:1 b:1");
+            struct nl_link_event event = other_event(&f, kind);
+            fail_after = n;
+            int rv = nl_link_core_step(f.core, f.now_ms, &event, &actions);
+            failed = fail_after < 0;
+            fail_after = -1;
+            assert_int_equal(rv, failed ? NL_ENOMEM : NL_OK);
+            assert_true(failed || n > 0);
+            fx_close(&f);
+        }
+    }
+    only_one = false;
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_deadline_to_finish_is_a_timeout),
@@ -305,6 +591,19 @@ int main(void) {
         cmocka_unit_test(a_server_can_not_fill_the_log),
         cmocka_unit_test(failures_do_not_fill_the_log),
         cmocka_unit_test(a_failed_allocation_is_told),
+        cmocka_unit_test(deadlines_end_at_their_millisecond),
+        cmocka_unit_test(a_deadline_beyond_the_clock_is_none),
+        cmocka_unit_test(a_tail_may_be_of_either_stream),
+        cmocka_unit_test(answers_name_their_request_if_its_id_is_valid),
+        cmocka_unit_test(an_acknowledged_id_may_be_used_again),
+        cmocka_unit_test(a_stock_server_knows_no_attempts),
+        cmocka_unit_test(only_ids_of_a_kibibyte_are_echoed),
+        cmocka_unit_test(cancels_do_not_fill_the_table),
+        cmocka_unit_test(docker_is_refused_when_off_or_wrong),
+        cmocka_unit_test(a_star_allows_any_user),
+        cmocka_unit_test(control_frames_are_no_requests),
+        cmocka_unit_test(a_core_is_made_whole_or_not_at_all),
+        cmocka_unit_test(a_failed_allocation_is_told_of_other_events),
     };
     return cmocka_run_group_tests_name("limits", tests, NULL, NULL);
 }

@@ -464,6 +464,314 @@ static void output_for_a_stock_server(void **state) {
     }
 }
 
+static void cannot_read(struct fixture *f, bool gone) {
+    struct nl_link_event event = {.type = NL_LINK_OUTPUT_FAILED};
+    event.output_failed.gone = gone;
+    event.output_failed.message = "no such file";
+    fx_step(f, &event);
+}
+
+enum reader_end { BY_GAP, BY_NOW, BY_COMPLETE, BY_FAILURE, BY_CLOSE, READER_ENDS };
+
+static void come_and_go(struct fixture *f, enum reader_end how) {
+    if (how == BY_NOW) {
+        fx_open_now(f, 1, 1, "t", 1000, 10);
+        return;
+    }
+    fx_open(f, 1, 1, "t", how == BY_COMPLETE ? 1000 : 0, 10);
+    if (how == BY_GAP) {
+        fx_sup_spool(f, "t", 1, 1000, 0);
+    } else if (how == BY_FAILURE) {
+        cannot_read(f, false);
+    } else if (how == BY_CLOSE) {
+        fx_close_reader(f, 1, 1);
+    }
+}
+
+static void last_reader_is_missed_after_thirty_seconds(void **state) {
+    (void)state;
+    for (enum reader_end how = BY_GAP; how < READER_ENDS; how++) {
+        struct fixture f;
+        start(&f);
+        fx_sup_task(&f, "t", how == BY_COMPLETE ? FINISHED : RUNNING, 1000);
+        fx_advance_alive(&f, 1, 5000);
+        come_and_go(&f, how);
+        fx_advance_alive(&f, 1, 29999);
+        fx_expect_no(&f, "no-reader");
+        fx_advance(&f, 1);
+        fx_expect_part(&f, "sup release t 0 no-reader\n");
+        fx_sup_task(&f, "t", RUNNING, 1000);
+        fx_advance_alive(&f, 1, 40000);
+        fx_expect_no(&f, "no-reader");  // once
+        fx_close(&f);
+    }
+}
+
+static void release_is_worth_a_quarter_of_a_mebibyte(void **state) {
+    (void)state;
+    struct fixture f;
+    start(&f);
+    fx_sup_spool(&f, "t", 0, 1000000, 0);
+    fx_open(&f, 1, 1, "t", 0, 262144);
+    fx_output_sent(&f);
+    fx_credit(&f, 1, 1, 262143);
+    fx_expect_no(&f, "release");
+    fx_credit(&f, 1, 1, 1);
+    fx_expect(&f, "sup release t 262144\noutput\n");
+    fx_sup_spool(&f, "t", 0, 1000000, 1);
+    fx_forget(&f);
+    fx_open(&f, 1, 2, "t", 262144, 10);  // what it needs was kept
+    fx_expect(&f, "output\n");
+    fx_open(&f, 1, 3, "t", 262143, 10);
+    fx_expect(&f, "sup release t 262143\n");
+    fx_close(&f);
+}
+
+static void reader_of_released_stderr_is_fenced(void **state) {
+    (void)state;
+    struct fixture f;
+    fx_init(&f, "a:1");
+    fx_up(&f, 1);
+    with_task(&f, "t", 0);
+    fx_sup_stderr(&f, "t", 0, 262144);
+    fx_open(&f, 1, 1, "t", 0, 262144);
+    fx_output_sent(&f);
+    fx_credit(&f, 1, 1, 262144);
+    fx_sup_spool(&f, "t", 0, 0, 1);
+    fx_forget(&f);
+    fx_open(&f, 1, 2, "t", 0, 10);
+    fx_expect(&f, "sup release t 0\n");
+    fx_sup_spool(&f, "t", 0, 0, 2);
+    expect_stderr(&f, 0, 10);
+    fx_close(&f);
+}
+
+// An earlier link may have said that nobody reads.
+static void first_reader_after_an_attach_is_fenced(void **state) {
+    (void)state;
+    for (int early = 0; early < 2; early++) {
+        struct fixture f;
+        start(&f);
+        fx_sup_down(&f);
+        fx_attach(&f, 1);
+        fx_sup_task(&f, "t", RUNNING, 1000);
+        if (early) {
+            fx_sup_down(&f);
+            fx_open(&f, 1, 1, "t", 0, 10);
+            fx_sup_spool(&f, "t", 0, 1000, 0);
+            expect_nothing(&f);
+            fx_attach(&f, 1);
+            fx_sup_task(&f, "t", RUNNING, 1000);
+        } else {
+            fx_open(&f, 1, 1, "t", 0, 10);
+        }
+        fx_expect_part(&f, "sup release t 0\n");
+        expect_nothing(&f);
+        fx_sup_spool(&f, "t", 0, 1000, 1);
+        fx_credit(&f, 1, 1, 0);
+        fx_expect(&f, "output\noutput\n");
+        fx_close(&f);
+    }
+}
+
+static void reader_of_an_acknowledged_task(void **state) {
+    (void)state;
+    struct fixture f;
+    Nodelink__V1__TaskResult result = NODELINK__V1__TASK_RESULT__INIT;
+    start(&f);
+    fx_sup_task(&f, "t", FINISHED, 1000);
+    fx_ack(&f, 1, "t");
+    fx_open(&f, 1, 1, "t", 0, 10);
+    fx_sup_down(&f);
+    fx_attach(&f, 1);
+    fx_sup_ended(&f, "t", &result, true);
+    fx_expect_part(&f, "sup attach\nsup release t 0\n");
+    expect_nothing(&f);
+    fx_sup_spool(&f, "t", 0, 1000, 1);
+    expect_chunk(&f, 0, 10);
+    fx_closed(&f, 1, 14, "gone");
+    expect_nothing(&f);
+    fx_headers(&f, 2, true);
+    fx_welcome(&f, 2, 2);
+    fx_open(&f, 2, 1, "t", 5, 10);
+    expect_chunk(&f, 5, 10);
+    fx_close(&f);
+}
+
+static void reader_of_what_is_never_started_is_told(void **state) {
+    (void)state;
+    struct fixture f;
+    start(&f);
+    fx_shell(&f, 1, "u", 1);
+    fx_open(&f, 1, 1, "u", 0, 10);
+    fx_sup_refused(&f, "u", "no room");
+    fx_expect_part(&f, "'no room'\n1: end sub=1 complete base=0 total=0\n");
+    fx_sup_down(&f);
+    fx_attach(&f, 1);
+    fx_sup_task(&f, "t", RUNNING, 1000);
+    fx_open(&f, 1, 2, "u", 0, 10);  // no supervisor would lift a fence
+    fx_expect(&f, "sup attach\n1: end sub=2 complete base=0 total=0\n");
+    fx_close(&f);
+}
+
+static void ends_say_whose_they_are_and_why(void **state) {
+    (void)state;
+    struct fixture f;
+    start(&f);
+    fx_open(&f, 1, 7, "t", 0, 10);
+    cannot_read(&f, false);
+    assert_string_equal(f.sent->response->output_end->message, "no such file");
+    assert_string_equal(f.sent->response->task_id, "t");
+    assert_int_equal(f.sent->response->sub, 7);
+    fx_expect(&f, "output\n1: end sub=7 error base=0 total=1000\n");
+    f.quiet = true;
+    for (uint64_t sub = 1; sub <= 1024; sub++) {
+        fx_open(&f, 1, sub, "t", 0, 0);
+        assert_null(f.sent);
+    }
+    fx_open(&f, 1, 1025, "t", 0, 0);
+    assert_string_equal(f.sent->response->output_end->message, "the agent has too many readers");
+    fx_close(&f);
+}
+
+static void driver_is_woken_once_a_step(void **state) {
+    (void)state;
+    struct fixture f;
+    start(&f);
+    fx_open(&f, 1, 1, "t", 1000, 10);
+    fx_open(&f, 1, 2, "t", 1000, 10);
+    fx_sup_spool(&f, "t", 0, 1001, 0);
+    fx_expect(&f, "output\n");
+    fx_close(&f);
+}
+
+// ---- to a stock server -----------------------------------------------------
+
+static void start_stock(struct fixture *f, uint64_t stdout_end) {
+    fx_init(f, "a:1");
+    fx_up_stock(f);
+    fx_running(f, "t", stdout_end);
+}
+
+static void stock_server_goes_on_behind_a_gap(void **state) {
+    (void)state;
+    struct fixture f;
+    struct nl_link_event dropped = {.type = NL_LINK_OUTPUT_DROPPED, .base = {400, 0}};
+    start_stock(&f, 1000);
+    f.hide_logs = false;
+    fx_step(&f, &dropped);
+    fx_expect(&f, "log output was dropped before a stock server could take it: t\noutput\n");
+    expect_chunk(&f, 400, 600);
+    fx_output_sent(&f);
+    fx_sup_stderr(&f, "t", 30, 50);
+    struct nl_link_output output;
+    assert_true(nl_link_core_output_next(f.core, &output));
+    assert_int_equal(output.stream, 1);
+    assert_int_equal(output.offset, 30);
+    fx_output_sent(&f);
+    expect_nothing(&f);
+    fx_close(&f);
+}
+
+static void stock_result_goes_without_output_that_cannot_be_read(void **state) {
+    (void)state;
+    struct fixture f;
+    start_stock(&f, 1000);
+    fx_sup_stderr(&f, "t", 0, 50);
+    fx_sup_task(&f, "t", FINISHED, 1000);
+    fx_forget(&f);
+    cannot_read(&f, true);
+    fx_expect(&f, "1: final t completed exit=0\n");
+    assert_null(f.sent->tail.spool_dir);
+    fx_close(&f);
+}
+
+static void next_stock_stream_gets_the_rest_before_the_result(void **state) {
+    (void)state;
+    for (int stream = 0; stream < 2; stream++) {
+        struct fixture f;
+        struct nl_link_output output;
+        start_stock(&f, 100);
+        fx_output_sent(&f);
+        fx_closed(&f, 1, 14, "gone");
+        fx_sup_stderr(&f, "t", 0, stream == 1 ? 20 : 0);
+        fx_sup_task(&f, "t", FINISHED, stream == 0 ? 120 : 100);
+        fx_advance(&f, 1000);
+        fx_headers(&f, 2, false);
+        fx_advance(&f, 500);
+        fx_expect(&f, "connect 2 a:1\noutput\n");
+        assert_true(nl_link_core_output_next(f.core, &output));
+        assert_int_equal(output.stream, stream);
+        assert_int_equal(output.len, 20);
+        fx_output_sent(&f);
+        fx_expect(&f, "2: final t completed exit=0\n");
+        fx_close(&f);
+    }
+}
+
+static void what_was_pushed_is_released(void **state) {
+    (void)state;
+    struct fixture f;
+    struct nl_link_output_frame frame;
+    start_stock(&f, 300000);
+    nl_link_core_output_frame(f.core, NULL, &frame);
+    assert_int_equal(frame.response.attempt, 0);  // it knows no such field
+    fx_output_sent(&f);
+    fx_expect(&f, "sup release t 262144\noutput\n");
+    fx_close(&f);
+}
+
+static void push_is_fenced_like_a_reader(void **state) {
+    (void)state;
+    struct fixture f;
+    fx_init(&f, "a:1");
+    fx_attach(&f, 1);
+    fx_sup_task(&f, "t", RUNNING, 100);
+    fx_headers(&f, 1, false);
+    fx_advance(&f, 500);
+    fx_expect_part(&f, "1: in-progress t\nsup release t 0\n");
+    expect_nothing(&f);
+    fx_sup_spool(&f, "t", 0, 100, 1);
+    expect_chunk(&f, 0, 100);
+    fx_close(&f);
+}
+
+// While one stream is all there is, its reads say nothing; later ones follow what came before.
+static void order_begins_with_the_second_stream(void **state) {
+    (void)state;
+    enum { OUT = 0, ERR = 1 };
+    struct fixture f;
+    fx_init(&f, "a:1");
+    fx_up(&f, 1);
+    with_task(&f, "t", 0);
+    uint64_t alone[] = {2 * 10 + ERR}, both[] = {2 * 3 + OUT, 2 * 4 + ERR};
+    fx_sup_reads(&f, "t", 0, 10, alone, 1);
+    fx_sup_reads(&f, "t", 20, 30, NULL, 0);
+    fx_sup_reads(&f, "t", 23, 34, both, 2);
+    fx_open(&f, 1, 1, "t", 0, UINT64_MAX);
+    expect_pieces(&f, "out20 err30 out3 err4 ");
+    fx_close(&f);
+}
+
+static void order_of_the_last_reads_is_kept(void **state) {
+    (void)state;
+    enum { OUT = 0, ERR = 1 };
+    for (uint64_t pairs = 31; pairs <= 32; pairs++) {
+        struct fixture f;
+        uint64_t reads[] = {2 * 1 + OUT, 2 * 1 + ERR}, last[] = {2 * 1 + OUT, 2 * 1 + OUT};
+        fx_init(&f, "a:1");
+        fx_up(&f, 1);
+        with_task(&f, "t", 0);
+        for (uint64_t i = 1; i <= pairs; i++) {
+            fx_sup_reads(&f, "t", i, i, reads, 2);
+        }
+        fx_sup_reads(&f, "t", pairs + 2, pairs, last, 2);
+        fx_open(&f, 1, 1, "t", 0, 100);
+        expect_chunk(&f, 0, pairs == 31 ? 1 : 16);  // with the 64th the older half goes
+        fx_close(&f);
+    }
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(follows_growth_within_credit),
@@ -483,6 +791,21 @@ int main(void) {
         cmocka_unit_test(fence_after_a_new_attach),
         cmocka_unit_test(reader_of_what_the_supervisor_forgot),
         cmocka_unit_test(output_for_a_stock_server),
+        cmocka_unit_test(last_reader_is_missed_after_thirty_seconds),
+        cmocka_unit_test(release_is_worth_a_quarter_of_a_mebibyte),
+        cmocka_unit_test(reader_of_released_stderr_is_fenced),
+        cmocka_unit_test(first_reader_after_an_attach_is_fenced),
+        cmocka_unit_test(reader_of_an_acknowledged_task),
+        cmocka_unit_test(reader_of_what_is_never_started_is_told),
+        cmocka_unit_test(ends_say_whose_they_are_and_why),
+        cmocka_unit_test(driver_is_woken_once_a_step),
+        cmocka_unit_test(stock_server_goes_on_behind_a_gap),
+        cmocka_unit_test(stock_result_goes_without_output_that_cannot_be_read),
+        cmocka_unit_test(next_stock_stream_gets_the_rest_before_the_result),
+        cmocka_unit_test(what_was_pushed_is_released),
+        cmocka_unit_test(push_is_fenced_like_a_reader),
+        cmocka_unit_test(order_begins_with_the_second_stream),
+        cmocka_unit_test(order_of_the_last_reads_is_kept),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

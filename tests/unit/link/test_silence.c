@@ -343,6 +343,97 @@ static void pings_are_answered(void **state) {
     fx_close(&f);
 }
 
+static void welcome_with_pings(struct fixture *f, uint32_t interval_ms) {
+    Nodelink__V1__Welcome welcome = NODELINK__V1__WELCOME__INIT;
+    Nodelink__V1__TaskRequest request = NODELINK__V1__TASK_REQUEST__INIT;
+    struct nl_link_event saved = {.type = NL_LINK_EPOCH_SAVED, .ok = true};
+    welcome.epoch = 1;
+    welcome.ping_interval_ms = interval_ms;
+    request.control_case = NODELINK__V1__TASK_REQUEST__CONTROL_WELCOME;
+    request.welcome = &welcome;
+    fx_request(f, 1, &request);
+    fx_step(f, &saved);
+    fx_forget(f);
+}
+
+static void ping_interval_has_a_default_and_a_minimum(void **state) {
+    (void)state;
+    static const struct { uint32_t said, used; } CASES[] = {{0, 10000}, {1, 100}, {101, 101}};
+    for (size_t i = 0; i < sizeof CASES / sizeof *CASES; i++) {
+        struct fixture f;
+        fx_init(&f, "a:1");
+        fx_attach(&f, 0);
+        fx_headers(&f, 1, true);
+        welcome_with_pings(&f, CASES[i].said);
+        fx_advance(&f, 2 * CASES[i].used - 1);  // in the first, Hello and Welcome will do
+        fx_expect(&f, "");
+        fx_advance(&f, 1);
+        fx_expect(&f, "1: ping\n");
+        fx_close(&f);
+    }
+}
+
+static void no_ping_while_both_sides_speak(void **state) {
+    (void)state;
+    struct fixture f;
+    fx_init(&f, "a:1");
+    fx_up(&f, 1);
+    fx_running(&f, "t", 100);
+    fx_advance(&f, 5000);
+    fx_open(&f, 1, 1, "t", 0, 10);
+    fx_output_sent(&f);  // output is a word, too
+    fx_advance(&f, 5000);
+    fx_expect_no(&f, "ping");
+    fx_credit(&f, 1, 1, 0);  // only the node
+    fx_advance(&f, 5000);
+    fx_expect(&f, "1: ping\n");
+    fx_advance(&f, 5000);  // only the agent
+    fx_expect(&f, "1: ping\n");
+    fx_close(&f);
+}
+
+static void pause_begins_at_a_quarter_of_a_second(void **state) {
+    (void)state;
+    for (uint64_t late = 249; late <= 250; late++) {
+        struct fixture f;
+        fx_init(&f, "a:1");
+        fx_up(&f, 1);
+        fx_jump(&f, 5000 + late);
+        fx_expect(&f, late == 250 ? "1: ping\n" : "");
+        fx_close(&f);
+    }
+}
+
+static void request_with_an_id_is_no_beat(void **state) {
+    (void)state;
+    struct fixture f;
+    Nodelink__V1__TaskRequest request = NODELINK__V1__TASK_REQUEST__INIT;
+    up(&f);
+    f.hide_logs = false;
+    beat(&f, 1);
+    fx_expect(&f, "");
+    request.task_id = "t";
+    fx_request(&f, 1, &request);
+    fx_expect_part(&f, "'a request without a task'\n");
+    fx_shell(&f, 1, "", 1);
+    fx_expect_part(&f, "log request refused: the task id");
+    fx_close(&f);
+}
+
+// The time for saving counts from the Welcome on, however long that took to come.
+static void slow_disk_is_no_pause(void **state) {
+    (void)state;
+    struct fixture f;
+    fx_init(&f, "a:1");
+    fx_attach(&f, 0);
+    fx_headers(&f, 1, true);
+    fx_advance(&f, 900);
+    f.disk_ms = 1200;
+    fx_welcome(&f, 1, 1);
+    fx_expect_no(&f, "ping");
+    fx_close(&f);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_third_beat_is_answered),
@@ -361,6 +452,11 @@ int main(void) {
         cmocka_unit_test(deadlines_of_what_waited_are_nearer),
         cmocka_unit_test(beats_in_the_backlog_tell_its_age),
         cmocka_unit_test(pings_are_answered),
+        cmocka_unit_test(ping_interval_has_a_default_and_a_minimum),
+        cmocka_unit_test(no_ping_while_both_sides_speak),
+        cmocka_unit_test(pause_begins_at_a_quarter_of_a_second),
+        cmocka_unit_test(request_with_an_id_is_no_beat),
+        cmocka_unit_test(slow_disk_is_no_pause),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
