@@ -17,11 +17,11 @@ nl_unit_test(test_state_events SOURCES test_events.c LINK nl_state_fixture)
 nl_unit_test(test_state_decode SOURCES test_decode.c LINK nl_state_fixture)
 nl_unit_test(test_state_model SOURCES test_model.c model.c model_access.c model_dedup.c
     model_prune.c LINK nl_state_fixture TIMEOUT 300)
-nl_unit_test(test_state_snapshot SOURCES test_snapshot.c LINK nl_state_fixture Threads::Threads
-    TIMEOUT 300)
+nl_unit_test(test_state_snapshot SOURCES test_snapshot.c tour.c
+    LINK nl_state_fixture Threads::Threads TIMEOUT 300)
 target_compile_definitions(test_state_snapshot PRIVATE
     NL_STATE_TEST_DATA="${CMAKE_CURRENT_SOURCE_DIR}/data")
-nl_unit_test(test_state_memory SOURCES test_memory.c LINK nl_state_fixture TIMEOUT 300)
+nl_unit_test(test_state_memory SOURCES test_memory.c tour.c LINK nl_state_fixture TIMEOUT 300)
 target_link_options(test_state_memory PRIVATE ${NL_WRAP_MALLOC})
 
 # Not a test: figures for a person.

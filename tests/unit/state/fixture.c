@@ -65,13 +65,18 @@ static void on_effect(void *user, const struct nl_effect *effect) {
 }
 
 struct nl_outcome fx_apply_bytes(struct fx *fx, const uint8_t *data, size_t len) {
+    if (fx->tap != NULL) {
+        fx->tap(fx, data, len);
+    }
     fx->n_effects = 0;
     fx->index++;
     fx->outcome = (struct nl_outcome){0};
     assert_int_equal(nl_state_apply(fx->state, fx->index, data, len, on_effect, fx), NL_OK);
     assert_true(fx->n_effects > 0);
     assert_int_equal(fx->effects[fx->n_effects - 1].kind, NL_EFFECT_OUTCOME);
-    fx_check(fx->state);
+    if (!fx->unchecked) {
+        fx_check(fx->state);
+    }
     return fx->outcome;
 }
 
@@ -99,6 +104,17 @@ struct nl_outcome fx_apply(struct fx *fx, Command *command) {
     command->time_ms = fx->time_ms += 10;
     command->rules = fx->rules;
     return fx_apply_as_is(fx, command);
+}
+
+struct nl_outcome fx_apply_body(struct fx *fx, Nodelink__V1__Command__BodyCase body,
+                                ProtobufCMessage *message) {
+    Command command = NODELINK__V1__COMMAND__INIT;
+    const ProtobufCFieldDescriptor *field =
+        protobuf_c_message_descriptor_get_field(command.base.descriptor, body);
+    assert_ptr_equal(field->descriptor, message->descriptor);
+    command.body_case = body;
+    memcpy((char *)&command + field->offset, &message, sizeof message);
+    return fx_apply(fx, &command);
 }
 
 // Declares `command` with a body `m` of this type.

@@ -34,6 +34,9 @@ struct fx {
     bool duplicate;
     struct fx_effect effects[FX_EFFECTS_MAX];
     size_t n_effects;
+    bool unchecked;  // no nl_state_check after commands: for thousands of them
+    // Sees each command before it is applied; or NULL.
+    void (*tap)(struct fx *fx, const uint8_t *data, size_t len);
 };
 
 // limits NULL: the defaults.
@@ -44,6 +47,10 @@ void fx_close(struct fx *fx);
 struct nl_outcome fx_apply_bytes(struct fx *fx, const uint8_t *data, size_t len);
 struct nl_outcome fx_apply_as_is(struct fx *fx, const Nodelink__V1__Command *command);
 struct nl_outcome fx_apply(struct fx *fx, Nodelink__V1__Command *command);
+// As fx_apply, of a command with this body: fx_do(fx, RUN_STEP, &step).
+struct nl_outcome fx_apply_body(struct fx *fx, Nodelink__V1__Command__BodyCase body,
+                                ProtobufCMessage *message);
+#define fx_do(fx, BODY, m) fx_apply_body(fx, NODELINK__V1__COMMAND__BODY_##BODY, &(m)->base)
 // Owned (malloc).
 uint8_t *fx_pack(const Nodelink__V1__Command *command, size_t *ret_len);
 

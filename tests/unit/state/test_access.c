@@ -1,5 +1,6 @@
 // Users, roles and their tokens.
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -100,6 +101,9 @@ static void test_a_role_is_strict(void **state) {
         {.name = "x"},
         {.name = "", WITH(verbs, "run")},
         {.name = "-x", WITH(verbs, "run")},
+        {.name = ".x", WITH(verbs, "run")},
+        {.name = "x", WITH(verbs, "admin"), WITH(argv, "uptime")},
+        {.name = "x", WITH(verbs, "put"), WITH(argv, "uptime")},
         {.name = "admin", WITH(verbs, "run")},
         {.name = "x", WITH(verbs, "fly")},
         {.name = "x", WITH(verbs, "run", "run")},
@@ -259,6 +263,203 @@ static void test_who_submitted_stays(void **state) {
     }
 }
 
+static void test_built_in_roles_and_verbs(void **state) {
+    (void)state;
+    static const char *const verbs[] = {"view", "output", "run",    "cancel", "shell",
+                                        "put",  "get",    "docker", "admin"};
+    static const char *const roles[][2] = {
+        {"viewer", "output"}, {"operator", "docker"}, {"admin", "admin"}};
+    for (size_t i = 0; i < LEN(verbs); i++) {
+        assert_string_equal(nl_role_verb(i), verbs[i]);
+    }
+    assert_null(nl_role_verb(LEN(verbs)));
+    for (size_t i = 0; i < LEN(roles); i++) {
+        const Nodelink__V1__Role *role = nl_role_built_in(i);
+        assert_string_equal(role->name, roles[i][0]);
+        assert_string_equal(role->verbs[role->n_verbs - 1], roles[i][1]);
+    }
+    assert_null(nl_role_built_in(LEN(roles)));
+}
+
+static void test_limits_that_a_role_may_have(void **state) {
+    (void)state;
+    struct fx fx;
+    const struct role good[] = {
+        {.name = "x", WITH(verbs, "view", "admin")},
+        {.name = "x", WITH(verbs, "shell", "docker"), .zone = "eu"},
+        {.name = "x", WITH(verbs, "shell"), WITH(host_users, "www", "*")},
+        {.name = "x", WITH(verbs, "run", "cancel"), WITH(argv, "echo", "")},
+    };
+    fx_open(&fx, NULL);
+    for (size_t i = 0; i < LEN(good); i++) {
+        fx_expect(set_role(&fx, good[i]), NL_OUTCOME_OK);
+        assert_int_equal(nl_state_role(fx.state, "x")->n_verbs, good[i].n_verbs);
+        // That of the first one.
+        assert_int_equal(nl_state_access(fx.state, NL_ACCESS_ROLE, "x")->created_ms, 1010);
+    }
+    fx_close(&fx);
+}
+
+static void test_the_longest_names(void **state) {
+    (void)state;
+    struct fx fx;
+    char name[NL_STATE_ACCESS_NAME_MAX + 2] = "";
+    fx_open(&fx, NULL);
+    fx_expect(set_user(&fx, "ann", "viewer", NULL), NL_OUTCOME_OK);
+    for (size_t len = NL_STATE_ACCESS_NAME_MAX; len < sizeof name; len++) {
+        bool ok = len == NL_STATE_ACCESS_NAME_MAX;
+        enum nl_outcome_code code = ok ? NL_OUTCOME_OK : NL_OUTCOME_INVALID;
+        memset(name, 'n', len);
+        fx_expect(set_role(&fx, (struct role){.name = name, WITH(verbs, "run")}), code);
+        fx_expect(set_user(&fx, name, "viewer", NULL), code);
+        fx_expect(make_token(&fx, name, "ann", 0), code);
+        assert_int_equal(is_there(&fx, NL_ACCESS_ROLE, name), ok);
+        assert_int_equal(is_there(&fx, NL_ACCESS_USER, name), ok);
+        assert_int_equal(is_there(&fx, NL_ACCESS_TOKEN, name), ok);
+    }
+    fx_close(&fx);
+}
+
+static void test_the_largest_role(void **state) {
+    (void)state;
+    static char text[4096];
+    struct fx fx;
+    char *argv[] = {text}, *jobs[] = {"backup", "two words"};
+    Nodelink__V1__Label label = NODELINK__V1__LABEL__INIT, *labels[17];
+    Nodelink__V1__Role role = ROLE;
+    Nodelink__V1__RoleSet m = NODELINK__V1__ROLE_SET__INIT;
+    fx_open(&fx, NULL);
+    fx_expect(fx_do(&fx, ROLE_SET, &m), NL_OUTCOME_INVALID);
+    m.role = &role;
+    role.name = "x";
+    role.verbs = LIST("run");
+    role.n_verbs = 1;
+    role.jobs = jobs;
+    role.n_jobs = 2;
+    fx_expect(fx_do(&fx, ROLE_SET, &m), NL_OUTCOME_INVALID);
+    role.n_jobs = 1;
+    label.key = label.value = "k";
+    for (size_t i = 0; i < LEN(labels); i++) {
+        labels[i] = &label;
+    }
+    role.labels = labels;
+    role.n_labels = LEN(labels);
+    fx_expect(fx_do(&fx, ROLE_SET, &m), NL_OUTCOME_INVALID);
+    role.n_labels--;
+    role.argv = argv;
+    role.n_argv = 1;
+    size_t len = 0;
+    while (nodelink__v1__role__get_packed_size(&role) < 4096) {
+        text[len++] = 'x';
+    }
+    fx_expect(fx_do(&fx, ROLE_SET, &m), NL_OUTCOME_OK);
+    text[len] = 'x';
+    fx_expect(fx_do(&fx, ROLE_SET, &m), NL_OUTCOME_INVALID);
+    fx_close(&fx);
+}
+
+static void test_a_user_has_sixteen_roles_at_most(void **state) {
+    (void)state;
+    struct fx fx;
+    char names[17][8], *roles[17];
+    Nodelink__V1__User user = USER;
+    Nodelink__V1__UserSet m = NODELINK__V1__USER_SET__INIT;
+    fx_open(&fx, NULL);
+    fx_expect(fx_do(&fx, USER_SET, &m), NL_OUTCOME_INVALID);
+    m.user = &user;
+    user.name = "ann";
+    user.roles = roles;
+    for (unsigned i = 0; i < 17; i++) {
+        snprintf(names[i], sizeof names[i], "r%u", i);
+        roles[user.n_roles++] = names[i];
+        set_role(&fx, (struct role){.name = names[i], WITH(verbs, "run")});
+        fx_expect(fx_do(&fx, USER_SET, &m), i < 16 ? NL_OUTCOME_OK : NL_OUTCOME_INVALID);
+    }
+    fx_close(&fx);
+}
+
+static void test_a_token_is_strict(void **state) {
+    (void)state;
+    static const struct {
+        char *id, *name;
+        size_t secret_len;
+        uint64_t valid_ms;
+        enum nl_outcome_code code;
+    } rows[] = {
+        {"t1", "laptop", HASH, 3660ull * DAY_MS, NL_OUTCOME_OK},
+        {"t2", "laptop", HASH, 3660ull * DAY_MS + 1, NL_OUTCOME_INVALID},
+        {"t2", "my laptop", HASH, 0, NL_OUTCOME_INVALID},
+        {"t2", "", HASH - 1, 0, NL_OUTCOME_INVALID},
+        {"t 2", "", HASH, 0, NL_OUTCOME_INVALID},
+    };
+    struct fx fx;
+    uint8_t secret[HASH] = {1};
+    Nodelink__V1__UserToken token = NODELINK__V1__USER_TOKEN__INIT;
+    Nodelink__V1__UserTokenCreate m = NODELINK__V1__USER_TOKEN_CREATE__INIT;
+    fx_open(&fx, NULL);
+    fx_expect(set_user(&fx, "ann", "viewer", NULL), NL_OUTCOME_OK);
+    fx_expect(fx_do(&fx, USER_TOKEN_CREATE, &m), NL_OUTCOME_INVALID);
+    m.token = &token;
+    token.user = "ann";
+    for (size_t i = 0; i < LEN(rows); i++) {
+        token.id = rows[i].id;
+        token.name = rows[i].name;
+        token.secret_sha256 = (ProtobufCBinaryData){rows[i].secret_len, secret};
+        m.valid_ms = rows[i].valid_ms;
+        fx_expect(fx_do(&fx, USER_TOKEN_CREATE, &m), rows[i].code);
+    }
+    fx_close(&fx);
+}
+
+static void test_an_expired_token_is_remembered_for_a_week(void **state) {
+    (void)state;
+    for (uint64_t later = 0; later < 2; later++) {
+        struct fx fx;
+        fx_open(&fx, NULL);
+        fx_expect(set_user(&fx, "ann", "viewer", NULL), NL_OUTCOME_OK);
+        uint64_t expires_ms = make_token(&fx, "t1", "ann", HOUR_MS).value;
+        fx.time_ms = expires_ms + 7ull * DAY_MS + later - 10;
+        fx_expect(make_token(&fx, "t2", "ann", 0), NL_OUTCOME_OK);
+        assert_int_equal(is_there(&fx, NL_ACCESS_TOKEN, "t1"), later == 0);
+        fx_close(&fx);
+    }
+}
+
+static void test_kinds_may_share_a_name(void **state) {
+    (void)state;
+    struct fx fx;
+    Nodelink__V1__AccessRemove m = NODELINK__V1__ACCESS_REMOVE__INIT;
+    fx_open(&fx, NULL);
+    fx_expect(set_role(&fx, (struct role){.name = "x", WITH(verbs, "run")}), NL_OUTCOME_OK);
+    fx_expect(set_user(&fx, "x", "x", NULL), NL_OUTCOME_OK);
+    fx_expect(set_user(&fx, "y", "viewer", "x"), NL_OUTCOME_OK);
+    fx_expect(make_token(&fx, "x", "y", 0), NL_OUTCOME_OK);
+    fx_expect(fx_do(&fx, ACCESS_REMOVE, &m), NL_OUTCOME_INVALID);
+    m.user = m.token = "x";
+    fx_expect(fx_do(&fx, ACCESS_REMOVE, &m), NL_OUTCOME_INVALID);
+    fx_expect(take_away(&fx, NL_ACCESS_ROLE, "x"), NL_OUTCOME_CONFLICT);
+    assert_int_equal(fx.outcome.value, 2);
+    fx_expect(take_away(&fx, NL_ACCESS_USER, "x"), NL_OUTCOME_OK);
+    assert_true(is_there(&fx, NL_ACCESS_ROLE, "x") && is_there(&fx, NL_ACCESS_TOKEN, "x"));
+    assert_null(nl_state_access_next(fx.state, NL_ACCESS_ROLE, "x"));
+    fx_close(&fx);
+}
+
+static void test_there_are_so_many(void **state) {
+    (void)state;
+    struct fx fx;
+    char name[16];
+    fx_open(&fx, NULL);
+    fx.unchecked = true;
+    for (unsigned i = 0; i < NL_STATE_ACCESS_MAX; i++) {
+        snprintf(name, sizeof name, "u%u", i);
+        fx_expect(set_user(&fx, name, "viewer", NULL), NL_OUTCOME_OK);
+    }
+    fx_expect(set_user(&fx, "more", "viewer", NULL), NL_OUTCOME_LIMIT);
+    fx_expect(set_user(&fx, "u7", "admin", NULL), NL_OUTCOME_OK);
+    fx_close(&fx);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_role_is_strict),
@@ -268,6 +469,15 @@ int main(void) {
         cmocka_unit_test(test_a_token_says_when_it_was_used),
         cmocka_unit_test(test_snapshot),
         cmocka_unit_test(test_who_submitted_stays),
+        cmocka_unit_test(test_built_in_roles_and_verbs),
+        cmocka_unit_test(test_limits_that_a_role_may_have),
+        cmocka_unit_test(test_the_longest_names),
+        cmocka_unit_test(test_the_largest_role),
+        cmocka_unit_test(test_a_user_has_sixteen_roles_at_most),
+        cmocka_unit_test(test_a_token_is_strict),
+        cmocka_unit_test(test_an_expired_token_is_remembered_for_a_week),
+        cmocka_unit_test(test_kinds_may_share_a_name),
+        cmocka_unit_test(test_there_are_so_many),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -770,6 +770,34 @@ static void test_names(void **unused) {
     assert_string_equal(nl_agent_connection_name((enum nl_agent_connection)0), "?");
 }
 
+static void test_signals_have_names_as_far_as_linux_has(void **unused) {
+    (void)unused;
+    static const struct {
+        int32_t signal;
+        const char *reason;
+    } rows[] = {{1, "killed by signal 1 (SIGHUP)"},
+                {31, "killed by signal 31 (SIGSYS)"},
+                {32, "killed by signal 32"},
+                {-1, "killed by signal -1"}};
+    static struct fx fx;
+    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+        fx_open(&fx, NULL);
+        fx_agent(&fx, "a");
+        fx_submit(&fx, "t", "a", "true", 0);
+        fx_finish(&fx, "t", "a", 1, NODELINK__V1__TASK_RESULT__KIND__SIGNALLED, rows[i].signal);
+        assert_string_equal(nl_state_task(fx.state, "t")->reason, rows[i].reason);
+        fx_close(&fx);
+    }
+}
+
+// A snapshot may hold any number as an outcome.
+static void test_an_unknown_outcome_has_a_name(void **unused) {
+    (void)unused;
+    assert_string_equal(nl_outcome_name(0), "?");
+    assert_string_equal(nl_outcome_name(NL_OUTCOME_STALE_BOOT), "stale boot");
+    assert_string_equal(nl_outcome_name(NL_OUTCOME_STALE_BOOT + 1), "?");
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_every_command_in_every_task_state),
@@ -787,6 +815,8 @@ int main(void) {
         cmocka_unit_test(test_invalid_commands),
         cmocka_unit_test(test_state_time_never_runs_backwards),
         cmocka_unit_test(test_names),
+        cmocka_unit_test(test_signals_have_names_as_far_as_linux_has),
+        cmocka_unit_test(test_an_unknown_outcome_has_a_name),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -287,6 +287,143 @@ static void test_a_record_in_another_form_is_loaded(void **unused) {
     fx_close(&fx);
 }
 
+#define ROW(type, taken, ...)                                                                \
+    {                                                                                        \
+        &nodelink__v1__##type##__descriptor, taken, {__VA_ARGS__}, sizeof(const uint8_t[]) { \
+            __VA_ARGS__                                                                      \
+        }                                                                                    \
+    }
+
+static const struct form {
+    const ProtobufCMessageDescriptor *type;
+    bool taken;
+    uint8_t data[16];
+    size_t len;
+} forms[] = {
+    // Repeated bytes, texts and messages; empty ones count.
+    ROW(agent_record, true, 0x12, 1, 7, 0x12, 0, 0x12, 2, 8, 9),
+    ROW(agent_record, true, 0x4a, 0, 0x4a, 3, 0x0a, 1, 'k'),
+    ROW(role, true, 0x12, 1, 'a', 0x12, 0, 0x2a, 1, 'b'),
+    ROW(role, false, 0x10, 1, 'a'),
+    ROW(role, false, 0x12, 1, 'a', 0x12, 1, 0),
+    ROW(role, false, 0x12, 1, 'a', 0x12, 2, 'b'),
+    ROW(role, false, 0x12, 1, 'a', 0x92, 0, 1, 'b'),
+    ROW(task_record, true, 0x1a, 2, 0, 1),
+    ROW(task_record, false, 0x1a, 0),
+    // The largest enum, alone and packed.
+    ROW(task_result, true, 0x08, 0xff, 0xff, 0xff, 0xff, 0x07),
+    ROW(task_result, false, 0x08, 0x80, 0x80, 0x80, 0x80, 0x08),
+    ROW(task_spec, true, 0x5a, 7, 0x80, 1, 0xff, 0xff, 0xff, 0xff, 0x07),
+    ROW(task_spec, false, 0x5a, 5, 0x80, 0x80, 0x80, 0x80, 0x08),
+    ROW(task_spec, false, 0x5a, 2, 1),
+    ROW(task_spec, false, 0x58, 1, 1),
+    // 64 bits, and more.
+    ROW(node_record, true, 0x08, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 1),
+    ROW(node_record, false, 0x08, 0x81, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 2),
+    ROW(node_record, false, 0x08, 0x81, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 1),
+    ROW(node_record, false, 0x0a, 1),
+    // Left to protobuf-c: packed numbers that are no enums; a oneof, below.
+    ROW(run_plan, false, 0x1a, 1, 1),
+};
+
+static void test_forms_of_other_fields(void **unused) {
+    (void)unused;
+    struct nl_arena *arena = arena_new();
+    Nodelink__V1__Noop noop = NODELINK__V1__NOOP__INIT;
+    Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
+    size_t len;
+    for (size_t i = 0; i < sizeof forms / sizeof *forms; i++) {
+        if (takes(arena, forms[i].type, forms[i].data, forms[i].len) != forms[i].taken) {
+            fail_msg("form %zu", i);
+        }
+    }
+    command.body_case = NODELINK__V1__COMMAND__BODY_NOOP;
+    command.noop = &noop;
+    uint8_t *data = fx_pack(&command, &len);
+    assert_false(takes(arena, command.base.descriptor, data, len));
+    free(data);
+    arena_free(arena);
+}
+
+// Whichever piece doesn't fit: nothing, or all of it.
+static void test_no_half_message_for_want_of_memory(void **unused) {
+    (void)unused;
+    struct nl_arena *arena = arena_new();
+    for (const struct form *f = forms; f < forms + sizeof forms / sizeof *forms; f++) {
+        ProtobufCMessage *message = NULL;
+        size_t room = 0;
+        for (; f->taken && message == NULL; room++) {
+            assert_true(room < 4096);
+            message = nl_canonical_decode(arena, f->type, f->data, f->len, room);
+        }
+        if (f->taken) {
+            expect_encoded(message, f->data, f->len);
+        }
+    }
+    arena_free(arena);
+}
+
+static void test_numbers_that_are_not_encoded(void **unused) {
+    (void)unused;
+    uint8_t buffer[64], *begin;
+    uint32_t one = 1;
+    Nodelink__V1__RetryOn below = (Nodelink__V1__RetryOn)-1;
+    Nodelink__V1__Label *none = NULL;
+    Nodelink__V1__TaskResult result = NODELINK__V1__TASK_RESULT__INIT;
+    Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
+    Nodelink__V1__RunPlan plan = NODELINK__V1__RUN_PLAN__INIT;
+    Nodelink__V1__AgentRecord agent = NODELINK__V1__AGENT_RECORD__INIT;
+    result.kind = (Nodelink__V1__TaskResult__Kind)-1;
+    spec.retry_on = &below;
+    plan.batches = &one;
+    agent.labels = &none;
+    spec.n_retry_on = plan.n_batches = agent.n_labels = 1;
+    const ProtobufCMessage *messages[] = {&result.base, &spec.base, &plan.base, &agent.base};
+    for (size_t i = 0; i < 4; i++) {
+        assert_false(nl_canonical_encode(messages[i], buffer, sizeof buffer, &begin));
+    }
+}
+
+// It is the same when the bytes that it was made from have changed.
+static void test_a_compact_copy_is_its_own(void **unused) {
+    (void)unused;
+    struct nl_arena *arena = arena_new();
+    for (const struct form *f = forms; f < forms + sizeof forms / sizeof *forms; f++) {
+        if (f->taken) {
+            ProtobufCMessage *copy = nl_message_compact(
+                nl_canonical_decode(arena, f->type, f->data, f->len, MEMORY_MAX));
+            memset(arena->block, 0xff, sizeof arena->block);
+            expect_encoded(copy, f->data, f->len);
+            free(copy);
+        }
+    }
+    arena_free(arena);
+}
+
+// Messages that we make ourselves may have NULL for an empty text.
+static void test_a_missing_text_is_an_empty_one(void **unused) {
+    (void)unused;
+    Nodelink__V1__Label label = NODELINK__V1__LABEL__INIT;
+    label.key = NULL;
+    label.value = "v";
+    assert_true(nl_message_utf8_ok(&label.base));
+    ProtobufCMessage *copy = nl_message_compact(&label.base);
+    expect_encoded(copy, (const uint8_t[]){0x12, 1, 'v'}, 3);
+    free(copy);
+    label.value = "\xff";
+    assert_false(nl_message_utf8_ok(&label.base));
+}
+
+static void test_beyond_the_cap_is_damage_not_want_of_memory(void **unused) {
+    (void)unused;
+    static const uint8_t data[] = {0x0a, 1, 'a'};
+    struct nl_arena *arena = arena_new();
+    int rv = NL_OK;
+    assert_null(nl_arena_decode(arena, types[NL_FRAME_TASK], data, sizeof data, 8, &rv));
+    assert_int_equal(rv, NL_ECORRUPT);
+    arena_free(arena);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_records_of_random_states),
@@ -295,6 +432,12 @@ int main(void) {
         cmocka_unit_test(test_a_new_field_is_where_older_nodes_keep_it),
         cmocka_unit_test(test_no_more_memory_than_allowed),
         cmocka_unit_test(test_a_record_in_another_form_is_loaded),
+        cmocka_unit_test(test_forms_of_other_fields),
+        cmocka_unit_test(test_no_half_message_for_want_of_memory),
+        cmocka_unit_test(test_numbers_that_are_not_encoded),
+        cmocka_unit_test(test_a_compact_copy_is_its_own),
+        cmocka_unit_test(test_a_missing_text_is_an_empty_one),
+        cmocka_unit_test(test_beyond_the_cap_is_damage_not_want_of_memory),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -186,6 +186,41 @@ static void test_survives_snapshot_and_restore(void **unused) {
     fx_close(&fx);
 }
 
+static void test_the_last_sequence_ends_with_its_boot(void **unused) {
+    (void)unused;
+    static struct fx fx;
+    fx_open(&fx, NULL);
+    fx_expect(propose(&fx, 1, UINT64_MAX, 0, "a"), NL_OUTCOME_OK);
+    fx_expect(propose(&fx, 2, UINT64_MAX, 0, "a"), NL_OUTCOME_EXISTED);
+    assert_false(fx.duplicate);
+    fx_close(&fx);
+}
+
+static void test_a_cluster_that_begins_anew_forgets_them(void **unused) {
+    (void)unused;
+    static struct fx fx;
+    uint8_t hash[2][NL_STATE_HASH_LEN];
+    fx_open(&fx, NULL);
+    fx.proposer = 0;
+    propose(&fx, 0, 0, 0, "a");
+    nl_state_hash(fx.state, hash[0]);
+    for (int round = 0; round < 2; round++) {
+        for (fx.proposer = 1; fx.proposer <= 3; fx.proposer++) {
+            assert_int_equal(nl_state_proposer_boot(fx.state, fx.proposer), 0);
+            fx.time_ms = 0;  // the state's clock stays
+            fx_expect(propose(&fx, 10 + fx.proposer, 1, 0, "a"), NL_OUTCOME_EXISTED);
+            assert_false(fx.duplicate);
+            assert_int_equal(nl_state_proposer_boot(fx.state, fx.proposer), 10 + fx.proposer);
+        }
+        assert_int_equal(nl_state_forget_proposers(fx.state), NL_OK);
+        fx_check(fx.state);
+        nl_state_hash(fx.state, hash[1]);
+        assert_memory_equal(hash[0], hash[1], NL_STATE_HASH_LEN);
+    }
+    assert_int_equal(nl_state_forget_proposers(fx.state), NL_OK);  // none is left
+    fx_close(&fx);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_duplicate_changes_nothing),
@@ -197,6 +232,8 @@ int main(void) {
         cmocka_unit_test(test_proposers_are_apart_and_zero_is_nobody),
         cmocka_unit_test(test_a_full_window_refuses_until_acknowledged),
         cmocka_unit_test(test_survives_snapshot_and_restore),
+        cmocka_unit_test(test_the_last_sequence_ends_with_its_boot),
+        cmocka_unit_test(test_a_cluster_that_begins_anew_forgets_them),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

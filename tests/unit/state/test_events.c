@@ -147,6 +147,38 @@ static void test_earlier_rules_record_nothing(void **unused) {
     fx_close(&fx);
 }
 
+static void test_rules_3_are_the_first_that_record(void **unused) {
+    (void)unused;
+    static struct fx fx;
+    fx_open(&fx, NULL);
+    fx.rules = 3;
+    fx_agent(&fx, "a");
+    assert_int_equal(count(fx.state), 2);
+    fx_submit(&fx, "t", "a", "true", 0);
+    assert_int_equal(count(fx.state), 3);
+    fx_close(&fx);
+}
+
+static void test_what_is_said_of_an_agent(void **unused) {
+    (void)unused;
+    static struct fx fx;
+    fx_open(&fx, NULL);
+    fx_agent(&fx, "a");
+    fx_disconnect(&fx, "a", 1);
+    assert_string_equal(nl_state_event(fx.state, 2)->reason, "stream closed");
+    fx_register(&fx, (struct fx_hello){.agent = "a"});
+    assert_null(nl_state_event(fx.state, 3)->reason);
+    // A new epoch is news, a new token is none.
+    fx_register(&fx, (struct fx_hello){.agent = "a"});
+    fx_token(&fx, "a", 2);
+    assert_int_equal(count(fx.state), 5);
+    const struct nl_event *event = nl_state_event(fx.state, 4);
+    expect(event, NL_EVENT_AGENT, "a", NL_AGENT_CONNECTED, NL_AGENT_CONNECTED);
+    assert_int_equal(event->version, 3);
+    assert_int_equal(event->node, 1);
+    fx_close(&fx);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_each_change_is_recorded),
@@ -154,6 +186,8 @@ int main(void) {
         cmocka_unit_test(test_the_ring_is_bounded),
         cmocka_unit_test(test_a_snapshot_carries_them),
         cmocka_unit_test(test_earlier_rules_record_nothing),
+        cmocka_unit_test(test_rules_3_are_the_first_that_record),
+        cmocka_unit_test(test_what_is_said_of_an_agent),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

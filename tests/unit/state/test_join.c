@@ -310,6 +310,262 @@ static void test_snapshot_version(void **state) {
     fx_close(&fx);
 }
 
+static void test_tokens_at_their_bounds(void **state) {
+    (void)state;
+    static const struct {
+        char *id;
+        size_t secret_len, labels;
+        uint64_t valid_ms;
+        uint32_t uses;
+        enum nl_outcome_code code;
+    } rows[] = {
+        {"t 1", HASH, 0, 1, 1, NL_OUTCOME_INVALID},
+        {"t", HASH - 1, 0, 1, 1, NL_OUTCOME_INVALID},
+        {"t", HASH, NL_STATE_LABELS_MAX + 1, 1, 1, NL_OUTCOME_INVALID},
+        {"t", HASH, 0, 0, 1, NL_OUTCOME_INVALID},
+        {"t", HASH, 0, 366ull * DAY_MS + 1, 1, NL_OUTCOME_INVALID},
+        {"t", HASH, 0, 1, 100001, NL_OUTCOME_INVALID},
+        {"least", HASH, 0, 1, 1, NL_OUTCOME_OK},
+        {"most", HASH, NL_STATE_LABELS_MAX, 366ull * DAY_MS, 100000, NL_OUTCOME_OK},
+    };
+    struct fx fx;
+    uint8_t secret[HASH] = {1};
+    Nodelink__V1__Label label = NODELINK__V1__LABEL__INIT, *labels[NL_STATE_LABELS_MAX + 1];
+    Nodelink__V1__JoinTokenCreate m = NODELINK__V1__JOIN_TOKEN_CREATE__INIT;
+    label.key = label.value = "k";
+    for (size_t i = 0; i <= NL_STATE_LABELS_MAX; i++) {
+        labels[i] = &label;
+    }
+    m.labels = labels;
+    fx_open(&fx, NULL);
+    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+        m.id = rows[i].id;
+        m.secret_sha256 = (ProtobufCBinaryData){rows[i].secret_len, secret};
+        m.n_labels = rows[i].labels;
+        m.valid_ms = rows[i].valid_ms;
+        m.uses = rows[i].uses;
+        fx_expect(fx_do(&fx, JOIN_TOKEN_CREATE, &m), rows[i].code);
+    }
+    assert_int_equal(fx.outcome.value, fx.time_ms + m.valid_ms);
+    assert_string_equal(nl_state_join_token_next(fx.state, "")->id, "least");
+    assert_string_equal(nl_state_join_token_next(fx.state, "least")->id, "most");
+    assert_null(nl_state_join_token_next(fx.state, "most"));
+    fx_close(&fx);
+}
+
+static void test_a_token_ends_to_the_millisecond(void **state) {
+    (void)state;
+    static const struct {
+        int64_t after_ms;
+        enum nl_outcome_code code;
+    } rows[] = {{-1, NL_OUTCOME_OK},
+                {0, NL_OUTCOME_TOO_LATE},
+                {DAY_MS, NL_OUTCOME_TOO_LATE},
+                {DAY_MS + 1, NL_OUTCOME_BAD_TOKEN}};
+    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+        struct fx fx;
+        fx_open(&fx, NULL);
+        fx.time_ms = make_token(&fx, "t", 1, NULL).value + (uint64_t)(rows[i].after_ms - 10);
+        fx_expect(make_token(&fx, "u", 1, NULL), NL_OUTCOME_OK);
+        fx.time_ms = 0;  // the state's clock stays
+        fx_expect(join(&fx, "t", (struct host){.name = "a", .token = 1}), rows[i].code);
+        fx_close(&fx);
+    }
+}
+
+static void test_a_revoked_token_makes_room(void **state) {
+    (void)state;
+    struct fx fx;
+    char id[16];
+    Nodelink__V1__JoinTokenRevoke m = NODELINK__V1__JOIN_TOKEN_REVOKE__INIT;
+    fx_open(&fx, NULL);
+    fx.unchecked = true;
+    for (unsigned i = 0; i < NL_STATE_JOIN_TOKENS_MAX; i++) {
+        snprintf(id, sizeof id, "t%u", i);
+        fx_expect(make_token(&fx, id, 1, NULL), NL_OUTCOME_OK);
+    }
+    fx.unchecked = false;
+    fx_expect(make_token(&fx, "more", 1, NULL), NL_OUTCOME_LIMIT);
+    m.id = "t7";
+    fx_expect(fx_do(&fx, JOIN_TOKEN_REVOKE, &m), NL_OUTCOME_OK);
+    fx_expect(fx_do(&fx, JOIN_TOKEN_REVOKE, &m), NL_OUTCOME_NOTHING);
+    fx_expect(join(&fx, "t7", (struct host){.name = "a", .token = 1}), NL_OUTCOME_BAD_TOKEN);
+    fx_expect(make_token(&fx, "more", 1, NULL), NL_OUTCOME_OK);
+    fx_close(&fx);
+}
+
+static void test_a_join_is_strict(void **state) {
+    (void)state;
+    static const struct {
+        char *name;
+        size_t token_len, secret_len;
+        enum nl_outcome_code code;
+    } rows[] = {
+        {"two words", HASH, HASH, NL_OUTCOME_INVALID}, {"a", HASH - 1, HASH, NL_OUTCOME_INVALID},
+        {"a", HASH, HASH + 1, NL_OUTCOME_BAD_TOKEN},   {"a", HASH, HASH, NL_OUTCOME_OK},
+        {"b", HASH, HASH, NL_OUTCOME_LIMIT},           {"a", HASH, HASH, NL_OUTCOME_EXISTED},
+    };
+    struct fx fx;
+    uint8_t bytes[HASH + 1];
+    Nodelink__V1__AgentJoin m = NODELINK__V1__AGENT_JOIN__INIT;
+    memset(bytes, 7, sizeof bytes);
+    fx_open(&fx, &(struct nl_state_limits){.agents_max = 1});
+    fx_expect(make_token(&fx, "t", 9, NULL), NL_OUTCOME_OK);
+    m.token_id = "t";
+    m.exact = true;
+    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+        m.agent_id = rows[i].name;
+        m.token_sha256 = (ProtobufCBinaryData){rows[i].token_len, bytes};
+        m.secret_sha256 = (ProtobufCBinaryData){rows[i].secret_len, bytes};
+        fx_expect(fx_do(&fx, AGENT_JOIN, &m), rows[i].code);
+    }
+    assert_int_equal(nl_state_join_token_next(fx.state, NULL)->uses, 1);
+    fx_close(&fx);
+}
+
+static void test_a_name_needs_room_for_its_number(void **state) {
+    (void)state;
+    struct fx fx;
+    char name[NL_STATE_ID_MAX + 1] = "";
+    fx_open(&fx, NULL);
+    fx_expect(make_token(&fx, "t", 9, NULL), NL_OUTCOME_OK);
+    for (size_t len = NL_STATE_ID_MAX - 2; len <= NL_STATE_ID_MAX; len++) {
+        memset(name, 'n', len);
+        fx_expect(join(&fx, "t", (struct host){.name = name, .token = 1}), NL_OUTCOME_OK);
+        fx_expect(join(&fx, "t", (struct host){.name = name, .token = 2}),
+                  len + 2 <= NL_STATE_ID_MAX ? NL_OUTCOME_OK : NL_OUTCOME_CONFLICT);
+    }
+    fx_close(&fx);
+}
+
+static void test_an_agent_leaves_with_its_own_token(void **state) {
+    (void)state;
+    struct fx fx;
+    uint8_t token[HASH];
+    Nodelink__V1__AgentDelete m = NODELINK__V1__AGENT_DELETE__INIT;
+    fx_open(&fx, NULL);
+    fx_expect(fx_token(&fx, "a", 1), NL_OUTCOME_OK);
+    m.agent_id = "a";
+    m.token_sha256 = filled(token, 2);
+    fx_expect(fx_do(&fx, AGENT_DELETE, &m), NL_OUTCOME_BAD_TOKEN);
+    m.token_sha256 = filled(token, 1);
+    m.token_sha256.len--;
+    fx_expect(fx_do(&fx, AGENT_DELETE, &m), NL_OUTCOME_BAD_TOKEN);
+    m.token_sha256.len++;
+    fx_expect(fx_do(&fx, AGENT_DELETE, &m), NL_OUTCOME_OK);
+    fx_close(&fx);
+}
+
+static void test_so_many_labels(void **state) {
+    (void)state;
+    struct fx fx;
+    char key[16];
+    fx_open(&fx, NULL);
+    fx_agent(&fx, "a");
+    for (unsigned i = 0; i < NL_STATE_LABELS_MAX; i++) {
+        snprintf(key, sizeof key, "k%u", i);
+        fx_expect(label_agent(&fx, "a", key, "v"), NL_OUTCOME_OK);
+    }
+    fx_expect(label_agent(&fx, "a", "more", "v"), NL_OUTCOME_LIMIT);
+    fx_expect(label_agent(&fx, "a", "k7", "w"), NL_OUTCOME_OK);
+    assert_int_equal(nl_state_agent(fx.state, "a")->n_set_labels, NL_STATE_LABELS_MAX);
+    fx_close(&fx);
+}
+
+// Its name is also that of its task. Later ones sort first.
+static const char *numbered(unsigned i) {
+    static char id[16];
+    snprintf(id, sizeof id, "a%u", 999 - i);
+    return id;
+}
+
+// Three are deleted for every two that go, so that those that wait move and outgrow their room.
+static void test_deleted_ones_go_with_their_last_tasks(void **state) {
+    (void)state;
+    enum { AGENTS = 75 };
+    struct fx fx;
+    unsigned deleted = 0;
+    fx_open(&fx, &(struct nl_state_limits){.events_max = 4});
+    for (unsigned gone = 0; gone < AGENTS; gone++) {
+        for (; deleted < AGENTS && deleted < 2 + gone * 3 / 2; deleted++) {
+            fx_agent(&fx, numbered(deleted));
+            fx_submit(&fx, numbered(deleted), numbered(deleted), "true", 0);
+            fx_expect(delete_agent(&fx, numbered(deleted), true), NL_OUTCOME_OK);
+        }
+        if (gone == AGENTS - 20 || gone == AGENTS - 2) {
+            restart(&fx);
+        }
+        assert_non_null(nl_state_agent(fx.state, numbered(gone)));
+        assert_int_equal(fx_prune(&fx, UINT64_MAX, 0, 1).value, 1);
+        assert_null(nl_state_agent(fx.state, numbered(gone)));
+    }
+    fx_close(&fx);
+}
+
+static void test_deleted_twice_it_stays_for_the_later_tasks(void **state) {
+    (void)state;
+    struct fx fx;
+    fx_open(&fx, NULL);
+    for (unsigned i = 0; i < 2; i++) {
+        fx_expect(fx_token(&fx, "a", 1), NL_OUTCOME_OK);
+        const struct nl_agent *agent = nl_state_agent(fx.state, "a");
+        assert_int_equal(agent->connection, NL_AGENT_NEVER_CONNECTED);
+        assert_int_equal(agent->disconnected_ms, 0);
+        assert_null(agent->disconnect_reason);
+        fx_expect(fx_submit(&fx, numbered(i), "a", "true", 1000), NL_OUTCOME_OK);
+        fx_expect(delete_agent(&fx, "a", true), NL_OUTCOME_OK);
+    }
+    fx_prune(&fx, UINT64_MAX, 0, 1);
+    assert_non_null(nl_state_agent(fx.state, "a"));
+    fx_prune(&fx, UINT64_MAX, 0, 1);
+    assert_null(nl_state_agent(fx.state, "a"));
+    fx_close(&fx);
+}
+
+static uint8_t snapshot_version(const struct fx *fx) {
+    size_t len;
+    uint8_t *data = fx_snapshot(fx->state, &len), version = data[6];
+    free(data);
+    return version;
+}
+
+static void test_each_novelty_raises_the_snapshot_version(void **state) {
+    (void)state;
+    struct fx fx;
+    fx_open(&fx, NULL);
+    fx_agent(&fx, "a");
+    fx_expect(make_token(&fx, "t", 1, NULL), NL_OUTCOME_OK);
+    assert_int_equal(snapshot_version(&fx), 5);
+    fx_expect(fx_pause(&fx, "a", "disk"), NL_OUTCOME_OK);
+    assert_int_equal(snapshot_version(&fx), 7);
+    fx_register(&fx, (struct fx_hello){.agent = "a", .sealing_certificate = "certificate"});
+    assert_int_equal(snapshot_version(&fx), 8);
+    fx_close(&fx);
+}
+
+static void test_a_pause_says_whether_it_is_news(void **state) {
+    (void)state;
+    static const struct {
+        const char *reason;
+        bool changed;
+    } rows[] = {{"", false}, {"disk", true}, {"fan", false}, {"", true}};
+    struct fx fx;
+    fx_open(&fx, NULL);
+    fx_agent(&fx, "a");
+    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+        fx_expect(fx_pause(&fx, "a", rows[i].reason), NL_OUTCOME_OK);
+        assert_int_equal(fx.outcome.value, rows[i].changed);
+        const char *paused = nl_state_agent(fx.state, "a")->paused;
+        assert_string_equal(paused != NULL ? paused : "", rows[i].reason);
+    }
+    // What waits is sent only to one that is there.
+    fx_disconnect(&fx, "a", 1);
+    fx_expect(fx_submit(&fx, "t", "a", "true", 0), NL_OUTCOME_OK);
+    fx_expect(fx_pause(&fx, "a", ""), NL_OUTCOME_OK);
+    assert_int_equal(fx_task_state(&fx, "t"), NL_TASK_PENDING);
+    fx_close(&fx);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_each_host_gets_its_own),
@@ -320,6 +576,17 @@ int main(void) {
         cmocka_unit_test(test_a_pause_ends_with_the_agent),
         cmocka_unit_test(test_nothing_is_left_of_one_without_tasks),
         cmocka_unit_test(test_snapshot_version),
+        cmocka_unit_test(test_tokens_at_their_bounds),
+        cmocka_unit_test(test_a_token_ends_to_the_millisecond),
+        cmocka_unit_test(test_a_revoked_token_makes_room),
+        cmocka_unit_test(test_a_join_is_strict),
+        cmocka_unit_test(test_a_name_needs_room_for_its_number),
+        cmocka_unit_test(test_an_agent_leaves_with_its_own_token),
+        cmocka_unit_test(test_so_many_labels),
+        cmocka_unit_test(test_deleted_ones_go_with_their_last_tasks),
+        cmocka_unit_test(test_deleted_twice_it_stays_for_the_later_tasks),
+        cmocka_unit_test(test_each_novelty_raises_the_snapshot_version),
+        cmocka_unit_test(test_a_pause_says_whether_it_is_news),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -143,12 +143,32 @@ static void test_a_role_of_jobs_is_none_of_earlier_versions(void **state) {
     fx_close(&fx);
 }
 
+static void test_the_longest_and_largest(void **state) {
+    (void)state;
+    // Tags, lengths and the name "n" take 7 bytes of a group.
+    static char text[NL_STATE_NAMED_BYTES_MAX - 7 + 2];
+    struct fx fx;
+    char name[NL_STATE_ACCESS_NAME_MAX + 2] = "";
+    memset(name, 'n', sizeof name - 1);
+    memset(text, 'x', sizeof text - 1);
+    fx_open(&fx, NULL);
+    fx_expect(set_group(&fx, name, "*"), NL_OUTCOME_INVALID);
+    fx_expect(set_group(&fx, name + 1, "*"), NL_OUTCOME_OK);
+    fx_expect(set_job(&fx, name, "tar", ""), NL_OUTCOME_INVALID);
+    fx_expect(set_job(&fx, name + 1, "tar", ""), NL_OUTCOME_OK);
+    fx_expect(set_group(&fx, "n", text), NL_OUTCOME_INVALID);
+    fx_expect(set_group(&fx, "n", text + 1), NL_OUTCOME_OK);
+    fx_expect(set_job(&fx, "n", text, ""), NL_OUTCOME_INVALID);
+    fx_close(&fx);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_groups),
         cmocka_unit_test(test_jobs),
         cmocka_unit_test(test_there_are_so_many),
         cmocka_unit_test(test_a_role_of_jobs_is_none_of_earlier_versions),
+        cmocka_unit_test(test_the_longest_and_largest),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

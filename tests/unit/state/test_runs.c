@@ -704,6 +704,171 @@ static void test_listed_also_after_a_snapshot(void **state) {
     fx_close(&fx);
 }
 
+static Plan with_check(Nodelink__V1__TaskSpec *check, char *agent) {
+    static uint32_t one = 1;
+    Plan plan = PLAN;
+    *check = SPEC;
+    check->cmd = "curl";
+    check->agent_id = agent;
+    plan.batches = &one;
+    plan.n_batches = 1;
+    plan.check = check;
+    return plan;
+}
+
+static void test_a_check_that_cannot_succeed_stops_it(void **state) {
+    (void)state;
+    struct fx fx;
+    Nodelink__V1__TaskSpec check;
+    open_fleet(&fx, 2);
+    Plan plan = with_check(&check, "nobody");
+    fx_expect(create(&fx, "r", &plan, 2), NL_OUTCOME_OK);
+    end(&fx, "r", 1, 0);
+    expect(&fx, "r", "+.", NL_RUN_STOPPED, true);
+    assert_string_equal(nl_state_run(fx.state, "r")->reason,
+                        "the agent of its check can't be reached");
+    // Also while it is paused.
+    check.agent_id = "a2";
+    fx_expect(create(&fx, "s", &plan, 2), NL_OUTCOME_OK);
+    end(&fx, "s", 1, 0);
+    fx_expect(change(&fx, "s", (Nodelink__V1__RunChange__Verb)99), NL_OUTCOME_NOTHING);
+    fx_expect(change(&fx, "s", NODELINK__V1__RUN_CHANGE__VERB__PAUSE), NL_OUTCOME_OK);
+    fx_finish(&fx, "s-check-1", "a2", 1, NODELINK__V1__TASK_RESULT__KIND__EXITED, 1);
+    expect(&fx, "s", "+.", NL_RUN_STOPPED, true);
+    check.cmd = "";
+    fx_expect(create(&fx, "t", &plan, 2), NL_OUTCOME_INVALID);
+    fx_close(&fx);
+}
+
+static void test_timed_out_and_never_sent(void **state) {
+    (void)state;
+    struct fx fx;
+    open_fleet(&fx, 3);
+    fx_disconnect(&fx, "a2", 1);
+    fx_disconnect(&fx, "a3", 1);
+    fx_expect(create(&fx, "r", &PLAN, 3), NL_OUTCOME_OK);
+    end_attempt(&fx, 1, 1, NODELINK__V1__TASK_RESULT__KIND__TIMED_OUT);
+    give_up(&fx, "r-2");
+    fx_cancel(&fx, "r-3", "by hand");
+    expect(&fx, "r", "t0c", NL_RUN_ENDED, true);
+    assert_int_equal(nl_run_failures(nl_state_run(fx.state, "r")), 2);
+    fx_expect(step(&fx, "none"), NL_OUTCOME_NOTHING);
+    fx_close(&fx);
+}
+
+// A client that asks again has a new trace. By earlier rules that was a part of the plan.
+static void test_a_trace_makes_no_other_run(void **state) {
+    (void)state;
+    struct fx fx;
+    Nodelink__V1__TaskSpec spec = SPEC, check;
+    Plan plan = with_check(&check, "a1");
+    plan.spec = &spec;
+    open_fleet(&fx, 1);
+    fx_expect(create(&fx, "r", &plan, 1), NL_OUTCOME_OK);
+    fx.rules = NL_STATE_RULES_HOSTS - 1;
+    fx_expect(create(&fx, "r", &plan, 1), NL_OUTCOME_EXISTED);
+    spec.traceparent = check.traceparent = "00-trace";
+    fx_expect(create(&fx, "r", &plan, 1), NL_OUTCOME_CONFLICT);
+    fx.rules = NL_STATE_RULES_HOSTS;
+    fx_expect(create(&fx, "r", &plan, 1), NL_OUTCOME_EXISTED);
+    check.cmd = "wget";
+    fx_expect(create(&fx, "r", &plan, 1), NL_OUTCOME_CONFLICT);
+    fx_close(&fx);
+}
+
+static void test_the_largest_plans(void **state) {
+    (void)state;
+    static char *many[NL_STATE_RUN_AGENTS_MAX + 1], what[NL_STATE_RUN_BYTES_MAX];
+    struct fx fx;
+    Nodelink__V1__TaskSpec spec = SPEC;
+    Nodelink__V1__RunCreate m = NODELINK__V1__RUN_CREATE__INIT;
+    Plan plan = PLAN;
+    for (size_t i = 0; i <= NL_STATE_RUN_AGENTS_MAX; i++) {
+        many[i] = "a";
+    }
+    fx_open(&fx, NULL);
+    m.run_id = "r";
+    fx_expect(fx_do(&fx, RUN_CREATE, &m), NL_OUTCOME_INVALID);
+    m.plan = &plan;
+    plan.agents = many;
+    plan.n_agents = 1;
+    fx_expect(fx_do(&fx, RUN_CREATE, &m), NL_OUTCOME_INVALID);
+    plan.spec = &spec;
+    fx_expect(fx_do(&fx, RUN_CREATE, &m), NL_OUTCOME_INVALID);
+    spec.cmd = spec.run = "other";
+    fx_expect(fx_do(&fx, RUN_CREATE, &m), NL_OUTCOME_INVALID);
+    spec.run = "";
+    plan.n_agents = NL_STATE_RUN_AGENTS_MAX + 1;
+    fx_expect(fx_do(&fx, RUN_CREATE, &m), NL_OUTCOME_INVALID);
+    plan.n_agents--;
+    // The text's tag and length take 4 bytes: it is one too long.
+    memset(what, 'x', sizeof what - nodelink__v1__run_plan__get_packed_size(&plan) - 3);
+    plan.what = what;
+    fx_expect(fx_do(&fx, RUN_CREATE, &m), NL_OUTCOME_INVALID);
+    plan.what++;
+    fx_expect(fx_do(&fx, RUN_CREATE, &m), NL_OUTCOME_OK);
+    fx_close(&fx);
+}
+
+static void test_so_many_may_be_open(void **state) {
+    (void)state;
+    struct fx fx;
+    char id[16];
+    open_fleet(&fx, 1);
+    fx.unchecked = true;
+    for (unsigned i = 0; i < NL_STATE_RUNS_MAX; i++) {
+        snprintf(id, sizeof id, "r%u", i);
+        fx_expect(create(&fx, id, &PLAN, 1), NL_OUTCOME_OK);
+    }
+    fx_expect(create(&fx, "more", &PLAN, 1), NL_OUTCOME_LIMIT);
+    assert_null(nl_state_run(fx.state, "more"));
+    end(&fx, "r7", 1, 0);
+    fx_expect(create(&fx, "more", &PLAN, 1), NL_OUTCOME_OK);
+    assert_null(nl_state_run(fx.state, "r7"));
+    fx_close(&fx);
+}
+
+static void test_pruned_by_time_rules_and_limit(void **state) {
+    (void)state;
+    struct fx fx;
+    fx_open(&fx, NULL);
+    for (unsigned i = 0; i < 3; i++) {
+        fx_expect(create_void(&fx, i, &PLAN), NL_OUTCOME_OK);
+    }
+    uint64_t last_ms = fx.time_ms;
+    fx.rules = NL_STATE_RULES_RUNS - 1;
+    assert_int_equal(fx_prune(&fx, last_ms, 0, 0).value, 0);
+    fx.rules = NL_STATE_RULES_RUNS;
+    assert_int_equal(fx_prune(&fx, last_ms, 0, 1).value, 1);
+    assert_int_equal(fx_prune(&fx, last_ms, 0, 0).value, 1);
+    assert_int_equal(nl_state_oldest_run_ms(fx.state), last_ms);
+    fx_close(&fx);
+}
+
+// Tasks that say they are of a run: with another id, beyond its agents, as a check it has not.
+static void test_more_false_tasks(void **state) {
+    (void)state;
+    static const struct {
+        const char *id;
+        uint32_t place;
+    } rows[] = {{"other", 1}, {"r-2", 2}, {"r-check-1", 0}};
+    struct fx fx;
+    Nodelink__V1__TaskSpec spec = SPEC;
+    spec.cmd = "true";
+    spec.agent_id = "a1";
+    spec.run = "r";
+    open_fleet(&fx, 1);
+    fx_expect(create(&fx, "r", &PLAN, 1), NL_OUTCOME_OK);
+    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+        spec.run_place = rows[i].place;
+        fx_expect(fx_submit_spec(&fx, rows[i].id, &spec), NL_OUTCOME_OK);
+        fx_finish(&fx, rows[i].id, "a1", 1, NODELINK__V1__TASK_RESULT__KIND__EXITED, 1);
+        assert_false(is_told(&fx));
+        expect(&fx, "r", "r", NL_RUN_GOES, false);
+    }
+    fx_close(&fx);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_batches_follow_each_other),
@@ -728,6 +893,13 @@ int main(void) {
         cmocka_unit_test(test_each_word_and_a_failure_in_each_state),
         cmocka_unit_test(test_cancelled_during_its_check),
         cmocka_unit_test(test_listed_also_after_a_snapshot),
+        cmocka_unit_test(test_a_check_that_cannot_succeed_stops_it),
+        cmocka_unit_test(test_timed_out_and_never_sent),
+        cmocka_unit_test(test_a_trace_makes_no_other_run),
+        cmocka_unit_test(test_the_largest_plans),
+        cmocka_unit_test(test_so_many_may_be_open),
+        cmocka_unit_test(test_pruned_by_time_rules_and_limit),
+        cmocka_unit_test(test_more_false_tasks),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -230,6 +230,119 @@ static void test_one_with_any_fault_is_refused(void **state) {
     fx_close(&fx);
 }
 
+static void expect_order(const struct fx *fx, const char *expected) {
+    char seen[8] = "";
+    const Nodelink__V1__ScheduleRecord *record = NULL;
+    for (size_t n = 0; n < 7 && (record = nl_state_schedule_next(fx->state, record)) != NULL; n++) {
+        seen[n] = record->name[0];
+    }
+    assert_string_equal(seen, expected);
+}
+
+// The leader looks at the first one only.
+static void test_listed_by_their_next_time(void **state) {
+    (void)state;
+    static const struct {
+        char *name;
+        uint64_t next_ms;
+    } rows[] = {{"a", 0}, {"b", FIRST + 1}, {"z", FIRST - 1}};
+    struct fx fx;
+    size_t len;
+    Nodelink__V1__ScheduleSet m = NODELINK__V1__SCHEDULE_SET__INIT;
+    fx_open(&fx, NULL);
+    fx_expect(set(&fx, NODELINK__V1__SCHEDULE__OVERLAP__FORBID), NL_OUTCOME_OK);
+    Nodelink__V1__Schedule schedule = *record_of(&fx)->schedule;
+    m.schedule = &schedule;
+    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+        schedule.name = rows[i].name;
+        m.next_ms = rows[i].next_ms;
+        fx_expect(fx_do(&fx, SCHEDULE_SET, &m), NL_OUTCOME_OK);
+    }
+    expect_order(&fx, "znba");
+    fx_expect(change(&fx, NODELINK__V1__SCHEDULE_CHANGE__VERB__PAUSE, 0), NL_OUTCOME_OK);
+    expect_order(&fx, "zban");
+    uint8_t *data = fx_snapshot(fx.state, &len);
+    assert_int_equal(nl_state_restore(fx.state, data, len), 0);
+    free(data);
+    expect_order(&fx, "zban");
+    fx_expect(change(&fx, NODELINK__V1__SCHEDULE_CHANGE__VERB__RESUME, 1), NL_OUTCOME_OK);
+    expect_order(&fx, "nzba");
+    fx_close(&fx);
+}
+
+static void test_set_again_it_keeps_its_past(void **state) {
+    (void)state;
+    struct fx fx;
+    fx_open(&fx, NULL);
+    fx_agent(&fx, "a1");
+    fx_expect(fire(&fx, fire_at(&fx, FIRST)), NL_OUTCOME_NO_TASK);
+    fx.rules = NL_STATE_RULES_RUNS;
+    fx_expect(set(&fx, NODELINK__V1__SCHEDULE__OVERLAP__FORBID), NL_OUTCOME_OK);
+    assert_int_equal(fx.outcome.value, 0);
+    uint64_t created_ms = fx.time_ms;
+    Nodelink__V1__ScheduleFire first = fire_at(&fx, FIRST);
+    fx_expect(fire(&fx, first), NL_OUTCOME_OK);
+    fx_expect(change(&fx, (Nodelink__V1__ScheduleChange__Verb)99, 0), NL_OUTCOME_INVALID);
+    fx_expect(change(&fx, NODELINK__V1__SCHEDULE_CHANGE__VERB__RESUME, 0), NL_OUTCOME_NOTHING);
+    fx_expect(change(&fx, NODELINK__V1__SCHEDULE_CHANGE__VERB__PAUSE, 0), NL_OUTCOME_OK);
+    fx.rules = NL_STATE_RULES_HOSTS;
+    fx_expect(set_at(&fx, FIRST, NODELINK__V1__SCHEDULE__OVERLAP__FORBID), NL_OUTCOME_OK);
+    assert_int_equal(fx.outcome.value, 1);
+    assert_false(record_of(&fx)->paused);
+    assert_int_equal(record_of(&fx)->created_ms, created_ms);
+    assert_string_equal(record_of(&fx)->last_run, "nightly-10");
+    fx_expect(fire(&fx, first), NL_OUTCOME_NOTHING);  // the same time, of an older version
+    fx_close(&fx);
+}
+
+static void test_why_a_time_was_left_out(void **state) {
+    (void)state;
+    static const struct {
+        char *run_id;
+        size_t agents;
+        const char *reason, *last_run;
+    } rows[] = {
+        {"two words", 1, "invalid", ""}, {"r", 0, "invalid", ""}, {"r", 1, "", "r"},
+        {"r", 1, "conflict", "r"},       {"s", 1, "", "s"},
+    };
+    struct fx fx;
+    Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
+    spec.cmd = "of its job";
+    fx_open(&fx, NULL);  // without its agent each run is over at once
+    fx_expect(set(&fx, NODELINK__V1__SCHEDULE__OVERLAP__FORBID), NL_OUTCOME_OK);
+    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+        Nodelink__V1__ScheduleFire m = fire_at(&fx, FIRST + i * MINUTE);
+        m.run_id = rows[i].run_id;
+        m.n_agents = rows[i].agents;
+        m.spec = i == 4 ? &spec : NULL;
+        fx_expect(fire(&fx, m), NL_OUTCOME_OK);
+        assert_int_equal(fx.outcome.value, rows[i].reason[0] == '\0');
+        assert_string_equal(record_of(&fx)->last_reason, rows[i].reason);
+        assert_string_equal(record_of(&fx)->last_run, rows[i].last_run);
+    }
+    assert_string_equal(nl_state_run(fx.state, "r")->plan->spec->cmd, "backup");
+    assert_string_equal(nl_state_run(fx.state, "s")->plan->spec->cmd, "of its job");
+    fx_close(&fx);
+}
+
+static void test_there_are_so_many(void **state) {
+    (void)state;
+    struct fx fx;
+    char name[16];
+    fx_open(&fx, NULL);
+    fx.unchecked = true;
+    fx_expect(set(&fx, NODELINK__V1__SCHEDULE__OVERLAP__FORBID), NL_OUTCOME_OK);
+    Nodelink__V1__Schedule schedule = *record_of(&fx)->schedule;
+    schedule.name = name;
+    for (unsigned n = 2; n <= NL_STATE_SCHEDULES_MAX + 1; n++) {
+        snprintf(name, sizeof name, "s%u", n);
+        fx_expect(set_this(&fx, &schedule),
+                  n <= NL_STATE_SCHEDULES_MAX ? NL_OUTCOME_OK : NL_OUTCOME_LIMIT);
+    }
+    fx_expect(set(&fx, NODELINK__V1__SCHEDULE__OVERLAP__ALLOW), NL_OUTCOME_OK);
+    fx_close(&fx);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_time_fires_once),
@@ -238,6 +351,10 @@ int main(void) {
         cmocka_unit_test(test_nobody_to_run_on_is_said),
         cmocka_unit_test(test_one_time_needs_nodes_that_know_it),
         cmocka_unit_test(test_one_with_any_fault_is_refused),
+        cmocka_unit_test(test_listed_by_their_next_time),
+        cmocka_unit_test(test_set_again_it_keeps_its_past),
+        cmocka_unit_test(test_why_a_time_was_left_out),
+        cmocka_unit_test(test_there_are_so_many),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -39,6 +39,12 @@ static void make(struct fx *fx, unsigned i) {
     }
 }
 
+// A search is fast because it looks into no record that what is kept beside them rules out.
+static bool must_fit(void *user, const struct nl_task *task) {
+    assert_true(fits(user, task));
+    return true;
+}
+
 // All pages, against the order of all tasks.
 static void compare(const struct fx *fx, struct nl_state_wanted w) {
     const struct nl_task *task = nl_state_task_next_older(fx->state, NULL);
@@ -49,7 +55,7 @@ static void compare(const struct fx *fx, struct nl_state_wanted w) {
         const struct nl_state_found *found;
         struct nl_state_search *search = nl_state_search_new(fx->state, &w, LIMIT);
         assert_non_null(search);
-        while (nl_state_search_step(fx->state, search, 13, fits, &w)) {
+        while (nl_state_search_step(fx->state, search, 13, must_fit, &w)) {
         }
         n = nl_state_search_end(search, &found);
         for (uint32_t i = 0; i < n; i++, task = nl_state_task_next_older(fx->state, task)) {
@@ -82,6 +88,7 @@ static void compare_all(const struct fx *fx) {
         {.states = UINT32_MAX, .submitted_by = "ann"},
         {.states = UINT32_MAX, .submitted_by = "", .agent_id = "a2"},
         {.states = UINT32_MAX, .exited = true, .exit_code = 1},
+        {.states = UINT32_MAX, .exited = true, .exit_code = 0},
         {.states = UINT32_MAX, .sessions = true},
         {.states = UINT32_MAX, .since_ms = 1001010},
     };
@@ -179,11 +186,55 @@ static void test_another_state_takes_its_place(void **state) {
     fx_close(&fx);
 }
 
+static bool is_not_b(void *user, const struct nl_task *task) {
+    ++*(unsigned *)user;
+    return strcmp(task->id, "b") != 0;
+}
+
+// Tasks "a" to "e" were created at 2010 to 2050.
+static void test_steps_bounds_and_the_last_word(void **state) {
+    (void)state;
+    static const struct {
+        uint64_t until_ms;
+        const char *until_id;
+        uint32_t limit;
+        unsigned asked;
+        const char *found;
+    } rows[] = {
+        {UINT64_MAX, NULL, 9, 5, "edca"}, {UINT64_MAX, NULL, 2, 2, "ed"}, {2040, NULL, 9, 3, "ca"},
+        {2040, "d", 9, 3, "ca"},          {2040, "z", 9, 4, "dca"},
+    };
+    struct fx fx;
+    fx_open(&fx, NULL);
+    fx_agent(&fx, "host");
+    fx.time_ms = 2000;
+    for (char id[] = "a"; id[0] <= 'e'; id[0]++) {
+        fx_expect(fx_submit(&fx, id, "host", "true", 0), NL_OUTCOME_OK);
+    }
+    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+        const struct nl_state_wanted w = {
+            .states = UINT32_MAX, .until_ms = rows[i].until_ms, .until_id = rows[i].until_id};
+        const struct nl_state_found *found;
+        struct nl_state_search *search = nl_state_search_new(fx.state, &w, rows[i].limit);
+        unsigned asked = 0;
+        assert_true(nl_state_search_step(fx.state, search, 4, is_not_b, &asked));
+        assert_false(nl_state_search_step(fx.state, search, 1, is_not_b, &asked));
+        assert_int_equal(asked, rows[i].asked);
+        assert_int_equal(nl_state_search_end(search, &found), strlen(rows[i].found));
+        for (size_t k = 0; rows[i].found[k] != '\0'; k++) {
+            assert_int_equal(found[k].id[0], rows[i].found[k]);
+        }
+        free(search);
+    }
+    fx_close(&fx);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_it_finds_what_there_is),
         cmocka_unit_test(test_what_goes_meanwhile_does_no_harm),
         cmocka_unit_test(test_another_state_takes_its_place),
+        cmocka_unit_test(test_steps_bounds_and_the_last_word),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -232,6 +232,69 @@ static void test_a_trace_makes_no_other_task(void **unused) {
     fx_close(&fx);
 }
 
+// "a" and "c" fail, "b" and "d" don't; they end at 2010, 2020, ...
+static void end_four(const char *cmd) {
+    static const char *const ids[] = {"a", "b", "c", "d"};
+    fx_open(&fx, NULL);
+    fx_agent(&fx, "host");
+    for (size_t i = 0; i < 4; i++) {
+        fx_expect(fx_submit(&fx, ids[i], "host", cmd, 0), NL_OUTCOME_OK);
+    }
+    fx.time_ms = 2000;
+    for (size_t i = 0; i < 4; i++) {
+        fx_finish(&fx, ids[i], "host", 1, NODELINK__V1__TASK_RESULT__KIND__EXITED, i % 2 == 0);
+    }
+}
+
+static void test_failed_ones_stay_longer(void **unused) {
+    (void)unused;
+    static const struct {
+        uint64_t before_ms, keep_max, failed_keep_max, failed_before_ms;
+        const char *left;
+    } rows[] = {
+        {2020, 0, 0, 0, "bcd"}, {2021, 0, 0, 0, "cd"},    {9999, 0, 1, 0, "c"},
+        {9999, 0, 2, 0, "ac"},  {9999, 0, 2, 2010, "ac"}, {9999, 0, 2, 2011, "c"},
+        {0, 2, 0, 0, "cd"},     {0, 2, 2, 0, "abcd"},     {0, 1, 2, 0, "acd"},
+        {0, 1, 9, 0, "acd"},    {0, 1, 1, 0, "cd"},
+    };
+    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+        Nodelink__V1__TaskPrune m = NODELINK__V1__TASK_PRUNE__INIT;
+        char left[5] = "";
+        m.finished_before_ms = rows[i].before_ms;
+        m.keep_max = rows[i].keep_max;
+        m.failed_keep_max = rows[i].failed_keep_max;
+        m.failed_before_ms = rows[i].failed_before_ms;
+        end_four("true");
+        fx_expect(fx_do(&fx, TASK_PRUNE, &m), NL_OUTCOME_OK);
+        for (char id[] = "a"; id[0] <= 'd'; id[0]++) {
+            if (nl_state_task(fx.state, id) != NULL) {
+                left[strlen(left)] = id[0];
+            }
+        }
+        assert_string_equal(left, rows[i].left);
+        fx_close(&fx);
+    }
+}
+
+static void test_failed_or_not_they_are_trimmed_as_they_ended(void **unused) {
+    (void)unused;
+    static char cmd[2000];
+    struct nl_state_counts counts;
+    Nodelink__V1__TaskPrune m = NODELINK__V1__TASK_PRUNE__INIT;
+    memset(cmd, 'x', sizeof cmd - 1);
+    end_four(cmd);
+    fx.rules = NL_STATE_RULES_TRIM;
+    for (char id[] = "a"; id[0] <= 'd'; id[0]++) {
+        nl_state_counts(fx.state, &counts);
+        m.specs_bytes_max = counts.specs_bytes;
+        assert_int_equal(fx_do(&fx, TASK_PRUNE, &m).value, 0);
+        m.specs_bytes_max--;
+        assert_int_equal(fx_do(&fx, TASK_PRUNE, &m).value, 1);
+        assert_true(nl_task_spec_trimmed(nl_state_task(fx.state, id)));
+    }
+    fx_close(&fx);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_specs_are_counted_from_submit_to_prune),
@@ -241,6 +304,8 @@ int main(void) {
         cmocka_unit_test(test_a_task_of_a_job_is_trimmed_and_pruned),
         cmocka_unit_test(test_a_trace_makes_no_other_task),
         cmocka_unit_test(test_earlier_versions_come_to_the_same_state),
+        cmocka_unit_test(test_failed_ones_stay_longer),
+        cmocka_unit_test(test_failed_or_not_they_are_trimmed_as_they_ended),
     };
     return cmocka_run_group_tests_name("specs", tests, NULL, NULL);
 }
