@@ -798,6 +798,21 @@ static void test_an_unknown_outcome_has_a_name(void **unused) {
     assert_string_equal(nl_outcome_name(NL_OUTCOME_STALE_BOOT + 1), "?");
 }
 
+static void test_only_its_agent_may_say_that_a_task_is_unknown(void **unused) {
+    (void)unused;
+    static struct fx fx;
+    fx_open(&fx, NULL);
+    fx_agent(&fx, "a");
+    fx_agent(&fx, "b");
+    fx_submit(&fx, "t", "a", "true", 0);
+    fx_expect(fx_unknown(&fx, "t", "b", 1), NL_OUTCOME_INVALID);
+    fx_expect(fx_unknown(&fx, "t", "a", 2), NL_OUTCOME_STALE);
+    fx.attempt = 2;
+    fx_expect(fx_unknown(&fx, "t", "a", 1), NL_OUTCOME_STALE);
+    assert_int_equal(fx_task_state(&fx, "t"), NL_TASK_DISPATCHED);
+    fx_close(&fx);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_every_command_in_every_task_state),
@@ -817,6 +832,7 @@ int main(void) {
         cmocka_unit_test(test_names),
         cmocka_unit_test(test_signals_have_names_as_far_as_linux_has),
         cmocka_unit_test(test_an_unknown_outcome_has_a_name),
+        cmocka_unit_test(test_only_its_agent_may_say_that_a_task_is_unknown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

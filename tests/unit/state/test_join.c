@@ -566,6 +566,19 @@ static void test_a_pause_says_whether_it_is_news(void **state) {
     fx_close(&fx);
 }
 
+static void test_certificates_are_kept_from_their_rules_on(void **state) {
+    (void)state;
+    struct fx fx;
+    fx_open(&fx, NULL);
+    fx_agent(&fx, "a");
+    for (fx.rules = NL_STATE_RULES_HOSTS - 1; fx.rules <= NL_STATE_RULES_HOSTS; fx.rules++) {
+        fx_register(&fx, (struct fx_hello){.agent = "a", .sealing_certificate = "certificate"});
+        assert_int_equal(nl_state_agent(fx.state, "a")->sealing_certificate != NULL,
+                         fx.rules == NL_STATE_RULES_HOSTS);
+    }
+    fx_close(&fx);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_each_host_gets_its_own),
@@ -587,6 +600,7 @@ int main(void) {
         cmocka_unit_test(test_deleted_twice_it_stays_for_the_later_tasks),
         cmocka_unit_test(test_each_novelty_raises_the_snapshot_version),
         cmocka_unit_test(test_a_pause_says_whether_it_is_news),
+        cmocka_unit_test(test_certificates_are_kept_from_their_rules_on),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

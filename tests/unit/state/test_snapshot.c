@@ -830,6 +830,69 @@ static void test_the_writer_gives_way(void **unused) {
     fx_close(&fx);
 }
 
+static size_t read_varint(const uint8_t *data, size_t *at) {
+    size_t value = 0;
+    for (unsigned shift = 0;; shift += 7) {
+        uint8_t byte = data[(*at)++];
+        value |= (size_t)(byte & 0x7f) << shift;
+        if (byte < 0x80) {
+            return value;
+        }
+    }
+}
+
+// Records hold numbers and slices only.
+static size_t field_end(const uint8_t *data, size_t at) {
+    bool slice = (read_varint(data, &at) & 7) == 2;
+    size_t value = read_varint(data, &at);
+    return slice ? at + value : at;
+}
+
+// Fields that are at their default are not written, so each one that is there is needed.
+static void test_no_field_may_be_missing(void **unused) {
+    (void)unused;
+    static struct fx fx;
+    size_t len;
+    uint8_t *data = snapshot_of_tour(&fx, &len), *copy = malloc(len);
+    assert_non_null(copy);
+    len -= TAIL;
+    for (size_t frame = 0; frame < len; frame += frame_size(data + frame)) {
+        size_t end = frame + frame_size(data + frame);
+        for (size_t at = frame + NL_FRAME_HEAD, next; at < end; at = next) {
+            next = field_end(data, at);
+            size_t left = end - frame - NL_FRAME_HEAD - (next - at);
+            memcpy(copy, data, at);
+            memcpy(copy + at, data + next, len - next);
+            copy[frame] = (uint8_t)left;
+            copy[frame + 1] = (uint8_t)(left >> 8);
+            assert_int_equal(load_signed(&fx, copy, len - (next - at)), NL_ECORRUPT);
+        }
+    }
+    free(copy);
+    free(data);
+    fx_close(&fx);
+}
+
+// The same key twice, with counts that are right.
+static void test_no_record_may_stand_for_the_next(void **unused) {
+    (void)unused;
+    static struct fx fx;
+    size_t len;
+    uint8_t *data = snapshot_of_tour(&fx, &len), *copy = malloc(2 * len);
+    assert_non_null(copy);
+    len -= TAIL;
+    for (size_t at = 0, next; (next = at + frame_size(data + at)) < len; at = next) {
+        size_t rest = next + frame_size(data + next), again = next + (next - at);
+        memcpy(copy, data, next);
+        memcpy(copy + next, data + at, next - at);
+        memcpy(copy + again, data + rest, len - rest);
+        assert_int_equal(load_signed(&fx, copy, again + len - rest), NL_ECORRUPT);
+    }
+    free(copy);
+    free(data);
+    fx_close(&fx);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_restore_gives_the_same_state_and_bytes),
@@ -857,6 +920,8 @@ int main(void) {
         cmocka_unit_test(test_damage_to_records_of_every_kind),
         cmocka_unit_test(test_events_of_a_wrong_writer_are_refused),
         cmocka_unit_test(test_the_writer_gives_way),
+        cmocka_unit_test(test_no_field_may_be_missing),
+        cmocka_unit_test(test_no_record_may_stand_for_the_next),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

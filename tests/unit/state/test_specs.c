@@ -295,6 +295,39 @@ static void test_failed_or_not_they_are_trimmed_as_they_ended(void **unused) {
     fx_close(&fx);
 }
 
+// Of agent "a", and so many bytes when it is encoded.
+static struct nl_outcome submit_of_size(const char *id, size_t size) {
+    Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
+    char *cmd = calloc(1, size + 1);
+    assert_non_null(cmd);
+    memset(cmd, 'x', size);
+    spec.agent_id = "a";
+    spec.cmd = cmd;
+    while (nodelink__v1__task_spec__get_packed_size(&spec) > size) {
+        spec.cmd++;
+    }
+    struct nl_outcome outcome = fx_submit_spec(&fx, id, &spec);
+    free(cmd);
+    return outcome;
+}
+
+static void test_sizes_to_the_byte(void **unused) {
+    (void)unused;
+    Nodelink__V1__TaskPrune m = NODELINK__V1__TASK_PRUNE__INIT;
+    fx_open(&fx, NULL);
+    fx_agent(&fx, "a");
+    fx_expect(submit_of_size("largest", (256 << 10) + 1), NL_OUTCOME_INVALID);
+    fx_expect(submit_of_size("largest", 256 << 10), NL_OUTCOME_OK);
+    fx_expect(submit_of_size("small", 1024), NL_OUTCOME_OK);
+    fx_expect(submit_of_size("large", 1025), NL_OUTCOME_OK);
+    fx_finish(&fx, "small", "a", 1, NODELINK__V1__TASK_RESULT__KIND__EXITED, 0);
+    fx_finish(&fx, "large", "a", 1, NODELINK__V1__TASK_RESULT__KIND__EXITED, 0);
+    m.specs_bytes_max = 1;
+    assert_int_equal(fx_do(&fx, TASK_PRUNE, &m).value, 1);
+    assert_false(nl_task_spec_trimmed(nl_state_task(fx.state, "small")));
+    fx_close(&fx);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_specs_are_counted_from_submit_to_prune),
@@ -306,6 +339,7 @@ int main(void) {
         cmocka_unit_test(test_earlier_versions_come_to_the_same_state),
         cmocka_unit_test(test_failed_ones_stay_longer),
         cmocka_unit_test(test_failed_or_not_they_are_trimmed_as_they_ended),
+        cmocka_unit_test(test_sizes_to_the_byte),
     };
     return cmocka_run_group_tests_name("specs", tests, NULL, NULL);
 }
