@@ -336,11 +336,17 @@ static void test_forms_of_other_fields(void **unused) {
         if (takes(arena, forms[i].type, forms[i].data, forms[i].len) != forms[i].taken) {
             fail_msg("form %zu", i);
         }
+        // A tag without its value, and whatever else is left when it is cut off.
+        assert_false(takes(arena, forms[i].type, forms[i].data, 1));
+        for (size_t cut = 2; cut < forms[i].len; cut++) {
+            takes(arena, forms[i].type, forms[i].data, cut);
+        }
     }
     command.body_case = NODELINK__V1__COMMAND__BODY_NOOP;
     command.noop = &noop;
     uint8_t *data = fx_pack(&command, &len);
     assert_false(takes(arena, command.base.descriptor, data, len));
+    assert_false(takes(arena, command.base.descriptor, data, len - 1));
     free(data);
     arena_free(arena);
 }

@@ -893,6 +893,70 @@ static void test_no_record_may_stand_for_the_next(void **unused) {
     fx_close(&fx);
 }
 
+enum fault {
+    USER_WITHOUT_ROLE,
+    TOKEN_WITHOUT_USER,
+    ACCESS_OF_OTHER_ID,
+    ACCESS_OF_TWO_KINDS,
+    GROUP_OF_NOBODY,
+    JOB_WITHOUT_SPEC,
+    SCHEDULE_OF_OTHER_NAME,
+    SCHEDULE_WITHOUT_TIMES,
+    JOIN_TOKEN_TWICE,
+    FAULTS
+};
+
+// Puts into the state of the tour what no command would; its hash stays right.
+static int break_state(struct nl_state *state, enum fault fault) {
+    Nodelink__V1__AccessRecord user = *nl_state_access(state, NL_ACCESS_USER, "ann");
+    Nodelink__V1__GroupSet group = *nl_state_group(state, "n1");
+    Nodelink__V1__JobSet job = *nl_state_job(state, "n1");
+    Nodelink__V1__ScheduleRecord schedule = *nl_state_schedule(state, "s1");
+    struct nl_join_token_rec *token = nl_join_token_get(state, "j2");
+    switch (fault) {
+        case USER_WITHOUT_ROLE:
+            return nl_access_remove(state, NL_ACCESS_ROLE, "runner");
+        case TOKEN_WITHOUT_USER:
+            return nl_access_remove(state, NL_ACCESS_USER, "ann");
+        case ACCESS_OF_OTHER_ID:
+            user.id = "u:eve";
+            return nl_access_put(state, &user);
+        case ACCESS_OF_TWO_KINDS:
+            user.role = nl_state_access(state, NL_ACCESS_ROLE, "runner")->role;
+            return nl_access_put(state, &user);
+        case GROUP_OF_NOBODY:
+            group.selection = "";
+            return nl_note_put(state, &state->groups, &group.base, 0);
+        case JOB_WITHOUT_SPEC:
+            job.spec = NULL;
+            return nl_note_put(state, &state->jobs, &job.base, 0);
+        case SCHEDULE_OF_OTHER_NAME:
+            schedule.name = "s9";
+            return nl_note_put(state, &state->schedules, &schedule.base, 0);
+        case SCHEDULE_WITHOUT_TIMES:
+            schedule.schedule = NULL;
+            return nl_note_put(state, &state->schedules, &schedule.base, 0);
+        default:
+            token->token.id[1] = '1';
+            nl_join_token_commit(state, token);
+            return NL_OK;
+    }
+}
+
+static void test_what_no_command_would_leave_is_refused(void **unused) {
+    (void)unused;
+    for (enum fault fault = 0; fault < FAULTS; fault++) {
+        static struct fx fx;
+        size_t len;
+        free(snapshot_of_tour(&fx, &len));
+        assert_int_equal(break_state(fx.state, fault), NL_OK);
+        uint8_t *data = fx_snapshot(fx.state, &len);
+        assert_int_equal(load_signed(&fx, data, len - TAIL), NL_ECORRUPT);
+        free(data);
+        fx_close(&fx);
+    }
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_restore_gives_the_same_state_and_bytes),
@@ -922,6 +986,7 @@ int main(void) {
         cmocka_unit_test(test_the_writer_gives_way),
         cmocka_unit_test(test_no_field_may_be_missing),
         cmocka_unit_test(test_no_record_may_stand_for_the_next),
+        cmocka_unit_test(test_what_no_command_would_leave_is_refused),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
