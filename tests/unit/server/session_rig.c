@@ -14,6 +14,7 @@ static void open_core(struct rig *rig, bool extended) {
                                        .address = "10.1.1.1:5000",
                                        .extended = extended,
                                        .leave_orphans = rig->leave_orphans,
+                                       .record_sessions = rig->record_sessions,
                                        .node = 1,
                                        .node_boot = 1,
                                        .node_name = "n1",
@@ -56,6 +57,11 @@ void rig_close(struct rig *rig) {
     forget_pending(rig);
     nl_session_core_free(rig->core);
     fx_close(&rig->fx);
+}
+
+void rig_reopen(struct rig *rig, bool extended) {
+    rig_close(rig);
+    rig_open(rig, extended);
 }
 
 void rig_again(struct rig *rig) {
@@ -171,6 +177,16 @@ void rig_kind(struct rig *rig, enum nl_session_event_kind kind) {
     rig_event(rig, &(struct nl_session_event){.kind = kind, .text = "because", .task_id = ""});
 }
 
+// What a tick does before the deadline would have been late without it, or is early.
+static void tick_in_vain(struct rig *rig, uint64_t at) {
+    if (at > rig->now) {
+        size_t before = strlen(rig->text);
+        rig->now = at;
+        rig_kind(rig, NL_SESSION_EV_TICK);
+        assert_string_equal(rig->text + before, "");
+    }
+}
+
 void rig_wait(struct rig *rig, uint64_t ms) {
     uint64_t until = rig->now + ms;
     uint64_t at;
@@ -178,10 +194,24 @@ void rig_wait(struct rig *rig, uint64_t ms) {
     while ((at = nl_session_core_deadline(rig->core)) <= until) {
         late = at > rig->now ? 0 : late + 1;
         assert_true(late < 10);  // a deadline that stays in the past would spin the loop
-        rig->now = at > rig->now ? at : rig->now + 1;
+        if (at > rig->now) {
+            tick_in_vain(rig, at - 1);
+            rig->now = at;
+        }
         rig_kind(rig, NL_SESSION_EV_TICK);
     }
-    rig->now = until > rig->now ? until : rig->now;
+    tick_in_vain(rig, until);
+}
+
+void rig_wait_alive(struct rig *rig, uint64_t ms) {
+    while (ms > 0) {
+        uint64_t step = ms < 1000 ? ms : 1000;
+        Nodelink__V1__TaskResponse chunk = rig_response(rig, "");
+        chunk.sub = 1;
+        rig_frame(rig, &chunk);
+        rig_wait(rig, step);
+        ms -= step;
+    }
 }
 
 // ---- the log ---------------------------------------------------------------
@@ -236,6 +266,15 @@ void rig_submit(struct rig *rig, const char *task) {
     rig_tell_task(rig, task);
 }
 
+void rig_submit_spec(struct rig *rig, const char *task, Nodelink__V1__TaskSpec spec) {
+    spec.agent_id = nl_message_text("a1");
+    if (spec.cmd[0] == '\0' && spec.n_argv == 0 && spec.docker == NULL) {
+        spec.cmd = nl_message_text("true");
+    }
+    fx_expect(fx_submit_spec(&rig->fx, task, &spec), NL_OUTCOME_OK);
+    rig_tell_task(rig, task);
+}
+
 void rig_cancel(struct rig *rig, const char *task) {
     fx_cancel(&rig->fx, task, "enough");
     rig_tell_task(rig, task);
@@ -254,6 +293,8 @@ void rig_hello(struct rig *rig, uint32_t capacity, const char *running, const ch
     hello.journal_id = nl_message_text("journal");
     hello.capacity = capacity;
     hello.beats = rig->beats;
+    hello.input = rig->input;
+    hello.hosts = rig->hosts;
     hello.last_epoch = rig->last_epoch;
     hello.tasks = pointers;
     for (int i = 0; i < 2; i++) {
@@ -274,18 +315,20 @@ void rig_hello(struct rig *rig, uint32_t capacity, const char *running, const ch
     rig_frame(rig, &frame);
 }
 
-static void begin(struct rig *rig, Nodelink__V1__TaskResponse *frame, const char *task) {
-    nodelink__v1__task_response__init(frame);
-    frame->agent_id = nl_message_text("a1");
-    frame->task_id = nl_message_text(task);
-    frame->attempt = rig->attempt;
-    frame->epoch = nl_session_core_epoch(rig->core);
+Nodelink__V1__TaskResponse rig_response(const struct rig *rig, const char *task) {
+    Nodelink__V1__TaskResponse frame = NODELINK__V1__TASK_RESPONSE__INIT;
+    frame.agent_id = nl_message_text("a1");
+    frame.task_id = nl_message_text(task);
+    if (rig->extended) {
+        frame.attempt = rig->attempt;
+        frame.epoch = nl_session_core_epoch(rig->core);
+    }
+    return frame;
 }
 
 void rig_pong(struct rig *rig) {
-    Nodelink__V1__TaskResponse frame;
+    Nodelink__V1__TaskResponse frame = rig_response(rig, "");
     Nodelink__V1__Pong pong = NODELINK__V1__PONG__INIT;
-    begin(rig, &frame, "");
     frame.attempt = 0;
     pong.nonce = rig->asked;
     frame.control_case = NODELINK__V1__TASK_RESPONSE__CONTROL_PONG;
@@ -294,9 +337,8 @@ void rig_pong(struct rig *rig) {
 }
 
 void rig_started(struct rig *rig, const char *task) {
-    Nodelink__V1__TaskResponse frame;
+    Nodelink__V1__TaskResponse frame = rig_response(rig, task);
     Nodelink__V1__TaskStarted started = NODELINK__V1__TASK_STARTED__INIT;
-    begin(rig, &frame, task);
     frame.status = NODELINK__V1__TASK_RESPONSE__STATUS__IN_PROGRESS;
     frame.control_case = NODELINK__V1__TASK_RESPONSE__CONTROL_STARTED;
     frame.started = &started;
@@ -304,18 +346,16 @@ void rig_started(struct rig *rig, const char *task) {
 }
 
 void rig_uncertain(struct rig *rig, const char *task) {
-    Nodelink__V1__TaskResponse frame;
+    Nodelink__V1__TaskResponse frame = rig_response(rig, task);
     Nodelink__V1__TaskUncertain uncertain = NODELINK__V1__TASK_UNCERTAIN__INIT;
-    begin(rig, &frame, task);
     frame.control_case = NODELINK__V1__TASK_RESPONSE__CONTROL_UNCERTAIN;
     frame.uncertain = &uncertain;
     rig_frame(rig, &frame);
 }
 
 void rig_result(struct rig *rig, const char *task, int exit_code) {
-    Nodelink__V1__TaskResponse frame;
+    Nodelink__V1__TaskResponse frame = rig_response(rig, task);
     Nodelink__V1__TaskResult result = NODELINK__V1__TASK_RESULT__INIT;
-    begin(rig, &frame, task);
     result.kind = NODELINK__V1__TASK_RESULT__KIND__EXITED;
     result.exit_code = exit_code;
     frame.is_final = true;
@@ -323,6 +363,18 @@ void rig_result(struct rig *rig, const char *task, int exit_code) {
     frame.control_case = NODELINK__V1__TASK_RESPONSE__CONTROL_RESULT;
     frame.result = &result;
     rig_frame(rig, &frame);
+}
+
+void rig_final(struct rig *rig, const char *task, Nodelink__V1__TaskResult__Kind kind,
+               const Nodelink__V1__OutputTail *tail) {
+    Nodelink__V1__TaskResponse frame = rig_response(rig, task);
+    Nodelink__V1__TaskResult result = NODELINK__V1__TASK_RESULT__INIT;
+    result.kind = kind;
+    frame.is_final = true;
+    rig_event(rig, &(struct nl_session_event){.kind = NL_SESSION_EV_FRAME,
+                                              .frame = &frame,
+                                              .synthesised = &result,
+                                              .synthesised_tail = tail});
 }
 
 void rig_active(struct rig *rig, uint32_t capacity) {

@@ -25,7 +25,8 @@ struct rig {
     uint64_t last_epoch;                         // the highest that the agent says to have seen
     bool extended;                               // for rig_again
     bool leave_orphans;                          // for rig_again
-    bool beats;                                  // the agent takes them
+    bool beats, input, hosts;                    // the agent takes them
+    const bool *record_sessions;                 // for rig_again
     uint64_t start_within_ms, finish_within_ms;  // of the last run
     uint64_t asked;                              // nonce of the last ping that asks
     Nodelink__V1__TaskRequest *last;             // the last frame to the agent; owned
@@ -41,19 +42,25 @@ struct rig {
 // Node 1 is up, agent "a1" has token 1 (32 bytes of 1).
 void rig_open(struct rig *rig, bool extended);
 void rig_close(struct rig *rig);
+// For the next row of a table: all anew.
+void rig_reopen(struct rig *rig, bool extended);
 // Another stream of the same agent, on the same state.
 void rig_again(struct rig *rig);
 
 // Gives the core an event, then does what is due.
 void rig_event(struct rig *rig, const struct nl_session_event *event);
 void rig_kind(struct rig *rig, enum nl_session_event_kind kind);
-// The clock goes on; the deadline's tick comes when it is due.
+// The clock goes on; the deadline's tick comes when it is due, and one before it finds nothing to
+// do.
 void rig_wait(struct rig *rig, uint64_t ms);
+// The same, with an agent that is heard of in time.
+void rig_wait_alive(struct rig *rig, uint64_t ms);
 // Everything proposed is applied and reported / lost with this result.
 void rig_commit(struct rig *rig);
 void rig_lose(struct rig *rig, int result);
 // Changes of others: applied to the state, and the core hears of them.
 void rig_submit(struct rig *rig, const char *task);
+void rig_submit_spec(struct rig *rig, const char *task, Nodelink__V1__TaskSpec spec);
 void rig_cancel(struct rig *rig, const char *task);
 void rig_tell_task(struct rig *rig, const char *task);
 
@@ -62,6 +69,10 @@ void rig_hello(struct rig *rig, uint32_t capacity, const char *running, const ch
 void rig_started(struct rig *rig, const char *task);
 void rig_uncertain(struct rig *rig, const char *task);
 void rig_result(struct rig *rig, const char *task, int exit_code);
+// A stock agent's end, with what the driver made of it. tail may be NULL.
+void rig_final(struct rig *rig, const char *task, Nodelink__V1__TaskResult__Kind kind,
+               const Nodelink__V1__OutputTail *tail);
+Nodelink__V1__TaskResponse rig_response(const struct rig *rig, const char *task);  // to be filled
 void rig_frame(struct rig *rig, Nodelink__V1__TaskResponse *frame);
 void rig_pong(struct rig *rig);  // to the ping that asks: all that the agent has, it has said
 // AUTHORIZED, for an agent with extensions also an empty Hello, and the registration.

@@ -265,8 +265,7 @@ static void a_start_that_was_still_on_its_way(void **state) {
 static void a_start_of_what_is_over(void **state) {
     (void)state;
     for (int leave = 0; leave < 2; leave++) {
-        rig_close(&rig);
-        rig_open(&rig, true);
+        rig_reopen(&rig, true);
         rig.leave_orphans = leave != 0;
         rig_again(&rig);
         earlier_stream();
@@ -330,8 +329,7 @@ static void another_journal(void **state) {
 static void what_has_ended_since_takes_no_place(void **state) {
     (void)state;
     for (int leave = 0; leave < 2; leave++) {
-        rig_close(&rig);
-        rig_open(&rig, true);
+        rig_reopen(&rig, true);
         rig.leave_orphans = leave != 0;
         rig_again(&rig);
         earlier_stream();
@@ -362,6 +360,141 @@ static void a_result_overtakes_its_cancel(void **state) {
     rig_expect(&rig, "ack t1");
 }
 
+static void only_the_answer_to_the_question_counts(void **state) {
+    (void)state;
+    earlier_stream();
+    started_there("t1");
+    rig.sends_before_full = 1;
+    late_registration(NULL, NULL);
+    rig.asked = UINT64_MAX;
+    rig_pong(&rig);  // it was not asked yet
+    rig.sends_before_full = SIZE_MAX;
+    rig_kind(&rig, NL_SESSION_EV_WRITABLE);
+    uint64_t question = rig.asked;
+    rig_wait(&rig, 2000);
+    rig.asked = rig.last->ping->nonce;
+    rig_pong(&rig);
+    rig_expect(&rig, "register; welcome; ask; ping");
+    rig.asked = question;
+    rig_pong(&rig);
+    rig_expect(&rig, "finish t1");
+}
+
+// Results that came before the question and are not acknowledged yet are under way, too.
+static void results_before_the_question_count(void **state) {
+    (void)state;
+    char id[16];
+    for (int results = 63; results <= 64; results++) {
+        rig_reopen(&rig, true);
+        earlier_stream();
+        started_there("t1");
+        rig.sends_before_full = 1;
+        late_registration(NULL, NULL);
+        for (int i = 0; i < results; i++) {
+            snprintf(id, sizeof id, "r%d", i);
+            rig_result(&rig, id, 0);
+            if (i == 30) {
+                rig_commit(&rig);
+            }
+        }
+        rig.sends_before_full = SIZE_MAX;
+        rig_kind(&rig, NL_SESSION_EV_WRITABLE);
+        rig.text[0] = '\0';
+        rig_pong(&rig);
+        rig_wait(&rig, 199);
+        rig_expect(&rig, results == 63 ? "finish t1" : "");
+        rig_wait(&rig, 1);
+        rig_expect(&rig, results == 63 ? "" : "ask");
+    }
+}
+
+static void what_has_ended_meanwhile_is_not_lost(void **state) {
+    (void)state;
+    enum { ENDED, PRUNED, RETRIED, CASES };
+    for (int what = 0; what < CASES; what++) {
+        Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
+        spec.agent_id = nl_message_text("a1");
+        spec.cmd = nl_message_text("true");
+        spec.attempts = what == RETRIED ? 2 : 1;
+        rig_reopen(&rig, true);
+        earlier_stream();
+        fx_submit_spec(&rig.fx, "t1", &spec);
+        fx_start(&rig.fx, "t1", "a1", 1);
+        late_registration(NULL, NULL);
+        rig_expect(&rig, "register; welcome; ask");
+        fx_finish(&rig.fx, "t1", "a1", 2, NODELINK__V1__TASK_RESULT__KIND__EXITED, 1);
+        if (what == PRUNED) {
+            fx_prune(&rig.fx, UINT64_MAX, 0, 10);
+            assert_null(task("t1"));
+        }
+        rig_pong(&rig);
+        rig_expect(&rig, what == RETRIED ? "run t1#2" : "");
+        assert_int_equal(nl_session_core_idle(rig.core), what != RETRIED);
+        assert_false(nl_session_core_knows(rig.core, "t1"));
+    }
+}
+
+// Not before the agent has answered, and its supervisor has had ten seconds.
+static void when_a_task_is_known_to_be_unsent(void **state) {
+    (void)state;
+    static const struct {
+        uint64_t answered, withdrawn;
+    } ROWS[] = {{0, 10000}, {10000, 10200}, {10300, 10400}};
+    for (size_t i = 0; i < sizeof ROWS / sizeof *ROWS; i++) {
+        rig_reopen(&rig, true);
+        earlier_stream();
+        submit_to_start_within("t1", 1);
+        nl_session_core_set_wall(rig.core, rig.now, nl_state_clock_ms(rig.fx.state) + 1000);
+        late_registration(NULL, NULL);
+        rig_wait_alive(&rig, ROWS[i].answered);
+        rig_pong(&rig);
+        rig_wait_alive(&rig, ROWS[i].withdrawn - ROWS[i].answered - 1);
+        rig_expect(&rig, "register; welcome; ask");
+        rig_wait(&rig, 1);
+        rig_expect(&rig, "finish t1");
+    }
+}
+
+static void what_nobody_saw_start_is_lost_after_ten_seconds(void **state) {
+    (void)state;
+    fx_register(&rig.fx, (struct fx_hello){.agent = "a1", .journal = "before"});
+    fx_submit(&rig.fx, "t1", "a1", "true", 0);
+    late_registration(NULL, NULL);
+    rig_pong(&rig);
+    rig_wait_alive(&rig, 9999);
+    rig_expect(&rig, "register; welcome; ask");
+    rig_wait(&rig, 1);
+    rig_expect(&rig, "finish t1");
+}
+
+// It has no journal, so no node sends it anything twice.
+static void a_stock_agent_is_not_asked(void **state) {
+    (void)state;
+    rig_reopen(&rig, false);
+    fx_register(&rig.fx, (struct fx_hello){.agent = "a1", .stock = true});
+    fx_disconnect(&rig.fx, "a1", 1);
+    fx_submit(&rig.fx, "t1", "a1", "true", 60000);
+    rig_kind(&rig, NL_SESSION_EV_AUTHORIZED);
+    rig.sends_before_full = 0;
+    rig_commit(&rig);
+    rig_cancel(&rig, "t1");
+    rig_expect(&rig, "register; finish t1");
+}
+
+static void a_cancel_in_doubt_ends_with_the_agents_word(void **state) {
+    (void)state;
+    earlier_stream();
+    fx_submit(&rig.fx, "t1", "a1", "true", 0);
+    fx_cancel(&rig.fx, "t1", "enough");
+    late_registration(NULL, NULL);
+    rig_pong(&rig);
+    rig_wait_alive(&rig, 4000);
+    rig_expect(&rig, "register; welcome; ask; cancel t1; cancel t1; cancel t1");
+    rig_started(&rig, "t1");
+    rig_wait_alive(&rig, 4000);
+    rig_expect(&rig, "start t1");
+}
+
 // ---- no memory -------------------------------------------------------------
 
 // The core hears of the task while the allocation after `n` others fails.
@@ -377,8 +510,7 @@ static void tell_without_memory(const char *id, long n) {
 static void a_withdrawal_without_memory_ends_the_stream(void **state) {
     (void)state;
     for (long n = 0; n < 3; n++) {  // the slot, its name, its result
-        rig_close(&rig);
-        rig_open(&rig, true);
+        rig_reopen(&rig, true);
         rig_active(&rig, 1);
         rig_submit(&rig, "t1");
         rig_submit(&rig, "t2");
@@ -418,8 +550,7 @@ static void pause_failing(bool begins) {
 enum { HELLO, RESULT, RESULT_OF_ANOTHER, RUN, RUN_TOO_LARGE, LOSE, COMPARE, STEPS };
 
 static void prepare(int step) {
-    rig_close(&rig);
-    rig_open(&rig, true);
+    rig_reopen(&rig, true);
     rig.own = pause_failing;
     if (step == HELLO) {
         rig_kind(&rig, NL_SESSION_EV_AUTHORIZED);
@@ -482,6 +613,42 @@ static void no_memory_ends_the_stream(void **state) {
     only_one = false;
 }
 
+static void no_core_without_memory(void **state) {
+    (void)state;
+    const struct nl_session_config config = {.agent_id = "a1", .address = ""};
+    struct nl_session_core *core = NULL;
+    fail_after = 0;
+    int rv = nl_session_core_new(&config, 0, &core);
+    fail_after = -1;
+    assert_int_equal(rv, NL_ENOMEM);
+    assert_null(core);
+    nl_session_core_free(core);
+}
+
+// What the Hello names, what is in doubt, a stock agent's task of an earlier stream.
+static void a_comparison_without_memory_ends_the_stream(void **state) {
+    (void)state;
+    for (int what = 0; what < 3; what++) {
+        rig_reopen(&rig, what < 2);
+        fx_register(&rig.fx, (struct fx_hello){.agent = "a1", .stock = what == 2});
+        started_there("t1");
+        started_there("t2");
+        rig.last_epoch = 1;
+        rig_kind(&rig, NL_SESSION_EV_AUTHORIZED);
+        if (what < 2) {
+            rig_hello(&rig, 0, what == 0 ? "t1" : NULL, what == 0 ? "t2" : NULL);
+        }
+        struct nl_outcome outcome = fx_apply(&rig.fx, rig.pending[0].command);
+        rig.own = pause_failing;
+        only_one = true;
+        fail_after = 0;
+        rig_event(&rig,
+                  &(struct nl_session_event){.kind = NL_SESSION_EV_REGISTERED, .outcome = outcome});
+        only_one = false;
+        rig_expect(&rig, "register; end RESOURCE_EXHAUSTED");
+    }
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(what_runs_goes_on, setup, teardown),
@@ -503,6 +670,18 @@ int main(void) {
                                         teardown),
         cmocka_unit_test_setup_teardown(a_cancel_without_memory_ends_the_stream, setup, teardown),
         cmocka_unit_test_setup_teardown(no_memory_ends_the_stream, setup, teardown),
+        cmocka_unit_test_setup_teardown(only_the_answer_to_the_question_counts, setup, teardown),
+        cmocka_unit_test_setup_teardown(results_before_the_question_count, setup, teardown),
+        cmocka_unit_test_setup_teardown(what_has_ended_meanwhile_is_not_lost, setup, teardown),
+        cmocka_unit_test_setup_teardown(when_a_task_is_known_to_be_unsent, setup, teardown),
+        cmocka_unit_test_setup_teardown(what_nobody_saw_start_is_lost_after_ten_seconds, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(a_stock_agent_is_not_asked, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_cancel_in_doubt_ends_with_the_agents_word, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(no_core_without_memory, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_comparison_without_memory_ends_the_stream, setup,
+                                        teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

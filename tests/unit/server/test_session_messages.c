@@ -37,8 +37,7 @@ static void submit(const char *id, Nodelink__V1__TaskSpec *spec) {
 static void the_welcome(void **state) {
     (void)state;
     for (int beats = 0; beats < 2; beats++) {
-        rig_close(&rig);
-        rig_open(&rig, true);
+        rig_reopen(&rig, true);
         rig.beats = beats != 0;
         rig_active(&rig, 0);
         const Nodelink__V1__Welcome *w = rig.last->welcome;
@@ -150,8 +149,7 @@ static void why_it_is_cancelled(void **state) {
     fx_finish(&rig.fx, "t2", "a1", 1, NODELINK__V1__TASK_RESULT__KIND__EXITED, 0);
     rig_tell_task(&rig, "t2");
     expect_cancel("t2", 1, "the task has ended");
-    rig_close(&rig);
-    rig_open(&rig, true);
+    rig_reopen(&rig, true);
     rig_kind(&rig, NL_SESSION_EV_AUTHORIZED);
     rig_hello(&rig, 0, "t3", NULL);  // nobody knows it
     rig_commit(&rig);
@@ -217,8 +215,7 @@ static void answers(void **state) {
 static void what_can_not_be_sent_ends_the_stream(void **state) {
     (void)state;
     for (int i = 0; i < 2; i++) {
-        rig_close(&rig);
-        rig_open(&rig, true);
+        rig_reopen(&rig, true);
         rig_kind(&rig, NL_SESSION_EV_AUTHORIZED);
         rig_hello(&rig, 0, NULL, NULL);
         rig.send_result = i == 0 ? NL_ETOOBIG : NL_ECLOSED;
@@ -230,8 +227,7 @@ static void what_can_not_be_sent_ends_the_stream(void **state) {
 static void what_can_not_be_proposed(void **state) {
     (void)state;
     for (int i = 0; i < 2; i++) {
-        rig_close(&rig);
-        rig_open(&rig, true);
+        rig_reopen(&rig, true);
         rig_kind(&rig, NL_SESSION_EV_AUTHORIZED);
         rig.propose_result = i == 0 ? NL_ETOOBIG : NL_EFULL;
         rig_hello(&rig, 0, NULL, NULL);
@@ -242,8 +238,7 @@ static void what_can_not_be_proposed(void **state) {
         rig_kind(&rig, NL_SESSION_EV_GONE);
         assert_true(nl_session_core_finished(rig.core));
     }
-    rig_close(&rig);
-    rig_open(&rig, true);
+    rig_reopen(&rig, true);
     rig_active(&rig, 0);
     rig_submit(&rig, "t1");
     rig.propose_result = NL_EFULL;
@@ -279,8 +274,7 @@ static void a_registration(void **state) {
         uint64_t last_epoch, next_epoch;
     } ROWS[] = {{0, 1}, {1, 1}, {2, 2}, {3, 4}};  // the state has 2
     for (size_t i = 0; i < sizeof ROWS / sizeof *ROWS; i++) {
-        rig_close(&rig);
-        rig_open(&rig, true);
+        rig_reopen(&rig, true);
         fx_register(&rig.fx, (struct fx_hello){.agent = "a1"});
         fx_register(&rig.fx, (struct fx_hello){.agent = "a1"});
         rig.last_epoch = ROWS[i].last_epoch;
@@ -328,8 +322,7 @@ static void secrets_go_only_to_who_can_open_them(void **state) {
     for (int opens = 0; opens < 2; opens++) {
         Nodelink__V1__TaskResponse frame = NODELINK__V1__TASK_RESPONSE__INIT;
         Nodelink__V1__Hello hello = NODELINK__V1__HELLO__INIT;
-        rig_close(&rig);
-        rig_open(&rig, true);
+        rig_reopen(&rig, true);
         rig_kind(&rig, NL_SESSION_EV_AUTHORIZED);
         hello.sealing_certificate = nl_message_text(opens == 1 ? "certificate" : "");
         frame.agent_id = nl_message_text("a1");
@@ -364,8 +357,7 @@ static void what_older_nodes_did_not_keep_is_known(void **state) {
     for (uint32_t rules = NL_STATE_RULES_HOSTS - 1; rules <= NL_STATE_RULES_HOSTS; rules++) {
         Nodelink__V1__TaskResponse frame = NODELINK__V1__TASK_RESPONSE__INIT;
         Nodelink__V1__Hello hello = NODELINK__V1__HELLO__INIT;
-        rig_close(&rig);
-        rig_open(&rig, true);
+        rig_reopen(&rig, true);
         rig.fx.rules = rules;
         rig_kind(&rig, NL_SESSION_EV_AUTHORIZED);
         hello.sealing_certificate = nl_message_text("certificate");
@@ -396,8 +388,7 @@ static void a_tail(void **state) {
         Nodelink__V1__TaskResponse frame = NODELINK__V1__TASK_RESPONSE__INIT;
         Nodelink__V1__TaskResult result = NODELINK__V1__TASK_RESULT__INIT;
         Nodelink__V1__OutputTail tail = NODELINK__V1__OUTPUT_TAIL__INIT;
-        rig_close(&rig);
-        rig_open(&rig, true);
+        rig_reopen(&rig, true);
         rig_active(&rig, 0);
         rig_submit(&rig, "t1");
         result.kind = NODELINK__V1__TASK_RESULT__KIND__EXITED;
@@ -429,6 +420,237 @@ static void a_tail(void **state) {
     }
 }
 
+static void result_with_tail(Nodelink__V1__OutputTail *tail, uint64_t out, uint64_t err) {
+    Nodelink__V1__TaskResponse frame = rig_response(&rig, "t1");
+    Nodelink__V1__TaskResult result = NODELINK__V1__TASK_RESULT__INIT;
+    result.kind = NODELINK__V1__TASK_RESULT__KIND__EXITED;
+    result.stdout_bytes = out;
+    result.stderr_bytes = err;
+    frame.control_case = NODELINK__V1__TASK_RESPONSE__CONTROL_RESULT;
+    frame.result = &result;
+    frame.tail = tail;
+    rig_frame(&rig, &frame);
+}
+
+static const Nodelink__V1__TaskFinish *finish_of_t1(void) {
+    rig_expect(&rig, "run t1; finish t1");
+    return rig.pending[0].command->task_finish;
+}
+
+static void a_tail_has_a_bound(void **state) {
+    (void)state;
+    static uint8_t bytes[NL_STATE_TAIL_MAX];
+    for (size_t more = 0; more < 2; more++) {
+        Nodelink__V1__OutputTail tail = NODELINK__V1__OUTPUT_TAIL__INIT;
+        tail.stdout = (ProtobufCBinaryData){sizeof bytes - 1, bytes};
+        tail.stderr = (ProtobufCBinaryData){1 + more, bytes};
+        rig_reopen(&rig, true);
+        rig_active(&rig, 0);
+        rig_submit(&rig, "t1");
+        result_with_tail(&tail, tail.stdout.len, tail.stderr.len);
+        assert_int_equal(finish_of_t1()->tail != NULL, more == 0);
+        assert_int_equal(nl_session_core_backlog(rig.core) > sizeof bytes, more == 0);
+    }
+}
+
+// It was made here, and its result may have no totals.
+static void a_stock_agents_tail_is_taken_as_it_is(void **state) {
+    (void)state;
+    uint8_t bytes[] = "xyz";
+    Nodelink__V1__OutputTail tail = NODELINK__V1__OUTPUT_TAIL__INIT;
+    tail.stdout = (ProtobufCBinaryData){3, bytes};
+    rig_reopen(&rig, false);
+    rig_active(&rig, 0);
+    rig_submit(&rig, "t1");
+    rig_final(&rig, "t1", NODELINK__V1__TASK_RESULT__KIND__EXITED, &tail);
+    assert_memory_equal(finish_of_t1()->tail->stdout.data, "xyz", 3);
+}
+
+static void files_and_recordings_stay_out_of_the_log(void **state) {
+    (void)state;
+    static const struct {
+        const char *builtin;
+        uint32_t size;  // of the three bytes, decompressed
+        bool kept;
+    } ROWS[] = {{"send", 0, false},
+                {"send", 8, false},
+                {"recording", 0, false},
+                {"receive", 0, true},
+                {"", 8, true}};
+    uint8_t bytes[] = "xyz";
+    for (size_t i = 0; i < sizeof ROWS / sizeof *ROWS; i++) {
+        Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
+        Nodelink__V1__OutputTail tail = NODELINK__V1__OUTPUT_TAIL__INIT;
+        rig_reopen(&rig, true);
+        rig.input = true;
+        rig_active(&rig, 0);
+        spec.builtin = nl_message_text(ROWS[i].builtin);
+        rig_submit_spec(&rig, "t1", spec);
+        tail.stdout = tail.stderr = (ProtobufCBinaryData){3, bytes};
+        tail.stdout_size = ROWS[i].size;
+        tail.stdout_offset = ROWS[i].size != 0 ? 10 - ROWS[i].size : 7;
+        result_with_tail(&tail, 10, 3);
+        const Nodelink__V1__OutputTail *logged = finish_of_t1()->tail;
+        assert_int_equal(logged->stdout.len, ROWS[i].kept ? 3 : 0);
+        assert_int_equal(logged->stdout_size, ROWS[i].kept ? ROWS[i].size : 0);
+        assert_int_equal(logged->stdout_offset, ROWS[i].kept ? tail.stdout_offset : 10);
+        assert_int_equal(logged->stderr.len, 3);
+    }
+}
+
+static void what_was_never_sent_wrote_nothing(void **state) {
+    (void)state;
+    static const char OF_NOTHING[] =
+        "\xe3\xb0\xc4\x42\x98\xfc\x1c\x14\x9a\xfb\xf4\xc8\x99\x6f\xb9\x24"
+        "\x27\xae\x41\xe4\x64\x9b\x93\x4c\xa4\x95\x99\x1b\x78\x52\xb8\x55";
+    rig_active(&rig, 1);
+    rig_submit(&rig, "t1");
+    rig_submit(&rig, "t2");
+    rig_cancel(&rig, "t2");
+    const Nodelink__V1__TaskResult *result = rig.pending[0].command->task_finish->result;
+    assert_string_equal(result->reason, "cancelled before it was sent to the agent");
+    assert_memory_equal(result->stdout_sha256.data, OF_NOTHING, 32);
+    assert_memory_equal(result->stderr_sha256.data, OF_NOTHING, 32);
+}
+
+// What waits for a place among them is woken by their ends, not by the clock.
+static void no_timer_while_so_many_are_under_way(void **state) {
+    (void)state;
+    char id[16];
+    rig_active(&rig, 0);
+    for (int i = 0; i < 65; i++) {
+        snprintf(id, sizeof id, "t%d", i);
+        rig_result(&rig, id, 0);
+    }
+    assert_int_equal(nl_session_core_deadline(rig.core), rig.now + 2000);  // the ping's
+}
+
+static void only_the_own_registration_lacks_something(void **state) {
+    (void)state;
+    Nodelink__V1__TaskResponse frame = rig_response(&rig, "");
+    Nodelink__V1__Hello hello = NODELINK__V1__HELLO__INIT;
+    hello.sealing_certificate = nl_message_text("certificate");
+    frame.control_case = NODELINK__V1__TASK_RESPONSE__CONTROL_HELLO;
+    frame.hello = &hello;
+    rig_active(&rig, 0);  // it has said nothing
+    assert_false(nl_session_core_unsaid(rig.core, nl_state_agent(rig.fx.state, "a1")));
+    rig_again(&rig);
+    rig_kind(&rig, NL_SESSION_EV_AUTHORIZED);
+    rig_frame(&rig, &frame);
+    rig_commit(&rig);
+    fx_register(&rig.fx, (struct fx_hello){.agent = "a1"});
+    assert_false(nl_session_core_unsaid(rig.core, nl_state_agent(rig.fx.state, "a1")));
+    assert_false(nl_session_core_unsaid(rig.core, NULL));
+}
+
+// ---- kinds of tasks --------------------------------------------------------
+
+enum need { INPUT, TERMINAL, BUILTIN, USER, BOUNDS, NEEDS };
+
+static void submit_in_need(enum need need) {
+    Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
+    Nodelink__V1__Terminal terminal = NODELINK__V1__TERMINAL__INIT;
+    Nodelink__V1__Bounds bounds = NODELINK__V1__BOUNDS__INIT;
+    spec.input = need == INPUT;
+    spec.terminal = need == TERMINAL ? &terminal : NULL;
+    spec.builtin = nl_message_text(need == BUILTIN ? "send" : "");
+    spec.as_user = nl_message_text(need == USER ? "www" : "");
+    spec.bounds = need == BOUNDS ? &bounds : NULL;
+    rig_submit_spec(&rig, "t1", spec);
+}
+
+static void an_agent_gets_only_what_it_knows(void **state) {
+    (void)state;
+    for (int need = 0; need < NEEDS; need++) {
+        for (int input = 0; input < 2; input++) {
+            rig_reopen(&rig, true);
+            rig.input = input != 0;
+            rig.hosts = !rig.input;
+            rig_active(&rig, 0);
+            submit_in_need((enum need)need);
+            if (rig.input != (need < USER)) {
+                rig_expect(&rig, "finish t1");
+                assert_non_null(strstr(rig.pending[0].command->task_finish->result->reason,
+                                       need < USER ? "no standard input" : "no other users"));
+                continue;
+            }
+            rig_expect(&rig, "run t1");
+            const Nodelink__V1__ShellOptions *options = rig.last->shell_options;
+            assert_int_equal(options->input, need == INPUT);
+            assert_int_equal(options->terminal != NULL, need == TERMINAL);
+            assert_string_equal(options->builtin, need == BUILTIN ? "send" : "");
+            assert_string_equal(options->as_user, need == USER ? "www" : "");
+            assert_int_equal(options->bounds != NULL, need == BOUNDS);
+        }
+    }
+}
+
+static void recording_follows_the_setting_of_the_moment(void **state) {
+    (void)state;
+    static bool record;
+    rig.record_sessions = &record;
+    rig_again(&rig);
+    rig_active(&rig, 0);
+    rig_submit(&rig, "t1");
+    assert_false(rig.last->shell_options->record);
+    record = true;
+    rig_submit(&rig, "t2");
+    assert_true(rig.last->shell_options->record);
+}
+
+// Beside words the command is for show, but a stock agent runs it.
+static void words_count_more_than_the_command(void **state) {
+    (void)state;
+    char *argv[] = {nl_message_text("echo"), nl_message_text("a b")};
+    Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
+    spec.cmd = nl_message_text("for show");
+    spec.argv = argv;
+    for (int extended = 0; extended < 2; extended++) {
+        rig_reopen(&rig, extended != 0);
+        rig_active(&rig, 0);
+        spec.n_argv = 2;
+        rig_submit_spec(&rig, "t1", spec);
+        assert_string_equal(rig.last->shell_execute->cmd, extended ? "for show" : "echo 'a b'");
+        spec.n_argv = 0;
+        rig_submit_spec(&rig, "t2", spec);
+        assert_string_equal(rig.last->shell_execute->cmd, "for show");
+    }
+}
+
+static void other_docker_operations(void **state) {
+    (void)state;
+    char *command[] = {nl_message_text("ls")};
+    Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
+    Nodelink__V1__DockerOperation docker = NODELINK__V1__DOCKER_OPERATION__INIT;
+    Nodelink__V1__DockerExec exec = NODELINK__V1__DOCKER_EXEC__INIT;
+    Nodelink__V1__DockerPull pull = NODELINK__V1__DOCKER_PULL__INIT;
+    spec.traceparent = nl_message_text(TRACE "b7ad6b7169203331-01");
+    spec.docker = &docker;
+    docker.operation_case = NODELINK__V1__DOCKER_OPERATION__OPERATION_EXEC;
+    docker.exec = &exec;
+    exec.container = nl_message_text("web");
+    exec.command = command;
+    exec.n_command = 1;
+    rig_active(&rig, 0);
+    rig_submit_spec(&rig, "t1", spec);
+    assert_string_equal(rig.last->docker_operation->exec->container, "web");
+    assert_int_equal(rig.last->docker_operation->exec->n_env, 1);
+    assert_int_equal(nl_state_task(rig.fx.state, "t1")->spec->docker->exec->n_env, 0);
+    docker.operation_case = NODELINK__V1__DOCKER_OPERATION__OPERATION_PULL;
+    docker.pull = &pull;
+    pull.image = nl_message_text("busybox");
+    rig_submit_spec(&rig, "t2", spec);
+    rig_expect(&rig, "run t1; run t2");
+    assert_string_equal(rig.last->docker_operation->pull->image, "busybox");
+}
+
+static void a_wish_to_move_anywhere_has_a_reason(void **state) {
+    (void)state;
+    rig_active(&rig, 0);
+    rig_event(&rig, &(struct nl_session_event){.kind = NL_SESSION_EV_MOVE});
+    assert_string_equal(rig.last->drain->reason, "this node asks its agents to move");
+}
+
 #define EXTENDED(test) cmocka_unit_test_setup_teardown(test, setup, teardown)
 #define STOCK(test) cmocka_unit_test_setup_teardown(test, setup_stock, teardown)
 
@@ -450,6 +672,17 @@ int main(void) {
         EXTENDED(secrets_go_only_to_who_can_open_them),
         EXTENDED(what_older_nodes_did_not_keep_is_known),
         EXTENDED(a_tail),
+        EXTENDED(a_tail_has_a_bound),
+        EXTENDED(a_stock_agents_tail_is_taken_as_it_is),
+        EXTENDED(files_and_recordings_stay_out_of_the_log),
+        EXTENDED(what_was_never_sent_wrote_nothing),
+        EXTENDED(no_timer_while_so_many_are_under_way),
+        EXTENDED(only_the_own_registration_lacks_something),
+        EXTENDED(an_agent_gets_only_what_it_knows),
+        EXTENDED(recording_follows_the_setting_of_the_moment),
+        EXTENDED(words_count_more_than_the_command),
+        EXTENDED(other_docker_operations),
+        EXTENDED(a_wish_to_move_anywhere_has_a_reason),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

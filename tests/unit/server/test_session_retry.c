@@ -152,12 +152,31 @@ static void without_a_delay_at_once(void **state) {
     rig_expect(&rig, "run t1; finish t1; run t1#2; ack t1");
 }
 
+// Whatever becomes of those behind it, it is not forgotten.
+static void it_keeps_its_place(void **state) {
+    (void)state;
+    for (int too_large = 0; too_large < 2; too_large++) {
+        Nodelink__V1__TaskSpec spec = delayed(2);
+        rig_reopen(&rig, true);
+        fail_once(0, &spec);
+        rig.send_result = too_large ? NL_ETOOBIG : NL_OK;
+        rig_submit(&rig, "t2");
+        rig.send_result = NL_OK;
+        rig_kind(&rig, NL_SESSION_EV_RESTORED);
+        rig_wait(&rig, 499);
+        rig_expect(&rig, too_large ? "finish t2" : "run t2");
+        rig_wait(&rig, 1);
+        rig_expect(&rig, "run t1#2");
+    }
+}
+
 int main(void) {
 #define TEST(f) cmocka_unit_test_setup_teardown(f, open_rig, close_rig)
     const struct CMUnitTest tests[] = {
         TEST(the_next_attempt_waits),  TEST(others_go_on),
         TEST(a_cancel_ends_the_pause), TEST(a_deadline_ends_the_pause),
         TEST(another_owner_keeps_it),  TEST(without_a_delay_at_once),
+        TEST(it_keeps_its_place),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -99,12 +99,60 @@ static void a_drain_may_end_it_at_once(void **state) {
     rig_event(&rig, &drain);
     rig_expect(&rig, "end UNAVAILABLE");
     assert_string_equal(nl_session_core_why(rig.core), "stopping");
-    rig_close(&rig);
-    rig_open(&rig, false);
+    rig_reopen(&rig, false);
     rig_active(&rig, 0);
     drain.grace_ms = 700;
     rig_event(&rig, &drain);
     rig_expect(&rig, "end UNAVAILABLE");
+}
+
+static void each_silence_has_its_ping(void **state) {
+    (void)state;
+    rig_active(&rig, 0);
+    for (int deaf = 0; deaf < 2; deaf++) {
+        rig_wait(&rig, 2500);
+        rig_expect(&rig, "ping");
+        if (deaf) {
+            nl_session_core_was_deaf(rig.core, rig.now);
+        } else {
+            rig_pong(&rig);
+        }
+    }
+    rig_wait(&rig, 2000);
+    rig_expect(&rig, "ping");
+}
+
+static void a_beat_is_empty(void **state) {
+    (void)state;
+    rig.beats = true;
+    rig_active(&rig, 0);
+    rig_wait(&rig, 450);
+    rig_expect(&rig, "beat");
+    assert_int_equal(protobuf_c_message_get_packed_size(&rig.last->base), 0);
+}
+
+// What waited for room says as much as a beat.
+static void no_beat_behind_what_waited(void **state) {
+    (void)state;
+    rig.beats = true;
+    rig_active(&rig, 0);
+    rig.sends_before_full = 0;
+    rig_submit(&rig, "t1");
+    rig_wait(&rig, 900);
+    rig.sends_before_full = SIZE_MAX;
+    rig_kind(&rig, NL_SESSION_EV_WRITABLE);
+    rig_wait(&rig, 449);
+    rig_expect(&rig, "run t1");
+}
+
+static void the_time_for_the_hello_begins_with_the_authorization(void **state) {
+    (void)state;
+    rig_wait(&rig, 60000);
+    rig_kind(&rig, NL_SESSION_EV_AUTHORIZED);
+    rig_wait(&rig, 9999);
+    rig_expect(&rig, "");
+    rig_wait(&rig, 1);
+    rig_expect(&rig, "end DEADLINE_EXCEEDED");
 }
 
 int main(void) {
@@ -115,6 +163,11 @@ int main(void) {
         cmocka_unit_test_setup_teardown(what_was_not_read_is_no_silence, setup, teardown),
         cmocka_unit_test_setup_teardown(who_is_not_registered_is_not_pinged, setup, teardown),
         cmocka_unit_test_setup_teardown(a_drain_may_end_it_at_once, setup, teardown),
+        cmocka_unit_test_setup_teardown(each_silence_has_its_ping, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_beat_is_empty, setup, teardown),
+        cmocka_unit_test_setup_teardown(no_beat_behind_what_waited, setup, teardown),
+        cmocka_unit_test_setup_teardown(the_time_for_the_hello_begins_with_the_authorization, setup,
+                                        teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
