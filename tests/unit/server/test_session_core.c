@@ -878,20 +878,21 @@ static void why_the_state_closes_it(void **state) {
 // Each reason of the log to refuse it, alone.
 static void a_refused_start_is_looked_into(void **state) {
     (void)state;
-    static const struct {
-        enum past past;
-        const char *then;
-    } ROWS[] = {{NONE, "start t1; cancel t1"},
-                {OF_ANOTHER, "start t1; cancel t1"},
-                {EXPIRED, "start t1; cancel t1"}};
-    for (size_t i = 0; i < sizeof ROWS / sizeof *ROWS; i++) {
+    static const enum past PASTS[] = {NONE, OF_ANOTHER, EXPIRED};
+    for (size_t i = 0; i < sizeof PASTS / sizeof *PASTS; i++) {
         rig_reopen(&rig, true);
-        have_past(ROWS[i].past);
+        have_past(PASTS[i]);
         rig_active(&rig, 0);
         rig_started(&rig, "t1");
         rig_wait(&rig, 20);
-        rig_commit(&rig);
-        rig_expect(&rig, ROWS[i].then);
+        // What is refused changes no task: the outcome is all that the core hears.
+        struct nl_outcome outcome = fx_apply(&rig.fx, rig.pending[0].command);
+        rig_event(&rig, &(struct nl_session_event){.kind = NL_SESSION_EV_PROPOSED,
+                                                   .purpose = NL_SESSION_START,
+                                                   .task_id = "t1",
+                                                   .attempt = 1,
+                                                   .outcome = outcome});
+        rig_expect(&rig, "start t1; cancel t1");
     }
     rig_reopen(&rig, true);
     rig_active(&rig, 0);
