@@ -640,7 +640,6 @@ static void on_forget(struct sup_core *c, const struct sup_event *e) {
 static void keep_expired(struct sup_core *c, struct sup_task *t) {
     if (t->phase == SUP_FORGOTTEN) {
         sup_spend(c, t);
-        sup_resume_all(c);
         return;
     }
     discard(c, t);
@@ -854,7 +853,12 @@ void sup_core_step(struct sup_core *c, uint64_t now_ms, uint64_t wall_ms,
                    const struct sup_event *e) {
     c->now = now_ms;
     c->wall = wall_ms;
+    bool was_full = c->held >= c->limits.total_bytes_max;
     dispatch(c, e);
+    // Whatever made the room: releases and forgets of others wake nobody from here on.
+    if (was_full && c->held < c->limits.total_bytes_max) {
+        sup_resume_all(c);
+    }
     limit_spent(c);
     maybe_exit(c);
 }

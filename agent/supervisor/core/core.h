@@ -290,7 +290,6 @@ bool sup_core_stopping(const struct sup_core *core);
 // For the idle exit: whether a link is attached.
 void sup_core_set_link(struct sup_core *core, uint64_t now_ms, bool attached);
 
-const char *sup_phase_name(enum sup_phase phase);
 const char *sup_action_name(enum sup_action_type type);
 
 #endif

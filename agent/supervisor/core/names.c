@@ -1,11 +1,5 @@
-// What phases and actions are called, in logs and tests.
+// What actions are called, in logs and tests.
 #include "agent/supervisor/core/core.h"
-
-const char *sup_phase_name(enum sup_phase phase) {
-    static const char *const names[] = {"intent",    "starting", "running",   "draining",
-                                        "recording", "finished", "forgotten", "spent"};
-    return names[phase];
-}
 
 const char *sup_action_name(enum sup_action_type type) {
     static const char *const names[] = {"journal-intent",

@@ -325,17 +325,14 @@ static void both_streams_wait_for_the_room_of_all(void **state) {
 }
 
 // Not the one that waits at its own bound.
-static void an_output_that_expires_wakes_who_has_room(void **state) {
+static void an_output_that_is_lost_wakes_who_has_room(void **state) {
     struct machine *m = *state;
-    restored(m, "old", SUP_FORGOTTEN, 0);
-    EXPECT(m, "", .type = SUP_EV_RECOVER);
     struct sup_task *full = start(m, "full", 0), *a = start(m, "a", 0), *t = start(m, "t", 0);
     writes(m, full, 0, 100);
     readable(m, full, 0, "pause(full.1 out)");
     writes(m, a, 0, 150);
     readable(m, t, 1, "pause(t.1 err)");
-    EXPECT(m, "drop(a.1 151 0)", .type = SUP_EV_OUTPUT_LOST, .task = a, .bytes = 1);
-    tick_at(m, 6000, "delete-spool(old.1) resume(t.1 err)");
+    EXPECT(m, "drop(a.1 151 0) resume(t.1 err)", .type = SUP_EV_OUTPUT_LOST, .task = a, .bytes = 1);
 }
 
 // Those that have gone take no place among the most that are kept.
@@ -384,7 +381,7 @@ int test_core_spool(void) {
         TEST(old_outputs_go_until_there_is_room),
         TEST(its_own_output_goes_before_that_of_others),
         TEST(both_streams_wait_for_the_room_of_all),
-        TEST(an_output_that_expires_wakes_who_has_room),
+        TEST(an_output_that_is_lost_wakes_who_has_room),
         TEST(what_expired_makes_room_for_more),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
