@@ -661,7 +661,6 @@ int main(void) {
         cmocka_unit_test(newer_supervisor),
         cmocka_unit_test(supervisor_too_old),
         cmocka_unit_test(other_users_need_a_supervisor_that_knows_them),
-        cmocka_unit_test(other_users_need_a_supervisor_that_knows_them),
         cmocka_unit_test(supervisor_that_does_not_answer),
         cmocka_unit_test(supervisor_that_falls_silent),
         cmocka_unit_test(supervisor_that_ignores_a_cancel),
