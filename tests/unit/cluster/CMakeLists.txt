@@ -13,7 +13,7 @@ nl_unit_test(test_tls_session SOURCES test_tls_session.c LINK nl_test_cluster nl
 nl_unit_test(test_tls_pump SOURCES test_tls_pump.c LINK nl_test_cluster nl::raft)
 nl_unit_test(test_tls_cluster SOURCES test_tls_cluster.c LINK nl_test_cluster nl::ssl TIMEOUT 120)
 nl_unit_test(test_guard_send SOURCES test_guard_send.c LINK nl_raft_node nl::raft)
-nl_unit_test(test_guard_recv SOURCES test_guard_recv.c LINK nl_raft_node nl::raft)
+nl_unit_test(test_guard_recv SOURCES test_guard_recv.c guarded_server.c LINK nl_raft_node nl::raft)
 nl_unit_test(test_guard_disk SOURCES test_guard_disk.c LINK nl_raft_node nl::raft)
 target_link_options(test_guard_disk PRIVATE -Wl,--wrap=nl_clock_mono_ms)
 nl_unit_test(test_side SOURCES test_side.c LINK nl_raft_node nl::raft)

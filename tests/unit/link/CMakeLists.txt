@@ -1,5 +1,6 @@
 nl_unit_test(test_link_parts SOURCES test_parts.c LINK nl_link_core)
 nl_unit_test(test_link_core SOURCES test_core.c fixture.c LINK nl_link_core)
+nl_unit_test(test_link_rounds SOURCES test_rounds.c fixture.c LINK nl_link_core)
 nl_unit_test(test_link_drain SOURCES test_drain.c fixture.c LINK nl_link_core)
 nl_unit_test(test_link_members SOURCES test_members.c fixture.c LINK nl_link)
 nl_unit_test(test_link_silence SOURCES test_silence.c fixture.c LINK nl_link_core)

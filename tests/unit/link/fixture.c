@@ -661,3 +661,10 @@ void fx_running(struct fixture *f, const char *id, uint64_t stdout_end) {
     fx_sup_task(f, id, NODELINK__V1__TASK_REF__PHASE__RUNNING, stdout_end);
     fx_forget(f);
 }
+
+void fx_pass_late(struct fixture *f, uint64_t call) {
+    assert_int_equal(f->call, call);
+    fx_advance(f, 500);
+    assert_int_equal(f->looked_at, call);
+    fx_late(f, call);
+}

@@ -101,4 +101,7 @@ void fx_up_stock(struct fixture *f);
 // Asked for on the newest stream and started; the transcript is empty.
 void fx_running(struct fixture *f, const char *id, uint64_t stdout_end);
 
+// The newest attempt is `call`, and it is late.
+void fx_pass_late(struct fixture *f, uint64_t call);
+
 #endif

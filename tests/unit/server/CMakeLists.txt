@@ -1,5 +1,7 @@
 nl_unit_test(test_session_core SOURCES test_session_core.c session_rig.c
     LINK nl_server nl_state_fixture)
+nl_unit_test(test_session_cases SOURCES test_session_cases.c session_rig.c
+    LINK nl_server nl_state_fixture)
 nl_unit_test(test_session_input SOURCES test_session_input.c session_rig.c
     LINK nl_server nl_state_fixture)
 nl_unit_test(test_session_messages SOURCES test_session_messages.c session_rig.c

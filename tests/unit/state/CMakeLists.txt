@@ -7,7 +7,7 @@ nl_unit_test(test_state_rules SOURCES test_rules.c LINK nl_state_fixture)
 nl_unit_test(test_state_specs SOURCES test_specs.c LINK nl_state_fixture)
 nl_unit_test(test_state_join SOURCES test_join.c LINK nl_state_fixture)
 nl_unit_test(test_state_access SOURCES test_access.c LINK nl_state_fixture)
-nl_unit_test(test_state_runs SOURCES test_runs.c LINK nl_state_fixture)
+nl_unit_test(test_state_runs SOURCES test_runs.c run_fixture.c LINK nl_state_fixture)
 nl_unit_test(test_state_schedules SOURCES test_schedules.c LINK nl_state_fixture)
 nl_unit_test(test_state_named SOURCES test_named.c LINK nl_state_fixture)
 nl_unit_test(test_state_search SOURCES test_search.c LINK nl_state_fixture)
@@ -17,10 +17,12 @@ nl_unit_test(test_state_events SOURCES test_events.c LINK nl_state_fixture)
 nl_unit_test(test_state_decode SOURCES test_decode.c LINK nl_state_fixture)
 nl_unit_test(test_state_model SOURCES test_model.c model.c model_access.c model_dedup.c
     model_prune.c LINK nl_state_fixture TIMEOUT 300)
-nl_unit_test(test_state_snapshot SOURCES test_snapshot.c tour.c
+nl_unit_test(test_state_snapshot SOURCES test_snapshot.c
     LINK nl_state_fixture Threads::Threads TIMEOUT 300)
 target_compile_definitions(test_state_snapshot PRIVATE
     NL_STATE_TEST_DATA="${CMAKE_CURRENT_SOURCE_DIR}/data")
+nl_unit_test(test_state_snapshot_records SOURCES test_snapshot_records.c tour.c
+    LINK nl_state_fixture TIMEOUT 300)
 nl_unit_test(test_state_memory SOURCES test_memory.c tour.c LINK nl_state_fixture TIMEOUT 300)
 target_link_options(test_state_memory PRIVATE ${NL_WRAP_MALLOC})
 

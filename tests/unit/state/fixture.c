@@ -4,6 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cluster/state/frame.h"
+#include "cluster/state/internal.h"
 #include "common/base/err.h"
 
 typedef Nodelink__V1__Command Command;
@@ -344,4 +346,9 @@ uint8_t *fx_snapshot(struct nl_state *state, size_t *ret_len) {
     assert_int_equal(nl_state_snapshot_write(snapshot, &data, ret_len), NL_OK);
     nl_state_snapshot_end(state, snapshot);
     return data;
+}
+
+void fx_sign(uint8_t *data, size_t len) {
+    nl_sum_bytes(nl_hash_bytes(data, len - NL_FRAME_HEAD - NL_STATE_HASH_LEN),
+                 data + len - NL_STATE_HASH_LEN);
 }

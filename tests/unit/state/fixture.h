@@ -108,4 +108,6 @@ void fx_check(const struct nl_state *state);
 #define fx_expect(call, expected) \
     assert_string_equal(nl_outcome_name((call).code), nl_outcome_name(expected))
 
+void fx_sign(uint8_t *data, size_t len);
+
 #endif
