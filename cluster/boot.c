@@ -69,7 +69,8 @@ static void after_count(uv_work_t *work, int status) {
     if (cluster->boot_result != NL_OK) {
         char text[160];
         snprintf(text, sizeof text, "the number of this start can't be written: %s",
-                 nl_strerror(cluster->boot_result));
+                 cluster->boot_result == NL_EFULL ? "not enough space on the disk"
+                                                  : nl_strerror(cluster->boot_result));
         nl_cluster_fatal(cluster, text);
     }
     cluster->boot_counted = true;
