@@ -153,8 +153,16 @@ static void await_snapshot(struct nl_guard *g, struct raft_message *message) {
     }
 }
 
+// libraft asks whether it is in a pre-vote before it asks whether it is a candidate
+// (recvRequestVoteResult), so a follower reads that from a byte of a pointer. Then it may take the
+// term of a granted pre-vote, which nobody is in yet, and so end its leader's.
+static bool is_late_vote(const struct raft *raft, const struct raft_message *message) {
+    return message->type == RAFT_REQUEST_VOTE_RESULT && raft->state != RAFT_CANDIDATE;
+}
+
 bool nl_sift_received(struct nl_guard *g, struct raft_message *message) {
-    if (message->type == RAFT_TIMEOUT_NOW && g->elect.takes_none) {
+    if ((message->type == RAFT_TIMEOUT_NOW && g->elect.takes_none) ||
+        is_late_vote(g->io.data, message)) {
         return false;
     }
     if (message->type == RAFT_REQUEST_VOTE && !g->closing) {

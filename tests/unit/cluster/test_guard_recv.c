@@ -656,6 +656,23 @@ static void only_entries_are_freed_as_such(void **state) {
     assert_memory_equal(&vote.request_vote, &before.request_vote, sizeof vote.request_vote);
 }
 
+// A granted pre-vote names a term that nobody is in. Taken over, it would end the leader's.
+static void a_late_vote_changes_no_term(void **state) {
+    struct server s = {.term = 3, .first = 1, .last = 5};
+    struct raft_message vote = {.type = RAFT_REQUEST_VOTE_RESULT};
+    (void)state;
+    vote.request_vote_result = (struct raft_request_vote_result){
+        .version = 2, .term = 4, .vote_granted = true, .pre_vote = true};
+    server_open(&s, 1);
+    deliver(&s, vote, 3);
+    assert_int_equal(s.raft.current_term, 3);
+    elect(&s);
+    vote.request_vote_result.term = 5;
+    deliver(&s, vote, 2);
+    assert_int_equal(raft_state(&s.raft), RAFT_LEADER);
+    server_close(&s);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(answer_to_an_old_term),
@@ -686,6 +703,7 @@ int main(void) {
         cmocka_unit_test(who_is_heard_is_noted),
         cmocka_unit_test(a_silent_leader_is_kept_until_somebody_stands),
         cmocka_unit_test(only_entries_are_freed_as_such),
+        cmocka_unit_test(a_late_vote_changes_no_term),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
