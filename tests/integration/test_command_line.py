@@ -80,7 +80,8 @@ def test_detached_but_interrupted_does_not_run(small):
     run.communicate(timeout=30 * SLOW)
     assert run.returncode == 130
     running = ["--state", "pending", "--state", "dispatched", "--state", "running"]
-    assert small.json("task", "list", *running) == []
+    # That of the test before may still be on its way out.
+    assert [t for t in small.json("task", "list", *running) if t["cmd"] == "sleep 60"] == []
 
 
 @pytest.mark.parametrize("stderr", ["apart", "too"])
