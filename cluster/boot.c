@@ -69,7 +69,7 @@ static void after_count(uv_work_t *work, int status) {
     if (cluster->boot_result != NL_OK) {
         char text[160];
         snprintf(text, sizeof text, "the number of this start can't be written: %s",
-                 cluster->boot_result == NL_EFULL ? "not enough space on the disk"
+                 cluster->boot_result == NL_EFULL ? "not enough space, or too many open files"
                                                   : nl_strerror(cluster->boot_result));
         nl_cluster_fatal(cluster, text);
     }
