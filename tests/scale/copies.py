@@ -25,10 +25,12 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import Iterator
 from typing import Any
 
-TESTS = pathlib.Path(__file__).resolve().parent.parent
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "bench"))
+from benchmark import Cluster, Sshd
+from terminal import Terminal
+
 GIB = 1 << 30
 MIB = 1 << 20
 
@@ -126,9 +128,9 @@ def processes(cluster: Any) -> list[int]:
 
 def terminal_output(cluster: Any, _dir: pathlib.Path) -> str:
     """Two million lines in a terminal while the node that shows them is killed."""
-    from terminal import Terminal
     want = hashlib.sha256("".join(f"{i}\r\n" for i in range(1, 2000001)).encode()).hexdigest()
-    with Terminal(cluster, "run", "-it", "a1", "--", "seq", "1", "2000000") as t:
+    with Terminal(cluster, "run", "-it", "a1", "--", "seq", "1", "2000000",
+                  program=cluster.bin / "nodelink") as t:
         t.wait("100000\r\n", 60)
         kill_owner(cluster)
         assert t.end(300) == 0
@@ -247,35 +249,6 @@ def copied(cluster: Any, folder: pathlib.Path) -> list[str]:
 # ---- beside others ----------------------------------------------------------
 
 
-@contextlib.contextmanager
-def ssh_server(folder: pathlib.Path) -> Iterator[pathlib.Path]:
-    """A sshd on loopback that knows one key; yields the client's configuration."""
-    home = folder / "ssh"
-    home.mkdir(mode=0o700)
-    for name in ("host", "user"):
-        subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", home / name],
-                       check=True)
-    with socket.create_server(("127.0.0.1", 0)) as s:
-        port = s.getsockname()[1]
-    (home / "sshd").write_text(
-        f"Port {port}\nListenAddress 127.0.0.1\nHostKey {home}/host\nUsePAM no\nMaxStartups 200\n"
-        f"AuthorizedKeysFile {home}/user.pub\nStrictModes no\nPidFile none\n"
-        f"Subsystem sftp internal-sftp\n")
-    (home / "ssh").write_text(
-        f"Host host*\n  HostName 127.0.0.1\n  Port {port}\n  IdentityFile {home}/user\n"
-        f"  StrictHostKeyChecking no\n  UserKnownHostsFile /dev/null\n  LogLevel ERROR\n")
-    pathlib.Path("/run/sshd").mkdir(exist_ok=True)
-    server = subprocess.Popen(["/usr/sbin/sshd", "-D", "-f", str(home / "sshd")])
-    try:
-        while subprocess.run(["ssh", "-F", home / "ssh", "host1", "true"], check=False).returncode:
-            assert server.poll() is None, "sshd ended"
-            time.sleep(0.1)
-        yield home / "ssh"
-    finally:
-        server.terminate()
-        server.wait()
-
-
 def used_by(prefixes: tuple[str, ...]) -> float:
     """Processor seconds of the processes that run now from these places."""
     ticks = 0
@@ -304,7 +277,8 @@ def peers(cluster: Any, folder: pathlib.Path) -> str:
     many = random_file(folder / "hundred", 10**8)
     hosts = f"host[1-{len(cluster.config()['agents'])}]"
     ours = (str(cluster.bin),)
-    with ssh_server(folder) as config:
+    with Sshd(folder / "ssh") as sshd:
+        config = sshd.config
         runs = {
             "cp": [str(cluster.bin / "nodelink"), "cp", str(one), f"a1:{folder}/by-cp"],
             "scp": ["scp", "-q", "-F", str(config), str(one), f"host1:{folder}/by-scp"],
@@ -335,17 +309,13 @@ def main() -> int:
     parser.add_argument("--only", default=",".join(RUNS))
     parser.add_argument("--peers", action="store_true")
     args = parser.parse_args()
-    os.environ["NL_BIN"] = str(args.bin.resolve())
-    sys.path[:0] = [str(TESTS / "integration"), str(TESTS)]
-    from harness import Cluster
     chosen = {"peers": (peers, 50)} if args.peers else {
         name: RUNS[name] for name in args.only.split(",")}
     failed = 0
     for name, (run, agents) in chosen.items():
         folder = pathlib.Path(tempfile.mkdtemp(prefix=f"nl-{name}-", dir=args.dir))
         try:
-            with Cluster(agents=agents) as cluster:
-                cluster.bin = args.bin.resolve()
+            with Cluster(args.bin, agents=agents) as cluster:
                 print(f"{name}: {run(cluster, folder)}", flush=True)
         except Exception as e:  # the others still run
             failed += 1

@@ -29,9 +29,10 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from copies import ssh_server
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "bench"))
+from benchmark import Sshd, cpu_seconds
+from harness import Cluster, stubs, wait_for
 
-TESTS = pathlib.Path(__file__).resolve().parent.parent
 ROUNDS = 3
 PAIRS = 160  # the median of 40 moves by 0.02 from run to run
 IDLE_S = 30
@@ -66,7 +67,8 @@ def many(cluster: Any, folder: pathlib.Path) -> str:
     n = len(cluster.config()["agents"])
     hosts = folder / "hosts"
     hosts.write_text("".join(f"host{i}\n" for i in range(1, n + 1)))
-    with ssh_server(folder) as config, somebody(folder, config):
+    with Sshd(folder / "ssh") as sshd, somebody(folder, sshd.config):
+        config = sshd.config
         runs = {
             "nodelink": [str(cluster.bin / "nodelink"), "run", "--all", "--", "true"],
             "clush": ["clush", "-q", "-o", f"-F {config}", "-w", f"host[1-{n}]", "true"],
@@ -85,7 +87,6 @@ def many(cluster: Any, folder: pathlib.Path) -> str:
 
 
 def bench_agents(cluster: Any, n: int, *args: str) -> subprocess.Popen[str]:
-    from harness import wait_for
     process = cluster.spawn("bench", "agents", "-n", str(n), "--check", *args, "-o", "json")
     wait_for("the agents", lambda: cluster.status()["agents"]["connected"] > n, 120, every=0.5)
     assert isinstance(process, subprocess.Popen)
@@ -101,23 +102,14 @@ def instant(cluster: Any, _: pathlib.Path) -> str:
     return f"5000 agents in {statistics.median(seconds):.2f} s"
 
 
-def used(pids: list[int]) -> float:
-    ticks = 0
-    for pid in pids:
-        fields = pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-        ticks += int(fields[11]) + int(fields[12])
-    return ticks / os.sysconf("SC_CLK_TCK")
-
-
 def idle(pids: list[int]) -> float:
     """Share of one processor."""
-    before = used(pids)
+    before = sum(map(cpu_seconds, pids))
     time.sleep(IDLE_S)  # what is measured
-    return (used(pids) - before) / IDLE_S
+    return (sum(map(cpu_seconds, pids)) - before) / IDLE_S
 
 
 def schedules(cluster: Any, _: pathlib.Path) -> str:
-    from harness import stubs
     pids = [n["pid"] for n in cluster.config()["nodes"]]
     without = idle(pids)
     control, command = stubs()["control"], stubs()["command"]
@@ -163,7 +155,6 @@ def by_turns(one: Any, other: Any, clients: int, figure: str) -> str:
 
 
 def tls(cluster: Any, _: pathlib.Path) -> str:
-    from harness import Cluster
     with Cluster(agents=1) as plain:
         return by_turns(cluster, plain, 1, "p50_us")
 
@@ -180,7 +171,6 @@ class Sink(http.server.BaseHTTPRequestHandler):
 
 
 def traces(cluster: Any, _: pathlib.Path) -> str:
-    from harness import Cluster
     with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Sink) as sink:
         threading.Thread(target=sink.serve_forever, daemon=True).start()
         endpoint = f"trace-endpoint=http://127.0.0.1:{sink.server_port}"
@@ -202,16 +192,13 @@ def main() -> int:
     parser.add_argument("bin", type=pathlib.Path)
     parser.add_argument("--only", default=",".join(RUNS))
     args = parser.parse_args()
-    os.environ["NL_BIN"] = str(args.bin.resolve())
-    sys.path[:0] = [str(TESTS / "integration"), str(TESTS)]
-    from harness import Cluster
+    Cluster.bin = args.bin.resolve()
     for name in args.only.split(","):
         run, agents = RUNS[name]
         with tempfile.TemporaryDirectory(prefix=f"nl-{name}-") as folder:
             cluster = Cluster(agents=agents, sets=["rebalance-after=0"] * (name == "return"))
             cluster.args += ["--tls"] * (name in WITH_TLS)
             with cluster:
-                cluster.bin = args.bin.resolve()
                 print(f"{name}: {run(cluster, pathlib.Path(folder))}", flush=True)
     return 0
 

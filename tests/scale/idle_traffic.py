@@ -8,22 +8,20 @@ and iproute2.
 """
 
 import argparse
-import hashlib
-import os
 import pathlib
 import re
-import secrets
 import subprocess
 import sys
-import tempfile
 import time
 
-ADDRESS = "127.0.0.1:7000"
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "bench"))
+from benchmark import Cluster
+
 RULES = """table inet traffic {
     chain out {
         type filter hook output priority 0;
-        tcp dport 7000 counter
-        tcp sport 7000 counter
+        tcp dport PORT counter
+        tcp sport PORT counter
     }
 }
 """
@@ -34,30 +32,12 @@ def sh(*argv, **options):
     return subprocess.run(words, check=True, capture_output=True, text=True, **options).stdout
 
 
-def private(path, text):
-    path.write_text(text + "\n")
-    path.chmod(0o600)
-    return path
-
-
-def start_node(binaries, root, token):
-    lines = [
-        "node-id = 1", "node-name = n1", "insecure = true", f"data-dir = {root}/data",
-        f"members = n1/1/127.0.0.1:7001/{ADDRESS}",
-        f"cluster-secret-file = {private(root / 'secret', secrets.token_hex(32))}",
-        f"admin-token-sha256 = {hashlib.sha256(token.encode()).hexdigest()}",
-    ]
-    (root / "conf").write_text("\n".join(lines) + "\n")
-    argv = [binaries / "nodelinkd", "--config", root / "conf", "--bootstrap"]
-    with open(root / "log", "w") as log:
-        subprocess.Popen(argv, stderr=log)
-
-
-def start_agent(args, root, name, environment):
+def start_agent(args, cluster, name):
+    root = cluster.dir
     token = root / f"{name}.token"
-    sh(args.bin / "nodelink", "agent", "token", "create", name, "--out", token, env=environment)
+    cluster.run("agent", "token", "create", name, "--out", token)
     argv = [args.agent_bin / "nodelink-agent", "--agent-id", name, "--token-file", token,
-            "--insecure", "--servers", ADDRESS, "--state-dir", root / name]
+            "--insecure", "--servers", cluster.addr("n1"), "--state-dir", root / name]
     with open(root / f"{name}.log", "w") as log:
         subprocess.Popen(argv, stderr=log)
 
@@ -68,17 +48,10 @@ def counters():
     return [tuple(map(int, c)) for c in re.findall(r"packets (\d+) bytes (\d+)", text)]
 
 
-def measure(args, root):
-    sh("ip", "link", "set", "lo", "up")
-    sh("nft", "-f", "-", input=RULES)
-    token = secrets.token_hex(16)
-    environment = {**os.environ, "NODELINK_ADDR": ADDRESS, "NODELINK_TOKEN": token}
-    start_node(args.bin, root, token)
-    status = [args.bin / "nodelink", "status"]
-    while subprocess.run(status, env=environment, capture_output=True, check=False).returncode:
-        time.sleep(0.1)
+def measure(args, cluster):
+    sh("nft", "-f", "-", input=RULES.replace("PORT", cluster.addr("n1").split(":")[1]))
     for i in range(args.agents):
-        start_agent(args, root, f"a{i}", environment)
+        start_agent(args, cluster, f"a{i}")
     time.sleep(15)  # until the connections are as they stay
     before, begin = counters(), time.monotonic()
     time.sleep(args.seconds)
@@ -105,8 +78,9 @@ def main():
         spaces = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
         again = [*spaces, sys.executable, *sys.argv, "--inside"]
         return subprocess.run(again, check=False).returncode
-    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as root:
-        measure(args, pathlib.Path(root))
+    sh("ip", "link", "set", "lo", "up")
+    with Cluster(args.bin, nodes=1) as cluster:
+        measure(args, cluster)
     return 0
 
 

@@ -48,9 +48,9 @@ def main() -> None:
     os.makedirs(args.work_dir)
     try:
         cluster, _, _ = measure.planted(os.path.abspath(args.bin_dir), args.work_dir, args.tasks)
-        took, lag = join(cluster)
-        cluster.run("cluster", "verify", "--timeout", "60s")
-        cluster.local("down")
+        with cluster:
+            took, lag = join(cluster)
+            cluster.run("cluster", "verify", "--timeout", "60s")
     finally:
         shutil.rmtree(args.work_dir)
     met = [

@@ -14,17 +14,18 @@ it needs 4 GB, and should be on the disk that is meant.
 
 import argparse
 import glob
-import json
 import os
 import shutil
 import statistics
 import subprocess
 import sys
+import tempfile
 import threading
 import time
 
-sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "bench"))
 sys.dont_write_bytecode = True
+import benchmark  # noqa: E402
 import plant  # noqa: E402
 
 SMALL = 1000
@@ -53,74 +54,30 @@ def say(text):
     print(f"{time.strftime('%H:%M:%S')} {text}", flush=True)
 
 
-class Cluster:
-    def __init__(self, bin_dir, folder):
-        self.bin, self.folder = bin_dir, folder
-        self.up()
+class Cluster(benchmark.Cluster):
+    def plant(self, snapshot, index, names=()):
         self.local("down")
-        with open(os.path.join(folder, "cluster.json"), encoding="utf-8") as f:
-            self.nodes = sorted(n["name"] for n in json.load(f)["nodes"])
-        self.env = dict(os.environ)
-        with open(os.path.join(folder, "env"), encoding="utf-8") as f:
-            for line in f:
-                if line.startswith("export NODELINK_"):
-                    key, value = line.removeprefix("export ").strip().split("=", 1)
-                    self.env[key] = value
-
-    def run(self, *args, check=True, timeout=300):
-        done = subprocess.run(
-            [os.path.join(self.bin, "nodelink"), *args],
-            env=getattr(self, "env", None),
-            timeout=timeout,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.PIPE,
-            text=True,
-            check=False,
-        )
-        if check and done.returncode != 0:
-            sys.exit(f"measure: nodelink {' '.join(args)}: {done.returncode}: {done.stderr}")
-        return done.stdout
-
-    def up(self):
-        self.local("up", "--nodes", "3", "--agents", "0", "--timeout", "180s")
-
-    def local(self, verb, *args):
-        return self.run("local", verb, *args, "--dir", self.folder)
+        plant.plant_all(self.dir, snapshot, index, names)
 
     def bench(self, clients, seconds):
         """What the clients saw, and the longest turn of each node's loop meanwhile. A call that
         fails says that the whole machine stood still: the run is done again."""
-        args = ("--duration", str(seconds), "--clients", str(clients), "-o", "json")
+        args = ("--duration", str(seconds), "--clients", str(clients))
         for _ in range(TRIES):
-            figures = json.loads(self.run("bench", "submit", *args, check=False))
+            figures = super().bench("submit", *args, check=False)
             if figures.get("errors") == 0:
                 return figures
             say(f"a run with errors, done again: {figures.get('error') or figures}")
         sys.exit(f"measure: {TRIES} runs with errors")
 
-    def status(self):
-        text = self.run("status", "-o", "json", "--timeout", "2s", check=False)
-        return json.loads(text) if text.strip().startswith("{") else {}
-
-    def wait(self, condition, what, seconds=180):
-        end = time.monotonic() + seconds
-        while time.monotonic() < end:
-            if condition(self.status()):
-                return
-            time.sleep(0.05)
-        sys.exit(f"measure: not within {seconds} s: {what}")
-
-    def wait_healthy(self):
-        self.wait(lambda s: s.get("health") == "healthy", "a healthy cluster")
-
     def log(self, node):
-        return os.path.join(self.folder, node, "nodelinkd.log")
+        return os.path.join(self.dir, node, "nodelinkd.log")
 
     def snapshots(self):
         """The newest snapshot of each node, by index."""
         newest = {}
         for node in self.nodes:
-            metas = glob.glob(os.path.join(self.folder, node, "data", "raft", "snapshot-*.meta"))
+            metas = glob.glob(os.path.join(self.dir, node, "data", "raft", "snapshot-*.meta"))
             newest[node] = max(int(os.path.basename(meta).split("-")[2]) for meta in metas)
         return newest
 
@@ -130,7 +87,7 @@ class Cluster:
         parts = []
         for node, index in self.snapshots().items():
             entries = max(0, applied.get(node, 0) - index)
-            files = glob.glob(os.path.join(self.folder, node, "data", "raft", "0*-*"))
+            files = glob.glob(os.path.join(self.dir, node, "data", "raft", "0*-*"))
             ends = {path: int(path.rsplit("-", 1)[1]) for path in files}
             size = sum(os.path.getsize(path) for path, end in ends.items() if end > index)
             parts += [entries / (tasks / SNAPSHOT_TASKS_PER_ENTRY), size / SNAPSHOT_BYTES]
@@ -175,10 +132,11 @@ def planted(bin_dir, folder, tasks):
     """A cluster that runs with so many tasks, and what was put into it."""
     say(f"a cluster with {tasks} tasks")
     path, index = make_snapshot(bin_dir, folder, tasks)
-    cluster = Cluster(bin_dir, os.path.join(folder, f"cluster-{tasks}"))
-    plant.plant_all(cluster.folder, path, index)
+    tempfile.tempdir = folder
+    cluster = Cluster(bin_dir)
+    cluster.plant(path, index)
     cluster.up()
-    cluster.wait_healthy()
+    cluster.wait_healthy(180)
     return cluster, path, index
 
 
@@ -239,7 +197,7 @@ def restart(cluster, node):
     else:
         sys.exit(f"measure: {node} is not ready 180 s after its start")
     took = time.monotonic() - begin
-    cluster.wait_healthy()
+    cluster.wait_healthy(180)
     return took
 
 
@@ -262,14 +220,13 @@ def lists(cluster):
 def install(cluster, old, old_index):
     """One node starts with less than the others' logs still hold. All stop before: a leader that
     knows what this node had stored would rightly not believe it."""
-    node = cluster.nodes[-1]
-    cluster.local("down")
-    plant.plant_all(cluster.folder, old, old_index, [node])
+    node = max(cluster.nodes)
+    cluster.plant(old, old_index, [node])
     begin = time.monotonic()
     cluster.up()
-    cluster.wait_healthy()
-    cluster.wait(
-        lambda s: len({n.get("applied") for n in s.get("nodes", [{}])}) == 1, "equal indices"
+    cluster.wait_healthy(180)
+    benchmark.wait_for(
+        "equal indices", lambda: len({n.get("applied") for n in cluster.status()["nodes"]}) < 2, 180
     )
     took = time.monotonic() - begin
     lags = {n["name"]: n.get("loop_lag_max_us", 0) / 1000 for n in cluster.status()["nodes"]}

@@ -11,17 +11,17 @@ less that of a list which needs no search. `turn`: the longest turn of the node'
 WORK_DIR is made and removed.
 """
 
-import json
+import contextlib
 import os
 import shutil
 import statistics
-import subprocess
 import sys
+import tempfile
 import time
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 sys.dont_write_bytecode = True
-import plant  # noqa: E402
+from measure import Cluster, make_snapshot  # noqa: E402
 
 ROUNDS = 15
 LISTS = {
@@ -35,40 +35,9 @@ LISTS = {
 }
 
 
-def nodelink(bin_dir, env, *args):
-    program = os.path.join(bin_dir, "nodelink")
-    return subprocess.run([program, *args], env=env, check=True, capture_output=True,
-                          text=True).stdout
-
-
-def environment(folder):
-    env = dict(os.environ)
-    with open(os.path.join(folder, "env"), encoding="utf-8") as f:
-        for line in f:
-            if line.startswith("export NODELINK_"):
-                key, value = line.removeprefix("export ").strip().split("=", 1)
-                env[key] = value
-    return env
-
-
-def planted(bin_dir, folder, snapshot, index):
-    where = ["--dir", folder]
-    up = ["local", "up", "--nodes", "1", "--agents", "0", "--timeout", "300s", *where]
-    nodelink(bin_dir, None, *up)
-    nodelink(bin_dir, None, "local", "down", *where)
-    plant.plant_all(folder, snapshot, index)
-    nodelink(bin_dir, None, *up)
-    return environment(folder)
-
-
-def turn_ms(bin_dir, env):
-    status = json.loads(nodelink(bin_dir, env, "status", "-o", "json"))
-    return max(node.get("loop_lag_us") or 0 for node in status["nodes"]) / 1000
-
-
-def once(bin_dir, env, filters):
+def once(cluster, filters):
     begin = time.monotonic()
-    nodelink(bin_dir, env, "task", "list", "--limit", "50", "--timeout", "60s", *filters)
+    cluster.run("task", "list", "--limit", "50", "--timeout", "60s", *filters)
     return (time.monotonic() - begin) * 1000
 
 
@@ -76,10 +45,10 @@ def measure(clusters):
     for name, filters in LISTS.items():
         took = {bin_dir: [] for bin_dir in clusters}
         for _ in range(ROUNDS):
-            for bin_dir, env in clusters.items():
-                took[bin_dir].append(once(bin_dir, env, filters) - once(bin_dir, env, []))
+            for bin_dir, cluster in clusters.items():
+                took[bin_dir].append(once(cluster, filters) - once(cluster, []))
         for bin_dir, times in took.items():
-            turn = turn_ms(bin_dir, clusters[bin_dir])
+            turn = (clusters[bin_dir].status()["nodes"][0].get("loop_lag_us") or 0) / 1000
             print(f"{name:16} {bin_dir:32} p50 {statistics.median(times):8.1f} ms   "
                   f"least {min(times):8.1f} ms   turn {turn:6.1f} ms", flush=True)
 
@@ -89,21 +58,15 @@ def main():
         sys.exit(__doc__)
     work, tasks, bins = sys.argv[1], sys.argv[2], sys.argv[3:]
     os.makedirs(work)
-    snapshot = os.path.join(work, "snapshot")
-    clusters = {}
-    try:
-        made = [os.path.join(bins[-1], "bench_state"), tasks, snapshot]
-        index = int(subprocess.run(made, check=True, stdout=subprocess.PIPE).stdout)
-        for i, bin_dir in enumerate(bins):
-            folder = os.path.join(work, str(i))
-            clusters[bin_dir] = planted(bin_dir, folder, snapshot, index)
+    tempfile.tempdir = work
+    with contextlib.ExitStack() as stack:
+        stack.callback(shutil.rmtree, work)
+        snapshot, index = make_snapshot(bins[-1], work, tasks)
+        clusters = {bin_dir: stack.enter_context(Cluster(bin_dir, nodes=1)) for bin_dir in bins}
+        for cluster in clusters.values():
+            cluster.plant(snapshot, index)
+            cluster.up()
         measure(clusters)
-    finally:
-        for i, bin_dir in enumerate(bins):
-            where = os.path.join(work, str(i))
-            program = os.path.join(bin_dir, "nodelink")
-            subprocess.run([program, "local", "down", "--dir", where], check=False)
-        shutil.rmtree(work)
 
 
 if __name__ == "__main__":
