@@ -11,11 +11,11 @@
 #include "agent/supervisor/input_guard.h"
 #include "agent/supervisor/recording.h"
 #include "agent/supervisor/supervisor.h"
-#include "common/base/config.h"
 #include "common/base/err.h"
 #include "common/base/failpoint.h"
 #include "common/base/log.h"
-#include "common/base/process.h"
+#include "common/config/config.h"
+#include "common/metrics/process.h"
 
 enum { EXIT_USAGE = 2 };
 

@@ -6,6 +6,7 @@
 // often it is started, and no start that the cluster has heard of is ever missing in the directory.
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "cluster/internal.h"
@@ -96,4 +97,25 @@ void nl_boot_tick(struct nl_cluster *cluster, uint64_t now_ms) {
     }
     cluster->boot_at_ms = now_ms + RETRY_MS;
     cluster->boot_under_way = nl_cluster_read(cluster, READ_MS, on_read, cluster) == NL_OK;
+}
+
+// What the directory's identity adds to the cluster's secret.
+int nl_incarnate(struct nl_cluster *cluster) {
+    char text[64];
+    uint8_t secret[NL_SHA256_LEN];
+    if (cluster->dir.incarnation[0] == '\0' || cluster->secret_len == 0) {
+        return NL_OK;
+    }
+    int n = snprintf(text, sizeof text, "incarnation|%s", cluster->dir.incarnation);
+    nl_hmac_sha256(cluster->secret, cluster->secret_len, text, (size_t)n, secret);
+    uint8_t *copy = malloc(sizeof secret);
+    if (copy != NULL) {
+        memcpy(copy, secret, sizeof secret);
+        cluster->plain_secret = cluster->secret;
+        cluster->plain_secret_len = cluster->secret_len;
+        cluster->secret = copy;
+        cluster->secret_len = sizeof secret;
+    }
+    explicit_bzero(secret, sizeof secret);
+    return copy != NULL ? NL_OK : NL_ENOMEM;
 }

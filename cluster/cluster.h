@@ -15,18 +15,12 @@
 #include <nodelink/v1/peer.pb-c.h>
 
 #include "cluster/state/state.h"
+#include "cluster/storage/restore.h"
 #include "common/base/crypto.h"
 #include "common/rpc/rpc.h"
 
 struct nl_cluster;
 struct nl_metrics;
-
-struct nl_cluster_member {
-    uint64_t id;
-    const char *name;
-    const char *raft_address;
-    const char *grpc_address;
-};
 
 struct nl_cluster_options {
     uv_loop_t *loop;
@@ -160,8 +154,6 @@ int nl_cluster_wait_applied(struct nl_cluster *cluster, uint64_t min_index, uint
 
 // ---- backup ----------------------------------------------------------------
 
-enum { NL_CLUSTER_INCARNATION_SIZE = 27 };  // with its end
-
 struct nl_cluster_backup {
     int fd;                   // the callee's: a snapshot, from its beginning
     uint64_t index, term;     // of the last entry in it
@@ -173,26 +165,6 @@ typedef void (*nl_backup_cb)(void *user, int result, const struct nl_cluster_bac
 // The state with everything that was acknowledged before this call; takes as long as a snapshot.
 // Errors as of nl_cluster_read.
 int nl_cluster_backup(struct nl_cluster *cluster, nl_backup_cb done, void *user);
-
-// Makes a node's data directory of what a backup holds.
-struct nl_cluster_restore {
-    const char *data_dir, *cluster_name;
-    uint64_t id;
-    const struct nl_cluster_member *members;
-    size_t n_members;
-    bool named;           // they are as the cluster had them: from now on the log says so
-    const uint8_t *data;  // the snapshot
-    size_t len;
-    uint64_t index, term, current_term;
-    const char *incarnation;  // the same for all nodes that are to be one cluster
-    bool rejoins;             // the cluster goes on, only this node's directory was lost
-    // Called after a restore that does not rejoin, with the state and its work on hold; or NULL.
-    void (*on_restored)(const struct nl_state *state);
-};
-// Blocking, any thread. NL_EEXIST, NL_EINVAL, NL_ECORRUPT, NL_EVERSION, NL_EIO, NL_ENOMEM with a
-// sentence; a directory that holds a node's data is not touched.
-int nl_cluster_restore(const struct nl_cluster_restore *restore, char *error_text,
-                       size_t error_size);
 
 // ---- members ---------------------------------------------------------------
 
@@ -281,7 +253,7 @@ struct nl_cluster_status {
     uint64_t disk_free_bytes, disk_free_min;  // of the data directory
 };
 void nl_cluster_status(struct nl_cluster *cluster, struct nl_cluster_status *ret);
-// This node's figures of Raft, its proposals and reads (common/base/metrics.h).
+// This node's figures of Raft, its proposals and reads (common/metrics/metrics.h).
 void nl_cluster_metrics(struct nl_cluster *cluster, struct nl_metrics *m);
 // How full what waits here is; at its limit more is refused.
 struct nl_cluster_queue {

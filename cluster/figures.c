@@ -4,7 +4,7 @@
 
 #include "cluster/internal.h"
 #include "common/base/clock.h"
-#include "common/base/metrics.h"
+#include "common/metrics/metrics.h"
 #include "common/proto/names.h"
 
 // One sample per role, 1 for the current one: so that a query can count leaders.

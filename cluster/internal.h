@@ -4,12 +4,10 @@
 #define NODELINK_CLUSTER_INTERNAL_H
 
 #include "cluster/cluster.h"
-#include "cluster/data_dir.h"
 #include "cluster/propose_core.h"
 #include "cluster/raft/raft_node.h"
+#include "cluster/storage/data_dir.h"
 #include "common/base/log.h"
-
-#define NL_CLUSTER_MEMBERS_MAX 16
 
 // ---- append.c: what the leader puts into the log ---------------------------------
 

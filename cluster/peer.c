@@ -7,9 +7,9 @@
 
 #include "cluster/internal.h"
 #include "common/base/clock.h"
-#include "common/base/config.h"
 #include "common/base/crypto.h"
 #include "common/base/err.h"
+#include "common/config/config.h"
 #include "common/proto/names.h"
 
 enum { CHANNEL_CALLS_MAX = 256, UNREACHED_MS = 1000, TICK_MS_MAX = 100 };

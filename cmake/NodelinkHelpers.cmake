@@ -1,6 +1,7 @@
 # Helper functions for the CMakeLists.txt of each folder.
 #
-#   nl_library(<name> SOURCES <c files> [LINK <targets>] [PRIVATE_LINK <targets>])
+#   nl_library(<name> [FOLDERS <folders>] [SOURCES <c files>] [LINK <targets>]
+#              [PRIVATE_LINK <targets>])
 #       A static library with the strict warnings. What LINK names is passed on to users.
 #   nl_executable(<name> SOURCES <c files> [LINK <targets>])
 #       A program in build/<preset>/bin.
@@ -79,8 +80,14 @@ function(_nl_target name sources links private_links)
 endfunction()
 
 function(nl_library name)
-    cmake_parse_arguments(PARSE_ARGV 1 arg "" "" "SOURCES;LINK;PRIVATE_LINK")
+    cmake_parse_arguments(PARSE_ARGV 1 arg "" "" "FOLDERS;SOURCES;LINK;PRIVATE_LINK")
     _nl_check_arguments(${name} "${arg_UNPARSED_ARGUMENTS}")
+    # FOLDERS adds every .c file in those folders, so a new file needs no change here.
+    foreach(folder IN LISTS arg_FOLDERS)
+        get_filename_component(folder ${folder} ABSOLUTE)
+        file(GLOB files CONFIGURE_DEPENDS ${folder}/*.c)
+        list(APPEND arg_SOURCES ${files})
+    endforeach()
     add_library(${name} STATIC)
     _nl_target(${name} "${arg_SOURCES}" "${arg_LINK}" "${arg_PRIVATE_LINK}")
 endfunction()

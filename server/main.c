@@ -1,5 +1,5 @@
 // nodelinkd: configuration, log and loop, then rpc, cluster and services, until a signal.
-#include "common/base/process.h"
+#include "common/metrics/process.h"
 #include "server/program.h"
 
 int main(int argc, char **argv) {

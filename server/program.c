@@ -10,15 +10,15 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "common/base/config.h"
 #include "common/base/err.h"
 #include "common/base/failpoint.h"
 #include "common/base/fs.h"
 #include "common/base/log.h"
-#include "common/base/tls_files.h"
-#include "common/base/tls_issue.h"
+#include "common/config/config.h"
+#include "common/tls/csr.h"
+#include "common/tls/tls_files.h"
+#include "server/auth/issuer.h"
 #include "server/base/version.h"
-#include "server/control/issuer.h"
 #include "server/notify.h"
 #include "server/setup/setup.h"
 

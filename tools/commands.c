@@ -1,6 +1,6 @@
 // The table of subcommands. A new one needs one line in commands.h and one here; a new first word
 // also needs a line in NL_TOPICS.
-#include "tools/commands.h"
+#include "tools/core/commands.h"
 
 const struct nl_command *const NL_COMMANDS[] = {
     &NL_CMD_RUN,

@@ -1,8 +1,8 @@
 #include <stdio.h>
 
-#include "common/base/process.h"
-#include "tools/cli.h"
-#include "tools/interrupt.h"
+#include "common/metrics/process.h"
+#include "tools/core/cli.h"
+#include "tools/core/interrupt.h"
 
 enum { ADDRESS_SPACE = 96 << 20 };  // threads, buffers, a page of a list
 

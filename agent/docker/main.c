@@ -14,8 +14,8 @@
 
 #include "agent/docker/driver.h"
 #include "agent/docker/op.h"
-#include "common/base/config.h"
 #include "common/base/err.h"
+#include "common/config/config.h"
 
 enum { JOB_FD = 4, JOB_BYTES_MAX = 4 << 20, EXIT_USAGE = 2 };
 

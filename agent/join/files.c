@@ -8,8 +8,8 @@
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
-#include "common/base/shown.h"
-#include "common/base/tls_issue.h"
+#include "common/term/escape.h"
+#include "common/tls/csr.h"
 
 enum { KEY_BYTES_MAX = 64 * 1024 };
 

@@ -8,17 +8,17 @@
 
 #include "agent/join/files.h"
 #include "agent/link/settings.h"
-#include "common/base/config.h"
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
-#include "common/base/join_token.h"
 #include "common/base/text.h"
-#include "common/base/tls_make.h"
-#include "common/base/tls_root.h"
-#include "common/base/unit.h"
+#include "common/config/config.h"
 #include "common/proto/names.h"
-#include "common/rpc/ask.h"
+#include "common/rpc/first_reply.h"
+#include "common/systemd/unit.h"
+#include "common/tls/ca_pin.h"
+#include "common/tls/generate.h"
+#include "common/tls/join_token.h"
 
 enum { FETCH_MS = 5000, NAME_SIZE = 129, SERVERS_MAX = 64, GRPC_PORT = 7000 };
 

@@ -6,9 +6,9 @@
 #include <string.h>
 
 #include "agent/link/state_dir.h"
-#include "common/base/config.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
+#include "common/config/config.h"
 #include "common/proto/names.h"
 
 // The settings are as old as the host; the agent has learned since where the nodes are. The last

@@ -8,7 +8,7 @@
 #include "agent/join/files.h"
 #include "agent/link/core/servers.h"
 #include "agent/link/settings.h"
-#include "common/rpc/ask.h"
+#include "common/rpc/first_reply.h"
 
 struct nl_joined {
     char *dir;

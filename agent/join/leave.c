@@ -4,7 +4,7 @@
 #include "agent/join/join.h"
 #include "agent/join/joined.h"
 #include "agent/link/state_dir.h"
-#include "common/base/unit.h"
+#include "common/systemd/unit.h"
 
 static const char HELP[] =
     "usage: nodelink-agent leave [flags]\n\n"

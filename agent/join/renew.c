@@ -8,9 +8,9 @@
 #include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
-#include "common/base/tls_again.h"
-#include "common/base/tls_root.h"
-#include "common/base/tls_trust.h"
+#include "common/tls/ca_pin.h"
+#include "common/tls/cross_sign.h"
+#include "common/tls/renew.h"
 
 enum { FILE_BYTES_MAX = 1 << 20, LOOK_MS = 5000 };
 

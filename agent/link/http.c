@@ -5,9 +5,9 @@
 #include "agent/link/link.h"
 #include "common/base/clock.h"
 #include "common/base/err.h"
-#include "common/base/metrics.h"
-#include "common/base/process.h"
-#include "common/base/tls_files.h"
+#include "common/metrics/metrics.h"
+#include "common/metrics/process.h"
+#include "common/tls/tls_files.h"
 
 enum { CONNECTIONS_MAX = 16, PAGE_BYTES_MAX = 256 * 1024, STOP_MS = 200 };
 

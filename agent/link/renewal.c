@@ -9,7 +9,7 @@
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/log.h"
-#include "common/base/tls_files.h"
+#include "common/tls/tls_files.h"
 
 // Up to as much again is added by chance, so that hosts that joined together don't ask together.
 enum { FIRST_MS = 2000, LOOK_MS = 600000, AGAIN_MS = 60000, SOON_MS = 100 };

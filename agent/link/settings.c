@@ -7,11 +7,11 @@
 
 #include "agent/link/core/servers.h"
 #include "agent/supervisor/client.h"
-#include "common/base/config_help.h"
 #include "common/base/err.h"
 #include "common/base/text.h"
-#include "common/base/textfile.h"
-#include "common/base/tls_files.h"
+#include "common/config/config_help.h"
+#include "common/config/textfile.h"
+#include "common/tls/tls_files.h"
 #include "common/trace/post.h"
 
 enum { SERVERS_FILE_LEN_MAX = 64 * 1024, LABELS_MAX = 64, LABEL_KEY_SIZE = 128 };

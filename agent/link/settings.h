@@ -6,7 +6,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "common/base/config.h"
+#include "common/config/config.h"
 
 struct nl_link_settings {
     char *agent_id;

@@ -11,11 +11,11 @@
 #include <unistd.h>
 
 #include "common/base/buf.h"
-#include "common/base/config.h"
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/failpoint.h"
 #include "common/base/fs.h"
+#include "common/config/config.h"
 
 enum { FILE_LEN_MAX = 64 * 1024, PATH_LEN = 4096, SLOT_LEN = 4096 };
 

@@ -6,8 +6,8 @@
 #include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/base/log.h"
-#include "common/base/tls_ask.h"
-#include "common/base/tls_files.h"
+#include "common/tls/diagnose.h"
+#include "common/tls/tls_files.h"
 
 enum { ASK_MS = 1000, PAUSE_MS = 10000 };
 

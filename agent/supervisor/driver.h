@@ -22,10 +22,10 @@
 #include <stdint.h>
 #include <sys/queue.h>
 
+#include "agent/supervisor/cgroups.h"
 #include "agent/supervisor/core/core.h"
 #include "agent/supervisor/core/input.h"
 #include "agent/supervisor/docker.h"
-#include "agent/supervisor/groups.h"
 #include "agent/supervisor/journal.h"
 #include "agent/supervisor/lookup.h"
 #include "agent/supervisor/secrets.h"

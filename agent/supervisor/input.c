@@ -10,7 +10,7 @@
 #include "agent/supervisor/driver.h"
 #include "agent/supervisor/terminal.h"
 #include "common/base/err.h"
-#include "common/base/modes.h"
+#include "common/term/modes.h"
 
 #define CONTAINER(ptr, type, member) ((type *)(void *)((char *)(ptr)-offsetof(type, member)))
 

@@ -11,9 +11,9 @@
 #include <unistd.h>
 
 #include "agent/supervisor/client.h"
-#include "common/base/asciicast.h"
 #include "common/base/err.h"
 #include "common/base/text.h"
+#include "common/term/asciicast.h"
 
 enum { PIECE = 64 * 1024, EXIT_FAILED = 1, EXIT_USAGE = 2 };
 

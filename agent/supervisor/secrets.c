@@ -14,7 +14,7 @@
 #include "common/base/err.h"
 #include "common/base/fs.h"
 #include "common/base/log.h"
-#include "common/base/seal.h"
+#include "common/tls/seal.h"
 
 enum { KEY_BYTES_MAX = 8192, DEPTH_MAX = 32 };
 

@@ -1,4 +1,4 @@
-// What clients sealed for this agent (common/base/seal.h), as files in memory that only the task
+// What clients sealed for this agent (common/tls/seal.h), as files in memory that only the task
 // can read: ROOT/KEY/NAME, there from just before its start until its end. Single-threaded; opening
 // one task's takes less than a millisecond.
 #ifndef NODELINK_AGENT_SUPERVISOR_SECRETS_H

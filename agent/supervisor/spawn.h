@@ -10,7 +10,7 @@
 #include <sys/resource.h>
 #include <sys/types.h>
 
-#include "agent/supervisor/groups.h"
+#include "agent/supervisor/cgroups.h"
 #include "agent/supervisor/input_guard.h"
 #include "agent/supervisor/user.h"
 

@@ -11,7 +11,7 @@
 #include "agent/supervisor/spawn.h"
 #include "agent/supervisor/tree.h"
 #include "common/base/err.h"
-#include "common/base/seal.h"
+#include "common/tls/seal.h"
 
 static void free_strings(char **list) {
     for (size_t i = 0; list != NULL && list[i] != NULL; i++) {

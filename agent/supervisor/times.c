@@ -10,10 +10,10 @@
 
 #include "agent/supervisor/client.h"
 #include "agent/supervisor/core/core.h"
-#include "common/base/asciicast.h"
 #include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/base/failpoint.h"
+#include "common/term/asciicast.h"
 
 enum { TOGETHER_MS = 20 };
 

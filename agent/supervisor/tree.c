@@ -1,4 +1,4 @@
-#include "agent/supervisor/picture.h"
+#include "agent/supervisor/proc_table.h"
 
 #include <dirent.h>
 #include <fcntl.h>

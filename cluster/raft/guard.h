@@ -17,9 +17,9 @@
 #include "cluster/raft/elect.h"
 #include "cluster/raft/mark.h"
 #include "cluster/raft/reap.h"
-#include "common/base/histogram.h"
 #include "common/base/log.h"
-#include "common/base/metrics.h"
+#include "common/metrics/histogram.h"
+#include "common/metrics/metrics.h"
 
 #define NL_GUARD_PEERS_MAX 32
 

@@ -12,7 +12,7 @@
 #include "cluster/raft/members.h"
 #include "cluster/raft/wire/member.h"
 #include "cluster/state/state.h"
-#include "common/base/metrics.h"
+#include "common/metrics/metrics.h"
 
 struct nl_raft_node;
 

@@ -6,8 +6,8 @@
 #include <string.h>
 
 #include "cluster/raft/libraft.h"
-#include "common/base/config.h"
 #include "common/base/err.h"
+#include "common/config/config.h"
 
 uint64_t nl_servers_mark(const struct raft *raft) {
     uint64_t committed = raft->configuration_committed_index;

@@ -77,7 +77,7 @@ static enum fate fate_of_listed(const struct nl_task *task, const Nodelink__V1__
 
 // What the agent said was true when it said it. A registration may be long on its way, and
 // meanwhile the node before this one still gave the agent tasks, heard of their starts and passed
-// on cancels. So it ends no task: the new owner asks the agent (server/agents/session_doubt.c).
+// on cancels. So it ends no task: the new owner asks the agent (server/agents/session_reconcile.c).
 //
 // A task that nobody knows to have started is sent again. With the same journal that is no second
 // start: what is written there before the fork is answered with what became of it.

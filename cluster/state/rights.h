@@ -1,4 +1,4 @@
-// What roles allow, and who owns what. Nodes apply these rules to requests (server/base/access.h).
+// What roles allow, and who owns what. Nodes apply these rules to requests (server/auth/rbac.h).
 // From feature version 15 on, the state machine applies them again whenever it starts work, so a
 // change to them needs a new feature version.
 //

@@ -11,10 +11,10 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "common/base/config.h"
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/log.h"
+#include "common/base/text.h"
 
 enum {
     POINTS_MAX = 32,

@@ -183,3 +183,22 @@ void nl_text_time(char out[32], unsigned long long wall_ms) {
         snprintf(out, 32, "-");
     }
 }
+
+int nl_parse_u64(const char *text, uint64_t *ret) {
+    uint64_t v = 0;
+    if (text[0] == '\0') {
+        return NL_EINVAL;
+    }
+    for (; *text != '\0'; text++) {
+        if (*text < '0' || *text > '9') {
+            return NL_EINVAL;
+        }
+        uint64_t digit = (uint64_t)(*text - '0');
+        if (v > (UINT64_MAX - digit) / 10) {
+            return NL_EINVAL;
+        }
+        v = v * 10 + digit;
+    }
+    *ret = v;
+    return NL_OK;
+}

@@ -4,6 +4,7 @@
 
 #include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
 
 // Well-formed UTF-8 (RFC 3629), no NUL.
 bool nl_text_utf8_ok(const char *s, size_t len);
@@ -26,5 +27,7 @@ void nl_text_duration(char out[32], unsigned long long ms);
 void nl_text_bytes(char out[32], unsigned long long bytes);
 // "2026-11-23T12:04:31Z" of a wall clock stamp; 0: "-". out holds 32.
 void nl_text_time(char out[32], unsigned long long wall_ms);
+// Decimal digits only. NL_EINVAL for anything else, or on overflow.
+int nl_parse_u64(const char *text, uint64_t *ret);
 
 #endif

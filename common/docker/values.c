@@ -6,7 +6,7 @@
 #include <strings.h>
 
 #include "common/base/err.h"
-#include "common/base/value.h"
+#include "common/config/value.h"
 
 enum { PATH_LEN_MAX = 4095, VOLUME_LEN_MAX = 255, RANGE_MAX = 1000, UNIX_DIGITS = 10 };
 

@@ -1,5 +1,5 @@
 // Values as `docker run` takes them: each has one parser, for the command line, nodes and agents.
-// Sizes are in common/base/value.h. Pure; any thread.
+// Sizes are in common/config/value.h. Pure; any thread.
 #ifndef NODELINK_COMMON_DOCKER_VALUES_H
 #define NODELINK_COMMON_DOCKER_VALUES_H
 

@@ -5,8 +5,8 @@
 #include <microhttpd.h>
 
 #include "common/base/buf.h"
-#include "common/base/strangers.h"
 #include "common/http/http.h"
+#include "common/net/preauth.h"
 
 #define NL_HTTP_CONTAINER(ptr, type, member) \
     ((type *)(void *)((char *)(ptr)-offsetof(type, member)))

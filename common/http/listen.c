@@ -10,8 +10,8 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "common/base/config.h"
 #include "common/base/err.h"
+#include "common/config/config.h"
 
 enum { BACKLOG = 4096 };
 

@@ -1,5 +1,5 @@
 // The node's certificate for GnuTLS, which libmicrohttpd uses. The files are those of the other
-// services; OpenSSL checks them (common/base/tls_files.h), here they are only converted.
+// services; OpenSSL checks them (common/tls/tls_files.h), here they are only converted.
 #include <gnutls/abstract.h>
 #include <gnutls/gnutls.h>
 #include <stdio.h>
@@ -8,8 +8,8 @@
 
 #include "common/base/err.h"
 #include "common/base/log.h"
-#include "common/base/tls_files.h"
 #include "common/http/internal.h"
+#include "common/tls/tls_files.h"
 
 enum { CHAIN_MAX = 16, TEXT_MAX = 256 };
 

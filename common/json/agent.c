@@ -3,11 +3,11 @@
 #include <nodelink/v1/control.pb-c.h>
 #include <stddef.h>
 
-#include "common/base/columns.h"
 #include "common/base/text.h"
 #include "common/json/fields.h"
 #include "common/json/view.h"
 #include "common/proto/labels.h"
+#include "common/term/columns.h"
 
 typedef Nodelink__V1__Agent Agent;
 enum { LABELS_TEXT_SIZE = 64 * (64 + 256 + 2) };  // as many and as long as nodes take

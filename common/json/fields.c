@@ -4,7 +4,7 @@
 #include <stdint.h>
 #include <string.h>
 
-#include "common/base/shown.h"
+#include "common/term/escape.h"
 
 enum { LABEL_COLUMNS = 11 };
 

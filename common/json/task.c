@@ -7,11 +7,11 @@
 
 #include "common/base/crypto.h"
 #include "common/base/err.h"
-#include "common/base/shown.h"
 #include "common/base/text.h"
 #include "common/json/fields.h"
 #include "common/json/view.h"
-#include "common/proto/shown.h"
+#include "common/proto/display.h"
+#include "common/term/escape.h"
 
 typedef Nodelink__V1__Task Task;
 typedef Nodelink__V1__TaskResult Result;

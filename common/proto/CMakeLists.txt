@@ -1,3 +1,3 @@
 nl_library(nl_messages
-    SOURCES again.c labels.c messages.c names.c runs.c shown.c
+    FOLDERS .
     LINK nl_proto nl_base)

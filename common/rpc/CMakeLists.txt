@@ -21,12 +21,10 @@ add_custom_command(
     VERBATIM)
 
 nl_library(nl_rpc
-    SOURCES accept.c accept_guard.c accept_queue.c args.c ask.c bind_family.c bind_probe.c call.c client.c close.c
-        credentials.c deliver.c ending.c figures.c health.c inflate.c local.c metadata.c pings.c
-        poll_again.c
-        recv.c reflection.c route.c rpc.c self_check.c send.c server.c stranger_guard.c strangers.c
-        unpack.c
-        ${descriptors}.c
+    FOLDERS interpose
+    SOURCES accept.c args.c bind_probe.c call.c client.c close.c credentials.c deliver.c ending.c
+        figures.c first_reply.c health.c inflate.c local.c metadata.c pings.c preauth.c recv.c
+        reflection.c route.c rpc.c self_check.c send.c server.c unpack.c ${descriptors}.c
     LINK nl_messages nl_base nl::protobufc nl::uv
     PRIVATE_LINK nl_rpc_proto nl::grpc nl::zlib Threads::Threads)
 

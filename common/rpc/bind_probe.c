@@ -11,8 +11,8 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "common/base/config.h"
 #include "common/base/err.h"
+#include "common/config/config.h"
 
 // An errno, 0 if the address can be listened on. As gRPC would do it.
 static int try_address(const struct addrinfo *ai) {

@@ -4,8 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/base/tls_files.h"
 #include "common/rpc/internal.h"
+#include "common/tls/tls_files.h"
 
 // A status message travels in a header; peers accept 8 KiB of headers by default.
 #define STATUS_MESSAGE_MAX 1024

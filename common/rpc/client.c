@@ -8,7 +8,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include "common/base/tcp.h"
+#include "common/net/tcp.h"
 #include "common/rpc/internal.h"
 
 // More than gRPC's own interval, so that it costs nothing where gRPC pings.

@@ -1,12 +1,12 @@
-// TLS from files that may be replaced while we run (common/base/tls_files.h). A server looks at
+// TLS from files that may be replaced while we run (common/tls/tls_files.h). A server looks at
 // them at each handshake, a channel at each call.
 
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "common/base/err.h"
-#include "common/base/tls_files.h"
 #include "common/rpc/internal.h"
+#include "common/tls/tls_files.h"
 
 struct nl_rpc_tls_files {
     bool asks_clients;       // [const] server: they need a certificate

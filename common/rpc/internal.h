@@ -17,10 +17,10 @@
 #include <stdatomic.h>
 
 #include "common/base/err.h"
-#include "common/base/metrics.h"
-#include "common/rpc/accept_guard.h"
+#include "common/metrics/metrics.h"
+#include "common/rpc/interpose/accept_guard.h"
+#include "common/rpc/interpose/preauth_guard.h"
 #include "common/rpc/rpc.h"
-#include "common/rpc/stranger_guard.h"
 
 #define NL_CONTAINER(ptr, type, member) ((type *)(void *)((char *)(ptr)-offsetof(type, member)))
 

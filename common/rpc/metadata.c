@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/base/value.h"
+#include "common/config/value.h"
 #include "common/rpc/internal.h"
 
 char *nl_rpc_text(const void *data, size_t len) {

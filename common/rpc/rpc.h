@@ -20,7 +20,7 @@
 #include <stdint.h>
 #include <uv.h>
 
-struct nl_metrics;      // common/base/metrics.h
+struct nl_metrics;      // common/metrics/metrics.h
 struct nl_rpc;          // gRPC in this process: completion queue, pollers, hand-over to one loop
 struct nl_rpc_server;   // one listening server
 struct nl_rpc_channel;  // a client's connection (or the will to have one) to one address
@@ -172,7 +172,8 @@ struct nl_rpc_server_stats {
     uint64_t bad_messages;
 };
 void nl_rpc_server_stats(const struct nl_rpc_server *server, struct nl_rpc_server_stats *ret);
-// The server's figures: calls by method and code, how long unary ones took (common/base/metrics.h).
+// The server's figures: calls by method and code, how long unary ones took
+// (common/metrics/metrics.h).
 void nl_rpc_server_metrics(const struct nl_rpc_server *server, struct nl_metrics *m);
 
 // ---- client ----------------------------------------------------------------

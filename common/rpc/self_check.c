@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/base/config.h"
+#include "common/config/config.h"
 #include "common/rpc/internal.h"
 
 struct nl_rpc_check {

@@ -4,9 +4,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "common/rpc/bind_family.h"
 #include "common/rpc/bind_probe.h"
 #include "common/rpc/internal.h"
+#include "common/rpc/interpose/bind_family.h"
 
 enum { FINISH_TIMEOUT_MS = 30000 };
 

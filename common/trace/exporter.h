@@ -5,7 +5,7 @@
 #ifndef NODELINK_COMMON_TRACE_EXPORTER_H
 #define NODELINK_COMMON_TRACE_EXPORTER_H
 
-#include "common/base/metrics.h"
+#include "common/metrics/metrics.h"
 #include "common/trace/spans.h"
 
 struct nl_exporter;

@@ -14,8 +14,8 @@
 
 #include "common/base/clock.h"
 #include "common/base/err.h"
-#include "common/base/tcp.h"
-#include "common/base/value.h"
+#include "common/config/value.h"
+#include "common/net/tcp.h"
 
 enum { ANSWER_HEAD_MAX = 16384, ANSWER_BODY_MAX = 65536 };
 

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "common/base/err.h"
-#include "common/base/value.h"
+#include "common/config/value.h"
 
 enum { NUMBERS_LEN = 1 + 4 * 8 };
 

@@ -14,10 +14,10 @@
 #include "common/base/text.h"
 #include "common/tree/beneath.h"
 #include "common/tree/entry.h"
+#include "common/tree/existing.h"
 #include "common/tree/folders.h"
 #include "common/tree/part.h"
 #include "common/tree/request.h"
-#include "common/tree/there.h"
 
 enum {
     WAITING_MAX = 64,  // whole files that are not renamed yet: their syncs cost less together

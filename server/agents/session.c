@@ -11,7 +11,7 @@
 #include "common/proto/names.h"
 #include "server/agents/sessions.h"
 #include "server/agents/stock.h"
-#include "server/base/auth.h"
+#include "server/auth/auth.h"
 
 #define CONTAINER(ptr, type, member) ((type *)(void *)((char *)(ptr)-offsetof(type, member)))
 

@@ -9,7 +9,7 @@
 
 #include "cluster/state/rights.h"
 #include "common/base/err.h"
-#include "server/agents/session_doubt.h"
+#include "server/agents/session_reconcile.h"
 #include "server/agents/session_reports.h"
 #include "server/agents/session_slots.h"
 

@@ -3,11 +3,11 @@
 
 #include "common/base/err.h"
 #include "common/base/failpoint.h"
-#include "common/base/seal.h"
 #include "common/base/text.h"
 #include "common/proto/labels.h"
 #include "common/proto/messages.h"
-#include "server/agents/session_doubt.h"
+#include "common/tls/seal.h"
+#include "server/agents/session_reconcile.h"
 #include "server/agents/session_reports.h"
 #include "server/agents/session_slots.h"
 

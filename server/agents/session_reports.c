@@ -1,7 +1,7 @@
 #include "server/agents/session_reports.h"
 
 #include "common/proto/messages.h"
-#include "server/agents/session_doubt.h"
+#include "server/agents/session_reconcile.h"
 
 struct kind {
     Nodelink__V1__TaskResponse__ControlCase control;

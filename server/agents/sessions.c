@@ -16,7 +16,7 @@
 #include "common/proto/names.h"
 #include "server/agents/leaving.h"
 #include "server/agents/stock.h"
-#include "server/base/auth.h"
+#include "server/auth/auth.h"
 
 enum { TOKEN_LEN_MAX = 4096, STREAMS_PER_AGENT_MAX = 4 };
 

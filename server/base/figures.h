@@ -6,7 +6,7 @@
 #include <stdint.h>
 
 #include "cluster/state/state.h"
-#include "common/base/metrics.h"
+#include "common/metrics/metrics.h"
 #include "server/base/refusals.h"
 
 #define NL_FIGURES_ROUTES 32

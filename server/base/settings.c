@@ -5,13 +5,13 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/base/config_help.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
 #include "common/base/log.h"
 #include "common/base/text.h"
-#include "common/base/tls_files.h"
-#include "common/base/tls_store.h"
+#include "common/config/config_help.h"
+#include "common/tls/store.h"
+#include "common/tls/tls_files.h"
 #include "common/trace/post.h"
 #include "server/base/download.h"
 

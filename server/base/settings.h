@@ -9,8 +9,8 @@
 #include <stdint.h>
 
 #include "cluster/cluster.h"
-#include "common/base/config.h"
 #include "common/base/crypto.h"
+#include "common/config/config.h"
 
 #define NL_SETTINGS_ENV_FILE "NODELINKD_CONFIG"
 #define NL_SETTINGS_MEMBERS_MAX 9

@@ -6,9 +6,9 @@
 #include "common/base/err.h"
 #include "common/proto/labels.h"
 #include "common/proto/messages.h"
-#include "server/base/auth.h"
-#include "server/base/selection.h"
+#include "server/auth/auth.h"
 #include "server/control/control.h"
+#include "server/jobs/selection.h"
 
 // What one call looks at and sends takes a few milliseconds of the loop's time; the rest is on the
 // next page.

@@ -5,7 +5,7 @@
 
 #include "common/base/err.h"
 #include "common/proto/messages.h"
-#include "server/base/auth.h"
+#include "server/auth/auth.h"
 #include "server/control/control.h"
 
 struct asked {

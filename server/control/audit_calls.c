@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "common/proto/messages.h"
-#include "server/base/auth.h"
+#include "server/auth/auth.h"
 
 struct watched {
     struct nl_rpc_observer observer;  // first member

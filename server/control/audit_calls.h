@@ -3,7 +3,7 @@
 #ifndef NODELINK_SERVER_CONTROL_AUDIT_CALLS_H
 #define NODELINK_SERVER_CONTROL_AUDIT_CALLS_H
 
-#include "server/base/access.h"
+#include "server/auth/rbac.h"
 #include "server/control/control.h"
 
 // The caller is authenticated and the method has not started. `request` is NULL for a stream.

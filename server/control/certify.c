@@ -8,12 +8,12 @@
 #include "common/base/err.h"
 #include "common/base/fs.h"
 #include "common/base/log.h"
-#include "common/base/tls_again.h"
-#include "common/base/tls_store.h"
-#include "common/base/tls_trust.h"
 #include "common/proto/messages.h"
+#include "common/tls/cross_sign.h"
+#include "common/tls/renew.h"
+#include "common/tls/store.h"
+#include "server/auth/issuer.h"
 #include "server/control/control.h"
-#include "server/control/issuer.h"
 
 enum { FILE_BYTES_MAX = 1 << 20, FILES = 3, CA = 0, CERT, ISSUER };
 

@@ -7,7 +7,7 @@
 
 #include <nodelink/v1/control.pb-c.h>
 
-#include "server/base/access.h"
+#include "server/auth/rbac.h"
 #include "server/base/parts.h"
 #include "server/base/scans.h"
 #include "server/node/traces.h"

@@ -10,9 +10,9 @@
 #include "common/base/text.h"
 #include "common/proto/messages.h"
 #include "server/agents/sessions.h"
-#include "server/base/auth.h"
+#include "server/auth/auth.h"
+#include "server/control/authorize.h"
 #include "server/control/control.h"
-#include "server/control/gate.h"
 
 enum { DATA_BYTES_MAX = 256 * 1024, TEXT_MAX = 64, READ_MS = 3000 };
 

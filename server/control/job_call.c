@@ -6,9 +6,9 @@
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/proto/messages.h"
-#include "server/base/auth.h"
-#include "server/base/saved_job.h"
-#include "server/base/selection.h"
+#include "server/auth/auth.h"
+#include "server/jobs/saved_job.h"
+#include "server/jobs/selection.h"
 
 typedef Nodelink__V1__TaskSpec Spec;
 

@@ -10,11 +10,11 @@
 #include "common/base/err.h"
 #include "common/base/log.h"
 #include "common/base/text.h"
-#include "common/base/tls_issue.h"
 #include "common/proto/names.h"
-#include "server/base/auth.h"
+#include "common/tls/csr.h"
+#include "server/auth/auth.h"
+#include "server/auth/issuer.h"
 #include "server/control/control.h"
-#include "server/control/issuer.h"
 
 static const char SHUT[] =
     "too many wrong credentials from this address; try again in a few seconds";

@@ -4,11 +4,11 @@
 #include <string.h>
 
 #include "common/base/err.h"
-#include "common/base/join_token.h"
 #include "common/base/log.h"
 #include "common/proto/labels.h"
+#include "common/tls/join_token.h"
+#include "server/auth/issuer.h"
 #include "server/control/control.h"
-#include "server/control/issuer.h"
 
 enum { USES_DEFAULT = 1, VALID_DEFAULT_MS = 3600000 };
 

@@ -8,12 +8,12 @@
 
 #include "common/base/err.h"
 #include "common/base/text.h"
-#include "server/base/auth.h"
-#include "server/base/saved_job.h"
-#include "server/base/selection.h"
+#include "server/auth/auth.h"
 #include "server/control/control.h"
 #include "server/control/stamp.h"
 #include "server/control/submit.h"
+#include "server/jobs/saved_job.h"
+#include "server/jobs/selection.h"
 
 typedef Nodelink__V1__JobSet Job;
 typedef Nodelink__V1__GroupSet Group;

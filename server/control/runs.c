@@ -6,21 +6,21 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/base/config.h"
 #include "common/base/crypto.h"
 #include "common/base/err.h"
-#include "common/base/seal.h"
 #include "common/base/text.h"
+#include "common/config/config.h"
 #include "common/proto/messages.h"
 #include "common/proto/runs.h"
-#include "server/base/auth.h"
-#include "server/base/selection.h"
+#include "common/tls/seal.h"
+#include "server/auth/auth.h"
+#include "server/control/authorize.h"
 #include "server/control/control.h"
-#include "server/control/gate.h"
 #include "server/control/job_call.h"
 #include "server/control/runs.h"
 #include "server/control/stamp.h"
 #include "server/control/submit.h"
+#include "server/jobs/selection.h"
 
 enum {
     LIST_DEFAULT = 100,

@@ -7,18 +7,18 @@
 
 #include "common/base/err.h"
 #include "common/base/text.h"
-#include "common/base/timezone.h"
+#include "common/config/timezone.h"
 #include "common/proto/messages.h"
 #include "common/proto/runs.h"
-#include "server/base/auth.h"
+#include "server/auth/auth.h"
+#include "server/control/authorize.h"
 #include "server/control/control.h"
-#include "server/control/gate.h"
 #include "server/control/job_call.h"
 #include "server/control/runs.h"
 #include "server/control/stamp.h"
 #include "server/control/submit.h"
-#include "server/node/runs.h"
-#include "server/node/schedule_times.h"
+#include "server/jobs/runs.h"
+#include "server/jobs/schedule_times.h"
 
 enum { TIMES_SHOWN = 5, EVERY_MS_MIN = 1000 };
 #define EVERY_MS_MAX (3660ULL * 24 * 3600 * 1000)  // ten years

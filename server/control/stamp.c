@@ -3,10 +3,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/base/columns.h"
 #include "common/base/err.h"
+#include "common/proto/display.h"
 #include "common/proto/messages.h"
-#include "common/proto/shown.h"
+#include "common/term/columns.h"
 
 typedef Nodelink__V1__TaskSpec Spec;
 

@@ -9,10 +9,10 @@
 #include "common/proto/messages.h"
 #include "common/proto/runs.h"
 #include "server/agents/sessions.h"
-#include "server/base/auth.h"
+#include "server/auth/auth.h"
+#include "server/auth/issuer.h"
 #include "server/base/version.h"
 #include "server/control/control.h"
-#include "server/control/issuer.h"
 #include "server/node/node_life.h"
 #include "server/node/sharing.h"
 

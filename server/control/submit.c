@@ -6,19 +6,19 @@
 
 #include "common/base/crypto.h"
 #include "common/base/err.h"
-#include "common/base/seal.h"
 #include "common/base/text.h"
 #include "common/docker/validate.h"
 #include "common/proto/labels.h"
 #include "common/proto/messages.h"
-#include "server/base/auth.h"
-#include "server/base/command_text.h"
-#include "server/base/saved_job.h"
+#include "common/tls/seal.h"
+#include "server/auth/auth.h"
+#include "server/auth/command_text.h"
 #include "server/control/control.h"
 #include "server/control/job_call.h"
 #include "server/control/stamp.h"
 #include "server/control/submit.h"
-#include "server/node/uploads.h"
+#include "server/jobs/saved_job.h"
+#include "server/uploads/uploads.h"
 
 enum {
     SPEC_BYTES_MAX = 256 * 1024,

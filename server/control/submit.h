@@ -3,7 +3,7 @@
 #ifndef NODELINK_SERVER_CONTROL_SUBMIT_H
 #define NODELINK_SERVER_CONTROL_SUBMIT_H
 
-#include "server/base/access.h"
+#include "server/auth/rbac.h"
 #include "server/control/control.h"
 
 // What is wrong with it, for a person; NULL: nothing. `spec` may be NULL.

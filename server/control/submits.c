@@ -17,10 +17,10 @@
 #include "common/base/err.h"
 #include "common/base/log.h"
 #include "common/base/text.h"
-#include "server/base/auth.h"
+#include "server/auth/auth.h"
 #include "server/control/control.h"
-#include "server/control/ends_core.h"
 #include "server/control/submit.h"
+#include "server/output/ends_core.h"
 
 #define CONTAINER(ptr, type, member) ((type *)(void *)((char *)(ptr)-offsetof(type, member)))
 

@@ -6,13 +6,13 @@
 #include <string.h>
 
 #include "common/base/clock.h"
-#include "common/base/config.h"
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/log.h"
+#include "common/config/config.h"
 #include "common/proto/labels.h"
 #include "common/proto/messages.h"
-#include "server/base/auth.h"
+#include "server/auth/auth.h"
 #include "server/control/control.h"
 
 enum {

@@ -8,10 +8,10 @@
 
 #include "common/base/clock.h"
 #include "common/base/err.h"
-#include "server/base/auth.h"
+#include "server/auth/auth.h"
+#include "server/control/authorize.h"
 #include "server/control/control.h"
-#include "server/control/gate.h"
-#include "server/node/uploads.h"
+#include "server/uploads/uploads.h"
 
 enum {
     GIVERS_MAX = 256,

@@ -8,9 +8,9 @@
 #include "common/base/err.h"
 #include "common/base/log.h"
 #include "common/proto/messages.h"
-#include "server/base/auth.h"
-#include "server/base/selection.h"
+#include "server/auth/auth.h"
 #include "server/control/control.h"
+#include "server/jobs/selection.h"
 
 enum { VERBS_MAX = 32 };
 

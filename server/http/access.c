@@ -2,7 +2,7 @@
 #include <string.h>
 
 #include "common/proto/messages.h"
-#include "server/base/audit.h"
+#include "server/auth/audit.h"
 #include "server/http/api.h"
 #include "server/http/call.h"
 

@@ -4,16 +4,16 @@
 #include <strings.h>
 
 #include "common/base/err.h"
-#include "server/base/auth.h"
+#include "server/auth/auth.h"
 #include "server/control/control.h"
 #include "server/control/input.h"
 #include "server/control/upload.h"
+#include "server/http/authenticate.h"
 #include "server/http/call.h"
-#include "server/http/door.h"
+#include "server/http/input_stream.h"
 #include "server/http/openapi.h"
 #include "server/http/page.h"
 #include "server/http/sse.h"
-#include "server/http/typist.h"
 
 // Of each reader: a thousand that stand still hold a quarter of a gigabyte, not more.
 enum { STREAM_BYTES_MAX = 256 * 1024 };

@@ -6,11 +6,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/base/config.h"
 #include "common/base/err.h"
+#include "common/config/config.h"
 #include "common/proto/messages.h"
 #include "common/proto/names.h"
-#include "server/base/auth.h"
+#include "server/auth/auth.h"
 
 enum { CALL_TIMEOUT_MS = 15000, TEXT_MAX = 1024 };
 

@@ -10,8 +10,8 @@
 
 #include "common/http/http.h"
 #include "common/proto/labels.h"
-#include "server/base/access.h"
-#include "server/base/limits.h"
+#include "server/auth/rate_limit.h"
+#include "server/auth/rbac.h"
 #include "server/base/parts.h"
 
 // The token that came with the request; NULL: none. A browser's EventSource can't send headers:

@@ -2,9 +2,9 @@
 #include "common/proto/runs.h"
 
 #include "common/base/clock.h"
-#include "common/base/process.h"
-#include "common/base/tls_files.h"
 #include "common/http/http.h"
+#include "common/metrics/process.h"
+#include "common/tls/tls_files.h"
 #include "server/agents/sessions.h"
 #include "server/agents/stock.h"
 #include "server/base/version.h"

@@ -6,7 +6,7 @@
 
 #include "cluster/state/state.h"
 #include "common/base/err.h"
-#include "common/base/value.h"
+#include "common/config/value.h"
 #include "common/json/message.h"
 #include "common/proto/messages.h"
 #include "server/http/spec.h"

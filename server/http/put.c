@@ -14,14 +14,14 @@
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/proto/messages.h"
-#include "common/tree/asked.h"
+#include "common/tree/attributes.h"
 #include "common/tree/entry.h"
-#include "server/base/auth.h"
+#include "server/auth/auth.h"
 #include "server/control/control.h"
 #include "server/http/api.h"
 #include "server/http/call.h"
 #include "server/http/copy_task.h"
-#include "server/node/uploads.h"
+#include "server/uploads/uploads.h"
 
 enum {
     PIECE_BYTES = 64 * 1024,

@@ -8,13 +8,13 @@
 #include "common/base/err.h"
 #include "common/base/json_text.h"
 #include "common/json/view.h"
-#include "server/base/audit.h"
-#include "server/base/auth.h"
+#include "server/auth/audit.h"
+#include "server/auth/auth.h"
 #include "server/control/control.h"
 #include "server/http/api.h"
 #include "server/http/call.h"
+#include "server/http/input_stream.h"
 #include "server/http/sse.h"
-#include "server/http/typist.h"
 #include "server/output/feed.h"
 
 #define CONTAINER(ptr, type, member) ((type *)(void *)((char *)(ptr)-offsetof(type, member)))

@@ -5,10 +5,10 @@
 
 #include "common/base/crypto.h"
 #include "common/base/err.h"
-#include "common/base/value.h"
+#include "common/config/value.h"
 #include "common/json/view.h"
-#include "common/proto/again.h"
 #include "common/proto/messages.h"
+#include "common/proto/rerun.h"
 #include "server/http/api.h"
 #include "server/http/call.h"
 #include "server/http/spec.h"

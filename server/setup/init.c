@@ -4,19 +4,19 @@
 #include <unistd.h>
 
 #include "cluster/cluster.h"
-#include "common/base/config.h"
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
-#include "common/base/shown.h"
 #include "common/base/text.h"
-#include "common/base/tls_files.h"
-#include "common/base/tls_make.h"
-#include "common/known/known.h"
-#include "common/known/node_file.h"
-#include "common/known/place.h"
+#include "common/config/config.h"
+#include "common/contexts/contexts.h"
+#include "common/contexts/node_address.h"
+#include "common/contexts/node_file.h"
+#include "common/term/escape.h"
+#include "common/tls/generate.h"
+#include "common/tls/tls_files.h"
 #include "server/base/settings.h"
-#include "server/setup/say.h"
+#include "server/setup/report.h"
 #include "server/setup/setup.h"
 
 enum { SECRET_BYTES = 32, CA_BYTES_MAX = 1 << 20 };

@@ -11,7 +11,7 @@
 #include "common/base/err.h"
 #include "common/base/fs.h"
 #include "server/base/settings.h"
-#include "server/setup/say.h"
+#include "server/setup/report.h"
 
 void nl_setup_find_owner(const struct nl_settings *settings, uid_t *ret_uid, gid_t *ret_gid) {
     struct stat st;

@@ -3,7 +3,7 @@
 //
 // Which one that should be shows only when the survivors are compared. So each prints a line for
 // the next one that carries what was found so far, and the last one names the node.
-#include "cluster/recover.h"
+#include "cluster/storage/recover.h"
 
 #include <inttypes.h>
 #include <jansson.h>
@@ -15,13 +15,13 @@
 #include <unistd.h>
 
 #include "common/base/clock.h"
-#include "common/base/config.h"
 #include "common/base/err.h"
 #include "common/base/text.h"
+#include "common/config/config.h"
 #include "server/base/settings.h"
 #include "server/setup/held.h"
 #include "server/setup/owner.h"
-#include "server/setup/say.h"
+#include "server/setup/report.h"
 #include "server/setup/setup.h"
 
 #define fail(...) nl_setup_fail("recover", __VA_ARGS__)
@@ -34,7 +34,7 @@ enum { SURVIVORS_MAX = NL_RECOVER_MEMBERS_MAX, SURVIVORS_SIZE = 4096 };
 struct survivor {
     char name[NL_RECOVER_NAME_SIZE];
     uint64_t term, index;
-    char incarnation[NL_CLUSTER_INCARNATION_SIZE];
+    char incarnation[NL_INCARNATION_SIZE];
 };
 
 struct recover {

@@ -10,17 +10,17 @@
 #include <unistd.h>
 
 #include "cluster/cluster.h"
-#include "common/base/config.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
-#include "common/base/unit.h"
-#include "common/base/value.h"
-#include "common/known/place.h"
+#include "common/config/config.h"
+#include "common/config/value.h"
+#include "common/contexts/node_address.h"
 #include "common/proto/names.h"
-#include "common/rpc/ask.h"
+#include "common/rpc/first_reply.h"
+#include "common/systemd/unit.h"
 #include "server/base/settings.h"
 #include "server/setup/owner.h"
-#include "server/setup/say.h"
+#include "server/setup/report.h"
 #include "server/setup/setup.h"
 
 #define USUAL_CONF "/etc/nodelink/nodelinkd.conf"

@@ -9,16 +9,16 @@
 #include <string.h>
 
 #include "cluster/cluster.h"
-#include "common/base/config.h"
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
 #include "common/base/text.h"
+#include "common/config/config.h"
 #include "common/proto/names.h"
 #include "server/base/settings.h"
 #include "server/setup/held.h"
 #include "server/setup/owner.h"
-#include "server/setup/say.h"
+#include "server/setup/report.h"
 #include "server/setup/setup.h"
 
 #define MAGIC "nodelink-backup 1\n"
@@ -101,7 +101,7 @@ static int take_flags(struct restore *r, int argc, char **argv, int *ret_argc, c
         return fail(2, "--rejoin cannot be combined with --incarnation");
     }
     if (r->incarnation != NULL &&
-        (!nl_text_id_ok(r->incarnation) || strlen(r->incarnation) >= NL_CLUSTER_INCARNATION_SIZE)) {
+        (!nl_text_id_ok(r->incarnation) || strlen(r->incarnation) >= NL_INCARNATION_SIZE)) {
         return fail(2,
                     "--incarnation: expected the value that the restore of the first node printed");
     }
@@ -289,7 +289,7 @@ static void write_tag(const void *key, size_t key_len, const char *subject, size
 
 // Completes the prefix in `id`. A backup ends with its SHA-256, which read_file has verified.
 static void bind_to_backup(const struct restore *r, const char *form,
-                           char id[NL_CLUSTER_INCARNATION_SIZE]) {
+                           char id[NL_INCARNATION_SIZE]) {
     write_tag(form, strlen(form), id, PREFIX_LEN, id + PREFIX_LEN, MARK_LEN);
     write_tag(r->file + r->len - NL_SHA256_LEN, NL_SHA256_LEN, id, PREFIX_LEN,
               id + PREFIX_LEN + MARK_LEN, BINDING_LEN);
@@ -306,7 +306,7 @@ static bool has_form(const char *id, const char *form) {
 }
 
 // Nodes that start from different backups would hold different states under the same log indexes.
-static int choose_incarnation(const struct restore *r, char id[NL_CLUSTER_INCARNATION_SIZE]) {
+static int choose_incarnation(const struct restore *r, char id[NL_INCARNATION_SIZE]) {
     const char *given = r->incarnation;
     bool bound = given != NULL && (has_form(given, PRINTED) || has_form(given, STORED));
     if (given == NULL) {
@@ -334,7 +334,7 @@ static int choose_incarnation(const struct restore *r, char id[NL_CLUSTER_INCARN
 static int make(struct restore *r) {
     const struct nl_settings *s = &r->settings;
     const struct list was = voters_of(r);
-    char chosen[NL_CLUSTER_INCARNATION_SIZE], error[512];
+    char chosen[NL_INCARNATION_SIZE], error[512];
     const char *incarnation = r->rejoins ? text(r, "incarnation") : chosen;
     if (strcmp(text(r, "cluster"), s->cluster_name) != 0) {
         return fail(1, "%s is a backup of cluster \"%s\", but the configuration says \"%s\"",

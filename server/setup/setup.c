@@ -8,13 +8,13 @@
 #include <unistd.h>
 
 #include "cluster/cluster.h"
-#include "common/base/config.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
-#include "common/base/unit.h"
-#include "common/known/conf.h"
-#include "common/known/node_file.h"
-#include "server/setup/say.h"
+#include "common/config/config.h"
+#include "common/contexts/conf.h"
+#include "common/contexts/node_file.h"
+#include "common/systemd/unit.h"
+#include "server/setup/report.h"
 #include "server/setup/setup.h"
 
 #define ETC "/etc/nodelink"

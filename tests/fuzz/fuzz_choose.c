@@ -5,7 +5,7 @@
 
 #include "common/base/err.h"
 #include "common/base/text.h"
-#include "common/choose/choose.h"
+#include "common/selector/selector.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -4,8 +4,8 @@
 #include <string.h>
 
 #include "common/base/err.h"
-#include "common/choose/choose.h"
-#include "tools/hosts.h"
+#include "common/selector/selector.h"
+#include "tools/select/inventory.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -12,7 +12,7 @@ import steps
 from ports import free_ports
 from steps import BIN, TERMINATED, Program, run_step, wait_for
 
-RESERVE = {"/dev/null": 1}  # common/rpc/accept_guard.c keeps one descriptor back
+RESERVE = {"/dev/null": 1}  # common/rpc/interpose/accept_guard.c keeps one descriptor back
 pytestmark = pytest.mark.skipif(not steps.HAS_FAILPOINTS, reason="no fail points in this build")
 
 # step: (exit code when told to stop there, exit code when it fails there). Before the signals are

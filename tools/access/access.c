@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "tools/remove.h"
+#include "tools/core/remove.h"
 
 Nodelink__V1__ListAccessReply *nl_access_list(const struct nl_cli *cli, int *ret_exit) {
     Nodelink__V1__ListAccessRequest request = NODELINK__V1__LIST_ACCESS_REQUEST__INIT;

@@ -4,7 +4,7 @@
 
 #include <nodelink/v1/control.pb-c.h>
 
-#include "tools/cli.h"
+#include "tools/core/cli.h"
 
 // All users, roles and tokens. NULL: told, *ret_exit is set. To be freed with nl_rpc_message_free.
 Nodelink__V1__ListAccessReply *nl_access_list(const struct nl_cli *cli, int *ret_exit);

@@ -4,11 +4,11 @@
 
 #include "common/base/buf.h"
 #include "common/base/clock.h"
-#include "common/base/columns.h"
 #include "common/base/text.h"
+#include "common/term/columns.h"
 #include "tools/access/access.h"
-#include "tools/commands.h"
-#include "tools/view.h"
+#include "tools/core/commands.h"
+#include "tools/core/view.h"
 
 struct options {
     const char *user, *agent;

@@ -4,8 +4,8 @@
 #include "common/json/view.h"
 #include "common/proto/labels.h"
 #include "tools/access/access.h"
-#include "tools/commands.h"
-#include "tools/view.h"
+#include "tools/core/commands.h"
+#include "tools/core/view.h"
 
 struct options {
     struct nl_arg_list verbs, labels, host_users, jobs;

@@ -2,9 +2,9 @@
 #include <string.h>
 
 #include "tools/access/access.h"
-#include "tools/commands.h"
-#include "tools/remove.h"
-#include "tools/view.h"
+#include "tools/core/commands.h"
+#include "tools/core/remove.h"
+#include "tools/core/view.h"
 
 struct options {
     struct nl_arg_list roles;

@@ -1,8 +1,8 @@
 #include <stdio.h>
 
-#include "common/base/shown.h"
+#include "common/term/escape.h"
 #include "tools/access/access.h"
-#include "tools/commands.h"
+#include "tools/core/commands.h"
 
 struct options {
     const char *host_user, *job;

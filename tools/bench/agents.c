@@ -10,7 +10,7 @@
 #include "tools/bench/bench.h"
 #include "tools/bench/fleet.h"
 #include "tools/bench/options.h"
-#include "tools/commands.h"
+#include "tools/core/commands.h"
 
 enum { CALL_MS = 2000, PAUSE_US = 50000 };
 

@@ -11,8 +11,8 @@
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "tools/cluster/probe.h"
-#include "tools/format.h"
-#include "tools/interrupt.h"
+#include "tools/core/format.h"
+#include "tools/core/interrupt.h"
 
 enum {
     TICK_MS = 10,

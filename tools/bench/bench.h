@@ -12,7 +12,7 @@
 
 #include "common/rpc/rpc.h"
 #include "tools/bench/stats.h"
-#include "tools/cli.h"
+#include "tools/core/cli.h"
 
 // One connection of the load. Clients share them: an operation in flight is a call, not a
 // connection.

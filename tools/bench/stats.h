@@ -7,7 +7,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "common/base/histogram.h"
+#include "common/metrics/histogram.h"
 #include "common/rpc/rpc.h"
 
 // gRPC's codes, and what can be wrong with a call that gRPC finds well.

@@ -13,7 +13,7 @@
 #include "tools/bench/fleet.h"
 #include "tools/bench/options.h"
 #include "tools/bench/submits.h"
-#include "tools/commands.h"
+#include "tools/core/commands.h"
 
 enum {
     CALL_MS = 10000,

@@ -9,8 +9,8 @@
 #include "tools/bench/fleet.h"
 #include "tools/bench/options.h"
 #include "tools/bench/submits.h"
-#include "tools/commands.h"
-#include "tools/format.h"
+#include "tools/core/commands.h"
+#include "tools/core/format.h"
 
 enum { CALL_MS = 10000, PAUSE_US = 20000, AGENTS_DEFAULT = 16 };
 

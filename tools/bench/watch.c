@@ -14,8 +14,8 @@
 #include "tools/bench/bench.h"
 #include "tools/bench/fleet.h"
 #include "tools/bench/options.h"
-#include "tools/commands.h"
-#include "tools/format.h"
+#include "tools/core/commands.h"
+#include "tools/core/format.h"
 
 enum { TIMES = 65536, SEND_BYTES_MAX = 16384, SIZE_MAX_ = 65536, SUBMIT_MS = 10000 };
 

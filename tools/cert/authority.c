@@ -9,10 +9,10 @@
 
 #include "common/base/err.h"
 #include "common/base/fs.h"
-#include "common/base/tls_again.h"
-#include "common/base/tls_files.h"
-#include "common/base/tls_use.h"
-#include "common/known/node_file.h"
+#include "common/contexts/node_file.h"
+#include "common/tls/load.h"
+#include "common/tls/renew.h"
+#include "common/tls/tls_files.h"
 
 enum { PATH_SIZE = 4096, FILE_BYTES_MAX = 1 << 20, VOUCHERS_MAX = 4 };
 

@@ -9,7 +9,7 @@
 #ifndef NODELINK_TOOLS_CERT_AUTHORITY_H
 #define NODELINK_TOOLS_CERT_AUTHORITY_H
 
-#include "common/base/tls_make.h"
+#include "common/tls/generate.h"
 
 struct nl_authority {
     char *dir;

@@ -4,8 +4,8 @@
 
 #include <stdbool.h>
 
-#include "common/base/tls_make.h"
-#include "tools/cli.h"
+#include "common/tls/generate.h"
+#include "tools/core/cli.h"
 
 // Where a pair is written to: DIR/NAME.pem, and DIR/NAME.key for its owner only.
 struct nl_cert_paths {

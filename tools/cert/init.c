@@ -1,7 +1,7 @@
 #include "common/base/err.h"
 #include "common/base/fs.h"
 #include "tools/cert/cert.h"
-#include "tools/commands.h"
+#include "tools/core/commands.h"
 
 struct options {
     const char *name;

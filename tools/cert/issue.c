@@ -3,9 +3,9 @@
 
 #include "common/base/err.h"
 #include "common/base/text.h"
-#include "common/base/tls_files.h"
+#include "common/tls/tls_files.h"
 #include "tools/cert/cert.h"
-#include "tools/commands.h"
+#include "tools/core/commands.h"
 
 struct options {
     const char *ca, *ca_key, *dir;

@@ -4,8 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/base/tls_again.h"
-#include "common/known/node_file.h"
+#include "common/contexts/node_file.h"
+#include "common/tls/renew.h"
 #include "tools/cluster/node_change.h"
 
 static bool call(const struct nl_cli *cli, struct nl_cert_node *node,

@@ -5,8 +5,8 @@
 
 #include <nodelink/v1/control.pb-c.h>
 
-#include "common/base/tls_make.h"
-#include "tools/cli.h"
+#include "common/tls/generate.h"
+#include "tools/core/cli.h"
 
 struct nl_cert_node {
     char *name, *address;

@@ -5,13 +5,13 @@
 
 #include "common/base/clock.h"
 #include "common/base/err.h"
-#include "common/base/tls_again.h"
-#include "common/base/tls_sign.h"
+#include "common/tls/renew.h"
+#include "common/tls/sign.h"
 #include "tools/cert/authority.h"
 #include "tools/cert/nodes.h"
 #include "tools/cluster/node_change.h"
 #include "tools/cluster/node_secrets.h"
-#include "tools/commands.h"
+#include "tools/core/commands.h"
 
 struct options {
     struct nl_node_options node;

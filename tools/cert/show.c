@@ -7,13 +7,13 @@
 #include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
-#include "common/base/tls_again.h"
-#include "common/base/tls_use.h"
-#include "common/base/tls_words.h"
+#include "common/tls/errors.h"
+#include "common/tls/load.h"
+#include "common/tls/renew.h"
 #include "tools/cert/nodes.h"
-#include "tools/commands.h"
-#include "tools/format.h"
-#include "tools/target.h"
+#include "tools/core/commands.h"
+#include "tools/core/format.h"
+#include "tools/core/target.h"
 
 #define FILE_BYTES_MAX (1u << 20)
 enum { NAME_SIZE = 256 };

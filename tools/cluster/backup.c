@@ -11,8 +11,8 @@
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
-#include "tools/commands.h"
-#include "tools/format.h"
+#include "tools/core/commands.h"
+#include "tools/core/format.h"
 
 enum {
     BACKOFF_MS = 300,

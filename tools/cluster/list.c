@@ -3,8 +3,8 @@
 #include <string.h>
 
 #include "common/base/err.h"
-#include "tools/commands.h"
-#include "tools/format.h"
+#include "tools/core/commands.h"
+#include "tools/core/format.h"
 
 static const struct nl_arg ARGS[] = {{0}};
 

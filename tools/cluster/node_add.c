@@ -9,7 +9,7 @@
 #include "common/base/fs.h"
 #include "common/base/text.h"
 #include "tools/cluster/node_secrets.h"
-#include "tools/commands.h"
+#include "tools/core/commands.h"
 
 struct job {
     const struct nl_cli *cli;

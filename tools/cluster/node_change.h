@@ -5,7 +5,7 @@
 
 #include <nodelink/v1/control.pb-c.h>
 
-#include "tools/cli.h"
+#include "tools/core/cli.h"
 
 struct nl_node_options {
     bool yes, dry_run, wait;

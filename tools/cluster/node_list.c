@@ -4,8 +4,8 @@
 #include "common/json/view.h"
 #include "common/proto/names.h"
 #include "tools/cluster/node_change.h"
-#include "tools/commands.h"
-#include "tools/format.h"
+#include "tools/core/commands.h"
+#include "tools/core/format.h"
 
 static const struct nl_arg ARGS[] = {{0}};
 static const char *const TITLES[] = {"NAME", "ID",   "ROLE", "UP", "SEEN",

@@ -4,7 +4,7 @@
 
 #include <nodelink/v1/control.pb-c.h>
 
-#include "tools/commands.h"
+#include "tools/core/commands.h"
 
 static const struct nl_arg ARGS[] = {{0}};
 

@@ -5,7 +5,7 @@
 
 #include "common/base/clock.h"
 #include "tools/cluster/node_change.h"
-#include "tools/commands.h"
+#include "tools/core/commands.h"
 
 enum { STOP_MS = 30000, ASK_MS = 1000, AGAIN_MS = 200 };
 

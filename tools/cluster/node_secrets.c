@@ -10,7 +10,7 @@
 #include "common/base/err.h"
 #include "common/base/fs.h"
 #include "common/base/text.h"
-#include "common/base/tls_files.h"
+#include "common/tls/tls_files.h"
 
 static int fail(const struct nl_cli *cli, const char *next, const char *text) {
     nl_cli_fail(cli, &(struct nl_failure){.code = "INVALID", .outcome = "failed", .next = next},

@@ -3,8 +3,8 @@
 #ifndef NODELINK_TOOLS_CLUSTER_NODE_SECRETS_H
 #define NODELINK_TOOLS_CLUSTER_NODE_SECRETS_H
 
-#include "common/known/node_file.h"
-#include "common/known/place.h"
+#include "common/contexts/node_address.h"
+#include "common/contexts/node_file.h"
 #include "tools/cluster/node_change.h"
 
 struct nl_node_secrets {

@@ -7,11 +7,11 @@
 #include <time.h>
 
 #include "common/base/crypto.h"
-#include "common/base/shown.h"
 #include "common/base/text.h"
 #include "common/proto/names.h"
-#include "tools/cli.h"
-#include "tools/format.h"
+#include "common/term/escape.h"
+#include "tools/core/cli.h"
+#include "tools/core/format.h"
 
 enum { HEARD_LATELY_MS = 2000 };
 

@@ -6,7 +6,7 @@
 
 #include "common/base/crypto.h"
 #include "tools/cluster/overview.h"
-#include "tools/format.h"
+#include "tools/core/format.h"
 
 typedef Nodelink__V1__GetStatusReply Reply;
 

@@ -2,8 +2,8 @@
 
 #include "common/base/clock.h"
 #include "common/base/err.h"
-#include "tools/cluster/look.h"
-#include "tools/commands.h"
+#include "tools/cluster/survey.h"
+#include "tools/core/commands.h"
 
 enum { WAIT_MS = 60000, AGAIN_MS = 200 };
 

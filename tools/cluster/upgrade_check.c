@@ -1,9 +1,9 @@
 #include <stdio.h>
 
-#include "tools/cluster/look.h"
+#include "tools/cluster/survey.h"
 #include "tools/cluster/upgrade.h"
-#include "tools/commands.h"
-#include "tools/format.h"
+#include "tools/core/commands.h"
+#include "tools/core/format.h"
 
 // Between the two looks: who has not applied by then what was committed before lags behind.
 enum { CATCH_UP_MS = 500 };

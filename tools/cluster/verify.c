@@ -8,7 +8,7 @@
 #include "common/base/err.h"
 #include "common/proto/names.h"
 #include "tools/cluster/probe.h"
-#include "tools/commands.h"
+#include "tools/core/commands.h"
 
 // Under load no two nodes are at the same index at the same moment, so samples are kept and an
 // index is looked for that all have passed through.

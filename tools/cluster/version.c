@@ -2,9 +2,9 @@
 #include <stdio.h>
 
 #include "tools/cluster/probe.h"
-#include "tools/commands.h"
-#include "tools/format.h"
-#include "tools/target.h"
+#include "tools/core/commands.h"
+#include "tools/core/format.h"
+#include "tools/core/target.h"
 
 enum { PROBE_MS = 1500 };
 

@@ -4,9 +4,9 @@
 
 #include <sys/types.h>
 
-#include "tools/choose.h"
-#include "tools/cli.h"
+#include "tools/core/cli.h"
 #include "tools/run/run.h"
+#include "tools/select/select.h"
 
 struct nl_copy_options {
     bool all, preserve;

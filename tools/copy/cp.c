@@ -3,11 +3,11 @@
 #include <string.h>
 
 #include "common/base/text.h"
-#include "common/choose/choose.h"
-#include "common/tree/asked.h"
+#include "common/selector/selector.h"
+#include "common/tree/attributes.h"
 #include "common/tree/request.h"
-#include "tools/commands.h"
 #include "tools/copy/copy.h"
+#include "tools/core/commands.h"
 #include "tools/run/batches.h"
 
 enum { PARALLEL_MAX = 200 };

@@ -2,7 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "common/base/shown.h"
+#include "common/term/escape.h"
 #include "tools/copy/copy.h"
 
 enum { SHOWN_MAX = 20 };

@@ -2,7 +2,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "tools/cluster/look.h"
+#include "tools/cluster/survey.h"
 #include "tools/debug/report.h"
 
 enum { METRICS_MS = 3000 };

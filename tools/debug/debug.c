@@ -4,9 +4,9 @@
 #include <sys/stat.h>
 #include <time.h>
 
-#include "tools/commands.h"
+#include "tools/core/commands.h"
+#include "tools/core/target.h"
 #include "tools/debug/report.h"
-#include "tools/target.h"
 
 struct options {
     const char *output;

@@ -8,9 +8,9 @@
 #include "common/base/child.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
-#include "common/base/textfile.h"
+#include "common/config/textfile.h"
+#include "tools/core/target.h"
 #include "tools/debug/report.h"
-#include "tools/target.h"
 
 enum { SETTINGS_MAX = 1 << 20, LOG_MAX = 32 << 20, LOG_MS = 20000 };
 #define LOG_LINES "20000"

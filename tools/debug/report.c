@@ -7,7 +7,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/err.h"
-#include "common/base/shown.h"
+#include "common/term/escape.h"
 #include "tools/debug/archive.h"
 
 #define FOLDER "nodelink-debug/"

@@ -2,8 +2,8 @@
 #ifndef NODELINK_TOOLS_DEBUG_REPORT_H
 #define NODELINK_TOOLS_DEBUG_REPORT_H
 
-#include "tools/cli.h"
-#include "tools/debug/hide.h"
+#include "tools/core/cli.h"
+#include "tools/debug/redact.h"
 
 struct nl_report_file {
     char *name, *text;  // owned

@@ -1,7 +1,7 @@
 // `docker start|stop|restart|kill|pause|unpause|rm|inspect|stats AGENT CONTAINER`.
 #include <stddef.h>
 
-#include "tools/commands.h"
+#include "tools/core/commands.h"
 #include "tools/docker/docker.h"
 
 struct options {

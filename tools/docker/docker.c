@@ -4,8 +4,8 @@
 #include <string.h>
 
 #include "common/base/text.h"
-#include "common/choose/choose.h"
 #include "common/docker/validate.h"
+#include "common/selector/selector.h"
 
 char *nl_docker_text(const char *text) {
     return text != NULL ? (char *)(uintptr_t)text : (char *)"";

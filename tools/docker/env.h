@@ -2,7 +2,7 @@
 #ifndef NODELINK_TOOLS_DOCKER_ENV_H
 #define NODELINK_TOOLS_DOCKER_ENV_H
 
-#include "tools/cli.h"
+#include "tools/core/cli.h"
 
 struct nl_docker_env {
     char **items;  // KEY=VALUE, or KEY to remove the image's; all owned

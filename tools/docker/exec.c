@@ -1,5 +1,5 @@
 // `docker exec`.
-#include "tools/commands.h"
+#include "tools/core/commands.h"
 #include "tools/docker/docker.h"
 #include "tools/docker/env.h"
 

@@ -5,9 +5,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "tools/commands.h"
+#include "tools/core/commands.h"
+#include "tools/core/format.h"
 #include "tools/docker/docker.h"
-#include "tools/format.h"
 
 enum { ID_SHOWN = 12 };
 

@@ -5,9 +5,9 @@
 
 #include "common/base/clock.h"
 #include "common/docker/values.h"
-#include "tools/commands.h"
+#include "tools/core/commands.h"
+#include "tools/core/format.h"
 #include "tools/docker/docker.h"
-#include "tools/format.h"
 
 struct options {
     struct nl_docker_options docker;

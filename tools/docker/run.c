@@ -2,12 +2,12 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/base/config.h"
 #include "common/base/err.h"
+#include "common/config/config.h"
 #include "common/docker/validate.h"
 #include "common/docker/values.h"
-#include "tools/bounds.h"
-#include "tools/commands.h"
+#include "tools/core/commands.h"
+#include "tools/core/resources.h"
 #include "tools/docker/request.h"
 
 struct run_options {

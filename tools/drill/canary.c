@@ -8,8 +8,8 @@
 #include "common/base/clock.h"
 #include "common/base/crypto.h"
 #include "common/base/err.h"
-#include "tools/cli.h"
-#include "tools/format.h"
+#include "tools/core/cli.h"
+#include "tools/core/format.h"
 
 enum {
     UNDER_WAY_MAX = 256,

@@ -8,12 +8,12 @@
 
 #include "common/base/clock.h"
 #include "common/base/err.h"
-#include "tools/agents.h"
-#include "tools/commands.h"
+#include "tools/core/commands.h"
+#include "tools/core/format.h"
+#include "tools/core/interrupt.h"
 #include "tools/drill/canary.h"
 #include "tools/drill/drill.h"
-#include "tools/format.h"
-#include "tools/interrupt.h"
+#include "tools/select/agents.h"
 
 enum { CALM_MS = 1000, AGENTS_MAX = 64, SCENARIOS_MAX = 16 };
 

@@ -4,8 +4,8 @@
 #include <string.h>
 
 #include "common/base/err.h"
-#include "tools/agents.h"
 #include "tools/drill/drill.h"
+#include "tools/select/agents.h"
 
 // ---- whom ----------------------------------------------------------------------
 

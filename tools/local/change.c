@@ -2,7 +2,7 @@
 #include <stdio.h>
 
 #include "common/base/clock.h"
-#include "tools/commands.h"
+#include "tools/core/commands.h"
 #include "tools/local/local.h"
 #include "tools/local/members.h"
 

@@ -1,7 +1,7 @@
 #include <stdio.h>
 #include <sys/stat.h>
 
-#include "tools/commands.h"
+#include "tools/core/commands.h"
 #include "tools/local/local.h"
 
 static const struct nl_arg ARGS[] = {

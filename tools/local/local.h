@@ -14,8 +14,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "common/known/node_file.h"
-#include "tools/cli.h"
+#include "common/contexts/node_file.h"
+#include "tools/core/cli.h"
 #include "tools/local/process.h"
 
 enum { NL_LOCAL_NAME = 32, NL_LOCAL_ADDRESS = 32, NL_LOCAL_PATH = 512 };

@@ -12,8 +12,8 @@
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
-#include "common/known/conf.h"
-#include "common/known/node_file.h"
+#include "common/contexts/conf.h"
+#include "common/contexts/node_file.h"
 #include "common/proto/names.h"
 
 enum { CHANGE_MS = 30000, LOOK_MS = 2000, CONF_BYTES_MAX = 1 << 20, LOST_MAX = 1000 };

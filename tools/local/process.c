@@ -14,9 +14,9 @@
 #include <unistd.h>
 
 #include "common/base/clock.h"
-#include "common/base/config.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
+#include "common/config/config.h"
 
 enum { STAT_BYTES = 1024, PATH_BYTES = 4096, ENVIRON_BYTES = 1 << 20, CLOCK_SLACK_MS = 2000 };
 

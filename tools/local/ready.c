@@ -7,9 +7,9 @@
 #include "common/base/err.h"
 #include "common/base/fs.h"
 #include "common/base/text.h"
-#include "tools/agents.h"
 #include "tools/cluster/overview.h"
 #include "tools/local/local.h"
+#include "tools/select/agents.h"
 
 enum { PROBE_MS = 1500, POLL_MS = 50, TOKEN_MS = 15000 };
 

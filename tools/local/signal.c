@@ -3,7 +3,7 @@
 #include <stdio.h>
 
 #include "common/base/err.h"
-#include "tools/commands.h"
+#include "tools/core/commands.h"
 #include "tools/local/local.h"
 
 enum { GONE_TRIES = 500, GONE_PAUSE_MS = 10, NAMES_MAX = 64 };

@@ -1,6 +1,6 @@
 #include <stdio.h>
 
-#include "tools/commands.h"
+#include "tools/core/commands.h"
 #include "tools/local/local.h"
 
 enum { NAMES_MAX = 64 };

@@ -5,7 +5,7 @@
 
 #include "common/base/err.h"
 #include "common/base/fs.h"
-#include "common/known/node_file.h"
+#include "common/contexts/node_file.h"
 #include "tools/local/local.h"
 
 enum { PEM_BYTES_MAX = 1 << 20 };

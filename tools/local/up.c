@@ -2,7 +2,7 @@
 #include <stdlib.h>
 
 #include "common/base/text.h"
-#include "tools/commands.h"
+#include "tools/core/commands.h"
 #include "tools/local/local.h"
 
 enum { UP_MS = 60000, PORT_BASE_MAX = 65000 };

@@ -4,11 +4,11 @@
 #include <stdlib.h>
 
 #include "common/base/err.h"
-#include "tools/commands.h"
+#include "tools/client/tail.h"
+#include "tools/core/commands.h"
 #include "tools/run/run.h"
-#include "tools/tail.h"
-#include "tools/terminal/attended.h"
 #include "tools/terminal/console.h"
+#include "tools/terminal/participants.h"
 
 enum { PATIENCE_MS = 60000, LINES = 24 };
 

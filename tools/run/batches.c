@@ -6,12 +6,12 @@
 
 #include "common/base/buf.h"
 #include "common/base/err.h"
-#include "common/base/shown.h"
 #include "common/base/text.h"
-#include "common/base/value.h"
-#include "common/choose/choose.h"
+#include "common/config/value.h"
 #include "common/proto/messages.h"
 #include "common/proto/runs.h"
+#include "common/selector/selector.h"
+#include "common/term/escape.h"
 
 #define PERCENT 0x80000000u
 

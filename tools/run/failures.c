@@ -2,11 +2,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/base/columns.h"
 #include "common/proto/runs.h"
-#include "tools/commands.h"
+#include "common/term/columns.h"
+#include "tools/core/commands.h"
+#include "tools/core/verdict.h"
 #include "tools/run/runs.h"
-#include "tools/verdict.h"
 
 #define MARK(name) NODELINK__V1__RUN_MARK__RUN_##name
 

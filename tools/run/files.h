@@ -4,7 +4,7 @@
 
 #include <stdbool.h>
 
-#include "tools/follow.h"
+#include "tools/client/follow.h"
 #include "tools/run/spool.h"
 
 // Opens the folder, made if it is missing; -1 with errno.

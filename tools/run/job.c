@@ -4,10 +4,10 @@
 #include <string.h>
 
 #include "common/base/buf.h"
-#include "common/base/columns.h"
 #include "common/base/err.h"
-#include "tools/commands.h"
-#include "tools/remove.h"
+#include "common/term/columns.h"
+#include "tools/core/commands.h"
+#include "tools/core/remove.h"
 #include "tools/run/run.h"
 
 typedef Nodelink__V1__JobSet Job;

@@ -2,10 +2,10 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "common/base/config.h"
 #include "common/base/err.h"
 #include "common/base/text.h"
-#include "tools/bounds.h"
+#include "common/config/config.h"
+#include "tools/core/resources.h"
 #include "tools/run/run.h"
 
 enum {

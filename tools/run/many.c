@@ -7,13 +7,13 @@
 #include "common/base/err.h"
 #include "common/proto/messages.h"
 #include "common/proto/runs.h"
-#include "tools/choose.h"
-#include "tools/interrupt.h"
+#include "tools/core/interrupt.h"
+#include "tools/core/write.h"
 #include "tools/run/line.h"
 #include "tools/run/many.h"
 #include "tools/run/rollout.h"
 #include "tools/run/submit.h"
-#include "tools/write.h"
+#include "tools/select/select.h"
 
 enum {
     LINE_BYTES_MAX = 256 << 10,  // longer ones are cut

@@ -3,11 +3,11 @@
 #define NODELINK_TOOLS_RUN_MANY_H
 
 #include "common/base/buf.h"
-#include "tools/follow.h"
-#include "tools/run/away.h"
-#include "tools/run/look.h"
+#include "tools/client/follow.h"
+#include "tools/core/verdict.h"
+#include "tools/run/aggregate.h"
+#include "tools/run/disconnected.h"
 #include "tools/run/run.h"
-#include "tools/verdict.h"
 
 struct nl_run_many;
 

@@ -6,18 +6,18 @@
 
 #include "common/base/buf.h"
 #include "common/base/err.h"
-#include "common/base/shown.h"
-#include "tools/agents.h"
-#include "tools/follow.h"
-#include "tools/interrupt.h"
-#include "tools/run/away.h"
-#include "tools/run/near.h"
+#include "common/term/escape.h"
+#include "tools/client/follow.h"
+#include "tools/core/interrupt.h"
+#include "tools/core/verdict.h"
+#include "tools/core/write.h"
+#include "tools/run/disconnected.h"
+#include "tools/run/json_output.h"
+#include "tools/run/owner_node.h"
 #include "tools/run/run.h"
-#include "tools/run/said.h"
 #include "tools/run/submit.h"
+#include "tools/select/agents.h"
 #include "tools/terminal/console.h"
-#include "tools/verdict.h"
-#include "tools/write.h"
 
 enum { CANCEL_MS = 10000, WHAT_MAX = 320 };
 

@@ -1,6 +1,6 @@
 // `nodelink task rerun`: the same command once more.
-#include "common/proto/again.h"
-#include "tools/commands.h"
+#include "common/proto/rerun.h"
+#include "tools/core/commands.h"
 #include "tools/run/run.h"
 
 #define ARG(f) offsetof(struct nl_run_options, f)

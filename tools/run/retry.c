@@ -2,7 +2,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/proto/again.h"
+#include "common/proto/rerun.h"
 #include "tools/run/batches.h"
 #include "tools/run/runs.h"
 #include "tools/run/secrets.h"

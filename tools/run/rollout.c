@@ -6,7 +6,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/err.h"
-#include "common/base/shown.h"
+#include "common/term/escape.h"
 
 #define STATE(name) NODELINK__V1__RUN_STATE__RUN_##name
 

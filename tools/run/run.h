@@ -7,12 +7,12 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "tools/choose.h"
-#include "tools/cli.h"
-#include "tools/follow.h"
+#include "tools/client/follow.h"
+#include "tools/core/cli.h"
+#include "tools/core/view.h"
 #include "tools/run/script.h"
+#include "tools/select/select.h"
 #include "tools/terminal/console.h"
-#include "tools/view.h"
 
 struct nl_run_many;
 struct nl_run_secrets;

@@ -3,10 +3,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/base/columns.h"
 #include "common/json/view.h"
 #include "common/proto/messages.h"
-#include "tools/commands.h"
+#include "common/term/columns.h"
+#include "tools/core/commands.h"
 #include "tools/run/batches.h"
 
 typedef Nodelink__V1__Run Run;

@@ -12,7 +12,7 @@
 #include "common/base/buf.h"
 #include "common/base/crypto.h"
 #include "common/base/err.h"
-#include "common/proto/shown.h"
+#include "common/proto/display.h"
 
 enum {
     ARGUMENT_BYTES_MAX = 120 << 10,  // Linux takes none over 128 KiB

@@ -6,8 +6,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "tools/cli.h"
-#include "tools/give.h"
+#include "tools/core/cli.h"
+#include "tools/upload/upload.h"
 
 struct nl_run_script {
     char *text;         // owned

@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "common/base/err.h"
-#include "common/base/seal.h"
+#include "common/tls/seal.h"
 #include "tools/run/run.h"
 
 // A task carries the keys for all the agents that its secrets were sealed for. A larger run is

@@ -7,8 +7,8 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-#include "tools/cli.h"
-#include "tools/client.h"
+#include "tools/client/client.h"
+#include "tools/core/cli.h"
 
 struct nl_run_secrets;
 

@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "common/base/text.h"
-#include "tools/commands.h"
+#include "tools/core/commands.h"
 #include "tools/run/run.h"
 #include "tools/terminal/console.h"
 

@@ -5,7 +5,7 @@
 #include <nodelink/v1/control.pb-c.h>
 #include <stdint.h>
 
-#include "tools/client.h"
+#include "tools/client/client.h"
 #include "tools/run/secrets.h"
 
 // A SubmitTask as of nl_client_start; the request is borrowed until done. It may take 10 s at most:

@@ -9,12 +9,12 @@
 #include <sys/ioctl.h>
 #include <unistd.h>
 
-#include "common/base/columns.h"
 #include "common/base/err.h"
-#include "common/base/modes.h"
-#include "common/base/shown.h"
 #include "common/base/text.h"
-#include "tools/interrupt.h"
+#include "common/term/columns.h"
+#include "common/term/escape.h"
+#include "common/term/modes.h"
+#include "tools/core/interrupt.h"
 #include "tools/terminal/raw.h"
 #include "tools/terminal/record.h"
 #include "tools/terminal/stdin.h"

@@ -9,7 +9,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "tools/client.h"
+#include "tools/client/client.h"
 #include "tools/terminal/escape.h"
 
 struct nl_console;

@@ -23,7 +23,7 @@ static struct {
     atomic_int which;
 } terminal;
 
-// INT, TERM and HUP are the command's own: it leaves in order (tools/interrupt.h).
+// INT, TERM and HUP are the command's own: it leaves in order (tools/core/interrupt.h).
 static const int DEADLY[] = {SIGQUIT, SIGABRT, SIGSEGV, SIGBUS,  SIGFPE,  SIGILL,
                              SIGALRM, SIGUSR1, SIGUSR2, SIGXCPU, SIGXFSZ, SIGSYS};
 

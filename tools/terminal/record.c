@@ -6,9 +6,9 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "common/base/asciicast.h"
 #include "common/base/clock.h"
 #include "common/base/err.h"
+#include "common/term/asciicast.h"
 
 struct nl_record {
     FILE *file;

@@ -3,10 +3,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/base/columns.h"
-#include "tools/commands.h"
-#include "tools/terminal/attended.h"
-#include "tools/view.h"
+#include "common/term/columns.h"
+#include "tools/core/commands.h"
+#include "tools/core/view.h"
+#include "tools/terminal/participants.h"
 
 enum { PAGE = 500, WHO_MAX = 512, CMD_COLUMNS = 40 };
 

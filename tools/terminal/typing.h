@@ -10,7 +10,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "tools/client.h"
+#include "tools/client/client.h"
 
 struct nl_typing;
 

@@ -3,8 +3,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "common/base/config.h"
 #include "common/base/err.h"
+#include "common/config/config.h"
 
 // ---- hash ------------------------------------------------------------------
 

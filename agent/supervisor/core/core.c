@@ -7,9 +7,9 @@
 #include <string.h>
 #include <sys/wait.h>
 
-#include "common/base/columns.h"
 #include "common/base/err.h"
 #include "common/base/text.h"
+#include "common/term/columns.h"
 
 // ---- actions ---------------------------------------------------------------
 

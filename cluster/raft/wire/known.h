@@ -7,7 +7,7 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-#include "common/base/tcp.h"
+#include "common/net/tcp.h"
 
 // The descriptor alone could have been closed and used again; together with the socket's inode it
 // names one socket.
@@ -30,7 +30,7 @@ struct nl_known_socket nl_known_socket(int fd);
 // What the connection still holds is dropped: libraft would otherwise read it after newer messages.
 // Then its reader sees the end of the stream and closes it.
 void nl_known_cut(const struct nl_known_socket *old);
-// Looks at how the connections fare (common/base/tcp.h).
+// Looks at how the connections fare (common/net/tcp.h).
 void nl_known_look(struct nl_known *known, uint64_t now_ms);
 
 #endif

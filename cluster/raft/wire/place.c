@@ -3,8 +3,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "common/base/config.h"
 #include "common/base/err.h"
+#include "common/config/config.h"
 
 enum { BACKLOG = 64 };
 

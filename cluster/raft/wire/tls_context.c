@@ -9,8 +9,8 @@
 
 #include "cluster/raft/wire/tls_internal.h"
 #include "common/base/err.h"
-#include "common/base/tls_files.h"
-#include "common/base/tls_use.h"
+#include "common/tls/load.h"
+#include "common/tls/tls_files.h"
 
 struct nl_tls_context {
     struct nl_tls_files *files;

@@ -7,7 +7,7 @@
 
 #include "cluster/raft/wire/tls_internal.h"
 #include "common/base/err.h"
-#include "common/base/tls_words.h"
+#include "common/tls/errors.h"
 
 // The first byte of every handshake record (RFC 8446, 5.1).
 #define RECORD_ALERT 21

@@ -16,11 +16,11 @@
 #include "cluster/raft/wire/place.h"
 #include "cluster/raft/wire/tls_pump.h"
 #include "common/base/clock.h"
-#include "common/base/config.h"
 #include "common/base/err.h"
 #include "common/base/failpoint.h"
 #include "common/base/log.h"
-#include "common/base/tcp.h"
+#include "common/config/config.h"
+#include "common/net/tcp.h"
 
 enum {
     CONNECT_TIMEOUT_MS = 2000,

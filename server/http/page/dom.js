@@ -1,7 +1,7 @@
 // What stands on the page. Everything that hosts and people wrote goes through `h` or `shown`: it
 // is text, never markup, and what would hide or turn it becomes visible.
 
-// The same set as common/base/shown.c.
+// The same set as common/term/escape.c.
 const HARMFUL = /[\x00-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069]/g;
 
 /** @param {string} c */

@@ -5,7 +5,7 @@
 // cmocka needs the four above first
 #include <cmocka.h>
 
-#include "common/base/columns.h"
+#include "common/term/columns.h"
 
 static void columns(void **state) {
     (void)state;

@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "common/known/conf.h"
+#include "common/contexts/conf.h"
 
 static void expect(const char *text, const char *more, const char *want) {
     char *got = nl_conf_with(text, more);

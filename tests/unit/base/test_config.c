@@ -10,9 +10,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "common/base/config.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
+#include "common/config/config.h"
 
 struct settings {
     char *name;

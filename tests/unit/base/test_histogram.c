@@ -7,7 +7,7 @@
 // cmocka needs the four above first
 #include <cmocka.h>
 
-#include "common/base/histogram.h"
+#include "common/metrics/histogram.h"
 
 enum { N = 20000 };
 

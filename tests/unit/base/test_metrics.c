@@ -8,7 +8,7 @@
 #include <math.h>
 
 #include "common/base/err.h"
-#include "common/base/metrics.h"
+#include "common/metrics/metrics.h"
 
 struct page {
     struct nl_buf buf;

@@ -9,7 +9,7 @@
 #include <cmocka.h>
 
 #include "common/base/err.h"
-#include "common/base/seal.h"
+#include "common/tls/seal.h"
 
 enum { N_KEYS = 3 };
 

@@ -10,7 +10,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "common/base/tcp.h"
+#include "common/net/tcp.h"
 
 static struct nl_tcp_path path;
 static struct nl_tcp_count counts;

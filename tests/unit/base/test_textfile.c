@@ -8,7 +8,7 @@
 #include <cmocka.h>
 
 #include "common/base/err.h"
-#include "common/base/textfile.h"
+#include "common/config/textfile.h"
 
 static int clean(const char *bytes, size_t len, char **ret) {
     char *copy = malloc(len + 1);

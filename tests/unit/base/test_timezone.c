@@ -8,8 +8,8 @@
 #include <cmocka.h>
 
 #include "common/base/err.h"
-#include "common/base/timezone.h"
-#include "common/base/value.h"
+#include "common/config/timezone.h"
+#include "common/config/value.h"
 
 #define COUNT(array) (sizeof(array) / sizeof(array)[0])
 

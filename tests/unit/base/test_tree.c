@@ -12,9 +12,9 @@
 
 #include <cmocka.h>
 
-#include "common/base/columns.h"
 #include "common/base/err.h"
-#include "common/tree/asked.h"
+#include "common/term/columns.h"
+#include "common/tree/attributes.h"
 #include "common/tree/entry.h"
 #include "common/tree/sink.h"
 #include "common/tree/source.h"

@@ -13,8 +13,8 @@
 
 #include <cmocka.h>
 
-#include "common/base/columns.h"
 #include "common/base/err.h"
+#include "common/term/columns.h"
 #include "common/tree/place.h"
 #include "common/tree/sink.h"
 #include "common/tree/source.h"

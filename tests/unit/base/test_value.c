@@ -9,7 +9,7 @@
 #include <cmocka.h>
 
 #include "common/base/err.h"
-#include "common/base/value.h"
+#include "common/config/value.h"
 
 struct row {
     const char *text;

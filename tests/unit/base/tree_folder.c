@@ -12,7 +12,7 @@
 
 #include <cmocka.h>
 
-#include "common/base/columns.h"
+#include "common/term/columns.h"
 
 char notes[2000];
 

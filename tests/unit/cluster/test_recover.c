@@ -1,7 +1,7 @@
 // A majority is lost for good: one node goes on with all that its log holds, and no directory from
 // before can come back.
 
-#include "cluster/recover.h"
+#include "cluster/storage/recover.h"
 
 #include <dirent.h>
 #include <signal.h>
@@ -247,7 +247,7 @@ static bool recover_until(unsigned step) {
 // Old or new, and all data in both cases.
 static void test_killed_at_each_step(void **state) {
     (void)state;
-    char before[NL_CLUSTER_INCARNATION_SIZE] = "";
+    char before[NL_INCARNATION_SIZE] = "";
     unsigned olds = 0, news = 0;
     bool ended = false;
     add_agents(0, 0, 10);

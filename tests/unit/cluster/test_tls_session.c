@@ -10,7 +10,7 @@
 #include "cluster/raft/wire/tls_session.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
-#include "common/base/tls_make.h"
+#include "common/tls/generate.h"
 #include "tests/unit/cluster/certs.h"
 #include "tests/unit/cluster/fixture.h"
 

@@ -17,7 +17,7 @@
 #include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
-#include "common/base/tls_make.h"
+#include "common/tls/generate.h"
 
 static char path[64], file[80];
 static struct nl_link_dir dir;

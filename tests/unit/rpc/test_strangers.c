@@ -7,8 +7,8 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "common/base/strangers.h"
-#include "common/rpc/accept_queue.h"
+#include "common/net/preauth.h"
+#include "common/rpc/interpose/accept_queue.h"
 #include "tests/unit/rpc/fixture.h"
 
 #define CONNECTION 10000

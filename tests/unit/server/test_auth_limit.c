@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "server/base/auth_limit.h"
+#include "server/auth/auth_limit.h"
 
 static void the_door_shuts_for_the_rest_of_the_window(void **state) {
     (void)state;

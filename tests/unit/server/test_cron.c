@@ -10,8 +10,8 @@
 #include <cmocka.h>
 
 #include "common/base/err.h"
-#include "server/base/cron.h"
-#include "server/base/zone.h"
+#include "server/jobs/cron.h"
+#include "server/jobs/timezone.h"
 
 static int64_t utc(const char *text) {
     struct tm tm = {0};

@@ -10,7 +10,7 @@
 #include <cmocka.h>
 
 #include "common/base/err.h"
-#include "server/control/ends_core.h"
+#include "server/output/ends_core.h"
 
 static struct nl_ends ends;
 

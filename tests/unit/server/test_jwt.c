@@ -18,7 +18,7 @@
 #include <string.h>
 
 #include "common/base/err.h"
-#include "server/base/jwt.h"
+#include "server/auth/jwt.h"
 
 enum { NOW = 1800000000, TEXT = 8192 };
 

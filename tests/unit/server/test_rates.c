@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "server/base/rates.h"
+#include "server/auth/token_bucket.h"
 
 #define MS UINT64_C(1000000)
 enum { KEY = 42 };

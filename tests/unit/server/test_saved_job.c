@@ -10,7 +10,7 @@
 #include <cmocka.h>
 
 #include "common/base/err.h"
-#include "server/base/saved_job.h"
+#include "server/jobs/saved_job.h"
 
 enum { ARGV_MAX = 8, PARAMETERS_MAX = 3, PARAMETER_SIZE = 5 };
 

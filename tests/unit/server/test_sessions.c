@@ -10,8 +10,8 @@
 #include "common/base/err.h"
 #include "server/agents/leaving.h"
 #include "server/agents/sessions.h"
-#include "server/base/auth.h"
-#include "server/base/limits.h"
+#include "server/auth/auth.h"
+#include "server/auth/rate_limit.h"
 #include "server/node/node_life.h"
 
 enum { NODE = 1, BOOT = 7 };

@@ -10,7 +10,7 @@
 #include <cmocka.h>
 
 #include "common/base/err.h"
-#include "common/proto/shown.h"
+#include "common/proto/display.h"
 
 #define SMALL "/bin/sh", "-c", (NL_SCRIPT_FROM_ARGUMENT), "script"
 #define LARGE "/bin/sh", "-c", (NL_SCRIPT_FROM_INPUT), "script"

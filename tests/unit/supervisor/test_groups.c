@@ -17,7 +17,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "agent/supervisor/groups.h"
+#include "agent/supervisor/cgroups.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
 #include "tests/unit/supervisor/harness.h"

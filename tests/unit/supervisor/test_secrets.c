@@ -13,7 +13,7 @@
 
 #include "agent/supervisor/secrets.h"
 #include "common/base/err.h"
-#include "common/base/seal.h"
+#include "common/tls/seal.h"
 
 static char dir[64];
 static struct sup_secrets secrets;

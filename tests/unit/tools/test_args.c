@@ -1,4 +1,4 @@
-#include "tools/args.h"
+#include "tools/core/args.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,4 +1,4 @@
-#include "tools/cli.h"
+#include "tools/core/cli.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

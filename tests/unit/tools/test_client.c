@@ -1,4 +1,4 @@
-#include "tools/client.h"
+#include "tools/client/client.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -10,10 +10,10 @@
 #include <cmocka.h>
 
 #include "common/base/err.h"
-#include "tools/cli.h"
-#include "tools/help.h"
-#include "tools/lookup.h"
-#include "tools/resolve.h"
+#include "tools/core/cli.h"
+#include "tools/core/help.h"
+#include "tools/core/lookup.h"
+#include "tools/core/resolve.h"
 
 enum { WORDS_MAX = 48, TEXT_MAX = 4096 };
 

@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "tools/progress.h"
+#include "tools/core/progress.h"
 
 enum { MIB = 1 << 20 };
 

@@ -13,7 +13,7 @@
 
 #include "common/base/err.h"
 #include "common/docker/validate.h"
-#include "tools/commands.h"
+#include "tools/core/commands.h"
 #include "tools/docker/request.h"
 
 struct asked {

@@ -1,4 +1,4 @@
-#include "tools/follow.h"
+#include "tools/client/follow.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,4 +1,4 @@
-#include "tools/format.h"
+#include "tools/core/format.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

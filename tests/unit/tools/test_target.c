@@ -1,5 +1,5 @@
 // Flags, the environment and the user's settings: which cluster is meant, and as whom.
-#include "tools/target.h"
+#include "tools/core/target.h"
 
 #include <ftw.h>
 #include <setjmp.h>
@@ -15,7 +15,7 @@
 
 #include "common/base/err.h"
 #include "common/base/fs.h"
-#include "common/base/tls_make.h"
+#include "common/tls/generate.h"
 
 static char home[] = "/tmp/test-target-XXXXXX";
 static char other_ca[64];

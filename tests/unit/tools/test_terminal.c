@@ -12,7 +12,7 @@
 #include <jansson.h>
 
 #include "common/base/err.h"
-#include "common/base/modes.h"
+#include "common/term/modes.h"
 #include "tools/terminal/escape.h"
 #include "tools/terminal/record.h"
 

@@ -1,4 +1,4 @@
-#include "tools/verdict.h"
+#include "tools/core/verdict.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,4 +1,4 @@
-#include "tools/view.h"
+#include "tools/core/view.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,0 +1,318 @@
+#include "agent/supervisor/cgroups.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <linux/magic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/vfs.h>
+#include <sys/xattr.h>
+#include <unistd.h>
+
+#include "common/base/err.h"
+#include "common/base/text.h"
+
+#define PREFIX "task-"
+enum { PATH_SIZE = 4096, NAME_SIZE = 256, TEXT_SIZE = 4096, MOVES = 3, PERIOD_US = 100000 };
+
+// ---- files -----------------------------------------------------------------
+
+// In one write: each is a command to the kernel. Returns an errno.
+static int put(int dir, const char *name, const char *text) {
+    int fd = openat(dir, name, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);  // O_CREAT is for plain ones
+    if (fd < 0) {
+        return errno;
+    }
+    int error = write(fd, text, strlen(text)) < 0 ? errno : 0;
+    close(fd);
+    return error;
+}
+
+static bool get(int dir, const char *name, char text[TEXT_SIZE]) {
+    int fd = openat(dir, name, O_RDONLY | O_CLOEXEC);
+    ssize_t n = fd >= 0 ? read(fd, text, TEXT_SIZE - 1) : -1;
+    if (fd >= 0) {
+        close(fd);
+    }
+    text[n > 0 ? n : 0] = '\0';
+    return n >= 0;
+}
+
+// No id has a '+'.
+static void name_group(char name[NAME_SIZE], const char *key, unsigned number) {
+    int len = snprintf(name, NAME_SIZE, PREFIX "%s", key);
+    if (number > 0) {
+        snprintf(name + len, NAME_SIZE - (size_t)len, "+%u", number);
+    }
+}
+
+static int open_group(const struct sup_groups *g, const char *key, unsigned number) {
+    char name[NAME_SIZE];
+    name_group(name, key, number);
+    return g->fd < 0 ? -1 : openat(g->fd, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+}
+
+// ---- the one that is divided -----------------------------------------------
+
+// A restart of the agent leaves its supervisor where it is.
+static void say_next_step(char reason[256], const char *why) {
+    snprintf(reason, 256,
+             "the agent can't create control groups under its own (%.40s): set "
+             "DelegateSubgroup=agent in its unit (systemd 254) or task-group in its configuration, "
+             "restart it, then kill -TERM %d (its supervisor; this ends its tasks)",
+             why, (int)getpid());
+}
+
+static bool is_cgroup2(const char *path) {
+    struct statfs fs;
+    return statfs(path, &fs) == 0 && fs.f_type == CGROUP2_SUPER_MAGIC;
+}
+
+// As systemd marks it.
+static bool is_delegated(const char *path) {
+    char value[2] = "";
+    return (getxattr(path, "trusted.delegate", value, sizeof value) == 1 ||
+            getxattr(path, "user.delegate", value, sizeof value) == 1) &&
+           value[0] == '1';
+}
+
+// The one above the supervisor's own. False: `reason` says why not.
+static bool find(char path[PATH_SIZE], char reason[256]) {
+    const char *mount = is_cgroup2("/sys/fs/cgroup") ? "/sys/fs/cgroup" : "/sys/fs/cgroup/unified";
+    char text[TEXT_SIZE];
+    const char *own = get(AT_FDCWD, "/proc/self/cgroup", text) ? strstr(text, "0::/") : NULL;
+    if (own == NULL || !is_cgroup2(mount)) {
+        snprintf(reason, 256,
+                 "resource limits need control groups (cgroup v2), which this host does not have");
+        return false;
+    }
+    snprintf(path, PATH_SIZE, "%s%.*s", mount, (int)strcspn(own + 3, "\n"), own + 3);
+    bool whole = is_delegated(path);
+    *strrchr(path, '/') = '\0';
+    if (!whole && is_delegated(path)) {
+        return true;
+    }
+    say_next_step(reason, "it is not delegated");
+    return false;
+}
+
+// What tasks that have ended left in the background may have ended since.
+static void sweep(struct sup_groups *g) {
+    int fd = openat(g->fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    DIR *dir = fd >= 0 ? fdopendir(fd) : NULL;
+    const struct dirent *e;
+    g->left = false;
+    while (dir != NULL && (e = readdir(dir)) != NULL) {
+        bool ours = strncmp(e->d_name, PREFIX, sizeof PREFIX - 1) == 0;
+        g->left = (ours && unlinkat(g->fd, e->d_name, AT_REMOVEDIR) != 0) || g->left;
+    }
+    if (dir != NULL) {
+        closedir(dir);
+    } else if (fd >= 0) {
+        close(fd);
+    }
+}
+
+void sup_groups_open(struct sup_groups *g, const char *path, bool plain) {
+    char found[PATH_SIZE];
+    *g = (struct sup_groups){.fd = -1, .path = path, .plain = plain};
+    if (path == NULL && !find(found, g->reason)) {
+        return;
+    }
+    path = path != NULL ? path : found;
+    if (!plain && !is_cgroup2(path)) {
+        snprintf(g->reason, sizeof g->reason,
+                 "the agent's task-group %.100s is not a control group (cgroup v2) on this host",
+                 path);
+        return;
+    }
+    g->fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (g->fd < 0) {
+        snprintf(g->reason, sizeof g->reason, "the agent's control group %.100s: %s", path,
+                 strerror(errno));
+        return;
+    }
+    sweep(g);
+}
+
+void sup_groups_close(struct sup_groups *g) {
+    if (g->fd >= 0) {
+        close(g->fd);
+        g->fd = -1;
+    }
+}
+
+// It can be divided when nobody is in it: an earlier supervisor may be, or what holds it open.
+static void move_all(const struct sup_groups *g) {
+    char text[TEXT_SIZE], *rest = text;
+    mkdirat(g->fd, "others", 0755);
+    if (!get(g->fd, "cgroup.procs", text)) {
+        return;
+    }
+    for (char *pid = strsep(&rest, "\n"); pid != NULL && *pid != '\0'; pid = strsep(&rest, "\n")) {
+        put(g->fd, "others/cgroup.procs", pid);
+    }
+}
+
+static int enable(const struct sup_groups *g, const char *controller, char reason[256]) {
+    char word[32];
+    snprintf(word, sizeof word, "+%s", controller);
+    int error = put(g->fd, "cgroup.subtree_control", word);
+    for (int i = 0; i < MOVES && error == EBUSY; i++) {
+        move_all(g);
+        error = put(g->fd, "cgroup.subtree_control", word);
+    }
+    if (error == ENOENT || error == EINVAL) {
+        snprintf(reason, 256,
+                 "the agent's control group has no '%s' controller: the host uses cgroup v1 for "
+                 "it, or it was not delegated. Boot with systemd.unified_cgroup_hierarchy=1, or "
+                 "omit this limit",
+                 controller);
+    } else if (error != 0) {
+        say_next_step(reason, strerror(error));
+    }
+    return error;
+}
+
+// ---- one task's ------------------------------------------------------------
+
+static int fail(const char *what, int error, char reason[256]) {
+    snprintf(reason, 256, "the task's resource limits can't be set (%s): %s", what,
+             strerror(error));
+    return nl_err_from_errno(error);
+}
+
+static int bound(const struct sup_groups *g, int group, const char *controller, const char *file,
+                 const char *value, char reason[256]) {
+    int error = enable(g, controller, reason);
+    if (error != 0) {
+        return nl_err_from_errno(error);
+    }
+    error = put(group, file, value);
+    return error != 0 ? fail(file, error, reason) : NL_OK;
+}
+
+static int set_all(const struct sup_groups *g, int group, const struct sup_bounds *b,
+                   char reason[256]) {
+    char text[64];
+    int rv = NL_OK;
+    if (b->memory_bytes > 0) {
+        snprintf(text, sizeof text, "%" PRIu64, b->memory_bytes);
+        rv = bound(g, group, "memory", "memory.max", text, reason);
+        put(group, "memory.swap.max", "0");   // not there without swap
+        put(group, "memory.oom.group", "1");  // all of it ends, not just some process
+    }
+    if (rv == NL_OK && b->cpu_millis > 0) {
+        snprintf(text, sizeof text, "%" PRIu64 " %d", b->cpu_millis * PERIOD_US / 1000, PERIOD_US);
+        rv = bound(g, group, "cpu", "cpu.max", text, reason);
+    }
+    if (rv == NL_OK && b->processes > 0) {
+        snprintf(text, sizeof text, "%" PRIu32, b->processes);
+        rv = bound(g, group, "pids", "pids.max", text, reason);
+    }
+    return rv;
+}
+
+// The group that is divided may have come, or been made anew, since it was opened. Returns an
+// errno.
+static int make_folder(struct sup_groups *g, const char *name) {
+    int error = g->fd < 0 ? ENOENT : mkdirat(g->fd, name, 0755) != 0 ? errno : 0;
+    if (error == ENOENT || error == ENODEV) {
+        sup_groups_close(g);
+        sup_groups_open(g, g->path, g->plain);
+        error = g->fd < 0 ? ENOENT : mkdirat(g->fd, name, 0755) != 0 ? errno : 0;
+    }
+    return error;
+}
+
+int sup_group_make(struct sup_groups *g, const char *key, const struct sup_bounds *bounds,
+                   char reason[256], unsigned *ret_number, int *ret_fd) {
+    char name[NAME_SIZE];
+    unsigned number = 0;
+    if (g->fd >= 0 && g->left) {
+        sweep(g);
+    }
+    name_group(name, key, number);
+    int error = make_folder(g, name);
+    while (error == EEXIST) {
+        name_group(name, key, ++number);
+        error = make_folder(g, name);
+    }
+    *ret_number = number;
+    if (g->fd < 0) {
+        snprintf(reason, 256, "%s", g->reason);
+        return NL_ENOTFOUND;
+    }
+    if (error != 0) {
+        return fail("mkdir", error, reason);
+    }
+    int group = open_group(g, key, number);
+    int rv = group < 0 ? fail("open", errno, reason) : set_all(g, group, bounds, reason);
+    if (rv == NL_OK) {
+        *ret_fd = openat(group, "cgroup.procs", O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+        rv = *ret_fd < 0 ? fail("cgroup.procs", errno, reason) : NL_OK;
+    }
+    if (group >= 0) {
+        close(group);
+    }
+    if (rv != NL_OK) {
+        sup_group_end(g, key, number);
+    }
+    return rv;
+}
+
+// From Linux 5.14 on; the supervisor signals each process all the same.
+void sup_group_kill(const struct sup_groups *g, const char *key, unsigned number) {
+    int group = open_group(g, key, number);
+    if (group >= 0) {
+        put(group, "cgroup.kill", "1");
+        close(group);
+    }
+}
+
+// Of "oom 2\noom_kill 1\n".
+static uint64_t count_of(int group, const char *file, const char *name) {
+    char text[TEXT_SIZE], *rest = text;
+    size_t len = strlen(name);
+    get(group, file, text);
+    for (const char *line = strsep(&rest, "\n"); line != NULL; line = strsep(&rest, "\n")) {
+        if (strncmp(line, name, len) == 0 && line[len] == ' ') {
+            return strtoull(line + len, NULL, 10);
+        }
+    }
+    return 0;
+}
+
+bool sup_group_verdict(const struct sup_groups *g, const char *key, unsigned number, char *out,
+                       size_t size) {
+    int group = open_group(g, key, number);
+    if (group < 0) {
+        return false;
+    }
+    char most[TEXT_SIZE], size_text[32];
+    bool memory = count_of(group, "memory.events", "oom_kill") > 0;
+    bool processes = !memory && count_of(group, "pids.events", "max") > 0;
+    get(group, memory ? "memory.max" : "pids.max", most);
+    most[strcspn(most, "\n")] = '\0';
+    if (memory) {
+        nl_text_bytes(size_text, strtoull(most, NULL, 10));
+        snprintf(out, size, "killed: over its memory bound of %s", size_text);
+    } else if (processes) {
+        snprintf(out, size, "it wanted more than the %.20s processes and threads of its bound",
+                 most);
+    }
+    close(group);
+    return memory || processes;
+}
+
+void sup_group_end(struct sup_groups *g, const char *key, unsigned number) {
+    char name[NAME_SIZE];
+    name_group(name, key, number);
+    if (g->fd >= 0 && unlinkat(g->fd, name, AT_REMOVEDIR) != 0 && errno != ENOENT) {
+        g->left = true;
+    }
+}

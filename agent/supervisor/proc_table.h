@@ -1,0 +1,39 @@
+// What tree.c and left.c know of the processes in /proc. Private to them.
+#ifndef NODELINK_AGENT_SUPERVISOR_PROC_TABLE_H
+#define NODELINK_AGENT_SUPERVISOR_PROC_TABLE_H
+
+#include "agent/supervisor/tree.h"
+
+enum { SUP_TREE_TEXT_BYTES = 2 * 1024 * 1024 };
+
+struct sup_proc {
+    pid_t pid, ppid, group, session;
+    char state;
+    uint64_t start;
+    bool ending;  // its files are closed before it is gone
+    bool reaped;  // since the picture was taken
+    bool ours;    // descends from the supervisor
+    bool examined;
+    const struct sup_task *task;  // NULL: none of a task's
+};
+
+struct sup_picture {
+    struct sup_proc *procs;  // by pid
+    size_t count, cap;
+};
+
+struct sup_tree {
+    const struct sup_core *core;
+    const char *journal_id;
+    struct sup_picture now, before;
+    char *text;  // scratch of SUP_TREE_TEXT_BYTES
+};
+
+// Bytes read, with a NUL behind them; negative: it can't be.
+ssize_t sup_proc_file(const char *path, char *out, size_t size);
+// False: no such process.
+bool sup_proc_read(pid_t pid, struct sup_proc *ret);
+bool sup_proc_lives(const struct sup_proc *p);                                    // not a zombie
+struct sup_proc *sup_picture_find(const struct sup_picture *picture, pid_t pid);  // NULL: not there
+
+#endif

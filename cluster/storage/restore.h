@@ -1,0 +1,32 @@
+// Creates a node's data directory from a backup.
+#ifndef NODELINK_CLUSTER_STORAGE_RESTORE_H
+#define NODELINK_CLUSTER_STORAGE_RESTORE_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "cluster/state/state.h"
+#include "cluster/storage/data_dir.h"
+
+// Makes a node's data directory of what a backup holds.
+struct nl_cluster_restore {
+    const char *data_dir, *cluster_name;
+    uint64_t id;
+    const struct nl_cluster_member *members;
+    size_t n_members;
+    bool named;           // they are as the cluster had them: from now on the log says so
+    const uint8_t *data;  // the snapshot
+    size_t len;
+    uint64_t index, term, current_term;
+    const char *incarnation;  // the same for all nodes that are to be one cluster
+    bool rejoins;             // the cluster goes on, only this node's directory was lost
+    // Called after a restore that does not rejoin, with the state and its work on hold; or NULL.
+    void (*on_restored)(const struct nl_state *state);
+};
+// Blocking, any thread. NL_EEXIST, NL_EINVAL, NL_ECORRUPT, NL_EVERSION, NL_EIO, NL_ENOMEM with a
+// sentence; a directory that holds a node's data is not touched.
+int nl_cluster_restore(const struct nl_cluster_restore *restore, char *error_text,
+                       size_t error_size);
+
+#endif

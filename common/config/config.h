@@ -1,0 +1,82 @@
+// Settings from a file, the environment and flags: flags beat the environment beats
+// the file beats the default. One table describes a program's settings; parsing, --help,
+// validation and error texts come from it.
+//
+// File: `key = value` lines, `#` comments (at the line's start or after a blank), keys once each
+// (lists: values separated by commas), as people save text (textfile.h). Quotes around a value in a
+// file or the environment are taken off. Errors name file, line and key. A list flag given more
+// than once adds up; an empty environment variable counts as not set. The flag --config is accepted
+// and skipped when the table does not have it (nl_config_file_arg).
+#ifndef NODELINK_COMMON_CONFIG_CONFIG_H
+#define NODELINK_COMMON_CONFIG_CONFIG_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "common/config/value.h"
+
+enum nl_config_type {
+    NL_CONFIG_STRING,    // char *, owned, NULL when unset
+    NL_CONFIG_LIST,      // struct nl_config_list
+    NL_CONFIG_BOOL,      // bool; flag alone means true; true/false/yes/no/1/0
+    NL_CONFIG_U64,       // uint64_t with min/max
+    NL_CONFIG_DURATION,  // uint64_t in ms: "250ms", "10s", "5m", "2h", "1d"; "0"
+    NL_CONFIG_SIZE,      // uint64_t in bytes: "64KiB", "1MiB", "2GiB", plain bytes
+};
+
+struct nl_config_list {
+    char **items;  // owned
+    size_t count;
+};
+
+struct nl_config_key {
+    const char *key;  // "grpc-address": flag --grpc-address, file grpc-address
+    enum nl_config_type type;
+    size_t offset;         // of the field in the settings struct
+    const char *fallback;  // text form of the default, NULL: unset
+    const char *env;       // environment name, NULL: none
+    const char *help;      // one line
+    uint64_t min, max;     // for numbers; max 0: none
+    char short_flag;       // 0: none
+    bool file_only;        // not a flag (secrets never in argv: give a file)
+    bool words;            // of a list: its elements hold no blanks, so these separate them, too
+    // A folder with data. Earlier versions took quotes for a part of its name: where that one is
+    // there it is used, and said in nl_config_origins.note.
+    bool keeps_data;
+    // Text for people: bytes that aren't UTF-8 become '?' instead of an error.
+    bool for_people;
+};
+
+struct nl_config_error {
+    char text[512];  // "FILE:LINE: KEY: what is wrong; what to do"
+};
+
+// Where each setting has its value from, for what is checked after loading. Zeroed by the caller.
+struct nl_config_origins {
+    const struct nl_config_key *keys;
+    char *file;       // owned; NULL: none
+    unsigned *lines;  // owned; by key, see config.c
+    char note[512];   // what somebody should know, or ""
+};
+void nl_config_origins_close(struct nl_config_origins *origins);
+// Puts in front where `key` was given, as nl_config_load does. Always NL_EINVAL.
+int nl_config_refuse(const struct nl_config_origins *origins, struct nl_config_error *error,
+                     const char *key, const char *fmt, ...) __attribute__((format(printf, 4, 5)));
+
+// Sets defaults, then the file (NULL: none), then the environment, then argv flags
+// (`--key value`, `--key=value`, `-k value`). Stops at the first non-flag or after `--`:
+// *ret_argi is its index. `target` is a zeroed struct that `keys` (ended by key NULL)
+// describe; after a failure it still has to be closed. `ret_origins`: also then; NULL: not wanted.
+// NL_EINVAL with error set.
+int nl_config_load(const struct nl_config_key *keys, void *target, const char *file, int argc,
+                   char **argv, int *ret_argi, struct nl_config_origins *ret_origins,
+                   struct nl_config_error *error);
+// The value of --config in argv, or the environment's, or NULL. Borrowed.
+const char *nl_config_file_arg(int argc, char **argv, const char *env);
+void nl_config_close(const struct nl_config_key *keys, void *target);
+void nl_config_print_help(const struct nl_config_key *keys);
+// --help or -h.
+bool nl_config_asks_for_help(const char *argument);
+
+#endif

@@ -1,0 +1,124 @@
+#include "common/config/textfile.h"
+
+#include <stdbool.h>
+#include <stdint.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/err.h"
+#include "common/base/fs.h"
+#include "common/base/text.h"
+
+// ---- UTF-16 ------------------------------------------------------------------
+
+static uint32_t unit(const uint8_t *data, size_t at, bool big) {
+    return big ? (uint32_t)(data[at] << 8 | data[at + 1])
+               : (uint32_t)(data[at + 1] << 8 | data[at]);
+}
+
+static size_t put_utf8(uint8_t *out, uint32_t c) {
+    if (c < 0x80) {
+        out[0] = (uint8_t)c;
+        return 1;
+    }
+    if (c < 0x800) {
+        out[0] = (uint8_t)(0xc0 | c >> 6);
+        out[1] = (uint8_t)(0x80 | (c & 0x3f));
+        return 2;
+    }
+    size_t n = c < 0x10000 ? 3 : 4;
+    for (size_t i = n; i-- > 1; c >>= 6) {
+        out[i] = (uint8_t)(0x80 | (c & 0x3f));
+    }
+    out[0] = (uint8_t)((n == 3 ? 0xe0 : 0xf0) | c);
+    return n;
+}
+
+// One character at *at, which moves behind it. UINT32_MAX: half of a pair.
+static uint32_t character(const uint8_t *data, size_t len, bool big, size_t *at) {
+    uint32_t c = unit(data, *at, big);
+    *at += 2;
+    if (c < 0xd800 || c > 0xdfff) {
+        return c;
+    }
+    uint32_t low = c < 0xdc00 && *at + 1 < len ? unit(data, *at, big) : 0;
+    *at += 2;
+    return low >= 0xdc00 && low <= 0xdfff ? 0x10000 + ((c - 0xd800) << 10) + (low - 0xdc00)
+                                          : UINT32_MAX;
+}
+
+// Owned and NUL-terminated. NL_ENOMEM, NL_EINVAL.
+static int from_utf16(const uint8_t *data, size_t len, bool big, char **ret, size_t *ret_len) {
+    uint8_t *out = calloc(1, len / 2 * 3 + 1);
+    size_t n = 0, at = 0;
+    if (out == NULL) {
+        return NL_ENOMEM;
+    }
+    while (at + 1 < len) {
+        uint32_t c = character(data, len, big, &at);
+        if (c == UINT32_MAX) {
+            free(out);
+            return NL_EINVAL;
+        }
+        n += put_utf8(out + n, c);
+    }
+    out[n] = '\0';
+    *ret = (char *)out;
+    *ret_len = n;
+    return NL_OK;
+}
+
+// Without a mark it shows by its zeros: settings and addresses are mostly ASCII.
+static bool is_utf16(const uint8_t *data, size_t len, bool *ret_big) {
+    if (len < 2 || len % 2 != 0) {
+        return false;
+    }
+    *ret_big = (data[0] == 0xfe && data[1] == 0xff) || (data[0] == 0 && data[1] != 0);
+    return *ret_big || (data[0] == 0xff && data[1] == 0xfe) || (data[0] != 0 && data[1] == 0);
+}
+
+// ---- lines -------------------------------------------------------------------
+
+// In place: the mark at the beginning goes, line ends become '\n', no-break spaces ' '.
+static void simplify(char *text) {
+    const char *from = strncmp(text, "\xef\xbb\xbf", 3) == 0 ? text + 3 : text;
+    char *to = text;
+    while (*from != '\0') {
+        if (from[0] == '\r') {
+            *to++ = '\n';
+            from += from[1] == '\n' ? 2 : 1;
+        } else if (from[0] == '\xc2' && from[1] == '\xa0') {
+            *to++ = ' ';
+            from += 2;
+        } else {
+            *to++ = *from++;
+        }
+    }
+    *to = '\0';
+}
+
+int nl_textfile_clean(char *take_data, size_t len, char **ret) {
+    bool big = false;
+    char *text = take_data;
+    if (is_utf16((const uint8_t *)take_data, len, &big)) {
+        int rv = from_utf16((const uint8_t *)take_data, len, big, &text, &len);
+        free(take_data);
+        if (rv != NL_OK) {
+            return rv;
+        }
+    }
+    if (memchr(text, '\0', len) != NULL) {
+        free(text);
+        return NL_EINVAL;
+    }
+    simplify(text);
+    *ret = text;
+    return NL_OK;
+}
+
+int nl_textfile_read(const char *path, size_t limit, char **ret) {
+    char *data = NULL;
+    size_t len = 0;
+    int rv = nl_fs_read(path, limit, &data, &len);
+    return rv == NL_OK ? nl_textfile_clean(data, len, ret) : rv;
+}

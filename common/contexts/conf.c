@@ -1,0 +1,59 @@
+#include "common/contexts/conf.h"
+
+#include <stdbool.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+// Length of the key that a line begins with; 0: a comment, or an empty line.
+static size_t key_of(const char *line, const char **ret) {
+    line += strspn(line, " \t");
+    *ret = line;
+    return *line == '#' ? 0 : strcspn(line, " \t=\r\n");
+}
+
+static const char *next_line(const char *line) {
+    size_t len = strcspn(line, "\n");
+    return line + len + (line[len] == '\n');
+}
+
+static bool has_key(const char *text, const char *key, size_t len) {
+    for (; *text != '\0'; text = next_line(text)) {
+        const char *other;
+        if (key_of(text, &other) == len && memcmp(other, key, len) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+char *nl_conf_with(const char *text, const char *more) {
+    char *merged = NULL;
+    size_t size;
+    FILE *out = open_memstream(&merged, &size);
+    if (out == NULL) {
+        return NULL;
+    }
+    for (const char *line = text, *next; *line != '\0'; line = next) {
+        const char *key;
+        size_t len = key_of(line, &key);
+        next = next_line(line);
+        if (len == 0 || !has_key(more, key, len)) {
+            fwrite(line, 1, (size_t)(next - line), out);
+            fputs(*next == '\0' && next[-1] != '\n' ? "\n" : "", out);
+        }
+    }
+    fputs(more, out);
+    return fclose(out) == 0 ? merged : NULL;
+}
+
+unsigned long long nl_conf_number(const char *text, const char *key) {
+    for (; *text != '\0'; text = next_line(text)) {
+        const char *there;
+        size_t len = key_of(text, &there);
+        if (len == strlen(key) && memcmp(there, key, len) == 0) {
+            return strtoull(there + len + strspn(there + len, " \t=\""), NULL, 10);
+        }
+    }
+    return 0;
+}

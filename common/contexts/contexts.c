@@ -1,0 +1,186 @@
+#include "common/contexts/contexts.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "common/base/err.h"
+#include "common/base/text.h"
+
+#define KEY(owner, key, type, field, help)                                                     \
+    {                                                                                          \
+        key, NL_CONFIG_##type, offsetof(owner, field), NULL, NULL, help, 0, 0, 0, true, false, \
+            false, false                                                                       \
+    }
+static const struct nl_config_key CLUSTER[] = {
+    KEY(struct nl_known, "addresses", STRING, addresses, "HOST:PORT,..."),
+    KEY(struct nl_known, "ca-file", STRING, ca_file, "TLS, verified with these certificates"),
+    KEY(struct nl_known, "cert-file", STRING, cert_file, "the client's own certificate"),
+    KEY(struct nl_known, "key-file", STRING, key_file, "its key"),
+    KEY(struct nl_known, "token-file", STRING, token_file, "the client's token"),
+    {.key = NULL},
+};
+
+struct settings {
+    char *cluster;
+};
+static const struct nl_config_key SETTINGS[] = {
+    KEY(struct settings, "cluster", STRING, cluster, "meant when none is named"),
+    {.key = NULL},
+};
+
+static const char *environment(const char *name) {
+    const char *value = getenv(name);
+    return value != NULL && *value != '\0' ? value : NULL;
+}
+
+char *nl_known_home(void) {
+    const char *config = environment("XDG_CONFIG_HOME"), *home = environment("HOME");
+    char *path = NULL;
+    // A relative one is to be ignored, says the XDG specification.
+    int n = config != NULL && *config == '/' ? asprintf(&path, "%s/nodelink", config)
+            : home != NULL                   ? asprintf(&path, "%s/.config/nodelink", home)
+                                             : -1;
+    return n >= 0 ? path : NULL;
+}
+
+// ---- one of them -------------------------------------------------------------
+
+static int from_folder(const char *dir, char **path) {
+    char *whole = NULL;
+    if (*path == NULL || **path == '/') {
+        return NL_OK;
+    }
+    if (asprintf(&whole, "%s/%s", dir, *path) < 0) {
+        return NL_ENOMEM;
+    }
+    free(*path);
+    *path = whole;
+    return NL_OK;
+}
+
+static int load(const char *path, struct nl_known *ret, char *error, size_t error_size) {
+    struct nl_config_error why;
+    char *argv[] = {NULL};
+    int argi = 0;
+    if (nl_config_load(CLUSTER, ret, path, 0, argv, &argi, NULL, &why) != NL_OK) {
+        snprintf(error, error_size, "%s", why.text);
+        return NL_EINVAL;
+    }
+    if (ret->addresses == NULL) {
+        snprintf(error, error_size, "%s: addresses = HOST:PORT,... is missing", path);
+        return NL_EINVAL;
+    }
+    int rv = from_folder(ret->dir, &ret->ca_file);
+    rv = rv == NL_OK ? from_folder(ret->dir, &ret->cert_file) : rv;
+    rv = rv == NL_OK ? from_folder(ret->dir, &ret->key_file) : rv;
+    return rv == NL_OK ? from_folder(ret->dir, &ret->token_file) : rv;
+}
+
+int nl_known_read(const char *name, struct nl_known *ret, char *error, size_t error_size) {
+    char *home = nl_known_home(), *path = NULL;
+    int rv = NL_ENOTFOUND;
+    *ret = (struct nl_known){0};
+    snprintf(error, error_size, "no cluster has this name");
+    if (home != NULL && nl_text_id_ok(name)) {
+        bool ok = asprintf(&ret->dir, "%s/clusters/%s", home, name) >= 0 &&
+                  asprintf(&path, "%s/cluster.conf", ret->dir) >= 0;
+        rv = !ok                       ? NL_ENOMEM
+             : access(path, F_OK) != 0 ? NL_ENOTFOUND
+                                       : load(path, ret, error, error_size);
+    }
+    if (rv == NL_ENOMEM) {
+        snprintf(error, error_size, "out of memory");
+    }
+    free(path);
+    free(home);
+    if (rv != NL_OK) {
+        nl_known_close(ret);
+    }
+    return rv;
+}
+
+void nl_known_close(struct nl_known *known) {
+    nl_config_close(CLUSTER, known);
+    free(known->dir);
+    *known = (struct nl_known){0};
+}
+
+// ---- all of them ---------------------------------------------------------------
+
+static int by_name(const void *a, const void *b) {
+    return strcmp(*(char *const *)a, *(char *const *)b);
+}
+
+static int add_name(struct nl_config_list *names, const char *name) {
+    char **items = realloc(names->items, (names->count + 1) * sizeof *items);
+    if (items == NULL) {
+        return NL_ENOMEM;
+    }
+    names->items = items;
+    items[names->count] = strdup(name);
+    return items[names->count] != NULL ? (names->count++, NL_OK) : NL_ENOMEM;
+}
+
+static bool is_cluster(const char *folder, const char *name) {
+    char *path = NULL;
+    bool is = nl_text_id_ok(name) && asprintf(&path, "%s/%s/cluster.conf", folder, name) >= 0 &&
+              access(path, F_OK) == 0;
+    free(path);
+    return is;
+}
+
+int nl_known_names(struct nl_config_list *ret) {
+    char *home = nl_known_home(), *folder = NULL;
+    *ret = (struct nl_config_list){0};
+    if (home == NULL || asprintf(&folder, "%s/clusters", home) < 0) {
+        free(home);
+        return home == NULL ? NL_OK : NL_ENOMEM;
+    }
+    DIR *dir = opendir(folder);
+    int rv = dir != NULL || errno == ENOENT ? NL_OK : nl_err_from_errno(errno);
+    for (struct dirent *entry; rv == NL_OK && dir != NULL && (entry = readdir(dir)) != NULL;) {
+        rv = is_cluster(folder, entry->d_name) ? add_name(ret, entry->d_name) : NL_OK;
+    }
+    if (dir != NULL) {
+        closedir(dir);
+    }
+    if (ret->count > 1) {
+        qsort(ret->items, ret->count, sizeof *ret->items, by_name);
+    }
+    free(folder);
+    free(home);
+    return rv;
+}
+
+void nl_known_free_names(struct nl_config_list *names) {
+    for (size_t i = 0; i < names->count; i++) {
+        free(names->items[i]);
+    }
+    free(names->items);
+    *names = (struct nl_config_list){0};
+}
+
+int nl_known_usual(char **ret, char *error, size_t error_size) {
+    struct settings settings = {0};
+    struct nl_config_error why;
+    char *home = nl_known_home(), *path = NULL, *argv[] = {NULL};
+    int argi = 0, rv = NL_OK;
+    *ret = NULL;
+    if (home != NULL && asprintf(&path, "%s/nodelink.conf", home) >= 0 && access(path, F_OK) == 0) {
+        rv = nl_config_load(SETTINGS, &settings, path, 0, argv, &argi, NULL, &why);
+        if (rv != NL_OK) {
+            snprintf(error, error_size, "%s", why.text);
+        } else {
+            *ret = settings.cluster;
+            settings.cluster = NULL;
+        }
+    }
+    nl_config_close(SETTINGS, &settings);
+    free(path);
+    free(home);
+    return rv;
+}

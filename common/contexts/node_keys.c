@@ -1,0 +1,50 @@
+#include <stdio.h>
+
+#include <stdlib.h>
+
+#include "common/base/err.h"
+#include "common/contexts/node_file.h"
+#include "common/tls/renew.h"
+
+// Enough of them for as long as the CA lasts: its key will not be where the node is.
+static int make_node(const struct nl_tls_order *order, const struct nl_tls_pair *authority,
+                     struct nl_tls_pair *ret, char *text, size_t size) {
+    char *all = NULL;
+    int rv = nl_tls_make(order, authority, ret, text, size);
+    rv = rv == NL_OK ? nl_tls_again(ret->cert, authority, order->days, &all, text, size) : rv;
+    if (rv != NL_OK) {
+        nl_tls_pair_free(ret);
+        return rv;
+    }
+    free(ret->cert);
+    ret->cert = all;
+    return NL_OK;
+}
+
+int nl_node_keys_make(const char *name, const char *host, const struct nl_tls_pair *authority,
+                      struct nl_node_keys *ret, char *text, size_t size) {
+    const char *hosts[] = {host, NL_TLS_ANY_NODE};
+    char issuer_name[NL_TLS_NAME_MAX + 1];
+    snprintf(issuer_name, sizeof issuer_name, "%.50s issuer", name);
+    const struct nl_tls_order node = {
+        .name = name, .hosts = hosts, .n_hosts = 2, .days = NL_NODE_DAYS};
+    const struct nl_tls_order issuer = {
+        .name = issuer_name, .is_ca = true, .clients_only = true, .days = NL_NODE_CA_DAYS};
+    *ret = (struct nl_node_keys){0};
+    int rv = make_node(&node, authority, &ret->node, text, size);
+    if (rv != NL_OK) {
+        return rv;
+    }
+    rv = nl_tls_make(&issuer, authority, &ret->issuer, text, size);
+    if (rv == NL_OK) {
+        text[0] = '\0';
+    } else if (rv != NL_EPERM) {
+        nl_node_keys_close(ret);
+    }
+    return rv == NL_EPERM ? NL_OK : rv;
+}
+
+void nl_node_keys_close(struct nl_node_keys *keys) {
+    nl_tls_pair_free(&keys->node);
+    nl_tls_pair_free(&keys->issuer);
+}

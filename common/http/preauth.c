@@ -1,0 +1,149 @@
+// Connections on which no request was authorized yet. Each can hold the memory of a request, of a
+// reply that nobody reads, and of TLS; together they have bounds (common/net/preauth.h), so that
+// there is always room for others.
+#include <linux/sockios.h>
+#include <sys/ioctl.h>
+#include <sys/socket.h>
+#include <utlist.h>
+
+#include "common/base/clock.h"
+#include "common/http/internal.h"
+
+enum {
+    BYTES_MAX = 8 * 1024 * 1024,
+    CONNECTION_BYTES = 4 * 1024,  // beside the headers
+    TLS_BYTES = 40 * 1024,
+    PLACES = 2,  // silent ones may have one in so many connections
+    // Of their requests so many are handled in a turn of the loop.
+    TURN_REQUESTS = 8,
+};
+
+// One that has its answer and doesn't read it can't blame us for what it sent behind its request.
+static bool is_unread(const struct nl_stranger *x) {
+    int bytes = 0;
+    return x->calls == 0 && ioctl(x->fd, FIONREAD, &bytes) == 0 && bytes > 0;
+}
+
+void nl_http_strangers_init(struct nl_http_server *server) {
+    const struct nl_http_options *o = &server->options;
+    size_t bytes = CONNECTION_BYTES + o->header_bytes_max + (server->tls != NULL ? TLS_BYTES : 0);
+    size_t share = (size_t)BYTES_MAX * PLACES / o->connections_max;
+    server->strangers = (struct nl_strangers){.bytes_max = BYTES_MAX,
+                                              .connection_bytes = share > bytes ? share : bytes,
+                                              .is_unread = is_unread};
+}
+
+// With a reset: what the kernel still has for it goes, too.
+static void shut(struct nl_http_conn *conn) {
+    const struct linger at_once = {.l_onoff = 1};
+    setsockopt(conn->fd, SOL_SOCKET, SO_LINGER, &at_once, sizeof at_once);
+    nl_http_conn_shut(conn);
+}
+
+static void make_room(struct nl_http_server *server) {
+    struct nl_strangers_report report = {.closed = 0};
+    struct nl_stranger *x;
+    while ((x = nl_strangers_shut(&server->strangers, nl_clock_mono_ms())) != NULL) {
+        shut(NL_HTTP_CONTAINER(x, struct nl_http_conn, stranger));
+        server->stats.strangers_closed++;
+        nl_strangers_note(&server->strangers, x, &report);
+    }
+    nl_strangers_tell(&report, "http");
+}
+
+// Before anything is made for it: a flood is turned away as fast as it comes, or others wait in the
+// kernel's queue behind it.
+enum MHD_Result nl_http_stranger_may_come(void *server, const struct sockaddr *address,
+                                          socklen_t len) {
+    struct nl_http_server *to = server;
+    struct nl_stranger_peer peer;
+    (void)len;
+    if (to->options.authorize == NULL || !nl_stranger_peer_of(address, &peer) ||
+        !nl_strangers_flood(&to->strangers, &peer, nl_clock_mono_ms())) {
+        return MHD_YES;
+    }
+    struct nl_strangers_report report = {.closed = 0};
+    to->stats.strangers_closed++;
+    nl_strangers_note(&to->strangers, &(struct nl_stranger){.peer = peer}, &report);
+    nl_strangers_tell(&report, "http");
+    return MHD_NO;
+}
+
+// A server that authorizes nobody has nobody to keep room for.
+void nl_http_stranger_came(struct nl_http_conn *conn, const struct sockaddr *address) {
+    struct nl_http_server *server = conn->server;
+    struct nl_stranger_peer peer;
+    if (server->options.authorize != NULL && address != NULL &&
+        nl_stranger_peer_of(address, &peer)) {
+        conn->is_stranger = nl_strangers_add(&server->strangers, &conn->stranger, conn->fd, &peer,
+                                             nl_clock_mono_ms());
+        make_room(server);
+    }
+}
+
+void nl_http_stranger_asks(struct nl_http_conn *conn) {
+    if (conn->is_stranger) {
+        nl_strangers_call_begins(&conn->server->strangers, &conn->stranger);
+        make_room(conn->server);
+    }
+}
+
+void nl_http_stranger_holds(struct nl_http_conn *conn, size_t bytes) {
+    if (conn->is_stranger) {
+        nl_strangers_received(&conn->server->strangers, &conn->stranger, bytes, nl_clock_mono_ms());
+        make_room(conn->server);
+    }
+}
+
+// What it doesn't read waits with the kernel.
+void nl_http_stranger_answered(struct nl_http_conn *conn) {
+    int unread = 0;
+    if (conn->is_stranger) {
+        nl_strangers_call_ends(&conn->server->strangers, &conn->stranger, nl_clock_mono_ms());
+        if (ioctl(conn->fd, SIOCOUTQ, &unread) == 0 && unread > 0) {
+            nl_http_stranger_holds(conn, (size_t)unread);
+        }
+    }
+}
+
+void nl_http_stranger_known(struct nl_http_conn *conn) {
+    if (conn->is_stranger) {
+        conn->is_stranger = false;
+        nl_strangers_remove(&conn->server->strangers, &conn->stranger);
+    }
+}
+
+// ---- turns -------------------------------------------------------------------
+
+void nl_http_strangers_turn(struct nl_http_server *server) {
+    server->turn_requests = 0;
+    for (unsigned i = 0; i < TURN_REQUESTS && server->queued != NULL; i++) {
+        struct nl_http_request *request = server->queued;
+        nl_http_stranger_unqueue(request);
+        request->had_turn = true;
+        nl_http_wake(request);
+    }
+}
+
+bool nl_http_stranger_waits(struct nl_http_request *request) {
+    struct nl_http_server *server = request->server;
+    if (!request->conn->is_stranger || request->had_turn) {
+        return false;
+    }
+    if (server->queued == NULL && server->turn_requests < TURN_REQUESTS) {
+        server->turn_requests++;
+        return false;
+    }
+    request->is_queued = true;
+    DL_APPEND2(server->queued, request, turn_prev, turn_next);
+    nl_http_suspend(request);
+    nl_http_kick(server);
+    return true;
+}
+
+void nl_http_stranger_unqueue(struct nl_http_request *request) {
+    if (request->is_queued) {
+        request->is_queued = false;
+        DL_DELETE2(request->server->queued, request, turn_prev, turn_next);
+    }
+}

@@ -1,0 +1,354 @@
+#include "common/net/preauth.h"
+
+#include <arpa/inet.h>
+#include <pthread.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <utlist.h>
+
+#include "common/base/clock.h"
+#include "common/base/log.h"
+
+// What an open call takes beside its message.
+#define CALL_BYTES (16u << 10)
+// What any caller holds before it is judged: its first call, a TLS handshake with certificates, the
+// call's head and a short message.
+#define USUAL_BYTES (CALL_BYTES + (16u << 10))
+// One that says nothing for so long is no caller on its way, nor is one that has said nothing of
+// use for longer than a handshake may take.
+#define SILENT_MS 500
+#define COMING_MS 10000
+#define COMING_WHILE_OTHERS_WAIT_MS 3000
+// Of bytes_max: what an address may take, and what all may with those that have just come.
+#define HOST_PART 2
+#define CROWD 4
+// From one address: so many may come at once, as when all agents of a network come back, and then
+// so many in a second.
+#define BURST 1000
+#define BURST_RATE 200
+// In a queue: of one address, and of all until one that brings many is refused.
+#define QUEUED_OF_HOST_MAX 2048
+#define QUEUED_MAX 3072
+// Already these let those of other addresses go first.
+#define MANY 32
+// Looking through all of them again is worth nothing sooner, if none could go.
+#define PAUSE_MS 10
+#define LOG_PERIOD_MS 10000
+// The part of an IPv6 address that one customer has.
+#define IPV6_NETWORK_BYTES 8
+
+struct nl_stranger_host {
+    struct in6_addr address;
+    size_t connections, queued, bytes;
+    uint64_t burst, came_ms;  // thousandths of those that count for BURST, and when that was so
+    // Those that hold no more than usual, and more; the one that has been silent for the longest
+    // first.
+    struct nl_stranger *usual, *large;
+    UT_hash_handle hh;
+};
+
+// Beyond the connection itself.
+static size_t holds(const struct nl_stranger *x) {
+    return x->received + (size_t)x->calls * CALL_BYTES;
+}
+
+bool nl_stranger_is_large(const struct nl_stranger *x) {
+    return holds(x) > USUAL_BYTES;
+}
+
+static bool is_over(const struct nl_strangers *s, const struct nl_stranger_host *host) {
+    return host->bytes > s->bytes_max / HOST_PART;
+}
+
+static bool is_crowd(const struct nl_strangers *s, const struct nl_stranger_host *host) {
+    return s->bytes > s->bytes_max * CROWD || host->bytes > s->bytes_max / HOST_PART * CROWD;
+}
+
+static void add_bytes(struct nl_strangers *s, const struct nl_stranger *x, size_t bytes) {
+    if (!x->shut && !x->queued) {
+        s->hosts_over -= is_over(s, x->host);
+        s->bytes += bytes;
+        x->host->bytes += bytes;
+        s->hosts_over += is_over(s, x->host);
+    }
+}
+
+static void take_bytes(struct nl_strangers *s, const struct nl_stranger *x, size_t bytes) {
+    add_bytes(s, x, (size_t)0 - bytes);
+}
+
+static void leave_list(struct nl_stranger *x) {
+    if (x->list != NULL) {
+        DL_DELETE(*x->list, x);
+    }
+}
+
+static void enter_list(struct nl_stranger *x) {
+    if (x->shut || x->queued) {
+        return;
+    }
+    leave_list(x);
+    x->list = nl_stranger_is_large(x) ? &x->host->large : &x->host->usual;
+    DL_APPEND(*x->list, x);
+}
+
+bool nl_stranger_peer_of(const struct sockaddr *address, struct nl_stranger_peer *ret) {
+    *ret = (struct nl_stranger_peer){.port = 0};
+    if (address->sa_family == AF_INET) {
+        const struct sockaddr_in *ipv4 = (const void *)address;
+        ret->port = ipv4->sin_port;
+        ret->address.s6_addr[10] = ret->address.s6_addr[11] = 0xff;
+        memcpy(&ret->address.s6_addr[12], &ipv4->sin_addr, 4);
+        return true;
+    }
+    if (address->sa_family == AF_INET6) {
+        const struct sockaddr_in6 *ipv6 = (const void *)address;
+        ret->port = ipv6->sin6_port;
+        ret->address = ipv6->sin6_addr;
+        return true;
+    }
+    return false;
+}
+
+// NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
+static struct nl_stranger_host *find_host(const struct nl_strangers *s, struct in6_addr *address) {
+    struct nl_stranger_host *host = NULL;
+    if (!IN6_IS_ADDR_V4MAPPED(address)) {
+        memset(&address->s6_addr[IPV6_NETWORK_BYTES], 0, sizeof *address - IPV6_NETWORK_BYTES);
+    }
+    HASH_FIND(hh, s->hosts, address, sizeof *address, host);
+    return host;
+}
+
+static uint64_t burst_of(const struct nl_stranger_host *host, uint64_t now_ms) {
+    uint64_t gone = (now_ms - host->came_ms) * BURST_RATE;
+    return gone < host->burst ? host->burst - gone : 0;
+}
+
+bool nl_strangers_flood(const struct nl_strangers *s, const struct nl_stranger_peer *peer,
+                        uint64_t now_ms) {
+    struct in6_addr key = peer->address;
+    const struct nl_stranger_host *host = find_host(s, &key);
+    if (host != NULL && s->has_queue) {
+        return host->queued >= QUEUED_OF_HOST_MAX ||
+               (s->queued >= QUEUED_MAX && burst_of(host, now_ms) + 1000 > (uint64_t)MANY * 1000);
+    }
+    return host != NULL && is_over(s, host) && burst_of(host, now_ms) >= (uint64_t)BURST * 1000;
+}
+
+bool nl_stranger_is_of_many(const struct nl_stranger *x) {
+    return x->host->burst > (uint64_t)MANY * 1000;
+}
+
+// NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
+static struct nl_stranger_host *host_of(struct nl_strangers *s, const struct in6_addr *address) {
+    struct in6_addr key = *address;
+    struct nl_stranger_host *host = find_host(s, &key);
+    if (host == NULL && (host = calloc(1, sizeof *host)) != NULL) {
+        host->address = key;
+        HASH_ADD(hh, s->hosts, address, sizeof host->address, host);
+    }
+    return host;
+}
+
+// NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
+bool nl_strangers_add(struct nl_strangers *s, struct nl_stranger *x, int fd,
+                      const struct nl_stranger_peer *peer, uint64_t now_ms) {
+    struct nl_stranger_host *host = host_of(s, &peer->address);
+    if (host == NULL) {
+        return false;
+    }
+    host->connections++;
+    host->burst = burst_of(host, now_ms) + 1000;
+    host->came_ms = now_ms;
+    x->fd = fd;
+    x->peer = *peer;
+    x->host = host;
+    x->id = ++s->last_id;
+    x->came_ms = now_ms;
+    HASH_ADD_INT(s->by_fd, fd, x);
+    HASH_ADD(hh_peer, s->by_peer, peer, sizeof x->peer, x);
+    x->queued = true;
+    host->queued++;
+    s->queued++;
+    if (!s->has_queue) {
+        nl_strangers_let_in(s, x, now_ms);
+    }
+    return true;
+}
+
+static void leave_queue(struct nl_strangers *s, struct nl_stranger *x) {
+    x->host->queued -= x->queued;
+    s->queued -= x->queued;
+    x->queued = false;
+}
+
+void nl_strangers_let_in(struct nl_strangers *s, struct nl_stranger *x, uint64_t now_ms) {
+    if (x->queued) {
+        leave_queue(s, x);
+        x->let_in_ms = x->came_ms = x->heard_ms = now_ms;
+        enter_list(x);
+        add_bytes(s, x, s->connection_bytes + holds(x));
+    }
+}
+
+bool nl_strangers_has_room(const struct nl_strangers *s, const struct nl_stranger *x) {
+    return x->host->bytes == 0 || x->host->bytes + s->connection_bytes <= s->bytes_max / HOST_PART;
+}
+
+// NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
+void nl_strangers_remove(struct nl_strangers *s, struct nl_stranger *x) {
+    take_bytes(s, x, s->connection_bytes + holds(x));
+    leave_list(x);
+    leave_queue(s, x);
+    if (--x->host->connections == 0) {
+        HASH_DEL(s->hosts, x->host);
+        free(x->host);
+    }
+    HASH_DEL(s->by_fd, x);
+    HASH_DELETE(hh_peer, s->by_peer, x);
+}
+
+// NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
+struct nl_stranger *nl_strangers_at(const struct nl_strangers *s, int fd) {
+    struct nl_stranger *x = NULL;
+    HASH_FIND_INT(s->by_fd, &fd, x);
+    return x;
+}
+
+// NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
+struct nl_stranger *nl_strangers_from(const struct nl_strangers *s,
+                                      const struct nl_stranger_peer *peer) {
+    struct nl_stranger *x = NULL;
+    HASH_FIND(hh_peer, s->by_peer, peer, sizeof *peer, x);
+    return x;
+}
+
+void nl_strangers_received(struct nl_strangers *s, struct nl_stranger *x, size_t bytes,
+                           uint64_t now_ms) {
+    x->received += bytes;
+    x->heard_ms = now_ms;
+    add_bytes(s, x, bytes);
+    enter_list(x);
+}
+
+void nl_strangers_call_begins(struct nl_strangers *s, struct nl_stranger *x) {
+    x->calls++;
+    add_bytes(s, x, CALL_BYTES);
+    enter_list(x);
+}
+
+// What came for calls is gone with the last of them.
+void nl_strangers_call_ends(struct nl_strangers *s, struct nl_stranger *x, uint64_t now_ms) {
+    take_bytes(s, x, CALL_BYTES);
+    if (--x->calls == 0) {
+        take_bytes(s, x, x->received);
+        x->received = 0;
+        x->came_ms = now_ms;
+    }
+    enter_list(x);
+}
+
+static bool is_coming(const struct nl_strangers *s, const struct nl_stranger *x, uint64_t now_ms) {
+    bool in_time = x->host->queued > 0 ? now_ms - x->let_in_ms < COMING_WHILE_OTHERS_WAIT_MS
+                                       : now_ms - x->came_ms < COMING_MS;
+    return (now_ms - x->heard_ms < SILENT_MS && in_time) || s->is_unread(x);
+}
+
+// Of one address: the one that holds most, or else has been silent for the longest. NULL: none.
+static struct nl_stranger *worst_of(const struct nl_strangers *s, struct nl_stranger_host *host,
+                                    uint64_t now_ms) {
+    struct nl_stranger *worst = NULL, *x;
+    DL_FOREACH (host->large, x) {
+        if (worst == NULL || holds(x) > holds(worst)) {
+            worst = x;
+        }
+    }
+    if (worst != NULL || is_crowd(s, host)) {
+        return worst != NULL ? worst : host->usual;
+    }
+    DL_FOREACH (host->usual, x) {
+        if (!is_coming(s, x, now_ms)) {
+            return x;
+        }
+    }
+    return NULL;
+}
+
+static void mark_shut(struct nl_strangers *s, struct nl_stranger *x) {
+    take_bytes(s, x, s->connection_bytes + holds(x));
+    x->shut = true;
+    leave_list(x);
+    x->list = NULL;
+}
+
+struct nl_stranger *nl_strangers_shut(struct nl_strangers *s, uint64_t now_ms) {
+    bool all_over = s->bytes > s->bytes_max, crowd = s->bytes > s->bytes_max * CROWD;
+    if ((!all_over && s->hosts_over == 0) || (!crowd && now_ms < s->none_until_ms)) {
+        return NULL;
+    }
+    struct nl_stranger *worst = NULL;
+    for (struct nl_stranger_host *host = s->hosts; host != NULL; host = host->hh.next) {
+        if ((all_over || is_over(s, host)) && (worst == NULL || host->bytes > worst->host->bytes)) {
+            struct nl_stranger *x = worst_of(s, host, now_ms);
+            worst = x != NULL ? x : worst;
+        }
+    }
+    if (worst == NULL) {
+        s->none_until_ms = now_ms + PAUSE_MS;
+        return NULL;
+    }
+    mark_shut(s, worst);
+    return worst;
+}
+
+struct nl_stranger *nl_strangers_make_way(struct nl_strangers *s, const struct nl_stranger *x,
+                                          uint64_t now_ms) {
+    struct nl_stranger *worst = worst_of(s, x->host, now_ms);
+    if (worst != NULL) {
+        mark_shut(s, worst);
+    }
+    return worst;
+}
+
+void nl_strangers_shut_idle(struct nl_strangers *s, uint64_t now_ms, uint64_t idle_ms,
+                            void (*shut)(const struct nl_stranger *x)) {
+    for (struct nl_stranger *x = s->by_fd; x != NULL; x = x->hh.next) {
+        if (!x->shut && x->calls == 0 && now_ms - x->came_ms >= idle_ms) {
+            mark_shut(s, x);
+            shut(x);
+        }
+    }
+}
+
+// ---- the log -------------------------------------------------------------------
+
+void nl_strangers_note(const struct nl_strangers *s, const struct nl_stranger *x,
+                       struct nl_strangers_report *report) {
+    report->closed++;
+    report->peer = x->peer;
+    report->bytes = x->received;
+    report->bytes_max = s->bytes_max;
+}
+
+void nl_strangers_tell(const struct nl_strangers_report *report, const char *component) {
+    static struct nl_log_limit limit;
+    static pthread_mutex_t limit_mutex = PTHREAD_MUTEX_INITIALIZER;
+    char host[INET6_ADDRSTRLEN] = "", why[160];
+    if (report->closed == 0) {
+        return;
+    }
+    const struct in6_addr *address = &report->peer.address;
+    bool ipv4 = IN6_IS_ADDR_V4MAPPED(address);
+    inet_ntop(ipv4 ? AF_INET : AF_INET6, &address->s6_addr[ipv4 ? 12 : 0], host, sizeof host);
+    snprintf(why, sizeof why,
+             "unauthenticated clients may use %zu MiB in total, and this address used the most; if "
+             "you do not recognize it, block it from this port",
+             report->bytes_max >> 20);
+    pthread_mutex_lock(&limit_mutex);
+    nl_log_limited(&limit, nl_clock_mono_ms(), 1, LOG_PERIOD_MS, NL_LOG_WARN, component,
+                   "connection closed", "address", host, "sent", nl_log_u64(report->bytes).s, "why",
+                   why, NULL);
+    pthread_mutex_unlock(&limit_mutex);
+}

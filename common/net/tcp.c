@@ -1,0 +1,141 @@
+#include "common/net/tcp.h"
+
+#include <linux/tcp.h>
+#include <netdb.h>
+#include <netinet/in.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/time.h>
+#include <unistd.h>
+
+// Since Linux 6.15; older kernels refuse them.
+#ifndef TCP_RTO_MAX_MS
+#define TCP_RTO_MAX_MS 44
+#endif
+#ifndef TCP_RTO_MIN_US
+#define TCP_RTO_MIN_US 45
+#endif
+
+enum {
+    // More than the time a message takes, which the kernel adds. The other side holds
+    // acknowledgements back for less.
+    RTO_US = 25000,
+    RTO_MS_MAX = 1000,  // the least that the kernel takes
+
+    LOOK_MS = 500,
+    SENT_MIN = 10,    // fewer packets say nothing
+    LOSS_SHARE = 20,  // one in so many
+    LOSSLESS_MS = 10000,
+    FAR_US = 40000,  // a round trip of more than that, and of ten times the shortest
+};
+
+static void set(int fd, int option, int value) {
+    setsockopt(fd, IPPROTO_TCP, option, &value, sizeof value);
+}
+
+// TCP waits 200 ms before it sends a packet again, then twice as long each time, and what follows
+// waits with it: with one packet in five lost, up to ten seconds.
+void nl_tcp_repeat_soon(int fd) {
+    set(fd, TCP_THIN_LINEAR_TIMEOUTS, 1);
+    set(fd, TCP_RTO_MIN_US, RTO_US);
+    set(fd, TCP_RTO_MAX_MS, RTO_MS_MAX);
+}
+
+void nl_tcp_keep_alive(int fd, int idle_s) {
+    const int on = 1;
+    setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof on);
+    set(fd, TCP_KEEPIDLE, idle_s);
+    set(fd, TCP_KEEPINTVL, idle_s / 3);
+    set(fd, TCP_KEEPCNT, 3);
+}
+
+// ---- the control of congestion -----------------------------------------------
+
+static uint32_t behind_ms(const struct nl_tcp_count *now) {
+    uint64_t ms = now->round_trip_us / 1000;
+    if (now->waiting > 0) {
+        ms += (uint64_t)now->waiting * 1000 / (now->bytes_per_s > 0 ? now->bytes_per_s : 1);
+    }
+    return ms < UINT32_MAX ? (uint32_t)ms : UINT32_MAX;
+}
+
+void nl_tcp_judge(struct nl_tcp_path *path, const struct nl_tcp_count *now, uint64_t now_ms) {
+    path->behind_ms = behind_ms(now);
+    uint32_t sent = now->sent - path->sent, repeated = now->repeated - path->repeated;
+    bool far = now->round_trip_us > FAR_US && now->round_trip_us / 10 > now->shortest_us;
+    bool steady = now->deviation_us < now->round_trip_us / 16;  // not so in a queue
+    if (sent >= SENT_MIN && repeated >= sent / LOSS_SHARE && repeated > 0) {
+        path->way = NL_TCP_LOSSY;
+    } else if (far && steady && repeated == 0) {
+        path->way = NL_TCP_LONGER;
+    } else if (path->way == NL_TCP_LONGER ? !far : now_ms - path->lost_ms >= LOSSLESS_MS) {
+        path->way = NL_TCP_USUAL;
+    }
+    if (repeated > 0) {
+        path->lost_ms = now_ms;
+    }
+    if (sent >= SENT_MIN) {
+        path->sent = now->sent;
+        path->repeated = now->repeated;
+    }
+}
+
+static bool take_control(int fd, const char *name) {
+    return setsockopt(fd, IPPROTO_TCP, TCP_CONGESTION, name, (socklen_t)strlen(name)) == 0;
+}
+
+void nl_tcp_suit(int fd, struct nl_tcp_path *path, uint64_t now_ms) {
+    struct tcp_info info = {0};
+    socklen_t len = sizeof info, name_len = sizeof path->usual - 1;
+    enum nl_tcp_way before = path->way;
+    if (now_ms - path->looked_ms < LOOK_MS) {
+        return;
+    }
+    path->looked_ms = now_ms;
+    if (getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &len) != 0 ||
+        (path->usual[0] == '\0' &&
+         getsockopt(fd, IPPROTO_TCP, TCP_CONGESTION, path->usual, &name_len) != 0)) {
+        return;
+    }
+    const struct nl_tcp_count now = {.sent = info.tcpi_data_segs_out,
+                                     .repeated = info.tcpi_total_retrans,
+                                     .round_trip_us = info.tcpi_rtt,
+                                     .deviation_us = info.tcpi_rttvar,
+                                     .shortest_us = info.tcpi_min_rtt,
+                                     .waiting = info.tcpi_notsent_bytes,
+                                     .bytes_per_s = info.tcpi_delivery_rate};
+    nl_tcp_judge(path, &now, now_ms);
+    if (path->way != before) {
+        const char *const controls[] = {path->usual, "bbr", "cubic"};
+        if (!take_control(fd, controls[path->way]) && path->way == NL_TCP_LONGER) {
+            take_control(fd, "reno");  // every system has it
+        }
+    }
+}
+
+int nl_tcp_connect(const char *host, uint16_t port, uint32_t timeout_ms) {
+    const struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM};
+    const struct timeval limit = {.tv_sec = timeout_ms / 1000,
+                                  .tv_usec = (suseconds_t)(timeout_ms % 1000) * 1000};
+    struct addrinfo *list = NULL;
+    char service[8];
+    int fd = -1;
+    snprintf(service, sizeof service, "%u", (unsigned)port);
+    if (getaddrinfo(host, service, &hints, &list) != 0) {
+        return -1;
+    }
+    for (const struct addrinfo *to = list; to != NULL && fd < 0; to = to->ai_next) {
+        fd = socket(to->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
+        // Linux ends connect() by the time-out for sending, too (socket(7)).
+        if (fd >= 0 && (setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof limit) != 0 ||
+                        setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit) != 0 ||
+                        connect(fd, to->ai_addr, to->ai_addrlen) != 0)) {
+            close(fd);
+            fd = -1;
+        }
+    }
+    freeaddrinfo(list);
+    return fd;
+}

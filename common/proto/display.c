@@ -1,0 +1,96 @@
+#include "common/proto/display.h"
+
+#include <stdbool.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/err.h"
+#include "common/base/text.h"
+
+typedef Nodelink__V1__TaskSpec Spec;
+
+enum { WRAPPER_WORDS = 4, DIGEST_DIGITS = 16, SIZE_DIGITS_MAX = 20 };
+
+static bool is_wrapped(const Spec *spec, const char *line) {
+    return spec->builtin[0] == '\0' && spec->n_argv > WRAPPER_WORDS &&
+           strcmp(spec->argv[0], "/bin/sh") == 0 && strcmp(spec->argv[1], "-c") == 0 &&
+           strcmp(spec->argv[2], line) == 0 && strcmp(spec->argv[3], "script") == 0;
+}
+
+// The text behind this prefix; NULL: `text` is NULL or starts otherwise.
+static const char *behind(const char *text, const char *prefix) {
+    size_t len = strlen(prefix);
+    return text != NULL && strncmp(text, prefix, len) == 0 ? text + len : NULL;
+}
+
+// `cmd` is the script, and its #! line names exactly the program that runs it.
+static bool shows_script(const Spec *spec) {
+    if (!is_wrapped(spec, NL_SCRIPT_FROM_ARGUMENT) || spec->n_argv < WRAPPER_WORDS + 2 ||
+        spec->n_argv > WRAPPER_WORDS + 3 || strcmp(spec->cmd, spec->argv[WRAPPER_WORDS]) != 0) {
+        return false;
+    }
+    const char *at = behind(spec->cmd, "#!");
+    for (size_t i = WRAPPER_WORDS + 1; at != NULL && i < spec->n_argv; i++) {
+        size_t blanks = strspn(at, " \t");
+        bool apart = blanks > 0 || i == WRAPPER_WORDS + 1;
+        at = apart && strchr(spec->argv[i], '\n') == NULL ? behind(at + blanks, spec->argv[i])
+                                                          : NULL;
+    }
+    return at != NULL && strcspn(at, "\n") == strspn(at, " \t");
+}
+
+// The length of "(script of N bytes, SHA-256 HEX)" at the start of the text; 0: it is not there.
+static size_t script_note(const char *text) {
+    const char *at = behind(text, "(script of ");
+    size_t digits = at != NULL ? strspn(at, "0123456789") : 0;
+    at = digits > 0 && digits <= SIZE_DIGITS_MAX ? behind(at + digits, " bytes, SHA-256 ") : NULL;
+    bool ok = at != NULL && strspn(at, "0123456789abcdef") == DIGEST_DIGITS;
+    at = ok ? behind(at + DIGEST_DIGITS, ")") : NULL;
+    return at != NULL ? (size_t)(at - text) : 0;
+}
+
+// The number of leading words of argv that only hand an uploaded script to its interpreter.
+static size_t count_wrapper_words(const Spec *spec) {
+    if (is_wrapped(spec, NL_SCRIPT_FROM_VERIFIED_INPUT) && spec->n_argv > WRAPPER_WORDS + 2) {
+        return WRAPPER_WORDS + 2;
+    }
+    return is_wrapped(spec, NL_SCRIPT_FROM_INPUT) ? WRAPPER_WORDS : 0;
+}
+
+// Owned; NULL: no memory. An uploaded script keeps its note, which tells two scripts apart.
+static char *describe(const Spec *spec) {
+    size_t wrapper = spec->upload[0] != '\0' ? count_wrapper_words(spec) : 0;
+    int note = wrapper > 0 ? (int)script_note(spec->cmd) : 0;
+    size_t skipped = note > 0 ? wrapper : 0;
+    char *words = nl_text_shell_join(spec->argv + skipped, spec->n_argv - skipped), *text = NULL;
+    if (words == NULL || (note == 0 && spec->builtin[0] == '\0')) {
+        return words;
+    }
+    int len = note == 0 ? asprintf(&text, "(%s) %s", spec->builtin, words)
+              : strcmp(words, "/bin/sh") == 0
+                  ? asprintf(&text, "%.*s", note, spec->cmd)
+                  : asprintf(&text, "%.*s run by %s", note, spec->cmd, words);
+    free(words);
+    return len >= 0 ? text : NULL;
+}
+
+int nl_spec_correct_cmd(const Spec *spec, char **ret) {
+    bool login = spec->terminal != NULL && spec->terminal->login;
+    *ret = NULL;
+    if (spec->docker != NULL || (!login && (spec->n_argv == 0 || shows_script(spec)))) {
+        return NL_OK;
+    }
+    char *text = login                                     ? strdup("(login shell)")
+                 : strcmp(spec->builtin, "recording") == 0 ? strdup("(recording of a session)")
+                                                           : describe(spec);
+    if (text == NULL) {
+        return NL_ENOMEM;
+    }
+    if (strcmp(text, spec->cmd) == 0) {
+        free(text);
+    } else {
+        *ret = text;
+    }
+    return NL_OK;
+}

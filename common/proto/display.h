@@ -1,0 +1,31 @@
+// A spec with `argv` runs that, and its `cmd` is only displayed. These functions keep the two in
+// agreement. Pure; any thread.
+#ifndef NODELINK_COMMON_PROTO_DISPLAY_H
+#define NODELINK_COMMON_PROTO_DISPLAY_H
+
+#include <nodelink/v1/command.pb-c.h>
+
+// Shell lines with which `nodelink run -` hands a script to its interpreter, as
+//   /bin/sh -c NL_SCRIPT_FROM_ARGUMENT script TEXT INTERPRETER [ARGUMENT]
+//   /bin/sh -c NL_SCRIPT_FROM_INPUT script INTERPRETER [ARGUMENT]
+//   /bin/sh -c NL_SCRIPT_FROM_VERIFIED_INPUT script SIZE SHA256 INTERPRETER [ARGUMENT]
+// The interpreter gets the file through /dev/fd, so that none is left when the task is killed.
+// Released clients send these exact texts.
+#define NL_SCRIPT_FROM_ARGUMENT                                                              \
+    "f=$(mktemp) && printf %s \"$1\" >\"$f\" && exec 3<\"$f\" && rm -f \"$f\" || exit 126; " \
+    "shift; exec \"$@\" /dev/fd/3"
+#define NL_SCRIPT_FROM_INPUT                                                    \
+    "f=$(mktemp) && cat >\"$f\" && exec 3<\"$f\" && rm -f \"$f\" || exit 126; " \
+    "exec \"$@\" /dev/fd/3 </dev/null"
+#define NL_SCRIPT_FROM_VERIFIED_INPUT                                                        \
+    "f=$(mktemp) && exec 3<\"$f\" 4<\"$f\" 5<\"$f\" 6>\"$f\" && rm -f \"$f\" && cat >&6 && " \
+    "n=$(wc -c <&4) && h=$(sha256sum <&5) || exit 126; "                                     \
+    "[ $n = \"$1\" ] && [ \"${h%% *}\" = \"$2\" ] || "                                       \
+    "{ echo 'nodelink: the script arrived incomplete or damaged and was not run' >&2; "      \
+    "exit 126; }; shift 2; exec \"$@\" /dev/fd/3 </dev/null 4<&- 5<&- 6>&-"
+
+// Sets *ret to the text that describes what the spec runs (owned), or to NULL if spec->cmd does so
+// already. NL_ENOMEM.
+int nl_spec_correct_cmd(const Nodelink__V1__TaskSpec *spec, char **ret);
+
+#endif

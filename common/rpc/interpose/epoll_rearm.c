@@ -1,0 +1,54 @@
+#include "common/rpc/interpose/epoll_rearm.h"
+
+#include <sys/eventfd.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include "common/rpc/interpose/preauth_guard.h"
+
+static _Thread_local struct nl_polled *notes;
+static _Thread_local size_t room;
+
+void nl_poll_note(struct nl_polled *list, size_t size) {
+    notes = list;
+    room = size;
+}
+
+static int real_epoll_ctl(int epoll, int op, int fd, struct epoll_event *event) {
+    return (int)syscall(SYS_epoll_ctl, epoll, op, fd, event);
+}
+
+__attribute__((visibility("default"))) int epoll_ctl(int epoll, int op, int fd,
+                                                     struct epoll_event *event) {
+    if (op == EPOLL_CTL_ADD) {
+        struct nl_polled polled = {.fd = fd, .epoll = epoll, .is = true, .event = *event};
+        nl_stranger_guard_polled(fd, &polled);
+        if (notes != NULL && room > 0) {
+            *notes++ = polled;
+            room--;
+        }
+    }
+    return real_epoll_ctl(epoll, op, fd, event);
+}
+
+bool nl_poll_again(struct nl_polled *polled) {
+    return polled->is &&
+           real_epoll_ctl(polled->epoll, EPOLL_CTL_MOD, polled->fd, &polled->event) == 0;
+}
+
+// gRPC finds what is polled by the event's data alone (its ev_epoll1_linux.cc), and what it has for
+// a descriptor stays in memory when that is closed.
+int nl_poll_bell(const struct nl_polled *polled) {
+    int bell = polled->is ? eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK) : -1;
+    struct epoll_event event = {.events = EPOLLIN | EPOLLET, .data = polled->event.data};
+    if (bell >= 0 && real_epoll_ctl(polled->epoll, EPOLL_CTL_ADD, bell, &event) != 0) {
+        close(bell);
+        return -1;
+    }
+    return bell;
+}
+
+// The count is never read: each change of it is told.
+void nl_poll_ring(int bell) {
+    eventfd_write(bell, 1);
+}

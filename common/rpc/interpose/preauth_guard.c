@@ -1,0 +1,454 @@
+#include "common/rpc/interpose/preauth_guard.h"
+
+#include <arpa/inet.h>
+#include <errno.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/ioctl.h>
+#include <sys/socket.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+#include <utlist.h>
+
+#include "common/base/clock.h"
+#include "common/base/err.h"
+#include "common/config/value.h"
+#include "common/net/preauth.h"
+#include "common/rpc/interpose/epoll_rearm.h"
+
+// What is read from one before the others have their turn: the heads of some calls, of which each
+// costs as much as many bytes of a message.
+#define TURN_BYTES 2048
+// Nothing is read from any of them while so many calls wait for the loop to judge them, which would
+// have no time for others. When half are left it goes on.
+#define UNJUDGED_MAX 64
+// What is read in a tick, 12 MiB a second, until those who have sent more than callers do wait.
+#define TICK_BYTES (128u << 10)
+// Descriptors beyond share a mark, which then costs a look into the hash.
+#define MARKS 65536
+
+struct guarded {
+    struct nl_stranger stranger;
+    struct nl_polled polled;
+    size_t turn_bytes;
+    bool waits;
+    struct guarded *wait_prev, *wait_next;
+};
+
+struct nl_stranger_guard {
+    struct nl_strangers strangers;
+    atomic_uint count;
+    unsigned unjudged;        // calls
+    struct guarded *waiting;  // for that to be less, or the next tick
+    uint64_t tick_ms;         // when it began
+    size_t tick_bytes;
+    uv_async_t *waits;  // NULL: not started
+    uint64_t closed;
+    struct nl_stranger_guard *prev, *next;
+};
+
+static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+static struct nl_stranger_guard *guards;
+static atomic_ushort marks[MARKS];  // strangers with such a descriptor
+
+static atomic_ushort *mark_of(int fd) {
+    return &marks[(unsigned)fd % MARKS];
+}
+
+static bool may_be_stranger(int fd) {
+    return fd >= 0 && atomic_load_explicit(mark_of(fd), memory_order_relaxed) != 0;
+}
+
+// ---- the other end -----------------------------------------------------------
+
+static bool peer_of_text(const char *text, struct nl_stranger_peer *ret) {
+    char host[INET6_ADDRSTRLEN + 1];
+    const char *colon = strrchr(text, ':');
+    uint64_t port;
+    if (colon == NULL || nl_parse_u64(colon + 1, &port) != NL_OK || port > UINT16_MAX) {
+        return false;
+    }
+    size_t bracket = text[0] == '[';
+    size_t len = strcspn(text + bracket, bracket ? "%]" : ":");
+    if (len >= sizeof host - 7) {
+        return false;
+    }
+    snprintf(host, sizeof host, "%s%.*s", bracket ? "" : "::ffff:", (int)len, text + bracket);
+    *ret = (struct nl_stranger_peer){.port = htons((uint16_t)port)};
+    return inet_pton(AF_INET6, host, &ret->address) == 1;
+}
+
+static bool peer_of_socket(int fd, struct nl_stranger_peer *ret) {
+    struct sockaddr_storage from = {.ss_family = AF_UNSPEC};
+    socklen_t len = sizeof from;
+    return getpeername(fd, (struct sockaddr *)&from, &len) == 0 &&
+           nl_stranger_peer_of((struct sockaddr *)&from, ret);
+}
+
+// ---- who has to go -------------------------------------------------------------
+
+static struct guarded *guarded(struct nl_stranger *x) {
+    return (void *)((char *)x - offsetof(struct guarded, stranger));
+}
+
+static bool is_unread(const struct nl_stranger *x) {
+    int bytes = 0;
+    return ioctl(x->fd, FIONREAD, &bytes) == 0 && bytes > 0;
+}
+
+static void shut(const struct nl_stranger *x) {
+    shutdown(x->fd, SHUT_RDWR);
+}
+
+// The mutex is held. What is to be logged waits until it is free.
+static void shut_for_room(struct nl_stranger_guard *guard, const struct nl_stranger *x,
+                          struct nl_strangers_report *report) {
+    shut(x);
+    guard->closed++;
+    nl_strangers_note(&guard->strangers, x, report);
+}
+
+static void make_room(struct nl_stranger_guard *guard, struct nl_strangers_report *report) {
+    uint64_t now = nl_clock_mono_ms();
+    struct nl_stranger *x;
+    while ((x = nl_strangers_shut(&guard->strangers, now)) != NULL) {
+        shut_for_room(guard, x, report);
+    }
+}
+
+static void tell(const struct nl_strangers_report *report) {
+    nl_strangers_tell(report, "grpc");
+}
+
+// The mutex is held.
+static void wait_for_loop(struct nl_stranger_guard *guard, struct guarded *x) {
+    if (!x->waits) {
+        x->waits = true;
+        if (guard->waiting == NULL && guard->waits != NULL) {
+            uv_async_send(guard->waits);
+        }
+        DL_APPEND2(guard->waiting, x, wait_prev, wait_next);
+    }
+}
+
+// The mutex is held.
+static void resume(struct nl_stranger_guard *guard, struct guarded *x) {
+    if (x->waits) {
+        x->waits = false;
+        DL_DELETE2(guard->waiting, x, wait_prev, wait_next);
+        nl_poll_again(&x->polled);
+    }
+}
+
+// The mutex is held. No more of them than there will be time for.
+static void resume_some(struct nl_stranger_guard *guard) {
+    for (size_t i = 0; i < TICK_BYTES / TURN_BYTES && guard->waiting != NULL; i++) {
+        resume(guard, guard->waiting);
+    }
+}
+
+// The mutex is held. NULL is allowed.
+static void forget(struct nl_stranger_guard *guard, struct nl_stranger *x) {
+    if (x != NULL) {
+        atomic_fetch_sub(mark_of(x->fd), 1);
+        atomic_fetch_sub(&guard->count, 1);
+        resume(guard, guarded(x));
+        nl_strangers_remove(&guard->strangers, x);
+        free(guarded(x));
+    }
+}
+
+// The mutex is held.
+static struct nl_stranger *find(int fd, struct nl_stranger_guard **ret_guard) {
+    struct nl_stranger_guard *guard;
+    DL_FOREACH (guards, guard) {
+        struct nl_stranger *x = nl_strangers_at(&guard->strangers, fd);
+        if (x != NULL) {
+            *ret_guard = guard;
+            return x;
+        }
+    }
+    return NULL;
+}
+
+// ---- the program's recvmsg and close -------------------------------------------
+
+enum turn { TURN_READ, TURN_LATER, TURN_OVER };
+
+// gRPC reads from a connection for as long as something comes, and does nothing else meanwhile. So
+// a stranger has turns: told that nothing is there, gRPC serves the others, and epoll is asked to
+// tell it again.
+static bool has_to_wait(struct nl_stranger_guard *guard, const struct nl_stranger *x) {
+    if (guard->tick_bytes >= TICK_BYTES && guard->waits != NULL && nl_stranger_is_large(x)) {
+        uint64_t now = nl_clock_mono_ms();
+        if (now - guard->tick_ms < NL_STRANGER_TICK_MS) {
+            return true;
+        }
+        guard->tick_ms = now;
+        guard->tick_bytes = 0;
+    }
+    return guard->unjudged >= UNJUDGED_MAX;
+}
+
+static enum turn turn_of(int fd) {
+    struct nl_stranger_guard *guard;
+    enum turn turn = TURN_READ;
+    pthread_mutex_lock(&mutex);
+    struct nl_stranger *x = find(fd, &guard);
+    if (x != NULL && x->shut) {  // it has ended at once, whatever still waits there
+        turn = TURN_OVER;
+    } else if (x != NULL && guarded(x)->polled.is && has_to_wait(guard, x)) {
+        wait_for_loop(guard, guarded(x));
+        turn = TURN_LATER;
+    } else if (x != NULL && guarded(x)->turn_bytes >= TURN_BYTES) {
+        guarded(x)->turn_bytes = 0;
+        turn = nl_poll_again(&guarded(x)->polled) ? TURN_LATER : TURN_READ;
+    }
+    pthread_mutex_unlock(&mutex);
+    return turn;
+}
+
+static void received(int fd, size_t bytes) {
+    struct nl_stranger_guard *guard;
+    struct nl_strangers_report report = {.closed = 0};
+    pthread_mutex_lock(&mutex);
+    struct nl_stranger *x = find(fd, &guard);
+    if (x != NULL) {
+        guarded(x)->turn_bytes += bytes;
+        guard->tick_bytes += bytes;
+        nl_strangers_received(&guard->strangers, x, bytes, nl_clock_mono_ms());
+        make_room(guard, &report);
+    }
+    pthread_mutex_unlock(&mutex);
+    tell(&report);
+}
+
+static ssize_t recvmsg_of_stranger(int fd, struct msghdr *message, int flags) {
+    enum turn turn = turn_of(fd);
+    if (turn == TURN_OVER) {
+        return 0;
+    }
+    if (turn == TURN_LATER) {
+        errno = EAGAIN;
+        return -1;
+    }
+    struct iovec *first = message->msg_iov;
+    size_t room = first->iov_len, count = message->msg_iovlen;
+    message->msg_iovlen = 1;
+    first->iov_len = room < TURN_BYTES ? room : TURN_BYTES;
+    ssize_t n = (ssize_t)syscall(SYS_recvmsg, fd, message, flags);
+    int error = errno;
+    message->msg_iovlen = count;
+    first->iov_len = room;
+    if (n > 0) {
+        received(fd, (size_t)n);
+    }
+    errno = error;
+    return n;
+}
+
+__attribute__((visibility("default"))) ssize_t recvmsg(int fd, struct msghdr *message, int flags) {
+    return may_be_stranger(fd) && message->msg_iovlen > 0
+               ? recvmsg_of_stranger(fd, message, flags)
+               : (ssize_t)syscall(SYS_recvmsg, fd, message, flags);
+}
+
+__attribute__((visibility("default"))) int close(int fd) {
+    if (may_be_stranger(fd)) {
+        struct nl_stranger_guard *guard = NULL;
+        pthread_mutex_lock(&mutex);
+        struct nl_stranger *x = find(fd, &guard);
+        forget(guard, x);
+        pthread_mutex_unlock(&mutex);
+    }
+    return (int)syscall(SYS_close, fd);
+}
+
+void nl_stranger_guard_polled(int fd, const struct nl_polled *polled) {
+    if (may_be_stranger(fd)) {
+        struct nl_stranger_guard *guard;
+        pthread_mutex_lock(&mutex);
+        struct nl_stranger *x = find(fd, &guard);
+        if (x != NULL) {
+            guarded(x)->polled = *polled;
+        }
+        pthread_mutex_unlock(&mutex);
+    }
+}
+
+// ---- servers -------------------------------------------------------------------
+
+struct nl_stranger_guard *nl_stranger_guard_new(size_t bytes_max, size_t connection_bytes) {
+    struct nl_stranger_guard *guard = calloc(1, sizeof *guard);
+    if (guard != NULL) {
+        guard->strangers.bytes_max = bytes_max;
+        guard->strangers.connection_bytes = connection_bytes;
+        guard->strangers.is_unread = is_unread;
+        guard->strangers.has_queue = true;
+        pthread_mutex_lock(&mutex);
+        DL_APPEND(guards, guard);
+        pthread_mutex_unlock(&mutex);
+    }
+    return guard;
+}
+
+void nl_stranger_guard_free(struct nl_stranger_guard *guard) {
+    if (guard == NULL) {
+        return;
+    }
+    pthread_mutex_lock(&mutex);
+    while (guard->strangers.by_fd != NULL) {
+        forget(guard, guard->strangers.by_fd);
+    }
+    DL_DELETE(guards, guard);
+    pthread_mutex_unlock(&mutex);
+    free(guard);
+}
+
+void nl_stranger_guard_start(struct nl_stranger_guard *guard, uv_async_t *waits) {
+    pthread_mutex_lock(&mutex);
+    guard->waits = waits;
+    pthread_mutex_unlock(&mutex);
+}
+
+bool nl_stranger_guard_tick(struct nl_stranger_guard *guard) {
+    pthread_mutex_lock(&mutex);
+    if (guard->unjudged <= UNJUDGED_MAX / 2) {
+        resume_some(guard);
+    }
+    bool more = guard->waiting != NULL;
+    pthread_mutex_unlock(&mutex);
+    return more;
+}
+
+void nl_stranger_guard_close_idle(struct nl_stranger_guard *guard, uint64_t idle_ms) {
+    pthread_mutex_lock(&mutex);
+    nl_strangers_shut_idle(&guard->strangers, nl_clock_mono_ms(), idle_ms, shut);
+    pthread_mutex_unlock(&mutex);
+}
+
+bool nl_stranger_guard_accepted(struct nl_stranger_guard *guard, int fd, const void **ret_lane) {
+    struct nl_stranger_peer peer;
+    struct nl_strangers_report report = {.closed = 0};
+    if (!peer_of_socket(fd, &peer)) {
+        return true;
+    }
+    struct guarded *x = calloc(1, sizeof *x);
+    pthread_mutex_lock(&mutex);
+    forget(guard, nl_strangers_at(&guard->strangers, fd));  // it was closed unseen
+    // Its peer has given it up; or it goes to another address of ours, and would have no bounds.
+    struct nl_stranger *older = nl_strangers_from(&guard->strangers, &peer);
+    if (older != NULL) {
+        shut(older);
+        forget(guard, older);
+    }
+    bool refused = nl_strangers_flood(&guard->strangers, &peer, nl_clock_mono_ms());
+    if (x != NULL && !refused &&
+        nl_strangers_add(&guard->strangers, &x->stranger, fd, &peer, nl_clock_mono_ms())) {
+        atomic_fetch_add(mark_of(fd), 1);
+        atomic_fetch_add(&guard->count, 1);
+        *ret_lane = nl_stranger_is_of_many(&x->stranger) ? x->stranger.host : NULL;
+    } else {
+        free(x);
+    }
+    if (refused) {
+        guard->closed++;
+        nl_strangers_note(&guard->strangers, &(struct nl_stranger){.peer = peer}, &report);
+    }
+    pthread_mutex_unlock(&mutex);
+    tell(&report);
+    return !refused;
+}
+
+// The mutex is held.
+static bool find_room(struct nl_stranger_guard *guard, const struct nl_stranger *x,
+                      struct nl_strangers_report *report) {
+    while (!nl_strangers_has_room(&guard->strangers, x)) {
+        struct nl_stranger *other = nl_strangers_make_way(&guard->strangers, x, nl_clock_mono_ms());
+        if (other == NULL) {
+            return false;
+        }
+        shut_for_room(guard, other, report);
+    }
+    return true;
+}
+
+bool nl_stranger_guard_let_in(void *user, int fd, bool of_many) {
+    struct nl_stranger_guard *guard = user;
+    struct nl_strangers_report report = {.closed = 0};
+    pthread_mutex_lock(&mutex);
+    struct nl_stranger *x = nl_strangers_at(&guard->strangers, fd);
+    bool waits = x != NULL && of_many && guard->waits != NULL && !find_room(guard, x, &report);
+    if (waits) {
+        uv_async_send(guard->waits);
+    } else if (x != NULL) {
+        nl_strangers_let_in(&guard->strangers, x, nl_clock_mono_ms());
+        make_room(guard, &report);
+    }
+    pthread_mutex_unlock(&mutex);
+    tell(&report);
+    return !waits;
+}
+
+uint64_t nl_stranger_guard_call(struct nl_stranger_guard *guard, const char *peer) {
+    struct nl_stranger_peer key;
+    struct nl_strangers_report report = {.closed = 0};
+    uint64_t id = 0;
+    if (!peer_of_text(peer, &key)) {
+        return 0;
+    }
+    pthread_mutex_lock(&mutex);
+    struct nl_stranger *x = nl_strangers_from(&guard->strangers, &key);
+    if (x != NULL) {
+        id = x->id;
+        guard->unjudged++;
+        nl_strangers_call_begins(&guard->strangers, x);
+        make_room(guard, &report);
+    }
+    pthread_mutex_unlock(&mutex);
+    tell(&report);
+    return id;
+}
+
+bool nl_stranger_guard_any(const struct nl_stranger_guard *guard) {
+    return guard != NULL && atomic_load_explicit(&guard->count, memory_order_relaxed) > 0;
+}
+
+void nl_stranger_guard_judged(struct nl_stranger_guard *guard) {
+    pthread_mutex_lock(&mutex);
+    guard->unjudged--;
+    if (guard->unjudged == UNJUDGED_MAX / 2) {
+        resume_some(guard);
+    }
+    pthread_mutex_unlock(&mutex);
+}
+
+void nl_stranger_guard_call_over(struct nl_stranger_guard *guard, const char *peer, uint64_t id) {
+    struct nl_stranger_peer key;
+    pthread_mutex_lock(&mutex);
+    struct nl_stranger *x =
+        peer_of_text(peer, &key) ? nl_strangers_from(&guard->strangers, &key) : NULL;
+    if (x != NULL && x->id == id) {
+        nl_strangers_call_ends(&guard->strangers, x, nl_clock_mono_ms());
+    }
+    pthread_mutex_unlock(&mutex);
+}
+
+void nl_stranger_guard_known(struct nl_stranger_guard *guard, const char *peer) {
+    struct nl_stranger_peer key;
+    pthread_mutex_lock(&mutex);
+    if (peer_of_text(peer, &key)) {
+        forget(guard, nl_strangers_from(&guard->strangers, &key));
+    }
+    pthread_mutex_unlock(&mutex);
+}
+
+uint64_t nl_stranger_guard_closed(const struct nl_stranger_guard *guard) {
+    pthread_mutex_lock(&mutex);
+    uint64_t closed = guard->closed;
+    pthread_mutex_unlock(&mutex);
+    return closed;
+}

@@ -1,0 +1,553 @@
+#include "common/selector/selector.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/err.h"
+#include "common/base/text.h"
+#include "common/selector/pattern.h"
+
+// What a term does: a plain one adds, '&' keeps only what fits, '!' leaves out.
+enum mode { ADD, KEEP, DROP };
+
+enum { KEY_MAX = 64, PATTERN_MAX = 512, GROUP_MAX = 128 };
+
+// What one term stands for, or a part of it.
+struct name {
+    size_t at;       // in `storage`; then `id` is set
+    const char *id;  // borrowed from there
+    size_t term;     // which it comes from
+    enum mode mode;
+    bool seen, optional;
+};
+
+struct wild {
+    char *text;  // owned, without its sign
+    struct nl_pattern pattern;
+    enum mode mode;
+    bool seen;
+};
+
+struct label {
+    char *key;          // owned
+    const char *value;  // in the same memory
+    enum mode mode;
+    bool seen;
+};
+
+struct group {
+    char *name;                // owned, with its @
+    struct nl_choose *choose;  // owned
+    enum mode mode;
+    bool seen, kept;
+};
+
+struct finder {
+    nl_choose_find find;
+    void *user;
+};
+
+struct nl_choose {
+    struct nl_buf storage;  // ids, each with its NUL
+    struct name *names;     // owned, as are the other two; sorted once `sorted` is true
+    struct wild *wilds;
+    struct label *labels;
+    struct group *groups;
+    size_t n_names, n_wilds, n_labels, n_groups;
+    size_t names_room;
+    size_t terms;                  // so far
+    size_t keep_terms, last_keep;  // with '&', of names: how many, and the last one
+    bool everybody, sorted;
+    bool is_group;
+    struct finder given, kept;
+};
+
+struct nl_choose *nl_choose_new(void) {
+    return calloc(1, sizeof(struct nl_choose));
+}
+
+void nl_choose_free(struct nl_choose *c) {
+    if (c == NULL) {
+        return;
+    }
+    for (size_t i = 0; i < c->n_wilds; i++) {
+        nl_pattern_close(&c->wilds[i].pattern);
+        free(c->wilds[i].text);
+    }
+    for (size_t i = 0; i < c->n_labels; i++) {
+        free(c->labels[i].key);
+    }
+    for (size_t i = 0; i < c->n_groups; i++) {
+        nl_choose_free(c->groups[i].choose);
+        free(c->groups[i].name);
+    }
+    nl_buf_close(&c->storage);
+    free(c->groups);
+    free(c->names);
+    free(c->wilds);
+    free(c->labels);
+    free(c);
+}
+
+bool nl_choose_is_selection(const char *text) {
+    return text[strcspn(text, ",!&@=*?[")] != '\0';
+}
+
+// ---- reading ---------------------------------------------------------------
+
+// One term: text + at, without blanks around it.
+struct term {
+    const char *text;
+    size_t at, len;
+    enum mode mode;
+    bool optional;  // its names need not be known
+};
+
+static int wrong(struct nl_choose_error *error, size_t at, const char *text) {
+    error->at = at;
+    if (text != error->text) {
+        snprintf(error->text, sizeof error->text, "%s", text);
+    }
+    return NL_EINVAL;
+}
+
+static int add_name(void *user, const char *id) {
+    struct nl_choose *c = user;
+    if (c->n_names == c->names_room) {
+        size_t room = c->names_room == 0 ? 16 : 2 * c->names_room;
+        struct name *names = realloc(c->names, room * sizeof *names);
+        if (names == NULL) {
+            return NL_ENOMEM;
+        }
+        c->names = names;
+        c->names_room = room;
+    }
+    c->names[c->n_names] = (struct name){.at = c->storage.len, .term = c->terms};
+    int rv = nl_buf_append(&c->storage, id, strlen(id) + 1);
+    c->n_names += rv == NL_OK;
+    return rv;
+}
+
+// NL_EINVAL: too many.
+static int add_names(struct nl_choose *c, const struct nl_pattern *pattern, const struct term *t) {
+    size_t before = c->n_names;
+    if (nl_pattern_count(pattern) > NL_CHOOSE_NAMES_MAX - before) {
+        return NL_EINVAL;
+    }
+    int rv = nl_pattern_names(pattern, add_name, c);
+    for (size_t i = before; i < c->n_names; i++) {
+        c->names[i].mode = t->mode;
+        c->names[i].optional = t->optional;
+    }
+    if (t->mode == KEEP && c->last_keep != c->terms) {
+        c->last_keep = c->terms;
+        c->keep_terms++;
+    }
+    c->sorted = false;
+    return rv;
+}
+
+// Room for one more that costs each agent a look.
+static void *add_slow(void **array, size_t *n, size_t size) {
+    void *larger = realloc(*array, (*n + 1) * size);
+    if (larger != NULL) {
+        *array = larger;
+        memset((char *)larger + *n * size, 0, size);
+    }
+    return larger != NULL ? (char *)larger + (*n)++ * size : NULL;
+}
+
+static int add_wild(struct nl_choose *c, const struct term *t, struct nl_pattern *pattern) {
+    struct wild *wild = add_slow((void **)&c->wilds, &c->n_wilds, sizeof *wild);
+    size_t at;
+    char error[1];
+    if (wild == NULL) {
+        return NL_ENOMEM;
+    }
+    // Again, of a text that stays.
+    wild->mode = t->mode;
+    wild->text = strndup(t->text + t->at, t->len);
+    nl_pattern_close(pattern);
+    return wild->text == NULL
+               ? NL_ENOMEM
+               : nl_pattern_parse(wild->text, t->len, &wild->pattern, &at, error, sizeof error);
+}
+
+static int add_label(struct nl_choose *c, const char *text, size_t len, enum mode mode) {
+    struct label *label = add_slow((void **)&c->labels, &c->n_labels, sizeof *label);
+    if (label == NULL || (label->key = strndup(text, len)) == NULL) {
+        return NL_ENOMEM;
+    }
+    char *equals = strchr(label->key, '=');
+    *equals = '\0';
+    label->value = equals + 1;
+    label->mode = mode;
+    c->sorted = false;
+    return NL_OK;
+}
+
+// A pattern or a label more?
+static bool has_room(const struct nl_choose *c, size_t at, struct nl_choose_error *error) {
+    bool room = c->n_wilds + c->n_labels + c->n_groups < NL_CHOOSE_TERMS_MAX;
+    if (!room) {
+        snprintf(error->text, sizeof error->text,
+                 "the selector has more than %d patterns, labels and groups", NL_CHOOSE_TERMS_MAX);
+        wrong(error, at, error->text);
+    }
+    return room;
+}
+
+static int read_label(struct nl_choose *c, const struct term *t, struct nl_choose_error *error) {
+    const char *text = t->text + t->at;
+    size_t key_len = (size_t)((const char *)memchr(text, '=', t->len) - text);
+    char key[KEY_MAX + 2];
+    snprintf(key, sizeof key, "%.*s", (int)key_len, text);
+    if (key_len > 1 && key_len <= KEY_MAX && key[key_len - 1] == '!') {
+        snprintf(error->text, sizeof error->text, "to exclude agents with a label, write !%.*s%.*s",
+                 (int)key_len - 1, text, (int)(t->len - key_len), text + key_len);
+        return wrong(error, t->at + key_len - 1, error->text);
+    }
+    if (key_len > KEY_MAX || !nl_text_label_ok(key, "")) {
+        return wrong(error, t->at, "invalid label key; expected KEY=VALUE");
+    }
+    return has_room(c, t->at, error) ? add_label(c, text, t->len, t->mode) : NL_EINVAL;
+}
+
+static int read_id(struct nl_choose *c, const struct term *t, struct nl_choose_error *error) {
+    struct nl_pattern pattern;
+    const char *text = t->text + t->at;
+    size_t at = 0;
+    int rv = nl_pattern_parse(text, t->len, &pattern, &at, error->text, sizeof error->text);
+    if (rv == NL_EINVAL) {
+        rv = wrong(error, t->at + at, error->text);
+    } else if (rv == NL_OK && (*text == '-' || *text == '.')) {
+        rv = wrong(error, t->at, "an agent id cannot start with this character");
+    } else if (rv == NL_OK && pattern.wild) {
+        rv = t->len > PATTERN_MAX        ? wrong(error, t->at, "this pattern is too long")
+             : has_room(c, t->at, error) ? add_wild(c, t, &pattern)
+                                         : NL_EINVAL;
+    } else if (rv == NL_OK) {
+        rv = add_names(c, &pattern, t);
+        if (rv == NL_EINVAL) {
+            snprintf(error->text, sizeof error->text,
+                     "the selector has more than %d names; use * to match any number of agents",
+                     NL_CHOOSE_NAMES_MAX);
+            rv = wrong(error, t->at, error->text);
+        } else if (rv == NL_ETOOBIG) {
+            rv = wrong(error, t->at, "an id has at most 128 characters");
+        }
+    }
+    nl_pattern_close(&pattern);
+    return rv;
+}
+
+static bool is_blank(char c) {
+    return c == ' ' || c == '\t' || c == '\n' || c == '\r';
+}
+
+// The term that begins at *at, which is SIZE_MAX behind the last one.
+static struct term next_term(const char *text, size_t *at) {
+    size_t begin = *at, end = begin;
+    // A comma in brackets belongs to them; one that is never closed is wrong anyway.
+    for (bool inside = false; text[end] != '\0' && (inside || text[end] != ','); end++) {
+        inside = text[end] == '[' || (inside && text[end] != ']');
+    }
+    *at = text[end] == ',' ? end + 1 : SIZE_MAX;
+    while (end > begin && is_blank(text[end - 1])) {
+        end--;
+    }
+    while (begin < end && is_blank(text[begin])) {
+        begin++;
+    }
+    return (struct term){.text = text, .at = begin, .len = end - begin};
+}
+
+// All of them together are one term.
+static int add_list(struct nl_choose *c, const char *names, enum mode mode, bool optional,
+                    struct nl_choose_error *error) {
+    int rv = NL_OK;
+    c->terms++;
+    for (size_t at = 0; rv == NL_OK && at != SIZE_MAX;) {
+        struct term t = next_term(names, &at);
+        t.mode = mode;
+        t.optional = optional;
+        rv = t.len > 0 ? read_id(c, &t, error) : NL_OK;
+    }
+    return rv;
+}
+
+// What the group of this name is. NULL: there is none; *ret_kept: the cluster keeps it.
+static const char *find_group(const struct nl_choose *c, const char *name, bool *ret_kept) {
+    const char *text = c->given.find != NULL ? c->given.find(c->given.user, name) : NULL;
+    *ret_kept = text == NULL;
+    return text == NULL && c->kept.find != NULL ? c->kept.find(c->kept.user, name) : text;
+}
+
+static int add_group(struct nl_choose *c, const struct term *t, const char *text, bool kept,
+                     struct nl_choose_error *error) {
+    struct group *group = add_slow((void **)&c->groups, &c->n_groups, sizeof *group);
+    if (group == NULL || (group->name = strndup(t->text + t->at, t->len)) == NULL ||
+        (group->choose = nl_choose_new()) == NULL) {
+        return NL_ENOMEM;
+    }
+    group->mode = t->mode;
+    group->kept = kept;
+    nl_choose_inside_group(group->choose);
+    int rv = nl_choose_add(group->choose, text, error);
+    if (rv == NL_EINVAL) {
+        char why[sizeof error->text];
+        snprintf(why, sizeof why, "%s", error->text);
+        snprintf(error->text, sizeof error->text, "group %s: %.200s", group->name, why);
+        rv = wrong(error, t->at, error->text);
+    }
+    return rv;
+}
+
+static int read_group(struct nl_choose *c, const struct term *t, struct nl_choose_error *error) {
+    char name[GROUP_MAX + 1];
+    bool kept;
+    snprintf(name, sizeof name, "%.*s", (int)t->len - 1, t->text + t->at + 1);
+    if (c->is_group) {
+        return wrong(error, t->at, "a group cannot contain other groups");
+    }
+    if (c->given.find == NULL && c->kept.find == NULL) {
+        return wrong(
+            error, t->at,
+            "groups (@NAME) are not available here; give the agents a label and write KEY=VALUE");
+    }
+    const char *text = t->len - 1 <= GROUP_MAX ? find_group(c, name, &kept) : NULL;
+    if (text == NULL || *text == '\0') {
+        snprintf(error->text, sizeof error->text,
+                 text == NULL ? "there is no group %s" : "the group %s is empty", name);
+        return wrong(error, t->at, error->text);
+    }
+    return has_room(c, t->at, error) ? add_group(c, t, text, kept, error) : NL_EINVAL;
+}
+
+static int read_term(struct nl_choose *c, struct term *t, struct nl_choose_error *error) {
+    bool drop = t->len > 0 && t->text[t->at] == '!';
+    if (drop || (t->len > 0 && t->text[t->at] == '&')) {
+        t->mode = drop ? DROP : KEEP;
+        do {
+            t->at++;
+            t->len--;
+        } while (t->len > 0 && t->text[t->at] == ' ');
+    }
+    if (t->len == 0) {
+        return wrong(error, t->at, "a name is missing here");
+    }
+    if (t->text[t->at] == '@') {
+        return read_group(c, t, error);
+    }
+    c->terms++;
+    return memchr(t->text + t->at, '=', t->len) != NULL ? read_label(c, t, error)
+                                                        : read_id(c, t, error);
+}
+
+int nl_choose_add(struct nl_choose *c, const char *text, struct nl_choose_error *ret_error) {
+    int rv = NL_OK;
+    for (size_t at = 0; rv == NL_OK && at != SIZE_MAX;) {
+        struct term t = next_term(text, &at);
+        rv = read_term(c, &t, ret_error);
+    }
+    return rv;
+}
+
+int nl_choose_limit(struct nl_choose *c, const char *names, struct nl_choose_error *ret_error) {
+    return add_list(c, names, KEEP, true, ret_error);
+}
+
+void nl_choose_groups(struct nl_choose *c, nl_choose_find find, void *user) {
+    c->given = (struct finder){find, user};
+}
+
+void nl_choose_kept_groups(struct nl_choose *c, nl_choose_find find, void *user) {
+    c->kept = (struct finder){find, user};
+}
+
+void nl_choose_inside_group(struct nl_choose *c) {
+    c->is_group = true;
+}
+
+int nl_choose_narrow(struct nl_choose *c, const char *key, const char *value) {
+    struct nl_buf text = {0};
+    int rv = nl_buf_printf(&text, "%s=%s", key, value);
+    rv = rv == NL_OK ? add_label(c, (const char *)text.data, text.len, KEEP) : rv;
+    nl_buf_close(&text);
+    return rv;
+}
+
+void nl_choose_everybody(struct nl_choose *c) {
+    c->everybody = true;
+}
+
+bool nl_choose_adds(const struct nl_choose *c) {
+    bool adds = c->everybody;
+    for (size_t i = 0; !adds && i < c->n_names; i++) {
+        adds = c->names[i].mode == ADD;
+    }
+    for (size_t i = 0; !adds && i < c->n_wilds; i++) {
+        adds = c->wilds[i].mode == ADD;
+    }
+    for (size_t i = 0; !adds && i < c->n_labels; i++) {
+        adds = c->labels[i].mode == ADD;
+    }
+    for (size_t i = 0; !adds && i < c->n_groups; i++) {
+        adds = c->groups[i].mode == ADD;
+    }
+    return adds;
+}
+
+// ---- asking ----------------------------------------------------------------
+
+static int compare_names(const void *left, const void *right) {
+    const struct name *a = left, *b = right;
+    int order = strcmp(a->id, b->id);
+    return order != 0 ? order : (a->term > b->term) - (a->term < b->term);
+}
+
+static int compare_labels(const void *left, const void *right) {
+    const struct label *a = left, *b = right;
+    return a->mode != b->mode ? (int)a->mode - (int)b->mode : strcmp(a->key, b->key);
+}
+
+static void sort(struct nl_choose *c) {
+    for (size_t i = 0; i < c->n_names; i++) {
+        c->names[i].id = (const char *)c->storage.data + c->names[i].at;
+    }
+    if (c->n_names > 0) {
+        qsort(c->names, c->n_names, sizeof *c->names, compare_names);
+    }
+    if (c->n_labels > 0) {
+        qsort(c->labels, c->n_labels, sizeof *c->labels, compare_labels);
+    }
+    c->sorted = true;
+}
+
+// What the terms say of one agent.
+struct opinion {
+    bool added, dropped;
+    size_t kept;  // terms of names with '&' that have it
+    bool unkept;  // some other term with '&' has not
+};
+
+static void say(struct opinion *o, enum mode mode, bool fits) {
+    o->added = o->added || (mode == ADD && fits);
+    o->dropped = o->dropped || (mode == DROP && fits);
+    o->unkept = o->unkept || (mode == KEEP && !fits);
+}
+
+static void ask_names(struct nl_choose *c, const char *id, struct opinion *o) {
+    size_t from = 0, to = c->n_names, last = 0;
+    while (from < to) {
+        size_t middle = from + (to - from) / 2;
+        bool before = strcmp(c->names[middle].id, id) < 0;
+        from = before ? middle + 1 : from;
+        to = before ? to : middle;
+    }
+    for (; from < c->n_names && strcmp(c->names[from].id, id) == 0; from++) {
+        struct name *name = &c->names[from];
+        name->seen = true;
+        say(o, name->mode, true);
+        o->kept += name->mode == KEEP && name->term != last;  // terms count from 1
+        last = name->term;
+    }
+}
+
+static bool has_label(const struct nl_choose_agent *agent, const struct label *label) {
+    for (size_t i = 0; i < agent->n_labels; i++) {
+        if (strcmp(agent->labels[i]->key, label->key) == 0 &&
+            strcmp(agent->labels[i]->value, label->value) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+// They are sorted by mode and key: of each key one has to fit.
+static void ask_labels(struct nl_choose *c, const struct nl_choose_agent *agent,
+                       struct opinion *o) {
+    bool any = false, all = true;
+    for (size_t i = 0, end; i < c->n_labels; i = end) {
+        const struct label *first = &c->labels[i];
+        bool one = false;
+        for (end = i; end < c->n_labels && compare_labels(first, &c->labels[end]) == 0; end++) {
+            bool fits = has_label(agent, &c->labels[end]);
+            c->labels[end].seen = c->labels[end].seen || fits;
+            one = one || fits;
+        }
+        if (first->mode == ADD) {
+            any = true;
+            all = all && one;
+        } else {
+            say(o, first->mode, one);
+        }
+    }
+    say(o, ADD, any && all && !agent->retired);
+}
+
+bool nl_choose_takes(struct nl_choose *c, const struct nl_choose_agent *agent) {
+    struct opinion o = {.added = c->everybody && !agent->retired};
+    if (!c->sorted) {
+        sort(c);
+    }
+    ask_names(c, agent->id, &o);
+    for (size_t i = 0; i < c->n_wilds; i++) {
+        struct wild *wild = &c->wilds[i];
+        bool fits = nl_pattern_matches(&wild->pattern, agent->id);
+        wild->seen = wild->seen || fits;
+        say(&o, wild->mode, fits && (wild->mode != ADD || !agent->retired));
+    }
+    ask_labels(c, agent, &o);
+    for (size_t i = 0; i < c->n_groups; i++) {
+        bool fits = nl_choose_takes(c->groups[i].choose, agent);
+        c->groups[i].seen = c->groups[i].seen || fits;
+        say(&o, c->groups[i].mode, fits);
+    }
+    return o.added && !o.dropped && !o.unkept && o.kept == c->keep_terms;
+}
+
+// ---- what nobody has -------------------------------------------------------
+
+size_t nl_choose_unknown(const struct nl_choose *c, const char **ret_name) {
+    const char *last = "";
+    size_t n = 0;
+    *ret_name = NULL;
+    for (size_t i = 0; i < c->n_names; i++) {
+        const struct name *name = &c->names[i];
+        if (name->seen || name->optional || strcmp(name->id, last) == 0) {
+            continue;
+        }
+        last = name->id;
+        *ret_name = *ret_name == NULL || nl_choose_order(last, *ret_name) < 0 ? last : *ret_name;
+        n++;
+    }
+    for (size_t i = 0; i < c->n_groups; i++) {
+        const char *name = NULL;
+        n += c->groups[i].kept ? 0 : nl_choose_unknown(c->groups[i].choose, &name);
+        *ret_name = *ret_name == NULL ? name : *ret_name;
+    }
+    return n;
+}
+
+bool nl_choose_idle(const struct nl_choose *c, size_t *state, char *out, size_t size) {
+    size_t labels = c->n_wilds, groups = labels + c->n_labels;
+    for (size_t i; (i = *state) < groups + c->n_groups;) {
+        ++*state;
+        if (i < labels && !c->wilds[i].seen) {
+            snprintf(out, size, "%s", c->wilds[i].text);
+            return true;
+        }
+        if (i >= labels && i < groups && !c->labels[i - labels].seen) {
+            const struct label *label = &c->labels[i - labels];
+            snprintf(out, size, "%s=%s", label->key, label->value);
+            return true;
+        }
+        if (i >= groups && !c->groups[i - groups].seen) {
+            snprintf(out, size, "%s", c->groups[i - groups].name);
+            return true;
+        }
+    }
+    return false;
+}

@@ -1,0 +1,127 @@
+#include "common/systemd/unit.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "common/base/child.h"
+#include "common/base/clock.h"
+#include "common/base/err.h"
+#include "common/term/escape.h"
+
+enum { ASK_MS = 10000, START_MS = 60000, TEXT_MAX = 64 << 10 };
+
+static int run(const char *const *argv, uint32_t timeout_ms, char **ret, int *ret_exit) {
+    size_t len = 0;
+    const struct nl_child child = {
+        .argv = argv, .timeout_ms = timeout_ms, .output_max = TEXT_MAX, .errors_too = true};
+    return nl_child_output(&child, ret, &len, ret_exit);
+}
+
+static bool has_line(const char *text, const char *line) {
+    size_t len = strlen(line);
+    for (const char *at = text; at != NULL && *at != '\0'; at = strchr(at, '\n')) {
+        at += *at == '\n';
+        if (strncmp(at, line, len) == 0 && (at[len] == '\n' || at[len] == '\0')) {
+            return true;
+        }
+    }
+    return false;
+}
+
+// A drop-in may give the service other settings: then it is not this node's.
+static bool starts_with(const char *text, const char *conf) {
+    const char *line = strstr(text, "ExecStart="), *end = line != NULL ? strchr(line, '\n') : NULL;
+    const char *at = line != NULL ? strstr(line, conf) : NULL;
+    return at != NULL && (end == NULL || at < end) && strchr(" ;\n", at[strlen(conf)]) != NULL;
+}
+
+enum nl_unit_state nl_unit_state(const struct nl_unit *unit) {
+    const char *const show[] = {"systemctl", "show", "--property=LoadState,ActiveState,ExecStart",
+                                unit->name, NULL};
+    char *text = NULL;
+    int code = 0;
+    // As sd_booted(3) finds it out.
+    if (access("/run/systemd/system", F_OK) != 0) {
+        return NL_UNIT_NONE;
+    }
+    bool there = run(show, ASK_MS, &text, &code) == NL_OK && code == 0 && text != NULL &&
+                 has_line(text, "LoadState=loaded") && starts_with(text, unit->conf);
+    bool runs = there &&
+                (has_line(text, "ActiveState=active") || has_line(text, "ActiveState=activating") ||
+                 has_line(text, "ActiveState=reloading"));
+    free(text);
+    return !there ? NL_UNIT_NONE : runs ? NL_UNIT_RUNS : NL_UNIT_THERE;
+}
+
+static void print(char *text) {
+    size_t len = strlen(text);
+    while (len > 0 && text[len - 1] == '\n') {
+        text[--len] = '\0';
+    }
+    if (len > 0) {
+        fputs("  ", stderr);
+        nl_print_shown(stderr, text, 2);
+        fputc('\n', stderr);
+    }
+}
+
+// The last lines that the node itself wrote since then.
+static void print_log(const struct nl_unit *unit, uint64_t since_ms) {
+    static const char *const SYNC[] = {"journalctl", "--sync", NULL};
+    char since[40], of[128], *text = NULL;
+    int code = 0;
+    snprintf(of, sizeof of, "_SYSTEMD_UNIT=%s", unit->name);
+    snprintf(since, sizeof since, "--since=@%" PRIu64, since_ms / 1000);
+    const char *const log[] = {"journalctl",   "--quiet",   "--no-pager",
+                               "--output=cat", "--lines=8", since,
+                               "--all",        of,          NULL};
+    (void)run(SYNC, ASK_MS, &text, &code);
+    free(text);
+    if (run(log, ASK_MS, &text, &code) == NL_OK && code == 0 && text != NULL) {
+        print(text);
+    }
+    free(text);
+}
+
+int nl_unit_start(const struct nl_unit *unit) {
+    const char *const start[] = {"systemctl", "--no-ask-password", "--no-pager", "enable",
+                                 "--now",     unit->name,          NULL};
+    uint64_t began_ms = nl_clock_wall_ms();
+    char *text = NULL;
+    int code = 0;
+    int rv = run(start, START_MS, &text, &code);
+    if (rv == NL_OK && code == 0) {
+        printf("%s %s is running and enabled at boot (%s)\n", unit->what, unit->called, unit->name);
+        free(text);
+        return 0;
+    }
+    fprintf(stderr, "%s: %s %s is set up, but %s%s\n", unit->program, unit->what, unit->called,
+            rv == NL_ETIMEOUT ? "isn't up after a minute" : "could not be started",
+            rv == NL_OK || rv == NL_ETIMEOUT ? ":" : ": no systemctl");
+    if (text != NULL) {
+        print(text);
+    }
+    free(text);
+    print_log(unit, began_ms);
+    fprintf(stderr, "next: fix the problem, then repeat the command (full log: journalctl -u %s)\n",
+            unit->name);
+    return 1;
+}
+
+int nl_unit_stop(const struct nl_unit *unit) {
+    const char *const stop[] = {"systemctl", "--no-ask-password", "--no-pager", "disable",
+                                "--now",     unit->name,          NULL};
+    char *text = NULL;
+    int code = 0;
+    int rv = run(stop, START_MS, &text, &code);
+    bool ok = rv == NL_OK && code == 0;
+    if (!ok) {
+        fprintf(stderr, "%s: %s could not be stopped:\n", unit->program, unit->name);
+        print(text != NULL ? text : (char[]){""});
+    }
+    free(text);
+    return ok ? 0 : 1;
+}

@@ -1,0 +1,145 @@
+#include "common/tls/cross_sign.h"
+
+#include <openssl/err.h>
+#include <openssl/pem.h>
+#include <openssl/x509v3.h>
+#include <stdlib.h>
+
+#include "common/tls/load.h"
+#include "common/tls/renew.h"
+
+struct lists {
+    const char *trusted;  // mine, as a text
+    STACK_OF(X509) * mine, *shown, *next;
+};
+
+static bool is_root(X509 *cert) {
+    return X509_check_ca(cert) != 0 && X509_self_signed(cert, 1) == 1;
+}
+
+static bool has(STACK_OF(X509) * certs, const X509 *cert) {
+    for (int i = 0; i < sk_X509_num(certs); i++) {
+        if (X509_cmp(sk_X509_value(certs, i), cert) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static char *pem_of(STACK_OF(X509) * certs) {
+    BIO *out = BIO_new(BIO_s_mem());
+    for (int i = 0; out != NULL && i < sk_X509_num(certs); i++) {
+        PEM_write_bio_X509(out, sk_X509_value(certs, i));
+    }
+    return nl_tls_take_text(out);
+}
+
+// By a trusted one, or by others in between that are shown, too.
+static bool is_signed(const struct lists *l, X509 *cross) {
+    STACK_OF(X509) *way = sk_X509_dup(l->shown);  // borrows them
+    char *pem = way != NULL && sk_X509_unshift(way, cross) > 0 ? pem_of(way) : NULL;
+    bool is = pem != NULL && nl_tls_is_from(pem, l->trusted);
+    free(pem);
+    sk_X509_free(way);
+    return is;
+}
+
+// A root that is new here: one that is trusted has signed the same name and key.
+static bool is_introduced(const struct lists *l, const X509 *root) {
+    for (int i = 0; i < sk_X509_num(l->shown); i++) {
+        X509 *cert = sk_X509_value(l->shown, i);
+        if (X509_check_ca(cert) != 0 && X509_self_signed(cert, 0) != 1 &&
+            X509_NAME_cmp(X509_get_subject_name(cert), X509_get_subject_name(root)) == 0 &&
+            EVP_PKEY_eq(X509_get0_pubkey(cert), X509_get0_pubkey(root)) == 1 &&
+            is_signed(l, cert)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static X509 *newest(STACK_OF(X509) * certs) {
+    X509 *best = sk_X509_value(certs, 0);
+    for (int i = 1; i < sk_X509_num(certs); i++) {
+        X509 *cert = sk_X509_value(certs, i);
+        if (ASN1_TIME_compare(X509_get0_notBefore(cert), X509_get0_notBefore(best)) > 0) {
+            best = cert;
+        }
+    }
+    return best;
+}
+
+// A node may be behind: then what it doesn't show is newer than what it does, and stays.
+static bool choose(const struct lists *l) {
+    for (int i = 0; i < sk_X509_num(l->shown); i++) {
+        X509 *cert = sk_X509_value(l->shown, i);
+        if (is_root(cert) && (has(l->mine, cert) || is_introduced(l, cert)) &&
+            sk_X509_push(l->next, cert) <= 0) {
+            return false;
+        }
+    }
+    const X509 *last = newest(l->next);
+    for (int i = 0; last != NULL && i < sk_X509_num(l->mine); i++) {
+        X509 *cert = sk_X509_value(l->mine, i);
+        if (!has(l->next, cert) &&
+            ASN1_TIME_compare(X509_get0_notBefore(cert), X509_get0_notBefore(last)) > 0 &&
+            sk_X509_push(l->next, cert) <= 0) {
+            return false;
+        }
+    }
+    return last != NULL;
+}
+
+static bool same(STACK_OF(X509) * a, STACK_OF(X509) * b) {
+    bool all = sk_X509_num(a) == sk_X509_num(b);
+    for (int i = 0; all && i < sk_X509_num(a); i++) {
+        all = has(b, sk_X509_value(a, i));
+    }
+    return all;
+}
+
+char *nl_tls_trust_next(const char *mine, const char *shown) {
+    const struct lists l = {mine, sk_X509_new_null(), sk_X509_new_null(), sk_X509_new_null()};
+    char *next = NULL;
+    if (l.mine != NULL && l.shown != NULL && l.next != NULL && nl_tls_read_certs(mine, l.mine) &&
+        nl_tls_read_certs(shown, l.shown) && nl_tls_is_from(shown, mine) && choose(&l) &&
+        !same(l.next, l.mine)) {
+        next = pem_of(l.next);
+    }
+    sk_X509_free(l.next);  // borrowed from the others
+    sk_X509_pop_free(l.mine, X509_free);
+    sk_X509_pop_free(l.shown, X509_free);
+    ERR_clear_error();
+    return next;
+}
+
+bool nl_tls_trust_allows(const char *mine, const char *shown, const char *next) {
+    const struct lists l = {mine, sk_X509_new_null(), sk_X509_new_null(), sk_X509_new_null()};
+    bool ok = l.mine != NULL && l.shown != NULL && l.next != NULL &&
+              nl_tls_read_certs(mine, l.mine) && nl_tls_read_certs(shown, l.shown) &&
+              nl_tls_read_certs(next, l.next);
+    for (int i = 0; ok && i < sk_X509_num(l.next); i++) {
+        const X509 *cert = sk_X509_value(l.next, i);
+        ok = has(l.mine, cert) || is_introduced(&l, cert);
+    }
+    sk_X509_pop_free(l.next, X509_free);
+    sk_X509_pop_free(l.mine, X509_free);
+    sk_X509_pop_free(l.shown, X509_free);
+    ERR_clear_error();
+    return ok;
+}
+
+bool nl_tls_trust_outdates(const char *mine, const char *next, const char *cert) {
+    STACK_OF(X509) *roots = sk_X509_new_null(), *one = sk_X509_new_null();
+    char *last = NULL;
+    if (roots != NULL && one != NULL && nl_tls_read_certs(next, roots) &&
+        sk_X509_push(one, newest(roots)) > 0) {
+        last = pem_of(one);
+    }
+    bool is = last != NULL && nl_tls_is_from(cert, mine) && !nl_tls_is_from(cert, last);
+    free(last);
+    sk_X509_free(one);
+    sk_X509_pop_free(roots, X509_free);
+    ERR_clear_error();
+    return is;
+}

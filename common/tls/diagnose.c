@@ -1,0 +1,307 @@
+#include "common/tls/diagnose.h"
+
+#include <arpa/inet.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <netdb.h>
+#include <openssl/err.h>
+#include <openssl/ssl.h>
+#include <openssl/x509v3.h>
+#include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "common/base/clock.h"
+#include "common/base/err.h"
+#include "common/config/value.h"
+#include "common/tls/errors.h"
+#include "common/tls/load.h"
+#include "common/tls/tls_files.h"
+
+struct asking {
+    const struct nl_tls_ask *ask;
+    struct nl_tls_answer *answer;
+    const char *host;  // that the certificate is to name
+    uint64_t deadline_ms;
+    int fd;
+    SSL *ssl;
+    bool found;        // answer is complete
+    bool cert_wanted;  // by the peer, of us
+};
+
+static bool found(struct asking *a, const char *next) {
+    snprintf(a->answer->next, sizeof a->answer->next, "%s", next);
+    a->found = true;
+    return true;
+}
+
+// ---- connection ------------------------------------------------------------
+
+static bool wait_for(const struct asking *a, short events) {
+    struct pollfd poll_fd = {.fd = a->fd, .events = events};
+    uint64_t now = nl_clock_mono_ms();
+    return now < a->deadline_ms && poll(&poll_fd, 1, (int)(a->deadline_ms - now)) == 1;
+}
+
+static bool connect_one(struct asking *a, const struct addrinfo *to) {
+    int error = 0;
+    socklen_t len = sizeof error;
+    a->fd = socket(to->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    if (a->fd < 0) {
+        return false;
+    }
+    bool ok = connect(a->fd, to->ai_addr, to->ai_addrlen) == 0 ||
+              (errno == EINPROGRESS && wait_for(a, POLLOUT) &&
+               getsockopt(a->fd, SOL_SOCKET, SO_ERROR, &error, &len) == 0 && error == 0);
+    if (!ok) {
+        close(a->fd);
+        a->fd = -1;
+    }
+    return ok;
+}
+
+static bool connect_to(struct asking *a, const char *host, uint16_t port) {
+    const struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM};
+    struct addrinfo *list = NULL;
+    char service[8];
+    snprintf(service, sizeof service, "%u", (unsigned)port);
+    bool ok = false;
+    if (getaddrinfo(host, service, &hints, &list) != 0) {
+        return false;
+    }
+    a->deadline_ms = nl_clock_mono_ms() + a->ask->timeout_ms;
+    for (const struct addrinfo *to = list; to != NULL && !ok; to = to->ai_next) {
+        ok = connect_one(a, to);
+    }
+    freeaddrinfo(list);
+    return ok;
+}
+
+// Once more after each wait, until it is decided: what SSL_get_error says.
+static int repeat(struct asking *a, int (*step)(SSL *ssl)) {
+    for (;;) {
+        ERR_clear_error();
+        int rv = step(a->ssl);
+        int error = rv == 1 ? SSL_ERROR_NONE : SSL_get_error(a->ssl, rv);
+        if ((error != SSL_ERROR_WANT_READ || !wait_for(a, POLLIN)) &&
+            (error != SSL_ERROR_WANT_WRITE || !wait_for(a, POLLOUT))) {
+            return error;
+        }
+    }
+}
+
+static int read_byte(SSL *ssl) {
+    char byte;
+    return SSL_read(ssl, &byte, 1);
+}
+
+// ---- what we hold against the peer's certificate -----------------------------
+
+static const char *next_of_verdict(const struct asking *a, long code, char *text, size_t size) {
+    switch (code) {
+        case X509_V_ERR_HOSTNAME_MISMATCH:
+        case X509_V_ERR_IP_ADDRESS_MISMATCH:
+            return "use an address that the certificate names, or issue a certificate for this "
+                   "address (subjectAltName)";
+        case X509_V_ERR_CERT_HAS_EXPIRED:
+            return "install a new certificate on the node and send it SIGHUP; if it already has "
+                   "one, check this host's clock";
+        case X509_V_ERR_CERT_NOT_YET_VALID:
+            return "check the clocks of this host and of the host that issued the certificate";
+        default:
+            snprintf(text, size,
+                     "specify the CA certificate of this cluster with %s; append any intermediate "
+                     "certificate to the node's tls-cert-file",
+                     a->ask->terms->ca);
+            return text;
+    }
+}
+
+static int on_verified(int ok, X509_STORE_CTX *store) {
+    SSL *ssl = X509_STORE_CTX_get_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx());
+    struct asking *a = SSL_get_app_data(ssl);
+    if (ok == 1 || a->ask->ca_file == NULL) {
+        return 1;
+    }
+    const struct nl_tls_verdict verdict = {.code = X509_STORE_CTX_get_error(store),
+                                           .depth = X509_STORE_CTX_get_error_depth(store),
+                                           .cert = X509_STORE_CTX_get_current_cert(store),
+                                           .ca = a->ask->ca_file,
+                                           .wanted = a->host};
+    char text[sizeof a->answer->why - 32], next[sizeof a->answer->next];
+    nl_tls_verdict_text(&verdict, text, sizeof text);
+    snprintf(a->answer->why, sizeof a->answer->why, "its certificate %s", text);
+    found(a, next_of_verdict(a, verdict.code, next, sizeof next));
+    return 0;
+}
+
+// ---- what the peer holds against ours ----------------------------------------
+
+static int on_cert_wanted(SSL *ssl, void *user) {
+    struct asking *a = user;
+    (void)ssl;
+    a->cert_wanted = true;
+    return 1;
+}
+
+// Is one of the issuers of our certificate and its chain among those that the peer named? It need
+// not name any.
+static bool is_issuer_taken(const struct asking *a, const X509 *cert) {
+    const STACK_OF(X509_NAME) *names = SSL_get0_peer_CA_list(a->ssl);
+    STACK_OF(X509) *chain = NULL;
+    SSL_get0_chain_certs(a->ssl, &chain);
+    int n = names != NULL ? sk_X509_NAME_num(names) : 0;
+    for (int i = 0; i < n; i++) {
+        const X509_NAME *name = sk_X509_NAME_value(names, i);
+        bool taken = X509_NAME_cmp(name, X509_get_issuer_name(cert)) == 0;
+        for (int k = 0; !taken && k < sk_X509_num(chain); k++) {
+            taken = X509_NAME_cmp(name, X509_get_issuer_name(sk_X509_value(chain, k))) == 0;
+        }
+        if (taken) {
+            return true;
+        }
+    }
+    return n == 0;
+}
+
+// gRPC's server closes the connection without an alert, so what is known here has to do.
+static bool refused(struct asking *a) {
+    struct nl_tls_answer *answer = a->answer;
+    const char *file = a->ask->cert_file;
+    const X509 *cert = SSL_get_certificate(a->ssl);
+    char text[200];
+    if (cert == NULL) {
+        snprintf(answer->why, sizeof answer->why,
+                 "it requires a client certificate, and none is configured");
+        snprintf(text, sizeof text, "specify one with %s", a->ask->terms->cert);
+        return found(a, text);
+    }
+    if (nl_tls_date_problem(cert, text, sizeof text)) {
+        snprintf(answer->why, sizeof answer->why, "it refuses the client certificate %s, which %s",
+                 file, text);
+        return found(a, "issue a new client certificate");
+    }
+    if (!is_issuer_taken(a, cert)) {
+        nl_tls_name_text(X509_get_issuer_name(cert), text, sizeof text);
+        snprintf(answer->why, sizeof answer->why,
+                 "it refuses the client certificate %s, which is not from a CA that it trusts "
+                 "(issuer: %s)",
+                 file, text);
+        return found(a,
+                     "use a client certificate from this cluster's CA, with any intermediate "
+                     "certificate appended to the file");
+    }
+    snprintf(answer->why, sizeof answer->why, "it refuses the client certificate %s", file);
+    return found(a,
+                 "check the clocks of both hosts, and that the node's tls-ca-file contains the "
+                 "certificate's CA");
+}
+
+// ---- the handshake -----------------------------------------------------------
+
+static bool is_plain(void) {
+    unsigned long code = ERR_peek_last_error();
+    int reason = ERR_GET_LIB(code) == ERR_LIB_SSL ? ERR_GET_REASON(code) : 0;
+    return reason == SSL_R_WRONG_VERSION_NUMBER || reason == SSL_R_PACKET_LENGTH_TOO_LONG ||
+           reason == SSL_R_HTTP_REQUEST || reason == SSL_R_RECORD_LENGTH_MISMATCH;
+}
+
+static bool shake_hands(struct asking *a) {
+    char next[200];
+    int error = repeat(a, SSL_connect);
+    if (a->found) {
+        return true;
+    }
+    if (a->ask->ca_file == NULL) {
+        if (error != SSL_ERROR_NONE) {
+            return false;
+        }
+        snprintf(a->answer->why, sizeof a->answer->why, "it uses TLS, but this side does not");
+        snprintf(next, sizeof next,
+                 "specify the CA certificate of this cluster with %s, and remove %s",
+                 a->ask->terms->ca, a->ask->terms->plain);
+        return found(a, next);
+    }
+    if (error == SSL_ERROR_SSL && is_plain()) {
+        snprintf(a->answer->why, sizeof a->answer->why, "it does not use TLS, but this side does");
+        snprintf(next, sizeof next,
+                 "check that this is the port of the node's grpc-address; then configure tls-* on "
+                 "the node, or use %s here",
+                 a->ask->terms->plain);
+        return found(a, next);
+    }
+    // With TLS 1.3 the peer looks at our certificate when we are done already.
+    if (error == SSL_ERROR_NONE) {
+        error = repeat(a, read_byte);
+    }
+    bool over =
+        error == SSL_ERROR_SSL || error == SSL_ERROR_SYSCALL || error == SSL_ERROR_ZERO_RETURN;
+    return over && a->cert_wanted && refused(a);
+}
+
+static bool expect_host(SSL *ssl, const char *host) {
+    unsigned char address[sizeof(struct in6_addr)];
+    bool is_address =
+        inet_pton(AF_INET, host, address) == 1 || inet_pton(AF_INET6, host, address) == 1;
+    return is_address ? X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(ssl), host) == 1
+                      : SSL_set1_host(ssl, host) == 1 && SSL_set_tlsext_host_name(ssl, host) == 1;
+}
+
+static bool ask_with(struct asking *a, SSL_CTX *ssl) {
+    static const unsigned char h2[] = "\x02h2";
+    SSL_CTX_set_verify(ssl, SSL_VERIFY_PEER, on_verified);
+    SSL_CTX_set_cert_cb(ssl, on_cert_wanted, a);
+    SSL_CTX_set_alpn_protos(ssl, h2, sizeof h2 - 1);
+    a->ssl = SSL_new(ssl);
+    bool ok = a->ssl != NULL && SSL_set_app_data(a->ssl, a) == 1 &&
+              SSL_set_fd(a->ssl, a->fd) == 1 && expect_host(a->ssl, a->host) && shake_hands(a);
+    SSL_free(a->ssl);
+    return ok;
+}
+
+// The files as they are now: that they can't be used is an answer, too.
+static SSL_CTX *load(struct asking *a) {
+    const struct nl_tls_ask *ask = a->ask;
+    struct nl_tls_files *files = NULL;
+    enum nl_tls_file bad;
+    SSL_CTX *ssl = SSL_CTX_new(TLS_client_method());
+    if (ssl == NULL || ask->ca_file == NULL) {
+        return ssl;
+    }
+    int rv = nl_tls_files_open(ask->ca_file, ask->cert_file, ask->key_file, &files, a->answer->why,
+                               sizeof a->answer->why);
+    if (rv != NL_OK || !nl_tls_use(ssl, nl_tls_files_pem(files), &bad)) {
+        if (rv == NL_OK) {
+            const char *why = ERR_reason_error_string(ERR_peek_last_error());
+            snprintf(a->answer->why, sizeof a->answer->why, "%s can't be used for TLS: %s",
+                     nl_tls_files_path(files, bad), why != NULL ? why : "no memory");
+        }
+        found(a, "fix or replace the file");
+        SSL_CTX_free(ssl);
+        ssl = NULL;
+    }
+    nl_tls_files_close(files);
+    return ssl;
+}
+
+bool nl_tls_ask(const struct nl_tls_ask *ask, struct nl_tls_answer *ret) {
+    struct asking a = {.ask = ask, .answer = ret, .fd = -1};
+    char *host = NULL;
+    uint16_t port = 0;
+    if (nl_parse_address(ask->address, &host, &port) != NL_OK) {
+        return false;
+    }
+    a.host = ask->server_name != NULL ? ask->server_name : host;
+    SSL_CTX *ssl = load(&a);
+    if (ssl != NULL && connect_to(&a, host, port)) {
+        ask_with(&a, ssl);
+        close(a.fd);
+    }
+    SSL_CTX_free(ssl);
+    ERR_clear_error();
+    free(host);
+    return a.found;
+}

@@ -1,0 +1,40 @@
+#include "common/tls/join_token.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "common/base/err.h"
+
+static const char BEGIN[] = "nlj_";
+
+void nl_join_token_text(const struct nl_join_token_parts *parts, char out[NL_JOIN_TOKEN_SIZE]) {
+    char ca[2 * NL_SHA256_LEN + 1] = "";
+    if (parts->tls) {
+        nl_hex_encode(parts->ca_sha256, NL_SHA256_LEN, ca);
+    }
+    snprintf(out, NL_JOIN_TOKEN_SIZE, "%s%s_%s%s%s", BEGIN, parts->id, parts->secret,
+             parts->tls ? "_" : "", ca);
+}
+
+// Up to the next '_' or the end; *at moves behind it.
+static bool take(const char **at, char out[NL_JOIN_TOKEN_PART]) {
+    size_t n = strspn(*at, "abcdefghijklmnopqrstuvwxyz0123456789");
+    if (n != NL_JOIN_TOKEN_PART - 1 || ((*at)[n] != '_' && (*at)[n] != '\0')) {
+        return false;
+    }
+    memcpy(out, *at, n);
+    out[n] = '\0';
+    *at += n + ((*at)[n] == '_');
+    return true;
+}
+
+int nl_join_token_parse(const char *text, struct nl_join_token_parts *ret) {
+    const char *at = text + sizeof BEGIN - 1;
+    *ret = (struct nl_join_token_parts){0};
+    if (strncmp(text, BEGIN, sizeof BEGIN - 1) != 0 || !take(&at, ret->id) || *at == '\0' ||
+        !take(&at, ret->secret)) {
+        return NL_EINVAL;
+    }
+    ret->tls = at[-1] == '_';
+    return ret->tls ? nl_hex_decode(at, ret->ca_sha256, NL_SHA256_LEN) : NL_OK;
+}

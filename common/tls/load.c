@@ -1,0 +1,183 @@
+#include "common/tls/load.h"
+
+#include <openssl/err.h>
+#include <openssl/pem.h>
+#include <openssl/x509v3.h>
+#include <stdint.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/tls/errors.h"
+
+static int no_password(char *out, int size, int writing, void *user) {
+    (void)out;
+    (void)size;
+    (void)writing;
+    (void)user;
+    return 0;  // instead of asking at the terminal
+}
+
+X509 *nl_tls_parse_cert(const char *pem) {
+    BIO *bio = BIO_new_mem_buf(pem, -1);
+    X509 *cert = bio != NULL ? PEM_read_bio_X509(bio, NULL, no_password, NULL) : NULL;
+    BIO_free(bio);
+    return cert;
+}
+
+EVP_PKEY *nl_tls_parse_key(const char *pem) {
+    BIO *bio = BIO_new_mem_buf(pem, -1);
+    EVP_PKEY *key = bio != NULL ? PEM_read_bio_PrivateKey(bio, NULL, no_password, NULL) : NULL;
+    BIO_free(bio);
+    return key;
+}
+
+bool nl_tls_clients_only(X509 *cert) {
+    return X509_get_extended_key_usage(cert) == XKU_SSL_CLIENT;
+}
+
+// With an empty password instead of a question at the terminal.
+X509 *nl_tls_next_cert(BIO *bio) {
+    return PEM_read_bio_X509(bio, NULL, NULL, (void *)(uintptr_t) "");
+}
+
+bool nl_tls_read_certs(const char *pem, STACK_OF(X509) * certs) {
+    BIO *in = BIO_new_mem_buf(pem, -1);
+    bool ok = in != NULL;
+    for (X509 *cert; ok && (cert = nl_tls_next_cert(in)) != NULL;) {
+        ok = sk_X509_push(certs, cert) > 0;
+        if (!ok) {
+            X509_free(cert);
+        }
+    }
+    BIO_free(in);
+    return ok && sk_X509_num(certs) > 0;
+}
+
+char *nl_tls_take_text(BIO *written) {
+    char *data = NULL;
+    long len = written != NULL ? BIO_get_mem_data(written, &data) : 0;
+    char *text = len > 0 ? malloc((size_t)len + 1) : NULL;
+    if (text != NULL) {
+        memcpy(text, data, (size_t)len);  // no zero ends the data
+        text[len] = '\0';
+    }
+    BIO_free(written);  // wipes it
+    return text;
+}
+
+// The first is ours, the others lead to the CA.
+static bool use_chain(SSL_CTX *ssl, BIO *bio) {
+    X509 *cert = nl_tls_next_cert(bio);
+    bool ok = cert != NULL && SSL_CTX_use_certificate(ssl, cert) == 1;
+    X509_free(cert);
+    while (ok && (cert = nl_tls_next_cert(bio)) != NULL) {
+        ok = SSL_CTX_add0_chain_cert(ssl, cert) == 1;
+        if (!ok) {
+            X509_free(cert);
+        }
+    }
+    return ok;
+}
+
+static bool use_key(SSL_CTX *ssl, BIO *bio) {
+    EVP_PKEY *key = PEM_read_bio_PrivateKey(bio, NULL, NULL, (void *)(uintptr_t) "");
+    bool ok = key != NULL && SSL_CTX_use_PrivateKey(ssl, key) == 1;
+    EVP_PKEY_free(key);
+    return ok && SSL_CTX_check_private_key(ssl) == 1;
+}
+
+static bool use_ca(SSL_CTX *ssl, BIO *bio) {
+    X509_STORE *store = SSL_CTX_get_cert_store(ssl);
+    unsigned n = 0;
+    for (X509 *cert; (cert = nl_tls_next_cert(bio)) != NULL; n++) {
+        bool ok = X509_STORE_add_cert(store, cert) == 1;
+        X509_free(cert);
+        if (!ok) {
+            return false;
+        }
+    }
+    return n > 0;
+}
+
+static bool use(SSL_CTX *ssl, const char *pem, bool (*how)(SSL_CTX *ssl, BIO *bio)) {
+    BIO *bio = BIO_new_mem_buf(pem, -1);
+    bool ok = bio != NULL && how(ssl, bio);
+    BIO_free(bio);
+    return ok;
+}
+
+bool nl_tls_use(SSL_CTX *ssl, struct nl_tls_pem pem, enum nl_tls_file *ret_bad) {
+    *ret_bad = NL_TLS_CA;
+    if (pem.ca != NULL && !use(ssl, pem.ca, use_ca)) {
+        return false;
+    }
+    *ret_bad = NL_TLS_CERT;
+    if (pem.cert != NULL && !use(ssl, pem.cert, use_chain)) {
+        return false;
+    }
+    *ret_bad = NL_TLS_KEY;
+    return pem.key == NULL || use(ssl, pem.key, use_key);
+}
+
+// ---- would others take it ----------------------------------------------------
+
+static bool verify(SSL_CTX *ssl, X509_STORE_CTX *store, const char *ca, char *text, size_t size) {
+    STACK_OF(X509) *chain = NULL;
+    SSL_CTX_get0_chain_certs(ssl, &chain);
+    if (X509_STORE_CTX_init(store, SSL_CTX_get_cert_store(ssl), SSL_CTX_get0_certificate(ssl),
+                            chain) != 1 ||
+        X509_verify_cert(store) == 1) {
+        return true;
+    }
+    const struct nl_tls_verdict verdict = {.code = X509_STORE_CTX_get_error(store),
+                                           .depth = X509_STORE_CTX_get_error_depth(store),
+                                           .cert = X509_STORE_CTX_get_current_cert(store),
+                                           .ca = ca};
+    nl_tls_verdict_text(&verdict, text, size);
+    return false;
+}
+
+bool nl_tls_doubt(struct nl_tls_pem pem, const char *ca, char *text, size_t size) {
+    SSL_CTX *ssl = SSL_CTX_new(TLS_method());
+    X509_STORE_CTX *store = X509_STORE_CTX_new();
+    enum nl_tls_file bad;
+    bool doubtful = false;
+    if (ssl != NULL && store != NULL && nl_tls_use(ssl, pem, &bad)) {
+        // Without authorities only the dates can be judged.
+        doubtful = pem.ca != NULL ? !verify(ssl, store, ca, text, size)
+                                  : nl_tls_date_problem(SSL_CTX_get0_certificate(ssl), text, size);
+    }
+    X509_STORE_CTX_free(store);
+    SSL_CTX_free(ssl);
+    ERR_clear_error();
+    return doubtful;
+}
+
+static bool verify_client(X509_STORE *store, STACK_OF(X509) * chain) {
+    X509_STORE_CTX *ctx = X509_STORE_CTX_new();
+    bool ok = ctx != NULL && X509_STORE_CTX_init(ctx, store, sk_X509_value(chain, 0), chain) == 1 &&
+              X509_STORE_CTX_set_default(ctx, "ssl_client") == 1 && X509_verify_cert(ctx) == 1;
+    X509_STORE_CTX_free(ctx);
+    return ok;
+}
+
+bool nl_tls_client_ok(const char *ca, const struct nl_tls_der *certs, size_t n) {
+    SSL_CTX *ssl = SSL_CTX_new(TLS_method());
+    STACK_OF(X509) *chain = sk_X509_new_null();
+    enum nl_tls_file bad;
+    bool ok = ssl != NULL && chain != NULL && n > 0 &&
+              nl_tls_use(ssl, (struct nl_tls_pem){.ca = ca}, &bad);
+    for (size_t i = 0; ok && i < n; i++) {
+        const unsigned char *at = certs[i].data;
+        X509 *cert = d2i_X509(NULL, &at, (long)certs[i].len);
+        ok = cert != NULL && sk_X509_push(chain, cert) > 0;
+        if (!ok) {
+            X509_free(cert);
+        }
+    }
+    ok = ok && verify_client(SSL_CTX_get_cert_store(ssl), chain);
+    sk_X509_pop_free(chain, X509_free);
+    SSL_CTX_free(ssl);
+    ERR_clear_error();
+    return ok;
+}

@@ -1,0 +1,92 @@
+#include "common/tls/sign.h"
+
+#include <openssl/pem.h>
+#include <openssl/rand.h>
+#include <openssl/x509v3.h>
+#include <stdio.h>
+
+#include "common/base/err.h"
+#include "common/tls/errors.h"
+#include "common/tls/load.h"
+
+enum {
+    SERIAL_BYTES = 16
+};  // at least 64 random bits, at most 20 bytes, positive (RFC 5280, 4.1.2.2)
+
+static const char *problem_of(const struct nl_tls_signer *s, char when[NL_TLS_DATE_SIZE + 64]) {
+    if (s->cert == NULL || s->key == NULL) {
+        return s->cert == NULL ? "certificate is not PEM, or has a password"
+                               : "key is not PEM, or has a password";
+    }
+    if (X509_check_ca(s->cert) == 0) {
+        return "certificate is not a CA certificate";
+    }
+    if (X509_check_private_key(s->cert, s->key) != 1) {
+        return "certificate and key do not match";
+    }
+    return nl_tls_date_problem(s->cert, when, NL_TLS_DATE_SIZE + 64) ? when : NULL;
+}
+
+int nl_tls_signer_open(const struct nl_tls_pair *ca, struct nl_tls_signer *ret, char *text,
+                       size_t size) {
+    char when[NL_TLS_DATE_SIZE + 64];
+    ret->cert = nl_tls_parse_cert(ca->cert);
+    ret->key = nl_tls_parse_key(ca->key);
+    const char *why = problem_of(ret, when);
+    if (why != NULL) {
+        snprintf(text, size, "the CA's %s%s%s", why == when ? "certificate " : "", why,
+                 why == when ? ": create a new CA" : "");
+    }
+    return why == NULL ? NL_OK : NL_EINVAL;
+}
+
+void nl_tls_signer_close(struct nl_tls_signer *signer) {
+    X509_free(signer->cert);
+    EVP_PKEY_free(signer->key);
+    *signer = (struct nl_tls_signer){0};
+}
+
+static bool set_serial(X509 *cert) {
+    unsigned char bytes[SERIAL_BYTES];
+    if (RAND_bytes(bytes, sizeof bytes) != 1) {
+        return false;
+    }
+    bytes[0] = (unsigned char)((bytes[0] & 0x7f) | 0x40);  // positive, and of this length
+    BIGNUM *number = BN_bin2bn(bytes, sizeof bytes, NULL);
+    bool ok = number != NULL && BN_to_ASN1_INTEGER(number, X509_get_serialNumber(cert)) != NULL;
+    BN_free(number);
+    return ok;
+}
+
+bool nl_tls_sign(X509 *cert, EVP_PKEY *key) {
+    int digest = NID_undef;
+    // Ed25519 has none that one could choose, and OpenSSL wants none then.
+    bool chosen = EVP_PKEY_get_default_digest_nid(key, &digest) > 0 && digest != NID_undef;
+    return set_serial(cert) && X509_sign(cert, key, chosen ? EVP_sha256() : NULL) > 0;
+}
+
+bool nl_tls_add_extension(X509 *cert, X509 *issuer, int nid, const char *value) {
+    X509V3_CTX ctx;
+    X509V3_set_ctx_nodb(&ctx);
+    X509V3_set_ctx(&ctx, issuer, cert, NULL, NULL, 0);
+    X509_EXTENSION *extension = X509V3_EXT_conf_nid(NULL, &ctx, nid, value);
+    bool ok = extension != NULL && X509_add_ext(cert, extension, -1) == 1;
+    X509_EXTENSION_free(extension);
+    return ok;
+}
+
+static bool write_some(BIO *out, const char *pem, bool roots) {
+    BIO *in = BIO_new_mem_buf(pem, -1);
+    bool ok = in != NULL;
+    for (X509 *cert; ok && (cert = nl_tls_next_cert(in)) != NULL;) {
+        ok = (X509_self_signed(cert, 0) == 1) != roots || PEM_write_bio_X509(out, cert) == 1;
+        X509_free(cert);
+    }
+    BIO_free(in);
+    return ok;
+}
+
+bool nl_tls_write_chain(BIO *out, const struct nl_tls_pair *ca, bool with_roots) {
+    return write_some(out, ca->cert, false) && write_some(out, ca->key, false) &&
+           (!with_roots || write_some(out, ca->cert, true));
+}

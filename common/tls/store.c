@@ -1,0 +1,67 @@
+#include "common/tls/store.h"
+
+#include <stdbool.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "common/base/err.h"
+#include "common/base/fs.h"
+
+static char *store;  // never changes once there are threads
+
+void nl_tls_store_use(const char *dir) {
+    if (store == NULL) {
+        store = strdup(dir);
+    }
+}
+
+// "/etc/nodelink/node.pem" is "%etc%nodelink%node.pem" there. False: there is no store, or no room.
+static bool name_of(const char *path, char stored[NL_TLS_STORED_SIZE]) {
+    int len = store != NULL ? snprintf(stored, NL_TLS_STORED_SIZE, "%s/", store) : -1;
+    if (len < 0 || (size_t)len + strlen(path) >= NL_TLS_STORED_SIZE) {
+        return false;
+    }
+    for (char *to = stored + len; (*to = *path) != '\0'; to++, path++) {
+        if (*to == '/') {
+            *to = '%';
+        }
+    }
+    return true;
+}
+
+static bool is_older(const struct timespec *a, const struct timespec *b) {
+    return a->tv_sec != b->tv_sec ? a->tv_sec < b->tv_sec : a->tv_nsec < b->tv_nsec;
+}
+
+const char *nl_tls_store_path(const char *path, char stored[NL_TLS_STORED_SIZE]) {
+    struct stat theirs, ours;
+    bool newer = name_of(path, stored) && stat(stored, &ours) == 0 &&
+                 (stat(path, &theirs) != 0 || !is_older(&ours.st_mtim, &theirs.st_mtim));
+    return newer ? stored : path;
+}
+
+int nl_tls_store_put(const char *path, const char *pem, char *text, size_t size) {
+    char stored[NL_TLS_STORED_SIZE];
+    if (!name_of(path, stored)) {
+        snprintf(text, size, "no directory is configured for storing certificates");
+        return NL_EINVAL;
+    }
+    int rv = nl_fs_mkdirs(store, 0700);
+    rv = rv == NL_OK ? nl_fs_write_atomic(stored, pem, strlen(pem), 0600) : rv;
+    if (rv != NL_OK) {
+        snprintf(text, size,
+                 "can't write to %s: %s. Create that directory, owned by the node's user", store,
+                 nl_strerror(rv));
+    }
+    return rv;
+}
+
+void nl_tls_store_drop(const char *path) {
+    char stored[NL_TLS_STORED_SIZE];
+    if (name_of(path, stored)) {
+        unlink(stored);
+    }
+}

@@ -1,0 +1,341 @@
+#include "common/tls/tls_files.h"
+
+#include <openssl/err.h>
+#include <openssl/x509.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "common/base/clock.h"
+#include "common/base/err.h"
+#include "common/base/fs.h"
+#include "common/tls/errors.h"
+#include "common/tls/load.h"
+#include "common/tls/renew.h"
+#include "common/tls/store.h"
+
+#define PEM_BYTES_MAX (1u << 20)
+// A file as young as this may change again without a new time stamp.
+#define SETTLED_MS 2000
+
+enum { CA = NL_TLS_CA, CERT = NL_TLS_CERT, KEY = NL_TLS_KEY, FILES = NL_TLS_FILES };
+
+// What a file's stat says of its content.
+struct stamp {
+    dev_t dev;
+    ino_t inode;
+    off_t size;
+    struct timespec modified, changed;
+};
+
+struct nl_tls_files {
+    char *paths[FILES];          // owned; NULL: not used
+    struct stamp stamps[FILES];  // of what was last looked at, good or not
+    char *pem[FILES];            // the last good ones; owned
+    uint64_t next_s;             // then another certificate of the file has its turn; 0: never
+    enum nl_tls_file bad;        // what the last error was about
+};
+
+// ---- what the files hold ---------------------------------------------------
+
+static bool is_cert(const char *pem) {
+    X509 *cert = nl_tls_parse_cert(pem);
+    X509_free(cert);
+    ERR_clear_error();
+    return cert != NULL;
+}
+
+static bool is_key(const char *pem) {
+    EVP_PKEY *key = nl_tls_parse_key(pem);
+    EVP_PKEY_free(key);
+    ERR_clear_error();
+    return key != NULL;
+}
+
+static bool is_pair(const char *cert_pem, const char *key_pem) {
+    X509 *cert = nl_tls_parse_cert(cert_pem);
+    EVP_PKEY *key = nl_tls_parse_key(key_pem);
+    bool ok = X509_check_private_key(cert, key) == 1;
+    X509_free(cert);
+    EVP_PKEY_free(key);
+    ERR_clear_error();
+    return ok;
+}
+
+static int check(struct nl_tls_files *files, char *const pem[FILES], char *error_text,
+                 size_t error_size) {
+    if (pem[CERT] != NULL && !is_pair(pem[CERT], pem[KEY])) {
+        files->bad = NL_TLS_CERT;
+        snprintf(error_text, error_size,
+                 "%s does not belong to the private key in %s; use a matching certificate and key",
+                 files->paths[CERT], files->paths[KEY]);
+        return NL_EINVAL;
+    }
+    return NL_OK;
+}
+
+bool nl_tls_pem_clients_only(const char *pem) {
+    BIO *bio = BIO_new_mem_buf(pem, -1);
+    X509 *cert;
+    bool is = false;
+    while (bio != NULL && (cert = nl_tls_next_cert(bio)) != NULL) {
+        is = is || nl_tls_clients_only(cert);
+        X509_free(cert);
+    }
+    BIO_free(bio);
+    ERR_clear_error();
+    return is;
+}
+
+// ---- reading ---------------------------------------------------------------
+
+static void free_pem(char *pem[FILES]) {
+    for (int i = 0; i < FILES; i++) {
+        if (pem[i] != NULL) {
+            OPENSSL_cleanse(pem[i], strlen(pem[i]));
+            free(pem[i]);
+            pem[i] = NULL;
+        }
+    }
+}
+
+static int too_open(const char *path, mode_t mode, char *error_text, size_t error_size) {
+    snprintf(error_text, error_size,
+             "%s: mode %04o gives others access to the private key; chmod 600 it, and replace the "
+             "key if it may have leaked",
+             path, (unsigned)mode & 07777);
+    return NL_EPERM;
+}
+
+int nl_tls_key_check(const char *path, char *error_text, size_t error_size) {
+    struct stat st;
+    bool open = path != NULL && stat(path, &st) == 0 && !nl_fs_is_private(&st);
+    return open ? too_open(path, st.st_mode, error_text, error_size) : NL_OK;
+}
+
+static const char *read_problem(int err) {
+    switch (err) {
+        case NL_ENOTFOUND:
+            return "does not exist; check the path";
+        case NL_EPERM:
+            return "can't be read by this user; change its owner (chown)";
+        case NL_EINVAL:
+            return "is not a file; check the path";
+        default:
+            return nl_strerror(err);
+    }
+}
+
+static int read_one(const char *path, bool private, char **ret, char *error_text,
+                    size_t error_size) {
+    size_t len;
+    mode_t mode = 0;
+    int rc = private ? nl_fs_read_private(path, PEM_BYTES_MAX, ret, &len, &mode)
+                     : nl_fs_read(path, PEM_BYTES_MAX, ret, &len);
+    if (mode != 0) {
+        return too_open(path, mode, error_text, error_size);
+    }
+    if (rc != NL_OK) {
+        snprintf(error_text, error_size, "%s %s", path, read_problem(rc));
+        return NL_EIO;
+    }
+    if (private ? !is_key(*ret) : !is_cert(*ret)) {
+        snprintf(error_text, error_size, "%s %s", path, nl_tls_content_problem(*ret, len, private));
+        OPENSSL_cleanse(*ret, len);
+        return NL_EINVAL;
+    }
+    return NL_OK;
+}
+
+static void take_turn(struct nl_tls_files *files, char **cert) {
+    char *now = nl_tls_turn(*cert, nl_clock_wall_ms() / 1000, &files->next_s);
+    if (now != NULL) {
+        free(*cert);
+        *cert = now;
+    }
+}
+
+// What comes over the cluster are certificates alone, also for a file that holds its key, too.
+static const char *path_of(const char *path, int file, char stored[NL_TLS_STORED_SIZE]) {
+    return file == KEY ? path : nl_tls_store_path(path, stored);
+}
+
+static int read_all(struct nl_tls_files *files, char *pem[FILES], char *error_text,
+                    size_t error_size) {
+    char stored[NL_TLS_STORED_SIZE];
+    for (int i = 0; i < FILES; i++) {
+        if (files->paths[i] == NULL) {
+            continue;
+        }
+        int rc = read_one(path_of(files->paths[i], i, stored), i == KEY, &pem[i], error_text,
+                          error_size);
+        if (rc != NL_OK) {
+            files->bad = (enum nl_tls_file)i;
+            free_pem(pem);
+            return rc;
+        }
+    }
+    if (pem[CERT] != NULL) {
+        take_turn(files, &pem[CERT]);
+    }
+    return NL_OK;
+}
+
+static struct stamp look(const char *path, int file) {
+    struct stamp stamp;
+    memset(&stamp, 0, sizeof stamp);
+    struct stat st;
+    char stored[NL_TLS_STORED_SIZE];
+    if (path != NULL && stat(path_of(path, file, stored), &st) == 0) {
+        stamp.dev = st.st_dev;
+        stamp.inode = st.st_ino;
+        stamp.size = st.st_size;
+        stamp.modified = st.st_mtim;
+        stamp.changed = st.st_ctim;
+    }
+    return stamp;
+}
+
+static bool is_young(const struct stamp *stamp) {
+    uint64_t changed_ms = (uint64_t)stamp->changed.tv_sec * 1000;
+    return nl_clock_wall_ms() < changed_ms + SETTLED_MS;
+}
+
+static bool look_again(struct nl_tls_files *files) {
+    bool changed = files->next_s != 0 && nl_clock_wall_ms() / 1000 >= files->next_s;
+    for (int i = 0; i < FILES; i++) {
+        struct stamp stamp = look(files->paths[i], i);
+        changed |= memcmp(&stamp, &files->stamps[i], sizeof stamp) != 0 || is_young(&stamp);
+        files->stamps[i] = stamp;
+    }
+    return changed;
+}
+
+static bool same(char *const a[FILES], char *const b[FILES]) {
+    for (int i = 0; i < FILES; i++) {
+        if (a[i] != NULL && strcmp(a[i], b[i]) != 0) {
+            return false;
+        }
+    }
+    return true;
+}
+
+int nl_tls_files_reload(struct nl_tls_files *files, bool force, bool *ret_new, char *error_text,
+                        size_t error_size) {
+    char *pem[FILES] = {NULL};
+    bool changed = look_again(files);
+    if (!changed && !force) {
+        *ret_new = false;
+        return NL_OK;
+    }
+    int rc = read_all(files, pem, error_text, error_size);
+    rc = rc == NL_OK ? check(files, pem, error_text, error_size) : rc;
+    if (rc != NL_OK) {
+        free_pem(pem);
+        return rc;
+    }
+    *ret_new = !same(pem, files->pem);
+    free_pem(files->pem);
+    memcpy(files->pem, pem, sizeof pem);
+    return NL_OK;
+}
+
+struct nl_tls_pem nl_tls_files_pem(const struct nl_tls_files *files) {
+    return (struct nl_tls_pem){files->pem[CA], files->pem[CERT], files->pem[KEY]};
+}
+
+const char *nl_tls_files_path(const struct nl_tls_files *files, enum nl_tls_file file) {
+    return files->paths[file];
+}
+
+// ---- open, close -----------------------------------------------------------
+
+static bool copy_path(char **to, const char *path) {
+    *to = path != NULL ? strdup(path) : NULL;
+    return path == NULL || *to != NULL;
+}
+
+void nl_tls_files_close(struct nl_tls_files *files) {
+    if (files == NULL) {
+        return;
+    }
+    free_pem(files->pem);
+    for (int i = 0; i < FILES; i++) {
+        free(files->paths[i]);
+    }
+    free(files);
+}
+
+static int load_first(struct nl_tls_files *files, char *error_text, size_t error_size) {
+    if ((files->paths[CERT] != NULL) != (files->paths[KEY] != NULL)) {
+        files->bad = files->paths[CERT] != NULL ? NL_TLS_KEY : NL_TLS_CERT;
+        snprintf(error_text, error_size, "TLS needs both a certificate and a key file");
+        return NL_EINVAL;
+    }
+    look_again(files);
+    int rc = read_all(files, files->pem, error_text, error_size);
+    return rc == NL_OK ? check(files, files->pem, error_text, error_size) : rc;
+}
+
+static struct nl_tls_files *new_files(const char *const paths[FILES]) {
+    struct nl_tls_files *files = calloc(1, sizeof *files);
+    for (int i = 0; files != NULL && i < FILES; i++) {
+        if (!copy_path(&files->paths[i], paths[i])) {
+            nl_tls_files_close(files);
+            files = NULL;
+        }
+    }
+    return files;
+}
+
+int nl_tls_files_open(const char *ca_file, const char *cert_file, const char *key_file,
+                      struct nl_tls_files **ret, char *error_text, size_t error_size) {
+    struct nl_tls_files *files =
+        new_files((const char *const[FILES]){ca_file, cert_file, key_file});
+    int rc = NL_ENOMEM;
+    snprintf(error_text, error_size, "no memory");
+    if (files != NULL) {
+        rc = load_first(files, error_text, error_size);
+    }
+    if (rc != NL_OK) {
+        nl_tls_files_close(files);
+        return rc;
+    }
+    *ret = files;
+    return NL_OK;
+}
+
+int nl_tls_files_check(const char *const paths[NL_TLS_FILES], enum nl_tls_file *ret_file,
+                       char *text, size_t size) {
+    struct nl_tls_files *files = new_files(paths);
+    char why[400];
+    *ret_file = NL_TLS_CERT;
+    if (files == NULL) {
+        snprintf(text, size, "no memory");
+        return NL_ENOMEM;
+    }
+    int rc = load_first(files, text, size);
+    if (rc != NL_OK) {
+        *ret_file = files->bad;
+    } else {
+        text[0] = '\0';
+        if (files->pem[CERT] != NULL &&
+            nl_tls_doubt(nl_tls_files_pem(files), paths[CA], why, sizeof why)) {
+            snprintf(text, size, "%s %s", paths[CERT], why);
+        }
+    }
+    nl_tls_files_close(files);
+    return rc;
+}
+
+int nl_tls_cert_times(const char *path, uint64_t *ret_from_s, uint64_t *ret_until_s) {
+    char stored[NL_TLS_STORED_SIZE], *pem = NULL;
+    size_t len = 0;
+    if (nl_fs_read(nl_tls_store_path(path, stored), PEM_BYTES_MAX, &pem, &len) != NL_OK) {
+        return NL_EIO;
+    }
+    bool ok = nl_tls_turn_times(pem, nl_clock_wall_ms() / 1000, ret_from_s, ret_until_s);
+    free(pem);
+    return ok ? NL_OK : NL_EINVAL;
+}

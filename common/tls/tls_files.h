@@ -1,0 +1,53 @@
+// The PEM files of a TLS identity, which may be replaced while we run. Files that don't make a
+// working pair are not taken: the last good ones stay, since a rotation writes one file after the
+// other. A file may hold certificates that follow one another (tls_again.h): the one whose turn it
+// is is taken. Not locked; blocking reads of small local files.
+#ifndef NODELINK_COMMON_TLS_TLS_FILES_H
+#define NODELINK_COMMON_TLS_TLS_FILES_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+struct nl_tls_files;
+
+enum nl_tls_file { NL_TLS_CA, NL_TLS_CERT, NL_TLS_KEY, NL_TLS_FILES };
+
+// Texts that were checked; NULL: no such file was named. Borrowed until the next reload or close.
+struct nl_tls_pem {
+    const char *ca, *cert, *key;
+};
+
+// Reads and checks the files; each path may be NULL, but a certificate needs its key. NL_EIO:
+// can't be read; NL_EPERM: group or others have access to the key file; NL_EINVAL: not PEM, or key
+// and certificate don't belong together; NL_ENOMEM; with a sentence in error_text.
+int nl_tls_files_open(const char *ca_file, const char *cert_file, const char *key_file,
+                      struct nl_tls_files **ret, char *error_text, size_t error_size);
+void nl_tls_files_close(struct nl_tls_files *files);  // NULL is allowed
+// Reads the files again if they changed, or in any case with `force`. NL_OK: *ret_new says whether
+// they hold something new. Otherwise as from nl_tls_files_open, and the last good ones stay.
+int nl_tls_files_reload(struct nl_tls_files *files, bool force, bool *ret_new, char *error_text,
+                        size_t error_size);
+// Would nl_tls_files_open take them? paths by nl_tls_file, each may be NULL. The same errors, and
+// *ret_file is the file that text speaks of. After NL_OK text is "", or says why others may refuse
+// the certificate all the same: its dates, its way to the CA.
+int nl_tls_files_check(const char *const paths[NL_TLS_FILES], enum nl_tls_file *ret_file,
+                       char *text, size_t size);
+// For the check of settings, before anything is opened. NL_EPERM with a sentence if group or others
+// have access to the key; NL_OK too for NULL and for a file that isn't there.
+int nl_tls_key_check(const char *path, char *error_text, size_t error_size);
+// From when and until when the file's first certificate is valid, in seconds of the wall clock; of
+// several that follow one another, until when the last one is. NL_EIO, NL_EINVAL.
+int nl_tls_cert_times(const char *path, uint64_t *ret_from_s, uint64_t *ret_until_s);
+// Is one of these certificates for clients only (nl_tls_clients_only)?
+bool nl_tls_pem_clients_only(const char *pem);
+struct nl_tls_der {
+    const unsigned char *data;
+    size_t len;
+};
+// Does a client's certificate, with those behind it, lead to one in `ca`, now and for this use?
+bool nl_tls_client_ok(const char *ca, const struct nl_tls_der *certs, size_t n);
+struct nl_tls_pem nl_tls_files_pem(const struct nl_tls_files *files);
+const char *nl_tls_files_path(const struct nl_tls_files *files, enum nl_tls_file file);
+
+#endif

@@ -1,0 +1,88 @@
+#include "common/tree/existing.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+static const char *describe(mode_t mode) {
+    switch (mode & S_IFMT) {
+        case S_IFDIR:
+            return "a folder";
+        case S_IFIFO:
+            return "a FIFO";
+        case S_IFSOCK:
+            return "a socket";
+        case S_IFBLK:
+        case S_IFCHR:
+            return "a device";
+        case S_IFLNK:
+            return "a link that leads to no folder in the target";
+        default:
+            return "a file";
+    }
+}
+
+const char *nl_tree_blocks_file(int dir, const char *name, struct stat *ret) {
+    if (fstatat(dir, name, ret, AT_SYMLINK_NOFOLLOW) != 0) {
+        ret->st_mode = 0;
+        return NULL;
+    }
+    return S_ISREG(ret->st_mode) || S_ISLNK(ret->st_mode) ? NULL : describe(ret->st_mode);
+}
+
+const char *nl_tree_blocks_folder(int dir, const char *name, nl_tree_opener open_folder, int root,
+                                  const char *path) {
+    struct stat st;
+    if (fstatat(dir, name, &st, AT_SYMLINK_NOFOLLOW) != 0) {
+        return "something that is gone now";
+    }
+    int fd = S_ISLNK(st.st_mode) ? open_folder(root, path) : -1;
+    if (fd >= 0) {
+        close(fd);
+    }
+    return fd >= 0 || S_ISDIR(st.st_mode) ? NULL : describe(st.st_mode);
+}
+
+int nl_tree_link_file(int from, const char *first, int dir, const char *name) {
+    struct stat st;
+    if (from < 0) {
+        return -1;
+    }
+    int rv = fstatat(from, first, &st, AT_SYMLINK_NOFOLLOW);
+    if (rv == 0 && !S_ISREG(st.st_mode)) {  // a symbolic link would point elsewhere from there
+        errno = EPERM;
+        rv = -1;
+    }
+    rv = rv == 0 ? linkat(from, first, dir, name, 0) : rv;
+    int error = errno;
+    close(from);
+    errno = error;
+    return rv;
+}
+
+bool nl_tree_has_room(int dir, const struct nl_tree_entry *e, uint64_t there, char *error,
+                      size_t error_size) {
+    struct statvfs fs;
+    if (fstatvfs(dir, &fs) != 0 || (uint64_t)fs.f_bavail * fs.f_frsize + there >= e->room) {
+        return true;
+    }
+    snprintf(error, error_size, "%s needs %" PRIu64 " bytes, and the disk has %" PRIu64, e->name,
+             e->room, (uint64_t)fs.f_bavail * fs.f_frsize);
+    return false;
+}
+
+uint64_t nl_tree_count_data(int fd, uint64_t len) {
+    uint64_t bytes = 0;
+    off_t hole = 0, data;
+    while ((uint64_t)hole < len && (data = lseek(fd, hole, SEEK_DATA)) >= 0) {
+        hole = lseek(fd, data, SEEK_HOLE);
+        if (hole < data) {
+            break;
+        }
+        bytes += (uint64_t)(hole - data);
+    }
+    return bytes < len ? bytes : len;
+}

@@ -1,0 +1,68 @@
+// The audit log: JSON lines in files of bounded size. Every node keeps the lines of all nodes.
+//
+// Changes are written from the applied log commands, so each node writes the same lines with the
+// real outcome (audit_history.c). Reads, refusals and requests without a log command are written by
+// the node that served them, which then passes them to the others through the Raft log.
+//
+// Loop thread. Lines are gathered for a tenth of a second and written on uv's pool, so no request
+// waits for the disk. A node remembers the periods for which it lacks lines.
+#ifndef NODELINK_SERVER_AUTH_AUDIT_H
+#define NODELINK_SERVER_AUTH_AUDIT_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "server/auth/audit_line.h"
+#include "server/base/parts.h"
+
+struct nl_audit;
+
+// Each kind has its own files and its own share of audit-max, so that reads and refusals cannot
+// push out changes. The numbers are those of command.proto and control.proto.
+enum nl_audit_kind { NL_AUDIT_CHANGES, NL_AUDIT_READS, NL_AUDIT_REFUSALS, NL_AUDIT_KINDS };
+
+// Blocking: reads the position file in the data directory. NULL: no memory.
+struct nl_audit *nl_audit_new(struct nl_server *server);
+// Writes what is left; the loop must run until then. NULL is allowed.
+void nl_audit_close(struct nl_audit *audit);
+// False for NULL and with audit-max = 0.
+bool nl_audit_is_on(const struct nl_audit *audit);
+
+// Records a request that this node served or refused. NULL is allowed.
+void nl_audit_note(struct nl_audit *audit, const struct nl_audit_entry *entry);
+// Records what the state machine did; see nl_cluster_events.on_history. NULL is allowed.
+void nl_audit_on_history(struct nl_audit *audit, const struct nl_state *state,
+                         const struct nl_effect *effect);
+
+// ---- reading -----------------------------------------------------------------
+
+struct nl_audit_query {
+    char user[NL_STATE_USER_NAME_MAX + 1], agent[NL_STATE_ID_MAX + 1];  // "": all
+    uint64_t since_ms;
+    uint32_t limit;    // of lines; the last ones
+    bool all_nodes;    // false: only the lines that name this node
+    bool audit_reads;  // include reads of the audit log
+};
+
+struct nl_audit_gap {
+    uint64_t from_ms, to_ms;
+    const char *reason;
+    enum nl_audit_kind kind;
+};
+enum { NL_AUDIT_GAPS_MAX = 32, NL_AUDIT_ANSWER_GAPS_MAX = NL_AUDIT_GAPS_MAX + NL_AUDIT_KINDS + 1 };
+
+struct nl_audit_answer {
+    const char *lines;  // oldest first; the line of an ended task includes its outcome
+    size_t len;
+    bool truncated;  // older lines match too
+    struct nl_audit_gap gaps[NL_AUDIT_ANSWER_GAPS_MAX];
+    size_t n_gaps;
+};
+// The answer is borrowed. NULL: no memory, or a file cannot be read.
+typedef void (*nl_audit_read_cb)(void *user, const struct nl_audit_answer *answer);
+// Reads on uv's pool everything that was recorded before the call. NL_ENOMEM: without `done`.
+int nl_audit_read(struct nl_audit *audit, const struct nl_audit_query *query, nl_audit_read_cb done,
+                  void *user);
+
+#endif

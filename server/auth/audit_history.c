@@ -1,0 +1,435 @@
+// Audit lines from applied log commands. They depend only on the command and the state, so every
+// node writes the same lines.
+//
+// A kind of command is recorded unless it is listed as routine, and its fields are found through
+// the message descriptor: a new kind needs no code here.
+#include <ctype.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/err.h"
+#include "server/auth/audit_internal.h"
+#include "server/auth/command_text.h"
+
+#define BODY(name) NODELINK__V1__COMMAND__BODY_##name
+
+enum { CLOCK_AHEAD_MS = 60000 };
+
+struct applied {
+    struct nl_audit *audit;
+    const struct nl_state *state;
+    const struct nl_effect *effect;
+    const Nodelink__V1__Command *command;
+};
+
+// Liveness, agents' reports and retention. The end of a task has its own line.
+static bool is_routine(const Nodelink__V1__Command *command) {
+    switch (command->body_case) {
+        case BODY(NOOP):
+        case BODY(NODE_UP):
+        case BODY(NODE_DOWN):
+        case BODY(AGENT_REGISTER):
+        case BODY(AGENT_DISCONNECT):
+        case BODY(AGENT_TIMEOUT):
+        case BODY(TASK_START):
+        case BODY(TASK_FINISH):
+        case BODY(TASK_UNKNOWN):
+        case BODY(TASK_EXPIRE):
+        case BODY(TASK_PRUNE):
+        case BODY(USER_TOKEN_USE):
+        case BODY(RUN_STEP):
+            return true;
+        default:
+            return false;
+    }
+}
+
+// What an outcome means for one kind of command, where its general name would mislead.
+static const struct meaning {
+    Nodelink__V1__Command__BodyCase body;
+    enum nl_outcome_code code;
+    const char *text;
+} FAILURES[] = {
+    {BODY(USER_SET), NL_OUTCOME_NOTHING, "no such role"},
+    {BODY(USER_TOKEN_CREATE), NL_OUTCOME_NOTHING, "no such user"},
+    {BODY(ACCESS_REMOVE), NL_OUTCOME_NOTHING, "not found"},
+    {BODY(ACCESS_REMOVE), NL_OUTCOME_CONFLICT, "role is in use"},
+    {BODY(JOIN_TOKEN_REVOKE), NL_OUTCOME_NOTHING, "no such join token"},
+    {BODY(AGENT_JOIN), NL_OUTCOME_BAD_TOKEN, "join token is revoked or unknown"},
+    {BODY(AGENT_JOIN), NL_OUTCOME_NOTHING, "join token is used up"},
+    {BODY(AGENT_JOIN), NL_OUTCOME_TOO_LATE, "join token has expired"},
+    {BODY(AGENT_JOIN), NL_OUTCOME_CONFLICT, "name is taken"},
+    {BODY(GROUP_SET), NL_OUTCOME_NOTHING, "no such group"},
+    {BODY(JOB_SET), NL_OUTCOME_NOTHING, "no such job"},
+    {BODY(RUN_CHANGE), NL_OUTCOME_NO_TASK, "no such run"},
+    {BODY(SCHEDULE_CHANGE), NL_OUTCOME_NO_TASK, "no such schedule"},
+    {BODY(SCHEDULE_FIRE), NL_OUTCOME_NO_TASK, "no such schedule"},
+};
+
+static void set_result(const struct applied *a, struct nl_audit_entry *e) {
+    enum nl_outcome_code code = a->effect->outcome.code;
+    for (size_t i = 0; i < sizeof FAILURES / sizeof FAILURES[0]; i++) {
+        if (FAILURES[i].body == a->command->body_case && FAILURES[i].code == code) {
+            e->result = FAILURES[i].text;
+            e->failed = true;
+            return;
+        }
+    }
+    e->result = code == NL_OUTCOME_NOTHING ? "no change" : nl_outcome_name(code);
+    e->failed = code != NL_OUTCOME_OK && code != NL_OUTCOME_EXISTED &&
+                code != NL_OUTCOME_CANCEL_REQUESTED && code != NL_OUTCOME_NOTHING;
+}
+
+// State time keeps the lines in order, unless a wrong clock has pushed it far ahead.
+static uint64_t time_of(const struct applied *a) {
+    uint64_t state_ms = nl_state_clock_ms(a->state), sent_ms = a->command->time_ms;
+    return sent_ms != 0 && sent_ms + CLOCK_AHEAD_MS < state_ms ? sent_ms : state_ms;
+}
+
+// `n`: 0 for the line of the command, then 1, 2, ... for the lines of its tasks.
+static struct nl_audit_stamp stamp_of(const struct applied *a, uint32_t n, char id[80]) {
+    const struct nl_node *node = nl_state_node(a->state, a->command->proposer);
+    snprintf(id, 80, "%" PRIu64 "-%" PRIu64 "-%" PRIu64 "-%" PRIu32, a->effect->index,
+             a->command->proposer, a->command->sequence, n);
+    return (struct nl_audit_stamp){
+        .time_ms = time_of(a), .id = id, .node = node != NULL ? node->name : NULL};
+}
+
+static const struct nl_buf *args_of(const struct applied *a, const ProtobufCMessage *message,
+                                    const Nodelink__V1__TaskSpec *main) {
+    const struct nl_audit_args_options options = {a->audit->server->settings->audit_commands, main};
+    nl_buf_clear(&a->audit->args);
+    if (nl_audit_args(&a->audit->args, message, &options) != NL_OK) {
+        nl_audit_note_lost(a->audit);
+    }
+    return &a->audit->args;
+}
+
+// *owned is to be freed.
+static void set_spec(const struct applied *a, const Nodelink__V1__TaskSpec *spec,
+                     struct nl_audit_entry *e, char **owned) {
+    e->verb = nl_access_verb(spec);
+    e->as_user = spec->as_user;
+    e->job = spec->job;
+    e->user = spec->submitted_by;
+    e->role = spec->submitted_as;
+    e->command = a->audit->server->settings->audit_commands ? nl_command_text(spec, owned) : NULL;
+}
+
+// ---- tasks -------------------------------------------------------------------
+
+static void hold(const struct applied *a, const struct nl_audit_entry *entry) {
+    char id[80];
+    const struct nl_audit_stamp stamp = stamp_of(a, ++a->audit->n_held, id);
+    if (nl_audit_format(&a->audit->held, &stamp, entry) != NL_OK) {
+        nl_audit_note_lost(a->audit);
+    }
+}
+
+// The extra tasks of a host are named RUN-N-STEP, such as "r1-2-verify".
+static const char *step_of(const struct nl_task *task, const struct nl_run *run) {
+    char start[NL_STATE_ID_MAX + 16];
+    if (run == NULL || task->spec->run_place == 0) {
+        return run != NULL ? "check" : NULL;
+    }
+    int n = snprintf(start, sizeof start, "%s-%" PRIu32 "-", run->id, task->spec->run_place);
+    return strncmp(task->id, start, (size_t)n) == 0 ? task->id + n : NULL;
+}
+
+// A task that the state machine made: for a run, its checks, or a schedule.
+static void on_task_created(const struct applied *a, const struct nl_task *task) {
+    const Nodelink__V1__TaskSpec *spec = task->spec;
+    const struct nl_run *run = spec->run[0] != '\0' ? nl_state_run(a->state, spec->run) : NULL;
+    char *owned = NULL;
+    struct nl_audit_entry e = {.event = "task_create",
+                               .agent = spec->agent_id,
+                               .task = task->id,
+                               .run = spec->run,
+                               .schedule = run != NULL ? run->plan->schedule : NULL,
+                               .step = step_of(task, run),
+                               .short_command = true,
+                               .result = "ok",
+                               .index = a->effect->index,
+                               .args = args_of(a, &spec->base, spec)};
+    set_spec(a, spec, &e, &owned);
+    hold(a, &e);
+    free(owned);
+}
+
+static void on_task(const struct applied *a) {
+    const struct nl_task *task = a->effect->task;
+    enum nl_task_state old = a->effect->old_state;
+    if (old == 0 && task->spec->run[0] != '\0') {
+        on_task_created(a, task);
+    }
+    if (nl_task_is_terminal(task->state) && !nl_task_is_terminal(old)) {
+        hold(a, &(struct nl_audit_entry){.event = "task_end",
+                                         .user = task->spec->submitted_by,
+                                         .verb = "end",
+                                         .agent = task->spec->agent_id,
+                                         .task = task->id,
+                                         .index = a->effect->index,
+                                         .ended = task});
+    }
+}
+
+// ---- commands ----------------------------------------------------------------
+
+struct line {
+    struct nl_audit_entry entry;
+    const ProtobufCMessage *args;
+    const Nodelink__V1__TaskSpec *spec;  // what it runs or stores; or NULL
+    bool starts;                         // `spec` runs now: its command is the whole text
+    char action[32];                     // "pause"
+    char agent[NL_STATE_ID_MAX + 24];
+};
+
+static void set_action(struct line *l, const ProtobufCEnumDescriptor *type, int value) {
+    const ProtobufCEnumValue *named = protobuf_c_enum_descriptor_get_value(type, value);
+    snprintf(l->action, sizeof l->action, "%s", named != NULL ? named->name : "");
+    for (char *c = l->action; *c != '\0'; c++) {
+        *c = (char)tolower((unsigned char)*c);
+    }
+}
+
+static void describe_firing(const struct applied *a, struct line *l) {
+    const Nodelink__V1__ScheduleFire *m = a->command->schedule_fire;
+    const Nodelink__V1__ScheduleRecord *record = nl_state_schedule(a->state, m->name);
+    struct nl_audit_entry *e = &l->entry;
+    e->schedule = m->name;
+    e->agents = m->agents;
+    e->n_agents = m->n_agents;
+    e->short_command = true;
+    snprintf(l->action, sizeof l->action, "%s", m->now ? "run now" : "");
+    if (record != NULL) {
+        l->spec = m->spec != NULL ? m->spec : record->schedule->plan->spec;
+    }
+    if (a->effect->outcome.code == NL_OUTCOME_OK && a->effect->outcome.value == 0) {
+        e->result = "skipped";
+        e->failed = true;
+        e->error = record != NULL ? record->last_reason : NULL;
+    } else {
+        bool started = a->effect->outcome.code == NL_OUTCOME_OK && record != NULL;
+        e->run = started ? record->last_run : m->run_id;  // a taken ID gets a suffix
+    }
+}
+
+static void describe_run(const Nodelink__V1__RunCreate *m, struct line *l) {
+    l->entry.task = m->run_id;
+    if (m->plan != NULL) {
+        l->entry.agents = m->plan->agents;
+        l->entry.n_agents = m->plan->n_agents;
+        l->args = &m->plan->base;
+        l->spec = m->plan->spec;
+        l->starts = true;
+    }
+}
+
+static void describe_submit(const Nodelink__V1__TaskSubmit *m, struct line *l) {
+    l->entry.task = m->task_id;
+    l->entry.request_id = m->request_id;
+    if (m->spec != NULL) {
+        l->entry.agent = m->spec->agent_id;
+        l->args = &m->spec->base;
+        l->spec = m->spec;
+        l->starts = true;
+    }
+}
+
+// Adds what the descriptor does not tell.
+static void describe(const struct applied *a, struct line *l) {
+    const Nodelink__V1__Command *c = a->command;
+    if (c->body_case == BODY(TASK_SUBMIT)) {
+        describe_submit(c->task_submit, l);
+        return;
+    }
+    l->entry.agent = nl_audit_find_text(l->args, "agent_id");
+    l->entry.task = nl_audit_find_text(l->args, "task_id");
+    const struct nl_task *task =
+        l->entry.task != NULL ? nl_state_task(a->state, l->entry.task) : NULL;
+    l->entry.agent = task != NULL ? task->spec->agent_id : l->entry.agent;
+    if (c->body_case == BODY(RUN_CREATE)) {
+        describe_run(c->run_create, l);
+    } else if (c->body_case == BODY(SCHEDULE_FIRE)) {
+        describe_firing(a, l);
+    } else if (c->body_case == BODY(SCHEDULE_SET)) {
+        const Nodelink__V1__Schedule *schedule = c->schedule_set->schedule;
+        l->spec = schedule != NULL && schedule->plan != NULL ? schedule->plan->spec : NULL;
+    } else if (c->body_case == BODY(JOB_SET)) {
+        l->spec = c->job_set->spec;
+        snprintf(l->action, sizeof l->action, "%s", l->spec == NULL ? "remove" : "");
+    } else if (c->body_case == BODY(GROUP_SET) && c->group_set->selection[0] == '\0') {
+        snprintf(l->action, sizeof l->action, "remove");
+    } else if (c->body_case == BODY(AGENT_PAUSE) && c->agent_pause->reason[0] == '\0') {
+        snprintf(l->action, sizeof l->action, "resume");
+    } else if (c->body_case == BODY(RUN_CHANGE)) {
+        set_action(l, &nodelink__v1__run_change__verb__descriptor, (int)c->run_change->verb);
+    } else if (c->body_case == BODY(SCHEDULE_CHANGE)) {
+        set_action(l, &nodelink__v1__schedule_change__verb__descriptor,
+                   (int)c->schedule_change->verb);
+    } else if (c->body_case == BODY(AGENT_JOIN) && !l->entry.failed &&
+               a->effect->outcome.value > 1) {
+        snprintf(l->agent, sizeof l->agent, "%s-%" PRIu64, c->agent_join->agent_id,
+                 a->effect->outcome.value);
+        l->entry.agent = l->agent;
+    }
+}
+
+static void set_actor(const struct applied *a, struct line *l) {
+    const Nodelink__V1__Command *c = a->command;
+    const Nodelink__V1__Actor *actor = c->actor;
+    struct nl_audit_entry *e = &l->entry;
+    if (!l->starts) {
+        e->verb = c->body_case == BODY(TASK_CANCEL)     ? "cancel"
+                  : c->body_case == BODY(SCHEDULE_FIRE) ? "schedule"
+                  : c->body_case == BODY(AGENT_JOIN)    ? "join"
+                                                        : "admin";
+    }
+    if (actor != NULL) {
+        e->user = actor->user;
+        e->token = actor->token;
+        e->role = actor->role;
+        e->peer = actor->peer;
+        e->request_id = actor->request_id;
+        e->actor = actor->host ? "host" : NULL;
+    } else if (l->spec == NULL || c->body_case == BODY(JOB_SET)) {
+        // A node of an earlier version does not pass on who asked.
+        const struct nl_node *node = nl_state_node(a->state, c->proposer);
+        e->actor = nl_node_rules(node) >= NL_STATE_RULES_SAFE ? "cluster" : "unknown";
+    }
+}
+
+// "ChangeRun r1 cancel", "SetSchedule backup: ./backup". Owned; NULL: no memory.
+static char *summary_of(const struct applied *a, const struct line *l, const char *type) {
+    static const char *const NAMES[] = {"user", "name", "role", "token", "run_id", "id"};
+    const char *method = a->command->actor != NULL ? a->command->actor->method : type;
+    const char *object = NULL, *command = l->entry.command;
+    char *text = NULL;
+    for (size_t i = 0; object == NULL && i < sizeof NAMES / sizeof NAMES[0]; i++) {
+        object = nl_audit_find_text(l->args, NAMES[i]);
+    }
+    int n = asprintf(&text, "%s%s%s%s%s%s%s", method, object != NULL ? " " : "",
+                     object != NULL ? object : "", l->action[0] != '\0' ? " " : "", l->action,
+                     command != NULL ? ": " : "", command != NULL ? command : "");
+    return n >= 0 ? text : NULL;
+}
+
+static void on_command(const struct applied *a) {
+    const Nodelink__V1__Command *c = a->command;
+    const ProtobufCFieldDescriptor *body =
+        protobuf_c_message_descriptor_get_field(c->base.descriptor, (unsigned)c->body_case);
+    // Two leaders in a row may both propose a firing. Only one has an effect. A replan is no
+    // firing.
+    bool repeated = c->body_case == BODY(SCHEDULE_FIRE) && c->actor == NULL &&
+                    (a->effect->outcome.code != NL_OUTCOME_OK || c->schedule_fire->replan);
+    if (body == NULL || is_routine(c) || repeated) {
+        return;
+    }
+    char id[80], *owned = NULL, *summary = NULL;
+    struct line l = {
+        .entry = {.event = body->name, .index = a->effect->index},
+        .args = *(const ProtobufCMessage *const *)(const void *)((const char *)c + body->offset)};
+    const char *type = l.args->descriptor->short_name;
+    set_result(a, &l.entry);
+    describe(a, &l);
+    if (l.spec != NULL) {
+        set_spec(a, l.spec, &l.entry, &owned);
+    }
+    set_actor(a, &l);
+    if (!l.starts) {
+        l.entry.command = summary = summary_of(a, &l, type);
+    }
+    l.entry.args = args_of(a, l.args, l.spec);
+    // Anybody who reaches a node can try to join.
+    bool refusal = l.entry.failed && c->actor != NULL && c->actor->host;
+    struct nl_audit_stamp stamp = stamp_of(a, 0, id);
+    nl_audit_queue_entry(a->audit, refusal ? NL_AUDIT_REFUSALS : NL_AUDIT_CHANGES, &stamp,
+                         &l.entry);
+    free(summary);
+    free(owned);
+}
+
+// ---- the lines of other nodes --------------------------------------------------
+
+static bool is_own(const struct applied *a) {
+    const struct nl_server *server = a->audit->server;
+    if (server->cluster != NULL) {
+        return a->command->proposer == nl_cluster_id(server->cluster);
+    }
+    // While the cluster opens or closes its ID is not available.
+    const struct nl_node *node = nl_state_node(a->state, a->command->proposer);
+    return node != NULL && node->name != NULL &&
+           strcmp(node->name, server->settings->node_name) == 0;
+}
+
+static void on_shared(const struct applied *a) {
+    const Nodelink__V1__Noop *m = a->command->noop;
+    for (size_t i = 0; i < m->n_audit && !is_own(a); i++) {
+        const ProtobufCBinaryData *lines = &m->audit[i]->lines;
+        if (m->audit[i]->kind < NL_AUDIT_KINDS && lines->len > 0 &&
+            lines->data[lines->len - 1] == '\n') {
+            nl_audit_queue(a->audit, m->audit[i]->kind, lines->data, lines->len);
+        }
+    }
+}
+
+// ---- the position --------------------------------------------------------------
+
+static void advance(struct nl_audit *audit, uint64_t index, uint64_t time_ms) {
+    struct nl_audit_position *position = &audit->pending.position;
+    position->index = index;
+    position->time_ms = time_ms;
+    position->latest_ms = time_ms > position->latest_ms ? time_ms : position->latest_ms;
+    nl_audit_write_soon(audit);
+}
+
+// The commands in a snapshot are never applied here, so this node has no lines for them.
+static void on_snapshot(struct nl_audit *audit, const struct nl_state *state) {
+    struct nl_audit_position *position = &audit->pending.position;
+    uint64_t index = nl_state_index(state), time_ms = nl_state_clock_ms(state);
+    // Entries without commands raise the index but not the time.
+    if ((time_ms > position->latest_ms && time_ms > position->time_ms) ||
+        (index > position->index && time_ms != position->time_ms)) {
+        nl_audit_position_add_gap(position, position->time_ms < time_ms ? position->time_ms : 0,
+                                  time_ms, NL_AUDIT_GAP_SNAPSHOT);
+        advance(audit, index, time_ms);
+    }
+}
+
+void nl_audit_on_history(struct nl_audit *audit, const struct nl_state *state,
+                         const struct nl_effect *effect) {
+    if (!nl_audit_is_on(audit)) {
+        if (audit != NULL) {
+            audit->was_off = true;
+        }
+        return;
+    }
+    struct nl_audit_position *position = &audit->pending.position;
+    uint64_t time_ms = nl_state_clock_ms(state);
+    if (audit->was_off) {
+        audit->was_off = false;
+        nl_audit_position_add_gap(position, position->time_ms, time_ms, NL_AUDIT_GAP_OFF);
+    }
+    if (effect == NULL) {
+        on_snapshot(audit, state);
+        return;
+    }
+    // Replayed after a restart. The time matters because a recovery can reuse indexes.
+    if (effect->index <= audit->resume_index && time_ms <= audit->resume_ms) {
+        return;
+    }
+    const struct applied a = {audit, state, effect, effect->command};
+    if (effect->kind == NL_EFFECT_TASK) {
+        on_task(&a);
+    } else if (effect->kind == NL_EFFECT_OUTCOME && !effect->duplicate) {
+        on_command(&a);
+        if (a.command->body_case == BODY(NOOP) && effect->outcome.code == NL_OUTCOME_OK) {
+            on_shared(&a);
+        }
+        nl_audit_queue(audit, NL_AUDIT_CHANGES, audit->held.data, audit->held.len);
+        nl_buf_clear(&audit->held);
+        audit->n_held = 0;
+        advance(audit, effect->index, time_ms);
+    }
+}

@@ -1,0 +1,115 @@
+// What the source files of the audit log share.
+#ifndef NODELINK_SERVER_AUTH_AUDIT_INTERNAL_H
+#define NODELINK_SERVER_AUTH_AUDIT_INTERNAL_H
+
+#include <stdio.h>
+#include <uv.h>
+
+#include "server/auth/audit.h"
+
+// ---- files (audit_files.c): blocking; one thread at a time ----------------------
+
+// The numbers are stored.
+enum nl_audit_gap_cause { NL_AUDIT_GAP_SNAPSHOT, NL_AUDIT_GAP_UNWRITTEN, NL_AUDIT_GAP_OFF };
+
+// How far the files are complete. Stored in audit.position.
+struct nl_audit_position {
+    uint64_t index, time_ms;              // of the last log command that was recorded
+    uint64_t latest_ms;                   // the highest time_ms so far: state time can be set back
+    uint64_t dropped_ms[NL_AUDIT_KINDS];  // lines up to this time were rotated out
+    size_t n_gaps;
+    struct {
+        uint64_t from_ms, to_ms;
+        enum nl_audit_gap_cause cause;
+    } gaps[NL_AUDIT_GAPS_MAX];
+};
+
+struct nl_audit_paths {
+    char *current[NL_AUDIT_KINDS], *older[NL_AUDIT_KINDS], *position;  // owned
+};
+int nl_audit_paths_init(struct nl_audit_paths *paths, const char *dir);  // NL_ENOMEM
+void nl_audit_paths_close(struct nl_audit_paths *paths);
+
+void nl_audit_position_load(const struct nl_audit_paths *paths, struct nl_audit_position *ret);
+// When the list is full, its two oldest gaps become one.
+void nl_audit_position_add_gap(struct nl_audit_position *position, uint64_t from_ms, uint64_t to_ms,
+                               enum nl_audit_gap_cause cause);
+
+struct nl_audit_batch {
+    struct nl_buf lines[NL_AUDIT_KINDS];
+    struct nl_audit_position position;  // after these lines
+    uint64_t size_max;                  // of all files together
+};
+// Appends the lines, then stores the position, whose dropped_ms it updates. Returns errno or 0.
+int nl_audit_batch_write(const struct nl_audit_paths *paths, struct nl_audit_batch *batch);
+
+// ---- reading (audit_read.c) ------------------------------------------------------
+
+struct nl_audit_reading;
+// Prepends a reading to *list. NL_ENOMEM.
+int nl_audit_reading_add(struct nl_audit_reading **list, const struct nl_audit_query *query,
+                         const char *node, nl_audit_read_cb done, void *user);
+// On the thread that writes, so that no file is rotated in between.
+void nl_audit_readings_open(struct nl_audit_reading *list, const struct nl_audit_paths *paths);
+// Loop thread. Each reading frees itself.
+void nl_audit_readings_start(struct nl_audit_reading *list, uv_loop_t *loop,
+                             const struct nl_audit_position *position, bool is_on);
+
+// ---- refusals (audit_refusals.c): pure -------------------------------------------
+
+// Of one caller's refusals the first NL_AUDIT_REFUSAL_LINES in a window get a line each. The rest
+// are counted and become one line.
+enum { NL_AUDIT_REFUSAL_LINES = 20, NL_AUDIT_REFUSAL_WINDOW_MS = 60000 };
+struct nl_audit_refusals;
+typedef void (*nl_audit_summary_cb)(void *user, const struct nl_audit_entry *entry);
+// NULL: no memory. Freed with free().
+struct nl_audit_refusals *nl_audit_refusals_new(nl_audit_summary_cb summary, void *user);
+// Whether the refusal gets its own line.
+bool nl_audit_refusals_admit(struct nl_audit_refusals *refusals, const struct nl_audit_entry *entry,
+                             uint64_t now_ms);
+// Reports the counts of the windows that have ended, or with `all` of every window.
+void nl_audit_refusals_flush(struct nl_audit_refusals *refusals, uint64_t now_ms, bool all);
+
+// ---- the log (audit.c) -----------------------------------------------------------
+
+struct nl_audit {
+    struct nl_server *server;
+    struct nl_audit_paths paths;
+    struct nl_audit_batch pending, writing;
+    uv_work_t work;
+    bool is_writing, is_dirty;
+    int error;                         // of the write under way
+    uint64_t written_ms;               // position.time_ms of the last write that succeeded
+    struct nl_audit_reading *waiting;  // until the pending lines are in the files
+    struct nl_audit_reading *opening;  // with the write under way
+    uv_timer_t gather, tick;
+    int timers_open;
+    bool closed, failing, was_off;
+    uint64_t lost;  // lines since the last one that fitted
+
+    // Lines that this node serves itself.
+    struct nl_audit_refusals *refusals;
+    char id_prefix[17];
+    uint64_t id_next;
+    struct nl_buf unshared[NL_AUDIT_KINDS];  // that the other nodes do not have yet
+    size_t sharing[NL_AUDIT_KINDS];          // bytes of them in the proposal under way
+    bool is_sharing;
+    uint64_t share_after_ms;  // monotonic
+
+    // Lines from the Raft log.
+    uint64_t resume_index, resume_ms;  // recorded before this start
+    struct nl_buf held;                // task lines that follow the line of their command
+    uint32_t n_held;
+    struct nl_buf args;
+};
+
+// Queues whole lines, or records a gap if there is no room.
+void nl_audit_queue(struct nl_audit *audit, enum nl_audit_kind kind, const void *lines, size_t len);
+// Formats and queues one line.
+void nl_audit_queue_entry(struct nl_audit *audit, enum nl_audit_kind kind,
+                          struct nl_audit_stamp *stamp, const struct nl_audit_entry *entry);
+void nl_audit_note_lost(struct nl_audit *audit);
+// The position or the pending lines changed.
+void nl_audit_write_soon(struct nl_audit *audit);
+
+#endif

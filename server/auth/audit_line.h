@@ -1,0 +1,66 @@
+// One line of the audit log as JSON. Pure; any thread.
+#ifndef NODELINK_SERVER_AUTH_AUDIT_LINE_H
+#define NODELINK_SERVER_AUTH_AUDIT_LINE_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "common/base/buf.h"
+#include "server/auth/rbac.h"
+
+// A longer text is cut, and a mark gives its full length and SHA-256.
+enum { NL_AUDIT_TEXT_MAX = 8192, NL_AUDIT_SHORT_TEXT_MAX = 1024 };
+
+// Texts may be NULL.
+struct nl_audit_entry {
+    const struct nl_who *who;  // or NULL: `user` and `token`
+    const char *user, *token;
+    const char *actor;  // if it is neither a user nor an admin token: "cluster", "host", "unknown"
+    const char *peer, *request_id;
+    const char *event;  // the kind of log command, such as "user_set"; NULL: "request"
+    const char *verb, *agent, *task;
+    char *const *agents;  // of a run
+    size_t n_agents;
+    const char *run, *schedule;  // that created the task
+    const char *step;            // of the run, if the task is not its main command: "check"
+    const char *as_user;         // of the host
+    const char *command;         // or the method and its object
+    bool short_command;          // another line has the long form
+    const char *job;
+    const char *role;    // that allowed it
+    const char *why;     // it was refused; NULL: it was not
+    const char *result;  // "ok", "no such agent", "unknown", ...
+    const char *error;   // more about the result
+    bool failed;
+    bool is_read;                 // it changes nothing; implied by the verbs view and output
+    uint64_t count;               // the line stands for this many refusals; 0: one
+    uint64_t index;               // of the log: its own, or the last one this node had applied
+    const struct nl_task *ended;  // adds the outcome of this task
+    const struct nl_buf *args;    // from nl_audit_args; or NULL
+};
+
+struct nl_audit_stamp {
+    uint64_t time_ms;
+    const char *id;    // equal in every node's copy of the line
+    const char *node;  // that served the request
+    uint64_t lost;     // lines before this one that were not written
+};
+
+// Appends the line with its newline. On failure `out` is unchanged.
+int nl_audit_format(struct nl_buf *out, const struct nl_audit_stamp *stamp,
+                    const struct nl_audit_entry *entry);
+
+struct nl_audit_args_options {
+    bool commands;                       // the audit-commands setting
+    const Nodelink__V1__TaskSpec *main;  // the line has its command already; or NULL
+};
+// Appends the fields of `message` that are set as a JSON object. Binary fields (hashes, sealed
+// secrets) and the values of environment variables are left out.
+int nl_audit_args(struct nl_buf *out, const ProtobufCMessage *message,
+                  const struct nl_audit_args_options *options);
+
+// The first non-empty text field with this name in the message or, failing that, in a message
+// inside it other than a task spec. NULL: there is none.
+const char *nl_audit_find_text(const ProtobufCMessage *message, const char *name);
+
+#endif

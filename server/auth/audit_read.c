@@ -1,0 +1,364 @@
+// Queries of the audit files, on uv's pool.
+#include <errno.h>
+#include <jansson.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/clock.h"
+#include "common/base/err.h"
+#include "server/auth/audit_internal.h"
+
+#define ANSWER_MAX ((size_t)3 << 20)
+enum { LINES_MAX = 10000, VALUE_SIZE = NL_STATE_USER_NAME_MAX + 1 };
+
+struct item {
+    char *line;  // owned, with its newline
+    uint64_t time_ms, index, order;
+};
+
+// The last matching lines of one kind. Line number n is at n % limit.
+struct ring {
+    struct item *items;
+    uint64_t first, next;
+    size_t bytes;
+};
+
+struct nl_audit_reading {
+    uv_work_t work;
+    struct nl_audit_reading *later;
+    FILE *files[NL_AUDIT_KINDS][2];  // owned, or NULL; the older one first
+    struct nl_audit_query query;
+    char node[NL_STATE_ID_MAX + 1];
+    struct item *items;  // of all rings
+    struct ring rings[NL_AUDIT_KINDS];
+    json_t *open_tasks;  // task ID -> line number, of the tasks in the ring without an outcome
+    json_t *owners;      // token ID -> user
+    uint64_t order;
+    struct nl_buf text;
+    struct nl_audit_answer answer;
+    bool failed;
+    nl_audit_read_cb done;
+    void *user;
+};
+
+// ---- fields ------------------------------------------------------------------
+
+// A line, and the length of the part before its arguments. Quotes inside texts are escaped, so a
+// name in quotes in that part is a field of the line itself.
+struct line {
+    const char *text;
+    size_t len, head;
+};
+
+static const char *find(const struct line *l, const char *text) {
+    const char *at = memmem(l->text, l->head, text, strlen(text));
+    return at != NULL ? at + strlen(text) : NULL;
+}
+
+// For names and IDs, which have no escaped characters. "" if it is absent.
+static const char *value_of(const struct line *l, const char *start, char out[VALUE_SIZE]) {
+    const char *at = find(l, start);
+    snprintf(out, VALUE_SIZE, "%.*s", at != NULL ? (int)strcspn(at, "\"") : 0,
+             at != NULL ? at : "");
+    return out;
+}
+
+static bool has_value(const struct line *l, const char *start, const char *value) {
+    const char *at = find(l, start);
+    size_t len = strlen(value);
+    return at != NULL && strcspn(at, "\"") == len && memcmp(at, value, len) == 0;
+}
+
+static bool is_event(const struct line *l, const char *event) {
+    return has_value(l, "\"event\":\"", event);
+}
+
+static bool has_agent(const struct line *l, const char *id) {
+    size_t len = strlen(id);
+    for (const char *at = find(l, "\"agents\":\""); at != NULL;) {
+        size_t n = strcspn(at, ",\"");
+        if (n == len && memcmp(at, id, len) == 0) {
+            return true;
+        }
+        at = at[n] == ',' ? at + n + 1 : NULL;
+    }
+    return has_value(l, "\"agent\":\"", id);
+}
+
+static uint64_t number_of(const struct line *l, const char *start) {
+    const char *at = find(l, start);
+    return at != NULL ? strtoull(at, NULL, 10) : 0;
+}
+
+// ---- collecting --------------------------------------------------------------
+
+static struct line line_of(const char *text, size_t len) {
+    const char *args = strstr(text, ",\"args\":");
+    return (struct line){text, len, args != NULL ? (size_t)(args - text) : len};
+}
+
+static void drop_first(struct nl_audit_reading *r, struct ring *ring) {
+    struct item *item = &ring->items[ring->first % r->query.limit];
+    const struct line l = line_of(item->line, strlen(item->line));
+    char task[VALUE_SIZE];
+    const json_t *number = json_object_get(r->open_tasks, value_of(&l, "\"task\":\"", task));
+    if (ring == &r->rings[NL_AUDIT_CHANGES] && number != NULL &&
+        (uint64_t)json_integer_value(number) == ring->first) {
+        json_object_del(r->open_tasks, task);
+    }
+    ring->bytes -= l.len;
+    ring->first++;
+    free(item->line);
+    item->line = NULL;
+    r->answer.truncated = true;
+}
+
+// Inserts fields, which start with a comma, at the end of the item's object.
+static void extend(struct nl_audit_reading *r, struct ring *ring, struct item *item,
+                   const char *fields, size_t len) {
+    size_t end = strlen(item->line) - strlen("}\n");
+    char *longer = realloc(item->line, end + len + sizeof "}\n");
+    if (longer == NULL) {
+        r->failed = true;
+        return;
+    }
+    memcpy(longer + end, fields, len);
+    memcpy(longer + end + len, "}\n", sizeof "}\n");
+    item->line = longer;
+    ring->bytes += len;
+}
+
+// NULL: no memory.
+static struct item *keep(struct nl_audit_reading *r, struct ring *ring, const struct line *l) {
+    while (ring->next > ring->first &&
+           (ring->next - ring->first == r->query.limit || ring->bytes + l->len > ANSWER_MAX)) {
+        drop_first(r, ring);
+    }
+    struct item *item = &ring->items[ring->next % r->query.limit];
+    *item = (struct item){strdup(l->text), number_of(l, "{\"time_ms\":"),
+                          number_of(l, "\"index\":"), r->order++};
+    if (item->line == NULL) {
+        r->failed = true;
+        return NULL;
+    }
+    ring->bytes += l->len;
+    ring->next++;
+    return item;
+}
+
+static void add_outcome(struct nl_audit_reading *r, const struct line *end) {
+    static const char START[] = ",\"outcome\":";
+    struct ring *ring = &r->rings[NL_AUDIT_CHANGES];
+    char task[VALUE_SIZE];
+    const json_t *number = json_object_get(r->open_tasks, value_of(end, "\"task\":\"", task));
+    const char *fields = strstr(end->text, START);
+    if (number != NULL && fields != NULL) {
+        extend(r, ring, &ring->items[(uint64_t)json_integer_value(number) % r->query.limit], fields,
+               strlen(fields) - strlen("}\n"));
+        json_object_del(r->open_tasks, task);
+    }
+}
+
+// The state forgets a revoked token, but the line of its creation names its user.
+static void learn_owner(struct nl_audit_reading *r, const struct line *l) {
+    json_t *object = json_loadb(l->text, l->len, 0, NULL);
+    const json_t *token = json_object_get(json_object_get(object, "args"), "token");
+    const char *id = json_string_value(json_object_get(token, "id"));
+    if (id != NULL && json_is_string(json_object_get(token, "user"))) {
+        json_object_set(r->owners, id, json_object_get(token, "user"));
+    }
+    json_decref(object);
+}
+
+static const char *owner_of(const struct nl_audit_reading *r, const struct line *l) {
+    char token[VALUE_SIZE];
+    return has_value(l, "\"user\":\"", "")
+               ? json_string_value(json_object_get(r->owners, value_of(l, "\"token\":\"", token)))
+               : NULL;
+}
+
+static bool is_wanted(const struct nl_audit_reading *r, const struct line *l, const char *owner) {
+    const struct nl_audit_query *q = &r->query;
+    return number_of(l, "{\"time_ms\":") >= q->since_ms &&
+           (q->user[0] == '\0' || has_value(l, "\"user\":\"", q->user) ||
+            (owner != NULL && strcmp(owner, q->user) == 0)) &&
+           (q->agent[0] == '\0' || has_agent(l, q->agent)) &&
+           (q->all_nodes || has_value(l, "\"node\":\"", r->node)) &&
+           (q->audit_reads || !has_value(l, "\"command\":\"", "ReadAudit") ||
+            !has_value(l, "\"verb\":\"", "admin") || find(l, "\"refused\":") != NULL);
+}
+
+static void take_line(struct nl_audit_reading *r, int kind, const struct line *l) {
+    struct ring *ring = &r->rings[kind];
+    char value[VALUE_SIZE + 32];
+    if (is_event(l, "task_end")) {
+        add_outcome(r, l);
+        return;
+    }
+    if (is_event(l, "user_token_create") && has_value(l, "\"result\":\"", "ok")) {
+        learn_owner(r, l);
+    }
+    const char *owner = kind == NL_AUDIT_REFUSALS ? owner_of(r, l) : NULL;
+    struct item *item = is_wanted(r, l, owner) ? keep(r, ring, l) : NULL;
+    if (item != NULL && owner != NULL) {
+        snprintf(value, sizeof value, ",\"token_of\":\"%.255s\"", owner);
+        extend(r, ring, item, value, strlen(value));
+    }
+    if (item != NULL && kind == NL_AUDIT_CHANGES &&
+        (is_event(l, "task_submit") || is_event(l, "task_create")) &&
+        has_value(l, "\"result\":\"", "ok") &&
+        json_object_set_new_nocheck(r->open_tasks, value_of(l, "\"task\":\"", value),
+                                    json_integer((json_int_t)ring->next - 1)) != 0) {
+        r->failed = true;
+    }
+}
+
+static void read_file(struct nl_audit_reading *r, int kind, FILE *file) {
+    char *text = NULL;
+    size_t cap = 0;
+    ssize_t len;
+    while ((len = getline(&text, &cap, file)) > 0) {
+        // Anything else is being written, or was damaged by a full disk or a crash.
+        if (len > 2 && text[0] == '{' && strlen(text) == (size_t)len &&
+            strcmp(text + len - 2, "}\n") == 0) {
+            const struct line l = line_of(text, (size_t)len);
+            take_line(r, kind, &l);
+        }
+    }
+    r->failed = r->failed || ferror(file);
+    free(text);
+    fclose(file);
+}
+
+// Empty places first.
+static int compare(const void *a, const void *b) {
+    const struct item *x = a, *y = b;
+    const uint64_t left[] = {x->line != NULL, x->time_ms, x->index, x->order};
+    const uint64_t right[] = {y->line != NULL, y->time_ms, y->index, y->order};
+    for (size_t i = 0; i < sizeof left / sizeof left[0]; i++) {
+        if (left[i] != right[i]) {
+            return left[i] < right[i] ? -1 : 1;
+        }
+    }
+    return 0;
+}
+
+static void merge(struct nl_audit_reading *r) {
+    size_t n = (size_t)NL_AUDIT_KINDS * r->query.limit, from = n, bytes = 0;
+    qsort(r->items, n, sizeof *r->items, compare);
+    for (; from > 0 && r->items[from - 1].line != NULL; from--) {
+        bytes += strlen(r->items[from - 1].line);
+        if (n - from == r->query.limit || bytes > ANSWER_MAX) {
+            r->answer.truncated = true;
+            break;
+        }
+    }
+    for (size_t i = from; i < n && !r->failed; i++) {
+        r->failed = nl_buf_append(&r->text, r->items[i].line, strlen(r->items[i].line)) != NL_OK;
+    }
+}
+
+static void read_work(uv_work_t *request) {
+    struct nl_audit_reading *r = request->data;
+    for (int kind = 0; kind < NL_AUDIT_KINDS; kind++) {
+        for (int i = 0; i < 2; i++) {
+            if (r->files[kind][i] != NULL) {
+                read_file(r, kind, r->files[kind][i]);
+            }
+        }
+    }
+    merge(r);
+}
+
+// ---- life --------------------------------------------------------------------
+
+static void reading_free(struct nl_audit_reading *r) {
+    for (size_t i = 0; r->items != NULL && i < (size_t)NL_AUDIT_KINDS * r->query.limit; i++) {
+        free(r->items[i].line);
+    }
+    json_decref(r->open_tasks);
+    json_decref(r->owners);
+    nl_buf_close(&r->text);
+    free(r->items);
+    free(r);
+}
+
+static void read_after(uv_work_t *request, int status) {
+    struct nl_audit_reading *r = request->data;
+    (void)status;
+    r->answer.lines = r->text.data != NULL ? (const char *)r->text.data : "";
+    r->answer.len = r->text.len;
+    r->done(r->user, r->failed ? NULL : &r->answer);
+    reading_free(r);
+}
+
+int nl_audit_reading_add(struct nl_audit_reading **list, const struct nl_audit_query *query,
+                         const char *node, nl_audit_read_cb done, void *user) {
+    struct nl_audit_reading *r = calloc(1, sizeof *r);
+    if (r == NULL) {
+        return NL_ENOMEM;
+    }
+    *r = (struct nl_audit_reading){.query = *query, .done = done, .user = user, .later = *list};
+    r->query.limit = query->limit > 0 && query->limit < LINES_MAX ? query->limit : LINES_MAX;
+    snprintf(r->node, sizeof r->node, "%s", node);
+    r->items = calloc((size_t)NL_AUDIT_KINDS * r->query.limit, sizeof *r->items);
+    r->open_tasks = json_object();
+    r->owners = json_object();
+    r->work.data = r;
+    if (r->items == NULL || r->open_tasks == NULL || r->owners == NULL) {
+        reading_free(r);
+        return NL_ENOMEM;
+    }
+    for (size_t kind = 0; kind < NL_AUDIT_KINDS; kind++) {
+        r->rings[kind].items = r->items + kind * r->query.limit;
+    }
+    *list = r;
+    return NL_OK;
+}
+
+void nl_audit_readings_open(struct nl_audit_reading *list, const struct nl_audit_paths *paths) {
+    for (struct nl_audit_reading *r = list; r != NULL; r = r->later) {
+        for (int kind = 0; kind < NL_AUDIT_KINDS; kind++) {
+            for (int i = 0; i < 2; i++) {
+                r->files[kind][i] = fopen(i == 0 ? paths->older[kind] : paths->current[kind], "re");
+                r->failed = r->failed || (r->files[kind][i] == NULL && errno != ENOENT);
+            }
+        }
+    }
+}
+
+static void add_gap(struct nl_audit_reading *r, struct nl_audit_gap gap) {
+    if (gap.to_ms > 0 && gap.to_ms >= r->query.since_ms) {
+        gap.from_ms = gap.from_ms > r->query.since_ms ? gap.from_ms : r->query.since_ms;
+        r->answer.gaps[r->answer.n_gaps++] = gap;
+    }
+}
+
+static void add_gaps(struct nl_audit_reading *r, const struct nl_audit_position *p, bool is_on) {
+    static const char *const REASONS[] = {
+        [NL_AUDIT_GAP_SNAPSHOT] = "the node joined, caught up or was restored from a snapshot",
+        [NL_AUDIT_GAP_UNWRITTEN] = "the node could not write its audit files",
+        [NL_AUDIT_GAP_OFF] = "the audit log was turned off (audit-max = 0)",
+    };
+    for (enum nl_audit_kind kind = 0; kind < NL_AUDIT_KINDS; kind++) {
+        add_gap(r,
+                (struct nl_audit_gap){0, p->dropped_ms[kind],
+                                      "older lines were deleted to stay within audit-max", kind});
+    }
+    for (size_t i = 0; i < p->n_gaps; i++) {
+        add_gap(r, (struct nl_audit_gap){p->gaps[i].from_ms, p->gaps[i].to_ms,
+                                         REASONS[p->gaps[i].cause], NL_AUDIT_CHANGES});
+    }
+    if (!is_on) {
+        add_gap(r, (struct nl_audit_gap){p->time_ms, nl_clock_wall_ms(), REASONS[NL_AUDIT_GAP_OFF],
+                                         NL_AUDIT_CHANGES});
+    }
+}
+
+void nl_audit_readings_start(struct nl_audit_reading *list, uv_loop_t *loop,
+                             const struct nl_audit_position *position, bool is_on) {
+    for (struct nl_audit_reading *r = list; r != NULL; r = r->later) {
+        add_gaps(r, position, is_on);
+        uv_queue_work(loop, &r->work, read_work, read_after);
+    }
+}

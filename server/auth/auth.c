@@ -1,0 +1,448 @@
+#include "server/auth/auth.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/clock.h"
+#include "common/base/crypto.h"
+#include "common/base/err.h"
+#include "common/base/log.h"
+#include "common/base/text.h"
+#include "common/proto/names.h"
+#include "server/auth/auth_limit.h"
+#include "server/auth/jwks.h"
+
+enum { TOKEN_LEN_MAX = 4096, HOST_LEN = 128, LOOK_MS = 1000, TELL_MS = 10000, USED_MS = 3600000 };
+
+struct nl_auth {
+    struct nl_server *server;
+    struct nl_auth_limit *clients, *agents;
+    void (*changed)(struct nl_server *server);  // or NULL
+    uv_timer_t *timer;                          // owned; frees itself when it is closed
+    // As of the last look; of the tokens that the cluster has.
+    uint64_t looked_ms, access_index, next_expiry_ms;
+    struct nl_login *login;
+    struct nl_audit *audit;  // or NULL
+    struct nl_limits *limits;
+    char why[NL_JWT_TEXT + 160];  // see no_user
+    bool telling;                 // that a token was used
+};
+
+static int open_audit(struct nl_auth *auth) {
+    if (auth->server->settings->data_dir == NULL) {
+        return NL_OK;
+    }
+    auth->audit = nl_audit_new(auth->server);
+    return auth->audit != NULL ? NL_OK : NL_ENOMEM;
+}
+
+struct nl_audit *nl_auth_audit(struct nl_auth *auth) {
+    return auth->audit;
+}
+
+struct nl_limits *nl_auth_limits(const struct nl_auth *auth) {
+    return auth->limits;
+}
+
+struct nl_auth *nl_auth_new(struct nl_server *server) {
+    struct nl_auth *auth = calloc(1, sizeof *auth);
+    if (auth == NULL) {
+        return NULL;
+    }
+    auth->server = server;
+    auth->clients = nl_auth_limit_new();
+    auth->agents = nl_auth_limit_new();
+    auth->login = nl_login_new();
+    auth->limits = nl_limits_new();
+    if (auth->clients == NULL || auth->agents == NULL || auth->login == NULL ||
+        auth->limits == NULL || open_audit(auth) != NL_OK) {
+        nl_auth_free(auth);
+        return NULL;
+    }
+    return auth;
+}
+
+static void on_timer_closed(uv_handle_t *handle) {
+    free(handle);
+}
+
+void nl_auth_free(struct nl_auth *auth) {
+    if (auth != NULL) {
+        if (auth->timer != NULL) {
+            uv_close((uv_handle_t *)auth->timer, on_timer_closed);
+        }
+        nl_audit_close(auth->audit);
+        nl_login_free(auth->login);
+        nl_limits_free(auth->limits);
+        nl_auth_limit_free(auth->clients);
+        nl_auth_limit_free(auth->agents);
+        free(auth);
+    }
+}
+
+// ---- changes ---------------------------------------------------------------
+
+static uint64_t next_expiry(const struct nl_state *state, uint64_t now_ms) {
+    const Nodelink__V1__AccessRecord *record = NULL;
+    const char *after = NULL;
+    uint64_t next = UINT64_MAX;
+    while ((record = nl_state_access_next(state, NL_ACCESS_TOKEN, after)) != NULL) {
+        uint64_t expires = record->token->expires_ms;
+        after = record->token->id;
+        next = expires > now_ms && expires < next ? expires : next;
+    }
+    return next;
+}
+
+static void on_timer(uv_timer_t *timer) {
+    struct nl_auth *auth = timer->data;
+    const struct nl_cluster *cluster = auth->server->cluster;
+    if (cluster == NULL) {
+        return;
+    }
+    const struct nl_state *state = nl_cluster_state(cluster);
+    uint64_t now = nl_cluster_wall_ms(cluster), since = auth->looked_ms;
+    uint64_t index = nl_state_access_index(state);
+    bool other_keys = nl_login_refresh(auth->login, auth->server->settings);
+    bool expired =
+        now >= auth->next_expiry_ms || now >= nl_login_next_expiry_ms(auth->login, since);
+    auth->looked_ms = now;
+    if (other_keys || index != auth->access_index || expired) {
+        auth->access_index = index;
+        auth->next_expiry_ms = next_expiry(state, now);
+        auth->changed(auth->server);
+    }
+}
+
+void nl_auth_on_change(struct nl_auth *auth, void (*changed)(struct nl_server *server)) {
+    auth->changed = changed;
+    auth->next_expiry_ms = UINT64_MAX;
+    nl_login_refresh(auth->login, auth->server->settings);
+    auth->timer = calloc(1, sizeof *auth->timer);
+    if (auth->timer == NULL) {
+        nl_log(NL_LOG_ERROR, "auth", "out of memory: calls outlive their revoked tokens", NULL);
+        return;
+    }
+    uv_timer_init(auth->server->loop, auth->timer);
+    auth->timer->data = auth;
+    uv_timer_start(auth->timer, on_timer, LOOK_MS, LOOK_MS);
+    uv_unref((uv_handle_t *)auth->timer);
+}
+
+// ---- users' tokens ---------------------------------------------------------
+
+static const char BEGIN[] = "nlu_";
+enum { PART = NL_USER_TOKEN_PART - 1 };
+
+void nl_user_token_text(const char id[NL_USER_TOKEN_PART], const char secret[NL_USER_TOKEN_PART],
+                        char out[NL_USER_TOKEN_SIZE]) {
+    snprintf(out, NL_USER_TOKEN_SIZE, "%s%s_%s", BEGIN, id, secret);
+}
+
+static bool has_form(const char *token) {
+    return strlen(token) == NL_USER_TOKEN_SIZE - 1 &&
+           strncmp(token, BEGIN, sizeof BEGIN - 1) == 0 && token[sizeof BEGIN - 1 + PART] == '_';
+}
+
+static enum nl_who_kind look_for_user(const struct nl_server *server, const char *token,
+                                      struct nl_who *ret) {
+    char id[NL_USER_TOKEN_PART];
+    uint8_t hash[NL_SHA256_LEN];
+    if (server->cluster == NULL || !has_form(token)) {
+        return NL_WHO_NOBODY;
+    }
+    snprintf(id, sizeof id, "%s", token + sizeof BEGIN - 1);
+    const Nodelink__V1__AccessRecord *record =
+        nl_state_access(nl_cluster_state(server->cluster), NL_ACCESS_TOKEN, id);
+    if (strspn(id, "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ") == PART) {
+        snprintf(ret->token, sizeof ret->token, "%s", id);  // for the audit log if it is refused
+    }
+    if (record == NULL) {
+        ret->why = "wrong token: it was revoked, or belongs to another cluster";
+        return NL_WHO_UNSURE;
+    }
+    const Nodelink__V1__UserToken *known = record->token;
+    nl_sha256_of(token + sizeof BEGIN + PART, PART, hash);
+    if (!nl_equal_const_time(hash, known->secret_sha256.data, sizeof hash)) {
+        return NL_WHO_NOBODY;
+    }
+    if (known->expires_ms != 0 && known->expires_ms <= nl_cluster_wall_ms(server->cluster)) {
+        ret->why = "the token has expired; ask an administrator for a new one";
+        return NL_WHO_NOBODY;
+    }
+    snprintf(ret->user, sizeof ret->user, "%s", known->user);
+    snprintf(ret->token, sizeof ret->token, "%s", known->id);
+    return NL_WHO_USER;
+}
+
+// ---- tokens of an identity provider ----------------------------------------
+
+// Subjects such as "auth0|a@b" are not addresses, and their case matters.
+static bool is_email_address(const char *name) {
+    const char *at = strchr(name, '@');
+    return at != NULL && at != name && at[1] != '\0' && strpbrk(name, "|:/") == NULL;
+}
+
+// The user of exactly this name, or else the only one with this e-mail address in another case.
+static const Nodelink__V1__User *find_user(const struct nl_state *state, const char *name,
+                                           bool *ret_ambiguous) {
+    const Nodelink__V1__AccessRecord *record = nl_state_access(state, NL_ACCESS_USER, name);
+    const Nodelink__V1__User *found = NULL;
+    *ret_ambiguous = false;
+    if (record != NULL || !is_email_address(name)) {
+        return record != NULL ? record->user : NULL;
+    }
+    for (record = nl_state_access_next(state, NL_ACCESS_USER, NULL); record != NULL;
+         record = nl_state_access_next(state, NL_ACCESS_USER, record->user->name)) {
+        if (strcasecmp(record->user->name, name) == 0) {
+            *ret_ambiguous = found != NULL;
+            found = record->user;
+        }
+    }
+    return *ret_ambiguous ? NULL : found;
+}
+
+// Valid until the next token is checked.
+static const char *no_user(struct nl_auth *auth, char *name, bool ambiguous) {
+    for (char *c = name; *c != '\0'; c++) {
+        *c = (char)(*c < ' ' || *c > '~' ? '?' : *c);
+    }
+    snprintf(auth->why, sizeof auth->why, "the token is valid, but %s %s", name,
+             ambiguous ? "matches several users whose names differ only in case; an administrator "
+                         "removes all but one (nodelink user remove)"
+                       : "is not a user of this cluster; ask an administrator (nodelink user add)");
+    return auth->why;
+}
+
+// It says who somebody is; what he may do is the cluster's.
+static enum nl_who_kind look_for_login(const struct nl_server *server, const char *token,
+                                       struct nl_who *ret) {
+    struct nl_jwt jwt;
+    if (server->cluster == NULL) {
+        return NL_WHO_NOBODY;
+    }
+    ret->why = nl_login_check(server->auth->login, server->settings, token,
+                              nl_cluster_wall_ms(server->cluster), &jwt);
+    if (ret->why != NULL) {
+        return NL_WHO_NOBODY;
+    }
+    bool ambiguous;
+    const Nodelink__V1__User *user =
+        find_user(nl_cluster_state(server->cluster), jwt.user, &ambiguous);
+    if (user == NULL) {
+        ret->why = no_user(server->auth, jwt.user, ambiguous);
+        return NL_WHO_UNSURE;
+    }
+    snprintf(ret->user, sizeof ret->user, "%s", user->name);
+    return NL_WHO_USER;
+}
+
+// ---- clients ---------------------------------------------------------------
+
+const char *nl_auth_bearer(const char *value) {
+    if (value == NULL || strncasecmp(value, "bearer ", 7) != 0) {
+        return NULL;
+    }
+    return value + 7 + strspn(value + 7, " ");
+}
+
+// Which one it is, from 1 on; 0: none. All hashes are compared, so that the time says nothing about
+// which one matched.
+static uint32_t find_hash(const struct nl_settings *settings, const char *text, size_t len) {
+    uint8_t hash[NL_SHA256_LEN];
+    uint32_t found = 0;
+    nl_sha256_of(text, len, hash);
+    for (uint32_t i = 0; i < settings->n_admin_hashes; i++) {
+        uint32_t same = nl_equal_const_time(hash, settings->admin_hashes[i], sizeof hash) ? 1 : 0;
+        found |= same * (i + 1);
+    }
+    return found;
+}
+
+static uint32_t of_settings(const struct nl_settings *settings, const char *token) {
+    char line[TOKEN_LEN_MAX + 1];
+    size_t len = strlen(token);
+    uint32_t found = len <= TOKEN_LEN_MAX ? find_hash(settings, token, len) : 0;
+    if (len > TOKEN_LEN_MAX || found != 0) {
+        return found;
+    }
+    // Many a hash in the settings was made with `echo`, which adds a newline.
+    memcpy(line, token, len + 1);
+    line[len] = '\n';
+    found = find_hash(settings, line, len + 1);
+    explicit_bzero(line, sizeof line);
+    return found;
+}
+
+void nl_auth_who(const struct nl_server *server, const char *token, struct nl_who *ret) {
+    *ret = (struct nl_who){.kind = NL_WHO_NOBODY};
+    if (token != NULL) {
+        ret->kind = strchr(token, '.') != NULL ? look_for_login(server, token, ret)
+                                               : look_for_user(server, token, ret);
+    }
+    if (token != NULL && ret->kind != NL_WHO_USER) {
+        ret->of_settings = of_settings(server->settings, token);
+        if (ret->of_settings != 0) {
+            ret->token[0] = '\0';
+        }
+        ret->kind = ret->of_settings != 0 ? NL_WHO_SETTINGS : ret->kind;
+    }
+}
+
+void nl_auth_caller(const struct nl_server *server, const struct nl_rpc_call *call,
+                    struct nl_who *ret) {
+    const char *value = nl_rpc_call_metadata(call, NL_METADATA_AUTHORIZATION);
+    if (value == NULL) {
+        *ret = (struct nl_who){.kind = NL_WHO_NODE};
+    } else {
+        nl_auth_who(server, nl_auth_bearer(value), ret);
+    }
+}
+
+static void on_told(void *user, int result, struct nl_outcome outcome, uint64_t index,
+                    uint64_t term) {
+    (void)result;
+    (void)outcome;
+    (void)index;
+    (void)term;
+    ((struct nl_auth *)user)->telling = false;
+}
+
+// One at a time: what isn't told now is with the next use.
+void nl_auth_used(struct nl_server *server, const struct nl_who *who) {
+    const Nodelink__V1__AccessRecord *record =
+        who->token[0] != '\0'
+            ? nl_state_access(nl_cluster_state(server->cluster), NL_ACCESS_TOKEN, who->token)
+            : NULL;
+    if (record == NULL || server->auth->telling ||
+        nl_cluster_wall_ms(server->cluster) < record->token->used_ms + USED_MS) {
+        return;
+    }
+    Nodelink__V1__UserTokenUse m = NODELINK__V1__USER_TOKEN_USE__INIT;
+    Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
+    m.id = record->token->id;
+    command.body_case = NODELINK__V1__COMMAND__BODY_USER_TOKEN_USE;
+    command.user_token_use = &m;
+    server->auth->telling =
+        nl_cluster_propose(server->cluster, &command, TELL_MS, on_told, server->auth) == NL_OK;
+}
+
+// A client is not shut out by others behind the same address: only the log is limited.
+static const char *refuse(struct nl_server *server, const char *peer, const char *method,
+                          const char *why) {
+    char host[HOST_LEN];
+    bool shut = false;
+    nl_figures_reject(&server->figures, NL_REJECT_UNAUTHENTICATED);
+    nl_auth_peer_host(peer, host, sizeof host);
+    if (nl_auth_limit_failed(server->auth->clients, host, nl_clock_mono_ms(), &shut)) {
+        nl_log(NL_LOG_WARN, "auth", "client refused", "peer", peer, "method", method, "why", why,
+               shut ? "note" : NULL, "further ones are not logged for a while", NULL);
+    }
+    return why;
+}
+
+static void note_refusal(const struct nl_auth *auth, struct nl_audit_entry entry) {
+    const struct nl_cluster *cluster = auth->server->cluster;
+    entry.verb = "login";
+    entry.index = cluster != NULL ? nl_state_index(nl_cluster_state(cluster)) : 0;
+    nl_audit_note(auth->audit, &entry);
+}
+
+const char *nl_auth_client_unknown(struct nl_server *server, const struct nl_who *who,
+                                   const char *peer, const char *method) {
+    const char *why = who->why != NULL ? who->why : "wrong token";
+    const char *name = strstr(method, "Service/");
+    note_refusal(server->auth,
+                 (struct nl_audit_entry){.actor = "unknown",
+                                         .token = who->token,
+                                         .peer = peer,
+                                         .command = name != NULL ? strchr(name, '/') + 1 : method,
+                                         .short_command = true,
+                                         .why = why});
+    return refuse(server, peer, method, why);
+}
+
+const char *nl_auth_client_token(struct nl_server *server, const char *token, const char *peer,
+                                 const char *method, struct nl_who *ret_who) {
+    nl_auth_who(server, token, ret_who);
+    if (ret_who->kind >= NL_WHO_UNSURE) {
+        return NULL;
+    }
+    if (nl_login_cannot_tell(ret_who->why)) {
+        return ret_who->why;  // not held against its address
+    }
+    if (token == NULL) {
+        refuse(server, peer, method, "no token");
+        return "no token: send authorization: Bearer TOKEN";
+    }
+    return nl_auth_client_unknown(server, ret_who, peer, method);
+}
+
+bool nl_auth_client(struct nl_rpc_call *call, struct nl_server *server, bool *ret_unsure) {
+    const char *token = nl_auth_bearer(nl_rpc_call_metadata(call, NL_METADATA_AUTHORIZATION));
+    struct nl_who who;
+    const char *why =
+        nl_auth_client_token(server, token, nl_rpc_call_peer(call), nl_rpc_call_method(call), &who);
+    if (why != NULL) {
+        nl_rpc_call_finish(
+            call, nl_login_cannot_tell(why) ? NL_RPC_UNAVAILABLE : NL_RPC_UNAUTHENTICATED, why);
+        return false;
+    }
+    *ret_unsure = who.kind == NL_WHO_UNSURE;
+    if (!*ret_unsure) {
+        nl_rpc_call_known(call);
+    }
+    return true;
+}
+
+bool nl_auth_token_may_stay(const struct nl_server *server, const char *token) {
+    struct nl_who who;
+    nl_auth_who(server, token, &who);
+    return who.kind > NL_WHO_UNSURE;
+}
+
+bool nl_auth_client_may_stay(const struct nl_server *server, const struct nl_rpc_call *call) {
+    const char *value = nl_rpc_call_metadata(call, NL_METADATA_AUTHORIZATION);
+    return value == NULL || nl_auth_token_may_stay(server, nl_auth_bearer(value));
+}
+
+// ---- agents ----------------------------------------------------------------
+
+bool nl_auth_agent_token_ok(const struct nl_state *state, const char *agent_id,
+                            const uint8_t token_sha256[32]) {
+    const struct nl_agent *agent = nl_state_agent(state, agent_id);
+    bool ok = false;
+    for (uint32_t i = 0; agent != NULL && i < agent->tokens; i++) {
+        ok |= nl_equal_const_time(agent->token_sha256[i], token_sha256, NL_SHA256_LEN);
+    }
+    return ok;
+}
+
+static void agent_key(struct nl_rpc_call *call, const char *agent_id, char *out, size_t size) {
+    char host[HOST_LEN];
+    nl_auth_peer_host(nl_rpc_call_peer(call), host, sizeof host);
+    snprintf(out, size, "%s %.128s", host, agent_id);
+}
+
+bool nl_auth_agent_allowed(struct nl_auth *auth, struct nl_rpc_call *call, const char *agent_id) {
+    char key[HOST_LEN + 160];
+    agent_key(call, agent_id, key, sizeof key);
+    return nl_auth_limit_allows(auth->agents, key, nl_clock_mono_ms());
+}
+
+void nl_auth_agent_failed(struct nl_auth *auth, struct nl_rpc_call *call, const char *agent_id,
+                          const char *why) {
+    char key[HOST_LEN + 160];
+    bool shut = false;
+    note_refusal(auth, (struct nl_audit_entry){.actor = "host",
+                                               .agent = nl_text_id_ok(agent_id) ? agent_id : NULL,
+                                               .peer = nl_rpc_call_peer(call),
+                                               .why = why});
+    agent_key(call, agent_id, key, sizeof key);
+    if (nl_auth_limit_failed(auth->agents, key, nl_clock_mono_ms(), &shut)) {
+        nl_log(NL_LOG_WARN, "auth", "agent refused", "peer", nl_rpc_call_peer(call), "agent",
+               nl_text_id_ok(agent_id) ? agent_id : "(none)", "why", why, shut ? "note" : NULL,
+               "further ones are refused unseen for a while", NULL);
+    }
+}

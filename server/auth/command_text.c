@@ -1,0 +1,79 @@
+#include "server/auth/command_text.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/text.h"
+
+// The first words, then what the message has as its command or arguments.
+static const char *join(char *const *head, size_t n_head, char *const *tail, size_t n_tail,
+                        char **owned) {
+    char **words = malloc((n_head + n_tail) * sizeof *words);
+    if (words != NULL) {
+        memcpy(words, head, n_head * sizeof *words);
+        if (n_tail > 0) {
+            memcpy(words + n_head, tail, n_tail * sizeof *words);
+        }
+        *owned = nl_text_shell_join(words, n_head + n_tail);
+        free(words);
+    }
+    return *owned;
+}
+
+// "docker exec web ls /": by the names that the protocol has for them.
+static const char *docker_text(const Nodelink__V1__DockerOperation *docker, char **owned) {
+    const ProtobufCFieldDescriptor *operation = protobuf_c_message_descriptor_get_field(
+        docker->base.descriptor, (unsigned)docker->operation_case);
+    if (operation == NULL) {
+        return "docker";
+    }
+    const char *message =
+        *(const char *const *)(const void *)((const char *)docker + operation->offset);
+    const ProtobufCMessageDescriptor *type = operation->descriptor;
+    const ProtobufCFieldDescriptor *about =
+        protobuf_c_message_descriptor_get_field_by_name(type, "container");
+    const ProtobufCFieldDescriptor *command =
+        protobuf_c_message_descriptor_get_field_by_name(type, "command");
+    about = about != NULL ? about : protobuf_c_message_descriptor_get_field_by_name(type, "image");
+    char *head[] = {(char *)(uintptr_t) "docker", (char *)(uintptr_t)operation->name, NULL};
+    char **tail = NULL;
+    size_t n_tail = 0;
+    if (about != NULL && about->type == PROTOBUF_C_TYPE_STRING &&
+        about->label != PROTOBUF_C_LABEL_REPEATED) {
+        memcpy(&head[2], message + about->offset, sizeof head[2]);
+    }
+    if (command != NULL && command->label == PROTOBUF_C_LABEL_REPEATED) {
+        memcpy(&n_tail, message + command->quantifier_offset, sizeof n_tail);
+        memcpy((void *)&tail, message + command->offset, sizeof tail);
+    }
+    return join(head, head[2] != NULL && head[2][0] != '\0' ? 3 : 2, tail, n_tail, owned);
+}
+
+// A script that was uploaded is the command's input. What it is only the client says: its digest.
+static const char *with_input(const Nodelink__V1__TaskSpec *spec, char **owned) {
+    char *text = NULL;
+    if (*owned != NULL && asprintf(&text, "%s < %s", *owned, spec->cmd) < 0) {
+        text = NULL;
+    }
+    free(*owned);
+    *owned = text;
+    return text;
+}
+
+const char *nl_command_text(const Nodelink__V1__TaskSpec *spec, char **owned) {
+    char *builtin = spec->builtin;
+    *owned = NULL;
+    if (spec->docker != NULL) {
+        return docker_text(spec->docker, owned);
+    }
+    if (spec->terminal != NULL && spec->terminal->login) {
+        return "(login shell)";
+    }
+    if (spec->n_argv == 0) {
+        return spec->cmd;
+    }
+    bool is_builtin = builtin[0] != '\0';
+    const char *text = join(&builtin, is_builtin ? 1 : 0, spec->argv, spec->n_argv, owned);
+    return spec->upload[0] != '\0' && !is_builtin ? with_input(spec, owned) : text;
+}

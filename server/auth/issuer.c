@@ -1,0 +1,107 @@
+#include "server/auth/issuer.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/clock.h"
+#include "common/base/err.h"
+#include "common/tls/ca_pin.h"
+
+enum { LOOK_MS = 60000 };
+
+struct nl_issuer {
+    const struct nl_settings *settings;
+    struct nl_tls_files *files;  // NULL: it signs nothing
+    int root_error;              // NL_OK: root is known
+    uint8_t root[NL_SHA256_LEN];
+    uint64_t looked_ms, end_s;  // nl_issuer_first_end
+    const char *which;
+};
+
+int nl_issuer_reload(struct nl_issuer *issuer, char *text, size_t size) {
+    const struct nl_settings *s = issuer->settings;
+    struct nl_tls_files *files = NULL;
+    if (s->tls_issuer_cert_file != NULL) {
+        int rv =
+            nl_tls_issuer_open(s->tls_issuer_cert_file, s->tls_issuer_key_file, &files, text, size);
+        if (rv != NL_OK) {
+            return rv;
+        }
+    }
+    nl_tls_files_close(issuer->files);
+    issuer->files = files;
+    issuer->looked_ms = 0;
+    issuer->root_error = s->tls_cert_file != NULL
+                             ? nl_tls_root_sha256(s->tls_cert_file, issuer->root)
+                             : NL_ENOTFOUND;
+    return NL_OK;
+}
+
+int nl_issuer_new(const struct nl_settings *settings, struct nl_issuer **ret, char *text,
+                  size_t size) {
+    struct nl_issuer *issuer = calloc(1, sizeof *issuer);
+    if (issuer == NULL) {
+        snprintf(text, size, "out of memory");
+        return NL_ENOMEM;
+    }
+    issuer->settings = settings;
+    int rv = nl_issuer_reload(issuer, text, size);
+    if (rv != NL_OK) {
+        free(issuer);
+        return rv;
+    }
+    *ret = issuer;
+    return NL_OK;
+}
+
+void nl_issuer_free(struct nl_issuer *issuer) {
+    if (issuer != NULL) {
+        nl_tls_files_close(issuer->files);
+        free(issuer);
+    }
+}
+
+static void find_first_end(struct nl_issuer *issuer) {
+    const struct nl_settings *s = issuer->settings;
+    const struct {
+        const char *name, *path;
+    } files[] = {
+        {"node", s->tls_cert_file}, {"ca", s->tls_ca_file}, {"issuer", s->tls_issuer_cert_file}};
+    issuer->end_s = 0;
+    for (size_t i = 0; i < sizeof files / sizeof *files; i++) {
+        uint64_t from_s, until_s;
+        if (files[i].path != NULL && nl_tls_cert_times(files[i].path, &from_s, &until_s) == NL_OK &&
+            (issuer->end_s == 0 || until_s < issuer->end_s)) {
+            issuer->end_s = until_s;
+            issuer->which = files[i].name;
+        }
+    }
+}
+
+uint64_t nl_issuer_first_end(struct nl_issuer *issuer, const char **ret_which) {
+    uint64_t now_ms = nl_clock_mono_ms();
+    if (issuer->looked_ms == 0 || now_ms - issuer->looked_ms > LOOK_MS) {
+        find_first_end(issuer);
+        issuer->looked_ms = now_ms;
+    }
+    *ret_which = issuer->end_s > 0 ? issuer->which : "";
+    return issuer->end_s;
+}
+
+int nl_issuer_root(const struct nl_issuer *issuer, uint8_t ret[NL_SHA256_LEN]) {
+    if (issuer->root_error == NL_OK) {
+        memcpy(ret, issuer->root, NL_SHA256_LEN);
+    }
+    return issuer->root_error;
+}
+
+bool nl_issuer_signs(const struct nl_issuer *issuer) {
+    return issuer->files != NULL;
+}
+
+int nl_issuer_sign(const struct nl_issuer *issuer, const struct nl_tls_request *request,
+                   const char *agent_id, uint64_t now_s, char **ret, char *text, size_t size) {
+    return nl_tls_issue(issuer->files, request, agent_id,
+                        (uint32_t)issuer->settings->tls_issuer_days, now_s, ret, text, size);
+}

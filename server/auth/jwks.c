@@ -1,0 +1,249 @@
+#include "server/auth/jwks.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "common/base/clock.h"
+#include "common/base/crypto.h"
+#include "common/base/err.h"
+#include "common/base/fs.h"
+#include "common/base/log.h"
+#include "server/base/download.h"
+
+enum { KEYS_BYTES_MAX = 1 << 20, SEEN = 4096 };
+// Anybody can name a key that is not known: that must not flood the provider.
+enum { UNKNOWN_KEY_MS = 30000, RETRY_MS = 5000 };
+
+static const char NO_KEYS[] =
+    "failed: this node has not loaded the identity provider's keys yet; if this persists, check "
+    "its log";
+static const char FETCHING[] =
+    "failed: this node does not know the token's key and is fetching new keys from the identity "
+    "provider; try again";
+static const char NO_NEWER_KEYS[] =
+    "failed: this node does not know the token's key and can't fetch new keys; check its log";
+
+// A token that was valid: a signature costs a node up to a tenth of a millisecond. Its place is
+// that of its hash, and another one of the same place takes it.
+struct seen {
+    uint8_t sha256[NL_SHA256_LEN];
+    struct nl_jwt jwt;  // expires_s 0: none
+};
+
+// Keys from a URL. Times are monotonic.
+struct remote {
+    char *url;                     // owned; NULL: there is none
+    struct nl_download *download;  // under way, or NULL
+    uint64_t ended_ms;             // of the last one; 0: none has
+    uint64_t deaf_until_ms;        // to keys that are not known
+    bool failed;                   // the last one
+};
+
+struct nl_login {
+    struct nl_jwt_keys *keys;  // or NULL
+    bool looked;               // for their file
+    struct stat file;          // as it was then; zeros: not there
+    struct seen *seen;         // SEEN of them; NULL: no keys yet, or no memory
+    struct remote remote;
+    uint8_t sha256[NL_SHA256_LEN];  // of the keys' text
+    bool changed;                   // since the last refresh
+};
+
+struct nl_login *nl_login_new(void) {
+    return calloc(1, sizeof(struct nl_login));
+}
+
+static void forget_all(struct nl_login *login) {
+    free(login->seen);
+    login->seen = NULL;
+}
+
+static void close_remote(struct remote *remote) {
+    nl_download_free(remote->download);
+    free(remote->url);
+    *remote = (struct remote){0};
+}
+
+void nl_login_free(struct nl_login *login) {
+    if (login != NULL) {
+        close_remote(&login->remote);
+        forget_all(login);
+        nl_jwt_keys_free(login->keys);
+        free(login);
+    }
+}
+
+// ---- keys ----------------------------------------------------------------------
+
+enum { WHY_SIZE = 200 };
+
+// NULL, or why not. A text that holds none changes nothing: better the old keys than nobody.
+static const char *take_keys(struct nl_login *login, const char *text, size_t len,
+                             char why[WHY_SIZE]) {
+    struct nl_jwt_keys *keys = NULL;
+    uint8_t sha256[NL_SHA256_LEN];
+    nl_sha256_of(text, len, sha256);
+    if (login->keys != NULL && memcmp(sha256, login->sha256, sizeof sha256) == 0) {
+        return NULL;
+    }
+    int rv = nl_jwt_keys_parse(text, len, &keys, why, WHY_SIZE);
+    if (rv != NL_OK) {
+        return rv == NL_EINVAL ? why : nl_strerror(rv);
+    }
+    nl_jwt_keys_free(login->keys);
+    login->keys = keys;
+    memcpy(login->sha256, sha256, sizeof sha256);
+    forget_all(login);
+    login->seen = calloc(SEEN, sizeof *login->seen);
+    login->changed = true;
+    return NULL;
+}
+
+static void say(const struct nl_login *login, const char *kind, const char *where,
+                const char *problem) {
+    const char *text = problem == NULL ? "keys of the identity provider read"
+                       : login->keys != NULL
+                           ? "keys of the identity provider not usable: the old ones stay"
+                           : "keys of the identity provider not usable: its tokens are refused";
+    nl_log(problem == NULL ? NL_LOG_INFO : NL_LOG_ERROR, "auth", text, kind, where,
+           problem == NULL ? NULL : "why", problem, NULL);
+}
+
+static bool is_same(const struct stat *a, const struct stat *b) {
+    return a->st_ino == b->st_ino && a->st_size == b->st_size &&
+           a->st_mtim.tv_sec == b->st_mtim.tv_sec && a->st_mtim.tv_nsec == b->st_mtim.tv_nsec;
+}
+
+static void look_at_file(struct nl_login *login, const char *path) {
+    struct stat now = {0};
+    char *text = NULL, why[WHY_SIZE];
+    size_t len = 0;
+    if (stat(path, &now) != 0) {
+        now = (struct stat){0};
+    }
+    if (login->looked && is_same(&now, &login->file)) {
+        return;
+    }
+    login->file = now;
+    int rv = nl_fs_read(path, KEYS_BYTES_MAX, &text, &len);
+    say(login, "file", path, rv == NL_OK ? take_keys(login, text, len, why) : nl_strerror(rv));
+    free(text);
+}
+
+static void begin_download(struct remote *remote, const struct nl_settings *settings) {
+    if (remote->url != NULL && remote->download == NULL) {
+        remote->download =
+            nl_download_begin(remote->url, settings->jwt_keys_ca_file, KEYS_BYTES_MAX);
+    }
+}
+
+static void end_download(struct nl_login *login) {
+    struct remote *remote = &login->remote;
+    const char *text = NULL;
+    char why[WHY_SIZE];
+    size_t len = 0;
+    if (remote->download == NULL || !nl_download_is_over(remote->download)) {
+        return;
+    }
+    const char *problem = nl_download_result(remote->download, &text, &len);
+    problem = problem != NULL ? problem : take_keys(login, text, len, why);
+    if (problem != NULL || remote->failed || login->changed) {
+        say(login, "url", remote->url, problem);
+    }
+    nl_download_free(remote->download);
+    remote->download = NULL;
+    remote->failed = problem != NULL;
+    remote->ended_ms = nl_clock_mono_ms();
+}
+
+static void look_at_url(struct nl_login *login, const struct nl_settings *settings) {
+    struct remote *remote = &login->remote;
+    const char *url = settings->jwt_keys_url;
+    if (url == NULL || remote->url == NULL || strcmp(url, remote->url) != 0) {
+        close_remote(remote);
+        remote->url = url != NULL ? strdup(url) : NULL;
+    }
+    end_download(login);
+    uint64_t age_ms = nl_clock_mono_ms() - remote->ended_ms;
+    if (remote->ended_ms == 0 || age_ms >= settings->jwt_keys_every_ms ||
+        (remote->failed && age_ms >= RETRY_MS)) {
+        begin_download(remote, settings);
+    }
+}
+
+bool nl_login_refresh(struct nl_login *login, const struct nl_settings *settings) {
+    look_at_url(login, settings);
+    if (settings->jwt_keys_file != NULL) {
+        look_at_file(login, settings->jwt_keys_file);
+    } else if (settings->jwt_keys_url == NULL && login->keys != NULL) {
+        nl_jwt_keys_free(login->keys);
+        login->keys = NULL;
+        forget_all(login);
+        login->changed = true;
+    }
+    login->looked = settings->jwt_keys_file != NULL;
+    bool changed = login->changed;
+    login->changed = false;
+    return changed;
+}
+
+// The provider may have a new one. Returns what the caller is told.
+static const char *on_unknown_key(struct remote *remote, const struct nl_settings *settings,
+                                  const char *why) {
+    uint64_t now_ms = nl_clock_mono_ms();
+    if (remote->download == NULL && now_ms >= remote->deaf_until_ms) {
+        remote->deaf_until_ms = now_ms + UNKNOWN_KEY_MS;
+        begin_download(remote, settings);
+    }
+    return remote->failed ? NO_NEWER_KEYS : remote->download != NULL ? FETCHING : why;
+}
+
+// ---- tokens --------------------------------------------------------------------
+
+const char *nl_login_check(struct nl_login *login, const struct nl_settings *settings,
+                           const char *token, uint64_t now_ms, struct nl_jwt *ret) {
+    const struct nl_jwt_rules rules = {.issuer = settings->jwt_issuer,
+                                       .audience = settings->jwt_audience,
+                                       .claim = settings->jwt_claim,
+                                       .now_s = now_ms / 1000};
+    uint8_t sha256[NL_SHA256_LEN];
+    end_download(login);
+    if (login->keys == NULL && (login->looked || login->remote.url != NULL)) {
+        return NO_KEYS;
+    }
+    if (login->keys == NULL || rules.issuer == NULL || rules.audience == NULL) {
+        return strncmp(token, "eyJ", 3) == 0
+                   ? "wrong token: it looks like a JWT, but this node has no identity provider "
+                     "(jwt-issuer, jwt-audience, and jwt-keys-url or jwt-keys-file)"
+                   : "wrong token";
+    }
+    nl_sha256_of(token, strlen(token), sha256);
+    size_t place = (size_t)(sha256[0] | sha256[1] << 8) % SEEN;
+    struct seen *seen = login->seen != NULL ? &login->seen[place] : NULL;
+    if (seen != NULL && seen->jwt.expires_s > rules.now_s &&
+        memcmp(seen->sha256, sha256, sizeof sha256) == 0) {
+        *ret = seen->jwt;
+        return NULL;
+    }
+    const char *why = nl_jwt_check(login->keys, &rules, token, ret);
+    if (why == NULL && seen != NULL) {
+        memcpy(seen->sha256, sha256, sizeof sha256);
+        seen->jwt = *ret;
+    }
+    return nl_jwt_needs_other_keys(why) ? on_unknown_key(&login->remote, settings, why) : why;
+}
+
+bool nl_login_cannot_tell(const char *why) {
+    return why == NO_KEYS || why == FETCHING || why == NO_NEWER_KEYS;
+}
+
+uint64_t nl_login_next_expiry_ms(const struct nl_login *login, uint64_t now_ms) {
+    uint64_t next = UINT64_MAX;
+    for (size_t i = 0; login->seen != NULL && i < SEEN; i++) {
+        uint64_t expires = login->seen[i].jwt.expires_s * 1000;
+        next = expires > now_ms && expires < next ? expires : next;
+    }
+    return next;
+}

@@ -1,0 +1,461 @@
+#include "server/auth/jwt.h"
+
+#include <jansson.h>
+#include <math.h>
+#include <openssl/core_names.h>
+#include <openssl/ecdsa.h>
+#include <openssl/err.h>
+#include <openssl/evp.h>
+#include <openssl/param_build.h>
+#include <openssl/rsa.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/err.h"
+
+enum { KEYS_MAX = 64, PART_MAX = 1024, RSA_BITS_MIN = 2048, COORDINATE_MAX = 66 };
+enum { DER_MAX = 2 * COORDINATE_MAX + 16 };
+
+#define ALGORITHM_NAMES "RS256/384/512, PS256/384/512, ES256/384/512 or EdDSA"
+
+// Asymmetric ones only (RFC 7518, RFC 8037).
+static const struct algorithm {
+    const char *name, *type, *curve;  // as in a JWK
+    const char *openssl;              // its name for the curve
+    const char *digest;
+    size_t coordinate;  // bytes
+    bool pss;
+} ALGORITHMS[] = {
+    {"RS256", "RSA", NULL, NULL, "SHA256", 0, false},
+    {"RS384", "RSA", NULL, NULL, "SHA384", 0, false},
+    {"RS512", "RSA", NULL, NULL, "SHA512", 0, false},
+    {"PS256", "RSA", NULL, NULL, "SHA256", 0, true},
+    {"PS384", "RSA", NULL, NULL, "SHA384", 0, true},
+    {"PS512", "RSA", NULL, NULL, "SHA512", 0, true},
+    {"ES256", "EC", "P-256", "prime256v1", "SHA256", 32, false},
+    {"ES384", "EC", "P-384", "secp384r1", "SHA384", 48, false},
+    {"ES512", "EC", "P-521", "secp521r1", "SHA512", 66, false},
+    {"EdDSA", "OKP", "Ed25519", "ED25519", NULL, 32, false},
+    {"EdDSA", "OKP", "Ed448", "ED448", NULL, 57, false},
+};
+enum { N_ALGORITHMS = sizeof ALGORITHMS / sizeof ALGORITHMS[0] };
+
+// The key decides which algorithms are possible, never the token (RFC 8725, 3.1). Only an RSA key
+// without `alg`, as Entra publishes them, has more than one.
+struct key {
+    uint32_t algorithms;  // bit n: ALGORITHMS[n]
+    char *id;             // owned; NULL: it has none
+    EVP_PKEY *key;
+};
+struct nl_jwt_keys {
+    size_t n;
+    struct key keys[KEYS_MAX];
+};
+
+// ---- base64url -----------------------------------------------------------------
+
+static int value_of(char c) {
+    static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+    const char *at = c != '\0' ? strchr(digits, c) : NULL;
+    return at != NULL ? (int)(at - digits) : -1;
+}
+
+// Without padding, blanks, or bits that say nothing: each text has one spelling. SIZE_MAX: it is
+// none, or too long.
+static size_t decode(const char *text, size_t len, uint8_t *out, size_t size) {
+    uint32_t bits = 0;
+    unsigned n_bits = 0;
+    size_t n = 0;
+    for (size_t i = 0; i < len; i++) {
+        int value = value_of(text[i]);
+        if (value < 0) {
+            return SIZE_MAX;
+        }
+        bits = bits << 6 | (uint32_t)value;
+        n_bits += 6;
+        if (n_bits >= 8) {
+            n_bits -= 8;
+            if (n == size) {
+                return SIZE_MAX;
+            }
+            out[n++] = (uint8_t)(bits >> n_bits);
+        }
+    }
+    return len % 4 == 1 || (bits & ((1u << n_bits) - 1)) != 0 ? SIZE_MAX : n;
+}
+
+static size_t member(const json_t *object, const char *name, uint8_t *out, size_t size) {
+    const char *text = json_string_value(json_object_get(object, name));
+    return text != NULL ? decode(text, strlen(text), out, size) : SIZE_MAX;
+}
+
+// ---- keys ------------------------------------------------------------------------
+
+static EVP_PKEY *from_params(const char *type, OSSL_PARAM_BLD *builder) {
+    OSSL_PARAM *params = OSSL_PARAM_BLD_to_param(builder);
+    EVP_PKEY_CTX *context = EVP_PKEY_CTX_new_from_name(NULL, type, NULL);
+    EVP_PKEY *key = NULL;
+    if (params == NULL || context == NULL || EVP_PKEY_fromdata_init(context) != 1 ||
+        EVP_PKEY_fromdata(context, &key, EVP_PKEY_PUBLIC_KEY, params) != 1) {
+        key = NULL;
+    }
+    EVP_PKEY_CTX_free(context);
+    OSSL_PARAM_free(params);
+    return key;
+}
+
+static EVP_PKEY *rsa_key(const json_t *jwk) {
+    uint8_t n[PART_MAX], e[8];
+    size_t n_len = member(jwk, "n", n, sizeof n), e_len = member(jwk, "e", e, sizeof e);
+    if (n_len == SIZE_MAX || e_len == SIZE_MAX) {
+        return NULL;
+    }
+    OSSL_PARAM_BLD *builder = OSSL_PARAM_BLD_new();
+    BIGNUM *modulus = BN_bin2bn(n, (int)n_len, NULL), *exponent = BN_bin2bn(e, (int)e_len, NULL);
+    EVP_PKEY *key = NULL;
+    if (builder != NULL && modulus != NULL && exponent != NULL &&
+        BN_num_bits(modulus) >= RSA_BITS_MIN && BN_is_odd(modulus) && BN_is_odd(exponent) &&
+        !BN_is_one(exponent) &&
+        OSSL_PARAM_BLD_push_BN(builder, OSSL_PKEY_PARAM_RSA_N, modulus) == 1 &&
+        OSSL_PARAM_BLD_push_BN(builder, OSSL_PKEY_PARAM_RSA_E, exponent) == 1) {
+        key = from_params("RSA", builder);
+    }
+    BN_free(modulus);
+    BN_free(exponent);
+    OSSL_PARAM_BLD_free(builder);
+    return key;
+}
+
+// A point that is not on the curve is refused by OpenSSL.
+static EVP_PKEY *ec_key(const json_t *jwk, const struct algorithm *alg) {
+    uint8_t point[1 + 2 * COORDINATE_MAX] = {POINT_CONVERSION_UNCOMPRESSED};
+    size_t n = alg->coordinate;
+    OSSL_PARAM_BLD *builder = OSSL_PARAM_BLD_new();
+    EVP_PKEY *key = NULL;
+    if (builder != NULL && member(jwk, "x", point + 1, n) == n &&
+        member(jwk, "y", point + 1 + n, n) == n &&
+        OSSL_PARAM_BLD_push_utf8_string(builder, OSSL_PKEY_PARAM_GROUP_NAME, alg->openssl, 0) ==
+            1 &&
+        OSSL_PARAM_BLD_push_octet_string(builder, OSSL_PKEY_PARAM_PUB_KEY, point, 1 + 2 * n) == 1) {
+        key = from_params("EC", builder);
+    }
+    OSSL_PARAM_BLD_free(builder);
+    return key;
+}
+
+static EVP_PKEY *ed_key(const json_t *jwk, const struct algorithm *alg) {
+    uint8_t x[COORDINATE_MAX];
+    return member(jwk, "x", x, sizeof x) == alg->coordinate
+               ? EVP_PKEY_new_raw_public_key_ex(NULL, alg->openssl, NULL, x, alg->coordinate)
+               : NULL;
+}
+
+// True too if the member is absent.
+static bool text_is(const json_t *object, const char *name, const char *wanted) {
+    const json_t *value = json_object_get(object, name);
+    return value == NULL ||
+           (json_is_string(value) && strcmp(json_string_value(value), wanted) == 0);
+}
+
+static bool fits(const json_t *jwk, const struct algorithm *alg) {
+    return json_object_get(jwk, "kty") != NULL && text_is(jwk, "kty", alg->type) &&
+           text_is(jwk, "alg", alg->name) && text_is(jwk, "use", "sig") &&
+           (alg->curve == NULL ||
+            (json_object_get(jwk, "crv") != NULL && text_is(jwk, "crv", alg->curve)));
+}
+
+// False: it is not for signatures that we accept.
+static bool take_key(const json_t *jwk, struct key *ret) {
+    const char *id = json_string_value(json_object_get(jwk, "kid"));
+    const struct algorithm *alg = NULL;
+    *ret = (struct key){0};
+    for (size_t i = 0; i < N_ALGORITHMS; i++) {
+        if (fits(jwk, &ALGORITHMS[i])) {
+            alg = &ALGORITHMS[i];
+            ret->algorithms |= 1u << i;
+        }
+    }
+    if (alg == NULL) {
+        return false;
+    }
+    ret->key = alg->curve == NULL    ? rsa_key(jwk)
+               : alg->digest != NULL ? ec_key(jwk, alg)
+                                     : ed_key(jwk, alg);
+    ret->id = id != NULL && ret->key != NULL ? strdup(id) : NULL;
+    return ret->key != NULL;
+}
+
+int nl_jwt_keys_parse(const char *json, size_t len, struct nl_jwt_keys **ret, char *error,
+                      size_t error_size) {
+    json_error_t why;
+    json_t *document = json_loadb(json, len, JSON_REJECT_DUPLICATES, &why);
+    const json_t *list = json_object_get(document, "keys");
+    struct nl_jwt_keys *keys = calloc(1, sizeof *keys);
+    for (size_t i = 0; keys != NULL && i < json_array_size(list) && keys->n < KEYS_MAX; i++) {
+        keys->n += take_key(json_array_get(list, i), &keys->keys[keys->n]) ? 1 : 0;
+    }
+    if (keys != NULL && keys->n > 0) {
+        json_decref(document);
+        *ret = keys;
+        return NL_OK;
+    }
+    snprintf(error, error_size, "%s",
+             document == NULL       ? "it is not JSON"
+             : !json_is_array(list) ? "it has no list `keys` (JWKS)"
+                                    : "no key in it is for " ALGORITHM_NAMES
+                                      " (RSA keys need 2048 to 8192 bits)");
+    int rv = keys == NULL ? NL_ENOMEM : NL_EINVAL;
+    json_decref(document);
+    free(keys);
+    return rv;
+}
+
+void nl_jwt_keys_free(struct nl_jwt_keys *keys) {
+    for (size_t i = 0; keys != NULL && i < keys->n; i++) {
+        free(keys->keys[i].id);
+        EVP_PKEY_free(keys->keys[i].key);
+    }
+    free(keys);
+}
+
+// ---- signatures ------------------------------------------------------------------
+
+// r and s side by side become what OpenSSL takes. 0: they are none.
+static size_t to_der(const uint8_t *signature, size_t coordinate, uint8_t out[DER_MAX]) {
+    ECDSA_SIG *pair = ECDSA_SIG_new();
+    BIGNUM *r = BN_bin2bn(signature, (int)coordinate, NULL);
+    BIGNUM *s = BN_bin2bn(signature + coordinate, (int)coordinate, NULL);
+    if (pair == NULL || r == NULL || s == NULL || ECDSA_SIG_set0(pair, r, s) != 1) {
+        BN_free(r);
+        BN_free(s);
+        ECDSA_SIG_free(pair);
+        return 0;
+    }
+    uint8_t *at = out;
+    int n = i2d_ECDSA_SIG(pair, &at);
+    ECDSA_SIG_free(pair);
+    return n > 0 ? (size_t)n : 0;
+}
+
+struct signed_text {
+    const char *text;
+    size_t len;
+    uint8_t signature[PART_MAX];
+    size_t signature_len;
+};
+
+static bool verify(const struct key *key, const struct algorithm *alg,
+                   const struct signed_text *s) {
+    uint8_t der[DER_MAX];
+    const uint8_t *signature = s->signature;
+    size_t len = s->signature_len;
+    if (strcmp(alg->type, "EC") == 0) {
+        len = len == 2 * alg->coordinate ? to_der(signature, alg->coordinate, der) : 0;
+        signature = der;
+    }
+    EVP_MD_CTX *context = EVP_MD_CTX_new();
+    EVP_PKEY_CTX *options = NULL;
+    bool ok =
+        len > 0 && context != NULL &&
+        EVP_DigestVerifyInit_ex(context, &options, alg->digest, NULL, NULL, key->key, NULL) == 1 &&
+        (!alg->pss || (EVP_PKEY_CTX_set_rsa_padding(options, RSA_PKCS1_PSS_PADDING) == 1 &&
+                       EVP_PKEY_CTX_set_rsa_pss_saltlen(options, RSA_PSS_SALTLEN_DIGEST) == 1)) &&
+        EVP_DigestVerify(context, signature, len, (const uint8_t *)s->text, s->len) == 1;
+    EVP_MD_CTX_free(context);
+    ERR_clear_error();  // a failure must not show up in this thread's next TLS call
+    return ok;
+}
+
+// ---- the header --------------------------------------------------------------------
+
+static const char UNKNOWN_KEY[] =
+    "the token is not signed by a known key: its kid is not among the identity provider's keys; "
+    "check jwt-keys-url or jwt-keys-file";
+static const char NO_KEY_ID[] =
+    "the token is not signed by a known key: it has no kid, and the identity provider has several "
+    "keys";
+static const char OTHER_ALGORITHM[] =
+    "the token is not signed with an algorithm that the key it names is for (alg, kid)";
+static const char BAD_SIGNATURE[] =
+    "the token is not signed by the key that it names: the signature does not match";
+
+bool nl_jwt_needs_other_keys(const char *why) {
+    return why == UNKNOWN_KEY || why == NO_KEY_ID || why == OTHER_ALGORITHM || why == BAD_SIGNATURE;
+}
+
+// As the bits of struct key.
+static uint32_t algorithms_named(const json_t *header) {
+    uint32_t found = 0;
+    for (size_t i = 0; i < N_ALGORITHMS; i++) {
+        found |= text_is(header, "alg", ALGORITHMS[i].name) ? 1u << i : 0;
+    }
+    return found;
+}
+
+static const char *header_problem(const json_t *header) {
+    const char *type = json_string_value(json_object_get(header, "typ"));
+    if (!json_is_string(json_object_get(header, "alg"))) {
+        return "the token names no algorithm (alg)";
+    }
+    if (algorithms_named(header) == 0) {
+        return "the token is not signed with a supported algorithm (alg); use " ALGORITHM_NAMES;
+    }
+    if (json_object_get(header, "crit") != NULL) {
+        return "the token requires an unsupported extension (crit)";
+    }
+    // One that was made for something else is not one to log in with (RFC 8725, 3.11).
+    if (json_object_get(header, "typ") != NULL &&
+        (type == NULL || (strcasecmp(type, "JWT") != 0 && strcasecmp(type, "at+jwt") != 0 &&
+                          strcasecmp(type, "application/at+jwt") != 0))) {
+        return "the token is of another type (typ); use an ID token or a JWT access token";
+    }
+    return NULL;
+}
+
+// What the token itself says of keys (jwk, jku, x5u, x5c) is not looked at.
+static const char *signature_problem(const struct nl_jwt_keys *keys, const json_t *header,
+                                     const struct signed_text *s) {
+    const json_t *id = json_object_get(header, "kid");
+    const char *problem = id == NULL ? NO_KEY_ID : UNKNOWN_KEY;
+    uint32_t wanted = algorithms_named(header);
+    for (size_t i = 0; i < keys->n; i++) {
+        const struct key *key = &keys->keys[i];
+        bool named = id == NULL ? keys->n == 1
+                                : json_is_string(id) && key->id != NULL &&
+                                      strcmp(key->id, json_string_value(id)) == 0;
+        uint32_t common = key->algorithms & wanted;  // at most one bit
+        if (!named) {
+            continue;
+        }
+        if (common != 0 && verify(key, &ALGORITHMS[__builtin_ctz(common)], s)) {
+            return NULL;
+        }
+        problem = common != 0 || problem == BAD_SIGNATURE ? BAD_SIGNATURE : OTHER_ALGORITHM;
+    }
+    return problem;
+}
+
+// ---- what it says ------------------------------------------------------------------
+
+static bool holds(const json_t *value, const char *wanted) {
+    bool found = json_is_string(value) && strcmp(json_string_value(value), wanted) == 0;
+    for (size_t i = 0; !found && i < json_array_size(value); i++) {
+        const json_t *item = json_array_get(value, i);
+        found = json_is_string(item) && strcmp(json_string_value(item), wanted) == 0;
+    }
+    return found;
+}
+
+// A number of seconds; false: it is none.
+static bool seconds(const json_t *value, double *ret) {
+    *ret = json_number_value(value);
+    return json_is_number(value) && isfinite(*ret) && *ret >= 0 && *ret < 1e11;
+}
+
+// Google writes its issuer with or without the scheme.
+static bool is_issuer(const char *issuer, const char *wanted) {
+    return issuer != NULL &&
+           (strcmp(issuer, wanted) == 0 || (strcmp(issuer, "accounts.google.com") == 0 &&
+                                            strcmp(wanted, "https://accounts.google.com") == 0));
+}
+
+// Absent counts as verified, as in Kubernetes: Entra sends no email_verified. Cognito sends a text.
+static bool is_verified(const json_t *claims, const char *name) {
+    return json_is_true(json_object_get(claims, name)) || text_is(claims, name, "true");
+}
+
+static const char *user_problem(const json_t *claims, const char *claim) {
+    const char *user = json_string_value(json_object_get(claims, claim));
+    if (user == NULL || user[0] == '\0') {
+        return "the token does not say whose it is: the claim that jwt-claim names is missing, "
+               "empty or not a string";
+    }
+    if (strlen(user) >= NL_JWT_TEXT) {
+        return "the user name in the token is longer than 255 bytes; set jwt-claim to another "
+               "claim";
+    }
+    if (strcmp(claim, "email") == 0 &&
+        (!is_verified(claims, "email_verified") || !is_verified(claims, "xms_edov"))) {
+        return "the token's e-mail address is not verified (email_verified, or xms_edov from "
+               "Entra); verify it with the identity provider";
+    }
+    return NULL;
+}
+
+static const char *claims_problem(const json_t *claims, const struct nl_jwt_rules *rules,
+                                  struct nl_jwt *ret) {
+    const json_t *from = json_object_get(claims, "nbf");
+    double now = (double)rules->now_s, expires, not_before = 0;
+    if (!is_issuer(json_string_value(json_object_get(claims, "iss")), rules->issuer)) {
+        return "the token is from another issuer: its iss differs from jwt-issuer";
+    }
+    if (!holds(json_object_get(claims, "aud"), rules->audience)) {
+        return "the token is for another audience: its aud does not contain jwt-audience";
+    }
+    if (!seconds(json_object_get(claims, "exp"), &expires)) {
+        return "the token does not say when it expires (exp)";
+    }
+    if (expires + NL_JWT_LEEWAY_S <= now) {
+        return "the token has expired; get a new one from the identity provider";
+    }
+    if (from != NULL && (!seconds(from, &not_before) || not_before > now + NL_JWT_LEEWAY_S)) {
+        return "the token is not valid yet (nbf); check the clocks of the node and the identity "
+               "provider";
+    }
+    const char *problem = user_problem(claims, rules->claim);
+    if (problem != NULL) {
+        return problem;
+    }
+    snprintf(ret->user, sizeof ret->user, "%s",
+             json_string_value(json_object_get(claims, rules->claim)));
+    ret->expires_s = (uint64_t)expires + NL_JWT_LEEWAY_S;
+    return NULL;
+}
+
+// ---- the whole -----------------------------------------------------------------------
+
+static const char MALFORMED[] = "wrong token: it is not a well-formed JWT";
+
+static json_t *object_of(const char *text, size_t len) {
+    uint8_t data[NL_JWT_TOKEN_MAX];
+    size_t n = decode(text, len, data, sizeof data);
+    json_t *object =
+        n != SIZE_MAX ? json_loadb((const char *)data, n, JSON_REJECT_DUPLICATES, NULL) : NULL;
+    if (!json_is_object(object)) {
+        json_decref(object);
+        return NULL;
+    }
+    return object;
+}
+
+const char *nl_jwt_check(const struct nl_jwt_keys *keys, const struct nl_jwt_rules *rules,
+                         const char *token, struct nl_jwt *ret) {
+    const char *claims_at = strchr(token, '.');
+    const char *signature_at = claims_at != NULL ? strchr(claims_at + 1, '.') : NULL;
+    if (strlen(token) > NL_JWT_TOKEN_MAX) {
+        return "the token is larger than 15000 bytes; have the identity provider leave out claims "
+               "such as groups and roles";
+    }
+    if (signature_at == NULL) {
+        return MALFORMED;
+    }
+    struct signed_text s = {.text = token, .len = (size_t)(signature_at - token)};
+    s.signature_len =
+        decode(signature_at + 1, strlen(signature_at + 1), s.signature, sizeof s.signature);
+    json_t *header = object_of(token, (size_t)(claims_at - token));
+    json_t *claims = object_of(claims_at + 1, (size_t)(signature_at - claims_at - 1));
+    const char *problem = NULL;
+    if (header == NULL || claims == NULL || s.signature_len == SIZE_MAX) {
+        problem = json_object_get(header, "enc") != NULL
+                      ? "the token is encrypted (JWE); only signed tokens are supported"
+                      : MALFORMED;
+    }
+    problem = problem == NULL ? header_problem(header) : problem;
+    problem = problem == NULL ? signature_problem(keys, header, &s) : problem;
+    problem = problem == NULL ? claims_problem(claims, rules, ret) : problem;
+    json_decref(header);
+    json_decref(claims);
+    return problem;
+}

@@ -1,0 +1,190 @@
+#include "server/auth/rbac.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "common/base/text.h"
+
+// ---- what there is to allow --------------------------------------------------
+
+static const char *in_words(const char *verb) {
+    static const char *const words[][2] = {
+        {"view", "see"},
+        {"output", "read the output of tasks"},
+        {"run", "run this command"},
+        {"cancel", "cancel tasks"},
+        {"shell", "open a shell or read its recording"},
+        {"put", "write files"},
+        {"get", "read files"},
+        {"docker", "use Docker"},
+        {"admin", "administer the cluster"},
+    };
+    for (size_t i = 0; i < sizeof words / sizeof words[0]; i++) {
+        if (strcmp(words[i][0], verb) == 0) {
+            return words[i][1];
+        }
+    }
+    return verb;
+}
+
+// ---- what it lacks -----------------------------------------------------------
+
+static void add(char why[NL_ACCESS_WHY], const char *fmt, ...)
+    __attribute__((format(printf, 2, 3)));
+
+static void add(char why[NL_ACCESS_WHY], const char *fmt, ...) {
+    size_t len = strlen(why);
+    va_list args;
+    va_start(args, fmt);
+    vsnprintf(why + len, NL_ACCESS_WHY - len, fmt, args);
+    va_end(args);
+}
+
+static void add_labels(char why[NL_ACCESS_WHY], const Nodelink__V1__Role *role) {
+    add(why, "is for agents with");
+    for (size_t i = 0; i < role->n_labels; i++) {
+        add(why, "%s %s=%s", i > 0 ? "," : "", role->labels[i]->key, role->labels[i]->value);
+    }
+}
+
+static void add_argv(char why[NL_ACCESS_WHY], const Nodelink__V1__Role *role) {
+    add(why, "allows nothing but");
+    for (size_t i = 0; i < role->n_argv; i++) {
+        add(why, " %s", role->argv[i]);
+    }
+    for (size_t i = 0; i < role->n_jobs; i++) {
+        add(why, "%s %s", i > 0 ? "," : role->n_argv > 0 ? " and job" : " job", role->jobs[i]);
+    }
+}
+
+static void add_lack(char why[NL_ACCESS_WHY], const struct nl_state *state,
+                     const Nodelink__V1__Role *role, const struct nl_wish *wish) {
+    enum nl_lack lack = nl_role_lacks(state, role, wish);
+    add(why, "; role %s ", role->name);
+    if (lack == NL_LACK_VERB) {
+        add(why, "lacks %s", wish->verb);
+    } else if (lack == NL_LACK_AGENT) {
+        add_labels(why, role);
+    } else if (lack == NL_LACK_HOST_USER) {
+        add(why, "lacks the host's user %s", nl_wish_host_user(wish));
+    } else {
+        add_argv(why, role);
+    }
+}
+
+// ---- all roles of somebody ---------------------------------------------------
+
+static void begin_why(char why[NL_ACCESS_WHY], const struct nl_who *who,
+                      const struct nl_wish *wish) {
+    why[0] = '\0';
+    add(why, "not allowed: %s may not %s", who->user[0] != '\0' ? who->user : "nobody",
+        in_words(wish->verb));
+    if (wish->agent != NULL && strcmp(wish->verb, "admin") != 0) {
+        add(why, "%s %s%s", strcmp(wish->verb, "view") == 0 ? "" : " on",
+            wish->agent[0] != '\0' ? "agent " : "all agents", wish->agent);
+    }
+}
+
+static void explain(char why[NL_ACCESS_WHY], const struct nl_state *state, const struct nl_who *who,
+                    const Nodelink__V1__User *user, const struct nl_wish *wish) {
+    const struct nl_task *task = wish->task;
+    begin_why(why, who, wish);
+    if (task != NULL && nl_task_of_former_agent(state, task)) {
+        add(why, " (task %s ran on a deleted agent that had this name)", task->id);
+    }
+    for (size_t i = 0; user != NULL && i < user->n_roles; i++) {
+        const Nodelink__V1__Role *role = nl_state_role(state, user->roles[i]);
+        if (role != NULL) {
+            add_lack(why, state, role, wish);
+        }
+    }
+    nl_text_utf8_mend(why);  // where it was cut
+}
+
+bool nl_access_owns(const struct nl_state *state, const struct nl_who *who,
+                    const struct nl_wish *wish) {
+    const Nodelink__V1__TaskSpec *spec = wish->task != NULL ? wish->task->spec : wish->about;
+    if (spec == NULL || strcmp(spec->submitted_by, who->user) != 0) {
+        return false;
+    }
+    return who->kind == NL_WHO_SETTINGS ||
+           (who->kind == NL_WHO_USER && nl_state_owner(state, spec) != NULL);
+}
+
+static bool is_verb(const struct nl_wish *wish, const char *verb) {
+    return strcmp(wish->verb, verb) == 0;
+}
+
+// Others may see and cancel a private task, but neither read its output nor write to its input.
+static bool is_private_to_another(const struct nl_state *state, const struct nl_who *who,
+                                  const struct nl_wish *wish) {
+    return wish->task != NULL && wish->task->spec->private_output && who->kind != NL_WHO_NODE &&
+           !is_verb(wish, "view") && !is_verb(wish, "cancel") && !nl_access_owns(state, who, wish);
+}
+
+// The output of a copy or of a recording is a file of the host. Reading it needs the permission
+// and the host user that produced it, also for its submitter.
+static struct nl_wish needed_for(const struct nl_wish *wish) {
+    struct nl_wish needed = *wish;
+    if (wish->task != NULL && wish->task->spec->builtin[0] != '\0' && is_verb(wish, "output")) {
+        needed.verb = nl_access_verb(wish->task->spec);
+        needed.spec = wish->task->spec;
+    }
+    return needed;
+}
+
+bool nl_access_allows(const struct nl_state *state, const struct nl_who *who,
+                      const struct nl_wish *wish, const char **ret_role, char why[NL_ACCESS_WHY]) {
+    const char *ignored;
+    ret_role = ret_role != NULL ? ret_role : &ignored;
+    *ret_role = NULL;
+    if (is_private_to_another(state, who, wish)) {
+        if (why != NULL) {
+            snprintf(why, NL_ACCESS_WHY,
+                     "not allowed: task %s is private; only its submitter can read its output or "
+                     "write to its input",
+                     wish->task->id);
+        }
+        return false;
+    }
+    if (who->kind == NL_WHO_NODE || who->kind == NL_WHO_SETTINGS) {
+        return true;
+    }
+    const struct nl_wish needed = needed_for(wish);
+    const Nodelink__V1__AccessRecord *record =
+        who->kind == NL_WHO_USER ? nl_state_access(state, NL_ACCESS_USER, who->user) : NULL;
+    const Nodelink__V1__User *user = record != NULL ? record->user : NULL;
+    // Users may follow and end what they submitted.
+    if (nl_access_owns(state, who, &needed) &&
+        (is_verb(&needed, "view") || is_verb(&needed, "output") || is_verb(&needed, "cancel"))) {
+        *ret_role = wish->task != NULL ? wish->task->spec->submitted_as : NULL;
+        return true;
+    }
+    const Nodelink__V1__Role *role = user != NULL ? nl_user_role_for(state, user, &needed) : NULL;
+    if (role != NULL) {
+        *ret_role = role->name;
+    } else if (why != NULL) {
+        explain(why, state, who, user, &needed);
+    }
+    return role != NULL;
+}
+
+bool nl_access_only_as_job(const struct nl_state *state, const struct nl_who *who,
+                           const char *agent, const Nodelink__V1__TaskSpec *spec) {
+    if (spec->job[0] == '\0') {
+        return false;
+    }
+    Nodelink__V1__TaskSpec plain = *spec;
+    const struct nl_wish as_job = {.verb = nl_access_verb(spec), .agent = agent, .spec = spec};
+    const struct nl_wish as_command = {.verb = as_job.verb, .agent = agent, .spec = &plain};
+    plain.job = (char *)protobuf_c_empty_string;
+    return nl_access_allows(state, who, &as_job, NULL, NULL) &&
+           !nl_access_allows(state, who, &as_command, NULL, NULL);
+}
+
+bool nl_access_shows(const struct nl_state *state, const struct nl_who *who, const char *agent,
+                     const struct nl_task *task) {
+    const struct nl_wish wish = {.verb = "view", .agent = agent, .task = task};
+    return nl_access_allows(state, who, &wish, NULL, NULL);
+}

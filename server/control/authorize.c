@@ -1,0 +1,411 @@
+// What a request asks for is read from its message, never from the name of the method alone.
+//
+// A node may be behind the others: what it doesn't know yet (a token, a task, an agent) it judges
+// only when it is up to date. Calls from within, and those with a token of the settings, wait for
+// nothing here.
+#include "server/control/authorize.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/err.h"
+#include "common/base/text.h"
+#include "server/auth/auth.h"
+#include "server/control/audit_calls.h"
+#include "server/control/input.h"
+#include "server/control/upload.h"
+
+// What the caller has to be allowed. No verb: it is enough to be somebody; then the method itself
+// asks for each thing that it does or shows.
+struct demand {
+    const char *verb, *agent_id, *task_id;
+    const char *what;  // of what is administered, for the audit; or NULL
+};
+typedef void (*demand_fn)(const void *request, struct demand *ret);
+
+static void anybody(const void *request, struct demand *ret) {
+    (void)request;
+    (void)ret;
+}
+
+static void admin(const void *request, struct demand *ret) {
+    const ProtobufCMessage *message = request;
+    const ProtobufCFieldDescriptor *agent =
+        protobuf_c_message_descriptor_get_field_by_name(message->descriptor, "agent_id");
+    ret->verb = "admin";
+    if (agent != NULL) {
+        memcpy(&ret->agent_id, (const char *)request + agent->offset, sizeof ret->agent_id);
+        ret->agent_id = ret->agent_id[0] != '\0' ? ret->agent_id : NULL;
+    }
+}
+
+static void of_change(const void *request, struct demand *ret) {
+    const Nodelink__V1__ChangeAccessRequest *change = request;
+    ret->verb = "admin";
+    ret->what = change->set_user != NULL         ? change->set_user->name
+                : change->set_role != NULL       ? change->set_role->name
+                : change->remove_user[0] != '\0' ? change->remove_user
+                : change->remove_role[0] != '\0' ? change->remove_role
+                                                 : change->revoke_token;
+}
+
+static void of_node(const void *request, struct demand *ret) {
+    ret->verb = "admin";
+    ret->what = ((const Nodelink__V1__ChangeNodeRequest *)request)->node;
+}
+
+static void of_new_token(const void *request, struct demand *ret) {
+    ret->verb = "admin";
+    ret->what = ((const Nodelink__V1__CreateUserTokenRequest *)request)->user;
+}
+
+static void of_job(const void *request, struct demand *ret) {
+    const Nodelink__V1__JobSet *job = ((const Nodelink__V1__SetJobRequest *)request)->job;
+    ret->verb = "admin";
+    ret->what = job != NULL ? job->name : NULL;
+}
+
+static void of_group(const void *request, struct demand *ret) {
+    const Nodelink__V1__GroupSet *group = ((const Nodelink__V1__SetGroupRequest *)request)->group;
+    ret->verb = "admin";
+    ret->what = group != NULL ? group->name : NULL;
+}
+
+static void of_submit(const void *request, struct demand *ret) {
+    const Nodelink__V1__TaskSpec *spec = ((const Nodelink__V1__SubmitTaskRequest *)request)->spec;
+    ret->agent_id = spec != NULL ? spec->agent_id : NULL;
+}
+
+static void of_get_task(const void *request, struct demand *ret) {
+    ret->verb = "view";
+    ret->task_id = ((const Nodelink__V1__GetTaskRequest *)request)->task_id;
+}
+
+static void of_cancel(const void *request, struct demand *ret) {
+    ret->verb = "cancel";
+    ret->task_id = ((const Nodelink__V1__CancelTaskRequest *)request)->task_id;
+}
+
+static void of_watch(const void *request, struct demand *ret) {
+    const Nodelink__V1__WatchTaskRequest *watch = request;
+    ret->verb = watch->output ? "output" : "view";
+    ret->task_id = watch->task_id;
+}
+
+static void of_get_agent(const void *request, struct demand *ret) {
+    ret->verb = "view";
+    ret->agent_id = ((const Nodelink__V1__GetAgentRequest *)request)->agent_id;
+}
+
+// Method, kind, what serves it, what it demands.
+// clang-format off
+#define METHODS(REQUEST, STREAM) \
+    REQUEST(SubmitTask, UNARY, nl_control_submit, of_submit) \
+    REQUEST(SubmitInputTask, UNARY, nl_control_submit, of_submit) \
+    STREAM(SubmitTasks, nl_control_submits) \
+    REQUEST(GetTask, UNARY, nl_control_get_task, of_get_task) \
+    REQUEST(ListTasks, UNARY, nl_control_list_tasks, anybody) \
+    REQUEST(CancelTask, UNARY, nl_control_cancel, of_cancel) \
+    REQUEST(WatchTask, SERVER_STREAM, nl_control_watch, of_watch) \
+    STREAM(SendInput, nl_control_input) \
+    STREAM(Upload, nl_control_upload) \
+    REQUEST(CreateRun, UNARY, nl_control_create_run, anybody) \
+    REQUEST(CreateExtendedRun, UNARY, nl_control_create_run, anybody) \
+    REQUEST(GetRun, UNARY, nl_control_get_run, anybody) \
+    REQUEST(ListRuns, UNARY, nl_control_list_runs, anybody) \
+    REQUEST(ChangeRun, UNARY, nl_control_change_run, anybody) \
+    REQUEST(SetSchedule, UNARY, nl_control_set_schedule, anybody) \
+    REQUEST(SetExtendedSchedule, UNARY, nl_control_set_schedule, anybody) \
+    REQUEST(ListSchedules, UNARY, nl_control_list_schedules, anybody) \
+    REQUEST(ChangeSchedule, UNARY, nl_control_change_schedule, anybody) \
+    REQUEST(ListHold, UNARY, nl_control_list_hold, admin) \
+    REQUEST(ReleaseHold, UNARY, nl_control_release_hold, admin) \
+    REQUEST(SetJob, UNARY, nl_control_set_job, of_job) \
+    REQUEST(ListJobs, UNARY, nl_control_list_jobs, anybody) \
+    REQUEST(SetGroup, UNARY, nl_control_set_group, of_group) \
+    REQUEST(ListGroups, UNARY, nl_control_list_groups, anybody) \
+    REQUEST(GetAgent, UNARY, nl_control_get_agent, of_get_agent) \
+    REQUEST(ListAgents, UNARY, nl_control_list_agents, anybody) \
+    REQUEST(CreateAgentToken, UNARY, nl_control_create_token, admin) \
+    REQUEST(RevokeAgentToken, UNARY, nl_control_revoke_token, admin) \
+    REQUEST(CreateJoinToken, UNARY, nl_control_create_join_token, admin) \
+    REQUEST(ListJoinTokens, UNARY, nl_control_list_join_tokens, admin) \
+    REQUEST(RevokeJoinToken, UNARY, nl_control_revoke_join_token, admin) \
+    REQUEST(DeleteAgent, UNARY, nl_control_delete_agent, admin) \
+    REQUEST(LabelAgent, UNARY, nl_control_label_agent, admin) \
+    REQUEST(PauseAgent, UNARY, nl_control_pause_agent, admin) \
+    REQUEST(GetStatus, UNARY, nl_control_status, anybody) \
+    REQUEST(ChangeNode, UNARY, nl_control_change_node, of_node) \
+    REQUEST(SetLogLevels, UNARY, nl_control_log_levels, admin) \
+    REQUEST(Backup, SERVER_STREAM, nl_control_backup, admin) \
+    REQUEST(GetMetrics, UNARY, nl_control_metrics, anybody) \
+    REQUEST(WhoAmI, UNARY, nl_control_who_am_i, anybody) \
+    REQUEST(ListAccess, UNARY, nl_control_list_access, admin) \
+    REQUEST(ChangeAccess, UNARY, nl_control_change_access, of_change) \
+    REQUEST(CreateUserToken, UNARY, nl_control_create_user_token, of_new_token) \
+    REQUEST(ReadAudit, UNARY, nl_control_audit, admin) \
+    REQUEST(Certify, UNARY, nl_control_certify, admin)
+// clang-format on
+
+// ---- judging -----------------------------------------------------------------
+
+void nl_gate_note(struct nl_server *server, const struct nl_rpc_call *call,
+                  const struct nl_who *who, const struct nl_wish *wish, const char *role,
+                  const char *why) {
+    bool own = wish->task != NULL && nl_access_owns(nl_cluster_state(server->cluster), who, wish);
+    bool looks = strcmp(wish->verb, "view") == 0 || (own && strcmp(wish->verb, "output") == 0);
+    if (who->kind != NL_WHO_NODE && (!looks || why != NULL)) {
+        nl_audit_call_decided(server, call, who, wish, role, why);
+    }
+}
+
+bool nl_gate_allows(struct nl_server *server, struct nl_rpc_call *call, const struct nl_who *who,
+                    const struct nl_wish *wish) {
+    char why[NL_ACCESS_WHY];
+    const char *role;
+    if (nl_access_allows(nl_cluster_state(server->cluster), who, wish, &role, why)) {
+        nl_gate_note(server, call, who, wish, role, NULL);
+        return true;
+    }
+    nl_gate_note(server, call, who, wish, NULL, why);
+    nl_figures_reject(&server->figures, NL_REJECT_DENIED);
+    nl_control_fail(call, NL_RPC_PERMISSION_DENIED, "%s", why);
+    return false;
+}
+
+bool nl_gate_may_stay(const struct nl_server *server, const struct nl_rpc_call *call,
+                      const struct nl_wish *wish) {
+    struct nl_who who;
+    nl_auth_caller(server, call, &who);
+    return who.kind > NL_WHO_UNSURE &&
+           (server->cluster == NULL ||
+            nl_access_allows(nl_cluster_state(server->cluster), &who, wish, NULL, NULL));
+}
+
+// ---- who knocks --------------------------------------------------------------
+
+struct knock {
+    struct nl_server *server;
+    enum nl_limit limit;
+    struct nl_rpc_call *call;   // a reference, while it waits
+    ProtobufCMessage *message;  // owned; NULL: of a stream
+    demand_fn demand;
+    void (*request)(struct nl_rpc_call *call, void *user, ProtobufCMessage *message);
+    void (*stream)(struct nl_rpc_call *call, void *user);
+    bool closed;
+};
+
+static void refuse(const struct knock *k, enum nl_rpc_code code, const char *text) {
+    nl_control_fail(k->call, code, "%s", text);
+    nl_rpc_message_free(k->message);
+}
+
+static void let_in(const struct knock *k) {
+    if (k->stream != NULL) {
+        k->stream(k->call, k->server);
+    } else {
+        k->request(k->call, k->server, k->message);
+    }
+}
+
+// Not more often than the settings say. `agent_id`: that it is about; or NULL.
+static void enter(const struct knock *k, const struct nl_who *who, const char *agent_id) {
+    struct nl_limited limited;
+    if (k->limit == NL_LIMIT_NONE ||
+        nl_limits_allow(k->server, k->limit, who, NULL, agent_id, &limited)) {
+        let_in(k);
+        return;
+    }
+    nl_rpc_call_set_retry(k->call, limited.retry_ms);
+    refuse(k, NL_RPC_RESOURCE_EXHAUSTED, limited.text);
+}
+
+// What is demanded may not be here yet.
+static bool is_known(const struct nl_state *state, const struct demand *demand) {
+    return (demand->task_id == NULL || nl_state_task(state, demand->task_id) != NULL) &&
+           (demand->agent_id == NULL || nl_state_agent(state, demand->agent_id) != NULL);
+}
+
+// Who may do it everywhere hears the method's own words, and who may do it nowhere that he may not.
+// The others hear it here: it may come to be until the method looks.
+static void not_there(const struct knock *k, const struct nl_who *who,
+                      const struct demand *demand) {
+    static const Nodelink__V1__TaskSpec NOBODYS = NODELINK__V1__TASK_SPEC__INIT;
+    const struct nl_wish everywhere = {
+        .verb = demand->verb, .agent = "", .about = demand->task_id != NULL ? &NOBODYS : NULL};
+    const struct nl_wish wish = {.verb = demand->verb, .agent = demand->agent_id};
+    const struct nl_wish somewhere = {.verb = demand->verb};
+    const char *role;
+    if (nl_access_allows(nl_cluster_state(k->server->cluster), who, &everywhere, &role, NULL)) {
+        nl_gate_note(k->server, k->call, who, &wish, role, NULL);
+        enter(k, who, NULL);
+    } else if (!nl_gate_allows(k->server, k->call, who, &somewhere)) {
+        nl_rpc_message_free(k->message);
+    } else if (demand->task_id != NULL) {
+        refuse(k, NL_RPC_NOT_FOUND,
+               "no such task (never submitted, or pruned after its retention time)");
+    } else {
+        refuse(k, NL_RPC_NOT_FOUND, "this agent is not known");
+    }
+}
+
+// `sure`: this node was up to date a moment ago. False: it has to be first.
+static bool judge(const struct knock *k, bool sure) {
+    struct demand demand = {0};
+    struct nl_who who;
+    nl_auth_caller(k->server, k->call, &who);
+    if (who.kind == NL_WHO_NODE) {
+        let_in(k);
+        return true;
+    }
+    const struct nl_state *state = nl_cluster_state(k->server->cluster);
+    k->demand(k->message, &demand);
+    // A token of the settings is good for all that there is, and for what there is not.
+    bool known =
+        who.kind == NL_WHO_SETTINGS || (who.kind == NL_WHO_USER && is_known(state, &demand));
+    if (!known && !sure) {
+        return false;
+    }
+    if (who.kind < NL_WHO_NODE) {
+        refuse(k, NL_RPC_UNAUTHENTICATED,
+               nl_auth_client_unknown(k->server, &who, nl_rpc_call_peer(k->call),
+                                      nl_rpc_call_method(k->call)));
+        return true;
+    }
+    nl_rpc_call_known(k->call);
+    nl_auth_used(k->server, &who);
+    nl_audit_call_begin(k->server, k->call, &who, k->message);
+    if (!known && demand.verb != NULL) {
+        not_there(k, &who, &demand);
+        return true;
+    }
+    const struct nl_task *task =
+        demand.task_id != NULL ? nl_state_task(state, demand.task_id) : NULL;
+    struct nl_wish wish = {.verb = demand.verb,
+                           .agent = task != NULL ? task->spec->agent_id : demand.agent_id,
+                           .task = task,
+                           .what = demand.what};
+    if (demand.verb == NULL || nl_gate_allows(k->server, k->call, &who, &wish)) {
+        enter(k, &who, wish.agent);
+    } else {
+        nl_rpc_message_free(k->message);
+    }
+    return true;
+}
+
+// ---- waiting -----------------------------------------------------------------
+
+static void on_caught_up(void *user, int result, uint64_t index, uint64_t term) {
+    static const struct nl_rpc_handler nothing;
+    struct knock *k = user;
+    (void)index;
+    (void)term;
+    k->server->control->operations--;
+    if (k->stream != NULL && !k->closed) {
+        nl_rpc_call_set_handler(k->call, &nothing, NULL);
+    }
+    if (k->closed) {
+        nl_rpc_message_free(k->message);
+    } else if (result != NL_OK || k->server->cluster == NULL) {
+        refuse(k, NL_RPC_UNAVAILABLE,
+               "failed: no quorum: this node could not confirm that its users and tasks are up to "
+               "date; try another node");
+    } else {
+        judge(k, true);
+        if (k->stream != NULL) {
+            nl_rpc_call_resume(k->call);
+        }
+    }
+    nl_rpc_call_unref(k->call);
+    free(k);
+}
+
+static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+    (void)call;
+    (void)user;
+    nl_rpc_message_free(message);
+}
+
+static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_status *status) {
+    struct knock *k = user;
+    (void)call;
+    (void)status;
+    k->closed = true;
+}
+
+static void wait(const struct knock *knock) {
+    static const struct nl_rpc_handler handler = {.on_message = on_message, .on_closed = on_closed};
+    struct nl_server *server = knock->server;
+    struct knock *k = malloc(sizeof *k);
+    if (k == NULL) {
+        refuse(knock, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
+        return;
+    }
+    *k = *knock;
+    if (nl_cluster_read(server->cluster, nl_control_timeout_ms(k->call), on_caught_up, k) !=
+        NL_OK) {
+        refuse(k, NL_RPC_UNAVAILABLE, "failed: this node is too busy, or stopping; try another");
+        free(k);
+        return;
+    }
+    server->control->operations++;
+    nl_rpc_call_ref(k->call);
+    if (k->stream != NULL) {
+        nl_rpc_call_pause(k->call);
+        nl_rpc_call_set_handler(k->call, &handler, k);
+    }
+}
+
+static void knock(const struct knock *k) {
+    if (!judge(k, false)) {
+        wait(k);
+    }
+}
+
+// ---- the table ---------------------------------------------------------------
+
+// Which limit holds, by what a method's name begins with. Who ends or changes something is free: it
+// must go through just when there is too much.
+static enum nl_limit limit_of(const char *method) {
+    static const struct {
+        const char *begins;
+        enum nl_limit limit;
+    } LIMITS[] = {
+        {"SubmitTasks", NL_LIMIT_CONNECTIONS},
+        {"Submit", NL_LIMIT_SUBMITS},
+        {"CreateRun", NL_LIMIT_SUBMITS},
+        {"CreateExtendedRun", NL_LIMIT_SUBMITS},
+        {"Get", NL_LIMIT_READS},
+        {"List", NL_LIMIT_READS},
+        {"WhoAmI", NL_LIMIT_READS},
+        {"ReadAudit", NL_LIMIT_READS},
+        {"Watch", NL_LIMIT_CONNECTIONS},
+        {"SendInput", NL_LIMIT_CONNECTIONS},
+        {"Upload", NL_LIMIT_CONNECTIONS},
+        {"Backup", NL_LIMIT_CONNECTIONS},
+    };
+    for (size_t i = 0; i < sizeof LIMITS / sizeof LIMITS[0]; i++) {
+        if (strncmp(method, LIMITS[i].begins, strlen(LIMITS[i].begins)) == 0) {
+            return LIMITS[i].limit;
+        }
+    }
+    return NL_LIMIT_NONE;
+}
+
+#define REQUEST(name, kind, serve, asks)                                                        \
+    static void enter_##name(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) { \
+        static enum nl_limit limit = NL_LIMIT_KINDS;                                            \
+        limit = limit == NL_LIMIT_KINDS ? limit_of(#name) : limit;                              \
+        knock(&(struct knock){user, limit, call, message, asks, serve, NULL, false});           \
+    }
+#define STREAM(name, serve)                                                                     \
+    static void enter_##name(struct nl_rpc_call *call, void *user) {                            \
+        knock(&(struct knock){user, limit_of(#name), call, NULL, anybody, NULL, serve, false}); \
+    }
+METHODS(REQUEST, STREAM)
+
+#define REQUEST_ROW(name, kind, serve, asks) {#name, NL_RPC_##kind, enter_##name, NULL},
+#define STREAM_ROW(name, serve) {#name, NL_RPC_BIDI, NULL, enter_##name},
+const struct nl_rpc_method nl_control_methods[] = {
+    METHODS(REQUEST_ROW, STREAM_ROW){NULL, NL_RPC_UNARY, NULL, NULL}};

@@ -1,0 +1,68 @@
+#include "server/http/authenticate.h"
+
+#include "common/base/err.h"
+#include "server/auth/auth.h"
+#include "server/auth/jwks.h"
+#include "server/http/call.h"
+
+enum { CATCH_UP_MS = 10000 };
+
+static void cannot_tell(struct nl_http_request *request, const char *why) {
+    nl_http_fail(request, 503, "UNAVAILABLE", "ask again, or another node", "%s", why);
+}
+
+static void refuse(struct nl_http_request *request, const char *why) {
+    if (nl_login_cannot_tell(why)) {
+        cannot_tell(request, why);
+        return;
+    }
+    nl_http_set_header(request, "WWW-Authenticate", "Bearer");
+    nl_http_fail(request, 401, "UNAUTHENTICATED", "send the header Authorization: Bearer TOKEN",
+                 "%s", why);
+}
+
+static void judge_again(struct nl_server *server, struct nl_http_request *request) {
+    struct nl_who who;
+    nl_auth_who(server, nl_http_token(request), &who);
+    if (who.kind > NL_WHO_UNSURE) {
+        nl_http_admit(request);
+    } else {
+        refuse(request,
+               nl_auth_client_unknown(server, &who, nl_http_request_peer(request), "http"));
+    }
+}
+
+static void on_caught_up(struct nl_server *server, void *request, int result) {
+    if (result != NL_OK) {
+        cannot_tell(request, nl_catch_up_failure(result));
+    } else if (!nl_http_request_is_closed(request)) {
+        judge_again(server, request);
+    }
+    nl_http_request_unref(request);
+}
+
+static void judge_later(struct nl_server *server, struct nl_http_request *request) {
+    int rv = nl_catch_up(server, false, CATCH_UP_MS, on_caught_up, request);
+    if (rv == NL_OK) {
+        nl_http_request_ref(request);
+    } else {
+        cannot_tell(request, nl_catch_up_failure(rv));
+    }
+}
+
+bool nl_http_door(struct nl_http_request *request, void *user) {
+    struct nl_server *server = user;
+    struct nl_who who;
+    if (server->cluster == NULL) {
+        nl_http_fail(request, 503, "UNAVAILABLE", "ask another node", "this node is not running");
+        return false;
+    }
+    const char *why = nl_auth_client_token(server, nl_http_token(request),
+                                           nl_http_request_peer(request), "http", &who);
+    if (why != NULL) {
+        refuse(request, why);
+    } else if (who.kind == NL_WHO_UNSURE) {
+        judge_later(server, request);
+    }
+    return why == NULL && who.kind > NL_WHO_UNSURE;
+}

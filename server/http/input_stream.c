@@ -1,0 +1,268 @@
+#include "server/http/input_stream.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <utlist.h>
+
+#include "common/base/err.h"
+#include "common/base/json_text.h"
+#include "common/base/text.h"
+#include "common/proto/messages.h"
+#include "server/auth/auth.h"
+#include "server/http/call.h"
+
+enum { AGAIN_MS = 250, WRITER_MAX = 64, DATA_BYTES_MAX = 256 * 1024, NAME_MAX_LEN = 48 };
+
+// away (-> open -> away)* -> closed
+enum place { AWAY, OPEN, CLOSED };
+
+struct nl_typist {
+    struct nl_server *server;
+    struct nl_http_request *request;  // the stream's: borrowed
+    struct nl_who who;
+    char writer[WRITER_MAX + 1];
+    bool watches;
+    void (*on_news)(void *user);
+    void *user;
+    struct nl_rpc_call *call;  // a reference; NULL between two
+    uv_timer_t again;
+    enum place place;
+    uint64_t taken, limit;
+    uint32_t opened;       // so many calls: what was not taken by the last one goes again
+    struct nl_buf others;  // JSON: who else is there
+    char message[256];
+    struct nl_typist *prev, *next;  // of the server's
+};
+
+static const char *task_of(const struct nl_typist *t) {
+    return nl_http_request_param(t->request, 0);
+}
+
+// ---- what the agent says ---------------------------------------------------
+
+static void say(struct nl_typist *t, enum place place, const char *message) {
+    t->place = place;
+    snprintf(t->message, sizeof t->message, "%s", message != NULL ? message : "");
+    t->on_news(t->user);
+}
+
+static void note_others(struct nl_typist *t, const Nodelink__V1__InputWriters *others) {
+    int rv = NL_OK;
+    t->others.len = 0;
+    for (size_t i = 0; rv == NL_OK && i < others->n_writers; i++) {
+        const Nodelink__V1__InputWriter *w = others->writers[i];
+        rv = nl_buf_printf(&t->others, "%s{\"who\":", i > 0 ? "," : "");
+        rv = rv == NL_OK ? nl_json_append_text(&t->others, w->who) : rv;
+        rv = rv == NL_OK
+                 ? nl_buf_printf(&t->others, ",\"watches\":%s}", w->watch ? "true" : "false")
+                 : rv;
+    }
+    t->others.len = rv == NL_OK ? t->others.len : 0;  // else nobody is named
+}
+
+static int on_message(void *user, const ProtobufCMessage *message) {
+    struct nl_typist *t = user;
+    const Nodelink__V1__InputTaken *taken = (const void *)message;
+    if (taken->end == NODELINK__V1__INPUT_TAKEN__END__OPEN) {
+        t->opened += t->place != OPEN;
+        t->taken = taken->taken;
+        t->limit = taken->limit;
+        if (taken->others != NULL) {
+            note_others(t, taken->others);
+        }
+        say(t, OPEN, NULL);
+    } else if (taken->end == NODELINK__V1__INPUT_TAKEN__END__CLOSED) {
+        say(t, CLOSED, taken->message);
+    }
+    return NL_OK;
+}
+
+// ---- the call --------------------------------------------------------------
+
+static void begin(struct nl_typist *t);
+
+static void on_again(uv_timer_t *timer) {
+    begin(timer->data);
+}
+
+static bool is_final(enum nl_rpc_code code) {
+    return code == NL_RPC_OK || code == NL_RPC_NOT_FOUND || code == NL_RPC_UNAUTHENTICATED ||
+           code == NL_RPC_PERMISSION_DENIED || code == NL_RPC_INVALID_ARGUMENT ||
+           code == NL_RPC_FAILED_PRECONDITION;
+}
+
+static void on_end(void *user, const struct nl_rpc_status *status) {
+    struct nl_typist *t = user;
+    nl_rpc_call_unref(t->call);
+    t->call = NULL;
+    if (t->place == CLOSED) {
+        return;
+    }
+    if (!is_final(status->code)) {
+        uv_timer_start(&t->again, on_again, AGAIN_MS, 0);
+    }
+    say(t, is_final(status->code) ? CLOSED : AWAY, status->message);
+}
+
+static void begin(struct nl_typist *t) {
+    static const struct nl_rpc_local_events events = {on_message, on_end};
+    Nodelink__V1__InputRequest m = NODELINK__V1__INPUT_REQUEST__INIT;
+    Nodelink__V1__InputOpen open = NODELINK__V1__INPUT_OPEN__INIT;
+    char who[WRITER_MAX + 1];
+    snprintf(who, sizeof who, "%.*s (web)", NAME_MAX_LEN,
+             t->who.user[0] != '\0' ? t->who.user : "administrator");
+    open.task_id = nl_message_text(task_of(t));
+    open.writer = t->writer;
+    open.who = who;
+    open.watch = t->watches;
+    m.open = &open;
+    if (nl_http_start(t->request, t->server, "SendInput", &m.base, &events, t, &t->call) != NL_OK) {
+        uv_timer_start(&t->again, on_again, AGAIN_MS, 0);
+    }
+}
+
+int nl_typist_open(struct nl_server *server, struct nl_http_request *request,
+                   const struct nl_who *who, void (*on_news)(void *user), void *user,
+                   struct nl_typist **ret) {
+    const char *writer = nl_http_request_query(request, "writer");
+    bool watches = false;
+    if (!nl_http_query_bool(request, "watch", &watches)) {
+        return NL_EINVAL;
+    }
+    if (!nl_text_id_ok(writer) || strlen(writer) > WRITER_MAX) {
+        nl_http_refuse(
+            request, "writer must be a random name of 1 to 64 characters from A-Z a-z 0-9 . _ : -");
+        return NL_EINVAL;
+    }
+    struct nl_typist *t = calloc(1, sizeof *t);
+    if (t == NULL) {
+        return NL_ENOMEM;
+    }
+    *t = (struct nl_typist){.server = server,
+                            .request = request,
+                            .who = *who,
+                            .watches = watches,
+                            .on_news = on_news,
+                            .user = user};
+    snprintf(t->writer, sizeof t->writer, "%s", writer);
+    nl_buf_init(&t->others, 0);
+    uv_timer_init(server->loop, &t->again);
+    t->again.data = t;
+    DL_APPEND(server->typists, t);
+    // Not from inside of this function: whoever follows has not begun yet.
+    uv_timer_start(&t->again, on_again, 0, 0);
+    *ret = t;
+    return NL_OK;
+}
+
+static void on_timer_closed(uv_handle_t *handle) {
+    struct nl_typist *t = handle->data;
+    nl_buf_close(&t->others);
+    free(t);
+}
+
+void nl_typist_close(struct nl_typist *t) {
+    if (t == NULL) {
+        return;
+    }
+    DL_DELETE(t->server->typists, t);
+    if (t->call != NULL) {
+        nl_rpc_call_cancel(t->call);
+        nl_rpc_call_unref(t->call);
+    }
+    uv_close((uv_handle_t *)&t->again, on_timer_closed);
+}
+
+int nl_typist_tell(const struct nl_typist *t, struct nl_buf *out) {
+    static const char *const places[] = {[AWAY] = "away", [OPEN] = "open", [CLOSED] = "closed"};
+    int rv = nl_buf_printf(out,
+                           "{\"state\":\"%s\",\"taken\":%" PRIu64 ",\"limit\":%" PRIu64
+                           ",\"opened\":%" PRIu32 ",\"others\":[%.*s],\"message\":",
+                           places[t->place], t->taken, t->limit, t->opened, (int)t->others.len,
+                           t->others.len > 0 ? (const char *)t->others.data : "");
+    rv = rv == NL_OK ? nl_json_append_text(out, t->message) : rv;
+    return rv == NL_OK ? nl_buf_append(out, "}", 1) : rv;
+}
+
+// ---- a piece of what is typed ------------------------------------------------
+
+static bool is_his(const struct nl_typist *t, const struct nl_who *who) {
+    return t->who.kind == who->kind && t->who.of_settings == who->of_settings &&
+           strcmp(t->who.user, who->user) == 0;
+}
+
+// Only he himself knows his writer's name; still nobody else may use it.
+static struct nl_typist *find(struct nl_server *server, struct nl_http_request *request) {
+    const char *writer = nl_http_request_query(request, "writer");
+    struct nl_who who;
+    struct nl_typist *t;
+    nl_auth_who(server, nl_http_token(request), &who);
+    DL_FOREACH (server->typists, t) {
+        if (writer != NULL && strcmp(t->writer, writer) == 0 && is_his(t, &who) &&
+            strcmp(task_of(t), nl_http_request_param(request, 0)) == 0) {
+            return t;
+        }
+    }
+    return NULL;
+}
+
+static bool read_piece(struct nl_http_request *request, Nodelink__V1__InputData *data,
+                       Nodelink__V1__TerminalSize *size) {
+    static const char *const known[] = {"writer", "offset", "end",    "columns",
+                                        "rows",   "size",   "redraw", NULL};
+    uint64_t columns = 0, rows = 0;
+    bool end = false, redraw = false;
+    size_t len;
+    const char *bytes = nl_http_request_body(request, &len);
+    if (!nl_http_query_known(request, known) ||
+        !nl_http_query_u64(request, "offset", &data->offset) ||
+        !nl_http_query_bool(request, "end", &end) ||
+        !nl_http_query_u64(request, "columns", &columns) ||
+        !nl_http_query_u64(request, "rows", &rows) ||
+        !nl_http_query_u64(request, "size", &size->count) ||
+        !nl_http_query_bool(request, "redraw", &redraw)) {
+        return false;
+    }
+    if (len > DATA_BYTES_MAX || columns > UINT16_MAX || rows > UINT16_MAX) {
+        nl_http_refuse(request, len > DATA_BYTES_MAX ? "at most 256 KiB at a time"
+                                                     : "columns and rows: at most 65535");
+        return false;
+    }
+    data->data = (ProtobufCBinaryData){len, (uint8_t *)(uintptr_t)bytes};
+    data->end = end;
+    size->columns = (uint32_t)columns;
+    size->rows = (uint32_t)rows;
+    size->redraw = redraw;
+    data->size = columns > 0 && rows > 0 ? size : NULL;
+    return true;
+}
+
+void nl_http_task_input(struct nl_http_request *request, void *user) {
+    Nodelink__V1__InputRequest m = NODELINK__V1__INPUT_REQUEST__INIT;
+    Nodelink__V1__InputData data = NODELINK__V1__INPUT_DATA__INIT;
+    Nodelink__V1__TerminalSize size = NODELINK__V1__TERMINAL_SIZE__INIT;
+    m.data = &data;
+    if (!read_piece(request, &data, &size)) {
+        return;
+    }
+    struct nl_typist *t = find(user, request);
+    if (t == NULL) {
+        nl_http_fail(request, 404, "NOT_FOUND",
+                     "first open /v1/tasks/{id}/events?writer=NAME on this node",
+                     "no writer with this name is attached to the task on this node");
+        return;
+    }
+    ProtobufCMessage *copy = t->place == OPEN ? nl_message_clone(&m.base) : NULL;
+    int rv = copy != NULL ? nl_rpc_local_say(t->call, copy) : NL_EFULL;
+    if (rv == NL_OK) {
+        char text[96];
+        int n = snprintf(text, sizeof text, "{\"taken\":%" PRIu64 ",\"limit\":%" PRIu64 "}",
+                         t->taken, t->limit);
+        nl_http_reply(request, 200, "application/json", text, (size_t)n);
+    } else {
+        nl_http_fail(request, 503, "UNAVAILABLE", "send it again after the next `input` event",
+                     "failed: the task is not accepting input now");
+    }
+}

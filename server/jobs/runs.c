@@ -1,0 +1,323 @@
+#include "server/jobs/runs.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+
+#include "cluster/state/rights.h"
+#include "common/base/clock.h"
+#include "common/base/err.h"
+#include "common/base/log.h"
+#include "common/proto/messages.h"
+#include "server/jobs/saved_job.h"
+#include "server/jobs/schedule_times.h"
+
+enum {
+    TICK_MS = 100,
+    IN_FLIGHT_MAX = 64,
+    TURN_MS = 5,      // of the loop's time, for schedules that are due together
+    AHEAD_MS = 5000,  // state time may be ahead of the clocks by this much
+    SURE_MS = 1000,   // for this long, until the other nodes' clocks are heard again
+    LINES = 20,
+    LINES_PERIOD_MS = 1000,
+    WAITED_MS = 60000,  // before this leader saw that there is no room
+};
+
+struct nl_runs {
+    struct nl_server *server;
+    uv_timer_t timer;
+    struct nl_defer_item again;
+    uint64_t no_room_since_ms;  // by the cluster's clock: schedules wait for that; 0: none does
+    uint64_t ahead_since_ms;    // monotonic; 0: state time is not ahead
+    uint32_t in_flight;
+    bool leads, stopped, waits;  // waits: one does, as of this look
+};
+
+#define CONTAINER(ptr, type, member) ((type *)(void *)((char *)(ptr)-offsetof(type, member)))
+
+// ---- runs --------------------------------------------------------------------
+
+static void on_proposed(void *user, int result, struct nl_outcome outcome, uint64_t index,
+                        uint64_t term) {
+    struct nl_runs *runs = user;
+    (void)outcome;
+    (void)index;
+    (void)term;
+    // What is still to be done is found again; after a failure at the next tick.
+    if (--runs->in_flight == 0 && result == NL_OK && !runs->stopped) {
+        nl_defer_post(&runs->server->defer, &runs->again);
+    }
+}
+
+static void step(struct nl_runs *runs, const struct nl_run *run) {
+    Nodelink__V1__RunStep m = NODELINK__V1__RUN_STEP__INIT;
+    Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
+    m.run_id = run->id;
+    command.body_case = NODELINK__V1__COMMAND__BODY_RUN_STEP;
+    command.run_step = &m;
+    runs->in_flight +=
+        nl_cluster_propose(runs->server->cluster, &command, 0, on_proposed, runs) == NL_OK;
+}
+
+static void go_on(struct nl_runs *runs, uint64_t now_ms) {
+    const struct nl_state *state = nl_cluster_state(runs->server->cluster);
+    const struct nl_run *run = nl_state_run_open_next(state, NULL);
+    for (; run != NULL && runs->in_flight < IN_FLIGHT_MAX;
+         run = nl_state_run_open_next(state, run)) {
+        if (nl_run_waits(run, now_ms)) {
+            step(runs, run);
+        }
+    }
+}
+
+// ---- schedules ---------------------------------------------------------------
+
+// The command of a saved job as it is now; *ret is owned, NULL: it has none. NL_EINVAL, also if
+// the owner may no longer run it; NL_ENOMEM.
+static int job_now(const struct nl_state *state, const Nodelink__V1__TaskSpec *spec,
+                   Nodelink__V1__TaskSpec **ret, char *error, size_t error_size) {
+    const Nodelink__V1__JobSet *job = nl_state_job(state, spec->job);
+    char why[NL_SAVED_JOB_WHY] = "";
+    *ret = NULL;
+    if (!nl_owner_may_start(state, spec, NULL, why)) {
+        snprintf(error, error_size, "%s", why);
+        return NL_EINVAL;
+    }
+    if (spec->job[0] == '\0') {
+        return NL_OK;
+    }
+    Nodelink__V1__TaskSpec asked = nl_saved_job_asked(spec);
+    int rv = job != NULL ? nl_saved_job_fill(job, &asked, ret, why) : NL_EINVAL;
+    if (job == NULL) {
+        snprintf(error, error_size, "there is no job %s any more", spec->job);
+    } else if (rv == NL_EINVAL) {
+        snprintf(error, error_size, "%s", why);
+    } else if (rv == NL_OK) {
+        (*ret)->submitted_by = strdup(spec->submitted_by);
+        (*ret)->submitted_as = strdup(spec->submitted_as);
+        (*ret)->submitter_id = spec->submitter_id;
+    }
+    return rv;
+}
+
+// Each task keeps its request until it has ended. NL_EFULL: not now; NL_EINVAL: never.
+static int room_for(const struct nl_server *server, const Nodelink__V1__TaskSpec *spec,
+                    size_t n_agents, char *error, size_t error_size) {
+    struct nl_state_counts counts;
+    uint64_t max = server->settings->specs_max;
+    uint64_t bytes = n_agents * protobuf_c_message_get_packed_size(&spec->base);
+    nl_state_counts(nl_cluster_state(server->cluster), &counts);
+    if (counts.specs_active_bytes + bytes <= max) {
+        return NL_OK;
+    }
+    snprintf(error, error_size,
+             "its requests take %" PRIu64 " bytes, those of unfinished tasks %" PRIu64
+             " of at most %" PRIu64 " (specs-max)",
+             bytes, counts.specs_active_bytes, max);
+    return bytes > max ? NL_EINVAL : NL_EFULL;
+}
+
+void nl_runs_command_close(Nodelink__V1__ScheduleFire *m) {
+    free(m->agents);
+    if (m->spec != NULL) {
+        protobuf_c_message_free_unpacked(&m->spec->base, NULL);
+    }
+}
+
+// A time that has been waiting for room was not missed.
+static uint64_t judged_at(const struct nl_server *server,
+                          const Nodelink__V1__ScheduleRecord *record, uint64_t now_ms) {
+    uint64_t since_ms = server->runs->no_room_since_ms;
+    return since_ms != 0 && !record->replan && record->next_ms <= now_ms &&
+                   since_ms < record->next_ms + WAITED_MS
+               ? record->next_ms
+               : now_ms;
+}
+
+int nl_runs_command(struct nl_server *server, const Nodelink__V1__ScheduleRecord *record,
+                    const char *run_id, Nodelink__V1__ScheduleFire *m, char *error,
+                    size_t error_size) {
+    const struct nl_state *state = nl_cluster_state(server->cluster);
+    uint64_t now_ms = nl_cluster_wall_ms(server->cluster);
+    struct nl_due due = {0};
+    nodelink__v1__schedule_fire__init(m);
+    int rv = run_id == NULL ? nl_schedule_judge(record, judged_at(server, record, now_ms), &due,
+                                                error, error_size)
+                            : NL_OK;
+    m->replan = run_id == NULL && record->replan;
+    if (rv == NL_OK && due.reason == NULL && !m->replan) {
+        rv = job_now(state, record->schedule->plan->spec, &m->spec, error, error_size);
+        rv = rv == NL_OK ? nl_schedule_agents(state, record->schedule, &m->agents, &m->n_agents,
+                                              error, error_size)
+                         : rv;
+        // Asked for again it stores nothing.
+        bool begun = run_id != NULL && nl_state_run(state, run_id) != NULL;
+        rv = rv == NL_OK && !begun
+                 ? room_for(server, m->spec != NULL ? m->spec : record->schedule->plan->spec,
+                            m->n_agents, error, error_size)
+                 : rv;
+        due.reason = rv == NL_EINVAL && run_id == NULL ? error
+                     : m->n_agents == 0 ? "no agent matches, or none that its owner may use"
+                     : !nl_schedule_check_ok(state, record->schedule)
+                         ? "its owner may not run its check any more"
+                         : NULL;
+        // A group or a job that is gone leaves this time out, and the schedule goes on.
+        rv = due.reason == error ? NL_OK : rv;
+    }
+    if (rv != NL_OK) {
+        nl_runs_command_close(m);
+        return rv;
+    }
+    m->name = record->name;
+    m->version = record->version;
+    m->now = run_id != NULL;
+    m->planned_ms = m->now ? now_ms : record->next_ms;
+    m->next_ms = due.next_ms;
+    m->run_id = nl_message_text(due.reason == NULL ? run_id : NULL);
+    m->reason = nl_message_text(due.reason);
+    return NL_OK;
+}
+
+// The same for each node that would propose it.
+static void make_run_id(const Nodelink__V1__ScheduleRecord *record, char out[NL_STATE_ID_MAX]) {
+    time_t at = (time_t)(record->next_ms / 1000);
+    struct tm tm;
+    char text[32];
+    strftime(text, sizeof text, "%Y%m%dT%H%M%SZ", gmtime_r(&at, &tm));
+    snprintf(out, NL_STATE_ID_MAX, "%s-%s", record->name, text);
+}
+
+static void fire(struct nl_runs *runs, const Nodelink__V1__ScheduleRecord *record) {
+    static struct nl_log_limit limit;
+    Nodelink__V1__ScheduleFire m;
+    Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
+    char error[512] = "", id[NL_STATE_ID_MAX];
+    int rv = nl_runs_command(runs->server, record, NULL, &m, error, sizeof error);
+    runs->waits = runs->waits || rv == NL_EFULL;
+    if (rv == NL_EINVAL || rv == NL_EFULL) {
+        nl_log_limited(&limit, nl_clock_mono_ms(), LINES, LINES_PERIOD_MS, NL_LOG_ERROR, "runs",
+                       rv == NL_EFULL ? "a schedule waits for room" : "a schedule can't fire",
+                       "schedule", record->name, "why", error, NULL);
+    }
+    if (rv != NL_OK) {
+        return;
+    }
+    make_run_id(record, id);
+    m.run_id = m.reason[0] == '\0' && !m.replan ? id : m.run_id;
+    command.body_case = NODELINK__V1__COMMAND__BODY_SCHEDULE_FIRE;
+    command.schedule_fire = &m;
+    rv = nl_cluster_propose(runs->server->cluster, &command, 0, on_proposed, runs);
+    runs->in_flight += rv == NL_OK;
+    nl_runs_command_close(&m);
+}
+
+// Those that can't fire stay due, and must not keep the others.
+static void fire_all(struct nl_runs *runs, uint64_t now_ms) {
+    const struct nl_state *state = nl_cluster_state(runs->server->cluster);
+    const Nodelink__V1__ScheduleRecord *record = nl_state_schedule_next(state, NULL);
+    uint64_t begun = nl_clock_mono_ms();
+    runs->waits = false;
+    while (record != NULL && !record->paused && record->next_ms != 0 &&
+           (record->replan || record->next_ms <= now_ms) && runs->in_flight < IN_FLIGHT_MAX &&
+           nl_clock_mono_ms() - begun < TURN_MS) {
+        if (!nl_schedule_catches_up(state, record, now_ms)) {
+            fire(runs, record);
+        }
+        record = nl_state_schedule_next(state, record);
+    }
+    runs->no_room_since_ms = !runs->waits                  ? 0
+                             : runs->no_room_since_ms == 0 ? now_ms
+                                                           : runs->no_room_since_ms;
+}
+
+// ---- time and changes --------------------------------------------------------
+
+// State time only rises with the commands' stamps. After the clocks of a majority were ahead,
+// pauses and retries would wait until real time has caught up.
+static bool rewind_clock(struct nl_runs *runs, uint64_t now_ms) {
+    struct nl_cluster *cluster = runs->server->cluster;
+    Nodelink__V1__ClockRewind m = NODELINK__V1__CLOCK_REWIND__INIT;
+    Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
+    m.from_ms = nl_state_clock_ms(nl_cluster_state(cluster));
+    runs->ahead_since_ms = m.from_ms <= now_ms + AHEAD_MS ? 0
+                           : runs->ahead_since_ms == 0    ? nl_clock_mono_ms()
+                                                          : runs->ahead_since_ms;
+    if (runs->ahead_since_ms == 0 || nl_clock_mono_ms() - runs->ahead_since_ms < SURE_MS ||
+        !nl_cluster_clock_has_majority(cluster) ||
+        nl_cluster_rules(cluster, NULL) < NL_STATE_RULES_SAFE) {
+        return false;
+    }
+    nl_log(NL_LOG_WARN, "runs", "cluster time is ahead of the nodes' clocks; setting it back",
+           "ahead_ms", nl_log_u64(m.from_ms - now_ms).s, NULL);
+    runs->ahead_since_ms = 0;
+    command.body_case = NODELINK__V1__COMMAND__BODY_CLOCK_REWIND;
+    command.clock_rewind = &m;
+    runs->in_flight += nl_cluster_propose(cluster, &command, 0, on_proposed, runs) == NL_OK;
+    return true;
+}
+
+static void look(struct nl_runs *runs) {
+    struct nl_cluster *cluster = runs->server->cluster;
+    uint64_t now_ms = cluster != NULL ? nl_cluster_wall_ms(cluster) : 0;
+    if (runs->leads && !runs->stopped && runs->in_flight == 0 && now_ms != 0 &&
+        nl_cluster_rules(cluster, NULL) >= NL_STATE_RULES_RUNS && !rewind_clock(runs, now_ms)) {
+        go_on(runs, now_ms);
+        fire_all(runs, now_ms);
+    }
+}
+
+static void on_timer(uv_timer_t *timer) {
+    look(timer->data);
+}
+
+static void on_again(struct nl_defer_item *item) {
+    look(CONTAINER(item, struct nl_runs, again));
+}
+
+void nl_runs_on_effect(struct nl_runs *runs, const struct nl_effect *effect) {
+    if (effect->kind == NL_EFFECT_RUN && runs->leads && runs->in_flight == 0 && !runs->stopped &&
+        nl_run_waits(effect->run, nl_cluster_wall_ms(runs->server->cluster))) {
+        nl_defer_post(&runs->server->defer, &runs->again);
+    }
+}
+
+void nl_runs_on_role(struct nl_runs *runs, enum nl_cluster_role role) {
+    runs->leads = role == NL_ROLE_LEADER;
+}
+
+// ---- life --------------------------------------------------------------------
+
+struct nl_runs *nl_runs_new(struct nl_server *server) {
+    struct nl_runs *runs = calloc(1, sizeof *runs);
+    if (runs != NULL) {
+        runs->server = server;
+        runs->again.run = on_again;
+        uv_timer_init(server->loop, &runs->timer);
+        runs->timer.data = runs;
+    }
+    return runs;
+}
+
+void nl_runs_start(struct nl_runs *runs) {
+    uv_timer_start(&runs->timer, on_timer, TICK_MS, TICK_MS);
+}
+
+void nl_runs_stop(struct nl_runs *runs) {
+    if (runs != NULL) {
+        runs->stopped = true;
+        uv_timer_stop(&runs->timer);
+        nl_defer_cancel(&runs->server->defer, &runs->again);
+    }
+}
+
+static void on_closed(uv_handle_t *handle) {
+    free(handle->data);
+}
+
+void nl_runs_close(struct nl_runs *runs) {
+    if (runs != NULL) {
+        uv_close((uv_handle_t *)&runs->timer, on_closed);
+    }
+}

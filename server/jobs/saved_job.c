@@ -1,0 +1,340 @@
+#include "server/jobs/saved_job.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/buf.h"
+#include "common/base/err.h"
+#include "common/base/text.h"
+#include "common/proto/messages.h"
+
+enum { PARAMETERS_MAX = 32, VALUE_MAX = 4096 };
+
+typedef Nodelink__V1__JobSet Job;
+typedef Nodelink__V1__JobParameter Parameter;
+
+static bool say(char why[NL_SAVED_JOB_WHY], const char *fmt, ...)
+    __attribute__((format(printf, 2, 3)));
+
+static bool say(char why[NL_SAVED_JOB_WHY], const char *fmt, ...) {
+    va_list args;
+    va_start(args, fmt);
+    vsnprintf(why, NL_SAVED_JOB_WHY, fmt, args);
+    va_end(args);
+    nl_text_utf8_mend(why);  // where it was cut
+    return false;
+}
+
+// ---- arguments ---------------------------------------------------------------
+
+static const Parameter *find(const Job *job, const char *name, size_t len) {
+    for (size_t i = 0; i < job->n_parameters; i++) {
+        const char *known = job->parameters[i]->name;
+        if (strlen(known) == len && memcmp(known, name, len) == 0) {
+            return job->parameters[i];
+        }
+    }
+    return NULL;
+}
+
+// The first parameter in the text, which is {NAME} at *ret_at and ends before *ret_end. Other
+// braces are text. NULL: no more.
+static const Parameter *next(const Job *job, const char *text, const char **ret_at,
+                             const char **ret_end) {
+    for (const char *at = strchr(text, '{'); at != NULL; at = strchr(at + 1, '{')) {
+        const char *end = strchr(at, '}');
+        const Parameter *found = end != NULL ? find(job, at + 1, (size_t)(end - at - 1)) : NULL;
+        if (found != NULL) {
+            *ret_at = at;
+            *ret_end = end + 1;
+            return found;
+        }
+    }
+    return NULL;
+}
+
+static bool holds_any(const Job *job, const char *text) {
+    const char *at, *end;
+    return next(job, text, &at, &end) != NULL;
+}
+
+static bool holds(const Job *job, const char *text, const Parameter *wanted) {
+    const char *at, *end = text;
+    const Parameter *found;
+    while ((found = next(job, end, &at, &end)) != NULL && found != wanted) {
+    }
+    return found != NULL;
+}
+
+static bool is_used(const Job *job, const Parameter *parameter) {
+    for (size_t i = 0; i < job->spec->n_argv; i++) {
+        if (holds(job, job->spec->argv[i], parameter)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool is_shell(const char *word) {
+    static const char *const shells[] = {"sh", "bash", "dash", "ash", "zsh", "ksh", "fish", NULL};
+    const char *slash = strrchr(word, '/');
+    for (size_t i = 0; shells[i] != NULL; i++) {
+        if (strcmp(slash != NULL ? slash + 1 : word, shells[i]) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+// The line of `sh -c LINE`, wherever among the arguments; NULL: there is none.
+static const char *shell_line(const Nodelink__V1__TaskSpec *spec) {
+    for (size_t i = 0; i < spec->n_argv; i++) {
+        bool line = false;
+        if (!is_shell(spec->argv[i])) {
+            continue;
+        }
+        while (++i < spec->n_argv && (spec->argv[i][0] == '-' || spec->argv[i][0] == '+')) {
+            line = line || (spec->argv[i][1] != '-' && strchr(spec->argv[i], 'c') != NULL);
+        }
+        if (line && i < spec->n_argv) {
+            return spec->argv[i];
+        }
+    }
+    return NULL;
+}
+
+// ---- what can be one ---------------------------------------------------------
+
+static bool is_choice(const Parameter *p, const char *value) {
+    for (size_t i = 0; i < p->n_choices; i++) {
+        if (strcmp(p->choices[i], value) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool parameter_ok(const Job *job, size_t i, char why[NL_SAVED_JOB_WHY]) {
+    const Parameter *p = job->parameters[i];
+    if (!nl_text_label_ok(p->name, "")) {
+        return say(
+            why, "parameter '%.64s': a name must have 1 to 64 characters from A-Z a-z 0-9 . _ : -",
+            p->name);
+    }
+    if (find(job, p->name, strlen(p->name)) != p) {
+        return say(why, "parameter %s is declared twice", p->name);
+    }
+    if (!is_used(job, p)) {
+        return say(why, "parameter %s is not used by the command: write {%s} in an argument",
+                   p->name, p->name);
+    }
+    if (p->has_default && p->n_choices > 0 && !is_choice(p, p->default_value)) {
+        return say(why, "parameter %s: its default '%.64s' is not one of its choices", p->name,
+                   p->default_value);
+    }
+    if (p->n_choices == 0 && holds(job, job->spec->argv[0], p)) {
+        return say(why, "parameter %s selects the program to run, so it needs a list of choices",
+                   p->name);
+    }
+    return true;
+}
+
+bool nl_saved_job_ok(const Job *job, char why[NL_SAVED_JOB_WHY]) {
+    const char *line = shell_line(job->spec);
+    if (job->n_parameters > PARAMETERS_MAX) {
+        return say(why, "a job has at most %d parameters", PARAMETERS_MAX);
+    }
+    if (job->n_parameters > 0 && job->spec->n_argv == 0) {
+        return say(why,
+                   "a shell command line cannot have parameters: give the program and its "
+                   "arguments separately");
+    }
+    if (line != NULL && holds_any(job, line)) {
+        return say(
+            why, "a shell would execute the parameter's value: write sh -c 'ls \"$1\"' sh {NAME}");
+    }
+    for (size_t i = 0; i < job->n_parameters; i++) {
+        if (!parameter_ok(job, i, why)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+// ---- a request for one -------------------------------------------------------
+
+// It says where, when and for how long, and nothing that changes what runs.
+static bool says_no_more(const Nodelink__V1__TaskSpec *asked) {
+    Nodelink__V1__TaskSpec rest = *asked;
+    rest.agent_id = rest.job = rest.submitted_by = rest.submitted_as = rest.run = rest.traceparent =
+        (char *)(uintptr_t) "";
+    rest.n_job_parameters = rest.n_labels = 0;
+    rest.run_place = 0;
+    rest.submitter_id = 0;
+    rest.private_output = false;
+    rest.timeout_ms = rest.kill_grace_ms = rest.wait_for_agent_ms = 0;
+    rest.start_by_ms = rest.start_within_ms = rest.finish_by_ms = rest.finish_within_ms = 0;
+    return protobuf_c_message_get_packed_size(&rest.base) == 0;
+}
+
+static const char *value_of(const Parameter *p, const Nodelink__V1__TaskSpec *asked) {
+    for (size_t i = 0; i < asked->n_job_parameters; i++) {
+        if (strcmp(asked->job_parameters[i]->key, p->name) == 0) {
+            return asked->job_parameters[i]->value;
+        }
+    }
+    return p->has_default ? p->default_value : NULL;
+}
+
+static bool value_ok(const Job *job, const Parameter *p, const char *value,
+                     char why[NL_SAVED_JOB_WHY]) {
+    if (value == NULL) {
+        return say(why, "job %s needs %s=VALUE", job->name, p->name);
+    }
+    if (p->n_choices > 0 && !is_choice(p, value)) {
+        size_t len = (size_t)snprintf(why, NL_SAVED_JOB_WHY, "job %s: %s must be one of", job->name,
+                                      p->name);
+        for (size_t i = 0; i < p->n_choices && len < NL_SAVED_JOB_WHY; i++) {
+            len += (size_t)snprintf(why + len, NL_SAVED_JOB_WHY - len, "%s %s", i > 0 ? "," : "",
+                                    p->choices[i]);
+        }
+        nl_text_utf8_mend(why);
+        return false;
+    }
+    return strlen(value) <= VALUE_MAX ||
+           say(why, "job %s: %s has more than %d bytes", job->name, p->name, VALUE_MAX);
+}
+
+static bool values_ok(const Job *job, const Nodelink__V1__TaskSpec *asked,
+                      char why[NL_SAVED_JOB_WHY]) {
+    for (size_t i = 0; i < asked->n_job_parameters; i++) {
+        const char *key = asked->job_parameters[i]->key;
+        if (find(job, key, strlen(key)) == NULL) {
+            return say(why, "job %s has no parameter %.64s", job->name, key);
+        }
+        for (size_t k = 0; k < i; k++) {
+            if (strcmp(asked->job_parameters[k]->key, key) == 0) {
+                return say(why, "job %s: %s is given twice", job->name, key);
+            }
+        }
+    }
+    for (size_t i = 0; i < job->n_parameters; i++) {
+        const Parameter *p = job->parameters[i];
+        if (!value_ok(job, p, value_of(p, asked), why)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+// The argument with its values; owned. NL_EINVAL: one of them would make an option of it.
+static int fill(const Job *job, const Nodelink__V1__TaskSpec *asked, const char *text, char **ret,
+                char why[NL_SAVED_JOB_WHY]) {
+    struct nl_buf out = {0};
+    const char *from = text, *at, *end;
+    const Parameter *p;
+    int rv = NL_OK;
+    while (rv == NL_OK && (p = next(job, from, &at, &end)) != NULL) {
+        const char *value = value_of(p, asked);
+        bool trusted = p->n_choices > 0 || (p->has_default && strcmp(value, p->default_value) == 0);
+        rv = nl_buf_append(&out, from, (size_t)(at - from));
+        if (rv == NL_OK && out.len == 0 && value[0] == '-' && !trusted) {
+            say(why, "job %s: %s can't begin with '-': the command would take it for an option",
+                job->name, p->name);
+            rv = NL_EINVAL;
+        }
+        rv = rv == NL_OK ? nl_buf_append(&out, value, strlen(value)) : rv;
+        from = end;
+    }
+    rv = rv == NL_OK ? nl_buf_append(&out, from, strlen(from) + 1) : rv;
+    *ret = rv == NL_OK ? strdup((const char *)out.data) : NULL;
+    nl_buf_close(&out);
+    return rv == NL_OK && *ret == NULL ? NL_ENOMEM : rv;
+}
+
+// What the request says of where, when and for how long.
+static void take_over(const Nodelink__V1__TaskSpec *asked, Nodelink__V1__TaskSpec *spec) {
+    spec->agent_id = asked->agent_id;
+    spec->job = asked->job;
+    spec->job_parameters = asked->job_parameters;
+    spec->n_job_parameters = asked->n_job_parameters;
+    spec->traceparent = asked->traceparent;
+    spec->private_output = spec->private_output || asked->private_output;
+    if (asked->n_labels > 0) {
+        spec->labels = asked->labels;
+        spec->n_labels = asked->n_labels;
+    }
+    spec->timeout_ms = asked->timeout_ms != 0 ? asked->timeout_ms : spec->timeout_ms;
+    spec->kill_grace_ms = asked->kill_grace_ms != 0 ? asked->kill_grace_ms : spec->kill_grace_ms;
+    spec->wait_for_agent_ms =
+        asked->wait_for_agent_ms != 0 ? asked->wait_for_agent_ms : spec->wait_for_agent_ms;
+    if (asked->start_by_ms != 0 || asked->start_within_ms != 0) {
+        spec->start_by_ms = asked->start_by_ms;
+        spec->start_within_ms = asked->start_within_ms;
+    }
+    if (asked->finish_by_ms != 0 || asked->finish_within_ms != 0) {
+        spec->finish_by_ms = asked->finish_by_ms;
+        spec->finish_within_ms = asked->finish_within_ms;
+    }
+}
+
+// 0 is no limit.
+static bool is_longer(uint64_t ms, uint64_t limit_ms) {
+    return limit_ms != 0 && (ms == 0 || ms > limit_ms);
+}
+
+bool nl_saved_job_extended(const Job *job, const Nodelink__V1__TaskSpec *spec) {
+    const Nodelink__V1__TaskSpec *saved = job->spec;
+    bool limited = saved->timeout_ms != 0 || saved->finish_within_ms != 0;
+    return is_longer(spec->timeout_ms, saved->timeout_ms) ||
+           is_longer(spec->finish_within_ms, saved->finish_within_ms) ||
+           (limited && spec->kill_grace_ms > saved->kill_grace_ms);
+}
+
+Nodelink__V1__TaskSpec nl_saved_job_asked(const Nodelink__V1__TaskSpec *spec) {
+    Nodelink__V1__TaskSpec asked = NODELINK__V1__TASK_SPEC__INIT;
+    asked.job = spec->job;
+    asked.job_parameters = spec->job_parameters;
+    asked.n_job_parameters = spec->n_job_parameters;
+    return asked;
+}
+
+int nl_saved_job_fill(const Job *job, const Nodelink__V1__TaskSpec *asked,
+                      Nodelink__V1__TaskSpec **ret, char why[NL_SAVED_JOB_WHY]) {
+    Nodelink__V1__TaskSpec spec = *job->spec;
+    size_t n = spec.n_argv;
+    *ret = NULL;
+    if (!says_no_more(asked)) {
+        say(why,
+            "job %s defines the command; only agent, labels, times and parameters can be combined "
+            "with it",
+            job->name);
+        return NL_EINVAL;
+    }
+    if (!values_ok(job, asked, why)) {
+        return NL_EINVAL;
+    }
+    char **argv = calloc(n + 1, sizeof *argv), *cmd = NULL;
+    int rv = argv != NULL ? NL_OK : NL_ENOMEM;
+    for (size_t i = 0; rv == NL_OK && i < n; i++) {
+        rv = fill(job, asked, spec.argv[i], &argv[i], why);
+    }
+    if (rv == NL_OK && n > 0) {
+        spec.argv = argv;
+        spec.cmd = cmd = nl_text_shell_join(argv, n);
+        rv = cmd != NULL ? NL_OK : NL_ENOMEM;
+    }
+    if (rv == NL_OK) {
+        take_over(asked, &spec);
+        *ret = (Nodelink__V1__TaskSpec *)nl_message_clone(&spec.base);
+        rv = *ret != NULL ? NL_OK : NL_ENOMEM;
+    }
+    for (size_t i = 0; argv != NULL && i < n; i++) {
+        free(argv[i]);
+    }
+    free(argv);
+    free(cmd);
+    return rv;
+}

@@ -1,0 +1,181 @@
+#include "server/jobs/schedule_times.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/err.h"
+#include "common/proto/runs.h"
+#include "server/auth/rbac.h"
+#include "server/jobs/cron.h"
+#include "server/jobs/selection.h"
+#include "server/jobs/timezone.h"
+
+typedef Nodelink__V1__ScheduleRecord Record;
+
+static int next_time(const Nodelink__V1__Schedule *schedule, uint64_t after_ms, uint64_t *ret,
+                     char *error, size_t error_size) {
+    struct nl_cron cron;
+    if (schedule->at_ms != 0) {
+        *ret = schedule->at_ms > after_ms ? schedule->at_ms : 0;
+        return NL_OK;
+    }
+    if (schedule->cron[0] == '\0') {
+        *ret = schedule->every_ms < UINT64_MAX - after_ms ? after_ms + schedule->every_ms : 0;
+        return NL_OK;
+    }
+    int rv = nl_cron_parse(schedule->cron, &cron, error, error_size);
+    if (rv != NL_OK) {
+        return rv;
+    }
+    struct nl_zone *zone = nl_zone_open(schedule->timezone);
+    if (zone == NULL) {
+        snprintf(
+            error, error_size,
+            "this node knows no time zone '%.64s': a name like Europe/Berlin, from the package "
+            "tzdata",
+            schedule->timezone);
+        return NL_EINVAL;
+    }
+    *ret = (uint64_t)nl_cron_next(&cron, nl_zone_offset, zone, (int64_t)(after_ms / 1000)) * 1000;
+    nl_zone_close(zone);
+    return NL_OK;
+}
+
+// The first time of an interval after `after_ms`: they keep their distance from `anchor_ms`.
+static uint64_t next_of_interval(uint64_t anchor_ms, uint64_t every, uint64_t after_ms) {
+    return anchor_ms > after_ms ? anchor_ms - (anchor_ms - after_ms - 1) / every * every
+                                : anchor_ms + ((after_ms - anchor_ms) / every + 1) * every;
+}
+
+// Passes over the times that were used while the clocks were ahead.
+static int skip_fired(const Record *record, uint64_t *time_ms, char *error, size_t error_size) {
+    const Nodelink__V1__Schedule *schedule = record->schedule;
+    uint64_t until_ms;
+    int rv = NL_OK;
+    while (rv == NL_OK && *time_ms != 0 &&
+           (until_ms = nl_schedule_fired_until(record, *time_ms)) != 0) {
+        if (schedule->every_ms != 0) {
+            *time_ms = next_of_interval(*time_ms, schedule->every_ms, until_ms - 1);
+        } else {
+            rv = next_time(schedule, until_ms - 1, time_ms, error, error_size);
+        }
+    }
+    return rv;
+}
+
+int nl_schedule_next(const Record *record, uint64_t after_ms, uint64_t *ret, char *error,
+                     size_t error_size) {
+    int rv = next_time(record->schedule, after_ms, ret, error, error_size);
+    return rv == NL_OK ? skip_fired(record, ret, error, error_size) : rv;
+}
+
+int nl_schedule_judge(const Record *record, uint64_t now_ms, struct nl_due *ret, char *error,
+                      size_t error_size) {
+    const Nodelink__V1__Schedule *schedule = record->schedule;
+    bool all = schedule->missed == NODELINK__V1__SCHEDULE__MISSED__ALL && !record->replan;
+    bool late = !record->replan && now_ms - record->next_ms > NL_SCHEDULE_LATE_MS;
+    uint64_t after = all ? record->next_ms : now_ms;
+    ret->reason = late && schedule->missed == NODELINK__V1__SCHEDULE__MISSED__SKIP
+                      ? "the cluster was unavailable at that time"
+                      : NULL;
+    if (schedule->at_ms != 0) {
+        ret->next_ms = record->replan && schedule->at_ms > now_ms ? schedule->at_ms : 0;
+        if (record->replan && ret->next_ms == 0) {
+            ret->reason = "its time passed before the hold was released; check whether it ran";
+        }
+        return NL_OK;
+    }
+    // Clocks that are wrong by years in the past must not bring up times before its creation.
+    after = record->replan && after < record->created_ms ? record->created_ms : after;
+    if (schedule->cron[0] != '\0') {
+        return nl_schedule_next(record, after, &ret->next_ms, error, error_size);
+    }
+    ret->next_ms = next_of_interval(record->next_ms, schedule->every_ms, after);
+    return skip_fired(record, &ret->next_ms, error, error_size);
+}
+
+bool nl_schedule_catches_up(const struct nl_state *state, const Record *record, uint64_t now_ms) {
+    const Nodelink__V1__Schedule *schedule = record->schedule;
+    const struct nl_run *last = nl_state_run(state, record->last_run);
+    char error[256];
+    uint64_t next_ms;
+    if (schedule->missed != NODELINK__V1__SCHEDULE__MISSED__ALL || record->replan ||
+        schedule->overlap == NODELINK__V1__SCHEDULE__OVERLAP__ALLOW || last == NULL ||
+        last->finished_ms != 0 || last->created_ms < record->next_ms) {
+        return false;
+    }
+    // The other policies exist to get past a hung host: they apply after one period, as usual.
+    return schedule->overlap == NODELINK__V1__SCHEDULE__OVERLAP__FORBID ||
+           (next_time(schedule, record->next_ms, &next_ms, error, sizeof error) == NL_OK &&
+            now_ms < last->created_ms + (next_ms - record->next_ms));
+}
+
+// ---- whom it is for ----------------------------------------------------------
+
+static struct nl_who owner_of(const Nodelink__V1__Schedule *schedule) {
+    const char *user = schedule->plan->spec->submitted_by;
+    struct nl_who who = {.kind = user[0] != '\0' ? NL_WHO_USER : NL_WHO_SETTINGS};
+    snprintf(who.user, sizeof who.user, "%s", user);
+    return who;
+}
+
+bool nl_schedule_check_ok(const struct nl_state *state, const Nodelink__V1__Schedule *schedule) {
+    const Nodelink__V1__TaskSpec *check = schedule->plan->check;
+    const struct nl_who who = owner_of(schedule);
+    if (check == NULL) {
+        return true;
+    }
+    const struct nl_wish wish = {
+        .verb = nl_access_verb(check), .agent = check->agent_id, .spec = check};
+    return nl_access_allows(state, &who, &wish, NULL, NULL);
+}
+
+// `of_job`: on which its saved job may run; NULL: on all. An agent that matches only by labels of
+// its own may be left out; `untrusted` then says so.
+static int collect(const struct nl_state *state, const Nodelink__V1__Schedule *schedule,
+                   struct nl_choose *choose, struct nl_choose *of_job, char ***ret, size_t *ret_n,
+                   char untrusted[NL_CHOOSE_TRUST_WHY]) {
+    const Nodelink__V1__TaskSpec *spec = schedule->plan->spec, *verify = schedule->plan->verify;
+    const struct nl_who who = owner_of(schedule);
+    const struct nl_agent *agent = NULL;
+    int rv = NL_OK;
+    while (rv == NL_OK &&
+           (agent = nl_state_agent_next(state, agent != NULL ? agent->id : NULL)) != NULL) {
+        const struct nl_wish wish = {
+            .verb = nl_access_verb(spec), .agent = agent->id, .spec = spec};
+        if (nl_selection_takes(choose, agent) &&
+            (of_job == NULL || nl_selection_takes(of_job, agent)) &&
+            nl_access_allows(state, &who, &wish, NULL, NULL) &&
+            (verify == NULL || nl_owner_may_start(state, verify, agent->id, NULL)) &&
+            nl_selection_trusts(state, &who, spec, choose, agent, untrusted) &&
+            nl_selection_trusts(state, &who, spec, of_job, agent, untrusted)) {
+            rv = nl_selection_add(ret, ret_n, agent->id);
+        }
+    }
+    return rv;
+}
+
+int nl_schedule_agents(const struct nl_state *state, const Nodelink__V1__Schedule *schedule,
+                       char ***ret, size_t *ret_n, char *error, size_t error_size) {
+    const Nodelink__V1__JobSet *job = nl_state_job(state, schedule->plan->spec->job);
+    struct nl_choose *choose = NULL, *of_job = NULL;
+    *ret = NULL;
+    *ret_n = 0;
+    int rv = nl_selection_read(state, schedule->selection, &choose, error, error_size);
+    if (rv == NL_OK && job != NULL && job->selection[0] != '\0') {
+        rv = nl_selection_read(state, job->selection, &of_job, error, error_size);
+    }
+    char untrusted[NL_CHOOSE_TRUST_WHY] = "";
+    rv = rv == NL_OK ? collect(state, schedule, choose, of_job, ret, ret_n, untrusted) : rv;
+    if (rv == NL_OK && *ret_n == 0 && untrusted[0] != '\0') {
+        snprintf(error, error_size, "%s", untrusted);
+        rv = NL_EINVAL;
+    }
+    nl_choose_free(choose);
+    nl_choose_free(of_job);
+    if (rv == NL_OK) {
+        nl_selection_sort(*ret, *ret_n);
+    }
+    return rv;
+}

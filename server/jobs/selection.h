@@ -1,0 +1,31 @@
+// Selections of agents (common/selector) by what the cluster knows: its groups, agents and jobs.
+// Pure.
+#ifndef NODELINK_SERVER_JOBS_SELECTION_H
+#define NODELINK_SERVER_JOBS_SELECTION_H
+
+#include <stdbool.h>
+#include <stddef.h>
+
+#include "cluster/state/state.h"
+#include "common/selector/selector.h"
+#include "common/selector/trust.h"
+#include "server/auth/rbac.h"
+
+// *ret is owned (nl_choose_free). NL_EINVAL: `error` says what is wrong; NL_ENOMEM.
+int nl_selection_read(const struct nl_state *state, const char *text, struct nl_choose **ret,
+                      char *error, size_t error_size);
+// The same of a group's own selection, in which there are no groups.
+int nl_selection_of_group(const char *text, struct nl_choose **ret, char *error, size_t error_size);
+bool nl_selection_takes(struct nl_choose *choose, const struct nl_agent *agent);
+// For an agent that `choose` takes (NULL: no selector): whether `who` may send it this spec.
+// Secrets, and jobs under a job-only role, need a match by name or by labels that the cluster
+// assigned.
+bool nl_selection_trusts(const struct nl_state *state, const struct nl_who *who,
+                         const Nodelink__V1__TaskSpec *spec, struct nl_choose *choose,
+                         const struct nl_agent *agent, char why[NL_CHOOSE_TRUST_WHY]);
+
+// Appends to an array that begins as NULL and 0, and is the caller's. NL_ENOMEM.
+int nl_selection_add(char ***list, size_t *n, char *id);
+void nl_selection_sort(char **list, size_t n);  // in the order of people
+
+#endif

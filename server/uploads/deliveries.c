@@ -1,0 +1,332 @@
+#include "server/uploads/deliveries.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <uthash.h>
+
+#include "common/base/err.h"
+#include "common/base/log.h"
+#include "common/proto/messages.h"
+#include "server/agents/sessions.h"
+#include "server/uploads/uploads.h"
+
+enum { SEEK_MS = 50 };
+
+#define CONTAINER(ptr, type, member) ((type *)(void *)((char *)(ptr)-offsetof(type, member)))
+
+// seeking (the agent's stream isn't ready) -> open -> over, or seeking again
+struct delivery {
+    struct nl_deliveries *owner;
+    char *task_id;                 // owned
+    struct nl_defer_item turn;     // to look at its task
+    struct nl_agent_input *input;  // NULL: seeking
+    struct nl_upload_reader *reader;
+    uint64_t sent, limit;
+    uint64_t read_at;  // where the piece begins that was asked for
+    bool known;        // how far the task is
+    bool reading;      // a piece is asked for
+    bool full;         // the agent's stream has no room
+    bool ended;        // all was sent
+    UT_hash_handle hh;
+};
+
+struct nl_deliveries {
+    struct nl_server *server;
+    struct delivery *all;  // by task id
+    size_t proposals;
+    bool stopped;
+    uv_timer_t timer;  // runs while somebody seeks
+};
+
+// ---- end -------------------------------------------------------------------
+
+static void drop(struct delivery *d) {
+    nl_defer_cancel(&d->owner->server->defer, &d->turn);
+    nl_agent_input_close(d->input);
+    nl_upload_close(d->reader);
+    HASH_DEL(d->owner->all, d);
+    free(d->task_id);
+    free(d);
+}
+
+static void on_cancelled(void *user, int result, struct nl_outcome outcome, uint64_t index,
+                         uint64_t term) {
+    struct nl_deliveries *deliveries = user;
+    (void)result;  // else the agent ends it: nobody is at its input
+    (void)outcome;
+    (void)index;
+    (void)term;
+    deliveries->proposals--;
+}
+
+// It can't be brought to its end: the task hears why.
+static void give_up(struct delivery *d, const char *why) {
+    struct nl_deliveries *deliveries = d->owner;
+    struct nl_cluster *cluster = deliveries->server->cluster;
+    nl_log(NL_LOG_WARN, "files", "input of a task can't be brought to it", "task", d->task_id,
+           "why", why, NULL);
+    Nodelink__V1__TaskCancelRequest m = NODELINK__V1__TASK_CANCEL_REQUEST__INIT;
+    m.task_id = d->task_id;
+    m.reason = nl_message_text(why);
+    Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
+    command.body_case = NODELINK__V1__COMMAND__BODY_TASK_CANCEL;
+    command.task_cancel = &m;
+    if (cluster != NULL &&
+        nl_cluster_propose(cluster, &command, 0, on_cancelled, deliveries) == NL_OK) {
+        deliveries->proposals++;
+    }
+    drop(d);
+}
+
+// ---- on its way ------------------------------------------------------------
+
+static void pump(struct delivery *d) {
+    if (d->known && !d->reading && !d->full && !d->ended && d->sent < d->limit) {
+        uint64_t room = d->limit - d->sent;
+        d->reading = true;
+        d->read_at = d->sent;
+        nl_upload_read(d->reader, d->sent,
+                       room < NL_UPLOAD_PIECE_MAX ? (size_t)room : NL_UPLOAD_PIECE_MAX);
+    }
+}
+
+// What finds no room is read again: nothing waits in memory for a slow agent.
+static void on_data(void *user, const uint8_t *data, size_t len, bool end) {
+    struct delivery *d = user;
+    d->reading = false;
+    if (d->input == NULL || !d->known || d->sent != d->read_at) {
+        pump(d);  // it was for a stream that is gone
+        return;
+    }
+    Nodelink__V1__InputData piece = NODELINK__V1__INPUT_DATA__INIT;
+    piece.offset = d->sent;
+    piece.data = (ProtobufCBinaryData){len, (uint8_t *)(uintptr_t)data};
+    piece.end = end;
+    int rv = nl_agent_input_send(d->input, &piece);
+    if (rv == NL_OK) {
+        d->sent += len;
+        d->ended = end;
+        pump(d);
+    } else {
+        d->full = rv == NL_EFULL;
+    }
+}
+
+static void on_broken(void *user, const char *why) {
+    give_up(user, why);
+}
+
+static void on_room(void *user) {
+    struct delivery *d = user;
+    d->full = false;
+    pump(d);
+}
+
+static void on_taken(void *user, const Nodelink__V1__InputTaken *taken) {
+    struct delivery *d = user;
+    switch (taken->end) {
+        case NODELINK__V1__INPUT_TAKEN__END__OPEN:
+            break;
+        case NODELINK__V1__INPUT_TAKEN__END__REFUSED:
+            give_up(d, taken->message);
+            return;
+        case NODELINK__V1__INPUT_TAKEN__END__AWAY:
+            nl_agent_input_close(d->input);
+            d->input = NULL;
+            d->known = false;
+            nl_defer_post(&d->owner->server->defer, &d->turn);
+            return;
+        default:  // it wants no more: its end comes
+            d->ended = true;
+            return;
+    }
+    if (!d->known) {
+        d->known = true;
+        d->sent = taken->taken;
+    }
+    d->limit = taken->limit;
+    pump(d);
+}
+
+// ---- finding the agent's stream --------------------------------------------
+
+// The agent's stream, if the task is to get its input from here.
+static struct nl_session *session_of(const struct nl_deliveries *deliveries,
+                                     const struct nl_task *task, bool *ret_ours) {
+    struct nl_server *server = deliveries->server;
+    const struct nl_agent *agent =
+        nl_state_agent(nl_cluster_state(server->cluster), task->spec->agent_id);
+    *ret_ours = !nl_task_is_terminal(task->state) && task->state != NL_TASK_PENDING &&
+                agent != NULL && agent->connection == NL_AGENT_CONNECTED &&
+                agent->owner == nl_cluster_id(server->cluster);
+    return *ret_ours ? nl_sessions_find(server->sessions, agent->id, agent->epoch) : NULL;
+}
+
+static void open_input(struct delivery *d, const struct nl_task *task, struct nl_session *session) {
+    static const struct nl_agent_input_events events = {.on_taken = on_taken, .on_room = on_room};
+    Nodelink__V1__InputOpen open = NODELINK__V1__INPUT_OPEN__INIT;
+    open.task_id = d->task_id;
+    open.attempt = task->attempt;
+    open.writer = task->spec->upload;
+    open.who = d->owner->server->settings->node_name;
+    d->known = d->full = d->ended = false;
+    if (nl_agent_input_open(&session->inputs, &open, &events, d, &d->input) != NL_OK) {
+        d->input = NULL;  // tried again
+    }
+}
+
+static void on_timer(uv_timer_t *timer);
+
+static void look(struct delivery *d) {
+    static const struct nl_upload_events events = {.on_data = on_data, .on_broken = on_broken};
+    struct nl_deliveries *deliveries = d->owner;
+    struct nl_server *server = deliveries->server;
+    const struct nl_task *task = server->cluster != NULL
+                                     ? nl_state_task(nl_cluster_state(server->cluster), d->task_id)
+                                     : NULL;
+    bool ours = false;
+    struct nl_session *session = task != NULL ? session_of(deliveries, task, &ours) : NULL;
+    if (!ours) {
+        drop(d);
+        return;
+    }
+    if (d->reader == NULL && nl_upload_open(server->uploads, task->spec->upload, false, &events, d,
+                                            &d->reader) != NL_OK) {
+        d->reader = NULL;
+        give_up(d, "the agent's node can't make a file for what is to be copied");
+        return;
+    }
+    if (d->input == NULL && session != NULL) {
+        open_input(d, task, session);
+    }
+    if (d->input == NULL && !uv_is_active((uv_handle_t *)&deliveries->timer)) {
+        uv_timer_start(&deliveries->timer, on_timer, SEEK_MS, SEEK_MS);
+    }
+}
+
+static void on_turn(struct nl_defer_item *item) {
+    look(CONTAINER(item, struct delivery, turn));
+}
+
+static void on_timer(uv_timer_t *timer) {
+    struct nl_deliveries *deliveries = timer->data;
+    struct delivery *d, *next;
+    bool seeking = false;
+    HASH_ITER (hh, deliveries->all, d, next) {
+        if (d->input == NULL) {
+            seeking = true;
+            look(d);
+        }
+    }
+    if (!seeking) {
+        uv_timer_stop(timer);
+    }
+}
+
+// ---- changes ---------------------------------------------------------------
+
+// NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
+static struct delivery *find(const struct nl_deliveries *deliveries, const char *task_id) {
+    struct delivery *d = NULL;
+    HASH_FIND_STR(deliveries->all, task_id, d);
+    return d;
+}
+
+// NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
+static void insert(struct nl_deliveries *deliveries, struct delivery *d) {
+    HASH_ADD_KEYPTR(hh, deliveries->all, d->task_id, strlen(d->task_id), d);
+}
+
+static struct delivery *add(struct nl_deliveries *deliveries, const char *task_id) {
+    struct delivery *d = calloc(1, sizeof *d);
+    char *id = strdup(task_id);
+    if (d == NULL || id == NULL) {
+        free(d);
+        free(id);
+        return NULL;  // the agent ends it: nobody is at its input
+    }
+    *d = (struct delivery){.owner = deliveries, .task_id = id, .turn = {.run = on_turn}};
+    insert(deliveries, d);
+    return d;
+}
+
+static void on_task(struct nl_deliveries *deliveries, const struct nl_task *task) {
+    bool ours = false;
+    if (task->spec->upload[0] == '\0' || deliveries->stopped ||
+        deliveries->server->cluster == NULL) {
+        return;
+    }
+    struct delivery *d = find(deliveries, task->id);
+    session_of(deliveries, task, &ours);
+    if (d == NULL && ours) {
+        d = add(deliveries, task->id);
+    }
+    if (d != NULL && (!ours || d->input == NULL)) {
+        nl_defer_post(&deliveries->server->defer, &d->turn);
+    }
+}
+
+void nl_deliveries_on_effect(struct nl_deliveries *deliveries, const struct nl_effect *effect) {
+    if (effect->kind == NL_EFFECT_TASK) {
+        nl_uploads_on_task(deliveries->server->uploads, effect->task);
+        on_task(deliveries, effect->task);
+    }
+}
+
+void nl_deliveries_on_restored(struct nl_deliveries *deliveries) {
+    struct nl_server *server = deliveries->server;
+    const struct nl_session *s = nl_sessions_first(server->sessions);
+    struct delivery *d;
+    nl_uploads_on_restored(server->uploads);
+    for (d = deliveries->all; d != NULL; d = d->hh.next) {
+        nl_defer_post(&server->defer, &d->turn);
+    }
+    for (; s != NULL && server->cluster != NULL; s = s->all_next) {
+        const struct nl_state *state = nl_cluster_state(server->cluster);
+        const struct nl_agent *agent = nl_state_agent(state, s->agent_id);
+        const struct nl_task *task =
+            agent != NULL ? nl_state_agent_task_next(state, agent, NULL) : NULL;
+        for (; task != NULL; task = nl_state_agent_task_next(state, agent, task)) {
+            on_task(deliveries, task);
+        }
+    }
+}
+
+// ---- all -------------------------------------------------------------------
+
+struct nl_deliveries *nl_deliveries_new(struct nl_server *server) {
+    struct nl_deliveries *deliveries = calloc(1, sizeof *deliveries);
+    if (deliveries != NULL) {
+        deliveries->server = server;
+        uv_timer_init(server->loop, &deliveries->timer);
+        deliveries->timer.data = deliveries;
+    }
+    return deliveries;
+}
+
+void nl_deliveries_stop(struct nl_deliveries *deliveries) {
+    struct delivery *d, *next;
+    if (deliveries == NULL) {
+        return;
+    }
+    deliveries->stopped = true;
+    uv_timer_stop(&deliveries->timer);
+    HASH_ITER (hh, deliveries->all, d, next) {
+        drop(d);
+    }
+}
+
+bool nl_deliveries_idle(const struct nl_deliveries *deliveries) {
+    return deliveries->proposals == 0;
+}
+
+static void on_timer_closed(uv_handle_t *handle) {
+    free(handle->data);
+}
+
+void nl_deliveries_close(struct nl_deliveries *deliveries) {
+    if (deliveries != NULL) {
+        uv_close((uv_handle_t *)&deliveries->timer, on_timer_closed);
+    }
+}

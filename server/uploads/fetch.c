@@ -1,0 +1,182 @@
+// A copy of an upload from another node: from the one that a client gave it to, else from any that
+// has it.
+#include <inttypes.h>
+#include <nodelink/v1/peer.pb-c.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "common/base/clock.h"
+#include "common/base/err.h"
+#include "server/uploads/internal.h"
+
+enum { PATIENCE_MS = 20000, AGAIN_MS = 300, SOON_MS = 5 };
+
+struct nl_upload_fetch {
+    struct nl_upload *upload;  // NULL: nobody wants it any more
+    struct nl_rpc_call *call;  // NULL between two
+    uv_timer_t timer;
+    uint64_t origin;    // the node that it was given to
+    uint64_t at;        // the node that is asked; 0: none yet
+    uint64_t until_ms;  // for who can't be reached; later with each piece
+    bool unreached;     // one of them, in this round
+    bool last;          // the piece that is written is the last one
+};
+
+static void on_timer_closed(uv_handle_t *handle) {
+    free(handle->data);
+}
+
+static void free_if_idle(struct nl_upload_fetch *f) {
+    if (f->upload == NULL && f->call == NULL && !uv_is_closing((uv_handle_t *)&f->timer)) {
+        uv_close((uv_handle_t *)&f->timer, on_timer_closed);
+    }
+}
+
+void nl_upload_fetch_stop(struct nl_upload *upload) {
+    struct nl_upload_fetch *f = upload->fetch;
+    if (f != NULL) {
+        upload->fetch = NULL;
+        upload->writing = false;
+        f->upload = NULL;
+        if (f->call != NULL) {
+            nl_rpc_call_cancel(f->call);
+        }
+        free_if_idle(f);
+    }
+}
+
+// ---- its pieces ------------------------------------------------------------
+
+static void on_timer(uv_timer_t *timer);
+
+static void on_written(void *user, int rv) {
+    struct nl_upload_fetch *f = user;
+    struct nl_upload *u = f->upload;
+    f->until_ms = nl_clock_mono_ms() + PATIENCE_MS;
+    if (rv != NL_OK) {
+        nl_upload_fetch_stop(u);
+        nl_upload_break(u, u->error);
+    } else if (f->last) {
+        nl_upload_fetch_stop(u);
+        nl_upload_finish(u);
+    } else if (f->call != NULL) {
+        nl_rpc_call_resume(f->call);
+    } else {
+        uv_timer_start(&f->timer, on_timer, 0, 0);
+    }
+}
+
+static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+    struct nl_upload_fetch *f = user;
+    struct nl_upload *u = f->upload;
+    const Nodelink__V1__UploadPiece *piece = (const void *)message;
+    if (u != NULL) {
+        f->last = piece->end;
+        nl_rpc_call_pause(call);
+        if (piece->data.len == 0) {
+            on_written(f, NL_OK);
+        } else if (nl_upload_write(u, piece->data.data, piece->data.len, on_written, f) != NL_OK) {
+            nl_upload_fetch_stop(u);
+            nl_upload_break(u, "out of memory");
+        }
+    }
+    nl_rpc_message_free(message);
+}
+
+// ---- whom to ask -----------------------------------------------------------
+
+static void ask_next(struct nl_upload_fetch *f);
+
+static void on_timer(uv_timer_t *timer) {
+    struct nl_upload_fetch *f = timer->data;
+    if (f->upload != NULL && f->upload->written_to) {  // by the fetch before this one
+        uv_timer_start(&f->timer, on_timer, SOON_MS, 0);
+    } else if (f->upload != NULL) {
+        ask_next(f);
+    }
+}
+
+static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_status *status) {
+    (void)call;
+    struct nl_upload_fetch *f = user;
+    f->call = NULL;
+    if (f->upload == NULL) {
+        free_if_idle(f);
+        return;
+    }
+    f->unreached =
+        f->unreached || (status->code != NL_RPC_NOT_FOUND && status->code != NL_RPC_UNIMPLEMENTED);
+    if (!f->upload->writing) {  // else it goes on behind that piece
+        uv_timer_start(&f->timer, on_timer, 0, 0);
+    }
+}
+
+static bool ask(struct nl_upload_fetch *f, struct nl_cluster *cluster) {
+    static const struct nl_rpc_handler handler = {.on_message = on_message, .on_closed = on_closed};
+    struct nl_rpc_channel *channel = nl_cluster_peer_channel(cluster, f->at);
+    struct nl_rpc_call_options options = {.metadata = nl_cluster_peer_metadata(cluster)};
+    Nodelink__V1__UploadRange range = NODELINK__V1__UPLOAD_RANGE__INIT;
+    if (channel == NULL ||
+        nl_rpc_call_start(channel, &nodelink__v1__peer_service__descriptor, "ReadUpload", &options,
+                          &handler, f, &f->call) != NL_OK) {
+        f->call = NULL;
+        return false;
+    }
+    range.id = f->upload->id;
+    range.offset = f->upload->size;
+    nl_rpc_call_send(f->call, &range.base);
+    nl_rpc_call_half_close(f->call);
+    return true;
+}
+
+// The origin first, then the others by number; 0: all were asked.
+static uint64_t next_node(const struct nl_upload_fetch *f, struct nl_cluster *cluster) {
+    uint64_t self = nl_cluster_id(cluster);
+    if (f->at == 0 && f->origin != self) {
+        return f->origin;
+    }
+    uint64_t after = f->at == f->origin ? 0 : f->at;
+    const struct nl_cluster_peer_status *peer = nl_cluster_peer_next(cluster, after);
+    while (peer != NULL && (peer->id == self || peer->id == f->origin)) {
+        peer = nl_cluster_peer_next(cluster, peer->id);
+    }
+    return peer != NULL ? peer->id : 0;
+}
+
+static void ask_next(struct nl_upload_fetch *f) {
+    struct nl_upload *u = f->upload;
+    struct nl_cluster *cluster = nl_uploads_server(u->uploads)->cluster;
+    while (cluster != NULL && (f->at = next_node(f, cluster)) != 0) {
+        if (ask(f, cluster)) {
+            return;
+        }
+        f->unreached = true;
+    }
+    if (cluster != NULL && f->unreached && nl_clock_mono_ms() < f->until_ms) {
+        f->unreached = false;
+        uv_timer_start(&f->timer, on_timer, AGAIN_MS, 0);
+        return;
+    }
+    char why[200];
+    snprintf(why, sizeof why,
+             "no reachable node has the uploaded script or files (uploaded to node %" PRIu64
+             "); run the original command again to upload them",
+             f->origin);
+    nl_upload_fetch_stop(u);
+    nl_upload_break(u, why);
+}
+
+int nl_upload_fetch_start(struct nl_upload *upload) {
+    struct nl_upload_fetch *f = calloc(1, sizeof *f);
+    if (f == NULL) {
+        return NL_ENOMEM;
+    }
+    *f = (struct nl_upload_fetch){.upload = upload,
+                                  .origin = strtoull(upload->id, NULL, 10),
+                                  .until_ms = nl_clock_mono_ms() + PATIENCE_MS};
+    uv_timer_init(nl_uploads_server(upload->uploads)->loop, &f->timer);
+    f->timer.data = f;
+    uv_timer_start(&f->timer, on_timer, 0, 0);
+    upload->fetch = f;
+    return NL_OK;
+}

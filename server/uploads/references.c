@@ -1,0 +1,194 @@
+#include "server/uploads/references.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <uthash.h>
+
+enum { RETRY_MIN_MS = 2000, RETRY_MAX_MS = 5 * 60 * 1000 };
+
+// An upload in `uploads`, or a task that reads one in `tasks`.
+struct entry {
+    UT_hash_handle hh;
+    struct entry *upload;       // of a task
+    bool pending;               // of a task
+    size_t n_tasks, n_pending;  // of an upload
+    uint64_t planned_in;        // the last update that found the upload in a run or a schedule
+    uint64_t retry_at_ms, retry_ms;
+    char id[];
+};
+
+struct nl_upload_needs {
+    struct entry *uploads, *tasks;
+    uint64_t updates;
+    bool complete;  // false before the first update, and after a reset or a failed allocation
+};
+
+// ---- tables ----------------------------------------------------------------
+
+// NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
+static struct entry *find(struct entry *table, const char *id) {
+    struct entry *e = NULL;
+    HASH_FIND_STR(table, id, e);
+    return e;
+}
+
+// NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
+static void insert(struct entry **table, struct entry *e) {
+    HASH_ADD_KEYPTR(hh, *table, e->id, strlen(e->id), e);
+}
+
+// NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
+static void erase(struct entry **table, struct entry *e) {
+    // NOLINTNEXTLINE(clang-analyzer-unix.Malloc): the analyzer cannot follow the links of uthash
+    HASH_DEL(*table, e);
+    free(e);
+}
+
+static struct entry *find_or_add(struct nl_upload_needs *needs, struct entry **table,
+                                 const char *id) {
+    struct entry *e = find(*table, id);
+    if (e != NULL) {
+        return e;
+    }
+    size_t size = strlen(id) + 1;
+    e = calloc(1, sizeof *e + size);
+    if (e == NULL) {
+        needs->complete = false;
+        return NULL;
+    }
+    memcpy(e->id, id, size);
+    insert(table, e);
+    return e;
+}
+
+// ---- tasks -----------------------------------------------------------------
+
+static void forget_task(struct nl_upload_needs *needs, struct entry *task) {
+    task->upload->n_tasks--;
+    task->upload->n_pending -= task->pending;
+    erase(&needs->tasks, task);
+}
+
+void nl_upload_needs_on_task(struct nl_upload_needs *needs, const struct nl_task *task) {
+    if (task->spec->upload[0] == '\0') {
+        return;
+    }
+    struct entry *e = find(needs->tasks, task->id);
+    if (e != NULL) {
+        forget_task(needs, e);
+    }
+    if (nl_task_is_terminal(task->state)) {
+        return;
+    }
+    struct entry *upload = find_or_add(needs, &needs->uploads, task->spec->upload);
+    e = upload != NULL ? find_or_add(needs, &needs->tasks, task->id) : NULL;
+    if (e != NULL) {
+        e->upload = upload;
+        e->pending = task->state == NL_TASK_PENDING;
+        upload->n_tasks++;
+        upload->n_pending += e->pending;
+    }
+}
+
+void nl_upload_needs_reset(struct nl_upload_needs *needs) {
+    struct entry *task, *next;
+    needs->complete = false;
+    HASH_ITER (hh, needs->tasks, task, next) {
+        forget_task(needs, task);
+    }
+}
+
+static void read_tasks(struct nl_upload_needs *needs, const struct nl_state *state) {
+    nl_upload_needs_reset(needs);
+    needs->complete = true;
+    for (const struct nl_agent *agent = nl_state_agent_next(state, NULL); agent != NULL;
+         agent = nl_state_agent_next(state, agent->id)) {
+        for (const struct nl_task *task = nl_state_agent_task_next(state, agent, NULL);
+             task != NULL; task = nl_state_agent_task_next(state, agent, task)) {
+            nl_upload_needs_on_task(needs, task);
+        }
+    }
+}
+
+// ---- runs and schedules ----------------------------------------------------
+
+static void read_plan(struct nl_upload_needs *needs, const Nodelink__V1__RunPlan *plan) {
+    const Nodelink__V1__TaskSpec *specs[] = {plan->spec, plan->check};
+    for (size_t i = 0; i < sizeof specs / sizeof specs[0]; i++) {
+        struct entry *upload = specs[i] != NULL && specs[i]->upload[0] != '\0'
+                                   ? find_or_add(needs, &needs->uploads, specs[i]->upload)
+                                   : NULL;
+        if (upload != NULL) {
+            upload->planned_in = needs->updates;
+        }
+    }
+}
+
+void nl_upload_needs_update(struct nl_upload_needs *needs, const struct nl_state *state) {
+    if (!needs->complete) {
+        read_tasks(needs, state);
+    }
+    needs->updates++;
+    for (const struct nl_run *run = nl_state_run_open_next(state, NULL); run != NULL;
+         run = nl_state_run_open_next(state, run)) {
+        read_plan(needs, run->plan);
+    }
+    for (const Nodelink__V1__ScheduleRecord *record = nl_state_schedule_next(state, NULL);
+         record != NULL; record = nl_state_schedule_next(state, record)) {
+        read_plan(needs, record->schedule->plan);
+    }
+    struct entry *upload, *next;
+    HASH_ITER (hh, needs->uploads, upload, next) {
+        if (upload->n_tasks == 0 && upload->planned_in != needs->updates) {
+            erase(&needs->uploads, upload);
+        }
+    }
+}
+
+uint64_t nl_upload_last_failed_run_ms(const struct nl_state *state, const char *id) {
+    uint64_t latest = 0;
+    for (const struct nl_run *run = nl_state_run_next_older(state, NULL); run != NULL;
+         run = nl_state_run_next_older(state, run)) {
+        if (run->finished_ms > latest && run->n[NL_RUN_SUCCEEDED] < run->plan->n_agents &&
+            strcmp(run->plan->spec->upload, id) == 0) {
+            latest = run->finished_ms;
+        }
+    }
+    return latest;
+}
+
+// ---- queries ---------------------------------------------------------------
+
+bool nl_upload_needs_has(const struct nl_upload_needs *needs, const char *id) {
+    return !needs->complete || find(needs->uploads, id) != NULL;
+}
+
+void nl_upload_needs_replicate(struct nl_upload_needs *needs, uint64_t now_ms,
+                               nl_upload_replicate replicate, void *user) {
+    for (struct entry *e = needs->uploads; e != NULL; e = e->hh.next) {
+        bool starts_tasks = e->planned_in == needs->updates || e->n_pending > 0;
+        if (starts_tasks && now_ms >= e->retry_at_ms && replicate(user, e->id)) {
+            e->retry_ms = e->retry_ms == 0 ? RETRY_MIN_MS : 2 * e->retry_ms;
+            e->retry_ms = e->retry_ms < RETRY_MAX_MS ? e->retry_ms : RETRY_MAX_MS;
+            e->retry_at_ms = now_ms + e->retry_ms;
+        }
+    }
+}
+
+// ---- life ------------------------------------------------------------------
+
+struct nl_upload_needs *nl_upload_needs_new(void) {
+    return calloc(1, sizeof(struct nl_upload_needs));
+}
+
+void nl_upload_needs_free(struct nl_upload_needs *needs) {
+    if (needs == NULL) {
+        return;
+    }
+    nl_upload_needs_reset(needs);
+    struct entry *upload, *next;
+    HASH_ITER (hh, needs->uploads, upload, next) {
+        erase(&needs->uploads, upload);
+    }
+    free(needs);
+}

@@ -1,0 +1,280 @@
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <string.h>
+// cmocka needs the four above first
+#include <cmocka.h>
+#include <fcntl.h>
+#include <libgen.h>
+#include <openssl/pem.h>
+#include <openssl/x509v3.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "common/base/err.h"
+#include "common/base/fs.h"
+#include "common/tls/cross_sign.h"
+#include "common/tls/load.h"
+#include "common/tls/renew.h"
+#include "common/tls/store.h"
+#include "common/tls/tls_files.h"
+
+enum { DAY_S = 86400 };
+static char text[400];
+
+static struct nl_tls_pair make(const struct nl_tls_pair *ca, struct nl_tls_order order) {
+    struct nl_tls_pair pair;
+    order.days = order.days != 0 ? order.days : 100;
+    if (nl_tls_make(&order, ca, &pair, text, sizeof text) != NL_OK) {
+        fail_msg("%s", text);
+    }
+    return pair;
+}
+
+static struct nl_tls_pair make_ca(const char *name) {
+    return make(NULL, (struct nl_tls_order){.name = name, .is_ca = true});
+}
+
+static struct nl_tls_pair make_node(const struct nl_tls_pair *ca) {
+    static const char *const HOSTS[] = {"10.0.0.1", NL_TLS_ANY_NODE};
+    return make(ca, (struct nl_tls_order){.name = "n1", .hosts = HOSTS, .n_hosts = 2});
+}
+
+static char *again(const char *old, const struct nl_tls_pair *ca, uint32_t days) {
+    static char *ret;
+    if (nl_tls_again(old, ca, days, &ret, text, sizeof text) != NL_OK) {
+        fail_msg("%s", text);
+    }
+    return ret;
+}
+
+// As a client with that trust does, at that time; the certificates behind the first one help.
+static int verdict(const char *pem, const char *trust, time_t at) {
+    enum nl_tls_file bad;
+    SSL_CTX *ssl = SSL_CTX_new(TLS_method());
+    X509_STORE_CTX *ctx = X509_STORE_CTX_new();
+    STACK_OF(X509) *chain = NULL;
+    assert_true(nl_tls_use(ssl, (struct nl_tls_pem){.ca = trust, .cert = pem}, &bad));
+    SSL_CTX_get0_chain_certs(ssl, &chain);
+    X509_STORE_CTX_init(ctx, SSL_CTX_get_cert_store(ssl), SSL_CTX_get0_certificate(ssl), chain);
+    X509_VERIFY_PARAM *param = X509_STORE_CTX_get0_param(ctx);
+    X509_VERIFY_PARAM_set_time(param, at);
+    X509_VERIFY_PARAM_set_flags(param, X509_V_FLAG_X509_STRICT);
+    X509_VERIFY_PARAM_set1_ip_asc(param, "10.0.0.1");
+    X509_STORE_CTX_set_default(ctx, "ssl_server");
+    X509_verify_cert(ctx);
+    int code = X509_STORE_CTX_get_error(ctx);
+    X509_STORE_CTX_free(ctx);
+    SSL_CTX_free(ssl);
+    return code;
+}
+
+// A node that is never touched has a valid certificate on each day of its CA, none of which lasts
+// longer than it should.
+static void they_follow_one_another(void **state) {
+    (void)state;
+    struct nl_tls_pair ca = make_ca("our CA"), node = make_node(&ca);
+    char *all = again(node.cert, &ca, 9);
+    time_t now = time(NULL);
+    int changes = 0;
+    char *before = NULL;
+    for (int day = 0; day < 100; day++) {
+        uint64_t next_s = 0, from_s, until_s;
+        char *turn = nl_tls_turn(all, (uint64_t)(now + day * DAY_S), &next_s);
+        assert_non_null(turn);
+        assert_int_equal(verdict(turn, ca.cert, now + day * DAY_S), X509_V_OK);
+        assert_true(nl_tls_turn_times(turn, (uint64_t)now, &from_s, &until_s));
+        assert_true(until_s - from_s <= 9 * DAY_S);
+        if (before != NULL && strcmp(before, turn) != 0) {
+            changes++;
+        }
+        free(before);
+        before = turn;
+    }
+    assert_in_range(changes, 15, 17);  // at two thirds of nine days
+    free(before);
+    free(all);
+    nl_tls_pair_free(&node);
+    nl_tls_pair_free(&ca);
+}
+
+static void one_stays_as_it_is(void **state) {
+    (void)state;
+    uint64_t next_s = 7;
+    struct nl_tls_pair ca = make_ca("our CA"), node = make_node(&ca);
+    assert_null(nl_tls_turn(node.cert, (uint64_t)time(NULL), &next_s));
+    assert_int_equal(next_s, 0);
+    assert_null(nl_tls_turn("nothing", 1, &next_s));
+    nl_tls_pair_free(&node);
+    nl_tls_pair_free(&ca);
+}
+
+// Whoever trusts only one of the two takes what the new one has signed; what the old one has signed
+// is nothing to who trusts only the new one.
+static void a_new_ca_is_known_by_the_old_one(void **state) {
+    (void)state;
+    time_t now = time(NULL);
+    char *cross = NULL, *both = NULL;
+    struct nl_tls_pair old = make_ca("our CA"), new = make_ca("our new CA"), node = make_node(&old);
+    assert_int_equal(nl_tls_cross(new.cert, &old, &cross, text, sizeof text), NL_OK);
+    assert_true(asprintf(&both, "%s%s%s", new.cert, old.cert, cross) > 0);
+    const struct nl_tls_pair ca = {.cert = both, .key = new.key};
+    char *after = again(node.cert, &ca, 9), *alone = again(node.cert, &new, 9);
+    assert_int_equal(verdict(after, old.cert, now), X509_V_OK);
+    assert_int_equal(verdict(after, new.cert, now), X509_V_OK);
+    assert_int_not_equal(verdict(alone, old.cert, now), X509_V_OK);
+    assert_int_not_equal(verdict(node.cert, new.cert, now), X509_V_OK);
+    assert_true(nl_tls_is_from(node.cert, old.cert) && !nl_tls_is_from(node.cert, new.cert));
+    free(after);
+    free(alone);
+    free(both);
+    free(cross);
+    nl_tls_pair_free(&node);
+    nl_tls_pair_free(&old);
+    nl_tls_pair_free(&new);
+}
+
+// Whoever missed some of them, too. Nobody else can bring one, and a node that is behind takes none
+// away.
+static void trust_follows(void **state) {
+    (void)state;
+    char *cross = NULL, *cross2 = NULL, *key = NULL, *both = NULL;
+    struct nl_tls_pair ca[3] = {make_ca("CA"), make_ca("CA 2"), make_ca("CA 3")};
+    struct nl_tls_pair node = make_node(&ca[0]);
+    assert_int_equal(nl_tls_cross(ca[1].cert, &ca[0], &cross, text, sizeof text), NL_OK);
+    assert_int_equal(nl_tls_cross(ca[2].cert, &ca[1], &cross2, text, sizeof text), NL_OK);
+    assert_true(asprintf(&key, "%s%s%s", ca[2].key, cross2, cross) > 0);
+    const struct nl_tls_pair third = {.cert = ca[2].cert, .key = key};
+    char *shown = again(node.cert, &third, 9), *next = nl_tls_trust_next(ca[0].cert, shown);
+    assert_non_null(next);
+    assert_string_equal(next, ca[2].cert);
+    assert_true(nl_tls_trust_allows(ca[0].cert, shown, next));
+    assert_false(nl_tls_trust_allows(ca[0].cert, node.cert, next));
+    assert_true(nl_tls_trust_outdates(ca[0].cert, next, node.cert));
+    assert_false(nl_tls_trust_outdates(ca[0].cert, next, shown));
+    assert_null(nl_tls_trust_next(next, shown));
+    free(next);
+
+    // Nobody vouches for the third one here.
+    char *alone = again(node.cert, &ca[2], 9);
+    assert_null(nl_tls_trust_next(ca[0].cert, alone));
+    assert_true(asprintf(&both, "%s%s%s", node.cert, cross, ca[2].cert) > 0);
+    assert_null(nl_tls_trust_next(ca[0].cert, both));
+    free(both);
+    free(alone);
+    free(shown);
+    free(key);
+    free(cross);
+    free(cross2);
+    nl_tls_pair_free(&node);
+    for (int i = 0; i < 3; i++) {
+        nl_tls_pair_free(&ca[i]);
+    }
+}
+
+static void a_ca_stays_one(void **state) {
+    (void)state;
+    struct nl_tls_pair old = make_ca("our CA"), new = make_ca("our new CA");
+    struct nl_tls_pair issuer =
+        make(&old, (struct nl_tls_order){.name = "n1 issuer", .is_ca = true, .clients_only = true});
+    char *after = again(issuer.cert, &new, 9);
+    X509 *cert = nl_tls_parse_cert(after);
+    assert_true(X509_check_ca(cert) != 0 && nl_tls_clients_only(cert));
+    assert_int_equal(X509_get_pathlen(cert), 0);
+    assert_null(strstr(strstr(after, "BEGIN") + 1, "BEGIN"));  // its root is who verifies it's
+    X509_free(cert);
+    free(after);
+    nl_tls_pair_free(&issuer);
+    nl_tls_pair_free(&old);
+    nl_tls_pair_free(&new);
+}
+
+// ---- files -----------------------------------------------------------------------
+
+static void write_at(const char *path, const char *content, time_t at) {
+    const struct timespec times[2] = {{.tv_sec = at}, {.tv_sec = at}};
+    assert_int_equal(nl_fs_write_atomic(path, content, strlen(content), 0600), NL_OK);
+    assert_int_equal(utimensat(AT_FDCWD, path, times, 0), 0);
+}
+
+static void what_was_written_last_counts(void **state) {
+    (void)state;
+    char dir[] = "/tmp/nl-again-XXXXXX", path[64], store[64], stored[NL_TLS_STORED_SIZE];
+    struct nl_tls_pair one = make_ca("one"), two = make_ca("two"), three = make_ca("three");
+    struct nl_tls_files *files = NULL;
+    bool fresh = false;
+    assert_non_null(mkdtemp(dir));
+    snprintf(path, sizeof path, "%s/ca.pem", dir);
+    snprintf(store, sizeof store, "%s/kept", dir);
+    assert_int_equal(nl_tls_store_put(path, two.cert, text, sizeof text), NL_EINVAL);
+    nl_tls_store_use(store);
+    write_at(path, one.cert, time(NULL) - 100);
+    assert_string_equal(nl_tls_store_path(path, stored), path);
+    assert_int_equal(nl_tls_files_open(path, NULL, NULL, &files, text, sizeof text), NL_OK);
+    assert_int_equal(nl_tls_store_put(path, two.cert, text, sizeof text), NL_OK);
+    assert_int_equal(nl_tls_files_reload(files, false, &fresh, text, sizeof text), NL_OK);
+    assert_true(fresh);
+    assert_string_equal(nl_tls_files_pem(files).ca, two.cert);
+    write_at(path, three.cert, time(NULL) + 100);  // by hand, later
+    assert_int_equal(nl_tls_files_reload(files, false, &fresh, text, sizeof text), NL_OK);
+    assert_string_equal(nl_tls_files_pem(files).ca, three.cert);
+    nl_tls_files_close(files);
+    write_at(path, three.cert, 1);
+    assert_string_not_equal(nl_tls_store_path(path, stored), path);
+    unlink(stored);
+    unlink(path);
+    rmdir(store);
+    rmdir(dir);
+    nl_tls_pair_free(&one);
+    nl_tls_pair_free(&two);
+    nl_tls_pair_free(&three);
+}
+
+// Its settings name it twice. What is put for it holds no key.
+static void a_file_may_hold_its_key(void **state) {
+    (void)state;
+    char dir[] = "/tmp/nl-again-XXXXXX", path[64], store[64], stored[NL_TLS_STORED_SIZE];
+    char both[8192];
+    struct nl_tls_pair ca = make_ca("one"), node = make_node(&ca);
+    struct nl_tls_files *files = NULL;
+    assert_non_null(mkdtemp(dir));
+    snprintf(path, sizeof path, "%s/node.pem", dir);
+    snprintf(store, sizeof store, "%s/kept", dir);
+    nl_tls_store_use(store);  // the first one stays, if there was one
+    snprintf(both, sizeof both, "%s%s", node.cert, node.key);
+    write_at(path, both, time(NULL) - 100);
+    char *renewed = again(node.cert, &ca, 200);
+    assert_int_equal(nl_tls_store_put(path, renewed, text, sizeof text), NL_OK);
+    if (nl_tls_files_open(NULL, path, path, &files, text, sizeof text) != NL_OK) {
+        fail_msg("%s", text);
+    }
+    assert_string_equal(nl_tls_files_pem(files).cert, renewed);
+    nl_tls_files_close(files);
+    assert_string_not_equal(nl_tls_store_path(path, stored), path);
+    nl_tls_store_drop(path);
+    assert_string_equal(nl_tls_store_path(path, stored), path);
+    *strrchr(stored, '/') = '\0';
+    rmdir(stored);
+    unlink(path);
+    rmdir(dir);
+    rmdir(dirname(stored));
+    free(renewed);
+    nl_tls_pair_free(&node);
+    nl_tls_pair_free(&ca);
+}
+
+int main(void) {
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(they_follow_one_another),
+        cmocka_unit_test(one_stays_as_it_is),
+        cmocka_unit_test(a_new_ca_is_known_by_the_old_one),
+        cmocka_unit_test(trust_follows),
+        cmocka_unit_test(a_ca_stays_one),
+        cmocka_unit_test(what_was_written_last_counts),
+        cmocka_unit_test(a_file_may_hold_its_key),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

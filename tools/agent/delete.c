@@ -1,0 +1,90 @@
+#include <stdio.h>
+
+#include "common/base/buf.h"
+#include "common/base/err.h"
+#include "common/selector/selector.h"
+#include "tools/core/commands.h"
+#include "tools/core/view.h"
+#include "tools/select/select.h"
+
+struct options {
+    bool force, dry_run;
+};
+
+static const struct nl_arg ARGS[] = {
+    {"force", 'f', NL_ARG_BOOL, offsetof(struct options, force), NULL, NULL,
+     "Delete the agent even if it is connected or has unfinished tasks; those tasks fail"},
+    NL_DRY_RUN_ARG(struct options),
+    {0},
+};
+
+static int delete_one(struct nl_cli *cli, const char *agent, bool force) {
+    Nodelink__V1__DeleteAgentRequest request = NODELINK__V1__DELETE_AGENT_REQUEST__INIT;
+    struct nl_client_call call = {
+        .method = "DeleteAgent", .request = &request.base, .repeat = NL_CLIENT_ONCE};
+    char what[256];
+    int rc = NL_EXIT_OK;
+    request.agent_id = (char *)(uintptr_t)agent;
+    request.force = force;
+    snprintf(what, sizeof what, "delete agent %s", agent);
+    ProtobufCMessage *message = nl_cli_call(cli, &call, what, &rc);
+    if (message != NULL && cli->json) {
+        nl_cli_print_json(json_pack("{s:s, s:b}", "agent", agent, "deleted", 1));
+    } else if (message != NULL) {
+        printf("agent %s is deleted\n", agent);
+    }
+    nl_rpc_message_free(message);
+    return rc;
+}
+
+static int delete_chosen(struct nl_cli *cli, const char *agent, void *user) {
+    return delete_one(cli, agent, ((const struct options *)user)->force);
+}
+
+// All of it is one selection: nothing is deleted unless each is known.
+static int delete_several(struct nl_cli *cli, const struct nl_operands *operands,
+                          struct options options) {
+    struct nl_buf text = {0};
+    int rv = NL_OK;
+    for (size_t i = 0; rv == NL_OK && i < operands->count; i++) {
+        rv = nl_buf_printf(&text, "%s%s", i > 0 ? "," : "", operands->items[i]);
+    }
+    rv = rv == NL_OK ? nl_buf_append(&text, "", 1) : rv;
+    const struct nl_wanted wanted = {.selection = (const char *)text.data};
+    int rc = rv == NL_OK ? nl_choose_each(cli, &wanted, options.dry_run, delete_chosen, &options)
+                         : nl_cli_usage(cli, "out of memory");
+    nl_buf_close(&text);
+    return rc;
+}
+
+static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+    int rc = NL_EXIT_OK;
+    bool several = ((const struct options *)options)->dry_run;
+    for (size_t i = 0; i < operands->count; i++) {
+        several = several || nl_choose_is_selection(operands->items[i]);
+    }
+    if (several) {
+        return delete_several(cli, operands, *(const struct options *)options);
+    }
+    for (size_t i = 0; i < operands->count; i++) {
+        int rv = delete_one(cli, operands->items[i], ((const struct options *)options)->force);
+        rc = rc == NL_EXIT_OK ? rv : rc;
+    }
+    return rc;
+}
+
+const struct nl_command NL_CMD_AGENT_DELETE = {
+    .name = "agent delete",
+    .operands = "AGENTS...",
+    .summary = "Delete the agents of decommissioned hosts",
+    .details = "The finished tasks of a deleted agent are kept.\n",
+    .examples =
+        "nodelink agent delete web-07\n"
+        "# Preview which agents a selector matches\n"
+        "nodelink agent delete 'old-*' --dry-run\n",
+    .args = ARGS,
+    .options_size = sizeof(struct options),
+    .min = 1,
+    .max = 1000,
+    .run = run,
+};

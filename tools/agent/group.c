@@ -1,0 +1,162 @@
+// `nodelink group`: agents by a name, "@NAME" wherever agents are chosen.
+#include <stdio.h>
+#include <string.h>
+
+#include "tools/core/commands.h"
+#include "tools/core/remove.h"
+#include "tools/core/view.h"
+#include "tools/select/select.h"
+
+typedef Nodelink__V1__GroupSet Group;
+
+static int run_set(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+    Nodelink__V1__SetGroupRequest request = NODELINK__V1__SET_GROUP_REQUEST__INIT;
+    Group group = NODELINK__V1__GROUP_SET__INIT;
+    int rc = NL_EXIT_OK;
+    (void)options;
+    group.name = operands->items[0];
+    group.selection = operands->items[1];
+    if (group.selection[0] == '\0') {
+        return nl_cli_usage(cli, "no agents given; example: nodelink group set %s 'web-[01-20]'",
+                            group.name);
+    }
+    request.group = &group;
+    struct nl_client_call call = {
+        .method = "SetGroup", .request = &request.base, .repeat = NL_CLIENT_IDEMPOTENT};
+    ProtobufCMessage *message = nl_cli_call(cli, &call, "set the group", &rc);
+    const Nodelink__V1__SetGroupReply *reply = (const void *)message;
+    if (reply != NULL && cli->json) {
+        nl_cli_print_json(
+            json_pack("{s:s, s:b}", "name", group.name, "existed", (int)reply->existed));
+    } else if (reply != NULL) {
+        printf("group %s is set\n", group.name);
+    }
+    nl_rpc_message_free(message);
+    return rc;
+}
+
+static int run_remove(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+    Nodelink__V1__SetGroupRequest request = NODELINK__V1__SET_GROUP_REQUEST__INIT;
+    Group group = NODELINK__V1__GROUP_SET__INIT;
+    (void)options;
+    group.name = operands->items[0];
+    request.group = &group;
+    return nl_remove(cli, &(struct nl_removal){.method = "SetGroup",
+                                               .request = &request.base,
+                                               .verb = "remove",
+                                               .kind = "group",
+                                               .name = group.name,
+                                               .key = "name"});
+}
+
+static int run_list(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+    static const char *const titles[] = {"NAME", "AGENTS", "SET BY", NULL};
+    Nodelink__V1__ListGroupsRequest request = NODELINK__V1__LIST_GROUPS_REQUEST__INIT;
+    Nodelink__V1__ReadOptions read = NODELINK__V1__READ_OPTIONS__INIT;
+    int rc = NL_EXIT_OK;
+    (void)options;
+    request.read = &read;
+    struct nl_client_call call = {.method = "ListGroups",
+                                  .request = &request.base,
+                                  .min_index = &read.min_index,
+                                  .repeat = NL_CLIENT_READ};
+    (void)operands;
+    ProtobufCMessage *message = nl_cli_call(cli, &call, "list the groups", &rc);
+    const Nodelink__V1__ListGroupsReply *reply = (const void *)message;
+    struct nl_table table;
+    uint64_t n = 0;
+    nl_table_init(&table, titles);
+    for (size_t i = 0; reply != NULL && i < reply->n_groups; i++) {
+        const Group *group = reply->groups[i];
+        if (cli->json) {
+            nl_cli_print_json_item(nl_json_group(group), &n);
+            continue;
+        }
+        nl_table_add(&table, "%s", group->name);
+        nl_table_add(&table, "%.100s", group->selection);
+        nl_table_add(&table, "%s", group->set_by);
+    }
+    if (reply != NULL && cli->json) {
+        nl_cli_end_json_items(n);
+    } else if (reply != NULL) {
+        nl_table_sort(&table);
+        nl_table_print(&table, stdout);
+    }
+    nl_table_close(&table);
+    nl_rpc_message_free(message);
+    return rc;
+}
+
+// Who is in it now.
+static int run_show(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+    char selection[256];
+    struct nl_chosen chosen;
+    (void)options;
+    snprintf(selection, sizeof selection, "@%s", operands->items[0]);
+    const struct nl_wanted wanted = {.selection = selection};
+    int rc = nl_choose_alone(cli, &wanted, &chosen);
+    rc = nl_chosen_exit(&chosen, rc);
+    json_t *ids = json_array();
+    for (size_t i = 0; rc == NL_EXIT_OK && i < chosen.n; i++) {
+        if (cli->json) {
+            json_array_append_new(ids, json_string(chosen.ids[i]));
+        } else {
+            puts(chosen.ids[i]);
+        }
+    }
+    if (rc == NL_EXIT_OK && cli->json) {
+        nl_cli_print_json(json_pack("{s:s, s:O}", "name", operands->items[0], "agents", ids));
+    }
+    json_decref(ids);
+    nl_chosen_close(&chosen);
+    return rc;
+}
+
+static const struct nl_arg NO_ARGS[] = {{0}};
+
+const struct nl_command NL_CMD_GROUP_SET = {
+    .name = "group set",
+    .operands = "NAME AGENTS",
+    .summary = "Create or replace a named group of agents",
+    .details =
+        "Use the group as @NAME in any selector. Its members are evaluated each time it is used. A "
+        "group cannot contain other groups.\n",
+    .examples =
+        "nodelink group set web 'role=web,!web-07'\n"
+        "nodelink run '@web,&zone=eu' -- uptime\n",
+    .args = NO_ARGS,
+    .min = 2,
+    .max = 2,
+    .run = run_set,
+};
+
+const struct nl_command NL_CMD_GROUP_LIST = {
+    .name = "group list",
+    .operands = "",
+    .summary = "List groups and their selectors",
+    .examples = "nodelink group list\n",
+    .args = NO_ARGS,
+    .run = run_list,
+};
+
+const struct nl_command NL_CMD_GROUP_SHOW = {
+    .name = "group show",
+    .operands = "NAME",
+    .summary = "List the current members of a group",
+    .examples = "nodelink group show web\n",
+    .args = NO_ARGS,
+    .min = 1,
+    .max = 1,
+    .run = run_show,
+};
+
+const struct nl_command NL_CMD_GROUP_REMOVE = {
+    .name = "group remove",
+    .operands = "NAME",
+    .summary = "Remove a group; its agents are not affected",
+    .examples = "nodelink group remove web\n",
+    .args = NO_ARGS,
+    .min = 1,
+    .max = 1,
+    .run = run_remove,
+};

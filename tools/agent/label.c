@@ -1,0 +1,104 @@
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/err.h"
+#include "common/proto/labels.h"
+#include "common/selector/selector.h"
+#include "tools/core/commands.h"
+#include "tools/core/view.h"
+#include "tools/select/select.h"
+
+struct options {
+    bool dry_run;
+};
+
+static const struct nl_arg ARGS[] = {
+    NL_DRY_RUN_ARG(struct options),
+    {0},
+};
+
+static int send_request(struct nl_cli *cli, const Nodelink__V1__LabelAgentRequest *request) {
+    struct nl_client_call call = {
+        .method = "LabelAgent", .request = &request->base, .repeat = NL_CLIENT_IDEMPOTENT};
+    char what[256];
+    int rc = NL_EXIT_OK;
+    snprintf(what, sizeof what, "label agent %s", request->agent_id);
+    ProtobufCMessage *message = nl_cli_call(cli, &call, what, &rc);
+    if (message != NULL && cli->json) {
+        nl_cli_print_json(json_pack("{s:s}", "agent", request->agent_id));
+    } else if (message != NULL) {
+        nl_cli_confirm(cli, "Updated the labels of agent %s.", request->agent_id);
+    }
+    nl_rpc_message_free(message);
+    return rc;
+}
+
+static int label_chosen(struct nl_cli *cli, const char *agent, void *user) {
+    Nodelink__V1__LabelAgentRequest request = *(const Nodelink__V1__LabelAgentRequest *)user;
+    request.agent_id = (char *)(uintptr_t)agent;
+    return send_request(cli, &request);
+}
+
+static int label(struct nl_cli *cli, Nodelink__V1__LabelAgentRequest *request, bool dry_run) {
+    const struct nl_wanted wanted = {.selection = request->agent_id};
+    return dry_run || nl_choose_is_selection(request->agent_id)
+               ? nl_choose_each(cli, &wanted, dry_run, label_chosen, request)
+               : send_request(cli, request);
+}
+
+// KEY=VALUE sets, KEY- removes.
+static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+    Nodelink__V1__LabelAgentRequest request = NODELINK__V1__LABEL_AGENT_REQUEST__INIT;
+    const char **set = calloc(operands->count, sizeof *set);
+    char **removed = calloc(operands->count, sizeof *removed);
+    struct nl_labels labels = {0};
+    const char *bad = "";
+    size_t n_set = 0;
+    int rc = NL_EXIT_FAILED;
+    for (size_t i = 1; set != NULL && removed != NULL && i < operands->count; i++) {
+        char *text = operands->items[i];
+        size_t len = strlen(text);
+        if (len > 1 && text[len - 1] == '-' && strchr(text, '=') == NULL) {
+            text[len - 1] = '\0';
+            removed[request.n_remove++] = text;
+        } else {
+            set[n_set++] = text;
+        }
+    }
+    if (set != NULL && removed != NULL) {
+        request.agent_id = operands->items[0];
+        request.remove = removed;
+        int rv = nl_labels_parse(set, n_set, &labels, &bad);
+        request.n_labels = labels.count;
+        request.labels = labels.pointers;
+        rc =
+            rv == NL_OK
+                ? label(cli, &request, ((const struct options *)options)->dry_run)
+                : nl_cli_usage(
+                      cli, "invalid label '%s'; use KEY=VALUE to set a label or KEY- to remove one",
+                      bad);
+        nl_labels_close(&labels);
+    }
+    free(set);
+    free(removed);
+    return rc;
+}
+
+const struct nl_command NL_CMD_AGENT_LABEL = {
+    .name = "agent label",
+    .operands = "AGENTS KEY=VALUE|KEY-...",
+    .summary = "Set or remove labels on agents",
+    .details =
+        "KEY=VALUE sets a label and KEY- removes it. These labels override the labels in the "
+        "agent's own configuration.\n",
+    .examples =
+        "# Set role and remove rack\n"
+        "nodelink agent label web-1 role=web rack-\n"
+        "nodelink agent label 'db-*' zone=eu\n",
+    .args = ARGS,
+    .options_size = sizeof(struct options),
+    .min = 2,
+    .max = 65,
+    .run = run,
+};

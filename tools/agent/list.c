@@ -1,0 +1,206 @@
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/buf.h"
+#include "common/base/err.h"
+#include "common/proto/names.h"
+#include "common/selector/selector.h"
+#include "common/term/escape.h"
+#include "tools/core/commands.h"
+#include "tools/select/agents.h"
+#include "tools/select/select.h"
+
+#define STATES "connected, disconnected, unreachable, lost, never_connected, paused"
+
+// A pause is independent of the connection state, whose numbers start at 1.
+enum { PAUSED_BIT = 1 };
+
+struct options {
+    struct nl_arg_list labels, states;
+    uint64_t limit;
+    bool stale;
+    const char *hosts_from;
+};
+
+static const struct nl_arg ARGS[] = {
+    {"label", 'l', NL_ARG_LIST, offsetof(struct options, labels), "KEY=VALUE", NULL,
+     "Show only agents with this label; a=1,b=2 requires both"},
+    {"state", 's', NL_ARG_LIST, offsetof(struct options, states), "STATE", NULL,
+     "Show only agents in this state: " STATES},
+    {"limit", 'n', NL_ARG_U64, offsetof(struct options, limit), "N", "0",
+     "Show at most N agents; 0 shows all"},
+    NL_HOSTS_FROM_ARG(struct options),
+    NL_STALE_ARG(struct options),
+    {0},
+};
+
+struct listing {
+    json_t *json;
+    bool stale;
+    uint64_t left;
+    unsigned states;           // PAUSED_BIT, and a bit for each connection state; 0: any
+    struct nl_choose *choose;  // unless a node does it; or NULL
+    struct nl_table table;
+    struct nl_buf warnings;  // lines
+};
+
+static int warn_if_shared(struct nl_buf *to, const Nodelink__V1__Agent *agent) {
+    char text[NL_SHARED_TEXT];
+    nl_agent_shared_text(agent, text);
+    if (text[0] == '\0') {
+        return NL_OK;
+    }
+    char *shown = nl_text_shown(text);
+    int rv =
+        shown != NULL ? nl_buf_printf(to, "nodelink: agent %s: %s\n", agent->id, shown) : NL_ENOMEM;
+    free(shown);
+    return rv;
+}
+
+static int parse_states(const struct nl_cli *cli, const struct nl_arg_list *list, unsigned *ret) {
+    for (size_t i = 0; i < list->count; i++) {
+        const char *at = list->items[i];
+        do {
+            char name[32];
+            int len = (int)strcspn(at, ",");
+            snprintf(name, sizeof name, "%.*s", len, at);
+            int number = nl_number_of(nl_connection_names, name);
+            if (number == 0 && strcasecmp(name, "paused") != 0) {
+                return nl_cli_usage(cli, "unknown state '%.*s'; valid states are " STATES, len, at);
+            }
+            *ret |= number > 0 ? 1U << number : PAUSED_BIT;
+            at += len;
+        } while (*at++ == ',');
+    }
+    return NL_EXIT_OK;
+}
+
+static bool has_state(unsigned states, const Nodelink__V1__Agent *agent) {
+    unsigned number = (unsigned)agent->connection;
+    return states == 0 || (number > 0 && number < 32 && (states >> number & 1U) != 0) ||
+           (agent->paused[0] != '\0' && (states & PAUSED_BIT) != 0);
+}
+
+static int add(void *user, const Nodelink__V1__Agent *agent) {
+    struct listing *to = user;
+    const struct nl_choose_agent asked = {
+        .id = agent->id, .labels = agent->labels, .n_labels = agent->n_labels};
+    if (to->left == 0 || !has_state(to->states, agent) ||
+        (to->choose != NULL && !nl_choose_takes(to->choose, &asked))) {
+        return NL_OK;
+    }
+    to->left--;
+    if (to->json != NULL) {
+        json_t *object = nl_json_agent(agent);
+        json_object_set_new(object, "stale", json_boolean(to->stale));
+        return json_array_append_new(to->json, object) == 0 ? NL_OK : NL_ENOMEM;
+    }
+    nl_agent_row(&to->table, agent);
+    return warn_if_shared(&to->warnings, agent);
+}
+
+static void print(const struct nl_cli *cli, struct listing *to) {
+    if (cli->json) {
+        nl_cli_print_json(json_incref(to->json));
+        return;
+    }
+    nl_table_sort(&to->table);
+    nl_table_print(&to->table, stdout);
+    fflush(stdout);
+    if (to->warnings.len > 0) {
+        fwrite(to->warnings.data, 1, to->warnings.len, stderr);
+    }
+    nl_stale_label(cli, to->stale);
+}
+
+// All of them, or those with the labels: there may be none.
+static int list_all(struct nl_cli *cli, struct nl_client *client, const struct options *o,
+                    struct listing *to) {
+    struct nl_labels labels;
+    struct nl_client_error error;
+    const char *bad = "";
+    int rc = nl_labels_parse_lists(o->labels.items, o->labels.count, &labels, &bad) == NL_OK
+                 ? NL_EXIT_OK
+                 : nl_cli_usage(cli, "--label %s is not KEY=VALUE", bad);
+    bool one_each = nl_choose_one_each(&labels);
+    if (!one_each && (to->choose = nl_choose_new()) != NULL) {
+        nl_choose_everybody(to->choose);
+    }
+    for (size_t i = 0; to->choose != NULL && i < labels.count; i++) {
+        nl_choose_narrow(to->choose, labels.list[i].key, labels.list[i].value);
+    }
+    const struct nl_agents_query query = {.labels = one_each ? &labels : NULL,
+                                          .limit = one_each && to->states == 0 ? o->limit : 0,
+                                          .timeout_ms = cli->timeout_ms,
+                                          .stale = o->stale};
+    if (rc == NL_EXIT_OK && !nl_agents_each(client, &query, add, to, &error)) {
+        nl_cli_fail_call(cli, &error, "list agents");
+        rc = error.unreachable ? NL_EXIT_UNREACHABLE : NL_EXIT_FAILED;
+    }
+    nl_choose_free(to->choose);
+    nl_labels_close(&labels);
+    return rc;
+}
+
+static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+    const struct options *o = options;
+    unsigned states = 0;
+    if (parse_states(cli, &o->states, &states) != NL_EXIT_OK) {
+        return NL_EXIT_USAGE;
+    }
+    struct listing to = {.json = cli->json ? json_array() : NULL,
+                         .states = states,
+                         .stale = o->stale,
+                         .left = o->limit > 0 ? o->limit : UINT64_MAX};
+    struct nl_client *client = nl_cli_client(cli);
+    int rc = NL_EXIT_FAILED;
+    nl_table_init(&to.table, NL_AGENT_TITLES);
+    if (client != NULL && (operands->count > 0 || o->hosts_from != NULL)) {
+        struct nl_chosen chosen;
+        const struct nl_wanted wanted = {.selection = operands->items[0],
+                                         .labels = &o->labels,
+                                         .hosts_from = o->hosts_from,
+                                         .stale = o->stale,
+                                         .each = add,
+                                         .user = &to};
+        rc = nl_chosen_exit(&chosen, nl_choose_agents(cli, client, &wanted, &chosen));
+        nl_chosen_close(&chosen);
+    } else if (client != NULL) {
+        rc = list_all(cli, client, o, &to);
+    }
+    if (rc == NL_EXIT_OK) {
+        print(cli, &to);
+    }
+    json_decref(to.json);
+    nl_buf_close(&to.warnings);
+    nl_table_close(&to.table);
+    nl_client_free(client);
+    return rc;
+}
+
+const struct nl_command NL_CMD_AGENT_LIST = {
+    .name = "agent list",
+    .alias = "agents",
+    .operands = "[AGENTS]",
+    .summary = "List agents, or preview a selector",
+    .details =
+        "AGENTS is a selector: terms separated by commas, in any order. Quote it to protect it "
+        "from the shell.\n"
+        "  web-1        One agent\n"
+        "  web-[01-20]  A range\n"
+        "  db*          A pattern; * matches any text and ? one character\n"
+        "  role=web     Agents with this label\n"
+        "  @web         The agents of a group\n"
+        "  !TERM        Exclude these agents\n"
+        "  &TERM        Keep only these agents\n"
+        "\n"
+        "The NOTE column shows why an agent is paused or disconnected.\n",
+    .examples =
+        "nodelink agent list\n"
+        "nodelink agent list 'role=web,&zone=eu,!web-07'\n"
+        "nodelink agent list --state paused --state lost\n",
+    .args = ARGS,
+    .options_size = sizeof(struct options),
+    .max = 1,
+    .run = run,
+};

@@ -1,0 +1,90 @@
+// `nodelink agent pause|resume`: a host that is taken care of.
+#include <stdio.h>
+#include <string.h>
+
+#include "common/base/err.h"
+#include "tools/core/commands.h"
+#include "tools/select/select.h"
+
+struct options {
+    const char *reason;
+    bool dry_run;
+};
+
+static const struct nl_arg PAUSE_ARGS[] = {
+    {"reason", 0, NL_ARG_STRING, offsetof(struct options, reason), "TEXT", "maintenance",
+     "Reason to show to other users"},
+    NL_DRY_RUN_ARG(struct options),
+    {0},
+};
+static const struct nl_arg RESUME_ARGS[] = {
+    NL_DRY_RUN_ARG(struct options),
+    {0},
+};
+
+// `reason` empty: it takes tasks again.
+static int change(struct nl_cli *cli, const char *agent, void *user) {
+    Nodelink__V1__PauseAgentRequest request = NODELINK__V1__PAUSE_AGENT_REQUEST__INIT;
+    char what[256];
+    int rc = NL_EXIT_OK;
+    request.agent_id = (char *)(uintptr_t)agent;
+    request.reason = user;
+    struct nl_client_call call = {
+        .method = "PauseAgent", .request = &request.base, .repeat = NL_CLIENT_IDEMPOTENT};
+    bool pauses = request.reason[0] != '\0';
+    snprintf(what, sizeof what, "%s agent %s", pauses ? "pause" : "resume", agent);
+    ProtobufCMessage *message = nl_cli_call(cli, &call, what, &rc);
+    const Nodelink__V1__PauseAgentReply *reply = (const void *)message;
+    if (reply != NULL && cli->json) {
+        nl_cli_print_json(json_pack("{s:s, s:b}", "agent", agent, "changed", (int)reply->changed));
+    } else if (reply != NULL && pauses) {
+        printf("%s is paused: new tasks wait, and %u running tasks continue\n", agent,
+               reply->tasks_running);
+    } else if (reply != NULL) {
+        printf("%s %s\n", agent, reply->changed ? "is resumed" : "was not paused");
+    }
+    nl_rpc_message_free(message);
+    return rc;
+}
+
+static int run_pause(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+    const struct options *o = options;
+    const struct nl_wanted wanted = {.selection = operands->items[0]};
+    if (o->reason[0] == '\0') {
+        return nl_cli_usage(cli, "--reason must not be empty");
+    }
+    return nl_choose_each(cli, &wanted, o->dry_run, change, (void *)(uintptr_t)o->reason);
+}
+
+static int run_resume(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+    const struct nl_wanted wanted = {.selection = operands->items[0]};
+    return nl_choose_each(cli, &wanted, ((const struct options *)options)->dry_run, change,
+                          (void *)(uintptr_t) "");
+}
+
+const struct nl_command NL_CMD_AGENT_PAUSE = {
+    .name = "agent pause",
+    .operands = "AGENTS",
+    .summary = "Stop sending new tasks to agents",
+    .details =
+        "Running tasks continue. A new task for a paused agent waits until 'nodelink agent resume' "
+        "or until its deadline. A run on several agents skips paused agents and reports them.\n",
+    .examples = "nodelink agent pause web-07 --reason \"new disk\"\n",
+    .args = PAUSE_ARGS,
+    .options_size = sizeof(struct options),
+    .min = 1,
+    .max = 1,
+    .run = run_pause,
+};
+
+const struct nl_command NL_CMD_AGENT_RESUME = {
+    .name = "agent resume",
+    .operands = "AGENTS",
+    .summary = "Resume sending tasks to paused agents",
+    .examples = "nodelink agent resume web-07\n",
+    .args = RESUME_ARGS,
+    .options_size = sizeof(struct options),
+    .min = 1,
+    .max = 1,
+    .run = run_resume,
+};

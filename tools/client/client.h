@@ -1,0 +1,125 @@
+// Calls to a cluster: the nodes are tried in order, the next one when a node is gone.
+//
+// Everything runs on the client's own loop, in the caller's thread. A read is repeated on the
+// next node at will. A write is repeated only where the server knows it again (a submit by its
+// task id, a cancel); any other one only if it certainly was not sent. The highest index seen
+// goes along as min_index, so that no node answers with an older state than one seen before.
+#ifndef NODELINK_TOOLS_CLIENT_CLIENT_H
+#define NODELINK_TOOLS_CLIENT_CLIENT_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <uv.h>
+
+#include "common/rpc/rpc.h"
+#include "tools/client/member_cache.h"
+
+struct nl_client;
+
+enum { NL_CLIENT_ADDRESS_SIZE = 272 };  // a name of DNS has at most 253 characters
+
+struct nl_client_target {
+    char **addresses;  // owned, with the array
+    size_t n_addresses;
+    char *token;             // owned; NULL: none
+    const char *token_file;  // borrowed; read again when a node refuses the token; or NULL
+    char request_id[65];     // goes with each call, for the logs of nodes and agents; "": none
+    char traceparent[56];    // so does the trace that its user is in (W3C); "": none
+    struct nl_rpc_tls tls;   // strings borrowed; used when ca_file is set
+    // Nodes beside those of `addresses`, which are tried after them. What the nodes say of each
+    // other is kept there when a client ends.
+    struct nl_learned learned;
+};
+// "host:port,host:port"; a missing port is 7000. NL_EINVAL with a sentence in error; NL_ENOMEM.
+int nl_client_parse_addresses(const char *list, struct nl_client_target *target, char *error,
+                              size_t error_size);
+// As nl_fs_read_secret. A file with a JWT may also be readable by others, but not writable:
+// Kubernetes mounts projected tokens with mode 0640 or 0644.
+int nl_client_read_token(const char *path, char **ret);
+void nl_client_target_close(struct nl_client_target *target);
+
+// Did the thing happen (P13)?
+enum nl_client_outcome {
+    NL_CLIENT_FAILED,   // no
+    NL_CLIENT_UNKNOWN,  // it may have
+};
+
+struct nl_client_error {
+    enum nl_rpc_code code;
+    enum nl_client_outcome outcome;
+    bool unreachable;                      // no node could be connected to
+    bool unverified;                       // and that is for TLS: one is there
+    char address[NL_CLIENT_ADDRESS_SIZE];  // of the node that said it last
+    char text[768];                        // without the "failed: " or "unknown: " of the wire
+    char next[300];                        // what to do; "": as for every such error
+};
+
+enum nl_client_repeat {
+    NL_CLIENT_READ,        // again on any node
+    NL_CLIENT_IDEMPOTENT,  // a write that the server recognises
+    NL_CLIENT_ONCE,        // a write that must not be sent twice
+};
+
+struct nl_client_call {
+    const char *method;
+    const ProtobufCMessage *request;  // borrowed until done
+    uint64_t *min_index;              // field of the request to fill before each try; or NULL
+    enum nl_client_repeat repeat;
+    uint64_t timeout_ms;  // for all tries together; 0: 10 s
+    const char *only;     // speak to this address only, once; NULL: fail over
+    bool remarks;         // a person waits: as nl_client_remark, once
+    bool at_once;         // sent before nl_client_start returns: the loop may be held up
+    bool *ret_doubt;      // with a reply: whether an earlier try may have done it, too; or NULL
+};
+
+// error is NULL on success; then reply is the callee's (nl_rpc_message_free).
+typedef void (*nl_client_cb)(void *user, const struct nl_client_error *error,
+                             ProtobufCMessage *reply);
+
+// NULL: no memory. `target` must outlive it.
+struct nl_client *nl_client_new(const struct nl_client_target *target);
+// Cancels what is under way (callbacks still come) and frees. Runs the loop.
+void nl_client_free(struct nl_client *client);
+
+// done comes exactly once, never from inside this call.
+int nl_client_start(struct nl_client *client, const struct nl_client_call *call, nl_client_cb done,
+                    void *user);
+// The same, waiting. false: *ret_error says why.
+bool nl_client_wait(struct nl_client *client, const struct nl_client_call *call,
+                    ProtobufCMessage **ret_reply, struct nl_client_error *ret_error);
+
+// For users with their own streams (follow.c) or channels (bench). One gRPC runtime for all of a
+// process: with two, their pollers wake each other at every event (they share gRPC's epoll set).
+uv_loop_t *nl_client_loop(struct nl_client *client);
+struct nl_rpc *nl_client_rpc(struct nl_client *client);
+// The channel to the current node (borrowed); made when needed. NULL: no memory.
+struct nl_rpc_channel *nl_client_channel(struct nl_client *client);
+const struct nl_rpc_metadata *nl_client_metadata(const struct nl_client *client);
+// Counts how often the token was replaced. A stream notes it when it starts.
+uint32_t nl_client_token_version(const struct nl_client *client);
+// Whether a call that ended with this status is worth repeating, because the node refused the token
+// of that version and the token file has another one. Later calls send the new token.
+bool nl_client_token_renewed(struct nl_client *client, const struct nl_rpc_status *status,
+                             uint32_t version);
+const char *nl_client_address(const struct nl_client *client);  // of the current node
+const struct nl_client_target *nl_client_target(const struct nl_client *client);
+// Its nodes: the target's addresses, then the learned ones that are not among them. NULL: no more.
+const char *nl_client_node(const struct nl_client *client, size_t i);
+// The current node failed: go to the next one. Only if it is still `address`, so that ten streams
+// that break together move once.
+void nl_client_next(struct nl_client *client, const char *address);
+// From now on the node at this address is the current one, if it is one of the client's.
+void nl_client_prefer(struct nl_client *client, const char *address);
+uint64_t nl_client_index(const struct nl_client *client);
+void nl_client_saw_index(struct nl_client *client, uint64_t index);
+
+// Splits a gRPC status into an error as above. `write`: without a word from the server it may
+// have happened.
+void nl_client_read_status(const struct nl_rpc_status *status, const char *address, bool write,
+                           struct nl_client_error *ret);
+
+// On stderr, for who waits: what keeps it from being done, and for how long it is tried.
+void nl_client_remark(const struct nl_client_error *error, uint64_t left_ms);
+
+#endif

@@ -1,0 +1,170 @@
+#include "tools/client/tail.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "common/base/buf.h"
+#include "common/base/err.h"
+
+enum {
+    PIECE_BYTES = 60 << 10,  // the first: of an ended task the cluster has it, without its agent
+    PIECE_BYTES_MAX = 4 << 20,
+    PIECE_GROWS = 8,
+};
+static const uint64_t BEYOND = (uint64_t)1 << 62;  // an offset that no output has
+
+// One read, of what is there now.
+struct look {
+    struct nl_follow *stream;
+    bool over, failed;
+    struct nl_client_error error;
+    uint32_t attempt;
+    bool counted;
+    uint64_t total[NL_N_STREAMS];
+    // The piece of a stream that is wanted: up to `to`.
+    enum nl_stream which;
+    uint64_t at, to;
+    bool gap;   // its beginning is gone
+    bool lost;  // all of it, and nobody knows how much it was
+    struct nl_buf piece;
+};
+
+static void on_task(void *user, const Nodelink__V1__Task *task) {
+    (void)user;
+    (void)task;
+}
+
+static void on_output(void *user, enum nl_stream stream, const uint8_t *data, size_t len) {
+    struct look *l = user;
+    if (stream != l->which || l->at >= l->to) {
+        return;
+    }
+    uint64_t left = l->to - l->at;
+    len = len < left ? len : (size_t)left;
+    if (nl_buf_append(&l->piece, data, len) == NL_OK) {
+        l->at += len;
+    }
+    if (l->at == l->to) {
+        nl_follow_stop(l->stream);
+    }
+}
+
+static void on_gap(void *user, enum nl_stream stream, uint64_t from, uint64_t to,
+                   const char *reason) {
+    struct look *l = user;
+    (void)reason;
+    l->lost = l->lost || to == from;
+    if (stream == l->which) {
+        l->gap = true;
+        l->at = to;
+        nl_buf_clear(&l->piece);
+    }
+}
+
+static void on_totals(void *user, uint32_t attempt, const uint64_t bytes[NL_N_STREAMS]) {
+    struct look *l = user;
+    l->counted = true;
+    l->attempt = attempt;
+    memcpy(l->total, bytes, sizeof l->total);
+}
+
+static void on_end(void *user, const struct nl_client_error *error,
+                   const Nodelink__V1__Task *task) {
+    struct look *l = user;
+    (void)task;
+    bool have_it = l->to > 0 && l->at >= l->to;  // it was stopped
+    l->over = true;
+    l->failed = error != NULL && !have_it;
+    if (l->failed) {
+        l->error = *error;
+    }
+}
+
+static bool look(struct nl_client *client, const struct nl_follow_options *options,
+                 struct look *l) {
+    static const struct nl_follow_events EVENTS = {.on_task = on_task,
+                                                   .on_output = on_output,
+                                                   .on_gap = on_gap,
+                                                   .on_totals = on_totals,
+                                                   .on_end = on_end};
+    l->over = l->failed = l->gap = false;
+    if (nl_follow_start(client, options, &EVENTS, l, &l->stream) != NL_OK) {
+        l->failed = true;
+        l->error = (struct nl_client_error){.code = NL_RPC_INTERNAL, .text = "out of memory"};
+        return false;
+    }
+    while (!l->over) {
+        uv_run(nl_client_loop(client), UV_RUN_ONCE);
+    }
+    return !l->failed;
+}
+
+// The beginning of the last *lines lines of the piece: its index, or -1 and *lines without those
+// that were found. `last`: the output ends with it.
+static ptrdiff_t line_begin(const struct nl_buf *piece, bool last, uint64_t *lines) {
+    size_t end = piece->len;
+    if (last && end > 0 && piece->data[end - 1] == '\n') {
+        end--;  // it ends the last line, and begins none
+    }
+    const uint8_t *newline;
+    while (end > 0 && (newline = memrchr(piece->data, '\n', end)) != NULL) {
+        if (--*lines == 0) {
+            return newline + 1 - piece->data;
+        }
+        end = (size_t)(newline - piece->data);
+    }
+    return -1;
+}
+
+static bool find(struct nl_client *client, const struct nl_follow_options *how, struct look *l,
+                 uint64_t lines, uint64_t *ret_offset) {
+    struct nl_follow_options options = *how;
+    uint64_t end = l->total[l->which], size = PIECE_BYTES;
+    options.offset[NL_STDOUT] = options.offset[NL_STDERR] = BEYOND;
+    *ret_offset = end;
+    while (lines > 0 && *ret_offset > 0) {
+        uint64_t to = *ret_offset, from = to > size ? to - size : 0;
+        options.offset[l->which] = l->at = from;
+        l->to = to;
+        nl_buf_clear(&l->piece);
+        if (!look(client, &options, l)) {
+            return false;
+        }
+        ptrdiff_t begin = line_begin(&l->piece, to == end, &lines);
+        *ret_offset = begin >= 0 ? to - l->piece.len + (uint64_t)begin : from;
+        if (begin >= 0 || l->gap || l->at < to) {
+            return true;  // at a gap: who reads from there is told of it
+        }
+        size = size * PIECE_GROWS < PIECE_BYTES_MAX ? size * PIECE_GROWS : PIECE_BYTES_MAX;
+    }
+    return true;
+}
+
+bool nl_tail_find(struct nl_client *client, struct nl_follow_options *options, uint64_t lines,
+                  struct nl_client_error *ret_error) {
+    struct look l = {.which = NL_N_STREAMS};
+    struct nl_follow_options how = *options;
+    how.no_follow = how.only_attempt = true;
+    how.offset[NL_STDOUT] = how.offset[NL_STDERR] = BEYOND;
+    nl_buf_init(&l.piece, PIECE_BYTES_MAX);
+    bool ok = look(client, &how, &l);
+    if (ok && l.lost) {
+        return true;  // who reads from the beginning is told
+    }
+    if (ok && !l.counted) {
+        ok = false;
+        l.error = (struct nl_client_error){
+            .code = NL_RPC_UNIMPLEMENTED,
+            .text = "this node runs an older version that does not report the size of the output"};
+    }
+    options->attempt = how.attempt = ok ? l.attempt : options->attempt;
+    for (int i = 0; ok && i < NL_N_STREAMS; i++) {
+        l.which = (enum nl_stream)i;
+        ok = find(client, &how, &l, lines, &options->offset[i]);
+    }
+    nl_buf_close(&l.piece);
+    if (!ok) {
+        *ret_error = l.error;
+    }
+    return ok;
+}

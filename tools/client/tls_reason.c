@@ -1,0 +1,47 @@
+#include "tools/client/tls_reason.h"
+
+#include <stdio.h>
+
+#include "common/base/clock.h"
+#include "common/tls/diagnose.h"
+
+enum { ASK_MS = 1000, ALL_MS = 2000 };
+
+static const struct nl_tls_terms TERMS = {.ca = "NODELINK_CACERT",
+                                          .cert = "NODELINK_CLIENT_CERT and NODELINK_CLIENT_KEY",
+                                          .plain = "--insecure"};
+
+static bool ask(const struct nl_client_target *target, const char *address,
+                struct nl_client_error *error) {
+    const struct nl_tls_ask question = {
+        .address = address,
+        .ca_file = target->tls.ca_file,
+        .cert_file = target->tls.cert_file,
+        .key_file = target->tls.key_file,
+        .server_name = target->tls.server_name,
+        .terms = &TERMS,
+        .timeout_ms = ASK_MS,
+    };
+    struct nl_tls_answer answer;
+    if (!nl_tls_ask(&question, &answer)) {
+        return false;
+    }
+    error->unverified = true;
+    snprintf(error->text, sizeof error->text, "can't connect to %s: %s", address, answer.why);
+    snprintf(error->next, sizeof error->next, "%s", answer.next);
+    return true;
+}
+
+void nl_tls_reason_add(const struct nl_client_target *target, const char *only,
+                       struct nl_client_error *error) {
+    uint64_t end_ms = nl_clock_mono_ms() + ALL_MS - ASK_MS;
+    if (only != NULL) {
+        ask(target, only, error);
+        return;
+    }
+    for (size_t i = 0; i < target->n_addresses && nl_clock_mono_ms() <= end_ms; i++) {
+        if (ask(target, target->addresses[i], error)) {
+            return;
+        }
+    }
+}

@@ -1,0 +1,49 @@
+#include "tools/cluster/survey.h"
+
+#include <stdio.h>
+
+#include "common/base/clock.h"
+
+// The leader says that it leads; whether it still does only a linearizable read proves.
+static void prove(struct nl_client *client, struct nl_overview *o, uint64_t timeout_ms) {
+    Nodelink__V1__ListAgentsRequest request = NODELINK__V1__LIST_AGENTS_REQUEST__INIT;
+    struct nl_client_error error;
+    ProtobufCMessage *reply = NULL;
+    request.limit = 1;
+    if (o->health == NL_NO_QUORUM || o->health == NL_UNREACHABLE) {
+        return;
+    }
+    struct nl_client_call call = {
+        .method = "ListAgents",
+        .request = &request.base,
+        .repeat = NL_CLIENT_READ,
+        .timeout_ms = timeout_ms,
+        .only = o->view->grpc_address,
+    };
+    o->linearizable = nl_client_wait(client, &call, &reply, &error);
+    if (!o->linearizable) {
+        nl_overview_read_failed(o, error.text);
+    }
+    nl_rpc_message_free(reply);
+}
+
+int nl_look(const struct nl_cli *cli, struct nl_client *client, uint64_t timeout_ms,
+            struct nl_look *ret) {
+    int rc = nl_probes_run(client, &cli->target, !cli->one_node, timeout_ms, &ret->probes);
+    nl_overview_make(&ret->probes, cli->one_node, &ret->overview);
+    prove(client, &ret->overview, timeout_ms);
+    ret->overview.now_ms = nl_clock_wall_ms();
+    return rc;
+}
+
+void nl_look_say_unreachable(const struct nl_cli *cli, const struct nl_look *look) {
+    for (size_t i = 0; i < look->probes.count; i++) {
+        char what[192];
+        snprintf(what, sizeof what, "ask %s for its status", look->probes.items[i].address);
+        nl_cli_fail_call(cli, &look->probes.items[i].error, what);
+    }
+}
+
+void nl_look_close(struct nl_look *look) {
+    nl_probes_close(&look->probes);
+}

@@ -1,0 +1,176 @@
+// A copy to many agents: the files are uploaded to the cluster once, and a run delivers them.
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/clock.h"
+#include "common/base/err.h"
+#include "common/base/text.h"
+#include "tools/copy/copy.h"
+#include "tools/copy/task.h"
+#include "tools/copy/upload.h"
+#include "tools/core/format.h"
+#include "tools/core/progress.h"
+#include "tools/run/many.h"
+#include "tools/run/run.h"
+
+enum { OWN_FLAGS = 3 };
+
+// ---- the result ------------------------------------------------------------
+
+// What the agent has made; NULL: nothing, or not to its end.
+static json_t *result_of(const struct nl_run_job *job) {
+    const struct nl_buf *said = &job->said[NL_STDOUT];
+    struct nl_copy_state state;
+    size_t told = nl_copy_progress_told((const char *)said->data, said->len, &state);
+    json_t *result = json_loadb((const char *)said->data + told, said->len - told, 0, NULL);
+    if (!json_is_object(result)) {
+        json_decref(result);
+        return NULL;
+    }
+    return result;
+}
+
+// The same for all.
+static void print_sums(const struct nl_run_many *m) {
+    json_t *result = NULL;
+    for (size_t i = 0; result == NULL && i < m->n; i++) {
+        result = result_of(&m->jobs[i]);
+    }
+    nl_copy_print_sums(result);
+    json_decref(result);
+}
+
+static void print_table(const struct nl_run_many *m) {
+    static const char *const TITLES[] = {"AGENT", "STATE", "SIZE", "TIME", "NOTE", NULL};
+    struct nl_table table;
+    nl_table_init(&table, TITLES);
+    for (size_t i = 0; i < m->n; i++) {
+        const struct nl_run_job *job = &m->jobs[i];
+        json_t *result = result_of(job);
+        char size[32], took[32];
+        nl_format_size(size, (uint64_t)json_integer_value(json_object_get(result, "bytes")));
+        nl_text_duration(took, job->took_ms);
+        nl_table_add(&table, "%s", job->agent);
+        nl_table_add(&table, !job->done                    ? "not started"
+                             : job->verdict.exit_code == 0 ? "copied"
+                                                           : "failed");
+        nl_table_add(&table, "%s", result != NULL ? size : "-");
+        nl_table_add(&table, "%s", job->done ? took : "-");
+        nl_table_add(&table, "%s", job->why != NULL ? job->why : "");
+        json_decref(result);
+    }
+    nl_table_print(&table, stderr);
+    fprintf(stderr, "%zu of %zu copied", m->done - m->failed, m->n);
+    print_sums(m);
+    nl_table_close(&table);
+}
+
+static void print_json(const struct nl_run_many *m) {
+    json_t *list = json_array();
+    for (size_t i = 0; i < m->n; i++) {
+        const struct nl_run_job *job = &m->jobs[i];
+        const struct nl_buf *complaints = &job->said[NL_STDERR];
+        json_t *copy = result_of(job);
+        copy = copy != NULL ? copy : json_object();
+        json_object_set_new(copy, "agent", json_string(job->agent));
+        json_object_set_new(copy, "task", job->accepted ? json_string(job->task_id) : json_null());
+        json_object_set_new(copy, "outcome",
+                            json_string(job->done ? job->verdict.outcome : "not_started"));
+        json_object_set_new(copy, "exit", json_integer(job->verdict.exit_code));
+        if (job->why != NULL) {
+            json_object_set_new(copy, "reason", json_string(job->why));
+        }
+        if (complaints->len > 0) {
+            json_object_set_new(copy, "stderr",
+                                json_stringn((const char *)complaints->data, complaints->len));
+        }
+        json_array_append_new(list, copy);
+    }
+    nl_cli_print_json(json_pack("{s:I, s:I, s:o}", "succeeded", (json_int_t)(m->done - m->failed),
+                                "failed", (json_int_t)(m->n - m->done + m->failed), "copies",
+                                list));
+}
+
+static void report(const struct nl_run_many *m, bool ok) {
+    (void)ok;
+    if (m->cli->json) {
+        print_json(m);
+    } else {
+        print_table(m);
+    }
+}
+
+// ---- how far it is ---------------------------------------------------------
+
+// As the agents say; what failed is done with.
+static void add_progress(const struct nl_run_many *m, char *out, size_t size) {
+    static struct nl_copy_progress rate;  // a process copies once
+    struct nl_copy_state all = {.phase = ""};
+    uint64_t each = 0;
+    for (size_t i = 0; i < m->n; i++) {
+        const struct nl_buf *said = &m->jobs[i].said[NL_STDOUT];
+        struct nl_copy_state one = {0};
+        nl_copy_progress_told((const char *)said->data, said->len, &one);
+        each = one.size > each ? one.size : each;
+        all.bytes += m->jobs[i].done ? one.size : one.bytes;
+    }
+    if (each > 0) {
+        all.size = each * m->n;
+        all.moved = all.bytes;
+        nl_copy_progress_measure(&rate, &all, nl_clock_mono_ms());
+        nl_copy_progress_text(out, size, "", &all, rate.rate);
+    }
+}
+
+// ---- the tasks -------------------------------------------------------------
+
+// What the program there is to say; not for lists.
+static char **add_flags(const struct nl_copy_task *task) {
+    static const char *const own[OWN_FLAGS] = {"--tell", "--sums", "16"};
+    char **argv = calloc(task->spec.n_argv + OWN_FLAGS, sizeof *argv);
+    if (argv != NULL) {
+        memcpy(argv, own, sizeof own);
+        memcpy(argv + OWN_FLAGS, task->argv, task->spec.n_argv * sizeof *argv);
+    }
+    return argv;
+}
+
+static int copy_to_all(struct nl_cli *cli, struct nl_run_plan *plan, const struct nl_copy *copy,
+                       const char *upload) {
+    struct nl_copy_task task;
+    char **argv = nl_copy_task_init(&task, copy) == NL_OK ? add_flags(&task) : NULL;
+    int rc = NL_EXIT_FAILED;
+    if (argv != NULL) {
+        plan->spec = task.spec;
+        plan->spec.argv = argv;
+        plan->spec.n_argv += OWN_FLAGS;
+        plan->spec.upload = (char *)(uintptr_t)upload;
+        rc = nl_run_many(cli, plan);
+    }
+    free(argv);
+    nl_copy_task_close(&task);
+    return rc;
+}
+
+int nl_copy_to_many(struct nl_cli *cli, const struct nl_copy *copy,
+                    const struct nl_chosen *chosen) {
+    const struct nl_copy_options *o = copy->options;
+    struct nl_run_options options = nl_copy_run_options(o);
+    struct nl_run_plan plan = {.options = &options,
+                               .chosen = chosen,
+                               .no_wait = o->wait_for_agent_ms == 0,
+                               .parallel_given = true,
+                               .report = report,
+                               .progress = add_progress};
+    struct nl_given *given = NULL;
+    int rc = nl_copy_check(cli, copy);
+    if (rc == NL_EXIT_OK) {
+        rc = nl_copy_give(cli, copy, &given);
+    }
+    if (rc == NL_EXIT_OK) {
+        rc = copy_to_all(cli, &plan, copy, nl_given_id(given));
+    }
+    nl_given_free(given);
+    return rc;
+}

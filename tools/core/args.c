@@ -1,0 +1,380 @@
+#include "tools/core/args.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/err.h"
+#include "common/config/config.h"
+
+enum { NAMES_MAX = 128, WORD_MAX = 64 };
+
+static void *field(const struct nl_arg_set *set, const struct nl_arg *arg) {
+    return (char *)set->options + arg->offset;
+}
+
+static int list_add(struct nl_arg_list *list, const char *value) {
+    const char **items = realloc(list->items, (list->count + 1) * sizeof *items);
+    if (items == NULL) {
+        return NL_ENOMEM;
+    }
+    items[list->count++] = value;
+    list->items = items;
+    return NL_OK;
+}
+
+// "a|b|c" lists the only values; anything else is just a name for --help.
+static bool is_choice(const struct nl_arg *arg, const char *value) {
+    if (arg->value == NULL || strchr(arg->value, '|') == NULL) {
+        return true;
+    }
+    size_t len = strlen(value);
+    for (const char *at = arg->value; at != NULL; at = strchr(at, '|')) {
+        at += *at == '|';
+        if (len > 0 && strncmp(at, value, len) == 0 && (at[len] == '|' || at[len] == '\0')) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static int parse_seconds(const char *value, uint64_t *ret_ms) {
+    uint64_t seconds = 0;
+    if (nl_parse_u64(value, &seconds) != NL_OK) {
+        return nl_parse_duration_ms(value, ret_ms);
+    }
+    if (seconds > UINT64_MAX / 1000) {
+        return NL_EINVAL;
+    }
+    *ret_ms = seconds * 1000;
+    return NL_OK;
+}
+
+static int set_value(const struct nl_arg_set *set, const struct nl_arg *arg, const char *value) {
+    void *to = field(set, arg);
+    switch (arg->type) {
+        case NL_ARG_BOOL:
+            *(bool *)to = true;
+            return NL_OK;
+        case NL_ARG_STRING:
+            if (!is_choice(arg, value)) {
+                return NL_EINVAL;
+            }
+            *(const char **)to = value;
+            return NL_OK;
+        case NL_ARG_LIST:
+            return list_add(to, value);
+        case NL_ARG_U64:
+            return nl_parse_u64(value, to);
+        case NL_ARG_DURATION:
+            return nl_parse_duration_ms(value, to);
+        case NL_ARG_SECONDS:
+            return parse_seconds(value, to);
+        case NL_ARG_REFUSED:
+            break;
+    }
+    return NL_EINVAL;
+}
+
+uint64_t nl_arg_given(uint64_t value) {
+    return value == NL_ARG_NONE ? 0 : value == 0 ? 1 : value;
+}
+
+int nl_args_init(const struct nl_arg_set *set) {
+    for (const struct nl_arg *arg = set->args; arg->name != NULL; arg++) {
+        if (arg->fallback != NULL && arg->fallback[0] == '\0') {
+            *(uint64_t *)field(set, arg) = NL_ARG_NONE;
+        } else if (arg->fallback != NULL) {
+            int rc = set_value(set, arg, arg->fallback);
+            if (rc != NL_OK) {
+                return rc;
+            }
+        }
+    }
+    return NL_OK;
+}
+
+void nl_args_close(const struct nl_arg_set *set) {
+    for (const struct nl_arg *arg = set->args; arg->name != NULL; arg++) {
+        if (arg->type == NL_ARG_LIST) {
+            struct nl_arg_list *list = field(set, arg);
+            free(list->items);
+            *list = (struct nl_arg_list){0};
+        }
+    }
+}
+
+void nl_operands_close(struct nl_operands *operands) {
+    free(operands->items);
+    free(operands->flags);
+    *operands = (struct nl_operands){0};
+}
+
+bool nl_args_was_typed(const struct nl_operands *operands, const char *name) {
+    for (size_t i = 0; i < operands->n_flags; i++) {
+        if (strcmp(operands->flags[i].name, name) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool nl_args_among(const char *name, const char *const *names) {
+    while (*names != NULL && strcmp(name, *names) != 0) {
+        names++;
+    }
+    return *names != NULL;
+}
+
+const char *nl_args_typed_beside(const struct nl_operands *operands, const char *const *names) {
+    for (size_t i = 0; i < operands->n_flags; i++) {
+        if (!nl_args_among(operands->flags[i].name, names)) {
+            return operands->flags[i].name;
+        }
+    }
+    return NULL;
+}
+
+static size_t min3(size_t a, size_t b, size_t c) {
+    size_t least = a < b ? a : b;
+    return least < c ? least : c;
+}
+
+size_t nl_args_distance(const char *a, const char *b) {
+    size_t rows[3][WORD_MAX + 1] = {0};
+    size_t m = strnlen(a, WORD_MAX), n = strnlen(b, WORD_MAX);
+    for (size_t j = 0; j <= n; j++) {
+        rows[0][j] = j;
+    }
+    for (size_t i = 1; i <= m; i++) {
+        size_t *row = rows[i % 3];
+        const size_t *above = rows[(i + 2) % 3], *two_above = rows[(i + 1) % 3];
+        row[0] = i;
+        for (size_t j = 1; j <= n; j++) {
+            row[j] = min3(above[j] + 1, row[j - 1] + 1, above[j - 1] + (a[i - 1] != b[j - 1]));
+            bool swapped = i > 1 && j > 1 && a[i - 1] == b[j - 2] && a[i - 2] == b[j - 1];
+            if (swapped && two_above[j - 2] + 1 < row[j]) {
+                row[j] = two_above[j - 2] + 1;
+            }
+        }
+    }
+    return rows[m % 3][n];
+}
+
+const char *nl_args_nearest(const char *word, const char *const *names) {
+    const char *best = NULL;
+    size_t best_distance = (strlen(word) + 1) / 2 + 1;  // beyond that it is a guess, not help
+    for (; *names != NULL; names++) {
+        size_t d = nl_args_distance(word, *names);
+        bool beginning = strlen(word) >= 2 && strncmp(word, *names, strlen(word)) == 0;
+        if (beginning) {
+            d = 1;
+        }
+        if (d < best_distance) {
+            best = *names;
+            best_distance = d;
+        }
+    }
+    return best;
+}
+
+static void unknown_flag(const struct nl_arg_set *sets, const char *name, size_t len, char *error,
+                         size_t error_size) {
+    const char *names[NAMES_MAX + 1] = {"help"};
+    size_t n = 1;
+    for (; sets->args != NULL; sets++) {
+        for (const struct nl_arg *arg = sets->args; arg->name != NULL && n < NAMES_MAX; arg++) {
+            if (arg->type != NL_ARG_REFUSED) {
+                names[n++] = arg->name;
+            }
+        }
+    }
+    char word[WORD_MAX];
+    snprintf(word, sizeof word, "%.*s", (int)(len < sizeof word ? len : sizeof word - 1), name);
+    const char *nearest = nl_args_nearest(word, names);
+    if (nearest != NULL) {
+        snprintf(error, error_size, "unknown flag --%s; did you mean --%s?", word, nearest);
+    } else {
+        snprintf(error, error_size, "unknown flag --%s", word);
+    }
+}
+
+static bool matches(const struct nl_arg *arg, const char *name, size_t len, bool is_short) {
+    if (is_short) {
+        return len == 1 && arg->short_name != '\0' && arg->short_name == *name;
+    }
+    return strlen(arg->name) == len && strncmp(arg->name, name, len) == 0;
+}
+
+static const struct nl_arg *find(const struct nl_arg_set **sets, const char *name, size_t len,
+                                 bool is_short) {
+    for (; (*sets)->args != NULL; (*sets)++) {
+        for (const struct nl_arg *arg = (*sets)->args; arg->name != NULL; arg++) {
+            if (matches(arg, name, len, is_short)) {
+                return arg;
+            }
+        }
+    }
+    return NULL;
+}
+
+static int bad_value(const struct nl_arg *arg, const char *value, char *error, size_t size) {
+    static const char *const WANTED[] = {
+        [NL_ARG_STRING] = "one of ",
+        [NL_ARG_U64] = "a number",
+        [NL_ARG_DURATION] = "a duration like 250ms, 10s, 5m or 2h",
+        [NL_ARG_SECONDS] = "seconds, or a duration like 250ms, 10s, 5m",
+    };
+    const char *choices = arg->type == NL_ARG_STRING ? arg->value : "";
+    snprintf(error, size, "invalid value for --%s: '%s'; expected %s%s", arg->name, value,
+             WANTED[arg->type], choices);
+    return NL_EINVAL;
+}
+
+struct words {
+    int argc;
+    char **argv;
+    int at;  // the last one used
+    char *error;
+    size_t error_size;
+    const struct nl_arg_set *own;  // whose flags are noted in `to`; NULL: none are
+    struct nl_operands *to;
+};
+
+static int note(const struct nl_arg_set *set, const struct nl_arg *arg, const char *value,
+                struct words *w) {
+    struct nl_operands *to = w->to;
+    if (set != w->own) {
+        return NL_OK;
+    }
+    if ((to->n_flags & (to->n_flags - 1)) == 0) {
+        size_t room = to->n_flags == 0 ? 1 : 2 * to->n_flags;
+        struct nl_arg_typed *flags = realloc(to->flags, room * sizeof *flags);
+        if (flags == NULL) {
+            snprintf(w->error, w->error_size, "out of memory");
+            return NL_ENOMEM;
+        }
+        to->flags = flags;
+    }
+    to->flags[to->n_flags++] = (struct nl_arg_typed){arg->name, value};
+    return NL_OK;
+}
+
+// attached: what stands in the same word; NULL: the value is the next one.
+static int take_value(const struct nl_arg_set *set, const struct nl_arg *arg, const char *attached,
+                      struct words *w) {
+    if (arg->type == NL_ARG_REFUSED) {
+        snprintf(w->error, w->error_size, "--%s: %s", arg->name, arg->help);
+        return NL_EINVAL;
+    }
+    if (arg->type == NL_ARG_BOOL) {
+        set_value(set, arg, NULL);
+        return note(set, arg, NULL, w);
+    }
+    if (attached == NULL && (w->at + 1 >= w->argc || strcmp(w->argv[w->at + 1], "--") == 0)) {
+        snprintf(w->error, w->error_size, "--%s needs a value: --%s %s", arg->name, arg->name,
+                 arg->value != NULL ? arg->value : "VALUE");
+        return NL_EINVAL;
+    }
+    const char *value = attached != NULL ? attached : w->argv[++w->at];
+    int rc = set_value(set, arg, value);
+    return rc == NL_OK       ? note(set, arg, value, w)
+           : rc == NL_EINVAL ? bad_value(arg, value, w->error, w->error_size)
+                             : rc;
+}
+
+// "-n 7", "-n7", "-f", "-fn7".
+static int parse_letters(const struct nl_arg_set *sets, struct words *w) {
+    const char *text = w->argv[w->at];
+    int rc = NL_OK;
+    for (const char *letter = text + 1; rc == NL_OK && *letter != '\0'; letter++) {
+        const struct nl_arg_set *set = sets;
+        const struct nl_arg *arg = find(&set, letter, 1, true);
+        if (arg == NULL) {
+            snprintf(w->error, w->error_size,
+                     "unknown flag %s; put the flags of the remote command after --", text);
+            return NL_EINVAL;
+        }
+        rc = take_value(set, arg, letter[1] != '\0' ? letter + 1 : NULL, w);
+        if (arg->type != NL_ARG_BOOL) {
+            break;
+        }
+    }
+    return rc;
+}
+
+// Takes the flag at w->at and its value.
+static int parse_flag(const struct nl_arg_set *sets, struct words *w) {
+    const char *name = w->argv[w->at] + 2, *equals = strchr(name, '=');
+    size_t len = equals != NULL ? (size_t)(equals - name) : strlen(name);
+    if (name[-1] != '-') {
+        return parse_letters(sets, w);
+    }
+    const struct nl_arg_set *set = sets;
+    const struct nl_arg *arg = find(&set, name, len, false);
+    if (arg == NULL) {
+        unknown_flag(sets, name, len, w->error, w->error_size);
+        return NL_EINVAL;
+    }
+    if (arg->type == NL_ARG_BOOL && equals != NULL) {
+        snprintf(w->error, w->error_size, "--%s takes no value", arg->name);
+        return NL_EINVAL;
+    }
+    return take_value(set, arg, equals != NULL ? equals + 1 : NULL, w);
+}
+
+static bool is_flag(const char *text) {
+    return text[0] == '-' && text[1] != '\0' && strcmp(text, "--") != 0;
+}
+
+int nl_args_parse(const struct nl_arg_set *sets, int argc, char **argv, struct nl_operands *ret,
+                  char *error, size_t error_size) {
+    *ret = (struct nl_operands){.items = calloc((size_t)argc + 1, sizeof(char *))};
+    if (ret->items == NULL) {
+        snprintf(error, error_size, "out of memory");
+        return NL_ENOMEM;
+    }
+    struct words w = {.argc = argc,
+                      .argv = argv,
+                      .error = error,
+                      .error_size = error_size,
+                      .own = sets,
+                      .to = ret};
+    for (; w.at < argc; w.at++) {
+        if (strcmp(argv[w.at], "--") == 0) {
+            ret->command = argv + w.at + 1;
+            ret->n_command = (size_t)(argc - w.at - 1);
+            return NL_OK;
+        }
+        if (!is_flag(argv[w.at])) {
+            ret->items[ret->count++] = argv[w.at];
+            continue;
+        }
+        int rc = parse_flag(sets, &w);
+        if (rc != NL_OK) {
+            return rc;
+        }
+    }
+    return NL_OK;
+}
+
+int nl_args_parse_leading(const struct nl_arg_set *sets, int argc, char **argv, int *ret_index,
+                          char *error, size_t error_size) {
+    struct words w = {.argc = argc, .argv = argv, .error = error, .error_size = error_size};
+    for (; w.at < argc && is_flag(argv[w.at]); w.at++) {
+        int rc = parse_flag(sets, &w);
+        if (rc != NL_OK) {
+            return rc;
+        }
+    }
+    *ret_index = w.at;
+    return NL_OK;
+}
+
+const struct nl_arg *nl_args_find(const struct nl_arg *args, const char *name) {
+    for (; args != NULL && args->name != NULL; args++) {
+        if (strcmp(args->name, name) == 0) {
+            return args;
+        }
+    }
+    return NULL;
+}

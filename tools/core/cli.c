@@ -1,0 +1,451 @@
+#include "tools/core/cli.h"
+
+#include <errno.h>
+#include <signal.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "common/base/buf.h"
+#include "common/base/clock.h"
+#include "common/base/err.h"
+#include "common/base/json_text.h"
+#include "common/base/log.h"
+#include "common/config/value.h"
+#include "common/term/escape.h"
+#include "tools/core/complete.h"
+#include "tools/core/env_typos.h"
+#include "tools/core/help.h"
+#include "tools/core/lookup.h"
+#include "tools/core/resolve.h"
+#include "tools/core/target.h"
+
+#ifndef NL_VERSION
+#define NL_VERSION "unknown"
+#endif
+
+enum { ERROR_MAX = 768 };
+
+#define ARG(f) offsetof(struct nl_cli, f)
+const struct nl_arg NL_GLOBAL_ARGS[] = {
+    {"addr", 0, NL_ARG_STRING, ARG(address_flag), "HOST:PORT,...", NULL,
+     "Nodes to try in order; if you name one, no other is contacted "
+     "(default: $NODELINK_ADDR, the cluster's addresses, or 127.0.0.1:7000)"},
+    {"cluster", 0, NL_ARG_STRING, ARG(cluster), "NAME", NULL,
+     "Cluster from your configuration (default: $NODELINK_CLUSTER)"},
+    {"token-file", 0, NL_ARG_STRING, ARG(token_file), "FILE", NULL,
+     "Read the token from this file, which must have mode 0600 (default: $NODELINK_TOKEN)"},
+    {"output", 'o', NL_ARG_STRING, ARG(output), "table|json", NULL, "Output format"},
+    {"timeout", 0, NL_ARG_DURATION, ARG(timeout_ms), "DURATION", NULL,
+     "Time limit for a request, including failover (default: 10s)"},
+    {"insecure", 0, NL_ARG_BOOL, ARG(insecure), NULL, NULL,
+     "Connect without TLS, even if NODELINK_CACERT is set"},
+    {"help", 'h', NL_ARG_BOOL, ARG(help), NULL, NULL, "Show this help"},
+    {0},
+};
+
+// ---- printing --------------------------------------------------------------
+
+void nl_cli_print_json(json_t *value) {
+    json_dumpf(value, stdout, JSON_INDENT(2) | JSON_PRESERVE_ORDER | JSON_ENSURE_ASCII);
+    fputc('\n', stdout);
+    json_decref(value);
+}
+
+// A raw line break stands between values only: in a text it is an escape.
+static int print_indented(const char *text, size_t len, void *user) {
+    (void)user;
+    while (len > 0) {
+        const char *end = memchr(text, '\n', len);
+        size_t n = end != NULL ? (size_t)(end - text) + 1 : len;
+        fwrite(text, 1, n, stdout);
+        if (end != NULL) {
+            fputs("  ", stdout);
+        }
+        text += n;
+        len -= n;
+    }
+    return 0;
+}
+
+bool nl_cli_print_json_item(json_t *item, uint64_t *count) {
+    if (item == NULL) {
+        return false;
+    }
+    fputs((*count)++ == 0 ? "[\n  " : ",\n  ", stdout);
+    int rv = json_dump_callback(item, print_indented, NULL,
+                                JSON_INDENT(2) | JSON_PRESERVE_ORDER | JSON_ENSURE_ASCII);
+    json_decref(item);
+    return rv == 0;
+}
+
+void nl_cli_end_json_items(uint64_t count) {
+    fputs(count == 0 ? "[]\n" : "\n]\n", stdout);
+}
+
+json_t *nl_cli_json_text(const char *text) {
+    struct nl_buf quoted;
+    nl_buf_init(&quoted, 0);
+    json_t *value = nl_json_append_text(&quoted, text) == NL_OK
+                        ? json_loadb((const char *)quoted.data, quoted.len, JSON_DECODE_ANY, NULL)
+                        : NULL;
+    nl_buf_close(&quoted);
+    return value;
+}
+
+static void print_failure(const struct nl_cli *cli, const struct nl_failure *failure,
+                          const char *text) {
+    fflush(stdout);
+    if (cli->json) {
+        json_t *value = json_pack("{s:o, s:s, s:s?}", "error", nl_cli_json_text(text), "code",
+                                  failure->code, "outcome", failure->outcome);
+        if (value != NULL && failure->request != NULL) {
+            json_object_set_new(value, "request", json_string(failure->request));
+        }
+        if (value != NULL && failure->next != NULL) {
+            json_object_set_new(value, "next", json_string(failure->next));
+        }
+        json_dumpf(value, stderr, JSON_PRESERVE_ORDER | JSON_ENSURE_ASCII);
+        fputc('\n', stderr);
+        json_decref(value);
+        return;
+    }
+    fputs("nodelink: ", stderr);
+    nl_print_shown(stderr, text, 2);
+    fputc('\n', stderr);
+    if (failure->request != NULL) {
+        fprintf(stderr, "request: %s\n", failure->request);
+    }
+    if (failure->next != NULL) {
+        fprintf(stderr, "next: %s\n", failure->next);
+    }
+}
+
+void nl_cli_fail(const struct nl_cli *cli, const struct nl_failure *failure, const char *fmt, ...) {
+    char text[ERROR_MAX * 2];
+    va_list args;
+    va_start(args, fmt);
+    vsnprintf(text, sizeof text, fmt, args);
+    va_end(args);
+    print_failure(cli, failure, text);
+}
+
+int nl_cli_usage(const struct nl_cli *cli, const char *fmt, ...) {
+    char text[ERROR_MAX * 2];
+    va_list args;
+    va_start(args, fmt);
+    vsnprintf(text, sizeof text, fmt, args);
+    va_end(args);
+    print_failure(cli, &(struct nl_failure){.code = "USAGE", .outcome = "failed"}, text);
+    return NL_EXIT_USAGE;
+}
+
+void nl_cli_confirm(const struct nl_cli *cli, const char *fmt, ...) {
+    if (cli->json) {
+        return;
+    }
+    char text[ERROR_MAX * 2];
+    va_list args;
+    va_start(args, fmt);
+    vsnprintf(text, sizeof text, fmt, args);
+    va_end(args);
+    fflush(stdout);
+    nl_print_shown(stderr, text, 2);
+    fputc('\n', stderr);
+}
+
+int nl_cli_parse_when(const struct nl_cli *cli, const char *flag, const char *text, uint64_t *ret) {
+    uint64_t back;
+    bool local;
+    if (text == NULL) {
+        return NL_EXIT_OK;
+    }
+    if (nl_parse_duration_ms(text, &back) == NL_OK) {
+        uint64_t now = nl_clock_wall_ms();
+        *ret = back < now ? now - back : 1;
+        return NL_EXIT_OK;
+    }
+    return nl_parse_time(text, ret, &local) == NL_OK
+               ? NL_EXIT_OK
+               : nl_cli_usage(cli,
+                              "--%s %s: neither a duration (12h) nor a time (2026-11-24 06:00)",
+                              flag, text);
+}
+
+void nl_cli_pause_ms(uint64_t ms) {
+    struct timespec t = {.tv_sec = (time_t)(ms / 1000), .tv_nsec = (long)(ms % 1000) * 1000000};
+    nanosleep(&t, NULL);
+}
+
+static const char *advice(const struct nl_client_error *error) {
+    if (*error->next != '\0') {
+        return error->next;
+    }
+    if (error->unreachable) {
+        return "check that nodelinkd is running there, or name other nodes with --addr or "
+               "NODELINK_ADDR";
+    }
+    if (error->outcome == NL_CLIENT_UNKNOWN) {
+        return "the request may have been applied; check before you repeat it";
+    }
+    switch (error->code) {
+        case NL_RPC_UNAUTHENTICATED:
+            return "provide a valid token with NODELINK_TOKEN or --token-file";
+        case NL_RPC_UNAVAILABLE:
+        case NL_RPC_DEADLINE_EXCEEDED:
+            return "nodelink status shows which nodes are up";
+        case NL_RPC_RESOURCE_EXHAUSTED:
+            return "wait a moment and try again";
+        default:
+            return NULL;
+    }
+}
+
+void nl_cli_fail_call(const struct nl_cli *cli, const struct nl_client_error *error,
+                      const char *what) {
+    bool unknown = error->outcome == NL_CLIENT_UNKNOWN;
+    struct nl_failure failure = {
+        .code = nl_rpc_code_name(error->code),
+        .outcome = unknown ? "unknown" : "failed",
+        .next = advice(error),
+        .request = cli->target.request_id[0] != '\0' ? cli->target.request_id : NULL,
+    };
+    nl_cli_fail(cli, &failure, "%s: %s: %s", unknown ? "unknown" : "failed", what, error->text);
+}
+
+// ---- calls -----------------------------------------------------------------
+
+struct nl_client *nl_cli_client(const struct nl_cli *cli) {
+    struct nl_client *client = nl_client_new(&cli->target);
+    if (client == NULL) {
+        nl_cli_fail(cli, &(struct nl_failure){.code = "INTERNAL", .outcome = "failed"},
+                    "can't start gRPC: out of memory or descriptors");
+    }
+    return client;
+}
+
+static int exit_of(const struct nl_client_error *error) {
+    return error->unreachable ? NL_EXIT_UNREACHABLE : NL_EXIT_FAILED;
+}
+
+ProtobufCMessage *nl_cli_call(const struct nl_cli *cli, const struct nl_client_call *call,
+                              const char *what, int *ret_exit) {
+    struct nl_client *client = nl_cli_client(cli);
+    if (client == NULL) {
+        *ret_exit = NL_EXIT_FAILED;
+        return NULL;
+    }
+    struct nl_client_call timed = *call;
+    if (timed.timeout_ms == 0) {
+        timed.timeout_ms = cli->timeout_ms;
+    }
+    ProtobufCMessage *reply = NULL;
+    struct nl_client_error error;
+    if (!nl_client_wait(client, &timed, &reply, &error)) {
+        nl_cli_fail_call(cli, &error, what);
+        *ret_exit = exit_of(&error);
+        reply = NULL;
+    }
+    nl_client_free(client);
+    return reply;
+}
+
+// ---- finding the subcommand ------------------------------------------------
+
+// Without a command: the help of a group, or an error.
+static int no_command(const struct nl_cli *cli, int argc, char **argv) {
+    char group[NL_SPELLING_MAX];
+    int words = nl_lookup_group(argc, argv, group);
+    const char *next = words < argc ? argv[words] : NULL;
+    if (words > 0 && (next == NULL || next[0] == '-')) {
+        bool asked =
+            cli->help || (next != NULL && (strcmp(next, "--help") == 0 || strcmp(next, "-h") == 0));
+        if (!asked) {
+            return nl_cli_usage(cli, "'%s' needs a subcommand; see nodelink %s --help", group,
+                                group);
+        }
+        nl_help_print_group(stdout, group);
+        return NL_EXIT_OK;
+    }
+    const char *blank = words > 0 ? " " : "";
+    const char *meant = nl_lookup_suggestion(argc, argv);
+    if (meant != NULL) {
+        return nl_cli_usage(cli, "unknown command '%s%s%s'; did you mean '%s'?", group, blank, next,
+                            meant);
+    }
+    return nl_cli_usage(cli, "unknown command '%s%s%s'; nodelink %s%s--help lists the commands",
+                        group, blank, next, group, blank);
+}
+
+// ---- running it ------------------------------------------------------------
+
+static int check_operands(const struct nl_cli *cli, const struct nl_command *command,
+                          const struct nl_operands *operands) {
+    if (operands->command != NULL && !command->takes_command) {
+        return nl_cli_usage(cli, "nodelink %s takes no command after --", command->name);
+    }
+    if (operands->count < command->min) {
+        bool needs_command = command->takes_command && strstr(command->operands, "[-- ") == NULL;
+        return nl_cli_usage(cli, "usage: nodelink %s %s%s", command->name, command->operands,
+                            needs_command ? " -- CMD [ARGS]" : "");
+    }
+    if (operands->count > command->max) {
+        return nl_cli_usage(cli, "nodelink %s: unexpected '%s'%s", command->name,
+                            operands->items[command->max],
+                            command->takes_command ? "; put -- before the command to run" : "");
+    }
+    return NL_EXIT_OK;
+}
+
+static void settle_globals(struct nl_cli *cli) {
+    cli->json = cli->output != NULL && strcmp(cli->output, "json") == 0;
+    cli->color = isatty(STDOUT_FILENO) == 1 && nl_environment("NO_COLOR") == NULL;
+}
+
+// A command takes an id either as its first operand or as the value of a flag.
+static int expand_ids(const struct nl_cli *cli, const struct nl_operands *operands, void *options,
+                      char full_id[NL_ID_SIZE]) {
+    const struct nl_arg *stale_flag = nl_args_find(cli->command->args, "stale");
+    bool stale = stale_flag != NULL && *(bool *)((char *)options + stale_flag->offset);
+    for (const struct nl_arg *arg = cli->command->args; arg->name != NULL; arg++) {
+        unsigned kinds = arg->type == NL_ARG_STRING ? nl_id_kinds(arg->value) : 0;
+        const char **value = (void *)((char *)options + arg->offset);
+        if (kinds != 0 && *value != NULL) {
+            return nl_resolve_id(cli, kinds, stale, value, full_id);
+        }
+    }
+    const char *id = operands->items[0];
+    int rc = id != NULL
+                 ? nl_resolve_id(cli, nl_id_kinds(cli->command->operands), stale, &id, full_id)
+                 : NL_EXIT_OK;
+    if (id == full_id) {
+        operands->items[0] = full_id;
+    }
+    return rc;
+}
+
+// An identity provider's subject may start with '-', so the user commands take it after `--`.
+static struct nl_operands with_user_name(const struct nl_command *command,
+                                         const struct nl_operands *typed) {
+    struct nl_operands operands = *typed;
+    if (strncmp(command->name, "user ", strlen("user ")) == 0 && typed->n_command == 1) {
+        operands.items[operands.count++] = typed->command[0];  // it has room for all of argv
+        operands.command = NULL;
+        operands.n_command = 0;
+    }
+    return operands;
+}
+
+static int run_parsed(struct nl_cli *cli, const struct nl_command *command,
+                      const struct nl_operands *typed, void *options) {
+    const struct nl_operands all = with_user_name(command, typed), *operands = &all;
+    if (cli->help) {
+        nl_help_print_command(stdout, command);
+        return NL_EXIT_OK;
+    }
+    char full_id[NL_ID_SIZE];
+    cli->command = command;
+    int rc = check_operands(cli, command, operands);
+    if (rc == NL_EXIT_OK && !command->local) {
+        nl_misspelt_say();
+        rc = nl_target_load(cli);
+        rc = rc == NL_EXIT_OK ? expand_ids(cli, operands, options, full_id) : rc;
+    }
+    return rc != NL_EXIT_OK ? rc : command->run(cli, operands, options);
+}
+
+static int run_command(struct nl_cli *cli, const struct nl_command *command, int argc,
+                       char **argv) {
+    void *options = calloc(1, command->options_size + 1);
+    if (options == NULL) {
+        return nl_cli_usage(cli, "out of memory");
+    }
+    // The command's own flags come first: `run --timeout` is the task's.
+    const struct nl_arg_set sets[] = {
+        {command->args, options}, {NL_GLOBAL_ARGS, cli}, {command->refused, NULL}, {0}};
+    struct nl_operands operands = {0};
+    char error[ERROR_MAX];
+    int rc = NL_EXIT_USAGE;
+    if (nl_args_init(&sets[0]) != NL_OK) {
+        rc = nl_cli_usage(cli, "out of memory");
+    } else if (nl_args_parse(sets, argc, argv, &operands, error, sizeof error) != NL_OK) {
+        settle_globals(cli);
+        rc = nl_cli_usage(cli, "%s (see nodelink %s --help)", error, command->name);
+    } else {
+        settle_globals(cli);
+        rc = run_parsed(cli, command, &operands, options);
+    }
+    nl_operands_close(&operands);
+    nl_args_close(&sets[0]);
+    free(options);
+    return rc;
+}
+
+static int dispatch(struct nl_cli *cli, int argc, char **argv) {
+    const struct nl_arg_set sets[] = {{NL_GLOBAL_ARGS, cli}, {0}};
+    char error[ERROR_MAX];
+    int first = 0;
+    if (argc > 0 && (strcmp(argv[0], "--version") == 0 || strcmp(argv[0], "-V") == 0)) {
+        puts("nodelink " NL_VERSION);
+        return NL_EXIT_OK;
+    }
+    if (argc > 0 && strcmp(argv[0], "__complete") == 0) {
+        nl_complete(argc - 1, argv + 1);
+        return NL_EXIT_OK;
+    }
+    if (nl_args_parse_leading(sets, argc, argv, &first, error, sizeof error) != NL_OK) {
+        settle_globals(cli);
+        return nl_cli_usage(cli, "%s (see nodelink --help)", error);
+    }
+    settle_globals(cli);
+    argc -= first;
+    argv += first;
+    if (argc == 0 || (argc == 1 && strcmp(argv[0], "help") == 0)) {
+        bool asked = cli->help || argc == 1;
+        nl_help_print_overview(asked ? stdout : stderr);
+        return asked ? NL_EXIT_OK : NL_EXIT_USAGE;
+    }
+    if (strcmp(argv[0], "help") == 0) {
+        cli->help = true;
+        argc--;
+        argv++;
+    }
+    int words = 0;
+    const struct nl_command *command = nl_lookup_command(argc, argv, &words);
+    if (command == NULL) {
+        return no_command(cli, argc, argv);
+    }
+    if (cli->timeout_ms != 0 && nl_args_find(command->args, "timeout") != NULL) {
+        return nl_cli_usage(cli, "--timeout must come after '%s', which has its own --timeout",
+                            command->name);
+    }
+    return run_command(cli, command, argc - words, argv + words);
+}
+
+// A reader that went away knows it; a full disk has to be said.
+static bool output_written(const struct nl_cli *cli) {
+    errno = 0;
+    if (fflush(stdout) == 0 && ferror(stdout) == 0) {
+        return true;
+    }
+    if (errno != EPIPE) {
+        nl_cli_fail(cli, &(struct nl_failure){.code = "IO"}, "can't write the output: %s",
+                    errno != 0 ? strerror(errno) : "part of it was not written");
+    }
+    return false;
+}
+
+int nl_cli_main(int argc, char **argv) {
+    struct nl_cli cli = {0};
+    signal(SIGPIPE, SIG_IGN);
+    nl_log_init(NL_LOG_OFF, NL_LOG_TEXT, "nodelink");
+    int rc = dispatch(&cli, argc > 0 ? argc - 1 : 0, argv + 1);
+    if (!output_written(&cli) && rc == NL_EXIT_OK) {
+        rc = NL_EXIT_FAILED;
+    }
+    nl_target_close(&cli);
+    return rc;
+}

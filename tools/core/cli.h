@@ -1,0 +1,133 @@
+// What every subcommand shares: the table of subcommands, the global flags, how results and
+// failures are printed.
+#ifndef NODELINK_TOOLS_CORE_CLI_H
+#define NODELINK_TOOLS_CORE_CLI_H
+
+#include <jansson.h>
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "common/contexts/contexts.h"
+#include "tools/client/client.h"
+#include "tools/core/args.h"
+
+// Exit codes; docs/reference/exit-codes.md lists them for users.
+enum nl_exit {
+    NL_EXIT_OK = 0,
+    NL_EXIT_FAILED = 1,
+    NL_EXIT_USAGE = 2,
+    NL_EXIT_UNREACHABLE = 3,  // of `status` and `cluster verify`
+    NL_EXIT_TIMED_OUT = 124,
+    NL_EXIT_CLUSTER = 125,
+    NL_EXIT_AGENT = 126,
+    NL_EXIT_UNKNOWN = 127,
+    NL_EXIT_UNREAD = 141,  // as if SIGPIPE had ended it
+};
+
+struct nl_command;
+
+struct nl_cli {
+    // Global flags.
+    const char *address_flag;
+    const char *cluster;
+    const char *token_file;
+    const char *output;
+    uint64_t timeout_ms;
+    bool insecure;
+    bool help;
+    const struct nl_command *command;  // the one that is running
+    // Made from the flags and the environment.
+    bool json;
+    bool color;                      // stdout is a terminal and NO_COLOR is not set
+    bool one_node;                   // --addr named exactly one: speak to that node only
+    struct nl_client_target target;  // owned (target.c)
+    struct nl_known known;           // whose files the target names
+};
+
+struct nl_command {
+    const char *name;  // "task list"
+    // Other names, separated by commas; or NULL. Synonyms of the verb need no entry (lookup.c).
+    const char *alias;
+    // For the usage line, "NAME [AGENTS]"; or "". Completion and the expansion of id prefixes know
+    // placeholders such as AGENTS, TASK, RUN and FILE, here and as the values of flags.
+    const char *operands;
+    const char *summary;  // imperative, capitalized, no full stop: "List tasks, newest first"
+    // Paragraphs separated by an empty line; --help wraps them. A line of the form "  TERM  text"
+    // is a list entry. Or NULL.
+    const char *details;
+    // Lines of at most 78 columns that can be pasted into a shell; "# ..." explains the next one.
+    const char *examples;
+    const struct nl_arg *args;  // ended by name NULL
+    // Flags that people know from another program, all NL_ARG_REFUSED; or NULL.
+    const struct nl_arg *refused;
+    size_t options_size;  // of the struct that args describe
+    size_t min, max;      // operands before `--`
+    bool takes_command;   // `-- CMD` is allowed
+    bool local;           // needs no cluster: addresses and token are not looked at
+    // Returns the exit code. `options` is the filled struct.
+    int (*run)(struct nl_cli *cli, const struct nl_operands *operands, const void *options);
+};
+// All subcommands, ended by NULL (commands.c).
+extern const struct nl_command *const NL_COMMANDS[];
+extern const struct nl_arg NL_GLOBAL_ARGS[];
+
+#define NL_PROGRAM_SUMMARY "Run commands on many hosts through a fault-tolerant cluster"
+
+// A line of `nodelink --help`: a command, or the first word of several.
+struct nl_topic {
+    const char *heading;  // starts a new section; or NULL
+    const char *name;     // NULL ends the table
+    const char *summary;  // NULL: that of the command with this name
+};
+extern const struct nl_topic NL_TOPICS[];
+
+// The program without `main`: exit code. argv as main gets it.
+int nl_cli_main(int argc, char **argv);
+
+// ---- output ----------------------------------------------------------------
+
+// Prints and takes the value; in table mode it is the caller's work not to call it.
+void nl_cli_print_json(json_t *value);
+// The same for an array of any length, item by item; *count begins at 0. false: no memory.
+bool nl_cli_print_json_item(json_t *item, uint64_t *count);
+void nl_cli_end_json_items(uint64_t count);
+// Text from the command line, or cut off somewhere: bytes that are not UTF-8 become U+FFFD.
+json_t *nl_cli_json_text(const char *text);
+// `{"error","code","outcome"}` or "nodelink: text" with a second line "next: ..." on stderr.
+// code: "NOT_FOUND", "USAGE", ...; outcome: "failed" (nothing was done), "unknown" or NULL.
+struct nl_failure {
+    const char *code;
+    const char *outcome;
+    const char *next;     // what to do; or NULL
+    const char *request;  // its id, to look for in the logs; or NULL
+};
+void nl_cli_fail(const struct nl_cli *cli, const struct nl_failure *failure, const char *fmt, ...)
+    __attribute__((format(printf, 3, 4)));
+// The same for a failed call; `what` says what was tried to what ("submit task x to agent a1").
+void nl_cli_fail_call(const struct nl_cli *cli, const struct nl_client_error *error,
+                      const char *what);
+// Wrong usage found by a subcommand: NL_EXIT_USAGE.
+int nl_cli_usage(const struct nl_cli *cli, const char *fmt, ...)
+    __attribute__((format(printf, 2, 3)));
+
+// Confirms a change on stderr: "Removed user ann." Prints nothing with -o json.
+void nl_cli_confirm(const struct nl_cli *cli, const char *fmt, ...)
+    __attribute__((format(printf, 2, 3)));
+
+// The value of --since or --until: a time, or a duration back from now. NULL leaves *ret as it is.
+// NL_EXIT_OK or NL_EXIT_USAGE.
+int nl_cli_parse_when(const struct nl_cli *cli, const char *flag, const char *text, uint64_t *ret);
+
+void nl_cli_pause_ms(uint64_t ms);
+
+// ---- calls -----------------------------------------------------------------
+
+// A client for the global flags. NULL: no memory (said on stderr).
+struct nl_client *nl_cli_client(const struct nl_cli *cli);
+// One call on a fresh client. NULL: the failure was printed and *ret_exit set. The reply is freed
+// with nl_rpc_message_free.
+ProtobufCMessage *nl_cli_call(const struct nl_cli *cli, const struct nl_client_call *call,
+                              const char *what, int *ret_exit);
+
+#endif

@@ -1,0 +1,295 @@
+#include "tools/core/complete.h"
+
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "common/proto/names.h"
+#include "tools/core/commands.h"
+#include "tools/core/lookup.h"
+
+enum { WORDS_MAX = 64, CONNECTION_MAX = 16, WORD_MAX = 256, LIST_SECONDS = 2 };
+
+// Anything else could be syntax to a shell.
+#define NAME_LETTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._:@-"
+
+struct line {
+    const char *current;     // the word being completed
+    size_t kept;             // of it, the terms of a selector before the last one
+    char *words[WORDS_MAX];  // the command's name and operands
+    int n_words;
+    char *connection[CONNECTION_MAX];  // the flags that say which cluster to ask
+    int n_connection;
+    const struct nl_command *command;  // or NULL
+    int command_words;
+    const struct nl_arg *flag;  // whose value `current` is; or NULL
+};
+
+static void offer(const struct line *l, const char *prefix, const char *word, const char *about) {
+    char whole[WORD_MAX];
+    snprintf(whole, sizeof whole, "%s%s", prefix, word);
+    if (strncmp(whole, l->current + l->kept, strlen(l->current + l->kept)) == 0) {
+        printf("%.*s%s%s%.*s\n", (int)l->kept, l->current, whole, *about != '\0' ? "\t" : "",
+               (int)strcspn(about, "\n"), about);
+    }
+}
+
+// ---- names from the cluster ------------------------------------------------
+
+static _Noreturn void run_list(const struct line *l, const char *command, int out) {
+    char text[WORD_MAX];
+    char *argv[WORDS_MAX] = {0};
+    int argc = 0;
+    snprintf(text, sizeof text, "nodelink %s --timeout 1s", command);
+    for (char *rest = text; rest != NULL;) {
+        argv[argc++] = strsep(&rest, " ");
+    }
+    for (int i = 0; i < l->n_connection; i++) {
+        argv[argc++] = l->connection[i];
+    }
+    int null = open("/dev/null", O_RDWR | O_CLOEXEC);
+    if (dup2(out, STDOUT_FILENO) < 0 || null < 0 || dup2(null, STDERR_FILENO) < 0) {
+        _exit(NL_EXIT_FAILED);
+    }
+    alarm(LIST_SECONDS);
+    _exit(nl_cli_main(argc, argv));
+}
+
+// Offers the first column of a list command, which runs in a child process.
+static void offer_list(const struct line *l, const char *prefix, const char *command) {
+    int ends[2];
+    fflush(stdout);
+    if (pipe2(ends, O_CLOEXEC) != 0) {
+        return;
+    }
+    pid_t child = fork();
+    if (child == 0) {
+        close(ends[0]);
+        run_list(l, command, ends[1]);
+    }
+    close(ends[1]);
+    FILE *table = fdopen(ends[0], "r");
+    char *row = NULL;
+    size_t size = 0;
+    for (size_t i = 0; table != NULL && getline(&row, &size, table) > 0; i++) {
+        size_t len = strspn(row, NAME_LETTERS);
+        if (i > 0 && len > 0 && (row[len] == ' ' || row[len] == '\n')) {
+            row[len] = '\0';
+            offer(l, prefix, row, "");
+        }
+    }
+    free(row);
+    (void)(table != NULL ? fclose(table) : close(ends[0]));
+    if (child > 0) {
+        waitpid(child, NULL, 0);
+    }
+}
+
+static bool is_named(const struct line *l, const char *name) {
+    return l->command != NULL && strcmp(l->command->name, name) == 0;
+}
+
+static void offer_agents(struct line *l) {
+    for (size_t i = 0; l->current[i] != '\0'; i++) {
+        l->kept = strchr(",!&", l->current[i]) != NULL ? i + 1 : l->kept;
+    }
+    offer_list(l, "", "agent list --stale");
+    offer_list(l, "@", "group list");
+}
+
+static void offer_names(const struct line *l, const char *const *names) {
+    for (; *names != NULL; names++) {
+        offer(l, "", *names, "");
+    }
+}
+
+// Offers what a placeholder of the command table stands for.
+static void offer_placeholder(struct line *l, const char *placeholder) {
+    static const char *const LISTS[][2] = {
+        {"AGENT", "agent list --stale"}, {"TASK", "task list --stale"},
+        {"SESSION", "session list"},     {"RUN", "run list"},
+        {"NODE", "node list"},           {"JOB", "job list"},
+        {"ROLE", "role list"},           {"SCHEDULE", "schedule list"},
+        {"TOKEN", "token list"},         {"JOIN-TOKEN", "agent join-token list"},
+    };
+    static const char *const PATHS[] = {"FILE", "SOURCE", "TARGET", NULL};
+    char name[WORD_MAX];
+    placeholder += *placeholder == '[';
+    snprintf(name, sizeof name, "%.*s", (int)strcspn(placeholder, " |[].="), placeholder);
+    if (strcmp(name, "AGENTS") == 0) {
+        offer_agents(l);
+    } else if (nl_args_among(name, PATHS) || strcmp(name, "DIR") == 0) {
+        puts(strcmp(name, "DIR") == 0 ? ":dirs" : ":files");
+    } else if (strcmp(name, "TASK") == 0 && is_named(l, "task cancel")) {
+        offer_list(l, "", "task list --stale -s pending -s dispatched -s running -s unknown");
+    } else {
+        for (size_t i = 0; i < sizeof LISTS / sizeof LISTS[0]; i++) {
+            if (strcmp(name, LISTS[i][0]) == 0) {
+                offer_list(l, "", LISTS[i][1]);
+            }
+        }
+    }
+    if (strcmp(placeholder, "TASK|RUN") == 0) {
+        offer_list(l, "", "run list");
+    }
+}
+
+// "a|b|c" in lower case lists the only values. Returns whether it does.
+static bool offer_choices(const struct line *l, const char *choices) {
+    char word[WORD_MAX];
+    if (strchr(choices, '|') == NULL || *choices < 'a' || *choices > 'z') {
+        return false;
+    }
+    while (*choices != '\0') {
+        size_t len = strcspn(choices, "|");
+        snprintf(word, sizeof word, "%.*s", (int)len, choices);
+        offer(l, "", word, "");
+        choices += len + (choices[len] == '|');
+    }
+    return true;
+}
+
+// ---- the parts of a command line -------------------------------------------
+
+static void offer_value(struct line *l) {
+    const char *name = l->flag->name;
+    const char *value = l->flag->value != NULL ? l->flag->value : "";
+    if (strcmp(name, "cluster") == 0) {
+        offer_list(l, "", "cluster list");
+    } else if (strcmp(name, "schedule") == 0) {
+        offer_placeholder(l, "SCHEDULE");
+    } else if (strcmp(name, "agent") == 0 && strcmp(value, "AGENTS") != 0) {
+        offer_placeholder(l, "AGENT");
+    } else if (strcmp(name, "state") == 0 && is_named(l, "task list")) {
+        offer_names(l, nl_task_state_names);
+    } else if (strcmp(name, "state") == 0 && is_named(l, "agent list")) {
+        offer_names(l, nl_connection_names);
+        offer(l, "", "paused", "");
+    } else if (!offer_choices(l, value)) {
+        offer_placeholder(l, value);
+    }
+}
+
+static void offer_flags(const struct line *l) {
+    const struct nl_arg *own = l->command != NULL ? l->command->args : NULL;
+    for (const struct nl_arg *arg = own; arg != NULL && arg->name != NULL; arg++) {
+        offer(l, "--", arg->name, arg->help);
+    }
+    for (const struct nl_arg *arg = NL_GLOBAL_ARGS; arg->name != NULL; arg++) {
+        if (nl_args_find(own, arg->name) == NULL) {
+            offer(l, "--", arg->name, arg->help);
+        }
+    }
+}
+
+static void offer_commands(struct line *l) {
+    for (const struct nl_topic *topic = NL_TOPICS; l->n_words == 0 && topic->name != NULL;
+         topic++) {
+        offer(l, "", topic->name, nl_topic_summary(topic));
+    }
+    char group[NL_SPELLING_MAX];
+    char word[NL_SPELLING_MAX];
+    char previous[NL_SPELLING_MAX] = "";
+    if (l->n_words == 0 || nl_lookup_group(l->n_words, l->words, group) != l->n_words) {
+        return;
+    }
+    for (const struct nl_command *const *c = NL_COMMANDS; *c != NULL; c++) {
+        if (!nl_command_in_group(*c, group)) {
+            continue;
+        }
+        const char *rest = (*c)->name + strlen(group) + 1;
+        snprintf(word, sizeof word, "%.*s", (int)strcspn(rest, " "), rest);
+        if (strcmp(word, previous) != 0) {
+            offer(l, "", word, strchr(rest, ' ') == NULL ? (*c)->summary : "");
+        }
+        memcpy(previous, word, sizeof word);
+    }
+}
+
+static void offer_operand(struct line *l) {
+    const char *at = l->command->operands;
+    for (int i = l->command_words; i < l->n_words; i++) {
+        const char *blank = strchr(at, ' ');
+        if (blank == NULL && strstr(l->command->operands, "...") == NULL) {
+            return;
+        }
+        at = blank != NULL ? blank + 1 : at;
+    }
+    // NAME is one of those that the list command of the same group shows.
+    char list[NL_SPELLING_MAX];
+    const char *verb = strchr(l->command->name, ' ');
+    if (strncmp(at, "NAME", 4) == 0 && at[4] != '=' && verb != NULL && strcmp(verb, " add") != 0) {
+        snprintf(list, sizeof list, "%.*s list", (int)(verb - l->command->name), l->command->name);
+        offer_list(l, "", list);
+    } else if (!offer_choices(l, at)) {
+        offer_placeholder(l, at);
+    }
+}
+
+static const struct nl_arg *find_flag(const struct line *l, const char *word) {
+    const struct nl_arg *const tables[] = {l->command != NULL ? l->command->args : NULL,
+                                           NL_GLOBAL_ARGS};
+    for (size_t i = 0; i < 2; i++) {
+        for (const struct nl_arg *arg = tables[i]; arg != NULL && arg->name != NULL; arg++) {
+            if (word[1] == '-' ? strcmp(word + 2, arg->name) == 0
+                               : arg->short_name == word[strlen(word) - 1]) {
+                return arg;
+            }
+        }
+    }
+    return NULL;
+}
+
+static bool is_connection_flag(const char *word) {
+    static const char *const FLAGS[] = {"--addr", "--cluster", "--token-file", "--insecure", NULL};
+    char name[WORD_MAX];
+    snprintf(name, sizeof name, "%.*s", (int)strcspn(word, "="), word);
+    return nl_args_among(name, FLAGS);
+}
+
+// Reads the words before the current one. false: the rest is not nodelink's to complete.
+static bool read_line(struct line *l, int argc, char **argv) {
+    for (int i = 0; i < argc; i++) {
+        if (strcmp(argv[i], "--") == 0 || l->n_words == WORDS_MAX) {
+            return false;
+        }
+        if (argv[i][0] != '-' || argv[i][1] == '\0') {
+            l->words[l->n_words++] = argv[i];
+            l->n_words -= l->n_words == 1 && strcmp(argv[i], "help") == 0;
+            l->command = nl_lookup_command(l->n_words, l->words, &l->command_words);
+            continue;
+        }
+        const struct nl_arg *flag = find_flag(l, argv[i]);
+        int values = flag != NULL && flag->type != NL_ARG_BOOL;
+        if (i + values == argc) {
+            l->flag = flag;
+        } else if (is_connection_flag(argv[i]) && l->n_connection + 2 <= CONNECTION_MAX) {
+            for (int k = i; k <= i + values; k++) {
+                l->connection[l->n_connection++] = argv[k];
+            }
+        }
+        i += values;
+    }
+    return true;
+}
+
+void nl_complete(int argc, char **argv) {
+    struct line l = {.current = argc > 0 ? argv[argc - 1] : ""};
+    l.current += *l.current == '\'' || *l.current == '"';
+    if (!read_line(&l, argc - 1, argv)) {
+        return;
+    }
+    if (l.flag != NULL) {
+        offer_value(&l);
+    } else if (l.current[0] == '-') {
+        offer_flags(&l);
+    } else {
+        offer_commands(&l);
+        if (l.command != NULL) {
+            offer_operand(&l);
+        }
+    }
+}

@@ -1,0 +1,41 @@
+// Help texts, printed from the command table and wrapped to 80 columns.
+#ifndef NODELINK_TOOLS_CORE_HELP_H
+#define NODELINK_TOOLS_CORE_HELP_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdio.h>
+
+#include "tools/core/cli.h"
+
+enum { NL_HELP_WIDTH = 80, NL_HELP_TEXT_MAX = 1024 };
+
+// `nodelink --help`.
+void nl_help_print_overview(FILE *out);
+// `nodelink schedule --help`, for a name that only has subcommands.
+void nl_help_print_group(FILE *out, const char *group);
+void nl_help_print_command(FILE *out, const struct nl_command *command);
+
+// The parts of a help text, shared with the manual.
+
+// "nodelink task show ID [flags]".
+void nl_help_usage(char out[NL_HELP_TEXT_MAX], const struct nl_command *command);
+// "-e, --env KEY=VALUE".
+void nl_help_flag_name(char out[NL_HELP_TEXT_MAX], const struct nl_arg *arg);
+// The description on one line, with the default.
+void nl_help_flag_text(char out[NL_HELP_TEXT_MAX], const struct nl_arg *arg);
+// Other names of the command, separated by ", "; empty if it has none.
+void nl_help_aliases(char out[NL_HELP_TEXT_MAX], const struct nl_command *command);
+
+// A paragraph of a command's details, or one indented line ("  TERM  text").
+struct nl_help_block {
+    const char *text;  // not terminated; a paragraph may contain line breaks
+    size_t len;
+    size_t term_len;  // of an indented line: the bytes before its second column; else 0
+    bool indented;
+    bool spaced;  // an empty line precedes it
+};
+// Reads the block at *at and advances *at. Returns false at the end of the text.
+bool nl_help_next_block(const char **at, struct nl_help_block *ret);
+
+#endif

@@ -1,0 +1,187 @@
+#include "tools/core/lookup.h"
+
+#include <stdint.h>
+#include <stdio.h>
+#include <string.h>
+
+enum { SYNONYMS_MAX = 4, TOO_FAR = 1000 };
+
+static const char *const SYNONYMS[][SYNONYMS_MAX] = {
+    {"add", "create", "set"}, {"remove", "delete", "rm"}, {"list", "ls"},
+    {"show", "get"},          {"resume", "unpause"},
+};
+static const char *const DESTRUCTIVE[] = {
+    "remove", "remove-node", "delete",  "rm",        "revoke", "cancel", "kill",
+    "stop",   "down",        "replace", "rotate-ca", "drill",  NULL,
+};
+
+static const char *last_word(const char *name) {
+    const char *blank = strrchr(name, ' ');
+    return blank != NULL ? blank + 1 : name;
+}
+
+// Replaces the verb of `name` with its synonym number *index (1 is the first). If the verb has
+// fewer synonyms, subtracts their number from *index and returns false.
+static bool use_synonym(char name[NL_SPELLING_MAX], size_t *index) {
+    size_t at = (size_t)(last_word(name) - name);
+    for (size_t i = 0; at > 0 && i < sizeof SYNONYMS / sizeof SYNONYMS[0]; i++) {
+        if (!nl_args_among(name + at, SYNONYMS[i])) {
+            continue;
+        }
+        for (const char *const *verb = SYNONYMS[i]; *verb != NULL; verb++) {
+            if (strcmp(*verb, name + at) != 0 && --*index == 0) {
+                snprintf(name + at, NL_SPELLING_MAX - at, "%s", *verb);
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+bool nl_command_spelling(const struct nl_command *command, size_t index,
+                         char out[NL_SPELLING_MAX]) {
+    const char *aliases = command->alias != NULL ? command->alias : "";
+    snprintf(out, NL_SPELLING_MAX, "%s", command->name);
+    while (index > 0 && !use_synonym(out, &index)) {
+        size_t len = strcspn(aliases, ",");
+        if (len == 0) {
+            return false;
+        }
+        snprintf(out, NL_SPELLING_MAX, "%.*s", (int)len, aliases);
+        aliases += len + (aliases[len] == ',');
+        index--;
+    }
+    return true;
+}
+
+bool nl_command_in_group(const struct nl_command *command, const char *group) {
+    size_t len = strlen(group);
+    return strncmp(command->name, group, len) == 0 && command->name[len] == ' ';
+}
+
+// The number of words in `name` if argv starts with them; else 0.
+static int words_matched(const char *name, int argc, char **argv) {
+    int words = 0;
+    for (; *name != '\0'; words++) {
+        size_t len = strcspn(name, " ");
+        if (words >= argc || strlen(argv[words]) != len || strncmp(argv[words], name, len) != 0) {
+            return 0;
+        }
+        name += len + (name[len] == ' ');
+    }
+    return words;
+}
+
+static const struct nl_command *longest_match(int argc, char **argv, bool takes_command,
+                                              int *ret_words) {
+    const struct nl_command *found = NULL;
+    char spelling[NL_SPELLING_MAX];
+    *ret_words = 0;
+    for (const struct nl_command *const *c = NL_COMMANDS; *c != NULL; c++) {
+        for (size_t i = 0; nl_command_spelling(*c, i, spelling); i++) {
+            int words = words_matched(spelling, argc, argv);
+            // A command's own name wins over another command's alias.
+            bool better = words > *ret_words || (words > 0 && words == *ret_words && i == 0);
+            if (better && (!takes_command || (*c)->takes_command)) {
+                *ret_words = words;
+                found = *c;
+            }
+        }
+    }
+    return found;
+}
+
+const struct nl_command *nl_lookup_command(int argc, char **argv, int *ret_words) {
+    const struct nl_command *found = NULL;
+    // `run list -- uptime` runs a command on the agent named "list".
+    for (int i = 0; i < argc; i++) {
+        if (strcmp(argv[i], "--") == 0) {
+            found = longest_match(argc, argv, true, ret_words);
+            break;
+        }
+    }
+    return found != NULL ? found : longest_match(argc, argv, false, ret_words);
+}
+
+int nl_lookup_group(int argc, char **argv, char out[NL_SPELLING_MAX]) {
+    char group[NL_SPELLING_MAX];
+    int most = 0;
+    out[0] = '\0';
+    for (const struct nl_command *const *c = NL_COMMANDS; *c != NULL; c++) {
+        snprintf(group, sizeof group, "%s", (*c)->name);
+        for (char *blank = strrchr(group, ' '); blank != NULL; blank = strrchr(group, ' ')) {
+            *blank = '\0';
+            int words = words_matched(group, argc, argv);
+            if (words > most) {
+                most = words;
+                memcpy(out, group, sizeof group);
+            }
+        }
+    }
+    return most;
+}
+
+// How unlike two words are, if a typo or an abbreviation can explain it. Two edits must keep the
+// first letter: "unlabel" is no typo of "label".
+static size_t typo_distance(const char *typed, const char *word) {
+    size_t len = strlen(typed);
+    size_t distance = nl_args_distance(typed, word);
+    if (distance > 1 && len >= 3 && strncmp(typed, word, len) == 0) {
+        return 1;
+    }
+    return distance <= 1 || (distance == 2 && len > 4 && *typed == *word) ? distance : TOO_FAR;
+}
+
+// Lower is better: the most words that match, and of those the fewest edits. The first `known`
+// words of argv are correct, so a match has to explain a further one.
+static size_t score(const char *spelling, int argc, char **argv, int known) {
+    char word[NL_SPELLING_MAX];
+    size_t total = TOO_FAR / 2;
+    int i = 0;
+    for (; *spelling != '\0'; i++) {
+        size_t len = strcspn(spelling, " ");
+        snprintf(word, sizeof word, "%.*s", (int)len, spelling);
+        size_t distance = i < argc ? typo_distance(argv[i], word) : TOO_FAR;
+        if (distance == TOO_FAR) {
+            return TOO_FAR;
+        }
+        total = total + distance - 10;
+        spelling += len + (spelling[len] == ' ');
+    }
+    return i > known ? total : TOO_FAR;
+}
+
+const char *nl_lookup_suggestion(int argc, char **argv) {
+    char spelling[NL_SPELLING_MAX];
+    const char *best = NULL;
+    size_t best_score = TOO_FAR;
+    int known = nl_lookup_group(argc, argv, spelling);
+    for (const struct nl_command *const *c = NL_COMMANDS; *c != NULL; c++) {
+        bool destructive = nl_args_among(last_word((*c)->name), DESTRUCTIVE);
+        for (size_t i = 0; nl_command_spelling(*c, i, spelling); i++) {
+            size_t s = score(spelling, argc, argv, known);
+            // A typo of a destructive command must not lead to the next best command either.
+            if (s < best_score || (s == best_score && destructive)) {
+                best = destructive ? NULL : (*c)->name;
+                best_score = s;
+            }
+        }
+    }
+    for (const struct nl_topic *topic = NL_TOPICS; best == NULL && topic->name != NULL; topic++) {
+        if (!nl_args_among(topic->name, DESTRUCTIVE) &&
+            score(topic->name, argc, argv, known) != TOO_FAR) {
+            best = topic->name;
+        }
+    }
+    return best;
+}
+
+const char *nl_topic_summary(const struct nl_topic *topic) {
+    for (const struct nl_command *const *c = NL_COMMANDS; topic->summary == NULL && *c != NULL;
+         c++) {
+        if (strcmp((*c)->name, topic->name) == 0) {
+            return (*c)->summary;
+        }
+    }
+    return topic->summary;
+}

@@ -1,0 +1,28 @@
+#include "tools/core/resources.h"
+
+#include <stdbool.h>
+#include <stdlib.h>
+
+#include "common/base/err.h"
+#include "common/config/value.h"
+
+// "1.5" -> 1500; false: no such number.
+static bool parse_cpus(const char *text, uint64_t *ret_millis) {
+    char *end = NULL;
+    double value = strtod(text, &end);
+    bool ok = end != text && *end == '\0' && value > 0 && value <= 1000;
+    *ret_millis = ok ? (uint64_t)(value * 1000 + 0.5) : 0;
+    return ok && *ret_millis > 0;
+}
+
+int nl_bounds_read(const struct nl_cli *cli, const char *memory, const char *cpus,
+                   uint64_t *ret_memory_bytes, uint64_t *ret_cpu_millis) {
+    if (memory != NULL && nl_parse_size(memory, ret_memory_bytes) != NL_OK) {
+        return nl_cli_usage(cli, "--memory %s is not a valid size; use a value such as 512m",
+                            memory);
+    }
+    if (cpus != NULL && !parse_cpus(cpus, ret_cpu_millis)) {
+        return nl_cli_usage(cli, "--cpus %s is not a number between 0.001 and 1000", cpus);
+    }
+    return NL_EXIT_OK;
+}

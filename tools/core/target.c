@@ -1,0 +1,253 @@
+#include "tools/core/target.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/crypto.h"
+#include "common/base/err.h"
+#include "common/base/fs.h"
+#include "common/base/text.h"
+#include "common/tls/tls_files.h"
+#include "common/trace/traceparent.h"
+
+enum { ERROR_MAX = 768 };
+
+const char *nl_environment(const char *name) {
+    const char *value = getenv(name);
+    return value != NULL && *value != '\0' ? value : NULL;
+}
+
+// ---- which cluster -----------------------------------------------------------
+
+static int unknown_cluster(const struct nl_cli *cli, const char *name, const char *from) {
+    char list[ERROR_MAX] = "";
+    struct nl_config_list names;
+    size_t at = 0;
+    (void)nl_known_names(&names);
+    for (size_t i = 0; i < names.count && at < sizeof list; i++) {
+        int n = snprintf(list + at, sizeof list - at, "%s%s", i > 0 ? ", " : "", names.items[i]);
+        at += n > 0 ? (size_t)n : 0;
+    }
+    int rc = names.count > 0
+                 ? nl_cli_usage(cli, "%s: no cluster is called %s; the configured clusters are %s",
+                                from, name, list)
+                 : nl_cli_usage(cli,
+                                "%s: no cluster is called %s, and none is configured; see nodelink "
+                                "cluster list --help",
+                                from, name);
+    nl_known_free_names(&names);
+    return rc;
+}
+
+// The one that is meant when none is named. Where nodes are given it may be missing or broken.
+static int load_usual(struct nl_cli *cli) {
+    char error[ERROR_MAX], *name = NULL;
+    int rv = nl_known_usual(&name, error, sizeof error);
+    if (rv == NL_OK && name != NULL) {
+        rv = nl_known_read(name, &cli->known, error, sizeof error);
+    }
+    bool given = cli->address_flag != NULL || nl_environment("NODELINK_ADDR") != NULL;
+    int rc = rv == NL_OK || given ? NL_EXIT_OK
+             : rv == NL_ENOTFOUND ? unknown_cluster(cli, name, "nodelink.conf")
+                                  : nl_cli_usage(cli, "%s", error);
+    free(name);
+    return rc;
+}
+
+// Fills cli->known, if a cluster was named anywhere.
+static int load_known(struct nl_cli *cli) {
+    char error[ERROR_MAX];
+    const char *name = cli->cluster != NULL ? cli->cluster : nl_environment("NODELINK_CLUSTER");
+    if (name == NULL) {
+        return load_usual(cli);
+    }
+    int rv = nl_known_read(name, &cli->known, error, sizeof error);
+    return rv == NL_OK ? NL_EXIT_OK
+           : rv == NL_ENOTFOUND
+               ? unknown_cluster(cli, name, cli->cluster != NULL ? "--cluster" : "NODELINK_CLUSTER")
+               : nl_cli_usage(cli, "%s", error);
+}
+
+// ---- addresses -----------------------------------------------------------------
+
+static int parse(const struct nl_cli *cli, const char *list, const char *from,
+                 struct nl_client_target *ret) {
+    char error[ERROR_MAX];
+    return nl_client_parse_addresses(list, ret, error, sizeof error) == NL_OK
+               ? NL_EXIT_OK
+               : nl_cli_usage(cli, "%s: %s", from, error);
+}
+
+static bool has_address(const struct nl_client_target *target, const char *address) {
+    for (size_t i = 0; i < target->n_addresses; i++) {
+        if (strcmp(target->addresses[i], address) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+// Are all nodes that were given of the known cluster?
+static bool are_known(const struct nl_cli *cli) {
+    struct nl_client_target all = {0};
+    char error[ERROR_MAX];
+    bool known =
+        nl_client_parse_addresses(cli->known.addresses, &all, error, sizeof error) == NL_OK;
+    for (size_t i = 0; known && i < cli->target.n_addresses; i++) {
+        known = has_address(&all, cli->target.addresses[i]);
+    }
+    nl_client_target_close(&all);
+    return known;
+}
+
+// A cluster's token and CA are for its own nodes: others that were given are spoken to without
+// them, unless the same line says both.
+static int load_addresses(struct nl_cli *cli) {
+    bool by_flag = cli->address_flag != NULL;
+    const char *given = by_flag                ? cli->address_flag
+                        : cli->cluster == NULL ? nl_environment("NODELINK_ADDR")
+                                               : NULL;
+    const char *known = cli->known.addresses;
+    cli->one_node = false;
+    if (given == NULL && known != NULL) {
+        nl_learned_load(cli->known.dir, &cli->target.learned);
+        return parse(cli, known, cli->known.dir, &cli->target);
+    }
+    if (given == NULL) {
+        return parse(cli, "127.0.0.1:7000", "NODELINK_ADDR", &cli->target);
+    }
+    int rc = parse(cli, given, by_flag ? "--addr" : "NODELINK_ADDR", &cli->target);
+    cli->one_node = by_flag && cli->target.n_addresses == 1;
+    if (rc != NL_EXIT_OK || known == NULL || cli->cluster != NULL || are_known(cli)) {
+        return rc;
+    }
+    if (!by_flag && nl_environment("NODELINK_CLUSTER") != NULL) {
+        return nl_cli_usage(cli,
+                            "NODELINK_ADDR names nodes outside the cluster %s that "
+                            "NODELINK_CLUSTER selects; unset one of them, or use --cluster",
+                            nl_environment("NODELINK_CLUSTER"));
+    }
+    nl_known_close(&cli->known);
+    return NL_EXIT_OK;
+}
+
+// ---- token ---------------------------------------------------------------------
+
+enum { TOKEN_MAX = 15000 };  // as on the nodes: it has to fit into the request headers
+
+static int read_token(struct nl_cli *cli, const char *file) {
+    int rc = nl_client_read_token(file, &cli->target.token);
+    cli->target.token_file = file;
+    return rc == NL_OK
+               ? NL_EXIT_OK
+               : nl_cli_usage(cli, "token file %s: %s", file, nl_fs_secret_problem(file, rc));
+}
+
+// What gRPC would refuse without a word about the token, as the end of a line.
+static int check_token(const struct nl_cli *cli, const char *from) {
+    size_t len = cli->target.token != NULL ? strlen(cli->target.token) : 0;
+    if (len > TOKEN_MAX) {
+        return nl_cli_usage(cli,
+                            "%s: the token has %zu bytes, and the limit is %d; have the identity "
+                            "provider leave out claims such as groups and roles",
+                            from, len, TOKEN_MAX);
+    }
+    for (const char *c = cli->target.token; c != NULL && *c != '\0'; c++) {
+        if (*c < ' ' || *c > '~') {
+            return nl_cli_usage(cli, "%s: the token contains an invalid character (byte 0x%02x)",
+                                from, (unsigned)(unsigned char)*c);
+        }
+    }
+    return NL_EXIT_OK;
+}
+
+static int load_token(struct nl_cli *cli) {
+    const char *from = "NODELINK_TOKEN", *token = nl_environment(from);
+    const char *file = cli->token_file;
+    if (file == NULL && (token == NULL || cli->cluster != NULL)) {
+        file = cli->known.token_file;
+    }
+    int rc = NL_EXIT_OK;
+    if (file != NULL) {
+        from = file;
+        rc = read_token(cli, file);
+    } else if (token != NULL) {
+        cli->target.token = strdup(token);
+    }
+    return rc == NL_EXIT_OK ? check_token(cli, from) : rc;
+}
+
+// ---- TLS -----------------------------------------------------------------------
+
+// gRPC would have one word for all that can be wrong with the files.
+static int check_tls(const struct nl_cli *cli, const char *const paths[NL_TLS_FILES],
+                     const char *const from[NL_TLS_FILES]) {
+    enum nl_tls_file bad = NL_TLS_KEY;
+    char text[ERROR_MAX];
+    int rv = nl_tls_key_check(paths[NL_TLS_KEY], text, sizeof text);
+    if (rv == NL_OK && paths[NL_TLS_CA] != NULL) {
+        rv = nl_tls_files_check(paths, &bad, text, sizeof text);
+    }
+    return rv == NL_OK ? NL_EXIT_OK : nl_cli_usage(cli, "%s: %s", from[bad], text);
+}
+
+static int load_tls(struct nl_cli *cli) {
+    const char *from[] = {"NODELINK_CACERT", "NODELINK_CLIENT_CERT", "NODELINK_CLIENT_KEY"};
+    const char *const known[] = {cli->known.ca_file, cli->known.cert_file, cli->known.key_file};
+    const char *paths[NL_TLS_FILES];
+    for (int i = 0; i < NL_TLS_FILES; i++) {
+        paths[i] = cli->cluster == NULL ? nl_environment(from[i]) : NULL;
+    }
+    bool own_pair = paths[NL_TLS_CERT] == NULL && paths[NL_TLS_KEY] == NULL;
+    for (int i = 0; i < NL_TLS_FILES; i++) {
+        if (paths[i] == NULL && known[i] != NULL && (i == NL_TLS_CA || own_pair)) {
+            paths[i] = known[i];
+            from[i] = cli->known.dir;
+        }
+    }
+    cli->target.tls = (struct nl_rpc_tls){.ca_file = paths[NL_TLS_CA],
+                                          .cert_file = paths[NL_TLS_CERT],
+                                          .key_file = paths[NL_TLS_KEY]};
+    return check_tls(cli, paths, from);
+}
+
+// ---- together ------------------------------------------------------------------
+
+// A script may give the name; else each run of the program has its own.
+static void choose_request_id(struct nl_cli *cli) {
+    char *id = cli->target.request_id;
+    const char *given = nl_environment("NODELINK_REQUEST_ID");
+    if (given != NULL && strlen(given) < sizeof cli->target.request_id && nl_text_id_ok(given)) {
+        memcpy(id, given, strlen(given) + 1);
+    } else {
+        uint8_t bytes[8];
+        nl_random_bytes(bytes, sizeof bytes);
+        nl_hex_encode(bytes, sizeof bytes, id);
+    }
+}
+
+// A malformed one is as none: the node begins a new trace.
+static void choose_trace(struct nl_cli *cli) {
+    struct nl_trace trace;
+    if (nl_traceparent_parse(getenv("TRACEPARENT"), &trace)) {
+        nl_traceparent_format(&trace, cli->target.traceparent);
+    }
+}
+
+int nl_target_load(struct nl_cli *cli) {
+    int rc = load_known(cli);
+    rc = rc == NL_EXIT_OK ? load_addresses(cli) : rc;
+    if (rc != NL_EXIT_OK) {
+        return rc;
+    }
+    choose_request_id(cli);
+    choose_trace(cli);
+    rc = cli->insecure ? NL_EXIT_OK : load_tls(cli);
+    return rc == NL_EXIT_OK ? load_token(cli) : rc;
+}
+
+void nl_target_close(struct nl_cli *cli) {
+    nl_client_target_close(&cli->target);
+    nl_known_close(&cli->known);
+}

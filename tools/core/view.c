@@ -1,0 +1,58 @@
+#include "tools/core/view.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/crypto.h"
+#include "common/base/err.h"
+#include "common/base/text.h"
+#include "common/term/columns.h"
+
+// ---- tables ----------------------------------------------------------------
+
+const char *const NL_TASK_TITLES[] = {"TASK",    "AGENT", "STATE", "EXIT",
+                                      "CREATED", "TIME",  "CMD",   NULL};
+
+void nl_task_row(struct nl_table *table, const Nodelink__V1__Task *task) {
+    enum { CMD_COLUMNS = 48 };
+    char text[32], fits[4 * CMD_COLUMNS];
+    const char *cmd = task->spec_trimmed   ? "(no longer kept)"
+                      : task->spec != NULL ? task->spec->cmd
+                                           : "";
+    nl_table_add(table, "%s", task->id);
+    nl_table_add(table, "%s", task->spec != NULL ? task->spec->agent_id : "");
+    nl_table_add(table, "%s", nl_format_task_state(task->state));
+    nl_table_add(table, "%s", nl_result_exit_text(text, task->has_result ? task->result : NULL));
+    nl_table_add(table, "%s", nl_format_time(text, task->created_ms));
+    nl_table_add(table, "%s", nl_format_age(text, nl_task_ran_ms(task)));
+    nl_text_fit(fits, sizeof fits, cmd, CMD_COLUMNS);
+    nl_table_add(table, "%s", fits);
+}
+
+const char *const NL_AGENT_TITLES[] = {"AGENT", "STATE",   "NODE",   "EPOCH", "SINCE",
+                                       "TASKS", "VERSION", "LABELS", "NOTE",  NULL};
+
+void nl_agent_row(struct nl_table *table, const Nodelink__V1__Agent *agent) {
+    char text[512];
+    nl_table_add(table, "%s", agent->id);
+    nl_table_add(table, "%s", nl_format_connection(agent->connection));
+    nl_table_add(table, "%s", agent->node);
+    nl_table_add(table, "%" PRIu64, agent->epoch);
+    nl_table_add(table, "%s", nl_format_time(text, nl_agent_since_ms(agent)));
+    nl_table_add(table, "%u", agent->tasks_running);
+    nl_table_add(table, "%s", agent->version);
+    nl_agent_labels_text(agent, text, sizeof text);
+    nl_table_add(table, "%s", text);
+    bool paused = agent->paused[0] != '\0';
+    nl_table_add(table, "%s%s%s%s", paused ? "paused: " : "", agent->paused,
+                 paused && agent->disconnect_reason[0] != '\0' ? "; " : "",
+                 agent->disconnect_reason);
+}
+
+void nl_stale_label(const struct nl_cli *cli, bool stale) {
+    if (stale && !cli->json) {
+        fflush(stdout);
+        fputs("nodelink: stale: the leader was not asked, so this may be out of date\n", stderr);
+    }
+}

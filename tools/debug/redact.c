@@ -1,0 +1,194 @@
+#include "tools/debug/redact.h"
+
+#include <ctype.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+
+#include "common/base/err.h"
+#include "common/base/fs.h"
+
+enum { FILE_MAX = 1 << 20, SECRET_MIN = 6, RUN_MIN = 20 };
+
+// ---- what is known to be secret --------------------------------------------------
+
+void nl_secrets_close(struct nl_secrets *secrets) {
+    for (size_t i = 0; i < secrets->count; i++) {
+        explicit_bzero(secrets->items[i], strlen(secrets->items[i]));
+        free(secrets->items[i]);
+    }
+    free(secrets->items);
+    *secrets = (struct nl_secrets){0};
+}
+
+static void add(struct nl_secrets *secrets, const char *text, size_t len) {
+    char **items = realloc(secrets->items, (secrets->count + 1) * sizeof *items);
+    char *copy = items != NULL ? strndup(text, len) : NULL;
+    if (copy == NULL) {
+        abort();  // rather than to show one
+    }
+    secrets->items = items;
+    items[secrets->count++] = copy;
+}
+
+// Shorter ones would put stars over half of the text, and are none.
+void nl_secrets_add(struct nl_secrets *secrets, const char *text) {
+    while (text != NULL && *text != '\0') {
+        size_t len = strcspn(text, "\r\n");
+        if (len >= SECRET_MIN && strncmp(text, "-----", 5) != 0) {
+            add(secrets, text, len);
+        }
+        text += len;
+        text += strspn(text, "\r\n");
+    }
+}
+
+void nl_secrets_add_file(struct nl_secrets *secrets, const char *path) {
+    char *text = NULL;
+    size_t len = 0;
+    if (nl_fs_is_special(path) || nl_fs_read(path, FILE_MAX, &text, &len) != NL_OK) {
+        return;
+    }
+    nl_secrets_add(secrets, text);
+    explicit_bzero(text, len);
+    free(text);
+}
+
+// ---- in a text -------------------------------------------------------------------
+
+static void hide_one(const char *secret, char *text, size_t len) {
+    size_t size = strlen(secret);
+    char *end = text + len;
+    for (char *at = text; (at = memmem(at, (size_t)(end - at), secret, size)) != NULL; at += size) {
+        memset(at, '*', size);
+    }
+}
+
+static void hide_behind(const char *mark, const char *ends, char *text, size_t len) {
+    char *end = text + len;
+    for (char *at = text; (at = memmem(at, (size_t)(end - at), mark, strlen(mark))) != NULL;) {
+        at += strlen(mark);
+        while (at < end && strchr(ends, *at) == NULL) {
+            *at++ = '*';
+        }
+    }
+}
+
+// Also where a log has them in one line.
+static void hide_keys(char *text, size_t len) {
+    static const char BEGIN[] = "-----BEGIN ", KEY[] = "PRIVATE KEY-----";
+    char *end = text + len;
+    for (char *at = text; (at = memmem(at, (size_t)(end - at), BEGIN, sizeof BEGIN - 1)) != NULL;) {
+        at += sizeof BEGIN - 1;
+        size_t head = (size_t)(end - at) < 40 ? (size_t)(end - at) : 40;
+        char *key = memmem(at, head, KEY, sizeof KEY - 1);
+        if (key != NULL) {
+            for (at = key + sizeof KEY - 1; at < end && *at != '-' && *at != '\0'; at++) {
+                *at = '*';
+            }
+        }
+    }
+}
+
+void nl_hide(const struct nl_secrets *secrets, char *text, size_t len) {
+    for (size_t i = 0; i < secrets->count; i++) {
+        hide_one(secrets->items[i], text, len);
+    }
+    hide_behind("Bearer ", " \"'\r\n", text, len);
+    hide_behind("access_token=", " &\"'\r\n", text, len);
+    hide_behind("nlj_", " \"'\r\n", text, len);  // join tokens
+    hide_behind("nlu_", " \"'\r\n", text, len);  // users' tokens
+    hide_keys(text, len);
+}
+
+// ---- settings ----------------------------------------------------------------------
+
+static bool has_word(const char *key) {
+    static const char *const WORDS[] = {"token", "secret", "secr", "pass", "key", "cred", NULL};
+    for (const char *const *word = WORDS; *word != NULL; word++) {
+        if (strcasestr(key, *word) != NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
+// Long, of letters and several digits: no name, path, address or number looks so.
+static bool looks_secret(const char *value) {
+    size_t run = 0, digits = 0;
+    for (;; value++) {
+        bool in = isalnum((unsigned char)*value) || (*value != '\0' && strchr("+=", *value));
+        if (!in) {
+            if (run >= RUN_MIN && digits * 10 >= run && digits < run) {
+                return true;
+            }
+            run = digits = 0;
+        } else {
+            run++;
+            digits += isdigit((unsigned char)*value) != 0;
+        }
+        if (*value == '\0') {
+            return false;
+        }
+    }
+}
+
+static bool is_file(const char *key) {
+    size_t len = strlen(key);
+    return len > 5 && strcmp(key + len - 5, "-file") == 0;
+}
+
+static void learn(const char *value, const char *dir, struct nl_secrets *secrets) {
+    char path[4096];
+    bool whole = *value == '/' || dir == NULL;
+    snprintf(path, sizeof path, "%s%s%s", whole ? "" : dir, whole ? "" : "/", value);
+    nl_secrets_add_file(secrets, path);
+}
+
+static char *trimmed(char *text) {
+    text += strspn(text, " \t\"'");
+    for (size_t len = strlen(text); len > 0 && strchr(" \t\r\"'", text[len - 1]) != NULL;) {
+        text[--len] = '\0';
+    }
+    return text;
+}
+
+static int add_line(char *line, const char *dir, struct nl_secrets *secrets, struct nl_buf *ret) {
+    for (char *at = line; (at = strchr(at, '#')) != NULL; at++) {
+        if (at == line || isblank((unsigned char)at[-1])) {
+            *at = '\0';
+            break;
+        }
+    }
+    char *value = strchr(line, '=');
+    if (value == NULL) {
+        return *trimmed(line) == '\0' ? NL_OK : nl_buf_printf(ret, "(invalid line)\n");
+    }
+    *value++ = '\0';
+    const char *key = trimmed(line);
+    value = trimmed(value);
+    bool secret = has_word(key);
+    if (secret && is_file(key)) {
+        learn(value, dir, secrets);
+        secret = false;
+    }
+    secret = secret || looks_secret(value) || looks_secret(key);
+    return nl_buf_printf(ret, "%s = %s\n", looks_secret(key) ? "(no key)" : key,
+                         secret ? "(left out)" : value);
+}
+
+int nl_hide_settings(const char *text, const char *dir, struct nl_secrets *secrets,
+                     struct nl_buf *ret) {
+    char *copy = strdup(text), *rest = copy;
+    int rv = copy != NULL ? NL_OK : NL_ENOMEM;
+    for (char *line; rv == NL_OK && (line = strsep(&rest, "\n")) != NULL;) {
+        rv = add_line(line, dir, secrets, ret);
+    }
+    if (copy != NULL) {
+        explicit_bzero(copy, strlen(text));
+    }
+    free(copy);
+    return rv;
+}

@@ -1,0 +1,384 @@
+#include "tools/run/aggregate.h"
+
+#include <errno.h>
+#include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <uthash.h>
+
+#include "common/base/err.h"
+#include "common/selector/selector.h"
+#include "tools/run/diff.h"
+#include "tools/run/files.h"
+#include "tools/run/many.h"
+
+static const char LINE[] = "---------------\n";
+
+// Without padding: it is compared as bytes.
+struct key {
+    char outcome[16];
+    int32_t exit_code;
+    uint8_t sha256[NL_N_STREAMS][NL_SHA256_LEN];
+};
+
+struct nl_run_group {
+    struct key key;
+    struct nl_kept kept[NL_N_STREAMS];
+    struct nl_run_job *jobs;  // linked by heard.next
+    const char *first;        // of its agents, in their order
+    size_t n;
+    UT_hash_handle hh;
+};
+
+struct nl_run_look {
+    struct nl_run_many *many;
+    struct nl_spool *spool;
+    struct nl_run_group *groups;  // by key
+    int folder;                   // of --output-dir; -1: none
+    bool grouped;
+    bool told;    // that something can't be kept
+    bool closed;  // nobody reads what is printed, or the disk is full
+};
+
+struct nl_run_look *nl_run_look_new(struct nl_run_many *m) {
+    const struct nl_run_options *o = m->plan->options;
+    struct nl_run_look *look = calloc(1, sizeof *look);
+    struct nl_spool *spool = nl_spool_new();
+    if (look == NULL || spool == NULL) {
+        free(look);
+        nl_spool_free(spool);
+        nl_cli_usage(m->cli, "out of memory");
+        return NULL;
+    }
+    *look = (struct nl_run_look){.many = m, .spool = spool, .folder = -1};
+    look->grouped = m->cli->json || o->gather || o->diff || m->plan->render != NULL;
+    if (o->output_dir != NULL && (look->folder = nl_run_files_open(o->output_dir)) < 0) {
+        nl_cli_usage(m->cli, "--output-dir %s: %s", o->output_dir, strerror(errno));
+        nl_run_look_free(look);
+        return NULL;
+    }
+    return look;
+}
+
+static void drop(struct nl_run_look *look, struct nl_kept kept[NL_N_STREAMS]) {
+    for (int i = 0; i < NL_N_STREAMS; i++) {
+        nl_spool_drop(look->spool, &kept[i]);
+    }
+}
+
+// NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
+void nl_run_look_free(struct nl_run_look *look) {
+    struct nl_run_group *group, *next;
+    if (look == NULL) {
+        return;
+    }
+    HASH_ITER (hh, look->groups, group, next) {
+        HASH_DEL(look->groups, group);
+        drop(look, group->kept);
+        free(group);
+    }
+    if (look->folder >= 0) {
+        close(look->folder);
+    }
+    nl_spool_free(look->spool);
+    free(look);
+}
+
+// ---- while they run --------------------------------------------------------
+
+// The tasks go on: they may be halfway through something.
+static void check(struct nl_run_look *look, int rv, const char *what, const char *which) {
+    look->many->unwritten = look->many->unwritten || rv != NL_OK;
+    if (rv != NL_OK && !look->told) {
+        look->told = true;
+        nl_run_many_clear(look->many);
+        nl_cli_fail(look->many->cli, &(struct nl_failure){.code = "IO"}, "can't %s %s: %s", what,
+                    which, nl_strerror(rv));
+    }
+}
+
+void nl_run_look_add(struct nl_run_job *job, enum nl_stream stream, const uint8_t *data,
+                     size_t len) {
+    struct nl_run_look *look = job->many->look;
+    int rv = nl_spool_add(look->spool, &job->heard.kept[stream], data, len);
+    check(look, rv, "store the output of", job->agent);
+}
+
+void nl_run_look_again(struct nl_run_job *job) {
+    drop(job->many->look, job->heard.kept);
+}
+
+static struct key key_of(const struct nl_run_job *job) {
+    struct key key;
+    memset(&key, 0, sizeof key);
+    snprintf(key.outcome, sizeof key.outcome, "%s", job->verdict.outcome);
+    key.exit_code = job->verdict.exit_code;
+    for (int i = 0; i < NL_N_STREAMS; i++) {
+        memcpy(key.sha256[i], job->heard.kept[i].sha256, NL_SHA256_LEN);
+    }
+    return key;
+}
+
+// NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
+static void join_group(struct nl_run_look *look, struct nl_run_job *job) {
+    struct key key = key_of(job);
+    struct nl_run_group *group;
+    HASH_FIND(hh, look->groups, &key, sizeof key, group);
+    if (group == NULL) {
+        group = calloc(1, sizeof *group);
+        if (group == NULL) {
+            check(look, NL_ENOMEM, "store the output of", job->agent);
+            drop(look, job->heard.kept);
+            return;
+        }
+        group->key = key;
+        memcpy(group->kept, job->heard.kept, sizeof group->kept);
+        memset(job->heard.kept, 0, sizeof job->heard.kept);
+        HASH_ADD(hh, look->groups, key, sizeof group->key, group);
+    }
+    drop(look, job->heard.kept);
+    job->heard.group = group;
+    job->heard.next = group->jobs;
+    group->jobs = job;
+    group->n++;
+    if (group->first == NULL || nl_choose_order(job->agent, group->first) < 0) {
+        group->first = job->agent;
+    }
+}
+
+void nl_run_look_end(struct nl_run_job *job, const Nodelink__V1__Task *task) {
+    struct nl_run_look *look = job->many->look;
+    struct nl_kept *kept = job->heard.kept;
+    uint64_t bytes[NL_N_STREAMS];
+    bool broken = false;
+    for (int i = 0; i < NL_N_STREAMS; i++) {
+        check(look, nl_spool_end(look->spool, &kept[i]), "store the output of", job->agent);
+        bytes[i] = kept[i].bytes;
+        broken = broken || kept[i].broken;
+    }
+    job->heard.complete = !job->gaps && !broken && nl_run_said_all(task, bytes);
+    bool ran = strcmp(job->verdict.outcome, "not_started") != 0;
+    if (look->folder >= 0 && job->accepted && (ran || bytes[0] + bytes[1] > 0)) {
+        int rv =
+            nl_run_files_write(look->folder, job->agent, look->spool, kept, job->heard.complete);
+        check(look, rv, "write the file of", job->agent);
+    }
+    if (look->grouped && job->accepted && ran) {
+        join_group(look, job);
+    } else {
+        drop(look, kept);
+    }
+}
+
+// ---- when all is over ------------------------------------------------------
+
+static int by_size(const void *left, const void *right) {
+    const struct nl_run_group *a = *(struct nl_run_group *const *)left;
+    const struct nl_run_group *b = *(struct nl_run_group *const *)right;
+    if (a->n != b->n) {
+        return a->n > b->n ? -1 : 1;
+    }
+    return a->key.exit_code != b->key.exit_code ? (a->key.exit_code > b->key.exit_code ? 1 : -1)
+                                                : nl_choose_order(a->first, b->first);
+}
+
+// "web-[1-20] (20): exit code 3". Owned; NULL: no memory.
+static char *title(const struct nl_run_group *group) {
+    struct nl_buf text = {0};
+    const char **ids = calloc(group->n, sizeof *ids);
+    size_t n = 0;
+    for (const struct nl_run_job *job = group->jobs; ids != NULL && job != NULL;
+         job = job->heard.next) {
+        ids[n++] = job->agent;
+    }
+    int rv = ids != NULL ? nl_choose_fold(ids, n, &text) : NL_ENOMEM;
+    if (rv == NL_OK && n > 1) {
+        rv = nl_buf_printf(&text, " (%zu)", n);
+    }
+    if (rv == NL_OK && strcmp(group->key.outcome, "failed") == 0) {
+        rv = nl_buf_printf(&text, ": exit code %d", (int)group->key.exit_code);
+    } else if (rv == NL_OK && strcmp(group->key.outcome, "completed") != 0) {
+        rv = nl_buf_printf(
+            &text, ": %s",
+            strcmp(group->key.outcome, "timed_out") == 0 ? "timed out" : group->key.outcome);
+    }
+    rv = rv == NL_OK ? nl_buf_append(&text, "", 1) : rv;
+    free(ids);
+    if (rv != NL_OK) {
+        nl_buf_close(&text);
+    }
+    return (char *)text.data;
+}
+
+// Not by nl_cli_write: who has pressed Ctrl-C twice sees what came until then, too.
+static int put(struct nl_run_look *look, int fd, const void *data, size_t len) {
+    const char *at = data;
+    while (len > 0 && !look->closed) {
+        ssize_t n = write(fd, at, len);
+        if (n >= 0) {
+            at += n;
+            len -= (size_t)n;
+        } else if (errno == EAGAIN) {
+            poll(&(struct pollfd){.fd = fd, .events = POLLOUT}, 1, -1);
+        } else if (errno != EINTR) {
+            look->closed = look->many->unwritten = true;
+            if (errno != EPIPE) {
+                nl_cli_fail(look->many->cli, &(struct nl_failure){.code = "IO"},
+                            "can't write the output: %s", strerror(errno));
+            }
+        }
+    }
+    return look->closed ? NL_ECLOSED : NL_OK;
+}
+
+static void put_text(struct nl_run_look *look, int fd, const char *const texts[]) {
+    for (; *texts != NULL; texts++) {
+        put(look, fd, *texts, strlen(*texts));
+    }
+}
+
+struct printer {
+    struct nl_run_look *look;
+    int fd;
+    uint8_t last;
+};
+
+static int print_piece(void *user, const uint8_t *data, size_t len) {
+    struct printer *p = user;
+    p->last = data[len - 1];
+    return put(p->look, p->fd, data, len);
+}
+
+static void print_stream(struct nl_run_look *look, const struct nl_kept *kept, int fd) {
+    struct printer p = {.look = look, .fd = fd, .last = '\n'};
+    int rv = nl_spool_read(look->spool, kept, print_piece, &p);
+    if (rv != NL_OK && rv != NL_ECLOSED) {
+        check(look, rv, "read the stored output of", "the agents");
+    }
+    put(look, fd, "\n", p.last != '\n');
+}
+
+// Two descriptors of one terminal, pipe or file.
+static bool are_one(int a, int b) {
+    struct stat x, y;
+    return fstat(a, &x) == 0 && fstat(b, &y) == 0 && x.st_dev == y.st_dev && x.st_ino == y.st_ino;
+}
+
+// What the engine lists, as a table.
+static bool render(struct nl_run_look *look, const struct nl_run_group *group) {
+    const struct nl_run_plan *plan = look->many->plan;
+    struct nl_buf text;
+    if (plan->render == NULL || group->key.exit_code != NL_EXIT_OK) {
+        return false;
+    }
+    nl_buf_init(&text, nl_run_said_max(plan, NL_STDOUT));
+    bool whole = nl_spool_begin(look->spool, &group->kept[NL_STDOUT], &text) == NL_OK &&
+                 text.len == group->kept[NL_STDOUT].bytes;
+    if (whole) {
+        plan->render((const char *)text.data, text.len);
+        fflush(stdout);
+    }
+    nl_buf_close(&text);
+    return whole;
+}
+
+static void print_group(struct nl_run_look *look, const struct nl_run_group *group) {
+    char *name = title(group);
+    const char *shown = name != NULL ? name : group->first;
+    const struct nl_kept *out = &group->kept[NL_STDOUT], *err = &group->kept[NL_STDERR];
+    const char *const titles[] = {LINE, shown, out->bytes + err->bytes > 0 ? "\n" : ": no output\n",
+                                  LINE, NULL};
+    put_text(look, STDOUT_FILENO, titles);
+    if (!render(look, group)) {
+        print_stream(look, out, STDOUT_FILENO);
+    }
+    if (err->bytes > 0 && !are_one(STDOUT_FILENO, STDERR_FILENO)) {
+        put_text(look, STDERR_FILENO, titles);
+    }
+    print_stream(look, err, STDERR_FILENO);
+    free(name);
+}
+
+// The two differ somewhere.
+static void print_difference(struct nl_run_look *look, const struct nl_run_group *usual,
+                             const struct nl_run_group *group) {
+    char *from = title(usual), *to = title(group);
+    int rv = from != NULL && to != NULL ? NL_OK : NL_ENOMEM;
+    bool same = true;
+    for (int i = 0; rv == NL_OK && i < NL_N_STREAMS; i++) {
+        if (memcmp(usual->key.sha256[i], group->key.sha256[i], NL_SHA256_LEN) != 0) {
+            same = false;
+            rv = nl_run_diff(&(struct nl_run_diff){.spool = look->spool,
+                                                   .from = &usual->kept[i],
+                                                   .to = &group->kept[i],
+                                                   .from_name = from,
+                                                   .to_name = to,
+                                                   .color = look->many->cli->color});
+        }
+    }
+    if (rv == NL_OK && same) {
+        // Only in how they ended.
+        put_text(look, STDOUT_FILENO,
+                 (const char *const[]){"--- ", from, "\n+++ ", to, "\n", NULL});
+    }
+    free(from);
+    free(to);
+    if (rv == NL_ECLOSED) {
+        look->closed = look->many->unwritten = true;
+    } else if (rv != NL_OK) {
+        fprintf(stderr, "nodelink: can't run diff (%s); showing the full output instead\n",
+                nl_strerror(rv));
+        print_group(look, group);
+    }
+}
+
+void nl_run_look_print(struct nl_run_many *m) {
+    struct nl_run_look *look = m->look;
+    const struct nl_run_options *o = m->plan->options;
+    size_t n = 0, count = HASH_COUNT(look->groups);
+    struct nl_run_group **groups = calloc(count + 1, sizeof(struct nl_run_group *));
+    bool diff = o->diff, all = o->gather || m->plan->render != NULL;
+    if (groups == NULL || (!diff && !all)) {
+        free(groups);
+        return;
+    }
+    for (struct nl_run_group *g = look->groups; g != NULL; g = g->hh.next) {
+        groups[n++] = g;
+    }
+    qsort(groups, n, sizeof *groups, by_size);
+    for (size_t i = 0; i < n && !look->closed; i++) {
+        if (diff && i > 0) {
+            print_difference(look, groups[0], groups[i]);
+        } else if (all) {
+            print_group(look, groups[i]);
+        }
+    }
+    if (diff && n == 1 && groups[0]->n > 1) {
+        fprintf(stderr, "all %zu agents printed the same output\n", groups[0]->n);
+    }
+    free(groups);
+}
+
+void nl_run_look_json(struct nl_run_look *look, const struct nl_run_job *job, json_t *object) {
+    struct nl_buf text[NL_N_STREAMS];
+    struct nl_run_said said = {.complete = job->heard.complete};
+    const struct nl_run_group *group = job->heard.group;
+    for (enum nl_stream i = NL_STDOUT; i < NL_N_STREAMS; i++) {
+        nl_buf_init(&text[i], nl_run_said_max(look->many->plan, i));
+        said.text[i] = &text[i];
+        if (group != NULL) {
+            said.bytes[i] = group->kept[i].bytes;
+            int rv = nl_spool_begin(look->spool, &group->kept[i], &text[i]);
+            check(look, rv, "read the stored output of", job->agent);
+            said.complete = said.complete && rv == NL_OK;
+        }
+    }
+    nl_run_said_json(object, look->many->plan, &said, job->verdict.exit_code);
+    for (enum nl_stream i = NL_STDOUT; i < NL_N_STREAMS; i++) {
+        nl_buf_close(&text[i]);
+    }
+}

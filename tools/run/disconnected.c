@@ -1,0 +1,226 @@
+#include "tools/run/disconnected.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "common/base/clock.h"
+#include "common/base/err.h"
+#include "common/term/escape.h"
+
+enum {
+    SHORT_MS = 1000,  // agents that move to another node are back by then
+    LOOK_MS = 2000,   // a task that does not start: the first look at its agent
+    LOOK_MS_MAX = 60000,
+    ASK_MS = 5000,
+};
+
+// "12 s", "3 min", "5 h".
+static const char *in_words(char out[32], uint64_t ms) {
+    uint64_t s = ms / 1000;
+    if (s < 120) {
+        snprintf(out, 32, "%" PRIu64 " s", s);
+    } else if (s < 120 * 60) {
+        snprintf(out, 32, "%" PRIu64 " min", s / 60);
+    } else {
+        snprintf(out, 32, "%" PRIu64 " h", s / 3600);
+    }
+    return out;
+}
+
+static uint64_t away_ms(const Nodelink__V1__Agent *agent) {
+    uint64_t now = nl_clock_wall_ms();
+    if (agent->away_ms != 0 || agent->disconnected_ms == 0) {
+        return agent->away_ms;
+    }
+    return now > agent->disconnected_ms ? now - agent->disconnected_ms : 0;  // an older node
+}
+
+static void shorten(uint64_t *ms, uint64_t to_ms) {
+    *ms = to_ms != 0 && (*ms == 0 || to_ms < *ms) ? to_ms : *ms;
+}
+
+// How long the task may still wait; 0: not known.
+static uint64_t left_ms(const struct nl_run_away *a, const Nodelink__V1__Agent *agent) {
+    const Nodelink__V1__TaskSpec *spec = a->spec;
+    uint64_t waited = nl_clock_mono_ms() - a->since_ms, own = 0;
+    shorten(&own, spec->wait_for_agent_ms);
+    shorten(&own, spec->start_within_ms);
+    shorten(&own, spec->finish_within_ms);
+    uint64_t left = own > waited ? own - waited : own != 0;
+    if (spec->wait_for_agent_ms == 0) {
+        shorten(&left, agent->lost_in_ms);
+    }
+    return left;
+}
+
+static void say(struct nl_run_away *a, const Nodelink__V1__Agent *agent) {
+    char text[32];
+    uint64_t left = left_ms(a, agent);
+    if (a->before != NULL) {
+        a->before(a->user);
+    }
+    if (agent->connection == NODELINK__V1__AGENT_CONNECTION__AGENT_NEVER_CONNECTED) {
+        fprintf(stderr, "nodelink: %s has never been connected", a->agent);
+    } else {
+        fprintf(stderr, "nodelink: %s has been disconnected for %s", a->agent,
+                in_words(text, away_ms(agent)));
+    }
+    if (left != 0) {
+        fprintf(stderr, ", waiting up to %s more\n", in_words(text, left + 999));
+    } else {
+        fputs(", waiting for it\n", stderr);
+    }
+}
+
+static void say_paused(struct nl_run_away *a, const Nodelink__V1__Agent *agent) {
+    if (a->before != NULL) {
+        a->before(a->user);
+    }
+    fprintf(stderr, "nodelink: %s is paused (", a->agent);
+    nl_print_shown(stderr, agent->paused, 0);
+    fputs("): the task waits until it is resumed\n", stderr);
+}
+
+static void look_in(struct nl_run_away *a, uint64_t ms);
+
+static void on_agent(void *user, const struct nl_client_error *error, ProtobufCMessage *message) {
+    struct nl_run_away *a = user;
+    const Nodelink__V1__GetAgentReply *reply = (const Nodelink__V1__GetAgentReply *)message;
+    const Nodelink__V1__Agent *agent = error == NULL ? reply->agent : NULL;
+    a->asking = false;
+    if (a->over) {
+        nl_rpc_message_free(message);
+        return;
+    }
+    if (agent != NULL && agent->paused[0] != '\0') {
+        say_paused(a, agent);
+        nl_run_away_over(a);
+        nl_rpc_message_free(message);
+        return;
+    }
+    bool gone =
+        agent != NULL && agent->connection != NODELINK__V1__AGENT_CONNECTION__AGENT_CONNECTED;
+    bool never = gone && agent->disconnected_ms == 0;
+    if (gone && (never || away_ms(agent) >= SHORT_MS)) {
+        say(a, agent);
+        nl_run_away_over(a);
+    } else if (gone) {
+        look_in(a, SHORT_MS - away_ms(agent));
+    } else {
+        look_in(a, a->pause_ms);
+        a->pause_ms = a->pause_ms * 2 < LOOK_MS_MAX ? a->pause_ms * 2 : LOOK_MS_MAX;
+    }
+    nl_rpc_message_free(message);
+}
+
+static void on_timer(uv_timer_t *timer) {
+    struct nl_run_away *a = timer->data;
+    nodelink__v1__get_agent_request__init(&a->request);
+    nodelink__v1__read_options__init(&a->read);
+    a->request.agent_id = (char *)a->agent;
+    a->request.read = &a->read;
+    a->read.stale = true;  // it is not worth a round to the leader
+    struct nl_client_call call = {
+        .method = "GetAgent",
+        .request = &a->request.base,
+        .min_index = &a->read.min_index,
+        .repeat = NL_CLIENT_READ,
+        .timeout_ms = ASK_MS,
+    };
+    a->asking = nl_client_start(a->client, &call, on_agent, a) == NL_OK;
+}
+
+static void look_in(struct nl_run_away *a, uint64_t ms) {
+    uv_timer_start(&a->timer, on_timer, ms, 0);
+}
+
+void nl_run_away_watch(struct nl_run_away *a, Nodelink__V1__TaskState state) {
+    a->since_ms = nl_clock_mono_ms();
+    a->pause_ms = LOOK_MS;
+    a->open = true;
+    a->over = false;
+    uv_timer_init(nl_client_loop(a->client), &a->timer);
+    a->timer.data = a;
+    look_in(a, state == NODELINK__V1__TASK_STATE__TASK_PENDING ? 0 : LOOK_MS);
+}
+
+void nl_run_away_task(struct nl_run_away *a, Nodelink__V1__TaskState state) {
+    if (state > NODELINK__V1__TASK_STATE__TASK_DISPATCHED) {
+        nl_run_away_over(a);
+    }
+}
+
+void nl_run_away_over(struct nl_run_away *a) {
+    a->over = true;
+    if (a->open) {
+        a->open = false;
+        uv_close((uv_handle_t *)&a->timer, NULL);
+    }
+}
+
+// ---- not waiting -----------------------------------------------------------
+
+// It was taken back: says why it could not start.
+static void on_asked(void *user, const struct nl_client_error *error, ProtobufCMessage *message) {
+    const struct nl_run_take_back *b = user;
+    const Nodelink__V1__GetAgentReply *reply = (const Nodelink__V1__GetAgentReply *)message;
+    const char *paused = error == NULL && reply->agent != NULL ? reply->agent->paused : "";
+    struct nl_client_error told = {.code = NL_RPC_FAILED_PRECONDITION};
+    bool is_paused = paused[0] != '\0';
+    snprintf(
+        told.text, sizeof told.text,
+        "agent %s is %s%.400s%s; nothing was run. Use --wait-for-agent if the task may start later",
+        b->agent, is_paused ? "paused (" : "not connected now", paused, is_paused ? ")" : "");
+    nl_rpc_message_free(message);
+    b->done(b->user, &told);
+}
+
+static void ask_why(struct nl_run_take_back *b) {
+    static const struct nl_client_error none = {.code = NL_RPC_INTERNAL};
+    nodelink__v1__get_agent_request__init(&b->ask);
+    nodelink__v1__read_options__init(&b->read);
+    b->ask.agent_id = (char *)b->agent;
+    b->ask.read = &b->read;
+    b->read.stale = true;
+    struct nl_client_call call = {.method = "GetAgent",
+                                  .request = &b->ask.base,
+                                  .min_index = &b->read.min_index,
+                                  .repeat = NL_CLIENT_READ,
+                                  .timeout_ms = ASK_MS};
+    if (nl_client_start(b->client, &call, on_asked, b) != NL_OK) {
+        on_asked(b, &none, NULL);
+    }
+}
+
+static void on_taken_back(void *user, const struct nl_client_error *error,
+                          ProtobufCMessage *message) {
+    struct nl_run_take_back *b = user;
+    const Nodelink__V1__CancelTaskReply *reply = (const Nodelink__V1__CancelTaskReply *)message;
+    if (error != NULL) {
+        struct nl_client_error told = *error;
+        told.outcome = NL_CLIENT_UNKNOWN;
+        b->done(b->user, &told);
+    } else if (reply->outcome == NODELINK__V1__CANCEL_TASK_REPLY__OUTCOME__CANCELLED) {
+        ask_why(b);
+    } else {
+        b->done(b->user, NULL);
+    }
+    nl_rpc_message_free(message);
+}
+
+void nl_run_take_back(struct nl_client *client, struct nl_run_take_back *b) {
+    b->client = client;
+    nodelink__v1__cancel_task_request__init(&b->request);
+    b->request.task_id = (char *)b->task_id;
+    b->request.reason = (char *)"its agent was not connected, and the task was set not to wait";
+    struct nl_client_call call = {
+        .method = "CancelTask",
+        .request = &b->request.base,
+        .repeat = NL_CLIENT_IDEMPOTENT,
+    };
+    if (nl_client_start(client, &call, on_taken_back, b) != NL_OK) {
+        const struct nl_client_error error = {
+            .code = NL_RPC_INTERNAL, .outcome = NL_CLIENT_UNKNOWN, .text = "out of memory"};
+        b->done(b->user, &error);
+    }
+}

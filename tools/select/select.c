@@ -1,0 +1,419 @@
+#include "tools/select/select.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "common/base/buf.h"
+#include "common/base/err.h"
+#include "common/config/textfile.h"
+#include "common/selector/selector.h"
+#include "common/selector/trust.h"
+#include "tools/select/agents.h"
+#include "tools/select/inventory.h"
+
+enum { FILE_BYTES_MAX = 16 << 20, SHOWN_MAX = 200 };
+
+struct search {
+    struct nl_cli *cli;
+    const struct nl_wanted *wanted;
+    struct nl_choose *choose;
+    struct nl_labels labels;
+    struct nl_hosts hosts;  // of the file
+    struct nl_buf group;    // what was found last
+    struct nl_chosen *chosen;
+    struct nl_client *client;
+    ProtobufCMessage *groups;             // that the cluster keeps; owned, NULL: not asked for yet
+    bool no_answer;                       // said why
+    ProtobufCMessage *caller;             // WhoAmIReply, asked for a job only; owned
+    char untrusted[NL_CHOOSE_TRUST_WHY];  // why the first such agent is refused; or empty
+};
+
+static int out_of_memory(const struct nl_cli *cli) {
+    return nl_cli_usage(cli, "out of memory");
+}
+
+// ---- what was typed --------------------------------------------------------
+
+static int read_selection(struct search *s) {
+    const char *text = s->wanted->selection;
+    struct nl_choose_error error;
+    int rv = text != NULL ? nl_choose_add(s->choose, text, &error) : NL_OK;
+    if (s->no_answer) {
+        return NL_EXIT_CLUSTER;
+    }
+    if (rv == NL_EINVAL) {
+        return nl_cli_usage(s->cli, "selector '%.*s', character %zu: %s", SHOWN_MAX, text,
+                            error.at + 1, error.text);
+    }
+    return rv == NL_OK ? NL_EXIT_OK : out_of_memory(s->cli);
+}
+
+static int read_labels(struct search *s) {
+    const struct nl_arg_list *given = s->wanted->labels;
+    const char *bad = "";
+    int rv =
+        given != NULL ? nl_labels_parse_lists(given->items, given->count, &s->labels, &bad) : NL_OK;
+    if (rv == NL_EINVAL) {
+        return nl_cli_usage(s->cli, "--label %s is not KEY=VALUE", bad);
+    }
+    for (size_t i = 0; rv == NL_OK && i < s->labels.count; i++) {
+        rv = nl_choose_narrow(s->choose, s->labels.list[i].key, s->labels.list[i].value);
+    }
+    return rv == NL_OK ? NL_EXIT_OK : out_of_memory(s->cli);
+}
+
+static const char *find_group(void *user, const char *name) {
+    struct search *s = user;
+    nl_buf_clear(&s->group);
+    return nl_hosts_group(&s->hosts, name, &s->group) ? (const char *)s->group.data : NULL;
+}
+
+static bool ask_groups(struct search *s) {
+    Nodelink__V1__ListGroupsRequest request = NODELINK__V1__LIST_GROUPS_REQUEST__INIT;
+    Nodelink__V1__ReadOptions read = NODELINK__V1__READ_OPTIONS__INIT;
+    struct nl_client_error error;
+    request.read = &read;
+    read.stale = s->wanted->stale;
+    struct nl_client_call call = {.method = "ListGroups",
+                                  .request = &request.base,
+                                  .min_index = &read.min_index,
+                                  .repeat = NL_CLIENT_READ,
+                                  .timeout_ms = s->cli->timeout_ms};
+    if (nl_client_wait(s->client, &call, &s->groups, &error)) {
+        return true;
+    }
+    // An earlier version has none.
+    s->no_answer = error.code != NL_RPC_UNIMPLEMENTED;
+    if (s->no_answer) {
+        s->chosen->unreachable = error.unreachable;
+        nl_cli_fail_call(s->cli, &error, "list the groups");
+    }
+    return false;
+}
+
+static const char *find_kept_group(void *user, const char *name) {
+    struct search *s = user;
+    if (s->no_answer || (s->groups == NULL && !ask_groups(s))) {
+        return NULL;
+    }
+    const Nodelink__V1__ListGroupsReply *reply = (const void *)s->groups;
+    for (size_t i = 0; i < reply->n_groups; i++) {
+        if (strcmp(reply->groups[i]->name, name) == 0) {
+            return reply->groups[i]->selection;
+        }
+    }
+    return NULL;
+}
+
+// Of standard input: it may be a socket, which has no path. As nl_textfile_read.
+static int read_input(char **ret) {
+    struct nl_buf text;
+    char piece[4096];
+    ssize_t n = 1;
+    int rv = NL_OK;
+    nl_buf_init(&text, FILE_BYTES_MAX);
+    while (rv == NL_OK && n != 0) {
+        n = read(STDIN_FILENO, piece, sizeof piece);
+        rv = n > 0                     ? nl_buf_append(&text, piece, (size_t)n)
+             : n < 0 && errno != EINTR ? nl_err_from_errno(errno)
+                                       : NL_OK;
+    }
+    size_t len = text.len;
+    text.limit = 0;
+    rv = rv == NL_OK ? nl_buf_append(&text, "", 1) : rv;
+    if (rv != NL_OK) {
+        nl_buf_close(&text);
+        return rv;
+    }
+    return nl_textfile_clean((char *)text.data, len, ret);
+}
+
+static int read_hosts(struct search *s) {
+    const char *path = s->wanted->hosts_from;
+    if (path == NULL) {
+        return NL_EXIT_OK;
+    }
+    bool input = strcmp(path, "-") == 0;
+    const char *what = input ? "standard input" : path;
+    char *text = NULL;
+    int rv = input ? read_input(&text) : nl_textfile_read(path, FILE_BYTES_MAX, &text);
+    if (rv != NL_OK) {
+        return nl_cli_usage(s->cli, "--hosts-from: can't read %s: %s", what, nl_strerror(rv));
+    }
+    rv = nl_hosts_parse(&s->hosts, text);
+    free(text);
+    if (rv == NL_EINVAL) {
+        return nl_cli_usage(s->cli, "--hosts-from: %s, line %zu: %s", what, s->hosts.line,
+                            s->hosts.error);
+    }
+    const char *all = rv == NL_OK ? find_group(s, "all") : NULL;
+    if (all != NULL && *all == '\0') {
+        return nl_cli_usage(s->cli, "--hosts-from: %s lists no agents", what);
+    }
+    nl_choose_groups(s->choose, find_group, s);
+    return all != NULL ? NL_EXIT_OK : out_of_memory(s->cli);
+}
+
+// The file's names are all that may be chosen from. If nothing else is said, they are chosen.
+static int use_hosts(struct search *s, bool chosen) {
+    struct nl_choose_error error;
+    const char *all = find_group(s, "all");
+    int rv = all == NULL ? NL_ENOMEM
+             : chosen    ? nl_choose_limit(s->choose, all, &error)
+                         : nl_choose_add(s->choose, all, &error);
+    if (rv == NL_EINVAL) {
+        return nl_cli_usage(s->cli, "--hosts-from: %s", error.text);
+    }
+    return rv == NL_OK ? NL_EXIT_OK : out_of_memory(s->cli);
+}
+
+static int read_wanted(struct search *s) {
+    const struct nl_wanted *w = s->wanted;
+    int rc = read_labels(s);
+    rc = rc == NL_EXIT_OK ? read_hosts(s) : rc;
+    rc = rc == NL_EXIT_OK ? read_selection(s) : rc;
+    if (rc != NL_EXIT_OK) {
+        return rc;
+    }
+    bool adds = nl_choose_adds(s->choose);
+    if (w->all && adds) {
+        return nl_cli_usage(s->cli,
+                            "--all selects every agent; combine it only with !TERM to exclude "
+                            "agents or &TERM to narrow the selection");
+    }
+    if (w->hosts_from != NULL) {
+        rc = use_hosts(s, adds || w->all);
+        adds = true;
+    }
+    if (w->all || (!adds && s->labels.count > 0)) {
+        nl_choose_everybody(s->choose);
+    } else if (!adds) {
+        return nl_cli_usage(
+            s->cli,
+            "selector '%.*s' only excludes or narrows; to start from all agents, use '*,%.*s'",
+            SHOWN_MAX, w->selection, SHOWN_MAX, w->selection);
+    }
+    return rc;
+}
+
+// ---- who that is -----------------------------------------------------------
+
+static bool has_word(char *const *words, size_t n, const char *word) {
+    for (size_t i = 0; i < n; i++) {
+        if (strcmp(words[i], word) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+// A role of the caller names the job, and none allows every command on this agent.
+static bool is_job_only(const struct search *s, const Nodelink__V1__Agent *agent) {
+    const Nodelink__V1__WhoAmIReply *caller = (const void *)s->caller;
+    bool named = false;
+    for (size_t i = 0; caller != NULL && i < caller->n_roles; i++) {
+        const Nodelink__V1__Role *role = caller->roles[i];
+        if (role->n_argv == 0 && role->n_jobs == 0 && has_word(role->verbs, role->n_verbs, "run") &&
+            nl_labels_match(agent->set_labels, agent->n_set_labels, role->labels, role->n_labels)) {
+            return false;
+        }
+        named = named || has_word(role->jobs, role->n_jobs, s->wanted->job);
+    }
+    return named;
+}
+
+static int ask_caller(struct search *s) {
+    Nodelink__V1__WhoAmIRequest request = NODELINK__V1__WHO_AM_IREQUEST__INIT;
+    struct nl_client_error error;
+    const struct nl_client_call call = {.method = "WhoAmI",
+                                        .request = &request.base,
+                                        .repeat = NL_CLIENT_READ,
+                                        .timeout_ms = s->cli->timeout_ms};
+    if (s->wanted->job == NULL || nl_client_wait(s->client, &call, &s->caller, &error)) {
+        return NL_EXIT_OK;
+    }
+    s->chosen->unreachable = error.unreachable;
+    nl_cli_fail_call(s->cli, &error, "look up your roles");
+    return NL_EXIT_CLUSTER;
+}
+
+static int add_agent(void *user, const Nodelink__V1__Agent *agent) {
+    struct search *s = user;
+    struct nl_chosen *to = s->chosen;
+    const struct nl_choose_agent asked = {.id = agent->id,
+                                          .labels = agent->labels,
+                                          .n_labels = agent->n_labels,
+                                          .retired = !agent->has_token};
+    if (!nl_choose_takes(s->choose, &asked)) {
+        return NL_OK;
+    }
+    if (s->untrusted[0] == '\0' && (s->wanted->secrets || is_job_only(s, agent))) {
+        nl_choose_trusts(s->choose, &asked, agent->set_labels, agent->n_set_labels,
+                         s->wanted->secrets ? "secrets" : "jobs under a job-only role",
+                         s->untrusted);
+    }
+    if ((to->n & (to->n - 1)) == 0) {
+        char **ids = realloc(to->ids, (to->n == 0 ? 1 : 2 * to->n) * sizeof *ids);
+        if (ids == NULL) {
+            return NL_ENOMEM;
+        }
+        to->ids = ids;
+    }
+    to->ids[to->n] = strdup(agent->id);
+    if (to->ids[to->n] == NULL) {
+        return NL_ENOMEM;
+    }
+    to->n++;
+    return s->wanted->each != NULL ? s->wanted->each(s->wanted->user, agent) : NL_OK;
+}
+
+bool nl_choose_one_each(const struct nl_labels *labels) {
+    bool one = true;
+    for (size_t i = 0; one && i < labels->count; i++) {
+        for (size_t k = 0; one && k < i; k++) {
+            one = strcmp(labels->list[i].key, labels->list[k].key) != 0;
+        }
+    }
+    return one;
+}
+
+static void say_idle(const struct search *s) {
+    char term[SHOWN_MAX];
+    for (size_t state = 0; !s->cli->json && nl_choose_idle(s->choose, &state, term, sizeof term);) {
+        fprintf(stderr, "nodelink: note: '%s' matches no agent\n", term);
+    }
+}
+
+static int check_result(const struct search *s, struct nl_client *client) {
+    static const struct nl_failure nobody = {
+        .code = "NOT_FOUND", .outcome = "failed", .next = "nodelink agent list shows the agents"};
+    const char *name;
+    size_t unknown = nl_choose_unknown(s->choose, &name);
+    if (unknown > 0) {
+        char more[64] = "";
+        if (unknown > 1) {
+            snprintf(more, sizeof more, ", and %zu more names are unknown", unknown - 1);
+        }
+        nl_cli_fail(s->cli, &nobody, "no agent is called %s%s", name, more);
+        if (!s->cli->json) {
+            nl_agents_suggest(client, name);
+        }
+    } else if (s->chosen->n == 0) {
+        const char *more = s->wanted->nobody;
+        nl_cli_fail(s->cli, &nobody, "no agent matches%s%s", more != NULL ? ", and " : "",
+                    more != NULL ? more : "");
+    } else {
+        say_idle(s);
+        return NL_EXIT_OK;
+    }
+    return NL_EXIT_AGENT;
+}
+
+static int by_order(const void *a, const void *b) {
+    return nl_choose_order(*(char *const *)a, *(char *const *)b);
+}
+
+static int find(struct search *s, struct nl_client *client) {
+    struct nl_client_error error;
+    // Names have to be found whatever labels they have.
+    bool plain = s->wanted->selection == NULL && s->wanted->hosts_from == NULL;
+    const struct nl_agents_query query = {
+        .labels = plain && nl_choose_one_each(&s->labels) ? &s->labels : NULL,
+        .timeout_ms = s->cli->timeout_ms,
+        .stale = s->wanted->stale};
+    if (!nl_agents_each(client, &query, add_agent, s, &error)) {
+        s->chosen->unreachable = error.unreachable;
+        nl_cli_fail_call(s->cli, &error, "list the agents");
+        return NL_EXIT_CLUSTER;
+    }
+    if (s->untrusted[0] != '\0') {
+        nl_cli_fail(s->cli, &(struct nl_failure){.code = "PERMISSION_DENIED", .outcome = "failed"},
+                    "not allowed: %s", s->untrusted);
+        return NL_EXIT_CLUSTER;
+    }
+    if (s->chosen->n > 0) {
+        qsort(s->chosen->ids, s->chosen->n, sizeof *s->chosen->ids, by_order);
+    }
+    return check_result(s, client);
+}
+
+int nl_choose_agents(struct nl_cli *cli, struct nl_client *client, const struct nl_wanted *wanted,
+                     struct nl_chosen *ret) {
+    struct search s = {.cli = cli, .wanted = wanted, .choose = nl_choose_new(), .chosen = ret};
+    *ret = (struct nl_chosen){0};
+    s.client = client;
+    if (s.choose != NULL) {
+        nl_choose_kept_groups(s.choose, find_kept_group, &s);
+    }
+    int rc = s.choose != NULL ? read_wanted(&s) : out_of_memory(cli);
+    rc = rc == NL_EXIT_OK ? ask_caller(&s) : rc;
+    rc = rc == NL_EXIT_OK ? find(&s, client) : rc;
+    nl_rpc_message_free(s.caller);
+    nl_choose_free(s.choose);
+    nl_rpc_message_free(s.groups);
+    nl_hosts_close(&s.hosts);
+    nl_buf_close(&s.group);
+    nl_labels_close(&s.labels);
+    return rc;
+}
+
+int nl_choose_alone(struct nl_cli *cli, const struct nl_wanted *wanted, struct nl_chosen *ret) {
+    struct nl_client *client = nl_cli_client(cli);
+    *ret = (struct nl_chosen){0};
+    int rc = client != NULL ? nl_choose_agents(cli, client, wanted, ret) : NL_EXIT_CLUSTER;
+    nl_client_free(client);
+    return rc;
+}
+
+void nl_chosen_close(struct nl_chosen *chosen) {
+    for (size_t i = 0; i < chosen->n; i++) {
+        free(chosen->ids[i]);
+    }
+    free(chosen->ids);
+    *chosen = (struct nl_chosen){0};
+}
+
+int nl_chosen_exit(const struct nl_chosen *chosen, int run_exit) {
+    return run_exit == NL_EXIT_OK || run_exit == NL_EXIT_USAGE ? run_exit
+           : chosen->unreachable                               ? NL_EXIT_UNREACHABLE
+                                                               : NL_EXIT_FAILED;
+}
+
+int nl_chosen_print(const struct nl_cli *cli, const struct nl_chosen *chosen) {
+    json_t *ids = json_array();
+    for (size_t i = 0; i < chosen->n; i++) {
+        if (cli->json) {
+            json_array_append_new(ids, json_string(chosen->ids[i]));
+        } else {
+            puts(chosen->ids[i]);
+        }
+    }
+    if (cli->json) {
+        nl_cli_print_json(json_pack("{s:s, s:O}", "outcome", "dry_run", "agents", ids));
+    } else {
+        fflush(stdout);
+        fprintf(stderr, "%zu agent%s; nothing was done\n", chosen->n, chosen->n == 1 ? "" : "s");
+    }
+    json_decref(ids);
+    return NL_EXIT_OK;
+}
+
+int nl_choose_each(struct nl_cli *cli, const struct nl_wanted *wanted, bool dry_run,
+                   int (*act)(struct nl_cli *cli, const char *id, void *user), void *user) {
+    struct nl_chosen chosen;
+    int rc = nl_choose_alone(cli, wanted, &chosen);
+    rc = nl_chosen_exit(&chosen, rc);
+    if (rc == NL_EXIT_OK && dry_run) {
+        nl_chosen_print(cli, &chosen);
+    } else if (rc == NL_EXIT_OK) {
+        for (size_t i = 0; i < chosen.n; i++) {
+            int one = act(cli, chosen.ids[i], user);
+            rc = rc == NL_EXIT_OK ? one : rc;
+        }
+    }
+    nl_chosen_close(&chosen);
+    return rc;
+}

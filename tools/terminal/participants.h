@@ -1,0 +1,24 @@
+// Who is at sessions. Only their agents know, as clients come through any node: each is asked, all
+// at the same time. On the client's loop, which runs meanwhile.
+#ifndef NODELINK_TOOLS_TERMINAL_PARTICIPANTS_H
+#define NODELINK_TOOLS_TERMINAL_PARTICIPANTS_H
+
+#include <jansson.h>
+#include <nodelink/v1/control.pb-c.h>
+#include <stddef.h>
+
+#include "tools/client/client.h"
+
+// What an agent said; NULL: nothing, within 2 s. Free with nl_rpc_message_free.
+typedef Nodelink__V1__InputTaken nl_attended;
+
+// Fills ret[n].
+void nl_attended_ask(struct nl_client *client, Nodelink__V1__Task *const *tasks, size_t n,
+                     nl_attended **ret);
+// "anna@pc (types), bob@pc (watches)", "nobody for 3m12s", "?". At most `size` bytes, NUL included.
+void nl_attended_text(const nl_attended *answer, char *out, size_t size);
+// "yes", "no", "not whole", "?".
+const char *nl_attended_recorded(const nl_attended *answer);
+json_t *nl_attended_json(const nl_attended *answer);  // null: not known
+
+#endif

@@ -1,0 +1,344 @@
+#include "tools/upload/upload.h"
+
+#include <nodelink/v1/control.pb-c.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "common/base/clock.h"
+#include "common/base/crypto.h"
+#include "common/base/err.h"
+#include "tools/core/interrupt.h"
+#include "tools/core/progress.h"
+#include "tools/upload/upload_source.h"
+
+enum {
+    BACKOFF_MS = 200,
+    ID_SIZE = 65,
+    KEY_BYTES = 13,
+};
+
+struct nl_given {
+    struct nl_cli *cli;
+    struct nl_client *client;
+    uint32_t token_version;
+    struct nl_supply *supply;
+    struct nl_rpc_call *call;  // NULL between two
+    char address[NL_CLIENT_ADDRESS_SIZE];
+    struct nl_give_source source;
+    uint64_t moved, until_ms, patience_ms;
+    char id[ID_SIZE];
+    uint64_t furthest;  // that was sent
+    uint64_t most;      // that a node had of it
+    size_t without;     // nodes that were asked since, and have nothing
+    uv_timer_t retry, seek;
+    struct nl_copy_progress progress;
+    bool asked;  // what the node has
+    bool anew;   // that is of other files
+    bool same;   // node next time
+    bool over, failed, interrupted;
+    struct nl_client_error error;
+};
+
+const char *nl_given_id(const struct nl_given *g) {
+    return g->id;
+}
+
+// ---- the way there ---------------------------------------------------------
+
+static void pump(struct nl_given *g) {
+    while (g->call != NULL && !g->asked && !g->over) {
+        size_t len;
+        bool end;
+        const uint8_t *data = nl_supply_next(g->supply, &len, &end);
+        if (end) {
+            nl_rpc_call_half_close(g->call);
+        }
+        if (data == NULL) {
+            return;
+        }
+        Nodelink__V1__UploadRequest request = NODELINK__V1__UPLOAD_REQUEST__INIT;
+        request.data = (ProtobufCBinaryData){len, (uint8_t *)(uintptr_t)data};
+        if (nl_rpc_call_send(g->call, &request.base) != NL_OK) {
+            return;  // there will be room, or its end comes
+        }
+        nl_supply_sent(g->supply, len);
+        g->moved += len;
+        if (nl_supply_at(g->supply) > g->furthest) {
+            g->furthest = nl_supply_at(g->supply);
+            g->until_ms = nl_clock_mono_ms() + g->patience_ms;
+        }
+    }
+}
+
+static void on_writable(struct nl_rpc_call *call, void *user) {
+    (void)call;
+    pump(user);
+}
+
+// ---- from where ------------------------------------------------------------
+
+static size_t count_nodes(const struct nl_given *g) {
+    size_t n = 0;
+    while (nl_client_node(g->client, n) != NULL) {
+        n++;
+    }
+    return n;
+}
+
+static void begin_anew(struct nl_given *g) {
+    g->anew = g->same = true;
+    g->most = 0;
+    nl_rpc_call_cancel(g->call);
+}
+
+static void on_seek(uv_timer_t *timer);
+
+static void go_on(struct nl_given *g, int rv) {
+    if (rv == NL_EAGAIN) {
+        uv_timer_start(&g->seek, on_seek, 0, 0);
+    } else if (rv == NL_OK) {
+        g->asked = false;
+        pump(g);
+    } else {
+        begin_anew(g);
+    }
+}
+
+static void on_seek(uv_timer_t *timer) {
+    struct nl_given *g = timer->data;
+    if (g->call != NULL && g->asked && !g->over) {
+        go_on(g, nl_supply_seek_on(g->supply));
+    }
+}
+
+// The node that had it is gone, and one of the others has a copy.
+static bool is_elsewhere(struct nl_given *g, const Nodelink__V1__UploadReply *reply) {
+    bool nothing = reply->bytes == 0 && g->most > 0;
+    return (nothing && ++g->without < count_nodes(g)) ||
+           (g->source.supply.once && nl_supply_seek(g->supply, reply->bytes, reply->sum) != NL_OK);
+}
+
+static void on_place(struct nl_given *g, const Nodelink__V1__UploadReply *reply) {
+    if (is_elsewhere(g, reply)) {
+        nl_rpc_call_cancel(g->call);
+        return;
+    }
+    snprintf(g->id, sizeof g->id, "%s", reply->id);
+    g->anew = false;
+    g->without = 0;
+    g->most = reply->bytes;
+    go_on(g, nl_supply_seek(g->supply, reply->bytes, reply->sum));
+}
+
+static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+    (void)call;
+    struct nl_given *g = user;
+    const Nodelink__V1__UploadReply *reply = (const void *)message;
+    if (reply->whole) {
+        snprintf(g->id, sizeof g->id, "%s", reply->id);
+        g->over = true;
+    } else if (reply->kept > 0) {  // also while this reads its way to where the node is
+        g->most = reply->bytes;
+        nl_supply_kept(g->supply, reply->kept);
+        pump(g);
+    } else if (g->asked) {
+        on_place(g, reply);
+    }
+    nl_rpc_message_free(message);
+}
+
+// ---- to which node ---------------------------------------------------------
+
+static bool may_help(enum nl_rpc_code code) {
+    return code == NL_RPC_UNAVAILABLE || code == NL_RPC_ABORTED || code == NL_RPC_CANCELLED ||
+           code == NL_RPC_UNKNOWN || code == NL_RPC_INTERNAL || code == NL_RPC_RESOURCE_EXHAUSTED;
+}
+
+// A node that was left because it has nothing doesn't say why the one before failed.
+static void explain(struct nl_given *g, const struct nl_rpc_status *status) {
+    bool left = status->code == NL_RPC_CANCELLED && g->error.text[0] != '\0';
+    if (left && (!g->source.supply.once || g->error.code == NL_RPC_RESOURCE_EXHAUSTED)) {
+        return;
+    }
+    nl_client_read_status(status, g->address, false, &g->error);
+    if (status->code == NL_RPC_UNIMPLEMENTED) {
+        snprintf(g->error.text, sizeof g->error.text,
+                 "this node's version does not support copying to several agents; upgrade it");
+    } else if (status->code == NL_RPC_CANCELLED && g->source.supply.once) {
+        snprintf(g->error.text, sizeof g->error.text,
+                 "the nodes that held the upload are unavailable, and standard input can't be read "
+                 "again");
+    }
+}
+
+static void on_retry(uv_timer_t *timer);
+
+static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_status *status) {
+    (void)call;
+    struct nl_given *g = user;
+    g->call = NULL;
+    uv_timer_stop(&g->seek);
+    if (g->over) {
+        return;
+    }
+    if (nl_client_token_renewed(g->client, status, g->token_version)) {
+        uv_timer_start(&g->retry, on_retry, 0, 0);
+        return;
+    }
+    explain(g, status);
+    if (may_help(status->code) && nl_clock_mono_ms() < g->until_ms) {
+        if (!g->same) {
+            nl_client_next(g->client, g->address);
+        }
+        uv_timer_start(&g->retry, on_retry, g->same ? 0 : BACKOFF_MS, 0);
+        g->same = false;
+    } else {
+        g->over = g->failed = true;
+    }
+}
+
+static bool ask(struct nl_given *g) {
+    Nodelink__V1__UploadRequest request = NODELINK__V1__UPLOAD_REQUEST__INIT;
+    request.key = g->source.key;
+    request.id = g->id;
+    request.anew = g->anew;
+    g->asked = g->source.key[0] != '\0';
+    return g->asked ? nl_rpc_call_send(g->call, &request.base) == NL_OK
+                    : nl_supply_seek(g->supply, 0, 0) == NL_OK;
+}
+
+static void start(struct nl_given *g) {
+    static const struct nl_rpc_handler handler = {
+        .on_message = on_message, .on_writable = on_writable, .on_closed = on_closed};
+    struct nl_rpc_channel *channel = nl_client_channel(g->client);
+    struct nl_rpc_call_options options = {.metadata = nl_client_metadata(g->client)};
+    g->token_version = nl_client_token_version(g->client);
+    snprintf(g->address, sizeof g->address, "%s", nl_client_address(g->client));
+    if (channel == NULL || nl_rpc_call_start(channel, &nodelink__v1__control_service__descriptor,
+                                             "Upload", &options, &handler, g, &g->call) != NL_OK) {
+        g->call = NULL;
+    }
+    if (g->call == NULL || !ask(g)) {
+        snprintf(g->error.text, sizeof g->error.text, "out of memory");
+        g->over = g->failed = true;
+        return;
+    }
+    pump(g);
+}
+
+static void on_retry(uv_timer_t *timer) {
+    struct nl_given *g = timer->data;
+    if (!g->over) {
+        start(g);
+    }
+}
+
+// ---- what is seen of it ----------------------------------------------------
+
+static void look(void *user, struct nl_copy_state *ret) {
+    const struct nl_given *g = user;
+    ret->bytes = nl_supply_at(g->supply);
+    ret->moved = g->moved;
+    ret->size = g->source.size;
+    ret->phase = uv_is_active((const uv_handle_t *)&g->seek) ? "hashing the uploaded part"
+                 : g->call == NULL || g->asked               ? "waiting for a node"
+                                                             : "";
+}
+
+static void on_interrupt(void *user, unsigned count) {
+    struct nl_given *g = user;
+    (void)count;
+    g->interrupted = g->over = true;
+}
+
+// ---- all of it -------------------------------------------------------------
+
+static int report(struct nl_given *g) {
+    if (g->interrupted) {
+        fputs("nodelink: cancelled; nothing was done\n", stderr);
+        return 130;
+    }
+    if (g->failed) {
+        nl_cli_fail_call(g->cli, &g->error, g->source.what);
+        return g->error.unreachable ? NL_EXIT_UNREACHABLE : NL_EXIT_FAILED;
+    }
+    return NL_EXIT_OK;
+}
+
+static int run(struct nl_given *g) {
+    uv_loop_t *loop = nl_client_loop(g->client);
+    bool watching = nl_interrupt_watch(loop, on_interrupt, g) == NL_OK;
+    uv_timer_init(loop, &g->retry);
+    uv_timer_init(loop, &g->seek);
+    g->retry.data = g->seek.data = g;
+    uv_timer_start(&g->retry, on_retry, 0, 0);
+    g->progress.title = "to the cluster";
+    g->progress.look = look;
+    g->progress.user = g;
+    if (!g->cli->json && !(g->source.supply.once && isatty(STDIN_FILENO) == 1)) {
+        nl_copy_progress_open(&g->progress, loop);
+    }
+    while (!g->over) {
+        uv_run(loop, UV_RUN_ONCE);
+    }
+    uv_close((uv_handle_t *)&g->retry, NULL);
+    uv_close((uv_handle_t *)&g->seek, NULL);
+    nl_copy_progress_close(&g->progress);
+    if (watching) {
+        nl_interrupt_close();
+    }
+    uv_run(loop, UV_RUN_NOWAIT);
+    return report(g);
+}
+
+// Who knows the key may name what was given in a task of his own, so nobody else can make it.
+static void hide_key(struct nl_given *g) {
+    const char *token = nl_client_target(g->client)->token;
+    uint8_t digest[NL_SHA256_LEN];
+    struct nl_sha256 *h = nl_sha256_new();
+    if (h == NULL) {
+        abort();
+    }
+    nl_sha256_update(h, g->source.key, strlen(g->source.key) + 1);
+    nl_sha256_update(h, token != NULL ? token : "", token != NULL ? strlen(token) : 0);
+    nl_sha256_peek(h, digest);
+    nl_sha256_free(h);
+    nl_hex_encode(digest, KEY_BYTES, g->source.key);
+}
+
+int nl_give(struct nl_cli *cli, const struct nl_give_source *source, uint64_t patience_ms,
+            struct nl_given **ret) {
+    struct nl_given *g = calloc(1, sizeof *g);
+    struct nl_client *client = g != NULL ? nl_cli_client(cli) : NULL;
+    if (client == NULL) {
+        free(g);
+        return NL_EXIT_FAILED;
+    }
+    *g = (struct nl_given){.cli = cli,
+                           .client = client,
+                           .source = *source,
+                           .until_ms = nl_clock_mono_ms() + patience_ms,
+                           .patience_ms = patience_ms};
+    if (source->key[0] != '\0') {
+        hide_key(g);
+    }
+    int rv = nl_supply_new(&source->supply, &g->supply);
+    int rc = rv == NL_OK ? run(g) : NL_EXIT_FAILED;
+    if (rc != NL_EXIT_OK) {
+        nl_given_free(g);
+        return rc;
+    }
+    *ret = g;
+    return rc;
+}
+
+void nl_given_free(struct nl_given *g) {
+    if (g != NULL) {
+        g->over = true;
+        nl_client_free(g->client);  // ends the call
+        nl_supply_free(g->supply);
+        free(g);
+    }
+}

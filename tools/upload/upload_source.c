@@ -1,0 +1,132 @@
+#include "tools/upload/upload_source.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <xxhash.h>
+
+#include "common/base/err.h"
+
+enum {
+    KEPT_MAX = 16 << 20,  // of standard input: what may be on its way to two nodes
+    SEEK_STEP = 16 << 20,
+};
+
+struct nl_supply {
+    struct nl_supply_source source;
+    bool ended;
+    uint8_t *held;         // of the stream from `base` on
+    size_t room, len, at;  // at: of what comes next
+    uint64_t base;
+    uint64_t kept;         // elsewhere
+    uint64_t target, sum;  // of a seek
+    XXH3_state_t *hash;    // of what it has passed
+};
+
+static int begin(struct nl_supply *s) {
+    s->len = s->at = 0;
+    s->base = 0;
+    s->ended = false;
+    XXH3_64bits_reset(s->hash);
+    return s->source.begin(s->source.user);
+}
+
+int nl_supply_new(const struct nl_supply_source *source, struct nl_supply **ret) {
+    struct nl_supply *s = calloc(1, sizeof *s);
+    if (s == NULL) {
+        return NL_ENOMEM;
+    }
+    *s = (struct nl_supply){.source = *source,
+                            .room = source->once ? KEPT_MAX : NL_SUPPLY_PIECE_MAX,
+                            .hash = XXH3_createState()};
+    s->held = malloc(s->room);
+    if (s->held == NULL || s->hash == NULL || begin(s) != NL_OK) {
+        nl_supply_free(s);
+        return NL_ENOMEM;
+    }
+    *ret = s;
+    return NL_OK;
+}
+
+void nl_supply_free(struct nl_supply *s) {
+    if (s != NULL) {
+        XXH3_freeState(s->hash);
+        free(s->held);
+        free(s);
+    }
+}
+
+// ---- one after the other ---------------------------------------------------
+
+// What nobody asks for any more goes. false: there is no room for a piece.
+static bool make_room(struct nl_supply *s) {
+    if (s->room - s->len >= NL_SUPPLY_PIECE_MAX) {
+        return true;
+    }
+    uint64_t end = s->source.once ? s->kept : s->base + s->at;
+    size_t gone = end > s->base ? (size_t)(end - s->base) : 0;
+    gone = gone < s->at ? gone : s->at;
+    memmove(s->held, s->held + gone, s->len - gone);
+    s->base += gone;
+    s->len -= gone;
+    s->at -= gone;
+    return s->room - s->len >= NL_SUPPLY_PIECE_MAX;
+}
+
+const uint8_t *nl_supply_next(struct nl_supply *s, size_t *ret_len, bool *ret_end) {
+    if (s->at == s->len && !s->ended && make_room(s)) {
+        size_t n = s->source.read(s->source.user, s->held + s->len, NL_SUPPLY_PIECE_MAX);
+        s->len += n;
+        s->ended = n == 0;
+    }
+    size_t left = s->len - s->at;
+    *ret_end = left == 0 && s->ended;
+    *ret_len = left < NL_SUPPLY_PIECE_MAX ? left : NL_SUPPLY_PIECE_MAX;
+    return left > 0 ? s->held + s->at : NULL;
+}
+
+void nl_supply_sent(struct nl_supply *s, size_t len) {
+    s->at += len;
+}
+
+uint64_t nl_supply_at(const struct nl_supply *s) {
+    return s->base + s->at;
+}
+
+void nl_supply_kept(struct nl_supply *s, uint64_t offset) {
+    s->kept = offset > s->kept ? offset : s->kept;
+}
+
+// ---- somewhere else --------------------------------------------------------
+
+int nl_supply_seek(struct nl_supply *s, uint64_t offset, uint64_t sum) {
+    if (offset >= s->base && offset <= s->base + s->len) {
+        s->at = (size_t)(offset - s->base);
+        return NL_OK;
+    }
+    if (s->source.once) {
+        return NL_EGAP;
+    }
+    int rv = begin(s);
+    s->target = offset;
+    s->sum = sum;
+    return rv != NL_OK || offset == 0 ? rv : NL_EAGAIN;
+}
+
+int nl_supply_seek_on(struct nl_supply *s) {
+    for (uint64_t end = s->base + SEEK_STEP; s->base < end;) {
+        uint64_t left = s->target - s->base;
+        size_t n = left > 0 ? s->source.read(s->source.user, s->held, NL_SUPPLY_PIECE_MAX) : 0;
+        size_t passed = n < left ? n : (size_t)left;
+        XXH3_64bits_update(s->hash, s->held, passed);
+        if (n > left || left == 0) {
+            s->len = n;
+            s->at = passed;
+            return XXH3_64bits_digest(s->hash) == s->sum ? NL_OK : NL_ECORRUPT;
+        }
+        if (n == 0) {
+            return NL_ECORRUPT;
+        }
+        s->base += n;
+    }
+    return NL_EAGAIN;
+}
