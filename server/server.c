@@ -199,7 +199,7 @@ static bool is_open(struct nl_rpc_call *call, void *user) {
 }
 
 static bool may_control(struct nl_rpc_call *call, void *user) {
-    return is_open(call, user) && nl_control_door(call, user);
+    return is_open(call, user) && nl_control_authenticate(call, user);
 }
 
 static bool may_be_peer(struct nl_rpc_call *call, void *user) {

@@ -20,7 +20,7 @@ int nl_join_fail(int exit_code, const char *fmt, ...) {
     vsnprintf(text, sizeof text, fmt, args);
     va_end(args);
     fputs("nodelink-agent: ", stderr);
-    nl_print_shown(stderr, text, 2);
+    nl_print_escaped(stderr, text, 2);
     fputc('\n', stderr);
     return exit_code;
 }

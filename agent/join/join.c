@@ -35,7 +35,7 @@ struct join {
     struct nl_join_files files;
     char *secret;   // the agent's token
     char *request;  // for a certificate; NULL: without TLS there is none
-    struct nl_tls_root root;
+    struct nl_tls_ca_pin root;
 };
 
 #define KEY(key, type, field, fallback, help)                                                      \
@@ -139,8 +139,8 @@ static int take_name(struct join *j) {
 static int learn_root(struct join *j) {
     char why[400] = "", all[1600] = "";
     for (size_t i = 0; j->token.tls && i < j->n_servers; i++) {
-        if (nl_tls_root_fetch(j->servers[i], j->token.ca_sha256, FETCH_MS, &j->root, why,
-                              sizeof why)) {
+        if (nl_tls_ca_pin_fetch(j->servers[i], j->token.ca_sha256, FETCH_MS, &j->root, why,
+                                sizeof why)) {
             break;
         }
         size_t len = strlen(all);
@@ -182,13 +182,13 @@ static Nodelink__V1__JoinReply *ask(const struct join *j) {
     if (j->request != NULL) {
         request.csr = (ProtobufCBinaryData){strlen(j->request), (uint8_t *)j->request};
     }
-    const struct nl_rpc_ask call = {.servers = j->servers,
-                                    .n_servers = j->n_servers,
-                                    .tls = j->token.tls ? &tls : NULL,
-                                    .service = &nodelink__v1__join_service__descriptor,
-                                    .method = "Join",
-                                    .request = &request.base};
-    if (!nl_rpc_ask(&call, &answer)) {
+    const struct nl_rpc_first_reply call = {.servers = j->servers,
+                                            .n_servers = j->n_servers,
+                                            .tls = j->token.tls ? &tls : NULL,
+                                            .service = &nodelink__v1__join_service__descriptor,
+                                            .method = "Join",
+                                            .request = &request.base};
+    if (!nl_rpc_first_reply(&call, &answer)) {
         nl_join_fail(1, "this host did not join: %s", answer.text);
         return NULL;
     }
@@ -206,14 +206,14 @@ static void ask_others(const struct join *j, Nodelink__V1__JoinReply *joined) {
     Nodelink__V1__RenewRequest request = NODELINK__V1__RENEW_REQUEST__INIT;
     struct nl_rpc_answer answer;
     request.csr = (ProtobufCBinaryData){strlen(j->request), (uint8_t *)j->request};
-    const struct nl_rpc_ask call = {.servers = joined->servers,
-                                    .n_servers = joined->n_servers,
-                                    .tls = &tls,
-                                    .service = &nodelink__v1__join_service__descriptor,
-                                    .method = "Renew",
-                                    .request = &request.base,
-                                    .metadata = metadata};
-    if (nl_rpc_ask(&call, &answer)) {
+    const struct nl_rpc_first_reply call = {.servers = joined->servers,
+                                            .n_servers = joined->n_servers,
+                                            .tls = &tls,
+                                            .service = &nodelink__v1__join_service__descriptor,
+                                            .method = "Renew",
+                                            .request = &request.base,
+                                            .metadata = metadata};
+    if (nl_rpc_first_reply(&call, &answer)) {
         Nodelink__V1__RenewReply *renewed = (Nodelink__V1__RenewReply *)answer.reply;
         char *none = joined->certificate;
         joined->certificate = renewed->certificate;

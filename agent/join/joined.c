@@ -95,14 +95,14 @@ bool nl_joined_ask(const struct nl_joined *host, const struct nl_rpc_tls *tls, c
     }
     const struct nl_rpc_metadata metadata[] = {
         {NL_METADATA_AGENT_ID, s->agent_id}, {NL_METADATA_AGENT_TOKEN, token}, {NULL, NULL}};
-    const struct nl_rpc_ask call = {.servers = host->servers,
-                                    .n_servers = host->n_servers,
-                                    .tls = s->insecure ? NULL : tls,
-                                    .service = &nodelink__v1__join_service__descriptor,
-                                    .method = method,
-                                    .request = request,
-                                    .metadata = metadata};
-    bool ok = nl_rpc_ask(&call, ret);
+    const struct nl_rpc_first_reply call = {.servers = host->servers,
+                                            .n_servers = host->n_servers,
+                                            .tls = s->insecure ? NULL : tls,
+                                            .service = &nodelink__v1__join_service__descriptor,
+                                            .method = method,
+                                            .request = request,
+                                            .metadata = metadata};
+    bool ok = nl_rpc_first_reply(&call, ret);
     explicit_bzero(token, strlen(token));
     free(token);
     return ok;

@@ -32,7 +32,7 @@ struct nl_joined {
 // `by_hand` says what to do on a host whose settings `join` has not written. Exit code.
 int nl_joined_main(int argc, char **argv, const struct nl_config_key *flags, const char *help,
                    const char *by_hand, int (*run)(struct nl_joined *host));
-// Asks the cluster with the agent's token; as nl_rpc_ask.
+// Asks the cluster with the agent's token; as nl_rpc_first_reply.
 bool nl_joined_ask(const struct nl_joined *host, const struct nl_rpc_tls *tls, const char *method,
                    const ProtobufCMessage *request, struct nl_rpc_answer *ret);
 

@@ -131,7 +131,7 @@ static char *shown_by_nodes(const struct nl_joined *host, char *why, size_t size
     size_t n = host->n_servers, first = (size_t)(nl_clock_mono_ms() % (n > 0 ? n : 1));
     for (size_t i = 0; shown == NULL && i < n; i++) {
         const char *server = host->servers[(first + i) % n];
-        shown = nl_tls_root_shown(server, LOOK_MS, text, sizeof text);
+        shown = nl_tls_ca_pin_shown(server, LOOK_MS, text, sizeof text);
         if (shown == NULL) {
             snprintf(why, size, "%.280s %s", server, text);
         }
@@ -150,7 +150,7 @@ static void look_at_trust(const struct nl_joined *host, struct trust *ret) {
     char *shown = shown_by_nodes(host, ret->alone, sizeof ret->alone);
     if (shown != NULL) {
         ret->alone[0] = '\0';
-        ret->next = nl_tls_trust_next(ret->mine, shown);
+        ret->next = nl_tls_cross_sign_next(ret->mine, shown);
     }
     free(shown);
 }
@@ -165,7 +165,7 @@ static bool is_outdated(const struct nl_joined *host, const struct trust *t) {
     size_t len;
     bool is = t->mine != NULL &&
               nl_fs_read(host->files.cert, FILE_BYTES_MAX, &cert, &len) == NL_OK &&
-              nl_tls_trust_outdates(t->mine, t->next != NULL ? t->next : t->mine, cert);
+              nl_tls_cross_sign_outdates(t->mine, t->next != NULL ? t->next : t->mine, cert);
     free(cert);
     return is;
 }

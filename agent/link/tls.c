@@ -35,7 +35,7 @@ int nl_link_tls_check(const struct nl_link_settings *s, struct nl_config_error *
 struct nl_tls_question {
     char *address, *ca_file, *cert_file, *key_file, *server_name;
     bool found;
-    struct nl_tls_answer answer;
+    struct nl_tls_diagnosis answer;
 };
 
 static void free_question(struct nl_tls_question *q) {
@@ -69,7 +69,7 @@ static struct nl_tls_question *new_question(const struct nl_link_settings *s, co
 static void work(uv_work_t *work) {
     struct nl_link_tls_inquiry *inquiry = work->data;
     struct nl_tls_question *q = inquiry->q;
-    const struct nl_tls_ask ask = {
+    const struct nl_tls_diagnose ask = {
         .address = q->address,
         .ca_file = q->ca_file,
         .cert_file = q->cert_file,
@@ -78,7 +78,7 @@ static void work(uv_work_t *work) {
         .terms = &TERMS,
         .timeout_ms = ASK_MS,
     };
-    q->found = nl_tls_ask(&ask, &q->answer);
+    q->found = nl_tls_diagnose(&ask, &q->answer);
 }
 
 static void after_work(uv_work_t *work, int status) {

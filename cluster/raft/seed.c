@@ -19,7 +19,7 @@
 enum { MORE_BYTES = 256 * 1024 };  // libraft's other files
 
 struct work {
-    const struct nl_raft_plant *plant;
+    const struct nl_raft_seed *plant;
     uv_loop_t *loop;
     struct raft_io_snapshot_put put;
     struct raft_snapshot snapshot;
@@ -34,7 +34,7 @@ static int by_id(const void *a, const void *b) {
 
 // In the same order on every node.
 static int configure(struct work *w) {
-    const struct nl_raft_plant *p = w->plant;
+    const struct nl_raft_seed *p = w->plant;
     struct nl_raft_member *members = calloc(p->n_members, sizeof *members);
     int rv = members != NULL ? 0 : RAFT_NOMEM;
     raft_configuration_init(&w->snapshot.configuration);
@@ -60,7 +60,7 @@ static void on_put(struct raft_io_snapshot_put *put, int status) {
 static int store(struct nl_backend *backend, void *user) {
     struct work *w = user;
     struct raft_io *io = &backend->io;
-    const struct nl_raft_plant *p = w->plant;
+    const struct nl_raft_seed *p = w->plant;
     raft_term term;
     raft_id voted_for;
     struct raft_snapshot *snapshot;
@@ -91,7 +91,7 @@ static void go_on(void *user) {
     (void)user;
 }
 
-int nl_raft_plant_pack(struct nl_state *state, uint8_t **ret, size_t *ret_len) {
+int nl_raft_seed_pack(struct nl_state *state, uint8_t **ret, size_t *ret_len) {
     struct nl_state_snapshot *snapshot;
     uint8_t *data = NULL;
     size_t len = 0;
@@ -107,7 +107,7 @@ int nl_raft_plant_pack(struct nl_state *state, uint8_t **ret, size_t *ret_len) {
 }
 
 // libraft would wait for room without a word, and for ever.
-static int check_room(const struct nl_raft_plant *plant) {
+static int check_room(const struct nl_raft_seed *plant) {
     char path[PATH_MAX];
     int n = snprintf(path, sizeof path, "%s/tmp-room", plant->dir);
     int fd = n < (int)sizeof path ? open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600) : -1;
@@ -119,7 +119,7 @@ static int check_room(const struct nl_raft_plant *plant) {
     return rv;
 }
 
-int nl_raft_plant(const struct nl_raft_plant *plant, char *error_text, size_t error_size) {
+int nl_raft_seed(const struct nl_raft_seed *plant, char *error_text, size_t error_size) {
     char text[400];
     struct work w = {.plant = plant};
     int rv = check_room(plant);

@@ -8,7 +8,7 @@
 #include "cluster/raft/wire/member.h"
 #include "cluster/state/state.h"
 
-struct nl_raft_plant {
+struct nl_raft_seed {
     const char *dir;  // exists and is empty
     uint64_t id;
     const struct nl_raft_member *members;
@@ -23,9 +23,9 @@ struct nl_raft_plant {
 
 // A state as `data`, owned (malloc): equal states give the same bytes. Not while a snapshot is
 // being taken. NL_ENOMEM.
-int nl_raft_plant_pack(struct nl_state *state, uint8_t **ret, size_t *ret_len);
+int nl_raft_seed_pack(struct nl_state *state, uint8_t **ret, size_t *ret_len);
 
 // Blocking, with a loop of its own. NL_EIO, NL_EINVAL, NL_ENOMEM with a sentence.
-int nl_raft_plant(const struct nl_raft_plant *plant, char *error_text, size_t error_size);
+int nl_raft_seed(const struct nl_raft_seed *plant, char *error_text, size_t error_size);
 
 #endif

@@ -408,7 +408,7 @@ void nl_idmap_remove(struct nl_table *table, uint32_t slot);
 void nl_order_add(struct nl_table *table, enum nl_order_kind kind, uint32_t *root, uint32_t slot,
                   uint64_t key);
 // A record's place in an order.
-struct nl_place {
+struct nl_node_address {
     uint64_t key;
     uint32_t slot;
     uint32_t hash;                 // of the id: its priority
@@ -416,8 +416,8 @@ struct nl_place {
     uint32_t left, right, parent;  // set by nl_order_build: places, from 1; 0: none
 };
 // Makes the tree of sorted places, O(n); returns its root. Records are not looked at.
-uint32_t nl_order_build(struct nl_table *table, enum nl_order_kind kind, struct nl_place *places,
-                        uint32_t n);
+uint32_t nl_order_build(struct nl_table *table, enum nl_order_kind kind,
+                        struct nl_node_address *places, uint32_t n);
 void nl_order_remove(struct nl_table *table, enum nl_order_kind kind, uint32_t *root,
                      uint32_t slot);
 uint32_t nl_order_first(const struct nl_table *table, enum nl_order_kind kind, uint32_t root);

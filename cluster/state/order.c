@@ -96,11 +96,11 @@ void nl_order_add(struct nl_table *table, enum nl_order_kind kind, uint32_t *roo
 // The spine from the root to the last place is walked up from below, as in building a Cartesian
 // tree (J. Vuillemin, 1980). All of it happens in `places`: the links of a million records that
 // follow each other in time are all over the memory.
-uint32_t nl_order_build(struct nl_table *table, enum nl_order_kind kind, struct nl_place *places,
-                        uint32_t n) {
+uint32_t nl_order_build(struct nl_table *table, enum nl_order_kind kind,
+                        struct nl_node_address *places, uint32_t n) {
     uint32_t root = 0;
     for (uint32_t i = 1; i <= n; i++) {
-        struct nl_place *place = &places[i - 1];
+        struct nl_node_address *place = &places[i - 1];
         uint32_t below = 0, up = i - 1;
         while (up != 0 && places[up - 1].hash < place->hash) {
             below = up;
@@ -119,7 +119,7 @@ uint32_t nl_order_build(struct nl_table *table, enum nl_order_kind kind, struct 
         }
     }
     for (uint32_t i = 0; i < n; i++) {
-        const struct nl_place *p = &places[i];
+        const struct nl_node_address *p = &places[i];
         *node_at(table, kind, p->slot) = (struct nl_order_node){
             .key = p->key,
             .left = p->left == 0 ? NL_SLOT_NONE : places[p->left - 1].slot,

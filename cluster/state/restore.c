@@ -406,7 +406,7 @@ static int load_records(struct reader *r, enum nl_frame_type type, uint64_t coun
 #define TREE_OF_FAILED UINT32_MAX
 
 static int compare_places(const void *x, const void *y) {
-    const struct nl_place *a = x, *b = y;
+    const struct nl_node_address *a = x, *b = y;
     if (a->tree != b->tree) {
         return a->tree < b->tree ? -1 : 1;
     }
@@ -419,13 +419,13 @@ static int compare_places(const void *x, const void *y) {
 
 // Those of no agent at the front, the others at the end; returns how many of the former.
 static uint32_t collect_places(const struct nl_state *state, enum nl_order_kind kind,
-                               struct nl_place *places) {
+                               struct nl_node_address *places) {
     uint32_t front = 0, back = state->tasks.count;
     for (uint32_t slot = 1; slot <= state->tasks.count; slot++) {
         const struct nl_task *task = &nl_task_at(state, slot)->task;
         const struct nl_link *link = nl_table_link(&state->tasks, slot);
         bool of_agent = kind == NL_ORDER_LIFE && !nl_task_is_terminal(task->state);
-        places[of_agent ? --back : front++] = (struct nl_place){
+        places[of_agent ? --back : front++] = (struct nl_node_address){
             .key = nl_task_order_key(task, kind),
             .slot = slot,
             .hash = link->hash,
@@ -440,8 +440,8 @@ static uint32_t collect_places(const struct nl_state *state, enum nl_order_kind 
 #define DIGITS (1u << DIGIT_BITS)
 
 // By one digit of the key less `least`, from one array into the other.
-static void sort_by_digit(const struct nl_place *from, struct nl_place *to, uint32_t n,
-                          uint64_t least, unsigned shift) {
+static void sort_by_digit(const struct nl_node_address *from, struct nl_node_address *to,
+                          uint32_t n, uint64_t least, unsigned shift) {
     uint32_t at[DIGITS] = {0};
     for (uint32_t i = 0; i < n; i++) {
         at[(from[i].key - least) >> shift & (DIGITS - 1)]++;
@@ -459,7 +459,8 @@ static void sort_by_digit(const struct nl_place *from, struct nl_place *to, uint
 
 // By key, keeping the order of equal ones: the keys are stamps within days or weeks of each other,
 // so three passes do, where a comparing sort needs twenty.
-static struct nl_place *sort_by_key(struct nl_place *places, struct nl_place *spare, uint32_t n) {
+static struct nl_node_address *sort_by_key(struct nl_node_address *places,
+                                           struct nl_node_address *spare, uint32_t n) {
     uint64_t least = UINT64_MAX, most = 0;
     for (uint32_t i = 0; i < n; i++) {
         least = places[i].key < least ? places[i].key : least;
@@ -468,7 +469,7 @@ static struct nl_place *sort_by_key(struct nl_place *places, struct nl_place *sp
     for (unsigned shift = 0; n > 1 && shift < 64 && (most - least) >> shift != 0;
          shift += DIGIT_BITS) {
         sort_by_digit(places, spare, n, least, shift);
-        struct nl_place *sorted = spare;
+        struct nl_node_address *sorted = spare;
         spare = places;
         places = sorted;
     }
@@ -476,8 +477,8 @@ static struct nl_place *sort_by_key(struct nl_place *places, struct nl_place *sp
 }
 
 // Sorted places of one or several trees.
-static void build_trees(struct nl_state *state, enum nl_order_kind kind, struct nl_place *places,
-                        uint32_t n) {
+static void build_trees(struct nl_state *state, enum nl_order_kind kind,
+                        struct nl_node_address *places, uint32_t n) {
     uint32_t size;
     for (uint32_t at = 0; at < n; at += size) {
         size = 1;
@@ -491,7 +492,7 @@ static void build_trees(struct nl_state *state, enum nl_order_kind kind, struct 
 }
 
 // Sorted places, those of one tree after those of the other.
-static void part(const struct nl_place *from, struct nl_place *to, uint32_t n) {
+static void part(const struct nl_node_address *from, struct nl_node_address *to, uint32_t n) {
     uint32_t at = 0;
     for (int failed = 0; failed < 2; failed++) {
         for (uint32_t i = 0; i < n; i++) {
@@ -502,13 +503,13 @@ static void part(const struct nl_place *from, struct nl_place *to, uint32_t n) {
     }
 }
 
-static void order_tasks(struct nl_state *state, enum nl_order_kind kind, struct nl_place *places,
-                        struct nl_place *spare) {
+static void order_tasks(struct nl_state *state, enum nl_order_kind kind,
+                        struct nl_node_address *places, struct nl_node_address *spare) {
     uint32_t front = collect_places(state, kind, places);
     uint32_t back = state->tasks.count - front;
     qsort(places + front, back, sizeof *places, compare_places);
     build_trees(state, kind, places + front, back);
-    struct nl_place *sorted = sort_by_key(places, spare, front);
+    struct nl_node_address *sorted = sort_by_key(places, spare, front);
     if (kind == NL_ORDER_LIFE) {
         part(sorted, sorted == places ? spare : places, front);
         sorted = sorted == places ? spare : places;
@@ -518,7 +519,7 @@ static void order_tasks(struct nl_state *state, enum nl_order_kind kind, struct 
 
 static int order_all_tasks(struct nl_state *state) {
     size_t n = state->tasks.count;
-    struct nl_place *places = malloc(2 * n * sizeof *places + 1);
+    struct nl_node_address *places = malloc(2 * n * sizeof *places + 1);
     if (places == NULL) {
         return NL_ENOMEM;
     }

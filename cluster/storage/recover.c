@@ -302,24 +302,24 @@ void nl_recover_close(struct nl_recover *r) {
 // A snapshot of everything, in which this node is the only voter since the last entry.
 static int plant(const struct nl_recover *r, const struct nl_data_dir *dir, char *text,
                  size_t size) {
-    struct nl_raft_plant p = {.dir = dir->raft_path,
-                              .id = r->dir.id,
-                              .members = r->members,
-                              .n_members = r->n_members,
-                              .members_index = r->log.index,
-                              .only_voter = r->dir.id,
-                              .index = r->log.index,
-                              .term = r->log.term,
-                              .current_term = r->log.current_term};
+    struct nl_raft_seed p = {.dir = dir->raft_path,
+                             .id = r->dir.id,
+                             .members = r->members,
+                             .n_members = r->n_members,
+                             .members_index = r->log.index,
+                             .only_voter = r->dir.id,
+                             .index = r->log.index,
+                             .term = r->log.term,
+                             .current_term = r->log.current_term};
     uint8_t *data = NULL;
     int rv = nl_state_hold(r->state);
-    rv = rv == NL_OK ? nl_raft_plant_pack(r->state, &data, &p.len) : rv;
+    rv = rv == NL_OK ? nl_raft_seed_pack(r->state, &data, &p.len) : rv;
     if (rv != NL_OK) {
         snprintf(text, size, "out of memory");
         return rv;
     }
     p.data = data;
-    rv = nl_raft_plant(&p, text, size);
+    rv = nl_raft_seed(&p, text, size);
     free(data);
     return rv;
 }

@@ -57,7 +57,7 @@ static int check_rejoin(const struct nl_cluster_restore *r, const struct nl_node
 static int renew(struct nl_state *state, uint8_t **ret, size_t *ret_len, char *text, size_t size) {
     int rv = nl_state_forget_proposers(state);
     rv = rv == NL_OK ? nl_state_hold(state) : rv;
-    rv = rv == NL_OK ? nl_raft_plant_pack(state, ret, ret_len) : rv;
+    rv = rv == NL_OK ? nl_raft_seed_pack(state, ret, ret_len) : rv;
     if (rv != NL_OK) {
         snprintf(text, size, "out of memory");
     }
@@ -83,17 +83,17 @@ static int plant(const struct nl_cluster_restore *r, const struct nl_data_dir *d
         members[i] = (struct nl_raft_member){
             .id = r->members[i].id, .name = r->members[i].name, .address = places[i]};
     }
-    struct nl_raft_plant p = {.dir = dir->raft_path,
-                              .id = r->id,
-                              .members = members,
-                              .n_members = r->n_members,
-                              .data = data,
-                              .len = len,
-                              .index = r->index,
-                              .term = r->term,
-                              .current_term = r->current_term};
+    struct nl_raft_seed p = {.dir = dir->raft_path,
+                             .id = r->id,
+                             .members = members,
+                             .n_members = r->n_members,
+                             .data = data,
+                             .len = len,
+                             .index = r->index,
+                             .term = r->term,
+                             .current_term = r->current_term};
     snprintf(text, size, "out of memory");
-    int rv = ok ? nl_raft_plant(&p, text, size) : NL_ENOMEM;
+    int rv = ok ? nl_raft_seed(&p, text, size) : NL_ENOMEM;
     for (size_t i = 0; i < r->n_members; i++) {
         free(places[i]);
     }

@@ -1,1 +1,1 @@
-nl_library(nl_known FOLDERS . LINK nl_base PRIVATE_LINK nl::jansson)
+nl_library(nl_contexts FOLDERS . LINK nl_base PRIVATE_LINK nl::jansson)

@@ -22,7 +22,7 @@ static int write_file(const char *dir, const char *name, const char *text) {
     return rv;
 }
 
-static int fill(const char *dir, const struct nl_known_new *known) {
+static int fill(const char *dir, const struct nl_context_new *known) {
     char *text = NULL;
     int n = asprintf(&text,
                      "# nodelink --cluster %s; docs/guides/client.md explains it. Files are in "
@@ -49,22 +49,22 @@ static void remove_all(const char *dir) {
 }
 
 // Its token tells a cluster of `init` from any other one.
-static bool is_same(const struct nl_known_new *known) {
-    struct nl_known there;
+static bool is_same(const struct nl_context_new *known) {
+    struct nl_context there;
     char error[512], *token = NULL;
-    bool same = nl_known_read(known->name, &there, error, sizeof error) == NL_OK &&
+    bool same = nl_context_read(known->name, &there, error, sizeof error) == NL_OK &&
                 there.token_file != NULL && nl_fs_read_secret(there.token_file, &token) == NL_OK &&
                 strcmp(token, known->token) == 0;
     if (token != NULL) {
         explicit_bzero(token, strlen(token));
     }
     free(token);
-    nl_known_close(&there);
+    nl_context_close(&there);
     return same;
 }
 
 // Under another name first: a rename doesn't replace a folder that holds something.
-static int make(const char *clusters, const char *dir, const struct nl_known_new *known) {
+static int make(const char *clusters, const char *dir, const struct nl_context_new *known) {
     char *begun = NULL;
     int rv = nl_fs_mkdirs(clusters, 0700);
     if (rv != NL_OK || asprintf(&begun, "%s/.new.XXXXXX", clusters) < 0) {
@@ -102,8 +102,8 @@ static int make_usual(const char *home, const char *name) {
     return rv;
 }
 
-int nl_known_add(const struct nl_known_new *known, char **ret_dir) {
-    char *home = nl_known_home(), *clusters = NULL;
+int nl_context_add(const struct nl_context_new *known, char **ret_dir) {
+    char *home = nl_contexts_home(), *clusters = NULL;
     int rv = home == NULL ? NL_ENOTFOUND : NL_ENOMEM;
     *ret_dir = NULL;
     if (home != NULL && asprintf(&clusters, "%s/clusters", home) >= 0 &&
@@ -119,7 +119,7 @@ int nl_known_add(const struct nl_known_new *known, char **ret_dir) {
     return rv;
 }
 
-int nl_known_set_addresses(const struct nl_known *known, const char *addresses) {
+int nl_context_set_addresses(const struct nl_context *known, const char *addresses) {
     char *path = NULL, *text = NULL, *line = NULL, *changed = NULL;
     size_t len;
     int rv = NL_ENOMEM;

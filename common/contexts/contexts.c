@@ -16,11 +16,11 @@
             false, false                                                                       \
     }
 static const struct nl_config_key CLUSTER[] = {
-    KEY(struct nl_known, "addresses", STRING, addresses, "HOST:PORT,..."),
-    KEY(struct nl_known, "ca-file", STRING, ca_file, "TLS, verified with these certificates"),
-    KEY(struct nl_known, "cert-file", STRING, cert_file, "the client's own certificate"),
-    KEY(struct nl_known, "key-file", STRING, key_file, "its key"),
-    KEY(struct nl_known, "token-file", STRING, token_file, "the client's token"),
+    KEY(struct nl_context, "addresses", STRING, addresses, "HOST:PORT,..."),
+    KEY(struct nl_context, "ca-file", STRING, ca_file, "TLS, verified with these certificates"),
+    KEY(struct nl_context, "cert-file", STRING, cert_file, "the client's own certificate"),
+    KEY(struct nl_context, "key-file", STRING, key_file, "its key"),
+    KEY(struct nl_context, "token-file", STRING, token_file, "the client's token"),
     {.key = NULL},
 };
 
@@ -37,7 +37,7 @@ static const char *environment(const char *name) {
     return value != NULL && *value != '\0' ? value : NULL;
 }
 
-char *nl_known_home(void) {
+char *nl_contexts_home(void) {
     const char *config = environment("XDG_CONFIG_HOME"), *home = environment("HOME");
     char *path = NULL;
     // A relative one is to be ignored, says the XDG specification.
@@ -62,7 +62,7 @@ static int from_folder(const char *dir, char **path) {
     return NL_OK;
 }
 
-static int load(const char *path, struct nl_known *ret, char *error, size_t error_size) {
+static int load(const char *path, struct nl_context *ret, char *error, size_t error_size) {
     struct nl_config_error why;
     char *argv[] = {NULL};
     int argi = 0;
@@ -80,10 +80,10 @@ static int load(const char *path, struct nl_known *ret, char *error, size_t erro
     return rv == NL_OK ? from_folder(ret->dir, &ret->token_file) : rv;
 }
 
-int nl_known_read(const char *name, struct nl_known *ret, char *error, size_t error_size) {
-    char *home = nl_known_home(), *path = NULL;
+int nl_context_read(const char *name, struct nl_context *ret, char *error, size_t error_size) {
+    char *home = nl_contexts_home(), *path = NULL;
     int rv = NL_ENOTFOUND;
-    *ret = (struct nl_known){0};
+    *ret = (struct nl_context){0};
     snprintf(error, error_size, "no cluster has this name");
     if (home != NULL && nl_text_id_ok(name)) {
         bool ok = asprintf(&ret->dir, "%s/clusters/%s", home, name) >= 0 &&
@@ -98,15 +98,15 @@ int nl_known_read(const char *name, struct nl_known *ret, char *error, size_t er
     free(path);
     free(home);
     if (rv != NL_OK) {
-        nl_known_close(ret);
+        nl_context_close(ret);
     }
     return rv;
 }
 
-void nl_known_close(struct nl_known *known) {
+void nl_context_close(struct nl_context *known) {
     nl_config_close(CLUSTER, known);
     free(known->dir);
-    *known = (struct nl_known){0};
+    *known = (struct nl_context){0};
 }
 
 // ---- all of them ---------------------------------------------------------------
@@ -133,8 +133,8 @@ static bool is_cluster(const char *folder, const char *name) {
     return is;
 }
 
-int nl_known_names(struct nl_config_list *ret) {
-    char *home = nl_known_home(), *folder = NULL;
+int nl_contexts_names(struct nl_config_list *ret) {
+    char *home = nl_contexts_home(), *folder = NULL;
     *ret = (struct nl_config_list){0};
     if (home == NULL || asprintf(&folder, "%s/clusters", home) < 0) {
         free(home);
@@ -156,7 +156,7 @@ int nl_known_names(struct nl_config_list *ret) {
     return rv;
 }
 
-void nl_known_free_names(struct nl_config_list *names) {
+void nl_contexts_free_names(struct nl_config_list *names) {
     for (size_t i = 0; i < names->count; i++) {
         free(names->items[i]);
     }
@@ -164,10 +164,10 @@ void nl_known_free_names(struct nl_config_list *names) {
     *names = (struct nl_config_list){0};
 }
 
-int nl_known_usual(char **ret, char *error, size_t error_size) {
+int nl_contexts_default(char **ret, char *error, size_t error_size) {
     struct settings settings = {0};
     struct nl_config_error why;
-    char *home = nl_known_home(), *path = NULL, *argv[] = {NULL};
+    char *home = nl_contexts_home(), *path = NULL, *argv[] = {NULL};
     int argi = 0, rv = NL_OK;
     *ret = NULL;
     if (home != NULL && asprintf(&path, "%s/nodelink.conf", home) >= 0 && access(path, F_OK) == 0) {

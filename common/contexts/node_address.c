@@ -38,7 +38,7 @@ static size_t host_of(const char *text, const char **ret_host, const char **ret_
     return len;
 }
 
-static bool parse_ports(const char *text, struct nl_place *ret) {
+static bool parse_ports(const char *text, struct nl_node_address *ret) {
     uint64_t ports[3] = {0};
     size_t n = 0;
     for (; *text == ':' && n < 3; n++) {
@@ -61,8 +61,8 @@ static bool parse_ports(const char *text, struct nl_place *ret) {
            ports[1] != ports[2];
 }
 
-int nl_place_parse(const char *text, struct nl_place *ret) {
-    struct nl_place place = {.raft = RAFT_PORT, .grpc = NL_GRPC_PORT, .http = HTTP_PORT};
+int nl_node_address_parse(const char *text, struct nl_node_address *ret) {
+    struct nl_node_address place = {.raft = RAFT_PORT, .grpc = NL_GRPC_PORT, .http = HTTP_PORT};
     const char *host, *ports;
     size_t len = host_of(text, &host, &ports);
     if (len == 0 || (*ports != '\0' && !parse_ports(ports, &place))) {
@@ -81,12 +81,12 @@ int nl_place_parse(const char *text, struct nl_place *ret) {
     return NL_OK;
 }
 
-void nl_place_close(struct nl_place *place) {
+void nl_node_address_close(struct nl_node_address *place) {
     free(place->host);
-    *place = (struct nl_place){0};
+    *place = (struct nl_node_address){0};
 }
 
-char *nl_place_address(const struct nl_place *place, uint16_t port) {
+char *nl_node_address_address(const struct nl_node_address *place, uint16_t port) {
     bool v6 = strchr(place->host, ':') != NULL;
     char *text = NULL;
     int n = asprintf(&text, "%s%s%s:%u", v6 ? "[" : "", place->host, v6 ? "]" : "", (unsigned)port);

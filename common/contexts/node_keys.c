@@ -10,8 +10,8 @@
 static int make_node(const struct nl_tls_order *order, const struct nl_tls_pair *authority,
                      struct nl_tls_pair *ret, char *text, size_t size) {
     char *all = NULL;
-    int rv = nl_tls_make(order, authority, ret, text, size);
-    rv = rv == NL_OK ? nl_tls_again(ret->cert, authority, order->days, &all, text, size) : rv;
+    int rv = nl_tls_generate(order, authority, ret, text, size);
+    rv = rv == NL_OK ? nl_tls_renew(ret->cert, authority, order->days, &all, text, size) : rv;
     if (rv != NL_OK) {
         nl_tls_pair_free(ret);
         return rv;
@@ -35,7 +35,7 @@ int nl_node_keys_make(const char *name, const char *host, const struct nl_tls_pa
     if (rv != NL_OK) {
         return rv;
     }
-    rv = nl_tls_make(&issuer, authority, &ret->issuer, text, size);
+    rv = nl_tls_generate(&issuer, authority, &ret->issuer, text, size);
     if (rv == NL_OK) {
         text[0] = '\0';
     } else if (rv != NL_EPERM) {

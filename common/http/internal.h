@@ -46,7 +46,7 @@ struct nl_http_conn {
     bool unframed;         // a stream is on its way that only the connection's end ends
     char peer[64];
     bool is_stranger;  // no request of it was authorized
-    struct nl_stranger stranger;
+    struct nl_preauth_conn stranger;
     struct nl_http_conn *prev, *next;
 };
 
@@ -62,7 +62,7 @@ struct nl_http_server {
     uv_timer_t sweep;  // deadlines
     uv_timer_t flush;  // streams that gather
     struct nl_http_conn *conns;
-    struct nl_strangers strangers;
+    struct nl_preauth strangers;
     unsigned turn_requests;            // of strangers, handled in this turn
     struct nl_http_request *queued;    // those that wait for one
     struct nl_http_request *open;      // requests of living connections

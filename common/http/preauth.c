@@ -19,7 +19,7 @@ enum {
 };
 
 // One that has its answer and doesn't read it can't blame us for what it sent behind its request.
-static bool is_unread(const struct nl_stranger *x) {
+static bool is_unread(const struct nl_preauth_conn *x) {
     int bytes = 0;
     return x->calls == 0 && ioctl(x->fd, FIONREAD, &bytes) == 0 && bytes > 0;
 }
@@ -28,9 +28,9 @@ void nl_http_strangers_init(struct nl_http_server *server) {
     const struct nl_http_options *o = &server->options;
     size_t bytes = CONNECTION_BYTES + o->header_bytes_max + (server->tls != NULL ? TLS_BYTES : 0);
     size_t share = (size_t)BYTES_MAX * PLACES / o->connections_max;
-    server->strangers = (struct nl_strangers){.bytes_max = BYTES_MAX,
-                                              .connection_bytes = share > bytes ? share : bytes,
-                                              .is_unread = is_unread};
+    server->strangers = (struct nl_preauth){.bytes_max = BYTES_MAX,
+                                            .connection_bytes = share > bytes ? share : bytes,
+                                            .is_unread = is_unread};
 }
 
 // With a reset: what the kernel still has for it goes, too.
@@ -41,14 +41,14 @@ static void shut(struct nl_http_conn *conn) {
 }
 
 static void make_room(struct nl_http_server *server) {
-    struct nl_strangers_report report = {.closed = 0};
-    struct nl_stranger *x;
-    while ((x = nl_strangers_shut(&server->strangers, nl_clock_mono_ms())) != NULL) {
+    struct nl_preauth_report report = {.closed = 0};
+    struct nl_preauth_conn *x;
+    while ((x = nl_preauth_shut(&server->strangers, nl_clock_mono_ms())) != NULL) {
         shut(NL_HTTP_CONTAINER(x, struct nl_http_conn, stranger));
         server->stats.strangers_closed++;
-        nl_strangers_note(&server->strangers, x, &report);
+        nl_preauth_note(&server->strangers, x, &report);
     }
-    nl_strangers_tell(&report, "http");
+    nl_preauth_tell(&report, "http");
 }
 
 // Before anything is made for it: a flood is turned away as fast as it comes, or others wait in the
@@ -56,41 +56,41 @@ static void make_room(struct nl_http_server *server) {
 enum MHD_Result nl_http_stranger_may_come(void *server, const struct sockaddr *address,
                                           socklen_t len) {
     struct nl_http_server *to = server;
-    struct nl_stranger_peer peer;
+    struct nl_preauth_peer peer;
     (void)len;
-    if (to->options.authorize == NULL || !nl_stranger_peer_of(address, &peer) ||
-        !nl_strangers_flood(&to->strangers, &peer, nl_clock_mono_ms())) {
+    if (to->options.authorize == NULL || !nl_preauth_peer_of(address, &peer) ||
+        !nl_preauth_flood(&to->strangers, &peer, nl_clock_mono_ms())) {
         return MHD_YES;
     }
-    struct nl_strangers_report report = {.closed = 0};
+    struct nl_preauth_report report = {.closed = 0};
     to->stats.strangers_closed++;
-    nl_strangers_note(&to->strangers, &(struct nl_stranger){.peer = peer}, &report);
-    nl_strangers_tell(&report, "http");
+    nl_preauth_note(&to->strangers, &(struct nl_preauth_conn){.peer = peer}, &report);
+    nl_preauth_tell(&report, "http");
     return MHD_NO;
 }
 
 // A server that authorizes nobody has nobody to keep room for.
 void nl_http_stranger_came(struct nl_http_conn *conn, const struct sockaddr *address) {
     struct nl_http_server *server = conn->server;
-    struct nl_stranger_peer peer;
+    struct nl_preauth_peer peer;
     if (server->options.authorize != NULL && address != NULL &&
-        nl_stranger_peer_of(address, &peer)) {
-        conn->is_stranger = nl_strangers_add(&server->strangers, &conn->stranger, conn->fd, &peer,
-                                             nl_clock_mono_ms());
+        nl_preauth_peer_of(address, &peer)) {
+        conn->is_stranger = nl_preauth_add(&server->strangers, &conn->stranger, conn->fd, &peer,
+                                           nl_clock_mono_ms());
         make_room(server);
     }
 }
 
 void nl_http_stranger_asks(struct nl_http_conn *conn) {
     if (conn->is_stranger) {
-        nl_strangers_call_begins(&conn->server->strangers, &conn->stranger);
+        nl_preauth_call_begins(&conn->server->strangers, &conn->stranger);
         make_room(conn->server);
     }
 }
 
 void nl_http_stranger_holds(struct nl_http_conn *conn, size_t bytes) {
     if (conn->is_stranger) {
-        nl_strangers_received(&conn->server->strangers, &conn->stranger, bytes, nl_clock_mono_ms());
+        nl_preauth_received(&conn->server->strangers, &conn->stranger, bytes, nl_clock_mono_ms());
         make_room(conn->server);
     }
 }
@@ -99,7 +99,7 @@ void nl_http_stranger_holds(struct nl_http_conn *conn, size_t bytes) {
 void nl_http_stranger_answered(struct nl_http_conn *conn) {
     int unread = 0;
     if (conn->is_stranger) {
-        nl_strangers_call_ends(&conn->server->strangers, &conn->stranger, nl_clock_mono_ms());
+        nl_preauth_call_ends(&conn->server->strangers, &conn->stranger, nl_clock_mono_ms());
         if (ioctl(conn->fd, SIOCOUTQ, &unread) == 0 && unread > 0) {
             nl_http_stranger_holds(conn, (size_t)unread);
         }
@@ -109,7 +109,7 @@ void nl_http_stranger_answered(struct nl_http_conn *conn) {
 void nl_http_stranger_known(struct nl_http_conn *conn) {
     if (conn->is_stranger) {
         conn->is_stranger = false;
-        nl_strangers_remove(&conn->server->strangers, &conn->stranger);
+        nl_preauth_remove(&conn->server->strangers, &conn->stranger);
     }
 }
 

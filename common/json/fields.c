@@ -69,7 +69,7 @@ json_t *nl_fields_schema(const struct nl_field *fields) {
 void nl_field_print_line(FILE *out, const char *label, const char *text) {
     if (text != NULL && *text != '\0') {
         fprintf(out, "%-10s ", label);
-        nl_print_shown(out, text, LABEL_COLUMNS);
+        nl_print_escaped(out, text, LABEL_COLUMNS);
         fputc('\n', out);
     }
 }

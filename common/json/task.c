@@ -294,7 +294,7 @@ static void print_attempts(FILE *out, const char *label, const void *record) {
         fprintf(out, "%-10s %u: %s, exit %s  ", label, a->attempt,
                 nl_format_task_state((Nodelink__V1__TaskState)a->state),
                 nl_result_exit_text(text, a->result));
-        nl_print_shown(out, a->reason, 11);
+        nl_print_escaped(out, a->reason, 11);
         fputc('\n', out);
     }
     fprintf(out, "%-10s %u of %u\n", label, task->attempt, attempts_max(task));

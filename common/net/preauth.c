@@ -38,34 +38,34 @@
 // The part of an IPv6 address that one customer has.
 #define IPV6_NETWORK_BYTES 8
 
-struct nl_stranger_host {
+struct nl_preauth_host {
     struct in6_addr address;
     size_t connections, queued, bytes;
     uint64_t burst, came_ms;  // thousandths of those that count for BURST, and when that was so
     // Those that hold no more than usual, and more; the one that has been silent for the longest
     // first.
-    struct nl_stranger *usual, *large;
+    struct nl_preauth_conn *usual, *large;
     UT_hash_handle hh;
 };
 
 // Beyond the connection itself.
-static size_t holds(const struct nl_stranger *x) {
+static size_t holds(const struct nl_preauth_conn *x) {
     return x->received + (size_t)x->calls * CALL_BYTES;
 }
 
-bool nl_stranger_is_large(const struct nl_stranger *x) {
+bool nl_preauth_is_large(const struct nl_preauth_conn *x) {
     return holds(x) > USUAL_BYTES;
 }
 
-static bool is_over(const struct nl_strangers *s, const struct nl_stranger_host *host) {
+static bool is_over(const struct nl_preauth *s, const struct nl_preauth_host *host) {
     return host->bytes > s->bytes_max / HOST_PART;
 }
 
-static bool is_crowd(const struct nl_strangers *s, const struct nl_stranger_host *host) {
+static bool is_crowd(const struct nl_preauth *s, const struct nl_preauth_host *host) {
     return s->bytes > s->bytes_max * CROWD || host->bytes > s->bytes_max / HOST_PART * CROWD;
 }
 
-static void add_bytes(struct nl_strangers *s, const struct nl_stranger *x, size_t bytes) {
+static void add_bytes(struct nl_preauth *s, const struct nl_preauth_conn *x, size_t bytes) {
     if (!x->shut && !x->queued) {
         s->hosts_over -= is_over(s, x->host);
         s->bytes += bytes;
@@ -74,27 +74,27 @@ static void add_bytes(struct nl_strangers *s, const struct nl_stranger *x, size_
     }
 }
 
-static void take_bytes(struct nl_strangers *s, const struct nl_stranger *x, size_t bytes) {
+static void take_bytes(struct nl_preauth *s, const struct nl_preauth_conn *x, size_t bytes) {
     add_bytes(s, x, (size_t)0 - bytes);
 }
 
-static void leave_list(struct nl_stranger *x) {
+static void leave_list(struct nl_preauth_conn *x) {
     if (x->list != NULL) {
         DL_DELETE(*x->list, x);
     }
 }
 
-static void enter_list(struct nl_stranger *x) {
+static void enter_list(struct nl_preauth_conn *x) {
     if (x->shut || x->queued) {
         return;
     }
     leave_list(x);
-    x->list = nl_stranger_is_large(x) ? &x->host->large : &x->host->usual;
+    x->list = nl_preauth_is_large(x) ? &x->host->large : &x->host->usual;
     DL_APPEND(*x->list, x);
 }
 
-bool nl_stranger_peer_of(const struct sockaddr *address, struct nl_stranger_peer *ret) {
-    *ret = (struct nl_stranger_peer){.port = 0};
+bool nl_preauth_peer_of(const struct sockaddr *address, struct nl_preauth_peer *ret) {
+    *ret = (struct nl_preauth_peer){.port = 0};
     if (address->sa_family == AF_INET) {
         const struct sockaddr_in *ipv4 = (const void *)address;
         ret->port = ipv4->sin_port;
@@ -112,8 +112,8 @@ bool nl_stranger_peer_of(const struct sockaddr *address, struct nl_stranger_peer
 }
 
 // NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
-static struct nl_stranger_host *find_host(const struct nl_strangers *s, struct in6_addr *address) {
-    struct nl_stranger_host *host = NULL;
+static struct nl_preauth_host *find_host(const struct nl_preauth *s, struct in6_addr *address) {
+    struct nl_preauth_host *host = NULL;
     if (!IN6_IS_ADDR_V4MAPPED(address)) {
         memset(&address->s6_addr[IPV6_NETWORK_BYTES], 0, sizeof *address - IPV6_NETWORK_BYTES);
     }
@@ -121,15 +121,15 @@ static struct nl_stranger_host *find_host(const struct nl_strangers *s, struct i
     return host;
 }
 
-static uint64_t burst_of(const struct nl_stranger_host *host, uint64_t now_ms) {
+static uint64_t burst_of(const struct nl_preauth_host *host, uint64_t now_ms) {
     uint64_t gone = (now_ms - host->came_ms) * BURST_RATE;
     return gone < host->burst ? host->burst - gone : 0;
 }
 
-bool nl_strangers_flood(const struct nl_strangers *s, const struct nl_stranger_peer *peer,
-                        uint64_t now_ms) {
+bool nl_preauth_flood(const struct nl_preauth *s, const struct nl_preauth_peer *peer,
+                      uint64_t now_ms) {
     struct in6_addr key = peer->address;
-    const struct nl_stranger_host *host = find_host(s, &key);
+    const struct nl_preauth_host *host = find_host(s, &key);
     if (host != NULL && s->has_queue) {
         return host->queued >= QUEUED_OF_HOST_MAX ||
                (s->queued >= QUEUED_MAX && burst_of(host, now_ms) + 1000 > (uint64_t)MANY * 1000);
@@ -137,14 +137,14 @@ bool nl_strangers_flood(const struct nl_strangers *s, const struct nl_stranger_p
     return host != NULL && is_over(s, host) && burst_of(host, now_ms) >= (uint64_t)BURST * 1000;
 }
 
-bool nl_stranger_is_of_many(const struct nl_stranger *x) {
+bool nl_preauth_is_of_many(const struct nl_preauth_conn *x) {
     return x->host->burst > (uint64_t)MANY * 1000;
 }
 
 // NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
-static struct nl_stranger_host *host_of(struct nl_strangers *s, const struct in6_addr *address) {
+static struct nl_preauth_host *host_of(struct nl_preauth *s, const struct in6_addr *address) {
     struct in6_addr key = *address;
-    struct nl_stranger_host *host = find_host(s, &key);
+    struct nl_preauth_host *host = find_host(s, &key);
     if (host == NULL && (host = calloc(1, sizeof *host)) != NULL) {
         host->address = key;
         HASH_ADD(hh, s->hosts, address, sizeof host->address, host);
@@ -153,9 +153,9 @@ static struct nl_stranger_host *host_of(struct nl_strangers *s, const struct in6
 }
 
 // NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
-bool nl_strangers_add(struct nl_strangers *s, struct nl_stranger *x, int fd,
-                      const struct nl_stranger_peer *peer, uint64_t now_ms) {
-    struct nl_stranger_host *host = host_of(s, &peer->address);
+bool nl_preauth_add(struct nl_preauth *s, struct nl_preauth_conn *x, int fd,
+                    const struct nl_preauth_peer *peer, uint64_t now_ms) {
+    struct nl_preauth_host *host = host_of(s, &peer->address);
     if (host == NULL) {
         return false;
     }
@@ -173,18 +173,18 @@ bool nl_strangers_add(struct nl_strangers *s, struct nl_stranger *x, int fd,
     host->queued++;
     s->queued++;
     if (!s->has_queue) {
-        nl_strangers_let_in(s, x, now_ms);
+        nl_preauth_admit(s, x, now_ms);
     }
     return true;
 }
 
-static void leave_queue(struct nl_strangers *s, struct nl_stranger *x) {
+static void leave_queue(struct nl_preauth *s, struct nl_preauth_conn *x) {
     x->host->queued -= x->queued;
     s->queued -= x->queued;
     x->queued = false;
 }
 
-void nl_strangers_let_in(struct nl_strangers *s, struct nl_stranger *x, uint64_t now_ms) {
+void nl_preauth_admit(struct nl_preauth *s, struct nl_preauth_conn *x, uint64_t now_ms) {
     if (x->queued) {
         leave_queue(s, x);
         x->let_in_ms = x->came_ms = x->heard_ms = now_ms;
@@ -193,12 +193,12 @@ void nl_strangers_let_in(struct nl_strangers *s, struct nl_stranger *x, uint64_t
     }
 }
 
-bool nl_strangers_has_room(const struct nl_strangers *s, const struct nl_stranger *x) {
+bool nl_preauth_has_room(const struct nl_preauth *s, const struct nl_preauth_conn *x) {
     return x->host->bytes == 0 || x->host->bytes + s->connection_bytes <= s->bytes_max / HOST_PART;
 }
 
 // NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
-void nl_strangers_remove(struct nl_strangers *s, struct nl_stranger *x) {
+void nl_preauth_remove(struct nl_preauth *s, struct nl_preauth_conn *x) {
     take_bytes(s, x, s->connection_bytes + holds(x));
     leave_list(x);
     leave_queue(s, x);
@@ -211,36 +211,36 @@ void nl_strangers_remove(struct nl_strangers *s, struct nl_stranger *x) {
 }
 
 // NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
-struct nl_stranger *nl_strangers_at(const struct nl_strangers *s, int fd) {
-    struct nl_stranger *x = NULL;
+struct nl_preauth_conn *nl_preauth_at(const struct nl_preauth *s, int fd) {
+    struct nl_preauth_conn *x = NULL;
     HASH_FIND_INT(s->by_fd, &fd, x);
     return x;
 }
 
 // NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
-struct nl_stranger *nl_strangers_from(const struct nl_strangers *s,
-                                      const struct nl_stranger_peer *peer) {
-    struct nl_stranger *x = NULL;
+struct nl_preauth_conn *nl_preauth_from(const struct nl_preauth *s,
+                                        const struct nl_preauth_peer *peer) {
+    struct nl_preauth_conn *x = NULL;
     HASH_FIND(hh_peer, s->by_peer, peer, sizeof *peer, x);
     return x;
 }
 
-void nl_strangers_received(struct nl_strangers *s, struct nl_stranger *x, size_t bytes,
-                           uint64_t now_ms) {
+void nl_preauth_received(struct nl_preauth *s, struct nl_preauth_conn *x, size_t bytes,
+                         uint64_t now_ms) {
     x->received += bytes;
     x->heard_ms = now_ms;
     add_bytes(s, x, bytes);
     enter_list(x);
 }
 
-void nl_strangers_call_begins(struct nl_strangers *s, struct nl_stranger *x) {
+void nl_preauth_call_begins(struct nl_preauth *s, struct nl_preauth_conn *x) {
     x->calls++;
     add_bytes(s, x, CALL_BYTES);
     enter_list(x);
 }
 
 // What came for calls is gone with the last of them.
-void nl_strangers_call_ends(struct nl_strangers *s, struct nl_stranger *x, uint64_t now_ms) {
+void nl_preauth_call_ends(struct nl_preauth *s, struct nl_preauth_conn *x, uint64_t now_ms) {
     take_bytes(s, x, CALL_BYTES);
     if (--x->calls == 0) {
         take_bytes(s, x, x->received);
@@ -250,16 +250,17 @@ void nl_strangers_call_ends(struct nl_strangers *s, struct nl_stranger *x, uint6
     enter_list(x);
 }
 
-static bool is_coming(const struct nl_strangers *s, const struct nl_stranger *x, uint64_t now_ms) {
+static bool is_coming(const struct nl_preauth *s, const struct nl_preauth_conn *x,
+                      uint64_t now_ms) {
     bool in_time = x->host->queued > 0 ? now_ms - x->let_in_ms < COMING_WHILE_OTHERS_WAIT_MS
                                        : now_ms - x->came_ms < COMING_MS;
     return (now_ms - x->heard_ms < SILENT_MS && in_time) || s->is_unread(x);
 }
 
 // Of one address: the one that holds most, or else has been silent for the longest. NULL: none.
-static struct nl_stranger *worst_of(const struct nl_strangers *s, struct nl_stranger_host *host,
-                                    uint64_t now_ms) {
-    struct nl_stranger *worst = NULL, *x;
+static struct nl_preauth_conn *worst_of(const struct nl_preauth *s, struct nl_preauth_host *host,
+                                        uint64_t now_ms) {
+    struct nl_preauth_conn *worst = NULL, *x;
     DL_FOREACH (host->large, x) {
         if (worst == NULL || holds(x) > holds(worst)) {
             worst = x;
@@ -276,22 +277,22 @@ static struct nl_stranger *worst_of(const struct nl_strangers *s, struct nl_stra
     return NULL;
 }
 
-static void mark_shut(struct nl_strangers *s, struct nl_stranger *x) {
+static void mark_shut(struct nl_preauth *s, struct nl_preauth_conn *x) {
     take_bytes(s, x, s->connection_bytes + holds(x));
     x->shut = true;
     leave_list(x);
     x->list = NULL;
 }
 
-struct nl_stranger *nl_strangers_shut(struct nl_strangers *s, uint64_t now_ms) {
+struct nl_preauth_conn *nl_preauth_shut(struct nl_preauth *s, uint64_t now_ms) {
     bool all_over = s->bytes > s->bytes_max, crowd = s->bytes > s->bytes_max * CROWD;
     if ((!all_over && s->hosts_over == 0) || (!crowd && now_ms < s->none_until_ms)) {
         return NULL;
     }
-    struct nl_stranger *worst = NULL;
-    for (struct nl_stranger_host *host = s->hosts; host != NULL; host = host->hh.next) {
+    struct nl_preauth_conn *worst = NULL;
+    for (struct nl_preauth_host *host = s->hosts; host != NULL; host = host->hh.next) {
         if ((all_over || is_over(s, host)) && (worst == NULL || host->bytes > worst->host->bytes)) {
-            struct nl_stranger *x = worst_of(s, host, now_ms);
+            struct nl_preauth_conn *x = worst_of(s, host, now_ms);
             worst = x != NULL ? x : worst;
         }
     }
@@ -303,18 +304,18 @@ struct nl_stranger *nl_strangers_shut(struct nl_strangers *s, uint64_t now_ms) {
     return worst;
 }
 
-struct nl_stranger *nl_strangers_make_way(struct nl_strangers *s, const struct nl_stranger *x,
-                                          uint64_t now_ms) {
-    struct nl_stranger *worst = worst_of(s, x->host, now_ms);
+struct nl_preauth_conn *nl_preauth_evict(struct nl_preauth *s, const struct nl_preauth_conn *x,
+                                         uint64_t now_ms) {
+    struct nl_preauth_conn *worst = worst_of(s, x->host, now_ms);
     if (worst != NULL) {
         mark_shut(s, worst);
     }
     return worst;
 }
 
-void nl_strangers_shut_idle(struct nl_strangers *s, uint64_t now_ms, uint64_t idle_ms,
-                            void (*shut)(const struct nl_stranger *x)) {
-    for (struct nl_stranger *x = s->by_fd; x != NULL; x = x->hh.next) {
+void nl_preauth_shut_idle(struct nl_preauth *s, uint64_t now_ms, uint64_t idle_ms,
+                          void (*shut)(const struct nl_preauth_conn *x)) {
+    for (struct nl_preauth_conn *x = s->by_fd; x != NULL; x = x->hh.next) {
         if (!x->shut && x->calls == 0 && now_ms - x->came_ms >= idle_ms) {
             mark_shut(s, x);
             shut(x);
@@ -324,15 +325,15 @@ void nl_strangers_shut_idle(struct nl_strangers *s, uint64_t now_ms, uint64_t id
 
 // ---- the log -------------------------------------------------------------------
 
-void nl_strangers_note(const struct nl_strangers *s, const struct nl_stranger *x,
-                       struct nl_strangers_report *report) {
+void nl_preauth_note(const struct nl_preauth *s, const struct nl_preauth_conn *x,
+                     struct nl_preauth_report *report) {
     report->closed++;
     report->peer = x->peer;
     report->bytes = x->received;
     report->bytes_max = s->bytes_max;
 }
 
-void nl_strangers_tell(const struct nl_strangers_report *report, const char *component) {
+void nl_preauth_tell(const struct nl_preauth_report *report, const char *component) {
     static struct nl_log_limit limit;
     static pthread_mutex_t limit_mutex = PTHREAD_MUTEX_INITIALIZER;
     char host[INET6_ADDRSTRLEN] = "", why[160];

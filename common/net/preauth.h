@@ -1,5 +1,5 @@
 // Connections on which nobody has shown a credential yet: what each takes, and which one has to go
-// when they take too much, one address or all of them. Pure, but for nl_strangers_tell: who serves
+// when they take too much, one address or all of them. Pure, but for nl_preauth_tell: who serves
 // the connections has the sockets (common/rpc/interpose/preauth_guard.c, common/http/preauth.c).
 //
 // The address whose connections take most pays first, so that one that sends little is served
@@ -16,20 +16,20 @@
 #include <stdint.h>
 #include <uthash.h>
 
-struct nl_stranger_host;
+struct nl_preauth_host;
 
 // The other end; without gaps, being a key. IPv4 is mapped into IPv6.
-struct nl_stranger_peer {
+struct nl_preauth_peer {
     struct in6_addr address;
     in_port_t port;
     uint16_t zero;
 };
 
 // Embedded in what the caller has for a connection.
-struct nl_stranger {
+struct nl_preauth_conn {
     int fd;
-    struct nl_stranger_peer peer;
-    struct nl_stranger_host *host;
+    struct nl_preauth_peer peer;
+    struct nl_preauth_host *host;
     uint64_t id;  // never used again
     uint64_t let_in_ms;
     uint64_t came_ms;   // when it came, or its last call ended
@@ -39,11 +39,11 @@ struct nl_stranger {
     bool queued;        // the server doesn't have it yet
     bool shut;          // told to go; counts no more
     UT_hash_handle hh, hh_peer;
-    struct nl_stranger **list;  // of its host, that it is in
-    struct nl_stranger *prev, *next;
+    struct nl_preauth_conn **list;  // of its host, that it is in
+    struct nl_preauth_conn *prev, *next;
 };
 
-struct nl_strangers {
+struct nl_preauth {
     size_t bytes_max;         // of all; an address has half of it, a crowd four times as much
     size_t connection_bytes;  // what one takes that says nothing
     bool has_queue;           // each comes as `queued`
@@ -52,56 +52,56 @@ struct nl_strangers {
     uint64_t last_id;
     uint64_t none_until_ms;  // nobody may be closed until then, but for a crowd
     // Whether something waits there that hasn't been read, and that it isn't to blame for.
-    bool (*is_unread)(const struct nl_stranger *x);
-    struct nl_stranger *by_fd, *by_peer;  // hashes
-    struct nl_stranger_host *hosts;       // hash
+    bool (*is_unread)(const struct nl_preauth_conn *x);
+    struct nl_preauth_conn *by_fd, *by_peer;  // hashes
+    struct nl_preauth_host *hosts;            // hash
 };
 
 // False: neither IPv4 nor IPv6.
-bool nl_stranger_peer_of(const struct sockaddr *address, struct nl_stranger_peer *ret);
+bool nl_preauth_peer_of(const struct sockaddr *address, struct nl_preauth_peer *ret);
 
 // x is zeroed, and the caller's until it was removed. False: no memory, and x isn't there. None is
 // there with this fd or this peer.
-bool nl_strangers_add(struct nl_strangers *s, struct nl_stranger *x, int fd,
-                      const struct nl_stranger_peer *peer, uint64_t now_ms);
+bool nl_preauth_add(struct nl_preauth *s, struct nl_preauth_conn *x, int fd,
+                    const struct nl_preauth_peer *peer, uint64_t now_ms);
 // Of one that is queued: its address can have one more without taking more than it may.
-bool nl_strangers_has_room(const struct nl_strangers *s, const struct nl_stranger *x);
+bool nl_preauth_has_room(const struct nl_preauth *s, const struct nl_preauth_conn *x);
 // One of the same address to close for it, which then counts no more; NULL: none may.
-struct nl_stranger *nl_strangers_make_way(struct nl_strangers *s, const struct nl_stranger *x,
-                                          uint64_t now_ms);
+struct nl_preauth_conn *nl_preauth_evict(struct nl_preauth *s, const struct nl_preauth_conn *x,
+                                         uint64_t now_ms);
 // The server takes it from the queue.
-void nl_strangers_let_in(struct nl_strangers *s, struct nl_stranger *x, uint64_t now_ms);
-void nl_strangers_remove(struct nl_strangers *s, struct nl_stranger *x);
-struct nl_stranger *nl_strangers_at(const struct nl_strangers *s, int fd);
-struct nl_stranger *nl_strangers_from(const struct nl_strangers *s,
-                                      const struct nl_stranger_peer *peer);
-void nl_strangers_received(struct nl_strangers *s, struct nl_stranger *x, size_t bytes,
-                           uint64_t now_ms);
-void nl_strangers_call_begins(struct nl_strangers *s, struct nl_stranger *x);
-void nl_strangers_call_ends(struct nl_strangers *s, struct nl_stranger *x, uint64_t now_ms);
+void nl_preauth_admit(struct nl_preauth *s, struct nl_preauth_conn *x, uint64_t now_ms);
+void nl_preauth_remove(struct nl_preauth *s, struct nl_preauth_conn *x);
+struct nl_preauth_conn *nl_preauth_at(const struct nl_preauth *s, int fd);
+struct nl_preauth_conn *nl_preauth_from(const struct nl_preauth *s,
+                                        const struct nl_preauth_peer *peer);
+void nl_preauth_received(struct nl_preauth *s, struct nl_preauth_conn *x, size_t bytes,
+                         uint64_t now_ms);
+void nl_preauth_call_begins(struct nl_preauth *s, struct nl_preauth_conn *x);
+void nl_preauth_call_ends(struct nl_preauth *s, struct nl_preauth_conn *x, uint64_t now_ms);
 // The next one to close, which then counts no more; NULL: none has to go, or none may.
-struct nl_stranger *nl_strangers_shut(struct nl_strangers *s, uint64_t now_ms);
+struct nl_preauth_conn *nl_preauth_shut(struct nl_preauth *s, uint64_t now_ms);
 // It holds more than callers do before they are judged.
-bool nl_stranger_is_large(const struct nl_stranger *x);
+bool nl_preauth_is_large(const struct nl_preauth_conn *x);
 // Calls `shut` for each that has had no call for so long; it then counts no more.
-void nl_strangers_shut_idle(struct nl_strangers *s, uint64_t now_ms, uint64_t idle_ms,
-                            void (*shut)(const struct nl_stranger *x));
+void nl_preauth_shut_idle(struct nl_preauth *s, uint64_t now_ms, uint64_t idle_ms,
+                          void (*shut)(const struct nl_preauth_conn *x));
 // Its address has brought many in a short time, this one among them.
-bool nl_stranger_is_of_many(const struct nl_stranger *x);
+bool nl_preauth_is_of_many(const struct nl_preauth_conn *x);
 // So many come from this address, and at such a rate, that to serve the next one would leave no
 // time for others; with a queue: no room there.
-bool nl_strangers_flood(const struct nl_strangers *s, const struct nl_stranger_peer *peer,
-                        uint64_t now_ms);
+bool nl_preauth_flood(const struct nl_preauth *s, const struct nl_preauth_peer *peer,
+                      uint64_t now_ms);
 
 // Those that were closed together, for the log.
-struct nl_strangers_report {
-    struct nl_stranger_peer peer;  // the last one's
+struct nl_preauth_report {
+    struct nl_preauth_peer peer;  // the last one's
     size_t bytes, bytes_max;
     unsigned closed;
 };
-void nl_strangers_note(const struct nl_strangers *s, const struct nl_stranger *x,
-                       struct nl_strangers_report *report);
+void nl_preauth_note(const struct nl_preauth *s, const struct nl_preauth_conn *x,
+                     struct nl_preauth_report *report);
 // Any thread; at most one line in a while. Nothing was noted: nothing.
-void nl_strangers_tell(const struct nl_strangers_report *report, const char *component);
+void nl_preauth_tell(const struct nl_preauth_report *report, const char *component);
 
 #endif

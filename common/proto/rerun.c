@@ -12,7 +12,7 @@ void nl_job_ask(Nodelink__V1__TaskSpec *spec) {
     }
 }
 
-const char *nl_task_again(const Nodelink__V1__Task *task, Nodelink__V1__TaskSpec *ret) {
+const char *nl_task_rerun(const Nodelink__V1__Task *task, Nodelink__V1__TaskSpec *ret) {
     const Nodelink__V1__TaskSpec *spec = task->spec;
     if (task->spec_trimmed) {
         return "it ended long ago, and its command is not kept any more";

@@ -5,7 +5,7 @@
 #include <nodelink/v1/control.pb-c.h>
 
 // NULL, and *ret is its spec, whose members stay the task's; else why it can't run again.
-const char *nl_task_again(const Nodelink__V1__Task *task, Nodelink__V1__TaskSpec *ret);
+const char *nl_task_rerun(const Nodelink__V1__Task *task, Nodelink__V1__TaskSpec *ret);
 
 // The spec of a task that came from a saved job becomes a request for that job, as it is now, with
 // the same parameters: the node puts the command in. Others stay as they are.

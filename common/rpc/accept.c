@@ -31,8 +31,8 @@ static struct nl_rpc_call *make_call(struct nl_rpc_server *server, struct nl_rpc
     }
     call->core = arrival->core;
     call->started_us = nl_clock_mono_us();
-    if (nl_stranger_guard_any(server->strangers)) {
-        call->stranger = nl_stranger_guard_call(server->strangers, nl_rpc_call_peer(call));
+    if (nl_preauth_guard_any(server->strangers)) {
+        call->stranger = nl_preauth_guard_call(server->strangers, nl_rpc_call_peer(call));
     }
     return call;
 }
@@ -124,7 +124,7 @@ void nl_rpc_call_admit(struct nl_rpc_call *call) {
 void nl_rpc_accept_on_loop(struct nl_rpc_call *call, bool ended) {
     call->state = NL_RPC_CALL_OPEN;
     if (call->stranger != 0) {
-        nl_stranger_guard_judged(call->server->strangers);
+        nl_preauth_guard_judged(call->server->strangers);
     }
     if (is_unary(call)) {
         nl_rpc_unwatched_add(call);

@@ -326,7 +326,7 @@ const char *nl_rpc_call_peer(const struct nl_rpc_call *call) {
 void nl_rpc_call_known(struct nl_rpc_call *call) {
     if (call->stranger != 0) {
         call->stranger = 0;
-        nl_stranger_guard_known(call->server->strangers, nl_rpc_call_peer(call));
+        nl_preauth_guard_known(call->server->strangers, nl_rpc_call_peer(call));
     }
 }
 

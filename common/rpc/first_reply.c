@@ -29,7 +29,7 @@ static void on_reply(void *user, const struct nl_rpc_status *status, ProtobufCMe
     a->done = true;
 }
 
-static void ask_one(uv_loop_t *loop, struct nl_rpc *rpc, const struct nl_rpc_ask *ask,
+static void ask_one(uv_loop_t *loop, struct nl_rpc *rpc, const struct nl_rpc_first_reply *ask,
                     const char *server, struct nl_rpc_answer *answer) {
     const struct nl_rpc_channel_options options = {.tls = ask->tls};
     const struct nl_rpc_call_options call = {.metadata = ask->metadata, .timeout_ms = TRY_MS};
@@ -54,7 +54,7 @@ static void on_closed(void *user) {
     *(bool *)user = true;
 }
 
-bool nl_rpc_ask(const struct nl_rpc_ask *ask, struct nl_rpc_answer *ret) {
+bool nl_rpc_first_reply(const struct nl_rpc_first_reply *ask, struct nl_rpc_answer *ret) {
     uv_loop_t loop;
     struct nl_rpc *rpc = NULL;
     *ret = (struct nl_rpc_answer){.code = NL_RPC_UNAVAILABLE};

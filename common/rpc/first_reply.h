@@ -8,7 +8,7 @@
 
 #include "common/rpc/rpc.h"
 
-struct nl_rpc_ask {
+struct nl_rpc_first_reply {
     char *const *servers;  // HOST:PORT, tried in turn
     size_t n_servers;
     const struct nl_rpc_tls *tls;  // NULL: plain
@@ -26,6 +26,6 @@ struct nl_rpc_answer {
 
 // Whoever answers, also with a refusal, ends it. A server that can't be reached or has no quorum
 // does not.
-bool nl_rpc_ask(const struct nl_rpc_ask *ask, struct nl_rpc_answer *ret);
+bool nl_rpc_first_reply(const struct nl_rpc_first_reply *ask, struct nl_rpc_answer *ret);
 
 #endif

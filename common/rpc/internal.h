@@ -402,7 +402,7 @@ struct nl_rpc_server {
     // Completions that will still touch the server: one per slot, one for the shutdown. Who
     // brings it to 0 posts the node, and touches the server no more.
     atomic_uint pending;
-    struct nl_stranger_guard *strangers;  // [const] NULL: no limit for them
+    struct nl_preauth_guard *strangers;  // [const] NULL: no limit for them
     struct nl_rpc_node node;
     struct nl_accept_guard *guard;  // [loop]
     struct nl_rpc_check *check;     // [loop] under way; NULL: none

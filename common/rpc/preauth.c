@@ -39,8 +39,8 @@ static void on_look(uv_timer_t *timer) {
         nl_rpc_call_finish(call, NL_RPC_DEADLINE_EXCEEDED,
                            "failed: the request did not arrive in time");
     }
-    if (nl_stranger_guard_any(server->strangers)) {
-        nl_stranger_guard_close_idle(server->strangers, (uint64_t)IDLE_FACTOR * timeout_ms);
+    if (nl_preauth_guard_any(server->strangers)) {
+        nl_preauth_guard_close_idle(server->strangers, (uint64_t)IDLE_FACTOR * timeout_ms);
     }
 }
 
@@ -49,7 +49,7 @@ static void on_look(uv_timer_t *timer) {
 static void on_tick(uv_timer_t *timer) {
     struct nl_rpc_server *server = timer->data;
     bool queued = !server->destroyed && nl_accept_guard_tick(server->guard);
-    if (server->destroyed || (!nl_stranger_guard_tick(server->strangers) && !queued)) {
+    if (server->destroyed || (!nl_preauth_guard_tick(server->strangers) && !queued)) {
         uv_timer_stop(timer);
     }
 }
@@ -57,7 +57,7 @@ static void on_tick(uv_timer_t *timer) {
 static void on_wait(uv_async_t *async) {
     struct nl_rpc_server *server = async->data;
     if (!server->destroyed && !uv_is_active((uv_handle_t *)&server->ticks_timer)) {
-        uv_timer_start(&server->ticks_timer, on_tick, NL_STRANGER_TICK_MS, NL_STRANGER_TICK_MS);
+        uv_timer_start(&server->ticks_timer, on_tick, NL_PREAUTH_TICK_MS, NL_PREAUTH_TICK_MS);
     }
 }
 
@@ -71,6 +71,6 @@ void nl_rpc_strangers_start(struct nl_rpc_server *server, uint32_t request_timeo
     server->ticks_async.data = server->ticks_timer.data = server->awaited_timer.data = server;
     uv_timer_start(&server->awaited_timer, on_look, timeout_ms / LOOKS + 1, timeout_ms / LOOKS + 1);
     if (server->strangers != NULL) {
-        nl_stranger_guard_start(server->strangers, &server->ticks_async);
+        nl_preauth_guard_start(server->strangers, &server->ticks_async);
     }
 }

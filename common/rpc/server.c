@@ -80,7 +80,7 @@ static void close_parts(struct nl_rpc_server *server) {
         grpc_server_destroy(server->core);
     }
     nl_accept_guard_free(server->guard);
-    nl_stranger_guard_free(server->strangers);
+    nl_preauth_guard_free(server->strangers);
     nl_rpc_health_free(server->health);
     nl_rpc_tls_close(server->tls);
     nl_rpc_routes_close(&server->routes);
@@ -189,8 +189,8 @@ static int make_guards(struct nl_rpc_server *server, const struct nl_rpc_server_
         return server->guard != NULL ? NL_OK : NL_ENOMEM;
     }
     server->strangers =
-        nl_stranger_guard_new(options->strangers_bytes_max,
-                              options->tls != NULL ? TLS_CONNECTION_BYTES : CONNECTION_BYTES);
+        nl_preauth_guard_new(options->strangers_bytes_max,
+                             options->tls != NULL ? TLS_CONNECTION_BYTES : CONNECTION_BYTES);
     return server->strangers != NULL ? NL_OK : NL_ENOMEM;
 }
 
@@ -280,7 +280,7 @@ void nl_rpc_server_stats(const struct nl_rpc_server *server, struct nl_rpc_serve
     *ret = (struct nl_rpc_server_stats){
         .connections_refused = nl_accept_guard_refused(server->guard),
         .strangers_closed =
-            server->strangers != NULL ? nl_stranger_guard_closed(server->strangers) : 0,
+            server->strangers != NULL ? nl_preauth_guard_closed(server->strangers) : 0,
         .calls_started = atomic_load(&server->calls_started),
         .calls_open = atomic_load(&server->calls_open),
         .bad_messages = atomic_load(&server->bad_messages),

@@ -1,1 +1,1 @@
-nl_library(nl_choose FOLDERS . LINK nl_messages nl_base)
+nl_library(nl_selector FOLDERS . LINK nl_messages nl_base)

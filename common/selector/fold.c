@@ -31,7 +31,7 @@ static int compare_numbers(const char *a, size_t a_len, const char *b, size_t b_
     return a_len != b_len ? (a_len > b_len) - (a_len < b_len) : strncmp(a, b, a_len);
 }
 
-int nl_choose_order(const char *a, const char *b) {
+int nl_selector_order(const char *a, const char *b) {
     const char *x = a, *y = b;
     while (*x != '\0' && *y != '\0') {
         size_t x_len = digits(x), y_len = digits(y);
@@ -146,7 +146,7 @@ static int fold_group(const struct item *items, size_t n, struct nl_buf *out) {
     return rv == NL_OK ? nl_buf_append(out, rest, strlen(rest)) : rv;
 }
 
-int nl_choose_fold(const char *const *ids, size_t n, struct nl_buf *out) {
+int nl_selector_fold(const char *const *ids, size_t n, struct nl_buf *out) {
     struct item *items = calloc(n + 1, sizeof *items);
     size_t best = 0, fewest = SIZE_MAX;
     int rv = items != NULL ? NL_OK : NL_ENOMEM;

@@ -37,18 +37,18 @@ struct label {
 };
 
 struct group {
-    char *name;                // owned, with its @
-    struct nl_choose *choose;  // owned
+    char *name;                  // owned, with its @
+    struct nl_selector *choose;  // owned
     enum mode mode;
     bool seen, kept;
 };
 
 struct finder {
-    nl_choose_find find;
+    nl_selector_find find;
     void *user;
 };
 
-struct nl_choose {
+struct nl_selector {
     struct nl_buf storage;  // ids, each with its NUL
     struct name *names;     // owned, as are the other two; sorted once `sorted` is true
     struct wild *wilds;
@@ -63,11 +63,11 @@ struct nl_choose {
     struct finder given, kept;
 };
 
-struct nl_choose *nl_choose_new(void) {
-    return calloc(1, sizeof(struct nl_choose));
+struct nl_selector *nl_selector_new(void) {
+    return calloc(1, sizeof(struct nl_selector));
 }
 
-void nl_choose_free(struct nl_choose *c) {
+void nl_selector_free(struct nl_selector *c) {
     if (c == NULL) {
         return;
     }
@@ -79,7 +79,7 @@ void nl_choose_free(struct nl_choose *c) {
         free(c->labels[i].key);
     }
     for (size_t i = 0; i < c->n_groups; i++) {
-        nl_choose_free(c->groups[i].choose);
+        nl_selector_free(c->groups[i].choose);
         free(c->groups[i].name);
     }
     nl_buf_close(&c->storage);
@@ -90,7 +90,7 @@ void nl_choose_free(struct nl_choose *c) {
     free(c);
 }
 
-bool nl_choose_is_selection(const char *text) {
+bool nl_selector_is_expression(const char *text) {
     return text[strcspn(text, ",!&@=*?[")] != '\0';
 }
 
@@ -104,7 +104,7 @@ struct term {
     bool optional;  // its names need not be known
 };
 
-static int wrong(struct nl_choose_error *error, size_t at, const char *text) {
+static int wrong(struct nl_selector_error *error, size_t at, const char *text) {
     error->at = at;
     if (text != error->text) {
         snprintf(error->text, sizeof error->text, "%s", text);
@@ -113,7 +113,7 @@ static int wrong(struct nl_choose_error *error, size_t at, const char *text) {
 }
 
 static int add_name(void *user, const char *id) {
-    struct nl_choose *c = user;
+    struct nl_selector *c = user;
     if (c->n_names == c->names_room) {
         size_t room = c->names_room == 0 ? 16 : 2 * c->names_room;
         struct name *names = realloc(c->names, room * sizeof *names);
@@ -130,9 +130,10 @@ static int add_name(void *user, const char *id) {
 }
 
 // NL_EINVAL: too many.
-static int add_names(struct nl_choose *c, const struct nl_pattern *pattern, const struct term *t) {
+static int add_names(struct nl_selector *c, const struct nl_pattern *pattern,
+                     const struct term *t) {
     size_t before = c->n_names;
-    if (nl_pattern_count(pattern) > NL_CHOOSE_NAMES_MAX - before) {
+    if (nl_pattern_count(pattern) > NL_SELECTOR_NAMES_MAX - before) {
         return NL_EINVAL;
     }
     int rv = nl_pattern_names(pattern, add_name, c);
@@ -158,7 +159,7 @@ static void *add_slow(void **array, size_t *n, size_t size) {
     return larger != NULL ? (char *)larger + (*n)++ * size : NULL;
 }
 
-static int add_wild(struct nl_choose *c, const struct term *t, struct nl_pattern *pattern) {
+static int add_wild(struct nl_selector *c, const struct term *t, struct nl_pattern *pattern) {
     struct wild *wild = add_slow((void **)&c->wilds, &c->n_wilds, sizeof *wild);
     size_t at;
     char error[1];
@@ -174,7 +175,7 @@ static int add_wild(struct nl_choose *c, const struct term *t, struct nl_pattern
                : nl_pattern_parse(wild->text, t->len, &wild->pattern, &at, error, sizeof error);
 }
 
-static int add_label(struct nl_choose *c, const char *text, size_t len, enum mode mode) {
+static int add_label(struct nl_selector *c, const char *text, size_t len, enum mode mode) {
     struct label *label = add_slow((void **)&c->labels, &c->n_labels, sizeof *label);
     if (label == NULL || (label->key = strndup(text, len)) == NULL) {
         return NL_ENOMEM;
@@ -188,17 +189,19 @@ static int add_label(struct nl_choose *c, const char *text, size_t len, enum mod
 }
 
 // A pattern or a label more?
-static bool has_room(const struct nl_choose *c, size_t at, struct nl_choose_error *error) {
-    bool room = c->n_wilds + c->n_labels + c->n_groups < NL_CHOOSE_TERMS_MAX;
+static bool has_room(const struct nl_selector *c, size_t at, struct nl_selector_error *error) {
+    bool room = c->n_wilds + c->n_labels + c->n_groups < NL_SELECTOR_TERMS_MAX;
     if (!room) {
         snprintf(error->text, sizeof error->text,
-                 "the selector has more than %d patterns, labels and groups", NL_CHOOSE_TERMS_MAX);
+                 "the selector has more than %d patterns, labels and groups",
+                 NL_SELECTOR_TERMS_MAX);
         wrong(error, at, error->text);
     }
     return room;
 }
 
-static int read_label(struct nl_choose *c, const struct term *t, struct nl_choose_error *error) {
+static int read_label(struct nl_selector *c, const struct term *t,
+                      struct nl_selector_error *error) {
     const char *text = t->text + t->at;
     size_t key_len = (size_t)((const char *)memchr(text, '=', t->len) - text);
     char key[KEY_MAX + 2];
@@ -214,7 +217,7 @@ static int read_label(struct nl_choose *c, const struct term *t, struct nl_choos
     return has_room(c, t->at, error) ? add_label(c, text, t->len, t->mode) : NL_EINVAL;
 }
 
-static int read_id(struct nl_choose *c, const struct term *t, struct nl_choose_error *error) {
+static int read_id(struct nl_selector *c, const struct term *t, struct nl_selector_error *error) {
     struct nl_pattern pattern;
     const char *text = t->text + t->at;
     size_t at = 0;
@@ -232,7 +235,7 @@ static int read_id(struct nl_choose *c, const struct term *t, struct nl_choose_e
         if (rv == NL_EINVAL) {
             snprintf(error->text, sizeof error->text,
                      "the selector has more than %d names; use * to match any number of agents",
-                     NL_CHOOSE_NAMES_MAX);
+                     NL_SELECTOR_NAMES_MAX);
             rv = wrong(error, t->at, error->text);
         } else if (rv == NL_ETOOBIG) {
             rv = wrong(error, t->at, "an id has at most 128 characters");
@@ -264,8 +267,8 @@ static struct term next_term(const char *text, size_t *at) {
 }
 
 // All of them together are one term.
-static int add_list(struct nl_choose *c, const char *names, enum mode mode, bool optional,
-                    struct nl_choose_error *error) {
+static int add_list(struct nl_selector *c, const char *names, enum mode mode, bool optional,
+                    struct nl_selector_error *error) {
     int rv = NL_OK;
     c->terms++;
     for (size_t at = 0; rv == NL_OK && at != SIZE_MAX;) {
@@ -278,23 +281,23 @@ static int add_list(struct nl_choose *c, const char *names, enum mode mode, bool
 }
 
 // What the group of this name is. NULL: there is none; *ret_kept: the cluster keeps it.
-static const char *find_group(const struct nl_choose *c, const char *name, bool *ret_kept) {
+static const char *find_group(const struct nl_selector *c, const char *name, bool *ret_kept) {
     const char *text = c->given.find != NULL ? c->given.find(c->given.user, name) : NULL;
     *ret_kept = text == NULL;
     return text == NULL && c->kept.find != NULL ? c->kept.find(c->kept.user, name) : text;
 }
 
-static int add_group(struct nl_choose *c, const struct term *t, const char *text, bool kept,
-                     struct nl_choose_error *error) {
+static int add_group(struct nl_selector *c, const struct term *t, const char *text, bool kept,
+                     struct nl_selector_error *error) {
     struct group *group = add_slow((void **)&c->groups, &c->n_groups, sizeof *group);
     if (group == NULL || (group->name = strndup(t->text + t->at, t->len)) == NULL ||
-        (group->choose = nl_choose_new()) == NULL) {
+        (group->choose = nl_selector_new()) == NULL) {
         return NL_ENOMEM;
     }
     group->mode = t->mode;
     group->kept = kept;
-    nl_choose_inside_group(group->choose);
-    int rv = nl_choose_add(group->choose, text, error);
+    nl_selector_inside_group(group->choose);
+    int rv = nl_selector_add(group->choose, text, error);
     if (rv == NL_EINVAL) {
         char why[sizeof error->text];
         snprintf(why, sizeof why, "%s", error->text);
@@ -304,7 +307,8 @@ static int add_group(struct nl_choose *c, const struct term *t, const char *text
     return rv;
 }
 
-static int read_group(struct nl_choose *c, const struct term *t, struct nl_choose_error *error) {
+static int read_group(struct nl_selector *c, const struct term *t,
+                      struct nl_selector_error *error) {
     char name[GROUP_MAX + 1];
     bool kept;
     snprintf(name, sizeof name, "%.*s", (int)t->len - 1, t->text + t->at + 1);
@@ -325,7 +329,7 @@ static int read_group(struct nl_choose *c, const struct term *t, struct nl_choos
     return has_room(c, t->at, error) ? add_group(c, t, text, kept, error) : NL_EINVAL;
 }
 
-static int read_term(struct nl_choose *c, struct term *t, struct nl_choose_error *error) {
+static int read_term(struct nl_selector *c, struct term *t, struct nl_selector_error *error) {
     bool drop = t->len > 0 && t->text[t->at] == '!';
     if (drop || (t->len > 0 && t->text[t->at] == '&')) {
         t->mode = drop ? DROP : KEEP;
@@ -345,7 +349,7 @@ static int read_term(struct nl_choose *c, struct term *t, struct nl_choose_error
                                                         : read_id(c, t, error);
 }
 
-int nl_choose_add(struct nl_choose *c, const char *text, struct nl_choose_error *ret_error) {
+int nl_selector_add(struct nl_selector *c, const char *text, struct nl_selector_error *ret_error) {
     int rv = NL_OK;
     for (size_t at = 0; rv == NL_OK && at != SIZE_MAX;) {
         struct term t = next_term(text, &at);
@@ -354,23 +358,24 @@ int nl_choose_add(struct nl_choose *c, const char *text, struct nl_choose_error 
     return rv;
 }
 
-int nl_choose_limit(struct nl_choose *c, const char *names, struct nl_choose_error *ret_error) {
+int nl_selector_limit(struct nl_selector *c, const char *names,
+                      struct nl_selector_error *ret_error) {
     return add_list(c, names, KEEP, true, ret_error);
 }
 
-void nl_choose_groups(struct nl_choose *c, nl_choose_find find, void *user) {
+void nl_selector_groups(struct nl_selector *c, nl_selector_find find, void *user) {
     c->given = (struct finder){find, user};
 }
 
-void nl_choose_kept_groups(struct nl_choose *c, nl_choose_find find, void *user) {
+void nl_selector_kept_groups(struct nl_selector *c, nl_selector_find find, void *user) {
     c->kept = (struct finder){find, user};
 }
 
-void nl_choose_inside_group(struct nl_choose *c) {
+void nl_selector_inside_group(struct nl_selector *c) {
     c->is_group = true;
 }
 
-int nl_choose_narrow(struct nl_choose *c, const char *key, const char *value) {
+int nl_selector_narrow(struct nl_selector *c, const char *key, const char *value) {
     struct nl_buf text = {0};
     int rv = nl_buf_printf(&text, "%s=%s", key, value);
     rv = rv == NL_OK ? add_label(c, (const char *)text.data, text.len, KEEP) : rv;
@@ -378,11 +383,11 @@ int nl_choose_narrow(struct nl_choose *c, const char *key, const char *value) {
     return rv;
 }
 
-void nl_choose_everybody(struct nl_choose *c) {
+void nl_selector_everybody(struct nl_selector *c) {
     c->everybody = true;
 }
 
-bool nl_choose_adds(const struct nl_choose *c) {
+bool nl_selector_adds(const struct nl_selector *c) {
     bool adds = c->everybody;
     for (size_t i = 0; !adds && i < c->n_names; i++) {
         adds = c->names[i].mode == ADD;
@@ -412,7 +417,7 @@ static int compare_labels(const void *left, const void *right) {
     return a->mode != b->mode ? (int)a->mode - (int)b->mode : strcmp(a->key, b->key);
 }
 
-static void sort(struct nl_choose *c) {
+static void sort(struct nl_selector *c) {
     for (size_t i = 0; i < c->n_names; i++) {
         c->names[i].id = (const char *)c->storage.data + c->names[i].at;
     }
@@ -438,7 +443,7 @@ static void say(struct opinion *o, enum mode mode, bool fits) {
     o->unkept = o->unkept || (mode == KEEP && !fits);
 }
 
-static void ask_names(struct nl_choose *c, const char *id, struct opinion *o) {
+static void ask_names(struct nl_selector *c, const char *id, struct opinion *o) {
     size_t from = 0, to = c->n_names, last = 0;
     while (from < to) {
         size_t middle = from + (to - from) / 2;
@@ -455,7 +460,7 @@ static void ask_names(struct nl_choose *c, const char *id, struct opinion *o) {
     }
 }
 
-static bool has_label(const struct nl_choose_agent *agent, const struct label *label) {
+static bool has_label(const struct nl_selector_agent *agent, const struct label *label) {
     for (size_t i = 0; i < agent->n_labels; i++) {
         if (strcmp(agent->labels[i]->key, label->key) == 0 &&
             strcmp(agent->labels[i]->value, label->value) == 0) {
@@ -466,7 +471,7 @@ static bool has_label(const struct nl_choose_agent *agent, const struct label *l
 }
 
 // They are sorted by mode and key: of each key one has to fit.
-static void ask_labels(struct nl_choose *c, const struct nl_choose_agent *agent,
+static void ask_labels(struct nl_selector *c, const struct nl_selector_agent *agent,
                        struct opinion *o) {
     bool any = false, all = true;
     for (size_t i = 0, end; i < c->n_labels; i = end) {
@@ -487,7 +492,7 @@ static void ask_labels(struct nl_choose *c, const struct nl_choose_agent *agent,
     say(o, ADD, any && all && !agent->retired);
 }
 
-bool nl_choose_takes(struct nl_choose *c, const struct nl_choose_agent *agent) {
+bool nl_selector_takes(struct nl_selector *c, const struct nl_selector_agent *agent) {
     struct opinion o = {.added = c->everybody && !agent->retired};
     if (!c->sorted) {
         sort(c);
@@ -501,7 +506,7 @@ bool nl_choose_takes(struct nl_choose *c, const struct nl_choose_agent *agent) {
     }
     ask_labels(c, agent, &o);
     for (size_t i = 0; i < c->n_groups; i++) {
-        bool fits = nl_choose_takes(c->groups[i].choose, agent);
+        bool fits = nl_selector_takes(c->groups[i].choose, agent);
         c->groups[i].seen = c->groups[i].seen || fits;
         say(&o, c->groups[i].mode, fits);
     }
@@ -510,7 +515,7 @@ bool nl_choose_takes(struct nl_choose *c, const struct nl_choose_agent *agent) {
 
 // ---- what nobody has -------------------------------------------------------
 
-size_t nl_choose_unknown(const struct nl_choose *c, const char **ret_name) {
+size_t nl_selector_unknown(const struct nl_selector *c, const char **ret_name) {
     const char *last = "";
     size_t n = 0;
     *ret_name = NULL;
@@ -520,18 +525,18 @@ size_t nl_choose_unknown(const struct nl_choose *c, const char **ret_name) {
             continue;
         }
         last = name->id;
-        *ret_name = *ret_name == NULL || nl_choose_order(last, *ret_name) < 0 ? last : *ret_name;
+        *ret_name = *ret_name == NULL || nl_selector_order(last, *ret_name) < 0 ? last : *ret_name;
         n++;
     }
     for (size_t i = 0; i < c->n_groups; i++) {
         const char *name = NULL;
-        n += c->groups[i].kept ? 0 : nl_choose_unknown(c->groups[i].choose, &name);
+        n += c->groups[i].kept ? 0 : nl_selector_unknown(c->groups[i].choose, &name);
         *ret_name = *ret_name == NULL ? name : *ret_name;
     }
     return n;
 }
 
-bool nl_choose_idle(const struct nl_choose *c, size_t *state, char *out, size_t size) {
+bool nl_selector_idle(const struct nl_selector *c, size_t *state, char *out, size_t size) {
     size_t labels = c->n_wilds, groups = labels + c->n_labels;
     for (size_t i; (i = *state) < groups + c->n_groups;) {
         ++*state;

@@ -18,18 +18,18 @@
 #include "common/base/buf.h"
 
 enum {
-    NL_CHOOSE_NAMES_MAX = 100000,  // that ranges stand for, in all
-    NL_CHOOSE_TERMS_MAX = 200,     // that have a * or ?, or are labels
+    NL_SELECTOR_NAMES_MAX = 100000,  // that ranges stand for, in all
+    NL_SELECTOR_TERMS_MAX = 200,     // that have a * or ?, or are labels
 };
 
-struct nl_choose;
+struct nl_selector;
 
-struct nl_choose_error {
+struct nl_selector_error {
     size_t at;       // byte of the text where it is wrong
     char text[320];  // for a person
 };
 
-struct nl_choose_agent {
+struct nl_selector_agent {
     const char *id;
     Nodelink__V1__Label *const *labels;
     size_t n_labels;
@@ -37,43 +37,44 @@ struct nl_choose_agent {
 };
 
 // Whether the text can only be a selection: an id never is one.
-bool nl_choose_is_selection(const char *text);
+bool nl_selector_is_expression(const char *text);
 
-struct nl_choose *nl_choose_new(void);  // NULL: no memory
-void nl_choose_free(struct nl_choose *c);
+struct nl_selector *nl_selector_new(void);  // NULL: no memory
+void nl_selector_free(struct nl_selector *c);
 
 // Adds the terms of a text; several texts together are one selection. NL_EINVAL: *ret_error says
 // what is wrong; NL_ENOMEM.
-int nl_choose_add(struct nl_choose *c, const char *text, struct nl_choose_error *ret_error);
+int nl_selector_add(struct nl_selector *c, const char *text, struct nl_selector_error *ret_error);
 // Says for "@NAME" what selection the group is; NULL: there is no such group. The text is read
 // before the next call. Without this groups are refused.
-typedef const char *(*nl_choose_find)(void *user, const char *name);
-void nl_choose_groups(struct nl_choose *c, nl_choose_find find, void *user);
+typedef const char *(*nl_selector_find)(void *user, const char *name);
+void nl_selector_groups(struct nl_selector *c, nl_selector_find find, void *user);
 // The same for groups that the cluster keeps, which are looked for after those: an agent that was
 // deleted since may still be named in one.
-void nl_choose_kept_groups(struct nl_choose *c, nl_choose_find find, void *user);
+void nl_selector_kept_groups(struct nl_selector *c, nl_selector_find find, void *user);
 // What is read is a group itself, and holds no others.
-void nl_choose_inside_group(struct nl_choose *c);
+void nl_selector_inside_group(struct nl_selector *c);
 // Only agents among these names, joined by commas, which need not be known. Errors as above.
-int nl_choose_limit(struct nl_choose *c, const char *names, struct nl_choose_error *ret_error);
+int nl_selector_limit(struct nl_selector *c, const char *names,
+                      struct nl_selector_error *ret_error);
 // As "&KEY=VALUE". NL_ENOMEM.
-int nl_choose_narrow(struct nl_choose *c, const char *key, const char *value);
+int nl_selector_narrow(struct nl_selector *c, const char *key, const char *value);
 // Every agent that is in service, as "*".
-void nl_choose_everybody(struct nl_choose *c);
+void nl_selector_everybody(struct nl_selector *c);
 // Some term adds agents: without one nobody would be left.
-bool nl_choose_adds(const struct nl_choose *c);
+bool nl_selector_adds(const struct nl_selector *c);
 
 // Whether the agent is meant.
-bool nl_choose_takes(struct nl_choose *c, const struct nl_choose_agent *agent);
+bool nl_selector_takes(struct nl_selector *c, const struct nl_selector_agent *agent);
 
 // When all agents were asked about. The names that nobody has: how many, and one of them.
-size_t nl_choose_unknown(const struct nl_choose *c, const char **ret_name);
+size_t nl_selector_unknown(const struct nl_selector *c, const char **ret_name);
 // The next pattern or label that fits nobody, without its sign; *state begins at 0. false: no more.
-bool nl_choose_idle(const struct nl_choose *c, size_t *state, char *out, size_t size);
+bool nl_selector_idle(const struct nl_selector *c, size_t *state, char *out, size_t size);
 
 // Ids in the order of people: a2 before a10.
-int nl_choose_order(const char *a, const char *b);
+int nl_selector_order(const char *a, const char *b);
 // Appends ids, in any order and none twice, as a selection: "web-[1-20],db". NL_OK, NL_ENOMEM.
-int nl_choose_fold(const char *const *ids, size_t n, struct nl_buf *out);
+int nl_selector_fold(const char *const *ids, size_t n, struct nl_buf *out);
 
 #endif

@@ -9,13 +9,13 @@
 #include "common/term/columns.h"
 
 // Appends the self-declared labels without which the selector does not match, quoted for a shell.
-static void append_needed(struct nl_choose *c, const struct nl_choose_agent *agent,
+static void append_needed(struct nl_selector *c, const struct nl_selector_agent *agent,
                           Nodelink__V1__Label *const *assigned, size_t n_assigned,
-                          char why[NL_CHOOSE_TRUST_WHY]) {
+                          char why[NL_SELECTOR_TRUST_WHY]) {
     Nodelink__V1__Label **kept = calloc(agent->n_labels + 1, sizeof(Nodelink__V1__Label *));
-    struct nl_choose_agent fewer = *agent;
+    struct nl_selector_agent fewer = *agent;
     if (kept == NULL) {
-        nl_text_append(why, NL_CHOOSE_TRUST_WHY, " KEY=VALUE");
+        nl_text_append(why, NL_SELECTOR_TRUST_WHY, " KEY=VALUE");
         return;
     }
     memcpy(kept, agent->labels, agent->n_labels * sizeof(Nodelink__V1__Label *));
@@ -26,29 +26,29 @@ static void append_needed(struct nl_choose *c, const struct nl_choose_agent *age
             continue;
         }
         kept[i] = kept[--fewer.n_labels];
-        if (nl_choose_takes(c, &fewer)) {
+        if (nl_selector_takes(c, &fewer)) {
             continue;
         }
         kept[fewer.n_labels++] = kept[i];
         kept[i] = label;
-        char text[NL_CHOOSE_TRUST_WHY], *quoted = nl_text_shell_quote(label->value);
+        char text[NL_SELECTOR_TRUST_WHY], *quoted = nl_text_shell_quote(label->value);
         snprintf(text, sizeof text, " %s=%s", label->key, quoted != NULL ? quoted : "VALUE");
-        nl_text_append(why, NL_CHOOSE_TRUST_WHY, text);
+        nl_text_append(why, NL_SELECTOR_TRUST_WHY, text);
         free(quoted);
     }
     free(kept);
 }
 
-bool nl_choose_trusts(struct nl_choose *c, const struct nl_choose_agent *agent,
-                      Nodelink__V1__Label *const *assigned, size_t n_assigned, const char *what,
-                      char why[NL_CHOOSE_TRUST_WHY]) {
-    struct nl_choose_agent trusted = *agent;
+bool nl_selector_trusts(struct nl_selector *c, const struct nl_selector_agent *agent,
+                        Nodelink__V1__Label *const *assigned, size_t n_assigned, const char *what,
+                        char why[NL_SELECTOR_TRUST_WHY]) {
+    struct nl_selector_agent trusted = *agent;
     trusted.labels = assigned;
     trusted.n_labels = n_assigned;
-    if (nl_choose_takes(c, &trusted)) {
+    if (nl_selector_takes(c, &trusted)) {
         return true;
     }
-    snprintf(why, NL_CHOOSE_TRUST_WHY,
+    snprintf(why, NL_SELECTOR_TRUST_WHY,
              "agent %s matches only by labels that it declares itself, and %s need labels that "
              "the cluster assigned. Exclude the agent, or if you trust it, have an administrator "
              "run: nodelink agent label %s",

@@ -63,7 +63,7 @@ static void print(char *text) {
     }
     if (len > 0) {
         fputs("  ", stderr);
-        nl_print_shown(stderr, text, 2);
+        nl_print_escaped(stderr, text, 2);
         fputc('\n', stderr);
     }
 }

@@ -49,7 +49,7 @@ static int piece(const char **at, bool lines, char out[8]) {
     return n;
 }
 
-char *nl_text_shown(const char *text) {
+char *nl_text_escaped(const char *text) {
     char *copy = malloc(strlen(text) * 6 + 8);
     char *to = copy;
     while (copy != NULL && *text != '\0') {
@@ -61,7 +61,7 @@ char *nl_text_shown(const char *text) {
     return copy;
 }
 
-void nl_print_shown(FILE *out, const char *text, int indent) {
+void nl_print_escaped(FILE *out, const char *text, int indent) {
     char shown[8];
     while (*text != '\0') {
         fwrite(shown, 1, (size_t)piece(&text, true, shown), out);

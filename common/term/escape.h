@@ -7,8 +7,8 @@
 #include <stdio.h>
 
 // In one line: "\n" and "\t" are spelled out, too. Owned; NULL: no memory.
-char *nl_text_shown(const char *text);
+char *nl_text_escaped(const char *text);
 // Lines stay lines, and those after the first are indented, so that none looks like another's.
-void nl_print_shown(FILE *out, const char *text, int indent);
+void nl_print_escaped(FILE *out, const char *text, int indent);
 
 #endif

@@ -26,7 +26,7 @@ static bool sha256_of(const X509 *cert, uint8_t ret[NL_SHA256_LEN]) {
     return X509_digest(cert, EVP_sha256(), ret, &n) == 1 && n == NL_SHA256_LEN;
 }
 
-int nl_tls_root_sha256(const char *cert_file, uint8_t ret[NL_SHA256_LEN]) {
+int nl_tls_ca_pin_sha256(const char *cert_file, uint8_t ret[NL_SHA256_LEN]) {
     char stored[NL_TLS_STORED_SIZE];
     FILE *file = fopen(nl_tls_store_path(cert_file, stored), "re");
     if (file == NULL) {
@@ -79,12 +79,12 @@ static bool is_from(X509 *root, X509 *cert, STACK_OF(X509) * chain) {
 
 struct wanted {
     const uint8_t *sha256;
-    struct nl_tls_root *ret;
+    struct nl_tls_ca_pin *ret;
 };
 
 static bool take_root(const SSL *ssl, void *user, char *text, size_t size) {
     const struct wanted *wanted = user;
-    struct nl_tls_root *ret = wanted->ret;
+    struct nl_tls_ca_pin *ret = wanted->ret;
     STACK_OF(X509) *chain = SSL_get_peer_cert_chain(ssl);
     X509 *cert = SSL_get0_peer_certificate(ssl), *root = find_root(chain, wanted->sha256);
     if (root == NULL || !is_from(root, cert, chain)) {
@@ -138,10 +138,10 @@ static bool ask(const char *address, uint32_t timeout_ms, take_fn take, void *us
     return ok;
 }
 
-bool nl_tls_root_fetch(const char *address, const uint8_t sha256[NL_SHA256_LEN],
-                       uint32_t timeout_ms, struct nl_tls_root *ret, char *text, size_t size) {
+bool nl_tls_ca_pin_fetch(const char *address, const uint8_t sha256[NL_SHA256_LEN],
+                         uint32_t timeout_ms, struct nl_tls_ca_pin *ret, char *text, size_t size) {
     struct wanted wanted = {sha256, ret};
-    *ret = (struct nl_tls_root){0};
+    *ret = (struct nl_tls_ca_pin){0};
     return ask(address, timeout_ms, take_root, &wanted, text, size);
 }
 
@@ -159,7 +159,7 @@ static bool take_all(const SSL *ssl, void *user, char *text, size_t size) {
     return *ret != NULL;
 }
 
-char *nl_tls_root_shown(const char *address, uint32_t timeout_ms, char *text, size_t size) {
+char *nl_tls_ca_pin_shown(const char *address, uint32_t timeout_ms, char *text, size_t size) {
     char *shown = NULL;
     (void)ask(address, timeout_ms, take_all, &shown, text, size);
     return shown;

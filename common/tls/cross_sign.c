@@ -38,7 +38,7 @@ static char *pem_of(STACK_OF(X509) * certs) {
 static bool is_signed(const struct lists *l, X509 *cross) {
     STACK_OF(X509) *way = sk_X509_dup(l->shown);  // borrows them
     char *pem = way != NULL && sk_X509_unshift(way, cross) > 0 ? pem_of(way) : NULL;
-    bool is = pem != NULL && nl_tls_is_from(pem, l->trusted);
+    bool is = pem != NULL && nl_tls_is_issued_by(pem, l->trusted);
     free(pem);
     sk_X509_free(way);
     return is;
@@ -98,11 +98,11 @@ static bool same(STACK_OF(X509) * a, STACK_OF(X509) * b) {
     return all;
 }
 
-char *nl_tls_trust_next(const char *mine, const char *shown) {
+char *nl_tls_cross_sign_next(const char *mine, const char *shown) {
     const struct lists l = {mine, sk_X509_new_null(), sk_X509_new_null(), sk_X509_new_null()};
     char *next = NULL;
     if (l.mine != NULL && l.shown != NULL && l.next != NULL && nl_tls_read_certs(mine, l.mine) &&
-        nl_tls_read_certs(shown, l.shown) && nl_tls_is_from(shown, mine) && choose(&l) &&
+        nl_tls_read_certs(shown, l.shown) && nl_tls_is_issued_by(shown, mine) && choose(&l) &&
         !same(l.next, l.mine)) {
         next = pem_of(l.next);
     }
@@ -113,7 +113,7 @@ char *nl_tls_trust_next(const char *mine, const char *shown) {
     return next;
 }
 
-bool nl_tls_trust_allows(const char *mine, const char *shown, const char *next) {
+bool nl_tls_cross_sign_allows(const char *mine, const char *shown, const char *next) {
     const struct lists l = {mine, sk_X509_new_null(), sk_X509_new_null(), sk_X509_new_null()};
     bool ok = l.mine != NULL && l.shown != NULL && l.next != NULL &&
               nl_tls_read_certs(mine, l.mine) && nl_tls_read_certs(shown, l.shown) &&
@@ -129,14 +129,14 @@ bool nl_tls_trust_allows(const char *mine, const char *shown, const char *next) 
     return ok;
 }
 
-bool nl_tls_trust_outdates(const char *mine, const char *next, const char *cert) {
+bool nl_tls_cross_sign_outdates(const char *mine, const char *next, const char *cert) {
     STACK_OF(X509) *roots = sk_X509_new_null(), *one = sk_X509_new_null();
     char *last = NULL;
     if (roots != NULL && one != NULL && nl_tls_read_certs(next, roots) &&
         sk_X509_push(one, newest(roots)) > 0) {
         last = pem_of(one);
     }
-    bool is = last != NULL && nl_tls_is_from(cert, mine) && !nl_tls_is_from(cert, last);
+    bool is = last != NULL && nl_tls_is_issued_by(cert, mine) && !nl_tls_is_issued_by(cert, last);
     free(last);
     sk_X509_free(one);
     sk_X509_pop_free(roots, X509_free);

@@ -164,7 +164,7 @@ int nl_tls_issue(const struct nl_tls_files *issuer, const struct nl_tls_request 
                                        .now_s = now_s,
                                        .request = request};
     struct nl_tls_pair pair;
-    int rv = nl_tls_make(&order, &ca, &pair, text, size);
+    int rv = nl_tls_generate(&order, &ca, &pair, text, size);
     if (rv == NL_OK) {
         *ret = pair.cert;
     }

@@ -22,8 +22,8 @@
 #include "common/tls/tls_files.h"
 
 struct asking {
-    const struct nl_tls_ask *ask;
-    struct nl_tls_answer *answer;
+    const struct nl_tls_diagnose *ask;
+    struct nl_tls_diagnosis *answer;
     const char *host;  // that the certificate is to name
     uint64_t deadline_ms;
     int fd;
@@ -169,7 +169,7 @@ static bool is_issuer_taken(const struct asking *a, const X509 *cert) {
 
 // gRPC's server closes the connection without an alert, so what is known here has to do.
 static bool refused(struct asking *a) {
-    struct nl_tls_answer *answer = a->answer;
+    struct nl_tls_diagnosis *answer = a->answer;
     const char *file = a->ask->cert_file;
     const X509 *cert = SSL_get_certificate(a->ssl);
     char text[200];
@@ -264,7 +264,7 @@ static bool ask_with(struct asking *a, SSL_CTX *ssl) {
 
 // The files as they are now: that they can't be used is an answer, too.
 static SSL_CTX *load(struct asking *a) {
-    const struct nl_tls_ask *ask = a->ask;
+    const struct nl_tls_diagnose *ask = a->ask;
     struct nl_tls_files *files = NULL;
     enum nl_tls_file bad;
     SSL_CTX *ssl = SSL_CTX_new(TLS_client_method());
@@ -273,7 +273,7 @@ static SSL_CTX *load(struct asking *a) {
     }
     int rv = nl_tls_files_open(ask->ca_file, ask->cert_file, ask->key_file, &files, a->answer->why,
                                sizeof a->answer->why);
-    if (rv != NL_OK || !nl_tls_use(ssl, nl_tls_files_pem(files), &bad)) {
+    if (rv != NL_OK || !nl_tls_load(ssl, nl_tls_files_pem(files), &bad)) {
         if (rv == NL_OK) {
             const char *why = ERR_reason_error_string(ERR_peek_last_error());
             snprintf(a->answer->why, sizeof a->answer->why, "%s can't be used for TLS: %s",
@@ -287,7 +287,7 @@ static SSL_CTX *load(struct asking *a) {
     return ssl;
 }
 
-bool nl_tls_ask(const struct nl_tls_ask *ask, struct nl_tls_answer *ret) {
+bool nl_tls_diagnose(const struct nl_tls_diagnose *ask, struct nl_tls_diagnosis *ret) {
     struct asking a = {.ask = ask, .answer = ret, .fd = -1};
     char *host = NULL;
     uint16_t port = 0;

@@ -13,7 +13,7 @@ struct nl_tls_terms {
     const char *plain;  // "insecure"
 };
 
-struct nl_tls_ask {
+struct nl_tls_diagnose {
     const char *address;                         // HOST:PORT
     const char *ca_file, *cert_file, *key_file;  // no ca_file: the caller speaks without TLS
     const char *server_name;                     // to verify instead of HOST; or NULL
@@ -21,12 +21,12 @@ struct nl_tls_ask {
     uint32_t timeout_ms;  // for all of it but the look-up of a name
 };
 
-struct nl_tls_answer {
+struct nl_tls_diagnosis {
     char why[400];   // "its certificate expired on ...": "it" is the peer
     char next[300];  // what to do
 };
 
 // Blocks. False: TLS is not why, or nothing was found out. SIGPIPE must be ignored. Any thread.
-bool nl_tls_ask(const struct nl_tls_ask *ask, struct nl_tls_answer *ret);
+bool nl_tls_diagnose(const struct nl_tls_diagnose *ask, struct nl_tls_diagnosis *ret);
 
 #endif

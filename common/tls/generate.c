@@ -168,7 +168,7 @@ static int check_order(const struct maker *m) {
         const char *host = order->hosts[i];
         if (inet_pton(AF_INET, host, &address) != 1 && inet_pton(AF_INET6, host, &address) != 1 &&
             !is_host_name(host)) {
-            char *shown = nl_text_shown(host);
+            char *shown = nl_text_escaped(host);
             snprintf(m->text, m->text_size,
                      "'%s' is not a host name or IP address (omit the port and brackets; write "
                      "non-ASCII names in xn-- form)",
@@ -218,8 +218,8 @@ static int make(struct maker *m, struct nl_tls_pair *ret) {
     return ok ? sign(m, ret) : NL_ENOMEM;
 }
 
-int nl_tls_make(const struct nl_tls_order *order, const struct nl_tls_pair *ca,
-                struct nl_tls_pair *ret, char *error_text, size_t error_size) {
+int nl_tls_generate(const struct nl_tls_order *order, const struct nl_tls_pair *ca,
+                    struct nl_tls_pair *ret, char *error_text, size_t error_size) {
     struct maker m = {.order = order, .text = error_text, .text_size = error_size};
     *ret = (struct nl_tls_pair){0};
     snprintf(error_text, error_size, "no memory");

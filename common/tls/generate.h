@@ -35,7 +35,7 @@ struct nl_tls_order {
 // one that others don't know. For a request there is no ret->key. NL_EINVAL with a sentence: a
 // name, a host, the request or the CA doesn't fit; NL_EPERM with one: the CA may sign no other CA;
 // NL_ENOMEM.
-int nl_tls_make(const struct nl_tls_order *order, const struct nl_tls_pair *ca,
-                struct nl_tls_pair *ret, char *error_text, size_t error_size);
+int nl_tls_generate(const struct nl_tls_order *order, const struct nl_tls_pair *ca,
+                    struct nl_tls_pair *ret, char *error_text, size_t error_size);
 
 #endif

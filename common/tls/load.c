@@ -106,7 +106,7 @@ static bool use(SSL_CTX *ssl, const char *pem, bool (*how)(SSL_CTX *ssl, BIO *bi
     return ok;
 }
 
-bool nl_tls_use(SSL_CTX *ssl, struct nl_tls_pem pem, enum nl_tls_file *ret_bad) {
+bool nl_tls_load(SSL_CTX *ssl, struct nl_tls_pem pem, enum nl_tls_file *ret_bad) {
     *ret_bad = NL_TLS_CA;
     if (pem.ca != NULL && !use(ssl, pem.ca, use_ca)) {
         return false;
@@ -142,7 +142,7 @@ bool nl_tls_doubt(struct nl_tls_pem pem, const char *ca, char *text, size_t size
     X509_STORE_CTX *store = X509_STORE_CTX_new();
     enum nl_tls_file bad;
     bool doubtful = false;
-    if (ssl != NULL && store != NULL && nl_tls_use(ssl, pem, &bad)) {
+    if (ssl != NULL && store != NULL && nl_tls_load(ssl, pem, &bad)) {
         // Without authorities only the dates can be judged.
         doubtful = pem.ca != NULL ? !verify(ssl, store, ca, text, size)
                                   : nl_tls_date_problem(SSL_CTX_get0_certificate(ssl), text, size);
@@ -166,7 +166,7 @@ bool nl_tls_client_ok(const char *ca, const struct nl_tls_der *certs, size_t n) 
     STACK_OF(X509) *chain = sk_X509_new_null();
     enum nl_tls_file bad;
     bool ok = ssl != NULL && chain != NULL && n > 0 &&
-              nl_tls_use(ssl, (struct nl_tls_pem){.ca = ca}, &bad);
+              nl_tls_load(ssl, (struct nl_tls_pem){.ca = ca}, &bad);
     for (size_t i = 0; ok && i < n; i++) {
         const unsigned char *at = certs[i].data;
         X509 *cert = d2i_X509(NULL, &at, (long)certs[i].len);

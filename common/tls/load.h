@@ -19,7 +19,7 @@ char *nl_tls_take_text(BIO *written);
 bool nl_tls_clients_only(X509 *cert);
 // What is NULL in pem is left out. False: *ret_bad is what OpenSSL does not take, its error queue
 // says why.
-bool nl_tls_use(SSL_CTX *ssl, struct nl_tls_pem pem, enum nl_tls_file *ret_bad);
+bool nl_tls_load(SSL_CTX *ssl, struct nl_tls_pem pem, enum nl_tls_file *ret_bad);
 // Would one who trusts pem.ca refuse pem.cert now? Then why, as the end of "FILE ...". ca: what the
 // reader calls the former.
 bool nl_tls_doubt(struct nl_tls_pem pem, const char *ca, char *text, size_t size);

@@ -102,7 +102,7 @@ static int make(const char *old, const struct nl_tls_pair *ca, uint32_t days, bo
     return rv;
 }
 
-int nl_tls_again(const char *old, const struct nl_tls_pair *ca, uint32_t days, char **ret,
+int nl_tls_renew(const char *old, const struct nl_tls_pair *ca, uint32_t days, char **ret,
                  char *text, size_t size) {
     return make(old, ca, days, false, ret, text, size);
 }
@@ -114,7 +114,7 @@ int nl_tls_cross(const char *ca, const struct nl_tls_pair *by, char **ret, char 
 
 // ---- whose it is -----------------------------------------------------------------
 
-bool nl_tls_is_from(const char *pem, const char *roots) {
+bool nl_tls_is_issued_by(const char *pem, const char *roots) {
     STACK_OF(X509) *chain = sk_X509_new_null(), *trusted = sk_X509_new_null();
     X509_STORE_CTX *ctx = X509_STORE_CTX_new();
     bool ok = chain != NULL && trusted != NULL && ctx != NULL && nl_tls_read_certs(pem, chain) &&
@@ -139,7 +139,7 @@ static bool same_extension(const X509 *a, const X509 *b, int nid) {
                                                   X509_EXTENSION_get_data(X509_get_ext(b, j))) == 0;
 }
 
-bool nl_tls_is_again(const char *old, const char *new) {
+bool nl_tls_is_renewal(const char *old, const char *new) {
     static const int NIDS[] = {NID_subject_alt_name, NID_basic_constraints, NID_key_usage,
                                NID_ext_key_usage};
     X509 *a = nl_tls_parse_cert(old), *b = nl_tls_parse_cert(new);

@@ -12,18 +12,18 @@
 
 // For the key, the names and the uses of the first certificate in `old`, signed by `ca`: enough of
 // them to last as long as the CA, each valid for `days`, the next one from two thirds of that on. A
-// CA's is one. The CA's certificates follow, as of nl_tls_make. *ret is owned. NL_EINVAL with a
+// CA's is one. The CA's certificates follow, as of nl_tls_generate. *ret is owned. NL_EINVAL with a
 // sentence, NL_ENOMEM.
-int nl_tls_again(const char *old, const struct nl_tls_pair *ca, uint32_t days, char **ret,
+int nl_tls_renew(const char *old, const struct nl_tls_pair *ca, uint32_t days, char **ret,
                  char *text, size_t size);
 // A CA's certificate, signed by another CA: who trusts only that one follows the way to the former.
 // It ends with the first of the two.
 int nl_tls_cross(const char *ca, const struct nl_tls_pair *by, char **ret, char *text, size_t size);
 // Is the first certificate in `pem` signed by one that leads to `roots`? Dates don't count.
-bool nl_tls_is_from(const char *pem, const char *roots);
+bool nl_tls_is_issued_by(const char *pem, const char *roots);
 
 // Are the first certificates for the same key, names and uses?
-bool nl_tls_is_again(const char *old, const char *new);
+bool nl_tls_is_renewal(const char *old, const char *new);
 // The certificates of a text, without anything else that it has, such as a key; owned. NULL: none.
 char *nl_tls_certs_of(const char *pem);
 

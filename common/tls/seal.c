@@ -69,7 +69,7 @@ char *nl_seal_new_key(void) {
     const struct nl_tls_order order = {.name = "secrets", .clients_only = true, .days = DAYS};
     struct nl_tls_pair pair;
     char text[256], *both = NULL;
-    if (nl_tls_make(&order, NULL, &pair, text, sizeof text) != NL_OK) {
+    if (nl_tls_generate(&order, NULL, &pair, text, sizeof text) != NL_OK) {
         return NULL;
     }
     size_t cert = strlen(pair.cert), size = cert + strlen(pair.key) + 1;

@@ -23,7 +23,7 @@ static uint64_t min_u64(uint64_t a, uint64_t b) {
 }
 
 static void ask(struct nl_session_core *core) {
-    struct nl_session_doubt *d = &core->doubt;
+    struct nl_session_reconcile *d = &core->doubt;
     if (d->asked || d->answered) {
         return;
     }
@@ -35,7 +35,7 @@ static void ask(struct nl_session_core *core) {
 
 void session_doubt_begin(struct nl_session_core *core, uint64_t now_ms,
                          const struct nl_agent *agent) {
-    core->doubt = (struct nl_session_doubt){
+    core->doubt = (struct nl_session_reconcile){
         .connected_ms = agent->connected_ms, .begun_at_ms = now_ms, .again_at_ms = UINT64_MAX};
 }
 
@@ -60,13 +60,13 @@ int session_doubt_add(struct nl_session_core *core, uint64_t now_ms, const struc
     return NL_OK;
 }
 
-static uint64_t sure_at(const struct nl_session_doubt *d) {
+static uint64_t sure_at(const struct nl_session_reconcile *d) {
     return d->begun_at_ms + SESSION_SURE_MS;
 }
 
 uint64_t session_doubt_unsent(struct nl_session_core *core, uint64_t now_ms,
                               const struct nl_task *task) {
-    struct nl_session_doubt *d = &core->doubt;
+    struct nl_session_reconcile *d = &core->doubt;
     if (!core->config.extended || task->dispatched_ms > d->connected_ms ||
         (d->answered && now_ms >= sure_at(d))) {
         return 0;
@@ -95,7 +95,7 @@ void session_doubt_asked(struct nl_session_core *core) {
 }
 
 void session_doubt_pong(struct nl_session_core *core, uint64_t now_ms, uint64_t nonce) {
-    struct nl_session_doubt *d = &core->doubt;
+    struct nl_session_reconcile *d = &core->doubt;
     if (!d->asked || d->ask_due || d->answered || nonce != d->nonce) {
         return;
     }
@@ -142,7 +142,7 @@ static uint64_t judge_slot(struct nl_session_core *core, uint64_t now_ms, struct
 
 void session_doubt_judge(struct nl_session_core *core, uint64_t now_ms,
                          const struct nl_state *state) {
-    struct nl_session_doubt *d = &core->doubt;
+    struct nl_session_reconcile *d = &core->doubt;
     if (now_ms < d->again_at_ms) {
         return;
     }

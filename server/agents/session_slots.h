@@ -61,7 +61,7 @@ struct slot {
 };
 
 // What is not known of the agent yet.
-struct nl_session_doubt {
+struct nl_session_reconcile {
     bool asked, ask_due, answered;
     uint64_t nonce;    // of the ping that asks
     uint32_t results;  // that the agent may have had under way when it answered
@@ -95,7 +95,7 @@ struct nl_session_core {
     bool has_boot_id;      // its Hello named the boot id of the host
     bool beats, beat_due;  // the agent takes them: something is to be said every session_beat_ms
     bool check_due, reconcile_due, pump_due, sweep_due, blocked, draining, pinged, gone;
-    struct nl_session_doubt doubt;
+    struct nl_session_reconcile doubt;
     uint64_t pong_nonce;
     uint64_t said_at_ms;  // the last message, but for those about output
     uint64_t heard_at_ms, entered_at_ms, resume_at_ms, close_at_ms, gone_at_ms, timeout_at_ms;

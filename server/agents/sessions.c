@@ -324,7 +324,7 @@ static bool room_for(struct nl_server *server, struct nl_rpc_call *call, const c
         return false;
     }
     struct nl_limited limited;
-    if (!nl_limits_agent(server, NL_LIMIT_CONNECTIONS, agent_id, &limited)) {
+    if (!nl_rate_limits_agent(server, NL_LIMIT_CONNECTIONS, agent_id, &limited)) {
         server->figures.connection_failures++;
         nl_rpc_call_set_retry(call, limited.retry_ms);
         nl_rpc_call_finish(call, NL_RPC_RESOURCE_EXHAUSTED, limited.text);

@@ -22,9 +22,9 @@ struct nl_auth {
     uv_timer_t *timer;                          // owned; frees itself when it is closed
     // As of the last look; of the tokens that the cluster has.
     uint64_t looked_ms, access_index, next_expiry_ms;
-    struct nl_login *login;
+    struct nl_jwks *login;
     struct nl_audit *audit;  // or NULL
-    struct nl_limits *limits;
+    struct nl_rate_limits *limits;
     char why[NL_JWT_TEXT + 160];  // see no_user
     bool telling;                 // that a token was used
 };
@@ -41,7 +41,7 @@ struct nl_audit *nl_auth_audit(struct nl_auth *auth) {
     return auth->audit;
 }
 
-struct nl_limits *nl_auth_limits(const struct nl_auth *auth) {
+struct nl_rate_limits *nl_auth_limits(const struct nl_auth *auth) {
     return auth->limits;
 }
 
@@ -53,8 +53,8 @@ struct nl_auth *nl_auth_new(struct nl_server *server) {
     auth->server = server;
     auth->clients = nl_auth_limit_new();
     auth->agents = nl_auth_limit_new();
-    auth->login = nl_login_new();
-    auth->limits = nl_limits_new();
+    auth->login = nl_jwks_new();
+    auth->limits = nl_rate_limits_new();
     if (auth->clients == NULL || auth->agents == NULL || auth->login == NULL ||
         auth->limits == NULL || open_audit(auth) != NL_OK) {
         nl_auth_free(auth);
@@ -73,8 +73,8 @@ void nl_auth_free(struct nl_auth *auth) {
             uv_close((uv_handle_t *)auth->timer, on_timer_closed);
         }
         nl_audit_close(auth->audit);
-        nl_login_free(auth->login);
-        nl_limits_free(auth->limits);
+        nl_jwks_free(auth->login);
+        nl_rate_limits_free(auth->limits);
         nl_auth_limit_free(auth->clients);
         nl_auth_limit_free(auth->agents);
         free(auth);
@@ -104,9 +104,8 @@ static void on_timer(uv_timer_t *timer) {
     const struct nl_state *state = nl_cluster_state(cluster);
     uint64_t now = nl_cluster_wall_ms(cluster), since = auth->looked_ms;
     uint64_t index = nl_state_access_index(state);
-    bool other_keys = nl_login_refresh(auth->login, auth->server->settings);
-    bool expired =
-        now >= auth->next_expiry_ms || now >= nl_login_next_expiry_ms(auth->login, since);
+    bool other_keys = nl_jwks_refresh(auth->login, auth->server->settings);
+    bool expired = now >= auth->next_expiry_ms || now >= nl_jwks_next_expiry_ms(auth->login, since);
     auth->looked_ms = now;
     if (other_keys || index != auth->access_index || expired) {
         auth->access_index = index;
@@ -118,7 +117,7 @@ static void on_timer(uv_timer_t *timer) {
 void nl_auth_on_change(struct nl_auth *auth, void (*changed)(struct nl_server *server)) {
     auth->changed = changed;
     auth->next_expiry_ms = UINT64_MAX;
-    nl_login_refresh(auth->login, auth->server->settings);
+    nl_jwks_refresh(auth->login, auth->server->settings);
     auth->timer = calloc(1, sizeof *auth->timer);
     if (auth->timer == NULL) {
         nl_log(NL_LOG_ERROR, "auth", "out of memory: calls outlive their revoked tokens", NULL);
@@ -222,8 +221,8 @@ static enum nl_who_kind look_for_login(const struct nl_server *server, const cha
     if (server->cluster == NULL) {
         return NL_WHO_NOBODY;
     }
-    ret->why = nl_login_check(server->auth->login, server->settings, token,
-                              nl_cluster_wall_ms(server->cluster), &jwt);
+    ret->why = nl_jwks_check(server->auth->login, server->settings, token,
+                             nl_cluster_wall_ms(server->cluster), &jwt);
     if (ret->why != NULL) {
         return NL_WHO_NOBODY;
     }
@@ -369,7 +368,7 @@ const char *nl_auth_client_token(struct nl_server *server, const char *token, co
     if (ret_who->kind >= NL_WHO_UNSURE) {
         return NULL;
     }
-    if (nl_login_cannot_tell(ret_who->why)) {
+    if (nl_jwks_cannot_tell(ret_who->why)) {
         return ret_who->why;  // not held against its address
     }
     if (token == NULL) {
@@ -386,7 +385,7 @@ bool nl_auth_client(struct nl_rpc_call *call, struct nl_server *server, bool *re
         nl_auth_client_token(server, token, nl_rpc_call_peer(call), nl_rpc_call_method(call), &who);
     if (why != NULL) {
         nl_rpc_call_finish(
-            call, nl_login_cannot_tell(why) ? NL_RPC_UNAVAILABLE : NL_RPC_UNAUTHENTICATED, why);
+            call, nl_jwks_cannot_tell(why) ? NL_RPC_UNAVAILABLE : NL_RPC_UNAUTHENTICATED, why);
         return false;
     }
     *ret_unsure = who.kind == NL_WHO_UNSURE;

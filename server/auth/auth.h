@@ -16,7 +16,7 @@
 struct nl_auth *nl_auth_new(struct nl_server *server);  // NULL: no memory
 void nl_auth_free(struct nl_auth *auth);                // NULL is allowed
 struct nl_audit *nl_auth_audit(struct nl_auth *auth);   // NULL: there is none
-struct nl_limits *nl_auth_limits(const struct nl_auth *auth);
+struct nl_rate_limits *nl_auth_limits(const struct nl_auth *auth);
 
 // The token in "Bearer TOKEN"; NULL: none. value may be NULL.
 const char *nl_auth_bearer(const char *value);

@@ -33,7 +33,7 @@ int nl_issuer_reload(struct nl_issuer *issuer, char *text, size_t size) {
     issuer->files = files;
     issuer->looked_ms = 0;
     issuer->root_error = s->tls_cert_file != NULL
-                             ? nl_tls_root_sha256(s->tls_cert_file, issuer->root)
+                             ? nl_tls_ca_pin_sha256(s->tls_cert_file, issuer->root)
                              : NL_ENOTFOUND;
     return NL_OK;
 }

@@ -25,7 +25,7 @@ int nl_issuer_reload(struct nl_issuer *issuer, char *text, size_t size);
 // looked at once a minute. 0: it has none.
 uint64_t nl_issuer_first_end(struct nl_issuer *issuer, const char **ret_which);
 
-// Of the CA's certificate in tls-cert-file; errors as of nl_tls_root_sha256.
+// Of the CA's certificate in tls-cert-file; errors as of nl_tls_ca_pin_sha256.
 int nl_issuer_root(const struct nl_issuer *issuer, uint8_t ret[NL_SHA256_LEN]);
 
 // False: this node signs nothing, as it has no tls-issuer-* settings.

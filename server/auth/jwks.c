@@ -41,7 +41,7 @@ struct remote {
     bool failed;                   // the last one
 };
 
-struct nl_login {
+struct nl_jwks {
     struct nl_jwt_keys *keys;  // or NULL
     bool looked;               // for their file
     struct stat file;          // as it was then; zeros: not there
@@ -51,11 +51,11 @@ struct nl_login {
     bool changed;                   // since the last refresh
 };
 
-struct nl_login *nl_login_new(void) {
-    return calloc(1, sizeof(struct nl_login));
+struct nl_jwks *nl_jwks_new(void) {
+    return calloc(1, sizeof(struct nl_jwks));
 }
 
-static void forget_all(struct nl_login *login) {
+static void forget_all(struct nl_jwks *login) {
     free(login->seen);
     login->seen = NULL;
 }
@@ -66,7 +66,7 @@ static void close_remote(struct remote *remote) {
     *remote = (struct remote){0};
 }
 
-void nl_login_free(struct nl_login *login) {
+void nl_jwks_free(struct nl_jwks *login) {
     if (login != NULL) {
         close_remote(&login->remote);
         forget_all(login);
@@ -80,7 +80,7 @@ void nl_login_free(struct nl_login *login) {
 enum { WHY_SIZE = 200 };
 
 // NULL, or why not. A text that holds none changes nothing: better the old keys than nobody.
-static const char *take_keys(struct nl_login *login, const char *text, size_t len,
+static const char *take_keys(struct nl_jwks *login, const char *text, size_t len,
                              char why[WHY_SIZE]) {
     struct nl_jwt_keys *keys = NULL;
     uint8_t sha256[NL_SHA256_LEN];
@@ -101,7 +101,7 @@ static const char *take_keys(struct nl_login *login, const char *text, size_t le
     return NULL;
 }
 
-static void say(const struct nl_login *login, const char *kind, const char *where,
+static void say(const struct nl_jwks *login, const char *kind, const char *where,
                 const char *problem) {
     const char *text = problem == NULL ? "keys of the identity provider read"
                        : login->keys != NULL
@@ -116,7 +116,7 @@ static bool is_same(const struct stat *a, const struct stat *b) {
            a->st_mtim.tv_sec == b->st_mtim.tv_sec && a->st_mtim.tv_nsec == b->st_mtim.tv_nsec;
 }
 
-static void look_at_file(struct nl_login *login, const char *path) {
+static void look_at_file(struct nl_jwks *login, const char *path) {
     struct stat now = {0};
     char *text = NULL, why[WHY_SIZE];
     size_t len = 0;
@@ -139,7 +139,7 @@ static void begin_download(struct remote *remote, const struct nl_settings *sett
     }
 }
 
-static void end_download(struct nl_login *login) {
+static void end_download(struct nl_jwks *login) {
     struct remote *remote = &login->remote;
     const char *text = NULL;
     char why[WHY_SIZE];
@@ -158,7 +158,7 @@ static void end_download(struct nl_login *login) {
     remote->ended_ms = nl_clock_mono_ms();
 }
 
-static void look_at_url(struct nl_login *login, const struct nl_settings *settings) {
+static void look_at_url(struct nl_jwks *login, const struct nl_settings *settings) {
     struct remote *remote = &login->remote;
     const char *url = settings->jwt_keys_url;
     if (url == NULL || remote->url == NULL || strcmp(url, remote->url) != 0) {
@@ -173,7 +173,7 @@ static void look_at_url(struct nl_login *login, const struct nl_settings *settin
     }
 }
 
-bool nl_login_refresh(struct nl_login *login, const struct nl_settings *settings) {
+bool nl_jwks_refresh(struct nl_jwks *login, const struct nl_settings *settings) {
     look_at_url(login, settings);
     if (settings->jwt_keys_file != NULL) {
         look_at_file(login, settings->jwt_keys_file);
@@ -202,8 +202,8 @@ static const char *on_unknown_key(struct remote *remote, const struct nl_setting
 
 // ---- tokens --------------------------------------------------------------------
 
-const char *nl_login_check(struct nl_login *login, const struct nl_settings *settings,
-                           const char *token, uint64_t now_ms, struct nl_jwt *ret) {
+const char *nl_jwks_check(struct nl_jwks *login, const struct nl_settings *settings,
+                          const char *token, uint64_t now_ms, struct nl_jwt *ret) {
     const struct nl_jwt_rules rules = {.issuer = settings->jwt_issuer,
                                        .audience = settings->jwt_audience,
                                        .claim = settings->jwt_claim,
@@ -235,11 +235,11 @@ const char *nl_login_check(struct nl_login *login, const struct nl_settings *set
     return nl_jwt_needs_other_keys(why) ? on_unknown_key(&login->remote, settings, why) : why;
 }
 
-bool nl_login_cannot_tell(const char *why) {
+bool nl_jwks_cannot_tell(const char *why) {
     return why == NO_KEYS || why == FETCHING || why == NO_NEWER_KEYS;
 }
 
-uint64_t nl_login_next_expiry_ms(const struct nl_login *login, uint64_t now_ms) {
+uint64_t nl_jwks_next_expiry_ms(const struct nl_jwks *login, uint64_t now_ms) {
     uint64_t next = UINT64_MAX;
     for (size_t i = 0; login->seen != NULL && i < SEEN; i++) {
         uint64_t expires = login->seen[i].jwt.expires_s * 1000;

@@ -14,17 +14,17 @@
 
 enum { HOST_LEN = 128, NS_PER_MS = 1000000 };
 
-struct nl_limits {
-    struct nl_rates *rates;
+struct nl_rate_limits {
+    struct nl_token_buckets *rates;
     uint64_t seed;  // so that nobody can choose whose bucket he shares
 };
 
-struct nl_limits *nl_limits_new(void) {
-    struct nl_limits *limits = calloc(1, sizeof *limits);
-    struct nl_rates *rates = nl_rates_new();
+struct nl_rate_limits *nl_rate_limits_new(void) {
+    struct nl_rate_limits *limits = calloc(1, sizeof *limits);
+    struct nl_token_buckets *rates = nl_token_buckets_new();
     if (limits == NULL || rates == NULL) {
         free(limits);
-        nl_rates_free(rates);
+        nl_token_buckets_free(rates);
         return NULL;
     }
     limits->rates = rates;
@@ -32,9 +32,9 @@ struct nl_limits *nl_limits_new(void) {
     return limits;
 }
 
-void nl_limits_free(struct nl_limits *limits) {
+void nl_rate_limits_free(struct nl_rate_limits *limits) {
     if (limits != NULL) {
-        nl_rates_free(limits->rates);
+        nl_token_buckets_free(limits->rates);
         free(limits);
     }
 }
@@ -74,7 +74,7 @@ static void say(struct nl_server *server, enum nl_limit kind, bool of_agent, con
 
 // ---- whose bucket --------------------------------------------------------------
 
-static uint64_t key_of(const struct nl_limits *limits, const void *name, size_t len, char type,
+static uint64_t key_of(const struct nl_rate_limits *limits, const void *name, size_t len, char type,
                        enum nl_limit kind) {
     return XXH3_64bits_withSeed(name, len, limits->seed + (uint64_t)type * 256 + (uint64_t)kind);
 }
@@ -90,7 +90,7 @@ static uint64_t rate_of(const struct nl_server *server, enum nl_limit kind,
 
 static uint64_t step_caller(const struct nl_server *server, enum nl_limit kind,
                             const struct nl_who *who, const char *peer, uint64_t rate, bool owes) {
-    const struct nl_limits *limits = nl_auth_limits(server->auth);
+    const struct nl_rate_limits *limits = nl_auth_limits(server->auth);
     char host[HOST_LEN];
     uint64_t key;
     if (who->kind == NL_WHO_USER) {
@@ -101,18 +101,18 @@ static uint64_t step_caller(const struct nl_server *server, enum nl_limit kind,
         nl_auth_peer_host(peer, host, sizeof host);
         key = key_of(limits, host, strlen(host), 'h', kind);
     }
-    return nl_rates_step(limits->rates, nl_clock_mono_ns(), key, rate, owes);
+    return nl_token_buckets_step(limits->rates, nl_clock_mono_ns(), key, rate, owes);
 }
 
-bool nl_limits_agent(struct nl_server *server, enum nl_limit kind, const char *agent_id,
-                     struct nl_limited *ret) {
+bool nl_rate_limits_agent(struct nl_server *server, enum nl_limit kind, const char *agent_id,
+                          struct nl_limited *ret) {
     uint64_t rate = agent_id != NULL ? server->settings->agent_limits[kind] : 0;
     if (rate == 0) {
         return true;
     }
-    const struct nl_limits *limits = nl_auth_limits(server->auth);
+    const struct nl_rate_limits *limits = nl_auth_limits(server->auth);
     uint64_t key = key_of(limits, agent_id, strlen(agent_id), 'a', kind);
-    uint64_t wait_ns = nl_rates_step(limits->rates, nl_clock_mono_ns(), key, rate, false);
+    uint64_t wait_ns = nl_token_buckets_step(limits->rates, nl_clock_mono_ns(), key, rate, false);
     if (wait_ns > 0) {
         char who[160];
         snprintf(who, sizeof who, "agent %.128s", agent_id);
@@ -121,8 +121,8 @@ bool nl_limits_agent(struct nl_server *server, enum nl_limit kind, const char *a
     return wait_ns == 0;
 }
 
-bool nl_limits_allow(struct nl_server *server, enum nl_limit kind, const struct nl_who *who,
-                     const char *peer, const char *agent_id, struct nl_limited *ret) {
+bool nl_rate_limits_allow(struct nl_server *server, enum nl_limit kind, const struct nl_who *who,
+                          const char *peer, const char *agent_id, struct nl_limited *ret) {
     uint64_t rate = rate_of(server, kind, who);
     uint64_t wait_ns = rate != 0 ? step_caller(server, kind, who, peer, rate, false) : 0;
     if (wait_ns > 0) {
@@ -135,10 +135,10 @@ bool nl_limits_allow(struct nl_server *server, enum nl_limit kind, const struct 
         say(server, kind, false, name, rate, wait_ns, ret);
         return false;
     }
-    return nl_limits_agent(server, kind, agent_id, ret);
+    return nl_rate_limits_agent(server, kind, agent_id, ret);
 }
 
-uint64_t nl_limits_slow_ms(struct nl_server *server, const struct nl_who *who) {
+uint64_t nl_rate_limits_slow_ms(struct nl_server *server, const struct nl_who *who) {
     uint64_t rate = rate_of(server, NL_LIMIT_SUBMITS, who);
     return rate != 0 ? step_caller(server, NL_LIMIT_SUBMITS, who, NULL, rate, true) / NS_PER_MS : 0;
 }

@@ -14,18 +14,18 @@ struct nl_limited {
     char text[400];
 };
 
-struct nl_limits *nl_limits_new(void);  // NULL: no memory
-void nl_limits_free(struct nl_limits *limits);
+struct nl_rate_limits *nl_rate_limits_new(void);  // NULL: no memory
+void nl_rate_limits_free(struct nl_rate_limits *limits);
 
 // Counts it, for the caller and for the agent that it is about (NULL: none). `peer`: the address of
 // who has no credential; else not looked at, and may be NULL. false: it is refused, and counted as
 // such in the figures.
-bool nl_limits_allow(struct nl_server *server, enum nl_limit kind, const struct nl_who *who,
-                     const char *peer, const char *agent_id, struct nl_limited *ret);
+bool nl_rate_limits_allow(struct nl_server *server, enum nl_limit kind, const struct nl_who *who,
+                          const char *peer, const char *agent_id, struct nl_limited *ret);
 // Only the agent's part.
-bool nl_limits_agent(struct nl_server *server, enum nl_limit kind, const char *agent_id,
-                     struct nl_limited *ret);
+bool nl_rate_limits_agent(struct nl_server *server, enum nl_limit kind, const char *agent_id,
+                          struct nl_limited *ret);
 // Of a stream of submits: what has come is taken, then the caller isn't read for so many ms.
-uint64_t nl_limits_slow_ms(struct nl_server *server, const struct nl_who *who);
+uint64_t nl_rate_limits_slow_ms(struct nl_server *server, const struct nl_who *who);
 
 #endif

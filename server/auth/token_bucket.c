@@ -9,21 +9,22 @@ struct bucket {
     uint64_t full_ns;  // when it is full again
 };
 
-struct nl_rates {
-    struct bucket buckets[NL_RATES_BUCKETS];
+struct nl_token_buckets {
+    struct bucket buckets[NL_TOKEN_BUCKETS_BUCKETS];
 };
 
-struct nl_rates *nl_rates_new(void) {
-    return calloc(1, sizeof(struct nl_rates));
+struct nl_token_buckets *nl_token_buckets_new(void) {
+    return calloc(1, sizeof(struct nl_token_buckets));
 }
 
-void nl_rates_free(struct nl_rates *rates) {
+void nl_token_buckets_free(struct nl_token_buckets *rates) {
     free(rates);
 }
 
 // The key's bucket, or that of whom it matters least to forget.
-static struct bucket *find(struct nl_rates *rates, uint64_t key) {
-    struct bucket *set = &rates->buckets[key % (NL_RATES_BUCKETS / WAYS) * WAYS], *least = set;
+static struct bucket *find(struct nl_token_buckets *rates, uint64_t key) {
+    struct bucket *set = &rates->buckets[key % (NL_TOKEN_BUCKETS_BUCKETS / WAYS) * WAYS],
+                  *least = set;
     for (struct bucket *b = set; b < set + WAYS; b++) {
         if (b->key == key) {
             return b;
@@ -34,12 +35,13 @@ static struct bucket *find(struct nl_rates *rates, uint64_t key) {
     return least;
 }
 
-uint64_t nl_rates_step(struct nl_rates *rates, uint64_t now_ns, uint64_t key, uint64_t rate,
-                       bool owes) {
+uint64_t nl_token_buckets_step(struct nl_token_buckets *rates, uint64_t now_ns, uint64_t key,
+                               uint64_t rate, bool owes) {
     struct bucket *bucket = find(rates, key != 0 ? key : 1);
     uint64_t from = bucket->full_ns > now_ns ? bucket->full_ns : now_ns;
-    uint64_t full = from + NL_RATES_SECOND_NS / rate;
-    uint64_t wait = full > now_ns + NL_RATES_SECOND_NS ? full - now_ns - NL_RATES_SECOND_NS : 0;
+    uint64_t full = from + NL_TOKEN_BUCKETS_SECOND_NS / rate;
+    uint64_t wait =
+        full > now_ns + NL_TOKEN_BUCKETS_SECOND_NS ? full - now_ns - NL_TOKEN_BUCKETS_SECOND_NS : 0;
     if (wait == 0 || owes) {
         bucket->full_ns = full;
     }

@@ -52,9 +52,9 @@ struct nl_server {
     struct nl_takeovers *takeovers;
     struct nl_control *control;
     struct nl_issuer *issuer;
-    struct nl_sse *sse;         // readers of events over HTTP
-    struct nl_feeds *feeds;     // and the output that they read
-    struct nl_typist *typists;  // those of them who type into a task
+    struct nl_sse *sse;               // readers of events over HTTP
+    struct nl_feeds *feeds;           // and the output that they read
+    struct nl_input_stream *typists;  // those of them who type into a task
     struct nl_housekeeping *housekeeping;
     struct nl_runs *runs;
     struct nl_node_life *life;

@@ -66,7 +66,7 @@ void nl_control_get_agent(struct nl_rpc_call *call, void *user, ProtobufCMessage
 
 // What was found until now, over several turns of the loop.
 struct found {
-    struct nl_choose *choose;  // NULL: no selection
+    struct nl_selector *choose;  // NULL: no selection
     uint32_t total;
     bool more;                     // than the page has
     char at[NL_STATE_ID_MAX + 1];  // the agent that was looked at last
@@ -76,7 +76,7 @@ struct found {
 
 static void drop_found(void *kept) {
     struct found *found = kept;
-    nl_choose_free(found->choose);
+    nl_selector_free(found->choose);
     free(found);
 }
 
@@ -108,7 +108,7 @@ static bool has_text(const struct nl_agent *agent, const char *text) {
     return has;
 }
 
-static bool wanted(const Nodelink__V1__ListAgentsRequest *request, struct nl_choose *choose,
+static bool wanted(const Nodelink__V1__ListAgentsRequest *request, struct nl_selector *choose,
                    const struct nl_agent *agent) {
     size_t n_labels;
     Nodelink__V1__Label **labels = nl_agent_labels(agent, &n_labels);

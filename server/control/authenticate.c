@@ -14,8 +14,8 @@ static void judge_again(struct nl_server *server, struct nl_rpc_call *call) {
     }
     const char *why =
         nl_auth_client_unknown(server, &who, nl_rpc_call_peer(call), nl_rpc_call_method(call));
-    nl_rpc_call_finish(
-        call, nl_login_cannot_tell(why) ? NL_RPC_UNAVAILABLE : NL_RPC_UNAUTHENTICATED, why);
+    nl_rpc_call_finish(call, nl_jwks_cannot_tell(why) ? NL_RPC_UNAVAILABLE : NL_RPC_UNAUTHENTICATED,
+                       why);
 }
 
 static void on_caught_up(struct nl_server *server, void *call, int result) {
@@ -27,7 +27,7 @@ static void on_caught_up(struct nl_server *server, void *call, int result) {
     nl_rpc_call_unref(call);
 }
 
-bool nl_control_door(struct nl_rpc_call *call, struct nl_server *server) {
+bool nl_control_authenticate(struct nl_rpc_call *call, struct nl_server *server) {
     bool unsure = false;
     bool comes = nl_auth_client(call, server, &unsure);
     if (comes && unsure) {

@@ -6,6 +6,6 @@
 #include "server/base/parts.h"
 
 // As `authorize` of nl_rpc_service.
-bool nl_control_door(struct nl_rpc_call *call, struct nl_server *server);
+bool nl_control_authenticate(struct nl_rpc_call *call, struct nl_server *server);
 
 #endif

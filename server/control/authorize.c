@@ -150,9 +150,9 @@ static void of_get_agent(const void *request, struct demand *ret) {
 
 // ---- judging -----------------------------------------------------------------
 
-void nl_gate_note(struct nl_server *server, const struct nl_rpc_call *call,
-                  const struct nl_who *who, const struct nl_wish *wish, const char *role,
-                  const char *why) {
+void nl_authorize_note(struct nl_server *server, const struct nl_rpc_call *call,
+                       const struct nl_who *who, const struct nl_wish *wish, const char *role,
+                       const char *why) {
     bool own = wish->task != NULL && nl_access_owns(nl_cluster_state(server->cluster), who, wish);
     bool looks = strcmp(wish->verb, "view") == 0 || (own && strcmp(wish->verb, "output") == 0);
     if (who->kind != NL_WHO_NODE && (!looks || why != NULL)) {
@@ -160,22 +160,22 @@ void nl_gate_note(struct nl_server *server, const struct nl_rpc_call *call,
     }
 }
 
-bool nl_gate_allows(struct nl_server *server, struct nl_rpc_call *call, const struct nl_who *who,
-                    const struct nl_wish *wish) {
+bool nl_authorize(struct nl_server *server, struct nl_rpc_call *call, const struct nl_who *who,
+                  const struct nl_wish *wish) {
     char why[NL_ACCESS_WHY];
     const char *role;
     if (nl_access_allows(nl_cluster_state(server->cluster), who, wish, &role, why)) {
-        nl_gate_note(server, call, who, wish, role, NULL);
+        nl_authorize_note(server, call, who, wish, role, NULL);
         return true;
     }
-    nl_gate_note(server, call, who, wish, NULL, why);
+    nl_authorize_note(server, call, who, wish, NULL, why);
     nl_figures_reject(&server->figures, NL_REJECT_DENIED);
     nl_control_fail(call, NL_RPC_PERMISSION_DENIED, "%s", why);
     return false;
 }
 
-bool nl_gate_may_stay(const struct nl_server *server, const struct nl_rpc_call *call,
-                      const struct nl_wish *wish) {
+bool nl_authorize_stream(const struct nl_server *server, const struct nl_rpc_call *call,
+                         const struct nl_wish *wish) {
     struct nl_who who;
     nl_auth_caller(server, call, &who);
     return who.kind > NL_WHO_UNSURE &&
@@ -213,7 +213,7 @@ static void let_in(const struct knock *k) {
 static void enter(const struct knock *k, const struct nl_who *who, const char *agent_id) {
     struct nl_limited limited;
     if (k->limit == NL_LIMIT_NONE ||
-        nl_limits_allow(k->server, k->limit, who, NULL, agent_id, &limited)) {
+        nl_rate_limits_allow(k->server, k->limit, who, NULL, agent_id, &limited)) {
         let_in(k);
         return;
     }
@@ -238,9 +238,9 @@ static void not_there(const struct knock *k, const struct nl_who *who,
     const struct nl_wish somewhere = {.verb = demand->verb};
     const char *role;
     if (nl_access_allows(nl_cluster_state(k->server->cluster), who, &everywhere, &role, NULL)) {
-        nl_gate_note(k->server, k->call, who, &wish, role, NULL);
+        nl_authorize_note(k->server, k->call, who, &wish, role, NULL);
         enter(k, who, NULL);
-    } else if (!nl_gate_allows(k->server, k->call, who, &somewhere)) {
+    } else if (!nl_authorize(k->server, k->call, who, &somewhere)) {
         nl_rpc_message_free(k->message);
     } else if (demand->task_id != NULL) {
         refuse(k, NL_RPC_NOT_FOUND,
@@ -286,7 +286,7 @@ static bool judge(const struct knock *k, bool sure) {
                            .agent = task != NULL ? task->spec->agent_id : demand.agent_id,
                            .task = task,
                            .what = demand.what};
-    if (demand.verb == NULL || nl_gate_allows(k->server, k->call, &who, &wish)) {
+    if (demand.verb == NULL || nl_authorize(k->server, k->call, &who, &wish)) {
         enter(k, &who, wish.agent);
     } else {
         nl_rpc_message_free(k->message);

@@ -54,12 +54,12 @@ static const char *problem_of(const struct set *set, const char *const new[FILES
             return "no such certificate is configured on it";
         }
     }
-    return (new[CERT][0] != '\0' && !nl_tls_is_again(set->pem[CERT], cert)) ||
-                   (new[ISSUER][0] != '\0' && !nl_tls_is_again(set->pem[ISSUER], new[ISSUER]))
+    return (new[CERT][0] != '\0' && !nl_tls_is_renewal(set->pem[CERT], cert)) ||
+                   (new[ISSUER][0] != '\0' && !nl_tls_is_renewal(set->pem[ISSUER], new[ISSUER]))
                ? "the new certificate differs from the current one in key, name or usage"
-           : ca != NULL && cert != NULL && !nl_tls_is_from(cert, ca)
+           : ca != NULL && cert != NULL && !nl_tls_is_issued_by(cert, ca)
                ? "its certificate would no longer be from a CA that it trusts"
-           : new[CA][0] != '\0' && !nl_tls_trust_allows(set->pem[CA], cert, ca)
+           : new[CA][0] != '\0' && !nl_tls_cross_sign_allows(set->pem[CA], cert, ca)
                ? "the new certificate is not from a CA that it trusts"
                : NULL;
 }

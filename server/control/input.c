@@ -283,11 +283,11 @@ static bool is_allowed(struct input *i, const struct nl_task *task) {
     const char *role;
     if (nl_access_allows(nl_cluster_state(server->cluster), &who, &wish, &role, why)) {
         if (!nl_access_owns(nl_cluster_state(server->cluster), &who, &wish)) {
-            nl_gate_note(server, i->call, &who, &wish, role, NULL);
+            nl_authorize_note(server, i->call, &who, &wish, role, NULL);
         }
         return true;
     }
-    nl_gate_note(server, i->call, &who, &wish, NULL, why);
+    nl_authorize_note(server, i->call, &who, &wish, NULL, why);
     nl_figures_reject(&server->figures, NL_REJECT_DENIED);
     finish(i, NL_RPC_PERMISSION_DENIED, why);
     return false;
@@ -445,7 +445,7 @@ static bool may_stay(const struct input *i) {
         return nl_auth_client_may_stay(server, i->call);
     }
     const struct nl_wish wish = wish_of(i->verb, task);
-    return nl_gate_may_stay(server, i->call, &wish);
+    return nl_authorize_stream(server, i->call, &wish);
 }
 
 void nl_inputs_recheck(struct nl_inputs *inputs) {

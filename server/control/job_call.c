@@ -36,8 +36,8 @@ static Spec **find_spec(ProtobufCMessage *message, char ***ret_agents, size_t *r
 static int check_agents(const struct nl_state *state, const struct nl_who *who,
                         const Nodelink__V1__JobSet *job, char *const *agents, size_t n,
                         char why[NL_SAVED_JOB_WHY]) {
-    struct nl_choose *choose;
-    char untrusted[NL_CHOOSE_TRUST_WHY];
+    struct nl_selector *choose;
+    char untrusted[NL_SELECTOR_TRUST_WHY];
     Spec spec = *job->spec;
     spec.job = job->name;
     if (job->selection[0] == '\0') {
@@ -58,7 +58,7 @@ static int check_agents(const struct nl_state *state, const struct nl_who *who,
             rv = NL_EPERM;
         }
     }
-    nl_choose_free(choose);
+    nl_selector_free(choose);
     return rv;
 }
 

@@ -74,14 +74,14 @@ static void propose_job(struct nl_control_op *op) {
 // Its agents may be groups, so this needs to know them.
 static void check_agents(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__SetJobRequest *request = (const void *)op->request;
-    struct nl_choose *choose = NULL;
+    struct nl_selector *choose = NULL;
     char error[NL_SAVED_JOB_WHY];
     (void)header;
     int rv =
         request->job->selection[0] != '\0'
             ? nl_selection_read(state_of(op), request->job->selection, &choose, error, sizeof error)
             : NL_OK;
-    nl_choose_free(choose);
+    nl_selector_free(choose);
     if (rv != NL_OK) {
         nl_control_fail(op->call, NL_RPC_INVALID_ARGUMENT, "%s",
                         rv == NL_EINVAL ? error : nl_strerror(rv));
@@ -141,13 +141,13 @@ static void group_done(struct nl_control_op *op, struct nl_outcome outcome,
 }
 
 static bool group_ok(struct nl_rpc_call *call, const Group *group) {
-    struct nl_choose *choose = NULL;
+    struct nl_selector *choose = NULL;
     char error[NL_SAVED_JOB_WHY];
     int rv = group == NULL ? NL_EINVAL
              : group->selection[0] != '\0'
                  ? nl_selection_of_group(group->selection, &choose, error, sizeof error)
                  : NL_OK;
-    nl_choose_free(choose);
+    nl_selector_free(choose);
     if (rv != NL_OK) {
         nl_control_fail(call, NL_RPC_INVALID_ARGUMENT, "%s",
                         group == NULL     ? "group is missing"

@@ -178,7 +178,7 @@ static bool is_allowed_on(struct nl_control_op *op, const char *agent,
     }
     const struct nl_wish wish = {.verb = nl_access_verb(spec), .agent = agent, .spec = spec};
     if (!nl_submit_allows(op->control->server, &op->who, agent, spec, &role, why)) {
-        nl_gate_note(op->control->server, op->call, &op->who, &wish, NULL, why);
+        nl_authorize_note(op->control->server, op->call, &op->who, &wish, NULL, why);
         nl_control_op_fail(op, NL_RPC_PERMISSION_DENIED, "%s", why);
         return false;
     }
@@ -256,7 +256,7 @@ static bool may_do(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan, 
             anew ? nl_submit_allows(server, &op->who, wish.agent, spec, &role, why)
                  : nl_access_allows(nl_cluster_state(server->cluster), &op->who, &wish, &role, why);
         if (!ok) {
-            nl_gate_note(server, op->call, &op->who, &wish, NULL, why);
+            nl_authorize_note(server, op->call, &op->who, &wish, NULL, why);
             nl_figures_reject(&server->figures, NL_REJECT_DENIED);
             nl_control_fail(op->call, NL_RPC_PERMISSION_DENIED, "%s", why);
             return false;
@@ -285,7 +285,7 @@ bool nl_run_may_go_on(struct nl_control_op *op, const Nodelink__V1__RunPlan *pla
         (plan->verify == NULL || nl_owner_may_start(state, plan->verify, NULL, why))) {
         return true;
     }
-    nl_gate_note(server, op->call, &op->who, &wish, NULL, why);
+    nl_authorize_note(server, op->call, &op->who, &wish, NULL, why);
     nl_figures_reject(&server->figures, NL_REJECT_DENIED);
     nl_control_fail(op->call, NL_RPC_PERMISSION_DENIED,
                     "not allowed: %s. A user who has the permission can submit it again", why);
@@ -413,7 +413,7 @@ static int select_agents(struct nl_control_op *op, const char *selection,
     const struct nl_state *state = nl_cluster_state(op->control->server->cluster);
     const Nodelink__V1__JobSet *job = nl_state_job(state, spec->job);
     const struct nl_agent *agent = NULL;
-    struct nl_choose *choose, *of_job = NULL;
+    struct nl_selector *choose, *of_job = NULL;
     const char *unknown;
     int rv = nl_selection_read(state, selection, &choose, error, error_size);
     if (rv == NL_OK && job != NULL && job->selection[0] != '\0') {
@@ -430,7 +430,7 @@ static int select_agents(struct nl_control_op *op, const char *selection,
             rv = trusted ? nl_selection_add(ret, ret_n, agent->id) : NL_EPERM;
         }
     }
-    if (rv == NL_OK && nl_choose_unknown(choose, &unknown) > 0) {
+    if (rv == NL_OK && nl_selector_unknown(choose, &unknown) > 0) {
         snprintf(error, error_size, "agent %s is not known; nothing was done", unknown);
         rv = NL_EINVAL;
     } else if (rv == NL_OK && *ret_n == 0 && of_job != NULL) {
@@ -442,8 +442,8 @@ static int select_agents(struct nl_control_op *op, const char *selection,
         snprintf(error, error_size, "no agent matches '%.200s'; nothing was done", selection);
         rv = NL_EINVAL;
     }
-    nl_choose_free(choose);
-    nl_choose_free(of_job);
+    nl_selector_free(choose);
+    nl_selector_free(of_job);
     if (rv == NL_OK) {
         nl_selection_sort(*ret, *ret_n);
     }
@@ -455,7 +455,7 @@ static void select_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *hea
     Nodelink__V1__RunPlan plan = *request.plan;
     const struct nl_run *old =
         nl_state_run(nl_cluster_state(op->control->server->cluster), request.run_id);
-    char error[NL_CHOOSE_TRUST_WHY], **agents = NULL;
+    char error[NL_SELECTOR_TRUST_WHY], **agents = NULL;
     int rv = NL_OK;
     (void)header;
     if (plan.what[0] == '\0') {

@@ -324,8 +324,8 @@ static bool refused(struct nl_submits *s, const Nodelink__V1__SubmitTaskRequest 
         return true;
     }
     struct nl_limited limited;
-    if (!asks_only(request) &&
-        !nl_limits_agent(s->control->server, NL_LIMIT_SUBMITS, request->spec->agent_id, &limited)) {
+    if (!asks_only(request) && !nl_rate_limits_agent(s->control->server, NL_LIMIT_SUBMITS,
+                                                     request->spec->agent_id, &limited)) {
         tell(s, request->task_id, NL_RPC_RESOURCE_EXHAUSTED, limited.text);
         return true;
     }
@@ -358,7 +358,7 @@ static void start(struct nl_submits *s, struct nl_control_op *op) {
 
 // Who submits more than he may a second is not refused: he is not read for a while.
 static void slow_down(struct nl_submits *s) {
-    uint64_t ms = nl_limits_slow_ms(s->control->server, &s->who);
+    uint64_t ms = nl_rate_limits_slow_ms(s->control->server, &s->who);
     if (ms > 0 && s->slow_until_ms == 0) {
         s->slow_until_ms = nl_clock_mono_ms() + ms;
         s->paused = true;

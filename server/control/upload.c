@@ -358,7 +358,7 @@ static bool is_allowed(struct nl_server *server, struct nl_rpc_call *call,
                        const struct nl_who *who) {
     const struct nl_wish run = {.verb = "run"}, put = {.verb = "put"};
     return nl_access_allows(nl_cluster_state(server->cluster), who, &run, NULL, NULL) ||
-           nl_gate_allows(server, call, who, &put);
+           nl_authorize(server, call, who, &put);
 }
 
 void nl_control_upload(struct nl_rpc_call *call, void *user) {

@@ -499,9 +499,9 @@ static bool is_allowed(struct nl_control_op *op, const struct nl_task *task, boo
     const struct nl_wish wish = {
         .verb = output ? "output" : "view", .agent = task->spec->agent_id, .task = task};
     nl_auth_caller(server, op->call, &op->who);
-    // nl_gate_allows reports the refusal. An allowed read is in the audit log already.
+    // nl_authorize reports the refusal. An allowed read is in the audit log already.
     return nl_access_allows(nl_cluster_state(server->cluster), &op->who, &wish, NULL, NULL) ||
-           nl_gate_allows(server, op->call, &op->who, &wish);
+           nl_authorize(server, op->call, &op->who, &wish);
 }
 
 // Linearizable: the first event is not older than the call.
@@ -571,7 +571,7 @@ static bool may_stay(const struct watch *w) {
         .task = server->cluster != NULL
                     ? nl_state_task(nl_cluster_state(server->cluster), w->task_id)
                     : NULL};
-    return nl_gate_may_stay(server, w->call, &wish);
+    return nl_authorize_stream(server, w->call, &wish);
 }
 
 void nl_watches_recheck(struct nl_watches *watches) {

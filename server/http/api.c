@@ -126,7 +126,7 @@ int nl_http_api_open(struct nl_server *server, char *error_text, size_t error_si
         .tls = s->tls_cert_file != NULL ? &tls : NULL,
         .routes = routes,
         .user = server,
-        .authorize = nl_http_door,
+        .authorize = nl_http_authenticate,
         .on_reply = on_reply,
         .connections_max = (uint32_t)s->http_connections_max,
         .stream_bytes_max = STREAM_BYTES_MAX,

@@ -12,7 +12,7 @@ static void cannot_tell(struct nl_http_request *request, const char *why) {
 }
 
 static void refuse(struct nl_http_request *request, const char *why) {
-    if (nl_login_cannot_tell(why)) {
+    if (nl_jwks_cannot_tell(why)) {
         cannot_tell(request, why);
         return;
     }
@@ -50,7 +50,7 @@ static void judge_later(struct nl_server *server, struct nl_http_request *reques
     }
 }
 
-bool nl_http_door(struct nl_http_request *request, void *user) {
+bool nl_http_authenticate(struct nl_http_request *request, void *user) {
     struct nl_server *server = user;
     struct nl_who who;
     if (server->cluster == NULL) {

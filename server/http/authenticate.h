@@ -6,6 +6,6 @@
 #include "common/http/http.h"
 
 // `authorize` of nl_http_options; `user` is the nl_server.
-bool nl_http_door(struct nl_http_request *request, void *user);
+bool nl_http_authenticate(struct nl_http_request *request, void *user);
 
 #endif

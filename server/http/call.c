@@ -91,8 +91,8 @@ bool nl_http_limit(struct nl_http_request *request, struct nl_server *server, en
                    const struct nl_who *who) {
     static const struct nl_who nobody = {.kind = NL_WHO_NOBODY};
     struct nl_limited limited;
-    if (nl_limits_allow(server, kind, who != NULL ? who : &nobody, nl_http_request_peer(request),
-                        NULL, &limited)) {
+    if (nl_rate_limits_allow(server, kind, who != NULL ? who : &nobody,
+                             nl_http_request_peer(request), NULL, &limited)) {
         return true;
     }
     const struct nl_rpc_status status = {NL_RPC_RESOURCE_EXHAUSTED, limited.text};

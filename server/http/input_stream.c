@@ -18,7 +18,7 @@ enum { AGAIN_MS = 250, WRITER_MAX = 64, DATA_BYTES_MAX = 256 * 1024, NAME_MAX_LE
 // away (-> open -> away)* -> closed
 enum place { AWAY, OPEN, CLOSED };
 
-struct nl_typist {
+struct nl_input_stream {
     struct nl_server *server;
     struct nl_http_request *request;  // the stream's: borrowed
     struct nl_who who;
@@ -33,22 +33,22 @@ struct nl_typist {
     uint32_t opened;       // so many calls: what was not taken by the last one goes again
     struct nl_buf others;  // JSON: who else is there
     char message[256];
-    struct nl_typist *prev, *next;  // of the server's
+    struct nl_input_stream *prev, *next;  // of the server's
 };
 
-static const char *task_of(const struct nl_typist *t) {
+static const char *task_of(const struct nl_input_stream *t) {
     return nl_http_request_param(t->request, 0);
 }
 
 // ---- what the agent says ---------------------------------------------------
 
-static void say(struct nl_typist *t, enum place place, const char *message) {
+static void say(struct nl_input_stream *t, enum place place, const char *message) {
     t->place = place;
     snprintf(t->message, sizeof t->message, "%s", message != NULL ? message : "");
     t->on_news(t->user);
 }
 
-static void note_others(struct nl_typist *t, const Nodelink__V1__InputWriters *others) {
+static void note_others(struct nl_input_stream *t, const Nodelink__V1__InputWriters *others) {
     int rv = NL_OK;
     t->others.len = 0;
     for (size_t i = 0; rv == NL_OK && i < others->n_writers; i++) {
@@ -63,7 +63,7 @@ static void note_others(struct nl_typist *t, const Nodelink__V1__InputWriters *o
 }
 
 static int on_message(void *user, const ProtobufCMessage *message) {
-    struct nl_typist *t = user;
+    struct nl_input_stream *t = user;
     const Nodelink__V1__InputTaken *taken = (const void *)message;
     if (taken->end == NODELINK__V1__INPUT_TAKEN__END__OPEN) {
         t->opened += t->place != OPEN;
@@ -81,7 +81,7 @@ static int on_message(void *user, const ProtobufCMessage *message) {
 
 // ---- the call --------------------------------------------------------------
 
-static void begin(struct nl_typist *t);
+static void begin(struct nl_input_stream *t);
 
 static void on_again(uv_timer_t *timer) {
     begin(timer->data);
@@ -94,7 +94,7 @@ static bool is_final(enum nl_rpc_code code) {
 }
 
 static void on_end(void *user, const struct nl_rpc_status *status) {
-    struct nl_typist *t = user;
+    struct nl_input_stream *t = user;
     nl_rpc_call_unref(t->call);
     t->call = NULL;
     if (t->place == CLOSED) {
@@ -106,7 +106,7 @@ static void on_end(void *user, const struct nl_rpc_status *status) {
     say(t, is_final(status->code) ? CLOSED : AWAY, status->message);
 }
 
-static void begin(struct nl_typist *t) {
+static void begin(struct nl_input_stream *t) {
     static const struct nl_rpc_local_events events = {on_message, on_end};
     Nodelink__V1__InputRequest m = NODELINK__V1__INPUT_REQUEST__INIT;
     Nodelink__V1__InputOpen open = NODELINK__V1__INPUT_OPEN__INIT;
@@ -123,9 +123,9 @@ static void begin(struct nl_typist *t) {
     }
 }
 
-int nl_typist_open(struct nl_server *server, struct nl_http_request *request,
-                   const struct nl_who *who, void (*on_news)(void *user), void *user,
-                   struct nl_typist **ret) {
+int nl_input_stream_open(struct nl_server *server, struct nl_http_request *request,
+                         const struct nl_who *who, void (*on_news)(void *user), void *user,
+                         struct nl_input_stream **ret) {
     const char *writer = nl_http_request_query(request, "writer");
     bool watches = false;
     if (!nl_http_query_bool(request, "watch", &watches)) {
@@ -136,16 +136,16 @@ int nl_typist_open(struct nl_server *server, struct nl_http_request *request,
             request, "writer must be a random name of 1 to 64 characters from A-Z a-z 0-9 . _ : -");
         return NL_EINVAL;
     }
-    struct nl_typist *t = calloc(1, sizeof *t);
+    struct nl_input_stream *t = calloc(1, sizeof *t);
     if (t == NULL) {
         return NL_ENOMEM;
     }
-    *t = (struct nl_typist){.server = server,
-                            .request = request,
-                            .who = *who,
-                            .watches = watches,
-                            .on_news = on_news,
-                            .user = user};
+    *t = (struct nl_input_stream){.server = server,
+                                  .request = request,
+                                  .who = *who,
+                                  .watches = watches,
+                                  .on_news = on_news,
+                                  .user = user};
     snprintf(t->writer, sizeof t->writer, "%s", writer);
     nl_buf_init(&t->others, 0);
     uv_timer_init(server->loop, &t->again);
@@ -158,12 +158,12 @@ int nl_typist_open(struct nl_server *server, struct nl_http_request *request,
 }
 
 static void on_timer_closed(uv_handle_t *handle) {
-    struct nl_typist *t = handle->data;
+    struct nl_input_stream *t = handle->data;
     nl_buf_close(&t->others);
     free(t);
 }
 
-void nl_typist_close(struct nl_typist *t) {
+void nl_input_stream_close(struct nl_input_stream *t) {
     if (t == NULL) {
         return;
     }
@@ -175,7 +175,7 @@ void nl_typist_close(struct nl_typist *t) {
     uv_close((uv_handle_t *)&t->again, on_timer_closed);
 }
 
-int nl_typist_tell(const struct nl_typist *t, struct nl_buf *out) {
+int nl_input_stream_notify(const struct nl_input_stream *t, struct nl_buf *out) {
     static const char *const places[] = {[AWAY] = "away", [OPEN] = "open", [CLOSED] = "closed"};
     int rv = nl_buf_printf(out,
                            "{\"state\":\"%s\",\"taken\":%" PRIu64 ",\"limit\":%" PRIu64
@@ -188,16 +188,16 @@ int nl_typist_tell(const struct nl_typist *t, struct nl_buf *out) {
 
 // ---- a piece of what is typed ------------------------------------------------
 
-static bool is_his(const struct nl_typist *t, const struct nl_who *who) {
+static bool is_his(const struct nl_input_stream *t, const struct nl_who *who) {
     return t->who.kind == who->kind && t->who.of_settings == who->of_settings &&
            strcmp(t->who.user, who->user) == 0;
 }
 
 // Only he himself knows his writer's name; still nobody else may use it.
-static struct nl_typist *find(struct nl_server *server, struct nl_http_request *request) {
+static struct nl_input_stream *find(struct nl_server *server, struct nl_http_request *request) {
     const char *writer = nl_http_request_query(request, "writer");
     struct nl_who who;
-    struct nl_typist *t;
+    struct nl_input_stream *t;
     nl_auth_who(server, nl_http_token(request), &who);
     DL_FOREACH (server->typists, t) {
         if (writer != NULL && strcmp(t->writer, writer) == 0 && is_his(t, &who) &&
@@ -247,7 +247,7 @@ void nl_http_task_input(struct nl_http_request *request, void *user) {
     if (!read_piece(request, &data, &size)) {
         return;
     }
-    struct nl_typist *t = find(user, request);
+    struct nl_input_stream *t = find(user, request);
     if (t == NULL) {
         nl_http_fail(request, 404, "NOT_FOUND",
                      "first open /v1/tasks/{id}/events?writer=NAME on this node",

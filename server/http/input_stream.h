@@ -11,17 +11,17 @@
 #include "server/auth/rbac.h"
 #include "server/base/parts.h"
 
-struct nl_typist;
+struct nl_input_stream;
 
 // `request` is the stream's, and stays valid as long as the typist. on_news: there is something new
-// for nl_typist_tell; maybe from inside of this call. NL_EINVAL: the request was refused;
+// for nl_input_stream_notify; maybe from inside of this call. NL_EINVAL: the request was refused;
 // NL_ENOMEM.
-int nl_typist_open(struct nl_server *server, struct nl_http_request *request,
-                   const struct nl_who *who, void (*on_news)(void *user), void *user,
-                   struct nl_typist **ret);
-void nl_typist_close(struct nl_typist *typist);  // NULL is allowed
+int nl_input_stream_open(struct nl_server *server, struct nl_http_request *request,
+                         const struct nl_who *who, void (*on_news)(void *user), void *user,
+                         struct nl_input_stream **ret);
+void nl_input_stream_close(struct nl_input_stream *typist);  // NULL is allowed
 // Where it stands, as the data of an event `input`.
-int nl_typist_tell(const struct nl_typist *typist, struct nl_buf *out);
+int nl_input_stream_notify(const struct nl_input_stream *typist, struct nl_buf *out);
 
 // POST /v1/tasks/{id}/input
 void nl_http_task_input(struct nl_http_request *request, void *user);

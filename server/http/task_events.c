@@ -22,11 +22,11 @@
 struct task_sub {
     struct nl_sse_sub base;
     struct nl_feed_reader reader;
-    struct nl_who who;         // whose
-    struct nl_typist *typist;  // who types, too; or NULL
-    bool typist_due;           // there is news of him
-    uint64_t version;          // of the task, as it was told last
-    bool over;                 // the feed has ended; what is left to say is in these
+    struct nl_who who;               // whose
+    struct nl_input_stream *typist;  // who types, too; or NULL
+    bool typist_due;                 // there is news of him
+    uint64_t version;                // of the task, as it was told last
+    bool over;                       // the feed has ended; what is left to say is in these
     bool over_ok;
     char why[256];
 };
@@ -217,7 +217,7 @@ static int tell_typist(struct task_sub *sub) {
         return NL_OK;
     }
     nl_buf_init(&json, 0);
-    int rv = nl_typist_tell(sub->typist, &json);
+    int rv = nl_input_stream_notify(sub->typist, &json);
     if (rv == NL_OK) {
         rv = nl_sse_write(&sub->base, "input", &sub->base.at, json.data, json.len);
     }
@@ -301,7 +301,7 @@ static bool let_type(struct task_sub *sub) {
     if (nl_http_request_query(request, "writer") == NULL) {
         return true;
     }
-    int rv = nl_typist_open(server_of(sub), request, &sub->who, on_news, sub, &sub->typist);
+    int rv = nl_input_stream_open(server_of(sub), request, &sub->who, on_news, sub, &sub->typist);
     if (rv == NL_ENOMEM) {
         nl_http_no_memory(request);
     }
@@ -376,7 +376,7 @@ static void ready(struct nl_sse_sub *base) {
 }
 
 static void task_free(struct nl_sse_sub *base) {
-    nl_typist_close(of_sub(base)->typist);
+    nl_input_stream_close(of_sub(base)->typist);
     nl_feed_leave(&of_sub(base)->reader);
     free(of_sub(base));
 }

@@ -198,7 +198,7 @@ static void submit_again(const struct rerun *rerun) {
         ((const Nodelink__V1__GetTaskReply *)(void *)rerun->task)->task;
     Nodelink__V1__SubmitTaskRequest m = NODELINK__V1__SUBMIT_TASK_REQUEST__INIT;
     Nodelink__V1__TaskSpec spec;
-    const char *problem = nl_task_again(task, &spec);
+    const char *problem = nl_task_rerun(task, &spec);
     if (problem != NULL) {
         nl_http_fail(rerun->request, 409, "FAILED_PRECONDITION", "submit it as a new task",
                      "failed: task %s can't run again: %s", task->id, problem);

@@ -134,8 +134,8 @@ bool nl_schedule_check_ok(const struct nl_state *state, const Nodelink__V1__Sche
 // `of_job`: on which its saved job may run; NULL: on all. An agent that matches only by labels of
 // its own may be left out; `untrusted` then says so.
 static int collect(const struct nl_state *state, const Nodelink__V1__Schedule *schedule,
-                   struct nl_choose *choose, struct nl_choose *of_job, char ***ret, size_t *ret_n,
-                   char untrusted[NL_CHOOSE_TRUST_WHY]) {
+                   struct nl_selector *choose, struct nl_selector *of_job, char ***ret,
+                   size_t *ret_n, char untrusted[NL_SELECTOR_TRUST_WHY]) {
     const Nodelink__V1__TaskSpec *spec = schedule->plan->spec, *verify = schedule->plan->verify;
     const struct nl_who who = owner_of(schedule);
     const struct nl_agent *agent = NULL;
@@ -159,21 +159,21 @@ static int collect(const struct nl_state *state, const Nodelink__V1__Schedule *s
 int nl_schedule_agents(const struct nl_state *state, const Nodelink__V1__Schedule *schedule,
                        char ***ret, size_t *ret_n, char *error, size_t error_size) {
     const Nodelink__V1__JobSet *job = nl_state_job(state, schedule->plan->spec->job);
-    struct nl_choose *choose = NULL, *of_job = NULL;
+    struct nl_selector *choose = NULL, *of_job = NULL;
     *ret = NULL;
     *ret_n = 0;
     int rv = nl_selection_read(state, schedule->selection, &choose, error, error_size);
     if (rv == NL_OK && job != NULL && job->selection[0] != '\0') {
         rv = nl_selection_read(state, job->selection, &of_job, error, error_size);
     }
-    char untrusted[NL_CHOOSE_TRUST_WHY] = "";
+    char untrusted[NL_SELECTOR_TRUST_WHY] = "";
     rv = rv == NL_OK ? collect(state, schedule, choose, of_job, ret, ret_n, untrusted) : rv;
     if (rv == NL_OK && *ret_n == 0 && untrusted[0] != '\0') {
         snprintf(error, error_size, "%s", untrusted);
         rv = NL_EINVAL;
     }
-    nl_choose_free(choose);
-    nl_choose_free(of_job);
+    nl_selector_free(choose);
+    nl_selector_free(of_job);
     if (rv == NL_OK) {
         nl_selection_sort(*ret, *ret_n);
     }

@@ -10,14 +10,14 @@ static const char *find_group(void *user, const char *name) {
     return group != NULL ? group->selection : NULL;
 }
 
-static int read_text(struct nl_choose *choose, const char *text, struct nl_choose **ret,
+static int read_text(struct nl_selector *choose, const char *text, struct nl_selector **ret,
                      char *error, size_t error_size) {
-    struct nl_choose_error why;
-    int rv = choose == NULL ? NL_ENOMEM : nl_choose_add(choose, text, &why);
+    struct nl_selector_error why;
+    int rv = choose == NULL ? NL_ENOMEM : nl_selector_add(choose, text, &why);
     if (rv == NL_EINVAL) {
         snprintf(error, error_size, "agents '%.200s', character %zu: %s", text, why.at + 1,
                  why.text);
-    } else if (rv == NL_OK && !nl_choose_adds(choose)) {
+    } else if (rv == NL_OK && !nl_selector_adds(choose)) {
         snprintf(
             error, error_size,
             "agents '%.200s': the selector only excludes agents; add a term that includes some",
@@ -25,48 +25,49 @@ static int read_text(struct nl_choose *choose, const char *text, struct nl_choos
         rv = NL_EINVAL;
     }
     if (rv != NL_OK) {
-        nl_choose_free(choose);
+        nl_selector_free(choose);
         choose = NULL;
     }
     *ret = choose;
     return rv;
 }
 
-int nl_selection_read(const struct nl_state *state, const char *text, struct nl_choose **ret,
+int nl_selection_read(const struct nl_state *state, const char *text, struct nl_selector **ret,
                       char *error, size_t error_size) {
-    struct nl_choose *choose = nl_choose_new();
+    struct nl_selector *choose = nl_selector_new();
     if (choose != NULL) {
-        nl_choose_kept_groups(choose, find_group, (void *)(uintptr_t)state);
+        nl_selector_kept_groups(choose, find_group, (void *)(uintptr_t)state);
     }
     return read_text(choose, text, ret, error, error_size);
 }
 
-int nl_selection_of_group(const char *text, struct nl_choose **ret, char *error,
+int nl_selection_of_group(const char *text, struct nl_selector **ret, char *error,
                           size_t error_size) {
-    struct nl_choose *choose = nl_choose_new();
+    struct nl_selector *choose = nl_selector_new();
     if (choose != NULL) {
-        nl_choose_inside_group(choose);
+        nl_selector_inside_group(choose);
     }
     return read_text(choose, text, ret, error, error_size);
 }
 
-bool nl_selection_takes(struct nl_choose *choose, const struct nl_agent *agent) {
-    struct nl_choose_agent asked = {.id = agent->id, .retired = agent->tokens == 0};
+bool nl_selection_takes(struct nl_selector *choose, const struct nl_agent *agent) {
+    struct nl_selector_agent asked = {.id = agent->id, .retired = agent->tokens == 0};
     asked.labels = nl_agent_labels(agent, &asked.n_labels);
-    return nl_choose_takes(choose, &asked);
+    return nl_selector_takes(choose, &asked);
 }
 
 bool nl_selection_trusts(const struct nl_state *state, const struct nl_who *who,
-                         const Nodelink__V1__TaskSpec *spec, struct nl_choose *choose,
-                         const struct nl_agent *agent, char why[NL_CHOOSE_TRUST_WHY]) {
+                         const Nodelink__V1__TaskSpec *spec, struct nl_selector *choose,
+                         const struct nl_agent *agent, char why[NL_SELECTOR_TRUST_WHY]) {
     if (choose == NULL ||
         (spec->secrets == NULL && !nl_access_only_as_job(state, who, agent->id, spec))) {
         return true;
     }
-    struct nl_choose_agent asked = {.id = agent->id, .retired = agent->tokens == 0};
+    struct nl_selector_agent asked = {.id = agent->id, .retired = agent->tokens == 0};
     asked.labels = nl_agent_labels(agent, &asked.n_labels);
-    return nl_choose_trusts(choose, &asked, agent->set_labels, agent->n_set_labels,
-                            spec->secrets != NULL ? "secrets" : "jobs under a job-only role", why);
+    return nl_selector_trusts(choose, &asked, agent->set_labels, agent->n_set_labels,
+                              spec->secrets != NULL ? "secrets" : "jobs under a job-only role",
+                              why);
 }
 
 int nl_selection_add(char ***list, size_t *n, char *id) {
@@ -82,7 +83,7 @@ int nl_selection_add(char ***list, size_t *n, char *id) {
 }
 
 static int by_order(const void *a, const void *b) {
-    return nl_choose_order(*(char *const *)a, *(char *const *)b);
+    return nl_selector_order(*(char *const *)a, *(char *const *)b);
 }
 
 void nl_selection_sort(char **list, size_t n) {

@@ -11,18 +11,19 @@
 #include "common/selector/trust.h"
 #include "server/auth/rbac.h"
 
-// *ret is owned (nl_choose_free). NL_EINVAL: `error` says what is wrong; NL_ENOMEM.
-int nl_selection_read(const struct nl_state *state, const char *text, struct nl_choose **ret,
+// *ret is owned (nl_selector_free). NL_EINVAL: `error` says what is wrong; NL_ENOMEM.
+int nl_selection_read(const struct nl_state *state, const char *text, struct nl_selector **ret,
                       char *error, size_t error_size);
 // The same of a group's own selection, in which there are no groups.
-int nl_selection_of_group(const char *text, struct nl_choose **ret, char *error, size_t error_size);
-bool nl_selection_takes(struct nl_choose *choose, const struct nl_agent *agent);
+int nl_selection_of_group(const char *text, struct nl_selector **ret, char *error,
+                          size_t error_size);
+bool nl_selection_takes(struct nl_selector *choose, const struct nl_agent *agent);
 // For an agent that `choose` takes (NULL: no selector): whether `who` may send it this spec.
 // Secrets, and jobs under a job-only role, need a match by name or by labels that the cluster
 // assigned.
 bool nl_selection_trusts(const struct nl_state *state, const struct nl_who *who,
-                         const Nodelink__V1__TaskSpec *spec, struct nl_choose *choose,
-                         const struct nl_agent *agent, char why[NL_CHOOSE_TRUST_WHY]);
+                         const Nodelink__V1__TaskSpec *spec, struct nl_selector *choose,
+                         const struct nl_agent *agent, char why[NL_SELECTOR_TRUST_WHY]);
 
 // Appends to an array that begins as NULL and 0, and is the caller's. NL_ENOMEM.
 int nl_selection_add(char ***list, size_t *n, char *id);

@@ -27,7 +27,7 @@ struct init {
     char *name, *dir, *ca, *ca_key, *as;
     bool help;
     // Made from them.
-    struct nl_place *places;  // by node; the '=' of its item ends the name now
+    struct nl_node_address *places;  // by node; the '=' of its item ends the name now
     char secret[2 * SECRET_BYTES + 1], token[2 * SECRET_BYTES + 1];
     char token_sha256[2 * NL_SHA256_LEN + 1];
     char *members;    // as in the settings
@@ -62,7 +62,7 @@ static const struct nl_config_key KEYS[] = {
 // ---- what was asked for --------------------------------------------------------
 
 // Two nodes may share a host if their ports differ.
-static bool are_apart(const struct nl_place *a, const struct nl_place *b) {
+static bool are_apart(const struct nl_node_address *a, const struct nl_node_address *b) {
     return strcmp(a->host, b->host) != 0 ||
            (a->raft != b->raft && a->raft != b->grpc && a->grpc != b->raft && a->grpc != b->grpc);
 }
@@ -77,7 +77,8 @@ static int split_nodes(struct init *s) {
         if (host != NULL) {
             *host++ = '\0';
         }
-        if (host == NULL || !nl_text_id_ok(node) || nl_place_parse(host, &s->places[i]) != NL_OK) {
+        if (host == NULL || !nl_text_id_ok(node) ||
+            nl_node_address_parse(host, &s->places[i]) != NL_OK) {
             return fail(2, "--node: expected NAME=HOST, for example n1=10.0.0.1");
         }
         for (size_t j = 0; j < i; j++) {
@@ -129,8 +130,8 @@ static int make_members(struct init *s) {
     FILE *addresses = members != NULL ? open_memstream(&s->addresses, &size) : NULL;
     bool ok = addresses != NULL;
     for (size_t i = 0; ok && i < s->nodes.count; i++) {
-        char *raft = nl_place_address(&s->places[i], s->places[i].raft);
-        char *grpc = nl_place_address(&s->places[i], s->places[i].grpc);
+        char *raft = nl_node_address_address(&s->places[i], s->places[i].raft);
+        char *grpc = nl_node_address_address(&s->places[i], s->places[i].grpc);
         ok = raft != NULL && grpc != NULL;
         if (ok) {
             fprintf(members, "%s%s/%zu/%s/%s", i > 0 ? ", " : "", s->nodes.items[i], i + 1, raft,
@@ -171,7 +172,7 @@ static int go_on_with_ca(struct init *s) {
     int rc = ok ? open_ca(s, cert, key) : fail(1, "no memory");
     s->goes_on = true;
     if (rc == 0) {
-        nl_setup_say(
+        nl_setup_report(
             "init",
             "%s has no admin.token, so the token and the node files are created again with the CA "
             "in %s. A node that was set up with an earlier file cannot work with the new ones",
@@ -192,7 +193,7 @@ static int make_ca(struct init *s) {
     }
     snprintf(name, sizeof name, "%.50s CA", s->name);
     const struct nl_tls_order order = {.name = name, .is_ca = true, .days = NL_NODE_CA_DAYS};
-    int rv = nl_tls_make(&order, NULL, &s->authority, text, sizeof text);
+    int rv = nl_tls_generate(&order, NULL, &s->authority, text, sizeof text);
     return rv == NL_OK ? 0 : fail(1, "%s", text);
 }
 
@@ -209,8 +210,9 @@ static int write_text(const struct init *s, const char *name, const char *text, 
 }
 
 static int save_node(const struct init *s, size_t i, const struct nl_node_keys *keys) {
-    const struct nl_place *place = &s->places[i];
-    char *path = NULL, *http = place->http != 0 ? nl_place_address(place, place->http) : NULL;
+    const struct nl_node_address *place = &s->places[i];
+    char *path = NULL,
+         *http = place->http != 0 ? nl_node_address_address(place, place->http) : NULL;
     const char *name = s->nodes.items[i];
     bool ok =
         (http != NULL || place->http == 0) && asprintf(&path, "%s/%s.node", s->dir, name) >= 0;
@@ -241,7 +243,7 @@ static int write_node(const struct init *s, size_t i) {
         return fail(1, "node %s: %s", name, text);
     }
     if (keys.issuer.cert == NULL && i == 0) {
-        nl_setup_say("init", "hosts that join will not receive certificates: %s", text);
+        nl_setup_report("init", "hosts that join will not receive certificates: %s", text);
     }
     int rc = save_node(s, i, &keys);
     nl_node_keys_close(&keys);
@@ -293,19 +295,20 @@ static int write_all(const struct init *s) {
 // Whatever comes of it, the cluster's files are made: it can be used without an entry.
 static int make_entry(const struct init *s, const char *ca, const char *token) {
     const char *name = s->as != NULL ? s->as : s->name;
-    const struct nl_known_new known = {
+    const struct nl_context_new known = {
         .name = name, .addresses = s->addresses, .ca = ca, .token = token};
     char *dir = NULL;
-    int rv = nl_known_add(&known, &dir);
+    int rv = nl_context_add(&known, &dir);
     if (rv == NL_EBUSY) {
-        nl_setup_say("init",
-                     "the name %s already refers to another cluster on this machine (%s), and that "
-                     "entry was not changed. To save the new cluster under another name, repeat "
-                     "the command with --as OTHER-NAME",
-                     name, dir);
+        nl_setup_report(
+            "init",
+            "the name %s already refers to another cluster on this machine (%s), and that "
+            "entry was not changed. To save the new cluster under another name, repeat "
+            "the command with --as OTHER-NAME",
+            name, dir);
     } else if (rv != NL_OK && rv != NL_EEXIST) {
-        nl_setup_say("init", "the cluster was not saved for `nodelink --cluster`: %s: %s",
-                     dir != NULL ? dir : "HOME", nl_strerror(rv));
+        nl_setup_report("init", "the cluster was not saved for `nodelink --cluster`: %s: %s",
+                        dir != NULL ? dir : "HOME", nl_strerror(rv));
     }
     free(dir);
     return rv;
@@ -322,7 +325,7 @@ static void say_client(const struct init *s, bool known) {
             s->addresses, s->dir, s->dir);
         return;
     }
-    bool is_usual = nl_known_usual(&usual, error, sizeof error) == NL_OK && usual != NULL &&
+    bool is_usual = nl_contexts_default(&usual, error, sizeof error) == NL_OK && usual != NULL &&
                     strcmp(usual, name) == 0;
     printf("    nodelink status --wait healthy%s%s\n", is_usual ? "" : " --cluster ",
            is_usual ? "" : name);
@@ -392,7 +395,7 @@ static void close_all(struct init *s) {
     explicit_bzero(s->secret, sizeof s->secret);
     explicit_bzero(s->token, sizeof s->token);
     for (size_t i = 0; s->places != NULL && i < s->nodes.count; i++) {
-        nl_place_close(&s->places[i]);
+        nl_node_address_close(&s->places[i]);
     }
     free(s->places);
     nl_config_close(KEYS, s);

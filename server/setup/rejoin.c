@@ -27,7 +27,7 @@
 // The others count a node as running for a moment after its end.
 enum { TRIES = 20, AGAIN_NS = 250000000 };
 
-#define fail(code, ...) (nl_setup_say("rejoin", __VA_ARGS__), (code))
+#define fail(code, ...) (nl_setup_report("rejoin", __VA_ARGS__), (code))
 
 struct rejoin {
     const char *config;  // the settings' file
@@ -138,9 +138,9 @@ static uint16_t port_of(const char *address) {
 
 // This node's place as `nodelink node replace` takes it. Owned; NULL: no memory.
 static char *place_of(const struct rejoin *r) {
-    struct nl_place place = {.raft = port_of(r->self->raft_address),
-                             .grpc = port_of(r->self->grpc_address),
-                             .http = port_of(r->settings.http_listen)};
+    struct nl_node_address place = {.raft = port_of(r->self->raft_address),
+                                    .grpc = port_of(r->self->grpc_address),
+                                    .http = port_of(r->settings.http_listen)};
     uint16_t raft;
     char http[8] = "", *address, *text = NULL;
     if (nl_parse_address(r->self->raft_address, &place.host, &raft) != NL_OK) {
@@ -149,12 +149,12 @@ static char *place_of(const struct rejoin *r) {
     if (place.http != 0) {
         snprintf(http, sizeof http, ":%u", (unsigned)place.http);
     }
-    address = nl_place_address(&place, place.raft);
+    address = nl_node_address_address(&place, place.raft);
     if (address != NULL && asprintf(&text, "%s:%u%s", address, (unsigned)place.grpc, http) < 0) {
         text = NULL;
     }
     free(address);
-    nl_place_close(&place);
+    nl_node_address_close(&place);
     return text;
 }
 
@@ -207,14 +207,15 @@ static int ask(const struct rejoin *r, bool dry, struct nl_rpc_answer *ret) {
     change.member = &self;
     change.replaces = s->node_id;
     change.dry = dry;
-    const struct nl_rpc_ask call = {.servers = addresses,
-                                    .n_servers = n,
-                                    .tls = s->tls_cert_file != NULL ? &tls : NULL,
-                                    .metadata = metadata,
-                                    .service = &nodelink__v1__peer_service__descriptor,
-                                    .method = "ChangeMember",
-                                    .request = &change.base};
-    for (int i = 0; !nl_rpc_ask(&call, ret) && ret->code == NL_RPC_ABORTED && i < TRIES; i++) {
+    const struct nl_rpc_first_reply call = {.servers = addresses,
+                                            .n_servers = n,
+                                            .tls = s->tls_cert_file != NULL ? &tls : NULL,
+                                            .metadata = metadata,
+                                            .service = &nodelink__v1__peer_service__descriptor,
+                                            .method = "ChangeMember",
+                                            .request = &change.base};
+    for (int i = 0; !nl_rpc_first_reply(&call, ret) && ret->code == NL_RPC_ABORTED && i < TRIES;
+         i++) {
         nanosleep(&again, NULL);
     }
     bool alone = ret->code == NL_RPC_UNAVAILABLE || ret->code == NL_RPC_DEADLINE_EXCEEDED;

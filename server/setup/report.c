@@ -11,7 +11,7 @@ static void say(const char *command, const char *fmt, va_list args) {
     fputc('\n', stderr);
 }
 
-void nl_setup_say(const char *command, const char *fmt, ...) {
+void nl_setup_report(const char *command, const char *fmt, ...) {
     va_list args;
     va_start(args, fmt);
     say(command, fmt, args);

@@ -19,8 +19,8 @@ if(TARGET nl_supervisor)
     nl_fuzz_target(fuzz_journal SOURCES fuzz_journal.c LINK nl_supervisor
         CORPUS corpus/journal)
 endif()
-if(TARGET nl_choose)
-    nl_fuzz_target(fuzz_choose SOURCES fuzz_choose.c LINK nl_choose CORPUS corpus/choose)
+if(TARGET nl_selector)
+    nl_fuzz_target(fuzz_choose SOURCES fuzz_choose.c LINK nl_selector CORPUS corpus/choose)
 endif()
 if(TARGET nl_tools)
     nl_fuzz_target(fuzz_hosts SOURCES fuzz_hosts.c LINK nl_tools CORPUS corpus/hosts)
@@ -48,18 +48,15 @@ endif()
 if(TARGET nl_server)
     set(server ${PROJECT_SOURCE_DIR}/server)
     set(unpack ${PROJECT_SOURCE_DIR}/common/rpc/unpack.c)
-    file(GLOB control CONFIGURE_DEPENDS ${server}/control/*.c)
-    list(REMOVE_ITEM control ${server}/control/backup.c ${server}/control/input.c ${server}/control/peer_service.c
-        ${server}/control/door.c ${server}/control/upload.c ${server}/control/watch.c)
+    file(GLOB control CONFIGURE_DEPENDS ${server}/control/*.c ${server}/auth/*.c ${server}/jobs/*.c)
+    list(FILTER control EXCLUDE
+        REGEX "/control/(authenticate|backup|input|peer_service|upload|watch)\\.c$")
+    set(others base/defer.c base/download.c base/refusals.c base/scans.c base/topics.c
+        node/sharing.c node/traces.c output/ends_core.c uploads/id.c)
+    list(TRANSFORM others PREPEND ${server}/)
     nl_fuzz_target(fuzz_control
-        SOURCES fuzz_control.c fake_call.c ${unpack} ${control} ${server}/base/access.c ${server}/base/audit.c ${server}/base/auth.c
-            ${server}/base/audit_files.c ${server}/base/audit_history.c ${server}/base/audit_line.c
-            ${server}/base/audit_read.c ${server}/base/audit_refusals.c
-            ${server}/base/limits.c ${server}/base/rates.c ${server}/base/saved_job.c ${server}/base/selection.c
-            ${server}/base/auth_limit.c ${server}/base/defer.c ${server}/base/download.c ${server}/base/jwt.c ${server}/base/login.c ${server}/base/refusals.c
-            ${server}/base/scans.c ${server}/base/topics.c ${server}/node/sharing.c
-            ${server}/base/command_text.c ${server}/base/cron.c ${server}/base/zone.c ${server}/node/upload_id.c ${server}/node/runs.c ${server}/node/schedule_times.c ${server}/node/traces.c
-        LINK nl_json nl_trace nl_choose nl_docker_rules nl_state nl_messages nl_base nl_proto nl::curl nl::glib nl::jansson nl::ssl nl::uv
+        SOURCES fuzz_control.c fake_call.c ${unpack} ${control} ${others}
+        LINK nl_json nl_trace nl_selector nl_docker_rules nl_state nl_messages nl_base nl_proto nl::curl nl::glib nl::jansson nl::ssl nl::uv
         CORPUS corpus/control)
     target_compile_definitions(fuzz_control PRIVATE NL_VERSION="${PROJECT_VERSION}")
     nl_fuzz_target(fuzz_config SOURCES fuzz_config.c LINK nl_server nl_link CORPUS corpus/config)

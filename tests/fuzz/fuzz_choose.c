@@ -17,15 +17,15 @@ static void require(bool condition) {
     }
 }
 
-static struct nl_choose *read_text(const char *text) {
-    struct nl_choose_error error = {.text = ""};
-    struct nl_choose *c = nl_choose_new();
+static struct nl_selector *read_text(const char *text) {
+    struct nl_selector_error error = {.text = ""};
+    struct nl_selector *c = nl_selector_new();
     require(c != NULL);
-    int rv = nl_choose_add(c, text, &error);
+    int rv = nl_selector_add(c, text, &error);
     require(rv == NL_OK || rv == NL_EINVAL);
     if (rv == NL_EINVAL) {
         require(error.at <= strlen(text) && error.text[0] != '\0');
-        nl_choose_free(c);
+        nl_selector_free(c);
         return NULL;
     }
     return c;
@@ -36,7 +36,7 @@ static void ask(const char *text) {
     Nodelink__V1__Label label = NODELINK__V1__LABEL__INIT, *labels[] = {&label};
     label.key = (char *)(uintptr_t) "role";
     label.value = (char *)(uintptr_t) "web";
-    struct nl_choose *c = read_text(text);
+    struct nl_selector *c = read_text(text);
     char idle[64];
     size_t state = 0;
     const char *unknown;
@@ -44,19 +44,19 @@ static void ask(const char *text) {
         return;
     }
     for (size_t i = 0; i < sizeof ids / sizeof ids[0]; i++) {
-        struct nl_choose_agent agent = {ids[i], labels, i % 2, i == 3};
-        bool taken = nl_choose_takes(c, &agent);
-        require(!taken || nl_choose_adds(c));
-        require(taken == nl_choose_takes(c, &agent));
+        struct nl_selector_agent agent = {ids[i], labels, i % 2, i == 3};
+        bool taken = nl_selector_takes(c, &agent);
+        require(!taken || nl_selector_adds(c));
+        require(taken == nl_selector_takes(c, &agent));
     }
-    require((nl_choose_unknown(c, &unknown) == 0) == (unknown == NULL));
-    while (nl_choose_idle(c, &state, idle, sizeof idle)) {
+    require((nl_selector_unknown(c, &unknown) == 0) == (unknown == NULL));
+    while (nl_selector_idle(c, &state, idle, sizeof idle)) {
     }
-    nl_choose_free(c);
+    nl_selector_free(c);
 }
 
 static int compare(const void *a, const void *b) {
-    return nl_choose_order(*(const char *const *)a, *(const char *const *)b);
+    return nl_selector_order(*(const char *const *)a, *(const char *const *)b);
 }
 
 // The ids among the words of the text.
@@ -78,16 +78,16 @@ static void fold(char *text) {
         return;
     }
     struct nl_buf out = {0};
-    require(nl_choose_fold(ids, distinct, &out) == NL_OK && nl_buf_append(&out, "", 1) == NL_OK);
-    struct nl_choose *c = read_text((const char *)out.data);
+    require(nl_selector_fold(ids, distinct, &out) == NL_OK && nl_buf_append(&out, "", 1) == NL_OK);
+    struct nl_selector *c = read_text((const char *)out.data);
     require(c != NULL);
     for (size_t i = 0; i < distinct; i++) {
-        const struct nl_choose_agent agent = {.id = ids[i]};
-        require(nl_choose_takes(c, &agent));
+        const struct nl_selector_agent agent = {.id = ids[i]};
+        require(nl_selector_takes(c, &agent));
     }
     const char *unknown;
-    require(nl_choose_unknown(c, &unknown) == 0);
-    nl_choose_free(c);
+    require(nl_selector_unknown(c, &unknown) == 0);
+    nl_selector_free(c);
     nl_buf_close(&out);
 }
 

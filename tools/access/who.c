@@ -64,7 +64,7 @@ static void print_answer(const struct nl_cli *cli, const Nodelink__V1__WhoAmIRep
     } else if (reply->allowed) {
         printf(reply->role[0] != '\0' ? "yes, as %s\n" : "yes%s\n", reply->role);
     } else {
-        nl_print_shown(stdout, reply->why, 0);
+        nl_print_escaped(stdout, reply->why, 0);
         putchar('\n');
     }
 }

@@ -53,12 +53,13 @@ static int show(struct nl_cli *cli, const char *agent, void *user) {
 
 static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     const struct options *o = options;
-    struct showing s = {.stale = o->stale, .several = nl_choose_is_selection(operands->items[0])};
+    struct showing s = {.stale = o->stale,
+                        .several = nl_selector_is_expression(operands->items[0])};
     if (!s.several) {
         return show(cli, operands->items[0], &s);
     }
     const struct nl_wanted wanted = {.selection = operands->items[0], .stale = o->stale};
-    int rc = nl_choose_each(cli, &wanted, false, show, &s);
+    int rc = nl_select_each(cli, &wanted, false, show, &s);
     if (cli->json && s.count > 0) {
         nl_cli_end_json_items(s.count);
     }

@@ -51,7 +51,7 @@ static int delete_several(struct nl_cli *cli, const struct nl_operands *operands
     }
     rv = rv == NL_OK ? nl_buf_append(&text, "", 1) : rv;
     const struct nl_wanted wanted = {.selection = (const char *)text.data};
-    int rc = rv == NL_OK ? nl_choose_each(cli, &wanted, options.dry_run, delete_chosen, &options)
+    int rc = rv == NL_OK ? nl_select_each(cli, &wanted, options.dry_run, delete_chosen, &options)
                          : nl_cli_usage(cli, "out of memory");
     nl_buf_close(&text);
     return rc;
@@ -61,7 +61,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     int rc = NL_EXIT_OK;
     bool several = ((const struct options *)options)->dry_run;
     for (size_t i = 0; i < operands->count; i++) {
-        several = several || nl_choose_is_selection(operands->items[i]);
+        several = several || nl_selector_is_expression(operands->items[i]);
     }
     if (several) {
         return delete_several(cli, operands, *(const struct options *)options);

@@ -90,12 +90,12 @@ static int run_list(struct nl_cli *cli, const struct nl_operands *operands, cons
 // Who is in it now.
 static int run_show(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     char selection[256];
-    struct nl_chosen chosen;
+    struct nl_selected chosen;
     (void)options;
     snprintf(selection, sizeof selection, "@%s", operands->items[0]);
     const struct nl_wanted wanted = {.selection = selection};
-    int rc = nl_choose_alone(cli, &wanted, &chosen);
-    rc = nl_chosen_exit(&chosen, rc);
+    int rc = nl_select_single(cli, &wanted, &chosen);
+    rc = nl_selected_exit(&chosen, rc);
     json_t *ids = json_array();
     for (size_t i = 0; rc == NL_EXIT_OK && i < chosen.n; i++) {
         if (cli->json) {
@@ -108,7 +108,7 @@ static int run_show(struct nl_cli *cli, const struct nl_operands *operands, cons
         nl_cli_print_json(json_pack("{s:s, s:O}", "name", operands->items[0], "agents", ids));
     }
     json_decref(ids);
-    nl_chosen_close(&chosen);
+    nl_selected_close(&chosen);
     return rc;
 }
 

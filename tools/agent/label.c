@@ -42,8 +42,8 @@ static int label_chosen(struct nl_cli *cli, const char *agent, void *user) {
 
 static int label(struct nl_cli *cli, Nodelink__V1__LabelAgentRequest *request, bool dry_run) {
     const struct nl_wanted wanted = {.selection = request->agent_id};
-    return dry_run || nl_choose_is_selection(request->agent_id)
-               ? nl_choose_each(cli, &wanted, dry_run, label_chosen, request)
+    return dry_run || nl_selector_is_expression(request->agent_id)
+               ? nl_select_each(cli, &wanted, dry_run, label_chosen, request)
                : send_request(cli, request);
 }
 

@@ -38,8 +38,8 @@ struct listing {
     json_t *json;
     bool stale;
     uint64_t left;
-    unsigned states;           // PAUSED_BIT, and a bit for each connection state; 0: any
-    struct nl_choose *choose;  // unless a node does it; or NULL
+    unsigned states;             // PAUSED_BIT, and a bit for each connection state; 0: any
+    struct nl_selector *choose;  // unless a node does it; or NULL
     struct nl_table table;
     struct nl_buf warnings;  // lines
 };
@@ -50,7 +50,7 @@ static int warn_if_shared(struct nl_buf *to, const Nodelink__V1__Agent *agent) {
     if (text[0] == '\0') {
         return NL_OK;
     }
-    char *shown = nl_text_shown(text);
+    char *shown = nl_text_escaped(text);
     int rv =
         shown != NULL ? nl_buf_printf(to, "nodelink: agent %s: %s\n", agent->id, shown) : NL_ENOMEM;
     free(shown);
@@ -83,10 +83,10 @@ static bool has_state(unsigned states, const Nodelink__V1__Agent *agent) {
 
 static int add(void *user, const Nodelink__V1__Agent *agent) {
     struct listing *to = user;
-    const struct nl_choose_agent asked = {
+    const struct nl_selector_agent asked = {
         .id = agent->id, .labels = agent->labels, .n_labels = agent->n_labels};
     if (to->left == 0 || !has_state(to->states, agent) ||
-        (to->choose != NULL && !nl_choose_takes(to->choose, &asked))) {
+        (to->choose != NULL && !nl_selector_takes(to->choose, &asked))) {
         return NL_OK;
     }
     to->left--;
@@ -122,12 +122,12 @@ static int list_all(struct nl_cli *cli, struct nl_client *client, const struct o
     int rc = nl_labels_parse_lists(o->labels.items, o->labels.count, &labels, &bad) == NL_OK
                  ? NL_EXIT_OK
                  : nl_cli_usage(cli, "--label %s is not KEY=VALUE", bad);
-    bool one_each = nl_choose_one_each(&labels);
-    if (!one_each && (to->choose = nl_choose_new()) != NULL) {
-        nl_choose_everybody(to->choose);
+    bool one_each = nl_select_one_each(&labels);
+    if (!one_each && (to->choose = nl_selector_new()) != NULL) {
+        nl_selector_everybody(to->choose);
     }
     for (size_t i = 0; to->choose != NULL && i < labels.count; i++) {
-        nl_choose_narrow(to->choose, labels.list[i].key, labels.list[i].value);
+        nl_selector_narrow(to->choose, labels.list[i].key, labels.list[i].value);
     }
     const struct nl_agents_query query = {.labels = one_each ? &labels : NULL,
                                           .limit = one_each && to->states == 0 ? o->limit : 0,
@@ -137,7 +137,7 @@ static int list_all(struct nl_cli *cli, struct nl_client *client, const struct o
         nl_cli_fail_call(cli, &error, "list agents");
         rc = error.unreachable ? NL_EXIT_UNREACHABLE : NL_EXIT_FAILED;
     }
-    nl_choose_free(to->choose);
+    nl_selector_free(to->choose);
     nl_labels_close(&labels);
     return rc;
 }
@@ -156,15 +156,15 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     int rc = NL_EXIT_FAILED;
     nl_table_init(&to.table, NL_AGENT_TITLES);
     if (client != NULL && (operands->count > 0 || o->hosts_from != NULL)) {
-        struct nl_chosen chosen;
+        struct nl_selected chosen;
         const struct nl_wanted wanted = {.selection = operands->items[0],
                                          .labels = &o->labels,
                                          .hosts_from = o->hosts_from,
                                          .stale = o->stale,
                                          .each = add,
                                          .user = &to};
-        rc = nl_chosen_exit(&chosen, nl_choose_agents(cli, client, &wanted, &chosen));
-        nl_chosen_close(&chosen);
+        rc = nl_selected_exit(&chosen, nl_select_agents(cli, client, &wanted, &chosen));
+        nl_selected_close(&chosen);
     } else if (client != NULL) {
         rc = list_all(cli, client, o, &to);
     }

@@ -144,7 +144,7 @@ static int make_next(const struct nl_authority *a, struct nl_tls_pair *ret, char
     struct nl_tls_pair new = {0};
     name_next(a->own, name);
     const struct nl_tls_order order = {.name = name, .is_ca = true, .days = NL_NODE_CA_DAYS};
-    int rv = nl_tls_make(&order, NULL, &new, text, size);
+    int rv = nl_tls_generate(&order, NULL, &new, text, size);
     rv = rv == NL_OK ? nl_tls_cross(new.cert, &a->ca, &cross, text, size) : rv;
     if (rv == NL_OK &&
         (asprintf(&ret->key, "%s%s%s", new.key, cross, before != NULL ? before : "") < 0 ||

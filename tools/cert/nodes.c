@@ -72,13 +72,13 @@ static bool sign(struct nl_cert_node *node, const char *old, const struct nl_tls
     if (old[0] == '\0') {
         return true;
     }
-    if (!nl_tls_is_from(old, known)) {
+    if (!nl_tls_is_issued_by(old, known)) {
         snprintf(node->why, sizeof node->why,
                  "its certificate was not issued by this CA. Set --dir to the directory that "
                  "`nodelinkd init` created, or renew the certificate with the CA that issued it");
         return false;
     }
-    return nl_tls_again(old, ca, NL_NODE_DAYS, ret, node->why, sizeof node->why) == 0;
+    return nl_tls_renew(old, ca, NL_NODE_DAYS, ret, node->why, sizeof node->why) == 0;
 }
 
 bool nl_cert_node_give(const struct nl_cli *cli, struct nl_cert_node *node,

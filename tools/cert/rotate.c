@@ -106,8 +106,8 @@ static char *with(const char *list, const char *more) {
 static bool has_moved(const struct job *j, const struct nl_cert_node *node) {
     const char *own = j->authority.own;
     return node->has != NULL && strstr(node->has->ca, own) != NULL &&
-           nl_tls_is_from(node->has->certificate, own) &&
-           (node->has->issuer[0] == '\0' || nl_tls_is_from(node->has->issuer, own));
+           nl_tls_is_issued_by(node->has->certificate, own) &&
+           (node->has->issuer[0] == '\0' || nl_tls_is_issued_by(node->has->issuer, own));
 }
 
 static bool trusts_old(const struct job *j, const struct nl_cert_node *node) {

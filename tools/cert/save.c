@@ -73,7 +73,7 @@ int nl_cert_make(const struct nl_cli *cli, const struct nl_tls_order *order,
     static const struct nl_failure INVALID = {.code = "INVALID", .outcome = "failed"};
     struct nl_tls_pair pair;
     char text[400];
-    if (nl_tls_make(order, ca, &pair, text, sizeof text) != NL_OK) {
+    if (nl_tls_generate(order, ca, &pair, text, sizeof text) != NL_OK) {
         nl_cli_fail(cli, &INVALID, "no certificate was created: %s", text);
         return NL_EXIT_FAILED;
     }

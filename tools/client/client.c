@@ -122,7 +122,7 @@ void nl_client_target_close(struct nl_client_target *target) {
     }
     free(target->addresses);
     free(target->token);
-    nl_learned_close(&target->learned);
+    nl_member_cache_close(&target->learned);
     *target = (struct nl_client_target){0};
 }
 
@@ -307,19 +307,19 @@ static bool ask_members(struct nl_client *client, const char *address, ProtobufC
 // Who the nodes are now, for the next client. On a connection that is there, once a day, or when a
 // node was missed.
 static void learn(struct nl_client *client) {
-    const struct nl_learned *learned = &client->target->learned;
+    const struct nl_member_cache *learned = &client->target->learned;
     ProtobufCMessage *reply = NULL;
-    if (client->answered[0] == '\0' || !nl_learned_is_due(learned, client->missed)) {
+    if (client->answered[0] == '\0' || !nl_member_cache_is_due(learned, client->missed)) {
         return;
     }
     // Of the target's own nodes one may be there again: they are to be first then.
     bool known = !client->target_answered && !client->missed &&
                  ask_members(client, client->nodes[0].address, &reply);
     if (known || ask_members(client, client->answered, &reply)) {
-        nl_learned_save(learned, (const Nodelink__V1__GetStatusReply *)reply,
-                        !client->target_answered);
+        nl_member_cache_save(learned, (const Nodelink__V1__GetStatusReply *)reply,
+                             !client->target_answered);
         nl_rpc_message_free(reply);
-        nl_learned_trust(learned, client->target->tls.ca_file, client->answered);
+        nl_member_cache_trust(learned, client->target->tls.ca_file, client->answered);
     }
 }
 
@@ -521,7 +521,7 @@ void nl_client_remark(const struct nl_client_error *error, uint64_t left_ms) {
     char left[32];
     nl_text_duration(left, (left_ms + 999) / 1000 * 1000);
     fprintf(stderr, "nodelink: retrying for up to %s: ", left);
-    nl_print_shown(stderr, error->text, 0);
+    nl_print_escaped(stderr, error->text, 0);
     fputc('\n', stderr);
 }
 

@@ -29,7 +29,7 @@ struct nl_client_target {
     struct nl_rpc_tls tls;   // strings borrowed; used when ca_file is set
     // Nodes beside those of `addresses`, which are tried after them. What the nodes say of each
     // other is kept there when a client ends.
-    struct nl_learned learned;
+    struct nl_member_cache learned;
 };
 // "host:port,host:port"; a missing port is 7000. NL_EINVAL with a sentence in error; NL_ENOMEM.
 int nl_client_parse_addresses(const char *list, struct nl_client_target *target, char *error,

@@ -21,10 +21,10 @@ enum { KEEP_S = 24 * 3600, KEEP_MISSED_S = 60, TEXT_MAX = 64 * 1024, TRUST_MS = 
 static const char NOTE[] =
     "# Written by nodelink: the cluster's nodes, asked after those of cluster.conf.\n";
 
-#define KEY(key, type, field, fallback, help)                                                     \
-    {                                                                                             \
-        key, NL_CONFIG_##type, offsetof(struct nl_learned, field), fallback, NULL, help, 0, 0, 0, \
-            true, false, false, false                                                             \
+#define KEY(key, type, field, fallback, help)                                                    \
+    {                                                                                            \
+        key, NL_CONFIG_##type, offsetof(struct nl_member_cache, field), fallback, NULL, help, 0, \
+            0, 0, true, false, false, false                                                      \
     }
 static const struct nl_config_key KEYS[] = {
     KEY("addresses", STRING, addresses, NULL, "HOST:PORT,..."),
@@ -32,26 +32,26 @@ static const struct nl_config_key KEYS[] = {
     {.key = NULL},
 };
 
-void nl_learned_load(const char *folder, struct nl_learned *ret) {
+void nl_member_cache_load(const char *folder, struct nl_member_cache *ret) {
     struct nl_config_error ignored;
     char *path = NULL, *argv[] = {NULL};
     int argi = 0;
-    *ret = (struct nl_learned){0};
+    *ret = (struct nl_member_cache){0};
     if (asprintf(&path, "%s/members", folder) < 0) {
         return;
     }
     if (access(path, R_OK) == 0 &&
         nl_config_load(KEYS, ret, path, 0, argv, &argi, NULL, &ignored) != NL_OK) {
         nl_config_close(KEYS, ret);
-        *ret = (struct nl_learned){0};
+        *ret = (struct nl_member_cache){0};
     }
     ret->path = path;
 }
 
-void nl_learned_close(struct nl_learned *learned) {
+void nl_member_cache_close(struct nl_member_cache *learned) {
     nl_config_close(KEYS, learned);
     free(learned->path);
-    *learned = (struct nl_learned){0};
+    *learned = (struct nl_member_cache){0};
 }
 
 static bool can_write(const char *path) {
@@ -61,7 +61,7 @@ static bool can_write(const char *path) {
     return can;
 }
 
-bool nl_learned_is_due(const struct nl_learned *learned, bool missed) {
+bool nl_member_cache_is_due(const struct nl_member_cache *learned, bool missed) {
     struct stat st;
     if (learned->path == NULL) {
         return false;
@@ -75,8 +75,8 @@ bool nl_learned_is_due(const struct nl_learned *learned, bool missed) {
     return can_write(learned->path);
 }
 
-void nl_learned_save(const struct nl_learned *learned, const Nodelink__V1__GetStatusReply *status,
-                     bool first) {
+void nl_member_cache_save(const struct nl_member_cache *learned,
+                          const Nodelink__V1__GetStatusReply *status, bool first) {
     struct nl_buf text;
     size_t n = 0;
     nl_buf_init(&text, TEXT_MAX);
@@ -94,21 +94,22 @@ void nl_learned_save(const struct nl_learned *learned, const Nodelink__V1__GetSt
     nl_buf_close(&text);
 }
 
-static bool is_of_entry(const struct nl_learned *learned, const char *file) {
+static bool is_of_entry(const struct nl_member_cache *learned, const char *file) {
     const char *end = strrchr(learned->path, '/');
     size_t len = end != NULL ? (size_t)(end - learned->path) + 1 : 0;
     return len > 0 && strncmp(file, learned->path, len) == 0 && strchr(file + len, '/') == NULL;
 }
 
-void nl_learned_trust(const struct nl_learned *learned, const char *ca_file, const char *address) {
+void nl_member_cache_trust(const struct nl_member_cache *learned, const char *ca_file,
+                           const char *address) {
     char *mine = NULL, ignored[200];
     size_t len;
     if (ca_file == NULL || learned->path == NULL || !is_of_entry(learned, ca_file) ||
         nl_fs_read(ca_file, TEXT_MAX, &mine, &len) != NL_OK) {
         return;
     }
-    char *shown = nl_tls_root_shown(address, TRUST_MS, ignored, sizeof ignored);
-    char *next = shown != NULL ? nl_tls_trust_next(mine, shown) : NULL;
+    char *shown = nl_tls_ca_pin_shown(address, TRUST_MS, ignored, sizeof ignored);
+    char *next = shown != NULL ? nl_tls_cross_sign_next(mine, shown) : NULL;
     if (next != NULL) {
         (void)nl_fs_write_atomic(ca_file, next, strlen(next), 0600);
     }

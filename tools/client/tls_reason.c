@@ -13,7 +13,7 @@ static const struct nl_tls_terms TERMS = {.ca = "NODELINK_CACERT",
 
 static bool ask(const struct nl_client_target *target, const char *address,
                 struct nl_client_error *error) {
-    const struct nl_tls_ask question = {
+    const struct nl_tls_diagnose question = {
         .address = address,
         .ca_file = target->tls.ca_file,
         .cert_file = target->tls.cert_file,
@@ -22,8 +22,8 @@ static bool ask(const struct nl_client_target *target, const char *address,
         .terms = &TERMS,
         .timeout_ms = ASK_MS,
     };
-    struct nl_tls_answer answer;
-    if (!nl_tls_ask(&question, &answer)) {
+    struct nl_tls_diagnosis answer;
+    if (!nl_tls_diagnose(&question, &answer)) {
         return false;
     }
     error->unverified = true;

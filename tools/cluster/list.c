@@ -19,9 +19,9 @@ static json_t *path_json(const char *path) {
 }
 
 static void add(const struct nl_cli *cli, struct list *list, const char *name, bool usual) {
-    struct nl_known known;
+    struct nl_context known;
     char error[600];
-    if (nl_known_read(name, &known, error, sizeof error) != NL_OK) {
+    if (nl_context_read(name, &known, error, sizeof error) != NL_OK) {
         nl_cli_fail(cli, &(struct nl_failure){.code = "INVALID_ARGUMENT", .outcome = "failed"},
                     "%s: %s", name, error);
         list->rc = NL_EXIT_FAILED;
@@ -40,7 +40,7 @@ static void add(const struct nl_cli *cli, struct list *list, const char *name, b
         nl_table_add(&list->table, "%s", known.ca_file != NULL ? "yes" : "no");
         nl_table_add(&list->table, "%s", known.addresses);
     }
-    nl_known_close(&known);
+    nl_context_close(&known);
 }
 
 static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
@@ -50,10 +50,10 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     char *usual = NULL, error[600];
     (void)operands;
     (void)options;
-    if (nl_known_usual(&usual, error, sizeof error) != NL_OK) {
+    if (nl_contexts_default(&usual, error, sizeof error) != NL_OK) {
         list.rc = nl_cli_usage(cli, "%s", error);
     }
-    int rv = nl_known_names(&names);
+    int rv = nl_contexts_names(&names);
     if (rv != NL_OK) {
         nl_cli_fail(cli, &(struct nl_failure){.code = "IO", .outcome = "failed"},
                     "can't list the configured clusters: %s", nl_strerror(rv));
@@ -71,7 +71,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     }
     json_decref(list.json);
     nl_table_close(&list.table);
-    nl_known_free_names(&names);
+    nl_contexts_free_names(&names);
     free(usual);
     return list.rc;
 }

@@ -18,7 +18,7 @@ struct job {
     const char *replaces;  // or NULL
     bool moves;
     char *name;  // owned
-    struct nl_place place;
+    struct nl_node_address place;
     char *raft, *grpc, *http;  // owned
     struct nl_node_secrets secrets;
     char *path;  // of the file
@@ -38,16 +38,17 @@ static int take_place(struct job *j, const char *text) {
     if (j->name == NULL) {
         return no_memory(j);
     }
-    if (host == NULL || !nl_text_id_ok(j->name) || nl_place_parse(host + 1, &j->place) != NL_OK) {
+    if (host == NULL || !nl_text_id_ok(j->name) ||
+        nl_node_address_parse(host + 1, &j->place) != NL_OK) {
         nl_cli_usage(j->cli,
                      "'%s': expected NAME=HOST, such as n4=10.0.0.4, or NAME=HOST:RAFT:GRPC:HTTP "
                      "for other ports",
                      text);
         return NL_EXIT_USAGE;
     }
-    j->raft = nl_place_address(&j->place, j->place.raft);
-    j->grpc = nl_place_address(&j->place, j->place.grpc);
-    j->http = j->place.http != 0 ? nl_place_address(&j->place, j->place.http) : NULL;
+    j->raft = nl_node_address_address(&j->place, j->place.raft);
+    j->grpc = nl_node_address_address(&j->place, j->place.grpc);
+    j->http = j->place.http != 0 ? nl_node_address_address(&j->place, j->place.http) : NULL;
     return j->raft != NULL && j->grpc != NULL && (j->http != NULL || j->place.http == 0)
                ? NL_EXIT_OK
                : no_memory(j);
@@ -250,7 +251,7 @@ static int run_job(struct nl_cli *cli, const struct nl_node_options *o, const ch
         nl_rpc_message_free(&j.status->base);
     }
     nl_node_secrets_close(&j.secrets);
-    nl_place_close(&j.place);
+    nl_node_address_close(&j.place);
     free(j.name);
     free(j.raft);
     free(j.grpc);

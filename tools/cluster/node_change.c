@@ -236,7 +236,7 @@ void nl_node_follow(const struct nl_cli *cli, const Nodelink__V1__GetStatusReply
                     const Nodelink__V1__ChangeNodeReply *after) {
     char *addresses = after->n_members > 0 && may_follow(cli, before) ? addresses_of(after) : NULL;
     if (addresses != NULL) {
-        (void)nl_known_set_addresses(&cli->known, addresses);
+        (void)nl_context_set_addresses(&cli->known, addresses);
     }
     free(addresses);
 }

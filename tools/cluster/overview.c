@@ -519,7 +519,7 @@ static void note_shared(struct nl_overview *o) {
     for (size_t i = 0; i < o->view->n_shared_agents; i++) {
         char text[NL_SHARED_TEXT];
         nl_agent_shared_text(o->view->shared_agents[i], text);
-        char *shown = nl_text_shown(text);
+        char *shown = nl_text_escaped(text);
         if (shown != NULL && *shown != '\0') {
             note(o, "agent %s: %s", o->view->shared_agents[i]->id, shown);
         }

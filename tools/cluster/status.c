@@ -27,7 +27,7 @@ static const struct nl_arg ARGS[] = {
     {0},
 };
 
-static int print(const struct nl_cli *cli, const struct nl_look *l) {
+static int print(const struct nl_cli *cli, const struct nl_survey *l) {
     const struct nl_overview *o = &l->overview;
     if (o->health != NL_UNREACHABLE) {
         if (cli->json) {
@@ -37,14 +37,14 @@ static int print(const struct nl_cli *cli, const struct nl_look *l) {
         }
         return nl_health_exit(o->health);
     }
-    nl_look_say_unreachable(cli, l);
+    nl_survey_report_unreachable(cli, l);
     return nl_health_exit(o->health);
 }
 
 static int watch(const struct nl_cli *cli, struct nl_client *client, uint64_t interval_ms) {
     for (;;) {
-        struct nl_look l;
-        nl_look(cli, client, NL_LOOK_MS, &l);
+        struct nl_survey l;
+        nl_survey(cli, client, NL_SURVEY_MS, &l);
         if (cli->color) {
             fputs("\033[H\033[2J", stdout);
         }
@@ -52,7 +52,7 @@ static int watch(const struct nl_cli *cli, struct nl_client *client, uint64_t in
         if (fflush(stdout) != 0) {
             return NL_EXIT_FAILED;
         }
-        nl_look_close(&l);
+        nl_survey_close(&l);
         nl_cli_pause_ms(interval_ms);
     }
 }
@@ -64,18 +64,18 @@ static bool good_enough(const struct options *o, enum nl_health health) {
 
 static int look_until(const struct nl_cli *cli, struct nl_client *client, const struct options *o) {
     bool waiting = o->wait != NULL;
-    uint64_t limit = o->timeout_ms > 0 ? o->timeout_ms : waiting ? WAIT_MS : NL_LOOK_MS;
+    uint64_t limit = o->timeout_ms > 0 ? o->timeout_ms : waiting ? WAIT_MS : NL_SURVEY_MS;
     uint64_t deadline = nl_clock_mono_ms() + limit;
     for (;;) {
-        struct nl_look l;
-        nl_look(cli, client, waiting && limit > NL_LOOK_MS ? NL_LOOK_MS : limit, &l);
+        struct nl_survey l;
+        nl_survey(cli, client, waiting && limit > NL_SURVEY_MS ? NL_SURVEY_MS : limit, &l);
         bool over = !waiting || good_enough(o, l.overview.health) ||
                     nl_clock_mono_ms() + AGAIN_MS >= deadline;
         int rc = over ? print(cli, &l) : 0;
         if (over && waiting && good_enough(o, l.overview.health)) {
             rc = NL_EXIT_OK;
         }
-        nl_look_close(&l);
+        nl_survey_close(&l);
         if (over) {
             return rc;
         }

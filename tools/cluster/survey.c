@@ -27,8 +27,8 @@ static void prove(struct nl_client *client, struct nl_overview *o, uint64_t time
     nl_rpc_message_free(reply);
 }
 
-int nl_look(const struct nl_cli *cli, struct nl_client *client, uint64_t timeout_ms,
-            struct nl_look *ret) {
+int nl_survey(const struct nl_cli *cli, struct nl_client *client, uint64_t timeout_ms,
+              struct nl_survey *ret) {
     int rc = nl_probes_run(client, &cli->target, !cli->one_node, timeout_ms, &ret->probes);
     nl_overview_make(&ret->probes, cli->one_node, &ret->overview);
     prove(client, &ret->overview, timeout_ms);
@@ -36,7 +36,7 @@ int nl_look(const struct nl_cli *cli, struct nl_client *client, uint64_t timeout
     return rc;
 }
 
-void nl_look_say_unreachable(const struct nl_cli *cli, const struct nl_look *look) {
+void nl_survey_report_unreachable(const struct nl_cli *cli, const struct nl_survey *look) {
     for (size_t i = 0; i < look->probes.count; i++) {
         char what[192];
         snprintf(what, sizeof what, "ask %s for its status", look->probes.items[i].address);
@@ -44,6 +44,6 @@ void nl_look_say_unreachable(const struct nl_cli *cli, const struct nl_look *loo
     }
 }
 
-void nl_look_close(struct nl_look *look) {
+void nl_survey_close(struct nl_survey *look) {
     nl_probes_close(&look->probes);
 }

@@ -72,7 +72,7 @@ static void print_text(const struct nl_overview *o, const struct nl_upgrade *u) 
     }
 }
 
-static int judge(const struct nl_cli *cli, const struct nl_look *l, uint64_t committed) {
+static int judge(const struct nl_cli *cli, const struct nl_survey *l, uint64_t committed) {
     struct nl_upgrade upgrade;
     nl_upgrade_judge(&l->overview, committed, &upgrade);
     if (cli->json) {
@@ -85,28 +85,28 @@ static int judge(const struct nl_cli *cli, const struct nl_look *l, uint64_t com
 
 static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     struct nl_client *client = nl_cli_client(cli);
-    struct nl_look l;
+    struct nl_survey l;
     (void)operands;
     (void)options;
     if (client == NULL) {
         return NL_EXIT_FAILED;
     }
     cli->one_node = false;  // whichever was given: it is about all
-    uint64_t timeout_ms = cli->timeout_ms > 0 ? cli->timeout_ms : NL_LOOK_MS;
-    nl_look(cli, client, timeout_ms, &l);
+    uint64_t timeout_ms = cli->timeout_ms > 0 ? cli->timeout_ms : NL_SURVEY_MS;
+    nl_survey(cli, client, timeout_ms, &l);
     uint64_t committed = l.overview.leader != NULL ? l.overview.leader->commit : 0;
     if (l.overview.health != NL_UNREACHABLE) {
-        nl_look_close(&l);
+        nl_survey_close(&l);
         nl_cli_pause_ms(CATCH_UP_MS);
-        nl_look(cli, client, timeout_ms, &l);
+        nl_survey(cli, client, timeout_ms, &l);
     }
     int rc = NL_EXIT_UNREACHABLE;
     if (l.overview.health != NL_UNREACHABLE) {
         rc = judge(cli, &l, committed);
     } else {
-        nl_look_say_unreachable(cli, &l);
+        nl_survey_report_unreachable(cli, &l);
     }
-    nl_look_close(&l);
+    nl_survey_close(&l);
     nl_client_free(client);
     return rc;
 }

@@ -52,8 +52,9 @@ struct nl_run_options nl_copy_run_options(const struct nl_copy_options *options)
 
 // Exit code.
 int nl_copy_one(struct nl_cli *cli, const struct nl_copy *copy, const char *agent);
-int nl_copy_to_many(struct nl_cli *cli, const struct nl_copy *copy, const struct nl_chosen *chosen);
+int nl_copy_to_many(struct nl_cli *cli, const struct nl_copy *copy,
+                    const struct nl_selected *chosen);
 int nl_copy_from_many(struct nl_cli *cli, const struct nl_copy *copy,
-                      const struct nl_chosen *chosen);
+                      const struct nl_selected *chosen);
 
 #endif

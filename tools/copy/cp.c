@@ -58,7 +58,7 @@ static char *find_colon(char *text, enum side side) {
     }
     *colon = '\0';
     bool fits = side == FLAGS     ? colon == text
-                : side == SEVERAL ? nl_choose_is_selection(text)
+                : side == SEVERAL ? nl_selector_is_expression(text)
                                   : nl_text_id_ok(text);
     *colon = ':';
     return fits ? colon : NULL;
@@ -152,14 +152,14 @@ static int check_batches(const struct nl_cli *cli, const struct nl_copy_options 
 }
 
 static int copy_many(struct nl_cli *cli, const struct nl_copy *copy, const struct nl_wanted *who) {
-    struct nl_chosen chosen;
-    int rc = nl_choose_alone(cli, who, &chosen);
+    struct nl_selected chosen;
+    int rc = nl_select_single(cli, who, &chosen);
     if (rc == NL_EXIT_OK) {
-        rc = copy->options->dry_run ? nl_chosen_print(cli, &chosen)
+        rc = copy->options->dry_run ? nl_selected_print(cli, &chosen)
              : copy->put            ? nl_copy_to_many(cli, copy, &chosen)
                                     : nl_copy_from_many(cli, copy, &chosen);
     }
-    nl_chosen_close(&chosen);
+    nl_selected_close(&chosen);
     return rc;
 }
 

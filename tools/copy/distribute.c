@@ -154,7 +154,7 @@ static int copy_to_all(struct nl_cli *cli, struct nl_run_plan *plan, const struc
 }
 
 int nl_copy_to_many(struct nl_cli *cli, const struct nl_copy *copy,
-                    const struct nl_chosen *chosen) {
+                    const struct nl_selected *chosen) {
     const struct nl_copy_options *o = copy->options;
     struct nl_run_options options = nl_copy_run_options(o);
     struct nl_run_plan plan = {.options = &options,
@@ -163,14 +163,14 @@ int nl_copy_to_many(struct nl_cli *cli, const struct nl_copy *copy,
                                .parallel_given = true,
                                .report = report,
                                .progress = add_progress};
-    struct nl_given *given = NULL;
+    struct nl_uploaded *given = NULL;
     int rc = nl_copy_check(cli, copy);
     if (rc == NL_EXIT_OK) {
-        rc = nl_copy_give(cli, copy, &given);
+        rc = nl_copy_upload(cli, copy, &given);
     }
     if (rc == NL_EXIT_OK) {
-        rc = copy_to_all(cli, &plan, copy, nl_given_id(given));
+        rc = copy_to_all(cli, &plan, copy, nl_uploaded_id(given));
     }
-    nl_given_free(given);
+    nl_uploaded_free(given);
     return rc;
 }

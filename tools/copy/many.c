@@ -88,7 +88,7 @@ static void print_complaints(struct job *job) {
     char *rest = (char *)job->complained.data, *line;
     while ((line = strsep(&rest, "\n")) != NULL && (*line != '\0' || rest != NULL)) {
         fprintf(stderr, "%s | ", job->agent);
-        nl_print_shown(stderr, line, 2);
+        nl_print_escaped(stderr, line, 2);
         fputc('\n', stderr);
     }
 }
@@ -283,7 +283,7 @@ static int fill(struct job *job, const struct nl_copy *copy) {
     return NL_OK;
 }
 
-static int add_jobs(struct many *m, const struct nl_chosen *chosen) {
+static int add_jobs(struct many *m, const struct nl_selected *chosen) {
     m->jobs = calloc(chosen->n, sizeof *m->jobs);
     m->pass = calloc(chosen->n, sizeof(struct job *));
     int rv = m->jobs != NULL && m->pass != NULL ? make_flags(m) : NL_ENOMEM;
@@ -382,13 +382,13 @@ static void collect(const struct nl_run_many *run, bool ok) {
         job->took_ms = result->took_ms;
         if (result->why != NULL) {
             fprintf(stderr, "%s | nodelink: ", job->agent);
-            nl_print_shown(stderr, result->why, 2);
+            nl_print_escaped(stderr, result->why, 2);
             fputc('\n', stderr);
         }
     }
 }
 
-static int follow(struct many *m, const struct nl_chosen *agents, bool resuming) {
+static int follow(struct many *m, const struct nl_selected *agents, bool resuming) {
     static char size_flag[] = "--size";
     const struct nl_run_worker worker = {
         .start = start_job, .stop = stop_job, .user = m, .without_run = resuming};
@@ -422,7 +422,7 @@ static int follow(struct many *m, const struct nl_chosen *agents, bool resuming)
 // resume. So those copies are completed first, each with its own task, and the run does the rest.
 // Returns NL_EXIT_OK unless the pass could not start.
 static int run_pass(struct many *m, bool resuming) {
-    struct nl_chosen agents = {.ids = calloc(m->n + 1, sizeof(char *))};
+    struct nl_selected agents = {.ids = calloc(m->n + 1, sizeof(char *))};
     if (agents.ids == NULL) {
         return nl_cli_usage(m->cli, "out of memory");
     }
@@ -439,7 +439,7 @@ static int run_pass(struct many *m, bool resuming) {
 }
 
 int nl_copy_from_many(struct nl_cli *cli, const struct nl_copy *copy,
-                      const struct nl_chosen *chosen) {
+                      const struct nl_selected *chosen) {
     struct many m = {.cli = cli, .copy = copy};
     int rc = add_jobs(&m, chosen);
     if (rc == NL_EXIT_OK && mkdir(copy->target, 0777) != 0 && access(copy->target, W_OK) != 0) {

@@ -153,7 +153,7 @@ static int take_said(void *user, const uint8_t *data, size_t len) {
 static void on_note(void *user, const char *text) {
     (void)user;
     fputs("nodelink: ", stderr);
-    nl_print_shown(stderr, text, 2);
+    nl_print_escaped(stderr, text, 2);
     fputc('\n', stderr);
 }
 

@@ -19,7 +19,7 @@ void nl_copy_print_sums(const json_t *result) {
         return;
     }
     json_array_foreach(sums, i, file) {
-        char *name = nl_text_shown(json_string_value(json_object_get(file, "name")));
+        char *name = nl_text_escaped(json_string_value(json_object_get(file, "name")));
         fprintf(stderr, "%s  %s\n", json_string_value(json_object_get(file, "sha256")),
                 name != NULL ? name : "");
         free(name);

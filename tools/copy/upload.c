@@ -33,7 +33,7 @@ static size_t read_some(void *user, uint8_t *data, size_t size) {
     return nl_tree_source_read(((struct files *)user)->source, data, size);
 }
 
-static void choose_key(struct nl_give_source *to, const struct nl_copy *copy) {
+static void choose_key(struct nl_upload_input *to, const struct nl_copy *copy) {
     const char *const *paths = (const char *const *)copy->paths;
     for (size_t i = 0; i < copy->n_paths; i++) {
         to->supply.once = to->supply.once || strcmp(paths[i], "-") == 0;
@@ -49,15 +49,15 @@ static void choose_key(struct nl_give_source *to, const struct nl_copy *copy) {
     }
 }
 
-int nl_copy_give(struct nl_cli *cli, const struct nl_copy *copy, struct nl_given **ret) {
+int nl_copy_upload(struct nl_cli *cli, const struct nl_copy *copy, struct nl_uploaded **ret) {
     struct files files = {.copy = copy};
-    struct nl_give_source source = {
+    struct nl_upload_input source = {
         .what = "upload the files to the cluster",
         .supply = {.begin = begin, .read = read_some, .user = &files},
     };
     choose_key(&source, copy);
     files.size = source.size;
-    int rc = nl_give(cli, &source, copy->options->patience_ms, ret);
+    int rc = nl_upload_send(cli, &source, copy->options->patience_ms, ret);
     nl_tree_source_free(files.source);
     return rc;
 }

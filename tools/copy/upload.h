@@ -5,7 +5,7 @@
 #include "tools/copy/copy.h"
 #include "tools/upload/upload.h"
 
-// As nl_give, from the copy's paths.
-int nl_copy_give(struct nl_cli *cli, const struct nl_copy *copy, struct nl_given **ret);
+// As nl_upload_send, from the copy's paths.
+int nl_copy_upload(struct nl_cli *cli, const struct nl_copy *copy, struct nl_uploaded **ret);
 
 #endif

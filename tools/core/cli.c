@@ -114,7 +114,7 @@ static void print_failure(const struct nl_cli *cli, const struct nl_failure *fai
         return;
     }
     fputs("nodelink: ", stderr);
-    nl_print_shown(stderr, text, 2);
+    nl_print_escaped(stderr, text, 2);
     fputc('\n', stderr);
     if (failure->request != NULL) {
         fprintf(stderr, "request: %s\n", failure->request);
@@ -153,7 +153,7 @@ void nl_cli_confirm(const struct nl_cli *cli, const char *fmt, ...) {
     vsnprintf(text, sizeof text, fmt, args);
     va_end(args);
     fflush(stdout);
-    nl_print_shown(stderr, text, 2);
+    nl_print_escaped(stderr, text, 2);
     fputc('\n', stderr);
 }
 
@@ -350,7 +350,7 @@ static int run_parsed(struct nl_cli *cli, const struct nl_command *command,
     cli->command = command;
     int rc = check_operands(cli, command, operands);
     if (rc == NL_EXIT_OK && !command->local) {
-        nl_misspelt_say();
+        nl_env_typos_warn();
         rc = nl_target_load(cli);
         rc = rc == NL_EXIT_OK ? expand_ids(cli, operands, options, full_id) : rc;
     }

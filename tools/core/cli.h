@@ -42,7 +42,7 @@ struct nl_cli {
     bool color;                      // stdout is a terminal and NO_COLOR is not set
     bool one_node;                   // --addr named exactly one: speak to that node only
     struct nl_client_target target;  // owned (target.c)
-    struct nl_known known;           // whose files the target names
+    struct nl_context known;         // whose files the target names
 };
 
 struct nl_command {

@@ -35,7 +35,7 @@ static bool is_one_of(const char *name, const char *const *words) {
     return false;
 }
 
-void nl_misspelt_say(void) {
+void nl_env_typos_warn(void) {
     for (char **at = environ; *at != NULL; at++) {
         size_t len = strcspn(*at, "=");
         if (strncmp(*at, PREFIX, PREFIX_LEN) != 0 || len >= PREFIX_LEN + NAME_SIZE) {
@@ -50,7 +50,7 @@ void nl_misspelt_say(void) {
         snprintf(meant, sizeof meant, PREFIX "%s", nearest);
         if (getenv(meant) == NULL) {
             fputs("nodelink: " PREFIX, stderr);
-            nl_print_shown(stderr, name, 0);
+            nl_print_escaped(stderr, name, 0);
             fprintf(stderr, " is not a known variable and is ignored; did you mean %s?\n", meant);
         }
     }

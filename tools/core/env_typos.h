@@ -4,6 +4,6 @@
 
 // Says on stderr which name is nearly one that the command line reads and that isn't set. Others
 // may have their own names that begin with NODELINK_: no error.
-void nl_misspelt_say(void);
+void nl_env_typos_warn(void);
 
 #endif

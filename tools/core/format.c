@@ -26,7 +26,7 @@ void nl_table_add(struct nl_table *table, const char *fmt, ...) {
     int len = vasprintf(&text, fmt, args);
     va_end(args);
     char **cells = realloc(table->cells, (table->n_cells + 1) * sizeof *cells);
-    char *shown = len < 0 ? NULL : nl_text_shown(len > 0 ? text : "-");
+    char *shown = len < 0 ? NULL : nl_text_escaped(len > 0 ? text : "-");
     if (len >= 0) {
         free(text);
     }
@@ -40,7 +40,7 @@ void nl_table_add(struct nl_table *table, const char *fmt, ...) {
 }
 
 static int by_first_cell(const void *a, const void *b) {
-    return nl_choose_order(*(const char *const *)a, *(const char *const *)b);
+    return nl_selector_order(*(const char *const *)a, *(const char *const *)b);
 }
 
 void nl_table_sort(struct nl_table *table) {

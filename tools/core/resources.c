@@ -15,8 +15,8 @@ static bool parse_cpus(const char *text, uint64_t *ret_millis) {
     return ok && *ret_millis > 0;
 }
 
-int nl_bounds_read(const struct nl_cli *cli, const char *memory, const char *cpus,
-                   uint64_t *ret_memory_bytes, uint64_t *ret_cpu_millis) {
+int nl_resources_read(const struct nl_cli *cli, const char *memory, const char *cpus,
+                      uint64_t *ret_memory_bytes, uint64_t *ret_cpu_millis) {
     if (memory != NULL && nl_parse_size(memory, ret_memory_bytes) != NL_OK) {
         return nl_cli_usage(cli, "--memory %s is not a valid size; use a value such as 512m",
                             memory);

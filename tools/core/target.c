@@ -24,7 +24,7 @@ static int unknown_cluster(const struct nl_cli *cli, const char *name, const cha
     char list[ERROR_MAX] = "";
     struct nl_config_list names;
     size_t at = 0;
-    (void)nl_known_names(&names);
+    (void)nl_contexts_names(&names);
     for (size_t i = 0; i < names.count && at < sizeof list; i++) {
         int n = snprintf(list + at, sizeof list - at, "%s%s", i > 0 ? ", " : "", names.items[i]);
         at += n > 0 ? (size_t)n : 0;
@@ -36,16 +36,16 @@ static int unknown_cluster(const struct nl_cli *cli, const char *name, const cha
                                 "%s: no cluster is called %s, and none is configured; see nodelink "
                                 "cluster list --help",
                                 from, name);
-    nl_known_free_names(&names);
+    nl_contexts_free_names(&names);
     return rc;
 }
 
 // The one that is meant when none is named. Where nodes are given it may be missing or broken.
 static int load_usual(struct nl_cli *cli) {
     char error[ERROR_MAX], *name = NULL;
-    int rv = nl_known_usual(&name, error, sizeof error);
+    int rv = nl_contexts_default(&name, error, sizeof error);
     if (rv == NL_OK && name != NULL) {
-        rv = nl_known_read(name, &cli->known, error, sizeof error);
+        rv = nl_context_read(name, &cli->known, error, sizeof error);
     }
     bool given = cli->address_flag != NULL || nl_environment("NODELINK_ADDR") != NULL;
     int rc = rv == NL_OK || given ? NL_EXIT_OK
@@ -62,7 +62,7 @@ static int load_known(struct nl_cli *cli) {
     if (name == NULL) {
         return load_usual(cli);
     }
-    int rv = nl_known_read(name, &cli->known, error, sizeof error);
+    int rv = nl_context_read(name, &cli->known, error, sizeof error);
     return rv == NL_OK ? NL_EXIT_OK
            : rv == NL_ENOTFOUND
                ? unknown_cluster(cli, name, cli->cluster != NULL ? "--cluster" : "NODELINK_CLUSTER")
@@ -111,7 +111,7 @@ static int load_addresses(struct nl_cli *cli) {
     const char *known = cli->known.addresses;
     cli->one_node = false;
     if (given == NULL && known != NULL) {
-        nl_learned_load(cli->known.dir, &cli->target.learned);
+        nl_member_cache_load(cli->known.dir, &cli->target.learned);
         return parse(cli, known, cli->known.dir, &cli->target);
     }
     if (given == NULL) {
@@ -128,7 +128,7 @@ static int load_addresses(struct nl_cli *cli) {
                             "NODELINK_CLUSTER selects; unset one of them, or use --cluster",
                             nl_environment("NODELINK_CLUSTER"));
     }
-    nl_known_close(&cli->known);
+    nl_context_close(&cli->known);
     return NL_EXIT_OK;
 }
 
@@ -249,5 +249,5 @@ int nl_target_load(struct nl_cli *cli) {
 
 void nl_target_close(struct nl_cli *cli) {
     nl_client_target_close(&cli->target);
-    nl_known_close(&cli->known);
+    nl_context_close(&cli->known);
 }

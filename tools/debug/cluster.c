@@ -41,12 +41,12 @@ static void add_metrics(struct nl_report *report, struct nl_client *client,
 
 void nl_report_cluster(struct nl_report *report) {
     struct nl_client *client = nl_cli_client(report->cli);
-    struct nl_look look;
+    struct nl_survey look;
     if (client == NULL) {
         nl_report_miss(report, "status.json", "gRPC can't be started");
         return;
     }
-    nl_look(report->cli, client, NL_LOOK_MS, &look);
+    nl_survey(report->cli, client, NL_SURVEY_MS, &look);
     const struct nl_overview *o = &look.overview;
     if (o->health != NL_UNREACHABLE) {
         add_json(report, "status.json", nl_overview_json(o));
@@ -57,6 +57,6 @@ void nl_report_cluster(struct nl_report *report) {
     for (size_t i = 0; i < o->n_nodes; i++) {
         add_metrics(report, client, &o->nodes[i]);
     }
-    nl_look_close(&look);
+    nl_survey_close(&look);
     nl_client_free(client);
 }

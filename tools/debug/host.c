@@ -36,7 +36,7 @@ static void add_settings(struct nl_report *report, const char *name, const char 
     }
     nl_buf_init(&shown, 0);
     rv = nl_buf_printf(&shown, "# %s, without comments and secrets\n", path);
-    rv = rv == NL_OK ? nl_hide_settings(text, dir, &report->secrets, &shown) : rv;
+    rv = rv == NL_OK ? nl_redact_settings(text, dir, &report->secrets, &shown) : rv;
     explicit_bzero(text, strlen(text));
     free(text);
     add_buf(report, name, &shown, rv);

@@ -92,7 +92,7 @@ static void hide_keys(char *text, size_t len) {
     }
 }
 
-void nl_hide(const struct nl_secrets *secrets, char *text, size_t len) {
+void nl_redact(const struct nl_secrets *secrets, char *text, size_t len) {
     for (size_t i = 0; i < secrets->count; i++) {
         hide_one(secrets->items[i], text, len);
     }
@@ -179,8 +179,8 @@ static int add_line(char *line, const char *dir, struct nl_secrets *secrets, str
                          secret ? "(left out)" : value);
 }
 
-int nl_hide_settings(const char *text, const char *dir, struct nl_secrets *secrets,
-                     struct nl_buf *ret) {
+int nl_redact_settings(const char *text, const char *dir, struct nl_secrets *secrets,
+                       struct nl_buf *ret) {
     char *copy = strdup(text), *rest = copy;
     int rv = copy != NULL ? NL_OK : NL_ENOMEM;
     for (char *line; rv == NL_OK && (line = strsep(&rest, "\n")) != NULL;) {

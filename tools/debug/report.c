@@ -33,14 +33,14 @@ void nl_report_miss(struct nl_report *report, const char *what, const char *fmt,
     va_start(args, fmt);
     vsnprintf(why, sizeof why, fmt, args);
     va_end(args);
-    nl_hide(&report->secrets, why, strlen(why));
+    nl_redact(&report->secrets, why, strlen(why));
     json_array_append_new(report->missing, json_pack("{s:o, s:o}", "what", nl_cli_json_text(what),
                                                      "why", nl_cli_json_text(why)));
     if (!report->cli->json) {
         fputs("nodelink: not included: ", stderr);
-        nl_print_shown(stderr, what, 2);
+        nl_print_escaped(stderr, what, 2);
         fputs(": ", stderr);
-        nl_print_shown(stderr, why, 2);
+        nl_print_escaped(stderr, why, 2);
         fputc('\n', stderr);
     }
 }
@@ -69,7 +69,7 @@ int nl_report_write(struct nl_report *report, const char *path) {
     nl_archive_init(&archive, nl_clock_wall_ms() / 1000);
     for (size_t i = 0; i < report->n_files && rv == NL_OK; i++) {
         struct nl_report_file *file = &report->files[i];
-        nl_hide(&report->secrets, file->text, file->len);
+        nl_redact(&report->secrets, file->text, file->len);
         rv = nl_archive_add(&archive, file->name, file->text, file->len);
     }
     rv = rv == NL_OK ? nl_archive_write(&archive, path) : rv;

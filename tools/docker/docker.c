@@ -52,10 +52,10 @@ static bool lists_objects(const Nodelink__V1__DockerOperation *operation) {
 }
 
 static int print_agents(struct nl_cli *cli, const struct nl_wanted *who) {
-    struct nl_chosen chosen;
-    int rc = nl_choose_alone(cli, who, &chosen);
-    rc = rc == NL_EXIT_OK ? nl_chosen_print(cli, &chosen) : rc;
-    nl_chosen_close(&chosen);
+    struct nl_selected chosen;
+    int rc = nl_select_single(cli, who, &chosen);
+    rc = rc == NL_EXIT_OK ? nl_selected_print(cli, &chosen) : rc;
+    nl_selected_close(&chosen);
     return rc;
 }
 
@@ -73,7 +73,7 @@ int nl_docker_task(struct nl_cli *cli, const struct nl_operands *operands,
         .advice = advice,
     };
     const char *agent = operands->items[0], *problem = nl_docker_problem(operation);
-    bool many = nl_choose_is_selection(agent);
+    bool many = nl_selector_is_expression(agent);
     if (!many && !nl_text_id_ok(agent)) {
         return nl_cli_usage(cli, "'%s' is not a valid agent id", agent);
     }

@@ -61,7 +61,7 @@ static const struct nl_arg RUN_ARGS[] = {
 
 static int set_limits(struct nl_cli *cli, const struct run_options *o,
                       Nodelink__V1__DockerRun *run) {
-    int rc = nl_bounds_read(cli, o->memory, o->cpus, &run->memory_bytes, &run->cpu_millis);
+    int rc = nl_resources_read(cli, o->memory, o->cpus, &run->memory_bytes, &run->cpu_millis);
     if (rc != NL_EXIT_OK) {
         return rc;
     }

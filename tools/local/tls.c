@@ -32,7 +32,7 @@ int nl_local_make_ca(const struct nl_cli *cli, const struct nl_local *local) {
         .name = "local CA", .is_ca = true, .days = NL_NODE_CA_DAYS};
     struct nl_tls_pair ca;
     char text[400];
-    if (nl_tls_make(&ORDER, NULL, &ca, text, sizeof text) != NL_OK) {
+    if (nl_tls_generate(&ORDER, NULL, &ca, text, sizeof text) != NL_OK) {
         return fail(cli, text);
     }
     int rc = save(cli, local->dir, "ca.key", ca.key);

@@ -34,7 +34,7 @@ struct nl_run_group {
     UT_hash_handle hh;
 };
 
-struct nl_run_look {
+struct nl_run_aggregate {
     struct nl_run_many *many;
     struct nl_spool *spool;
     struct nl_run_group *groups;  // by key
@@ -44,9 +44,9 @@ struct nl_run_look {
     bool closed;  // nobody reads what is printed, or the disk is full
 };
 
-struct nl_run_look *nl_run_look_new(struct nl_run_many *m) {
+struct nl_run_aggregate *nl_run_aggregate_new(struct nl_run_many *m) {
     const struct nl_run_options *o = m->plan->options;
-    struct nl_run_look *look = calloc(1, sizeof *look);
+    struct nl_run_aggregate *look = calloc(1, sizeof *look);
     struct nl_spool *spool = nl_spool_new();
     if (look == NULL || spool == NULL) {
         free(look);
@@ -54,24 +54,24 @@ struct nl_run_look *nl_run_look_new(struct nl_run_many *m) {
         nl_cli_usage(m->cli, "out of memory");
         return NULL;
     }
-    *look = (struct nl_run_look){.many = m, .spool = spool, .folder = -1};
+    *look = (struct nl_run_aggregate){.many = m, .spool = spool, .folder = -1};
     look->grouped = m->cli->json || o->gather || o->diff || m->plan->render != NULL;
     if (o->output_dir != NULL && (look->folder = nl_run_files_open(o->output_dir)) < 0) {
         nl_cli_usage(m->cli, "--output-dir %s: %s", o->output_dir, strerror(errno));
-        nl_run_look_free(look);
+        nl_run_aggregate_free(look);
         return NULL;
     }
     return look;
 }
 
-static void drop(struct nl_run_look *look, struct nl_kept kept[NL_N_STREAMS]) {
+static void drop(struct nl_run_aggregate *look, struct nl_kept kept[NL_N_STREAMS]) {
     for (int i = 0; i < NL_N_STREAMS; i++) {
         nl_spool_drop(look->spool, &kept[i]);
     }
 }
 
 // NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
-void nl_run_look_free(struct nl_run_look *look) {
+void nl_run_aggregate_free(struct nl_run_aggregate *look) {
     struct nl_run_group *group, *next;
     if (look == NULL) {
         return;
@@ -91,7 +91,7 @@ void nl_run_look_free(struct nl_run_look *look) {
 // ---- while they run --------------------------------------------------------
 
 // The tasks go on: they may be halfway through something.
-static void check(struct nl_run_look *look, int rv, const char *what, const char *which) {
+static void check(struct nl_run_aggregate *look, int rv, const char *what, const char *which) {
     look->many->unwritten = look->many->unwritten || rv != NL_OK;
     if (rv != NL_OK && !look->told) {
         look->told = true;
@@ -101,14 +101,14 @@ static void check(struct nl_run_look *look, int rv, const char *what, const char
     }
 }
 
-void nl_run_look_add(struct nl_run_job *job, enum nl_stream stream, const uint8_t *data,
-                     size_t len) {
-    struct nl_run_look *look = job->many->look;
+void nl_run_aggregate_add(struct nl_run_job *job, enum nl_stream stream, const uint8_t *data,
+                          size_t len) {
+    struct nl_run_aggregate *look = job->many->look;
     int rv = nl_spool_add(look->spool, &job->heard.kept[stream], data, len);
     check(look, rv, "store the output of", job->agent);
 }
 
-void nl_run_look_again(struct nl_run_job *job) {
+void nl_run_aggregate_again(struct nl_run_job *job) {
     drop(job->many->look, job->heard.kept);
 }
 
@@ -124,7 +124,7 @@ static struct key key_of(const struct nl_run_job *job) {
 }
 
 // NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
-static void join_group(struct nl_run_look *look, struct nl_run_job *job) {
+static void join_group(struct nl_run_aggregate *look, struct nl_run_job *job) {
     struct key key = key_of(job);
     struct nl_run_group *group;
     HASH_FIND(hh, look->groups, &key, sizeof key, group);
@@ -145,13 +145,13 @@ static void join_group(struct nl_run_look *look, struct nl_run_job *job) {
     job->heard.next = group->jobs;
     group->jobs = job;
     group->n++;
-    if (group->first == NULL || nl_choose_order(job->agent, group->first) < 0) {
+    if (group->first == NULL || nl_selector_order(job->agent, group->first) < 0) {
         group->first = job->agent;
     }
 }
 
-void nl_run_look_end(struct nl_run_job *job, const Nodelink__V1__Task *task) {
-    struct nl_run_look *look = job->many->look;
+void nl_run_aggregate_end(struct nl_run_job *job, const Nodelink__V1__Task *task) {
+    struct nl_run_aggregate *look = job->many->look;
     struct nl_kept *kept = job->heard.kept;
     uint64_t bytes[NL_N_STREAMS];
     bool broken = false;
@@ -160,7 +160,7 @@ void nl_run_look_end(struct nl_run_job *job, const Nodelink__V1__Task *task) {
         bytes[i] = kept[i].bytes;
         broken = broken || kept[i].broken;
     }
-    job->heard.complete = !job->gaps && !broken && nl_run_said_all(task, bytes);
+    job->heard.complete = !job->gaps && !broken && nl_run_json_output_all(task, bytes);
     bool ran = strcmp(job->verdict.outcome, "not_started") != 0;
     if (look->folder >= 0 && job->accepted && (ran || bytes[0] + bytes[1] > 0)) {
         int rv =
@@ -183,7 +183,7 @@ static int by_size(const void *left, const void *right) {
         return a->n > b->n ? -1 : 1;
     }
     return a->key.exit_code != b->key.exit_code ? (a->key.exit_code > b->key.exit_code ? 1 : -1)
-                                                : nl_choose_order(a->first, b->first);
+                                                : nl_selector_order(a->first, b->first);
 }
 
 // "web-[1-20] (20): exit code 3". Owned; NULL: no memory.
@@ -195,7 +195,7 @@ static char *title(const struct nl_run_group *group) {
          job = job->heard.next) {
         ids[n++] = job->agent;
     }
-    int rv = ids != NULL ? nl_choose_fold(ids, n, &text) : NL_ENOMEM;
+    int rv = ids != NULL ? nl_selector_fold(ids, n, &text) : NL_ENOMEM;
     if (rv == NL_OK && n > 1) {
         rv = nl_buf_printf(&text, " (%zu)", n);
     }
@@ -215,7 +215,7 @@ static char *title(const struct nl_run_group *group) {
 }
 
 // Not by nl_cli_write: who has pressed Ctrl-C twice sees what came until then, too.
-static int put(struct nl_run_look *look, int fd, const void *data, size_t len) {
+static int put(struct nl_run_aggregate *look, int fd, const void *data, size_t len) {
     const char *at = data;
     while (len > 0 && !look->closed) {
         ssize_t n = write(fd, at, len);
@@ -235,14 +235,14 @@ static int put(struct nl_run_look *look, int fd, const void *data, size_t len) {
     return look->closed ? NL_ECLOSED : NL_OK;
 }
 
-static void put_text(struct nl_run_look *look, int fd, const char *const texts[]) {
+static void put_text(struct nl_run_aggregate *look, int fd, const char *const texts[]) {
     for (; *texts != NULL; texts++) {
         put(look, fd, *texts, strlen(*texts));
     }
 }
 
 struct printer {
-    struct nl_run_look *look;
+    struct nl_run_aggregate *look;
     int fd;
     uint8_t last;
 };
@@ -253,7 +253,7 @@ static int print_piece(void *user, const uint8_t *data, size_t len) {
     return put(p->look, p->fd, data, len);
 }
 
-static void print_stream(struct nl_run_look *look, const struct nl_kept *kept, int fd) {
+static void print_stream(struct nl_run_aggregate *look, const struct nl_kept *kept, int fd) {
     struct printer p = {.look = look, .fd = fd, .last = '\n'};
     int rv = nl_spool_read(look->spool, kept, print_piece, &p);
     if (rv != NL_OK && rv != NL_ECLOSED) {
@@ -269,13 +269,13 @@ static bool are_one(int a, int b) {
 }
 
 // What the engine lists, as a table.
-static bool render(struct nl_run_look *look, const struct nl_run_group *group) {
+static bool render(struct nl_run_aggregate *look, const struct nl_run_group *group) {
     const struct nl_run_plan *plan = look->many->plan;
     struct nl_buf text;
     if (plan->render == NULL || group->key.exit_code != NL_EXIT_OK) {
         return false;
     }
-    nl_buf_init(&text, nl_run_said_max(plan, NL_STDOUT));
+    nl_buf_init(&text, nl_run_json_output_max(plan, NL_STDOUT));
     bool whole = nl_spool_begin(look->spool, &group->kept[NL_STDOUT], &text) == NL_OK &&
                  text.len == group->kept[NL_STDOUT].bytes;
     if (whole) {
@@ -286,7 +286,7 @@ static bool render(struct nl_run_look *look, const struct nl_run_group *group) {
     return whole;
 }
 
-static void print_group(struct nl_run_look *look, const struct nl_run_group *group) {
+static void print_group(struct nl_run_aggregate *look, const struct nl_run_group *group) {
     char *name = title(group);
     const char *shown = name != NULL ? name : group->first;
     const struct nl_kept *out = &group->kept[NL_STDOUT], *err = &group->kept[NL_STDERR];
@@ -304,7 +304,7 @@ static void print_group(struct nl_run_look *look, const struct nl_run_group *gro
 }
 
 // The two differ somewhere.
-static void print_difference(struct nl_run_look *look, const struct nl_run_group *usual,
+static void print_difference(struct nl_run_aggregate *look, const struct nl_run_group *usual,
                              const struct nl_run_group *group) {
     char *from = title(usual), *to = title(group);
     int rv = from != NULL && to != NULL ? NL_OK : NL_ENOMEM;
@@ -336,8 +336,8 @@ static void print_difference(struct nl_run_look *look, const struct nl_run_group
     }
 }
 
-void nl_run_look_print(struct nl_run_many *m) {
-    struct nl_run_look *look = m->look;
+void nl_run_aggregate_print(struct nl_run_many *m) {
+    struct nl_run_aggregate *look = m->look;
     const struct nl_run_options *o = m->plan->options;
     size_t n = 0, count = HASH_COUNT(look->groups);
     struct nl_run_group **groups = calloc(count + 1, sizeof(struct nl_run_group *));
@@ -363,12 +363,13 @@ void nl_run_look_print(struct nl_run_many *m) {
     free(groups);
 }
 
-void nl_run_look_json(struct nl_run_look *look, const struct nl_run_job *job, json_t *object) {
+void nl_run_aggregate_json(struct nl_run_aggregate *look, const struct nl_run_job *job,
+                           json_t *object) {
     struct nl_buf text[NL_N_STREAMS];
-    struct nl_run_said said = {.complete = job->heard.complete};
+    struct nl_run_json_output said = {.complete = job->heard.complete};
     const struct nl_run_group *group = job->heard.group;
     for (enum nl_stream i = NL_STDOUT; i < NL_N_STREAMS; i++) {
-        nl_buf_init(&text[i], nl_run_said_max(look->many->plan, i));
+        nl_buf_init(&text[i], nl_run_json_output_max(look->many->plan, i));
         said.text[i] = &text[i];
         if (group != NULL) {
             said.bytes[i] = group->kept[i].bytes;
@@ -377,7 +378,7 @@ void nl_run_look_json(struct nl_run_look *look, const struct nl_run_job *job, js
             said.complete = said.complete && rv == NL_OK;
         }
     }
-    nl_run_said_json(object, look->many->plan, &said, job->verdict.exit_code);
+    nl_run_json_output_render(object, look->many->plan, &said, job->verdict.exit_code);
     for (enum nl_stream i = NL_STDOUT; i < NL_N_STREAMS; i++) {
         nl_buf_close(&text[i]);
     }

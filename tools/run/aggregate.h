@@ -14,13 +14,13 @@
 
 struct nl_run_many;
 struct nl_run_job;
-struct nl_run_look;
+struct nl_run_aggregate;
 
 // Agents whose commands ended the same way and said the same.
 struct nl_run_group;
 
 // Of one agent's task; zeroed it has said nothing.
-struct nl_run_heard {
+struct nl_run_captured {
     struct nl_kept kept[NL_N_STREAMS];  // until it is in a group
     struct nl_run_group *group;         // or NULL
     struct nl_run_job *next;            // in it
@@ -28,19 +28,20 @@ struct nl_run_heard {
 };
 
 // Said on stderr if there is no memory, or no folder for the files; then NULL.
-struct nl_run_look *nl_run_look_new(struct nl_run_many *m);
-void nl_run_look_free(struct nl_run_look *look);
+struct nl_run_aggregate *nl_run_aggregate_new(struct nl_run_many *m);
+void nl_run_aggregate_free(struct nl_run_aggregate *look);
 
-void nl_run_look_add(struct nl_run_job *job, enum nl_stream stream, const uint8_t *data,
-                     size_t len);
+void nl_run_aggregate_add(struct nl_run_job *job, enum nl_stream stream, const uint8_t *data,
+                          size_t len);
 // What comes now is of another attempt. Only the last one counts.
-void nl_run_look_again(struct nl_run_job *job);
+void nl_run_aggregate_again(struct nl_run_job *job);
 // It is over, and nothing more comes. `task`: as last seen; or NULL.
-void nl_run_look_end(struct nl_run_job *job, const Nodelink__V1__Task *task);
+void nl_run_aggregate_end(struct nl_run_job *job, const Nodelink__V1__Task *task);
 
 // For -b and --diff, when all is over.
-void nl_run_look_print(struct nl_run_many *m);
+void nl_run_aggregate_print(struct nl_run_many *m);
 // Into the object of a job.
-void nl_run_look_json(struct nl_run_look *look, const struct nl_run_job *job, json_t *object);
+void nl_run_aggregate_json(struct nl_run_aggregate *look, const struct nl_run_job *job,
+                           json_t *object);
 
 #endif

@@ -42,7 +42,7 @@ static Nodelink__V1__GetTaskReply *get_task(const struct nl_cli *cli, const char
 // From a screenful before now on: what a program has drawn before that it draws again. It doesn't
 // set its modes again, so its agent is asked for them.
 static int find_start(const struct nl_cli *cli, Nodelink__V1__Task *task,
-                      struct nl_follow_options *from, nl_attended **ret_there) {
+                      struct nl_follow_options *from, nl_participants **ret_there) {
     uint32_t columns = 0, rows = LINES;
     struct nl_client_error error;
     struct nl_client *client = nl_cli_client(cli);
@@ -54,7 +54,7 @@ static int find_start(const struct nl_cli *cli, Nodelink__V1__Task *task,
     now.no_follow = true;
     bool found = nl_tail_find(client, &now, rows, &error);
     if (found) {
-        nl_attended_ask(client, &task, 1, ret_there);
+        nl_participants_ask(client, &task, 1, ret_there);
         from->offset[NL_STDOUT] = now.offset[NL_STDOUT];
     } else {
         nl_cli_fail_call(cli, &error, "read the session's output");
@@ -75,7 +75,7 @@ static bool check_terminal(const struct nl_cli *cli, const Nodelink__V1__Task *t
 }
 
 static int attach(struct nl_cli *cli, struct nl_run_options *o, Nodelink__V1__Task *task) {
-    nl_attended *there = NULL;
+    nl_participants *there = NULL;
     struct nl_follow_options from = {
         .task_id = task->id, .output = true, .attempt = task->attempt, .patience_ms = PATIENCE_MS};
     struct nl_run_plan plan = {

@@ -184,7 +184,7 @@ int nl_run_read_batches(const struct nl_cli *cli, const struct nl_run_plan *of,
 void nl_run_print_field(FILE *out, const char *name, const char *text) {
     if (text != NULL && text[0] != '\0') {
         fprintf(out, "%-13s ", name);
-        nl_print_shown(out, text, 0);
+        nl_print_escaped(out, text, 0);
         fputc('\n', out);
     }
 }
@@ -213,7 +213,7 @@ void nl_run_print_plan(FILE *out, const Nodelink__V1__RunPlan *plan) {
         fprintf(out, "%-14s", i == 0 ? "environment" : "");
         char name[128];
         snprintf(name, sizeof name, "%.*s", (int)strcspn(spec->env[i], "="), spec->env[i]);
-        nl_print_shown(out, name, 0);
+        nl_print_escaped(out, name, 0);
         fputc('\n', out);
     }
     print_duration(out, "timeout", spec->timeout_ms);
@@ -236,7 +236,7 @@ void nl_run_print_plan(FILE *out, const Nodelink__V1__RunPlan *plan) {
 char *nl_run_fold(const char **agents, size_t n) {
     struct nl_buf text;
     nl_buf_init(&text, 0);
-    bool ok = nl_choose_fold(agents, n, &text) == NL_OK && nl_buf_append(&text, "", 1) == NL_OK;
+    bool ok = nl_selector_fold(agents, n, &text) == NL_OK && nl_buf_append(&text, "", 1) == NL_OK;
     char *folded = ok ? strdup((const char *)text.data) : NULL;
     nl_buf_close(&text);
     return folded;

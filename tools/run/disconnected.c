@@ -40,7 +40,7 @@ static void shorten(uint64_t *ms, uint64_t to_ms) {
 }
 
 // How long the task may still wait; 0: not known.
-static uint64_t left_ms(const struct nl_run_away *a, const Nodelink__V1__Agent *agent) {
+static uint64_t left_ms(const struct nl_run_disconnected *a, const Nodelink__V1__Agent *agent) {
     const Nodelink__V1__TaskSpec *spec = a->spec;
     uint64_t waited = nl_clock_mono_ms() - a->since_ms, own = 0;
     shorten(&own, spec->wait_for_agent_ms);
@@ -53,7 +53,7 @@ static uint64_t left_ms(const struct nl_run_away *a, const Nodelink__V1__Agent *
     return left;
 }
 
-static void say(struct nl_run_away *a, const Nodelink__V1__Agent *agent) {
+static void say(struct nl_run_disconnected *a, const Nodelink__V1__Agent *agent) {
     char text[32];
     uint64_t left = left_ms(a, agent);
     if (a->before != NULL) {
@@ -72,19 +72,19 @@ static void say(struct nl_run_away *a, const Nodelink__V1__Agent *agent) {
     }
 }
 
-static void say_paused(struct nl_run_away *a, const Nodelink__V1__Agent *agent) {
+static void say_paused(struct nl_run_disconnected *a, const Nodelink__V1__Agent *agent) {
     if (a->before != NULL) {
         a->before(a->user);
     }
     fprintf(stderr, "nodelink: %s is paused (", a->agent);
-    nl_print_shown(stderr, agent->paused, 0);
+    nl_print_escaped(stderr, agent->paused, 0);
     fputs("): the task waits until it is resumed\n", stderr);
 }
 
-static void look_in(struct nl_run_away *a, uint64_t ms);
+static void look_in(struct nl_run_disconnected *a, uint64_t ms);
 
 static void on_agent(void *user, const struct nl_client_error *error, ProtobufCMessage *message) {
-    struct nl_run_away *a = user;
+    struct nl_run_disconnected *a = user;
     const Nodelink__V1__GetAgentReply *reply = (const Nodelink__V1__GetAgentReply *)message;
     const Nodelink__V1__Agent *agent = error == NULL ? reply->agent : NULL;
     a->asking = false;
@@ -94,7 +94,7 @@ static void on_agent(void *user, const struct nl_client_error *error, ProtobufCM
     }
     if (agent != NULL && agent->paused[0] != '\0') {
         say_paused(a, agent);
-        nl_run_away_over(a);
+        nl_run_disconnected_over(a);
         nl_rpc_message_free(message);
         return;
     }
@@ -103,7 +103,7 @@ static void on_agent(void *user, const struct nl_client_error *error, ProtobufCM
     bool never = gone && agent->disconnected_ms == 0;
     if (gone && (never || away_ms(agent) >= SHORT_MS)) {
         say(a, agent);
-        nl_run_away_over(a);
+        nl_run_disconnected_over(a);
     } else if (gone) {
         look_in(a, SHORT_MS - away_ms(agent));
     } else {
@@ -114,7 +114,7 @@ static void on_agent(void *user, const struct nl_client_error *error, ProtobufCM
 }
 
 static void on_timer(uv_timer_t *timer) {
-    struct nl_run_away *a = timer->data;
+    struct nl_run_disconnected *a = timer->data;
     nodelink__v1__get_agent_request__init(&a->request);
     nodelink__v1__read_options__init(&a->read);
     a->request.agent_id = (char *)a->agent;
@@ -130,11 +130,11 @@ static void on_timer(uv_timer_t *timer) {
     a->asking = nl_client_start(a->client, &call, on_agent, a) == NL_OK;
 }
 
-static void look_in(struct nl_run_away *a, uint64_t ms) {
+static void look_in(struct nl_run_disconnected *a, uint64_t ms) {
     uv_timer_start(&a->timer, on_timer, ms, 0);
 }
 
-void nl_run_away_watch(struct nl_run_away *a, Nodelink__V1__TaskState state) {
+void nl_run_disconnected_watch(struct nl_run_disconnected *a, Nodelink__V1__TaskState state) {
     a->since_ms = nl_clock_mono_ms();
     a->pause_ms = LOOK_MS;
     a->open = true;
@@ -144,13 +144,13 @@ void nl_run_away_watch(struct nl_run_away *a, Nodelink__V1__TaskState state) {
     look_in(a, state == NODELINK__V1__TASK_STATE__TASK_PENDING ? 0 : LOOK_MS);
 }
 
-void nl_run_away_task(struct nl_run_away *a, Nodelink__V1__TaskState state) {
+void nl_run_disconnected_task(struct nl_run_disconnected *a, Nodelink__V1__TaskState state) {
     if (state > NODELINK__V1__TASK_STATE__TASK_DISPATCHED) {
-        nl_run_away_over(a);
+        nl_run_disconnected_over(a);
     }
 }
 
-void nl_run_away_over(struct nl_run_away *a) {
+void nl_run_disconnected_over(struct nl_run_disconnected *a) {
     a->over = true;
     if (a->open) {
         a->open = false;

@@ -12,7 +12,7 @@
 // long it is waited for. An agent that is there costs no call unless its task takes long to start.
 //
 // Embedded; the first group is set by the caller and stays until nl_client_free.
-struct nl_run_away {
+struct nl_run_disconnected {
     struct nl_client *client;
     const char *agent;
     const Nodelink__V1__TaskSpec *spec;
@@ -26,10 +26,10 @@ struct nl_run_away {
     Nodelink__V1__ReadOptions read;
 };
 // The task was taken and is in this state; then: it changed to that.
-void nl_run_away_watch(struct nl_run_away *away, Nodelink__V1__TaskState state);
-void nl_run_away_task(struct nl_run_away *away, Nodelink__V1__TaskState state);
+void nl_run_disconnected_watch(struct nl_run_disconnected *away, Nodelink__V1__TaskState state);
+void nl_run_disconnected_task(struct nl_run_disconnected *away, Nodelink__V1__TaskState state);
 // Nothing to say any more. Also of one that never watched.
-void nl_run_away_over(struct nl_run_away *away);
+void nl_run_disconnected_over(struct nl_run_disconnected *away);
 
 // --wait-for-agent 0s: takes back a task that was taken for an agent that is not connected. done
 // comes once: `error` says that it was refused, or may run after all; NULL: its agent came in the

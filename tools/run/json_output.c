@@ -4,13 +4,13 @@
 
 enum { TEXT_BYTES_MAX = 1 << 20, RENDER_BYTES_MAX = 32 << 20 };
 
-size_t nl_run_said_max(const struct nl_run_plan *plan, enum nl_stream stream) {
+size_t nl_run_json_output_max(const struct nl_run_plan *plan, enum nl_stream stream) {
     bool whole = stream == NL_STDOUT && (plan->render != NULL || plan->objects != NULL);
     return whole ? RENDER_BYTES_MAX : TEXT_BYTES_MAX;
 }
 
 // Without a digest nobody counted all of it (a stock agent that changed its node).
-bool nl_run_said_all(const Nodelink__V1__Task *task, const uint64_t bytes[NL_N_STREAMS]) {
+bool nl_run_json_output_all(const Nodelink__V1__Task *task, const uint64_t bytes[NL_N_STREAMS]) {
     const Nodelink__V1__TaskResult *result = task != NULL && task->has_result ? task->result : NULL;
     bool counted =
         result != NULL && (result->kind == NODELINK__V1__TASK_RESULT__KIND__NOT_STARTED ||
@@ -19,7 +19,7 @@ bool nl_run_said_all(const Nodelink__V1__Task *task, const uint64_t bytes[NL_N_S
            result->stderr_bytes == bytes[NL_STDERR];
 }
 
-static void set_stream(json_t *object, const struct nl_run_said *said, enum nl_stream stream,
+static void set_stream(json_t *object, const struct nl_run_json_output *said, enum nl_stream stream,
                        const char *name) {
     char key[32];
     const struct nl_buf *b = said->text[stream];
@@ -29,8 +29,8 @@ static void set_stream(json_t *object, const struct nl_run_said *said, enum nl_s
     json_object_set_new(object, key, json_boolean(said->bytes[stream] > len));
 }
 
-void nl_run_said_json(json_t *object, const struct nl_run_plan *plan,
-                      const struct nl_run_said *said, int exit_code) {
+void nl_run_json_output_render(json_t *object, const struct nl_run_plan *plan,
+                               const struct nl_run_json_output *said, int exit_code) {
     set_stream(object, said, NL_STDOUT, "stdout");
     set_stream(object, said, NL_STDERR, "stderr");
     json_object_set_new(object, "output_complete", json_boolean(said->complete));

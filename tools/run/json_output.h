@@ -10,18 +10,18 @@
 #include "common/base/buf.h"
 #include "tools/run/run.h"
 
-struct nl_run_said {
+struct nl_run_json_output {
     const struct nl_buf *text[NL_N_STREAMS];  // the beginning
     uint64_t bytes[NL_N_STREAMS];             // that came
     bool complete;                            // no other ones were written
 };
 
 // How much of a stream is wanted.
-size_t nl_run_said_max(const struct nl_run_plan *plan, enum nl_stream stream);
+size_t nl_run_json_output_max(const struct nl_run_plan *plan, enum nl_stream stream);
 // These are all bytes that the task wrote. `task` may be NULL.
-bool nl_run_said_all(const Nodelink__V1__Task *task, const uint64_t bytes[NL_N_STREAMS]);
+bool nl_run_json_output_all(const Nodelink__V1__Task *task, const uint64_t bytes[NL_N_STREAMS]);
 // Sets stdout, stderr, output_complete and the like, and with plan->objects these.
-void nl_run_said_json(json_t *object, const struct nl_run_plan *plan,
-                      const struct nl_run_said *said, int exit_code);
+void nl_run_json_output_render(json_t *object, const struct nl_run_plan *plan,
+                               const struct nl_run_json_output *said, int exit_code);
 
 #endif

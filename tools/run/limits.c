@@ -167,8 +167,8 @@ int nl_run_set_host(const struct nl_cli *cli, struct nl_run_plan *plan) {
     nodelink__v1__bounds__init(&plan->bounds);
     plan->bounds.processes = (uint32_t)o->processes;
     plan->spec.bounds = &plan->bounds;
-    return nl_bounds_read(cli, o->memory, o->cpus, &plan->bounds.memory_bytes,
-                          &plan->bounds.cpu_millis);
+    return nl_resources_read(cli, o->memory, o->cpus, &plan->bounds.memory_bytes,
+                             &plan->bounds.cpu_millis);
 }
 
 // An older node would ignore the field and store the output.

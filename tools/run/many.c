@@ -111,7 +111,7 @@ static void on_output(void *user, enum nl_stream stream, const uint8_t *data, si
         nl_buf_append(&job->said[stream], data, len);  // beyond its bound it is cut
     }
     if (m->look != NULL) {
-        nl_run_look_add(job, stream, data, len);
+        nl_run_aggregate_add(job, stream, data, len);
         return;
     }
     if (m->cli->json || m->left || (m->plan->report != NULL && stream == NL_STDOUT)) {
@@ -137,7 +137,7 @@ static void on_attempt(void *user, uint32_t attempt) {
     struct nl_run_job *job = user;
     (void)attempt;
     if (job->many->look != NULL) {
-        nl_run_look_again(job);
+        nl_run_aggregate_again(job);
     }
     flush_line(job, NL_STDOUT, false);
     flush_line(job, NL_STDERR, false);
@@ -146,7 +146,7 @@ static void on_attempt(void *user, uint32_t attempt) {
 static void on_task(void *user, const Nodelink__V1__Task *task) {
     struct nl_run_job *job = user;
     snprintf(job->state, sizeof job->state, "%s", nl_format_task_state(task->state));
-    nl_run_away_task(&job->away, task->state);
+    nl_run_disconnected_task(&job->away, task->state);
 }
 
 // ---- jobs ------------------------------------------------------------------
@@ -162,7 +162,7 @@ static void finish_job(struct nl_run_job *job, struct nl_verdict verdict, const 
     free(job->why);
     job->why = copy;
     job->took_ms = nl_clock_mono_ms() - job->started_ms;
-    nl_run_away_over(&job->away);
+    nl_run_disconnected_over(&job->away);
     flush_line(job, NL_STDOUT, false);
     flush_line(job, NL_STDERR, false);
     m->active--;
@@ -229,7 +229,7 @@ static void settle(struct nl_run_job *job) {
         snprintf(job->state, sizeof job->state, "%s", verdict.outcome);
     }
     if (m->look != NULL) {
-        nl_run_look_end(job, job->task);
+        nl_run_aggregate_end(job, job->task);
     }
     finish_job(job, job->verdict, text);
 }
@@ -262,13 +262,13 @@ static void on_end(void *user, const struct nl_client_error *error,
         job->gaps = job->gaps || error != NULL;
         job->task = task != NULL ? (void *)nl_message_clone(&task->base) : NULL;
         job->why = why != NULL ? strdup(why) : NULL;
-        nl_run_away_over(&job->away);
+        nl_run_disconnected_over(&job->away);
         flush_line(job, NL_STDOUT, false);
         flush_line(job, NL_STDERR, false);
         settle(job);
     } else {
         if (job->many->look != NULL) {
-            nl_run_look_end(job, task);
+            nl_run_aggregate_end(job, task);
         }
         finish_job(job, job->verdict, why);
     }
@@ -341,12 +341,12 @@ static void follow_job(struct nl_run_job *job) {
         return;
     }
     if (!m->cli->json) {
-        job->away = (struct nl_run_away){.client = m->client,
-                                         .agent = job->agent,
-                                         .spec = &job->spec,
-                                         .before = before_remark,
-                                         .user = m};
-        nl_run_away_watch(&job->away, job->first);
+        job->away = (struct nl_run_disconnected){.client = m->client,
+                                                 .agent = job->agent,
+                                                 .spec = &job->spec,
+                                                 .before = before_remark,
+                                                 .user = m};
+        nl_run_disconnected_watch(&job->away, job->first);
     }
     if (m->left) {
         nl_follow_stop(job->follow);
@@ -586,7 +586,7 @@ static int add_job(struct nl_run_many *m, const char *agent) {
     return job->agent != NULL && job->prefix != NULL ? NL_OK : NL_ENOMEM;
 }
 
-static int add_jobs(struct nl_run_many *m, const struct nl_chosen *chosen) {
+static int add_jobs(struct nl_run_many *m, const struct nl_selected *chosen) {
     m->jobs = calloc(chosen->n, sizeof *m->jobs);
     int rv = m->jobs != NULL ? NL_OK : NL_ENOMEM;
     for (size_t i = 0; rv == NL_OK && i < chosen->n; i++) {
@@ -596,13 +596,13 @@ static int add_jobs(struct nl_run_many *m, const struct nl_chosen *chosen) {
 }
 
 static int find_agents(struct nl_run_many *m) {
-    struct nl_chosen found;
+    struct nl_selected found;
     if (m->plan->chosen != NULL) {
         return add_jobs(m, m->plan->chosen);
     }
-    int rc = nl_choose_agents(m->cli, m->client, &m->plan->who, &found);
+    int rc = nl_select_agents(m->cli, m->client, &m->plan->who, &found);
     rc = rc == NL_EXIT_OK ? add_jobs(m, &found) : rc;
-    nl_chosen_close(&found);
+    nl_selected_close(&found);
     return rc;
 }
 
@@ -674,7 +674,7 @@ static int report(struct nl_run_many *m) {
         nl_run_many_json(m, ok);
     } else {
         if (m->look != NULL) {
-            nl_run_look_print(m);
+            nl_run_aggregate_print(m);
         }
         nl_run_many_table(m);
     }
@@ -714,13 +714,13 @@ int nl_run_many(struct nl_cli *cli, const struct nl_run_plan *plan) {
     }
     m.parallel = plan->options->parallel > 0 ? plan->options->parallel : PARALLEL;
     int rc = find_agents(&m);
-    if (rc == NL_EXIT_OK && wants_look(&m) && (m.look = nl_run_look_new(&m)) == NULL) {
+    if (rc == NL_EXIT_OK && wants_look(&m) && (m.look = nl_run_aggregate_new(&m)) == NULL) {
         rc = NL_EXIT_USAGE;
     }
     rc = rc == NL_EXIT_OK ? begin_and_follow(&m) : rc;
     nl_client_free(m.client);
     nl_run_roll_free(m.roll);
-    nl_run_look_free(m.look);
+    nl_run_aggregate_free(m.look);
     close_jobs(&m);
     return rc;
 }

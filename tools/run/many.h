@@ -22,12 +22,12 @@ struct nl_run_job {
     Nodelink__V1__SubmitTaskRequest submit;
     Nodelink__V1__TaskSpec spec;
     Nodelink__V1__CancelTaskRequest cancel;
-    struct nl_run_away away;
+    struct nl_run_disconnected away;
     struct nl_run_take_back back;
     struct nl_follow *follow;
     struct nl_buf line[NL_N_STREAMS];  // the beginning of a line whose end has not come
     struct nl_buf said[NL_N_STREAMS];  // with plan->report: the beginning
-    struct nl_run_heard heard;         // with many->look
+    struct nl_run_captured heard;      // with many->look
     bool accepted, cancel_sent, done, gaps;
     bool awaiting, told_phase;
     bool task_known;  // `verdict` is that of its ended task
@@ -45,8 +45,8 @@ struct nl_run_many {
     const struct nl_run_plan *plan;
     struct nl_client *client;
     struct nl_run_job *jobs;
-    struct nl_run_look *look;  // or NULL: output is shown as it comes
-    struct nl_run_roll *roll;  // or NULL: this program submits the tasks
+    struct nl_run_aggregate *look;  // or NULL: output is shown as it comes
+    struct nl_run_roll *roll;       // or NULL: this program submits the tasks
     size_t n, next, active, done, failed;
     size_t parallel;
     size_t held;  // bytes of lines whose end has not come

@@ -34,7 +34,7 @@ struct session {
     Nodelink__V1__SubmitTaskRequest submit;
     Nodelink__V1__TaskSpec spec;
     Nodelink__V1__CancelTaskRequest cancel;
-    struct nl_run_away away;
+    struct nl_run_disconnected away;
     struct nl_run_take_back back;
     struct nl_buf captured[NL_N_STREAMS];  // with -o json
     uint64_t bytes[NL_N_STREAMS];
@@ -231,7 +231,7 @@ static void on_output(void *user, enum nl_stream stream, const uint8_t *data, si
     }
     if (s->cli->json && s->plan->transfer == NULL) {
         struct nl_buf *to = &s->captured[stream];
-        size_t room = nl_run_said_max(s->plan, stream) - to->len;
+        size_t room = nl_run_json_output_max(s->plan, stream) - to->len;
         nl_buf_append(to, data, len < room ? len : room);
         return;
     }
@@ -287,7 +287,7 @@ static void on_task(void *user, const Nodelink__V1__Task *task) {
     struct session *s = user;
     bool news = task->state != s->state;
     s->state = task->state;
-    nl_run_away_task(&s->away, task->state);
+    nl_run_disconnected_task(&s->away, task->state);
     if (news && task->state == NODELINK__V1__TASK_STATE__TASK_UNKNOWN && remarks(s)) {
         nl_console_say(s->console, "agent %s is unreachable; waiting for news of task %s", s->agent,
                        s->task_id);
@@ -311,12 +311,12 @@ static void print_json(const struct session *s, const struct nl_verdict *verdict
         json_object_set_new(object, "error", nl_cli_json_text(error->text));
         json_object_set_new(object, "code", json_string(nl_rpc_code_name(error->code)));
     }
-    const struct nl_run_said said = {
+    const struct nl_run_json_output said = {
         .text = {&s->captured[NL_STDOUT], &s->captured[NL_STDERR]},
         .bytes = {s->bytes[NL_STDOUT], s->bytes[NL_STDERR]},
-        .complete = !s->gaps && !s->reader_gone && nl_run_said_all(task, s->bytes),
+        .complete = !s->gaps && !s->reader_gone && nl_run_json_output_all(task, s->bytes),
     };
-    nl_run_said_json(object, s->plan, &said, verdict->exit_code);
+    nl_run_json_output_render(object, s->plan, &said, verdict->exit_code);
     nl_cli_print_json(object);
 }
 
@@ -341,7 +341,7 @@ static void print_remark(const struct session *s, const Nodelink__V1__Task *task
         fprintf(stderr, " (signal %d, %s)", result->signal, strsignal(result->signal));
     }
     fputs(*task->reason != '\0' ? ": " : "", stderr);
-    nl_print_shown(stderr, task->reason, 2);
+    nl_print_escaped(stderr, task->reason, 2);
     const char *next = s->plan->advice != NULL ? s->plan->advice(task->reason) : NULL;
     fprintf(stderr, "%s%s\n", next != NULL ? "\nnext: " : "", next != NULL ? next : "");
 }
@@ -458,8 +458,9 @@ static void go_on(struct session *s) {
     if (nl_follow_start(s->client, &options, &EVENTS, s, &s->follow) != NL_OK) {
         on_end(s, &(struct nl_client_error){.text = "out of memory"}, NULL);
     } else if (!s->cli->json) {
-        s->away = (struct nl_run_away){.client = s->client, .agent = s->agent, .spec = &s->spec};
-        nl_run_away_watch(&s->away, s->state);
+        s->away =
+            (struct nl_run_disconnected){.client = s->client, .agent = s->agent, .spec = &s->spec};
+        nl_run_disconnected_watch(&s->away, s->state);
     }
     if (s->follow != NULL && open_console(s) != NL_OK) {
         want_cancel(s);
@@ -537,10 +538,10 @@ int nl_run_one(struct nl_cli *cli, const struct nl_run_plan *plan, const char *a
         return NL_EXIT_CLUSTER;
     }
     for (enum nl_stream i = NL_STDOUT; i < NL_N_STREAMS; i++) {
-        nl_buf_init(&s.captured[i], nl_run_said_max(plan, i));
+        nl_buf_init(&s.captured[i], nl_run_json_output_max(plan, i));
     }
     if (plan->transfer != NULL) {
-        nl_run_go_near(s.client, agent);
+        nl_run_connect_to_owner(s.client, agent);
         if (plan->transfer->on_begin != NULL) {
             plan->transfer->on_begin(plan->transfer->user, nl_client_loop(s.client));
         }
@@ -564,7 +565,7 @@ int nl_run_one(struct nl_cli *cli, const struct nl_run_plan *plan, const char *a
         nl_interrupt_close();
     }
     end_transfer(&s);
-    nl_run_away_over(&s.away);
+    nl_run_disconnected_over(&s.away);
     if (s.no_agent && !cli->json) {
         nl_agents_suggest(s.client, agent);
     }

@@ -26,7 +26,7 @@ static uint64_t find_owner(struct nl_client *client, const char *agent) {
     return node;
 }
 
-void nl_run_go_near(struct nl_client *client, const char *agent) {
+void nl_run_connect_to_owner(struct nl_client *client, const char *agent) {
     Nodelink__V1__GetStatusRequest request = NODELINK__V1__GET_STATUS_REQUEST__INIT;
     struct nl_client_error error;
     ProtobufCMessage *message = NULL;

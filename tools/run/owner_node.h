@@ -6,6 +6,6 @@
 #include "tools/client/client.h"
 
 // Goes to that node, if it is one of the client's. What can't be found out changes nothing.
-void nl_run_go_near(struct nl_client *client, const char *agent);
+void nl_run_connect_to_owner(struct nl_client *client, const char *agent);
 
 #endif

@@ -30,7 +30,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
         return NL_EXIT_CLUSTER;
     }
     const Nodelink__V1__Task *task = ((const Nodelink__V1__GetTaskReply *)message)->task;
-    const char *problem = nl_task_again(task, &plan.spec);
+    const char *problem = nl_task_rerun(task, &plan.spec);
     if (problem != NULL) {
         nl_cli_fail(cli, &(struct nl_failure){.code = "FAILED_PRECONDITION", .outcome = "failed"},
                     "task %s can't run again: %s", request.task_id, problem);

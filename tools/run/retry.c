@@ -162,7 +162,7 @@ static int nothing_to_retry(const struct nl_cli *cli, const Run *run, uint32_t u
 }
 
 static int print_plan(const struct nl_cli *cli, struct nl_run_plan *plan,
-                      const struct nl_chosen *chosen) {
+                      const struct nl_selected *chosen) {
     struct nl_run_batches batches;
     int rc = nl_run_read_batches(cli, plan, &batches);
     const char **ids = rc == NL_EXIT_OK && !cli->json ? calloc(chosen->n, sizeof *ids) : NULL;
@@ -184,7 +184,7 @@ static int print_plan(const struct nl_cli *cli, struct nl_run_plan *plan,
 static int retry(struct nl_cli *cli, struct nl_run_plan *plan) {
     const Run *run = plan->retried;
     uint32_t unknown = plan->options->retry_unknown ? 0 : nl_run_count(run, MARK(LOST));
-    struct nl_chosen chosen = {.ids = calloc(run->plan->n_agents, sizeof(char *))};
+    struct nl_selected chosen = {.ids = calloc(run->plan->n_agents, sizeof(char *))};
     if (chosen.ids == NULL) {
         return nl_cli_usage(cli, "out of memory");
     }
@@ -202,7 +202,7 @@ static int retry(struct nl_cli *cli, struct nl_run_plan *plan) {
     int rc = chosen.n == 0 ? nothing_to_retry(cli, run, unknown) : print_plan(cli, plan, &chosen);
     if (rc == NL_EXIT_OK && chosen.n > 0) {
         plan->chosen = &chosen;
-        rc = plan->options->dry_run ? nl_chosen_print(cli, &chosen) : nl_run_many(cli, plan);
+        rc = plan->options->dry_run ? nl_selected_print(cli, &chosen) : nl_run_many(cli, plan);
         plan->chosen = NULL;
     }
     free(chosen.ids);

@@ -62,7 +62,7 @@ __attribute__((format(printf, 2, 3))) static void remark(const struct nl_run_rol
     va_end(args);
     nl_run_many_clear(roll->many);
     fputs("nodelink: ", stderr);
-    nl_print_shown(stderr, text, 0);
+    nl_print_escaped(stderr, text, 0);
     fputc('\n', stderr);
 }
 

@@ -260,7 +260,7 @@ static int find_who(const struct nl_cli *cli, const struct nl_operands *operands
     const char *first = o->agent != NULL      ? o->agent
                         : operands->count > 0 ? operands->items[0]
                                               : "-";
-    bool selection = nl_choose_is_selection(first), named = strcmp(first, "-") != 0;
+    bool selection = nl_selector_is_expression(first), named = strcmp(first, "-") != 0;
     *ret_many = o->all || o->hosts_from != NULL || selection ||
                 (named && (wants_look(o) || nl_run_has_batches(o))) ||
                 (o->labels.count > 0 && !named);
@@ -300,7 +300,7 @@ int nl_run_read_and_upload_plan(struct nl_cli *cli, struct nl_run_plan *plan,
             plan->options->patience_ms != 0 ? plan->options->patience_ms : 60000);
     }
     if (plan->script.given != NULL) {
-        plan->spec.upload = (char *)(uintptr_t)nl_given_id(plan->script.given);
+        plan->spec.upload = (char *)(uintptr_t)nl_uploaded_id(plan->script.given);
     }
     return rc;
 }
@@ -333,10 +333,10 @@ static int run_plan(struct nl_cli *cli, struct nl_run_plan *plan,
     rc = rc == NL_EXIT_OK ? make_plan(cli, plan, many) : rc;
     rc = rc == NL_EXIT_OK ? nl_run_set_terminal(cli, plan) : rc;
     if (rc == NL_EXIT_OK && o->dry_run) {
-        struct nl_chosen chosen;
-        rc = nl_choose_alone(cli, &plan->who, &chosen);
-        rc = rc == NL_EXIT_OK ? nl_chosen_print(cli, &chosen) : rc;
-        nl_chosen_close(&chosen);
+        struct nl_selected chosen;
+        rc = nl_select_single(cli, &plan->who, &chosen);
+        rc = rc == NL_EXIT_OK ? nl_selected_print(cli, &chosen) : rc;
+        nl_selected_close(&chosen);
         return rc;
     }
     if (rc == NL_EXIT_OK) {
@@ -355,7 +355,7 @@ static int run_plan(struct nl_cli *cli, struct nl_run_plan *plan,
     }
     if (rc == NL_EXIT_OK) {
         if (plan->script.given != NULL) {
-            plan->spec.upload = (char *)(uintptr_t)nl_given_id(plan->script.given);
+            plan->spec.upload = (char *)(uintptr_t)nl_uploaded_id(plan->script.given);
         }
         rc = many ? nl_run_many(cli, plan) : nl_run_one(cli, plan, plan->who.selection);
     }

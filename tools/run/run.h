@@ -156,7 +156,7 @@ struct nl_run_worker {
 struct nl_run_plan {
     const struct nl_run_options *options;
     struct nl_wanted who;              // for nl_run_many
-    const struct nl_chosen *chosen;    // not NULL: these instead
+    const struct nl_selected *chosen;  // not NULL: these instead
     const Nodelink__V1__Run *run;      // not NULL: it is there, with its plan, and is gone on with
     const Nodelink__V1__Run *retried;  // whose failures are tried again, with its plan; or NULL
     bool parallel_given;               // --parallel is not just its default

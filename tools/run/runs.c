@@ -239,14 +239,14 @@ static int run_show(struct nl_cli *cli, const struct nl_operands *operands, cons
 
 // ---- go on with it -----------------------------------------------------------
 
-static void choose_all(const Run *run, struct nl_chosen *ret) {
-    *ret = (struct nl_chosen){.ids = run->plan->agents, .n = run->plan->n_agents};
+static void choose_all(const Run *run, struct nl_selected *ret) {
+    *ret = (struct nl_selected){.ids = run->plan->agents, .n = run->plan->n_agents};
 }
 
 static int run_follow(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     struct nl_run_options o = *(const struct nl_run_options *)options;
     struct nl_run_plan plan = {.options = &o, .spec = NODELINK__V1__TASK_SPEC__INIT};
-    struct nl_chosen chosen;
+    struct nl_selected chosen;
     ProtobufCMessage *message;
     int rc = NL_EXIT_OK;
     const Run *run = nl_run_get(cli, operands->items[0], &message, &rc);

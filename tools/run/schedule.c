@@ -150,7 +150,7 @@ static void report_set(const struct nl_cli *cli, const Nodelink__V1__Schedule *s
                        const Nodelink__V1__SetScheduleReply *reply, bool dry_run) {
     if (reply->no_agents) {
         fputs("nodelink: warning: no agent that you may use matches '", stderr);
-        nl_print_shown(stderr, schedule->selection, 0);
+        nl_print_escaped(stderr, schedule->selection, 0);
         fputs("'; the schedule fails until one does\n", stderr);
     }
     if (reply->paused) {
@@ -230,13 +230,13 @@ static int seal(struct nl_cli *cli, struct nl_run_plan *plan, const char *select
                 Nodelink__V1__Secrets *ret) {
     const struct nl_wanted who = {.selection = selection, .secrets = true};
     struct nl_client_error error;
-    struct nl_chosen chosen = {0};
+    struct nl_selected chosen = {0};
     int rc = nl_run_read_secrets(cli, &plan->options->secrets, false, &plan->secrets);
     if (rc != NL_EXIT_OK || plan->secrets == NULL) {
         return rc;
     }
     struct nl_client *client = nl_cli_client(cli);
-    rc = client != NULL ? nl_choose_agents(cli, client, &who, &chosen) : NL_EXIT_CLUSTER;
+    rc = client != NULL ? nl_select_agents(cli, client, &who, &chosen) : NL_EXIT_CLUSTER;
     if (rc == NL_EXIT_OK && nl_run_seal_for_all(plan->secrets, &plan->spec, client, chosen.ids,
                                                 chosen.n, ret, &error)) {
         plan->spec.secrets = ret;
@@ -244,7 +244,7 @@ static int seal(struct nl_cli *cli, struct nl_run_plan *plan, const char *select
         nl_cli_fail_call(cli, &error, "set the schedule");
         rc = NL_EXIT_FAILED;
     }
-    nl_chosen_close(&chosen);
+    nl_selected_close(&chosen);
     nl_client_free(client);
     return rc;
 }

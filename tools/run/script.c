@@ -150,11 +150,11 @@ static size_t feed(void *user, uint8_t *data, size_t size) {
 }
 
 int nl_run_give_script(struct nl_cli *cli, struct nl_run_script *script, uint64_t patience_ms) {
-    const struct nl_give_source source = {
+    const struct nl_upload_input source = {
         .what = "upload the script",
         .supply = {.begin = begin, .read = feed, .user = script},
     };
-    return nl_give(cli, &source, patience_ms, &script->given);
+    return nl_upload_send(cli, &source, patience_ms, &script->given);
 }
 
 int nl_run_read_script(const struct nl_cli *cli, struct nl_run_script *ret) {
@@ -177,7 +177,7 @@ int nl_run_read_script(const struct nl_cli *cli, struct nl_run_script *ret) {
 }
 
 void nl_run_script_close(struct nl_run_script *script) {
-    nl_given_free(script->given);
+    nl_uploaded_free(script->given);
     free(script->text);
     free(script->interpreter);
     *script = (struct nl_run_script){0};

@@ -18,7 +18,7 @@ struct nl_run_script {
     char what[72];
     char size[24], sha256[65];  // of a large one; its host verifies them
     size_t len, fed;            // of the text
-    struct nl_given *given;     // owned
+    struct nl_uploaded *given;  // owned
 };
 
 // NL_EXIT_OK; NL_EXIT_USAGE, said on stderr. To be closed in every case.

@@ -108,7 +108,7 @@ void nl_run_many_json(struct nl_run_many *m, bool ok) {
     for (size_t i = 0; i < m->n && ferror(stdout) == 0; i++) {
         json_t *object = job_json(&m->jobs[i]);
         if (m->look != NULL) {
-            nl_run_look_json(m->look, &m->jobs[i], object);
+            nl_run_aggregate_json(m->look, &m->jobs[i], object);
         }
         fputs(i == 0 ? "\n    " : ",\n    ", stdout);
         json_dump_callback(object, print_indented, NULL,

@@ -9,7 +9,7 @@
 
 // ---- what is in it ---------------------------------------------------------
 
-static int add(struct nl_hosts *hosts, const char *group, char *take_name, bool is_group) {
+static int add(struct nl_inventory *hosts, const char *group, char *take_name, bool is_group) {
     // By doubling.
     if (take_name != NULL && (hosts->n & (hosts->n - 1)) == 0) {
         size_t room = hosts->n == 0 ? 1 : 2 * hosts->n;
@@ -30,12 +30,12 @@ static int add(struct nl_hosts *hosts, const char *group, char *take_name, bool 
     return NL_OK;
 }
 
-int nl_hosts_add_group(struct nl_hosts *hosts, const char *group, const char *name) {
+int nl_inventory_add_group(struct nl_inventory *hosts, const char *group, const char *name) {
     return add(hosts, group, strdup(name), true);
 }
 
 // Whether it is a name, or several with ranges.
-static int check_name(struct nl_hosts *hosts, const char *given, const char *name) {
+static int check_name(struct nl_inventory *hosts, const char *given, const char *name) {
     struct nl_pattern pattern;
     char why[120];
     size_t at = 0;
@@ -51,7 +51,7 @@ static int check_name(struct nl_hosts *hosts, const char *given, const char *nam
     return rv;
 }
 
-int nl_hosts_add(struct nl_hosts *hosts, const char *group, const char *name) {
+int nl_inventory_add(struct nl_inventory *hosts, const char *group, const char *name) {
     char *ours = strdup(name), *open = NULL;
     if (ours == NULL) {
         return NL_ENOMEM;
@@ -73,17 +73,17 @@ int nl_hosts_add(struct nl_hosts *hosts, const char *group, const char *name) {
     return add(hosts, group, ours, false);
 }
 
-void nl_hosts_close(struct nl_hosts *hosts) {
+void nl_inventory_close(struct nl_inventory *hosts) {
     for (size_t i = 0; i < hosts->n; i++) {
         free(hosts->items[i].group);
         free(hosts->items[i].name);
     }
     free(hosts->items);
-    *hosts = (struct nl_hosts){0};
+    *hosts = (struct nl_inventory){0};
 }
 
 // Takes what is in the group and not taken yet. Groups that are found go to the end of `groups`.
-static int take_group(struct nl_hosts *hosts, const char *group, const char **groups,
+static int take_group(struct nl_inventory *hosts, const char *group, const char **groups,
                       size_t *n_groups, struct nl_buf *out) {
     int rv = NL_OK;
     for (size_t i = 0; rv == NL_OK && i < hosts->n; i++) {
@@ -101,7 +101,7 @@ static int take_group(struct nl_hosts *hosts, const char *group, const char **gr
     return rv;
 }
 
-bool nl_hosts_group(struct nl_hosts *hosts, const char *group, struct nl_buf *out) {
+bool nl_inventory_group(struct nl_inventory *hosts, const char *group, struct nl_buf *out) {
     const char **groups = calloc(hosts->n + 1, sizeof *groups);
     size_t n_groups = 1;
     bool known = strcmp(group, "all") == 0, all = known;
@@ -148,7 +148,7 @@ static char *word_end(char *at) {
 }
 
 // "web-1 web-2", or "web-1 ansible_port=22": what belongs to a host doesn't matter here.
-static int read_line(struct nl_hosts *hosts, const char *group, char *line) {
+static int read_line(struct nl_inventory *hosts, const char *group, char *line) {
     int rv = NL_OK;
     for (char *at = line, *end; rv == NL_OK; at = end) {
         while (is_blank(*at)) {
@@ -161,7 +161,7 @@ static int read_line(struct nl_hosts *hosts, const char *group, char *line) {
         bool last = *end == '\0';
         *end = '\0';
         if (strchr(at, '=') == NULL || at == line) {
-            rv = nl_hosts_add(hosts, group, at);
+            rv = nl_inventory_add(hosts, group, at);
         }
         end += last ? 0 : 1;
     }
@@ -198,12 +198,12 @@ static bool is_yaml(const char *text) {
     return false;
 }
 
-int nl_hosts_parse(struct nl_hosts *hosts, char *text) {
+int nl_inventory_parse(struct nl_inventory *hosts, char *text) {
     enum section section = HOSTS;
     const char *group = "";
     int rv = NL_OK;
     if (is_yaml(text)) {
-        return nl_hosts_parse_yaml(hosts, text);
+        return nl_inventory_parse_yaml(hosts, text);
     }
     for (char *line; rv == NL_OK && (line = strsep(&text, "\n")) != NULL;) {
         hosts->line++;
@@ -221,7 +221,7 @@ int nl_hosts_parse(struct nl_hosts *hosts, char *text) {
             rv = read_line(hosts, group, line);
         } else if (section == GROUPS) {
             line[strcspn(line, " \t#")] = '\0';
-            rv = nl_hosts_add_group(hosts, group, line);
+            rv = nl_inventory_add_group(hosts, group, line);
         }
     }
     return rv;

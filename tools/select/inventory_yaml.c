@@ -17,7 +17,7 @@ enum {
 };
 
 struct walk {
-    struct nl_hosts *hosts;
+    struct nl_inventory *hosts;
     yaml_document_t document;
     size_t seen;
 };
@@ -41,7 +41,7 @@ static int add_host(struct walk *w, const char *group, const yaml_node_t *node) 
         return wrong(w, node, "a host name is missing");
     }
     w->hosts->line = node->start_mark.line + 1;
-    return nl_hosts_add(w->hosts, group, text_of(node));
+    return nl_inventory_add(w->hosts, group, text_of(node));
 }
 
 // A mapping from names to what belongs to them, or a plain list.
@@ -95,7 +95,7 @@ static int add_groups(struct walk *w, const char *parent, const yaml_node_t *nod
         if (depth > DEPTH_MAX || ++w->seen > NODES_MAX) {
             return wrong(w, node, "groups are nested too deeply");
         }
-        rv = nl_hosts_add_group(w->hosts, parent, name);
+        rv = nl_inventory_add_group(w->hosts, parent, name);
         if (rv == NL_OK && map) {
             rv = add_parts(w, name, yaml_document_get_node(&w->document, pair->value), depth);
         }
@@ -103,7 +103,7 @@ static int add_groups(struct walk *w, const char *parent, const yaml_node_t *nod
     return rv;
 }
 
-int nl_hosts_parse_yaml(struct nl_hosts *hosts, const char *text) {
+int nl_inventory_parse_yaml(struct nl_inventory *hosts, const char *text) {
     struct walk w = {.hosts = hosts};
     yaml_parser_t parser;
     if (yaml_parser_initialize(&parser) == 0) {

@@ -19,16 +19,16 @@ enum { FILE_BYTES_MAX = 16 << 20, SHOWN_MAX = 200 };
 struct search {
     struct nl_cli *cli;
     const struct nl_wanted *wanted;
-    struct nl_choose *choose;
+    struct nl_selector *choose;
     struct nl_labels labels;
-    struct nl_hosts hosts;  // of the file
-    struct nl_buf group;    // what was found last
-    struct nl_chosen *chosen;
+    struct nl_inventory hosts;  // of the file
+    struct nl_buf group;        // what was found last
+    struct nl_selected *chosen;
     struct nl_client *client;
-    ProtobufCMessage *groups;             // that the cluster keeps; owned, NULL: not asked for yet
-    bool no_answer;                       // said why
-    ProtobufCMessage *caller;             // WhoAmIReply, asked for a job only; owned
-    char untrusted[NL_CHOOSE_TRUST_WHY];  // why the first such agent is refused; or empty
+    ProtobufCMessage *groups;  // that the cluster keeps; owned, NULL: not asked for yet
+    bool no_answer;            // said why
+    ProtobufCMessage *caller;  // WhoAmIReply, asked for a job only; owned
+    char untrusted[NL_SELECTOR_TRUST_WHY];  // why the first such agent is refused; or empty
 };
 
 static int out_of_memory(const struct nl_cli *cli) {
@@ -39,8 +39,8 @@ static int out_of_memory(const struct nl_cli *cli) {
 
 static int read_selection(struct search *s) {
     const char *text = s->wanted->selection;
-    struct nl_choose_error error;
-    int rv = text != NULL ? nl_choose_add(s->choose, text, &error) : NL_OK;
+    struct nl_selector_error error;
+    int rv = text != NULL ? nl_selector_add(s->choose, text, &error) : NL_OK;
     if (s->no_answer) {
         return NL_EXIT_CLUSTER;
     }
@@ -60,7 +60,7 @@ static int read_labels(struct search *s) {
         return nl_cli_usage(s->cli, "--label %s is not KEY=VALUE", bad);
     }
     for (size_t i = 0; rv == NL_OK && i < s->labels.count; i++) {
-        rv = nl_choose_narrow(s->choose, s->labels.list[i].key, s->labels.list[i].value);
+        rv = nl_selector_narrow(s->choose, s->labels.list[i].key, s->labels.list[i].value);
     }
     return rv == NL_OK ? NL_EXIT_OK : out_of_memory(s->cli);
 }
@@ -68,7 +68,7 @@ static int read_labels(struct search *s) {
 static const char *find_group(void *user, const char *name) {
     struct search *s = user;
     nl_buf_clear(&s->group);
-    return nl_hosts_group(&s->hosts, name, &s->group) ? (const char *)s->group.data : NULL;
+    return nl_inventory_group(&s->hosts, name, &s->group) ? (const char *)s->group.data : NULL;
 }
 
 static bool ask_groups(struct search *s) {
@@ -143,7 +143,7 @@ static int read_hosts(struct search *s) {
     if (rv != NL_OK) {
         return nl_cli_usage(s->cli, "--hosts-from: can't read %s: %s", what, nl_strerror(rv));
     }
-    rv = nl_hosts_parse(&s->hosts, text);
+    rv = nl_inventory_parse(&s->hosts, text);
     free(text);
     if (rv == NL_EINVAL) {
         return nl_cli_usage(s->cli, "--hosts-from: %s, line %zu: %s", what, s->hosts.line,
@@ -153,17 +153,17 @@ static int read_hosts(struct search *s) {
     if (all != NULL && *all == '\0') {
         return nl_cli_usage(s->cli, "--hosts-from: %s lists no agents", what);
     }
-    nl_choose_groups(s->choose, find_group, s);
+    nl_selector_groups(s->choose, find_group, s);
     return all != NULL ? NL_EXIT_OK : out_of_memory(s->cli);
 }
 
 // The file's names are all that may be chosen from. If nothing else is said, they are chosen.
 static int use_hosts(struct search *s, bool chosen) {
-    struct nl_choose_error error;
+    struct nl_selector_error error;
     const char *all = find_group(s, "all");
     int rv = all == NULL ? NL_ENOMEM
-             : chosen    ? nl_choose_limit(s->choose, all, &error)
-                         : nl_choose_add(s->choose, all, &error);
+             : chosen    ? nl_selector_limit(s->choose, all, &error)
+                         : nl_selector_add(s->choose, all, &error);
     if (rv == NL_EINVAL) {
         return nl_cli_usage(s->cli, "--hosts-from: %s", error.text);
     }
@@ -178,7 +178,7 @@ static int read_wanted(struct search *s) {
     if (rc != NL_EXIT_OK) {
         return rc;
     }
-    bool adds = nl_choose_adds(s->choose);
+    bool adds = nl_selector_adds(s->choose);
     if (w->all && adds) {
         return nl_cli_usage(s->cli,
                             "--all selects every agent; combine it only with !TERM to exclude "
@@ -189,7 +189,7 @@ static int read_wanted(struct search *s) {
         adds = true;
     }
     if (w->all || (!adds && s->labels.count > 0)) {
-        nl_choose_everybody(s->choose);
+        nl_selector_everybody(s->choose);
     } else if (!adds) {
         return nl_cli_usage(
             s->cli,
@@ -242,18 +242,18 @@ static int ask_caller(struct search *s) {
 
 static int add_agent(void *user, const Nodelink__V1__Agent *agent) {
     struct search *s = user;
-    struct nl_chosen *to = s->chosen;
-    const struct nl_choose_agent asked = {.id = agent->id,
-                                          .labels = agent->labels,
-                                          .n_labels = agent->n_labels,
-                                          .retired = !agent->has_token};
-    if (!nl_choose_takes(s->choose, &asked)) {
+    struct nl_selected *to = s->chosen;
+    const struct nl_selector_agent asked = {.id = agent->id,
+                                            .labels = agent->labels,
+                                            .n_labels = agent->n_labels,
+                                            .retired = !agent->has_token};
+    if (!nl_selector_takes(s->choose, &asked)) {
         return NL_OK;
     }
     if (s->untrusted[0] == '\0' && (s->wanted->secrets || is_job_only(s, agent))) {
-        nl_choose_trusts(s->choose, &asked, agent->set_labels, agent->n_set_labels,
-                         s->wanted->secrets ? "secrets" : "jobs under a job-only role",
-                         s->untrusted);
+        nl_selector_trusts(s->choose, &asked, agent->set_labels, agent->n_set_labels,
+                           s->wanted->secrets ? "secrets" : "jobs under a job-only role",
+                           s->untrusted);
     }
     if ((to->n & (to->n - 1)) == 0) {
         char **ids = realloc(to->ids, (to->n == 0 ? 1 : 2 * to->n) * sizeof *ids);
@@ -270,7 +270,7 @@ static int add_agent(void *user, const Nodelink__V1__Agent *agent) {
     return s->wanted->each != NULL ? s->wanted->each(s->wanted->user, agent) : NL_OK;
 }
 
-bool nl_choose_one_each(const struct nl_labels *labels) {
+bool nl_select_one_each(const struct nl_labels *labels) {
     bool one = true;
     for (size_t i = 0; one && i < labels->count; i++) {
         for (size_t k = 0; one && k < i; k++) {
@@ -282,7 +282,8 @@ bool nl_choose_one_each(const struct nl_labels *labels) {
 
 static void say_idle(const struct search *s) {
     char term[SHOWN_MAX];
-    for (size_t state = 0; !s->cli->json && nl_choose_idle(s->choose, &state, term, sizeof term);) {
+    for (size_t state = 0;
+         !s->cli->json && nl_selector_idle(s->choose, &state, term, sizeof term);) {
         fprintf(stderr, "nodelink: note: '%s' matches no agent\n", term);
     }
 }
@@ -291,7 +292,7 @@ static int check_result(const struct search *s, struct nl_client *client) {
     static const struct nl_failure nobody = {
         .code = "NOT_FOUND", .outcome = "failed", .next = "nodelink agent list shows the agents"};
     const char *name;
-    size_t unknown = nl_choose_unknown(s->choose, &name);
+    size_t unknown = nl_selector_unknown(s->choose, &name);
     if (unknown > 0) {
         char more[64] = "";
         if (unknown > 1) {
@@ -313,7 +314,7 @@ static int check_result(const struct search *s, struct nl_client *client) {
 }
 
 static int by_order(const void *a, const void *b) {
-    return nl_choose_order(*(char *const *)a, *(char *const *)b);
+    return nl_selector_order(*(char *const *)a, *(char *const *)b);
 }
 
 static int find(struct search *s, struct nl_client *client) {
@@ -321,7 +322,7 @@ static int find(struct search *s, struct nl_client *client) {
     // Names have to be found whatever labels they have.
     bool plain = s->wanted->selection == NULL && s->wanted->hosts_from == NULL;
     const struct nl_agents_query query = {
-        .labels = plain && nl_choose_one_each(&s->labels) ? &s->labels : NULL,
+        .labels = plain && nl_select_one_each(&s->labels) ? &s->labels : NULL,
         .timeout_ms = s->cli->timeout_ms,
         .stale = s->wanted->stale};
     if (!nl_agents_each(client, &query, add_agent, s, &error)) {
@@ -340,49 +341,49 @@ static int find(struct search *s, struct nl_client *client) {
     return check_result(s, client);
 }
 
-int nl_choose_agents(struct nl_cli *cli, struct nl_client *client, const struct nl_wanted *wanted,
-                     struct nl_chosen *ret) {
-    struct search s = {.cli = cli, .wanted = wanted, .choose = nl_choose_new(), .chosen = ret};
-    *ret = (struct nl_chosen){0};
+int nl_select_agents(struct nl_cli *cli, struct nl_client *client, const struct nl_wanted *wanted,
+                     struct nl_selected *ret) {
+    struct search s = {.cli = cli, .wanted = wanted, .choose = nl_selector_new(), .chosen = ret};
+    *ret = (struct nl_selected){0};
     s.client = client;
     if (s.choose != NULL) {
-        nl_choose_kept_groups(s.choose, find_kept_group, &s);
+        nl_selector_kept_groups(s.choose, find_kept_group, &s);
     }
     int rc = s.choose != NULL ? read_wanted(&s) : out_of_memory(cli);
     rc = rc == NL_EXIT_OK ? ask_caller(&s) : rc;
     rc = rc == NL_EXIT_OK ? find(&s, client) : rc;
     nl_rpc_message_free(s.caller);
-    nl_choose_free(s.choose);
+    nl_selector_free(s.choose);
     nl_rpc_message_free(s.groups);
-    nl_hosts_close(&s.hosts);
+    nl_inventory_close(&s.hosts);
     nl_buf_close(&s.group);
     nl_labels_close(&s.labels);
     return rc;
 }
 
-int nl_choose_alone(struct nl_cli *cli, const struct nl_wanted *wanted, struct nl_chosen *ret) {
+int nl_select_single(struct nl_cli *cli, const struct nl_wanted *wanted, struct nl_selected *ret) {
     struct nl_client *client = nl_cli_client(cli);
-    *ret = (struct nl_chosen){0};
-    int rc = client != NULL ? nl_choose_agents(cli, client, wanted, ret) : NL_EXIT_CLUSTER;
+    *ret = (struct nl_selected){0};
+    int rc = client != NULL ? nl_select_agents(cli, client, wanted, ret) : NL_EXIT_CLUSTER;
     nl_client_free(client);
     return rc;
 }
 
-void nl_chosen_close(struct nl_chosen *chosen) {
+void nl_selected_close(struct nl_selected *chosen) {
     for (size_t i = 0; i < chosen->n; i++) {
         free(chosen->ids[i]);
     }
     free(chosen->ids);
-    *chosen = (struct nl_chosen){0};
+    *chosen = (struct nl_selected){0};
 }
 
-int nl_chosen_exit(const struct nl_chosen *chosen, int run_exit) {
+int nl_selected_exit(const struct nl_selected *chosen, int run_exit) {
     return run_exit == NL_EXIT_OK || run_exit == NL_EXIT_USAGE ? run_exit
            : chosen->unreachable                               ? NL_EXIT_UNREACHABLE
                                                                : NL_EXIT_FAILED;
 }
 
-int nl_chosen_print(const struct nl_cli *cli, const struct nl_chosen *chosen) {
+int nl_selected_print(const struct nl_cli *cli, const struct nl_selected *chosen) {
     json_t *ids = json_array();
     for (size_t i = 0; i < chosen->n; i++) {
         if (cli->json) {
@@ -401,19 +402,19 @@ int nl_chosen_print(const struct nl_cli *cli, const struct nl_chosen *chosen) {
     return NL_EXIT_OK;
 }
 
-int nl_choose_each(struct nl_cli *cli, const struct nl_wanted *wanted, bool dry_run,
+int nl_select_each(struct nl_cli *cli, const struct nl_wanted *wanted, bool dry_run,
                    int (*act)(struct nl_cli *cli, const char *id, void *user), void *user) {
-    struct nl_chosen chosen;
-    int rc = nl_choose_alone(cli, wanted, &chosen);
-    rc = nl_chosen_exit(&chosen, rc);
+    struct nl_selected chosen;
+    int rc = nl_select_single(cli, wanted, &chosen);
+    rc = nl_selected_exit(&chosen, rc);
     if (rc == NL_EXIT_OK && dry_run) {
-        nl_chosen_print(cli, &chosen);
+        nl_selected_print(cli, &chosen);
     } else if (rc == NL_EXIT_OK) {
         for (size_t i = 0; i < chosen.n; i++) {
             int one = act(cli, chosen.ids[i], user);
             rc = rc == NL_EXIT_OK ? one : rc;
         }
     }
-    nl_chosen_close(&chosen);
+    nl_selected_close(&chosen);
     return rc;
 }

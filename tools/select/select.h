@@ -38,7 +38,7 @@ struct nl_wanted {
             "Print the selected agents without doing anything"             \
     }
 
-struct nl_chosen {
+struct nl_selected {
     char **ids;  // owned, in the order of people: a2 before a10; one or more
     size_t n;
     bool unreachable;  // no node could be asked
@@ -46,23 +46,23 @@ struct nl_chosen {
 
 // To be closed in every case. Says on stderr what is wrong; the exit code is as of `run`:
 // NL_EXIT_USAGE, NL_EXIT_AGENT (an unknown one, or nobody), NL_EXIT_CLUSTER.
-int nl_choose_agents(struct nl_cli *cli, struct nl_client *client, const struct nl_wanted *wanted,
-                     struct nl_chosen *ret);
+int nl_select_agents(struct nl_cli *cli, struct nl_client *client, const struct nl_wanted *wanted,
+                     struct nl_selected *ret);
 // The same with a client of its own.
-int nl_choose_alone(struct nl_cli *cli, const struct nl_wanted *wanted, struct nl_chosen *ret);
-void nl_chosen_close(struct nl_chosen *chosen);
+int nl_select_single(struct nl_cli *cli, const struct nl_wanted *wanted, struct nl_selected *ret);
+void nl_selected_close(struct nl_selected *chosen);
 // The same for a command whose failures all are 1.
-int nl_chosen_exit(const struct nl_chosen *chosen, int run_exit);
+int nl_selected_exit(const struct nl_selected *chosen, int run_exit);
 
 // A node looks for agents that have all labels; where a key has two values, either will do.
-bool nl_choose_one_each(const struct nl_labels *labels);
+bool nl_select_one_each(const struct nl_labels *labels);
 
 // For --dry-run: prints the agents, one on a line. NL_EXIT_OK.
-int nl_chosen_print(const struct nl_cli *cli, const struct nl_chosen *chosen);
+int nl_selected_print(const struct nl_cli *cli, const struct nl_selected *chosen);
 
 // Chooses agents and calls act(cli, id, user) for one after the other, or with dry_run prints them.
 // The exit code is the first that is not 0.
-int nl_choose_each(struct nl_cli *cli, const struct nl_wanted *wanted, bool dry_run,
+int nl_select_each(struct nl_cli *cli, const struct nl_wanted *wanted, bool dry_run,
                    int (*act)(struct nl_cli *cli, const char *id, void *user), void *user);
 
 #endif

@@ -53,12 +53,12 @@ struct listing {
     uint64_t left;
     const Nodelink__V1__ListTasksRequest *request;
     // What a node can't look for: several agents, or one of several values of a label.
-    struct nl_choose *choose;  // owned; or NULL
-    struct nl_chosen agents;   // none: any
+    struct nl_selector *choose;  // owned; or NULL
+    struct nl_selected agents;   // none: any
 };
 
 static int by_order(const void *a, const void *b) {
-    return nl_choose_order(*(char *const *)a, *(char *const *)b);
+    return nl_selector_order(*(char *const *)a, *(char *const *)b);
 }
 
 static bool is_wanted(struct listing *to, const Nodelink__V1__Task *task) {
@@ -70,10 +70,10 @@ static bool is_wanted(struct listing *to, const Nodelink__V1__Task *task) {
                                     sizeof *to->agents.ids, by_order) == NULL) {
         return false;
     }
-    const struct nl_choose_agent asked = {
+    const struct nl_selector_agent asked = {
         .id = spec->agent_id, .labels = spec->labels, .n_labels = spec->n_labels};
     // Nodes of an earlier version look at no labels.
-    return to->choose != NULL ? nl_choose_takes(to->choose, &asked)
+    return to->choose != NULL ? nl_selector_takes(to->choose, &asked)
                               : nl_labels_match(spec->labels, spec->n_labels, to->request->labels,
                                                 to->request->n_labels);
 }
@@ -168,13 +168,13 @@ static int print_all(struct nl_cli *cli, struct nl_client *client,
 
 // One of several values of a label: this side looks at all of them.
 static int narrow(struct listing *to, Nodelink__V1__ListTasksRequest *request) {
-    to->choose = nl_choose_new();
+    to->choose = nl_selector_new();
     int rv = to->choose != NULL ? NL_OK : NL_ENOMEM;
     for (size_t i = 0; rv == NL_OK && i < request->n_labels; i++) {
-        rv = nl_choose_narrow(to->choose, request->labels[i]->key, request->labels[i]->value);
+        rv = nl_selector_narrow(to->choose, request->labels[i]->key, request->labels[i]->value);
     }
     if (rv == NL_OK) {
-        nl_choose_everybody(to->choose);
+        nl_selector_everybody(to->choose);
         request->n_labels = 0;
     }
     return rv;
@@ -186,17 +186,17 @@ static int list(struct nl_cli *cli, Nodelink__V1__ListTasksRequest *request,
         .json = cli->json, .left = o->limit > 0 ? o->limit : UINT64_MAX, .request = request};
     struct nl_client *client = nl_cli_client(cli);
     int rc = client != NULL ? NL_EXIT_OK : NL_EXIT_FAILED;
-    if (rc == NL_EXIT_OK && nl_choose_is_selection(request->agent_id)) {
+    if (rc == NL_EXIT_OK && nl_selector_is_expression(request->agent_id)) {
         const struct nl_wanted wanted = {.selection = request->agent_id, .stale = o->stale};
-        rc = nl_chosen_exit(&to.agents, nl_choose_agents(cli, client, &wanted, &to.agents));
+        rc = nl_selected_exit(&to.agents, nl_select_agents(cli, client, &wanted, &to.agents));
         request->agent_id = to.agents.n == 1 ? to.agents.ids[0] : (char *)"";
     }
-    if (rc == NL_EXIT_OK && !nl_choose_one_each(labels) && narrow(&to, request) != NL_OK) {
+    if (rc == NL_EXIT_OK && !nl_select_one_each(labels) && narrow(&to, request) != NL_OK) {
         rc = nl_cli_usage(cli, "out of memory");
     }
     rc = rc == NL_EXIT_OK ? print_all(cli, client, request, &to) : rc;
-    nl_choose_free(to.choose);
-    nl_chosen_close(&to.agents);
+    nl_selector_free(to.choose);
+    nl_selected_close(&to.agents);
     nl_client_free(client);
     return rc;
 }

@@ -92,7 +92,7 @@ static bool read_tasks(struct walker *w) {
 }
 
 static int by_id(const void *a, const void *b) {
-    return nl_choose_order(*(const char *const *)a, *(const char *const *)b);
+    return nl_selector_order(*(const char *const *)a, *(const char *const *)b);
 }
 
 static bool pass_on(struct walker *w) {

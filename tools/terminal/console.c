@@ -208,7 +208,7 @@ static void on_recording(struct nl_console *c, const Nodelink__V1__InputWriters 
     if (!others->recorded || isatty(STDERR_FILENO) == 0) {
         return;  // or its reader is a script
     }
-    char *lacks = others->record_lacks[0] != '\0' ? nl_text_shown(others->record_lacks) : NULL;
+    char *lacks = others->record_lacks[0] != '\0' ? nl_text_escaped(others->record_lacks) : NULL;
     snprintf(c->recording, sizeof c->recording, "this session is recorded%s%s",
              lacks != NULL ? "; the recording lacks " : "", lacks != NULL ? lacks : "");
     free(lacks);
@@ -234,7 +234,7 @@ static void on_others(void *user, const Nodelink__V1__InputWriters *others) {
     char text[400] = "";
     for (size_t i = 0; i < others->n_writers; i++) {
         const Nodelink__V1__InputWriter *w = others->writers[i];
-        char *who = nl_text_shown(w->who);
+        char *who = nl_text_escaped(w->who);
         nl_text_append(text, sizeof text, i > 0 ? ", " : "");
         nl_text_append(text, sizeof text, who != NULL ? who : "?");
         nl_text_append(text, sizeof text, w->watch ? " (watches)" : "");

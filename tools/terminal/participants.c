@@ -14,7 +14,7 @@ enum { PATIENCE_MS = 2000, TYPES_MS = 5000 };
 struct question {
     struct asking *all;
     struct nl_rpc_call *call;  // NULL: it is over
-    nl_attended **answer;
+    nl_participants **answer;
 };
 
 struct asking {
@@ -80,8 +80,8 @@ static void ask(struct nl_client *client, const Nodelink__V1__Task *task, struct
     nl_rpc_call_send(q->call, &request.base);
 }
 
-void nl_attended_ask(struct nl_client *client, Nodelink__V1__Task *const *tasks, size_t n,
-                     nl_attended **ret) {
+void nl_participants_ask(struct nl_client *client, Nodelink__V1__Task *const *tasks, size_t n,
+                         nl_participants **ret) {
     struct asking a = {.questions = calloc(n + 1, sizeof *a.questions), .n = n};
     uv_loop_t *loop = nl_client_loop(client);
     for (size_t i = 0; i < n; i++) {
@@ -132,7 +132,7 @@ static void add_writer(const Nodelink__V1__InputWriter *w, bool last, char *out,
     nl_text_append(out, size, does);
 }
 
-void nl_attended_text(const nl_attended *answer, char *out, size_t size) {
+void nl_participants_text(const nl_participants *answer, char *out, size_t size) {
     char age[32];
     if (answer == NULL) {
         snprintf(out, size, "?");
@@ -151,7 +151,7 @@ void nl_attended_text(const nl_attended *answer, char *out, size_t size) {
     }
 }
 
-const char *nl_attended_recorded(const nl_attended *answer) {
+const char *nl_participants_recorded(const nl_participants *answer) {
     return answer == NULL                            ? "?"
            : !answer->others->recorded               ? "no"
            : answer->others->record_lacks[0] != '\0' ? "incomplete"
@@ -162,7 +162,7 @@ static json_t *ago(uint64_t ms) {
     return ms > 0 ? json_integer((json_int_t)ms) : json_null();
 }
 
-json_t *nl_attended_json(const nl_attended *answer) {
+json_t *nl_participants_json(const nl_participants *answer) {
     if (answer == NULL) {
         return json_null();
     }

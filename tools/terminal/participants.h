@@ -10,15 +10,15 @@
 #include "tools/client/client.h"
 
 // What an agent said; NULL: nothing, within 2 s. Free with nl_rpc_message_free.
-typedef Nodelink__V1__InputTaken nl_attended;
+typedef Nodelink__V1__InputTaken nl_participants;
 
 // Fills ret[n].
-void nl_attended_ask(struct nl_client *client, Nodelink__V1__Task *const *tasks, size_t n,
-                     nl_attended **ret);
+void nl_participants_ask(struct nl_client *client, Nodelink__V1__Task *const *tasks, size_t n,
+                         nl_participants **ret);
 // "anna@pc (types), bob@pc (watches)", "nobody for 3m12s", "?". At most `size` bytes, NUL included.
-void nl_attended_text(const nl_attended *answer, char *out, size_t size);
+void nl_participants_text(const nl_participants *answer, char *out, size_t size);
 // "yes", "no", "not whole", "?".
-const char *nl_attended_recorded(const nl_attended *answer);
-json_t *nl_attended_json(const nl_attended *answer);  // null: not known
+const char *nl_participants_recorded(const nl_participants *answer);
+json_t *nl_participants_json(const nl_participants *answer);  // null: not known
 
 #endif

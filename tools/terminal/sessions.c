@@ -27,30 +27,30 @@ struct listing {
 };
 
 static void add_row(struct nl_table *table, const Nodelink__V1__Task *task,
-                    const nl_attended *answer) {
+                    const nl_participants *answer) {
     char time[32], who[WHO_MAX], cmd[4 * CMD_COLUMNS];
-    nl_attended_text(answer, who, sizeof who);
+    nl_participants_text(answer, who, sizeof who);
     nl_text_fit(cmd, sizeof cmd, task->spec != NULL ? task->spec->cmd : "", CMD_COLUMNS);
     nl_table_add(table, "%s", task->id);
     nl_table_add(table, "%s", task->spec != NULL ? task->spec->agent_id : "");
     nl_table_add(table, "%s", nl_format_task_state(task->state));
     nl_table_add(table, "%s", nl_format_time(time, task->created_ms));
     nl_table_add(table, "%s", who);
-    nl_table_add(table, "%s", nl_attended_recorded(answer));
+    nl_table_add(table, "%s", nl_participants_recorded(answer));
     nl_table_add(table, "%s", cmd);
 }
 
 // false: no memory.
 static bool print_page(struct listing *to, const Nodelink__V1__ListTasksReply *reply) {
-    nl_attended **answers = calloc(reply->n_tasks + 1, sizeof *answers);
+    nl_participants **answers = calloc(reply->n_tasks + 1, sizeof *answers);
     bool ok = answers != NULL;
     if (ok) {
-        nl_attended_ask(to->client, reply->tasks, reply->n_tasks, answers);
+        nl_participants_ask(to->client, reply->tasks, reply->n_tasks, answers);
     }
     for (size_t i = 0; ok && i < reply->n_tasks; i++) {
         if (to->cli->json) {
             json_t *item = nl_json_task(reply->tasks[i], reply->header);
-            json_object_set_new(item, "attached", nl_attended_json(answers[i]));
+            json_object_set_new(item, "attached", nl_participants_json(answers[i]));
             ok = nl_cli_print_json_item(item, &to->count);
         } else {
             add_row(&to->table, reply->tasks[i], answers[i]);

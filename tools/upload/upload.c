@@ -19,14 +19,14 @@ enum {
     KEY_BYTES = 13,
 };
 
-struct nl_given {
+struct nl_uploaded {
     struct nl_cli *cli;
     struct nl_client *client;
     uint32_t token_version;
-    struct nl_supply *supply;
+    struct nl_upload_source *supply;
     struct nl_rpc_call *call;  // NULL between two
     char address[NL_CLIENT_ADDRESS_SIZE];
-    struct nl_give_source source;
+    struct nl_upload_input source;
     uint64_t moved, until_ms, patience_ms;
     char id[ID_SIZE];
     uint64_t furthest;  // that was sent
@@ -41,17 +41,17 @@ struct nl_given {
     struct nl_client_error error;
 };
 
-const char *nl_given_id(const struct nl_given *g) {
+const char *nl_uploaded_id(const struct nl_uploaded *g) {
     return g->id;
 }
 
 // ---- the way there ---------------------------------------------------------
 
-static void pump(struct nl_given *g) {
+static void pump(struct nl_uploaded *g) {
     while (g->call != NULL && !g->asked && !g->over) {
         size_t len;
         bool end;
-        const uint8_t *data = nl_supply_next(g->supply, &len, &end);
+        const uint8_t *data = nl_upload_source_next(g->supply, &len, &end);
         if (end) {
             nl_rpc_call_half_close(g->call);
         }
@@ -63,10 +63,10 @@ static void pump(struct nl_given *g) {
         if (nl_rpc_call_send(g->call, &request.base) != NL_OK) {
             return;  // there will be room, or its end comes
         }
-        nl_supply_sent(g->supply, len);
+        nl_upload_source_sent(g->supply, len);
         g->moved += len;
-        if (nl_supply_at(g->supply) > g->furthest) {
-            g->furthest = nl_supply_at(g->supply);
+        if (nl_upload_source_at(g->supply) > g->furthest) {
+            g->furthest = nl_upload_source_at(g->supply);
             g->until_ms = nl_clock_mono_ms() + g->patience_ms;
         }
     }
@@ -79,7 +79,7 @@ static void on_writable(struct nl_rpc_call *call, void *user) {
 
 // ---- from where ------------------------------------------------------------
 
-static size_t count_nodes(const struct nl_given *g) {
+static size_t count_nodes(const struct nl_uploaded *g) {
     size_t n = 0;
     while (nl_client_node(g->client, n) != NULL) {
         n++;
@@ -87,7 +87,7 @@ static size_t count_nodes(const struct nl_given *g) {
     return n;
 }
 
-static void begin_anew(struct nl_given *g) {
+static void begin_anew(struct nl_uploaded *g) {
     g->anew = g->same = true;
     g->most = 0;
     nl_rpc_call_cancel(g->call);
@@ -95,7 +95,7 @@ static void begin_anew(struct nl_given *g) {
 
 static void on_seek(uv_timer_t *timer);
 
-static void go_on(struct nl_given *g, int rv) {
+static void go_on(struct nl_uploaded *g, int rv) {
     if (rv == NL_EAGAIN) {
         uv_timer_start(&g->seek, on_seek, 0, 0);
     } else if (rv == NL_OK) {
@@ -107,20 +107,21 @@ static void go_on(struct nl_given *g, int rv) {
 }
 
 static void on_seek(uv_timer_t *timer) {
-    struct nl_given *g = timer->data;
+    struct nl_uploaded *g = timer->data;
     if (g->call != NULL && g->asked && !g->over) {
-        go_on(g, nl_supply_seek_on(g->supply));
+        go_on(g, nl_upload_source_seek_on(g->supply));
     }
 }
 
 // The node that had it is gone, and one of the others has a copy.
-static bool is_elsewhere(struct nl_given *g, const Nodelink__V1__UploadReply *reply) {
+static bool is_elsewhere(struct nl_uploaded *g, const Nodelink__V1__UploadReply *reply) {
     bool nothing = reply->bytes == 0 && g->most > 0;
     return (nothing && ++g->without < count_nodes(g)) ||
-           (g->source.supply.once && nl_supply_seek(g->supply, reply->bytes, reply->sum) != NL_OK);
+           (g->source.supply.once &&
+            nl_upload_source_seek(g->supply, reply->bytes, reply->sum) != NL_OK);
 }
 
-static void on_place(struct nl_given *g, const Nodelink__V1__UploadReply *reply) {
+static void on_place(struct nl_uploaded *g, const Nodelink__V1__UploadReply *reply) {
     if (is_elsewhere(g, reply)) {
         nl_rpc_call_cancel(g->call);
         return;
@@ -129,19 +130,19 @@ static void on_place(struct nl_given *g, const Nodelink__V1__UploadReply *reply)
     g->anew = false;
     g->without = 0;
     g->most = reply->bytes;
-    go_on(g, nl_supply_seek(g->supply, reply->bytes, reply->sum));
+    go_on(g, nl_upload_source_seek(g->supply, reply->bytes, reply->sum));
 }
 
 static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
     (void)call;
-    struct nl_given *g = user;
+    struct nl_uploaded *g = user;
     const Nodelink__V1__UploadReply *reply = (const void *)message;
     if (reply->whole) {
         snprintf(g->id, sizeof g->id, "%s", reply->id);
         g->over = true;
     } else if (reply->kept > 0) {  // also while this reads its way to where the node is
         g->most = reply->bytes;
-        nl_supply_kept(g->supply, reply->kept);
+        nl_upload_source_kept(g->supply, reply->kept);
         pump(g);
     } else if (g->asked) {
         on_place(g, reply);
@@ -157,7 +158,7 @@ static bool may_help(enum nl_rpc_code code) {
 }
 
 // A node that was left because it has nothing doesn't say why the one before failed.
-static void explain(struct nl_given *g, const struct nl_rpc_status *status) {
+static void explain(struct nl_uploaded *g, const struct nl_rpc_status *status) {
     bool left = status->code == NL_RPC_CANCELLED && g->error.text[0] != '\0';
     if (left && (!g->source.supply.once || g->error.code == NL_RPC_RESOURCE_EXHAUSTED)) {
         return;
@@ -177,7 +178,7 @@ static void on_retry(uv_timer_t *timer);
 
 static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_status *status) {
     (void)call;
-    struct nl_given *g = user;
+    struct nl_uploaded *g = user;
     g->call = NULL;
     uv_timer_stop(&g->seek);
     if (g->over) {
@@ -199,17 +200,17 @@ static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_
     }
 }
 
-static bool ask(struct nl_given *g) {
+static bool ask(struct nl_uploaded *g) {
     Nodelink__V1__UploadRequest request = NODELINK__V1__UPLOAD_REQUEST__INIT;
     request.key = g->source.key;
     request.id = g->id;
     request.anew = g->anew;
     g->asked = g->source.key[0] != '\0';
     return g->asked ? nl_rpc_call_send(g->call, &request.base) == NL_OK
-                    : nl_supply_seek(g->supply, 0, 0) == NL_OK;
+                    : nl_upload_source_seek(g->supply, 0, 0) == NL_OK;
 }
 
-static void start(struct nl_given *g) {
+static void start(struct nl_uploaded *g) {
     static const struct nl_rpc_handler handler = {
         .on_message = on_message, .on_writable = on_writable, .on_closed = on_closed};
     struct nl_rpc_channel *channel = nl_client_channel(g->client);
@@ -229,7 +230,7 @@ static void start(struct nl_given *g) {
 }
 
 static void on_retry(uv_timer_t *timer) {
-    struct nl_given *g = timer->data;
+    struct nl_uploaded *g = timer->data;
     if (!g->over) {
         start(g);
     }
@@ -238,8 +239,8 @@ static void on_retry(uv_timer_t *timer) {
 // ---- what is seen of it ----------------------------------------------------
 
 static void look(void *user, struct nl_copy_state *ret) {
-    const struct nl_given *g = user;
-    ret->bytes = nl_supply_at(g->supply);
+    const struct nl_uploaded *g = user;
+    ret->bytes = nl_upload_source_at(g->supply);
     ret->moved = g->moved;
     ret->size = g->source.size;
     ret->phase = uv_is_active((const uv_handle_t *)&g->seek) ? "hashing the uploaded part"
@@ -248,14 +249,14 @@ static void look(void *user, struct nl_copy_state *ret) {
 }
 
 static void on_interrupt(void *user, unsigned count) {
-    struct nl_given *g = user;
+    struct nl_uploaded *g = user;
     (void)count;
     g->interrupted = g->over = true;
 }
 
 // ---- all of it -------------------------------------------------------------
 
-static int report(struct nl_given *g) {
+static int report(struct nl_uploaded *g) {
     if (g->interrupted) {
         fputs("nodelink: cancelled; nothing was done\n", stderr);
         return 130;
@@ -267,7 +268,7 @@ static int report(struct nl_given *g) {
     return NL_EXIT_OK;
 }
 
-static int run(struct nl_given *g) {
+static int run(struct nl_uploaded *g) {
     uv_loop_t *loop = nl_client_loop(g->client);
     bool watching = nl_interrupt_watch(loop, on_interrupt, g) == NL_OK;
     uv_timer_init(loop, &g->retry);
@@ -294,7 +295,7 @@ static int run(struct nl_given *g) {
 }
 
 // Who knows the key may name what was given in a task of his own, so nobody else can make it.
-static void hide_key(struct nl_given *g) {
+static void hide_key(struct nl_uploaded *g) {
     const char *token = nl_client_target(g->client)->token;
     uint8_t digest[NL_SHA256_LEN];
     struct nl_sha256 *h = nl_sha256_new();
@@ -308,37 +309,37 @@ static void hide_key(struct nl_given *g) {
     nl_hex_encode(digest, KEY_BYTES, g->source.key);
 }
 
-int nl_give(struct nl_cli *cli, const struct nl_give_source *source, uint64_t patience_ms,
-            struct nl_given **ret) {
-    struct nl_given *g = calloc(1, sizeof *g);
+int nl_upload_send(struct nl_cli *cli, const struct nl_upload_input *source, uint64_t patience_ms,
+                   struct nl_uploaded **ret) {
+    struct nl_uploaded *g = calloc(1, sizeof *g);
     struct nl_client *client = g != NULL ? nl_cli_client(cli) : NULL;
     if (client == NULL) {
         free(g);
         return NL_EXIT_FAILED;
     }
-    *g = (struct nl_given){.cli = cli,
-                           .client = client,
-                           .source = *source,
-                           .until_ms = nl_clock_mono_ms() + patience_ms,
-                           .patience_ms = patience_ms};
+    *g = (struct nl_uploaded){.cli = cli,
+                              .client = client,
+                              .source = *source,
+                              .until_ms = nl_clock_mono_ms() + patience_ms,
+                              .patience_ms = patience_ms};
     if (source->key[0] != '\0') {
         hide_key(g);
     }
-    int rv = nl_supply_new(&source->supply, &g->supply);
+    int rv = nl_upload_source_new(&source->supply, &g->supply);
     int rc = rv == NL_OK ? run(g) : NL_EXIT_FAILED;
     if (rc != NL_EXIT_OK) {
-        nl_given_free(g);
+        nl_uploaded_free(g);
         return rc;
     }
     *ret = g;
     return rc;
 }
 
-void nl_given_free(struct nl_given *g) {
+void nl_uploaded_free(struct nl_uploaded *g) {
     if (g != NULL) {
         g->over = true;
         nl_client_free(g->client);  // ends the call
-        nl_supply_free(g->supply);
+        nl_upload_source_free(g->supply);
         free(g);
     }
 }

@@ -9,21 +9,21 @@
 #include "tools/core/cli.h"
 #include "tools/upload/upload_source.h"
 
-struct nl_given;
+struct nl_uploaded;
 
-struct nl_give_source {
+struct nl_upload_input {
     const char *what;  // "give the cluster ...", for errors
-    struct nl_supply_source supply;
+    struct nl_upload_origin supply;
     uint64_t size;  // of all; 0: not known
     char key[65];   // names it, so that it can be gone on with; "": it can't
 };
 
 // Gives it to a node. If that one or this program dies, it goes on with what another node, or the
 // same one, has of it. NL_EXIT_OK, or it was said on stderr. The cluster keeps it until
-// nl_given_free, and beyond that while a task needs it. Runs a client's loop.
-int nl_give(struct nl_cli *cli, const struct nl_give_source *source, uint64_t patience_ms,
-            struct nl_given **ret);
-const char *nl_given_id(const struct nl_given *given);
-void nl_given_free(struct nl_given *given);  // NULL is allowed
+// nl_uploaded_free, and beyond that while a task needs it. Runs a client's loop.
+int nl_upload_send(struct nl_cli *cli, const struct nl_upload_input *source, uint64_t patience_ms,
+                   struct nl_uploaded **ret);
+const char *nl_uploaded_id(const struct nl_uploaded *given);
+void nl_uploaded_free(struct nl_uploaded *given);  // NULL is allowed
 
 #endif

@@ -11,8 +11,8 @@ enum {
     SEEK_STEP = 16 << 20,
 };
 
-struct nl_supply {
-    struct nl_supply_source source;
+struct nl_upload_source {
+    struct nl_upload_origin source;
     bool ended;
     uint8_t *held;         // of the stream from `base` on
     size_t room, len, at;  // at: of what comes next
@@ -22,7 +22,7 @@ struct nl_supply {
     XXH3_state_t *hash;    // of what it has passed
 };
 
-static int begin(struct nl_supply *s) {
+static int begin(struct nl_upload_source *s) {
     s->len = s->at = 0;
     s->base = 0;
     s->ended = false;
@@ -30,24 +30,24 @@ static int begin(struct nl_supply *s) {
     return s->source.begin(s->source.user);
 }
 
-int nl_supply_new(const struct nl_supply_source *source, struct nl_supply **ret) {
-    struct nl_supply *s = calloc(1, sizeof *s);
+int nl_upload_source_new(const struct nl_upload_origin *source, struct nl_upload_source **ret) {
+    struct nl_upload_source *s = calloc(1, sizeof *s);
     if (s == NULL) {
         return NL_ENOMEM;
     }
-    *s = (struct nl_supply){.source = *source,
-                            .room = source->once ? KEPT_MAX : NL_SUPPLY_PIECE_MAX,
-                            .hash = XXH3_createState()};
+    *s = (struct nl_upload_source){.source = *source,
+                                   .room = source->once ? KEPT_MAX : NL_UPLOAD_SOURCE_PIECE_MAX,
+                                   .hash = XXH3_createState()};
     s->held = malloc(s->room);
     if (s->held == NULL || s->hash == NULL || begin(s) != NL_OK) {
-        nl_supply_free(s);
+        nl_upload_source_free(s);
         return NL_ENOMEM;
     }
     *ret = s;
     return NL_OK;
 }
 
-void nl_supply_free(struct nl_supply *s) {
+void nl_upload_source_free(struct nl_upload_source *s) {
     if (s != NULL) {
         XXH3_freeState(s->hash);
         free(s->held);
@@ -58,8 +58,8 @@ void nl_supply_free(struct nl_supply *s) {
 // ---- one after the other ---------------------------------------------------
 
 // What nobody asks for any more goes. false: there is no room for a piece.
-static bool make_room(struct nl_supply *s) {
-    if (s->room - s->len >= NL_SUPPLY_PIECE_MAX) {
+static bool make_room(struct nl_upload_source *s) {
+    if (s->room - s->len >= NL_UPLOAD_SOURCE_PIECE_MAX) {
         return true;
     }
     uint64_t end = s->source.once ? s->kept : s->base + s->at;
@@ -69,36 +69,36 @@ static bool make_room(struct nl_supply *s) {
     s->base += gone;
     s->len -= gone;
     s->at -= gone;
-    return s->room - s->len >= NL_SUPPLY_PIECE_MAX;
+    return s->room - s->len >= NL_UPLOAD_SOURCE_PIECE_MAX;
 }
 
-const uint8_t *nl_supply_next(struct nl_supply *s, size_t *ret_len, bool *ret_end) {
+const uint8_t *nl_upload_source_next(struct nl_upload_source *s, size_t *ret_len, bool *ret_end) {
     if (s->at == s->len && !s->ended && make_room(s)) {
-        size_t n = s->source.read(s->source.user, s->held + s->len, NL_SUPPLY_PIECE_MAX);
+        size_t n = s->source.read(s->source.user, s->held + s->len, NL_UPLOAD_SOURCE_PIECE_MAX);
         s->len += n;
         s->ended = n == 0;
     }
     size_t left = s->len - s->at;
     *ret_end = left == 0 && s->ended;
-    *ret_len = left < NL_SUPPLY_PIECE_MAX ? left : NL_SUPPLY_PIECE_MAX;
+    *ret_len = left < NL_UPLOAD_SOURCE_PIECE_MAX ? left : NL_UPLOAD_SOURCE_PIECE_MAX;
     return left > 0 ? s->held + s->at : NULL;
 }
 
-void nl_supply_sent(struct nl_supply *s, size_t len) {
+void nl_upload_source_sent(struct nl_upload_source *s, size_t len) {
     s->at += len;
 }
 
-uint64_t nl_supply_at(const struct nl_supply *s) {
+uint64_t nl_upload_source_at(const struct nl_upload_source *s) {
     return s->base + s->at;
 }
 
-void nl_supply_kept(struct nl_supply *s, uint64_t offset) {
+void nl_upload_source_kept(struct nl_upload_source *s, uint64_t offset) {
     s->kept = offset > s->kept ? offset : s->kept;
 }
 
 // ---- somewhere else --------------------------------------------------------
 
-int nl_supply_seek(struct nl_supply *s, uint64_t offset, uint64_t sum) {
+int nl_upload_source_seek(struct nl_upload_source *s, uint64_t offset, uint64_t sum) {
     if (offset >= s->base && offset <= s->base + s->len) {
         s->at = (size_t)(offset - s->base);
         return NL_OK;
@@ -112,10 +112,11 @@ int nl_supply_seek(struct nl_supply *s, uint64_t offset, uint64_t sum) {
     return rv != NL_OK || offset == 0 ? rv : NL_EAGAIN;
 }
 
-int nl_supply_seek_on(struct nl_supply *s) {
+int nl_upload_source_seek_on(struct nl_upload_source *s) {
     for (uint64_t end = s->base + SEEK_STEP; s->base < end;) {
         uint64_t left = s->target - s->base;
-        size_t n = left > 0 ? s->source.read(s->source.user, s->held, NL_SUPPLY_PIECE_MAX) : 0;
+        size_t n =
+            left > 0 ? s->source.read(s->source.user, s->held, NL_UPLOAD_SOURCE_PIECE_MAX) : 0;
         size_t passed = n < left ? n : (size_t)left;
         XXH3_64bits_update(s->hash, s->held, passed);
         if (n > left || left == 0) {

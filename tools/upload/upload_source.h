@@ -9,32 +9,32 @@
 #include <stddef.h>
 #include <stdint.h>
 
-struct nl_supply;
+struct nl_upload_source;
 
-enum { NL_SUPPLY_PIECE_MAX = 256 * 1024 };
+enum { NL_UPLOAD_SOURCE_PIECE_MAX = 256 * 1024 };
 
-struct nl_supply_source {
+struct nl_upload_origin {
     int (*begin)(void *user);  // what is read next is the beginning. NL_ENOMEM
     size_t (*read)(void *user, uint8_t *data, size_t size);  // 0: the end
     void *user;
     bool once;  // it can't be read again
 };
 // NL_ENOMEM.
-int nl_supply_new(const struct nl_supply_source *source, struct nl_supply **ret);
-void nl_supply_free(struct nl_supply *s);  // NULL is allowed
+int nl_upload_source_new(const struct nl_upload_origin *source, struct nl_upload_source **ret);
+void nl_upload_source_free(struct nl_upload_source *s);  // NULL is allowed
 
-// What comes next, until nl_supply_sent; NULL: nothing, for ever (*ret_end) or until more is kept
-// elsewhere.
-const uint8_t *nl_supply_next(struct nl_supply *s, size_t *ret_len, bool *ret_end);
-void nl_supply_sent(struct nl_supply *s, size_t len);
-uint64_t nl_supply_at(const struct nl_supply *s);  // offset of what comes next
+// What comes next, until nl_upload_source_sent; NULL: nothing, for ever (*ret_end) or until more is
+// kept elsewhere.
+const uint8_t *nl_upload_source_next(struct nl_upload_source *s, size_t *ret_len, bool *ret_end);
+void nl_upload_source_sent(struct nl_upload_source *s, size_t len);
+uint64_t nl_upload_source_at(const struct nl_upload_source *s);  // offset of what comes next
 // Nobody will ask for what is before this offset again.
-void nl_supply_kept(struct nl_supply *s, uint64_t offset);
+void nl_upload_source_kept(struct nl_upload_source *s, uint64_t offset);
 
 // To `offset`, where the XXH3 of all before is `sum`. NL_OK; NL_EGAP: it isn't kept any more;
-// NL_EAGAIN: nl_supply_seek_on says when.
-int nl_supply_seek(struct nl_supply *s, uint64_t offset, uint64_t sum);
+// NL_EAGAIN: nl_upload_source_seek_on says when.
+int nl_upload_source_seek(struct nl_upload_source *s, uint64_t offset, uint64_t sum);
 // A part of the way. NL_OK: there. NL_EAGAIN: once more. NL_ECORRUPT: it is another stream by now.
-int nl_supply_seek_on(struct nl_supply *s);
+int nl_upload_source_seek_on(struct nl_upload_source *s);
 
 #endif

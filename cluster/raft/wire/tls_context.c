@@ -44,7 +44,7 @@ static bool configure(SSL_CTX *ssl, struct nl_tls_pem pem, enum nl_tls_file *ret
     SSL_CTX_set_options(ssl, SSL_OP_NO_TICKET);
     SSL_CTX_set_read_ahead(ssl, 1);  // a record and its header in one read
     return SSL_CTX_set_min_proto_version(ssl, TLS1_3_VERSION) == 1 &&
-           SSL_CTX_set_num_tickets(ssl, 0) == 1 && nl_tls_use(ssl, pem, ret_bad);
+           SSL_CTX_set_num_tickets(ssl, 0) == 1 && nl_tls_load(ssl, pem, ret_bad);
 }
 
 static int build(struct nl_tls_context *context, char *error_text, size_t error_size) {

@@ -56,7 +56,7 @@ struct nl_accept_guard {
     size_t fd_max;
     uint64_t swept_ms;
     uint64_t refused;
-    struct nl_stranger_guard *strangers;  // or NULL
+    struct nl_preauth_guard *strangers;  // or NULL
     struct nl_polled polled[LISTENERS_MAX];
     struct listener listeners[LISTENERS_MAX];  // of the same places
 };
@@ -215,7 +215,7 @@ static int accept_once(struct nl_accept_guard *guard, int listener, struct socka
     if (fd >= 0) {
         bool admitted = admit(guard, fd);
         if (admitted && (guard == NULL || guard->strangers == NULL ||
-                         nl_stranger_guard_accepted(guard->strangers, fd, ret_lane))) {
+                         nl_preauth_guard_accepted(guard->strangers, fd, ret_lane))) {
             nl_tcp_repeat_soon(fd);
             return fd;
         }
@@ -248,7 +248,7 @@ static int accept_guarded(struct nl_accept_guard *guard, int listener, struct so
         }
         int fd = accept_once(guard, listener, addr, len, flags, &lane);
         if (fd >= 0 && guard != NULL && guard->strangers != NULL) {
-            nl_stranger_guard_let_in(guard->strangers, fd, false);
+            nl_preauth_guard_admit(guard->strangers, fd, false);
         }
         if (fd >= 0 || (fd == -1 && is_callers(errno))) {
             return fd;
@@ -363,13 +363,13 @@ struct nl_accept_guard *nl_accept_guard_new(void) {
 }
 
 void nl_accept_guard_watch(struct nl_accept_guard *guard, uint16_t port, uint32_t connections_max,
-                           struct nl_stranger_guard *strangers) {
+                           struct nl_preauth_guard *strangers) {
     pthread_mutex_lock(&mutex);
     guard->port = port;
     guard->max = connections_max;
     guard->strangers = strangers;
     for (size_t i = 0; strangers != NULL && i < LISTENERS_MAX; i++) {
-        guard->listeners[i].queue.may_come = nl_stranger_guard_let_in;
+        guard->listeners[i].queue.may_come = nl_preauth_guard_admit;
         guard->listeners[i].queue.user = strangers;
     }
     refill_reserve();

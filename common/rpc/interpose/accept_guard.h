@@ -13,7 +13,7 @@
 #include <stdint.h>
 
 struct nl_accept_guard;
-struct nl_stranger_guard;
+struct nl_preauth_guard;
 
 // One server's part. NULL: no memory. Any thread.
 struct nl_accept_guard *nl_accept_guard_new(void);
@@ -23,8 +23,8 @@ void nl_accept_guard_opens(struct nl_accept_guard *guard);
 // Starts to look after the listener on port. connections_max 0: no cap. strangers: is told of each
 // connection, and outlives the guard; or NULL.
 void nl_accept_guard_watch(struct nl_accept_guard *guard, uint16_t port, uint32_t connections_max,
-                           struct nl_stranger_guard *strangers);
-// For connections that wait for room among the strangers: to be called with nl_stranger_guard_tick,
+                           struct nl_preauth_guard *strangers);
+// For connections that wait for room among the strangers: to be called with nl_preauth_guard_tick,
 // and as long. NULL is allowed.
 bool nl_accept_guard_tick(struct nl_accept_guard *guard);
 // Connections closed instead of served: over the cap, or for want of descriptors.

@@ -22,7 +22,7 @@ __attribute__((visibility("default"))) int epoll_ctl(int epoll, int op, int fd,
                                                      struct epoll_event *event) {
     if (op == EPOLL_CTL_ADD) {
         struct nl_polled polled = {.fd = fd, .epoll = epoll, .is = true, .event = *event};
-        nl_stranger_guard_polled(fd, &polled);
+        nl_preauth_guard_polled(fd, &polled);
         if (notes != NULL && room > 0) {
             *notes++ = polled;
             room--;
@@ -31,7 +31,7 @@ __attribute__((visibility("default"))) int epoll_ctl(int epoll, int op, int fd,
     return real_epoll_ctl(epoll, op, fd, event);
 }
 
-bool nl_poll_again(struct nl_polled *polled) {
+bool nl_epoll_rearm(struct nl_polled *polled) {
     return polled->is &&
            real_epoll_ctl(polled->epoll, EPOLL_CTL_MOD, polled->fd, &polled->event) == 0;
 }

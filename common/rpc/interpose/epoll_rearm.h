@@ -20,7 +20,7 @@ struct nl_polled {
 // how one gets at listeners. Strangers' connections are always noted.
 void nl_poll_note(struct nl_polled *list, size_t size);
 // If something is there, gRPC hears of it once more. False: it can't be told.
-bool nl_poll_again(struct nl_polled *polled);
+bool nl_epoll_rearm(struct nl_polled *polled);
 // A descriptor that is polled with the other one, and as if it were that one. Each nl_poll_ring
 // then has gRPC look at it, whether something is there or not. -1: no memory or no descriptor.
 int nl_poll_bell(const struct nl_polled *polled);

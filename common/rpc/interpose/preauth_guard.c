@@ -31,15 +31,15 @@
 #define MARKS 65536
 
 struct guarded {
-    struct nl_stranger stranger;
+    struct nl_preauth_conn stranger;
     struct nl_polled polled;
     size_t turn_bytes;
     bool waits;
     struct guarded *wait_prev, *wait_next;
 };
 
-struct nl_stranger_guard {
-    struct nl_strangers strangers;
+struct nl_preauth_guard {
+    struct nl_preauth strangers;
     atomic_uint count;
     unsigned unjudged;        // calls
     struct guarded *waiting;  // for that to be less, or the next tick
@@ -47,11 +47,11 @@ struct nl_stranger_guard {
     size_t tick_bytes;
     uv_async_t *waits;  // NULL: not started
     uint64_t closed;
-    struct nl_stranger_guard *prev, *next;
+    struct nl_preauth_guard *prev, *next;
 };
 
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
-static struct nl_stranger_guard *guards;
+static struct nl_preauth_guard *guards;
 static atomic_ushort marks[MARKS];  // strangers with such a descriptor
 
 static atomic_ushort *mark_of(int fd) {
@@ -64,7 +64,7 @@ static bool may_be_stranger(int fd) {
 
 // ---- the other end -----------------------------------------------------------
 
-static bool peer_of_text(const char *text, struct nl_stranger_peer *ret) {
+static bool peer_of_text(const char *text, struct nl_preauth_peer *ret) {
     char host[INET6_ADDRSTRLEN + 1];
     const char *colon = strrchr(text, ':');
     uint64_t port;
@@ -77,54 +77,54 @@ static bool peer_of_text(const char *text, struct nl_stranger_peer *ret) {
         return false;
     }
     snprintf(host, sizeof host, "%s%.*s", bracket ? "" : "::ffff:", (int)len, text + bracket);
-    *ret = (struct nl_stranger_peer){.port = htons((uint16_t)port)};
+    *ret = (struct nl_preauth_peer){.port = htons((uint16_t)port)};
     return inet_pton(AF_INET6, host, &ret->address) == 1;
 }
 
-static bool peer_of_socket(int fd, struct nl_stranger_peer *ret) {
+static bool peer_of_socket(int fd, struct nl_preauth_peer *ret) {
     struct sockaddr_storage from = {.ss_family = AF_UNSPEC};
     socklen_t len = sizeof from;
     return getpeername(fd, (struct sockaddr *)&from, &len) == 0 &&
-           nl_stranger_peer_of((struct sockaddr *)&from, ret);
+           nl_preauth_peer_of((struct sockaddr *)&from, ret);
 }
 
 // ---- who has to go -------------------------------------------------------------
 
-static struct guarded *guarded(struct nl_stranger *x) {
+static struct guarded *guarded(struct nl_preauth_conn *x) {
     return (void *)((char *)x - offsetof(struct guarded, stranger));
 }
 
-static bool is_unread(const struct nl_stranger *x) {
+static bool is_unread(const struct nl_preauth_conn *x) {
     int bytes = 0;
     return ioctl(x->fd, FIONREAD, &bytes) == 0 && bytes > 0;
 }
 
-static void shut(const struct nl_stranger *x) {
+static void shut(const struct nl_preauth_conn *x) {
     shutdown(x->fd, SHUT_RDWR);
 }
 
 // The mutex is held. What is to be logged waits until it is free.
-static void shut_for_room(struct nl_stranger_guard *guard, const struct nl_stranger *x,
-                          struct nl_strangers_report *report) {
+static void shut_for_room(struct nl_preauth_guard *guard, const struct nl_preauth_conn *x,
+                          struct nl_preauth_report *report) {
     shut(x);
     guard->closed++;
-    nl_strangers_note(&guard->strangers, x, report);
+    nl_preauth_note(&guard->strangers, x, report);
 }
 
-static void make_room(struct nl_stranger_guard *guard, struct nl_strangers_report *report) {
+static void make_room(struct nl_preauth_guard *guard, struct nl_preauth_report *report) {
     uint64_t now = nl_clock_mono_ms();
-    struct nl_stranger *x;
-    while ((x = nl_strangers_shut(&guard->strangers, now)) != NULL) {
+    struct nl_preauth_conn *x;
+    while ((x = nl_preauth_shut(&guard->strangers, now)) != NULL) {
         shut_for_room(guard, x, report);
     }
 }
 
-static void tell(const struct nl_strangers_report *report) {
-    nl_strangers_tell(report, "grpc");
+static void tell(const struct nl_preauth_report *report) {
+    nl_preauth_tell(report, "grpc");
 }
 
 // The mutex is held.
-static void wait_for_loop(struct nl_stranger_guard *guard, struct guarded *x) {
+static void wait_for_loop(struct nl_preauth_guard *guard, struct guarded *x) {
     if (!x->waits) {
         x->waits = true;
         if (guard->waiting == NULL && guard->waits != NULL) {
@@ -135,37 +135,37 @@ static void wait_for_loop(struct nl_stranger_guard *guard, struct guarded *x) {
 }
 
 // The mutex is held.
-static void resume(struct nl_stranger_guard *guard, struct guarded *x) {
+static void resume(struct nl_preauth_guard *guard, struct guarded *x) {
     if (x->waits) {
         x->waits = false;
         DL_DELETE2(guard->waiting, x, wait_prev, wait_next);
-        nl_poll_again(&x->polled);
+        nl_epoll_rearm(&x->polled);
     }
 }
 
 // The mutex is held. No more of them than there will be time for.
-static void resume_some(struct nl_stranger_guard *guard) {
+static void resume_some(struct nl_preauth_guard *guard) {
     for (size_t i = 0; i < TICK_BYTES / TURN_BYTES && guard->waiting != NULL; i++) {
         resume(guard, guard->waiting);
     }
 }
 
 // The mutex is held. NULL is allowed.
-static void forget(struct nl_stranger_guard *guard, struct nl_stranger *x) {
+static void forget(struct nl_preauth_guard *guard, struct nl_preauth_conn *x) {
     if (x != NULL) {
         atomic_fetch_sub(mark_of(x->fd), 1);
         atomic_fetch_sub(&guard->count, 1);
         resume(guard, guarded(x));
-        nl_strangers_remove(&guard->strangers, x);
+        nl_preauth_remove(&guard->strangers, x);
         free(guarded(x));
     }
 }
 
 // The mutex is held.
-static struct nl_stranger *find(int fd, struct nl_stranger_guard **ret_guard) {
-    struct nl_stranger_guard *guard;
+static struct nl_preauth_conn *find(int fd, struct nl_preauth_guard **ret_guard) {
+    struct nl_preauth_guard *guard;
     DL_FOREACH (guards, guard) {
-        struct nl_stranger *x = nl_strangers_at(&guard->strangers, fd);
+        struct nl_preauth_conn *x = nl_preauth_at(&guard->strangers, fd);
         if (x != NULL) {
             *ret_guard = guard;
             return x;
@@ -181,10 +181,10 @@ enum turn { TURN_READ, TURN_LATER, TURN_OVER };
 // gRPC reads from a connection for as long as something comes, and does nothing else meanwhile. So
 // a stranger has turns: told that nothing is there, gRPC serves the others, and epoll is asked to
 // tell it again.
-static bool has_to_wait(struct nl_stranger_guard *guard, const struct nl_stranger *x) {
-    if (guard->tick_bytes >= TICK_BYTES && guard->waits != NULL && nl_stranger_is_large(x)) {
+static bool has_to_wait(struct nl_preauth_guard *guard, const struct nl_preauth_conn *x) {
+    if (guard->tick_bytes >= TICK_BYTES && guard->waits != NULL && nl_preauth_is_large(x)) {
         uint64_t now = nl_clock_mono_ms();
-        if (now - guard->tick_ms < NL_STRANGER_TICK_MS) {
+        if (now - guard->tick_ms < NL_PREAUTH_TICK_MS) {
             return true;
         }
         guard->tick_ms = now;
@@ -194,10 +194,10 @@ static bool has_to_wait(struct nl_stranger_guard *guard, const struct nl_strange
 }
 
 static enum turn turn_of(int fd) {
-    struct nl_stranger_guard *guard;
+    struct nl_preauth_guard *guard;
     enum turn turn = TURN_READ;
     pthread_mutex_lock(&mutex);
-    struct nl_stranger *x = find(fd, &guard);
+    struct nl_preauth_conn *x = find(fd, &guard);
     if (x != NULL && x->shut) {  // it has ended at once, whatever still waits there
         turn = TURN_OVER;
     } else if (x != NULL && guarded(x)->polled.is && has_to_wait(guard, x)) {
@@ -205,21 +205,21 @@ static enum turn turn_of(int fd) {
         turn = TURN_LATER;
     } else if (x != NULL && guarded(x)->turn_bytes >= TURN_BYTES) {
         guarded(x)->turn_bytes = 0;
-        turn = nl_poll_again(&guarded(x)->polled) ? TURN_LATER : TURN_READ;
+        turn = nl_epoll_rearm(&guarded(x)->polled) ? TURN_LATER : TURN_READ;
     }
     pthread_mutex_unlock(&mutex);
     return turn;
 }
 
 static void received(int fd, size_t bytes) {
-    struct nl_stranger_guard *guard;
-    struct nl_strangers_report report = {.closed = 0};
+    struct nl_preauth_guard *guard;
+    struct nl_preauth_report report = {.closed = 0};
     pthread_mutex_lock(&mutex);
-    struct nl_stranger *x = find(fd, &guard);
+    struct nl_preauth_conn *x = find(fd, &guard);
     if (x != NULL) {
         guarded(x)->turn_bytes += bytes;
         guard->tick_bytes += bytes;
-        nl_strangers_received(&guard->strangers, x, bytes, nl_clock_mono_ms());
+        nl_preauth_received(&guard->strangers, x, bytes, nl_clock_mono_ms());
         make_room(guard, &report);
     }
     pthread_mutex_unlock(&mutex);
@@ -258,20 +258,20 @@ __attribute__((visibility("default"))) ssize_t recvmsg(int fd, struct msghdr *me
 
 __attribute__((visibility("default"))) int close(int fd) {
     if (may_be_stranger(fd)) {
-        struct nl_stranger_guard *guard = NULL;
+        struct nl_preauth_guard *guard = NULL;
         pthread_mutex_lock(&mutex);
-        struct nl_stranger *x = find(fd, &guard);
+        struct nl_preauth_conn *x = find(fd, &guard);
         forget(guard, x);
         pthread_mutex_unlock(&mutex);
     }
     return (int)syscall(SYS_close, fd);
 }
 
-void nl_stranger_guard_polled(int fd, const struct nl_polled *polled) {
+void nl_preauth_guard_polled(int fd, const struct nl_polled *polled) {
     if (may_be_stranger(fd)) {
-        struct nl_stranger_guard *guard;
+        struct nl_preauth_guard *guard;
         pthread_mutex_lock(&mutex);
-        struct nl_stranger *x = find(fd, &guard);
+        struct nl_preauth_conn *x = find(fd, &guard);
         if (x != NULL) {
             guarded(x)->polled = *polled;
         }
@@ -281,8 +281,8 @@ void nl_stranger_guard_polled(int fd, const struct nl_polled *polled) {
 
 // ---- servers -------------------------------------------------------------------
 
-struct nl_stranger_guard *nl_stranger_guard_new(size_t bytes_max, size_t connection_bytes) {
-    struct nl_stranger_guard *guard = calloc(1, sizeof *guard);
+struct nl_preauth_guard *nl_preauth_guard_new(size_t bytes_max, size_t connection_bytes) {
+    struct nl_preauth_guard *guard = calloc(1, sizeof *guard);
     if (guard != NULL) {
         guard->strangers.bytes_max = bytes_max;
         guard->strangers.connection_bytes = connection_bytes;
@@ -295,7 +295,7 @@ struct nl_stranger_guard *nl_stranger_guard_new(size_t bytes_max, size_t connect
     return guard;
 }
 
-void nl_stranger_guard_free(struct nl_stranger_guard *guard) {
+void nl_preauth_guard_free(struct nl_preauth_guard *guard) {
     if (guard == NULL) {
         return;
     }
@@ -308,13 +308,13 @@ void nl_stranger_guard_free(struct nl_stranger_guard *guard) {
     free(guard);
 }
 
-void nl_stranger_guard_start(struct nl_stranger_guard *guard, uv_async_t *waits) {
+void nl_preauth_guard_start(struct nl_preauth_guard *guard, uv_async_t *waits) {
     pthread_mutex_lock(&mutex);
     guard->waits = waits;
     pthread_mutex_unlock(&mutex);
 }
 
-bool nl_stranger_guard_tick(struct nl_stranger_guard *guard) {
+bool nl_preauth_guard_tick(struct nl_preauth_guard *guard) {
     pthread_mutex_lock(&mutex);
     if (guard->unjudged <= UNJUDGED_MAX / 2) {
         resume_some(guard);
@@ -324,39 +324,39 @@ bool nl_stranger_guard_tick(struct nl_stranger_guard *guard) {
     return more;
 }
 
-void nl_stranger_guard_close_idle(struct nl_stranger_guard *guard, uint64_t idle_ms) {
+void nl_preauth_guard_close_idle(struct nl_preauth_guard *guard, uint64_t idle_ms) {
     pthread_mutex_lock(&mutex);
-    nl_strangers_shut_idle(&guard->strangers, nl_clock_mono_ms(), idle_ms, shut);
+    nl_preauth_shut_idle(&guard->strangers, nl_clock_mono_ms(), idle_ms, shut);
     pthread_mutex_unlock(&mutex);
 }
 
-bool nl_stranger_guard_accepted(struct nl_stranger_guard *guard, int fd, const void **ret_lane) {
-    struct nl_stranger_peer peer;
-    struct nl_strangers_report report = {.closed = 0};
+bool nl_preauth_guard_accepted(struct nl_preauth_guard *guard, int fd, const void **ret_lane) {
+    struct nl_preauth_peer peer;
+    struct nl_preauth_report report = {.closed = 0};
     if (!peer_of_socket(fd, &peer)) {
         return true;
     }
     struct guarded *x = calloc(1, sizeof *x);
     pthread_mutex_lock(&mutex);
-    forget(guard, nl_strangers_at(&guard->strangers, fd));  // it was closed unseen
+    forget(guard, nl_preauth_at(&guard->strangers, fd));  // it was closed unseen
     // Its peer has given it up; or it goes to another address of ours, and would have no bounds.
-    struct nl_stranger *older = nl_strangers_from(&guard->strangers, &peer);
+    struct nl_preauth_conn *older = nl_preauth_from(&guard->strangers, &peer);
     if (older != NULL) {
         shut(older);
         forget(guard, older);
     }
-    bool refused = nl_strangers_flood(&guard->strangers, &peer, nl_clock_mono_ms());
+    bool refused = nl_preauth_flood(&guard->strangers, &peer, nl_clock_mono_ms());
     if (x != NULL && !refused &&
-        nl_strangers_add(&guard->strangers, &x->stranger, fd, &peer, nl_clock_mono_ms())) {
+        nl_preauth_add(&guard->strangers, &x->stranger, fd, &peer, nl_clock_mono_ms())) {
         atomic_fetch_add(mark_of(fd), 1);
         atomic_fetch_add(&guard->count, 1);
-        *ret_lane = nl_stranger_is_of_many(&x->stranger) ? x->stranger.host : NULL;
+        *ret_lane = nl_preauth_is_of_many(&x->stranger) ? x->stranger.host : NULL;
     } else {
         free(x);
     }
     if (refused) {
         guard->closed++;
-        nl_strangers_note(&guard->strangers, &(struct nl_stranger){.peer = peer}, &report);
+        nl_preauth_note(&guard->strangers, &(struct nl_preauth_conn){.peer = peer}, &report);
     }
     pthread_mutex_unlock(&mutex);
     tell(&report);
@@ -364,10 +364,10 @@ bool nl_stranger_guard_accepted(struct nl_stranger_guard *guard, int fd, const v
 }
 
 // The mutex is held.
-static bool find_room(struct nl_stranger_guard *guard, const struct nl_stranger *x,
-                      struct nl_strangers_report *report) {
-    while (!nl_strangers_has_room(&guard->strangers, x)) {
-        struct nl_stranger *other = nl_strangers_make_way(&guard->strangers, x, nl_clock_mono_ms());
+static bool find_room(struct nl_preauth_guard *guard, const struct nl_preauth_conn *x,
+                      struct nl_preauth_report *report) {
+    while (!nl_preauth_has_room(&guard->strangers, x)) {
+        struct nl_preauth_conn *other = nl_preauth_evict(&guard->strangers, x, nl_clock_mono_ms());
         if (other == NULL) {
             return false;
         }
@@ -376,16 +376,16 @@ static bool find_room(struct nl_stranger_guard *guard, const struct nl_stranger 
     return true;
 }
 
-bool nl_stranger_guard_let_in(void *user, int fd, bool of_many) {
-    struct nl_stranger_guard *guard = user;
-    struct nl_strangers_report report = {.closed = 0};
+bool nl_preauth_guard_admit(void *user, int fd, bool of_many) {
+    struct nl_preauth_guard *guard = user;
+    struct nl_preauth_report report = {.closed = 0};
     pthread_mutex_lock(&mutex);
-    struct nl_stranger *x = nl_strangers_at(&guard->strangers, fd);
+    struct nl_preauth_conn *x = nl_preauth_at(&guard->strangers, fd);
     bool waits = x != NULL && of_many && guard->waits != NULL && !find_room(guard, x, &report);
     if (waits) {
         uv_async_send(guard->waits);
     } else if (x != NULL) {
-        nl_strangers_let_in(&guard->strangers, x, nl_clock_mono_ms());
+        nl_preauth_admit(&guard->strangers, x, nl_clock_mono_ms());
         make_room(guard, &report);
     }
     pthread_mutex_unlock(&mutex);
@@ -393,19 +393,19 @@ bool nl_stranger_guard_let_in(void *user, int fd, bool of_many) {
     return !waits;
 }
 
-uint64_t nl_stranger_guard_call(struct nl_stranger_guard *guard, const char *peer) {
-    struct nl_stranger_peer key;
-    struct nl_strangers_report report = {.closed = 0};
+uint64_t nl_preauth_guard_call(struct nl_preauth_guard *guard, const char *peer) {
+    struct nl_preauth_peer key;
+    struct nl_preauth_report report = {.closed = 0};
     uint64_t id = 0;
     if (!peer_of_text(peer, &key)) {
         return 0;
     }
     pthread_mutex_lock(&mutex);
-    struct nl_stranger *x = nl_strangers_from(&guard->strangers, &key);
+    struct nl_preauth_conn *x = nl_preauth_from(&guard->strangers, &key);
     if (x != NULL) {
         id = x->id;
         guard->unjudged++;
-        nl_strangers_call_begins(&guard->strangers, x);
+        nl_preauth_call_begins(&guard->strangers, x);
         make_room(guard, &report);
     }
     pthread_mutex_unlock(&mutex);
@@ -413,11 +413,11 @@ uint64_t nl_stranger_guard_call(struct nl_stranger_guard *guard, const char *pee
     return id;
 }
 
-bool nl_stranger_guard_any(const struct nl_stranger_guard *guard) {
+bool nl_preauth_guard_any(const struct nl_preauth_guard *guard) {
     return guard != NULL && atomic_load_explicit(&guard->count, memory_order_relaxed) > 0;
 }
 
-void nl_stranger_guard_judged(struct nl_stranger_guard *guard) {
+void nl_preauth_guard_judged(struct nl_preauth_guard *guard) {
     pthread_mutex_lock(&mutex);
     guard->unjudged--;
     if (guard->unjudged == UNJUDGED_MAX / 2) {
@@ -426,27 +426,27 @@ void nl_stranger_guard_judged(struct nl_stranger_guard *guard) {
     pthread_mutex_unlock(&mutex);
 }
 
-void nl_stranger_guard_call_over(struct nl_stranger_guard *guard, const char *peer, uint64_t id) {
-    struct nl_stranger_peer key;
+void nl_preauth_guard_call_over(struct nl_preauth_guard *guard, const char *peer, uint64_t id) {
+    struct nl_preauth_peer key;
     pthread_mutex_lock(&mutex);
-    struct nl_stranger *x =
-        peer_of_text(peer, &key) ? nl_strangers_from(&guard->strangers, &key) : NULL;
+    struct nl_preauth_conn *x =
+        peer_of_text(peer, &key) ? nl_preauth_from(&guard->strangers, &key) : NULL;
     if (x != NULL && x->id == id) {
-        nl_strangers_call_ends(&guard->strangers, x, nl_clock_mono_ms());
+        nl_preauth_call_ends(&guard->strangers, x, nl_clock_mono_ms());
     }
     pthread_mutex_unlock(&mutex);
 }
 
-void nl_stranger_guard_known(struct nl_stranger_guard *guard, const char *peer) {
-    struct nl_stranger_peer key;
+void nl_preauth_guard_known(struct nl_preauth_guard *guard, const char *peer) {
+    struct nl_preauth_peer key;
     pthread_mutex_lock(&mutex);
     if (peer_of_text(peer, &key)) {
-        forget(guard, nl_strangers_from(&guard->strangers, &key));
+        forget(guard, nl_preauth_from(&guard->strangers, &key));
     }
     pthread_mutex_unlock(&mutex);
 }
 
-uint64_t nl_stranger_guard_closed(const struct nl_stranger_guard *guard) {
+uint64_t nl_preauth_guard_closed(const struct nl_preauth_guard *guard) {
     pthread_mutex_lock(&mutex);
     uint64_t closed = guard->closed;
     pthread_mutex_unlock(&mutex);

@@ -23,38 +23,38 @@
 #include <stdint.h>
 #include <uv.h>
 
-#define NL_STRANGER_TICK_MS 10
+#define NL_PREAUTH_TICK_MS 10
 
 struct nl_polled;  // poll_again.h
-struct nl_stranger_guard;
+struct nl_preauth_guard;
 
 // For one server. connection_bytes: what one connection takes. NULL: no memory.
-struct nl_stranger_guard *nl_stranger_guard_new(size_t bytes_max, size_t connection_bytes);
-void nl_stranger_guard_free(struct nl_stranger_guard *guard);  // NULL is allowed
+struct nl_preauth_guard *nl_preauth_guard_new(size_t bytes_max, size_t connection_bytes);
+void nl_preauth_guard_free(struct nl_preauth_guard *guard);  // NULL is allowed
 // waits is sent to when somebody has to wait for a tick. Once.
-void nl_stranger_guard_start(struct nl_stranger_guard *guard, uv_async_t *waits);
-// To be called each NL_STRANGER_TICK_MS while it returns true.
-bool nl_stranger_guard_tick(struct nl_stranger_guard *guard);
+void nl_preauth_guard_start(struct nl_preauth_guard *guard, uv_async_t *waits);
+// To be called each NL_PREAUTH_TICK_MS while it returns true.
+bool nl_preauth_guard_tick(struct nl_preauth_guard *guard);
 // Closes those that have had no call for so long.
-void nl_stranger_guard_close_idle(struct nl_stranger_guard *guard, uint64_t idle_ms);
+void nl_preauth_guard_close_idle(struct nl_preauth_guard *guard, uint64_t idle_ms);
 // A connection was accepted. False: it is to be closed, too many come from its address.
 // ret_lane: as nl_accept_queue_push wants it.
-bool nl_stranger_guard_accepted(struct nl_stranger_guard *guard, int fd, const void **ret_lane);
+bool nl_preauth_guard_accepted(struct nl_preauth_guard *guard, int fd, const void **ret_lane);
 // `may_come` of nl_accept_queue; `guard` is one. False: it is to be asked again at the next tick.
-bool nl_stranger_guard_let_in(void *guard, int fd, bool of_many);
+bool nl_preauth_guard_admit(void *guard, int fd, bool of_many);
 // gRPC has begun to poll it; for poll_again.c.
-void nl_stranger_guard_polled(int fd, const struct nl_polled *polled);
+void nl_preauth_guard_polled(int fd, const struct nl_polled *polled);
 // Whether there are any; without a lock, to be asked before the functions below.
-bool nl_stranger_guard_any(const struct nl_stranger_guard *guard);
+bool nl_preauth_guard_any(const struct nl_preauth_guard *guard);
 // A call came from peer ("10.0.0.1:80", "[::1]:80"). 0: nothing to do, it is known; else it is to
 // be judged by its head, before its message is taken, `judged` is to be called when that begins,
 // and `over` with this in the end.
-uint64_t nl_stranger_guard_call(struct nl_stranger_guard *guard, const char *peer);
-void nl_stranger_guard_judged(struct nl_stranger_guard *guard);
-void nl_stranger_guard_call_over(struct nl_stranger_guard *guard, const char *peer, uint64_t id);
+uint64_t nl_preauth_guard_call(struct nl_preauth_guard *guard, const char *peer);
+void nl_preauth_guard_judged(struct nl_preauth_guard *guard);
+void nl_preauth_guard_call_over(struct nl_preauth_guard *guard, const char *peer, uint64_t id);
 // Somebody has shown a credential on this connection: it is nobody's business any more.
-void nl_stranger_guard_known(struct nl_stranger_guard *guard, const char *peer);
+void nl_preauth_guard_known(struct nl_preauth_guard *guard, const char *peer);
 // Connections closed.
-uint64_t nl_stranger_guard_closed(const struct nl_stranger_guard *guard);
+uint64_t nl_preauth_guard_closed(const struct nl_preauth_guard *guard);
 
 #endif

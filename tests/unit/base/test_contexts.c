@@ -15,15 +15,15 @@
 #include "common/contexts/node_file.h"
 
 static void expect_place(const char *text, const char *host, int raft, int grpc, int http) {
-    struct nl_place place;
-    if (nl_place_parse(text, &place) != NL_OK) {
+    struct nl_node_address place;
+    if (nl_node_address_parse(text, &place) != NL_OK) {
         fail_msg("'%s' is refused", text);
     }
     assert_string_equal(place.host, host);
     assert_int_equal(place.raft, raft);
     assert_int_equal(place.grpc, grpc);
     assert_int_equal(place.http, http);
-    nl_place_close(&place);
+    nl_node_address_close(&place);
 }
 
 static void places(void **state) {
@@ -40,16 +40,16 @@ static void places(void **state) {
     expect_place("[fd00::4]:1:2", "fd00::4", 1, 2, 0);
     expect_place("[fd00::4]", "fd00::4", 7001, 7000, 7002);
     for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
-        struct nl_place place;
-        if (nl_place_parse(bad[i], &place) != NL_EINVAL) {
+        struct nl_node_address place;
+        if (nl_node_address_parse(bad[i], &place) != NL_EINVAL) {
             fail_msg("'%s' is taken", bad[i]);
         }
     }
 }
 
 static void addresses(void **state) {
-    const struct nl_place v4 = {.host = "10.0.0.4"}, v6 = {.host = "fd00::4"};
-    char *a = nl_place_address(&v4, 7000), *b = nl_place_address(&v6, 7000);
+    const struct nl_node_address v4 = {.host = "10.0.0.4"}, v6 = {.host = "fd00::4"};
+    char *a = nl_node_address_address(&v4, 7000), *b = nl_node_address_address(&v6, 7000);
     (void)state;
     assert_string_equal(a, "10.0.0.4:7000");
     assert_string_equal(b, "[fd00::4]:7000");

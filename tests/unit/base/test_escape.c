@@ -25,7 +25,7 @@ static void in_one_line(void **state) {
         {"\xe2\x80\x94 dash", "\xe2\x80\x94 dash"},
     };
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
-        char *shown = nl_text_shown(rows[i][0]);
+        char *shown = nl_text_escaped(rows[i][0]);
         assert_string_equal(shown, rows[i][1]);
         free(shown);
     }
@@ -36,7 +36,7 @@ static void lines(void **state) {
     char *text = NULL;
     size_t len = 0;
     FILE *out = open_memstream(&text, &len);
-    nl_print_shown(out, "echo a\nstate      completed\x1b\n", 4);
+    nl_print_escaped(out, "echo a\nstate      completed\x1b\n", 4);
     fclose(out);
     assert_string_equal(text, "echo a\n    state      completed\\x1b\n");
     free(text);

@@ -52,33 +52,33 @@ static int make_fleet(void **state) {
 }
 
 static int by_order(const void *a, const void *b) {
-    return nl_choose_order(*(const char *const *)a, *(const char *const *)b);
+    return nl_selector_order(*(const char *const *)a, *(const char *const *)b);
 }
 
 // What it chooses, in order, with blanks between; or "X " and why not.
-static void choose(struct nl_choose *c, const char *text, char out[TEXT_MAX]) {
-    struct nl_choose_error error;
+static void choose(struct nl_selector *c, const char *text, char out[TEXT_MAX]) {
+    struct nl_selector_error error;
     const char *chosen[FLEET], *unknown;
     size_t n = 0;
-    int rv = nl_choose_add(c, text, &error);
+    int rv = nl_selector_add(c, text, &error);
     if (rv != NL_OK) {
         assert_int_equal(rv, NL_EINVAL);
         assert_true(error.at <= strlen(text));
         snprintf(out, TEXT_MAX, "X %zu %s", error.at, error.text);
         return;
     }
-    if (!nl_choose_adds(c)) {
+    if (!nl_selector_adds(c)) {
         snprintf(out, TEXT_MAX, "X adds nobody");
         return;
     }
     for (size_t i = 0; i < FLEET; i++) {
-        const struct nl_choose_agent agent = {fleet[i].id, fleet[i].pointers, fleet[i].n_labels,
-                                              false};
-        if (nl_choose_takes(c, &agent)) {
+        const struct nl_selector_agent agent = {fleet[i].id, fleet[i].pointers, fleet[i].n_labels,
+                                                false};
+        if (nl_selector_takes(c, &agent)) {
             chosen[n++] = fleet[i].id;
         }
     }
-    if (nl_choose_unknown(c, &unknown) > 0) {
+    if (nl_selector_unknown(c, &unknown) > 0) {
         snprintf(out, TEXT_MAX, "X %s unknown", unknown);
         return;
     }
@@ -92,10 +92,10 @@ static void choose(struct nl_choose *c, const char *text, char out[TEXT_MAX]) {
 
 static void expect(const char *text, const char *wanted) {
     char got[TEXT_MAX];
-    struct nl_choose *c = nl_choose_new();
+    struct nl_selector *c = nl_selector_new();
     assert_non_null(c);
     choose(c, text, got);
-    nl_choose_free(c);
+    nl_selector_free(c);
     if (strcmp(got, wanted) != 0) {
         fail_msg("'%s' chooses '%s', not '%s'", text, got, wanted);
     }
@@ -199,9 +199,9 @@ static void refusals(void **state) {
     (void)state;
     for (size_t i = 0; i < COUNT(rows); i++) {
         char got[TEXT_MAX], front[32];
-        struct nl_choose *c = nl_choose_new();
+        struct nl_selector *c = nl_selector_new();
         choose(c, rows[i].text, got);
-        nl_choose_free(c);
+        nl_selector_free(c);
         snprintf(front, sizeof front, "X %zu ", rows[i].at);
         if (strncmp(got, front, strlen(front)) != 0 || strstr(got, rows[i].why) == NULL) {
             fail_msg("'%s': '%s', not at %zu '%s'", rows[i].text, got, rows[i].at, rows[i].why);
@@ -212,18 +212,18 @@ static void refusals(void **state) {
 static void limits(void **state) {
     char text[4096] = "*", got[TEXT_MAX];
     (void)state;
-    for (size_t i = 1; i < NL_CHOOSE_TERMS_MAX; i++) {
+    for (size_t i = 1; i < NL_SELECTOR_TERMS_MAX; i++) {
         strncat(text, ",a=1", sizeof text - strlen(text) - 1);
     }
-    struct nl_choose *c = nl_choose_new();
+    struct nl_selector *c = nl_selector_new();
     choose(c, text, got);
-    nl_choose_free(c);
+    nl_selector_free(c);
     assert_string_not_equal(got, "");
     assert_true(got[0] != 'X');
-    c = nl_choose_new();
+    c = nl_selector_new();
     strncat(text, ",b*", sizeof text - strlen(text) - 1);
     choose(c, text, got);
-    nl_choose_free(c);
+    nl_selector_free(c);
     assert_non_null(strstr(got, "X 798 the selector has more than 200"));
     memset(text, 'a', 129);
     text[129] = '\0';
@@ -232,10 +232,10 @@ static void limits(void **state) {
     expect(text, "X 0 an id has at most 128 characters");
     text[128] = '\0';
     text[127] = 'a';
-    c = nl_choose_new();
+    c = nl_selector_new();
     choose(c, text, got);
     assert_non_null(strstr(got, "unknown"));
-    nl_choose_free(c);
+    nl_selector_free(c);
     memset(text, '*', 513);
     text[513] = '\0';
     expect(text, "X 0 this pattern is too long");
@@ -246,44 +246,44 @@ static void limits(void **state) {
 // --all and --label beside a text; several texts are one selection.
 static void together(void **state) {
     char got[TEXT_MAX];
-    struct nl_choose *c = nl_choose_new();
+    struct nl_selector *c = nl_selector_new();
     (void)state;
-    nl_choose_everybody(c);
-    assert_int_equal(nl_choose_narrow(c, "role", "web"), NL_OK);
-    assert_int_equal(nl_choose_narrow(c, "role", "app"), NL_OK);
+    nl_selector_everybody(c);
+    assert_int_equal(nl_selector_narrow(c, "role", "web"), NL_OK);
+    assert_int_equal(nl_selector_narrow(c, "role", "app"), NL_OK);
     choose(c, "!a*,!w01", got);
     assert_string_equal(got, "w1 w02");
     choose(c, "!w1", got);
     assert_string_equal(got, "w02");
-    nl_choose_free(c);
+    nl_selector_free(c);
 }
 
 // Whoever was taken out of service is meant by name only.
 static void retired(void **state) {
     static const char *const texts[] = {"*", "a*", "role=app", "a1"};
-    const struct nl_choose_agent agent = {"a1", fleet[0].pointers, 1, true};
-    struct nl_choose_error error;
+    const struct nl_selector_agent agent = {"a1", fleet[0].pointers, 1, true};
+    struct nl_selector_error error;
     (void)state;
     for (size_t i = 0; i < COUNT(texts); i++) {
-        struct nl_choose *c = nl_choose_new();
-        assert_int_equal(nl_choose_add(c, texts[i], &error), NL_OK);
-        assert_int_equal(nl_choose_takes(c, &agent), i == 3);
-        nl_choose_free(c);
+        struct nl_selector *c = nl_selector_new();
+        assert_int_equal(nl_selector_add(c, texts[i], &error), NL_OK);
+        assert_int_equal(nl_selector_takes(c, &agent), i == 3);
+        nl_selector_free(c);
     }
 }
 
 static void idle(void **state) {
     char got[TEXT_MAX], text[32];
     size_t at = 0;
-    struct nl_choose *c = nl_choose_new();
+    struct nl_selector *c = nl_selector_new();
     (void)state;
     choose(c, "a*,!x*,!role=db,!role=web,w*", got);
-    assert_true(nl_choose_idle(c, &at, text, sizeof text));
+    assert_true(nl_selector_idle(c, &at, text, sizeof text));
     assert_string_equal(text, "x*");
-    assert_true(nl_choose_idle(c, &at, text, sizeof text));
+    assert_true(nl_selector_idle(c, &at, text, sizeof text));
     assert_string_equal(text, "role=db");
-    assert_false(nl_choose_idle(c, &at, text, sizeof text));
-    nl_choose_free(c);
+    assert_false(nl_selector_idle(c, &at, text, sizeof text));
+    nl_selector_free(c);
 }
 
 static const char *find(void *user, const char *name) {
@@ -315,15 +315,15 @@ static void groups(void **state) {
         {"a1,@none", "X 3 there is no group none"},
         {"@bare", "X 0 the group bare is empty"},
     };
-    struct nl_choose_error error;
+    struct nl_selector_error error;
     char got[TEXT_MAX];
     (void)state;
     for (size_t i = 0; i < COUNT(rows); i++) {
-        struct nl_choose *c = nl_choose_new();
-        nl_choose_groups(c, find, NULL);
+        struct nl_selector *c = nl_selector_new();
+        nl_selector_groups(c, find, NULL);
         choose(c, rows[i][0], got);
         assert_string_equal(got, rows[i][1]);
-        nl_choose_free(c);
+        nl_selector_free(c);
     }
     // Those that the cluster keeps are selections, too, and come after the caller's.
     static const char *const kept[][2] = {
@@ -336,18 +336,18 @@ static void groups(void **state) {
         {"@nested", "X 0 group @nested: a group cannot contain other groups"},
     };
     for (size_t i = 0; i < COUNT(kept); i++) {
-        struct nl_choose *c = nl_choose_new();
-        nl_choose_groups(c, find, NULL);
-        nl_choose_kept_groups(c, find_kept, NULL);
+        struct nl_selector *c = nl_selector_new();
+        nl_selector_groups(c, find, NULL);
+        nl_selector_kept_groups(c, find_kept, NULL);
         choose(c, kept[i][0], got);
         assert_string_equal(got, kept[i][1]);
-        nl_choose_free(c);
+        nl_selector_free(c);
     }
-    struct nl_choose *c = nl_choose_new();
-    assert_int_equal(nl_choose_limit(c, "a2,a[3-4],none", &error), NL_OK);
+    struct nl_selector *c = nl_selector_new();
+    assert_int_equal(nl_selector_limit(c, "a2,a[3-4],none", &error), NL_OK);
     choose(c, "a[1-3],w1", got);
     assert_string_equal(got, "a2 a3");
-    nl_choose_free(c);
+    nl_selector_free(c);
 }
 
 static void folding(void **state) {
@@ -378,7 +378,7 @@ static void folding(void **state) {
         while (rows[i].ids[n] != NULL) {
             n++;
         }
-        assert_int_equal(nl_choose_fold(rows[i].ids, n, &out), NL_OK);
+        assert_int_equal(nl_selector_fold(rows[i].ids, n, &out), NL_OK);
         assert_int_equal(nl_buf_append(&out, "", 1), NL_OK);
         assert_string_equal((const char *)out.data, rows[i].text);
         nl_buf_close(&out);
@@ -387,10 +387,10 @@ static void folding(void **state) {
 
 static void ids_are_none(void **state) {
     (void)state;
-    assert_false(nl_choose_is_selection("db:1.example_x-1"));
+    assert_false(nl_selector_is_expression("db:1.example_x-1"));
     static const char *const texts[] = {"a,b", "!a", "&a", "@a", "a=b", "a*", "a?", "a[1]"};
     for (size_t i = 0; i < COUNT(texts); i++) {
-        assert_true(nl_choose_is_selection(texts[i]));
+        assert_true(nl_selector_is_expression(texts[i]));
     }
 }
 
@@ -409,14 +409,14 @@ static void long_keys(void **state) {
 static void an_idle_group_is_named(void **state) {
     char got[TEXT_MAX], text[32];
     size_t at = 0;
-    struct nl_choose *c = nl_choose_new();
+    struct nl_selector *c = nl_selector_new();
     (void)state;
-    nl_choose_kept_groups(c, find_kept, NULL);
+    nl_selector_kept_groups(c, find_kept, NULL);
     choose(c, "@nobody,@web,@apps", got);
-    assert_true(nl_choose_idle(c, &at, text, sizeof text));
+    assert_true(nl_selector_idle(c, &at, text, sizeof text));
     assert_string_equal(text, "@nobody");
-    assert_false(nl_choose_idle(c, &at, text, sizeof text));
-    nl_choose_free(c);
+    assert_false(nl_selector_idle(c, &at, text, sizeof text));
+    nl_selector_free(c);
 }
 
 static void order(void **state) {
@@ -427,7 +427,7 @@ static void order(void **state) {
     (void)state;
     for (size_t i = 0; i < COUNT(ids); i++) {
         for (size_t k = 0; k < COUNT(ids); k++) {
-            int found = nl_choose_order(ids[i], ids[k]);
+            int found = nl_selector_order(ids[i], ids[k]);
             if ((found < 0) != (i < k) || (found > 0) != (i > k)) {
                 fail_msg("'%s' and '%s': %d", ids[i], ids[k], found);
             }
@@ -482,7 +482,7 @@ static void edges_of_patterns(void **state) {
 static void what_is_folded_is_read_again(void **state) {
     static const char *const ids[] = {"a",   "a0",  "a1",   "a9",   "a09", "a10",
                                       "ab1", "a1b", "1a1b", "2a1b", "a010"};
-    struct nl_choose_error error;
+    struct nl_selector_error error;
     (void)state;
     for (unsigned set = 1; set < 1u << COUNT(ids); set++) {
         const char *some[COUNT(ids)], *unknown;
@@ -492,34 +492,34 @@ static void what_is_folded_is_read_again(void **state) {
             some[n] = ids[i];
             n += set >> i & 1;
         }
-        struct nl_choose *c = nl_choose_new();
-        assert_int_equal(nl_choose_fold(some, n, &text), NL_OK);
+        struct nl_selector *c = nl_selector_new();
+        assert_int_equal(nl_selector_fold(some, n, &text), NL_OK);
         assert_int_equal(nl_buf_append(&text, "", 1), NL_OK);
-        assert_int_equal(nl_choose_add(c, (const char *)text.data, &error), NL_OK);
+        assert_int_equal(nl_selector_add(c, (const char *)text.data, &error), NL_OK);
         for (size_t i = 0; i < COUNT(ids); i++) {
-            assert_int_equal(nl_choose_takes(c, &(struct nl_choose_agent){.id = ids[i]}),
+            assert_int_equal(nl_selector_takes(c, &(struct nl_selector_agent){.id = ids[i]}),
                              set >> i & 1);
         }
-        assert_int_equal(nl_choose_unknown(c, &unknown), 0);
-        nl_choose_free(c);
+        assert_int_equal(nl_selector_unknown(c, &unknown), 0);
+        nl_selector_free(c);
         nl_buf_close(&text);
     }
 }
 
 // Never a selection that lacks a term.
 static void without_memory(void **state) {
-    struct nl_choose_error error;
+    struct nl_selector_error error;
     int rv = NL_ENOMEM;
     (void)state;
     only_one = true;
     for (long n = 0; rv != NL_OK; n++) {
-        struct nl_choose *c = nl_choose_new();
-        nl_choose_kept_groups(c, find_kept, NULL);
+        struct nl_selector *c = nl_selector_new();
+        nl_selector_kept_groups(c, find_kept, NULL);
         fail_after = n;
-        rv = nl_choose_add(c, "a[1-3,5],w*,!zone=eu,@left", &error);
+        rv = nl_selector_add(c, "a[1-3,5],w*,!zone=eu,@left", &error);
         assert_int_equal(rv, fail_after < 0 ? NL_ENOMEM : NL_OK);
         fail_after = -1;
-        nl_choose_free(c);
+        nl_selector_free(c);
     }
 }
 

@@ -25,7 +25,7 @@ static struct nl_tls_files *files;  // of the issuer
 static struct nl_tls_pair make(const struct nl_tls_pair *ca, struct nl_tls_order order) {
     struct nl_tls_pair pair;
     order.days = order.days != 0 ? order.days : 10;
-    if (nl_tls_make(&order, ca, &pair, text, sizeof text) != NL_OK) {
+    if (nl_tls_generate(&order, ca, &pair, text, sizeof text) != NL_OK) {
         fail_msg("%s", text);
     }
     return pair;
@@ -136,7 +136,7 @@ static void its_issuer_makes_no_server(void **state) {
     assert_int_equal(verdict(node.cert, X509_PURPOSE_SSL_SERVER), X509_V_ERR_INVALID_PURPOSE);
     const struct nl_tls_order ca = {.name = "another", .is_ca = true, .days = 1};
     struct nl_tls_pair pair;
-    assert_int_equal(nl_tls_make(&ca, &issuer, &pair, text, sizeof text), NL_EPERM);
+    assert_int_equal(nl_tls_generate(&ca, &issuer, &pair, text, sizeof text), NL_EPERM);
     assert_non_null(strstr(text, "pathlen:0"));
     nl_tls_pair_free(&node);
 }

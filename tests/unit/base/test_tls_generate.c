@@ -20,7 +20,7 @@ static struct nl_tls_pair make(const struct nl_tls_pair *ca, struct nl_tls_order
     struct nl_tls_pair pair;
     order.name = order.name != NULL ? order.name : "n1";
     order.days = order.days != 0 ? order.days : 10;
-    if (nl_tls_make(&order, ca, &pair, text, sizeof text) != NL_OK) {
+    if (nl_tls_generate(&order, ca, &pair, text, sizeof text) != NL_OK) {
         fail_msg("%s", text);
     }
     return pair;
@@ -119,7 +119,7 @@ static void refusals_name_the_cause(void **state) {
                                            .hosts = &ROWS[i].host,
                                            .n_hosts = ROWS[i].host != NULL,
                                            .days = 1};
-        assert_int_equal(nl_tls_make(&order, NULL, &pair, text, sizeof text), NL_EINVAL);
+        assert_int_equal(nl_tls_generate(&order, NULL, &pair, text, sizeof text), NL_EINVAL);
         if (strstr(text, ROWS[i].why) == NULL) {
             fail_msg("row %zu: %s", i, text);
         }
@@ -132,13 +132,13 @@ static void only_a_ca_signs(void **state) {
     const struct nl_tls_order order = {.name = "n1", .days = 1};
     struct nl_tls_pair ca = make(NULL, (struct nl_tls_order){.is_ca = true}), pair;
     struct nl_tls_pair node = make(&ca, (struct nl_tls_order){.days = 1});
-    assert_int_equal(nl_tls_make(&order, &node, &pair, text, sizeof text), NL_EINVAL);
+    assert_int_equal(nl_tls_generate(&order, &node, &pair, text, sizeof text), NL_EINVAL);
     assert_non_null(strstr(text, "is not a CA"));
     const struct nl_tls_pair mixed = {.cert = ca.cert, .key = node.key};
-    assert_int_equal(nl_tls_make(&order, &mixed, &pair, text, sizeof text), NL_EINVAL);
+    assert_int_equal(nl_tls_generate(&order, &mixed, &pair, text, sizeof text), NL_EINVAL);
     assert_non_null(strstr(text, "do not match"));
     const struct nl_tls_pair none = {.cert = ca.cert, .key = ca.cert};
-    assert_int_equal(nl_tls_make(&order, &none, &pair, text, sizeof text), NL_EINVAL);
+    assert_int_equal(nl_tls_generate(&order, &none, &pair, text, sizeof text), NL_EINVAL);
     assert_non_null(strstr(text, "key is not PEM"));
     nl_tls_pair_free(&node);
     nl_tls_pair_free(&ca);

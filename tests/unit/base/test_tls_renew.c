@@ -28,7 +28,7 @@ static char text[400];
 static struct nl_tls_pair make(const struct nl_tls_pair *ca, struct nl_tls_order order) {
     struct nl_tls_pair pair;
     order.days = order.days != 0 ? order.days : 100;
-    if (nl_tls_make(&order, ca, &pair, text, sizeof text) != NL_OK) {
+    if (nl_tls_generate(&order, ca, &pair, text, sizeof text) != NL_OK) {
         fail_msg("%s", text);
     }
     return pair;
@@ -45,7 +45,7 @@ static struct nl_tls_pair make_node(const struct nl_tls_pair *ca) {
 
 static char *again(const char *old, const struct nl_tls_pair *ca, uint32_t days) {
     static char *ret;
-    if (nl_tls_again(old, ca, days, &ret, text, sizeof text) != NL_OK) {
+    if (nl_tls_renew(old, ca, days, &ret, text, sizeof text) != NL_OK) {
         fail_msg("%s", text);
     }
     return ret;
@@ -57,7 +57,7 @@ static int verdict(const char *pem, const char *trust, time_t at) {
     SSL_CTX *ssl = SSL_CTX_new(TLS_method());
     X509_STORE_CTX *ctx = X509_STORE_CTX_new();
     STACK_OF(X509) *chain = NULL;
-    assert_true(nl_tls_use(ssl, (struct nl_tls_pem){.ca = trust, .cert = pem}, &bad));
+    assert_true(nl_tls_load(ssl, (struct nl_tls_pem){.ca = trust, .cert = pem}, &bad));
     SSL_CTX_get0_chain_certs(ssl, &chain);
     X509_STORE_CTX_init(ctx, SSL_CTX_get_cert_store(ssl), SSL_CTX_get0_certificate(ssl), chain);
     X509_VERIFY_PARAM *param = X509_STORE_CTX_get0_param(ctx);
@@ -127,7 +127,8 @@ static void a_new_ca_is_known_by_the_old_one(void **state) {
     assert_int_equal(verdict(after, new.cert, now), X509_V_OK);
     assert_int_not_equal(verdict(alone, old.cert, now), X509_V_OK);
     assert_int_not_equal(verdict(node.cert, new.cert, now), X509_V_OK);
-    assert_true(nl_tls_is_from(node.cert, old.cert) && !nl_tls_is_from(node.cert, new.cert));
+    assert_true(nl_tls_is_issued_by(node.cert, old.cert) &&
+                !nl_tls_is_issued_by(node.cert, new.cert));
     free(after);
     free(alone);
     free(both);
@@ -148,21 +149,21 @@ static void trust_follows(void **state) {
     assert_int_equal(nl_tls_cross(ca[2].cert, &ca[1], &cross2, text, sizeof text), NL_OK);
     assert_true(asprintf(&key, "%s%s%s", ca[2].key, cross2, cross) > 0);
     const struct nl_tls_pair third = {.cert = ca[2].cert, .key = key};
-    char *shown = again(node.cert, &third, 9), *next = nl_tls_trust_next(ca[0].cert, shown);
+    char *shown = again(node.cert, &third, 9), *next = nl_tls_cross_sign_next(ca[0].cert, shown);
     assert_non_null(next);
     assert_string_equal(next, ca[2].cert);
-    assert_true(nl_tls_trust_allows(ca[0].cert, shown, next));
-    assert_false(nl_tls_trust_allows(ca[0].cert, node.cert, next));
-    assert_true(nl_tls_trust_outdates(ca[0].cert, next, node.cert));
-    assert_false(nl_tls_trust_outdates(ca[0].cert, next, shown));
-    assert_null(nl_tls_trust_next(next, shown));
+    assert_true(nl_tls_cross_sign_allows(ca[0].cert, shown, next));
+    assert_false(nl_tls_cross_sign_allows(ca[0].cert, node.cert, next));
+    assert_true(nl_tls_cross_sign_outdates(ca[0].cert, next, node.cert));
+    assert_false(nl_tls_cross_sign_outdates(ca[0].cert, next, shown));
+    assert_null(nl_tls_cross_sign_next(next, shown));
     free(next);
 
     // Nobody vouches for the third one here.
     char *alone = again(node.cert, &ca[2], 9);
-    assert_null(nl_tls_trust_next(ca[0].cert, alone));
+    assert_null(nl_tls_cross_sign_next(ca[0].cert, alone));
     assert_true(asprintf(&both, "%s%s%s", node.cert, cross, ca[2].cert) > 0);
-    assert_null(nl_tls_trust_next(ca[0].cert, both));
+    assert_null(nl_tls_cross_sign_next(ca[0].cert, both));
     free(both);
     free(alone);
     free(shown);

@@ -240,7 +240,7 @@ static struct nl_tls_pair make(const struct nl_tls_pair *ca, struct nl_tls_order
     order.days = 1;
     order.hosts = HOSTS;
     order.n_hosts = order.is_ca ? 0 : 1;
-    if (nl_tls_make(&order, ca, &made, text, sizeof text) != NL_OK) {
+    if (nl_tls_generate(&order, ca, &made, text, sizeof text) != NL_OK) {
         fail_msg("%s", text);
     }
     return made;

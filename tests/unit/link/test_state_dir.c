@@ -149,7 +149,7 @@ static uint64_t due_in(int64_t days_from_now) {
         .now_s = (uint64_t)((int64_t)(nl_clock_wall_ms() / 1000) + days_from_now * DAY_S)};
     struct nl_tls_pair pair;
     char text[200];
-    assert_int_equal(nl_tls_make(&order, NULL, &pair, text, sizeof text), NL_OK);
+    assert_int_equal(nl_tls_generate(&order, NULL, &pair, text, sizeof text), NL_OK);
     write_file(pair.cert);
     nl_tls_pair_free(&pair);
     return nl_link_renewal_due_in(file);

@@ -18,37 +18,37 @@
 
 static int unread;  // this descriptor has something to read
 
-static bool is_unread(const struct nl_stranger *x) {
+static bool is_unread(const struct nl_preauth_conn *x) {
     return x->fd == unread;
 }
 
-static struct nl_strangers strangers(size_t bytes_max) {
+static struct nl_preauth strangers(size_t bytes_max) {
     unread = -1;
-    return (struct nl_strangers){
+    return (struct nl_preauth){
         .bytes_max = bytes_max, .connection_bytes = CONNECTION, .is_unread = is_unread};
 }
 
 // Descriptors of an address begin with its number: 101, 102, 201.
-static struct nl_stranger *come(struct nl_strangers *s, int fd, uint64_t now_ms) {
+static struct nl_preauth_conn *come(struct nl_preauth *s, int fd, uint64_t now_ms) {
     struct sockaddr_in from = {.sin_family = AF_INET, .sin_port = (in_port_t)fd};
-    struct nl_stranger_peer peer;
-    struct nl_stranger *x = calloc(1, sizeof *x);
+    struct nl_preauth_peer peer;
+    struct nl_preauth_conn *x = calloc(1, sizeof *x);
     from.sin_addr.s_addr = htonl((uint32_t)fd / 100);
-    assert_true(nl_stranger_peer_of((struct sockaddr *)&from, &peer));
-    assert_true(nl_strangers_add(s, x, fd, &peer, now_ms));
-    assert_ptr_equal(nl_strangers_from(s, &peer), nl_strangers_at(s, fd));
-    return nl_strangers_at(s, fd);
+    assert_true(nl_preauth_peer_of((struct sockaddr *)&from, &peer));
+    assert_true(nl_preauth_add(s, x, fd, &peer, now_ms));
+    assert_ptr_equal(nl_preauth_from(s, &peer), nl_preauth_at(s, fd));
+    return nl_preauth_at(s, fd);
 }
 
-static int next(struct nl_strangers *s, uint64_t now_ms) {
-    struct nl_stranger *x = nl_strangers_shut(s, now_ms);
+static int next(struct nl_preauth *s, uint64_t now_ms) {
+    struct nl_preauth_conn *x = nl_preauth_shut(s, now_ms);
     return x != NULL ? x->fd : 0;
 }
 
-static void go_all(struct nl_strangers *s) {
+static void go_all(struct nl_preauth *s) {
     while (s->by_fd != NULL) {
-        struct nl_stranger *x = s->by_fd;
-        nl_strangers_remove(s, x);
+        struct nl_preauth_conn *x = s->by_fd;
+        nl_preauth_remove(s, x);
         free(x);
     }
     assert_int_equal(s->bytes, 0);
@@ -58,12 +58,12 @@ static void go_all(struct nl_strangers *s) {
 
 static void test_silent_ones_go(void **state) {
     (void)state;
-    struct nl_strangers s = strangers(2 * (3 * CONNECTION + 1));  // an address: half
+    struct nl_preauth s = strangers(2 * (3 * CONNECTION + 1));  // an address: half
     come(&s, 101, 0);
     come(&s, 102, 1);
     come(&s, 103, 2);
     assert_int_equal(next(&s, 10000), 0);  // there is room
-    nl_strangers_received(&s, nl_strangers_at(&s, 101), 1, 9000);
+    nl_preauth_received(&s, nl_preauth_at(&s, 101), 1, 9000);
     come(&s, 104, 10000);
     unread = 102;
     assert_int_equal(next(&s, 10000), 103);
@@ -73,10 +73,10 @@ static void test_silent_ones_go(void **state) {
 
 static void test_those_that_come_stay(void **state) {
     (void)state;
-    struct nl_strangers s = strangers(150 * CONNECTION);
+    struct nl_preauth s = strangers(150 * CONNECTION);
     for (int fd = 101; fd < 200; fd++) {
-        nl_strangers_received(&s, come(&s, fd, 100), 500, 100);
-        nl_strangers_call_begins(&s, nl_strangers_at(&s, fd));
+        nl_preauth_received(&s, come(&s, fd, 100), 500, 100);
+        nl_preauth_call_begins(&s, nl_preauth_at(&s, fd));
     }
     assert_int_equal(next(&s, 200), 0);
     assert_int_not_equal(next(&s, 10000), 0);
@@ -85,7 +85,7 @@ static void test_those_that_come_stay(void **state) {
 
 static void test_a_crowd(void **state) {
     (void)state;
-    struct nl_strangers s = strangers(10 * CONNECTION);
+    struct nl_preauth s = strangers(10 * CONNECTION);
     for (int fd = 101; fd < 121; fd++) {
         come(&s, fd, 100);
         assert_int_equal(next(&s, 100), 0);
@@ -105,19 +105,19 @@ static void test_a_crowd(void **state) {
 
 static void test_a_flood(void **state) {
     (void)state;
-    struct nl_strangers s = strangers(10 * CONNECTION);
-    struct nl_stranger_peer peer = come(&s, 101, 1999)->peer, other = peer;
+    struct nl_preauth s = strangers(10 * CONNECTION);
+    struct nl_preauth_peer peer = come(&s, 101, 1999)->peer, other = peer;
     other.address.s6_addr[15]++;
     for (int n = 1; n < 2500; n++) {
-        struct nl_stranger *x = calloc(1, sizeof *x);
-        struct nl_stranger_peer from = peer;
-        assert_int_equal(nl_strangers_flood(&s, &peer, 1999), n >= 1000);
+        struct nl_preauth_conn *x = calloc(1, sizeof *x);
+        struct nl_preauth_peer from = peer;
+        assert_int_equal(nl_preauth_flood(&s, &peer, 1999), n >= 1000);
         from.port = (in_port_t)(10000 + n);
-        assert_true(nl_strangers_add(&s, x, 10000 + n, &from, 1999));
-        assert_int_equal(nl_stranger_is_of_many(x), n >= 32);
+        assert_true(nl_preauth_add(&s, x, 10000 + n, &from, 1999));
+        assert_int_equal(nl_preauth_is_of_many(x), n >= 32);
     }
-    assert_false(nl_strangers_flood(&s, &other, 1999));
-    assert_false(nl_strangers_flood(&s, &peer, 10000));
+    assert_false(nl_preauth_flood(&s, &other, 1999));
+    assert_false(nl_preauth_flood(&s, &peer, 10000));
     go_all(&s);
 }
 
@@ -147,59 +147,59 @@ static void test_others_go_first(void **state) {
 
 static void test_those_in_a_queue_take_nothing(void **state) {
     (void)state;
-    struct nl_strangers s = strangers(5 * CONNECTION);  // two for an address
+    struct nl_preauth s = strangers(5 * CONNECTION);  // two for an address
     s.has_queue = true;
     for (int fd = 101; fd < 200; fd++) {
         come(&s, fd, 0);
     }
     assert_int_equal(s.bytes, 0);
     assert_int_equal(next(&s, 20000), 0);
-    struct nl_stranger *third = nl_strangers_at(&s, 103);
+    struct nl_preauth_conn *third = nl_preauth_at(&s, 103);
     for (int fd = 101; fd <= 102; fd++) {
-        assert_true(nl_strangers_has_room(&s, third));
-        nl_strangers_let_in(&s, nl_strangers_at(&s, fd), 20000);
+        assert_true(nl_preauth_has_room(&s, third));
+        nl_preauth_admit(&s, nl_preauth_at(&s, fd), 20000);
     }
-    assert_false(nl_strangers_has_room(&s, third));
-    assert_true(nl_strangers_has_room(&s, come(&s, 201, 20000)));
+    assert_false(nl_preauth_has_room(&s, third));
+    assert_true(nl_preauth_has_room(&s, come(&s, 201, 20000)));
     // Their time began when they were let in.
-    assert_null(nl_strangers_make_way(&s, third, 20400));
-    nl_strangers_received(&s, nl_strangers_at(&s, 101), 1, 20400);
-    assert_int_equal(nl_strangers_make_way(&s, third, 20500)->fd, 102);
-    assert_true(nl_strangers_has_room(&s, third));
+    assert_null(nl_preauth_evict(&s, third, 20400));
+    nl_preauth_received(&s, nl_preauth_at(&s, 101), 1, 20400);
+    assert_int_equal(nl_preauth_evict(&s, third, 20500)->fd, 102);
+    assert_true(nl_preauth_has_room(&s, third));
     // To keep awake is not enough while others wait.
-    nl_strangers_received(&s, nl_strangers_at(&s, 101), 1, 22900);
-    assert_null(nl_strangers_make_way(&s, third, 22999));
-    assert_int_equal(nl_strangers_make_way(&s, third, 23000)->fd, 101);
+    nl_preauth_received(&s, nl_preauth_at(&s, 101), 1, 22900);
+    assert_null(nl_preauth_evict(&s, third, 22999));
+    assert_int_equal(nl_preauth_evict(&s, third, 23000)->fd, 101);
     go_all(&s);
     assert_int_equal(s.queued, 0);
 }
 
 // Until it is refused; returns how many came.
-static int fill_queue(struct nl_strangers *s, int first_fd) {
-    struct nl_stranger_peer from = come(s, first_fd, 0)->peer;
+static int fill_queue(struct nl_preauth *s, int first_fd) {
+    struct nl_preauth_peer from = come(s, first_fd, 0)->peer;
     int n = 1;
-    for (; !nl_strangers_flood(s, &from, 0); n++) {
+    for (; !nl_preauth_flood(s, &from, 0); n++) {
         from.port = (in_port_t)(10000 + n);
-        assert_true(nl_strangers_add(s, calloc(1, sizeof(struct nl_stranger)), first_fd * 10000 + n,
-                                     &from, 0));
+        assert_true(nl_preauth_add(s, calloc(1, sizeof(struct nl_preauth_conn)),
+                                   first_fd * 10000 + n, &from, 0));
     }
     return n;
 }
 
 static void test_a_queue_keeps_room_for_others(void **state) {
     (void)state;
-    struct nl_strangers s = strangers(10 * CONNECTION);
+    struct nl_preauth s = strangers(10 * CONNECTION);
     s.has_queue = true;
     assert_int_equal(fill_queue(&s, 101), 2048);
     assert_int_equal(fill_queue(&s, 201), 1024);
     assert_int_equal(fill_queue(&s, 301), 32);
     // Nor does one get into a lane by waiting a little.
-    assert_true(nl_strangers_flood(&s, &nl_strangers_at(&s, 301)->peer, 4));
-    assert_false(nl_strangers_flood(&s, &nl_strangers_at(&s, 301)->peer, 5));
+    assert_true(nl_preauth_flood(&s, &nl_preauth_at(&s, 301)->peer, 4));
+    assert_false(nl_preauth_flood(&s, &nl_preauth_at(&s, 301)->peer, 5));
     // A call of an older connection from the same port.
-    nl_strangers_call_begins(&s, nl_strangers_at(&s, 101));
-    nl_strangers_let_in(&s, nl_strangers_at(&s, 101), 5);
-    nl_strangers_call_ends(&s, nl_strangers_at(&s, 101), 5);
+    nl_preauth_call_begins(&s, nl_preauth_at(&s, 101));
+    nl_preauth_admit(&s, nl_preauth_at(&s, 101), 5);
+    nl_preauth_call_ends(&s, nl_preauth_at(&s, 101), 5);
     assert_int_equal(s.bytes, CONNECTION);
     go_all(&s);
 }
@@ -250,10 +250,10 @@ static void test_who_has_gone_or_sends_much_leaves_the_queue(void **state) {
 
 static void test_one_that_only_keeps_awake(void **state) {
     (void)state;
-    struct nl_strangers s = strangers(CONNECTION);
+    struct nl_preauth s = strangers(CONNECTION);
     for (uint64_t now = 0; now <= 10000; now += 400) {
-        struct nl_stranger *x = now == 0 ? come(&s, 101, 0) : nl_strangers_at(&s, 101);
-        nl_strangers_received(&s, x, 1, now);
+        struct nl_preauth_conn *x = now == 0 ? come(&s, 101, 0) : nl_preauth_at(&s, 101);
+        nl_preauth_received(&s, x, 1, now);
         assert_int_equal(next(&s, now), now < 10000 ? 0 : 101);
     }
     go_all(&s);
@@ -261,38 +261,38 @@ static void test_one_that_only_keeps_awake(void **state) {
 
 static int idle_closed;
 
-static void on_idle(const struct nl_stranger *x) {
+static void on_idle(const struct nl_preauth_conn *x) {
     idle_closed = x->fd;
 }
 
 static void test_idle_ones_go(void **state) {
     (void)state;
-    struct nl_strangers s = strangers(100 * CONNECTION);
+    struct nl_preauth s = strangers(100 * CONNECTION);
     come(&s, 101, 0);
-    nl_strangers_call_begins(&s, come(&s, 102, 0));
-    nl_strangers_shut_idle(&s, 999, 1000, on_idle);
+    nl_preauth_call_begins(&s, come(&s, 102, 0));
+    nl_preauth_shut_idle(&s, 999, 1000, on_idle);
     assert_int_equal(idle_closed, 0);
-    nl_strangers_shut_idle(&s, 1000, 1000, on_idle);
+    nl_preauth_shut_idle(&s, 1000, 1000, on_idle);
     assert_int_equal(idle_closed, 101);
-    nl_strangers_call_ends(&s, nl_strangers_at(&s, 102), 1000);
-    nl_strangers_shut_idle(&s, 1999, 1000, on_idle);
+    nl_preauth_call_ends(&s, nl_preauth_at(&s, 102), 1000);
+    nl_preauth_shut_idle(&s, 1999, 1000, on_idle);
     assert_int_equal(idle_closed, 101);
-    nl_strangers_shut_idle(&s, 2000, 1000, on_idle);
+    nl_preauth_shut_idle(&s, 2000, 1000, on_idle);
     assert_int_equal(idle_closed, 102);
     go_all(&s);
 }
 
 static void test_the_address_that_takes_most_pays(void **state) {
     (void)state;
-    struct nl_strangers s = strangers(10 * CONNECTION);
-    nl_strangers_received(&s, come(&s, 201, 0), 3 * MANY, 0);
+    struct nl_preauth s = strangers(10 * CONNECTION);
+    nl_preauth_received(&s, come(&s, 201, 0), 3 * MANY, 0);
     for (int fd = 101; fd < 105; fd++) {
-        nl_strangers_received(&s, come(&s, fd, 0), MANY, 0);
-        nl_strangers_call_begins(&s, nl_strangers_at(&s, fd));
+        nl_preauth_received(&s, come(&s, fd, 0), MANY, 0);
+        nl_preauth_call_begins(&s, nl_preauth_at(&s, fd));
     }
-    nl_strangers_received(&s, nl_strangers_at(&s, 103), 1, 0);
+    nl_preauth_received(&s, nl_preauth_at(&s, 103), 1, 0);
     assert_int_equal(next(&s, 0), 103);
-    nl_strangers_received(&s, nl_strangers_at(&s, 103), MANY, 0);  // counts no more
+    nl_preauth_received(&s, nl_preauth_at(&s, 103), MANY, 0);  // counts no more
     assert_int_equal(next(&s, 0), 101);
     assert_int_equal(next(&s, 0), 102);
     assert_int_equal(next(&s, 0), 201);
@@ -302,14 +302,14 @@ static void test_the_address_that_takes_most_pays(void **state) {
 
 static void test_what_calls_brought_goes_with_them(void **state) {
     (void)state;
-    struct nl_strangers s = strangers(5 * MANY);
-    struct nl_stranger *x = come(&s, 101, 0);
+    struct nl_preauth s = strangers(5 * MANY);
+    struct nl_preauth_conn *x = come(&s, 101, 0);
     size_t before = s.bytes;
     for (int i = 0; i < 100; i++) {
-        nl_strangers_call_begins(&s, x);
-        nl_strangers_received(&s, x, MANY, 0);
+        nl_preauth_call_begins(&s, x);
+        nl_preauth_received(&s, x, MANY, 0);
         assert_int_equal(next(&s, 0), 0);
-        nl_strangers_call_ends(&s, x, 0);
+        nl_preauth_call_ends(&s, x, 0);
         assert_int_equal(s.bytes, before);
     }
     go_all(&s);

@@ -40,41 +40,41 @@ static void a_table_of_times(void **state) {
         {1, 90999, false, 1},    //
         {1, 91000, false, 0},    //
     };
-    struct nl_rates *rates = nl_rates_new();
+    struct nl_token_buckets *rates = nl_token_buckets_new();
     (void)state;
     for (size_t i = 0; i < sizeof steps / sizeof *steps; i++) {
         uint64_t wait =
-            nl_rates_step(rates, steps[i].at_ms * MS, KEY, steps[i].rate, steps[i].owes);
+            nl_token_buckets_step(rates, steps[i].at_ms * MS, KEY, steps[i].rate, steps[i].owes);
         assert_int_equal(wait, steps[i].wait_ms * MS);
     }
-    nl_rates_free(rates);
+    nl_token_buckets_free(rates);
 }
 
 static void keys_have_buckets_of_their_own(void **state) {
-    struct nl_rates *rates = nl_rates_new();
+    struct nl_token_buckets *rates = nl_token_buckets_new();
     (void)state;
     for (uint64_t key = 0; key < 1000; key++) {
-        assert_int_equal(nl_rates_step(rates, MS, key * 7919, 1, false), 0);
+        assert_int_equal(nl_token_buckets_step(rates, MS, key * 7919, 1, false), 0);
     }
     for (uint64_t key = 1; key < 1000; key++) {
-        assert_int_equal(nl_rates_step(rates, MS, key * 7919, 1, false), 1000 * MS);
+        assert_int_equal(nl_token_buckets_step(rates, MS, key * 7919, 1, false), 1000 * MS);
     }
-    nl_rates_free(rates);
+    nl_token_buckets_free(rates);
 }
 
 // Any number of strangers makes nobody forget who has asked for most.
 static void the_fullest_is_forgotten_first(void **state) {
-    struct nl_rates *rates = nl_rates_new();
+    struct nl_token_buckets *rates = nl_token_buckets_new();
     (void)state;
     for (int i = 0; i < 10; i++) {
-        nl_rates_step(rates, MS, KEY, 10, true);
+        nl_token_buckets_step(rates, MS, KEY, 10, true);
     }
     for (uint64_t n = 1; n < 100; n++) {
-        uint64_t same_place = KEY + n * NL_RATES_BUCKETS;
-        assert_int_equal(nl_rates_step(rates, MS, same_place, 10, false), 0);
+        uint64_t same_place = KEY + n * NL_TOKEN_BUCKETS_BUCKETS;
+        assert_int_equal(nl_token_buckets_step(rates, MS, same_place, 10, false), 0);
     }
-    assert_int_equal(nl_rates_step(rates, MS, KEY, 10, false), 100 * MS);
-    nl_rates_free(rates);
+    assert_int_equal(nl_token_buckets_step(rates, MS, KEY, 10, false), 100 * MS);
+    nl_token_buckets_free(rates);
 }
 
 int main(void) {

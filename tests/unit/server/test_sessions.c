@@ -27,8 +27,8 @@ static int thing;              // where only a pointer is wanted
 
 // ---- made up ---------------------------------------------------------------
 
-bool nl_limits_agent(struct nl_server *server, enum nl_limit kind, const char *agent_id,
-                     struct nl_limited *ret) {
+bool nl_rate_limits_agent(struct nl_server *server, enum nl_limit kind, const char *agent_id,
+                          struct nl_limited *ret) {
     (void)server, (void)kind, (void)agent_id, (void)ret;
     return true;
 }

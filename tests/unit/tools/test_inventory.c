@@ -18,21 +18,21 @@ enum { TEXT_MAX = 512 };
 
 // The names in a group, joined by commas; or "X LINE why".
 static void parse(const char *text, const char *group, char out[TEXT_MAX]) {
-    struct nl_hosts hosts = {0};
+    struct nl_inventory hosts = {0};
     struct nl_buf names = {0};
     char *copy = strdup(text);
-    int rv = nl_hosts_parse(&hosts, copy);
+    int rv = nl_inventory_parse(&hosts, copy);
     free(copy);
     if (rv != NL_OK) {
         assert_int_equal(rv, NL_EINVAL);
         snprintf(out, TEXT_MAX, "X %zu %s", hosts.line, hosts.error);
-    } else if (nl_hosts_group(&hosts, group, &names)) {
+    } else if (nl_inventory_group(&hosts, group, &names)) {
         snprintf(out, TEXT_MAX, "%s", (const char *)names.data);
     } else {
         snprintf(out, TEXT_MAX, "X no group");
     }
     nl_buf_close(&names);
-    nl_hosts_close(&hosts);
+    nl_inventory_close(&hosts);
 }
 
 static void names(void **state) {

@@ -44,7 +44,7 @@ static void set_age(time_t seconds) {
 
 // ---- the file ----------------------------------------------------------------
 
-static void save(const struct nl_learned *learned, bool first) {
+static void save(const struct nl_member_cache *learned, bool first) {
     Nodelink__V1__GetStatusReply status = NODELINK__V1__GET_STATUS_REPLY__INIT;
     Nodelink__V1__Member a = NODELINK__V1__MEMBER__INIT, b = a, unnamed = a;
     Nodelink__V1__Member *members[] = {&a, &unnamed, &b};
@@ -52,20 +52,20 @@ static void save(const struct nl_learned *learned, bool first) {
     b.grpc_address = "[::1]:7001";
     status.members = members;
     status.n_members = 3;
-    nl_learned_save(learned, &status, first);
+    nl_member_cache_save(learned, &status, first);
 }
 
 static void kept(void **state) {
-    struct nl_learned learned;
+    struct nl_member_cache learned;
     (void)state;
     for (int first = 0; first < 2; first++) {
-        nl_learned_load(folder, &learned);
+        nl_member_cache_load(folder, &learned);
         save(&learned, first);
-        nl_learned_close(&learned);
-        nl_learned_load(folder, &learned);
+        nl_member_cache_close(&learned);
+        nl_member_cache_load(folder, &learned);
         assert_string_equal(learned.addresses, "a:7000, [::1]:7001");
         assert_int_equal(learned.first, first);
-        nl_learned_close(&learned);
+        nl_member_cache_close(&learned);
     }
 }
 
@@ -75,30 +75,30 @@ static void asked_for_again(void **state) {
         bool missed, due;
     } ROWS[] = {{10, false, false},        {10, true, false},        {100, true, true},
                 {23 * 3600, false, false}, {25 * 3600, false, true}, {-100, false, true}};
-    struct nl_learned learned, none = {0};
+    struct nl_member_cache learned, none = {0};
     (void)state;
-    assert_false(nl_learned_is_due(&none, true));
-    nl_learned_load(folder, &learned);
+    assert_false(nl_member_cache_is_due(&none, true));
+    nl_member_cache_load(folder, &learned);
     assert_null(learned.addresses);
-    assert_true(nl_learned_is_due(&learned, false));
+    assert_true(nl_member_cache_is_due(&learned, false));
     save(&learned, false);
     for (size_t i = 0; i < sizeof ROWS / sizeof *ROWS; i++) {
         set_age(ROWS[i].age_s);
-        assert_int_equal(nl_learned_is_due(&learned, ROWS[i].missed), ROWS[i].due);
+        assert_int_equal(nl_member_cache_is_due(&learned, ROWS[i].missed), ROWS[i].due);
     }
-    nl_learned_close(&learned);
+    nl_member_cache_close(&learned);
 }
 
 static void a_broken_file_is_none(void **state) {
     static const char *const TEXTS[] = {"", "\0\1\2", "addresses = a:1\naddresses = b:1\n", "x"};
-    struct nl_learned learned;
+    struct nl_member_cache learned;
     (void)state;
     for (size_t i = 0; i < sizeof TEXTS / sizeof *TEXTS; i++) {
         assert_int_equal(nl_fs_write_atomic(file, TEXTS[i], strlen(TEXTS[i]), 0600), NL_OK);
-        nl_learned_load(folder, &learned);
+        nl_member_cache_load(folder, &learned);
         assert_null(learned.addresses);
         assert_non_null(learned.path);  // the next one is whole
-        nl_learned_close(&learned);
+        nl_member_cache_close(&learned);
     }
 }
 
@@ -153,7 +153,7 @@ static bool ask(struct nl_client *client) {
 static void command(const char *addresses, const char *begins_at, const char *ends_at) {
     struct nl_client_target target = {0};
     char error[128];
-    nl_learned_load(folder, &target.learned);
+    nl_member_cache_load(folder, &target.learned);
     assert_int_equal(nl_client_parse_addresses(addresses, &target, error, sizeof error), NL_OK);
     struct nl_client *client = nl_client_new(&target);
     assert_string_equal(nl_client_address(client), begins_at);
@@ -171,14 +171,14 @@ static void write_members(const char *address, bool first, time_t age_s) {
 }
 
 static void expect_members(const struct world *w, bool first) {
-    struct nl_learned learned;
+    struct nl_member_cache learned;
     char want[80];
     snprintf(want, sizeof want, "%s, 127.0.0.1:1", w->node.address);
-    nl_learned_load(folder, &learned);
+    nl_member_cache_load(folder, &learned);
     assert_non_null(learned.addresses);
     assert_string_equal(learned.addresses, want);
     assert_int_equal(learned.first, first);
-    nl_learned_close(&learned);
+    nl_member_cache_close(&learned);
 }
 
 static void learned_once_a_day(void **state) {

@@ -114,8 +114,8 @@ static void the_cluster_that_is_meant(void **state) {
     }
 }
 
-static struct nl_known_new prod(const char *token) {
-    return (struct nl_known_new){
+static struct nl_context_new prod(const char *token) {
+    return (struct nl_context_new){
         .name = "prod", .addresses = "p1:7000,p2:7000", .ca = authority.cert, .token = token};
 }
 
@@ -131,17 +131,17 @@ static void write_lab(void) {
 static void an_entry_is_never_replaced(void **state) {
     char *dir = NULL;
     (void)state;
-    struct nl_known_new same = prod("of-prod"), other = prod("of-another");
-    assert_int_equal(nl_known_add(&same, &dir), NL_EEXIST);
+    struct nl_context_new same = prod("of-prod"), other = prod("of-another");
+    assert_int_equal(nl_context_add(&same, &dir), NL_EEXIST);
     free(dir);
-    assert_int_equal(nl_known_add(&other, &dir), NL_EBUSY);
+    assert_int_equal(nl_context_add(&other, &dir), NL_EBUSY);
     free(dir);
     struct nl_config_list names;
-    assert_int_equal(nl_known_names(&names), NL_OK);
+    assert_int_equal(nl_contexts_names(&names), NL_OK);
     assert_int_equal(names.count, 2);
     assert_string_equal(names.items[0], "lab");
     assert_string_equal(names.items[1], "prod");
-    nl_known_free_names(&names);
+    nl_contexts_free_names(&names);
 }
 
 static int make_all(void **state) {
@@ -149,14 +149,14 @@ static int make_all(void **state) {
     const struct nl_tls_order order = {.name = "CA", .is_ca = true, .days = 1};
     (void)state;
     if (mkdtemp(home) == NULL ||
-        nl_tls_make(&order, NULL, &authority, text, sizeof text) != NL_OK) {
+        nl_tls_generate(&order, NULL, &authority, text, sizeof text) != NL_OK) {
         return -1;
     }
     set("XDG_CONFIG_HOME", home);
     snprintf(other_ca, sizeof other_ca, "%s/other.pem", home);
-    struct nl_known_new known = prod("of-prod");
+    struct nl_context_new known = prod("of-prod");
     int rv = nl_fs_write_atomic(other_ca, authority.cert, strlen(authority.cert), 0644);
-    rv = rv == NL_OK ? nl_known_add(&known, &dir) : rv;
+    rv = rv == NL_OK ? nl_context_add(&known, &dir) : rv;
     free(dir);
     write_lab();
     return rv;
