@@ -38,8 +38,8 @@ int nl_boot_open(struct nl_cluster *cluster, char *error_text, size_t error_size
     const struct nl_node *self = nl_state_node(cluster->state, cluster->id);
     int rv = NL_FAILPOINT("start.boot") ? NL_EIO : nl_data_dir_boot(&cluster->dir, &last);
     if (rv != NL_OK) {
-        snprintf(error_text, error_size, "%s: can't read the number of the last start: %s",
-                 cluster->dir.path, nl_strerror(rv));
+        snprintf(error_text, error_size, "%s: can't read the boot counter: %s", cluster->dir.path,
+                 nl_strerror(rv));
     } else if (self != NULL && self->boot > last) {
         snprintf(error_text, error_size, "%s: %s", cluster->dir.path, not_the_last_directory);
         rv = NL_ECORRUPT;
@@ -68,7 +68,7 @@ static void after_count(uv_work_t *work, int status) {
     }
     if (cluster->boot_result != NL_OK) {
         char text[160];
-        snprintf(text, sizeof text, "the number of this start can't be written: %s",
+        snprintf(text, sizeof text, "the boot counter can't be written: %s",
                  cluster->boot_result == NL_EFULL ? "not enough space, or too many open files"
                                                   : nl_strerror(cluster->boot_result));
         nl_cluster_fatal(cluster, text);

@@ -174,11 +174,11 @@ static const char *name_of(const struct view *view, uint64_t id, char text[32]) 
 static void log_step(const struct view *view, const struct nl_members_step *step,
                      const struct nl_members_one *wished) {
     static const char *const events[] = {
-        [NL_MEMBERS_DO_TRANSFER] = "the lead is handed over for a change of the members",
+        [NL_MEMBERS_DO_TRANSFER] = "transferring leadership for a membership change",
         [NL_MEMBERS_DO_SPARE] = "a node is added",
-        [NL_MEMBERS_DO_STANDBY] = "a node gets the log",
-        [NL_MEMBERS_DO_VOTER] = "a node gets a vote",
-        [NL_MEMBERS_DO_MOVE] = "a node gets other addresses",
+        [NL_MEMBERS_DO_STANDBY] = "replicating the log to a node",
+        [NL_MEMBERS_DO_VOTER] = "promoting a node to voter",
+        [NL_MEMBERS_DO_MOVE] = "changing a node's addresses",
         [NL_MEMBERS_DO_REMOVE] = "a node is removed"};
     char text[32];
     const char *name =
@@ -276,7 +276,7 @@ void nl_change_step(struct nl_cluster *cluster, const Nodelink__V1__MemberChange
         return;
     }
     if (cluster->info.role != NL_RAFT_LEADER || !look(cluster, &view)) {
-        say_again(ret, "the lead is changing hands");
+        say_again(ret, "leadership is changing");
         return;
     }
     answer(cluster, &view, &wish, change->dry, ret);

@@ -264,10 +264,10 @@ static void ping_detour(struct nl_link *link, uint64_t now_ms) {
 static void say_invalid(struct nl_link *link) {
     uint32_t held = 0;
     if (nl_log_allow(&link->cluster->limit_invalid, nl_clock_mono_ms(), 5, 60000, &held)) {
-        nl_log(NL_LOG_ERROR, "cluster", "the leader calls our commands invalid", "leader",
-               link->member->name, "next",
-               "if it is of an earlier version, upgrade it: until it has handed over the lead this "
-               "node can propose nothing",
+        nl_log(NL_LOG_ERROR, "cluster", "the leader rejects this node's commands as invalid",
+               "leader", link->member->name, "next",
+               "if the leader runs an earlier version, upgrade it; this node can't propose "
+               "commands until the leader changes",
                NULL);
     }
 }

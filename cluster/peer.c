@@ -78,7 +78,7 @@ static const char *why_not(const struct nl_cluster *cluster, const struct nl_rpc
         return "not a member of this cluster";
     }
     if (nl_rpc_call_peer_is_client_only(call)) {
-        return "its certificate is an agent's or a client's, no node's";
+        return "its certificate is an agent's or a client's, not a node's";
     }
     return NULL;
 }

@@ -114,7 +114,7 @@ static char *ask_helper(const char *name, const char *registry, const struct lim
         snprintf(why, DK_WHY_SIZE, "%s can't be run: is it in the agent's PATH?", program);
     } else if (status != 0 ||
                dk_json_helper_login(answer.data, answer.len, registry, &header) != NL_OK) {
-        snprintf(why, DK_WHY_SIZE, "%s gave no login for %.100s", program, registry);
+        snprintf(why, DK_WHY_SIZE, "%s returned no credentials for %.100s", program, registry);
     }
     close(fd);
     nl_buf_close(&answer);
@@ -163,7 +163,7 @@ char *dk_login(const char *registry, uint64_t wait_ms, int stop_fd, char why[DK_
         return ask_helper(login.helper, registry, &limits, why);
     }
     if (rv == NL_ENOTFOUND) {
-        snprintf(why, DK_WHY_SIZE, "%.80s has no login for %.80s; docker login makes one", path,
+        snprintf(why, DK_WHY_SIZE, "%.80s has no login for %.80s; run docker login", path,
                  registry);
     } else if (rv != NL_OK) {
         snprintf(why, DK_WHY_SIZE, "%.100s can't be used: %s", path, nl_strerror(rv));

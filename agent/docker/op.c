@@ -198,7 +198,7 @@ static void give_up(struct dk_op *op) {
     dk_finish(op, KIND(LOST), 0,
               "the Docker engine at %s became unavailable and did not return in time; the outcome "
               "of the operation is unknown%s",
-              op->job->socket, op->cancelled ? ", nor whether it could be stopped" : "");
+              op->job->socket, op->cancelled ? ", and it may not have been stopped" : "");
 }
 
 static void wait_for_engine(struct dk_op *op) {

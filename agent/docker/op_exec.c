@@ -82,7 +82,7 @@ static void on_created(struct dk_op *op, const struct dk_event *e) {
     if (e->status >= 400) {
         dk_refused(op, e);
     } else if (!dk_json_id(e->data, e->len, op->id)) {
-        dk_finish(op, KIND(NOT_STARTED), 0, "the engine's answer is not understood");
+        dk_finish(op, KIND(NOT_STARTED), 0, "can't parse the Docker engine's response");
     } else if (op->cancelled) {
         dk_finish(op, KIND(NOT_STARTED), 0, "cancelled before it was started");
     } else {
@@ -106,8 +106,8 @@ static void send_signal(struct dk_op *op, int sig) {
 static void signal_it(struct dk_op *op, int sig) {
     if (op->exec_pid == 0) {
         dk_finish(op, KIND(LOST), 0,
-                  "cancelled, but the engine does not say which process it is: "
-                  "it may still run in the container");
+                  "cancelled, but the Docker engine did not report the process id; the command may "
+                  "still run in the container");
         return;
     }
     send_signal(op, sig);
@@ -126,7 +126,8 @@ static void on_state(struct dk_op *op, const struct dk_event *e) {
                   "the Docker engine no longer knows the command (404): the engine restarted, or "
                   "the container was removed; the result is unknown");
     } else if (e->status >= 400 || !dk_json_exec_state(e->data, e->len, &state)) {
-        dk_finish(op, KIND(LOST), 0, "the engine can't say how the command ended (%d)", e->status);
+        dk_finish(op, KIND(LOST), 0,
+                  "the Docker engine did not report the command's exit status (%d)", e->status);
     } else if (!state.running && (op->cancelled || !op->busy[DK_STREAM])) {
         dk_finish(op, KIND(EXITED), state.exit_code, "%s", "");
     } else if (op->cancelled && op->exec_pid == 0 && state.pid != 0) {
@@ -137,8 +138,7 @@ static void on_state(struct dk_op *op, const struct dk_event *e) {
         dk_timer(op, PAUSE_MS);  // its output is closed, and it runs on; or it is not there yet
     } else {
         dk_finish(op, KIND(LOST), 0,
-                  "its output has ended, but not the command: it may still run "
-                  "in the container");
+                  "the output ended before the command did; it may still run in the container");
     }
 }
 
@@ -184,9 +184,9 @@ static void timer(struct dk_op *op) {
         op->exec_killed = true;
         signal_it(op, SIGKILL);
     } else {
-        dk_finish(op, KIND(LOST), 0,
-                  "killed, but its output does not end: a process that it left "
-                  "may still run in the container");
+        dk_finish(
+            op, KIND(LOST), 0,
+            "killed, but its output is still open; a child process may still run in the container");
     }
 }
 

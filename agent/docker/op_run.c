@@ -108,11 +108,12 @@ static void finish_ended(struct dk_op *op) {
                   "out of memory: the kernel killed it at its memory limit (exit code %d)",
                   c->exit_code);
     } else if (c->error[0] != '\0') {
-        dk_finish(op, KIND(EXITED), c->exit_code, "the engine says: %s (exit code %d)", c->error,
-                  c->exit_code);
+        dk_finish(op, KIND(EXITED), c->exit_code, "the Docker engine reported: %s (exit code %d)",
+                  c->error, c->exit_code);
     } else if (op->engine_lost && c->exit_code != 0) {
         dk_finish(op, KIND(EXITED), c->exit_code,
-                  "exit code %d; the Docker engine went away while it ran", c->exit_code);
+                  "exit code %d; the Docker engine became unavailable while the container ran",
+                  c->exit_code);
     } else {
         dk_finish(op, KIND(EXITED), c->exit_code, "%s", "");
     }
@@ -134,7 +135,7 @@ static void not_found(struct dk_op *op) {
         dk_timer(op, PAUSE_MS);  // a request of the process before this one may still be worked on
     } else if (op->operation == NULL) {
         dk_finish(op, KIND(LOST), 0,
-                  "supervisor lost: no container of this task was found; it had not been made, or "
+                  "supervisor lost: no container of this task was found; it was never created, or "
                   "was removed");
     } else if (op->start_sent) {
         dk_finish(op, KIND(LOST), 0,
@@ -145,7 +146,7 @@ static void not_found(struct dk_op *op) {
         memcpy(reason, op->reason, sizeof reason);
         dk_finish(op, KIND(NOT_STARTED), 0, "%s", reason);
     } else if (op->cancelled) {
-        dk_finish(op, KIND(NOT_STARTED), 0, "cancelled before its container was made");
+        dk_finish(op, KIND(NOT_STARTED), 0, "cancelled before its container was created");
     } else if (run_of(op)->pull == NODELINK__V1__DOCKER_RUN__PULL__PULL_ALWAYS && !op->pulled) {
         pull(op);
     } else {
@@ -164,7 +165,7 @@ static void refused(struct dk_op *op, const struct dk_event *e, const char *what
 
 static void on_found(struct dk_op *op, const struct dk_event *e) {
     if (e->status >= 400) {
-        refused(op, e, "the engine can't say which containers there are");
+        refused(op, e, "the Docker engine could not list the containers");
     } else if (dk_json_id(e->data, e->len, op->id)) {
         op->gap = true;        // what it has said is in its log only
         op->reason[0] = '\0';  // the name was taken by this one
@@ -219,11 +220,11 @@ static void on_created(struct dk_op *op, const struct dk_event *e) {
     } else if (image_missing(e)) {
         dk_finish(op, KIND(NOT_STARTED), 0, "%s%s", text,
                   policy == NODELINK__V1__DOCKER_RUN__PULL__PULL_NEVER
-                      ? "; it is not to be pulled (pull never)"
+                      ? "; the pull policy is never"
                       : "");
     } else {
-        dk_finish(op, KIND(NOT_STARTED), 0, "the engine made no container (%d): %s", e->status,
-                  text);
+        dk_finish(op, KIND(NOT_STARTED), 0,
+                  "the Docker engine could not create the container (%d): %s", e->status, text);
     }
 }
 
@@ -249,7 +250,7 @@ static void on_start(struct dk_op *op, const struct dk_event *e) {
 static void on_discarded(struct dk_op *op, const struct dk_event *e) {
     char reason[sizeof op->reason];
     if (e->status >= 400 && e->status != 404 && op->reason[0] == '\0') {
-        refused(op, e, "the engine could not remove the container that was not to start");
+        refused(op, e, "the Docker engine could not remove the unstarted container");
         return;
     }
     memcpy(reason, op->reason, sizeof reason);
@@ -327,7 +328,8 @@ static void on_inspected(struct dk_op *op, const struct dk_event *e) {
                   "its container no longer exists, so the result is unknown; it may have been "
                   "removed manually");
     } else if (!known) {
-        dk_finish(op, KIND(LOST), 0, "the engine can't say how the container is (%d)", e->status);
+        dk_finish(op, KIND(LOST), 0, "the Docker engine did not report the container's state (%d)",
+                  e->status);
     } else if (never_ran(&op->container)) {
         on_only_created(op);
     } else if (!op->container.running && strcmp(op->container.status, "restarting") != 0) {
@@ -355,7 +357,8 @@ static void on_stream_end(struct dk_op *op, const struct dk_event *e) {
     } else if (op->step == STEP_MEASURE) {
         on_measured(op, e);
     } else if (e->status >= 400 || op->step == STEP_ATTACH) {
-        snprintf(op->reason, sizeof op->reason, "the engine gave no output (%d)", e->status);
+        snprintf(op->reason, sizeof op->reason,
+                 "can't get the container's output from the Docker engine (%d)", e->status);
         discard(op);
     } else if (op->step == STEP_FINAL) {
         finish_ended(op);
@@ -434,7 +437,7 @@ static bool broken(struct dk_op *op) {
 
 static void cancel(struct dk_op *op) {
     if (op->step == STEP_PULL) {
-        dk_finish(op, KIND(NOT_STARTED), 0, "cancelled before its container was made");
+        dk_finish(op, KIND(NOT_STARTED), 0, "cancelled before its container was created");
     } else if (op->step == STEP_FOLLOW && !op->stop_sent && !op->busy[DK_CONTROL]) {
         stop(op);
     }

@@ -58,8 +58,8 @@ static void was_started(struct dk_op *op) {
         dk_finish(op, KIND(EXITED), 0, "%s", "");
     } else {
         dk_finish(op, KIND(EXITED), 0,
-                  "it was started, then the Docker engine went away; it has ended, with exit code "
-                  "%d, and was not started again",
+                  "the container started, then the Docker engine became unavailable; it exited "
+                  "with code %d and was not started again",
                   c->exit_code);
     }
 }
@@ -69,7 +69,7 @@ static void on_looked(struct dk_op *op, const struct dk_event *e) {
         dk_refused(op, e);
     } else if (e->status >= 400 || !dk_json_container(e->data, e->len, &op->container)) {
         dk_finish(op, op->start_sent ? KIND(LOST) : KIND(NOT_STARTED), 0,
-                  "the engine can't say how the container is (%d)%s", e->status,
+                  "the Docker engine did not report the container's state (%d)%s", e->status,
                   op->start_sent ? ", so whether it was started is not known" : "");
     } else if (op->start_sent && strcmp(op->container.started, op->started_before) != 0) {
         was_started(op);
@@ -141,7 +141,7 @@ static void print(struct dk_op *op, const struct dk_event *e) {
     struct nl_buf lines;
     nl_buf_init(&lines, 0);
     if (dk_json_lines(e->data, e->len, &lines, &op->count_result.count) != 0) {
-        dk_finish(op, KIND(EXITED), 1, "the engine's answer is no JSON");
+        dk_finish(op, KIND(EXITED), 1, "the Docker engine's response is not valid JSON");
     } else {
         dk_output(op, lines.data, lines.len);
         op->response.result_case = NODELINK__V1__DOCKER_OPERATION_RESPONSE__RESULT_COUNT;
@@ -191,7 +191,7 @@ static void cancel(struct dk_op *op) {
         dk_finish(op, KIND(NOT_STARTED), 0, "cancelled before the container was started");
         return;
     }
-    dk_finish(op, KIND(LOST), 0, "cancelled while the engine was at it");
+    dk_finish(op, KIND(LOST), 0, "cancelled during the Docker operation; its outcome is unknown");
 }
 
 const struct dk_flow DK_FLOW_SIMPLE = {

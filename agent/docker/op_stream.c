@@ -107,7 +107,7 @@ static void logs_reply(struct dk_op *op, const struct dk_event *e) {
         dk_refused(op, e);
     } else if (op->step == STEP_INSPECT) {
         if (!dk_json_container(e->data, e->len, &op->container)) {
-            dk_finish(op, KIND(NOT_STARTED), 0, "the engine's answer is not understood");
+            dk_finish(op, KIND(NOT_STARTED), 0, "can't parse the Docker engine's response");
             return;
         }
         op->tty = op->container.tty;

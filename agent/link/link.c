@@ -121,7 +121,7 @@ static int send_with_tail(struct link *l, const struct nl_link_action *action) {
     struct nl_link_tail tail;
     int rv = nl_link_tail_read(l->dir.path, &action->tail, l->settings.tail_bytes_max, &tail);
     if (rv != NL_OK) {
-        nl_log(NL_LOG_WARN, MODULE, "the result goes without the end of its output", "task",
+        nl_log(NL_LOG_WARN, MODULE, "sending the result without the output tail", "task",
                action->response->task_id, "reason", nl_strerror(rv), NULL);
         return nl_link_streams_send(&l->streams, action->call, action->response);
     }
@@ -160,8 +160,8 @@ static void send_to_supervisor(struct link *l, const struct nl_link_action *acti
     }
     int rv = nl_link_sup_send(&l->sup, action->to_sup);
     if (rv != NL_OK && rv != NL_ECLOSED) {
-        nl_log(NL_LOG_ERROR, MODULE, "the supervisor can't be told", "reason", nl_strerror(rv),
-               NULL);
+        nl_log(NL_LOG_ERROR, MODULE, "can't send a message to the supervisor", "reason",
+               nl_strerror(rv), NULL);
     }
 }
 
@@ -446,7 +446,7 @@ static void reload(struct link *l) {
     }
     if (rv != NL_OK) {
         nl_link_settings_close(&fresh);
-        nl_log(NL_LOG_ERROR, MODULE, "settings not reloaded, the old ones stay", "reason",
+        nl_log(NL_LOG_ERROR, MODULE, "settings not reloaded; keeping the previous ones", "reason",
                error.text, NULL);
         return;
     }

@@ -86,8 +86,8 @@ static void on_process_exit(uv_process_t *process, int64_t status, int signal) {
     if (status == NL_SUP_EXIT_FAILED && signal == 0 &&
         nl_log_allow(&sup->end_limit, nl_clock_mono_ms(), 2, 60000, &suppressed)) {
         nl_log(NL_LOG_ERROR, "link",
-               "the supervisor can't start: no task can run; its log says why and what to do",
-               "log", sup->supervisor_log != NULL ? sup->supervisor_log : "this one", NULL);
+               "the supervisor can't start, so no task can run; see its log for the cause", "log",
+               sup->supervisor_log != NULL ? sup->supervisor_log : "this one", NULL);
     }
     forget_process(sup);
 }
@@ -141,8 +141,8 @@ static void start_if_gone(struct nl_link_sup *sup) {
     sup->start_not_before_ms = now + START_PAUSE_MS;
     int rv = start_again(sup);
     if (nl_log_allow(&sup->limit, now, 5, 60000, &suppressed)) {
-        nl_log(rv == NL_OK ? NL_LOG_WARN : NL_LOG_ERROR, "link", "no supervisor runs: started one",
-               "result", nl_strerror(rv), NULL);
+        nl_log(rv == NL_OK ? NL_LOG_WARN : NL_LOG_ERROR, "link",
+               "no supervisor was running; started one", "result", nl_strerror(rv), NULL);
     }
     sup->retry_ms = RETRY_MS_MIN;
 }

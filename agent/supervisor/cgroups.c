@@ -300,10 +300,9 @@ bool sup_group_verdict(const struct sup_groups *g, const char *key, unsigned num
     most[strcspn(most, "\n")] = '\0';
     if (memory) {
         nl_text_bytes(size_text, strtoull(most, NULL, 10));
-        snprintf(out, size, "killed: over its memory bound of %s", size_text);
+        snprintf(out, size, "killed: over its memory limit of %s", size_text);
     } else if (processes) {
-        snprintf(out, size, "it wanted more than the %.20s processes and threads of its bound",
-                 most);
+        snprintf(out, size, "it reached its limit of %.20s processes and threads", most);
     }
     close(group);
     return memory || processes;

@@ -224,7 +224,7 @@ int sup_docker_prepare(struct sup_driver *d, struct sup_task *t, char reason[256
     }
     int fd = make_input(d, t, io->spec);
     if (fd < 0) {
-        snprintf(reason, 256, "can't hand the operation over: %s", nl_strerror(fd));
+        snprintf(reason, 256, "can't pass the operation to nodelink-docker: %s", nl_strerror(fd));
         return fd;
     }
     if (io->docker_fd >= 0) {
@@ -374,7 +374,7 @@ int sup_docker_clean_go_on(struct sup_driver *d) {
 
 static void log_failed(const struct sup_docker_cleaner *c) {
     Nodelink__V1__DockerReport *report = read_report(c->fd);
-    nl_log(NL_LOG_WARN, "supervisor", "containers could not be cleaned up; tried again", "tasks",
+    nl_log(NL_LOG_WARN, "supervisor", "containers could not be cleaned up; will retry", "tasks",
            nl_log_u64(c->under_way).s, "reason",
            report != NULL && report->reason[0] != '\0' ? report->reason : "its process died", NULL);
     if (report != NULL) {

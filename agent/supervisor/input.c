@@ -70,7 +70,7 @@ static const char *describe_lack(const struct sup_io *io, char text[LACK_SIZE]) 
     if (sup_times_error(io->times) != 0) {
         snprintf(text, LACK_SIZE, "a part: %s", strerror(sup_times_error(io->times)));
     } else if (io->task->out[0].base > 0) {
-        snprintf(text, LACK_SIZE, "the oldest output, of which there was too much");
+        snprintf(text, LACK_SIZE, "the oldest output, which exceeded the size limit");
     }
     return text;
 }
@@ -109,7 +109,7 @@ void sup_check_recording(struct sup_io *io) {
     char lack[LACK_SIZE];
     if (!io->lacks_told && describe_lack(io, lack)[0] != '\0') {
         io->lacks_told = true;
-        nl_log(NL_LOG_ERROR, "supervisor", "the recording of a session is not whole", "task",
+        nl_log(NL_LOG_ERROR, "supervisor", "the recording of a session is incomplete", "task",
                io->task->id, "lacks", lack, NULL);
         sup_input_tell_all(&io->input->who);
     }

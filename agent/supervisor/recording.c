@@ -118,7 +118,7 @@ static bool put_all(struct cast *c) {
     ssize_t len = getline(&line, &size, c->times);
     bool ok = len > 0 && line[len - 1] == '\n' && fwrite(line, 1, (size_t)len, stdout) > 0;
     if (!ok) {
-        complain("the session's recording has no beginning", NULL);
+        complain("the session's recording has no header", NULL);
     }
     while (ok && (len = getline(&line, &size, c->times)) > 0 && line[len - 1] == '\n') {
         line[len - 1] = '\0';

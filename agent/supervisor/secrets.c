@@ -37,7 +37,7 @@ static char *new_certificate(const char *path) {
     char *certificate = rv == NL_OK ? nl_seal_certificate(key) : NULL;
     free_key(key);
     if (certificate == NULL) {
-        complain("the key for secrets can't be made: tasks with secrets are refused", path,
+        complain("the key for secrets can't be created: tasks with secrets are refused", path,
                  nl_strerror(rv == NL_OK ? NL_ENOMEM : rv));
     }
     return certificate;
@@ -65,8 +65,8 @@ static char *load_certificate(const char *path) {
     free_key(key);
     if (certificate == NULL) {
         complain(
-            "the key for secrets is damaged; a new one is made, and what was sealed for the "
-            "old one is lost",
+            "the key for secrets is damaged; creating a new one; secrets sealed for the old key "
+            "are lost",
             path, nl_strerror(NL_ECORRUPT));
         return new_certificate(path);
     }

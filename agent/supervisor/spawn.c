@@ -137,7 +137,7 @@ int sup_spawn(struct sup_spec *spec, const struct sup_spawn_base *base, char rea
     if (pid < 0) {
         int kept = errno;
         sup_input_guard_arm(&guard, 0, 0);
-        snprintf(reason, 256, "can't make a process: %s", strerror(kept));
+        snprintf(reason, 256, "can't create a process: %s", strerror(kept));
         close_all(fds, FD_COUNT);
         return nl_err_from_errno(kept);
     }

@@ -161,8 +161,8 @@ static void measure(struct sup_driver *d, struct sup_task *t) {
         // The output is durable before the result; a shorter file was damaged from outside.
         bool gone = t->phase == SUP_SPENT || size[i] < s->end;
         if (gone && t->phase != SUP_SPENT) {
-            nl_log(NL_LOG_ERROR, "supervisor", "output of a finished task is gone", "task", t->id,
-                   NULL);
+            nl_log(NL_LOG_ERROR, "supervisor", "output of a finished task is missing", "task",
+                   t->id, NULL);
         }
         s->base = gone || s->base > s->end ? s->end : s->base;
     }

@@ -333,13 +333,13 @@ const char *nl_members_reason_text(enum nl_members_reason reason) {
         [NL_MEMBERS_OLD_PROGRAM] = "runs a program that is too old; upgrade it first",
         [NL_MEMBERS_UNKNOWN] = "is not a member",
         [NL_MEMBERS_NO_VOTE] = "has no vote yet; wait until it has caught up",
-        [NL_MEMBERS_UNCOMMITTED] = "waits until the last change is stored by a majority",
+        [NL_MEMBERS_UNCOMMITTED] = "is waiting for a majority to store the last change",
         [NL_MEMBERS_NEW_LEADER] = "has only just become the leader",
         [NL_MEMBERS_ABSENT] = "has not been started yet",
         [NL_MEMBERS_BEHIND] = "is catching up with the log",
         [NL_MEMBERS_NEVER_THERE] =
             "was added with different addresses and never started; remove it, then add it again",
-        [NL_MEMBERS_UNSURE] = "waits for an answer of the other voters",
+        [NL_MEMBERS_UNSURE] = "is waiting for the other voters to answer",
     };
     return texts[reason];
 }

@@ -141,7 +141,7 @@ static int prepare(const char *scratch, uint64_t *ret_stored, char *text, size_t
 static int fail(struct work *w, int rv, const char *what, uint64_t index) {
     w->result = rv;
     snprintf(w->why, sizeof w->why, "%s %llu: %s", what, (unsigned long long)index,
-             rv == NL_EVERSION ? "written by a later version of this program: install that one"
+             rv == NL_EVERSION ? "written by a later version of this program: install that version"
                                : nl_strerror(rv));
     return RAFT_CORRUPT;
 }

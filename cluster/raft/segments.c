@@ -323,8 +323,7 @@ static int count_open(const char *dir, const struct listing *list, uint64_t *las
         // the last one that was begun.
         if (seen_bad && content.entries > 0) {
             snprintf(error_text, error_size,
-                     "segment open-%llu is damaged: open-%llu, which was begun after it, holds "
-                     "entries",
+                     "segment open-%llu is damaged: open-%llu, a later segment, holds entries",
                      (unsigned long long)bad, number);
             return NL_ECORRUPT;
         }
@@ -382,8 +381,8 @@ int nl_segments_finish_install(const char *dir, uint64_t index, uint64_t term, c
         rv = remove_segments(dir);
     }
     if (rv != NL_OK) {
-        snprintf(error_text, error_size, "what a snapshot replaced can't be removed: %s",
-                 nl_strerror(rv));
+        snprintf(error_text, error_size,
+                 "can't remove the log segments that a snapshot replaced: %s", nl_strerror(rv));
     }
     return rv;
 }
@@ -415,8 +414,7 @@ int nl_segments_finish_cut(const char *dir, char *error_text, size_t error_size)
     free(list.closed);
     rv = rv == NL_OK ? nl_fs_sync_dir(dir) : rv;
     if (rv != NL_OK) {
-        snprintf(error_text, error_size, "what was cut off the log can't be removed: %s",
-                 nl_strerror(rv));
+        snprintf(error_text, error_size, "can't remove truncated log entries: %s", nl_strerror(rv));
     }
     return rv;
 }

@@ -29,10 +29,11 @@ static int load(const struct nl_cluster_restore *r, struct nl_state **ret, char 
     nl_state_free(like);
     free(content);
     if (rv != NL_OK) {
-        snprintf(text, size, "%s",
-                 rv == NL_EVERSION
-                     ? "the backup was made by a later version of this program: install that one"
-                     : "the state in the backup is damaged");
+        snprintf(
+            text, size, "%s",
+            rv == NL_EVERSION
+                ? "the backup was made by a later version of this program: install that version"
+                : "the state in the backup is damaged");
     }
     return rv;
 }

@@ -90,10 +90,8 @@ static int make(const char *clusters, const char *dir, const struct nl_context_n
 // A file that is there stays: its owner may want no usual cluster.
 static int make_usual(const char *home, const char *name) {
     char *path = NULL, *text = NULL;
-    bool ok =
-        asprintf(&path, "%s/nodelink.conf", home) >= 0 &&
-        asprintf(&text, "# The cluster that nodelink means when none is named.\ncluster = %s\n",
-                 name) >= 0;
+    bool ok = asprintf(&path, "%s/nodelink.conf", home) >= 0 &&
+              asprintf(&text, "# The default cluster.\ncluster = %s\n", name) >= 0;
     int rv = !ok                       ? NL_ENOMEM
              : access(path, F_OK) == 0 ? NL_OK
                                        : nl_fs_write_atomic(path, text, strlen(text), 0600);

@@ -76,7 +76,7 @@ static int on_certificate(gnutls_session_t session, const gnutls_datum_t *author
     }
     int rv = nl_tls_files_reload(tls->files, false, &fresh, text, sizeof text);
     if (rv == NL_OK && fresh && load_pair(tls) != NL_OK) {
-        nl_log(NL_LOG_ERROR, "http", "certificate not usable, the old one stays", NULL);
+        nl_log(NL_LOG_ERROR, "http", "new certificate not usable; keeping the previous one", NULL);
     }
     *ret_chain = tls->chain;
     *ret_n = tls->n_chain;
@@ -103,7 +103,7 @@ int nl_http_tls_open(const struct nl_http_tls *tls, struct nl_http_tls_state **r
     int rv = nl_tls_files_open(tls->ca_file, tls->cert_file, tls->key_file, &state->files,
                                error_text, error_size);
     if (rv == NL_OK && (rv = load_pair(state)) != NL_OK) {
-        snprintf(error_text, error_size, "HTTP: GnuTLS does not take the certificate or its key");
+        snprintf(error_text, error_size, "HTTP: GnuTLS rejected the certificate or its key");
     }
     if (rv == NL_OK && tls->ca_file != NULL &&
         (state->trust = strdup(nl_tls_files_pem(state->files).ca)) == NULL) {

@@ -15,7 +15,7 @@ void nl_job_ask(Nodelink__V1__TaskSpec *spec) {
 const char *nl_task_rerun(const Nodelink__V1__Task *task, Nodelink__V1__TaskSpec *ret) {
     const Nodelink__V1__TaskSpec *spec = task->spec;
     if (task->spec_trimmed) {
-        return "it ended long ago, and its command is not kept any more";
+        return "it ended too long ago, and its command is no longer stored";
     }
     // What only the first one could have.
     if (spec->input || spec->terminal != NULL || spec->builtin[0] != '\0') {

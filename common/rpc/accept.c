@@ -93,7 +93,8 @@ static bool is_stranger(const struct nl_rpc_call *call) {
 static bool ends_late(struct nl_rpc_call *call) {
     bool late = is_unary(call) && nl_rpc_call_time_left_ms(call) == 0;
     if (late) {
-        nl_rpc_call_finish(call, NL_RPC_DEADLINE_EXCEEDED, "too late when its turn came");
+        nl_rpc_call_finish(call, NL_RPC_DEADLINE_EXCEEDED,
+                           "the deadline passed while the call was queued");
     }
     return late;
 }

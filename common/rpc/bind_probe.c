@@ -76,7 +76,7 @@ int nl_rpc_bind_probe(const char *address, bool *ret_ipv4_only, char *error_text
     char *host;
     uint16_t port;
     if (nl_parse_address(address, &host, &port) != NL_OK) {
-        snprintf(error_text, error_size, "%s is not an address; host:port is", address);
+        snprintf(error_text, error_size, "%s is not an address; use host:port", address);
         return NL_EINVAL;
     }
     char service[8];

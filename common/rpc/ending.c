@@ -15,7 +15,7 @@ static void give_up(struct nl_rpc_call *call) {
     nl_rpc_ending_remove(call);
     grpc_call_cancel_with_status(
         call->core, GRPC_STATUS_RESOURCE_EXHAUSTED,
-        "unknown: what was sent was not read in time, and the rest dropped", NULL);
+        "unknown: the client did not read the response in time, so the rest was dropped", NULL);
 }
 
 static void note(struct nl_rpc_call *call, size_t bytes) {

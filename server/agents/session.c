@@ -279,7 +279,7 @@ static void on_stock_frame(struct nl_session *s, const Nodelink__V1__TaskRespons
     if (active && nl_session_core_knows(s->core, frame->task_id)) {
         task = nl_stock_find(stock, frame->task_id);
     } else if (active && frame->task_id[0] != '\0') {
-        nl_log(NL_LOG_DEBUG, "session", "word of an unknown task", "agent", s->agent_id, NULL);
+        nl_log(NL_LOG_DEBUG, "session", "report for an unknown task", "agent", s->agent_id, NULL);
     }
     if (task != NULL) {
         nl_stock_output(stock, task, frame);

@@ -37,7 +37,7 @@ void session_check(struct nl_session_core *core, const struct nl_state *state) {
     } else if (!token_valid(core, agent)) {
         session_close(core, NL_RPC_UNAUTHENTICATED, "the agent's token was revoked");
     } else if (!same_owner(core, agent)) {
-        session_close(core, NL_RPC_ABORTED, "the cluster judged this stream dead (%s)",
+        session_close(core, NL_RPC_ABORTED, "the cluster considers this stream dead (%s)",
                       nl_agent_connection_name(agent->connection));
     }
 }

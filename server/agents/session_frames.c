@@ -29,7 +29,7 @@ static bool refs_ok(struct nl_session_core *core, const Nodelink__V1__Hello *hel
         if (!nl_text_id_ok(ref->task_id) || ref->attempt == 0 ||
             (ref->phase != NODELINK__V1__TASK_REF__PHASE__RUNNING &&
              ref->phase != NODELINK__V1__TASK_REF__PHASE__FINISHED)) {
-            return malformed(core, "a task of Hello without id, attempt or phase");
+            return malformed(core, "a task in Hello has no id, attempt or phase");
         }
     }
     return true;
@@ -40,7 +40,7 @@ static bool hello_ok(struct nl_session_core *core, const Nodelink__V1__Hello *he
         strlen(hello->hostname) > NAME_LEN_MAX || strlen(hello->journal_id) > NAME_LEN_MAX ||
         strlen(hello->host_boot_id) > NAME_LEN_MAX ||
         strlen(hello->sealing_certificate) > NL_SEAL_CERTIFICATE_MAX) {
-        return malformed(core, "a text of Hello is too long");
+        return malformed(core, "a text field in Hello is too long");
     }
     if (!nl_labels_ok(hello->labels, hello->n_labels, SESSION_LABELS_MAX)) {
         return malformed(core, "labels of Hello");
@@ -80,7 +80,7 @@ static bool about_task_ok(struct nl_session_core *core, const Nodelink__V1__Task
         return malformed(core, "no attempt");
     }
     if (core->config.extended && frame->epoch != core->epoch) {
-        return malformed(core, "not of this stream's epoch");
+        return malformed(core, "wrong epoch for this stream");
     }
     return true;
 }
@@ -188,7 +188,7 @@ static bool envelope_ok(struct nl_session_core *core, const Nodelink__V1__TaskRe
     }
     if (core->config.extended && frame->epoch != 0 && core->epoch != 0 &&
         frame->epoch != core->epoch) {
-        return malformed(core, "not of this stream's epoch");
+        return malformed(core, "wrong epoch for this stream");
     }
     return true;
 }

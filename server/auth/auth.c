@@ -120,7 +120,8 @@ void nl_auth_on_change(struct nl_auth *auth, void (*changed)(struct nl_server *s
     nl_jwks_refresh(auth->login, auth->server->settings);
     auth->timer = calloc(1, sizeof *auth->timer);
     if (auth->timer == NULL) {
-        nl_log(NL_LOG_ERROR, "auth", "out of memory: calls outlive their revoked tokens", NULL);
+        nl_log(NL_LOG_ERROR, "auth",
+               "out of memory: open calls will not end when their token is revoked", NULL);
         return;
     }
     uv_timer_init(auth->server->loop, auth->timer);
@@ -442,6 +443,6 @@ void nl_auth_agent_failed(struct nl_auth *auth, struct nl_rpc_call *call, const 
     if (nl_auth_limit_failed(auth->agents, key, nl_clock_mono_ms(), &shut)) {
         nl_log(NL_LOG_WARN, "auth", "agent refused", "peer", nl_rpc_call_peer(call), "agent",
                nl_text_id_ok(agent_id) ? agent_id : "(none)", "why", why, shut ? "note" : NULL,
-               "further ones are refused unseen for a while", NULL);
+               "further attempts are refused unchecked for a while", NULL);
     }
 }

@@ -105,7 +105,7 @@ static void say(const struct nl_jwks *login, const char *kind, const char *where
                 const char *problem) {
     const char *text = problem == NULL ? "keys of the identity provider read"
                        : login->keys != NULL
-                           ? "keys of the identity provider not usable: the old ones stay"
+                           ? "keys of the identity provider not usable: keeping the previous ones"
                            : "keys of the identity provider not usable: its tokens are refused";
     nl_log(problem == NULL ? NL_LOG_INFO : NL_LOG_ERROR, "auth", text, kind, where,
            problem == NULL ? NULL : "why", problem, NULL);

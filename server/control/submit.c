@@ -51,7 +51,7 @@ static const char *command_problem(const Nodelink__V1__TaskSpec *spec) {
         return "a command is missing: give cmd or argv, or docker";
     }
     if (spec->n_argv > 0 && spec->argv[0][0] == '\0') {
-        return "argv begins with an empty program name";
+        return "argv starts with an empty program name";
     }
     for (size_t i = 0; i < spec->n_env; i++) {
         if (!env_ok(spec->env[i])) {
@@ -315,7 +315,7 @@ bool nl_submit_all_know(struct nl_control_op *op, const Nodelink__V1__TaskSpec *
         return false;
     }
     if ((spec->as_user[0] != '\0' || spec->bounds != NULL) &&
-        !nl_control_all_know(op, NL_STATE_RULES_HOSTS, "users of hosts (--as) and bounds")) {
+        !nl_control_all_know(op, NL_STATE_RULES_HOSTS, "host users (--as) and resource limits")) {
         return false;
     }
     if (wants_input(spec) || spec->builtin[0] != '\0') {

@@ -8,7 +8,7 @@
 enum { CATCH_UP_MS = 10000 };
 
 static void cannot_tell(struct nl_http_request *request, const char *why) {
-    nl_http_fail(request, 503, "UNAVAILABLE", "ask again, or another node", "%s", why);
+    nl_http_fail(request, 503, "UNAVAILABLE", "try again, or ask another node", "%s", why);
 }
 
 static void refuse(struct nl_http_request *request, const char *why) {

@@ -135,7 +135,7 @@ int nl_cron_parse(const char *text, struct nl_cron *ret, char *error, size_t err
     uint64_t bits[N_FIELDS];
     if (text[0] == '@' && in_full(text) == text) {
         return refuse(error, error_size,
-                      "only @hourly, @daily, @weekly, @monthly and @yearly mean a time here", text);
+                      "only @hourly, @daily, @weekly, @monthly and @yearly are supported", text);
     }
     if (!split(in_full(text), fields)) {
         return refuse(error, error_size,

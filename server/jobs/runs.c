@@ -197,9 +197,10 @@ static void fire(struct nl_runs *runs, const Nodelink__V1__ScheduleRecord *recor
     int rv = nl_runs_command(runs->server, record, NULL, &m, error, sizeof error);
     runs->waits = runs->waits || rv == NL_EFULL;
     if (rv == NL_EINVAL || rv == NL_EFULL) {
-        nl_log_limited(&limit, nl_clock_mono_ms(), LINES, LINES_PERIOD_MS, NL_LOG_ERROR, "runs",
-                       rv == NL_EFULL ? "a schedule waits for room" : "a schedule can't fire",
-                       "schedule", record->name, "why", error, NULL);
+        nl_log_limited(
+            &limit, nl_clock_mono_ms(), LINES, LINES_PERIOD_MS, NL_LOG_ERROR, "runs",
+            rv == NL_EFULL ? "a schedule is waiting for capacity" : "a schedule can't fire",
+            "schedule", record->name, "why", error, NULL);
     }
     if (rv != NL_OK) {
         return;

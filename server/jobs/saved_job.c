@@ -241,7 +241,7 @@ static int fill(const Job *job, const Nodelink__V1__TaskSpec *asked, const char 
         bool trusted = p->n_choices > 0 || (p->has_default && strcmp(value, p->default_value) == 0);
         rv = nl_buf_append(&out, from, (size_t)(at - from));
         if (rv == NL_OK && out.len == 0 && value[0] == '-' && !trusted) {
-            say(why, "job %s: %s can't begin with '-': the command would take it for an option",
+            say(why, "job %s: %s can't begin with '-': the command would treat it as an option",
                 job->name, p->name);
             rv = NL_EINVAL;
         }

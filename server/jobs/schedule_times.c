@@ -30,11 +30,10 @@ static int next_time(const Nodelink__V1__Schedule *schedule, uint64_t after_ms, 
     }
     struct nl_zone *zone = nl_zone_open(schedule->timezone);
     if (zone == NULL) {
-        snprintf(
-            error, error_size,
-            "this node knows no time zone '%.64s': a name like Europe/Berlin, from the package "
-            "tzdata",
-            schedule->timezone);
+        snprintf(error, error_size,
+                 "this node knows no time zone '%.64s'; use a name such as Europe/Berlin (from the "
+                 "package tzdata)",
+                 schedule->timezone);
         return NL_EINVAL;
     }
     *ret = (uint64_t)nl_cron_next(&cron, nl_zone_offset, zone, (int64_t)(after_ms / 1000)) * 1000;

@@ -270,7 +270,7 @@ static bool judge_task(const struct due *due, const struct nl_state *state,
     ret->body.expire.version = task->version;
     bool paused = agent != NULL && agent->paused != NULL;
     ret->body.expire.reason =
-        nl_message_text(silent       ? "no word from the agent about the outcome"
+        nl_message_text(silent       ? "the agent did not report the outcome"
                         : task->held ? "its time limit passed while it was on hold"
                         : task->spec->after_boot_id[0] != '\0' && !paused
                             ? "the host did not come back with a new boot id in time"
@@ -281,7 +281,7 @@ static bool judge_task(const struct due *due, const struct nl_state *state,
     ret->command.body_case = NODELINK__V1__COMMAND__BODY_TASK_EXPIRE;
     ret->command.task_expire = &ret->body.expire;
     ret->task_id = task->id;
-    ret->what = silent ? "no word about a task" : "task waited too long";
+    ret->what = silent ? "no report about a task" : "task waited too long";
     return true;
 }
 

@@ -16,12 +16,12 @@ const char *nl_serving_problem(const struct nl_serving *s, char text[NL_SERVING_
         return "no leader is known";
     }
     if (!status->quorum) {
-        return "the leader does not hear a majority";
+        return "the leader can't reach a majority";
     }
     if (status->unreached_ms > 0) {
         snprintf(text, NL_SERVING_TEXT,
-                 "no request gets to the leader %.64s: no answer from %.90s for %" PRIu64 " s",
-                 s->leader, s->leader_address, status->unreached_ms / 1000);
+                 "can't reach the leader %.64s: no answer from %.90s for %" PRIu64 " s", s->leader,
+                 s->leader_address, status->unreached_ms / 1000);
         return text;
     }
     if (!s->up) {

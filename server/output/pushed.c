@@ -78,7 +78,7 @@ static bool goes_on(const struct stock_reader *r) {
 }
 
 static void finish_broken(struct stock_reader *r) {
-    static const char why[] = "the stream of the stock agent broke: what followed is not known";
+    static const char why[] = "the stock agent disconnected, so any later output is unknown";
     if (!goes_on(r)) {
         finish(r, NL_OUTPUT_GONE, why);
     } else {
@@ -96,8 +96,7 @@ static void on_turn(struct nl_defer_item *item) {
     bool behind = false, complete = false;
     for (int i = 0; i < 2; i++) {
         if (r->offset[i] < nl_stock_base(r->task, i)) {
-            finish(r, NL_OUTPUT_GAP,
-                   "of a stock agent only the newest output is kept, by its node");
+            finish(r, NL_OUTPUT_GAP, "the node keeps only the newest output of a stock agent");
             return;
         }
     }

@@ -105,7 +105,7 @@ static void skip_unknown(struct nl_server *server, struct nl_stock_task *record,
         nl_stock_fill(nl_sessions_stock(server->sessions), record, i, (ms + 1) * BYTES_PER_MS, NULL,
                       0);
     }
-    nl_log(NL_LOG_WARN, "output", "a stock agent's earlier output is gone with its node", "agent",
+    nl_log(NL_LOG_WARN, "output", "a stock agent's earlier output was lost with its node", "agent",
            task->spec->agent_id, "task", task->id, NULL);
 }
 

@@ -189,7 +189,8 @@ bool nl_watch_core_ended(struct nl_watch_core *w, uint64_t now_ms, const struct 
             back_off(w, now_ms);  // should it not be all after all
             return false;
         case NL_OUTPUT_GONE:
-            set_gone(w, end->message[0] != '\0' ? end->message : "the agent has no more of it");
+            set_gone(
+                w, end->message[0] != '\0' ? end->message : "the agent no longer has this output");
             return false;
         case NL_OUTPUT_GAP:
             w->retry_at_ms = now_ms;
@@ -199,7 +200,7 @@ bool nl_watch_core_ended(struct nl_watch_core *w, uint64_t now_ms, const struct 
                 return true;
             }
             if (!tail_follows(w)) {
-                broken(w, now_ms, "the source said gap where there is none");
+                broken(w, now_ms, "the source reported a gap that does not exist");
             }
             return false;
         case NL_OUTPUT_BROKEN:

@@ -64,8 +64,8 @@ static void on_cancelled(void *user, int result, struct nl_outcome outcome, uint
 static void give_up(struct delivery *d, const char *why) {
     struct nl_deliveries *deliveries = d->owner;
     struct nl_cluster *cluster = deliveries->server->cluster;
-    nl_log(NL_LOG_WARN, "files", "input of a task can't be brought to it", "task", d->task_id,
-           "why", why, NULL);
+    nl_log(NL_LOG_WARN, "files", "can't deliver a task's input", "task", d->task_id, "why", why,
+           NULL);
     Nodelink__V1__TaskCancelRequest m = NODELINK__V1__TASK_CANCEL_REQUEST__INIT;
     m.task_id = d->task_id;
     m.reason = nl_message_text(why);
@@ -194,7 +194,7 @@ static void look(struct delivery *d) {
     if (d->reader == NULL && nl_upload_open(server->uploads, task->spec->upload, false, &events, d,
                                             &d->reader) != NL_OK) {
         d->reader = NULL;
-        give_up(d, "the agent's node can't make a file for what is to be copied");
+        give_up(d, "the agent's node can't create a file for the upload");
         return;
     }
     if (d->input == NULL && session != NULL) {

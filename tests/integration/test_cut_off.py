@@ -91,7 +91,7 @@ def test_node_that_cant_serve_gives_its_agents_away(net_cluster, cut):
         cause = "no leader is known"
     else:
         net.cut((name, leader))
-        cause = f"no request gets to the leader {leader}: no answer from"
+        cause = f"can't reach the leader {leader}: no answer from"
     wait_for("it says that it isn't ready", lambda: ready(cluster, name)[0] == 503)
     wait_for("and why", lambda: cause in ready(cluster, name)[1])
     wait_note(cluster, 1, f"{name} ", cause)

@@ -262,7 +262,7 @@ def test_images_and_pull(cluster, engine):
     with Registry(busybox()) as registry:
         image = f"{registry.address}/nl/pulled:t1"
         r = cluster.nl("docker", "run", "a1", image, "--pull", "never", "--", "true")
-        assert r.returncode == 125 and "not to be pulled" in r.stderr, r.stderr
+        assert r.returncode == 125 and "pull policy is never" in r.stderr, r.stderr
         r = docker(cluster, "pull", "a1", image)
         assert r.returncode == 0 and "Pull complete" in r.stdout, r.stdout + r.stderr
         assert image in docker(cluster, "images", "a1").stdout

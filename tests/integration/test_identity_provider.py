@@ -205,7 +205,7 @@ def test_keys_are_read_again(cluster, provider):
     who = stubs()["control"].WhoAmIRequest()
     assert control.WhoAmI(who).user == "ann@example.org"
     provider.file.write_text("{")  # no keys: those that are known stay
-    wait_for("the node says so", lambda: "the old ones stay" in cluster.logs())
+    wait_for("the node says so", lambda: "keeping the previous ones" in cluster.logs())
     assert control.WhoAmI(who).user == "ann@example.org"
     provider.rotate()
     fresh, other = cluster.stub("n1", token=provider.token("ann@example.org"))

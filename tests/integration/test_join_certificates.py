@@ -349,7 +349,7 @@ def test_what_nodes_sign_with_makes_no_node(cluster):
         for words in (
             "its certificate is a client certificate, not a node certificate",  # it connects
             "its certificate is not valid for this purpose",  # the others do
-            "its certificate is an agent's or a client's, no node's",  # PeerService
+            "its certificate is an agent's or a client's, not a node's",  # PeerService
         ):
             wait_for(words, lambda: words in cluster.log("n1")[seen:])
         status = json.loads(cluster.nodelink("status", "-o", "json").stdout)

@@ -385,7 +385,7 @@ def test_times_are_shown_before_they_count(cluster):
         (["--all", "--cron", "@daily", "--timezone", "Mars"], "no time zone 'Mars'"),
         (["!a1", "--cron", "@daily"], "only excludes agents"),
         (["--cron", "@daily"], "on which agents"),
-        (["--all"], "when?"),
+        (["--all"], "give exactly one of --cron"),
     ],
 )
 def test_a_schedule_that_makes_no_sense(cluster, args, why):

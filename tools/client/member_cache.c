@@ -19,7 +19,7 @@
 enum { KEEP_S = 24 * 3600, KEEP_MISSED_S = 60, TEXT_MAX = 64 * 1024, TRUST_MS = 1000 };
 
 static const char NOTE[] =
-    "# Written by nodelink: the cluster's nodes, asked after those of cluster.conf.\n";
+    "# Written by nodelink: the cluster's nodes, tried after those in cluster.conf.\n";
 
 #define KEY(key, type, field, fallback, help)                                                    \
     {                                                                                            \

@@ -117,7 +117,7 @@ static int name_next(const struct nl_cli *cli, const struct nl_local *local,
             return NL_EXIT_OK;
         }
     }
-    return nl_cli_usage(cli, "no name is left for a node in %s", local->dir);
+    return nl_cli_usage(cli, "no unused node name is left in %s", local->dir);
 }
 
 // The settings that a file of `nodelinkd setup` has of its own.

@@ -523,7 +523,7 @@ static void cancel_all(struct nl_run_many *m) {
 
 // Whether the cluster has the run is not known yet.
 static void leave_beginning(const struct nl_run_many *m) {
-    fprintf(stderr, "nodelink: %s; the run may have begun: nodelink run show %s\n",
+    fprintf(stderr, "nodelink: %s; the run may have started: nodelink run show %s\n",
             nl_interrupt_left(false), m->roll->id);
     _exit(nl_interrupt_exit(NL_EXIT_UNKNOWN));
 }

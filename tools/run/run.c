@@ -275,9 +275,7 @@ static int find_who(const struct nl_cli *cli, const struct nl_operands *operands
     if (*ret_many) {
         plan->who.labels = &o->labels;
     } else if (!named) {
-        return nl_cli_usage(cli,
-                            "run on which agent? nodelink run AGENT -- CMD, or --label, or "
-                            "--all");
+        return nl_cli_usage(cli, "no agent given; use nodelink run AGENT -- CMD, --label or --all");
     } else if (!nl_text_id_ok(first)) {
         return nl_cli_usage(cli, "'%s' is not a valid agent id; put -- before the command to run",
                             first);

@@ -133,7 +133,7 @@ static int read_at(const struct nl_cli *cli, const struct options *o, uint64_t *
 static int read_times(const struct nl_cli *cli, const struct options *o,
                       Nodelink__V1__Schedule *ret) {
     if ((o->cron != NULL) + (o->every_ms != 0) + (o->at != NULL) != 1) {
-        return nl_cli_usage(cli, "when? --cron '0 2 * * *', --every 1h or --at 10m");
+        return nl_cli_usage(cli, "give exactly one of --cron '0 2 * * *', --every 1h or --at 10m");
     }
     if (read_at(cli, o, &ret->at_ms) != NL_EXIT_OK) {
         return NL_EXIT_USAGE;

@@ -69,7 +69,8 @@ const char *nl_link_conn_next_server(const struct nl_link_core *core) {
 
 // A third node would find that it has too many agents now, and send us on, for ever.
 static void stay(struct nl_link_core *core) {
-    nl_link_log_conn(core, NL_LOG_INFO, "stays: the server it was asked to move to did not take it",
+    nl_link_log_conn(core, NL_LOG_INFO,
+                     "staying on this server: the server to move to did not accept the agent",
                      &core->main, NULL);
     core->main.wish = core->main.draining = false;
     core->round_refused = core->round_failed = false;
@@ -286,7 +287,7 @@ static void headers(struct nl_link_core *core, struct nl_link_conn *conn,
                     const struct nl_link_event *event) {
     conn->extended = event->headers.extended;
     if (conn->state == NL_LINK_STOCK && conn->extended) {
-        nl_link_conn_drop(core, conn, "taken for a stock server, but it was only slow");
+        nl_link_conn_drop(core, conn, "a slow server was mistaken for a stock server");
         return;
     }
     if (conn->state != NL_LINK_CONNECTING && conn->state != NL_LINK_HEADERS) {
@@ -342,7 +343,7 @@ void nl_link_conn_learn(struct nl_link_core *core, char *const *servers, size_t 
 void nl_link_conn_welcome(struct nl_link_core *core, struct nl_link_conn *conn,
                           const Nodelink__V1__Welcome *welcome) {
     if (conn->state != NL_LINK_HELLO || !conn->said_hello) {
-        nl_link_log_bad(core, "welcome out of turn", NULL);
+        nl_link_log_bad(core, "unexpected Welcome message", NULL);
         return;
     }
     if (welcome->epoch <= core->epoch) {
@@ -481,7 +482,7 @@ static void deadline(struct nl_link_core *core, struct nl_link_conn *conn) {
         case NL_LINK_HELLO:
             nl_link_conn_drop(
                 core, conn,
-                conn->said_hello ? "no Welcome in time" : "the supervisor is not there");
+                conn->said_hello ? "no Welcome in time" : "the supervisor is not available");
             break;
         default:
             break;

@@ -327,7 +327,7 @@ static const char *wrong_owner(const struct nl_link_core *core,
 static void task_request(struct nl_link_core *core, struct nl_link_conn *conn,
                          const Nodelink__V1__TaskRequest *request) {
     if (is_of_older_epoch(conn, request)) {
-        nl_link_log_bad(core, "request ignored", "it is of an older epoch");
+        nl_link_log_bad(core, "request ignored", "it belongs to an older epoch");
         return;
     }
     const char *wrong = wrong_owner(core, request);

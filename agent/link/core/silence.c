@@ -69,7 +69,7 @@ void nl_link_silence_opening(struct nl_link_core *core, struct nl_link_conn *con
 static bool goes_on(struct nl_link_core *core, struct nl_link_conn *conn, uint64_t silent_ms) {
     if (silent_ms >= NODE_WAITS_PINGS * conn->ping_ms) {
         nl_link_conn_drop(core, conn,
-                          "this process stood still for so long that the node has given it up");
+                          "this process was stalled for longer than the node's timeout");
         return false;
     }
     ping(core, conn);  // what is behind its answer has not waited
@@ -131,7 +131,7 @@ void nl_link_silence_beat(struct nl_link_core *core, struct nl_link_conn *conn) 
 static void beat_is_late(struct nl_link_core *core, struct nl_link_conn *conn) {
     if (conn->missed == ASKED_MAX) {
         core->silences++;
-        nl_link_conn_drop(core, conn, "the node gives no sign of life");
+        nl_link_conn_drop(core, conn, "the node does not respond");
         return;
     }
     conn->missed++;

@@ -110,10 +110,10 @@ const char *sup_input_take(struct sup_input *in, struct sup_writer *w, uint64_t 
     uint64_t end = data->offset + data->data.len;
     *ret_len = 0;
     if (data->offset > w->taken || end < data->offset) {
-        return "bytes of its input were left out";
+        return "its input has a gap";
     }
     if (end > w->limit) {
-        return "it sent more than it may";
+        return "it sent more input than it had credit for";
     }
     if (!in->terminal || data->data.len == 0 || data->data.len > SUP_KEYS_BYTES_MAX) {
         w->due = true;

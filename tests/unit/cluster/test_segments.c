@@ -333,9 +333,10 @@ static void test_what_can_not_be_removed_is_told(void **state) {
     write_file("snapshot-2-48-1234", "x", 1);
     assert_int_equal(mkdir(path_of("0000000000000050-0000000000000090"), 0700), 0);
     assert_int_equal(nl_segments_finish_install(dir, 48, 2, text, sizeof text), NL_EIO);
-    assert_string_equal(text, "what a snapshot replaced can't be removed: input/output error");
+    assert_string_equal(
+        text, "can't remove the log segments that a snapshot replaced: input/output error");
     assert_int_equal(nl_segments_finish_cut(dir, text, sizeof text), NL_EIO);
-    assert_string_equal(text, "what was cut off the log can't be removed: input/output error");
+    assert_string_equal(text, "can't remove truncated log entries: input/output error");
     assert_int_equal(rmdir(path_of("0000000000000050-0000000000000090")), 0);
 }
 

@@ -156,7 +156,7 @@ static void helpers_are_asked(void **state) {
     put("config.json", "{\"auths\":{\"own.example\":{}},\"credsStore\":\"all\"}", 0600);
     expect_login("own.example",
                  "{\"username\":\"me\",\"password\":\"pw\",\"serveraddress\":\"own.example\"}");
-    expect_none("other.example", "docker-credential-all gave no login for other.example");
+    expect_none("other.example", "docker-credential-all returned no credentials for other.example");
     // One of a registry goes before that of all; none of a registry means the file.
     put("config.json",
         "{\"auths\":{\"file.example\":{\"auth\":\"aHViOnB3\"}},\"credsStore\":\"all\","

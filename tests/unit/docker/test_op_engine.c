@@ -126,7 +126,7 @@ static void a_cancel_does_not_wait_as_long(void **state) {
     uint64_t from = r.now_ms;
     rig_give(&r, DK_EV_CANCEL, DK_CONTROL, 0, "");
     refuse_until_it_ends();
-    rig_ends(&r, (struct ending){LOST, 0, "whether it could be stopped"});
+    rig_ends(&r, (struct ending){LOST, 0, "may not have been stopped"});
     assert_in_range(r.now_ms - from, 0, 11000);
 }
 

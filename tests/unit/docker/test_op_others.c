@@ -212,7 +212,7 @@ static const struct talk TALKS[] = {
     {"list: no JSON",
      LIST_THEM,
      {HELLO, {"GET /containers/json?all=1&filters=", 200, "<html>"}},
-     {EXITED, 1, "no JSON"}},
+     {EXITED, 1, "not valid JSON"}},
     // streams
     {"stats", STATS, {HELLO, {"GET " WEB "/stats?stream=1", 200, ""}}, {EXITED, 0, NULL}},
     {"stats: the engine breaks",

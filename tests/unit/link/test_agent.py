@@ -606,7 +606,7 @@ def test_stream_given_up_during_a_pause(one, tmp_path):
     second.run("t", f"echo 2 >> {tmp_path}/runs", attempt=2)
     second.wait_final("t")
     assert (tmp_path / "runs").read_text() == "2\n"
-    assert "this process stood still" in agent.log()
+    assert "this process was stalled" in agent.log()
 
 
 def test_refusals_do_not_fill_the_log(tmp_path, cleanup):

@@ -191,7 +191,7 @@ static void a_server_can_not_fill_the_log(void **state) {
     f.hide_logs = false;
     for (int i = 0; i < 13; i++) {
         fx_welcome(&f, 1, 5);
-        fx_expect(&f, i < 10 ? "log welcome out of turn\n" : "");
+        fx_expect(&f, i < 10 ? "log unexpected Welcome message\n" : "");
     }
     fx_advance(&f, 9999);
     fx_forget(&f);
@@ -200,7 +200,7 @@ static void a_server_can_not_fill_the_log(void **state) {
     fx_advance(&f, 1);
     fx_forget(&f);
     fx_welcome(&f, 1, 5);
-    fx_expect(&f, "log welcome out of turn:  (4 lines like this were held back)\n");
+    fx_expect(&f, "log unexpected Welcome message:  (4 lines like this were held back)\n");
     fx_close(&f);
 }
 

@@ -224,7 +224,7 @@ static void each_step_has_its_time(void **state) {
     expect_state_for(&f, NL_LINK_HEADERS, 5000);
     fx_forget(&f);
     fx_headers(&f, 1, true);
-    fx_expect(&f, "log disconnected: taken for a stock server, but it was only slow\ndrop 1\n");
+    fx_expect(&f, "log disconnected: a slow server was mistaken for a stock server\ndrop 1\n");
     fx_advance(&f, 1000);
     fx_call_up(&f, 2);
     fx_headers(&f, 2, true);
@@ -247,7 +247,7 @@ static void events_out_of_turn_change_nothing(void **state) {
     f.hide_logs = false;
     fx_welcome(&f, 1, 1);  // before the Hello
     fx_shell(&f, 1, "t", 1);
-    fx_expect(&f, "log welcome out of turn\nlog request before the welcome\n");
+    fx_expect(&f, "log unexpected Welcome message\nlog request before the welcome\n");
     fx_sup_task(&f, "u", RUNNING, 0);
     fx_welcome(&f, 1, 1);
     fx_forget(&f);

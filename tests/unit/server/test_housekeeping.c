@@ -182,9 +182,9 @@ static void a_stock_agents_task_without_word_fails(void **state) {
     assert_int_equal(task->state, NL_TASK_UNKNOWN);
     nl_housekeeper_on_task(hk, 1000, &times, task, NL_TASK_DISPATCHED);
     assert_string_equal(due(60999), "");
-    apply_due(61000, "no word about a task");
+    apply_due(61000, "no report about a task");
     assert_string_equal(nl_state_task(fx.state, "t1")->reason,
-                        "no word from the agent about the outcome");
+                        "the agent did not report the outcome");
 }
 
 static void task_changed(uint64_t now, const char *id, enum nl_task_state old) {
@@ -208,7 +208,7 @@ static void a_second_silence_has_its_own_time(void **state) {
     fx_register(&fx, (struct fx_hello){.agent = "a1", .stock = true});
     task_changed(50000, "t1", NL_TASK_RUNNING);
     assert_string_equal(due(109999), "");
-    assert_string_equal(due(110000), "no word about a task");
+    assert_string_equal(due(110000), "no report about a task");
 }
 
 // Each attempt may wait for its agent as long as the task says.

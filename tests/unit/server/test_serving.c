@@ -24,13 +24,13 @@ static void says_why_not(void **state) {
         {{.leader = 2, .quorum = true}, false, false, false, 0, "this node has not joined"},
         {{.leader = 2, .quorum = true}, false, false, true, 0, "considers this node down"},
         {{.leaderless_ms = 1200}, false, true, true, 1200, "no leader is known"},
-        {{.leader = 1}, false, true, true, 0, "the leader does not hear a majority"},
+        {{.leader = 1}, false, true, true, 0, "the leader can't reach a majority"},
         {{.leader = 2, .quorum = true, .unreached_ms = 4100},
          false,
          true,
          true,
          4100,
-         "no request gets to the leader n2: no answer from 10.0.0.2:7000 for 4 s"},
+         "can't reach the leader n2: no answer from 10.0.0.2:7000 for 4 s"},
     };
     (void)state;
     for (size_t i = 0; i < N(rows); i++) {

@@ -189,7 +189,7 @@ static void why_the_state_closes_it(void **state) {
     (void)state;
     static const char *const WHY[] = {"replaced: the agent registered again (epoch 2)",
                                       "the agent's token was revoked",
-                                      "the cluster judged this stream dead ("};
+                                      "the cluster considers this stream dead ("};
     for (int i = 0; i < 3; i++) {
         rig_reopen(&rig, true);
         rig_active(&rig, 0);

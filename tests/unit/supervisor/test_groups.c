@@ -93,7 +93,7 @@ static void memory_bound(void **state) {
     harness_run(h, &(struct run){.id = "t", .cmd = cmd, .bounds = &b});
     const Nodelink__V1__TaskResult *r = harness_finished(h, "t");
     assert_int_equal(r->kind, KIND(SIGNALLED));
-    assert_string_equal(r->reason, "killed: over its memory bound of 64 MiB");
+    assert_string_equal(r->reason, "killed: over its memory limit of 64 MiB");
 }
 
 static bool has_spoken(struct harness *h, void *id) {

@@ -91,7 +91,7 @@ static const struct row ROWS[] = {
     {"task show", 2, "usage: nodelink task show TASK"},
     {"task show a b", 2, "unexpected 'b'"},
     {"status -- true", 2, "takes no command after --"},
-    {"run", 2, "run on which agent?"},
+    {"run", 2, "no agent given"},
     {"run a1", 2, "no command"},
     {"run a1 ls", 2, "put -- before the command to run"},
     {"run a1 --env X -- true", 2, "--env X is not KEY=VALUE"},

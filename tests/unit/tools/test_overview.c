@@ -321,14 +321,13 @@ static void test_says_why_it_does_not_serve(void **state) {
     (void)state;
     struct cluster c;
     init_cluster(&c);
-    c.replies[2].not_serving = (char *)"no request gets to the leader n2";
+    c.replies[2].not_serving = (char *)"can't reach the leader n2";
     look(&c);
     assert_int_equal(c.overview.health, NL_DEGRADED);
     assert_int_equal(c.overview.nodes[2].state, NL_NODE_ISOLATED);
-    expect_text(
-        &c,
-        "! n3 responds but accepts neither agents nor writes: no request gets to the leader "
-        "n2. Next: ");
+    expect_text(&c,
+                "! n3 responds but accepts neither agents nor writes: can't reach the leader "
+                "n2. Next: ");
     free(c.text);
 }
 
