@@ -245,10 +245,10 @@ int main(int argc, char **argv) {
         return nl_drain_main();
     }
     if (strcmp(first, "receive") == 0) {
-        return nl_files_receive(argc - 2, argv + 2);
+        return nl_files_receive(argc - 1, argv + 1);
     }
     if (strcmp(first, "send") == 0) {
-        return nl_files_send(argc - 2, argv + 2);
+        return nl_files_send(argc - 1, argv + 1);
     }
     if (strcmp(first, "recording") == 0) {
         return nl_recording_main(argc - 2, argv + 2);

@@ -15,7 +15,7 @@
 #include "common/base/err.h"
 #include "common/base/json_text.h"
 #include "common/base/text.h"
-#include "common/config/value.h"
+#include "common/config/config.h"
 #include "common/tree/attributes.h"
 #include "common/tree/part.h"
 #include "common/tree/sink.h"
@@ -35,13 +35,40 @@ enum {
 
 static uint8_t piece[PIECE];
 static volatile sig_atomic_t stopped;
-static struct {
-    bool tell;           // how far it is
-    uint64_t told;       // bytes
-    const char *stream;  // a word about it for who reads the result; or NULL
-    uint64_t sums;       // digests of so many files
-    struct nl_buf list;  // of them
-} said;
+static uint64_t told;           // bytes at the last progress report
+static struct nl_buf sum_list;  // JSON objects with the digests of files
+
+// Not freed: the process handles one copy.
+static struct flags {
+    bool many, preserve, size;
+    bool tell;      // report progress
+    char *stream;   // repeated in the result; or NULL
+    uint64_t sums;  // list the digests of this many files
+    char *mode, *owner, *key, *from;
+} flags;
+
+#define FLAG(name, kind, field) \
+    { .key = name, .type = NL_CONFIG_##kind, .offset = offsetof(struct flags, field) }
+
+static const struct nl_config_key RECEIVE_FLAGS[] = {
+    FLAG("many", BOOL, many),       FLAG("preserve", BOOL, preserve), FLAG("tell", BOOL, tell),
+    FLAG("stream", STRING, stream), FLAG("sums", U64, sums),          FLAG("mode", STRING, mode),
+    FLAG("owner", STRING, owner),   FLAG("key", STRING, key),         {.key = NULL},
+};
+
+static const struct nl_config_key SEND_FLAGS[] = {
+    FLAG("size", BOOL, size),
+    FLAG("from", STRING, from),
+    {.key = NULL},
+};
+
+// Returns the index of the first operand, which must follow "--". 0: the flags are invalid.
+static int parse_flags(const struct nl_config_key *keys, int argc, char **argv) {
+    struct nl_config_error error;
+    int operand = 0;
+    int rv = nl_config_load(keys, &flags, NULL, argc, argv, &operand, NULL, &error);
+    return rv == NL_OK && operand < argc && strcmp(argv[operand - 1], "--") == 0 ? operand : 0;
+}
 
 static int complain(const char *what, const char *why) {
     fprintf(stderr, "%s: %s\n", what, why);
@@ -64,72 +91,53 @@ static void on_note(void *user, const char *text) {
 static void on_file(void *user, const char *name, const uint8_t sha256[NL_SHA256_LEN]) {
     (void)user;
     char hex[2 * NL_SHA256_LEN + 1];
-    size_t before = said.list.len;
+    size_t before = sum_list.len;
     nl_hex_encode(sha256, NL_SHA256_LEN, hex);
-    if (said.sums > 0 &&
-        (nl_buf_printf(&said.list, "%s{\"sha256\":\"%s\",\"name\":", before > 0 ? "," : "", hex) !=
+    if (flags.sums > 0 &&
+        (nl_buf_printf(&sum_list, "%s{\"sha256\":\"%s\",\"name\":", before > 0 ? "," : "", hex) !=
              NL_OK ||
-         nl_json_append_text(&said.list, name) != NL_OK ||
-         nl_buf_append(&said.list, "}", 1) != NL_OK)) {
-        said.list.len = before;
-        said.sums = 1;
+         nl_json_append_text(&sum_list, name) != NL_OK ||
+         nl_buf_append(&sum_list, "}", 1) != NL_OK)) {
+        sum_list.len = before;
+        flags.sums = 1;
     }
-    said.sums -= said.sums > 0 ? 1 : 0;
+    flags.sums -= flags.sums > 0 ? 1 : 0;
 }
 
 static void tell(const struct nl_tree_sink *sink) {
     struct nl_tree_totals totals;
     uint64_t size = nl_tree_sink_size(sink);
     nl_tree_sink_totals(sink, &totals);
-    if (said.tell && size > 0 && totals.bytes >= said.told + size / TELLS + 1) {
-        said.told = totals.bytes;
+    if (flags.tell && size > 0 && totals.bytes >= told + size / TELLS + 1) {
+        told = totals.bytes;
         printf("{\"at\":%" PRIu64 ",\"size\":%" PRIu64 "}\n", totals.bytes, size);
         fflush(stdout);
     }
 }
 
-// Returns the place of the first operand; 0: wrong; -1: that was said.
+// Returns an exit code.
 static int take_flags(int argc, char **argv, struct nl_tree_sink_options *o) {
-    for (int i = 0; i < argc; i++) {
-        if (strcmp(argv[i], "--") == 0) {
-            return i + 1;
-        }
-        if (strcmp(argv[i], "--many") == 0) {
-            o->many = true;
-        } else if (strcmp(argv[i], "--preserve") == 0) {
-            o->preserve = true;
-        } else if (strcmp(argv[i], "--tell") == 0) {
-            said.tell = true;
-        } else if (strcmp(argv[i], "--stream") == 0 && i + 1 < argc) {
-            said.stream = argv[++i];
-            if (!nl_text_id_ok(said.stream)) {
-                return 0;
-            }
-        } else if (strcmp(argv[i], "--sums") == 0 && i + 1 < argc) {
-            if (nl_parse_u64(argv[++i], &said.sums) != NL_OK) {
-                return 0;
-            }
-        } else if (strcmp(argv[i], "--mode") == 0 && i + 1 < argc) {
-            o->set_mode = true;
-            if (!nl_tree_parse_mode(argv[++i], &o->mode)) {
-                fprintf(stderr, "mode: '%s' is not octal, as 0644 is\n", argv[i]);
-                return -1;
-            }
-        } else if (strcmp(argv[i], "--key") == 0 && i + 1 < argc) {
-            o->key = argv[++i];
-            o->take_over = true;  // who has it knows that the one before is dead
-            if (strlen(o->key) != NL_TREE_KEY_LEN || !nl_text_id_ok(o->key)) {
-                return 0;
-            }
-        } else if (strcmp(argv[i], "--owner") == 0 && i + 1 < argc) {
-            if (!nl_tree_parse_owner(argv[++i], &o->uid, &o->gid)) {
-                fprintf(stderr, "there is no user or group %s here\n", argv[i]);
-                return -1;
-            }
-        } else {
-            return 0;
-        }
+    if (argc < 2 || parse_flags(RECEIVE_FLAGS, argc, argv) != argc - 1 ||
+        (flags.stream != NULL && !nl_text_id_ok(flags.stream)) ||
+        (flags.key != NULL &&
+         (strlen(flags.key) != NL_TREE_KEY_LEN || !nl_text_id_ok(flags.key)))) {
+        complain("receive", "give flags, -- and one target");
+        return EXIT_USAGE;
     }
+    if (flags.mode != NULL && !nl_tree_parse_mode(flags.mode, &o->mode)) {
+        fprintf(stderr, "mode: '%s' is not octal, as 0644 is\n", flags.mode);
+        return EXIT_FAILED;
+    }
+    if (flags.owner != NULL && !nl_tree_parse_owner(flags.owner, &o->uid, &o->gid)) {
+        fprintf(stderr, "there is no user or group %s here\n", flags.owner);
+        return EXIT_FAILED;
+    }
+    o->target = argv[argc - 1];
+    o->many = flags.many;
+    o->preserve = flags.preserve;
+    o->set_mode = flags.mode != NULL;
+    o->key = flags.key;
+    o->take_over = flags.key != NULL;  // a client with the key knows that the earlier one is dead
     return 0;
 }
 
@@ -195,11 +203,11 @@ static void print_totals(const struct nl_tree_totals *t) {
     printf("{\"files\":%" PRIu64 ",\"folders\":%" PRIu64 ",\"links\":%" PRIu64 ",\"bytes\":%" PRIu64
            ",\"resumed\":%" PRIu64 ",\"sha256\":\"%s\"",
            t->files, t->folders, t->links, t->bytes, t->resumed, t->files == 1 ? hex : "");
-    if (t->files > 1 && said.list.len > 0) {
-        printf(",\"sums\":[%.*s]", (int)said.list.len, (const char *)said.list.data);
+    if (t->files > 1 && sum_list.len > 0) {
+        printf(",\"sums\":[%.*s]", (int)sum_list.len, (const char *)sum_list.data);
     }
-    if (said.stream != NULL) {
-        printf(",\"stream\":\"%s\"", said.stream);
+    if (flags.stream != NULL) {
+        printf(",\"stream\":\"%s\"", flags.stream);
     }
     printf("}\n");
 }
@@ -213,16 +221,11 @@ int nl_files_receive(int argc, char **argv) {
                                      .on_busy = on_busy};
     struct nl_tree_totals totals;
     char error[600];
-    nl_buf_init(&said.list, SUMS_BYTES_MAX);
-    int operand = take_flags(argc, argv, &o);
-    if (operand < 0) {
-        return EXIT_FAILED;
+    nl_buf_init(&sum_list, SUMS_BYTES_MAX);
+    int rc = take_flags(argc, argv, &o);
+    if (rc != 0) {
+        return rc;
     }
-    if (operand == 0 || operand + 1 != argc) {
-        complain("receive", "give flags, -- and one target");
-        return EXIT_USAGE;
-    }
-    o.target = argv[operand];
     struct sigaction action = {.sa_handler = on_stop};  // not restarting
     sigaction(SIGTERM, &action, NULL);
     sigaction(SIGINT, &action, NULL);
@@ -235,7 +238,7 @@ int nl_files_receive(int argc, char **argv) {
     if (o.key != NULL) {
         print_place(sink);
     }
-    int rc = take_all(sink);
+    rc = take_all(sink);
     if (rc == 0 && nl_tree_sink_end(sink, &totals) != NL_OK) {
         rc = complain("failed", nl_tree_sink_error(sink));
     } else if (rc == 0) {
@@ -264,23 +267,17 @@ int nl_files_send(int argc, char **argv) {
     struct nl_tree_source *source = NULL;
     struct nl_tree_place from = {0};
     uint64_t size = 0;
-    bool count = argc >= 1 && strcmp(argv[0], "--size") == 0;
-    argc -= count ? 1 : 0;
-    argv += count ? 1 : 0;
-    if (argc >= 2 && strcmp(argv[0], "--from") == 0 && nl_tree_place_parse(argv[1], &from)) {
-        argc -= 2;
-        argv += 2;
-    }
-    if (argc < 2 || strcmp(argv[0], "--") != 0) {
+    int operand = parse_flags(SEND_FLAGS, argc, argv);
+    if (operand == 0 || (flags.from != NULL && !nl_tree_place_parse(flags.from, &from))) {
         complain("send", "give -- and what to copy");
         return EXIT_USAGE;
     }
-    const char *const *paths = (const char *const *)argv + 1;
-    size_t n = (size_t)argc - 1;
+    const char *const *paths = (const char *const *)argv + operand;
+    size_t n = (size_t)(argc - operand);
     if (nl_tree_source_new(paths, n, &source) != NL_OK) {
         return complain("failed", "out of memory");
     }
-    if (count && nl_tree_count(paths, n, COUNT_MS, &size)) {
+    if (flags.size && nl_tree_count(paths, n, COUNT_MS, &size)) {
         nl_tree_source_tell_size(source, size);
     }
     nl_tree_source_go_on(source, &from);
@@ -295,5 +292,5 @@ int nl_files_send(int argc, char **argv) {
     nl_tree_source_free(source);
     // --size comes from `nodelink cp`, which fails if anything was left out, so its task and run
     // must fail too. The HTTP API passes the notes on and needs a task that succeeds.
-    return rc == 0 && count && progress.notes > 0 ? EXIT_FAILED : rc;
+    return rc == 0 && flags.size && progress.notes > 0 ? EXIT_FAILED : rc;
 }
