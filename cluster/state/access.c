@@ -161,6 +161,11 @@ void nl_access_id(enum nl_access_kind kind, const char *name, char out[NL_ACCESS
     snprintf(out, NL_ACCESS_ID_SIZE, "%c:%s", (char)kind, name);
 }
 
+bool nl_access_record_ok(const struct nl_state *state, const void *record) {
+    const Nodelink__V1__AccessRecord *m = record;
+    return m->created_ms != 0 && m->created_ms <= nl_state_peak_ms(state) && nl_access_ok(state, m);
+}
+
 int nl_access_put(struct nl_state *state, const Nodelink__V1__AccessRecord *message) {
     return nl_note_put(state, &state->access, &message->base, 0);
 }
@@ -168,7 +173,7 @@ int nl_access_put(struct nl_state *state, const Nodelink__V1__AccessRecord *mess
 int nl_access_remove(struct nl_state *state, enum nl_access_kind kind, const char *name) {
     char id[NL_ACCESS_ID_SIZE];
     nl_access_id(kind, name, id);
-    return nl_note_remove(state, &state->access, nl_table_find(&state->access, id));
+    return nl_table_delete(state, &state->access, nl_table_find(&state->access, id));
 }
 
 // ---- queries -----------------------------------------------------------------

@@ -6,7 +6,8 @@ static struct nl_agent_rec *as_agent(struct nl_rec *rec) {
     return NL_CONTAINER(rec, struct nl_agent_rec, head);
 }
 
-void nl_agent_rec_free(struct nl_state *state, struct nl_agent_rec *rec) {
+void nl_agent_rec_free(struct nl_state *state, void *record) {
+    struct nl_agent_rec *rec = record;
     struct nl_agent *agent = &rec->agent;
 #define RELEASE(name) nl_release(state, agent->name);
     NL_AGENT_TEXTS(RELEASE)
@@ -79,7 +80,7 @@ void nl_agent_count(struct nl_state *state, struct nl_agent *agent, enum nl_agen
 void nl_agent_commit(struct nl_apply *a, struct nl_agent_rec *rec, enum nl_agent_connection old) {
     struct nl_state *state = a->state;
     nl_agent_count(state, &rec->agent, old);
-    nl_rehash(state, &rec->head, nl_hash_agent(&rec->agent));
+    nl_rehash_record(state, &state->agents, &rec->head);
     nl_emit_agent(a, &rec->agent, old);
 }
 

@@ -20,7 +20,7 @@ static int drop_old_tokens(struct nl_state *state) {
         struct nl_join_token_rec *rec = nl_join_token_get(state, token->id);
         token = nl_state_join_token_next(state, token->id);
         if (rec->token.expires_ms + REMEMBERED_MS < state->clock_ms) {
-            rv = nl_join_token_remove(state, rec);
+            rv = nl_table_delete(state, &state->join_tokens, rec->head.slot);
         }
     }
     return rv;
@@ -67,7 +67,7 @@ int nl_apply_join_token_revoke(struct nl_apply *a, const Nodelink__V1__JoinToken
     if (rec == NULL) {
         return nl_apply_done(a, NL_OUTCOME_NOTHING, 0);
     }
-    int rv = nl_join_token_remove(a->state, rec);
+    int rv = nl_table_delete(a->state, &a->state->join_tokens, rec->head.slot);
     return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_OK, 0) : rv;
 }
 

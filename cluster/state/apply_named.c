@@ -8,29 +8,31 @@
 typedef Nodelink__V1__GroupSet Group;
 typedef Nodelink__V1__JobSet Job;
 
-static const ProtobufCMessage *at(const struct nl_table *table, uint32_t slot) {
+static const struct nl_table *table_of(const struct nl_state *state,
+                                       const ProtobufCMessageDescriptor *type) {
+    const struct nl_table *table = state->tables;
+    while (table->type->descriptor != type) {
+        table++;
+        assert(table < state->tables + NL_RECORD_TYPE_COUNT);
+    }
+    assert(table->type->valid != NULL && table->type->order == NULL);
+    return table;
+}
+
+static const void *at(const struct nl_table *table, uint32_t slot) {
     return slot == NL_SLOT_NONE ? NULL : nl_note_at(table, slot)->message;
 }
 
-static const ProtobufCMessage *next(const struct nl_table *table, const char *after) {
-    return at(table, after == NULL ? nl_order_first(table, NL_ORDER_ALL, table->root)
-                                   : nl_order_above(table, NL_ORDER_ALL, table->root, 0, after));
+const void *nl_state_named(const struct nl_state *state, const ProtobufCMessageDescriptor *type,
+                           const char *name) {
+    const struct nl_table *table = table_of(state, type);
+    return at(table, nl_table_find(table, name));
 }
 
-const Group *nl_state_group(const struct nl_state *state, const char *name) {
-    return (const Group *)at(&state->groups, nl_table_find(&state->groups, name));
-}
-
-const Group *nl_state_group_next(const struct nl_state *state, const char *after) {
-    return (const Group *)next(&state->groups, after);
-}
-
-const Job *nl_state_job(const struct nl_state *state, const char *name) {
-    return (const Job *)at(&state->jobs, nl_table_find(&state->jobs, name));
-}
-
-const Job *nl_state_job_next(const struct nl_state *state, const char *after) {
-    return (const Job *)next(&state->jobs, after);
+const void *nl_state_named_next(const struct nl_state *state,
+                                const ProtobufCMessageDescriptor *type, const char *after) {
+    const struct nl_table *table = table_of(state, type);
+    return at(table, nl_order_above(table, NL_ORDER_ALL, table->root, 0, after));
 }
 
 // ---- what is in bounds -------------------------------------------------------
@@ -43,11 +45,15 @@ static bool size_ok(const ProtobufCMessage *m) {
     return protobuf_c_message_get_packed_size(m) <= NL_STATE_NAMED_BYTES_MAX;
 }
 
-bool nl_group_ok(const Group *m) {
+bool nl_group_ok(const struct nl_state *state, const void *record) {
+    (void)state;
+    const Group *m = record;
     return name_ok(m->name) && m->selection[0] != '\0' && size_ok(&m->base);
 }
 
-bool nl_job_ok(const Job *m) {
+bool nl_job_ok(const struct nl_state *state, const void *record) {
+    (void)state;
+    const Job *m = record;
     if (!name_ok(m->name) || m->spec == NULL || m->spec->agent_id[0] != '\0' ||
         !size_ok(&m->base)) {
         return false;
@@ -59,11 +65,11 @@ bool nl_job_ok(const Job *m) {
 
 // ---- changes -----------------------------------------------------------------
 
-// ok: of what it is to be. value of the outcome: there was one of this name.
+// The value of the outcome says whether there was one of this name.
 static int set(struct nl_apply *a, struct nl_table *table, const ProtobufCMessage *m,
-               const char *name, bool ok) {
+               const char *name) {
     bool existed = nl_table_find(table, name) != NL_SLOT_NONE;
-    if (!ok) {
+    if (!table->type->valid(a->state, m)) {
         return nl_apply_done(a, NL_OUTCOME_INVALID, 0);
     }
     if (!existed && table->count >= NL_STATE_NAMED_MAX) {
@@ -78,18 +84,16 @@ static int drop(struct nl_apply *a, struct nl_table *table, const char *name) {
     if (slot == NL_SLOT_NONE) {
         return nl_apply_done(a, NL_OUTCOME_NOTHING, 0);
     }
-    int rv = nl_note_remove(a->state, table, slot);
+    int rv = nl_table_delete(a->state, table, slot);
     return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_OK, 1) : rv;
 }
 
 int nl_apply_group_set(struct nl_apply *a, const Group *m) {
     struct nl_table *table = &a->state->groups;
-    return m->selection[0] == '\0' ? drop(a, table, m->name)
-                                   : set(a, table, &m->base, m->name, nl_group_ok(m));
+    return m->selection[0] == '\0' ? drop(a, table, m->name) : set(a, table, &m->base, m->name);
 }
 
 int nl_apply_job_set(struct nl_apply *a, const Job *m) {
     struct nl_table *table = &a->state->jobs;
-    return m->spec == NULL ? drop(a, table, m->name)
-                           : set(a, table, &m->base, m->name, nl_job_ok(m));
+    return m->spec == NULL ? drop(a, table, m->name) : set(a, table, &m->base, m->name);
 }

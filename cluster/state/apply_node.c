@@ -75,7 +75,9 @@ int nl_apply_node_remove(struct nl_apply *a, const Nodelink__V1__NodeRemove *m) 
     }
     bool known = nl_state_node(a->state, m->node) != NULL;
     int rv = known ? take_down(a, m->node, "the node was removed") : NL_OK;
-    rv = rv == NL_OK && known ? nl_node_remove(a->state, m->node) : rv;
+    if (rv == NL_OK && known) {
+        rv = nl_table_delete(a->state, &a->state->nodes, nl_order_find(&a->state->nodes, m->node));
+    }
     rv = rv == NL_OK ? nl_dedup_retire(a->state, m->node) : rv;
     return rv == NL_OK ? nl_apply_done(a, known ? NL_OUTCOME_OK : NL_OUTCOME_NOTHING, 0) : rv;
 }

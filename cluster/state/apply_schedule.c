@@ -16,7 +16,8 @@ typedef Nodelink__V1__ScheduleRecord Record;
 // A time that fires within this delay had no other due time pass behind it.
 enum { ON_TIME_MS = 1000 };
 
-uint64_t nl_schedule_key(const Record *m) {
+uint64_t nl_schedule_key(const void *message) {
+    const Record *m = message;
     return m->paused || m->next_ms == 0 ? UINT64_MAX : m->replan ? 0 : m->next_ms;
 }
 
@@ -47,13 +48,15 @@ static bool plan_ok(const Nodelink__V1__RunPlan *of) {
     return nl_run_plan_ok(&plan);
 }
 
-bool nl_schedule_ok(const Record *m) {
+bool nl_schedule_ok(const struct nl_state *state, const void *record) {
+    (void)state;
+    const Record *m = record;
     const Nodelink__V1__Schedule *s = m->schedule;
     int ways = s != NULL ? (s->cron[0] != '\0') + (s->every_ms != 0) + (s->at_ms != 0) : 0;
     return s != NULL && strcmp(m->name, s->name) == 0 && nl_text_id_ok(s->name) &&
            strlen(s->name) <= NL_STATE_ACCESS_NAME_MAX && s->selection[0] != '\0' && ways == 1 &&
            s->plan != NULL && plan_ok(s->plan) && m->n_fired_ms % 2 == 0 &&
-           m->n_fired_ms <= NL_SCHEDULE_FIRED_MAX;
+           m->n_fired_ms <= NL_SCHEDULE_FIRED_MAX && m->version > 0;
 }
 
 int nl_schedule_put(struct nl_state *state, const Record *record) {
@@ -139,7 +142,7 @@ int nl_apply_schedule_set(struct nl_apply *a, const Nodelink__V1__ScheduleSet *m
     record.version++;
     record.paused = false;
     record.next_ms = m->next_ms;
-    if (!nl_schedule_ok(&record) ||
+    if (!nl_schedule_ok(a->state, &record) ||
         (m->schedule->at_ms != 0 && a->command->rules < NL_STATE_RULES_HOSTS)) {
         return nl_apply_done(a, NL_OUTCOME_INVALID, 0);
     }
@@ -164,7 +167,7 @@ int nl_apply_schedule_change(struct nl_apply *a, const Nodelink__V1__ScheduleCha
     }
     if (m->verb == NODELINK__V1__SCHEDULE_CHANGE__VERB__REMOVE) {
         int rv =
-            nl_note_remove(state, &state->schedules, nl_table_find(&state->schedules, m->name));
+            nl_table_delete(state, &state->schedules, nl_table_find(&state->schedules, m->name));
         return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_OK, 0) : rv;
     }
     if (!resume && m->verb != NODELINK__V1__SCHEDULE_CHANGE__VERB__PAUSE) {

@@ -8,8 +8,9 @@
 #include "cluster/state/internal.h"
 #include "common/base/text.h"
 
-struct check {
+struct nl_check {
     const struct nl_state *state;
+    const struct nl_table *table;  // being checked
     char *why;
     size_t why_size;
     struct nl_sum sum;
@@ -19,9 +20,9 @@ struct check {
     bool loaded;  // only what the bytes of a snapshot could have wrong
 };
 
-static bool fail(struct check *c, const char *format, ...) __attribute__((format(printf, 2, 3)));
+static bool fail(struct nl_check *c, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
-static bool fail(struct check *c, const char *format, ...) {
+static bool fail(struct nl_check *c, const char *format, ...) {
     if (c->why_size > 0) {
         va_list args;
         va_start(args, format);
@@ -54,7 +55,7 @@ static bool child_ok(const struct nl_table *table, enum nl_order_kind kind, uint
 }
 
 // Sorted, linked both ways, in heap order; *ret_count: how many it holds.
-static bool check_order(struct check *c, const struct nl_table *table, enum nl_order_kind kind,
+static bool check_order(struct nl_check *c, const struct nl_table *table, enum nl_order_kind kind,
                         uint32_t root, uint32_t *ret_count) {
     uint32_t count = 0, before = NL_SLOT_NONE;
     MUST(c, root == NL_SLOT_NONE || node_at(table, kind, root)->parent == NL_SLOT_NONE, "order",
@@ -78,7 +79,7 @@ static bool check_order(struct check *c, const struct nl_table *table, enum nl_o
     return true;
 }
 
-static bool check_slots(struct check *c, const struct nl_table *table, const char *kind) {
+static bool check_slots(struct nl_check *c, const struct nl_table *table, const char *kind) {
     uint32_t used = 0, sorted = 0;
     for (uint32_t slot = 1; slot < table->next_slot; slot++) {
         const struct nl_rec *rec = nl_table_get(table, slot);
@@ -100,31 +101,29 @@ static bool check_slots(struct check *c, const struct nl_table *table, const cha
 }
 
 // Adds the record's hash to the recomputed sum; it must be the one kept with it.
-static bool count_hash(struct check *c, const struct nl_rec *rec, struct nl_sum hash) {
+static bool count_hash(struct nl_check *c, const struct nl_rec *rec, struct nl_sum hash) {
     nl_sum_add(&c->sum, hash);
     return nl_sum_equal(rec->hash, hash);
 }
 
 // ---- nodes, proposers ----
 
-static bool check_node(struct check *c, const struct nl_rec *rec) {
+bool nl_node_check(struct nl_check *c, const struct nl_rec *rec) {
     const struct nl_node *n = &NL_CONTAINER(rec, struct nl_node_rec, head)->node;
     char id[24];
     snprintf(id, sizeof id, "%" PRIu64, n->id);
     MUST(c, n->id != 0, "node", id);
     MUST(c, n->changed_ms != 0 && n->changed_ms <= nl_state_peak_ms(c->state), "node", id);
     MUST(c, nl_state_node(c->state, n->id) == n, "node", id);
-    MUST(c, c->loaded || count_hash(c, rec, nl_hash_node(n)), "node", id);
     return true;
 }
 
-static bool check_proposer(struct check *c, const struct nl_rec *rec) {
+bool nl_proposer_check(struct nl_check *c, const struct nl_rec *rec) {
     const struct nl_proposer_rec *p = NL_CONTAINER(rec, struct nl_proposer_rec, head);
     char id[24];
     snprintf(id, sizeof id, "%" PRIu64, p->id);
     MUST(c, p->id != 0, "proposer", id);
     MUST(c, (uint64_t)p->first + p->count <= p->cap, "proposer", id);
-    MUST(c, c->loaded || count_hash(c, rec, nl_hash_proposer(p)), "proposer", id);
     for (uint32_t i = 0; i < p->count; i++) {
         const struct nl_done *done = &p->done[p->first + i];
         MUST(c, done->sequence >= p->done_below, "proposer", id);
@@ -140,7 +139,7 @@ static bool check_proposer(struct check *c, const struct nl_rec *rec) {
 
 // ---- agents ----
 
-static bool check_connection(struct check *c, const struct nl_agent *a) {
+static bool check_connection(struct nl_check *c, const struct nl_agent *a) {
     const struct nl_node *owner = nl_state_node(c->state, a->owner);
     bool connected = a->connection == NL_AGENT_CONNECTED;
     bool never = a->connection == NL_AGENT_NEVER_CONNECTED;
@@ -159,7 +158,7 @@ static bool check_connection(struct check *c, const struct nl_agent *a) {
     return true;
 }
 
-static bool check_running(const struct check *c, const struct nl_agent *a) {
+static bool check_running(const struct nl_check *c, const struct nl_agent *a) {
     uint32_t running = 0;
     const struct nl_task *t = NULL;
     while ((t = nl_state_agent_task_next(c->state, a, t)) != NULL) {
@@ -168,7 +167,7 @@ static bool check_running(const struct check *c, const struct nl_agent *a) {
     return running == nl_state_agent_running(c->state, a);
 }
 
-static bool check_agent(struct check *c, const struct nl_rec *rec) {
+bool nl_agent_check(struct nl_check *c, const struct nl_rec *rec) {
     const struct nl_agent *a = &NL_CONTAINER(rec, struct nl_agent_rec, head)->agent;
     uint64_t now = nl_state_peak_ms(c->state);
     uint32_t active = 0;
@@ -194,7 +193,6 @@ static bool check_agent(struct check *c, const struct nl_rec *rec) {
     }
     MUST(c, c->loaded || active == a->tasks_active, "agent", a->id);
     MUST(c, c->loaded || check_running(c, a), "agent", a->id);
-    MUST(c, c->loaded || count_hash(c, rec, nl_hash_agent(a)), "agent", a->id);
     c->active += active;
     c->counts.agents[a->connection]++;
     c->counts.agents_total += a->connection != NL_AGENT_DELETED;
@@ -206,33 +204,30 @@ static bool check_agent(struct check *c, const struct nl_rec *rec) {
 
 // ---- join tokens ----
 
-static bool check_join_token(struct check *c, const struct nl_rec *rec) {
+bool nl_join_token_check(struct nl_check *c, const struct nl_rec *rec) {
     const struct nl_join_token *t = &NL_CONTAINER(rec, struct nl_join_token_rec, head)->token;
     MUST(c, nl_text_id_ok(t->id), "join token", t->id);
     MUST(c, t->uses_max > 0 && t->uses <= t->uses_max, "join token", t->id);
     MUST(c, t->created_ms != 0 && t->created_ms <= nl_state_peak_ms(c->state), "join token", t->id);
     MUST(c, t->expires_ms >= t->created_ms, "join token", t->id);
     MUST(c, t->n_labels <= NL_STATE_LABELS_MAX, "join token", t->id);
-    MUST(c, c->loaded || count_hash(c, rec, nl_hash_join_token(t)), "join token", t->id);
     return true;
 }
 
-// ---- users, roles, tokens ----
+// ---- records that are a message each ----
 
-static bool check_access(struct check *c, const struct nl_rec *rec) {
-    const struct nl_note_rec *access = NL_CONTAINER(rec, struct nl_note_rec, head);
-    const Nodelink__V1__AccessRecord *m = (const Nodelink__V1__AccessRecord *)access->message;
-    MUST(c, access->id == m->id, "access", m->id);
-    MUST(c, m->created_ms != 0 && m->created_ms <= nl_state_peak_ms(c->state), "access", m->id);
-    MUST(c, nl_access_ok(c->state, m), "access", m->id);
-    MUST(c, c->loaded || count_hash(c, rec, nl_hash_note(&m->base)), "access", m->id);
+bool nl_note_check(struct nl_check *c, const struct nl_rec *rec) {
+    const struct nl_note_rec *note = NL_CONTAINER(rec, struct nl_note_rec, head);
+    const struct nl_record_type *type = c->table->type;
+    MUST(c, note->id == *(char *const *)nl_message_key(note->message), type->name, note->id);
+    MUST(c, type->valid(c->state, note->message), type->name, note->id);
     return true;
 }
 
-// ---- runs, schedules ----
+// ---- runs ----
 
 // A mark says that there is a task if and only if there is one that has not ended.
-static bool check_marks(struct check *c, const struct nl_run *r) {
+static bool check_marks(struct nl_check *c, const struct nl_run *r) {
     uint32_t n[NL_RUN_MARKS] = {0};
     for (uint32_t i = 0; i < r->plan->n_agents; i++) {
         n[r->marks[i]]++;
@@ -246,12 +241,10 @@ static bool check_marks(struct check *c, const struct nl_run *r) {
     return true;
 }
 
-static bool check_run(struct check *c, const struct nl_rec *rec) {
+bool nl_run_check(struct nl_check *c, const struct nl_rec *rec) {
     const struct nl_run_rec *run = NL_CONTAINER(rec, struct nl_run_rec, head);
     const struct nl_run *r = &run->run;
     bool active = r->n[NL_RUN_BEGUN] > 0 || r->checking, all = r->begun == r->plan->n_agents;
-    struct nl_sum hash = nl_hash_run_plan(r);
-    nl_sum_add(&hash, nl_hash_run_progress(r));
     MUST(c, nl_text_id_ok(r->id) && nl_run_plan_ok(r->plan), "run", r->id);
     MUST(c, r->created_ms != 0 && r->created_ms <= nl_state_peak_ms(c->state), "run", r->id);
     MUST(c, r->finished_ms <= nl_state_peak_ms(c->state), "run", r->id);
@@ -261,37 +254,12 @@ static bool check_run(struct check *c, const struct nl_rec *rec) {
     MUST(c, r->batch > 0 && r->checks <= r->batch && r->told <= r->begun, "run", r->id);
     MUST(c, r->batch_start <= r->begun && (!r->held || r->finished_ms == 0), "run", r->id);
     MUST(c, !run->due, "run", r->id);
-    MUST(c, c->loaded || count_hash(c, rec, hash), "run", r->id);
     return check_marks(c, r);
-}
-
-static bool check_schedule(struct check *c, const struct nl_rec *rec) {
-    const Nodelink__V1__ScheduleRecord *m =
-        (const Nodelink__V1__ScheduleRecord *)NL_CONTAINER(rec, struct nl_note_rec, head)->message;
-    MUST(c, nl_schedule_ok(m) && m->version > 0, "schedule", m->name);
-    MUST(c, c->loaded || count_hash(c, rec, nl_hash_note(&m->base)), "schedule", m->name);
-    return true;
-}
-
-static bool check_group(struct check *c, const struct nl_rec *rec) {
-    const Nodelink__V1__GroupSet *m =
-        (const Nodelink__V1__GroupSet *)NL_CONTAINER(rec, struct nl_note_rec, head)->message;
-    MUST(c, nl_group_ok(m), "group", m->name);
-    MUST(c, c->loaded || count_hash(c, rec, nl_hash_note(&m->base)), "group", m->name);
-    return true;
-}
-
-static bool check_job(struct check *c, const struct nl_rec *rec) {
-    const Nodelink__V1__JobSet *m =
-        (const Nodelink__V1__JobSet *)NL_CONTAINER(rec, struct nl_note_rec, head)->message;
-    MUST(c, nl_job_ok(m), "job", m->name);
-    MUST(c, c->loaded || count_hash(c, rec, nl_hash_note(&m->base)), "job", m->name);
-    return true;
 }
 
 // ---- tasks ----
 
-static bool check_task_times(struct check *c, const struct nl_task *t) {
+static bool check_task_times(struct nl_check *c, const struct nl_task *t) {
     bool terminal = nl_task_is_terminal(t->state);
     uint64_t now = nl_state_peak_ms(c->state);
     MUST(c, t->created_ms != 0 && t->created_ms <= now, "task", t->id);
@@ -306,7 +274,8 @@ static bool check_task_times(struct check *c, const struct nl_task *t) {
     return true;
 }
 
-static bool check_task_state(struct check *c, const struct nl_task *t, const struct nl_agent *a) {
+static bool check_task_state(struct nl_check *c, const struct nl_task *t,
+                             const struct nl_agent *a) {
     bool sent = t->state == NL_TASK_DISPATCHED || t->state == NL_TASK_RUNNING;
     bool terminal = nl_task_is_terminal(t->state);
     MUST(c, t->state >= NL_TASK_PENDING && t->state <= NL_TASK_CANCELLED, "task", t->id);
@@ -337,7 +306,7 @@ static bool check_task_state(struct check *c, const struct nl_task *t, const str
 }
 
 // P2: each attempt has its own number, and there are no more than were asked for.
-static bool check_attempts(struct check *c, const struct nl_task *t) {
+static bool check_attempts(struct nl_check *c, const struct nl_task *t) {
     size_t earlier = t->earlier == NULL ? 0 : t->earlier->n_attempts;
     MUST(c, t->attempt == earlier + 1, "task", t->id);
     MUST(c, t->earlier == NULL || earlier > 0, "task", t->id);
@@ -352,7 +321,8 @@ static bool check_attempts(struct check *c, const struct nl_task *t) {
     return true;
 }
 
-static bool check_task_links(struct check *c, const struct nl_rec *rec, const struct nl_task *t) {
+static bool check_task_links(struct nl_check *c, const struct nl_rec *rec,
+                             const struct nl_task *t) {
     const struct nl_link *link = nl_table_link(&c->state->tasks, rec->slot);
     uint64_t life = nl_task_is_terminal(t->state) ? t->finished_ms : t->order;
     MUST(c, link->agent == nl_table_find(&c->state->agents, t->spec->agent_id), "task", t->id);
@@ -361,7 +331,7 @@ static bool check_task_links(struct check *c, const struct nl_rec *rec, const st
     return true;
 }
 
-static bool check_spec(struct check *c, const struct nl_task *t) {
+static bool check_spec(struct nl_check *c, const struct nl_task *t) {
     if (nl_task_spec_trimmed(t)) {
         MUST(c, nl_task_is_terminal(t->state), "task", t->id);
         return true;
@@ -375,7 +345,7 @@ static bool check_spec(struct check *c, const struct nl_task *t) {
     return true;
 }
 
-static void count_spec(struct check *c, const struct nl_task *t) {
+static void count_spec(struct nl_check *c, const struct nl_task *t) {
     size_t bytes = protobuf_c_message_get_packed_size(&t->spec->base);
     bool terminal = nl_task_is_terminal(t->state);
     c->counts.specs_bytes += bytes;
@@ -385,7 +355,7 @@ static void count_spec(struct check *c, const struct nl_task *t) {
     c->counts.specs_traced += t->spec->traceparent[0] != '\0';
 }
 
-static bool check_task(struct check *c, const struct nl_rec *rec) {
+bool nl_task_check(struct nl_check *c, const struct nl_rec *rec) {
     const struct nl_task *t = &NL_CONTAINER(rec, struct nl_task_rec, head)->task;
     MUST(c, nl_text_id_ok(t->id), "task", t->id);
     MUST(c, t->spec != NULL && t->version > 0, "task", t->id);
@@ -397,7 +367,6 @@ static bool check_task(struct check *c, const struct nl_rec *rec) {
     if (!c->loaded && !check_spec(c, t)) {
         return false;
     }
-    MUST(c, c->loaded || count_hash(c, rec, nl_hash_task(t)), "task", t->id);
     c->counts.tasks[t->state]++;
     c->counts.tasks_total++;
     c->counts.tasks_terminal += nl_task_is_terminal(t->state);
@@ -410,40 +379,34 @@ static bool check_task(struct check *c, const struct nl_rec *rec) {
 
 // ---- all ----
 
-static bool check_table(struct check *c, const struct nl_table *table, const char *kind,
-                        bool (*check_record)(struct check *c, const struct nl_rec *rec)) {
-    if (!c->loaded && !check_slots(c, table, kind)) {
+static bool check_table(struct nl_check *c, const struct nl_table *table) {
+    const struct nl_record_type *type = table->type;
+    c->table = table;
+    if (!c->loaded && !check_slots(c, table, type->name)) {
         return false;
     }
     for (uint32_t slot = 1; slot < table->next_slot; slot++) {
         const struct nl_rec *rec = nl_table_get(table, slot);
-        if (rec != NULL && !check_record(c, rec)) {
+        if (rec != NULL && !type->check(c, rec)) {
             return false;
         }
+        MUST(c, rec == NULL || c->loaded || count_hash(c, rec, nl_hash_record(table, rec)),
+             type->name, nl_table_id(table, slot));
     }
     return true;
 }
 
-static bool check_events(struct check *c) {
+static bool check_records(struct nl_check *c) {
+    for (size_t i = 0; i < NL_RECORD_TYPE_COUNT; i++) {
+        if (!check_table(c, &c->state->tables[i])) {
+            return false;
+        }
+    }
     MUST(c, nl_events_check(c->state, &c->sum), "state", "events");
     return true;
 }
 
-static bool check_records(struct check *c) {
-    const struct nl_state *s = c->state;
-    return check_table(c, &s->nodes, "node", check_node) &&
-           check_table(c, &s->proposers, "proposer", check_proposer) &&
-           check_table(c, &s->agents, "agent", check_agent) &&
-           check_table(c, &s->join_tokens, "join token", check_join_token) &&
-           check_table(c, &s->access, "access", check_access) &&
-           check_table(c, &s->tasks, "task", check_task) &&
-           check_table(c, &s->runs, "run", check_run) &&
-           check_table(c, &s->schedules, "schedule", check_schedule) &&
-           check_table(c, &s->groups, "group", check_group) &&
-           check_table(c, &s->jobs, "job", check_job) && check_events(c);
-}
-
-static bool check_all(struct check *c) {
+static bool check_all(struct nl_check *c) {
     const struct nl_state *s = c->state;
     if (!check_records(c) || !check_order(c, &s->tasks, NL_ORDER_LIFE, s->finished, &c->terminal) ||
         !check_order(c, &s->tasks, NL_ORDER_LIFE, s->failed, &c->failed)) {
@@ -461,7 +424,7 @@ static bool check_all(struct check *c) {
 }
 
 int nl_state_check(const struct nl_state *state, char *why, size_t why_size) {
-    struct check c = {.state = state, .why = why, .why_size = why_size};
+    struct nl_check c = {.state = state, .why = why, .why_size = why_size};
     if (check_all(&c)) {
         return NL_OK;
     }
@@ -469,6 +432,6 @@ int nl_state_check(const struct nl_state *state, char *why, size_t why_size) {
 }
 
 int nl_check_loaded(const struct nl_state *state) {
-    struct check c = {.state = state, .loaded = true};
+    struct nl_check c = {.state = state, .loaded = true};
     return check_records(&c) ? NL_OK : NL_ECORRUPT;
 }

@@ -7,7 +7,8 @@ static struct nl_proposer_rec *as_proposer(struct nl_rec *rec) {
     return NL_CONTAINER(rec, struct nl_proposer_rec, head);
 }
 
-void nl_proposer_rec_free(struct nl_state *state, struct nl_proposer_rec *rec) {
+void nl_proposer_rec_free(struct nl_state *state, void *record) {
+    struct nl_proposer_rec *rec = record;
     nl_release(state, rec->done);
     nl_release(state, rec);
 }
@@ -24,7 +25,7 @@ int nl_proposer_add(struct nl_state *state, uint64_t id, struct nl_proposer_rec 
         return rv;
     }
     nl_order_add(&state->proposers, NL_ORDER_ALL, &state->proposers.root, rec->head.slot, id);
-    nl_rehash(state, &rec->head, nl_hash_proposer(rec));
+    nl_rehash_record(state, &state->proposers, &rec->head);
     *ret = rec;
     return NL_OK;
 }
@@ -79,7 +80,7 @@ static void drop_below(struct nl_state *state, struct nl_proposer_rec *rec, uint
     rec->first += n;
     rec->count -= n;
     rec->done_below = below;
-    nl_rehash(state, &rec->head, nl_hash_proposer(rec));
+    nl_rehash_record(state, &state->proposers, &rec->head);
 }
 
 static void start_boot(struct nl_state *state, struct nl_proposer_rec *rec, uint64_t boot) {
@@ -92,7 +93,7 @@ static void start_boot(struct nl_state *state, struct nl_proposer_rec *rec, uint
     rec->count = 0;
     rec->boot = boot;
     rec->done_below = 0;
-    nl_rehash(state, &rec->head, nl_hash_proposer(rec));
+    nl_rehash_record(state, &state->proposers, &rec->head);
 }
 
 // Opens a gap at `at`. Entries that a frozen version can see must not move, so that anything but
@@ -152,16 +153,8 @@ int nl_dedup_retire(struct nl_state *state, uint64_t proposer) {
 }
 
 static int proposer_remove(struct nl_state *state, struct nl_proposer_rec *rec) {
-    uint32_t slot = rec->head.slot;
     start_boot(state, rec, 0);  // takes its outcomes out of the sum
-    int rv = nl_grave_reserve(state);
-    rv = rv == NL_OK ? nl_table_remove(state, &state->proposers, slot) : rv;
-    if (rv == NL_OK) {
-        nl_order_remove(&state->proposers, NL_ORDER_ALL, &state->proposers.root, slot);
-        nl_sum_sub(&state->sum, rec->head.hash);
-        nl_proposer_rec_free(state, rec);
-    }
-    return rv;
+    return nl_table_delete(state, &state->proposers, rec->head.slot);
 }
 
 int nl_state_forget_proposers(struct nl_state *state) {

@@ -1,11 +1,13 @@
 // Form of a snapshot, shared by its writer and its reader (private).
 //
-// Frames of u32 length (little endian), u8 type, payload: one HEADER; all NODE, PROPOSER, AGENT,
-// TASK, JOIN_TOKEN, ACCESS, RUN, SCHEDULE, GROUP, JOB records, each type sorted by its key; EVENT
-// records, oldest first; one FOOTER; one CHECKSUM, whose payload is the XXH3-128 (big endian) of
-// every byte before its frame. Payloads of the others are messages of snapshot.proto.
+// Frames of u32 length (little endian), u8 type, payload: one HEADER; the records of each type of
+// registry.h, sorted by key; EVENT records, oldest first; one FOOTER; one CHECKSUM, whose payload
+// is the XXH3-128 (big endian) of every byte before its frame. Payloads of the others are messages
+// of snapshot.proto.
 #ifndef NODELINK_CLUSTER_STATE_FRAME_H
 #define NODELINK_CLUSTER_STATE_FRAME_H
+
+#include "cluster/state/registry.h"
 
 // 2: attempts, late results, tails; 3: events; 4: trimmed specs; 5: join tokens, agents that were
 // deleted or have labels from the cluster; 6: users, roles, users' tokens; 7: runs, schedules,
@@ -22,21 +24,14 @@
 #define NL_SNAPSHOT_VERSION_NO_EVENTS 2u
 #define NL_FRAME_HEAD 5u
 
+#define NL_FRAME(ID, table, frame, ...) NL_FRAME_##ID = (frame),
 enum nl_frame_type {
     NL_FRAME_HEADER = 1,
-    NL_FRAME_NODE,
-    NL_FRAME_PROPOSER,
-    NL_FRAME_AGENT,
-    NL_FRAME_TASK,
-    NL_FRAME_FOOTER,
-    NL_FRAME_CHECKSUM,
-    NL_FRAME_EVENT,
-    NL_FRAME_JOIN_TOKEN,
-    NL_FRAME_ACCESS,
-    NL_FRAME_RUN,
-    NL_FRAME_SCHEDULE,
-    NL_FRAME_GROUP = 52,
-    NL_FRAME_JOB,
+    NL_FRAME_FOOTER = 6,
+    NL_FRAME_CHECKSUM = 7,
+    NL_FRAME_EVENT = 8,
+    NL_RECORD_TYPES(NL_FRAME, NL_FRAME)
 };
+#undef NL_FRAME
 
 #endif

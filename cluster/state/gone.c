@@ -51,18 +51,11 @@ static int remove_agent(struct nl_state *state, const struct nl_gone_at *at) {
         rec->agent.disconnected_ms != at->deleted_ms) {
         return NL_OK;
     }
-    int rv = nl_grave_reserve(state);
-    rv = rv == NL_OK ? nl_table_remove(state, &state->agents, at->slot) : rv;
-    if (rv == NL_OK) {
-        nl_order_remove(&state->agents, NL_ORDER_ALL, &state->agents.root, at->slot);
-        state->counts.agents[NL_AGENT_DELETED]--;
-        state->counts.agents_marked--;
-        state->counts.agents_paused -= rec->agent.counted_paused;
-        state->counts.agents_sealing -= rec->agent.counted_sealing;
-        nl_sum_sub(&state->sum, rec->head.hash);
-        nl_agent_rec_free(state, rec);
-    }
-    return rv;
+    state->counts.agents[NL_AGENT_DELETED]--;
+    state->counts.agents_marked--;
+    state->counts.agents_paused -= rec->agent.counted_paused;
+    state->counts.agents_sealing -= rec->agent.counted_sealing;
+    return nl_table_delete(state, &state->agents, at->slot);
 }
 
 int nl_gone_sweep(struct nl_state *state) {

@@ -10,21 +10,14 @@
 // Seeds are constants: every replica must come to the same numbers.
 #define ID_SEED 0x6e6f64656c696e6bULL
 
+// Tags of what is hashed. Those of the record types come from registry.h.
+#define ITEM(ID, table, frame, tag, ...) ITEM_##ID = (tag),
 enum item {
-    ITEM_NODE = 1,
-    ITEM_PROPOSER,
-    ITEM_OUTCOME,
-    ITEM_AGENT,
-    ITEM_TASK,
-    ITEM_STATE,
-    ITEM_EVENT,
-    ITEM_JOIN_TOKEN,
-    ITEM_ACCESS,
-    ITEM_SCHEDULE,
-    ITEM_RUN,
-    ITEM_PROGRESS,
-    ITEM_GROUP = 52,
-    ITEM_JOB
+    ITEM_OUTCOME = 3,
+    ITEM_STATE = 6,
+    ITEM_EVENT = 7,
+    ITEM_PROGRESS = 12,
+    NL_RECORD_TYPES(ITEM, ITEM)
 };
 
 // Nearly every record fits into `data` and is hashed there at once. Of a larger one protobuf-c
@@ -103,25 +96,16 @@ struct nl_sum nl_hash_paced(const void *data, size_t len, struct nl_pace *pace) 
     return (struct nl_sum){.lo = h.low64, .hi = h.high64};
 }
 
-struct nl_sum nl_hash_node(const struct nl_node *node) {
-    Nodelink__V1__NodeRecord record;
-    nl_node_to_message(node, &record);
-    return hash_message(ITEM_NODE, &record.base);
-}
-
-struct nl_sum nl_hash_join_token(const struct nl_join_token *token) {
-    Nodelink__V1__JoinTokenRecord record;
-    nl_join_token_to_message(token, &record);
-    return hash_message(ITEM_JOIN_TOKEN, &record.base);
-}
-
-struct nl_sum nl_hash_note(const ProtobufCMessage *message) {
-    const ProtobufCMessageDescriptor *type = message->descriptor;
-    return hash_message(type == &nodelink__v1__access_record__descriptor ? ITEM_ACCESS
-                        : type == &nodelink__v1__group_set__descriptor   ? ITEM_GROUP
-                        : type == &nodelink__v1__job_set__descriptor     ? ITEM_JOB
-                                                                         : ITEM_SCHEDULE,
-                        message);
+struct nl_sum nl_hash_record(const struct nl_table *table, const struct nl_rec *rec) {
+    const struct nl_record_type *type = table->type;
+    if (type->hash_tag == ITEM_RUN) {  // in two parts, because only the small one changes
+        const struct nl_run *run = &NL_CONTAINER(rec, struct nl_run_rec, head)->run;
+        struct nl_sum hash = nl_hash_run_plan(run);
+        nl_sum_add(&hash, nl_hash_run_progress(run));
+        return hash;
+    }
+    struct nl_record_message message;
+    return hash_message((enum item)type->hash_tag, type->message(rec, &message));
 }
 
 struct nl_sum nl_hash_run_plan(const struct nl_run *run) {
@@ -140,12 +124,6 @@ struct nl_sum nl_hash_run_progress(const struct nl_run *run) {
     return hash_message(ITEM_PROGRESS, &record.base);
 }
 
-struct nl_sum nl_hash_agent(const struct nl_agent *agent) {
-    struct nl_agent_message message;
-    nl_agent_to_message(agent, &message);
-    return hash_message(ITEM_AGENT, &message.record.base);
-}
-
 struct nl_sum nl_hash_task(const struct nl_task *task) {
     Nodelink__V1__TaskRecord record;
     nl_task_to_message(task, &record);
@@ -159,12 +137,6 @@ struct nl_sum nl_hash_task_bytes(const uint8_t *data, size_t len) {
     return feed_end(&feed);
 }
 
-struct nl_sum nl_hash_proposer(const struct nl_proposer_rec *proposer) {
-    Nodelink__V1__ProposerRecord record;
-    nl_proposer_to_message(proposer, &record);
-    return hash_message(ITEM_PROPOSER, &record.base);
-}
-
 struct nl_sum nl_hash_event(const struct nl_event *event) {
     Nodelink__V1__EventRecord record;
     nl_event_to_message(event, &record);
@@ -174,13 +146,13 @@ struct nl_sum nl_hash_event(const struct nl_event *event) {
 struct nl_sum nl_hash_done(const struct nl_proposer_rec *proposer, const struct nl_done *done) {
     Nodelink__V1__OutcomeRecord outcome;
     Nodelink__V1__OutcomeRecord *outcomes[1] = {&outcome};
-    Nodelink__V1__ProposerRecord record;
+    struct nl_record_message m;
     nl_done_to_message(done, &outcome);
-    nl_proposer_to_message(proposer, &record);
-    record.done_below = 0;  // it moves with every acknowledgement, the outcome doesn't
-    record.n_outcomes = 1;
-    record.outcomes = outcomes;
-    return hash_message(ITEM_OUTCOME, &record.base);
+    nl_proposer_message(proposer, &m);
+    m.proposer.done_below = 0;  // it moves with every acknowledgement, the outcome doesn't
+    m.proposer.n_outcomes = 1;
+    m.proposer.outcomes = outcomes;
+    return hash_message(ITEM_OUTCOME, &m.proposer.base);
 }
 
 struct nl_sum nl_hash_final(const struct nl_state *state) {
@@ -217,4 +189,8 @@ void nl_rehash(struct nl_state *state, struct nl_rec *rec, struct nl_sum hash) {
     nl_sum_sub(&state->sum, rec->hash);
     nl_sum_add(&state->sum, hash);
     rec->hash = hash;
+}
+
+void nl_rehash_record(struct nl_state *state, const struct nl_table *table, struct nl_rec *rec) {
+    nl_rehash(state, rec, nl_hash_record(table, rec));
 }

@@ -12,6 +12,7 @@
 
 #include <nodelink/v1/snapshot.pb-c.h>
 
+#include "cluster/state/registry.h"
 #include "cluster/state/rights.h"
 #include "cluster/state/state.h"
 #include "common/base/err.h"
@@ -151,6 +152,7 @@ struct nl_table {
     uint32_t root;        // of NL_ORDER_ALL
     size_t id_at;         // where a record has its `char *id`; 0: numbered records
     struct nl_idmap map;  // of records with an id
+    const struct nl_record_type *type;
 };
 
 // Ended tasks that hold something, a binary heap: the one that ended first on top. Those are also
@@ -188,6 +190,17 @@ struct nl_globals {
     bool restored;           // the cluster was restored or recovered at some time
 };
 
+// One `type` for each record type, both by name (`tasks`) and in an array (`tables`).
+#define NL_PER_RECORD_TYPE(type, MEMBER)    \
+    union {                                 \
+        struct {                            \
+            NL_RECORD_TYPES(MEMBER, MEMBER) \
+        };                                  \
+        type tables[NL_RECORD_TYPE_COUNT];  \
+    }
+#define NL_TABLE_MEMBER(ID, table, ...) struct nl_table table;
+#define NL_FROZEN_MEMBER(ID, table, ...) struct nl_frozen table;
+
 struct nl_state {
     struct nl_state_limits limits;
     uint32_t swaps;  // how often other contents took the place of these: slots are others since
@@ -195,8 +208,7 @@ struct nl_state {
     uint64_t clock_ms;
     struct nl_globals globals;
     struct nl_sum sum;
-    struct nl_table nodes, proposers, agents, tasks, join_tokens, access, runs, schedules;
-    struct nl_table groups, jobs;
+    NL_PER_RECORD_TYPE(struct nl_table, NL_TABLE_MEMBER);
     uint64_t access_index;          // see nl_state_access_index
     uint32_t runs_open, runs_over;  // roots: by creation, by end
     uint32_t runs_due;              // first of those to look at when the command is applied
@@ -245,8 +257,7 @@ struct nl_state_snapshot {
     struct nl_globals globals;
     struct nl_sum hash;  // as nl_state_hash at begin
     uint64_t specs_trimmed, specs_traced, agents_marked, agents_paused, agents_sealing;
-    struct nl_frozen nodes, proposers, agents, tasks, join_tokens, access, runs, schedules;
-    struct nl_frozen groups, jobs;
+    NL_PER_RECORD_TYPE(struct nl_frozen, NL_FROZEN_MEMBER);
     struct nl_frozen_events events;
     struct nl_grave *graves;  // from the end on; until then they are the state's
 };
@@ -330,20 +341,22 @@ int nl_message_sha256(const ProtobufCMessage *message, uint8_t out[32]);
 
 // ---- record.c: records as messages of snapshot.proto; everything is borrowed ----
 
-struct nl_agent_message {
-    Nodelink__V1__AgentRecord record;
-    ProtobufCBinaryData tokens[NL_STATE_TOKENS_MAX];
+// Storage for the message of any record.
+struct nl_record_message {
+    union {
+        Nodelink__V1__NodeRecord node;
+        Nodelink__V1__ProposerRecord proposer;
+        Nodelink__V1__AgentRecord agent;
+        Nodelink__V1__TaskRecord task;
+        Nodelink__V1__JoinTokenRecord join_token;
+        Nodelink__V1__RunRecord run;
+    };
+    ProtobufCBinaryData tokens[NL_STATE_TOKENS_MAX];  // of `agent`
+    Nodelink__V1__RunProgress progress;               // of `run`
 };
-void nl_join_token_to_message(const struct nl_join_token *token,
-                              Nodelink__V1__JoinTokenRecord *out);
 void nl_globals_to_message(const struct nl_globals *globals, Nodelink__V1__SnapshotHeader *out);
-void nl_node_to_message(const struct nl_node *node, Nodelink__V1__NodeRecord *out);
-void nl_agent_to_message(const struct nl_agent *agent, struct nl_agent_message *out);
 void nl_task_to_message(const struct nl_task *task, Nodelink__V1__TaskRecord *out);
 void nl_event_to_message(const struct nl_event *event, Nodelink__V1__EventRecord *out);
-// Without outcomes.
-void nl_proposer_to_message(const struct nl_proposer_rec *proposer,
-                            Nodelink__V1__ProposerRecord *out);
 void nl_done_to_message(const struct nl_done *done, Nodelink__V1__OutcomeRecord *out);
 
 // ---- hash.c ----
@@ -352,17 +365,14 @@ uint32_t nl_hash_id(const char *id);
 struct nl_sum nl_hash_bytes(const void *data, size_t len);
 // The same, of what is large.
 struct nl_sum nl_hash_paced(const void *data, size_t len, struct nl_pace *pace);
-struct nl_sum nl_hash_join_token(const struct nl_join_token *token);
-struct nl_sum nl_hash_note(const ProtobufCMessage *message);
+// A proposer's outcomes are not included; see nl_hash_done.
+struct nl_sum nl_hash_record(const struct nl_table *table, const struct nl_rec *rec);
 struct nl_sum nl_hash_run_plan(const struct nl_run *run);
 struct nl_sum nl_hash_run_progress(const struct nl_run *run);
-struct nl_sum nl_hash_node(const struct nl_node *node);
-struct nl_sum nl_hash_agent(const struct nl_agent *agent);
 struct nl_sum nl_hash_task(const struct nl_task *task);
 // The same of a task's canonical encoding.
 struct nl_sum nl_hash_task_bytes(const uint8_t *data, size_t len);
 struct nl_sum nl_hash_event(const struct nl_event *event);
-struct nl_sum nl_hash_proposer(const struct nl_proposer_rec *proposer);  // without its outcomes
 struct nl_sum nl_hash_done(const struct nl_proposer_rec *proposer, const struct nl_done *done);
 struct nl_sum nl_hash_final(const struct nl_state *state);
 void nl_sum_add(struct nl_sum *sum, struct nl_sum item);
@@ -371,6 +381,8 @@ bool nl_sum_equal(struct nl_sum a, struct nl_sum b);
 void nl_sum_bytes(struct nl_sum sum, uint8_t out[NL_STATE_HASH_LEN]);
 // Moves the state's sum from the record's old hash to this one.
 void nl_rehash(struct nl_state *state, struct nl_rec *rec, struct nl_sum hash);
+// The same with nl_hash_record.
+void nl_rehash_record(struct nl_state *state, const struct nl_table *table, struct nl_rec *rec);
 
 // ---- table.c: slots, pages, copy on write ----
 
@@ -389,6 +401,8 @@ int nl_table_add(struct nl_state *state, struct nl_table *table, struct nl_rec *
 int nl_table_reserve(struct nl_table *table, uint64_t count);
 // Forgets the record; it isn't freed, and must leave its orders too. NL_ENOMEM.
 int nl_table_remove(struct nl_state *state, struct nl_table *table, uint32_t slot);
+// Removes the record from the table, NL_ORDER_ALL and the hash, and frees it. NL_ENOMEM.
+int nl_table_delete(struct nl_state *state, struct nl_table *table, uint32_t slot);
 // The record for changing: a copy of it while it is frozen. `size` is the whole record's.
 int nl_table_edit(struct nl_state *state, struct nl_table *table, uint32_t slot, size_t size,
                   struct nl_rec **ret);
@@ -438,7 +452,6 @@ uint32_t nl_order_find(const struct nl_table *table, uint64_t key);
 
 int nl_node_add(struct nl_state *state, uint64_t id, struct nl_node_rec **ret);
 int nl_node_edit(struct nl_state *state, uint64_t id, struct nl_node_rec **ret);
-int nl_node_remove(struct nl_state *state, uint64_t id);
 void nl_node_commit(struct nl_apply *a, struct nl_node_rec *rec);
 
 struct nl_agent_rec *nl_agent_get(const struct nl_state *state, const char *id);
@@ -474,7 +487,6 @@ int nl_join_token_add(struct nl_state *state, const char *id, struct nl_join_tok
 struct nl_join_token_rec *nl_join_token_get(const struct nl_state *state, const char *id);
 int nl_join_token_edit(struct nl_state *state, uint32_t slot, struct nl_join_token_rec **ret);
 void nl_join_token_commit(struct nl_state *state, struct nl_join_token_rec *rec);
-int nl_join_token_remove(struct nl_state *state, struct nl_join_token_rec *rec);
 
 // ---- access.c ----
 
@@ -511,8 +523,13 @@ struct nl_note_rec *nl_note_at(const struct nl_table *table, uint32_t slot);
 // from now on; `key` orders them. NL_ENOMEM.
 int nl_note_put(struct nl_state *state, struct nl_table *table, const ProtobufCMessage *message,
                 uint64_t key);
-int nl_note_remove(struct nl_state *state, struct nl_table *table, uint32_t slot);
-void nl_note_rec_free(struct nl_state *state, struct nl_note_rec *rec);
+void nl_note_rec_free(struct nl_state *state, void *record);
+const ProtobufCMessage *nl_note_message(const void *record, struct nl_record_message *unused);
+// Of every stored message the first field is its key: a string, or a uint64 for nodes and
+// proposers.
+static inline const void *nl_message_key(const ProtobufCMessage *message) {
+    return (const char *)message + message->descriptor->fields[0].offset;
+}
 
 // ---- runs.c ----
 
@@ -523,7 +540,6 @@ int nl_run_edit(struct nl_state *state, uint32_t slot, struct nl_run_rec **ret);
 // nl_run_edit and nl_run_note.
 int nl_run_touch(struct nl_state *state, const struct nl_run *run, struct nl_run_rec **ret);
 int nl_run_remove(struct nl_state *state, uint32_t slot);
-void nl_run_rec_free(struct nl_state *state, struct nl_run_rec *rec);
 void nl_run_to_message(const struct nl_run *run, Nodelink__V1__RunRecord *record,
                        Nodelink__V1__RunProgress *progress);
 
@@ -574,14 +590,10 @@ int nl_schedule_put(struct nl_state *state, const Nodelink__V1__ScheduleRecord *
 int nl_schedules_change(struct nl_state *state,
                         bool (*change)(const struct nl_state *state,
                                        Nodelink__V1__ScheduleRecord *record));
-bool nl_schedule_ok(const Nodelink__V1__ScheduleRecord *m);
 // Where a schedule stands in the order of the table.
-uint64_t nl_schedule_key(const Nodelink__V1__ScheduleRecord *m);
+uint64_t nl_schedule_key(const void *message);
 
-// ---- apply_named.c ----
-
-bool nl_group_ok(const Nodelink__V1__GroupSet *m);
-bool nl_job_ok(const Nodelink__V1__JobSet *m);
+// ---- tasks.c ----
 
 struct nl_task_rec *nl_task_get(const struct nl_state *state, const char *id);
 struct nl_task_rec *nl_task_at(const struct nl_state *state, uint32_t slot);
@@ -609,12 +621,6 @@ void nl_task_set_held(struct nl_state *state, struct nl_task *task, bool held); 
 int nl_tasks_each_active(struct nl_apply *a, int (*visit)(struct nl_apply *a, uint32_t slot));
 // An active task gets a new place, the last one, among those of its agent. NL_ENOMEM.
 int nl_task_requeue(struct nl_apply *a, struct nl_task_rec *rec);
-
-void nl_join_token_rec_free(struct nl_state *state, struct nl_join_token_rec *rec);
-void nl_node_rec_free(struct nl_state *state, struct nl_node_rec *rec);
-void nl_agent_rec_free(struct nl_state *state, struct nl_agent_rec *rec);
-void nl_task_rec_free(struct nl_state *state, struct nl_task_rec *rec);
-void nl_proposer_rec_free(struct nl_state *state, struct nl_proposer_rec *rec);
 
 // ---- ended.c ----
 
@@ -704,52 +710,7 @@ void nl_emit_agent(struct nl_apply *a, const struct nl_agent *agent, enum nl_age
 void nl_emit_node(struct nl_apply *a, const struct nl_node *node);
 void nl_emit_run(struct nl_apply *a, const struct nl_run *run);
 
-// ---- apply_*.c: one per command ----
-
-// Its name among the bodies of command.proto, the member, the message, and what applies it.
-// clang-format off
-#define NL_STATE_COMMANDS(DO) \
-    DO(NODE_UP, node_up, NodeUp, nl_apply_node_up) \
-    DO(NODE_DOWN, node_down, NodeDown, nl_apply_node_down) \
-    DO(NODE_REMOVE, node_remove, NodeRemove, nl_apply_node_remove) \
-    DO(AGENT_TOKEN_CREATE, agent_token_create, AgentTokenCreate, nl_apply_token_create) \
-    DO(AGENT_TOKEN_REVOKE, agent_token_revoke, AgentTokenRevoke, nl_apply_token_revoke) \
-    DO(JOIN_TOKEN_CREATE, join_token_create, JoinTokenCreate, nl_apply_join_token_create) \
-    DO(JOIN_TOKEN_REVOKE, join_token_revoke, JoinTokenRevoke, nl_apply_join_token_revoke) \
-    DO(AGENT_JOIN, agent_join, AgentJoin, nl_apply_join) \
-    DO(USER_SET, user_set, UserSet, nl_apply_user_set) \
-    DO(ROLE_SET, role_set, RoleSet, nl_apply_role_set) \
-    DO(USER_TOKEN_CREATE, user_token_create, UserTokenCreate, nl_apply_user_token_create) \
-    DO(USER_TOKEN_USE, user_token_use, UserTokenUse, nl_apply_user_token_use) \
-    DO(ACCESS_REMOVE, access_remove, AccessRemove, nl_apply_access_remove) \
-    DO(AGENT_DELETE, agent_delete, AgentDelete, nl_apply_delete) \
-    DO(AGENT_LABEL, agent_label, AgentLabel, nl_apply_label) \
-    DO(AGENT_PAUSE, agent_pause, AgentPause, nl_apply_pause) \
-    DO(AGENT_REGISTER, agent_register, AgentRegister, nl_apply_register) \
-    DO(AGENT_DISCONNECT, agent_disconnect, AgentDisconnect, nl_apply_disconnect) \
-    DO(AGENT_TIMEOUT, agent_timeout, AgentTimeout, nl_apply_timeout) \
-    DO(TASK_SUBMIT, task_submit, TaskSubmit, nl_apply_submit) \
-    DO(RUN_CREATE, run_create, RunCreate, nl_apply_run_create) \
-    DO(RUN_STEP, run_step, RunStep, nl_apply_run_step) \
-    DO(RUN_CHANGE, run_change, RunChange, nl_apply_run_change) \
-    DO(SCHEDULE_SET, schedule_set, ScheduleSet, nl_apply_schedule_set) \
-    DO(SCHEDULE_CHANGE, schedule_change, ScheduleChange, nl_apply_schedule_change) \
-    DO(SCHEDULE_FIRE, schedule_fire, ScheduleFire, nl_apply_schedule_fire) \
-    DO(HOLD_RELEASE, hold_release, HoldRelease, nl_apply_hold_release) \
-    DO(CLOCK_REWIND, clock_rewind, ClockRewind, nl_apply_clock_rewind) \
-    DO(GROUP_SET, group_set, GroupSet, nl_apply_group_set) \
-    DO(JOB_SET, job_set, JobSet, nl_apply_job_set) \
-    DO(TASK_START, task_start, TaskStart, nl_apply_start) \
-    DO(TASK_UNKNOWN, task_unknown, TaskUnknown, nl_apply_unknown) \
-    DO(TASK_FINISH, task_finish, TaskFinish, nl_apply_finish) \
-    DO(TASK_CANCEL, task_cancel, TaskCancelRequest, nl_apply_cancel) \
-    DO(TASK_EXPIRE, task_expire, TaskExpire, nl_apply_expire) \
-    DO(TASK_PRUNE, task_prune, TaskPrune, nl_apply_prune)
-// clang-format on
-#define NL_STATE_COMMAND(ID, member, message, function) \
-    int function(struct nl_apply *a, const Nodelink__V1__##message *m);
-NL_STATE_COMMANDS(NL_STATE_COMMAND)
-#undef NL_STATE_COMMAND
+// ---- apply_*.c ----
 
 // Whether a task may be sent to it now.
 bool nl_agent_takes(const struct nl_agent *agent);
@@ -781,6 +742,11 @@ int nl_task_move(struct nl_apply *a, uint32_t slot, enum nl_task_state to, const
 // What a loaded state's records must be like, O(n). Its hashes, counts, tables and orders were made
 // from the records a moment ago and its sum compared with the snapshot's, so they are not checked.
 int nl_check_loaded(const struct nl_state *state);
+bool nl_note_check(struct nl_check *c, const struct nl_rec *rec);
+
+// ---- restore.c ----
+
+int nl_note_load(const struct nl_reader *r, const void *message);
 
 const char *nl_signal_name(int32_t signal);  // "SIGKILL", or NULL
 

@@ -6,7 +6,8 @@ static struct nl_join_token_rec *as_token(struct nl_rec *rec) {
     return NL_CONTAINER(rec, struct nl_join_token_rec, head);
 }
 
-void nl_join_token_rec_free(struct nl_state *state, struct nl_join_token_rec *rec) {
+void nl_join_token_rec_free(struct nl_state *state, void *record) {
+    struct nl_join_token_rec *rec = record;
     nl_release(state, rec->token.labels);
     nl_release(state, rec);
 }
@@ -47,19 +48,7 @@ int nl_join_token_edit(struct nl_state *state, uint32_t slot, struct nl_join_tok
 }
 
 void nl_join_token_commit(struct nl_state *state, struct nl_join_token_rec *rec) {
-    nl_rehash(state, &rec->head, nl_hash_join_token(&rec->token));
-}
-
-int nl_join_token_remove(struct nl_state *state, struct nl_join_token_rec *rec) {
-    uint32_t slot = rec->head.slot;
-    int rv = nl_grave_reserve(state);
-    rv = rv == NL_OK ? nl_table_remove(state, &state->join_tokens, slot) : rv;
-    if (rv == NL_OK) {
-        nl_order_remove(&state->join_tokens, NL_ORDER_ALL, &state->join_tokens.root, slot);
-        nl_sum_sub(&state->sum, rec->head.hash);
-        nl_join_token_rec_free(state, rec);
-    }
-    return rv;
+    nl_rehash_record(state, &state->join_tokens, &rec->head);
 }
 
 const struct nl_join_token *nl_state_join_token_next(const struct nl_state *state,

@@ -6,7 +6,8 @@ static struct nl_node_rec *as_node(struct nl_rec *rec) {
     return NL_CONTAINER(rec, struct nl_node_rec, head);
 }
 
-void nl_node_rec_free(struct nl_state *state, struct nl_node_rec *rec) {
+void nl_node_rec_free(struct nl_state *state, void *record) {
+    struct nl_node_rec *rec = record;
     nl_release(state, rec->node.name);
     nl_release(state, rec->node.grpc_address);
     nl_release(state, rec->node.version);
@@ -40,23 +41,9 @@ int nl_node_edit(struct nl_state *state, uint64_t id, struct nl_node_rec **ret) 
     return rv;
 }
 
-int nl_node_remove(struct nl_state *state, uint64_t id) {
-    uint32_t slot = nl_order_find(&state->nodes, id);
-    assert(slot != NL_SLOT_NONE);
-    struct nl_node_rec *rec = as_node(nl_table_get(&state->nodes, slot));
-    int rv = nl_grave_reserve(state);
-    rv = rv == NL_OK ? nl_table_remove(state, &state->nodes, slot) : rv;
-    if (rv == NL_OK) {
-        nl_order_remove(&state->nodes, NL_ORDER_ALL, &state->nodes.root, slot);
-        nl_sum_sub(&state->sum, rec->head.hash);
-        nl_node_rec_free(state, rec);
-    }
-    return rv;
-}
-
 void nl_node_commit(struct nl_apply *a, struct nl_node_rec *rec) {
     rec->node.changed_ms = a->state->clock_ms;
-    nl_rehash(a->state, &rec->head, nl_hash_node(&rec->node));
+    nl_rehash_record(a->state, &a->state->nodes, &rec->head);
     nl_emit_node(a, &rec->node);
 }
 

@@ -6,16 +6,19 @@ struct nl_note_rec *nl_note_at(const struct nl_table *table, uint32_t slot) {
     return NL_CONTAINER(nl_table_get(table, slot), struct nl_note_rec, head);
 }
 
-void nl_note_rec_free(struct nl_state *state, struct nl_note_rec *rec) {
+void nl_note_rec_free(struct nl_state *state, void *record) {
+    struct nl_note_rec *rec = record;
     nl_release(state, rec->message);
     nl_release(state, rec);
 }
 
-// Of every message here the id is the first field.
+const ProtobufCMessage *nl_note_message(const void *record, struct nl_record_message *unused) {
+    (void)unused;
+    return ((const struct nl_note_rec *)record)->message;
+}
+
 static char *id_of(const ProtobufCMessage *message) {
-    char *id;
-    memcpy(&id, (const char *)message + message->descriptor->fields[0].offset, sizeof id);
-    return id;
+    return *(char *const *)nl_message_key(message);
 }
 
 static int add(struct nl_state *state, struct nl_table *table, ProtobufCMessage *message) {
@@ -61,18 +64,6 @@ int nl_note_put(struct nl_state *state, struct nl_table *table, const ProtobufCM
     }
     slot = nl_table_find(table, id_of(copy));
     nl_order_add(table, NL_ORDER_ALL, &table->root, slot, key);
-    nl_rehash(state, nl_table_get(table, slot), nl_hash_note(copy));
+    nl_rehash_record(state, table, nl_table_get(table, slot));
     return NL_OK;
-}
-
-int nl_note_remove(struct nl_state *state, struct nl_table *table, uint32_t slot) {
-    struct nl_note_rec *rec = nl_note_at(table, slot);
-    int rv = nl_grave_reserve(state);
-    rv = rv == NL_OK ? nl_table_remove(state, table, slot) : rv;
-    if (rv == NL_OK) {
-        nl_order_remove(table, NL_ORDER_ALL, &table->root, slot);
-        nl_sum_sub(&state->sum, rec->head.hash);
-        nl_note_rec_free(state, rec);
-    }
-    return rv;
 }

@@ -13,7 +13,9 @@ void nl_globals_to_message(const struct nl_globals *globals, Nodelink__V1__Snaps
     out->restored = globals->restored;
 }
 
-void nl_node_to_message(const struct nl_node *node, Nodelink__V1__NodeRecord *out) {
+const ProtobufCMessage *nl_node_message(const void *record, struct nl_record_message *message) {
+    const struct nl_node *node = &((const struct nl_node_rec *)record)->node;
+    Nodelink__V1__NodeRecord *out = &message->node;
     nodelink__v1__node_record__init(out);
     out->node = node->id;
     out->name = text_or_empty(node->name);
@@ -22,10 +24,13 @@ void nl_node_to_message(const struct nl_node *node, Nodelink__V1__NodeRecord *ou
     out->up = node->up;
     out->version = text_or_empty(node->version);
     out->changed_ms = node->changed_ms;
+    return &out->base;
 }
 
-void nl_join_token_to_message(const struct nl_join_token *token,
-                              Nodelink__V1__JoinTokenRecord *out) {
+const ProtobufCMessage *nl_join_token_message(const void *record,
+                                              struct nl_record_message *message) {
+    const struct nl_join_token *token = &((const struct nl_join_token_rec *)record)->token;
+    Nodelink__V1__JoinTokenRecord *out = &message->join_token;
     nodelink__v1__join_token_record__init(out);
     out->id = token->id;
     out->secret_sha256.data = (uint8_t *)token->secret_sha256;
@@ -36,10 +41,12 @@ void nl_join_token_to_message(const struct nl_join_token *token,
     out->uses = token->uses;
     out->expires_ms = token->expires_ms;
     out->created_ms = token->created_ms;
+    return &out->base;
 }
 
-void nl_agent_to_message(const struct nl_agent *agent, struct nl_agent_message *message) {
-    Nodelink__V1__AgentRecord *out = &message->record;
+const ProtobufCMessage *nl_agent_message(const void *record, struct nl_record_message *message) {
+    const struct nl_agent *agent = &((const struct nl_agent_rec *)record)->agent;
+    Nodelink__V1__AgentRecord *out = &message->agent;
     nodelink__v1__agent_record__init(out);
     out->id = agent->id;
     for (uint32_t i = 0; i < agent->tokens; i++) {
@@ -68,6 +75,7 @@ void nl_agent_to_message(const struct nl_agent *agent, struct nl_agent_message *
     out->sealing_certificate = text_or_empty(agent->sealing_certificate);
     out->n_set_labels = agent->n_set_labels;
     out->set_labels = agent->set_labels;
+    return &out->base;
 }
 
 void nl_task_to_message(const struct nl_task *task, Nodelink__V1__TaskRecord *out) {
@@ -91,12 +99,25 @@ void nl_task_to_message(const struct nl_task *task, Nodelink__V1__TaskRecord *ou
     out->tail = task->tail;
 }
 
-void nl_proposer_to_message(const struct nl_proposer_rec *proposer,
-                            Nodelink__V1__ProposerRecord *out) {
+const ProtobufCMessage *nl_task_message(const void *record, struct nl_record_message *message) {
+    nl_task_to_message(&((const struct nl_task_rec *)record)->task, &message->task);
+    return &message->task.base;
+}
+
+const ProtobufCMessage *nl_run_message(const void *record, struct nl_record_message *message) {
+    nl_run_to_message(&((const struct nl_run_rec *)record)->run, &message->run, &message->progress);
+    return &message->run.base;
+}
+
+// Without outcomes.
+const ProtobufCMessage *nl_proposer_message(const void *record, struct nl_record_message *message) {
+    const struct nl_proposer_rec *proposer = record;
+    Nodelink__V1__ProposerRecord *out = &message->proposer;
     nodelink__v1__proposer_record__init(out);
     out->proposer = proposer->id;
     out->boot = proposer->boot;
     out->done_below = proposer->done_below;
+    return &out->base;
 }
 
 void nl_done_to_message(const struct nl_done *done, Nodelink__V1__OutcomeRecord *out) {

@@ -6,9 +6,10 @@
 
 #define RECORD_MEMORY_MAX ((size_t)256 << 20)
 
-struct reader {
+struct nl_reader {
     struct nl_state *state;  // being built
     struct nl_arena *arena;  // of the message at hand
+    struct nl_table *table;  // being loaded
     const uint8_t *data;
     size_t len;
     size_t at;
@@ -23,7 +24,7 @@ struct frame {
     size_t len;
 };
 
-static int next_frame(struct reader *r, struct frame *ret) {
+static int next_frame(struct nl_reader *r, struct frame *ret) {
     if (r->len - r->at < NL_FRAME_HEAD) {
         return NL_ECORRUPT;
     }
@@ -39,7 +40,7 @@ static int next_frame(struct reader *r, struct frame *ret) {
 }
 
 // The next frame's message, which must be of this type; good until the next one is read.
-static int next_message(struct reader *r, enum nl_frame_type type,
+static int next_message(struct nl_reader *r, enum nl_frame_type type,
                         const ProtobufCMessageDescriptor *descriptor, void *ret) {
     struct frame frame;
     int rv = next_frame(r, &frame);
@@ -72,30 +73,26 @@ struct last {
     char id[NL_ACCESS_ID_SIZE];  // the longest kind
 };
 
-static bool id_rises_within(struct last *last, const char *id, size_t len_max) {
+static bool key_rises(struct last *last, const struct nl_table *table, const void *key) {
+    if (table->id_at == 0) {
+        uint64_t before = last->number;
+        last->number = *(const uint64_t *)key;
+        return last->number > before;
+    }
+    const char *id = *(char *const *)key;
     size_t len = strlen(id);
-    if (len == 0 || len > len_max || strcmp(last->id, id) >= 0) {
+    size_t len_max = table->type->frame == NL_FRAME_ACCESS ? sizeof last->id - 1 : NL_STATE_ID_MAX;
+    if (len > len_max || strcmp(last->id, id) >= 0) {
         return false;
     }
     memcpy(last->id, id, len + 1);
     return true;
 }
 
-static bool id_rises(struct last *last, const char *id) {
-    return id_rises_within(last, id, NL_STATE_ID_MAX);
-}
-
-static bool number_rises(struct last *last, uint64_t number) {
-    bool rises = number > last->number;
-    last->number = number;
-    return rises;
-}
-
-static int load_node(struct nl_state *state, const Nodelink__V1__NodeRecord *m, struct last *last) {
+int nl_node_load(const struct nl_reader *r, const void *record) {
+    const Nodelink__V1__NodeRecord *m = record;
+    struct nl_state *state = r->state;
     struct nl_node_rec *rec;
-    if (!number_rises(last, m->node)) {
-        return NL_ECORRUPT;
-    }
     int rv = nl_node_add(state, m->node, &rec);
     if (rv != NL_OK || (rv = nl_text_copy(m->name, &rec->node.name)) != NL_OK ||
         (rv = nl_text_copy(m->grpc_address, &rec->node.grpc_address)) != NL_OK ||
@@ -105,23 +102,21 @@ static int load_node(struct nl_state *state, const Nodelink__V1__NodeRecord *m, 
     rec->node.boot = m->boot;
     rec->node.up = m->up;
     rec->node.changed_ms = m->changed_ms;
-    nl_rehash(state, &rec->head, nl_hash_node(&rec->node));
+    nl_rehash_record(state, r->table, &rec->head);
     return NL_OK;
 }
 
-static int load_proposer(struct nl_state *state, const Nodelink__V1__ProposerRecord *m,
-                         struct last *last) {
+int nl_proposer_load(const struct nl_reader *r, const void *record) {
+    const Nodelink__V1__ProposerRecord *m = record;
+    struct nl_state *state = r->state;
     struct nl_proposer_rec *rec;
-    if (!number_rises(last, m->proposer)) {
-        return NL_ECORRUPT;
-    }
     int rv = nl_proposer_add(state, m->proposer, &rec);
     if (rv != NL_OK) {
         return rv;
     }
     rec->boot = m->boot;
     rec->done_below = m->done_below;
-    nl_rehash(state, &rec->head, nl_hash_proposer(rec));
+    nl_rehash_record(state, r->table, &rec->head);
     for (size_t i = 0; rv == NL_OK && i < m->n_outcomes; i++) {
         const Nodelink__V1__OutcomeRecord *o = m->outcomes[i];
         if (o->sequence < m->done_below || (i > 0 && o->sequence <= m->outcomes[i - 1]->sequence)) {
@@ -132,10 +127,11 @@ static int load_proposer(struct nl_state *state, const Nodelink__V1__ProposerRec
     return rv;
 }
 
-static int load_join_token(struct nl_state *state, const Nodelink__V1__JoinTokenRecord *m,
-                           struct last *last) {
+int nl_join_token_load(const struct nl_reader *r, const void *record) {
+    const Nodelink__V1__JoinTokenRecord *m = record;
+    struct nl_state *state = r->state;
     struct nl_join_token_rec *rec;
-    if (!id_rises(last, m->id) || m->secret_sha256.len != sizeof rec->token.secret_sha256) {
+    if (m->secret_sha256.len != sizeof rec->token.secret_sha256) {
         return NL_ECORRUPT;
     }
     int rv = nl_join_token_add(state, m->id, &rec);
@@ -154,28 +150,15 @@ static int load_join_token(struct nl_state *state, const Nodelink__V1__JoinToken
 }
 
 // What it says is looked at when all is there that it may name (nl_check_loaded).
-static int load_access(struct nl_state *state, const Nodelink__V1__AccessRecord *m,
-                       struct last *last) {
-    return id_rises_within(last, m->id, NL_ACCESS_ID_SIZE - 1) ? nl_access_put(state, m)
-                                                               : NL_ECORRUPT;
+int nl_note_load(const struct nl_reader *r, const void *message) {
+    const struct nl_record_type *type = r->table->type;
+    return nl_note_put(r->state, r->table, message, type->order != NULL ? type->order(message) : 0);
 }
 
-static int load_run(struct nl_state *state, const Nodelink__V1__RunRecord *m, struct last *last) {
+int nl_run_load(const struct nl_reader *r, const void *record) {
+    const Nodelink__V1__RunRecord *m = record;
     struct nl_run_rec *rec;
-    bool whole = id_rises(last, m->id) && m->plan != NULL && m->progress != NULL;
-    return whole ? nl_run_add(state, m, &rec) : NL_ECORRUPT;
-}
-
-static int load_schedule(struct nl_state *state, const Nodelink__V1__ScheduleRecord *m,
-                         struct last *last) {
-    return id_rises(last, m->name)
-               ? nl_note_put(state, &state->schedules, &m->base, nl_schedule_key(m))
-               : NL_ECORRUPT;
-}
-
-static int load_named(struct nl_state *state, struct nl_table *table, const char *name,
-                      const ProtobufCMessage *m, struct last *last) {
-    return id_rises(last, name) ? nl_note_put(state, table, m, 0) : NL_ECORRUPT;
+    return m->plan != NULL && m->progress != NULL ? nl_run_add(r->state, m, &rec) : NL_ECORRUPT;
 }
 
 static int load_labels(struct nl_state *state, struct nl_agent *agent,
@@ -218,11 +201,11 @@ static bool load_tokens(struct nl_agent *agent, const Nodelink__V1__AgentRecord 
     return true;
 }
 
-static int load_agent(struct nl_state *state, const Nodelink__V1__AgentRecord *m,
-                      struct last *last) {
+int nl_agent_load(const struct nl_reader *r, const void *record) {
+    const Nodelink__V1__AgentRecord *m = record;
+    struct nl_state *state = r->state;
     struct nl_agent_rec *rec;
-    if (!id_rises(last, m->id) || m->connection < NL_AGENT_NEVER_CONNECTED ||
-        m->connection > NL_AGENT_DELETED) {
+    if (m->connection < NL_AGENT_NEVER_CONNECTED || m->connection > NL_AGENT_DELETED) {
         return NL_ECORRUPT;
     }
     int rv = nl_agent_add(state, m->id, &rec);
@@ -242,7 +225,7 @@ static int load_agent(struct nl_state *state, const Nodelink__V1__AgentRecord *m
     agent->next_order = m->next_order;
     agent->first_order = m->first_order;
     nl_agent_count(state, agent, 0);
-    nl_rehash(state, &rec->head, nl_hash_agent(agent));
+    nl_rehash_record(state, r->table, &rec->head);
     return agent->connection == NL_AGENT_DELETED ? nl_gone_push(state, rec) : NL_OK;
 }
 
@@ -289,15 +272,16 @@ static int check_spec_hash(const struct nl_task *task) {
 }
 
 // The record says what the message at hand did, so its hash is that of the bytes.
-static int insert_task(const struct reader *r, struct nl_task_rec *rec, uint32_t agent_slot) {
+static int insert_task(const struct nl_reader *r, struct nl_task_rec *rec, uint32_t agent_slot) {
     struct nl_sum hash =
         r->canonical ? nl_hash_task_bytes(r->payload, r->payload_len) : nl_hash_task(&rec->task);
     return nl_task_insert_hashed(r->state, rec, agent_slot, hash);
 }
 
-static int load_task(const struct reader *r, const Nodelink__V1__TaskRecord *m, struct last *last) {
+int nl_task_load(const struct nl_reader *r, const void *record) {
+    const Nodelink__V1__TaskRecord *m = record;
     struct nl_state *state = r->state;
-    if (!id_rises(last, m->id) || !task_message_ok(m)) {
+    if (!task_message_ok(m)) {
         return NL_ECORRUPT;
     }
     struct nl_agent_rec *agent = nl_agent_get(state, m->spec->agent_id);
@@ -343,58 +327,26 @@ static int load_event(struct nl_state *state, const Nodelink__V1__EventRecord *m
                                                   .time_ms = m->time_ms});
 }
 
-static int load_record(struct reader *r, enum nl_frame_type type, struct last *last) {
-    static const ProtobufCMessageDescriptor *const descriptors[] = {
-        [NL_FRAME_NODE] = &nodelink__v1__node_record__descriptor,
-        [NL_FRAME_PROPOSER] = &nodelink__v1__proposer_record__descriptor,
-        [NL_FRAME_AGENT] = &nodelink__v1__agent_record__descriptor,
-        [NL_FRAME_TASK] = &nodelink__v1__task_record__descriptor,
-        [NL_FRAME_EVENT] = &nodelink__v1__event_record__descriptor,
-        [NL_FRAME_JOIN_TOKEN] = &nodelink__v1__join_token_record__descriptor,
-        [NL_FRAME_ACCESS] = &nodelink__v1__access_record__descriptor,
-        [NL_FRAME_RUN] = &nodelink__v1__run_record__descriptor,
-        [NL_FRAME_SCHEDULE] = &nodelink__v1__schedule_record__descriptor,
-        [NL_FRAME_GROUP] = &nodelink__v1__group_set__descriptor,
-        [NL_FRAME_JOB] = &nodelink__v1__job_set__descriptor,
-    };
-    ProtobufCMessage *message;
-    int rv = next_message(r, type, descriptors[type], &message);
-    if (rv != NL_OK) {
-        return rv;
-    }
-    if (type == NL_FRAME_NODE) {
-        rv = load_node(r->state, (const Nodelink__V1__NodeRecord *)message, last);
-    } else if (type == NL_FRAME_PROPOSER) {
-        rv = load_proposer(r->state, (const Nodelink__V1__ProposerRecord *)message, last);
-    } else if (type == NL_FRAME_AGENT) {
-        rv = load_agent(r->state, (const Nodelink__V1__AgentRecord *)message, last);
-    } else if (type == NL_FRAME_JOIN_TOKEN) {
-        rv = load_join_token(r->state, (const Nodelink__V1__JoinTokenRecord *)message, last);
-    } else if (type == NL_FRAME_ACCESS) {
-        rv = load_access(r->state, (const Nodelink__V1__AccessRecord *)message, last);
-    } else if (type == NL_FRAME_RUN) {
-        rv = load_run(r->state, (const Nodelink__V1__RunRecord *)message, last);
-    } else if (type == NL_FRAME_SCHEDULE) {
-        rv = load_schedule(r->state, (const Nodelink__V1__ScheduleRecord *)message, last);
-    } else if (type == NL_FRAME_GROUP) {
-        rv = load_named(r->state, &r->state->groups,
-                        ((const Nodelink__V1__GroupSet *)message)->name, message, last);
-    } else if (type == NL_FRAME_JOB) {
-        rv = load_named(r->state, &r->state->jobs, ((const Nodelink__V1__JobSet *)message)->name,
-                        message, last);
-    } else if (type == NL_FRAME_EVENT) {
-        rv = load_event(r->state, (const Nodelink__V1__EventRecord *)message);
-    } else {
-        rv = load_task(r, (const Nodelink__V1__TaskRecord *)message, last);
+static int load_table(struct nl_reader *r, uint64_t count) {
+    const struct nl_record_type *type = r->table->type;
+    struct last last = {0};
+    int rv = NL_OK;
+    for (uint64_t i = 0; rv == NL_OK && i < count; i++) {
+        ProtobufCMessage *m;
+        rv = next_message(r, (enum nl_frame_type)type->frame, type->descriptor, &m);
+        if (rv == NL_OK) {
+            rv = key_rises(&last, r->table, nl_message_key(m)) ? type->load(r, m) : NL_ECORRUPT;
+        }
     }
     return rv;
 }
 
-static int load_records(struct reader *r, enum nl_frame_type type, uint64_t count) {
-    struct last last = {0};
+static int load_events(struct nl_reader *r, uint64_t count) {
     int rv = NL_OK;
     for (uint64_t i = 0; rv == NL_OK && i < count; i++) {
-        rv = load_record(r, type, &last);
+        Nodelink__V1__EventRecord *m;
+        rv = next_message(r, NL_FRAME_EVENT, &nodelink__v1__event_record__descriptor, &m);
+        rv = rv == NL_OK ? load_event(r->state, m) : rv;
     }
     return rv;
 }
@@ -532,12 +484,12 @@ static int order_all_tasks(struct nl_state *state) {
 // ---- the whole ----
 
 // Verifies the last frame, the sum over all bytes before it, and cuts it off.
-static int check_bytes(struct reader *r) {
+static int check_bytes(struct nl_reader *r) {
     const size_t tail = NL_FRAME_HEAD + NL_STATE_HASH_LEN;
     if (r->len < tail) {
         return NL_ECORRUPT;
     }
-    struct reader end = {.data = r->data, .len = r->len, .at = r->len - tail};
+    struct nl_reader end = {.data = r->data, .len = r->len, .at = r->len - tail};
     struct frame frame;
     if (next_frame(&end, &frame) != NL_OK || frame.type != NL_FRAME_CHECKSUM ||
         frame.len != NL_STATE_HASH_LEN) {
@@ -552,7 +504,7 @@ static int check_bytes(struct reader *r) {
     return NL_OK;
 }
 
-static int check_footer(struct reader *r, uint64_t records) {
+static int check_footer(struct nl_reader *r, uint64_t records) {
     Nodelink__V1__SnapshotFooter *footer = NULL;
     int rv = next_message(r, NL_FRAME_FOOTER, &nodelink__v1__snapshot_footer__descriptor, &footer);
     if (rv != NL_OK) {
@@ -565,7 +517,7 @@ static int check_footer(struct reader *r, uint64_t records) {
     return ok ? NL_OK : NL_ECORRUPT;
 }
 
-static int read_body(struct reader *r, const Nodelink__V1__SnapshotHeader *header) {
+static int read_body(struct nl_reader *r, const Nodelink__V1__SnapshotHeader *header) {
     if (header->version > NL_SNAPSHOT_VERSION) {
         return NL_EVERSION;
     }
@@ -577,27 +529,23 @@ static int read_body(struct reader *r, const Nodelink__V1__SnapshotHeader *heade
     r->state->globals = (struct nl_globals){header->rules, header->clock_peak_ms, header->restored};
     r->state->access_index = header->index;
     int rv = nl_table_reserve(&r->state->tasks, header->tasks);
-    if (rv != NL_OK || (rv = load_records(r, NL_FRAME_NODE, header->nodes)) != NL_OK ||
-        (rv = load_records(r, NL_FRAME_PROPOSER, header->proposers)) != NL_OK ||
-        (rv = load_records(r, NL_FRAME_AGENT, header->agents)) != NL_OK ||
-        (rv = load_records(r, NL_FRAME_TASK, header->tasks)) != NL_OK ||
-        (rv = load_records(r, NL_FRAME_JOIN_TOKEN, header->join_tokens)) != NL_OK ||
-        (rv = load_records(r, NL_FRAME_ACCESS, header->access)) != NL_OK ||
-        (rv = load_records(r, NL_FRAME_RUN, header->runs)) != NL_OK ||
-        (rv = load_records(r, NL_FRAME_SCHEDULE, header->schedules)) != NL_OK ||
-        (rv = load_records(r, NL_FRAME_GROUP, header->groups)) != NL_OK ||
-        (rv = load_records(r, NL_FRAME_JOB, header->jobs)) != NL_OK ||
-        (rv = load_records(r, NL_FRAME_EVENT, header->events)) != NL_OK ||
+    uint64_t records = header->events;
+    for (size_t i = 0; rv == NL_OK && i < NL_RECORD_TYPE_COUNT; i++) {
+        uint64_t count;
+        memcpy(&count, (const char *)header + nl_record_types[i].count_at, sizeof count);
+        records += count;
+        r->table = &r->state->tables[i];
+        rv = load_table(r, count);
+    }
+    if (rv != NL_OK || (rv = load_events(r, header->events)) != NL_OK ||
         (rv = order_all_tasks(r->state)) != NL_OK) {
         return rv;
     }
     nl_gone_sort(&r->state->gone);
-    return check_footer(r, header->nodes + header->proposers + header->agents + header->tasks +
-                               header->join_tokens + header->access + header->runs +
-                               header->schedules + header->groups + header->jobs + header->events);
+    return check_footer(r, records);
 }
 
-static int read_snapshot(struct reader *r) {
+static int read_snapshot(struct nl_reader *r) {
     Nodelink__V1__SnapshotHeader *message = NULL;
     int rv = check_bytes(r);
     if (rv != NL_OK) {
@@ -621,7 +569,7 @@ int nl_state_load(const struct nl_state *like, const uint8_t *data, size_t len,
     if (rv != NL_OK) {
         return rv;
     }
-    struct reader r = {.state = fresh, .arena = &arena, .data = data, .len = len};
+    struct nl_reader r = {.state = fresh, .arena = &arena, .data = data, .len = len};
     rv = read_snapshot(&r);
     nl_arena_reset(&arena);
     if (rv != NL_OK) {

@@ -81,7 +81,8 @@ bool nl_run_plan_ok(const Nodelink__V1__RunPlan *plan) {
 
 // ---- records -----------------------------------------------------------------
 
-void nl_run_rec_free(struct nl_state *state, struct nl_run_rec *rec) {
+void nl_run_rec_free(struct nl_state *state, void *record) {
+    struct nl_run_rec *rec = record;
     nl_release(state, rec->run.plan);
     nl_release(state, rec->run.reason);
     nl_release(state, rec);
@@ -215,16 +216,9 @@ int nl_run_touch(struct nl_state *state, const struct nl_run *run, struct nl_run
 int nl_run_remove(struct nl_state *state, uint32_t slot) {
     struct nl_run_rec *rec = nl_run_at(state, slot);
     assert(rec->run.finished_ms != 0 && !rec->due);
-    int rv = nl_grave_reserve(state);
-    rv = rv == NL_OK ? nl_table_remove(state, &state->runs, slot) : rv;
-    if (rv == NL_OK) {
-        nl_order_remove(&state->runs, NL_ORDER_ALL, &state->runs.root, slot);
-        nl_order_remove(&state->runs, NL_ORDER_LIFE, &state->runs_over, slot);
-        state->runs_bytes -= protobuf_c_message_get_packed_size(&rec->run.plan->base);
-        nl_sum_sub(&state->sum, rec->head.hash);
-        nl_run_rec_free(state, rec);
-    }
-    return rv;
+    nl_order_remove(&state->runs, NL_ORDER_LIFE, &state->runs_over, slot);
+    state->runs_bytes -= protobuf_c_message_get_packed_size(&rec->run.plan->base);
+    return nl_table_delete(state, &state->runs, slot);
 }
 
 void nl_run_to_message(const struct nl_run *run, Nodelink__V1__RunRecord *record,

@@ -22,16 +22,9 @@ static int freeze(const struct nl_table *table, struct nl_frozen *ret) {
 
 void nl_state_snapshot_free(struct nl_state_snapshot *snapshot) {
     nl_graves_free(snapshot->graves, &snapshot->pace);
-    free(snapshot->nodes.pages);
-    free(snapshot->proposers.pages);
-    free(snapshot->agents.pages);
-    free(snapshot->tasks.pages);
-    free(snapshot->join_tokens.pages);
-    free(snapshot->access.pages);
-    free(snapshot->runs.pages);
-    free(snapshot->schedules.pages);
-    free(snapshot->groups.pages);
-    free(snapshot->jobs.pages);
+    for (size_t i = 0; i < NL_RECORD_TYPE_COUNT; i++) {
+        free(snapshot->tables[i].pages);
+    }
     free((void *)(uintptr_t)snapshot->events.list);
     free(snapshot);
 }
@@ -51,17 +44,11 @@ int nl_state_snapshot_begin(struct nl_state *state, struct nl_state_snapshot **r
     snapshot->agents_sealing = state->counts.agents_sealing;
     snapshot->globals = state->globals;
     snapshot->hash = nl_hash_final(state);
-    if (freeze(&state->nodes, &snapshot->nodes) != NL_OK ||
-        freeze(&state->proposers, &snapshot->proposers) != NL_OK ||
-        freeze(&state->agents, &snapshot->agents) != NL_OK ||
-        freeze(&state->tasks, &snapshot->tasks) != NL_OK ||
-        freeze(&state->join_tokens, &snapshot->join_tokens) != NL_OK ||
-        freeze(&state->access, &snapshot->access) != NL_OK ||
-        freeze(&state->runs, &snapshot->runs) != NL_OK ||
-        freeze(&state->schedules, &snapshot->schedules) != NL_OK ||
-        freeze(&state->groups, &snapshot->groups) != NL_OK ||
-        freeze(&state->jobs, &snapshot->jobs) != NL_OK ||
-        nl_events_freeze(&state->events, &snapshot->events) != NL_OK) {
+    int rv = nl_events_freeze(&state->events, &snapshot->events);
+    for (size_t i = 0; rv == NL_OK && i < NL_RECORD_TYPE_COUNT; i++) {
+        rv = freeze(&state->tables[i], &snapshot->tables[i]);
+    }
+    if (rv != NL_OK) {
         nl_state_snapshot_free(snapshot);
         return NL_ENOMEM;
     }
@@ -119,30 +106,15 @@ static struct key key_of_id(const struct nl_rec *rec, const char *id) {
     return key;
 }
 
-static struct key key_of(enum nl_frame_type type, const struct nl_rec *rec) {
-    switch (type) {
-        case NL_FRAME_TASK:
-            return key_of_id(rec, NL_CONTAINER(rec, struct nl_task_rec, head)->task.id);
-        case NL_FRAME_AGENT:
-            return key_of_id(rec, NL_CONTAINER(rec, struct nl_agent_rec, head)->agent.id);
-        case NL_FRAME_JOIN_TOKEN:
-            return key_of_id(rec, NL_CONTAINER(rec, struct nl_join_token_rec, head)->token.id);
-        case NL_FRAME_ACCESS:
-        case NL_FRAME_SCHEDULE:
-        case NL_FRAME_GROUP:
-        case NL_FRAME_JOB:
-            return key_of_id(rec, NL_CONTAINER(rec, struct nl_note_rec, head)->id);
-        case NL_FRAME_RUN:
-            return key_of_id(rec, NL_CONTAINER(rec, struct nl_run_rec, head)->run.id);
-        case NL_FRAME_NODE:
-            return (struct key){NL_CONTAINER(rec, struct nl_node_rec, head)->node.id, "", rec};
-        default:
-            return (struct key){NL_CONTAINER(rec, struct nl_proposer_rec, head)->id, "", rec};
-    }
+static struct key key_of(const struct nl_record_type *type, const struct nl_rec *rec) {
+    const void *key = (const char *)rec + type->key_at;
+    return type->descriptor->fields[0].type == PROTOBUF_C_TYPE_STRING
+               ? key_of_id(rec, *(char *const *)key)
+               : (struct key){*(const uint64_t *)key, "", rec};
 }
 
 // All records of the view, sorted; owned. NULL: no memory.
-static struct key *sorted(const struct nl_frozen *view, enum nl_frame_type type,
+static struct key *sorted(const struct nl_frozen *view, const struct nl_record_type *type,
                           struct nl_pace *pace) {
     struct key *keys = malloc(view->count * sizeof *keys + 1);
     if (keys == NULL) {
@@ -219,8 +191,9 @@ static int put(struct out *out, enum nl_frame_type type, const ProtobufCMessage 
 }
 
 static int put_proposer(struct out *out, const struct nl_proposer_rec *rec) {
-    Nodelink__V1__ProposerRecord record;
-    nl_proposer_to_message(rec, &record);
+    struct nl_record_message message;
+    nl_proposer_message(rec, &message);
+    Nodelink__V1__ProposerRecord record = message.proposer;
     Nodelink__V1__OutcomeRecord *outcomes = malloc(rec->count * sizeof *outcomes + 1);
     record.outcomes = malloc(rec->count * sizeof *record.outcomes + 1);
     int rv = NL_ENOMEM;
@@ -237,38 +210,12 @@ static int put_proposer(struct out *out, const struct nl_proposer_rec *rec) {
     return rv;
 }
 
-static int put_record(struct out *out, enum nl_frame_type type, const struct nl_rec *rec) {
-    Nodelink__V1__NodeRecord node;
-    Nodelink__V1__TaskRecord task;
-    Nodelink__V1__JoinTokenRecord token;
-    Nodelink__V1__RunRecord run;
-    Nodelink__V1__RunProgress progress;
-    struct nl_agent_message agent;
-    switch (type) {
-        case NL_FRAME_NODE:
-            nl_node_to_message(&NL_CONTAINER(rec, struct nl_node_rec, head)->node, &node);
-            return put(out, type, &node.base);
-        case NL_FRAME_PROPOSER:
-            return put_proposer(out, NL_CONTAINER(rec, struct nl_proposer_rec, head));
-        case NL_FRAME_AGENT:
-            nl_agent_to_message(&NL_CONTAINER(rec, struct nl_agent_rec, head)->agent, &agent);
-            return put(out, type, &agent.record.base);
-        case NL_FRAME_JOIN_TOKEN:
-            nl_join_token_to_message(&NL_CONTAINER(rec, struct nl_join_token_rec, head)->token,
-                                     &token);
-            return put(out, type, &token.base);
-        case NL_FRAME_ACCESS:
-        case NL_FRAME_SCHEDULE:
-        case NL_FRAME_GROUP:
-        case NL_FRAME_JOB:
-            return put(out, type, NL_CONTAINER(rec, struct nl_note_rec, head)->message);
-        case NL_FRAME_RUN:
-            nl_run_to_message(&NL_CONTAINER(rec, struct nl_run_rec, head)->run, &run, &progress);
-            return put(out, type, &run.base);
-        default:
-            nl_task_to_message(&NL_CONTAINER(rec, struct nl_task_rec, head)->task, &task);
-            return put(out, type, &task.base);
-    }
+static int put_record(struct out *out, const struct nl_record_type *type,
+                      const struct nl_rec *rec) {
+    struct nl_record_message message;
+    return type->frame == NL_FRAME_PROPOSER
+               ? put_proposer(out, NL_CONTAINER(rec, struct nl_proposer_rec, head))
+               : put(out, (enum nl_frame_type)type->frame, type->message(rec, &message));
 }
 
 // After this many records the size of the others is foreseen.
@@ -280,7 +227,7 @@ static int reserve_rest(struct out *out, size_t sample, uint32_t rest) {
     return out_reserve(out, sample / SAMPLE * 17 / 16 * rest);
 }
 
-static int put_all(struct out *out, enum nl_frame_type type, const struct nl_frozen *view,
+static int put_all(struct out *out, const struct nl_record_type *type, const struct nl_frozen *view,
                    struct nl_pace *pace) {
     struct key *keys = sorted(view, type, pace);
     int rv = keys == NULL ? NL_ENOMEM : NL_OK;
@@ -354,17 +301,11 @@ static int put_header(struct out *out, const struct nl_state_snapshot *snapshot)
     header.index = snapshot->index;
     header.clock_ms = snapshot->clock_ms;
     nl_globals_to_message(&snapshot->globals, &header);
-    header.tasks = snapshot->tasks.count;
-    header.agents = snapshot->agents.count;
-    header.nodes = snapshot->nodes.count;
-    header.proposers = snapshot->proposers.count;
     header.events = snapshot->events.count;
-    header.join_tokens = snapshot->join_tokens.count;
-    header.access = snapshot->access.count;
-    header.runs = snapshot->runs.count;
-    header.schedules = snapshot->schedules.count;
-    header.groups = snapshot->groups.count;
-    header.jobs = snapshot->jobs.count;
+    for (size_t i = 0; i < NL_RECORD_TYPE_COUNT; i++) {
+        const uint64_t count = snapshot->tables[i].count;
+        memcpy((char *)&header + nl_record_types[i].count_at, &count, sizeof count);
+    }
     return put(out, NL_FRAME_HEADER, &header.base);
 }
 
@@ -374,10 +315,10 @@ static int put_end(struct out *out, struct nl_state_snapshot *snapshot) {
     Nodelink__V1__SnapshotFooter footer = NODELINK__V1__SNAPSHOT_FOOTER__INIT;
     footer.state_hash.data = hash;
     footer.state_hash.len = sizeof hash;
-    footer.records = (uint64_t)snapshot->tasks.count + snapshot->agents.count +
-                     snapshot->nodes.count + snapshot->proposers.count + snapshot->events.count +
-                     snapshot->join_tokens.count + snapshot->access.count + snapshot->runs.count +
-                     snapshot->schedules.count + snapshot->groups.count + snapshot->jobs.count;
+    footer.records = snapshot->events.count;
+    for (size_t i = 0; i < NL_RECORD_TYPE_COUNT; i++) {
+        footer.records += snapshot->tables[i].count;
+    }
     int rv = put(out, NL_FRAME_FOOTER, &footer.base);
     if (rv != NL_OK) {
         return rv;
@@ -395,19 +336,10 @@ static int put_end(struct out *out, struct nl_state_snapshot *snapshot) {
 int nl_state_snapshot_write(struct nl_state_snapshot *snapshot, uint8_t **ret, size_t *ret_len) {
     struct out out = {0};
     int rv = put_header(&out, snapshot);
-    if (rv != NL_OK ||
-        (rv = put_all(&out, NL_FRAME_NODE, &snapshot->nodes, &snapshot->pace)) != NL_OK ||
-        (rv = put_all(&out, NL_FRAME_PROPOSER, &snapshot->proposers, &snapshot->pace)) != NL_OK ||
-        (rv = put_all(&out, NL_FRAME_AGENT, &snapshot->agents, &snapshot->pace)) != NL_OK ||
-        (rv = put_all(&out, NL_FRAME_TASK, &snapshot->tasks, &snapshot->pace)) != NL_OK ||
-        (rv = put_all(&out, NL_FRAME_JOIN_TOKEN, &snapshot->join_tokens, &snapshot->pace)) !=
-            NL_OK ||
-        (rv = put_all(&out, NL_FRAME_ACCESS, &snapshot->access, &snapshot->pace)) != NL_OK ||
-        (rv = put_all(&out, NL_FRAME_RUN, &snapshot->runs, &snapshot->pace)) != NL_OK ||
-        (rv = put_all(&out, NL_FRAME_SCHEDULE, &snapshot->schedules, &snapshot->pace)) != NL_OK ||
-        (rv = put_all(&out, NL_FRAME_GROUP, &snapshot->groups, &snapshot->pace)) != NL_OK ||
-        (rv = put_all(&out, NL_FRAME_JOB, &snapshot->jobs, &snapshot->pace)) != NL_OK ||
-        (rv = put_events(&out, &snapshot->events, &snapshot->pace)) != NL_OK ||
+    for (size_t i = 0; rv == NL_OK && i < NL_RECORD_TYPE_COUNT; i++) {
+        rv = put_all(&out, &nl_record_types[i], &snapshot->tables[i], &snapshot->pace);
+    }
+    if (rv != NL_OK || (rv = put_events(&out, &snapshot->events, &snapshot->pace)) != NL_OK ||
         (rv = put_end(&out, snapshot)) != NL_OK) {
         free(out.data);
         return rv;

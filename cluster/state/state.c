@@ -5,6 +5,22 @@
 #define EVENTS_MAX 65536u
 #define TAILS_BYTES_MAX ((uint64_t)64 << 20)
 
+// clang-format off
+#define ROW(table, frame_type, tag, message_type) \
+    .name = #table, .frame = (frame_type), .hash_tag = (tag), \
+    .descriptor = &nodelink__v1__##message_type##__descriptor, \
+    .count_at = offsetof(Nodelink__V1__SnapshotHeader, table)
+#define STRUCT(ID, table, frame_type, tag, message_type, X, key) \
+    {ROW(table, frame_type, tag, message_type), .key_at = offsetof(struct nl_##X##_rec, key), \
+     .message = nl_##X##_message, .load = nl_##X##_load, .check = nl_##X##_check, \
+     .release = nl_##X##_rec_free},
+#define MESSAGE(ID, table, frame_type, tag, message_type, is_valid, sort_key) \
+    {ROW(table, frame_type, tag, message_type), .key_at = offsetof(struct nl_note_rec, id), \
+     .message = nl_note_message, .load = nl_note_load, .check = nl_note_check, \
+     .release = nl_note_rec_free, .valid = (is_valid), .order = (sort_key)},
+// clang-format on
+const struct nl_record_type nl_record_types[] = {NL_RECORD_TYPES(STRUCT, MESSAGE)};
+
 static uint32_t or_default(uint32_t value, uint32_t fallback) {
     return value != 0 ? value : fallback;
 }
@@ -23,16 +39,12 @@ int nl_state_new(const struct nl_state_limits *limits, struct nl_state **ret) {
         limits->tails_bytes_max != 0 ? limits->tails_bytes_max : TAILS_BYTES_MAX;
     // A stamp of 0 means "not yet", so state time never is 0.
     state->clock_ms = 1;
-    nl_table_init(&state->nodes, 0);
-    nl_table_init(&state->proposers, 0);
-    nl_table_init(&state->agents, offsetof(struct nl_agent_rec, agent.id));
-    nl_table_init(&state->tasks, offsetof(struct nl_task_rec, task.id));
-    nl_table_init(&state->join_tokens, offsetof(struct nl_join_token_rec, token.id));
-    nl_table_init(&state->access, offsetof(struct nl_note_rec, id));
-    nl_table_init(&state->runs, offsetof(struct nl_run_rec, run.id));
-    nl_table_init(&state->schedules, offsetof(struct nl_note_rec, id));
-    nl_table_init(&state->groups, offsetof(struct nl_note_rec, id));
-    nl_table_init(&state->jobs, offsetof(struct nl_note_rec, id));
+    for (size_t i = 0; i < NL_RECORD_TYPE_COUNT; i++) {
+        const struct nl_record_type *type = &nl_record_types[i];
+        bool has_id = type->descriptor->fields[0].type == PROTOBUF_C_TYPE_STRING;
+        nl_table_init(&state->tables[i], has_id ? type->key_at : 0);
+        state->tables[i].type = type;
+    }
     *ret = state;
     return NL_OK;
 }
@@ -40,24 +52,8 @@ int nl_state_new(const struct nl_state_limits *limits, struct nl_state **ret) {
 static void free_records(struct nl_state *state, struct nl_table *table) {
     for (uint32_t slot = 1; slot < table->next_slot; slot++) {
         struct nl_rec *rec = nl_table_get(table, slot);
-        if (rec == NULL) {
-            continue;
-        }
-        if (table == &state->nodes) {
-            nl_node_rec_free(state, NL_CONTAINER(rec, struct nl_node_rec, head));
-        } else if (table == &state->proposers) {
-            nl_proposer_rec_free(state, NL_CONTAINER(rec, struct nl_proposer_rec, head));
-        } else if (table == &state->agents) {
-            nl_agent_rec_free(state, NL_CONTAINER(rec, struct nl_agent_rec, head));
-        } else if (table == &state->join_tokens) {
-            nl_join_token_rec_free(state, NL_CONTAINER(rec, struct nl_join_token_rec, head));
-        } else if (table == &state->access || table == &state->schedules ||
-                   table == &state->groups || table == &state->jobs) {
-            nl_note_rec_free(state, NL_CONTAINER(rec, struct nl_note_rec, head));
-        } else if (table == &state->runs) {
-            nl_run_rec_free(state, NL_CONTAINER(rec, struct nl_run_rec, head));
-        } else {
-            nl_task_rec_free(state, NL_CONTAINER(rec, struct nl_task_rec, head));
+        if (rec != NULL) {
+            table->type->release(state, rec);
         }
     }
     nl_table_close(table);
@@ -68,16 +64,9 @@ void nl_state_free(struct nl_state *state) {
         return;
     }
     assert(state->snapshot == NULL);
-    free_records(state, &state->nodes);
-    free_records(state, &state->proposers);
-    free_records(state, &state->agents);
-    free_records(state, &state->tasks);
-    free_records(state, &state->join_tokens);
-    free_records(state, &state->access);
-    free_records(state, &state->runs);
-    free_records(state, &state->schedules);
-    free_records(state, &state->groups);
-    free_records(state, &state->jobs);
+    for (size_t i = 0; i < NL_RECORD_TYPE_COUNT; i++) {
+        free_records(state, &state->tables[i]);
+    }
     free(state->gone.list);
     for (int failed = 0; failed < 2; failed++) {
         free(state->tails[failed].heap);

@@ -470,11 +470,24 @@ typedef void (*nl_held_cb)(void *user, const char *kind, const char *id, const c
                            const Nodelink__V1__TaskSpec *spec);
 uint64_t nl_state_held(const struct nl_state *state, nl_held_cb each, void *user);
 
-// Groups of agents and saved jobs, by name; the first one behind `after` (NULL: the first).
-const Nodelink__V1__GroupSet *nl_state_group(const struct nl_state *state, const char *name);
-const Nodelink__V1__GroupSet *nl_state_group_next(const struct nl_state *state, const char *after);
-const Nodelink__V1__JobSet *nl_state_job(const struct nl_state *state, const char *name);
-const Nodelink__V1__JobSet *nl_state_job_next(const struct nl_state *state, const char *after);
+// Records that are stored by name, such as groups and saved jobs: a message of `type`, or NULL.
+const void *nl_state_named(const struct nl_state *state, const ProtobufCMessageDescriptor *type,
+                           const char *name);
+// Sorted by name; the first one behind `after` (NULL: the first).
+const void *nl_state_named_next(const struct nl_state *state,
+                                const ProtobufCMessageDescriptor *type, const char *after);
+// Defines the typed forms of both, such as nl_state_group and nl_state_group_next.
+#define NL_STATE_NAMED(kind, Message, message)                                                 \
+    static inline const Nodelink__V1__##Message *nl_state_##kind(const struct nl_state *state, \
+                                                                 const char *name) {           \
+        return nl_state_named(state, &nodelink__v1__##message##__descriptor, name);            \
+    }                                                                                          \
+    static inline const Nodelink__V1__##Message *nl_state_##kind##_next(                       \
+        const struct nl_state *state, const char *after) {                                     \
+        return nl_state_named_next(state, &nodelink__v1__##message##__descriptor, after);      \
+    }
+NL_STATE_NAMED(group, GroupSet, group_set)
+NL_STATE_NAMED(job, JobSet, job_set)
 
 struct nl_state_counts {
     uint64_t tasks[9];                                   // by enum nl_task_state

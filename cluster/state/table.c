@@ -172,6 +172,18 @@ int nl_table_remove(struct nl_state *state, struct nl_table *table, uint32_t slo
     return NL_OK;
 }
 
+int nl_table_delete(struct nl_state *state, struct nl_table *table, uint32_t slot) {
+    struct nl_rec *rec = nl_table_get(table, slot);
+    int rv = nl_grave_reserve(state);
+    rv = rv == NL_OK ? nl_table_remove(state, table, slot) : rv;
+    if (rv == NL_OK) {
+        nl_order_remove(table, NL_ORDER_ALL, &table->root, slot);
+        nl_sum_sub(&state->sum, rec->hash);
+        table->type->release(state, rec);
+    }
+    return rv;
+}
+
 int nl_table_edit(struct nl_state *state, struct nl_table *table, uint32_t slot, size_t size,
                   struct nl_rec **ret) {
     struct nl_rec *rec = nl_table_get(table, slot);

@@ -14,7 +14,8 @@ static uint32_t slot_of(const struct nl_task *task) {
     return NL_CONTAINER(task, struct nl_task_rec, task)->head.slot;
 }
 
-void nl_task_rec_free(struct nl_state *state, struct nl_task_rec *rec) {
+void nl_task_rec_free(struct nl_state *state, void *record) {
+    struct nl_task_rec *rec = record;
     nl_release(state, rec->task.spec);
     nl_release(state, rec->task.cancel_reason);
     nl_release(state, rec->task.request_id);
