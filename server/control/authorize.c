@@ -98,56 +98,6 @@ static void of_get_agent(const void *request, struct demand *ret) {
     ret->agent_id = ((const Nodelink__V1__GetAgentRequest *)request)->agent_id;
 }
 
-// Method, kind, what serves it, what it demands.
-// clang-format off
-#define METHODS(REQUEST, STREAM) \
-    REQUEST(SubmitTask, UNARY, nl_control_submit, of_submit) \
-    REQUEST(SubmitInputTask, UNARY, nl_control_submit, of_submit) \
-    STREAM(SubmitTasks, nl_control_submits) \
-    REQUEST(GetTask, UNARY, nl_control_get_task, of_get_task) \
-    REQUEST(ListTasks, UNARY, nl_control_list_tasks, anybody) \
-    REQUEST(CancelTask, UNARY, nl_control_cancel, of_cancel) \
-    REQUEST(WatchTask, SERVER_STREAM, nl_control_watch, of_watch) \
-    STREAM(SendInput, nl_control_input) \
-    STREAM(Upload, nl_control_upload) \
-    REQUEST(CreateRun, UNARY, nl_control_create_run, anybody) \
-    REQUEST(CreateExtendedRun, UNARY, nl_control_create_run, anybody) \
-    REQUEST(GetRun, UNARY, nl_control_get_run, anybody) \
-    REQUEST(ListRuns, UNARY, nl_control_list_runs, anybody) \
-    REQUEST(ChangeRun, UNARY, nl_control_change_run, anybody) \
-    REQUEST(SetSchedule, UNARY, nl_control_set_schedule, anybody) \
-    REQUEST(SetExtendedSchedule, UNARY, nl_control_set_schedule, anybody) \
-    REQUEST(ListSchedules, UNARY, nl_control_list_schedules, anybody) \
-    REQUEST(ChangeSchedule, UNARY, nl_control_change_schedule, anybody) \
-    REQUEST(ListHold, UNARY, nl_control_list_hold, admin) \
-    REQUEST(ReleaseHold, UNARY, nl_control_release_hold, admin) \
-    REQUEST(SetJob, UNARY, nl_control_set_job, of_job) \
-    REQUEST(ListJobs, UNARY, nl_control_list_jobs, anybody) \
-    REQUEST(SetGroup, UNARY, nl_control_set_group, of_group) \
-    REQUEST(ListGroups, UNARY, nl_control_list_groups, anybody) \
-    REQUEST(GetAgent, UNARY, nl_control_get_agent, of_get_agent) \
-    REQUEST(ListAgents, UNARY, nl_control_list_agents, anybody) \
-    REQUEST(CreateAgentToken, UNARY, nl_control_create_token, admin) \
-    REQUEST(RevokeAgentToken, UNARY, nl_control_revoke_token, admin) \
-    REQUEST(CreateJoinToken, UNARY, nl_control_create_join_token, admin) \
-    REQUEST(ListJoinTokens, UNARY, nl_control_list_join_tokens, admin) \
-    REQUEST(RevokeJoinToken, UNARY, nl_control_revoke_join_token, admin) \
-    REQUEST(DeleteAgent, UNARY, nl_control_delete_agent, admin) \
-    REQUEST(LabelAgent, UNARY, nl_control_label_agent, admin) \
-    REQUEST(PauseAgent, UNARY, nl_control_pause_agent, admin) \
-    REQUEST(GetStatus, UNARY, nl_control_status, anybody) \
-    REQUEST(ChangeNode, UNARY, nl_control_change_node, of_node) \
-    REQUEST(SetLogLevels, UNARY, nl_control_log_levels, admin) \
-    REQUEST(Backup, SERVER_STREAM, nl_control_backup, admin) \
-    REQUEST(GetMetrics, UNARY, nl_control_metrics, anybody) \
-    REQUEST(WhoAmI, UNARY, nl_control_who_am_i, anybody) \
-    REQUEST(ListAccess, UNARY, nl_control_list_access, admin) \
-    REQUEST(ChangeAccess, UNARY, nl_control_change_access, of_change) \
-    REQUEST(CreateUserToken, UNARY, nl_control_create_user_token, of_new_token) \
-    REQUEST(ReadAudit, UNARY, nl_control_audit, admin) \
-    REQUEST(Certify, UNARY, nl_control_certify, admin)
-// clang-format on
-
 // ---- judging -----------------------------------------------------------------
 
 void nl_authorize_note(struct nl_server *server, const struct nl_rpc_call *call,
@@ -403,9 +353,9 @@ static enum nl_limit limit_of(const char *method) {
     static void enter_##name(struct nl_rpc_call *call, void *user) {                            \
         knock(&(struct knock){user, limit_of(#name), call, NULL, anybody, NULL, serve, false}); \
     }
-METHODS(REQUEST, STREAM)
+NL_CONTROL_METHODS(REQUEST, STREAM)
 
 #define REQUEST_ROW(name, kind, serve, asks) {#name, NL_RPC_##kind, enter_##name, NULL},
 #define STREAM_ROW(name, serve) {#name, NL_RPC_BIDI, NULL, enter_##name},
 const struct nl_rpc_method nl_control_methods[] = {
-    METHODS(REQUEST_ROW, STREAM_ROW){NULL, NL_RPC_UNARY, NULL, NULL}};
+    NL_CONTROL_METHODS(REQUEST_ROW, STREAM_ROW){NULL, NL_RPC_UNARY, NULL, NULL}};

@@ -1,5 +1,5 @@
-// Who may call what of ControlService. Each method says in gate.c's table what its caller has to be
-// allowed; one without a row can't be built. Loop thread.
+// Who may call what of ControlService. Each method says in control.h's table what its caller has to
+// be allowed; one without a row can't be built. Loop thread.
 #ifndef NODELINK_SERVER_CONTROL_AUTHORIZE_H
 #define NODELINK_SERVER_CONTROL_AUTHORIZE_H
 

@@ -31,49 +31,67 @@ struct nl_control {
 struct nl_control *nl_control_new(struct nl_server *server);  // NULL: no memory
 void nl_control_free(struct nl_control *control);             // nothing under way; NULL is allowed
 
-// The methods as clients reach them: gate.c lets those in who may. `user` of each is the nl_server.
-extern const struct nl_rpc_method nl_control_methods[];
-void nl_control_submit(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
+// The methods of ControlService: name, kind, handler, and the function of authorize.c that says
+// which permission the caller needs. `user` of each handler is the nl_server.
+// clang-format off
+#define NL_CONTROL_METHODS(REQUEST, STREAM) \
+    REQUEST(SubmitTask, UNARY, nl_control_submit, of_submit) \
+    REQUEST(SubmitInputTask, UNARY, nl_control_submit, of_submit) \
+    STREAM(SubmitTasks, nl_control_submits) \
+    REQUEST(GetTask, UNARY, nl_control_get_task, of_get_task) \
+    REQUEST(ListTasks, UNARY, nl_control_list_tasks, anybody) \
+    REQUEST(CancelTask, UNARY, nl_control_cancel, of_cancel) \
+    REQUEST(WatchTask, SERVER_STREAM, nl_control_watch, of_watch) \
+    STREAM(SendInput, nl_control_input) \
+    STREAM(Upload, nl_control_upload) \
+    REQUEST(CreateRun, UNARY, nl_control_create_run, anybody) \
+    REQUEST(CreateExtendedRun, UNARY, nl_control_create_run, anybody) \
+    REQUEST(GetRun, UNARY, nl_control_get_run, anybody) \
+    REQUEST(ListRuns, UNARY, nl_control_list_runs, anybody) \
+    REQUEST(ChangeRun, UNARY, nl_control_change_run, anybody) \
+    REQUEST(SetSchedule, UNARY, nl_control_set_schedule, anybody) \
+    REQUEST(SetExtendedSchedule, UNARY, nl_control_set_schedule, anybody) \
+    REQUEST(ListSchedules, UNARY, nl_control_list_schedules, anybody) \
+    REQUEST(ChangeSchedule, UNARY, nl_control_change_schedule, anybody) \
+    REQUEST(ListHold, UNARY, nl_control_list_hold, admin) \
+    REQUEST(ReleaseHold, UNARY, nl_control_release_hold, admin) \
+    REQUEST(SetJob, UNARY, nl_control_set_job, of_job) \
+    REQUEST(ListJobs, UNARY, nl_control_list_jobs, anybody) \
+    REQUEST(SetGroup, UNARY, nl_control_set_group, of_group) \
+    REQUEST(ListGroups, UNARY, nl_control_list_groups, anybody) \
+    REQUEST(GetAgent, UNARY, nl_control_get_agent, of_get_agent) \
+    REQUEST(ListAgents, UNARY, nl_control_list_agents, anybody) \
+    REQUEST(CreateAgentToken, UNARY, nl_control_create_token, admin) \
+    REQUEST(RevokeAgentToken, UNARY, nl_control_revoke_token, admin) \
+    REQUEST(CreateJoinToken, UNARY, nl_control_create_join_token, admin) \
+    REQUEST(ListJoinTokens, UNARY, nl_control_list_join_tokens, admin) \
+    REQUEST(RevokeJoinToken, UNARY, nl_control_revoke_join_token, admin) \
+    REQUEST(DeleteAgent, UNARY, nl_control_delete_agent, admin) \
+    REQUEST(LabelAgent, UNARY, nl_control_label_agent, admin) \
+    REQUEST(PauseAgent, UNARY, nl_control_pause_agent, admin) \
+    REQUEST(GetStatus, UNARY, nl_control_status, anybody) \
+    REQUEST(ChangeNode, UNARY, nl_control_change_node, of_node) \
+    REQUEST(SetLogLevels, UNARY, nl_control_log_levels, admin) \
+    REQUEST(Backup, SERVER_STREAM, nl_control_backup, admin) \
+    REQUEST(GetMetrics, UNARY, nl_control_metrics, anybody) \
+    REQUEST(WhoAmI, UNARY, nl_control_who_am_i, anybody) \
+    REQUEST(ListAccess, UNARY, nl_control_list_access, admin) \
+    REQUEST(ChangeAccess, UNARY, nl_control_change_access, of_change) \
+    REQUEST(CreateUserToken, UNARY, nl_control_create_user_token, of_new_token) \
+    REQUEST(ReadAudit, UNARY, nl_control_audit, admin) \
+    REQUEST(Certify, UNARY, nl_control_certify, admin)
+// clang-format on
+
+#define NL_REQUEST(name, kind, handler, demand) \
+    void handler(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
+#define NL_STREAM(name, handler)  // declared with the state of its streams
+NL_CONTROL_METHODS(NL_REQUEST, NL_STREAM)
+#undef NL_REQUEST
+#undef NL_STREAM
 void nl_control_submits(struct nl_rpc_call *call, void *user);
-void nl_control_get_task(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
-void nl_control_list_tasks(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
-void nl_control_cancel(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
-void nl_control_watch(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
-void nl_control_create_run(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
-void nl_control_get_run(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
-void nl_control_list_runs(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
-void nl_control_change_run(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
-void nl_control_set_schedule(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
-void nl_control_list_schedules(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
-void nl_control_change_schedule(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
-void nl_control_list_hold(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
-void nl_control_release_hold(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
-void nl_control_set_job(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
-void nl_control_list_jobs(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
-void nl_control_set_group(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
-void nl_control_list_groups(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
-void nl_control_get_agent(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
-void nl_control_list_agents(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
-void nl_control_create_token(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
-void nl_control_revoke_token(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
-void nl_control_create_join_token(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
-void nl_control_list_join_tokens(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
-void nl_control_revoke_join_token(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
-void nl_control_delete_agent(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
-void nl_control_label_agent(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
-void nl_control_pause_agent(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
-void nl_control_log_levels(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
-// In http/health.c, beside the same page over HTTP.
-void nl_control_metrics(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
-void nl_control_backup(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
-void nl_control_status(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
-void nl_control_who_am_i(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
-void nl_control_list_access(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
-void nl_control_change_access(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
-void nl_control_certify(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
-void nl_control_audit(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
-void nl_control_create_user_token(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
-void nl_control_change_node(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
+
+// The same methods behind their permission checks (authorize.c).
+extern const struct nl_rpc_method nl_control_methods[];
 
 // ---- operations ------------------------------------------------------------
 

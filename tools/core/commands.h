@@ -1,124 +1,84 @@
-// Every subcommand; each is defined in a file of its own.
+// The table of subcommands. Each is a `struct nl_command` called NL_CMD_<NAME>, defined in the file
+// that implements it.
 #ifndef NODELINK_TOOLS_CORE_COMMANDS_H
 #define NODELINK_TOOLS_CORE_COMMANDS_H
 
 #include "tools/core/cli.h"
 
-extern const struct nl_command NL_CMD_RUN;         // run.c
-extern const struct nl_command NL_CMD_TASK_RERUN;  // run/rerun.c
-// run/job.c
-extern const struct nl_command NL_CMD_JOB_SET;
-extern const struct nl_command NL_CMD_JOB_LIST;
-extern const struct nl_command NL_CMD_JOB_SHOW;
-extern const struct nl_command NL_CMD_JOB_RUN;
-extern const struct nl_command NL_CMD_JOB_REMOVE;
-// group.c
-extern const struct nl_command NL_CMD_GROUP_SET;
-extern const struct nl_command NL_CMD_GROUP_LIST;
-extern const struct nl_command NL_CMD_GROUP_SHOW;
-extern const struct nl_command NL_CMD_GROUP_REMOVE;
-// agent_pause.c
-extern const struct nl_command NL_CMD_AGENT_PAUSE;
-extern const struct nl_command NL_CMD_AGENT_RESUME;
-// run/runs.c
-extern const struct nl_command NL_CMD_RUN_LIST;
-extern const struct nl_command NL_CMD_RUN_SHOW;
-extern const struct nl_command NL_CMD_RUN_FOLLOW;
-extern const struct nl_command NL_CMD_RUN_PAUSE;
-extern const struct nl_command NL_CMD_RUN_RESUME;
-extern const struct nl_command NL_CMD_RUN_CANCEL;
-// run/schedule.c
-extern const struct nl_command NL_CMD_FAILURES, NL_CMD_HOLD_LIST, NL_CMD_HOLD_RELEASE;
-extern const struct nl_command NL_CMD_SCHEDULE_ADD;
-extern const struct nl_command NL_CMD_SCHEDULE_LIST;
-extern const struct nl_command NL_CMD_SCHEDULE_SHOW;
-extern const struct nl_command NL_CMD_SCHEDULE_PAUSE;
-extern const struct nl_command NL_CMD_SCHEDULE_RESUME;
-extern const struct nl_command NL_CMD_SCHEDULE_RUN_NOW;
-extern const struct nl_command NL_CMD_SCHEDULE_REMOVE;
-extern const struct nl_command NL_CMD_SHELL;      // run/shell.c
-extern const struct nl_command NL_CMD_ATTACH;     // run/attach.c
-extern const struct nl_command NL_CMD_CP;         // copy/cp.c
-extern const struct nl_command NL_CMD_TASK_LIST;  // task_list.c
-extern const struct nl_command NL_CMD_SESSION_LIST;
-extern const struct nl_command NL_CMD_TASK_SHOW;    // task_show.c
-extern const struct nl_command NL_CMD_TASK_LOGS;    // task_logs.c
-extern const struct nl_command NL_CMD_TASK_CANCEL;  // task_cancel.c
-extern const struct nl_command NL_CMD_SESSION_KILL;
-extern const struct nl_command NL_CMD_SESSION_RECORDING;
-// docker/: run.c, exec.c, container.c, list.c, logs.c
-extern const struct nl_command NL_CMD_DOCKER_RUN;
-extern const struct nl_command NL_CMD_DOCKER_PS;
-extern const struct nl_command NL_CMD_DOCKER_LOGS;
-extern const struct nl_command NL_CMD_DOCKER_EXEC;
-extern const struct nl_command NL_CMD_DOCKER_START;
-extern const struct nl_command NL_CMD_DOCKER_STOP;
-extern const struct nl_command NL_CMD_DOCKER_RESTART;
-extern const struct nl_command NL_CMD_DOCKER_KILL;
-extern const struct nl_command NL_CMD_DOCKER_PAUSE;
-extern const struct nl_command NL_CMD_DOCKER_UNPAUSE;
-extern const struct nl_command NL_CMD_DOCKER_RM;
-extern const struct nl_command NL_CMD_DOCKER_INSPECT;
-extern const struct nl_command NL_CMD_DOCKER_IMAGES;
-extern const struct nl_command NL_CMD_DOCKER_PULL;
-extern const struct nl_command NL_CMD_DOCKER_STATS;
-extern const struct nl_command NL_CMD_DOCKER_EVENTS;
-extern const struct nl_command NL_CMD_AGENT_LIST;          // agent_list.c
-extern const struct nl_command NL_CMD_AGENT_SHOW;          // agent_show.c
-extern const struct nl_command NL_CMD_AGENT_TOKEN_CREATE;  // agent_token.c
-extern const struct nl_command NL_CMD_AGENT_TOKEN_REVOKE;
-extern const struct nl_command NL_CMD_AGENT_JOIN_TOKEN;  // agent_join_token.c
-extern const struct nl_command NL_CMD_AGENT_JOIN_TOKEN_LIST;
-extern const struct nl_command NL_CMD_AGENT_JOIN_TOKEN_REVOKE;
-extern const struct nl_command NL_CMD_AGENT_DELETE;  // agent_delete.c
-extern const struct nl_command NL_CMD_AGENT_LABEL;   // agent_label.c
-// cluster/: node_list.c, node_add.c, node_remove.c
-extern const struct nl_command NL_CMD_NODE_LIST;
-extern const struct nl_command NL_CMD_NODE_ADD;
-extern const struct nl_command NL_CMD_NODE_REMOVE;
-extern const struct nl_command NL_CMD_NODE_REPLACE;
-extern const struct nl_command NL_CMD_NODE_MOVE;
-extern const struct nl_command NL_CMD_NODE_LEAD;
-extern const struct nl_command NL_CMD_USER_ADD;  // access/user.c
-extern const struct nl_command NL_CMD_USER_LIST;
-extern const struct nl_command NL_CMD_USER_REMOVE;
-extern const struct nl_command NL_CMD_TOKEN_CREATE;  // access/token.c
-extern const struct nl_command NL_CMD_TOKEN_LIST;
-extern const struct nl_command NL_CMD_TOKEN_REVOKE;
-extern const struct nl_command NL_CMD_ROLE_ADD;  // access/role.c
-extern const struct nl_command NL_CMD_ROLE_LIST;
-extern const struct nl_command NL_CMD_ROLE_REMOVE;
-extern const struct nl_command NL_CMD_WHOAMI;  // access/who.c
-extern const struct nl_command NL_CMD_CAN;
-extern const struct nl_command NL_CMD_AUDIT;  // access/audit.c
-extern const struct nl_command NL_CMD_NODE_LOG_LEVEL;
-extern const struct nl_command NL_CMD_NODE_UPGRADE_CHECK;
-extern const struct nl_command NL_CMD_BACKUP;  // cluster/backup.c
-extern const struct nl_command NL_CMD_DEBUG;
-extern const struct nl_command NL_CMD_CLUSTER_LIST;
-extern const struct nl_command NL_CMD_STATUS;          // status.c
-extern const struct nl_command NL_CMD_CLUSTER_VERIFY;  // verify.c
-extern const struct nl_command NL_CMD_CERT_INIT;       // cert/init.c
-extern const struct nl_command NL_CMD_CERT_ISSUE;      // cert/issue.c
-extern const struct nl_command NL_CMD_CERT_SHOW;       // cert/show.c
-extern const struct nl_command NL_CMD_CERT_RENEW;      // cert/rotate.c
-extern const struct nl_command NL_CMD_CERT_ROTATE_CA;
-extern const struct nl_command NL_CMD_DRILL;           // drill/drill.c
-extern const struct nl_command NL_CMD_BENCH_SUBMIT;    // bench/submit.c
-extern const struct nl_command NL_CMD_BENCH_TASK;      // bench/task.c
-extern const struct nl_command NL_CMD_BENCH_WATCH;     // bench/watch.c
-extern const struct nl_command NL_CMD_BENCH_AGENTS;    // bench/agents.c
-extern const struct nl_command NL_CMD_LOCAL_UP;        // local/up.c
-extern const struct nl_command NL_CMD_LOCAL_ADD_NODE;  // local/change.c
-extern const struct nl_command NL_CMD_LOCAL_REMOVE_NODE;
-extern const struct nl_command NL_CMD_LOCAL_DOWN;    // local/down.c
-extern const struct nl_command NL_CMD_LOCAL_STATUS;  // local/status.c
-extern const struct nl_command NL_CMD_LOCAL_KILL;    // local/signal.c
-extern const struct nl_command NL_CMD_LOCAL_PAUSE;
-extern const struct nl_command NL_CMD_LOCAL_RESUME;
-extern const struct nl_command NL_CMD_LOCAL_START;  // local/start.c
-extern const struct nl_command NL_CMD_VERSION;      // cluster/version.c
-extern const struct nl_command NL_CMD_COMPLETION;   // completion.c
-extern const struct nl_command NL_CMD_MANUAL;       // manual.c
+// clang-format off
+#define NL_COMMAND_LIST(DO) \
+    DO(RUN) DO(RUN_LIST) DO(RUN_SHOW) DO(RUN_FOLLOW) DO(RUN_PAUSE) DO(RUN_RESUME) DO(RUN_CANCEL) \
+    DO(FAILURES) \
+    DO(SCHEDULE_ADD) DO(SCHEDULE_LIST) DO(SCHEDULE_SHOW) DO(SCHEDULE_PAUSE) DO(SCHEDULE_RESUME) \
+    DO(SCHEDULE_RUN_NOW) DO(SCHEDULE_REMOVE) \
+    DO(JOB_SET) DO(JOB_LIST) DO(JOB_SHOW) DO(JOB_RUN) DO(JOB_REMOVE) \
+    DO(SHELL) DO(ATTACH) \
+    DO(SESSION_LIST) DO(SESSION_KILL) DO(SESSION_RECORDING) \
+    DO(CP) \
+    DO(TASK_LIST) DO(TASK_SHOW) DO(TASK_LOGS) DO(TASK_CANCEL) DO(TASK_RERUN) \
+    DO(DOCKER_RUN) DO(DOCKER_PS) DO(DOCKER_LOGS) DO(DOCKER_EXEC) DO(DOCKER_START) \
+    DO(DOCKER_STOP) DO(DOCKER_RESTART) DO(DOCKER_KILL) DO(DOCKER_PAUSE) DO(DOCKER_UNPAUSE) \
+    DO(DOCKER_RM) DO(DOCKER_INSPECT) DO(DOCKER_IMAGES) DO(DOCKER_PULL) DO(DOCKER_STATS) \
+    DO(DOCKER_EVENTS) \
+    DO(AGENT_LIST) DO(AGENT_SHOW) DO(AGENT_TOKEN_CREATE) DO(AGENT_TOKEN_REVOKE) \
+    DO(AGENT_JOIN_TOKEN) DO(AGENT_JOIN_TOKEN_LIST) DO(AGENT_JOIN_TOKEN_REVOKE) DO(AGENT_DELETE) \
+    DO(AGENT_LABEL) DO(AGENT_PAUSE) DO(AGENT_RESUME) \
+    DO(GROUP_SET) DO(GROUP_LIST) DO(GROUP_SHOW) DO(GROUP_REMOVE) \
+    DO(NODE_LIST) DO(NODE_ADD) DO(NODE_REMOVE) DO(NODE_REPLACE) DO(NODE_MOVE) DO(NODE_LEAD) \
+    DO(USER_ADD) DO(USER_LIST) DO(USER_REMOVE) \
+    DO(TOKEN_CREATE) DO(TOKEN_LIST) DO(TOKEN_REVOKE) \
+    DO(ROLE_ADD) DO(ROLE_LIST) DO(ROLE_REMOVE) \
+    DO(WHOAMI) DO(CAN) DO(AUDIT) \
+    DO(NODE_LOG_LEVEL) DO(NODE_UPGRADE_CHECK) \
+    DO(STATUS) DO(BACKUP) \
+    DO(HOLD_LIST) DO(HOLD_RELEASE) \
+    DO(DEBUG) \
+    DO(CLUSTER_LIST) DO(CLUSTER_VERIFY) \
+    DO(CERT_INIT) DO(CERT_ISSUE) DO(CERT_SHOW) DO(CERT_RENEW) DO(CERT_ROTATE_CA) \
+    DO(DRILL) \
+    DO(BENCH_SUBMIT) DO(BENCH_TASK) DO(BENCH_WATCH) DO(BENCH_AGENTS) \
+    DO(LOCAL_UP) DO(LOCAL_ADD_NODE) DO(LOCAL_REMOVE_NODE) DO(LOCAL_DOWN) DO(LOCAL_STATUS) \
+    DO(LOCAL_KILL) DO(LOCAL_PAUSE) DO(LOCAL_RESUME) DO(LOCAL_START) \
+    DO(VERSION) DO(COMPLETION) DO(MANUAL)
+
+// One `struct nl_topic` for each first word of a command, in the order of the main help.
+#define NL_TOPIC_LIST \
+    {"Run commands", "run", "Run a command on one or many hosts; manage runs"}, \
+    {NULL, "task", "List, inspect, cancel and rerun tasks"}, \
+    {NULL, "logs", "Print the output of a task or a run"}, \
+    {NULL, "failures", NULL}, \
+    {NULL, "schedule", "Run commands at set times"}, \
+    {NULL, "job", "Save commands under a name and run them"}, \
+    {"Work on a host", "shell", NULL}, \
+    {NULL, "attach", NULL}, \
+    {NULL, "session", "List, end and replay terminal sessions"}, \
+    {NULL, "cp", NULL}, \
+    {NULL, "docker", "Manage containers and images"}, \
+    {"Manage hosts and the cluster", "status", NULL}, \
+    {NULL, "agent", "Add, list, label, pause and delete agents"}, \
+    {NULL, "group", "Manage named groups of agents"}, \
+    {NULL, "node", "Add, replace, remove and upgrade nodes"}, \
+    {NULL, "cluster", "List configured clusters and verify replicas"}, \
+    {NULL, "cert", "Create, inspect and rotate TLS certificates"}, \
+    {NULL, "backup", NULL}, \
+    {NULL, "hold", "Review and release work on hold after a restore"}, \
+    {"Control access", "user", "Manage users"}, \
+    {NULL, "role", "Manage roles and their permissions (RBAC)"}, \
+    {NULL, "token", "Manage the API tokens of users"}, \
+    {NULL, "whoami", NULL}, \
+    {NULL, "can", NULL}, \
+    {NULL, "audit", NULL}, \
+    {"Test tools and utilities", "local", "Run a test cluster on this machine"}, \
+    {NULL, "drill", NULL}, \
+    {NULL, "bench", "Measure the performance of a cluster"}, \
+    {NULL, "debug", NULL}, \
+    {NULL, "version", NULL}, \
+    {NULL, "completion", NULL}, \
+    {NULL, "manual", NULL}
+// clang-format on
+
+#define NL_DECLARE(NAME) extern const struct nl_command NL_CMD_##NAME;
+NL_COMMAND_LIST(NL_DECLARE)
+#undef NL_DECLARE
 
 #endif

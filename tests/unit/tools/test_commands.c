@@ -142,7 +142,7 @@ static void test_every_command_is_listed(void **state) {
             topic++;
         }
         if (topic->name == NULL) {
-            fail_msg("NL_TOPICS has no line for nodelink %s", (*c)->name);
+            fail_msg("NL_TOPIC_LIST has no line for nodelink %s", (*c)->name);
         }
     }
 }
