@@ -11,10 +11,9 @@
 #include <unistd.h>
 
 #include "common/base/err.h"
+#include "common/base/outfile.h"
 
 enum { SECRET_LEN_MAX = 64 * 1024, PATH_LEN_MAX = 4096 };
-
-enum { WRITE_TRIES_MAX = 16 };  // while others write the same file
 
 static int errno_err(void) {
     return nl_err_from_errno(errno);
@@ -136,129 +135,17 @@ const char *nl_fs_secret_problem(const char *path, int err) {
                                      "the secret if it may have leaked";
 }
 
-static int write_all(int fd, const char *data, size_t len) {
-    while (len > 0) {
-        ssize_t n = write(fd, data, len);
-        if (n < 0 && errno == EINTR) {
-            continue;
-        }
-        if (n <= 0) {
-            return n < 0 ? errno_err() : NL_EIO;
-        }
-        data += n;
-        len -= (size_t)n;
-    }
-    return NL_OK;
-}
-
-static int parent_of(const char *path, char out[PATH_LEN_MAX]) {
-    const char *slash = strrchr(path, '/');
-    size_t len = slash == NULL ? 0 : slash == path ? 1 : (size_t)(slash - path);
-    if (len >= PATH_LEN_MAX) {
-        return NL_EINVAL;
-    }
-    memcpy(out, len == 0 ? "." : path, len == 0 ? 1 : len);
-    out[len == 0 ? 1 : len] = '\0';
-    return NL_OK;
-}
-
-struct rights {
-    mode_t mode;
-    uid_t uid;  // -1: who writes it
-    gid_t gid;
-};
-
-// fsync before close: a close that reports no error does not mean that the data is down.
-static int write_synced(int fd, const void *data, size_t len, const struct rights *rights) {
-    int rv = write_all(fd, data, len);
-    bool given = rights->uid == (uid_t)-1 || fchown(fd, rights->uid, rights->gid) == 0;
-    return rv == NL_OK && (!given || fchmod(fd, rights->mode) != 0 || fsync(fd) != 0) ? errno_err()
-                                                                                      : rv;
-}
-
-// A file that has no name until it is whole: a crash leaves none behind, which might hold a secret.
-// -1: there is no such thing here.
-static int open_nameless(const char *dir) {
-    return access("/proc/self/fd", X_OK) == 0 ? open(dir, O_TMPFILE | O_WRONLY | O_CLOEXEC, 0600)
-                                              : -1;
-}
-
-// For as long as it takes to replace the file of before, which link() doesn't do. It is always the
-// same name: what a kill leaves there goes with the next write.
-static int give_name(int fd, const char *name) {
-    char self[40];
-    int rv;
-    snprintf(self, sizeof self, "/proc/self/fd/%d", fd);
-    do {
-        unlink(name);
-        rv = linkat(AT_FDCWD, self, AT_FDCWD, name, AT_SYMLINK_FOLLOW) == 0 ? NL_OK : errno_err();
-    } while (rv == NL_EEXIST);
-    return rv;
-}
-
-static int move_in_place(const char *name, const char *path) {
-    int rv = rename(name, path) == 0 ? NL_OK : errno_err();
-    if (rv != NL_OK) {
-        unlink(name);
-    }
-    return rv;
-}
-
-// NL_ENOTFOUND: somebody else who writes the same file has taken the name.
-static int write_nameless(int fd, const char *path, const char *name) {
-    int rv = give_name(fd, name);
-    rv = rv == NL_OK ? move_in_place(name, path) : rv;
-    struct stat st;
-    // He may have moved it in place himself.
-    return rv == NL_ENOTFOUND && fstat(fd, &st) == 0 && st.st_nlink > 0 ? NL_OK : rv;
-}
-
-static int write_once(const char *path, const char *dir, const void *data, size_t len,
-                      const struct rights *rights) {
-    char name[PATH_LEN_MAX];
-    int fd = open_nameless(dir);
-    bool nameless = fd >= 0;
-    int n = snprintf(name, sizeof name, "%s.%s", path, nameless ? "nodelink-new" : "XXXXXX");
-    int rv = n < 0 || (size_t)n >= sizeof name ? NL_EINVAL : NL_OK;
-    if (rv == NL_OK && !nameless && (fd = mkostemp(name, O_CLOEXEC)) < 0) {
-        return errno_err();
-    }
-    rv = rv == NL_OK ? write_synced(fd, data, len, rights) : rv;
-    if (rv == NL_OK) {
-        rv = nameless ? write_nameless(fd, path, name) : move_in_place(name, path);
-    } else if (!nameless && fd >= 0) {
-        unlink(name);
-    }
-    if (fd >= 0 && close(fd) != 0 && rv == NL_OK) {
-        rv = errno_err();
-    }
-    return rv;
-}
-
-static int write_file(const char *path, const void *data, size_t len, const struct rights *rights) {
-    char dir[PATH_LEN_MAX];
-    int rv = parent_of(path, dir);
-    if (rv != NL_OK) {
-        return rv;
-    }
-    for (int tries = 0; tries < WRITE_TRIES_MAX; tries++) {
-        rv = write_once(path, dir, data, len, rights);
-        if (rv != NL_ENOTFOUND || access(dir, F_OK) != 0) {
-            break;
-        }
-    }
-    return rv == NL_OK ? nl_fs_sync_dir(dir) : rv;
-}
-
 int nl_fs_write_atomic(const char *path, const void *data, size_t len, mode_t mode) {
-    const struct rights rights = {.mode = mode, .uid = (uid_t)-1, .gid = (gid_t)-1};
-    return write_file(path, data, len, &rights);
+    struct nl_outfile out;
+    return nl_outfile_save(&out, path, data, len, &(struct nl_outfile_options){.mode = mode});
 }
 
 int nl_fs_write_for(const char *path, const void *data, size_t len, mode_t mode, uid_t uid,
                     gid_t gid) {
-    const struct rights rights = {.mode = mode, .uid = uid, .gid = gid};
-    return write_file(path, data, len, &rights);
+    struct nl_outfile out;
+    const struct nl_outfile_options options = {
+        .mode = mode, .set_owner = true, .uid = uid, .gid = gid};
+    return nl_outfile_save(&out, path, data, len, &options);
 }
 
 int nl_fs_mkdirs(const char *path, mode_t mode) {

@@ -26,6 +26,8 @@ int nl_fs_read_private(const char *path, size_t limit, char **ret, size_t *ret_l
 int nl_fs_read_secret(const char *path, char **ret);
 // What to say behind the path when that failed: "holds no secret, or more than one line; ...".
 const char *nl_fs_secret_problem(const char *path, int err);
+// Saves a file whose name the program chose (NL_OUTFILE_OWN in outfile.h). NL_EEXIST: the name
+// leads to a device, FIFO or socket, which is left unchanged.
 int nl_fs_write_atomic(const char *path, const void *data, size_t len, mode_t mode);
 // The same for another user, whose the file is from its first moment on. For root.
 int nl_fs_write_for(const char *path, const void *data, size_t len, mode_t mode, uid_t uid,

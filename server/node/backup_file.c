@@ -10,6 +10,8 @@
 #include <unistd.h>
 
 #include "common/base/crypto.h"
+#include "common/base/err.h"
+#include "common/base/outfile.h"
 #include "server/base/version.h"
 
 enum { PIECE = 256 * 1024 };
@@ -48,22 +50,14 @@ size_t nl_backup_head(const struct nl_server *server, const struct nl_cluster_ba
 }
 
 struct writer {
-    int fd;
+    struct nl_outfile out;
     struct nl_sha256 *sha256;
     char *piece;
 };
 
 static int put(struct writer *w, const char *data, size_t len) {
     nl_sha256_update(w->sha256, data, len);
-    while (len > 0) {
-        ssize_t n = write(w->fd, data, len);
-        if (n < 0 && errno != EINTR) {
-            return errno;
-        }
-        data += n > 0 ? n : 0;
-        len -= n > 0 ? (size_t)n : 0;
-    }
-    return 0;
+    return nl_outfile_write(&w->out, data, len) == NL_OK ? 0 : w->out.error;
 }
 
 static int copy(struct writer *w, const char *head, size_t head_len, int from) {
@@ -75,27 +69,19 @@ static int copy(struct writer *w, const char *head, size_t head_len, int from) {
     }
     nl_sha256_peek(w->sha256, digest);
     rv = rv == 0 ? put(w, (const char *)digest, sizeof digest) : rv;
-    return rv == 0 && fsync(w->fd) != 0 ? errno : rv;
+    return rv == 0 && nl_outfile_commit(&w->out) != NL_OK ? w->out.error : rv;
 }
 
 int nl_backup_write(const char *path, const char *head, size_t head_len, int fd) {
-    char *temporary = NULL;
-    struct writer w = {.fd = -1, .sha256 = nl_sha256_new(), .piece = malloc(PIECE)};
-    int rv = w.sha256 != NULL && w.piece != NULL && asprintf(&temporary, "%s.XXXXXX", path) > 0
-                 ? 0
-                 : ENOMEM;
-    if (rv == 0) {
-        w.fd = mkostemp(temporary, O_CLOEXEC);
-        rv = w.fd >= 0 ? copy(&w, head, head_len, fd) : errno;
-        rv = rv == 0 && rename(temporary, path) != 0 ? errno : rv;
-        if (rv != 0 && w.fd >= 0) {
-            unlink(temporary);
-        }
+    static const struct nl_outfile_options options = {.kind = NL_OUTFILE_OWN};
+    struct writer w = {.sha256 = nl_sha256_new(), .piece = malloc(PIECE)};
+    int rv = ENOMEM;
+    if (w.sha256 != NULL && w.piece != NULL) {
+        rv = nl_outfile_open(&w.out, AT_FDCWD, path, &options) == NL_OK
+                 ? copy(&w, head, head_len, fd)
+                 : w.out.error;
+        nl_outfile_close(&w.out);
     }
-    if (w.fd >= 0) {
-        close(w.fd);
-    }
-    free(temporary);
     free(w.piece);
     nl_sha256_free(w.sha256);
     return rv;

@@ -10,6 +10,7 @@
 #include "cluster/cluster.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
+#include "common/base/outfile.h"
 #include "common/config/config.h"
 #include "common/contexts/conf.h"
 #include "common/contexts/node_file.h"
@@ -111,7 +112,8 @@ static bool was_another(const struct setup *s, const char *conf) {
 
 static int set_aside(const struct setup *s, const char *conf) {
     char *old = in_dir(s, "nodelinkd.conf.old");
-    int rc = old != NULL && rename(conf, old) == 0 ? 0 : fail(1, "%s: %s", conf, strerror(errno));
+    int rv = old != NULL ? nl_outfile_rename(conf, old) : NL_ENOMEM;
+    int rc = rv == NL_OK ? 0 : fail(1, "can't move %s to %s.old: %s", conf, conf, nl_strerror(rv));
     if (rc == 0) {
         printf("the configuration of the previous node was moved to %s\n", old);
     }

@@ -9,6 +9,7 @@
 
 #include "common/base/err.h"
 #include "common/base/fs.h"
+#include "common/base/outfile.h"
 #include "common/contexts/node_file.h"
 #include "common/tls/load.h"
 #include "common/tls/renew.h"
@@ -42,8 +43,8 @@ static int move(const struct nl_authority *a, const char *from, const char *to, 
                 size_t size) {
     char old[PATH_SIZE], new[PATH_SIZE];
     path_of(a, to, new);
-    bool ok = rename(path_of(a, from, old), new) == 0 || errno == ENOENT;
-    return say(ok ? NL_OK : nl_err_from_errno(errno), old, text, size);
+    int rv = nl_outfile_rename(path_of(a, from, old), new);
+    return say(rv == NL_ENOTFOUND ? NL_OK : rv, rv == NL_EEXIST ? new : old, text, size);
 }
 
 // ---- open ------------------------------------------------------------------------

@@ -1,5 +1,4 @@
 // `nodelink backup`: the cluster's state into a file, from any node, while it works.
-#include <errno.h>
 #include <fcntl.h>
 #include <nodelink/v1/control.pb-c.h>
 #include <stdio.h>
@@ -10,7 +9,7 @@
 #include "common/base/clock.h"
 #include "common/base/crypto.h"
 #include "common/base/err.h"
-#include "common/base/fs.h"
+#include "common/base/outfile.h"
 #include "tools/core/commands.h"
 #include "tools/core/format.h"
 
@@ -35,8 +34,7 @@ struct backup {
     struct nl_cli *cli;
     struct nl_client *client;
     const char *path;  // NULL: standard output
-    char *temporary;
-    int fd;
+    struct nl_outfile out;
     struct nl_rpc_call *call;
     char address[NL_CLIENT_ADDRESS_SIZE];
     uv_timer_t retry, look;
@@ -49,7 +47,7 @@ struct backup {
     uint8_t end[NL_SHA256_LEN];  // the last bytes so far: in the end the digest of the others
     size_t end_len;
     bool over, remarked;
-    int write_error;
+    bool write_failed;
     struct nl_client_error error;
 };
 
@@ -69,13 +67,8 @@ static void hash(struct backup *b, const uint8_t *data, size_t len) {
 static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
     struct backup *b = user;
     const ProtobufCBinaryData data = ((const Nodelink__V1__BackupPiece *)(void *)message)->data;
-    size_t done = 0;
-    while (done < data.len && b->write_error == 0) {
-        ssize_t n = write(b->fd, data.data + done, data.len - done);
-        b->write_error = n < 0 && errno != EINTR ? errno : 0;
-        done += n > 0 ? (size_t)n : 0;
-    }
-    if (b->write_error != 0) {
+    if (!b->write_failed && nl_outfile_write(&b->out, data.data, data.len) != NL_OK) {
+        b->write_failed = true;
         nl_rpc_call_cancel(call);
     }
     hash(b, data.data, data.len);
@@ -96,7 +89,7 @@ static bool is_whole(const struct backup *b) {
 static bool may_help(const struct backup *b, enum nl_rpc_code code) {
     return (code == NL_RPC_UNAVAILABLE || code == NL_RPC_CANCELLED || code == NL_RPC_INTERNAL ||
             code == NL_RPC_UNKNOWN) &&
-           (b->path != NULL || b->bytes == 0) && nl_clock_mono_ms() < b->until_ms;
+           (!b->out.direct || b->bytes == 0) && nl_clock_mono_ms() < b->until_ms;
 }
 
 static void remark(struct backup *b, const struct nl_client_error *error) {
@@ -136,7 +129,7 @@ static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_
     (void)call;
     struct backup *b = user;
     b->call = NULL;
-    if (status->code == NL_RPC_OK || b->write_error != 0) {
+    if (status->code == NL_RPC_OK || b->write_failed) {
         b->over = true;
         return;
     }
@@ -177,7 +170,7 @@ static void begin(uv_timer_t *timer) {
     b->sha256 = nl_sha256_new();
     b->end_len = 0;
     b->bytes = 0;
-    bool rewound = b->path == NULL || (ftruncate(b->fd, 0) == 0 && lseek(b->fd, 0, SEEK_SET) == 0);
+    bool rewound = b->out.direct || nl_outfile_rewind(&b->out) == NL_OK;
     if (!rewound || b->sha256 == NULL || channel == NULL ||
         nl_rpc_call_start(channel, &nodelink__v1__control_service__descriptor, "Backup", &options,
                           &handler, b, &b->call) != NL_OK) {
@@ -210,36 +203,20 @@ static void receive(struct backup *b) {
 
 // It holds the hashes of tokens, and what people gave their tasks.
 static int open_file(struct backup *b) {
-    if (b->path == NULL) {
-        b->fd = STDOUT_FILENO;
-        return 0;
-    }
-    b->fd =
-        asprintf(&b->temporary, "%s.XXXXXX", b->path) > 0 ? mkostemp(b->temporary, O_CLOEXEC) : -1;
-    return b->fd >= 0 ? 0 : errno;
+    static const struct nl_outfile_options options = {.kind = NL_OUTFILE_NAMED};
+    return b->path != NULL ? nl_outfile_open(&b->out, AT_FDCWD, b->path, &options)
+                           : nl_outfile_open_stdout(&b->out);
 }
 
-static int keep_file(struct backup *b) {
-    if (b->path == NULL) {
-        return 0;
-    }
-    if (fsync(b->fd) != 0 || rename(b->temporary, b->path) != 0) {
-        return errno;
-    }
-    free(b->temporary);
-    b->temporary = NULL;
-    return 0;
-}
-
-static int fail_file(const struct backup *b, int error) {
+static int fail_file(const struct backup *b) {
     nl_cli_fail(b->cli, &(struct nl_failure){.code = "IO", .outcome = "failed"}, "%s: %s",
-                b->path != NULL ? b->path : "standard output", strerror(error));
+                b->path != NULL ? b->path : "standard output", nl_outfile_problem(&b->out));
     return NL_EXIT_FAILED;
 }
 
 static int finish(struct backup *b) {
-    if (b->write_error != 0) {
-        return fail_file(b, b->write_error);
+    if (b->write_failed) {
+        return fail_file(b);
     }
     if (b->error.text[0] != '\0' && !is_whole(b)) {
         nl_cli_fail_call(b->cli, &b->error, "create a backup");
@@ -250,14 +227,16 @@ static int finish(struct backup *b) {
                     "the received backup is damaged (its SHA-256 does not match); try again");
         return NL_EXIT_FAILED;
     }
-    int rv = keep_file(b);
-    if (rv != 0) {
-        return fail_file(b, rv);
+    if (nl_outfile_commit(&b->out) != NL_OK) {
+        return fail_file(b);
     }
-    if (b->cli->json && b->path != NULL) {
+    if (b->path == NULL || nl_outfile_is_stdout(b->path)) {
+        return NL_EXIT_OK;
+    }
+    if (b->cli->json) {
         nl_cli_print_json(json_pack("{s:s, s:I, s:s}", "file", b->path, "bytes",
                                     (json_int_t)b->bytes, "node", b->address));
-    } else if (b->path != NULL) {
+    } else {
         char size[32];
         nl_format_size(size, b->bytes);
         printf("%s: %s, from %s\n", b->path, size, b->address);
@@ -272,7 +251,6 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     uint64_t now = nl_clock_mono_ms();
     struct backup b = {.cli = cli,
                        .path = strcmp(path, "-") == 0 ? NULL : path,
-                       .fd = -1,
                        .until_ms = now + (sooner ? cli->timeout_ms : o->patience_ms),
                        .end_ms = cli->timeout_ms != 0 ? now + cli->timeout_ms : 0};
     b.client = nl_cli_client(cli);
@@ -280,17 +258,11 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
         return NL_EXIT_FAILED;
     }
     int rv = open_file(&b);
-    if (rv == 0) {
+    if (rv == NL_OK) {
         receive(&b);
     }
-    int rc = rv == 0 ? finish(&b) : fail_file(&b, rv);
-    if (b.temporary != NULL) {
-        unlink(b.temporary);
-        free(b.temporary);
-    }
-    if (b.path != NULL && b.fd >= 0) {
-        close(b.fd);
-    }
+    int rc = rv == NL_OK ? finish(&b) : fail_file(&b);
+    nl_outfile_close(&b.out);
     nl_client_free(b.client);
     nl_sha256_free(b.sha256);
     return rc;
@@ -304,7 +276,7 @@ const struct nl_command NL_CMD_BACKUP = {
         "The cluster keeps running. The backup contains everything that was acknowledged before it "
         "started, including tasks, agents, token hashes and the last 64 KiB of each task's output. "
         "It does not contain configuration files. If FILE is -, the backup is written to standard "
-        "output.\n"
+        "output. A FIFO or a character device is written to, not replaced.\n"
         "\n"
         "To restore it, use 'nodelinkd restore FILE'.\n",
     .examples =

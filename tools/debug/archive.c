@@ -6,7 +6,7 @@
 #include <zlib.h>
 
 #include "common/base/err.h"
-#include "common/base/fs.h"
+#include "common/base/outfile.h"
 
 enum { BLOCK = 512, TAR_MAX = 128 << 20, GZIP = 16 };
 
@@ -83,13 +83,19 @@ static int compress_all(const struct nl_buf *tar, unsigned char **ret, size_t *r
     return rc == Z_STREAM_END ? NL_OK : NL_EIO;
 }
 
-int nl_archive_write(struct nl_archive *archive, const char *path) {
+int nl_archive_write(struct nl_archive *archive, const char *path, const char **ret_problem) {
     static const char END[2 * BLOCK];
     unsigned char *data = NULL;
     size_t len = 0;
     int rv = nl_buf_append(&archive->tar, END, sizeof END);
     rv = rv == NL_OK ? compress_all(&archive->tar, &data, &len) : rv;
-    rv = rv == NL_OK ? nl_fs_write_atomic(path, data, len, 0600) : rv;
+    *ret_problem = nl_strerror(rv);
+    if (rv == NL_OK) {
+        static const struct nl_outfile_options options = {.kind = NL_OUTFILE_NAMED, .mode = 0600};
+        struct nl_outfile out;
+        rv = nl_outfile_save(&out, path, data, len, &options);
+        *ret_problem = nl_outfile_problem(&out);
+    }
     free(data);
     return rv;
 }

@@ -16,7 +16,7 @@ void nl_archive_init(struct nl_archive *archive, uint64_t time_s);
 void nl_archive_close(struct nl_archive *archive);
 // name: at most 99 bytes. NL_EINVAL, NL_ENOMEM, NL_ETOOBIG: it is left out.
 int nl_archive_add(struct nl_archive *archive, const char *name, const char *data, size_t len);
-// Mode 0600; a file that is there is replaced. NL_EIO, NL_EPERM, NL_EFULL, NL_ENOTFOUND, NL_ENOMEM.
-int nl_archive_write(struct nl_archive *archive, const char *path);
+// Writes it with mode 0600, as NL_OUTFILE_NAMED. On failure, *ret_problem is the cause.
+int nl_archive_write(struct nl_archive *archive, const char *path, const char **ret_problem);
 
 #endif

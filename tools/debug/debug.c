@@ -4,6 +4,7 @@
 #include <sys/stat.h>
 #include <time.h>
 
+#include "common/base/outfile.h"
 #include "tools/core/commands.h"
 #include "tools/core/target.h"
 #include "tools/debug/report.h"
@@ -30,7 +31,7 @@ static void name_file(char *path, size_t size) {
 
 static int finish(struct nl_report *report, const char *path) {
     int rc = nl_report_write(report, path);
-    if (rc != NL_EXIT_OK) {
+    if (rc != NL_EXIT_OK || nl_outfile_is_stdout(path)) {
         return rc;
     }
     if (report->cli->json) {

@@ -72,11 +72,12 @@ int nl_report_write(struct nl_report *report, const char *path) {
         nl_redact(&report->secrets, file->text, file->len);
         rv = nl_archive_add(&archive, file->name, file->text, file->len);
     }
-    rv = rv == NL_OK ? nl_archive_write(&archive, path) : rv;
+    const char *problem = nl_strerror(rv);
+    rv = rv == NL_OK ? nl_archive_write(&archive, path, &problem) : rv;
     nl_archive_close(&archive);
     if (rv != NL_OK) {
         nl_cli_fail(report->cli, &(struct nl_failure){.code = "IO", .outcome = "failed"},
-                    "can't write %s: %s", path, nl_strerror(rv));
+                    "can't write %s: %s", path, problem);
         return NL_EXIT_FAILED;
     }
     return NL_EXIT_OK;

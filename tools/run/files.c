@@ -8,8 +8,9 @@
 
 #include "common/base/err.h"
 #include "common/base/fs.h"
+#include "common/base/outfile.h"
 
-enum { NAME_SIZE = 160, HIDDEN_SIZE = 192 };
+enum { NAME_SIZE = 160 };
 
 int nl_run_files_open(const char *path) {
     int rv = nl_fs_mkdirs(path, 0700);
@@ -21,38 +22,17 @@ int nl_run_files_open(const char *path) {
 }
 
 static int write_piece(void *user, const uint8_t *data, size_t len) {
-    const int *fd = user;
-    while (len > 0) {
-        ssize_t n = write(*fd, data, len);
-        if (n < 0 && errno != EINTR) {
-            return nl_err_from_errno(errno);
-        }
-        data += n > 0 ? n : 0;
-        len -= n > 0 ? (size_t)n : 0;
-    }
-    return NL_OK;
+    return nl_outfile_write(user, data, len);
 }
 
-// Under a name that no other process and no agent has, then under its own.
 static int write_file(int folder, const char *name, struct nl_spool *spool,
                       const struct nl_kept *kept) {
-    char hidden[HIDDEN_SIZE];
-    snprintf(hidden, sizeof hidden, ".%ld@%s", (long)getpid(), name);
-    int fd = openat(folder, hidden, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
-    if (fd < 0) {
-        return nl_err_from_errno(errno);
-    }
-    int rv = nl_spool_read(spool, kept, write_piece, &fd);
-    // Some file systems tell only now that there is no room.
-    if (close(fd) != 0 && rv == NL_OK) {
-        rv = nl_err_from_errno(errno);
-    }
-    if (rv == NL_OK && renameat(folder, hidden, folder, name) != 0) {
-        rv = nl_err_from_errno(errno);
-    }
-    if (rv != NL_OK) {
-        unlinkat(folder, hidden, 0);
-    }
+    static const struct nl_outfile_options options = {.kind = NL_OUTFILE_OWN, .no_sync = true};
+    struct nl_outfile out;
+    int rv = nl_outfile_open(&out, folder, name, &options);
+    rv = rv == NL_OK ? nl_spool_read(spool, kept, write_piece, &out) : rv;
+    rv = rv == NL_OK ? nl_outfile_commit(&out) : rv;
+    nl_outfile_close(&out);
     return rv;
 }
 
@@ -68,7 +48,7 @@ int nl_run_files_write(int folder, const char *agent, struct nl_spool *spool,
             int one = NL_OK;
             if (wanted) {
                 one = write_file(folder, name, spool, &kept[stream]);
-            } else {
+            } else if (!nl_outfile_is_special(folder, name)) {
                 unlinkat(folder, name, 0);  // of an earlier run
             }
             rv = rv == NL_OK ? one : rv;

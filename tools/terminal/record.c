@@ -2,16 +2,16 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <stdio.h>
 #include <stdlib.h>
-#include <unistd.h>
 
 #include "common/base/clock.h"
 #include "common/base/err.h"
+#include "common/base/outfile.h"
 #include "common/term/asciicast.h"
 
 struct nl_record {
-    FILE *file;
+    struct nl_outfile out;
+    bool failed;
     uint64_t begun_ms;
     struct nl_cast_text text;
     struct nl_buf lines;  // made, and not written yet
@@ -22,24 +22,25 @@ static uint64_t age(const struct nl_record *r) {
 }
 
 static int write_lines(struct nl_record *r, int made) {
-    if (made == NL_OK) {
-        fwrite(r->lines.data, 1, r->lines.len, r->file);
+    if (made == NL_OK && !r->failed) {
+        r->failed = nl_outfile_write(&r->out, r->lines.data, r->lines.len) != NL_OK;
     }
     nl_buf_clear(&r->lines);
-    return made != NL_OK ? made : ferror(r->file) ? NL_EIO : NL_OK;
+    return made != NL_OK ? made : r->failed ? NL_EIO : NL_OK;
 }
 
 struct nl_record *nl_record_open(const char *path, uint32_t columns, uint32_t rows,
                                  const char *title) {
-    int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-    struct nl_record *r = fd >= 0 ? calloc(1, sizeof *r) : NULL;
-    if (r == NULL || (r->file = fdopen(fd, "w")) == NULL) {
-        int kept = errno;
+    static const struct nl_outfile_options options = {.kind = NL_OUTFILE_NEW};
+    struct nl_record *r = calloc(1, sizeof *r);
+    if (r == NULL) {
+        return NULL;
+    }
+    if (nl_outfile_open(&r->out, AT_FDCWD, path, &options) != NL_OK) {
+        int error = r->out.error;
+        nl_outfile_close(&r->out);
         free(r);
-        if (fd >= 0) {
-            close(fd);
-        }
-        errno = kept;
+        errno = error;
         return NULL;
     }
     const char *term = getenv("TERM");
@@ -66,7 +67,8 @@ int nl_record_close(struct nl_record *r) {
         return NL_OK;
     }
     int rv = write_lines(r, nl_cast_output_end(&r->lines, &r->text, age(r)));
-    rv = fclose(r->file) != 0 ? NL_EIO : rv;
+    rv = rv == NL_OK ? nl_outfile_commit(&r->out) : rv;
+    nl_outfile_close(&r->out);
     nl_buf_close(&r->lines);
     free(r);
     return rv;
