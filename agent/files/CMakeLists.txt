@@ -1,1 +1,1 @@
-nl_library(nl_files SOURCES files.c LINK nl_tree nl_base)
+nl_library(nl_files FOLDERS . LINK nl_tree nl_base)

@@ -10,6 +10,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "agent/files/expand.h"
 #include "common/base/buf.h"
 #include "common/base/crypto.h"
 #include "common/base/err.h"
@@ -45,21 +46,29 @@ static struct flags {
     char *stream;   // repeated in the result; or NULL
     uint64_t sums;  // list the digests of this many files
     char *mode, *owner, *key, *from;
+    struct nl_files_path_flags paths;
 } flags;
 
 #define FLAG(name, kind, field) \
     { .key = name, .type = NL_CONFIG_##kind, .offset = offsetof(struct flags, field) }
 
 static const struct nl_config_key RECEIVE_FLAGS[] = {
-    FLAG("many", BOOL, many),       FLAG("preserve", BOOL, preserve), FLAG("tell", BOOL, tell),
-    FLAG("stream", STRING, stream), FLAG("sums", U64, sums),          FLAG("mode", STRING, mode),
-    FLAG("owner", STRING, owner),   FLAG("key", STRING, key),         {.key = NULL},
+    FLAG("many", BOOL, many),
+    FLAG("preserve", BOOL, preserve),
+    FLAG("tell", BOOL, tell),
+    FLAG("stream", STRING, stream),
+    FLAG("sums", U64, sums),
+    FLAG("mode", STRING, mode),
+    FLAG("owner", STRING, owner),
+    FLAG("key", STRING, key),
+    FLAG("expand", BOOL, paths.expand),
+    {.key = NULL},
 };
 
 static const struct nl_config_key SEND_FLAGS[] = {
-    FLAG("size", BOOL, size),
-    FLAG("from", STRING, from),
-    {.key = NULL},
+    FLAG("size", BOOL, size),           FLAG("from", STRING, from),
+    FLAG("expand", BOOL, paths.expand), FLAG("glob", BOOL, paths.glob),
+    FLAG("single", BOOL, paths.single), {.key = NULL},
 };
 
 // Returns the index of the first operand, which must follow "--". 0: the flags are invalid.
@@ -132,7 +141,11 @@ static int take_flags(int argc, char **argv, struct nl_tree_sink_options *o) {
         fprintf(stderr, "there is no user or group %s here\n", flags.owner);
         return EXIT_FAILED;
     }
-    o->target = argv[argc - 1];
+    static char target[PATH_MAX];
+    if (!nl_files_expand_target(argv[argc - 1], &flags.paths, target)) {
+        return EXIT_FAILED;
+    }
+    o->target = target;
     o->many = flags.many;
     o->preserve = flags.preserve;
     o->set_mode = flags.mode != NULL;
@@ -272,9 +285,15 @@ int nl_files_send(int argc, char **argv) {
         complain("send", "give -- and what to copy");
         return EXIT_USAGE;
     }
-    const char *const *paths = (const char *const *)argv + operand;
-    size_t n = (size_t)(argc - operand);
+    struct nl_files_paths expanded;
+    if (!nl_files_expand_sources(argv + operand, (size_t)(argc - operand), &flags.paths,
+                                 &expanded)) {
+        return EXIT_FAILED;
+    }
+    const char *const *paths = (const char *const *)expanded.items;
+    size_t n = expanded.n;
     if (nl_tree_source_new(paths, n, &source) != NL_OK) {
+        nl_files_paths_close(&expanded);
         return complain("failed", "out of memory");
     }
     if (flags.size && nl_tree_count(paths, n, COUNT_MS, &size)) {
@@ -290,6 +309,7 @@ int nl_files_send(int argc, char **argv) {
     nl_tree_source_progress(source, &progress);
     int rc = written ? 0 : complain("standard output", strerror(errno));
     nl_tree_source_free(source);
+    nl_files_paths_close(&expanded);
     // --size comes from `nodelink cp`, which fails if anything was left out, so its task and run
     // must fail too. The HTTP API passes the notes on and needs a task that succeeds.
     return rc == 0 && flags.size && progress.notes > 0 ? EXIT_FAILED : rc;

@@ -84,11 +84,15 @@ bool nl_tree_get_entry(uint8_t *in, size_t len, struct nl_tree_entry *ret) {
     ret->size = last ? get(in + at, 8) : 0;
     ret->stamp = last ? get(in + at + 8, 8) : 0;
     in[at] = '\0';
-    return (last || at == len) && ret->nanoseconds < 1000000000u;
+    bool named = ret->type == NL_TREE_DIR || strcmp(ret->name, ".") != 0;
+    return (last || at == len) && named && ret->nanoseconds < 1000000000u;
 }
 
 bool nl_tree_name_ok(const char *name) {
-    for (const char *at = name;; at++) {
+    if (strcmp(name, ".") == 0) {
+        return true;
+    }
+    for (const char *at = name + (strncmp(name, "./", 2) == 0 ? 2 : 0);; at++) {
         size_t len = strcspn(at, "/");
         bool dots = (len == 1 && at[0] == '.') || (len == 2 && at[0] == '.' && at[1] == '.');
         if (len == 0 || len > PART_MAX || dots) {

@@ -48,7 +48,8 @@ uint64_t nl_tree_get_u64(const uint8_t *in);
 size_t nl_tree_put_entry(uint8_t *out, const struct nl_tree_entry *entry);
 // `in` is changed (texts get their ends) and has room for one byte more. false: malformed.
 bool nl_tree_get_entry(uint8_t *in, size_t len, struct nl_tree_entry *ret);
-// A relative name that stays below where it begins: no "..", ".", empty part.
+// A relative name that stays below where it begins: no "..", no empty part, and "." only as the
+// first part (NL_TREE_CONTENTS).
 bool nl_tree_name_ok(const char *name);
 
 #endif

@@ -1,101 +1,108 @@
 #include "common/tree/request.h"
 
-#include <errno.h>
-#include <fcntl.h>
+#include <fnmatch.h>
+#include <search.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
+
+#include "common/tree/path.h"
 
 static const char NOT_REQUESTED[] = "it was not requested";
 
 struct nl_tree_request {
     const char *const *paths;
     size_t n_paths, next_path;
-    int root;
-    char *resumed;
-    bool in_folder;  // the last accepted name is a folder
-    size_t n_names;
-    char *names[];  // the top-level names that were accepted; at most one for each path
+    bool single;         // the receiver renames the only top-level entry
+    void *names;         // the accepted top-level names (search.h)
+    size_t n_accepted;   // a name may be accepted several times
+    const char *folder;  // the last accepted name if it is a folder; points into `names`
 };
 
-void nl_tree_request_trim(char *path) {
-    size_t len = strlen(path);
-    while (len > 1 && (path[len - 1] == '/' || (path[len - 1] == '.' && path[len - 2] == '/'))) {
-        len--;
-    }
-    if (len != 1 || path[0] != '-') {  // "-" alone means standard input
-        path[len] = '\0';
-    }
-}
-
-// The name that source.c gives to this path. NULL: only the sender knows it, as for "." and "..".
-static const char *expected_name(const char *path) {
-    const char *slash = strrchr(path, '/'), *last = slash != NULL ? slash + 1 : path;
-    if (strcmp(path, "-") == 0) {
-        return "stdin";
-    }
-    if (strcmp(path, "/") == 0) {
-        return "root";
-    }
-    return *last == '\0' || strcmp(last, ".") == 0 || strcmp(last, "..") == 0 ? NULL : last;
-}
-
-static bool is_within(const char *name, const char *top) {
-    size_t len = strlen(top);
-    return strncmp(name, top, len) == 0 && (name[len] == '\0' || name[len] == '/');
-}
-
-// A name that the sender chose must be a new, visible folder. It then overwrites nothing, and it is
-// no configuration folder such as .ssh.
-static const char *check_chosen_name(const struct nl_tree_request *r,
-                                     const struct nl_tree_entry *e) {
-    struct stat st;
+// "~" and the empty path mean the contents of the home directory. "~user" means the directory
+// itself, and the only name that the requester can know for it is the user's.
+static const char *check_home(const struct nl_tree_request *r, const char *path, size_t len,
+                              const struct nl_tree_entry *e) {
     if (e->type != NL_TREE_DIR) {
         return NOT_REQUESTED;
     }
-    if (r->root < 0) {
-        return NULL;
+    if (len <= 1) {
+        return strcmp(e->name, NL_TREE_CONTENTS) == 0 ? NULL : NOT_REQUESTED;
     }
-    bool is_new = fstatat(r->root, e->name, &st, AT_SYMLINK_NOFOLLOW) != 0 && errno == ENOENT;
-    return e->name[0] != '.' && (is_new || is_within(r->resumed, e->name))
-               ? NULL
-               : "for a path that ends in . or .. the agent chooses the name, so that name must be "
-                 "new and not hidden; request the folder by its name instead";
+    bool named = strlen(e->name) == len - 1 && strncmp(e->name, path + 1, len - 1) == 0;
+    return named || r->single ? NULL
+                              : "the home directory is not named after its user; request its full "
+                                "path, or its contents as ~USER/.";
 }
 
-// The sender works through the paths in order, and it skips those that it cannot read.
+// Returns NULL if the entry is an answer to this path.
+static const char *check_path(const struct nl_tree_request *r, const char *path,
+                              const struct nl_tree_entry *e) {
+    char expected[NL_TREE_NAME_MAX + 1];
+    size_t home = nl_tree_path_home_len(path);
+    if (*path == '\0' || (home > 0 && path[home + strspn(path + home, "/")] == '\0')) {
+        return check_home(r, path, home, e);
+    }
+    nl_tree_path_name(path, expected, sizeof expected);
+    bool same = strcmp(expected, e->name) == 0;
+    if (strcmp(e->name, NL_TREE_CONTENTS) == 0) {
+        return same && e->type == NL_TREE_DIR ? NULL : NOT_REQUESTED;
+    }
+    // As in a shell, a wildcard does not match the dot of a hidden name such as .ssh.
+    return same || fnmatch(expected, e->name, FNM_PERIOD) == 0 ? NULL : NOT_REQUESTED;
+}
+
+static int compare(const void *a, const void *b) {
+    return strcmp(a, b);
+}
+
+static const char *accept_name(struct nl_tree_request *r, const struct nl_tree_entry *e) {
+    char *name = strdup(e->name);
+    char **found = name != NULL ? tsearch(name, &r->names, compare) : NULL;
+    if (found == NULL || *found != name) {
+        free(name);
+    }
+    if (found == NULL) {
+        return "out of memory";
+    }
+    r->n_accepted++;
+    r->folder = e->type == NL_TREE_DIR ? *found : NULL;
+    return NULL;
+}
+
+// The sender works through the paths in order, and it skips those that it cannot read. A pattern
+// allows any number of entries, and every other path allows one.
 static const char *check_top_level(struct nl_tree_request *r, const struct nl_tree_entry *e) {
     const char *problem = NOT_REQUESTED;
     if (e->type == NL_TREE_LINK) {  // the sender follows a requested link
         return "a requested path must be sent as a file or a folder, not as a symbolic link";
     }
-    while (problem != NULL && r->next_path < r->n_paths) {
-        const char *expected = expected_name(r->paths[r->next_path++]);
-        if (expected == NULL) {
-            problem = check_chosen_name(r, e);
-        } else if (strcmp(expected, e->name) == 0) {
-            problem = NULL;
+    if (r->single && r->n_accepted > 0) {
+        return "several files were sent, but the target is not a directory";
+    }
+    if (r->n_accepted == NL_TREE_REQUEST_NAMES_MAX) {
+        return "too many files match; copy their directory instead";
+    }
+    for (; r->next_path < r->n_paths; r->next_path++) {
+        const char *path = r->paths[r->next_path], *reason = check_path(r, path, e);
+        if (reason == NULL) {
+            r->next_path += nl_tree_path_is_pattern(path) ? 0 : 1;
+            return accept_name(r, e);
         }
+        problem = reason != NOT_REQUESTED ? reason : problem;
     }
-    if (problem != NULL) {
-        return problem;
-    }
-    r->names[r->n_names] = strdup(e->name);
-    if (r->names[r->n_names] == NULL) {
-        return "out of memory";
-    }
-    r->n_names++;
-    r->in_folder = e->type == NL_TREE_DIR;
-    return NULL;
+    return problem;
+}
+
+static bool is_within(const char *name, const char *top) {
+    size_t len = strlen(top);
+    return strncmp(name, top, len) == 0 && name[len] == '/';
 }
 
 static bool was_accepted(const struct nl_tree_request *r, const char *name) {
-    for (size_t i = 0; i < r->n_names; i++) {
-        if (is_within(name, r->names[i])) {
-            return true;
-        }
-    }
-    return false;
+    char top[NL_TREE_NAME_MAX + 1];
+    snprintf(top, sizeof top, "%.*s", (int)strcspn(name, "/"), name);
+    return tfind(top, &r->names, compare) != NULL;
 }
 
 const char *nl_tree_request_check(struct nl_tree_request *r, const struct nl_tree_entry *e) {
@@ -105,32 +112,22 @@ const char *nl_tree_request_check(struct nl_tree_request *r, const struct nl_tre
     if (strchr(e->name, '/') == NULL) {
         return check_top_level(r, e);
     }
-    return r->in_folder && is_within(e->name, r->names[r->n_names - 1]) ? NULL : NOT_REQUESTED;
+    return r->folder != NULL && is_within(e->name, r->folder) ? NULL : NOT_REQUESTED;
 }
 
 struct nl_tree_request *nl_tree_request_new(const char *const *paths, size_t n, int root,
                                             const char *resumed) {
-    struct nl_tree_request *r = calloc(1, sizeof *r + n * sizeof r->names[0]);
-    char *copy = strdup(resumed);
-    if (r == NULL || copy == NULL) {
-        free(r);
-        free(copy);
-        return NULL;
+    struct nl_tree_request *r = calloc(1, sizeof *r);
+    (void)resumed;
+    if (r != NULL) {
+        *r = (struct nl_tree_request){.paths = paths, .n_paths = n, .single = root < 0};
     }
-    r->paths = paths;
-    r->n_paths = n;
-    r->root = root;
-    r->resumed = copy;
     return r;
 }
 
 void nl_tree_request_free(struct nl_tree_request *r) {
-    if (r == NULL) {
-        return;
+    if (r != NULL) {
+        tdestroy(r->names, free);
+        free(r);
     }
-    for (size_t i = 0; i < r->n_names; i++) {
-        free(r->names[i]);
-    }
-    free(r->resumed);
-    free(r);
 }

@@ -8,14 +8,12 @@
 
 #include "common/tree/entry.h"
 
+enum { NL_TREE_REQUEST_NAMES_MAX = 1000000 };  // top-level entries of one stream
+
 struct nl_tree_request;
 
-// Removes "/" and "/." from the end of a path, so that the sender names the entry after the last
-// component and not after the target of a symbolic link.
-void nl_tree_request_trim(char *path);
-
-// The paths are borrowed. `root` is the receiving folder, or -1 if the receiver chooses the name
-// itself. `resumed` is the file that an interrupted transfer was writing, or "". NULL: no memory.
+// The paths are borrowed, and spelled as path.h describes. `root` is the receiving folder, or -1 if
+// the target is a single name. `resumed` is not used. NULL: no memory.
 struct nl_tree_request *nl_tree_request_new(const char *const *paths, size_t n, int root,
                                             const char *resumed);
 void nl_tree_request_free(struct nl_tree_request *request);  // NULL is allowed

@@ -16,6 +16,7 @@
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/tree/entry.h"
+#include "common/tree/path.h"
 
 enum {
     DEPTH_MAX = 512,
@@ -439,21 +440,6 @@ static size_t put_thing(struct nl_tree_source *s, int dir, const char *path, uin
     return 0;
 }
 
-// "a/b/" and "a/b" are called b; "." and ".." as the folder is.
-static void name_after(struct nl_tree_source *s, const char *path) {
-    char real[PATH_MAX];
-    const char *last = strrchr(path, '/');
-    last = last != NULL ? last + 1 : path;
-    bool plain = *last != '\0' && strcmp(last, ".") != 0 && strcmp(last, "..") != 0;
-    if (!plain && realpath(path, real) != NULL) {
-        last = strrchr(real, '/') + 1;
-    }
-    snprintf(s->name, sizeof s->name, "%s",
-             strcmp(path, "-") == 0 ? "stdin"
-             : *last != '\0'        ? last
-                                    : "root");
-}
-
 static size_t next_in_folder(struct nl_tree_source *s, uint8_t *out) {
     struct folder *folder = &s->stack[s->depth - 1];
     errno = 0;
@@ -491,7 +477,7 @@ static size_t step(struct nl_tree_source *s, uint8_t *out, size_t size) {
     }
     if (s->next_path < s->n_paths) {
         const char *path = s->paths[s->next_path++];
-        name_after(s, path);
+        nl_tree_path_name(path, s->name, sizeof s->name);
         return put_thing(s, AT_FDCWD, path, out);
     }
     s->done = true;

@@ -8,6 +8,7 @@
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/proto/messages.h"
+#include "common/tree/path.h"
 #include "server/http/call.h"
 
 enum {
@@ -333,12 +334,14 @@ char *nl_copy_task_command(const char *builtin, char *const *argv, size_t n) {
 // ---- refusals --------------------------------------------------------------
 
 // The texts are the C library's, which the agent's program has in English.
-void nl_copy_task_refuse(struct nl_http_request *request, const char *text) {
+void nl_copy_task_refuse(const struct nl_copy_task *c, struct nl_http_request *request,
+                         const char *text) {
     static const struct {
         const char *part, *code;
         unsigned status;
     } kinds[] = {{"No such file or directory", "NOT_FOUND", 404},
                  {"Not a directory", "NOT_FOUND", 404},
+                 {"no such user on this host", "NOT_FOUND", 404},
                  {"Permission denied", "PERMISSION_DENIED", 403},
                  {"Operation not permitted", "PERMISSION_DENIED", 403},
                  {"Read-only file system", "PERMISSION_DENIED", 403},
@@ -347,10 +350,11 @@ void nl_copy_task_refuse(struct nl_http_request *request, const char *text) {
                  {" bytes, and the disk has ", "RESOURCE_EXHAUSTED", 507},
                  {"", "FAILED_PRECONDITION", 409}};
     size_t i = 0;
+    text = nl_tree_is_flag_refusal(text, strlen(text)) ? NL_TREE_TOO_OLD : text;
     while (strstr(text, kinds[i].part) == NULL) {
         i++;
     }
-    nl_http_fail(request, kinds[i].status, kinds[i].code, "", "%s", text);
+    nl_http_fail(request, kinds[i].status, kinds[i].code, "", "%s: %s", c->agent, text);
 }
 
 // Why it did not end well; `unknown`: maybe it did.
@@ -385,7 +389,7 @@ bool nl_copy_task_succeeded(const struct nl_copy_task *c, struct nl_http_request
         nl_http_fail(request, 500, "INTERNAL", "check the task, or repeat it",
                      "unknown: task %s: %s", c->id, reason);
     } else {
-        nl_copy_task_refuse(request, reason);
+        nl_copy_task_refuse(c, request, reason);
     }
     return false;
 }

@@ -38,6 +38,8 @@ void nl_copy_task_leave(struct nl_copy_task *task, bool cancel);
 
 // format=file (false; so it is without) or tree. false: it was refused.
 bool nl_http_take_format(struct nl_http_request *request, bool *ret_tree);
+// A path is absolute or starts with ~. false: the request was refused.
+bool nl_http_check_path(struct nl_http_request *request, const char *path);
 // For lists: "(send) -- /etc/hosts". Owned by the caller; NULL: no memory.
 char *nl_copy_task_command(const char *builtin, char *const *argv, size_t n);
 
@@ -47,7 +49,8 @@ const struct nl_task *nl_copy_task_record(const struct nl_copy_task *task);
 bool nl_copy_task_existed(const struct nl_copy_task *task);  // before this submit
 
 // Refuses the request with what was said about a file: `text` decides the status.
-void nl_copy_task_refuse(struct nl_http_request *request, const char *text);
+void nl_copy_task_refuse(const struct nl_copy_task *task, struct nl_http_request *request,
+                         const char *text);
 // After on_end: if the task has not ended well the request is refused with the reason.
 bool nl_copy_task_succeeded(const struct nl_copy_task *task, struct nl_http_request *request,
                             const struct nl_rpc_status *status);

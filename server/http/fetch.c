@@ -10,12 +10,13 @@
 #include "common/base/buf.h"
 #include "common/base/err.h"
 #include "common/proto/messages.h"
+#include "common/tree/path.h"
 #include "common/tree/plain.h"
 #include "server/http/api.h"
 #include "server/http/call.h"
 #include "server/http/copy_task.h"
 
-enum { HELD_MAX = 64 * 1024, PIECE = 64 * 1024, ARGV_MAX = 65 };
+enum { HELD_MAX = 64 * 1024, PIECE = 64 * 1024, ARGV_MAX = 67 };
 
 struct fetch {
     struct nl_http_request *request;  // a reference
@@ -132,7 +133,7 @@ static void refuse(struct fetch *f, enum nl_plain_found found, const char *text)
     } else if (found == NL_PLAIN_DAMAGED) {
         nl_http_fail(f->request, 502, "DATA_LOSS", "try again", "what the agent sent: %s", text);
     } else {
-        nl_copy_task_refuse(f->request, text);
+        nl_copy_task_refuse(f->task, f->request, text);
         let_go(f, false);  // it has nothing more to say
     }
     fetch_free(f);
@@ -195,7 +196,7 @@ static void on_end(void *user, const struct nl_rpc_status *status) {
         finish(f);
     } else if (!broke_off(f)) {
         if (nl_copy_task_succeeded(f->task, f->request, status)) {
-            nl_copy_task_refuse(f->request, "the file was not received completely");
+            nl_copy_task_refuse(f->task, f->request, "the file was not received completely");
         }
         fetch_free(f);
     }
@@ -215,28 +216,53 @@ static void on_ready(void *user) {
 
 // ---- the request -----------------------------------------------------------
 
-// The argv of the task; false: the request was refused.
+static bool any_path(const struct nl_http_request *request, bool (*test)(const char *path)) {
+    const char *key, *value;
+    for (size_t i = 0; nl_http_request_query_at(request, i, &key, &value); i++) {
+        if (strcmp(key, "path") == 0 && test(value)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+// The argv of the task; false: the request was refused. format=file names exactly one file, so its
+// path is never a pattern.
 static bool take_paths(struct fetch *f, struct nl_http_request *request) {
     const char *key, *value;
-    size_t n = 0;
+    size_t n = 0, n_paths = 0;
+    if (any_path(request, nl_tree_path_needs_expansion)) {
+        f->argv[n++] = (char *)(uintptr_t)NL_TREE_FLAG_EXPAND;
+    }
+    if (f->plain == NULL && any_path(request, nl_tree_path_is_pattern)) {
+        f->argv[n++] = (char *)(uintptr_t)NL_TREE_FLAG_GLOB;
+    }
     f->argv[n++] = (char *)(uintptr_t) "--";
     for (size_t i = 0; nl_http_request_query_at(request, i, &key, &value); i++) {
         if (strcmp(key, "path") != 0) {
             continue;
         }
-        if (value[0] != '/') {
-            nl_http_refuse(request, "path: '%.200s' is not absolute", value);
+        if (!nl_http_check_path(request, value)) {
             return false;
         }
         f->argv[n++] = (char *)(uintptr_t)value;
+        n_paths++;
     }
-    if (n == 1 || (n > 2 && f->plain != NULL)) {
-        nl_http_refuse(request,
-                       n == 1 ? "path is missing" : "path: several files require format=tree");
+    if (n_paths == 0 || (n_paths > 1 && f->plain != NULL)) {
+        nl_http_refuse(
+            request, n_paths == 0 ? "path is missing" : "path: several files require format=tree");
         return false;
     }
     f->n_argv = n;
     return true;
+}
+
+bool nl_http_check_path(struct nl_http_request *request, const char *path) {
+    bool ok = path[0] == '/' || nl_tree_path_home_len(path) > 0;
+    if (!ok) {
+        nl_http_refuse(request, "path: '%.200s' is not absolute; start it with / or ~", path);
+    }
+    return ok;
 }
 
 bool nl_http_take_format(struct nl_http_request *request, bool *ret_tree) {

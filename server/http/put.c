@@ -16,6 +16,7 @@
 #include "common/proto/messages.h"
 #include "common/tree/attributes.h"
 #include "common/tree/entry.h"
+#include "common/tree/path.h"
 #include "server/auth/auth.h"
 #include "server/control/control.h"
 #include "server/http/api.h"
@@ -125,6 +126,9 @@ static char *folder_of(const char *path) {
 
 static size_t put_argv(const struct put *p, char *folder, char **argv) {
     size_t n = 0;
+    if (nl_tree_path_home_len(p->path) > 0) {
+        argv[n++] = (char *)(uintptr_t)NL_TREE_FLAG_EXPAND;
+    }
     if (p->mode != NULL) {
         argv[n++] = (char *)(uintptr_t) "--mode";
         argv[n++] = (char *)(uintptr_t)p->mode;
@@ -347,17 +351,24 @@ static size_t count_paths(const struct nl_http_request *request) {
     return count;
 }
 
+static bool ends_with_name(const char *path) {
+    const char *slash = strrchr(path, '/');
+    return slash != NULL && nl_tree_name_ok(slash + 1) && !nl_tree_path_is_contents(path);
+}
+
 static bool path_ok(struct nl_http_request *request, const char *path, bool tree) {
     if (count_paths(request) != 1) {
         nl_http_refuse(request, "path: give exactly one file");
-    } else if (path[0] != '/') {
-        nl_http_refuse(request, "path: '%.200s' is not absolute", path);
-    } else if (!tree && !nl_tree_name_ok(strrchr(path, '/') + 1)) {
-        nl_http_refuse(request, "path: '%.200s' does not end with the name of a file", path);
-    } else {
-        return true;
+        return false;
     }
-    return false;
+    if (!nl_http_check_path(request, path)) {
+        return false;
+    }
+    if (!tree && !ends_with_name(path)) {
+        nl_http_refuse(request, "path: '%.200s' does not end with the name of a file", path);
+        return false;
+    }
+    return true;
 }
 
 static bool mode_ok(struct nl_http_request *request, const char *mode) {

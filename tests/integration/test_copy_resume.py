@@ -238,7 +238,7 @@ def test_messages_take_its_place(cluster, folders, way):
     assert len(lines) == 14 and lines[-1] == b"" and b"6 files" in lines[6], lines
     assert all(re.fullmatch(rb"[0-9a-f]{64}  big/file\d", line) for line in lines[7:-1]), lines
     for line in lines[:6]:
-        assert re.fullmatch(rb"(nodelink: )?big/pipe\d: no file, folder or link", line), lines
+        assert re.fullmatch(rb"nodelink: (a1: )?big/pipe\d: no file, folder or link", line), lines
 
 
 def test_those_that_ended_slow_nobody(cluster, folders):

@@ -10,6 +10,7 @@
 
 struct nl_copy_options {
     bool all, preserve;
+    bool recursive;  // has no effect
     const char *mode, *owner, *as_user;
     uint64_t parallel;
     const char *batch, *pause, *stop_after;

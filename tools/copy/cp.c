@@ -5,7 +5,7 @@
 #include "common/base/text.h"
 #include "common/selector/selector.h"
 #include "common/tree/attributes.h"
-#include "common/tree/request.h"
+#include "common/tree/path.h"
 #include "tools/copy/copy.h"
 #include "tools/core/commands.h"
 #include "tools/run/batches.h"
@@ -16,6 +16,8 @@ enum { PARALLEL_MAX = 200 };
 static const struct nl_arg ARGS[] = {
     {"preserve", 'p', NL_ARG_BOOL, ARG(preserve), NULL, NULL,
      "Preserve the mode, owner and times of the source"},
+    {"recursive", 'r', NL_ARG_BOOL, ARG(recursive), NULL, NULL,
+     "Accepted for compatibility with scp; directories are always copied recursively"},
     {"mode", 0, NL_ARG_STRING, ARG(mode), "OCTAL", NULL, "Set the mode of the copied files"},
     {"owner", 0, NL_ARG_STRING, ARG(owner), "USER[:GROUP]", NULL,
      "Set the owner of the copied files, links and new directories"},
@@ -50,10 +52,10 @@ enum side {
 
 // The colon between agents and path; an agent's id may have one, too. NULL: a path of this machine.
 static char *find_colon(char *text, enum side side) {
-    char *colon = strstr(text, ":/");
-    colon = colon != NULL ? colon : strchr(text, ':');
-    const char *slash = strchr(text, '/');
-    if (colon == NULL || (slash != NULL && slash < colon)) {
+    size_t head = strcspn(text, "/~");
+    bool before_root = head > 0 && text[head] != '\0' && text[head - 1] == ':';
+    char *colon = before_root ? text + head - 1 : memchr(text, ':', strcspn(text, "/"));
+    if (colon == NULL) {
         return NULL;
     }
     *colon = '\0';
@@ -107,7 +109,7 @@ static int sort_out(const struct nl_cli *cli, struct nl_copy *copy, char **items
         }
         *ret_agent = path != NULL ? agent : *ret_agent;
         if (path != NULL) {
-            nl_tree_request_trim(path);
+            nl_tree_path_trim(path);
             items[i] = path;
         }
     }
@@ -203,10 +205,18 @@ const struct nl_command NL_CMD_CP = {
     .operands = "SOURCE... TARGET",
     .summary = "Copy files and directories to or from hosts",
     .details =
-        "One side is a local path and the other is AGENT:PATH, where AGENT can be a selector. A "
-        "relative remote path starts at the home directory of the agent's user. Directories are "
-        "copied recursively. When you copy from several agents, each gets its own directory in "
-        "TARGET. - is standard input or output.\n"
+        "One side is a local path and the other is AGENT:PATH, where AGENT can be a selector. "
+        "Directories are copied recursively. When you copy from several agents, each gets its own "
+        "directory in TARGET. - is standard input or output.\n"
+        "\n"
+        "Paths mean what they mean to scp. A relative remote path starts at the home directory of "
+        "the agent's user, and ~ and ~USER are expanded on the agent. DIR/. copies the contents of "
+        "DIR. A remote source can contain the wildcards *, ? and [...]; quote it.\n"
+        "\n"
+        "Unlike scp, a TARGET that ends with / is created as a directory. Several sources or "
+        "matches need such a TARGET or an existing directory. Symbolic links inside a directory "
+        "are copied as links. DIR/.. is never written outside TARGET. A device or FIFO on an agent "
+        "is not written to. The guide 'Copy files and open shells' lists all differences.\n"
         "\n"
         "A file appears under its name only when it is complete and its SHA-256 is verified. A "
         "copy survives node failures. If it is interrupted, run the same command again to resume; "
@@ -221,6 +231,8 @@ const struct nl_command NL_CMD_CP = {
     .examples =
         "nodelink cp app.tar web-1:/srv/\n"
         "nodelink cp web-1:/var/log/app.log .\n"
+        "nodelink cp site/. web-1:/var/www/\n"
+        "nodelink cp 'web-1:/var/log/*.log' logs/\n"
         "nodelink cp site.conf 'web-[01-20],!web-07:/etc/app/'\n"
         "nodelink cp --all --batch 1,25% --stop-after 1 site.conf :/etc/app/\n"
         "nodelink cp --all :/etc/fstab tabs/\n",

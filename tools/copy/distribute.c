@@ -6,6 +6,7 @@
 #include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/base/text.h"
+#include "common/tree/path.h"
 #include "tools/copy/copy.h"
 #include "tools/copy/task.h"
 #include "tools/copy/upload.h"
@@ -29,6 +30,13 @@ static json_t *result_of(const struct nl_run_job *job) {
         return NULL;
     }
     return result;
+}
+
+// Why the copy failed on this agent; NULL: there is nothing to add.
+static const char *reason_of(const struct nl_run_job *job) {
+    const struct nl_buf *errors = &job->said[NL_STDERR];
+    return nl_tree_is_flag_refusal((const char *)errors->data, errors->len) ? NL_TREE_TOO_OLD
+                                                                            : job->why;
 }
 
 // The same for all.
@@ -57,7 +65,7 @@ static void print_table(const struct nl_run_many *m) {
                                                            : "failed");
         nl_table_add(&table, "%s", result != NULL ? size : "-");
         nl_table_add(&table, "%s", job->done ? took : "-");
-        nl_table_add(&table, "%s", job->why != NULL ? job->why : "");
+        nl_table_add(&table, "%s", reason_of(job) != NULL ? reason_of(job) : "");
         json_decref(result);
     }
     nl_table_print(&table, stderr);
@@ -78,8 +86,8 @@ static void print_json(const struct nl_run_many *m) {
         json_object_set_new(copy, "outcome",
                             json_string(job->done ? job->verdict.outcome : "not_started"));
         json_object_set_new(copy, "exit", json_integer(job->verdict.exit_code));
-        if (job->why != NULL) {
-            json_object_set_new(copy, "reason", json_string(job->why));
+        if (reason_of(job) != NULL) {
+            json_object_set_new(copy, "reason", json_string(reason_of(job)));
         }
         if (complaints->len > 0) {
             json_object_set_new(copy, "stderr",

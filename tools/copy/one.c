@@ -12,12 +12,13 @@
 #include "common/base/clock.h"
 #include "common/base/crypto.h"
 #include "common/base/err.h"
+#include "common/base/outfile.h"
 #include "common/base/text.h"
-#include "common/term/escape.h"
 #include "common/tree/sink.h"
 #include "common/tree/source.h"
 #include "tools/copy/copy.h"
 #include "tools/copy/key.h"
+#include "tools/copy/messages.h"
 #include "tools/copy/task.h"
 #include "tools/core/format.h"
 #include "tools/core/interrupt.h"
@@ -52,6 +53,8 @@ struct transfer {
     const char *task_id;            // of a fetch that a run has started; else NULL
     struct nl_tree_source *source;  // of a put
     struct nl_tree_sink *sink;      // of a get
+    struct nl_outfile stream;       // of a get whose target is a device or FIFO; else fd is -1
+    struct nl_copy_messages messages;
     struct nl_run_transfer run;
     struct reader reader;
     struct nl_copy_progress progress;
@@ -152,9 +155,7 @@ static int take_said(void *user, const uint8_t *data, size_t len) {
 
 static void on_note(void *user, const char *text) {
     (void)user;
-    fputs("nodelink: ", stderr);
-    nl_print_escaped(stderr, text, 2);
-    fputc('\n', stderr);
+    nl_copy_print_message(NULL, text);
 }
 
 static int write_sink(void *user, const uint8_t *data, size_t len) {
@@ -220,7 +221,7 @@ static void on_begin(void *user, uv_loop_t *loop) {
     struct transfer *t = user;
     // A pipe's other end may show something, or be the user who types.
     bool typed = t->copy->put && has_dash(t->copy) && isatty(STDIN_FILENO) == 1;
-    bool shown = !t->copy->put && is_dash(t->copy->target) && isatty(STDOUT_FILENO) == 1;
+    bool shown = t->stream.fd >= 0 && isatty(t->stream.fd) == 1;
     t->progress.tell = t->cli->json && getenv(NL_COPY_TELL) != NULL;
     if (t->progress.tell || (!t->cli->json && !typed && !shown)) {
         nl_copy_progress_open(&t->progress, loop);
@@ -232,9 +233,15 @@ static void on_message(void *user) {
     nl_copy_progress_clear(&t->progress);
 }
 
+static void write_stderr(void *user, const uint8_t *data, size_t len) {
+    struct transfer *t = user;
+    nl_copy_messages_add(&t->messages, data, len);
+}
+
 static void on_end(void *user) {
     struct transfer *t = user;
     nl_copy_progress_close(&t->progress);
+    nl_copy_messages_flush(&t->messages);
     tell_reader(t, false);
 }
 
@@ -271,6 +278,19 @@ static int open_source(struct transfer *t) {
     return rv == NL_OK ? NL_EXIT_OK : NL_EXIT_FAILED;
 }
 
+// A device, a FIFO or /dev/stdout receives the file's bytes, as standard output does for "-".
+static int open_stream(struct transfer *t) {
+    const char *target = t->copy->target;
+    int rv = is_dash(target) ? nl_outfile_open_stdout(&t->stream)
+                             : nl_outfile_open_stream(&t->stream, target);
+    if (rv != NL_OK && rv != NL_ENOTFOUND) {
+        nl_cli_fail(t->cli, &(struct nl_failure){.code = "IO", .outcome = "failed"}, "%s: %s",
+                    target, nl_outfile_problem(&t->stream));
+        return NL_EXIT_FAILED;
+    }
+    return NL_EXIT_OK;
+}
+
 static int open_sink(struct transfer *t) {
     char error[600] = "out of memory";
     const struct nl_copy *copy = t->copy;
@@ -284,7 +304,7 @@ static int open_sink(struct transfer *t) {
         .mode = copy->mode,
         .uid = copy->uid,
         .gid = copy->gid,
-        .out_fd = is_dash(copy->target) ? STDOUT_FILENO : -1,
+        .out_fd = t->stream.fd,
         .key = t->key,
         .on_note = on_note,
         .on_file = on_file,
@@ -309,7 +329,12 @@ static int open_side(struct transfer *t) {
     t->run.on_begin = on_begin;
     t->run.on_message = on_message;
     t->run.on_end = on_end;
-    return t->copy->put ? open_source(t) : open_sink(t);
+    t->run.write_stderr = write_stderr;
+    t->messages.agent = t->agent;
+    if (t->copy->put) {
+        return open_source(t);
+    }
+    return open_stream(t) == NL_EXIT_OK ? open_sink(t) : NL_EXIT_FAILED;
 }
 
 // ---- the task --------------------------------------------------------------
@@ -365,6 +390,7 @@ static int run_task(struct transfer *t) {
         }
         plan.existing = t->task_id != NULL ? &existing : NULL;
         rc = nl_run_one(t->cli, &plan, t->agent);
+        rc = t->messages.too_old ? NL_EXIT_FAILED : rc;
     }
     free(argv);
     nl_copy_task_close(&task);
@@ -439,6 +465,7 @@ static void print_result(const struct transfer *t, json_t *result, int rc, uint6
 static void close_transfer(struct transfer *t) {
     nl_tree_source_free(t->source);
     nl_tree_sink_free(t->sink);
+    nl_outfile_close(&t->stream);
     json_decref(t->sums);
     if (t->hold >= 0) {
         close(t->hold);
@@ -462,6 +489,7 @@ static int copy_once(struct nl_cli *cli, const struct nl_copy *copy, const char 
     t->agent = agent;
     t->task_id = !copy->put && ret_again != NULL ? getenv(NL_COPY_TASK) : NULL;
     t->hold = -1;
+    t->stream = NL_OUTFILE_CLOSED;
     uv_mutex_init(&t->reader.mutex);
     uv_cond_init(&t->reader.changed);
     int rc = open_side(t);

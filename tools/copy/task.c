@@ -8,16 +8,37 @@
 
 #include "common/base/err.h"
 #include "common/base/text.h"
+#include "common/tree/path.h"
 
-enum { ARGV_MAX = 8 };
+enum { ARGV_MAX = 12 };
+
+static bool any_source(const struct nl_copy *copy, bool (*test)(const char *path)) {
+    for (size_t i = 0; i < copy->n_paths; i++) {
+        if (test(copy->paths[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+// Whether a fetch can store several files. A target that ends with a slash is created.
+static bool is_directory(const char *target) {
+    struct stat st;
+    size_t len = strlen(target);
+    return (len > 0 && target[len - 1] == '/') ||
+           (strcmp(target, "-") != 0 && stat(target, &st) == 0 && S_ISDIR(st.st_mode));
+}
 
 static size_t put_argv(const struct nl_copy *copy, char **argv) {
     const struct nl_copy_options *o = copy->options;
     size_t n = 0;
+    bool expand =
+        nl_tree_path_home_len(copy->target) > 0 || any_source(copy, nl_tree_path_is_contents);
     const struct {
         bool wanted;
         const char *flag, *value;
     } flags[] = {{copy->n_paths > 1, "--many", NULL},
+                 {expand, NL_TREE_FLAG_EXPAND, NULL},
                  {o->preserve, "--preserve", NULL},
                  {o->mode != NULL, "--mode", o->mode},
                  {o->owner != NULL, "--owner", o->owner}};
@@ -35,9 +56,20 @@ static size_t put_argv(const struct nl_copy *copy, char **argv) {
 }
 
 static size_t get_argv(const struct nl_copy *copy, char **argv) {
-    argv[0] = (char *)(uintptr_t) "--";
-    memcpy(argv + 1, copy->paths, copy->n_paths * sizeof *argv);
-    return copy->n_paths + 1;
+    size_t n = 0;
+    bool glob = any_source(copy, nl_tree_path_is_pattern);
+    if (any_source(copy, nl_tree_path_needs_expansion)) {
+        argv[n++] = (char *)(uintptr_t)NL_TREE_FLAG_EXPAND;
+    }
+    if (glob) {
+        argv[n++] = (char *)(uintptr_t)NL_TREE_FLAG_GLOB;
+    }
+    if (glob && !is_directory(copy->target)) {
+        argv[n++] = (char *)(uintptr_t)NL_TREE_FLAG_SINGLE;
+    }
+    argv[n++] = (char *)(uintptr_t) "--";
+    memcpy(argv + n, copy->paths, copy->n_paths * sizeof *argv);
+    return n + copy->n_paths;
 }
 
 int nl_copy_task_init(struct nl_copy_task *task, const struct nl_copy *copy) {

@@ -131,6 +131,8 @@ enum { NL_RETRY_ON_MAX = 5 };
 struct nl_run_transfer {
     // NULL: what the task says is kept in `said`. An error cancels the task.
     int (*write)(void *user, const uint8_t *data, size_t len);
+    // Optional: receives the task's standard error, which is then not printed.
+    void (*write_stderr)(void *user, const uint8_t *data, size_t len);
     void *user;
     uint8_t said[4096];
     size_t said_len;

@@ -10,7 +10,7 @@
 #include <cmocka.h>
 
 #include "common/base/err.h"
-#include "common/tree/request.h"
+#include "common/tree/path.h"
 #include "common/tree/sink.h"
 #include "tests/unit/base/tree_folder.h"
 
@@ -119,17 +119,61 @@ static void hard_links_stay_within_the_request(void **state) {
     leave();
 }
 
-static void a_name_chosen_by_the_sender_replaces_nothing(void **state) {
+static void contents_are_written_only_on_request(void **state) {
     (void)state;
+    static const char *const NAMED[] = {"app", "app/", "*", ".*", "?", "[.]", "~app", "/", "a/./b"};
+    static const char *const CONTENTS[] = {".", "..", "a/.", "a/../", "", "~", "~/", "~u/.", "*/."};
+    for (size_t i = 0; i < sizeof NAMED / sizeof NAMED[0]; i++) {
+        expect_refused(NAMED[i], "home", LIST("d .", "f ./.bashrc"));
+    }
+    expect_refused("app", "home", LIST("d app", "f ./.bashrc"));
+    expect_refused("app", "home", LIST("d app", "h app/x ./.bashrc"));
     expect_refused(".", "home", LIST("f .bashrc"));
-    expect_refused(".", "home", LIST("f new"));
+    expect_refused(".", "home", LIST("f ."));
     expect_refused("..", "home", LIST("d src", "f src/x"));
-    expect_refused("a/..", "home", LIST("d .config"));
-    expect_refused(".", "home", LIST("d app", "d second"));
+    expect_refused("~", "home", LIST("d .config"));
+    expect_refused(".", "home/app/", LIST("d .", "f ./../.bashrc"));
+    expect_refused(".", "home/app/", LIST("d .", "l ./up ..", "f ./up/.bashrc"));
+    expect_refused(".", "home/app/", LIST("d .", "l ./up ..", "h ./x ./up/.bashrc"));
+    expect_refused(".", "home/app", LIST("d .", "l ./up ..", "f ./up/.bashrc"));
+    for (size_t i = 0; i < sizeof CONTENTS / sizeof CONTENTS[0]; i++) {
+        enter_home();
+        const char *const *answer = LIST("d .", "f ./x", "d ./sub", "h ./sub/y ./x");
+        assert_true(fetch(LIST(CONTENTS[i]), "home/src", answer));
+        assert_true(fetch(LIST(CONTENTS[i]), "home/new", answer));
+        assert_int_equal(sh("cd home && test src/x -ef src/sub/y && test new/x -ef new/sub/y"), 0);
+        leave();
+    }
+}
+
+static void a_pattern_allows_only_its_matches(void **state) {
+    (void)state;
+    expect_refused("/log/*", "home", LIST("f .bashrc"));
+    expect_refused("/log/?bashrc", "home", LIST("f .bashrc"));
+    expect_refused("/log/[!a]ssh", "home", LIST("d .ssh"));
+    expect_refused("/log/a*", "home", LIST("f app", "f other"));
+    expect_refused("/*/app", "home", LIST("f other"));
+    expect_refused("/log/a\\*", "home", LIST("f app"));
+    expect_refused("/log/*", "home", LIST("l app .bashrc"));
+    expect_refused("/log/*", "home", LIST("h app .bashrc"));
+    expect_refused("/log/*", "home", LIST("d app", "f src/x"));
+    expect_refused("/log/*", "home/app", LIST("f one", "f two"));
     enter_home();
-    assert_true(fetch(LIST("."), "home", LIST("d deploy", "f deploy/x")));
-    assert_true(fetch(LIST("."), "home/named", LIST("d .any", "f .any/x")));
-    assert_int_equal(sh("test -f home/deploy/x && test -f home/named/x"), 0);
+    assert_true(fetch(LIST("*.log", "none*", "plain", "x[1]", "a\\*", ".h*", "*/"), "home",
+                      LIST("f a.log", "f b.log", "h c.log a.log", "f plain", "f x[1]", "f a*",
+                           "f .hidden", "d dir", "f dir/.x")));
+    leave();
+}
+
+static void a_home_directory_has_the_name_of_its_user(void **state) {
+    (void)state;
+    expect_refused("~app", "home", LIST("d src", "f src/x"));
+    expect_refused("~app", "home", LIST("d apps"));
+    expect_refused("~app/x", "home", LIST("d app2"));
+    enter_home();
+    assert_true(fetch(LIST("~app", "~app/x", "~/y"), "home", LIST("d app", "f x", "f y")));
+    assert_true(fetch(LIST("~www-data"), "home/named", LIST("d www", "f www/x")));
+    assert_int_equal(sh("test -f home/named/x"), 0);
     leave();
 }
 
@@ -150,13 +194,13 @@ static void honest_answers_are_written(void **state) {
 
 static void paths_are_trimmed(void **state) {
     (void)state;
-    static const char *const cases[][2] = {{"a/b/", "a/b"}, {"a/b/.//", "a/b"}, {"/", "/"},
-                                           {"/.", "/"},     {"./", "."},        {"a/../", "a/.."},
-                                           {"a.", "a."},    {"-/", "-/"},       {"", ""}};
+    static const char *const cases[][2] = {{"a/b/", "a/b"}, {"a/b/.//", "a/b/."}, {"/", "/"},
+                                           {"/.", "/."},    {"./", "."},          {"a/../", "a/.."},
+                                           {"*/", "*/"},    {"-/", "-/"},         {"", ""}};
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         char path[16];
         snprintf(path, sizeof path, "%s", cases[i][0]);
-        nl_tree_request_trim(path);
+        nl_tree_path_trim(path);
         assert_string_equal(path, cases[i][1]);
     }
 }
@@ -166,7 +210,9 @@ int main(void) {
         cmocka_unit_test(other_names_are_refused),
         cmocka_unit_test(links_do_not_redirect_writes),
         cmocka_unit_test(hard_links_stay_within_the_request),
-        cmocka_unit_test(a_name_chosen_by_the_sender_replaces_nothing),
+        cmocka_unit_test(contents_are_written_only_on_request),
+        cmocka_unit_test(a_pattern_allows_only_its_matches),
+        cmocka_unit_test(a_home_directory_has_the_name_of_its_user),
         cmocka_unit_test(honest_answers_are_written),
         cmocka_unit_test(paths_are_trimmed),
     };

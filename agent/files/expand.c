@@ -1,0 +1,176 @@
+#include "agent/files/expand.h"
+
+#include <errno.h>
+#include <glob.h>
+#include <pwd.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "common/tree/path.h"
+#include "common/tree/request.h"
+
+static bool report(const char *operand, const char *problem) {
+    fprintf(stderr, "%s: %s\n", operand, problem);
+    return false;
+}
+
+// ---- home directories ------------------------------------------------------
+
+// The directory for the first `len` characters of `operand`; borrowed. As in a shell, "~" is $HOME.
+static const char *find_home(const char *operand, size_t len) {
+    char name[256];
+    const char *home = len == 1 ? getenv("HOME") : NULL;
+    if (home == NULL || *home == '\0') {
+        snprintf(name, sizeof name, "%.*s", (int)(len - 1), operand + 1);
+        const struct passwd *user = len == 1 ? getpwuid(geteuid()) : getpwnam(name);
+        if (user == NULL) {
+            report(operand, "no such user on this host; write ./~ for a name that starts with ~");
+            return NULL;
+        }
+        home = user->pw_dir;
+    }
+    if (*home != '/') {
+        report(operand, "the user has no home directory; use an absolute path");
+        return NULL;
+    }
+    return home;
+}
+
+// Returns `directory` and `rest` joined; owned. For a pattern, the directory's name is escaped.
+static char *join(const char *directory, const char *rest, bool as_pattern) {
+    size_t rest_size = strlen(rest) + 1;
+    char *path = malloc(2 * strlen(directory) + rest_size), *at = path;
+    if (path == NULL) {
+        return NULL;
+    }
+    for (; *directory != '\0'; directory++) {
+        if (as_pattern && nl_tree_path_is_pattern((const char[]){*directory, '\0'})) {
+            *at++ = '\\';
+        }
+        *at++ = *directory;
+    }
+    memcpy(at, rest, rest_size);
+    return path;
+}
+
+static bool is_only_slashes(const char *text) {
+    return text[strspn(text, "/")] == '\0';
+}
+
+bool nl_files_expand_target(const char *operand, const struct nl_files_path_flags *flags,
+                            char out[PATH_MAX]) {
+    size_t len = flags->expand ? nl_tree_path_home_len(operand) : 0;
+    const char *home = len > 0 ? find_home(operand, len) : "";
+    if (home == NULL) {
+        return false;
+    }
+    // With "/.", a missing home directory is an error. It is neither created nor used as a name.
+    const char *rest = len > 0 && is_only_slashes(operand + len) ? "/." : operand + len;
+    return snprintf(out, PATH_MAX, "%s%s", home, rest) < PATH_MAX ||
+           report(operand, strerror(ENAMETOOLONG));
+}
+
+// ---- sources ---------------------------------------------------------------
+
+// Takes ownership of `path`, which is NULL after a failed allocation.
+static bool add(struct nl_files_paths *paths, const char *operand, char *path) {
+    if (path != NULL && paths->n == NL_TREE_REQUEST_NAMES_MAX) {
+        free(path);
+        return report(operand, "too many files match; copy their directory instead");
+    }
+    if (path != NULL && paths->n == paths->capacity) {
+        size_t capacity = 2 * paths->capacity + 16;
+        char **items = realloc(paths->items, capacity * sizeof *items);
+        if (items != NULL) {
+            paths->items = items;
+            paths->capacity = capacity;
+        }
+    }
+    if (path == NULL || paths->n == paths->capacity) {
+        free(path);
+        return report(operand, "out of memory");
+    }
+    paths->items[paths->n++] = path;
+    return true;
+}
+
+static bool add_matches(struct nl_files_paths *paths, const char *operand, const char *home,
+                        const char *rest) {
+    glob_t found = {0};
+    char *pattern = join(home, rest, true);
+    int rc = pattern != NULL ? glob(pattern, 0, NULL, &found) : GLOB_NOSPACE;
+    bool ok = rc != GLOB_NOSPACE || report(operand, "out of memory");
+    for (size_t i = 0; ok && rc == 0 && i < found.gl_pathc; i++) {
+        const char *match = found.gl_pathv[i];
+        // ".*" also matches "." and "..", which nobody means. "-" would be standard input.
+        if (!nl_tree_path_is_contents(match) || nl_tree_path_is_contents(rest)) {
+            ok = add(paths, operand, join(strcmp(match, "-") == 0 ? "./" : "", match, false));
+        }
+    }
+    globfree(&found);
+    free(pattern);
+    return ok;
+}
+
+// An older client does not accept NL_TREE_CONTENTS. It expects the directory's real name.
+static char *literal_source(const char *operand) {
+    char *real = nl_tree_path_is_contents(operand) ? realpath(operand, NULL) : NULL;
+    return real != NULL ? real : strdup(operand);
+}
+
+static bool add_source(struct nl_files_paths *paths, const char *operand,
+                       const struct nl_files_path_flags *flags) {
+    size_t len = flags->expand ? nl_tree_path_home_len(operand) : 0, before = paths->n;
+    const char *home = len > 0 ? find_home(operand, len) : "", *rest = operand + len;
+    if (home == NULL) {
+        return false;
+    }
+    if (len == 1 && is_only_slashes(rest)) {
+        rest = "/.";
+    } else if (flags->expand && *operand == '\0') {
+        rest = ".";
+    }
+    if (flags->glob && nl_tree_path_is_pattern(rest) && !add_matches(paths, operand, home, rest)) {
+        return false;
+    }
+    return paths->n > before ||
+           add(paths, operand, flags->expand ? join(home, rest, false) : literal_source(operand));
+}
+
+static bool add_sources(struct nl_files_paths *paths, char *const *operands, size_t n,
+                        const struct nl_files_path_flags *flags) {
+    for (size_t i = 0; i < n; i++) {
+        size_t before = paths->n;
+        if (!add_source(paths, operands[i], flags)) {
+            return false;
+        }
+        if (flags->single && paths->n - before > 1) {
+            fprintf(stderr,
+                    "%s: %zu names match, but the target is not a directory; name a directory, or "
+                    "end the target with / to create it\n",
+                    operands[i], paths->n - before);
+            return false;
+        }
+    }
+    return true;
+}
+
+bool nl_files_expand_sources(char *const *operands, size_t n,
+                             const struct nl_files_path_flags *flags, struct nl_files_paths *ret) {
+    *ret = (struct nl_files_paths){0};
+    bool ok = add_sources(ret, operands, n, flags);
+    if (!ok) {
+        nl_files_paths_close(ret);
+    }
+    return ok;
+}
+
+void nl_files_paths_close(struct nl_files_paths *paths) {
+    for (size_t i = 0; i < paths->n; i++) {
+        free(paths->items[i]);
+    }
+    free(paths->items);
+    *paths = (struct nl_files_paths){0};
+}

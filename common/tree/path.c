@@ -1,0 +1,71 @@
+#include "common/tree/path.h"
+
+#include <stdio.h>
+#include <string.h>
+
+bool nl_tree_is_flag_refusal(const char *message, size_t len) {
+    static const char *const REFUSALS[] = {"receive: give flags, -- and one target",
+                                           "send: give -- and what to copy"};
+    for (size_t i = 0; i < sizeof REFUSALS / sizeof REFUSALS[0]; i++) {
+        size_t needed = strlen(REFUSALS[i]);
+        if (len >= needed && memcmp(message, REFUSALS[i], needed) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+// Ignores slashes at the end.
+static const char *last_component(const char *path, size_t *ret_len) {
+    size_t end = strlen(path);
+    while (end > 0 && path[end - 1] == '/') {
+        end--;
+    }
+    size_t start = end;
+    while (start > 0 && path[start - 1] != '/') {
+        start--;
+    }
+    *ret_len = end - start;
+    return path + start;
+}
+
+size_t nl_tree_path_home_len(const char *path) {
+    return path[0] == '~' ? strcspn(path, "/") : 0;
+}
+
+bool nl_tree_path_is_contents(const char *path) {
+    size_t len;
+    const char *last = last_component(path, &len);
+    return (len == 1 || len == 2) && strncmp(last, "..", len) == 0;
+}
+
+bool nl_tree_path_is_pattern(const char *path) {
+    return strpbrk(path, "*?[\\") != NULL;
+}
+
+bool nl_tree_path_needs_expansion(const char *path) {
+    return path[0] == '\0' || path[0] == '~' || nl_tree_path_is_contents(path);
+}
+
+void nl_tree_path_name(const char *path, char *out, size_t size) {
+    size_t len;
+    const char *last = last_component(path, &len);
+    const char *fixed = nl_tree_path_is_contents(path) ? NL_TREE_CONTENTS
+                        : strcmp(path, "-") == 0       ? "stdin"
+                        : len == 0                     ? "root"
+                                                       : NULL;
+    if (fixed != NULL) {
+        snprintf(out, size, "%s", fixed);
+    } else {
+        snprintf(out, size, "%.*s", (int)(len < size ? len : size), last);
+    }
+}
+
+void nl_tree_path_trim(char *path) {
+    size_t len;
+    size_t start = (size_t)(last_component(path, &len) - path);
+    bool becomes_stdin = start == 0 && len == 1 && path[0] == '-';
+    if (len > 0 && !becomes_stdin && !nl_tree_path_is_pattern(path)) {
+        path[start + len] = '\0';
+    }
+}
