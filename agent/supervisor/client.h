@@ -21,8 +21,6 @@
 // Version 2: the link looks at NL_SUP_BASE_FILE. 3: tasks have standard input and terminals. 4:
 // they run as other users, and have bounds.
 #define NL_SUP_PROTOCOL_VERSION 4u
-#define NL_SUP_PROTOCOL_INPUT 3u
-#define NL_SUP_PROTOCOL_HOSTS 4u
 // The oldest supervisor that a link of this version can talk to. An upgrade of the agent finds the
 // supervisor of the version before, with tasks under it: keep this low.
 #define NL_SUP_PROTOCOL_OLDEST 1u

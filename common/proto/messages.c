@@ -1,6 +1,7 @@
 #include "common/proto/messages.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 ProtobufCMessage *nl_message_new(const ProtobufCMessageDescriptor *type) {
     ProtobufCMessage *message = malloc(type->sizeof_message);
@@ -51,4 +52,55 @@ ProtobufCMessage *nl_message_unpack(const ProtobufCMessageDescriptor *type, cons
                                     size_t len, struct nl_message_cap *cap) {
     ProtobufCAllocator allocator = {capped_alloc, capped_free, cap};
     return protobuf_c_message_unpack(type, &allocator, len, data);
+}
+
+static size_t value_size(const ProtobufCFieldDescriptor *field) {
+    switch (field->label == PROTOBUF_C_LABEL_REPEATED ? PROTOBUF_C_TYPE_MESSAGE : field->type) {
+        case PROTOBUF_C_TYPE_STRING:
+        case PROTOBUF_C_TYPE_MESSAGE:
+            return sizeof(void *);
+        case PROTOBUF_C_TYPE_BYTES:
+            return sizeof(ProtobufCBinaryData);
+        case PROTOBUF_C_TYPE_INT64:
+        case PROTOBUF_C_TYPE_SINT64:
+        case PROTOBUF_C_TYPE_SFIXED64:
+        case PROTOBUF_C_TYPE_UINT64:
+        case PROTOBUF_C_TYPE_FIXED64:
+        case PROTOBUF_C_TYPE_DOUBLE:
+            return sizeof(uint64_t);
+        default:
+            return sizeof(uint32_t);
+    }
+}
+
+bool nl_message_has(const ProtobufCMessage *message, const char *name) {
+    static const char ZERO[sizeof(uint64_t)];
+    const ProtobufCFieldDescriptor *field =
+        protobuf_c_message_descriptor_get_field_by_name(message->descriptor, name);
+    const char *base = (const char *)message;
+    if (field == NULL) {
+        return false;
+    }
+    if (field->label == PROTOBUF_C_LABEL_REPEATED) {
+        return *(const size_t *)(const void *)(base + field->quantifier_offset) > 0;
+    }
+    const void *value = base + field->offset;
+    if (field->type == PROTOBUF_C_TYPE_STRING) {
+        const char *text = *(char *const *)value;
+        return text != NULL && text[0] != '\0';
+    }
+    return field->type == PROTOBUF_C_TYPE_BYTES ? ((const ProtobufCBinaryData *)value)->len > 0
+                                                : memcmp(value, ZERO, value_size(field)) != 0;
+}
+
+void nl_message_copy_field(ProtobufCMessage *to, const ProtobufCMessage *from, const char *name) {
+    const ProtobufCFieldDescriptor *target =
+        protobuf_c_message_descriptor_get_field_by_name(to->descriptor, name);
+    const ProtobufCFieldDescriptor *source =
+        protobuf_c_message_descriptor_get_field_by_name(from->descriptor, name);
+    memcpy((char *)to + target->offset, (const char *)from + source->offset, value_size(source));
+    if (source->label == PROTOBUF_C_LABEL_REPEATED) {
+        memcpy((char *)to + target->quantifier_offset,
+               (const char *)from + source->quantifier_offset, sizeof(size_t));
+    }
 }

@@ -16,6 +16,11 @@ ProtobufCMessage *nl_message_clone(const ProtobufCMessage *message);
 // A text for a string field: never NULL.
 char *nl_message_text(const char *text);
 
+// Whether the field with this name exists and is not empty or zero. Not for members of a oneof.
+bool nl_message_has(const ProtobufCMessage *message, const char *name);
+// Shallow copy of a field that both messages have, with the same name and type.
+void nl_message_copy_field(ProtobufCMessage *to, const ProtobufCMessage *from, const char *name);
+
 // How much memory a message may take when it is unpacked.
 struct nl_message_cap {
     size_t left;     // in all: what is freed in between isn't given back, so the sum is the same

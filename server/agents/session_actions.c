@@ -10,6 +10,7 @@
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/proto/messages.h"
+#include "common/proto/task_features.h"
 #include "server/agents/session_reconcile.h"
 #include "server/agents/session_reports.h"
 #include "server/agents/session_slots.h"
@@ -596,16 +597,7 @@ static bool fill_run(struct nl_session_core *core, uint64_t now_ms, const struct
     if (core->config.extended) {
         Nodelink__V1__ShellOptions *options = &a->body.run.options;
         nodelink__v1__shell_options__init(options);
-        options->n_argv = spec->n_argv;
-        options->argv = spec->argv;
-        options->timeout_ms = spec->timeout_ms;
-        options->kill_grace_ms = spec->kill_grace_ms;
-        options->input = spec->input;
-        options->terminal = spec->terminal;
-        options->unattended_ms = spec->unattended_ms;
-        options->builtin = spec->builtin;
-        options->as_user = spec->as_user;
-        options->bounds = spec->bounds;
+        nl_task_copy_options(options, spec);
         if (spec->secrets != NULL) {
             options->sealed_secrets = spec->secrets->sealed;
         }

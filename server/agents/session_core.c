@@ -9,6 +9,7 @@
 
 #include "cluster/state/rights.h"
 #include "common/base/err.h"
+#include "common/proto/task_features.h"
 #include "server/agents/session_reconcile.h"
 #include "server/agents/session_reports.h"
 #include "server/agents/session_slots.h"
@@ -212,17 +213,12 @@ void session_give_up(struct nl_session_core *core, uint64_t now_ms, const struct
 
 const char *session_unfit(struct nl_session_core *core, uint64_t now_ms,
                           const struct nl_task *task) {
-    bool newer =
-        task->spec->input || task->spec->terminal != NULL || task->spec->builtin[0] != '\0';
-    if (newer && !core->takes_input) {
-        return "the agent's version does not support standard input, terminals or copies: upgrade "
-               "the agent";
-    }
-    if ((task->spec->as_user[0] != '\0' || task->spec->bounds != NULL) && !core->takes_hosts) {
-        return "the agent's version does not support --as or resource limits: upgrade the agent";
-    }
-    if (task->spec->secrets != NULL && !core->takes_secrets) {
-        return "the agent's version does not support secrets: upgrade the agent";
+    const struct nl_task_feature *missing =
+        nl_task_unsupported_by_agent(task->spec, core->features);
+    if (missing != NULL) {
+        snprintf(core->unfit, sizeof core->unfit,
+                 "the agent's version does not support %s: upgrade the agent", missing->what);
+        return core->unfit;
     }
     uint64_t wall = (uint64_t)((int64_t)now_ms + core->wall_ahead_ms);
     uint64_t start = nl_task_start_deadline_ms(task), finish = nl_task_finish_deadline_ms(task);

@@ -6,6 +6,7 @@
 #include "common/base/text.h"
 #include "common/proto/labels.h"
 #include "common/proto/messages.h"
+#include "common/proto/task_features.h"
 #include "common/tls/seal.h"
 #include "server/agents/session_reconcile.h"
 #include "server/agents/session_reports.h"
@@ -62,8 +63,7 @@ static void on_hello(struct nl_session_core *core, const Nodelink__V1__TaskRespo
         return;
     }
     core->beats = frame->hello->beats;
-    core->takes_input = frame->hello->input;
-    core->takes_hosts = frame->hello->hosts;
+    core->features = nl_task_agent_features(frame->hello);
     core->takes_secrets = frame->hello->sealing_certificate[0] != '\0';
     core->has_boot_id = frame->hello->host_boot_id[0] != '\0';
     core->register_due = true;

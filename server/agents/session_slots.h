@@ -88,9 +88,9 @@ struct nl_session_core {
     const struct nl_task *scan;             // where the search goes on; valid within one round
     const struct nl_task *sending;          // of the RUN action that is out; valid until its done
     bool register_due, registering, welcome_due, drain_due, pong_due, ping_due, close_due;
-    bool servers_due;  // the nodes are others than the agent was told
-    bool takes_input;  // the agent knows tasks with a standard input
-    bool takes_hosts;  // and as other users, and with bounds
+    bool servers_due;   // the nodes are others than the agent was told
+    uint64_t features;  // of tasks, as the agent's Hello declared them
+    char unfit[128];    // the text that session_unfit returned last
     bool takes_secrets;
     bool has_boot_id;      // its Hello named the boot id of the host
     bool beats, beat_due;  // the agent takes them: something is to be said every session_beat_ms

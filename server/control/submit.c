@@ -10,6 +10,7 @@
 #include "common/docker/validate.h"
 #include "common/proto/labels.h"
 #include "common/proto/messages.h"
+#include "common/proto/task_features.h"
 #include "common/tls/seal.h"
 #include "server/auth/auth.h"
 #include "server/auth/command_text.h"
@@ -27,7 +28,6 @@ enum {
     MEMORY_MIN = 1024 * 1024,  // of bounds
     CPU_MILLIS_MIN = 10,
     CPU_MILLIS_MAX = 1000000,
-    RULES_DOCKER = 2,  // Command.rules
 };
 
 // ---- what is asked for -----------------------------------------------------
@@ -307,22 +307,9 @@ static bool takes_secrets(struct nl_control_op *op, const char *agent_id) {
 }
 
 bool nl_submit_all_know(struct nl_control_op *op, const Nodelink__V1__TaskSpec *spec) {
-    if (spec->private_output && !nl_control_all_know(op, NL_STATE_RULES_SAFE, "private tasks")) {
-        return false;
-    }
-    if (spec->secrets != NULL && (!nl_control_all_know(op, NL_STATE_RULES_HOSTS, "secrets") ||
-                                  !takes_secrets(op, spec->agent_id))) {
-        return false;
-    }
-    if ((spec->as_user[0] != '\0' || spec->bounds != NULL) &&
-        !nl_control_all_know(op, NL_STATE_RULES_HOSTS, "host users (--as) and resource limits")) {
-        return false;
-    }
-    if (wants_input(spec) || spec->builtin[0] != '\0') {
-        return nl_control_all_know(op, NL_STATE_RULES_INPUT,
-                                   "terminals, standard input and copies");
-    }
-    return spec->docker == NULL || nl_control_all_know(op, RULES_DOCKER, "Docker operations");
+    const struct nl_task_feature *newest = nl_task_unsupported_by_nodes(spec, 0);
+    return (newest == NULL || nl_control_all_know(op, newest->node_version, newest->what)) &&
+           (spec->secrets == NULL || takes_secrets(op, spec->agent_id));
 }
 
 const char *nl_submit_command(const struct nl_server *server, const Nodelink__V1__TaskSpec *spec,

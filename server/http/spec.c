@@ -6,68 +6,35 @@
 #include "common/base/err.h"
 #include "common/json/message.h"
 #include "common/proto/messages.h"
+#include "common/proto/task_features.h"
 
 #define SUBMIT (&nodelink__v1__submit_task_request__descriptor)
 #define SPEC (&nodelink__v1__task_spec__descriptor)
 
-// What a submit takes: all of the two messages, but `report_end`, which is for streams of submits,
-// and `upload`, which is for files. tests/integration/test_http_description.py finds what
-// is missing here.
-static const struct field {
-    const char *name;                      // in JSON
-    const ProtobufCMessageDescriptor *of;  // the message that has it
-    const char *member;                    // its name there
-    const char *schema;                    // NULL: what the member's type says
-} FIELDS[] = {
-    {"id", SUBMIT, "task_id", NULL},
-    {"agent", SPEC, "agent_id", "{\"type\":\"string\",\"minLength\":1}"},
-    {"cmd", SPEC, "cmd", NULL},
-    {"argv", SPEC, "argv", NULL},
-    {"env", SPEC, "env",
-     "{\"type\":\"array\",\"items\":{\"type\":\"string\",\"pattern\":\"^[^=]+=\"}}"},
-    {"working_dir", SPEC, "working_dir", NULL},
-    {"docker", SPEC, "docker", NULL},
-    {"labels", SPEC, "labels", NULL},
-    {"timeout_ms", SPEC, "timeout_ms", NULL},
-    {"kill_grace_ms", SPEC, "kill_grace_ms", NULL},
-    {"wait_for_agent_ms", SPEC, "wait_for_agent_ms", NULL},
-    {"attempts", SPEC, "attempts", NULL},
-    {"retry_on", SPEC, "retry_on", NULL},
-    {"retry_delay_ms", SPEC, "retry_delay_ms", NULL},
-    {"retry_delay_max_ms", SPEC, "retry_delay_max_ms", NULL},
-    {"start_by_ms", SPEC, "start_by_ms", NULL},
-    {"start_within_ms", SPEC, "start_within_ms", NULL},
-    {"finish_by_ms", SPEC, "finish_by_ms", NULL},
-    {"finish_within_ms", SPEC, "finish_within_ms", NULL},
-    {"input", SPEC, "input", NULL},
-    {"terminal", SPEC, "terminal", NULL},
-    {"unattended_ms", SPEC, "unattended_ms", NULL},
-    {"builtin", SPEC, "builtin", NULL},
-    {"as_user", SPEC, "as_user", NULL},
-    {"bounds", SPEC, "bounds", NULL},
-    {"secrets", SPEC, "secrets", NULL},
-    {"private", SPEC, "private_output", NULL},
-    {"job", SPEC, "job", NULL},
-    {"parameters", SPEC, "job_parameters", NULL},
-    {NULL, NULL, NULL, NULL},
-};
-
-static const ProtobufCFieldDescriptor *member_of(const struct field *field) {
-    return protobuf_c_message_descriptor_get_field_by_name(field->of, field->member);
+// The request takes "id", and the fields of NL_TASK_FIELDS that have an API name.
+static const ProtobufCFieldDescriptor *member_of(const struct nl_task_field *field) {
+    return protobuf_c_message_descriptor_get_field_by_name(SPEC, field->name);
 }
 
-static bool has_field(enum nl_spec_kind kind, const struct field *field) {
-    bool left_out = kind == NL_SPEC_CHECK ? strncmp(field->member, "job", strlen("job")) == 0
-                                          : strcmp(field->name, "agent") == 0;
-    return kind == NL_SPEC_SUBMIT || (field->of == SPEC && !left_out);
+static const ProtobufCFieldDescriptor *id_member(void) {
+    return protobuf_c_message_descriptor_get_field_by_name(SUBMIT, "task_id");
+}
+
+static bool has_field(enum nl_spec_kind kind, const struct nl_task_field *field) {
+    bool left_out = kind == NL_SPEC_CHECK ? strncmp(field->name, "job", strlen("job")) == 0
+                                          : strcmp(field->name, "agent_id") == 0;
+    return field->api_name != NULL && (kind == NL_SPEC_SUBMIT || !left_out);
 }
 
 static int take_field(Nodelink__V1__SubmitTaskRequest *request, enum nl_spec_kind kind,
                       const char *key, json_t *value, char *error_text, size_t error_size) {
-    for (const struct field *f = FIELDS; f->name != NULL; f++) {
-        if (strcmp(key, f->name) == 0 && has_field(kind, f)) {
-            ProtobufCMessage *message = f->of == SUBMIT ? &request->base : &request->spec->base;
-            return nl_json_take(message, member_of(f), key, value, error_text, error_size);
+    if (kind == NL_SPEC_SUBMIT && strcmp(key, "id") == 0) {
+        return nl_json_take(&request->base, id_member(), key, value, error_text, error_size);
+    }
+    for (const struct nl_task_field *f = NL_TASK_FIELDS; f->name != NULL; f++) {
+        if (has_field(kind, f) && strcmp(key, f->api_name) == 0) {
+            return nl_json_take(&request->spec->base, member_of(f), key, value, error_text,
+                                error_size);
         }
     }
     snprintf(error_text, error_size, "unknown field '%.64s'", key);
@@ -153,13 +120,17 @@ int nl_http_spec_take(json_t *object, enum nl_spec_kind kind, Nodelink__V1__Task
 
 json_t *nl_http_spec_schema(enum nl_spec_kind kind) {
     json_t *properties = json_object();
-    for (const struct field *f = FIELDS; f->name != NULL; f++) {
+    if (kind == NL_SPEC_SUBMIT) {
+        json_object_set_new(properties, "id", nl_json_schema(id_member()));
+    }
+    for (const struct nl_task_field *f = NL_TASK_FIELDS; f->name != NULL; f++) {
         if (has_field(kind, f)) {
-            json_object_set_new(
-                properties, f->name,
-                f->schema != NULL ? json_loads(f->schema, 0, NULL) : nl_json_schema(member_of(f)));
+            json_object_set_new(properties, f->api_name, nl_json_schema(member_of(f)));
         }
     }
+    json_object_set_new(json_object_get(properties, "agent"), "minLength", json_integer(1));
+    json_object_set_new(json_object_get(json_object_get(properties, "env"), "items"), "pattern",
+                        json_string("^[^=]+="));
     json_t *required = json_array();
     if (kind != NL_SPEC_OF_RUN) {
         json_array_append_new(required, json_string("agent"));

@@ -6,6 +6,7 @@
 
 #include "common/base/err.h"
 #include "common/proto/runs.h"
+#include "common/proto/task_features.h"
 
 enum { SUBMIT_MS_MAX = 10000, ASK_MS = 2000 };
 
@@ -131,9 +132,8 @@ static void on_submitted(void *user, const struct nl_client_error *error,
 }
 
 static int start(struct submit *s) {
-    const Nodelink__V1__TaskSpec *spec = s->request->spec;
-    bool newer = spec->input || spec->terminal != NULL || spec->builtin[0] != '\0' ||
-                 spec->as_user[0] != '\0' || spec->bounds != NULL;
+    // The first release has feature version 6, and would ignore fields that it does not know.
+    bool newer = nl_task_unsupported_by_nodes(s->request->spec, 6) != NULL;
     struct nl_client_call call = {
         .method = newer ? "SubmitInputTask" : "SubmitTask",
         .request = &s->request->base,

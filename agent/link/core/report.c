@@ -5,6 +5,7 @@
 
 #include "agent/link/core/internal.h"
 #include "common/base/text.h"
+#include "common/proto/task_features.h"
 
 // Results on their way on one stream. Each may have 64 KiB of output with it, and what waits for a
 // server to read is bounded.
@@ -101,8 +102,7 @@ void nl_link_report_hello(struct nl_link_core *core, struct nl_link_conn *conn) 
         h.message.os = (char *)core->options.os;
         h.message.host_boot_id = (char *)core->options.host_boot_id;
         h.message.beats = true;
-        h.message.input = true;
-        h.message.hosts = true;
+        nl_task_declare_features(&h.message);
         h.message.n_labels = core->labels.count;
         h.message.labels = core->labels.pointers;
         fill_refs(core, conn, &h);

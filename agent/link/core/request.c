@@ -107,18 +107,14 @@ static void run(struct nl_link_core *core, struct nl_link_conn *conn,
 }
 
 // A supervisor of the version before lives on as long as its tasks do.
-static const char *input_problem(const struct nl_link_core *core,
-                                 const Nodelink__V1__ShellOptions *options) {
+static const char *secrets_problem(const struct nl_link_core *core,
+                                   const Nodelink__V1__ShellOptions *options) {
     bool sealed = options != NULL && options->sealed_secrets.len > 0;
     if (sealed && core->sup_attached && core->sealing_certificate[0] == '\0') {
         return "the agent was upgraded, but its old supervisor does not support secrets and keeps "
                "running until its tasks have ended: try again then";
     }
-    bool wanted = options != NULL && (options->input || options->terminal != NULL);
-    return wanted && core->sup_attached && core->sup_version < NL_SUP_PROTOCOL_INPUT
-               ? "the agent was upgraded, but its old supervisor does not support standard input "
-                 "or terminals and keeps running until its tasks have ended: try again then"
-               : NULL;
+    return NULL;
 }
 
 static const char *user_problem(const struct nl_link_core *core,
@@ -149,13 +145,13 @@ static const char *work_problem(const struct nl_link_core *core,
     if (request->task_case == NODELINK__V1__TASK_REQUEST__TASK_SHELL_EXECUTE) {
         const char *wrong = nl_link_validate_shell(request->shell_execute, request->shell_options);
         wrong = wrong == NULL ? user_problem(core, request->shell_options) : wrong;
-        return wrong == NULL ? input_problem(core, request->shell_options) : wrong;
+        return wrong == NULL ? secrets_problem(core, request->shell_options) : wrong;
     }
     if (core->options.docker_off) {
         return "Docker operations are switched off on this agent (docker = off)";
     }
     const char *wrong = nl_docker_problem(request->docker_operation);
-    return wrong == NULL ? input_problem(core, request->shell_options) : wrong;
+    return wrong == NULL ? secrets_problem(core, request->shell_options) : wrong;
 }
 
 static void work(struct nl_link_core *core, struct nl_link_conn *conn,

@@ -5,6 +5,7 @@
 
 #include "agent/link/core/internal.h"
 #include "agent/supervisor/client.h"
+#include "common/proto/task_features.h"
 
 // A release is worth a message when it frees so many bytes.
 enum { RELEASE_BYTES_MIN = 256 * 1024 };
@@ -39,10 +40,6 @@ static void expect_word(struct nl_link_core *core) {
     }
 }
 
-static bool needs_hosts(const Nodelink__V1__ShellOptions *options) {
-    return options != NULL && (options->as_user[0] != '\0' || options->bounds != NULL);
-}
-
 // Also again, to a supervisor that has never got it.
 void nl_link_sup_run(struct nl_link_core *core, struct nl_link_task *task) {
     if (!core->sup_attached || task->run == NULL) {
@@ -53,12 +50,15 @@ void nl_link_sup_run(struct nl_link_core *core, struct nl_link_task *task) {
                                "not started by its deadline");
         return;
     }
-    if (core->sup_version < NL_SUP_PROTOCOL_HOSTS && needs_hosts(task->run->run->options)) {
-        // It would run it as the agent's own user, and without bounds.
-        nl_link_finish_locally(
-            core, task, NODELINK__V1__TASK_RESULT__KIND__NOT_STARTED,
-            "the agent was upgraded, but its old supervisor does not support --as or resource "
-            "limits and keeps running until its tasks have ended: try again then");
+    const struct nl_task_feature *missing =
+        nl_task_unsupported_by_supervisor(task->run->run->options, core->sup_version);
+    if (missing != NULL) {
+        char why[256];
+        snprintf(why, sizeof why,
+                 "the agent was upgraded, but its old supervisor does not support %s and keeps "
+                 "running until its tasks have ended: try again then",
+                 missing->what);
+        nl_link_finish_locally(core, task, NODELINK__V1__TASK_RESULT__KIND__NOT_STARTED, why);
         return;
     }
     set_limits(core, task);

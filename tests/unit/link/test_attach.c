@@ -11,6 +11,8 @@
 #include "agent/supervisor/client.h"
 #include "tests/unit/link/fixture.h"
 
+enum { PROTOCOL_INPUT = 3, PROTOCOL_HOSTS = 4 };  // supervisor versions that added these
+
 #define RUNNING NODELINK__V1__TASK_REF__PHASE__RUNNING
 #define FINISHED NODELINK__V1__TASK_REF__PHASE__FINISHED
 
@@ -154,7 +156,7 @@ static void other_users_need_a_supervisor_that_knows_them(void **state) {
     fx_sup_down(&f);
     ask_as(&f, "early", "www");
     fx_forget(&f);
-    fx_attach_to(&f, NL_SUP_PROTOCOL_HOSTS - 1, 0);
+    fx_attach_to(&f, PROTOCOL_HOSTS - 1, 0);
     assert_null(strstr(f.transcript, "sup run"));
     assert_non_null(
         strstr(f.transcript, "final early failure exit=-1 not-started 'the agent was upgraded"));
@@ -587,11 +589,11 @@ static void each_feature_needs_a_supervisor_that_knows_it(void **state) {
         {PLAIN, NL_SUP_PROTOCOL_OLDEST, NULL, "sup run t/1"},
         {SECRETS, NL_SUP_PROTOCOL_OLDEST, NULL, "not support secrets"},
         {SECRETS, NL_SUP_PROTOCOL_VERSION, "key", "sup run t/1"},
-        {INPUT, NL_SUP_PROTOCOL_INPUT, NULL, "sup run t/1"},
-        {TERMINAL, NL_SUP_PROTOCOL_INPUT - 1, NULL, "not support standard input"},
-        {TERMINAL, NL_SUP_PROTOCOL_INPUT, NULL, "sup run t/1"},
-        {BOUNDS, NL_SUP_PROTOCOL_HOSTS - 1, NULL, "resource limits"},
-        {BOUNDS, NL_SUP_PROTOCOL_HOSTS, NULL, "sup run t/1"},
+        {INPUT, PROTOCOL_INPUT, NULL, "sup run t/1"},
+        {TERMINAL, PROTOCOL_INPUT - 1, NULL, "not support standard input"},
+        {TERMINAL, PROTOCOL_INPUT, NULL, "sup run t/1"},
+        {BOUNDS, PROTOCOL_HOSTS - 1, NULL, "resource limits"},
+        {BOUNDS, PROTOCOL_HOSTS, NULL, "sup run t/1"},
     };
     for (size_t i = 0; i < sizeof CASES / sizeof *CASES; i++) {
         struct fixture f;
