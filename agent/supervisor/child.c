@@ -85,8 +85,8 @@ CHILD static void reset_signals(void) {
 // Returns why none of them could be run, as a negative errno.
 CHILD static long try_programs(const struct sup_child_request *r) {
     long kept = -ENOENT;
-    for (char *const *candidate = r->candidates; *candidate != NULL; candidate++) {
-        long rv = call(SYS_execve, (long)*candidate, (long)r->argv, (long)r->envp, 0);
+    for (char *const *candidate = r->spec->candidates; *candidate != NULL; candidate++) {
+        long rv = call(SYS_execve, (long)*candidate, (long)r->spec->argv, (long)r->spec->envp, 0);
         if (rv != -ENOENT && rv != -ENOTDIR) {
             kept = rv;
         }
@@ -156,15 +156,15 @@ CHILD static int run(void *user) {
     }
     call(SYS_umask, (long)r->base->umask, 0, 0, 0);
     call(SYS_prlimit64, 0, RLIMIT_NOFILE, (long)&r->base->nofile, 0);
-    if (r->user != NULL) {
-        rv = become(r->user);
+    if (r->spec->user != NULL) {
+        rv = become(r->spec->user);
         if (rv < 0) {
             report_and_exit(3, SUP_CHILD_USER, rv);
         }
         die_with_parent(r, 3);  // the kernel forgot it with the user
     }
-    rv = r->working_dir != NULL ? call(SYS_chdir, (long)r->working_dir, 0, 0, 0) : 0;
-    if (rv < 0 && r->any_dir) {
+    rv = r->spec->working_dir != NULL ? call(SYS_chdir, (long)r->spec->working_dir, 0, 0, 0) : 0;
+    if (rv < 0 && r->spec->any_dir) {
         rv = call(SYS_chdir, (long)"/", 0, 0, 0);
     }
     if (rv < 0) {
@@ -183,7 +183,7 @@ pid_t sup_child_start(struct sup_child *child) {
     }
     return pid;
 #else
-    int memory = child->request.user == NULL ? CLONE_VM : 0;
+    int memory = child->request.spec->user == NULL ? CLONE_VM : 0;
     return clone(run, child->stack + sizeof child->stack, memory | SIGCHLD, &child->request);
 #endif
 }

@@ -20,11 +20,8 @@
 enum sup_child_stage { SUP_CHILD_SETUP, SUP_CHILD_DIRECTORY, SUP_CHILD_PROGRAM, SUP_CHILD_USER };
 
 struct sup_child_request {
-    char *const *candidates, *const *argv, *const *envp;  // as in struct sup_spec
-    const char *working_dir;                              // or NULL
-    bool any_dir;                                         // if it can't be entered: /
-    bool terminal;                                        // `in` becomes its controlling terminal
-    const struct nl_task_user *user;                      // that it becomes; NULL: none
+    const struct sup_spec *spec;
+    bool terminal;  // `in` becomes its controlling terminal
     const struct sup_spawn_base *base;
     int group;               // `cgroup.procs` of the one that it enters; -1: none
     int in, out[2], status;  // all above 2; status is closed by the exec, or gets SUP_STATUS_LEN

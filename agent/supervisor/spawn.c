@@ -104,13 +104,8 @@ static pid_t start_child(struct sup_spec *spec, const struct sup_spawn_base *bas
     bool terminal = spec->terminal != NULL;
     give_to_user(spec->user, fds);
     spec->child->request = (struct sup_child_request){
-        .candidates = spec->candidates,
-        .argv = spec->argv,
-        .envp = spec->envp,
-        .working_dir = spec->working_dir,
-        .any_dir = spec->any_dir,
+        .spec = spec,
         .terminal = terminal,
-        .user = spec->user,
         .group = spec->group_fd,
         .base = base,
         .in = terminal ? fds[OUT_W] : in,

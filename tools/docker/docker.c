@@ -92,7 +92,7 @@ int nl_docker_task(struct nl_cli *cli, const struct nl_operands *operands,
         o->detach && (operation->operation_case == NODELINK__V1__DOCKER_OPERATION__OPERATION_RUN ||
                       operation->operation_case == NODELINK__V1__DOCKER_OPERATION__OPERATION_EXEC);
     plan.spec.docker = operation;
-    plan.spec.timeout_ms = o->timeout_ms;
+    plan.spec.timeout_ms = o->spec.timeout_ms;
     plan.spec.kill_grace_ms = o->kill_grace_ms;
     int rc = nl_run_wait(cli, &plan);
     rc = rc == NL_EXIT_OK ? nl_run_set_terminal(cli, &plan) : rc;

@@ -31,7 +31,7 @@ struct nl_docker_options {
         {"timeout",                                                                             \
          0,                                                                                     \
          NL_ARG_DURATION,                                                                       \
-         NL_DOCKER_ARG(timeout_ms),                                                             \
+         NL_DOCKER_ARG(spec.timeout_ms),                                                        \
          "DURATION",                                                                            \
          NULL,                                                                                  \
          "Stop the task after this long (exit code 124)"},                                      \

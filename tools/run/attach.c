@@ -12,14 +12,10 @@
 
 enum { PATIENCE_MS = 60000, LINES = 24 };
 
-#define ARG(f) offsetof(struct nl_run_options, f)
 static const struct nl_arg ARGS[] = {
-    {"watch", 'w', NL_ARG_BOOL, ARG(no_input), NULL, NULL,
+    {"watch", 'w', NL_ARG_BOOL, NL_RUN_OPTION(no_input), NULL, NULL,
      "Watch read-only; your input is not sent"},
-    {"escape", 0, NL_ARG_STRING, ARG(escape), "CHARACTER", "~",
-     "Escape character (~. ends the session, ~d detaches); 'none' disables escapes"},
-    {"record", 0, NL_ARG_STRING, ARG(record), "FILE", NULL,
-     "Record the terminal output to this file for 'asciinema play'"},
+    NL_RUN_TERMINAL_ARGS,
     {0},
 };
 
@@ -134,7 +130,7 @@ const struct nl_command NL_CMD_ATTACH = {
 enum { UNATTENDED_MS = 60000 };
 
 static const struct nl_arg RECORDING_ARGS[] = {
-    {"wait-for-agent", 0, NL_ARG_STRING, ARG(wait_for_agent), "DURATION", "0s",
+    {"wait-for-agent", 0, NL_ARG_STRING, NL_RUN_OPTION(wait_for_agent), "DURATION", "0s",
      "How long to wait for a disconnected or paused agent"},
     {0},
 };

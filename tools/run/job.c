@@ -23,7 +23,6 @@ struct set_options {
     struct nl_arg_list parameters, choices;
 };
 
-#define RUN(f) offsetof(struct set_options, run.f)
 #define ARG(f) offsetof(struct set_options, f)
 static const struct nl_arg SET_ARGS[] = {
     {"param", 'p', NL_ARG_LIST, ARG(parameters), "NAME[=DEFAULT]", NULL,
@@ -33,15 +32,10 @@ static const struct nl_arg SET_ARGS[] = {
     {"on", 0, NL_ARG_STRING, ARG(on), "AGENTS", NULL,
      "Agents that the job may run on; also the default for 'nodelink job run'"},
     {"about", 0, NL_ARG_STRING, ARG(about), "TEXT", NULL, "Description of the job"},
-    {"timeout", 0, NL_ARG_DURATION, RUN(timeout_ms), "DURATION", NULL,
-     "Kill the command after this long"},
-    {"env", 'e', NL_ARG_LIST, RUN(env), "KEY=VALUE", NULL,
-     "Set an environment variable for the command"},
-    {"cwd", 0, NL_ARG_STRING, RUN(cwd), "DIR", NULL, "Working directory of the command"},
-    {"kill-grace", 0, NL_ARG_DURATION, RUN(kill_grace_ms), "DURATION", "",
-     "Time between SIGTERM and SIGKILL (default: set by the agent)"},
-    {"attempts", 0, NL_ARG_U64, RUN(attempts), "N", "1",
-     "Maximum number of attempts; a failed command is retried"},
+    NL_RUN_TIMEOUT_ARG,
+    NL_RUN_PROCESS_ARGS,
+    NL_RUN_KILL_GRACE_ARG,
+    NL_RUN_ATTEMPTS_ARG,
     {0},
 };
 
@@ -275,33 +269,14 @@ static int run_show(struct nl_cli *cli, const struct nl_operands *operands, cons
 
 // ---- run ---------------------------------------------------------------------
 
-#define OF(f) offsetof(struct nl_run_options, f)
 static const struct nl_arg RUN_ARGS[] = {
-    {"detach", 'd', NL_ARG_BOOL, OF(detach), NULL, NULL,
-     "Print the task id and return without waiting"},
-    {"task-id", 0, NL_ARG_STRING, OF(task_id), "ID", NULL,
-     "Id for the task; repeating the same request with the same id does not run it again"},
-    {"idempotency-key", 0, NL_ARG_STRING, OF(idempotency_key), "KEY", NULL,
-     "Repeating the request with the same key does not run it again on the same agent, or start a "
-     "second rollout"},
-    {"timeout", 0, NL_ARG_DURATION, OF(timeout_ms), "DURATION", NULL,
-     "Kill the command after this long (default: the job's timeout)"},
-    {"wait-for-agent", 0, NL_ARG_STRING, OF(wait_for_agent), "DURATION", NULL,
-     "How long to wait for a disconnected agent"},
-    {"start-by", 0, NL_ARG_STRING, OF(start_by), "WHEN", NULL,
-     "Do not start an attempt after this time or duration"},
-    {"finish-by", 0, NL_ARG_STRING, OF(finish_by), "WHEN", NULL,
-     "Kill the command if it is still running at this time (exit code 124)"},
-    {"label", 'l', NL_ARG_LIST, OF(labels), "KEY=VALUE", NULL,
+    NL_RUN_SUBMIT_ARGS,
+    {"label", 'l', NL_ARG_LIST, NL_RUN_OPTION(labels), "KEY=VALUE", NULL,
      "Run only on the selected agents that have this label"},
-    NL_RUN_PRIVATE_ARG,
     NL_DRY_RUN_ARG(struct nl_run_options),
-    {"parallel", 0, NL_ARG_U64, OF(parallel), "N", "50",
-     "Maximum number of agents to work on at the same time"},
     NL_RUN_ROLLOUT_ARGS,
-    NL_RUN_LOOK_ARGS,
-    {"patience", 0, NL_ARG_DURATION, OF(patience_ms), "DURATION", "30s",
-     "Give up if no node responds for this long"},
+    NL_RUN_OUTPUT_ARGS,
+    NL_RUN_PATIENCE_ARG,
     {0},
 };
 

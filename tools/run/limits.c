@@ -5,6 +5,7 @@
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/config/config.h"
+#include "common/proto/task_features.h"
 #include "tools/core/resources.h"
 #include "tools/run/run.h"
 
@@ -153,14 +154,13 @@ int nl_run_limits(const struct nl_cli *cli, struct nl_run_plan *plan) {
 
 int nl_run_set_host(const struct nl_cli *cli, struct nl_run_plan *plan) {
     const struct nl_run_options *o = plan->options;
-    if (o->as_user != NULL &&
-        (*o->as_user == '\0' || !nl_text_utf8_ok(o->as_user, strlen(o->as_user)))) {
+    const char *user = o->spec.as_user;
+    if (user != NULL && (*user == '\0' || !nl_text_utf8_ok(user, strlen(user)))) {
         return nl_cli_usage(cli, "--as needs the name of a user on the agent's host");
     }
     if (o->processes > UINT32_MAX) {
         return nl_cli_usage(cli, "--processes: the number is too large");
     }
-    plan->spec.as_user = (char *)(uintptr_t)(o->as_user != NULL ? o->as_user : "");
     if (o->memory == NULL && o->cpus == NULL && o->processes == 0) {
         return NL_EXIT_OK;
     }
@@ -171,33 +171,31 @@ int nl_run_set_host(const struct nl_cli *cli, struct nl_run_plan *plan) {
                              &plan->bounds.cpu_millis);
 }
 
-// An older node would ignore the field and store the output.
-int nl_run_set_private(const struct nl_cli *cli, struct nl_run_plan *plan) {
-    enum { FIRST_VERSION = 15 };
+// Features up to version 14 need no question: nodes without them refuse the SubmitInputTask method.
+int nl_run_check_features(const struct nl_cli *cli, const struct nl_run_plan *plan) {
     Nodelink__V1__WhoAmIRequest request = NODELINK__V1__WHO_AM_IREQUEST__INIT;
     struct nl_client_call call = {
         .method = "WhoAmI", .request = &request.base, .repeat = NL_CLIENT_READ};
     int rc = NL_EXIT_OK;
-    if (!plan->options->private_output) {
-        return NL_EXIT_OK;
-    }
-    if (plan->options->tty) {
+    if (plan->spec.private_output && plan->options->tty) {
         return nl_cli_usage(cli, "--private cannot be combined with -t");
     }
-    ProtobufCMessage *reply =
-        nl_cli_call(cli, &call, "check that the cluster supports --private", &rc);
+    if (nl_task_unsupported_by_nodes(&plan->spec, 14) == NULL) {
+        return NL_EXIT_OK;
+    }
+    ProtobufCMessage *reply = nl_cli_call(cli, &call, "check the version of the cluster", &rc);
     if (reply == NULL) {
         return NL_EXIT_CLUSTER;
     }
-    plan->spec.private_output =
-        ((const Nodelink__V1__WhoAmIReply *)reply)->feature_version >= FIRST_VERSION;
+    const struct nl_task_feature *missing = nl_task_unsupported_by_nodes(
+        &plan->spec, ((const Nodelink__V1__WhoAmIReply *)reply)->feature_version);
     nl_rpc_message_free(reply);
-    if (!plan->spec.private_output) {
+    if (missing != NULL) {
         nl_cli_fail(cli,
                     &(struct nl_failure){.code = "FAILED_PRECONDITION",
                                          .outcome = "failed",
                                          .next = "upgrade all nodes, then try again"},
-                    "--private is not supported by every node of this cluster; nothing was run");
+                    "not every node of this cluster supports %s; nothing was run", missing->what);
         return NL_EXIT_CLUSTER;
     }
     return NL_EXIT_OK;

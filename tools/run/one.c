@@ -335,7 +335,7 @@ static void print_remark(const struct session *s, const Nodelink__V1__Task *task
             nl_format_task_state(task->state));
     // With a time to finish it may have been that; the reason says so.
     if (task->state == NODELINK__V1__TASK_STATE__TASK_TIMED_OUT && task->finish_deadline_ms == 0) {
-        fprintf(stderr, " after %s", nl_format_age(took, s->plan->options->timeout_ms));
+        fprintf(stderr, " after %s", nl_format_age(took, s->plan->options->spec.timeout_ms));
     }
     if (result != NULL && result->signal != 0) {
         fprintf(stderr, " (signal %d, %s)", result->signal, strsignal(result->signal));

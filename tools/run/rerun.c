@@ -3,14 +3,10 @@
 #include "tools/core/commands.h"
 #include "tools/run/run.h"
 
-#define ARG(f) offsetof(struct nl_run_options, f)
 static const struct nl_arg ARGS[] = {
-    {"detach", 'd', NL_ARG_BOOL, ARG(detach), NULL, NULL,
-     "Print the task id and return without waiting"},
-    {"wait-for-agent", 0, NL_ARG_STRING, ARG(wait_for_agent), "DURATION", NULL,
-     "How long to wait for a disconnected agent (default: as long as the original task)"},
-    {"patience", 0, NL_ARG_DURATION, ARG(patience_ms), "DURATION", "30s",
-     "Give up following the task if no node responds for this long"},
+    NL_RUN_DETACH_ARG,
+    NL_RUN_WAIT_ARG(NULL, " (default: as long as the original task)"),
+    NL_RUN_PATIENCE_ARG,
     {0},
 };
 

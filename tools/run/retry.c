@@ -2,7 +2,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/proto/messages.h"
 #include "common/proto/rerun.h"
+#include "tools/core/commands.h"
 #include "tools/run/batches.h"
 #include "tools/run/runs.h"
 #include "tools/run/secrets.h"
@@ -59,9 +61,6 @@ static void inherit_settings(struct nl_run_plan *plan, const Nodelink__V1__RunPl
     Spec *spec = &plan->spec;
     const Spec *old = of->spec;
 #define KEEP(flag, field) spec->field = nl_args_was_typed(operands, flag) ? spec->field : old->field
-    KEEP("as", as_user);
-    KEEP("cwd", working_dir);
-    KEEP("timeout", timeout_ms);
     KEEP("kill-grace", kill_grace_ms);
     KEEP("wait-for-agent", wait_for_agent_ms);
     KEEP("start-by", start_within_ms);
@@ -73,6 +72,15 @@ static void inherit_settings(struct nl_run_plan *plan, const Nodelink__V1__RunPl
     KEEP("attempts", retry_delay_ms);
     KEEP("attempts", retry_delay_max_ms);
 #undef KEEP
+    const ProtobufCMessageDescriptor *type = spec->base.descriptor;
+    for (const struct nl_arg *arg = NL_CMD_RUN.args; arg->name != NULL; arg++) {
+        for (unsigned i = 0; i < type->n_fields; i++) {
+            if (arg->offset == NL_RUN_OPTION(spec) + type->fields[i].offset &&
+                !nl_args_was_typed(operands, arg->name)) {
+                nl_message_copy_field(&spec->base, &old->base, type->fields[i].name);
+            }
+        }
+    }
     spec->labels = old->labels;
     spec->n_labels = old->n_labels;
     plan->no_wait = nl_args_was_typed(operands, "wait-for-agent") ? plan->no_wait : of->no_wait;
@@ -104,8 +112,8 @@ static const char *const OF_THE_RUN[] = {
 static int check_kept(const struct nl_cli *cli, const struct nl_run_options *o,
                       const struct nl_operands *operands, const Spec *old) {
     const char *flag = nl_args_typed_beside(operands, OF_THE_RUN);
-    bool other_use =
-        operands->n_command > 0 || o->env.count > 0 || o->cwd != NULL || o->as_user != NULL;
+    bool other_use = operands->n_command > 0 || o->env.count > 0 || o->spec.working_dir != NULL ||
+                     o->spec.as_user != NULL;
     if (old->job[0] != '\0' && operands->n_command == 0 && flag != NULL) {
         return nl_cli_usage(cli, "--%s cannot be used to retry job %s, which has its own settings",
                             flag, old->job);

@@ -9,7 +9,9 @@
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/text.h"
+#include "common/proto/messages.h"
 #include "common/proto/runs.h"
+#include "common/proto/task_features.h"
 #include "common/selector/selector.h"
 #include "tools/core/commands.h"
 #include "tools/run/batches.h"
@@ -19,75 +21,45 @@
 
 enum { PARALLEL_MAX = 1000 };
 
-#define ARG(f) offsetof(struct nl_run_options, f)
 static const struct nl_arg ARGS[] = {
-    {"detach", 'd', NL_ARG_BOOL, ARG(detach), NULL, NULL,
-     "Print the task id and return without waiting"},
-    {"task-id", 0, NL_ARG_STRING, ARG(task_id), "ID", NULL,
-     "Id for the task; repeating the same request with the same id does not run it again"},
-    {"idempotency-key", 0, NL_ARG_STRING, ARG(idempotency_key), "KEY", NULL,
-     "Repeating the request with the same key does not run it again on the same agent, or start a "
-     "second rollout"},
-    {"timeout", 0, NL_ARG_DURATION, ARG(timeout_ms), "DURATION", NULL,
-     "Kill the command after this long (exit code 124)"},
-    {"env", 'e', NL_ARG_LIST, ARG(env), "KEY=VALUE", NULL,
-     "Set an environment variable for the command"},
-    {"secret", 0, NL_ARG_LIST, ARG(secrets), "NAME=FILE", NULL,
+    NL_RUN_SUBMIT_ARGS,
+    NL_RUN_PROCESS_ARGS,
+    {"secret", 0, NL_ARG_LIST, NL_RUN_OPTION(secrets), "NAME=FILE", NULL,
      "Give the command this file as $NODELINK_SECRETS/NAME, encrypted for its agent; '-' reads "
      "standard input"},
-    NL_RUN_PRIVATE_ARG,
-    {"cwd", 0, NL_ARG_STRING, ARG(cwd), "DIR", NULL, "Working directory of the command"},
-    NL_RUN_AS_ARG(ARG(as_user)),
-    NL_RUN_BOUNDS_ARGS(ARG(memory), ARG(cpus), ARG(processes)),
-    {"kill-grace", 0, NL_ARG_DURATION, ARG(kill_grace_ms), "DURATION", "",
-     "Time between SIGTERM and SIGKILL (default: set by the agent)"},
-    {"wait-for-agent", 0, NL_ARG_STRING, ARG(wait_for_agent), "DURATION", NULL,
-     "How long to wait for a disconnected agent; 0s does not wait (default: until it counts as "
-     "lost, about a minute)"},
-    {"attempts", 0, NL_ARG_U64, ARG(attempts), "N", "1",
-     "Maximum number of attempts; a failed command is retried"},
-    {"retry-on", 0, NL_ARG_STRING, ARG(retry_on), "LIST", NULL,
+    NL_RUN_HOST_ARGS,
+    NL_RUN_KILL_GRACE_ARG,
+    NL_RUN_ATTEMPTS_ARG,
+    {"retry-on", 0, NL_ARG_STRING, NL_RUN_OPTION(retry_on), "LIST", NULL,
      "With --attempts, which failures to retry: exit,signal,timeout,not-started,lost (default: "
      "all)"},
-    {"retry-delay", 0, NL_ARG_STRING, ARG(retry_delay), "DURATION", NULL,
+    {"retry-delay", 0, NL_ARG_STRING, NL_RUN_OPTION(retry_delay), "DURATION", NULL,
      "With --attempts, the delay before the first retry; it doubles each time (default: 1s)"},
-    {"retry-delay-max", 0, NL_ARG_STRING, ARG(retry_delay_max), "DURATION", NULL,
+    {"retry-delay-max", 0, NL_ARG_STRING, NL_RUN_OPTION(retry_delay_max), "DURATION", NULL,
      "Maximum delay between attempts (default: 1m)"},
-    {"start-by", 0, NL_ARG_STRING, ARG(start_by), "WHEN", NULL,
-     "Do not start the command after this time, or this long after the run was submitted"},
-    {"finish-by", 0, NL_ARG_STRING, ARG(finish_by), "WHEN", NULL,
-     "Kill the command if it still runs at this time, or this long after the run was submitted "
-     "(exit code 124)"},
-    {"label", 'l', NL_ARG_LIST, ARG(labels), "KEY=VALUE", NULL,
+    {"label", 'l', NL_ARG_LIST, NL_RUN_OPTION(labels), "KEY=VALUE", NULL,
      "Run on the agents with this label (a=1,b=2 requires both). With a single AGENT, label the "
      "task instead"},
-    {"interactive", 'i', NL_ARG_BOOL, ARG(interactive), NULL, NULL,
+    {"interactive", 'i', NL_ARG_BOOL, NL_RUN_OPTION(interactive), NULL, NULL,
      "Send local standard input to the command"},
-    {"tty", 't', NL_ARG_BOOL, ARG(tty), NULL, NULL, "Run the command in a terminal"},
-    {"escape", 0, NL_ARG_STRING, ARG(escape), "CHARACTER", "~",
-     "Escape character for -t (~. ends the session, ~d detaches); 'none' disables escapes"},
-    {"record", 0, NL_ARG_STRING, ARG(record), "FILE", NULL,
-     "With -t, record the terminal output to this file for 'asciinema play'"},
-    {"keep", 0, NL_ARG_DURATION, ARG(keep_ms), "DURATION", "10m",
-     "With -i, end the task when no client has been attached for this long"},
-    {"no-input", 'n', NL_ARG_BOOL, ARG(no_input), NULL, NULL,
+    {"tty", 't', NL_ARG_BOOL, NL_RUN_OPTION(tty), NULL, NULL, "Run the command in a terminal"},
+    NL_RUN_TERMINAL_ARGS,
+    NL_RUN_KEEP_ARG,
+    {"no-input", 'n', NL_ARG_BOOL, NL_RUN_OPTION(no_input), NULL, NULL,
      "Do not warn that standard input is a pipe that is not read"},
-    {"all", 0, NL_ARG_BOOL, ARG(all), NULL, NULL, "Run on every agent"},
+    {"all", 0, NL_ARG_BOOL, NL_RUN_OPTION(all), NULL, NULL, "Run on every agent"},
     NL_HOSTS_FROM_ARG(struct nl_run_options),
     NL_DRY_RUN_ARG(struct nl_run_options),
-    {"parallel", 0, NL_ARG_U64, ARG(parallel), "N", "50",
-     "Maximum number of agents to work on at the same time"},
     NL_RUN_ROLLOUT_ARGS,
-    {"retry-failed", 0, NL_ARG_STRING, ARG(retry_failed), "RUN", NULL,
+    {"retry-failed", 0, NL_ARG_STRING, NL_RUN_OPTION(retry_failed), "RUN", NULL,
      "Run again on the hosts where this run did not succeed, with its command and settings unless "
      "you give others"},
-    {"retry-unknown", 0, NL_ARG_BOOL, ARG(retry_unknown), NULL, NULL,
+    {"retry-unknown", 0, NL_ARG_BOOL, NL_RUN_OPTION(retry_unknown), NULL, NULL,
      "With --retry-failed, include hosts where the outcome is unknown"},
-    {"agent", 0, NL_ARG_STRING, ARG(agent), "AGENT", NULL,
+    {"agent", 0, NL_ARG_STRING, NL_RUN_OPTION(agent), "AGENT", NULL,
      "Select an agent whose name is also a subcommand, such as 'list'"},
-    NL_RUN_LOOK_ARGS,
-    {"patience", 0, NL_ARG_DURATION, ARG(patience_ms), "DURATION", "30s",
-     "Stop following if the cluster does not answer for this long (exit code 127)"},
+    NL_RUN_OUTPUT_ARGS,
+    NL_RUN_PATIENCE_ARG,
     {0},
 };
 
@@ -165,7 +137,7 @@ static int set_command(struct nl_cli *cli, struct nl_run_plan *plan,
     return check_text(cli, "the command", plan->cmd);
 }
 
-int nl_run_check_env(const struct nl_cli *cli, const struct nl_arg_list *env) {
+static int check_env(const struct nl_cli *cli, const struct nl_arg_list *env) {
     for (size_t i = 0; i < env->count; i++) {
         const char *equals = strchr(env->items[i], '=');
         if (equals == NULL || equals == env->items[i]) {
@@ -178,6 +150,27 @@ int nl_run_check_env(const struct nl_cli *cli, const struct nl_arg_list *env) {
     return NL_EXIT_OK;
 }
 
+int nl_run_set_process(const struct nl_cli *cli, struct nl_run_plan *plan) {
+    const struct nl_run_options *o = plan->options;
+    Nodelink__V1__TaskSpec given = o->spec;
+    if (check_env(cli, &o->env) != NL_EXIT_OK ||
+        check_text(cli, "--cwd", given.working_dir) != NL_EXIT_OK) {
+        return NL_EXIT_USAGE;
+    }
+    given.base.descriptor = plan->spec.base.descriptor;
+    for (const struct nl_task_field *f = NL_TASK_FIELDS; f->name != NULL; f++) {
+        if (nl_message_has(&given.base, f->name)) {
+            nl_message_copy_field(&plan->spec.base, &given.base, f->name);
+        }
+    }
+    plan->spec.env = (char **)o->env.items;
+    plan->spec.n_env = o->env.count;
+    plan->spec.private_output = o->private_output;
+    int rc = nl_run_wait(cli, plan);
+    rc = rc == NL_EXIT_OK ? nl_run_set_host(cli, plan) : rc;
+    return rc == NL_EXIT_OK ? nl_run_check_features(cli, plan) : rc;
+}
+
 static int make_plan(struct nl_cli *cli, struct nl_run_plan *plan, bool many) {
     const struct nl_run_options *o = plan->options;
     const char *bad = "";
@@ -185,24 +178,13 @@ static int make_plan(struct nl_cli *cli, struct nl_run_plan *plan, bool many) {
     if (!many && nl_labels_parse(o->labels.items, o->labels.count, &plan->labels, &bad) != NL_OK) {
         return nl_cli_usage(cli, "--label %s is not KEY=VALUE", bad);
     }
-    if (nl_run_check_env(cli, &o->env) != NL_EXIT_OK ||
-        check_text(cli, "--cwd", o->cwd) != NL_EXIT_OK) {
-        return NL_EXIT_USAGE;
-    }
-    plan->spec.env = (char **)o->env.items;
-    plan->spec.n_env = o->env.count;
-    plan->spec.working_dir = o->cwd != NULL ? (char *)o->cwd : (char *)"";
-    plan->spec.timeout_ms = o->timeout_ms;
     plan->spec.kill_grace_ms = nl_arg_given(o->kill_grace_ms);
-    if (nl_run_wait(cli, plan) != NL_EXIT_OK || nl_run_limits(cli, plan) != NL_EXIT_OK ||
-        nl_run_set_host(cli, plan) != NL_EXIT_OK) {
-        return NL_EXIT_USAGE;
-    }
     if (!many) {
         plan->spec.labels = plan->labels.pointers;
         plan->spec.n_labels = plan->labels.count;
     }
-    return nl_run_set_private(cli, plan);
+    int rc = nl_run_limits(cli, plan);
+    return rc == NL_EXIT_OK ? nl_run_set_process(cli, plan) : rc;
 }
 
 static int check_options(const struct nl_cli *cli, const struct nl_run_options *o, bool many) {

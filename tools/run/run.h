@@ -10,119 +10,13 @@
 #include "tools/client/follow.h"
 #include "tools/core/cli.h"
 #include "tools/core/view.h"
+#include "tools/run/options.h"
 #include "tools/run/script.h"
 #include "tools/select/select.h"
 #include "tools/terminal/console.h"
 
 struct nl_run_many;
 struct nl_run_secrets;
-
-// Flags that every command with a struct nl_run_options in its options has.
-#define NL_RUN_AS_ARG(at)                                                \
-    {                                                                    \
-        "as", 0, NL_ARG_STRING, (at), "USER", NULL,                      \
-            "Run as this host user, if your role and the agent allow it" \
-    }
-#define NL_RUN_PRIVATE_ARG                                                                      \
-    {                                                                                           \
-        "private", 0, NL_ARG_BOOL, offsetof(struct nl_run_options, private_output), NULL, NULL, \
-            "Only you can read the output, and the cluster stores none of it"                   \
-    }
-#define NL_RUN_BOUNDS_ARGS(memory, cpus, processes)                                     \
-    {"memory",                                                                          \
-     0,                                                                                 \
-     NL_ARG_STRING,                                                                     \
-     (memory),                                                                          \
-     "SIZE",                                                                            \
-     NULL,                                                                              \
-     "Memory limit for the command and its children, such as 512M"},                    \
-        {"cpus", 0, NL_ARG_STRING, (cpus), "NUMBER", NULL, "CPU limit, such as 1.5"}, { \
-        "processes", 0, NL_ARG_U64, (processes), "N", "0",                              \
-            "Maximum number of processes and threads; 0 is unlimited"                   \
-    }
-
-// How the output of many agents is shown, of commands whose options are a struct nl_run_options.
-// clang-format off
-#define NL_RUN_LOOK_ARGS \
-    {"no-prefix", 0, NL_ARG_BOOL, offsetof(struct nl_run_options, no_prefix), NULL, NULL, \
-     "Do not start each line with the agent's name"}, \
-    {"gather", 'b', NL_ARG_BOOL, offsetof(struct nl_run_options, gather), NULL, NULL, \
-     "Group hosts with identical output, printed at the end"}, \
-    {"diff", 0, NL_ARG_BOOL, offsetof(struct nl_run_options, diff), NULL, NULL, \
-     "Show only how each host's output differs from the most common one"}, \
-    {"output-dir", 0, NL_ARG_STRING, offsetof(struct nl_run_options, output_dir), "DIR", NULL, \
-     "Write each agent's output to a file in this directory"}
-
-// Rollout settings, of the same commands.
-#define NL_RUN_OPTION(f) offsetof(struct nl_run_options, f)
-#define NL_RUN_ROLLOUT_ARGS \
-    {"batch", 0, NL_ARG_STRING, NL_RUN_OPTION(batch), "LIST", NULL, \
-     "Batch sizes, such as 1,10%,50%; the last one repeats"}, \
-    {"pause", 0, NL_ARG_STRING, NL_RUN_OPTION(pause), "DURATION", NULL, \
-     "Pause between batches; 'ask' waits for 'nodelink run resume'"}, \
-    {"stop-after", 0, NL_ARG_STRING, NL_RUN_OPTION(stop_after), "N or P%", NULL, \
-     "Start no more hosts after this many failures (default: 1 with --verify or --reboot, " \
-     "otherwise never stop)"}, \
-    {"check", 0, NL_ARG_STRING, NL_RUN_OPTION(check), "CMD", NULL, \
-     "Run this command once between batches; the rollout stops if it fails"}, \
-    {"check-on", 0, NL_ARG_STRING, NL_RUN_OPTION(check_on), "AGENT", NULL, \
-     "Agent that runs --check (default: the first agent of the run)"}, \
-    {"check-timeout", 0, NL_ARG_DURATION, NL_RUN_OPTION(check_ms), "DURATION", NULL, \
-     "Time limit for --check (default: 10m)"}, \
-    {"verify", 0, NL_ARG_STRING, NL_RUN_OPTION(verify), "CMD", NULL, \
-     "Health check that runs on each host after its command, and is retried until it succeeds"}, \
-    {"verify-timeout", 0, NL_ARG_DURATION, NL_RUN_OPTION(verify_ms), "DURATION", NULL, \
-     "Count a host as failed if --verify has not succeeded after this long (default: 5m)"}, \
-    {"reboot", 0, NL_ARG_BOOL, NL_RUN_OPTION(reboot), NULL, NULL, \
-     "The command reboots the host: wait until it is back. The default batch size is 1"}, \
-    {"reboot-timeout", 0, NL_ARG_DURATION, NL_RUN_OPTION(reboot_ms), "DURATION", NULL, \
-     "Count a host as failed if it is not back after this long (default: 10m)"}
-#define NL_RUN_ROLLOUT_FLAGS \
-    "batch", "pause", "stop-after", "check", "check-on", "check-timeout", "verify", \
-    "verify-timeout", "reboot", "reboot-timeout"
-// clang-format on
-
-struct nl_run_options {
-    bool detach;
-    bool all;
-    bool no_prefix;
-    bool dry_run;
-    bool gather;  // -b
-    bool diff;
-    const char *hosts_from, *output_dir;
-    const char *agent;                            // by its name, whatever that is
-    const char *batch, *pause, *stop_after;       // of a run in batches
-    const char *check, *check_on, *retry_failed;  // the last one: a run
-    const char *verify;
-    uint64_t check_ms, verify_ms, reboot_ms;  // 0: the default
-    bool reboot;
-    bool retry_unknown;
-    bool no_input;
-    bool private_output;
-    bool interactive;  // -i
-    bool tty;          // -t
-    const char *escape;
-    const char *record;
-    uint64_t keep_ms;  // a session without a client
-    const char *task_id;
-    const char *idempotency_key;
-    const char *cwd;
-    const char *as_user;        // of the host
-    const char *memory, *cpus;  // bounds; NULL: none
-    uint64_t processes;
-    uint64_t timeout_ms;  // of the task
-    uint64_t kill_grace_ms;
-    const char *wait_for_agent;  // a duration; NULL: as long as it is expected back
-    uint64_t attempts;
-    const char *retry_on;
-    const char *retry_delay, *retry_delay_max;  // durations; NULL: the defaults
-    const char *start_by, *finish_by;           // a duration or a time
-    uint64_t patience_ms;
-    uint64_t parallel;
-    struct nl_arg_list env;
-    struct nl_arg_list labels;
-    struct nl_arg_list secrets;
-};
 
 enum { NL_RETRY_ON_MAX = 5 };
 
@@ -213,12 +107,12 @@ int nl_run_limits(const struct nl_cli *cli, struct nl_run_plan *plan);
 int nl_run_deadline(const struct nl_cli *cli, const char *flag, const char *text, uint64_t *ret_by,
                     uint64_t *ret_within);
 
-// --as, --memory, --cpus and --processes into the spec. NL_EXIT_OK or NL_EXIT_USAGE.
+// The flags that say how the process runs, into the spec. These three report failures on stderr and
+// return an exit code.
+int nl_run_set_process(const struct nl_cli *cli, struct nl_run_plan *plan);
+// Its parts: --as and the resource limits; the check that all nodes support what the spec uses.
 int nl_run_set_host(const struct nl_cli *cli, struct nl_run_plan *plan);
-// Applies --private, after checking that all nodes support it. Reports a failure on stderr.
-int nl_run_set_private(const struct nl_cli *cli, struct nl_run_plan *plan);
-// --env. NL_EXIT_OK or NL_EXIT_USAGE.
-int nl_run_check_env(const struct nl_cli *cli, const struct nl_arg_list *env);
+int nl_run_check_features(const struct nl_cli *cli, const struct nl_run_plan *plan);
 // The terminal of -t, and what else a session wants, into the plan. NL_EXIT_OK or NL_EXIT_USAGE.
 int nl_run_set_terminal(const struct nl_cli *cli, struct nl_run_plan *plan);
 

@@ -301,9 +301,8 @@ static int run_cancel(struct nl_cli *cli, const struct nl_operands *operands, co
 
 static const struct nl_arg NO_ARGS[] = {{0}};
 static const struct nl_arg FOLLOW_ARGS[] = {
-    NL_RUN_LOOK_ARGS,
-    {"patience", 0, NL_ARG_DURATION, NL_RUN_OPTION(patience_ms), "DURATION", "30s",
-     "Stop following if the cluster does not answer for this long (exit code 127)"},
+    NL_RUN_OUTPUT_ARGS,
+    NL_RUN_PATIENCE_ARG,
     {0},
 };
 

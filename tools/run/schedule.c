@@ -24,7 +24,6 @@ struct options {
     uint64_t every_ms;
 };
 
-#define RUN(f) offsetof(struct options, run.f)
 #define ARG(f) offsetof(struct options, f)
 static const struct nl_arg ADD_ARGS[] = {
     {"cron", 0, NL_ARG_STRING, ARG(cron), "LINE", NULL,
@@ -43,28 +42,22 @@ static const struct nl_arg ADD_ARGS[] = {
      "What to do while the previous run is active: skip the time (forbid, the default), start "
      "anyway (allow), cancel the previous run (replace), or skip only the hosts that are busy "
      "(skip-host)"},
-    {"label", 'l', NL_ARG_LIST, RUN(labels), "KEY=VALUE", NULL,
+    {"label", 'l', NL_ARG_LIST, NL_RUN_OPTION(labels), "KEY=VALUE", NULL,
      "Run on the agents with this label"},
-    {"all", 0, NL_ARG_BOOL, RUN(all), NULL, NULL, "Run on every agent"},
+    {"all", 0, NL_ARG_BOOL, NL_RUN_OPTION(all), NULL, NULL, "Run on every agent"},
     {"job", 'j', NL_ARG_STRING, ARG(job), "JOB", NULL,
      "Run this saved job, as it is defined at each due time"},
     {"param", 'p', NL_ARG_LIST, ARG(parameters), "NAME=VALUE", NULL, "Set a parameter of --job"},
-    {"timeout", 0, NL_ARG_DURATION, RUN(timeout_ms), "DURATION", NULL,
-     "Kill the command after this long"},
-    {"env", 'e', NL_ARG_LIST, RUN(env), "KEY=VALUE", NULL,
-     "Set an environment variable for the command"},
-    {"secret", 0, NL_ARG_LIST, RUN(secrets), "NAME=FILE", NULL,
+    NL_RUN_TIMEOUT_ARG,
+    NL_RUN_PROCESS_ARGS,
+    {"secret", 0, NL_ARG_LIST, NL_RUN_OPTION(secrets), "NAME=FILE", NULL,
      "Give the command this file as $NODELINK_SECRETS/NAME. Only the agents that match now can "
      "read it; set the schedule again for new ones"},
-    {"cwd", 0, NL_ARG_STRING, RUN(cwd), "DIR", NULL, "Working directory of the command"},
-    NL_RUN_AS_ARG(RUN(as_user)),
-    NL_RUN_BOUNDS_ARGS(RUN(memory), RUN(cpus), RUN(processes)),
-    {"wait-for-agent", 0, NL_ARG_STRING, RUN(wait_for_agent), "DURATION", NULL,
-     "How long to wait for a disconnected agent; 0s does not wait"},
-    {"attempts", 0, NL_ARG_U64, RUN(attempts), "N", "1",
-     "Maximum number of attempts; a failed command is retried"},
+    NL_RUN_HOST_ARGS,
+    NL_RUN_WAIT_UNTIL_LOST_ARG,
+    NL_RUN_ATTEMPTS_ARG,
     NL_RUN_ROLLOUT_ARGS,
-    {"dry-run", 0, NL_ARG_BOOL, RUN(dry_run), NULL, NULL,
+    {"dry-run", 0, NL_ARG_BOOL, NL_RUN_OPTION(dry_run), NULL, NULL,
      "Print the next times and change nothing"},
     {0},
 };

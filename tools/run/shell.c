@@ -28,23 +28,9 @@ int nl_run_set_terminal(const struct nl_cli *cli, struct nl_run_plan *plan) {
     return NL_EXIT_OK;
 }
 
-#define ARG(f) offsetof(struct nl_run_options, f)
 static const struct nl_arg ARGS[] = {
-    {"escape", 0, NL_ARG_STRING, ARG(escape), "CHARACTER", "~",
-     "Escape character; 'none' disables escapes"},
-    {"keep", 0, NL_ARG_DURATION, ARG(keep_ms), "DURATION", "10m",
-     "End the session after no client has been attached for this long"},
-    {"record", 0, NL_ARG_STRING, ARG(record), "FILE", NULL,
-     "Record the terminal output to this file for 'asciinema play'"},
-    {"env", 'e', NL_ARG_LIST, ARG(env), "KEY=VALUE", NULL,
-     "Set an environment variable for the shell"},
-    {"cwd", 0, NL_ARG_STRING, ARG(cwd), "DIR", NULL,
-     "Starting directory (default: the home directory)"},
-    {"wait-for-agent", 0, NL_ARG_STRING, ARG(wait_for_agent), "DURATION", "0s",
-     "How long to wait for a disconnected or paused agent"},
-    NL_RUN_AS_ARG(ARG(as_user)),
-    NL_RUN_BOUNDS_ARGS(ARG(memory), ARG(cpus), ARG(processes)),
-    {0},
+    NL_RUN_TERMINAL_ARGS,      NL_RUN_KEEP_ARG,  NL_RUN_PROCESS_ARGS,
+    NL_RUN_WAIT_ARG("0s", ""), NL_RUN_HOST_ARGS, {0},
 };
 
 static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
@@ -52,20 +38,13 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     struct nl_run_plan plan = {.options = &o, .spec = NODELINK__V1__TASK_SPEC__INIT};
     o.interactive = o.tty = true;
     o.patience_ms = PATIENCE_MS;
-    int rc = nl_run_check_env(cli, &o.env);
-    if (rc == NL_EXIT_OK) {
-        rc = nl_run_set_terminal(cli, &plan);
-    }
-    rc = rc == NL_EXIT_OK ? nl_run_set_host(cli, &plan) : rc;
-    rc = rc == NL_EXIT_OK ? nl_run_wait(cli, &plan) : rc;
+    int rc = nl_run_set_terminal(cli, &plan);
+    rc = rc == NL_EXIT_OK ? nl_run_set_process(cli, &plan) : rc;
     if (rc != NL_EXIT_OK) {
         return rc;
     }
     plan.terminal.login = true;
     plan.spec.cmd = (char *)"(login shell)";  // for lists
-    plan.spec.env = (char **)o.env.items;
-    plan.spec.n_env = o.env.count;
-    plan.spec.working_dir = o.cwd != NULL ? (char *)(uintptr_t)o.cwd : (char *)"";
     return nl_run_one(cli, &plan, operands->items[0]);
 }
 
