@@ -365,9 +365,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
         cli->one_node ? ask_node(cli, o, NULL, cli->address_flag, &t) : ask_all(cli, o, &t);
     json_t *lines = last_lines(&t, o->limit);
     if (lines != NULL && (answered || json_array_size(lines) > 0)) {
-        if (cli->json) {
-            nl_cli_print_json(json_incref(lines));
-        } else {
+        if (!nl_output_value(cli, json_incref(lines))) {
             print_table(lines);
         }
         fflush(stdout);

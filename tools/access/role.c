@@ -46,9 +46,7 @@ static int add(struct nl_cli *cli, const struct nl_operands *operands,
     request.set_role = &role;
     snprintf(what, sizeof what, "add role %s", role.name);
     int rc = nl_access_change(cli, &request, what);
-    if (rc == NL_EXIT_OK && cli->json) {
-        nl_cli_print_json(json_pack("{s:s}", "role", role.name));
-    } else if (rc == NL_EXIT_OK) {
+    if (rc == NL_EXIT_OK && !nl_output_value(cli, json_pack("{s:s}", "role", role.name))) {
         nl_cli_confirm(cli, "Saved role %s.", role.name);
     }
     return rc;
@@ -111,12 +109,12 @@ static int run_list(struct nl_cli *cli, const struct nl_operands *operands, cons
     (void)operands;
     (void)options;
     Nodelink__V1__ListAccessReply *reply = nl_access_list(cli, &rc);
-    if (reply != NULL && cli->json) {
+    if (reply != NULL && !nl_output_is_text(cli)) {
         json_t *list = json_array();
         for (size_t i = 0; i < reply->n_roles; i++) {
             json_array_append_new(list, to_json(reply->roles[i]));
         }
-        nl_cli_print_json(list);
+        nl_output_print(list);
     } else if (reply != NULL) {
         struct nl_table table;
         nl_table_init(&table, TITLES);

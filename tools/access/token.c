@@ -37,11 +37,10 @@ static int run_create(struct nl_cli *cli, const struct nl_operands *operands, co
         .method = "CreateUserToken", .request = &request.base, .repeat = NL_CLIENT_ONCE};
     ProtobufCMessage *message = nl_cli_call(cli, &call, "create a token", &rc);
     const Nodelink__V1__CreateUserTokenReply *reply = (const void *)message;
-    if (reply != NULL && cli->json) {
-        nl_cli_print_json(json_pack("{s:s, s:s, s:s, s:I}", "id", reply->id, "user", request.user,
-                                    "token", reply->token, "expires_ms",
-                                    (json_int_t)reply->expires_ms));
-    } else if (reply != NULL) {
+    if (reply != NULL &&
+        !nl_output_value(
+            cli, json_pack("{s:s, s:s, s:s, s:I}", "id", reply->id, "user", request.user, "token",
+                           reply->token, "expires_ms", (json_int_t)reply->expires_ms))) {
         puts(reply->token);
         nl_cli_confirm(cli, "Created token %s for user %s. It is shown only once.", reply->id,
                        request.user);
@@ -61,7 +60,7 @@ static void print_json(const Nodelink__V1__ListAccessReply *reply) {
                             "name", token->name, "used_ms", (json_int_t)token->used_ms,
                             "expires_ms", (json_int_t)token->expires_ms));
     }
-    nl_cli_print_json(list);
+    nl_output_print(list);
 }
 
 static int run_list(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
@@ -69,7 +68,7 @@ static int run_list(struct nl_cli *cli, const struct nl_operands *operands, cons
     (void)operands;
     (void)options;
     Nodelink__V1__ListAccessReply *reply = nl_access_list(cli, &rc);
-    if (reply != NULL && cli->json) {
+    if (reply != NULL && !nl_output_is_text(cli)) {
         print_json(reply);
     } else if (reply != NULL) {
         struct nl_table table;

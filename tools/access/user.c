@@ -36,10 +36,9 @@ static int run_add(struct nl_cli *cli, const struct nl_operands *operands, const
         request.set_user = &user;
         snprintf(what, sizeof what, "add user %s", user.name);
         rc = nl_access_change(cli, &request, what);
-        if (rc == NL_EXIT_OK && cli->json) {
-            nl_cli_print_json(json_pack("{s:s, s:o}", "user", user.name, "roles",
-                                        nl_access_texts(user.roles, user.n_roles)));
-        } else if (rc == NL_EXIT_OK) {
+        if (rc == NL_EXIT_OK &&
+            !nl_output_value(cli, json_pack("{s:s, s:o}", "user", user.name, "roles",
+                                            nl_access_texts(user.roles, user.n_roles)))) {
             nl_cli_confirm(cli, "Saved user %s.", user.name);
         }
     }
@@ -65,7 +64,7 @@ static void print_json(const Nodelink__V1__ListAccessReply *reply) {
                                               nl_access_texts(user->roles, user->n_roles), "tokens",
                                               tokens_of(reply, user->name)));
     }
-    nl_cli_print_json(list);
+    nl_output_print(list);
 }
 
 static int run_list(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
@@ -73,7 +72,7 @@ static int run_list(struct nl_cli *cli, const struct nl_operands *operands, cons
     (void)operands;
     (void)options;
     Nodelink__V1__ListAccessReply *reply = nl_access_list(cli, &rc);
-    if (reply != NULL && cli->json) {
+    if (reply != NULL && !nl_output_is_text(cli)) {
         print_json(reply);
     } else if (reply != NULL) {
         struct nl_table table;

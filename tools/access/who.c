@@ -35,13 +35,13 @@ static int run_who(struct nl_cli *cli, const struct nl_operands *operands, const
     (void)operands;
     (void)options;
     Nodelink__V1__WhoAmIReply *reply = ask(cli, &request, &rc);
-    if (reply != NULL && cli->json) {
+    if (reply != NULL && !nl_output_is_text(cli)) {
         json_t *list = json_array();
         for (size_t i = 0; i < reply->n_roles; i++) {
             json_array_append_new(list, json_string(reply->roles[i]->name));
         }
-        nl_cli_print_json(json_pack("{s:s, s:o, s:s}", "user", reply->user, "roles", list, "token",
-                                    reply->token));
+        nl_output_print(json_pack("{s:s, s:o, s:s}", "user", reply->user, "roles", list, "token",
+                                  reply->token));
     } else if (reply != NULL && reply->user[0] == '\0') {
         puts("an administrator (token from the nodes' configuration)");
     } else if (reply != NULL) {
@@ -58,9 +58,9 @@ static int run_who(struct nl_cli *cli, const struct nl_operands *operands, const
 }
 
 static void print_answer(const struct nl_cli *cli, const Nodelink__V1__WhoAmIReply *reply) {
-    if (cli->json) {
-        nl_cli_print_json(json_pack("{s:b, s:s, s:s}", "allowed", (int)reply->allowed, "role",
-                                    reply->role, "why", reply->why));
+    if (!nl_output_is_text(cli)) {
+        nl_output_print(json_pack("{s:b, s:s, s:s}", "allowed", (int)reply->allowed, "role",
+                                  reply->role, "why", reply->why));
     } else if (reply->allowed) {
         printf(reply->role[0] != '\0' ? "yes, as %s\n" : "yes%s\n", reply->role);
     } else {

@@ -34,13 +34,13 @@ static int show(struct nl_cli *cli, const char *agent, void *user) {
     snprintf(what, sizeof what, "show agent %s", request.agent_id);
     ProtobufCMessage *message = nl_cli_call(cli, &call, what, &rc);
     const Nodelink__V1__GetAgentReply *reply = (const Nodelink__V1__GetAgentReply *)message;
-    if (reply != NULL && reply->agent != NULL && cli->json) {
+    if (reply != NULL && reply->agent != NULL && !nl_output_is_text(cli)) {
         json_t *object = nl_json_agent(reply->agent);
         json_object_set_new(object, "stale", json_boolean(read.stale));
         if (s->several) {
-            nl_cli_print_json_item(object, &s->count);
+            nl_output_print_item(object, &s->count);
         } else {
-            nl_cli_print_json(object);
+            nl_output_print(object);
         }
     } else if (reply != NULL && reply->agent != NULL) {
         fputs(s->count++ > 0 ? "\n" : "", stdout);
@@ -60,8 +60,8 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     }
     const struct nl_wanted wanted = {.selection = operands->items[0], .stale = o->stale};
     int rc = nl_select_each(cli, &wanted, false, show, &s);
-    if (cli->json && s.count > 0) {
-        nl_cli_end_json_items(s.count);
+    if (!nl_output_is_text(cli) && s.count > 0) {
+        nl_output_end_items(s.count);
     }
     return rc;
 }

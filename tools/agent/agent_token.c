@@ -61,11 +61,11 @@ static int print_token(const struct nl_cli *cli, const char *agent, const char *
     if (out != NULL && write_token(cli, out, token) != NL_EXIT_OK) {
         return NL_EXIT_FAILED;
     }
-    if (cli->json) {
+    if (!nl_output_is_text(cli)) {
         json_t *object = json_pack("{s:s}", "agent", agent);
         json_object_set_new(object, out != NULL ? "token_file" : "token",
                             json_string(out != NULL ? out : token));
-        nl_cli_print_json(object);
+        nl_output_print(object);
     } else if (out == NULL) {
         puts(token);
         nl_cli_confirm(cli, "Created a token for agent %s. It is shown only once.", agent);
@@ -109,13 +109,10 @@ static int run_revoke(struct nl_cli *cli, const struct nl_operands *operands, co
     ProtobufCMessage *message = nl_cli_call(cli, &call, what, &rc);
     if (message != NULL) {
         bool existed = ((const Nodelink__V1__RevokeAgentTokenReply *)message)->existed;
-        if (cli->json) {
-            nl_cli_print_json(
-                json_pack("{s:s, s:b}", "agent", request.agent_id, "existed", (int)existed));
-        } else {
-            printf(existed ? "the tokens of agent %s are revoked\n" : "agent %s had no token\n",
-                   request.agent_id);
-        }
+        nl_output_result(
+            cli, json_pack("{s:s, s:b}", "agent", request.agent_id, "existed", (int)existed),
+            existed ? "the tokens of agent %s are revoked\n" : "agent %s had no token\n",
+            request.agent_id);
     }
     nl_rpc_message_free(message);
     return rc;

@@ -28,10 +28,9 @@ static int delete_one(struct nl_cli *cli, const char *agent, bool force) {
     request.force = force;
     snprintf(what, sizeof what, "delete agent %s", agent);
     ProtobufCMessage *message = nl_cli_call(cli, &call, what, &rc);
-    if (message != NULL && cli->json) {
-        nl_cli_print_json(json_pack("{s:s, s:b}", "agent", agent, "deleted", 1));
-    } else if (message != NULL) {
-        printf("agent %s is deleted\n", agent);
+    if (message != NULL) {
+        nl_output_result(cli, json_pack("{s:s, s:b}", "agent", agent, "deleted", 1),
+                         "agent %s is deleted\n", agent);
     }
     nl_rpc_message_free(message);
     return rc;

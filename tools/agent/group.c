@@ -25,11 +25,10 @@ static int run_set(struct nl_cli *cli, const struct nl_operands *operands, const
         .method = "SetGroup", .request = &request.base, .repeat = NL_CLIENT_IDEMPOTENT};
     ProtobufCMessage *message = nl_cli_call(cli, &call, "set the group", &rc);
     const Nodelink__V1__SetGroupReply *reply = (const void *)message;
-    if (reply != NULL && cli->json) {
-        nl_cli_print_json(
-            json_pack("{s:s, s:b}", "name", group.name, "existed", (int)reply->existed));
-    } else if (reply != NULL) {
-        printf("group %s is set\n", group.name);
+    if (reply != NULL) {
+        nl_output_result(
+            cli, json_pack("{s:s, s:b}", "name", group.name, "existed", (int)reply->existed),
+            "group %s is set\n", group.name);
     }
     nl_rpc_message_free(message);
     return rc;
@@ -68,19 +67,17 @@ static int run_list(struct nl_cli *cli, const struct nl_operands *operands, cons
     nl_table_init(&table, titles);
     for (size_t i = 0; reply != NULL && i < reply->n_groups; i++) {
         const Group *group = reply->groups[i];
-        if (cli->json) {
-            nl_cli_print_json_item(nl_json_group(group), &n);
+        if (!nl_output_is_text(cli)) {
+            nl_output_print_item(nl_json_group(group), &n);
             continue;
         }
         nl_table_add(&table, "%s", group->name);
         nl_table_add(&table, "%.100s", group->selection);
         nl_table_add(&table, "%s", group->set_by);
     }
-    if (reply != NULL && cli->json) {
-        nl_cli_end_json_items(n);
-    } else if (reply != NULL) {
+    if (reply != NULL) {
         nl_table_sort(&table);
-        nl_table_print(&table, stdout);
+        nl_output_end_list(cli, n, &table);
     }
     nl_table_close(&table);
     nl_rpc_message_free(message);
@@ -98,14 +95,14 @@ static int run_show(struct nl_cli *cli, const struct nl_operands *operands, cons
     rc = nl_selected_exit(&chosen, rc);
     json_t *ids = json_array();
     for (size_t i = 0; rc == NL_EXIT_OK && i < chosen.n; i++) {
-        if (cli->json) {
+        if (!nl_output_is_text(cli)) {
             json_array_append_new(ids, json_string(chosen.ids[i]));
         } else {
             puts(chosen.ids[i]);
         }
     }
-    if (rc == NL_EXIT_OK && cli->json) {
-        nl_cli_print_json(json_pack("{s:s, s:O}", "name", operands->items[0], "agents", ids));
+    if (rc == NL_EXIT_OK && !nl_output_is_text(cli)) {
+        nl_output_print(json_pack("{s:s, s:O}", "name", operands->items[0], "agents", ids));
     }
     json_decref(ids);
     nl_selected_close(&chosen);

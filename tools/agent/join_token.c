@@ -39,10 +39,9 @@ static int create(struct nl_cli *cli, const struct options *o, const struct nl_l
     int rc = NL_EXIT_OK;
     ProtobufCMessage *message = nl_cli_call(cli, &call, "create a join token", &rc);
     const Nodelink__V1__CreateJoinTokenReply *reply = (const void *)message;
-    if (reply != NULL && cli->json) {
-        nl_cli_print_json(json_pack("{s:s, s:s, s:I}", "id", reply->id, "token", reply->token,
-                                    "expires_ms", (json_int_t)reply->expires_ms));
-    } else if (reply != NULL) {
+    if (reply != NULL &&
+        !nl_output_value(cli, json_pack("{s:s, s:s, s:I}", "id", reply->id, "token", reply->token,
+                                        "expires_ms", (json_int_t)reply->expires_ms))) {
         puts(reply->token);
         nl_cli_confirm(cli, "Created join token %s. It is shown only once.", reply->id);
     }
@@ -89,12 +88,12 @@ static const char *const TITLES[] = {"ID", "USED", "EXPIRES", "LABELS", NULL};
 
 static void print_list(const struct nl_cli *cli, const Nodelink__V1__ListJoinTokensReply *reply) {
     struct nl_table table;
-    if (cli->json) {
+    if (!nl_output_is_text(cli)) {
         json_t *list = json_array();
         for (size_t i = 0; i < reply->n_tokens; i++) {
             json_array_append_new(list, to_json(reply->tokens[i]));
         }
-        nl_cli_print_json(list);
+        nl_output_print(list);
         return;
     }
     nl_table_init(&table, TITLES);

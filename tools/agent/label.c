@@ -25,9 +25,7 @@ static int send_request(struct nl_cli *cli, const Nodelink__V1__LabelAgentReques
     int rc = NL_EXIT_OK;
     snprintf(what, sizeof what, "label agent %s", request->agent_id);
     ProtobufCMessage *message = nl_cli_call(cli, &call, what, &rc);
-    if (message != NULL && cli->json) {
-        nl_cli_print_json(json_pack("{s:s}", "agent", request->agent_id));
-    } else if (message != NULL) {
+    if (message != NULL && !nl_output_value(cli, json_pack("{s:s}", "agent", request->agent_id))) {
         nl_cli_confirm(cli, "Updated the labels of agent %s.", request->agent_id);
     }
     nl_rpc_message_free(message);

@@ -100,8 +100,7 @@ static int add(void *user, const Nodelink__V1__Agent *agent) {
 }
 
 static void print(const struct nl_cli *cli, struct listing *to) {
-    if (cli->json) {
-        nl_cli_print_json(json_incref(to->json));
+    if (nl_output_value(cli, json_incref(to->json))) {
         return;
     }
     nl_table_sort(&to->table);
@@ -148,7 +147,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     if (parse_states(cli, &o->states, &states) != NL_EXIT_OK) {
         return NL_EXIT_USAGE;
     }
-    struct listing to = {.json = cli->json ? json_array() : NULL,
+    struct listing to = {.json = !nl_output_is_text(cli) ? json_array() : NULL,
                          .states = states,
                          .stale = o->stale,
                          .left = o->limit > 0 ? o->limit : UINT64_MAX};

@@ -35,8 +35,8 @@ static int change(struct nl_cli *cli, const char *agent, void *user) {
     snprintf(what, sizeof what, "%s agent %s", pauses ? "pause" : "resume", agent);
     ProtobufCMessage *message = nl_cli_call(cli, &call, what, &rc);
     const Nodelink__V1__PauseAgentReply *reply = (const void *)message;
-    if (reply != NULL && cli->json) {
-        nl_cli_print_json(json_pack("{s:s, s:b}", "agent", agent, "changed", (int)reply->changed));
+    if (reply != NULL && !nl_output_is_text(cli)) {
+        nl_output_print(json_pack("{s:s, s:b}", "agent", agent, "changed", (int)reply->changed));
     } else if (reply != NULL && pauses) {
         printf("%s is paused: new tasks wait, and %u running tasks continue\n", agent,
                reply->tasks_running);

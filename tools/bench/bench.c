@@ -380,7 +380,7 @@ static void print_table(const struct nl_bench *b, const char *what, const json_t
 
 int nl_bench_report(struct nl_bench *b, const char *what, json_t *more) {
     const struct nl_bench_stats *s = &b->stats;
-    if (b->cli->json) {
+    if (!nl_output_is_text(b->cli)) {
         json_t *object = nl_bench_stats_json(s);
         json_object_set_new(object, "bench", json_string(what));
         json_object_set_new(object, "loop_lag_max_us", json_integer((json_int_t)worst_lag(b)));
@@ -388,7 +388,7 @@ int nl_bench_report(struct nl_bench *b, const char *what, json_t *more) {
         if (more != NULL) {
             json_object_update(object, more);
         }
-        nl_cli_print_json(object);
+        nl_output_print(object);
     } else {
         print_table(b, what, more);
     }

@@ -157,7 +157,7 @@ static uint64_t end_of(const char *cert) {
 
 static void say_node(const struct job *j, const struct nl_cert_node *node, bool ok) {
     char until[32];
-    if (ok && !j->cli->json) {
+    if (ok && nl_output_is_text(j->cli)) {
         date(end_of(node->has->certificate), until);
         printf("%s has certificates until %s\n", node->name, until);
     } else if (!ok) {
@@ -190,8 +190,8 @@ static int end(const struct job *j, size_t missing, const char *step, const char
                  j->nodes.n);
         return fail(j, "fix the problems listed above, then run the same command again", text);
     }
-    if (j->cli->json) {
-        nl_cli_print_json(json_pack("{s:s, s:s}", "done", step, "next", next));
+    if (!nl_output_is_text(j->cli)) {
+        nl_output_print(json_pack("{s:s, s:s}", "done", step, "next", next));
     } else if (next[0] != '\0') {
         puts(next);
     }
@@ -290,12 +290,10 @@ static int rotate(struct job *j) {
         return rc == NL_EXIT_OK && j->authority.old != NULL ? move_nodes(j) : rc;
     }
     size_t moved = count(j, has_moved);
-    if (!j->cli->json) {
-        fprintf(
-            stderr,
-            "A CA rotation is in progress: %zu of %zu nodes have certificates from the new CA.\n",
-            moved, j->nodes.n);
-    }
+    nl_output_note(
+        j->cli,
+        "A CA rotation is in progress: %zu of %zu nodes have certificates from the new CA.\n",
+        moved, j->nodes.n);
     if (moved == j->nodes.n) {
         return drop_old(j);
     }

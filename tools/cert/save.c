@@ -79,11 +79,11 @@ int nl_cert_make(const struct nl_cli *cli, const struct nl_tls_order *order,
     }
     int rc = save(cli, &pair, paths);
     nl_tls_pair_free(&pair);
-    if (rc == NL_EXIT_OK && cli->json) {
-        nl_cli_print_json(json_pack("{s:o, s:o}", "certificate", nl_cli_json_text(paths->cert),
-                                    "key", nl_cli_json_text(paths->key)));
-    } else if (rc == NL_EXIT_OK) {
-        printf("%s\n%s\n", paths->cert, paths->key);
+    if (rc == NL_EXIT_OK) {
+        nl_output_result(cli,
+                         json_pack("{s:o, s:o}", "certificate", nl_output_string(paths->cert),
+                                   "key", nl_output_string(paths->key)),
+                         "%s\n%s\n", paths->cert, paths->key);
     }
     return rc;
 }

@@ -42,7 +42,7 @@ static json_t *view(const char *path, X509 *cert) {
     nl_tls_name_text(X509_get_issuer_name(cert), issuer, sizeof issuer);
     bool bad = nl_tls_date_problem(cert, problem, sizeof problem);
     return json_pack("{s:o, s:s, s:s, s:b, s:b, s:o, s:s, s:s, s:b}", "file",
-                     nl_cli_json_text(path), "name", name, "issuer", issuer, "ca",
+                     nl_output_string(path), "name", name, "issuer", issuer, "ca",
                      X509_check_ca(cert) != 0, "clients_only", nl_tls_clients_only(cert), "hosts",
                      hosts_of(cert), "valid_from",
                      nl_tls_date_text(X509_get0_notBefore(cert), from), "valid_until",
@@ -167,8 +167,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
         int one = read_file(cli, operands->items[i], certs);
         rc = one != NL_EXIT_OK ? one : rc;
     }
-    if (cli->json) {
-        nl_cli_print_json(certs);
+    if (nl_output_value(cli, certs)) {
         return rc;
     }
     nl_table_init(&table, TITLES);

@@ -94,7 +94,7 @@ static bool may_help(const struct backup *b, enum nl_rpc_code code) {
 
 static void remark(struct backup *b, const struct nl_client_error *error) {
     uint64_t now = nl_clock_mono_ms();
-    if (!b->remarked && !b->over && !b->cli->json && now < b->until_ms) {
+    if (!b->remarked && !b->over && nl_output_is_text(b->cli) && now < b->until_ms) {
         nl_client_remark(error, b->until_ms - now);
         b->remarked = true;
     }
@@ -233,10 +233,8 @@ static int finish(struct backup *b) {
     if (b->path == NULL || nl_outfile_is_stdout(b->path)) {
         return NL_EXIT_OK;
     }
-    if (b->cli->json) {
-        nl_cli_print_json(json_pack("{s:s, s:I, s:s}", "file", b->path, "bytes",
-                                    (json_int_t)b->bytes, "node", b->address));
-    } else {
+    if (!nl_output_value(b->cli, json_pack("{s:s, s:I, s:s}", "file", b->path, "bytes",
+                                           (json_int_t)b->bytes, "node", b->address))) {
         char size[32];
         nl_format_size(size, b->bytes);
         printf("%s: %s, from %s\n", b->path, size, b->address);

@@ -71,8 +71,8 @@ static void print_json(const Reply *reply, json_t *untracked) {
         json_array_append_new(held, json_pack("{s:s, s:s, s:s, s:s}", "kind", work->kind, "id",
                                               work->id, "agents", work->agents, "cmd", work->cmd));
     }
-    nl_cli_print_json(json_pack("{s:I, s:o, s:O}", "count", (json_int_t)reply->count, "held", held,
-                                "untracked", untracked));
+    nl_output_print(json_pack("{s:I, s:o, s:O}", "count", (json_int_t)reply->count, "held", held,
+                              "untracked", untracked));
 }
 
 static void print_table(const Reply *reply, const json_t *untracked) {
@@ -119,7 +119,7 @@ static int run_list(struct nl_cli *cli, const struct nl_operands *operands, cons
         return error.unreachable ? NL_EXIT_UNREACHABLE : NL_EXIT_FAILED;
     }
     json_t *untracked = find_untracked(client, cli, reply);
-    if (cli->json) {
+    if (!nl_output_is_text(cli)) {
         print_json(reply, untracked);
     } else {
         print_table(reply, untracked);
@@ -140,8 +140,8 @@ static int run_release(struct nl_cli *cli, const struct nl_operands *operands,
     (void)options;
     ProtobufCMessage *message = nl_cli_call(cli, &call, "release the hold", &rc);
     const Reply *reply = (const void *)message;
-    if (reply != NULL && cli->json) {
-        nl_cli_print_json(json_pack("{s:I}", "released", (json_int_t)reply->count));
+    if (reply != NULL && !nl_output_is_text(cli)) {
+        nl_output_print(json_pack("{s:I}", "released", (json_int_t)reply->count));
     } else if (reply != NULL && reply->count > 0) {
         nl_cli_confirm(cli, "Released the runs, schedules and tasks on hold (%" PRIu64 ").",
                        reply->count);

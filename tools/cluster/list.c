@@ -15,7 +15,7 @@ struct list {
 };
 
 static json_t *path_json(const char *path) {
-    return path != NULL ? nl_cli_json_text(path) : json_null();
+    return path != NULL ? nl_output_string(path) : json_null();
 }
 
 static void add(const struct nl_cli *cli, struct list *list, const char *name, bool usual) {
@@ -27,7 +27,7 @@ static void add(const struct nl_cli *cli, struct list *list, const char *name, b
         list->rc = NL_EXIT_FAILED;
         return;
     }
-    if (cli->json) {
+    if (!nl_output_is_text(cli)) {
         json_array_append_new(
             list->json,
             json_pack("{s:s, s:b, s:o, s:o, s:o, s:o, s:o}", "name", name, "usual", (int)usual,
@@ -63,9 +63,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     for (size_t i = 0; i < names.count; i++) {
         add(cli, &list, names.items[i], usual != NULL && strcmp(usual, names.items[i]) == 0);
     }
-    if (cli->json) {
-        nl_cli_print_json(json_incref(list.json));
-    } else {
+    if (!nl_output_value(cli, json_incref(list.json))) {
         nl_table_sort(&list.table);
         nl_table_print(&list.table, stdout);
     }

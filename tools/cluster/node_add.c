@@ -172,14 +172,14 @@ static int write_file(struct job *j, const Nodelink__V1__ChangeNodeReply *reply)
 
 static void say_next(const struct job *j, const Nodelink__V1__ChangeNodeReply *reply) {
     const char *slash = strrchr(j->path, '/');
-    if (j->cli->json) {
+    if (!nl_output_is_text(j->cli)) {
         char command[200];
         snprintf(command, sizeof command, "nodelinkd setup %s", slash + 1);
-        nl_cli_print_json(json_pack("{s:s, s:I, s:s, s:s, s:o, s:s, s:s?, s:b}", "node", j->name,
-                                    "id", (json_int_t)reply->id, "raft_address", j->raft,
-                                    "grpc_address", j->grpc, "file", nl_cli_json_text(j->path),
-                                    "command", command, "replaces", j->replaces, "even",
-                                    (int)reply->even));
+        nl_output_print(json_pack("{s:s, s:I, s:s, s:s, s:o, s:s, s:s?, s:b}", "node", j->name,
+                                  "id", (json_int_t)reply->id, "raft_address", j->raft,
+                                  "grpc_address", j->grpc, "file", nl_output_string(j->path),
+                                  "command", command, "replaces", j->replaces, "even",
+                                  (int)reply->even));
         return;
     }
     printf("On %s, with its own file%s:\n    nodelinkd setup %s     (%s)\n", j->place.host,
@@ -192,7 +192,8 @@ static void say_next(const struct job *j, const Nodelink__V1__ChangeNodeReply *r
 static bool waits(const struct job *j) {
     const Nodelink__V1__Member *old =
         j->replaces != NULL ? nl_node_named(j->status, j->replaces) : NULL;
-    bool attended = !j->cli->json && isatty(STDIN_FILENO) == 1 && isatty(STDERR_FILENO) == 1;
+    bool attended =
+        nl_output_is_text(j->cli) && isatty(STDIN_FILENO) == 1 && isatty(STDERR_FILENO) == 1;
     if (!j->o->wait && attended && old != NULL && old->up) {
         fputs("Waiting for the node to start. Ctrl-C stops waiting but does not undo the change.\n",
               stderr);

@@ -86,7 +86,8 @@ static unsigned voters_after(const Nodelink__V1__ChangeNodeRequest *request,
 }
 
 static bool asks(const struct nl_cli *cli, const struct nl_node_options *o) {
-    return !o->yes && !cli->json && isatty(STDIN_FILENO) == 1 && isatty(STDERR_FILENO) == 1;
+    return !o->yes && nl_output_is_text(cli) && isatty(STDIN_FILENO) == 1 &&
+           isatty(STDERR_FILENO) == 1;
 }
 
 static bool is_wanted(void) {
@@ -100,9 +101,9 @@ static bool is_wanted(void) {
 // wants to know only if it asks.
 static void say(const struct nl_cli *cli, const struct nl_node_options *o, const char *plan,
                 unsigned even) {
-    if (cli->json) {
+    if (!nl_output_is_text(cli)) {
         if (o->dry_run) {
-            nl_cli_print_json(json_pack("{s:s, s:b}", "plan", plan, "even", (int)(even != 0)));
+            nl_output_print(json_pack("{s:s, s:b}", "plan", plan, "even", (int)(even != 0)));
         }
         return;
     }
@@ -158,7 +159,7 @@ Nodelink__V1__ChangeNodeReply *nl_node_change(const struct nl_cli *cli,
                                   .request = &request->base,
                                   .repeat = NL_CLIENT_IDEMPOTENT,
                                   .timeout_ms = request->timeout_ms + MARGIN_MS,
-                                  .remarks = !cli->json};
+                                  .remarks = nl_output_is_text(cli)};
     struct nl_client_error error;
     ProtobufCMessage *reply = NULL;
     struct nl_client *client = nl_cli_client(cli);
@@ -268,7 +269,7 @@ int nl_node_wait_voter(const struct nl_cli *cli, const struct nl_node_options *o
         Nodelink__V1__GetStatusReply *status = nl_node_status(cli, &rc);
         const Nodelink__V1__Member *member = with_id(status, id);
         const char *progress = progress_of(member);
-        if (member != NULL && progress != said && !cli->json) {
+        if (member != NULL && progress != said && nl_output_is_text(cli)) {
             fprintf(stderr, "%s %s\n", member->name, progress != NULL ? progress : "is a voter");
             said = progress;
         }

@@ -58,9 +58,8 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     if (status == NULL) {
         return rc;
     }
-    if (cli->json) {
-        nl_cli_print_json(nl_json_members(status->members, status->n_members, status->leader_id));
-    } else {
+    if (!nl_output_value(cli,
+                         nl_json_members(status->members, status->n_members, status->leader_id))) {
         print(status);
     }
     nl_rpc_message_free(&status->base);

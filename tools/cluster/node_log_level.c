@@ -55,11 +55,8 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     ProtobufCMessage *message = nl_cli_call(cli, &call, what, &rc);
     if (message != NULL) {
         const Nodelink__V1__SetLogLevelsReply *reply = (const void *)message;
-        if (cli->json) {
-            nl_cli_print_json(json_pack("{s:s, s:s}", "node", name, "levels", reply->levels));
-        } else {
-            puts(reply->levels);
-        }
+        nl_output_result(cli, json_pack("{s:s, s:s}", "node", name, "levels", reply->levels),
+                         "%s\n", reply->levels);
     }
     nl_rpc_message_free(message);
     free(address);

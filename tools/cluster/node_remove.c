@@ -52,14 +52,12 @@ static bool has_stopped(const struct nl_cli *cli, const char *address, uint64_t 
 static int removed(const struct nl_cli *cli, const struct nl_node_options *o,
                    const Nodelink__V1__Member *member, const char *address) {
     bool stopped = !member->up || has_stopped(cli, address, o->timeout_ms);
-    if (cli->json) {
-        nl_cli_print_json(json_pack("{s:s, s:I, s:b, s:b}", "node", member->name, "id",
-                                    (json_int_t)member->id, "removed", 1, "stopped", (int)stopped));
-    } else {
-        printf(stopped ? "%s is removed\n"
-                       : "%s is removed, but still responds; stop it on its host\n",
-               member->name);
-    }
+    nl_output_result(
+        cli,
+        json_pack("{s:s, s:I, s:b, s:b}", "node", member->name, "id", (json_int_t)member->id,
+                  "removed", 1, "stopped", (int)stopped),
+        stopped ? "%s is removed\n" : "%s is removed, but still responds; stop it on its host\n",
+        member->name);
     return NL_EXIT_OK;
 }
 
@@ -134,11 +132,11 @@ static int give_lead(const struct nl_cli *cli, const struct nl_node_options *o,
         return rc;
     }
     Nodelink__V1__ChangeNodeReply *reply = nl_node_change(cli, o, &request, &rc);
-    if (reply != NULL && cli->json) {
-        nl_cli_print_json(json_pack("{s:s, s:I, s:b}", "node", member->name, "id",
-                                    (json_int_t)reply->id, "leads", 1));
-    } else if (reply != NULL) {
-        printf("%s leads\n", member->name);
+    if (reply != NULL) {
+        nl_output_result(cli,
+                         json_pack("{s:s, s:I, s:b}", "node", member->name, "id",
+                                   (json_int_t)reply->id, "leads", 1),
+                         "%s leads\n", member->name);
     }
     if (reply != NULL) {
         nl_rpc_message_free(&reply->base);

@@ -30,9 +30,7 @@ static const struct nl_arg ARGS[] = {
 static int print(const struct nl_cli *cli, const struct nl_survey *l) {
     const struct nl_overview *o = &l->overview;
     if (o->health != NL_UNREACHABLE) {
-        if (cli->json) {
-            nl_cli_print_json(nl_overview_json(o));
-        } else {
+        if (!nl_output_value(cli, nl_overview_json(o))) {
             nl_overview_print(o, cli->color, stdout);
         }
         return nl_health_exit(o->health);

@@ -32,9 +32,9 @@ static void print_json(const struct nl_overview *o, const struct nl_upgrade *u) 
     for (size_t i = 0; i < o->n_nodes; i++) {
         json_array_append_new(nodes, node_json(o, &o->nodes[i]));
     }
-    nl_cli_print_json(json_pack("{s:b, s:s?, s:b, s:o, s:o}", "ok", (int)(u->next != NULL), "next",
-                                u->next != NULL ? u->next->name : NULL, "mixed_versions",
-                                (int)u->mixed, "reasons", reasons, "nodes", nodes));
+    nl_output_print(json_pack("{s:b, s:s?, s:b, s:o, s:o}", "ok", (int)(u->next != NULL), "next",
+                              u->next != NULL ? u->next->name : NULL, "mixed_versions",
+                              (int)u->mixed, "reasons", reasons, "nodes", nodes));
 }
 
 static void print_table(const struct nl_overview *o) {
@@ -75,7 +75,7 @@ static void print_text(const struct nl_overview *o, const struct nl_upgrade *u) 
 static int judge(const struct nl_cli *cli, const struct nl_survey *l, uint64_t committed) {
     struct nl_upgrade upgrade;
     nl_upgrade_judge(&l->overview, committed, &upgrade);
-    if (cli->json) {
+    if (!nl_output_is_text(cli)) {
         print_json(&l->overview, &upgrade);
     } else {
         print_text(&l->overview, &upgrade);

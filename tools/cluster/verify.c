@@ -184,14 +184,14 @@ static int print(const struct nl_cli *cli, const struct search *s) {
         nl_hex_encode(sample->hash, HASH_LEN, hex);
         json_array_append_new(nodes, json_pack("{s:s, s:I, s:s}", "name", s->nodes[i].name, "id",
                                                (json_int_t)s->nodes[i].id, "state_hash", hex));
-        if (!cli->json) {
+        if (nl_output_is_text(cli)) {
             printf("%-8s index %" PRIu64 "  %s\n", s->nodes[i].name, sample->index, hex);
         }
     }
-    if (cli->json) {
-        nl_cli_print_json(json_pack("{s:b, s:I, s:o, s:s?}", "equal", (int)equal, "index",
-                                    (json_int_t)(reference != NULL ? reference->index : 0), "nodes",
-                                    nodes, "not_compared", s->silent > 0 ? s->who : NULL));
+    if (nl_output_value(
+            cli, json_pack("{s:b, s:I, s:o, s:s?}", "equal", (int)equal, "index",
+                           (json_int_t)(reference != NULL ? reference->index : 0), "nodes", nodes,
+                           "not_compared", s->silent > 0 ? s->who : NULL))) {
         return equal ? NL_EXIT_OK : NL_EXIT_FAILED;
     }
     json_decref(nodes);

@@ -72,15 +72,15 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     int rc = NL_EXIT_OK;
     (void)operands;
     nl_table_init(&table, TITLES);
-    if (!cli->json) {
+    if (nl_output_is_text(cli)) {
         puts("nodelink " NL_VERSION);
     }
     if (!o->client) {
         rc = nl_target_load(cli);
         rc = rc == NL_EXIT_OK ? ask_nodes(cli, &table, nodes) : rc;
     }
-    if (cli->json) {
-        nl_cli_print_json(json_pack("{s:s, s:O}", "client", NL_VERSION, "nodes", nodes));
+    if (!nl_output_is_text(cli)) {
+        nl_output_print(json_pack("{s:s, s:O}", "client", NL_VERSION, "nodes", nodes));
     } else if (table.n_cells > 0) {
         putchar('\n');
         nl_table_sort(&table);

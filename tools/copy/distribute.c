@@ -95,14 +95,13 @@ static void print_json(const struct nl_run_many *m) {
         }
         json_array_append_new(list, copy);
     }
-    nl_cli_print_json(json_pack("{s:I, s:I, s:o}", "succeeded", (json_int_t)(m->done - m->failed),
-                                "failed", (json_int_t)(m->n - m->done + m->failed), "copies",
-                                list));
+    nl_output_print(json_pack("{s:I, s:I, s:o}", "succeeded", (json_int_t)(m->done - m->failed),
+                              "failed", (json_int_t)(m->n - m->done + m->failed), "copies", list));
 }
 
 static void report(const struct nl_run_many *m, bool ok) {
     (void)ok;
-    if (m->cli->json) {
+    if (!nl_output_is_text(m->cli)) {
         print_json(m);
     } else {
         print_table(m);

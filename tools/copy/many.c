@@ -343,8 +343,8 @@ static void print_json(const struct many *m) {
         }
         json_array_append_new(list, said);
     }
-    nl_cli_print_json(json_pack("{s:I, s:I, s:o}", "succeeded", (json_int_t)copied, "failed",
-                                (json_int_t)(m->n - copied), "copies", list));
+    nl_output_print(json_pack("{s:I, s:I, s:o}", "succeeded", (json_int_t)copied, "failed",
+                              (json_int_t)(m->n - copied), "copies", list));
 }
 
 static void free_jobs(struct many *m) {
@@ -450,7 +450,7 @@ int nl_copy_from_many(struct nl_cli *cli, const struct nl_copy *copy,
     rc = rc == NL_EXIT_OK ? run_pass(&m, true) : rc;
     rc = rc == NL_EXIT_OK && nl_interrupt_count() == 0 ? run_pass(&m, false) : rc;
     if (rc == NL_EXIT_OK) {
-        if (cli->json) {
+        if (!nl_output_is_text(cli)) {
             print_json(&m);
         } else {
             print_table(&m);

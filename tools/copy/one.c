@@ -178,7 +178,7 @@ static void on_file(void *user, const char *name, const uint8_t sha256[NL_SHA256
     if (json_array_size(t->sums) < SUMS_MAX) {
         nl_hex_encode(sha256, NL_SHA256_LEN, hex);
         json_array_append_new(
-            t->sums, json_pack("{s:s, s:o}", "sha256", hex, "name", nl_cli_json_text(name)));
+            t->sums, json_pack("{s:s, s:o}", "sha256", hex, "name", nl_output_string(name)));
     }
 }
 
@@ -222,8 +222,8 @@ static void on_begin(void *user, uv_loop_t *loop) {
     // A pipe's other end may show something, or be the user who types.
     bool typed = t->copy->put && has_dash(t->copy) && isatty(STDIN_FILENO) == 1;
     bool shown = t->stream.fd >= 0 && isatty(t->stream.fd) == 1;
-    t->progress.tell = t->cli->json && getenv(NL_COPY_TELL) != NULL;
-    if (t->progress.tell || (!t->cli->json && !typed && !shown)) {
+    t->progress.tell = !nl_output_is_text(t->cli) && getenv(NL_COPY_TELL) != NULL;
+    if (t->progress.tell || (nl_output_is_text(t->cli) && !typed && !shown)) {
         nl_copy_progress_open(&t->progress, loop);
     }
 }
@@ -448,12 +448,12 @@ static void print_line(const struct transfer *t, json_t *result, uint64_t ms) {
 }
 
 static void print_result(const struct transfer *t, json_t *result, int rc, uint64_t ms) {
-    if (t->cli->json) {
+    if (!nl_output_is_text(t->cli)) {
         result = json_is_object(result) ? result : json_object();
         json_object_set_new(result, "agent", json_string(t->agent));
         json_object_set_new(result, "exit", json_integer(rc));
         json_object_set_new(result, "outcome", json_string(rc == 0 ? "completed" : "failed"));
-        nl_cli_print_json(result);
+        nl_output_print(result);
         return;
     }
     if (json_is_object(result) && isatty(STDERR_FILENO) == 1) {

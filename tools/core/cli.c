@@ -12,7 +12,6 @@
 #include "common/base/buf.h"
 #include "common/base/clock.h"
 #include "common/base/err.h"
-#include "common/base/json_text.h"
 #include "common/base/log.h"
 #include "common/config/value.h"
 #include "common/term/escape.h"
@@ -49,58 +48,11 @@ const struct nl_arg NL_GLOBAL_ARGS[] = {
 
 // ---- printing --------------------------------------------------------------
 
-void nl_cli_print_json(json_t *value) {
-    json_dumpf(value, stdout, JSON_INDENT(2) | JSON_PRESERVE_ORDER | JSON_ENSURE_ASCII);
-    fputc('\n', stdout);
-    json_decref(value);
-}
-
-// A raw line break stands between values only: in a text it is an escape.
-static int print_indented(const char *text, size_t len, void *user) {
-    (void)user;
-    while (len > 0) {
-        const char *end = memchr(text, '\n', len);
-        size_t n = end != NULL ? (size_t)(end - text) + 1 : len;
-        fwrite(text, 1, n, stdout);
-        if (end != NULL) {
-            fputs("  ", stdout);
-        }
-        text += n;
-        len -= n;
-    }
-    return 0;
-}
-
-bool nl_cli_print_json_item(json_t *item, uint64_t *count) {
-    if (item == NULL) {
-        return false;
-    }
-    fputs((*count)++ == 0 ? "[\n  " : ",\n  ", stdout);
-    int rv = json_dump_callback(item, print_indented, NULL,
-                                JSON_INDENT(2) | JSON_PRESERVE_ORDER | JSON_ENSURE_ASCII);
-    json_decref(item);
-    return rv == 0;
-}
-
-void nl_cli_end_json_items(uint64_t count) {
-    fputs(count == 0 ? "[]\n" : "\n]\n", stdout);
-}
-
-json_t *nl_cli_json_text(const char *text) {
-    struct nl_buf quoted;
-    nl_buf_init(&quoted, 0);
-    json_t *value = nl_json_append_text(&quoted, text) == NL_OK
-                        ? json_loadb((const char *)quoted.data, quoted.len, JSON_DECODE_ANY, NULL)
-                        : NULL;
-    nl_buf_close(&quoted);
-    return value;
-}
-
 static void print_failure(const struct nl_cli *cli, const struct nl_failure *failure,
                           const char *text) {
     fflush(stdout);
-    if (cli->json) {
-        json_t *value = json_pack("{s:o, s:s, s:s?}", "error", nl_cli_json_text(text), "code",
+    if (!nl_output_is_text(cli)) {
+        json_t *value = json_pack("{s:o, s:s, s:s?}", "error", nl_output_string(text), "code",
                                   failure->code, "outcome", failure->outcome);
         if (value != NULL && failure->request != NULL) {
             json_object_set_new(value, "request", json_string(failure->request));
@@ -144,7 +96,7 @@ int nl_cli_usage(const struct nl_cli *cli, const char *fmt, ...) {
 }
 
 void nl_cli_confirm(const struct nl_cli *cli, const char *fmt, ...) {
-    if (cli->json) {
+    if (!nl_output_is_text(cli)) {
         return;
     }
     char text[ERROR_MAX * 2];
@@ -301,7 +253,6 @@ static int check_operands(const struct nl_cli *cli, const struct nl_command *com
 }
 
 static void settle_globals(struct nl_cli *cli) {
-    cli->json = cli->output != NULL && strcmp(cli->output, "json") == 0;
     cli->color = isatty(STDOUT_FILENO) == 1 && nl_environment("NO_COLOR") == NULL;
 }
 

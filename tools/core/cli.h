@@ -11,6 +11,7 @@
 #include "common/contexts/contexts.h"
 #include "tools/client/client.h"
 #include "tools/core/args.h"
+#include "tools/core/output.h"
 
 // Exit codes; docs/reference/exit-codes.md lists them for users.
 enum nl_exit {
@@ -38,7 +39,6 @@ struct nl_cli {
     bool help;
     const struct nl_command *command;  // the one that is running
     // Made from the flags and the environment.
-    bool json;
     bool color;                      // stdout is a terminal and NO_COLOR is not set
     bool one_node;                   // --addr named exactly one: speak to that node only
     struct nl_client_target target;  // owned (target.c)
@@ -87,13 +87,6 @@ int nl_cli_main(int argc, char **argv);
 
 // ---- output ----------------------------------------------------------------
 
-// Prints and takes the value; in table mode it is the caller's work not to call it.
-void nl_cli_print_json(json_t *value);
-// The same for an array of any length, item by item; *count begins at 0. false: no memory.
-bool nl_cli_print_json_item(json_t *item, uint64_t *count);
-void nl_cli_end_json_items(uint64_t count);
-// Text from the command line, or cut off somewhere: bytes that are not UTF-8 become U+FFFD.
-json_t *nl_cli_json_text(const char *text);
 // `{"error","code","outcome"}` or "nodelink: text" with a second line "next: ..." on stderr.
 // code: "NOT_FOUND", "USAGE", ...; outcome: "failed" (nothing was done), "unknown" or NULL.
 struct nl_failure {

@@ -31,16 +31,17 @@ int nl_remove(const struct nl_cli *cli, const struct nl_removal *r) {
                     "failed: there is no %s %s; nothing was done", r->kind, r->name);
         return NL_EXIT_FAILED;
     }
-    json_t *json =
-        cli->json ? json_pack("{s:o, s:b}", r->key, nl_cli_json_text(r->name), "existed", 1) : NULL;
-    if (!cli->json) {
+    json_t *json = !nl_output_is_text(cli)
+                       ? json_pack("{s:o, s:b}", r->key, nl_output_string(r->name), "existed", 1)
+                       : NULL;
+    if (nl_output_is_text(cli)) {
         printf("%s %s is %sd\n", r->kind, r->name, r->verb);
     }
     if (r->report != NULL) {
         r->report(reply, json);
     }
-    if (cli->json) {
-        nl_cli_print_json(json);
+    if (!nl_output_is_text(cli)) {
+        nl_output_print(json);
     }
     nl_rpc_message_free(reply);
     return NL_EXIT_OK;

@@ -51,7 +51,7 @@ void nl_agent_row(struct nl_table *table, const Nodelink__V1__Agent *agent) {
 }
 
 void nl_stale_label(const struct nl_cli *cli, bool stale) {
-    if (stale && !cli->json) {
+    if (stale && nl_output_is_text(cli)) {
         fflush(stdout);
         fputs("nodelink: stale: the leader was not asked, so this may be out of date\n", stderr);
     }

@@ -34,10 +34,8 @@ static int finish(struct nl_report *report, const char *path) {
     if (rc != NL_EXIT_OK || nl_outfile_is_stdout(path)) {
         return rc;
     }
-    if (report->cli->json) {
-        nl_cli_print_json(
-            json_pack("{s:o, s:O}", "file", nl_cli_json_text(path), "missing", report->missing));
-    } else {
+    if (!nl_output_value(report->cli, json_pack("{s:o, s:O}", "file", nl_output_string(path),
+                                                "missing", report->missing))) {
         printf("%s\n", path);
         fputs(
             "nodelink: the archive omits tokens, keys and secrets, but includes host names and "

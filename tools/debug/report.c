@@ -34,9 +34,9 @@ void nl_report_miss(struct nl_report *report, const char *what, const char *fmt,
     vsnprintf(why, sizeof why, fmt, args);
     va_end(args);
     nl_redact(&report->secrets, why, strlen(why));
-    json_array_append_new(report->missing, json_pack("{s:o, s:o}", "what", nl_cli_json_text(what),
-                                                     "why", nl_cli_json_text(why)));
-    if (!report->cli->json) {
+    json_array_append_new(report->missing, json_pack("{s:o, s:o}", "what", nl_output_string(what),
+                                                     "why", nl_output_string(why)));
+    if (nl_output_is_text(report->cli)) {
         fputs("nodelink: not included: ", stderr);
         nl_print_escaped(stderr, what, 2);
         fputs(": ", stderr);

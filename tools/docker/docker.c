@@ -68,8 +68,8 @@ int nl_docker_task(struct nl_cli *cli, const struct nl_operands *operands,
         .options = o,
         .who = {.selection = operands->items[0]},
         .spec = NODELINK__V1__TASK_SPEC__INIT,
-        .render = cli->json ? NULL : render,
-        .objects = cli->json && lists_objects(operation) ? objects : NULL,
+        .render = !nl_output_is_text(cli) ? NULL : render,
+        .objects = !nl_output_is_text(cli) && lists_objects(operation) ? objects : NULL,
         .advice = advice,
     };
     const char *agent = operands->items[0], *problem = nl_docker_problem(operation);

@@ -32,7 +32,7 @@ static int parse_time(const struct nl_cli *cli, const char *flag, const char *te
                             "(2026-11-24T06:00:00Z)",
                             flag, text);
     }
-    if (local && !cli->json && isatty(STDERR_FILENO) == 1) {
+    if (local && nl_output_is_text(cli) && isatty(STDERR_FILENO) == 1) {
         fprintf(stderr, "nodelink: --%s %s is read as local time: %s\n", flag, text,
                 nl_format_time(utc, *ret_ms));
     }

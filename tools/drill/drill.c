@@ -104,7 +104,7 @@ static void add_result(struct drill *d, const struct result *r) {
     nl_table_add(&d->table, d->evidence[0] != '\0' ? "%llu" : "-", (unsigned long long)t->twice);
     nl_table_add(&d->table, "%llu", (unsigned long long)t->wrong);
     nl_table_add(&d->table, "%s", passed(r) ? "passed" : "FAILED");
-    if (!passed(r) && !d->cli->json && t->example[0] != '\0') {
+    if (!passed(r) && nl_output_is_text(d->cli) && t->example[0] != '\0') {
         fprintf(stderr, "nodelink: %s: %s\n", r->name, t->example);
     }
 }
@@ -194,9 +194,7 @@ static int run_scenario(struct drill *d, const struct nl_drill_scenario *s, bool
         !s->choose(with, r.victim)) {
         return refuse(d, s->name);
     }
-    if (!d->cli->json) {
-        fprintf(stderr, "%s: %s (%s)\n", s->name, s->what, r.victim);
-    }
+    nl_output_note(d->cli, "%s: %s (%s)\n", s->name, s->what, r.victim);
     int rc = nl_canary_start(d->canary) == NL_OK ? NL_EXIT_OK : NL_EXIT_FAILED;
     nl_drill_pause_ms(with, CALM_MS);
     nl_canary_mark(d->canary);
@@ -248,10 +246,8 @@ static int watch_client(struct drill *d) {
                        .watched = true,
                        .agents_ms = UINT64_MAX,
                        .healthy_ms = UINT64_MAX};
-    if (!d->cli->json) {
-        fprintf(stderr, "sending tasks to %zu agents; inject a fault now. Ctrl-C stops early\n",
-                d->n_agents);
-    }
+    nl_output_note(d->cli, "sending tasks to %zu agents; inject a fault now. Ctrl-C stops early\n",
+                   d->n_agents);
     int rc = nl_canary_start(d->canary) == NL_OK ? NL_EXIT_OK : NL_EXIT_FAILED;
     nl_drill_pause_ms(&d->with, d->options->watch_ms);
     d->with.interrupted = false;
@@ -312,8 +308,8 @@ static int check(const struct nl_cli *cli, const struct nl_operands *operands,
 }
 
 static void print(struct drill *d) {
-    if (d->cli->json) {
-        nl_cli_print_json(json_incref(d->results));
+    if (!nl_output_is_text(d->cli)) {
+        nl_output_print(json_incref(d->results));
     } else if (d->table.n_cells > 0) {
         nl_table_print(&d->table, stdout);
     }

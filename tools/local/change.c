@@ -111,12 +111,11 @@ static int forget(struct job *j, const char *name) {
 
 static void print_added(const struct job *j, const char *name) {
     const struct nl_local_node *node = nl_local_node_by_name((struct nl_local *)&j->local, name);
-    if (j->cli->json) {
-        nl_cli_print_json(json_pack("{s:s, s:I, s:s, s:s, s:s, s:i, s:s, s:s?}", "name", node->name,
-                                    "id", (json_int_t)node->id, "grpc", node->grpc, "raft",
-                                    node->raft, "http", node->http, "pid", (int)node->process.pid,
-                                    "dir", node->dir, "replaces", j->o->replaces));
-    } else {
+    if (!nl_output_value(
+            j->cli, json_pack("{s:s, s:I, s:s, s:s, s:s, s:i, s:s, s:s?}", "name", node->name, "id",
+                              (json_int_t)node->id, "grpc", node->grpc, "raft", node->raft, "http",
+                              node->http, "pid", (int)node->process.pid, "dir", node->dir,
+                              "replaces", j->o->replaces))) {
         char ca[NL_LOCAL_PATH];
         printf("%s has all data and is a voter: %s  http%s://%s\n", node->name, node->grpc,
                nl_local_ca(&j->local, ca) ? "s" : "", node->http);
@@ -171,10 +170,9 @@ static int run_remove(struct nl_cli *cli, const struct nl_operands *operands, co
     }
     rc = rc == NL_EXIT_OK ? nl_local_remove_node(cli, j.client, name) : rc;
     rc = rc == NL_EXIT_OK ? forget(&j, name) : rc;
-    if (rc == NL_EXIT_OK && cli->json) {
-        nl_cli_print_json(json_pack("{s:s, s:s}", "name", name, "done", "removed"));
-    } else if (rc == NL_EXIT_OK) {
-        printf("%s is removed; its files stay in %s/%s\n", name, j.local.dir, name);
+    if (rc == NL_EXIT_OK) {
+        nl_output_result(cli, json_pack("{s:s, s:s}", "name", name, "done", "removed"),
+                         "%s is removed; its files stay in %s/%s\n", name, j.local.dir, name);
     }
     job_close(&j);
     return rc;

@@ -23,12 +23,10 @@ static int stop(struct nl_cli *cli, struct nl_local *local) {
                     "some processes of %s did not end, even after SIGKILL", local->dir);
         return NL_EXIT_FAILED;
     }
-    if (cli->json) {
-        nl_cli_print_json(json_pack("{s:s, s:b}", "dir", local->dir, "ran", (int)ran));
-    } else {
-        printf(ran ? "the cluster in %s is down; its data is kept\n" : "nothing is running in %s\n",
-               local->dir);
-    }
+    nl_output_result(
+        cli, json_pack("{s:s, s:b}", "dir", local->dir, "ran", (int)ran),
+        ran ? "the cluster in %s is down; its data is kept\n" : "nothing is running in %s\n",
+        local->dir);
     return NL_EXIT_OK;
 }
 

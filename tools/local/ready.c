@@ -156,9 +156,10 @@ static int make_missing(const struct nl_cli *cli, struct nl_client *client, stru
     for (size_t i = 0; i < fleet->local->n_agents && rc == NL_EXIT_OK; i++) {
         const struct nl_local_agent *agent = &fleet->local->agents[i];
         bool had = has_token(agent);
-        if (had && !fleet->found[i] && !cli->json) {
-            fprintf(stderr, "agent %s was deleted or its token was revoked; creating a new token\n",
-                    agent->id);
+        if (had && !fleet->found[i]) {
+            nl_output_note(cli,
+                           "agent %s was deleted or its token was revoked; creating a new token\n",
+                           agent->id);
         }
         if (!had || !fleet->found[i]) {
             rc = make_token(cli, client, agent);

@@ -71,10 +71,10 @@ static int signal_all(struct nl_cli *cli, const struct nl_operands *operands, co
     int rc = nl_local_open_existing(cli, o->dir, &local);
     for (size_t i = 0; i < operands->count && rc == NL_EXIT_OK; i++) {
         rc = signal_one(cli, &local, operands->items[i], o->supervisor, number);
-        if (rc == NL_EXIT_OK && cli->json) {
-            nl_cli_print_json(json_pack("{s:s, s:s}", "name", operands->items[i], "done", done));
-        } else if (rc == NL_EXIT_OK) {
-            printf("%s%s %s\n", operands->items[i], o->supervisor ? "'s supervisor" : "", done);
+        if (rc == NL_EXIT_OK) {
+            nl_output_result(cli, json_pack("{s:s, s:s}", "name", operands->items[i], "done", done),
+                             "%s%s %s\n", operands->items[i], o->supervisor ? "'s supervisor" : "",
+                             done);
         }
     }
     nl_local_close(&local);

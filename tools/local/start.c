@@ -33,10 +33,9 @@ static int start_one(const struct nl_cli *cli, struct nl_local *local, const cha
     }
     int rc = node != NULL ? nl_local_start_node(cli, local, node)
                           : nl_local_start_agent(cli, local, agent);
-    if (rc == NL_EXIT_OK && cli->json) {
-        nl_cli_print_json(json_pack("{s:s, s:i}", "name", name, "pid", (int)process->pid));
-    } else if (rc == NL_EXIT_OK) {
-        printf("%s started, pid %d\n", name, (int)process->pid);
+    if (rc == NL_EXIT_OK) {
+        nl_output_result(cli, json_pack("{s:s, s:i}", "name", name, "pid", (int)process->pid),
+                         "%s started, pid %d\n", name, (int)process->pid);
     }
     return rc;
 }

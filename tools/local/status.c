@@ -82,9 +82,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     struct nl_local local;
     (void)operands;
     int rc = nl_local_open_existing(cli, o->dir, &local);
-    if (rc == NL_EXIT_OK && cli->json) {
-        nl_cli_print_json(to_json(&local));
-    } else if (rc == NL_EXIT_OK) {
+    if (rc == NL_EXIT_OK && !nl_output_value(cli, to_json(&local))) {
         print(&local);
     }
     if (rc == NL_EXIT_OK && !all_run(&local)) {

@@ -113,8 +113,7 @@ static int prepare(const struct nl_cli *cli, const struct options *o, struct nl_
 }
 
 static void print(const struct nl_cli *cli, const struct nl_local *local) {
-    if (cli->json) {
-        nl_cli_print_json(nl_local_json(local));
+    if (nl_output_value(cli, nl_local_json(local))) {
         return;
     }
     printf("%zu nodes and %zu agents are up in %s\n", local->n_nodes, local->n_agents, local->dir);

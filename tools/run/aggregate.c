@@ -55,7 +55,7 @@ struct nl_run_aggregate *nl_run_aggregate_new(struct nl_run_many *m) {
         return NULL;
     }
     *look = (struct nl_run_aggregate){.many = m, .spool = spool, .folder = -1};
-    look->grouped = m->cli->json || o->gather || o->diff || m->plan->render != NULL;
+    look->grouped = !nl_output_is_text(m->cli) || o->gather || o->diff || m->plan->render != NULL;
     if (o->output_dir != NULL && (look->folder = nl_run_files_open(o->output_dir)) < 0) {
         nl_cli_usage(m->cli, "--output-dir %s: %s", o->output_dir, strerror(errno));
         nl_run_aggregate_free(look);

@@ -181,11 +181,12 @@ int nl_run_roll_begin(struct nl_run_many *m, struct nl_run_roll **ret) {
     nl_run_sealed_close(&c.sealed);
     free(agents);
     if (rc == NL_EXIT_OK && c.fallback != NULL) {
-        if (m->n > m->parallel && !m->cli->json) {
-            fprintf(stderr,
-                    "nodelink: note: the cluster cannot take over this run because %s; if this "
-                    "program exits, the remaining agents are not started\n",
-                    c.fallback);
+        if (m->n > m->parallel) {
+            nl_output_note(
+                m->cli,
+                "nodelink: note: the cluster cannot take over this run because %s; if this "
+                "program exits, the remaining agents are not started\n",
+                c.fallback);
         }
         nl_run_roll_free(roll);
         *ret = NULL;

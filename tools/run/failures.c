@@ -222,8 +222,8 @@ static int print_rows(const struct report *r) {
     nl_table_init(&table, TITLES);
     for (size_t i = 0; i < n; i++) {
         char text[4 * COMMAND_COLUMNS];
-        if (r->cli->json) {
-            nl_cli_print_json_item(json_incref(rows[i]), &n_json);
+        if (!nl_output_is_text(r->cli)) {
+            nl_output_print_item(json_incref(rows[i]), &n_json);
             continue;
         }
         nl_table_add(&table, "%s", nl_format_time(text, time_of(rows[i])));
@@ -234,8 +234,8 @@ static int print_rows(const struct report *r) {
         nl_table_add(&table, "%s", text);
         nl_table_add(&table, "%s", text_of(rows[i], "reason"));
     }
-    if (r->cli->json) {
-        nl_cli_end_json_items(n_json);
+    if (!nl_output_is_text(r->cli)) {
+        nl_output_end_items(n_json);
     } else if (n > 0) {
         nl_table_print(&table, stdout);
     } else {

@@ -145,11 +145,10 @@ static int save(struct nl_cli *cli, Job *job) {
         .method = "SetJob", .request = &request.base, .repeat = NL_CLIENT_IDEMPOTENT};
     ProtobufCMessage *message = nl_cli_call(cli, &call, "save the job", &rc);
     const Nodelink__V1__SetJobReply *reply = (const void *)message;
-    if (reply != NULL && cli->json) {
-        nl_cli_print_json(
-            json_pack("{s:s, s:b}", "name", job->name, "existed", (int)reply->existed));
-    } else if (reply != NULL) {
-        printf("job %s is saved\n", job->name);
+    if (reply != NULL) {
+        nl_output_result(cli,
+                         json_pack("{s:s, s:b}", "name", job->name, "existed", (int)reply->existed),
+                         "job %s is saved\n", job->name);
     }
     nl_rpc_message_free(message);
     return rc;
@@ -231,10 +230,10 @@ static int list(struct nl_cli *cli, const char *name) {
     nl_table_init(&table, titles);
     for (size_t i = 0; reply != NULL && i < reply->n_jobs; i++) {
         const Job *job = reply->jobs[i];
-        if (cli->json && name[0] != '\0') {
-            nl_cli_print_json(nl_json_job(job));
-        } else if (cli->json) {
-            nl_cli_print_json_item(nl_json_job(job), &n);
+        if (!nl_output_is_text(cli) && name[0] != '\0') {
+            nl_output_print(nl_json_job(job));
+        } else if (!nl_output_is_text(cli)) {
+            nl_output_print_item(nl_json_job(job), &n);
         } else {
             nl_table_add(&table, "%s", job->name);
             add_parameters(&table, job);
@@ -245,11 +244,9 @@ static int list(struct nl_cli *cli, const char *name) {
             nl_table_add(&table, "%s", job->about);
         }
     }
-    if (reply != NULL && cli->json && name[0] == '\0') {
-        nl_cli_end_json_items(n);
-    } else if (reply != NULL && !cli->json) {
+    if (reply != NULL && (name[0] == '\0' || nl_output_is_text(cli))) {
         nl_table_sort(&table);
-        nl_table_print(&table, stdout);
+        nl_output_end_list(cli, n, &table);
     }
     nl_table_close(&table);
     nl_rpc_message_free(message);

@@ -70,9 +70,9 @@ int nl_run_deadline(const struct nl_cli *cli, const char *flag, const char *text
     bool local = false;
     if (nl_parse_time(text, ret_by, &local) == NL_OK) {
         char utc[32];
-        if (local && !cli->json) {
-            fprintf(stderr, "nodelink: --%s %s is read as local time: %s\n", flag, text,
-                    nl_format_time(utc, *ret_by));
+        if (local) {
+            nl_output_note(cli, "nodelink: --%s %s is read as local time: %s\n", flag, text,
+                           nl_format_time(utc, *ret_by));
         }
         return NL_EXIT_OK;
     }

@@ -114,7 +114,7 @@ static void on_output(void *user, enum nl_stream stream, const uint8_t *data, si
         nl_run_aggregate_add(job, stream, data, len);
         return;
     }
-    if (m->cli->json || m->left || (m->plan->report != NULL && stream == NL_STDOUT)) {
+    if (!nl_output_is_text(m->cli) || m->left || (m->plan->report != NULL && stream == NL_STDOUT)) {
         return;
     }
     add_output(job, stream, data, len);
@@ -124,7 +124,7 @@ static void on_gap(void *user, enum nl_stream stream, uint64_t from, uint64_t to
                    const char *reason) {
     struct nl_run_job *job = user;
     job->gaps = true;
-    if (job->many->cli->json) {
+    if (!nl_output_is_text(job->many->cli)) {
         return;
     }
     nl_run_many_clear(job->many);
@@ -194,7 +194,7 @@ static struct nl_verdict verdict_of_mark(Nodelink__V1__RunMark mark) {
 }
 
 static void tell_phase(struct nl_run_job *job, const char *note) {
-    if (!job->told_phase && note[0] != '\0' && !job->many->cli->json) {
+    if (!job->told_phase && note[0] != '\0' && nl_output_is_text(job->many->cli)) {
         job->told_phase = true;
         nl_run_many_clear(job->many);
         fprintf(stderr, "nodelink: %s: %s\n", job->agent, note);
@@ -340,7 +340,7 @@ static void follow_job(struct nl_run_job *job) {
         finish_job(job, nl_verdict_of_task(NULL, false), "out of memory");
         return;
     }
-    if (!m->cli->json) {
+    if (nl_output_is_text(m->cli)) {
         job->away = (struct nl_run_disconnected){.client = m->client,
                                                  .agent = job->agent,
                                                  .spec = &job->spec,
@@ -359,7 +359,7 @@ static void go_on(struct nl_run_job *job) {
     struct nl_run_many *m = job->many;
     job->accepted = true;
     if (m->plan->options->detach && !m->cancelled) {
-        if (!m->cli->json) {
+        if (nl_output_is_text(m->cli)) {
             nl_run_many_clear(m);
             printf("%s %s\n", job->agent, job->task_id);
         }
@@ -610,7 +610,7 @@ static int find_agents(struct nl_run_many *m) {
 static bool wants_look(const struct nl_run_many *m) {
     const struct nl_run_options *o = m->plan->options;
     return m->plan->report == NULL && !o->detach &&
-           (m->cli->json || o->gather || o->diff || o->output_dir != NULL ||
+           (!nl_output_is_text(m->cli) || o->gather || o->diff || o->output_dir != NULL ||
             m->plan->render != NULL);
 }
 
@@ -638,7 +638,7 @@ static int exit_of(const struct nl_run_many *m) {
 
 static void run_jobs(struct nl_run_many *m) {
     uv_loop_t *loop = nl_client_loop(m->client);
-    m->terminal = !m->cli->json && isatty(STDERR_FILENO) == 1;
+    m->terminal = nl_output_is_text(m->cli) && isatty(STDERR_FILENO) == 1;
     m->colours[NL_STDOUT] = isatty(STDOUT_FILENO) == 1;
     m->colours[NL_STDERR] = isatty(STDERR_FILENO) == 1;
     uv_timer_init(loop, &m->progress);
@@ -670,7 +670,7 @@ static int report(struct nl_run_many *m) {
     bool ok = m->done == m->n && m->failed == 0;
     if (m->plan->report != NULL) {
         m->plan->report(m, ok);
-    } else if (m->cli->json) {
+    } else if (!nl_output_is_text(m->cli)) {
         nl_run_many_json(m, ok);
     } else {
         if (m->look != NULL) {

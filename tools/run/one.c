@@ -53,7 +53,7 @@ struct session {
 
 // Remarks belong to a person; a script's stderr carries the command's bytes only.
 static bool remarks(const struct session *s) {
-    return !s->cli->json && isatty(STDERR_FILENO) == 1;
+    return nl_output_is_text(s->cli) && isatty(STDERR_FILENO) == 1;
 }
 
 // ---- cancel ----------------------------------------------------------------
@@ -106,11 +106,9 @@ static void on_interrupt(void *user, unsigned count) {
     }
     if (count == 1) {
         want_cancel(s);  // first: stderr may be stuck, too
-        if (!s->cli->json) {
-            fprintf(stderr,
-                    "nodelink: cancelling task %s; press Ctrl-C again to exit without waiting\n",
-                    s->task_id);
-        }
+        nl_output_note(s->cli,
+                       "nodelink: cancelling task %s; press Ctrl-C again to exit without waiting\n",
+                       s->task_id);
         return;
     }
     s->left = true;
@@ -229,7 +227,7 @@ static void on_output(void *user, enum nl_stream stream, const uint8_t *data, si
     if (s->console != NULL) {
         nl_console_output(s->console, data, len);
     }
-    if (s->cli->json && s->plan->transfer == NULL) {
+    if (!nl_output_is_text(s->cli) && s->plan->transfer == NULL) {
         struct nl_buf *to = &s->captured[stream];
         size_t room = nl_run_json_output_max(s->plan, stream) - to->len;
         nl_buf_append(to, data, len < room ? len : room);
@@ -255,7 +253,7 @@ static void on_gap(void *user, enum nl_stream stream, uint64_t from, uint64_t to
                    const char *reason) {
     struct session *s = user;
     s->gaps = true;
-    if (!s->cli->json) {
+    if (nl_output_is_text(s->cli)) {
         char text[NL_GAP_TEXT];
         fprintf(stderr, "nodelink: %s of task %s: %s (%s)\n",
                 stream == NL_STDOUT ? "stdout" : "stderr", s->task_id,
@@ -308,7 +306,7 @@ static void print_json(const struct session *s, const struct nl_verdict *verdict
         json_object_set_new(object, "exit_code", json_null());
     }
     if (error != NULL) {
-        json_object_set_new(object, "error", nl_cli_json_text(error->text));
+        json_object_set_new(object, "error", nl_output_string(error->text));
         json_object_set_new(object, "code", json_string(nl_rpc_code_name(error->code)));
     }
     const struct nl_run_json_output said = {
@@ -317,7 +315,7 @@ static void print_json(const struct session *s, const struct nl_verdict *verdict
         .complete = !s->gaps && !s->reader_gone && nl_run_json_output_all(task, s->bytes),
     };
     nl_run_json_output_render(object, s->plan, &said, verdict->exit_code);
-    nl_cli_print_json(object);
+    nl_output_print(object);
 }
 
 // Only what the command itself did not say: a plain exit code needs no words.
@@ -377,7 +375,7 @@ static void on_end(void *user, const struct nl_client_error *error,
     bool goes_on = !s->cancel_sent && s->plan->transfer == NULL;  // a copy needs its client
     snprintf(left.text, sizeof left.text, "%s", nl_interrupt_left(goes_on));
     error = s->left ? &left : error;
-    if (s->cli->json && s->plan->transfer == NULL) {
+    if (!nl_output_is_text(s->cli) && s->plan->transfer == NULL) {
         print_json(s, &verdict, task, error);
     } else if (error != NULL) {
         print_unknown(s, error);
@@ -412,12 +410,12 @@ static void submit_failed(struct session *s, const struct nl_client_error *error
     s->over = true;
     s->exit_code = verdict.exit_code;
     s->no_agent = error->code == NL_RPC_NOT_FOUND;
-    if (s->cli->json && s->plan->transfer == NULL) {
+    if (!nl_output_is_text(s->cli) && s->plan->transfer == NULL) {
         print_json(s, &verdict, NULL, &told);
     }
     snprintf(what, sizeof what, "submit task %s to agent %s", s->task_id, s->agent);
     nl_cli_fail_call(s->cli, &told, what);
-    if (error->outcome == NL_CLIENT_UNKNOWN && !s->cli->json) {
+    if (error->outcome == NL_CLIENT_UNKNOWN && nl_output_is_text(s->cli)) {
         fprintf(stderr, "next: nodelink task show %s", s->task_id);
         if (s->cli->command != NULL && nl_args_find(s->cli->command->args, "task-id") != NULL) {
             fprintf(stderr, "; the same command with --task-id %s is safe", s->task_id);
@@ -429,13 +427,13 @@ static void submit_failed(struct session *s, const struct nl_client_error *error
 static void print_detached(struct session *s, Nodelink__V1__TaskState state) {
     s->over = true;
     s->exit_code = NL_EXIT_OK;
-    if (!s->cli->json) {
+    if (nl_output_is_text(s->cli)) {
         puts(s->task_id);
         return;
     }
-    nl_cli_print_json(json_pack("{s:s, s:s, s:s, s:s, s:b}", "id", s->task_id, "agent", s->agent,
-                                "outcome", "submitted", "state", nl_format_task_state(state),
-                                "existed", (int)s->existed));
+    nl_output_print(json_pack("{s:s, s:s, s:s, s:s, s:b}", "id", s->task_id, "agent", s->agent,
+                              "outcome", "submitted", "state", nl_format_task_state(state),
+                              "existed", (int)s->existed));
 }
 
 // It is the cluster's now.
@@ -457,7 +455,7 @@ static void go_on(struct session *s) {
     }
     if (nl_follow_start(s->client, &options, &EVENTS, s, &s->follow) != NL_OK) {
         on_end(s, &(struct nl_client_error){.text = "out of memory"}, NULL);
-    } else if (!s->cli->json) {
+    } else if (nl_output_is_text(s->cli)) {
         s->away =
             (struct nl_run_disconnected){.client = s->client, .agent = s->agent, .spec = &s->spec};
         nl_run_disconnected_watch(&s->away, s->state);
@@ -566,7 +564,7 @@ int nl_run_one(struct nl_cli *cli, const struct nl_run_plan *plan, const char *a
     }
     end_transfer(&s);
     nl_run_disconnected_over(&s.away);
-    if (s.no_agent && !cli->json) {
+    if (s.no_agent && nl_output_is_text(cli)) {
         nl_agents_suggest(s.client, agent);
     }
     nl_client_free(s.client);

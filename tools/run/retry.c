@@ -173,7 +173,8 @@ static int print_plan(const struct nl_cli *cli, struct nl_run_plan *plan,
                       const struct nl_selected *chosen) {
     struct nl_run_batches batches;
     int rc = nl_run_read_batches(cli, plan, &batches);
-    const char **ids = rc == NL_EXIT_OK && !cli->json ? calloc(chosen->n, sizeof *ids) : NULL;
+    const char **ids =
+        rc == NL_EXIT_OK && nl_output_is_text(cli) ? calloc(chosen->n, sizeof *ids) : NULL;
     if (ids == NULL) {
         return rc;
     }

@@ -20,12 +20,10 @@ enum {
 };
 
 void nl_run_roll_print(const struct nl_run_roll *roll, const struct nl_cli *cli) {
-    if (cli->json) {
-        nl_cli_print_json(json_pack("{s:s, s:s, s:b}", "outcome", "submitted", "run", roll->id,
-                                    "existed", (int)roll->existed));
-    } else {
-        puts(roll->id);
-    }
+    nl_output_result(cli,
+                     json_pack("{s:s, s:s, s:b}", "outcome", "submitted", "run", roll->id,
+                               "existed", (int)roll->existed),
+                     "%s\n", roll->id);
 }
 
 bool nl_run_roll_is_over(const struct nl_run_roll *roll) {
@@ -138,7 +136,7 @@ static void report_wait(const struct nl_run_roll *roll, const Nodelink__V1__Run 
     char time[32];
     bool changed = before == NULL || before->state != run->state || before->batch != run->batch ||
                    before->held != run->held || before->resume_ms != run->resume_ms;
-    if (!changed || roll->many->cli->json || run->finished_ms != 0) {
+    if (!changed || !nl_output_is_text(roll->many->cli) || run->finished_ms != 0) {
         return;
     }
     if (run->held) {

@@ -223,7 +223,7 @@ static int check_look(const struct nl_cli *cli, const struct nl_run_options *o) 
         return nl_cli_usage(
             cli, "with --detach no output is collected; read it later with nodelink logs");
     }
-    if ((o->gather || o->diff) && cli->json) {
+    if ((o->gather || o->diff) && !nl_output_is_text(cli)) {
         return nl_cli_usage(
             cli, "-o json includes each agent's output and cannot be combined with -b or --diff");
     }

@@ -129,8 +129,8 @@ static bool list_one(void *user, const Run *run) {
     if (!wanted || !nl_run_is_since(run, l->since_ms)) {
         return true;
     }
-    if (l->cli->json) {
-        nl_cli_print_json_item(nl_json_run(run), &l->n_json);
+    if (!nl_output_is_text(l->cli)) {
+        nl_output_print_item(nl_json_run(run), &l->n_json);
     } else {
         add_row(&l->table, run);
     }
@@ -147,10 +147,8 @@ static int run_list(struct nl_cli *cli, const struct nl_operands *operands, cons
     nl_table_init(&l.table, TITLES);
     int rc = client != NULL ? nl_runs_each(cli, client, l.options->schedule, list_one, &l)
                             : NL_EXIT_FAILED;
-    if (rc == NL_EXIT_OK && cli->json) {
-        nl_cli_end_json_items(l.n_json);
-    } else if (rc == NL_EXIT_OK) {
-        nl_table_print(&l.table, stdout);
+    if (rc == NL_EXIT_OK) {
+        nl_output_end_list(cli, l.n_json, &l.table);
     }
     nl_table_close(&l.table);
     nl_client_free(client);
@@ -228,9 +226,7 @@ static int run_show(struct nl_cli *cli, const struct nl_operands *operands, cons
     int rc = NL_EXIT_OK;
     (void)options;
     const Run *run = nl_run_get(cli, operands->items[0], &message, &rc);
-    if (run != NULL && cli->json) {
-        nl_cli_print_json(nl_json_run(run));
-    } else if (run != NULL) {
+    if (run != NULL && !nl_output_value(cli, nl_json_run(run))) {
         print_run(run);
     }
     nl_rpc_message_free(message);
@@ -274,10 +270,9 @@ static int change(struct nl_cli *cli, const char *id, Nodelink__V1__RunChange__V
         .method = "ChangeRun", .request = &request.base, .repeat = NL_CLIENT_IDEMPOTENT};
     ProtobufCMessage *message = nl_cli_call(cli, &call, "change the run", &rc);
     const Nodelink__V1__ChangeRunReply *reply = (const void *)message;
-    if (reply != NULL && cli->json) {
-        nl_cli_print_json(json_pack("{s:s, s:b}", "id", id, "changed", (int)reply->changed));
-    } else if (reply != NULL) {
-        printf("run %s %s\n", id, reply->changed ? what : "is already in that state");
+    if (reply != NULL) {
+        nl_output_result(cli, json_pack("{s:s, s:b}", "id", id, "changed", (int)reply->changed),
+                         "run %s %s\n", id, reply->changed ? what : "is already in that state");
     }
     nl_rpc_message_free(message);
     return rc;

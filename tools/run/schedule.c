@@ -174,15 +174,14 @@ static int set(struct nl_cli *cli, Nodelink__V1__Schedule *schedule, bool dry_ru
     for (size_t i = 0; reply != NULL && i < reply->n_next_ms; i++) {
         char text[32];
         json_array_append_new(times, json_integer((json_int_t)reply->next_ms[i]));
-        if (!cli->json) {
+        if (nl_output_is_text(cli)) {
             printf("%s %s\n", i == 0 ? "next" : "    ", nl_format_time(text, reply->next_ms[i]));
         }
     }
-    if (reply != NULL && cli->json) {
-        nl_cli_print_json(json_pack("{s:s, s:O, s:b, s:b}", "name", schedule->name, "next_ms",
-                                    times, "paused", (int)reply->paused, "no_agents",
-                                    (int)reply->no_agents));
-    } else if (reply != NULL) {
+    if (reply != NULL &&
+        !nl_output_value(
+            cli, json_pack("{s:s, s:O, s:b, s:b}", "name", schedule->name, "next_ms", times,
+                           "paused", (int)reply->paused, "no_agents", (int)reply->no_agents))) {
         fflush(stdout);
         report_set(cli, schedule, reply, dry_run);
     }
@@ -363,20 +362,18 @@ static int list(struct nl_cli *cli, const char *name) {
     uint64_t n = 0;
     nl_table_init(&table, TITLES);
     for (size_t i = 0; reply != NULL && i < reply->n_schedules; i++) {
-        if (cli->json && name[0] != '\0') {
-            nl_cli_print_json(nl_json_schedule(reply->schedules[i], reply->now_ms));
-        } else if (cli->json) {
-            nl_cli_print_json_item(nl_json_schedule(reply->schedules[i], reply->now_ms), &n);
+        if (!nl_output_is_text(cli) && name[0] != '\0') {
+            nl_output_print(nl_json_schedule(reply->schedules[i], reply->now_ms));
+        } else if (!nl_output_is_text(cli)) {
+            nl_output_print_item(nl_json_schedule(reply->schedules[i], reply->now_ms), &n);
         } else if (name[0] != '\0') {
             print_schedule(reply->schedules[i], reply->now_ms);
         } else {
             add_row(&table, reply->schedules[i], reply->now_ms);
         }
     }
-    if (reply != NULL && cli->json && name[0] == '\0') {
-        nl_cli_end_json_items(n);
-    } else if (reply != NULL && !cli->json && name[0] == '\0') {
-        nl_table_print(&table, stdout);
+    if (reply != NULL && name[0] == '\0') {
+        nl_output_end_list(cli, n, &table);
     }
     nl_table_close(&table);
     nl_rpc_message_free(message);
@@ -403,9 +400,9 @@ static int change(struct nl_cli *cli, Nodelink__V1__ChangeScheduleRequest *reque
         .method = "ChangeSchedule", .request = &request->base, .repeat = NL_CLIENT_IDEMPOTENT};
     ProtobufCMessage *message = nl_cli_call(cli, &call, "change the schedule", &rc);
     const Nodelink__V1__ChangeScheduleReply *reply = (const void *)message;
-    if (reply != NULL && cli->json) {
-        nl_cli_print_json(json_pack("{s:s, s:b, s:s}", "name", request->name, "changed",
-                                    (int)reply->changed, "run", request->run_id));
+    if (reply != NULL && !nl_output_is_text(cli)) {
+        nl_output_print(json_pack("{s:s, s:b, s:s}", "name", request->name, "changed",
+                                  (int)reply->changed, "run", request->run_id));
     } else if (reply != NULL && request->run_id[0] != '\0') {
         puts(request->run_id);
     } else if (reply != NULL) {

@@ -186,7 +186,7 @@ void nl_run_script_close(struct nl_run_script *script) {
 void nl_run_say_unread(const struct nl_cli *cli) {
     struct stat st;
     int waiting = 0;
-    if (cli->json || fstat(STDIN_FILENO, &st) != 0 || !S_ISFIFO(st.st_mode) ||
+    if (!nl_output_is_text(cli) || fstat(STDIN_FILENO, &st) != 0 || !S_ISFIFO(st.st_mode) ||
         ioctl(STDIN_FILENO, FIONREAD, &waiting) != 0 || waiting == 0) {
         return;
     }

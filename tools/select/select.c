@@ -283,7 +283,7 @@ bool nl_select_one_each(const struct nl_labels *labels) {
 static void say_idle(const struct search *s) {
     char term[SHOWN_MAX];
     for (size_t state = 0;
-         !s->cli->json && nl_selector_idle(s->choose, &state, term, sizeof term);) {
+         nl_output_is_text(s->cli) && nl_selector_idle(s->choose, &state, term, sizeof term);) {
         fprintf(stderr, "nodelink: note: '%s' matches no agent\n", term);
     }
 }
@@ -299,7 +299,7 @@ static int check_result(const struct search *s, struct nl_client *client) {
             snprintf(more, sizeof more, ", and %zu more names are unknown", unknown - 1);
         }
         nl_cli_fail(s->cli, &nobody, "no agent is called %s%s", name, more);
-        if (!s->cli->json) {
+        if (nl_output_is_text(s->cli)) {
             nl_agents_suggest(client, name);
         }
     } else if (s->chosen->n == 0) {
@@ -386,15 +386,13 @@ int nl_selected_exit(const struct nl_selected *chosen, int run_exit) {
 int nl_selected_print(const struct nl_cli *cli, const struct nl_selected *chosen) {
     json_t *ids = json_array();
     for (size_t i = 0; i < chosen->n; i++) {
-        if (cli->json) {
+        if (!nl_output_is_text(cli)) {
             json_array_append_new(ids, json_string(chosen->ids[i]));
         } else {
             puts(chosen->ids[i]);
         }
     }
-    if (cli->json) {
-        nl_cli_print_json(json_pack("{s:s, s:O}", "outcome", "dry_run", "agents", ids));
-    } else {
+    if (!nl_output_value(cli, json_pack("{s:s, s:O}", "outcome", "dry_run", "agents", ids))) {
         fflush(stdout);
         fprintf(stderr, "%zu agent%s; nothing was done\n", chosen->n, chosen->n == 1 ? "" : "s");
     }

@@ -47,7 +47,7 @@ static const struct nl_arg ARGS[] = {
 };
 
 struct listing {
-    bool json;  // with -o json
+    const struct nl_cli *cli;
     uint64_t count;
     struct nl_table table;
     uint64_t left;
@@ -86,8 +86,8 @@ static bool print_page(struct listing *to, const Nodelink__V1__ListTasksReply *r
             continue;
         }
         to->left--;
-        if (to->json) {
-            ok = nl_cli_print_json_item(nl_json_task(reply->tasks[i], reply->header), &to->count);
+        if (!nl_output_is_text(to->cli)) {
+            ok = nl_output_print_item(nl_json_task(reply->tasks[i], reply->header), &to->count);
         } else {
             nl_task_row(&to->table, reply->tasks[i]);
         }
@@ -156,8 +156,8 @@ static int print_all(struct nl_cli *cli, struct nl_client *client,
     bool ok = walk(client, request, &call, to, &error);
     if (!ok) {
         nl_cli_fail_call(cli, &error, "list tasks");
-    } else if (cli->json) {
-        nl_cli_end_json_items(to->count);
+    } else if (!nl_output_is_text(cli)) {
+        nl_output_end_items(to->count);
     } else {
         nl_table_flush(&to->table, stdout);  // the titles, if there is none
         nl_stale_label(cli, request->read->stale);
@@ -183,7 +183,7 @@ static int narrow(struct listing *to, Nodelink__V1__ListTasksRequest *request) {
 static int list(struct nl_cli *cli, Nodelink__V1__ListTasksRequest *request,
                 const struct options *o, const struct nl_labels *labels) {
     struct listing to = {
-        .json = cli->json, .left = o->limit > 0 ? o->limit : UINT64_MAX, .request = request};
+        .cli = cli, .left = o->limit > 0 ? o->limit : UINT64_MAX, .request = request};
     struct nl_client *client = nl_cli_client(cli);
     int rc = client != NULL ? NL_EXIT_OK : NL_EXIT_FAILED;
     if (rc == NL_EXIT_OK && nl_selector_is_expression(request->agent_id)) {
@@ -242,7 +242,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
         return NL_EXIT_USAGE;
     }
     request.read = &read;
-    request.brief = !cli->json;
+    request.brief = nl_output_is_text(cli);
     read.stale = o->stale;
     request.agent_id = o->agent != NULL ? (char *)o->agent : (char *)"";
     request.states = states;

@@ -29,9 +29,9 @@ static int print(const struct nl_cli *cli, const char *id,
                  const Nodelink__V1__CancelTaskReply *reply) {
     const char *state = nl_format_task_state(reply->state);
     bool too_late = reply->outcome == NODELINK__V1__CANCEL_TASK_REPLY__OUTCOME__TOO_LATE;
-    if (cli->json) {
-        nl_cli_print_json(json_pack("{s:s, s:s, s:s}", "id", id, "outcome",
-                                    outcome_name(reply->outcome), "state", state));
+    if (!nl_output_is_text(cli)) {
+        nl_output_print(json_pack("{s:s, s:s, s:s}", "id", id, "outcome",
+                                  outcome_name(reply->outcome), "state", state));
     } else if (too_late) {
         fprintf(stderr, "nodelink: too late: task %s is %s\n", id, state);
     } else if (reply->outcome == NODELINK__V1__CANCEL_TASK_REPLY__OUTCOME__CANCELLED) {

@@ -113,7 +113,7 @@ static void on_task(void *user, const Nodelink__V1__Task *task) {
 
 static void on_output(void *user, enum nl_stream stream, const uint8_t *data, size_t len) {
     struct session *s = user;
-    if (s->cli->json) {
+    if (!nl_output_is_text(s->cli)) {
         json_t *piece = json_pack("{s:s, s:I}", "stream", name_of(stream), "offset",
                                   (json_int_t)s->offset[stream]);
         nl_json_set_bytes(piece, "data", data, len);
@@ -131,7 +131,7 @@ static void on_gap(void *user, enum nl_stream stream, uint64_t from, uint64_t to
     struct session *s = user;
     s->gaps = true;
     s->offset[stream] = to;
-    if (s->cli->json) {
+    if (!nl_output_is_text(s->cli)) {
         json_t *up_to = to > from ? json_integer((json_int_t)to) : NULL;  // NULL: left out
         print_line(s, json_pack("{s:s, s:I, s:o*, s:s}", "gap", name_of(stream), "from",
                                 (json_int_t)from, "to", up_to, "reason", reason));
@@ -145,7 +145,7 @@ static void on_gap(void *user, enum nl_stream stream, uint64_t from, uint64_t to
 static void on_attempt(void *user, uint32_t attempt) {
     struct session *s = user;
     s->offset[NL_STDOUT] = s->offset[NL_STDERR] = 0;
-    if (s->cli->json) {
+    if (!nl_output_is_text(s->cli)) {
         print_line(s, json_pack("{s:i}", "attempt", (int)attempt));
     }
 }
@@ -199,7 +199,7 @@ static void end(struct session *s, const struct nl_client_error *error,
     // An attempt that was not the last has no say in how the task ends.
     bool earlier = s->attempt != 0 && task != NULL && task->attempt != s->attempt;
     s->exit_code = s->follow && !earlier ? verdict.exit_code : NL_EXIT_OK;
-    if (s->cli->json && task != NULL) {
+    if (!nl_output_is_text(s->cli) && task != NULL) {
         json_t *last = nl_json_task(task, NULL);
         json_object_set_new(last, "outcome", json_string(verdict.outcome));
         json_object_set_new(last, "stale", json_boolean(s->stale));
@@ -324,9 +324,9 @@ static int read_run(struct reader *r, const struct session *task) {
         nl_cli_fail_call(r->cli, &error, "list the tasks of the run");
         return task->follow ? NL_EXIT_UNKNOWN : NL_EXIT_FAILED;
     }
-    if (walk.n_tasks == 0 && !r->cli->json) {
-        fprintf(stderr, "nodelink: run %s has no tasks to show; see nodelink run show %s\n",
-                task->id, task->id);
+    if (walk.n_tasks == 0) {
+        nl_output_note(r->cli, "nodelink: run %s has no tasks to show; see nodelink run show %s\n",
+                       task->id, task->id);
     }
     nl_stale_label(r->cli, task->stale);
     bool failed = task->follow && !walk.succeeded;

@@ -31,9 +31,8 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     const Nodelink__V1__GetTaskReply *reply = (const Nodelink__V1__GetTaskReply *)message;
     if (reply != NULL && reply->task != NULL && request.owners) {
         nl_task_timing_print(cli, reply);
-    } else if (reply != NULL && reply->task != NULL && cli->json) {
-        nl_cli_print_json(nl_json_task(reply->task, reply->header));
-    } else if (reply != NULL && reply->task != NULL) {
+    } else if (reply != NULL && reply->task != NULL &&
+               !nl_output_value(cli, nl_json_task(reply->task, reply->header))) {
         nl_fields_print(nl_task_fields, reply->task, stdout);
         nl_stale_label(cli, read.stale);
     }

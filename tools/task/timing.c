@@ -148,9 +148,7 @@ void nl_task_timing_print(const struct nl_cli *cli, const Nodelink__V1__GetTaskR
         return;
     }
     look(reply, v);
-    if (cli->json) {
-        nl_cli_print_json(to_json(v));
-    } else {
+    if (!nl_output_value(cli, to_json(v))) {
         print_text(v);
     }
     free(v);

@@ -171,10 +171,10 @@ json_t *nl_participants_json(const nl_participants *answer) {
     for (size_t i = 0; i < others->n_writers; i++) {
         const Nodelink__V1__InputWriter *w = others->writers[i];
         json_array_append_new(
-            clients, json_pack("{s:o, s:b, s:o}", "who", nl_cli_json_text(w->who), "watches",
+            clients, json_pack("{s:o, s:b, s:o}", "who", nl_output_string(w->who), "watches",
                                (int)w->watch, "typed_ms_ago", ago(w->typed_ms)));
     }
     return json_pack("{s:o, s:o, s:b, s:o}", "clients", clients, "alone_ms", ago(others->alone_ms),
                      "recorded", (int)others->recorded, "recording_lacks",
-                     nl_cli_json_text(others->record_lacks));
+                     nl_output_string(others->record_lacks));
 }

@@ -48,10 +48,10 @@ static bool print_page(struct listing *to, const Nodelink__V1__ListTasksReply *r
         nl_participants_ask(to->client, reply->tasks, reply->n_tasks, answers);
     }
     for (size_t i = 0; ok && i < reply->n_tasks; i++) {
-        if (to->cli->json) {
+        if (!nl_output_is_text(to->cli)) {
             json_t *item = nl_json_task(reply->tasks[i], reply->header);
             json_object_set_new(item, "attached", nl_participants_json(answers[i]));
-            ok = nl_cli_print_json_item(item, &to->count);
+            ok = nl_output_print_item(item, &to->count);
         } else {
             add_row(&to->table, reply->tasks[i], answers[i]);
         }
@@ -104,8 +104,8 @@ static int list(struct nl_cli *cli, Nodelink__V1__ListTasksRequest *request) {
     bool ok = walk(&to, request, &error);
     if (!ok) {
         nl_cli_fail_call(cli, &error, "list sessions");
-    } else if (cli->json) {
-        nl_cli_end_json_items(to.count);
+    } else if (!nl_output_is_text(cli)) {
+        nl_output_end_items(to.count);
     } else {
         nl_table_print(&to.table, stdout);
         nl_stale_label(cli, request->read->stale);
@@ -124,7 +124,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     read.stale = ((const struct options *)options)->stale;
     request.read = &read;
     request.limit = PAGE;
-    request.brief = !cli->json;
+    request.brief = nl_output_is_text(cli);
     request.states = states;
     request.n_states = sizeof states / sizeof states[0];
     request.sessions = true;

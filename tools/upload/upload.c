@@ -278,7 +278,7 @@ static int run(struct nl_uploaded *g) {
     g->progress.title = "to the cluster";
     g->progress.look = look;
     g->progress.user = g;
-    if (!g->cli->json && !(g->source.supply.once && isatty(STDIN_FILENO) == 1)) {
+    if (nl_output_is_text(g->cli) && !(g->source.supply.once && isatty(STDIN_FILENO) == 1)) {
         nl_copy_progress_open(&g->progress, loop);
     }
     while (!g->over) {

@@ -1,0 +1,95 @@
+#include "tools/core/output.h"
+
+#include <stdarg.h>
+#include <string.h>
+
+#include "common/base/buf.h"
+#include "common/base/err.h"
+#include "common/base/json_text.h"
+#include "tools/core/cli.h"
+
+bool nl_output_is_text(const struct nl_cli *cli) {
+    return cli->output == NULL || strcmp(cli->output, "json") != 0;
+}
+
+void nl_output_print(json_t *value) {
+    json_dumpf(value, stdout, JSON_INDENT(2) | JSON_PRESERVE_ORDER | JSON_ENSURE_ASCII);
+    fputc('\n', stdout);
+    json_decref(value);
+}
+
+// A raw line break stands between values only: in a text it is an escape.
+static int print_indented(const char *text, size_t len, void *user) {
+    (void)user;
+    while (len > 0) {
+        const char *end = memchr(text, '\n', len);
+        size_t n = end != NULL ? (size_t)(end - text) + 1 : len;
+        fwrite(text, 1, n, stdout);
+        if (end != NULL) {
+            fputs("  ", stdout);
+        }
+        text += n;
+        len -= n;
+    }
+    return 0;
+}
+
+bool nl_output_print_item(json_t *item, uint64_t *count) {
+    if (item == NULL) {
+        return false;
+    }
+    fputs((*count)++ == 0 ? "[\n  " : ",\n  ", stdout);
+    int rv = json_dump_callback(item, print_indented, NULL,
+                                JSON_INDENT(2) | JSON_PRESERVE_ORDER | JSON_ENSURE_ASCII);
+    json_decref(item);
+    return rv == 0;
+}
+
+void nl_output_end_items(uint64_t count) {
+    fputs(count == 0 ? "[]\n" : "\n]\n", stdout);
+}
+
+json_t *nl_output_string(const char *text) {
+    struct nl_buf quoted;
+    nl_buf_init(&quoted, 0);
+    json_t *value = nl_json_append_text(&quoted, text) == NL_OK
+                        ? json_loadb((const char *)quoted.data, quoted.len, JSON_DECODE_ANY, NULL)
+                        : NULL;
+    nl_buf_close(&quoted);
+    return value;
+}
+
+bool nl_output_value(const struct nl_cli *cli, json_t *value) {
+    if (nl_output_is_text(cli)) {
+        json_decref(value);
+        return false;
+    }
+    nl_output_print(value);
+    return true;
+}
+
+void nl_output_result(const struct nl_cli *cli, json_t *value, const char *fmt, ...) {
+    if (!nl_output_value(cli, value)) {
+        va_list args;
+        va_start(args, fmt);
+        vprintf(fmt, args);
+        va_end(args);
+    }
+}
+
+void nl_output_note(const struct nl_cli *cli, const char *fmt, ...) {
+    if (nl_output_is_text(cli)) {
+        va_list args;
+        va_start(args, fmt);
+        vfprintf(stderr, fmt, args);
+        va_end(args);
+    }
+}
+
+void nl_output_end_list(const struct nl_cli *cli, uint64_t count, const struct nl_table *table) {
+    if (nl_output_is_text(cli)) {
+        nl_table_print(table, stdout);
+    } else {
+        nl_output_end_items(count);
+    }
+}
