@@ -88,6 +88,8 @@ static void fail(struct slot *slot, const struct nl_client_error *error) {
     struct round *round = slot->round;
     char what[256];
     round->failed_in_a_row++;
+    // No node answered for the whole call, so every further one would only wait as long again.
+    round->bench->abandoned |= round->jobs->cleaning && error->unreachable;
     if (round->failed) {
         return;
     }
