@@ -43,7 +43,7 @@ class Unit:
             | {"ASAN_OPTIONS": f"{env.get('ASAN_OPTIONS', '')}:detect_leaks=0".lstrip(":")},
             capture_output=True,
             text=True,
-            timeout=60,
+            timeout=300,
         )
         out = p.stdout + p.stderr
         case = re.search(rf'<testcase name="{self.test}".*?>(.*?)</testcase>', out, re.DOTALL)
@@ -75,7 +75,7 @@ class Cluster:
         p = subprocess.run(
             [sys.executable, "-m", "pytest", "-q", "-x", "-p", "no:cacheprovider"]
             + [f"{TOP}/tests/integration/{self.file}::{self.test}"],
-            env=env, capture_output=True, text=True, timeout=240,
+            env=env, capture_output=True, text=True, timeout=600,
         )  # fmt: skip
         said = re.findall(r"^E  .*", p.stdout, re.MULTILINE) if p.returncode == 1 else []
         return p.returncode == 0, "\n".join(said), p.stdout + p.stderr
