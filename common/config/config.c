@@ -11,6 +11,7 @@
 
 #include "common/base/err.h"
 #include "common/base/text.h"
+#include "common/config/command.h"
 #include "common/config/textfile.h"
 
 enum { FILE_LEN_MAX = 1024 * 1024 };
@@ -28,6 +29,8 @@ struct loader {
     bool *seen;                         // per key: given by the source being read
     struct nl_config_origins *origins;  // or NULL
     unsigned line;                      // for it, of what is being read
+    struct loader *command;             // for a subcommand's own flags; or NULL
+    const char **operand;               // see nl_config_command
 };
 
 __attribute__((format(printf, 3, 4))) static int fail(struct loader *l, const char *where,
@@ -163,7 +166,8 @@ static int set_string(struct loader *l, const struct nl_config_key *key, const c
     return NL_OK;
 }
 
-// A list given twice by one source (flags) grows; a later source replaces it.
+// A list given twice by one source (flags) grows; a later source replaces it. The key's `min` is
+// the least number of elements.
 static int set_list(struct loader *l, const struct nl_config_key *key, const char *where,
                     const char *text, bool grow) {
     struct nl_config_list *list = (struct nl_config_list *)(void *)(l->target + key->offset);
@@ -174,8 +178,9 @@ static int set_list(struct loader *l, const struct nl_config_key *key, const cha
     if (rv == NL_ENOMEM) {
         return fail(l, where, "%s: out of memory", key->key);
     }
-    return rv == NL_OK ? rv
-                       : fail(l, where, "%s: '%s' is not %s", key->key, text, expected(key->type));
+    return rv == NL_OK && list->count >= key->min
+               ? rv
+               : fail(l, where, "%s: '%s' is not %s", key->key, text, expected(key->type));
 }
 
 static int set_text(struct loader *l, const struct nl_config_key *key, const char *where,
@@ -413,6 +418,7 @@ static bool is_config_flag(const char *name, size_t len) {
 }
 
 // One flag at argv[i]. *ret_used: how many arguments it took.
+// NOLINTNEXTLINE(misc-no-recursion): a subcommand has no subcommand
 static int load_flag(struct loader *l, int i, int argc, char **argv, int *ret_used) {
     const char *arg = argv[i];
     bool is_long = arg[1] == '-';
@@ -427,7 +433,8 @@ static int load_flag(struct loader *l, int i, int argc, char **argv, int *ret_us
     }
     bool skip = key == NULL && is_long && is_config_flag(name, len);
     if (key == NULL && !skip) {
-        return fail(l, arg, "no such flag; see --help");
+        return l->command != NULL ? load_flag(l->command, i, argc, argv, ret_used)
+                                  : fail(l, arg, "no such flag; see --help");
     }
     if (key != NULL && key->file_only) {
         return fail(l, arg, "this setting can be given only in the file or the environment");
@@ -450,7 +457,14 @@ static int load_flag(struct loader *l, int i, int argc, char **argv, int *ret_us
 static int load_flags(struct loader *l, int argc, char **argv, int *ret_argi) {
     int i = 1;
     l->line = BY_FLAG;
-    while (i < argc && argv[i][0] == '-' && argv[i][1] != '\0') {
+    while (i < argc) {
+        if (argv[i][0] != '-' || argv[i][1] == '\0') {
+            if (l->operand == NULL || *l->operand != NULL) {
+                break;
+            }
+            *l->operand = argv[i++];
+            continue;
+        }
         if (strcmp(argv[i], "--") == 0) {
             i++;
             break;
@@ -521,14 +535,30 @@ int nl_config_refuse(const struct nl_config_origins *origins, struct nl_config_e
 int nl_config_load(const struct nl_config_key *keys, void *target, const char *file, int argc,
                    char **argv, int *ret_argi, struct nl_config_origins *ret_origins,
                    struct nl_config_error *error) {
+    return nl_config_load_command(NULL, keys, target, file, argc, argv, ret_argi, ret_origins,
+                                  error);
+}
+
+int nl_config_load_command(const struct nl_config_command *command,
+                           const struct nl_config_key *keys, void *target, const char *file,
+                           int argc, char **argv, int *ret_argi,
+                           struct nl_config_origins *ret_origins, struct nl_config_error *error) {
     size_t count = count_keys(keys);
     struct loader l = {.keys = keys, .target = target, .error = error, .origins = ret_origins};
+    struct loader own = {.error = error};
     error->text[0] = '\0';
-    l.seen = calloc(count + 1, sizeof *l.seen);
+    l.seen = calloc(count + 1 + (command != NULL ? count_keys(command->keys) : 0), sizeof *l.seen);
     if (l.seen == NULL ||
         (ret_origins != NULL && origins_init(ret_origins, keys, count, file) != NL_OK)) {
         free(l.seen);
         return fail(&l, "settings", "out of memory");
+    }
+    if (command != NULL) {
+        own.keys = command->keys;
+        own.target = command->target;
+        own.seen = l.seen + count;
+        l.command = &own;
+        l.operand = command->operand;
     }
     int rv = load_defaults(&l);
     memset(l.seen, 0, count * sizeof *l.seen);
@@ -574,4 +604,11 @@ void nl_config_close(const struct nl_config_key *keys, void *target) {
 
 bool nl_config_asks_for_help(const char *argument) {
     return strcmp(argument, "--help") == 0 || strcmp(argument, "-h") == 0;
+}
+
+bool nl_config_any_asks_for_help(int argc, char **argv) {
+    while (argc > 1 && !nl_config_asks_for_help(argv[argc - 1])) {
+        argc--;
+    }
+    return argc > 1;
 }

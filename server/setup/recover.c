@@ -17,7 +17,7 @@
 #include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/base/text.h"
-#include "common/config/config.h"
+#include "common/config/command.h"
 #include "server/base/settings.h"
 #include "server/setup/held.h"
 #include "server/setup/owner.h"
@@ -39,6 +39,8 @@ struct survivor {
 
 struct recover {
     bool dry, yes, json;
+    char *output;
+    struct nl_config_list others;
     const char *config;  // the settings' file, as it was named; or NULL
     struct nl_settings settings;
     struct nl_recover *directory;
@@ -90,61 +92,44 @@ static bool parse_survivor(char *text, struct survivor *ret) {
     return true;
 }
 
-static int take_others(struct recover *r, const char *list) {
-    char *text = strdup(list), *rest = text;
-    bool ok = text != NULL;
-    while (ok && rest != NULL) {
-        char *one = strsep(&rest, ",");
-        ok = r->n_survivors < SURVIVORS_MAX - 1 &&
-             parse_survivor(one, &r->survivors[r->n_survivors]);
-        r->n_survivors += ok;
-    }
-    free(text);
-    return ok ? 0
-              : fail(2,
-                     "--others: expected the list that `nodelinkd recover --dry-run` printed on "
-                     "the previous host");
-}
+#define FLAG(name, kind, field) \
+    .key = name, .type = NL_CONFIG_##kind, .offset = offsetof(struct recover, field)
 
-// Takes out what is meant for us; the rest are settings.
-static int take_flags(struct recover *r, int argc, char **argv, int *ret_argc, char **ret_argv) {
-    int n = 0, rc = 0;
-    ret_argv[n++] = (char *)(uintptr_t) "nodelinkd";
-    for (int i = 1; i < argc && rc == 0; i++) {
-        const char *value = i + 1 < argc ? argv[i + 1] : "";
-        if (strcmp(argv[i], "--dry-run") == 0) {
-            r->dry = true;
-        } else if (strcmp(argv[i], "--yes") == 0 || strcmp(argv[i], "-y") == 0) {
-            r->yes = true;
-        } else if (strcmp(argv[i], "-o") == 0) {
-            r->json = strcmp(value, "json") == 0;
-            rc = r->json ? 0 : fail(2, "-o: the only supported format is json");
-            i++;
-        } else if (strcmp(argv[i], "--others") == 0) {
-            rc = take_others(r, value);
-            i++;
-        } else if (argv[i][0] != '-') {
-            rc = fail(2, "unexpected argument '%s'; select the node with --config FILE", argv[i]);
-        } else {
-            ret_argv[n++] = argv[i];
-            if (strchr(argv[i], '=') == NULL && value[0] != '-' && i + 1 < argc) {
-                ret_argv[n++] = argv[++i];
-            }
-        }
-    }
-    *ret_argc = n;
-    return rc;
-}
+static const struct nl_config_key FLAGS[] = {
+    {FLAG("dry-run", BOOL, dry)},
+    {FLAG("yes", BOOL, yes), .short_flag = 'y'},
+    {FLAG("output", STRING, output), .short_flag = 'o'},
+    {FLAG("others", LIST, others), .min = 1},
+    {.key = NULL},
+};
 
-static int load_settings(struct recover *r, int argc, char **argv) {
+static int load(struct recover *r, int argc, char **argv) {
+    const struct nl_config_command command = {FLAGS, r, NULL};
     struct nl_config_error error;
     int argi = 0;
     r->config = nl_config_file_arg(argc, argv, NL_SETTINGS_ENV_FILE);
     const char *file =
         r->config != NULL || access(USUAL_CONFIG, F_OK) != 0 ? r->config : USUAL_CONFIG;
-    int rv = nl_settings_load(&r->settings, file, argc, argv, &argi, &error);
-    rv = rv == NL_OK ? nl_settings_check(&r->settings, &error) : rv;
-    return rv == NL_OK ? 0 : fail(2, "%s", error.text);
+    if (nl_config_load_command(&command, nl_settings_keys, &r->settings, file, argc, argv, &argi,
+                               &r->settings.origins, &error) != NL_OK) {
+        return fail(2, "%s", error.text);
+    }
+    if (argi < argc) {
+        return fail(2, "unexpected argument '%s'; select the node with --config FILE", argv[argi]);
+    }
+    r->json = r->output != NULL;
+    if (r->json && strcmp(r->output, "json") != 0) {
+        return fail(2, "-o: the only supported format is json");
+    }
+    for (size_t i = 0; i < r->others.count; i++) {
+        if (i >= SURVIVORS_MAX - 1 || !parse_survivor(r->others.items[i], &r->survivors[i])) {
+            return fail(2,
+                        "--others: expected the list that `nodelinkd recover --dry-run` printed on "
+                        "the previous host");
+        }
+    }
+    r->n_survivors = r->others.count;
+    return nl_settings_check(&r->settings, &error) == NL_OK ? 0 : fail(2, "%s", error.text);
 }
 
 static int open_directory(struct recover *r) {
@@ -422,15 +407,10 @@ static int dry_run(const struct recover *r) {
 
 int nl_setup_recover(int argc, char **argv) {
     struct recover r = {0};
-    int n = 0;
-    for (int i = 1; i < argc; i++) {
-        if (nl_config_asks_for_help(argv[i])) {
-            return help();
-        }
+    if (nl_config_any_asks_for_help(argc, argv)) {
+        return help();
     }
-    char **rest = calloc((size_t)argc + 2, sizeof *rest);
-    int rc = rest != NULL ? take_flags(&r, argc, argv, &n, rest) : 1;
-    rc = rc == 0 ? load_settings(&r, n, rest) : rc;
+    int rc = load(&r, argc, argv);
     rc = rc == 0 ? nl_setup_become_owner("recover", r.settings.data_dir) : rc;
     rc = rc == 0 ? open_directory(&r) : rc;
     if (rc == 0) {
@@ -440,6 +420,6 @@ int nl_setup_recover(int argc, char **argv) {
     }
     nl_recover_close(r.directory);
     nl_settings_close(&r.settings);
-    free(rest);
+    nl_config_close(FLAGS, &r);
     return rc;
 }

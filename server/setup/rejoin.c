@@ -12,7 +12,7 @@
 #include "cluster/cluster.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
-#include "common/config/config.h"
+#include "common/config/command.h"
 #include "common/config/value.h"
 #include "common/contexts/node_address.h"
 #include "common/proto/names.h"
@@ -60,31 +60,24 @@ static int help(void) {
 
 // ---- what is there -----------------------------------------------------------------
 
-// Takes out what is meant for us; the rest are settings.
+static const struct nl_config_key FLAGS[] = {
+    {"yes", NL_CONFIG_BOOL, offsetof(struct rejoin, yes), .short_flag = 'y'},
+    {.key = NULL},
+};
+
 static int load(struct rejoin *r, int argc, char **argv) {
+    const struct nl_config_command command = {FLAGS, r, NULL};
     struct nl_config_error error;
-    char **rest = calloc((size_t)argc + 1, sizeof *rest);
-    int n = 0, argi = 0;
-    for (int i = 0; rest != NULL && i < argc; i++) {
-        if (strcmp(argv[i], "--yes") == 0 || strcmp(argv[i], "-y") == 0) {
-            r->yes = true;
-        } else {
-            rest[n++] = argv[i];
-        }
-    }
-    if (rest == NULL) {
-        return fail(1, "no memory");
-    }
-    const char *file = nl_config_file_arg(n, rest, NL_SETTINGS_ENV_FILE);
+    int argi = 0;
+    const char *file = nl_config_file_arg(argc, argv, NL_SETTINGS_ENV_FILE);
     r->config = file != NULL ? file : USUAL_CONF;
-    int rv = nl_settings_load(&r->settings, r->config, n, rest, &argi, &error);
+    int rv = nl_config_load_command(&command, nl_settings_keys, &r->settings, r->config, argc, argv,
+                                    &argi, &r->settings.origins, &error);
     rv = rv == NL_OK ? nl_settings_check(&r->settings, &error) : rv;
-    int rc = rv != NL_OK ? fail(2, "%s", error.text)
-             : argi < n
-                 ? fail(2, "unexpected argument '%s'; see nodelinkd rejoin --help", rest[argi])
-                 : 0;
-    free(rest);
-    return rc;
+    return rv != NL_OK ? fail(2, "%s", error.text)
+           : argi < argc
+               ? fail(2, "unexpected argument '%s'; see nodelinkd rejoin --help", argv[argi])
+               : 0;
 }
 
 static int read_secret(struct rejoin *r) {
@@ -302,10 +295,8 @@ static int come_back(const struct rejoin *r) {
 
 int nl_setup_rejoin(int argc, char **argv) {
     struct rejoin r = {0};
-    for (int i = 1; i < argc; i++) {
-        if (nl_config_asks_for_help(argv[i])) {
-            return help();
-        }
+    if (nl_config_any_asks_for_help(argc, argv)) {
+        return help();
     }
     int rc = load(&r, argc, argv);
     rc = rc == 0 ? check_empty(&r) : rc;

@@ -13,7 +13,7 @@
 #include "common/base/err.h"
 #include "common/base/fs.h"
 #include "common/base/text.h"
-#include "common/config/config.h"
+#include "common/config/command.h"
 #include "common/proto/names.h"
 #include "server/base/settings.h"
 #include "server/setup/held.h"
@@ -28,8 +28,9 @@ enum { MEMBERS_MAX = 16 };  // that a cluster opens with
 #define fail(...) nl_setup_fail("restore", __VA_ARGS__)
 
 struct restore {
-    const char *path, *incarnation, *config;  // config: the settings' file, or NULL
-    const char *members;                      // whose: "settings", "backup"; NULL: not said
+    const char *path, *config;  // config: the settings' file, or NULL
+    char *incarnation;
+    char *members;  // whose: "settings", "backup"; NULL: not said
     bool rejoins;
     char *file;  // owned: all of it
     size_t len;
@@ -68,27 +69,27 @@ static int help(void) {
 
 // ---- the command line ------------------------------------------------------
 
-// Takes out what is meant for us; the rest are settings.
-static int take_flags(struct restore *r, int argc, char **argv, int *ret_argc, char **ret_argv) {
-    int n = 0;
-    ret_argv[n++] = (char *)(uintptr_t) "nodelinkd";
-    for (int i = 1; i < argc; i++) {
-        if (strcmp(argv[i], "--rejoin") == 0) {
-            r->rejoins = true;
-        } else if (strcmp(argv[i], "--incarnation") == 0 && i + 1 < argc) {
-            r->incarnation = argv[++i];
-        } else if (strcmp(argv[i], "--members-of") == 0 && i + 1 < argc) {
-            r->members = argv[++i];
-        } else if (argv[i][0] != '-' && r->path == NULL) {
-            r->path = argv[i];
-        } else {
-            ret_argv[n++] = argv[i];
-            if (argv[i][0] == '-' && strchr(argv[i], '=') == NULL && i + 1 < argc) {
-                ret_argv[n++] = argv[++i];
-            }
-        }
+static const struct nl_config_key FLAGS[] = {
+    {.key = "rejoin", .type = NL_CONFIG_BOOL, .offset = offsetof(struct restore, rejoins)},
+    {.key = "incarnation",
+     .type = NL_CONFIG_STRING,
+     .offset = offsetof(struct restore, incarnation)},
+    {.key = "members-of", .type = NL_CONFIG_STRING, .offset = offsetof(struct restore, members)},
+    {.key = NULL},
+};
+
+static int load(struct restore *r, int argc, char **argv) {
+    const struct nl_config_command command = {FLAGS, r, &r->path};
+    struct nl_config_error error;
+    int argi = 0;
+    r->config = nl_config_file_arg(argc, argv, NL_SETTINGS_ENV_FILE);
+    if (nl_config_load_command(&command, nl_settings_keys, &r->settings, r->config, argc, argv,
+                               &argi, &r->settings.origins, &error) != NL_OK) {
+        return fail(2, "%s", error.text);
     }
-    *ret_argc = n;
+    if (argi < argc) {
+        return fail(2, "unexpected argument '%s'; see nodelinkd restore --help", argv[argi]);
+    }
     if (r->path == NULL) {
         return fail(2, "the backup file is missing: nodelinkd restore FILE (see --help)");
     }
@@ -105,17 +106,7 @@ static int take_flags(struct restore *r, int argc, char **argv, int *ret_argc, c
         return fail(2,
                     "--incarnation: expected the value that the restore of the first node printed");
     }
-    return 0;
-}
-
-static int load_settings(struct restore *r, int argc, char **argv) {
-    struct nl_config_error error;
-    const char *file = nl_config_file_arg(argc, argv, NL_SETTINGS_ENV_FILE);
-    int argi = 0;
-    r->config = file;
-    int rv = nl_settings_load(&r->settings, file, argc, argv, &argi, &error);
-    rv = rv == NL_OK ? nl_settings_check(&r->settings, &error) : rv;
-    return rv == NL_OK ? 0 : fail(2, "%s", error.text);
+    return nl_settings_check(&r->settings, &error) == NL_OK ? 0 : fail(2, "%s", error.text);
 }
 
 // ---- the file --------------------------------------------------------------
@@ -381,15 +372,10 @@ static int make(struct restore *r) {
 
 int nl_setup_restore(int argc, char **argv) {
     struct restore r = {0};
-    int n = 0;
-    for (int i = 1; i < argc; i++) {
-        if (nl_config_asks_for_help(argv[i])) {
-            return help();
-        }
+    if (nl_config_any_asks_for_help(argc, argv)) {
+        return help();
     }
-    char **rest = calloc((size_t)argc + 2, sizeof *rest);
-    int rc = rest != NULL ? take_flags(&r, argc, argv, &n, rest) : 1;
-    rc = rc == 0 ? load_settings(&r, n, rest) : rc;
+    int rc = load(&r, argc, argv);
     rc = rc == 0 ? read_file(&r) : rc;
     rc = rc == 0 ? nl_setup_give_data_dir("restore", &r.settings) : rc;
     rc = rc == 0 ? nl_setup_become_owner("restore", r.settings.data_dir) : rc;
@@ -397,6 +383,6 @@ int nl_setup_restore(int argc, char **argv) {
     nl_settings_close(&r.settings);
     json_decref(r.head);
     free(r.file);
-    free(rest);
+    nl_config_close(FLAGS, &r);
     return rc;
 }
