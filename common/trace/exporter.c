@@ -3,7 +3,6 @@
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/socket.h>
 #include <time.h>
 
 #include "common/base/buf.h"
@@ -34,7 +33,6 @@ struct nl_exporter {
     struct nl_buf queue;  // encoded spans
     uint64_t n_queued;
     struct nl_exporter_stats stats;
-    int fd;  // of the request under way; -1
     bool closing, cut, thread_ended, abandoned;
     // The thread's own.
     struct nl_post_url url;
@@ -118,16 +116,6 @@ static bool gather(struct nl_exporter *e) {
     return e->queue.len > 0 && !e->cut;
 }
 
-static void on_socket(void *user, int fd) {
-    struct nl_exporter *e = user;
-    pthread_mutex_lock(&e->lock);
-    e->fd = fd;
-    if (e->cut && fd >= 0) {
-        shutdown(fd, SHUT_RDWR);
-    }
-    pthread_mutex_unlock(&e->lock);
-}
-
 static bool is_over(void *user) {
     struct nl_exporter *e = user;
     pthread_mutex_lock(&e->lock);
@@ -179,12 +167,9 @@ static bool send_batch(struct nl_exporter *e) {
     const uint8_t *head;
     struct nl_post_answer answer;
     struct nl_post post = {.url = &e->url,
-                           .path = "/v1/traces",
-                           .content_type = "application/x-protobuf",
                            .body = e->batch.data,
                            .body_len = e->batch.len,
                            .timeout_ms = POST_MS,
-                           .on_socket = on_socket,
                            .is_over = is_over,
                            .user = e};
     post.head_len = nl_span_head(&source, e->batch.len, buffer, &head);
@@ -263,7 +248,6 @@ int nl_exporter_new(const char *endpoint, const struct nl_span_source *source,
     if (e == NULL) {
         return NL_ENOMEM;
     }
-    e->fd = -1;
     init_waits(e);
     nl_buf_init(&e->queue, QUEUE_BYTES_MAX);
     nl_buf_init(&e->batch, QUEUE_BYTES_MAX);
@@ -295,9 +279,6 @@ void nl_exporter_close(struct nl_exporter *e, uint32_t grace_ms) {
     }
     bool ended = e->thread_ended;
     e->cut = e->abandoned = !ended;
-    if (e->cut && e->fd >= 0) {
-        shutdown(e->fd, SHUT_RDWR);
-    }
     pthread_mutex_unlock(&e->lock);
     if (ended) {
         free_exporter(e);

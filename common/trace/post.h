@@ -1,5 +1,5 @@
-// One request over HTTP/1.1 or HTTPS, for a thread that may block. Each has a connection of its
-// own.
+// One request over HTTP or HTTPS by libcurl, for a thread that may block. Each has a connection of
+// its own.
 #ifndef NODELINK_COMMON_TRACE_POST_H
 #define NODELINK_COMMON_TRACE_POST_H
 
@@ -21,20 +21,16 @@ void nl_post_url_close(struct nl_post_url *url);
 
 struct nl_post {
     const struct nl_post_url *url;
-    const char *path;  // behind that of the URL
-    const char *content_type;
     const void *head, *body;  // sent one after the other
     size_t head_len, body_len;
-    uint32_t timeout_ms;  // of the whole, but for the look-up of the name
-    // The connection, so that another thread can cut it off; -1: it will be closed. Or NULL.
-    void (*on_socket)(void *user, int fd);
-    bool (*is_over)(void *user);  // over gRPC instead: looked at now and then. Or NULL
+    uint32_t timeout_ms;          // of the whole, but for the look-up of the name
+    bool (*is_over)(void *user);  // polled during the request; true cancels it
     void *user;
 };
 struct nl_post_answer {
     unsigned status;          // 0: there was none
     uint64_t retry_after_ms;  // UINT64_MAX: it was not said
-    char why[160];            // there was none
+    char why[256];            // there was none
 };
 // SIGPIPE must be ignored.
 void nl_post(const struct nl_post *post, struct nl_post_answer *ret);
