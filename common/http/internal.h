@@ -84,9 +84,6 @@ void nl_http_conn_deadline(struct nl_http_conn *conn, uint32_t ms);
 void nl_http_conn_shut(struct nl_http_conn *conn);
 int nl_http_socket(struct MHD_Connection *connection);  // -1: there is none
 
-// turn.c: runs libmicrohttpd once.
-void nl_http_turn(struct nl_http_server *server);
-
 // ---- strangers.c: connections without a credential ---------------------------
 
 void nl_http_strangers_init(struct nl_http_server *server);  // options and TLS are there

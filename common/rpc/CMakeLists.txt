@@ -21,10 +21,11 @@ add_custom_command(
     VERBATIM)
 
 nl_library(nl_rpc
-    FOLDERS interpose
     SOURCES accept.c args.c bind_probe.c call.c client.c close.c credentials.c deliver.c ending.c
         figures.c first_reply.c health.c inflate.c local.c metadata.c pings.c preauth.c recv.c
         reflection.c route.c rpc.c self_check.c send.c server.c unpack.c ${descriptors}.c
+        interpose/accept_guard.c interpose/accept_queue.c interpose/bind_family.c
+        interpose/connect_options.c interpose/epoll_rearm.c interpose/preauth_guard.c
     LINK nl_messages nl_base nl::protobufc nl::uv
     PRIVATE_LINK nl_rpc_proto nl::grpc nl::zlib Threads::Threads)
 

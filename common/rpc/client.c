@@ -4,15 +4,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/socket.h>
-#include <sys/syscall.h>
-#include <unistd.h>
 
-#include "common/net/tcp.h"
 #include "common/rpc/internal.h"
-
-// More than gRPC's own interval, so that it costs nothing where gRPC pings.
-#define KEEPALIVE_S 15
+#include "common/rpc/interpose/connect_options.h"
 
 struct nl_rpc_channel {  // loop only
     struct nl_rpc *rpc;
@@ -27,15 +21,6 @@ struct nl_rpc_channel {  // loop only
     size_t n_calls;
 };
 
-// gRPC makes its connections with this one, as accept_guard.c's accept4 takes them; it has no other
-// place for a socket option in its interface.
-__attribute__((visibility("default"))) int connect(int fd, const struct sockaddr *addr,
-                                                   socklen_t len) {
-    nl_tcp_repeat_soon(fd);
-    nl_tcp_keep_alive(fd, KEEPALIVE_S);
-    return (int)syscall(SYS_connect, fd, addr, len);
-}
-
 // ---- channel ---------------------------------------------------------------
 
 static grpc_channel *make_core(struct nl_rpc_channel *channel) {
@@ -44,6 +29,7 @@ static grpc_channel *make_core(struct nl_rpc_channel *channel) {
                                                 ? nl_rpc_tls_self(channel->self)
                                                 : grpc_insecure_credentials_create();
     grpc_channel_args args = nl_rpc_args_core(&channel->args);
+    nl_connect_options_link();
     grpc_channel *core = grpc_channel_create(channel->target, credentials, &args);
     grpc_channel_credentials_release(credentials);
     return core;

@@ -15,6 +15,7 @@ nl_test(test_rpc_calls_many_pollers COMMAND test_rpc_calls TIMEOUT 180 LABELS un
 nl_unit_test(test_rpc_stream_limits SOURCES test_stream_limits.c LINK nl_test_rpc)
 nl_unit_test(test_rpc_unpack SOURCES test_unpack.c LINK nl_test_rpc)
 nl_unit_test(test_rpc_strangers SOURCES test_strangers.c LINK nl_test_rpc)
+nl_unit_test(test_rpc_interpose SOURCES test_interpose.c LINK nl_test_rpc nl_http)
 nl_unit_test(test_rpc_tls SOURCES test_tls.c LINK nl_test_rpc)
 target_compile_definitions(test_rpc_tls
     PRIVATE MAKE_CERTS="${CMAKE_CURRENT_SOURCE_DIR}/make-certs")

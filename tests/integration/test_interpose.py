@@ -1,0 +1,16 @@
+"""The programs export the libc overrides that their shared libraries must call."""
+
+import subprocess
+
+import pytest
+from harness import BIN
+
+OVERRIDES = {"accept4", "bind", "close", "connect", "epoll_ctl", "epoll_wait", "recvmsg"}
+
+
+# The agent contains gRPC, but loads libmicrohttpd at run time.
+@pytest.mark.parametrize("program, needed",
+                         [("nodelinkd", OVERRIDES), ("nodelink-agent", {"epoll_wait"})])
+def test_overrides_are_exported(program, needed):
+    symbols = subprocess.check_output(["nm", "-D", "--defined-only", "-j", BIN / program], text=True)
+    assert needed <= set(symbols.split())
