@@ -160,12 +160,22 @@ static void print_examples(FILE *out, const char *examples) {
 
 void nl_help_print_overview(FILE *out) {
     fputs("usage: nodelink [flags] COMMAND [ARGS]\n\n" NL_PROGRAM_SUMMARY ".\n", out);
-    for (const struct nl_topic *topic = NL_TOPICS; topic->name != NULL; topic++) {
+    const struct nl_topic *topic = NL_TOPICS, *last_section = NL_TOPICS;
+    for (; topic->name != NULL; topic++) {
+        last_section = topic->heading != NULL ? topic : last_section;
+    }
+    for (topic = NL_TOPICS; topic != last_section; topic++) {
         if (topic->heading != NULL) {
             fprintf(out, "\n%s:\n", topic->heading);
         }
         print_entry(out, topic->name, nl_topic_summary(topic), TOPIC_COLUMN);
     }
+    // The rarely used commands of the last section share a line, so that all fits on one screen.
+    fprintf(out, "\n%s:\n", topic->heading);
+    for (; topic->name != NULL; topic++) {
+        fprintf(out, "%s%s", topic == last_section ? "  " : ", ", topic->name);
+    }
+    fputc('\n', out);
     char names[NL_HELP_TEXT_MAX] = "";
     for (const struct nl_arg *arg = NL_GLOBAL_ARGS; arg->name != NULL; arg++) {
         append(names, "--");
