@@ -243,6 +243,10 @@ static void on_output(void *user, enum nl_stream stream, const uint8_t *data, si
     if (s->plan->transfer != NULL && s->plan->transfer->on_message != NULL) {
         s->plan->transfer->on_message(s->plan->transfer->user);
     }
+    if (s->plan->transfer != NULL && s->plan->transfer->write_stderr != NULL) {
+        s->plan->transfer->write_stderr(s->plan->transfer->user, data, len);
+        return;
+    }
     int rc = nl_cli_write(s->cli, stream == NL_STDOUT ? STDOUT_FILENO : STDERR_FILENO, data, len);
     if (rc != NL_OK) {
         write_failed(s, rc);
