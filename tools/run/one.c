@@ -213,6 +213,7 @@ static void take(struct session *s, const uint8_t *data, size_t len) {
         memcpy(t->said + t->said_len, data, len);
         t->said_len += len;
     } else if (t->write(t->user, data, len) != NL_OK) {
+        s->reader_gone = s->reader_gone || nl_interrupt_count() == 0;
         want_cancel(s);
     }
 }
@@ -375,7 +376,8 @@ static void on_end(void *user, const struct nl_client_error *error,
         s->exit_code = nl_interrupt_count() > 0 ? 128 + SIGINT : NL_EXIT_OK;
         return;
     }
-    s->exit_code = s->reader_gone ? NL_EXIT_UNREAD : verdict.exit_code;
+    int unread = s->plan->transfer != NULL ? NL_EXIT_FAILED : NL_EXIT_UNREAD;
+    s->exit_code = s->reader_gone ? unread : verdict.exit_code;
     bool goes_on = !s->cancel_sent && s->plan->transfer == NULL;  // a copy needs its client
     snprintf(left.text, sizeof left.text, "%s", nl_interrupt_left(goes_on));
     error = s->left ? &left : error;
