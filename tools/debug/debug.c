@@ -53,9 +53,9 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     (void)operands;
     name_file(usual, sizeof usual);
     const char *path = o->output != NULL ? o->output : usual;
-    if (stat(path, &st) == 0 && !S_ISREG(st.st_mode)) {
+    if (stat(path, &st) == 0 && S_ISDIR(st.st_mode)) {
         json_decref(report.missing);
-        return nl_cli_usage(cli, "--output %s is not a regular file", path);
+        return nl_cli_usage(cli, "--output %s is a directory; name a file", path);
     }
     // What is wrong with the client's settings was said, and is worth a report itself.
     if (nl_target_load(cli) == NL_EXIT_OK) {
