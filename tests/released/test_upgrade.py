@@ -120,3 +120,40 @@ def test_rolling_upgrade_under_load(old, tmp_path):
         assert stored == exits | dict.fromkeys(spanning.values(), 0)
         cluster.verify()
         print(f"{len(exits)} tasks ran during the upgrade")
+
+
+@pytest.mark.parametrize("old", ["018c2f4"], indirect=True)
+def test_paths_of_copies_between_versions(old, tmp_path):
+    """The old agent refuses paths that it would take literally, and the old client's paths stay
+    literal on the new agent."""
+    site, target = tmp_path / "site", tmp_path / "target"
+    site.mkdir()
+    target.mkdir()
+    for name in ("x1", "x[1]"):
+        (site / name).write_text(name)
+    # Read only: an agent that ignored the request would not find this path.
+    from_home = f"~/{'../' * 20}{site}/x1"
+    cluster = Cluster(nodes=1, agents=1)
+    cluster.bin = old
+    with cluster:
+        cluster.bin = BIN
+        for args in (
+            (f"a1:{from_home}", target),
+            (f"a1:{site}/x[1]", target),
+            (f"a1:{site}/.", target),
+            (f"{site}/.", f"a1:{target}"),
+            ("--all", f"{site}/.", f":{target}"),
+            ("--all", f":{site}/*", target),
+        ):
+            r = cluster.nl("cp", *args)
+            assert r.returncode == 1 and "the agent is too old" in r.stderr, (args, r.stderr)
+        assert [p for p in target.rglob("*") if not p.is_dir()] == []
+        assert cluster.nl("cp", "-r", f"{site}/", f"a1:{target}/up").returncode == 0
+        assert cluster.nl("cp", f"a1:{target}/up/", target / "down").returncode == 0
+        assert sorted(os.listdir(target / "down")) == ["x1", "x[1]"]
+    with Cluster(nodes=1, agents=1) as cluster:
+        cluster.bin = old
+        assert cluster.nl("cp", f"a1:{site}/x[1]", "-").stdout == "x[1]"
+        assert cluster.nl("cp", f"a1:{site}/.", target).returncode == 0
+        assert sorted(os.listdir(target / "site")) == ["x1", "x[1]"]
+        cluster.bin = BIN
