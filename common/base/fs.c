@@ -16,7 +16,8 @@
 enum { SECRET_LEN_MAX = 64 * 1024, PATH_LEN_MAX = 4096 };
 
 static int errno_err(void) {
-    return nl_err_from_errno(errno);
+    int rv = nl_err_from_errno(errno);
+    return rv != NL_OK ? rv : NL_EIO;
 }
 
 // Reads to the end; the file may be larger or smaller than what fstat said.
