@@ -11,7 +11,7 @@
 #include "common/base/err.h"
 #include "common/base/failpoint.h"
 
-enum { REWRITE_SIZE_MIN = 4 * 1024 * 1024, REWRITE_RETRY_MS = 5000 };
+enum { REWRITE_SIZE_MIN = 4 * 1024 * 1024, REWRITE_RETRY_MS = 5000, DISK_HANGS_MS = 30000 };
 
 // ---- io objects ------------------------------------------------------------
 
@@ -154,12 +154,17 @@ int sup_journal_emit_all(void *user, struct sup_journal *fresh) {
     return rv;
 }
 
-void sup_maintain_journal(struct sup_driver *d) {
-    bool broken = sup_journal_broken(d->journal);
+static bool rewrite_is_due(const struct sup_driver *d) {
     bool large = sup_journal_size(d->journal) > d->rewrite_size;
-    if ((!broken && !large) || d->now_ms < d->rewrite_after_ms) {
+    return (large || sup_journal_broken(d->journal)) && d->now_ms >= d->rewrite_after_ms;
+}
+
+// The new file would lack the records that tasks still wait for.
+void sup_maintain_journal(struct sup_driver *d) {
+    if (!rewrite_is_due(d) || d->commit.running || !TAILQ_EMPTY(&d->waiting)) {
         return;
     }
+    bool broken = sup_journal_broken(d->journal);
     int rv = sup_journal_rewrite(d->journal, sup_journal_emit_all, d);
     sup_read_clocks(d);
     if (rv != NL_OK) {
@@ -176,6 +181,7 @@ void sup_maintain_journal(struct sup_driver *d) {
 
 static void wait_for_journal(struct sup_driver *d, struct sup_io *io, int rv) {
     io->failed = rv != NL_OK ? nl_strerror(rv) : NULL;
+    io->commit = d->commits + 1;  // a sync that is running may have missed the record
     TAILQ_INSERT_TAIL(&d->waiting, io, waiting);
 }
 
@@ -226,22 +232,51 @@ static void step_written(struct sup_driver *d, struct sup_io *io, const char *fa
     sup_driver_step(d, &e);
 }
 
-// One fsync for all that came in this turn; what they cause may wait for the journal again.
-void sup_commit(struct sup_driver *d) {
+// What these tasks do next may wait for the journal again, but for a later sync.
+static void step_committed(struct sup_driver *d, uint64_t number, int rv) {
+    struct sup_io *io;
+    while ((io = TAILQ_FIRST(&d->waiting)) != NULL && io->commit <= number) {
+        TAILQ_REMOVE(&d->waiting, io, waiting);
+        const char *failed = rv != NL_OK ? nl_strerror(rv) : NULL;
+        step_written(d, io, io->failed != NULL ? io->failed : failed);
+    }
+}
+
+void sup_commit_now(struct sup_driver *d) {
     while (!TAILQ_EMPTY(&d->waiting)) {
         int rv = sup_journal_sync(d->journal);
-        struct sup_io *last = TAILQ_LAST(&d->waiting, sup_io_list);
-        bool more = true;
-        while (more) {
-            struct sup_io *io = TAILQ_FIRST(&d->waiting);
-            more = io != last;
-            TAILQ_REMOVE(&d->waiting, io, waiting);
-            const char *failed = io->failed != NULL ? io->failed
-                                 : rv != NL_OK      ? nl_strerror(rv)
-                                                    : NULL;
-            step_written(d, io, failed);
-        }
+        step_committed(d, ++d->commits, rv);
     }
+}
+
+void sup_commit_done(struct sup_driver *d) {
+    struct sup_commit *c = &d->commit;
+    c->running = false;
+    int rv = sup_journal_flushed(d->journal, c->size, c->job.error == 0 ? NL_OK : NL_EIO);
+    step_committed(d, c->number, rv);
+}
+
+void sup_commit(struct sup_driver *d) {
+    if (TAILQ_EMPTY(&d->waiting)) {
+        return;
+    }
+    if (d->commit.running) {
+        // The link detects a hung disk by the supervisor's silence, so stop answering.
+        if (d->now_ms - d->commit.started_ms >= DISK_HANGS_MS) {
+            sup_commit_now(d);
+        }
+        return;
+    }
+    if (rewrite_is_due(d) || sup_journal_broken(d->journal) || !sup_journal_dirty(d->journal)) {
+        sup_commit_now(d);
+        return;
+    }
+    d->commit = (struct sup_commit){.job = {.journal = d->journal},
+                                    .running = true,
+                                    .number = ++d->commits,
+                                    .size = sup_journal_size(d->journal),
+                                    .started_ms = d->now_ms};
+    sup_syncer_add(d->syncer, &d->commit.job);
 }
 
 // ---- processes -------------------------------------------------------------

@@ -103,7 +103,6 @@ void sup_mark_report(struct sup_driver *d, struct sup_io *io) {
 void sup_mark_spool(struct sup_driver *d, struct sup_io *io) {
     if (io != NULL && d->link != NULL && !io->spool_dirty) {
         io->spool_dirty = true;
-        d->spool_urgent = d->spool_urgent || sup_has_terminal(io);
         TAILQ_INSERT_TAIL(&d->spools, io, spool);
     }
 }
@@ -250,6 +249,8 @@ static int on_attach(struct sup_driver *d, struct sup_conn *conn,
     if (attach->version == 0 || conn == d->link) {
         return NL_EINVAL;
     }
+    // The link takes a task that is missing from the list for one that will never start.
+    sup_commit_now(d);
     if (d->link != NULL) {
         hang_up(d, d->link, "another link attached");
     }
@@ -383,9 +384,14 @@ static void on_release(struct sup_driver *d, const Nodelink__V1__SupRelease *rel
                           .flag = release->no_reader,
                           .discard = release->discard,
                           .old_link = d->link_version < LINK_LOOKS_AT_BASE};
-    sup_driver_step(d, &e);
     struct sup_task *t = sup_core_find(d->core, release->task_id, release->attempt);
+    bool had_no_reader = t != NULL && t->no_reader;
+    sup_driver_step(d, &e);
+    t = sup_core_find(d->core, release->task_id, release->attempt);
     if (t != NULL && t->io != NULL) {
+        // A new reader gets no byte before the answer.
+        bool new_reader = had_no_reader || ((struct sup_io *)t->io)->releases == 0;
+        d->spool_urgent = d->spool_urgent || (new_reader && t->out[0].end + t->out[1].end > 0);
         ((struct sup_io *)t->io)->releases++;
         // Answered always: from here on the link knows what is still there for a reader.
         sup_mark_spool(d, t->io);

@@ -9,11 +9,11 @@
 //   drainer.c     hands the pipes of what goes on in the background to a process that reads them
 //   docker.c      the processes of Docker operations
 //   as_user.c     tasks as another user of the host: who that is, then the start
-//   sync.c        ended output made durable, on threads of its own
+//   sync.c        syncs finished output and the journal, on threads of its own
 //   attach.c      the socket and the one attached link
 //
 // One thread, but for sync.c. One turn: take what is ready, step the core for each, carry out its
-// actions; then make the journal durable once for all that waits for it; then tell the link.
+// actions; then start one sync of the journal for all that waits for it; then tell the link.
 #ifndef NODELINK_AGENT_SUPERVISOR_DRIVER_H
 #define NODELINK_AGENT_SUPERVISOR_DRIVER_H
 
@@ -81,6 +81,7 @@ struct sup_io {
     uint8_t boot[16];
     int docker_fd;  // the file that a Docker operation's report will be in; -1: none
     bool waits_intent, waits_result;  // for the journal
+    uint64_t commit;                  // number of the journal sync that it waits for
     const char *failed;               // why the append failed; NULL: it did not
     bool spool_made;                  // its directory exists, or may
     bool report_dirty, spool_dirty;   // something the link has not been told
@@ -104,6 +105,15 @@ struct sup_conn {
     TAILQ_ENTRY(sup_conn) all;
 };
 TAILQ_HEAD(sup_conn_list, sup_conn);
+
+// The journal sync that runs on the syncer's thread; one at a time.
+struct sup_commit {
+    struct sup_sync_job job;
+    bool running;
+    uint64_t number;
+    uint64_t size;  // of the journal when the sync started
+    uint64_t started_ms;
+};
 
 struct sup_driver {
     const struct nl_supervisor_options *options;
@@ -130,11 +140,13 @@ struct sup_driver {
     bool again;                 // input waits that epoll will not report
     struct sup_spec *run_spec;  // of the SUP_EV_RUN being handled
 
-    struct sup_io_list waiting;          // for the journal
+    struct sup_commit commit;
+    uint64_t commits;                    // journal syncs started so far
+    struct sup_io_list waiting;          // for the journal, oldest first
     struct sup_io_list reports, spools;  // to be told to the link, oldest first
     struct sup_io_list garbage;
     uint64_t spool_told_ms;     // when growth was last announced
-    bool spool_urgent;          // somebody may be waiting for the echo of a key
+    bool spool_urgent;          // somebody is waiting for it
     uint64_t rewrite_after_ms;  // not before that
     uint64_t rewrite_size;      // rewrite the journal when it is larger
 
@@ -167,8 +179,11 @@ void sup_driver_step(struct sup_driver *d, const struct sup_event *e);
 
 // actions.c
 void sup_do(struct sup_driver *d, const struct sup_action *a);
-// The end of a turn: durable journal, then what waited for it.
+// The end of a turn: starts a journal sync for the tasks that wait for one.
 void sup_commit(struct sup_driver *d);
+void sup_commit_done(struct sup_driver *d);  // the syncer has returned d->commit.job
+// Blocks until no task waits for the journal. Not while actions are carried out.
+void sup_commit_now(struct sup_driver *d);
 void sup_maintain_journal(struct sup_driver *d);
 void sup_reap(struct sup_driver *d);
 // Of /proc; one serves all kills of a turn, unless it is wanted anew. False: there is none.

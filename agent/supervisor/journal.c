@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -25,6 +26,9 @@ struct sup_journal {
     uint64_t room;     // of the file: behind `size` there are zeros
     bool broken;
     struct nl_buf scratch;
+    // The kernel reports a write error only once, so flushes take turns and share their failure.
+    pthread_mutex_t flush_lock;
+    bool flush_failed;
 };
 
 // Back to what was appended: no zeros, no part of a record.
@@ -39,6 +43,7 @@ static struct sup_journal *journal_new(const char *dir, const char *name) {
         return NULL;
     }
     j->fd = -1;
+    pthread_mutex_init(&j->flush_lock, NULL);
     nl_buf_init(&j->scratch, 0);
     j->dir = strdup(dir);
     if (j->dir == NULL || asprintf(&j->path, "%s/%s", dir, name) < 0) {
@@ -57,6 +62,7 @@ void sup_journal_close(struct sup_journal *j) {
         (void)cut(j);  // the next start takes zeros for an append that was cut short
         close(j->fd);
     }
+    pthread_mutex_destroy(&j->flush_lock);
     nl_buf_close(&j->scratch);
     free(j->dir);
     free(j->path);
@@ -207,19 +213,26 @@ int sup_journal_append(struct sup_journal *j, const struct sup_record *r) {
     return NL_OK;
 }
 
-int sup_journal_sync(struct sup_journal *j) {
+int sup_journal_flush(struct sup_journal *j) {
+    pthread_mutex_lock(&j->flush_lock);
+    bool failed = j->flush_failed || fdatasync(j->fd) != 0 || NL_FAILPOINT("journal.sync");
+    j->flush_failed = failed;
+    pthread_mutex_unlock(&j->flush_lock);
+    return failed ? NL_EIO : NL_OK;
+}
+
+int sup_journal_flushed(struct sup_journal *j, uint64_t size, int result) {
+    j->broken = j->broken || result != NL_OK;
     if (j->broken) {
         return NL_EIO;
     }
-    if (j->durable == j->size) {
-        return NL_OK;
-    }
-    if (fdatasync(j->fd) != 0 || NL_FAILPOINT("journal.sync")) {
-        j->broken = true;
-        return NL_EIO;
-    }
-    j->durable = j->size;
+    j->durable = size > j->durable ? size : j->durable;
     return NL_OK;
+}
+
+int sup_journal_sync(struct sup_journal *j) {
+    bool needed = !j->broken && j->durable != j->size;
+    return sup_journal_flushed(j, j->size, needed ? sup_journal_flush(j) : NL_OK);
 }
 
 bool sup_journal_broken(const struct sup_journal *j) {
@@ -271,6 +284,7 @@ int sup_journal_rewrite(struct sup_journal *j, int (*emit)(void *user, struct su
     j->size = fresh->size;
     j->room = fresh->room;
     j->durable = fresh->durable;
+    j->flush_failed = false;
     // The name is not durable yet: until it is, nothing may be said to be.
     j->broken = nl_fs_sync_dir(j->dir) != NL_OK;
     fresh->fd = -1;

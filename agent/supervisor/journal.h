@@ -1,6 +1,6 @@
 // The journal: what the supervisor must remember over its own death. Append-only, one file;
 // design.md has the format. Decoding is pure (sup_journal_scan); the rest is the file.
-// Single-threaded.
+// Single-threaded, except for sup_journal_flush.
 #ifndef NODELINK_AGENT_SUPERVISOR_JOURNAL_H
 #define NODELINK_AGENT_SUPERVISOR_JOURNAL_H
 
@@ -71,6 +71,11 @@ int sup_journal_append(struct sup_journal *j, const struct sup_record *record);
 // Makes all appended records durable. After a failure nothing is certain any more: appends
 // fail until sup_journal_rewrite succeeded (an fsync that failed once may lie the next time).
 int sup_journal_sync(struct sup_journal *j);
+// The two halves of sup_journal_sync, for a caller that must not wait for the disk.
+// sup_journal_flush blocks, and may run on another thread beside everything but a rewrite or close.
+// Its result then goes to sup_journal_flushed, with the journal's size from before the flush.
+int sup_journal_flush(struct sup_journal *j);
+int sup_journal_flushed(struct sup_journal *j, uint64_t size, int result);
 bool sup_journal_broken(const struct sup_journal *j);
 bool sup_journal_dirty(const struct sup_journal *j);  // appended and not synced
 uint64_t sup_journal_size(const struct sup_journal *j);

@@ -117,6 +117,14 @@ static void note_read(struct sup_io *io, unsigned stream, uint64_t bytes) {
     io->reads[io->n_reads++] = 2 * bytes + stream;
 }
 
+// Whether somebody probably waits for these bytes: the first output of a task, the echo of a key,
+// or a short answer to standard input. The link hears of other output in batches.
+static bool is_awaited(const struct sup_pipe *p, size_t len) {
+    const struct sup_io *io = p->io;
+    return io->task->out[p->stream].end == 0 || sup_has_terminal(io) ||
+           (io->input != NULL && len < SUP_READ_BYTES_MAX / 2);
+}
+
 // Writes at the stream's end. Returns how much of it went; the core knows then.
 static size_t store(struct sup_driver *d, struct sup_pipe *p, const uint8_t *data, size_t len,
                     int *ret_errno) {
@@ -133,6 +141,7 @@ static size_t store(struct sup_driver *d, struct sup_pipe *p, const uint8_t *dat
         }
         note_read(p->io, p->stream, n);
         sup_mark_spool(d, p->io);
+        d->spool_urgent = d->spool_urgent || is_awaited(p, n);
         step_output(d, p, n, n == len);
     }
     return n;
@@ -349,6 +358,10 @@ static void synced_ready(struct sup_driver *d, struct sup_watch *w, uint32_t eve
     (void)w;
     (void)events;
     while ((job = sup_syncer_take(d->syncer)) != NULL) {
+        if (job == &d->commit.job) {
+            sup_commit_done(d);
+            continue;
+        }
         struct sup_io *io = (struct sup_io *)(void *)((char *)job - offsetof(struct sup_io, sync));
         if (job->error != 0) {
             nl_log(NL_LOG_ERROR, "supervisor", "the spool can't be made durable", "task",

@@ -8,6 +8,7 @@
 #include <sys/eventfd.h>
 #include <unistd.h>
 
+#include "agent/supervisor/journal.h"
 #include "common/base/err.h"
 #include "common/base/failpoint.h"
 
@@ -21,7 +22,7 @@ struct lane {
     struct job_queue queue;  // under the lock
 };
 
-enum { SMALL, LARGE, LANES };
+enum { JOURNAL, SMALL, LARGE, LANES };
 enum { PIECE_BYTES = 8 * 1024 * 1024 };
 
 struct sup_syncer {
@@ -49,6 +50,10 @@ static void write_in_pieces(int file) {
 }
 
 static void run_job(struct sup_sync_job *job) {
+    if (job->journal != NULL) {
+        job->error = sup_journal_flush(job->journal) == NL_OK ? 0 : EIO;
+        return;
+    }
     job->error = 0;
     (void)NL_FAILPOINT("exit.before_sync");
     for (unsigned i = 0; i < 2; i++) {
@@ -161,7 +166,8 @@ int sup_syncer_fd(const struct sup_syncer *s) {
 }
 
 void sup_syncer_add(struct sup_syncer *s, struct sup_sync_job *job) {
-    struct lane *lane = &s->lanes[job->bytes <= SUP_SYNC_SMALL_BYTES ? SMALL : LARGE];
+    unsigned by_size = job->bytes <= SUP_SYNC_SMALL_BYTES ? SMALL : LARGE;
+    struct lane *lane = &s->lanes[job->journal != NULL ? JOURNAL : by_size];
     if (!start_lane(lane)) {
         run_job(job);
         finish_job(s, job);

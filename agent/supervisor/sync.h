@@ -1,10 +1,10 @@
-// Makes finished output durable beside the supervisor's thread, which would stand still for as long
-// as the disk takes: half a second for a GB.
+// Syncs finished output and the journal on other threads. The supervisor's thread would otherwise
+// stand still for as long as the disk takes: half a second for a GB.
 //
-// Two threads, each made when it is first needed: one for the jobs of up to SUP_SYNC_SMALL_BYTES,
-// one for the larger ones, so that a small output never waits behind a large one. The threads touch
-// nothing but their queue and the files of the job in hand. Everything here is called on the
-// supervisor's thread.
+// There are three threads, each started when it is first needed: one for the journal, one for
+// output of up to SUP_SYNC_SMALL_BYTES, and one for larger output, so that a small job never waits
+// behind a large one. The threads touch nothing but their queue and the files of the current job.
+// Everything here is called on the supervisor's thread.
 #ifndef NODELINK_AGENT_SUPERVISOR_SYNC_H
 #define NODELINK_AGENT_SUPERVISOR_SYNC_H
 
@@ -15,11 +15,14 @@
 
 #define SUP_SYNC_SMALL_BYTES (1024u * 1024u)
 
+struct sup_journal;
+
 // Embedded in what it is for. From add until take it belongs to the syncer and must stay.
 struct sup_sync_job {
-    int files[2];    // of stdout and stderr, -1: none; taken over, and closed
-    uint64_t bytes;  // of both, to choose the thread
-    int error;       // after take: 0, or the first errno
+    struct sup_journal *journal;  // not NULL: flush this journal instead of `files`
+    int files[2];                 // of stdout and stderr, -1: none; taken over, and closed
+    uint64_t bytes;               // of both, to choose the thread
+    int error;                    // after take: 0, or the first errno
     STAILQ_ENTRY(sup_sync_job) queue;
 };
 

@@ -112,10 +112,20 @@ static void free_waits(void **state) {
 enum { LARGE = 3000000 };
 #define WRITE_LARGE "head -c 3000000 /dev/zero"
 
+static const char *point_name;
+
 static const char *point(struct harness *h, const char *suffix) {
     static char path[200];
-    snprintf(path, sizeof path, "%s/points/exit.before_sync%s", h->dir, suffix);
+    snprintf(path, sizeof path, "%s/points/%s%s", h->dir, point_name, suffix);
     return path;
+}
+
+static void arm(struct harness *h, const char *name, const char *action) {
+    point_name = name;
+    FILE *f = fopen(point(h, ""), "we");
+    assert_non_null(f);
+    fputs(action, f);
+    assert_int_equal(fclose(f), 0);
 }
 
 // The next sync stands still until the file is removed.
@@ -125,10 +135,7 @@ static int setup(void **state) {
     harness_open(h);
     snprintf(dir, sizeof dir, "%s/points", h->dir);
     assert_int_equal(mkdir(dir, 0700), 0);
-    FILE *f = fopen(point(h, ""), "we");
-    assert_non_null(f);
-    fputs("stop", f);
-    assert_int_equal(fclose(f), 0);
+    arm(h, "exit.before_sync", "stop");
     setenv("NODELINK_FAILPOINT_DIR", dir, 1);
     harness_start(h);
     *state = h;
@@ -226,6 +233,72 @@ static void stop_waits_for_it(void **state) {
     assert_int_equal(harness_wait_exit(h), 0);
 }
 
+// ---- the journal -----------------------------------------------------------
+
+static void release_sync(struct harness *h) {
+    char suffix[20];
+    snprintf(suffix, sizeof suffix, ".%d", (int)h->pid);
+    assert_int_equal(unlink(point(h, suffix)), 0);
+}
+
+static bool has_output(struct harness *h, void *bytes) {
+    return harness_seen(h, "chatty")->end[0] >= *(uint64_t *)bytes;
+}
+
+// Waits until the supervisor has passed on more output of a running task.
+static void loop_turns(struct harness *h) {
+    uint64_t bytes = harness_seen(h, "chatty")->end[0] + 6;
+    harness_until(h, has_output, &bytes, "output of the running task");
+}
+
+// Leaves the task "new" waiting for the sync of its intent.
+static void hold_an_intent(struct harness *h) {
+    char command[200];
+    assert_int_equal(unlink(point(h, "")), 0);
+    harness_shell(h, "chatty", "while echo x; do sleep 0.01; done");
+    harness_running(h, "chatty");
+    arm(h, "journal.sync", "stop");
+    snprintf(command, sizeof command, "touch %s", harness_path(h, "started"));
+    harness_shell(h, "new", command);
+    harness_until(h, stands, NULL, "the sync of the intent");
+}
+
+static void a_slow_journal_delays_starts_but_no_output(void **state) {
+    struct harness *h = *state;
+    hold_an_intent(h);
+    harness_shell(h, "later", "exit 7");  // its record needs another sync
+    loop_turns(h);
+    assert_int_equal(access(harness_path(h, "started"), F_OK), -1);
+    assert_null(harness_seen(h, "new")->task);
+    assert_null(harness_seen(h, "later")->task);
+    release_sync(h);
+    assert_int_equal(harness_finished(h, "new")->exit_code, 0);
+    assert_int_equal(access(harness_path(h, "started"), F_OK), 0);
+    assert_int_equal(harness_finished(h, "later")->exit_code, 7);
+}
+
+static void a_cancel_during_the_sync_prevents_the_start(void **state) {
+    struct harness *h = *state;
+    hold_an_intent(h);
+    harness_cancel(h, "new", "not wanted");
+    harness_cancel(h, "unknown", "");
+    harness_refused(h, "unknown");  // so the first cancel has arrived
+    release_sync(h);
+    assert_int_equal(harness_finished(h, "new")->kind, NODELINK__V1__TASK_RESULT__KIND__CANCELLED);
+    assert_int_equal(access(harness_path(h, "started"), F_OK), -1);
+}
+
+static void a_new_link_hears_of_a_task_that_waits_for_the_journal(void **state) {
+    struct harness *h = *state;
+    assert_int_equal(unlink(point(h, "")), 0);
+    arm(h, "journal.sync", "stall:500");
+    harness_shell(h, "new", "true");
+    harness_until(h, stands, NULL, "the sync of the intent");
+    harness_attach(h);
+    assert_int_equal(h->attached->tasks, 1);
+    assert_int_equal(harness_finished(h, "new")->exit_code, 0);
+}
+
 #endif
 
 int main(void) {
@@ -238,6 +311,12 @@ int main(void) {
         cmocka_unit_test_setup_teardown(small_output_does_not_delay_starts, setup, teardown),
         cmocka_unit_test_setup_teardown(killed_while_it_syncs, setup, teardown),
         cmocka_unit_test_setup_teardown(stop_waits_for_it, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_slow_journal_delays_starts_but_no_output, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(a_cancel_during_the_sync_prevents_the_start, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(a_new_link_hears_of_a_task_that_waits_for_the_journal,
+                                        setup, teardown),
 #endif
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
