@@ -13,8 +13,8 @@ enum { NL_UPLOAD_FILE_SIZE = NL_UPLOAD_ID_SIZE + 17 };
 struct nl_upload {
     struct nl_uploads *uploads;
     char id[NL_UPLOAD_ID_SIZE];
-    int fd;
-    char file[NL_UPLOAD_FILE_SIZE];   // its name in the uploads directory
+    int fd;                           // -1 while nothing uses the upload
+    char file[NL_UPLOAD_FILE_SIZE];   // its name in the uploads directory; "": it has none
     bool verifying;                   // found at the start; unreadable until its checksum matches
     bool synced;                      // a sync of the file was started
     uint64_t keep_until_ms;           // for the retry of a failed run; monotonic
@@ -52,6 +52,8 @@ const char *nl_upload_id_key(const char *id);  // where it begins; NULL: it has 
 // upload_store.c
 // Returns the descriptor of a new, empty file, or -1 with errno.
 int nl_upload_file_create(const struct nl_uploads *uploads, char name[NL_UPLOAD_FILE_SIZE]);
+int nl_upload_file_open(struct nl_upload *upload);      // unless it is open; 0 or an errno
+void nl_upload_file_close(struct nl_upload *upload);    // if it is open
 void nl_upload_file_publish(struct nl_upload *upload);  // renames it, so that it survives a restart
 bool nl_upload_file_is_published(const struct nl_upload *upload);
 void nl_upload_file_remove(const struct nl_upload *upload);

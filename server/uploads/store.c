@@ -26,14 +26,33 @@ static void path_of(const struct nl_uploads *uploads, const char *name, char out
 
 int nl_upload_file_create(const struct nl_uploads *uploads, char name[NL_UPLOAD_FILE_SIZE]) {
     char path[PATH_MAX];
+    name[0] = '\0';
     path_of(uploads, "", path);
     if (mkdir(path, 0700) != 0 && errno != EEXIST) {
         return -1;
     }
     path_of(uploads, PARTIAL "XXXXXX", path);
     int fd = mkostemp(path, O_CLOEXEC);
-    snprintf(name, NL_UPLOAD_FILE_SIZE, "%s", strrchr(path, '/') + 1);
+    if (fd >= 0) {
+        snprintf(name, NL_UPLOAD_FILE_SIZE, "%s", strrchr(path, '/') + 1);
+    }
     return fd;
+}
+
+int nl_upload_file_open(struct nl_upload *u) {
+    if (u->fd < 0) {
+        char path[PATH_MAX];
+        path_of(u->uploads, u->file, path);
+        u->fd = open(path, O_RDWR | O_NOFOLLOW | O_CLOEXEC);
+    }
+    return u->fd >= 0 ? 0 : errno;
+}
+
+void nl_upload_file_close(struct nl_upload *u) {
+    if (u->fd >= 0) {
+        close(u->fd);
+        u->fd = -1;
+    }
 }
 
 void nl_upload_file_publish(struct nl_upload *u) {

@@ -132,12 +132,10 @@ static void drop(struct nl_upload *u) {
     nl_upload_fetch_stop(u);
     DL_DELETE(u->uploads->all, u);
     u->uploads->bytes -= u->size;
-    if (u->fd >= 0) {
-        if (!u->uploads->stopping || !nl_upload_file_is_published(u)) {
-            nl_upload_file_remove(u);
-        }
-        close(u->fd);
+    if (u->file[0] != '\0' && (!u->uploads->stopping || !nl_upload_file_is_published(u))) {
+        nl_upload_file_remove(u);
     }
+    nl_upload_file_close(u);
     XXH3_freeState(u->sum);
     free(u);
 }
@@ -208,6 +206,7 @@ static void drop_if_useless(struct nl_upload *u) {
         drop(u);
     } else {
         nl_upload_fetch_stop(u);  // nobody waits for the rest
+        nl_upload_file_close(u);
     }
 }
 
@@ -333,6 +332,9 @@ static void write_piece(struct job *job) {
 
 static void work(uv_work_t *req) {
     struct job *job = req->data;
+    if (job->result != 0) {
+        return;  // the file could not be opened
+    }
     if (job->kind == JOB_WRITE) {
         write_piece(job);
     } else if (job->kind == JOB_VERIFY) {
@@ -428,7 +430,7 @@ static void replace_damaged(struct nl_upload *u) {
     nl_log(NL_LOG_WARN, "files", "a stored upload is damaged; fetching it from another node",
            "upload", u->id, NULL);
     nl_upload_file_remove(u);
-    close(u->fd);
+    nl_upload_file_close(u);
     u->uploads->bytes -= u->size;
     u->size = 0;
     XXH3_64bits_reset(u->sum);
@@ -466,6 +468,7 @@ bool nl_upload_adopt(struct nl_uploads *uploads, const char *id, const char *fil
     uploads->bytes += size;
     if (!start_verify(u, 0)) {
         u->fd = -1;
+        u->file[0] = '\0';  // the file stays
         drop(u);
         return false;
     }
@@ -500,6 +503,7 @@ static void run_queue(struct nl_uploads *uploads) {
         struct job *job = uploads->queue;
         DL_DELETE(uploads->queue, job);
         uploads->running++;
+        job->result = -nl_upload_file_open(job->upload);
         uv_queue_work(uploads->server->loop, &job->work, work, after);
     }
 }

@@ -1,6 +1,8 @@
 """An upload lasts for as long as a run, a schedule or a task needs it."""
 
+import contextlib
 import os
+import pathlib
 
 import pytest
 
@@ -42,6 +44,27 @@ def finish(cluster, run, journal):
     ok(cluster, "run", "resume", run)
     ok(cluster, "run", "follow", run)
     assert journal.read_text().split() == ["a1", "a2"]
+
+
+def open_uploads(cluster):
+    found = []
+    for node in cluster.config()["nodes"]:
+        for fd in pathlib.Path(f"/proc/{node['pid']}/fd").iterdir():
+            with contextlib.suppress(FileNotFoundError):
+                found.append(os.readlink(fd))
+    return [path for path in found if "/uploads/" in path]
+
+
+def test_an_unused_upload_holds_no_descriptor(tmp_path):
+    """The nodes keep the file, and open it again for the second host."""
+    with Cluster(agents=2) as cluster:
+        run = paused_rollout(cluster, tmp_path / "journal")
+        wait_stored(cluster, 1)
+        wait_for("closed uploads", lambda: not open_uploads(cluster))
+        finish(cluster, run, tmp_path / "journal")
+        ok(cluster, "cp", "--all", "-", f":{tmp_path}/copy", input="data")
+        wait_for("closed uploads", lambda: not open_uploads(cluster))
+        assert all(stored(cluster, node) for node in cluster.names())
 
 
 def test_restarts_damage_and_a_lost_node(tmp_path):
