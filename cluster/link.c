@@ -459,6 +459,7 @@ int nl_link_channel_new(const struct nl_link *link, struct nl_rpc_channel **ret)
     struct nl_rpc_channel_options options = {
         .tls = cluster->has_tls ? &cluster->tls : NULL,
         .send_queue_bytes_max = SEND_QUEUE_BYTES,
+        .large_windows = true,
         .connect_backoff_ms_max = BACKOFF_MS_MAX,
     };
     return nl_rpc_channel_new(cluster->rpc, link->member->grpc_address, &options, ret);

@@ -259,6 +259,7 @@ static int listen_grpc(struct nl_server *server, char *error_text, size_t error_
         .tls = s->tls_cert_file != NULL ? &tls : NULL,
         .connections_max = (uint32_t)s->connections_max,
         .strangers_bytes_max = STRANGERS_BYTES_MAX,
+        .large_windows = true,
     };
     return nl_rpc_server_new(server->rpc, &options, server->services, &server->grpc, error_text,
                              error_size);
@@ -341,6 +342,7 @@ int nl_server_open(uv_loop_t *loop, struct nl_settings *settings, const char *se
     }
     server->loop = loop;
     server->settings = settings;
+    server->windows.bytes_max = &settings->transfer_memory_max;
     server->started_ms = nl_clock_mono_ms();
     nl_defer_init(&server->defer, loop);
     int rv = open_steps(server, secret, on_ready, user, error_text, error_size);

@@ -179,6 +179,7 @@ static int start_call(struct nl_link_stream *stream, const struct nl_link_settin
         .tls = settings->insecure ? NULL : &tls,
         .send_queue_bytes_max = SEND_QUEUE_BYTES,
         .compress = settings->compress,
+        .large_windows = true,
     };
     int rv = nl_rpc_channel_new(stream->owner->rpc, address, &options, &stream->channel);
     if (rv != NL_OK) {

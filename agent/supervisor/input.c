@@ -95,12 +95,28 @@ void sup_pack_inputs(struct sup_driver *d) {
     }
 }
 
+// Returns when to call it again; 0: not before the next event.
+static uint64_t apply_backpressure(struct sup_driver *d, struct sup_stdin *s) {
+    struct sup_task *t = s->io->task;
+    uint64_t at = 0;
+    uint64_t limit = sup_input_output_limit(&s->who, d->now_ms, t->out[0].end, &at);
+    if (limit != t->output_limit) {
+        struct sup_event e = {.type = SUP_EV_OUTPUT_LIMIT, .task = t, .bytes = limit};
+        sup_driver_step(d, &e);
+    }
+    return at;
+}
+
+static uint64_t earlier(uint64_t a, uint64_t b) {
+    return a == 0 || (b != 0 && b < a) ? b : a;
+}
+
 int sup_tick_inputs(struct sup_driver *d) {
     struct sup_stdin *s;
     uint64_t next = 0;
     TAILQ_FOREACH(s, &d->stdins, all) {
-        uint64_t at = sup_input_tick(&s->who, d->now_ms);
-        next = at != 0 && (next == 0 || at < next) ? at : next;
+        next = earlier(next, sup_input_tick(&s->who, d->now_ms));
+        next = earlier(next, apply_backpressure(d, s));
     }
     return next != 0 ? (int)(next - d->now_ms) : -1;
 }
@@ -358,6 +374,10 @@ static void on_data(struct sup_driver *d, uint64_t stream, const Nodelink__V1__I
     size_t skip = 0, len = 0;
     if (w == NULL) {
         return;  // it was refused, or has left
+    }
+    sup_input_allow_output(w, data->output_limit);
+    if (data->output_limit != 0 && data->data.len == 0 && data->size == NULL && !data->end) {
+        return;  // nothing was typed, so the terminal keeps its size
     }
     bool redraw = data->size != NULL && data->size->redraw && !w->watch;
     bool resized = sup_input_resize(&s->who, w, data->size);

@@ -23,7 +23,7 @@
 // after 30 s only.
 #define NAME_KEPT_MS 1000
 #define METADATA_BYTES_MAX (16 * 1024)
-// What one stream may have in flight towards us beyond the posted RECV.
+// Without large windows: what one stream may have in flight towards us beyond the posted RECV.
 #define LOOKAHEAD_BYTES (256 * 1024)
 // gRPC's default of 16 KiB cuts a chunk of output into 16 frames, each with its own reads.
 // Larger write buffers and read sizes gain nothing beyond that.
@@ -60,16 +60,22 @@ static void add_common(struct nl_rpc_args *args, const struct nl_rpc_limits *lim
     add_int(args, GRPC_ARG_KEEPALIVE_PERMIT_WITHOUT_CALLS, few_pings ? 0 : 1);
     // With the default of 2 a stopped peer goes unnoticed: the third ping waits for data.
     add_int(args, GRPC_ARG_HTTP2_MAX_PINGS_WITHOUT_DATA, 0);
-    // The probe grows a stream's window to megabytes that nobody asked for.
-    add_int(args, GRPC_ARG_HTTP2_BDP_PROBE, 0);
-    add_int(args, GRPC_ARG_HTTP2_STREAM_LOOKAHEAD_BYTES, LOOKAHEAD_BYTES);
     add_int(args, GRPC_ARG_HTTP2_MAX_FRAME_SIZE, FRAME_BYTES_MAX);
+}
+
+// In gRPC 1.51 only the bandwidth probe raises the window of a connection. Without it, that window
+// is 64 KiB plus the messages that are arriving, whatever the lookahead is. With it, every stream
+// has a window of 4 MiB or more, so the application's own credit has to bound its memory.
+static void add_windows(struct nl_rpc_args *args, bool large) {
+    add_int(args, GRPC_ARG_HTTP2_BDP_PROBE, large);
+    add_int(args, GRPC_ARG_HTTP2_STREAM_LOOKAHEAD_BYTES, LOOKAHEAD_BYTES);
 }
 
 void nl_rpc_args_server(struct nl_rpc_args *args, const struct nl_rpc_server_options *options,
                         const struct nl_rpc_limits *limits) {
     args->count = 0;
     add_common(args, limits, false);
+    add_windows(args, options->large_windows);
     add_int(args, GRPC_ARG_HTTP2_MIN_RECV_PING_INTERVAL_WITHOUT_DATA_MS, PING_INTERVAL_MIN_MS);
     uint32_t streams = options->streams_per_connection_max;
     add_int(args, GRPC_ARG_MAX_CONCURRENT_STREAMS, streams > 0 ? as_int(streams) : 512);
@@ -85,6 +91,7 @@ void nl_rpc_args_channel(struct nl_rpc_args *args, const struct nl_rpc_channel_o
                          const struct nl_rpc_limits *limits, bool few_pings) {
     args->count = 0;
     add_common(args, limits, few_pings);
+    add_windows(args, options->large_windows && !few_pings);  // the probe is a ping
     add_int(args, GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
     // A retry below us would make "may have happened" out of "did not happen" (P13), and it
     // buffers what was sent.

@@ -8,8 +8,9 @@
 
 #include "common/rpc/internal.h"
 
-// Besides the count: one call's queue stops growing at this much unpacked memory.
-#define RECV_QUEUE_BYTES (4u << 20)
+// Besides the count: one call's queue stops growing at this much unpacked memory. What the peer
+// has sent beyond it waits in the stream's HTTP/2 window.
+#define RECV_QUEUE_BYTES (512u << 10)
 
 bool nl_rpc_recv_arm(struct nl_rpc_call *call) {
     if (call->recv_inflight || call->recv_done || call->recv_count >= call->recv_window ||

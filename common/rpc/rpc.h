@@ -140,6 +140,9 @@ struct nl_rpc_server_options {
     uint32_t recv_queue_max;        // messages per call; 0: 64
     uint32_t send_queue_bytes_max;  // per call; 0: 1 MiB
     uint32_t finish_timeout_ms;     // see nl_rpc_call_finish; 0: 30 s
+    // Lets the peer have 4 MiB or more in flight on each stream instead of about one message. The
+    // application must limit the number of streams, or what they carry.
+    bool large_windows;
 };
 
 // Health (Check, Watch) and reflection are always served. `services` (ended by descriptor
@@ -186,6 +189,7 @@ struct nl_rpc_channel_options {
     uint32_t send_queue_bytes_max;    // 0: 1 MiB
     uint32_t connect_backoff_ms_max;  // gRPC's own reconnect backoff cap; 0: gRPC's default
     bool compress;                    // what is sent, from 1 KiB on: for slow links
+    bool large_windows;               // as of a server
 };
 // Never fails on an unreachable address (calls do). `target`: "host:port". Its own connection,
 // shared with no other channel.

@@ -5,6 +5,7 @@
 #include <uthash.h>
 #include <utlist.h>
 
+#include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/base/log.h"
 #include "common/proto/messages.h"
@@ -22,8 +23,9 @@ struct nl_agent_reader {
     uint64_t sub;
     enum phase phase;
     struct nl_output_request request;  // task_id is owned
-    size_t credit_due;                 // to be given to the agent
-    size_t window;                     // what the agent may still send
+    // Totals in bytes: the agent has sent `received`, and has credit up to `limit_told`.
+    uint64_t received, consumed, consumed_told, limit, limit_told;
+    struct nl_window window;  // open if the agent supports a window that changes its size
     bool due, ended;
     struct nl_agent_reader *prev, *next;  // in the list of due ones
     UT_hash_handle hh;
@@ -47,6 +49,7 @@ static void reader_free(struct nl_agent_reader *r) {
         set_due(r, false);
         HASH_DEL(r->readers->table, r);
     }
+    nl_window_close(&r->window);
     free((char *)(uintptr_t)r->request.task_id);
     free(r);
 }
@@ -73,7 +76,8 @@ static int send_open(struct nl_agent_reader *r, Nodelink__V1__TaskRequest *frame
 static int send_credit(struct nl_agent_reader *r, Nodelink__V1__TaskRequest *frame) {
     Nodelink__V1__OutputCredit credit = NODELINK__V1__OUTPUT_CREDIT__INIT;
     credit.sub = r->sub;
-    credit.bytes = r->credit_due;
+    credit.bytes = r->limit - r->limit_told;
+    credit.consumed = r->window.budget != NULL ? r->consumed : 0;
     frame->control_case = NODELINK__V1__TASK_REQUEST__CONTROL_OUTPUT_CREDIT;
     frame->output_credit = &credit;
     return nl_session_send(r->readers->session, frame);
@@ -111,10 +115,10 @@ static bool flush_one(struct nl_agent_reader *r) {
     set_due(r, false);
     if (r->phase == OPENING) {
         r->phase = OPEN;
-        r->window = NL_OUTPUT_WINDOW;
+        r->limit = r->limit_told = NL_OUTPUT_WINDOW;
     } else if (r->phase == OPEN) {
-        r->window += r->credit_due;
-        r->credit_due = 0;
+        r->limit_told = r->limit;
+        r->consumed_told = r->consumed;
     } else {
         reader_free(r);
     }
@@ -138,9 +142,15 @@ static void make_due(struct nl_agent_reader *r) {
 
 static void on_credit(struct nl_output_reader *reader, size_t bytes) {
     struct nl_agent_reader *r = CONTAINER(reader, struct nl_agent_reader, base);
-    r->credit_due += bytes;
-    // Not frame by frame: a quarter of the window at a time keeps the agent going.
-    if (r->readers != NULL && r->phase == OPEN && r->credit_due >= NL_OUTPUT_WINDOW / 4) {
+    bool resizable = r->window.budget != NULL;
+    r->consumed += bytes;
+    r->limit = resizable ? nl_window_advance(&r->window, r->consumed, nl_clock_mono_ms())
+                         : r->consumed + NL_OUTPUT_WINDOW;
+    // Not frame by frame. A window that shrinks gives no credit, but the agent still has to learn
+    // which output it may delete.
+    bool worth = r->consumed - r->consumed_told >= NL_OUTPUT_WINDOW / 4 ||
+                 (resizable && r->limit - r->limit_told >= NL_WINDOW_STEP);
+    if (r->readers != NULL && r->phase == OPEN && worth) {
         make_due(r);
     }
 }
@@ -230,7 +240,7 @@ static bool deliver(struct nl_agent_reader *r, enum nl_stream stream, uint64_t o
 static void on_chunk(struct nl_agent_reader *r, const Nodelink__V1__TaskResponse *frame) {
     const Nodelink__V1__ShellExecuteResponse *shell = frame->shell_execute;
     size_t len = shell->stdout.len + shell->stderr.len;
-    if (len > r->window) {
+    if (len > r->limit_told - r->received) {
         struct nl_output_end e = {.why = NL_OUTPUT_BROKEN,
                                   .message = "the agent sent more than it had credit for"};
         nl_log(NL_LOG_WARN, "output", "agent exceeded its credit", "agent",
@@ -238,7 +248,10 @@ static void on_chunk(struct nl_agent_reader *r, const Nodelink__V1__TaskResponse
         nl_output_finish(&r->base, &e);
         return;
     }
-    r->window -= len;
+    if (frame->resizable && r->received == 0 && r->window.budget == NULL) {
+        nl_window_open(&r->window, &r->readers->session->server->windows, 0, NL_OUTPUT_WINDOW);
+    }
+    r->received += len;
     r->base.now = frame->now;
     if (deliver(r, NL_STDOUT, frame->stdout_offset, shell->stdout)) {
         deliver(r, NL_STDERR, frame->stderr_offset, shell->stderr);

@@ -11,6 +11,7 @@
 
 #include "server/base/parts.h"
 
+// NL_OUTPUT_WINDOW: the credit with which a reader starts.
 enum { NL_OUTPUT_WINDOW = 1024 * 1024, NL_OUTPUT_CHUNK_MAX = 256 * 1024 };
 enum nl_stream { NL_STDOUT, NL_STDERR };
 

@@ -14,6 +14,7 @@
 #include "server/base/figures.h"
 #include "server/base/settings.h"
 #include "server/base/topics.h"
+#include "server/base/window.h"
 
 struct nl_auth;
 struct nl_backups;
@@ -70,6 +71,7 @@ struct nl_server {
     struct nl_addresses addresses;                 // of all nodes; follows the members
     uint64_t started_ms;                           // monotonic
     struct nl_figures figures;
+    struct nl_window_budget windows;
     bool stopping;  // it says so to who asks, and takes no agents
     bool draining;  // nor anything else that lasts
 };

@@ -42,6 +42,7 @@ struct nl_settings {
     uint64_t agent_ping_interval_ms, retention_time_ms, retention_failed_ms, retention_count;
     uint64_t specs_max;  // bytes
     uint64_t uploads_max;
+    uint64_t transfer_memory_max;
     uint64_t audit_max;  // bytes; 0: none is kept
     bool audit_commands;
     char *jwt_keys_file, *jwt_issuer, *jwt_audience, *jwt_claim;  // or NULL

@@ -6,6 +6,7 @@
 #include <string.h>
 #include <utlist.h>
 
+#include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/proto/messages.h"
@@ -14,7 +15,7 @@
 #include "server/control/authorize.h"
 #include "server/control/control.h"
 
-enum { DATA_BYTES_MAX = 256 * 1024, TEXT_MAX = 64, READ_MS = 3000 };
+enum { DATA_BYTES_MAX = 256 * 1024, TEXT_MAX = 64, USER_SHOWN_MAX = 48, READ_MS = 3000 };
 
 // opening (-> looking, where this node may be behind) -> here or there -> over
 struct input {
@@ -28,6 +29,7 @@ struct input {
     char task_id[NL_STATE_ID_MAX + 1];
     unsigned looking;  // a read of the cluster is under way
     uint64_t sent;     // end of what was passed on
+    struct nl_window window;
     struct input *prev, *next;
 };
 
@@ -56,6 +58,7 @@ size_t nl_inputs_count(const struct nl_inputs *inputs) {
 // ---- end -------------------------------------------------------------------
 
 static void let_go(struct input *i) {
+    nl_window_close(&i->window);
     nl_agent_input_close(i->here);
     i->here = NULL;
     if (i->there != NULL) {
@@ -98,10 +101,19 @@ static bool has_ended(const struct input *i) {
     return task != NULL && nl_task_is_terminal(task->state);
 }
 
+// This node buffers what the client sends until the agent has it.
+static void restrict_limit(struct input *i, Nodelink__V1__InputTaken *taken) {
+    if (taken->end == NODELINK__V1__INPUT_TAKEN__END__OPEN) {
+        taken->limit = nl_window_restrict(&i->window, &i->owner->server->windows, taken->taken,
+                                          taken->limit, nl_clock_mono_ms());
+    }
+}
+
 static void on_taken(void *user, const Nodelink__V1__InputTaken *taken) {
     struct input *i = user;
     Nodelink__V1__InputTaken copy = *taken;
     copy.sub = 0;
+    restrict_limit(i, &copy);
     if (taken->end == NODELINK__V1__INPUT_TAKEN__END__REFUSED && has_ended(i)) {
         copy.end = NODELINK__V1__INPUT_TAKEN__END__CLOSED;
     }
@@ -175,7 +187,8 @@ static void take_data(struct input *i, Nodelink__V1__InputRequest *request) {
 static void there_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
     (void)call;
     struct input *i = user;
-    const Nodelink__V1__InputTaken *taken = (const void *)message;
+    Nodelink__V1__InputTaken *taken = (void *)message;
+    restrict_limit(i, taken);
     // Why it ended comes with the status.
     if (nl_rpc_call_send(i->call, message) != NL_OK) {
         finish(i, NL_RPC_RESOURCE_EXHAUSTED,
@@ -235,6 +248,18 @@ static int open_here(struct input *i, const struct nl_agent *agent) {
                            : nl_agent_input_open(&session->inputs, open, &events, i, &i->here);
 }
 
+// The name that other clients see: the authenticated user, then what the client calls itself.
+static void name_caller(const struct input *i, const char *client, char out[TEXT_MAX + 1]) {
+    struct nl_who who;
+    nl_auth_caller(i->owner->server, i->call, &who);
+    const char *user = who.user[0] != '\0' ? who.user : "administrator";
+    int len = snprintf(out, TEXT_MAX + 1, "%.*s", USER_SHOWN_MAX, user);
+    if (client[0] != '\0') {
+        snprintf(out + len, (size_t)(TEXT_MAX + 1 - len), " (%.*s)", TEXT_MAX - len - 3, client);
+    }
+    nl_text_utf8_mend(out);
+}
+
 static void connect_to_task(struct input *i, const struct nl_task *task) {
     struct nl_server *server = i->owner->server;
     const struct nl_agent *agent =
@@ -247,11 +272,17 @@ static void connect_to_task(struct input *i, const struct nl_task *task) {
     } else {
         i->request->open->attempt = task->attempt;
     }
+    char *client = i->request->open->who, caller[TEXT_MAX + 1];
+    if (!i->from_peer) {
+        name_caller(i, client, caller);
+        i->request->open->who = caller;
+    }
     if (connected && agent->owner == nl_cluster_id(server->cluster)) {
         rv = open_here(i, agent);
     } else if (connected && !i->from_peer) {
         rv = open_there(i, agent->owner);
     }
+    i->request->open->who = client;
     if (rv != NL_OK) {
         finish(i, NL_RPC_ABORTED, "failed: the task's agent is not connected now; try again");
         return;

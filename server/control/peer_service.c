@@ -27,9 +27,12 @@ static void link_stream(struct nl_rpc_call *call, void *user) {
 
 // Output of a task whose agent's stream is here, on its way to another node.
 struct relay {
+    struct nl_server *server;
     struct nl_rpc_call *call;         // a reference
     struct nl_output_reader *reader;  // NULL when it has ended
     struct nl_chunks chunks;
+    uint64_t sent, limit;  // bytes; limit 0: none
+    bool opened;
     bool now;  // as its reader has it
     bool ended;
     struct nl_output_end end;
@@ -48,7 +51,11 @@ static bool send_piece(struct relay *r, enum nl_stream stream, uint64_t offset, 
         event.stderr = bytes;
     }
     event.now = r->now;
-    return nl_rpc_call_send(r->call, &event.base) == NL_OK;
+    if ((r->limit != 0 && r->sent >= r->limit) || nl_rpc_call_send(r->call, &event.base) != NL_OK) {
+        return false;
+    }
+    r->sent += len;
+    return true;
 }
 
 static bool send_chunks(struct relay *r) {
@@ -161,37 +168,61 @@ static void refuse(struct nl_rpc_call *call, int result) {
     }
 }
 
-static void read_output(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+static void open_reader(struct relay *r, const Nodelink__V1__PeerOutputRequest *request) {
     static const struct nl_output_events events = {.on_data = on_data, .on_end = on_end};
-    static const struct nl_rpc_handler handler = {.on_writable = on_writable,
-                                                  .on_closed = on_closed};
-    struct nl_server *server = user;
-    const Nodelink__V1__PeerOutputRequest *request = (const void *)message;
     struct nl_output_request wanted = {
         .task_id = request->task_id,
         .attempt = request->attempt,
         .offset = {request->stdout_offset, request->stderr_offset},
         .now = request->now,
     };
-    struct relay *r = calloc(1, sizeof *r);
-    int rv = r != NULL ? nl_output_open(server->outputs, &wanted, true, &events, r, &r->reader)
-                       : NL_EFULL;
-    nl_rpc_message_free(message);
+    r->opened = true;
+    int rv = nl_output_open(r->server->outputs, &wanted, true, &events, r, &r->reader);
     if (rv != NL_OK) {
-        free(r);
-        refuse(call, rv);
+        refuse(r->call, rv);
+    }
+}
+
+static void on_request(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+    (void)call;
+    struct relay *r = user;
+    const Nodelink__V1__PeerOutputRequest *request = (const void *)message;
+    r->limit = request->limit > r->limit ? request->limit : r->limit;
+    if (r->opened) {
+        flush(r);
+    } else {
+        open_reader(r, request);
+    }
+    nl_rpc_message_free(message);
+}
+
+static void on_half_close(struct nl_rpc_call *call, void *user) {
+    const struct relay *r = user;
+    if (!r->opened) {
+        nl_rpc_call_finish(call, NL_RPC_INVALID_ARGUMENT, "the call had no request");
+    }
+}
+
+static void read_output(struct nl_rpc_call *call, void *user) {
+    static const struct nl_rpc_handler handler = {.on_message = on_request,
+                                                  .on_half_close = on_half_close,
+                                                  .on_writable = on_writable,
+                                                  .on_closed = on_closed};
+    struct relay *r = calloc(1, sizeof *r);
+    if (r == NULL) {
+        refuse(call, NL_EFULL);
         return;
     }
+    *r = (struct relay){.server = user, .call = call};
     nl_rpc_call_ref(call);
-    r->call = call;
     nl_rpc_call_set_handler(call, &handler, r);
 }
 
 const struct nl_rpc_method nl_peer_methods[] = {
     {"Link", NL_RPC_BIDI, NULL, link_stream},
-    {"ReadOutput", NL_RPC_SERVER_STREAM, read_output, NULL},
+    {"ReadOutput", NL_RPC_BIDI, NULL, read_output},
     {"SendInput", NL_RPC_BIDI, NULL, nl_peer_input},
-    {"ReadUpload", NL_RPC_SERVER_STREAM, nl_peer_read_upload, NULL},
+    {"ReadUpload", NL_RPC_BIDI, NULL, nl_peer_read_upload},
     {"KeepUpload", NL_RPC_SERVER_STREAM, nl_peer_keep_upload, NULL},
     {"ChangeMember", NL_RPC_UNARY, nl_peer_change_member, NULL},
     {NULL, NL_RPC_UNARY, NULL, NULL},

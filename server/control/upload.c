@@ -35,6 +35,9 @@ struct giver {
     uint64_t asked;            // the node that was asked last for it; 0: none
     uint64_t kept;             // that the other node has
     uint64_t kept_told;
+    struct nl_window window;  // open once a client that obeys limits has an upload
+    uint64_t limit_told;
+    bool obeys_limit;
     bool copied;   // or nobody can
     bool stalled;  // the other node: the client doesn't wait for it
     bool writing;  // to this node's disk
@@ -91,6 +94,7 @@ static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_
     struct giver *g = user;
     (void)status;
     g->finished = true;
+    nl_window_close(&g->window);
     nl_upload_unref(g->upload);
     g->upload = NULL;
     nl_rpc_call_unref(call);
@@ -113,7 +117,25 @@ static void reply(struct giver *g, const Nodelink__V1__UploadReply *what) {
     reply.sum = what->sum;
     reply.whole = what->whole;
     reply.kept = what->kept;
+    reply.limit = g->limit_told = g->window.limit;
     nl_rpc_call_send(g->call, &reply.base);
+}
+
+static void open_window(struct giver *g) {
+    if (g->obeys_limit) {
+        nl_window_open(&g->window, &g->owner->server->windows, nl_upload_size(g->upload),
+                       NL_WINDOW_MIN);
+    }
+}
+
+static void raise_limit(struct giver *g) {
+    if (g->finished || g->window.budget == NULL) {
+        return;
+    }
+    uint64_t limit = nl_window_advance(&g->window, nl_upload_size(g->upload), nl_clock_mono_ms());
+    if (limit - g->limit_told >= NL_WINDOW_STEP) {
+        reply(g, &(Nodelink__V1__UploadReply){.whole = false});
+    }
 }
 
 static void tell(struct giver *g) {
@@ -262,6 +284,7 @@ static void copy_it(struct giver *g) {
 static bool begin_without_key(struct giver *g) {
     bool begun = begin(g);
     if (begun) {
+        open_window(g);
         copy_it(g);
     }
     return begun;
@@ -278,6 +301,7 @@ static void claim(struct giver *g) {
         return;
     }
     if (rv == NL_OK || begin(g)) {
+        open_window(g);
         reply(g, &(Nodelink__V1__UploadReply){.sum = nl_upload_sum(g->upload)});
         copy_it(g);
         take_more(g);
@@ -312,6 +336,7 @@ static void on_written(void *user, int rv) {
         if (g->stalled || g->copied) {
             tell_kept(g);
         }
+        raise_limit(g);
         take_more(g);
     }
 }
@@ -321,6 +346,7 @@ static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
     const Nodelink__V1__UploadRequest *request = (const void *)message;
     const ProtobufCBinaryData data = request->data;
     bool first = g->upload == NULL && !g->finished;
+    g->obeys_limit = g->obeys_limit || (first && request->obeys_limit);
     if (first && request->key[0] != '\0') {
         begin_with_key(g, request);
         nl_rpc_message_free(message);
@@ -348,6 +374,7 @@ static void on_half_close(struct nl_rpc_call *call, void *user) {
     struct giver *g = user;
     if (!g->finished && (g->upload != NULL || begin_without_key(g))) {
         g->complete = true;
+        nl_window_close(&g->window);  // the call stays open until the tasks have ended
         nl_upload_finish(g->upload);
         wait_for_copy(g);
     }
@@ -410,16 +437,19 @@ void nl_givers_recheck(struct nl_givers *givers) {
 // ---- for other nodes -------------------------------------------------------
 
 struct reading {
-    struct nl_rpc_call *call;  // a reference
-    struct nl_upload_reader *reader;
-    uint64_t offset;
-    bool whole;  // it is kept here, and only told how much of it
+    struct nl_server *server;
+    struct nl_rpc_call *call;         // a reference
+    struct nl_upload_reader *reader;  // NULL before the first request
+    uint64_t offset, limit;           // limit 0: none
+    bool whole;                       // it is kept here, and only told how much of it
+    bool at_limit;
 };
 
 static void go_on(struct reading *r) {
+    r->at_limit = !r->whole && r->limit != 0 && r->offset >= r->limit;
     if (r->whole) {
         nl_upload_read(r->reader, r->offset + KEPT_STEP - 1, 1);  // when the last byte is there
-    } else {
+    } else if (!r->at_limit) {
         nl_upload_read(r->reader, r->offset, NL_UPLOAD_PIECE_MAX);
     }
 }
@@ -471,34 +501,65 @@ static void reading_closed(struct nl_rpc_call *call, void *user,
     free(r);
 }
 
-static void read_upload(struct nl_rpc_call *call, struct nl_server *server,
-                        ProtobufCMessage *message, bool whole) {
-    static const struct nl_rpc_handler handler = {.on_writable = on_writable,
-                                                  .on_closed = reading_closed};
+static void open_reading(struct reading *r, const Nodelink__V1__UploadRange *range) {
     static const struct nl_upload_events events = {.on_data = on_data, .on_broken = on_broken};
-    const Nodelink__V1__UploadRange *range = (const void *)message;
-    struct reading *r = calloc(1, sizeof *r);
-    int rv = r != NULL ? nl_upload_open(server->uploads, range->id, !whole, &events, r, &r->reader)
-                       : NL_ENOMEM;
-    if (rv != NL_OK) {
-        free(r);
-        nl_rpc_call_finish(call, rv == NL_ENOTFOUND ? NL_RPC_NOT_FOUND : NL_RPC_RESOURCE_EXHAUSTED,
-                           rv == NL_ENOTFOUND ? "it isn't here" : "can't create a file for it");
+    int rv = nl_upload_open(r->server->uploads, range->id, !r->whole, &events, r, &r->reader);
+    if (rv == NL_ENOTFOUND) {
+        nl_rpc_call_finish(r->call, NL_RPC_NOT_FOUND, "it isn't here");
+    } else if (rv != NL_OK) {
+        nl_rpc_call_finish(r->call, NL_RPC_RESOURCE_EXHAUSTED, "can't create a file for it");
     } else {
-        r->call = call;
         r->offset = range->offset;
-        r->whole = whole;
-        nl_rpc_call_ref(call);
-        nl_rpc_call_set_handler(call, &handler, r);
+        go_on(r);
+    }
+}
+
+static void on_range(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+    (void)call;
+    struct reading *r = user;
+    const Nodelink__V1__UploadRange *range = (const void *)message;
+    r->limit = range->limit > r->limit ? range->limit : r->limit;
+    if (r->reader == NULL) {
+        open_reading(r, range);
+    } else if (r->at_limit) {
         go_on(r);
     }
     nl_rpc_message_free(message);
 }
 
-void nl_peer_read_upload(struct nl_rpc_call *call, void *user, ProtobufCMessage *request) {
-    read_upload(call, user, request, false);
+static void on_last_range(struct nl_rpc_call *call, void *user) {
+    const struct reading *r = user;
+    if (r->reader == NULL) {
+        nl_rpc_call_finish(call, NL_RPC_INVALID_ARGUMENT, "the call had no request");
+    }
+}
+
+// NULL: the call was ended.
+static struct reading *start_reading(struct nl_rpc_call *call, struct nl_server *server,
+                                     bool whole) {
+    static const struct nl_rpc_handler handler = {.on_message = on_range,
+                                                  .on_half_close = on_last_range,
+                                                  .on_writable = on_writable,
+                                                  .on_closed = reading_closed};
+    struct reading *r = calloc(1, sizeof *r);
+    if (r == NULL) {
+        nl_rpc_call_finish(call, NL_RPC_RESOURCE_EXHAUSTED, "out of memory");
+        return NULL;
+    }
+    *r = (struct reading){.server = server, .call = call, .whole = whole};
+    nl_rpc_call_ref(call);
+    nl_rpc_call_set_handler(call, &handler, r);
+    return r;
+}
+
+void nl_peer_read_upload(struct nl_rpc_call *call, void *user) {
+    start_reading(call, user, false);
 }
 
 void nl_peer_keep_upload(struct nl_rpc_call *call, void *user, ProtobufCMessage *request) {
-    read_upload(call, user, request, true);
+    struct reading *r = start_reading(call, user, true);
+    if (r != NULL) {
+        open_reading(r, (const void *)request);
+    }
+    nl_rpc_message_free(request);
 }

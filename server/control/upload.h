@@ -15,7 +15,7 @@ void nl_givers_recheck(struct nl_givers *givers);  // ends those that may not st
 
 // The methods; user of each is the nl_server.
 void nl_control_upload(struct nl_rpc_call *call, void *user);
-void nl_peer_read_upload(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
+void nl_peer_read_upload(struct nl_rpc_call *call, void *user);
 void nl_peer_keep_upload(struct nl_rpc_call *call, void *user, ProtobufCMessage *request);
 
 #endif

@@ -13,7 +13,7 @@
 #include "server/auth/auth.h"
 #include "server/http/call.h"
 
-enum { AGAIN_MS = 250, WRITER_MAX = 64, DATA_BYTES_MAX = 256 * 1024, NAME_MAX_LEN = 48 };
+enum { AGAIN_MS = 250, WRITER_MAX = 64, DATA_BYTES_MAX = 256 * 1024 };
 
 // away (-> open -> away)* -> closed
 enum place { AWAY, OPEN, CLOSED };
@@ -30,6 +30,7 @@ struct nl_input_stream {
     uv_timer_t again;
     enum place place;
     uint64_t taken, limit;
+    bool backpressure;
     uint32_t opened;       // so many calls: what was not taken by the last one goes again
     struct nl_buf others;  // JSON: who else is there
     char message[256];
@@ -69,6 +70,7 @@ static int on_message(void *user, const ProtobufCMessage *message) {
         t->opened += t->place != OPEN;
         t->taken = taken->taken;
         t->limit = taken->limit;
+        t->backpressure = taken->backpressure;
         if (taken->others != NULL) {
             note_others(t, taken->others);
         }
@@ -110,12 +112,9 @@ static void begin(struct nl_input_stream *t) {
     static const struct nl_rpc_local_events events = {on_message, on_end};
     Nodelink__V1__InputRequest m = NODELINK__V1__INPUT_REQUEST__INIT;
     Nodelink__V1__InputOpen open = NODELINK__V1__INPUT_OPEN__INIT;
-    char who[WRITER_MAX + 1];
-    snprintf(who, sizeof who, "%.*s (web)", NAME_MAX_LEN,
-             t->who.user[0] != '\0' ? t->who.user : "administrator");
     open.task_id = nl_message_text(task_of(t));
     open.writer = t->writer;
-    open.who = who;
+    open.who = nl_message_text("web");
     open.watch = t->watches;
     m.open = &open;
     if (nl_http_start(t->request, t->server, "SendInput", &m.base, &events, t, &t->call) != NL_OK) {
@@ -177,11 +176,12 @@ void nl_input_stream_close(struct nl_input_stream *t) {
 
 int nl_input_stream_notify(const struct nl_input_stream *t, struct nl_buf *out) {
     static const char *const places[] = {[AWAY] = "away", [OPEN] = "open", [CLOSED] = "closed"};
-    int rv = nl_buf_printf(out,
-                           "{\"state\":\"%s\",\"taken\":%" PRIu64 ",\"limit\":%" PRIu64
-                           ",\"opened\":%" PRIu32 ",\"others\":[%.*s],\"message\":",
-                           places[t->place], t->taken, t->limit, t->opened, (int)t->others.len,
-                           t->others.len > 0 ? (const char *)t->others.data : "");
+    int rv = nl_buf_printf(
+        out,
+        "{\"state\":\"%s\",\"taken\":%" PRIu64 ",\"limit\":%" PRIu64 ",\"opened\":%" PRIu32
+        ",\"backpressure\":%s,\"others\":[%.*s],\"message\":",
+        places[t->place], t->taken, t->limit, t->opened, t->backpressure ? "true" : "false",
+        (int)t->others.len, t->others.len > 0 ? (const char *)t->others.data : "");
     rv = rv == NL_OK ? nl_json_append_text(out, t->message) : rv;
     return rv == NL_OK ? nl_buf_append(out, "}", 1) : rv;
 }
@@ -210,8 +210,8 @@ static struct nl_input_stream *find(struct nl_server *server, struct nl_http_req
 
 static bool read_piece(struct nl_http_request *request, Nodelink__V1__InputData *data,
                        Nodelink__V1__TerminalSize *size) {
-    static const char *const known[] = {"writer", "offset", "end",    "columns",
-                                        "rows",   "size",   "redraw", NULL};
+    static const char *const known[] = {"writer", "offset", "end",          "columns", "rows",
+                                        "size",   "redraw", "output_limit", NULL};
     uint64_t columns = 0, rows = 0;
     bool end = false, redraw = false;
     size_t len;
@@ -222,6 +222,7 @@ static bool read_piece(struct nl_http_request *request, Nodelink__V1__InputData 
         !nl_http_query_u64(request, "columns", &columns) ||
         !nl_http_query_u64(request, "rows", &rows) ||
         !nl_http_query_u64(request, "size", &size->count) ||
+        !nl_http_query_u64(request, "output_limit", &data->output_limit) ||
         !nl_http_query_bool(request, "redraw", &redraw)) {
         return false;
     }

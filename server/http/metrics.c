@@ -203,6 +203,9 @@ static void write_http(struct nl_server *server, struct nl_metrics *m) {
         m, "nodelink_http_strangers_closed_total",
         "HTTP connections closed because unauthenticated clients used too many resources.",
         stats.strangers_closed);
+    nl_metrics_gauge(m, "nodelink_transfer_window_bytes",
+                     "Part of transfer-memory-max that fast streams currently hold.",
+                     (double)server->windows.bytes);
     nl_metrics_gauge(m, "nodelink_http_streams", "Open HTTP streams of events or output.",
                      stats.streams);
 }

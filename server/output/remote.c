@@ -1,5 +1,5 @@
-// PeerService.ReadOutput has no credit of its own: HTTP/2 flow control is, by pausing the call
-// while the consumer owes a window.
+// The other node sends up to the limit that this one announces. An older node ignores the limit.
+// HTTP/2 flow control holds it back instead: the call is paused while the consumer owes a window.
 #include "server/output/remote.h"
 
 #include <stdlib.h>
@@ -7,6 +7,7 @@
 
 #include <nodelink/v1/peer.pb-c.h>
 
+#include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/proto/messages.h"
 
@@ -17,6 +18,8 @@ struct remote_reader {
     struct nl_rpc_call *call;  // a reference; NULL when it is over
     size_t owed;               // bytes delivered and not given back
     bool paused;
+    struct nl_window window;
+    uint64_t limit_told;
 };
 
 static void drop_call(struct remote_reader *r) {
@@ -29,9 +32,19 @@ static void drop_call(struct remote_reader *r) {
     }
 }
 
+static void raise_limit(struct remote_reader *r, size_t consumed) {
+    Nodelink__V1__PeerOutputRequest message = NODELINK__V1__PEER_OUTPUT_REQUEST__INIT;
+    message.limit = nl_window_advance(&r->window, r->window.done + consumed, nl_clock_mono_ms());
+    if (r->call != NULL && message.limit - r->limit_told >= NL_WINDOW_STEP &&
+        nl_rpc_call_send(r->call, &message.base) == NL_OK) {
+        r->limit_told = message.limit;
+    }
+}
+
 static void on_credit(struct nl_output_reader *reader, size_t bytes) {
     struct remote_reader *r = CONTAINER(reader, struct remote_reader, base);
     r->owed -= bytes < r->owed ? bytes : r->owed;
+    raise_limit(r, bytes);
     if (r->paused && r->owed < NL_OUTPUT_WINDOW / 2 && r->call != NULL) {
         r->paused = false;
         nl_rpc_call_resume(r->call);
@@ -41,6 +54,7 @@ static void on_credit(struct nl_output_reader *reader, size_t bytes) {
 static void on_close(struct nl_output_reader *reader) {
     struct remote_reader *r = CONTAINER(reader, struct remote_reader, base);
     drop_call(r);
+    nl_window_close(&r->window);
     nl_output_released(reader);
     free(r);
 }
@@ -124,9 +138,9 @@ static int start(struct remote_reader *r, struct nl_server *server, uint64_t nod
     message.stdout_offset = request->offset[0];
     message.stderr_offset = request->offset[1];
     message.now = request->now;
-    rv = nl_rpc_call_send(call, &message.base);
-    nl_rpc_call_half_close(call);
-    return rv;
+    message.limit = r->limit_told = NL_OUTPUT_WINDOW;
+    nl_window_open(&r->window, &server->windows, 0, NL_OUTPUT_WINDOW);
+    return nl_rpc_call_send(call, &message.base);
 }
 
 int nl_output_remote_open(struct nl_server *server, uint64_t node,

@@ -5,6 +5,7 @@
 #include <string.h>
 #include <uthash.h>
 
+#include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/base/log.h"
 #include "common/proto/messages.h"
@@ -23,6 +24,7 @@ struct delivery {
     struct nl_agent_input *input;  // NULL: seeking
     struct nl_upload_reader *reader;
     uint64_t sent, limit;
+    struct nl_window window;
     uint64_t read_at;  // where the piece begins that was asked for
     bool known;        // how far the task is
     bool reading;      // a piece is asked for
@@ -44,6 +46,7 @@ struct nl_deliveries {
 static void drop(struct delivery *d) {
     nl_defer_cancel(&d->owner->server->defer, &d->turn);
     nl_agent_input_close(d->input);
+    nl_window_close(&d->window);
     nl_upload_close(d->reader);
     HASH_DEL(d->owner->all, d);
     free(d->task_id);
@@ -133,6 +136,7 @@ static void on_taken(void *user, const Nodelink__V1__InputTaken *taken) {
             return;
         case NODELINK__V1__INPUT_TAKEN__END__AWAY:
             nl_agent_input_close(d->input);
+            nl_window_close(&d->window);
             d->input = NULL;
             d->known = false;
             nl_defer_post(&d->owner->server->defer, &d->turn);
@@ -145,7 +149,8 @@ static void on_taken(void *user, const Nodelink__V1__InputTaken *taken) {
         d->known = true;
         d->sent = taken->taken;
     }
-    d->limit = taken->limit;
+    d->limit = nl_window_restrict(&d->window, &d->owner->server->windows, taken->taken,
+                                  taken->limit, nl_clock_mono_ms());
     pump(d);
 }
 

@@ -15,11 +15,13 @@ struct nl_upload_fetch {
     struct nl_upload *upload;  // NULL: nobody wants it any more
     struct nl_rpc_call *call;  // NULL between two
     uv_timer_t timer;
-    uint64_t origin;    // the node that it was given to
-    uint64_t at;        // the node that is asked; 0: none yet
-    uint64_t until_ms;  // for who can't be reached; later with each piece
-    bool unreached;     // one of them, in this round
-    bool last;          // the piece that is written is the last one
+    uint64_t origin;          // the node that it was given to
+    uint64_t at;              // the node that is asked; 0: none yet
+    uint64_t until_ms;        // for who can't be reached; later with each piece
+    bool unreached;           // one of them, in this round
+    bool last;                // the piece that is written is the last one
+    struct nl_window window;  // of `call`
+    uint64_t limit_told;
 };
 
 static void on_timer_closed(uv_handle_t *handle) {
@@ -38,6 +40,7 @@ void nl_upload_fetch_stop(struct nl_upload *upload) {
         upload->fetch = NULL;
         upload->writing = false;
         f->upload = NULL;
+        nl_window_close(&f->window);
         if (f->call != NULL) {
             nl_rpc_call_cancel(f->call);
         }
@@ -48,6 +51,15 @@ void nl_upload_fetch_stop(struct nl_upload *upload) {
 // ---- its pieces ------------------------------------------------------------
 
 static void on_timer(uv_timer_t *timer);
+
+static void raise_limit(struct nl_upload_fetch *f) {
+    Nodelink__V1__UploadRange range = NODELINK__V1__UPLOAD_RANGE__INIT;
+    range.limit = nl_window_advance(&f->window, f->upload->size, nl_clock_mono_ms());
+    if (range.limit - f->limit_told >= NL_WINDOW_STEP &&
+        nl_rpc_call_send(f->call, &range.base) == NL_OK) {
+        f->limit_told = range.limit;
+    }
+}
 
 static void on_written(void *user, int rv) {
     struct nl_upload_fetch *f = user;
@@ -60,6 +72,7 @@ static void on_written(void *user, int rv) {
         nl_upload_fetch_stop(u);
         nl_upload_finish(u);
     } else if (f->call != NULL) {
+        raise_limit(f);
         nl_rpc_call_resume(f->call);
     } else {
         uv_timer_start(&f->timer, on_timer, 0, 0);
@@ -100,6 +113,7 @@ static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_
     (void)call;
     struct nl_upload_fetch *f = user;
     f->call = NULL;
+    nl_window_close(&f->window);
     if (f->upload == NULL) {
         free_if_idle(f);
         return;
@@ -124,8 +138,10 @@ static bool ask(struct nl_upload_fetch *f, struct nl_cluster *cluster) {
     }
     range.id = f->upload->id;
     range.offset = f->upload->size;
+    nl_window_open(&f->window, &nl_uploads_server(f->upload->uploads)->windows, range.offset,
+                   NL_WINDOW_MIN);
+    range.limit = f->limit_told = f->window.limit;
     nl_rpc_call_send(f->call, &range.base);
-    nl_rpc_call_half_close(f->call);
     return true;
 }
 

@@ -47,6 +47,18 @@ test("a shell: keys, size, colors, its end", async () => {
   assert.deepEqual(page.problems, []);
 });
 
+test("a flood runs at the page's pace, and Ctrl-C ends it", async () => {
+  const page = await shell("a1");
+  const raised = page.waitForRequest((r) => /output_limit=\d{7}/.test(r.url()));
+  await page.keyboard.type("yes one more line of a log that never ends\n");
+  await raised;
+  await page.keyboard.press("Control+c");
+  await screen(page, /\^C/);
+  await page.keyboard.type("echo $((6 * 7))back; exit\n");
+  await screen(page, /42back/);
+  assert.deepEqual(page.problems, []);
+});
+
 test("goes on when its node is killed: each key once", async () => {
   const page = await shell("a2");
   await page.keyboard.type("stty -echo; PS1=; clear\n");

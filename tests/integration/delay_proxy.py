@@ -2,9 +2,13 @@
 
 import contextlib
 import queue
+import signal
 import socket
+import subprocess
 import threading
 import time
+
+from harness import wait_for
 
 
 class DelayProxy(contextlib.AbstractContextManager):
@@ -17,9 +21,9 @@ class DelayProxy(contextlib.AbstractContextManager):
         self.port = self.listener.getsockname()[1]
         self.address = f"127.0.0.1:{self.port}"
         self.sockets = []
-        self.flowing = threading.Event()  # while it is clear, the proxy delivers nothing
-        self.flowing.set()
-        self.received = {"up": 0, "down": 0}  # bytes; "up" is towards the target
+        self.lock = threading.Lock()
+        # Bytes on the link now, and the most there have been. "up" is towards the target.
+        self.in_flight, self.peak = {"up": 0, "down": 0}, {"up": 0, "down": 0}
         threading.Thread(target=self._accept, daemon=True).start()
 
     def _accept(self):
@@ -37,30 +41,54 @@ class DelayProxy(contextlib.AbstractContextManager):
         for source, sink, direction in ((near, far, "up"), (far, near, "down")):
             sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             line = queue.SimpleQueue()
-            threading.Thread(target=self._read, args=(source, line, direction), daemon=True).start()
-            threading.Thread(target=self._write, args=(sink, line), daemon=True).start()
+            for work, end in ((self._read, source), (self._write, sink)):
+                threading.Thread(target=work, args=(end, line, direction), daemon=True).start()
+
+    def _count(self, direction, size):
+        with self.lock:
+            self.in_flight[direction] += size
+            self.peak[direction] = max(self.peak[direction], self.in_flight[direction])
 
     def _read(self, source, line, direction):
         with contextlib.suppress(OSError):
             while data := source.recv(256 * 1024):
-                self.received[direction] += len(data)
+                self._count(direction, len(data))
                 line.put((time.monotonic() + self.seconds / 2, data))
         line.put((time.monotonic() + self.seconds / 2, b""))
 
-    def _write(self, sink, line):
+    def _write(self, sink, line, direction):
         with contextlib.suppress(OSError):
             while True:
                 due, data = line.get()
                 time.sleep(max(0, due - time.monotonic()))
-                self.flowing.wait()
+                self._count(direction, -len(data))
                 if not data:
-                    sink.shutdown(socket.SHUT_WR)
+                    sink.shutdown(socket.SHUT_RDWR)  # further writes of that end get a reset
                     return
                 sink.sendall(data)
 
     def __exit__(self, *_):
-        self.flowing.set()
         for s in [self.listener, *self.sockets]:
             with contextlib.suppress(OSError):
                 s.shutdown(socket.SHUT_RDWR)
             s.close()
+
+
+@contextlib.contextmanager
+def far_agent(cluster, name, node, seconds):
+    """Runs one more agent, which reaches `node` through the DelayProxy that this yields."""
+    home = cluster.dir / name
+    home.mkdir()
+    made = cluster.nl("agent", "token", "create", name, "--out", home / "token")
+    assert made.returncode == 0, made.stderr
+    with DelayProxy(cluster.addr(node), seconds) as proxy, open(home / "link.log", "w") as log:
+        link = subprocess.Popen(
+            [cluster.bin / "nodelink-agent", "--insecure", "--agent-id", name, "--servers-only"]
+            + ["--servers", proxy.address, "--token-file", home / "token"]
+            + ["--state-dir", home / "state"], stderr=log)
+        try:
+            wait_for(f"agent {name}", lambda: cluster.owners().get(name))
+            yield proxy
+        finally:
+            link.send_signal(signal.SIGQUIT)  # also ends its tasks and its supervisor
+            link.wait(60)

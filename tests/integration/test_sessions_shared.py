@@ -1,6 +1,9 @@
 """Who is at a session, and what the cluster keeps of it."""
 
 import json
+import os
+import pwd
+import socket
 import subprocess
 import time
 
@@ -72,6 +75,30 @@ def test_who_is_there(cluster):
     assert "nobody for " in row(cluster, task)
     assert attached(cluster, task)["clients"] == []
     cluster.nl("session", "kill", task)
+
+
+def user(cluster, name, role):
+    assert cluster.nl("user", "add", name, "--role", role).returncode == 0
+    return {"NODELINK_TOKEN": cluster.nl("token", "create", "--user", name).stdout.strip()}
+
+
+def test_users_are_named_and_refused(cluster):
+    """The node names the user, whichever node has the agent. A refusal is no unknown outcome."""
+    alice, victor = user(cluster, "alice", "admin"), user(cluster, "victor", "viewer")
+    other = next(name for name in cluster.names() if name != cluster.owner("a1"))
+    first, task = shell(cluster, "a1", "--addr", cluster.addr(other), env=alice)
+    with first:
+        login = f"{pwd.getpwuid(os.geteuid()).pw_name}@{socket.gethostname()[:31]}"
+        assert [c["who"] for c in attached(cluster, task)["clients"]] == [f"alice ({login})"]
+        assert f"alice ({login})" in row(cluster, task)
+        with Terminal(cluster, "attach", task, env=victor) as refused:
+            assert refused.end() == 125 and refused.is_restored()
+            assert f"cannot attach to session {task} on a1: ".encode() in refused.text
+            assert b"attach --watch" in refused.text and b"unknown" not in refused.text
+        with Terminal(cluster, "attach", "--watch", task, env=victor):
+            first.wait(f"also attached: victor ({login}) (watches)")
+        first.type("exit\r")
+        assert first.end() == 0
 
 
 def test_an_agent_that_does_not_answer(cluster):

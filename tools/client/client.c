@@ -66,6 +66,7 @@ struct nl_client {
     char answered[NL_CLIENT_ADDRESS_SIZE];  // the last node that did; "": none
     bool target_answered;                   // one of the target's own addresses did
     bool missed;                            // a node failed, and the next one was taken
+    bool large_windows;
     uint64_t index;
     char *authorization;                 // "Bearer TOKEN"
     struct nl_rpc_metadata metadata[4];  // ended by key NULL
@@ -359,9 +360,14 @@ static struct nl_rpc_channel *open_channel(struct nl_client *client, const char 
         .message_bytes_max = MESSAGE_BYTES_MAX,
         .unpacked_bytes_max = UNPACKED_BYTES_MAX,
         .connect_backoff_ms_max = BACKOFF_MS_MAX,
+        .large_windows = client->large_windows,
     };
     struct nl_rpc_channel *channel = NULL;
     return nl_rpc_channel_new(client->rpc, address, &options, &channel) == NL_OK ? channel : NULL;
+}
+
+void nl_client_use_large_windows(struct nl_client *client) {
+    client->large_windows = true;
 }
 
 struct nl_rpc_channel *nl_client_channel(struct nl_client *client) {

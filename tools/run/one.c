@@ -45,8 +45,9 @@ struct session {
     bool cancel_wanted, cancel_sent;
     bool reader_gone;  // nobody reads our stdout any more
     bool gaps;
-    bool left;      // Ctrl-C twice
-    bool detached;  // it goes on, as its user wants
+    bool left;                       // Ctrl-C twice
+    bool detached;                   // it goes on, as its user wants
+    struct nl_client_error refusal;  // why `attach` was refused; code NL_RPC_OK: it was not
     bool over;
     int exit_code;
 };
@@ -141,6 +142,14 @@ static void on_order(void *user, enum nl_escape_order order) {
 // What it was to read isn't there: it must not go on without.
 static void on_refused(void *user, const char *why) {
     struct session *s = user;
+    if (s->plan->existing != NULL && s->follow != NULL &&
+        nl_console_refusal(s->console) != NL_RPC_OK) {
+        s->refusal.code = nl_console_refusal(s->console);
+        snprintf(s->refusal.text, sizeof s->refusal.text, "%s", why);
+        s->left = true;
+        nl_follow_stop(s->follow);
+        return;
+    }
     nl_console_say(s->console, "standard input of task %s: %s", s->task_id, why);
     if (s->plan->existing == NULL) {
         want_cancel(s);
@@ -162,6 +171,7 @@ static int open_console(struct session *s) {
         .terminal = spec->terminal != NULL,
         .watch = s->plan->watch,
         .redraw = s->plan->existing != NULL,
+        .offset = s->plan->existing != NULL ? s->plan->existing->offset[NL_STDOUT] : 0,
         .modes = s->plan->modes.data,
         .modes_len = s->plan->modes.len,
         .escape = s->plan->escape,
@@ -218,8 +228,7 @@ static void take(struct session *s, const uint8_t *data, size_t len) {
     }
 }
 
-static void on_output(void *user, enum nl_stream stream, const uint8_t *data, size_t len) {
-    struct session *s = user;
+static void show(struct session *s, enum nl_stream stream, const uint8_t *data, size_t len) {
     s->bytes[stream] += len;
     if (s->plan->transfer != NULL && stream == NL_STDOUT) {
         take(s, data, len);
@@ -254,10 +263,22 @@ static void on_output(void *user, enum nl_stream stream, const uint8_t *data, si
     }
 }
 
+// A slow terminal reports its progress piece by piece, so that it does not count as stalled.
+static void on_output(void *user, enum nl_stream stream, const uint8_t *data, size_t len) {
+    struct session *s = user;
+    size_t piece_max = s->plan->spec.terminal != NULL ? NL_CONSOLE_PIECE_MAX : len;
+    for (size_t at = 0; at < len; at += piece_max) {
+        size_t n = len - at < piece_max ? len - at : piece_max;
+        show(s, stream, data + at, n);
+        nl_console_shown(s->console, n);
+    }
+}
+
 static void on_gap(void *user, enum nl_stream stream, uint64_t from, uint64_t to,
                    const char *reason) {
     struct session *s = user;
     s->gaps = true;
+    nl_console_shown(s->console, to - from);
     if (nl_output_is_text(s->cli)) {
         char text[NL_GAP_TEXT];
         fprintf(stderr, "nodelink: %s of task %s: %s (%s)\n",
@@ -359,6 +380,16 @@ static void print_unknown(const struct session *s, const struct nl_client_error 
                 error->text);
 }
 
+static void print_refused(const struct session *s) {
+    char next[WHAT_MAX];
+    snprintf(next, sizeof next, "watch it without typing: nodelink attach --watch %s", s->task_id);
+    struct nl_failure failure = {.code = nl_rpc_code_name(s->refusal.code),
+                                 .outcome = "failed",
+                                 .next = s->plan->watch ? NULL : next};
+    nl_cli_fail(s->cli, &failure, "cannot attach to session %s on %s: %s", s->task_id, s->agent,
+                s->refusal.text);
+}
+
 static void on_end(void *user, const struct nl_client_error *error,
                    const Nodelink__V1__Task *task) {
     struct session *s = user;
@@ -368,6 +399,11 @@ static void on_end(void *user, const struct nl_client_error *error,
     close_console(s);
     s->follow = NULL;
     s->over = true;
+    if (s->refusal.code != NL_RPC_OK) {
+        print_refused(s);
+        s->exit_code = NL_EXIT_CLUSTER;
+        return;
+    }
     if (s->detached) {
         fprintf(stderr, "nodelink: session %s on %s is still running; next: nodelink attach %s\n",
                 s->task_id, s->agent, s->task_id);
@@ -541,6 +577,7 @@ int nl_run_one(struct nl_cli *cli, const struct nl_run_plan *plan, const char *a
     if (s.client == NULL) {
         return NL_EXIT_CLUSTER;
     }
+    nl_client_use_large_windows(s.client);
     for (enum nl_stream i = NL_STDOUT; i < NL_N_STREAMS; i++) {
         nl_buf_init(&s.captured[i], nl_run_json_output_max(plan, i));
     }

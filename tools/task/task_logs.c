@@ -343,6 +343,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     if (r.client == NULL) {
         return NL_EXIT_FAILED;
     }
+    nl_client_use_large_windows(r.client);
     read_task(&r, &s);
     int rc = s.missing ? read_run(&r, &s) : s.exit_code;
     nl_client_free(r.client);

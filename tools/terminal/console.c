@@ -25,6 +25,9 @@ static const char HELP[] =
     " ~~  sends one ~       ~?  shows this help\r\n";
 
 enum { END_AGAIN_MS = 200, END_AGAIN_MS_MAX = 10000 };
+// How far the task's terminal may be ahead of this one: all of it is shown before the effect of a
+// Ctrl-C. It also limits a terminal's output to this much per round trip.
+enum { OUTPUT_WINDOW = 512 * 1024 };
 
 struct nl_console {
     struct nl_console_options options;
@@ -38,6 +41,7 @@ struct nl_console {
     uv_signal_t resized;
     uv_timer_t end_again;
     uint64_t end_again_ms;
+    uint64_t shown, shown_told;  // offsets in the task's output
     char who[65];
     bool raw;
     bool held;            // the next piece is asked for when there is room
@@ -293,6 +297,25 @@ void nl_console_output(struct nl_console *c, const uint8_t *data, size_t len) {
     }
 }
 
+static bool applies_backpressure(const struct nl_console *c) {
+    return c->options.terminal && !c->options.watch;
+}
+
+void nl_console_shown(struct nl_console *c, uint64_t len) {
+    if (c == NULL || c->typing == NULL || !applies_backpressure(c)) {
+        return;
+    }
+    c->shown += len;
+    if (c->shown - c->shown_told >= NL_CONSOLE_PIECE_MAX) {
+        c->shown_told = c->shown;
+        nl_typing_allow_output(c->typing, c->shown + OUTPUT_WINDOW);
+    }
+}
+
+enum nl_rpc_code nl_console_refusal(const struct nl_console *c) {
+    return c != NULL && c->typing != NULL ? nl_typing_refusal(c->typing) : NL_RPC_OK;
+}
+
 // ---- life ------------------------------------------------------------------
 
 static bool open_record(struct nl_console *c) {
@@ -320,6 +343,7 @@ int nl_console_open(struct nl_client *client, const struct nl_console_options *o
     c->events = events;
     c->user = user;
     c->alone = true;
+    c->shown = c->shown_told = options->offset;
     nl_escape_init(&c->escape, options->escape);
     name_user(c->who);
     if (!open_record(c)) {
@@ -327,7 +351,10 @@ int nl_console_open(struct nl_client *client, const struct nl_console_options *o
         return NL_EIO;
     }
     struct nl_typing_options typing_options = {
-        .task_id = options->task_id, .who = c->who, .watch = options->watch};
+        .task_id = options->task_id,
+        .who = c->who,
+        .watch = options->watch,
+        .output_limit = applies_backpressure(c) ? options->offset + OUTPUT_WINDOW : 0};
     int rv = nl_typing_start(client, &typing_options, &typing, c, &c->typing);
     uv_signal_init(nl_client_loop(client), &c->resized);
     c->resized.data = c;

@@ -20,6 +20,7 @@ struct nl_console_options {
     bool terminal;         // the task has one
     bool watch;            // says nothing to it
     bool redraw;           // what it shows was there before
+    uint64_t offset;       // of the first byte of output that this client shows
     const uint8_t *modes;  // what sets those of its terminal (InputWriters.modes); borrowed
     size_t modes_len;
     uint8_t escape;      // 0: none
@@ -46,6 +47,12 @@ int nl_console_open(struct nl_client *client, const struct nl_console_options *o
                     const struct nl_console_events *events, void *user, struct nl_console **ret);
 // What the task wrote, before it is written here.
 void nl_console_output(struct nl_console *c, const uint8_t *data, size_t len);
+// Backpressure: `len` more bytes of the task's terminal were written here or skipped. Call it at
+// least once for each NL_CONSOLE_PIECE_MAX bytes. c may be NULL.
+enum { NL_CONSOLE_PIECE_MAX = 32 * 1024 };
+void nl_console_shown(struct nl_console *c, uint64_t len);
+// Why this client was refused before it was ever attached; NL_RPC_OK: it was not. c may be NULL.
+enum nl_rpc_code nl_console_refusal(const struct nl_console *c);
 // A line on stderr, which doesn't disturb a program that has the whole screen. c may be NULL.
 void nl_console_say(const struct nl_console *c, const char *fmt, ...)
     __attribute__((format(printf, 2, 3)));

@@ -47,6 +47,10 @@ struct nl_typing {
     bool over, stopping;
     Nodelink__V1__TerminalSize size;
     bool size_due, redraw_due;
+    uint64_t output_limit;
+    enum nl_rpc_code refusal;
+    bool output_limit_due;
+    bool backpressure;  // the agent obeys the limit; an older one would take it for a keystroke
 };
 
 // ---- end -------------------------------------------------------------------
@@ -108,7 +112,8 @@ static bool send_one(struct nl_typing *t) {
     size_t len = 0;
     const uint8_t *bytes = next_bytes(t, &len);
     bool end = t->ended && !t->end_sent && t->sent + len == t->length;
-    if (len == 0 && !end && !t->size_due) {
+    bool limit = t->output_limit_due && t->backpressure;
+    if (len == 0 && !end && !t->size_due && !limit) {
         return false;
     }
     Nodelink__V1__InputRequest request = NODELINK__V1__INPUT_REQUEST__INIT;
@@ -118,6 +123,7 @@ static bool send_one(struct nl_typing *t) {
     data.end = end;
     t->size.redraw = t->redraw_due;
     data.size = t->size_due ? &t->size : NULL;
+    data.output_limit = limit ? t->output_limit : 0;
     request.data = &data;
     int rv = nl_rpc_call_send(t->call, &request.base);
     t->full = rv == NL_EFULL;
@@ -127,6 +133,7 @@ static bool send_one(struct nl_typing *t) {
     t->sent += len;
     t->end_sent = t->end_sent || end;
     t->size_due = t->redraw_due = false;
+    t->output_limit_due = t->output_limit_due && !limit;
     return true;
 }
 
@@ -167,6 +174,16 @@ void nl_typing_resize(struct nl_typing *t, uint32_t columns, uint32_t rows, bool
     t->size_due = true;
     t->redraw_due = t->redraw_due || redraw;
     pump(t);
+}
+
+void nl_typing_allow_output(struct nl_typing *t, uint64_t limit) {
+    t->output_limit = limit;
+    t->output_limit_due = true;
+    pump(t);
+}
+
+enum nl_rpc_code nl_typing_refusal(const struct nl_typing *t) {
+    return t->refusal;
 }
 
 // ---- what comes back -------------------------------------------------------
@@ -215,6 +232,7 @@ static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
         is_back(t);
         t->taken = taken->taken;
         t->limit = taken->limit;
+        t->backpressure = taken->backpressure;
         if (!t->known) {  // the first word of this call: all behind it goes again
             t->known = true;
             t->sent = t->taken;
@@ -268,6 +286,7 @@ static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_
                      "the node at %s does not support standard input for tasks; upgrade it",
                      t->address);
         }
+        t->refusal = t->heard ? NL_RPC_OK : status->code;
         close_it(t, error.text);
         return;
     }
@@ -300,6 +319,7 @@ static void open_call(struct nl_typing *t) {
     open.writer = t->writer;
     open.who = (char *)(uintptr_t)t->options.who;
     open.watch = t->options.watch;
+    open.output_limit = t->output_limit;
     request.open = &open;
     nl_rpc_call_send(t->call, &request.base);
     t->known = !t->began;  // nobody has taken anything yet
@@ -326,6 +346,7 @@ int nl_typing_start(struct nl_client *client, const struct nl_typing_options *op
                             .user = user,
                             .backoff_ms = BACKOFF_MS,
                             .limit = FIRST_LIMIT,
+                            .output_limit = options->output_limit,
                             .size = NODELINK__V1__TERMINAL_SIZE__INIT};
     t->last = &t->first;
     nl_random_id(t->writer);

@@ -26,9 +26,10 @@ struct nl_typing_events {
 };
 
 struct nl_typing_options {
-    const char *task_id;  // borrowed
-    const char *who;      // borrowed; for the others to see
-    bool watch;           // says nothing
+    const char *task_id;    // borrowed
+    const char *who;        // borrowed; for the others to see
+    bool watch;             // says nothing
+    uint64_t output_limit;  // the first one, see nl_typing_allow_output; 0: none
 };
 
 // NL_ENOMEM.
@@ -41,6 +42,10 @@ uint64_t nl_typing_under_way(const struct nl_typing *t);
 int nl_typing_say(struct nl_typing *t, const uint8_t *data, size_t len, bool end);
 // The terminal has this size now; `redraw`: its program is to draw it anew.
 void nl_typing_resize(struct nl_typing *t, uint32_t columns, uint32_t rows, bool redraw);
+// This client can take the terminal's output up to this offset. The terminal pauses there.
+void nl_typing_allow_output(struct nl_typing *t, uint64_t limit);
+// Why this client was refused before it was ever attached; NL_RPC_OK: it was not.
+enum nl_rpc_code nl_typing_refusal(const struct nl_typing *t);
 // Leaves; the task goes on. Frees it when the loop has turned. NULL is allowed.
 void nl_typing_stop(struct nl_typing *t);
 

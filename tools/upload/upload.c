@@ -30,6 +30,7 @@ struct nl_uploaded {
     uint64_t moved, until_ms, patience_ms;
     char id[ID_SIZE];
     uint64_t furthest;  // that was sent
+    uint64_t limit;     // that the node has announced on this call; 0: none
     uint64_t most;      // that a node had of it
     size_t without;     // nodes that were asked since, and have nothing
     uv_timer_t retry, seek;
@@ -55,11 +56,12 @@ static void pump(struct nl_uploaded *g) {
         if (end) {
             nl_rpc_call_half_close(g->call);
         }
-        if (data == NULL) {
+        if (data == NULL || (g->limit != 0 && nl_upload_source_at(g->supply) >= g->limit)) {
             return;
         }
         Nodelink__V1__UploadRequest request = NODELINK__V1__UPLOAD_REQUEST__INIT;
         request.data = (ProtobufCBinaryData){len, (uint8_t *)(uintptr_t)data};
+        request.obeys_limit = true;
         if (nl_rpc_call_send(g->call, &request.base) != NL_OK) {
             return;  // there will be room, or its end comes
         }
@@ -137,6 +139,7 @@ static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
     (void)call;
     struct nl_uploaded *g = user;
     const Nodelink__V1__UploadReply *reply = (const void *)message;
+    g->limit = reply->limit > g->limit ? reply->limit : g->limit;
     if (reply->whole) {
         snprintf(g->id, sizeof g->id, "%s", reply->id);
         g->over = true;
@@ -146,6 +149,8 @@ static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
         pump(g);
     } else if (g->asked) {
         on_place(g, reply);
+    } else {
+        pump(g);
     }
     nl_rpc_message_free(message);
 }
@@ -205,6 +210,8 @@ static bool ask(struct nl_uploaded *g) {
     request.key = g->source.key;
     request.id = g->id;
     request.anew = g->anew;
+    request.obeys_limit = true;
+    g->limit = 0;
     g->asked = g->source.key[0] != '\0';
     return g->asked ? nl_rpc_call_send(g->call, &request.base) == NL_OK
                     : nl_upload_source_seek(g->supply, 0, 0) == NL_OK;

@@ -181,6 +181,9 @@ void nl_link_output_credit(struct nl_link_core *core, const Nodelink__V1__Output
     struct nl_link_sub *sub = nl_link_subs_find(&core->subs, credit->sub);
     if (sub != NULL) {
         nl_link_subs_credit(sub, credit->bytes);
+        if (credit->consumed != 0) {
+            sub->returned = credit->consumed < sub->sent ? credit->consumed : sub->sent;
+        }
         nl_link_sup_release(core, sub->task);
         settle(core, sub);
     }
@@ -267,6 +270,7 @@ void nl_link_core_output_frame(const struct nl_link_core *core, uint8_t *data,
         ret->response.epoch = core->main.epoch;
         ret->response.sub = sub->id;
         ret->response.now = sub->until[0] != UINT64_MAX;
+        ret->response.resizable = sub->sent == 0;
         ret->response.stdout_offset = sub->offset[NL_LINK_OUT];
         ret->response.stderr_offset = sub->offset[NL_LINK_ERR];
     }

@@ -820,19 +820,14 @@ static void dispatch(struct sup_core *c, const struct sup_event *e) {
             on_exited(c, e);
             break;
         case SUP_EV_READABLE:
-            sup_on_readable(c, e);
-            break;
         case SUP_EV_OUTPUT:
-            sup_on_output(c, e);
+        case SUP_EV_OUTPUT_LIMIT:
+        case SUP_EV_SPOOL_FAILED:
+        case SUP_EV_OUTPUT_LOST:
+            sup_on_output_event(c, e);
             break;
         case SUP_EV_EOF:
             on_eof(c, e);
-            break;
-        case SUP_EV_SPOOL_FAILED:
-            sup_on_spool_failed(c, e);
-            break;
-        case SUP_EV_OUTPUT_LOST:
-            sup_on_output_lost(c, e);
             break;
         case SUP_EV_TREE:
             on_tree(c, e);

@@ -143,7 +143,8 @@ struct sup_task {
     bool not_started;  // the result's reason says why
     bool looking;      // STARTING: its user is being looked up, there is no process yet
     struct sup_stream out[2];
-    uint64_t beside;  // bytes that its spool holds beside the output: when a session said it
+    uint64_t output_limit;  // of a terminal: reading pauses at this offset; 0: never
+    uint64_t beside;        // bytes that its spool holds beside the output: when a session said it
     struct sup_timers timers;
     struct sup_result result;
     uint8_t docker;          // enum sup_docker
@@ -167,6 +168,7 @@ enum sup_event_type {
                             // finish_within_ms
     SUP_EV_CANCEL,          // id, attempt, text (reason)
     SUP_EV_ATTENDED,        // task, flag: somebody is at its standard input
+    SUP_EV_OUTPUT_LIMIT,    // task, bytes: the new output_limit
     SUP_EV_FORGET,          // id, attempt
     SUP_EV_RELEASE,         // id, attempt, offsets, flag (no_reader), old_link
     SUP_EV_STOP,            // flag: kill the tasks

@@ -67,6 +67,8 @@ struct sup_writer *sup_input_open(struct sup_input *in, uint64_t stream,
     }
     w->stream = stream;
     w->sub = open->sub;
+    w->output_limit = open->output_limit;
+    w->ignore_at = 0;
     w->turn = ++in->turn;
     sup_input_tell_all(in);
     return w;
@@ -150,6 +152,43 @@ bool sup_input_resize(struct sup_input *in, struct sup_writer *w,
     return true;
 }
 
+// ---- backpressure ----------------------------------------------------------
+
+void sup_input_allow_output(struct sup_writer *w, uint64_t limit) {
+    if (limit > w->output_limit) {
+        w->output_limit = limit;
+        w->ignore_at = 0;
+    }
+}
+
+static void ignore_by(struct sup_writer *w, uint64_t at) {
+    w->ignore_at = w->ignore_at == 0 || at < w->ignore_at ? at : w->ignore_at;
+}
+
+static bool has_priority(const struct sup_writer *w, const struct sup_writer *other) {
+    bool attached = w->stream != 0;
+    return attached != (other->stream != 0) ? attached : w->typed_at > other->typed_at;
+}
+
+uint64_t sup_input_output_limit(struct sup_input *in, uint64_t now_ms, uint64_t end,
+                                uint64_t *ret_at) {
+    const struct sup_writer *chosen = NULL;
+    for (size_t i = 0; in->terminal && i < in->n; i++) {
+        struct sup_writer *w = &in->writers[i];
+        if (w->stream == 0) {
+            ignore_by(w, now_ms + SUP_OUTPUT_LEFT_MS);
+        } else if (w->output_limit != 0 && end >= w->output_limit) {
+            ignore_by(w, now_ms + SUP_OUTPUT_STALL_MS);
+        }
+        bool ignored = w->watch || (w->ignore_at != 0 && now_ms >= w->ignore_at);
+        if (!ignored && (chosen == NULL || has_priority(w, chosen))) {
+            chosen = w;
+        }
+    }
+    *ret_at = chosen != NULL ? chosen->ignore_at : 0;
+    return chosen != NULL ? chosen->output_limit : 0;
+}
+
 // ---- what they are told ----------------------------------------------------
 
 static void add_others(struct sup_input *in, const struct sup_writer *w,
@@ -195,6 +234,7 @@ bool sup_input_next(struct sup_input *in, size_t room, struct sup_input_word *re
         ret->taken.sub = w->sub;
         ret->taken.taken = w->taken;
         ret->taken.limit = w->limit;
+        ret->taken.backpressure = in->terminal;
         ret->taken.end = in->closed ? NODELINK__V1__INPUT_TAKEN__END__CLOSED
                                     : NODELINK__V1__INPUT_TAKEN__END__OPEN;
         if (w->writers_due) {

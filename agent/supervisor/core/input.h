@@ -18,6 +18,10 @@ enum {
     // That keys were taken is told later: the word would go all the way ahead of their echo.
     SUP_KEYS_BYTES_MAX = 64,
     SUP_KEYS_TOLD_MS = 200,
+    // How long a terminal waits for a client that takes no output, and for one that has left and
+    // may be moving to another node.
+    SUP_OUTPUT_STALL_MS = 10000,
+    SUP_OUTPUT_LEFT_MS = 2000,
 };
 
 struct sup_writer {
@@ -31,9 +35,11 @@ struct sup_writer {
     uint64_t typed_at;    // when it typed last; 0: never
     uint64_t size_count;  // of its newest size; 0: none
     uint16_t columns, rows;
-    bool due;          // it is to be told how far it got
-    bool writers_due;  // and who else is there
-    uint64_t due_at;   // when it is due for its keys; 0: none are untold
+    bool due;               // it is to be told how far it got
+    bool writers_due;       // and who else is there
+    uint64_t due_at;        // when it is due for its keys; 0: none are untold
+    uint64_t output_limit;  // it can take the terminal's output up to here; 0: any amount
+    uint64_t ignore_at;     // from then on the terminal does not wait for it; 0: no deadline
 };
 
 struct sup_input {
@@ -63,6 +69,15 @@ const char *sup_input_take(struct sup_input *in, struct sup_writer *w, uint64_t 
 // Whether the terminal gets another size now: that of the one who typed, or changed it, last.
 bool sup_input_resize(struct sup_input *in, struct sup_writer *w,
                       const Nodelink__V1__TerminalSize *size);
+
+// Backpressure. A terminal waits for the client that typed last, so that this client sees the
+// effect of its keys soon. It never waits for a watcher, and only for a while for a client that
+// has stalled or left.
+void sup_input_allow_output(struct sup_writer *w, uint64_t limit);
+// The offset at which reading the terminal pauses; 0: none. `end`: its output so far. Call it
+// again at *ret_at, unless that is 0.
+uint64_t sup_input_output_limit(struct sup_input *in, uint64_t now_ms, uint64_t end,
+                                uint64_t *ret_at);
 
 // For those who are due, one after the other; points into `in` and itself. `room`: what may be sent
 // beyond what was taken. False: nobody.

@@ -63,10 +63,7 @@ void sup_keep_spool(struct sup_core *c, struct sup_task *t);
 void sup_spend(struct sup_core *c, struct sup_task *t);
 void sup_shelve(struct sup_core *c, struct sup_task *t);    // it is FORGOTTEN or SPENT now
 void sup_unshelve(struct sup_core *c, struct sup_task *t);  // before its phase changes
-void sup_on_readable(struct sup_core *c, const struct sup_event *e);
-void sup_on_output(struct sup_core *c, const struct sup_event *e);
-void sup_on_spool_failed(struct sup_core *c, const struct sup_event *e);
-void sup_on_output_lost(struct sup_core *c, const struct sup_event *e);
+void sup_on_output_event(struct sup_core *c, const struct sup_event *e);
 void sup_on_release(struct sup_core *c, const struct sup_event *e);
 void sup_retry_spool(struct sup_core *c, struct sup_task *t);
 

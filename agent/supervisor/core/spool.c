@@ -3,7 +3,8 @@
 
 #include "agent/supervisor/core/internal.h"
 
-enum { ON_THE_WAY_BYTES = 8 << 20 };
+// Two windows, two send queues, and some to spare.
+enum { ON_THE_WAY_BYTES = 16 << 20, SMALL_BOUND_BYTES = 64 << 20 };
 
 uint64_t sup_held_by(const struct sup_task *t) {
     return t->out[0].end - t->out[0].base + t->out[1].end - t->out[1].base + t->beside;
@@ -47,7 +48,7 @@ static bool may_lose(const struct sup_core *c, const struct sup_task *t) {
 // it comes again for it. Small bounds have no room for that, and none is left when all are full.
 static uint64_t releasable(const struct sup_core *c, const struct sup_stream *s) {
     bool has_room =
-        c->limits.task_bytes_max >= 8 * ON_THE_WAY_BYTES && c->held < c->limits.total_bytes_max;
+        c->limits.task_bytes_max >= SMALL_BOUND_BYTES && c->held < c->limits.total_bytes_max;
     uint64_t kept = has_room ? ON_THE_WAY_BYTES : 0;
     uint64_t released = s->released < s->end ? s->released : s->end;
     return released > kept ? released - kept : 0;
@@ -138,7 +139,19 @@ static void make_room(struct sup_core *c, struct sup_task *t) {
     }
 }
 
-void sup_on_readable(struct sup_core *c, const struct sup_event *e) {
+// What the main process has left in its terminal is read without waiting for a client.
+static bool waits_for_client(const struct sup_task *t) {
+    return t->output_limit != 0 && t->out[0].end >= t->output_limit && !t->exited;
+}
+
+static void on_output_limit(struct sup_core *c, const struct sup_event *e) {
+    e->task->output_limit = e->bytes;
+    if (!waits_for_client(e->task)) {
+        sup_resume(c, e->task, 0);
+    }
+}
+
+static void on_readable(struct sup_core *c, const struct sup_event *e) {
     struct sup_task *t = e->task;
     struct sup_stream *s = &t->out[e->stream];
     if (s->eof || s->paused) {
@@ -155,7 +168,7 @@ void sup_on_readable(struct sup_core *c, const struct sup_event *e) {
     if (room == 0 && t->never_waits && may_lose(c, t)) {
         room = SUP_READ_BYTES_MAX;  // others hold it all: beyond the bound by one read
     }
-    if (room == 0) {
+    if (room == 0 || waits_for_client(t)) {
         s->paused = true;
         sup_push_stream(c, SUP_DO_PAUSE, t, e->stream, 0);
         return;
@@ -163,7 +176,7 @@ void sup_on_readable(struct sup_core *c, const struct sup_event *e) {
     sup_push_stream(c, SUP_DO_READ, t, e->stream, room);
 }
 
-void sup_on_output(struct sup_core *c, const struct sup_event *e) {
+static void on_output(struct sup_core *c, const struct sup_event *e) {
     struct sup_stream *s = &e->task->out[e->stream];
     s->end += e->bytes;
     e->task->beside += e->beside;
@@ -176,7 +189,7 @@ void sup_on_output(struct sup_core *c, const struct sup_event *e) {
 }
 
 // There is no hole in the middle of a spool: what was before it goes, too, and makes room.
-void sup_on_output_lost(struct sup_core *c, const struct sup_event *e) {
+static void on_output_lost(struct sup_core *c, const struct sup_event *e) {
     struct sup_stream *s = &e->task->out[e->stream];
     c->held -= s->end - s->base;
     s->end += e->bytes;
@@ -198,7 +211,7 @@ static void cut(struct sup_core *c, struct sup_task *t, unsigned stream, const c
 }
 
 // The task goes on; its output waits in the pipe and in one read buffer.
-void sup_on_spool_failed(struct sup_core *c, const struct sup_event *e) {
+static void on_spool_failed(struct sup_core *c, const struct sup_event *e) {
     struct sup_task *t = e->task;
     struct sup_stream *s = &t->out[e->stream];
     if (s->stuck_since_ms == 0) {
@@ -249,4 +262,26 @@ void sup_on_release(struct sup_core *c, const struct sup_event *e) {
     sup_resume(c, t, 0);
     sup_resume(c, t, 1);
     sup_resume_waiting(c);
+}
+
+void sup_on_output_event(struct sup_core *c, const struct sup_event *e) {
+    switch (e->type) {
+        case SUP_EV_READABLE:
+            on_readable(c, e);
+            break;
+        case SUP_EV_OUTPUT:
+            on_output(c, e);
+            break;
+        case SUP_EV_OUTPUT_LIMIT:
+            on_output_limit(c, e);
+            break;
+        case SUP_EV_SPOOL_FAILED:
+            on_spool_failed(c, e);
+            break;
+        case SUP_EV_OUTPUT_LOST:
+            on_output_lost(c, e);
+            break;
+        default:
+            break;
+    }
 }

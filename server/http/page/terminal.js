@@ -213,7 +213,9 @@ export function terminal(path, task) {
       else if (event === "gap") {
         if (data.stream && types) keys.resize(screen.columns, screen.rows, true);
       } else {
-        screen.write(decoder.decode(pieceOf(data), { stream: true }));
+        const piece = pieceOf(data);
+        screen.write(decoder.decode(piece, { stream: true }));
+        keys.shown(data.offset + piece.length);
         due();
       }
     },

@@ -4,6 +4,7 @@
 import { sayTo } from "./api.js";
 
 const AGAIN_MS = 300;
+const OUTPUT_WINDOW = 512 * 1024; // how far the terminal may be ahead of the page
 
 /** @param {string} path  of the task @param {string} writer */
 export function typing(path, writer) {
@@ -17,19 +18,25 @@ export function typing(path, writer) {
   let busy = false;
   let size = { columns: 0, rows: 0, size: 0, redraw: false };
   let sizeDue = false;
+  let backpressure = false;
+  let outputLimit = 0;
+  let outputLimitSent = 0;
 
   async function pump() {
     if (busy || !open) return;
     const piece = bytes.subarray(sent - taken, Math.max(0, limit - taken));
-    if (piece.length === 0 && !sizeDue) return;
+    const limitDue = backpressure && outputLimit - outputLimitSent >= OUTPUT_WINDOW / 4;
+    if (piece.length === 0 && !sizeDue && !limitDue) return;
     const query = new URLSearchParams({ writer, offset: String(sent) });
     if (sizeDue) Object.entries(size).forEach(([name, value]) => query.set(name, String(value)));
-    const [mine, resized, end] = [call, sizeDue, sent + piece.length];
+    if (limitDue) query.set("output_limit", String(outputLimit));
+    const [mine, resized, end, allowed] = [call, sizeDue, sent + piece.length, outputLimit];
     busy = true;
     sizeDue = false;
     const ok = await sayTo(from, `${path}/input?${query}`, piece);
     busy = false;
     if (ok && mine === call) sent = Math.max(sent, end); // the event may have come first
+    if (ok && mine === call && limitDue) outputLimitSent = allowed;
     if (!ok && resized) sizeDue = true;
     if (ok) pump();
     else setTimeout(pump, AGAIN_MS);
@@ -51,6 +58,11 @@ export function typing(path, writer) {
       sizeDue = true;
       pump();
     },
+    /** The page has the terminal's output up to here. @param {number} offset */
+    shown(offset) {
+      outputLimit = offset + OUTPUT_WINDOW;
+      pump();
+    },
     /** An event `input`. @param {any} data @param {string} node  that told it */
     told(data, node) {
       const now = `${node} ${data.opened}`;
@@ -59,11 +71,13 @@ export function typing(path, writer) {
       bytes = bytes.slice(Math.max(0, data.taken - taken));
       taken = data.taken;
       limit = data.limit;
+      backpressure = data.backpressure === true;
       from = node;
       if (now !== call) {
         call = now;
         sent = taken; // what is behind it may be lost
         sizeDue = size.columns > 0;
+        outputLimitSent = 0;
       }
       sent = Math.max(sent, taken);
       pump();

@@ -507,6 +507,31 @@ static void last_reader_is_missed_after_thirty_seconds(void **state) {
     }
 }
 
+static void resize_window(struct fixture *f, uint64_t bytes, uint64_t consumed) {
+    Nodelink__V1__OutputCredit credit = NODELINK__V1__OUTPUT_CREDIT__INIT;
+    Nodelink__V1__TaskRequest request = NODELINK__V1__TASK_REQUEST__INIT;
+    credit.sub = 1;
+    credit.bytes = bytes;
+    credit.consumed = consumed;
+    request.control_case = NODELINK__V1__TASK_REQUEST__CONTROL_OUTPUT_CREDIT;
+    request.output_credit = &credit;
+    fx_request(f, 1, &request);
+}
+
+static void a_window_that_changes_releases_only_what_was_consumed(void **state) {
+    (void)state;
+    struct fixture f;
+    start(&f);
+    fx_sup_spool(&f, "t", 0, 1000000, 0);
+    fx_open(&f, 1, 1, "t", 0, 262144);
+    fx_output_sent(&f);
+    resize_window(&f, 4000000, 100);
+    fx_expect_no(&f, "release");
+    resize_window(&f, 0, 262144);
+    fx_expect(&f, "sup release t 262144\noutput\n");
+    fx_close(&f);
+}
+
 static void release_is_worth_a_quarter_of_a_mebibyte(void **state) {
     (void)state;
     struct fixture f;
@@ -793,6 +818,7 @@ int main(void) {
         cmocka_unit_test(output_for_a_stock_server),
         cmocka_unit_test(last_reader_is_missed_after_thirty_seconds),
         cmocka_unit_test(release_is_worth_a_quarter_of_a_mebibyte),
+        cmocka_unit_test(a_window_that_changes_releases_only_what_was_consumed),
         cmocka_unit_test(reader_of_released_stderr_is_fenced),
         cmocka_unit_test(first_reader_after_an_attach_is_fenced),
         cmocka_unit_test(reader_of_an_acknowledged_task),

@@ -320,7 +320,7 @@ static void test_what_calls_brought_goes_with_them(void **state) {
 static int setup(void **state) {
     struct fixture *fx = *state = malloc(sizeof(struct fixture));
     fixture_open(fx);
-    struct nl_rpc_server_options options = {.strangers_bytes_max = 1 << 20};
+    struct nl_rpc_server_options options = {.strangers_bytes_max = 1 << 20, .large_windows = true};
     return fixture_serve(fx, options);
 }
 

@@ -204,6 +204,23 @@ static void test_slow_client_holds_the_server_back(void **state) {
     probe_close(&probe);
 }
 
+static void test_large_windows_hold_the_sender_back_later(void **state) {
+    struct fixture *fx = *state;
+    struct nl_rpc_channel_options channel = {.large_windows = true};
+    fixture_disconnect(fx);
+    fixture_connect(fx, &channel);
+    struct probe probe = {0};
+    fixture_start(fx, &probe, "Chat");
+    nl_rpc_call_pause(probe.call);
+    WAIT_FOR(fx, fx->chats_open == 1);
+    uint64_t sent = 0;
+    WAIT_FOR(fx, (sent += send_until_stuck(fx, fx->chat)) > 4000);
+    assert_true(sent < 10000);
+    nl_rpc_call_cancel(probe.call);
+    WAIT_FOR(fx, probe.closed && fx->chats_closed == 1);
+    probe_close(&probe);
+}
+
 // The end is behind what is not read: the server does not keep the call for ever, and the client
 // does not take the half for the whole.
 static void test_an_end_that_nobody_reads(void **state) {
@@ -288,6 +305,7 @@ int main(void) {
         TEST(test_client_refuses_bad_replies),
         TEST(test_slow_server_holds_the_client_back),
         TEST(test_slow_client_holds_the_server_back),
+        TEST(test_large_windows_hold_the_sender_back_later),
         TEST(test_an_end_that_nobody_reads),
         TEST(test_paused_call_is_closed_by_cancel),
         TEST(test_paused_call_is_given_up_after_its_end),

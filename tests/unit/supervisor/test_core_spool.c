@@ -45,9 +45,9 @@ static void what_is_on_its_way_stays(void **state) {
         open_with(m, &l);
         struct sup_task *t = start(m, "t", 0);
         EXPECT(m, "", .type = SUP_EV_OUTPUT, .task = t, .stream = 0, .bytes = 128 * mib);
-        EXPECT(m, "", .type = SUP_EV_RELEASE, .id = "t", .attempt = 1, .offsets = {10 * mib, 0});
+        EXPECT(m, "", .type = SUP_EV_RELEASE, .id = "t", .attempt = 1, .offsets = {18 * mib, 0});
         EXPECT(m,
-               full ? "drop(t.1 10485760 0) read(t.1 out 65536)"
+               full ? "drop(t.1 16777216 0) read(t.1 out 65536)"
                     : "drop(t.1 2097152 0) read(t.1 out 65536)",
                .type = SUP_EV_READABLE, .task = t, .stream = 0);
     }

@@ -374,6 +374,71 @@ static void words_are_whole_messages(void **state) {
     }
 }
 
+static uint64_t limit_at(struct sup_input *in, uint64_t at_ms, uint64_t end, uint64_t again_ms) {
+    uint64_t again = 0;
+    uint64_t limit = sup_input_output_limit(in, at_ms, end, &again);
+    assert_int_equal(again, again_ms);
+    return limit;
+}
+
+static void a_terminal_waits_for_who_typed_last(void **state) {
+    (void)state;
+    struct sup_input in = {.terminal = true};
+    assert_int_equal(limit_at(&in, 1, 0, 0), 0);
+    sup_input_allow_output(come(&in, 7, 1, "watcher", true), 50);
+    assert_int_equal(limit_at(&in, 1, 0, 0), 0);
+    struct sup_writer *a = come(&in, 7, 2, "a", false), *b = come(&in, 7, 3, "b", false);
+    struct sup_writer *older_client = come(&in, 7, 4, "c", false);
+    sup_input_allow_output(a, 100);
+    sup_input_allow_output(a, 0);  // a keystroke
+    sup_input_allow_output(b, 200);
+    assert_int_equal(limit_at(&in, 1, 0, 0), 100);
+    b->typed_at = 2;
+    assert_int_equal(limit_at(&in, 2, 0, 0), 200);
+    older_client->typed_at = 3;
+    assert_int_equal(limit_at(&in, 3, 0, 0), 0);
+    in.terminal = false;
+    a->typed_at = 4;
+    assert_int_equal(limit_at(&in, 4, 0, 0), 0);
+}
+
+static void a_stalled_client_is_ignored_until_it_moves(void **state) {
+    (void)state;
+    const uint64_t start = 50000, moved = start + SUP_OUTPUT_STALL_MS - 1;
+    const uint64_t stalled = moved + SUP_OUTPUT_STALL_MS;
+    struct sup_input in = {.terminal = true};
+    struct sup_writer *w = come(&in, 7, 1, "a", false);
+    sup_input_allow_output(w, 100);
+    assert_int_equal(limit_at(&in, 1, 99, 0), 100);  // being idle is no stall
+    assert_int_equal(limit_at(&in, start, 100, start + SUP_OUTPUT_STALL_MS), 100);
+    sup_input_allow_output(w, 101);
+    assert_int_equal(limit_at(&in, moved, 150, stalled), 101);
+    sup_input_allow_output(w, 101);  // no progress
+    assert_int_equal(limit_at(&in, stalled - 1, 150, stalled), 101);
+    assert_int_equal(limit_at(&in, stalled, 150, 0), 0);
+    sup_input_allow_output(w, 102);
+    assert_int_equal(limit_at(&in, stalled, 9000, stalled + SUP_OUTPUT_STALL_MS), 102);
+}
+
+static void a_client_that_left_is_awaited_briefly(void **state) {
+    (void)state;
+    const uint64_t gone = 10 + SUP_OUTPUT_LEFT_MS;
+    struct sup_input in = {.terminal = true};
+    struct sup_writer *w = come(&in, 7, 1, "a", false);
+    sup_input_allow_output(w, 100);
+    w->typed_at = 5;
+    sup_input_leave_all(&in);
+    assert_int_equal(limit_at(&in, 10, 100, gone), 100);
+    struct sup_writer *other = come(&in, 8, 1, "b", false);
+    sup_input_allow_output(other, 500);
+    assert_int_equal(limit_at(&in, 10, 100, 0), 500);
+    sup_input_leave(&in, other);
+    assert_int_equal(limit_at(&in, 10, 100, gone), 100);
+    assert_int_equal(limit_at(&in, gone, 100, 0), 0);
+    sup_input_allow_output(come(&in, 9, 1, "a", false), 300);
+    assert_int_equal(limit_at(&in, gone, 100, 0), 300);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(each_byte_is_taken_once),
@@ -394,6 +459,9 @@ int main(void) {
         cmocka_unit_test(room_is_told_when_it_is_worth_a_word),
         cmocka_unit_test(sizes_that_a_terminal_takes),
         cmocka_unit_test(words_are_whole_messages),
+        cmocka_unit_test(a_terminal_waits_for_who_typed_last),
+        cmocka_unit_test(a_stalled_client_is_ignored_until_it_moves),
+        cmocka_unit_test(a_client_that_left_is_awaited_briefly),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
