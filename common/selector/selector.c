@@ -297,7 +297,7 @@ static int add_group(struct nl_selector *c, const struct term *t, const char *te
     group->mode = t->mode;
     group->kept = kept;
     nl_selector_inside_group(group->choose);
-    int rv = nl_selector_add(group->choose, text, error);
+    int rv = *text != '\0' ? nl_selector_add(group->choose, text, error) : NL_OK;
     if (rv == NL_EINVAL) {
         char why[sizeof error->text];
         snprintf(why, sizeof why, "%s", error->text);
@@ -321,9 +321,8 @@ static int read_group(struct nl_selector *c, const struct term *t,
             "groups (@NAME) are not available here; give the agents a label and write KEY=VALUE");
     }
     const char *text = t->len - 1 <= GROUP_MAX ? find_group(c, name, &kept) : NULL;
-    if (text == NULL || *text == '\0') {
-        snprintf(error->text, sizeof error->text,
-                 text == NULL ? "there is no group %s" : "the group %s is empty", name);
+    if (text == NULL) {
+        snprintf(error->text, sizeof error->text, "there is no group %s", name);
         return wrong(error, t->at, error->text);
     }
     return has_room(c, t->at, error) ? add_group(c, t, text, kept, error) : NL_EINVAL;

@@ -45,8 +45,8 @@ void nl_selector_free(struct nl_selector *c);
 // Adds the terms of a text; several texts together are one selection. NL_EINVAL: *ret_error says
 // what is wrong; NL_ENOMEM.
 int nl_selector_add(struct nl_selector *c, const char *text, struct nl_selector_error *ret_error);
-// Says for "@NAME" what selection the group is; NULL: there is no such group. The text is read
-// before the next call. Without this groups are refused.
+// Returns the selector of the group "@NAME": "" if it is empty, NULL if there is no such group. The
+// text is read before the next call. Without this callback, groups are refused.
 typedef const char *(*nl_selector_find)(void *user, const char *name);
 void nl_selector_groups(struct nl_selector *c, nl_selector_find find, void *user);
 // The same for groups that the cluster keeps, which are looked for after those: an agent that was

@@ -1,5 +1,4 @@
-// A file of --hosts-from: names, INI, YAML or JSON. Refused with a sentence, or names that can be
-// read as a selection is.
+// A file for --hosts-from is either refused with a message, or its groups are valid selectors.
 #include <stdlib.h>
 #include <string.h>
 
@@ -15,31 +14,38 @@ static void require(bool condition) {
     }
 }
 
-static void choose(struct nl_inventory *hosts, const char *group) {
+static int has_agent(void *user, const char *name, bool *ret_found) {
+    (void)user;
+    *ret_found = name[0] == 'd' && strlen(name) < 10;
+    return NL_OK;
+}
+
+static void choose(struct nl_inventory *inventory, const char *group) {
     struct nl_selector *c = nl_selector_new();
-    struct nl_selector_error error = {.text = ""};
+    struct nl_selector_error error;
     struct nl_buf names = {0};
     require(c != NULL);
-    if (nl_inventory_group(hosts, group, &names) && names.len > 1) {
-        int rv = nl_selector_add(c, (const char *)names.data, &error);
-        require(rv == NL_OK || (rv == NL_EINVAL && error.text[0] != '\0'));
+    if (nl_inventory_hosts(inventory, group, &names) == NL_OK && names.len > 1) {
+        require(nl_selector_add(c, (const char *)names.data, &error) == NL_OK);
     }
     nl_buf_close(&names);
     nl_selector_free(c);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
-    struct nl_inventory hosts = {0};
+    struct nl_inventory *inventory =
+        nl_inventory_new(&(struct nl_inventory_hooks){.has_agent = has_agent});
     char *text = calloc(1, size + 1);
-    require(text != NULL);
+    require(inventory != NULL && text != NULL);
     memcpy(text, data, size);
-    int rv = nl_inventory_parse(&hosts, text);
-    require(rv == NL_OK || (rv == NL_EINVAL && hosts.error[0] != '\0'));
+    int rv = nl_inventory_parse(inventory, "input", text);
+    require(rv == NL_OK || (rv == NL_EINVAL && nl_inventory_error(inventory)[0] != '\0'));
     if (rv == NL_OK) {
-        choose(&hosts, "all");
-        choose(&hosts, "web");
+        choose(inventory, "all");
+        choose(inventory, "ungrouped");
+        choose(inventory, "web");
     }
-    nl_inventory_close(&hosts);
+    nl_inventory_free(inventory);
     free(text);
     return 0;
 }

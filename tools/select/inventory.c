@@ -1,228 +1,228 @@
+// The hosts and groups of an inventory, whatever format they came from.
 #include "tools/select/inventory.h"
 
+#include <search.h>
+#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "common/base/err.h"
-#include "common/selector/pattern.h"
+#include "common/selector/selector.h"
+#include "tools/select/inventory_internal.h"
 
-// ---- what is in it ---------------------------------------------------------
+enum { MEMBERS_MAX = 1000000 };
 
-static int add(struct nl_inventory *hosts, const char *group, char *take_name, bool is_group) {
-    // By doubling.
-    if (take_name != NULL && (hosts->n & (hosts->n - 1)) == 0) {
-        size_t room = hosts->n == 0 ? 1 : 2 * hosts->n;
-        struct nl_host *items = realloc(hosts->items, room * sizeof *items);
+// ---- messages --------------------------------------------------------------
+
+__attribute__((format(printf, 4, 0))) static void describe(const struct nl_inventory *inventory,
+                                                           char *out, size_t size,
+                                                           const char *format, va_list args) {
+    int n = inventory->line > 0
+                ? snprintf(out, size, "%.300s, line %zu: ", inventory->file, inventory->line)
+                : snprintf(out, size, "%.300s: ", inventory->file);
+    vsnprintf(out + n, size - (size_t)n, format, args);
+}
+
+int nl_inventory_fail(struct nl_inventory *inventory, const char *format, ...) {
+    va_list args;
+    va_start(args, format);
+    describe(inventory, inventory->error, sizeof inventory->error, format, args);
+    va_end(args);
+    return NL_EINVAL;
+}
+
+void nl_inventory_warn(struct nl_inventory *inventory, const char *format, ...) {
+    char text[sizeof inventory->error];
+    va_list args;
+    va_start(args, format);
+    describe(inventory, text, sizeof text, format, args);
+    va_end(args);
+    if (inventory->hooks.warn != NULL) {
+        inventory->hooks.warn(inventory->hooks.user, text);
+    }
+}
+
+const char *nl_inventory_error(const struct nl_inventory *inventory) {
+    return inventory->error;
+}
+
+// ---- building --------------------------------------------------------------
+
+static int append(struct nl_inventory_list *list, struct nl_inventory_item *item) {
+    if ((list->count & (list->count - 1)) == 0) {  // the capacity is the next power of two
+        size_t capacity = list->count == 0 ? 1 : 2 * list->count;
+        struct nl_inventory_item **items =
+            realloc(list->items, capacity * sizeof(struct nl_inventory_item *));
         if (items == NULL) {
-            free(take_name);
             return NL_ENOMEM;
         }
-        hosts->items = items;
+        list->items = items;
     }
-    char *copy = take_name != NULL ? strdup(group) : NULL;
-    if (copy == NULL) {
-        free(take_name);
-        return NL_ENOMEM;
-    }
-    hosts->items[hosts->n++] =
-        (struct nl_host){.group = copy, .name = take_name, .is_group = is_group};
+    list->items[list->count++] = item;
     return NL_OK;
 }
 
-int nl_inventory_add_group(struct nl_inventory *hosts, const char *group, const char *name) {
-    return add(hosts, group, strdup(name), true);
+static int by_name(const void *left, const void *right) {
+    const struct nl_inventory_item *a = left, *b = right;
+    return strcmp(a->name, b->name);
 }
 
-// Whether it is a name, or several with ranges.
-static int check_name(struct nl_inventory *hosts, const char *given, const char *name) {
-    struct nl_pattern pattern;
-    char why[120];
-    size_t at = 0;
-    int rv = nl_pattern_parse(name, strlen(name), &pattern, &at, why, sizeof why);
-    if (rv == NL_OK && (pattern.wild || pattern.n_parts == 0)) {
-        snprintf(why, sizeof why, "expected a host name or a range such as web-[01-20]");
-        rv = NL_EINVAL;
-    }
-    if (rv == NL_EINVAL) {
-        snprintf(hosts->error, sizeof hosts->error, "'%.60s': %s", given, why);
-    }
-    nl_pattern_close(&pattern);
-    return rv;
+static struct nl_inventory_item *find(void *const *index, const char *name) {
+    const struct nl_inventory_item key = {.name = name};
+    struct nl_inventory_item *const *found = tfind(&key, index, by_name);
+    return found != NULL ? *found : NULL;
 }
 
-int nl_inventory_add(struct nl_inventory *hosts, const char *group, const char *name) {
-    char *ours = strdup(name), *open = NULL;
-    if (ours == NULL) {
-        return NL_ENOMEM;
+// NULL: no memory.
+static struct nl_inventory_item *find_or_create(void **index, struct nl_inventory_list *owner,
+                                                const char *name) {
+    struct nl_inventory_item *item = find(index, name);
+    if (item != NULL) {
+        return item;
     }
-    for (char *c = ours; *c != '\0'; c++) {
-        if (*c == '[') {
-            open = c;
-        } else if (*c == ']') {
-            open = NULL;
-        } else if (*c == ':' && open != NULL) {
-            *c = memchr(open, '-', (size_t)(c - open)) == NULL ? '-' : '/';
-        }
-    }
-    int rv = check_name(hosts, name, ours);
-    if (rv != NL_OK) {
-        free(ours);
-        return rv;
-    }
-    return add(hosts, group, ours, false);
-}
-
-void nl_inventory_close(struct nl_inventory *hosts) {
-    for (size_t i = 0; i < hosts->n; i++) {
-        free(hosts->items[i].group);
-        free(hosts->items[i].name);
-    }
-    free(hosts->items);
-    *hosts = (struct nl_inventory){0};
-}
-
-// Takes what is in the group and not taken yet. Groups that are found go to the end of `groups`.
-static int take_group(struct nl_inventory *hosts, const char *group, const char **groups,
-                      size_t *n_groups, struct nl_buf *out) {
-    int rv = NL_OK;
-    for (size_t i = 0; rv == NL_OK && i < hosts->n; i++) {
-        struct nl_host *item = &hosts->items[i];
-        if (item->taken || strcmp(item->group, group) != 0) {
-            continue;
-        }
-        item->taken = true;
-        if (item->is_group) {
-            groups[(*n_groups)++] = item->name;
-        } else {
-            rv = nl_buf_printf(out, "%s%s", out->len > 0 ? "," : "", item->name);
-        }
-    }
-    return rv;
-}
-
-bool nl_inventory_group(struct nl_inventory *hosts, const char *group, struct nl_buf *out) {
-    const char **groups = calloc(hosts->n + 1, sizeof *groups);
-    size_t n_groups = 1;
-    bool known = strcmp(group, "all") == 0, all = known;
-    int rv = groups != NULL ? NL_OK : NL_ENOMEM;
-    for (size_t i = 0; i < hosts->n; i++) {
-        struct nl_host *item = &hosts->items[i];
-        known = known || strcmp(item->group, group) == 0 ||
-                (item->is_group && strcmp(item->name, group) == 0);
-        item->taken = false;
-        if (rv == NL_OK && all && !item->is_group) {
-            rv = nl_buf_printf(out, "%s%s", out->len > 0 ? "," : "", item->name);
-        }
-    }
-    for (size_t i = 0; rv == NL_OK && !all && i < n_groups; i++) {
-        rv = take_group(hosts, i == 0 ? group : groups[i], groups, &n_groups, out);
-    }
-    rv = rv == NL_OK ? nl_buf_append(out, "", 1) : rv;
-    free(groups);
-    return known && rv == NL_OK;
-}
-
-// ---- lines, and INI --------------------------------------------------------
-
-static bool is_blank(char c) {
-    return c == ' ' || c == '\t' || c == ',';
-}
-
-// The end of the word that begins here; blanks in quotes and commas in brackets belong to it.
-static char *word_end(char *at) {
-    char quote = '\0';
-    bool inside = false;
-    for (; *at != '\0' && (quote != '\0' || !is_blank(*at) || (inside && *at == ',')); at++) {
-        if (quote != '\0' && *at == quote) {
-            quote = '\0';
-        } else if (quote != '\0') {
-            continue;
-        } else if (*at == '"' || *at == '\'') {
-            quote = *at;
-        } else {
-            inside = *at == '[' || (inside && *at != ']');
-        }
-    }
-    return at;
-}
-
-// "web-1 web-2", or "web-1 ansible_port=22": what belongs to a host doesn't matter here.
-static int read_line(struct nl_inventory *hosts, const char *group, char *line) {
-    int rv = NL_OK;
-    for (char *at = line, *end; rv == NL_OK; at = end) {
-        while (is_blank(*at)) {
-            at++;
-        }
-        if (*at == '\0' || *at == '#') {
-            break;
-        }
-        end = word_end(at);
-        bool last = *end == '\0';
-        *end = '\0';
-        if (strchr(at, '=') == NULL || at == line) {
-            rv = nl_inventory_add(hosts, group, at);
-        }
-        end += last ? 0 : 1;
-    }
-    return rv;
-}
-
-// What the lines of a section are.
-enum section { HOSTS, GROUPS, OTHER };
-
-// "[web]" begins hosts, "[web:children]" groups, "[web:vars]" what doesn't matter here. Ends the
-// group's name, and returns it; NULL: this is no such line.
-static char *read_section(char *line, size_t len, enum section *ret) {
-    if (len < 3 || line[0] != '[' || line[len - 1] != ']' || memchr(line, ',', len) != NULL) {
+    size_t size = strlen(name) + 1;
+    item = calloc(1, sizeof *item + size);
+    if (item == NULL || append(owner, item) != NL_OK) {
+        free(item);
         return NULL;
     }
-    line[len - 1] = '\0';
-    char *kind = strchr(line, ':');
-    *ret = kind == NULL ? HOSTS : strcmp(kind, ":children") == 0 ? GROUPS : OTHER;
-    if (kind != NULL) {
-        *kind = '\0';
-    }
-    return line + 1;
+    item->name = memcpy(item->storage, name, size);
+    return tsearch(item, index, by_name) != NULL ? item : NULL;
 }
 
-// The first line that says something begins a document, or with a word and a colon.
-static bool is_yaml(const char *text) {
-    for (; *text != '\0'; text += strcspn(text, "\n"), text += *text == '\n') {
-        const char *at = text + strspn(text, " \t");
-        size_t len = strcspn(at, " \t\n");
-        if (len > 0 && *at != '#') {
-            return *at == '{' || strncmp(at, "---", 3) == 0 || at[len - 1] == ':';
-        }
+int nl_inventory_group(struct nl_inventory *inventory, const char *name,
+                       struct nl_inventory_item **ret) {
+    *ret = find_or_create(&inventory->group_index, &inventory->groups, name);
+    if (*ret == NULL) {
+        return NL_ENOMEM;
     }
-    return false;
+    if ((*ret)->line == 0) {
+        (*ret)->line = inventory->line;
+    }
+    return NL_OK;
 }
 
-int nl_inventory_parse(struct nl_inventory *hosts, char *text) {
-    enum section section = HOSTS;
-    const char *group = "";
+static int add_member(struct nl_inventory *inventory, struct nl_inventory_list *list,
+                      struct nl_inventory_item *member) {
+    if (++inventory->members > MEMBERS_MAX) {
+        return nl_inventory_fail(inventory, "the groups have more than %d members in total",
+                                 MEMBERS_MAX);
+    }
+    return append(list, member);
+}
+
+int nl_inventory_add_child(struct nl_inventory *inventory, struct nl_inventory_item *parent,
+                           struct nl_inventory_item *child) {
+    if (child == inventory->all || (child == inventory->ungrouped && parent != inventory->all)) {
+        return nl_inventory_fail(inventory,
+                                 "the built-in group '%s' cannot be a child of '%.60s'; remove it",
+                                 child->name, parent->name);
+    }
+    return add_member(inventory, &parent->children, child);
+}
+
+int nl_inventory_add_host(struct nl_inventory *inventory, struct nl_inventory_item *group,
+                          const char *name) {
+    struct nl_inventory_item *host =
+        find_or_create(&inventory->host_index, &inventory->hosts, name);
+    if (host == NULL) {
+        return NL_ENOMEM;
+    }
+    if (inventory->hosts.count > NL_SELECTOR_NAMES_MAX) {
+        return nl_inventory_fail(inventory, "the inventory has more than %d hosts",
+                                 NL_SELECTOR_NAMES_MAX);
+    }
+    host->grouped = host->grouped || (group != inventory->all && group != inventory->ungrouped);
+    return add_member(inventory, &group->hosts, host);
+}
+
+struct nl_inventory *nl_inventory_new(const struct nl_inventory_hooks *hooks) {
+    struct nl_inventory *inventory = calloc(1, sizeof *inventory);
+    if (inventory == NULL || nl_inventory_group(inventory, "all", &inventory->all) != NL_OK ||
+        nl_inventory_group(inventory, "ungrouped", &inventory->ungrouped) != NL_OK) {
+        nl_inventory_free(inventory);
+        return NULL;
+    }
+    inventory->hooks = *hooks;
+    inventory->all->defined = inventory->ungrouped->defined = true;
+    return inventory;
+}
+
+static void keep_item(void *item) {
+    (void)item;
+}
+
+static void free_items(void *index, struct nl_inventory_list *owner) {
+    tdestroy(index, keep_item);
+    for (size_t i = 0; i < owner->count; i++) {
+        free(owner->items[i]->hosts.items);
+        free(owner->items[i]->children.items);
+        free(owner->items[i]);
+    }
+    free(owner->items);
+}
+
+void nl_inventory_free(struct nl_inventory *inventory) {
+    if (inventory != NULL) {
+        free_items(inventory->host_index, &inventory->hosts);
+        free_items(inventory->group_index, &inventory->groups);
+        free(inventory);
+    }
+}
+
+// ---- the hosts of a group --------------------------------------------------
+
+// Marks the item. Returns false if the current query has already reached it.
+static bool visit(const struct nl_inventory *inventory, struct nl_inventory_item *item) {
+    bool first = item->visit != inventory->visit;
+    item->visit = inventory->visit;
+    return first;
+}
+
+// Membership in "all" and "ungrouped" is derived, so it does not depend on where a host is listed.
+static int print_hosts(const struct nl_inventory *inventory, const struct nl_inventory_item *group,
+                       struct nl_buf *out) {
+    bool ungrouped = group == inventory->ungrouped;
+    const struct nl_inventory_list *hosts =
+        ungrouped || group == inventory->all ? &inventory->hosts : &group->hosts;
     int rv = NL_OK;
-    if (is_yaml(text)) {
-        return nl_inventory_parse_yaml(hosts, text);
-    }
-    for (char *line; rv == NL_OK && (line = strsep(&text, "\n")) != NULL;) {
-        hosts->line++;
-        line += strspn(line, " \t");
-        size_t len = strlen(line);
-        while (len > 0 && is_blank(line[len - 1])) {
-            line[--len] = '\0';
-        }
-        const char *begun = read_section(line, len, &section);
-        if (begun != NULL) {
-            group = begun;
-        } else if (*line == ';' || *line == '#' || *line == '\0') {
-            continue;
-        } else if (section == HOSTS) {
-            rv = read_line(hosts, group, line);
-        } else if (section == GROUPS) {
-            line[strcspn(line, " \t#")] = '\0';
-            rv = nl_inventory_add_group(hosts, group, line);
+    for (size_t i = 0; rv == NL_OK && i < hosts->count; i++) {
+        struct nl_inventory_item *host = hosts->items[i];
+        if (!(ungrouped && host->grouped) && visit(inventory, host)) {
+            rv = nl_buf_printf(out, "%s%s", out->len > 0 ? "," : "", host->name);
         }
     }
     return rv;
+}
+
+int nl_inventory_hosts(struct nl_inventory *inventory, const char *group, struct nl_buf *out) {
+    struct nl_inventory_item *top = find(&inventory->group_index, group);
+    if (top == NULL) {
+        return NL_ENOTFOUND;
+    }
+    struct nl_inventory_list queue = {0};
+    size_t before = out->len;
+    bool skipped = false;
+    top->visit = ++inventory->visit;
+    int rv = append(&queue, top);
+    for (size_t i = 0; rv == NL_OK && i < queue.count; i++) {
+        const struct nl_inventory_item *next = queue.items[i];
+        skipped = skipped || next->skipped;
+        rv = print_hosts(inventory, next, out);
+        for (size_t k = 0; rv == NL_OK && k < next->children.count; k++) {
+            struct nl_inventory_item *child = next->children.items[k];
+            rv = visit(inventory, child) ? append(&queue, child) : NL_OK;
+        }
+    }
+    free(queue.items);
+    // Excluding such a group would exclude nothing, although its author listed hosts in it.
+    if (rv == NL_OK && skipped && out->len == before && top != inventory->all) {
+        snprintf(inventory->error, sizeof inventory->error,
+                 "group '%.128s' has no hosts because its contents were skipped; list them under "
+                 "the key 'hosts'",
+                 group);
+        return NL_EINVAL;
+    }
+    return rv == NL_OK ? nl_buf_append(out, "", 1) : rv;
 }

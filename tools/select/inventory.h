@@ -1,5 +1,6 @@
-// Names of agents in a file: one or more on a line, or an Ansible inventory as it is, as INI, YAML
-// or the JSON that ansible-inventory prints.
+// The source of --hosts-from: a list of agent names, or an Ansible inventory (INI, YAML, the JSON
+// of ansible-inventory, or a directory of such files). Only hosts and groups are read, not
+// variables. docs/reference/inventories.md lists the forms and the differences from Ansible.
 #ifndef NODELINK_TOOLS_SELECT_INVENTORY_H
 #define NODELINK_TOOLS_SELECT_INVENTORY_H
 
@@ -8,37 +9,32 @@
 
 #include "common/base/buf.h"
 
-// A host or a group in a group. A host may have numbers in brackets: web-[01-20].
-struct nl_host {
-    char *group;  // owned; "": none
-    char *name;   // owned
-    bool is_group;
-    bool taken;  // by nl_inventory_group
+// Both callbacks are optional.
+struct nl_inventory_hooks {
+    // Reports whether an agent has exactly this name. Called only for a host written as NAME:PORT,
+    // because an agent name may contain a colon. An error other than NL_EINVAL is passed on.
+    int (*has_agent)(void *user, const char *name, bool *ret_found);
+    // Reports a part of the inventory that is skipped, as Ansible skips it.
+    void (*warn)(void *user, const char *text);
+    void *user;
 };
 
-struct nl_inventory {
-    struct nl_host *items;
-    size_t n;
-    size_t line;      // where it is wrong, from 1 on
-    char error[200];  // why
-};
+struct nl_inventory;
 
-// To be closed in every case, and zeroed before. The text is changed. NL_EINVAL: `line` and `error`
-// say why; NL_ENOMEM.
-int nl_inventory_parse(struct nl_inventory *hosts, char *text);
-void nl_inventory_close(struct nl_inventory *hosts);
+struct nl_inventory *nl_inventory_new(const struct nl_inventory_hooks *hooks);  // NULL: no memory
+void nl_inventory_free(struct nl_inventory *inventory);
 
-// Appends the hosts of a group and of those in it, joined by commas; "all": every host. false:
-// there is no such group, or no memory.
-bool nl_inventory_group(struct nl_inventory *hosts, const char *group, struct nl_buf *out);
+// Adds a file or a directory; "-" is standard input. NL_EINVAL: see nl_inventory_error. NL_ENOMEM.
+int nl_inventory_load(struct nl_inventory *inventory, const char *path);
+// Adds the text of one file, which is modified. `name` appears in messages. Errors as above.
+int nl_inventory_parse(struct nl_inventory *inventory, const char *name, char *text);
 
-// ---- for those who read one form -------------------------------------------
+// Appends the hosts of a group and of its descendants, separated by commas, and a NUL. The groups
+// "all" and "ungrouped" always exist. NL_ENOTFOUND: there is no such group. NL_EINVAL: the group is
+// empty only because its contents were skipped. NL_ENOMEM.
+int nl_inventory_hosts(struct nl_inventory *inventory, const char *group, struct nl_buf *out);
 
-// A host; a range as Ansible writes it, [01:50], becomes ours. NL_EINVAL as above, without the
-// line.
-int nl_inventory_add(struct nl_inventory *hosts, const char *group, const char *name);
-int nl_inventory_add_group(struct nl_inventory *hosts, const char *group, const char *name);
-// Of what is YAML or JSON for certain (hosts_yaml.c).
-int nl_inventory_parse_yaml(struct nl_inventory *hosts, const char *text);
+// The reason for the last NL_EINVAL, with the file and the line.
+const char *nl_inventory_error(const struct nl_inventory *inventory);
 
 #endif

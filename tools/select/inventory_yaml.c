@@ -1,124 +1,281 @@
-// Ansible's inventory as YAML; the JSON of `ansible-inventory --list` is YAML, too:
+// Ansible's YAML inventory:
 //
 //     web:
 //       hosts: {web-1: {ansible_port: 22}, 'web-[02:09]':}
 //       children: {canary: {hosts: ...}}
-#include <stdbool.h>
-#include <stdio.h>
+//
+// The JSON of `ansible-inventory --list` is YAML too. It has lists in place of these mappings.
+#include <stdlib.h>
 #include <string.h>
 #include <yaml.h>
 
 #include "common/base/err.h"
-#include "tools/select/inventory.h"
+#include "tools/select/inventory_internal.h"
 
-enum {
-    DEPTH_MAX = 32,
-    NODES_MAX = 1000000,  // looked at: an alias may stand for much, again and again
-};
+// An alias can refer to a node that contains it, and a few aliases can stand for many nodes.
+enum { DEPTH_MAX = 64, VISITS_MAX = 1000000 };
 
 struct walk {
-    struct nl_inventory *hosts;
+    struct nl_inventory *inventory;
     yaml_document_t document;
-    size_t seen;
+    size_t visits;
+    unsigned depth;
 };
 
+// ---- nodes -----------------------------------------------------------------
+
+static const yaml_node_t *node_at(struct walk *w, int index) {
+    return yaml_document_get_node(&w->document, index);
+}
+
 static const char *text_of(const yaml_node_t *node) {
-    return node != NULL && node->type == YAML_SCALAR_NODE ? (const char *)node->data.scalar.value
-                                                          : "";
+    return node->type == YAML_SCALAR_NODE ? (const char *)node->data.scalar.value : "";
 }
 
-static int wrong(struct walk *w, const yaml_node_t *node, const char *why) {
-    w->hosts->line = node->start_mark.line + 1;
-    snprintf(w->hosts->error, sizeof w->hosts->error, "%s", why);
-    return NL_EINVAL;
+static bool is_plain(const yaml_node_t *node, const char *text) {
+    return node->type == YAML_SCALAR_NODE && node->data.scalar.style == YAML_PLAIN_SCALAR_STYLE &&
+           strcmp(text_of(node), text) == 0;
 }
 
-static int add_host(struct walk *w, const char *group, const yaml_node_t *node) {
-    if (++w->seen > NODES_MAX) {
-        return wrong(w, node, "too many hosts");
+static bool is_null(const yaml_node_t *node) {
+    return (node->type == YAML_SCALAR_NODE && node->data.scalar.length == 0) ||
+           is_plain(node, "~") || is_plain(node, "null") || is_plain(node, "Null") ||
+           is_plain(node, "NULL");
+}
+
+// Makes the node the position for messages.
+static struct nl_inventory *at(struct walk *w, const yaml_node_t *node) {
+    w->inventory->line = node->start_mark.line + 1;
+    return w->inventory;
+}
+
+static int count_visit(struct walk *w, const yaml_node_t *node) {
+    if (w->depth > DEPTH_MAX || ++w->visits > VISITS_MAX) {
+        return nl_inventory_fail(at(w, node), "groups are too many or nested too deeply");
     }
-    if (node->type != YAML_SCALAR_NODE || node->data.scalar.length == 0) {
-        return wrong(w, node, "a host name is missing");
-    }
-    w->hosts->line = node->start_mark.line + 1;
-    return nl_inventory_add(w->hosts, group, text_of(node));
+    return NL_OK;
 }
 
-// A mapping from names to what belongs to them, or a plain list.
-static int add_hosts(struct walk *w, const char *group, const yaml_node_t *node) {
+// ---- mappings --------------------------------------------------------------
+
+struct entry {
+    const yaml_node_t *key, *value;
+    size_t order;  // among equal keys, the highest applies
+    bool merged;   // comes from a merge key (<<)
+};
+
+static int collect(struct walk *w, const yaml_node_t *mapping, bool merged, struct nl_buf *entries);
+
+// The value of a merge key is a mapping or a list of mappings, of which the first takes precedence.
+static int merge(struct walk *w, const yaml_node_t *value, struct nl_buf *entries) {
+    bool list = value->type == YAML_SEQUENCE_NODE;
+    const yaml_node_item_t *items = list ? value->data.sequence.items.start : NULL;
+    size_t n = list ? (size_t)(value->data.sequence.items.top - items) : 1;
     int rv = NL_OK;
-    if (node->type == YAML_MAPPING_NODE) {
-        const yaml_node_pair_t *pair = node->data.mapping.pairs.start;
-        for (; rv == NL_OK && pair < node->data.mapping.pairs.top; pair++) {
-            rv = add_host(w, group, yaml_document_get_node(&w->document, pair->key));
+    w->depth++;
+    while (rv == NL_OK && n-- > 0) {
+        const yaml_node_t *source = list ? node_at(w, items[n]) : value;
+        rv = source->type == YAML_MAPPING_NODE
+                 ? collect(w, source, true, entries)
+                 : nl_inventory_fail(at(w, source), "'<<' needs a mapping or a list of mappings");
+    }
+    w->depth--;
+    return rv;
+}
+
+// Appends the merged entries and then the mapping's own entries, which override them.
+static int collect(struct walk *w, const yaml_node_t *mapping, bool merged,
+                   struct nl_buf *entries) {
+    const yaml_node_pair_t *first = mapping->data.mapping.pairs.start;
+    const yaml_node_pair_t *end = mapping->data.mapping.pairs.top;
+    int rv = count_visit(w, mapping);
+    for (const yaml_node_pair_t *pair = first; rv == NL_OK && pair < end; pair++) {
+        rv = count_visit(w, mapping);
+        if (rv == NL_OK && is_plain(node_at(w, pair->key), "<<")) {
+            rv = merge(w, node_at(w, pair->value), entries);
         }
-    } else if (node->type == YAML_SEQUENCE_NODE) {
-        const yaml_node_item_t *item = node->data.sequence.items.start;
-        for (; rv == NL_OK && item < node->data.sequence.items.top; item++) {
-            rv = add_host(w, group, yaml_document_get_node(&w->document, *item));
-        }
+    }
+    for (const yaml_node_pair_t *pair = first; rv == NL_OK && pair < end; pair++) {
+        struct entry entry = {node_at(w, pair->key), node_at(w, pair->value), entries->len, merged};
+        rv = is_plain(entry.key, "<<") ? NL_OK : nl_buf_append(entries, &entry, sizeof entry);
     }
     return rv;
 }
 
-static int add_groups(struct walk *w, const char *parent, const yaml_node_t *node, unsigned depth);
+static int by_key(const void *left, const void *right) {
+    const struct entry *a = left, *b = right;
+    int order = strcmp(text_of(a->key), text_of(b->key));
+    return order != 0 ? order : (a->order > b->order) - (a->order < b->order);
+}
 
-// What belongs to one group: its hosts, those in it, and other things.
-static int add_parts(struct walk *w, const char *group, const yaml_node_t *node, unsigned depth) {
+// `value` is NULL for an element of a list.
+typedef int (*entry_fn)(struct walk *w, struct nl_inventory_item *group, const yaml_node_t *key,
+                        const yaml_node_t *value);
+
+static int each_entry(struct walk *w, struct nl_inventory_item *group, const yaml_node_t *mapping,
+                      entry_fn fn) {
+    struct nl_buf buffer = {0};
+    int rv = collect(w, mapping, false, &buffer);
+    struct entry *entries = (void *)buffer.data;
+    size_t n = rv == NL_OK ? buffer.len / sizeof *entries : 0;
+    if (n > 0) {
+        qsort(entries, n, sizeof *entries, by_key);
+    }
+    for (size_t i = 0; rv == NL_OK && i < n; i++) {
+        const struct entry *entry = &entries[i];
+        if (i + 1 == n || strcmp(text_of(entry->key), text_of(entries[i + 1].key)) != 0) {
+            rv = fn(w, group, entry->key, entry->value);
+        } else if (!entry->merged && !is_null(entry->value)) {
+            nl_inventory_warn(at(w, entry->key),
+                              "skipping '%.60s' because the key appears again in line %zu",
+                              text_of(entry->key), entries[i + 1].key->start_mark.line + 1);
+        }
+    }
+    nl_buf_close(&buffer);
+    return rv;
+}
+
+// ansible-inventory prints a name that came from a plugin as {"__ansible_unsafe": NAME}.
+static const yaml_node_t *unwrap(struct walk *w, const yaml_node_t *node) {
+    const yaml_node_pair_t *pair =
+        node->type == YAML_MAPPING_NODE ? node->data.mapping.pairs.start : NULL;
+    bool wrapped = pair != NULL && node->data.mapping.pairs.top - pair == 1 &&
+                   strcmp(text_of(node_at(w, pair->key)), "__ansible_unsafe") == 0;
+    return wrapped ? node_at(w, pair->value) : node;
+}
+
+// The value of "hosts" or "children": a mapping, a list of names, one name, or nothing.
+static int each_member(struct walk *w, struct nl_inventory_item *group, const yaml_node_t *node,
+                       entry_fn fn) {
+    if (node->type == YAML_MAPPING_NODE) {
+        return each_entry(w, group, node, fn);
+    }
+    if (node->type != YAML_SEQUENCE_NODE) {
+        return is_null(node) ? NL_OK : fn(w, group, node, node);
+    }
     int rv = NL_OK;
-    if (node->type != YAML_MAPPING_NODE) {
+    const yaml_node_item_t *item = node->data.sequence.items.start;
+    for (; rv == NL_OK && item < node->data.sequence.items.top; item++) {
+        rv = count_visit(w, node);
+        rv = rv == NL_OK ? fn(w, group, unwrap(w, node_at(w, *item)), NULL) : rv;
+    }
+    return rv;
+}
+
+// ---- hosts and groups ------------------------------------------------------
+
+static int check_name(struct walk *w, const yaml_node_t *node, const char *kind) {
+    struct nl_inventory *inventory = at(w, node);
+    if (*text_of(node) == '\0') {
+        return nl_inventory_fail(inventory, "a %s name is missing", kind);
+    }
+    return strlen(text_of(node)) == node->data.scalar.length
+               ? NL_OK
+               : nl_inventory_fail(inventory, "a %s name contains a NUL character", kind);
+}
+
+static int read_host(struct walk *w, struct nl_inventory_item *group, const yaml_node_t *key,
+                     const yaml_node_t *value) {
+    int rv = check_name(w, key, "host");
+    return rv == NL_OK ? nl_inventory_add_pattern(w->inventory, group, text_of(key), value == NULL)
+                       : rv;
+}
+
+static int read_group(struct walk *w, struct nl_inventory_item *parent, const yaml_node_t *key,
+                      const yaml_node_t *value);
+
+static int read_group_key(struct walk *w, struct nl_inventory_item *group, const yaml_node_t *key,
+                          const yaml_node_t *value) {
+    const char *name = text_of(key);
+    if (strcmp(name, "hosts") == 0) {
+        return each_member(w, group, value, read_host);
+    }
+    if (strcmp(name, "children") == 0) {
+        return each_member(w, group, value, read_group);
+    }
+    // _meta holds the host variables in the output of ansible-inventory.
+    if (strcmp(name, "vars") != 0 && strcmp(group->name, "_meta") != 0) {
+        group->skipped = true;
+        nl_inventory_warn(at(w, key),
+                          "skipping '%.60s' in group '%.60s'; valid keys are hosts, children and "
+                          "vars",
+                          name, group->name);
+    }
+    return NL_OK;
+}
+
+// `parent` is NULL at the top level.
+static int read_group(struct walk *w, struct nl_inventory_item *parent, const yaml_node_t *key,
+                      const yaml_node_t *value) {
+    struct nl_inventory_item *group = NULL;
+    int rv = check_name(w, key, "group");
+    rv = rv == NL_OK ? nl_inventory_group(w->inventory, text_of(key), &group) : rv;
+    if (rv == NL_OK && parent != NULL) {
+        rv = nl_inventory_add_child(w->inventory, parent, group);
+    }
+    if (rv != NL_OK) {
+        return rv;
+    }
+    group->defined = true;
+    if (value == NULL || value == key || is_null(value)) {
         return NL_OK;
     }
-    const yaml_node_pair_t *part = node->data.mapping.pairs.start;
-    for (; rv == NL_OK && part < node->data.mapping.pairs.top; part++) {
-        const char *name = text_of(yaml_document_get_node(&w->document, part->key));
-        const yaml_node_t *what = yaml_document_get_node(&w->document, part->value);
-        rv = strcmp(name, "hosts") == 0      ? add_hosts(w, group, what)
-             : strcmp(name, "children") == 0 ? add_groups(w, group, what, depth + 1)
-                                             : NL_OK;
+    if (value->type == YAML_MAPPING_NODE) {
+        w->depth++;
+        rv = each_entry(w, group, value, read_group_key);
+        w->depth--;
+        return rv;
     }
-    return rv;
+    if (parent == NULL && value->type == YAML_SCALAR_NODE && strcmp(group->name, "plugin") == 0) {
+        return nl_inventory_fail(w->inventory,
+                                 "inventory plugins are not supported; " NL_INVENTORY_CONVERT);
+    }
+    group->skipped = true;
+    nl_inventory_warn(w->inventory,
+                      "skipping the value of '%.60s'; a group is a mapping with the keys hosts, "
+                      "children and vars",
+                      group->name);
+    return NL_OK;
 }
 
-// Groups in a group, "": in none. A mapping from their names to what belongs to them, or a list of
-// names. No deeper than DEPTH_MAX: an alias may stand for what it is in.
-static int add_groups(struct walk *w, const char *parent, const yaml_node_t *node, unsigned depth) {
-    bool map = node->type == YAML_MAPPING_NODE, list = node->type == YAML_SEQUENCE_NODE;
-    size_t n = map    ? (size_t)(node->data.mapping.pairs.top - node->data.mapping.pairs.start)
-               : list ? (size_t)(node->data.sequence.items.top - node->data.sequence.items.start)
-                      : 0;
-    int rv = NL_OK;
-    for (size_t i = 0; rv == NL_OK && i < n; i++) {
-        const yaml_node_pair_t *pair = map ? &node->data.mapping.pairs.start[i] : NULL;
-        int key = map ? pair->key : node->data.sequence.items.start[i];
-        const char *name = text_of(yaml_document_get_node(&w->document, key));
-        if (depth > DEPTH_MAX || ++w->seen > NODES_MAX) {
-            return wrong(w, node, "groups are nested too deeply");
-        }
-        rv = nl_inventory_add_group(w->hosts, parent, name);
-        if (rv == NL_OK && map) {
-            rv = add_parts(w, name, yaml_document_get_node(&w->document, pair->value), depth);
-        }
+// ---- documents -------------------------------------------------------------
+
+static int read_root(struct walk *w, const yaml_node_t *root, bool first) {
+    if (is_null(root)) {
+        return NL_OK;
     }
-    return rv;
+    if (!first) {
+        return nl_inventory_fail(at(w, root),
+                                 "a second YAML document starts here; remove the '---' before it");
+    }
+    if (root->type != YAML_MAPPING_NODE) {
+        return nl_inventory_fail(at(w, root),
+                                 "expected a mapping of groups, such as all: {hosts: ...}");
+    }
+    return each_entry(w, NULL, root, read_group);
 }
 
-int nl_inventory_parse_yaml(struct nl_inventory *hosts, const char *text) {
-    struct walk w = {.hosts = hosts};
+int nl_inventory_parse_yaml(struct nl_inventory *inventory, const char *text) {
+    struct walk w = {.inventory = inventory};
     yaml_parser_t parser;
     if (yaml_parser_initialize(&parser) == 0) {
         return NL_ENOMEM;
     }
     yaml_parser_set_input_string(&parser, (const unsigned char *)text, strlen(text));
     int rv = NL_OK;
-    if (yaml_parser_load(&parser, &w.document) == 0) {
-        hosts->line = parser.problem_mark.line + 1;
-        snprintf(hosts->error, sizeof hosts->error, "%s",
-                 parser.problem != NULL ? parser.problem : "invalid YAML");
-        rv = parser.error == YAML_MEMORY_ERROR ? NL_ENOMEM : NL_EINVAL;
-    } else {
+    for (bool first = true, more = true; rv == NL_OK && more; first = false) {
+        if (yaml_parser_load(&parser, &w.document) == 0) {
+            // The reader, which checks the encoding, reports no line.
+            inventory->line = parser.error == YAML_READER_ERROR ? 0 : parser.problem_mark.line + 1;
+            rv = parser.error == YAML_MEMORY_ERROR
+                     ? NL_ENOMEM
+                     : nl_inventory_fail(inventory, "invalid YAML: %s",
+                                         parser.problem != NULL ? parser.problem : "syntax error");
+            break;
+        }
         const yaml_node_t *root = yaml_document_get_root_node(&w.document);
-        rv = root != NULL ? add_groups(&w, "", root, 0) : NL_OK;
+        more = root != NULL;
+        rv = more ? read_root(&w, root, first) : NL_OK;
         yaml_document_delete(&w.document);
     }
     yaml_parser_delete(&parser);

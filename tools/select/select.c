@@ -1,28 +1,28 @@
 #include "tools/select/select.h"
 
-#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "common/base/buf.h"
 #include "common/base/err.h"
-#include "common/config/textfile.h"
 #include "common/selector/selector.h"
 #include "common/selector/trust.h"
 #include "tools/select/agents.h"
 #include "tools/select/inventory.h"
 
-enum { FILE_BYTES_MAX = 16 << 20, SHOWN_MAX = 200 };
+enum { SHOWN_MAX = 200 };
 
 struct search {
     struct nl_cli *cli;
     const struct nl_wanted *wanted;
     struct nl_selector *choose;
     struct nl_labels labels;
-    struct nl_inventory hosts;  // of the file
-    struct nl_buf group;        // what was found last
+    struct nl_inventory *inventory;  // of --hosts-from; owned
+    struct nl_selected known;  // all agents, sorted by strcmp; listed only for a host with a port
+    bool listed;
+    bool bad_group;       // a group of the inventory cannot be used; already reported
+    struct nl_buf group;  // what was found last
     struct nl_selected *chosen;
     struct nl_client *client;
     ProtobufCMessage *groups;  // that the cluster keeps; owned, NULL: not asked for yet
@@ -43,6 +43,9 @@ static int read_selection(struct search *s) {
     int rv = text != NULL ? nl_selector_add(s->choose, text, &error) : NL_OK;
     if (s->no_answer) {
         return NL_EXIT_CLUSTER;
+    }
+    if (s->bad_group) {
+        return NL_EXIT_USAGE;
     }
     if (rv == NL_EINVAL) {
         return nl_cli_usage(s->cli, "selector '%.*s', character %zu: %s", SHOWN_MAX, text,
@@ -65,10 +68,22 @@ static int read_labels(struct search *s) {
     return rv == NL_OK ? NL_EXIT_OK : out_of_memory(s->cli);
 }
 
+static int inventory_failure(const struct search *s, int rv) {
+    return s->no_answer ? NL_EXIT_CLUSTER
+           : rv == NL_EINVAL
+               ? nl_cli_usage(s->cli, "--hosts-from: %s", nl_inventory_error(s->inventory))
+               : out_of_memory(s->cli);
+}
+
 static const char *find_group(void *user, const char *name) {
     struct search *s = user;
     nl_buf_clear(&s->group);
-    return nl_inventory_group(&s->hosts, name, &s->group) ? (const char *)s->group.data : NULL;
+    int rv = s->bad_group ? NL_ENOTFOUND : nl_inventory_hosts(s->inventory, name, &s->group);
+    if (rv != NL_OK && rv != NL_ENOTFOUND) {
+        s->bad_group = true;
+        inventory_failure(s, rv);
+    }
+    return rv == NL_OK ? (const char *)s->group.data : NULL;
 }
 
 static bool ask_groups(struct search *s) {
@@ -96,7 +111,7 @@ static bool ask_groups(struct search *s) {
 
 static const char *find_kept_group(void *user, const char *name) {
     struct search *s = user;
-    if (s->no_answer || (s->groups == NULL && !ask_groups(s))) {
+    if (s->no_answer || s->bad_group || (s->groups == NULL && !ask_groups(s))) {
         return NULL;
     }
     const Nodelink__V1__ListGroupsReply *reply = (const void *)s->groups;
@@ -108,27 +123,47 @@ static const char *find_kept_group(void *user, const char *name) {
     return NULL;
 }
 
-// Of standard input: it may be a socket, which has no path. As nl_textfile_read.
-static int read_input(char **ret) {
-    struct nl_buf text;
-    char piece[4096];
-    ssize_t n = 1;
-    int rv = NL_OK;
-    nl_buf_init(&text, FILE_BYTES_MAX);
-    while (rv == NL_OK && n != 0) {
-        n = read(STDIN_FILENO, piece, sizeof piece);
-        rv = n > 0                     ? nl_buf_append(&text, piece, (size_t)n)
-             : n < 0 && errno != EINTR ? nl_err_from_errno(errno)
-                                       : NL_OK;
+static int append_id(void *user, const Nodelink__V1__Agent *agent) {
+    struct nl_selected *to = user;
+    if ((to->n & (to->n - 1)) == 0) {
+        char **ids = realloc(to->ids, (to->n == 0 ? 1 : 2 * to->n) * sizeof *ids);
+        if (ids == NULL) {
+            return NL_ENOMEM;
+        }
+        to->ids = ids;
     }
-    size_t len = text.len;
-    text.limit = 0;
-    rv = rv == NL_OK ? nl_buf_append(&text, "", 1) : rv;
-    if (rv != NL_OK) {
-        nl_buf_close(&text);
-        return rv;
+    to->ids[to->n] = strdup(agent->id);
+    if (to->ids[to->n] == NULL) {
+        return NL_ENOMEM;
     }
-    return nl_textfile_clean((char *)text.data, len, ret);
+    to->n++;
+    return NL_OK;
+}
+
+static int by_bytes(const void *a, const void *b) {
+    return strcmp(*(char *const *)a, *(char *const *)b);
+}
+
+static int has_agent(void *user, const char *name, bool *ret_found) {
+    struct search *s = user;
+    struct nl_client_error error;
+    const struct nl_agents_query query = {.timeout_ms = s->cli->timeout_ms,
+                                          .stale = s->wanted->stale};
+    if (!s->listed && !nl_agents_each(s->client, &query, append_id, &s->known, &error)) {
+        s->no_answer = true;
+        s->chosen->unreachable = error.unreachable;
+        nl_cli_fail_call(s->cli, &error, "list the agents");
+        return NL_EIO;
+    }
+    s->listed = true;
+    *ret_found = s->known.n > 0 &&
+                 bsearch(&name, s->known.ids, s->known.n, sizeof *s->known.ids, by_bytes) != NULL;
+    return NL_OK;
+}
+
+static void warn(void *user, const char *text) {
+    const struct search *s = user;
+    nl_cli_confirm(s->cli, "nodelink: warning: %s", text);
 }
 
 static int read_hosts(struct search *s) {
@@ -136,34 +171,29 @@ static int read_hosts(struct search *s) {
     if (path == NULL) {
         return NL_EXIT_OK;
     }
-    bool input = strcmp(path, "-") == 0;
-    const char *what = input ? "standard input" : path;
-    char *text = NULL;
-    int rv = input ? read_input(&text) : nl_textfile_read(path, FILE_BYTES_MAX, &text);
+    s->inventory = nl_inventory_new(&(struct nl_inventory_hooks){has_agent, warn, s});
+    int rv = s->inventory != NULL ? nl_inventory_load(s->inventory, path) : NL_ENOMEM;
     if (rv != NL_OK) {
-        return nl_cli_usage(s->cli, "--hosts-from: can't read %s: %s", what, nl_strerror(rv));
+        return inventory_failure(s, rv);
     }
-    rv = nl_inventory_parse(&s->hosts, text);
-    free(text);
-    if (rv == NL_EINVAL) {
-        return nl_cli_usage(s->cli, "--hosts-from: %s, line %zu: %s", what, s->hosts.line,
-                            s->hosts.error);
-    }
-    const char *all = rv == NL_OK ? find_group(s, "all") : NULL;
+    const char *all = find_group(s, "all");
     if (all != NULL && *all == '\0') {
-        return nl_cli_usage(s->cli, "--hosts-from: %s lists no agents", what);
+        return nl_cli_usage(s->cli, "--hosts-from: %s lists no agents",
+                            strcmp(path, "-") == 0 ? "standard input" : path);
     }
     nl_selector_groups(s->choose, find_group, s);
-    return all != NULL ? NL_EXIT_OK : out_of_memory(s->cli);
+    return all != NULL ? NL_EXIT_OK : NL_EXIT_USAGE;
 }
 
 // The file's names are all that may be chosen from. If nothing else is said, they are chosen.
 static int use_hosts(struct search *s, bool chosen) {
     struct nl_selector_error error;
     const char *all = find_group(s, "all");
-    int rv = all == NULL ? NL_ENOMEM
-             : chosen    ? nl_selector_limit(s->choose, all, &error)
-                         : nl_selector_add(s->choose, all, &error);
+    if (all == NULL) {
+        return NL_EXIT_USAGE;
+    }
+    int rv = chosen ? nl_selector_limit(s->choose, all, &error)
+                    : nl_selector_add(s->choose, all, &error);
     if (rv == NL_EINVAL) {
         return nl_cli_usage(s->cli, "--hosts-from: %s", error.text);
     }
@@ -242,7 +272,6 @@ static int ask_caller(struct search *s) {
 
 static int add_agent(void *user, const Nodelink__V1__Agent *agent) {
     struct search *s = user;
-    struct nl_selected *to = s->chosen;
     const struct nl_selector_agent asked = {.id = agent->id,
                                             .labels = agent->labels,
                                             .n_labels = agent->n_labels,
@@ -255,19 +284,8 @@ static int add_agent(void *user, const Nodelink__V1__Agent *agent) {
                            s->wanted->secrets ? "secrets" : "jobs under a job-only role",
                            s->untrusted);
     }
-    if ((to->n & (to->n - 1)) == 0) {
-        char **ids = realloc(to->ids, (to->n == 0 ? 1 : 2 * to->n) * sizeof *ids);
-        if (ids == NULL) {
-            return NL_ENOMEM;
-        }
-        to->ids = ids;
-    }
-    to->ids[to->n] = strdup(agent->id);
-    if (to->ids[to->n] == NULL) {
-        return NL_ENOMEM;
-    }
-    to->n++;
-    return s->wanted->each != NULL ? s->wanted->each(s->wanted->user, agent) : NL_OK;
+    int rv = append_id(s->chosen, agent);
+    return rv == NL_OK && s->wanted->each != NULL ? s->wanted->each(s->wanted->user, agent) : rv;
 }
 
 bool nl_select_one_each(const struct nl_labels *labels) {
@@ -355,7 +373,8 @@ int nl_select_agents(struct nl_cli *cli, struct nl_client *client, const struct 
     nl_rpc_message_free(s.caller);
     nl_selector_free(s.choose);
     nl_rpc_message_free(s.groups);
-    nl_inventory_close(&s.hosts);
+    nl_inventory_free(s.inventory);
+    nl_selected_close(&s.known);
     nl_buf_close(&s.group);
     nl_labels_close(&s.labels);
     return rc;

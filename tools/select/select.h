@@ -27,10 +27,10 @@ struct nl_wanted {
 };
 
 // For commands with `const char *hosts_from` or `bool dry_run` in their options.
-#define NL_HOSTS_FROM_ARG(options)                                                         \
-    {                                                                                      \
-        "hosts-from", 0, NL_ARG_STRING, offsetof(options, hosts_from), "FILE", NULL,       \
-            "Read agent names or an Ansible inventory from this file; - is standard input" \
+#define NL_HOSTS_FROM_ARG(options)                                                              \
+    {                                                                                           \
+        "hosts-from", 0, NL_ARG_STRING, offsetof(options, hosts_from), "FILE", NULL,            \
+            "Read agent names or an Ansible inventory (file or directory); - is standard input" \
     }
 #define NL_DRY_RUN_ARG(options)                                            \
     {                                                                      \

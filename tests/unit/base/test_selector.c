@@ -313,7 +313,9 @@ static void groups(void **state) {
         {"a[1-5],!@two", "a3 a4 a5"},
         {"@gone", "X a99 unknown"},
         {"a1,@none", "X 3 there is no group none"},
-        {"@bare", "X 0 the group bare is empty"},
+        {"@bare", "X nobody"},
+        {"a1,!@bare", "a1"},
+        {"a1,&@bare", "X nobody"},
     };
     struct nl_selector_error error;
     char got[TEXT_MAX];

@@ -1,0 +1,197 @@
+// Finds the files of an inventory and recognizes their formats.
+#include <dirent.h>
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "common/base/err.h"
+#include "common/config/textfile.h"
+#include "tools/select/inventory_internal.h"
+
+// Symbolic links can make a directory tree endless.
+enum { BYTES_MAX = 16 << 20, ENTRIES_MAX = 10000, DEPTH_MAX = 16 };
+
+struct loader {
+    struct nl_inventory *inventory;
+    size_t bytes, entries;
+};
+
+// ---- formats ---------------------------------------------------------------
+
+// Decides by the first line that is not a comment, because standard input has no file name.
+static bool is_yaml(const char *text) {
+    text += strspn(text, " \t\n");
+    while (*text == '#') {
+        text += strcspn(text, "\n");
+        text += strspn(text, " \t\n");
+    }
+    if (*text == '\0' || *text == '[' || *text == ';') {
+        return false;
+    }
+    if (strchr("{%&?", *text) != NULL || strncmp(text, "---", 3) == 0 ||
+        strncmp(text, "!!", 2) == 0) {
+        return true;
+    }
+    // In INI, a colon can be followed by a blank only inside a variable or a comment.
+    for (; strchr("=#\n", *text) == NULL; text++) {
+        if (*text == ':' && strchr(" \t\n", text[1]) != NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static struct nl_inventory *in_file(struct nl_inventory *inventory, const char *name) {
+    inventory->file = name;
+    inventory->line = 0;
+    return inventory;
+}
+
+int nl_inventory_parse(struct nl_inventory *inventory, const char *name, char *text) {
+    in_file(inventory, name);
+    if (strncmp(text, "$ANSIBLE_VAULT;", strlen("$ANSIBLE_VAULT;")) == 0) {
+        return nl_inventory_fail(inventory,
+                                 "the file is encrypted with Ansible Vault; " NL_INVENTORY_CONVERT);
+    }
+    return is_yaml(text) ? nl_inventory_parse_yaml(inventory, text)
+                         : nl_inventory_parse_ini(inventory, text);
+}
+
+// ---- files -----------------------------------------------------------------
+
+static bool ends_with(const char *text, const char *suffix) {
+    size_t len = strlen(text), suffix_len = strlen(suffix);
+    return len >= suffix_len && strcmp(text + len - suffix_len, suffix) == 0;
+}
+
+static int cannot_read(struct loader *l, const char *name, int err) {
+    return nl_inventory_fail(in_file(l->inventory, name), "cannot read it: %s",
+                             err == NL_EINVAL    ? "it is not text in UTF-8 or UTF-16"
+                             : err == NL_ETOOBIG ? "the inventory is larger than 16 MiB"
+                                                 : nl_strerror(err));
+}
+
+// As nl_textfile_read. Standard input may be a socket, which cannot be opened by a path.
+static int read_standard_input(char **ret) {
+    struct nl_buf text;
+    char piece[4096];
+    ssize_t n = 1;
+    int rv = NL_OK;
+    nl_buf_init(&text, BYTES_MAX);
+    while (rv == NL_OK && n != 0) {
+        n = read(STDIN_FILENO, piece, sizeof piece);
+        rv = n > 0                     ? nl_buf_append(&text, piece, (size_t)n)
+             : n < 0 && errno != EINTR ? nl_err_from_errno(errno)
+                                       : NL_OK;
+    }
+    size_t len = text.len;
+    text.limit = 0;
+    rv = rv == NL_OK ? nl_buf_append(&text, "", 1) : rv;
+    if (rv != NL_OK) {
+        nl_buf_close(&text);
+        return rv;
+    }
+    return nl_textfile_clean((char *)text.data, len, ret);
+}
+
+// `path` is NULL for standard input.
+static int load_file(struct loader *l, const char *path) {
+    const char *name = path != NULL ? path : "standard input";
+    char *text = NULL;
+    int rv = path != NULL ? nl_textfile_read(path, BYTES_MAX, &text) : read_standard_input(&text);
+    l->bytes += rv == NL_OK ? strlen(text) : 0;
+    if (rv != NL_OK || l->bytes > BYTES_MAX) {
+        rv = cannot_read(l, name, rv != NL_OK ? rv : NL_ETOOBIG);
+    } else if (path != NULL && strncmp(text, "#!", 2) == 0 && access(path, X_OK) == 0) {
+        rv = nl_inventory_fail(in_file(l->inventory, name),
+                               "nodelink does not run inventory scripts; " NL_INVENTORY_CONVERT);
+    } else if (ends_with(name, ".toml")) {
+        rv = nl_inventory_fail(in_file(l->inventory, name),
+                               "TOML inventories are not supported; " NL_INVENTORY_CONVERT);
+    } else {
+        rv = nl_inventory_parse(l->inventory, name, text);
+    }
+    free(text);
+    return rv;
+}
+
+// ---- directories -----------------------------------------------------------
+
+// Leaves out what Ansible ignores with its default configuration.
+static int is_source(const struct dirent *entry) {
+    static const char *const NAMES[] = {"group_vars", "host_vars", "vars_plugins"};
+    static const char *const SUFFIXES[] = {"~",    ".bak",   ".cfg", ".md",  ".orig", ".pyc",
+                                           ".pyo", ".retry", ".rpm", ".rst", ".swp",  ".txt"};
+    bool ignored = entry->d_name[0] == '.';
+    for (size_t i = 0; i < sizeof NAMES / sizeof NAMES[0]; i++) {
+        ignored = ignored || strcmp(entry->d_name, NAMES[i]) == 0;
+    }
+    for (size_t i = 0; i < sizeof SUFFIXES / sizeof SUFFIXES[0]; i++) {
+        ignored = ignored || ends_with(entry->d_name, SUFFIXES[i]);
+    }
+    return !ignored;
+}
+
+static int by_bytes(const struct dirent **a, const struct dirent **b) {
+    return strcmp((*a)->d_name, (*b)->d_name);
+}
+
+static int load_directory(struct loader *l, const char *path, unsigned depth);
+
+static int load_entry(struct loader *l, const char *path, unsigned depth) {
+    struct stat st;
+    if (++l->entries > ENTRIES_MAX || depth > DEPTH_MAX) {
+        return nl_inventory_fail(in_file(l->inventory, path),
+                                 "the inventory has more than %d files or %d directory levels; "
+                                 "check for a loop of symbolic links",
+                                 ENTRIES_MAX, DEPTH_MAX);
+    }
+    if (ends_with(path, ".ini")) {
+        return nl_inventory_fail(in_file(l->inventory, path),
+                                 "Ansible reads .ini files in a directory only since version 2.19; "
+                                 "remove the extension, name the file itself, "
+                                 "or " NL_INVENTORY_CONVERT);
+    }
+    if (stat(path, &st) != 0) {
+        return cannot_read(l, path, nl_err_from_errno(errno));
+    }
+    if (S_ISDIR(st.st_mode)) {
+        return load_directory(l, path, depth + 1);
+    }
+    return S_ISREG(st.st_mode) ? load_file(l, path)
+                               : nl_inventory_fail(in_file(l->inventory, path),
+                                                   "not a regular file; move it out of the "
+                                                   "inventory directory");
+}
+
+static int load_directory(struct loader *l, const char *path, unsigned depth) {
+    struct dirent **entries = NULL;
+    int n = scandir(path, &entries, is_source, by_bytes);
+    int rv = n >= 0 ? NL_OK : cannot_read(l, path, nl_err_from_errno(errno));
+    for (int i = 0; i < n; i++) {
+        char *child = NULL;
+        if (rv == NL_OK && asprintf(&child, "%s%s%s", path, ends_with(path, "/") ? "" : "/",
+                                    entries[i]->d_name) < 0) {
+            rv = NL_ENOMEM;
+        } else if (rv == NL_OK) {
+            rv = load_entry(l, child, depth);
+            free(child);
+        }
+        free(entries[i]);
+    }
+    free(entries);
+    return rv;
+}
+
+int nl_inventory_load(struct nl_inventory *inventory, const char *path) {
+    struct loader l = {.inventory = inventory};
+    struct stat st;
+    if (strcmp(path, "-") == 0) {
+        return load_file(&l, NULL);
+    }
+    bool directory = stat(path, &st) == 0 && S_ISDIR(st.st_mode);
+    return directory ? load_directory(&l, path, 0) : load_file(&l, path);
+}
