@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "agent/link/core/servers.h"
+#include "agent/link/labels.h"
 #include "agent/supervisor/client.h"
 #include "common/base/err.h"
 #include "common/base/text.h"
@@ -307,6 +308,29 @@ __attribute__((format(printf, 2, 3))) static int fail(struct nl_config_error *er
 
 // ---- load ------------------------------------------------------------------
 
+// A doubtful list only causes a warning, because an agent that fails to start after an upgrade
+// leaves its host unreachable.
+static int read_lists(struct nl_link_settings *s, struct nl_config_error *error) {
+    const char *doubtful = NULL;
+    if (nl_link_labels_split(&s->labels, &doubtful) != NL_OK) {
+        return fail(error, "label: out of memory");
+    }
+    if (doubtful != NULL && s->origins.note[0] == '\0') {
+        snprintf(s->origins.note, sizeof s->origins.note,
+                 "label: '%.200s' is one label; separate labels with commas, start a comment with "
+                 "#, or put the value in quotes",
+                 doubtful);
+    }
+    for (size_t i = 0; i < s->task_users.count && s->origins.note[0] == '\0'; i++) {
+        if (strpbrk(s->task_users.items[i], "; \t") != NULL) {
+            snprintf(s->origins.note, sizeof s->origins.note,
+                     "task-users: '%.200s' is one user name; separate users with commas",
+                     s->task_users.items[i]);
+        }
+    }
+    return NL_OK;
+}
+
 int nl_link_settings_load(struct nl_link_settings *ret, const char *file, int argc, char **argv,
                           struct nl_config_error *error) {
     memset(ret, 0, sizeof *ret);
@@ -321,7 +345,8 @@ int nl_link_settings_load(struct nl_link_settings *ret, const char *file, int ar
     if (argi < argc) {
         return fail(error, "%s: not a flag; see --help", argv[argi]);
     }
-    return check(ret, error);
+    rv = read_lists(ret, error);
+    return rv == NL_OK ? check(ret, error) : rv;
 }
 
 void nl_link_settings_close(struct nl_link_settings *settings) {

@@ -174,7 +174,11 @@ static int set_list(struct loader *l, const struct nl_config_key *key, const cha
     if (!grow) {
         list_close(list);
     }
-    int rv = list_append(list, text, key->words);
+    const char *from = text;
+    size_t len = unquoted(&from, strlen(text));  // quotes around the whole list
+    char *items = strndup(from, len);
+    int rv = items != NULL ? list_append(list, items, key->words) : NL_ENOMEM;
+    free(items);
     if (rv == NL_ENOMEM) {
         return fail(l, where, "%s: out of memory", key->key);
     }
@@ -258,10 +262,15 @@ static int load_defaults(struct loader *l) {
     return NL_OK;
 }
 
-// Cuts the comment and the blanks around; a '#' inside a word is no comment.
+// Cuts the comment and the blanks around; a '#' inside a word or a quoted value is no comment.
 static char *strip(char *line) {
-    for (char *p = line; *p != '\0'; p++) {
-        if (*p == '#' && (p == line || isblank((unsigned char)p[-1]))) {
+    char before = '\0';  // the last character that was not a blank
+    for (char *p = line; *p != '\0'; before = isblank((unsigned char)*p) ? before : *p, p++) {
+        bool opens = (*p == '"' || *p == '\'') && (before == '=' || before == ',');
+        char *close = opens ? strchr(p + 1, *p) : NULL;
+        if (close != NULL && strchr(" \t,;", close[1]) != NULL) {
+            p = close;
+        } else if (*p == '#' && (p == line || isblank((unsigned char)p[-1]))) {
             *p = '\0';
             break;
         }

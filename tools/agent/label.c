@@ -45,6 +45,17 @@ static int label(struct nl_cli *cli, Nodelink__V1__LabelAgentRequest *request, b
                : send_request(cli, request);
 }
 
+// A value may contain any character, but "role=web,rack=7" is more likely meant as two labels.
+static void warn_if_list(const struct nl_cli *cli, const char *text) {
+    const char *value = strchr(text, '=');
+    if (value != NULL && strchr(value + strcspn(value, ",; "), '=') != NULL) {
+        nl_cli_confirm(cli,
+                       "nodelink: warning: '%.200s' is one label; to set several labels, give "
+                       "each as its own argument",
+                       text);
+    }
+}
+
 // KEY=VALUE sets, KEY- removes.
 static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     Nodelink__V1__LabelAgentRequest request = NODELINK__V1__LABEL_AGENT_REQUEST__INIT;
@@ -61,6 +72,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
             text[len - 1] = '\0';
             removed[request.n_remove++] = text;
         } else {
+            warn_if_list(cli, text);
             set[n_set++] = text;
         }
     }
