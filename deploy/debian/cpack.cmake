@@ -21,6 +21,7 @@ set(carries "gRPC, OpenSSL and the other libraries are in it: their security
 updates come with a new package of this one.")
 if(name STREQUAL "nodelink")
     set(what client)
+    set(CPACK_DEBIAN_PACKAGE_DEPENDS tzdata)  # checks the time zone of a schedule
     set(CPACK_PACKAGE_DESCRIPTION "nodelink talks to any node of a cluster (package nodelinkd),
 which has an agent on each host (package nodelink-agent) run the command.
 ${carries}")
@@ -29,10 +30,12 @@ elseif(name STREQUAL "nodelinkd")
     set(CPACK_PACKAGE_DESCRIPTION "Three or five nodes replicate agents and tasks, so that an
 acknowledged task survives the loss of one.
 The service starts when \"nodelinkd setup\" has made the node's settings.")
-    set(CPACK_DEBIAN_PACKAGE_DEPENDS adduser)
+    # procps provides /bin/kill for ExecReload, and tzdata the time zones of schedules.
+    set(CPACK_DEBIAN_PACKAGE_DEPENDS "adduser, procps, tzdata")
     set(CPACK_DEBIAN_PACKAGE_RECOMMENDS nodelink)
 elseif(name STREQUAL "nodelink-agent")
     set(what agent)
+    set(CPACK_DEBIAN_PACKAGE_DEPENDS procps)  # /bin/kill for ExecReload
     set(CPACK_PACKAGE_DESCRIPTION "It runs on each host the commands that the cluster's nodes
 (package nodelinkd) give it. The service starts when \"nodelink-agent join\" has
 made the agent's settings.

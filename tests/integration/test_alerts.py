@@ -133,6 +133,14 @@ def test_each_expression_of_the_dashboard_finds_something(world):
         assert found, raw
 
 
+def test_stat_panels_use_instant_queries():
+    """With a range query, a panel would also show former leaders and outdated counts."""
+    panels = [p for p in json.loads(DASHBOARD.read_text())["panels"] if p["type"] != "timeseries"]
+    assert panels
+    for panel in panels:
+        assert all(t["instant"] and not t["range"] for t in panel["targets"]), panel["title"]
+
+
 def test_names_in_rules_and_dashboard_are_on_the_page(world):
     """An expression over a name that nobody has would be silent for ever."""
     text = (ROOT / "deploy/prometheus/nodelink.rules.yml").read_text() + DASHBOARD.read_text()

@@ -69,6 +69,9 @@ def test_contents(packages, name):
     depends = output("dpkg-deb", "-f", packages[name], "Depends")
     assert "libc6 (>=" in depends
     assert ("libgrpc" in depends) == (name == "nodelinkd")
+    # The units reload with /bin/kill, and schedules need time zones.
+    assert ("procps" in depends.strip().split(", ")) == (name != "nodelink")
+    assert ("tzdata" in depends.strip().split(", ")) == (name != "nodelink-agent")
 
 
 def test_lintian(packages):
