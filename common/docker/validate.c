@@ -19,6 +19,7 @@ enum {
     HOSTNAME_LEN_MAX = 63,
     LABEL_VALUE_LEN_MAX = 256,
     TAIL_LINES_MAX = 100000000,
+    CPU_MILLIS_MIN = 10,  // the kernel's smallest quota: 1 ms in 100 ms
     CPU_MILLIS_MAX = 1000000,
 };
 static const uint64_t STOP_MS_MAX = 24 * 3600 * 1000ull;
@@ -267,6 +268,9 @@ static const char *run_problem(const Nodelink__V1__DockerRun *run) {
     }
     if (run->cpu_millis > CPU_MILLIS_MAX) {
         return "cpu_millis: at most 1000000, which are 1000 processors";
+    }
+    if (run->cpu_millis != 0 && run->cpu_millis < CPU_MILLIS_MIN) {
+        return "cpu_millis: 0, or at least 10, which is one hundredth of a processor";
     }
     if ((int)run->pull < NODELINK__V1__DOCKER_RUN__PULL__PULL_MISSING ||
         run->pull > NODELINK__V1__DOCKER_RUN__PULL__PULL_NEVER) {

@@ -6,13 +6,13 @@
 #include "common/base/err.h"
 #include "common/config/value.h"
 
-// "1.5" -> 1500; false: no such number.
+// "1.5" -> 1500; false: no such number. The kernel's smallest quota is 1 ms in a period of 100 ms.
 static bool parse_cpus(const char *text, uint64_t *ret_millis) {
     char *end = NULL;
     double value = strtod(text, &end);
-    bool ok = end != text && *end == '\0' && value > 0 && value <= 1000;
+    bool ok = end != text && *end == '\0' && value >= 0.01 && value <= 1000;
     *ret_millis = ok ? (uint64_t)(value * 1000 + 0.5) : 0;
-    return ok && *ret_millis > 0;
+    return ok;
 }
 
 int nl_resources_read(const struct nl_cli *cli, const char *memory, const char *cpus,
@@ -22,7 +22,7 @@ int nl_resources_read(const struct nl_cli *cli, const char *memory, const char *
                             memory);
     }
     if (cpus != NULL && !parse_cpus(cpus, ret_cpu_millis)) {
-        return nl_cli_usage(cli, "--cpus %s is not a number between 0.001 and 1000", cpus);
+        return nl_cli_usage(cli, "--cpus %s is not a number between 0.01 and 1000", cpus);
     }
     return NL_EXIT_OK;
 }

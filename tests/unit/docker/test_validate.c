@@ -193,6 +193,10 @@ static void test_limits(void **unused) {
     assert_non_null(problem_of_run());
     fresh()->memory_bytes = UINT64_MAX;
     assert_non_null(problem_of_run());
+    fresh()->cpu_millis = 9;
+    assert_non_null(problem_of_run());
+    fresh()->cpu_millis = 10;
+    assert_null(problem_of_run());
     fresh()->cpu_millis = 1000001;
     assert_non_null(problem_of_run());
     fresh()->pull = (Nodelink__V1__DockerRun__Pull)3;
