@@ -8,6 +8,7 @@
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
+#include "common/config/textfile.h"
 #include "common/term/escape.h"
 #include "common/tls/csr.h"
 
@@ -44,7 +45,7 @@ void nl_join_files_close(struct nl_join_files *files) {
 }
 
 int nl_join_files_token(const struct nl_join_files *files, char **ret) {
-    int rv = nl_fs_read_secret(files->token, ret);
+    int rv = nl_textfile_read_token(files->token, ret);
     if (rv != NL_ENOTFOUND) {
         return rv;
     }

@@ -13,6 +13,7 @@
 #include "common/base/fs.h"
 #include "common/base/text.h"
 #include "common/config/config.h"
+#include "common/config/textfile.h"
 #include "common/proto/names.h"
 #include "common/rpc/first_reply.h"
 #include "common/systemd/unit.h"
@@ -84,11 +85,14 @@ static int take_servers(struct join *j, const char *list) {
 }
 
 static int take_token(struct join *j) {
-    char *text = NULL, line[NL_JOIN_TOKEN_SIZE + 2] = "";
+    char *text = NULL, line[NL_JOIN_TOKEN_SIZE + 8] = "";
     if (j->token_file != NULL && strcmp(j->token_file, "-") == 0) {
-        text = fgets(line, sizeof line, stdin) != NULL ? strdup(line) : NULL;
+        char *raw = fgets(line, sizeof line, stdin) != NULL ? strdup(line) : NULL;
+        if (raw != NULL && nl_textfile_clean(raw, strlen(raw), &text) != NL_OK) {
+            return nl_join_fail(2, "--token-file -: standard input is not text in UTF-8");
+        }
     } else if (j->token_file != NULL) {
-        int rv = nl_fs_read_secret(j->token_file, &text);
+        int rv = nl_textfile_read_token(j->token_file, &text);
         if (rv != NL_OK) {
             return nl_join_fail(2, "--token-file %s: %s", j->token_file,
                                 nl_fs_secret_problem(j->token_file, rv));

@@ -9,6 +9,7 @@
 #include "common/base/err.h"
 #include "common/base/fs.h"
 #include "common/config/config.h"
+#include "common/config/textfile.h"
 #include "common/proto/names.h"
 
 // The settings are as old as the host; the agent has learned since where the nodes are. The last
@@ -86,7 +87,7 @@ bool nl_joined_ask(const struct nl_joined *host, const struct nl_rpc_tls *tls, c
                    const ProtobufCMessage *request, struct nl_rpc_answer *ret) {
     const struct nl_link_settings *s = &host->settings;
     char *token = NULL;
-    int rv = nl_fs_read_secret(s->token_file, &token);
+    int rv = nl_textfile_read_token(s->token_file, &token);
     if (rv != NL_OK) {
         *ret = (struct nl_rpc_answer){.code = NL_RPC_UNAUTHENTICATED};
         snprintf(ret->text, sizeof ret->text, "%s: %s", s->token_file,

@@ -9,6 +9,8 @@
 #include "common/base/fs.h"
 #include "common/base/text.h"
 
+enum { TOKEN_FILE_MAX = 64 * 1024 };
+
 // ---- UTF-16 ------------------------------------------------------------------
 
 static uint32_t unit(const uint8_t *data, size_t at, bool big) {
@@ -94,14 +96,16 @@ static void simplify(char *text) {
             *to++ = *from++;
         }
     }
-    *to = '\0';
+    memset(to, 0, (size_t)(from - to) + 1);  // no copy of a token stays behind the text
 }
 
 int nl_textfile_clean(char *take_data, size_t len, char **ret) {
     bool big = false;
     char *text = take_data;
     if (is_utf16((const uint8_t *)take_data, len, &big)) {
-        int rv = from_utf16((const uint8_t *)take_data, len, big, &text, &len);
+        size_t raw_len = len;
+        int rv = from_utf16((const uint8_t *)take_data, raw_len, big, &text, &len);
+        explicit_bzero(take_data, raw_len);
         free(take_data);
         if (rv != NL_OK) {
             return rv;
@@ -121,4 +125,29 @@ int nl_textfile_read(const char *path, size_t limit, char **ret) {
     size_t len = 0;
     int rv = nl_fs_read(path, limit, &data, &len);
     return rv == NL_OK ? nl_textfile_clean(data, len, ret) : rv;
+}
+
+int nl_textfile_read_token(const char *path, char **ret) {
+    char *data = NULL, *text = NULL;
+    size_t len = 0;
+    mode_t mode;
+    int rv = nl_fs_read_private(path, TOKEN_FILE_MAX, &data, &len, &mode);
+    rv = rv == NL_OK ? nl_textfile_clean(data, len, &text) : rv;
+    if (rv != NL_OK) {
+        return rv;
+    }
+    const char *line = text + strspn(text, " \t\n");
+    len = strcspn(line, "\n");
+    bool alone = len > 0 && line[len + strspn(line + len, " \t\n")] == '\0';
+    while (len > 0 && (line[len - 1] == ' ' || line[len - 1] == '\t')) {
+        len--;
+    }
+    char *token = alone ? strndup(line, len) : NULL;
+    explicit_bzero(text, strlen(text));
+    free(text);
+    if (token == NULL) {
+        return alone ? NL_ENOMEM : NL_EINVAL;
+    }
+    *ret = token;
+    return NL_OK;
 }

@@ -11,4 +11,9 @@ int nl_textfile_read(const char *path, size_t limit, char **ret);
 // The same of bytes that are there already; they are changed or freed.
 int nl_textfile_clean(char *take_data, size_t len, char **ret);
 
+// Reads a token file: a private text file with one line, which is returned without the blanks
+// around it. Errors as nl_fs_read_secret. Not for the cluster secret, where every byte counts: a
+// node that dropped a byte order mark could no longer authenticate to an older node.
+int nl_textfile_read_token(const char *path, char **ret);
+
 #endif

@@ -6,6 +6,7 @@
 
 #include "common/base/err.h"
 #include "common/base/fs.h"
+#include "common/config/textfile.h"
 #include "common/contexts/conf.h"
 #include "common/contexts/contexts.h"
 
@@ -53,7 +54,8 @@ static bool is_same(const struct nl_context_new *known) {
     struct nl_context there;
     char error[512], *token = NULL;
     bool same = nl_context_read(known->name, &there, error, sizeof error) == NL_OK &&
-                there.token_file != NULL && nl_fs_read_secret(there.token_file, &token) == NL_OK &&
+                there.token_file != NULL &&
+                nl_textfile_read_token(there.token_file, &token) == NL_OK &&
                 strcmp(token, known->token) == 0;
     if (token != NULL) {
         explicit_bzero(token, strlen(token));

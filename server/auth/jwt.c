@@ -14,6 +14,7 @@
 #include <string.h>
 
 #include "common/base/err.h"
+#include "common/config/textfile.h"
 
 enum { KEYS_MAX = 64, PART_MAX = 1024, RSA_BITS_MIN = 2048, COORDINATE_MAX = 66 };
 enum { DER_MAX = 2 * COORDINATE_MAX + 16 };
@@ -187,10 +188,23 @@ static bool take_key(const json_t *jwk, struct key *ret) {
     return ret->key != NULL;
 }
 
+// Accepts a byte order mark and UTF-16. NULL: it is not JSON.
+static json_t *parse_key_set(const char *json, size_t len) {
+    char *copy = calloc(1, len + 1), *text = NULL;
+    if (copy != NULL && len > 0) {
+        memcpy(copy, json, len);
+    }
+    if (copy == NULL || nl_textfile_clean(copy, len, &text) != NL_OK) {
+        return NULL;
+    }
+    json_t *document = json_loads(text, JSON_REJECT_DUPLICATES, NULL);
+    free(text);
+    return document;
+}
+
 int nl_jwt_keys_parse(const char *json, size_t len, struct nl_jwt_keys **ret, char *error,
                       size_t error_size) {
-    json_error_t why;
-    json_t *document = json_loadb(json, len, JSON_REJECT_DUPLICATES, &why);
+    json_t *document = parse_key_set(json, len);
     const json_t *list = json_object_get(document, "keys");
     struct nl_jwt_keys *keys = calloc(1, sizeof *keys);
     for (size_t i = 0; keys != NULL && i < json_array_size(list) && keys->n < KEYS_MAX; i++) {

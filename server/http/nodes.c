@@ -5,6 +5,7 @@
 #include "common/proto/messages.h"
 #include "server/http/api.h"
 #include "server/http/call.h"
+#include "server/http/spec.h"
 
 static void listed(struct nl_http_request *request, const ProtobufCMessage *message) {
     const Nodelink__V1__GetStatusReply *r = (const void *)message;
@@ -45,13 +46,17 @@ static bool take_body(struct nl_http_request *request, bool adds,
     json_error_t error;
     size_t len = 0;
     const char *text = nl_http_request_body(request, &len);
-    *ret_body = json_loadb(text, len, JSON_REJECT_DUPLICATES, &error);
-    int rv = *ret_body == NULL ? -1
-             : adds ? json_unpack_ex(*ret_body, &error, JSON_STRICT, "{s:s, s:s, s:s, s?s}", "name",
-                                     &m->node, "raft_address", &m->raft_address, "grpc_address",
-                                     &m->grpc_address, "replaces", &m->replaces)
-                    : json_unpack_ex(*ret_body, &error, JSON_STRICT, "{s?s, s?s}", "raft_address",
-                                     &m->raft_address, "grpc_address", &m->grpc_address);
+    char why[200];
+    *ret_body = nl_http_body_parse(text, len, why, sizeof why);
+    if (*ret_body == NULL) {
+        nl_http_refuse(request, "%s", why);
+        return false;
+    }
+    int rv = adds ? json_unpack_ex(*ret_body, &error, JSON_STRICT, "{s:s, s:s, s:s, s?s}", "name",
+                                   &m->node, "raft_address", &m->raft_address, "grpc_address",
+                                   &m->grpc_address, "replaces", &m->replaces)
+                  : json_unpack_ex(*ret_body, &error, JSON_STRICT, "{s?s, s?s}", "raft_address",
+                                   &m->raft_address, "grpc_address", &m->grpc_address);
     if (rv != 0) {
         nl_http_refuse(request, "the body: %s", error.text);
     }

@@ -7,6 +7,7 @@
 #include "common/base/err.h"
 #include "common/base/fs.h"
 #include "common/base/text.h"
+#include "common/config/textfile.h"
 #include "tools/cluster/overview.h"
 #include "tools/local/local.h"
 #include "tools/select/agents.h"
@@ -24,8 +25,9 @@ int nl_local_target(const struct nl_cli *cli, struct nl_local *local,
             return nl_cli_usage(cli, "%s: %s", local->nodes[i].name, error);
         }
     }
-    int rc = nl_local_path(path, local->dir, "admin-token") ? nl_fs_read_secret(path, &ret->token)
-                                                            : NL_ETOOBIG;
+    int rc = nl_local_path(path, local->dir, "admin-token")
+                 ? nl_textfile_read_token(path, &ret->token)
+                 : NL_ETOOBIG;
     return rc == NL_OK ? NL_EXIT_OK : nl_cli_usage(cli, "can't read %s: %s", path, nl_strerror(rc));
 }
 
@@ -125,7 +127,7 @@ static int make_token(const struct nl_cli *cli, struct nl_client *client,
 
 static bool has_token(const struct nl_local_agent *agent) {
     char *token = NULL;
-    bool ok = nl_fs_read_secret(agent->token_file, &token) == NL_OK;
+    bool ok = nl_textfile_read_token(agent->token_file, &token) == NL_OK;
     free(token);
     return ok;
 }

@@ -4,6 +4,8 @@
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
 // cmocka needs the four above first
 #include <cmocka.h>
 
@@ -64,7 +66,39 @@ static void no_text(void **state) {
     }
 }
 
+static void tokens(void **state) {
+    (void)state;
+    static const struct {
+        const char *bytes;
+        size_t len;
+        const char *text;  // NULL: refused
+    } files[] = {
+        FORM("ab", "ab"),
+        FORM("\xef\xbb\xbfxy\r\n", "xy"),
+        FORM("\xff\xfex\0y\0\r\0\n\0", "xy"),
+        FORM("\n  xy \t\n\n", "xy"),
+        FORM("\xef\xbb\xbf\n", NULL),
+        FORM("# comment\nxy\n", NULL),
+    };
+    for (size_t i = 0; i < sizeof files / sizeof files[0]; i++) {
+        char path[] = "/tmp/nl-token-XXXXXX", *token = NULL;
+        int fd = mkstemp(path);
+        assert_int_equal(write(fd, files[i].bytes, files[i].len), files[i].len);
+        int rv = nl_textfile_read_token(path, &token);
+        assert_int_equal(rv, files[i].text != NULL ? NL_OK : NL_EINVAL);
+        if (files[i].text != NULL) {
+            assert_string_equal(token, files[i].text);
+        }
+        free(token);
+        assert_int_equal(fchmod(fd, 0644), 0);
+        assert_int_equal(nl_textfile_read_token(path, &token), NL_EPERM);
+        close(fd);
+        unlink(path);
+    }
+}
+
 int main(void) {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(forms), cmocka_unit_test(no_text)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(forms), cmocka_unit_test(no_text),
+                                       cmocka_unit_test(tokens)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -313,6 +313,16 @@ static void expect_no_key(const char *json) {
     assert_true(why[0] != '\0');
 }
 
+static void test_keys_after_a_byte_order_mark(void **state) {
+    struct nl_jwt_keys *marked = NULL;
+    char *json = NULL, why[128];
+    (void)state;
+    assert_true(asprintf(&json, "\xef\xbb\xbf%s\r\n", jwks) > 0);
+    assert_int_equal(nl_jwt_keys_parse(json, strlen(json), &marked, why, sizeof why), NL_OK);
+    nl_jwt_keys_free(marked);
+    free(json);
+}
+
 static void test_keys_that_are_none(void **state) {
     char json[1000], n[800];
     (void)state;
@@ -343,6 +353,7 @@ int main(void) {
         cmocka_unit_test(test_headers_that_mean_something_else),
         cmocka_unit_test(test_signatures),
         cmocka_unit_test(test_claims),
+        cmocka_unit_test(test_keys_after_a_byte_order_mark),
         cmocka_unit_test(test_keys_that_are_none),
     };
     return cmocka_run_group_tests(tests, make_keys, free_keys);
