@@ -8,6 +8,7 @@
 
 #include "common/base/err.h"
 #include "common/base/fs.h"
+#include "common/config/textfile.h"
 #include "common/proto/messages.h"
 #include "common/proto/names.h"
 
@@ -217,7 +218,7 @@ int nl_link_streams_connect(struct nl_link_streams *s, uint64_t call, const char
                             int *ret_code, char *error_text, size_t error_size) {
     char *token = NULL;
     s->figures.connects++;
-    int rv = nl_fs_read_secret(s->settings->token_file, &token);
+    int rv = nl_textfile_read_token(s->settings->token_file, &token);
     if (rv != NL_OK) {
         return explain_token(rv, s->settings->token_file, ret_code, error_text, error_size);
     }

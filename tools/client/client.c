@@ -12,6 +12,7 @@
 #include "common/base/fs.h"
 #include "common/base/text.h"
 #include "common/config/config.h"
+#include "common/config/textfile.h"
 #include "common/proto/names.h"
 #include "common/term/escape.h"
 #include "tools/client/tls_reason.h"
@@ -143,14 +144,13 @@ static bool looks_like_jwt(const char *text) {
 int nl_client_read_token(const char *path, char **ret) {
     struct stat st;
     char *text = NULL;
-    size_t len = 0;
-    int rv = nl_fs_read_secret(path, ret);
+    int rv = nl_textfile_read_token(path, ret);
     if (rv != NL_EPERM || stat(path, &st) != 0 || (st.st_mode & (S_IWGRP | S_IWOTH)) != 0 ||
-        nl_fs_read(path, TOKEN_FILE_MAX, &text, &len) != NL_OK) {
+        nl_textfile_read(path, TOKEN_FILE_MAX, &text) != NL_OK) {
         return rv;
     }
     if (!looks_like_jwt(text)) {
-        explicit_bzero(text, len);
+        explicit_bzero(text, strlen(text));
         free(text);
         return rv;
     }
