@@ -1,8 +1,8 @@
-// Bounds of tasks: a control group (cgroup v2) for each task that has some, below one that is the
-// agent's to divide. Supervisor's thread; these files are the kernel's, and don't wait for a disk.
+// Resource limits for tasks. Each task with limits gets a control group (cgroup v2) under a parent
+// group delegated to the agent. Supervisor's thread; cgroup files never wait for a disk.
 //
-// The group that is divided can hold no process itself, so the agent has to be in one below it: a
-// restart of its unit would fail otherwise (systemd puts the new process where the unit says).
+// The parent group cannot contain processes, so the agent must run in a subgroup. Otherwise a
+// restart of its unit would fail, because systemd starts the process in the group the unit names.
 #ifndef NODELINK_AGENT_SUPERVISOR_CGROUPS_H
 #define NODELINK_AGENT_SUPERVISOR_CGROUPS_H
 
@@ -10,32 +10,32 @@
 #include <stddef.h>
 #include <stdint.h>
 
-struct sup_bounds {  // 0: none
+struct sup_bounds {  // 0: unlimited
     uint64_t memory_bytes, cpu_millis;
-    uint32_t processes;  // and threads
+    uint32_t processes;  // processes and threads
 };
 
 struct sup_groups {
-    int fd;            // of the group that is divided; -1: there is none
-    bool left;         // a task's group may still be there, for what it left in the background
-    char reason[256];  // why there is none
-    const char *path;  // as they were given
+    int fd;            // the parent group; -1: not available
+    bool left;         // an ended task's group may still hold background processes
+    char reason[256];  // why the parent group is not available
+    const char *path;  // this and `plain` are the arguments of sup_groups_open
     bool plain;
 };
 
-// `path`: of the group, borrowed; NULL: the one above the supervisor's own, if it was delegated.
-// `plain`: of a test, a folder of ordinary files.
+// `path` (borrowed) is the parent group. NULL means the parent of the supervisor's own group, if it
+// is delegated. `plain` is for tests: `path` is an ordinary folder.
 void sup_groups_open(struct sup_groups *g, const char *path, bool plain);
 void sup_groups_close(struct sup_groups *g);
 
-// A group with these bounds. *ret_fd is the caller's: who writes "0" there is in it. NL_E* with a
-// reason that says what to do. *ret_number: which group of this key it is, since an earlier task of
-// the same id may have left something in its own.
+// Creates a group with these limits. A process joins it by writing "0" to *ret_fd, which the caller
+// closes. *ret_number distinguishes groups of the same key, since an earlier task with the same id
+// may have left processes in its group. After an error, `reason` gives the next step.
 int sup_group_make(struct sup_groups *g, const char *key, const struct sup_bounds *bounds,
                    char reason[256], unsigned *ret_number, int *ret_fd);
-// The next three do nothing if the task has none.
-void sup_group_kill(const struct sup_groups *g, const char *key, unsigned number);  // all in it
-// What its bounds did to it, for a person; false: nothing.
+// The next three do nothing if the task has no group.
+void sup_group_kill(const struct sup_groups *g, const char *key, unsigned number);  // every process
+// Describes the limit that the task reached. False: it reached none.
 bool sup_group_verdict(const struct sup_groups *g, const char *key, unsigned number, char *out,
                        size_t size);
 void sup_group_end(struct sup_groups *g, const char *key, unsigned number);

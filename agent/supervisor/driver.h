@@ -5,7 +5,7 @@
 //   actions.c     carries out what the core says; the journal's part of it
 //   output.c      pipes and spool of one task
 //   input.c       standard input of those that have one
-//   left.c        counts what an ended task left running
+//   orphans.c     counts what an ended task left running
 //   drainer.c     hands the pipes of what goes on in the background to a process that reads them
 //   docker.c      the processes of Docker operations
 //   as_user.c     tasks as another user of the host: who that is, then the start
@@ -197,7 +197,7 @@ void sup_start_process(struct sup_driver *d, struct sup_task *t);
 void sup_step_not_started(struct sup_driver *d, struct sup_task *t, const char *reason,
                           bool process);
 
-// left.c
+// orphans.c
 uint32_t sup_count_left(struct sup_driver *d, const struct sup_task *t);  // when it has ended
 
 // output.c

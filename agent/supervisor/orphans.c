@@ -1,5 +1,5 @@
-// What an ended task left running. Whatever has lost its parents comes to the supervisor, so that
-// is a child of the supervisor, or below one.
+// Finds the processes that an ended task left running. Orphans are reparented to the supervisor, so
+// each is a child of the supervisor or a descendant of one.
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>

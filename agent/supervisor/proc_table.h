@@ -1,4 +1,4 @@
-// What tree.c and left.c know of the processes in /proc. Private to them.
+// A snapshot of the processes in /proc. Private to tree.c and orphans.c.
 #ifndef NODELINK_AGENT_SUPERVISOR_PROC_TABLE_H
 #define NODELINK_AGENT_SUPERVISOR_PROC_TABLE_H
 
@@ -10,15 +10,15 @@ struct sup_proc {
     pid_t pid, ppid, group, session;
     char state;
     uint64_t start;
-    bool ending;  // its files are closed before it is gone
-    bool reaped;  // since the picture was taken
+    bool ending;  // exiting: its files are closed before it disappears
+    bool reaped;  // reaped since the snapshot was taken
     bool ours;    // descends from the supervisor
     bool examined;
-    const struct sup_task *task;  // NULL: none of a task's
+    const struct sup_task *task;  // NULL: belongs to no task
 };
 
 struct sup_picture {
-    struct sup_proc *procs;  // by pid
+    struct sup_proc *procs;  // sorted by pid
     size_t count, cap;
 };
 
@@ -26,14 +26,14 @@ struct sup_tree {
     const struct sup_core *core;
     const char *journal_id;
     struct sup_picture now, before;
-    char *text;  // scratch of SUP_TREE_TEXT_BYTES
+    char *text;  // scratch buffer of SUP_TREE_TEXT_BYTES
 };
 
-// Bytes read, with a NUL behind them; negative: it can't be.
+// Reads a file and appends a NUL. Returns the length, or a negative value on error.
 ssize_t sup_proc_file(const char *path, char *out, size_t size);
 // False: no such process.
 bool sup_proc_read(pid_t pid, struct sup_proc *ret);
 bool sup_proc_lives(const struct sup_proc *p);                                    // not a zombie
-struct sup_proc *sup_picture_find(const struct sup_picture *picture, pid_t pid);  // NULL: not there
+struct sup_proc *sup_picture_find(const struct sup_picture *picture, pid_t pid);  // NULL: not found
 
 #endif

@@ -26,11 +26,11 @@ struct nl_supervisor_options {
                                 // NULL: piped input is not guarded
     const char *docker_socket;  // of the Docker engine [NL_SUP_DOCKER_SOCKET]
     uint64_t docker_wait_ms;    // for an engine that went away [60 s]
-    const char *task_group;   // control group below which those with bounds have theirs [groups.h]
-    bool task_group_plain;    // of a test: it is a folder of ordinary files
-    uint32_t tasks_max;       // running at once; beyond it runs are refused [4096]
-    bool leave_lost_running;  // don't kill what is left of a task whose supervisor died
-    bool drop_unread;         // at a spool bound output that nobody reads goes, instead of waiting
+    const char *task_group;     // parent control group of tasks with resource limits [cgroups.h]
+    bool task_group_plain;      // of a test: it is a folder of ordinary files
+    uint32_t tasks_max;         // running at once; beyond it runs are refused [4096]
+    bool leave_lost_running;    // don't kill what is left of a task whose supervisor died
+    bool drop_unread;  // at a spool bound output that nobody reads goes, instead of waiting
 };
 
 #define NL_SUP_KILL_GRACE_MS 10000u

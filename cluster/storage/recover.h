@@ -1,9 +1,9 @@
-// A cluster whose majority is gone for good goes on with what one node has: of a stopped node.
+// Recovers a cluster that has permanently lost its majority, from the data of one stopped node.
 //
-// Whatever its log holds is taken in, also entries that may never have been committed: the lost
-// nodes may have committed them. The node becomes the only voter, in a cluster with an incarnation
-// of its own (restore.c): no directory from before can come back. The others stay known, without
-// log or vote, until they come back as new ones in their own places, or are replaced or removed.
+// The whole log is applied, including entries not known to be committed, because the lost nodes may
+// have committed them. The node becomes the only voter of a cluster with a new incarnation
+// (restore.c), which no old data directory can join. The other members remain as spares, without
+// log or vote, until they rejoin with empty directories or are replaced or removed.
 //
 // Blocking, any thread.
 #ifndef NODELINK_CLUSTER_STORAGE_RECOVER_H
@@ -21,7 +21,7 @@ enum { NL_RECOVER_MEMBERS_MAX = 16, NL_RECOVER_NAME_SIZE = 130 };
 struct nl_recover_options {
     const char *data_dir, *cluster_name;
     uint64_t id;
-    // As the settings say: for the names, in a log that doesn't have them yet.
+    // The configured members. They supply the names if the log does not have them yet.
     const struct nl_cluster_member *members;
     size_t n_members;
 };
@@ -35,30 +35,30 @@ struct nl_recover_member {
 struct nl_recover_found {
     uint64_t id;
     char name[NL_RECOVER_NAME_SIZE];
-    uint64_t term, index;  // of the last entry: the log with the higher pair is the newer one
-    uint64_t committed;    // entries behind this one may never have been acknowledged
-    struct nl_recover_member members[NL_RECOVER_MEMBERS_MAX];  // by the log, this node included
+    uint64_t term, index;  // the last entry; the log with the higher pair is newer
+    uint64_t committed;    // later entries may never have been acknowledged
+    struct nl_recover_member members[NL_RECOVER_MEMBERS_MAX];  // from the log, including this node
     size_t n_members;
-    char incarnation[NL_INCARNATION_SIZE];  // "": never restored nor recovered
-    const struct nl_state *state;           // all of it; until the close
+    char incarnation[NL_INCARNATION_SIZE];  // "": never restored or recovered
+    const struct nl_state *state;  // with the whole log applied; valid until nl_recover_close
 };
 
 struct nl_recover;
-// Reads the directory, and keeps it locked until the close. Changes nothing. NL_EBUSY: the node
-// runs; NL_ENOTFOUND: no node's data; NL_EINVAL, NL_ECORRUPT, NL_EVERSION, NL_EIO, NL_ENOMEM; with
-// a sentence.
+// Reads the directory without changing it, and locks it until nl_recover_close. Errors come with a
+// message. NL_EBUSY: the node is running; NL_ENOTFOUND: no node data; NL_EINVAL, NL_ECORRUPT,
+// NL_EVERSION, NL_EIO, NL_ENOMEM.
 int nl_recover_open(const struct nl_recover_options *options, struct nl_recover **ret,
                     char *error_text, size_t error_size);
 const struct nl_recover_found *nl_recover_found(const struct nl_recover *recover);
-// Makes the new directory and puts it in the place of the old one, whose files go to a folder
-// inside: *ret_old, borrowed. Killed at any moment it leaves the one or the other. Once. An error
-// leaves the old one; with a sentence.
+// Builds the new data directory and swaps it in. The old files move to the subfolder *ret_old
+// (borrowed). A crash leaves either the old or the new directory; an error leaves the old one and
+// sets a message. Call it only once.
 int nl_recover_do(struct nl_recover *recover, const char **ret_old, char *error_text,
                   size_t error_size);
 void nl_recover_close(struct nl_recover *recover);  // NULL is allowed
 
-// For whoever has just locked a data directory: ends the exchange of old and new that a recover
-// began and that was cut off. Else nothing. NL_EIO with errno.
+// Call it after locking a data directory. Completes the swap of an interrupted recovery, if there
+// is one. NL_EIO with errno.
 int nl_recover_finish(const char *data_dir);
 
 #endif

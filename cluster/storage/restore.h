@@ -9,23 +9,22 @@
 #include "cluster/state/state.h"
 #include "cluster/storage/data_dir.h"
 
-// Makes a node's data directory of what a backup holds.
 struct nl_cluster_restore {
     const char *data_dir, *cluster_name;
     uint64_t id;
     const struct nl_cluster_member *members;
     size_t n_members;
-    bool named;           // they are as the cluster had them: from now on the log says so
+    bool named;           // the members are the cluster's own, so the log defines them from now on
     const uint8_t *data;  // the snapshot
     size_t len;
     uint64_t index, term, current_term;
-    const char *incarnation;  // the same for all nodes that are to be one cluster
-    bool rejoins;             // the cluster goes on, only this node's directory was lost
+    const char *incarnation;  // must be equal on all nodes of the restored cluster
+    bool rejoins;             // the cluster is still running; only this node's directory was lost
     // Called after a restore that does not rejoin, with the state and its work on hold; or NULL.
     void (*on_restored)(const struct nl_state *state);
 };
 // Blocking, any thread. NL_EEXIST, NL_EINVAL, NL_ECORRUPT, NL_EVERSION, NL_EIO, NL_ENOMEM with a
-// sentence; a directory that holds a node's data is not touched.
+// message. A directory that already holds a node's data is left unchanged.
 int nl_cluster_restore(const struct nl_cluster_restore *restore, char *error_text,
                        size_t error_size);
 

@@ -1,5 +1,4 @@
-// Random bytes, SHA-256, HMAC-SHA-256, hex, constant-time compare (OpenSSL; the only
-// includers of openssl/ are this, seal.c, tls_*.c and cluster/raft/wire).
+// Random bytes, SHA-256, HMAC-SHA-256, hex and constant-time comparison, using OpenSSL.
 #ifndef NODELINK_COMMON_BASE_CRYPTO_H
 #define NODELINK_COMMON_BASE_CRYPTO_H
 

@@ -1,7 +1,7 @@
-// Values as people write them. One grammar for flags, settings files, the environment and texts in
-// JSON; docs/guides/client.md describes it. Any thread.
+// Parsers for durations, sizes, times and addresses. Flags, configuration files, the environment
+// and JSON strings share this grammar, which docs/guides/client.md describes. Any thread.
 //
-// All return NL_EINVAL on bad text and leave the result alone.
+// All return NL_EINVAL for invalid text and leave the result unchanged.
 #ifndef NODELINK_COMMON_CONFIG_VALUE_H
 #define NODELINK_COMMON_CONFIG_VALUE_H
 
@@ -14,19 +14,18 @@
 int nl_parse_duration_ms(const char *text, uint64_t *ret_ms);
 // "4096", "64K", "64KB", "64KiB", "512m", "1.5g": units of 1024, in either case.
 int nl_parse_size(const char *text, uint64_t *ret_bytes);
-// "2026-11-24T06:00:00Z", "2026-11-24 06:00 +0100", "2026-11-24": a blank may stand for the T,
-// seconds and time may be missing, and seconds may have a fraction. Without a zone it is local
-// time, and *ret_local says so.
+// "2026-11-24T06:00:00Z", "2026-11-24 06:00 +0100", "2026-11-24". A space may replace the T, the
+// seconds or the whole time may be omitted, and seconds may have a fraction. Text without a zone is
+// local time, and *ret_local is set.
 int nl_parse_time(const char *text, uint64_t *ret_ms, bool *ret_local);
 // true, yes, on, 1 and false, no, off, 0, in any case.
 int nl_parse_bool(const char *text, bool *ret);
-// "host:port" or "[v6]:port", the host no longer than a DNS name can be (253 characters, RFC 1035);
-// out parameters are owned copies.
+// "host:port" or "[v6]:port". The host has at most 253 characters (RFC 1035); *ret_host is owned.
 int nl_parse_address(const char *text, char **ret_host, uint16_t *ret_port);
-// The same address as people write it, in that form: without a port it gets this one, a v6 address
-// may come without brackets, a slash may stand at the end. Owned.
+// Normalizes an address to that form: adds `port` if there is none, puts an IPv6 address in
+// brackets and removes a trailing slash. *ret is owned.
 int nl_complete_address(const char *text, uint16_t port, char **ret);
-// A gRPC address without a port means this one.
+// The default port of a gRPC address.
 #define NL_GRPC_PORT 7000
 
 #endif

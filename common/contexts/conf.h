@@ -1,11 +1,11 @@
-// Texts of settings files. Pure.
+// Edits the text of a configuration file. Pure.
 #ifndef NODELINK_COMMON_CONTEXTS_CONF_H
 #define NODELINK_COMMON_CONTEXTS_CONF_H
 
-// The lines of `text` but for those with a key that `more` has, then `more`. What people wrote
-// there themselves stays. Owned; NULL: no memory.
+// Returns `text` without the lines whose key `more` sets, followed by `more`. All other lines stay.
+// Owned; NULL: no memory.
 char *nl_conf_with(const char *text, const char *more);
-// A number that stands there under this key; 0: none.
+// The numeric value of `key`; 0 if there is none.
 unsigned long long nl_conf_number(const char *text, const char *key);
 
 #endif

@@ -84,7 +84,7 @@ void nl_http_conn_deadline(struct nl_http_conn *conn, uint32_t ms);
 void nl_http_conn_shut(struct nl_http_conn *conn);
 int nl_http_socket(struct MHD_Connection *connection);  // -1: there is none
 
-// ---- strangers.c: connections without a credential ---------------------------
+// ---- preauth.c: connections without a credential -----------------------------
 
 void nl_http_strangers_init(struct nl_http_server *server);  // options and TLS are there
 // An MHD_AcceptPolicyCallback.

@@ -1,5 +1,5 @@
-// libmicrohttpd for a program that seldom serves HTTP: loaded when its first server starts, so that
-// the program runs where the library isn't installed. Linked in the library's place.
+// Loads libmicrohttpd when the first server starts, so that a program that seldom serves HTTP also
+// runs where the library is not installed. This file is linked instead of the library.
 #include <dlfcn.h>
 #include <errno.h>
 #include <gnutls/abstract.h>

@@ -1,6 +1,5 @@
-// Connections on which no request was authorized yet. Each can hold the memory of a request, of a
-// reply that nobody reads, and of TLS; together they have bounds (common/net/preauth.h), so that
-// there is always room for others.
+// Limits connections that have not yet sent an authorized request. Each can hold memory for a
+// request, an unread reply and TLS. A shared budget (common/net/preauth.h) leaves room for others.
 #include <linux/sockios.h>
 #include <sys/ioctl.h>
 #include <sys/socket.h>

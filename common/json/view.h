@@ -57,7 +57,7 @@ uint64_t nl_task_ran_ms(const Nodelink__V1__Task *task);
 // Since when the agent has been in its state.
 uint64_t nl_agent_since_ms(const Nodelink__V1__Agent *agent);
 // Which two hosts run under its id in turn, and what to do; "": none do. As the hosts call
-// themselves: to be printed as shown.h says.
+// themselves: to be printed as common/term/escape.h says.
 #define NL_SHARED_TEXT 512
 void nl_agent_shared_text(const Nodelink__V1__Agent *agent, char out[NL_SHARED_TEXT]);
 // "os=linux,zone=a", as much as fits.

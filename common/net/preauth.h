@@ -1,12 +1,11 @@
-// Connections on which nobody has shown a credential yet: what each takes, and which one has to go
-// when they take too much, one address or all of them. Pure, but for nl_preauth_tell: who serves
-// the connections has the sockets (common/rpc/interpose/preauth_guard.c, common/http/preauth.c).
+// Accounts for the memory of unauthenticated connections, and chooses which to close when one
+// address or all together exceed their budget. Pure except for nl_preauth_tell. The caller owns the
+// sockets (common/rpc/interpose/preauth_guard.c, common/http/preauth.c).
 //
-// The address whose connections take most pays first, so that one that sends little is served
-// however much another one sends. One that has just come, and has sent no more than every caller
-// does, has to go only when there is a crowd of them. A server with a queue lets thousands that
-// come back at once wait there, where they take nothing, instead of closing them in their
-// handshakes.
+// Connections of the address that uses most are closed first, so a flood from one address does not
+// affect the others. A new connection that has sent only a normal amount is closed only under
+// overload, at four times the budget. A server with a queue lets thousands of reconnecting clients
+// wait there at no cost, instead of closing them during their handshakes.
 #ifndef NODELINK_COMMON_NET_PREAUTH_H
 #define NODELINK_COMMON_NET_PREAUTH_H
 
@@ -18,58 +17,58 @@
 
 struct nl_preauth_host;
 
-// The other end; without gaps, being a key. IPv4 is mapped into IPv6.
+// The remote address. It has no padding because it is a hash key. IPv4 is mapped into IPv6.
 struct nl_preauth_peer {
     struct in6_addr address;
     in_port_t port;
     uint16_t zero;
 };
 
-// Embedded in what the caller has for a connection.
+// Embedded in the caller's connection object.
 struct nl_preauth_conn {
     int fd;
     struct nl_preauth_peer peer;
     struct nl_preauth_host *host;
-    uint64_t id;  // never used again
+    uint64_t id;  // never reused
     uint64_t let_in_ms;
-    uint64_t came_ms;   // when it came, or its last call ended
-    uint64_t heard_ms;  // when it came, or sent something
-    size_t received;    // bytes, since it had no call open
-    unsigned calls;     // open ones
-    bool queued;        // the server doesn't have it yet
-    bool shut;          // told to go; counts no more
+    uint64_t came_ms;   // when it was admitted, or its last call ended
+    uint64_t heard_ms;  // when it was admitted, or last sent data
+    size_t received;    // bytes since its last call ended
+    unsigned calls;     // open calls
+    bool queued;        // not yet passed to the server
+    bool shut;          // chosen for closing; no longer counted
     UT_hash_handle hh, hh_peer;
-    struct nl_preauth_conn **list;  // of its host, that it is in
+    struct nl_preauth_conn **list;  // the list of its host that contains it
     struct nl_preauth_conn *prev, *next;
 };
 
 struct nl_preauth {
-    size_t bytes_max;         // of all; an address has half of it, a crowd four times as much
-    size_t connection_bytes;  // what one takes that says nothing
-    bool has_queue;           // each comes as `queued`
+    size_t bytes_max;         // the budget of all addresses; one address may use half
+    size_t connection_bytes;  // the cost of an idle connection
+    bool has_queue;           // new connections start as `queued`
     size_t bytes, queued;
-    size_t hosts_over;  // addresses that take more than they may
+    size_t hosts_over;  // addresses that exceed their budget
     uint64_t last_id;
-    uint64_t none_until_ms;  // nobody may be closed until then, but for a crowd
-    // Whether something waits there that hasn't been read, and that it isn't to blame for.
+    uint64_t none_until_ms;  // until then nothing is closed, except under overload
+    // Whether the connection has data waiting that the server has not read yet.
     bool (*is_unread)(const struct nl_preauth_conn *x);
-    struct nl_preauth_conn *by_fd, *by_peer;  // hashes
-    struct nl_preauth_host *hosts;            // hash
+    struct nl_preauth_conn *by_fd, *by_peer;  // hash tables
+    struct nl_preauth_host *hosts;            // hash table
 };
 
 // False: neither IPv4 nor IPv6.
 bool nl_preauth_peer_of(const struct sockaddr *address, struct nl_preauth_peer *ret);
 
-// x is zeroed, and the caller's until it was removed. False: no memory, and x isn't there. None is
-// there with this fd or this peer.
+// `x` must be zeroed and stay valid until it is removed. No other connection may have this fd or
+// peer. False: no memory, and `x` was not added.
 bool nl_preauth_add(struct nl_preauth *s, struct nl_preauth_conn *x, int fd,
                     const struct nl_preauth_peer *peer, uint64_t now_ms);
-// Of one that is queued: its address can have one more without taking more than it may.
+// For a queued connection: whether its address has budget left for it.
 bool nl_preauth_has_room(const struct nl_preauth *s, const struct nl_preauth_conn *x);
-// One of the same address to close for it, which then counts no more; NULL: none may.
+// Chooses a connection of the same address to close for `x`, and stops counting it. NULL: none.
 struct nl_preauth_conn *nl_preauth_evict(struct nl_preauth *s, const struct nl_preauth_conn *x,
                                          uint64_t now_ms);
-// The server takes it from the queue.
+// Moves the connection from the queue to the server.
 void nl_preauth_admit(struct nl_preauth *s, struct nl_preauth_conn *x, uint64_t now_ms);
 void nl_preauth_remove(struct nl_preauth *s, struct nl_preauth_conn *x);
 struct nl_preauth_conn *nl_preauth_at(const struct nl_preauth *s, int fd);
@@ -79,29 +78,29 @@ void nl_preauth_received(struct nl_preauth *s, struct nl_preauth_conn *x, size_t
                          uint64_t now_ms);
 void nl_preauth_call_begins(struct nl_preauth *s, struct nl_preauth_conn *x);
 void nl_preauth_call_ends(struct nl_preauth *s, struct nl_preauth_conn *x, uint64_t now_ms);
-// The next one to close, which then counts no more; NULL: none has to go, or none may.
+// Chooses the next connection to close, and stops counting it. NULL: none needs to or may close.
 struct nl_preauth_conn *nl_preauth_shut(struct nl_preauth *s, uint64_t now_ms);
-// It holds more than callers do before they are judged.
+// Whether it holds more memory than a normal client needs to authenticate.
 bool nl_preauth_is_large(const struct nl_preauth_conn *x);
-// Calls `shut` for each that has had no call for so long; it then counts no more.
+// Calls `shut` for each connection that has had no call for `idle_ms`, and stops counting it.
 void nl_preauth_shut_idle(struct nl_preauth *s, uint64_t now_ms, uint64_t idle_ms,
                           void (*shut)(const struct nl_preauth_conn *x));
-// Its address has brought many in a short time, this one among them.
+// Whether its address has recently opened many connections.
 bool nl_preauth_is_of_many(const struct nl_preauth_conn *x);
-// So many come from this address, and at such a rate, that to serve the next one would leave no
-// time for others; with a queue: no room there.
+// Whether to refuse a new connection: its address is over budget and connects at a high rate or, if
+// the server has a queue, there is no room in the queue for that address.
 bool nl_preauth_flood(const struct nl_preauth *s, const struct nl_preauth_peer *peer,
                       uint64_t now_ms);
 
-// Those that were closed together, for the log.
+// A summary of connections that were closed together, for the log.
 struct nl_preauth_report {
-    struct nl_preauth_peer peer;  // the last one's
+    struct nl_preauth_peer peer;  // the last one closed
     size_t bytes, bytes_max;
     unsigned closed;
 };
 void nl_preauth_note(const struct nl_preauth *s, const struct nl_preauth_conn *x,
                      struct nl_preauth_report *report);
-// Any thread; at most one line in a while. Nothing was noted: nothing.
+// Logs the report unless it is empty, at most once in 10 seconds. Any thread.
 void nl_preauth_tell(const struct nl_preauth_report *report, const char *component);
 
 #endif

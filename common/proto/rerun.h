@@ -1,14 +1,14 @@
-// A task's request once more, as a new task: the same for every interface. Any thread.
+// Builds the request that runs a task again as a new task. Shared by all interfaces. Any thread.
 #ifndef NODELINK_COMMON_PROTO_RERUN_H
 #define NODELINK_COMMON_PROTO_RERUN_H
 
 #include <nodelink/v1/control.pb-c.h>
 
-// NULL, and *ret is its spec, whose members stay the task's; else why it can't run again.
+// Returns why the task cannot run again, or NULL and its spec in *ret, which borrows from `task`.
 const char *nl_task_rerun(const Nodelink__V1__Task *task, Nodelink__V1__TaskSpec *ret);
 
-// The spec of a task that came from a saved job becomes a request for that job, as it is now, with
-// the same parameters: the node puts the command in. Others stay as they are.
+// Turns the spec of a saved job's task into a request for the job's current definition with the
+// same parameters, so that the node fills in the command. Other specs are unchanged.
 void nl_job_ask(Nodelink__V1__TaskSpec *spec);
 
 #endif

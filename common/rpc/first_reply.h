@@ -1,5 +1,5 @@
-// One call of whichever server answers first. Blocking: it runs a loop of its own, so it is for
-// commands, never for a program that has a loop.
+// Sends one call to each server in turn until one answers. It blocks and runs its own event loop,
+// so use it only in commands that have no loop.
 #ifndef NODELINK_COMMON_RPC_FIRST_REPLY_H
 #define NODELINK_COMMON_RPC_FIRST_REPLY_H
 
@@ -11,7 +11,7 @@
 struct nl_rpc_first_reply {
     char *const *servers;  // HOST:PORT, tried in turn
     size_t n_servers;
-    const struct nl_rpc_tls *tls;  // NULL: plain
+    const struct nl_rpc_tls *tls;  // NULL: no TLS
     const ProtobufCServiceDescriptor *service;
     const char *method;
     const ProtobufCMessage *request;
@@ -19,13 +19,13 @@ struct nl_rpc_first_reply {
 };
 
 struct nl_rpc_answer {
-    ProtobufCMessage *reply;  // nl_rpc_message_free; NULL: none
+    ProtobufCMessage *reply;  // free with nl_rpc_message_free; NULL: none
     enum nl_rpc_code code;
-    char text[1024];  // why not, with the server's address if no answer could be had
+    char text[1024];  // the error; names the server if it did not answer
 };
 
-// Whoever answers, also with a refusal, ends it. A server that can't be reached or has no quorum
-// does not.
+// Any answer is final, including a refusal. The next server is tried if one is unreachable, has no
+// quorum or does not know the method. Returns true if the call succeeded.
 bool nl_rpc_first_reply(const struct nl_rpc_first_reply *ask, struct nl_rpc_answer *ret);
 
 #endif

@@ -239,13 +239,13 @@ struct nl_rpc_call {
     grpc_slice recv_details;            // [poll] terminal; client
     int recv_cancelled;                 // [poll] terminal; server
 
-    uint64_t stranger;  // [loop] server: see stranger_guard.h; 0: its caller is known
+    uint64_t stranger;  // [loop] server: see preauth_guard.h; 0: its caller is known
 
     // server: in server->unwatched, see close.c
     bool is_unwatched;                            // [loop]
     struct nl_rpc_call *watch_prev, *watch_next;  // [loop]
 
-    // server: its request has not arrived, or its next one; in server->awaited, see strangers.c
+    // server: its request has not arrived, or its next one; in server->awaited, see preauth.c
     bool is_awaited;                              // [loop]
     uint64_t awaited_since_ms;                    // [loop]
     struct nl_rpc_call *await_prev, *await_next;  // [loop]
@@ -410,7 +410,7 @@ struct nl_rpc_server {
     uv_timer_t endings_timer;       // [loop]
     struct nl_rpc_call *endings;    // [loop] see ending.c; the longest without progress first
     struct nl_rpc_call *unwatched;  // [loop] see close.c
-    struct nl_rpc_call *awaited;    // [loop] see strangers.c; the longest first
+    struct nl_rpc_call *awaited;    // [loop] see preauth.c; the longest first
     uv_timer_t awaited_timer;       // [loop]
     uv_timer_t ticks_timer;         // [loop]
     uv_async_t ticks_async;         // uv_async_send by anybody, the rest by the loop
@@ -444,7 +444,7 @@ void nl_rpc_unwatched_watch_all(struct nl_rpc_server *server);
 bool nl_rpc_close_arm(struct nl_rpc_call *call);
 void nl_rpc_close_start(struct nl_rpc_call *call);
 // Loop: the call was ended by its method; what is left of it has its time (ending.c).
-// strangers.c. Loop: a call waits for a request; only for a stranger's that counts.
+// preauth.c. Loop: a call waits for a request; only for a stranger's that counts.
 void nl_rpc_awaited_add(struct nl_rpc_call *call);
 void nl_rpc_awaited_remove(struct nl_rpc_call *call);  // also of one that is not there
 void nl_rpc_strangers_start(struct nl_rpc_server *server, uint32_t request_timeout_ms);

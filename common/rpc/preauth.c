@@ -1,9 +1,9 @@
-// The loop's part in keeping callers without a credential within bounds: time. Their connections
-// are stranger_guard.c's.
+// Time limits for unauthenticated clients, enforced on the loop thread. Their connections are
+// tracked in interpose/preauth_guard.c.
 //
-// - What they send is read at a bounded rate; who has to wait goes on at the next tick.
-// - A call to a service that is open to all has a time in which its request has to arrive.
-// - A connection without a call isn't kept for ever.
+// - Their data is read at a limited rate. A connection that has to wait resumes at the next tick.
+// - The request of a call to a public service must arrive within a time limit.
+// - A connection without a call is closed after a while.
 
 #include <utlist.h>
 

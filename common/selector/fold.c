@@ -1,4 +1,4 @@
-// Ids for people: in their order, and many as one text.
+// Sorts ids in natural order, and folds a list of ids into a selector.
 #include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>

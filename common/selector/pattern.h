@@ -1,4 +1,4 @@
-// An id with signs: * ? and numbers in brackets.
+// An id pattern: text with the wildcards * and ?, and ranges in brackets.
 #ifndef NODELINK_COMMON_SELECTOR_PATTERN_H
 #define NODELINK_COMMON_SELECTOR_PATTERN_H
 
@@ -8,10 +8,10 @@
 
 enum nl_part_kind { NL_PART_TEXT, NL_PART_ONE, NL_PART_ANY, NL_PART_SET };
 
-// [1-3], or [a-c]: then the numbers are characters.
+// [1-3], or [a-c], for which the numbers are character codes.
 struct nl_range {
     uint64_t from, to, step;
-    uint8_t width;  // with leading zeros: how many digits; else 0
+    uint8_t width;  // the number of digits if there are leading zeros; otherwise 0
     bool letters;
 };
 
@@ -19,27 +19,27 @@ struct nl_part {
     enum nl_part_kind kind;
     const char *text;  // borrowed
     size_t len;
-    size_t first, n;  // of the pattern's ranges
+    size_t first, n;  // a slice of the pattern's ranges
 };
 
 struct nl_pattern {
     struct nl_part *parts;    // owned
     struct nl_range *ranges;  // owned
     size_t n_parts, n_ranges;
-    bool wild;  // has a * or ?: no list of names
+    bool wild;  // contains * or ?, so it cannot be expanded to names
 };
 
-// To be closed in every case. The text is borrowed. NL_EINVAL: *ret_at is the byte, error says why.
+// Borrows `text`. Close *ret even after an error. NL_EINVAL: *ret_at is the offset of the error.
 int nl_pattern_parse(const char *text, size_t len, struct nl_pattern *ret, size_t *ret_at,
                      char *error, size_t error_size);
 void nl_pattern_close(struct nl_pattern *p);
 
 bool nl_pattern_matches(const struct nl_pattern *p, const char *id);
 
-// How many names it stands for, unless it is wild; SIZE_MAX: too many to count.
+// The number of names that a pattern without wildcards expands to; SIZE_MAX on overflow.
 size_t nl_pattern_count(const struct nl_pattern *p);
-// Calls each(user, name) for them, until it returns something else than NL_OK, which is returned.
-// NL_ETOOBIG: one is longer than an id can be.
+// Calls each(user, name) for those names. Stops at the first result other than NL_OK and returns
+// it. NL_ETOOBIG: a name is too long for an id.
 int nl_pattern_names(const struct nl_pattern *p, int (*each)(void *user, const char *name),
                      void *user);
 

@@ -1,7 +1,6 @@
-// What a terminal showed, as an asciicast, version 2 (docs.asciinema.org, "asciicast v2"): a
-// header, then a line for each piece of output, change of the size, or remark. All that goes to
-// `out` are whole lines. NL_ENOMEM, or NL_ETOOBIG: as nl_buf_append; a part of the line may stand
-// there then. Any thread.
+// Writes a terminal recording in the asciicast v2 format (docs.asciinema.org): a header, then one
+// line for each piece of output, resize or remark. The functions append whole lines to `out`. They
+// fail like nl_buf_append (NL_ENOMEM, NL_ETOOBIG) and may then leave a partial line. Any thread.
 #ifndef NODELINK_COMMON_TERM_ASCIICAST_H
 #define NODELINK_COMMON_TERM_ASCIICAST_H
 
@@ -17,18 +16,18 @@ struct nl_cast_header {
 };
 int nl_cast_header(struct nl_buf *out, const struct nl_cast_header *header);
 
-// Times are ms since the beginning, and never fall.
+// Times are milliseconds since the start and must not decrease.
 int nl_cast_resize(struct nl_buf *out, uint64_t ms, uint32_t columns, uint32_t rows);
 int nl_cast_remark(struct nl_buf *out, uint64_t ms, const char *text);
 
-// A character that is cut in two waits here for its rest. Zeroed in the beginning.
+// Holds an incomplete UTF-8 character until the rest arrives. Zero it before use.
 struct nl_cast_text {
     uint8_t rest[4];
     size_t n_rest;
 };
 int nl_cast_output(struct nl_buf *out, struct nl_cast_text *text, uint64_t ms, const uint8_t *data,
                    size_t len);
-// Nothing comes behind what waits.
+// Flushes an incomplete character at the end of the output.
 int nl_cast_output_end(struct nl_buf *out, struct nl_cast_text *text, uint64_t ms);
 
 #endif

@@ -1,5 +1,5 @@
-// How much room a text takes on a terminal, and texts that don't fit where they go: whole
-// characters stay, and "..." says that something is missing. Text is UTF-8. Any thread.
+// Measures and truncates UTF-8 text for a terminal. Truncation keeps whole characters and is marked
+// with "...". Any thread.
 #ifndef NODELINK_COMMON_TERM_COLUMNS_H
 #define NODELINK_COMMON_TERM_COLUMNS_H
 
@@ -7,9 +7,9 @@
 
 // Wide characters take two columns, combining ones none.
 size_t nl_text_columns(const char *text);
-// As much of `text` as `columns` hold; out has `size` bytes.
+// Copies as much of `text` as fits in `columns`. `out` has `size` bytes.
 void nl_text_fit(char *out, size_t size, const char *text, size_t columns);
-// Puts `more` behind what stands in `text`, which has `size` bytes, 4 or more.
+// Appends `more` to `text`, a buffer of `size` bytes (at least 4).
 void nl_text_append(char *text, size_t size, const char *more);
 
 #endif

@@ -1,14 +1,14 @@
-// Text that a person, a host or a command wrote, shown to a person: it can neither forge a line nor
-// drive a terminal. Control characters become visible ("\x1b"), and so do C1 controls and what
-// turns the direction of text ("\u202e"). Any thread.
+// Escapes untrusted text for display, so that it can neither forge a line nor control a terminal.
+// Control characters become visible ("\x1b"), as do C1 controls and characters that change the text
+// direction ("\u202e"). Any thread.
 #ifndef NODELINK_COMMON_TERM_ESCAPE_H
 #define NODELINK_COMMON_TERM_ESCAPE_H
 
 #include <stdio.h>
 
-// In one line: "\n" and "\t" are spelled out, too. Owned; NULL: no memory.
+// Returns a single line, with "\n" and "\t" escaped too. Owned; NULL: no memory.
 char *nl_text_escaped(const char *text);
-// Lines stay lines, and those after the first are indented, so that none looks like another's.
+// Keeps line breaks, but indents the lines after the first so that they cannot pass as other text.
 void nl_print_escaped(FILE *out, const char *text, int indent);
 
 #endif

@@ -1,5 +1,5 @@
-// Which modes of its terminal a program has turned on and not off again, from what it writes. One
-// that dies, or is left, would leave them behind, and one that is gone on with wants them. Pure.
+// Tracks the terminal modes that a program has enabled, by scanning its output. They can then be
+// reset when the program dies or the user detaches, and restored on the next attach. Pure.
 #ifndef NODELINK_COMMON_TERM_MODES_H
 #define NODELINK_COMMON_TERM_MODES_H
 
@@ -10,18 +10,18 @@
 enum { NL_MODES_TEXT_MAX = 256 };
 
 struct nl_modes {
-    uint32_t on;       // bits in the order of the table
-    uint8_t keyboard;  // flags of the reports of keys
-    uint8_t modified;  // level of those of keys with Ctrl, Alt, ...
-    char pending[24];  // a sequence that isn't whole yet
+    uint32_t on;       // one bit for each mode in the table of modes.c
+    uint8_t keyboard;  // flags of the keyboard reporting protocol
+    uint8_t modified;  // xterm's modifyOtherKeys level
+    char pending[24];  // an incomplete escape sequence
     size_t len;
 };
 
 void nl_modes_see(struct nl_modes *m, const uint8_t *data, size_t len);
-// A program has the whole screen: nobody else writes there.
+// Whether the program uses the alternate screen, where nothing else should be printed.
 bool nl_modes_full_screen(const struct nl_modes *m);
-// What puts it all back, and what turns it on again; both return the length, 0: nothing is to be
-// done.
+// Build the sequences that reset the modes and that enable them again. Both return the length,
+// which is 0 if there is nothing to do.
 size_t nl_modes_reset(const struct nl_modes *m, char out[NL_MODES_TEXT_MAX]);
 size_t nl_modes_restore(const struct nl_modes *m, char out[NL_MODES_TEXT_MAX]);
 

@@ -1,16 +1,16 @@
-// How who trusts a cluster's CA learns of the next one: nodes show it behind their certificates,
-// signed by the one before. So only who has the key of a CA can bring another one. Any thread.
+// CA rotation. Nodes send the new CA in their chain, cross-signed by the previous one, so only the
+// holder of a trusted CA's key can introduce another CA. Any thread.
 #ifndef NODELINK_COMMON_TLS_CROSS_SIGN_H
 #define NODELINK_COMMON_TLS_CROSS_SIGN_H
 
 #include <stdbool.h>
 
-// What to trust from now on, by what a node shows (nl_tls_ca_pin_shown); PEM, owned. Its older CAs
-// that it shows no more are left out. NULL: `mine` is right as it is.
+// Returns the CAs to trust (PEM, owned), given the trusted ones and a node's chain
+// (nl_tls_ca_pin_shown). Older CAs that the chain omits are dropped. NULL: keep `mine` unchanged.
 char *nl_tls_cross_sign_next(const char *mine, const char *shown);
-// Is each CA in `next` one of `mine`, or does one of those vouch for it, by what is shown?
+// Whether every CA in `next` is in `mine`, or is cross-signed by one of those in `shown`.
 bool nl_tls_cross_sign_allows(const char *mine, const char *shown, const char *next);
-// Is the certificate from a CA in `mine`, but not from the newest one in `next`?
+// Whether `cert` was issued by a CA in `mine`, but not by the newest CA in `next`.
 bool nl_tls_cross_sign_outdates(const char *mine, const char *next, const char *cert);
 
 #endif

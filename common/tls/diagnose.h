@@ -1,12 +1,12 @@
-// Why a connection failed, if TLS is why. gRPC says no more than that a peer can't be had, so this
-// makes one connection of its own, to the same address with the same files, and ends it.
+// Diagnoses TLS connection failures. gRPC reports only that a peer is unavailable, so this module
+// opens and closes one connection of its own, to the same address with the same files.
 #ifndef NODELINK_COMMON_TLS_DIAGNOSE_H
 #define NODELINK_COMMON_TLS_DIAGNOSE_H
 
 #include <stdbool.h>
 #include <stdint.h>
 
-// How the reader gives the files: the names of settings or of the environment.
+// The names of the settings or environment variables that the messages should mention.
 struct nl_tls_terms {
     const char *ca;     // "tls-ca-file"
     const char *cert;   // "tls-cert-file and tls-key-file"
@@ -15,18 +15,18 @@ struct nl_tls_terms {
 
 struct nl_tls_diagnose {
     const char *address;                         // HOST:PORT
-    const char *ca_file, *cert_file, *key_file;  // no ca_file: the caller speaks without TLS
-    const char *server_name;                     // to verify instead of HOST; or NULL
+    const char *ca_file, *cert_file, *key_file;  // ca_file NULL: the caller does not use TLS
+    const char *server_name;                     // verified instead of HOST; or NULL
     const struct nl_tls_terms *terms;
-    uint32_t timeout_ms;  // for all of it but the look-up of a name
+    uint32_t timeout_ms;  // in total, excluding name resolution
 };
 
 struct nl_tls_diagnosis {
-    char why[400];   // "its certificate expired on ...": "it" is the peer
+    char why[400];   // "its certificate expired on ...", where "it" is the peer
     char next[300];  // what to do
 };
 
-// Blocks. False: TLS is not why, or nothing was found out. SIGPIPE must be ignored. Any thread.
+// Blocking, any thread. False: no TLS problem was found. SIGPIPE must be ignored.
 bool nl_tls_diagnose(const struct nl_tls_diagnose *ask, struct nl_tls_diagnosis *ret);
 
 #endif

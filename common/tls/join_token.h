@@ -1,6 +1,6 @@
-// The text with which a host joins a cluster: "nlj_ID_SECRET_SHA256". The last part is of the
-// certificate of the CA that the nodes' certificates are from, so that the host trusts nobody else;
-// it is left out by a cluster without TLS. Any thread.
+// The token with which a host joins a cluster: "nlj_ID_SECRET_SHA256". The last part is the hash of
+// the CA certificate that issued the nodes' certificates, so the host trusts only that CA. A
+// cluster without TLS omits it. Any thread.
 #ifndef NODELINK_COMMON_TLS_JOIN_TOKEN_H
 #define NODELINK_COMMON_TLS_JOIN_TOKEN_H
 
@@ -18,7 +18,7 @@ struct nl_join_token_parts {
 };
 
 void nl_join_token_text(const struct nl_join_token_parts *parts, char out[NL_JOIN_TOKEN_SIZE]);
-// NL_EINVAL: it is none, or not a whole one.
+// NL_EINVAL: not a join token, or an incomplete one.
 int nl_join_token_parse(const char *text, struct nl_join_token_parts *ret);
 
 #endif

@@ -1,4 +1,4 @@
-// Certificate, key and authorities from PEM into OpenSSL. Any thread.
+// Loads PEM certificates, keys and CAs into OpenSSL. Any thread.
 #ifndef NODELINK_COMMON_TLS_LOAD_H
 #define NODELINK_COMMON_TLS_LOAD_H
 
@@ -8,20 +8,20 @@
 
 #include "common/tls/tls_files.h"
 
-// The first one in a PEM text; owned. NULL: there is none, or it has a password.
+// Return the first one in the text (owned). NULL: there is none, or it is encrypted.
 X509 *nl_tls_parse_cert(const char *pem);
 EVP_PKEY *nl_tls_parse_key(const char *pem);
-X509 *nl_tls_next_cert(BIO *pem);                                 // one after the other; owned
+X509 *nl_tls_next_cert(BIO *pem);                                 // reads the next one; owned
 bool nl_tls_read_certs(const char *pem, STACK_OF(X509) * certs);  // false: there is none
-// What was written to a BIO in memory, which is freed; owned. NULL: nothing was, or no memory.
+// Frees a memory BIO and returns its contents (owned). NULL: it is empty, or no memory.
 char *nl_tls_take_text(BIO *written);
-// Its extended key usage names clients alone: neither it nor what it signs passes as a server's.
+// Whether its extended key usage allows only clients, which also applies to anything it signs.
 bool nl_tls_clients_only(X509 *cert);
-// What is NULL in pem is left out. False: *ret_bad is what OpenSSL does not take, its error queue
-// says why.
+// Skips the NULL members of `pem`. False: *ret_bad is the file that OpenSSL rejected, and OpenSSL's
+// error queue has the reason.
 bool nl_tls_load(SSL_CTX *ssl, struct nl_tls_pem pem, enum nl_tls_file *ret_bad);
-// Would one who trusts pem.ca refuse pem.cert now? Then why, as the end of "FILE ...". ca: what the
-// reader calls the former.
+// Whether a peer that trusts pem.ca would reject pem.cert now. If so, `text` gives the reason,
+// worded to follow the file's name. `ca` is the user's name for pem.ca.
 bool nl_tls_doubt(struct nl_tls_pem pem, const char *ca, char *text, size_t size);
 
 #endif

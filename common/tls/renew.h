@@ -1,6 +1,5 @@
-// New certificates for the keys of before, and several of them that follow one another: whoever has
-// the CA's key signs ahead, so that a node needs neither that key nor a person to have a valid one.
-// Any thread.
+// Renews certificates for existing keys. The holder of the CA's key signs a series of consecutive
+// certificates in advance, so that a node stays valid without that key or an operator. Any thread.
 #ifndef NODELINK_COMMON_TLS_RENEW_H
 #define NODELINK_COMMON_TLS_RENEW_H
 
@@ -10,29 +9,27 @@
 
 #include "common/tls/generate.h"
 
-// For the key, the names and the uses of the first certificate in `old`, signed by `ca`: enough of
-// them to last as long as the CA, each valid for `days`, the next one from two thirds of that on. A
-// CA's is one. The CA's certificates follow, as of nl_tls_generate. *ret is owned. NL_EINVAL with a
-// sentence, NL_ENOMEM.
+// Signs a series with `ca` for the key, names and usages of the first certificate in `old`. Each is
+// valid for `days`, the next starts after two thirds of that, and the series ends with the CA or
+// after 100. If `old` is a CA, it gets a single certificate. The CA's chain follows, as for
+// nl_tls_generate. *ret is owned. NL_EINVAL with a message, NL_ENOMEM.
 int nl_tls_renew(const char *old, const struct nl_tls_pair *ca, uint32_t days, char **ret,
                  char *text, size_t size);
-// A CA's certificate, signed by another CA: who trusts only that one follows the way to the former.
-// It ends with the first of the two.
+// Cross-signs the certificate `ca` with `by`, so that a peer that trusts only `by` accepts it. The
+// result expires when the first of the two does.
 int nl_tls_cross(const char *ca, const struct nl_tls_pair *by, char **ret, char *text, size_t size);
-// Is the first certificate in `pem` signed by one that leads to `roots`? Dates don't count.
+// Whether the first certificate in `pem` chains to `roots`. Validity dates are ignored.
 bool nl_tls_is_issued_by(const char *pem, const char *roots);
 
-// Are the first certificates for the same key, names and uses?
+// Whether the first certificates of both texts have the same key, names and usages.
 bool nl_tls_is_renewal(const char *old, const char *new);
-// The certificates of a text, without anything else that it has, such as a key; owned. NULL: none.
+// Returns only the certificates of a PEM text, without keys or other content; owned. NULL: none.
 char *nl_tls_certs_of(const char *pem);
 
-// Of certificates that follow one another, the one whose turn it is at `now_s`, with all that is no
-// other of them; owned. NULL: there is only one, or no memory. *ret_next_s: when the next one's
-// turn comes; 0: never.
+// Returns the certificate of a series that is current at `now_s`, followed by the chain; owned.
+// NULL: there is no series, or no memory. *ret_next_s: when the next one starts; 0: never.
 char *nl_tls_turn(const char *pem, uint64_t now_s, uint64_t *ret_next_s);
-// Until when the last of them is valid, and from when the one whose turn it is; false: there is
-// none.
+// Gets the start of the current certificate and the end of the last one. False: there is none.
 bool nl_tls_turn_times(const char *pem, uint64_t now_s, uint64_t *ret_from_s,
                        uint64_t *ret_until_s);
 

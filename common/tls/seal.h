@@ -1,8 +1,8 @@
-// Secrets for one command on one host: who submits it seals them for the host's agent, and what is
-// between the two, the cluster's state and its backups included, can't read them. A CMS message
-// (RFC 5652; AES-256-GCM, RFC 5083) for the agent's certificate; inside, all little-endian:
+// Encrypts secrets for one command on one host. The submitter seals them for the host's agent, so
+// nothing in between can read them, including the cluster's state and backups. The format is a CMS
+// message (RFC 5652; AES-256-GCM, RFC 5083) for the agent's certificate. It holds, little-endian:
 //
-//   "NLS1"   32 bytes: nl_seal_use_digest   of each value: u8 length, name, u32 length, value
+//   "NLS1"   32 bytes: nl_seal_use_digest   for each value: u8 length, name, u32 length, value
 //
 // Any thread.
 #ifndef NODELINK_COMMON_TLS_SEAL_H
@@ -18,7 +18,7 @@
 #define NL_SEAL_SECRETS_MAX 64u
 #define NL_SEAL_NAME_MAX 64u
 #define NL_SEAL_CERTIFICATE_MAX 1024u  // bytes of PEM
-#define NL_SEALED_MAX (192u * 1024u)   // of them each agent that it is for takes about 200
+#define NL_SEALED_MAX (192u * 1024u)   // bytes; each recipient agent adds about 200
 
 struct nl_secret {
     char name[NL_SEAL_NAME_MAX + 1];
@@ -26,47 +26,47 @@ struct nl_secret {
     size_t len;
 };
 
-// A file's name: 1 to 64 of A-Z a-z 0-9 . _ -, and no dot in front.
+// Whether it is a safe file name: 1 to 64 of A-Z a-z 0-9 . _ -, and no leading dot.
 bool nl_secret_name_ok(const char *name);
 
-// What the values are for. For anything else the agent does not open them, so that nobody takes
-// them from a task that he can see into one of his own. Texts may be NULL.
+// The command that the secrets are bound to. The agent opens them for no other, so a user cannot
+// copy them from a visible task into their own. Strings may be NULL.
 struct nl_seal_use {
-    const char *cmd;  // counts without argv
+    const char *cmd;  // used only without argv
     char *const *argv;
     size_t n_argv;
     char *const *env;
     size_t n_env;
     const char *working_dir;
-    const char *as_user;  // of the host
+    const char *as_user;  // the user on the host
     bool input, terminal, login;
 };
 void nl_seal_use_digest(const struct nl_seal_use *use, uint8_t out[NL_SHA256_LEN]);
 
-// An agent's own: certificate and key, both PEM, in one text. Owned; to be wiped. NULL: no memory.
+// Generates an agent's certificate and key as one PEM text. Wipe and free it. NULL: no memory.
 char *nl_seal_new_key(void);
-// The certificate alone. Owned; NULL: `key` lacks one of the two, or they don't belong together.
+// Extracts the certificate (owned). NULL: `key` lacks one of the two, or they do not match.
 char *nl_seal_certificate(const char *key);
 
-// For all of these certificates (PEM). *ret is owned. NL_EINVAL: one is none; NL_ETOOBIG: the
-// result is larger than NL_SEALED_MAX; NL_ENOMEM.
+// Seals for all of these PEM certificates. *ret is owned. NL_EINVAL: a certificate is invalid;
+// NL_ETOOBIG: the result is larger than NL_SEALED_MAX; NL_ENOMEM.
 int nl_seal(char *const *certificates, size_t n, const uint8_t use[NL_SHA256_LEN],
             const struct nl_secret *secrets, size_t n_secrets, uint8_t **ret, size_t *ret_len);
 
-// Looks like the result of nl_seal. Cheap, and no proof.
+// A cheap check that the data looks like the result of nl_seal. It proves nothing.
 bool nl_sealed_ok(const void *sealed, size_t len);
 
-// What was opened: in pages that no core dump has and, where the system lets us, no swap.
+// Decrypted secrets, in memory that is excluded from core dumps and, if permitted, from swap.
 struct nl_opened {
     uint8_t *data;
     size_t size, len, at;
 };
-// NL_ENOTFOUND: sealed for another key; NL_EPERM: for another use; NL_ECORRUPT: changed or cut, or
-// never sealed; NL_EINVAL: no key; NL_ENOMEM. To be closed if it is NL_OK.
+// NL_ENOTFOUND: sealed for another key; NL_EPERM: for another command; NL_ECORRUPT: modified,
+// truncated or not sealed; NL_EINVAL: invalid key; NL_ENOMEM. Close *ret after NL_OK.
 int nl_seal_open(const char *key, const void *sealed, size_t len, const uint8_t use[NL_SHA256_LEN],
                  struct nl_opened *ret);
-// One after the other, each name once; false: there are no more.
+// Iterates over the secrets, each name once. False: there are no more.
 bool nl_opened_next(struct nl_opened *opened, struct nl_secret *ret);
-void nl_opened_close(struct nl_opened *opened);  // wipes
+void nl_opened_close(struct nl_opened *opened);  // wipes the secrets
 
 #endif

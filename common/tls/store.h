@@ -1,6 +1,6 @@
-// Certificates that reach a node over the cluster (`nodelink cert`) are kept apart from the files
-// that its settings name: those belong to who set the node up, and a service may not write them. Of
-// the two the one that was written last counts. Any thread.
+// Stores the certificates that a node receives through the cluster (`nodelink cert`). They are kept
+// apart from the configured files, which belong to the operator and which the service may not
+// write. Of the two files, the one written last is used. Any thread.
 #ifndef NODELINK_COMMON_TLS_STORE_H
 #define NODELINK_COMMON_TLS_STORE_H
 
@@ -8,15 +8,14 @@
 
 #define NL_TLS_STORED_SIZE 4096
 
-// Where they are. Before anything is read; later calls change nothing. Without it there are none.
+// Sets the store's directory; without one there is no store. Call first. Later calls are ignored.
 void nl_tls_store_use(const char *dir);
-// The file to read for `path`, of certificates, never of a key: that, or another one, whose name is
-// in `stored`.
+// Returns the file to read for the certificate (never key) file `path`: either `path`, or the
+// stored copy, whose name is written to `stored`.
 const char *nl_tls_store_path(const char *path, char stored[NL_TLS_STORED_SIZE]);
-// From now on `pem` counts for `path`. Whole or not at all, also after a crash. NL_EIO, NL_EPERM
-// ... with a sentence.
+// Atomically stores `pem` as the replacement for `path`. NL_EIO, NL_EPERM, ... with a message.
 int nl_tls_store_put(const char *path, const char *pem, char *text, size_t size);
-// From now on the file at `path` counts itself.
+// Deletes the stored copy, so that `path` itself is used again.
 void nl_tls_store_drop(const char *path);
 
 #endif

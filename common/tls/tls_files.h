@@ -1,6 +1,6 @@
 // The PEM files of a TLS identity, which may be replaced while we run. Files that don't make a
 // working pair are not taken: the last good ones stay, since a rotation writes one file after the
-// other. A file may hold certificates that follow one another (tls_again.h): the one whose turn it
+// other. A file may hold certificates that follow one another (renew.h): the one whose turn it
 // is is taken. Not locked; blocking reads of small local files.
 #ifndef NODELINK_COMMON_TLS_TLS_FILES_H
 #define NODELINK_COMMON_TLS_TLS_FILES_H

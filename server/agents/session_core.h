@@ -29,7 +29,7 @@
 // own epoch, never after this core has proposed to finish it, never after its deadline to start,
 // never before its time, and never while an earlier attempt of the task is not known to be over.
 // This core ends a task without a word of the agent only when it is certain that the agent does not
-// have it (session_doubt.c).
+// have it (session_reconcile.c).
 #ifndef NODELINK_SERVER_AGENTS_SESSION_CORE_H
 #define NODELINK_SERVER_AGENTS_SESSION_CORE_H
 

@@ -22,7 +22,7 @@ enum {
 
 enum slot_queue { SLOT_IDLE, SLOT_START, SLOT_FINISH, SLOT_IN_FLIGHT };
 
-// Whether the agent has the task, where its Hello did not say so (session_doubt.h).
+// Whether the agent has the task, where its Hello did not say so (session_reconcile.h).
 enum slot_doubt {
     SLOT_SURE,
     SLOT_RUNS_PERHAPS,    // the state says that it was started

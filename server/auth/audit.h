@@ -40,7 +40,7 @@ void nl_audit_on_history(struct nl_audit *audit, const struct nl_state *state,
 struct nl_audit_query {
     char user[NL_STATE_USER_NAME_MAX + 1], agent[NL_STATE_ID_MAX + 1];  // "": all
     uint64_t since_ms;
-    uint32_t limit;    // of lines; the last ones
+    uint32_t limit;    // return at most this many lines, the newest ones
     bool all_nodes;    // false: only the lines that name this node
     bool audit_reads;  // include reads of the audit log
 };
@@ -61,7 +61,7 @@ struct nl_audit_answer {
 };
 // The answer is borrowed. NULL: no memory, or a file cannot be read.
 typedef void (*nl_audit_read_cb)(void *user, const struct nl_audit_answer *answer);
-// Reads on uv's pool everything that was recorded before the call. NL_ENOMEM: without `done`.
+// Reads all that was recorded before the call, on uv's pool. After NL_ENOMEM, `done` is not called.
 int nl_audit_read(struct nl_audit *audit, const struct nl_audit_query *query, nl_audit_read_cb done,
                   void *user);
 

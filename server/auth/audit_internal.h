@@ -1,4 +1,4 @@
-// What the source files of the audit log share.
+// Declarations shared by the source files of the audit log.
 #ifndef NODELINK_SERVER_AUTH_AUDIT_INTERNAL_H
 #define NODELINK_SERVER_AUTH_AUDIT_INTERNAL_H
 
@@ -38,7 +38,7 @@ void nl_audit_position_add_gap(struct nl_audit_position *position, uint64_t from
 struct nl_audit_batch {
     struct nl_buf lines[NL_AUDIT_KINDS];
     struct nl_audit_position position;  // after these lines
-    uint64_t size_max;                  // of all files together
+    uint64_t size_max;                  // the size limit of all files together
 };
 // Appends the lines, then stores the position, whose dropped_ms it updates. Returns errno or 0.
 int nl_audit_batch_write(const struct nl_audit_paths *paths, struct nl_audit_batch *batch);
@@ -49,7 +49,7 @@ struct nl_audit_reading;
 // Prepends a reading to *list. NL_ENOMEM.
 int nl_audit_reading_add(struct nl_audit_reading **list, const struct nl_audit_query *query,
                          const char *node, nl_audit_read_cb done, void *user);
-// On the thread that writes, so that no file is rotated in between.
+// Runs on the writing thread, so that no file is rotated in between.
 void nl_audit_readings_open(struct nl_audit_reading *list, const struct nl_audit_paths *paths);
 // Loop thread. Each reading frees itself.
 void nl_audit_readings_start(struct nl_audit_reading *list, uv_loop_t *loop,
@@ -57,8 +57,8 @@ void nl_audit_readings_start(struct nl_audit_reading *list, uv_loop_t *loop,
 
 // ---- refusals (audit_refusals.c): pure -------------------------------------------
 
-// Of one caller's refusals the first NL_AUDIT_REFUSAL_LINES in a window get a line each. The rest
-// are counted and become one line.
+// In each window, a caller's first NL_AUDIT_REFUSAL_LINES refusals get one line each. The rest are
+// counted and summarized in one line.
 enum { NL_AUDIT_REFUSAL_LINES = 20, NL_AUDIT_REFUSAL_WINDOW_MS = 60000 };
 struct nl_audit_refusals;
 typedef void (*nl_audit_summary_cb)(void *user, const struct nl_audit_entry *entry);
@@ -78,21 +78,21 @@ struct nl_audit {
     struct nl_audit_batch pending, writing;
     uv_work_t work;
     bool is_writing, is_dirty;
-    int error;                         // of the write under way
+    int error;                         // result of the write in progress
     uint64_t written_ms;               // position.time_ms of the last write that succeeded
-    struct nl_audit_reading *waiting;  // until the pending lines are in the files
-    struct nl_audit_reading *opening;  // with the write under way
+    struct nl_audit_reading *waiting;  // readings that wait for the pending lines
+    struct nl_audit_reading *opening;  // readings opened by the write in progress
     uv_timer_t gather, tick;
     int timers_open;
     bool closed, failing, was_off;
-    uint64_t lost;  // lines since the last one that fitted
+    uint64_t lost;  // lines dropped since the last one that was queued
 
-    // Lines that this node serves itself.
+    // Lines for requests that this node serves.
     struct nl_audit_refusals *refusals;
     char id_prefix[17];
     uint64_t id_next;
-    struct nl_buf unshared[NL_AUDIT_KINDS];  // that the other nodes do not have yet
-    size_t sharing[NL_AUDIT_KINDS];          // bytes of them in the proposal under way
+    struct nl_buf unshared[NL_AUDIT_KINDS];  // lines that the other nodes do not have yet
+    size_t sharing[NL_AUDIT_KINDS];          // bytes of them in the current proposal
     bool is_sharing;
     uint64_t share_after_ms;  // monotonic
 

@@ -11,30 +11,30 @@
 // A longer text is cut, and a mark gives its full length and SHA-256.
 enum { NL_AUDIT_TEXT_MAX = 8192, NL_AUDIT_SHORT_TEXT_MAX = 1024 };
 
-// Texts may be NULL.
+// Strings may be NULL.
 struct nl_audit_entry {
-    const struct nl_who *who;  // or NULL: `user` and `token`
+    const struct nl_who *who;  // if NULL, `user` and `token` are used
     const char *user, *token;
     const char *actor;  // if it is neither a user nor an admin token: "cluster", "host", "unknown"
     const char *peer, *request_id;
     const char *event;  // the kind of log command, such as "user_set"; NULL: "request"
     const char *verb, *agent, *task;
-    char *const *agents;  // of a run
+    char *const *agents;  // the agents of a run
     size_t n_agents;
-    const char *run, *schedule;  // that created the task
-    const char *step;            // of the run, if the task is not its main command: "check"
-    const char *as_user;         // of the host
+    const char *run, *schedule;  // the run or schedule that created the task
+    const char *step;            // the run's step, unless it is the main command: "check"
+    const char *as_user;         // the user on the host
     const char *command;         // or the method and its object
     bool short_command;          // another line has the long form
     const char *job;
-    const char *role;    // that allowed it
-    const char *why;     // it was refused; NULL: it was not
+    const char *role;    // the role that allowed the request
+    const char *why;     // the reason for a refusal; NULL if allowed
     const char *result;  // "ok", "no such agent", "unknown", ...
-    const char *error;   // more about the result
+    const char *error;   // details of the result
     bool failed;
     bool is_read;                 // it changes nothing; implied by the verbs view and output
     uint64_t count;               // the line stands for this many refusals; 0: one
-    uint64_t index;               // of the log: its own, or the last one this node had applied
+    uint64_t index;               // the command's log index, or the last one this node had applied
     const struct nl_task *ended;  // adds the outcome of this task
     const struct nl_buf *args;    // from nl_audit_args; or NULL
 };
@@ -42,7 +42,7 @@ struct nl_audit_entry {
 struct nl_audit_stamp {
     uint64_t time_ms;
     const char *id;    // equal in every node's copy of the line
-    const char *node;  // that served the request
+    const char *node;  // the node that served the request
     uint64_t lost;     // lines before this one that were not written
 };
 

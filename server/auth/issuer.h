@@ -1,6 +1,5 @@
-// What hosts that join get of this node's TLS: the SHA-256 of the CA, by which they know the
-// cluster, and certificates. The files are read at the start and on SIGHUP, not while a call waits.
-// Loop thread.
+// Provides joining hosts with certificates, and with the CA's SHA-256 by which they verify the
+// cluster. The files are read at startup and on SIGHUP, never during a call. Loop thread.
 #ifndef NODELINK_SERVER_AUTH_ISSUER_H
 #define NODELINK_SERVER_AUTH_ISSUER_H
 
@@ -14,23 +13,23 @@
 
 struct nl_issuer;
 
-// Settings are borrowed. Errors as of nl_tls_issuer_open, with a sentence.
+// Borrows the settings. Errors as for nl_tls_issuer_open, with a message.
 int nl_issuer_new(const struct nl_settings *settings, struct nl_issuer **ret, char *text,
                   size_t size);
 void nl_issuer_free(struct nl_issuer *issuer);  // NULL is allowed
-// The same errors; what was read before stays then.
+// Errors as above. After an error, the files loaded earlier stay in use.
 int nl_issuer_reload(struct nl_issuer *issuer, char *text, size_t size);
 
-// The first of this node's certificates to end: when, in seconds of the wall clock, and which;
-// looked at once a minute. 0: it has none.
+// Returns the earliest expiry of this node's certificates in wall clock seconds, and which one it
+// is. The files are read at most once a minute. 0: the node has no certificates.
 uint64_t nl_issuer_first_end(struct nl_issuer *issuer, const char **ret_which);
 
-// Of the CA's certificate in tls-cert-file; errors as of nl_tls_ca_pin_sha256.
+// Gets the SHA-256 of the CA certificate in tls-cert-file. Errors as for nl_tls_ca_pin_sha256.
 int nl_issuer_root(const struct nl_issuer *issuer, uint8_t ret[NL_SHA256_LEN]);
 
-// False: this node signs nothing, as it has no tls-issuer-* settings.
+// False: this node cannot sign, because it has no tls-issuer-* settings.
 bool nl_issuer_signs(const struct nl_issuer *issuer);
-// As nl_tls_issue, with the days of the settings. Takes a millisecond or two.
+// Calls nl_tls_issue with the configured validity. Takes a millisecond or two.
 int nl_issuer_sign(const struct nl_issuer *issuer, const struct nl_tls_request *request,
                    const char *agent_id, uint64_t now_s, char **ret, char *text, size_t size);
 

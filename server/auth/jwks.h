@@ -1,7 +1,7 @@
-// Who comes with a token of an identity provider (JWT): keys from a file or a URL, kept
-// fresh, and what was checked a moment ago.
+// Authenticates the tokens of an identity provider (JWT). Keeps the provider's keys (JWKS) up to
+// date from a file or a URL, and caches recently verified tokens.
 //
-// Loop thread. Settings are looked at anew each time: a reload may change them.
+// Loop thread. The settings are read on every call, because a reload may change them.
 #ifndef NODELINK_SERVER_AUTH_JWKS_H
 #define NODELINK_SERVER_AUTH_JWKS_H
 
@@ -15,14 +15,14 @@ struct nl_jwks;
 
 struct nl_jwks *nl_jwks_new(void);         // NULL: no memory
 void nl_jwks_free(struct nl_jwks *login);  // NULL is allowed
-// Looks after the keys; once a second. True: they are others than at the call before.
+// Call once a second to refresh the keys. True: they have changed since the previous call.
 bool nl_jwks_refresh(struct nl_jwks *login, const struct nl_settings *settings);
-// NULL: it is valid now. Else why not.
+// Returns NULL if the token is valid now, otherwise the reason.
 const char *nl_jwks_check(struct nl_jwks *login, const struct nl_settings *settings,
                           const char *token, uint64_t now_ms, struct nl_jwt *ret);
-// That reason is this node's, not the token's: another node may take it, or this one later.
+// Whether the reason is a problem of this node, so that another node or a retry may succeed.
 bool nl_jwks_cannot_tell(const char *why);
-// When the next token expires that was valid; UINT64_MAX: none does.
+// When the next of the verified tokens expires; UINT64_MAX: never.
 uint64_t nl_jwks_next_expiry_ms(const struct nl_jwks *login, uint64_t now_ms);
 
 #endif

@@ -1,6 +1,6 @@
-// Tokens of an identity provider (JWT): RFC 7515, 7519 and 8725.
+// Verifies the tokens of an identity provider (JWT): RFC 7515, 7519 and 8725.
 //
-// Pure: the caller gives keys and time. Any thread.
+// Pure: the caller supplies the keys and the time. Any thread.
 #ifndef NODELINK_SERVER_AUTH_JWT_H
 #define NODELINK_SERVER_AUTH_JWT_H
 
@@ -11,16 +11,16 @@
 // OpenID Connect allows subjects of 255 bytes. A token must fit into 16 KiB of request headers.
 enum { NL_JWT_TEXT = 256, NL_JWT_LEEWAY_S = 60, NL_JWT_TOKEN_MAX = 15000 };
 
-// Public keys, as a provider publishes them (JWKS). Those that can't sign for us are left out.
+// A provider's public keys (JWKS). Keys that cannot verify a supported signature are skipped.
 struct nl_jwt_keys;
-// NL_EINVAL: it is none, or no key in it is of use, with a sentence in `error`; NL_ENOMEM.
+// NL_EINVAL with a message: the text is not a JWKS, or has no usable key. NL_ENOMEM.
 int nl_jwt_keys_parse(const char *json, size_t len, struct nl_jwt_keys **ret, char *error,
                       size_t error_size);
 void nl_jwt_keys_free(struct nl_jwt_keys *keys);  // NULL is allowed
 
 struct nl_jwt_rules {
-    const char *issuer, *audience;  // `iss` is exactly this; `aud` holds this
-    const char *claim;              // that names the user: "sub"
+    const char *issuer, *audience;  // must equal `iss`; must be in `aud`
+    const char *claim;              // the claim that names the user: "sub"
     uint64_t now_s;                 // wall clock
 };
 struct nl_jwt {
@@ -29,7 +29,7 @@ struct nl_jwt {
 };
 // Whether newer keys of the provider could remove this reason for a refusal.
 bool nl_jwt_needs_other_keys(const char *why);
-// NULL: it is valid. Else why not.
+// Returns NULL if the token is valid, otherwise the reason.
 const char *nl_jwt_check(const struct nl_jwt_keys *keys, const struct nl_jwt_rules *rules,
                          const char *token, struct nl_jwt *ret);
 

@@ -1,7 +1,7 @@
-// Who may do what: the one place that decides, for gRPC, HTTP and events alike.
+// Role-based access control. All decisions for gRPC, HTTP and event streams are made here.
 //
-// Pure: looks at the replicated state only. Labels count as the cluster has set them, never as an
-// agent says of itself.
+// Pure: reads only the replicated state. Only labels that the cluster assigned count, never those
+// that an agent declares itself.
 #ifndef NODELINK_SERVER_AUTH_RBAC_H
 #define NODELINK_SERVER_AUTH_RBAC_H
 
@@ -11,27 +11,27 @@
 
 enum nl_who_kind {
     NL_WHO_NOBODY,    // no credential, or a wrong one
-    NL_WHO_UNSURE,    // a user's token that this node doesn't know, or not yet
+    NL_WHO_UNSURE,    // a user token that this node does not know, or not yet
     NL_WHO_NODE,      // the node itself
-    NL_WHO_SETTINGS,  // with a token of the settings: may do everything
+    NL_WHO_SETTINGS,  // an admin token from the configuration; may do everything
     NL_WHO_USER,
 };
 struct nl_who {
     enum nl_who_kind kind;
-    const char *why;  // of NOBODY and UNSURE, if there is more to say than that it is wrong
-    char user[NL_STATE_USER_NAME_MAX + 1], token[NL_STATE_ACCESS_NAME_MAX + 1];  // of a USER
-    uint32_t of_settings;  // which of the tokens there, from 1 on; 0: none
+    const char *why;  // for NOBODY and UNSURE: a more specific reason, if there is one
+    char user[NL_STATE_USER_NAME_MAX + 1], token[NL_STATE_ACCESS_NAME_MAX + 1];  // for USER
+    uint32_t of_settings;  // the admin token's position in the configuration, from 1; 0: none
 };
 
 enum { NL_ACCESS_WHY = 768 };
-// Whether it is allowed, and by which role of the user (NULL: by none, the token does); or `why`
-// not: which role lacks what. Both may be NULL.
+// Whether the request is allowed. *ret_role is the role that allows it (NULL for an admin token).
+// After a refusal, `why` explains what each role lacks. Both arguments may be NULL.
 bool nl_access_allows(const struct nl_state *state, const struct nl_who *who,
                       const struct nl_wish *wish, const char **ret_role, char why[NL_ACCESS_WHY]);
 // Whether `who` may run this on the agent only because a role names its saved job.
 bool nl_access_only_as_job(const struct nl_state *state, const struct nl_who *who,
                            const char *agent, const Nodelink__V1__TaskSpec *spec);
-// For lists: whether `who` may see this agent, or with `task` this one of it.
+// For lists: whether `who` may see this agent or, if `task` is given, that task.
 bool nl_access_shows(const struct nl_state *state, const struct nl_who *who, const char *agent,
                      const struct nl_task *task);
 // Whether `who` submitted the task, run or schedule of the wish. All tokens of the configuration

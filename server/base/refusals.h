@@ -19,7 +19,7 @@
     PLAIN(NO_QUORUM, "no_quorum") \
     PLAIN(AGENTS_MAX, "agents_max") \
     PLAIN(WATCHES_MAX, "watches_max") \
-    PLAIN(LIMIT_SUBMITS, "limit_submits")            /* too many a second, see limits.h */ \
+    PLAIN(LIMIT_SUBMITS, "limit_submits")            /* rate limited, see rate_limit.h  */ \
     PLAIN(LIMIT_READS, "limit_reads") \
     PLAIN(LIMIT_CONNECTIONS, "limit_connections") \
     PLAIN(NOT_READY, "not_ready")                    /* stopping, or not yet in the cluster */ \

@@ -1,8 +1,8 @@
-// Somebody who types into a task over HTTP: he follows the task's events, which tell him how far he
-// got, and each piece of what he types is a request of its own to the same node.
+// A client's input to a task over HTTP. The client follows the task's event stream, which reports
+// how much input was accepted, and sends each piece as a separate request to the same node.
 //
-// Loop thread. Beneath is a SendInput of ControlService, opened again when the agent has moved. It
-// ends with the stream of events.
+// Loop thread. It uses a SendInput call of ControlService, which is reopened when the agent moves
+// to another node. It ends with the event stream.
 #ifndef NODELINK_SERVER_HTTP_INPUT_STREAM_H
 #define NODELINK_SERVER_HTTP_INPUT_STREAM_H
 
@@ -13,14 +13,14 @@
 
 struct nl_input_stream;
 
-// `request` is the stream's, and stays valid as long as the typist. on_news: there is something new
-// for nl_input_stream_notify; maybe from inside of this call. NL_EINVAL: the request was refused;
-// NL_ENOMEM.
+// `request` is the event stream's request and must outlive the input stream. `on_news` is called,
+// possibly from this call, when nl_input_stream_notify has a change to report. NL_EINVAL: the
+// request was refused; NL_ENOMEM.
 int nl_input_stream_open(struct nl_server *server, struct nl_http_request *request,
                          const struct nl_who *who, void (*on_news)(void *user), void *user,
                          struct nl_input_stream **ret);
 void nl_input_stream_close(struct nl_input_stream *typist);  // NULL is allowed
-// Where it stands, as the data of an event `input`.
+// Appends the current status as the data of an `input` event.
 int nl_input_stream_notify(const struct nl_input_stream *typist, struct nl_buf *out);
 
 // POST /v1/tasks/{id}/input

@@ -1,8 +1,8 @@
-// Times of a cron line, by the rules of cronie: days of the month and of the week add up unless one
-// of them begins with *; what names fixed hours and minutes runs right after an hour that is left
-// out in spring, and once in the doubled one of autumn; a line with * in either follows the clock.
+// Cron expressions, with cronie's rules. Either the day of the month or the weekday has to match,
+// unless one of them starts with *. A fixed time runs right after the hour skipped in spring, and
+// once in the hour repeated in autumn. An expression with * as hour or minute follows the clock.
 //
-// Pure, besides what the caller's function looks up.
+// Pure, apart from the caller's time zone callback.
 #ifndef NODELINK_SERVER_JOBS_CRON_H
 #define NODELINK_SERVER_JOBS_CRON_H
 
@@ -12,16 +12,16 @@
 
 struct nl_cron {
     uint64_t minutes;
-    uint32_t hours, days, months, weekdays;  // bits; Sunday is 0
+    uint32_t hours, days, months, weekdays;  // bit sets; Sunday is 0
     bool any_day, any_weekday, follows_clock;
 };
 
-// NL_EINVAL: error says what is wrong.
+// NL_EINVAL with a message.
 int nl_cron_parse(const char *text, struct nl_cron *ret, char *error, size_t error_size);
 
-// How much a zone is ahead of UTC at that time, in seconds.
+// Returns the zone's offset from UTC at that time, in seconds.
 typedef int32_t (*nl_cron_offset)(void *zone, int64_t utc_s);
-// The first time after `after_s`, in seconds since 1970; 0: it never comes.
+// The first matching time after `after_s`, in seconds since 1970; 0: there is none.
 int64_t nl_cron_next(const struct nl_cron *cron, nl_cron_offset offset, void *zone,
                      int64_t after_s);
 

@@ -1,7 +1,7 @@
-// Saved jobs: what can be one, and the command that a request for one means. Pure.
+// Validates saved jobs, and expands a request for a job into its command. Pure.
 //
-// `{NAME}` in an argument stands for a parameter, and its value never is more than a part of that
-// argument: nothing is given to a shell that a value is in, and no value becomes an option.
+// `{NAME}` in an argument stands for a parameter. Its value always stays inside that argument: it
+// is never passed to a shell as code, and never becomes an option.
 #ifndef NODELINK_SERVER_JOBS_SAVED_JOB_H
 #define NODELINK_SERVER_JOBS_SAVED_JOB_H
 
@@ -11,14 +11,14 @@
 
 enum { NL_SAVED_JOB_WHY = 512 };
 
-// Whether its parameters fit its command; else `why` not.
+// Whether the job's parameters match its command. If not, `why` gives the reason.
 bool nl_saved_job_ok(const Nodelink__V1__JobSet *job, char why[NL_SAVED_JOB_WHY]);
 // Whether `spec`, made from this job, may run for longer than the job's own time limits allow.
 bool nl_saved_job_extended(const Nodelink__V1__JobSet *job, const Nodelink__V1__TaskSpec *spec);
-// What to ask for to get this again: the job's name and its parameters. Points to `spec`.
+// Returns the request that produces `spec` again: the job's name and parameters. Borrows from it.
 Nodelink__V1__TaskSpec nl_saved_job_asked(const Nodelink__V1__TaskSpec *spec);
-// What `asked` means, which has the job's name, parameters, and nothing of a command. *ret is owned
-// (nl_message_clone). NL_EINVAL: `why` not; NL_ENOMEM.
+// Expands `asked`, which has a job's name and parameters but no command. *ret is owned
+// (nl_message_clone). NL_EINVAL: `why` gives the reason; NL_ENOMEM.
 int nl_saved_job_fill(const Nodelink__V1__JobSet *job, const Nodelink__V1__TaskSpec *asked,
                       Nodelink__V1__TaskSpec **ret, char why[NL_SAVED_JOB_WHY]);
 

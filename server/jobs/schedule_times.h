@@ -1,4 +1,4 @@
-// When a schedule's times come, and which agents are meant then. Reads the state only.
+// Computes when a schedule is due and which agents it selects. Only reads the state.
 //
 // Loop thread.
 #ifndef NODELINK_SERVER_JOBS_SCHEDULE_TIMES_H
@@ -6,15 +6,15 @@
 
 #include "cluster/state/state.h"
 
-// The first time after `after_ms`; *ret 0: none comes. NL_EINVAL: error says what is wrong with the
-// schedule's times.
+// Sets *ret to the first due time after `after_ms`, or to 0 if there is none. NL_EINVAL with a
+// message: the schedule's times are invalid.
 int nl_schedule_next(const Nodelink__V1__ScheduleRecord *record, uint64_t after_ms, uint64_t *ret,
                      char *error, size_t error_size);
 
-// What to do about the time that has come, or where a schedule with `replan` continues.
+// The decision for a due time, or the time at which a schedule with `replan` continues.
 struct nl_due {
-    uint64_t next_ms;    // where the schedule stands afterwards
-    const char *reason;  // why no run begins; NULL: one does
+    uint64_t next_ms;    // the schedule's next due time
+    const char *reason;  // why no run starts; NULL: a run starts
 };
 int nl_schedule_judge(const Nodelink__V1__ScheduleRecord *record, uint64_t now_ms,
                       struct nl_due *ret, char *error, size_t error_size);
@@ -23,12 +23,12 @@ int nl_schedule_judge(const Nodelink__V1__ScheduleRecord *record, uint64_t now_m
 bool nl_schedule_catches_up(const struct nl_state *state,
                             const Nodelink__V1__ScheduleRecord *record, uint64_t now_ms);
 
-// The agents of its selection on which who has set it may do this. The ids are the state's, the
-// array is owned. NL_EINVAL: the selection isn't one; NL_ENOMEM.
+// Lists the agents that match the selector and on which the owner may run the command. The array is
+// owned, and the ids point into the state. NL_EINVAL with a message; NL_ENOMEM.
 int nl_schedule_agents(const struct nl_state *state, const Nodelink__V1__Schedule *schedule,
                        char ***ret, size_t *ret_n, char *error, size_t error_size);
 
-// Whether who has set it may have its check done.
+// Whether the schedule's owner may run its check.
 bool nl_schedule_check_ok(const struct nl_state *state, const Nodelink__V1__Schedule *schedule);
 
 #endif

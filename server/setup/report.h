@@ -1,8 +1,8 @@
-// What `init` and `setup` have to say. Any thread.
+// Error output of the `nodelinkd` setup commands. Any thread.
 #ifndef NODELINK_SERVER_SETUP_REPORT_H
 #define NODELINK_SERVER_SETUP_REPORT_H
 
-// "nodelinkd COMMAND: ..." on stderr.
+// Prints "nodelinkd COMMAND: ..." on stderr.
 void nl_setup_report(const char *command, const char *fmt, ...)
     __attribute__((format(printf, 2, 3)));
 // The same; returns exit_code.

@@ -1,5 +1,5 @@
-// Tasks whose standard input was given to a node once, for many of them (TaskSpec.upload): the node
-// that has the agent's stream says it to them, each at its agent's own pace.
+// Delivers an upload (TaskSpec.upload) to the standard input of the tasks that use it. The node
+// that holds an agent's stream sends the data, at that agent's own pace.
 //
 // Loop thread.
 #ifndef NODELINK_SERVER_UPLOADS_DELIVERIES_H
@@ -14,12 +14,12 @@ struct nl_deliveries;
 
 struct nl_deliveries *nl_deliveries_new(struct nl_server *server);  // NULL: no memory
 void nl_deliveries_on_effect(struct nl_deliveries *deliveries, const struct nl_effect *effect);
-// Anything may have changed.
+// The state was replaced, so anything may have changed.
 void nl_deliveries_on_restored(struct nl_deliveries *deliveries);
-// Before the cluster closes. NULL is allowed.
+// Call it before the cluster closes. NULL is allowed.
 void nl_deliveries_stop(struct nl_deliveries *deliveries);
-bool nl_deliveries_idle(const struct nl_deliveries *deliveries);  // no proposal is under way
-// The timer handle is gone when the loop has turned. NULL is allowed.
+bool nl_deliveries_idle(const struct nl_deliveries *deliveries);  // no proposal is in flight
+// The timer handle is freed in the next loop iteration. NULL is allowed.
 void nl_deliveries_close(struct nl_deliveries *deliveries);
 
 #endif

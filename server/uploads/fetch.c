@@ -1,5 +1,4 @@
-// A copy of an upload from another node: from the one that a client gave it to, else from any that
-// has it.
+// Copies an upload from the node that received it from the client, or else from any that has it.
 #include <inttypes.h>
 #include <nodelink/v1/peer.pb-c.h>
 #include <stdio.h>

@@ -1,4 +1,4 @@
-// Ids of uploads: NODE.RANDOM, or NODE.KEY.RANDOM. RANDOM begins with a mark of whose it is.
+// Upload ids: NODE.RANDOM or NODE.KEY.RANDOM. RANDOM starts with a hash of the owner's name.
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>

@@ -1,4 +1,4 @@
-// `nodelink group`: agents by a name, "@NAME" wherever agents are chosen.
+// `nodelink group`: named sets of agents, written as "@NAME" in any selector.
 #include <stdio.h>
 #include <string.h>
 

@@ -1,4 +1,4 @@
-// `nodelink agent pause|resume`: a host that is taken care of.
+// `nodelink agent pause|resume`: takes a host out of service for maintenance, and back in.
 #include <stdio.h>
 #include <string.h>
 

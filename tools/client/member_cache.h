@@ -1,31 +1,30 @@
-// Who the nodes of one of the user's clusters were when one of them was last asked: beside the
-// cluster's entry (common/contexts), in a file of its own, `members`. So a client finds the cluster
-// when no node that the entry names is there any more. A hint: what can't be read or written is
-// passed over. Blocking, any thread.
+// Caches a named cluster's node addresses in the file `members` of its context (common/contexts),
+// so that the client finds the cluster after all configured nodes have been replaced. The cache is
+// only a hint, so read and write errors are ignored. Blocking, any thread.
 #ifndef NODELINK_TOOLS_CLIENT_MEMBER_CACHE_H
 #define NODELINK_TOOLS_CLIENT_MEMBER_CACHE_H
 
 #include <nodelink/v1/control.pb-c.h>
 #include <stdbool.h>
 
-// Zeroed: nothing is known, and nothing kept.
+// A zeroed cache is empty and is never saved.
 struct nl_member_cache {
-    char *path;       // owned; NULL: nothing is kept
-    char *addresses;  // owned; as --addr takes them; NULL: none
-    bool first;       // of those that the entry names none was there: these are asked before them
+    char *path;       // owned; NULL: never saved
+    char *addresses;  // owned; in the format of --addr; NULL: none
+    bool first;       // no configured address answered, so try the cached ones first
 };
 
-// Of the entry in this folder.
+// `folder` is the context's folder.
 void nl_member_cache_load(const char *folder, struct nl_member_cache *ret);
 void nl_member_cache_close(struct nl_member_cache *learned);
-// Whether a node should be asked again: after a day, or after a minute if one was `missed`. Never
-// where the answer couldn't be kept.
+// Whether to refresh the cache: after a day, or after a minute if a node was unreachable
+// (`missed`). Always false if the cache cannot be written.
 bool nl_member_cache_is_due(const struct nl_member_cache *learned, bool missed);
 void nl_member_cache_save(const struct nl_member_cache *learned,
                           const Nodelink__V1__GetStatusReply *status, bool first);
 
-// Follows a new CA that the node at `address` shows, if the one in ca_file vouches for it, and that
-// file belongs to the cluster's entry. As often as the rest.
+// Updates `ca_file` if the node at `address` presents a new CA that the old one has cross-signed.
+// Changes only a file inside the context's folder. Call it when the cache is refreshed.
 void nl_member_cache_trust(const struct nl_member_cache *learned, const char *ca_file,
                            const char *address);
 

@@ -1,4 +1,4 @@
-// Where the last lines of a task's output begin: read from its end backwards, in pieces.
+// Finds where the last lines of a task's output start, by reading backwards in pieces.
 #ifndef NODELINK_TOOLS_CLIENT_TAIL_H
 #define NODELINK_TOOLS_CLIENT_TAIL_H
 
@@ -7,9 +7,9 @@
 
 #include "tools/client/follow.h"
 
-// Sets the offsets of `options` to where the last `lines` lines of each stream begin now, as tail
-// -n counts them, and its attempt to the one they are of. The rest of `options` says how to read.
-// false: *ret_error says why.
+// Sets the offsets in `options` to the start of the last `lines` lines of each stream, counted as
+// by `tail -n`, and sets the attempt they belong to. The other options control the reads. False:
+// *ret_error gives the reason.
 bool nl_tail_find(struct nl_client *client, struct nl_follow_options *options, uint64_t lines,
                   struct nl_client_error *ret_error);
 

@@ -1,12 +1,12 @@
-// Why no node could be connected to, if TLS is why.
+// Adds a TLS diagnosis to the error when no node could be reached.
 #ifndef NODELINK_TOOLS_CLIENT_TLS_REASON_H
 #define NODELINK_TOOLS_CLIENT_TLS_REASON_H
 
 #include "tools/client/client.h"
 
-// For an error with `unreachable`, after all tries: makes a connection of its own to `only`, or to
-// the nodes of the target in order, and puts what it finds into the error's text and next. Blocks
-// for two seconds at most, but for the look-up of a name.
+// Call it for an `unreachable` error after the last attempt. Connects to `only`, or to the target's
+// nodes in order, and writes any finding to the error's `text` and `next`. Blocks for at most two
+// seconds, plus name resolution.
 void nl_tls_reason_add(const struct nl_client_target *target, const char *only,
                        struct nl_client_error *error);
 

@@ -1,9 +1,9 @@
-// Names in the environment that were meant for the command line and are none of its own.
+// Detects misspelled NODELINK_* environment variables.
 #ifndef NODELINK_TOOLS_CORE_ENV_TYPOS_H
 #define NODELINK_TOOLS_CORE_ENV_TYPOS_H
 
-// Says on stderr which name is nearly one that the command line reads and that isn't set. Others
-// may have their own names that begin with NODELINK_: no error.
+// Warns on stderr about a variable whose name is close to a known one that is not set. This is not
+// an error, because other programs may also use the NODELINK_ prefix.
 void nl_env_typos_warn(void);
 
 #endif

@@ -1,7 +1,7 @@
-// One line on a terminal, on stderr: how far a copy is. Whatever else is printed there takes its
-// place, and it is gone at the end.
+// The progress line of a copy, shown on stderr if that is a terminal. The line is erased before any
+// other message, and at the end.
 //
-// On the client's loop.
+// Runs on the client's loop.
 #ifndef NODELINK_TOOLS_CORE_PROGRESS_H
 #define NODELINK_TOOLS_CORE_PROGRESS_H
 
@@ -11,10 +11,10 @@
 #include <uv.h>
 
 struct nl_copy_state {
-    uint64_t bytes;     // done with
-    uint64_t moved;     // of them, by this copy
-    uint64_t size;      // of all; 0: not known
-    const char *phase;  // "": they move
+    uint64_t bytes;     // bytes completed
+    uint64_t moved;     // the part of them that this copy transferred
+    uint64_t size;      // total bytes; 0: unknown
+    const char *phase;  // "": transferring
 };
 
 struct nl_copy_progress {
@@ -22,29 +22,29 @@ struct nl_copy_progress {
     void (*look)(void *user, struct nl_copy_state *ret);
     void *user;
     uv_timer_t timer;
-    bool tell;     // to a program, as lines of JSON on standard output
-    FILE *before;  // stderr; NULL: it isn't shown
+    bool tell;     // print JSON lines on stdout instead, for another program
+    FILE *before;  // the original stderr; NULL: the line is not shown
     FILE *messages;
     uint64_t drawn_ms, changed_ms;
-    uint64_t moved;  // when it was drawn
-    double rate;     // bytes in a second, lately
+    uint64_t moved;  // state.moved at the last redraw
+    double rate;     // recent bytes per second
     bool open, on_screen;
 };
 
-// Nothing unless stderr is a terminal. `title`, `look` and `user` are set.
+// Set `title`, `look` and `user` first. Does nothing unless stderr is a terminal or `tell` is set.
 void nl_copy_progress_open(struct nl_copy_progress *p, uv_loop_t *loop);
-// If it is time: for work that holds up the loop.
+// Redraws if an update is due. Call it from work that blocks the loop.
 void nl_copy_progress_draw(struct nl_copy_progress *p);
 void nl_copy_progress_clear(struct nl_copy_progress *p);
-// The loop still has to turn. More than once is allowed.
+// The loop must run once more afterwards. May be called repeatedly.
 void nl_copy_progress_close(struct nl_copy_progress *p);
-// Lines that another one told so (`tell`, or the agent's program) at the beginning of `said`.
-// Returns how long they are; *ret is as the last one says. Pure.
+// Parses the progress lines (from `tell` or the agent) at the start of `said`. Returns their total
+// length and sets *ret from the last one. Pure.
 size_t nl_copy_progress_told(const char *said, size_t len, struct nl_copy_state *ret);
-// Bytes in a second from what `state` says, each time it is shown.
+// Updates the transfer rate from `state`. Called for each redraw.
 void nl_copy_progress_measure(struct nl_copy_progress *p, struct nl_copy_state *state,
                               uint64_t now_ms);
-// The line itself; `rate`: bytes in a second, 0: not known. Pure.
+// Formats the line. `rate` is in bytes per second; 0: unknown. Pure.
 void nl_copy_progress_text(char *out, size_t size, const char *title,
                            const struct nl_copy_state *state, double rate);
 

@@ -1,23 +1,23 @@
-// Taking away what has a name: users, roles, tokens, jobs, groups.
+// Deletes a named object: a user, role, token, job or group.
 #ifndef NODELINK_TOOLS_CORE_REMOVE_H
 #define NODELINK_TOOLS_CORE_REMOVE_H
 
 #include "tools/core/cli.h"
 
 struct nl_removal {
-    const char *method;  // its reply has `existed`
+    const char *method;  // its reply must have the field `existed`
     const ProtobufCMessage *request;
     const char *verb;         // "remove", "revoke"
     const char *kind, *name;  // "user", "ann"
-    const char *key;          // of the name, in JSON
+    const char *key;          // the JSON key for the name
     // Optional: reports more of the reply, into `json` or, if that is NULL, on stdout.
     void (*report)(const ProtobufCMessage *reply, json_t *json);
 };
-// Does it and says so. What was not there is a failure.
+// Deletes the object and prints the result. A missing object is an error.
 int nl_remove(const struct nl_cli *cli, const struct nl_removal *removal);
 
-// The id that a token is revoked by, also out of a whole one: "nlu_ID_SECRET", "nlj_ID_...". Ends
-// the text behind it, so that the secret is shown nowhere.
+// Returns the id of a token, given the id or the whole token ("nlu_ID_SECRET", "nlj_ID_...").
+// Truncates `text` after the id, so that the secret is never printed.
 char *nl_token_id(char *text);
 
 #endif

@@ -1,4 +1,4 @@
-// What a command or a container may take, as flags say it.
+// Parses the resource limit flags of a command or container.
 #ifndef NODELINK_TOOLS_CORE_RESOURCES_H
 #define NODELINK_TOOLS_CORE_RESOURCES_H
 
@@ -6,7 +6,7 @@
 
 #include "tools/core/cli.h"
 
-// --memory 512M and --cpus 1.5; NULL: not given, *ret stays. NL_EXIT_OK, or NL_EXIT_USAGE, said.
+// Parses --memory 512M and --cpus 1.5; NULL is skipped. Prints any error and returns an exit code.
 int nl_resources_read(const struct nl_cli *cli, const char *memory, const char *cpus,
                       uint64_t *ret_memory_bytes, uint64_t *ret_cpu_millis);
 

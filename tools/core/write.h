@@ -1,4 +1,4 @@
-// Tasks' output to this process's own: the reader may be slow, or leave.
+// Writes a task's output to this process's output, whose reader may be slow or may exit.
 #ifndef NODELINK_TOOLS_CORE_WRITE_H
 #define NODELINK_TOOLS_CORE_WRITE_H
 
@@ -6,8 +6,8 @@
 
 #include "tools/core/cli.h"
 
-// All of it, or what was written before the reader went away. NL_OK; NL_ECLOSED: nobody reads;
-// NL_ECANCELED: Ctrl-C twice; NL_EIO, said on stderr.
+// Writes all of the data, or as much as the reader accepted. NL_OK; NL_ECLOSED: the reader has
+// exited; NL_ECANCELED: Ctrl-C was pressed twice; NL_EIO, which is reported on stderr.
 int nl_cli_write(const struct nl_cli *cli, int fd, const void *data, size_t len);
 
 #endif

@@ -1,4 +1,4 @@
-// Keeps secrets out of what others will read.
+// Removes secrets from a debug report.
 #ifndef NODELINK_TOOLS_DEBUG_REDACT_H
 #define NODELINK_TOOLS_DEBUG_REDACT_H
 
@@ -13,16 +13,16 @@ struct nl_secrets {
 
 void nl_secrets_close(struct nl_secrets *secrets);  // wipes them
 void nl_secrets_add(struct nl_secrets *secrets, const char *text);
-// Each line of a file with a token, a secret or a key; one that can't be read is none of ours.
+// Adds each line of a token, secret or key file. An unreadable file is skipped.
 void nl_secrets_add_file(struct nl_secrets *secrets, const char *path);
 
-// Puts stars over all of them in the text, over private keys and join tokens, and over what follows
-// "Bearer" and "access_token=".
+// Overwrites with asterisks all known secrets, private keys, join and user tokens, and the values
+// after "Bearer" and "access_token=".
 void nl_redact(const struct nl_secrets *secrets, char *text, size_t len);
 
-// Settings of a node, an agent or the client as they may be shown: without comments, where anything
-// may stand, and without values that are or may be secrets. Files that hold some are named, and
-// their contents added to `secrets`; names of files begin in `dir` (NULL: as they are).
+// Copies a configuration file without its comments, which may contain anything, and without values
+// that may be secrets. The names of secret files stay, and their contents are added to `secrets`.
+// Relative names are resolved against `dir` unless it is NULL.
 int nl_redact_settings(const char *text, const char *dir, struct nl_secrets *secrets,
                        struct nl_buf *ret);
 

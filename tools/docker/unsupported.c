@@ -1,5 +1,5 @@
-// What people type at docker and `nodelink docker` does not have: said, with what does it instead.
-// docs/guides/docker.md has the same in short.
+// Docker flags that `nodelink docker` does not support, each with the alternative that the error
+// suggests. docs/guides/docker.md has a summary.
 #include "tools/docker/docker.h"
 
 #define OUT(name, letter, why) \

@@ -33,7 +33,7 @@ struct nl_drill_scenario {
 extern const struct nl_drill_scenario NL_DRILL_FAULTS[];   // faults.c; a row of zeros ends it
 extern const struct nl_drill_scenario NL_DRILL_MEMBERS[];  // members.c
 
-// ---- waiting (look.c) --------------------------------------------------------
+// ---- waiting (observe.c) -----------------------------------------------------
 
 void nl_drill_pause_ms(struct nl_drill *d, uint64_t ms);
 // The leader's name, "" if there is none; or NULL. Whether all nodes are well.

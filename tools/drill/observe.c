@@ -1,4 +1,4 @@
-// How the cluster is, and waiting for it, while the load goes on.
+// Reads the cluster's status and waits for changes while the drill's tasks keep running.
 #include <stdio.h>
 #include <string.h>
 

@@ -1,4 +1,4 @@
-// A task whose agent is not connected: said, or not waited for.
+// Handles a task whose agent is disconnected: reports the wait, or cancels the task.
 #ifndef NODELINK_TOOLS_RUN_DISCONNECTED_H
 #define NODELINK_TOOLS_RUN_DISCONNECTED_H
 
@@ -8,15 +8,15 @@
 
 #include "tools/client/client.h"
 
-// Says once on stderr for how long the agent of a task that does not start has been away, and how
-// long it is waited for. An agent that is there costs no call unless its task takes long to start.
+// Prints once on stderr how long the agent has been disconnected and how long the task will wait. A
+// connected agent costs no extra call unless its task is slow to start.
 //
-// Embedded; the first group is set by the caller and stays until nl_client_free.
+// Embedded. The caller sets the first group of fields, which must stay valid until nl_client_free.
 struct nl_run_disconnected {
     struct nl_client *client;
     const char *agent;
     const Nodelink__V1__TaskSpec *spec;
-    void (*before)(void *user);  // something is about to be printed; or NULL
+    void (*before)(void *user);  // called before printing; or NULL
     void *user;
 
     uv_timer_t timer;
@@ -25,15 +25,15 @@ struct nl_run_disconnected {
     Nodelink__V1__GetAgentRequest request;
     Nodelink__V1__ReadOptions read;
 };
-// The task was taken and is in this state; then: it changed to that.
+// Call the first when the task is accepted, and the second whenever its state changes.
 void nl_run_disconnected_watch(struct nl_run_disconnected *away, Nodelink__V1__TaskState state);
 void nl_run_disconnected_task(struct nl_run_disconnected *away, Nodelink__V1__TaskState state);
-// Nothing to say any more. Also of one that never watched.
+// Stops watching. Also allowed if watching never started.
 void nl_run_disconnected_over(struct nl_run_disconnected *away);
 
-// --wait-for-agent 0s: takes back a task that was taken for an agent that is not connected. done
-// comes once: `error` says that it was refused, or may run after all; NULL: its agent came in the
-// same moment and has it.
+// For --wait-for-agent 0s: cancels a task that was accepted for a disconnected agent. `done` is
+// called once. `error` reports that the task was refused, or that it may still run. It is NULL if
+// the agent connected just in time and has the task.
 struct nl_run_take_back {
     const char *task_id, *agent;
     void (*done)(void *user, const struct nl_client_error *error);

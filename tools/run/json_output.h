@@ -1,4 +1,4 @@
-// What a task said, as -o json has it.
+// Formats a task's output for -o json.
 #ifndef NODELINK_TOOLS_RUN_JSON_OUTPUT_H
 #define NODELINK_TOOLS_RUN_JSON_OUTPUT_H
 
@@ -11,16 +11,16 @@
 #include "tools/run/run.h"
 
 struct nl_run_json_output {
-    const struct nl_buf *text[NL_N_STREAMS];  // the beginning
-    uint64_t bytes[NL_N_STREAMS];             // that came
-    bool complete;                            // no other ones were written
+    const struct nl_buf *text[NL_N_STREAMS];  // the start of each stream
+    uint64_t bytes[NL_N_STREAMS];             // bytes received
+    bool complete;                            // the task wrote nothing else
 };
 
-// How much of a stream is wanted.
+// How many bytes of a stream to keep.
 size_t nl_run_json_output_max(const struct nl_run_plan *plan, enum nl_stream stream);
-// These are all bytes that the task wrote. `task` may be NULL.
+// Whether `bytes` covers everything that the task wrote. `task` may be NULL.
 bool nl_run_json_output_all(const Nodelink__V1__Task *task, const uint64_t bytes[NL_N_STREAMS]);
-// Sets stdout, stderr, output_complete and the like, and with plan->objects these.
+// Sets stdout, stderr, their _truncated flags, output_complete and, with plan->objects, objects.
 void nl_run_json_output_render(json_t *object, const struct nl_run_plan *plan,
                                const struct nl_run_json_output *said, int exit_code);
 

@@ -1,11 +1,11 @@
-// For tasks that much is said to or by: the node that has the agent's stream passes it on alone,
-// any other one by way of that.
+// For tasks with much input or output. Connecting to the node that holds the agent's stream saves
+// forwarding the data through a second node.
 #ifndef NODELINK_TOOLS_RUN_OWNER_NODE_H
 #define NODELINK_TOOLS_RUN_OWNER_NODE_H
 
 #include "tools/client/client.h"
 
-// Goes to that node, if it is one of the client's. What can't be found out changes nothing.
+// Switches to that node if the client knows its address. Does nothing if the lookup fails.
 void nl_run_connect_to_owner(struct nl_client *client, const char *agent);
 
 #endif

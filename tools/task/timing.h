@@ -1,4 +1,4 @@
-// Where a task's time went, for people and as JSON.
+// Prints how long each phase of a task took, as text or JSON.
 #ifndef NODELINK_TOOLS_TASK_TIMING_H
 #define NODELINK_TOOLS_TASK_TIMING_H
 

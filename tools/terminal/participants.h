@@ -1,5 +1,5 @@
-// Who is at sessions. Only their agents know, as clients come through any node: each is asked, all
-// at the same time. On the client's loop, which runs meanwhile.
+// Finds out who is attached to sessions. Clients connect through any node, so only the agents know.
+// They are all queried in parallel, while the client's loop runs.
 #ifndef NODELINK_TOOLS_TERMINAL_PARTICIPANTS_H
 #define NODELINK_TOOLS_TERMINAL_PARTICIPANTS_H
 
@@ -9,16 +9,16 @@
 
 #include "tools/client/client.h"
 
-// What an agent said; NULL: nothing, within 2 s. Free with nl_rpc_message_free.
+// An agent's answer, or NULL if none arrived within 2 s. Free with nl_rpc_message_free.
 typedef Nodelink__V1__InputTaken nl_participants;
 
-// Fills ret[n].
+// Fills the `n` elements of `ret`.
 void nl_participants_ask(struct nl_client *client, Nodelink__V1__Task *const *tasks, size_t n,
                          nl_participants **ret);
 // "anna@pc (types), bob@pc (watches)", "nobody for 3m12s", "?". At most `size` bytes, NUL included.
 void nl_participants_text(const nl_participants *answer, char *out, size_t size);
 // "yes", "no", "not whole", "?".
 const char *nl_participants_recorded(const nl_participants *answer);
-json_t *nl_participants_json(const nl_participants *answer);  // null: not known
+json_t *nl_participants_json(const nl_participants *answer);  // null: unknown
 
 #endif

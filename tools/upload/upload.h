@@ -1,5 +1,5 @@
-// What many tasks are to read, or one that goes on without its client: given to the cluster once
-// (ControlService.Upload).
+// Uploads input to the cluster once (ControlService.Upload), for many tasks or for a task that
+// continues without its client.
 #ifndef NODELINK_TOOLS_UPLOAD_UPLOAD_H
 #define NODELINK_TOOLS_UPLOAD_UPLOAD_H
 
@@ -12,15 +12,15 @@
 struct nl_uploaded;
 
 struct nl_upload_input {
-    const char *what;  // "give the cluster ...", for errors
+    const char *what;  // describes the operation in errors
     struct nl_upload_origin supply;
-    uint64_t size;  // of all; 0: not known
-    char key[65];   // names it, so that it can be gone on with; "": it can't
+    uint64_t size;  // total bytes; 0: unknown
+    char key[65];   // identifies the upload for resuming; "": not resumable
 };
 
-// Gives it to a node. If that one or this program dies, it goes on with what another node, or the
-// same one, has of it. NL_EXIT_OK, or it was said on stderr. The cluster keeps it until
-// nl_uploaded_free, and beyond that while a task needs it. Runs a client's loop.
+// Uploads to a node, and runs a client's loop meanwhile. After that node or this program dies, the
+// upload resumes from the data that a node already has. Prints any error and returns an exit code.
+// The cluster keeps the upload until nl_uploaded_free, and after that while a task needs it.
 int nl_upload_send(struct nl_cli *cli, const struct nl_upload_input *source, uint64_t patience_ms,
                    struct nl_uploaded **ret);
 const char *nl_uploaded_id(const struct nl_uploaded *given);

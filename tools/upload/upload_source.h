@@ -1,7 +1,7 @@
-// A stream that is given to the cluster, from wherever it is to go on: what can be read again is,
-// and compared; of the rest, as of standard input, the last MiBs are kept.
+// The data of an upload, which can resume at any offset. A repeatable source is read again and
+// verified. For any other, such as standard input, the last 16 MiB are buffered.
 //
-// Calls wait as long as the source does: for the disk, or for standard input.
+// Calls block for as long as the source does.
 #ifndef NODELINK_TOOLS_UPLOAD_UPLOAD_SOURCE_H
 #define NODELINK_TOOLS_UPLOAD_UPLOAD_SOURCE_H
 
@@ -14,27 +14,27 @@ struct nl_upload_source;
 enum { NL_UPLOAD_SOURCE_PIECE_MAX = 256 * 1024 };
 
 struct nl_upload_origin {
-    int (*begin)(void *user);  // what is read next is the beginning. NL_ENOMEM
-    size_t (*read)(void *user, uint8_t *data, size_t size);  // 0: the end
+    int (*begin)(void *user);                                // rewinds to the start; NL_ENOMEM
+    size_t (*read)(void *user, uint8_t *data, size_t size);  // 0: end of data
     void *user;
-    bool once;  // it can't be read again
+    bool once;  // the source can be read only once
 };
 // NL_ENOMEM.
 int nl_upload_source_new(const struct nl_upload_origin *source, struct nl_upload_source **ret);
 void nl_upload_source_free(struct nl_upload_source *s);  // NULL is allowed
 
-// What comes next, until nl_upload_source_sent; NULL: nothing, for ever (*ret_end) or until more is
-// kept elsewhere.
+// Returns the next bytes, which stay current until nl_upload_source_sent. NULL: the data has ended
+// (*ret_end), or the buffer is full until nl_upload_source_kept frees space.
 const uint8_t *nl_upload_source_next(struct nl_upload_source *s, size_t *ret_len, bool *ret_end);
 void nl_upload_source_sent(struct nl_upload_source *s, size_t len);
-uint64_t nl_upload_source_at(const struct nl_upload_source *s);  // offset of what comes next
-// Nobody will ask for what is before this offset again.
+uint64_t nl_upload_source_at(const struct nl_upload_source *s);  // offset of the next byte
+// The data before `offset` is stored safely and will not be requested again.
 void nl_upload_source_kept(struct nl_upload_source *s, uint64_t offset);
 
-// To `offset`, where the XXH3 of all before is `sum`. NL_OK; NL_EGAP: it isn't kept any more;
-// NL_EAGAIN: nl_upload_source_seek_on says when.
+// Seeks to `offset`; `sum` is the XXH3 of the data before it. NL_OK; NL_EGAP: the data is no longer
+// buffered; NL_EAGAIN: continue with nl_upload_source_seek_on.
 int nl_upload_source_seek(struct nl_upload_source *s, uint64_t offset, uint64_t sum);
-// A part of the way. NL_OK: there. NL_EAGAIN: once more. NL_ECORRUPT: it is another stream by now.
+// Continues a seek. NL_OK: done. NL_EAGAIN: call again. NL_ECORRUPT: the source has changed.
 int nl_upload_source_seek_on(struct nl_upload_source *s);
 
 #endif
