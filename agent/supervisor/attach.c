@@ -49,7 +49,7 @@ void sup_send_to_link(struct sup_driver *d, Nodelink__V1__FromSupervisor *m) {
     int rv = nl_sup_frame_encode(&d->link->out, &m->base);
     if (rv != NL_OK) {
         // The link asks for everything again when it attaches.
-        hang_up(d, d->link, "no memory for a message to it");
+        hang_up(d, d->link, "out of memory for a message to the link");
     }
 }
 
@@ -322,8 +322,8 @@ static const char *disk_refusal(struct sup_driver *d) {
 
 static void warn_of_other_request(const struct sup_task *t, const uint8_t *digest) {
     if (memcmp(t->digest, digest, NL_SHA256_LEN) != 0) {
-        nl_log(NL_LOG_WARN, "supervisor", "a known task came with another request; not run", "task",
-               t->id, NULL);
+        nl_log(NL_LOG_WARN, "supervisor", "a different request reuses a known task id; not run",
+               "task", t->id, NULL);
     }
 }
 
@@ -496,7 +496,7 @@ static void process(struct sup_driver *d, struct sup_conn *conn) {
     if (rv != NL_OK && rv != NL_EAGAIN) {
         nl_log(NL_LOG_WARN, "supervisor", "malformed frame from the link", "error", nl_strerror(rv),
                NULL);
-        hang_up(d, conn, "it sent what it must not");
+        hang_up(d, conn, "it sent an invalid message");
     }
 }
 
