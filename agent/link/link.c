@@ -724,10 +724,7 @@ static int run_on_loop(struct link *l) {
         rv = nl_link_http_open(&l->http, &l->loop, l->settings.http_listen, why, sizeof why);
     }
     if (rv == NL_OK) {
-        const char *reason = "";
-        rv = nl_link_traces_open(&l->traces, l->settings.trace_endpoint, l->settings.agent_id,
-                                 &reason);
-        snprintf(why, sizeof why, "%s", reason);
+        rv = nl_link_traces_open(&l->traces, &l->settings.trace, l->settings.agent_id);
     }
     if (rv == NL_OK) {
         rv = NL_FAILPOINT("link.start.rpc") ? NL_EIO : nl_rpc_new(&l->loop, &l->rpc);

@@ -13,7 +13,6 @@
 #include "common/config/config_help.h"
 #include "common/config/textfile.h"
 #include "common/tls/tls_files.h"
-#include "common/trace/post.h"
 
 enum { SERVERS_FILE_LEN_MAX = 64 * 1024, LABELS_MAX = 64, LABEL_KEY_SIZE = 128 };
 
@@ -129,9 +128,12 @@ static const struct nl_config_key KEYS[] = {
          "Log file of the supervisor. By default it logs to the same place as the agent.")},
     {KEY("http-listen", NL_CONFIG_STRING, http_listen, NULL, "HTTP_LISTEN",
          "Loopback HOST:PORT for /healthz and /metrics. HTTP is off unless this is set.")},
-    {KEY("trace-endpoint", NL_CONFIG_STRING, trace_endpoint, NULL, "TRACE_ENDPOINT",
+    {KEY("trace-endpoint", NL_CONFIG_STRING, trace.endpoint, NULL, "TRACE_ENDPOINT",
          "OpenTelemetry (OTLP) collector for the spans of traced tasks: http://HOST:4318 or "
-         "grpc://HOST:4317. Tracing is off unless this is set.")},
+         "grpc://HOST:4317. Tracing is off unless this or OTEL_EXPORTER_OTLP_ENDPOINT is set.")},
+    {KEY("trace-headers-file", NL_CONFIG_STRING, trace.headers_file, NULL, "TRACE_HEADERS_FILE",
+         "File (mode 0600) with headers for the collector, such as Authorization, one "
+         "'Name: value' on each line. It is read again for every request.")},
     {.key = NULL},
 };
 
@@ -218,19 +220,6 @@ static int check_log(const struct nl_link_settings *s, struct nl_config_error *e
 }
 
 // It serves without credentials, to this host only.
-static int check_traces(const struct nl_link_settings *s, struct nl_config_error *error) {
-    struct nl_post_url url;
-    const char *why = "";
-    if (s->trace_endpoint == NULL) {
-        return NL_OK;
-    }
-    int rv = nl_post_url_parse(s->trace_endpoint, &url, &why);
-    nl_post_url_close(&url);
-    return rv == NL_OK ? NL_OK
-                       : nl_config_refuse(&s->origins, error, "trace-endpoint", "'%s' %s",
-                                          s->trace_endpoint, why);
-}
-
 static int check_http(const struct nl_link_settings *s, struct nl_config_error *error) {
     char *host = NULL;
     uint16_t port = 0;
@@ -292,7 +281,7 @@ static int check(const struct nl_link_settings *s, struct nl_config_error *error
         rv = check_http(s, error);
     }
     if (rv == NL_OK) {
-        rv = check_traces(s, error);
+        rv = nl_otlp_check(&s->trace, &s->origins, NULL, error);
     }
     return rv == NL_OK ? check_servers(s, error) : rv;
 }

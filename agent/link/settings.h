@@ -7,6 +7,7 @@
 #include <stdint.h>
 
 #include "common/config/config.h"
+#include "common/trace/config.h"
 
 struct nl_link_settings {
     char *agent_id;
@@ -36,8 +37,8 @@ struct nl_link_settings {
     char *spool_full;  // "wait", "drop"
     char *supervisor_log;
     bool compress;
-    char *http_listen;     // NULL: not
-    char *trace_endpoint;  // NULL: none
+    char *http_listen;  // NULL: not
+    struct nl_otlp_settings trace;
     struct nl_config_origins origins;
 };
 

@@ -15,11 +15,11 @@ struct nl_link_traced {
     char task_id[];
 };
 
-int nl_link_traces_open(struct nl_link_traces *t, const char *endpoint, const char *agent_id,
-                        const char **why) {
+int nl_link_traces_open(struct nl_link_traces *t, const struct nl_otlp_settings *settings,
+                        const char *agent_id) {
     const struct nl_span_source source = {"nodelink-agent", NL_VERSION, agent_id};
     *t = (struct nl_link_traces){.agent_id = agent_id};
-    return endpoint != NULL ? nl_exporter_new(endpoint, &source, &t->exporter, why) : NL_OK;
+    return nl_exporter_new(settings, &source, &t->exporter);
 }
 
 static void forget(struct nl_link_traces *t, struct nl_link_traced *task) {

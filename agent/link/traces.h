@@ -17,9 +17,9 @@ struct nl_link_traces {
     struct nl_link_traced *tasks;  // that run; uthash
 };
 
-// NL_EINVAL with a sentence about the endpoint; NL_ENOMEM. endpoint NULL: nothing is told.
-int nl_link_traces_open(struct nl_link_traces *traces, const char *endpoint, const char *agent_id,
-                        const char **why);
+// NL_OK, also if tracing is off; NL_ENOMEM.
+int nl_link_traces_open(struct nl_link_traces *traces, const struct nl_otlp_settings *settings,
+                        const char *agent_id);
 void nl_link_traces_close(struct nl_link_traces *traces);
 
 void nl_link_traces_on_request(struct nl_link_traces *traces,

@@ -64,7 +64,7 @@ uint8_t sup_docker_flags(const Nodelink__V1__SupRun *run) {
 // task's to have. Its settings are nobody's. The list is owned, its entries are not; NULL: no
 // memory.
 static char **own_env(size_t *ret_n) {
-    static const char settings[] = "NODELINK_";
+    static const char settings[] = "NODELINK_", otlp[] = "OTEL_EXPORTER_OTLP_";
     size_t n = 0;
     while (environ[n] != NULL) {
         n++;
@@ -73,7 +73,8 @@ static char **own_env(size_t *ret_n) {
     *ret_n = 0;
     for (size_t i = 0; list != NULL && i < n; i++) {
         bool named = strchr(environ[i], '=') != NULL && environ[i][0] != '=';
-        if (named && strncmp(environ[i], settings, sizeof settings - 1) != 0) {
+        if (named && strncmp(environ[i], settings, sizeof settings - 1) != 0 &&
+            strncmp(environ[i], otlp, sizeof otlp - 1) != 0) {
             list[(*ret_n)++] = environ[i];
         }
     }

@@ -20,13 +20,15 @@ add_custom_command(
     COMMENT "descriptors for reflection"
     VERBATIM)
 
+nl_library(nl_rpc_codes SOURCES code_name.c LINK nl_messages nl_base nl::protobufc nl::uv)
+
 nl_library(nl_rpc
     SOURCES accept.c args.c bind_probe.c call.c client.c close.c credentials.c deliver.c ending.c
         figures.c first_reply.c health.c inflate.c local.c metadata.c pings.c preauth.c recv.c
         reflection.c route.c rpc.c self_check.c send.c server.c unpack.c ${descriptors}.c
         interpose/accept_guard.c interpose/accept_queue.c interpose/bind_family.c
         interpose/connect_options.c interpose/epoll_rearm.c interpose/preauth_guard.c
-    LINK nl_messages nl_base nl::protobufc nl::uv
+    LINK nl_rpc_codes
     PRIVATE_LINK nl_rpc_proto nl::grpc nl::zlib Threads::Threads)
 
 # rpc.c calls one function of Abseil, whose name in C++ has a namespace that each release renames.
@@ -36,8 +38,7 @@ string(REGEX REPLACE ".* " "" space "${space}")
 string(LENGTH "${space}" length)
 set_source_files_properties(rpc.c PROPERTIES COMPILE_DEFINITIONS NL_ABSL="4absl${length}${space}")
 
-nl_library(nl_rpc_once SOURCES once.c LINK nl_messages nl_base nl::protobufc nl::uv
-    PRIVATE_LINK nl::grpc)
+nl_library(nl_rpc_once SOURCES once.c LINK nl_rpc_codes PRIVATE_LINK nl::grpc)
 
 # server.c refers to accept_guard.c, so the guard is in every executable with a server; this name
 # is for those who want to say so.

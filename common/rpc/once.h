@@ -7,18 +7,31 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "common/base/buf.h"
 #include "common/rpc/rpc.h"
 
 struct nl_rpc_once {
-    const char *address;      // "host:port"
-    const char *method;       // "/package.Service/Method"
-    bool tls;                 // by the system's CAs, or those of SSL_CERT_FILE
-    const void *head, *body;  // of the request, one after the other
-    size_t head_len, body_len;
+    const char *address;  // "host:port"
+    const char *method;   // "/package.Service/Method"
+    const char *user_agent;
+    bool tls, gzip;
+    const char *ca_file;                       // NULL: the CAs of SSL_CERT_FILE, or the system's
+    const char *cert_file, *key_file;          // for mutual TLS; or both NULL
+    const char *const *names, *const *values;  // of metadata; they must be valid for gRPC
+    size_t n_headers;
+    const struct nl_buf *request;
     uint32_t timeout_ms;
     bool (*is_over)(void *user);  // looked at now and then: the call is cancelled. Or NULL
     void *user;
 };
-enum nl_rpc_code nl_rpc_once(const struct nl_rpc_once *once, char *why, size_t why_size);
+
+struct nl_rpc_once_result {
+    enum nl_rpc_code code;
+    struct nl_buf message;  // of the status; not terminated
+    struct nl_buf details;  // an encoded google.rpc.Status; or empty
+    struct nl_buf response;
+};
+void nl_rpc_once(const struct nl_rpc_once *once, struct nl_rpc_once_result *ret);
+void nl_rpc_once_result_close(struct nl_rpc_once_result *result);
 
 #endif

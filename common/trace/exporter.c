@@ -1,6 +1,7 @@
 #include "common/trace/exporter.h"
 
 #include <pthread.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
@@ -11,17 +12,14 @@
 #include "common/base/err.h"
 #include "common/base/log.h"
 #include "common/base/thread.h"
-#include "common/trace/grpc_post.h"
+#include "common/trace/post.h"
 
 enum {
     QUEUE_BYTES_MAX = 4 << 20,
-    SEND_AT_BYTES = 1 << 20,  // else once in a while
+    // Below gRPC's default limit of 4 MiB, and within nginx's of 1 MiB.
+    REQUEST_BYTES_MAX = 1 << 20,
+    SEND_AT_BYTES = REQUEST_BYTES_MAX / 2,  // else once in a while
     GATHER_MS = 1000,
-    POST_MS = 10000,
-    TRIES_MAX = 6,
-    BACKOFF_MS = 1000,
-    BACKOFF_MS_MAX = 30000,
-    RETRY_AFTER_MS_MAX = 300000,
     LINES_MS = 60000,  // one of a kind in the log
 };
 
@@ -31,19 +29,22 @@ struct nl_exporter {
     pthread_mutex_t lock;
     pthread_cond_t wake, over;
     struct nl_buf queue;  // encoded spans
-    uint64_t n_queued;
+    struct nl_log_limit overflows;
     struct nl_exporter_stats stats;
     bool closing, cut, thread_ended, abandoned;
     // The thread's own.
-    struct nl_post_url url;
+    struct nl_otlp_config config;
     char *service, *version, *instance;
-    struct nl_buf batch;
-    uint64_t n_batch;
-    struct nl_log_limit waits, drops;
+    char user_agent[100];
+    void *connection;       // see nl_http_post
+    struct nl_buf batch;    // the spans being sent
+    struct nl_buf request;  // some of them, with the head of a request
+    struct nl_log_limit waits, drops, notices;
 };
 
 static void free_exporter(struct nl_exporter *e) {
-    nl_post_url_close(&e->url);
+    nl_otlp_config_close(&e->config);
+    nl_buf_close(&e->request);
     nl_buf_close(&e->queue);
     nl_buf_close(&e->batch);
     free(e->service);
@@ -70,11 +71,12 @@ void nl_exporter_put(struct nl_exporter *e, const struct nl_span *span) {
     size_t before = e->queue.len;
     if (len == 0 || nl_buf_append(&e->queue, data, len) != NL_OK) {
         e->stats.dropped++;
-    } else {
-        e->n_queued++;
-        if (before == 0 || (before < SEND_AT_BYTES && e->queue.len >= SEND_AT_BYTES)) {
-            pthread_cond_signal(&e->wake);
-        }
+        nl_log_limited(&e->overflows, nl_clock_mono_ms(), 1, LINES_MS, NL_LOG_WARN, "trace",
+                       len == 0 ? "dropping a span that is too large"
+                                : "the span queue is full: dropping new spans",
+                       "collector", e->config.address, NULL);
+    } else if (before == 0 || (before < SEND_AT_BYTES && e->queue.len >= SEND_AT_BYTES)) {
+        pthread_cond_signal(&e->wake);
     }
     pthread_mutex_unlock(&e->lock);
 }
@@ -124,26 +126,10 @@ static bool is_over(void *user) {
     return cut;
 }
 
-uint64_t nl_exporter_retry_ms(const struct nl_post_answer *answer, uint32_t tries,
-                              uint64_t random) {
-    unsigned status = answer->status;
-    bool again = status == 0 || status == 429 || status == 502 || status == 503 || status == 504;
-    if (!again || tries >= TRIES_MAX) {
-        return UINT64_MAX;
-    }
-    if (status != 0 && answer->retry_after_ms != UINT64_MAX) {
-        return answer->retry_after_ms <= RETRY_AFTER_MS_MAX ? answer->retry_after_ms : UINT64_MAX;
-    }
-    uint64_t most = (uint64_t)BACKOFF_MS << (tries > 0 ? tries - 1 : 0);
-    most = most < BACKOFF_MS_MAX ? most : BACKOFF_MS_MAX;
-    return most / 2 + random % (most / 2 + 1);
-}
-
 // Sleeps; false: it is to end.
 static bool rest(struct nl_exporter *e, uint64_t ms) {
     struct timespec until = in_ms(ms);
     pthread_mutex_lock(&e->lock);
-    e->stats.retries++;
     while (!e->closing && pthread_cond_timedwait(&e->wake, &e->lock, &until) == 0) {
     }
     bool goes_on = !e->closing;
@@ -151,66 +137,113 @@ static bool rest(struct nl_exporter *e, uint64_t ms) {
     return goes_on;
 }
 
-static void say(struct nl_exporter *e, const struct nl_post_answer *answer, bool again) {
-    nl_log_limited(again ? &e->waits : &e->drops, nl_clock_mono_ms(), 1, LINES_MS, NL_LOG_WARN,
-                   "trace",
-                   again ? "the collector does not take spans now: trying again"
-                         : "spans were dropped: the collector did not take them",
-                   "collector", e->url.address, "status", nl_log_u64(answer->status).s, "why",
-                   *answer->why != '\0' ? answer->why : "look into its log", "spans",
-                   nl_log_u64(e->n_batch).s, NULL);
+static void count(struct nl_exporter *e, uint64_t *counter, uint64_t n) {
+    pthread_mutex_lock(&e->lock);
+    *counter += n;
+    pthread_mutex_unlock(&e->lock);
 }
 
-static bool send_batch(struct nl_exporter *e) {
+static void report(const struct nl_exporter *e, struct nl_log_limit *limit, const char *event,
+                   const struct nl_otlp_reply *reply, uint64_t spans) {
+    nl_log_limited(limit, nl_clock_mono_ms(), 1, LINES_MS, NL_LOG_WARN, "trace", event, "collector",
+                   e->config.address, "status", reply->status, "spans", nl_log_u64(spans).s, "why",
+                   *reply->message != '\0' ? reply->message : "see the collector's log",
+                   reply->hint != NULL ? "next" : NULL, reply->hint, NULL);
+}
+
+// Reads the headers each time, so that a token can be replaced without a restart.
+static void post_request(struct nl_exporter *e, struct nl_otlp_reply *ret) {
+    const struct nl_otlp_config *config = &e->config;
+    struct nl_otlp_headers headers;
+    const struct nl_post post = {config, &headers, e->user_agent, &e->request, is_over, e};
+    int rv = config->headers_file != NULL
+                 ? nl_otlp_headers_read(config->headers_file, &headers)
+                 : nl_otlp_headers_parse(config->headers != NULL ? config->headers : "", &headers);
+    if (rv != NL_OK) {
+        char why[sizeof ret->message];
+        snprintf(why, sizeof why, "trace-headers-file: %s", headers.problem);
+        nl_otlp_reply_none(NL_OTLP_RETRYABLE, why, NULL, ret);
+    } else if (config->url != NULL) {
+        nl_http_post(&e->connection, &post, ret);
+    } else {
+        nl_grpc_post(&post, ret);
+    }
+    nl_otlp_headers_wipe(&headers);
+}
+
+static void post_with_retries(struct nl_exporter *e, uint64_t spans, struct nl_otlp_reply *ret) {
+    for (uint32_t tries = 1;; tries++) {
+        uint64_t random;
+        post_request(e, ret);
+        if (ret->outcome != NL_OTLP_RETRYABLE || tries == NL_OTLP_TRIES_MAX) {
+            return;
+        }
+        if (tries == 1) {
+            report(e, &e->waits, "the collector does not take spans now: trying again", ret, spans);
+        }
+        nl_random_bytes(&random, sizeof random);
+        if (!rest(e, nl_otlp_backoff_ms(ret->retry_after_ms, tries, random))) {
+            return;
+        }
+        count(e, &e->stats.retries, 1);
+    }
+}
+
+// Sends `n` spans in one request. False: send nothing more.
+static bool send_spans(struct nl_exporter *e, const uint8_t *spans, size_t len, uint64_t n) {
     const struct nl_span_source source = {e->service, e->version, e->instance};
     uint8_t buffer[NL_SPAN_HEAD_MAX];
     const uint8_t *head;
-    struct nl_post_answer answer;
-    struct nl_post post = {.url = &e->url,
-                           .body = e->batch.data,
-                           .body_len = e->batch.len,
-                           .timeout_ms = POST_MS,
-                           .is_over = is_over,
-                           .user = e};
-    post.head_len = nl_span_head(&source, e->batch.len, buffer, &head);
-    post.head = head;
-    for (uint32_t tries = 1;; tries++) {
-        uint64_t random;
-        if (e->url.grpc) {
-            nl_grpc_post(&post, &answer);
-        } else {
-            nl_post(&post, &answer);
-        }
-        if (answer.status / 100 == 2) {
-            return true;
-        }
-        nl_random_bytes(&random, sizeof random);
-        uint64_t wait_ms = nl_exporter_retry_ms(&answer, tries, random);
-        if (tries == 1 && wait_ms != UINT64_MAX) {
-            say(e, &answer, true);
-        }
-        if (wait_ms == UINT64_MAX || !rest(e, wait_ms)) {
-            say(e, &answer, false);
-            return false;
-        }
+    struct nl_otlp_reply reply;
+    size_t head_len = nl_span_head(&source, len, buffer, &head);
+    nl_buf_clear(&e->request);
+    if (nl_buf_append(&e->request, head, head_len) == NL_OK &&
+        nl_buf_append(&e->request, spans, len) == NL_OK) {
+        post_with_retries(e, n, &reply);
+    } else {
+        nl_otlp_reply_none(NL_OTLP_REFUSED, "out of memory", NULL, &reply);
     }
+    uint64_t dropped = reply.outcome == NL_OTLP_ACCEPTED && reply.rejected < n ? reply.rejected : n;
+    if (reply.outcome != NL_OTLP_ACCEPTED) {
+        report(e, &e->drops, "spans were dropped: the collector did not take them", &reply, n);
+    } else if (dropped > 0) {
+        report(e, &e->drops, "spans were dropped: the collector rejected part of a request", &reply,
+               dropped);
+    } else if (*reply.message != '\0') {
+        report(e, &e->notices, "the collector accepted spans with a warning", &reply, n);
+    }
+    count(e, &e->stats.exported, n - dropped);
+    count(e, &e->stats.dropped, dropped);
+    // The collector's delay also applies to the next request.
+    return (reply.retry_after_ms == 0 || rest(e, reply.retry_after_ms)) && !is_over(e);
+}
+
+static bool send_batch(struct nl_exporter *e) {
+    bool more = true;
+    for (size_t at = 0, len; more && at < e->batch.len; at += len) {
+        uint64_t n;
+        len = nl_spans_fit(e->batch.data + at, e->batch.len - at,
+                           REQUEST_BYTES_MAX - NL_SPAN_HEAD_MAX, &n);
+        more = send_spans(e, e->batch.data + at, len, n);
+    }
+    nl_buf_clear(&e->batch);
+    return more;
 }
 
 static void *work(void *user) {
     struct nl_exporter *e = user;
     pthread_mutex_lock(&e->lock);
-    while (gather(e)) {
+    for (bool more = true; more && gather(e);) {
         struct nl_buf full = e->queue;
         e->queue = e->batch;
         e->batch = full;
-        e->n_batch = e->n_queued;
-        e->n_queued = 0;
         pthread_mutex_unlock(&e->lock);
-        bool sent = send_batch(e);
-        nl_buf_clear(&e->batch);
+        more = send_batch(e);
         pthread_mutex_lock(&e->lock);
-        *(sent ? &e->stats.exported : &e->stats.dropped) += e->n_batch;
     }
+    pthread_mutex_unlock(&e->lock);
+    nl_http_post_close(e->connection);
+    pthread_mutex_lock(&e->lock);
     bool abandoned = e->abandoned;
     e->thread_ended = true;
     pthread_cond_signal(&e->over);
@@ -242,8 +275,14 @@ static void init_waits(struct nl_exporter *e) {
     pthread_condattr_destroy(&attributes);
 }
 
-int nl_exporter_new(const char *endpoint, const struct nl_span_source *source,
-                    struct nl_exporter **ret, const char **why) {
+static void warn(const char *variable, const char *problem) {
+    nl_log(NL_LOG_WARN, "trace", "ignoring an invalid environment variable", "variable", variable,
+           "why", problem, NULL);
+}
+
+int nl_exporter_new(const struct nl_otlp_settings *settings, const struct nl_span_source *source,
+                    struct nl_exporter **ret) {
+    *ret = NULL;
     struct nl_exporter *e = calloc(1, sizeof *e);
     if (e == NULL) {
         return NL_ENOMEM;
@@ -254,15 +293,21 @@ int nl_exporter_new(const char *endpoint, const struct nl_span_source *source,
     e->service = strdup(source->service);
     e->version = strdup(source->version);
     e->instance = strdup(source->instance);
-    int rv = nl_post_url_parse(endpoint, &e->url, why);
-    if (rv == NL_OK && (e->service == NULL || e->version == NULL || e->instance == NULL)) {
-        rv = NL_ENOMEM;
+    snprintf(e->user_agent, sizeof e->user_agent, "nodelink-OTLP-Exporter-C/%s", source->version);
+    int rv = nl_otlp_config_load(settings, warn, &e->config);
+    if (rv != NL_OK || e->config.address == NULL) {
+        free_exporter(e);
+        return rv;
     }
-    rv = rv == NL_OK ? start_thread(e) : rv;
+    rv = e->service != NULL && e->version != NULL && e->instance != NULL ? start_thread(e)
+                                                                         : NL_ENOMEM;
     if (rv != NL_OK) {
         free_exporter(e);
         return rv;
     }
+    nl_log(NL_LOG_INFO, "trace", "exporting traces", "collector", e->config.address, "protocol",
+           e->config.url != NULL ? "http/protobuf" : "grpc", "tls", e->config.tls ? "on" : "off",
+           NULL);
     *ret = e;
     return NL_OK;
 }

@@ -6,13 +6,15 @@
 #define NODELINK_COMMON_TRACE_EXPORTER_H
 
 #include "common/metrics/metrics.h"
+#include "common/trace/config.h"
 #include "common/trace/spans.h"
 
 struct nl_exporter;
 
-// Strings are copied. NL_EINVAL with a sentence about the endpoint, NL_ENOMEM.
-int nl_exporter_new(const char *endpoint, const struct nl_span_source *source,
-                    struct nl_exporter **ret, const char **why);
+// The settings must have passed nl_otlp_check. *ret is NULL if tracing is off. Strings are copied.
+// NL_OK, NL_ENOMEM.
+int nl_exporter_new(const struct nl_otlp_settings *settings, const struct nl_span_source *source,
+                    struct nl_exporter **ret);
 // Sends what is queued for up to grace_ms; it is dropped then. NULL is allowed.
 void nl_exporter_close(struct nl_exporter *exporter, uint32_t grace_ms);
 
@@ -26,12 +28,5 @@ struct nl_exporter_stats {
 void nl_exporter_stats(struct nl_exporter *exporter, struct nl_exporter_stats *ret);
 // The same for a page of metrics. NULL: nothing.
 void nl_exporter_metrics(struct nl_exporter *exporter, struct nl_metrics *metrics);
-
-// ---- for its tests ---------------------------------------------------------
-
-// After `tries` failures in a row, the last with this answer: how long to wait before the next one;
-// UINT64_MAX: never again. `random` is any number.
-struct nl_post_answer;
-uint64_t nl_exporter_retry_ms(const struct nl_post_answer *answer, uint32_t tries, uint64_t random);
 
 #endif

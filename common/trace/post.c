@@ -1,3 +1,4 @@
+// OTLP over HTTP, with libcurl.
 #include "common/trace/post.h"
 
 #include <curl/curl.h>
@@ -6,72 +7,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <zlib.h>
 
-#include "common/base/buf.h"
 #include "common/base/err.h"
-#include "common/config/value.h"
 
-// ---- where to --------------------------------------------------------------
-
-static bool url_chars_ok(const char *text) {
-    for (; *text != '\0'; text++) {
-        if ((unsigned char)*text <= ' ' || (unsigned char)*text >= 0x7f) {
-            return false;
-        }
-    }
-    return true;
-}
-
-// The ports are those of OTLP, and HTTP's own.
-static const struct scheme {
-    const char *text;
-    bool tls, grpc;
-    uint16_t port;
-} SCHEMES[] = {{"http://", false, false, 80},
-               {"https://", true, false, 443},
-               {"grpc://", false, true, 4317},
-               {"grpcs://", true, true, 4317},
-               {NULL, false, false, 0}};
-
-int nl_post_url_parse(const char *url, struct nl_post_url *ret, const char **why) {
-    const struct scheme *s = SCHEMES;
-    while (s->text != NULL && strncmp(url, s->text, strlen(s->text)) != 0) {
-        s++;
-    }
-    *ret = (struct nl_post_url){.tls = s->tls, .grpc = s->grpc};
-    *why = "is not of the form http://HOST:PORT or grpc://HOST:PORT (with TLS https, grpcs)";
-    if (s->text == NULL || !url_chars_ok(url)) {
-        return NL_EINVAL;
-    }
-    const char *host = url + strlen(s->text);
-    size_t len = strcspn(host, "/?#"), path_len = strlen(host + len);
-    if (len == 0 || memchr(host, '@', len) != NULL || strpbrk(host + len, "?#") != NULL) {
-        return NL_EINVAL;
-    }
-    while (path_len > 0 && host[len + path_len - 1] == '/') {
-        path_len--;
-    }
-    if (s->grpc && path_len > 0) {
-        *why = "must not have a path when the scheme is gRPC";
-        return NL_EINVAL;
-    }
-    char *given = strndup(host, len);
-    ret->path = strndup(host + len, path_len);
-    if (given == NULL || ret->path == NULL) {
-        free(given);
-        return NL_ENOMEM;
-    }
-    int rv = nl_complete_address(given, s->port, &ret->address);
-    free(given);
-    return rv == NL_OK ? nl_parse_address(ret->address, &ret->host, &ret->port) : rv;
-}
-
-void nl_post_url_close(struct nl_post_url *url) {
-    free(url->host);
-    free(url->address);
-    free(url->path);
-    *url = (struct nl_post_url){0};
-}
+enum { RESPONSE_BYTES_MAX = 4 << 20, REDIRECTS_MAX = 3 };
 
 // ---- libcurl ---------------------------------------------------------------
 
@@ -81,6 +21,7 @@ static struct {
     __typeof__(&curl_easy_setopt) easy_setopt;
     __typeof__(&curl_easy_perform) easy_perform;
     __typeof__(&curl_easy_getinfo) easy_getinfo;
+    __typeof__(&curl_easy_reset) easy_reset;
     __typeof__(&curl_easy_cleanup) easy_cleanup;
     __typeof__(&curl_slist_append) slist_append;
     __typeof__(&curl_slist_free_all) slist_free_all;
@@ -92,17 +33,25 @@ static struct {
 static void load_curl(void) {
     void *library = dlopen("libcurl.so.4", RTLD_NOW);
     curl.loaded = library != NULL && FIND(easy_init) && FIND(easy_setopt) && FIND(easy_perform) &&
-                  FIND(easy_getinfo) && FIND(easy_cleanup) && FIND(slist_append) &&
-                  FIND(slist_free_all);
+                  FIND(easy_getinfo) && FIND(easy_reset) && FIND(easy_cleanup) &&
+                  FIND(slist_append) && FIND(slist_free_all);
 }
 
 // ---- request ---------------------------------------------------------------
 
 #define SET(option, value) (curl.easy_setopt(easy, CURLOPT_##option, (value)) == CURLE_OK)
 
+struct request {
+    const struct nl_post *post;
+    struct curl_slist *headers;
+    struct nl_buf compressed;
+    struct nl_otlp_http_response response;
+    char error[CURL_ERROR_SIZE];
+};
+
 static size_t on_body(char *data, size_t one, size_t len, void *user) {
-    (void)data, (void)one, (void)user;
-    return len;
+    (void)one;
+    return nl_buf_append(user, data, len) == NL_OK ? len : 0;
 }
 
 static int on_progress(void *user, curl_off_t a, curl_off_t b, curl_off_t c, curl_off_t d) {
@@ -111,46 +60,119 @@ static int on_progress(void *user, curl_off_t a, curl_off_t b, curl_off_t c, cur
     return post->is_over(post->user);
 }
 
-// libcurl does not read OpenSSL's environment variables.
-static bool set_trust(CURL *easy) {
-    const char *file = getenv("SSL_CERT_FILE"), *dir = getenv("SSL_CERT_DIR");
-    return (file == NULL || SET(CAINFO, file)) && (dir == NULL || SET(CAPATH, dir));
+// An empty value removes a header that libcurl would send.
+static bool add_header(struct request *r, const char *name, const char *value) {
+    char line[NL_OTLP_HEADERS_BYTES_MAX + 4];
+    snprintf(line, sizeof line, "%s: %s", name, value);
+    struct curl_slist *list = curl.slist_append(r->headers, line);
+    explicit_bzero(line, strlen(line));
+    r->headers = list != NULL ? list : r->headers;
+    return list != NULL;
 }
 
-void nl_post(const struct nl_post *post, struct nl_post_answer *ret) {
-    static pthread_once_t once = PTHREAD_ONCE_INIT;
-    const struct nl_post_url *to = post->url;
-    struct nl_buf url = {0}, body = {0};
-    long status = 0;
-    curl_off_t seconds = 0;
-    *ret = (struct nl_post_answer){.retry_after_ms = UINT64_MAX};
-    pthread_once(&once, load_curl);
-    if (!curl.loaded) {
-        snprintf(ret->why, sizeof ret->why, "libcurl.so.4 is missing; install it or use grpc://");
-        return;
+static bool set_headers(CURL *easy, struct request *r) {
+    const struct nl_otlp_headers *extra = r->post->headers;
+    bool ok = add_header(r, "Content-Type", "application/x-protobuf") &&
+              add_header(r, "Expect", "") &&
+              (!r->post->config->gzip || add_header(r, "Content-Encoding", "gzip"));
+    for (size_t i = 0; ok && i < extra->count; i++) {
+        ok = add_header(r, extra->names[i], extra->values[i]);
     }
-    CURL *easy = curl.easy_init();
-    struct curl_slist *headers = curl.slist_append(NULL, "Content-Type: application/x-protobuf");
-    if (easy != NULL && headers != NULL && curl.slist_append(headers, "Expect:") != NULL &&
-        nl_buf_printf(&url, "http%s://%s%s/v1/traces", to->tls ? "s" : "", to->address, to->path) ==
-            NL_OK &&
-        nl_buf_append(&url, "", 1) == NL_OK &&
-        nl_buf_append(&body, post->head, post->head_len) == NL_OK &&
-        nl_buf_append(&body, post->body, post->body_len) == NL_OK && SET(ERRORBUFFER, ret->why) &&
-        SET(URL, url.data) && SET(PROXY, "") && SET(USERAGENT, "nodelink") &&
-        SET(HTTPHEADER, headers) && SET(POSTFIELDS, body.data) &&
-        SET(POSTFIELDSIZE, (long)body.len) && SET(WRITEFUNCTION, on_body) && SET(NOSIGNAL, 1L) &&
-        SET(TIMEOUT_MS, (long)post->timeout_ms) && SET(XFERINFOFUNCTION, on_progress) &&
-        SET(XFERINFODATA, post) && SET(NOPROGRESS, 0L) && set_trust(easy)) {
+    return ok && SET(HTTPHEADER, r->headers) && SET(USERAGENT, r->post->user_agent);
+}
+
+static bool gzip(const struct nl_buf *plain, struct nl_buf *ret) {
+    enum { GZIP_WINDOW = MAX_WBITS + 16, MEMORY_LEVEL = 8 };
+    z_stream z = {.next_in = plain->data, .avail_in = (uInt)plain->len};
+    if (deflateInit2(&z, Z_BEST_SPEED, Z_DEFLATED, GZIP_WINDOW, MEMORY_LEVEL, Z_DEFAULT_STRATEGY) !=
+        Z_OK) {
+        return false;
+    }
+    z.avail_out = (uInt)deflateBound(&z, plain->len);
+    bool ok = nl_buf_reserve(ret, z.avail_out) == NL_OK;
+    z.next_out = ret->data;
+    ok = ok && deflate(&z, Z_FINISH) == Z_STREAM_END;
+    ret->len = z.total_out;
+    deflateEnd(&z);
+    return ok;
+}
+
+static bool set_body(CURL *easy, struct request *r) {
+    bool compress = r->post->config->gzip;
+    const struct nl_buf *body = compress ? &r->compressed : r->post->body;
+    return (!compress || gzip(r->post->body, &r->compressed)) && SET(POSTFIELDS, body->data) &&
+           SET(POSTFIELDSIZE, (long)body->len);
+}
+
+// libcurl does not read OpenSSL's environment variables.
+static bool set_tls(CURL *easy, const struct nl_otlp_config *config) {
+    bool own_ca = config->ca_file != NULL;
+    const char *file = own_ca ? config->ca_file : getenv("SSL_CERT_FILE");
+    const char *dir = own_ca ? NULL : getenv("SSL_CERT_DIR");
+    return (file == NULL || SET(CAINFO, file)) && ((dir == NULL && !own_ca) || SET(CAPATH, dir)) &&
+           SET(SSLCERT, config->cert_file) && SET(SSLKEY, config->key_file) &&
+           SET(KEYPASSWD, "");  // an encrypted key fails instead of prompting on a terminal
+}
+
+static bool set_options(CURL *easy, struct request *r) {
+    const struct nl_otlp_config *config = r->post->config;
+    return SET(ERRORBUFFER, r->error) && SET(URL, config->url) && SET(PROXY, "") &&
+           SET(NOSIGNAL, 1L) && SET(TIMEOUT_MS, (long)config->timeout_ms) &&
+           SET(WRITEFUNCTION, on_body) && SET(WRITEDATA, &r->response.body) &&
+           SET(XFERINFOFUNCTION, on_progress) && SET(XFERINFODATA, r->post) &&
+           SET(NOPROGRESS, 0L) && set_headers(easy, r) && set_body(easy, r) &&
+           set_tls(easy, config);
+}
+
+// Follows only redirects that keep the method and stay on the collector. libcurl's own redirects
+// would take the secret headers to any host. Returns the status; 0: there was no response.
+static unsigned perform(CURL *easy, struct request *r) {
+    for (unsigned redirects = 0;; redirects++) {
+        long status = 0;
+        const char *next = NULL;
+        nl_buf_clear(&r->response.body);
         curl.easy_perform(easy);
         curl.easy_getinfo(easy, CURLINFO_RESPONSE_CODE, &status);
-        curl.easy_getinfo(easy, CURLINFO_RETRY_AFTER, &seconds);
+        curl.easy_getinfo(easy, CURLINFO_REDIRECT_URL, &next);
+        if ((status != 307 && status != 308) || next == NULL || redirects == REDIRECTS_MAX ||
+            !nl_otlp_same_origin(r->post->config, next) || !SET(URL, next)) {
+            return status >= 200 ? (unsigned)status : 0;
+        }
     }
-    ret->status = status >= 200 ? (unsigned)status : 0;
-    ret->retry_after_ms =
-        seconds > 0 ? (uint64_t)(seconds < UINT32_MAX ? seconds : UINT32_MAX) * 1000 : UINT64_MAX;
-    curl.easy_cleanup(easy);
-    curl.slist_free_all(headers);
-    nl_buf_close(&url);
-    nl_buf_close(&body);
+}
+
+void nl_http_post(void **connection, const struct nl_post *post, struct nl_otlp_reply *ret) {
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    struct request r = {.post = post, .error = "out of memory"};
+    pthread_once(&once, load_curl);
+    if (!curl.loaded) {
+        nl_otlp_reply_none(NL_OTLP_REFUSED, "libcurl.so.4 could not be loaded",
+                           "install libcurl and restart, or use a grpc:// endpoint", ret);
+        return;
+    }
+    CURL *easy = *connection = *connection != NULL ? *connection : curl.easy_init();
+    nl_buf_init(&r.response.body, RESPONSE_BYTES_MAX);
+    r.response.status = easy != NULL && set_options(easy, &r) ? perform(easy, &r) : 0;
+    if (r.response.status == 0) {
+        nl_otlp_reply_none(NL_OTLP_RETRYABLE, r.error,
+                           "check that the collector is running and accepts OTLP over HTTP", ret);
+    } else {
+        curl_off_t seconds = 0;
+        curl.easy_getinfo(easy, CURLINFO_CONTENT_TYPE, &r.response.content_type);
+        curl.easy_getinfo(easy, CURLINFO_RETRY_AFTER, &seconds);
+        r.response.retry_after_s = seconds;
+        nl_otlp_reply_of_http(&r.response, post->headers, ret);
+    }
+    if (easy != NULL) {
+        curl.easy_reset(easy);  // forgets the pointers into `r`, and keeps the connection
+    }
+    curl.slist_free_all(r.headers);
+    nl_buf_close(&r.compressed);
+    nl_buf_close(&r.response.body);
+}
+
+void nl_http_post_close(void *connection) {
+    if (connection != NULL) {
+        curl.easy_cleanup(connection);
+    }
 }

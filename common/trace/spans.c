@@ -157,6 +157,21 @@ size_t nl_span_encode(const struct nl_span *span, uint8_t buffer[NL_SPAN_BYTES_M
     return written(&w, ret);
 }
 
+size_t nl_spans_fit(const uint8_t *spans, size_t len, size_t max, uint64_t *ret_count) {
+    _Static_assert(NL_SPAN_BYTES_MAX < 1 << 14, "the length of a span takes at most two bytes");
+    size_t at = 0;
+    for (*ret_count = 0; at < len; ++*ret_count) {
+        const uint8_t *length = spans + at + 1;  // after the tag
+        size_t size =
+            length[0] < 0x80 ? 2u + length[0] : 3u + (length[0] & 0x7fu) + length[1] * 128u;
+        if (at + size > max) {
+            break;
+        }
+        at += size;
+    }
+    return at;
+}
+
 size_t nl_span_head(const struct nl_span_source *source, size_t spans_len,
                     uint8_t buffer[NL_SPAN_HEAD_MAX], const uint8_t **ret) {
     const struct nl_span_attribute resource[] = {

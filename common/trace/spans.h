@@ -36,6 +36,10 @@ struct nl_span {
 size_t nl_span_encode(const struct nl_span *span, uint8_t buffer[NL_SPAN_BYTES_MAX],
                       const uint8_t **ret);
 
+// The length of as many whole elements at the start of `spans` as fit into `max` bytes. *ret_count
+// is their number. `spans` must consist of results of nl_span_encode.
+size_t nl_spans_fit(const uint8_t *spans, size_t len, size_t max, uint64_t *ret_count);
+
 // What stands before `spans_len` bytes of such elements in an ExportTraceServiceRequest.
 struct nl_span_source {
     const char *service, *version, *instance;

@@ -460,7 +460,7 @@ static int core_new(struct nl_session *s, struct nl_rpc_call *call) {
         .ping_interval_ms = server->settings->agent_ping_interval_ms,
         .leave_orphans = server->settings->leave_orphans,
         .record_sessions = &server->settings->record_sessions,
-        .traces = server->settings->trace_endpoint != NULL,
+        .traces = server->settings->tracing,
     };
     memcpy(config.token_sha256, s->token_sha256, sizeof config.token_sha256);
     return nl_session_core_new(&config, nl_clock_mono_ms(), &s->core);

@@ -12,7 +12,7 @@
 #include "common/config/config_help.h"
 #include "common/tls/store.h"
 #include "common/tls/tls_files.h"
-#include "common/trace/post.h"
+#include "common/trace/config.h"
 #include "server/base/download.h"
 
 #define AT(field) offsetof(struct nl_settings, field)
@@ -151,7 +151,10 @@ const struct nl_config_key nl_settings_keys[] = {
           "Number of backups to keep.", 1, 100000),
     PLAIN("trace-endpoint", STRING, trace_endpoint, NULL, "TRACE_ENDPOINT",
           "OpenTelemetry (OTLP) collector for task traces: http://HOST:4318 or "
-          "grpc://HOST:4317. Tracing is off unless this is set."),
+          "grpc://HOST:4317. Tracing is off unless this or OTEL_EXPORTER_OTLP_ENDPOINT is set."),
+    PLAIN("trace-headers-file", STRING, trace_headers_file, NULL, "TRACE_HEADERS_FILE",
+          "File (mode 0600) with headers for the collector, such as Authorization, one "
+          "'Name: value' on each line. It is read again for every request."),
     PLAIN("trace-ratio", STRING, trace_ratio_text, "1", "TRACE_RATIO",
           "Fraction of tasks to trace, from 0 to 1, when the client sent no trace context."),
     RANGE("agents-max", U64, agents_max, "20000", "AGENTS_MAX",
@@ -539,22 +542,16 @@ static void use_tls_store(const struct nl_settings *s) {
 }
 
 static int check_traces(struct nl_settings *s, struct nl_config_error *error) {
-    const char *text = s->trace_ratio_text, *why = "";
+    const char *text = s->trace_ratio_text;
     char *end = NULL;
-    struct nl_post_url url;
     s->trace_ratio = text != NULL ? strtod(text, &end) : 1;
     if (text != NULL && (text[strspn(text, "0123456789.")] != '\0' || end == text || *end != '\0' ||
                          s->trace_ratio > 1)) {
         return nl_config_refuse(&s->origins, error, "trace-ratio",
                                 "'%s' is not a number from 0 to 1", text);
     }
-    int rv = s->trace_endpoint != NULL ? nl_post_url_parse(s->trace_endpoint, &url, &why) : NL_OK;
-    if (s->trace_endpoint != NULL) {
-        nl_post_url_close(&url);
-    }
-    return rv == NL_OK ? NL_OK
-                       : nl_config_refuse(&s->origins, error, "trace-endpoint", "'%s' %s",
-                                          s->trace_endpoint, why);
+    const struct nl_otlp_settings otlp = {s->trace_endpoint, s->trace_headers_file};
+    return nl_otlp_check(&otlp, &s->origins, &s->tracing, error);
 }
 
 int nl_settings_check(struct nl_settings *s, struct nl_config_error *error) {

@@ -48,7 +48,7 @@ struct nl_settings {
     char *jwt_keys_file, *jwt_issuer, *jwt_audience, *jwt_claim;  // or NULL
     char *jwt_keys_url, *jwt_keys_ca_file;                        // or NULL
     uint64_t jwt_keys_every_ms;
-    char *trace_endpoint;  // or NULL
+    char *trace_endpoint, *trace_headers_file;  // or NULL
     char *trace_ratio_text;
     char *backup_dir;  // or NULL
     uint64_t backup_every_ms, backup_keep;
@@ -66,6 +66,7 @@ struct nl_settings {
     char **member_storage;  // the split texts, one per member
     uint8_t (*admin_hashes)[NL_SHA256_LEN];
     size_t n_admin_hashes;
+    bool tracing;                 // a setting or the environment names a collector
     double trace_ratio;           // 0 to 1
     const char *advertised_grpc;  // this node's address as the others and agents know it
 };

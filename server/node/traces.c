@@ -34,14 +34,13 @@ struct nl_traces {
 struct nl_traces *nl_traces_new(struct nl_server *server) {
     const struct nl_settings *s = server->settings;
     const struct nl_span_source source = {"nodelinkd", NL_VERSION, s->node_name};
+    const struct nl_otlp_settings otlp = {s->trace_endpoint, s->trace_headers_file};
     struct nl_traces *t = calloc(1, sizeof *t);
-    const char *why = "";
     if (t == NULL) {
         return NULL;
     }
     t->server = server;
-    if (s->trace_endpoint != NULL &&
-        nl_exporter_new(s->trace_endpoint, &source, &t->exporter, &why) != NL_OK) {
+    if (nl_exporter_new(&otlp, &source, &t->exporter) != NL_OK) {
         free(t);
         return NULL;
     }

@@ -2,9 +2,13 @@
 It can refuse, hang and die."""
 
 import concurrent.futures
+import gzip
 import http.server
+import ssl
 import struct
 import threading
+import time
+import types
 
 import grpc
 
@@ -42,6 +46,17 @@ def fields(data):
     return found
 
 
+def message(*pairs):
+    """Encodes (field number, value) pairs. Numbers and lengths must be below 128."""
+    data = b""
+    for number, value in pairs:
+        if isinstance(value, int):
+            data += bytes([number << 3, value])
+        else:
+            data += bytes([number << 3 | 2, len(value)]) + value
+    return data
+
+
 def attributes(list_of_pairs):
     pairs = {}
     for data in list_of_pairs:
@@ -69,7 +84,13 @@ class Span:
 
 
 class Collector:
-    def __init__(self, scheme="http"):
+    """`answers` holds the next responses. For HTTP each is (status, headers) or (status, headers,
+    body). For gRPC each is a code, (code, message, details) or the bytes of a successful response.
+    `tls` is a directory made by tests/unit/rpc/make-certs; clients then need a certificate."""
+
+    def __init__(self, scheme="http", path="/v1/traces", tls=None):
+        self.path, self.tls = path, tls
+        self.seen = []  # of each request: headers, size, peer and time
         self.port = free_port()
         self.scheme = scheme
         self.endpoint = f"{scheme}://127.0.0.1:{self.port}"
@@ -78,26 +99,42 @@ class Collector:
         self.hang.set()
         self.server = None
 
+    def note(self, headers, body, peer):
+        headers = {name.lower(): value for name, value in headers}
+        self.seen.append(
+            types.SimpleNamespace(headers=headers, size=len(body), peer=peer, at=time.monotonic())
+        )
+        self.requests += 1
+
     def start(self):
         if self.scheme == "grpc":
             return self.start_grpc()
         collector = self
 
         class Handler(http.server.BaseHTTPRequestHandler):
+            protocol_version = "HTTP/1.1"
+
             def do_POST(self):
-                assert self.path == "/v1/traces"
+                if collector.server is not self.server:  # stopped, but the connection was open
+                    self.close_connection = True
+                    return
+                assert self.path == collector.path
                 assert self.headers["Content-Type"] == "application/x-protobuf"
                 body = self.rfile.read(int(self.headers["Content-Length"]))
-                collector.requests += 1
+                if self.headers["Content-Encoding"] == "gzip":
+                    body = gzip.decompress(body)
+                collector.note(self.headers.items(), body, self.client_address)
                 collector.hang.wait()
-                status, headers = collector.answers.pop(0) if collector.answers else (200, {})
+                answer = collector.answers.pop(0) if collector.answers else (200, {})
+                status, headers, reply = (*answer, b"")[:3]
                 if status == 200:
                     collector.take(body)
                 self.send_response(status)
                 for name, value in headers.items():
                     self.send_header(name, value)
-                self.send_header("Content-Length", "0")
+                self.send_header("Content-Length", str(len(reply)))
                 self.end_headers()
+                self.wfile.write(reply)
 
             def log_message(self, *_):
                 pass
@@ -109,26 +146,41 @@ class Collector:
                 pass
 
         self.server = Server(("127.0.0.1", self.port), Handler)
+        if self.tls:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            context.load_verify_locations(self.tls / "ca.pem")
+            context.load_cert_chain(self.tls / "server.pem", self.tls / "server.key")
+            context.verify_mode = ssl.CERT_REQUIRED
+            self.server.socket = context.wrap_socket(self.server.socket, server_side=True)
         threading.Thread(target=self.server.serve_forever, args=(0.05,), daemon=True).start()
         return self
 
     def start_grpc(self):
-        """`answers` are codes of gRPC."""
-
         def export(body, context):
-            self.requests += 1
+            self.note(context.invocation_metadata(), body, context.peer())
             self.hang.wait()
-            if self.answers:
-                context.abort(self.answers.pop(0), "not now")
+            answer = self.answers.pop(0) if self.answers else b""
+            if isinstance(answer, tuple):
+                context.set_trailing_metadata([("grpc-status-details-bin", answer[2])])
+                context.abort(*answer[:2])
+            if not isinstance(answer, bytes):
+                context.abort(answer, "not now")
             self.take(body)
-            return b""
+            return answer
 
         method = grpc.unary_unary_rpc_method_handler(export)
         service = "opentelemetry.proto.collector.trace.v1.TraceService"
         handler = grpc.method_handlers_generic_handler(service, {"Export": method})
         self.grpc = grpc.server(concurrent.futures.ThreadPoolExecutor(8))
         self.grpc.add_generic_rpc_handlers((handler,))
-        assert self.grpc.add_insecure_port(f"127.0.0.1:{self.port}") == self.port
+        address = f"127.0.0.1:{self.port}"
+        if self.tls:
+            key, cert, ca = ((self.tls / n).read_bytes()
+                             for n in ("server.key", "server.pem", "ca.pem"))
+            credentials = grpc.ssl_server_credentials([(key, cert)], ca, require_client_auth=True)
+            assert self.grpc.add_secure_port(address, credentials) == self.port
+        else:
+            assert self.grpc.add_insecure_port(address) == self.port
         self.grpc.start()
         return self
 

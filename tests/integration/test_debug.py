@@ -55,12 +55,13 @@ def test_no_secret_is_in_it(host):
     agent = home / "etc/agent.conf"
     agent.write_text(
         f"agent-id = nlj_{canaries[7]}\ntoken-file = {home}/etc/agent.token\ntoken = hunter2\n"
+        "trace-headers = x-team=swordfish\n"
         f"label = t={canaries[6]}\nstate-dir = /var/lib/{canaries[0]}\n"
     )
     for name in ("cluster.secret", "node.key"):
         lines = (home / "etc" / name).read_text().splitlines()
         canaries += [line for line in lines if not line.startswith("-----")]
-    canaries += [(home / "prod/admin.token").read_text(), "hunter2"]
+    canaries += [(home / "prod/admin.token").read_text(), "hunter2", "swordfish"]
 
     out = home / "report.tar.gz"
     r = run("nodelink", "debug", "--output", out, "--settings", conf, "--settings", agent, env=env)

@@ -106,7 +106,8 @@ void nl_redact(const struct nl_secrets *secrets, char *text, size_t len) {
 // ---- settings ----------------------------------------------------------------------
 
 static bool has_word(const char *key) {
-    static const char *const WORDS[] = {"token", "secret", "secr", "pass", "key", "cred", NULL};
+    static const char *const WORDS[] = {"token", "secret", "secr",   "pass",
+                                        "key",   "cred",   "header", NULL};
     for (const char *const *word = WORDS; *word != NULL; word++) {
         if (strcasestr(key, *word) != NULL) {
             return true;

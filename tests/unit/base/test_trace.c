@@ -1,4 +1,4 @@
-// Traces: what is read, what is written, and when it is sent again.
+// Traces: what is read and what is written. test_otlp.c covers the export.
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -8,8 +8,6 @@
 #include <string.h>
 
 #include "common/base/err.h"
-#include "common/trace/exporter.h"
-#include "common/trace/post.h"
 #include "common/trace/spans.h"
 #include "common/trace/timing.h"
 #include "common/trace/traceparent.h"
@@ -280,65 +278,38 @@ static void phases(void **state) {
     assert_true(out[2].open && !out[1].open && !out[0].open);
 }
 
-// ---- the collector -------------------------------------------------------------
+// ---- requests ------------------------------------------------------------------
 
-static void retries(void **state) {
+static void spans_are_split_between_elements(void **state) {
     (void)state;
-    static const struct {
-        unsigned status;
-        uint64_t retry_after_ms;
-        uint32_t tries;
-        uint64_t low, high;
-    } cases[] = {
-        {503, UINT64_MAX, 1, 500, 1000},
-        {429, UINT64_MAX, 2, 1000, 2000},
-        {502, UINT64_MAX, 5, 8000, 16000},
-        {504, 7000, 1, 7000, 7000},
-        {503, 0, 1, 0, 0},
-        {503, 86400000, 1, UINT64_MAX, UINT64_MAX},
-        {0, UINT64_MAX, 1, 500, 1000},
-        {503, 1000, 6, UINT64_MAX, UINT64_MAX},
-        {400, 1000, 1, UINT64_MAX, UINT64_MAX},
-        {500, 1000, 1, UINT64_MAX, UINT64_MAX},
-        {301, UINT64_MAX, 1, UINT64_MAX, UINT64_MAX},
-    };
-    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
-        for (uint64_t random = 0; random < UINT64_MAX / 2; random = random * 3 + 7) {
-            struct nl_post_answer answer = {.status = cases[i].status,
-                                            .retry_after_ms = cases[i].retry_after_ms};
-            uint64_t ms = nl_exporter_retry_ms(&answer, cases[i].tries, random);
-            assert_in_range(ms, cases[i].low, cases[i].high);
-        }
+    char text[257] = "";
+    struct nl_span_attribute attributes[14];
+    uint8_t buffer[NL_SPAN_BYTES_MAX], all[15 * NL_SPAN_BYTES_MAX];
+    size_t ends[16] = {0};
+    memset(text, 'x', sizeof text - 1);
+    for (size_t i = 0; i < 15; i++) {  // from under 128 bytes to nearly the largest span
+        const uint8_t *at;
+        attributes[i % 14] = (struct nl_span_attribute){"key", text, 0};
+        struct nl_span span = a_span(attributes, i);
+        span.link = NULL;
+        size_t len = nl_span_encode(&span, buffer, &at);
+        assert_in_range(len, 1, i == 0 ? 127 : NL_SPAN_BYTES_MAX);
+        memcpy(all + ends[i], at, len);
+        ends[i + 1] = ends[i] + len;
     }
-}
-
-static void urls(void **state) {
-    (void)state;
-    static const char *const bad[] = {"",           "127.0.0.1:4318", "ftp://a:1",   "http://",
-                                      "http://a:b", "http://u:p@a:1", "http://a/?x", "http://a b",
-                                      "grpc://a/v1"};
-    struct nl_post_url url;
-    const char *why;
-    assert_int_equal(nl_post_url_parse("http://[::1]:4318/otlp/", &url, &why), NL_OK);
-    assert_string_equal(url.address, "[::1]:4318");
-    assert_string_equal(url.path, "/otlp");
-    nl_post_url_close(&url);
-    assert_int_equal(nl_post_url_parse("https://collector", &url, &why), NL_OK);
-    assert_true(url.tls && url.port == 443);
-    nl_post_url_close(&url);
-    assert_int_equal(nl_post_url_parse("grpc://collector", &url, &why), NL_OK);
-    assert_true(url.grpc && !url.tls && url.port == 4317);
-    nl_post_url_close(&url);
-    for (size_t i = 0; i < sizeof bad / sizeof bad[0]; i++) {
-        assert_int_equal(nl_post_url_parse(bad[i], &url, &why), NL_EINVAL);
-        nl_post_url_close(&url);
+    for (size_t i = 1; i <= 15; i++) {
+        uint64_t n;
+        assert_int_equal(nl_spans_fit(all, ends[15], ends[i], &n), ends[i]);
+        assert_int_equal(n, i);
+        assert_int_equal(nl_spans_fit(all, ends[15], ends[i] - 1, &n), ends[i - 1]);
+        assert_int_equal(n, i - 1);
     }
 }
 
 int main(void) {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(traceparents), cmocka_unit_test(span_ids),
-                                       cmocka_unit_test(spans),        cmocka_unit_test(long_texts),
-                                       cmocka_unit_test(phases),       cmocka_unit_test(retries),
-                                       cmocka_unit_test(urls)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(traceparents), cmocka_unit_test(span_ids),
+        cmocka_unit_test(spans),        cmocka_unit_test(long_texts),
+        cmocka_unit_test(phases),       cmocka_unit_test(spans_are_split_between_elements)};
     return cmocka_run_group_tests_name("trace", tests, NULL, NULL);
 }
