@@ -33,13 +33,20 @@ static const void *pointer(long argument) {
     return p;
 }
 
+// gRPC sets TCP_NODELAY before it binds. The server's own check that the port is free does not.
+static bool is_grpc_socket(int fd) {
+    int on = 0;
+    socklen_t len = sizeof on;
+    return getsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, &len) == 0 && on != 0;
+}
+
 static void record(long number, const long a[6], long result) {
     int accepted = seen.accepted != 0 ? seen.accepted : -1;
     if (number == SYS_accept4 && result >= 0) {
         seen.accepted = (int)result;
     } else if (number == SYS_connect) {
         seen.connected = (int)a[0];
-    } else if (number == SYS_bind && result == 0) {
+    } else if (number == SYS_bind && result == 0 && is_grpc_socket((int)a[0])) {
         seen.bound_family = ((const struct sockaddr *)pointer(a[1]))->sa_family;
     } else if (number == SYS_epoll_ctl && (int)a[1] == EPOLL_CTL_ADD && (int)a[2] == accepted) {
         seen.polled = (((const struct epoll_event *)pointer(a[3]))->events & EPOLLET) != 0;
@@ -148,10 +155,11 @@ static void test_epoll_wait(void **state) {
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     assert_int_equal(connect(fd, (struct sockaddr *)&to, sizeof to), 0);
     assert_int_equal(write(fd, "GET / HTTP/1.0\r\n\r\n", 18), 18);
-    WAIT_FOR(fx, seen.batched);
+    WAIT_FOR(fx, recv(fd, &(char){0}, 1, MSG_PEEK | MSG_DONTWAIT) == 1);
     close(fd);
     nl_http_server_stop(server, 0, on_stopped, &stopped);
     WAIT_FOR(fx, stopped);
+    assert_true(seen.batched);
 }
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, fixture_teardown)
