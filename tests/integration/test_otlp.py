@@ -159,7 +159,7 @@ def test_a_full_queue_is_sent_in_small_requests():
             assert "the span queue is full" in logs(cluster)
             collector.hang.set()
             wait_for("the whole queue", lambda: sum(r.size for r in collector.seen) > 4 << 20)
-            wait_for("the count", lambda: spans(cluster, "exported") == len(collector.spans) > 10000)
+            wait_for("a count", lambda: spans(cluster, "exported") == len(collector.spans) > 10000)
             assert max(r.size for r in collector.seen) <= 1 << 20
             assert "were dropped" not in logs(cluster)
 
