@@ -8,6 +8,5 @@ nl_link_dependency(mhd nl_http_lazy_load nl::microhttpd nl::gnutls)
 
 nl_library(nl_http
     SOURCES body.c errors.c listen.c request.c server.c stream.c preauth.c target.c tls.c
-        ../rpc/interpose/epoll_batch.c
     LINK nl_base nl::uv
-    PRIVATE_LINK nl_dep_mhd ${CMAKE_DL_LIBS})
+    PRIVATE_LINK nl_epoll_batch nl_dep_mhd ${CMAKE_DL_LIBS})

@@ -38,6 +38,9 @@ string(REGEX REPLACE ".* " "" space "${space}")
 string(LENGTH "${space}" length)
 set_source_files_properties(rpc.c PROPERTIES COMPILE_DEFINITIONS NL_ABSL="4absl${length}${space}")
 
+# For nl_http, which must not pull in the other overrides.
+nl_library(nl_epoll_batch SOURCES interpose/epoll_batch.c)
+
 nl_library(nl_rpc_once SOURCES once.c LINK nl_rpc_codes PRIVATE_LINK nl::grpc)
 
 # server.c refers to accept_guard.c, so the guard is in every executable with a server; this name

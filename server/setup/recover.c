@@ -93,7 +93,7 @@ static bool parse_survivor(char *text, struct survivor *ret) {
 }
 
 #define FLAG(name, kind, field) \
-    .key = name, .type = NL_CONFIG_##kind, .offset = offsetof(struct recover, field)
+    .key = (name), .type = NL_CONFIG_##kind, .offset = offsetof(struct recover, field)
 
 static const struct nl_config_key FLAGS[] = {
     {FLAG("dry-run", BOOL, dry)},

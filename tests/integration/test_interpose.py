@@ -12,5 +12,5 @@ OVERRIDES = {"accept4", "bind", "close", "connect", "epoll_ctl", "epoll_wait", "
 @pytest.mark.parametrize("program, needed",
                          [("nodelinkd", OVERRIDES), ("nodelink-agent", {"epoll_wait"})])
 def test_overrides_are_exported(program, needed):
-    symbols = subprocess.check_output(["nm", "-D", "--defined-only", "-j", BIN / program], text=True)
+    symbols = subprocess.check_output(["nm", "-D", "--defined-only", BIN / program], text=True)
     assert needed <= set(symbols.split())
