@@ -114,7 +114,7 @@ static char *ask_helper(const char *name, const char *registry, const struct lim
         snprintf(why, DK_WHY_SIZE, "%s can't be run: is it in the agent's PATH?", program);
     } else if (status != 0 ||
                dk_json_helper_login(answer.data, answer.len, registry, &header) != NL_OK) {
-        snprintf(why, DK_WHY_SIZE, "%s returned no credentials for %.100s", program, registry);
+        snprintf(why, DK_WHY_SIZE, "%s returned no credentials for %.96s", program, registry);
     }
     close(fd);
     nl_buf_close(&answer);
