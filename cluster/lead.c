@@ -152,6 +152,7 @@ void nl_lead_hear(struct nl_link *link, const Nodelink__V1__PeerReply *reply, ui
     link->line_slow = reply->line_slow;
     link->applied = reply->applied;
     snprintf(link->http_url, sizeof link->http_url, "%s", reply->http_url);
+    nl_raft_ping_answered(link->cluster->raft, link->member->id, reply->boot, trip_ms);
     // The log has its own connection, and may wait for that alone.
     if (trip_ms < PROMPT_TRIP_MS &&
         nl_raft_behind_ms(link->cluster->raft, link->member->id) < PROMPT_TRIP_MS) {

@@ -33,6 +33,8 @@ class Round:
     stall_s: float
     agents_back_s: float | None  # after healing; None: not within BACK_S
     healthy_s: float | None
+    elections: int = 0  # new terms; counted only if there is a limit
+    elections_max: int | None = None
 
 
 @dataclasses.dataclass(frozen=True)
@@ -112,6 +114,7 @@ class Rounds:
     def _round(self) -> Round:
         fault, begin = self.fault, time.monotonic_ns()
         time.sleep(QUIET_S)
+        term = self._term()
         victim = self._note(fault.name, fault.hit()).get("victim", "")
         hit = time.monotonic_ns()
         expected = fault.expected
@@ -138,7 +141,12 @@ class Rounds:
             stall_s=expected.stall_s,
             agents_back_s=agents_back,
             healthy_s=healthy,
+            elections=0 if expected.elections is None else self._term() - term,
+            elections_max=expected.elections,
         )
+
+    def _term(self) -> int:
+        return int(wait_for("the term", lambda: self.cluster.status()["term"]))
 
     def _time_until(self, condition: typing.Callable[[Status], bool]) -> float | None:
         """Seconds from now."""

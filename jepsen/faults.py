@@ -3,6 +3,7 @@
 import host_faults as host
 import line_faults as line
 import network_faults as network
+import reset_faults as reset
 import spaces
 from nemesis import Fault
 
@@ -20,6 +21,9 @@ LANES: list[list[type[Fault]]] = [
         network.NoRaft,
         network.LeaderFlaps,
         network.FollowerFlaps,
+        reset.LeaderResets,
+        reset.LeaderRejects,
+        reset.FollowerRejected,
         line.SlowLine,
         line.NoNames,
         host.KillLeader,

@@ -35,6 +35,7 @@ class Expected:
     lost: frozenset[str] = frozenset()  # agents whose tasks may be declared failed
     health: str | None = "healthy"  # of `nodelink status`; None: any
     stall_s: float = 2.5  # without an acknowledged write: an election, or the loss of a connection
+    elections: int | None = None  # the most new terms; None: any number
 
 
 Done = tuple[bool, dict[str, typing.Any]]

@@ -88,6 +88,20 @@ def check_back(run):
     )
 
 
+def check_elections(run):
+    """P10: resets cause no more elections than the fault allows. Each standstill of the whole
+    machine explains one more."""
+    problems = []
+    for i, r in enumerate(run.rounds, 1):
+        standstills = sum(a < r.end and b > r.begin for a, b in run.standstills)
+        if r.elections_max is not None and r.elections > r.elections_max + standstills:
+            problems.append(
+                f"round {i}, {r.fault} {r.victim}: {r.elections} elections; "
+                f"{r.elections_max} are allowed"
+            )
+    return verdict(problems, elections=sum(r.elections for r in run.rounds))
+
+
 def check_status(run):
     """`nodelink status` says what is."""
     problems, judged = [], 0
@@ -128,6 +142,7 @@ CHECKERS = {
     "serving": check_serving,
     "idle": check_idle,
     "back": check_back,
+    "elections": check_elections,
     "status": check_status,
     "events": check_events,
 }

@@ -117,6 +117,10 @@ def agents_are_back_late(run):
     run.rounds.append(a_round(agents_back_s=80.0))
 
 
+def resets_cause_an_election(run):
+    run.rounds = [a_round(elections=1, elections_max=0)]
+
+
 def status_knows_nothing_of_the_fault(run):
     run.statuses = [dataclasses.replace(s, health="healthy") for s in run.statuses]
 
@@ -154,6 +158,7 @@ PLANTED = [
     (agents_are_not_back, "back"),
     (never_healthy, "back"),
     (agents_are_back_late, "back"),
+    (resets_cause_an_election, "elections"),
     (status_knows_nothing_of_the_fault, "status"),
     (status_does_not_answer, "status"),
     (an_end_is_not_told, "events"),

@@ -37,6 +37,7 @@ struct nl_guard_peer {
     size_t queued_bytes;
     bool snapshot_queued;
     raft_time snapshot_sent_ms;  // libraft's clock; the latest that was written whole; 0: none
+    struct nl_elect_peer elect;
 };
 
 struct nl_guard_hooks {

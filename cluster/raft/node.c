@@ -110,6 +110,26 @@ static void plan_election(struct nl_raft_node *node) {
     }
 }
 
+static void on_disconnected(void *user, uint64_t id) {
+    struct nl_raft_node *node = user;
+    struct raft_io *io = &node->guard.inner;
+    if (!node->guard.closing &&
+        nl_elect_disconnected(&node->guard.elect, &node->raft, id, io->time(io))) {
+        nl_transport_probe(node->transport, id);
+    }
+}
+
+static void on_refused(void *user, uint64_t id) {
+    struct nl_raft_node *node = user;
+    struct raft_io *io = &node->guard.inner;
+    if (!node->guard.closing &&
+        nl_elect_refused(&node->guard.elect, &node->raft, id, io->time(io))) {
+        nl_log(NL_LOG_INFO, "raft", "the leader refuses connections: electing a new one early",
+               "leader", nl_log_u64(id).s, NULL);
+        plan_election(node);
+    }
+}
+
 static void on_stepped(void *user) {
     struct nl_raft_node *node = user;
     struct raft *raft = &node->raft;
@@ -431,6 +451,9 @@ static int open_transport(struct nl_raft_node *node, char *error_text, size_t er
         .secret = o->secret,
         .secret_len = o->secret_len,
         .tls = o->tls,
+        .on_disconnected = on_disconnected,
+        .on_refused = on_refused,
+        .user = node,
     };
     return nl_transport_new(&options, &node->transport, error_text, error_size);
 }
@@ -549,6 +572,26 @@ bool nl_raft_send_side(struct nl_raft_node *node, uint64_t to, const void *data,
 void nl_raft_hold_back(struct nl_raft_node *node, bool late, bool takes_none) {
     node->guard.elect.late = late;
     node->guard.elect.takes_none = takes_none;
+}
+
+void nl_raft_ping_answered(struct nl_raft_node *node, uint64_t id, uint64_t boot,
+                           uint64_t trip_ms) {
+    struct nl_guard *g = &node->guard;
+    struct nl_guard_peer *peer = nl_guard_peer(g, id);
+    if (g->closing || peer == NULL) {
+        return;
+    }
+    raft_time now = g->inner.time(&g->inner);
+    nl_elect_ping_answered(&g->elect, &peer->elect, id, boot, trip_ms, now);
+    g->elect.round_trip_ms = 0;
+    for (unsigned i = 0; i < g->n_peers; i++) {
+        const struct raft_server *server = nl_servers_find(&node->raft, g->peers[i].id);
+        unsigned ms = nl_elect_round_trip_ms(&g->peers[i].elect, &node->raft, now);
+        if (server != NULL && server->role == RAFT_VOTER && server->id != g->elect.leader &&
+            ms > g->elect.round_trip_ms) {
+            g->elect.round_trip_ms = ms;
+        }
+    }
 }
 
 void nl_raft_room(struct nl_raft_node *node, uint64_t bytes) {

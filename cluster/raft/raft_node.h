@@ -150,6 +150,9 @@ void nl_raft_take_over(struct nl_raft_node *node, uint64_t leader);
 // Another node would be the better leader. late: this one stands for election an election timeout
 // after it could. takes_none: it lets no leader hand over to it.
 void nl_raft_hold_back(struct nl_raft_node *node, bool late, bool takes_none);
+// A member answered a ping after `trip_ms`; `boot` is the number of its current start. Election
+// times depend on both (elect.h).
+void nl_raft_ping_answered(struct nl_raft_node *node, uint64_t id, uint64_t boot, uint64_t trip_ms);
 // The state as it is at `index`, or later, is to be stored soon, not only when the log is long.
 void nl_raft_want_snapshot(struct nl_raft_node *node, uint64_t index);
 uint64_t nl_raft_snapshot_index(const struct nl_raft_node *node);  // stored since the start; or 0

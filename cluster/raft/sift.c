@@ -196,8 +196,11 @@ bool nl_sift_received(struct nl_guard *g, struct raft_message *message) {
     }
     if (message->type == RAFT_REQUEST_VOTE && !g->closing) {
         nl_elect_forget_silent_leader(g->io.data, g->inner.time(&g->inner));
+        nl_elect_forget_disconnected_leader(&g->elect, g->io.data, g->inner.time(&g->inner));
     }
     if (message->type == RAFT_APPEND_ENTRIES && !g->closing) {
+        nl_elect_heard_leader(&g->elect, g->io.data, message->server_id,
+                              message->append_entries.term);
         skip_compacted(g->io.data, &message->append_entries);
         reject_old_term(g->io.data, &message->append_entries);
         stop_if_diverged(g, &message->append_entries);

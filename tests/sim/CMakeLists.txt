@@ -12,6 +12,7 @@ set(wrapped
     nl_fs_free_bytes
     nl_segments_last nl_segments_finish_install
     nl_transport_new nl_transport_set_members nl_transport_raft nl_transport_free nl_transport_abandon
+    nl_transport_probe nl_elect_disconnected nl_elect_round_trip_ms
     raft_init nl_state_apply nl_state_swap nl_raft_append
     membershipCanChangeConfiguration nl_raft_leads_firmly
     nl_rpc_channel_new nl_rpc_channel_free nl_rpc_channel_reset_backoff nl_rpc_call_start
@@ -20,10 +21,11 @@ set(wrapped
     nl_rpc_call_peer_is_client_only)
 
 nl_executable(sim
-    SOURCES agent_faults.c agent_scenario.c agents.c check.c clients.c conf.c disk.c faults.c files.c
-        history.c host.c link.c loop.c main.c member_scenarios.c members.c node.c nursing.c plant.c random.c raft_net.c
+    SOURCES agent_faults.c agents.c check.c clients.c conf.c disk.c
+        faults.c files.c
+        history.c host.c link.c loop.c main.c members.c node.c nursing.c plant.c random.c raft_net.c
         rpc.c scenario.c session.c socket.c stats.c stream.c truth.c work.c world.c
-        ../unit/state/generate.c
+        scenarios/agents.c scenarios/election.c scenarios/members.c ../unit/state/generate.c
     LINK nl_server nl_link_core nl_supervisor nl_cluster nl_raft_node nl_state nl_rpc nl_base
         nl::raft nl::xxhash nl::uv)
 set_target_properties(sim PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests/sim)
@@ -51,6 +53,21 @@ foreach(name IN ITEMS figure-8 install-and-kill all-off hand-over newer-snapshot
     nl_test(sim_scenario_${name} COMMAND sim --scenario ${name} --seed 1 --count ${scenario_seeds}
         --quiet
         TIMEOUT 300 LABELS sim)
+endforeach()
+
+# Elections, with three and five nodes. Each scenario fails when its safeguard is removed.
+foreach(pair IN ITEMS killed-leader:no-early-election killed-leader-slow-disks:no-early-election
+        far-nodes:fixed-stagger lone-follower:no-pre-vote reset-leader:no-probe
+        flapping-leader:no-cooldown)
+    string(REPLACE ":" ";" pair ${pair})
+    list(GET pair 0 name)
+    list(GET pair 1 plant)
+    nl_test(sim_scenario_${name} COMMAND sim --scenario ${name} --seed 1 --count 1 --quiet
+        TIMEOUT 300 LABELS sim)
+    nl_test(sim_scenario_${name}_5 COMMAND sim --scenario ${name} --nodes 5 --seed 1
+        --count ${scenario_seeds} --quiet TIMEOUT 300 LABELS sim release_only full)
+    nl_test(sim_${name}_finds_${plant} COMMAND sim --plant ${plant} --scenario ${name}
+        --seed 1 --count 1 --expect-failure --quiet LABELS sim release_only full)
 endforeach()
 
 # The checks can fail: each planted defect is found. Those of the consensus need no agents.

@@ -168,7 +168,7 @@ void sim_work_finish(void);
 void sim_agent_faults_step(uint64_t arg);
 void sim_agent_faults_heal(void);
 
-// ---- agent_scenario.c ------------------------------------------------------------------------
+// ---- scenarios/agents.c ----------------------------------------------------------------------
 
 void sim_late_registration(void);
 void sim_late_and_past_deadline(void);

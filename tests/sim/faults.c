@@ -132,6 +132,29 @@ static void reset(void) {
     }
 }
 
+static void reset_node(void) {
+    unsigned node = victim()->index;
+    sim.counts[SIM_F_RESET_NODE]++;
+    sim_note("all connections of node %u are reset", node + 1);
+    sim_net_reset_node(node);
+}
+
+// A firewall resets the connections of a running node, to some or all others, and refuses new ones.
+static void reject(void) {
+    uint64_t until_us = sim.now_us + while_us() / 2;
+    unsigned node = victim()->index;
+    unsigned others = sim_chance(500) ? ~0u : (unsigned)sim_below(1u << sim.n);
+    sim.counts[SIM_F_REJECTED]++;
+    sim_note("connections between node %u and %x are rejected", node + 1, others);
+    for (unsigned i = 0; i < sim.n; i++) {
+        if (i != node && (others >> i & 1) != 0) {
+            sim_net_block_pair(node, i, SIM_REJECT);
+            sim_at(until_us, open_link, node * SIM_NODES_MAX + i);
+            sim_at(until_us, open_link, i * SIM_NODES_MAX + node);
+        }
+    }
+}
+
 static void fast_link(uint64_t link) {
     sim.links[link / SIM_NODES_MAX][link % SIM_NODES_MAX].latency_us = 200;
 }
@@ -188,9 +211,10 @@ static const struct {
     unsigned weight;
     void (*run)(void);
 } kinds[] = {
-    {14, kill_node}, {10, cut_power}, {2, power_all}, {18, partition}, {12, one_way},
-    {10, reset},     {6, slow_link},  {8, slow_disk}, {2, hung_disk},  {5, failed_write},
-    {3, full_disk},  {9, pause_node}, {8, transfer},  {3, clock_jump},
+    {14, kill_node}, {10, cut_power},   {2, power_all},  {18, partition},
+    {12, one_way},   {10, reset},       {6, slow_link},  {8, slow_disk},
+    {2, hung_disk},  {5, failed_write}, {3, full_disk},  {9, pause_node},
+    {8, transfer},   {3, clock_jump},   {5, reset_node}, {6, reject},
 };
 
 // A node that stopped itself is started again sooner or later.

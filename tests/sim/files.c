@@ -164,6 +164,7 @@ int __wrap_nl_transport_new(const struct nl_transport_options *options, struct n
                             char *error_text, size_t error_size) {
     (void)error_text, (void)error_size;
     *ret = (struct nl_transport *)(void *)&transport;
+    sim.current->transport = *options;
     return __wrap_nl_transport_set_members(*ret, options->members, options->n_members, false);
 }
 

@@ -142,6 +142,7 @@ static void abandon(struct sim_node *node) {
     sim_disk_crash(node, false);
     sim_disk_cancel(node, SIM_ABANDONED);
     run_all(node, SIM_ABANDONED);
+    sim_net_killed(node);
     sim_rpc_crashed(node);
     others_hear(node);
     end_life(node);
@@ -174,6 +175,9 @@ void sim_node_crash(struct sim_node *node, bool power) {
     node->up = false;
     node->life++;
     sim_disk_crash(node, power);
+    if (!power) {
+        sim_net_killed(node);
+    }
     sim_rpc_crashed(node);
     others_hear(node);
     if (!sim_as_node(node, close_body, NULL)) {

@@ -2,7 +2,10 @@
 //
 // A message is lost with its connection only: when either end dies, when the connection is reset,
 // or in a partition that drops. A partition that stalls holds messages back, up to the five
-// seconds after which the kernel gives a connection up (cluster/raft/wire/transport.c).
+// seconds after which the kernel gives a connection up (cluster/raft/wire/place.c).
+//
+// The receiver learns that a connection closed after its last message, unless the sender's host
+// lost power or a partition hides it.
 
 #include <assert.h>
 #include <stdlib.h>
@@ -12,13 +15,22 @@
 #include "cluster/raft/side.h"
 #include "common/base/err.h"
 #include "tests/sim/sim.h"
+#include "tests/sim/wrap.h"
 
 int entryBatchCopy(const struct raft_entry *src, struct raft_entry **dst, size_t n);
 int configurationCopy(const struct raft_configuration *src, struct raft_configuration *dst);
 int sim_net_send(struct raft_io *io, struct raft_io_send *req, const struct raft_message *message,
                  raft_io_send_cb cb);
 
-enum { STALL_US_MAX = 5 * SIM_S, LATENCY_US = 200 };
+enum { STALL_US_MAX = 5 * SIM_S, LATENCY_US = 200, RECONNECT_US_MAX = 100 * SIM_MS };
+
+uint64_t sim_net_delay_us(const struct sim_link *link) {
+    return link->distance_us + link->latency_us / 2 + sim_exponential(link->latency_us);
+}
+
+static bool drops(const struct sim_link *link) {
+    return link->block == SIM_DROP || link->block == SIM_REJECT;
+}
 
 void sim_net_init(void) {
     for (unsigned i = 0; i < sim.n; i++) {
@@ -36,7 +48,8 @@ struct message {
     unsigned from, to;
     uint32_t life;  // of the receiver when it was sent
     uint64_t sent_us;
-    bool lost;  // its connection was reset on the way
+    bool lost;    // its connection was reset on the way
+    bool closes;  // no message, but the end of the connection; only content.server_id is set
 };
 
 static void copy_content(struct raft_message *to, const struct raft_message *from) {
@@ -97,8 +110,11 @@ static bool knows(const struct sim_node *node, uint64_t id) {
 static void run_message(struct sim_pending *pending, enum sim_how how) {
     struct message *m = (struct message *)pending;
     struct sim_node *node = pending->node;
-    if (how == SIM_DONE && node->recv != NULL && !m->lost && knows(node, m->content.server_id) &&
-        (sim.filter == NULL || sim.filter(m->from, m->to, &m->content))) {
+    bool arrives =
+        how == SIM_DONE && node->recv != NULL && !m->lost && knows(node, m->content.server_id);
+    if (arrives && m->closes) {
+        node->transport.on_disconnected(node->transport.user, m->content.server_id);
+    } else if (arrives && (sim.filter == NULL || sim.filter(m->from, m->to, &m->content))) {
         sim.counts[SIM_SIDE] += nl_side_is(&m->content);
         node->recv(node->io, &m->content);
     } else {
@@ -117,7 +133,7 @@ static void lose(struct message *m) {
 static void transmit(struct message *m) {
     struct sim_link *link = &sim.links[m->from][m->to];
     struct sim_node *to = &sim.nodes[m->to];
-    if (!to->up || to->life != m->life || link->block == SIM_DROP) {
+    if (!to->up || to->life != m->life || drops(link)) {
         lose(m);
         return;
     }
@@ -126,7 +142,7 @@ static void transmit(struct message *m) {
         DL_APPEND(link->held_raft, &m->pending);
         return;
     }
-    uint64_t at = sim.now_us + link->latency_us / 2 + sim_exponential(link->latency_us);
+    uint64_t at = sim.now_us + sim_net_delay_us(link);
     at = at > link->last_raft_us ? at : link->last_raft_us;
     link->last_raft_us = at;
     sim_post(to, at - sim.now_us, &m->pending);
@@ -186,10 +202,12 @@ int sim_net_send(struct raft_io *io, struct raft_io_send *req, const struct raft
     s->req = req;
     m->from = node->index;
     m->to = to != NULL ? to->index : 0;
-    bool cut = to == NULL || sim.links[m->from][m->to].block == SIM_DROP;
+    const struct sim_link *link = &sim.links[m->from][m->to];
+    bool reconnects = sim.now_us < link->reconnect_us;
+    bool cut = to == NULL || drops(link) || reconnects;
     s->status = cut ? RAFT_NOCONNECTION : 0;
     sim_post(node, 20 + sim_below(100), &s->pending);
-    if (!node->up || to == NULL) {
+    if (!node->up || to == NULL || reconnects) {
         free(m);
         return 0;
     }
@@ -204,6 +222,61 @@ int sim_net_send(struct raft_io *io, struct raft_io_send *req, const struct raft
     m->content.server_address = node->address;
     transmit(m);
     return 0;
+}
+
+// ---- closed connections and probes ---------------------------------------------------
+
+static void close_connection(unsigned from, unsigned to) {
+    struct message *m = calloc(1, sizeof *m);
+    assert(m != NULL);
+    *m = (struct message){.pending = {.run = run_message, .digest = 7},
+                          .content = {.server_id = sim.nodes[from].id},
+                          .from = from,
+                          .to = to,
+                          .life = sim.nodes[to].life,
+                          .sent_us = sim.now_us,
+                          .closes = true};
+    transmit(m);
+}
+
+void sim_net_killed(const struct sim_node *node) {
+    for (unsigned to = 0; to < sim.n; to++) {
+        if (to != node->index) {
+            close_connection(node->index, to);
+        }
+    }
+}
+
+struct probe {
+    struct sim_pending pending;
+    uint64_t id;
+};
+
+static void run_probe(struct sim_pending *pending, enum sim_how how) {
+    const struct sim_node *node = pending->node;
+    if (how == SIM_DONE) {
+        sim.counts[SIM_PROBES_REFUSED]++;
+        node->transport.on_refused(node->transport.user, ((struct probe *)pending)->id);
+    }
+    free(pending);
+}
+
+void __wrap_nl_transport_probe(struct nl_transport *transport, uint64_t id) {
+    struct sim_node *node = sim.current;
+    const struct sim_node *target = find(node, id);
+    (void)transport;
+    if (target == NULL) {
+        return;
+    }
+    const struct sim_link *there = &sim.links[node->index][target->index];
+    const struct sim_link *back = &sim.links[target->index][node->index];
+    bool port_closed = !target->up && there->block == SIM_OPEN && back->block == SIM_OPEN;
+    if (port_closed || there->block == SIM_REJECT || sim.options.plant == PLANT_NO_PROBE) {
+        struct probe *probe = calloc(1, sizeof *probe);
+        assert(probe != NULL);
+        *probe = (struct probe){.pending = {.run = run_probe, .digest = 8}, .id = id};
+        sim_post(node, sim_net_delay_us(there) + sim_net_delay_us(back), &probe->pending);
+    }
 }
 
 // ---- partitions ----------------------------------------------------------------------
@@ -252,6 +325,33 @@ void sim_net_reset(unsigned from, unsigned to) {
             m->lost = true;
         }
     }
+    // The sender notices at its next write, and connects again.
+    sim.links[from][to].reconnect_us = sim.now_us + sim_below(RECONNECT_US_MAX);
+    if (sim.nodes[from].up) {
+        close_connection(from, to);
+    }
+}
+
+static void reset_pair(unsigned a, unsigned b) {
+    sim_net_reset(a, b);
+    sim_net_reset(b, a);
+    sim_rpc_reset(a, b);
+}
+
+void sim_net_reset_node(unsigned index) {
+    for (unsigned other = 0; other < sim.n; other++) {
+        if (other != index) {
+            reset_pair(index, other);
+        }
+    }
+}
+
+void sim_net_block_pair(unsigned a, unsigned b, enum sim_block block) {
+    if (block == SIM_REJECT) {
+        reset_pair(a, b);
+    }
+    sim_net_block(a, b, block);
+    sim_net_block(b, a, block);
 }
 
 void sim_rpc_free(void);

@@ -149,7 +149,7 @@ static void route(struct packet *p) {
         }
         return;
     }
-    uint64_t at = sim.now_us + link->latency_us / 2 + sim_exponential(link->latency_us);
+    uint64_t at = sim.now_us + sim_net_delay_us(link);
     at = at > link->last_rpc_us ? at : link->last_rpc_us;
     link->last_rpc_us = at;
     sim_post(to->node, at - sim.now_us, &p->pending);
@@ -193,6 +193,17 @@ void sim_rpc_crashed(struct sim_node *node) {
         if (conn->server.node == node && conn->server.open && !conn->server.ending) {
             end_call(&conn->server);
             send_packet(conn, false, CLOSE, NULL, 0);
+        }
+    }
+}
+
+void sim_rpc_reset(unsigned a, unsigned b) {
+    for (struct conn *conn = conns; conn != NULL; conn = conn->next) {
+        unsigned client = conn->client.node->index, server = conn->server.node->index;
+        bool between = (client == a && server == b) || (client == b && server == a);
+        if (between && conn->client.open && conn->server.open) {
+            end_call(&conn->client);
+            end_call(&conn->server);
         }
     }
 }

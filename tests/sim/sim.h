@@ -15,6 +15,7 @@
 #include <uv.h>
 
 #include "cluster/internal.h"
+#include "cluster/raft/wire/transport.h"
 
 enum {
     SIM_NODES_MAX = 8,
@@ -64,6 +65,9 @@ enum sim_count {
     SIM_F_ONE_WAY,
     SIM_F_STALLED,
     SIM_F_RESET,
+    SIM_F_RESET_NODE,
+    SIM_F_REJECTED,
+    SIM_PROBES_REFUSED,
     SIM_F_DROPPED,
     SIM_F_SLOW_LINK,
     SIM_F_SLOW_DISK,
@@ -110,6 +114,11 @@ enum sim_plant {
     PLANT_HELLO_VERDICT,   // a registration declares lost what its Hello does not name
     PLANT_CHANGE_EARLY,    // members change before an entry of the leader's own term is committed
     PLANT_JOIN_AT_ONCE,    // a node without a log takes it, and votes, unasked
+    PLANT_NO_EARLY_ELECTION,  // followers ignore that the leader's connection closed
+    PLANT_NO_PROBE,           // a closed connection alone counts as the leader's end
+    PLANT_NO_PRE_VOTE,        // an early election starts a new term without asking first
+    PLANT_NO_COOLDOWN,        // early elections have no rate limit
+    PLANT_FIXED_STAGGER,      // the time between candidates ignores the round trip
     PLANTS,
 };
 extern const char *const sim_plant_names[PLANTS];
@@ -244,6 +253,7 @@ struct sim_node {
     bool booted;              // its NodeUp is proposed
     bool leaves;              // it was told that it is no member any more, and stops
     struct sim_roster peers;  // whom its transport talks to
+    struct nl_transport_options transport;  // only the callbacks are valid
     jmp_buf fatal;
 
     // Faults.
@@ -274,12 +284,15 @@ void sim_post(struct sim_node *node, uint64_t delay_us, struct sim_pending *pend
 
 // ---- network -----------------------------------------------------------------------
 
-enum sim_block { SIM_OPEN, SIM_STALL, SIM_DROP };
+// SIM_REJECT drops messages, and also refuses new connections.
+enum sim_block { SIM_OPEN, SIM_STALL, SIM_DROP, SIM_REJECT };
 
 // From one node to another one, both ways of traffic (Raft and rpc).
 struct sim_link {
     enum sim_block block;
-    uint64_t latency_us;
+    uint64_t latency_us;                 // varies from message to message
+    uint64_t distance_us;                // a constant delay in addition
+    uint64_t reconnect_us;               // Raft messages are lost until this time, after a reset
     uint64_t last_raft_us, last_rpc_us;  // the latest delivery: the order is kept
     struct sim_pending *held_raft, *held_rpc;
 };
@@ -287,7 +300,13 @@ struct sim_link {
 void sim_net_init(void);
 void sim_net_free(void);
 void sim_net_block(unsigned from, unsigned to, enum sim_block block);
+// Both directions. SIM_REJECT also resets the connections.
+void sim_net_block_pair(unsigned a, unsigned b, enum sim_block block);
 void sim_net_heal(void);
+uint64_t sim_net_delay_us(const struct sim_link *link);  // of one message
+void sim_net_reset_node(unsigned index);  // all its connections to other nodes, Raft and rpc
+void sim_net_killed(const struct sim_node *node);  // its kernel closes its Raft connections
+void sim_rpc_reset(unsigned a, unsigned b);
 void sim_net_reset(unsigned from, unsigned to);  // the Raft connection and what it holds is lost
 void sim_rpc_crashed(struct sim_node *node);     // the other ends hear of it
 // How a scenario shapes the traffic; may change the message. false: it is lost.
@@ -441,5 +460,14 @@ void sim_demand(bool (*holds)(void *arg), void *arg, const char *what);
 bool sim_scenario_run(const char *name);      // false: no such scenario
 bool sim_scenario_changes(const char *name);  // it is about changes of the members
 void sim_scenario_list(void);
+
+// ---- scenarios/election.c ----------------------------------------------------------
+
+void sim_killed_leader(void);
+void sim_killed_leader_slow_disks(void);
+void sim_far_nodes(void);
+void sim_lone_follower(void);
+void sim_reset_leader(void);
+void sim_flapping_leader(void);
 
 #endif

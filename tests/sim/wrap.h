@@ -5,6 +5,7 @@
 
 #include <raft/uv.h>
 
+#include "cluster/raft/elect.h"
 #include "cluster/raft/mark.h"
 #include "cluster/raft/wire/transport.h"
 #include "common/base/log.h"
@@ -91,6 +92,19 @@ int __real_nl_raft_append(struct nl_raft_node *node, struct nl_frame *frame, nl_
                           void *user);
 int __wrap_nl_raft_append(struct nl_raft_node *node, struct nl_frame *frame, nl_raft_done done,
                           void *user);
+
+// raft_net.c
+void __wrap_nl_transport_probe(struct nl_transport *transport, uint64_t id);
+
+// scenarios/election.c
+bool __real_nl_elect_disconnected(struct nl_elect *elect, const struct raft *raft, raft_id id,
+                                  raft_time now);
+bool __wrap_nl_elect_disconnected(struct nl_elect *elect, const struct raft *raft, raft_id id,
+                                  raft_time now);
+unsigned __real_nl_elect_round_trip_ms(const struct nl_elect_peer *peer, const struct raft *raft,
+                                       raft_time now);
+unsigned __wrap_nl_elect_round_trip_ms(const struct nl_elect_peer *peer, const struct raft *raft,
+                                       raft_time now);
 
 // rpc.c
 int __wrap_nl_rpc_channel_new(struct nl_rpc *rpc, const char *target,

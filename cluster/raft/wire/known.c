@@ -22,6 +22,27 @@ void nl_known_cut(const struct nl_known_socket *old) {
     shutdown(old->fd, SHUT_RDWR);
 }
 
+void nl_known_connected(struct nl_known *known, int fd, bool to_other) {
+    socklen_t len = sizeof known->reached;
+    known->sending = nl_known_socket(fd);
+    known->path = (struct nl_tcp_path){0};
+    known->sends_to_other = to_other;
+    if (getpeername(fd, (struct sockaddr *)&known->reached, &len) != 0) {
+        known->reached.ss_family = AF_UNSPEC;
+    }
+}
+
+void nl_known_changed(struct nl_known *known, bool moved) {
+    if (moved || known->sends_to_other) {
+        nl_known_cut(&known->sending);
+        known->reached.ss_family = AF_UNSPEC;
+    }
+    if (moved) {
+        nl_known_cut(&known->accepted);
+        known->reader = NULL;
+    }
+}
+
 void nl_known_look(struct nl_known *known, uint64_t now_ms) {
     if (is_open(&known->sending)) {
         nl_tcp_suit(known->sending.fd, &known->path, now_ms);

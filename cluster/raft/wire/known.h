@@ -5,6 +5,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <sys/socket.h>
 #include <sys/types.h>
 
 #include "common/net/tcp.h"
@@ -24,12 +25,18 @@ struct nl_known {
     // Which of its addresses is tried next, and which address of that one's host name: it may
     // listen on one of them only.
     unsigned turn;
+    const void *reader;               // the stream of `accepted`; only compared; NULL: none
+    struct sockaddr_storage reached;  // the other end of `sending`; AF_UNSPEC: not known
 };
 
 struct nl_known_socket nl_known_socket(int fd);
 // What the connection still holds is dropped: libraft would otherwise read it after newer messages.
 // Then its reader sees the end of the stream and closes it.
 void nl_known_cut(const struct nl_known_socket *old);
+// Records a new outgoing connection.
+void nl_known_connected(struct nl_known *known, int fd, bool to_other);
+// The member's addresses changed (nl_peer_changed). Cuts the connections to the old ones.
+void nl_known_changed(struct nl_known *known, bool moved);
 // Looks at how the connections fare (common/net/tcp.h).
 void nl_known_look(struct nl_known *known, uint64_t now_ms);
 

@@ -14,6 +14,16 @@ struct nl_peer *nl_peers_find(struct nl_peer *peers, uint64_t id) {
     return NULL;
 }
 
+struct nl_peer *nl_peers_release(struct nl_peer *peers, const void *stream) {
+    for (struct nl_peer *p = peers; p != NULL; p = p->next) {
+        if (p->known.reader == stream) {
+            p->known.reader = NULL;
+            return p;
+        }
+    }
+    return NULL;
+}
+
 static void free_texts(struct nl_raft_member *member) {
     free((char *)(uintptr_t)member->name);
     free((char *)(uintptr_t)member->address);

@@ -19,6 +19,9 @@ struct nl_peer {
 
 // One that is a member, or NULL.
 struct nl_peer *nl_peers_find(struct nl_peer *peers, uint64_t id);
+// Forgets a stream that is being closed. Returns the member whose newest accepted connection it
+// was, or NULL.
+struct nl_peer *nl_peers_release(struct nl_peer *peers, const void *stream);
 // Called before a member's texts are exchanged. moved: it has gone, or has another address; else
 // only `other` is another.
 typedef void nl_peer_changed(void *user, struct nl_peer *peer, bool moved);

@@ -1,12 +1,17 @@
 #include "cluster/raft/wire/place.h"
 
+#include <netinet/tcp.h>
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "common/base/err.h"
 #include "common/config/config.h"
+#include "common/net/tcp.h"
 
-enum { BACKLOG = 64 };
+enum {
+    BACKLOG = 64,
+    USER_TIMEOUT_MS = 5000,  // unacknowledged bytes for this long: the kernel drops the connection
+};
 
 char *nl_place_host(const char *address) {
     char *host = NULL;
@@ -58,4 +63,15 @@ int nl_place_listen(const char *address, uv_tcp_t *listener, uv_connection_cb cb
         return rv == UV_EADDRINUSE ? NL_EBUSY : NL_EIO;
     }
     return NL_OK;
+}
+
+void nl_place_tune(uv_tcp_t *tcp) {
+    unsigned timeout_ms = USER_TIMEOUT_MS;
+    uv_os_fd_t fd;
+    uv_tcp_nodelay(tcp, 1);
+    uv_tcp_keepalive(tcp, 1, 5);
+    if (uv_fileno((uv_handle_t *)tcp, &fd) == 0) {
+        setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &timeout_ms, sizeof timeout_ms);
+        nl_tcp_repeat_soon(fd);
+    }
 }

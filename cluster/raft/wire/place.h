@@ -18,5 +18,7 @@ const struct addrinfo *nl_place_choose(const struct addrinfo *list, unsigned tur
 // Binds and listens. NL_EBUSY, NL_EINVAL, NL_EIO, with a sentence.
 int nl_place_listen(const char *address, uv_tcp_t *listener, uv_connection_cb cb, char *error_text,
                     size_t error_size);
+// Sets the socket options of an established Raft connection.
+void nl_place_tune(uv_tcp_t *tcp);
 
 #endif

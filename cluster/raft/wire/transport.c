@@ -3,7 +3,6 @@
 #include <assert.h>
 #include <netdb.h>
 #include <netinet/in.h>
-#include <netinet/tcp.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -14,20 +13,19 @@
 #include "cluster/raft/wire/nowhere.h"
 #include "cluster/raft/wire/peers.h"
 #include "cluster/raft/wire/place.h"
+#include "cluster/raft/wire/probe.h"
 #include "cluster/raft/wire/tls_pump.h"
 #include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/base/failpoint.h"
 #include "common/base/log.h"
 #include "common/config/config.h"
-#include "common/net/tcp.h"
 
 enum {
     CONNECT_TIMEOUT_MS = 2000,
     HANDSHAKE_TIMEOUT_MS = 2000,
     HANDSHAKES_MAX = 64,
     SWEEP_MS = 100,
-    USER_TIMEOUT_MS = 5000,  // unacknowledged bytes for this long: the kernel drops the connection
 };
 
 // A connection until libraft gets it:
@@ -93,6 +91,7 @@ struct nl_transport {
     struct nl_log_limit log_limit;
     struct nl_tls_context *tls;  // NULL: plain
     struct nl_tls_pumps pumps;
+    struct nl_probes probes;
 };
 
 static void log_refused(struct nl_transport *t, const struct conn *c, const char *why) {
@@ -121,7 +120,8 @@ static const char *address_of(const struct conn *c) {
 // ---- end of a connection -----------------------------------------------------
 
 static void maybe_closed(struct nl_transport *t) {
-    if (!t->closing || t->handles > 0 || t->conns != NULL || t->pumps.list != NULL) {
+    if (!t->closing || t->handles > 0 || t->conns != NULL || t->pumps.list != NULL ||
+        t->probes.list != NULL) {
         return;
     }
     if (t->close_cb != NULL) {
@@ -185,6 +185,7 @@ static void remember_accepted(struct conn *c) {
     struct nl_known_socket *slot = &known_of(c)->accepted;
     uv_os_fd_t fd;
     nl_known_cut(slot);
+    known_of(c)->reader = c->stream;
     nl_tls_pumps_cut(&c->transport->pumps, c->peer->member.id);
     if (uv_fileno((uv_handle_t *)c->stream, &fd) == 0) {
         *slot = nl_known_socket(fd);
@@ -277,7 +278,7 @@ static void on_tls_failed(void *user, void *owner, const char *address, const ch
     }
 }
 
-static void on_pumps_empty(void *user) {
+static void on_list_empty(void *user) {
     maybe_closed(user);
 }
 
@@ -485,20 +486,13 @@ static void conn_tune(struct conn *c) {
     uv_tcp_t *tcp = (uv_tcp_t *)c->stream;
     struct sockaddr_storage addr;
     int len = sizeof addr;
-    unsigned timeout_ms = USER_TIMEOUT_MS;
     uv_os_fd_t fd;
     if (uv_tcp_getpeername(tcp, (struct sockaddr *)&addr, &len) == 0) {
         uv_ip_name((struct sockaddr *)&addr, c->address, sizeof c->address);
     }
-    uv_tcp_nodelay(tcp, 1);
-    uv_tcp_keepalive(tcp, 1, 5);
-    if (uv_fileno((uv_handle_t *)c->stream, &fd) == 0) {
-        setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &timeout_ms, sizeof timeout_ms);
-        nl_tcp_repeat_soon(fd);
-        if (c->outgoing) {
-            struct nl_known *k = known_of(c);
-            *k = (struct nl_known){k->accepted, nl_known_socket(fd), {0}, c->to_other, k->turn};
-        }
+    nl_place_tune(tcp);
+    if (c->outgoing && uv_fileno((uv_handle_t *)c->stream, &fd) == 0) {
+        nl_known_connected(known_of(c), fd, c->to_other);
     }
 }
 
@@ -569,7 +563,11 @@ static void on_connection(uv_stream_t *listener, int status) {
 
 static void transport_release(struct raft_uv_transport *raft, uv_stream_t *stream) {
     struct nl_transport *t = raft->impl;
+    const struct nl_peer *peer = nl_peers_release(t->peers, stream);
     nl_tls_pumps_release(&t->pumps, stream);
+    if (peer != NULL && !t->closing && t->options.on_disconnected != NULL) {
+        t->options.on_disconnected(t->options.user, peer->member.id);
+    }
 }
 
 static bool transport_take(struct raft_uv_transport *raft, uv_stream_t *stream,
@@ -690,6 +688,7 @@ static void on_sweep(uv_timer_t *timer) {
     uint64_t now = nl_clock_mono_ms();
     struct conn *c, *next;
     nl_tls_pumps_sweep(&t->pumps, now);
+    nl_probes_sweep(&t->probes, now);
     for (struct nl_peer *p = t->peers; p != NULL; p = p->next) {
         nl_known_look(&p->known, now);
     }
@@ -729,6 +728,7 @@ static void close_all(struct nl_transport *t) {
         conn_abort(c, RAFT_CANCELED);
     }
     nl_tls_pumps_abort(&t->pumps);
+    nl_probes_abort(&t->probes);
     uv_close((uv_handle_t *)&t->listener, on_handle_closed);
     uv_close((uv_handle_t *)&t->sweep, on_handle_closed);
 }
@@ -793,11 +793,8 @@ static void on_peer_changed(void *user, struct nl_peer *peer, bool moved) {
             conn_abort(c, RAFT_NOCONNECTION);
         }
     }
-    if (moved || peer->known.sends_to_other) {
-        nl_known_cut(&peer->known.sending);
-    }
+    nl_known_changed(&peer->known, moved);
     if (moved) {
-        nl_known_cut(&peer->known.accepted);
         nl_tls_pumps_cut(&t->pumps, peer->member.id);
     }
 }
@@ -813,6 +810,18 @@ uint32_t nl_transport_behind_ms(const struct nl_transport *t, uint64_t id) {
     return peer != NULL ? peer->known.path.behind_ms : 0;
 }
 
+static void on_probe_refused(void *user, uint64_t id) {
+    const struct nl_transport *t = user;
+    t->options.on_refused(t->options.user, id);
+}
+
+void nl_transport_probe(struct nl_transport *t, uint64_t id) {
+    const struct nl_peer *peer = nl_peers_find(t->peers, id);
+    if (peer != NULL && !t->closing && peer->known.reached.ss_family != AF_UNSPEC) {
+        nl_probes_start(&t->probes, id, &peer->known.reached);
+    }
+}
+
 int nl_transport_reload_tls(struct nl_transport *t, char *error_text, size_t error_size) {
     return t->tls != NULL ? nl_tls_context_reload(t->tls, true, error_text, error_size) : NL_OK;
 }
@@ -821,16 +830,8 @@ static void free_abandoned(void *user) {
     nl_transport_free(user);
 }
 
-static void set_defaults(struct nl_transport_options *options) {
-    if (options->connect_timeout_ms == 0) {
-        options->connect_timeout_ms = CONNECT_TIMEOUT_MS;
-    }
-    if (options->handshake_timeout_ms == 0) {
-        options->handshake_timeout_ms = HANDSHAKE_TIMEOUT_MS;
-    }
-    if (options->handshakes_max == 0) {
-        options->handshakes_max = HANDSHAKES_MAX;
-    }
+static uint32_t or_default(uint32_t value, uint32_t fallback) {
+    return value != 0 ? value : fallback;
 }
 
 static int take_members(struct nl_transport *t, const struct nl_transport_options *options) {
@@ -853,7 +854,10 @@ int nl_transport_new(const struct nl_transport_options *options, struct nl_trans
         return NL_ENOMEM;
     }
     t->options = *options;
-    set_defaults(&t->options);
+    t->options.connect_timeout_ms = or_default(options->connect_timeout_ms, CONNECT_TIMEOUT_MS);
+    t->options.handshake_timeout_ms =
+        or_default(options->handshake_timeout_ms, HANDSHAKE_TIMEOUT_MS);
+    t->options.handshakes_max = or_default(options->handshakes_max, HANDSHAKES_MAX);
     t->raft.version = 2;
     t->raft.impl = t;
     t->raft.init = transport_init;
@@ -868,7 +872,11 @@ int nl_transport_new(const struct nl_transport_options *options, struct nl_trans
     t->handles = 2;
     uv_timer_start(&t->sweep, on_sweep, SWEEP_MS, SWEEP_MS);
     t->pumps = (struct nl_tls_pumps){
-        .loop = options->loop, .on_failed = on_tls_failed, .on_empty = on_pumps_empty, .user = t};
+        .loop = options->loop, .on_failed = on_tls_failed, .on_empty = on_list_empty, .user = t};
+    t->probes = (struct nl_probes){.loop = options->loop,
+                                   .on_refused = on_probe_refused,
+                                   .on_empty = on_list_empty,
+                                   .user = t};
     int rv = open_tls(t, error_text, error_size);
     t->options.tls = NULL;
     if (rv == NL_OK) {

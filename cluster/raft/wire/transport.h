@@ -32,6 +32,11 @@ struct nl_transport_options {
     uint32_t connect_timeout_ms;    // 0: 2000
     uint32_t handshake_timeout_ms;  // 0: 2000
     uint32_t handshakes_max;        // incoming and not yet proven; 0: 64
+    // The connection from a member closed, after its last message was delivered, and no newer one
+    // replaces it. Called from inside libraft. May be NULL.
+    void (*on_disconnected)(void *user, uint64_t id);
+    void (*on_refused)(void *user, uint64_t id);  // see nl_transport_probe
+    void *user;
 };
 
 // Binds and listens at once, so that a busy address is known before anything on disk changes.
@@ -54,6 +59,8 @@ int nl_transport_set_members(struct nl_transport *transport, const struct nl_raf
 // How long what is sent to that member now takes to get there and be acknowledged, as of the last
 // half second. 0: not known.
 uint32_t nl_transport_behind_ms(const struct nl_transport *transport, uint64_t id);
+// Checks whether the member's process is gone (probe.h), and calls on_refused later if it is.
+void nl_transport_probe(struct nl_transport *transport, uint64_t id);
 uint16_t nl_transport_port(const struct nl_transport *transport);
 
 #endif

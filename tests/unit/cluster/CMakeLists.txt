@@ -14,6 +14,8 @@ nl_unit_test(test_tls_pump SOURCES test_tls_pump.c LINK nl_test_cluster nl::raft
 nl_unit_test(test_tls_cluster SOURCES test_tls_cluster.c LINK nl_test_cluster nl::ssl TIMEOUT 120)
 nl_unit_test(test_guard_send SOURCES test_guard_send.c LINK nl_raft_node nl::raft)
 nl_unit_test(test_guard_recv SOURCES test_guard_recv.c guarded_server.c LINK nl_raft_node nl::raft)
+nl_unit_test(test_elect SOURCES election/test_elect.c guarded_server.c LINK nl_raft_node nl::raft)
+nl_unit_test(test_probe SOURCES election/test_probe.c LINK nl_raft_node)
 nl_unit_test(test_guard_disk SOURCES test_guard_disk.c LINK nl_raft_node nl::raft)
 target_link_options(test_guard_disk PRIVATE -Wl,--wrap=nl_clock_mono_ms)
 nl_unit_test(test_side SOURCES test_side.c LINK nl_raft_node nl::raft)
@@ -35,7 +37,8 @@ nl_unit_test(test_lead_choice SOURCES test_lead_choice.c LINK nl_cluster)
 target_link_options(test_lead_choice PRIVATE
     -Wl,--wrap=nl_clock_mono_ms,--wrap=nl_fs_free_bytes,--wrap=nl_raft_seen_ms
     -Wl,--wrap=nl_raft_member_role,--wrap=nl_raft_match,--wrap=nl_raft_transfer
-    -Wl,--wrap=nl_raft_hold_back,--wrap=nl_raft_behind_ms,--wrap=nl_raft_take_over)
+    -Wl,--wrap=nl_raft_hold_back,--wrap=nl_raft_behind_ms,--wrap=nl_raft_take_over
+    -Wl,--wrap=nl_raft_ping_answered)
 nl_unit_test(test_change SOURCES test_change.c LINK nl_test_cluster nl_raft_node nl::raft TIMEOUT 180)
 nl_unit_test(test_recover SOURCES test_recover.c LINK nl_test_cluster TIMEOUT 180)
 target_link_options(test_recover PRIVATE -Wl,--wrap=rename)

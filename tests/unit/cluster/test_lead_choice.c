@@ -19,6 +19,8 @@ const char *__wrap_nl_raft_member_role(const struct nl_raft_node *node, uint64_t
 uint32_t __wrap_nl_raft_behind_ms(const struct nl_raft_node *node, uint64_t id);
 uint64_t __wrap_nl_raft_match(const struct nl_raft_node *node, uint64_t id);
 void __wrap_nl_raft_take_over(struct nl_raft_node *node, uint64_t leader);
+void __wrap_nl_raft_ping_answered(struct nl_raft_node *node, uint64_t id, uint64_t boot,
+                                  uint64_t trip_ms);
 int __wrap_nl_raft_transfer(struct nl_raft_node *node, uint64_t id, nl_raft_done done, void *user);
 void __wrap_nl_raft_hold_back(struct nl_raft_node *node, bool late, bool takes_none);
 
@@ -72,6 +74,11 @@ uint64_t __wrap_nl_raft_match(const struct nl_raft_node *node, uint64_t id) {
 void __wrap_nl_raft_take_over(struct nl_raft_node *node, uint64_t leader) {
     (void)node;
     taken_over = leader;
+}
+
+void __wrap_nl_raft_ping_answered(struct nl_raft_node *node, uint64_t id, uint64_t boot,
+                                  uint64_t trip_ms) {
+    (void)node, (void)id, (void)boot, (void)trip_ms;
 }
 
 int __wrap_nl_raft_transfer(struct nl_raft_node *node, uint64_t id, nl_raft_done done, void *user) {

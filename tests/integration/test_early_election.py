@@ -1,0 +1,35 @@
+"""Followers replace a killed leader without waiting for the election timeout."""
+
+import pathlib
+import re
+
+import pytest
+
+from harness import Cluster, wait_for
+
+
+def set_election_timeout(cluster: Cluster, name: str, timeout: str) -> None:
+    """Restarts the node with this setting."""
+    path = pathlib.Path(cluster.node(name)["dir"]) / "nodelinkd.conf"
+    text = re.sub(r"(?m)^election-timeout.*\n", "", path.read_text())
+    path.write_text(f"{text}election-timeout = {timeout}\n")
+    cluster.kill(name)
+    cluster.start(name)
+    cluster.wait_healthy()
+
+
+@pytest.mark.parametrize("flags", [[], pytest.param(["--tls"], marks=pytest.mark.slow)])
+def test_killed_leader_is_replaced_before_the_timeout(flags: list[str]) -> None:
+    """P10. With this timeout, a regular election would start after 100 s."""
+    cluster = Cluster(agents=0)
+    cluster.args += flags
+    with cluster:
+        leader = cluster.leader()
+        for name in sorted(set(cluster.names()) - {leader}):
+            set_election_timeout(cluster, name, "1m")
+        assert cluster.leader() == leader
+        term = cluster.status()["term"]
+        cluster.kill(leader)
+        wait_for("a new leader", lambda: cluster.status()["leader"] not in (None, "", leader), 20)
+        assert cluster.status()["term"] == term + 1
+        assert "the leader refuses connections" in cluster.logs(lines=1000)
