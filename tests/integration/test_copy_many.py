@@ -11,6 +11,7 @@ import pytest
 
 from harness import BIN, SANITIZED, SLOW, Cluster, sha256, wait_for
 from terminal import Terminal
+from test_start import data_dir
 
 MIB = 1 << 20
 
@@ -28,13 +29,13 @@ def cp(cluster, *args, code=0, **kw):
 
 
 def copies_at(cluster, node, size):
-    """How many uploads the node has open that are about as large."""
+    """How many uploads the node stores that are about as large."""
     count = 0
-    for fd in Path(f"/proc/{cluster.node(node)['pid']}/fd").iterdir():
+    for file in (data_dir(cluster, node) / "uploads").glob("*"):
         try:
-            count += "/uploads/" in os.readlink(fd) and 0 <= fd.stat().st_size - size < MIB
+            count += 0 <= file.stat().st_size - size < MIB
         except FileNotFoundError:
-            pass  # closed meanwhile
+            pass  # renamed or deleted meanwhile
     return count
 
 
