@@ -137,7 +137,8 @@ def interactive(peers):
                              env=preload(peers.dir, SLOW_DISK))
         assert started.returncode == 0, started.stderr
         cluster.wait_healthy()
-        maps = pathlib.Path(f"/proc/{cluster.agent('a2')['supervisor_pid']}/maps").read_text()
+        supervisor = int(pathlib.Path(cluster.agent("a2")["dir"], "supervisor.pid").read_text())
+        maps = pathlib.Path(f"/proc/{supervisor}/maps").read_text()
         assert "preload.so" in maps, "the supervisor's disk is not slow"
         times = in_turns(min(peers.o.rounds, 3), {
             "ssh": lambda: echo_ms(sshd.command("cat"), None, 2),
@@ -233,16 +234,18 @@ def run_together(cluster, commands, data):
 def copy_memory(peers):
     """The peak memory of the largest node while 100 copies pass through one node at once."""
     file = random_file(peers.dir / "many", COPY_BYTES)
+    data = file.read_bytes()[: COPY_BYTES // 2]  # less, because the hosts have to sync it
     kinds = {
         "to one host each": lambda i, agent: ["cp", "-", f"{agent}:{peers.dir}/many-{i}"],
-        "as uploads": lambda i, agent: ["cp", "-", f"a[{agent[1:]}]:{peers.dir}/many-{i}"],
+        "as uploads": lambda i, agent: ["cp", "-", f"a[{agent[1:]}]:{peers.dir}/many-{i}",
+                                        "-o", "json"],
         "from hosts": lambda i, agent: ["cp", f"{agent}:{file}", "-"]}
     for name, command in kinds.items():
         with peers.cluster(agents=10) as cluster:
             idle = {n["pid"]: memory_mib(n["pid"], "VmRSS") for n in cluster.config()["nodes"]}
             commands = [["--addr", cluster.addr("n1"), *command(i, f"a{i % 10 + 1}")]
                         for i in range(COPIES)]
-            run_together(cluster, commands, b"" if name == "from hosts" else file.read_bytes())
+            run_together(cluster, commands, b"" if name == "from hosts" else data)
             above = max(memory_mib(pid, "VmHWM") - before for pid, before in idle.items())
         for copy in peers.dir.glob("many-*"):
             copy.unlink()
