@@ -12,7 +12,7 @@ from terminal import Terminal
 
 KIB = 1024
 # The client's window, one read of the supervisor, and the buffer of the client's terminal.
-AHEAD_MAX = (512 + 64 + 128) * KIB
+AHEAD_MAX = (256 + 64 + 128) * KIB
 
 
 @pytest.fixture(scope="module")
@@ -83,7 +83,7 @@ def test_a_client_cannot_hold_a_session_for_good(cluster, tmp_path, fate):
     with terminal:
         terminal.reads.clear()
         terminal.type(f"head -c 2M /dev/zero; touch {tmp_path}/done\r")
-        wait_for("a full window", lambda: produced(cluster, task) >= 480 * KIB)
+        wait_for("a full window", lambda: produced(cluster, task) >= 224 * KIB)
         if fate == "dies":
             terminal.process.kill()
         wait_for("the end of the command", (tmp_path / "done").exists)

@@ -27,7 +27,7 @@ static const char HELP[] =
 enum { END_AGAIN_MS = 200, END_AGAIN_MS_MAX = 10000 };
 // How far the task's terminal may be ahead of this one: all of it is shown before the effect of a
 // Ctrl-C. It also limits a terminal's output to this much per round trip.
-enum { OUTPUT_WINDOW = 512 * 1024 };
+enum { OUTPUT_WINDOW = 256 * 1024 };
 
 struct nl_console {
     struct nl_console_options options;

@@ -4,7 +4,7 @@
 import { sayTo } from "./api.js";
 
 const AGAIN_MS = 300;
-const OUTPUT_WINDOW = 512 * 1024; // how far the terminal may be ahead of the page
+const OUTPUT_WINDOW = 256 * 1024; // how far the terminal may be ahead of the page
 
 /** @param {string} path  of the task @param {string} writer */
 export function typing(path, writer) {
