@@ -28,7 +28,9 @@ enum {
     COUNT_MS = 300,        // what it may take to say how much will come
     LAST_NS = 200 * 1000 * 1000,
     SUMS_BYTES_MAX = 12 * 1024,  // of 16 KiB that clients of many agents keep of each
-    TELLS = 20,                  // words about how far it is
+    CHANGES_BYTES_MAX = 32 * 1024,
+    DRY_RUN_ANSWER_MAX = 48 * 1024,  // the cluster keeps the last 64 KiB of a task's output
+    TELLS = 20,                      // words about how far it is
     EXIT_FAILED = 1,
     EXIT_USAGE = 2,
     EXIT_STALE = 3,
@@ -36,12 +38,14 @@ enum {
 
 static uint8_t piece[PIECE];
 static volatile sig_atomic_t stopped;
-static uint64_t told;           // bytes at the last progress report
-static struct nl_buf sum_list;  // JSON objects with the digests of files
+static uint64_t told;              // bytes at the last progress report
+static struct nl_buf sum_list;     // JSON objects with the digests of files
+static struct nl_buf change_list;  // JSON strings with the first paths that a dry run would change
+static bool change_list_full;
 
 // Not freed: the process handles one copy.
 static struct flags {
-    bool many, preserve, size;
+    bool many, preserve, size, dry_run;
     bool tell;      // report progress
     char *stream;   // repeated in the result; or NULL
     uint64_t sums;  // list the digests of this many files
@@ -50,9 +54,10 @@ static struct flags {
 } flags;
 
 #define FLAG(name, kind, field) \
-    { .key = name, .type = NL_CONFIG_##kind, .offset = offsetof(struct flags, field) }
+    { .key = (name), .type = NL_CONFIG_##kind, .offset = offsetof(struct flags, field) }
 
 static const struct nl_config_key RECEIVE_FLAGS[] = {
+    FLAG("dry-run", BOOL, dry_run),
     FLAG("many", BOOL, many),
     FLAG("preserve", BOOL, preserve),
     FLAG("tell", BOOL, tell),
@@ -97,6 +102,11 @@ static void on_note(void *user, const char *text) {
     fprintf(stderr, "%s\n", text);
 }
 
+static void on_sender_note(void *user, const char *text) {
+    (void)user;
+    fprintf(stderr, "on the sending host: %s\n", text);
+}
+
 static void on_file(void *user, const char *name, const uint8_t sha256[NL_SHA256_LEN]) {
     (void)user;
     char hex[2 * NL_SHA256_LEN + 1];
@@ -111,6 +121,22 @@ static void on_file(void *user, const char *name, const uint8_t sha256[NL_SHA256
         flags.sums = 1;
     }
     flags.sums -= flags.sums > 0 ? 1 : 0;
+}
+
+static void on_change(void *user, const char *path) {
+    (void)user;
+    size_t before = change_list.len;
+    if (change_list_full || (before > 0 && nl_buf_append(&change_list, ",", 1) != NL_OK) ||
+        nl_json_append_text(&change_list, path) != NL_OK) {
+        change_list.len = before;
+        change_list_full = true;
+    }
+}
+
+static void on_answer(void *user, const char *answer) {
+    (void)user;
+    printf("{\"same\":\"%s\"}\n", answer);
+    fflush(stdout);
 }
 
 static void tell(const struct nl_tree_sink *sink) {
@@ -149,6 +175,9 @@ static int take_flags(int argc, char **argv, struct nl_tree_sink_options *o) {
     o->many = flags.many;
     o->preserve = flags.preserve;
     o->set_mode = flags.mode != NULL;
+    o->dry_run = flags.dry_run;
+    o->on_change = flags.dry_run ? on_change : NULL;
+    o->answer_max = flags.dry_run ? DRY_RUN_ANSWER_MAX : 0;
     o->key = flags.key;
     o->take_over = flags.key != NULL;  // a client with the key knows that the earlier one is dead
     return 0;
@@ -206,7 +235,8 @@ static void print_place(const struct nl_tree_sink *sink) {
     if (place != NULL) {
         nl_tree_place_print(place, text);
     }
-    printf("{\"from\":\"%s\"}\n", text);
+    printf("{\"from\":\"%s\",\"compare\":%s}\n", text,
+           nl_tree_sink_has_files(sink) ? "true" : "false");
     fflush(stdout);
 }
 
@@ -216,6 +246,12 @@ static void print_totals(const struct nl_tree_totals *t) {
     printf("{\"files\":%" PRIu64 ",\"folders\":%" PRIu64 ",\"links\":%" PRIu64 ",\"bytes\":%" PRIu64
            ",\"resumed\":%" PRIu64 ",\"sha256\":\"%s\"",
            t->files, t->folders, t->links, t->bytes, t->resumed, t->files == 1 ? hex : "");
+    printf(",\"changed\":%" PRIu64 ",\"unchanged\":%" PRIu64 ",\"changed_folders\":%" PRIu64,
+           t->files + t->links - t->unchanged, t->unchanged, t->changed_folders);
+    if (flags.dry_run) {
+        printf(",\"changes\":[%.*s]", (int)change_list.len,
+               change_list.len > 0 ? (const char *)change_list.data : "");
+    }
     if (t->files > 1 && sum_list.len > 0) {
         printf(",\"sums\":[%.*s]", (int)sum_list.len, (const char *)sum_list.data);
     }
@@ -230,11 +266,14 @@ int nl_files_receive(int argc, char **argv) {
                                      .gid = (gid_t)-1,
                                      .out_fd = -1,
                                      .on_note = on_note,
+                                     .on_sender_note = on_sender_note,
                                      .on_file = on_file,
+                                     .on_answer = on_answer,
                                      .on_busy = on_busy};
     struct nl_tree_totals totals;
     char error[600];
     nl_buf_init(&sum_list, SUMS_BYTES_MAX);
+    nl_buf_init(&change_list, CHANGES_BYTES_MAX);
     int rc = take_flags(argc, argv, &o);
     if (rc != 0) {
         return rc;
@@ -276,6 +315,27 @@ static bool write_all(const uint8_t *data, size_t len) {
     return true;
 }
 
+// Returns the client's next line, which is valid until the next call. NULL: there is none.
+static const char *read_line(void *user) {
+    static char line[NL_TREE_ANSWER_MAX + 2];
+    (void)user;
+    char *end = fgets(line, sizeof line, stdin) != NULL ? strchr(line, '\n') : NULL;
+    if (end != NULL) {
+        *end = '\0';
+    }
+    return end != NULL ? line : NULL;
+}
+
+// A client that passes --from has some of the files. An older one closes the input at once.
+static void take_request(struct nl_tree_source *source) {
+    const char *request = flags.from != NULL ? read_line(NULL) : NULL;
+    if (request != NULL && strcmp(request, NL_TREE_REQUEST_COMPARE) == 0) {
+        nl_tree_source_compare(source, read_line, NULL);
+    } else if (request != NULL && strcmp(request, NL_TREE_REQUEST_DIGESTS) == 0) {
+        nl_tree_source_set_pass(source, NL_TREE_PASS_DRY_RUN, NULL);
+    }
+}
+
 int nl_files_send(int argc, char **argv) {
     struct nl_tree_source *source = NULL;
     struct nl_tree_place from = {0};
@@ -300,6 +360,7 @@ int nl_files_send(int argc, char **argv) {
         nl_tree_source_tell_size(source, size);
     }
     nl_tree_source_go_on(source, &from);
+    take_request(source);
     size_t len;
     bool written = true;
     while (written && (len = nl_tree_source_read(source, piece, sizeof piece)) > 0) {

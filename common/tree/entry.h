@@ -28,7 +28,21 @@ enum nl_tree_type {
     NL_TREE_CHECK = 'c',
     NL_TREE_SIZE = 's',
     NL_TREE_DONE = 'z',
+    // Older receivers do not know the following ones.
+    NL_TREE_UNSENT = 'u',
+    NL_TREE_QUERY = 'q',
+    NL_TREE_ASK = 'a',
+    NL_TREE_WORKING = 'w',
 };
+
+// The first byte of a query.
+enum nl_tree_query {
+    NL_TREE_QUERY_DIR = 'd',
+    NL_TREE_QUERY_SIZE = 's',
+    NL_TREE_QUERY_DIGEST = 'u',
+};
+
+enum { NL_TREE_QUERY_NAME_AT = 1 + 8 };
 
 struct nl_tree_entry {
     enum nl_tree_type type;

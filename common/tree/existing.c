@@ -48,29 +48,23 @@ const char *nl_tree_blocks_folder(int dir, const char *name, nl_tree_opener open
 
 int nl_tree_link_file(int from, const char *first, int dir, const char *name) {
     struct stat st;
-    if (from < 0) {
-        return -1;
-    }
     int rv = fstatat(from, first, &st, AT_SYMLINK_NOFOLLOW);
     if (rv == 0 && !S_ISREG(st.st_mode)) {  // a symbolic link would point elsewhere from there
         errno = EPERM;
         rv = -1;
     }
-    rv = rv == 0 ? linkat(from, first, dir, name, 0) : rv;
-    int error = errno;
-    close(from);
-    errno = error;
-    return rv;
+    return rv == 0 ? linkat(from, first, dir, name, 0) : rv;
 }
 
-bool nl_tree_has_room(int dir, const struct nl_tree_entry *e, uint64_t there, char *error,
-                      size_t error_size) {
+bool nl_tree_has_room(int dir, uint64_t bytes, char *error, size_t error_size) {
     struct statvfs fs;
-    if (fstatvfs(dir, &fs) != 0 || (uint64_t)fs.f_bavail * fs.f_frsize + there >= e->room) {
+    // Some file systems, such as ramfs, report no size.
+    if (fstatvfs(dir, &fs) != 0 || fs.f_blocks == 0 ||
+        (uint64_t)fs.f_bavail * fs.f_frsize >= bytes) {
         return true;
     }
-    snprintf(error, error_size, "%s needs %" PRIu64 " bytes, and the disk has %" PRIu64, e->name,
-             e->room, (uint64_t)fs.f_bavail * fs.f_frsize);
+    snprintf(error, error_size, "needs %" PRIu64 " bytes, and the disk has %" PRIu64, bytes,
+             (uint64_t)fs.f_bavail * fs.f_frsize);
     return false;
 }
 

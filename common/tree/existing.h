@@ -8,7 +8,6 @@
 #include <sys/stat.h>
 
 #include "common/tree/beneath.h"
-#include "common/tree/entry.h"
 
 // Each returns what keeps it from its name in `dir`, for a sentence ("a device"); NULL: nothing.
 
@@ -20,13 +19,12 @@ const char *nl_tree_blocks_file(int dir, const char *name, struct stat *ret);
 const char *nl_tree_blocks_folder(int dir, const char *name, nl_tree_opener open_folder, int root,
                                   const char *path);
 
-// Gives the regular file `first` in `from` the further name `name` in `dir`, and closes `from`.
-// Returns -1 with errno on failure, also if `from` is -1.
+// Gives the regular file `first` in `from` the further name `name` in `dir`. Returns -1 with
+// errno on failure.
 int nl_tree_link_file(int from, const char *first, int dir, const char *name);
 
-// Whether the disk of `dir` has room for the file, of which `there` bytes were written earlier.
-bool nl_tree_has_room(int dir, const struct nl_tree_entry *e, uint64_t there, char *error,
-                      size_t error_size);
+// Whether the disk of `dir` has room for so many bytes. If not, `error` gives both numbers.
+bool nl_tree_has_room(int dir, uint64_t bytes, char *error, size_t error_size);
 
 // Of the first `len` bytes of a file that is there, those that are not in holes: holes count as
 // little as in a file that comes whole.

@@ -95,8 +95,14 @@ void nl_tree_part_write(struct nl_tree_part *p) {
     }
 }
 
-void nl_tree_part_sweep(int dir) {
-    int fd = openat(dir, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+// A complete file that waits for its name may already have the source's modification time.
+static bool is_abandoned(const struct stat *st) {
+    time_t limit = time(NULL) - LEFT_OVER_S;
+    return st->st_mtime < limit && st->st_atime < limit;
+}
+
+void nl_tree_part_sweep(int parent, const char *name) {
+    int fd = openat(parent, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
     DIR *opened = fd >= 0 ? fdopendir(fd) : NULL;
     const struct dirent *found;
     struct stat st;
@@ -104,13 +110,15 @@ void nl_tree_part_sweep(int dir) {
         const char *mark =
             found->d_name[0] == '.' ? strstr(found->d_name, NL_TREE_TEMPORARY) : NULL;
         if (mark != NULL && strlen(mark) == sizeof NL_TREE_TEMPORARY - 1 + NL_TREE_KEY_LEN &&
-            fstatat(dir, found->d_name, &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISREG(st.st_mode) &&
-            st.st_mtime < time(NULL) - LEFT_OVER_S) {
-            unlinkat(dir, found->d_name, 0);
+            fstatat(fd, found->d_name, &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISREG(st.st_mode) &&
+            is_abandoned(&st)) {
+            unlinkat(fd, found->d_name, 0);
         }
     }
     if (opened != NULL) {
         closedir(opened);
+    } else if (fd >= 0) {
+        close(fd);
     }
 }
 

@@ -36,8 +36,8 @@ bool nl_tree_part_exists(const char *folder, const char *key);
 void nl_tree_part_write(struct nl_tree_part *p);
 // `remove`: nothing can be gone on with.
 void nl_tree_part_close(struct nl_tree_part *p, bool remove);
-// Removes what copies left in this folder that were cut off long ago.
-void nl_tree_part_sweep(int dir);
+// Deletes the files that copies left in this directory when they were killed over a day ago.
+void nl_tree_part_sweep(int parent, const char *name);
 // A file that this user made, and nobody else may write to: what is in it can be gone on with.
 bool nl_tree_part_is_ours(const struct stat *st);
 

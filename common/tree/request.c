@@ -115,12 +115,10 @@ const char *nl_tree_request_check(struct nl_tree_request *r, const struct nl_tre
     return r->folder != NULL && is_within(e->name, r->folder) ? NULL : NOT_REQUESTED;
 }
 
-struct nl_tree_request *nl_tree_request_new(const char *const *paths, size_t n, int root,
-                                            const char *resumed) {
+struct nl_tree_request *nl_tree_request_new(const char *const *paths, size_t n, bool single) {
     struct nl_tree_request *r = calloc(1, sizeof *r);
-    (void)resumed;
     if (r != NULL) {
-        *r = (struct nl_tree_request){.paths = paths, .n_paths = n, .single = root < 0};
+        *r = (struct nl_tree_request){.paths = paths, .n_paths = n, .single = single};
     }
     return r;
 }

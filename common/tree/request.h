@@ -12,10 +12,9 @@ enum { NL_TREE_REQUEST_NAMES_MAX = 1000000 };  // top-level entries of one strea
 
 struct nl_tree_request;
 
-// The paths are borrowed, and spelled as path.h describes. `root` is the receiving folder, or -1 if
-// the target is a single name. `resumed` is not used. NULL: no memory.
-struct nl_tree_request *nl_tree_request_new(const char *const *paths, size_t n, int root,
-                                            const char *resumed);
+// The paths are borrowed, and spelled as path.h describes. `single`: the target is not a directory.
+// NULL: no memory.
+struct nl_tree_request *nl_tree_request_new(const char *const *paths, size_t n, bool single);
 void nl_tree_request_free(struct nl_tree_request *request);  // NULL is allowed
 
 // Call it for each entry in order. Returns NULL if the entry may be written, else the reason.

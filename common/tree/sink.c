@@ -1,3 +1,5 @@
+// Parses the stream, creates directories and answers queries. The other sink_*.c files handle
+// files, links and resuming.
 #include "common/tree/sink.h"
 
 #include <errno.h>
@@ -6,75 +8,20 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "common/base/err.h"
-#include "common/base/failpoint.h"
 #include "common/base/text.h"
-#include "common/tree/beneath.h"
-#include "common/tree/entry.h"
 #include "common/tree/existing.h"
-#include "common/tree/folders.h"
-#include "common/tree/part.h"
+#include "common/tree/path.h"
 #include "common/tree/request.h"
+#include "common/tree/sink_internal.h"
 
-enum {
-    WAITING_MAX = 64,  // whole files that are not renamed yet: their syncs cost less together
-    FOLDERS_OVER_MAX = 256,
-    NAME_PART_MAX = 200,  // of the name within a temporary one
-    // What the next copy may get twice if this one is killed: of a file, and of several.
-    UNTOLD_MAX = 4 << 20,
-    WAITING_BYTES_MAX = 16 << 20,
-    TELL_EVERY = 256 << 20,  // what nobody has touched for a day is removed
-    WRITE_BEHIND = 8 << 20,  // the disk works while more comes, not only at the sync
-    PIECE = 256 * 1024,
-};
+enum { FOLDERS_OVER_MAX = 1024, ROUNDS_MAX = 2, END_LEN = 8 + NL_SHA256_LEN };
 
-static const uint8_t zeros[65536];
+// ---- reporting -------------------------------------------------------------
 
-// A file between its first byte and its final name.
-struct file {
-    int dir, fd;
-    char *temporary, *name;  // within dir; owned
-    struct nl_tree_attributes attributes;
-};
-
-struct nl_tree_sink {
-    struct nl_tree_sink_options options;
-    int root;  // where names begin
-    nl_tree_opener open_folder;
-    struct nl_tree_request *request;  // owned; NULL: any name is accepted
-    const char *as;                   // instead of the first part of each name; NULL: as they are
-    char *target;                     // owned; `as` points into it
-    struct file file;                 // being written; fd -1: none
-    bool skipping;                    // the rest of a file that can't be made
-    struct nl_sha256 *hash;
-    uint64_t offset;  // end of what was written of it
-    struct file waiting[WAITING_MAX];
-    size_t n_waiting;
-    uint64_t waiting_bytes;
-    struct nl_tree_folders folders;  // with --preserve
-    // For the next copy with this key.
-    struct nl_tree_part part;
-    struct nl_tree_place place;       // where the stream is
-    char name[NL_TREE_NAME_MAX + 1];  // of the file that is being written, as it came
-    uint64_t tell_at;                 // when so much of it is there
-    uint64_t known;                   // entries that come without what is in them: that is here
-    bool incomplete;                  // something was left out: told is only what came before
-    bool stale, left;
-    uint8_t record[NL_TREE_ENTRY_MAX + 1];  // head and what has come of a payload
-    size_t have, need;
-    enum nl_tree_type type;
-    uint64_t rest;  // of the bytes of a record
-    uint64_t size;  // of all, as told
-    struct nl_tree_totals totals;
-    bool began, in_record, in_bytes, done;
-    char error[600];
-};
-
-__attribute__((format(printf, 2, 3))) static int fail(struct nl_tree_sink *s, const char *fmt,
-                                                      ...) {
+int nl_sink_fail(struct nl_tree_sink *s, const char *fmt, ...) {
     va_list args;
     va_start(args, fmt);
     vsnprintf(s->error, sizeof s->error, fmt, args);
@@ -82,21 +29,89 @@ __attribute__((format(printf, 2, 3))) static int fail(struct nl_tree_sink *s, co
     return NL_EIO;
 }
 
-__attribute__((format(printf, 2, 3))) static void note(struct nl_tree_sink *s, const char *fmt,
-                                                       ...) {
-    char text[NL_TREE_NAME_MAX + 500];
-    va_list args;
-    va_start(args, fmt);
-    vsnprintf(text, sizeof text, fmt, args);
-    va_end(args);
+static const char *show(const struct nl_tree_sink *s, const char *name,
+                        char out[NL_TREE_PATH_SIZE]) {
+    if (s->options.out_fd >= 0) {
+        return strcmp(s->options.target, "-") == 0 ? "standard output" : s->options.target;
+    }
+    return nl_tree_target_show(&s->target, name, out);
+}
+
+int nl_sink_fail_entry(struct nl_tree_sink *s, const char *cause) {
+    char path[NL_TREE_PATH_SIZE];
+    return nl_sink_fail(s, "%.450s: %s", show(s, s->name, path), cause);
+}
+
+int nl_sink_fail_damaged(struct nl_tree_sink *s) {
+    return nl_sink_fail(s, "the stream is damaged");
+}
+
+static void note_about(struct nl_tree_sink *s, const char *name, const char *cause) {
+    char path[NL_TREE_PATH_SIZE], text[NL_TREE_PATH_SIZE + 300];
+    snprintf(text, sizeof text, "%s: %s", show(s, name, path), cause);
     s->totals.notes++;
     s->incomplete = true;
     s->options.on_note(s->options.user, text);
 }
 
-static int fail_stale(struct nl_tree_sink *s, const char *name) {
-    s->stale = true;
-    return fail(s, "%s was changed after it was partly copied; the copy must start again", name);
+void nl_sink_note(struct nl_tree_sink *s, const char *fmt, ...) {
+    char cause[256];
+    va_list args;
+    va_start(args, fmt);
+    vsnprintf(cause, sizeof cause, fmt, args);
+    va_end(args);
+    note_about(s, s->name, cause);
+}
+
+void nl_sink_note_not_created(struct nl_tree_sink *s, const char *other) {
+    bool in_folder = strchr(s->name, '/') != NULL;
+    size_t len = strlen(s->failed_dir);
+    if (len > 0 && strncmp(s->name, s->failed_dir, len) == 0 && s->name[len] == '/') {
+        return;  // the directory was reported
+    }
+    if (other != NULL) {
+        nl_sink_note(s, "%s has this name", other);
+    } else if (in_folder && (errno == EXDEV || errno == ELOOP)) {
+        nl_sink_note(s, "its folder leads out of the target");
+    } else {
+        nl_sink_note(s, "%s", strerror(errno));
+    }
+}
+
+static void on_not_set(void *user, const char *name, const char *what) {
+    char cause[256];
+    snprintf(cause, sizeof cause, "its %s can't be set: %s", what, strerror(errno));
+    note_about(user, name, cause);
+}
+
+void nl_sink_note_not_set(struct nl_tree_sink *s, const char *what) {
+    on_not_set(s, s->name, what);
+}
+
+static void report_change(struct nl_tree_sink *s, bool is_folder) {
+    char buffer[NL_TREE_PATH_SIZE], path[NL_TREE_PATH_SIZE + 1];
+    if (s->options.on_change != NULL) {
+        const char *shown = show(s, s->name, buffer);
+        bool needs_slash = is_folder && shown[0] != '\0' && shown[strlen(shown) - 1] != '/';
+        snprintf(path, sizeof path, "%s%s", shown, needs_slash ? "/" : "");
+        s->options.on_change(s->options.user, path);
+    }
+}
+
+void nl_sink_report(struct nl_tree_sink *s, bool changed) {
+    if (changed) {
+        report_change(s, false);
+    } else {
+        s->totals.unchanged++;
+    }
+}
+
+bool nl_sink_could_write(struct nl_tree_sink *s, const struct nl_tree_dir *dir) {
+    bool writable = faccessat(dir->fd, ".", W_OK | X_OK, AT_EACCESS) == 0;
+    if (!writable) {
+        nl_sink_note_not_created(s, NULL);
+    }
+    return writable;
 }
 
 const char *nl_tree_sink_error(const struct nl_tree_sink *s) {
@@ -107,532 +122,263 @@ void nl_tree_sink_totals(const struct nl_tree_sink *s, struct nl_tree_totals *re
     *ret = s->totals;
 }
 
-// ---- a file's way to its name ----------------------------------------------
+// ---- directories -----------------------------------------------------------
 
-static void name_temporary(const struct nl_tree_sink *s, const char *last, char out[256]) {
-    char random[27];
-    const char *key = s->options.key;
-    if (s->part.fd < 0) {
-        nl_random_id(random);
-        key = random;
-    }
-    snprintf(out, 256, ".%.*s" NL_TREE_TEMPORARY "%s", NAME_PART_MAX, last, key);
+int nl_sink_commit(struct nl_tree_sink *s) {
+    int rv = nl_tree_batch_commit(&s->batch, &s->target, s->error, sizeof s->error);
+    nl_tree_folders_settle(&s->folders, &s->target, on_not_set, s);
+    return rv;
 }
 
-static void close_file(struct file *f) {
-    if (f->fd >= 0) {
-        close(f->fd);
-        close(f->dir);
-        free(f->temporary);
-        free(f->name);
-    }
-    *f = (struct file){.fd = -1, .dir = -1};
+static bool sets_owner(const struct nl_tree_sink *s) {
+    return s->options.uid != (uid_t)-1 || s->options.gid != (gid_t)-1;
 }
 
-static void drop_file(struct file *f) {
-    if (f->fd >= 0) {
-        unlinkat(f->dir, f->temporary, 0);
+static void count_folder(struct nl_tree_sink *s, bool changed) {
+    s->totals.folders++;
+    if (changed) {
+        s->totals.changed_folders++;
+        report_change(s, true);
     }
-    close_file(f);
 }
 
-static void on_not_set(void *user, const char *name, const char *what) {
-    note(user, "%s: its %s can't be set: %s", name, what, strerror(errno));
-}
-
-static int give_name(struct nl_tree_sink *s, const struct file *f) {
-    if (fsync(f->fd) != 0) {
-        return fail(s, "%s can't be made durable: %s", f->name, strerror(errno));
-    }
-    return renameat(f->dir, f->temporary, f->dir, f->name) == 0
-               ? NL_OK
-               : fail(s, "%s can't be replaced: %s", f->name, strerror(errno));
-}
-
-// All that wait become durable, then get their names.
-static int settle(struct nl_tree_sink *s) {
-    int rv = NL_OK;
-    for (size_t i = 0; i < s->n_waiting; i++) {
-        sync_file_range(s->waiting[i].fd, 0, 0, SYNC_FILE_RANGE_WRITE);
-    }
-    size_t named = 0;
-    while (named < s->n_waiting && (rv = give_name(s, &s->waiting[named])) == NL_OK) {
-        named++;
-    }
-    for (size_t i = 0; i < named; i++) {
-        struct file *f = &s->waiting[i];
-        bool last = i + 1 == named || !nl_tree_is_same_folder(f->dir, f[1].dir);
-        if (rv == NL_OK && last && fsync(f->dir) != 0) {
-            rv = fail(s, "the folder of %s can't be made durable: %s", f->name, strerror(errno));
+// Returns whether the directory exists afterwards.
+static bool create_dir(struct nl_tree_sink *s, const struct nl_tree_entry *e,
+                       const struct nl_tree_location *at) {
+    if (s->options.dry_run) {
+        if (nl_sink_could_write(s, at->dir)) {
+            count_folder(s, true);
         }
+        return false;
     }
-    for (size_t i = 0; i < s->n_waiting; i++) {
-        if (i < named) {
-            close_file(&s->waiting[i]);
+    // EEXIST: another copy has just created it.
+    if (mkdirat(at->dir->fd, at->name, (e->mode & 0777) | 0700) != 0 && errno != EEXIST) {
+        nl_sink_note_not_created(s, NULL);
+        return false;
+    }
+    // The owner is set now, because a resumed copy would take the directory for an existing one.
+    if (!s->options.preserve && sets_owner(s) &&
+        nl_tree_own_folder(at->dir->fd, at->name, s->options.uid, s->options.gid) != NL_OK) {
+        nl_sink_note_not_set(s, "owner");
+    }
+    count_folder(s, true);
+    return true;
+}
+
+// A target that was created for the contents of a directory must not be more open than that one.
+static void restrict_root(struct nl_tree_sink *s, mode_t mode) {
+    struct stat st;
+    if (fstat(s->target.root, &st) != 0 ||
+        ((st.st_mode & 077 & ~mode) != 0 &&
+         fchmod(s->target.root, st.st_mode & (07700 | (mode & 077))) != 0)) {
+        nl_sink_note_not_set(s, "mode");
+    }
+}
+
+static bool reuse_dir(struct nl_tree_sink *s, mode_t mode, const struct nl_tree_location *at,
+                      const struct nl_tree_attributes *a) {
+    char path[NL_TREE_PATH_SIZE];
+    struct stat st;
+    nl_tree_target_path(&s->target, s->name, path);
+    const char *other =
+        nl_tree_blocks_folder(at->dir->fd, at->name, s->target.open_folder, s->target.root, path);
+    if (other != NULL) {
+        nl_sink_note_not_created(s, other);
+        return false;
+    }
+    bool is_new = s->target.created && strcmp(path, ".") == 0;
+    if (is_new && !s->options.dry_run) {
+        restrict_root(s, mode);
+    } else if (!s->options.dry_run) {
+        nl_tree_part_sweep(at->dir->fd, at->name);
+    }
+    bool differs = s->options.preserve && fstatat(at->dir->fd, at->name, &st, 0) == 0 &&
+                   (!nl_tree_has_owner(&st, a) || (st.st_mode & 07777) != a->mode);
+    count_folder(s, differs || is_new);
+    return true;
+}
+
+static int place_dir(struct nl_tree_sink *s, const struct nl_tree_entry *e) {
+    struct nl_tree_attributes source = nl_tree_source_attributes(&s->policy, e);
+    struct nl_tree_attributes a = nl_tree_choose_attributes(&s->policy, &source, e->type, NULL, 0);
+    struct nl_tree_location at;
+    struct stat st;
+    if (!nl_tree_target_locate(&s->target, e->name, &at)) {
+        if (s->options.dry_run && errno == ENOENT) {
+            count_folder(s, true);
         } else {
-            drop_file(&s->waiting[i]);
+            nl_sink_note_not_created(s, NULL);
         }
-    }
-    s->n_waiting = 0;
-    s->waiting_bytes = 0;
-    nl_tree_folders_settle(&s->folders, s->open_folder, s->root, on_not_set, s);
-    return rv;
-}
-
-// For a copy that goes on with this one: all that came has its name, but for the file that is being
-// written.
-static int tell_place(struct nl_tree_sink *s) {
-    int rv = settle(s);
-    if (rv == NL_OK && s->part.fd >= 0 && !s->incomplete && s->known == 0) {
-        s->part.place = s->place;
-        memcpy(s->part.sha256, s->totals.sha256, sizeof s->part.sha256);
-        struct stat st;
-        bool is_begun = s->file.fd >= 0;
-        snprintf(s->part.under_way, sizeof s->part.under_way, "%s", is_begun ? s->name : "");
-        s->part.inode = is_begun && fstat(s->file.fd, &st) == 0 ? st.st_ino : 0;
-        nl_tree_part_write(&s->part);
-    }
-    s->tell_at = s->offset + TELL_EVERY;
-    return rv;
-}
-
-static int end_file(struct nl_tree_sink *s, const uint8_t *payload) {
-    uint64_t size = nl_tree_get_u64(payload);
-    bool to_fd = s->options.out_fd >= 0;
-    if (s->skipping) {
-        s->skipping = false;
-        nl_sha256_free(s->hash);
-        s->hash = NULL;
         return NL_OK;
     }
-    if (s->hash == NULL || size < s->offset) {
-        return fail(s, "the stream is damaged");
+    bool exists = fstatat(at.dir->fd, at.name, &st, AT_SYMLINK_NOFOLLOW) == 0
+                      ? reuse_dir(s, e->mode, &at, &a)
+                      : create_dir(s, e, &at);
+    nl_tree_dir_unref(at.dir);
+    if (exists && s->options.preserve && !s->options.dry_run &&
+        nl_tree_folders_enter(&s->folders, e->name, &a) != NL_OK) {
+        return nl_sink_fail(s, "out of memory");
     }
-    for (uint64_t at = s->offset; at < size;) {  // a hole at the end
-        size_t n = size - at < sizeof zeros ? (size_t)(size - at) : sizeof zeros;
-        nl_sha256_update(s->hash, zeros, n);
-        at += n;
-    }
-    nl_sha256_peek(s->hash, s->totals.sha256);
-    nl_sha256_free(s->hash);
-    s->hash = NULL;
-    bool same = memcmp(s->totals.sha256, payload + 8, NL_SHA256_LEN) == 0;
-    if (!same && !NL_FAILPOINT("planted.digest_ignored")) {
-        note(s,
-             "%s: the received data does not match the source (SHA-256); the file was not created",
-             to_fd ? "the file" : s->file.name);
-        drop_file(&s->file);
-        return NL_OK;
-    }
-    s->totals.files++;
-    if (to_fd) {
-        return NL_OK;
-    }
-    if (ftruncate(s->file.fd, (off_t)size) != 0) {
-        return fail(s, "%s: %s", s->file.name, strerror(errno));
-    }
-    if (s->options.on_file != NULL) {
-        s->options.on_file(s->options.user, s->name, s->totals.sha256);
-    }
-    const char *not_set = nl_tree_set_attributes(s->file.fd, &s->file.attributes);
-    if (not_set != NULL) {
-        on_not_set(s, s->file.name, not_set);
-    }
-    s->waiting[s->n_waiting++] = s->file;
-    s->waiting_bytes += s->offset;
-    s->file = (struct file){.fd = -1, .dir = -1};
-    // Of one that was told of as not whole, the next copy would look for the beginning.
-    bool now = s->part.fd >= 0 && !s->incomplete &&
-               (s->waiting_bytes >= WAITING_BYTES_MAX || s->part.under_way[0] != '\0');
-    return now || s->n_waiting == WAITING_MAX ? tell_place(s) : NL_OK;
-}
-
-// ---- names -----------------------------------------------------------------
-
-enum { PATH_SIZE = 2 * NL_TREE_NAME_MAX };
-
-// Where it lands, below the root.
-static void path_of(const struct nl_tree_sink *s, const char *name, char path[PATH_SIZE]) {
-    const char *rest = strchr(name, '/');
-    if (s->as != NULL) {
-        snprintf(path, PATH_SIZE, "%s%s", s->as, rest != NULL ? rest : "");
-    } else {
-        snprintf(path, PATH_SIZE, "%s", name);
-    }
-}
-
-// The folder that `name` is in, opened, and its last part. -1 with errno.
-static int open_parent(struct nl_tree_sink *s, const char *name, char last[256]) {
-    char path[PATH_SIZE];
-    path_of(s, name, path);
-    char *slash = strrchr(path, '/');
-    snprintf(last, 256, "%.255s", slash != NULL ? slash + 1 : path);
-    *(slash != NULL ? slash : path) = '\0';
-    return s->open_folder(s->root, path);
-}
-
-// `other`: what has its name; NULL: errno says why.
-static void note_not_made(struct nl_tree_sink *s, const struct nl_tree_entry *e,
-                          const char *other) {
-    char path[PATH_SIZE];
-    bool outside = errno == EXDEV || errno == ELOOP;
-    if (other == NULL) {
-        note(s, "%s: %s", e->name,
-             outside ? "its folder leads out of the target" : strerror(errno));
-    } else {
-        path_of(s, e->name, path);
-        note(s, "%s: %s has this name", path, other);
-    }
-}
-
-// Of the same name is one that waits for its own, or what a copy left that was cut off.
-static int make_temporary(struct nl_tree_sink *s, int dir, const char *temporary) {
-    const int flags = O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC;
-    int fd = openat(dir, temporary, flags, 0600);
-    if (fd >= 0 || errno != EEXIST || s->part.fd < 0 || settle(s) != NL_OK) {
-        return fd;
-    }
-    unlinkat(dir, temporary, 0);
-    return openat(dir, temporary, flags, 0600);
-}
-
-// What is there of it counts for the digest.
-static int hash_part(struct nl_tree_sink *s, uint64_t len) {
-    uint8_t *piece = malloc(PIECE);
-    int rv = piece != NULL ? NL_OK : fail(s, "out of memory");
-    while (rv == NL_OK && s->offset < len) {
-        size_t want = len - s->offset < PIECE ? (size_t)(len - s->offset) : PIECE;
-        ssize_t n = pread(s->file.fd, piece, want, (off_t)s->offset);
-        if (n > 0) {
-            nl_sha256_update(s->hash, piece, (size_t)n);
-            s->offset += (uint64_t)n;
-        } else if (n == 0 || errno != EINTR) {
-            rv = fail_stale(s, s->file.name);
-        }
-        if (rv == NL_OK && s->options.on_busy != NULL && !s->options.on_busy(s->options.user)) {
-            rv = fail(s, "stopped");
-        }
-    }
-    free(piece);
-    uint64_t bytes = nl_tree_count_data(s->file.fd, len);
-    s->totals.bytes += bytes;
-    s->totals.resumed += bytes;
-    return rv;
-}
-
-// `there`: so much of it has come before.
-static int begin_file(struct nl_tree_sink *s, const struct nl_tree_entry *e, uint64_t there) {
-    char last[256], temporary[256];
-    struct stat old;
-    s->offset = 0;
-    s->hash = nl_sha256_new();
-    if (s->options.out_fd >= 0) {
-        return s->totals.files == 0 ? NL_OK : fail(s, "several files can't go to one output");
-    }
-    int dir = open_parent(s, e->name, last);
-    if (dir < 0) {
-        note_not_made(s, e, NULL);
-        s->skipping = true;
-        return NL_OK;
-    }
-    const char *other = nl_tree_blocks_file(dir, last, &old);
-    name_temporary(s, last, temporary);
-    int fd = other != NULL ? -1
-             : there > 0   ? openat(dir, temporary, O_RDWR | O_NOFOLLOW | O_CLOEXEC)
-                           : make_temporary(s, dir, temporary);
-    if (fd < 0) {
-        note_not_made(s, e, other);
-        close(dir);
-        s->skipping = true;
-        return NL_OK;
-    }
-    s->file =
-        (struct file){.dir = dir, .fd = fd, .temporary = strdup(temporary), .name = strdup(last)};
-    const struct stat *before = S_ISREG(old.st_mode) ? &old : NULL;
-    s->file.attributes = nl_tree_choose_attributes(&s->options, e, before);
-    snprintf(s->name, sizeof s->name, "%s", e->name);
-    s->tell_at = there + UNTOLD_MAX;
-    if (!nl_tree_has_room(dir, e, there, s->error, sizeof s->error)) {
-        return NL_EFULL;
-    }
-    return there > 0 ? hash_part(s, there) : NL_OK;
+    return NL_OK;
 }
 
 static int make_dir(struct nl_tree_sink *s, const struct nl_tree_entry *e) {
-    char last[256], path[PATH_SIZE];
-    path_of(s, e->name, path);
-    int dir = open_parent(s, e->name, last);
-    bool owned = s->options.uid != (uid_t)-1 || s->options.gid != (gid_t)-1;
-    bool made = dir >= 0 && mkdirat(dir, last, (e->mode & 0777) | 0700) == 0;
-    bool there = dir >= 0 && !made && errno == EEXIST;
-    const char *other =
-        there ? nl_tree_blocks_folder(dir, last, s->open_folder, s->root, path) : NULL;
-    int rv = NL_OK;
-    if (other != NULL || (!made && !there)) {
-        note_not_made(s, e, other);
-    } else {
-        s->totals.folders++;
-        if (s->options.preserve) {
-            struct nl_tree_attributes a = nl_tree_choose_attributes(&s->options, e, NULL);
-            rv = nl_tree_folders_enter(&s->folders, path, &a);
-        } else if (made && owned) {
-            // Here and not in the end: who goes on with this copy would take it for an old one.
-            if (nl_tree_own_folder(dir, last, s->options.uid, s->options.gid) != NL_OK) {
-                on_not_set(s, last, "owner");
-            }
-        }
+    const struct nl_tree_totals before = s->totals;
+    int rv = place_dir(s, e);
+    if (s->totals.folders == before.folders && s->totals.notes > before.notes) {
+        memcpy(s->failed_dir, s->name, sizeof s->failed_dir);
     }
-    if (dir >= 0) {
-        close(dir);
-    }
-    return rv == NL_OK ? NL_OK : fail(s, "out of memory");
-}
-
-// Under a temporary name first, so that it replaces what is there in one step.
-static int make_link(struct nl_tree_sink *s, const struct nl_tree_entry *e) {
-    char last[256], random[27], temporary[256];
-    struct stat old;
-    int dir = open_parent(s, e->name, last);
-    const char *other = dir >= 0 ? nl_tree_blocks_file(dir, last, &old) : NULL;
-    if (other != NULL) {
-        note_not_made(s, e, other);
-        close(dir);
-        return NL_OK;
-    }
-    nl_random_id(random);
-    snprintf(temporary, sizeof temporary, ".%.*s" NL_TREE_TEMPORARY "%s", NAME_PART_MAX, last,
-             random);
-    int rv = dir < 0 ? -1 : 0;
-    if (rv == 0 && e->type == NL_TREE_LINK) {
-        rv = symlinkat(e->target, dir, temporary);
-        if (rv == 0) {
-            struct nl_tree_attributes a = nl_tree_choose_attributes(&s->options, e, NULL);
-            if (nl_tree_set_link_attributes(dir, temporary, &a) != NL_OK) {
-                on_not_set(s, e->name, "owner");
-            }
-        }
-    } else if (rv == 0) {
-        char first[256];
-        int from = nl_tree_name_ok(e->target) ? open_parent(s, e->target, first) : -1;
-        rv = nl_tree_link_file(from, first, dir, temporary);
-    }
-    if (rv == 0) {
-        rv = renameat(dir, temporary, dir, last);
-        int kept = errno;
-        unlinkat(dir, temporary, 0);  // it failed, or both are names of one file: nothing was done
-        errno = kept;
-    }
-    if (rv != 0) {
-        note_not_made(s, e, NULL);
-    }
-    s->totals.links += rv == 0;
-    if (dir >= 0) {
-        close(dir);
-    }
-    return NL_OK;
-}
-
-// ---- what is there from before ---------------------------------------------
-
-// What was being written when that copy was cut off. -1: it is gone.
-static int find_under_way(struct nl_tree_sink *s, char temporary[256], struct stat *ret) {
-    char last[256];
-    int dir = nl_tree_name_ok(s->part.under_way) ? open_parent(s, s->part.under_way, last) : -1;
-    if (dir < 0) {
-        return -1;
-    }
-    name_temporary(s, last, temporary);
-    if (fstatat(dir, temporary, ret, AT_SYMLINK_NOFOLLOW) != 0 || !nl_tree_part_is_ours(ret)) {
-        close(dir);
-        return -1;
-    }
-    return dir;
-}
-
-// The copy was cut off between the file's last name and the word about it.
-static bool got_its_name(struct nl_tree_sink *s) {
-    char last[256];
-    struct stat st;
-    int dir = nl_tree_name_ok(s->part.under_way) ? open_parent(s, s->part.under_way, last) : -1;
-    bool got = dir >= 0 && s->part.inode != 0 &&
-               fstatat(dir, last, &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISREG(st.st_mode) &&
-               st.st_ino == s->part.inode;
-    if (dir >= 0) {
-        close(dir);
-    }
-    return got;
-}
-
-static void look_for_part(struct nl_tree_sink *s) {
-    char temporary[256];
-    struct stat st;
-    if (nl_tree_part_open(&s->part, s->root, s->options.key, s->options.take_over) != NL_OK ||
-        s->part.under_way[0] == '\0') {
-        return;
-    }
-    int dir = find_under_way(s, temporary, &st);
-    if (dir < 0 && got_its_name(s)) {
-        s->part.place.offset = 0;
-    } else if (dir < 0 || st.st_size == 0) {
-        s->part.place.entries = 0;
-    } else {
-        s->part.place.offset = (uint64_t)st.st_size;
-    }
-    if (dir >= 0) {
-        close(dir);
-    }
-}
-
-// Nobody goes on with it.
-static void forget_part(struct nl_tree_sink *s) {
-    char temporary[256];
-    struct stat st;
-    int dir = s->part.under_way[0] != '\0' ? find_under_way(s, temporary, &st) : -1;
-    if (dir >= 0) {
-        unlinkat(dir, temporary, 0);
-        close(dir);
-    }
-    s->part.place = (struct nl_tree_place){0};
-    s->part.under_way[0] = '\0';
-}
-
-const struct nl_tree_place *nl_tree_sink_place(const struct nl_tree_sink *s) {
-    return s->part.fd >= 0 && s->part.place.entries > 0 ? &s->part.place : NULL;
-}
-
-static int go_on(struct nl_tree_sink *s) {
-    const struct nl_tree_place *there = nl_tree_sink_place(s);
-    if (there == NULL || s->have != 16 || s->place.entries > 0 ||
-        nl_tree_get_u64(s->record) != there->entries ||
-        nl_tree_get_u64(s->record + 8) != there->offset) {
-        return fail(s, "the stream is damaged");
-    }
-    s->known = there->entries;
-    memcpy(s->totals.sha256, s->part.sha256, sizeof s->totals.sha256);
-    return NL_OK;
-}
-
-// A file that was made before, and that nobody has changed or removed since. One with several names
-// counts as changed when it gets another.
-static bool is_there(struct nl_tree_sink *s, const struct nl_tree_entry *e) {
-    char last[256];
-    struct stat st;
-    const struct timespec *told = &s->part.written;
-    int dir = open_parent(s, e->name, last);
-    bool there = dir >= 0 && fstatat(dir, last, &st, AT_SYMLINK_NOFOLLOW) == 0 &&
-                 S_ISREG(st.st_mode) && (uint64_t)st.st_size == e->size &&
-                 (st.st_nlink > 1 || st.st_ctim.tv_sec < told->tv_sec ||
-                  (st.st_ctim.tv_sec == told->tv_sec && st.st_ctim.tv_nsec <= told->tv_nsec));
-    if (dir >= 0) {
-        close(dir);
-    }
-    return there;
-}
-
-// It is whole, and nobody has told its digest yet.
-static int take_named_file(struct nl_tree_sink *s, const struct nl_tree_entry *e) {
-    char last[256];
-    struct stat st;
-    int dir = open_parent(s, e->name, last);
-    s->offset = 0;
-    s->hash = nl_sha256_new();
-    s->file.fd = dir >= 0 ? openat(dir, last, O_RDONLY | O_NOFOLLOW | O_CLOEXEC) : -1;
-    int rv = s->file.fd >= 0 && fstat(s->file.fd, &st) == 0 && (uint64_t)st.st_size == e->size
-                 ? hash_part(s, e->size)
-                 : fail_stale(s, e->name);
-    nl_sha256_peek(s->hash, s->totals.sha256);
-    nl_sha256_free(s->hash);
-    s->hash = NULL;
-    if (s->file.fd >= 0) {
-        close(s->file.fd);
-    }
-    if (dir >= 0) {
-        close(dir);
-    }
-    s->file = (struct file){.fd = -1, .dir = -1};
-    s->totals.files++;
     return rv;
 }
 
-static int take_known_file(struct nl_tree_sink *s, const struct nl_tree_entry *e) {
-    if (s->known == 0 && s->part.place.offset > 0) {
-        return begin_file(s, e, s->part.place.offset);
+// ---- entries ---------------------------------------------------------------
+
+// Queries and entries are checked alike, so a sender can only ask about names that it may write.
+static int accept_name(struct nl_tree_sink *s, const struct nl_tree_entry *e) {
+    if (!nl_tree_name_ok(e->name)) {
+        return nl_sink_fail(s, "the stream has a name that is not allowed");
     }
-    if (s->known == 0 && s->part.under_way[0] != '\0') {
-        return take_named_file(s, e);
+    if (s->options.out_fd >= 0 && e->type != NL_TREE_FILE) {
+        return nl_sink_fail(s, "%.500s is no file", e->name);
     }
-    if (!is_there(s, e)) {
-        return fail_stale(s, e->name);
+    const char *problem = s->request != NULL ? nl_tree_request_check(s->request, e) : NULL;
+    if (problem == NULL && s->target.as != NULL && strchr(e->name, '/') == NULL &&
+        s->n_top_level++ > 0) {
+        return nl_sink_fail(s, "%.450s: several sources cannot be copied to it: %s",
+                            s->options.target, strerror(ENOTDIR));
     }
-    s->totals.files++;
-    s->totals.bytes += e->room;
-    s->totals.resumed += e->room;
+    if (problem != NULL) {
+        return nl_sink_fail(s, "refused to write '%.200s': %s", e->name, problem);
+    }
+    memcpy(s->name, e->name, strlen(e->name) + 1);
     return NL_OK;
 }
 
-// The digest of the file so far, where the stream goes on with it.
-static int check(struct nl_tree_sink *s) {
-    uint8_t digest[NL_SHA256_LEN];
-    if (s->skipping) {
-        return NL_OK;
-    }
-    if (s->hash == NULL || s->have != sizeof digest) {
-        return fail(s, "the stream is damaged");
-    }
-    nl_sha256_peek(s->hash, digest);
-    return memcmp(digest, s->record, sizeof digest) == 0 ? NL_OK : fail_stale(s, s->file.name);
-}
-
-// ---- records ---------------------------------------------------------------
-
 static int take_entry(struct nl_tree_sink *s) {
     struct nl_tree_entry e = {.type = s->type};
-    if (s->hash != NULL || !nl_tree_get_entry(s->record, s->have, &e) || !nl_tree_name_ok(e.name)) {
-        return fail(s, "the stream has a name that is not allowed");
+    if (s->file.open || s->queries.awaits_digest || !nl_tree_get_entry(s->record, s->have, &e)) {
+        return nl_sink_fail_damaged(s);
     }
-    if (s->options.out_fd >= 0 && s->type != NL_TREE_FILE) {
-        return fail(s, "%s is no file", e.name);
-    }
-    const char *problem = s->request != NULL ? nl_tree_request_check(s->request, &e) : NULL;
-    if (problem != NULL) {
-        return fail(s, "refused to write '%.200s': %s", e.name, problem);
+    int rv = accept_name(s, &e);
+    if (rv != NL_OK) {
+        return rv;
     }
     if (s->place.entries == 0 && s->known == 0) {
-        forget_part(s);  // it begins anew
+        nl_sink_forget_interrupted(s);  // the sender starts from the beginning
     }
     bool known = s->known > 0;
     nl_tree_place_add(&s->place, &e);
     s->known -= known ? 1 : 0;
     if (known && s->known == 0 &&
         memcmp(s->place.digest, s->part.place.digest, sizeof s->place.digest) != 0) {
-        return fail_stale(s, e.name);
+        return nl_sink_fail_stale(s);
     }
-    char path[PATH_SIZE];
-    path_of(s, e.name, path);
-    int rv = nl_tree_folders_leave(&s->folders, path) < FOLDERS_OVER_MAX ? NL_OK : settle(s);
-    if (rv != NL_OK) {
-        return rv;
+    if (nl_tree_folders_leave(&s->folders, e.name) >= FOLDERS_OVER_MAX &&
+        nl_sink_commit(s) != NL_OK) {
+        return NL_EIO;
     }
-    if (s->type == NL_TREE_FILE) {
-        return known ? take_known_file(s, &e) : begin_file(s, &e, 0);
+    switch (s->type) {
+        case NL_TREE_FILE:
+            return known ? nl_sink_take_known_file(s, &e) : nl_sink_begin_file(s, &e);
+        case NL_TREE_DIR:
+            return make_dir(s, &e);
+        case NL_TREE_HARD:
+            return nl_sink_make_hard_link(s, &e);
+        default:
+            return nl_sink_make_symlink(s, &e);
     }
-    if (s->type == NL_TREE_DIR) {
-        return make_dir(s, &e);
-    }
-    if (s->type == NL_TREE_HARD) {
-        rv = settle(s);  // its first name has to be there
-    }
-    return rv == NL_OK ? make_link(s, &e) : rv;
 }
 
-// What could not be read there is said again to the next copy.
+// It does not stop the checkpoints, because the sender repeats its notes in a resumed copy.
 static void take_note(struct nl_tree_sink *s) {
-    bool before = s->incomplete;
+    const struct nl_tree_sink_options *o = &s->options;
     s->record[s->have] = '\0';
     nl_text_utf8_mend((char *)s->record);
-    note(s, "%s", (const char *)s->record);
-    s->incomplete = before;
+    s->totals.notes++;
+    (o->on_sender_note != NULL ? o->on_sender_note : o->on_note)(o->user, (const char *)s->record);
 }
+
+// ---- queries ---------------------------------------------------------------
+
+// Prepares for a stream: the first one, or the one after a round of queries.
+static int start_stream(struct nl_tree_sink *s) {
+    const struct nl_tree_sink_options *o = &s->options;
+    s->began = false;
+    s->n_top_level = 0;
+    nl_tree_answer_close(&s->queries.answer);
+    nl_tree_answer_init(&s->queries.answer, o->answer_max > 0 ? o->answer_max : NL_TREE_ANSWER_MAX);
+    nl_tree_request_free(s->request);
+    s->request = NULL;
+    if (o->requested != NULL) {
+        bool single = s->target.as != NULL || o->out_fd >= 0;
+        s->request = nl_tree_request_new(o->requested, o->n_requested, single);
+    }
+    return o->requested == NULL || s->request != NULL ? NL_OK : nl_sink_fail(s, "out of memory");
+}
+
+static bool accepts_queries(const struct nl_tree_sink *s) {
+    return s->options.on_answer != NULL && s->place.entries == 0 && s->known == 0 &&
+           s->queries.rounds < ROUNDS_MAX && !s->queries.awaits_digest;
+}
+
+// The existing file is hashed at once, while the sender hashes its own.
+static int look_up(struct nl_tree_sink *s, uint64_t size, bool needs_digest) {
+    struct nl_sink_queries *q = &s->queries;
+    struct nl_tree_location at = {0};
+    struct stat st;
+    bool fits = s->options.out_fd < 0 && nl_tree_target_locate_file(&s->target, s->name, &at) &&
+                fstatat(at.dir->fd, at.name, &st, AT_SYMLINK_NOFOLLOW) == 0 &&
+                S_ISREG(st.st_mode) && (uint64_t)st.st_size == size;
+    int rv = !fits ? NL_ENOTFOUND : needs_digest ? nl_sink_digest(s, &at, &st, q->sha256) : NL_OK;
+    nl_tree_dir_unref(at.dir);
+    q->matches = rv == NL_OK;
+    q->awaits_digest = needs_digest;
+    if (!needs_digest) {
+        nl_tree_answer_add(&q->answer, q->matches);
+    }
+    return rv == NL_EIO ? rv : NL_OK;
+}
+
+static int take_query(struct nl_tree_sink *s) {
+    const char *name = (const char *)s->record + NL_TREE_QUERY_NAME_AT;
+    s->record[s->have] = '\0';
+    if (!accepts_queries(s) || s->have <= NL_TREE_QUERY_NAME_AT ||
+        strlen(name) != s->have - NL_TREE_QUERY_NAME_AT) {
+        return nl_sink_fail_damaged(s);
+    }
+    bool is_dir = s->record[0] == NL_TREE_QUERY_DIR;
+    struct nl_tree_entry e = {.type = is_dir ? NL_TREE_DIR : NL_TREE_FILE,
+                              .name = name,
+                              .target = "",
+                              .owner = "",
+                              .group = ""};
+    int rv = accept_name(s, &e);
+    return rv != NL_OK || is_dir
+               ? rv
+               : look_up(s, nl_tree_get_u64(s->record + 1), s->record[0] == NL_TREE_QUERY_DIGEST);
+}
+
+static int take_unsent(struct nl_tree_sink *s) {
+    struct nl_sink_queries *q = &s->queries;
+    const uint8_t *sha256 = s->record + 8;
+    if (!q->awaits_digest) {
+        return nl_sink_keep_file(s, nl_tree_get_u64(s->record), sha256);
+    }
+    q->awaits_digest = false;
+    nl_tree_answer_add(&q->answer, q->matches && memcmp(q->sha256, sha256, NL_SHA256_LEN) == 0);
+    return NL_OK;
+}
+
+static int answer(struct nl_tree_sink *s) {
+    if (!accepts_queries(s)) {
+        return nl_sink_fail_damaged(s);
+    }
+    s->queries.rounds++;
+    s->options.on_answer(s->options.user, nl_tree_answer_end(&s->queries.answer));
+    return start_stream(s);
+}
+
+// ---- records ---------------------------------------------------------------
 
 static int take_record(struct nl_tree_sink *s) {
     s->in_record = false;
@@ -643,69 +389,39 @@ static int take_record(struct nl_tree_sink *s) {
         case NL_TREE_HARD:
             return take_entry(s);
         case NL_TREE_END:
-            return s->have == 8 + NL_SHA256_LEN ? end_file(s, s->record)
-                                                : fail(s, "the stream is damaged");
+            return s->have == END_LEN
+                       ? nl_sink_end_file(s, nl_tree_get_u64(s->record), s->record + 8)
+                       : nl_sink_fail_damaged(s);
+        case NL_TREE_UNSENT:
+            return s->have == END_LEN ? take_unsent(s) : nl_sink_fail_damaged(s);
+        case NL_TREE_QUERY:
+            return take_query(s);
+        case NL_TREE_ASK:
+            return answer(s);
+        case NL_TREE_WORKING:
+            return NL_OK;
         case NL_TREE_NOTE:
             take_note(s);
             return NL_OK;
         case NL_TREE_GO_ON:
-            return go_on(s);
+            return nl_sink_take_resume(s);
         case NL_TREE_CHECK:
-            return check(s);
+            return nl_sink_take_check(s);
         case NL_TREE_SIZE:
             s->size = s->have == 8 ? nl_tree_get_u64(s->record) : 0;
             return NL_OK;
         case NL_TREE_DONE:
-            s->done = true;
-            return NL_OK;
+            s->done = !s->file.open;
+            return s->done ? NL_OK : nl_sink_fail_damaged(s);
         default:
-            return fail(s, "the stream is damaged, or of a later version");
+            return nl_sink_fail(s, "the stream is damaged, or of a later version");
     }
 }
 
-static int write_bytes(struct nl_tree_sink *s, const uint8_t *data, size_t len) {
-    bool to_fd = s->options.out_fd >= 0;
-    nl_sha256_update(s->hash, data, len);
-    for (size_t done = 0; done < len;) {
-        ssize_t n = to_fd ? write(s->options.out_fd, data + done, len - done)
-                          : pwrite(s->file.fd, data + done, len - done, (off_t)(s->offset + done));
-        if (n < 0 && errno != EINTR) {
-            return fail(s, "%s: %s", to_fd ? "the output" : s->file.name, strerror(errno));
-        }
-        done += n > 0 ? (size_t)n : 0;
-    }
-    if (!to_fd && (s->offset + len) / WRITE_BEHIND != s->offset / WRITE_BEHIND) {
-        sync_file_range(s->file.fd, 0, (off_t)(s->offset + len), SYNC_FILE_RANGE_WRITE);
-    }
-    s->offset += len;
-    s->totals.bytes += len;
-    return s->part.fd >= 0 && s->offset >= s->tell_at ? tell_place(s) : NL_OK;
-}
-
-// The place of the bytes that follow; what is left out before it is a hole.
 static int begin_bytes(struct nl_tree_sink *s) {
-    uint64_t offset = nl_tree_get_u64(s->record);
     s->in_record = false;
     s->in_bytes = s->rest > 0;
-    if (s->skipping) {
-        return NL_OK;
-    }
-    if (s->hash == NULL || offset < s->offset) {
-        return fail(s, "the stream is damaged");
-    }
-    while (s->offset < offset) {
-        size_t n = offset - s->offset < sizeof zeros ? (size_t)(offset - s->offset) : sizeof zeros;
-        if (s->options.out_fd >= 0) {
-            int rv = write_bytes(s, zeros, n);
-            if (rv != NL_OK) {
-                return rv;
-            }
-        } else {
-            nl_sha256_update(s->hash, zeros, n);
-            s->offset += n;
-        }
-    }
-    return NL_OK;
+    return nl_sink_seek(s, nl_tree_get_u64(s->record));
 }
 
 static int begin_record(struct nl_tree_sink *s) {
@@ -716,26 +432,26 @@ static int begin_record(struct nl_tree_sink *s) {
     s->need = bytes ? 8 : len;
     s->rest = bytes ? len - 8 : 0;
     if (bytes ? len < 8 || len > 8 + NL_TREE_BYTES_MAX : len > NL_TREE_ENTRY_MAX) {
-        return fail(s, "the stream is damaged");
+        return nl_sink_fail_damaged(s);
     }
     return s->need > 0 ? NL_OK : take_record(s);
 }
 
-// What is needed of a head or a payload is there.
+// The magic, a head or a payload is complete.
 static int take_whole(struct nl_tree_sink *s) {
+    int rv;
     if (!s->began) {
         s->began = true;
         bool ours = memcmp(s->record, NL_TREE_MAGIC, NL_TREE_MAGIC_LEN) == 0;
-        s->have = 0;
-        s->need = NL_TREE_HEAD_LEN;
-        return ours ? NL_OK : fail(s, "this is no stream of files");
+        rv = ours ? NL_OK : nl_sink_fail(s, "this is no stream of files");
+    } else if (!s->in_record) {
+        rv = begin_record(s);
+    } else {
+        rv = s->type == NL_TREE_BYTES ? begin_bytes(s) : take_record(s);
     }
-    int rv = !s->in_record              ? begin_record(s)
-             : s->type == NL_TREE_BYTES ? begin_bytes(s)
-                                        : take_record(s);
     if (!s->in_record) {
         s->have = 0;
-        s->need = NL_TREE_HEAD_LEN;
+        s->need = s->began ? NL_TREE_HEAD_LEN : NL_TREE_MAGIC_LEN;
     }
     return rv;
 }
@@ -747,7 +463,7 @@ int nl_tree_sink_write(struct nl_tree_sink *s, const void *data, size_t len) {
         size_t n = (size_t)(end - at);
         if (s->in_bytes) {
             n = n < s->rest ? n : (size_t)s->rest;
-            rv = s->skipping ? NL_OK : write_bytes(s, at, n);
+            rv = nl_sink_write_bytes(s, at, n);
             s->rest -= n;
             s->in_bytes = s->rest > 0;
         } else {
@@ -761,94 +477,88 @@ int nl_tree_sink_write(struct nl_tree_sink *s, const void *data, size_t len) {
     return rv;
 }
 
-// ---- life ------------------------------------------------------------------
+// ---- life cycle ------------------------------------------------------------
 
 static int open_target(struct nl_tree_sink *s) {
-    struct stat st;
-    size_t len = strlen(s->target);
-    bool slash = len > 0 && s->target[len - 1] == '/';
-    bool made = slash && mkdir(s->target, 0777) == 0;  // or another copy has just made it
-    bool is_dir = made || (stat(s->target, &st) == 0 && S_ISDIR(st.st_mode));
-    if (is_dir) {
-        int fd = open(s->target, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-        bool owned = s->options.uid != (uid_t)-1 || s->options.gid != (gid_t)-1;
-        if (fd >= 0 && made && owned && fchown(fd, s->options.uid, s->options.gid) != 0) {
-            on_not_set(s, s->target, "owner");
-        }
-        return fd;
+    const struct nl_tree_sink_options *o = &s->options;
+    if (!nl_tree_target_open(&s->target, o)) {
+        return nl_sink_fail(s, "%.500s: %s", o->target, strerror(errno));
     }
-    if (s->options.many || slash) {
-        errno = slash ? errno : ENOTDIR;
-        return -1;
+    if (o->dry_run) {
+        return NL_OK;
     }
-    char *last = strrchr(s->target, '/');
-    s->as = last != NULL ? last + 1 : s->target;
-    if (last == s->target) {
-        return open("/", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (s->target.created && sets_owner(s) && fchown(s->target.root, o->uid, o->gid) != 0) {
+        on_not_set(s, ".", "owner");
     }
-    if (last != NULL) {
-        *last = '\0';
+    nl_tree_part_sweep(s->target.root, ".");
+    if (o->key != NULL) {
+        nl_sink_find_interrupted(s);
     }
-    return open(last != NULL ? s->target : ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    return NL_OK;
 }
 
 struct nl_tree_sink *nl_tree_sink_new(const struct nl_tree_sink_options *options, char *error,
                                       size_t error_size) {
     struct nl_tree_sink *s = calloc(1, sizeof *s);
-    char *target = strdup(options->target);
-    if (s == NULL || target == NULL) {
+    if (s == NULL) {
         snprintf(error, error_size, "out of memory");
-        free(s);
-        free(target);
         return NULL;
     }
     s->options = *options;
-    s->target = target;
-    s->open_folder = options->requested != NULL ? nl_tree_open_confined : nl_tree_open_beneath;
-    s->file = (struct file){.fd = -1, .dir = -1};
-    s->part.fd = -1;
+    s->file.fd = s->part.fd = s->target.root = -1;
     s->need = NL_TREE_MAGIC_LEN;
-    s->root = options->out_fd >= 0 ? -1 : open_target(s);
-    if (s->root < 0 && options->out_fd < 0) {
-        snprintf(error, error_size, "%s: %s", options->target, strerror(errno));
-        nl_tree_sink_free(s);
-        return NULL;
-    }
-    if (s->root >= 0) {
-        nl_tree_part_sweep(s->root);
-    }
-    if (s->root >= 0 && options->key != NULL) {
-        look_for_part(s);
-    }
-    if (options->requested != NULL &&
-        (s->request = nl_tree_request_new(options->requested, options->n_requested,
-                                          s->as == NULL ? s->root : -1, s->part.under_way)) ==
-            NULL) {
-        snprintf(error, error_size, "out of memory");
+    nl_tree_policy_init(&s->policy, &s->options);
+    if ((options->out_fd < 0 && open_target(s) != NL_OK) || start_stream(s) != NL_OK) {
+        snprintf(error, error_size, "%s", s->error);
         nl_tree_sink_free(s);
         return NULL;
     }
     return s;
 }
 
+// Whether the requested path may be sent under a name that exists in the target.
+static bool may_exist(const struct nl_tree_sink *s, const char *path) {
+    char name[NL_TREE_COMPONENT_SIZE];
+    nl_tree_path_name(path, name, sizeof name);
+    return nl_tree_path_is_pattern(path) || nl_tree_path_needs_expansion(path) ||
+           faccessat(s->target.root, name, F_OK, AT_EACCESS) == 0;
+}
+
+bool nl_tree_sink_has_files(const struct nl_tree_sink *s) {
+    if (s->target.root < 0 || s->target.created) {
+        return false;
+    }
+    if (s->target.as != NULL) {
+        return faccessat(s->target.root, s->target.as, F_OK, AT_EACCESS) == 0;
+    }
+    bool found = s->options.requested == NULL;
+    for (size_t i = 0; !found && i < s->options.n_requested; i++) {
+        found = may_exist(s, s->options.requested[i]);
+    }
+    return found;
+}
+
 int nl_tree_sink_end(struct nl_tree_sink *s, struct nl_tree_totals *ret) {
     int rv = s->error[0] != '\0' ? NL_EIO : NL_OK;
-    if (rv == NL_OK && !s->done) {
-        rv = fail(s, "the transfer was cut off; incomplete files were not created");
+    bool only_queries = s->options.dry_run && s->queries.rounds > 0 && !s->began;
+    if (rv == NL_OK && !s->done && !only_queries) {
+        rv = nl_sink_fail(s, "the transfer was cut off; incomplete files were not created");
     }
     nl_tree_folders_leave(&s->folders, "");
-    int settled = settle(s);
-    if (settled == NL_OK && s->totals.folders + s->totals.links > 0 && fsync(s->root) != 0) {
-        settled = fail(s, "the target can't be made durable: %s", strerror(errno));
+    int committed = nl_sink_commit(s);
+    if (committed == NL_OK && !s->options.dry_run &&
+        s->totals.changed_folders + s->totals.links > 0 && fsync(s->target.root) != 0) {
+        committed = nl_sink_fail(s, "%.450s: cannot write it to disk: %s", s->options.target,
+                                 strerror(errno));
     }
-    if (rv == NL_OK && settled == NL_OK) {
+    if (rv == NL_OK && committed == NL_OK) {
         if (s->place.entries == 0) {
-            forget_part(s);  // what there was of it before is there no more
+            nl_sink_forget_interrupted(s);  // the source of the earlier copy is gone
         }
         nl_tree_part_close(&s->part, true);
     }
     *ret = s->totals;
-    return rv != NL_OK ? rv : settled;
+    return rv != NL_OK ? rv : committed;
 }
 
 bool nl_tree_sink_is_stale(const struct nl_tree_sink *s) {
@@ -860,33 +570,26 @@ uint64_t nl_tree_sink_size(const struct nl_tree_sink *s) {
 }
 
 void nl_tree_sink_leave(struct nl_tree_sink *s) {
-    s->left = s->part.fd >= 0 && tell_place(s) == NL_OK && s->part.place.entries > 0;
+    s->left = s->part.fd >= 0 && nl_sink_checkpoint(s) == NL_OK && s->part.place.entries > 0;
 }
 
 void nl_tree_sink_free(struct nl_tree_sink *s) {
     if (s == NULL) {
         return;
     }
-    // One to which nothing came has changed nothing.
+    // A sink that received no entry keeps what the earlier copy left.
     bool leave = s->left || (s->place.entries == 0 && nl_tree_sink_place(s) != NULL);
-    if (leave) {
-        close_file(&s->file);
-    } else {
-        drop_file(&s->file);
-    }
-    while (s->n_waiting > 0) {
-        drop_file(&s->waiting[--s->n_waiting]);
-    }
+    nl_sink_close_file(s, leave);
+    nl_tree_batch_close(&s->batch);
     if (!leave && s->part.fd >= 0) {
-        forget_part(s);
+        nl_sink_forget_interrupted(s);
     }
     nl_tree_part_close(&s->part, !leave);
-    if (s->root >= 0) {
-        close(s->root);
-    }
+    nl_tree_target_close(&s->target);
     nl_tree_folders_close(&s->folders);
     nl_tree_request_free(s->request);
-    nl_sha256_free(s->hash);
-    free(s->target);
+    nl_tree_digests_close(&s->existing);
+    nl_tree_answer_close(&s->queries.answer);
+    free(s->piece);
     free(s);
 }

@@ -1,4 +1,4 @@
-// Makes files and folders of a stream. README.md says what holds.
+// Creates files and directories from a stream. README.md lists the guarantees.
 #ifndef NODELINK_COMMON_TREE_SINK_H
 #define NODELINK_COMMON_TREE_SINK_H
 
@@ -13,60 +13,72 @@
 struct nl_tree_sink;
 
 struct nl_tree_sink_options {
-    // An existing folder, or one that ends with '/' (then it is made): what comes goes into it.
-    // Else the one thing that comes gets this name. Borrowed.
+    // An existing directory, or a path that ends with '/' and is created: entries are written into
+    // it. Otherwise the single top-level entry gets this name. Borrowed.
     const char *target;
     // The paths that the sender was asked for; borrowed. Nothing else is written (request.h). NULL:
     // the sender decides.
     const char *const *requested;
     size_t n_requested;
-    bool many;      // several things come: the target has to be a folder
-    bool preserve;  // mode, owner and times as they were there, setuid too
-    bool set_mode;  // of files: `mode`
+    bool many;      // there are several sources, so the target must be a directory
+    bool preserve;  // copy the mode (including setuid), owner and times
+    bool set_mode;  // give files `mode`
+    bool dry_run;   // count and report the changes, but write nothing
     mode_t mode;
-    uid_t uid;  // (uid_t)-1: not asked for
+    uid_t uid;  // (uid_t)-1: not set
     gid_t gid;
-    int out_fd;  // not -1: the bytes of the one file go there, and nothing is made
-    // Not NULL: 26 letters or digits that the same copy has each time, and no other one. What comes
-    // before this process is killed is there for the next. Borrowed.
+    int out_fd;  // not -1: write the bytes of the single file there, and create nothing
+    // Not NULL: 26 letters or digits that identify this copy. If this process is killed, the next
+    // sink with the same key resumes. Borrowed.
     const char *key;
-    bool take_over;  // of another process that has this key: its stream has ended for good
-    // Something was left out, or can't be as it was there.
+    bool take_over;  // stop another process that holds this key
+    // Something was left out, or could not be set.
     void (*on_note)(void *user, const char *text);
-    // Optional. A file is whole; `name` as it came.
+    // Optional. Replaces on_note for the notes of the sender.
+    void (*on_sender_note)(void *user, const char *text);
+    // Optional. A file is complete; `name` is its name in the stream.
     void (*on_file)(void *user, const char *name, const uint8_t sha256[NL_SHA256_LEN]);
-    // Optional. It reads what is there from before, which can take long. false: stop.
+    // Optional. This path is created or changed. A directory ends with '/'.
+    void (*on_change)(void *user, const char *path);
+    // Optional. Called repeatedly while an existing file is read. false: stop.
     bool (*on_busy)(void *user);
+    // Optional. The answer to a round of queries, to be passed to the sender (compare.h).
+    void (*on_answer)(void *user, const char *answer);
+    size_t answer_max;  // its size limit; 0: NL_TREE_ANSWER_MAX
     void *user;
 };
 
 struct nl_tree_totals {
-    uint64_t files, folders, links, bytes;
-    uint64_t resumed;  // of the bytes: were there from an earlier copy
+    uint64_t files, folders, links, bytes;  // including those that were unchanged
+    uint64_t unchanged;                     // files and links that were left as they were
+    uint64_t changed_folders;               // created, or given another mode or owner
+    uint64_t resumed;                       // bytes that an interrupted copy had written
     uint64_t notes;
     uint8_t sha256[NL_SHA256_LEN];  // of the last file
 };
 
-// NULL: error has a sentence.
+// NULL: the reason is in `error`.
 struct nl_tree_sink *nl_tree_sink_new(const struct nl_tree_sink_options *options, char *error,
                                       size_t error_size);
-// NL_OK, or an error with its sentence in nl_tree_sink_error: then nothing more is taken.
+// After an error the sink accepts nothing more, and nl_tree_sink_error has the reason.
 int nl_tree_sink_write(struct nl_tree_sink *s, const void *data, size_t len);
-// What an earlier copy with this key left here: the stream may go on from there, or begin anew.
-// NULL: nothing.
+// How far an earlier copy with this key got. The stream may resume there or start again. NULL:
+// there is nothing to resume.
 const struct nl_tree_place *nl_tree_sink_place(const struct nl_tree_sink *s);
-// It failed because what was left here is not that any more. It is gone now: another try begins
-// anew.
+// Whether the sender should compare before it sends: something with a requested name exists.
+bool nl_tree_sink_has_files(const struct nl_tree_sink *s);
+// Whether the sink failed because the earlier copy's data was modified. That data is deleted, so
+// the next attempt starts from the beginning.
 bool nl_tree_sink_is_stale(const struct nl_tree_sink *s);
-// Of all that comes, as far as that was told; 0: it was not.
+// The total size that the sender announced, or 0.
 uint64_t nl_tree_sink_size(const struct nl_tree_sink *s);
-// All has come. NL_EIO, with a sentence: the stream isn't whole, or can't be made durable.
+// Call it at the end of the input. NL_EIO: the stream is incomplete, or a sync failed.
 int nl_tree_sink_end(struct nl_tree_sink *s, struct nl_tree_totals *ret);
 const char *nl_tree_sink_error(const struct nl_tree_sink *s);
 void nl_tree_sink_totals(const struct nl_tree_sink *s, struct nl_tree_totals *ret);
-// Before the free: what isn't whole stays, for the next copy with this key.
+// Call it before nl_tree_sink_free to keep an incomplete file for the next copy with this key.
 void nl_tree_sink_leave(struct nl_tree_sink *s);
-// What isn't whole is removed. NULL is allowed.
+// Deletes incomplete files. NULL is allowed.
 void nl_tree_sink_free(struct nl_tree_sink *s);
 
 #endif

@@ -23,6 +23,11 @@ enum {
     LINKS_MAX = 1000000,
     FIRST_LEN = NL_TREE_HEAD_LEN + 8,
     HASHED_MAX = 64 << 20,  // without a word: the other side hashes the same meanwhile
+    // Work that produces little output is interrupted after about this many bytes, so that the
+    // receiver can work in parallel.
+    WORK_MAX = 2 << 20,
+    WORK_OF_ENTRY = 1024,
+    END_LEN = NL_TREE_HEAD_LEN + 8 + NL_SHA256_LEN,
 };
 
 // A file with several names, for the others.
@@ -64,7 +69,18 @@ struct nl_tree_source {
     size_t n_seen;
     char note[NL_TREE_NAME_MAX + 500];  // to be told next; "": none
     bool began, done;
+    enum nl_tree_pass pass;
+    struct nl_tree_comparison *comparison;  // borrowed, or &own_comparison; may be NULL
+    struct nl_tree_comparison own_comparison;
+    struct nl_tree_digest *queried;  // the file that is hashed for a query
+    const char *(*await_answer)(void *user);
+    void *user;
+    uint64_t work;  // since the current read started
 };
+
+static bool is_querying(const struct nl_tree_source *s) {
+    return s->pass == NL_TREE_PASS_SIZES || s->pass == NL_TREE_PASS_DIGESTS;
+}
 
 static void free_seen(void *node) {
     struct seen *seen = node;
@@ -102,19 +118,44 @@ void nl_tree_source_free(struct nl_tree_source *s) {
         closedir(s->stack[--s->depth].dir);
     }
     tdestroy(s->seen, free_seen);
+    nl_tree_comparison_close(&s->own_comparison);
     free(s);
 }
 
 void nl_tree_source_progress(const struct nl_tree_source *s, struct nl_tree_progress *ret) {
     *ret = s->progress;
+    ret->comparing = is_querying(s);
+}
+
+void nl_tree_source_set_pass(struct nl_tree_source *s, enum nl_tree_pass pass,
+                             struct nl_tree_comparison *comparison) {
+    s->pass = pass;
+    s->comparison = comparison;
+    if (is_querying(s)) {
+        nl_tree_comparison_start_round(comparison);
+    }
+}
+
+void nl_tree_source_compare(struct nl_tree_source *s, const char *(*await_answer)(void *user),
+                            void *user) {
+    s->await_answer = await_answer;
+    s->user = user;
+    nl_tree_source_set_pass(s, NL_TREE_PASS_SIZES, &s->own_comparison);
 }
 
 void nl_tree_source_tell_size(struct nl_tree_source *s, uint64_t bytes) {
     s->size = bytes;
 }
 
-static void leave_out(struct nl_tree_source *s, const char *what, const char *why) {
-    snprintf(s->note, sizeof s->note, "%s: %s", what, why);
+// Reports a problem with the current entry, by its path on this machine. Only the last pass does.
+static void leave_out(struct nl_tree_source *s, const char *why) {
+    const char *path = s->paths[s->next_path - 1], *rest = s->name + strcspn(s->name, "/");
+    size_t len = strlen(path);
+    if (!is_querying(s)) {
+        snprintf(s->note, sizeof s->note, "%.2000s%.2200s: %s",
+                 strcmp(path, "-") == 0 ? "standard input" : path,
+                 len > 0 && path[len - 1] == '/' && *rest == '/' ? rest + 1 : rest, why);
+    }
 }
 
 // What a file takes on a disk: less than its size if it has holes.
@@ -172,7 +213,7 @@ static size_t put_entry(struct nl_tree_source *s, uint8_t *out, enum nl_tree_typ
                                   .group = s->group};
     size_t len = nl_tree_put_entry(out + NL_TREE_HEAD_LEN, &entry);
     if (len == 0) {
-        leave_out(s, s->name, "its name is too long");
+        leave_out(s, "its name is too long");
         return 0;
     }
     nl_tree_put_head(out, type, len);
@@ -187,9 +228,31 @@ static size_t put_offset(uint8_t *out, uint64_t offset) {
     return FIRST_LEN;
 }
 
+static size_t put_end(uint8_t *out, enum nl_tree_type type, uint64_t size,
+                      const uint8_t sha256[NL_SHA256_LEN]) {
+    nl_tree_put_head(out, type, END_LEN - NL_TREE_HEAD_LEN);
+    nl_tree_put_u64(out + NL_TREE_HEAD_LEN, size);
+    memcpy(out + NL_TREE_HEAD_LEN + 8, sha256, NL_SHA256_LEN);
+    return END_LEN;
+}
+
+static size_t put_query(const struct nl_tree_source *s, uint8_t *out, enum nl_tree_query kind,
+                        uint64_t size) {
+    uint8_t *payload = out + NL_TREE_HEAD_LEN;
+    size_t len = strlen(s->name);
+    nl_tree_put_head(out, NL_TREE_QUERY, NL_TREE_QUERY_NAME_AT + len);
+    payload[0] = (uint8_t)kind;
+    nl_tree_put_u64(payload + 1, size);
+    memcpy(payload + NL_TREE_QUERY_NAME_AT, s->name, len);
+    return NL_TREE_HEAD_LEN + NL_TREE_QUERY_NAME_AT + len;
+}
+
 static size_t put_beginning(const struct nl_tree_source *s, uint8_t *out) {
     size_t len = NL_TREE_MAGIC_LEN;
     memcpy(out, NL_TREE_MAGIC, len);
+    if (is_querying(s)) {
+        return len;
+    }
     if (s->size > 0) {
         nl_tree_put_head(out + len, NL_TREE_SIZE, 8);
         nl_tree_put_u64(out + len + NL_TREE_HEAD_LEN, s->size);
@@ -235,36 +298,89 @@ static const char *first_name(struct nl_tree_source *s, const struct stat *st) {
     return NULL;
 }
 
-static size_t begin_file(struct nl_tree_source *s, int dir, const char *path, uint8_t *out) {
+// A link is followed only if the user named it. Returns false with errno on failure.
+static bool open_file(struct nl_tree_source *s, int dir, const char *path) {
     bool is_stdin = dir == AT_FDCWD && strcmp(path, "-") == 0;
-    s->file = is_stdin ? STDIN_FILENO : openat(dir, path, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
-    if (s->file < 0 || fstat(s->file, &s->before) != 0) {
-        leave_out(s, s->name, strerror(errno));
+    s->file = is_stdin
+                  ? STDIN_FILENO
+                  : openat(dir, path, O_RDONLY | O_CLOEXEC | (dir == AT_FDCWD ? 0 : O_NOFOLLOW));
+    if (s->file < 0 || fstat(s->file, &s->before) != 0 || (s->hash = nl_sha256_new()) == NULL) {
+        int error = errno;
+        close_file(s);
+        errno = error;
+        return false;
+    }
+    s->is_pipe = !S_ISREG(s->before.st_mode);
+    if (s->is_pipe) {
+        s->before.st_mode = 0600;
+        s->before.st_size = 0;
+    }
+    uint64_t size = (uint64_t)s->before.st_size;
+    s->offset = s->known = 0;
+    s->end = size > 0 ? size : UINT64_MAX;  // files in /proc have content but no size
+    // A small file with all its blocks is not searched for holes.
+    s->data_end = size <= NL_TREE_BYTES_MAX && room_of(&s->before) == size ? size : 0;
+    if (size > NL_TREE_BYTES_MAX) {
+        posix_fadvise(s->file, 0, 0, POSIX_FADV_SEQUENTIAL);
+    }
+    return true;
+}
+
+static size_t query_file(struct nl_tree_source *s, int dir, const char *path, const struct stat *st,
+                         uint8_t *out) {
+    uint64_t size = (uint64_t)st->st_size;
+    if (s->pass == NL_TREE_PASS_SIZES) {
+        bool has_content = S_ISREG(st->st_mode) && first_name(s, st) == NULL && size > 0;
+        return nl_tree_comparison_add(s->comparison, s->name, stamp_of(st), has_content)
+                   ? put_query(s, out, NL_TREE_QUERY_SIZE, size)
+                   : 0;
+    }
+    struct nl_tree_digest *file = nl_tree_comparison_find(s->comparison, s->name, stamp_of(st));
+    if (file == NULL || !open_file(s, dir, path)) {
+        return 0;
+    }
+    if (stamp_of(&s->before) != file->stamp || !nl_tree_comparison_ask(s->comparison, file)) {
         close_file(s);
         return 0;
     }
-    s->is_pipe = !S_ISREG(s->before.st_mode);
-    const char *first = is_stdin ? NULL : first_name(s, &s->before);
+    s->queried = file;
+    s->work += size;  // the receiver starts to hash a large file at once
+    return put_query(s, out, NL_TREE_QUERY_DIGEST, size);
+}
+
+// Returns the file's digest if every receiver has this content, else NULL.
+static const uint8_t *find_match(const struct nl_tree_source *s, const struct stat *st) {
+    if (s->comparison == NULL || !S_ISREG(st->st_mode) || s->place.entries < s->from.entries) {
+        return NULL;
+    }
+    const struct nl_tree_digest *file =
+        nl_tree_comparison_find(s->comparison, s->name, stamp_of(st));
+    return file != NULL && file->hashed ? file->sha256 : NULL;
+}
+
+static size_t begin_file(struct nl_tree_source *s, int dir, const char *path, const struct stat *st,
+                         uint8_t *out) {
+    const uint8_t *match = find_match(s, st);
+    if (match != NULL) {
+        s->before = *st;
+    } else if (!open_file(s, dir, path)) {
+        leave_out(s, strerror(errno));
+        return 0;
+    }
+    const char *first = S_ISREG(st->st_mode) ? first_name(s, &s->before) : NULL;
     if (first != NULL) {
         close_file(s);
         return put_entry(s, out, NL_TREE_HARD, &s->before, first);
     }
-    s->hash = nl_sha256_new();
-    s->offset = s->data_end = 0;
-    if (s->is_pipe) {
-        s->before.st_mode = 0600;
-        s->before.st_size = 0;
-    } else {
-        posix_fadvise(s->file, 0, 0, POSIX_FADV_SEQUENTIAL);
-    }
-    // Those of /proc have no size, and something in them.
-    s->end = s->before.st_size > 0 ? (uint64_t)s->before.st_size : UINT64_MAX;
     size_t len = put_entry(s, out, NL_TREE_FILE, &s->before, "");
     bool last = s->place.entries == s->from.entries && s->from.offset > 0;
     s->known = last ? s->from.offset : 0;
-    if (len == 0 || (s->place.entries <= s->from.entries && !last)) {  // the other side has it
+    if (len == 0 || match != NULL || (s->place.entries <= s->from.entries && !last)) {
         s->progress.bytes += room_of(&s->before);
         close_file(s);
+    }
+    if (len > 0 && match != NULL) {
+        len += put_end(out + len, NL_TREE_UNSENT, (uint64_t)st->st_size, match);
     }
     return len;
 }
@@ -330,9 +446,8 @@ static size_t read_known(struct nl_tree_source *s, uint8_t *out, size_t size) {
 
 static size_t end_file(struct nl_tree_source *s, uint8_t *out) {
     struct stat now;
-    nl_tree_put_head(out, NL_TREE_END, 8 + NL_SHA256_LEN);
-    nl_tree_put_u64(out + NL_TREE_HEAD_LEN, s->offset);
-    nl_sha256_peek(s->hash, out + NL_TREE_HEAD_LEN + 8);
+    uint8_t digest[NL_SHA256_LEN];
+    nl_sha256_peek(s->hash, digest);
     // One that only grew, as logs do, is what it was when it was opened.
     bool changed =
         !s->is_pipe && fstat(s->file, &now) == 0 &&
@@ -340,10 +455,16 @@ static size_t end_file(struct nl_tree_source *s, uint8_t *out) {
          (now.st_size == s->before.st_size && (now.st_mtim.tv_sec != s->before.st_mtim.tv_sec ||
                                                now.st_mtim.tv_nsec != s->before.st_mtim.tv_nsec)));
     if (changed) {
-        leave_out(s, s->name, "it was changed while it was read");
+        leave_out(s, "it was changed while it was read");
+    }
+    if (s->queried != NULL) {
+        memcpy(s->queried->sha256, digest, sizeof digest);
+        s->queried->hashed = !changed && s->offset == (uint64_t)s->before.st_size;
+        s->queried = NULL;
     }
     close_file(s);
-    return NL_TREE_HEAD_LEN + 8 + NL_SHA256_LEN;
+    return put_end(out, s->pass == NL_TREE_PASS_CONTENT ? NL_TREE_END : NL_TREE_UNSENT, s->offset,
+                   digest);
 }
 
 static size_t read_file(struct nl_tree_source *s, uint8_t *out, size_t size) {
@@ -353,12 +474,14 @@ static size_t read_file(struct nl_tree_source *s, uint8_t *out, size_t size) {
     bool more = false;
     s->progress.hashing = s->offset < s->known;
     if (s->hash != NULL && s->progress.hashing) {
+        s->work = WORK_MAX;
         return read_known(s, out, size);
     }
     bool data = s->hash != NULL && s->offset < s->end && skip_hole(s, &more);
     if (more) {
         s->progress.hashing = true;
-        return put_offset(out, s->offset);
+        s->work = WORK_MAX;
+        return s->pass == NL_TREE_PASS_CONTENT ? put_offset(out, s->offset) : 0;
     }
     if (data) {
         uint64_t data_end = s->data_end < s->end ? s->data_end : s->end;
@@ -371,7 +494,7 @@ static size_t read_file(struct nl_tree_source *s, uint8_t *out, size_t size) {
     }
     if (n <= 0) {
         if (n < 0) {
-            leave_out(s, s->name, strerror(errno));  // its digest can't agree either
+            leave_out(s, strerror(errno));  // its digest can't agree either
             nl_sha256_update(s->hash, "", 1);
         }
         return end_file(s, out);
@@ -381,6 +504,10 @@ static size_t read_file(struct nl_tree_source *s, uint8_t *out, size_t size) {
     nl_tree_put_u64(out + NL_TREE_HEAD_LEN, s->offset);
     s->offset += (uint64_t)n;
     s->progress.bytes += (uint64_t)n;
+    s->work += (uint64_t)n;
+    if (s->pass != NL_TREE_PASS_CONTENT) {
+        return 0;
+    }
     s->progress.sent += (uint64_t)n;
     return FIRST_LEN + (size_t)n;
 }
@@ -395,13 +522,16 @@ static size_t enter(struct nl_tree_source *s, int dir, const char *path, const s
                  : -1;
     DIR *opened = fd >= 0 ? fdopendir(fd) : NULL;
     if (opened == NULL) {
-        leave_out(s, s->name, s->depth < DEPTH_MAX ? strerror(errno) : "too deep");
+        leave_out(s, s->depth < DEPTH_MAX ? strerror(errno) : "too deep");
         if (fd >= 0) {
             close(fd);
         }
         return 0;
     }
     s->stack[s->depth++] = (struct folder){.dir = opened, .name_len = strlen(s->name)};
+    if (is_querying(s)) {  // the receiver checks the top-level names against its request
+        return s->depth == 1 ? put_query(s, out, NL_TREE_QUERY_DIR, 0) : 0;
+    }
     return put_entry(s, out, NL_TREE_DIR, st, "");
 }
 
@@ -410,7 +540,7 @@ static size_t put_link(struct nl_tree_source *s, int dir, const char *path, cons
     char target[NL_TREE_NAME_MAX + 1];
     ssize_t len = readlinkat(dir, path, target, sizeof target - 1);
     if (len < 0) {
-        leave_out(s, s->name, strerror(errno));
+        leave_out(s, strerror(errno));
         return 0;
     }
     target[len] = '\0';
@@ -419,24 +549,26 @@ static size_t put_link(struct nl_tree_source *s, int dir, const char *path, cons
 
 // What is named by the user is followed if it is a link, what is found in a folder is not.
 static size_t put_thing(struct nl_tree_source *s, int dir, const char *path, uint8_t *out) {
-    struct stat st;
+    struct stat st = {0};
     bool is_stdin = dir == AT_FDCWD && strcmp(path, "-") == 0;
     if (!is_stdin && fstatat(dir, path, &st, dir == AT_FDCWD ? 0 : AT_SYMLINK_NOFOLLOW) != 0) {
-        leave_out(s, dir == AT_FDCWD ? path : s->name, strerror(errno));
+        leave_out(s, strerror(errno));
         return 0;
     }
-    if (is_stdin || S_ISREG(st.st_mode)) {
-        char real[PATH_MAX];
-        bool followed = dir == AT_FDCWD && !is_stdin && realpath(path, real) != NULL;
-        return begin_file(s, dir, followed ? real : path, out);
-    }
+    s->work += WORK_OF_ENTRY;
     if (S_ISDIR(st.st_mode)) {
         return enter(s, dir, path, &st, out);
+    }
+    if (is_querying(s)) {
+        return query_file(s, dir, path, &st, out);
+    }
+    if (is_stdin || S_ISREG(st.st_mode)) {
+        return begin_file(s, dir, path, &st, out);
     }
     if (S_ISLNK(st.st_mode)) {
         return put_link(s, dir, path, &st, out);
     }
-    leave_out(s, s->name, "no file, folder or link");
+    leave_out(s, "no file, folder or link");
     return 0;
 }
 
@@ -447,7 +579,7 @@ static size_t next_in_folder(struct nl_tree_source *s, uint8_t *out) {
     s->name[folder->name_len] = '\0';
     if (found == NULL) {
         if (errno != 0) {
-            leave_out(s, s->name, strerror(errno));
+            leave_out(s, strerror(errno));
         }
         closedir(folder->dir);
         s->depth--;
@@ -457,7 +589,7 @@ static size_t next_in_folder(struct nl_tree_source *s, uint8_t *out) {
         return 0;
     }
     if (folder->name_len + 1 + strlen(found->d_name) > NL_TREE_NAME_MAX) {
-        leave_out(s, s->name, "what is in it has too long a name");
+        leave_out(s, "what is in it has too long a name");
         return 0;
     }
     snprintf(s->name + folder->name_len, sizeof s->name - folder->name_len, "/%s", found->d_name);
@@ -481,22 +613,46 @@ static size_t step(struct nl_tree_source *s, uint8_t *out, size_t size) {
         return put_thing(s, AT_FDCWD, path, out);
     }
     s->done = true;
-    nl_tree_put_head(out, NL_TREE_DONE, 0);
+    nl_tree_put_head(out, is_querying(s) ? NL_TREE_ASK : NL_TREE_DONE, 0);
     return NL_TREE_HEAD_LEN;
 }
 
+// Starts the pass that follows a round of queries, unless the answer does not arrive.
+static void start_next_pass(struct nl_tree_source *s) {
+    const char *answer = s->await_answer(s->user);
+    if (answer == NULL) {
+        s->await_answer = NULL;
+        return;
+    }
+    bool any = nl_tree_comparison_apply(s->comparison, answer);
+    bool again = any && s->pass == NL_TREE_PASS_SIZES;
+    nl_tree_source_set_pass(s, again ? NL_TREE_PASS_DIGESTS : NL_TREE_PASS_CONTENT,
+                            any ? s->comparison : NULL);
+    tdestroy(s->seen, free_seen);
+    s->seen = NULL;
+    s->n_seen = s->next_path = 0;
+    s->progress = (struct nl_tree_progress){0};
+    s->began = s->done = false;
+}
+
 size_t nl_tree_source_read(struct nl_tree_source *s, uint8_t *out, size_t size) {
+    if (s->done && is_querying(s) && s->await_answer != NULL) {
+        start_next_pass(s);
+    }
     if (!s->began) {
         s->began = true;
         return put_beginning(s, out);
     }
     size_t len = 0;
-    while (!s->done && len == 0) {
-        len = step(s, out, size);
-    }
-    // Small ones go together.
-    while (!s->done && len > 0 && size - len >= NL_TREE_READ_MIN && s->file < 0) {
+    s->work = 0;
+    // Small files share a buffer. A pipe may block, so it is read only while nothing else waits.
+    while (!s->done && size - len >= NL_TREE_READ_MIN &&
+           (len == 0 || (s->work < WORK_MAX && !(s->file >= 0 && s->is_pipe)))) {
         len += step(s, out + len, size - len);
+        if (len == 0 && s->work >= WORK_MAX && s->pass != NL_TREE_PASS_CONTENT) {
+            nl_tree_put_head(out, NL_TREE_WORKING, 0);
+            len = NL_TREE_HEAD_LEN;
+        }
     }
     return len;
 }

@@ -104,27 +104,28 @@ static void only_files_and_links_are_replaced(void **state) {
         "echo new > a && ln -s a link && mkdir -p d/folder && mkfifo d/pipe d/link && ln -s x d/l"
         " && (test $(id -u) != 0 || mknod d/null c 1 3 || rm -f d/null)");
     copy("a", "d/pipe", 100);
-    assert_string_equal(notes, "pipe: a FIFO has this name\n");
+    assert_string_equal(notes, "d/pipe: a FIFO has this name\n");
     notes[0] = '\0';
     copy("link", "d", 100);
-    assert_string_equal(notes, "link: a FIFO has this name\n");
+    assert_string_equal(notes, "d/link: a FIFO has this name\n");
     notes[0] = '\0';
     copy("a", "d/l", 100);
     assert_string_equal(notes, "");
-    assert_int_equal(sh("test -p d/pipe && test -p d/link && test -f d/l && test ! -L d/l"), 0);
+    assert_int_equal(sh("test -p d/pipe && test -p d/link && test -L d/l && cmp a d/x"), 0);
     if (access("d/null", F_OK) == 0) {
         copy("a", "d/null", 100);
-        assert_string_equal(notes, "null: a device has this name\n");
+        assert_string_equal(notes, "d/null: a device has this name\n");
         assert_int_equal(sh("test -c d/null"), 0);
     }
     leave();
 }
 
-// An empty folder has nothing in it that would fail.
+// The contents of such a folder are skipped without further notes.
 static void what_has_a_folders_name_is_told(void **state) {
     (void)state;
     enter(
-        "mkdir -p a/d a/there a/out b/a/inner other && echo x > b/a/d &&"
+        "mkdir -p a/d a/there a/out/sub/dir b/a/inner other && echo x > a/d/file && echo x > b/a/d "
+        "&&"
         " ln -s inner b/a/there && ln -s ../../other b/a/out");
     struct nl_tree_totals totals = copy_as("a", "b", 100, false);
     assert_int_equal(totals.folders, 2);

@@ -1,0 +1,35 @@
+// Complete files that wait under their temporary names, so that one sync serves all of them.
+#ifndef NODELINK_COMMON_TREE_BATCH_H
+#define NODELINK_COMMON_TREE_BATCH_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "common/tree/target.h"
+
+struct nl_tree_batch {
+    struct nl_tree_waiting *files;  // owned
+    size_t n, capacity;
+    size_t n_open;  // file descriptors that the batch holds
+    uint64_t bytes;
+    // The file system on which one syncfs covers the files that were closed.
+    struct nl_tree_dir *shared;  // a reference; NULL: every file is synced by itself
+    dev_t device;
+};
+
+// Takes over `fd`. `entry` is the file's name in the stream. NL_ENOMEM: the file was deleted.
+int nl_tree_batch_add(struct nl_tree_batch *b, const struct nl_tree_location *at,
+                      const char *temporary, int fd, uint64_t bytes, const char *entry);
+bool nl_tree_batch_is_full(const struct nl_tree_batch *b);
+// Whether a file waits that has or will get this name.
+bool nl_tree_batch_has(const struct nl_tree_batch *b, int dir, const char *name);
+
+// Syncs the files, renames them and syncs the renames. The batch is empty afterwards. NL_EIO: the
+// reason is in `error`, and the files that were not renamed are deleted.
+int nl_tree_batch_commit(struct nl_tree_batch *b, const struct nl_tree_target *target, char *error,
+                         size_t error_size);
+// Deletes the files that still wait.
+void nl_tree_batch_close(struct nl_tree_batch *b);
+
+#endif
