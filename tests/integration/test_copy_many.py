@@ -131,7 +131,7 @@ def test_slow_agents_and_a_dead_node(cluster, tmp_path):
     try:
         wait_for("all but one end", lambda: len(
             [t for t in cluster.json("task", "list", "--state", "completed")
-             if f"{tmp_path}/there/" in t["cmd"]]) == 5, seconds=60)
+             if f"{tmp_path}/there/" in t["cmd"] and "--dry-run" not in t["cmd"]]) == 5, seconds=60)
         copies = [copies_at(cluster, node, len(data)) for node in (first, *others)]
         assert max(copies) == 1 and sum(copies) >= 2, copies
         if not SANITIZED:  # such a build keeps what was freed

@@ -15,6 +15,7 @@ from proxy import Proxy
 from terminal import Terminal
 
 SIZE = 60_000_000
+IN_TRANSIT = 1_300_000  # more than the message that the proxy cuts off
 CLEAR = b"\r\x1b[K"
 
 
@@ -59,7 +60,7 @@ def kill_at(cluster, way, args, at, made, how=signal.SIGKILL):
         p = subprocess.Popen([BIN / "nodelink", "cp", "--addr", proxy.address, *map(str, args)],
                              env=cluster.env, stdin=subprocess.DEVNULL, stderr=subprocess.PIPE)
         wait_for("it is there", lambda: proxy.bytes[way] >= at
-                 and landed(made) >= before + 0.9 * at, 60, every=0.01)
+                 and landed(made) >= before + at - IN_TRANSIT, 60, every=0.01)
         if how == signal.SIGINT:
             proxy.limit.clear()
         p.send_signal(how)
@@ -85,7 +86,7 @@ def running(cluster):
 
 @pytest.mark.parametrize("way", ["up", "down"])
 def test_goes_on(cluster, folders, way):
-    """Killed twice; all in all hardly a byte goes over twice, and the next copy is a whole one."""
+    """Killed twice; hardly a byte goes over twice, and the next copy sends no content."""
     args, source, made = sides(way, *folders)
     data = os.urandom(SIZE)
     source.write_bytes(data)
@@ -101,7 +102,7 @@ def test_goes_on(cluster, folders, way):
     if way == "up":  # what served the dead one has ended
         wait_for("nothing runs", lambda: not running(cluster))
     result, again = copy(cluster, way, args)
-    assert again > SIZE and result["resumed"] == 0
+    assert again < SIZE / 100 and (result["resumed"], result["unchanged"]) == (0, 1)
 
 
 @pytest.mark.parametrize("way", ["up", "down"])
@@ -238,7 +239,8 @@ def test_messages_take_its_place(cluster, folders, way):
     assert len(lines) == 14 and lines[-1] == b"" and b"6 files" in lines[6], lines
     assert all(re.fullmatch(rb"[0-9a-f]{64}  big/file\d", line) for line in lines[7:-1]), lines
     for line in lines[:6]:
-        assert re.fullmatch(rb"nodelink: (a1: )?big/pipe\d: no file, folder or link", line), lines
+        assert re.fullmatch(rb"nodelink: a1: (on the sending host: )?/\S+/big/pipe\d: "
+                            rb"no file, folder or link", line), lines
 
 
 def test_those_that_ended_slow_nobody(cluster, folders):

@@ -5,6 +5,7 @@
 #include <sys/types.h>
 
 #include "tools/core/cli.h"
+#include "tools/core/format.h"
 #include "tools/run/run.h"
 #include "tools/select/select.h"
 
@@ -48,6 +49,11 @@ struct nl_copy {
 // more than fit a screen. On stderr.
 void nl_copy_print_sums(const json_t *result);
 
+// Adds the columns CHANGED and UNCHANGED of an agent's result, which may be NULL.
+void nl_copy_add_counts(struct nl_table *table, const json_t *result);
+// An older agent reports no counts, because it replaces every file. This adds them to its result.
+void nl_copy_complete_counts(json_t *result);
+
 // The options of the run that copies to or from several agents.
 struct nl_run_options nl_copy_run_options(const struct nl_copy_options *options);
 
@@ -57,5 +63,18 @@ int nl_copy_to_many(struct nl_cli *cli, const struct nl_copy *copy,
                     const struct nl_selected *chosen);
 int nl_copy_from_many(struct nl_cli *cli, const struct nl_copy *copy,
                       const struct nl_selected *chosen);
+
+// `many`: a fetch would give each agent a directory of its own. Returns the exit code.
+int nl_copy_dry_run(struct nl_cli *cli, const struct nl_copy *copy,
+                    const struct nl_selected *agents, bool many);
+// The result of a dry run on one agent. `reason`: why the agent could not be asked, or NULL.
+json_t *nl_copy_dry_run_check(const char *agent, json_t *totals, bool succeeded,
+                              const char *reason);
+// The dry runs of a fetch append one such result for each agent to `list`, if they return
+// NL_EXIT_OK.
+int nl_copy_check_from_one(struct nl_cli *cli, const struct nl_copy *copy, const char *agent,
+                           json_t *list);
+int nl_copy_check_from_many(struct nl_cli *cli, const struct nl_copy *copy,
+                            const struct nl_selected *chosen, json_t *list);
 
 #endif

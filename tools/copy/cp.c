@@ -27,7 +27,8 @@ static const struct nl_arg ARGS[] = {
     {"all", 0, NL_ARG_BOOL, ARG(all), NULL, NULL,
      "Select every agent; write the remote side as :PATH"},
     NL_HOSTS_FROM_ARG(struct nl_copy_options),
-    NL_DRY_RUN_ARG(struct nl_copy_options),
+    {"dry-run", 0, NL_ARG_BOOL, ARG(dry_run), NULL, NULL,
+     "Print the selected agents and the files that would change, without writing anything"},
     {"parallel", 0, NL_ARG_U64, ARG(parallel), "N", "32",
      "Maximum number of agents to work on at the same time"},
     {"batch", 0, NL_ARG_STRING, ARG(batch), "LIST", NULL,
@@ -153,11 +154,12 @@ static int check_batches(const struct nl_cli *cli, const struct nl_copy_options 
     return nl_run_read_batches(cli, &(struct nl_run_plan){.options = &options}, &batches);
 }
 
-static int copy_many(struct nl_cli *cli, const struct nl_copy *copy, const struct nl_wanted *who) {
+static int copy_many(struct nl_cli *cli, const struct nl_copy *copy, enum side side,
+                     const struct nl_wanted *who) {
     struct nl_selected chosen;
     int rc = nl_select_single(cli, who, &chosen);
     if (rc == NL_EXIT_OK) {
-        rc = copy->options->dry_run ? nl_selected_print(cli, &chosen)
+        rc = copy->options->dry_run ? nl_copy_dry_run(cli, copy, &chosen, side != ONE)
              : copy->put            ? nl_copy_to_many(cli, copy, &chosen)
                                     : nl_copy_from_many(cli, copy, &chosen);
     }
@@ -193,7 +195,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     if (side == ONE && !o->dry_run) {
         return nl_copy_one(cli, &copy, agent);
     }
-    return copy_many(cli, &copy,
+    return copy_many(cli, &copy, side,
                      &(struct nl_wanted){.selection = side == FLAGS ? NULL : agent,
                                          .labels = &o->labels,
                                          .hosts_from = o->hosts_from,
@@ -218,6 +220,9 @@ const struct nl_command NL_CMD_CP = {
         "are copied as links. DIR/.. is never written outside TARGET. A device or FIFO on an agent "
         "is not written to. The guide 'Copy files and open shells' lists all differences.\n"
         "\n"
+        "Only files whose content differs are sent and replaced. A replaced file keeps its owner, "
+        "group, mode, ACL and extended attributes, or it is left as it was and the copy fails.\n"
+        "\n"
         "A file appears under its name only when it is complete and its SHA-256 is verified. A "
         "copy survives node failures. If it is interrupted, run the same command again to resume; "
         "a copy from standard input or to standard output cannot be resumed.\n"
@@ -235,6 +240,7 @@ const struct nl_command NL_CMD_CP = {
         "nodelink cp 'web-1:/var/log/*.log' logs/\n"
         "nodelink cp site.conf 'web-[01-20],!web-07:/etc/app/'\n"
         "nodelink cp --all --batch 1,25% --stop-after 1 site.conf :/etc/app/\n"
+        "nodelink cp --all --dry-run site :/srv/\n"
         "nodelink cp --all :/etc/fstab tabs/\n",
     .args = ARGS,
     .options_size = sizeof(struct nl_copy_options),

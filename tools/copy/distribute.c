@@ -29,6 +29,7 @@ static json_t *result_of(const struct nl_run_job *job) {
         json_decref(result);
         return NULL;
     }
+    nl_copy_complete_counts(result);
     return result;
 }
 
@@ -50,7 +51,8 @@ static void print_sums(const struct nl_run_many *m) {
 }
 
 static void print_table(const struct nl_run_many *m) {
-    static const char *const TITLES[] = {"AGENT", "STATE", "SIZE", "TIME", "NOTE", NULL};
+    static const char *const TITLES[] = {"AGENT",   "STATE",     "SIZE", "TIME",
+                                         "CHANGED", "UNCHANGED", "NOTE", NULL};
     struct nl_table table;
     nl_table_init(&table, TITLES);
     for (size_t i = 0; i < m->n; i++) {
@@ -65,6 +67,7 @@ static void print_table(const struct nl_run_many *m) {
                                                            : "failed");
         nl_table_add(&table, "%s", result != NULL ? size : "-");
         nl_table_add(&table, "%s", job->done ? took : "-");
+        nl_copy_add_counts(&table, result);
         nl_table_add(&table, "%s", reason_of(job) != NULL ? reason_of(job) : "");
         json_decref(result);
     }
@@ -173,7 +176,7 @@ int nl_copy_to_many(struct nl_cli *cli, const struct nl_copy *copy,
     struct nl_uploaded *given = NULL;
     int rc = nl_copy_check(cli, copy);
     if (rc == NL_EXIT_OK) {
-        rc = nl_copy_upload(cli, copy, &given);
+        rc = nl_copy_upload(cli, copy, chosen, &given);
     }
     if (rc == NL_EXIT_OK) {
         rc = copy_to_all(cli, &plan, copy, nl_uploaded_id(given));

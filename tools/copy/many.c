@@ -22,8 +22,9 @@
 #include "tools/run/many.h"
 
 enum {
-    SAID_MAX = 64 * 1024,
+    SAID_MAX = 1 << 20,
     ARGS_MAX = 24,
+    OWN_FLAGS_MAX = 3,
     // How long a task with a full spool waits for its reader, which may be busy with other agents.
     UNATTENDED_MS = 60 * 60 * 1000,
 };
@@ -40,7 +41,8 @@ struct job {
     uint64_t took_ms;
     unsigned open;  // handles
     int exit_code;
-    bool resumes;  // an earlier copy was interrupted
+    bool alone;      // it has its own task outside the run
+    bool has_files;  // its directory exists
     bool done;
 };
 
@@ -153,7 +155,7 @@ static size_t global_args(const struct nl_cli *cli, char **args) {
 
 // The flags of this command as they were typed, but for those that say which agents.
 static int make_flags(struct many *m) {
-    static const char *const OURS[] = {"all",   "label", "hosts-from", "dry-run", "parallel",
+    static const char *const OURS[] = {"all",   "label", "hosts-from", "parallel",
                                        "batch", "pause", "stop-after", NULL};
     const struct nl_operands *typed = m->copy->typed;
     m->flags = calloc(typed->n_flags + 1, sizeof *m->flags);
@@ -271,7 +273,10 @@ static int fill(struct job *job, const struct nl_copy *copy) {
     nl_buf_init(&job->said, SAID_MAX);
     nl_buf_init(&job->complained, SAID_MAX);
     job->from = calloc(copy->n_paths, sizeof *job->from);
-    if (job->from == NULL || asprintf(&job->target, "%s/%s/", copy->target, job->agent) < 0) {
+    size_t len = strlen(copy->target);
+    const char *slash = len > 0 && copy->target[len - 1] == '/' ? "" : "/";
+    if (job->from == NULL ||
+        asprintf(&job->target, "%s%s%s/", copy->target, slash, job->agent) < 0) {
         return NL_ENOMEM;
     }
     for (size_t i = 0; i < copy->n_paths; i++) {
@@ -279,7 +284,8 @@ static int fill(struct job *job, const struct nl_copy *copy) {
             return NL_ENOMEM;
         }
     }
-    job->resumes = was_interrupted(job, copy);
+    job->alone = copy->options->dry_run || was_interrupted(job, copy);
+    job->has_files = access(job->target, F_OK) == 0;
     return NL_OK;
 }
 
@@ -307,7 +313,8 @@ static size_t count_copied(const struct many *m) {
 }
 
 static void print_table(const struct many *m) {
-    static const char *const TITLES[] = {"AGENT", "STATE", "SIZE", "TIME", "SHA256", NULL};
+    static const char *const TITLES[] = {"AGENT",   "STATE",     "SIZE",   "TIME",
+                                         "CHANGED", "UNCHANGED", "SHA256", NULL};
     struct nl_table table;
     nl_table_init(&table, TITLES);
     for (size_t i = 0; i < m->n; i++) {
@@ -322,6 +329,7 @@ static void print_table(const struct many *m) {
                                                    : "failed");
         nl_table_add(&table, "%s", job->done ? size : "-");
         nl_table_add(&table, "%s", job->done ? took : "-");
+        nl_copy_add_counts(&table, said);
         const char *sum = json_string_value(json_object_get(said, "sha256"));
         nl_table_add(&table, "%s", sum != NULL ? sum : "");
         json_decref(said);
@@ -388,10 +396,27 @@ static void collect(const struct nl_run_many *run, bool ok) {
     }
 }
 
-static int follow(struct many *m, const struct nl_selected *agents, bool resuming) {
-    static char size_flag[] = "--size";
+// With --from, an agent waits for its reader to ask for a comparison (agent/files/README.md).
+static size_t put_own_flags(const struct many *m, char **argv, char place[NL_TREE_PLACE_TEXT_MAX]) {
+    static char size_flag[] = "--size", from_flag[] = "--from";
+    size_t n = 0;
+    bool has_files = false;
+    for (size_t i = 0; i < m->n; i++) {
+        has_files = has_files || m->jobs[i].has_files;
+    }
+    argv[n++] = size_flag;
+    if (has_files) {
+        nl_tree_place_print(&(struct nl_tree_place){0}, place);
+        argv[n++] = from_flag;
+        argv[n++] = place;
+    }
+    return n;
+}
+
+static int follow(struct many *m, const struct nl_selected *agents, bool alone) {
+    char place[NL_TREE_PLACE_TEXT_MAX];
     const struct nl_run_worker worker = {
-        .start = start_job, .stop = stop_job, .user = m, .without_run = resuming};
+        .start = start_job, .stop = stop_job, .user = m, .without_run = alone};
     struct nl_run_options options = nl_copy_run_options(m->copy->options);
     struct nl_run_plan plan = {.options = &options,
                                .chosen = agents,
@@ -403,13 +428,13 @@ static int follow(struct many *m, const struct nl_selected *agents, bool resumin
     struct nl_copy_task task;
     int rc = NL_EXIT_FAILED;
     int rv = nl_copy_task_init(&task, m->copy);
-    char **argv = rv == NL_OK ? calloc(task.spec.n_argv + 1, sizeof *argv) : NULL;
+    char **argv = rv == NL_OK ? calloc(task.spec.n_argv + OWN_FLAGS_MAX, sizeof *argv) : NULL;
     if (argv != NULL) {
-        argv[0] = size_flag;
-        memcpy(argv + 1, task.argv, task.spec.n_argv * sizeof *argv);
+        size_t n = put_own_flags(m, argv, place);
+        memcpy(argv + n, task.argv, task.spec.n_argv * sizeof *argv);
         plan.spec = task.spec;
         plan.spec.argv = argv;
-        plan.spec.n_argv++;
+        plan.spec.n_argv += n;
         plan.spec.unattended_ms = UNATTENDED_MS;
         rc = nl_run_many(m->cli, &plan);
     }
@@ -421,19 +446,19 @@ static int follow(struct many *m, const struct nl_selected *agents, bool resumin
 // All tasks of a run have the same arguments, but an interrupted copy must tell its agent where to
 // resume. So those copies are completed first, each with its own task, and the run does the rest.
 // Returns NL_EXIT_OK unless the pass could not start.
-static int run_pass(struct many *m, bool resuming) {
+static int run_pass(struct many *m, bool alone) {
     struct nl_selected agents = {.ids = calloc(m->n + 1, sizeof(char *))};
     if (agents.ids == NULL) {
         return nl_cli_usage(m->cli, "out of memory");
     }
     for (size_t i = 0; i < m->n; i++) {
-        if (m->jobs[i].resumes == resuming) {
+        if (m->jobs[i].alone == alone) {
             m->pass[agents.n] = &m->jobs[i];
             agents.ids[agents.n++] = m->jobs[i].agent;
         }
     }
     m->reported = false;
-    int rc = agents.n > 0 ? follow(m, &agents, resuming) : NL_EXIT_OK;
+    int rc = agents.n > 0 ? follow(m, &agents, alone) : NL_EXIT_OK;
     free(agents.ids);
     return m->reported ? NL_EXIT_OK : rc;
 }
@@ -456,6 +481,29 @@ int nl_copy_from_many(struct nl_cli *cli, const struct nl_copy *copy,
             print_table(&m);
         }
         rc = count_copied(&m) == m.n ? NL_EXIT_OK : NL_EXIT_FAILED;
+    }
+    free_jobs(&m);
+    return rc;
+}
+
+int nl_copy_check_from_many(struct nl_cli *cli, const struct nl_copy *copy,
+                            const struct nl_selected *chosen, json_t *list) {
+    struct nl_copy_options options = *copy->options;
+    struct nl_copy unbatched = *copy;
+    options.batch = options.pause = options.stop_after = NULL;
+    unbatched.options = &options;
+    struct many m = {.cli = cli, .copy = &unbatched};
+    int rc = add_jobs(&m, chosen);
+    rc = rc == NL_EXIT_OK ? run_pass(&m, true) : rc;
+    rc = rc == NL_EXIT_OK && nl_interrupt_count() > 0 ? NL_EXIT_FAILED : rc;
+    for (size_t i = 0; rc == NL_EXIT_OK && i < m.n; i++) {
+        const struct job *job = &m.jobs[i];
+        json_t *said = json_loadb((const char *)job->said.data, job->said.len, 0, NULL);
+        json_t *check = json_array_get(json_object_get(said, "copies"), 0);
+        json_array_append_new(list, check != NULL
+                                        ? json_incref(check)
+                                        : nl_copy_dry_run_check(job->agent, NULL, false, NULL));
+        json_decref(said);
     }
     free_jobs(&m);
     return rc;

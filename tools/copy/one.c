@@ -1,14 +1,16 @@
-// A copy to or from one agent: a task that reads or writes a stream of files. The same copy goes on
-// where an earlier one was cut off: the side that the files come to says what it has, and the other
-// one leaves that out.
+// A copy to or from one agent: a task that reads or writes a stream of files. The receiving side
+// reports what it has, from an interrupted copy or as identical files, and the sender leaves that
+// out.
 #include <inttypes.h>
 #include <signal.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
+#include "common/base/buf.h"
 #include "common/base/clock.h"
 #include "common/base/crypto.h"
 #include "common/base/err.h"
@@ -29,21 +31,24 @@
 enum {
     LOST_MS = 60 * 1000,    // a get whose client is gone ends so long after that gives up
     COUNT_MS = 300,         // what it may take to say how much there is
-    RESUMED_MIN = 8 << 20,  // less is copied again sooner than the agent is asked
-    SAID_MAX = 64 * 1024,
+    ASKED_MIN = 256 << 10,  // less is sent again sooner than the agent is asked what it has
+    SAID_MAX = 2 * NL_TREE_ANSWER_MAX,
+    CHANGES_BYTES_MAX = 32 * 1024,  // of the paths that a dry run lists
     OWN_MAX = 5,
     SUMS_MAX = 100,  // files whose digests are told one by one
     EXIT_STALE = 3,  // of the agent's program: what an earlier copy left there is not that any more
 };
 
-// Set by the thread that reads, for the line that shows it.
+// Shared between the loop and the thread that produces the task's standard input.
 struct reader {
-    uv_mutex_t mutex;  // of the first two
+    uv_mutex_t mutex;  // of `messages` and `over`
     uv_cond_t changed;
-    bool told, over;  // what the agent has; the copy has ended
-    bool begun;       // the thread's own
+    struct nl_buf messages;  // lines for the thread, which empties it
+    bool over;               // the copy has ended
+    struct nl_buf taken;     // the thread's own, as is `begun`
+    bool begun;
     atomic_uint_fast64_t bytes, sent;
-    atomic_bool hashing, ended;
+    atomic_bool hashing, comparing, ended;
 };
 
 struct transfer {
@@ -61,10 +66,13 @@ struct transfer {
     char title[160];
     char key[NL_TREE_KEY_LEN + 1];  // "": an earlier copy can't be gone on with
     int hold;                       // of the key, or -1
-    struct nl_tree_place there;     // what the agent has
     json_t *sums;                   // of a get: digests of the first files
-    char said[SAID_MAX];            // of a put: lines of the agent's program
-    size_t said_len;
+    json_t *changes;                // of a dry run: the first paths that would change; else NULL
+    size_t changes_bytes;
+    bool has_request;    // of a get: the agent is asked to compare, or to send only digests
+    struct nl_buf said;  // of a put: the incomplete line of the agent's program
+    bool greeted;
+    json_t *result;
     uint64_t size;      // of a put, if it is known
     uint64_t received;  // of a get, with what is said of the files
     bool hashing;       // the sink reads what is there
@@ -84,32 +92,63 @@ static bool has_dash(const struct nl_copy *copy) {
     return false;
 }
 
-// ---- a put: the source -----------------------------------------------------
+// ---- messages for the thread that reads ------------------------------------
 
-// false: the copy has ended before the agent's program said what it has.
-static bool wait_for_place(struct transfer *t) {
+// A message that does not fit ends the input, so the copy fails instead of waiting.
+static void post(struct transfer *t, const char *text, const char *end) {
     struct reader *r = &t->reader;
     uv_mutex_lock(&r->mutex);
-    while (!r->told && !r->over) {
+    r->over = r->over || text == NULL || nl_buf_printf(&r->messages, "%s%s", text, end) != NL_OK;
+    uv_cond_signal(&r->changed);
+    uv_mutex_unlock(&r->mutex);
+}
+
+// Moves the posted messages to `taken`. false: the copy has ended.
+static bool wait_for_messages(struct reader *r) {
+    uv_mutex_lock(&r->mutex);
+    while (r->messages.len == 0 && !r->over) {
         uv_cond_wait(&r->changed, &r->mutex);
     }
-    bool told = r->told;
+    nl_buf_close(&r->taken);
+    r->taken = r->messages;
+    nl_buf_init(&r->messages, SAID_MAX);
     uv_mutex_unlock(&r->mutex);
-    return told;
+    return r->taken.len > 0;
+}
+
+// ---- a put: the source -----------------------------------------------------
+
+// Returns the agent's next line, which is valid until the next call. NULL: the copy has ended.
+static const char *await_line(void *user) {
+    struct reader *r = &((struct transfer *)user)->reader;
+    if (!wait_for_messages(r)) {
+        return NULL;
+    }
+    r->taken.data[r->taken.len - 1] = '\0';
+    return (const char *)r->taken.data;
+}
+
+// With a key, the agent first reports what it has. An older agent does not offer to compare.
+static bool take_greeting(struct transfer *t) {
+    struct nl_tree_place place;
+    const char *line = await_line(t);
+    json_t *greeting = line != NULL ? json_loads(line, 0, NULL) : NULL;
+    const char *from = json_string_value(json_object_get(greeting, "from"));
+    nl_tree_place_parse(from != NULL ? from : "", &place);
+    nl_tree_source_go_on(t->source, &place);
+    if (json_is_true(json_object_get(greeting, "compare"))) {
+        nl_tree_source_compare(t->source, await_line, t);
+    }
+    json_decref(greeting);
+    return line != NULL;
 }
 
 // On the thread that reads.
 static size_t read_source(void *user, uint8_t *data, size_t size) {
     struct transfer *t = user;
     struct nl_tree_progress at;
-    if (t->source == NULL) {
+    if (!t->reader.begun && t->key[0] != '\0' && !take_greeting(t)) {
         return 0;
-    }
-    if (!t->reader.begun && t->key[0] != '\0') {
-        if (!wait_for_place(t)) {
-            return 0;
-        }
-        nl_tree_source_go_on(t->source, &t->there);
     }
     t->reader.begun = true;
     size_t len = nl_tree_source_read(t->source, data, size);
@@ -117,41 +156,70 @@ static size_t read_source(void *user, uint8_t *data, size_t size) {
     atomic_store(&t->reader.bytes, at.bytes);
     atomic_store(&t->reader.sent, at.sent);
     atomic_store(&t->reader.hashing, at.hashing);
+    atomic_store(&t->reader.comparing, at.comparing);
     atomic_store(&t->reader.ended, len == 0);
     return len;
 }
 
-static void tell_reader(struct transfer *t, bool told) {
-    uv_mutex_lock(&t->reader.mutex);
-    t->reader.told = t->reader.told || told;
-    t->reader.over = t->reader.over || !told;
-    uv_cond_signal(&t->reader.changed);
-    uv_mutex_unlock(&t->reader.mutex);
+static void take_line(struct transfer *t, const char *line) {
+    json_t *object = json_loads(line, 0, NULL);
+    const char *answer = json_string_value(json_object_get(object, "same"));
+    if (t->key[0] != '\0' && !t->greeted) {
+        t->greeted = true;
+        post(t, line, "\n");
+    } else if (answer != NULL) {
+        post(t, answer, "\n");
+    } else {
+        json_decref(t->result);
+        t->result = json_incref(object);
+    }
+    json_decref(object);
 }
 
-// With a key the first line is what the agent has.
+// The standard output of the agent's program: lines of JSON, of which the last is the result.
 static int take_said(void *user, const uint8_t *data, size_t len) {
     struct transfer *t = user;
-    size_t room = sizeof t->said - t->said_len;
-    len = len < room ? len : room;
-    memcpy(t->said + t->said_len, data, len);
-    t->said_len += len;
-    const char *end = memchr(t->said, '\n', t->said_len);
-    if (t->key[0] == '\0' || t->reader.told || end == NULL) {
-        return NL_OK;
+    int rv = nl_buf_append(&t->said, data, len);
+    for (uint8_t *end;
+         t->said.len > 0 && (end = memchr(t->said.data, '\n', t->said.len)) != NULL;) {
+        *end = '\0';
+        take_line(t, (const char *)t->said.data);
+        nl_buf_consume(&t->said, (size_t)(end - t->said.data) + 1);
     }
-    size_t line = (size_t)(end - t->said) + 1;
-    json_t *first = json_loadb(t->said, line, 0, NULL);
-    const char *from = json_string_value(json_object_get(first, "from"));
-    nl_tree_place_parse(from != NULL ? from : "", &t->there);
-    json_decref(first);
-    t->said_len -= line;
-    memmove(t->said, t->said + line, t->said_len);
-    tell_reader(t, true);
-    return NL_OK;
+    return rv;
 }
 
 // ---- a get: the sink -------------------------------------------------------
+
+// On the thread that reads: the request and the answers for the agent's program.
+static size_t read_requests(void *user, uint8_t *data, size_t size) {
+    struct transfer *t = user;
+    struct nl_buf *taken = &t->reader.taken;
+    if (!t->has_request || (taken->len == 0 && !wait_for_messages(&t->reader))) {
+        return 0;
+    }
+    size_t len = taken->len < size ? taken->len : size;
+    memcpy(data, taken->data, len);
+    nl_buf_consume(taken, len);
+    return len;
+}
+
+static void on_answer(void *user, const char *answer) {
+    post(user, answer, "\n");
+}
+
+static void on_change(void *user, const char *path) {
+    struct transfer *t = user;
+    t->changes_bytes += strlen(path) + 1;
+    if (t->changes_bytes <= CHANGES_BYTES_MAX) {
+        json_array_append_new(t->changes, nl_output_string(path));
+    }
+}
+
+static void on_sender_note(void *user, const char *text) {
+    const struct transfer *t = user;
+    nl_copy_print_message(t->agent, text);
+}
 
 static void on_note(void *user, const char *text) {
     (void)user;
@@ -201,7 +269,7 @@ static void look(void *user, struct nl_copy_state *ret) {
         ret->bytes = totals.bytes;
         ret->moved = t->received;
         ret->size = nl_tree_sink_size(t->sink);
-        ret->phase = t->hashing ? "hashing the local part" : t->received == 0 ? WAITING : "";
+        ret->phase = t->hashing ? "hashing local files" : t->received == 0 ? WAITING : "";
         return;
     }
     // Read and not there yet; what is said of the files is in it, too.
@@ -211,7 +279,8 @@ static void look(void *user, struct nl_copy_state *ret) {
     ret->bytes = atomic_load(&t->reader.bytes) - under_way;
     ret->moved = sent - under_way;
     ret->size = t->size;
-    ret->phase = atomic_load(&t->reader.hashing)                       ? "hashing"
+    ret->phase = atomic_load(&t->reader.comparing)                     ? "comparing"
+                 : atomic_load(&t->reader.hashing)                     ? "hashing"
                  : ret->bytes == 0                                     ? WAITING
                  : atomic_load(&t->reader.ended) && ret->moved == sent ? "writing on the host"
                                                                        : "";
@@ -242,7 +311,7 @@ static void on_end(void *user) {
     struct transfer *t = user;
     nl_copy_progress_close(&t->progress);
     nl_copy_messages_flush(&t->messages);
-    tell_reader(t, false);
+    post(t, NULL, NULL);
 }
 
 // ---- the two sides ---------------------------------------------------------
@@ -257,7 +326,7 @@ static void choose_key(struct transfer *t) {
     const char *const *paths = (const char *const *)copy->paths;
     bool counted = nl_tree_count(paths, copy->n_paths, COUNT_MS, &t->size);
     t->size = counted ? t->size : 0;
-    if (counted && t->size < RESUMED_MIN) {
+    if (counted && t->size < ASKED_MIN) {
         return;
     }
     nl_copy_key(copy, t->agent, t->key);
@@ -281,8 +350,15 @@ static int open_source(struct transfer *t) {
 // A device, a FIFO or /dev/stdout receives the file's bytes, as standard output does for "-".
 static int open_stream(struct transfer *t) {
     const char *target = t->copy->target;
-    int rv = is_dash(target) ? nl_outfile_open_stdout(&t->stream)
-                             : nl_outfile_open_stream(&t->stream, target);
+    struct stat st;
+    bool is_stream = is_dash(target) || (t->copy->options->dry_run && stat(target, &st) == 0 &&
+                                         !S_ISREG(st.st_mode) && !S_ISDIR(st.st_mode));
+    if (t->copy->options->dry_run && !is_stream) {
+        return NL_EXIT_OK;
+    }
+    // A dry run opens no device or FIFO, and it writes nothing to the stream that it gets instead.
+    int rv =
+        is_stream ? nl_outfile_open_stdout(&t->stream) : nl_outfile_open_stream(&t->stream, target);
     if (rv != NL_OK && rv != NL_ENOTFOUND) {
         nl_cli_fail(t->cli, &(struct nl_failure){.code = "IO", .outcome = "failed"}, "%s: %s",
                     target, nl_outfile_problem(&t->stream));
@@ -305,7 +381,11 @@ static int open_sink(struct transfer *t) {
         .uid = copy->uid,
         .gid = copy->gid,
         .out_fd = t->stream.fd,
+        .dry_run = copy->options->dry_run,
         .key = t->key,
+        .on_sender_note = on_sender_note,
+        .on_change = copy->options->dry_run ? on_change : NULL,
+        .on_answer = on_answer,
         .on_note = on_note,
         .on_file = on_file,
         .on_busy = on_busy,
@@ -313,12 +393,18 @@ static int open_sink(struct transfer *t) {
     };
     nl_copy_key(copy, t->agent, t->key);
     t->sums = json_array();
+    t->changes = copy->options->dry_run ? json_array() : NULL;
     t->run.write = write_sink;
     t->sink = nl_tree_sink_new(&options, error, sizeof error);
     if (t->sink == NULL) {
         nl_cli_fail(t->cli, &(struct nl_failure){.code = "IO", .outcome = "failed"}, "%s", error);
+        return NL_EXIT_FAILED;
     }
-    return t->sink != NULL ? NL_EXIT_OK : NL_EXIT_FAILED;
+    t->has_request = options.dry_run || nl_tree_sink_has_files(t->sink);
+    if (t->has_request) {
+        post(t, options.dry_run ? NL_TREE_REQUEST_DIGESTS : NL_TREE_REQUEST_COMPARE, "\n");
+    }
+    return NL_EXIT_OK;
 }
 
 static int open_side(struct transfer *t) {
@@ -354,8 +440,9 @@ static size_t own_flags(const struct transfer *t, char **argv, char place[NL_TRE
         argv[n++] = (char *)(uintptr_t) "--key";
         argv[n++] = (char *)(uintptr_t)t->key;
     }
-    if (there != NULL) {
-        nl_tree_place_print(there, place);
+    // An empty place makes the agent read the request. An older agent accepts it and sends all.
+    if (there != NULL || t->has_request) {
+        nl_tree_place_print(there != NULL ? there : &(struct nl_tree_place){0}, place);
         argv[n++] = (char *)(uintptr_t) "--from";
         argv[n++] = place;
     }
@@ -369,7 +456,7 @@ static int run_task(struct transfer *t) {
     struct nl_run_options options = {.patience_ms = copy->options->patience_ms, .attempts = 1};
     struct nl_run_plan plan = {.options = &options,
                                .transfer = &t->run,
-                               .read = read_source,
+                               .read = copy->put ? read_source : read_requests,
                                .read_user = t,
                                .no_wait = copy->options->wait_for_agent_ms == 0};
     const struct nl_follow_options existing = {
@@ -408,7 +495,8 @@ static bool was_lost(int rc) {
 static json_t *result_of(struct transfer *t, int *rc) {
     struct nl_tree_totals totals;
     if (t->sink == NULL) {
-        return json_loadb(t->said, t->said_len, 0, NULL);
+        nl_copy_complete_counts(t->result);
+        return json_incref(t->result);
     }
     if (was_lost(*rc)) {
         nl_tree_sink_leave(t->sink);
@@ -425,10 +513,13 @@ static json_t *result_of(struct transfer *t, int *rc) {
     }
     *rc = *rc == NL_EXIT_OK && totals.notes > 0 ? NL_EXIT_FAILED : *rc;
     json_t *sums = totals.files > 1 ? json_incref(t->sums) : NULL;
-    return json_pack("{s:I, s:I, s:I, s:I, s:I, s:s, s:o*}", "files", (json_int_t)totals.files,
-                     "folders", (json_int_t)totals.folders, "links", (json_int_t)totals.links,
-                     "bytes", (json_int_t)totals.bytes, "resumed", (json_int_t)totals.resumed,
-                     "sha256", hex, "sums", sums);
+    uint64_t changed = totals.files + totals.links - totals.unchanged;
+    return json_pack("{s:I, s:I, s:I, s:I, s:I, s:s, s:I, s:I, s:I, s:o*, s:O*}", "files",
+                     (json_int_t)totals.files, "folders", (json_int_t)totals.folders, "links",
+                     (json_int_t)totals.links, "bytes", (json_int_t)totals.bytes, "resumed",
+                     (json_int_t)totals.resumed, "sha256", hex, "changed", (json_int_t)changed,
+                     "unchanged", (json_int_t)totals.unchanged, "changed_folders",
+                     (json_int_t)totals.changed_folders, "sums", sums, "changes", t->changes);
 }
 
 static void print_line(const struct transfer *t, json_t *result, uint64_t ms) {
@@ -440,6 +531,9 @@ static void print_line(const struct transfer *t, json_t *result, uint64_t ms) {
     nl_text_duration(took, ms);
     fprintf(stderr, "%s: %" PRId64 " file%s, %s in %s", t->title, (int64_t)files,
             files == 1 ? "" : "s", size, took);
+    fprintf(stderr, ", %" PRId64 " changed, %" PRId64 " unchanged",
+            (int64_t)json_integer_value(json_object_get(result, "changed")),
+            (int64_t)json_integer_value(json_object_get(result, "unchanged")));
     if (resumed > 0) {
         nl_format_size(size, (uint64_t)resumed);
         fprintf(stderr, " (%s resumed)", size);
@@ -467,6 +561,11 @@ static void close_transfer(struct transfer *t) {
     nl_tree_sink_free(t->sink);
     nl_outfile_close(&t->stream);
     json_decref(t->sums);
+    json_decref(t->changes);
+    json_decref(t->result);
+    nl_buf_close(&t->said);
+    nl_buf_close(&t->reader.messages);
+    nl_buf_close(&t->reader.taken);
     if (t->hold >= 0) {
         close(t->hold);
     }
@@ -475,23 +574,35 @@ static void close_transfer(struct transfer *t) {
     free(t);
 }
 
-// *ret_again: what an earlier copy left was changed, and is removed now; another try begins anew.
-// NULL: this is that.
-static int copy_once(struct nl_cli *cli, const struct nl_copy *copy, const char *agent,
-                     bool *ret_again) {
+// NULL: no memory.
+static struct transfer *new_transfer(struct nl_cli *cli, const struct nl_copy *copy,
+                                     const char *agent) {
     struct transfer *t = calloc(1, sizeof *t);
-    uint64_t begun = nl_clock_mono_ms();
     if (t == NULL) {
-        return NL_EXIT_FAILED;
+        return NULL;
     }
     t->cli = cli;
     t->copy = copy;
     t->agent = agent;
-    t->task_id = !copy->put && ret_again != NULL ? getenv(NL_COPY_TASK) : NULL;
     t->hold = -1;
     t->stream = NL_OUTFILE_CLOSED;
     uv_mutex_init(&t->reader.mutex);
     uv_cond_init(&t->reader.changed);
+    nl_buf_init(&t->reader.messages, SAID_MAX);
+    nl_buf_init(&t->said, SAID_MAX);
+    return t;
+}
+
+// Sets *ret_again if the data of an interrupted copy was modified and has been deleted, so that the
+// copy must start again. NULL: this is the second attempt.
+static int copy_once(struct nl_cli *cli, const struct nl_copy *copy, const char *agent,
+                     bool *ret_again) {
+    struct transfer *t = new_transfer(cli, copy, agent);
+    uint64_t begun = nl_clock_mono_ms();
+    if (t == NULL) {
+        return NL_EXIT_FAILED;
+    }
+    t->task_id = !copy->put && ret_again != NULL ? getenv(NL_COPY_TASK) : NULL;
     int rc = open_side(t);
     if (rc == NL_EXIT_OK) {
         rc = run_task(t);
@@ -513,4 +624,24 @@ int nl_copy_one(struct nl_cli *cli, const struct nl_copy *copy, const char *agen
     bool again = false;
     int rc = copy_once(cli, copy, agent, &again);
     return again ? copy_once(cli, copy, agent, NULL) : rc;
+}
+
+int nl_copy_check_from_one(struct nl_cli *cli, const struct nl_copy *copy, const char *agent,
+                           json_t *list) {
+    struct transfer *t = new_transfer(cli, copy, agent);
+    int rc = t != NULL ? open_side(t) : NL_EXIT_FAILED;
+    if (rc == NL_EXIT_OK) {
+        rc = run_task(t);
+        json_t *result = result_of(t, &rc);
+        bool asked = t->broken || rc == NL_EXIT_OK || rc == NL_EXIT_FAILED;
+        json_array_append_new(list,
+                              nl_copy_dry_run_check(agent, result, rc == NL_EXIT_OK,
+                                                    asked ? NULL : "the agent did not answer"));
+        json_decref(result);
+        rc = nl_interrupt_count() > 0 ? rc : NL_EXIT_OK;
+    }
+    if (t != NULL) {
+        close_transfer(t);
+    }
+    return rc;
 }

@@ -1,4 +1,5 @@
-// SHA-256 of what was copied, for people.
+// The digests and counts in the result of a copy.
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -23,5 +24,27 @@ void nl_copy_print_sums(const json_t *result) {
         fprintf(stderr, "%s  %s\n", json_string_value(json_object_get(file, "sha256")),
                 name != NULL ? name : "");
         free(name);
+    }
+}
+
+void nl_copy_add_counts(struct nl_table *table, const json_t *result) {
+    static const char *const KEYS[] = {"changed", "unchanged"};
+    for (size_t i = 0; i < sizeof KEYS / sizeof KEYS[0]; i++) {
+        const json_t *count = json_object_get(result, KEYS[i]);
+        if (json_is_integer(count)) {
+            nl_table_add(table, "%" PRId64, (int64_t)json_integer_value(count));
+        } else {
+            nl_table_add(table, "-");
+        }
+    }
+}
+
+void nl_copy_complete_counts(json_t *result) {
+    const json_t *files = json_object_get(result, "files"),
+                 *links = json_object_get(result, "links");
+    if (json_is_integer(files) && json_object_get(result, "changed") == NULL) {
+        uint64_t all = (uint64_t)json_integer_value(files) + (uint64_t)json_integer_value(links);
+        json_object_set_new(result, "changed", json_integer((json_int_t)all));
+        json_object_set_new(result, "unchanged", json_integer(0));
     }
 }

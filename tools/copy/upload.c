@@ -1,20 +1,30 @@
 #include "tools/copy/upload.h"
 
+#include <signal.h>
 #include <string.h>
 
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/tree/source.h"
 #include "tools/copy/key.h"
+#include "tools/copy/probe.h"
 
 enum {
-    COUNT_MS = 300,         // what it may take to say how much there is
-    RESUMED_MIN = 8 << 20,  // less is given again sooner than a node is asked
+    COUNT_MS = 300,          // how long it may take to find the total size
+    COMPARED_MIN = 1 << 20,  // less is uploaded sooner than the agents are asked
+    RESUMED_MIN = 8 << 20,   // less is uploaded again sooner than a node is asked
+    ANSWER_MS = 30 * 1000,   // for the first answer, in addition to the time for hashing
+    HASHED_PER_MS = 10000,   // bytes, on a slow host
 };
 
 struct files {
     const struct nl_copy *copy;
+    bool from_stdin, counted;
     uint64_t size;
+    enum nl_tree_pass pass;
+    struct nl_tree_comparison comparison;
+    bool any_match;  // on all agents that have answered
+    uint64_t read;   // bytes of files in the last pass
     struct nl_tree_source *source;
 };
 
@@ -22,9 +32,14 @@ static int begin(void *user) {
     struct files *f = user;
     nl_tree_source_free(f->source);
     f->source = NULL;
+    if (f->pass == NL_TREE_PASS_SIZES) {
+        nl_tree_comparison_close(&f->comparison);
+    }
     int rv = nl_tree_source_new((const char *const *)f->copy->paths, f->copy->n_paths, &f->source);
     if (rv == NL_OK) {
+        bool compares = f->pass == NL_TREE_PASS_SIZES || f->any_match;
         nl_tree_source_tell_size(f->source, f->size);
+        nl_tree_source_set_pass(f->source, f->pass, compares ? &f->comparison : NULL);
     }
     return rv;
 }
@@ -33,31 +48,94 @@ static size_t read_some(void *user, uint8_t *data, size_t size) {
     return nl_tree_source_read(((struct files *)user)->source, data, size);
 }
 
-static void choose_key(struct nl_upload_input *to, const struct nl_copy *copy) {
-    const char *const *paths = (const char *const *)copy->paths;
+static struct files measure(const struct nl_copy *copy) {
+    struct files f = {.copy = copy};
     for (size_t i = 0; i < copy->n_paths; i++) {
-        to->supply.once = to->supply.once || strcmp(paths[i], "-") == 0;
+        f.from_stdin = f.from_stdin || strcmp(copy->paths[i], "-") == 0;
     }
-    if (to->supply.once) {
-        nl_random_id(to->key);
-        return;
-    }
-    bool counted = nl_tree_count(paths, copy->n_paths, COUNT_MS, &to->size);
-    to->size = counted ? to->size : 0;
-    if (!counted || to->size >= RESUMED_MIN) {
-        nl_copy_key(copy, "", to->key);
-    }
+    f.counted = !f.from_stdin &&
+                nl_tree_count((const char *const *)copy->paths, copy->n_paths, COUNT_MS, &f.size);
+    f.size = f.counted ? f.size : 0;
+    return f;
 }
 
-int nl_copy_upload(struct nl_cli *cli, const struct nl_copy *copy, struct nl_uploaded **ret) {
-    struct files files = {.copy = copy};
-    struct nl_upload_input source = {
-        .what = "upload the files to the cluster",
-        .supply = {.begin = begin, .read = read_some, .user = &files},
+static int upload(struct nl_cli *cli, struct files *f, enum nl_tree_pass pass,
+                  struct nl_uploaded **ret) {
+    bool has_content = pass == NL_TREE_PASS_CONTENT;
+    struct nl_upload_input input = {
+        .what = has_content ? "upload the files to the cluster"
+                            : "upload the list of files to the cluster",
+        .supply = {.begin = begin, .read = read_some, .user = f, .once = f->from_stdin},
+        .size = has_content && !f->any_match ? f->size : 0,
     };
-    choose_key(&source, copy);
-    files.size = source.size;
-    int rc = nl_upload_send(cli, &source, copy->options->patience_ms, ret);
-    nl_tree_source_free(files.source);
+    struct nl_tree_progress progress = {0};
+    if (f->from_stdin) {
+        nl_random_id(input.key);
+    } else if (has_content && (!f->counted || f->size >= RESUMED_MIN)) {
+        nl_copy_key(f->copy, "", input.key);
+    }
+    f->pass = pass;
+    int rc = nl_upload_send(cli, &input, f->copy->options->patience_ms, ret);
+    if (f->source != NULL) {
+        nl_tree_source_progress(f->source, &progress);
+    }
+    f->read = progress.bytes;
+    nl_tree_source_free(f->source);
+    f->source = NULL;
     return rc;
+}
+
+// An agent that cannot answer needs everything: it may be too old to compare files, or get the
+// upload later from `nodelink run --retry-failed`.
+static bool on_answer(void *user, const struct nl_copy_probe_result *result) {
+    struct files *f = user;
+    const char *answer = json_string_value(json_object_get(result->output, "same"));
+    f->any_match =
+        result->succeeded && answer != NULL && nl_tree_comparison_apply(&f->comparison, answer);
+    return f->any_match && f->pass == NL_TREE_PASS_DIGESTS;
+}
+
+// One round of queries. Returns an exit code, and sets any_match.
+static int ask(struct nl_cli *cli, struct files *f, const struct nl_selected *agents,
+               enum nl_tree_pass pass) {
+    struct nl_uploaded *queries = NULL;
+    int rc = upload(cli, f, pass, &queries);
+    if (rc != NL_EXIT_OK) {
+        return rc;
+    }
+    // The sizes on one agent show whether it is worth hashing the files.
+    const struct nl_copy_probe probe = {.copy = f->copy,
+                                        .agents = agents,
+                                        .upload = nl_uploaded_id(queries),
+                                        .one_by_one = pass == NL_TREE_PASS_SIZES,
+                                        .first_result_ms = ANSWER_MS + f->read / HASHED_PER_MS,
+                                        .on_result = on_answer,
+                                        .user = f};
+    int rv = nl_copy_probe(cli, &probe);
+    f->any_match = f->any_match && rv == NL_OK;
+    nl_uploaded_free(queries);
+    return rv == NL_ECANCELED ? 128 + SIGINT : NL_EXIT_OK;
+}
+
+int nl_copy_upload(struct nl_cli *cli, const struct nl_copy *copy, const struct nl_selected *agents,
+                   struct nl_uploaded **ret) {
+    struct files f = measure(copy);
+    int rc = NL_EXIT_OK;
+    if (!f.from_stdin && (!f.counted || f.size >= COMPARED_MIN)) {
+        rc = ask(cli, &f, agents, NL_TREE_PASS_SIZES);
+    }
+    if (rc == NL_EXIT_OK && f.any_match) {
+        rc = ask(cli, &f, agents, NL_TREE_PASS_DIGESTS);
+    }
+    if (rc == NL_EXIT_OK) {
+        rc = upload(cli, &f, NL_TREE_PASS_CONTENT, ret);
+    }
+    nl_tree_comparison_close(&f.comparison);
+    return rc;
+}
+
+int nl_copy_upload_digests(struct nl_cli *cli, const struct nl_copy *copy,
+                           struct nl_uploaded **ret) {
+    struct files f = measure(copy);
+    return upload(cli, &f, NL_TREE_PASS_DRY_RUN, ret);
 }
