@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "agent/files/files.h"
+#include "agent/forward/connect.h"
 #include "agent/join/join.h"
 #include "agent/link/link.h"
 #include "agent/link/tls.h"
@@ -249,6 +250,9 @@ int main(int argc, char **argv) {
     }
     if (strcmp(first, "send") == 0) {
         return nl_files_send(argc - 1, argv + 1);
+    }
+    if (strcmp(first, "connect") == 0) {
+        return nl_connect_main(argc - 1, argv + 1);
     }
     if (strcmp(first, "recording") == 0) {
         return nl_recording_main(argc - 2, argv + 2);

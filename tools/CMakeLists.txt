@@ -1,6 +1,6 @@
 nl_library(nl_tools
-    FOLDERS client core select upload agent task access cluster debug terminal run copy docker
-        local cert drill bench
+    FOLDERS client core select upload agent task access cluster debug terminal run copy ssh
+        docker local cert drill bench
     SOURCES commands.c
     LINK nl_selector nl_tree nl_json nl_contexts nl_trace nl_proto nl_base nl_docker_rules nl_rpc nl::jansson nl::uv
     PRIVATE_LINK nl::ssl nl::xxhash nl::zlib nl::yaml)
@@ -10,3 +10,8 @@ nl_executable(nodelink SOURCES main.c LINK nl_tools)
 # 58 shared libraries would take most of the time of a short command.
 nl_carry_libraries(nodelink)
 install(TARGETS nodelink RUNTIME COMPONENT nodelink)
+
+# scp -S and GIT_SSH take one word, so `nodelink ssh` also has a name of its own.
+add_custom_command(TARGET nodelink POST_BUILD
+    COMMAND ${CMAKE_COMMAND} -E create_symlink nodelink ${CMAKE_BINARY_DIR}/bin/nodelink-ssh)
+install(PROGRAMS ${CMAKE_BINARY_DIR}/bin/nodelink-ssh TYPE BIN COMPONENT nodelink)

@@ -12,6 +12,7 @@
 #include "common/base/text.h"
 #include "common/config/config_help.h"
 #include "common/config/textfile.h"
+#include "common/proto/streams.h"
 #include "common/tls/tls_files.h"
 
 enum { SERVERS_FILE_LEN_MAX = 64 * 1024, LABELS_MAX = 64, LABEL_KEY_SIZE = 128 };
@@ -89,6 +90,9 @@ static const struct nl_config_key KEYS[] = {
     {KEY("task-users", NL_CONFIG_LIST, task_users, "*", "TASK_USERS",
          "Local users that tasks can run as (`nodelink run --as`) when the agent runs as root. * "
          "allows all users; none allows no user.")},
+    {KEY("forward-targets", NL_CONFIG_LIST, forward_targets, "loopback", "FORWARD_TARGETS",
+         "Targets that `nodelink forward` can connect to: loopback, HOST:PORT or a socket path. "
+         "HOST can be * or *.DOMAIN, and PORT can be *. * allows all targets; none allows none.")},
     {KEY("task-group", NL_CONFIG_STRING, task_group, NULL, "TASK_GROUP",
          "Directory of the cgroup (v2) under which tasks with resource limits run. The default is "
          "the cgroup delegated by systemd. A change takes effect when the supervisor starts.")},
@@ -147,6 +151,14 @@ static int check_choices(const struct nl_link_settings *s, struct nl_config_erro
     if (strcmp(s->spool_full, "wait") != 0 && strcmp(s->spool_full, "drop") != 0) {
         return nl_config_refuse(&s->origins, error, "spool-full", "'%s' is neither wait nor drop",
                                 s->spool_full);
+    }
+    for (size_t i = 0; i < s->forward_targets.count; i++) {
+        const char *pattern = s->forward_targets.items[i];
+        if (strcmp(pattern, "none") != 0 && !nl_forward_pattern_ok(pattern)) {
+            return nl_config_refuse(&s->origins, error, "forward-targets",
+                                    "'%.100s' is not loopback, HOST:PORT, a socket path, * or none",
+                                    pattern);
+        }
     }
     bool on;
     if (nl_parse_bool(s->docker, &on) != NL_OK) {

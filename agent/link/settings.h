@@ -29,7 +29,7 @@ struct nl_link_settings {
     uint64_t tasks_max;
     uint64_t supervisor_idle_exit_ms;
     char *lost_tasks;  // "kill", "leave"
-    struct nl_config_list task_users;
+    struct nl_config_list task_users, forward_targets;
     char *task_group;  // NULL: as it was delegated
     char *docker;      // a text, so that --docker off can be written with a blank
     char *docker_socket;

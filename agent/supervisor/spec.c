@@ -11,6 +11,7 @@
 #include "agent/supervisor/spawn.h"
 #include "agent/supervisor/tree.h"
 #include "common/base/err.h"
+#include "common/proto/streams.h"
 #include "common/tls/seal.h"
 
 static void free_strings(char **list) {
@@ -363,7 +364,7 @@ static int build_bounds(const Nodelink__V1__SupRun *run, struct sup_spec *spec) 
 static int build_dir(const Nodelink__V1__SupRun *run, const struct sup_spec_context *context,
                      struct sup_spec *spec) {
     const char *dir = run->shell != NULL ? run->shell->working_dir : "";
-    spec->builtin = is_builtin(run);
+    spec->builtin = is_builtin(run) && strcmp(run->options->builtin, NL_FORWARD_BUILTIN) != 0;
     spec->any_dir = dir[0] == '\0' && (is_login(run) || is_builtin(run) || context->user != NULL);
     dir = spec->any_dir ? login_of(context).home : dir;
     if (dir[0] == '\0') {

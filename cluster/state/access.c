@@ -3,7 +3,9 @@
 #include <stdio.h>
 
 #include "cluster/state/internal.h"
+#include "cluster/state/rights.h"
 #include "common/proto/labels.h"
+#include "common/proto/streams.h"
 
 enum { SHA256 = 32, ROLES_MAX = 16, LABELS_MAX = 16, ROLE_BYTES_MAX = 4096 };
 
@@ -15,9 +17,9 @@ static const Nodelink__V1__AccessRecord *at(const struct nl_state *state, uint32
 
 // ---- built-in roles ----------------------------------------------------------
 
-static char *const VERBS[] = {"view", "output", "run",    "cancel", "shell",
-                              "put",  "get",    "docker", "admin",  NULL};
-enum { VIEWS = 2, OPERATES = 8, ALL = 9 };
+static char *const VERBS[] = {"view", "output",  "run",    "cancel", "shell", "put",
+                              "get",  "forward", "docker", "admin",  NULL};
+enum { VIEWS = 2, OPERATES = 9, ALL = 10 };
 
 #define ROLE(title, count)                                                                         \
     {                                                                                              \
@@ -107,16 +109,35 @@ static bool host_users_ok(const Nodelink__V1__Role *role) {
     return true;
 }
 
+bool nl_role_forwards(const Nodelink__V1__Role *role) {
+    for (size_t i = 0; i < role->n_verbs; i++) {
+        if (strcmp(role->verbs[i], "forward") == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool forward_targets_ok(const Nodelink__V1__Role *role) {
+    for (size_t i = 0; i < role->n_forward_targets; i++) {
+        if (!nl_forward_pattern_ok(role->forward_targets[i])) {
+            return false;
+        }
+    }
+    return role->n_forward_targets == 0 || nl_role_forwards(role);
+}
+
 // Who may give rights has them all, so `admin` has no limits; and an exact command is none where a
 // shell, a file or a container would do the same without it.
 static bool role_ok(const Nodelink__V1__Role *role) {
     bool exact = role->n_argv > 0 || role->n_jobs > 0;
-    bool limited = role->n_labels > 0 || role->n_host_users > 0 || exact;
+    bool limited =
+        role->n_labels > 0 || role->n_host_users > 0 || role->n_forward_targets > 0 || exact;
     return name_ok(role->name) && find_built_in(role->name) == NULL && verbs_ok(role) &&
            nl_labels_ok(role->labels, role->n_labels, LABELS_MAX) && host_users_ok(role) &&
            (!limited || !has_verb_from(role, "admin")) &&
            (role->n_argv == 0 || role->argv[0][0] != '\0') && jobs_ok(role) &&
-           (!exact || !has_verb_from(role, "shell")) &&
+           forward_targets_ok(role) && (!exact || !has_verb_from(role, "shell")) &&
            protobuf_c_message_get_packed_size(&role->base) <= ROLE_BYTES_MAX;
 }
 

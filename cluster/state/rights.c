@@ -5,6 +5,7 @@
 #include "cluster/state/internal.h"
 #include "common/base/text.h"
 #include "common/proto/labels.h"
+#include "common/proto/streams.h"
 
 const char *nl_access_verb(const Nodelink__V1__TaskSpec *spec) {
     if (spec->docker != NULL) {
@@ -13,9 +14,10 @@ const char *nl_access_verb(const Nodelink__V1__TaskSpec *spec) {
     if (spec->terminal != NULL || strcmp(spec->builtin, "recording") == 0) {
         return "shell";
     }
-    return strcmp(spec->builtin, "receive") == 0 ? "put"
-           : strcmp(spec->builtin, "send") == 0  ? "get"
-                                                 : "run";
+    return strcmp(spec->builtin, "receive") == 0            ? "put"
+           : strcmp(spec->builtin, "send") == 0             ? "get"
+           : strcmp(spec->builtin, NL_FORWARD_BUILTIN) == 0 ? "forward"
+                                                            : "run";
 }
 
 const char *nl_wish_host_user(const struct nl_wish *wish) {
@@ -63,6 +65,12 @@ static bool as_host_user(const Nodelink__V1__Role *role, const char *host_user) 
     return strcmp(role->verbs[role->n_verbs - 1], "admin") == 0;
 }
 
+static bool to_target(const Nodelink__V1__Role *role, const Nodelink__V1__TaskSpec *spec) {
+    return spec == NULL || spec->n_argv == 0 || strcmp(spec->builtin, NL_FORWARD_BUILTIN) != 0 ||
+           strcmp(role->verbs[role->n_verbs - 1], "admin") == 0 ||
+           nl_forward_allows(role->forward_targets, role->n_forward_targets, spec->argv[0]);
+}
+
 // A word that a shell takes as it is: one alone goes to the agent as a line for it.
 static bool is_plain(const char *word) {
     return word[strspn(
@@ -108,6 +116,7 @@ enum nl_lack nl_role_lacks(const struct nl_state *state, const Nodelink__V1__Rol
     return !has_verb(role, wish)                          ? NL_LACK_VERB
            : !on_agent(state, role, wish)                 ? NL_LACK_AGENT
            : !as_host_user(role, nl_wish_host_user(wish)) ? NL_LACK_HOST_USER
+           : !to_target(role, wish->spec)                 ? NL_LACK_TARGET
            : !may_run(role, wish->spec)                   ? NL_LACK_COMMAND
                                                           : NL_LACK_NOTHING;
 }

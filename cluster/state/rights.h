@@ -24,8 +24,17 @@ struct nl_wish {
 const char *nl_access_verb(const Nodelink__V1__TaskSpec *spec);
 const char *nl_wish_host_user(const struct nl_wish *wish);  // "": the agent's own user
 
+bool nl_role_forwards(const Nodelink__V1__Role *role);  // has the permission `forward`
+
 // The first thing that keeps a role from allowing a wish.
-enum nl_lack { NL_LACK_NOTHING, NL_LACK_VERB, NL_LACK_AGENT, NL_LACK_HOST_USER, NL_LACK_COMMAND };
+enum nl_lack {
+    NL_LACK_NOTHING,
+    NL_LACK_VERB,
+    NL_LACK_AGENT,
+    NL_LACK_HOST_USER,
+    NL_LACK_TARGET,
+    NL_LACK_COMMAND
+};
 enum nl_lack nl_role_lacks(const struct nl_state *state, const Nodelink__V1__Role *role,
                            const struct nl_wish *wish);
 // The first role of the user that allows the wish; NULL: none does.

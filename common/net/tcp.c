@@ -1,5 +1,6 @@
 #include "common/net/tcp.h"
 
+#include <errno.h>
 #include <linux/tcp.h>
 #include <netdb.h>
 #include <netinet/in.h>
@@ -124,6 +125,7 @@ int nl_tcp_connect(const char *host, uint16_t port, uint32_t timeout_ms) {
     int fd = -1;
     snprintf(service, sizeof service, "%u", (unsigned)port);
     if (getaddrinfo(host, service, &hints, &list) != 0) {
+        errno = 0;
         return -1;
     }
     for (const struct addrinfo *to = list; to != NULL && fd < 0; to = to->ai_next) {

@@ -7,6 +7,7 @@
 
 #include "common/base/err.h"
 #include "common/base/text.h"
+#include "common/proto/streams.h"
 
 typedef Nodelink__V1__TaskSpec Spec;
 
@@ -60,6 +61,10 @@ static size_t count_wrapper_words(const Spec *spec) {
 
 // Owned; NULL: no memory. An uploaded script keeps its note, which tells two scripts apart.
 static char *describe(const Spec *spec) {
+    char *ssh = nl_ssh_describe(spec);
+    if (ssh != NULL) {
+        return ssh;
+    }
     size_t wrapper = spec->upload[0] != '\0' ? count_wrapper_words(spec) : 0;
     int note = wrapper > 0 ? (int)script_note(spec->cmd) : 0;
     size_t skipped = note > 0 ? wrapper : 0;

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "common/base/text.h"
+#include "common/proto/streams.h"
 
 // The first words, then what the message has as its command or arguments.
 static const char *join(char *const *head, size_t n_head, char *const *tail, size_t n_tail,
@@ -72,6 +73,10 @@ const char *nl_command_text(const Nodelink__V1__TaskSpec *spec, char **owned) {
     }
     if (spec->n_argv == 0) {
         return spec->cmd;
+    }
+    *owned = nl_ssh_describe(spec);
+    if (*owned != NULL) {
+        return *owned;
     }
     bool is_builtin = builtin[0] != '\0';
     const char *text = join(&builtin, is_builtin ? 1 : 0, spec->argv, spec->n_argv, owned);

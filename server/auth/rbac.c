@@ -17,6 +17,7 @@ static const char *in_words(const char *verb) {
         {"shell", "open a shell or read its recording"},
         {"put", "write files"},
         {"get", "read files"},
+        {"forward", "forward connections"},
         {"docker", "use Docker"},
         {"admin", "administer the cluster"},
     };
@@ -68,6 +69,8 @@ static void add_lack(char why[NL_ACCESS_WHY], const struct nl_state *state,
         add_labels(why, role);
     } else if (lack == NL_LACK_HOST_USER) {
         add(why, "lacks the host's user %s", nl_wish_host_user(wish));
+    } else if (lack == NL_LACK_TARGET) {
+        add(why, "does not allow the target %s", wish->spec->argv[0]);
     } else {
         add_argv(why, role);
     }

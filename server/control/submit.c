@@ -10,6 +10,7 @@
 #include "common/docker/validate.h"
 #include "common/proto/labels.h"
 #include "common/proto/messages.h"
+#include "common/proto/streams.h"
 #include "common/proto/task_features.h"
 #include "common/tls/seal.h"
 #include "server/auth/auth.h"
@@ -69,14 +70,21 @@ static bool wants_input(const Nodelink__V1__TaskSpec *spec) {
 }
 
 static const char *builtin_problem(const Nodelink__V1__TaskSpec *spec) {
+    bool is_forward = strcmp(spec->builtin, NL_FORWARD_BUILTIN) == 0;
     bool known = strcmp(spec->builtin, "receive") == 0 || strcmp(spec->builtin, "send") == 0 ||
-                 strcmp(spec->builtin, "recording") == 0;
+                 strcmp(spec->builtin, "recording") == 0 || is_forward;
     if (spec->builtin[0] == '\0') {
         return NULL;
     }
+    // Being private also keeps it from nodes that do not know the permission `forward`.
+    if (is_forward && (spec->n_argv != 1 || !nl_forward_target_ok(spec->argv[0]) || !spec->input ||
+                       !spec->private_output || spec->upload[0] != '\0')) {
+        return "builtin connect requires input and private, and one argument: HOST:PORT or the "
+               "absolute path of a socket";
+    }
     // With these its user could make another program of the agent's own.
     bool shaped = spec->n_env > 0 || spec->working_dir[0] != '\0' || spec->secrets != NULL;
-    return !known                   ? "builtin must be receive, send or recording"
+    return !known                   ? "builtin must be receive, send, recording or connect"
            : spec->n_argv == 0      ? "builtin: argv is missing"
            : spec->terminal != NULL ? "builtin cannot be combined with terminal"
            : shaped                 ? "builtin cannot be combined with env, working_dir or secrets"

@@ -12,6 +12,7 @@
 #include "common/config/config.h"
 #include "common/proto/labels.h"
 #include "common/proto/messages.h"
+#include "common/proto/streams.h"
 #include "server/auth/auth.h"
 #include "server/control/control.h"
 
@@ -141,8 +142,18 @@ static bool is_found(const Nodelink__V1__ListTasksRequest *request, const struct
            ended_with(request, task);
 }
 
+// One playbook makes hundreds of streams. They are listed only when asked for: by label, by id,
+// or as unfinished work.
+static bool wants_streams(const Nodelink__V1__ListTasksRequest *request) {
+    bool wants = request->n_labels > 0 || request->id_prefix[0] != '\0';
+    for (size_t i = 0; i < request->n_states; i++) {
+        wants = wants || !nl_task_is_terminal((enum nl_task_state)request->states[i]);
+    }
+    return wants;
+}
+
 static bool wanted(const Nodelink__V1__ListTasksRequest *request, const struct nl_task *task) {
-    if (!is_found(request, task)) {
+    if (!is_found(request, task) || (nl_task_is_stream(task->spec) && !wants_streams(request))) {
         return false;
     }
     if (request->agent_id[0] != '\0' && strcmp(request->agent_id, task->spec->agent_id) != 0) {

@@ -84,8 +84,9 @@ static bool verb_ok(struct nl_rpc_call *call, const char *verb) {
         known = nl_role_verb(i);
     }
     if (known == NULL) {
-        nl_control_fail(call, NL_RPC_INVALID_ARGUMENT,
-                        "verb: one of view, output, run, cancel, shell, put, get, docker, admin");
+        nl_control_fail(
+            call, NL_RPC_INVALID_ARGUMENT,
+            "verb: one of view, output, run, cancel, shell, put, get, forward, docker, admin");
     }
     return known != NULL;
 }
@@ -198,9 +199,11 @@ static void change_refused(struct nl_control_op *op, struct nl_outcome outcome) 
         nl_control_fail(
             op->call, NL_RPC_INVALID_ARGUMENT,
             "role %s is not valid: the name must not be a built-in one and must have " NAMES
-            "; verbs are view, output, run, cancel, shell, put, get, docker, admin, each once; "
+            "; verbs are view, output, run, cancel, shell, put, get, forward, docker, admin, each "
+            "once; "
             "admin cannot be restricted; a role with a command or a job allows only view, output, "
-            "run and cancel",
+            "run and cancel; forward targets need the verb forward, and are HOST:PORT, a socket "
+            "path, loopback or *",
             request->set_role->name);
     } else {
         nl_control_fail(op->call, NL_RPC_FAILED_PRECONDITION,
@@ -312,6 +315,9 @@ void nl_control_change_access(struct nl_rpc_call *call, void *user, ProtobufCMes
     } else if (user_set.user != NULL && nl_user_name_is_extended(user_set.user->name)
                    ? nl_control_all_know(op, NL_STATE_RULES_SAFE,
                                          "user names with special characters or over 64 bytes")
+               : role_set.role != NULL &&
+                       (nl_role_forwards(role_set.role) || role_set.role->n_forward_targets > 0)
+                   ? nl_control_all_know(op, NL_STATE_RULES_SAFE, "roles with port forwarding")
                : role_set.role != NULL && role_set.role->n_jobs > 0
                    ? nl_control_all_know(op, NL_STATE_RULES_HOSTS, "roles of jobs")
                    : nl_control_all_know(op, NL_STATE_RULES_ACCESS, "users and roles")) {

@@ -101,7 +101,7 @@ def test_the_man_page_has_every_command_and_no_warnings():
 
 def test_the_overview_is_short():
     lines = nodelink("--help").stdout.splitlines()
-    assert len(lines) <= 45 and sum(line.endswith(":") for line in lines) >= 5
+    assert len(lines) <= 47 and sum(line.endswith(":") for line in lines) >= 5
 
 
 BASH = """source "$0/nodelink.bash"

@@ -36,7 +36,7 @@ def run_script(script, cwd, env, prefix=()):
 
 def test_readme(tmp_path):
     """The quickstart and the test script are not started from here: both build the project."""
-    scripts, session = manual.shell_blocks("README.md")
+    scripts, session, _ = manual.shell_blocks("README.md")  # the last needs real hosts: test_ssh.py
     for line in scripts.splitlines():
         assert os.access(ROOT / line.split()[0], os.X_OK), line
     (tmp_path / "build/release").mkdir(parents=True)

@@ -8,13 +8,13 @@
 #include "tools/core/view.h"
 
 struct options {
-    struct nl_arg_list verbs, labels, host_users, jobs;
+    struct nl_arg_list verbs, labels, host_users, jobs, targets;
 };
 
 #define ARG(f) offsetof(struct options, f)
 static const struct nl_arg ADD_ARGS[] = {
     {"verb", 'v', NL_ARG_LIST, ARG(verbs), "VERB[,...]", NULL,
-     "Permissions to grant: view, output, run, cancel, shell, put, get, docker, admin"},
+     "Permissions to grant: view, output, run, cancel, shell, put, get, forward, docker, admin"},
     {"label", 'l', NL_ARG_LIST, ARG(labels), "KEY=VALUE[,...]", NULL,
      "Limit the role to agents that have all of these labels; only labels set in the cluster "
      "count"},
@@ -22,13 +22,17 @@ static const struct nl_arg ADD_ARGS[] = {
      "Also allow running as these host users; '*' allows any user"},
     {"job", 'j', NL_ARG_LIST, ARG(jobs), "JOB[,...]", NULL,
      "Allow only these saved jobs, and no other commands"},
+    {"forward-to", 0, NL_ARG_LIST, ARG(targets), "TARGET", NULL,
+     "Allow forwarding to this HOST:PORT or socket path; HOST and PORT can be * (default: "
+     "loopback)"},
     {0},
 };
 static const struct nl_arg NO_ARGS[] = {{0}};
 
 static int add(struct nl_cli *cli, const struct nl_operands *operands,
-               const struct nl_access_words *verbs, const struct nl_access_words *host_users,
-               const struct nl_access_words *jobs, const struct nl_labels *labels) {
+               const struct nl_arg_list *targets, const struct nl_access_words *verbs,
+               const struct nl_access_words *host_users, const struct nl_access_words *jobs,
+               const struct nl_labels *labels) {
     Nodelink__V1__ChangeAccessRequest request = NODELINK__V1__CHANGE_ACCESS_REQUEST__INIT;
     Nodelink__V1__Role role = NODELINK__V1__ROLE__INIT;
     char what[256];
@@ -43,6 +47,8 @@ static int add(struct nl_cli *cli, const struct nl_operands *operands,
     role.argv = operands->command;
     role.n_jobs = jobs->count;
     role.jobs = jobs->items;
+    role.n_forward_targets = targets->count;
+    role.forward_targets = (char **)targets->items;
     request.set_role = &role;
     snprintf(what, sizeof what, "add role %s", role.name);
     int rc = nl_access_change(cli, &request, what);
@@ -65,7 +71,7 @@ static int run_add(struct nl_cli *cli, const struct nl_operands *operands, const
     if (nl_access_split(&o->verbs, &verbs) && nl_access_split(&o->host_users, &host_users) &&
         nl_access_split(&o->jobs, &jobs)) {
         rc = nl_labels_parse_lists(o->labels.items, o->labels.count, &labels, &bad) == NL_OK
-                 ? add(cli, operands, &verbs, &host_users, &jobs, &labels)
+                 ? add(cli, operands, &o->targets, &verbs, &host_users, &jobs, &labels)
                  : nl_cli_usage(cli, "--label %s is not KEY=VALUE", bad);
         nl_labels_close(&labels);
     }
@@ -77,15 +83,17 @@ static int run_add(struct nl_cli *cli, const struct nl_operands *operands, const
 
 // ---- list ----------------------------------------------------------------------
 
-static const char *const TITLES[] = {"ROLE", "VERBS", "AGENTS", "AS", "COMMAND", "JOBS", NULL};
+static const char *const TITLES[] = {"ROLE",    "VERBS", "AGENTS",  "AS",
+                                     "COMMAND", "JOBS",  "FORWARD", NULL};
 
 static json_t *to_json(const Nodelink__V1__Role *role) {
-    return json_pack("{s:s, s:o, s:o, s:o, s:o, s:o}", "role", role->name, "verbs",
+    return json_pack("{s:s, s:o, s:o, s:o, s:o, s:o, s:o}", "role", role->name, "verbs",
                      nl_access_texts(role->verbs, role->n_verbs), "labels",
                      nl_json_labels(role->labels, role->n_labels), "host_users",
                      nl_access_texts(role->host_users, role->n_host_users), "argv",
                      nl_access_texts(role->argv, role->n_argv), "jobs",
-                     nl_access_texts(role->jobs, role->n_jobs));
+                     nl_access_texts(role->jobs, role->n_jobs), "forward_targets",
+                     nl_access_texts(role->forward_targets, role->n_forward_targets));
 }
 
 static void add_row(struct nl_table *table, const Nodelink__V1__Role *role) {
@@ -101,6 +109,8 @@ static void add_row(struct nl_table *table, const Nodelink__V1__Role *role) {
     nl_access_join(role->argv, role->n_argv, " ", text, sizeof text);
     nl_table_add(table, "%s", text);
     nl_access_join(role->jobs, role->n_jobs, ",", text, sizeof text);
+    nl_table_add(table, "%s", text);
+    nl_access_join(role->forward_targets, role->n_forward_targets, ",", text, sizeof text);
     nl_table_add(table, "%s", text);
 }
 

@@ -102,7 +102,8 @@ const struct nl_command NL_CMD_CAN = {
     .operands = "VERB [AGENT] [-- CMD ARG...]",
     .summary = "Check whether you have a permission",
     .details =
-        "VERB is one of view, output, run, cancel, shell, put, get, docker and admin. If the "
+        "VERB is one of view, output, run, cancel, shell, put, get, forward, docker and admin. If "
+        "the "
         "answer is no, the command explains which permission is missing.\n"
         "\n"
         "The exit code is 0 for yes and 1 for no.\n",

@@ -6,6 +6,7 @@
 #include "common/proto/names.h"
 #include "common/selector/selector.h"
 #include "common/term/escape.h"
+#include "tools/agent/ansible.h"
 #include "tools/core/commands.h"
 #include "tools/select/agents.h"
 #include "tools/select/select.h"
@@ -35,7 +36,7 @@ static const struct nl_arg ARGS[] = {
 };
 
 struct listing {
-    json_t *json;
+    json_t *json, *ansible;
     bool stale;
     uint64_t left;
     unsigned states;             // PAUSED_BIT, and a bit for each connection state; 0: any
@@ -90,6 +91,9 @@ static int add(void *user, const Nodelink__V1__Agent *agent) {
         return NL_OK;
     }
     to->left--;
+    if (to->ansible != NULL) {
+        return nl_ansible_add(to->ansible, agent);
+    }
     if (to->json != NULL) {
         json_t *object = nl_json_agent(agent);
         json_object_set_new(object, "stale", json_boolean(to->stale));
@@ -100,6 +104,10 @@ static int add(void *user, const Nodelink__V1__Agent *agent) {
 }
 
 static void print(const struct nl_cli *cli, struct listing *to) {
+    if (to->ansible != NULL) {
+        nl_output_print(json_incref(to->ansible));
+        return;
+    }
     if (nl_output_value(cli, json_incref(to->json))) {
         return;
     }
@@ -148,6 +156,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
         return NL_EXIT_USAGE;
     }
     struct listing to = {.json = !nl_output_is_text(cli) ? json_array() : NULL,
+                         .ansible = nl_output_is_ansible(cli) ? nl_ansible_new() : NULL,
                          .states = states,
                          .stale = o->stale,
                          .left = o->limit > 0 ? o->limit : UINT64_MAX};
@@ -171,6 +180,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
         print(cli, &to);
     }
     json_decref(to.json);
+    json_decref(to.ansible);
     nl_buf_close(&to.warnings);
     nl_table_close(&to.table);
     nl_client_free(client);
@@ -193,7 +203,8 @@ const struct nl_command NL_CMD_AGENT_LIST = {
         "  !TERM        Exclude these agents\n"
         "  &TERM        Keep only these agents\n"
         "\n"
-        "The NOTE column shows why an agent is paused or disconnected.\n",
+        "The NOTE column shows why an agent is paused or disconnected. -o ansible prints a dynamic "
+        "inventory for Ansible, with a group for each label.\n",
     .examples =
         "nodelink agent list\n"
         "nodelink agent list 'role=web,&zone=eu,!web-07'\n"
@@ -201,5 +212,6 @@ const struct nl_command NL_CMD_AGENT_LIST = {
     .args = ARGS,
     .options_size = sizeof(struct options),
     .max = 1,
+    .has_ansible_output = true,
     .run = run,
 };

@@ -35,6 +35,7 @@ struct nl_follow {
     bool heard;               // something came on this stream
     bool tried;               // there was a stream
     bool stopping;
+    bool paused;      // the current stream
     bool ended;       // the event with `end` came
     bool checking;    // a check's reply is awaited
     bool was_behind;  // the last check knew a newer state than this stream had told
@@ -262,7 +263,7 @@ static int start_call(struct nl_follow *f, struct nl_rpc_channel *channel) {
 static void open_stream(struct nl_follow *f) {
     struct nl_rpc_channel *channel = nl_client_channel(f->client);
     snprintf(f->address, sizeof f->address, "%s", nl_client_address(f->client));
-    f->heard = false;
+    f->heard = f->paused = false;
     int rc = channel != NULL ? start_call(f, channel) : NL_ENOMEM;
     if (rc != NL_OK) {
         f->error = (struct nl_client_error){.code = NL_RPC_INTERNAL, .outcome = NL_CLIENT_UNKNOWN};
@@ -295,7 +296,7 @@ static void on_checked(void *user, const struct nl_client_error *error, Protobuf
     f->checking = false;
     const Nodelink__V1__GetTaskReply *got = (const Nodelink__V1__GetTaskReply *)reply;
     // The node can't answer, or still knows more than it tells: leave it.
-    bool behind = error == NULL && is_behind(f, got->task);
+    bool behind = error == NULL && !f->paused && is_behind(f, got->task);
     bool bad = error != NULL || (behind && f->was_behind);
     f->was_behind = behind;
     if (f->over) {
@@ -349,6 +350,13 @@ int nl_follow_start(struct nl_client *client, const struct nl_follow_options *op
     uv_timer_start(&f->retry, on_retry, 0, 0);
     *ret = f;
     return NL_OK;
+}
+
+void nl_follow_pause(struct nl_follow *f, bool paused) {
+    if (f != NULL && f->call != NULL && f->paused != paused) {
+        f->paused = paused;
+        (paused ? nl_rpc_call_pause : nl_rpc_call_resume)(f->call);
+    }
 }
 
 void nl_follow_stop(struct nl_follow *f) {

@@ -53,6 +53,8 @@ struct nl_follow_options {
 // NL_OK: on_end will come, not from inside this call. NL_ENOMEM.
 int nl_follow_start(struct nl_client *client, const struct nl_follow_options *options,
                     const struct nl_follow_events *events, void *user, struct nl_follow **ret);
+// Holds back further output, apart from what has already arrived. NULL is allowed.
+void nl_follow_pause(struct nl_follow *follow, bool paused);
 // on_end comes with code CANCELLED, from the loop.
 void nl_follow_stop(struct nl_follow *follow);
 

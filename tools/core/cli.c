@@ -13,6 +13,7 @@
 #include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/base/log.h"
+#include "common/config/config.h"
 #include "common/config/value.h"
 #include "common/term/escape.h"
 #include "tools/core/complete.h"
@@ -37,7 +38,8 @@ const struct nl_arg NL_GLOBAL_ARGS[] = {
      "Cluster from your configuration (default: $NODELINK_CLUSTER)"},
     {"token-file", 0, NL_ARG_STRING, ARG(token_file), "FILE", NULL,
      "Read the token from this file, which must have mode 0600 (default: $NODELINK_TOKEN)"},
-    {"output", 'o', NL_ARG_STRING, ARG(output), "table|json", NULL, "Output format"},
+    {"output", 'o', NL_ARG_STRING, ARG(output), "table|json|ansible", NULL,
+     "Output format; ansible is for 'agent list' only"},
     {"timeout", 0, NL_ARG_DURATION, ARG(timeout_ms), "DURATION", NULL,
      "Time limit for a request, including failover (default: 10s)"},
     {"insecure", 0, NL_ARG_BOOL, ARG(insecure), NULL, NULL,
@@ -299,6 +301,9 @@ static int run_parsed(struct nl_cli *cli, const struct nl_command *command,
     }
     char full_id[NL_ID_SIZE];
     cli->command = command;
+    if (nl_output_is_ansible(cli) && !command->has_ansible_output) {
+        return nl_cli_usage(cli, "-o ansible works only with nodelink agent list");
+    }
     int rc = check_operands(cli, command, operands);
     if (rc == NL_EXIT_OK && !command->local) {
         nl_env_typos_warn();
@@ -373,6 +378,13 @@ static int dispatch(struct nl_cli *cli, int argc, char **argv) {
         return nl_cli_usage(cli, "--timeout must come after '%s', which has its own --timeout",
                             command->name);
     }
+    if (command->own_parser && !cli->help &&
+        !(argc > words && nl_config_asks_for_help(argv[words]))) {
+        cli->command = command;
+        const struct nl_operands all = {.command = argv + words,
+                                        .n_command = (size_t)(argc - words)};
+        return command->run(cli, &all, NULL);
+    }
     return run_command(cli, command, argc - words, argv + words);
 }
 
@@ -393,7 +405,13 @@ int nl_cli_main(int argc, char **argv) {
     struct nl_cli cli = {0};
     signal(SIGPIPE, SIG_IGN);
     nl_log_init(NL_LOG_OFF, NL_LOG_TEXT, "nodelink");
-    int rc = dispatch(&cli, argc > 0 ? argc - 1 : 0, argv + 1);
+    const char *slash = argc > 0 ? strrchr(argv[0], '/') : NULL;
+    bool is_ssh = argc > 0 && strcmp(slash != NULL ? slash + 1 : argv[0], "nodelink-ssh") == 0;
+    if (is_ssh) {
+        argv[0] = (char *)(uintptr_t) "ssh";
+    }
+    int rc =
+        is_ssh ? dispatch(&cli, argc, argv) : dispatch(&cli, argc > 0 ? argc - 1 : 0, argv + 1);
     if (!output_written(&cli) && rc == NL_EXIT_OK) {
         rc = NL_EXIT_FAILED;
     }

@@ -64,7 +64,9 @@ struct nl_command {
     size_t options_size;  // of the struct that args describe
     size_t min, max;      // operands before `--`
     bool takes_command;   // `-- CMD` is allowed
-    bool local;           // needs no cluster: addresses and token are not looked at
+    bool own_parser;      // `run` gets all arguments, unparsed, as the command
+    bool has_ansible_output;
+    bool local;  // needs no cluster: addresses and token are not looked at
     // Returns the exit code. `options` is the filled struct.
     int (*run)(struct nl_cli *cli, const struct nl_operands *operands, const void *options);
 };

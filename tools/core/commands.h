@@ -14,7 +14,7 @@
     DO(JOB_SET) DO(JOB_LIST) DO(JOB_SHOW) DO(JOB_RUN) DO(JOB_REMOVE) \
     DO(SHELL) DO(ATTACH) \
     DO(SESSION_LIST) DO(SESSION_KILL) DO(SESSION_RECORDING) \
-    DO(CP) \
+    DO(CP) DO(SSH) DO(FORWARD) DO(SSH_CONFIG) \
     DO(TASK_LIST) DO(TASK_SHOW) DO(TASK_LOGS) DO(TASK_CANCEL) DO(TASK_RERUN) \
     DO(DOCKER_RUN) DO(DOCKER_PS) DO(DOCKER_LOGS) DO(DOCKER_EXEC) DO(DOCKER_START) \
     DO(DOCKER_STOP) DO(DOCKER_RESTART) DO(DOCKER_KILL) DO(DOCKER_PAUSE) DO(DOCKER_UNPAUSE) \
@@ -53,6 +53,8 @@
     {NULL, "attach", NULL}, \
     {NULL, "session", "List, end and replay terminal sessions"}, \
     {NULL, "cp", NULL}, \
+    {NULL, "ssh", NULL}, \
+    {NULL, "forward", NULL}, \
     {NULL, "docker", "Manage containers and images"}, \
     {"Manage hosts and the cluster", "status", NULL}, \
     {NULL, "agent", "Add, list, label, pause and delete agents"}, \
@@ -73,6 +75,7 @@
     {NULL, "bench", "Measure the performance of a cluster"}, \
     {NULL, "debug", NULL}, \
     {NULL, "version", NULL}, \
+    {NULL, "ssh-config", NULL}, \
     {NULL, "completion", NULL}, \
     {NULL, "manual", NULL}
 // clang-format on

@@ -12,6 +12,10 @@ bool nl_output_is_text(const struct nl_cli *cli) {
     return cli->output == NULL || strcmp(cli->output, "json") != 0;
 }
 
+bool nl_output_is_ansible(const struct nl_cli *cli) {
+    return cli->output != NULL && strcmp(cli->output, "ansible") == 0;
+}
+
 void nl_output_print(json_t *value) {
     json_dumpf(value, stdout, JSON_INDENT(2) | JSON_PRESERVE_ORDER | JSON_ENSURE_ASCII);
     fputc('\n', stdout);

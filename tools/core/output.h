@@ -26,6 +26,7 @@ void nl_output_end_list(const struct nl_cli *cli, uint64_t count, const struct n
 
 // For commands that stream, or whose value is expensive to build: they ask first, then print.
 bool nl_output_is_text(const struct nl_cli *cli);
+bool nl_output_is_ansible(const struct nl_cli *cli);  // errors are then printed as text
 void nl_output_print(json_t *value);
 // An array of any length, item by item; *count starts at 0. false: out of memory.
 bool nl_output_print_item(json_t *item, uint64_t *count);

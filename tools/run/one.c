@@ -19,7 +19,7 @@
 #include "tools/select/agents.h"
 #include "tools/terminal/console.h"
 
-enum { CANCEL_MS = 10000, WHAT_MAX = 320 };
+enum { CANCEL_MS = 10000, LINGER_MS = 2000, WHAT_MAX = 320 };
 
 // submitting -> (detached: over) -> following -> over
 struct session {
@@ -36,6 +36,8 @@ struct session {
     Nodelink__V1__CancelTaskRequest cancel;
     struct nl_run_disconnected away;
     struct nl_run_take_back back;
+    uv_timer_t linger;
+    bool lingering;  // after a hangup, until the end of the input or a cancel has gone out
     struct nl_buf captured[NL_N_STREAMS];  // with -o json
     uint64_t bytes[NL_N_STREAMS];
     Nodelink__V1__TaskState state;  // as last told
@@ -48,6 +50,7 @@ struct session {
     bool left;                       // Ctrl-C twice
     bool detached;                   // it goes on, as its user wants
     struct nl_client_error refusal;  // why `attach` was refused; code NL_RPC_OK: it was not
+    bool exited;                     // the command did so by itself, and all its output has arrived
     bool over;
     int exit_code;
 };
@@ -99,6 +102,40 @@ static void detach(struct session *s) {
     nl_follow_stop(s->follow);
 }
 
+void nl_run_transfer_cancel(struct nl_run_transfer *transfer) {
+    if (transfer->session != NULL) {
+        want_cancel(transfer->session);
+    }
+}
+
+static void leave(struct session *s) {
+    s->left = true;
+    if (s->follow != NULL) {
+        nl_follow_stop(s->follow);
+    } else {
+        s->over = true;
+    }
+}
+
+static void on_lingered(uv_timer_t *timer) {
+    leave(timer->data);
+}
+
+// A hangup leaves a task running, but not waiting for input that will never come. An end of file
+// that came with the signal may be that of a killed producer, so it cancels the task instead.
+static bool linger_after_hangup(struct session *s) {
+    enum nl_console_input input = nl_console_input(s->console);
+    if (s->cancel_wanted || s->lingering || (input == NL_INPUT_OPEN && !s->plan->is_stream)) {
+        return false;
+    }
+    if (input == NL_INPUT_BROKEN || s->plan->is_stream) {
+        want_cancel(s);
+    }
+    s->lingering = true;
+    uv_timer_start(&s->linger, on_lingered, LINGER_MS, 0);
+    return true;
+}
+
 static void on_interrupt(void *user, unsigned count) {
     struct session *s = user;
     if (s->console != NULL && s->plan->spec.terminal != NULL && s->follow != NULL) {
@@ -107,17 +144,16 @@ static void on_interrupt(void *user, unsigned count) {
     }
     if (count == 1) {
         want_cancel(s);  // first: stderr may be stuck, too
-        nl_output_note(s->cli,
-                       "nodelink: cancelling task %s; press Ctrl-C again to exit without waiting\n",
-                       s->task_id);
-        return;
+        if (!s->plan->is_stream) {
+            nl_output_note(
+                s->cli,
+                "nodelink: cancelling task %s; press Ctrl-C again to exit without waiting\n",
+                s->task_id);
+        }
+    } else if (!linger_after_hangup(s)) {
+        leave(s);
     }
-    s->left = true;
-    if (s->follow != NULL) {
-        nl_follow_stop(s->follow);
-    } else {
-        s->over = true;
-    }
+    nl_follow_pause(s->follow, false);
 }
 
 // ---- standard input --------------------------------------------------------
@@ -178,6 +214,7 @@ static int open_console(struct session *s) {
         .record = s->plan->options->record,
         .read = s->plan->read,
         .read_user = s->plan->read_user,
+        .prefix = s->plan->input_prefix,
     };
     int rv = nl_console_open(s->client, &options, &events, s, &s->console);
     if (s->plan->transfer != NULL) {
@@ -190,6 +227,8 @@ static void end_transfer(const struct session *s) {
     struct nl_run_transfer *t = s->plan->transfer;
     if (t != NULL) {
         t->console = NULL;
+        t->follow = NULL;
+        t->session = NULL;
     }
     if (t != NULL && t->on_end != NULL) {
         t->on_end(t->user);
@@ -206,8 +245,7 @@ static void close_console(struct session *s) {
 
 static void write_failed(struct session *s, int rc) {
     if (rc == NL_ECANCELED) {
-        s->left = true;
-        nl_follow_stop(s->follow);
+        nl_interrupt_tell();
     } else if (!s->reader_gone) {
         s->reader_gone = true;
         want_cancel(s);
@@ -231,7 +269,7 @@ static void take(struct session *s, const uint8_t *data, size_t len) {
 static void show(struct session *s, enum nl_stream stream, const uint8_t *data, size_t len) {
     s->bytes[stream] += len;
     if (s->plan->transfer != NULL && stream == NL_STDOUT) {
-        take(s, data, len);
+        take(s, data, s->plan->is_stream && s->cancel_wanted ? 0 : len);
         return;
     }
     if (s->console != NULL) {
@@ -279,6 +317,9 @@ static void on_gap(void *user, enum nl_stream stream, uint64_t from, uint64_t to
     struct session *s = user;
     s->gaps = true;
     nl_console_shown(s->console, to - from);
+    if (s->plan->is_stream) {
+        want_cancel(s);  // what follows a gap must not reach the other program
+    }
     if (nl_output_is_text(s->cli)) {
         char text[NL_GAP_TEXT];
         fprintf(stderr, "nodelink: %s of task %s: %s (%s)\n",
@@ -414,6 +455,12 @@ static void on_end(void *user, const struct nl_client_error *error,
     }
     int unread = s->plan->transfer != NULL ? NL_EXIT_FAILED : NL_EXIT_UNREAD;
     s->exit_code = s->reader_gone ? unread : verdict.exit_code;
+    s->exited = error == NULL && task != NULL && task->has_result && !s->gaps &&
+                task->result->kind == NODELINK__V1__TASK_RESULT__KIND__EXITED &&
+                !(s->plan->is_stream && s->cancel_wanted);
+    if (s->plan->is_stream && s->cancel_wanted) {
+        return;
+    }
     bool goes_on = !s->cancel_sent && s->plan->transfer == NULL;  // a copy needs its client
     snprintf(left.text, sizeof left.text, "%s", nl_interrupt_left(goes_on));
     error = s->left ? &left : error;
@@ -502,6 +549,10 @@ static void go_on(struct session *s) {
             (struct nl_run_disconnected){.client = s->client, .agent = s->agent, .spec = &s->spec};
         nl_run_disconnected_watch(&s->away, s->state);
     }
+    if (s->plan->transfer != NULL && s->follow != NULL) {
+        s->plan->transfer->follow = s->follow;
+        s->plan->transfer->session = s;
+    }
     if (s->follow != NULL && open_console(s) != NL_OK) {
         want_cancel(s);
     } else if (s->cancel_wanted) {
@@ -587,6 +638,8 @@ int nl_run_one(struct nl_cli *cli, const struct nl_run_plan *plan, const char *a
             plan->transfer->on_begin(plan->transfer->user, nl_client_loop(s.client));
         }
     }
+    uv_timer_init(nl_client_loop(s.client), &s.linger);
+    s.linger.data = &s;
     bool watching = nl_interrupt_watch(nl_client_loop(s.client), on_interrupt, &s) == NL_OK;
     if (plan->existing != NULL) {
         go_on(&s);
@@ -605,6 +658,7 @@ int nl_run_one(struct nl_cli *cli, const struct nl_run_plan *plan, const char *a
     if (watching) {
         nl_interrupt_close();
     }
+    uv_close((uv_handle_t *)&s.linger, NULL);
     end_transfer(&s);
     nl_run_disconnected_over(&s.away);
     if (s.no_agent && nl_output_is_text(cli)) {
@@ -613,5 +667,9 @@ int nl_run_one(struct nl_cli *cli, const struct nl_run_plan *plan, const char *a
     nl_client_free(s.client);
     nl_buf_close(&s.captured[NL_STDOUT]);
     nl_buf_close(&s.captured[NL_STDERR]);
-    return s.exit_code;
+    if (plan->transfer != NULL) {
+        plan->transfer->complete = s.exited;
+    }
+    return plan->own_failure_exit != 0 && !s.exited && !s.detached ? plan->own_failure_exit
+                                                                   : s.exit_code;
 }

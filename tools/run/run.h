@@ -36,7 +36,11 @@ struct nl_run_transfer {
     void (*on_message)(void *user);
     void (*on_end)(void *user);
     const struct nl_console *console;  // set between the last two, if it has one
+    struct nl_follow *follow;          // the same
+    void *session;                     // the same; private to one.c
+    bool complete;  // result: the command exited by itself, and none of its output is missing
 };
+void nl_run_transfer_cancel(struct nl_run_transfer *transfer);
 
 // Follows the jobs of nl_run_many in its place.
 struct nl_run_job;
@@ -72,7 +76,11 @@ struct nl_run_plan {
     // at least 64 KiB.
     size_t (*read)(void *user, uint8_t *data, size_t size);
     void *read_user;
-    bool watch;  // with it: as one who only looks
+    ProtobufCBinaryData input_prefix;  // sent before the standard input
+    // It carries another program's connection: a hangup cancels it, and a cancel prints nothing.
+    bool is_stream;
+    int own_failure_exit;  // not 0: the exit code if the command did not exit by itself
+    bool watch;            // with it: as one who only looks
     // With `existing`, of a terminal: its modes, as its agent says them.
     ProtobufCBinaryData modes;
     bool no_wait;  // for an agent that is not connected now

@@ -1,6 +1,7 @@
 #include "tools/terminal/console.h"
 
 #include <errno.h>
+#include <poll.h>
 #include <pwd.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -50,6 +51,7 @@ struct nl_console {
     char recording[200];  // what is to be said of it, when the screen is free
     char recording_told[200];
     bool hushed;
+    bool input_complete;
 };
 
 // ---- small things ----------------------------------------------------------
@@ -100,6 +102,7 @@ static void say(struct nl_console *c, const uint8_t *data, size_t len, bool end)
     if (!c->options.terminal && nl_interrupt_count() > 0) {
         c->hushed = true;
     }
+    c->input_complete |= end && !c->hushed;
     if (len > 0) {
         c->line_open = data[len - 1] != '\n' && data[len - 1] != '\r';
     }
@@ -365,6 +368,9 @@ int nl_console_open(struct nl_client *client, const struct nl_console_options *o
         rv == NL_OK && options->terminal && isatty(STDIN_FILENO) == 1 && nl_raw_enter() == NL_OK;
     if (rv == NL_OK) {
         take_modes(c);
+        if (options->prefix.len > 0) {
+            say(c, options->prefix.data, options->prefix.len, false);
+        }
         tell_size(c, options->redraw);
         struct nl_stdin_reader reader = {.read = options->read, .user = options->read_user};
         rv = nl_stdin_start(nl_client_loop(client), &reader, on_input, c, &c->in);
@@ -386,6 +392,16 @@ void nl_console_hush(struct nl_console *c) {
     if (c != NULL && !c->options.terminal) {
         c->hushed = true;
     }
+}
+
+enum nl_console_input nl_console_input(const struct nl_console *c) {
+    struct pollfd in = {.fd = STDIN_FILENO, .events = POLLRDHUP};
+    if (c == NULL || c->options.terminal || c->options.read != NULL) {
+        return NL_INPUT_OPEN;
+    }
+    return c->input_complete      ? NL_INPUT_COMPLETE
+           : poll(&in, 1, 0) == 1 ? NL_INPUT_BROKEN
+                                  : NL_INPUT_OPEN;
 }
 
 uint64_t nl_console_under_way(const struct nl_console *c) {

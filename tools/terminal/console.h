@@ -28,6 +28,7 @@ struct nl_console_options {
     // Instead of standard input; see stdin.h.
     size_t (*read)(void *user, uint8_t *data, size_t size);
     void *read_user;
+    ProtobufCBinaryData prefix;  // sent before the input
 };
 
 struct nl_console_events {
@@ -59,6 +60,10 @@ void nl_console_say(const struct nl_console *c, const char *fmt, ...)
 // The task is being cancelled: it gets nothing more, above all no end of file, which it could take
 // for the end of its work. c may be NULL.
 void nl_console_hush(struct nl_console *c);
+// After a signal: whether the end of standard input was passed on before it (COMPLETE), or came
+// with it, so that the input may be truncated (BROKEN). c may be NULL.
+enum nl_console_input { NL_INPUT_OPEN, NL_INPUT_COMPLETE, NL_INPUT_BROKEN };
+enum nl_console_input nl_console_input(const struct nl_console *c);
 // Bytes of standard input that the task has not taken yet. c may be NULL.
 uint64_t nl_console_under_way(const struct nl_console *c);
 // Gives the terminal back. NULL is allowed.

@@ -53,7 +53,8 @@ struct nl_link_core_options {
     bool docker_off;                    // Docker operations are refused
     bool not_root;                      // tasks can't be other users of the host
     struct nl_link_strings task_users;  // whom they may be; "*": anybody
-    bool servers_only;                  // the configured ones: none is learned
+    struct nl_link_strings forward_targets;
+    bool servers_only;  // the configured ones: none is learned
     // The rest has defaults for 0.
     uint64_t attach_ms;          // until the supervisor has said all its tasks [10 s]
     uint64_t supervisor_ms;      // without it so long: the server is left [10 s]

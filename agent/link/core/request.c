@@ -9,6 +9,7 @@
 #include "agent/supervisor/client.h"
 #include "common/base/text.h"
 #include "common/docker/validate.h"
+#include "common/proto/streams.h"
 
 // Longer ids are not echoed.
 enum { ECHO_LEN_MAX = 1024 };
@@ -137,6 +138,18 @@ static const char *user_problem(const struct nl_link_core *core,
            "configuration and restart the agent, or choose another user";
 }
 
+static const char *target_problem(const struct nl_link_core *core,
+                                  const Nodelink__V1__ShellOptions *options) {
+    const struct nl_link_strings *allowed = &core->options.forward_targets;
+    if (options == NULL || strcmp(options->builtin, NL_FORWARD_BUILTIN) != 0 ||
+        (options->n_argv == 1 && allowed->count > 0 &&
+         nl_forward_allows(allowed->items, allowed->count, options->argv[0]))) {
+        return NULL;
+    }
+    return "this target is not listed in the agent's forward-targets setting: add it to the "
+           "agent's configuration and restart the agent";
+}
+
 static const char *work_problem(const struct nl_link_core *core,
                                 const Nodelink__V1__TaskRequest *request) {
     if (!nl_text_id_ok(request->task_id)) {
@@ -145,6 +158,7 @@ static const char *work_problem(const struct nl_link_core *core,
     if (request->task_case == NODELINK__V1__TASK_REQUEST__TASK_SHELL_EXECUTE) {
         const char *wrong = nl_link_validate_shell(request->shell_execute, request->shell_options);
         wrong = wrong == NULL ? user_problem(core, request->shell_options) : wrong;
+        wrong = wrong == NULL ? target_problem(core, request->shell_options) : wrong;
         return wrong == NULL ? secrets_problem(core, request->shell_options) : wrong;
     }
     if (core->options.docker_off) {

@@ -267,8 +267,8 @@ static void test_who_submitted_stays(void **state) {
 
 static void test_built_in_roles_and_verbs(void **state) {
     (void)state;
-    static const char *const verbs[] = {"view", "output", "run",    "cancel", "shell",
-                                        "put",  "get",    "docker", "admin"};
+    static const char *const verbs[] = {"view", "output", "run",     "cancel", "shell",
+                                        "put",  "get",    "forward", "docker", "admin"};
     static const char *const roles[][2] = {
         {"viewer", "output"}, {"operator", "docker"}, {"admin", "admin"}};
     for (size_t i = 0; i < LEN(verbs); i++) {

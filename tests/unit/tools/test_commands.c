@@ -60,6 +60,9 @@ static const struct nl_command *parse_example(const char *text) {
         fail_msg("no such command: nodelink %s", text);
         return NULL;
     }
+    if (command->own_parser) {
+        return command;
+    }
     struct nl_cli cli = {0};
     struct nl_operands operands;
     char error[512];

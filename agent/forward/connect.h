@@ -1,0 +1,8 @@
+// `nodelink-agent connect TARGET`: one forwarded connection (common/proto/streams.h).
+#ifndef NODELINK_AGENT_FORWARD_CONNECT_H
+#define NODELINK_AGENT_FORWARD_CONNECT_H
+
+// Returns 0 after both directions have ended normally.
+int nl_connect_main(int argc, char **argv);
+
+#endif

@@ -1,0 +1,36 @@
+// Conventions of streams: the private tasks behind `nodelink ssh` and `nodelink forward`. Pure.
+#ifndef NODELINK_COMMON_PROTO_STREAMS_H
+#define NODELINK_COMMON_PROTO_STREAMS_H
+
+#include <nodelink/v1/command.pb-c.h>
+#include <stdbool.h>
+#include <stddef.h>
+
+#define NL_STREAM_LABEL "stream"  // its value is "ssh" or "forward"
+bool nl_task_is_stream(const Nodelink__V1__TaskSpec *spec);
+
+// The tasks of `nodelink ssh` run `/bin/sh -c SCRIPT ssh PROGRAM` with one of these scripts.
+//
+// Command lines carry secrets, such as Ansible's `environment:`, and a task's spec is stored and
+// shown to viewers. So the spec names only the program ($1). Two lines at the start of the private
+// input supply the variables and the rest of the command line. `read` takes no byte beyond them,
+// and fails if they are incomplete.
+extern const char NL_SSH_LAUNCHER[], NL_SSH_SFTP[];
+// How such a task is shown; owned. NULL: it is another task, or there is no memory.
+char *nl_ssh_describe(const Nodelink__V1__TaskSpec *spec);
+
+// The builtin that connects to argv[0]. It sends its standard input to that target unchanged. Its
+// output is a series of frames: a big-endian 32-bit length, then that many bytes from the target.
+// An empty frame means that the target has closed its direction.
+#define NL_FORWARD_BUILTIN "connect"
+enum { NL_FORWARD_HEADER = 4 };
+
+// A target is HOST:PORT, [IPV6]:PORT or the absolute path of a Unix socket.
+bool nl_forward_target_ok(const char *target);
+// A pattern is a target in which HOST may be * or *.DOMAIN and PORT may be *. The pattern
+// "loopback" matches all ports of localhost, 127.0.0.1 and [::1], and "*" matches every target.
+bool nl_forward_pattern_ok(const char *pattern);
+// Compares the text only: names are not resolved. No patterns means "loopback".
+bool nl_forward_allows(char *const *patterns, size_t n, const char *target);
+
+#endif

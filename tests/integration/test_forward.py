@@ -1,0 +1,207 @@
+"""`nodelink forward`: connections to ports and sockets of a host, all of them on loopback."""
+
+import contextlib
+import http.server
+import os
+import pathlib
+import signal
+import socket
+import socketserver
+import subprocess
+import sys
+import threading
+import urllib.request
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from harness import SLOW, new_id, wait_for
+from streams import assert_nothing_is_kept, cluster_at_home, node_killed, run, streams, succeeds
+
+sys.path.insert(0, str(pathlib.Path(__file__).parent.parent / "bench"))
+
+
+@pytest.fixture(scope="module")
+def home(tmp_path_factory):
+    return tmp_path_factory.mktemp("home")
+
+
+@pytest.fixture(scope="module")
+def cluster(home):
+    targets = f"forward-targets=loopback,{home}/allowed"
+    with cluster_at_home(home, nodes=3, agents=1, agent_sets=[targets]) as c:
+        yield c
+
+
+@contextlib.contextmanager
+def running(server):
+    server.daemon_threads = True
+    threading.Thread(target=server.serve_forever, args=(0.05,)).start()
+    with server:
+        try:
+            yield server.server_address
+        finally:
+            server.shutdown()
+
+
+def serving(handle, path=None):
+    """Calls handle(socket) for each connection. The context's value is the address."""
+    kind = socketserver.ThreadingUnixStreamServer if path else socketserver.ThreadingTCPServer
+
+    class Server(kind):
+        request_queue_size = 64
+
+    return running(Server(str(path) if path else ("127.0.0.1", 0), lambda s, *_: handle(s)))
+
+
+def read_all(connection):
+    return b"".join(iter(lambda: connection.recv(1 << 20), b""))
+
+
+def reverse(connection):
+    connection.sendall(read_all(connection)[::-1])
+
+
+@contextlib.contextmanager
+def forwarding(cluster, *specs):
+    """The context's value has the local address of each -L, and then the process."""
+    flags = [word for spec in specs for word in ("-L", spec)]
+    with cluster.spawn("forward", "a1", *flags, text=True) as process:
+        try:
+            lines = [process.stdout.readline() for _ in specs]
+            assert all(lines), process.stderr.read()
+            yield [line.split()[1] for line in lines] + [process]
+        finally:
+            process.terminate()
+            said = process.communicate(timeout=60 * SLOW)[1]
+    assert process.returncode == 128 + signal.SIGTERM and "Sanitizer" not in said, said
+
+
+def connect(address):
+    host, _, port = address.rpartition(":")
+    connection = socket.socket(socket.AF_INET if host else socket.AF_UNIX)
+    connection.settimeout(60 * SLOW)
+    connection.connect((host, int(port)) if host else address)
+    return connection
+
+
+def ask(address, data):
+    with connect(address) as connection:
+        connection.sendall(data)
+        connection.shutdown(socket.SHUT_WR)
+        return read_all(connection)
+
+
+def test_ports_and_sockets_carry_many_connections(cluster, home, tmp_path):
+    marker, local = new_id("data").encode(), tmp_path / "local"
+    with serving(reverse) as (_, port), serving(reverse, home / "allowed"):
+        specs = (f"0:localhost:{port}", f"{local}:{home}/allowed", f"127.0.0.1:0:{home}/allowed")
+        with forwarding(cluster, *specs) as (*addresses, _), ThreadPoolExecutor(6) as pool:
+            assert local.stat().st_mode & 0o777 == 0o600
+            sent = [marker + os.urandom(n * 70_000) for n in range(6)]
+            assert list(pool.map(ask, addresses * 2, sent)) == [data[::-1] for data in sent]
+            assert_nothing_is_kept(cluster, marker)
+    assert not local.exists() and cluster.json("task", "list") == []
+    assert streams(cluster, "forward")[0]["cmd"].startswith("(connect) ")
+
+
+def test_the_target_can_close_its_direction_first(cluster):
+    heard = []
+
+    def greet_then_listen(connection):
+        connection.sendall(b"hello")
+        connection.shutdown(socket.SHUT_WR)
+        heard.append(read_all(connection))
+
+    with serving(greet_then_listen) as (_, port):
+        with forwarding(cluster, f"0:127.0.0.1:{port}") as (address, _):
+            with connect(address) as connection:
+                assert read_all(connection) == b"hello"
+                connection.sendall(b"still open")
+            assert wait_for("the target", lambda: heard) == [b"still open"]
+
+
+def test_a_failure_resets_both_ends(cluster):
+    ends = []
+
+    def listen(connection):
+        connection.sendall(b"!")
+        try:
+            ends.append(read_all(connection))
+        except ConnectionResetError as error:
+            ends.append(error)
+
+    with serving(listen) as (_, port), forwarding(cluster, f"0:localhost:{port}") as (address, _):
+        with connect(address) as connection, pytest.raises(ConnectionResetError):
+            connection.recv(1)
+            cluster.nl("task", "cancel", streams(cluster, "forward")[0]["id"])
+            read_all(connection)
+        assert isinstance(wait_for("the target", lambda: ends)[0], ConnectionResetError)
+
+
+def test_the_role_and_the_agent_both_limit_the_targets(cluster, home):
+    def user(name, *role):
+        for command in (["role", "add", name, *role], ["user", "add", name, "--role", name]):
+            assert cluster.nl(*command).returncode == 0
+        return {"NODELINK_TOKEN": cluster.nl("token", "create", "--user", name).stdout.strip()}
+
+    def refusal(env, target):
+        done = run(cluster, "nodelink", "forward", "a1", "--stdio", target, env=env)
+        assert done.returncode == 255 and not done.stdout
+        return done.stderr.decode()
+
+    with serving(reverse) as (_, port):
+        target = f"localhost:{port}"
+        tunnel = user("tunnel", "--verb", "forward", "--forward-to", target)
+        command = ["nodelink", "forward", "a1", "--stdio", target]
+        assert succeeds(cluster, *command, env=tunnel, input=b"ab") == b"ba"
+        assert "does not allow the target" in refusal(tunnel, f"127.0.0.1:{port}")
+        assert run(cluster, "nodelink", "ssh", "a1", "true", env=tunnel).returncode == 255
+    assert "Connection refused" in refusal(tunnel, target)
+    assert "does not allow the target" in refusal(user("any", "-v", "forward"), f"{home}/allowed")
+    assert "forward-targets" in refusal({}, f"{home}/other")
+    runner = user("runner", "--verb", "run,shell")
+    assert "lacks forward" in refusal(runner, target)
+    assert "lacks forward" in cluster.nl("forward", "a1", "-L", f"0:{target}", env=runner).stderr
+    assert f"connect {target}" in cluster.nl("audit").stdout
+    assert cluster.nl("role", "add", "r", "-v", "run", "--forward-to", target).returncode == 1
+    assert cluster.nl("role", "add", "r", "-v", "forward", "--forward-to", "a*:1").returncode == 1
+
+
+@pytest.mark.slow
+def test_a_download_survives_the_death_of_the_agents_node(cluster):
+    marker, killed = new_id("data").encode(), threading.Event()
+    body = marker + os.urandom(8 << 20) + marker
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            self.wfile.write(b"HTTP/1.0 200 OK\r\n\r\n" + body[: 4 << 20])
+            killed.wait(120 * SLOW)
+            self.wfile.write(body[4 << 20 :])
+
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with running(http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)) as (_, port):
+        with forwarding(cluster, f"0:localhost:{port}") as (address, _):
+            with opener.open(f"http://{address}/", timeout=60 * SLOW) as response:
+                first = response.read(100_000)
+                with node_killed(cluster, "a1"):
+                    killed.set()
+                    assert first + response.read() == body
+    assert_nothing_is_kept(cluster, marker)
+
+
+@pytest.mark.slow
+def test_ssh_itself_connects_with_the_printed_configuration(cluster, tmp_path):
+    from benchmark import Sshd
+
+    with Sshd(tmp_path / "ssh") as sshd:
+        config = tmp_path / "config"
+        settings = sshd.config.read_text().replace("host*", "a1").replace("HostName", "#")
+        config.write_text(cluster.nl("ssh-config").stdout + settings)
+        with subprocess.Popen(["ssh", "-F", config, "a1", "cat; exit 7"], env=cluster.env,
+                              bufsize=0, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as ssh:
+            ssh.stdin.write(b"1")
+            assert ssh.stdout.read(1) == b"1"
+            with node_killed(cluster, "a1"):
+                assert ssh.communicate(b"2", timeout=60 * SLOW)[0] == b"2"
+        assert ssh.returncode == 7
+    wait_for("the proxy command's task to end", lambda: not cluster.open_work())

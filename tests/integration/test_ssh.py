@@ -1,0 +1,252 @@
+"""`nodelink ssh`, with the real rsync, git, scp, sftp and Ansible."""
+
+import json
+import os
+import pty
+import signal
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from harness import SLOW, new_id, wait_for
+from streams import assert_nothing_is_kept, cluster_at_home, node_killed, run, streams, succeeds
+
+SSH = "nodelink-ssh"
+
+
+@pytest.fixture(scope="module")
+def home(tmp_path_factory):
+    return tmp_path_factory.mktemp("home")
+
+
+@pytest.fixture(scope="module")
+def cluster(home):
+    with cluster_at_home(home, nodes=3, agents=2, agent_sets=["label=zone=eu"]) as c:
+        yield c
+
+
+def test_the_command_line_reaches_a_shell_unchanged_and_stays_private(cluster, home):
+    secret = new_id("secret")
+    line = f"printf '%s|' 'a\\nb' \"two\nlines\" '\\c' {secret} \"$PWD\" \"$LC_X\" \"$OTHER\"; cat"
+    env = {"LC_X": f"it's\n{secret}", "OTHER": "not sent"}
+    out = succeeds(cluster, SSH, "-p22", "-oSendEnv LC_*", "a1", "-C", *line.split(" "), env=env,
+                   input=b"\0input")
+    assert out == f"a\\nb|two\nlines|\\c|{secret}|{home}|{env['LC_X']}||\0input".encode()
+    assert cluster.json("task", "list") == []
+    assert streams(cluster, "ssh")[0]["cmd"] == "(ssh) printf [private command line]"
+    assert "(ssh) printf" in cluster.nl("audit").stdout
+    assert succeeds(cluster, SSH, "a1", f"X={secret}", "printenv X") == f"{secret}\n".encode()
+    assert succeeds(cluster, SSH, "a1", input=b"echo shell") == b"shell\n"
+    assert succeeds(cluster, SSH, "-n", "ssh://a1:22", "cat", input=b"unread") == b""
+    assert_nothing_is_kept(cluster, secret.encode())
+
+
+@pytest.mark.parametrize("arguments, code, said", [
+    (["a1", "exit 126"], 126, ""),
+    (["a1", "kill -9 $$"], 255, "signal 9"),
+    (["nobody-here", "true"], 255, "nobody-here"),
+    (["no-such-user@a1", "true"], 255, "no-such-user"),
+    (["-L", "1:a:1", "a1"], 255, "nodelink forward"),
+    (["-o", "RemoteForward=1 a:1", "a1"], 255, "RemoteForward"),
+    (["-s", "a1", "netconf"], 255, "sftp"),
+    (["-l"], 255, "needs a value"),
+    (["--cluster", "x", "a1"], 255, "before 'ssh'"),
+    (["-G", "-p", "1", "nobody-here"], 0, ""),
+])
+def test_only_its_own_failures_exit_with_255(cluster, arguments, code, said):
+    done = run(cluster, "nodelink", "ssh", *arguments)
+    assert done.returncode == code and said in done.stderr.decode(), done
+    assert said or not done.stderr
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only an agent that is root can change the user")
+def test_the_user_is_the_host_user(cluster):
+    for how in (["nobody@a1"], ["-l", "nobody", "a1"], ["-o", 'User="nobody"', "a1"]):
+        assert succeeds(cluster, SSH, *how, "id -un") == b"nobody\n"
+
+
+def test_only_a_person_gets_a_terminal(cluster):
+    assert run(cluster, SSH, "-tt", "a1", "test -t 1").returncode == 1
+    master, slave = pty.openpty()
+    with open(master, "rb"), open(slave, "rb"):
+        done = subprocess.run([SSH, "-t", "a1", "test -t 1 && exit 7"], env=cluster.env,
+                              stdin=slave, stdout=slave, timeout=60 * SLOW)
+    assert done.returncode == 7
+
+
+def start_cat(cluster, *command):
+    process = subprocess.Popen(
+        command, env=cluster.env, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0,
+        stderr=subprocess.PIPE, preexec_fn=lambda: signal.signal(signal.SIGHUP, signal.SIG_DFL))
+    process.stdin.write(b"x")
+    assert process.stdout.read(1) == b"x"
+    return process
+
+
+def test_a_hangup_ends_a_stream_silently(cluster):
+    with start_cat(cluster, SSH, "a1", "cat") as process:
+        process.send_signal(signal.SIGHUP)
+        assert process.stderr.read() == b""
+    assert streams(cluster, "ssh")[0]["state"] == "cancelled"
+
+
+def test_a_hangup_leaves_no_task_waiting_for_an_end_of_file(cluster):
+    for _ in range(3):
+        with start_cat(cluster, "nodelink", "run", "-i", "a1", "--", "cat") as process:
+            process.stdin.close()
+            process.send_signal(signal.SIGHUP)
+    wait_for("the tasks to end", lambda: not cluster.open_work())
+
+
+def test_a_reader_that_leaves_ends_the_command(cluster):
+    assert succeeds(cluster, "sh", "-c", f"{SSH} a1 yes | head -1") == b"y\n"
+    wait_for("the task to end", lambda: not cluster.open_work())
+
+
+def test_input_flows_while_the_output_is_not_read(cluster):
+    size = 24 << 20
+    with subprocess.Popen([SSH, "a1", f"head -c {size} /dev/zero & wc -c >&2; wait"],
+                          env=cluster.env, stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+                          stderr=subprocess.PIPE) as process:
+        process.stdin.write(bytes(size))
+        out, err = process.communicate(timeout=120 * SLOW)
+    assert (process.returncode, len(out), int(err)) == (0, size, size)
+
+
+def with_rsync(cluster, source, target):
+    succeeds(cluster, "rsync", "-a", "-e", SSH, source, f"a1:{target}")
+
+
+def with_scp(cluster, source, target):
+    succeeds(cluster, "scp", "-S", SSH, source, f"a1:{target}")
+
+
+def with_legacy_scp(cluster, source, target):
+    succeeds(cluster, "scp", "-O", "-S", SSH, f"a1:{source}", target)
+
+
+def with_sftp(cluster, source, target):
+    succeeds(cluster, "sftp", "-S", SSH, "-b", "-", "a1", input=f"get {source} {target}\n".encode())
+
+
+def with_git(cluster, source, target):
+    git = ["git", "-C", source.parent, "-c", "user.name=a", "-c", "user.email=a@example.org"]
+    for command in (["init"], ["add", source.name], ["commit", "-m", "one"]):
+        succeeds(cluster, *git, *command)
+    succeeds(cluster, "git", "clone", f"a1:{source.parent}", target.parent,
+             env={"GIT_SSH_COMMAND": SSH})
+
+
+TOOLS = [with_rsync, with_scp, with_legacy_scp, with_sftp, with_git]
+
+
+def transfer(cluster, tmp_path, tool, size):
+    source, target, marker = tmp_path / "from/data", tmp_path / "to/data", new_id("data").encode()
+    source.parent.mkdir()
+    target.parent.mkdir()
+    source.write_bytes(marker + os.urandom(size) + marker)
+    tool(cluster, source, target)
+    assert target.read_bytes() == source.read_bytes()
+    return marker
+
+
+@pytest.mark.parametrize("tool", TOOLS)
+def test_tools_transfer_a_file(cluster, tmp_path, tool):
+    assert_nothing_is_kept(cluster, transfer(cluster, tmp_path, tool, 300_000))
+
+
+# Stands in front of nodelink-ssh and pauses each direction once, after its first 100 kB.
+GATE = """#!/usr/bin/python3
+import os, subprocess, sys, threading, time
+here = os.path.dirname(sys.argv[0])
+child = subprocess.Popen([{ssh!r}, *sys.argv[1:]], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+def pump(source, target):
+    total = 0
+    with target:
+        while data := os.read(source, 65536):
+            target.write(data)
+            target.flush()
+            total += len(data)
+            while total > 100_000 and not os.path.exists(here + "/continue"):
+                open(here + "/paused", "w").close()
+                time.sleep(0.05)
+threading.Thread(target=pump, args=(0, child.stdin), daemon=True).start()
+pump(child.stdout.fileno(), sys.stdout.buffer)
+os._exit(child.wait())
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("tool", TOOLS)
+def test_a_transfer_survives_the_death_of_the_agents_node(cluster, tmp_path, tool, monkeypatch):
+    gate = tmp_path / SSH
+    gate.write_text(GATE.format(ssh=str(cluster.bin / SSH)))
+    gate.chmod(0o755)
+    monkeypatch.setitem(cluster.env, "PATH", f"{tmp_path}:{cluster.env['PATH']}")
+    with ThreadPoolExecutor(1) as pool:
+        marker = pool.submit(transfer, cluster, tmp_path, tool, 12 << 20)
+        try:
+            wait_for("the transfer", lambda: marker.done() or (tmp_path / "paused").exists())
+            with node_killed(cluster, "a1"):
+                assert not marker.done()
+                (tmp_path / "continue").touch()
+                marker.result()
+        finally:
+            (tmp_path / "continue").touch()
+    assert_nothing_is_kept(cluster, marker.result())
+
+
+def test_the_inventory_has_a_group_for_each_label(cluster):
+    assert cluster.nl("agent", "label", "a1", "role=web-1", "note={{ 1 + 1 }}").returncode == 0
+    inventory = json.loads(cluster.nl("agent", "list", "-o", "ansible").stdout)
+    assert inventory["nodelink"]["hosts"] == inventory["declared_zone_eu"]["hosts"] == ["a1", "a2"]
+    assert inventory["role_web_1"]["hosts"] == ["a1"] and "zone_eu" not in inventory
+    labels = inventory["_meta"]["hostvars"]["a1"]["nodelink_labels"]
+    assert labels["note"] == {"__ansible_unsafe": "{{ 1 + 1 }}"}
+    assert cluster.nl("task", "list", "-o", "ansible").returncode == 2
+
+
+PLAYBOOK = """
+- hosts: role_web_1
+  gather_facts: false
+  tasks:
+    - copy: {{content: "{secret} {{{{ nodelink_labels.note }}}}", dest: "{dir}/copied"}}
+      no_log: true
+    - shell: touch {dir}/paused; until [ -e {dir}/continue ]; do sleep 0.1; done; printenv TOKEN
+      environment: {{TOKEN: {secret}}}
+      become: true
+      become_method: su
+      register: printed
+    - raw: echo {secret} > {dir}/raw
+    - assert: {{that: "printed.stdout == '{secret}'"}}
+    - fetch: {{src: "{dir}/copied", dest: "{dir}/fetched", flat: true}}
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("pipelining", ["true", "false"])
+def test_a_playbook_runs_through_the_death_of_a_node(cluster, tmp_path, pipelining):
+    secret = new_id("secret")
+    assert cluster.nl("agent", "label", "a1", "role=web-1", "note={{ 1 + 1 }}").returncode == 0
+    (tmp_path / "play.yml").write_text(PLAYBOOK.format(secret=secret, dir=tmp_path))
+    (tmp_path / "hosts").write_text("#!/bin/sh\nexec nodelink agent list -o ansible\n")
+    (tmp_path / "hosts").chmod(0o755)
+    variables = {"ansible_pipelining": pipelining, "ansible_remote_tmp": str(tmp_path / "remote"),
+                 "ansible_python_interpreter": "/usr/bin/python3",
+                 "ansible_become_user": "root" if os.geteuid() == 0 else os.environ["USER"]}
+    command = ["ansible-playbook", "-i", "hosts", "-e", json.dumps(variables), "play.yml"]
+    env = dict(cluster.env, LC_ALL="C.UTF-8", ANSIBLE_HOME=str(tmp_path / "ansible"))
+    with subprocess.Popen(command, cwd=tmp_path, env=env, stdin=subprocess.DEVNULL, text=True,
+                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as play:
+        try:
+            wait_for("the second task",
+                     lambda: play.poll() is not None or (tmp_path / "paused").exists(), 60)
+            with node_killed(cluster, "a1"):
+                (tmp_path / "continue").touch()
+                said = play.communicate(timeout=120 * SLOW)[0]
+        finally:
+            (tmp_path / "continue").touch()
+    assert play.returncode == 0, said
+    assert (tmp_path / "fetched").read_text() == secret + " {{ 1 + 1 }}"
+    assert (tmp_path / "raw").read_text() == secret + "\n"
+    assert_nothing_is_kept(cluster, secret.encode())

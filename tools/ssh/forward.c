@@ -1,0 +1,203 @@
+// `nodelink forward` and `nodelink ssh-config`: connections to ports and sockets of a host.
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "common/base/text.h"
+#include "common/proto/messages.h"
+#include "common/proto/streams.h"
+#include "tools/core/commands.h"
+#include "tools/ssh/listeners.h"
+#include "tools/ssh/stream.h"
+
+struct options {
+    struct nl_arg_list local;
+    const char *stdio, *as_user;
+};
+
+#define ARG(f) offsetof(struct options, f)
+static const struct nl_arg ARGS[] = {
+    {"local", 'L', NL_ARG_LIST, ARG(local), "LISTEN:TARGET", NULL,
+     "Forward connections from a local PORT, ADDRESS:PORT or socket path to TARGET"},
+    {"stdio", 0, NL_ARG_STRING, ARG(stdio), "TARGET", NULL,
+     "Connect standard input and output to TARGET, as ssh's ProxyCommand needs"},
+    NL_RUN_AS_ARG(ARG(as_user)),
+    {0},
+};
+
+static int forward_stdio(struct nl_cli *cli, const struct options *given, const char *agent,
+                         const char *target) {
+    enum { EXIT_UNKNOWN_BUILTIN = 2 };
+    struct nl_run_options o = nl_stream_options();
+    struct nl_run_plan plan = {.options = &o, .spec = NODELINK__V1__TASK_SPEC__INIT};
+    char *argv[] = {nl_message_text(target)};
+    o.spec.as_user = (char *)(uintptr_t)given->as_user;
+    plan.spec.builtin = nl_message_text(NL_FORWARD_BUILTIN);
+    plan.spec.argv = argv;
+    plan.spec.n_argv = 1;
+    int rc = nl_stream_run(cli, &plan, agent, "forward");
+    if (rc == EXIT_UNKNOWN_BUILTIN) {
+        nl_cli_fail(
+            cli, &(struct nl_failure){.code = "FAILED_PRECONDITION", .next = "upgrade the agent"},
+            "agent %s does not support port forwarding", agent);
+    }
+    return rc == NL_EXIT_OK || rc > 128 ? rc : NL_EXIT_SSH;
+}
+
+// The local program must see a reset if the connection did not end normally.
+static int forward_socket(struct nl_cli *cli, const struct options *o, const char *agent,
+                          const char *target) {
+    setsockopt(STDIN_FILENO, SOL_SOCKET, SO_LINGER, &(struct linger){1, 0}, sizeof(struct linger));
+    int rc = forward_stdio(cli, o, agent, target);
+    setsockopt(STDIN_FILENO, SOL_SOCKET, SO_LINGER, &(struct linger){rc != NL_EXIT_OK, 0},
+               sizeof(struct linger));
+    return rc;
+}
+
+// Finds a wrong name, a bad token or a missing permission before the first connection does.
+static int check_access(struct nl_cli *cli, const struct options *o, const char *agent) {
+    Nodelink__V1__WhoAmIRequest request = NODELINK__V1__WHO_AM_IREQUEST__INIT;
+    struct nl_client_call call = {
+        .method = "WhoAmI", .request = &request.base, .repeat = NL_CLIENT_READ};
+    struct nl_selected selected;
+    int rc = nl_select_single(cli, &(struct nl_wanted){.selection = agent}, &selected);
+    nl_selected_close(&selected);
+    request.verb = nl_message_text("forward");
+    request.agent_id = nl_message_text(agent);
+    request.host_user = nl_message_text(o->as_user);
+    ProtobufCMessage *message =
+        rc == NL_EXIT_OK ? nl_cli_call(cli, &call, "check the forward permission", &rc) : NULL;
+    const Nodelink__V1__WhoAmIReply *reply = (const void *)message;
+    bool allowed = reply != NULL && reply->allowed;
+    if (reply != NULL && !allowed) {
+        nl_cli_fail(cli, &(struct nl_failure){.code = "PERMISSION_DENIED", .outcome = "failed"},
+                    "%s", reply->why);
+    }
+    nl_rpc_message_free(message);
+    return allowed ? NL_EXIT_OK : NL_EXIT_FAILED;
+}
+
+static int forward_ports(struct nl_cli *cli, const struct options *o, const char *agent) {
+    struct nl_listener listeners[NL_LISTENERS_MAX];
+    const char *target = NULL;
+    if (o->local.count > NL_LISTENERS_MAX) {
+        return nl_cli_usage(cli, "-L can be given at most %d times", NL_LISTENERS_MAX);
+    }
+    for (size_t i = 0; i < o->local.count; i++) {
+        if (!nl_listener_parse(o->local.items[i], &listeners[i])) {
+            return nl_cli_usage(cli, "-L %s: expected LISTEN:TARGET, such as 5432:localhost:5432",
+                                o->local.items[i]);
+        }
+    }
+    // gRPC does not survive a fork, so even this check runs in a child.
+    int status = 1;
+    pid_t pid = fork();
+    if (pid == 0) {
+        return check_access(cli, o, agent);
+    }
+    if (pid < 0 || waitpid(pid, &status, 0) < 0) {
+        nl_cli_fail(cli, &(struct nl_failure){.code = "IO"}, "cannot start a process: %s",
+                    strerror(errno));
+    }
+    int rc = status == 0 ? nl_listeners_serve(cli, agent, listeners, o->local.count, &target)
+                         : NL_EXIT_FAILED;
+    return target != NULL ? forward_socket(cli, o, agent, target) : rc;
+}
+
+static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+    const struct options *o = options;
+    const char *agent = operands->items[0];
+    if ((o->stdio != NULL) == (o->local.count > 0)) {
+        return nl_cli_usage(cli, "specify either -L or --stdio");
+    }
+    if (!nl_text_id_ok(agent)) {
+        return nl_cli_usage(cli, "'%s' is not a valid agent name; see nodelink agent list", agent);
+    }
+    if (o->stdio != NULL && !nl_forward_target_ok(o->stdio)) {
+        return nl_cli_usage(cli, "--stdio %s: expected HOST:PORT or an absolute path", o->stdio);
+    }
+    return o->stdio != NULL ? forward_stdio(cli, o, agent, o->stdio) : forward_ports(cli, o, agent);
+}
+
+const struct nl_command NL_CMD_FORWARD = {
+    .name = "forward",
+    .operands = "AGENT",
+    .summary = "Forward local ports to ports or sockets of a host",
+    .details =
+        "TARGET is HOST:PORT as seen from the agent's host, or the path of a Unix socket there. "
+        "Both your role and the agent's forward-targets setting must allow it. By default they "
+        "allow only loopback ports.\n"
+        "\n"
+        "A local PORT listens on 127.0.0.1, and port 0 picks a free one. The command runs until "
+        "you press Ctrl-C. Connections survive the failure of a node.\n",
+    .examples =
+        "nodelink forward db-1 -L 5432:localhost:5432\n"
+        "nodelink forward web-1 -L 8080:localhost:80 -L 9000:/run/app.sock\n",
+    .args = ARGS,
+    .options_size = sizeof(struct options),
+    .min = 1,
+    .max = 1,
+    .run = run,
+};
+
+// ---- ssh-config --------------------------------------------------------------
+
+// Quoted for the shell, and with ssh's % sequences escaped.
+static void print_word(const char *word) {
+    char *quoted = nl_text_shell_quote(word);
+    putchar(' ');
+    for (const char *at = quoted; at != NULL && *at != '\0'; at++) {
+        printf(*at == '%' ? "%c%%" : "%c", *at);
+    }
+    free(quoted);
+}
+
+static void print_flag(const char *flag, const char *value) {
+    if (value != NULL) {
+        print_word(flag);
+        print_word(value);
+    }
+}
+
+static int run_config(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+    const struct nl_wanted wanted = {.selection = operands->items[0], .all = operands->count == 0};
+    struct nl_selected selected;
+    (void)options;
+    int rc = nl_selected_exit(&selected, nl_select_single(cli, &wanted, &selected));
+    char *program = realpath("/proc/self/exe", NULL);
+    char *token_file = cli->token_file != NULL ? realpath(cli->token_file, NULL) : NULL;
+    if (rc == NL_EXIT_OK) {
+        fputs("Host", stdout);
+        for (size_t i = 0; i < selected.n; i++) {
+            printf(" %s", selected.ids[i]);
+        }
+        fputs("\n    ProxyCommand", stdout);
+        print_word(program != NULL ? program : "nodelink");
+        print_flag("--cluster", cli->cluster != NULL ? cli->cluster : getenv("NODELINK_CLUSTER"));
+        print_flag("--addr", cli->address_flag);
+        print_flag("--token-file", token_file);
+        printf("%s forward %%n --stdio localhost:%%p\n", cli->insecure ? " --insecure" : "");
+    }
+    free(token_file);
+    free(program);
+    nl_selected_close(&selected);
+    return rc;
+}
+
+static const struct nl_arg NO_ARGS[] = {{0}};
+
+const struct nl_command NL_CMD_SSH_CONFIG = {
+    .name = "ssh-config",
+    .operands = "[AGENTS]",
+    .summary = "Print an ssh configuration that connects through nodelink",
+    .details =
+        "With this block in ~/.ssh/config, ssh reaches the sshd of each host through 'nodelink "
+        "forward'. The sshd can listen on loopback only. The default is all agents.\n",
+    .examples = "nodelink ssh-config role=web >> ~/.ssh/config\n",
+    .args = NO_ARGS,
+    .max = 1,
+    .run = run_config,
+};

@@ -1,0 +1,194 @@
+// `nodelink ssh`: a replacement for ssh in rsync, git, scp, sftp and Ansible.
+#include <fcntl.h>
+#include <fnmatch.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "common/base/buf.h"
+#include "common/base/err.h"
+#include "common/base/text.h"
+#include "common/proto/messages.h"
+#include "common/proto/streams.h"
+#include "tools/core/commands.h"
+#include "tools/core/target.h"
+#include "tools/ssh/ssh_args.h"
+#include "tools/ssh/stream.h"
+
+enum { COMMAND_MAX = 120 * 1024, PROGRAM_MAX = 128, SESSION_KEEP_MS = 600000 };
+
+// One line that `printf %b` turns back into the text.
+static int append_escaped(struct nl_buf *out, const char *text) {
+    int rv = NL_OK;
+    for (; *text != '\0' && rv == NL_OK; text++) {
+        rv = *text == '\\' || *text == '\n' ? nl_buf_append(out, *text == '\n' ? "\\n" : "\\\\", 2)
+                                            : nl_buf_append(out, text, 1);
+    }
+    return rv;
+}
+
+static bool is_sent(const struct nl_ssh_args *a, const char *name) {
+    for (size_t i = 0; i < a->n_send_env; i++) {
+        for (const char *at = a->send_env[i]; *at != '\0'; at += strspn(at, " \t")) {
+            char pattern[NL_SSH_NAME_SIZE];
+            int len = (int)strcspn(at, " \t");
+            snprintf(pattern, sizeof pattern, "%.*s", len, at);
+            if (fnmatch(pattern, name, 0) == 0) {
+                return true;
+            }
+            at += len;
+        }
+    }
+    return false;
+}
+
+static int append_exports(struct nl_buf *out, const struct nl_ssh_args *a) {
+    int rv = NL_OK;
+    for (char **entry = environ; *entry != NULL && rv == NL_OK; entry++) {
+        char name[NL_SSH_NAME_SIZE];
+        size_t len =
+            strspn(*entry, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz_0123456789");
+        snprintf(name, sizeof name, "%.*s", (int)len, *entry);
+        if ((*entry)[len] != '=' || name[0] < 'A' || !is_sent(a, name) ||
+            strcmp(name, "NODELINK_TOKEN") == 0) {
+            continue;
+        }
+        char *word = nl_text_shell_quote(*entry);
+        rv = word != NULL ? nl_buf_printf(out, "export ") : NL_ENOMEM;
+        rv = rv == NL_OK ? append_escaped(out, word) : rv;
+        rv = rv == NL_OK ? nl_buf_printf(out, ";") : rv;
+        free(word);
+    }
+    return rv == NL_OK ? nl_buf_printf(out, "\n") : rv;
+}
+
+// The length of the first word if it is a plain program name, and not an assignment or the like.
+static size_t program_len(const char *line) {
+    size_t len =
+        strspn(line, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_./+-");
+    return len <= PROGRAM_MAX && (line[len] == ' ' || line[len] == '\0') ? len : 0;
+}
+
+static int run_stream(struct nl_cli *cli, struct nl_run_plan *plan, const struct nl_ssh_args *a,
+                      const char *line) {
+    char program[PROGRAM_MAX + 1];
+    size_t len = a->subsystem ? 0 : program_len(line);
+    char *argv[] = {nl_message_text("/bin/sh"), nl_message_text("-c"),
+                    nl_message_text(a->subsystem ? NL_SSH_SFTP : NL_SSH_LAUNCHER),
+                    nl_message_text("ssh"), program};
+    struct nl_buf prefix;
+    nl_buf_init(&prefix, (size_t)2 * COMMAND_MAX);
+    snprintf(program, sizeof program, "%.*s", (int)len, line);
+    int rv = a->subsystem ? NL_OK : append_exports(&prefix, a);
+    rv = rv == NL_OK && !a->subsystem ? append_escaped(&prefix, line + len) : rv;
+    rv = rv == NL_OK && !a->subsystem ? nl_buf_printf(&prefix, "\n") : rv;
+    plan->spec.argv = argv;
+    plan->spec.n_argv = sizeof argv / sizeof *argv;
+    plan->input_prefix = (ProtobufCBinaryData){prefix.len, prefix.data};
+    int rc = NL_EXIT_SSH;
+    if (rv == NL_OK) {
+        rc = nl_stream_run(cli, plan, a->host, "ssh");
+    } else {
+        nl_cli_usage(cli, "the command and the variables of SendEnv are too long");
+    }
+    plan->spec.argv = NULL;
+    nl_buf_close(&prefix);
+    return rc;
+}
+
+// An ordinary session, which can be shared and recorded.
+static int run_session(struct nl_cli *cli, struct nl_run_plan *plan, const char *agent,
+                       const char *line) {
+    int rc = nl_run_set_terminal(cli, plan);
+    rc = rc == NL_EXIT_OK ? nl_run_set_process(cli, plan) : rc;
+    plan->terminal.login = line[0] == '\0';
+    plan->spec.cmd = nl_message_text(plan->terminal.login ? "(login shell)" : line);
+    plan->own_failure_exit = NL_EXIT_SSH;
+    return rc == NL_EXIT_OK ? nl_run_one(cli, plan, agent) : NL_EXIT_SSH;
+}
+
+static int run_line(struct nl_cli *cli, struct nl_ssh_args *a, const char *line) {
+    struct nl_run_options o = nl_stream_options();
+    struct nl_run_plan plan = {.options = &o, .spec = NODELINK__V1__TASK_SPEC__INIT};
+    o.spec.as_user = a->user[0] != '\0' ? a->user : NULL;
+    if (a->subsystem && strcmp(line, "sftp") != 0) {
+        nl_cli_usage(cli, "-s: the only subsystem is sftp");
+        return NL_EXIT_SSH;
+    }
+    int null = a->no_input ? open("/dev/null", O_RDONLY | O_CLOEXEC) : -1;
+    if (null >= 0) {
+        dup2(null, STDIN_FILENO);
+        close(null);
+    }
+    // Ansible passes -tt, and a terminal's output cannot be private. Only a person gets one.
+    bool wanted = a->terminal || (line[0] == '\0' && !a->no_terminal);
+    if (!wanted || a->subsystem || isatty(STDIN_FILENO) != 1 || isatty(STDOUT_FILENO) != 1) {
+        return run_stream(cli, &plan, a, line);
+    }
+    o.tty = true;
+    o.private_output = false;
+    o.keep_ms = SESSION_KEEP_MS;
+    return run_session(cli, &plan, a->host, line);
+}
+
+static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+    struct nl_ssh_args a;
+    char error[NL_SSH_ERROR_SIZE];
+    (void)options;
+    if (!nl_ssh_parse((int)operands->n_command, operands->command, &a, error)) {
+        nl_cli_usage(cli, "%s", error);
+        return NL_EXIT_SSH;
+    }
+    if (a.print_version) {
+        fputs("nodelink " NL_VERSION "\n", stderr);
+        return NL_EXIT_OK;
+    }
+    if (a.print_config) {  // git asks this to find out whether it may pass OpenSSH's flags
+        printf("host %s\nhostname %s\n", a.host, a.host);
+        return NL_EXIT_OK;
+    }
+    struct nl_buf line;
+    nl_buf_init(&line, COMMAND_MAX);
+    int rv = NL_OK, rc = NL_EXIT_SSH;
+    for (size_t i = 0; i < a.n_command && rv == NL_OK; i++) {
+        rv = nl_buf_printf(&line, "%s%s", i > 0 ? " " : "", a.command[i]);
+    }
+    if (rv != NL_OK) {
+        nl_cli_usage(cli, "the command is longer than 120 KiB; pass it on standard input");
+    } else if (!nl_text_id_ok(a.host)) {
+        nl_cli_usage(cli, "'%s' is not a valid agent name; see nodelink agent list", a.host);
+    } else if (nl_target_load(cli) == NL_EXIT_OK) {
+        rc = run_line(cli, &a, line.len > 0 ? (const char *)line.data : "");
+    }
+    nl_buf_close(&line);
+    return rc;
+}
+
+static const struct nl_arg NO_ARGS[] = {{0}};
+
+const struct nl_command NL_CMD_SSH = {
+    .name = "ssh",
+    .operands = "[USER@]AGENT [COMMAND...]",
+    .summary = "Stand in for ssh, for rsync, git, scp, sftp and Ansible",
+    .details =
+        "This command takes the arguments of OpenSSH's ssh, and is also installed as nodelink-ssh. "
+        "The host needs no sshd. USER is the host user, as in 'nodelink run --as'. Put nodelink's "
+        "global flags before 'ssh', or set the NODELINK_* variables.\n"
+        "\n"
+        "The command's arguments, input and output are private. The task and the audit log name "
+        "only the program.\n"
+        "\n"
+        "Flags for keys, ports and ciphers are ignored. Flags for forwarding are refused. A "
+        "terminal is allocated only if standard input and output are terminals.\n"
+        "\n"
+        "The exit code is that of the command, or 255 if nodelink failed.\n",
+    .examples =
+        "nodelink ssh deploy@web-1 uptime\n"
+        "rsync -a -e nodelink-ssh site/ web-1:/var/www/\n"
+        "scp -S nodelink-ssh app.conf web-1:/etc/\n",
+    .args = NO_ARGS,
+    .max = SIZE_MAX,
+    .own_parser = true,
+    .local = true,
+    .run = run,
+};

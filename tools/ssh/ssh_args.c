@@ -1,0 +1,131 @@
+#include "tools/ssh/ssh_args.h"
+
+#include <stdio.h>
+#include <string.h>
+#include <strings.h>
+
+static const char WITH_VALUE[] = "BDEFIJLOPQRSWbceilmopw";
+static const char WITHOUT_VALUE[] = "1246ACGKMNTVXYafgknqstvxy";
+
+#define REFUSE(...) (snprintf(error, NL_SSH_ERROR_SIZE, __VA_ARGS__), false)
+
+// As in ssh, the first user that is named wins.
+static bool set_user(struct nl_ssh_args *a, const char *name, size_t len, char *error) {
+    if (len == 0 || len >= sizeof a->user) {
+        return REFUSE("the user name must have 1 to %zu bytes", sizeof a->user - 1);
+    }
+    if (a->user[0] == '\0') {
+        memcpy(a->user, name, len);
+    }
+    return true;
+}
+
+static bool is_key(const char *text, size_t len, const char *key) {
+    return strlen(key) == len && strncasecmp(text, key, len) == 0;
+}
+
+// KEY=VALUE or KEY VALUE.
+static bool take_option(struct nl_ssh_args *a, const char *text, char *error) {
+    static const char *const UNSUPPORTED[] = {"LocalForward",  "RemoteForward", "DynamicForward",
+                                              "RemoteCommand", "SetEnv",        NULL};
+    size_t len = strcspn(text, "= \t");
+    const char *value = text + len + strspn(text + len, "= \t");
+    for (const char *const *key = UNSUPPORTED; *key != NULL; key++) {
+        if (is_key(text, len, *key) && strcasecmp(value, "none") != 0) {
+            return REFUSE("-o %s is not supported; see nodelink ssh --help", *key);
+        }
+    }
+    if (is_key(text, len, "User")) {
+        value += value[0] == '"';
+        return set_user(a, value, strcspn(value, "\""), error);
+    }
+    if (is_key(text, len, "SendEnv")) {
+        if (a->n_send_env == NL_SSH_SEND_ENV_MAX) {
+            return REFUSE("-o SendEnv can be given at most %d times", NL_SSH_SEND_ENV_MAX);
+        }
+        a->send_env[a->n_send_env++] = value;
+    }
+    if (is_key(text, len, "RequestTTY")) {
+        a->terminal = strcasecmp(value, "yes") == 0 || strcasecmp(value, "force") == 0;
+        a->no_terminal = strcasecmp(value, "no") == 0;
+    }
+    return true;
+}
+
+static bool take_flag(struct nl_ssh_args *a, char letter, const char *value, char *error) {
+    if (strchr("LWN", letter) != NULL) {
+        return REFUSE("-%c is not supported; use nodelink forward", letter);
+    }
+    if (strchr("ADOQRXYfw", letter) != NULL) {
+        return REFUSE("-%c is not supported; for it, use ssh itself with nodelink ssh-config",
+                      letter);
+    }
+    if (letter == 't' || letter == 'T') {
+        a->terminal = letter == 't';
+        a->no_terminal = letter == 'T';
+    }
+    a->no_input |= letter == 'n';
+    a->subsystem |= letter == 's';
+    a->print_config |= letter == 'G';
+    a->print_version |= letter == 'V';
+    return letter == 'l'   ? set_user(a, value, strlen(value), error)
+           : letter == 'o' ? take_option(a, value, error)
+                           : true;
+}
+
+// The flags in argv[*at], and a value in the next word.
+static bool take_word(struct nl_ssh_args *a, int argc, char **argv, int *at, char *error) {
+    for (const char *letter = argv[*at] + 1; *letter != '\0'; letter++) {
+        if (strchr(WITH_VALUE, *letter) != NULL) {
+            if (letter[1] == '\0' && ++*at == argc) {
+                return REFUSE("-%c needs a value", *letter);
+            }
+            return take_flag(a, *letter, letter[1] != '\0' ? letter + 1 : argv[*at], error);
+        }
+        if (strchr(WITHOUT_VALUE, *letter) == NULL) {
+            return REFUSE("unknown flag %.40s; put nodelink's own flags before 'ssh'", argv[*at]);
+        }
+        if (!take_flag(a, *letter, "", error)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+// [USER@]HOST or ssh://[USER@]HOST[:PORT].
+static bool take_destination(struct nl_ssh_args *a, const char *text, char *error) {
+    bool is_url = strncmp(text, "ssh://", strlen("ssh://")) == 0;
+    text += is_url ? strlen("ssh://") : 0;
+    const char *at = strrchr(text, '@'), *host = at != NULL ? at + 1 : text;
+    size_t len = strcspn(host, is_url ? ":/" : "");
+    if (len == 0 || len >= sizeof a->host) {
+        return REFUSE("the agent's name is empty or too long");
+    }
+    memcpy(a->host, host, len);
+    return at == NULL || set_user(a, text, (size_t)(at - text), error);
+}
+
+bool nl_ssh_parse(int argc, char **argv, struct nl_ssh_args *ret, char error[NL_SSH_ERROR_SIZE]) {
+    bool flags = true;
+    int at = 0;
+    *ret = (struct nl_ssh_args){0};
+    for (; at < argc; at++) {
+        bool ok = true;
+        if (flags && strcmp(argv[at], "--") == 0) {
+            flags = false;
+        } else if (flags && argv[at][0] == '-' && argv[at][1] != '\0') {
+            ok = take_word(ret, argc, argv, &at, error);
+        } else if (ret->host[0] == '\0') {
+            ok = take_destination(ret, argv[at], error);
+        } else {
+            break;
+        }
+        if (!ok) {
+            return false;
+        }
+    }
+    ret->command = argv + at;
+    ret->n_command = (size_t)(argc - at);
+    return ret->host[0] != '\0' || ret->print_version ||
+           REFUSE("usage: nodelink ssh [SSH FLAGS] [USER@]AGENT [COMMAND...]");
+}

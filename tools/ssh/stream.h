@@ -1,0 +1,17 @@
+// A private task that carries another program's connection on this process's standard input and
+// output. Neither direction waits for the other.
+#ifndef NODELINK_TOOLS_SSH_STREAM_H
+#define NODELINK_TOOLS_SSH_STREAM_H
+
+#include "tools/run/run.h"
+
+enum { NL_EXIT_SSH = 255 };  // nodelink failed, as opposed to the remote command
+
+// The settings of a stream. The caller adds the user and the command.
+struct nl_run_options nl_stream_options(void);
+// Runs the command or builtin of the plan's spec. `kind` is the value of the task's label. Returns
+// the command's exit code, 130 after Ctrl-C, or NL_EXIT_SSH.
+int nl_stream_run(struct nl_cli *cli, struct nl_run_plan *plan, const char *agent,
+                  const char *kind);
+
+#endif
