@@ -108,13 +108,21 @@ def one_end(found):
     return not (before and after) or before.pop() + 1 == after.pop()
 
 
+def may_be_pruned(run, order):
+    """The tasks that retention may have removed. Once there are too many, older failures can take
+    the place of successes, but of no more than half of them."""
+    if len(order) <= run.retention:
+        return set()
+    return set(order[: len(order) - run.retention // 2])
+
+
 def check_one_end(run):
     """P1, P3: every acknowledged task has one terminal state, the same on every node for ever."""
     problems, unknowns = [], []
     seen, nodes = all_seen(run), set(run.final)
     founders = nodes if run.founders is None else nodes & set(run.founders)
     order = acknowledged(run)
-    pruned = set(order[: max(0, len(order) - run.retention)])
+    pruned = may_be_pruned(run, order)
     for task in order:
         by_node = seen.get(task, {})
         if not by_node:
@@ -272,7 +280,7 @@ def check_tasks(run):
         if call.f == "watch":
             reads[call.value["task"]].append(end.value if end and end.type == OK else None)
     order, gone = acknowledged(run), declared(run) | gone_with_agent(run)
-    pruned = set(order[: max(0, len(order) - run.retention)])
+    pruned = may_be_pruned(run, order)
     for task in order:
         if task in gone and starts[task] <= 1:
             found["declared"].append(task)

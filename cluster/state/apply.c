@@ -76,9 +76,7 @@ static int apply_new(struct nl_apply *a) {
     if (a->command->time_ms > state->clock_ms) {
         state->clock_ms = a->command->time_ms;
     }
-    if (a->command->rules >= NL_STATE_RULES_SAFE && a->command->rules > state->globals.rules) {
-        state->globals.rules = a->command->rules;
-    }
+    nl_state_raise_rules(state, a->command->rules);
     // Text that isn't UTF-8 could not be sent to a client in a string field.
     int rv = nl_message_utf8_ok(&a->command->base) ? dispatch(a)
                                                    : nl_apply_done(a, NL_OUTCOME_INVALID, 0);

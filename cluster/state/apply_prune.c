@@ -1,13 +1,20 @@
-// TaskPrune: terminal tasks go, oldest first, failed ones later if so asked; then the specs of
-// others are trimmed.
+// TaskPrune: removes ended tasks that are too old or too many, then trims the specs and tails of
+// the others. design.md describes the order.
 
 #include "cluster/state/internal.h"
 
 #define PRUNE_DEFAULT 1000u
 
-static const struct nl_task *first_of(const struct nl_state *state, uint32_t root) {
-    uint32_t slot = nl_order_first(&state->tasks, NL_ORDER_LIFE, root);
+static const struct nl_task *task_at(const struct nl_state *state, uint32_t slot) {
     return slot == NL_SLOT_NONE ? NULL : &nl_task_at(state, slot)->task;
+}
+
+static const struct nl_task *first_of(const struct nl_state *state, uint32_t root) {
+    return task_at(state, nl_order_first(&state->tasks, NL_ORDER_LIFE, root));
+}
+
+static const struct nl_task *of_largest(const struct nl_state *state, enum nl_ranking by) {
+    return task_at(state, nl_ledger_next(state, NL_LEDGER_TASKS, by));
 }
 
 static bool ended_before(const struct nl_task *a, const struct nl_task *b) {
@@ -15,22 +22,36 @@ static bool ended_before(const struct nl_task *a, const struct nl_task *b) {
                                             : strcmp(a->id, b->id) < 0;
 }
 
+// The failure that is no longer kept beyond the other tasks, or NULL.
+static const struct nl_task *unprotected_failure(const struct nl_state *state,
+                                                 const Nodelink__V1__TaskPrune *m, uint64_t n) {
+    const struct nl_task *oldest = first_of(state, state->failed);
+    if (oldest == NULL || m->failed_keep_max == 0 || oldest->finished_ms < m->failed_before_ms) {
+        return oldest;
+    }
+    return n > m->failed_keep_max ? of_largest(state, NL_BY_FAILURES) : NULL;
+}
+
 const struct nl_task *nl_state_prunes(const struct nl_state *state,
                                       const Nodelink__V1__TaskPrune *m) {
-    const struct nl_task *next = first_of(state, state->finished);
-    const struct nl_task *failed = first_of(state, state->failed);
     uint64_t n = state->counts.tasks[NL_TASK_FAILED] + state->counts.tasks[NL_TASK_TIMED_OUT];
-    // Those that stay beyond the others don't count among them.
-    uint64_t beyond = n < m->failed_keep_max ? n : m->failed_keep_max;
-    bool stays =
-        failed == NULL || (n <= m->failed_keep_max && failed->finished_ms >= m->failed_before_ms);
-    if (!stays && (next == NULL || ended_before(failed, next))) {
+    const struct nl_task *next = first_of(state, state->finished);
+    const struct nl_task *failed = unprotected_failure(state, m, n);
+    if (failed != NULL && (next == NULL || ended_before(failed, next))) {
         next = failed;
     }
-    bool goes =
-        next != NULL && (next->finished_ms < m->finished_before_ms ||
-                         (m->keep_max > 0 && state->counts.tasks_terminal - beyond > m->keep_max));
-    return goes ? next : NULL;
+    if (next != NULL && next->finished_ms < m->finished_before_ms) {
+        return next;
+    }
+    // Those that stay beyond the others don't count among them.
+    uint64_t beyond = n < m->failed_keep_max ? n : m->failed_keep_max;
+    if (m->keep_max == 0 || state->counts.tasks_terminal - beyond <= m->keep_max) {
+        return NULL;
+    }
+    if (!nl_state_is_safe(state)) {
+        return next;
+    }
+    return of_largest(state, n > beyond ? NL_BY_TOTAL : NL_BY_SUCCESSES);
 }
 
 static int prune_runs(struct nl_apply *a, uint64_t before_ms, uint32_t limit, uint32_t *gone) {
@@ -70,9 +91,10 @@ int nl_apply_prune(struct nl_apply *a, const Nodelink__V1__TaskPrune *m) {
     uint32_t trimmed = 0;
     if (a->command->rules >= NL_STATE_RULES_TRIM && m->specs_bytes_max > 0) {
         rv = nl_specs_trim(a, m->specs_bytes_max, limit - gone, &trimmed);
-        if (rv != NL_OK) {
-            return rv;
-        }
     }
-    return nl_apply_done(a, NL_OUTCOME_OK, gone + trimmed);
+    uint32_t dropped = 0;
+    if (rv == NL_OK && nl_state_is_safe(state) && m->tails_bytes_max > 0) {
+        rv = nl_tails_set_max(a, m->tails_bytes_max, limit - gone - trimmed, &dropped);
+    }
+    return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_OK, gone + trimmed + dropped) : rv;
 }

@@ -15,6 +15,7 @@ struct nl_check {
     size_t why_size;
     struct nl_sum sum;
     struct nl_state_counts counts;
+    uint64_t specs_large_bytes;
     uint32_t terminal, failed, active;  // as met in the orders
     bool no_memory;
     bool loaded;  // only what the bytes of a snapshot could have wrong
@@ -291,6 +292,7 @@ static bool check_task_state(struct nl_check *c, const struct nl_task *t,
     MUST(c, t->cancel_requested || t->cancel_reason == NULL, "task", t->id);
     MUST(c, t->request_id == NULL || nl_text_id_ok(t->request_id), "task", t->id);
     MUST(c, terminal || t->result == NULL, "task", t->id);
+    MUST(c, t->producer == 0 || (terminal && nl_state_is_safe(c->state)), "task", t->id);
     MUST(c, terminal || t->attempt > 1 || t->late_results == 0, "task", t->id);
     MUST(c, t->late_result == NULL || t->late_results > 0, "task", t->id);
     MUST(c, (t->late_result != NULL) == (t->late_attempt != 0), "task", t->id);
@@ -350,7 +352,9 @@ static void count_spec(struct nl_check *c, const struct nl_task *t) {
     bool terminal = nl_task_is_terminal(t->state);
     c->counts.specs_bytes += bytes;
     c->counts.specs_active_bytes += terminal ? 0 : bytes;
-    c->counts.specs_large += terminal && bytes > NL_SPEC_SMALL && !nl_task_spec_trimmed(t);
+    bool large = terminal && bytes > NL_SPEC_SMALL && !nl_task_spec_trimmed(t);
+    c->counts.specs_large += large;
+    c->specs_large_bytes += large ? bytes : 0;
     c->counts.specs_trimmed += nl_task_spec_trimmed(t);
     c->counts.specs_traced += t->spec->traceparent[0] != '\0';
 }
@@ -417,7 +421,10 @@ static bool check_all(struct nl_check *c) {
          "state", "failed tasks");
     MUST(c, c->terminal == s->counts.tasks_terminal, "state", "counts");
     MUST(c, c->terminal + c->active == s->tasks.count, "state", "counts");
-    MUST(c, s->counts.tails_bytes <= s->limits.tails_bytes_max, "state", "tails");
+    MUST(c, s->counts.tails_bytes <= nl_state_tails_max(s), "state", "tails");
+    MUST(c, nl_ledger_check(s, NL_LEDGER_TASKS, c->terminal), "state", "ledger");
+    MUST(c, nl_ledger_check(s, NL_LEDGER_TAILS, c->counts.tails_bytes), "state", "ledger");
+    MUST(c, nl_ledger_check(s, NL_LEDGER_SPECS, c->specs_large_bytes), "state", "ledger");
     MUST(c, memcmp(&c->counts, &s->counts, sizeof c->counts) == 0, "state", "counts");
     MUST(c, nl_sum_equal(c->sum, s->sum), "state", "hash");
     return true;

@@ -1,6 +1,6 @@
 // Deleted agents. A task's record names its agent, so an agent's record stays as long as the last
-// of its tasks. Those had all ended when it was deleted, and the ones that ended first are pruned
-// first: when the oldest task that is left ended later, none of the agent's is left.
+// of its tasks. Those had all ended when it was deleted: when the oldest task that is left ended
+// later, none of the agent's is left.
 
 #include "cluster/state/internal.h"
 

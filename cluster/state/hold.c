@@ -115,7 +115,7 @@ int nl_state_hold(struct nl_state *state) {
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
     struct nl_apply a = {.state = state, .index = state->index, .command = &command};
     command.rules = NL_STATE_RULES_SAFE;
-    state->globals.rules = nl_state_is_safe(state) ? state->globals.rules : command.rules;
+    nl_state_raise_rules(state, command.rules);
     state->globals.restored = true;
     int rv = nl_tasks_each_active(&a, hold_task);
     rv = rv == NL_OK ? set_runs(state, true) : rv;

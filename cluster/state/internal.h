@@ -149,20 +149,26 @@ struct nl_table {
     uint32_t next_slot;  // never used so far; slot 0 is "none"
     uint32_t free_slot;
     uint32_t count;
-    uint32_t root;        // of NL_ORDER_ALL
-    size_t id_at;         // where a record has its `char *id`; 0: numbered records
-    struct nl_idmap map;  // of records with an id
-    const struct nl_record_type *type;
+    uint32_t root;                      // of NL_ORDER_ALL
+    size_t id_at;                       // where a record has its `char *id`; 0: numbered records
+    struct nl_idmap map;                // of records with an id
+    const struct nl_record_type *type;  // NULL: derived data, which no snapshot reads
 };
 
-// Ended tasks that hold something, a binary heap: the one that ended first on top. Those are also
-// the first that are pruned, so nothing is ever taken out of the middle.
-struct nl_ended {
-    struct nl_ended_at {
-        uint64_t finished_ms;
-        uint32_t slot;
-    } * heap;
-    uint32_t count, cap;
+// What each producer holds of one resource (ledger.c). Derived from the ended tasks.
+enum nl_ledger_kind {
+    NL_LEDGER_TASKS,
+    NL_LEDGER_TAILS,  // bytes
+    NL_LEDGER_SPECS,  // bytes of those that can be trimmed
+    NL_LEDGERS,
+};
+// "Successes" include cancelled tasks.
+enum nl_ranking { NL_BY_TOTAL, NL_BY_SUCCESSES, NL_BY_FAILURES, NL_RANKINGS };
+struct nl_account;
+struct nl_ledger {
+    struct nl_table accounts;                   // by producer
+    struct nl_account **rankings[NL_RANKINGS];  // the same accounts
+    uint32_t cap;
 };
 
 // An event never changes, so a snapshot shares it.
@@ -185,9 +191,12 @@ struct nl_grave {
 
 // Replicated values that belong to no record. All zero before NL_STATE_RULES_SAFE.
 struct nl_globals {
-    uint32_t rules;          // the highest Command.rules applied
-    uint64_t clock_peak_ms;  // the highest state time before the clock was last set back
-    bool restored;           // the cluster was restored or recovered at some time
+    uint32_t rules;            // the highest Command.rules applied
+    uint64_t clock_peak_ms;    // the highest state time before the clock was last set back
+    bool restored;             // the cluster was restored or recovered at some time
+    uint64_t tails_bytes_max;  // 0: that of the limits
+    // No task, and no tail alone, that ended after this time was removed.
+    uint64_t tasks_complete_ms, tails_complete_ms;
 };
 
 // One `type` for each record type, both by name (`tasks`) and in an array (`tables`).
@@ -214,10 +223,9 @@ struct nl_state {
     uint32_t runs_due;              // first of those to look at when the command is applied
     uint64_t runs_bytes;            // of all plans, encoded
     struct nl_gone gone;
-    // Roots of the terminal tasks: of those that failed or timed out, and of the others. Whatever
-    // is given up of either is given up in their order.
+    // Roots of the terminal tasks: of those that failed or timed out, and of the others.
     uint32_t failed, finished;
-    struct nl_ended tails[2], specs[2];  // with a tail; with a large spec; [1]: of failed ones
+    struct nl_ledger ledgers[NL_LEDGERS];
     struct nl_events events;
     struct nl_state_counts counts;
     uint32_t generation;
@@ -622,17 +630,35 @@ int nl_tasks_each_active(struct nl_apply *a, int (*visit)(struct nl_apply *a, ui
 // An active task gets a new place, the last one, among those of its agent. NL_ENOMEM.
 int nl_task_requeue(struct nl_apply *a, struct nl_task_rec *rec);
 
-// ---- ended.c ----
-
-// The task has just ended or was loaded. NL_ENOMEM.
-int nl_ended_push(const struct nl_state *state, struct nl_ended *ended,
-                  const struct nl_task_rec *rec);
-// Takes the top off, while its record is still there.
-void nl_ended_pop(const struct nl_state *state, struct nl_ended *ended);
-// Which of the two has the task that ended first; NULL: both are empty.
-struct nl_ended *nl_ended_first(const struct nl_state *state, struct nl_ended both[2]);
 // It ended otherwise than well, and nobody cancelled it.
 bool nl_task_has_failed(const struct nl_task *task);
+
+// ---- ledger.c ----
+
+void nl_ledger_close(struct nl_ledger *ledger);
+// Charges `size` to the producer of an ended task. NL_ENOMEM.
+int nl_ledger_add(struct nl_state *state, enum nl_ledger_kind kind, const struct nl_task_rec *rec,
+                  uint64_t size);
+// The task must still be in its table, and be the oldest success or failure in its account.
+void nl_ledger_remove(struct nl_state *state, enum nl_ledger_kind kind,
+                      const struct nl_task_rec *rec, uint64_t size);
+// The slot of the task that gives way next; there must be one of the kind that `by` counts. It
+// belongs to the largest producer, and with NL_BY_TOTAL successes come before failures. Before
+// NL_STATE_RULES_SAFE there is only one producer, and age alone decides.
+uint32_t nl_ledger_next(const struct nl_state *state, enum nl_ledger_kind kind, enum nl_ranking by);
+// Whether the rankings are in order and the accounts add up to `size`.
+bool nl_ledger_check(const struct nl_state *state, enum nl_ledger_kind kind, uint64_t size);
+
+// ---- retention.c ----
+
+// Sets the producer of a task that ends, before its run learns of the end.
+void nl_retention_assign(const struct nl_state *state, struct nl_task *task);
+// Enters a task that has just ended or was loaded in the ledgers. NL_ENOMEM.
+int nl_retention_add(struct nl_state *state, const struct nl_task_rec *rec);
+// As nl_ledger_remove, from all of them.
+void nl_retention_remove(struct nl_state *state, const struct nl_task_rec *rec);
+// Moves one of the globals' *_complete_ms past this task.
+void nl_retention_mark(const struct nl_state *state, uint64_t *mark, const struct nl_task *task);
 
 // ---- search.c ----
 
@@ -654,10 +680,12 @@ int nl_specs_trim(struct nl_apply *a, uint64_t bytes_max, uint32_t limit, uint32
 size_t nl_tail_bytes(const Nodelink__V1__OutputTail *tail);  // NULL: 0
 // Counts the tail of a task that has just ended or was loaded. NL_ENOMEM.
 int nl_tails_add(struct nl_state *state, const struct nl_task_rec *rec);
-// The task is about to go: it is the one that ended first.
+// As nl_ledger_remove.
 void nl_tails_remove(struct nl_state *state, const struct nl_task_rec *rec);
 // Drops tails until all of them are within their bound. NL_ENOMEM.
 int nl_tails_trim(struct nl_apply *a);
+// Moves the bound to bytes_max, or as near to it as dropping `limit` tails allows. NL_ENOMEM.
+int nl_tails_set_max(struct nl_apply *a, uint64_t bytes_max, uint32_t limit, uint32_t *ret_dropped);
 
 // ---- events.c ----
 
@@ -720,6 +748,8 @@ bool nl_task_may_dispatch(const struct nl_state *state, const struct nl_agent *a
                           const struct nl_task *task);
 // Its agent is paused: ends the task if it is pending and its run skips such agents.
 int nl_task_skip_paused(struct nl_apply *a, uint32_t slot);
+// Records that a command of these rules applies.
+void nl_state_raise_rules(struct nl_state *state, uint32_t rules);
 // No stamp of any record is later.
 uint64_t nl_state_peak_ms(const struct nl_state *state);
 // Moves the task to `to` under this epoch of its agent. A pending task fails instead if its owner

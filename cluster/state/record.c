@@ -11,6 +11,9 @@ void nl_globals_to_message(const struct nl_globals *globals, Nodelink__V1__Snaps
     out->rules = globals->rules;
     out->clock_peak_ms = globals->clock_peak_ms;
     out->restored = globals->restored;
+    out->tails_bytes_max = globals->tails_bytes_max;
+    out->tasks_complete_ms = globals->tasks_complete_ms;
+    out->tails_complete_ms = globals->tails_complete_ms;
 }
 
 const ProtobufCMessage *nl_node_message(const void *record, struct nl_record_message *message) {
@@ -97,6 +100,7 @@ void nl_task_to_message(const struct nl_task *task, Nodelink__V1__TaskRecord *ou
     out->earlier = task->earlier;
     out->late_result = task->late_result;
     out->tail = task->tail;
+    out->producer = task->producer;
 }
 
 const ProtobufCMessage *nl_task_message(const void *record, struct nl_record_message *message) {

@@ -259,6 +259,7 @@ static int fill_task(struct nl_task *task, const Nodelink__V1__TaskRecord *m) {
     NL_TASK_NUMBERS(COPY)
 #undef COPY
     task->order = m->order;
+    task->producer = m->producer;
     return NL_OK;
 }
 
@@ -302,10 +303,7 @@ int nl_task_load(const struct nl_reader *r, const void *record) {
         return rv;
     }
     agent->agent.tasks_active += !nl_task_is_terminal(rec->task.state);
-    if (nl_task_is_terminal(rec->task.state)) {
-        rv = nl_specs_ended(state, rec);
-    }
-    return rv == NL_OK ? nl_tails_add(state, rec) : rv;
+    return nl_task_is_terminal(rec->task.state) ? nl_retention_add(state, rec) : NL_OK;
 }
 
 // Their order is checked with all else that records say of each other (nl_check_loaded).
@@ -526,7 +524,12 @@ static int read_body(struct nl_reader *r, const Nodelink__V1__SnapshotHeader *he
     }
     r->state->index = header->index;
     r->state->clock_ms = header->clock_ms;
-    r->state->globals = (struct nl_globals){header->rules, header->clock_peak_ms, header->restored};
+    r->state->globals = (struct nl_globals){.rules = header->rules,
+                                            .clock_peak_ms = header->clock_peak_ms,
+                                            .restored = header->restored,
+                                            .tails_bytes_max = header->tails_bytes_max,
+                                            .tasks_complete_ms = header->tasks_complete_ms,
+                                            .tails_complete_ms = header->tails_complete_ms};
     r->state->access_index = header->index;
     int rv = nl_table_reserve(&r->state->tasks, header->tasks);
     uint64_t records = header->events;

@@ -28,22 +28,20 @@ int nl_specs_ended(struct nl_state *state, const struct nl_task_rec *rec) {
         return NL_OK;
     }
     state->counts.specs_large++;
-    return nl_ended_push(state, &state->specs[nl_task_has_failed(&rec->task)], rec);
+    return nl_ledger_add(state, NL_LEDGER_SPECS, rec, rec->task.spec_bytes);
 }
 
-static void pop(struct nl_state *state, struct nl_ended *specs) {
-    nl_ended_pop(state, specs);
+static void pop(struct nl_state *state, const struct nl_task_rec *rec) {
+    nl_ledger_remove(state, NL_LEDGER_SPECS, rec, rec->task.spec_bytes);
     state->counts.specs_large--;
 }
 
 void nl_specs_remove(struct nl_state *state, const struct nl_task_rec *rec) {
-    struct nl_ended *specs = &state->specs[nl_task_has_failed(&rec->task)];
     state->counts.specs_bytes -= rec->task.spec_bytes;
     state->counts.specs_trimmed -= nl_task_spec_trimmed(&rec->task);
     state->counts.specs_traced -= rec->task.spec->traceparent[0] != '\0';
     if (is_large(&rec->task)) {
-        assert(specs->count > 0 && specs->heap[0].slot == rec->head.slot);
-        pop(state, specs);
+        pop(state, rec);
     }
 }
 
@@ -78,13 +76,12 @@ static Nodelink__V1__TaskSpec *rest_of(const struct nl_apply *a,
 static int trim_first(struct nl_apply *a) {
     struct nl_state *state = a->state;
     struct nl_task_rec *rec;
-    struct nl_ended *specs = nl_ended_first(state, state->specs);
-    int rv = nl_task_edit(state, specs->heap[0].slot, &rec);
+    int rv = nl_task_edit(state, nl_ledger_next(state, NL_LEDGER_SPECS, NL_BY_TOTAL), &rec);
     Nodelink__V1__TaskSpec *rest = rv == NL_OK ? rest_of(a, rec->task.spec) : NULL;
     if (rest == NULL) {
         return NL_ENOMEM;
     }
-    pop(state, specs);
+    pop(state, rec);
     state->counts.specs_bytes -= rec->task.spec_bytes;
     state->counts.specs_traced -= rec->task.spec->traceparent[0] != '\0';
     nl_release(state, rec->task.spec);
@@ -97,7 +94,7 @@ int nl_specs_trim(struct nl_apply *a, uint64_t bytes_max, uint32_t limit, uint32
     struct nl_state *state = a->state;
     int rv = NL_OK;
     for (*ret_trimmed = 0; rv == NL_OK && *ret_trimmed < limit; ++*ret_trimmed) {
-        if (state->counts.specs_bytes <= bytes_max || nl_ended_first(state, state->specs) == NULL) {
+        if (state->counts.specs_bytes <= bytes_max || state->counts.specs_large == 0) {
             break;
         }
         rv = trim_first(a);

@@ -45,6 +45,9 @@ int nl_state_new(const struct nl_state_limits *limits, struct nl_state **ret) {
         nl_table_init(&state->tables[i], has_id ? type->key_at : 0);
         state->tables[i].type = type;
     }
+    for (size_t i = 0; i < NL_LEDGERS; i++) {
+        nl_table_init(&state->ledgers[i].accounts, 0);
+    }
     *ret = state;
     return NL_OK;
 }
@@ -68,9 +71,8 @@ void nl_state_free(struct nl_state *state) {
         free_records(state, &state->tables[i]);
     }
     free(state->gone.list);
-    for (int failed = 0; failed < 2; failed++) {
-        free(state->tails[failed].heap);
-        free(state->specs[failed].heap);
+    for (size_t i = 0; i < NL_LEDGERS; i++) {
+        nl_ledger_close(&state->ledgers[i]);
     }
     nl_events_close(&state->events);
     free(state);
@@ -97,6 +99,16 @@ uint64_t nl_state_peak_ms(const struct nl_state *state) {
 
 bool nl_state_is_safe(const struct nl_state *state) {
     return state->globals.rules >= NL_STATE_RULES_SAFE;
+}
+
+void nl_state_raise_rules(struct nl_state *state, uint32_t rules) {
+    if (rules < NL_STATE_RULES_SAFE || rules <= state->globals.rules) {
+        return;
+    }
+    if (!nl_state_is_safe(state)) {  // earlier rules did not record what they removed
+        state->globals.tasks_complete_ms = state->clock_ms;
+    }
+    state->globals.rules = rules;
 }
 
 void nl_state_counts(const struct nl_state *state, struct nl_state_counts *ret) {

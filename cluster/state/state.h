@@ -112,6 +112,9 @@ struct nl_task {
     int32_t pid;
     Nodelink__V1__AttemptRecords *earlier;  // attempts before this one, or NULL
     Nodelink__V1__OutputTail *tail;         // of the last output; or NULL
+    // For retention: a hash of its schedule, or else of its user. 0: it has not ended, or did so
+    // before NL_STATE_RULES_SAFE.
+    uint64_t producer;
 };
 // Its numbers that are called the same in snapshot.proto's TaskRecord and control.proto's Task. A
 // new one is copied to and from both when it is named here.
@@ -244,7 +247,7 @@ struct nl_state_limits {
     uint32_t agents_max;                  // 0: 100000
     uint32_t outcomes_per_proposer_max;   // window of de-duplication; 0: 65536
     uint32_t events_max;                  // changes remembered; 0: 65536
-    uint64_t tails_bytes_max;  // of all tails; beyond it those that ended first go; 0: 64 MiB
+    uint64_t tails_bytes_max;             // of all tails, until a TaskPrune sets it; 0: 64 MiB
 };
 
 // The limits are part of the state machine: equal on all replicas. NL_ENOMEM.
@@ -509,6 +512,15 @@ uint64_t nl_state_oldest_finished_ms(const struct nl_state *state);
 // The ended task that would go next by this command; NULL: none would.
 const struct nl_task *nl_state_prunes(const struct nl_state *state,
                                       const Nodelink__V1__TaskPrune *m);
+// The current bound on counts.tails_bytes.
+uint64_t nl_state_tails_max(const struct nl_state *state);
+// How far back from now_ms the history reaches. 0: unknown, or there is no ended task.
+struct nl_history {
+    uint64_t tasks_ms;   // retention has removed no task that ended within this time
+    uint64_t output_ms;  // nor the tail of one
+    uint64_t oldest_ms;  // since the oldest remaining task ended
+};
+struct nl_history nl_state_history(const struct nl_state *state, uint64_t now_ms);
 
 // ---- events ----------------------------------------------------------------
 

@@ -94,7 +94,7 @@ static bool is_frozen(const struct nl_state *state, uint32_t generation) {
 // Makes the slot's page ours to write.
 static int thaw_page(struct nl_state *state, struct nl_table *table, uint32_t slot) {
     struct nl_page **at = &table->pages[slot / NL_PAGE_SLOTS];
-    if (!is_frozen(state, (*at)->generation)) {
+    if (table->type == NULL || !is_frozen(state, (*at)->generation)) {
         return NL_OK;
     }
     struct nl_page *copy = malloc(sizeof *copy);

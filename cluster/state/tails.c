@@ -1,4 +1,4 @@
-// The last output of ended tasks, kept with them up to a bound over all (ended.c).
+// The last output of ended tasks, kept with them up to a bound over all (ledger.c).
 
 #include "cluster/state/internal.h"
 
@@ -11,40 +11,52 @@ int nl_tails_add(struct nl_state *state, const struct nl_task_rec *rec) {
         return NL_OK;
     }
     state->counts.tails_bytes += nl_tail_bytes(rec->task.tail);
-    return nl_ended_push(state, &state->tails[nl_task_has_failed(&rec->task)], rec);
-}
-
-// Takes the top off; its record is still there.
-static void pop(struct nl_state *state, struct nl_ended *tails) {
-    const struct nl_task *task = &nl_task_at(state, tails->heap[0].slot)->task;
-    state->counts.tails_bytes -= nl_tail_bytes(task->tail);
-    nl_ended_pop(state, tails);
+    return nl_ledger_add(state, NL_LEDGER_TAILS, rec, nl_tail_bytes(rec->task.tail));
 }
 
 void nl_tails_remove(struct nl_state *state, const struct nl_task_rec *rec) {
-    struct nl_ended *tails = &state->tails[nl_task_has_failed(&rec->task)];
     if (rec->task.tail != NULL) {
-        assert(tails->count > 0 && tails->heap[0].slot == rec->head.slot);
-        pop(state, tails);
+        state->counts.tails_bytes -= nl_tail_bytes(rec->task.tail);
+        nl_ledger_remove(state, NL_LEDGER_TAILS, rec, nl_tail_bytes(rec->task.tail));
     }
 }
 
-int nl_tails_trim(struct nl_apply *a) {
+uint64_t nl_state_tails_max(const struct nl_state *state) {
+    uint64_t set = state->globals.tails_bytes_max;
+    return set != 0 ? set : state->limits.tails_bytes_max;
+}
+
+static int drop_next(struct nl_apply *a) {
     struct nl_state *state = a->state;
-    while (state->counts.tails_bytes > state->limits.tails_bytes_max) {
-        struct nl_task_rec *rec;
-        struct nl_ended *tails = nl_ended_first(state, state->tails);
-        int rv = nl_task_edit(state, tails->heap[0].slot, &rec);
-        if (rv != NL_OK) {
-            return rv;
-        }
-        pop(state, tails);
-        nl_release(state, rec->task.tail);
-        rec->task.tail = NULL;
-        rv = nl_task_commit(a, rec, rec->task.state);
-        if (rv != NL_OK) {
-            return rv;
-        }
+    struct nl_task_rec *rec;
+    int rv = nl_task_edit(state, nl_ledger_next(state, NL_LEDGER_TAILS, NL_BY_TOTAL), &rec);
+    if (rv != NL_OK) {
+        return rv;
     }
-    return NL_OK;
+    nl_tails_remove(state, rec);
+    nl_retention_mark(state, &state->globals.tails_complete_ms, &rec->task);
+    nl_release(state, rec->task.tail);
+    rec->task.tail = NULL;
+    return nl_task_commit(a, rec, rec->task.state);
+}
+
+int nl_tails_trim(struct nl_apply *a) {
+    int rv = NL_OK;
+    while (rv == NL_OK && a->state->counts.tails_bytes > nl_state_tails_max(a->state)) {
+        rv = drop_next(a);
+    }
+    return rv;
+}
+
+// A lower bound takes effect in steps, so that no single command has to drop a million tails.
+int nl_tails_set_max(struct nl_apply *a, uint64_t bytes_max, uint32_t limit,
+                     uint32_t *ret_dropped) {
+    const uint64_t *bytes = &a->state->counts.tails_bytes;
+    int rv = NL_OK;
+    for (*ret_dropped = 0; rv == NL_OK && *ret_dropped<limit && * bytes> bytes_max;
+         ++*ret_dropped) {
+        rv = drop_next(a);
+    }
+    a->state->globals.tails_bytes_max = *bytes > bytes_max ? *bytes : bytes_max;
+    return rv;
 }

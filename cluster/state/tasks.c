@@ -122,6 +122,7 @@ static void retire(struct nl_state *state, struct nl_task_rec *rec, struct nl_ag
     uint32_t *active = &nl_table_link(&state->agents, agent->head.slot)->active;
     nl_order_remove(&state->tasks, NL_ORDER_LIFE, active, slot);
     rec->task.finished_ms = state->clock_ms;
+    nl_retention_assign(state, &rec->task);
     nl_task_order(state, &rec->task, NL_ORDER_LIFE);
     state->counts.tasks_terminal++;
     state->counts.tasks_held -= rec->task.held;
@@ -152,8 +153,7 @@ int nl_task_commit(struct nl_apply *a, struct nl_task_rec *rec, enum nl_task_sta
     nl_emit_task(a, NL_EFFECT_TASK, &rec->task, old);
     if (agent != NULL) {
         nl_agent_commit(a, agent, agent->agent.connection);
-        int rv = nl_specs_ended(state, rec);
-        rv = rv == NL_OK ? nl_tails_add(state, rec) : rv;
+        int rv = nl_retention_add(state, rec);
         return rv == NL_OK ? nl_runs_task_ended(a, &rec->task) : rv;
     }
     return NL_OK;
@@ -220,8 +220,7 @@ int nl_task_remove(struct nl_apply *a, uint32_t slot) {
     if (rv != NL_OK) {
         return rv;
     }
-    nl_tails_remove(state, rec);  // while its id can be found by its slot
-    nl_specs_remove(state, rec);
+    nl_retention_remove(state, rec);  // while its id can be found by its slot
     nl_table_link(&state->tasks, slot)->traits = 0;
     rv = nl_table_remove(state, &state->tasks, slot);
     if (rv != NL_OK) {

@@ -134,10 +134,14 @@ const struct nl_config_key nl_settings_keys[] = {
     RANGE("retention-time", DURATION, retention_time_ms, "24h", "RETENTION_TIME",
           "How long to keep finished tasks.", 1000, 0),
     RANGE("retention-count", U64, retention_count, "100000", "RETENTION_COUNT",
-          "Maximum number of finished tasks to keep.", 1, 10000000),
+          "Maximum number of finished tasks to keep. Beyond it, the user or schedule with the most "
+          "tasks loses its oldest ones first.", 1, 10000000),
     RANGE("retention-failed-time", DURATION, retention_failed_ms, "7d", "RETENTION_FAILED_TIME",
           "How long to keep failed and timed-out tasks (up to 10% of retention-count, in "
           "addition to the other finished tasks).", 1000, 0),
+    RANGE("retention-output-size", SIZE, retention_output_size, "64MiB", "RETENTION_OUTPUT_SIZE",
+          "Maximum total size of the output that the cluster stores with finished tasks. Every "
+          "node keeps it in memory.", 1024 * 1024, 1024 * 1024 * 1024),
     RANGE("specs-max", SIZE, specs_max, "256MiB", "SPECS_MAX",
           "Maximum total size of stored task requests (commands, arguments, environment). The "
           "requests of finished tasks are trimmed first. If unfinished tasks alone reach the "
@@ -242,7 +246,7 @@ static const char *const reloadable[] = {
     "leaderless-grace", "rebalance-after", "node-down-after",
     "unreachable-after",
     "disconnect-grace", "leave-orphans", "record-sessions", "agent-ping-interval", "retention-time",
-    "retention-failed-time",
+    "retention-failed-time", "retention-output-size",
     "retention-count", "specs-max", "uploads-max", "backup-dir", "backup-every", "backup-keep",
     "agents-max", "watches-max", "transfer-memory-max", "reader-timeout", "drain-notice",
     "limit-submits", "limit-reads", "limit-connections", "limit-agent-submits",

@@ -40,7 +40,7 @@ struct nl_settings {
     bool leave_orphans, record_sessions;
     uint64_t reader_timeout_ms;
     uint64_t agent_ping_interval_ms, retention_time_ms, retention_failed_ms, retention_count;
-    uint64_t specs_max;  // bytes
+    uint64_t specs_max, retention_output_size;  // bytes
     uint64_t uploads_max;
     uint64_t transfer_memory_max;
     uint64_t audit_max;  // bytes; 0: none is kept

@@ -86,6 +86,10 @@ static void fill_work(struct nl_server *server, Nodelink__V1__FleetStatus *ret) 
         nl_state_schedule_view(state, record, &view);
         ret->schedules_failing += nl_schedule_health(&view.record, now_ms) >= NL_SCHEDULE_LATE;
     }
+    struct nl_history history = nl_state_history(state, now_ms);
+    ret->history_tasks_ms = history.tasks_ms;
+    ret->history_output_ms = history.output_ms;
+    ret->history_oldest_ms = history.oldest_ms;
     ret->held = nl_state_held(state, NULL, NULL);
     ret->tasks_untracked = nl_sessions_untracked(server->sessions, NULL, NULL);
 }

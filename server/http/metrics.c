@@ -52,6 +52,20 @@ static const char *agent_label(int connection) {
     return nl_agent_connection_name((enum nl_agent_connection)connection);
 }
 
+static void write_history(struct nl_server *server, struct nl_metrics *m) {
+    struct nl_history history =
+        nl_state_history(nl_cluster_state(server->cluster), nl_cluster_wall_ms(server->cluster));
+    nl_metrics_family(m, NL_METRICS_GAUGE, "nodelink_history_seconds",
+                      "How far back the cluster has every finished task, and all stored output.");
+    if (history.tasks_ms != 0) {
+        nl_metrics_count(m, history.tasks_ms / 1000, "of", "tasks", NULL);
+        nl_metrics_count(m, history.output_ms / 1000, "of", "output", NULL);
+    }
+    nl_metrics_gauge(m, "nodelink_oldest_task_age_seconds",
+                     "Time since the oldest stored task finished.",
+                     (double)history.oldest_ms / 1000);
+}
+
 // As replicated: every node shows the same.
 static void write_state(struct nl_server *server, struct nl_metrics *m) {
     const struct nl_state *state = nl_cluster_state(server->cluster);
@@ -67,6 +81,7 @@ static void write_state(struct nl_server *server, struct nl_metrics *m) {
     }
     nl_metrics_gauge(m, "nodelink_tails_bytes", "Bytes of task output stored in the cluster.",
                      (double)counts.tails_bytes);
+    write_history(server, m);
     nl_metrics_family(m, NL_METRICS_GAUGE, "nodelink_specs_bytes",
                       "Bytes of stored task requests, for unfinished and for finished tasks.");
     nl_metrics_count(m, counts.specs_active_bytes, "of", "unfinished", NULL);

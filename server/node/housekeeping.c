@@ -132,13 +132,9 @@ static void on_pruned(void *user, int result, struct nl_outcome outcome, uint64_
 }
 
 static void prune(struct nl_housekeeping *h, uint64_t now) {
-    const struct nl_settings *settings = h->server->settings;
     struct nl_cluster *cluster = h->server->cluster;
-    uint32_t rules = nl_cluster_rules(cluster, NULL);
-    const struct nl_retention keep = {
-        settings->retention_time_ms, settings->retention_count,
-        rules >= NL_STATE_RULES_TRIM ? settings->specs_max : 0,
-        rules >= NL_STATE_RULES_HOSTS ? settings->retention_failed_ms : 0};
+    const struct nl_retention keep =
+        nl_housekeeper_retention(h->server->settings, nl_cluster_rules(cluster, NULL));
     Nodelink__V1__TaskPrune m;
     if (h->pruning || now < h->next_prune_ms ||
         !nl_housekeeper_prune(nl_cluster_state(cluster), nl_cluster_wall_ms(cluster), &keep, &m)) {

@@ -6,6 +6,7 @@
 
 #include "common/base/err.h"
 #include "common/proto/messages.h"
+#include "server/base/settings.h"
 
 // A pruned task costs every node a few microseconds of its loop, and all of a command's go at once.
 enum { AGAIN_MS = 1000, PRUNE_MAX = 250, PART_OF_FAILED = 10 };
@@ -301,6 +302,15 @@ bool nl_housekeeper_next(struct nl_housekeeper *hk, uint64_t now_ms, const struc
     return false;
 }
 
+struct nl_retention nl_housekeeper_retention(const struct nl_settings *settings, uint32_t rules) {
+    return (struct nl_retention){
+        .time_ms = settings->retention_time_ms,
+        .count = settings->retention_count,
+        .specs_bytes_max = rules >= NL_STATE_RULES_TRIM ? settings->specs_max : 0,
+        .failed_time_ms = rules >= NL_STATE_RULES_HOSTS ? settings->retention_failed_ms : 0,
+        .tails_bytes_max = rules >= NL_STATE_RULES_SAFE ? settings->retention_output_size : 0};
+}
+
 bool nl_housekeeper_prune(const struct nl_state *state, uint64_t wall_ms,
                           const struct nl_retention *keep, Nodelink__V1__TaskPrune *ret) {
     struct nl_state_counts counts;
@@ -310,14 +320,16 @@ bool nl_housekeeper_prune(const struct nl_state *state, uint64_t wall_ms,
                  counts.specs_large > 0;
     uint64_t oldest_run = nl_state_oldest_run_ms(state);
     bool runs = oldest_run != 0 && oldest_run < before;
+    bool tails = keep->tails_bytes_max > 0 && keep->tails_bytes_max != nl_state_tails_max(state);
     nodelink__v1__task_prune__init(ret);
     ret->finished_before_ms = before;
     ret->keep_max = keep->count;
     ret->specs_bytes_max = keep->specs_bytes_max;
+    ret->tails_bytes_max = keep->tails_bytes_max;
     ret->limit = PRUNE_MAX;
     if (keep->failed_time_ms > keep->time_ms) {
         ret->failed_keep_max = keep->count / PART_OF_FAILED;
         ret->failed_before_ms = wall_ms > keep->failed_time_ms ? wall_ms - keep->failed_time_ms : 0;
     }
-    return trims || runs || nl_state_prunes(state, ret) != NULL;
+    return trims || runs || tails || nl_state_prunes(state, ret) != NULL;
 }

@@ -14,6 +14,7 @@
 #include "cluster/state/state.h"
 
 struct nl_housekeeper;
+struct nl_settings;
 
 struct nl_housekeeping_times {
     uint64_t unreachable_after_ms, disconnect_grace_ms;
@@ -57,7 +58,10 @@ struct nl_retention {
     // Of those that failed or timed out a tenth of `count` stay so long, beyond the others. 0: a
     // node knows nothing of that.
     uint64_t failed_time_ms;
+    uint64_t tails_bytes_max;  // 0: unchanged, because some node does not support the setting
 };
+// The settings, without those that feature version `rules` does not support.
+struct nl_retention nl_housekeeper_retention(const struct nl_settings *settings, uint32_t rules);
 // Which ended tasks are to go or to be trimmed: fills *ret and returns true if there are any.
 // wall_ms: for ages.
 bool nl_housekeeper_prune(const struct nl_state *state, uint64_t wall_ms,

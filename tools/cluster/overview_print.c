@@ -204,6 +204,15 @@ static void print_fleet(const struct nl_overview *o, FILE *out) {
             " ended\n",
             f->tasks_running, f->tasks_pending + f->tasks_dispatched, f->tasks_unknown,
             f->tasks_terminal);
+    if (f->history_tasks_ms != 0 && f->history_oldest_ms != 0) {
+        char tasks[32], output[32], oldest[32];
+        fprintf(out,
+                "HISTORY all tasks of the last %s / all stored output of the last %s / oldest task "
+                "%s\n",
+                nl_format_age(tasks, f->history_tasks_ms),
+                nl_format_age(output, f->history_output_ms),
+                nl_format_age(oldest, f->history_oldest_ms));
+    }
 }
 
 static void print_view(const struct nl_overview *o, FILE *out) {

@@ -295,7 +295,8 @@ static void a_journals_task_is_left_to_its_agent(void **state) {
 static void old_tasks_and_too_many_of_them_go(void **state) {
     (void)state;
     Nodelink__V1__TaskPrune prune;
-    const struct nl_retention one = {1000, 1, 0, 0}, two = {1000, 2, 0, 0}, three = {1000, 3, 0, 0};
+    const struct nl_retention one = {1000, 1, 0, 0, 0}, two = {1000, 2, 0, 0, 0},
+                              three = {1000, 3, 0, 0, 0};
     fx_register(&fx, (struct fx_hello){.agent = "a1"});
     assert_false(nl_housekeeper_prune(fx.state, 1000000, &one, &prune));
     for (int i = 0; i < 3; i++) {
@@ -315,7 +316,7 @@ static void old_tasks_and_too_many_of_them_go(void **state) {
 static void of_failed_ones_some_stay_longer(void **state) {
     (void)state;
     Nodelink__V1__TaskPrune prune;
-    struct nl_retention keep = {1000, 10, 0, 5000};
+    struct nl_retention keep = {1000, 10, 0, 5000, 0};
     fx_register(&fx, (struct fx_hello){.agent = "a1"});
     fx_submit(&fx, "bad", "a1", "false", 0);
     fx_finish(&fx, "bad", "a1", 1, NODELINK__V1__TASK_RESULT__KIND__EXITED, 1);
@@ -340,7 +341,7 @@ static void large_specs_are_trimmed_when_all_take_too_much(void **state) {
     (void)state;
     static char cmd[3000];
     Nodelink__V1__TaskPrune prune;
-    struct nl_retention keep = {1000000, 100, 0, 0};
+    struct nl_retention keep = {1000000, 100, 0, 0, 0};
     memset(cmd, 'x', sizeof cmd - 1);
     fx_register(&fx, (struct fx_hello){.agent = "a1"});
     fx_submit(&fx, "active", "a1", cmd, 0);

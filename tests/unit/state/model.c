@@ -76,6 +76,7 @@ static void change(struct model *model, struct model_task *t, int state, const c
     set_text(t->reason, reason);
     if (state >= NL_TASK_COMPLETED) {
         t->finished_ms = model->clock_ms;
+        t->producer = model->fair;
         model_agent(model, t->agent)->tasks_finished++;
     }
 }
@@ -675,30 +676,6 @@ static void finish_late(struct model *model, struct model_task *t, uint32_t atte
     }
 }
 
-// Beyond the bound tails go, of the tasks that ended first.
-static void trim_tails(struct model *model) {
-    for (;;) {
-        struct model_task *first = NULL;
-        uint64_t total = 0;
-        for (int i = 0; i < MODEL_TASKS; i++) {
-            struct model_task *t = &model->tasks[i];
-            if (!t->used || t->tail_len == 0) {
-                continue;
-            }
-            total += t->tail_bytes;
-            if (first == NULL || t->finished_ms < first->finished_ms ||
-                (t->finished_ms == first->finished_ms && strcmp(t->id, first->id) < 0)) {
-                first = t;
-            }
-        }
-        if (total <= model->limits.tails_bytes_max) {
-            return;
-        }
-        first->tail_len = 0;
-        first->version++;
-    }
-}
-
 static void keep_tail(struct model *model, struct model_task *t,
                       const Nodelink__V1__OutputTail *tail) {
     size_t bytes = tail == NULL ? 0 : tail->stdout.len + tail->stderr.len;
@@ -708,7 +685,7 @@ static void keep_tail(struct model *model, struct model_task *t,
     assert(nodelink__v1__output_tail__get_packed_size(tail) <= sizeof t->tail);
     t->tail_len = nodelink__v1__output_tail__pack(tail, t->tail);
     t->tail_bytes = bytes;
-    trim_tails(model);
+    model_trim_tails(model);
 }
 
 static void finish_checked(struct model *model, struct model_task *t,
@@ -864,6 +841,7 @@ void model_apply(struct model *model, const Command *c) {
     }
     model->clock_ms = c->time_ms > model->clock_ms ? c->time_ms : model->clock_ms;
     model->rules = c->rules;
+    model->fair = model->fair || c->rules >= 15;
     if (has_bad_text(c)) {
         answer(model, NL_OUTCOME_INVALID, 0);
     } else {

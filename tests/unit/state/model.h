@@ -50,6 +50,7 @@ struct model_task {
     bool cancel_requested;
     char cancel_reason[MODEL_TEXT], reason[MODEL_TEXT];
     int32_t pid;
+    int producer;  // 0 if it ended before the model was `fair`
 };
 
 struct model_agent {
@@ -97,6 +98,7 @@ struct model {
     struct nl_state_limits limits;
     uint64_t clock_ms;
     uint32_t rules;  // of the command
+    bool fair;       // a command of feature version 15 has applied
     struct model_task tasks[MODEL_TASKS];
     struct model_agent agents[MODEL_AGENTS];
     struct model_node nodes[MODEL_NODES];
@@ -123,5 +125,6 @@ void model_remember(struct model *model, struct model_proposer *p, const Nodelin
 
 // model_prune.c. NULL: none goes.
 struct model_task *model_next_to_go(struct model *model, const Nodelink__V1__TaskPrune *m);
+void model_trim_tails(struct model *model);
 
 #endif

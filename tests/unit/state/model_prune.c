@@ -1,49 +1,83 @@
-// Which ended task a TaskPrune lets go next.
+// Which ended task, or which tail, is removed next.
 
+#include <assert.h>
 #include <string.h>
 
 #include "tests/unit/state/model.h"
 
-// How many ended tasks there are, in all and that failed; and the one that ended first. `spare`:
-// not one that failed.
-static struct model_task *oldest_finished(struct model *model, bool spare, uint64_t *ret_terminal,
-                                          uint64_t *ret_failed) {
-    struct model_task *oldest = NULL;
-    *ret_terminal = *ret_failed = 0;
-    for (int i = 0; i < MODEL_TASKS; i++) {
-        struct model_task *t = &model->tasks[i];
-        if (!t->used || t->state < NL_TASK_COMPLETED) {
-            continue;
-        }
-        bool failed = t->state == NL_TASK_FAILED || t->state == NL_TASK_TIMED_OUT;
-        ++*ret_terminal;
-        *ret_failed += failed;
-        if (!(spare && failed) &&
-            (oldest == NULL || t->finished_ms < oldest->finished_ms ||
-             (t->finished_ms == oldest->finished_ms && strcmp(t->id, oldest->id) < 0))) {
-            oldest = t;
-        }
-    }
-    return oldest;
+enum { PRODUCERS = 2, ANYBODY = -1 };
+enum { SUCCESSES = 1, FAILURES = 2, BOTH = 3 };
+
+struct holding {
+    uint64_t size;
+    struct model_task *oldest;
+};
+
+static bool older(const struct model_task *a, const struct model_task *b) {
+    return a != NULL && (b == NULL || a->finished_ms < b->finished_ms ||
+                         (a->finished_ms == b->finished_ms && strcmp(a->id, b->id) < 0));
 }
 
-// Of the failed ones the last failed_keep_max are no part of what keep_max counts, and stay unless
-// they are too old.
+// Ended tasks, or the bytes of their tails.
+static struct holding holding(struct model *model, bool tails, int producer, int kinds) {
+    struct holding h = {0};
+    for (int i = 0; i < MODEL_TASKS; i++) {
+        struct model_task *t = &model->tasks[i];
+        int kind =
+            t->state == NL_TASK_FAILED || t->state == NL_TASK_TIMED_OUT ? FAILURES : SUCCESSES;
+        if (t->used && t->state >= NL_TASK_COMPLETED && (!tails || t->tail_len > 0) &&
+            (producer == ANYBODY || producer == t->producer) && (kinds & kind) != 0) {
+            h.size += tails ? t->tail_bytes : 1;
+            h.oldest = older(t, h.oldest) ? t : h.oldest;
+        }
+    }
+    return h;
+}
+
+// From the largest producer; its successes first, while they are more than half of its tasks or a
+// tenth of its output.
+static struct model_task *of_largest(struct model *model, bool tails, int kinds) {
+    struct holding most = {0};
+    for (int producer = 0; producer < PRODUCERS; producer++) {
+        struct holding h = holding(model, tails, producer, kinds);
+        if (h.size > most.size || (h.size == most.size && older(h.oldest, most.oldest))) {
+            most = h;
+        }
+    }
+    assert(most.oldest != NULL);
+    struct holding good = holding(model, tails, most.oldest->producer, kinds & SUCCESSES);
+    uint64_t reserve = tails ? (most.size + 9) / 10 : (most.size + 1) / 2;
+    return model->fair && good.size > reserve ? good.oldest : most.oldest;
+}
+
+// Of the failed ones failed_keep_max are no part of what keep_max counts, and stay unless they are
+// too old.
 struct model_task *model_next_to_go(struct model *model, const Nodelink__V1__TaskPrune *m) {
-    uint64_t terminal, failed;
-    struct model_task *t = oldest_finished(model, false, &terminal, &failed);
-    bool few = failed <= m->failed_keep_max;
-    for (int i = 0; few && i < MODEL_TASKS; i++) {
-        const struct model_task *f = &model->tasks[i];
-        few = !f->used || (f->state != NL_TASK_FAILED && f->state != NL_TASK_TIMED_OUT) ||
-              f->finished_ms >= m->failed_before_ms;
+    struct holding good = holding(model, false, ANYBODY, SUCCESSES);
+    struct holding bad = holding(model, false, ANYBODY, FAILURES);
+    bool many = bad.size > m->failed_keep_max;
+    struct model_task *t = NULL;
+    if (bad.size > 0 &&
+        (m->failed_keep_max == 0 || bad.oldest->finished_ms < m->failed_before_ms)) {
+        t = bad.oldest;
+    } else if (many) {
+        t = of_largest(model, false, FAILURES);
     }
-    if (few) {
-        t = oldest_finished(model, true, &terminal, &failed);
+    t = older(t, good.oldest) ? t : good.oldest;
+    if (t != NULL && t->finished_ms < m->finished_before_ms) {
+        return t;
     }
-    terminal -= failed < m->failed_keep_max ? failed : m->failed_keep_max;
-    return t != NULL && (t->finished_ms < m->finished_before_ms ||
-                         (m->keep_max != 0 && terminal > m->keep_max))
-               ? t
-               : NULL;
+    uint64_t counted = good.size + (many ? bad.size - m->failed_keep_max : 0);
+    if (m->keep_max == 0 || counted <= m->keep_max) {
+        return NULL;
+    }
+    return model->fair ? of_largest(model, false, many ? BOTH : SUCCESSES) : t;
+}
+
+void model_trim_tails(struct model *model) {
+    while (holding(model, true, ANYBODY, BOTH).size > model->limits.tails_bytes_max) {
+        struct model_task *t = of_largest(model, true, BOTH);
+        t->tail_len = 0;
+        t->version++;
+    }
 }

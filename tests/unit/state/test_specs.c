@@ -235,9 +235,10 @@ static void test_a_trace_makes_no_other_task(void **unused) {
 }
 
 // "a" and "c" fail, "b" and "d" don't; they end at 2010, 2020, ...
-static void end_four(const char *cmd) {
+static void end_four(const char *cmd, uint32_t rules) {
     static const char *const ids[] = {"a", "b", "c", "d"};
     fx_open(&fx, NULL);
+    fx.rules = rules;
     fx_agent(&fx, "host");
     for (size_t i = 0; i < 4; i++) {
         fx_expect(fx_submit(&fx, ids[i], "host", cmd, 0), NL_OUTCOME_OK);
@@ -266,7 +267,7 @@ static void test_failed_ones_stay_longer(void **unused) {
         m.keep_max = rows[i].keep_max;
         m.failed_keep_max = rows[i].failed_keep_max;
         m.failed_before_ms = rows[i].failed_before_ms;
-        end_four("true");
+        end_four("true", NL_STATE_RULES);
         fx_expect(fx_do(&fx, TASK_PRUNE, &m), NL_OUTCOME_OK);
         for (char id[] = "a"; id[0] <= 'd'; id[0]++) {
             if (nl_state_task(fx.state, id) != NULL) {
@@ -278,15 +279,14 @@ static void test_failed_ones_stay_longer(void **unused) {
     }
 }
 
-static void test_failed_or_not_they_are_trimmed_as_they_ended(void **unused) {
-    (void)unused;
+static void expect_trimmed_in_order(uint32_t rules, const char *order) {
     static char cmd[2000];
     struct nl_state_counts counts;
     Nodelink__V1__TaskPrune m = NODELINK__V1__TASK_PRUNE__INIT;
     memset(cmd, 'x', sizeof cmd - 1);
-    end_four(cmd);
-    fx.rules = NL_STATE_RULES_TRIM;
-    for (char id[] = "a"; id[0] <= 'd'; id[0]++) {
+    end_four(cmd, rules);
+    for (; *order != '\0'; order++) {
+        const char id[] = {*order, '\0'};
         nl_state_counts(fx.state, &counts);
         m.specs_bytes_max = counts.specs_bytes;
         assert_int_equal(fx_do(&fx, TASK_PRUNE, &m).value, 0);
@@ -295,6 +295,12 @@ static void test_failed_or_not_they_are_trimmed_as_they_ended(void **unused) {
         assert_true(nl_task_spec_trimmed(nl_state_task(fx.state, id)));
     }
     fx_close(&fx);
+}
+
+static void test_successes_are_trimmed_first_from_version_15(void **unused) {
+    (void)unused;
+    expect_trimmed_in_order(NL_STATE_RULES_TRIM, "abcd");
+    expect_trimmed_in_order(NL_STATE_RULES_SAFE, "bdac");
 }
 
 // Of agent "a", and so many bytes when it is encoded.
@@ -340,7 +346,7 @@ int main(void) {
         cmocka_unit_test(test_a_trace_makes_no_other_task),
         cmocka_unit_test(test_earlier_versions_come_to_the_same_state),
         cmocka_unit_test(test_failed_ones_stay_longer),
-        cmocka_unit_test(test_failed_or_not_they_are_trimmed_as_they_ended),
+        cmocka_unit_test(test_successes_are_trimmed_first_from_version_15),
         cmocka_unit_test(test_sizes_to_the_byte),
     };
     return cmocka_run_group_tests_name("specs", tests, NULL, NULL);

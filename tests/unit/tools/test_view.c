@@ -538,10 +538,12 @@ static void test_a_fleet(void **state) {
     f.tasks_running = 9;
     f.tasks_unknown = 10;
     f.tasks_terminal = 11;
+    f.history_tasks_ms = 13;
+    f.history_output_ms = 12;
     expect_json(nl_json_fleet(&f),
                 "{'agents':{'total':1,'connected':2,'disconnected':3,'unreachable':4,'lost':5},"
                 "'tasks':{'total':6,'pending':7,'dispatched':8,'running':9,'unknown':10,"
-                "'terminal':11}}");
+                "'terminal':11},'history':{'tasks_ms':13,'output_ms':12,'oldest_ms':null}}");
 }
 
 static void test_names(void **state) {
