@@ -34,6 +34,7 @@ struct label {
     const char *value;  // in the same memory
     enum mode mode;
     bool seen;
+    bool given_apart;  // by nl_selector_narrow, not in a text
 };
 
 struct group {
@@ -60,6 +61,7 @@ struct nl_selector {
     size_t keep_terms, last_keep;  // with '&', of names: how many, and the last one
     bool everybody, sorted;
     bool is_group;
+    struct nl_buf texts, limits;  // as they were given, each with its NUL
     struct finder given, kept;
 };
 
@@ -83,6 +85,8 @@ void nl_selector_free(struct nl_selector *c) {
         free(c->groups[i].name);
     }
     nl_buf_close(&c->storage);
+    nl_buf_close(&c->texts);
+    nl_buf_close(&c->limits);
     free(c->groups);
     free(c->names);
     free(c->wilds);
@@ -349,7 +353,7 @@ static int read_term(struct nl_selector *c, struct term *t, struct nl_selector_e
 }
 
 int nl_selector_add(struct nl_selector *c, const char *text, struct nl_selector_error *ret_error) {
-    int rv = NL_OK;
+    int rv = nl_buf_append(&c->texts, text, strlen(text) + 1);
     for (size_t at = 0; rv == NL_OK && at != SIZE_MAX;) {
         struct term t = next_term(text, &at);
         rv = read_term(c, &t, ret_error);
@@ -359,7 +363,8 @@ int nl_selector_add(struct nl_selector *c, const char *text, struct nl_selector_
 
 int nl_selector_limit(struct nl_selector *c, const char *names,
                       struct nl_selector_error *ret_error) {
-    return add_list(c, names, KEEP, true, ret_error);
+    int rv = nl_buf_append(&c->limits, names, strlen(names) + 1);
+    return rv == NL_OK ? add_list(c, names, KEEP, true, ret_error) : rv;
 }
 
 void nl_selector_groups(struct nl_selector *c, nl_selector_find find, void *user) {
@@ -378,6 +383,9 @@ int nl_selector_narrow(struct nl_selector *c, const char *key, const char *value
     struct nl_buf text = {0};
     int rv = nl_buf_printf(&text, "%s=%s", key, value);
     rv = rv == NL_OK ? add_label(c, (const char *)text.data, text.len, KEEP) : rv;
+    if (rv == NL_OK) {
+        c->labels[c->n_labels - 1].given_apart = true;
+    }
     nl_buf_close(&text);
     return rv;
 }
@@ -442,14 +450,23 @@ static void say(struct opinion *o, enum mode mode, bool fits) {
     o->unkept = o->unkept || (mode == KEEP && !fits);
 }
 
-static void ask_names(struct nl_selector *c, const char *id, struct opinion *o) {
-    size_t from = 0, to = c->n_names, last = 0;
+// The position of the first name that does not sort before `id`.
+static size_t find_name(struct nl_selector *c, const char *id) {
+    size_t from = 0, to = c->n_names;
+    if (!c->sorted) {
+        sort(c);
+    }
     while (from < to) {
         size_t middle = from + (to - from) / 2;
         bool before = strcmp(c->names[middle].id, id) < 0;
         from = before ? middle + 1 : from;
         to = before ? to : middle;
     }
+    return from;
+}
+
+static void ask_names(struct nl_selector *c, const char *id, struct opinion *o) {
+    size_t from = find_name(c, id), last = 0;
     for (; from < c->n_names && strcmp(c->names[from].id, id) == 0; from++) {
         struct name *name = &c->names[from];
         name->seen = true;
@@ -493,10 +510,7 @@ static void ask_labels(struct nl_selector *c, const struct nl_selector_agent *ag
 
 bool nl_selector_takes(struct nl_selector *c, const struct nl_selector_agent *agent) {
     struct opinion o = {.added = c->everybody && !agent->retired};
-    if (!c->sorted) {
-        sort(c);
-    }
-    ask_names(c, agent->id, &o);
+    ask_names(c, agent->id, &o);  // also sorts the labels
     for (size_t i = 0; i < c->n_wilds; i++) {
         struct wild *wild = &c->wilds[i];
         bool fits = nl_pattern_matches(&wild->pattern, agent->id);
@@ -514,10 +528,13 @@ bool nl_selector_takes(struct nl_selector *c, const struct nl_selector_agent *ag
 
 // ---- what nobody has -------------------------------------------------------
 
-size_t nl_selector_unknown(const struct nl_selector *c, const char **ret_name) {
+size_t nl_selector_unknown(struct nl_selector *c, const char **ret_name) {
     const char *last = "";
     size_t n = 0;
     *ret_name = NULL;
+    if (!c->sorted) {  // no agent was asked about
+        sort(c);
+    }
     for (size_t i = 0; i < c->n_names; i++) {
         const struct name *name = &c->names[i];
         if (name->seen || name->optional || strcmp(name->id, last) == 0) {
@@ -554,4 +571,172 @@ bool nl_selector_idle(const struct nl_selector *c, size_t *state, char *out, siz
         }
     }
     return false;
+}
+
+// ---- on behalf of a client -------------------------------------------------
+
+// A node parses the selector again for each page of its reply, on its event loop.
+enum { REMOTE_NAMES_MAX = 10000, REMOTE_BYTES_MAX = 256 * 1024 };
+
+static bool is_small(const struct nl_selector *c) {
+    size_t names = c->n_names, slow = c->n_wilds + c->n_labels;
+    for (size_t i = 0; i < c->n_groups; i++) {
+        const struct nl_selector *group = c->groups[i].choose;
+        names += group->n_names;
+        slow += group->n_wilds + group->n_labels;
+    }
+    return names <= REMOTE_NAMES_MAX && slow <= NL_SELECTOR_TERMS_MAX;
+}
+
+// Counts the texts in the buffer, and points `out` to them unless it is NULL.
+static size_t split(const struct nl_buf *texts, char **out) {
+    size_t n = 0;
+    for (size_t at = 0; at < texts->len; at += strlen((char *)texts->data + at) + 1, n++) {
+        if (out != NULL) {
+            out[n] = (char *)texts->data + at;
+        }
+    }
+    return n;
+}
+
+struct exported {
+    Nodelink__V1__Selector message;
+    Nodelink__V1__Label labels[NL_SELECTOR_TERMS_MAX], *label_list[NL_SELECTOR_TERMS_MAX];
+    Nodelink__V1__GroupSet groups[NL_SELECTOR_TERMS_MAX], *group_list[NL_SELECTOR_TERMS_MAX];
+    char *texts[];
+};
+
+Nodelink__V1__Selector *nl_selector_export(const struct nl_selector *c) {
+    size_t n_texts = split(&c->texts, NULL) + split(&c->limits, NULL);
+    struct exported *e = is_small(c) ? malloc(sizeof *e + n_texts * sizeof *e->texts) : NULL;
+    if (e == NULL) {
+        return NULL;
+    }
+    Nodelink__V1__Selector *m = &e->message;
+    nodelink__v1__selector__init(m);
+    m->all = c->everybody;
+    m->texts = e->texts;
+    m->n_texts = split(&c->texts, m->texts);
+    m->limits = e->texts + m->n_texts;
+    m->n_limits = split(&c->limits, m->limits);
+    m->labels = e->label_list;
+    for (size_t i = 0; i < c->n_labels; i++) {
+        if (c->labels[i].given_apart) {
+            Nodelink__V1__Label *label = m->labels[m->n_labels++] = &e->labels[i];
+            nodelink__v1__label__init(label);
+            label->key = c->labels[i].key;
+            label->value = (char *)(uintptr_t)c->labels[i].value;
+        }
+    }
+    m->groups = e->group_list;
+    for (size_t i = 0; i < c->n_groups; i++) {
+        Nodelink__V1__GroupSet *group = m->groups[m->n_groups++] = &e->groups[i];
+        nodelink__v1__group_set__init(group);
+        group->name = c->groups[i].name + 1;
+        split(&c->groups[i].choose->texts, &group->selection);  // it has one text, or none
+    }
+    if (protobuf_c_message_get_packed_size(&m->base) > REMOTE_BYTES_MAX) {
+        free(e);
+        return NULL;
+    }
+    return m;
+}
+
+struct import {
+    const Nodelink__V1__Selector *message;
+    struct nl_selector *c;
+};
+
+static const char *find_imported(void *user, const char *name) {
+    const struct import *import = user;
+    const Nodelink__V1__Selector *m = import->message;
+    bool has_space = is_small(import->c);
+    for (size_t i = 0; has_space && i < m->n_groups; i++) {
+        if (strcmp(m->groups[i]->name, name) == 0) {
+            return m->groups[i]->selection;
+        }
+    }
+    return NULL;
+}
+
+struct nl_selector *nl_selector_import(const Nodelink__V1__Selector *m) {
+    bool fits = protobuf_c_message_get_packed_size(&m->base) <= REMOTE_BYTES_MAX &&
+                m->n_labels <= NL_SELECTOR_TERMS_MAX && m->n_groups <= NL_SELECTOR_TERMS_MAX;
+    struct nl_selector *c = fits ? nl_selector_new() : NULL;
+    struct import import = {m, c};
+    struct nl_selector_error error;
+    if (c == NULL) {
+        return NULL;
+    }
+    int rv = NL_OK;
+    c->everybody = m->all;
+    nl_selector_groups(c, find_imported, &import);
+    for (size_t i = 0; rv == NL_OK && i < m->n_texts; i++) {
+        rv = nl_selector_add(c, m->texts[i], &error);
+    }
+    nl_selector_groups(c, NULL, NULL);
+    for (size_t i = 0; rv == NL_OK && i < m->n_limits; i++) {
+        rv = nl_selector_limit(c, m->limits[i], &error);
+    }
+    for (size_t i = 0; rv == NL_OK && i < m->n_labels; i++) {
+        rv = nl_selector_narrow(c, m->labels[i]->key, m->labels[i]->value);
+    }
+    if (rv != NL_OK || !is_small(c)) {
+        nl_selector_free(c);
+        return NULL;
+    }
+    return c;
+}
+
+// How many patterns, labels and groups have matched an agent so far.
+static size_t count_seen(const struct nl_selector *c) {
+    size_t n = 0;
+    for (size_t i = 0; i < c->n_wilds; i++) {
+        n += c->wilds[i].seen;
+    }
+    for (size_t i = 0; i < c->n_labels; i++) {
+        n += c->labels[i].seen;
+    }
+    for (size_t i = 0; i < c->n_groups; i++) {
+        n += c->groups[i].seen;
+    }
+    return n;
+}
+
+// Whether a term names this id, which is then reported if no agent has it.
+static bool is_named(struct nl_selector *c, const char *id) {
+    bool named = false;
+    for (size_t i = find_name(c, id); i < c->n_names && strcmp(c->names[i].id, id) == 0; i++) {
+        named = named || !c->names[i].optional;
+    }
+    for (size_t i = 0; !named && i < c->n_groups; i++) {
+        named = is_named(c->groups[i].choose, id);
+    }
+    return named;
+}
+
+bool nl_selector_needs(struct nl_selector *c, const struct nl_selector_agent *agent) {
+    size_t seen = count_seen(c);
+    return nl_selector_takes(c, agent) || count_seen(c) != seen || is_named(c, agent->id);
+}
+
+bool nl_selector_only_names(const struct nl_selector *c) {
+    bool only = !c->everybody && c->n_wilds == 0 && c->n_labels == 0;
+    for (size_t i = 0; only && i < c->n_groups; i++) {
+        only = nl_selector_only_names(c->groups[i].choose);
+    }
+    return only;
+}
+
+const char *nl_selector_next_name(struct nl_selector *c, const char *after) {
+    size_t at = find_name(c, after);
+    while (at < c->n_names && strcmp(c->names[at].id, after) == 0) {
+        at++;
+    }
+    const char *next = at < c->n_names ? c->names[at].id : NULL;
+    for (size_t i = 0; i < c->n_groups; i++) {
+        const char *name = nl_selector_next_name(c->groups[i].choose, after);
+        next = name != NULL && (next == NULL || strcmp(name, next) < 0) ? name : next;
+    }
+    return next;
 }

@@ -68,9 +68,24 @@ bool nl_selector_adds(const struct nl_selector *c);
 bool nl_selector_takes(struct nl_selector *c, const struct nl_selector_agent *agent);
 
 // When all agents were asked about. The names that nobody has: how many, and one of them.
-size_t nl_selector_unknown(const struct nl_selector *c, const char **ret_name);
+size_t nl_selector_unknown(struct nl_selector *c, const char **ret_name);
 // The next pattern or label that fits nobody, without its sign; *state begins at 0. false: no more.
 bool nl_selector_idle(const struct nl_selector *c, size_t *state, char *out, size_t size);
+
+// A client can send its selector to a node, which then lists only the agents that matter for it.
+//
+// *ret borrows from `c` and is freed with free(). NULL: the selector is so large that listing all
+// agents is cheaper, or there is no memory.
+Nodelink__V1__Selector *nl_selector_export(const struct nl_selector *c);
+// NULL: it is invalid or too large, or there is no memory.
+struct nl_selector *nl_selector_import(const Nodelink__V1__Selector *message);
+// As nl_selector_takes, but also true for an agent without which nl_selector_unknown or
+// nl_selector_idle could give another answer.
+bool nl_selector_needs(struct nl_selector *c, const struct nl_selector_agent *agent);
+// Whether nl_selector_needs can be true only for the ids that nl_selector_next_name gives.
+bool nl_selector_only_names(const struct nl_selector *c);
+// The first name that sorts after this one, by strcmp; NULL: there is none. Borrowed.
+const char *nl_selector_next_name(struct nl_selector *c, const char *after);
 
 // Ids in the order of people: a2 before a10.
 int nl_selector_order(const char *a, const char *b);

@@ -66,7 +66,8 @@ void nl_control_get_agent(struct nl_rpc_call *call, void *user, ProtobufCMessage
 
 // What was found until now, over several turns of the loop.
 struct found {
-    struct nl_selector *choose;  // NULL: no selection
+    struct nl_selector *choose;    // NULL: no selection
+    struct nl_selector *selector;  // of the client; NULL: it gets all agents
     uint32_t total;
     bool more;                     // than the page has
     char at[NL_STATE_ID_MAX + 1];  // the agent that was looked at last
@@ -77,6 +78,7 @@ struct found {
 static void drop_found(void *kept) {
     struct found *found = kept;
     nl_selector_free(found->choose);
+    nl_selector_free(found->selector);
     free(found);
 }
 
@@ -121,18 +123,37 @@ static bool wanted(const Nodelink__V1__ListAgentsRequest *request, struct nl_sel
            (request->search[0] == '\0' || has_text(agent, request->search));
 }
 
+// Moves `at` to the next candidate; false: there is none. *ret is NULL if no agent has that name.
+static bool advance(const struct nl_state *state, struct found *found,
+                    const struct nl_agent **ret) {
+    const char *id;
+    if (found->selector != NULL && nl_selector_only_names(found->selector)) {
+        id = nl_selector_next_name(found->selector, found->at);
+        *ret = id != NULL ? nl_state_agent(state, id) : NULL;
+    } else {
+        *ret = nl_state_agent_next(state, found->at);
+        id = *ret != NULL ? (*ret)->id : NULL;
+    }
+    if (id != NULL) {
+        snprintf(found->at, sizeof found->at, "%s", id);
+    }
+    return id != NULL;
+}
+
 // Goes on with the search; false: there is more to look at.
 static bool look(struct nl_control_op *op, struct found *found) {
     const Nodelink__V1__ListAgentsRequest *request = (const void *)op->request;
     const struct nl_state *state = nl_cluster_state(op->control->server->cluster);
     for (int scanned = 0; scanned < SCAN_MAX; scanned++) {
-        const struct nl_agent *agent = nl_state_agent_next(state, found->at);
-        if (agent == NULL || (found->more && !request->count)) {
+        const struct nl_agent *agent;
+        if ((found->more && !request->count) || !advance(state, found, &agent)) {
             return true;
         }
-        snprintf(found->at, sizeof found->at, "%s", agent->id);
-        if (!wanted(request, found->choose, agent) ||
-            !nl_access_shows(state, &op->who, agent->id, NULL)) {
+        // The selector comes last: a term must not count as matched by an agent that is not listed.
+        if (agent == NULL || agent->connection == NL_AGENT_DELETED ||
+            !wanted(request, found->choose, agent) ||
+            !nl_access_shows(state, &op->who, agent->id, NULL) ||
+            (found->selector != NULL && !nl_selection_needs(found->selector, agent))) {
             continue;
         }
         found->total++;
@@ -186,6 +207,9 @@ static bool begin_list(struct nl_control_op *op) {
     int rv = found == NULL ? NL_ENOMEM : NL_OK;
     op->kept = found;
     op->drop = drop_found;
+    if (rv == NL_OK && request->selector != NULL) {
+        found->selector = nl_selector_import(request->selector);
+    }
     if (rv == NL_OK && request->selection[0] != '\0') {
         rv = nl_selection_read(nl_cluster_state(op->control->server->cluster), request->selection,
                                &found->choose, error, sizeof error);

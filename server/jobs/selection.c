@@ -50,10 +50,20 @@ int nl_selection_of_group(const char *text, struct nl_selector **ret, char *erro
     return read_text(choose, text, ret, error, error_size);
 }
 
-bool nl_selection_takes(struct nl_selector *choose, const struct nl_agent *agent) {
+static struct nl_selector_agent describe(const struct nl_agent *agent) {
     struct nl_selector_agent asked = {.id = agent->id, .retired = agent->tokens == 0};
     asked.labels = nl_agent_labels(agent, &asked.n_labels);
+    return asked;
+}
+
+bool nl_selection_takes(struct nl_selector *choose, const struct nl_agent *agent) {
+    const struct nl_selector_agent asked = describe(agent);
     return nl_selector_takes(choose, &asked);
+}
+
+bool nl_selection_needs(struct nl_selector *selector, const struct nl_agent *agent) {
+    const struct nl_selector_agent asked = describe(agent);
+    return nl_selector_needs(selector, &asked);
 }
 
 bool nl_selection_trusts(const struct nl_state *state, const struct nl_who *who,
@@ -63,8 +73,7 @@ bool nl_selection_trusts(const struct nl_state *state, const struct nl_who *who,
         (spec->secrets == NULL && !nl_access_only_as_job(state, who, agent->id, spec))) {
         return true;
     }
-    struct nl_selector_agent asked = {.id = agent->id, .retired = agent->tokens == 0};
-    asked.labels = nl_agent_labels(agent, &asked.n_labels);
+    const struct nl_selector_agent asked = describe(agent);
     return nl_selector_trusts(choose, &asked, agent->set_labels, agent->n_set_labels,
                               spec->secrets != NULL ? "secrets" : "jobs under a job-only role",
                               why);

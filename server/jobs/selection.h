@@ -18,6 +18,7 @@ int nl_selection_read(const struct nl_state *state, const char *text, struct nl_
 int nl_selection_of_group(const char *text, struct nl_selector **ret, char *error,
                           size_t error_size);
 bool nl_selection_takes(struct nl_selector *choose, const struct nl_agent *agent);
+bool nl_selection_needs(struct nl_selector *selector, const struct nl_agent *agent);
 // For an agent that `choose` takes (NULL: no selector): whether `who` may send it this spec.
 // Secrets, and jobs under a job-only role, need a match by name or by labels that the cluster
 // assigned.

@@ -159,6 +159,7 @@ def test_http_takes_what_grpc_takes(api):
 
 QUERY_NAMES = {"agent_id": ["agent"], "states": ["state"], "labels": ["label"],
                "exit_codes": ["exit_code"], "page_token": ["page"], "read": ["min-index", "stale"],
+               "selector": [],  # gRPC only: a hint from the CLI; HTTP has `selection`
                "id_prefix": []}  # gRPC only: the CLI completes shortened ids with it
 
 

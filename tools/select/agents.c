@@ -43,6 +43,7 @@ bool nl_agents_each(struct nl_client *client, const struct nl_agents_query *quer
     Nodelink__V1__ReadOptions read = NODELINK__V1__READ_OPTIONS__INIT;
     request.read = &read;
     read.stale = query->stale;
+    request.selector = query->selector;
     if (query->labels != NULL) {
         request.labels = query->labels->pointers;
         request.n_labels = query->labels->count;

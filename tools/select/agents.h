@@ -14,6 +14,8 @@ struct nl_agents_query {
     uint64_t limit;                  // 0: all
     uint64_t timeout_ms;             // of one page; 0: the client's default
     bool stale;                      // without asking a leader
+    // The node may leave out agents that do not matter for this selector; or NULL.
+    Nodelink__V1__Selector *selector;
 };
 // Calls each(user, agent) for these agents, sorted by id; the agent is valid during the call.
 // false: *ret_error says why (NL_* of each: out of memory).

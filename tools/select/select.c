@@ -342,8 +342,11 @@ static int find(struct search *s, struct nl_client *client) {
     const struct nl_agents_query query = {
         .labels = plain && nl_select_one_each(&s->labels) ? &s->labels : NULL,
         .timeout_ms = s->cli->timeout_ms,
-        .stale = s->wanted->stale};
-    if (!nl_agents_each(client, &query, add_agent, s, &error)) {
+        .stale = s->wanted->stale,
+        .selector = nl_selector_export(s->choose)};
+    bool listed = nl_agents_each(client, &query, add_agent, s, &error);
+    free(query.selector);
+    if (!listed) {
         s->chosen->unreachable = error.unreachable;
         nl_cli_fail_call(s->cli, &error, "list the agents");
         return NL_EXIT_CLUSTER;

@@ -1,6 +1,7 @@
 nl_unit_test(test_base_buf SOURCES test_buf.c LINK nl_base)
 nl_unit_test(test_selector SOURCES test_selector.c LINK nl_selector)
 target_link_options(test_selector PRIVATE ${NL_WRAP_MALLOC})
+nl_unit_test(test_selector_remote SOURCES test_selector_remote.c LINK nl_selector)
 nl_unit_test(test_base_columns SOURCES test_columns.c LINK nl_base)
 nl_unit_test(test_base_config SOURCES test_config.c LINK nl_base)
 nl_unit_test(test_base_crypto SOURCES test_crypto.c LINK nl_base)
