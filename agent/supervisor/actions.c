@@ -303,8 +303,8 @@ void sup_start_process(struct sup_driver *d, struct sup_task *t) {
     char reason[256];
     int made = t->docker != 0 ? sup_docker_prepare(d, t, reason) : give_secrets(d, t, reason);
     if (made == NL_OK && io->spec->bounds != NULL) {
-        made = sup_group_make(&d->groups, t->key, io->spec->bounds, reason, &io->group,
-                              &io->spec->group_fd);
+        made = sup_cgroup_make(&d->groups, t->key, io->spec->bounds, reason, &io->group,
+                               &io->spec->group_fd);
         io->bounded = made == NL_OK;
     }
     if (made != NL_OK || sup_spawn(io->spec, &d->spawn_base, reason, &s) != NL_OK) {
@@ -399,7 +399,7 @@ void sup_reap(struct sup_driver *d) {
         read_status(d, t->io);
         char verdict[128];
         bool bounded = io->bounded &&
-                       sup_group_verdict(&d->groups, t->key, io->group, verdict, sizeof verdict);
+                       sup_cgroup_verdict(&d->groups, t->key, io->group, verdict, sizeof verdict);
         struct sup_event e = {.type = SUP_EV_EXITED,
                               .task = t,
                               .text = bounded ? verdict : NULL,
@@ -433,7 +433,7 @@ static void do_tree(struct sup_driver *d, struct sup_task *t, int sig) {
     // Without a picture nothing is proven gone.
     size_t count = sup_take_picture(d, false) ? sup_tree_count(d->tree, t) : 1;
     if (sig == SIGKILL) {
-        sup_group_kill(&d->groups, t->key, ((struct sup_io *)t->io)->group);
+        sup_cgroup_kill(&d->groups, t->key, ((struct sup_io *)t->io)->group);
     }
     if (sig != 0) {
         sup_tree_signal(d->tree, t, sig);
@@ -552,7 +552,7 @@ void sup_do(struct sup_driver *d, const struct sup_action *a) {
             break;
         case SUP_DO_CLOSE_OUTPUT:
             sup_close_output(d, t->io);
-            sup_group_end(&d->groups, t->key, ((struct sup_io *)t->io)->group);
+            sup_cgroup_end(&d->groups, t->key, ((struct sup_io *)t->io)->group);
             break;
         case SUP_DO_JOURNAL_RESULT:
             do_result(d, t);

@@ -50,7 +50,7 @@ static void name_group(char name[NAME_SIZE], const char *key, unsigned number) {
     }
 }
 
-static int open_group(const struct sup_groups *g, const char *key, unsigned number) {
+static int open_group(const struct sup_cgroups *g, const char *key, unsigned number) {
     char name[NAME_SIZE];
     name_group(name, key, number);
     return g->fd < 0 ? -1 : openat(g->fd, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
@@ -101,7 +101,7 @@ static bool find(char path[PATH_SIZE], char reason[256]) {
 }
 
 // What tasks that have ended left in the background may have ended since.
-static void sweep(struct sup_groups *g) {
+static void sweep(struct sup_cgroups *g) {
     int fd = openat(g->fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     DIR *dir = fd >= 0 ? fdopendir(fd) : NULL;
     const struct dirent *e;
@@ -117,9 +117,9 @@ static void sweep(struct sup_groups *g) {
     }
 }
 
-void sup_groups_open(struct sup_groups *g, const char *path, bool plain) {
+void sup_cgroups_open(struct sup_cgroups *g, const char *path, bool plain) {
     char found[PATH_SIZE];
-    *g = (struct sup_groups){.fd = -1, .path = path, .plain = plain};
+    *g = (struct sup_cgroups){.fd = -1, .path = path, .plain = plain};
     if (path == NULL && !find(found, g->reason)) {
         return;
     }
@@ -139,7 +139,7 @@ void sup_groups_open(struct sup_groups *g, const char *path, bool plain) {
     sweep(g);
 }
 
-void sup_groups_close(struct sup_groups *g) {
+void sup_cgroups_close(struct sup_cgroups *g) {
     if (g->fd >= 0) {
         close(g->fd);
         g->fd = -1;
@@ -147,7 +147,7 @@ void sup_groups_close(struct sup_groups *g) {
 }
 
 // It can be divided when nobody is in it: an earlier supervisor may be, or what holds it open.
-static void move_all(const struct sup_groups *g) {
+static void move_all(const struct sup_cgroups *g) {
     char text[TEXT_SIZE], *rest = text;
     mkdirat(g->fd, "others", 0755);
     if (!get(g->fd, "cgroup.procs", text)) {
@@ -158,7 +158,7 @@ static void move_all(const struct sup_groups *g) {
     }
 }
 
-static int enable(const struct sup_groups *g, const char *controller, char reason[256]) {
+static int enable(const struct sup_cgroups *g, const char *controller, char reason[256]) {
     char word[32];
     snprintf(word, sizeof word, "+%s", controller);
     int error = put(g->fd, "cgroup.subtree_control", word);
@@ -186,7 +186,7 @@ static int fail(const char *what, int error, char reason[256]) {
     return nl_err_from_errno(error);
 }
 
-static int bound(const struct sup_groups *g, int group, const char *controller, const char *file,
+static int bound(const struct sup_cgroups *g, int group, const char *controller, const char *file,
                  const char *value, char reason[256]) {
     int error = enable(g, controller, reason);
     if (error != 0) {
@@ -196,7 +196,7 @@ static int bound(const struct sup_groups *g, int group, const char *controller, 
     return error != 0 ? fail(file, error, reason) : NL_OK;
 }
 
-static int set_all(const struct sup_groups *g, int group, const struct sup_bounds *b,
+static int set_all(const struct sup_cgroups *g, int group, const struct sup_bounds *b,
                    char reason[256]) {
     char text[64];
     int rv = NL_OK;
@@ -219,18 +219,18 @@ static int set_all(const struct sup_groups *g, int group, const struct sup_bound
 
 // The group that is divided may have come, or been made anew, since it was opened. Returns an
 // errno.
-static int make_folder(struct sup_groups *g, const char *name) {
+static int make_folder(struct sup_cgroups *g, const char *name) {
     int error = g->fd < 0 ? ENOENT : mkdirat(g->fd, name, 0755) != 0 ? errno : 0;
     if (error == ENOENT || error == ENODEV) {
-        sup_groups_close(g);
-        sup_groups_open(g, g->path, g->plain);
+        sup_cgroups_close(g);
+        sup_cgroups_open(g, g->path, g->plain);
         error = g->fd < 0 ? ENOENT : mkdirat(g->fd, name, 0755) != 0 ? errno : 0;
     }
     return error;
 }
 
-int sup_group_make(struct sup_groups *g, const char *key, const struct sup_bounds *bounds,
-                   char reason[256], unsigned *ret_number, int *ret_fd) {
+int sup_cgroup_make(struct sup_cgroups *g, const char *key, const struct sup_bounds *bounds,
+                    char reason[256], unsigned *ret_number, int *ret_fd) {
     char name[NAME_SIZE];
     unsigned number = 0;
     if (g->fd >= 0 && g->left) {
@@ -260,13 +260,13 @@ int sup_group_make(struct sup_groups *g, const char *key, const struct sup_bound
         close(group);
     }
     if (rv != NL_OK) {
-        sup_group_end(g, key, number);
+        sup_cgroup_end(g, key, number);
     }
     return rv;
 }
 
 // From Linux 5.14 on; the supervisor signals each process all the same.
-void sup_group_kill(const struct sup_groups *g, const char *key, unsigned number) {
+void sup_cgroup_kill(const struct sup_cgroups *g, const char *key, unsigned number) {
     int group = open_group(g, key, number);
     if (group >= 0) {
         put(group, "cgroup.kill", "1");
@@ -287,8 +287,8 @@ static uint64_t count_of(int group, const char *file, const char *name) {
     return 0;
 }
 
-bool sup_group_verdict(const struct sup_groups *g, const char *key, unsigned number, char *out,
-                       size_t size) {
+bool sup_cgroup_verdict(const struct sup_cgroups *g, const char *key, unsigned number, char *out,
+                        size_t size) {
     int group = open_group(g, key, number);
     if (group < 0) {
         return false;
@@ -308,7 +308,7 @@ bool sup_group_verdict(const struct sup_groups *g, const char *key, unsigned num
     return memory || processes;
 }
 
-void sup_group_end(struct sup_groups *g, const char *key, unsigned number) {
+void sup_cgroup_end(struct sup_cgroups *g, const char *key, unsigned number) {
     char name[NAME_SIZE];
     name_group(name, key, number);
     if (g->fd >= 0 && unlinkat(g->fd, name, AT_REMOVEDIR) != 0 && errno != ENOENT) {

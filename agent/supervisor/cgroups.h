@@ -15,29 +15,30 @@ struct sup_bounds {  // 0: unlimited
     uint32_t processes;  // processes and threads
 };
 
-struct sup_groups {
+struct sup_cgroups {
     int fd;            // the parent group; -1: not available
     bool left;         // an ended task's group may still hold background processes
     char reason[256];  // why the parent group is not available
-    const char *path;  // this and `plain` are the arguments of sup_groups_open
+    const char *path;  // this and `plain` are the arguments of sup_cgroups_open
     bool plain;
 };
 
 // `path` (borrowed) is the parent group. NULL means the parent of the supervisor's own group, if it
 // is delegated. `plain` is for tests: `path` is an ordinary folder.
-void sup_groups_open(struct sup_groups *g, const char *path, bool plain);
-void sup_groups_close(struct sup_groups *g);
+void sup_cgroups_open(struct sup_cgroups *g, const char *path, bool plain);
+void sup_cgroups_close(struct sup_cgroups *g);
 
 // Creates a group with these limits. A process joins it by writing "0" to *ret_fd, which the caller
 // closes. *ret_number distinguishes groups of the same key, since an earlier task with the same id
 // may have left processes in its group. After an error, `reason` gives the next step.
-int sup_group_make(struct sup_groups *g, const char *key, const struct sup_bounds *bounds,
-                   char reason[256], unsigned *ret_number, int *ret_fd);
+int sup_cgroup_make(struct sup_cgroups *g, const char *key, const struct sup_bounds *bounds,
+                    char reason[256], unsigned *ret_number, int *ret_fd);
 // The next three do nothing if the task has no group.
-void sup_group_kill(const struct sup_groups *g, const char *key, unsigned number);  // every process
+void sup_cgroup_kill(const struct sup_cgroups *g, const char *key,
+                     unsigned number);  // every process
 // Describes the limit that the task reached. False: it reached none.
-bool sup_group_verdict(const struct sup_groups *g, const char *key, unsigned number, char *out,
-                       size_t size);
-void sup_group_end(struct sup_groups *g, const char *key, unsigned number);
+bool sup_cgroup_verdict(const struct sup_cgroups *g, const char *key, unsigned number, char *out,
+                        size_t size);
+void sup_cgroup_end(struct sup_cgroups *g, const char *key, unsigned number);
 
 #endif

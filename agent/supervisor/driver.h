@@ -128,7 +128,7 @@ struct sup_driver {
     struct sup_watch signals, listener;
     struct sup_syncer *syncer;
     struct sup_watch synced;  // its descriptor is the syncer's
-    struct sup_groups groups;
+    struct sup_cgroups groups;
     struct sup_lookups *lookups;  // NULL: nobody was looked up yet
     struct sup_watch found;       // its descriptor is theirs
     struct sup_spawn_base spawn_base;

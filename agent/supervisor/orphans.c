@@ -15,14 +15,14 @@ enum orphans {
 };
 
 void sup_tree_reaped(struct sup_tree *tree, pid_t pid) {
-    struct sup_proc *p = sup_picture_find(&tree->now, pid);
+    struct sup_proc *p = sup_proc_table_find(&tree->now, pid);
     if (p != NULL) {
         p->reaped = true;
     }
 }
 
 static enum orphans look_at(const struct sup_tree *tree, pid_t pid, const struct sup_task *task) {
-    const struct sup_proc *p = sup_picture_find(&tree->now, pid);
+    const struct sup_proc *p = sup_proc_table_find(&tree->now, pid);
     if (sup_core_find_pid(tree->core, pid) != NULL) {
         return NONE;  // the main process of another one
     }
@@ -70,9 +70,9 @@ static bool is_stray(const struct sup_driver *d, const struct sup_proc *p,
         return false;
     }
     for (int depth = 0; p != NULL && p->ppid != self && depth < 4096; depth++) {
-        p = sup_picture_find(&tree->now, p->ppid);
+        p = sup_proc_table_find(&tree->now, p->ppid);
     }
-    const struct sup_proc *before = p != NULL ? sup_picture_find(&tree->before, p->pid) : NULL;
+    const struct sup_proc *before = p != NULL ? sup_proc_table_find(&tree->before, p->pid) : NULL;
     return p != NULL && (before == NULL || before->start != p->start) && p->pid != d->cleaner.pid &&
            p->pid != sup_drainer_pid(d);
 }

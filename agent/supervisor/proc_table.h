@@ -17,7 +17,7 @@ struct sup_proc {
     const struct sup_task *task;  // NULL: belongs to no task
 };
 
-struct sup_picture {
+struct sup_proc_table {
     struct sup_proc *procs;  // sorted by pid
     size_t count, cap;
 };
@@ -25,7 +25,7 @@ struct sup_picture {
 struct sup_tree {
     const struct sup_core *core;
     const char *journal_id;
-    struct sup_picture now, before;
+    struct sup_proc_table now, before;
     char *text;  // scratch buffer of SUP_TREE_TEXT_BYTES
 };
 
@@ -33,7 +33,8 @@ struct sup_tree {
 ssize_t sup_proc_file(const char *path, char *out, size_t size);
 // False: no such process.
 bool sup_proc_read(pid_t pid, struct sup_proc *ret);
-bool sup_proc_lives(const struct sup_proc *p);                                    // not a zombie
-struct sup_proc *sup_picture_find(const struct sup_picture *picture, pid_t pid);  // NULL: not found
+bool sup_proc_lives(const struct sup_proc *p);  // not a zombie
+struct sup_proc *sup_proc_table_find(const struct sup_proc_table *picture,
+                                     pid_t pid);  // NULL: not found
 
 #endif

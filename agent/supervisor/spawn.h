@@ -29,7 +29,7 @@ struct sup_spec {
     Nodelink__V1__SupRun *request;
     struct nl_task_user *user;
     struct sup_bounds *bounds;  // owned; NULL: none
-    int group_fd;               // as of sup_group_make, until it was spawned; -1: none
+    int group_fd;               // as of sup_cgroup_make, until it was spawned; -1: none
     // Of a Docker operation (docker.h).
     uint8_t *docker;  // packed DockerOperation; NULL: none, or only to be found again
     size_t docker_len;

@@ -136,7 +136,7 @@ void sup_tree_free(struct sup_tree *tree) {
     }
 }
 
-static int add(struct sup_picture *picture, const struct sup_proc *p) {
+static int add(struct sup_proc_table *picture, const struct sup_proc *p) {
     if (picture->count == picture->cap) {
         size_t cap = picture->cap == 0 ? 256 : picture->cap * 2;
         struct sup_proc *procs = realloc(picture->procs, cap * sizeof *procs);
@@ -155,13 +155,13 @@ static int by_pid(const void *a, const void *b) {
     return (x->pid > y->pid) - (x->pid < y->pid);
 }
 
-struct sup_proc *sup_picture_find(const struct sup_picture *picture, pid_t pid) {
+struct sup_proc *sup_proc_table_find(const struct sup_proc_table *picture, pid_t pid) {
     struct sup_proc key = {.pid = pid};
     return picture->count == 0 ? NULL
                                : bsearch(&key, picture->procs, picture->count, sizeof key, by_pid);
 }
 
-static int read_all(struct sup_picture *picture) {
+static int read_all(struct sup_proc_table *picture) {
     DIR *dir = opendir("/proc");
     if (dir == NULL) {
         return NL_EIO;
@@ -189,7 +189,7 @@ static bool descends(const struct sup_tree *tree, const struct sup_proc *p, pid_
         if (p->ppid == self) {
             return true;
         }
-        p = p->ppid > 1 ? sup_picture_find(&tree->now, p->ppid) : NULL;
+        p = p->ppid > 1 ? sup_proc_table_find(&tree->now, p->ppid) : NULL;
     }
     return false;
 }
@@ -203,7 +203,7 @@ static const struct sup_task *task_of_session(const struct sup_tree *tree,
         if (t->pid == 0 || (p->session != t->pid && p->group != t->pid)) {
             continue;
         }
-        const struct sup_proc *leader = sup_picture_find(&tree->now, t->pid);
+        const struct sup_proc *leader = sup_proc_table_find(&tree->now, t->pid);
         bool proven = leader != NULL && leader->start == t->pid_start;
         if (proven || (p->ours && t->phase <= SUP_RECORDING)) {
             return t;
@@ -215,7 +215,7 @@ static const struct sup_task *task_of_session(const struct sup_tree *tree,
 // Its parents may be gone since, killed before it: then it is the supervisor's own child, and if it
 // has a session and an environment of its own, nothing else says whose it is.
 static const struct sup_task *task_before(const struct sup_tree *tree, const struct sup_proc *p) {
-    const struct sup_proc *before = sup_picture_find(&tree->before, p->pid);
+    const struct sup_proc *before = sup_proc_table_find(&tree->before, p->pid);
     return before != NULL && before->start == p->start ? before->task : NULL;
 }
 
@@ -229,7 +229,7 @@ static const struct sup_task *task_of(struct sup_tree *tree, struct sup_proc *p,
         p->task = task_of_session(tree, p);
     }
     struct sup_proc *parent =
-        p->task == NULL && p->ppid > 1 ? sup_picture_find(&tree->now, p->ppid) : NULL;
+        p->task == NULL && p->ppid > 1 ? sup_proc_table_find(&tree->now, p->ppid) : NULL;
     if (parent != NULL && parent->pid != getpid()) {
         p->task = task_of(tree, parent, depth + 1);
     }
@@ -240,7 +240,7 @@ static const struct sup_task *task_of(struct sup_tree *tree, struct sup_proc *p,
 }
 
 static void swap(struct sup_tree *tree) {
-    struct sup_picture kept = tree->before;
+    struct sup_proc_table kept = tree->before;
     tree->before = tree->now;
     tree->now = kept;
 }
@@ -253,7 +253,7 @@ int sup_tree_refresh(struct sup_tree *tree, bool everywhere) {
         return rv;
     }
     pid_t self = getpid();
-    struct sup_picture *now = &tree->now;
+    struct sup_proc_table *now = &tree->now;
     for (size_t i = 0; i < now->count; i++) {
         now->procs[i].ours = descends(tree, &now->procs[i], self);
         // Nobody else's processes: not read, not counted, never signalled.

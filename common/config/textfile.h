@@ -1,14 +1,14 @@
-// Text files as people, editors and other systems save them. Any thread.
+// Reads text files regardless of their encoding and line endings. Any thread.
 #ifndef NODELINK_COMMON_CONFIG_TEXTFILE_H
 #define NODELINK_COMMON_CONFIG_TEXTFILE_H
 
 #include <stddef.h>
 
-// The whole file with '\n' at the ends of lines: UTF-16 becomes UTF-8; a byte order mark, CR LF, CR
-// alone and no-break spaces are taken. Other bytes stay, since a comment may have them. Owned. As
-// nl_fs_read; NL_EINVAL: not text.
+// Reads the whole file into *ret (owned). Converts UTF-16 to UTF-8, CR LF and CR to '\n' and
+// no-break spaces to spaces, and removes a byte order mark. Other bytes stay, since a comment may
+// contain them. Errors as for nl_fs_read; NL_EINVAL: not text.
 int nl_textfile_read(const char *path, size_t limit, char **ret);
-// The same of bytes that are there already; they are changed or freed.
+// The same for bytes in memory. Takes ownership of `take_data`.
 int nl_textfile_clean(char *take_data, size_t len, char **ret);
 
 // Reads a token file: a private text file with one line, which is returned without the blanks

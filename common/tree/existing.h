@@ -1,4 +1,4 @@
-// What has a name already that something else is to get.
+// Checks for files that already exist at the destination of a copy.
 #ifndef NODELINK_COMMON_TREE_EXISTING_H
 #define NODELINK_COMMON_TREE_EXISTING_H
 
@@ -9,13 +9,13 @@
 
 #include "common/tree/beneath.h"
 
-// Each returns what keeps it from its name in `dir`, for a sentence ("a device"); NULL: nothing.
+// The next two describe what blocks `name` in `dir`, for a message ("a device"); NULL: nothing.
 
-// Of a file or a link, which replace only files and links: a rename would do it to a device, too,
-// and whoever opens that would find a file. *ret: what is there; st_mode 0: nothing.
+// For a file or link, which may replace only a file or link. A rename would otherwise replace a
+// device with a regular file. *ret describes the existing entry; st_mode is 0 if there is none.
 const char *nl_tree_blocks_file(int dir, const char *name, struct stat *ret);
-// Of a folder that could not be made since the name is there: it may be a folder, or a link to one
-// below `root`, from where it is `path`.
+// For a folder whose name already exists. The entry may be a folder, or a link to a folder below
+// `root`. `path` is its path relative to `root`.
 const char *nl_tree_blocks_folder(int dir, const char *name, nl_tree_opener open_folder, int root,
                                   const char *path);
 
@@ -26,8 +26,8 @@ int nl_tree_link_file(int from, const char *first, int dir, const char *name);
 // Whether the disk of `dir` has room for so many bytes. If not, `error` gives both numbers.
 bool nl_tree_has_room(int dir, uint64_t bytes, char *error, size_t error_size);
 
-// Of the first `len` bytes of a file that is there, those that are not in holes: holes count as
-// little as in a file that comes whole.
+// Counts the bytes outside holes in the first `len` bytes of an existing file, so that a resumed
+// sparse file is counted like one that is copied in one pass.
 uint64_t nl_tree_count_data(int fd, uint64_t len);
 
 #endif

@@ -144,7 +144,7 @@ static int reconcile_tasks(struct nl_session_core *core, uint64_t now_ms,
         if (task->state == NL_TASK_UNKNOWN && !core->config.extended) {
             rv = adopt_unknown(core, task);
         } else if (sent && first) {
-            rv = session_doubt_add(core, now_ms, task, SLOT_RUNS_PERHAPS);
+            rv = session_reconcile_add(core, now_ms, task, SLOT_RUNS_PERHAPS);
         } else if (task->cancel_requested && task->state == NL_TASK_DISPATCHED &&
                    task->epoch == core->epoch) {
             session_give_up(core, now_ms, task, SESSION_CANCELLED_UNSENT);
@@ -162,7 +162,7 @@ void session_reconcile(struct nl_session_core *core, uint64_t now_ms,
     bool first = core->hello != NULL;
     int rv = NL_OK;
     if (first) {
-        session_doubt_begin(core, now_ms, nl_state_agent(state, core->config.agent_id));
+        session_reconcile_begin(core, now_ms, nl_state_agent(state, core->config.agent_id));
         rv = reconcile_hello(core, state);
     }
     reconcile_slots(core, state);
@@ -641,7 +641,7 @@ bool nl_session_core_next(struct nl_session_core *core, uint64_t now_ms,
         session_check(core, state);
     }
     if (core->state == NL_SESSION_ACTIVE) {
-        session_doubt_judge(core, now_ms, state);
+        session_reconcile_judge(core, now_ms, state);
     }
     if (core->state == NL_SESSION_ACTIVE && core->sweep_due) {
         core->sweep_due = false;
@@ -712,7 +712,7 @@ static void sent(struct nl_session_core *core, uint64_t now_ms, const struct nl_
             core->ping_due = false;
             return;
         case NL_SESSION_ASK:
-            session_doubt_asked(core);
+            session_reconcile_asked(core);
             return;
         case NL_SESSION_DRAIN:
             core->drain_due = false;

@@ -197,12 +197,12 @@ static void expire_in(struct nl_session_core *core, uint64_t now_ms, uint64_t le
 
 void session_give_up(struct nl_session_core *core, uint64_t now_ms, const struct nl_task *task,
                      const char *why) {
-    uint64_t sure_in = session_doubt_unsent(core, now_ms, task);
+    uint64_t sure_in = session_reconcile_unsent(core, now_ms, task);
     int rv = NL_OK;
     if (sure_in == 0) {
         rv = session_slot_withdraw(core, task, why);
     } else if (task->cancel_requested) {
-        rv = session_doubt_add(core, now_ms, task, SLOT_CANCEL_DECIDES);
+        rv = session_reconcile_add(core, now_ms, task, SLOT_CANCEL_DECIDES);
     } else {
         expire_in(core, now_ms, sure_in);
     }

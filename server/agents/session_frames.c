@@ -152,7 +152,7 @@ static void on_result(struct nl_session_core *core, const Nodelink__V1__TaskResp
     if (slot->withdrawn) {
         return;
     }
-    session_doubt_heard(core, slot);
+    session_reconcile_heard(core, slot);
     keep_result(core, slot, result, tail);
 }
 
@@ -209,7 +209,7 @@ static void on_active_frame(struct nl_session_core *core, uint64_t now_ms,
             core->pong_nonce = frame->ping->nonce;
             return;
         case NODELINK__V1__TASK_RESPONSE__CONTROL_PONG:
-            session_doubt_pong(core, now_ms, frame->pong->nonce);
+            session_reconcile_pong(core, now_ms, frame->pong->nonce);
             return;
         case NODELINK__V1__TASK_RESPONSE__CONTROL_OUTPUT_END:  // the driver's: it has the readers
         case NODELINK__V1__TASK_RESPONSE__CONTROL_INPUT_TAKEN:

@@ -33,14 +33,14 @@ static void ask(struct nl_session_core *core) {
 
 // ---- after the registration ------------------------------------------------
 
-void session_doubt_begin(struct nl_session_core *core, uint64_t now_ms,
-                         const struct nl_agent *agent) {
+void session_reconcile_begin(struct nl_session_core *core, uint64_t now_ms,
+                             const struct nl_agent *agent) {
     core->doubt = (struct nl_session_reconcile){
         .connected_ms = agent->connected_ms, .begun_at_ms = now_ms, .again_at_ms = UINT64_MAX};
 }
 
-int session_doubt_add(struct nl_session_core *core, uint64_t now_ms, const struct nl_task *task,
-                      enum slot_doubt doubt) {
+int session_reconcile_add(struct nl_session_core *core, uint64_t now_ms, const struct nl_task *task,
+                          enum slot_doubt doubt) {
     struct slot *slot = session_slot_get(core, task->id, task->attempt);
     if (slot == NULL) {
         return NL_ENOMEM;
@@ -64,8 +64,8 @@ static uint64_t sure_at(const struct nl_session_reconcile *d) {
     return d->begun_at_ms + SESSION_SURE_MS;
 }
 
-uint64_t session_doubt_unsent(struct nl_session_core *core, uint64_t now_ms,
-                              const struct nl_task *task) {
+uint64_t session_reconcile_unsent(struct nl_session_core *core, uint64_t now_ms,
+                                  const struct nl_task *task) {
     struct nl_session_reconcile *d = &core->doubt;
     if (!core->config.extended || task->dispatched_ms > d->connected_ms ||
         (d->answered && now_ms >= sure_at(d))) {
@@ -77,7 +77,7 @@ uint64_t session_doubt_unsent(struct nl_session_core *core, uint64_t now_ms,
 
 // ---- the agent's answer ----------------------------------------------------
 
-void session_doubt_heard(struct nl_session_core *core, struct slot *slot) {
+void session_reconcile_heard(struct nl_session_core *core, struct slot *slot) {
     slot->doubt = SLOT_SURE;
     if (slot->cancel_held) {
         slot->cancel_held = false;
@@ -85,7 +85,7 @@ void session_doubt_heard(struct nl_session_core *core, struct slot *slot) {
     }
 }
 
-void session_doubt_asked(struct nl_session_core *core) {
+void session_reconcile_asked(struct nl_session_core *core) {
     const struct slot *slot;
     core->doubt.ask_due = false;
     core->doubt.results = core->n_finishing;
@@ -94,7 +94,7 @@ void session_doubt_asked(struct nl_session_core *core) {
     }
 }
 
-void session_doubt_pong(struct nl_session_core *core, uint64_t now_ms, uint64_t nonce) {
+void session_reconcile_pong(struct nl_session_core *core, uint64_t now_ms, uint64_t nonce) {
     struct nl_session_reconcile *d = &core->doubt;
     if (!d->asked || d->ask_due || d->answered || nonce != d->nonce) {
         return;
@@ -140,8 +140,8 @@ static uint64_t judge_slot(struct nl_session_core *core, uint64_t now_ms, struct
     return UINT64_MAX;
 }
 
-void session_doubt_judge(struct nl_session_core *core, uint64_t now_ms,
-                         const struct nl_state *state) {
+void session_reconcile_judge(struct nl_session_core *core, uint64_t now_ms,
+                             const struct nl_state *state) {
     struct nl_session_reconcile *d = &core->doubt;
     if (now_ms < d->again_at_ms) {
         return;

@@ -15,22 +15,22 @@ enum {
 };
 
 // Starts reconciliation after the agent has registered. Only its Hello is known so far.
-void session_doubt_begin(struct nl_session_core *core, uint64_t now_ms,
-                         const struct nl_agent *agent);
+void session_reconcile_begin(struct nl_session_core *core, uint64_t now_ms,
+                             const struct nl_agent *agent);
 // Marks the task as uncertain and queries the agent with a ping. NL_ENOMEM.
-int session_doubt_add(struct nl_session_core *core, uint64_t now_ms, const struct nl_task *task,
-                      enum slot_doubt doubt);
+int session_reconcile_add(struct nl_session_core *core, uint64_t now_ms, const struct nl_task *task,
+                          enum slot_doubt doubt);
 // For a task that this stream has not sent, but that the agent's previous node may have sent.
 // Returns the milliseconds until that is known; 0: the task was not sent.
-uint64_t session_doubt_unsent(struct nl_session_core *core, uint64_t now_ms,
-                              const struct nl_task *task);
+uint64_t session_reconcile_unsent(struct nl_session_core *core, uint64_t now_ms,
+                                  const struct nl_task *task);
 // The agent has reported on this task, so it has the task.
-void session_doubt_heard(struct nl_session_core *core, struct slot *slot);
+void session_reconcile_heard(struct nl_session_core *core, struct slot *slot);
 // Record that the ping was sent, and that it was answered.
-void session_doubt_asked(struct nl_session_core *core);
-void session_doubt_pong(struct nl_session_core *core, uint64_t now_ms, uint64_t nonce);
+void session_reconcile_asked(struct nl_session_core *core);
+void session_reconcile_pong(struct nl_session_core *core, uint64_t now_ms, uint64_t nonce);
 // Decides the uncertain tasks once doubt.again_at_ms has passed.
-void session_doubt_judge(struct nl_session_core *core, uint64_t now_ms,
-                         const struct nl_state *state);
+void session_reconcile_judge(struct nl_session_core *core, uint64_t now_ms,
+                             const struct nl_state *state);
 
 #endif

@@ -101,7 +101,7 @@ void session_report_heard(struct nl_session_core *core, uint64_t now_ms,
     if (slot == NULL || (slot->heard & BIT(k)) != 0 || slot->result != NULL || !slot->busy) {
         return;  // repeated, or of a stock agent's earlier stream
     }
-    session_doubt_heard(core, slot);
+    session_reconcile_heard(core, slot);
     slot->heard |= BIT(k) | kinds[k].covers;
     slot->due = (slot->due & ~kinds[k].covers) | BIT(k);
     if (kinds[k].note != NULL) {

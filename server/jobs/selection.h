@@ -1,5 +1,4 @@
-// Selections of agents (common/selector) by what the cluster knows: its groups, agents and jobs.
-// Pure.
+// Evaluates selectors (common/selector) against the cluster's groups, agents and jobs. Pure.
 #ifndef NODELINK_SERVER_JOBS_SELECTION_H
 #define NODELINK_SERVER_JOBS_SELECTION_H
 
@@ -11,10 +10,10 @@
 #include "common/selector/trust.h"
 #include "server/auth/rbac.h"
 
-// *ret is owned (nl_selector_free). NL_EINVAL: `error` says what is wrong; NL_ENOMEM.
+// *ret is owned (nl_selector_free). NL_EINVAL with a message; NL_ENOMEM.
 int nl_selection_read(const struct nl_state *state, const char *text, struct nl_selector **ret,
                       char *error, size_t error_size);
-// The same of a group's own selection, in which there are no groups.
+// The same for a group's own selector, which cannot contain groups.
 int nl_selection_of_group(const char *text, struct nl_selector **ret, char *error,
                           size_t error_size);
 bool nl_selection_takes(struct nl_selector *choose, const struct nl_agent *agent);
@@ -26,8 +25,8 @@ bool nl_selection_trusts(const struct nl_state *state, const struct nl_who *who,
                          const Nodelink__V1__TaskSpec *spec, struct nl_selector *choose,
                          const struct nl_agent *agent, char why[NL_SELECTOR_TRUST_WHY]);
 
-// Appends to an array that begins as NULL and 0, and is the caller's. NL_ENOMEM.
+// Appends to an array that the caller owns and that starts as NULL and 0. NL_ENOMEM.
 int nl_selection_add(char ***list, size_t *n, char *id);
-void nl_selection_sort(char **list, size_t n);  // in the order of people
+void nl_selection_sort(char **list, size_t n);  // natural order: a2 before a10
 
 #endif

@@ -17,7 +17,7 @@ struct entry {
     char id[];
 };
 
-struct nl_upload_needs {
+struct nl_upload_references {
     struct entry *uploads, *tasks;
     uint64_t updates;
     bool complete;  // false before the first update, and after a reset or a failed allocation
@@ -44,7 +44,7 @@ static void erase(struct entry **table, struct entry *e) {
     free(e);
 }
 
-static struct entry *find_or_add(struct nl_upload_needs *needs, struct entry **table,
+static struct entry *find_or_add(struct nl_upload_references *needs, struct entry **table,
                                  const char *id) {
     struct entry *e = find(*table, id);
     if (e != NULL) {
@@ -63,13 +63,13 @@ static struct entry *find_or_add(struct nl_upload_needs *needs, struct entry **t
 
 // ---- tasks -----------------------------------------------------------------
 
-static void forget_task(struct nl_upload_needs *needs, struct entry *task) {
+static void forget_task(struct nl_upload_references *needs, struct entry *task) {
     task->upload->n_tasks--;
     task->upload->n_pending -= task->pending;
     erase(&needs->tasks, task);
 }
 
-void nl_upload_needs_on_task(struct nl_upload_needs *needs, const struct nl_task *task) {
+void nl_upload_references_on_task(struct nl_upload_references *needs, const struct nl_task *task) {
     if (task->spec->upload[0] == '\0') {
         return;
     }
@@ -90,7 +90,7 @@ void nl_upload_needs_on_task(struct nl_upload_needs *needs, const struct nl_task
     }
 }
 
-void nl_upload_needs_reset(struct nl_upload_needs *needs) {
+void nl_upload_references_reset(struct nl_upload_references *needs) {
     struct entry *task, *next;
     needs->complete = false;
     HASH_ITER (hh, needs->tasks, task, next) {
@@ -98,21 +98,21 @@ void nl_upload_needs_reset(struct nl_upload_needs *needs) {
     }
 }
 
-static void read_tasks(struct nl_upload_needs *needs, const struct nl_state *state) {
-    nl_upload_needs_reset(needs);
+static void read_tasks(struct nl_upload_references *needs, const struct nl_state *state) {
+    nl_upload_references_reset(needs);
     needs->complete = true;
     for (const struct nl_agent *agent = nl_state_agent_next(state, NULL); agent != NULL;
          agent = nl_state_agent_next(state, agent->id)) {
         for (const struct nl_task *task = nl_state_agent_task_next(state, agent, NULL);
              task != NULL; task = nl_state_agent_task_next(state, agent, task)) {
-            nl_upload_needs_on_task(needs, task);
+            nl_upload_references_on_task(needs, task);
         }
     }
 }
 
 // ---- runs and schedules ----------------------------------------------------
 
-static void read_plan(struct nl_upload_needs *needs, const Nodelink__V1__RunPlan *plan) {
+static void read_plan(struct nl_upload_references *needs, const Nodelink__V1__RunPlan *plan) {
     const Nodelink__V1__TaskSpec *specs[] = {plan->spec, plan->check};
     for (size_t i = 0; i < sizeof specs / sizeof specs[0]; i++) {
         struct entry *upload = specs[i] != NULL && specs[i]->upload[0] != '\0'
@@ -124,7 +124,7 @@ static void read_plan(struct nl_upload_needs *needs, const Nodelink__V1__RunPlan
     }
 }
 
-void nl_upload_needs_update(struct nl_upload_needs *needs, const struct nl_state *state) {
+void nl_upload_references_update(struct nl_upload_references *needs, const struct nl_state *state) {
     if (!needs->complete) {
         read_tasks(needs, state);
     }
@@ -159,12 +159,12 @@ uint64_t nl_upload_last_failed_run_ms(const struct nl_state *state, const char *
 
 // ---- queries ---------------------------------------------------------------
 
-bool nl_upload_needs_has(const struct nl_upload_needs *needs, const char *id) {
+bool nl_upload_references_has(const struct nl_upload_references *needs, const char *id) {
     return !needs->complete || find(needs->uploads, id) != NULL;
 }
 
-void nl_upload_needs_replicate(struct nl_upload_needs *needs, uint64_t now_ms,
-                               nl_upload_replicate replicate, void *user) {
+void nl_upload_references_replicate(struct nl_upload_references *needs, uint64_t now_ms,
+                                    nl_upload_replicate replicate, void *user) {
     for (struct entry *e = needs->uploads; e != NULL; e = e->hh.next) {
         bool starts_tasks = e->planned_in == needs->updates || e->n_pending > 0;
         if (starts_tasks && now_ms >= e->retry_at_ms && replicate(user, e->id)) {
@@ -177,15 +177,15 @@ void nl_upload_needs_replicate(struct nl_upload_needs *needs, uint64_t now_ms,
 
 // ---- life ------------------------------------------------------------------
 
-struct nl_upload_needs *nl_upload_needs_new(void) {
-    return calloc(1, sizeof(struct nl_upload_needs));
+struct nl_upload_references *nl_upload_references_new(void) {
+    return calloc(1, sizeof(struct nl_upload_references));
 }
 
-void nl_upload_needs_free(struct nl_upload_needs *needs) {
+void nl_upload_references_free(struct nl_upload_references *needs) {
     if (needs == NULL) {
         return;
     }
-    nl_upload_needs_reset(needs);
+    nl_upload_references_reset(needs);
     struct entry *upload, *next;
     HASH_ITER (hh, needs->uploads, upload, next) {
         erase(&needs->uploads, upload);

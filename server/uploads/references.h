@@ -8,26 +8,26 @@
 
 #include "cluster/state/state.h"
 
-struct nl_upload_needs;
+struct nl_upload_references;
 
-struct nl_upload_needs *nl_upload_needs_new(void);         // NULL: no memory
-void nl_upload_needs_free(struct nl_upload_needs *needs);  // NULL is allowed
+struct nl_upload_references *nl_upload_references_new(void);         // NULL: no memory
+void nl_upload_references_free(struct nl_upload_references *needs);  // NULL is allowed
 
-void nl_upload_needs_on_task(struct nl_upload_needs *needs, const struct nl_task *task);
+void nl_upload_references_on_task(struct nl_upload_references *needs, const struct nl_task *task);
 // The state was replaced. The next update reads all tasks that have not ended.
-void nl_upload_needs_reset(struct nl_upload_needs *needs);
+void nl_upload_references_reset(struct nl_upload_references *needs);
 // Brings the table up to date with the state.
-void nl_upload_needs_update(struct nl_upload_needs *needs, const struct nl_state *state);
+void nl_upload_references_update(struct nl_upload_references *needs, const struct nl_state *state);
 
 // Whether the upload must be kept. True for every id while the table is incomplete.
-bool nl_upload_needs_has(const struct nl_upload_needs *needs, const char *id);
+bool nl_upload_references_has(const struct nl_upload_references *needs, const char *id);
 
 // Asked for each upload from which tasks are still to be started. Returns true if this node had no
 // copy and has started to fetch one.
 typedef bool (*nl_upload_replicate)(void *user, const char *id);
 // After a fetch the same upload is not offered again for a time that doubles with each fetch.
-void nl_upload_needs_replicate(struct nl_upload_needs *needs, uint64_t now_ms,
-                               nl_upload_replicate replicate, void *user);
+void nl_upload_references_replicate(struct nl_upload_references *needs, uint64_t now_ms,
+                                    nl_upload_replicate replicate, void *user);
 
 // When the latest run ended that used this upload and did not succeed on every agent, in state
 // time. 0: there is none. Reads all runs.

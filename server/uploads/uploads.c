@@ -66,7 +66,7 @@ struct nl_uploads {
     struct job *queue;
     unsigned running;
     uint64_t bytes;  // of all
-    struct nl_upload_needs *needs;
+    struct nl_upload_references *needs;
     bool loaded;  // the stored files
     bool stopping;
     uv_timer_t sweep;
@@ -169,7 +169,7 @@ static struct nl_upload *find(struct nl_uploads *uploads, const char *id) {
 // ---- retention -------------------------------------------------------------
 
 static bool is_needed(const struct nl_upload *u) {
-    return !u->broken && nl_upload_needs_has(u->uploads->needs, u->id);
+    return !u->broken && nl_upload_references_has(u->uploads->needs, u->id);
 }
 
 // False while the node is starting: its state may still lack the latest runs.
@@ -178,16 +178,16 @@ static bool update_needs(struct nl_uploads *uploads) {
     if (server->cluster == NULL || !nl_node_life_is_ready(server->life)) {
         return false;
     }
-    nl_upload_needs_update(uploads->needs, nl_cluster_state(server->cluster));
+    nl_upload_references_update(uploads->needs, nl_cluster_state(server->cluster));
     return true;
 }
 
 void nl_uploads_on_task(struct nl_uploads *uploads, const struct nl_task *task) {
-    nl_upload_needs_on_task(uploads->needs, task);
+    nl_upload_references_on_task(uploads->needs, task);
 }
 
 void nl_uploads_on_restored(struct nl_uploads *uploads) {
-    nl_upload_needs_reset(uploads->needs);
+    nl_upload_references_reset(uploads->needs);
 }
 
 // Somebody may go on with it.
@@ -299,7 +299,7 @@ static void on_sweep(uv_timer_t *timer) {
     DL_FOREACH_SAFE (uploads->all, u, next) {
         sweep_one(u, now);
     }
-    nl_upload_needs_replicate(uploads->needs, now, replicate, uploads);
+    nl_upload_references_replicate(uploads->needs, now, replicate, uploads);
 }
 
 // ---- the pool --------------------------------------------------------------
@@ -742,7 +742,7 @@ void nl_upload_close(struct nl_upload_reader *r) {
 
 struct nl_uploads *nl_uploads_new(struct nl_server *server) {
     struct nl_uploads *uploads = calloc(1, sizeof *uploads);
-    if (uploads != NULL && (uploads->needs = nl_upload_needs_new()) == NULL) {
+    if (uploads != NULL && (uploads->needs = nl_upload_references_new()) == NULL) {
         free(uploads);
         return NULL;
     }
@@ -774,7 +774,7 @@ bool nl_uploads_idle(const struct nl_uploads *uploads) {
 
 static void on_sweep_closed(uv_handle_t *handle) {
     struct nl_uploads *uploads = handle->data;
-    nl_upload_needs_free(uploads->needs);
+    nl_upload_references_free(uploads->needs);
     free(uploads);
 }
 

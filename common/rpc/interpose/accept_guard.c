@@ -41,7 +41,7 @@ struct tracked {
 };
 
 struct listener {
-    int bell;      // poll_again.h; 0: none yet
+    int bell;      // epoll_rearm.h; 0: none yet
     uint32_t row;  // what the server got since it was told that none waits, ROW_MAX at most
     struct nl_accept_queue queue;
     uint64_t swept_ms;  // the queue

@@ -1,8 +1,8 @@
-// Connections that were taken from the kernel's queue and wait for the server to take them. The
-// kernel hands them out in the order in which they came: one caller would wait behind a thousand of
-// one address. Here addresses that bring many wait for the others, and take turns among themselves.
+// A queue of accepted connections that wait for the server. The kernel's queue is first in, first
+// out, so one client could wait behind a thousand connections from another address. Here, addresses
+// with many connections wait for the others and take turns among themselves.
 //
-// No lock of its own.
+// Not thread-safe.
 #ifndef NODELINK_COMMON_RPC_INTERPOSE_ACCEPT_QUEUE_H
 #define NODELINK_COMMON_RPC_INTERPOSE_ACCEPT_QUEUE_H
 
@@ -13,27 +13,27 @@
 struct nl_accepted;
 struct nl_accept_lane;
 
-// Begins as zeros.
+// Zero it before use.
 struct nl_accept_queue {
-    struct nl_accepted *few;       // the first one to come first
-    struct nl_accept_lane *lanes;  // one for each address that brings many; the next one first
+    struct nl_accepted *few;       // from addresses with few connections; oldest first
+    struct nl_accept_lane *lanes;  // one for each address with many; the next one first
     size_t n;
-    // Whether one of `few`, or the first of a lane, goes to the server now. NULL: each does.
+    // Whether one of `few`, or the first of a lane, may pass to the server now. NULL: always.
     bool (*may_come)(void *user, int fd, bool of_many);
     void *user;
 };
 
-// Takes fd. False: no memory, and fd is still the caller's. lane: stands for its address, if that
-// brings many, and is only compared; else NULL.
+// Takes ownership of `fd`, unless it returns false (no memory). `lane` identifies an address with
+// many connections and is only compared. It is NULL for other addresses.
 bool nl_accept_queue_push(struct nl_accept_queue *queue, int fd,
                           const struct sockaddr_storage *address, socklen_t len, const void *lane);
-// As accept(2): its descriptor, and the address as far as there is room. -1: none waits, or may
-// come. Those whose peers have given up in a long queue are closed instead.
+// Returns a descriptor and its address like accept(2). -1: none is waiting or admitted. In a long
+// queue, connections whose peers have given up are closed instead.
 int nl_accept_queue_pop(struct nl_accept_queue *queue, struct sockaddr *address, socklen_t *len);
-// Closes those in lanes whose peers have gone, or fill the kernel's memory while they wait. True:
-// it stopped early, so as not to take long.
+// Closes the connections in lanes whose peers have left or are filling kernel buffers. True: it
+// stopped early to limit its run time.
 bool nl_accept_queue_sweep(struct nl_accept_queue *queue);
-// Closes all that wait.
+// Closes all waiting connections.
 void nl_accept_queue_close(struct nl_accept_queue *queue);
 
 #endif

@@ -1,8 +1,8 @@
-// gRPC asks epoll for changes only: told that nothing is there, it does other work until it hears
-// of more. To give others their turn it is told so too early, and epoll is asked to tell it again.
+// gRPC uses edge-triggered epoll: after EAGAIN it does other work until the next event. For
+// fairness, the overrides return EAGAIN early, and this module makes epoll report the event again.
 //
-// epoll_ctl() for the whole program, to know what gRPC has asked. accept_guard.h says how a
-// definition here comes before libc's.
+// It overrides epoll_ctl() for the whole process to record what gRPC has registered. accept_guard.h
+// explains how an override takes precedence over libc.
 #ifndef NODELINK_COMMON_RPC_INTERPOSE_EPOLL_REARM_H
 #define NODELINK_COMMON_RPC_INTERPOSE_EPOLL_REARM_H
 
@@ -16,13 +16,13 @@ struct nl_polled {
     struct epoll_event event;
 };
 
-// What this thread polls from now on is noted in list, up to size of them; NULL: no more. That is
-// how one gets at listeners. Strangers' connections are always noted.
+// Records up to `size` descriptors that this thread registers from now on, which is how listeners
+// are found. NULL stops recording. Unauthenticated connections are always recorded.
 void nl_poll_note(struct nl_polled *list, size_t size);
-// If something is there, gRPC hears of it once more. False: it can't be told.
+// Makes epoll report any pending data to gRPC again. False: that is not possible.
 bool nl_epoll_rearm(struct nl_polled *polled);
-// A descriptor that is polled with the other one, and as if it were that one. Each nl_poll_ring
-// then has gRPC look at it, whether something is there or not. -1: no memory or no descriptor.
+// Returns a descriptor that is polled as an alias of `polled`. Each nl_poll_ring then makes gRPC
+// check the original, even if nothing is pending. -1: no memory or no descriptor.
 int nl_poll_bell(const struct nl_polled *polled);
 void nl_poll_ring(int bell);
 

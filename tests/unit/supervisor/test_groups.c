@@ -167,11 +167,11 @@ static void a_real_group_takes_all_down(void **state) {
         skip();
     }
     const struct sup_bounds none = {0};
-    struct sup_groups g;
+    struct sup_cgroups g;
     int fd = -1, status = 0, said[2];
     unsigned number = 0;
-    sup_groups_open(&g, path, false);
-    assert_int_equal(sup_group_make(&g, "t.1", &none, reason, &number, &fd), NL_OK);
+    sup_cgroups_open(&g, path, false);
+    assert_int_equal(sup_cgroup_make(&g, "t.1", &none, reason, &number, &fd), NL_OK);
     assert_int_equal(pipe(said), 0);
     pid_t pid = fork();
     if (pid == 0) {
@@ -189,28 +189,28 @@ static void a_real_group_takes_all_down(void **state) {
     text[fread(text, 1, sizeof text - 1, f)] = '\0';
     fclose(f);
     assert_string_equal(text, want);
-    sup_group_end(&g, "t.1", 0);
+    sup_cgroup_end(&g, "t.1", 0);
     assert_true(g.left);  // somebody is in it
-    assert_int_equal(sup_group_make(&g, "t.1", &none, reason, &number, &fd), NL_OK);
+    assert_int_equal(sup_cgroup_make(&g, "t.1", &none, reason, &number, &fd), NL_OK);
     close(fd);
     assert_int_equal(number, 1);  // not that one
-    sup_group_end(&g, "t.1", 1);
-    sup_group_kill(&g, "t.1", 0);
+    sup_cgroup_end(&g, "t.1", 1);
+    sup_cgroup_kill(&g, "t.1", 0);
     assert_int_equal(waitpid(pid, &status, 0), pid);
     assert_true(WIFSIGNALED(status) && WTERMSIG(status) == SIGKILL);
-    assert_false(sup_group_verdict(&g, "t.1", 0, verdict, sizeof verdict));
-    assert_int_equal(sup_group_make(&g, "u.1", &none, reason, &number, &fd),
+    assert_false(sup_cgroup_verdict(&g, "t.1", 0, verdict, sizeof verdict));
+    assert_int_equal(sup_cgroup_make(&g, "u.1", &none, reason, &number, &fd),
                      NL_OK);  // and t's goes
     close(fd);
-    sup_group_end(&g, "u.1", 0);
+    sup_cgroup_end(&g, "u.1", 0);
     assert_false(g.left);
     assert_int_equal(rmdir(path), 0);
     assert_int_equal(mkdir(path, 0755), 0);
-    assert_int_equal(sup_group_make(&g, "v.1", &none, reason, &number, &fd),
+    assert_int_equal(sup_cgroup_make(&g, "v.1", &none, reason, &number, &fd),
                      NL_OK);  // in the new one
     close(fd);
-    sup_group_end(&g, "v.1", 0);
-    sup_groups_close(&g);
+    sup_cgroup_end(&g, "v.1", 0);
+    sup_cgroups_close(&g);
     assert_int_equal(rmdir(path), 0);
 }
 
