@@ -426,7 +426,7 @@ static void stop(struct sup_driver *d) {
     }
     sup_sync_close(d);
     sup_drainer_close(d);
-    sup_groups_close(&d->groups);
+    sup_cgroups_close(&d->groups);
     free_ios(d);
     sup_loop_close(d);
     sup_docker_cleaner_close(&d->cleaner);
@@ -452,7 +452,7 @@ int nl_supervisor_main(const struct nl_supervisor_options *given) {
     init_driver(&d, &options);
     prepare_process(&d);
     fit_tasks(&d, &options);
-    sup_groups_open(&d.groups, options.task_group, options.task_group_plain);
+    sup_cgroups_open(&d.groups, options.task_group, options.task_group_plain);
     int rv = start(&d);
     if (rv == NL_SUP_EXIT_OK) {
         sup_loop_run(&d);
