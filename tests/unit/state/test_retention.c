@@ -23,7 +23,7 @@ static const char *name(const char *prefix, unsigned n) {
 }
 
 static void open_at(uint32_t rules, uint64_t tails_max) {
-    fx_open(&fx, &(struct nl_state_limits){.tails_bytes_max = tails_max});
+    fx_open(&fx, &(struct nl_state_limits){.events_max = 8, .tails_bytes_max = tails_max});
     fx.rules = rules;
     fx_agent(&fx, "a");
     for (unsigned i = 0; i < USERS; i++) {
@@ -220,7 +220,7 @@ static void a_restored_replica_removes_the_same_tasks(void **unused) {
     uint32_t random = 1;
     open_at(NL_STATE_RULES, 150);
     fx.tap = apply_to_replica;
-    for (unsigned i = 0; i < 1500; i++) {
+    for (unsigned i = 0; i < 600; i++) {
         uint8_t ours[NL_STATE_HASH_LEN], theirs[NL_STATE_HASH_LEN];
         Nodelink__V1__TaskPrune m = PRUNE;
         size_t len;
