@@ -79,6 +79,12 @@ def test_download(cluster, home, tmp_path, source, expected):
     assert sorted(os.listdir(tmp_path)) == ["all", "one"]
 
 
+def test_a_new_target_is_as_private_as_the_source(cluster, home, tmp_path):
+    (home / "logs").chmod(0o700)
+    cp(cluster, "a1:~/logs/.", f"{tmp_path}/new/")
+    assert (tmp_path / "new").stat().st_mode & 0o777 == 0o700
+
+
 def test_home_of_a_named_user(cluster, tmp_path):
     """It only reads, and reaches the temporary folder by going up from the real home."""
     user = pwd.getpwuid(os.geteuid())
@@ -123,6 +129,9 @@ def test_errors_name_the_host_and_the_path(cluster, home, tmp_path):
         ((tmp_path / "file", "a1:~/no/such"), f"nodelink: a1: {home}/no/such: {missing}"),
         ((tmp_path / "file", "a1:~no-such-user/"), "nodelink: a1: ~no-such-user/: no such user"),
         (("a1:~no-such-user/x", tmp_path), "nodelink: a1: ~no-such-user/x: no such user"),
+        (("a1:~/logs/none*", tmp_path), f"nodelink: a1: {home}/logs/none*: {missing}"),
+        (("--all", ":~/none", tmp_path / "all"), f"nodelink: a2: {home}/none: {missing}"),
+        (("--all", tmp_path / "file", ":~/no/such"), f"{home}/no/such: {missing}"),
         (("a1:~/logs/a.log", tmp_path / "no/such"), f"nodelink: {tmp_path}/no/such: {missing}"),
     ]:
         assert text in cp(cluster, *args, code=1).stderr
