@@ -268,10 +268,10 @@ def first_matches(case, root):
     return [root / name for name in glob.glob(first, root_dir=root) or [first]]
 
 
-def loses_meaning_when_resolved(case):
+def loses_meaning_when_resolved(case, source):
     if case.upload:
         return case.target == "old/"
-    return "link" in case.sources[0] or case.sources[0].rstrip("/").endswith("/.")
+    return "link" in source or source.rstrip("/").endswith("/.")
 
 
 def run_scp(world, case):
@@ -292,7 +292,7 @@ def run_scp(world, case):
         if not path.is_dir():
             return False
     if differs("Path below `~user`", case.anchor in ("~root/", "~alice/")):
-        if loses_meaning_when_resolved(case):
+        if loses_meaning_when_resolved(case, sources[0]):
             remote = target_root if case.upload else source_root
             case = dataclasses.replace(case, anchor=f"{remote}/")
     skipped = not case.upload and "a b" == sources[0].replace("\\", "")
