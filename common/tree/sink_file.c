@@ -144,7 +144,7 @@ static void look_at_old(struct nl_sink_file *f) {
 static int compare_old(struct nl_tree_sink *s, uint64_t size, const uint8_t sha256[NL_SHA256_LEN]) {
     struct nl_sink_file *f = &s->file;
     uint8_t digest[NL_SHA256_LEN];
-    if (!S_ISREG(f->old.st_mode) || (uint64_t)f->old.st_size != size) {
+    if (f->at.dir == NULL || !S_ISREG(f->old.st_mode) || (uint64_t)f->old.st_size != size) {
         return NL_ENOTFOUND;
     }
     int rv = nl_sink_digest(s, &f->at, &f->old, digest);
@@ -339,7 +339,7 @@ static void predict_new(struct nl_tree_sink *s, const uint8_t sha256[NL_SHA256_L
     if (f->at.dir != NULL && !nl_sink_could_write(s, f->at.dir)) {
         return;
     }
-    if (S_ISREG(f->old.st_mode)) {
+    if (f->at.dir != NULL && S_ISREG(f->old.st_mode)) {
         struct nl_tree_attributes a = choose_attributes(s);
         const uint64_t inode[] = {f->old.st_dev, f->old.st_ino};
         if (!nl_tree_can_own(&s->policy, f->at.dir->fd, &a)) {
@@ -394,7 +394,7 @@ static int accept_file(struct nl_tree_sink *s, const uint8_t sha256[NL_SHA256_LE
     int rv = compare_old(s, f->offset, sha256);
     if (rv == NL_OK && old_has_access(s)) {
         leave_old(s, sha256);
-    } else if (rv != NL_EIO && s->options.dry_run) {
+    } else if (rv != NL_EIO && (s->options.dry_run || f->at.dir == NULL)) {
         predict_new(s, sha256);
     } else if (rv != NL_EIO) {
         return install_new(s, sha256);

@@ -125,13 +125,13 @@ static int link_to(struct nl_tree_sink *s, const struct nl_tree_entry *e,
     bool found = nl_tree_name_ok(e->target) &&
                  nl_tree_target_locate_file(&s->target, e->target, &first) &&
                  fstatat(first.dir->fd, first.name, &st, AT_SYMLINK_NOFOLLOW) == 0;
-    if (s->options.dry_run && (!found || nl_sink_would_be_replaced(s, &st))) {
-        predict(s, at);
-    } else if (!found) {
+    // In a dry run, the first name may not yet be the file that the link would get.
+    bool is_final = !s->options.dry_run || (found && !nl_sink_would_be_replaced(s, &st));
+    if (is_final && !found) {
         nl_sink_note_not_created(s, NULL);
-    } else if (is_linked(&first, old)) {
+    } else if (is_final && is_linked(&first, old)) {
         count_link(s, false);
-    } else if (!s->options.preserve && needs_copy(s, &first, at, old)) {
+    } else if (is_final && !s->options.preserve && needs_copy(s, &first, at, old)) {
         struct nl_tree_entry file = *e;
         file.type = NL_TREE_FILE;
         rv = nl_sink_begin_file(s, &file);
