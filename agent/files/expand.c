@@ -1,6 +1,7 @@
 #include "agent/files/expand.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <glob.h>
 #include <pwd.h>
 #include <stdio.h>
@@ -120,6 +121,14 @@ static char *literal_source(const char *operand) {
     return real != NULL ? real : strdup(operand);
 }
 
+// A file named report[1].pdf is meant as it is written, even if report1.pdf exists.
+static bool exists(const char *home, const char *rest) {
+    char *path = join(home, rest, false);
+    bool found = path != NULL && faccessat(AT_FDCWD, path, F_OK, AT_SYMLINK_NOFOLLOW) == 0;
+    free(path);
+    return found;
+}
+
 static bool add_source(struct nl_files_paths *paths, const char *operand,
                        const struct nl_files_path_flags *flags) {
     size_t len = flags->expand ? nl_tree_path_home_len(operand) : 0, before = paths->n;
@@ -132,7 +141,8 @@ static bool add_source(struct nl_files_paths *paths, const char *operand,
     } else if (flags->expand && *operand == '\0') {
         rest = ".";
     }
-    if (flags->glob && nl_tree_path_is_pattern(rest) && !add_matches(paths, operand, home, rest)) {
+    if (flags->glob && nl_tree_path_is_pattern(rest) && !exists(home, rest) &&
+        !add_matches(paths, operand, home, rest)) {
         return false;
     }
     return paths->n > before ||

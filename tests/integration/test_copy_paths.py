@@ -118,6 +118,7 @@ def test_names_that_look_like_patterns(cluster, home, tmp_path):
     names = ["report[1].pdf", r"dev-disk-by\x2dlabel.swap", "what?", "[", "back\\"]
     for name in names:
         (home / name).write_text(name)
+    (home / "report1.pdf").write_text("matches the first name, but was not asked for")
     cp(cluster, *(f"a1:~/{name}" for name in names), tmp_path)
     assert listing(tmp_path) == sorted(names)
 

@@ -283,6 +283,8 @@ def run_scp(world, case):
         sources[0] = "site/."
     if differs("Remote file with a final `/`", sources[0] == "f/" and not case.upload):
         sources[0] = "f"
+    if differs("File named like a pattern", not case.upload):
+        sources = [r"x\[1\]" if source == "x[1]" else source for source in sources]
     if differs("Target ends with `/`", target.endswith("/") and not os.path.lexists(path)):
         contents = sources[0].rstrip("/").endswith("/.")
         path.mkdir(first.stat().st_mode if contents else 0o777)

@@ -139,7 +139,7 @@ def test_paths_of_copies_between_versions(old, tmp_path):
         cluster.bin = BIN
         for args in (
             (f"a1:{from_home}", target),
-            (f"a1:{site}/x[1]", target),
+            (f"a1:{site}/x*", target),
             (f"a1:{site}/.", target),
             (f"{site}/.", f"a1:{target}"),
             ("--all", f"{site}/.", f":{target}"),
@@ -148,6 +148,8 @@ def test_paths_of_copies_between_versions(old, tmp_path):
             r = cluster.nl("cp", *args)
             assert r.returncode == 1 and "the agent is too old" in r.stderr, (args, r.stderr)
         assert [p for p in target.rglob("*") if not p.is_dir()] == []
+        r = cluster.nl("cp", f"a1:{site}/x[1]", "-")
+        assert (r.returncode, r.stdout, r.stderr) == (0, "x[1]", "")
         assert cluster.nl("cp", "-r", f"{site}/", f"a1:{target}/up").returncode == 0
         assert cluster.nl("cp", f"a1:{target}/up/", target / "down").returncode == 0
         assert sorted(os.listdir(target / "down")) == ["x1", "x[1]"]

@@ -29,6 +29,7 @@ struct nl_copy {
     char **paths;                     // the sources, without their agent
     size_t n_paths;
     const char *target;  // the same
+    bool literal;        // the sources are not patterns, because the agent is too old for those
     // Of a copy from agents; those that get one know their users themselves.
     bool set_mode;
     mode_t mode;

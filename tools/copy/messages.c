@@ -22,6 +22,9 @@ void nl_copy_messages_flush(struct nl_copy_messages *m) {
     m->len = 0;
     if (nl_tree_is_flag_refusal(text, strlen(text))) {
         m->too_old = true;
+        if (m->will_retry) {
+            return;
+        }
         text = NL_TREE_TOO_OLD;
     } else if (strncmp(text, PREFIX, sizeof PREFIX - 1) == 0) {
         text += sizeof PREFIX - 1;

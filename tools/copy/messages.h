@@ -12,7 +12,8 @@ enum { NL_COPY_MESSAGE_MAX = 8192 };  // a longer line is split
 // The standard error of the agent's task. Zero-initialize it and set `agent`.
 struct nl_copy_messages {
     const char *agent;
-    bool too_old;  // the agent refused a flag, and copied nothing
+    bool will_retry;  // that refusal is not printed
+    bool too_old;     // the agent refused a flag, and copied nothing
     char line[NL_COPY_MESSAGE_MAX + 1];
     size_t len;
 };

@@ -595,8 +595,19 @@ static struct transfer *new_transfer(struct nl_cli *cli, const struct nl_copy *c
 
 // Sets *ret_again if the data of an interrupted copy was modified and has been deleted, so that the
 // copy must start again. NULL: this is the second attempt.
-static int copy_once(struct nl_cli *cli, const struct nl_copy *copy, const char *agent,
-                     bool *ret_again) {
+// A released agent knows no patterns, but it can still send a file whose name looks like one.
+static bool can_be_literal(const struct nl_copy *copy) {
+    bool has_pattern = false;
+    for (size_t i = 0; !copy->put && i < copy->n_paths; i++) {
+        if (nl_tree_path_needs_expansion(copy->paths[i])) {
+            return false;
+        }
+        has_pattern = has_pattern || nl_tree_path_is_pattern(copy->paths[i]);
+    }
+    return has_pattern;
+}
+
+static int copy_once(struct nl_cli *cli, struct nl_copy *copy, const char *agent, bool *ret_again) {
     struct transfer *t = new_transfer(cli, copy, agent);
     uint64_t begun = nl_clock_mono_ms();
     if (t == NULL) {
@@ -604,12 +615,14 @@ static int copy_once(struct nl_cli *cli, const struct nl_copy *copy, const char 
     }
     t->task_id = !copy->put && ret_again != NULL ? getenv(NL_COPY_TASK) : NULL;
     int rc = open_side(t);
+    t->messages.will_retry = ret_again != NULL && t->task_id == NULL && can_be_literal(copy);
     if (rc == NL_EXIT_OK) {
         rc = run_task(t);
+        copy->literal = copy->literal || (t->messages.will_retry && t->messages.too_old);
         bool stale = t->sink != NULL ? nl_tree_sink_is_stale(t->sink)
                                      : t->key[0] != '\0' && rc == EXIT_STALE;
         json_t *result = result_of(t, &rc);
-        if (stale && ret_again != NULL && nl_interrupt_count() == 0) {
+        if ((stale || copy->literal) && ret_again != NULL && nl_interrupt_count() == 0) {
             *ret_again = true;
             json_decref(result);
         } else {
@@ -621,9 +634,14 @@ static int copy_once(struct nl_cli *cli, const struct nl_copy *copy, const char 
 }
 
 int nl_copy_one(struct nl_cli *cli, const struct nl_copy *copy, const char *agent) {
+    struct nl_copy own = *copy;
     bool again = false;
-    int rc = copy_once(cli, copy, agent, &again);
-    return again ? copy_once(cli, copy, agent, NULL) : rc;
+    int rc = copy_once(cli, &own, agent, &again);
+    rc = again ? copy_once(cli, &own, agent, NULL) : rc;
+    if (own.literal && rc == NL_EXIT_FAILED) {
+        nl_copy_print_message(agent, "the agent is too old for patterns; upgrade it to use them");
+    }
+    return rc;
 }
 
 int nl_copy_check_from_one(struct nl_cli *cli, const struct nl_copy *copy, const char *agent,

@@ -57,7 +57,7 @@ static size_t put_argv(const struct nl_copy *copy, char **argv) {
 
 static size_t get_argv(const struct nl_copy *copy, char **argv) {
     size_t n = 0;
-    bool glob = any_source(copy, nl_tree_path_is_pattern);
+    bool glob = !copy->literal && any_source(copy, nl_tree_path_is_pattern);
     if (any_source(copy, nl_tree_path_needs_expansion)) {
         argv[n++] = (char *)(uintptr_t)NL_TREE_FLAG_EXPAND;
     }
