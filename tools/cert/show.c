@@ -167,7 +167,8 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
         int one = read_file(cli, operands->items[i], certs);
         rc = one != NL_EXIT_OK ? one : rc;
     }
-    if (nl_output_value(cli, certs)) {
+    if (nl_output_value(cli, json_incref(certs))) {
+        json_decref(certs);
         return rc;
     }
     nl_table_init(&table, TITLES);

@@ -194,7 +194,6 @@ static int print(const struct nl_cli *cli, const struct search *s) {
                            "not_compared", s->silent > 0 ? s->who : NULL))) {
         return equal ? NL_EXIT_OK : NL_EXIT_FAILED;
     }
-    json_decref(nodes);
     puts(equal ? "equal" : "DIFFERENT: stop the node that differs from the rest and keep its data");
     return equal ? NL_EXIT_OK : NL_EXIT_FAILED;
 }
