@@ -39,7 +39,7 @@ static struct nl_rpc_recv *pop_inbox(struct nl_rpc_call *call) {
 }
 
 static bool wants_request(const struct nl_rpc_call *call) {
-    return call->route != NULL && call->route->method->request != NULL;
+    return call->route != NULL && call->route->method->request != NULL && !call->reads_more;
 }
 
 // Gives message away.

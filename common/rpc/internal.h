@@ -210,6 +210,7 @@ struct nl_rpc_call {
     size_t recv_count, recv_bytes;  // [lock] unpacked and not yet taken by the application
     size_t recv_window;             // [lock] RECV is posted only while recv_count is below
     bool recv_inflight;             // [lock]
+    bool reads_more;                // [lock] nl_rpc_call_read_more; only the loop writes it
     bool recv_done;                 // [lock] nothing more will be received
     // sending
     struct nl_rpc_send *send_head, **send_tail;  // [lock] first one may be in flight

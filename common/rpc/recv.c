@@ -110,8 +110,23 @@ static struct nl_rpc_recv *take_message(struct nl_rpc_call *call, grpc_byte_buff
 
 // Unary and server-streaming methods have one request; a second message is not read.
 static bool wants_one(const struct nl_rpc_call *call) {
-    return call->route != NULL && (call->route->method->kind == NL_RPC_UNARY ||
-                                   call->route->method->kind == NL_RPC_SERVER_STREAM);
+    return call->route != NULL && !call->reads_more &&
+           (call->route->method->kind == NL_RPC_UNARY ||
+            call->route->method->kind == NL_RPC_SERVER_STREAM);
+}
+
+void nl_rpc_call_read_more(struct nl_rpc_call *call) {
+    if (call->local != NULL) {
+        return;
+    }
+    pthread_mutex_lock(&call->mutex);
+    call->reads_more = true;
+    call->recv_done = call->terminal || call->end_wanted;
+    bool arm = nl_rpc_recv_arm(call);
+    pthread_mutex_unlock(&call->mutex);
+    if (arm) {
+        nl_rpc_recv_start(call);
+    }
 }
 
 // The mutex is held.

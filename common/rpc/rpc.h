@@ -258,6 +258,9 @@ uint64_t nl_rpc_call_retry_ms(const struct nl_rpc_call *call);
 // Server: sends message, then finishes with OK.
 void nl_rpc_call_reply(struct nl_rpc_call *call, const ProtobufCMessage *message);
 void nl_rpc_call_cancel(struct nl_rpc_call *call);
+// Server, for a SERVER_STREAM method after its request: passes further messages of the client to
+// the handler's on_message. Without this call they are never read.
+void nl_rpc_call_read_more(struct nl_rpc_call *call);
 // Stops and restarts on_message and on_half_close (flow control reaches the peer). A call that
 // ends badly while it is paused is closed at once, what it had received is dropped.
 void nl_rpc_call_pause(struct nl_rpc_call *call);

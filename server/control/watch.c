@@ -12,6 +12,7 @@
 #include "common/base/err.h"
 #include "common/base/log.h"
 #include "server/auth/auth.h"
+#include "server/base/window.h"
 #include "server/control/authorize.h"
 #include "server/control/control.h"
 #include "server/output/chunks.h"
@@ -37,6 +38,7 @@ struct watch {
     bool task_dirty, gap_due, blocked, finished;
     bool stale;  // as asked for
     uint64_t blocked_since_ms;
+    uint64_t sent, received;  // bytes of output; `received` is 0 unless the client reports it
     struct watch *prev, *next;
 };
 
@@ -121,6 +123,12 @@ static bool send_piece(struct watch *w, enum nl_stream stream, uint64_t offset, 
                        size_t len) {
     Nodelink__V1__WatchTaskEvent event = NODELINK__V1__WATCH_TASK_EVENT__INIT;
     ProtobufCBinaryData bytes = {len, (uint8_t *)(uintptr_t)data};
+    // gRPC's own window can grow without limit, and the client would have to buffer all of it.
+    if (w->received > 0 && w->sent - w->received >= NL_WINDOW_MAX) {
+        w->blocked = true;
+        w->blocked_since_ms = nl_clock_mono_ms();
+        return false;
+    }
     if (stream == NL_STDOUT) {
         event.stdout_offset = offset;
         event.stdout = bytes;
@@ -128,7 +136,9 @@ static bool send_piece(struct watch *w, enum nl_stream stream, uint64_t offset, 
         event.stderr_offset = offset;
         event.stderr = bytes;
     }
-    return send_event(w, &event);
+    bool sent = send_event(w, &event);
+    w->sent += sent ? len : 0;
+    return sent;
 }
 
 static bool send_chunks(struct watch *w) {
@@ -427,6 +437,16 @@ static void on_writable(struct nl_rpc_call *call, void *user) {
     wake(w);
 }
 
+static void on_progress(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+    struct watch *w = user;
+    uint64_t received = ((const Nodelink__V1__WatchTaskRequest *)message)->stdout_offset;
+    if (received > w->received && received <= w->sent) {
+        w->received = received;
+        on_writable(call, w);
+    }
+    nl_rpc_message_free(message);
+}
+
 static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_status *status) {
     (void)status;
     struct watch *w = user;
@@ -475,8 +495,8 @@ static struct watch *watch_new(struct nl_watches *watches, const struct nl_task 
 
 static void start(struct nl_watches *watches, struct nl_rpc_call *call,
                   const Nodelink__V1__WatchTaskRequest *request, const struct nl_task *task) {
-    static const struct nl_rpc_handler handler = {.on_writable = on_writable,
-                                                  .on_closed = on_closed};
+    static const struct nl_rpc_handler handler = {
+        .on_message = on_progress, .on_writable = on_writable, .on_closed = on_closed};
     struct watch *w = watch_new(watches, task);
     if (w == NULL) {
         nl_control_fail(call, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
@@ -490,6 +510,9 @@ static void start(struct nl_watches *watches, struct nl_rpc_call *call,
     w->call = call;
     w->stale = request->stale;
     nl_rpc_call_set_handler(call, &handler, w);
+    if (request->output) {
+        nl_rpc_call_read_more(call);
+    }
     wake(w);
 }
 

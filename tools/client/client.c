@@ -370,6 +370,10 @@ void nl_client_use_large_windows(struct nl_client *client) {
     client->large_windows = true;
 }
 
+bool nl_client_has_large_windows(const struct nl_client *client) {
+    return client->large_windows;
+}
+
 struct nl_rpc_channel *nl_client_channel(struct nl_client *client) {
     struct node *node = &client->nodes[client->current];
     if (node->channel == NULL) {

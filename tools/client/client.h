@@ -112,6 +112,7 @@ void nl_client_next(struct nl_client *client, const char *address);
 // For a command that reads one output at a time: each stream may buffer 4 MiB or more, which fills
 // a long link. Call it before the first request.
 void nl_client_use_large_windows(struct nl_client *client);
+bool nl_client_has_large_windows(const struct nl_client *client);
 // From now on the node at this address is the current one, if it is one of the client's.
 void nl_client_prefer(struct nl_client *client, const char *address);
 uint64_t nl_client_index(const struct nl_client *client);

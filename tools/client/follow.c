@@ -15,6 +15,8 @@ enum {
     QUIET_MS = 5000,        // then silence is normal, but looked into
     CHECK_MS = 3000,
     BACKOFF_MS = 50,
+    FIRST_REPORT_BYTES = 16 * 1024,
+    REPORT_BYTES = 512 * 1024,
     BACKOFF_MS_MAX = 1000,
 };
 
@@ -30,10 +32,11 @@ struct nl_follow {
     uv_timer_t retry, quiet;
     unsigned open_handles;  // timers not closed yet; frees at zero
     uint64_t backoff_ms;
-    uint64_t last_output_ms;  // when output was last written, at first the start
-    uint64_t last_word_ms;    // when a node last said something
-    bool heard;               // something came on this stream
-    bool tried;               // there was a stream
+    uint64_t received, reported;  // bytes of output on the current stream
+    uint64_t last_output_ms;      // when output was last written, at first the start
+    uint64_t last_word_ms;        // when a node last said something
+    bool heard;                   // something came on this stream
+    bool tried;                   // there was a stream
     bool stopping;
     bool paused;      // the current stream
     bool ended;       // the event with `end` came
@@ -139,10 +142,22 @@ static void keep_task(struct nl_follow *f, Nodelink__V1__WatchTaskEvent *event) 
 
 static void on_quiet(uv_timer_t *timer);
 
+// From the first report on, the node stays at most one window ahead. That bounds this process's
+// memory. An older node does not read the reports.
+static void report_progress(struct nl_follow *f, struct nl_rpc_call *call, size_t bytes) {
+    Nodelink__V1__WatchTaskRequest report = NODELINK__V1__WATCH_TASK_REQUEST__INIT;
+    report.stdout_offset = f->received += bytes;
+    if (nl_client_has_large_windows(f->client) &&
+        f->received - f->reported >= (f->reported == 0 ? FIRST_REPORT_BYTES : REPORT_BYTES) &&
+        nl_rpc_call_send(call, &report.base) == NL_OK) {
+        f->reported = f->received;
+    }
+}
+
 static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
     struct nl_follow *f = user;
     Nodelink__V1__WatchTaskEvent *event = (Nodelink__V1__WatchTaskEvent *)message;
-    (void)call;
+    report_progress(f, call, event->stdout.len + event->stderr.len);
     f->heard = true;
     f->backoff_ms = BACKOFF_MS;
     if (event->header != NULL) {
@@ -252,10 +267,10 @@ static int start_call(struct nl_follow *f, struct nl_rpc_channel *channel) {
         return rc;
     }
     rc = nl_rpc_call_send(f->call, &request.base);
-    if (rc == NL_OK) {
-        nl_rpc_call_half_close(f->call);
-    } else {
+    if (rc != NL_OK) {
         nl_rpc_call_cancel(f->call);  // on_closed goes on from here
+    } else if (!nl_client_has_large_windows(f->client)) {
+        nl_rpc_call_half_close(f->call);
     }
     return NL_OK;
 }
@@ -264,6 +279,7 @@ static void open_stream(struct nl_follow *f) {
     struct nl_rpc_channel *channel = nl_client_channel(f->client);
     snprintf(f->address, sizeof f->address, "%s", nl_client_address(f->client));
     f->heard = f->paused = false;
+    f->received = f->reported = 0;
     int rc = channel != NULL ? start_call(f, channel) : NL_ENOMEM;
     if (rc != NL_OK) {
         f->error = (struct nl_client_error){.code = NL_RPC_INTERNAL, .outcome = NL_CLIENT_UNKNOWN};
