@@ -68,6 +68,8 @@ KINDS = {
     "send": (lambda p: builtin("send", "--none"), FULL | {"getter"}),
     "receive": (lambda p: builtin("receive", "--none"), FULL | {"putter"}),
     "recording": (lambda p: builtin("recording", session(p), "1"), FULL | {"sheller"}),
+    "connect": (
+        lambda p: builtin("connect", "/refused", input=True, private_output=True), {"owner"}),
     "as_user": (lambda p: builtin("send", "--none", as_user=new_id()), FULL - {"operator"}),
 }
 # Fields of a spec that have no effect on who may read the task's data.

@@ -247,7 +247,7 @@ def test_those_that_ended_slow_nobody(cluster, folders):
     """What may be on the way is shared by the tasks that read, not by all that ever did."""
     here, there = folders
     (here / "big").write_text("small")
-    for _ in range(3):
+    for _ in range(17):  # an 18th of the agent's 4 MiB would be less than the node's first window
         copy(cluster, "up", (here / "big", f"a1:{there}/"))
     m, task = stubs(), new_id()
     control = cluster.control("n1")
@@ -262,7 +262,7 @@ def test_those_that_ended_slow_nobody(cluster, folders):
 
     try:
         wait_for("it has all of it",
-                 lambda: next(control.SendInput(says())).limit == 4 << 20)
+                 lambda: next(control.SendInput(says())).limit == 256 << 10)
     finally:
         over.set()
         cluster.nl("task", "cancel", task)

@@ -42,6 +42,7 @@ DIFFERENCES = (
     "Mode of directories",
     "Owner with `-p`",
     "Download onto a link",
+    "File named like a pattern",
 )
 
 FILES = ["f", "link-to-file", "site/a.log", "link-to-dir/b.log", "site/sub/../a.log", "a b"]
