@@ -78,7 +78,8 @@ def test_recommended_flags_exist():
         known |= set(FLAG.findall(r.stdout))
     sentences = [(path, text) for path, text in texts("tools") if " " in text]
     assert len(sentences) > 500
-    named = [(str(path), flag) for path, text in sentences for flag in FLAG.findall(text)]
+    ours = [(path, re.sub(r"'ansible-inventory [^']*'", "", text)) for path, text in sentences]
+    named = [(str(path), flag) for path, text in ours for flag in FLAG.findall(text)]
     assert [(path, flag) for path, flag in named if flag not in known] == []
 
 

@@ -163,14 +163,15 @@ def test_init_keeps_the_ca_whose_key_was_moved_away(tmp_path):
 
 
 KILLED = """
+#define _GNU_SOURCE
 #include <fcntl.h>
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
 
-int rename(const char *from, const char *to) {
-    int rv = renameat(AT_FDCWD, from, AT_FDCWD, to);
-    if (strstr(to, "/nodelinkd.conf") != NULL) {
+int renameat(int from_dir, const char *from, int to_dir, const char *to) {
+    int rv = renameat2(from_dir, from, to_dir, to, 0);
+    if (strcmp(to, "nodelinkd.conf") == 0) {
         raise(SIGKILL);
     }
     return rv;

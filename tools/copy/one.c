@@ -16,6 +16,7 @@
 #include "common/base/err.h"
 #include "common/base/outfile.h"
 #include "common/base/text.h"
+#include "common/tree/path.h"
 #include "common/tree/sink.h"
 #include "common/tree/source.h"
 #include "tools/copy/copy.h"

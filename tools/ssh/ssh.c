@@ -183,7 +183,7 @@ const struct nl_command NL_CMD_SSH = {
         "\n"
         "The exit code is that of the command, or 255 if nodelink failed.\n",
     .examples =
-        "nodelink ssh deploy@web-1 uptime\n"
+        "nodelink ssh -l deploy web-1 uptime\n"
         "rsync -a -e nodelink-ssh site/ web-1:/var/www/\n"
         "scp -S nodelink-ssh app.conf web-1:/etc/\n",
     .args = NO_ARGS,
