@@ -41,7 +41,7 @@ target_link_options(test_lead_choice PRIVATE
     -Wl,--wrap=nl_raft_ping_answered)
 nl_unit_test(test_change SOURCES test_change.c LINK nl_test_cluster nl_raft_node nl::raft TIMEOUT 180)
 nl_unit_test(test_recover SOURCES test_recover.c LINK nl_test_cluster TIMEOUT 180)
-target_link_options(test_recover PRIVATE -Wl,--wrap=rename)
+target_link_options(test_recover PRIVATE -Wl,--wrap=rename,--wrap=renameat)
 nl_unit_test(test_restore SOURCES test_restore.c LINK nl_state_fixture nl_cluster nl_raft_node)
 nl_unit_test(test_fail_stop SOURCES test_fail_stop.c LINK nl_test_cluster TIMEOUT 120)
 set_tests_properties(test_fail_stop PROPERTIES SKIP_RETURN_CODE 77)

@@ -17,16 +17,27 @@
 
 int __real_rename(const char *from, const char *to);
 int __wrap_rename(const char *from, const char *to);
+int __real_renameat(int from_dir, const char *from, int to_dir, const char *to);
+int __wrap_renameat(int from_dir, const char *from, int to_dir, const char *to);
 
 static struct fixture f;
 static unsigned renames, killed_at;  // killed_at 0: never
 
-// Each step of the exchange ends with one.
-int __wrap_rename(const char *from, const char *to) {
+// Each step of the exchange ends with a rename.
+static void end_step(void) {
     if (killed_at != 0 && ++renames == killed_at) {
         raise(SIGKILL);
     }
+}
+
+int __wrap_rename(const char *from, const char *to) {
+    end_step();
     return __real_rename(from, to);
+}
+
+int __wrap_renameat(int from_dir, const char *from, int to_dir, const char *to) {
+    end_step();
+    return __real_renameat(from_dir, from, to_dir, to);
 }
 
 static int setup(void **state) {

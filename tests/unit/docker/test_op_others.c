@@ -153,7 +153,7 @@ static const struct talk TALKS[] = {
     {"start: done, and the job ended before the engine was back",
      START_IT,
      {HELLO, STARTED("false", AT_NINE), {START, BREAK, ""}, AWAY, STARTED("false", LATER)},
-     {EXITED, 0, "exit code 4, and was not started again"}},
+     {EXITED, 0, "exited with code 4 and was not started again"}},
     {"start: cancelled before it is asked for",
      START_IT,
      {HELLO, {"GET " WEB "/json", BREAK, ""}, {NULL, CANCEL, ""}},
