@@ -253,6 +253,11 @@ static int search(const struct nl_cli *cli, struct nl_client *client, const stru
         if (find_common(s) && (s->silent == 0 || o->partial || differs(s))) {
             return print(cli, s);
         }
+        if (s->n_nodes == 1 && s->silent == 0) {
+            nl_cli_fail(cli, &(struct nl_failure){.code = "UNAVAILABLE", .outcome = "failed"},
+                        "not compared: the cluster has only one node");
+            return NL_EXIT_UNREACHABLE;
+        }
         if (nl_clock_mono_ms() >= deadline) {
             return give_up(cli, s);
         }
