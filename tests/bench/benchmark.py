@@ -111,7 +111,8 @@ class Sshd(contextlib.AbstractContextManager):
         (home / "sshd").write_text(
             f"ListenAddress 127.0.0.1:{self.port}\nHostKey {home}/host\nUsePAM no\n"
             f"MaxStartups 200\nAuthorizedKeysFile {home}/user.pub\nStrictModes no\nPidFile none\n"
-            "Subsystem sftp internal-sftp\n")
+            "Subsystem sftp internal-sftp\n"
+            f"SetEnv HOME={home}\n")  # the user's own shell startup files would slow ssh down
         self.config.write_text(
             f"Host host*\n  HostName 127.0.0.1\n  Port {self.port}\n  IdentityFile {home}/user\n"
             "  StrictHostKeyChecking no\n  UserKnownHostsFile /dev/null\n  LogLevel ERROR\n")
