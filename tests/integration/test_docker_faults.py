@@ -98,19 +98,26 @@ def test_run(cluster, engine, victim, tmp_path):
 
 
 @pytest.mark.parametrize("log", ["small", "none"])
-def test_a_run_whose_log_is_not_whole(cluster, engine, log):
+def test_a_run_whose_log_is_not_whole(cluster, engine, log, tmp_path):
     """What goes on is followed and its end is told, also when the log has not all that was said."""
     flags = {
         "small": ["--log-opt", "max-size=20k", "--log-opt", "max-file=2"],
         "none": ["--log-driver", "none"],
     }[log]
     task, last = new_id(), 20000 + N
-    script = f"seq 1 20000; for i in $(seq 20001 {last}); do echo $i; sleep 0.1; done; exit 3"
+    script = (
+        "seq 1 20000; until [ -e /here/go ]; do sleep 0.1; done; "
+        f"for i in $(seq 20001 {last}); do echo $i; sleep 0.1; done; exit 3"
+    )
     p = cluster.spawn(
-        "docker", "run", "a1", IMAGE, "--task-id", task, "--network", "none", *flags, "--", "sh",
-        "-c", script, bufsize=1 << 20,
+        "docker", "run", "a1", IMAGE, "--task-id", task, "--network", "none", *flags,
+        "-v", f"{tmp_path}:/here", "--", "sh", "-c", script, bufsize=1 << 20,
     )  # fmt: skip
-    seen = []
+    seen = [int(p.stdout.readline()) for _ in range(20000)]
+    if log == "small":  # the agent resumes by the log's timestamps, which lag behind a burst
+        tail = ["docker", "logs", "a1", engine.containers(task)[0]["Id"], "--tail", "1"]
+        wait_for("the engine to log the burst", lambda: cluster.nl(*tail).stdout == "20000\n")
+    (tmp_path / "go").touch()
     while not seen or seen[-1] < 20005:
         seen.append(int(p.stdout.readline()))
     cluster.kill("a1", "--supervisor")
