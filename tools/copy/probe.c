@@ -73,7 +73,10 @@ static void deliver(struct slot *slot, const char *reason, bool succeeded) {
     struct session *s = slot->session;
     struct nl_buf *out = &slot->output[NL_STDOUT], *err = &slot->output[NL_STDERR];
     uint64_t now = nl_clock_mono_ms();
-    char *errors = err->len > 0 ? strndup((const char *)err->data, err->len) : NULL;
+    char *errors = err->len > 0 ? calloc(1, err->len + 1) : NULL;
+    if (errors != NULL) {
+        memcpy(errors, err->data, err->len);
+    }
     bool too_old = errors != NULL && nl_tree_is_flag_refusal(errors, strlen(errors));
     const struct nl_copy_probe_result result = {
         .index = slot->index,
