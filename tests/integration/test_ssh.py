@@ -9,7 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from harness import SLOW, new_id, wait_for
-from streams import assert_nothing_is_kept, cluster_at_home, node_killed, run, streams, succeeds
+from ssh_helpers import (
+    assert_nothing_is_kept, cluster_at_home, node_killed, run, streams, succeeds)
 
 SSH = "nodelink-ssh"
 
