@@ -235,10 +235,12 @@ static void act(struct nl_session *s, uint64_t now) {
         if (welcome && nl_session_is_welcomed(s)) {
             nl_agent_readers_flush(&s->readers);
         }
-        if (action.purpose == NL_SESSION_RUN) {
-            nl_agent_inputs_flush(&s->inputs);
-        }
         n++;
+    }
+    // An input waits until the agent knows its task. That happens when the task is sent, and also
+    // without any action, when this node takes over a running task after a failover.
+    if (nl_session_is_welcomed(s)) {
+        nl_agent_inputs_flush(&s->inputs);
     }
     if (n == ACTIONS_PER_TURN) {
         nl_defer_post(&s->server->defer, &s->turn);
