@@ -26,6 +26,7 @@ enum {
 // Owned by its thread and whoever made it: the last one frees it. So a close needn't wait for a
 // name server.
 struct nl_exporter {
+    pthread_t thread;
     pthread_mutex_t lock;
     pthread_cond_t wake, over;
     struct nl_buf queue;  // encoded spans
@@ -256,15 +257,6 @@ static void *work(void *user) {
 
 // ---- life ------------------------------------------------------------------
 
-static int start_thread(struct nl_exporter *e) {
-    pthread_t thread;
-    int rv = nl_thread_start(&thread, work, e);
-    if (rv == NL_OK) {
-        pthread_detach(thread);
-    }
-    return rv;
-}
-
 static void init_waits(struct nl_exporter *e) {
     pthread_condattr_t attributes;
     pthread_condattr_init(&attributes);
@@ -299,8 +291,9 @@ int nl_exporter_new(const struct nl_otlp_settings *settings, const struct nl_spa
         free_exporter(e);
         return rv;
     }
-    rv = e->service != NULL && e->version != NULL && e->instance != NULL ? start_thread(e)
-                                                                         : NL_ENOMEM;
+    rv = e->service != NULL && e->version != NULL && e->instance != NULL
+             ? nl_thread_start(&e->thread, work, e)
+             : NL_ENOMEM;
     if (rv != NL_OK) {
         free_exporter(e);
         return rv;
@@ -323,9 +316,13 @@ void nl_exporter_close(struct nl_exporter *e, uint32_t grace_ms) {
     while (!e->thread_ended && pthread_cond_timedwait(&e->over, &e->lock, &until) == 0) {
     }
     bool ended = e->thread_ended;
+    pthread_t thread = e->thread;
     e->cut = e->abandoned = !ended;
     pthread_mutex_unlock(&e->lock);
     if (ended) {
+        pthread_join(thread, NULL);  // OpenSSL frees the thread's state only as it exits
         free_exporter(e);
+    } else {
+        pthread_detach(thread);
     }
 }

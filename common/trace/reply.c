@@ -20,8 +20,9 @@ static const char CHECK_SIZE[] = "let the collector accept requests of 1 MiB";
 // Masks before it truncates, so that no part of a secret remains at the end.
 static void set_message(struct nl_otlp_reply *reply, const struct nl_otlp_headers *sent,
                         const void *text, size_t len) {
-    char *copy = len > 0 ? strndup(text, len) : NULL;
+    char *copy = len > 0 ? calloc(1, len + 1) : NULL;
     if (copy != NULL) {
+        memcpy(copy, text, len);
         nl_otlp_headers_mask(sent, copy);
         snprintf(reply->message, sizeof reply->message, "%s", copy);
         nl_text_utf8_mend(reply->message);
