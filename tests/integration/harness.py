@@ -116,8 +116,8 @@ class Cluster:
     bin = BIN  # the directory of the programs
     started = set()  # the clusters of this process that are up
 
-    def __init__(self, nodes=3, agents=3, sets=(), agent_sets=(), keep=None):
-        self.dir = pathlib.Path(tempfile.mkdtemp(prefix="nl-cluster-"))
+    def __init__(self, nodes=3, agents=3, sets=(), agent_sets=(), keep=None, under=None):
+        self.dir = pathlib.Path(tempfile.mkdtemp(prefix="nl-cluster-", dir=under))
         self.keep = os.environ.get("NL_KEEP") if keep is None else keep
         base = free_ports(3 * nodes)
         self.args = ["--nodes", str(nodes), "--agents", str(agents), "--base-port", str(base)]

@@ -96,7 +96,8 @@ def world(tmp_path_factory):
     sets = (f"watches-max={WATCHES_MAX}", "unreachable-after=3s", "disconnect-grace=600s")
     agent_sets = ("backoff-start=100ms", "backoff-cap=300ms")
     directory = tmp_path_factory.mktemp("tls")
-    with Cluster(nodes=3, agents=3, sets=sets, agent_sets=agent_sets) as cluster:
+    # In memory: on a disk that other tests keep busy, the alert for a slow disk would rightly fire.
+    with Cluster(nodes=3, agents=3, sets=sets, agent_sets=agent_sets, under="/dev/shm") as cluster:
         with TlsNode(directory) as tls:
             tls.certify(365)
             jobs = {
