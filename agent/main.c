@@ -17,6 +17,7 @@
 #include "common/base/log.h"
 #include "common/config/config.h"
 #include "common/metrics/process.h"
+#include "common/net/proxy.h"
 
 enum { EXIT_USAGE = 2 };
 
@@ -95,6 +96,10 @@ static int run_link(int argc, char **argv) {
     struct nl_link_settings settings;
     struct nl_config_error error;
     int rv = nl_link_settings_load(&settings, NULL, argc, argv, &error);
+    if (rv == NL_OK) {
+        rv = nl_proxy_use(settings.proxy, settings.proxy_password_file, error.text,
+                          sizeof error.text);
+    }
     if (rv == NL_OK && NL_FAILPOINT("link.start.settings")) {
         snprintf(error.text, sizeof error.text, "fail point");
         rv = NL_EINVAL;

@@ -14,6 +14,7 @@
 #include "common/base/text.h"
 #include "common/config/config.h"
 #include "common/config/textfile.h"
+#include "common/net/proxy.h"
 #include "common/proto/names.h"
 #include "common/rpc/first_reply.h"
 #include "common/systemd/unit.h"
@@ -25,7 +26,7 @@ enum { FETCH_MS = 5000, NAME_SIZE = 129, SERVERS_MAX = 64, GRPC_PORT = 7000 };
 
 struct join {
     // Flags.
-    char *token_text, *token_file, *name, *dir, *state_dir;
+    char *token_text, *token_file, *name, *dir, *state_dir, *proxy, *proxy_password_file;
     struct nl_config_list labels;
     bool no_start;
     // Made from them.
@@ -56,6 +57,8 @@ static const struct nl_config_key KEYS[] = {
     KEY("dir", STRING, dir, "/etc/nodelink", "Directory for the configuration file and secrets."),
     KEY("state-dir", STRING, state_dir, "/var/lib/nodelink-agent",
         "Directory for the task journal and task output."),
+    KEY("proxy", STRING, proxy, NULL, NL_PROXY_HELP " The agent then uses it too."),
+    KEY("proxy-password-file", STRING, proxy_password_file, NULL, NL_PROXY_PASSWORD_HELP),
     KEY("no-start", BOOL, no_start, "false", "Do not start the agent."),
     {.key = NULL},
 };
@@ -135,6 +138,17 @@ static int take_name(struct join *j) {
     return nl_text_id_ok(j->host)
                ? 0
                : nl_join_fail(2, "this host has no host name; choose an agent name with --name");
+}
+
+// The path of the password file goes into the agent's configuration, so it must be absolute.
+static int take_proxy(const struct join *j) {
+    char error[600];
+    if (j->proxy_password_file != NULL && j->proxy_password_file[0] != '/') {
+        return nl_join_fail(2, "--proxy-password-file must be an absolute path");
+    }
+    return nl_proxy_use(j->proxy, j->proxy_password_file, error, sizeof error) == NL_OK
+               ? 0
+               : nl_join_fail(2, "--proxy: %s", error);
 }
 
 // ---- the cluster ---------------------------------------------------------------
@@ -258,6 +272,12 @@ static void print_settings(FILE *out, const struct join *j, const Nodelink__V1__
             j->root.any_node ? "tls-server-name = " NL_TLS_ANY_NODE "\n" : "");
     if (reply->certificate[0] != '\0') {
         fprintf(out, NL_JOIN_CERT_SETTINGS, j->files.cert, j->files.key);
+    }
+    if (j->proxy != NULL) {
+        fprintf(out, "proxy = %s\n", j->proxy);
+    }
+    if (j->proxy != NULL && j->proxy_password_file != NULL) {
+        fprintf(out, "proxy-password-file = %s\n", j->proxy_password_file);
     }
     for (size_t i = 0; i < j->labels.count; i++) {
         fprintf(out, "%s%s%s", i == 0 ? "label = " : ", ", j->labels.items[i],
@@ -402,6 +422,7 @@ int nl_join_main(int argc, char **argv) {
             : take_servers(&j, argv[1]);
     rc = rc == 0 ? take_token(&j) : rc;
     rc = rc == 0 ? take_name(&j) : rc;
+    rc = rc == 0 ? take_proxy(&j) : rc;
     rc = rc == 0 ? join(&j) : rc;
     close_all(&j);
     return rc;

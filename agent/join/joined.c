@@ -10,6 +10,7 @@
 #include "common/base/fs.h"
 #include "common/config/config.h"
 #include "common/config/textfile.h"
+#include "common/net/proxy.h"
 #include "common/proto/names.h"
 
 // The settings are as old as the host; the agent has learned since where the nodes are. The last
@@ -51,7 +52,9 @@ static int open_host(struct nl_joined *host, const char *by_hand) {
     if (nl_join_files_open(host->dir, &host->files) != NL_OK) {
         return nl_join_fail(1, "no memory");
     }
-    if (nl_link_settings_load(&host->settings, host->files.conf, 1, no_flags, &error) != NL_OK) {
+    if (nl_link_settings_load(&host->settings, host->files.conf, 1, no_flags, &error) != NL_OK ||
+        nl_proxy_use(host->settings.proxy, host->settings.proxy_password_file, error.text,
+                     sizeof error.text) != NL_OK) {
         return nl_join_fail(1, "%s. Is this host an agent?", error.text);
     }
     return strcmp(host->settings.token_file, host->files.token) == 0

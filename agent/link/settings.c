@@ -12,6 +12,7 @@
 #include "common/base/text.h"
 #include "common/config/config_help.h"
 #include "common/config/textfile.h"
+#include "common/net/proxy.h"
 #include "common/proto/streams.h"
 #include "common/tls/tls_files.h"
 
@@ -43,6 +44,9 @@ static const struct nl_config_key KEYS[] = {
     {KEY("servers-only", NL_CONFIG_BOOL, servers_only, "false", "SERVERS_ONLY",
          "Connect only to the configured addresses, not to those learned from the cluster. Use it "
          "behind a load balancer.")},
+    {KEY("proxy", NL_CONFIG_STRING, proxy, NULL, "PROXY", NL_PROXY_HELP)},
+    {KEY("proxy-password-file", NL_CONFIG_STRING, proxy_password_file, NULL, "PROXY_PASSWORD_FILE",
+         NL_PROXY_PASSWORD_HELP " It is read on every connection attempt.")},
     {KEY("compress", NL_CONFIG_BOOL, compress, "false", "COMPRESS",
          "Compress data sent to the nodes. This helps on slow networks and costs CPU time.")},
     {KEY("backoff-start", NL_CONFIG_DURATION, backoff_start_ms, "1s", "BACKOFF_START",
@@ -223,6 +227,13 @@ static int check_tls(const struct nl_link_settings *s, struct nl_config_error *e
                : nl_config_refuse(&s->origins, error, "tls-key-file", "%s", text);
 }
 
+static int check_proxy(const struct nl_link_settings *s, struct nl_config_error *error) {
+    char text[sizeof error->text];
+    return nl_proxy_check(s->proxy, s->proxy_password_file, text, sizeof text) == NL_OK
+               ? NL_OK
+               : nl_config_refuse(&s->origins, error, "proxy", "%s", text);
+}
+
 static int check_log(const struct nl_link_settings *s, struct nl_config_error *error) {
     if (strcmp(s->log_format, "text") != 0 && strcmp(s->log_format, "json") != 0) {
         return nl_config_refuse(&s->origins, error, "log-format", "'%s' is neither text nor json",
@@ -285,6 +296,9 @@ static int check(const struct nl_link_settings *s, struct nl_config_error *error
     }
     if (rv == NL_OK) {
         rv = check_tls(s, error);
+    }
+    if (rv == NL_OK) {
+        rv = check_proxy(s, error);
     }
     if (rv == NL_OK) {
         rv = check_log(s, error);

@@ -15,6 +15,7 @@ struct nl_link_settings {
     struct nl_config_list servers;
     char *servers_file;
     bool servers_only;
+    char *proxy, *proxy_password_file;
     char *state_dir;
     bool insecure;
     char *tls_ca_file, *tls_cert_file, *tls_key_file, *tls_server_name;

@@ -21,6 +21,8 @@ static const struct nl_config_key CLUSTER[] = {
     KEY(struct nl_context, "cert-file", STRING, cert_file, "the client's own certificate"),
     KEY(struct nl_context, "key-file", STRING, key_file, "its key"),
     KEY(struct nl_context, "token-file", STRING, token_file, "the client's token"),
+    KEY(struct nl_context, "proxy", STRING, proxy, "http://[USER@]HOST:PORT"),
+    KEY(struct nl_context, "proxy-password-file", STRING, proxy_password_file, "its password"),
     {.key = NULL},
 };
 
@@ -77,6 +79,7 @@ static int load(const char *path, struct nl_context *ret, char *error, size_t er
     int rv = from_folder(ret->dir, &ret->ca_file);
     rv = rv == NL_OK ? from_folder(ret->dir, &ret->cert_file) : rv;
     rv = rv == NL_OK ? from_folder(ret->dir, &ret->key_file) : rv;
+    rv = rv == NL_OK ? from_folder(ret->dir, &ret->proxy_password_file) : rv;
     return rv == NL_OK ? from_folder(ret->dir, &ret->token_file) : rv;
 }
 

@@ -11,6 +11,7 @@ struct nl_context {
     char *dir;        // the context's folder
     char *addresses;  // in the format of --addr
     char *ca_file, *cert_file, *key_file, *token_file;
+    char *proxy, *proxy_password_file;
 };
 
 // The user's configuration folder; owned. NULL: the user has no home directory, or no memory.

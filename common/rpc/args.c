@@ -96,8 +96,8 @@ void nl_rpc_args_channel(struct nl_rpc_args *args, const struct nl_rpc_channel_o
     // A retry below us would make "may have happened" out of "did not happen" (P13), and it
     // buffers what was sent.
     add_int(args, GRPC_ARG_ENABLE_RETRIES, 0);
-    // The addresses are those of our own nodes and agents; a proxy in the environment is not
-    // meant for them. And no TXT look-ups for service configs.
+    // https_proxy is meant for the internet, not for the cluster; client.c applies the proxy
+    // setting. Service configs are not looked up in DNS.
     add_int(args, GRPC_ARG_ENABLE_HTTP_PROXY, 0);
     add_int(args, GRPC_ARG_SERVICE_CONFIG_DISABLE_RESOLUTION, 1);
     add_int(args, GRPC_ARG_DNS_MIN_TIME_BETWEEN_RESOLUTIONS_MS, NAME_KEPT_MS);

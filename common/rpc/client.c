@@ -5,12 +5,14 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/net/proxy.h"
 #include "common/rpc/internal.h"
 #include "common/rpc/interpose/connect_options.h"
 
 struct nl_rpc_channel {  // loop only
     struct nl_rpc *rpc;
     char *target;
+    char *tunnel_to;  // the address that the proxy is asked for; NULL without a proxy
     struct nl_rpc_limits limits;
     struct nl_rpc_args args;
     char *server_name;              // in args
@@ -23,6 +25,34 @@ struct nl_rpc_channel {  // loop only
 
 // ---- channel ---------------------------------------------------------------
 
+static grpc_arg string_arg(const char *key, const char *value) {
+    return (grpc_arg){GRPC_ARG_STRING, (char *)(uintptr_t)key, {(char *)(uintptr_t)value}};
+}
+
+// Sets the arguments that gRPC's own proxy support would set. That support is not used because it
+// lets no_proxy in the environment bypass the proxy, and cannot parse every password. The default
+// authority is the name that TLS verifies.
+static grpc_channel *make_tunnel(const struct nl_rpc_channel *channel,
+                                 grpc_channel_credentials *credentials) {
+    char proxy[300], header[NL_PROXY_HEADER_SIZE];
+    grpc_arg list[NL_RPC_ARGS_MAX + 3];
+    grpc_channel_args args = {channel->args.count, list};
+    const char *name = channel->server_name != NULL ? channel->server_name : channel->tunnel_to;
+    memcpy(list, channel->args.list, args.num_args * sizeof *list);
+    list[args.num_args++] = string_arg(GRPC_ARG_DEFAULT_AUTHORITY, name);
+    list[args.num_args++] = string_arg("grpc.http_connect_server", channel->tunnel_to);
+    nl_proxy_header(header);
+    if (header[0] != '\0') {
+        char *blank = strchr(header, ' ');  // gRPC adds its own after the colon
+        memmove(blank, blank + 1, strlen(blank));
+        list[args.num_args++] = string_arg("grpc.http_connect_headers", header);
+    }
+    snprintf(proxy, sizeof proxy, "dns:///%s", nl_proxy_address());
+    grpc_channel *core = grpc_channel_create(proxy, credentials, &args);
+    explicit_bzero(header, sizeof header);
+    return core;
+}
+
 static grpc_channel *make_core(struct nl_rpc_channel *channel) {
     grpc_channel_credentials *credentials = channel->tls != NULL ? nl_rpc_tls_channel(channel->tls)
                                             : channel->self != NULL
@@ -30,7 +60,9 @@ static grpc_channel *make_core(struct nl_rpc_channel *channel) {
                                                 : grpc_insecure_credentials_create();
     grpc_channel_args args = nl_rpc_args_core(&channel->args);
     nl_connect_options_link();
-    grpc_channel *core = grpc_channel_create(channel->target, credentials, &args);
+    grpc_channel *core = channel->tunnel_to != NULL
+                             ? make_tunnel(channel, credentials)
+                             : grpc_channel_create(channel->target, credentials, &args);
     grpc_channel_credentials_release(credentials);
     return core;
 }
@@ -50,6 +82,7 @@ static void channel_close(struct nl_rpc_channel *channel) {
     }
     nl_rpc_tls_close(channel->tls);
     free(channel->server_name);
+    free(channel->tunnel_to);
     free(channel->target);
     free(channel);
 }
@@ -72,7 +105,9 @@ static char *target_of(const char *address) {
 static int channel_init(struct nl_rpc_channel *channel, const char *target,
                         const struct nl_rpc_channel_options *options) {
     channel->target = target_of(target);
-    if (channel->target == NULL) {
+    bool tunnel = nl_proxy_address() != NULL;
+    channel->tunnel_to = tunnel ? strdup(target) : NULL;
+    if (channel->target == NULL || (tunnel && channel->tunnel_to == NULL)) {
         return NL_ENOMEM;
     }
     struct nl_rpc_channel_options copy = *options;

@@ -12,7 +12,7 @@
 
 #include "common/base/err.h"
 #include "common/config/value.h"
-#include "common/net/tcp.h"
+#include "common/net/proxy.h"
 #include "common/tls/generate.h"
 #include "common/tls/load.h"
 #include "common/tls/store.h"
@@ -127,10 +127,11 @@ static bool ask(const char *address, uint32_t timeout_ms, take_fn take, void *us
         snprintf(text, size, "is not HOST:PORT");
         return false;
     }
-    int fd = nl_tcp_connect(host, port, timeout_ms);
+    char why[400];
+    int fd = nl_proxy_connect(host, port, timeout_ms, why, sizeof why);
     free(host);
     if (fd < 0) {
-        snprintf(text, size, "can't be reached");
+        snprintf(text, size, "can't be reached%s%s", why[0] != '\0' ? ": " : "", why);
         return false;
     }
     bool ok = shake_hands(fd, take, user, text, size);

@@ -17,6 +17,7 @@
 #include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/config/value.h"
+#include "common/net/proxy.h"
 #include "common/tls/errors.h"
 #include "common/tls/load.h"
 #include "common/tls/tls_files.h"
@@ -63,7 +64,21 @@ static bool connect_one(struct asking *a, const struct addrinfo *to) {
     return ok;
 }
 
+static bool connect_through_proxy(struct asking *a, const char *host, uint16_t port) {
+    a->deadline_ms = nl_clock_mono_ms() + a->ask->timeout_ms;
+    a->fd = nl_proxy_connect(host, port, a->ask->timeout_ms, a->answer->why, sizeof a->answer->why);
+    if (a->fd >= 0) {
+        (void)fcntl(a->fd, F_SETFL, O_NONBLOCK);
+    } else if (a->answer->why[0] != '\0') {
+        found(a, "check the proxy setting, its password file and the proxy's access rules");
+    }
+    return a->fd >= 0;
+}
+
 static bool connect_to(struct asking *a, const char *host, uint16_t port) {
+    if (nl_proxy_address() != NULL) {
+        return connect_through_proxy(a, host, port);
+    }
     const struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM};
     struct addrinfo *list = NULL;
     char service[8];

@@ -87,7 +87,9 @@ const struct nl_command NL_CMD_CLUSTER_LIST = {
         "  ca-file     CA certificate; without it, connections do not use TLS\n"
         "  token-file  File with your token, mode 0600\n"
         "  cert-file   Client certificate, if the nodes require one\n"
-        "  key-file    Private key of the client certificate\n",
+        "  key-file    Private key of the client certificate\n"
+        "  proxy       HTTP proxy, as http://[USER@]HOST:PORT\n"
+        "  proxy-password-file  File with the password of the proxy user\n",
     .examples =
         "nodelink cluster list\n"
         "nodelink status --cluster prod\n",

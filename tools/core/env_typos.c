@@ -12,8 +12,9 @@
 #define PREFIX "NODELINK_"
 enum { PREFIX_LEN = sizeof PREFIX - 1, NAME_SIZE = 32 };
 
-static const char *const OURS[] = {"ADDR",       "TOKEN",      "CACERT",  "CLIENT_CERT",
-                                   "CLIENT_KEY", "REQUEST_ID", "CLUSTER", NULL};
+static const char *const OURS[] = {
+    "ADDR",       "TOKEN",   "CACERT", "CLIENT_CERT",         "CLIENT_KEY",
+    "REQUEST_ID", "CLUSTER", "PROXY",  "PROXY_PASSWORD_FILE", NULL};
 // Of tasks, of `local up` and of tests; a name that begins so belongs to an agent or to a task.
 static const char *const OTHERS[] = {"AGENT_", "TASK_ID", "ATTEMPT", "HTTP", "FAILPOINT", NULL};
 

@@ -8,6 +8,7 @@
 #include "common/base/err.h"
 #include "common/base/fs.h"
 #include "common/base/text.h"
+#include "common/net/proxy.h"
 #include "common/tls/tls_files.h"
 #include "common/trace/traceparent.h"
 
@@ -212,6 +213,24 @@ static int load_tls(struct nl_cli *cli) {
     return check_tls(cli, paths, from);
 }
 
+// ---- proxy ---------------------------------------------------------------------
+
+// The URL and the password always come from the same place, so that a cluster's password is never
+// sent to another proxy.
+static int load_proxy(const struct nl_cli *cli) {
+    char error[ERROR_MAX];
+    const char *from = "NODELINK_PROXY", *url = cli->cluster == NULL ? nl_environment(from) : NULL;
+    const char *password_file = nl_environment("NODELINK_PROXY_PASSWORD_FILE");
+    if (url == NULL) {
+        from = cli->known.dir;
+        url = cli->known.proxy;
+        password_file = cli->known.proxy_password_file;
+    }
+    return nl_proxy_use(url, password_file, error, sizeof error) == NL_OK
+               ? NL_EXIT_OK
+               : nl_cli_usage(cli, "%s: invalid proxy: %s", from, error);
+}
+
 // ---- together ------------------------------------------------------------------
 
 // A script may give the name; else each run of the program has its own.
@@ -238,6 +257,7 @@ static void choose_trace(struct nl_cli *cli) {
 int nl_target_load(struct nl_cli *cli) {
     int rc = load_known(cli);
     rc = rc == NL_EXIT_OK ? load_addresses(cli) : rc;
+    rc = rc == NL_EXIT_OK ? load_proxy(cli) : rc;
     if (rc != NL_EXIT_OK) {
         return rc;
     }

@@ -257,7 +257,7 @@ static int write_env(const struct nl_cli *cli, const struct nl_local *local, con
     nl_buf_init(&text, 0);
     bool ok = nl_buf_printf(&text,
                             "# Source this to talk to the cluster.\n"
-                            "unset NODELINK_CACERT NODELINK_CLIENT_CERT "
+                            "unset NODELINK_PROXY NODELINK_CACERT NODELINK_CLIENT_CERT "
                             "NODELINK_CLIENT_KEY NODELINK_CLUSTER\nexport NODELINK_ADDR=") == NL_OK;
     for (size_t i = 0; i < local->n_nodes; i++) {
         ok = ok && nl_buf_printf(&text, "%s%s", i > 0 ? "," : "", local->nodes[i].grpc) == NL_OK;

@@ -1,0 +1,196 @@
+#include "common/net/proxy.h"
+
+#include <errno.h>
+#include <limits.h>
+#include <openssl/evp.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "common/base/clock.h"
+#include "common/base/err.h"
+#include "common/base/fs.h"
+#include "common/config/textfile.h"
+#include "common/config/value.h"
+#include "common/net/tcp.h"
+
+#define SCHEME "http://"
+#define HEADER "Proxy-Authorization: Basic "
+
+enum { NAME_SIZE = 256, ADDRESS_SIZE = 272, PASSWORD_MAX = 1024, REPLY_SIZE = 8192 };
+
+struct proxy {
+    char address[ADDRESS_SIZE];  // "": there is no proxy
+    char host[NAME_SIZE];
+    uint16_t port;
+    char user[NAME_SIZE];  // "": no authentication
+    char password_file[PATH_MAX];
+};
+
+static struct proxy current;
+
+// ---- settings --------------------------------------------------------------
+
+// Returns the problem, or NULL. The last @ ends the user name, which is often an email address.
+static const char *parse(const char *url, struct proxy *ret) {
+    if (strncmp(url, SCHEME, strlen(SCHEME)) != 0) {
+        return "the URL must start with " SCHEME;
+    }
+    const char *user = url + strlen(SCHEME), *at = strrchr(user, '@');
+    const char *address = at != NULL ? at + 1 : user;
+    size_t user_len = at != NULL ? (size_t)(at - user) : 0, len = strcspn(address, "/");
+    if (memchr(user, ':', user_len) != NULL) {
+        return "the URL must not contain a password; put it in a password file";
+    }
+    char *host = NULL;
+    snprintf(ret->user, sizeof ret->user, "%.*s", (int)user_len, user);
+    snprintf(ret->address, sizeof ret->address, "%.*s", (int)len, address);
+    if (user_len >= sizeof ret->user || len >= sizeof ret->address || strlen(address + len) > 1 ||
+        strpbrk(url, " \t\r\n#") != NULL ||
+        nl_parse_address(ret->address, &host, &ret->port) != NL_OK) {
+        return "the URL is not " SCHEME "[USER@]HOST:PORT";
+    }
+    snprintf(ret->host, sizeof ret->host, "%s", host);
+    free(host);
+    return NULL;
+}
+
+// Returns the problem, or NULL. `ret` is "" after a problem.
+static const char *make_header(const struct proxy *proxy, char ret[NL_PROXY_HEADER_SIZE]) {
+    char pair[NAME_SIZE + PASSWORD_MAX + 1], *password = NULL;
+    _Static_assert(sizeof HEADER + (sizeof pair + 2) / 3 * 4 <= NL_PROXY_HEADER_SIZE, "it fits");
+    ret[0] = '\0';
+    if (proxy->user[0] == '\0') {
+        return NULL;
+    }
+    int rv = nl_textfile_read_token(proxy->password_file, &password);
+    if (rv != NL_OK) {
+        return nl_fs_secret_problem(proxy->password_file, rv);
+    }
+    bool fits = strlen(password) <= PASSWORD_MAX;
+    if (fits) {
+        int len = snprintf(pair, sizeof pair, "%s:%s", proxy->user, password);
+        memcpy(ret, HEADER, sizeof HEADER);
+        EVP_EncodeBlock((unsigned char *)ret + strlen(HEADER), (unsigned char *)pair, len);
+    }
+    explicit_bzero(pair, sizeof pair);
+    explicit_bzero(password, strlen(password));
+    free(password);
+    return fits ? NULL : "the password is longer than 1024 bytes";
+}
+
+static int load(const char *url, const char *password_file, struct proxy *ret, char *error,
+                size_t error_size) {
+    char header[NL_PROXY_HEADER_SIZE];
+    *ret = (struct proxy){0};
+    if (url == NULL) {
+        return NL_OK;
+    }
+    const char *problem = parse(url, ret);
+    if (problem == NULL && (ret->user[0] != '\0') != (password_file != NULL)) {
+        problem = "give both a user in the URL and a password file, or neither";
+    }
+    if (problem != NULL) {
+        snprintf(error, error_size, "%s", problem);
+        return NL_EINVAL;
+    }
+    snprintf(ret->password_file, sizeof ret->password_file, "%s",
+             password_file != NULL ? password_file : "");
+    problem = make_header(ret, header);
+    explicit_bzero(header, sizeof header);
+    if (problem != NULL) {
+        snprintf(error, error_size, "password file %s: %s", ret->password_file, problem);
+    }
+    return problem == NULL ? NL_OK : NL_EINVAL;
+}
+
+int nl_proxy_check(const char *url, const char *password_file, char *error, size_t error_size) {
+    struct proxy proxy;
+    return load(url, password_file, &proxy, error, error_size);
+}
+
+int nl_proxy_use(const char *url, const char *password_file, char *error, size_t error_size) {
+    struct proxy proxy;
+    int rv = load(url, password_file, &proxy, error, error_size);
+    if (rv == NL_OK && url != NULL) {
+        current = proxy;
+    }
+    return rv;
+}
+
+const char *nl_proxy_address(void) {
+    return current.address[0] != '\0' ? current.address : NULL;
+}
+
+void nl_proxy_header(char ret[NL_PROXY_HEADER_SIZE]) {
+    (void)make_header(&current, ret);
+}
+
+// ---- tunnel ----------------------------------------------------------------
+
+static bool send_request(int fd, const char *host, uint16_t port) {
+    char target[ADDRESS_SIZE], header[NL_PROXY_HEADER_SIZE];
+    char request[2 * ADDRESS_SIZE + NL_PROXY_HEADER_SIZE + 64];
+    bool v6 = strchr(host, ':') != NULL;
+    snprintf(target, sizeof target, "%s%s%s:%u", v6 ? "[" : "", host, v6 ? "]" : "", port);
+    nl_proxy_header(header);
+    int len = snprintf(request, sizeof request, "CONNECT %s HTTP/1.1\r\nHost: %s\r\n%s%s\r\n",
+                       target, target, header, header[0] != '\0' ? "\r\n" : "");
+    bool sent = send(fd, request, (size_t)len, MSG_NOSIGNAL) == len;
+    explicit_bzero(header, sizeof header);
+    explicit_bzero(request, sizeof request);
+    return sent;
+}
+
+// Returns the status code, 0 if the proxy said nothing, or -1 if its reply is not HTTP. It reads
+// byte by byte, because whatever follows the reply belongs to the tunnel.
+static long read_status(int fd, uint32_t timeout_ms) {
+    char reply[REPLY_SIZE] = "";
+    size_t len = 0;
+    uint64_t deadline_ms = nl_clock_mono_ms() + timeout_ms;
+    while (len < 4 || strcmp(reply + len - 4, "\r\n\r\n") != 0) {
+        if (len + 1 == sizeof reply || nl_clock_mono_ms() > deadline_ms) {
+            return -1;
+        }
+        ssize_t n = recv(fd, reply + len, 1, 0);
+        if (n == 1) {
+            len++;
+        } else if (n == 0 || errno != EINTR) {
+            return len == 0 ? 0 : -1;
+        }
+    }
+    return strncmp(reply, "HTTP/1.", 7) == 0 ? strtol(reply + 8, NULL, 10) : -1;
+}
+
+int nl_proxy_connect(const char *host, uint16_t port, uint32_t timeout_ms, char *why,
+                     size_t why_size) {
+    const char *proxy = nl_proxy_address();
+    why[0] = '\0';
+    if (proxy == NULL) {
+        return nl_tcp_connect(host, port, timeout_ms);
+    }
+    int fd = nl_tcp_connect(current.host, current.port, timeout_ms);
+    if (fd < 0) {
+        snprintf(why, why_size, "the proxy %s is unreachable", proxy);
+        return -1;
+    }
+    long status = send_request(fd, host, port) ? read_status(fd, timeout_ms) : -1;
+    if (status >= 200 && status < 300) {
+        return fd;
+    }
+    close(fd);
+    // Silence and 5xx are how a proxy reports that the target does not answer.
+    if (status == 401 || status == 407) {
+        snprintf(why, why_size, "the proxy %s requires a valid user and password (HTTP %ld)", proxy,
+                 status);
+    } else if (status < 0) {
+        snprintf(why, why_size, "the proxy %s did not answer in HTTP", proxy);
+    } else if (status > 0 && status < 500) {
+        snprintf(why, why_size, "the proxy %s does not allow this host or port (HTTP %ld)", proxy,
+                 status);
+    }
+    return -1;
+}

@@ -1,0 +1,32 @@
+// The HTTP proxy through which this process reaches the nodes (CONNECT, RFC 9110, section 9.3.6).
+// It is set once for the whole process, so that no kind of connection can miss it. Nodes never set
+// one. Any thread, after nl_proxy_use has returned.
+#ifndef NODELINK_COMMON_NET_PROXY_H
+#define NODELINK_COMMON_NET_PROXY_H
+
+#include <stddef.h>
+#include <stdint.h>
+
+#define NL_PROXY_HELP "HTTP proxy for connections to the nodes, as http://[USER@]HOST:PORT."
+#define NL_PROXY_PASSWORD_HELP "File (mode 0600) with the password of the proxy user."
+
+enum { NL_PROXY_HEADER_SIZE = 1800 };
+
+// `url` NULL: no proxy. NL_EINVAL with a message, which never repeats the URL, because a mistaken
+// one may contain a password.
+int nl_proxy_check(const char *url, const char *password_file, char *error, size_t error_size);
+// Checks as above, and then makes this the proxy of the process. Call it before any connection.
+int nl_proxy_use(const char *url, const char *password_file, char *error, size_t error_size);
+
+// HOST:PORT of the proxy, or NULL if there is none.
+const char *nl_proxy_address(void);
+// The Proxy-Authorization header without a line ending, or "" if there is no user or the password
+// cannot be read. The file is read on each call, so that the password can change.
+void nl_proxy_header(char ret[NL_PROXY_HEADER_SIZE]);
+
+// As nl_tcp_connect, but through the proxy if there is one. On failure, `why` says what is wrong
+// with the proxy, or is "" if only the target is unreachable.
+int nl_proxy_connect(const char *host, uint16_t port, uint32_t timeout_ms, char *why,
+                     size_t why_size);
+
+#endif

@@ -1,0 +1,173 @@
+"""Agents and clients reach the cluster through a real HTTP proxy that allows one port."""
+
+import base64
+import os
+import socket
+import subprocess
+
+import pytest
+from harness import SLOW, wait_for
+from ports import free_ports
+from test_join import Host
+from test_join_certificates import cluster_in, expire, runs_a_task, shown
+from test_setup import HOSTS, run
+
+PASSWORD = "correct-horse"
+PROXY_HOST = "127.0.0.9"  # no node's certificate names it
+
+
+class Proxy:
+    def __init__(self, directory, allowed_port):
+        self.port, self.process = free_ports(1), None
+        self.url = f"http://alice@{PROXY_HOST}:{self.port}"
+        self.conf, self.log = directory / "tinyproxy.conf", directory / "tinyproxy.log"
+        self.password = directory / "password"
+        self.password.touch(0o600)
+        self.password.write_text(PASSWORD + "\n")
+        self.start(allowed_port)
+
+    def start(self, allowed_port):
+        self.conf.write_text(
+            f"Listen {PROXY_HOST}\nPort {self.port}\nConnectPort {allowed_port}\n"
+            f"BasicAuth alice {PASSWORD}\nMaxClients 100\nTimeout 600\nLogLevel Connect\n"
+        )
+        with open(self.log, "a") as log:
+            self.process = subprocess.Popen(["tinyproxy", "-d", "-c", self.conf], stdout=log)
+        wait_for("the proxy", self.listens)
+
+    def listens(self):
+        with socket.socket() as probe:
+            return probe.connect_ex((PROXY_HOST, self.port)) == 0
+
+    def stop(self):
+        self.process.kill()
+        self.process.wait(30 * SLOW)
+
+    def flags(self):
+        return ["--proxy", self.url, "--proxy-password-file", self.password]
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    with cluster_in(tmp_path_factory.mktemp("proxied")) as nodes:
+        yield nodes
+
+
+@pytest.fixture
+def proxy(cluster, tmp_path):
+    made = Proxy(tmp_path, cluster.ports[7000])
+    yield made
+    made.stop()
+
+
+@pytest.fixture
+def host(cluster, tmp_path):
+    made = Host(cluster, tmp_path, "web-1")
+    yield made
+    made.stop()
+    cluster.nodelink("agent", "delete", "web-1", "--force")
+
+
+def client(cluster, proxy, *args, **variables):
+    env = {
+        "NODELINK_ADDR": ",".join(map(cluster.address, HOSTS)),
+        "NODELINK_CACERT": str(cluster.directory / "ca.pem"),
+        "NODELINK_TOKEN": (cluster.directory / "admin.token").read_text().strip(),
+        "NODELINK_PROXY": proxy.url,
+        "NODELINK_PROXY_PASSWORD_FILE": str(proxy.password),
+        "no_proxy": ",".join(HOSTS.values()),  # must not bypass the setting
+    }
+    return run("nodelink", *args, env={**os.environ, **cluster.client_files, **env, **variables})
+
+
+def test_a_host_joins_runs_renews_and_leaves(cluster, proxy, host):
+    joined = host.join(cluster.token(), *proxy.flags())
+    assert joined.returncode == 0, joined.stderr
+    host.start()
+    wait_for("a task", lambda: runs_a_task(cluster, "web-1"))
+    got = client(cluster, proxy, "run", "web-1", "--", "sh", "-c", "seq 100000; env >&2")
+    assert got.returncode == 0, got.stderr
+    assert got.stdout == "".join(f"{n}\n" for n in range(1, 100001))
+
+    # Without the proxy, nothing falls back to a direct connection.
+    proxy.stop()
+    wait_for("the agent's loss", lambda: cluster.agents()["web-1"]["state"] != "connected")
+    wait_for("the reason", lambda: "is unreachable" in (host.root / "log").read_text())
+    for command in ("renew", "leave"):
+        assert run("nodelink-agent", command, "--dir", host.root / "etc").returncode == 1
+
+    proxy.start(cluster.ports[7000])
+    wait_for("the agent's return", lambda: runs_a_task(cluster, "web-1"), 60)
+    expire(cluster, host)
+    renewed = run("nodelink-agent", "renew", "--dir", host.root / "etc")
+    assert renewed.returncode == 0, renewed.stderr
+    assert shown(host.root / "etc/agent.pem")[0]["valid_now"]
+
+    written = got.stderr + host.conf.read_text() + (host.root / "log").read_text()
+    assert PASSWORD not in written
+    assert base64.b64encode(f"alice:{PASSWORD}".encode()).decode() not in written
+    left = host.leave()
+    assert left.returncode == 0, left.stderr
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("fault", ["password", "port", "stopped"])
+def test_errors_name_the_proxy(cluster, proxy, host, fault):
+    if fault == "password":
+        proxy.password.write_text("wrong\n")
+    else:
+        proxy.stop()
+    if fault == "port":
+        proxy.start(443)
+    cause = {"password": "requires a valid user and password", "stopped": "is unreachable",
+             "port": "does not allow this host or port"}[fault]
+    expected = f"the proxy {PROXY_HOST}:{proxy.port} {cause}"
+    got = client(cluster, proxy, "whoami", "--timeout", "2s")
+    assert got.returncode == 3 and expected in got.stderr, got.stderr
+    got = host.join(cluster.token(), *proxy.flags())
+    assert got.returncode == 1 and expected in got.stderr, got.stderr
+
+
+@pytest.mark.slow
+def test_tls_verifies_the_name_of_the_node(cluster, proxy):
+    """The proxy resolves 127.1 to the address of n1, whose certificate does not have that name."""
+    address = f"127.1:{cluster.ports[7000]}"
+    got = client(cluster, proxy, "whoami", "--timeout", "2s", NODELINK_ADDR=address)
+    assert got.returncode == 3 and "does not name" in got.stderr, got.stderr
+
+
+def test_a_named_cluster_has_its_own_proxy(cluster, proxy, tmp_path):
+    folder = tmp_path / "nodelink/clusters/far"
+    folder.mkdir(parents=True)
+    files = {"ca": "ca.pem", "cert": "admin.pem", "key": "admin.key", "token": "admin.token"}
+    (folder / "cluster.conf").write_text(
+        f"addresses = {cluster.address('n1')}\n"
+        f"proxy = {proxy.url}\nproxy-password-file = ../../../password\n"
+        + "".join(f"{key}-file = {cluster.directory / name}\n" for key, name in files.items())
+    )
+    env = {"XDG_CONFIG_HOME": str(tmp_path), "NODELINK_PROXY": "ignored with --cluster"}
+    got = client(cluster, proxy, "--cluster", "far", "whoami", **env)
+    assert got.returncode == 0, got.stderr
+    proxy.stop()
+    got = client(cluster, proxy, "--cluster", "far", "whoami", "--timeout", "2s", **env)
+    assert got.returncode == 3 and "is unreachable" in got.stderr, got.stderr
+
+
+@pytest.mark.parametrize("url, problem", [
+    ("https://alice@127.0.0.9:1", "must start with http://"),
+    (f"http://alice:{PASSWORD}@127.0.0.9:1", "must not contain a password"),
+    ("http://alice@127.0.0.9", "is not http://[USER@]HOST:PORT"),
+    ("http://alice@127.0.0.9:1/path", "is not http://[USER@]HOST:PORT"),
+    ("http://alice\nproxy = x@127.0.0.9:1", "is not http://[USER@]HOST:PORT"),
+    ("http://127.0.0.9:1", "both a user in the URL and a password file"),
+])
+def test_invalid_urls_are_refused(cluster, proxy, url, problem):
+    got = client(cluster, proxy, "whoami", NODELINK_PROXY=url)
+    assert got.returncode == 2 and problem in got.stderr, got.stderr
+    assert PASSWORD not in got.stderr
+
+
+def test_a_readable_password_file_is_refused(cluster, proxy):
+    proxy.password.chmod(0o644)
+    got = client(cluster, proxy, "whoami")
+    assert got.returncode == 2 and f"password file {proxy.password}" in got.stderr, got.stderr
