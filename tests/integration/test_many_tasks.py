@@ -2,6 +2,7 @@
 command line needs for them."""
 
 import json
+import os
 import re
 import subprocess
 
@@ -133,6 +134,9 @@ def test_a_list_of_any_length_takes_little_memory():
         requests = (request(f"t{i}", "away", f": {i} {'x' * 8000}") for i in range(count))
         answers = submit_all(c.control("n1"), requests)
         assert len(answers) == count and not any(a.code for a in answers.values())
+        # ASan holds back freed memory and stack frames, which would count as the client's own.
+        no_holding = "quarantine_size_mb=0:detect_stack_use_after_return=0"
+        c.env["ASAN_OPTIONS"] = f"{os.environ.get('ASAN_OPTIONS', '')}:{no_holding}".lstrip(":")
         _, least = read_all(c.spawn("task", "list", "-n", 1, "-o", "json"))
         out, peak = read_all(c.spawn("task", "list", "-n", 0, "-o", "json"))
         tasks = json.loads(out)
