@@ -448,14 +448,18 @@ def adopted():
         libc.prctl(PR_SET_CHILD_SUBREAPER, 0, 0, 0, 0)
 
 
+def asan_options(more):
+    """ASAN_OPTIONS of the test run, with these added."""
+    return f"{os.environ.get('ASAN_OPTIONS', '')}:{more}".lstrip(":")
+
+
 def preload(directory, source):
     """Environment of a process that has these functions, in C, instead of its libraries'."""
     library = directory / "preload.so"
     if not library.exists():
         cc = ["cc", "-shared", "-fPIC", "-x", "c", "-", "-o", library]
         subprocess.run(cc, input=source, text=True, check=True)
-    options = f"{os.environ.get('ASAN_OPTIONS', '')}:verify_asan_link_order=0"
-    return {"LD_PRELOAD": str(library), "ASAN_OPTIONS": options.lstrip(":")}
+    return {"LD_PRELOAD": str(library), "ASAN_OPTIONS": asan_options("verify_asan_link_order=0")}
 
 
 def new_id(prefix="t"):

@@ -2,13 +2,12 @@
 command line needs for them."""
 
 import json
-import os
 import re
 import subprocess
 
 import pytest
 
-from harness import BIN, SANITIZED, Cluster, stubs, wait_for
+from harness import BIN, SANITIZED, Cluster, asan_options, stubs, wait_for
 from http_client import Api
 
 LARGE = "x" * 100_000
@@ -136,7 +135,7 @@ def test_a_list_of_any_length_takes_little_memory():
         assert len(answers) == count and not any(a.code for a in answers.values())
         # ASan holds back freed memory and stack frames, which would count as the client's own.
         no_holding = "quarantine_size_mb=0:detect_stack_use_after_return=0"
-        c.env["ASAN_OPTIONS"] = f"{os.environ.get('ASAN_OPTIONS', '')}:{no_holding}".lstrip(":")
+        c.env["ASAN_OPTIONS"] = asan_options(no_holding)
         _, least = read_all(c.spawn("task", "list", "-n", 1, "-o", "json"))
         out, peak = read_all(c.spawn("task", "list", "-n", 0, "-o", "json"))
         tasks = json.loads(out)

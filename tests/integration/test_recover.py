@@ -7,7 +7,7 @@ import re
 import shutil
 import subprocess
 
-from harness import BIN, SLOW, Cluster, Evidence, wait_for
+from harness import BIN, SLOW, Cluster, Evidence, asan_options, wait_for
 from test_guards import SmallDisk, needs_mount
 from test_start import config_of, data_dir, digest
 
@@ -151,6 +151,8 @@ def test_asks_on_a_terminal():
             path.chmod(0o755)
         for path in (folder, *folder.rglob("*")):
             os.chown(path, owner, -1)
+        # LeakSanitizer cannot inspect a process that has changed its user.
+        cluster.env["ASAN_OPTIONS"] = asan_options("detect_leaks=0")
         for answer, code in [("no", 1), ("y", 0)]:
             ours, theirs = pty.openpty()
             os.write(ours, f"{answer}\n".encode())

@@ -13,7 +13,7 @@ import time
 import grpc
 import pytest
 
-from harness import SANITIZED, SLOW, Cluster, stubs, wait_for
+from harness import SANITIZED, SLOW, Cluster, asan_options, stubs, wait_for
 from http2_client import PREFACE, SETTINGS, Connection, frame
 from http_client import Api
 from strangers import MIB, SOURCE, Strangers
@@ -109,7 +109,9 @@ class Witness(threading.Thread):
 
 
 @pytest.fixture
-def cluster():
+def cluster(monkeypatch):
+    # By default, ASan holds back 256 MiB of freed memory, which would count as the node's own.
+    monkeypatch.setenv("ASAN_OPTIONS", asan_options("quarantine_size_mb=16"))
     with Cluster(nodes=1, agents=1) as c:
         yield c
 
