@@ -29,7 +29,7 @@ nl_library(nl_rpc
         interpose/accept_guard.c interpose/accept_queue.c interpose/bind_family.c
         interpose/connect_options.c interpose/epoll_rearm.c interpose/preauth_guard.c
     LINK nl_rpc_codes
-    PRIVATE_LINK nl_rpc_proto nl::grpc nl::zlib Threads::Threads)
+    PRIVATE_LINK nl_rpc_proto nl::grpc nl::ssl nl::zlib Threads::Threads)
 
 # rpc.c calls one function of Abseil, whose name in C++ has a namespace that each release renames.
 find_file(NL_ABSL_OPTIONS absl/base/options.h REQUIRED)

@@ -2,6 +2,7 @@
 
 #include <assert.h>
 #include <grpc/support/log.h>
+#include <openssl/crypto.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
@@ -9,6 +10,12 @@
 #include "common/base/failpoint.h"
 #include "common/base/log.h"
 #include "common/rpc/internal.h"
+
+// Some of gRPC's threads outlive grpc_shutdown, and OpenSSL's cleanup at exit would free the state
+// that they use. The option counts only before the first use of OpenSSL.
+__attribute__((constructor)) static void keep_openssl_at_exit(void) {
+    OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, NULL);
+}
 
 // gRPC writes its own lines to stderr otherwise, in the middle of ours. What it says before it
 // aborts must not be lost.
