@@ -1,4 +1,4 @@
-// Records of users, their roles and tokens: one table of them all.
+// Records of users, their roles and tokens, and group mappings: one table of them all.
 
 #include <stdio.h>
 
@@ -7,7 +7,7 @@
 #include "common/proto/labels.h"
 #include "common/proto/streams.h"
 
-enum { SHA256 = 32, ROLES_MAX = 16, LABELS_MAX = 16, ROLE_BYTES_MAX = 4096 };
+enum { SHA256 = 32, LABELS_MAX = 16, ROLE_BYTES_MAX = 4096 };
 
 static const Nodelink__V1__AccessRecord *at(const struct nl_state *state, uint32_t slot) {
     return slot == NL_SLOT_NONE
@@ -141,29 +141,57 @@ static bool role_ok(const Nodelink__V1__Role *role) {
            protobuf_c_message_get_packed_size(&role->base) <= ROLE_BYTES_MAX;
 }
 
-static bool user_ok(const struct nl_state *state, const Nodelink__V1__User *user) {
-    for (size_t i = 0; i < user->n_roles; i++) {
+size_t nl_missing_role(const struct nl_state *state, char *const *roles, size_t n) {
+    for (size_t i = 0; i < n; i++) {
+        if (nl_state_role(state, roles[i]) == NULL) {
+            return i + 1;
+        }
+    }
+    return 0;
+}
+
+static bool roles_ok(const struct nl_state *state, char *const *roles, size_t n) {
+    if (n > NL_STATE_USER_ROLES_MAX) {
+        return false;
+    }
+    for (size_t i = 0; i < n; i++) {
         for (size_t j = 0; j < i; j++) {
-            if (strcmp(user->roles[i], user->roles[j]) == 0) {
+            if (strcmp(roles[i], roles[j]) == 0) {
                 return false;
             }
         }
-        if (nl_state_role(state, user->roles[i]) == NULL) {
-            return false;
-        }
     }
-    return user_name_ok(user->name) && user->n_roles > 0 && user->n_roles <= ROLES_MAX;
+    return nl_missing_role(state, roles, n) == 0;
+}
+
+static bool user_ok(const struct nl_state *state, const Nodelink__V1__User *user) {
+    bool groups_ok = user->sso ? user->n_sso_groups <= NL_STATE_USER_GROUPS_MAX
+                               : user->n_sso_groups == 0 && user->n_roles > 0;
+    return user_name_ok(user->name) && groups_ok && roles_ok(state, user->roles, user->n_roles);
+}
+
+// Identity providers choose the names of groups, so any text without control characters is valid.
+static bool mapping_ok(const struct nl_state *state, const Nodelink__V1__GroupMapping *mapping) {
+    size_t n = 0;
+    while ((unsigned char)mapping->group[n] >= ' ' && mapping->group[n] != '\x7f') {
+        n++;
+    }
+    return n > 0 && n <= NL_STATE_USER_NAME_MAX && mapping->group[n] == '\0' &&
+           mapping->n_roles > 0 && roles_ok(state, mapping->roles, mapping->n_roles);
+}
+
+bool nl_token_fields_ok(const Nodelink__V1__UserToken *token) {
+    return name_ok(token->id) && (token->name[0] == '\0' || name_ok(token->name)) &&
+           token->secret_sha256.len == SHA256;
 }
 
 static bool token_ok(const struct nl_state *state, const Nodelink__V1__UserToken *token) {
-    return name_ok(token->id) && (token->name[0] == '\0' || name_ok(token->name)) &&
-           token->secret_sha256.len == SHA256 &&
-           nl_state_access(state, NL_ACCESS_USER, token->user) != NULL;
+    return nl_token_fields_ok(token) && nl_state_access(state, NL_ACCESS_USER, token->user) != NULL;
 }
 
 bool nl_access_ok(const struct nl_state *state, const Nodelink__V1__AccessRecord *m) {
     char id[NL_ACCESS_ID_SIZE] = "";
-    if ((m->user != NULL) + (m->role != NULL) + (m->token != NULL) != 1) {
+    if ((m->user != NULL) + (m->role != NULL) + (m->token != NULL) + (m->mapping != NULL) != 1) {
         return false;
     }
     if (m->user != NULL && user_ok(state, m->user)) {
@@ -172,6 +200,8 @@ bool nl_access_ok(const struct nl_state *state, const Nodelink__V1__AccessRecord
         nl_access_id(NL_ACCESS_ROLE, m->role->name, id);
     } else if (m->token != NULL && token_ok(state, m->token)) {
         nl_access_id(NL_ACCESS_TOKEN, m->token->id, id);
+    } else if (m->mapping != NULL && mapping_ok(state, m->mapping)) {
+        nl_access_id(NL_ACCESS_MAPPING, m->mapping->group, id);
     }
     return id[0] != '\0' && strcmp(id, m->id) == 0;
 }
@@ -180,6 +210,10 @@ bool nl_access_ok(const struct nl_state *state, const Nodelink__V1__AccessRecord
 
 void nl_access_id(enum nl_access_kind kind, const char *name, char out[NL_ACCESS_ID_SIZE]) {
     snprintf(out, NL_ACCESS_ID_SIZE, "%c:%s", (char)kind, name);
+}
+
+const char *nl_access_name(const Nodelink__V1__AccessRecord *record) {
+    return record->id + strlen("u:");
 }
 
 bool nl_access_record_ok(const struct nl_state *state, const void *record) {

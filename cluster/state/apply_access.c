@@ -5,16 +5,41 @@
 
 // So long it is still said of a token that it has expired.
 #define REMEMBERED_MS (7u * (uint64_t)86400000u)
-#define VALID_MAX_MS (3660u * (uint64_t)86400000u)
 
 static int changed(struct nl_apply *a, int rv, uint64_t value) {
     a->state->access_index = a->index;
     return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_OK, value) : rv;
 }
 
-// Puts the record where one of its id was, or there is room for it. value: of the outcome.
-static int put(struct nl_apply *a, enum nl_access_kind kind, const char *name,
-               const Nodelink__V1__AccessRecord *of, uint64_t value) {
+int nl_tokens_drop(struct nl_state *state, nl_token_filter matches, const void *argument) {
+    const Nodelink__V1__AccessRecord *record = nl_state_access_next(state, NL_ACCESS_TOKEN, NULL);
+    int rv = NL_OK;
+    while (rv == NL_OK && record != NULL) {
+        const Nodelink__V1__UserToken *token = record->token;
+        record = nl_state_access_next(state, NL_ACCESS_TOKEN, token->id);
+        if (matches(state, token, argument)) {
+            rv = nl_access_remove(state, NL_ACCESS_TOKEN, token->id);
+        }
+    }
+    return rv;
+}
+
+static bool is_expired_login(const struct nl_state *state, const Nodelink__V1__UserToken *token,
+                             const void *unused) {
+    (void)unused;
+    return token->kind != NODELINK__V1__USER_TOKEN__KIND__API && token->expires_ms != 0 &&
+           token->expires_ms <= state->clock_ms;
+}
+
+int nl_access_make_room(struct nl_state *state, uint32_t n) {
+    int rv = state->access.count + n > NL_STATE_ACCESS_MAX
+                 ? nl_tokens_drop(state, is_expired_login, NULL)
+                 : NL_OK;
+    return rv == NL_OK && state->access.count + n > NL_STATE_ACCESS_MAX ? NL_EFULL : rv;
+}
+
+int nl_access_store(struct nl_apply *a, enum nl_access_kind kind, const char *name,
+                    const Nodelink__V1__AccessRecord *of, uint64_t value) {
     char id[NL_ACCESS_ID_SIZE];
     Nodelink__V1__AccessRecord record = *of;
     const struct nl_state *state = a->state;
@@ -26,8 +51,9 @@ static int put(struct nl_apply *a, enum nl_access_kind kind, const char *name,
     if (!nl_access_ok(state, &record)) {
         return nl_apply_done(a, NL_OUTCOME_INVALID, 0);
     }
-    if (old == NULL && state->access.count >= NL_STATE_ACCESS_MAX) {
-        return nl_apply_done(a, NL_OUTCOME_LIMIT, 0);
+    int rv = old == NULL ? nl_access_make_room(a->state, 1) : NL_OK;
+    if (rv != NL_OK) {
+        return rv == NL_EFULL ? nl_apply_done(a, NL_OUTCOME_LIMIT, 0) : rv;
     }
     return changed(a, nl_access_put(a->state, &record), value);
 }
@@ -37,17 +63,19 @@ int nl_apply_user_set(struct nl_apply *a, const Nodelink__V1__UserSet *m) {
     if (m->user == NULL) {
         return nl_apply_done(a, NL_OUTCOME_INVALID, 0);
     }
-    for (size_t i = 0; i < m->user->n_roles; i++) {
-        if (nl_state_role(a->state, m->user->roles[i]) == NULL) {
-            return nl_apply_done(a, NL_OUTCOME_NOTHING, i + 1);
-        }
+    size_t missing = nl_missing_role(a->state, m->user->roles, m->user->n_roles);
+    if (missing > 0) {
+        return nl_apply_done(a, NL_OUTCOME_NOTHING, missing);
     }
     if (a->command->rules < NL_STATE_RULES_SAFE && nl_user_name_is_extended(m->user->name)) {
         return nl_apply_done(a, NL_OUTCOME_INVALID, 0);
     }
-    record.user = m->user;
+    Nodelink__V1__User user = *m->user;
+    user.sso = false;
+    user.n_sso_groups = 0;
+    record.user = &user;
     record.user_id = nl_state_is_safe(a->state) ? m->new_user_id : 0;
-    return put(a, NL_ACCESS_USER, m->user->name, &record, 0);
+    return nl_access_store(a, NL_ACCESS_USER, m->user->name, &record, 0);
 }
 
 int nl_apply_role_set(struct nl_apply *a, const Nodelink__V1__RoleSet *m) {
@@ -56,32 +84,29 @@ int nl_apply_role_set(struct nl_apply *a, const Nodelink__V1__RoleSet *m) {
         return nl_apply_done(a, NL_OUTCOME_INVALID, 0);
     }
     record.role = m->role;
-    return put(a, NL_ACCESS_ROLE, m->role->name, &record, 0);
+    return nl_access_store(a, NL_ACCESS_ROLE, m->role->name, &record, 0);
 }
 
 // ---- tokens --------------------------------------------------------------------
 
-// Those of the user, or with NULL those that expired long ago.
-static int drop_tokens(struct nl_state *state, const char *user) {
-    const Nodelink__V1__AccessRecord *record = nl_state_access_next(state, NL_ACCESS_TOKEN, NULL);
-    int rv = NL_OK;
-    while (rv == NL_OK && record != NULL) {
-        const Nodelink__V1__UserToken *token = record->token;
-        record = nl_state_access_next(state, NL_ACCESS_TOKEN, token->id);
-        bool old = token->expires_ms != 0 && token->expires_ms + REMEMBERED_MS < state->clock_ms;
-        if (user != NULL ? strcmp(token->user, user) == 0 : old) {
-            rv = nl_access_remove(state, NL_ACCESS_TOKEN, token->id);
-        }
-    }
-    return rv;
+static bool expired_long_ago(const struct nl_state *state, const Nodelink__V1__UserToken *token,
+                             const void *unused) {
+    (void)unused;
+    return token->expires_ms != 0 && token->expires_ms + REMEMBERED_MS < state->clock_ms;
+}
+
+static bool belongs_to(const struct nl_state *state, const Nodelink__V1__UserToken *token,
+                       const void *user) {
+    (void)state;
+    return strcmp(token->user, user) == 0;
 }
 
 int nl_apply_user_token_create(struct nl_apply *a, const Nodelink__V1__UserTokenCreate *m) {
     Nodelink__V1__AccessRecord record = NODELINK__V1__ACCESS_RECORD__INIT;
-    if (m->token == NULL || m->valid_ms > VALID_MAX_MS) {
+    if (m->token == NULL || m->valid_ms > NL_STATE_TOKEN_VALID_MAX_MS) {
         return nl_apply_done(a, NL_OUTCOME_INVALID, 0);
     }
-    int rv = drop_tokens(a->state, NULL);
+    int rv = nl_tokens_drop(a->state, expired_long_ago, NULL);
     if (rv != NL_OK) {
         return rv;
     }
@@ -95,7 +120,7 @@ int nl_apply_user_token_create(struct nl_apply *a, const Nodelink__V1__UserToken
     token.used_ms = 0;
     token.expires_ms = m->valid_ms != 0 ? a->state->clock_ms + m->valid_ms : 0;
     record.token = &token;
-    return put(a, NL_ACCESS_TOKEN, token.id, &record, token.expires_ms);
+    return nl_access_store(a, NL_ACCESS_TOKEN, token.id, &record, token.expires_ms);
 }
 
 // Changes nothing of who may do what, so nobody has to look again (access_index).
@@ -126,6 +151,19 @@ static uint64_t users_of(const struct nl_state *state, const char *role) {
     return n;
 }
 
+static bool is_mapped(const struct nl_state *state, const char *role) {
+    const Nodelink__V1__AccessRecord *record = nl_state_access_next(state, NL_ACCESS_MAPPING, NULL);
+    for (; record != NULL;
+         record = nl_state_access_next(state, NL_ACCESS_MAPPING, record->mapping->group)) {
+        for (size_t i = 0; i < record->mapping->n_roles; i++) {
+            if (strcmp(record->mapping->roles[i], role) == 0) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
 int nl_apply_access_remove(struct nl_apply *a, const Nodelink__V1__AccessRemove *m) {
     struct nl_state *state = a->state;
     const char *name = m->user[0] != '\0' ? m->user : m->role[0] != '\0' ? m->role : m->token;
@@ -138,10 +176,13 @@ int nl_apply_access_remove(struct nl_apply *a, const Nodelink__V1__AccessRemove 
     if (nl_state_access(state, kind, name) == NULL) {
         return nl_apply_done(a, NL_OUTCOME_NOTHING, 0);
     }
+    if (kind == NL_ACCESS_ROLE && is_mapped(state, name)) {
+        return nl_apply_done(a, NL_OUTCOME_CONFLICT, 0);
+    }
     uint64_t users = kind == NL_ACCESS_ROLE ? users_of(state, name) : 0;
     if (users > 0) {
         return nl_apply_done(a, NL_OUTCOME_CONFLICT, users);
     }
-    int rv = kind == NL_ACCESS_USER ? drop_tokens(state, name) : NL_OK;
+    int rv = kind == NL_ACCESS_USER ? nl_tokens_drop(state, belongs_to, name) : NL_OK;
     return changed(a, rv == NL_OK ? nl_access_remove(state, kind, name) : rv, 0);
 }

@@ -120,6 +120,8 @@ int nl_state_hold(struct nl_state *state) {
     int rv = nl_tasks_each_active(&a, hold_task);
     rv = rv == NL_OK ? set_runs(state, true) : rv;
     rv = rv == NL_OK ? nl_schedules_change(state, hold_schedule) : rv;
+    // An invitation may have been redeemed since, and its code must not work a second time.
+    rv = rv == NL_OK ? nl_invitations_drop(state) : rv;
     rv = rv == NL_OK ? nl_runs_go_on(&a) : rv;
     return rv == NL_OK ? a.failed : rv;
 }

@@ -506,6 +506,22 @@ int nl_access_remove(struct nl_state *state, enum nl_access_kind kind, const cha
 bool nl_access_ok(const struct nl_state *state, const Nodelink__V1__AccessRecord *message);
 enum { NL_ACCESS_ID_SIZE = NL_STATE_USER_NAME_MAX + 3 };
 void nl_access_id(enum nl_access_kind kind, const char *name, char out[NL_ACCESS_ID_SIZE]);
+bool nl_token_fields_ok(const Nodelink__V1__UserToken *token);  // its user need not exist yet
+// The position, from 1, of the first role that does not exist; 0: all exist.
+size_t nl_missing_role(const struct nl_state *state, char *const *roles, size_t n);
+
+// ---- apply_access.c, apply_login.c ----
+
+// Validates the record, adds or replaces it, and sets the outcome, with `value` on success.
+int nl_access_store(struct nl_apply *a, enum nl_access_kind kind, const char *name,
+                    const Nodelink__V1__AccessRecord *record, uint64_t value);
+// Removes expired invitations and login tokens if `n` more records do not fit otherwise. NL_EFULL:
+// they still do not fit. NL_ENOMEM.
+int nl_access_make_room(struct nl_state *state, uint32_t n);
+typedef bool (*nl_token_filter)(const struct nl_state *state, const Nodelink__V1__UserToken *token,
+                                const void *argument);
+int nl_tokens_drop(struct nl_state *state, nl_token_filter matches, const void *argument);
+int nl_invitations_drop(struct nl_state *state);  // all that were not redeemed
 
 // ---- rights.c ----
 

@@ -88,6 +88,10 @@ struct nl_apply;
     DO(USER_TOKEN_CREATE, user_token_create, UserTokenCreate, nl_apply_user_token_create) \
     DO(USER_TOKEN_USE, user_token_use, UserTokenUse, nl_apply_user_token_use) \
     DO(ACCESS_REMOVE, access_remove, AccessRemove, nl_apply_access_remove) \
+    DO(USER_INVITE, user_invite, UserInvite, nl_apply_user_invite) \
+    DO(INVITATION_REDEEM, invitation_redeem, InvitationRedeem, nl_apply_invitation_redeem) \
+    DO(SSO_LOGIN, sso_login, SsoLogin, nl_apply_sso_login) \
+    DO(GROUP_MAPPING_SET, group_mapping_set, GroupMappingSet, nl_apply_group_mapping_set) \
     DO(AGENT_DELETE, agent_delete, AgentDelete, nl_apply_delete) \
     DO(AGENT_LABEL, agent_label, AgentLabel, nl_apply_label) \
     DO(AGENT_PAUSE, agent_pause, AgentPause, nl_apply_pause) \

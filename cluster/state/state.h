@@ -67,9 +67,13 @@ enum nl_agent_connection {
 #define NL_STATE_RULES_SAFE 15u     // the first with verified rollouts, holds and record identity
 #define NL_STATE_LABELS_MAX 64u     // that the cluster sets for an agent
 #define NL_STATE_JOIN_TOKENS_MAX 1000u
-#define NL_STATE_ACCESS_MAX 10000u  // users, roles and users' tokens together
+#define NL_STATE_ACCESS_MAX 10000u  // users, roles, users' tokens and group mappings together
 #define NL_STATE_ACCESS_NAME_MAX 64u
 #define NL_STATE_USER_NAME_MAX 255u  // the longest subject of OpenID Connect
+#define NL_STATE_USER_ROLES_MAX 16u
+#define NL_STATE_USER_GROUPS_MAX 64u  // mapped groups of one single sign-on user
+#define NL_STATE_SSO_TOKENS_MAX 16u   // of one user
+#define NL_STATE_TOKEN_VALID_MAX_MS (3660u * (uint64_t)86400000u)
 #define NL_STATE_RUNS_MAX 10000u
 #define NL_STATE_RUN_ID_MAX 100u                    // bytes; its tasks' ids are longer
 #define NL_STATE_RUN_AGENTS_MAX 50000u              // of one run
@@ -406,8 +410,18 @@ const struct nl_node *nl_state_node_next(const struct nl_state *state, uint64_t 
 const struct nl_join_token *nl_state_join_token_next(const struct nl_state *state,
                                                      const char *after_id);
 
-// Users, their roles and tokens. A message says all of one (snapshot.proto).
-enum nl_access_kind { NL_ACCESS_ROLE = 'r', NL_ACCESS_TOKEN = 't', NL_ACCESS_USER = 'u' };
+// Users, their roles and tokens, and group mappings. Each is one message (snapshot.proto).
+enum nl_access_kind {
+    NL_ACCESS_MAPPING = 'g',
+    NL_ACCESS_ROLE = 'r',
+    NL_ACCESS_TOKEN = 't',
+    NL_ACCESS_USER = 'u',
+};
+const char *nl_access_name(const Nodelink__V1__AccessRecord *record);
+// The outcome of redeeming the invitation at this time: OK, EXISTED (the same request has redeemed
+// it), CONFLICT (another one has), TOO_LATE or BAD_TOKEN.
+enum nl_outcome_code nl_invitation_check(const struct nl_state *state,
+                                         const Nodelink__V1__InvitationRedeem *m, uint64_t now_ms);
 // By its name, or a token's id. NULL: there is none.
 const Nodelink__V1__AccessRecord *nl_state_access(const struct nl_state *state,
                                                   enum nl_access_kind kind, const char *name);

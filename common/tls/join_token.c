@@ -5,14 +5,15 @@
 
 #include "common/base/err.h"
 
-static const char BEGIN[] = "nlj_";
+static const char JOIN[] = "nlj_", INVITATION[] = "nli_";
 
-void nl_join_token_text(const struct nl_join_token_parts *parts, char out[NL_JOIN_TOKEN_SIZE]) {
+static void format(const char *prefix, const struct nl_join_token_parts *parts,
+                   char out[NL_JOIN_TOKEN_SIZE]) {
     char ca[2 * NL_SHA256_LEN + 1] = "";
     if (parts->tls) {
         nl_hex_encode(parts->ca_sha256, NL_SHA256_LEN, ca);
     }
-    snprintf(out, NL_JOIN_TOKEN_SIZE, "%s%s_%s%s%s", BEGIN, parts->id, parts->secret,
+    snprintf(out, NL_JOIN_TOKEN_SIZE, "%s%s_%s%s%s", prefix, parts->id, parts->secret,
              parts->tls ? "_" : "", ca);
 }
 
@@ -28,13 +29,29 @@ static bool take(const char **at, char out[NL_JOIN_TOKEN_PART]) {
     return true;
 }
 
-int nl_join_token_parse(const char *text, struct nl_join_token_parts *ret) {
-    const char *at = text + sizeof BEGIN - 1;
+static int parse(const char *prefix, const char *text, struct nl_join_token_parts *ret) {
+    const char *at = text + strnlen(text, strlen(prefix));
     *ret = (struct nl_join_token_parts){0};
-    if (strncmp(text, BEGIN, sizeof BEGIN - 1) != 0 || !take(&at, ret->id) || *at == '\0' ||
+    if (strncmp(text, prefix, strlen(prefix)) != 0 || !take(&at, ret->id) || *at == '\0' ||
         !take(&at, ret->secret)) {
         return NL_EINVAL;
     }
     ret->tls = at[-1] == '_';
     return ret->tls ? nl_hex_decode(at, ret->ca_sha256, NL_SHA256_LEN) : NL_OK;
+}
+
+void nl_join_token_text(const struct nl_join_token_parts *parts, char out[NL_JOIN_TOKEN_SIZE]) {
+    format(JOIN, parts, out);
+}
+
+int nl_join_token_parse(const char *text, struct nl_join_token_parts *ret) {
+    return parse(JOIN, text, ret);
+}
+
+void nl_invitation_text(const struct nl_join_token_parts *parts, char out[NL_JOIN_TOKEN_SIZE]) {
+    format(INVITATION, parts, out);
+}
+
+int nl_invitation_parse(const char *text, struct nl_join_token_parts *ret) {
+    return parse(INVITATION, text, ret);
 }

@@ -21,4 +21,8 @@ void nl_join_token_text(const struct nl_join_token_parts *parts, char out[NL_JOI
 // NL_EINVAL: not a join token, or an incomplete one.
 int nl_join_token_parse(const char *text, struct nl_join_token_parts *ret);
 
+// The code that invites a user has the same parts, and starts with "nli_".
+void nl_invitation_text(const struct nl_join_token_parts *parts, char out[NL_JOIN_TOKEN_SIZE]);
+int nl_invitation_parse(const char *text, struct nl_join_token_parts *ret);
+
 #endif

@@ -165,10 +165,18 @@ static enum nl_who_kind look_for_user(const struct nl_server *server, const char
     const Nodelink__V1__UserToken *known = record->token;
     nl_sha256_of(token + sizeof BEGIN + PART, PART, hash);
     if (!nl_equal_const_time(hash, known->secret_sha256.data, sizeof hash)) {
+        // Another node may have redeemed the invitation a moment ago, which replaces the secret.
+        return known->kind == NODELINK__V1__USER_TOKEN__KIND__INVITATION ? NL_WHO_UNSURE
+                                                                         : NL_WHO_NOBODY;
+    }
+    if (known->kind == NODELINK__V1__USER_TOKEN__KIND__INVITATION) {
+        ret->why = "wrong token: it is an invitation; use it with nodelink login --invite";
         return NL_WHO_NOBODY;
     }
     if (known->expires_ms != 0 && known->expires_ms <= nl_cluster_wall_ms(server->cluster)) {
-        ret->why = "the token has expired; ask an administrator for a new one";
+        ret->why = known->kind == NODELINK__V1__USER_TOKEN__KIND__SSO
+                       ? "the token has expired; run nodelink login"
+                       : "the token has expired; ask an administrator for a new one";
         return NL_WHO_NOBODY;
     }
     snprintf(ret->user, sizeof ret->user, "%s", known->user);

@@ -47,7 +47,9 @@ struct nl_settings {
     bool audit_commands;
     char *jwt_keys_file, *jwt_issuer, *jwt_audience, *jwt_claim;  // or NULL
     char *jwt_keys_url, *jwt_keys_ca_file;                        // or NULL
-    uint64_t jwt_keys_every_ms;
+    char *jwt_client_id, *jwt_public_client_secret;               // or NULL
+    char *jwt_scopes, *jwt_redirect_uri, *jwt_groups_claim;
+    uint64_t jwt_keys_every_ms, jwt_login_lifetime_ms;
     char *trace_endpoint, *trace_headers_file;  // or NULL
     char *trace_ratio_text;
     char *backup_dir;  // or NULL

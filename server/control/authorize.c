@@ -45,6 +45,7 @@ static void of_change(const void *request, struct demand *ret) {
     ret->verb = "admin";
     ret->what = change->set_user != NULL         ? change->set_user->name
                 : change->set_role != NULL       ? change->set_role->name
+                : change->set_mapping != NULL    ? change->set_mapping->group
                 : change->remove_user[0] != '\0' ? change->remove_user
                 : change->remove_role[0] != '\0' ? change->remove_role
                                                  : change->revoke_token;
@@ -58,6 +59,11 @@ static void of_node(const void *request, struct demand *ret) {
 static void of_new_token(const void *request, struct demand *ret) {
     ret->verb = "admin";
     ret->what = ((const Nodelink__V1__CreateUserTokenRequest *)request)->user;
+}
+
+static void of_invitation(const void *request, struct demand *ret) {
+    ret->verb = "admin";
+    ret->what = ((const Nodelink__V1__CreateInvitationRequest *)request)->user;
 }
 
 static void of_job(const void *request, struct demand *ret) {

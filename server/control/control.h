@@ -78,6 +78,7 @@ void nl_control_free(struct nl_control *control);             // nothing under w
     REQUEST(ListAccess, UNARY, nl_control_list_access, admin) \
     REQUEST(ChangeAccess, UNARY, nl_control_change_access, of_change) \
     REQUEST(CreateUserToken, UNARY, nl_control_create_user_token, of_new_token) \
+    REQUEST(CreateInvitation, UNARY, nl_control_create_invitation, of_invitation) \
     REQUEST(ReadAudit, UNARY, nl_control_audit, admin) \
     REQUEST(Certify, UNARY, nl_control_certify, admin)
 // clang-format on
@@ -146,6 +147,12 @@ void nl_control_write(struct nl_control_op *op, Nodelink__V1__Command *command);
 
 // As nl_control_id_ok: at most 64 labels, each key once.
 bool nl_control_labels_ok(struct nl_rpc_call *call, Nodelink__V1__Label *const *labels, size_t n);
+// Makes the parts of a join token or an invitation, and allocates op->text for its text. `kind` and
+// `holders` are for the error. False: the failure was reported, and the operation is over.
+struct nl_join_token_parts;
+bool nl_control_new_pinned_secret(struct nl_control_op *op, const char *kind, const char *holders,
+                                  struct nl_join_token_parts *parts);
+uint64_t nl_control_new_user_id(void);
 // Proposes the end of an agent; then whether it is deleted, else the call is ended (fleet.c).
 void nl_control_delete(struct nl_control_op *op, Nodelink__V1__AgentDelete *m);
 bool nl_control_deleted(struct nl_control_op *op, const char *agent_id, struct nl_outcome outcome);

@@ -38,8 +38,8 @@ static void create_done(struct nl_control_op *op, struct nl_outcome outcome,
     nl_rpc_call_reply(op->call, &reply.base);
 }
 
-// False: the call is ended.
-static bool make_parts(struct nl_control_op *op, struct nl_join_token_parts *parts) {
+bool nl_control_new_pinned_secret(struct nl_control_op *op, const char *kind, const char *holders,
+                                  struct nl_join_token_parts *parts) {
     const struct nl_server *server = op->control->server;
     const char *cert_file = server->settings->tls_cert_file;
     nl_random_id(parts->id);
@@ -49,10 +49,10 @@ static bool make_parts(struct nl_control_op *op, struct nl_join_token_parts *par
     if (rv != NL_OK) {
         nl_control_op_fail(
             op, NL_RPC_FAILED_PRECONDITION,
-            "failed: no join token was created, because hosts could not verify this cluster with "
+            "failed: no %s was created, because %s could not verify this cluster with "
             "it: the tls-cert-file of node %s, %s, %s. Append the CA's certificate to that file on "
             "each node, and send the nodes SIGHUP",
-            server->settings->node_name, cert_file,
+            kind, holders, server->settings->node_name, cert_file,
             rv == NL_ENOTFOUND ? "doesn't have the CA's certificate" : nl_strerror(rv));
         return false;
     }
@@ -61,7 +61,6 @@ static bool make_parts(struct nl_control_op *op, struct nl_join_token_parts *par
         nl_control_op_fail(op, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
         return false;
     }
-    nl_join_token_text(parts, op->text);
     return true;
 }
 
@@ -79,9 +78,11 @@ void nl_control_create_join_token(struct nl_rpc_call *call, void *user, Protobuf
     }
     op->what = "the join token";
     op->write_done = create_done;
-    if (!nl_control_all_know(op, NL_STATE_RULES_JOIN, "join tokens") || !make_parts(op, &parts)) {
+    if (!nl_control_all_know(op, NL_STATE_RULES_JOIN, "join tokens") ||
+        !nl_control_new_pinned_secret(op, "join token", "hosts", &parts)) {
         return;
     }
+    nl_join_token_text(&parts, op->text);
     nl_sha256_of(parts.secret, strlen(parts.secret), hash);
     Nodelink__V1__JoinTokenCreate m = NODELINK__V1__JOIN_TOKEN_CREATE__INIT;
     m.id = parts.id;

@@ -8,11 +8,12 @@
 #include "common/base/err.h"
 #include "common/base/log.h"
 #include "common/proto/messages.h"
+#include "common/tls/join_token.h"
 #include "server/auth/auth.h"
 #include "server/control/control.h"
 #include "server/jobs/selection.h"
 
-enum { VERBS_MAX = 32 };
+enum { VERBS_MAX = 32, INVITATION_DEFAULT_MS = 86400000 };
 
 static const struct nl_state *state_of(const struct nl_control_op *op) {
     return nl_cluster_state(op->control->server->cluster);
@@ -106,7 +107,7 @@ void nl_control_who_am_i(struct nl_rpc_call *call, void *user, ProtobufCMessage 
 
 // ---- list ----------------------------------------------------------------------
 
-// All of a kind: what the records say of it (role, user or token). NULL: no memory.
+// All of a kind: what the records say of it (role, user, token or mapping). NULL: no memory.
 static void *collect(const struct nl_state *state, enum nl_access_kind kind, size_t *ret_n) {
     void **list = malloc((NL_STATE_ACCESS_MAX + 4) * sizeof *list);
     const Nodelink__V1__AccessRecord *record = NULL;
@@ -118,10 +119,11 @@ static void *collect(const struct nl_state *state, enum nl_access_kind kind, siz
         }
     }
     while (list != NULL && (record = nl_state_access_next(state, kind, after)) != NULL) {
-        list[(*ret_n)++] = record->user != NULL   ? (void *)record->user
-                           : record->role != NULL ? (void *)record->role
-                                                  : (void *)record->token;
-        after = record->id + 2;
+        list[(*ret_n)++] = record->user != NULL    ? (void *)record->user
+                           : record->role != NULL  ? (void *)record->role
+                           : record->token != NULL ? (void *)record->token
+                                                   : (void *)record->mapping;
+        after = nl_access_name(record);
     }
     return list;
 }
@@ -145,7 +147,9 @@ static void list_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *heade
     reply.users = collect(state, NL_ACCESS_USER, &reply.n_users);
     reply.roles = collect(state, NL_ACCESS_ROLE, &reply.n_roles);
     reply.tokens = collect(state, NL_ACCESS_TOKEN, &reply.n_tokens);
-    if (reply.users != NULL && reply.roles != NULL && reply.tokens != NULL) {
+    reply.mappings = collect(state, NL_ACCESS_MAPPING, &reply.n_mappings);
+    if (reply.users != NULL && reply.roles != NULL && reply.tokens != NULL &&
+        reply.mappings != NULL) {
         copies = without_hashes(reply.tokens, reply.n_tokens);
     }
     if (copies != NULL) {
@@ -157,6 +161,7 @@ static void list_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *heade
     free(reply.users);
     free(reply.roles);
     free(reply.tokens);
+    free(reply.mappings);
 }
 
 void nl_control_list_access(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
@@ -174,7 +179,7 @@ void nl_control_list_access(struct nl_rpc_call *call, void *user, ProtobufCMessa
 
 static void user_refused(struct nl_control_op *op, const Nodelink__V1__User *user,
                          struct nl_outcome outcome) {
-    if (outcome.code == NL_OUTCOME_NOTHING && outcome.value <= user->n_roles) {
+    if (outcome.code == NL_OUTCOME_NOTHING && outcome.value - 1 < user->n_roles) {
         nl_control_fail(op->call, NL_RPC_NOT_FOUND,
                         "failed: there is no role %s; nothing was changed",
                         user->roles[outcome.value - 1]);
@@ -187,6 +192,24 @@ static void user_refused(struct nl_control_op *op, const Nodelink__V1__User *use
     }
 }
 
+static void mapping_refused(struct nl_control_op *op, const Nodelink__V1__GroupMapping *mapping,
+                            struct nl_outcome outcome) {
+    if (outcome.code == NL_OUTCOME_NOTHING && outcome.value - 1 < mapping->n_roles) {
+        nl_control_fail(op->call, NL_RPC_NOT_FOUND,
+                        "failed: there is no role %s; nothing was changed",
+                        mapping->roles[outcome.value - 1]);
+    } else if (outcome.code == NL_OUTCOME_CONFLICT) {
+        nl_control_fail(op->call, NL_RPC_FAILED_PRECONDITION,
+                        "failed: a member of group %s would have more than %u roles; nothing was "
+                        "changed. Combine some roles into one",
+                        mapping->group, NL_STATE_USER_ROLES_MAX);
+    } else {
+        nl_control_fail(op->call, NL_RPC_INVALID_ARGUMENT,
+                        "the group mapping is not valid: a group name must have 1 to 255 bytes "
+                        "without control characters, and a group has 1 to 16 roles, each once");
+    }
+}
+
 static void change_refused(struct nl_control_op *op, struct nl_outcome outcome) {
     const Nodelink__V1__ChangeAccessRequest *request = (const void *)op->request;
     if (outcome.code == NL_OUTCOME_LIMIT) {
@@ -195,6 +218,8 @@ static void change_refused(struct nl_control_op *op, struct nl_outcome outcome) 
                         NL_STATE_ACCESS_MAX);
     } else if (request->set_user != NULL) {
         user_refused(op, request->set_user, outcome);
+    } else if (request->set_mapping != NULL) {
+        mapping_refused(op, request->set_mapping, outcome);
     } else if (request->set_role != NULL) {
         nl_control_fail(
             op->call, NL_RPC_INVALID_ARGUMENT,
@@ -205,6 +230,11 @@ static void change_refused(struct nl_control_op *op, struct nl_outcome outcome) 
             "run and cancel; forward targets need the verb forward, and are HOST:PORT, a socket "
             "path, loopback or *",
             request->set_role->name);
+    } else if (outcome.value == 0) {
+        nl_control_fail(op->call, NL_RPC_FAILED_PRECONDITION,
+                        "failed: role %s is in use by a group mapping; nothing was changed. See "
+                        "nodelink role mappings",
+                        request->remove_role);
     } else {
         nl_control_fail(op->call, NL_RPC_FAILED_PRECONDITION,
                         "failed: role %s is in use (users with it: %" PRIu64
@@ -230,7 +260,8 @@ static void list_schedules_of(const struct nl_state *state, const char *user,
 static void change_done(struct nl_control_op *op, struct nl_outcome outcome,
                         Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__ChangeAccessRequest *request = (const void *)op->request;
-    bool removes = request->set_user == NULL && request->set_role == NULL;
+    bool removes = request->set_user == NULL && request->set_role == NULL &&
+                   (request->set_mapping == NULL || request->set_mapping->n_roles == 0);
     if (outcome.code != NL_OUTCOME_OK && !(removes && outcome.code == NL_OUTCOME_NOTHING)) {
         change_refused(op, outcome);
         return;
@@ -262,19 +293,42 @@ static int compare_verbs(const void *a, const void *b) {
     return (x > y) - (x < y);
 }
 
+uint64_t nl_control_new_user_id(void) {
+    uint64_t id = 0;
+    while (id == 0) {
+        nl_random_bytes(&id, sizeof id);
+    }
+    return id;
+}
+
+static int count_changes(const Nodelink__V1__ChangeAccessRequest *request) {
+    return (request->set_user != NULL) + (request->set_role != NULL) +
+           (request->remove_user[0] != '\0') + (request->remove_role[0] != '\0') +
+           (request->revoke_token[0] != '\0') + (request->set_mapping != NULL);
+}
+
+static void set_mapping(struct nl_control_op *op, Nodelink__V1__GroupMapping *mapping) {
+    Nodelink__V1__GroupMappingSet m = NODELINK__V1__GROUP_MAPPING_SET__INIT;
+    Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
+    m.mapping = mapping;
+    command.body_case = NODELINK__V1__COMMAND__BODY_GROUP_MAPPING_SET;
+    command.group_mapping_set = &m;
+    nl_control_op_name(op, "the mapping of group %s", mapping->group);
+    if (nl_control_all_know(op, NL_STATE_RULES_SAFE, "group mappings")) {
+        nl_control_write(op, &command);
+    }
+}
+
 // Names the operation. False: it is not one of the changes.
 static bool make_change(struct nl_control_op *op, Nodelink__V1__Command *command,
                         Nodelink__V1__UserSet *user, Nodelink__V1__RoleSet *role,
                         Nodelink__V1__AccessRemove *remove) {
     const Nodelink__V1__ChangeAccessRequest *request = (const void *)op->request;
-    int named = (request->set_user != NULL) + (request->set_role != NULL) +
-                (request->remove_user[0] != '\0') + (request->remove_role[0] != '\0') +
-                (request->revoke_token[0] != '\0');
     if (request->set_user != NULL) {
-        user->user = request->set_user;
-        while (user->new_user_id == 0) {
-            nl_random_bytes(&user->new_user_id, sizeof user->new_user_id);
-        }
+        user->user->name = request->set_user->name;  // the other fields are not a client's to set
+        user->user->n_roles = request->set_user->n_roles;
+        user->user->roles = request->set_user->roles;
+        user->new_user_id = nl_control_new_user_id();
         command->body_case = NODELINK__V1__COMMAND__BODY_USER_SET;
         command->user_set = user;
         nl_control_op_name(op, "user %s", user->user->name);
@@ -296,11 +350,12 @@ static bool make_change(struct nl_control_op *op, Nodelink__V1__Command *command
                                                      : "token ",
                            remove->user, remove->role, remove->token);
     }
-    return named == 1;
+    return count_changes(request) == 1;
 }
 
 void nl_control_change_access(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
     Nodelink__V1__UserSet user_set = NODELINK__V1__USER_SET__INIT;
+    Nodelink__V1__User new_user = NODELINK__V1__USER__INIT;
     Nodelink__V1__RoleSet role_set = NODELINK__V1__ROLE_SET__INIT;
     Nodelink__V1__AccessRemove remove = NODELINK__V1__ACCESS_REMOVE__INIT;
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
@@ -308,8 +363,12 @@ void nl_control_change_access(struct nl_rpc_call *call, void *user, ProtobufCMes
     if (op == NULL) {
         return;
     }
+    const Nodelink__V1__ChangeAccessRequest *request = (const void *)message;
     op->write_done = change_done;
-    if (!make_change(op, &command, &user_set, &role_set, &remove)) {
+    user_set.user = request->set_user != NULL ? &new_user : NULL;
+    if (request->set_mapping != NULL && count_changes(request) == 1) {
+        set_mapping(op, request->set_mapping);
+    } else if (!make_change(op, &command, &user_set, &role_set, &remove)) {
         nl_control_op_fail(op, NL_RPC_INVALID_ARGUMENT,
                            "the request must contain exactly one change");
     } else if (user_set.user != NULL && nl_user_name_is_extended(user_set.user->name)
@@ -388,5 +447,78 @@ void nl_control_create_user_token(struct nl_rpc_call *call, void *user, Protobuf
     m.valid_ms = request->valid_ms;
     command.body_case = NODELINK__V1__COMMAND__BODY_USER_TOKEN_CREATE;
     command.user_token_create = &m;
+    nl_control_write(op, &command);
+}
+
+// ---- invitations ---------------------------------------------------------------
+
+static void invitation_refused(struct nl_control_op *op, struct nl_outcome outcome) {
+    const Nodelink__V1__CreateInvitationRequest *request = (const void *)op->request;
+    const Nodelink__V1__User user = {
+        .name = request->user, .n_roles = request->n_roles, .roles = request->roles};
+    if (outcome.code == NL_OUTCOME_LIMIT) {
+        change_refused(op, outcome);
+    } else if (outcome.code == NL_OUTCOME_NOTHING && outcome.value == 0) {
+        nl_control_fail(op->call, NL_RPC_NOT_FOUND,
+                        "failed: there is no user %s; name the roles of the new user with --role",
+                        request->user);
+    } else if (request->valid_ms > NL_STATE_TOKEN_VALID_MAX_MS ||
+               request->token_valid_ms > NL_STATE_TOKEN_VALID_MAX_MS) {
+        nl_control_fail(op->call, NL_RPC_INVALID_ARGUMENT,
+                        "the invitation is not valid: the longest lifetime is ten years");
+    } else {
+        user_refused(op, &user, outcome);
+    }
+}
+
+static void invitation_done(struct nl_control_op *op, struct nl_outcome outcome,
+                            Nodelink__V1__ReplyHeader *header) {
+    const Nodelink__V1__CreateInvitationRequest *request = (const void *)op->request;
+    const struct nl_server *server = op->control->server;
+    struct nl_join_token_parts parts;
+    if (outcome.code != NL_OUTCOME_OK || nl_invitation_parse(op->text, &parts) != NL_OK) {
+        invitation_refused(op, outcome);
+        return;
+    }
+    nl_log(NL_LOG_INFO, "control", "invitation created", "user", request->user, "id", parts.id,
+           "peer", nl_rpc_call_peer(op->call), NULL);
+    Nodelink__V1__CreateInvitationReply reply = NODELINK__V1__CREATE_INVITATION_REPLY__INIT;
+    reply.header = header;
+    reply.id = parts.id;
+    reply.code = op->text;
+    reply.expires_ms = outcome.value;
+    reply.n_servers = server->addresses.count;
+    reply.servers = server->addresses.list;
+    nl_rpc_call_reply(op->call, &reply.base);
+}
+
+void nl_control_create_invitation(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+    const Nodelink__V1__CreateInvitationRequest *request = (const void *)message;
+    struct nl_control_op *op = nl_control_op_new(user, call, message);
+    struct nl_join_token_parts parts;
+    uint8_t hash[NL_SHA256_LEN];
+    if (op == NULL) {
+        return;
+    }
+    op->what = "the invitation";
+    op->write_done = invitation_done;
+    if (!nl_control_all_know(op, NL_STATE_RULES_SAFE, "invitations") ||
+        !nl_control_new_pinned_secret(op, "invitation", "the user", &parts)) {
+        return;
+    }
+    nl_invitation_text(&parts, op->text);
+    nl_sha256_of(parts.secret, strlen(parts.secret), hash);
+    Nodelink__V1__UserInvite m = NODELINK__V1__USER_INVITE__INIT;
+    Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
+    m.user = request->user;
+    m.n_roles = request->n_roles;
+    m.roles = request->roles;
+    m.new_user_id = nl_control_new_user_id();
+    m.id = parts.id;
+    m.secret_sha256 = (ProtobufCBinaryData){sizeof hash, hash};
+    m.valid_ms = request->valid_ms != 0 ? request->valid_ms : INVITATION_DEFAULT_MS;
+    m.token_valid_ms = request->token_valid_ms;
+    command.body_case = NODELINK__V1__COMMAND__BODY_USER_INVITE;
+    command.user_invite = &m;
     nl_control_write(op, &command);
 }

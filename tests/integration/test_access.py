@@ -88,6 +88,7 @@ METHODS = {
     "ListAccess": (ADMINS, lambda a, t: {}),
     "ChangeAccess": (ADMINS, lambda a, t: {"remove_user": "nobody"}),
     "CreateUserToken": (ADMINS, lambda a, t: {"user": "nobody"}),
+    "CreateInvitation": (ADMINS, lambda a, t: {"user": "nobody"}),
     "ReadAudit": (ADMINS, lambda a, t: {"limit": 1}),
     "Certify": (ADMINS, lambda a, t: {}),
 }

@@ -14,7 +14,7 @@ from http_client import Api
 INTERNAL = {
     "noop", "node_up", "node_down", "agent_register", "agent_disconnect", "agent_timeout",
     "task_start", "task_finish", "task_unknown", "task_expire", "task_prune", "user_token_use",
-    "run_step", "node_remove", "clock_rewind",
+    "run_step", "node_remove", "clock_rewind", "invitation_redeem", "sso_login",
 }
 BUSY = {"spec": {"cmd": "sleep 600"}, "agents": ["a1"]}
 HOURLY = {"name": "s1", "every_ms": 3600000, "selection": "a1", "plan": {"spec": {"cmd": "true"}}}
@@ -43,6 +43,14 @@ ROWS = [
     ("user_token_create", "CreateUserToken",
      {"user": "zed", "valid_ms": 5000}, {"args": {"token": {"user": "zed"}, "valid_ms": 5000}},
      {"user": "nobody"}, {"result": "no such user", "command": "CreateUserToken nobody"}),
+    ("user_invite", "CreateInvitation",
+     {"user": "ivy", "roles": ["r1"]}, {"args": {"user": "ivy", "roles": ["r1"]}},
+     {"user": "nobody"}, {"result": "no such user or role", "command": "CreateInvitation nobody"}),
+    ("group_mapping_set", "ChangeAccess",
+     {"set_mapping": {"group": "Site Ops", "roles": ["r1"]}},
+     {"command": "ChangeAccess Site Ops", "args": {"mapping": {"roles": ["r1"]}}},
+     {"set_mapping": {"group": "nosuch"}},
+     {"result": "no such role or mapping", "command": "ChangeAccess nosuch remove"}),
     ("access_remove", "ChangeAccess",
      {"remove_user": "zed"}, {"args": {"user": "zed"}},
      {"remove_role": "nosuch"}, {"result": "not found", "args": {"role": "nosuch"}}),

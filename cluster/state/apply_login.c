@@ -1,0 +1,339 @@
+// UserInvite, InvitationRedeem, SsoLogin, GroupMappingSet: how people obtain tokens, and the roles
+// of single sign-on users.
+
+#include "cluster/state/internal.h"
+
+typedef Nodelink__V1__AccessRecord Record;
+typedef Nodelink__V1__UserToken Token;
+
+#define KIND(name) NODELINK__V1__USER_TOKEN__KIND__##name
+
+enum { SHA256 = 32 };
+
+static const Record *next(const struct nl_state *state, enum nl_access_kind kind,
+                          const Record *after) {
+    return nl_state_access_next(state, kind, after != NULL ? nl_access_name(after) : NULL);
+}
+
+static bool same_hash(const ProtobufCBinaryData *a, const ProtobufCBinaryData *b) {
+    return a->len == SHA256 && b->len == SHA256 && memcmp(a->data, b->data, SHA256) == 0;
+}
+
+static bool lifetime_ok(uint64_t ms) {
+    return ms > 0 && ms <= NL_STATE_TOKEN_VALID_MAX_MS;
+}
+
+static int store_token(struct nl_apply *a, Token *token) {
+    Record record = NODELINK__V1__ACCESS_RECORD__INIT;
+    record.token = token;
+    return nl_access_store(a, NL_ACCESS_TOKEN, token->id, &record, token->expires_ms);
+}
+
+// Stores the token, and first the user unless that is NULL. Stores both or neither.
+static int store_with_user(struct nl_apply *a, Nodelink__V1__User *user, uint64_t user_id,
+                           Token *token) {
+    bool is_new = nl_state_access(a->state, NL_ACCESS_USER, token->user) == NULL;
+    if (!nl_token_fields_ok(token)) {
+        return nl_apply_done(a, NL_OUTCOME_INVALID, 0);
+    }
+    int rv = nl_access_make_room(a->state, is_new ? 2 : 1);
+    if (rv != NL_OK) {
+        return rv == NL_EFULL ? nl_apply_done(a, NL_OUTCOME_LIMIT, 0) : rv;
+    }
+    if (user != NULL) {
+        Record record = NODELINK__V1__ACCESS_RECORD__INIT;
+        record.user = user;
+        record.user_id = user_id;
+        rv = nl_access_store(a, NL_ACCESS_USER, user->name, &record, 0);
+        if (rv != NL_OK || a->outcome.code != NL_OUTCOME_OK) {
+            return rv;
+        }
+    }
+    return store_token(a, token);
+}
+
+// ---- invitations -------------------------------------------------------------
+
+int nl_apply_user_invite(struct nl_apply *a, const Nodelink__V1__UserInvite *m) {
+    const struct nl_state *state = a->state;
+    if (!nl_state_is_safe(state) || !lifetime_ok(m->valid_ms) ||
+        m->token_valid_ms > NL_STATE_TOKEN_VALID_MAX_MS) {
+        return nl_apply_done(a, NL_OUTCOME_INVALID, 0);
+    }
+    size_t missing = nl_missing_role(state, m->roles, m->n_roles);
+    if (missing > 0 ||
+        (m->n_roles == 0 && nl_state_access(state, NL_ACCESS_USER, m->user) == NULL)) {
+        return nl_apply_done(a, NL_OUTCOME_NOTHING, missing);
+    }
+    if (nl_state_access(state, NL_ACCESS_TOKEN, m->id) != NULL) {
+        return nl_apply_done(a, NL_OUTCOME_CONFLICT, 0);
+    }
+    Nodelink__V1__User user = NODELINK__V1__USER__INIT;
+    user.name = m->user;
+    user.n_roles = m->n_roles;
+    user.roles = m->roles;
+    Token token = NODELINK__V1__USER_TOKEN__INIT;
+    token.kind = KIND(INVITATION);
+    token.id = m->id;
+    token.user = m->user;
+    token.secret_sha256 = m->secret_sha256;
+    token.expires_ms = state->clock_ms + m->valid_ms;
+    token.token_valid_ms = m->token_valid_ms;
+    return store_with_user(a, m->n_roles > 0 ? &user : NULL, m->new_user_id, &token);
+}
+
+enum nl_outcome_code nl_invitation_check(const struct nl_state *state,
+                                         const Nodelink__V1__InvitationRedeem *m, uint64_t now_ms) {
+    const Record *record = nl_state_access(state, NL_ACCESS_TOKEN, m->id);
+    const Token *token = record != NULL ? record->token : NULL;
+    if (token != NULL && token->kind == KIND(INVITED)) {
+        return same_hash(&token->secret_sha256, &m->token_sha256) ? NL_OUTCOME_EXISTED
+                                                                  : NL_OUTCOME_CONFLICT;
+    }
+    if (token == NULL || token->kind != KIND(INVITATION) ||
+        !same_hash(&token->secret_sha256, &m->secret_sha256)) {
+        return NL_OUTCOME_BAD_TOKEN;
+    }
+    return token->expires_ms <= now_ms ? NL_OUTCOME_TOO_LATE : NL_OUTCOME_OK;
+}
+
+int nl_apply_invitation_redeem(struct nl_apply *a, const Nodelink__V1__InvitationRedeem *m) {
+    const struct nl_state *state = a->state;
+    enum nl_outcome_code code = nl_invitation_check(state, m, state->clock_ms);
+    if (code != NL_OUTCOME_OK && code != NL_OUTCOME_EXISTED) {
+        return nl_apply_done(a, code, 0);
+    }
+    Token token = *nl_state_access(state, NL_ACCESS_TOKEN, m->id)->token;
+    if (code == NL_OUTCOME_EXISTED) {
+        return nl_apply_done(a, code, token.expires_ms);
+    }
+    // The code was sent through chat or mail, so it must not become the token.
+    if (same_hash(&m->secret_sha256, &m->token_sha256)) {
+        return nl_apply_done(a, NL_OUTCOME_INVALID, 0);
+    }
+    token.kind = KIND(INVITED);
+    token.id = m->id;
+    token.name = m->token_name;
+    token.secret_sha256 = m->token_sha256;
+    token.expires_ms = token.token_valid_ms != 0 ? state->clock_ms + token.token_valid_ms : 0;
+    token.token_valid_ms = 0;
+    return store_token(a, &token);
+}
+
+static bool is_invitation(const struct nl_state *state, const Token *token, const void *unused) {
+    (void)state;
+    (void)unused;
+    return token->kind == KIND(INVITATION);
+}
+
+int nl_invitations_drop(struct nl_state *state) {
+    return nl_tokens_drop(state, is_invitation, NULL);
+}
+
+// ---- roles from groups -------------------------------------------------------
+
+// A single sign-on user with the lists that it points to. The texts are borrowed.
+struct member {
+    Nodelink__V1__User user;
+    char *groups[NL_STATE_USER_GROUPS_MAX];
+    char *roles[NL_STATE_USER_ROLES_MAX];
+};
+
+static bool contains(char *const *list, size_t n, const char *text) {
+    for (size_t i = 0; i < n; i++) {
+        if (strcmp(list[i], text) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static const Nodelink__V1__GroupMapping *mapping_of(const struct nl_state *state, const char *group,
+                                                    const Nodelink__V1__GroupMapping *change) {
+    if (change != NULL && strcmp(change->group, group) == 0) {
+        return change->n_roles > 0 ? change : NULL;
+    }
+    const Record *record = nl_state_access(state, NL_ACCESS_MAPPING, group);
+    return record != NULL ? record->mapping : NULL;
+}
+
+// Computes the roles of `of` from its groups, and leaves out groups without a mapping. `change`
+// (or NULL) is a mapping that is about to be stored. False: too many groups or roles.
+static bool map_groups(const struct nl_state *state, const Nodelink__V1__User *of,
+                       const Nodelink__V1__GroupMapping *change, struct member *ret) {
+    Nodelink__V1__User *user = &ret->user;
+    nodelink__v1__user__init(user);
+    user->name = of->name;
+    user->sso = true;
+    user->sso_groups = ret->groups;
+    user->roles = ret->roles;
+    for (size_t i = 0; i < of->n_sso_groups; i++) {
+        const Nodelink__V1__GroupMapping *mapping = mapping_of(state, of->sso_groups[i], change);
+        if (mapping == NULL) {
+            continue;
+        }
+        if (user->n_sso_groups == NL_STATE_USER_GROUPS_MAX) {
+            return false;
+        }
+        ret->groups[user->n_sso_groups++] = of->sso_groups[i];
+        for (size_t j = 0; j < mapping->n_roles; j++) {
+            if (contains(ret->roles, user->n_roles, mapping->roles[j])) {
+                continue;
+            }
+            if (user->n_roles == NL_STATE_USER_ROLES_MAX) {
+                return false;
+            }
+            ret->roles[user->n_roles++] = mapping->roles[j];
+        }
+    }
+    return true;
+}
+
+static int replace_user(struct nl_state *state, const Record *old, Nodelink__V1__User *user) {
+    Record record = *old;
+    record.user = user;
+    return nl_access_put(state, &record);
+}
+
+static bool has_no_role(const struct nl_state *state, const Token *token, const void *unused) {
+    (void)unused;
+    return nl_state_access(state, NL_ACCESS_USER, token->user)->user->n_roles == 0;
+}
+
+static bool is_member(const Record *record, const char *group) {
+    return contains(record->user->sso_groups, record->user->n_sso_groups, group);
+}
+
+static bool members_fit(const struct nl_state *state, const Nodelink__V1__GroupMapping *change) {
+    struct member member;
+    const Record *record = NULL;
+    while ((record = next(state, NL_ACCESS_USER, record)) != NULL) {
+        if (is_member(record, change->group) && !map_groups(state, record->user, change, &member)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static int update_members(struct nl_state *state, const char *group) {
+    struct member member;
+    const Record *record = next(state, NL_ACCESS_USER, NULL);
+    int rv = NL_OK;
+    while (rv == NL_OK && record != NULL) {
+        const Record *old = record;
+        record = next(state, NL_ACCESS_USER, old);
+        if (is_member(old, group) && map_groups(state, old->user, NULL, &member)) {
+            rv = replace_user(state, old, &member.user);
+        }
+    }
+    return rv == NL_OK ? nl_tokens_drop(state, has_no_role, NULL) : rv;
+}
+
+static int remove_mapping(struct nl_apply *a, const char *group) {
+    if (nl_state_access(a->state, NL_ACCESS_MAPPING, group) == NULL) {
+        return nl_apply_done(a, NL_OUTCOME_NOTHING, 0);
+    }
+    a->state->access_index = a->index;
+    int rv = nl_access_remove(a->state, NL_ACCESS_MAPPING, group);
+    return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_OK, 0) : rv;
+}
+
+int nl_apply_group_mapping_set(struct nl_apply *a, const Nodelink__V1__GroupMappingSet *m) {
+    Record record = NODELINK__V1__ACCESS_RECORD__INIT;
+    const Nodelink__V1__GroupMapping *mapping = m->mapping;
+    if (!nl_state_is_safe(a->state) || mapping == NULL ||
+        mapping->n_roles > NL_STATE_USER_ROLES_MAX) {
+        return nl_apply_done(a, NL_OUTCOME_INVALID, 0);
+    }
+    size_t missing = nl_missing_role(a->state, mapping->roles, mapping->n_roles);
+    if (missing > 0) {
+        return nl_apply_done(a, NL_OUTCOME_NOTHING, missing);
+    }
+    if (!members_fit(a->state, mapping)) {
+        return nl_apply_done(a, NL_OUTCOME_CONFLICT, 0);
+    }
+    record.mapping = m->mapping;
+    int rv = mapping->n_roles > 0
+                 ? nl_access_store(a, NL_ACCESS_MAPPING, mapping->group, &record, 0)
+                 : remove_mapping(a, mapping->group);
+    bool changed = rv == NL_OK && a->outcome.code == NL_OUTCOME_OK;
+    return changed ? update_members(a->state, mapping->group) : rv;
+}
+
+// ---- single sign-on ----------------------------------------------------------
+
+// Removes the token that expires first if the user has too many from single sign-on. No user can
+// therefore fill the table by logging in again and again. `newest` stays.
+static int limit_sessions(struct nl_state *state, const Token *newest) {
+    const Record *record = NULL;
+    const Token *first = NULL;
+    size_t others = 0;
+    while ((record = next(state, NL_ACCESS_TOKEN, record)) != NULL) {
+        const Token *token = record->token;
+        if (token->kind == KIND(SSO) && strcmp(token->user, newest->user) == 0 &&
+            strcmp(token->id, newest->id) != 0) {
+            first = first == NULL || token->expires_ms < first->expires_ms ? token : first;
+            others++;
+        }
+    }
+    return others >= NL_STATE_SSO_TOKENS_MAX ? nl_access_remove(state, NL_ACCESS_TOKEN, first->id)
+                                             : NL_OK;
+}
+
+static bool is_expired_session(const struct nl_state *state, const Token *token, const void *user) {
+    return token->kind == KIND(SSO) && token->expires_ms <= state->clock_ms &&
+           strcmp(token->user, user) == 0;
+}
+
+// The user has left all mapped groups. The record stays, so that the user still owns its work when
+// it returns.
+static int deny(struct nl_apply *a, const Record *old, Nodelink__V1__User *user) {
+    int rv = NL_OK;
+    if (old != NULL) {
+        a->state->access_index = a->index;
+        rv = replace_user(a->state, old, user);
+        rv = rv == NL_OK ? nl_tokens_drop(a->state, has_no_role, NULL) : rv;
+    }
+    return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_DENIED, 0) : rv;
+}
+
+static int repeat_login(struct nl_apply *a, const Nodelink__V1__SsoLogin *m, const Token *token) {
+    bool same = token->kind == KIND(SSO) && same_hash(&token->secret_sha256, &m->token_sha256);
+    return same ? nl_apply_done(a, NL_OUTCOME_EXISTED, token->expires_ms)
+                : nl_apply_done(a, NL_OUTCOME_CONFLICT, 0);
+}
+
+int nl_apply_sso_login(struct nl_apply *a, const Nodelink__V1__SsoLogin *m) {
+    struct nl_state *state = a->state;
+    if (!nl_state_is_safe(state) || !lifetime_ok(m->valid_ms)) {
+        return nl_apply_done(a, NL_OUTCOME_INVALID, 0);
+    }
+    const Record *issued = nl_state_access(state, NL_ACCESS_TOKEN, m->id);
+    if (issued != NULL) {
+        return repeat_login(a, m, issued->token);
+    }
+    // A user that an administrator added keeps its own roles.
+    const Record *old = nl_state_access(state, NL_ACCESS_USER, m->user);
+    bool follows_groups = old == NULL || old->user->sso;
+    const Nodelink__V1__User claimed = {
+        .name = m->user, .n_sso_groups = m->n_groups, .sso_groups = m->groups};
+    struct member member;
+    if (follows_groups && !map_groups(state, &claimed, NULL, &member)) {
+        return nl_apply_done(a, NL_OUTCOME_LIMIT, 1);
+    }
+    if (follows_groups && member.user.n_roles == 0) {
+        return deny(a, old, &member.user);
+    }
+    Token token = NODELINK__V1__USER_TOKEN__INIT;
+    token.kind = KIND(SSO);
+    token.id = m->id;
+    token.user = m->user;
+    token.name = m->token_name;
+    token.secret_sha256 = m->token_sha256;
+    token.expires_ms = state->clock_ms + m->valid_ms;
+    int rv = nl_tokens_drop(state, is_expired_session, m->user);
+    rv = rv == NL_OK
+             ? store_with_user(a, follows_groups ? &member.user : NULL, m->new_user_id, &token)
+             : rv;
+    return rv == NL_OK && a->outcome.code == NL_OUTCOME_OK ? limit_sessions(state, &token) : rv;
+}
