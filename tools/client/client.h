@@ -50,6 +50,7 @@ struct nl_client_error {
     enum nl_client_outcome outcome;
     bool unreachable;                      // no node could be connected to
     bool unverified;                       // and that is for TLS: one is there
+    bool proxy_failed;                     // or for the HTTP proxy: one may be there
     char address[NL_CLIENT_ADDRESS_SIZE];  // of the node that said it last
     char text[768];                        // without the "failed: " or "unknown: " of the wire
     char next[300];                        // what to do; "": as for every such error
