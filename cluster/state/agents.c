@@ -19,6 +19,7 @@ void nl_agent_rec_free(struct nl_state *state, void *record) {
     nl_release(state, agent->disconnect_reason);
     nl_release(state, agent->paused);
     nl_release(state, agent->host_boot_id);
+    nl_release(state, agent->facts);
     nl_release(state, agent->sealing_certificate);
     nl_release(state, rec);
 }
@@ -122,6 +123,23 @@ const struct nl_agent *nl_state_agent_next(const struct nl_state *state, const c
 struct nl_agent_rec *nl_agent_present(const struct nl_state *state, const char *id) {
     struct nl_agent_rec *rec = nl_agent_get(state, id);
     return rec != NULL && rec->agent.connection != NL_AGENT_DELETED ? rec : NULL;
+}
+
+int nl_agent_set_facts(struct nl_state *state, struct nl_agent *agent,
+                       const Nodelink__V1__HostFacts *facts) {
+    Nodelink__V1__HostFacts *copy = NULL;
+    if (facts != NULL) {
+        Nodelink__V1__HostFacts known = *facts;
+        known.base.n_unknown_fields = 0;
+        known.base.unknown_fields = NULL;
+        copy = nl_message_compact(&known.base);
+        if (copy == NULL) {
+            return NL_ENOMEM;
+        }
+    }
+    nl_release(state, agent->facts);
+    agent->facts = copy;
+    return NL_OK;
 }
 
 // ---- labels ----

@@ -472,6 +472,9 @@ void nl_agent_commit(struct nl_apply *a, struct nl_agent_rec *rec, enum nl_agent
 void nl_agent_count(struct nl_state *state, struct nl_agent *agent, enum nl_agent_connection old);
 // Makes all_labels anew. NL_ENOMEM.
 int nl_agent_join_labels(struct nl_state *state, struct nl_agent *agent);
+// Stores a copy without unknown fields. `facts` may be NULL. NL_ENOMEM.
+int nl_agent_set_facts(struct nl_state *state, struct nl_agent *agent,
+                       const Nodelink__V1__HostFacts *facts);
 // apply_token.c
 bool nl_agent_has_token(const struct nl_agent *agent, const uint8_t sha256[32]);
 // One more token; the oldest goes if there are too many.

@@ -73,6 +73,7 @@ const ProtobufCMessage *nl_agent_message(const void *record, struct nl_record_me
     out->disconnect_reason = text_or_empty(agent->disconnect_reason);
     out->next_order = agent->next_order;
     out->host_boot_id = text_or_empty(agent->host_boot_id);
+    out->facts = agent->facts;
     out->first_order = agent->first_order;
     out->paused = text_or_empty(agent->paused);
     out->sealing_certificate = text_or_empty(agent->sealing_certificate);

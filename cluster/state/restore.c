@@ -184,7 +184,7 @@ static int load_agent_texts(struct nl_state *state, struct nl_agent *agent,
     COPY(host_boot_id)
     COPY(sealing_certificate)
 #undef COPY
-    return rv;
+    return rv == NL_OK ? nl_agent_set_facts(state, agent, m->facts) : rv;
 }
 
 static bool load_tokens(struct nl_agent *agent, const Nodelink__V1__AgentRecord *m) {

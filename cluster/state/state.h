@@ -152,6 +152,8 @@ struct nl_agent {
     char *sealing_certificate;
     char *host_boot_id;    // the kernel's; NULL: the agent does not report it
     bool counted_sealing;  // is among counts.agents_sealing; derived
+    // In one block; NULL: the agent reported none, or registered before NL_STATE_RULES_SAFE.
+    Nodelink__V1__HostFacts *facts;
     uint64_t next_order;
     uint64_t first_order;  // tasks of a lower order ran on a deleted agent with the same id
     uint64_t tasks_submitted, tasks_finished;
