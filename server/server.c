@@ -39,6 +39,7 @@
 #include "server/node/node_life.h"
 #include "server/node/sharing.h"
 #include "server/node/traces.h"
+#include "server/notify/notifier.h"
 #include "server/output/feed.h"
 #include "server/output/output.h"
 #include "server/output/takeover.h"
@@ -112,6 +113,7 @@ static void on_role(void *user, enum nl_cluster_role role, uint64_t term, uint64
     struct nl_server *server = user;
     nl_housekeeping_on_role(server->housekeeping, role);
     nl_runs_on_role(server->runs, role);
+    nl_notifier_on_role(server->notifier, role);
     nl_node_life_on_role(server->life, role, term, leader);
 }
 
@@ -159,7 +161,8 @@ static bool made(const void *part) {
     return part != NULL && !NL_FAILPOINT("start.part");
 }
 
-static int make_parts(struct nl_server *server, void (*on_ready)(void *user), void *user) {
+static int make_parts(struct nl_server *server, const char *secret, void (*on_ready)(void *user),
+                      void *user) {
     if (!made(server->task_topics = nl_topics_new()) ||
         !made(server->agent_topics = nl_topics_new()) ||
         !made(server->auth = nl_auth_new(server)) ||
@@ -170,6 +173,7 @@ static int make_parts(struct nl_server *server, void (*on_ready)(void *user), vo
         !made(server->feeds = nl_feeds_new(server)) || !made(server->sse = nl_sse_new(server)) ||
         !made(server->housekeeping = nl_housekeeping_new(server)) ||
         !made(server->runs = nl_runs_new(server)) ||
+        !made(server->notifier = nl_notifier_new(server, secret)) ||
         !made(server->readiness = nl_readiness_new(server)) ||
         !made(server->balance = nl_balance_new(server)) ||
         !made(server->sharing = nl_sharing_new()) ||
@@ -305,7 +309,7 @@ static int open_cluster(struct nl_server *server, const char *secret, char *erro
 
 static int open_steps(struct nl_server *server, const char *secret, void (*on_ready)(void *user),
                       void *user, char *error_text, size_t error_size) {
-    int rv = make_parts(server, on_ready, user);
+    int rv = make_parts(server, secret, on_ready, user);
     if (rv == NL_OK) {
         rv = make_services(server);
     }
@@ -353,6 +357,7 @@ int nl_server_open(uv_loop_t *loop, struct nl_settings *settings, const char *se
     nl_node_life_start(server->life);
     nl_housekeeping_start(server->housekeeping);
     nl_runs_start(server->runs);
+    nl_notifier_start(server->notifier);
     nl_balance_start(server->balance);
     nl_backups_start(server->backups);
     *ret = server;

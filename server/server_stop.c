@@ -22,6 +22,7 @@
 #include "server/node/node_life.h"
 #include "server/node/sharing.h"
 #include "server/node/traces.h"
+#include "server/notify/notifier.h"
 #include "server/output/feed.h"
 #include "server/output/output.h"
 #include "server/output/takeover.h"
@@ -74,6 +75,7 @@ static void free_parts(struct nl_server *server) {
     nl_readiness_close(server->readiness);
     nl_housekeeping_close(server->housekeeping);
     nl_runs_close(server->runs);
+    nl_notifier_close(server->notifier);
     nl_sse_free(server->sse);
     nl_feeds_free(server->feeds);
     nl_control_free(server->control);
@@ -134,6 +136,7 @@ static void on_grpc_stopped(void *user) {
     nl_node_life_stop(server->life);
     nl_housekeeping_stop(server->housekeeping);
     nl_runs_stop(server->runs);
+    nl_notifier_stop(server->notifier);
     nl_backups_stop(server->backups);
     nl_deliveries_stop(server->deliveries);
     nl_uploads_stop(server->uploads);

@@ -1,6 +1,7 @@
 // Agent records.
 
 #include "cluster/state/internal.h"
+#include "cluster/state/notify_internal.h"
 
 static struct nl_agent_rec *as_agent(struct nl_rec *rec) {
     return NL_CONTAINER(rec, struct nl_agent_rec, head);
@@ -80,6 +81,9 @@ void nl_agent_count(struct nl_state *state, struct nl_agent *agent, enum nl_agen
 
 void nl_agent_commit(struct nl_apply *a, struct nl_agent_rec *rec, enum nl_agent_connection old) {
     struct nl_state *state = a->state;
+    if (nl_notify_agent(state, &rec->agent) != NL_OK) {
+        a->failed = NL_ENOMEM;
+    }
     nl_agent_count(state, &rec->agent, old);
     nl_rehash_record(state, &state->agents, &rec->head);
     nl_emit_agent(a, &rec->agent, old);

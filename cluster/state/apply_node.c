@@ -1,6 +1,7 @@
 // NodeUp, NodeDown, NodeRemove.
 
 #include "cluster/state/internal.h"
+#include "cluster/state/notify_internal.h"
 
 // Disconnects the agents that this node owned under a boot below `boot_below`.
 static int disconnect_agents(struct nl_apply *a, uint64_t node, uint64_t boot_below,
@@ -34,6 +35,7 @@ int nl_apply_node_up(struct nl_apply *a, const Nodelink__V1__NodeUp *m) {
     if (known != NULL && m->node_boot < known->boot) {
         return nl_apply_done(a, NL_OUTCOME_STALE, 0);
     }
+    bool was_down = known != NULL && !known->up;
     struct nl_node_rec *rec;
     int rv = node_open(a->state, m->node, &rec);
     if (rv != NL_OK || (rv = nl_text_replace(a->state, &rec->node.name, m->name)) != NL_OK ||
@@ -44,7 +46,8 @@ int nl_apply_node_up(struct nl_apply *a, const Nodelink__V1__NodeUp *m) {
     rec->node.boot = m->node_boot;
     rec->node.up = true;
     nl_node_commit(a, rec);
-    rv = disconnect_agents(a, m->node, m->node_boot, "the node restarted");
+    rv = was_down ? nl_notify_node(a->state, &rec->node, NL_NODE_RECOVERED) : NL_OK;
+    rv = rv == NL_OK ? disconnect_agents(a, m->node, m->node_boot, "the node restarted") : rv;
     return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_OK, 0) : rv;
 }
 
@@ -65,7 +68,8 @@ int nl_apply_node_down(struct nl_apply *a, const Nodelink__V1__NodeDown *m) {
     if (known == NULL || known->boot != m->node_boot || !known->up) {
         return nl_apply_done(a, NL_OUTCOME_NOTHING, 0);
     }
-    int rv = take_down(a, m->node, "the node is down");
+    int rv = nl_notify_node(a->state, known, NL_NODE_LOST);
+    rv = rv == NL_OK ? take_down(a, m->node, "the node is down") : rv;
     return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_OK, 0) : rv;
 }
 
@@ -75,6 +79,9 @@ int nl_apply_node_remove(struct nl_apply *a, const Nodelink__V1__NodeRemove *m) 
     }
     bool known = nl_state_node(a->state, m->node) != NULL;
     int rv = known ? take_down(a, m->node, "the node was removed") : NL_OK;
+    if (rv == NL_OK && known) {
+        rv = nl_notify_node(a->state, nl_state_node(a->state, m->node), NL_NODE_REMOVED);
+    }
     if (rv == NL_OK && known) {
         rv = nl_table_delete(a->state, &a->state->nodes, nl_order_find(&a->state->nodes, m->node));
     }

@@ -7,6 +7,7 @@
 #include <stdio.h>
 
 #include "cluster/state/internal.h"
+#include "cluster/state/notify_internal.h"
 #include "cluster/state/planted.h"
 #include "common/base/text.h"
 #include "common/proto/runs.h"
@@ -243,10 +244,12 @@ static int replan(struct nl_apply *a, const Record *old, uint64_t next_ms, const
     Record record = *old;
     record.replan = false;
     record.next_ms = next_ms;
+    int rv = NL_OK;
     if (reason[0] != '\0') {
         nl_schedule_fail(&record, ++record.firings, reason);
+        rv = nl_notify_schedule_failed(a->state, &record, NULL, reason);
     }
-    return put(a, &record, 0);
+    return rv == NL_OK ? put(a, &record, 0) : rv;
 }
 
 static void count_firing(const struct nl_state *state, const Nodelink__V1__ScheduleFire *m,
@@ -301,5 +304,8 @@ int nl_apply_schedule_fire(struct nl_apply *a, const Nodelink__V1__ScheduleFire 
     if (nl_state_is_safe(a->state)) {
         count_firing(a->state, m, begun, &record, fired);
     }
-    return put(a, &record, begun);
+    if (!begun && !m->now) {
+        rv = nl_notify_schedule_failed(a->state, &record, NULL, record.last_reason);
+    }
+    return rv == NL_OK ? put(a, &record, begun) : rv;
 }

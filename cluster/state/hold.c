@@ -3,6 +3,7 @@
 // starts until an operator releases it (HoldRelease, or the resume of one run or schedule).
 
 #include "cluster/state/internal.h"
+#include "cluster/state/notify_internal.h"
 
 typedef Nodelink__V1__ScheduleRecord Record;
 
@@ -122,6 +123,7 @@ int nl_state_hold(struct nl_state *state) {
     rv = rv == NL_OK ? nl_schedules_change(state, hold_schedule) : rv;
     // An invitation may have been redeemed since, and its code must not work a second time.
     rv = rv == NL_OK ? nl_invitations_drop(state) : rv;
+    rv = rv == NL_OK ? nl_targets_hold(state, true) : rv;
     rv = rv == NL_OK ? nl_runs_go_on(&a) : rv;
     return rv == NL_OK ? a.failed : rv;
 }
@@ -134,7 +136,7 @@ uint64_t nl_state_held(const struct nl_state *state, nl_held_cb each, void *user
     const struct nl_run *run = NULL;
     const Record *record = NULL;
     const struct nl_agent *agent = NULL;
-    uint64_t n = state->counts.tasks_held;
+    uint64_t n = state->counts.tasks_held + nl_targets_held(state, each, user);
     while (state->globals.restored && (run = nl_state_run_open_next(state, run)) != NULL) {
         n += run->held;
         if (run->held && each != NULL) {
@@ -169,5 +171,6 @@ int nl_apply_hold_release(struct nl_apply *a, const Nodelink__V1__HoldRelease *m
     int rv = nl_tasks_each_active(a, release_task);
     rv = rv == NL_OK ? set_runs(a->state, false) : rv;
     rv = rv == NL_OK ? nl_schedules_change(a->state, release_schedule) : rv;
+    rv = rv == NL_OK ? nl_targets_hold(a->state, false) : rv;
     return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_OK, n) : rv;
 }

@@ -75,6 +75,7 @@ const ProtobufCMessage *nl_agent_message(const void *record, struct nl_record_me
     out->host_boot_id = text_or_empty(agent->host_boot_id);
     out->facts = agent->facts;
     out->first_order = agent->first_order;
+    out->loss_reported = agent->loss_reported;
     out->paused = text_or_empty(agent->paused);
     out->sealing_certificate = text_or_empty(agent->sealing_certificate);
     out->n_set_labels = agent->n_set_labels;

@@ -27,7 +27,9 @@
     STRUCT(RUN, runs, 11, 11, run_record, run, run.id) \
     MESSAGE(SCHEDULE, schedules, 12, 10, schedule_record, nl_schedule_ok, nl_schedule_key) \
     MESSAGE(GROUP, groups, 52, 52, group_set, nl_group_ok, NULL) \
-    MESSAGE(JOB, jobs, 53, 53, job_set, nl_job_ok, NULL)
+    MESSAGE(JOB, jobs, 53, 53, job_set, nl_job_ok, NULL) \
+    MESSAGE(NOTIFY_TARGET, notify_targets, 70, 70, notify_target_record, nl_target_ok, NULL) \
+    MESSAGE(NOTIFICATION, notifications, 71, 71, notification, nl_notification_ok, NULL)
 // clang-format on
 
 struct nl_check;
@@ -109,6 +111,9 @@ struct nl_apply;
     DO(CLOCK_REWIND, clock_rewind, ClockRewind, nl_apply_clock_rewind) \
     DO(GROUP_SET, group_set, GroupSet, nl_apply_group_set) \
     DO(JOB_SET, job_set, JobSet, nl_apply_job_set) \
+    DO(NOTIFY_TARGET_SET, notify_target_set, NotifyTargetSet, nl_apply_target_set) \
+    DO(NOTIFY_TARGET_CHANGE, notify_target_change, NotifyTargetChange, nl_apply_target_change) \
+    DO(NOTIFY_ATTEMPT, notify_attempt, NotifyAttempt, nl_apply_notify_attempt) \
     DO(TASK_START, task_start, TaskStart, nl_apply_start) \
     DO(TASK_UNKNOWN, task_unknown, TaskUnknown, nl_apply_unknown) \
     DO(TASK_FINISH, task_finish, TaskFinish, nl_apply_finish) \

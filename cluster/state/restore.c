@@ -223,6 +223,7 @@ int nl_agent_load(const struct nl_reader *r, const void *record) {
     agent->owner = m->owner;
     agent->owner_boot = m->owner_boot;
     agent->next_order = m->next_order;
+    agent->loss_reported = m->loss_reported;
     agent->first_order = m->first_order;
     nl_agent_count(state, agent, 0);
     nl_rehash_record(state, r->table, &rec->head);

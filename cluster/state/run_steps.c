@@ -7,6 +7,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "cluster/state/notify_internal.h"
 #include "cluster/state/planted.h"
 #include "cluster/state/run_internal.h"
 
@@ -200,7 +201,8 @@ static int finish(struct nl_state *state, struct nl_run_rec *rec) {
     run->finished_ms = state->clock_ms;
     nl_order_remove(&state->runs, NL_ORDER_LIFE, &state->runs_open, slot);
     nl_order_add(&state->runs, NL_ORDER_LIFE, &state->runs_over, slot, run->finished_ms);
-    return nl_schedule_run_ended(state, run);
+    return run->plan->schedule[0] != '\0' ? nl_schedule_run_ended(state, run)
+                                          : nl_notify_run_ended(state, run);
 }
 
 static int commit(struct nl_apply *a, struct nl_run_rec *rec) {

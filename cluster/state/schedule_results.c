@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "cluster/state/notify_internal.h"
 #include "cluster/state/run_internal.h"
 
 typedef Nodelink__V1__ScheduleRecord Record;
@@ -15,8 +16,7 @@ void nl_schedule_fail(Record *record, uint64_t firing, const char *why) {
     record->failure = (char *)(uintptr_t)why;
 }
 
-// Why the finished run is no success for its schedule; false: it is one.
-static bool problem_of(const struct nl_run *run, char out[NL_SCHEDULE_WHY]) {
+bool nl_run_problem(const struct nl_run *run, char out[NL_SCHEDULE_WHY]) {
     uint32_t failed = nl_run_failures(run) + run->n[NL_RUN_TAKEN_BACK], busy = 0;
     size_t n = run->plan->n_agents;
     for (size_t i = 0; run->details != NULL && i < n; i++) {
@@ -49,7 +49,7 @@ int nl_schedule_run_ended(struct nl_state *state, const struct nl_run *run) {
         return NL_OK;  // also a run of an earlier schedule that had this name
     }
     Record record = *old;
-    bool failed = problem_of(run, why);
+    bool failed = nl_run_problem(run, why);
     record.last_success_ms = failed ? old->last_success_ms : state->clock_ms;
     // A later due time that failed or was left out stays the latest result.
     if (firing > old->judged && failed) {
@@ -59,7 +59,10 @@ int nl_schedule_run_ended(struct nl_state *state, const struct nl_run *run) {
         record.failures = 0;
         record.failure = (char *)protobuf_c_empty_string;
     }
-    return nl_schedule_put(state, &record);
+    int rv = failed                 ? nl_notify_schedule_failed(state, &record, run, why)
+             : firing > old->judged ? nl_notify_schedule_succeeded(state, &record, run)
+                                    : NL_OK;
+    return rv == NL_OK ? nl_schedule_put(state, &record) : rv;
 }
 
 void nl_state_schedule_view(const struct nl_state *state, const Record *record,
@@ -76,7 +79,7 @@ void nl_state_schedule_view(const struct nl_state *state, const Record *record,
         nl_schedule_fail(view, view->firings, record->last_reason);
     } else if (run == NULL) {
         view->firings--;
-    } else if (run->finished_ms != 0 && problem_of(run, ret->why)) {
+    } else if (run->finished_ms != 0 && nl_run_problem(run, ret->why)) {
         nl_schedule_fail(view, view->firings, ret->why);
     } else if (run->finished_ms != 0) {
         view->judged = view->firings;

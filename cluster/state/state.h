@@ -158,6 +158,7 @@ struct nl_agent {
     uint64_t first_order;  // tasks of a lower order ran on a deleted agent with the same id
     uint64_t tasks_submitted, tasks_finished;
     uint32_t tasks_active;  // not terminal; derived
+    bool loss_reported;     // a notification reported it lost, and none as recovered
 };
 // The labels that count. Borrowed.
 Nodelink__V1__Label **nl_agent_labels(const struct nl_agent *agent, size_t *ret_n);
@@ -484,7 +485,7 @@ void nl_state_schedule_view(const struct nl_state *state,
 // while a snapshot is being taken. NL_ENOMEM: the state may be half changed.
 int nl_state_hold(struct nl_state *state);
 bool nl_state_was_restored(const struct nl_state *state);
-// How many are on hold. `each` may be NULL; `kind` is "run", "schedule" or "task".
+// How many are on hold. `each` may be NULL; `kind` is "run", "schedule", "target" or "task".
 typedef void (*nl_held_cb)(void *user, const char *kind, const char *id, const char *agents,
                            const Nodelink__V1__TaskSpec *spec);
 uint64_t nl_state_held(const struct nl_state *state, nl_held_cb each, void *user);

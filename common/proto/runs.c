@@ -55,7 +55,7 @@ uint64_t nl_run_reboot_ms(const Nodelink__V1__RunPlan *plan) {
 bool nl_run_plan_is_extended(const Nodelink__V1__RunPlan *plan) {
     return plan->verify != NULL || plan->verify_ms != 0 || plan->reboot || plan->reboot_ms != 0 ||
            plan->no_wait || plan->task_key[0] != '\0' || plan->n_sealed > 0 ||
-           plan->n_sealed_group > 0 || plan->wait_paused;
+           plan->n_sealed_group > 0 || plan->wait_paused || plan->notify != NULL;
 }
 
 bool nl_secrets_alike(const Nodelink__V1__Secrets *a, const Nodelink__V1__Secrets *b) {

@@ -139,6 +139,18 @@ static int add_recipient(CMS_ContentInfo *cms, const char *pem) {
                : NL_ENOMEM;
 }
 
+static int add_shared_key(CMS_ContentInfo *cms, const uint8_t key[NL_SEAL_KEY_LEN]) {
+    uint8_t *copy = OPENSSL_memdup(key, NL_SEAL_KEY_LEN), *id = OPENSSL_memdup(MAGIC, MAGIC_LEN);
+    if (copy != NULL && id != NULL &&
+        CMS_add0_recipient_key(cms, NID_id_aes256_wrap, copy, NL_SEAL_KEY_LEN, id, MAGIC_LEN, NULL,
+                               NULL, NULL) != NULL) {
+        return NL_OK;  // the message owns both
+    }
+    OPENSSL_clear_free(copy, NL_SEAL_KEY_LEN);
+    OPENSSL_free(id);
+    return NL_ENOMEM;
+}
+
 static int take_der(const CMS_ContentInfo *cms, uint8_t **ret, size_t *ret_len) {
     int len = i2d_CMS_ContentInfo(cms, NULL);
     if (len <= 0) {
@@ -155,9 +167,9 @@ static int take_der(const CMS_ContentInfo *cms, uint8_t **ret, size_t *ret_len) 
     return NL_OK;
 }
 
-int nl_seal(char *const *certificates, size_t n, const uint8_t use[NL_SHA256_LEN],
-            const struct nl_secret *secrets, size_t n_secrets, uint8_t **ret, size_t *ret_len) {
-    BIO *document = write_document(use, secrets, n_secrets);
+// Takes the document. `shared` may be NULL.
+static int seal(BIO *document, char *const *certificates, size_t n, const uint8_t *shared,
+                uint8_t **ret, size_t *ret_len) {
     CMS_ContentInfo *cms =
         document != NULL ? CMS_encrypt(NULL, NULL, EVP_aes_256_gcm(), CMS_BINARY | CMS_PARTIAL)
                          : NULL;
@@ -165,6 +177,7 @@ int nl_seal(char *const *certificates, size_t n, const uint8_t use[NL_SHA256_LEN
     for (size_t i = 0; rv == NL_OK && i < n; i++) {
         rv = add_recipient(cms, certificates[i]);
     }
+    rv = rv == NL_OK && shared != NULL ? add_shared_key(cms, shared) : rv;
     if (rv == NL_OK) {
         rv = CMS_final(cms, document, NULL, CMS_BINARY) == 1 ? take_der(cms, ret, ret_len)
                                                              : NL_ENOMEM;
@@ -173,6 +186,17 @@ int nl_seal(char *const *certificates, size_t n, const uint8_t use[NL_SHA256_LEN
     BIO_free(document);
     ERR_clear_error();
     return rv;
+}
+
+int nl_seal(char *const *certificates, size_t n, const uint8_t use[NL_SHA256_LEN],
+            const struct nl_secret *secrets, size_t n_secrets, uint8_t **ret, size_t *ret_len) {
+    return seal(write_document(use, secrets, n_secrets), certificates, n, NULL, ret, ret_len);
+}
+
+int nl_seal_shared(const uint8_t key[NL_SEAL_KEY_LEN], const uint8_t use[NL_SHA256_LEN],
+                   const struct nl_secret *secrets, size_t n_secrets, uint8_t **ret,
+                   size_t *ret_len) {
+    return seal(write_document(use, secrets, n_secrets), NULL, 0, key, ret, ret_len);
 }
 
 bool nl_sealed_ok(const void *sealed, size_t len) {
@@ -273,7 +297,7 @@ static int decrypt(CMS_ContentInfo *cms, struct nl_opened *ret) {
     return whole ? NL_OK : NL_ECORRUPT;
 }
 
-static int open_message(CMS_ContentInfo *cms, const char *key, size_t size, struct nl_opened *ret) {
+static int unlock_private(CMS_ContentInfo *cms, const void *key) {
     X509 *cert = nl_tls_parse_cert(key);
     EVP_PKEY *private = nl_tls_parse_key(key);
     int rv = cert != NULL && private != NULL ? NL_OK : NL_EINVAL;
@@ -284,24 +308,31 @@ static int open_message(CMS_ContentInfo *cms, const char *key, size_t size, stru
         bool other = error == 0 || ERR_GET_REASON(error) == CMS_R_NO_MATCHING_RECIPIENT;
         rv = other ? NL_ENOTFOUND : NL_ECORRUPT;
     }
-    rv = rv == NL_OK ? pages_new(size, ret) : rv;
-    if (rv == NL_OK) {
-        rv = decrypt(cms, ret);
-    }
     X509_free(cert);
     EVP_PKEY_free(private);
     return rv;
 }
 
-int nl_seal_open(const char *key, const void *sealed, size_t len, const uint8_t use[NL_SHA256_LEN],
-                 struct nl_opened *ret) {
+static int unlock_shared(CMS_ContentInfo *cms, const void *key) {
+    uint8_t copy[NL_SEAL_KEY_LEN];
+    memcpy(copy, key, sizeof copy);
+    int ok = CMS_decrypt_set1_key(cms, copy, sizeof copy, NULL, 0);
+    explicit_bzero(copy, sizeof copy);
+    return ok == 1 ? NL_OK : NL_ENOTFOUND;
+}
+
+static int open_sealed(int (*unlock)(CMS_ContentInfo *cms, const void *key), const void *key,
+                       const void *sealed, size_t len, const uint8_t use[NL_SHA256_LEN],
+                       struct nl_opened *ret) {
     const unsigned char *at = sealed;
     *ret = (struct nl_opened){0};
     CMS_ContentInfo *cms = len <= NL_SEALED_MAX ? d2i_CMS_ContentInfo(NULL, &at, (long)len) : NULL;
     bool fits = cms != NULL && at == (const unsigned char *)sealed + len &&
                 OBJ_obj2nid(CMS_get0_type(cms)) == NID_id_smime_ct_authEnvelopedData;
+    int rv = fits ? unlock(cms, key) : NL_ECORRUPT;
     // Its content is shorter than itself.
-    int rv = fits ? open_message(cms, key, len, ret) : NL_ECORRUPT;
+    rv = rv == NL_OK ? pages_new(len, ret) : rv;
+    rv = rv == NL_OK ? decrypt(cms, ret) : rv;
     rv = rv == NL_OK ? check_document(ret, use) : rv;
     if (rv != NL_OK) {
         nl_opened_close(ret);
@@ -309,4 +340,14 @@ int nl_seal_open(const char *key, const void *sealed, size_t len, const uint8_t 
     CMS_ContentInfo_free(cms);
     ERR_clear_error();
     return rv;
+}
+
+int nl_seal_open(const char *key, const void *sealed, size_t len, const uint8_t use[NL_SHA256_LEN],
+                 struct nl_opened *ret) {
+    return open_sealed(unlock_private, key, sealed, len, use, ret);
+}
+
+int nl_seal_open_shared(const uint8_t key[NL_SEAL_KEY_LEN], const void *sealed, size_t len,
+                        const uint8_t use[NL_SHA256_LEN], struct nl_opened *ret) {
+    return open_sealed(unlock_shared, key, sealed, len, use, ret);
 }

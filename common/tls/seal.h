@@ -69,4 +69,13 @@ int nl_seal_open(const char *key, const void *sealed, size_t len, const uint8_t 
 bool nl_opened_next(struct nl_opened *opened, struct nl_secret *ret);
 void nl_opened_close(struct nl_opened *opened);  // wipes the secrets
 
+// The same for parties that share a random key. `use` is any digest that binds the secrets to their
+// purpose.
+#define NL_SEAL_KEY_LEN 32
+int nl_seal_shared(const uint8_t key[NL_SEAL_KEY_LEN], const uint8_t use[NL_SHA256_LEN],
+                   const struct nl_secret *secrets, size_t n_secrets, uint8_t **ret,
+                   size_t *ret_len);
+int nl_seal_open_shared(const uint8_t key[NL_SEAL_KEY_LEN], const void *sealed, size_t len,
+                        const uint8_t use[NL_SHA256_LEN], struct nl_opened *ret);
+
 #endif

@@ -39,6 +39,7 @@ static bool is_routine(const Nodelink__V1__Command *command) {
         case BODY(TASK_PRUNE):
         case BODY(USER_TOKEN_USE):
         case BODY(RUN_STEP):
+        case BODY(NOTIFY_ATTEMPT):
             return true;
         default:
             return false;
@@ -55,6 +56,14 @@ static const struct meaning {
     {BODY(USER_TOKEN_CREATE), NL_OUTCOME_NOTHING, "no such user"},
     {BODY(ACCESS_REMOVE), NL_OUTCOME_NOTHING, "not found"},
     {BODY(ACCESS_REMOVE), NL_OUTCOME_CONFLICT, "role is in use"},
+    {BODY(USER_INVITE), NL_OUTCOME_NOTHING, "no such user or role"},
+    {BODY(INVITATION_REDEEM), NL_OUTCOME_BAD_TOKEN, "invitation is revoked or unknown"},
+    {BODY(INVITATION_REDEEM), NL_OUTCOME_CONFLICT, "invitation was already used"},
+    {BODY(INVITATION_REDEEM), NL_OUTCOME_TOO_LATE, "invitation has expired"},
+    {BODY(SSO_LOGIN), NL_OUTCOME_DENIED, "no group has a role"},
+    {BODY(SSO_LOGIN), NL_OUTCOME_CONFLICT, "ID token was already used"},
+    {BODY(GROUP_MAPPING_SET), NL_OUTCOME_NOTHING, "no such role or mapping"},
+    {BODY(GROUP_MAPPING_SET), NL_OUTCOME_CONFLICT, "a member would have too many roles"},
     {BODY(JOIN_TOKEN_REVOKE), NL_OUTCOME_NOTHING, "no such join token"},
     {BODY(AGENT_JOIN), NL_OUTCOME_BAD_TOKEN, "join token is revoked or unknown"},
     {BODY(AGENT_JOIN), NL_OUTCOME_NOTHING, "join token is used up"},
@@ -62,6 +71,8 @@ static const struct meaning {
     {BODY(AGENT_JOIN), NL_OUTCOME_CONFLICT, "name is taken"},
     {BODY(GROUP_SET), NL_OUTCOME_NOTHING, "no such group"},
     {BODY(JOB_SET), NL_OUTCOME_NOTHING, "no such job"},
+    {BODY(NOTIFY_TARGET_CHANGE), NL_OUTCOME_NOTHING, "no such target"},
+    {BODY(NOTIFY_TARGET_CHANGE), NL_OUTCOME_CONFLICT, "target is in use"},
     {BODY(RUN_CHANGE), NL_OUTCOME_NO_TASK, "no such run"},
     {BODY(SCHEDULE_CHANGE), NL_OUTCOME_NO_TASK, "no such schedule"},
     {BODY(SCHEDULE_FIRE), NL_OUTCOME_NO_TASK, "no such schedule"},
@@ -137,7 +148,7 @@ static const char *step_of(const struct nl_task *task, const struct nl_run *run)
     return strncmp(task->id, start, (size_t)n) == 0 ? task->id + n : NULL;
 }
 
-// A task that the state machine made: for a run, its checks, or a schedule.
+// A task that the state machine made: for a run, its checks, a schedule, or a notification.
 static void on_task_created(const struct applied *a, const struct nl_task *task) {
     const Nodelink__V1__TaskSpec *spec = task->spec;
     const struct nl_run *run = spec->run[0] != '\0' ? nl_state_run(a->state, spec->run) : NULL;
@@ -147,7 +158,8 @@ static void on_task_created(const struct applied *a, const struct nl_task *task)
                                .task = task->id,
                                .run = spec->run,
                                .schedule = run != NULL ? run->plan->schedule : NULL,
-                               .step = step_of(task, run),
+                               .step = spec->run[0] != '\0' ? step_of(task, run) : "notify",
+                               .actor = spec->run[0] != '\0' ? NULL : "cluster",
                                .short_command = true,
                                .result = "ok",
                                .index = a->effect->index,
@@ -160,7 +172,7 @@ static void on_task_created(const struct applied *a, const struct nl_task *task)
 static void on_task(const struct applied *a) {
     const struct nl_task *task = a->effect->task;
     enum nl_task_state old = a->effect->old_state;
-    if (old == 0 && task->spec->run[0] != '\0') {
+    if (old == 0 && (task->spec->run[0] != '\0' || a->command->body_case == BODY(NOTIFY_ATTEMPT))) {
         on_task_created(a, task);
     }
     if (nl_task_is_terminal(task->state) && !nl_task_is_terminal(old)) {
@@ -261,6 +273,10 @@ static void describe(const struct applied *a, struct line *l) {
         snprintf(l->action, sizeof l->action, "%s", l->spec == NULL ? "remove" : "");
     } else if (c->body_case == BODY(GROUP_SET) && c->group_set->selection[0] == '\0') {
         snprintf(l->action, sizeof l->action, "remove");
+    } else if (c->body_case == BODY(GROUP_MAPPING_SET)) {
+        const Nodelink__V1__GroupMapping *mapping = c->group_mapping_set->mapping;
+        bool removes = mapping != NULL && mapping->n_roles == 0;
+        snprintf(l->action, sizeof l->action, "%s", removes ? "remove" : "");
     } else if (c->body_case == BODY(AGENT_PAUSE) && c->agent_pause->reason[0] == '\0') {
         snprintf(l->action, sizeof l->action, "resume");
     } else if (c->body_case == BODY(RUN_CHANGE)) {
@@ -268,12 +284,20 @@ static void describe(const struct applied *a, struct line *l) {
     } else if (c->body_case == BODY(SCHEDULE_CHANGE)) {
         set_action(l, &nodelink__v1__schedule_change__verb__descriptor,
                    (int)c->schedule_change->verb);
+    } else if (c->body_case == BODY(NOTIFY_TARGET_CHANGE)) {
+        set_action(l, &nodelink__v1__notify_target_change__verb__descriptor,
+                   (int)c->notify_target_change->verb);
     } else if (c->body_case == BODY(AGENT_JOIN) && !l->entry.failed &&
                a->effect->outcome.value > 1) {
         snprintf(l->agent, sizeof l->agent, "%s-%" PRIu64, c->agent_join->agent_id,
                  a->effect->outcome.value);
         l->entry.agent = l->agent;
     }
+}
+
+static bool is_login(const Nodelink__V1__Command *c) {
+    return c->body_case == BODY(INVITATION_REDEEM) || c->body_case == BODY(SSO_LOGIN) ||
+           (c->actor != NULL && strcmp(c->actor->method, "Logout") == 0);
 }
 
 static void set_actor(const struct applied *a, struct line *l) {
@@ -284,6 +308,7 @@ static void set_actor(const struct applied *a, struct line *l) {
         e->verb = c->body_case == BODY(TASK_CANCEL)     ? "cancel"
                   : c->body_case == BODY(SCHEDULE_FIRE) ? "schedule"
                   : c->body_case == BODY(AGENT_JOIN)    ? "join"
+                  : is_login(c)                         ? "login"
                                                         : "admin";
     }
     if (actor != NULL) {
@@ -302,7 +327,7 @@ static void set_actor(const struct applied *a, struct line *l) {
 
 // "ChangeRun r1 cancel", "SetSchedule backup: ./backup". Owned; NULL: no memory.
 static char *summary_of(const struct applied *a, const struct line *l, const char *type) {
-    static const char *const NAMES[] = {"user", "name", "role", "token", "run_id", "id"};
+    static const char *const NAMES[] = {"user", "name", "role", "token", "run_id", "id", "group"};
     const char *method = a->command->actor != NULL ? a->command->actor->method : type;
     const char *object = NULL, *command = l->entry.command;
     char *text = NULL;

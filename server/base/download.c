@@ -20,6 +20,8 @@ struct nl_download {
     CURLM *multi;
     CURL *easy;
     struct nl_buf body;
+    struct curl_slist *headers;
+    CURLcode code;
     size_t bytes_max;
     char why[CURL_ERROR_SIZE];  // "": it came
 };
@@ -37,22 +39,31 @@ static bool is_plain(const char *url) {
     return strncmp(url, "http://", strlen("http://")) == 0;
 }
 
-const char *nl_download_url_problem(const char *url) {
+static const char *url_problem(const char *url, unsigned flags, const char *without_tls) {
     CURLU *parts = curl_url();
     char *host = NULL;
     const char *problem = NULL;
-    CURLUcode code = curl_url_set(parts, CURLUPART_URL, url, CURLU_DISALLOW_USER);
+    CURLUcode code = curl_url_set(parts, CURLUPART_URL, url, flags);
     if (code == CURLUE_USER_NOT_ALLOWED) {
         problem = "contains a user name or password, which would appear in the log; remove them";
     } else if (code != CURLUE_OK || curl_url_get(parts, CURLUPART_HOST, &host, 0) != CURLUE_OK ||
                (!is_plain(url) && strncmp(url, "https://", strlen("https://")) != 0)) {
         problem = "is not of the form https://HOST/PATH";
     } else if (is_plain(url) && !is_loopback(host)) {
-        problem = "does not use TLS, so the response could be forged; use https://";
+        problem = without_tls;
     }
     curl_free(host);
     curl_url_cleanup(parts);
     return problem;
+}
+
+const char *nl_download_url_problem(const char *url) {
+    return url_problem(url, CURLU_DISALLOW_USER,
+                       "does not use TLS, so the response could be forged; use https://");
+}
+
+const char *nl_download_post_url_problem(const char *url) {
+    return url_problem(url, 0, "does not use TLS, so others could read it; use https://");
 }
 
 // ---- the thread --------------------------------------------------------------
@@ -63,8 +74,16 @@ static size_t on_bytes(char *data, size_t one, size_t len, void *user) {
     return nl_buf_append(&d->body, data, len) == NL_OK ? len : 0;
 }
 
+static size_t discard(char *data, size_t one, size_t len, void *user) {
+    (void)data;
+    (void)one;
+    (void)user;
+    return len;
+}
+
 static void judge(struct nl_download *d, CURLcode code) {
     long status = 0;
+    d->code = code;
     curl_easy_getinfo(d->easy, CURLINFO_RESPONSE_CODE, &status);
     if (code == CURLE_OK && status == 200) {
         d->why[0] = '\0';
@@ -120,10 +139,11 @@ static void release(struct nl_download *d) {
     curl_easy_cleanup(d->easy);
     curl_multi_cleanup(d->multi);
     nl_buf_close(&d->body);
+    curl_slist_free_all(d->headers);
     free(d);
 }
 
-struct nl_download *nl_download_begin(const char *url, const char *ca_file, size_t bytes_max) {
+static struct nl_download *create(size_t bytes_max) {
     struct nl_download *d = calloc(1, sizeof *d);
     if (d == NULL) {
         return NULL;
@@ -132,13 +152,52 @@ struct nl_download *nl_download_begin(const char *url, const char *ca_file, size
     d->bytes_max = bytes_max;
     d->easy = curl_easy_init();  // sets the library up, the first time
     d->multi = curl_multi_init();
-    if (d->easy == NULL || d->multi == NULL || !set_request(d, url) ||
-        !set_trust(d, url, ca_file) || !set_end(d) ||
-        nl_thread_start(&d->thread, fetch, d) != NL_OK) {
+    if (d->easy == NULL || d->multi == NULL) {
         release(d);
         return NULL;
     }
     return d;
+}
+
+static struct nl_download *start(struct nl_download *d, bool is_set_up) {
+    if (!is_set_up || !set_end(d) || nl_thread_start(&d->thread, fetch, d) != NL_OK) {
+        release(d);
+        return NULL;
+    }
+    return d;
+}
+
+struct nl_download *nl_download_begin(const char *url, const char *ca_file, size_t bytes_max) {
+    struct nl_download *d = create(bytes_max);
+    return d != NULL ? start(d, set_request(d, url) && set_trust(d, url, ca_file)) : NULL;
+}
+
+static bool set_post(struct nl_download *d, const struct nl_download_post *post) {
+    struct curl_blob ca = {(void *)(uintptr_t)post->ca, strlen(post->ca), CURL_BLOB_COPY};
+    // Without this line, libcurl may wait for "100 Continue" before it sends the body.
+    bool ok = (d->headers = curl_slist_append(NULL, "Expect:")) != NULL;
+    for (size_t i = 0; ok && post->headers[i] != NULL; i++) {
+        ok = curl_slist_append(d->headers, post->headers[i]) != NULL;
+    }
+    return ok && SET(URL, post->url) && SET(USERAGENT, "nodelink") && SET(HTTPHEADER, d->headers) &&
+           SET(COPYPOSTFIELDS, post->body) && SET(WRITEFUNCTION, discard) &&
+           set_trust(d, post->url, NULL) &&
+           (ca.len == 0 || (SET(CAINFO_BLOB, &ca) && SET(CAINFO, NULL) && SET(CAPATH, NULL)));
+}
+
+struct nl_download *nl_download_post(const struct nl_download_post *post) {
+    struct nl_download *d = create(0);
+    return d != NULL ? start(d, set_post(d, post)) : NULL;
+}
+
+struct nl_download_answer nl_download_answer(const struct nl_download *d) {
+    long status = 0;
+    curl_off_t seconds = 0;
+    curl_easy_getinfo(d->easy, CURLINFO_RESPONSE_CODE, &status);
+    curl_easy_getinfo(d->easy, CURLINFO_RETRY_AFTER, &seconds);
+    return (struct nl_download_answer){.status = status >= 200 ? (unsigned)status : 0,
+                                       .retry_after_s = seconds > 0 ? (uint64_t)seconds : 0,
+                                       .error = curl_easy_strerror(d->code)};
 }
 
 bool nl_download_is_over(const struct nl_download *d) {

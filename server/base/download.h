@@ -1,4 +1,4 @@
-// One small document from a URL, fetched by libcurl on a thread of its own.
+// One small HTTP request, made by libcurl on a thread of its own: a download, or a POST.
 //
 // The functions are for one thread, and none of them waits for the network.
 #ifndef NODELINK_SERVER_BASE_DOWNLOAD_H
@@ -6,6 +6,7 @@
 
 #include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
 
 struct nl_download;
 
@@ -21,5 +22,25 @@ const char *nl_download_result(const struct nl_download *download, const char **
                                size_t *ret_len);
 // Cuts off one that is under way. NULL is allowed.
 void nl_download_free(struct nl_download *download);
+
+// A POST to a URL that is a secret: no text returned here contains a part of it. Redirects are not
+// followed, and the body of the response is discarded.
+struct nl_download_post {
+    const char *url;
+    const char *ca;              // PEM; "": the CAs of the host
+    const char *const *headers;  // "Name: value", ended by NULL
+    const char *body;
+};
+// As nl_download_url_problem, but the URL may contain a user name and password.
+const char *nl_download_post_url_problem(const char *url);
+// Everything is copied. NULL: no memory, or no thread.
+struct nl_download *nl_download_post(const struct nl_download_post *post);
+struct nl_download_answer {
+    unsigned status;         // 0: there was no answer, and `error` says why
+    uint64_t retry_after_s;  // 0: no Retry-After header
+    const char *error;
+};
+struct nl_download_answer nl_download_answer(
+    const struct nl_download *download);  // once it is over
 
 #endif

@@ -26,6 +26,7 @@ struct nl_housekeeping;
 struct nl_http_server;
 struct nl_issuer;
 struct nl_node_life;
+struct nl_notifier;
 struct nl_outputs;
 struct nl_readiness;
 struct nl_runs;
@@ -58,6 +59,7 @@ struct nl_server {
     struct nl_input_stream *typists;  // those of them who type into a task
     struct nl_housekeeping *housekeeping;
     struct nl_runs *runs;
+    struct nl_notifier *notifier;
     struct nl_node_life *life;
     struct nl_balance *balance;
     struct nl_sharing *sharing;

@@ -59,6 +59,10 @@ void nl_control_free(struct nl_control *control);             // nothing under w
     REQUEST(ListJobs, UNARY, nl_control_list_jobs, anybody) \
     REQUEST(SetGroup, UNARY, nl_control_set_group, of_group) \
     REQUEST(ListGroups, UNARY, nl_control_list_groups, anybody) \
+    REQUEST(SetNotifyTarget, UNARY, nl_control_set_notify_target, admin) \
+    REQUEST(ChangeNotifyTarget, UNARY, nl_control_change_notify_target, admin) \
+    REQUEST(ListNotifyTargets, UNARY, nl_control_list_notify_targets, anybody) \
+    REQUEST(ListNotifications, UNARY, nl_control_list_notifications, anybody) \
     REQUEST(GetAgent, UNARY, nl_control_get_agent, of_get_agent) \
     REQUEST(ListAgents, UNARY, nl_control_list_agents, anybody) \
     REQUEST(CreateAgentToken, UNARY, nl_control_create_token, admin) \

@@ -21,6 +21,7 @@
 #include "server/control/stamp.h"
 #include "server/control/submit.h"
 #include "server/jobs/selection.h"
+#include "server/notify/targets.h"
 
 enum {
     LIST_DEFAULT = 100,
@@ -394,8 +395,12 @@ static void begin(struct nl_server *server, struct nl_rpc_call *call, ProtobufCM
     if (!is_allowed(op, plan)) {
         return;
     }
+    char why[NL_NOTIFY_WHY];
     if (!known) {
         nl_control_op_fail(op, NL_RPC_NOT_FOUND, NL_RUN_NO_CHECK, plan->check->agent_id);
+    } else if (nl_state_run(nl_cluster_state(server->cluster), request->run_id) == NULL &&
+               !nl_notify_settings_ok(nl_cluster_state(server->cluster), plan->notify, why)) {
+        nl_control_op_fail(op, NL_RPC_INVALID_ARGUMENT, "%s", why);
     } else if (nl_control_all_know(op, NL_STATE_RULES_RUNS, "runs") &&
                nl_run_all_know(op, plan, strstr(nl_rpc_call_method(call), "Extended") != NULL) &&
                nl_submit_has_room(op, bytes)) {
@@ -519,7 +524,8 @@ static void create_run(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
     if (problem != NULL) {
         nl_control_fail(call, NL_RPC_INVALID_ARGUMENT, "%s", problem);
         nl_rpc_message_free(owned);
-    } else if (request->selection[0] == '\0' && request->plan->check == NULL) {
+    } else if (request->selection[0] == '\0' && request->plan->check == NULL &&
+               request->plan->notify == NULL) {
         begin(user, call, owned);
     } else {
         bool selects = request->selection[0] != '\0';

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "cluster/state/notify.h"
 #include "common/base/clock.h"
 #include "common/proto/messages.h"
 #include "common/proto/runs.h"
@@ -91,6 +92,10 @@ static void fill_work(struct nl_server *server, Nodelink__V1__FleetStatus *ret) 
     ret->history_output_ms = history.output_ms;
     ret->history_oldest_ms = history.oldest_ms;
     ret->held = nl_state_held(state, NULL, NULL);
+    const struct nl_notify_counts notify = nl_state_notify_counts(state);
+    ret->notify_targets_failing = notify.targets_failing;
+    ret->notifications_pending = notify.pending;
+    ret->notifications_failed = notify.failed;
     ret->tasks_untracked = nl_sessions_untracked(server->sessions, NULL, NULL);
 }
 

@@ -14,7 +14,7 @@ from http_client import Api
 INTERNAL = {
     "noop", "node_up", "node_down", "agent_register", "agent_disconnect", "agent_timeout",
     "task_start", "task_finish", "task_unknown", "task_expire", "task_prune", "user_token_use",
-    "run_step", "node_remove", "clock_rewind", "invitation_redeem", "sso_login",
+    "run_step", "node_remove", "clock_rewind", "invitation_redeem", "sso_login", "notify_attempt",
 }
 BUSY = {"spec": {"cmd": "sleep 600"}, "agents": ["a1"]}
 HOURLY = {"name": "s1", "every_ms": 3600000, "selection": "a1", "plan": {"spec": {"cmd": "true"}}}
@@ -83,6 +83,14 @@ ROWS = [
      {"job": {"name": "j1", "spec": {"argv": ["uname", "-r"]}}},
      {"command": "SetJob j1: uname -r"},
      {"job": {"name": "nosuch"}}, {"command": "SetJob nosuch remove"}),
+    ("notify_target_set", "SetNotifyTarget",
+     {"target": {"name": "ops", "kind": "SLACK"}, "url": b"http://127.0.0.1/hidden-value"},
+     {"command": "SetNotifyTarget ops", "args": {"target": {"kind": "SLACK"}}},
+     {"target": {"name": "bad", "kind": "SLACK"}, "url": b"hidden-value"},
+     {"command": "SetNotifyTarget bad"}),
+    ("notify_target_change", "ChangeNotifyTarget",
+     {"name": "ops", "verb": "REMOVE"}, {"command": "ChangeNotifyTarget ops remove"},
+     {"name": "nosuch", "verb": "TEST"}, {"result": "no such target"}),
     ("task_submit", "SubmitTask",
      {"task_id": "t1", "spec": TASK},
      {"task": "t1", "agent": "a1", "command": "sleep 600", "args": {"env": ["COLOR"]}},

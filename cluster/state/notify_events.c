@@ -1,0 +1,208 @@
+// Which changes of schedules, runs, agents and nodes cause a notification.
+//
+// A single task never causes one, so a notification job that fails cannot start a loop.
+
+#include "cluster/state/notify_internal.h"
+#include "common/proto/labels.h"
+#include "common/proto/messages.h"
+
+typedef Nodelink__V1__Notification Notification;
+typedef Nodelink__V1__NotifyTargetRecord Target;
+
+// ---- runs and schedules ------------------------------------------------------
+
+// A target that was removed while the run was active is skipped.
+static int tell(struct nl_state *state, const Nodelink__V1__Notify *notify,
+                const Notification *event) {
+    int rv = NL_OK;
+    for (size_t i = 0; rv == NL_OK && i < notify->n_targets; i++) {
+        const Target *old = nl_state_target(state, notify->targets[i]);
+        if (old != NULL) {
+            Target target = *old;
+            rv = nl_notify_add(state, &target, event);
+            rv = rv == NL_OK ? nl_target_put(state, &target) : rv;
+        }
+    }
+    return rv;
+}
+
+static void describe_run(const struct nl_run *run, Notification *event,
+                         char *names[NL_NOTIFY_NAMES_MAX]) {
+    event->run = run->id;
+    event->agents = names;
+    for (size_t i = 0; i < run->plan->n_agents; i++) {
+        uint8_t mark = run->marks[i];
+        bool failed = mark == NL_RUN_FAILED || mark == NL_RUN_TIMED_OUT || mark == NL_RUN_LOST ||
+                      mark == NL_RUN_UNREACHED ||
+                      (mark == NL_RUN_TAKEN_BACK && run->state != NL_RUN_CANCELLED);
+        event->agent_count += failed;
+        if (failed && event->n_agents < NL_NOTIFY_NAMES_MAX) {
+            names[event->n_agents++] = run->plan->agents[i];
+        }
+    }
+}
+
+int nl_notify_schedule_failed(struct nl_state *state, Nodelink__V1__ScheduleRecord *record,
+                              const struct nl_run *run, const char *why) {
+    const Nodelink__V1__Notify *notify = record->schedule->plan->notify;
+    Notification event = NODELINK__V1__NOTIFICATION__INIT;
+    char *names[NL_NOTIFY_NAMES_MAX];
+    // The counter is 0 if this run ends after a later one has succeeded.
+    event.failures = record->failures > 0 ? record->failures : 1;
+    if (notify == NULL || event.failures < notify->after ||
+        (notify->once && record->failure_reported)) {
+        return NL_OK;
+    }
+    record->failure_reported = true;
+    event.type = nl_message_text(NL_NOTIFY_SCHEDULE_FAILED);
+    event.schedule = record->name;
+    event.reason = nl_message_text(why);
+    if (run != NULL) {
+        describe_run(run, &event, names);
+    }
+    return tell(state, notify, &event);
+}
+
+int nl_notify_schedule_succeeded(struct nl_state *state, Nodelink__V1__ScheduleRecord *record,
+                                 const struct nl_run *run) {
+    const Nodelink__V1__Notify *notify = record->schedule->plan->notify;
+    Notification event = NODELINK__V1__NOTIFICATION__INIT;
+    bool recovered = record->failure_reported;
+    record->failure_reported = false;
+    event.type = nl_message_text(NL_NOTIFY_SCHEDULE_RECOVERED);
+    event.schedule = record->name;
+    event.run = run->id;
+    return recovered && notify != NULL && !notify->no_recovery ? tell(state, notify, &event)
+                                                               : NL_OK;
+}
+
+int nl_notify_run_ended(struct nl_state *state, const struct nl_run *run) {
+    const Nodelink__V1__Notify *notify = run->plan->notify;
+    Notification event = NODELINK__V1__NOTIFICATION__INIT;
+    char *names[NL_NOTIFY_NAMES_MAX], why[NL_SCHEDULE_WHY] = "";
+    if (notify == NULL) {
+        return NL_OK;
+    }
+    bool failed = nl_run_problem(run, why);
+    describe_run(run, &event, names);
+    event.type = nl_message_text(failed ? NL_NOTIFY_RUN_FAILED : NL_NOTIFY_RUN_RECOVERED);
+    event.retry_of = run->plan->retry_of;
+    event.reason = why;
+    bool wanted = failed ? run->state != NL_RUN_CANCELLED || event.agent_count > 0
+                         : event.retry_of[0] != '\0' && !notify->no_recovery;
+    return wanted ? tell(state, notify, &event) : NL_OK;
+}
+
+// ---- agents and nodes --------------------------------------------------------
+
+// NULL: the slot is free. Targets are independent, so the order of the slots does not matter.
+static const Target *target_at(const struct nl_state *state, uint32_t slot) {
+    const struct nl_table *table = &state->notify_targets;
+    return nl_table_get(table, slot) != NULL ? (const Target *)nl_note_at(table, slot)->message
+                                             : NULL;
+}
+
+static uint64_t due_ms(const struct nl_state *state, const Target *target) {
+    uint64_t wait_ms = target->target->group_wait_ms;
+    return state->clock_ms + (wait_ms != 0 ? wait_ms : NL_NOTIFY_GROUP_WAIT_MS);
+}
+
+// The notification that can take one more agent, or NULL. Adding the agent must not put this change
+// ahead of its previous one.
+static const Notification *group_for(const struct nl_state *state, const Target *target,
+                                     const struct nl_agent *agent, bool lost) {
+    uint64_t sequence = lost ? target->lost_sequence : target->recovered_sequence;
+    uint64_t opposite = lost ? target->recovered_sequence : target->lost_sequence;
+    const Notification *n = nl_notify_queued(state, target->name, sequence);
+    if (n == NULL || !nl_notification_collects(n, state->clock_ms)) {
+        return NULL;
+    }
+    return sequence > opposite || (lost && agent->connected_ms < n->created_ms) ? n : NULL;
+}
+
+static int add_agent(struct nl_state *state, Target *target, const struct nl_agent *agent,
+                     bool lost) {
+    const Notification *group = group_for(state, target, agent, lost);
+    Notification n = NODELINK__V1__NOTIFICATION__INIT;
+    char *names[NL_NOTIFY_NAMES_MAX];
+    if (group != NULL) {
+        n = *group;
+        memcpy(names, group->agents, group->n_agents * sizeof *names);
+    }
+    n.agents = names;
+    n.agent_count++;
+    if (n.n_agents < NL_NOTIFY_NAMES_MAX) {
+        names[n.n_agents++] = agent->id;
+    }
+    if (group != NULL) {
+        return nl_notify_store(state, target, &n);
+    }
+    n.type = nl_message_text(lost ? NL_NOTIFY_AGENT_LOST : NL_NOTIFY_AGENT_RECOVERED);
+    n.due_ms = due_ms(state, target);
+    int rv = nl_notify_add(state, target, &n);
+    *(lost ? &target->lost_sequence : &target->recovered_sequence) = target->sequence;
+    return rv == NL_OK ? nl_target_put(state, target) : rv;
+}
+
+int nl_notify_agent(struct nl_state *state, struct nl_agent *agent) {
+    // A paused agent is under maintenance. It is reported if it is still lost when it is resumed.
+    bool lost = agent->connection == NL_AGENT_LOST && agent->paused == NULL;
+    bool back = agent->connection == NL_AGENT_CONNECTED;
+    agent->loss_reported = agent->loss_reported && agent->connection != NL_AGENT_DELETED;
+    if (agent->loss_reported ? !back : !lost) {
+        return NL_OK;
+    }
+    size_t n_labels;
+    Nodelink__V1__Label **labels = nl_agent_labels(agent, &n_labels);
+    int rv = NL_OK;
+    agent->loss_reported = false;
+    for (uint32_t slot = 1; rv == NL_OK && slot < state->notify_targets.next_slot; slot++) {
+        const Target *old = target_at(state, slot);
+        if (old != NULL && old->target->watch_agents &&
+            nl_labels_match(labels, n_labels, old->target->agent_labels,
+                            old->target->n_agent_labels)) {
+            Target target = *old;
+            agent->loss_reported = lost;
+            rv = add_agent(state, &target, agent, lost);
+        }
+    }
+    return rv;
+}
+
+// The report of this node's loss, if it is still waiting for the node to return.
+static const Notification *unsent_loss(const struct nl_state *state, const Target *target,
+                                       const char *node) {
+    const Notification *n = NULL;
+    while ((n = nl_state_notify_next(state, target->name, NL_NOTIFY_QUEUE, n)) != NULL) {
+        if (strcmp(n->node, node) == 0 && nl_notification_collects(n, state->clock_ms)) {
+            break;
+        }
+    }
+    return n;
+}
+
+static int add_node(struct nl_state *state, Target *target, char *node,
+                    enum nl_node_change change) {
+    const Notification *loss = change != NL_NODE_LOST ? unsent_loss(state, target, node) : NULL;
+    Notification event = NODELINK__V1__NOTIFICATION__INIT;
+    bool lost = change == NL_NODE_LOST;
+    event.type = nl_message_text(lost ? NL_NOTIFY_NODE_LOST : NL_NOTIFY_NODE_RECOVERED);
+    event.node = node;
+    event.due_ms = lost ? due_ms(state, target) : 0;
+    int rv = loss != NULL                ? nl_notify_delete(state, target, loss)
+             : change != NL_NODE_REMOVED ? nl_notify_add(state, target, &event)
+                                         : NL_OK;
+    return rv == NL_OK ? nl_target_put(state, target) : rv;
+}
+
+int nl_notify_node(struct nl_state *state, const struct nl_node *node, enum nl_node_change change) {
+    int rv = NL_OK;
+    for (uint32_t slot = 1; rv == NL_OK && slot < state->notify_targets.next_slot; slot++) {
+        const Target *old = target_at(state, slot);
+        if (old != NULL && old->target->watch_nodes && node->name != NULL) {
+            Target target = *old;
+            rv = add_node(state, &target, node->name, change);
+        }
+    }
+    return rv;
+}

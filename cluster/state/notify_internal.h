@@ -1,0 +1,53 @@
+// Private to cluster/state: the files that queue notifications. Every int is NL_OK or NL_ENOMEM.
+#ifndef NODELINK_CLUSTER_STATE_NOTIFY_INTERNAL_H
+#define NODELINK_CLUSTER_STATE_NOTIFY_INTERNAL_H
+
+#include "cluster/state/internal.h"
+#include "cluster/state/notify.h"
+
+// ---- notify_queue.c ----
+//
+// `target` is a copy of the stored record. These functions update its counters, and the caller
+// stores it afterwards with nl_target_put.
+
+int nl_target_put(struct nl_state *state, const Nodelink__V1__NotifyTargetRecord *target);
+// Queues a copy of the event. It gets an id unless it has one.
+int nl_notify_add(struct nl_state *state, Nodelink__V1__NotifyTargetRecord *target,
+                  const Nodelink__V1__Notification *event);
+// Replaces the stored notification with key n->key, and moves it to the list for its state.
+int nl_notify_store(struct nl_state *state, Nodelink__V1__NotifyTargetRecord *target,
+                    const Nodelink__V1__Notification *n);
+// Gives up a pending notification.
+int nl_notify_fail(struct nl_state *state, Nodelink__V1__NotifyTargetRecord *target,
+                   const Nodelink__V1__Notification *n, const char *why);
+int nl_notify_delete(struct nl_state *state, Nodelink__V1__NotifyTargetRecord *target,
+                     const Nodelink__V1__Notification *n);
+// The notification with this sequence number in the target's queue, or NULL.
+const Nodelink__V1__Notification *nl_notify_queued(const struct nl_state *state, const char *target,
+                                                   uint64_t sequence);
+bool nl_notification_is_test(const Nodelink__V1__Notification *n);
+
+// ---- notify_events.c ----
+
+// `record` is a copy with the new result, which the caller stores afterwards. `run` may be NULL.
+int nl_notify_schedule_failed(struct nl_state *state, Nodelink__V1__ScheduleRecord *record,
+                              const struct nl_run *run, const char *why);
+int nl_notify_schedule_succeeded(struct nl_state *state, Nodelink__V1__ScheduleRecord *record,
+                                 const struct nl_run *run);
+int nl_notify_run_ended(struct nl_state *state, const struct nl_run *run);
+// Part of an agent's commit, before it is hashed.
+int nl_notify_agent(struct nl_state *state, struct nl_agent *agent);
+enum nl_node_change { NL_NODE_LOST, NL_NODE_RECOVERED, NL_NODE_REMOVED };
+int nl_notify_node(struct nl_state *state, const struct nl_node *node, enum nl_node_change change);
+
+// ---- apply_notify.c ----
+
+int nl_targets_hold(struct nl_state *state, bool held);
+uint64_t nl_targets_held(const struct nl_state *state, nl_held_cb each, void *user);
+
+// ---- schedule_results.c ----
+
+// Writes why a finished run is no success. False: it is one.
+bool nl_run_problem(const struct nl_run *run, char out[NL_SCHEDULE_WHY]);
+
+#endif

@@ -1,0 +1,255 @@
+#include "common/json/notify.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/buf.h"
+#include "common/base/err.h"
+#include "common/base/text.h"
+#include "common/json/message.h"
+#include "common/json/view.h"
+#include "common/proto/messages.h"
+
+typedef Nodelink__V1__Notification Notification;
+
+static const char *const KINDS[] = {"unspecified", "webhook", "slack", "job"};
+static const char *const STATES[] = {"unspecified", "pending", "delivered", "failed"};
+
+const char *nl_target_kind_name(Nodelink__V1__NotifyTarget__Kind kind) {
+    return KINDS[(size_t)kind < sizeof KINDS / sizeof *KINDS ? (size_t)kind : 0];
+}
+
+const char *nl_target_state_name(const Nodelink__V1__NotifyTargetRecord *record) {
+    return record->held                   ? "held"
+           : record->error[0] != '\0'     ? "failing"
+           : record->last_success_ms == 0 ? "new"
+                                          : "ok";
+}
+
+const char *nl_notification_state_name(Nodelink__V1__Notification__State state) {
+    return STATES[(size_t)state < sizeof STATES / sizeof *STATES ? (size_t)state : 0];
+}
+
+Nodelink__V1__Notification__State nl_parse_notification_state(const char *name) {
+    size_t i = sizeof STATES / sizeof *STATES - 1;
+    while (i > 0 && strcmp(name, STATES[i]) != 0) {
+        i--;
+    }
+    return (Nodelink__V1__Notification__State)i;
+}
+
+static json_t *texts(char *const *list, size_t n) {
+    json_t *array = json_array();
+    for (size_t i = 0; i < n; i++) {
+        json_array_append_new(array, json_string(list[i]));
+    }
+    return array;
+}
+
+// ---- targets -----------------------------------------------------------------
+
+json_t *nl_json_notify(const Nodelink__V1__Notify *notify) {
+    if (notify == NULL) {
+        return json_null();
+    }
+    return json_pack("{s:o, s:I, s:b, s:b}", "targets", texts(notify->targets, notify->n_targets),
+                     "after", (json_int_t)notify->after, "once", (int)notify->once, "no_recovery",
+                     (int)notify->no_recovery);
+}
+
+static json_t *status_json(const Nodelink__V1__NotifyTargetRecord *r) {
+    return json_pack("{s:s, s:s, s:I, s:I, s:I, s:I, s:I, s:I, s:I}", "state",
+                     nl_target_state_name(r), "error", r->error, "pending", (json_int_t)r->pending,
+                     "failed", (json_int_t)r->failed, "delivered_total",
+                     (json_int_t)r->delivered_total, "failed_total", (json_int_t)r->failed_total,
+                     "last_attempt_ms", (json_int_t)r->last_attempt_ms, "last_success_ms",
+                     (json_int_t)r->last_success_ms, "retry_ms",
+                     (json_int_t)(r->pending > 0 ? r->retry_ms : 0));
+}
+
+json_t *nl_json_notify_target(const Nodelink__V1__NotifyTargetRecord *record) {
+    const Nodelink__V1__NotifyTarget *t = record->target;
+    return json_pack("{s:s, s:s, s:s, s:s, s:s, s:b, s:o, s:b, s:I, s:s, s:o}", "name", t->name,
+                     "kind", nl_target_kind_name(t->kind), "job", t->job, "selection", t->selection,
+                     "ca", t->ca, "watch_agents", (int)t->watch_agents, "agent_labels",
+                     nl_json_labels(t->agent_labels, t->n_agent_labels), "watch_nodes",
+                     (int)t->watch_nodes, "group_wait_ms", (json_int_t)t->group_wait_ms, "set_by",
+                     t->set_by, "status", status_json(record));
+}
+
+static bool is_read_only(const char *key) {
+    static const char *const NAMES[] = {"set_by", "status", "index", "term", "node", "stale"};
+    for (size_t i = 0; i < sizeof NAMES / sizeof *NAMES; i++) {
+        if (strcmp(key, NAMES[i]) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static int take_secret(const json_t *value, ProtobufCBinaryData *ret) {
+    if (json_string_length(value) == 0) {
+        return json_is_string(value) ? NL_OK : NL_EINVAL;
+    }
+    ret->data = (uint8_t *)strdup(json_string_value(value));
+    ret->len = ret->data != NULL ? strlen((const char *)ret->data) : 0;
+    return ret->data != NULL ? NL_OK : NL_ENOMEM;
+}
+
+static int take_field(Nodelink__V1__SetNotifyTargetRequest *request, const char *key, json_t *value,
+                      char *error_text, size_t error_size) {
+    ProtobufCMessage *target = &request->target->base;
+    const ProtobufCFieldDescriptor *field =
+        protobuf_c_message_descriptor_get_field_by_name(target->descriptor, key);
+    if (strcmp(key, "url") == 0 || strcmp(key, "key") == 0) {
+        snprintf(error_text, error_size, "%s: a string is needed", key);
+        return take_secret(value, key[0] == 'u' ? &request->url : &request->key);
+    }
+    if (strcmp(key, "name") == 0) {
+        snprintf(error_text, error_size, "name: it differs from %.64s; a target cannot be renamed",
+                 request->target->name);
+        return json_is_string(value) && strcmp(json_string_value(value), request->target->name) == 0
+                   ? NL_OK
+                   : NL_EINVAL;
+    }
+    if (field == NULL) {
+        snprintf(error_text, error_size, "unknown field '%.64s'", key);
+        return NL_EINVAL;
+    }
+    return nl_json_take(target, field, key, value, error_text, error_size);
+}
+
+int nl_json_take_notify_target(json_t *object, const char *name,
+                               Nodelink__V1__SetNotifyTargetRequest *request, char *error_text,
+                               size_t error_size) {
+    const char *key;
+    json_t *value;
+    request->target = (void *)nl_message_new(&nodelink__v1__notify_target__descriptor);
+    char *copy = request->target != NULL ? strdup(name) : NULL;
+    if (copy == NULL) {
+        return NL_ENOMEM;
+    }
+    request->target->name = copy;
+    int rv = NL_OK;
+    json_object_foreach(object, key, value) {
+        if (rv == NL_OK && !is_read_only(key)) {
+            rv = take_field(request, key, value, error_text, error_size);
+        }
+    }
+    return rv;
+}
+
+// ---- messages ----------------------------------------------------------------
+
+static bool is_type(const Notification *n, const char *type) {
+    return strcmp(n->type, type) == 0;
+}
+
+static int put_summary(struct nl_buf *out, const Notification *n) {
+    bool lost = strstr(n->type, ".lost") != NULL;
+    if (is_type(n, "schedule.failed") && n->failures > 1) {
+        return nl_buf_printf(out, "Schedule %s failed %" PRIu32 " times in a row: %s", n->schedule,
+                             n->failures, n->reason);
+    }
+    if (is_type(n, "schedule.failed")) {
+        return nl_buf_printf(out, "Schedule %s failed: %s", n->schedule, n->reason);
+    }
+    if (is_type(n, "schedule.recovered")) {
+        return nl_buf_printf(out, "Schedule %s recovered: run %s succeeded", n->schedule, n->run);
+    }
+    if (is_type(n, "run.failed")) {
+        return nl_buf_printf(out, "Rollout failed: %s", n->reason);
+    }
+    if (is_type(n, "run.recovered")) {
+        return nl_buf_printf(out, "Rollout recovered: run %s, a retry of %s, succeeded", n->run,
+                             n->retry_of);
+    }
+    if (is_type(n, "agent.lost") || is_type(n, "agent.recovered")) {
+        return nl_buf_printf(out, "%" PRIu32 " %s %s", n->agent_count,
+                             n->agent_count == 1 ? "agent is" : "agents are",
+                             lost ? "lost" : "connected again");
+    }
+    if (n->node[0] != '\0') {
+        return nl_buf_printf(out, "Node %s is %s", n->node, lost ? "down" : "up again");
+    }
+    return is_type(n, "test") ? nl_buf_printf(out, "Test message for target %s", n->target)
+                              : nl_buf_printf(out, "%s", n->type);
+}
+
+char *nl_notification_text(const Notification *n) {
+    struct nl_buf out = {0};
+    int rv = put_summary(&out, n);
+    for (size_t i = 0; rv == NL_OK && i < n->n_agents; i++) {
+        rv = nl_buf_printf(&out, "%s%s", i == 0 ? " (" : ", ", n->agents[i]);
+    }
+    if (rv == NL_OK && n->agent_count > n->n_agents) {
+        rv = nl_buf_printf(&out, " and %zu more", n->agent_count - n->n_agents);
+    }
+    const char *end = n->n_agents > 0 ? ")" : "";
+    if (rv != NL_OK || nl_buf_append(&out, end, strlen(end) + 1) != NL_OK) {
+        nl_buf_close(&out);
+        return NULL;
+    }
+    return (char *)out.data;
+}
+
+static json_t *text_json(const Notification *n) {
+    char *text = nl_notification_text(n);
+    json_t *value = text != NULL ? json_string(text) : NULL;
+    free(text);
+    return value;
+}
+
+static json_t *data_json(const Notification *n) {
+    return json_pack("{s:s, s:s, s:s, s:s, s:s, s:I, s:I, s:o}", "schedule", n->schedule, "run",
+                     n->run, "retry_of", n->retry_of, "node", n->node, "reason", n->reason,
+                     "consecutive_failures", (json_int_t)n->failures, "agent_count",
+                     (json_int_t)n->agent_count, "agents", texts(n->agents, n->n_agents));
+}
+
+json_t *nl_json_notification(const Notification *n) {
+    return json_pack(
+        "{s:s, s:s, s:s, s:s, s:o, s:s, s:I, s:s, s:I, s:I, s:o}", "id", n->id, "target", n->target,
+        "type", n->type, "state", nl_notification_state_name(n->state), "text", text_json(n),
+        "error", n->error, "attempts", (json_int_t)n->attempts, "task", n->task, "created_ms",
+        (json_int_t)n->created_ms, "finished_ms", (json_int_t)n->finished_ms, "data", data_json(n));
+}
+
+// Takes the object.
+static char *dump(json_t *object) {
+    char *text = object != NULL ? json_dumps(object, JSON_COMPACT) : NULL;
+    json_decref(object);
+    return text;
+}
+
+char *nl_notification_body(const Notification *n, const char *cluster) {
+    char time[32];
+    json_t *data = data_json(n);
+    nl_text_time(time, n->created_ms);
+    if (json_object_set_new(data, "cluster", json_string(cluster)) != 0 ||
+        json_object_set_new(data, "text", text_json(n)) != 0) {
+        json_decref(data);
+        return NULL;
+    }
+    return dump(json_pack("{s:s, s:s, s:o}", "type", n->type, "timestamp", time, "data", data));
+}
+
+// Slack would read <...> as a link or a mention.
+char *nl_notification_slack_body(const Notification *n, const char *cluster) {
+    struct nl_buf out = {0};
+    char *text = nl_notification_text(n);
+    int rv = text != NULL ? nl_buf_printf(&out, "[%s] ", cluster) : NL_ENOMEM;
+    for (const char *c = text; rv == NL_OK && *c != '\0'; c++) {
+        const char *entity = *c == '&' ? "&amp;" : *c == '<' ? "&lt;" : *c == '>' ? "&gt;" : NULL;
+        rv = nl_buf_append(&out, entity != NULL ? entity : c, entity != NULL ? strlen(entity) : 1);
+    }
+    char *body =
+        rv == NL_OK
+            ? dump(json_pack("{s:s%, s:b}", "text", (const char *)out.data, out.len, "mrkdwn", 0))
+            : NULL;
+    nl_buf_close(&out);
+    free(text);
+    return body;
+}

@@ -1,0 +1,197 @@
+// ControlService: notification targets. Administrators change them, and every user may list them.
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/err.h"
+#include "server/auth/auth.h"
+#include "server/control/control.h"
+#include "server/notify/notifier.h"
+#include "server/notify/targets.h"
+
+#define VERB(name) NODELINK__V1__NOTIFY_TARGET_CHANGE__VERB__##name
+
+typedef Nodelink__V1__NotifyTargetRecord Record;
+
+static const char FEATURE[] = "notifications";
+
+static const struct nl_state *state_of(const struct nl_control_op *op) {
+    return nl_cluster_state(op->control->server->cluster);
+}
+
+// The operation's `kept` is a reply or an id that waits for the outcome.
+static void *keep(struct nl_control_op *op, size_t size) {
+    op->kept = calloc(1, size);
+    op->drop = free;
+    if (op->kept == NULL) {
+        nl_control_op_fail(op, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
+        return NULL;
+    }
+    return op->kept;
+}
+
+// ---- set ---------------------------------------------------------------------
+
+static void set_done(struct nl_control_op *op, struct nl_outcome outcome,
+                     Nodelink__V1__ReplyHeader *header) {
+    Nodelink__V1__SetNotifyTargetReply *reply = op->kept;
+    if (outcome.code == NL_OUTCOME_LIMIT) {
+        nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED,
+                        "failed: %s: the limit of %d targets is reached; remove one", op->what,
+                        NL_NOTIFY_TARGETS_MAX);
+    } else if (outcome.code != NL_OUTCOME_OK) {
+        nl_control_fail(op->call, NL_RPC_INVALID_ARGUMENT, "%s is not valid, or larger than 64 KiB",
+                        op->what);
+    } else {
+        reply->header = header;
+        nl_rpc_call_reply(op->call, &reply->base);
+    }
+}
+
+static void propose_set(struct nl_control_op *op, struct nl_target_change *change,
+                        const Nodelink__V1__SetNotifyTargetReply *reply) {
+    Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
+    if (keep(op, sizeof *reply) == NULL) {
+        return;
+    }
+    memcpy(op->kept, reply, sizeof *reply);
+    change->target.set_by = op->who.user;
+    command.body_case = NODELINK__V1__COMMAND__BODY_NOTIFY_TARGET_SET;
+    command.notify_target_set = &change->set;
+    op->write_done = set_done;
+    nl_control_op_name(op, "target %s", change->target.name);
+    if (nl_control_all_know(op, NL_STATE_RULES_SAFE, FEATURE)) {
+        nl_control_write(op, &command);
+    }
+}
+
+static void set_now(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+    const Nodelink__V1__SetNotifyTargetRequest *request = (const void *)op->request;
+    Nodelink__V1__SetNotifyTargetReply reply = NODELINK__V1__SET_NOTIFY_TARGET_REPLY__INIT;
+    struct nl_target_change change;
+    struct nl_control_op *write;
+    char why[NL_NOTIFY_WHY];
+    int rv = nl_notify_prepare(state_of(op), nl_notifier_key(op->control->server->notifier),
+                               request, &change, why);
+    reply.header = header;
+    reply.existed = change.existed;
+    reply.changed = change.changed;
+    reply.url_changed = change.url_changed;
+    reply.key_changed = change.key_changed;
+    if (rv == NL_EINVAL) {
+        nl_control_fail(op->call, NL_RPC_INVALID_ARGUMENT, "%s", why);
+    } else if (rv != NL_OK) {
+        nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
+    } else if (request->dry_run || !change.changed) {
+        nl_rpc_call_reply(op->call, &reply.base);
+    } else if ((write = nl_control_op_again(op)) != NULL) {
+        propose_set(write, &change, &reply);
+    }
+    nl_target_change_close(&change);
+}
+
+void nl_control_set_notify_target(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+    struct nl_control_op *op = nl_control_op_new(user, call, message);
+    if (op != NULL) {
+        nl_auth_caller(user, call, &op->who);
+        op->read_done = set_now;
+        nl_control_read(op, NULL);
+    }
+}
+
+// ---- remove, test, retry, clear ----------------------------------------------
+
+static void change_done(struct nl_control_op *op, struct nl_outcome outcome,
+                        Nodelink__V1__ReplyHeader *header) {
+    const Nodelink__V1__ChangeNotifyTargetRequest *request = (const void *)op->request;
+    Nodelink__V1__ChangeNotifyTargetReply reply = NODELINK__V1__CHANGE_NOTIFY_TARGET_REPLY__INIT;
+    reply.header = header;
+    reply.existed = outcome.code == NL_OUTCOME_OK;
+    reply.count = (uint32_t)outcome.value;
+    reply.id = op->kept;
+    if (outcome.code == NL_OUTCOME_CONFLICT) {
+        const Nodelink__V1__ScheduleRecord *user =
+            nl_state_target_user(state_of(op), request->name);
+        nl_control_fail(op->call, NL_RPC_FAILED_PRECONDITION,
+                        "failed: %s is used by schedule %s; change or remove the schedule first",
+                        op->what, user != NULL ? user->name : "(since changed)");
+    } else if (outcome.code == NL_OUTCOME_LIMIT) {
+        nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED,
+                        "failed: %s already has %d test messages waiting; try again later",
+                        op->what, NL_NOTIFY_TESTS_MAX);
+    } else if (!reply.existed && request->verb != VERB(REMOVE)) {
+        nl_control_fail(op->call, NL_RPC_NOT_FOUND, "no notification target is called %s",
+                        request->name);
+    } else {
+        nl_rpc_call_reply(op->call, &reply.base);
+    }
+}
+
+void nl_control_change_notify_target(struct nl_rpc_call *call, void *user,
+                                     ProtobufCMessage *message) {
+    static const char PREFIX[] = "msg_";
+    const Nodelink__V1__ChangeNotifyTargetRequest *request = (const void *)message;
+    Nodelink__V1__NotifyTargetChange m = NODELINK__V1__NOTIFY_TARGET_CHANGE__INIT;
+    Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
+    bool known = request->verb >= VERB(REMOVE) && request->verb <= VERB(CLEAR);
+    if (!known) {
+        nl_control_fail(call, NL_RPC_INVALID_ARGUMENT, "verb must be REMOVE, TEST, RETRY or CLEAR");
+    }
+    if (!known || !nl_control_id_ok(call, "name", request->name)) {
+        nl_rpc_message_free(message);
+        return;
+    }
+    struct nl_control_op *op = nl_control_op_new(user, call, message);
+    if (op == NULL || (m.test_id = keep(op, sizeof PREFIX + 26)) == NULL) {
+        return;
+    }
+    if (request->verb == VERB(TEST)) {
+        memcpy(m.test_id, PREFIX, sizeof PREFIX);
+        nl_random_id(m.test_id + strlen(PREFIX));
+    }
+    m.name = request->name;
+    m.verb = request->verb;
+    command.body_case = NODELINK__V1__COMMAND__BODY_NOTIFY_TARGET_CHANGE;
+    command.notify_target_change = &m;
+    op->write_done = change_done;
+    nl_control_op_name(op, "target %s", request->name);
+    if (nl_control_all_know(op, NL_STATE_RULES_SAFE, FEATURE)) {
+        nl_control_write(op, &command);
+    }
+}
+
+// ---- list --------------------------------------------------------------------
+
+static void list_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+    const Nodelink__V1__ListNotifyTargetsRequest *request = (const void *)op->request;
+    Nodelink__V1__ListNotifyTargetsReply reply = NODELINK__V1__LIST_NOTIFY_TARGETS_REPLY__INIT;
+    Record copies[NL_NOTIFY_TARGETS_MAX], *list[NL_NOTIFY_TARGETS_MAX];
+    const Record *record = nl_state_target_next(state_of(op), NULL);
+    for (; record != NULL && reply.n_targets < NL_NOTIFY_TARGETS_MAX;
+         record = nl_state_target_next(state_of(op), record->name)) {
+        if (request->name[0] == '\0' || strcmp(request->name, record->name) == 0) {
+            Record *copy = list[reply.n_targets] = &copies[reply.n_targets];
+            *copy = *record;
+            copy->sealed = (ProtobufCBinaryData){0};
+            copy->salt = 0;
+            reply.n_targets++;
+        }
+    }
+    if (request->name[0] != '\0' && reply.n_targets == 0) {
+        nl_control_fail(op->call, NL_RPC_NOT_FOUND, "no notification target is called %s",
+                        request->name);
+        return;
+    }
+    reply.header = header;
+    reply.targets = list;
+    nl_rpc_call_reply(op->call, &reply.base);
+}
+
+void nl_control_list_notify_targets(struct nl_rpc_call *call, void *user,
+                                    ProtobufCMessage *message) {
+    const Nodelink__V1__ListNotifyTargetsRequest *request = (const void *)message;
+    struct nl_control_op *op = nl_control_op_new(user, call, message);
+    if (op != NULL) {
+        op->read_done = list_done;
+        nl_control_read(op, request->read);
+    }
+}

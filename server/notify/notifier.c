@@ -1,0 +1,309 @@
+#include "server/notify/notifier.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "cluster/state/notify.h"
+#include "common/base/clock.h"
+#include "common/base/err.h"
+#include "common/base/failpoint.h"
+#include "common/base/log.h"
+#include "server/notify/job.h"
+#include "server/notify/post.h"
+
+#define KIND(name) NODELINK__V1__NOTIFY_TARGET__KIND__##name
+#define STEP(name) NODELINK__V1__NOTIFY_ATTEMPT__STEP__##name
+
+typedef Nodelink__V1__Notification Notification;
+typedef Nodelink__V1__NotifyTargetRecord Target;
+
+enum {
+    IDLE_TICK_MS = 100,
+    BUSY_TICK_MS = 20,
+    BACKOFF_MIN_MS = 1000,
+    BACKOFF_MAX_MS = 300000,
+    SLACK_INTERVAL_MS = 1000,  // Slack accepts one message a second
+    LINES = 20,
+    LINES_PERIOD_MS = 1000,
+};
+
+// After any failure of a proposal the attempt is forgotten, and the state shows what is left to do.
+enum phase {
+    FREE,
+    STARTING,  // START is proposed
+    STARTED,   // the request or the task is under way
+    ENDING,    // the result is proposed
+};
+
+struct attempt {
+    enum phase phase;
+    char target[NL_STATE_ACCESS_NAME_MAX + 1], key[NL_STATE_ID_MAX + 1], id[NL_STATE_ID_MAX + 1];
+    uint32_t number;  // Notification.attempts, once it has started
+    struct nl_download *request;
+    struct nl_attempt_result result;  // step 0: there is none yet
+};
+
+struct nl_notifier {
+    struct nl_server *server;
+    struct nl_notify_key key;
+    uv_timer_t timer;
+    bool leads;
+    struct attempt attempts[NL_NOTIFY_TARGETS_MAX];
+};
+
+static void release(struct attempt *attempt) {
+    nl_download_free(attempt->request);
+    *attempt = (struct attempt){0};
+}
+
+static void on_proposed(void *user, int result, struct nl_outcome outcome, uint64_t index,
+                        uint64_t term) {
+    struct attempt *attempt = user;
+    (void)index;
+    (void)term;
+    if (attempt->phase == STARTING && result == NL_OK && outcome.code == NL_OUTCOME_OK) {
+        attempt->phase = STARTED;
+    } else {
+        release(attempt);
+    }
+}
+
+static void propose(struct nl_notifier *notifier, struct attempt *attempt, enum phase phase,
+                    Nodelink__V1__NotifyAttempt *m) {
+    Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
+    m->key = attempt->key;
+    m->id = attempt->id;
+    command.body_case = NODELINK__V1__COMMAND__BODY_NOTIFY_ATTEMPT;
+    command.notify_attempt = m;
+    attempt->phase = phase;
+    if (nl_cluster_propose(notifier->server->cluster, &command, 0, on_proposed, attempt) != NL_OK) {
+        release(attempt);
+    }
+}
+
+// ---- the start of an attempt -------------------------------------------------
+
+static const Notification *next_due(const struct nl_state *state, const Target *target,
+                                    uint64_t now_ms) {
+    const Notification *n = nl_state_notify_next(state, target->name, NL_NOTIFY_TESTS, NULL);
+    bool backs_off =
+        now_ms < target->retry_ms && target->retry_ms - now_ms <= NL_NOTIFY_WAIT_MAX_MS;
+    if (n != NULL || target->held || backs_off) {
+        return n;
+    }
+    do {
+        n = nl_state_notify_next(state, target->name, NL_NOTIFY_QUEUE, n);
+    } while (n != NULL && nl_notification_collects(n, now_ms));
+    return n;
+}
+
+// A job that cannot start counts as an attempt too, so that the reason is recorded.
+static void add_task(struct nl_notifier *notifier, struct attempt *attempt, const Target *target,
+                     const Notification *n, Nodelink__V1__TaskSubmit *task) {
+    _Static_assert(sizeof attempt->result.error >= NL_NOTIFY_JOB_WHY, "it takes the reason");
+    int rv = nl_notify_job_task(nl_cluster_state(notifier->server->cluster), target->target, n,
+                                notifier->server->settings->cluster_name, &task->spec,
+                                attempt->result.error);
+    if (rv == NL_ENOMEM) {
+        snprintf(attempt->result.error, sizeof attempt->result.error,
+                 "the leader is out of memory");
+    }
+    if (rv != NL_OK) {
+        attempt->result.step = STEP(UNAVAILABLE);
+    }
+}
+
+static void start(struct nl_notifier *notifier, struct attempt *attempt, const Target *target,
+                  const Notification *n) {
+    Nodelink__V1__NotifyAttempt m = NODELINK__V1__NOTIFY_ATTEMPT__INIT;
+    Nodelink__V1__TaskSubmit task = NODELINK__V1__TASK_SUBMIT__INIT;
+    char task_id[40] = "notify-";
+    snprintf(attempt->target, sizeof attempt->target, "%s", target->name);
+    snprintf(attempt->key, sizeof attempt->key, "%s", n->key);
+    snprintf(attempt->id, sizeof attempt->id, "%s", n->id);
+    attempt->number = n->attempts;
+    if (n->sending && n->task[0] != '\0') {
+        attempt->phase = STARTED;  // by an earlier leader; the task is not started again
+        return;
+    }
+    (void)NL_FAILPOINT("notify.before_start");
+    if (target->target->kind == KIND(JOB)) {
+        nl_random_id(task_id + strlen(task_id));
+        task.task_id = task_id;
+        add_task(notifier, attempt, target, n, &task);
+    }
+    m.step = STEP(START);
+    m.attempts = attempt->number++;
+    m.task = task.spec != NULL ? &task : NULL;
+    propose(notifier, attempt, STARTING, &m);
+    if (task.spec != NULL) {
+        protobuf_c_message_free_unpacked(&task.spec->base, NULL);
+    }
+}
+
+// NULL: the target has an attempt under way, or none is free.
+static struct attempt *free_attempt(struct nl_notifier *notifier, const char *target) {
+    struct attempt *found = NULL;
+    for (size_t i = 0; i < NL_NOTIFY_TARGETS_MAX; i++) {
+        struct attempt *attempt = &notifier->attempts[i];
+        if (attempt->phase != FREE && strcmp(attempt->target, target) == 0) {
+            return NULL;
+        }
+        found = attempt->phase == FREE ? attempt : found;
+    }
+    return found;
+}
+
+static void start_all(struct nl_notifier *notifier, uint64_t now_ms) {
+    const struct nl_state *state = nl_cluster_state(notifier->server->cluster);
+    const Target *target = nl_state_target_next(state, NULL);
+    for (; target != NULL; target = nl_state_target_next(state, target->name)) {
+        struct attempt *attempt = target->pending > 0 ? free_attempt(notifier, target->name) : NULL;
+        const Notification *n = attempt != NULL ? next_due(state, target, now_ms) : NULL;
+        if (n != NULL) {
+            start(notifier, attempt, target, n);
+        }
+    }
+}
+
+// ---- its end -----------------------------------------------------------------
+
+static void watch_task(const struct nl_state *state, const char *id,
+                       struct nl_attempt_result *ret) {
+    const struct nl_task *task = nl_state_task(state, id);
+    if (task == NULL) {
+        ret->step = STEP(UNAVAILABLE);
+        snprintf(ret->error, sizeof ret->error,
+                 "task %s was refused, or removed before its result was read", id);
+    } else if (task->state == NL_TASK_COMPLETED) {
+        ret->step = STEP(DELIVERED);
+    } else if (nl_task_is_terminal(task->state)) {
+        // Without a result, the agent never received the task or was lost.
+        ret->step = task->state == NL_TASK_CANCELLED ? STEP(GONE)
+                    : task->result != NULL           ? STEP(REJECTED)
+                                                     : STEP(UNAVAILABLE);
+        snprintf(ret->error, sizeof ret->error,
+                 "the job's task ended as %s; see nodelink task show %s",
+                 nl_task_state_name(task->state), id);
+    }
+}
+
+// One second, doubled after each attempt, less up to a quarter.
+static uint64_t backoff_ms(uint32_t attempts) {
+    uint64_t ms = BACKOFF_MIN_MS;
+    uint32_t jitter;
+    for (uint32_t i = 1; i < attempts && ms < BACKOFF_MAX_MS; i++) {
+        ms *= 2;
+    }
+    ms = ms < BACKOFF_MAX_MS ? ms : BACKOFF_MAX_MS;
+    nl_random_bytes(&jitter, sizeof jitter);
+    return ms - jitter % (ms / 4);
+}
+
+static void end(struct nl_notifier *notifier, struct attempt *attempt, const Target *target) {
+    static struct nl_log_limit limit;
+    Nodelink__V1__NotifyAttempt m = NODELINK__V1__NOTIFY_ATTEMPT__INIT;
+    m.step = attempt->result.step;
+    m.attempts = attempt->number;
+    if (m.step == STEP(DELIVERED)) {
+        m.wait_ms = target->target->kind == KIND(SLACK) ? SLACK_INTERVAL_MS : 0;
+    } else {
+        uint64_t wait_ms = backoff_ms(attempt->number);
+        m.wait_ms = wait_ms > attempt->result.wait_ms ? wait_ms : attempt->result.wait_ms;
+        m.error = attempt->result.error;
+        nl_log_limited(&limit, nl_clock_mono_ms(), LINES, LINES_PERIOD_MS, NL_LOG_WARN, "notify",
+                       "a notification was not delivered", "target", target->name, "id",
+                       attempt->id, "why", m.error, NULL);
+    }
+    (void)NL_FAILPOINT("notify.before_result");
+    propose(notifier, attempt, ENDING, &m);
+}
+
+static void advance(struct nl_notifier *notifier, struct attempt *attempt, uint64_t now_ms) {
+    const struct nl_state *state = nl_cluster_state(notifier->server->cluster);
+    const Notification *n = nl_state_notification(state, attempt->key);
+    if (!notifier->leads || n == NULL || strcmp(n->id, attempt->id) != 0 ||
+        n->attempts != attempt->number) {
+        release(attempt);
+        return;
+    }
+    const Target *target = nl_state_target(state, n->target);
+    if (n->task[0] != '\0') {
+        watch_task(state, n->task, &attempt->result);
+    } else if (attempt->request != NULL && nl_download_is_over(attempt->request)) {
+        nl_notify_post_result(attempt->request, &attempt->result);
+    } else if (attempt->request == NULL && attempt->result.step == STEP(STEP_UNSPECIFIED)) {
+        struct nl_attempt_result failure;
+        (void)NL_FAILPOINT("notify.before_send");
+        attempt->request = nl_notify_post(
+            &notifier->key, target, n, notifier->server->settings->cluster_name, now_ms, &failure);
+        attempt->result = attempt->request == NULL ? failure : attempt->result;
+    }
+    if (attempt->result.step != STEP(STEP_UNSPECIFIED)) {
+        end(notifier, attempt, target);
+    }
+}
+
+// ---- life --------------------------------------------------------------------
+
+static void on_timer(uv_timer_t *timer) {
+    struct nl_notifier *notifier = timer->data;
+    uint64_t now_ms = nl_cluster_wall_ms(notifier->server->cluster);
+    bool busy = false;
+    if (notifier->leads && now_ms != 0) {
+        start_all(notifier, now_ms);
+    }
+    for (size_t i = 0; i < NL_NOTIFY_TARGETS_MAX; i++) {
+        busy = busy || notifier->attempts[i].phase != FREE;
+        if (notifier->attempts[i].phase == STARTED && now_ms != 0) {
+            advance(notifier, &notifier->attempts[i], now_ms);
+        }
+    }
+    uv_timer_start(timer, on_timer, busy ? BUSY_TICK_MS : IDLE_TICK_MS, 0);
+}
+
+struct nl_notifier *nl_notifier_new(struct nl_server *server, const char *cluster_secret) {
+    struct nl_notifier *notifier = calloc(1, sizeof *notifier);
+    if (notifier != NULL) {
+        notifier->server = server;
+        nl_notify_key_derive(cluster_secret, &notifier->key);
+        uv_timer_init(server->loop, &notifier->timer);
+        notifier->timer.data = notifier;
+    }
+    return notifier;
+}
+
+void nl_notifier_start(struct nl_notifier *notifier) {
+    uv_timer_start(&notifier->timer, on_timer, IDLE_TICK_MS, 0);
+}
+
+void nl_notifier_stop(struct nl_notifier *notifier) {
+    if (notifier == NULL) {
+        return;
+    }
+    uv_timer_stop(&notifier->timer);
+    for (size_t i = 0; i < NL_NOTIFY_TARGETS_MAX; i++) {
+        release(&notifier->attempts[i]);
+    }
+}
+
+static void on_closed(uv_handle_t *handle) {
+    struct nl_notifier *notifier = handle->data;
+    explicit_bzero(&notifier->key, sizeof notifier->key);
+    free(notifier);
+}
+
+void nl_notifier_close(struct nl_notifier *notifier) {
+    if (notifier != NULL) {
+        uv_close((uv_handle_t *)&notifier->timer, on_closed);
+    }
+}
+
+void nl_notifier_on_role(struct nl_notifier *notifier, enum nl_cluster_role role) {
+    notifier->leads = role == NL_ROLE_LEADER;
+}
+
+const struct nl_notify_key *nl_notifier_key(const struct nl_notifier *notifier) {
+    return &notifier->key;
+}

@@ -1,0 +1,29 @@
+// Validates notification targets, and the notification settings of runs and schedules. These
+// functions only read the state. No message contains a URL or a key.
+#ifndef NODELINK_SERVER_NOTIFY_TARGETS_H
+#define NODELINK_SERVER_NOTIFY_TARGETS_H
+
+#include <nodelink/v1/control.pb-c.h>
+
+#include "cluster/state/notify.h"
+#include "server/notify/secrets.h"
+
+enum { NL_NOTIFY_WHY = 768 };
+
+// Whether the settings are valid and their targets exist. NULL is valid.
+bool nl_notify_settings_ok(const struct nl_state *state, const Nodelink__V1__Notify *notify,
+                           char why[NL_NOTIFY_WHY]);
+
+// What a request would change. It points into itself and the request, so do not copy it.
+struct nl_target_change {
+    Nodelink__V1__NotifyTargetSet set;  // the command
+    Nodelink__V1__NotifyTarget target;  // its target; the caller fills in set_by
+    bool existed, changed, url_changed, key_changed;
+};
+// Close *ret in every case. NL_EINVAL: `why` gives the reason; NL_ENOMEM.
+int nl_notify_prepare(const struct nl_state *state, const struct nl_notify_key *key,
+                      const Nodelink__V1__SetNotifyTargetRequest *request,
+                      struct nl_target_change *ret, char why[NL_NOTIFY_WHY]);
+void nl_target_change_close(struct nl_target_change *change);
+
+#endif
