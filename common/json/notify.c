@@ -79,6 +79,13 @@ json_t *nl_json_notify_target(const Nodelink__V1__NotifyTargetRecord *record) {
                      t->set_by, "status", status_json(record));
 }
 
+json_t *nl_json_notify_target_set(const char *name,
+                                  const Nodelink__V1__SetNotifyTargetReply *reply) {
+    return json_pack("{s:s, s:b, s:b, s:b, s:b}", "name", name, "existed", (int)reply->existed,
+                     "changed", (int)reply->changed, "url_changed", (int)reply->url_changed,
+                     "key_changed", (int)reply->key_changed);
+}
+
 static bool is_read_only(const char *key) {
     static const char *const NAMES[] = {"set_by", "status", "index", "term", "node", "stale"};
     for (size_t i = 0; i < sizeof NAMES / sizeof *NAMES; i++) {

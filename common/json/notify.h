@@ -17,6 +17,8 @@ Nodelink__V1__Notification__State nl_parse_notification_state(const char *name);
 json_t *nl_json_notify(const Nodelink__V1__Notify *notify);  // JSON null for NULL
 json_t *nl_json_notify_target(const Nodelink__V1__NotifyTargetRecord *record);
 json_t *nl_json_notification(const Nodelink__V1__Notification *n);
+json_t *nl_json_notify_target_set(const char *name,
+                                  const Nodelink__V1__SetNotifyTargetReply *reply);
 
 // Reads a target with its secrets into a request of nl_message_new. Accepts the output of
 // nl_json_notify_target, and ignores its read-only fields. NL_EINVAL with a message; NL_ENOMEM.

@@ -201,6 +201,31 @@ tests:
             exp_annotations: {summary: "nodelink: schedule backup has failed 3 times in a row"}
       - {eval_time: 7m, alertname: NodelinkScheduleKeepsFailing}
 
+  - name: a failing notification target is reported after a while, and a lost message at once
+    interval: 1m
+    input_series:
+      - {series: 'nodelink_notify_targets{job="nodelink",instance="n1",state="ok"}', values: '3x20'}
+      - {series: 'nodelink_notify_targets{job="nodelink",instance="n1",state="failing"}', values: '1x12 0x8'}
+      - {series: 'nodelink_notifications{job="nodelink",instance="n1",state="pending"}', values: '5x20'}
+      - {series: 'nodelink_notifications{job="nodelink",instance="n1",state="failed"}', values: '0x4 2x5 0x10'}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: NodelinkNotifyTargetFailing}
+      - eval_time: 11m
+        alertname: NodelinkNotifyTargetFailing
+        exp_alerts:
+          - exp_labels: {severity: warning, job: nodelink}
+            exp_annotations:
+              summary: "nodelink: deliveries to 1 notification target(s) are failing; see `nodelink notify list`"
+      - {eval_time: 14m, alertname: NodelinkNotifyTargetFailing}
+      - {eval_time: 3m, alertname: NodelinkNotificationsFailed}
+      - eval_time: 6m
+        alertname: NodelinkNotificationsFailed
+        exp_alerts:
+          - exp_labels: {severity: warning, job: nodelink}
+            exp_annotations:
+              summary: "nodelink: 2 notification(s) were given up; see `nodelink notify history --state failed`"
+      - {eval_time: 13m, alertname: NodelinkNotificationsFailed}
+
   - name: work that stays on hold is reported, until it is released
     interval: 1m
     input_series:

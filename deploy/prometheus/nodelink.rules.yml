@@ -53,6 +53,20 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: schedule {{ $labels.schedule }} has failed {{ $value }} times in a row"
 
+      # The delay hides a short outage of the receiver, which the retries cover.
+      - alert: NodelinkNotifyTargetFailing
+        expr: max by (job) (nodelink_notify_targets{state="failing"}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: deliveries to {{ $value }} notification target(s) are failing; see `nodelink notify list`"
+
+      - alert: NodelinkNotificationsFailed
+        expr: max by (job) (nodelink_notifications{state="failed"}) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: {{ $value }} notification(s) were given up; see `nodelink notify history --state failed`"
+
       # The delay leaves time to review the held work right after a restore.
       - alert: NodelinkWorkOnHold
         expr: max by (job) (nodelink_held) > 0

@@ -11,6 +11,7 @@
 #include "server/http/authenticate.h"
 #include "server/http/call.h"
 #include "server/http/input_stream.h"
+#include "server/http/notify.h"
 #include "server/http/openapi.h"
 #include "server/http/page.h"
 #include "server/http/sse.h"
@@ -59,6 +60,14 @@ static const struct nl_http_route routes[] = {
     {"POST", "/v1/schedules/{name}/pause", nl_http_schedules_pause, 0},
     {"POST", "/v1/schedules/{name}/resume", nl_http_schedules_resume, 0},
     {"POST", "/v1/schedules/{name}/run-now", nl_http_schedules_run_now, 0},
+    {"GET", "/v1/notify-targets", nl_http_targets_list, 0},
+    {"GET", "/v1/notify-targets/{name}", nl_http_targets_show, 0},
+    {"PUT", "/v1/notify-targets/{name}", nl_http_targets_set, 0},
+    {"DELETE", "/v1/notify-targets/{name}", nl_http_targets_remove, 0},
+    {"POST", "/v1/notify-targets/{name}/test", nl_http_targets_test, 0},
+    {"POST", "/v1/notify-targets/{name}/retry", nl_http_targets_retry, 0},
+    {"POST", "/v1/notify-targets/{name}/clear", nl_http_targets_clear, 0},
+    {"GET", "/v1/notifications", nl_http_notifications_list, 0},
     {"GET", "/v1/hold", nl_http_hold_list, 0},
     {"POST", "/v1/hold/release", nl_http_hold_release, 0},
     {"GET", "/v1/whoami", nl_http_whoami, 0},

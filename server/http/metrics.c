@@ -1,4 +1,5 @@
 #include "server/http/metrics.h"
+#include "cluster/state/notify.h"
 #include "common/proto/runs.h"
 
 #include "common/base/clock.h"
@@ -149,6 +150,20 @@ static void write_schedules(struct nl_server *server, struct nl_metrics *m) {
                      (double)nl_state_held(state, NULL, NULL));
 }
 
+static void write_notifications(struct nl_server *server, struct nl_metrics *m) {
+    const struct nl_notify_counts counts =
+        nl_state_notify_counts(nl_cluster_state(server->cluster));
+    nl_metrics_family(m, NL_METRICS_GAUGE, "nodelink_notify_targets",
+                      "Notification targets by state. failing: the latest attempt failed.");
+    nl_metrics_count(m, counts.targets - counts.targets_failing, "state", "ok", NULL);
+    nl_metrics_count(m, counts.targets_failing, "state", "failing", NULL);
+    nl_metrics_family(m, NL_METRICS_GAUGE, "nodelink_notifications",
+                      "Undelivered notifications by state. failed: given up, and neither retried "
+                      "nor cleared.");
+    nl_metrics_count(m, counts.pending, "state", "pending", NULL);
+    nl_metrics_count(m, counts.failed, "state", "failed", NULL);
+}
+
 static void write_changes(const struct nl_figures *f, struct nl_metrics *m) {
     nl_metrics_family(m, NL_METRICS_COUNTER, "nodelink_tasks_finished_total",
                       "Tasks in the cluster that finished while this node was up, by state.");
@@ -260,6 +275,7 @@ int nl_metrics_page(struct nl_server *server, struct nl_buf *out) {
     write_agents(server, &m);
     write_state(server, &m);
     write_schedules(server, &m);
+    write_notifications(server, &m);
     write_changes(&server->figures, &m);
     write_rejections(&server->figures, &m);
     write_queues(server, &m);

@@ -33,7 +33,7 @@ def people():
 # What a row allows, beside all to an administrator: viewers; operators of web servers on one; and
 # on another host.
 ANYBODY, READERS, OPERATORS = (1, 1, 1), (1, 1, 0), (0, 1, 0)
-SOMEWHERE, ADMINS = (0, 1, 1), (0, 0, 0)
+SOMEWHERE, VIEWERS, ADMINS = (0, 1, 1), (1, 0, 0), (0, 0, 0)
 
 
 def spec(agent, **fields):
@@ -72,7 +72,7 @@ METHODS = {
     "SetNotifyTarget": (ADMINS, lambda a, t: {"target": {"name": "none"}, "dry_run": True}),
     "ChangeNotifyTarget": (ADMINS, lambda a, t: {"name": "none", "verb": "TEST"}),
     "ListNotifyTargets": (ANYBODY, lambda a, t: {}),
-    "ListNotifications": ((1, 0, 0), lambda a, t: {}),
+    "ListNotifications": (VIEWERS, lambda a, t: {}),
     "GetAgent": (READERS, lambda a, t: {"agent_id": a}),
     "ListAgents": (ANYBODY, lambda a, t: {}),
     "CreateAgentToken": (ADMINS, lambda a, t: {"agent_id": "spare"}),
@@ -101,6 +101,7 @@ FILE = "files?path=/etc/hostname"
 NODE, DRY = {"raft_address": "localhost:1", "grpc_address": "localhost:2"}, "?dry-run=true"
 SCHEDULE, EACH_HOUR = "/v1/schedules/", {"every_ms": 3600000, "selection": "*",
                                          "spec": {"cmd": "true"}}
+TARGET = "/v1/notify-targets/none"
 ROUTES = {
     ("POST", "/v1/tasks"): (OPERATORS, lambda a, t: ("/v1/tasks", {"agent": a, "cmd": "true"})),
     ("GET", "/v1/tasks"): (ANYBODY, lambda a, t: ("/v1/tasks", None)),
@@ -137,6 +138,14 @@ ROUTES = {
         ANYBODY, lambda a, t: (f"{SCHEDULE}none/run-now", None),
     ),
     ("GET", "/v1/whoami"): (ANYBODY, lambda a, t: ("/v1/whoami?verb=admin", None)),
+    ("GET", "/v1/notify-targets"): (ANYBODY, lambda a, t: ("/v1/notify-targets", None)),
+    ("GET", "/v1/notify-targets/{name}"): (ANYBODY, lambda a, t: (TARGET, None)),
+    ("PUT", "/v1/notify-targets/{name}"): (ADMINS, lambda a, t: (TARGET + DRY, {"kind": "slack"})),
+    ("DELETE", "/v1/notify-targets/{name}"): (ADMINS, lambda a, t: (TARGET, None)),
+    ("POST", "/v1/notify-targets/{name}/test"): (ADMINS, lambda a, t: (f"{TARGET}/test", None)),
+    ("POST", "/v1/notify-targets/{name}/retry"): (ADMINS, lambda a, t: (f"{TARGET}/retry", None)),
+    ("POST", "/v1/notify-targets/{name}/clear"): (ADMINS, lambda a, t: (f"{TARGET}/clear", None)),
+    ("GET", "/v1/notifications"): (VIEWERS, lambda a, t: ("/v1/notifications", None)),
     ("GET", "/v1/hold"): (ADMINS, lambda a, t: ("/v1/hold", None)),
     ("POST", "/v1/hold/release"): (ADMINS, lambda a, t: ("/v1/hold/release", {})),
     ("GET", "/v1/audit"): (ADMINS, lambda a, t: ("/v1/audit?limit=1", None)),

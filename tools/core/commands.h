@@ -12,6 +12,8 @@
     DO(SCHEDULE_ADD) DO(SCHEDULE_LIST) DO(SCHEDULE_SHOW) DO(SCHEDULE_PAUSE) DO(SCHEDULE_RESUME) \
     DO(SCHEDULE_RUN_NOW) DO(SCHEDULE_REMOVE) \
     DO(JOB_SET) DO(JOB_LIST) DO(JOB_SHOW) DO(JOB_RUN) DO(JOB_REMOVE) \
+    DO(NOTIFY_ADD) DO(NOTIFY_LIST) DO(NOTIFY_SHOW) DO(NOTIFY_TEST) DO(NOTIFY_HISTORY) \
+    DO(NOTIFY_RETRY) DO(NOTIFY_CLEAR) DO(NOTIFY_REMOVE) \
     DO(SHELL) DO(ATTACH) \
     DO(SESSION_LIST) DO(SESSION_KILL) DO(SESSION_RECORDING) \
     DO(CP) DO(SSH) DO(FORWARD) DO(SSH_CONFIG) \
@@ -49,6 +51,7 @@
     {NULL, "failures", NULL}, \
     {NULL, "schedule", "Run commands at set times"}, \
     {NULL, "job", "Save commands under a name and run them"}, \
+    {NULL, "notify", "Report failures to Slack, a webhook or a job"}, \
     {"Work on a host", "shell", NULL}, \
     {NULL, "attach", NULL}, \
     {NULL, "session", "List, end and replay terminal sessions"}, \

@@ -161,6 +161,8 @@ static void offer_value(struct line *l) {
         offer_list(l, "", "cluster list");
     } else if (strcmp(name, "schedule") == 0) {
         offer_placeholder(l, "SCHEDULE");
+    } else if (strcmp(name, "notify") == 0) {
+        offer_list(l, "", "notify list");
     } else if (strcmp(name, "agent") == 0 && strcmp(value, "AGENTS") != 0) {
         offer_placeholder(l, "AGENT");
     } else if (strcmp(name, "state") == 0 && is_named(l, "task list")) {

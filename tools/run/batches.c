@@ -18,7 +18,7 @@
 bool nl_run_has_batches(const struct nl_run_options *o) {
     return o->batch != NULL || o->pause != NULL || o->stop_after != NULL || o->check != NULL ||
            o->verify != NULL || o->reboot || o->check_ms != 0 || o->verify_ms != 0 ||
-           o->reboot_ms != 0;
+           o->reboot_ms != 0 || o->notify.count > 0 || o->notify_no_recovery;
 }
 
 // ---- reading -----------------------------------------------------------------
@@ -146,6 +146,28 @@ static int read_verify(const struct nl_cli *cli, const struct nl_run_plan *of,
     return NL_EXIT_OK;
 }
 
+// An empty name removes the targets of a run that is retried.
+static int read_notify(const struct nl_cli *cli, const struct nl_run_plan *of,
+                       struct nl_run_batches *ret) {
+    const struct nl_run_options *o = of->options;
+    const Nodelink__V1__Notify *old = of->retried != NULL ? of->retried->plan->notify : NULL;
+    Nodelink__V1__Notify *notify = &ret->notify;
+    nodelink__v1__notify__init(notify);
+    if (o->notify.count == 0 && old != NULL) {
+        *notify = *old;
+    } else if (o->notify.count != 1 || o->notify.items[0][0] != '\0' || of->retried == NULL) {
+        notify->targets = (char **)(uintptr_t)o->notify.items;
+        notify->n_targets = o->notify.count;
+    }
+    notify->after = o->notify_after < UINT32_MAX ? (uint32_t)o->notify_after : UINT32_MAX;
+    notify->once = o->notify_once;
+    notify->no_recovery = notify->no_recovery || o->notify_no_recovery;
+    ret->plan.notify = notify->n_targets > 0 ? notify : NULL;
+    return notify->n_targets == 0 && (notify->after != 0 || notify->once || notify->no_recovery)
+               ? nl_cli_usage(cli, "--notify is missing; the other --notify-... flags need it")
+               : NL_EXIT_OK;
+}
+
 int nl_run_read_batches(const struct nl_cli *cli, const struct nl_run_plan *of,
                         struct nl_run_batches *ret) {
     const struct nl_run_options *o = of->options;
@@ -165,7 +187,8 @@ int nl_run_read_batches(const struct nl_cli *cli, const struct nl_run_plan *of,
         return nl_cli_usage(cli, "--stop-after %s: expected a number of failures such as 1 or 10%%",
                             o->stop_after);
     }
-    if (read_check(cli, of, ret) != NL_EXIT_OK || read_verify(cli, of, ret) != NL_EXIT_OK) {
+    if (read_check(cli, of, ret) != NL_EXIT_OK || read_verify(cli, of, ret) != NL_EXIT_OK ||
+        read_notify(cli, of, ret) != NL_EXIT_OK) {
         return NL_EXIT_USAGE;
     }
     if ((o->pause != NULL || (o->check != NULL && plan->check != NULL)) && plan->n_batches == 0) {
@@ -203,6 +226,18 @@ static void print_duration(FILE *out, const char *name, uint64_t ms) {
     nl_run_print_field(out, name, ms != 0 ? text : "");
 }
 
+static void print_notify(FILE *out, const Nodelink__V1__Notify *notify) {
+    for (size_t i = 0; i < notify->n_targets; i++) {
+        fprintf(out, "%-*s", i == 0 ? 14 : 0, i == 0 ? "notify" : ",");
+        nl_print_escaped(out, notify->targets[i], 0);
+    }
+    if (notify->after > 1) {
+        fprintf(out, "; after %" PRIu32 " failures in a row", notify->after);
+    }
+    fprintf(out, "%s%s\n", notify->once ? "; once" : "",
+            notify->no_recovery ? "; no recovery" : "");
+}
+
 void nl_run_print_plan(FILE *out, const Nodelink__V1__RunPlan *plan) {
     const Nodelink__V1__TaskSpec *spec = plan->spec;
     nl_run_print_field(out, "job", spec->job);
@@ -230,6 +265,9 @@ void nl_run_print_plan(FILE *out, const Nodelink__V1__RunPlan *plan) {
     if (plan->verify != NULL) {
         nl_run_print_field(out, "verify", plan->verify->cmd);
         print_duration(out, "verify within", nl_run_verify_ms(plan));
+    }
+    if (plan->notify != NULL) {
+        print_notify(out, plan->notify);
     }
 }
 

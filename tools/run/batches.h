@@ -11,6 +11,7 @@ enum { NL_RUN_BATCHES_MAX = 100 };
 struct nl_run_batches {
     Nodelink__V1__RunPlan plan;
     Nodelink__V1__TaskSpec check, verify;
+    Nodelink__V1__Notify notify;
     uint32_t sizes[NL_RUN_BATCHES_MAX];
 };
 // From the options of `of`; what they leave open is taken from the run that is retried, if any.

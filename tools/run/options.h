@@ -33,6 +33,10 @@ struct nl_run_options {
     const char *batch, *pause, *stop_after, *check, *check_on, *verify;
     uint64_t parallel, check_ms, verify_ms, reboot_ms;
     bool reboot;
+    // Notifications.
+    struct nl_arg_list notify;
+    uint64_t notify_after;
+    bool notify_once, notify_no_recovery;
     // Output of many agents.
     bool no_prefix, gather, diff;
     const char *output_dir;
@@ -138,10 +142,14 @@ struct nl_run_options {
     {"reboot", 0, NL_ARG_BOOL, NL_RUN_OPTION(reboot), NULL, NULL, \
      "The command reboots the host: wait until it is back. The default batch size is 1"}, \
     {"reboot-timeout", 0, NL_ARG_DURATION, NL_RUN_OPTION(reboot_ms), "DURATION", NULL, \
-     "Count a host as failed if it is not back after this long (default: 10m)"}
+     "Count a host as failed if it is not back after this long (default: 10m)"}, \
+    {"notify", 0, NL_ARG_LIST, NL_RUN_OPTION(notify), "NAME", NULL, \
+     "Report failures and recoveries to this target of 'nodelink notify list'"}, \
+    {"notify-no-recovery", 0, NL_ARG_BOOL, NL_RUN_OPTION(notify_no_recovery), NULL, NULL, \
+     "With --notify, report only failures"}
 #define NL_RUN_ROLLOUT_FLAGS \
     "batch", "pause", "stop-after", "check", "check-on", "check-timeout", "verify", \
-    "verify-timeout", "reboot", "reboot-timeout"
+    "verify-timeout", "reboot", "reboot-timeout", "notify", "notify-no-recovery"
 // clang-format on
 
 #endif

@@ -57,6 +57,10 @@ static const struct nl_arg ADD_ARGS[] = {
     NL_RUN_WAIT_UNTIL_LOST_ARG,
     NL_RUN_ATTEMPTS_ARG,
     NL_RUN_ROLLOUT_ARGS,
+    {"notify-after", 0, NL_ARG_U64, NL_RUN_OPTION(notify_after), "N", NULL,
+     "With --notify, report only after this many failures in a row (default: 1)"},
+    {"notify-once", 0, NL_ARG_BOOL, NL_RUN_OPTION(notify_once), NULL, NULL,
+     "With --notify, report no further failures until the schedule has recovered"},
     {"dry-run", 0, NL_ARG_BOOL, NL_RUN_OPTION(dry_run), NULL, NULL,
      "Print the next times and change nothing"},
     {0},
@@ -194,10 +198,10 @@ static int set(struct nl_cli *cli, Nodelink__V1__Schedule *schedule, bool dry_ru
 static int read_job(const struct nl_cli *cli, const struct options *o,
                     const struct nl_operands *operands, struct nl_run_plan *plan) {
     // What is said of the schedule; a job says the rest itself.
-    static const char *const OURS[] = {"cron",   "timezone", "every",   "at",
-                                       "missed", "overlap",  "label",   "all",
-                                       "job",    "param",    "dry-run", NL_RUN_ROLLOUT_FLAGS,
-                                       NULL};
+    static const char *const OURS[] = {
+        "cron", "timezone", "every", "at",      "missed",       "overlap",     "label",
+        "all",  "job",      "param", "dry-run", "notify-after", "notify-once", NL_RUN_ROLLOUT_FLAGS,
+        NULL};
     const char *bad = "", *other = nl_args_typed_beside(operands, OURS);
     if (operands->n_command > 0) {
         return nl_cli_usage(cli, "specify either --job or a command, not both");

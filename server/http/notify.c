@@ -1,0 +1,183 @@
+#include "server/http/notify.h"
+
+#include <stdio.h>
+
+#include "common/base/err.h"
+#include "common/json/notify.h"
+#include "common/proto/messages.h"
+#include "server/http/call.h"
+
+#define VERB(name) NODELINK__V1__NOTIFY_TARGET_CHANGE__VERB__##name
+
+typedef Nodelink__V1__ListNotifyTargetsReply Targets;
+typedef Nodelink__V1__ChangeNotifyTargetReply Changed;
+
+// ---- list, show --------------------------------------------------------------
+
+static void listed(struct nl_http_request *request, const ProtobufCMessage *message) {
+    const Targets *reply = (const void *)message;
+    json_t *targets = json_array();
+    for (size_t i = 0; i < reply->n_targets; i++) {
+        json_array_append_new(targets, nl_json_notify_target(reply->targets[i]));
+    }
+    nl_http_reply_json(request, 200, reply->header, json_pack("{s:o}", "targets", targets));
+}
+
+static void shown(struct nl_http_request *request, const ProtobufCMessage *message) {
+    const Targets *reply = (const void *)message;
+    nl_http_reply_json(request, 200, reply->header, nl_json_notify_target(reply->targets[0]));
+}
+
+static void list(struct nl_http_request *request, struct nl_server *server, const char *name,
+                 nl_http_render render) {
+    static const char *const known[] = {"min-index", "stale", NULL};
+    Nodelink__V1__ReadOptions read;
+    Nodelink__V1__ListNotifyTargetsRequest m = NODELINK__V1__LIST_NOTIFY_TARGETS_REQUEST__INIT;
+    m.read = &read;
+    m.name = nl_message_text(name);
+    if (nl_http_query_known(request, known) && nl_http_query_read(request, &read)) {
+        nl_http_call(request, server, "ListNotifyTargets", &m.base, render);
+    }
+}
+
+void nl_http_targets_list(struct nl_http_request *request, void *user) {
+    list(request, user, NULL, listed);
+}
+
+void nl_http_targets_show(struct nl_http_request *request, void *user) {
+    list(request, user, nl_http_request_param(request, 0), shown);
+}
+
+// ---- set ---------------------------------------------------------------------
+
+static void was_set(struct nl_http_request *request, const ProtobufCMessage *message) {
+    const Nodelink__V1__SetNotifyTargetReply *reply = (const void *)message;
+    nl_http_reply_json(request, 200, reply->header,
+                       nl_json_notify_target_set(nl_http_request_param(request, 0), reply));
+}
+
+// The parser's own message is left out, because it quotes the body, which contains secrets.
+static int take_body(struct nl_http_request *request, Nodelink__V1__SetNotifyTargetRequest *m,
+                     char *why, size_t why_size) {
+    json_error_t error = {.line = 1, .column = 1};
+    size_t len = 0;
+    const char *text = nl_http_request_body(request, &len);
+    json_t *body = len > 0 ? json_loadb(text, len, JSON_REJECT_DUPLICATES, &error) : NULL;
+    int rv = NL_EINVAL;
+    if (json_is_object(body)) {
+        rv = nl_json_take_notify_target(body, nl_http_request_param(request, 0), m, why, why_size);
+    } else if (body != NULL) {
+        snprintf(why, why_size, "the body is not a JSON object");
+    } else {
+        snprintf(why, why_size, "the body is not JSON: line %d, column %d", error.line,
+                 error.column);
+    }
+    json_decref(body);
+    return rv;
+}
+
+void nl_http_targets_set(struct nl_http_request *request, void *user) {
+    static const char *const known[] = {"dry-run", NULL};
+    char why[512] = "";
+    bool dry_run = false;
+    Nodelink__V1__SetNotifyTargetRequest *m =
+        (void *)nl_message_new(&nodelink__v1__set_notify_target_request__descriptor);
+    if (m == NULL) {
+        nl_http_no_memory(request);
+        return;
+    }
+    if (nl_http_query_known(request, known) && nl_http_query_bool(request, "dry-run", &dry_run) &&
+        nl_http_taken(request, take_body(request, m, why, sizeof why), why)) {
+        m->dry_run = dry_run;
+        nl_http_call(request, user, "SetNotifyTarget", &m->base, was_set);
+    }
+    protobuf_c_message_free_unpacked(&m->base, NULL);
+}
+
+// ---- change ------------------------------------------------------------------
+
+static void change(struct nl_http_request *request, struct nl_server *server,
+                   Nodelink__V1__NotifyTargetChange__Verb verb, nl_http_render render) {
+    static const char *const known[] = {NULL};
+    Nodelink__V1__ChangeNotifyTargetRequest m = NODELINK__V1__CHANGE_NOTIFY_TARGET_REQUEST__INIT;
+    m.name = nl_message_text(nl_http_request_param(request, 0));
+    m.verb = verb;
+    if (nl_http_query_known(request, known)) {
+        nl_http_call(request, server, "ChangeNotifyTarget", &m.base, render);
+    }
+}
+
+static void removed(struct nl_http_request *request, const ProtobufCMessage *message) {
+    const Changed *reply = (const void *)message;
+    const char *name = nl_http_request_param(request, 0);
+    if (!reply->existed) {
+        nl_http_fail(request, 404, "NOT_FOUND", "GET /v1/notify-targets lists the targets",
+                     "no notification target is called %s", name);
+        return;
+    }
+    nl_http_reply_json(request, 200, reply->header, json_pack("{s:s}", "name", name));
+}
+
+static void queued(struct nl_http_request *request, const ProtobufCMessage *message) {
+    const Changed *reply = (const void *)message;
+    nl_http_reply_json(
+        request, 202, reply->header,
+        json_pack("{s:s, s:s}", "name", nl_http_request_param(request, 0), "id", reply->id));
+}
+
+static void counted(struct nl_http_request *request, const ProtobufCMessage *message) {
+    const Changed *reply = (const void *)message;
+    nl_http_reply_json(request, 200, reply->header,
+                       json_pack("{s:s, s:I}", "name", nl_http_request_param(request, 0), "count",
+                                 (json_int_t)reply->count));
+}
+
+void nl_http_targets_remove(struct nl_http_request *request, void *user) {
+    change(request, user, VERB(REMOVE), removed);
+}
+
+void nl_http_targets_test(struct nl_http_request *request, void *user) {
+    change(request, user, VERB(TEST), queued);
+}
+
+void nl_http_targets_retry(struct nl_http_request *request, void *user) {
+    change(request, user, VERB(RETRY), counted);
+}
+
+void nl_http_targets_clear(struct nl_http_request *request, void *user) {
+    change(request, user, VERB(CLEAR), counted);
+}
+
+// ---- messages ----------------------------------------------------------------
+
+static void messages_listed(struct nl_http_request *request, const ProtobufCMessage *message) {
+    const Nodelink__V1__ListNotificationsReply *reply = (const void *)message;
+    json_t *messages = json_array();
+    for (size_t i = 0; i < reply->n_notifications; i++) {
+        json_array_append_new(messages, nl_json_notification(reply->notifications[i]));
+    }
+    nl_http_reply_json(
+        request, 200, reply->header,
+        json_pack("{s:o, s:I}", "notifications", messages, "total", (json_int_t)reply->total));
+}
+
+void nl_http_notifications_list(struct nl_http_request *request, void *user) {
+    static const char *const known[] = {"target",    "state", "id", "limit",
+                                        "min-index", "stale", NULL};
+    Nodelink__V1__ReadOptions read;
+    Nodelink__V1__ListNotificationsRequest m = NODELINK__V1__LIST_NOTIFICATIONS_REQUEST__INIT;
+    const char *state = nl_http_request_query(request, "state");
+    if (!nl_http_query_known(request, known) || !nl_http_query_read(request, &read) ||
+        !nl_http_query_limit(request, &m.limit)) {
+        return;
+    }
+    m.read = &read;
+    m.target = nl_message_text(nl_http_request_query(request, "target"));
+    m.id = nl_message_text(nl_http_request_query(request, "id"));
+    m.state = nl_parse_notification_state(nl_message_text(state));
+    if (state != NULL && m.state == 0) {
+        nl_http_refuse(request, "state: valid states are pending, delivered and failed");
+        return;
+    }
+    nl_http_call(request, user, "ListNotifications", &m.base, messages_listed);
+}
