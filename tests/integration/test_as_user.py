@@ -11,26 +11,29 @@ import grpc
 import pytest
 
 from harness import Cluster, alive, new_id, processes_with, stubs, wait_for
+from private_users import PrivateCluster, wrapper
 
-pytestmark = pytest.mark.skipif(
-    os.geteuid() != 0 or shutil.which("useradd") is None, reason="needs root and useradd")
+pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 
 
 @pytest.fixture(scope="module")
 def user():
-    """Somebody in groups, with a home of his own."""
-    name, home = f"nlt{os.getpid()}", tempfile.mkdtemp(prefix="nl-home-")
-    subprocess.run(["useradd", "-M", "-N", "-g", "daemon", "-G", "games,www-data", "-d", home,
-                    "-s", "/bin/bash", name], check=True)
-    os.chown(home, pwd.getpwnam(name).pw_uid, -1)
-    yield pwd.getpwnam(name)
-    subprocess.run(["userdel", name], check=False, stderr=subprocess.DEVNULL)
+    """A user with a home directory, known only to the agents of the cluster below."""
+    home = tempfile.mkdtemp(prefix="nl-home-")
+    uid = max(p.pw_uid for p in pwd.getpwall() if p.pw_uid < 60000) + 1000
+    os.chown(home, uid, -1)
+    yield pwd.struct_passwd(("nlt", "x", uid, grp.getgrnam("daemon").gr_gid, "", home, "/bin/bash"))
     shutil.rmtree(home)
 
 
 @pytest.fixture(scope="module")
-def c():
-    with Cluster(nodes=1, agents=2) as cluster:
+def c(user, tmp_path_factory):
+    passwd = "".join(":".join(map(str, p)) + "\n" for p in [*pwd.getpwall(), user])
+    joined = {"games": [user.pw_name], "www-data": [user.pw_name]}
+    group = "".join(f"{g.gr_name}:x:{g.gr_gid}:{','.join(g.gr_mem + joined.get(g.gr_name, []))}\n"
+                    for g in grp.getgrall())
+    program = wrapper(tmp_path_factory.mktemp("users"), passwd, group)
+    with PrivateCluster(program, agents=2) as cluster:
         yield cluster
 
 
@@ -240,3 +243,23 @@ def test_bad_requests(c):
         with pytest.raises(Exception) as e:
             c.control("n1").SubmitTask(m.SubmitTaskRequest(spec=dict(spec, agent_id="a1")))
         assert why in str(e.value)
+
+
+def test_the_users_of_a_test_stay_private_when_the_machine_replaces_its_own(tmp_path):
+    """The outer namespace stands for the machine, whose /etc/passwd is replaced meanwhile."""
+    for name in ("upper", "work", "inner"):
+        (tmp_path / name).mkdir()
+    inner = wrapper(tmp_path / "inner", "root:x:0:0::/private:/bin/sh\n")
+    script = f"""
+        set -e
+        mount -t tmpfs machine {tmp_path}/upper && cp -a /etc/. {tmp_path}/upper
+        mount --bind {tmp_path}/upper /etc
+        cd {tmp_path}/work && mkfifo mounted replaced
+        {inner} sh -c 'echo >mounted; cat replaced >/dev/null; getent passwd root' &
+        cat mounted >/dev/null
+        cp /etc/passwd /etc/passwd+ && mv /etc/passwd+ /etc/passwd
+        echo >replaced
+        wait"""
+    r = subprocess.run(["unshare", "--mount", "sh", "-c", script], capture_output=True, text=True,
+                       timeout=60)
+    assert r.stdout == "root:x:0:0::/private:/bin/sh\n", r.stderr

@@ -21,7 +21,8 @@ import tempfile
 
 import pytest
 
-from harness import ROOT, SLOW, Cluster
+from harness import ROOT, SLOW
+from private_users import PrivateCluster, wrapper
 
 SFTP_SERVER = pathlib.Path("/usr/lib/openssh/sftp-server")
 pytestmark = pytest.mark.skipif(
@@ -57,32 +58,16 @@ TARGETS += ["new", "new/", "www/new", "none/new", "w*", "old", "old/", "link-to-
 TARGETS += ["old", "link-to-old", "link-to-link", "www/f"]
 
 
-class PrivateCluster(Cluster):
-    def __init__(self, wrapper):
-        super().__init__(nodes=1, agents=1)
-        self.wrapper = wrapper
-
-    def local(self, *args, timeout=60):
-        if args[0] != "up":
-            return super().local(*args, timeout=timeout)
-        command = [self.wrapper, self.bin / "nodelink", "local", *args, "--dir", self.dir]
-        return subprocess.run(
-            command, env=self.env, capture_output=True, text=True, timeout=timeout * SLOW
-        )
-
-
 class World:
     """`local` and `home` are links to the file systems of the current case."""
 
     def __init__(self, base):
         self.base, self.local, self.home = base, base / "local", base / "home"
-        (base / "passwd").write_text(
-            f"root:x:0:0::{self.home}:/bin/sh\nalice:x:{ALICE}:{ALICE}::{self.home}/alice:/bin/sh\n"
-        )
-        self.wrapper = self.script(
-            "private",
-            f"HOME={self.home} exec unshare --mount sh -c "
-            f"""'mount --bind {base}/passwd /etc/passwd && exec "$@"' sh "$@\"""",
+        self.wrapper = wrapper(
+            base,
+            f"root:x:0:0::{self.home}:/bin/sh\n"
+            f"alice:x:{ALICE}:{ALICE}::{self.home}/alice:/bin/sh\n",
+            home=self.home,
         )
         self.server = self.script("server", f"cd {self.home} && exec {self.wrapper} {SFTP_SERVER}")
         self.cluster = PrivateCluster(self.wrapper)
