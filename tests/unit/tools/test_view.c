@@ -540,10 +540,14 @@ static void test_a_fleet(void **state) {
     f.tasks_terminal = 11;
     f.history_tasks_ms = 13;
     f.history_output_ms = 12;
+    f.notify_targets_failing = 14;
+    f.notifications_pending = 15;
+    f.notifications_failed = 16;
     expect_json(nl_json_fleet(&f),
                 "{'agents':{'total':1,'connected':2,'disconnected':3,'unreachable':4,'lost':5},"
                 "'tasks':{'total':6,'pending':7,'dispatched':8,'running':9,'unknown':10,"
-                "'terminal':11},'history':{'tasks_ms':13,'output_ms':12,'oldest_ms':null}}");
+                "'terminal':11},'history':{'tasks_ms':13,'output_ms':12,'oldest_ms':null},"
+                "'notifications':{'targets_failing':14,'pending':15,'failed':16}}");
 }
 
 static void test_names(void **state) {
