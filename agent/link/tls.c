@@ -85,8 +85,10 @@ static void after_work(uv_work_t *work, int status) {
     struct nl_link_tls_inquiry *inquiry = work->data;
     struct nl_tls_question *q = inquiry->q;
     if (status == 0 && q->found) {
-        nl_log(NL_LOG_ERROR, "link", "TLS connection to a server failed", "server", q->address,
-               "reason", q->answer.why, "next", q->answer.next, NULL);
+        nl_log(NL_LOG_ERROR, "link",
+               q->answer.is_proxy ? "connection through the proxy failed"
+                                  : "TLS connection to a server failed",
+               "server", q->address, "reason", q->answer.why, "next", q->answer.next, NULL);
     }
     free_question(q);
     inquiry->q = NULL;

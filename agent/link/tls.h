@@ -21,7 +21,7 @@ struct nl_link_tls_inquiry {
     struct nl_tls_question *q;  // of the one under way; owned
 };
 
-// Finds out whether TLS is why nothing came of a connection to `address`, and logs it. Nothing if
+// Finds out whether TLS or the proxy made a connection to `address` fail, and logs it. Nothing if
 // one is under way or was made lately. A zeroed inquiry is ready; the loop ends after it, within a
 // second.
 void nl_link_tls_inquire(struct nl_link_tls_inquiry *inquiry, uv_loop_t *loop,

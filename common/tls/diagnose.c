@@ -70,6 +70,7 @@ static bool connect_through_proxy(struct asking *a, const char *host, uint16_t p
     if (a->fd >= 0) {
         (void)fcntl(a->fd, F_SETFL, O_NONBLOCK);
     } else if (a->answer->why[0] != '\0') {
+        a->answer->is_proxy = true;
         found(a, "check the proxy setting, its password file and the proxy's access rules");
     }
     return a->fd >= 0;
@@ -306,6 +307,7 @@ bool nl_tls_diagnose(const struct nl_tls_diagnose *ask, struct nl_tls_diagnosis 
     struct asking a = {.ask = ask, .answer = ret, .fd = -1};
     char *host = NULL;
     uint16_t port = 0;
+    ret->is_proxy = false;
     if (nl_parse_address(ask->address, &host, &port) != NL_OK) {
         return false;
     }

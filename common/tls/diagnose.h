@@ -24,9 +24,10 @@ struct nl_tls_diagnose {
 struct nl_tls_diagnosis {
     char why[400];   // "its certificate expired on ...", where "it" is the peer
     char next[300];  // what to do
+    bool is_proxy;   // the HTTP proxy failed, so TLS was not tried
 };
 
-// Blocking, any thread. False: no TLS problem was found. SIGPIPE must be ignored.
+// Blocking, any thread. False: no problem with TLS or the proxy was found. SIGPIPE must be ignored.
 bool nl_tls_diagnose(const struct nl_tls_diagnose *ask, struct nl_tls_diagnosis *ret);
 
 #endif

@@ -6,7 +6,7 @@ import socket
 import subprocess
 
 import pytest
-from harness import SLOW, wait_for
+from harness import BIN, SLOW, wait_for
 from ports import free_ports
 from test_join import Host
 from test_join_certificates import cluster_in, expire, runs_a_task, shown
@@ -26,10 +26,11 @@ class Proxy:
         self.password.write_text(PASSWORD + "\n")
         self.start(allowed_port)
 
-    def start(self, allowed_port):
+    def start(self, allowed_port, password=PASSWORD):
         self.conf.write_text(
             f"Listen {PROXY_HOST}\nPort {self.port}\nConnectPort {allowed_port}\n"
-            f"BasicAuth alice {PASSWORD}\nMaxClients 100\nTimeout 600\nLogLevel Connect\n"
+            "MaxClients 100\nTimeout 600\nLogLevel Connect\n"
+            + (f"BasicAuth alice {password}\n" if password else "")
         )
         with open(self.log, "a") as log:
             self.process = subprocess.Popen(["tinyproxy", "-d", "-c", self.conf], stdout=log)
@@ -68,7 +69,7 @@ def host(cluster, tmp_path):
     cluster.nodelink("agent", "delete", "web-1", "--force")
 
 
-def client(cluster, proxy, *args, **variables):
+def client_env(cluster, proxy, **variables):
     env = {
         "NODELINK_ADDR": ",".join(map(cluster.address, HOSTS)),
         "NODELINK_CACERT": str(cluster.directory / "ca.pem"),
@@ -77,14 +78,31 @@ def client(cluster, proxy, *args, **variables):
         "NODELINK_PROXY_PASSWORD_FILE": str(proxy.password),
         "no_proxy": ",".join(HOSTS.values()),  # must not bypass the setting
     }
-    return run("nodelink", *args, env={**os.environ, **cluster.client_files, **env, **variables})
+    return {**os.environ, **cluster.client_files, **env, **variables}
 
 
-def test_a_host_joins_runs_renews_and_leaves(cluster, proxy, host):
+def client(cluster, proxy, *args, **variables):
+    return run("nodelink", *args, env=client_env(cluster, proxy, **variables))
+
+
+def connect(cluster, proxy, host):
     joined = host.join(cluster.token(), *proxy.flags())
     assert joined.returncode == 0, joined.stderr
     host.start()
     wait_for("a task", lambda: runs_a_task(cluster, "web-1"))
+
+
+def wait_for_proxy_error(host, cause):
+    def lines():
+        return (host.root / "log").read_text().splitlines()
+
+    wait_for(f"'{cause}' in the agent's log", lambda: any(
+        "connection through the proxy failed" in line and cause in line for line in lines()))
+    assert [line for line in lines() if "TLS connection" in line] == []
+
+
+def test_a_host_joins_runs_renews_and_leaves(cluster, proxy, host):
+    connect(cluster, proxy, host)
     got = client(cluster, proxy, "run", "web-1", "--", "sh", "-c", "seq 100000; env >&2")
     assert got.returncode == 0, got.stderr
     assert got.stdout == "".join(f"{n}\n" for n in range(1, 100001))
@@ -92,7 +110,7 @@ def test_a_host_joins_runs_renews_and_leaves(cluster, proxy, host):
     # Without the proxy, nothing falls back to a direct connection.
     proxy.stop()
     wait_for("the agent's loss", lambda: cluster.agents()["web-1"]["state"] != "connected")
-    wait_for("the reason", lambda: "is unreachable" in (host.root / "log").read_text())
+    wait_for_proxy_error(host, "is unreachable")
     for command in ("renew", "leave"):
         assert run("nodelink-agent", command, "--dir", host.root / "etc").returncode == 1
 
@@ -126,6 +144,59 @@ def test_errors_name_the_proxy(cluster, proxy, host, fault):
     assert got.returncode == 3 and expected in got.stderr, got.stderr
     got = host.join(cluster.token(), *proxy.flags())
     assert got.returncode == 1 and expected in got.stderr, got.stderr
+
+
+@pytest.mark.slow
+def test_the_password_changes_without_a_restart(cluster, proxy, host):
+    connect(cluster, proxy, host)
+    proxy.stop()
+    proxy.start(cluster.ports[7000], "changed")
+    wait_for_proxy_error(host, "requires a valid user and password")
+    proxy.password.write_text("changed\n")
+    wait_for("the agent's return", lambda: runs_a_task(cluster, "web-1"), 60)
+    assert host.agent.poll() is None
+
+
+def test_a_password_is_needed_only_if_the_proxy_asks_for_one(cluster, proxy):
+    anonymous = {"NODELINK_PROXY": proxy.url.replace("alice@", ""),
+                 "NODELINK_PROXY_PASSWORD_FILE": ""}
+    got = client(cluster, proxy, "whoami", "--timeout", "1s", **anonymous)
+    assert got.returncode == 3 and "requires a valid user and password" in got.stderr, got.stderr
+    proxy.stop()
+    proxy.start(cluster.ports[7000], password=None)
+    got = client(cluster, proxy, "whoami", **anonymous)
+    assert got.returncode == 0, got.stderr
+
+
+def test_a_missing_password_file_is_named(cluster, proxy, host):
+    proxy.password.unlink()
+    got = client(cluster, proxy, "whoami")
+    assert got.returncode == 2 and f"password file {proxy.password}" in got.stderr, got.stderr
+    got = host.join(cluster.token(), *proxy.flags())
+    assert got.returncode != 0 and f"password file {proxy.password}" in got.stderr, got.stderr
+
+
+@pytest.mark.slow
+def test_a_stream_survives_the_death_of_the_node_behind_the_proxy(cluster, proxy, host):
+    """The client and the agent both use that node, and both reach it through the proxy."""
+    connect(cluster, proxy, host)
+    node, data = cluster.agents()["web-1"]["node"], os.urandom(2 << 20)
+    addresses = ",".join(map(cluster.address, sorted(HOSTS, key=lambda name: name != node)))
+    with subprocess.Popen([BIN / "nodelink", "run", "-i", "web-1", "--", "cat"], bufsize=0,
+                          env=client_env(cluster, proxy, NODELINK_ADDR=addresses),
+                          stdin=subprocess.PIPE, stdout=subprocess.PIPE) as cat:
+        cat.stdin.write(b"1")
+        assert cat.stdout.read(1) == b"1"
+        cluster.kill(node)
+        try:
+            assert cat.communicate(data, timeout=120 * SLOW)[0] == data
+            agent = cluster.agents()["web-1"]
+        finally:
+            cluster.start(node)
+    assert cat.returncode == 0 and agent["node"] not in (node, None)
+    assert cluster.nodelink("status", "--wait", "healthy", "--timeout", "90s").returncode == 0
+    proxy.stop()
+    wait_for("the agent's loss", lambda: cluster.agents()["web-1"]["state"] != "connected")
 
 
 @pytest.mark.slow

@@ -26,7 +26,8 @@ static bool ask(const struct nl_client_target *target, const char *address,
     if (!nl_tls_diagnose(&question, &answer)) {
         return false;
     }
-    error->unverified = true;
+    error->unverified = !answer.is_proxy;
+    error->proxy_failed = answer.is_proxy;
     snprintf(error->text, sizeof error->text, "can't connect to %s: %s", address, answer.why);
     snprintf(error->next, sizeof error->next, "%s", answer.next);
     return true;

@@ -1,4 +1,4 @@
-// Adds a TLS diagnosis to the error when no node could be reached.
+// Adds a diagnosis of TLS and the proxy to the error when no node could be reached.
 #ifndef NODELINK_TOOLS_CLIENT_TLS_REASON_H
 #define NODELINK_TOOLS_CLIENT_TLS_REASON_H
 
