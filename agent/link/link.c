@@ -12,6 +12,7 @@
 
 #include "agent/link/core/core.h"
 #include "agent/link/core/subs.h"
+#include "agent/link/facts.h"
 #include "agent/link/http.h"
 #include "agent/link/output.h"
 #include "agent/link/renewal.h"
@@ -52,6 +53,7 @@ struct link {
     char **supervisor_args;
     struct utsname os;
     char os_text[200];
+    struct nl_link_facts facts;
     char boot_id[40];
 
     struct nl_link_dir dir;
@@ -213,6 +215,7 @@ static void answer_closed(struct answers *a, uint64_t call, int code) {
 static void do_connect(struct link *l, const struct nl_link_action *action, struct answers *a) {
     int code = 0;
     (void)NL_FAILPOINT("link.start.connect");
+    nl_link_facts_collect(&l->facts);  // the clock, the hardware or the system may have changed
     int rv = nl_link_streams_connect(&l->streams, action->call, action->address, &code,
                                      a->texts[a->count], sizeof a->texts[0]);
     if (rv != NL_OK) {
@@ -633,6 +636,7 @@ static struct nl_link_core_options core_options(struct link *l) {
         .hostname = l->os.nodename,
         .os = l->os_text,
         .host_boot_id = l->boot_id,
+        .facts = &l->facts.message,
         .pid = getpid(),
         .capacity = capacity_of(s),
         .labels = {s->labels.items, s->labels.count},

@@ -21,6 +21,8 @@ static int forget(struct nl_state *state, struct nl_agent *agent, uint32_t rules
     nl_release(state, agent->all_labels);
     agent->set_labels = agent->all_labels = NULL;
     agent->n_set_labels = agent->n_all_labels = 0;
+    nl_release(state, agent->facts);
+    agent->facts = NULL;
     memset(agent->token_sha256, 0, sizeof agent->token_sha256);
     agent->tokens = 0;
     agent->connection = NL_AGENT_DELETED;

@@ -239,6 +239,7 @@ static int replace_texts(struct nl_state *state, struct nl_agent *agent,
     }
     if (rv == NL_OK && nl_state_is_safe(state)) {
         rv = nl_text_replace(state, &agent->host_boot_id, m->host_boot_id);
+        rv = rv == NL_OK ? nl_agent_set_facts(state, agent, m->facts) : rv;
     }
     return rv == NL_OK ? nl_text_replace(state, &agent->disconnect_reason, NULL) : rv;
 }

@@ -4,6 +4,7 @@
 #include <stddef.h>
 
 #include "common/base/text.h"
+#include "common/json/facts.h"
 #include "common/json/fields.h"
 #include "common/json/view.h"
 #include "common/proto/labels.h"
@@ -91,6 +92,17 @@ static void print_label_sources(FILE *out, const char *label, const void *record
     }
 }
 
+static json_t *facts(const void *record) {
+    const Agent *agent = record;
+    return nl_json_facts(agent->facts);
+}
+
+static void print_facts(FILE *out, const char *label, const void *record) {
+    const Agent *agent = record;
+    (void)label;
+    nl_facts_print(out, agent->facts);
+}
+
 static void print_capacity(FILE *out, const char *label, const void *record) {
     const Agent *agent = record;
     if (agent->capacity > 0) {
@@ -158,6 +170,7 @@ const struct nl_field nl_agent_fields[] = {
          "\"address\"]}}",
      .label = "shared", .print = print_shared},
     {"version", NL_FIELD_TEXT, AT(version), .label = "version"},
+    {"facts", .value = facts, .schema = NL_SCHEMA_FACTS, .label = "os", .print = print_facts},
     {"labels", .value = labels, .schema = NL_SCHEMA_LABELS, .label = "labels",
      .print = print_labels},
     {"label_sources", .value = label_sources,

@@ -6,6 +6,7 @@
 
 #include "common/base/err.h"
 #include "common/base/text.h"
+#include "common/selector/fact.h"
 #include "common/selector/pattern.h"
 
 // What a term does: a plain one adds, '&' keeps only what fits, '!' leaves out.
@@ -29,9 +30,11 @@ struct wild {
     bool seen;
 };
 
+// A label, or a term about a host fact. Terms with the same mode and key are alternatives.
 struct label {
-    char *key;          // owned
-    const char *value;  // in the same memory
+    char *key;                  // owned
+    const char *value;          // in the same memory
+    struct nl_fact_term *fact;  // owned; NULL: it is a label
     enum mode mode;
     bool seen;
     bool given_apart;  // by nl_selector_narrow, not in a text
@@ -60,7 +63,7 @@ struct nl_selector {
     size_t terms;                  // so far
     size_t keep_terms, last_keep;  // with '&', of names: how many, and the last one
     bool everybody, sorted;
-    bool is_group;
+    bool is_group, uses_facts;
     struct nl_buf texts, limits;  // as they were given, each with its NUL
     struct finder given, kept;
 };
@@ -79,6 +82,7 @@ void nl_selector_free(struct nl_selector *c) {
     }
     for (size_t i = 0; i < c->n_labels; i++) {
         free(c->labels[i].key);
+        free(c->labels[i].fact);
     }
     for (size_t i = 0; i < c->n_groups; i++) {
         nl_selector_free(c->groups[i].choose);
@@ -95,7 +99,7 @@ void nl_selector_free(struct nl_selector *c) {
 }
 
 bool nl_selector_is_expression(const char *text) {
-    return text[strcspn(text, ",!&@=*?[")] != '\0';
+    return text[strcspn(text, ",!&@=*?[")] != '\0' || nl_fact_is_term(text, strlen(text));
 }
 
 // ---- reading ---------------------------------------------------------------
@@ -215,10 +219,41 @@ static int read_label(struct nl_selector *c, const struct term *t,
                  (int)key_len - 1, text, (int)(t->len - key_len), text + key_len);
         return wrong(error, t->at + key_len - 1, error->text);
     }
+    if (key_len > 1 && key_len <= KEY_MAX && strchr("<>", key[key_len - 1]) != NULL) {
+        return wrong(error, t->at + key_len - 1,
+                     "only host facts can be compared; their names start with a dot: .cpus>=8");
+    }
     if (key_len > KEY_MAX || !nl_text_label_ok(key, "")) {
         return wrong(error, t->at, "invalid label key; expected KEY=VALUE");
     }
     return has_room(c, t->at, error) ? add_label(c, text, t->len, t->mode) : NL_EINVAL;
+}
+
+// The key of a term with = is the fact's name. A comparison has its whole text as its key, because
+// it is no alternative to any other term: ".cpus>=4,.cpus<=8" is a range.
+static int read_fact(struct nl_selector *c, const struct term *t, struct nl_selector_error *error) {
+    struct nl_fact_term term;
+    char key[2 * NL_FACT_TEXT_MAX];
+    if (nl_fact_parse(t->text + t->at, t->len, &term, error->text, sizeof error->text) != NL_OK) {
+        return wrong(error, t->at, error->text);
+    }
+    if (!has_room(c, t->at, error)) {
+        return NL_EINVAL;
+    }
+    nl_fact_format(&term, key, sizeof key);
+    if (term.accepts == NL_FACT_EQUAL) {
+        key[strcspn(key, "=")] = '\0';
+    }
+    struct label *label = add_slow((void **)&c->labels, &c->n_labels, sizeof *label);
+    if (label == NULL || (label->key = strdup(key)) == NULL ||
+        (label->fact = malloc(sizeof term)) == NULL) {
+        return NL_ENOMEM;
+    }
+    *label->fact = term;
+    label->mode = t->mode;
+    c->sorted = false;
+    c->uses_facts = true;
+    return NL_OK;
 }
 
 static int read_id(struct nl_selector *c, const struct term *t, struct nl_selector_error *error) {
@@ -302,6 +337,7 @@ static int add_group(struct nl_selector *c, const struct term *t, const char *te
     group->kept = kept;
     nl_selector_inside_group(group->choose);
     int rv = *text != '\0' ? nl_selector_add(group->choose, text, error) : NL_OK;
+    c->uses_facts = c->uses_facts || group->choose->uses_facts;
     if (rv == NL_EINVAL) {
         char why[sizeof error->text];
         snprintf(why, sizeof why, "%s", error->text);
@@ -348,6 +384,9 @@ static int read_term(struct nl_selector *c, struct term *t, struct nl_selector_e
         return read_group(c, t, error);
     }
     c->terms++;
+    if (nl_fact_is_term(t->text + t->at, t->len)) {
+        return read_fact(c, t, error);
+    }
     return memchr(t->text + t->at, '=', t->len) != NULL ? read_label(c, t, error)
                                                         : read_id(c, t, error);
 }
@@ -409,6 +448,10 @@ bool nl_selector_adds(const struct nl_selector *c) {
         adds = c->groups[i].mode == ADD;
     }
     return adds;
+}
+
+bool nl_selector_uses_facts(const struct nl_selector *c) {
+    return c->uses_facts;
 }
 
 // ---- asking ----------------------------------------------------------------
@@ -486,17 +529,34 @@ static bool has_label(const struct nl_selector_agent *agent, const struct label 
     return false;
 }
 
+// How terms about the facts of an agent that has none are answered: so that the agent is left out
+// if possible, or so that it is selected if possible.
+enum guess { AGAINST, IN_FAVOR };
+
+static enum guess guess_for(enum mode mode, enum guess guess) {
+    return (mode == DROP) == (guess == AGAINST) ? IN_FAVOR : AGAINST;
+}
+
+static bool ask_label(struct label *label, const struct nl_selector_agent *agent,
+                      enum guess guess) {
+    if (label->fact != NULL && agent->facts == NULL) {
+        return guess_for(label->mode, guess) == IN_FAVOR;
+    }
+    bool fits = label->fact != NULL ? nl_fact_matches(label->fact, agent->facts, agent->now_ms)
+                                    : has_label(agent, label);
+    label->seen = label->seen || fits;
+    return fits;
+}
+
 // They are sorted by mode and key: of each key one has to fit.
 static void ask_labels(struct nl_selector *c, const struct nl_selector_agent *agent,
-                       struct opinion *o) {
+                       enum guess guess, struct opinion *o) {
     bool any = false, all = true;
     for (size_t i = 0, end; i < c->n_labels; i = end) {
         const struct label *first = &c->labels[i];
         bool one = false;
         for (end = i; end < c->n_labels && compare_labels(first, &c->labels[end]) == 0; end++) {
-            bool fits = has_label(agent, &c->labels[end]);
-            c->labels[end].seen = c->labels[end].seen || fits;
-            one = one || fits;
+            one = ask_label(&c->labels[end], agent, guess) || one;
         }
         if (first->mode == ADD) {
             any = true;
@@ -508,7 +568,7 @@ static void ask_labels(struct nl_selector *c, const struct nl_selector_agent *ag
     say(o, ADD, any && all && !agent->retired);
 }
 
-bool nl_selector_takes(struct nl_selector *c, const struct nl_selector_agent *agent) {
+static bool takes(struct nl_selector *c, const struct nl_selector_agent *agent, enum guess guess) {
     struct opinion o = {.added = c->everybody && !agent->retired};
     ask_names(c, agent->id, &o);  // also sorts the labels
     for (size_t i = 0; i < c->n_wilds; i++) {
@@ -517,13 +577,26 @@ bool nl_selector_takes(struct nl_selector *c, const struct nl_selector_agent *ag
         wild->seen = wild->seen || fits;
         say(&o, wild->mode, fits && (wild->mode != ADD || !agent->retired));
     }
-    ask_labels(c, agent, &o);
+    ask_labels(c, agent, guess, &o);
     for (size_t i = 0; i < c->n_groups; i++) {
-        bool fits = nl_selector_takes(c->groups[i].choose, agent);
-        c->groups[i].seen = c->groups[i].seen || fits;
-        say(&o, c->groups[i].mode, fits);
+        struct group *group = &c->groups[i];
+        bool fits = takes(group->choose, agent, AGAINST);
+        group->seen = group->seen || fits;
+        if (!fits && guess_for(group->mode, guess) == IN_FAVOR) {
+            fits = nl_selector_lacks_facts(group->choose, agent);
+        }
+        say(&o, group->mode, fits);
     }
     return o.added && !o.dropped && !o.unkept && o.kept == c->keep_terms;
+}
+
+bool nl_selector_takes(struct nl_selector *c, const struct nl_selector_agent *agent) {
+    return takes(c, agent, AGAINST);
+}
+
+bool nl_selector_lacks_facts(struct nl_selector *c, const struct nl_selector_agent *agent) {
+    return c->uses_facts && agent->facts == NULL && takes(c, agent, IN_FAVOR) &&
+           !takes(c, agent, AGAINST);
 }
 
 // ---- what nobody has -------------------------------------------------------
@@ -562,7 +635,11 @@ bool nl_selector_idle(const struct nl_selector *c, size_t *state, char *out, siz
         }
         if (i >= labels && i < groups && !c->labels[i - labels].seen) {
             const struct label *label = &c->labels[i - labels];
-            snprintf(out, size, "%s=%s", label->key, label->value);
+            if (label->fact != NULL) {
+                nl_fact_format(label->fact, out, size);
+            } else {
+                snprintf(out, size, "%s=%s", label->key, label->value);
+            }
             return true;
         }
         if (i >= groups && !c->groups[i - groups].seen) {
@@ -717,7 +794,8 @@ static bool is_named(struct nl_selector *c, const char *id) {
 
 bool nl_selector_needs(struct nl_selector *c, const struct nl_selector_agent *agent) {
     size_t seen = count_seen(c);
-    return nl_selector_takes(c, agent) || count_seen(c) != seen || is_named(c, agent->id);
+    return nl_selector_takes(c, agent) || count_seen(c) != seen || is_named(c, agent->id) ||
+           nl_selector_lacks_facts(c, agent);
 }
 
 bool nl_selector_only_names(const struct nl_selector *c) {

@@ -6,6 +6,9 @@
 // with the same key are alternatives, and every key must match; the same holds for "&" labels.
 // "@NAME" stands for the agents of a group, whose own selector cannot contain groups.
 //
+// A term about a host fact (fact.h) combines like a label, except that every plain or "&" term with
+// < or > must match. An agent without facts is selected only if its facts could not change that.
+//
 // Call nl_selector_takes once for each agent. After that, the selector also knows which names match
 // no agent. Not thread-safe.
 #ifndef NODELINK_COMMON_SELECTOR_SELECTOR_H
@@ -19,7 +22,7 @@
 
 enum {
     NL_SELECTOR_NAMES_MAX = 100000,  // total names that ranges expand to
-    NL_SELECTOR_TERMS_MAX = 200,     // wildcard and label terms
+    NL_SELECTOR_TERMS_MAX = 200,     // wildcard, label, fact and group terms
 };
 
 struct nl_selector;
@@ -33,7 +36,9 @@ struct nl_selector_agent {
     const char *id;
     Nodelink__V1__Label *const *labels;
     size_t n_labels;
-    bool retired;  // out of service: matches only its exact name
+    bool retired;                          // out of service: matches only its exact name
+    const Nodelink__V1__HostFacts *facts;  // NULL: not known
+    uint64_t now_ms;                       // wall clock, for its uptime
 };
 
 // Whether the text is a selector rather than a single id.
@@ -62,13 +67,17 @@ int nl_selector_narrow(struct nl_selector *c, const char *key, const char *value
 void nl_selector_everybody(struct nl_selector *c);
 // Whether any term adds agents. Without one, the selector matches nothing.
 bool nl_selector_adds(const struct nl_selector *c);
+// Whether any term, also inside a group, is about a host fact.
+bool nl_selector_uses_facts(const struct nl_selector *c);
 
 // Whether the agent matches.
 bool nl_selector_takes(struct nl_selector *c, const struct nl_selector_agent *agent);
+// Whether the agent does not match only because its facts are not known.
+bool nl_selector_lacks_facts(struct nl_selector *c, const struct nl_selector_agent *agent);
 
 // Call after testing all agents. Returns how many names matched no agent, and one of them.
 size_t nl_selector_unknown(struct nl_selector *c, const char **ret_name);
-// Iterates over the patterns and labels that matched no agent. *state starts at 0. False: done.
+// Iterates over the terms that matched no agent, except names. *state starts at 0. False: done.
 bool nl_selector_idle(const struct nl_selector *c, size_t *state, char *out, size_t size);
 
 // A client can send its selector to a node, which then lists only the agents that matter for it.
@@ -78,8 +87,8 @@ bool nl_selector_idle(const struct nl_selector *c, size_t *state, char *out, siz
 Nodelink__V1__Selector *nl_selector_export(const struct nl_selector *c);
 // NULL: it is invalid or too large, or there is no memory.
 struct nl_selector *nl_selector_import(const Nodelink__V1__Selector *message);
-// As nl_selector_takes, but also true for an agent without which nl_selector_unknown or
-// nl_selector_idle could give another answer.
+// As nl_selector_takes, but also true for an agent that lacks facts, or without which
+// nl_selector_unknown or nl_selector_idle could give another answer.
 bool nl_selector_needs(struct nl_selector *c, const struct nl_selector_agent *agent);
 // Whether nl_selector_needs can be true only for the ids that nl_selector_next_name gives.
 bool nl_selector_only_names(const struct nl_selector *c);

@@ -42,18 +42,28 @@ static void append_needed(struct nl_selector *c, const struct nl_selector_agent 
 bool nl_selector_trusts(struct nl_selector *c, const struct nl_selector_agent *agent,
                         Nodelink__V1__Label *const *assigned, size_t n_assigned, const char *what,
                         char why[NL_SELECTOR_TRUST_WHY]) {
-    struct nl_selector_agent trusted = *agent;
+    struct nl_selector_agent labelled = *agent;
+    labelled.facts = NULL;
+    struct nl_selector_agent trusted = labelled;
     trusted.labels = assigned;
     trusted.n_labels = n_assigned;
     if (nl_selector_takes(c, &trusted)) {
         return true;
+    }
+    if (!nl_selector_takes(c, &labelled)) {
+        snprintf(why, NL_SELECTOR_TRUST_WHY,
+                 "agent %s matches only by host facts, which it reports itself, and %s need labels "
+                 "that the cluster assigned. Select agents by name, or have an administrator label "
+                 "those that you trust: nodelink agent label AGENTS KEY=VALUE",
+                 agent->id, what);
+        return false;
     }
     snprintf(why, NL_SELECTOR_TRUST_WHY,
              "agent %s matches only by labels that it declares itself, and %s need labels that "
              "the cluster assigned. Exclude the agent, or if you trust it, have an administrator "
              "run: nodelink agent label %s",
              agent->id, what, agent->id);
-    append_needed(c, agent, assigned, n_assigned, why);
+    append_needed(c, &labelled, assigned, n_assigned, why);
     nl_text_utf8_mend(why);  // where it was cut
     return false;
 }

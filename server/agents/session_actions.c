@@ -247,6 +247,7 @@ static bool next_register(struct nl_session_core *core, const struct nl_state *s
         r->tasks = hello->tasks;
         r->next_epoch = next_epoch(core, state);
         r->host_boot_id = hello->host_boot_id;
+        r->facts = hello->facts;
         r->sealing_certificate = hello->sealing_certificate;
     }
     a->command.body_case = NODELINK__V1__COMMAND__BODY_AGENT_REGISTER;

@@ -4,6 +4,7 @@
 #include "common/base/err.h"
 #include "common/base/failpoint.h"
 #include "common/base/text.h"
+#include "common/proto/facts.h"
 #include "common/proto/labels.h"
 #include "common/proto/messages.h"
 #include "common/proto/task_features.h"
@@ -46,6 +47,9 @@ static bool hello_ok(struct nl_session_core *core, const Nodelink__V1__Hello *he
     if (!nl_labels_ok(hello->labels, hello->n_labels, SESSION_LABELS_MAX)) {
         return malformed(core, "labels of Hello");
     }
+    if (!nl_facts_ok(hello->facts)) {
+        return malformed(core, "a host fact in Hello is too large");
+    }
     return refs_ok(core, hello);
 }
 
@@ -66,6 +70,7 @@ static void on_hello(struct nl_session_core *core, const Nodelink__V1__TaskRespo
     core->features = nl_task_agent_features(frame->hello);
     core->takes_secrets = frame->hello->sealing_certificate[0] != '\0';
     core->has_boot_id = frame->hello->host_boot_id[0] != '\0';
+    core->has_facts = frame->hello->facts != NULL;
     core->register_due = true;
     core->state = NL_SESSION_REGISTERING;
 }

@@ -47,6 +47,7 @@ void nl_control_fill_agent(const struct nl_server *server, const struct nl_agent
     ret->tasks_running = nl_state_agent_running(state, agent);
     ret->address = nl_message_text(agent->address);
     ret->hostname = nl_message_text(agent->hostname);
+    ret->facts = agent->facts;
     ret->has_token = agent->tokens > 0;
     ret->n_shared_by =
         nl_sharing_hosts(server->sharing, nl_clock_mono_ms(), agent->id, &ret->shared_by);

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "common/base/clock.h"
 #include "common/base/err.h"
 
 static const char *find_group(void *user, const char *name) {
@@ -10,8 +11,8 @@ static const char *find_group(void *user, const char *name) {
     return group != NULL ? group->selection : NULL;
 }
 
-static int read_text(struct nl_selector *choose, const char *text, struct nl_selector **ret,
-                     char *error, size_t error_size) {
+static int read_text(struct nl_selector *choose, const char *text, bool has_facts,
+                     struct nl_selector **ret, char *error, size_t error_size) {
     struct nl_selector_error why;
     int rv = choose == NULL ? NL_ENOMEM : nl_selector_add(choose, text, &why);
     if (rv == NL_EINVAL) {
@@ -22,6 +23,12 @@ static int read_text(struct nl_selector *choose, const char *text, struct nl_sel
             error, error_size,
             "agents '%.200s': the selector only excludes agents; add a term that includes some",
             text);
+        rv = NL_EINVAL;
+    } else if (rv == NL_OK && nl_selector_uses_facts(choose) && !has_facts) {
+        snprintf(error, error_size,
+                 "agents '%.200s': some nodes are too old to select by host facts; upgrade all "
+                 "nodes first",
+                 text);
         rv = NL_EINVAL;
     }
     if (rv != NL_OK) {
@@ -38,7 +45,7 @@ int nl_selection_read(const struct nl_state *state, const char *text, struct nl_
     if (choose != NULL) {
         nl_selector_kept_groups(choose, find_group, (void *)(uintptr_t)state);
     }
-    return read_text(choose, text, ret, error, error_size);
+    return read_text(choose, text, nl_state_is_safe(state), ret, error, error_size);
 }
 
 int nl_selection_of_group(const char *text, struct nl_selector **ret, char *error,
@@ -47,22 +54,25 @@ int nl_selection_of_group(const char *text, struct nl_selector **ret, char *erro
     if (choose != NULL) {
         nl_selector_inside_group(choose);
     }
-    return read_text(choose, text, ret, error, error_size);
+    return read_text(choose, text, true, ret, error, error_size);
 }
 
-static struct nl_selector_agent describe(const struct nl_agent *agent) {
-    struct nl_selector_agent asked = {.id = agent->id, .retired = agent->tokens == 0};
+static struct nl_selector_agent describe(const struct nl_selector *selector,
+                                         const struct nl_agent *agent) {
+    struct nl_selector_agent asked = {
+        .id = agent->id, .retired = agent->tokens == 0, .facts = agent->facts};
+    asked.now_ms = nl_selector_uses_facts(selector) ? nl_clock_wall_ms() : 0;
     asked.labels = nl_agent_labels(agent, &asked.n_labels);
     return asked;
 }
 
 bool nl_selection_takes(struct nl_selector *choose, const struct nl_agent *agent) {
-    const struct nl_selector_agent asked = describe(agent);
+    const struct nl_selector_agent asked = describe(choose, agent);
     return nl_selector_takes(choose, &asked);
 }
 
 bool nl_selection_needs(struct nl_selector *selector, const struct nl_agent *agent) {
-    const struct nl_selector_agent asked = describe(agent);
+    const struct nl_selector_agent asked = describe(selector, agent);
     return nl_selector_needs(selector, &asked);
 }
 
@@ -73,7 +83,7 @@ bool nl_selection_trusts(const struct nl_state *state, const struct nl_who *who,
         (spec->secrets == NULL && !nl_access_only_as_job(state, who, agent->id, spec))) {
         return true;
     }
-    const struct nl_selector_agent asked = describe(agent);
+    const struct nl_selector_agent asked = describe(choose, agent);
     return nl_selector_trusts(choose, &asked, agent->set_labels, agent->n_set_labels,
                               spec->secrets != NULL ? "secrets" : "jobs under a job-only role",
                               why);

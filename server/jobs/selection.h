@@ -1,4 +1,5 @@
-// Evaluates selectors (common/selector) against the cluster's groups, agents and jobs. Pure.
+// Evaluates selectors (common/selector) against the cluster's groups, agents and jobs. It reads the
+// wall clock for an agent's uptime, and is otherwise pure.
 #ifndef NODELINK_SERVER_JOBS_SELECTION_H
 #define NODELINK_SERVER_JOBS_SELECTION_H
 

@@ -36,6 +36,11 @@ static void ask(const char *text) {
     Nodelink__V1__Label label = NODELINK__V1__LABEL__INIT, *labels[] = {&label};
     label.key = (char *)(uintptr_t) "role";
     label.value = (char *)(uintptr_t) "web";
+    Nodelink__V1__HostFacts facts = NODELINK__V1__HOST_FACTS__INIT;
+    facts.os = (char *)(uintptr_t) "debian";
+    facts.kernel = (char *)(uintptr_t) "6.1.0-018-amd64";
+    facts.cpus = 8;
+    facts.memory_bytes = facts.boot_ms = 1000;
     struct nl_selector *c = read_text(text);
     char idle[64];
     size_t state = 0;
@@ -44,10 +49,15 @@ static void ask(const char *text) {
         return;
     }
     for (size_t i = 0; i < sizeof ids / sizeof ids[0]; i++) {
-        struct nl_selector_agent agent = {ids[i], labels, i % 2, i == 3};
+        struct nl_selector_agent agent = {ids[i], labels, i % 2, i == 3, i < 2 ? &facts : NULL,
+                                          5000};
         bool taken = nl_selector_takes(c, &agent);
         require(!taken || nl_selector_adds(c));
         require(taken == nl_selector_takes(c, &agent));
+        // Hiding its facts never gets an agent selected.
+        agent.facts = NULL;
+        require(taken || !nl_selector_takes(c, &agent));
+        require(!taken || nl_selector_takes(c, &agent) || nl_selector_lacks_facts(c, &agent));
     }
     require((nl_selector_unknown(c, &unknown) == 0) == (unknown == NULL));
     while (nl_selector_idle(c, &state, idle, sizeof idle)) {

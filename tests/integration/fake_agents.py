@@ -133,6 +133,8 @@ class JournalAgent(FakeAgent):
     """Speaks the extensions. Its jobs are byte strings that grow when told: they outlive the
     stream, so they can move between nodes in the middle of a chunk."""
 
+    hello = {}  # more fields of its Hello
+
     def __init__(self, cluster, agent_id, token=None, capacity=0):
         super().__init__(cluster, agent_id, token)
         self.capacity = capacity
@@ -168,6 +170,7 @@ class JournalAgent(FakeAgent):
                     capacity=self.capacity,
                     last_epoch=self.epoch,
                     tasks=[T.TaskRef(task_id=t, attempt=1, phase=p) for t, p in phases.items()],
+                    **self.hello,
                 )
             )
         return self

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "common/base/err.h"
+#include "common/json/facts.h"
 #include "common/json/view.h"
 #include "common/proto/labels.h"
 
@@ -36,6 +37,23 @@ static void name_group(char *out, size_t size, const Nodelink__V1__Agent *agent,
     }
 }
 
+// Without the mark, Ansible would evaluate a template in a host's text on the controller.
+static json_t *as_data(const char *text) {
+    return json_pack("{s:s}", "__ansible_unsafe", text);
+}
+
+// Empty if the agent reported none, so that `default` and `is defined` work on each fact.
+static json_t *facts_of(const Nodelink__V1__Agent *agent) {
+    json_t *facts = agent->facts != NULL ? nl_json_facts(agent->facts) : json_object(), *value;
+    const char *name;
+    json_object_foreach(facts, name, value) {
+        if (json_is_string(value)) {
+            json_object_set_new(facts, name, as_data(json_string_value(value)));
+        }
+    }
+    return facts;
+}
+
 int nl_ansible_add(json_t *inventory, const Nodelink__V1__Agent *agent) {
     json_t *labels = json_object();
     int rv = add_to_group(inventory, "nodelink", agent->id);
@@ -43,12 +61,11 @@ int nl_ansible_add(json_t *inventory, const Nodelink__V1__Agent *agent) {
         char group[400];
         name_group(group, sizeof group, agent, agent->labels[i]);
         rv = add_to_group(inventory, group, agent->id);
-        // Without the mark, Ansible would evaluate a template in a label on the controller.
-        json_object_set_new(labels, agent->labels[i]->key,
-                            json_pack("{s:s}", "__ansible_unsafe", agent->labels[i]->value));
+        json_object_set_new(labels, agent->labels[i]->key, as_data(agent->labels[i]->value));
     }
-    json_t *variables = json_pack("{s:o, s:s}", "nodelink_labels", labels, "nodelink_state",
-                                  nl_format_connection(agent->connection));
+    json_t *variables =
+        json_pack("{s:o, s:o, s:s}", "nodelink_labels", labels, "nodelink_facts", facts_of(agent),
+                  "nodelink_state", nl_format_connection(agent->connection));
     json_t *all = json_object_get(json_object_get(inventory, "_meta"), "hostvars");
     return json_object_set_new(all, agent->id, variables) == 0 ? rv : NL_ENOMEM;
 }

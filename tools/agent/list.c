@@ -199,6 +199,7 @@ const struct nl_command NL_CMD_AGENT_LIST = {
         "  web-[01-20]  A range\n"
         "  db*          A pattern; * matches any text and ? one character\n"
         "  role=web     Agents with this label\n"
+        "  .cpus>=8     A host fact: .os, .os_version, .kernel, .arch, .cpus, .memory or .uptime\n"
         "  @web         The agents of a group\n"
         "  !TERM        Exclude these agents\n"
         "  &TERM        Keep only these agents\n"

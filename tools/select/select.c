@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "common/base/buf.h"
+#include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/selector/selector.h"
 #include "common/selector/trust.h"
@@ -29,6 +30,8 @@ struct search {
     bool no_answer;            // said why
     ProtobufCMessage *caller;  // WhoAmIReply, asked for a job only; owned
     char untrusted[NL_SELECTOR_TRUST_WHY];  // why the first such agent is refused; or empty
+    size_t n_without_facts;                 // agents that are skipped for that reason
+    char without_facts[SHOWN_MAX];          // the first of them
 };
 
 static int out_of_memory(const struct nl_cli *cli) {
@@ -275,8 +278,13 @@ static int add_agent(void *user, const Nodelink__V1__Agent *agent) {
     const struct nl_selector_agent asked = {.id = agent->id,
                                             .labels = agent->labels,
                                             .n_labels = agent->n_labels,
-                                            .retired = !agent->has_token};
+                                            .retired = !agent->has_token,
+                                            .facts = agent->facts,
+                                            .now_ms = nl_clock_wall_ms()};
     if (!nl_selector_takes(s->choose, &asked)) {
+        if (nl_selector_lacks_facts(s->choose, &asked) && s->n_without_facts++ == 0) {
+            snprintf(s->without_facts, sizeof s->without_facts, "%s", agent->id);
+        }
         return NL_OK;
     }
     if (s->untrusted[0] == '\0' && (s->wanted->secrets || is_job_only(s, agent))) {
@@ -306,11 +314,26 @@ static void say_idle(const struct search *s) {
     }
 }
 
+static void say_without_facts(const struct search *s) {
+    char more[64] = "";
+    if (s->n_without_facts == 0 || !nl_output_is_text(s->cli)) {
+        return;
+    }
+    if (s->n_without_facts > 1) {
+        snprintf(more, sizeof more, " and %zu more", s->n_without_facts - 1);
+    }
+    fprintf(stderr,
+            "nodelink: note: skipping agents whose host facts are not known: %s%s. An agent "
+            "reports them when it connects, once it and all nodes are upgraded.\n",
+            s->without_facts, more);
+}
+
 static int check_result(const struct search *s, struct nl_client *client) {
     static const struct nl_failure nobody = {
         .code = "NOT_FOUND", .outcome = "failed", .next = "nodelink agent list shows the agents"};
     const char *name;
     size_t unknown = nl_selector_unknown(s->choose, &name);
+    say_without_facts(s);
     if (unknown > 0) {
         char more[64] = "";
         if (unknown > 1) {

@@ -39,6 +39,7 @@ struct nl_link_core_options {
     const char *hostname;
     const char *os;
     const char *host_boot_id;        // the kernel's; NULL or "": not known
+    Nodelink__V1__HostFacts *facts;  // borrowed, and read for each Hello; or NULL
     int32_t pid;                     // of this process, for the supervisor's log
     uint32_t capacity;               // 0: no limit
     struct nl_link_strings labels;   // "key=value"

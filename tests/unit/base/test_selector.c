@@ -72,8 +72,8 @@ static void choose(struct nl_selector *c, const char *text, char out[TEXT_MAX]) 
         return;
     }
     for (size_t i = 0; i < FLEET; i++) {
-        const struct nl_selector_agent agent = {fleet[i].id, fleet[i].pointers, fleet[i].n_labels,
-                                                false};
+        const struct nl_selector_agent agent = {
+            .id = fleet[i].id, .labels = fleet[i].pointers, .n_labels = fleet[i].n_labels};
         if (nl_selector_takes(c, &agent)) {
             chosen[n++] = fleet[i].id;
         }
@@ -261,7 +261,7 @@ static void together(void **state) {
 // Whoever was taken out of service is meant by name only.
 static void retired(void **state) {
     static const char *const texts[] = {"*", "a*", "role=app", "a1"};
-    const struct nl_selector_agent agent = {"a1", fleet[0].pointers, 1, true};
+    const struct nl_selector_agent agent = {"a1", fleet[0].pointers, 1, .retired = true};
     struct nl_selector_error error;
     (void)state;
     for (size_t i = 0; i < COUNT(texts); i++) {

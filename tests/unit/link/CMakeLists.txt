@@ -11,6 +11,7 @@ target_link_options(test_link_limits PRIVATE ${NL_WRAP_MALLOC})
 nl_unit_test(test_link_output SOURCES test_output.c fixture.c LINK nl_link_core)
 nl_unit_test(test_link_labels SOURCES test_labels.c LINK nl_link)
 nl_unit_test(test_link_tail SOURCES test_tail.c LINK nl_link)
+nl_unit_test(test_link_facts SOURCES test_facts.c LINK nl_link)
 nl_unit_test(test_link_state_dir SOURCES test_state_dir.c LINK nl_link)
 nl_unit_test(test_link_fleet SOURCES test_fleet.c fixture.c LINK nl_link_core TIMEOUT 180)
 

@@ -82,6 +82,7 @@ struct fx_hello {
     const char *host_boot_id;         // NULL: not said
     const char *zone;                 // its label of that name; NULL: it has none
     const char *sealing_certificate;  // NULL: it takes no secrets
+    Nodelink__V1__HostFacts *facts;   // or NULL
 };
 struct nl_outcome fx_register(struct fx *fx, struct fx_hello hello);
 struct nl_outcome fx_disconnect(struct fx *fx, const char *agent, uint64_t epoch);

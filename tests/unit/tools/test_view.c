@@ -496,7 +496,7 @@ static void test_a_full_agent(void **state) {
                 "{'id':'a1','state':'connected','node':'n2','epoch':4,'connected_ms':3000,"
                 "'disconnected_ms':2000,'disconnect_reason':'','paused':'','hostname':'','address':"
                 "'','shared_by':[],"
-                "'version':'','labels':{'os':'linux','zone':'a'},"
+                "'version':'','facts':null,'labels':{'os':'linux','zone':'a'},"
                 "'label_sources':{'os':'agent','zone':'agent'},'capacity':0,'tasks_running':1,"
                 "'tasks_submitted':3,'tasks_finished':2,'has_token':true,'sealing_certificate':'',"
                 "'extended':true,"

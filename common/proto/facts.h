@@ -1,0 +1,17 @@
+// Host facts: what an agent reports about its host. They are unverified, like the labels that an
+// agent declares. Pure.
+#ifndef NODELINK_COMMON_PROTO_FACTS_H
+#define NODELINK_COMMON_PROTO_FACTS_H
+
+#include <nodelink/v1/task.pb-c.h>
+#include <stdbool.h>
+
+enum { NL_FACT_TEXT_MAX = 64 };
+// Both are exact in every JSON parser, and the time is before the year 10000.
+#define NL_FACT_MEMORY_MAX (UINT64_C(1) << 53)
+#define NL_FACT_BOOT_MS_MAX UINT64_C(253402300799999)
+
+// Whether the facts are within their limits. NULL is allowed.
+bool nl_facts_ok(const Nodelink__V1__HostFacts *facts);
+
+#endif

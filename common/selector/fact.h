@@ -1,0 +1,31 @@
+// One selector term about a host fact, such as ".os=debian" or ".cpus>=8".
+#ifndef NODELINK_COMMON_SELECTOR_FACT_H
+#define NODELINK_COMMON_SELECTOR_FACT_H
+
+#include <stddef.h>
+#include <stdint.h>
+
+#include "common/proto/facts.h"
+
+// An operator is the set of orders that it accepts.
+enum { NL_FACT_LESS = 1, NL_FACT_EQUAL = 2, NL_FACT_GREATER = 4 };
+
+struct nl_fact_term {
+    unsigned fact;  // which one; terms about the same fact have the same number
+    unsigned accepts;
+    char text[NL_FACT_TEXT_MAX + 1];  // the value as it was written
+    uint64_t number;
+};
+
+// Whether the text is meant as such a term. No label key or id starts with a dot, so older nodes
+// and clients refuse the term instead of taking it for a label that no agent has.
+bool nl_fact_is_term(const char *text, size_t len);
+// NL_EINVAL with a message.
+int nl_fact_parse(const char *text, size_t len, struct nl_fact_term *ret, char *error,
+                  size_t error_size);
+// A value that the host does not provide matches no term. `now_ms` is the wall clock.
+bool nl_fact_matches(const struct nl_fact_term *term, const Nodelink__V1__HostFacts *facts,
+                     uint64_t now_ms);
+void nl_fact_format(const struct nl_fact_term *term, char *out, size_t size);
+
+#endif

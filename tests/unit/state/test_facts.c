@@ -1,0 +1,95 @@
+// Host facts in the agent's record.
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "common/base/err.h"
+#include "tests/unit/state/fixture.h"
+
+static Nodelink__V1__HostFacts some_facts(void) {
+    Nodelink__V1__HostFacts facts = NODELINK__V1__HOST_FACTS__INIT;
+    facts.os = "debian";
+    facts.kernel = "6.1.0";
+    facts.cpus = 8;
+    facts.boot_ms = 5000;
+    return facts;
+}
+
+static void open_with(struct fx *fx, uint32_t rules, Nodelink__V1__HostFacts *facts) {
+    fx_open(fx, NULL);
+    fx->rules = rules;
+    fx_agent(fx, "a1");
+    fx_expect(fx_register(fx, (struct fx_hello){.agent = "a1", .facts = facts}), NL_OUTCOME_OK);
+}
+
+static bool same_hash(const struct fx *a, const struct fx *b) {
+    uint8_t x[NL_STATE_HASH_LEN], y[NL_STATE_HASH_LEN];
+    nl_state_hash(a->state, x);
+    nl_state_hash(b->state, y);
+    return memcmp(x, y, sizeof x) == 0;
+}
+
+// An older node skips the field, and must reach the same state.
+static void they_count_only_from_their_feature_version(void **state) {
+    Nodelink__V1__HostFacts facts = some_facts();
+    (void)state;
+    for (uint32_t rules = NL_STATE_RULES_SAFE - 1; rules <= NL_STATE_RULES_SAFE; rules++) {
+        struct fx with, without;
+        open_with(&with, rules, &facts);
+        open_with(&without, rules, NULL);
+        assert_int_equal(same_hash(&with, &without), rules < NL_STATE_RULES_SAFE);
+        fx_close(&with);
+        fx_close(&without);
+    }
+}
+
+static void a_snapshot_keeps_the_known_fields(void **state) {
+    Nodelink__V1__HostFacts facts = some_facts();
+    ProtobufCMessageUnknownField later = {100, PROTOBUF_C_WIRE_TYPE_VARINT, 1, (uint8_t[]){1}};
+    struct fx fx, restored;
+    size_t len;
+    (void)state;
+    facts.base.unknown_fields = &later;
+    facts.base.n_unknown_fields = 1;
+    open_with(&fx, NL_STATE_RULES, &facts);
+    fx_open(&restored, NULL);
+    uint8_t *snapshot = fx_snapshot(fx.state, &len);
+    assert_int_equal(nl_state_restore(restored.state, snapshot, len), NL_OK);
+    const Nodelink__V1__HostFacts *kept = nl_state_agent(restored.state, "a1")->facts;
+    assert_true(same_hash(&fx, &restored));
+    assert_string_equal(kept->kernel, "6.1.0");
+    assert_int_equal(kept->boot_ms, 5000);
+    assert_int_equal(kept->base.n_unknown_fields, 0);
+    free(snapshot);
+    fx_close(&restored);
+    fx_close(&fx);
+}
+
+static void they_outlast_a_disconnect_but_not_a_delete(void **state) {
+    Nodelink__V1__HostFacts facts = some_facts();
+    Nodelink__V1__AgentDelete delete = NODELINK__V1__AGENT_DELETE__INIT;
+    struct fx fx;
+    (void)state;
+    open_with(&fx, NL_STATE_RULES, &facts);
+    fx_expect(fx_disconnect(&fx, "a1", 2), NL_OUTCOME_OK);
+    assert_int_equal(nl_state_agent(fx.state, "a1")->facts->cpus, 8);
+    delete.agent_id = "a1";
+    fx_expect(fx_do(&fx, AGENT_DELETE, &delete), NL_OUTCOME_OK);
+    fx_expect(fx_token(&fx, "a1", 2), NL_OUTCOME_OK);
+    assert_null(nl_state_agent(fx.state, "a1")->facts);
+    fx_close(&fx);
+}
+
+int main(void) {
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(they_count_only_from_their_feature_version),
+        cmocka_unit_test(a_snapshot_keeps_the_known_fields),
+        cmocka_unit_test(they_outlast_a_disconnect_but_not_a_delete),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
