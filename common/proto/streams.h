@@ -21,7 +21,8 @@ char *nl_ssh_describe(const Nodelink__V1__TaskSpec *spec);
 
 // The builtin that connects to argv[0]. It sends its standard input to that target unchanged. Its
 // output is a series of frames: a big-endian 32-bit length, then that many bytes from the target.
-// An empty frame means that the target has closed its direction.
+// An empty frame means that the target has closed its direction. Closing the output could not say
+// that reliably: the output of a killed process closes too, and that must become a reset.
 #define NL_FORWARD_BUILTIN "connect"
 enum { NL_FORWARD_HEADER = 4 };
 

@@ -65,6 +65,7 @@ static int send_open(struct nl_agent_reader *r, Nodelink__V1__TaskRequest *frame
     open.stderr_offset = r->request.offset[NL_STDERR];
     open.credit = NL_OUTPUT_WINDOW;
     open.now = r->request.now;
+    open.report_close = r->request.report_close;
     open.discard_when_read = r->request.discard;
     frame->task_id = open.task_id;
     frame->attempt = open.attempt;
@@ -275,5 +276,8 @@ void nl_agent_readers_frame(struct nl_agent_readers *readers,
         on_end(r, frame->output_end);
     } else if (frame->response_case == NODELINK__V1__TASK_RESPONSE__RESPONSE_SHELL_EXECUTE) {
         on_chunk(r, frame);
+    } else if (frame->stdout_closed && r->request.report_close) {
+        r->request.report_close = false;  // once, whatever the agent sends
+        nl_output_stdout_closed(&r->base);
     }
 }

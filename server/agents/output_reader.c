@@ -1,16 +1,28 @@
 #include "server/agents/output_reader.h"
 
-bool nl_output_deliver(struct nl_output_reader *reader, enum nl_stream stream, uint64_t offset,
-                       const uint8_t *data, size_t len) {
-    reader->delivering = true;
-    reader->figures->output_delivered += len;
-    reader->events->on_data(reader->user, stream, offset, data, len);
+static bool leave_callback(struct nl_output_reader *reader) {
     reader->delivering = false;
     if (reader->closed) {
         reader->close(reader);
         return false;
     }
     return true;
+}
+
+bool nl_output_deliver(struct nl_output_reader *reader, enum nl_stream stream, uint64_t offset,
+                       const uint8_t *data, size_t len) {
+    reader->delivering = true;
+    reader->figures->output_delivered += len;
+    reader->events->on_data(reader->user, stream, offset, data, len);
+    return leave_callback(reader);
+}
+
+bool nl_output_stdout_closed(struct nl_output_reader *reader) {
+    reader->delivering = true;
+    if (reader->events->on_stdout_closed != NULL) {
+        reader->events->on_stdout_closed(reader->user);
+    }
+    return leave_callback(reader);
 }
 
 void nl_output_finish(struct nl_output_reader *reader, const struct nl_output_end *end) {

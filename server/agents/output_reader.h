@@ -36,6 +36,7 @@ struct nl_output_request {
     uint64_t offset[2];
     bool now;            // only what is there now; an older agent or node goes on instead
     bool discard;        // set by the agent's node: the task is private
+    bool report_close;   // call on_stdout_closed; an older agent or node never does
     uint32_t within_ms;  // of a reader at another node: BROKEN after so long; 0: never
 };
 
@@ -43,6 +44,9 @@ struct nl_output_events {
     // Bytes that begin at `offset` of the stream; borrowed.
     void (*on_data)(void *user, enum nl_stream stream, uint64_t offset, const uint8_t *data,
                     size_t len);
+    // Only with report_close: the command has closed its standard output and keeps running. All of
+    // that output was delivered.
+    void (*on_stdout_closed)(void *user);
     // The last callback; the reader is gone after it.
     void (*on_end)(void *user, const struct nl_output_end *end);
 };
@@ -60,9 +64,10 @@ struct nl_output_reader {
 };
 
 // ---- for the kinds of readers ----
-// Both return false if the consumer closed the reader meanwhile: then it is gone.
+// These two return false if the consumer closed the reader meanwhile: then it is gone.
 bool nl_output_deliver(struct nl_output_reader *reader, enum nl_stream stream, uint64_t offset,
                        const uint8_t *data, size_t len);
+bool nl_output_stdout_closed(struct nl_output_reader *reader);
 // Tells the consumer and frees the reader.
 void nl_output_finish(struct nl_output_reader *reader, const struct nl_output_end *end);
 // A kind's reader that is being freed gives its place back.

@@ -33,7 +33,8 @@ struct relay {
     struct nl_chunks chunks;
     uint64_t sent, limit;  // bytes; limit 0: none
     bool opened;
-    bool now;  // as its reader has it
+    bool now;        // as its reader has it
+    bool close_due;  // stdout_closed is to be sent after the chunks
     bool ended;
     struct nl_output_end end;
     char message[256];
@@ -89,8 +90,16 @@ static Nodelink__V1__OutputEnd__Why why_of(enum nl_output_why why) {
     return NODELINK__V1__OUTPUT_END__WHY__ERROR;
 }
 
+static bool send_close(struct relay *r) {
+    Nodelink__V1__PeerOutputEvent event = NODELINK__V1__PEER_OUTPUT_EVENT__INIT;
+    event.now = r->now;
+    event.stdout_closed = true;
+    r->close_due = r->close_due && nl_rpc_call_send(r->call, &event.base) == NL_EFULL;
+    return !r->close_due;
+}
+
 static void flush(struct relay *r) {
-    if (!send_chunks(r) || !r->ended) {
+    if (!send_chunks(r) || !send_close(r) || !r->ended) {
         return;
     }
     Nodelink__V1__OutputEnd end = NODELINK__V1__OUTPUT_END__INIT;
@@ -123,6 +132,12 @@ static void on_data(void *user, enum nl_stream stream, uint64_t offset, const ui
         nl_rpc_call_finish(r->call, NL_RPC_RESOURCE_EXHAUSTED, "out of memory");
         return;
     }
+    flush(r);
+}
+
+static void on_stdout_closed(void *user) {
+    struct relay *r = user;
+    r->close_due = true;
     flush(r);
 }
 
@@ -169,12 +184,14 @@ static void refuse(struct nl_rpc_call *call, int result) {
 }
 
 static void open_reader(struct relay *r, const Nodelink__V1__PeerOutputRequest *request) {
-    static const struct nl_output_events events = {.on_data = on_data, .on_end = on_end};
+    static const struct nl_output_events events = {
+        .on_data = on_data, .on_stdout_closed = on_stdout_closed, .on_end = on_end};
     struct nl_output_request wanted = {
         .task_id = request->task_id,
         .attempt = request->attempt,
         .offset = {request->stdout_offset, request->stderr_offset},
         .now = request->now,
+        .report_close = request->report_close,
     };
     r->opened = true;
     int rv = nl_output_open(r->server->outputs, &wanted, true, &events, r, &r->reader);

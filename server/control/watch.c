@@ -35,8 +35,8 @@ struct watch {
     struct nl_chunks chunks;
     uint64_t version;  // of the task, last sent
     struct nl_watch_gap gap;
-    bool task_dirty, gap_due, blocked, finished;
-    bool stale;  // as asked for
+    bool task_dirty, gap_due, close_due, blocked, finished;
+    bool stale, report_close;  // as asked for
     uint64_t blocked_since_ms;
     uint64_t sent, received;  // bytes of output; `received` is 0 unless the client reports it
     struct watch *prev, *next;
@@ -182,6 +182,13 @@ static bool send_gap(struct watch *w, const struct nl_watch_gap *gap, bool end) 
     return send_event(w, &event);
 }
 
+static bool send_close(struct watch *w) {
+    Nodelink__V1__WatchTaskEvent event = NODELINK__V1__WATCH_TASK_EVENT__INIT;
+    event.stdout_closed = true;
+    w->close_due = !send_event(w, &event);
+    return !w->close_due;
+}
+
 static bool send_end(struct watch *w) {
     Nodelink__V1__WatchTaskEvent event = NODELINK__V1__WATCH_TASK_EVENT__INIT;
     Nodelink__V1__WatchTotals totals = NODELINK__V1__WATCH_TOTALS__INIT;
@@ -236,6 +243,12 @@ static void on_data(void *user, enum nl_stream stream, uint64_t offset, const ui
     wake(w);
 }
 
+static void on_stdout_closed(void *user) {
+    struct watch *w = user;
+    w->close_due = true;
+    wake(w);
+}
+
 static void on_end(void *user, const struct nl_output_end *end) {
     struct watch *w = user;
     w->reader = NULL;
@@ -244,11 +257,13 @@ static void on_end(void *user, const struct nl_output_end *end) {
 }
 
 static void open_source(struct watch *w) {
-    static const struct nl_output_events events = {.on_data = on_data, .on_end = on_end};
+    static const struct nl_output_events events = {
+        .on_data = on_data, .on_stdout_closed = on_stdout_closed, .on_end = on_end};
     struct nl_output_request request = {.task_id = w->task_id,
                                         .attempt = w->core.attempt,
                                         .offset = {w->core.next[0], w->core.next[1]},
-                                        .now = w->core.no_follow && !w->core.terminal};
+                                        .now = w->core.no_follow && !w->core.terminal,
+                                        .report_close = w->report_close};
     int rv = nl_output_open(server_of(w)->outputs, &request, false, &events, w, &w->reader);
     if (rv == NL_OK) {
         nl_watch_core_opened(&w->core, nl_clock_mono_ms());
@@ -388,6 +403,9 @@ static void run(struct watch *w) {
         }
         w->gap_due = false;
     }
+    if (w->close_due && !send_close(w)) {
+        return;
+    }
     while (!w->finished && step(w, task)) {
     }
 }
@@ -509,6 +527,7 @@ static void start(struct nl_watches *watches, struct nl_rpc_call *call,
     nl_rpc_call_ref(call);
     w->call = call;
     w->stale = request->stale;
+    w->report_close = request->report_close;
     nl_rpc_call_set_handler(call, &handler, w);
     if (request->output) {
         nl_rpc_call_read_more(call);

@@ -93,7 +93,8 @@ static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
     const Nodelink__V1__PeerOutputEvent *event = (const void *)message;
     r->base.now = event->now;
     bool here = deliver(r, NL_STDOUT, event->stdout_offset, event->stdout) &&
-                deliver(r, NL_STDERR, event->stderr_offset, event->stderr);
+                deliver(r, NL_STDERR, event->stderr_offset, event->stderr) &&
+                (!event->stdout_closed || nl_output_stdout_closed(&r->base));
     if (here && event->end != NULL) {
         const Nodelink__V1__OutputEnd *end = event->end;
         struct nl_output_end e = {.why = why_of(end),
@@ -138,6 +139,7 @@ static int start(struct remote_reader *r, struct nl_server *server, uint64_t nod
     message.stdout_offset = request->offset[0];
     message.stderr_offset = request->offset[1];
     message.now = request->now;
+    message.report_close = request->report_close;
     message.limit = r->limit_told = NL_OUTPUT_WINDOW;
     nl_window_open(&r->window, &server->windows, 0, NL_OUTPUT_WINDOW);
     return nl_rpc_call_send(call, &message.base);

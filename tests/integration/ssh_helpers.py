@@ -32,6 +32,10 @@ def streams(cluster, kind, *flags):
     return cluster.json("task", "list", "--label", f"stream={kind}", *flags)
 
 
+def no_fault(cluster, agent):
+    return contextlib.nullcontext()
+
+
 @contextlib.contextmanager
 def node_killed(cluster, agent):
     """The node that holds the agent's stream is dead inside the block."""

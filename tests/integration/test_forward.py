@@ -16,7 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from harness import SLOW, new_id, wait_for
 from ssh_helpers import (
-    assert_nothing_is_kept, cluster_at_home, node_killed, run, streams, succeeds)
+    assert_nothing_is_kept, cluster_at_home, no_fault, node_killed, run, streams, succeeds)
 
 sys.path.insert(0, str(pathlib.Path(__file__).parent.parent / "bench"))
 
@@ -168,8 +168,8 @@ def test_the_role_and_the_agent_both_limit_the_targets(cluster, home):
     assert cluster.nl("role", "add", "r", "-v", "forward", "--forward-to", "a*:1").returncode == 1
 
 
-@pytest.mark.slow
-def test_a_download_survives_the_death_of_the_agents_node(cluster):
+@pytest.mark.parametrize("fault", [no_fault, pytest.param(node_killed, marks=pytest.mark.slow)])
+def test_a_download_is_exact(cluster, fault):
     marker, killed = new_id("data").encode(), threading.Event()
     body = marker + os.urandom(8 << 20) + marker
 
@@ -184,16 +184,18 @@ def test_a_download_survives_the_death_of_the_agents_node(cluster):
         with forwarding(cluster, f"0:localhost:{port}") as (address, _):
             with opener.open(f"http://{address}/", timeout=60 * SLOW) as response:
                 first = response.read(100_000)
-                with node_killed(cluster, "a1"):
+                with fault(cluster, "a1"):
                     killed.set()
                     assert first + response.read() == body
     assert_nothing_is_kept(cluster, marker)
 
 
 @pytest.mark.slow
-def test_ssh_itself_connects_with_the_printed_configuration(cluster, tmp_path):
+@pytest.mark.parametrize("fault", [no_fault, node_killed])
+def test_ssh_itself_connects_with_the_printed_configuration(cluster, tmp_path, fault):
     from benchmark import Sshd
 
+    data = os.urandom(4 << 20)
     with Sshd(tmp_path / "ssh") as sshd:
         config = tmp_path / "config"
         settings = sshd.config.read_text().replace("host*", "a1").replace("HostName", "#")
@@ -202,7 +204,8 @@ def test_ssh_itself_connects_with_the_printed_configuration(cluster, tmp_path):
                               bufsize=0, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as ssh:
             ssh.stdin.write(b"1")
             assert ssh.stdout.read(1) == b"1"
-            with node_killed(cluster, "a1"):
-                assert ssh.communicate(b"2", timeout=60 * SLOW)[0] == b"2"
+            with fault(cluster, "a1"):
+                assert ssh.communicate(data, timeout=60 * SLOW)[0] == data
         assert ssh.returncode == 7
-    wait_for("the proxy command's task to end", lambda: not cluster.open_work())
+    # The rest of the connection is encrypted, so a stored copy would show only this greeting.
+    assert_nothing_is_kept(cluster, b"SSH-2.0-OpenSSH")

@@ -1,16 +1,20 @@
 """`nodelink ssh`, with the real rsync, git, scp, sftp and Ansible."""
 
+import contextlib
 import json
 import os
 import pty
+import select
 import signal
+import socket
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from harness import SLOW, new_id, wait_for
+from fake_agents import Job, JournalAgent, T
+from harness import SLOW, alive, new_id, wait_for
 from ssh_helpers import (
-    assert_nothing_is_kept, cluster_at_home, node_killed, run, streams, succeeds)
+    assert_nothing_is_kept, cluster_at_home, no_fault, node_killed, run, streams, succeeds)
 
 SSH = "nodelink-ssh"
 
@@ -58,6 +62,44 @@ def test_only_its_own_failures_exit_with_255(cluster, arguments, code, said):
     done = run(cluster, "nodelink", "ssh", *arguments)
     assert done.returncode == code and said in done.stderr.decode(), done
     assert said or not done.stderr
+
+
+class RefusingAgent(JournalAgent):
+    """Its refusal of a task reaches the client only after its refusal of the task's input."""
+
+    hello = {"input": True}
+    result = None
+
+    def on_shell_execute(self, request):
+        self.jobs[request.task_id] = Job()
+
+    def on_input_open(self, request):
+        self.say(epoch=self.epoch, input_taken=T.InputTaken(
+            sub=request.input_open.sub, end=T.InputTaken.REFUSED, message="no such task"))
+
+    def on_input_data(self, request):
+        pass
+
+    on_input_close = on_input_data
+
+    def on_task_cancel(self, request):
+        self.jobs[request.task_id].result = self.result
+        self.say_result(request.task_id)
+
+
+def test_the_reason_for_a_refused_task_outranks_that_for_its_input(cluster):
+    agent = RefusingAgent(cluster, "refuser").join("n1")
+    try:
+        for command in ([SSH, "refuser"], ["nodelink", "run", "-i", "refuser", "--"]):
+            agent.result = T.TaskResult(kind=T.TaskResult.NOT_STARTED, reason="not allowed here")
+            said = run(cluster, *command, "true").stderr
+            assert b"not allowed here" in said and b"no such task" not in said, said
+            agent.result = T.TaskResult(kind=T.TaskResult.CANCELLED)
+            done = run(cluster, *command, "true")
+            assert done.returncode != 0 and b"no such task" in done.stderr, done
+    finally:
+        agent.leave()
+        assert cluster.nl("agent", "delete", "refuser", "--force").returncode == 0
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only an agent that is root can change the user")
@@ -112,6 +154,103 @@ def test_input_flows_while_the_output_is_not_read(cluster):
         process.stdin.write(bytes(size))
         out, err = process.communicate(timeout=120 * SLOW)
     assert (process.returncode, len(out), int(err)) == (0, size, size)
+
+
+def read_to_end(fd):
+    data = b""
+    while select.select([fd], [], [], 60 * SLOW)[0]:
+        if not (more := os.read(fd, 1 << 20)):
+            return data
+        data += more
+    raise AssertionError(f"no end of file after {len(data)} bytes")
+
+
+def client(cluster, kind):
+    """`nodelink ssh` connects to the agent's node. `run -i` is sent through another one."""
+    other = next(name for name in cluster.names() if name != cluster.owner("a1"))
+    addresses = ",".join(map(cluster.addr, [other, *cluster.names()]))
+    run_i = ["nodelink", "run", "-i", "a1", "--addr", addresses, "--"]
+    return [SSH, "a1"] if kind == "ssh" else run_i
+
+
+@contextlib.contextmanager
+def started(cluster, command, **pipes):
+    pipes = dict.fromkeys(["stdin", "stdout", "stderr"], subprocess.PIPE) | pipes
+    with subprocess.Popen(command, env=cluster.env, bufsize=0, **pipes) as process:
+        try:
+            yield process
+        finally:
+            process.terminate()
+
+
+@pytest.mark.parametrize("kind", ["ssh", "run"])
+def test_the_output_ends_while_input_and_errors_continue(cluster, kind):
+    script = "seq 500000; exec >&-; cat >&2; exit 3"
+    with started(cluster, [*client(cluster, kind), script]) as process:
+        assert read_to_end(process.stdout.fileno()).split() == [
+            b"%d" % n for n in range(1, 500001)]
+        process.stdin.write(b"still open")
+        process.stdin.close()
+        assert read_to_end(process.stderr.fileno()) == b"still open"
+        assert process.wait(60 * SLOW) == 3
+
+
+@pytest.mark.parametrize("kind", ["ssh", "run"])
+def test_the_output_ends_on_a_socket_that_is_also_the_input(cluster, kind):
+    ours, theirs = socket.socketpair()
+    command = [*client(cluster, kind), "echo hi; exec >&-; cat >&2"]
+    with ours, theirs, started(cluster, command, stdin=theirs, stdout=theirs) as process:
+        assert read_to_end(ours.fileno()) == b"hi\n"
+        ours.sendall(b"still open")
+        ours.shutdown(socket.SHUT_WR)
+        assert read_to_end(process.stderr.fileno()) == b"still open"
+        assert process.wait(60 * SLOW) == 0
+
+
+@pytest.mark.parametrize("names", [["stdout"], ["stdin", "stdout", "stderr"]])
+def test_a_socket_stays_open_for_its_other_writers(cluster, names):
+    """They are the calling script, and the command's standard error."""
+    ours, theirs = socket.socketpair()
+    command = [*client(cluster, "run"), "exec >&-; read line"]
+    with ours, theirs, started(cluster, command, **dict.fromkeys(names, theirs)) as process:
+        wait_for("the close", lambda: os.readlink(f"/proc/{process.pid}/fd/1") == "/dev/null")
+        theirs.sendall(b"more")
+        assert ours.recv(4) == b"more"
+        os.write((process.stdin or ours).fileno(), b"\n")
+        assert process.wait(60 * SLOW) == 0
+
+
+@contextlib.contextmanager
+def link_killed(cluster, agent):
+    pid = cluster.agent(agent)["pid"]
+    os.kill(pid, signal.SIGKILL)
+    wait_for("the link process to end", lambda: not alive(pid))
+    try:
+        yield
+    finally:
+        cluster.start(agent)
+        cluster.wait_healthy()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("fault", [node_killed, link_killed])
+@pytest.mark.parametrize("kind", ["ssh", "run"])
+def test_the_end_of_the_output_survives_a_failure(cluster, tmp_path, kind, fault):
+    """The command closes its output during the first failure. The second one repeats the news."""
+    go, closed = tmp_path / "go", tmp_path / "closed"
+    script = (f"printf 1; until [ -e {go} ]; do sleep 0.05; done; printf 2; exec >&-; "
+              f"touch {closed}; cat > {tmp_path}/input; exit 3")
+    with started(cluster, [*client(cluster, kind), script]) as process:
+        assert process.stdout.read(1) == b"1"
+        with fault(cluster, "a1"):
+            go.touch()
+            wait_for("the close", closed.exists)
+        assert read_to_end(process.stdout.fileno()) == b"2"
+        with fault(cluster, "a1"):
+            process.stdin.write(b"still open")
+        process.stdin.close()
+        assert process.wait(60 * SLOW) == 3, process.stderr.read()
+    assert (tmp_path / "input").read_text() == "still open"
 
 
 def with_rsync(cluster, source, target):
@@ -219,17 +358,20 @@ PLAYBOOK = """
       become_method: su
       register: printed
     - raw: echo {secret} > {dir}/raw
-    - assert: {{that: "printed.stdout == '{secret}'"}}
+    - assert: {{that: ["printed.stdout == '{secret}'", "nodelink_facts.cpus > 0",
+                       "nodelink_facts.kernel == '{kernel}'"]}}
     - fetch: {{src: "{dir}/copied", dest: "{dir}/fetched", flat: true}}
 """
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("pipelining", ["true", "false"])
-def test_a_playbook_runs_through_the_death_of_a_node(cluster, tmp_path, pipelining):
+@pytest.mark.parametrize("pipelining, fault", [
+    ("true", no_fault), ("true", node_killed), ("false", node_killed)])
+def test_a_playbook_runs(cluster, tmp_path, pipelining, fault):
     secret = new_id("secret")
     assert cluster.nl("agent", "label", "a1", "role=web-1", "note={{ 1 + 1 }}").returncode == 0
-    (tmp_path / "play.yml").write_text(PLAYBOOK.format(secret=secret, dir=tmp_path))
+    (tmp_path / "play.yml").write_text(
+        PLAYBOOK.format(secret=secret, dir=tmp_path, kernel=os.uname().release))
     (tmp_path / "hosts").write_text("#!/bin/sh\nexec nodelink agent list -o ansible\n")
     (tmp_path / "hosts").chmod(0o755)
     variables = {"ansible_pipelining": pipelining, "ansible_remote_tmp": str(tmp_path / "remote"),
@@ -242,7 +384,7 @@ def test_a_playbook_runs_through_the_death_of_a_node(cluster, tmp_path, pipelini
         try:
             wait_for("the second task",
                      lambda: play.poll() is not None or (tmp_path / "paused").exists(), 60)
-            with node_killed(cluster, "a1"):
+            with fault(cluster, "a1"):
                 (tmp_path / "continue").touch()
                 said = play.communicate(timeout=120 * SLOW)[0]
         finally:

@@ -6,6 +6,7 @@ NL_RELEASE selects one commit. scripts/build-released builds its programs.
 import itertools
 import os
 import pathlib
+import select
 import signal
 import subprocess
 import threading
@@ -159,3 +160,57 @@ def test_paths_of_copies_between_versions(old, tmp_path):
         assert cluster.nl("cp", f"a1:{site}/.", target).returncode == 0
         assert sorted(os.listdir(target / "site")) == ["x1", "x[1]"]
         cluster.bin = BIN
+
+
+def half_closed_run(cluster, bins, agent):
+    """Starts a command that closes its output and then copies its input to standard error."""
+    command = [bins / "nodelink", "run", "-i", agent, "--", "printf 1; exec >&-; cat >&2"]
+    process = subprocess.Popen(command, env=cluster.env, bufsize=0, stdin=subprocess.PIPE,
+                               stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+    assert process.stdout.read(1) == b"1"
+    return process
+
+
+@pytest.mark.parametrize("old", ["018c2f4"], indirect=True)
+def test_facts_streams_and_forwarding_between_versions(old):
+    """a1 gets a new link process and keeps its old supervisor. a2 stays old. a3 is all new."""
+    def facts():
+        return {a["id"]: a["facts"] is not None for a in cluster.json("agent", "list")}
+
+    def streams_work():
+        for bins, agent in itertools.product((old, BIN), AGENTS):
+            with half_closed_run(cluster, bins, agent) as process:
+                assert process.communicate(b"2", timeout=60 * SLOW) == (b"", b"2")
+            assert process.returncode == 0
+
+    cluster = Cluster(nodes=2, sets=["rebalance-after=1s"])
+    cluster.bin = old
+    with cluster:
+        cluster.kill("a1")
+        cluster.bin = BIN
+        cluster.start("a1")
+        restart(cluster, "a3", BIN)
+        for agent, bins in (("a1", old), ("a3", BIN)):
+            pid = int(next((cluster.dir / agent).rglob("supervisor.pid")).read_text())
+            assert os.path.samefile(f"/proc/{pid}/exe", bins / "nodelink-agent")
+        restart(cluster, "n1", BIN)
+        streams_work()
+        assert facts() == dict.fromkeys(AGENTS, False)
+        r = cluster.nl("run", "*,!.os=none", "--", "true")
+        assert r.returncode == 126 and "host facts are not known" in r.stderr, r.stderr
+        r = cluster.nl("schedule", "add", "s", "*,!.os=none", "--every", "1h", "--", "true")
+        assert r.returncode != 0, r.stdout
+        cluster.verify()
+
+        restart(cluster, "n2", BIN)
+        wait_for("the facts", lambda: facts() == {"a1": True, "a2": False, "a3": True}, 60)
+        assert cluster.nl("run", "*,!.os=none", "--dry-run").stdout == "a1\na3\n"
+        streams_work()
+        with half_closed_run(cluster, BIN, "a3") as process:
+            assert select.select([process.stdout], [], [], 60 * SLOW)[0], "no end of file"
+            assert process.communicate(b"2", timeout=60 * SLOW) == (b"", b"2")
+        for agent in ("a1", "a2"):
+            r = cluster.nl("forward", agent, "--stdio", cluster.addr("n1"))
+            assert (r.returncode, r.stdout) == (255, ""), r
+            assert f"agent {agent} does not support port forwarding" in r.stderr, r.stderr
+        cluster.verify()

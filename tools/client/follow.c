@@ -171,6 +171,9 @@ static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
     }
     output(f, NL_STDOUT, event->stdout_offset, &event->stdout);
     output(f, NL_STDERR, event->stderr_offset, &event->stderr);
+    if (event->stdout_closed && f->options.report_close) {
+        f->events->on_stdout_closed(f->user);
+    }
     if (event->totals != NULL && f->events->on_totals != NULL) {
         const uint64_t bytes[] = {event->totals->stdout_bytes, event->totals->stderr_bytes};
         f->events->on_totals(f->user, event->attempt, bytes);
@@ -250,6 +253,7 @@ static int start_call(struct nl_follow *f, struct nl_rpc_channel *channel) {
     request.task_id = (char *)f->options.task_id;
     request.output = f->options.output;
     request.no_follow = f->options.no_follow;
+    request.report_close = f->options.report_close;
     request.stdout_offset = f->options.offset[NL_STDOUT];
     request.stderr_offset = f->options.offset[NL_STDERR];
     request.attempt = f->options.attempt;

@@ -23,6 +23,9 @@ struct nl_follow_events {
     // knows how much. nl_follow_gap_text says it.
     void (*on_gap)(void *user, enum nl_stream stream, uint64_t from, uint64_t to,
                    const char *reason);
+    // With report_close: the command has closed its standard output and keeps running. It may be
+    // called again after a node fails, and is never called through an older agent or node.
+    void (*on_stdout_closed)(void *user);
     // From here on offsets are of this attempt of the task and begin at 0. Optional.
     void (*on_attempt)(void *user, uint32_t attempt);
     // With no_follow, before on_end: how much output the attempt has made so far. Optional; nodes
@@ -39,6 +42,7 @@ struct nl_follow_options {
     const char *task_id;  // borrowed until on_end
     bool output;
     bool no_follow;  // end with what is there now
+    bool report_close;
     // This client has just submitted it: the first stream begins without a round to the leader.
     bool submitted;
     bool stale;  // nor does any other

@@ -1,8 +1,11 @@
 #include "tools/core/write.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <poll.h>
 #include <string.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "common/base/err.h"
@@ -33,4 +36,23 @@ int nl_cli_write(const struct nl_cli *cli, int fd, const void *data, size_t len)
         }
     }
     return NL_OK;
+}
+
+static bool is_stdout(int fd) {
+    struct stat out, other;
+    return fstat(STDOUT_FILENO, &out) == 0 && fstat(fd, &other) == 0 &&
+           out.st_dev == other.st_dev && out.st_ino == other.st_ino;
+}
+
+// A shutdown also ends the output of every other process that has the socket, such as the calling
+// script. So it is used only where closing has no effect: the socket is also the standard input.
+void nl_close_stdout(void) {
+    if (is_stdout(STDIN_FILENO) && !is_stdout(STDERR_FILENO)) {
+        shutdown(STDOUT_FILENO, SHUT_WR);
+    }
+    int null = open("/dev/null", O_WRONLY | O_CLOEXEC);
+    if (null >= 0) {
+        dup2(null, STDOUT_FILENO);
+        close(null);
+    }
 }

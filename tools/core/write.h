@@ -9,5 +9,8 @@
 // Writes all of the data, or as much as the reader accepted. NL_OK; NL_ECLOSED: the reader has
 // exited; NL_ECANCELED: Ctrl-C was pressed twice; NL_EIO, which is reported on stderr.
 int nl_cli_write(const struct nl_cli *cli, int fd, const void *data, size_t len);
+// Gives the reader of standard output an end of file, unless standard error or another process can
+// still write to it. Later output is discarded.
+void nl_close_stdout(void);
 
 #endif

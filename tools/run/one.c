@@ -50,6 +50,7 @@ struct session {
     bool left;                       // Ctrl-C twice
     bool detached;                   // it goes on, as its user wants
     struct nl_client_error refusal;  // why `attach` was refused; code NL_RPC_OK: it was not
+    char input_error[WHAT_MAX];      // why the input was refused before the start; or ""
     bool exited;                     // the command did so by itself, and all its output has arrived
     bool over;
     int exit_code;
@@ -175,6 +176,10 @@ static void on_order(void *user, enum nl_escape_order order) {
     }
 }
 
+static void say_input_error(const struct session *s, const char *why) {
+    nl_console_say(s->console, "standard input of task %s: %s", s->task_id, why);
+}
+
 // What it was to read isn't there: it must not go on without.
 static void on_refused(void *user, const char *why) {
     struct session *s = user;
@@ -186,7 +191,12 @@ static void on_refused(void *user, const char *why) {
         nl_follow_stop(s->follow);
         return;
     }
-    nl_console_say(s->console, "standard input of task %s: %s", s->task_id, why);
+    // An agent that refuses a task also refuses its input, and the task's reason is the useful one.
+    if (s->plan->existing == NULL && s->state != NODELINK__V1__TASK_STATE__TASK_RUNNING) {
+        snprintf(s->input_error, sizeof s->input_error, "%s", why);
+    } else {
+        say_input_error(s, why);
+    }
     if (s->plan->existing == NULL) {
         want_cancel(s);
     } else if (s->follow != NULL) {
@@ -309,6 +319,24 @@ static void on_output(void *user, enum nl_stream stream, const uint8_t *data, si
         size_t n = len - at < piece_max ? len - at : piece_max;
         show(s, stream, data + at, n);
         nl_console_shown(s->console, n);
+    }
+}
+
+// Only a program that also supplies the input can be waiting for the end of the output.
+static bool passes_close_on(const struct session *s) {
+    const struct nl_run_plan *plan = s->plan;
+    if (plan->transfer != NULL) {
+        return plan->transfer->on_close != NULL;
+    }
+    return plan->options->interactive && plan->spec.terminal == NULL && nl_output_is_text(s->cli);
+}
+
+static void on_stdout_closed(void *user) {
+    const struct session *s = user;
+    if (s->plan->transfer == NULL) {
+        nl_close_stdout();
+    } else if (!s->cancel_wanted) {
+        s->plan->transfer->on_close(s->plan->transfer->user);
     }
 }
 
@@ -437,6 +465,11 @@ static void on_end(void *user, const struct nl_client_error *error,
     struct nl_client_error left = {.code = NL_RPC_CANCELLED, .outcome = NL_CLIENT_UNKNOWN};
     struct nl_verdict verdict =
         nl_verdict_of_task(error == NULL ? task : NULL, s->cancel_sent && !s->reader_gone);
+    bool not_started = task != NULL && task->has_result &&
+                       task->result->kind == NODELINK__V1__TASK_RESULT__KIND__NOT_STARTED;
+    if (s->input_error[0] != '\0' && !not_started) {
+        say_input_error(s, s->input_error);
+    }
     close_console(s);
     s->follow = NULL;
     s->over = true;
@@ -458,7 +491,7 @@ static void on_end(void *user, const struct nl_client_error *error,
     s->exited = error == NULL && task != NULL && task->has_result && !s->gaps &&
                 task->result->kind == NODELINK__V1__TASK_RESULT__KIND__EXITED &&
                 !(s->plan->is_stream && s->cancel_wanted);
-    if (s->plan->is_stream && s->cancel_wanted) {
+    if (s->plan->is_stream && s->cancel_wanted && !(not_started && s->input_error[0] != '\0')) {
         return;
     }
     bool goes_on = !s->cancel_sent && s->plan->transfer == NULL;  // a copy needs its client
@@ -479,6 +512,7 @@ static void on_end(void *user, const struct nl_client_error *error,
 static const struct nl_follow_events EVENTS = {
     .on_task = on_task,
     .on_output = on_output,
+    .on_stdout_closed = on_stdout_closed,
     .on_gap = on_gap,
     .on_attempt = on_attempt,
     .on_moved = on_moved,
@@ -530,6 +564,7 @@ static void go_on(struct session *s) {
     struct nl_follow_options options = {
         .task_id = s->task_id,
         .output = true,
+        .report_close = passes_close_on(s),
         .submitted = true,
         .attempt = 1,
         .patience_ms = s->plan->options->patience_ms,

@@ -27,6 +27,8 @@ struct nl_run_transfer {
     int (*write)(void *user, const uint8_t *data, size_t len);
     // Optional: receives the task's standard error, which is then not printed.
     void (*write_stderr)(void *user, const uint8_t *data, size_t len);
+    // Optional: the command has closed its standard output, and keeps running.
+    void (*on_close)(void *user);
     void *user;
     uint8_t said[4096];
     size_t said_len;

@@ -30,7 +30,7 @@ struct stream {
     bool framed;    // the output is that of NL_FORWARD_BUILTIN
     size_t header;  // bytes of the current frame's header that have arrived
     uint32_t left;  // bytes of the current frame that have not
-    bool ended;     // the empty frame has arrived
+    bool ended;     // the command has closed its output, or the empty frame has arrived
 };
 
 struct nl_run_options nl_stream_options(void) {
@@ -52,10 +52,8 @@ static void stop_polling(struct stream *s) {
 
 static void close_output(struct stream *s) {
     stop_polling(s);
-    if (shutdown(STDOUT_FILENO, SHUT_WR) != 0) {
-        int null = open("/dev/null", O_WRONLY | O_CLOEXEC);
-        dup2(null, STDOUT_FILENO);
-        close(null);
+    if (!s->framed || shutdown(STDOUT_FILENO, SHUT_WR) != 0) {
+        nl_close_stdout();
     }
 }
 
@@ -121,6 +119,12 @@ static int on_output(void *user, const uint8_t *data, size_t len) {
     return NL_OK;
 }
 
+static void on_close(void *user) {
+    struct stream *s = user;
+    s->ended = true;
+    flush(s);
+}
+
 static void on_begin(void *user, uv_loop_t *loop) {
     struct stream *s = user;
     s->fd_flags = fcntl(STDOUT_FILENO, F_GETFL);
@@ -138,6 +142,7 @@ int nl_stream_run(struct nl_cli *cli, struct nl_run_plan *plan, const char *agen
     struct stream s = {
         .transfer = {.write = on_output, .on_begin = on_begin, .on_end = on_end, .user = &s},
         .framed = strcmp(plan->spec.builtin, NL_FORWARD_BUILTIN) == 0};
+    s.transfer.on_close = s.framed ? NULL : on_close;
     Nodelink__V1__Label label = NODELINK__V1__LABEL__INIT, *labels[] = {&label};
     struct nl_run_plan own = *plan;
     label.key = nl_message_text(NL_STREAM_LABEL);

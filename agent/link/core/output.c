@@ -45,6 +45,28 @@ static void end_sub(struct nl_link_core *core, struct nl_link_sub *sub,
     nl_link_subs_close(&core->subs, sub);
 }
 
+// The error output written before the close comes first, because it often explains the close, and
+// the program behind the reader may exit as soon as it sees the end of file.
+static void report_close(struct nl_link_core *core, struct nl_link_sub *sub) {
+    const struct nl_link_task *task = sub->task;
+    if (!sub->wants_close || !task->stdout_closed ||
+        sub->offset[NL_LINK_OUT] < task->end[NL_LINK_OUT] ||
+        sub->offset[NL_LINK_ERR] < task->stderr_at_close) {
+        return;
+    }
+    Nodelink__V1__TaskResponse response = NODELINK__V1__TASK_RESPONSE__INIT;
+    response.agent_id = (char *)core->options.agent_id;
+    response.task_id = task->id;
+    response.attempt = task->attempt;
+    response.status = NODELINK__V1__TASK_RESPONSE__STATUS__IN_PROGRESS;
+    response.epoch = core->main.epoch;
+    response.sub = sub->id;
+    response.stdout_offset = task->end[NL_LINK_OUT];
+    response.stdout_closed = true;
+    nl_link_do_send(core, &core->main, &response);
+    sub->wants_close = false;
+}
+
 // A stock server can't be told of a gap: go on at what is there.
 static void skip_gap(struct nl_link_core *core, struct nl_link_sub *sub) {
     for (int i = 0; i < NL_LINK_STREAMS; i++) {
@@ -62,6 +84,7 @@ static void settle(struct nl_link_core *core, struct nl_link_sub *sub) {
         state = nl_link_subs_settle(&core->subs, sub);
     }
     struct nl_link_task *task = sub->task;
+    report_close(core, sub);
     switch (state) {
         case NL_LINK_SUB_PARKED:
             break;
@@ -170,6 +193,7 @@ void nl_link_output_open(struct nl_link_core *core, struct nl_link_conn *conn,
         core->no_memory = true;
         return;
     }
+    sub->wants_close = open->report_close;
     if (open->now) {
         memcpy(sub->until, task->end, sizeof sub->until);
     }

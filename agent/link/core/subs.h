@@ -24,9 +24,10 @@ struct nl_link_sub {
     uint64_t id;  // chosen by the node; with push: none
     bool push;    // to a stock server: no id, no credit, no end frame
     bool ready;
-    uint32_t fence;  // number of the release that lifts it
-    bool fenced;     // the supervisor has not yet confirmed that nothing more is dropped
-    unsigned turn;   // stream that is served first, when both have bytes
+    bool wants_close;  // the node asked for TaskResponse.stdout_closed, and has not got it yet
+    uint32_t fence;    // number of the release that lifts it
+    bool fenced;       // the supervisor has not yet confirmed that nothing more is dropped
+    unsigned turn;     // stream that is served first, when both have bytes
     uint64_t opened[NL_LINK_STREAMS];
     uint64_t offset[NL_LINK_STREAMS];  // next byte to send
     uint64_t until[NL_LINK_STREAMS];   // what was there when it was opened; UINT64_MAX: follows

@@ -212,6 +212,10 @@ static void take_spool(struct nl_link_task *task, const Nodelink__V1__SupSpool *
         task->base[i] = bases[i] > task->base[i] ? bases[i] : task->base[i];
         task->end[i] = ends[i] > task->end[i] ? ends[i] : task->end[i];
     }
+    if (spool->stdout_closed && !task->stdout_closed) {
+        task->stdout_closed = true;
+        task->stderr_at_close = task->end[NL_LINK_ERR];
+    }
     nl_link_task_grown(task, ends, spool->reads, spool->n_reads);
     // Answers are merged, so they say how many releases the supervisor has taken.
     task->releases_taken =

@@ -83,6 +83,8 @@ struct nl_link_task {
     bool discard_when_read;                  // a private task, as a reader's node said
     bool discard_sent;                       // the supervisor was told that all of it was read
     uint64_t read_to[NL_LINK_STREAMS];       // everything below was sent to a reader, or is gone
+    bool stdout_closed;                      // by the command, which kept running
+    uint64_t stderr_at_close;                // end[NL_LINK_ERR] when that became known
     struct nl_link_sub_list subs;
 };
 

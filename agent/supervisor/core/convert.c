@@ -95,6 +95,7 @@ void sup_spool_to_message(struct sup_task *t, Nodelink__V1__SupSpool *ret) {
     ret->stdout_end = t->out[0].end;
     ret->stderr_base = t->out[1].base;
     ret->stderr_end = t->out[1].end;
+    ret->stdout_closed = t->stdout_closed;
 }
 
 void sup_task_to_message(struct sup_task *t, struct sup_task_message *ret) {

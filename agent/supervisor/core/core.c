@@ -99,6 +99,7 @@ static uint64_t find_next_tick(const struct sup_core *c) {
         earliest(&next, m->keep_at);
         earliest(&next, m->alone_at);
         earliest(&next, m->look_at);
+        earliest(&next, m->close_at);
     }
     if (idle(c)) {
         earliest(&next, c->idle_since + c->limits.idle_exit_ms);
@@ -348,6 +349,7 @@ static void end_drain(struct sup_core *c, struct sup_task *t) {
 
 static void on_eof(struct sup_core *c, const struct sup_event *e) {
     e->task->out[e->stream].eof = true;
+    sup_note_eof(c, e->task, e->stream);
     sup_maybe_record(c, e->task);
 }
 
@@ -723,6 +725,9 @@ static void tick_task(struct sup_core *c, struct sup_task *t) {
     }
     if (fires(c, &m->look_at) && t->looking) {
         stop_looking(c, t, false);
+    }
+    if (fires(c, &m->close_at)) {
+        sup_report_close(c, t);
     }
     if (fires(c, &m->kill_at)) {
         kill_hard(c, t);

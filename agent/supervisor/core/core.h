@@ -39,6 +39,9 @@
 // node, and the reader then asks for them again.
 #define SUP_DISCARD_MS 10000u
 #define SUP_FORGOTTEN_MAX 16384u
+// A command that exits closes its standard output first. Readers learn of the close only if the
+// command still runs after this time, so that a normal end reaches them together with its result.
+#define SUP_CLOSE_MS 25u
 
 enum sup_phase {
     SUP_INTENT,
@@ -114,7 +117,7 @@ struct sup_stream {
 
 struct sup_timers {  // monotonic ms, 0: not set
     uint64_t timeout_at, kill_at, scan_at, give_up_at, drain_at, retry_at, keep_at, alone_at,
-        look_at;
+        look_at, close_at;
 };
 
 struct sup_task {
@@ -143,6 +146,7 @@ struct sup_task {
     bool not_started;  // the result's reason says why
     bool looking;      // STARTING: its user is being looked up, there is no process yet
     struct sup_stream out[2];
+    bool stdout_closed;     // by a command with standard input that kept running; not journalled
     uint64_t output_limit;  // of a terminal: reading pauses at this offset; 0: never
     uint64_t beside;        // bytes that its spool holds beside the output: when a session said it
     struct sup_timers timers;

@@ -66,5 +66,7 @@ void sup_unshelve(struct sup_core *c, struct sup_task *t);  // before its phase 
 void sup_on_output_event(struct sup_core *c, const struct sup_event *e);
 void sup_on_release(struct sup_core *c, const struct sup_event *e);
 void sup_retry_spool(struct sup_core *c, struct sup_task *t);
+void sup_note_eof(struct sup_core *c, struct sup_task *t, unsigned stream);
+void sup_report_close(struct sup_core *c, struct sup_task *t);  // SUP_CLOSE_MS after that
 
 #endif

@@ -236,6 +236,26 @@ void sup_retry_spool(struct sup_core *c, struct sup_task *t) {
     }
 }
 
+// Whether a client may be waiting for the end of the output before it ends the input. The pipes of
+// a Docker operation are not the command's, and a terminal (never_waits) cannot be half closed.
+static bool is_half_closed(const struct sup_task *t) {
+    return t->unattended_ms > 0 && t->docker == 0 && !t->never_waits && !t->exited &&
+           !t->not_started && t->why == SUP_WHY_NONE && !t->out[0].cut;
+}
+
+void sup_note_eof(struct sup_core *c, struct sup_task *t, unsigned stream) {
+    if (stream == 0 && is_half_closed(t)) {
+        sup_set_timer(c, &t->timers.close_at, SUP_CLOSE_MS);
+    }
+}
+
+void sup_report_close(struct sup_core *c, struct sup_task *t) {
+    t->stdout_closed = is_half_closed(t);
+    if (t->stdout_closed && t->phase == SUP_RUNNING) {  // else the report of its start carries it
+        sup_push(c, SUP_DO_REPORT, t);
+    }
+}
+
 void sup_resume_waiting(struct sup_core *c) {
     struct sup_task *t = c->held >= c->limits.total_bytes_max ? TAILQ_FIRST(&c->tasks) : NULL;
     for (; t != NULL; t = TAILQ_NEXT(t, order)) {

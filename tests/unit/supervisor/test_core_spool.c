@@ -359,6 +359,39 @@ static void what_expired_makes_room_for_more(void **state) {
            .attempt = 1);
 }
 
+static void a_closed_output_is_reported_while_the_command_runs(void **state) {
+    struct machine *m = *state;
+    struct sup_task *t = launch(m, (struct sup_event){.unattended_ms = 60000});
+    EXPECT(m, "", .type = SUP_EV_EOF, .task = t, .stream = 1);
+    tick_at(m, 2000, "");
+    EXPECT(m, "", .type = SUP_EV_EOF, .task = t, .stream = 0);
+    assert_false(t->stdout_closed);
+    wakes_at(m, 2000 + SUP_CLOSE_MS, "report(t.1)");
+    assert_true(t->stdout_closed);
+}
+
+static void the_close_before_an_exit_is_not_reported(void **state) {
+    struct machine *m = *state;
+    struct sup_task *t = launch(m, (struct sup_event){.unattended_ms = 60000});
+    EXPECT(m, "", .type = SUP_EV_EOF, .task = t, .stream = 0);
+    EXPECT(m, "", .type = SUP_EV_EXITED, .task = t);
+    tick_at(m, 1000 + SUP_CLOSE_MS, "");
+    assert_false(t->stdout_closed);
+}
+
+static void no_close_is_reported_without_input_or_for_a_terminal(void **state) {
+    static const struct sup_event requests[] = {{.unattended_ms = 0},
+                                                {.unattended_ms = 60000, .flag = true}};
+    struct machine *m = *state;
+    for (size_t i = 0; i < ROWS_OF(requests); i++) {
+        reopen(m, limits());
+        struct sup_task *t = launch(m, requests[i]);
+        EXPECT(m, "", .type = SUP_EV_EOF, .task = t, .stream = 0);
+        tick_at(m, m->now + SUP_CLOSE_MS, "");
+        assert_false(t->stdout_closed);
+    }
+}
+
 int test_core_spool(void) {
     const struct CMUnitTest tests[] = {
         TEST(bound_slows),
@@ -383,6 +416,9 @@ int test_core_spool(void) {
         TEST(both_streams_wait_for_the_room_of_all),
         TEST(an_output_that_is_lost_wakes_who_has_room),
         TEST(what_expired_makes_room_for_more),
+        TEST(a_closed_output_is_reported_while_the_command_runs),
+        TEST(the_close_before_an_exit_is_not_reported),
+        TEST(no_close_is_reported_without_input_or_for_a_terminal),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
