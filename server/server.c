@@ -32,6 +32,7 @@
 #include "server/http/readiness.h"
 #include "server/http/sse.h"
 #include "server/jobs/runs.h"
+#include "server/login/service.h"
 #include "server/node/backups.h"
 #include "server/node/balance.h"
 #include "server/node/change_log.h"
@@ -233,6 +234,7 @@ static int make_services(struct nl_server *server) {
          false},
         {&nodelink__v1__peer_service__descriptor, nl_peer_methods, server, may_be_peer, false},
         {&nodelink__v1__join_service__descriptor, nl_join_methods, server, is_open, true},
+        {&nodelink__v1__login_service__descriptor, nl_login_methods, server, is_open, false},
         {NULL, NULL, NULL, NULL, false},
     };
     struct nl_rpc_service *services = NL_FAILPOINT("start.services") ? NULL : malloc(sizeof list);

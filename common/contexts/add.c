@@ -89,16 +89,43 @@ static int make(const char *clusters, const char *dir, const struct nl_context_n
     return rv == NL_OK ? nl_fs_sync_dir(clusters) : rv;
 }
 
+// Adds or replaces `settings` in a configuration file. A new file starts with `heading`.
+static int update_file(const char *dir, const char *name, const char *heading,
+                       const char *settings) {
+    char *path = NULL, *text = NULL, *changed = NULL;
+    if (asprintf(&path, "%s/%s", dir, name) < 0) {
+        return NL_ENOMEM;
+    }
+    int rv = nl_textfile_read(path, CONF_MAX, &text);
+    if (rv == NL_OK || (rv == NL_ENOTFOUND && heading != NULL)) {
+        changed = nl_conf_with(rv == NL_OK ? text : heading, settings);
+        rv = changed != NULL ? write_file(dir, name, changed) : NL_ENOMEM;
+    }
+    free(changed);
+    free(text);
+    free(path);
+    return rv;
+}
+
+int nl_contexts_set_default(const char *name) {
+    char *home = nl_contexts_home(), *line = NULL;
+    int rv = home == NULL ? NL_ENOTFOUND : NL_ENOMEM;
+    if (home != NULL && asprintf(&line, "cluster = %s\n", name) >= 0) {
+        rv = update_file(home, "nodelink.conf", "# The default cluster.\n", line);
+        free(line);
+    }
+    free(home);
+    return rv;
+}
+
 // A file that is there stays: its owner may want no usual cluster.
 static int make_usual(const char *home, const char *name) {
-    char *path = NULL, *text = NULL;
-    bool ok = asprintf(&path, "%s/nodelink.conf", home) >= 0 &&
-              asprintf(&text, "# The default cluster.\ncluster = %s\n", name) >= 0;
-    int rv = !ok                       ? NL_ENOMEM
-             : access(path, F_OK) == 0 ? NL_OK
-                                       : nl_fs_write_atomic(path, text, strlen(text), 0600);
+    char *path = NULL;
+    if (asprintf(&path, "%s/nodelink.conf", home) < 0) {
+        return NL_ENOMEM;
+    }
+    int rv = access(path, F_OK) == 0 ? NL_OK : nl_contexts_set_default(name);
     free(path);
-    free(text);
     return rv;
 }
 
@@ -120,20 +147,35 @@ int nl_context_add(const struct nl_context_new *known, char **ret_dir) {
 }
 
 int nl_context_set_addresses(const struct nl_context *known, const char *addresses) {
-    char *path = NULL, *text = NULL, *line = NULL, *changed = NULL;
-    size_t len;
-    int rv = NL_ENOMEM;
-    if (asprintf(&path, "%s/cluster.conf", known->dir) >= 0 &&
-        asprintf(&line, "addresses = %s\n", addresses) >= 0) {
-        rv = nl_fs_read(path, CONF_MAX, &text, &len);
+    char *line = NULL;
+    if (asprintf(&line, "addresses = %s\n", addresses) < 0) {
+        return NL_ENOMEM;
     }
-    if (rv == NL_OK) {
-        changed = nl_conf_with(text, line);
-        rv = changed != NULL ? write_file(known->dir, "cluster.conf", changed) : NL_ENOMEM;
-    }
-    free(changed);
-    free(text);
+    int rv = update_file(known->dir, "cluster.conf", NULL, line);
     free(line);
-    free(path);
+    return rv;
+}
+
+// cluster.conf is written last, because it makes the folder a context.
+static int write_login(const char *dir, const struct nl_context_login *login) {
+    int rv = nl_fs_mkdirs(dir, 0700);
+    rv = rv == NL_OK && login->ca != NULL ? write_file(dir, "ca.pem", login->ca) : rv;
+    rv = rv == NL_OK ? write_file(dir, NL_CONTEXT_LOGIN_TOKEN, login->token) : rv;
+    return rv == NL_OK
+               ? update_file(dir, "cluster.conf", "# Written by nodelink login.\n", login->settings)
+               : rv;
+}
+
+int nl_context_save_login(const struct nl_context_login *login) {
+    char *home = nl_contexts_home(), *only = nl_contexts_only(), *dir = NULL;
+    int rv = home == NULL ? NL_ENOTFOUND : NL_ENOMEM;
+    if (home != NULL && asprintf(&dir, "%s/clusters/%s", home, login->name) >= 0) {
+        rv = write_login(dir, login);
+        // A cluster that was the default because it was the only one stays the default.
+        rv = rv == NL_OK ? make_usual(home, only != NULL ? only : login->name) : rv;
+        free(dir);
+    }
+    free(only);
+    free(home);
     return rv;
 }

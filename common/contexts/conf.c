@@ -57,3 +57,31 @@ unsigned long long nl_conf_number(const char *text, const char *key) {
     }
     return 0;
 }
+
+static char *value_of(const char *at) {
+    size_t len = strcspn(at, "\r\n");
+    const char *quote = *at == '"' || *at == '\'' ? memchr(at + 1, *at, len - 1) : NULL;
+    if (quote != NULL) {
+        return strndup(at + 1, (size_t)(quote - at) - 1);
+    }
+    for (size_t i = 0; i < len; i++) {
+        if (at[i] == '#' && (i == 0 || at[i - 1] == ' ' || at[i - 1] == '\t')) {
+            len = i;
+        }
+    }
+    while (len > 0 && (at[len - 1] == ' ' || at[len - 1] == '\t')) {
+        len--;
+    }
+    return len > 0 ? strndup(at, len) : NULL;
+}
+
+char *nl_conf_text(const char *text, const char *key) {
+    for (; *text != '\0'; text = next_line(text)) {
+        const char *there;
+        size_t len = key_of(text, &there);
+        if (len == strlen(key) && memcmp(there, key, len) == 0) {
+            return value_of(there + len + strspn(there + len, " \t="));
+        }
+    }
+    return NULL;
+}

@@ -7,5 +7,7 @@
 char *nl_conf_with(const char *text, const char *more);
 // The numeric value of `key`; 0 if there is none.
 unsigned long long nl_conf_number(const char *text, const char *key);
+// The value of `key` without quotes or a comment; owned. NULL: there is none.
+char *nl_conf_text(const char *text, const char *key);
 
 #endif

@@ -21,6 +21,7 @@ static const struct nl_config_key CLUSTER[] = {
     KEY(struct nl_context, "cert-file", STRING, cert_file, "the client's own certificate"),
     KEY(struct nl_context, "key-file", STRING, key_file, "its key"),
     KEY(struct nl_context, "token-file", STRING, token_file, "the client's token"),
+    KEY(struct nl_context, "tls-server-name", STRING, server_name, "the name to verify"),
     KEY(struct nl_context, "proxy", STRING, proxy, "http://[USER@]HOST:PORT"),
     KEY(struct nl_context, "proxy-password-file", STRING, proxy_password_file, "its password"),
     {.key = NULL},
@@ -186,4 +187,25 @@ int nl_contexts_default(char **ret, char *error, size_t error_size) {
     free(path);
     free(home);
     return rv;
+}
+
+char *nl_contexts_only(void) {
+    struct nl_config_list names = {0};
+    char *home = nl_contexts_home(), *path = NULL, *name = NULL;
+    if (home != NULL && asprintf(&path, "%s/nodelink.conf", home) >= 0) {
+        if (access(path, F_OK) != 0 && nl_contexts_names(&names) == NL_OK && names.count == 1) {
+            name = strdup(names.items[0]);
+        }
+        free(path);
+    }
+    nl_contexts_free_names(&names);
+    free(home);
+    return name;
+}
+
+bool nl_context_uses_login(const struct nl_context *context) {
+    size_t len = context->dir != NULL ? strlen(context->dir) : 0;
+    return len > 0 && context->token_file != NULL &&
+           strncmp(context->token_file, context->dir, len) == 0 &&
+           strcmp(context->token_file + len, "/" NL_CONTEXT_LOGIN_TOKEN) == 0;
 }

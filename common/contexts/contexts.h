@@ -2,15 +2,17 @@
 #ifndef NODELINK_COMMON_CONTEXTS_CONTEXTS_H
 #define NODELINK_COMMON_CONTEXTS_CONTEXTS_H
 
+#include <stdbool.h>
 #include <stddef.h>
 
 #include "common/config/config.h"
 
 // Members are owned, and NULL if not set. Relative paths are already resolved against `dir`.
 struct nl_context {
-    char *dir;        // the context's folder
+    char *dir;        // the context's folder; NULL: it describes the node on this machine
     char *addresses;  // in the format of --addr
     char *ca_file, *cert_file, *key_file, *token_file;
+    char *server_name;  // to verify in the nodes' certificates instead of their addresses
     char *proxy, *proxy_password_file;
 };
 
@@ -24,6 +26,13 @@ int nl_contexts_names(struct nl_config_list *ret);
 void nl_contexts_free_names(struct nl_config_list *names);
 // The default cluster's name (owned), or NULL if there is none. NL_EINVAL with a message.
 int nl_contexts_default(char **ret, char *error, size_t error_size);
+// Makes this the default cluster. NL_ENOTFOUND: no home directory. NL_EIO, NL_EPERM, NL_ENOMEM.
+int nl_contexts_set_default(const char *name);
+// The name (owned) of the only context, if nodelink.conf does not exist. Otherwise NULL.
+char *nl_contexts_only(void);
+// Describes the cluster of the node on this machine, from the file that $NODELINKD_CONFIG names or
+// the packaged one. It has no token. False: there is no such file that this user can read.
+bool nl_context_of_local_node(struct nl_context *ret);
 
 struct nl_context_new {
     const char *name;       // nl_text_id_ok
@@ -37,5 +46,18 @@ struct nl_context_new {
 int nl_context_add(const struct nl_context_new *known, char **ret_dir);
 // Replaces the context's node addresses and keeps its other settings. Errors as above.
 int nl_context_set_addresses(const struct nl_context *known, const char *addresses);
+
+// The token file that `nodelink login` writes and `nodelink logout` deletes. Neither command
+// touches a token in another file, which may be the only copy.
+#define NL_CONTEXT_LOGIN_TOKEN "login.token"
+bool nl_context_uses_login(const struct nl_context *context);
+struct nl_context_login {
+    const char *name;
+    const char *settings;  // lines of cluster.conf to add or replace
+    const char *ca;        // PEM; NULL: no TLS, or the context keeps its CA
+    const char *token;
+};
+// Creates or updates the context. The first one becomes the default. Errors as for nl_context_add.
+int nl_context_save_login(const struct nl_context_login *login);
 
 #endif

@@ -78,9 +78,20 @@ static bool is_from(X509 *root, X509 *cert, STACK_OF(X509) * chain) {
 }
 
 struct wanted {
+    const char *address;
     const uint8_t *sha256;
     struct nl_tls_ca_pin *ret;
 };
+
+static bool names_host(X509 *cert, const char *address) {
+    char *host = NULL;
+    uint16_t port;
+    bool names =
+        nl_parse_address(address, &host, &port) == NL_OK &&
+        (X509_check_ip_asc(cert, host, 0) == 1 || X509_check_host(cert, host, 0, 0, NULL) == 1);
+    free(host);
+    return names;
+}
 
 static bool take_root(const SSL *ssl, void *user, char *text, size_t size) {
     const struct wanted *wanted = user;
@@ -88,12 +99,14 @@ static bool take_root(const SSL *ssl, void *user, char *text, size_t size) {
     STACK_OF(X509) *chain = SSL_get_peer_cert_chain(ssl);
     X509 *cert = SSL_get0_peer_certificate(ssl), *root = find_root(chain, wanted->sha256);
     if (root == NULL || !is_from(root, cert, chain)) {
+        ret->other_ca = true;
         snprintf(text, size,
                  "is not a node of the cluster that issued the token: its certificate is from "
                  "another CA");
         return false;
     }
     ret->any_node = X509_check_host(cert, NL_TLS_ANY_NODE, 0, 0, NULL) == 1;
+    ret->names_host = names_host(cert, wanted->address);
     ret->pem = to_pem(root);
     snprintf(text, size, "no memory");
     return ret->pem != NULL;
@@ -141,7 +154,7 @@ static bool ask(const char *address, uint32_t timeout_ms, take_fn take, void *us
 
 bool nl_tls_ca_pin_fetch(const char *address, const uint8_t sha256[NL_SHA256_LEN],
                          uint32_t timeout_ms, struct nl_tls_ca_pin *ret, char *text, size_t size) {
-    struct wanted wanted = {sha256, ret};
+    struct wanted wanted = {address, sha256, ret};
     *ret = (struct nl_tls_ca_pin){0};
     return ask(address, timeout_ms, take_root, &wanted, text, size);
 }

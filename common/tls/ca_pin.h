@@ -13,8 +13,10 @@
 int nl_tls_ca_pin_sha256(const char *cert_file, uint8_t ret[NL_SHA256_LEN]);
 
 struct nl_tls_ca_pin {
-    char *pem;      // owned
-    bool any_node;  // the node's certificate is also valid for NL_TLS_ANY_NODE
+    char *pem;        // owned
+    bool any_node;    // the node's certificate is also valid for NL_TLS_ANY_NODE
+    bool names_host;  // it is valid for the host in the address
+    bool other_ca;    // after a failure: the node answered, but with another CA
 };
 // Fetches the CA from the node at `address` (HOST:PORT) and verifies the node's certificate against
 // it. Blocks for at most `timeout_ms`, plus name resolution. False: `text` gives the reason, worded

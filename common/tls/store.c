@@ -18,6 +18,18 @@ void nl_tls_store_use(const char *dir) {
     }
 }
 
+void nl_tls_store_use_beside(const char *data_dir) {
+    char *dir = NULL;
+    size_t len = strlen(data_dir);
+    while (len > 1 && data_dir[len - 1] == '/') {
+        len--;
+    }
+    if (asprintf(&dir, "%.*s.tls", (int)len, data_dir) >= 0) {
+        nl_tls_store_use(dir);
+        free(dir);
+    }
+}
+
 // "/etc/nodelink/node.pem" is "%etc%nodelink%node.pem" there. False: there is no store, or no room.
 static bool name_of(const char *path, char stored[NL_TLS_STORED_SIZE]) {
     int len = store != NULL ? snprintf(stored, NL_TLS_STORED_SIZE, "%s/", store) : -1;

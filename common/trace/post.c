@@ -1,45 +1,19 @@
 // OTLP over HTTP, with libcurl.
 #include "common/trace/post.h"
 
-#include <curl/curl.h>
-#include <dlfcn.h>
-#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <zlib.h>
 
 #include "common/base/err.h"
+#include "common/trace/libcurl.h"
 
 enum { RESPONSE_BYTES_MAX = 4 << 20, REDIRECTS_MAX = 3 };
 
-// ---- libcurl ---------------------------------------------------------------
-
-// The first request loads libcurl, so the agent starts without it and runs where it is missing.
-static struct {
-    __typeof__(&curl_easy_init) easy_init;
-    __typeof__(&curl_easy_setopt) easy_setopt;
-    __typeof__(&curl_easy_perform) easy_perform;
-    __typeof__(&curl_easy_getinfo) easy_getinfo;
-    __typeof__(&curl_easy_reset) easy_reset;
-    __typeof__(&curl_easy_cleanup) easy_cleanup;
-    __typeof__(&curl_slist_append) slist_append;
-    __typeof__(&curl_slist_free_all) slist_free_all;
-    bool loaded;
-} curl;
-
-#define FIND(name) ((*(void **)&curl.name = dlsym(library, "curl_" #name)) != NULL)
-
-static void load_curl(void) {
-    void *library = dlopen("libcurl.so.4", RTLD_NOW);
-    curl.loaded = library != NULL && FIND(easy_init) && FIND(easy_setopt) && FIND(easy_perform) &&
-                  FIND(easy_getinfo) && FIND(easy_reset) && FIND(easy_cleanup) &&
-                  FIND(slist_append) && FIND(slist_free_all);
-}
-
 // ---- request ---------------------------------------------------------------
 
-#define SET(option, value) (curl.easy_setopt(easy, CURLOPT_##option, (value)) == CURLE_OK)
+#define SET(option, value) (nl_libcurl()->easy_setopt(easy, CURLOPT_##option, (value)) == CURLE_OK)
 
 struct request {
     const struct nl_post *post;
@@ -64,7 +38,7 @@ static int on_progress(void *user, curl_off_t a, curl_off_t b, curl_off_t c, cur
 static bool add_header(struct request *r, const char *name, const char *value) {
     char line[NL_OTLP_HEADERS_BYTES_MAX + 4];
     snprintf(line, sizeof line, "%s: %s", name, value);
-    struct curl_slist *list = curl.slist_append(r->headers, line);
+    struct curl_slist *list = nl_libcurl()->slist_append(r->headers, line);
     explicit_bzero(line, strlen(line));
     r->headers = list != NULL ? list : r->headers;
     return list != NULL;
@@ -131,9 +105,9 @@ static unsigned perform(CURL *easy, struct request *r) {
         long status = 0;
         const char *next = NULL;
         nl_buf_clear(&r->response.body);
-        curl.easy_perform(easy);
-        curl.easy_getinfo(easy, CURLINFO_RESPONSE_CODE, &status);
-        curl.easy_getinfo(easy, CURLINFO_REDIRECT_URL, &next);
+        nl_libcurl()->easy_perform(easy);
+        nl_libcurl()->easy_getinfo(easy, CURLINFO_RESPONSE_CODE, &status);
+        nl_libcurl()->easy_getinfo(easy, CURLINFO_REDIRECT_URL, &next);
         if ((status != 307 && status != 308) || next == NULL || redirects == REDIRECTS_MAX ||
             !nl_otlp_same_origin(r->post->config, next) || !SET(URL, next)) {
             return status >= 200 ? (unsigned)status : 0;
@@ -142,15 +116,13 @@ static unsigned perform(CURL *easy, struct request *r) {
 }
 
 void nl_http_post(void **connection, const struct nl_post *post, struct nl_otlp_reply *ret) {
-    static pthread_once_t once = PTHREAD_ONCE_INIT;
     struct request r = {.post = post, .error = "out of memory"};
-    pthread_once(&once, load_curl);
-    if (!curl.loaded) {
+    if (nl_libcurl() == NULL) {
         nl_otlp_reply_none(NL_OTLP_REFUSED, "libcurl.so.4 could not be loaded",
                            "install libcurl and restart, or use a grpc:// endpoint", ret);
         return;
     }
-    CURL *easy = *connection = *connection != NULL ? *connection : curl.easy_init();
+    CURL *easy = *connection = *connection != NULL ? *connection : nl_libcurl()->easy_init();
     nl_buf_init(&r.response.body, RESPONSE_BYTES_MAX);
     r.response.status = easy != NULL && set_options(easy, &r) ? perform(easy, &r) : 0;
     if (r.response.status == 0) {
@@ -158,21 +130,21 @@ void nl_http_post(void **connection, const struct nl_post *post, struct nl_otlp_
                            "check that the collector is running and accepts OTLP over HTTP", ret);
     } else {
         curl_off_t seconds = 0;
-        curl.easy_getinfo(easy, CURLINFO_CONTENT_TYPE, &r.response.content_type);
-        curl.easy_getinfo(easy, CURLINFO_RETRY_AFTER, &seconds);
+        nl_libcurl()->easy_getinfo(easy, CURLINFO_CONTENT_TYPE, &r.response.content_type);
+        nl_libcurl()->easy_getinfo(easy, CURLINFO_RETRY_AFTER, &seconds);
         r.response.retry_after_s = seconds;
         nl_otlp_reply_of_http(&r.response, post->headers, ret);
     }
     if (easy != NULL) {
-        curl.easy_reset(easy);  // forgets the pointers into `r`, and keeps the connection
+        nl_libcurl()->easy_reset(easy);  // forgets the pointers into `r`, and keeps the connection
     }
-    curl.slist_free_all(r.headers);
+    nl_libcurl()->slist_free_all(r.headers);
     nl_buf_close(&r.compressed);
     nl_buf_close(&r.response.body);
 }
 
 void nl_http_post_close(void *connection) {
     if (connection != NULL) {
-        curl.easy_cleanup(connection);
+        nl_libcurl()->easy_cleanup(connection);
     }
 }

@@ -45,6 +45,10 @@ struct nl_rate_limits *nl_auth_limits(const struct nl_auth *auth) {
     return auth->limits;
 }
 
+struct nl_jwks *nl_auth_provider_keys(const struct nl_auth *auth) {
+    return auth->login;
+}
+
 struct nl_auth *nl_auth_new(struct nl_server *server) {
     struct nl_auth *auth = calloc(1, sizeof *auth);
     if (auth == NULL) {
@@ -192,9 +196,8 @@ static bool is_email_address(const char *name) {
     return at != NULL && at != name && at[1] != '\0' && strpbrk(name, "|:/") == NULL;
 }
 
-// The user of exactly this name, or else the only one with this e-mail address in another case.
-static const Nodelink__V1__User *find_user(const struct nl_state *state, const char *name,
-                                           bool *ret_ambiguous) {
+const Nodelink__V1__User *nl_auth_find_user(const struct nl_state *state, const char *name,
+                                            bool *ret_ambiguous) {
     const Nodelink__V1__AccessRecord *record = nl_state_access(state, NL_ACCESS_USER, name);
     const Nodelink__V1__User *found = NULL;
     *ret_ambiguous = false;
@@ -237,9 +240,14 @@ static enum nl_who_kind look_for_login(const struct nl_server *server, const cha
     }
     bool ambiguous;
     const Nodelink__V1__User *user =
-        find_user(nl_cluster_state(server->cluster), jwt.user, &ambiguous);
+        nl_auth_find_user(nl_cluster_state(server->cluster), jwt.user, &ambiguous);
     if (user == NULL) {
         ret->why = no_user(server->auth, jwt.user, ambiguous);
+        return NL_WHO_UNSURE;
+    }
+    // Only a login updates the roles. With a bare JWT, a user could keep those of a former group.
+    if (user->sso) {
+        ret->why = "the token is valid, but its user's roles come from groups; run nodelink login";
         return NL_WHO_UNSURE;
     }
     snprintf(ret->user, sizeof ret->user, "%s", user->name);

@@ -209,6 +209,9 @@ const char *nl_jwks_check(struct nl_jwks *login, const struct nl_settings *setti
                                        .claim = settings->jwt_claim,
                                        .now_s = now_ms / 1000};
     uint8_t sha256[NL_SHA256_LEN];
+    if (rules.audience == NULL && settings->jwt_client_id != NULL) {
+        return "wrong token: this node accepts no JWTs directly (jwt-audience); run nodelink login";
+    }
     end_download(login);
     if (login->keys == NULL && (login->looked || login->remote.url != NULL)) {
         return NO_KEYS;
@@ -232,6 +235,22 @@ const char *nl_jwks_check(struct nl_jwks *login, const struct nl_settings *setti
         memcpy(seen->sha256, sha256, sizeof sha256);
         seen->jwt = *ret;
     }
+    return nl_jwt_needs_other_keys(why) ? on_unknown_key(&login->remote, settings, why) : why;
+}
+
+// It is used once, so it is not cached.
+const char *nl_jwks_check_id_token(struct nl_jwks *login, const struct nl_settings *settings,
+                                   const char *token, uint64_t now_ms, struct nl_jwt *ret) {
+    const struct nl_jwt_rules rules = {.issuer = settings->jwt_issuer,
+                                       .audience = settings->jwt_client_id,
+                                       .claim = settings->jwt_claim,
+                                       .id_token = true,
+                                       .now_s = now_ms / 1000};
+    end_download(login);
+    if (login->keys == NULL) {
+        return NO_KEYS;
+    }
+    const char *why = nl_jwt_check(login->keys, &rules, token, ret);
     return nl_jwt_needs_other_keys(why) ? on_unknown_key(&login->remote, settings, why) : why;
 }
 

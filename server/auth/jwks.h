@@ -20,6 +20,9 @@ bool nl_jwks_refresh(struct nl_jwks *login, const struct nl_settings *settings);
 // Returns NULL if the token is valid now, otherwise the reason.
 const char *nl_jwks_check(struct nl_jwks *login, const struct nl_settings *settings,
                           const char *token, uint64_t now_ms, struct nl_jwt *ret);
+// The same for an ID token that was issued to jwt-client-id, which must be set.
+const char *nl_jwks_check_id_token(struct nl_jwks *login, const struct nl_settings *settings,
+                                   const char *token, uint64_t now_ms, struct nl_jwt *ret);
 // Whether the reason is a problem of this node, so that another node or a retry may succeed.
 bool nl_jwks_cannot_tell(const char *why);
 // When the next of the verified tokens expires; UINT64_MAX: never.

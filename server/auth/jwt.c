@@ -308,7 +308,7 @@ static uint32_t algorithms_named(const json_t *header) {
     return found;
 }
 
-static const char *header_problem(const json_t *header) {
+static const char *header_problem(const json_t *header, bool id_token) {
     const char *type = json_string_value(json_object_get(header, "typ"));
     if (!json_is_string(json_object_get(header, "alg"))) {
         return "the token names no algorithm (alg)";
@@ -324,6 +324,9 @@ static const char *header_problem(const json_t *header) {
         (type == NULL || (strcasecmp(type, "JWT") != 0 && strcasecmp(type, "at+jwt") != 0 &&
                           strcasecmp(type, "application/at+jwt") != 0))) {
         return "the token is of another type (typ); use an ID token or a JWT access token";
+    }
+    if (id_token && type != NULL && strcasecmp(type, "JWT") != 0) {
+        return "the token is an access token (typ), but a login needs an ID token";
     }
     return NULL;
 }
@@ -398,12 +401,27 @@ static const char *user_problem(const json_t *claims, const char *claim) {
     return NULL;
 }
 
+// OpenID Connect Core 1.0, section 3.1.3.7: a token with several audiences must have been issued to
+// this client.
+static const char *client_problem(const json_t *claims, const char *client) {
+    const json_t *audience = json_object_get(claims, "aud");
+    bool shared = json_array_size(audience) > 1 && json_object_get(claims, "azp") == NULL;
+    return holds(audience, client) && text_is(claims, "azp", client) && !shared
+               ? NULL
+               : "the ID token was issued to another client: its aud or azp differs from "
+                 "jwt-client-id";
+}
+
 static const char *claims_problem(const json_t *claims, const struct nl_jwt_rules *rules,
                                   struct nl_jwt *ret) {
     const json_t *from = json_object_get(claims, "nbf");
     double now = (double)rules->now_s, expires, not_before = 0;
     if (!is_issuer(json_string_value(json_object_get(claims, "iss")), rules->issuer)) {
         return "the token is from another issuer: its iss differs from jwt-issuer";
+    }
+    const char *problem = rules->id_token ? client_problem(claims, rules->audience) : NULL;
+    if (problem != NULL) {
+        return problem;
     }
     if (!holds(json_object_get(claims, "aud"), rules->audience)) {
         return "the token is for another audience: its aud does not contain jwt-audience";
@@ -418,7 +436,7 @@ static const char *claims_problem(const json_t *claims, const struct nl_jwt_rule
         return "the token is not valid yet (nbf); check the clocks of the node and the identity "
                "provider";
     }
-    const char *problem = user_problem(claims, rules->claim);
+    problem = user_problem(claims, rules->claim);
     if (problem != NULL) {
         return problem;
     }
@@ -466,10 +484,44 @@ const char *nl_jwt_check(const struct nl_jwt_keys *keys, const struct nl_jwt_rul
                       ? "the token is encrypted (JWE); only signed tokens are supported"
                       : MALFORMED;
     }
-    problem = problem == NULL ? header_problem(header) : problem;
+    problem = problem == NULL ? header_problem(header, rules->id_token) : problem;
     problem = problem == NULL ? signature_problem(keys, header, &s) : problem;
     problem = problem == NULL ? claims_problem(claims, rules, ret) : problem;
     json_decref(header);
     json_decref(claims);
     return problem;
+}
+
+// ---- groups --------------------------------------------------------------------------
+
+static const json_t *find_claim(const json_t *claims, const char *name) {
+    const json_t *value = json_object_get(claims, name);
+    const char *dot;
+    while (value == NULL && (dot = strchr(name, '.')) != NULL) {
+        claims = json_object_getn(claims, name, (size_t)(dot - name));
+        name = dot + 1;
+        value = json_object_get(claims, name);
+    }
+    return value;
+}
+
+enum nl_jwt_groups nl_jwt_groups(const char *token, const char *claim,
+                                 void (*each)(void *user, const char *group), void *user) {
+    const char *text = strchr(token, '.') + 1;
+    json_t *claims = object_of(text, strcspn(text, "."));
+    const json_t *groups = find_claim(claims, claim);
+    size_t n = json_is_array(groups) ? json_array_size(groups) : 1;
+    for (size_t i = 0; each != NULL && i < n; i++) {
+        const json_t *group = json_is_array(groups) ? json_array_get(groups, i) : groups;
+        if (json_is_string(group)) {
+            each(user, json_string_value(group));
+        }
+    }
+    bool listed = json_is_array(groups) || json_is_string(groups);
+    bool elsewhere = json_object_get(json_object_get(claims, "_claim_names"), claim) != NULL ||
+                     json_is_true(json_object_get(claims, "hasgroups"));
+    json_decref(claims);
+    return listed      ? NL_JWT_GROUPS_LISTED
+           : elsewhere ? NL_JWT_GROUPS_ELSEWHERE
+                       : NL_JWT_GROUPS_ABSENT;
 }

@@ -21,6 +21,7 @@ void nl_jwt_keys_free(struct nl_jwt_keys *keys);  // NULL is allowed
 struct nl_jwt_rules {
     const char *issuer, *audience;  // must equal `iss`; must be in `aud`
     const char *claim;              // the claim that names the user: "sub"
+    bool id_token;                  // it must be an ID token for the client `audience`
     uint64_t now_s;                 // wall clock
 };
 struct nl_jwt {
@@ -32,5 +33,15 @@ bool nl_jwt_needs_other_keys(const char *why);
 // Returns NULL if the token is valid, otherwise the reason.
 const char *nl_jwt_check(const struct nl_jwt_keys *keys, const struct nl_jwt_rules *rules,
                          const char *token, struct nl_jwt *ret);
+
+enum nl_jwt_groups {
+    NL_JWT_GROUPS_ABSENT,
+    NL_JWT_GROUPS_LISTED,
+    NL_JWT_GROUPS_ELSEWHERE,  // the token only refers to them, as Entra's do above 200 groups
+};
+// Calls `each` (or NULL) with every group of a token that nl_jwt_check has accepted. `claim` holds
+// a list or one text. If no claim has exactly this name, dots select nested claims.
+enum nl_jwt_groups nl_jwt_groups(const char *token, const char *claim,
+                                 void (*each)(void *user, const char *group), void *user);
 
 #endif

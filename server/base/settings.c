@@ -532,19 +532,6 @@ static int check_login(const struct nl_settings *s, struct nl_config_error *erro
     return NL_OK;
 }
 
-// Beside the data directory, which may be lost or emptied.
-static void use_tls_store(const struct nl_settings *s) {
-    char *dir = NULL;
-    size_t len = strlen(s->data_dir);
-    while (len > 1 && s->data_dir[len - 1] == '/') {
-        len--;
-    }
-    if (asprintf(&dir, "%.*s.tls", (int)len, s->data_dir) >= 0) {
-        nl_tls_store_use(dir);
-        free(dir);
-    }
-}
-
 static int check_traces(struct nl_settings *s, struct nl_config_error *error) {
     const char *text = s->trace_ratio_text;
     char *end = NULL;
@@ -560,7 +547,7 @@ static int check_traces(struct nl_settings *s, struct nl_config_error *error) {
 
 int nl_settings_check(struct nl_settings *s, struct nl_config_error *error) {
     if (s->data_dir != NULL) {
-        use_tls_store(s);
+        nl_tls_store_use_beside(s->data_dir);
     }
     int rv = check_addresses(s, error);
     if (rv == NL_OK) {

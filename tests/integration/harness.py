@@ -69,7 +69,7 @@ def stubs():
 
         out = tempfile.mkdtemp(prefix="nl-stubs-")
         atexit.register(shutil.rmtree, out, True)
-        names = ["task", "command", "control", "peer", "supervisor", "join"]
+        names = ["task", "command", "control", "peer", "supervisor", "join", "login"]
         args = ["protoc", f"-I{ROOT / 'proto'}", f"--python_out={out}", f"--grpc_python_out={out}"]
         assert protoc.main(args + [f"nodelink/v1/{n}.proto" for n in names]) == 0
         sys.path.insert(0, out)
@@ -80,6 +80,7 @@ def stubs():
             stubs.modules[n] = importlib.import_module(f"nodelink.v1.{n}_pb2")
         stubs.modules["control_grpc"] = importlib.import_module("nodelink.v1.control_pb2_grpc")
         stubs.modules["join_grpc"] = importlib.import_module("nodelink.v1.join_pb2_grpc")
+        stubs.modules["login_grpc"] = importlib.import_module("nodelink.v1.login_pb2_grpc")
         stubs.modules["task_grpc"] = importlib.import_module("nodelink.v1.task_pb2_grpc")
         stubs.modules["peer_grpc"] = importlib.import_module("nodelink.v1.peer_pb2_grpc")
     return stubs.modules

@@ -25,7 +25,7 @@ def commands():
     front, *parts = re.split(r"^### nodelink (.*)$", nodelink("manual").stdout, flags=re.M)
 
     def flags(text):
-        return set(re.findall(r"^- `(?:-\w, )?--([a-z-]+)", text, re.M))
+        return set(re.findall(r"^- `(?:-\w, )?--([a-z0-9-]+)", text, re.M))
 
     return {name: flags(text) | flags(front) for name, text in zip(parts[::2], parts[1::2])}
 

@@ -49,16 +49,29 @@ static int run_create(struct nl_cli *cli, const struct nl_operands *operands, co
     return rc;
 }
 
-static const char *const TITLES[] = {"ID", "USER", "NAME", "USED", "EXPIRES", NULL};
+static const char *const TITLES[] = {"ID", "USER", "NAME", "USED", "EXPIRES", "KIND", NULL};
+
+static const char *kind_of(const Nodelink__V1__UserToken *token) {
+    switch (token->kind) {
+        case NODELINK__V1__USER_TOKEN__KIND__INVITATION:
+            return "invitation";
+        case NODELINK__V1__USER_TOKEN__KIND__INVITED:
+            return "login";
+        case NODELINK__V1__USER_TOKEN__KIND__SSO:
+            return "sso";
+        default:
+            return "api";
+    }
+}
 
 static void print_json(const Nodelink__V1__ListAccessReply *reply) {
     json_t *list = json_array();
     for (size_t i = 0; i < reply->n_tokens; i++) {
         const Nodelink__V1__UserToken *token = reply->tokens[i];
         json_array_append_new(
-            list, json_pack("{s:s, s:s, s:s, s:I, s:I}", "id", token->id, "user", token->user,
+            list, json_pack("{s:s, s:s, s:s, s:I, s:I, s:s}", "id", token->id, "user", token->user,
                             "name", token->name, "used_ms", (json_int_t)token->used_ms,
-                            "expires_ms", (json_int_t)token->expires_ms));
+                            "expires_ms", (json_int_t)token->expires_ms, "kind", kind_of(token)));
     }
     nl_output_print(list);
 }
@@ -83,6 +96,7 @@ static int run_list(struct nl_cli *cli, const struct nl_operands *operands, cons
             nl_table_add(&table, "%s", token->name);
             nl_table_add(&table, "%s", token->used_ms != 0 ? used : "never");
             nl_table_add(&table, "%s", token->expires_ms != 0 ? expires : "never");
+            nl_table_add(&table, "%s", kind_of(token));
         }
         nl_table_print(&table, stdout);
         nl_table_close(&table);
@@ -115,7 +129,9 @@ const struct nl_command NL_CMD_TOKEN_LIST = {
     .name = "token list",
     .operands = "",
     .summary = "List the API tokens of all users",
-    .details = "USED is the time of the last use, accurate to an hour.\n",
+    .details =
+        "USED is the time of the last use, accurate to an hour. KIND is api, invitation (not used "
+        "yet), login (a used invitation) or sso.\n",
     .examples = "nodelink token list\n",
     .args = NO_ARGS,
     .run = run_list,
@@ -126,7 +142,8 @@ const struct nl_command NL_CMD_TOKEN_REVOKE = {
     .alias = "token remove",
     .operands = "TOKEN",
     .summary = "Revoke an API token and close its open connections",
-    .details = "TOKEN is an id from 'nodelink token list', or the token itself.\n",
+    .details =
+        "TOKEN is an id from 'nodelink token list', or the token or invitation code itself.\n",
     .examples = "nodelink token revoke k3x7qa\n",
     .args = NO_ARGS,
     .min = 1,

@@ -46,12 +46,13 @@ static int run_add(struct nl_cli *cli, const struct nl_operands *operands, const
     return rc;
 }
 
-static const char *const TITLES[] = {"USER", "ROLES", "TOKENS", NULL};
+static const char *const TITLES[] = {"USER", "ROLES", "TOKENS", "SSO-GROUPS", NULL};
 
 static int tokens_of(const Nodelink__V1__ListAccessReply *reply, const char *user) {
     int n = 0;
     for (size_t i = 0; i < reply->n_tokens; i++) {
-        n += strcmp(reply->tokens[i]->user, user) == 0;
+        n += strcmp(reply->tokens[i]->user, user) == 0 &&
+             reply->tokens[i]->kind != NODELINK__V1__USER_TOKEN__KIND__INVITATION;
     }
     return n;
 }
@@ -60,9 +61,11 @@ static void print_json(const Nodelink__V1__ListAccessReply *reply) {
     json_t *list = json_array();
     for (size_t i = 0; i < reply->n_users; i++) {
         const Nodelink__V1__User *user = reply->users[i];
-        json_array_append_new(list, json_pack("{s:s, s:o, s:i}", "user", user->name, "roles",
-                                              nl_access_texts(user->roles, user->n_roles), "tokens",
-                                              tokens_of(reply, user->name)));
+        json_array_append_new(
+            list, json_pack("{s:s, s:o, s:i, s:b, s:o}", "user", user->name, "roles",
+                            nl_access_texts(user->roles, user->n_roles), "tokens",
+                            tokens_of(reply, user->name), "sso", (int)user->sso, "sso_groups",
+                            nl_access_texts(user->sso_groups, user->n_sso_groups)));
     }
     nl_output_print(list);
 }
@@ -84,6 +87,8 @@ static int run_list(struct nl_cli *cli, const struct nl_operands *operands, cons
             nl_table_add(&table, "%s", user->name);
             nl_table_add(&table, "%s", roles);
             nl_table_add(&table, "%d", tokens_of(reply, user->name));
+            nl_access_join(user->sso_groups, user->n_sso_groups, ",", roles, sizeof roles);
+            nl_table_add(&table, "%s", roles);
         }
         nl_table_sort(&table);
         nl_table_print(&table, stdout);
@@ -125,7 +130,9 @@ const struct nl_command NL_CMD_USER_ADD = {
     .summary = "Create a user, or replace a user's roles",
     .details =
         "A user may do everything that any of its roles allows. A new user needs a token, "
-        "unless it signs in through an identity provider.\n",
+        "unless it signs in through an identity provider. For a person, 'nodelink user invite' "
+        "does both steps.\n\n"
+        "A user that single sign-on created no longer follows its groups after this command.\n",
     .examples =
         "nodelink user add ann --role operator\n"
         "nodelink token create --user ann\n",
@@ -152,7 +159,8 @@ const struct nl_command NL_CMD_USER_REMOVE = {
     .details =
         "Open connections of the user are closed. Its runs and schedules start no more tasks, and "
         "the command lists those schedules. Tasks that are already running continue.\n\n"
-        "A new user with the same name inherits nothing.\n",
+        "A new user with the same name inherits nothing. A member of a mapped single sign-on group "
+        "can log in again as a new user.\n",
     .examples = "nodelink user remove ann\n",
     .args = NO_ARGS,
     .min = 1,

@@ -675,10 +675,11 @@ static int send_try(struct request *r) {
         .metadata = nl_client_metadata(client),
         .timeout_ms = try_ms(r, r->deadline_ms > now ? r->deadline_ms - now : 1),
     };
-    return channel == NULL
-               ? NL_ENOMEM
-               : nl_rpc_unary(channel, &nodelink__v1__control_service__descriptor, r->call.method,
-                              &options, r->call.request, on_reply, r, &r->rpc_call);
+    const ProtobufCServiceDescriptor *service =
+        r->call.service != NULL ? r->call.service : &nodelink__v1__control_service__descriptor;
+    return channel == NULL ? NL_ENOMEM
+                           : nl_rpc_unary(channel, service, r->call.method, &options,
+                                          r->call.request, on_reply, r, &r->rpc_call);
 }
 
 static void on_timer(uv_timer_t *timer) {

@@ -63,6 +63,7 @@ enum nl_client_repeat {
 };
 
 struct nl_client_call {
+    const ProtobufCServiceDescriptor *service;  // NULL: ControlService
     const char *method;
     const ProtobufCMessage *request;  // borrowed until done
     uint64_t *min_index;              // field of the request to fill before each try; or NULL

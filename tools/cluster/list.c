@@ -53,6 +53,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     if (nl_contexts_default(&usual, error, sizeof error) != NL_OK) {
         list.rc = nl_cli_usage(cli, "%s", error);
     }
+    usual = usual != NULL ? usual : nl_contexts_only();
     int rv = nl_contexts_names(&names);
     if (rv != NL_OK) {
         nl_cli_fail(cli, &(struct nl_failure){.code = "IO", .outcome = "failed"},
@@ -80,14 +81,16 @@ const struct nl_command NL_CMD_CLUSTER_LIST = {
     .operands = "",
     .summary = "List the clusters in your configuration",
     .details =
-        "The USUAL column marks the default cluster. 'nodelinkd init' adds the cluster that it "
-        "creates. To add one yourself, write ~/.config/nodelink/clusters/NAME/cluster.conf with "
+        "The USUAL column marks the default cluster. 'nodelink login' and 'nodelinkd init' "
+        "add clusters. To add one yourself, write ~/.config/nodelink/clusters/NAME/cluster.conf "
+        "with "
         "these settings:\n"
         "  addresses   Node addresses, separated by commas\n"
         "  ca-file     CA certificate; without it, connections do not use TLS\n"
         "  token-file  File with your token, mode 0600\n"
         "  cert-file   Client certificate, if the nodes require one\n"
         "  key-file    Private key of the client certificate\n"
+        "  tls-server-name  Name to verify in the nodes' certificates instead of their addresses\n"
         "  proxy       HTTP proxy, as http://[USER@]HOST:PORT\n"
         "  proxy-password-file  File with the password of the proxy user\n",
     .examples =

@@ -33,7 +33,7 @@ enum { ERROR_MAX = 768 };
 const struct nl_arg NL_GLOBAL_ARGS[] = {
     {"addr", 0, NL_ARG_STRING, ARG(address_flag), "HOST:PORT,...", NULL,
      "Nodes to try in order; if you name one, no other is contacted "
-     "(default: $NODELINK_ADDR, the cluster's addresses, or 127.0.0.1:7000)"},
+     "(default: $NODELINK_ADDR, the cluster's addresses, the local node, or 127.0.0.1:7000)"},
     {"cluster", 0, NL_ARG_STRING, ARG(cluster), "NAME", NULL,
      "Cluster from your configuration (default: $NODELINK_CLUSTER)"},
     {"token-file", 0, NL_ARG_STRING, ARG(token_file), "FILE", NULL,
@@ -147,10 +147,13 @@ static const char *advice(const struct nl_client_error *error) {
     }
     switch (error->code) {
         case NL_RPC_UNAUTHENTICATED:
-            return "provide a valid token with NODELINK_TOKEN or --token-file";
+            return "run nodelink login, or provide a valid token with NODELINK_TOKEN or "
+                   "--token-file";
         case NL_RPC_UNAVAILABLE:
         case NL_RPC_DEADLINE_EXCEEDED:
             return "nodelink status shows which nodes are up";
+        case NL_RPC_UNIMPLEMENTED:
+            return "the node is too old for this command; upgrade all nodes";
         case NL_RPC_RESOURCE_EXHAUSTED:
             return "wait a moment and try again";
         default:

@@ -27,15 +27,15 @@
     DO(AGENT_LABEL) DO(AGENT_PAUSE) DO(AGENT_RESUME) \
     DO(GROUP_SET) DO(GROUP_LIST) DO(GROUP_SHOW) DO(GROUP_REMOVE) \
     DO(NODE_LIST) DO(NODE_ADD) DO(NODE_REMOVE) DO(NODE_REPLACE) DO(NODE_MOVE) DO(NODE_LEAD) \
-    DO(USER_ADD) DO(USER_LIST) DO(USER_REMOVE) \
+    DO(LOGIN) DO(LOGOUT) DO(USER_INVITE) DO(USER_ADD) DO(USER_LIST) DO(USER_REMOVE) \
     DO(TOKEN_CREATE) DO(TOKEN_LIST) DO(TOKEN_REVOKE) \
-    DO(ROLE_ADD) DO(ROLE_LIST) DO(ROLE_REMOVE) \
+    DO(ROLE_ADD) DO(ROLE_LIST) DO(ROLE_REMOVE) DO(ROLE_MAP) DO(ROLE_UNMAP) DO(ROLE_MAPPINGS) \
     DO(WHOAMI) DO(CAN) DO(AUDIT) \
     DO(NODE_LOG_LEVEL) DO(NODE_UPGRADE_CHECK) \
     DO(STATUS) DO(BACKUP) \
     DO(HOLD_LIST) DO(HOLD_RELEASE) \
     DO(DEBUG) \
-    DO(CLUSTER_LIST) DO(CLUSTER_VERIFY) \
+    DO(CLUSTER_LIST) DO(CLUSTER_USE) DO(CLUSTER_VERIFY) \
     DO(CERT_INIT) DO(CERT_ISSUE) DO(CERT_SHOW) DO(CERT_RENEW) DO(CERT_ROTATE_CA) \
     DO(DRILL) \
     DO(BENCH_SUBMIT) DO(BENCH_TASK) DO(BENCH_WATCH) DO(BENCH_AGENTS) \
@@ -63,17 +63,19 @@
     {NULL, "agent", "Add, list, label, pause and delete agents"}, \
     {NULL, "group", "Manage named groups of agents"}, \
     {NULL, "node", "Add, replace, remove and upgrade nodes"}, \
-    {NULL, "cluster", "List configured clusters and verify replicas"}, \
+    {NULL, "cluster", "List and choose configured clusters; verify replicas"}, \
     {NULL, "cert", "Create, inspect and rotate TLS certificates"}, \
     {NULL, "backup", NULL}, \
-    {NULL, "hold", "Review and release work on hold after a restore"}, \
-    {"Control access", "user", "Manage users"}, \
+    {"Control access", "login", NULL}, \
+    {NULL, "user", "Invite and manage users"}, \
     {NULL, "role", "Manage roles and their permissions (RBAC)"}, \
     {NULL, "token", "Manage the API tokens of users"}, \
     {NULL, "whoami", NULL}, \
-    {NULL, "can", NULL}, \
     {NULL, "audit", NULL}, \
-    {"Test tools and utilities", "local", "Run a test cluster on this machine"}, \
+    {"More commands", "logout", NULL}, \
+    {NULL, "can", NULL}, \
+    {NULL, "hold", "Review and release work on hold after a restore"}, \
+    {NULL, "local", "Run a test cluster on this machine"}, \
     {NULL, "drill", NULL}, \
     {NULL, "bench", "Measure the performance of a cluster"}, \
     {NULL, "debug", NULL}, \

@@ -114,6 +114,7 @@ static void offer_placeholder(struct line *l, const char *placeholder) {
         {"NODE", "node list"},           {"JOB", "job list"},
         {"ROLE", "role list"},           {"SCHEDULE", "schedule list"},
         {"TOKEN", "token list"},         {"JOIN-TOKEN", "agent join-token list"},
+        {"CLUSTER", "cluster list"},
     };
     static const char *const PATHS[] = {"FILE", "SOURCE", "TARGET", NULL};
     char name[WORD_MAX];

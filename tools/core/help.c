@@ -170,13 +170,15 @@ void nl_help_print_overview(FILE *out) {
         }
         print_entry(out, topic->name, nl_topic_summary(topic), TOPIC_COLUMN);
     }
-    // The rarely used commands of the last section share a line, so that all fits on one screen.
+    // The rarely used commands of the last section are only named, so that all fits on one screen.
     fprintf(out, "\n%s:\n", topic->heading);
-    for (; topic->name != NULL; topic++) {
-        fprintf(out, "%s%s", topic == last_section ? "  " : ", ", topic->name);
-    }
-    fputc('\n', out);
     char names[NL_HELP_TEXT_MAX] = "";
+    for (; topic->name != NULL; topic++) {
+        append(names, topic == last_section ? "" : ", ");
+        append(names, topic->name);
+    }
+    print_labelled(out, "  ", names);
+    names[0] = '\0';
     for (const struct nl_arg *arg = NL_GLOBAL_ARGS; arg->name != NULL; arg++) {
         append(names, "--");
         append(names, arg->name);

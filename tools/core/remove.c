@@ -48,7 +48,8 @@ int nl_remove(const struct nl_cli *cli, const struct nl_removal *r) {
 }
 
 char *nl_token_id(char *text) {
-    if (strncmp(text, "nlu_", 4) == 0 || strncmp(text, "nlj_", 4) == 0) {
+    if (strncmp(text, "nlu_", 4) == 0 || strncmp(text, "nlj_", 4) == 0 ||
+        strncmp(text, "nli_", 4) == 0) {
         text += 4;
         text[strcspn(text, "_")] = '\0';
     }

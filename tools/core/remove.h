@@ -16,7 +16,8 @@ struct nl_removal {
 // Deletes the object and prints the result. A missing object is an error.
 int nl_remove(const struct nl_cli *cli, const struct nl_removal *removal);
 
-// Returns the id of a token, given the id or the whole token ("nlu_ID_SECRET", "nlj_ID_...").
+// Returns the id of a token, given the id or the whole token ("nlu_ID_SECRET", "nlj_ID_...",
+// "nli_ID_...").
 // Truncates `text` after the id, so that the secret is never printed.
 char *nl_token_id(char *text);
 

@@ -21,7 +21,7 @@ const char *nl_environment(const char *name) {
 
 // ---- which cluster -----------------------------------------------------------
 
-static int unknown_cluster(const struct nl_cli *cli, const char *name, const char *from) {
+int nl_target_unknown_cluster(const struct nl_cli *cli, const char *name, const char *from) {
     char list[ERROR_MAX] = "";
     struct nl_config_list names;
     size_t at = 0;
@@ -41,16 +41,33 @@ static int unknown_cluster(const struct nl_cli *cli, const char *name, const cha
     return rc;
 }
 
+// Without a default: the only configured cluster, or else the node on this machine. A token from
+// the caller may be meant for 127.0.0.1:7000, so it never goes to a cluster that has its own.
+static void load_unnamed(struct nl_cli *cli) {
+    char error[ERROR_MAX], *name = nl_contexts_only();
+    bool has_token = cli->token_file != NULL || nl_environment("NODELINK_TOKEN") != NULL;
+    if (name != NULL && nl_context_read(name, &cli->known, error, sizeof error) == NL_OK &&
+        has_token && cli->known.token_file != NULL) {
+        nl_context_close(&cli->known);
+    }
+    if (cli->known.addresses == NULL) {
+        nl_context_of_local_node(&cli->known);
+    }
+    free(name);
+}
+
 // The one that is meant when none is named. Where nodes are given it may be missing or broken.
 static int load_usual(struct nl_cli *cli) {
     char error[ERROR_MAX], *name = NULL;
     int rv = nl_contexts_default(&name, error, sizeof error);
     if (rv == NL_OK && name != NULL) {
         rv = nl_context_read(name, &cli->known, error, sizeof error);
+    } else if (rv == NL_OK) {
+        load_unnamed(cli);
     }
     bool given = cli->address_flag != NULL || nl_environment("NODELINK_ADDR") != NULL;
     int rc = rv == NL_OK || given ? NL_EXIT_OK
-             : rv == NL_ENOTFOUND ? unknown_cluster(cli, name, "nodelink.conf")
+             : rv == NL_ENOTFOUND ? nl_target_unknown_cluster(cli, name, "nodelink.conf")
                                   : nl_cli_usage(cli, "%s", error);
     free(name);
     return rc;
@@ -66,8 +83,14 @@ static int load_known(struct nl_cli *cli) {
     int rv = nl_context_read(name, &cli->known, error, sizeof error);
     return rv == NL_OK ? NL_EXIT_OK
            : rv == NL_ENOTFOUND
-               ? unknown_cluster(cli, name, cli->cluster != NULL ? "--cluster" : "NODELINK_CLUSTER")
+               ? nl_target_unknown_cluster(cli, name,
+                                           cli->cluster != NULL ? "--cluster" : "NODELINK_CLUSTER")
                : nl_cli_usage(cli, "%s", error);
+}
+
+// For messages.
+static const char *origin(const struct nl_cli *cli) {
+    return cli->known.dir != NULL ? cli->known.dir : "the configuration of the local node";
 }
 
 // ---- addresses -----------------------------------------------------------------
@@ -89,14 +112,12 @@ static bool has_address(const struct nl_client_target *target, const char *addre
     return false;
 }
 
-// Are all nodes that were given of the known cluster?
-static bool are_known(const struct nl_cli *cli) {
+bool nl_target_belongs_to(const struct nl_client_target *target, const struct nl_context *context) {
     struct nl_client_target all = {0};
     char error[ERROR_MAX];
-    bool known =
-        nl_client_parse_addresses(cli->known.addresses, &all, error, sizeof error) == NL_OK;
-    for (size_t i = 0; known && i < cli->target.n_addresses; i++) {
-        known = has_address(&all, cli->target.addresses[i]);
+    bool known = nl_client_parse_addresses(context->addresses, &all, error, sizeof error) == NL_OK;
+    for (size_t i = 0; known && i < target->n_addresses; i++) {
+        known = has_address(&all, target->addresses[i]);
     }
     nl_client_target_close(&all);
     return known;
@@ -112,15 +133,18 @@ static int load_addresses(struct nl_cli *cli) {
     const char *known = cli->known.addresses;
     cli->one_node = false;
     if (given == NULL && known != NULL) {
-        nl_member_cache_load(cli->known.dir, &cli->target.learned);
-        return parse(cli, known, cli->known.dir, &cli->target);
+        if (cli->known.dir != NULL) {
+            nl_member_cache_load(cli->known.dir, &cli->target.learned);
+        }
+        return parse(cli, known, origin(cli), &cli->target);
     }
     if (given == NULL) {
         return parse(cli, "127.0.0.1:7000", "NODELINK_ADDR", &cli->target);
     }
     int rc = parse(cli, given, by_flag ? "--addr" : "NODELINK_ADDR", &cli->target);
     cli->one_node = by_flag && cli->target.n_addresses == 1;
-    if (rc != NL_EXIT_OK || known == NULL || cli->cluster != NULL || are_known(cli)) {
+    if (rc != NL_EXIT_OK || known == NULL || cli->cluster != NULL ||
+        nl_target_belongs_to(&cli->target, &cli->known)) {
         return rc;
     }
     if (!by_flag && nl_environment("NODELINK_CLUSTER") != NULL) {
@@ -140,6 +164,10 @@ enum { TOKEN_MAX = 15000 };  // as on the nodes: it has to fit into the request 
 static int read_token(struct nl_cli *cli, const char *file) {
     int rc = nl_client_read_token(file, &cli->target.token);
     cli->target.token_file = file;
+    if (rc == NL_ENOTFOUND && file == cli->known.token_file && nl_context_uses_login(&cli->known)) {
+        return nl_cli_usage(cli, "you are logged out of cluster %s; run nodelink login",
+                            nl_target_cluster_name(cli));
+    }
     return rc == NL_OK
                ? NL_EXIT_OK
                : nl_cli_usage(cli, "token file %s: %s", file, nl_fs_secret_problem(file, rc));
@@ -204,12 +232,15 @@ static int load_tls(struct nl_cli *cli) {
     for (int i = 0; i < NL_TLS_FILES; i++) {
         if (paths[i] == NULL && known[i] != NULL && (i == NL_TLS_CA || own_pair)) {
             paths[i] = known[i];
-            from[i] = cli->known.dir;
+            from[i] = origin(cli);
         }
     }
     cli->target.tls = (struct nl_rpc_tls){.ca_file = paths[NL_TLS_CA],
                                           .cert_file = paths[NL_TLS_CERT],
                                           .key_file = paths[NL_TLS_KEY]};
+    if (paths[NL_TLS_CA] == cli->known.ca_file) {
+        cli->target.tls.server_name = cli->known.server_name;
+    }
     return check_tls(cli, paths, from);
 }
 
@@ -217,18 +248,22 @@ static int load_tls(struct nl_cli *cli) {
 
 // The URL and the password always come from the same place, so that a cluster's password is never
 // sent to another proxy.
+struct nl_target_proxy nl_target_proxy(const struct nl_cli *cli) {
+    const char *url = cli->cluster == NULL ? nl_environment("NODELINK_PROXY") : NULL;
+    if (url == NULL) {
+        return (struct nl_target_proxy){origin(cli), cli->known.proxy,
+                                        cli->known.proxy_password_file};
+    }
+    return (struct nl_target_proxy){"NODELINK_PROXY", url,
+                                    nl_environment("NODELINK_PROXY_PASSWORD_FILE")};
+}
+
 static int load_proxy(const struct nl_cli *cli) {
     char error[ERROR_MAX];
-    const char *from = "NODELINK_PROXY", *url = cli->cluster == NULL ? nl_environment(from) : NULL;
-    const char *password_file = nl_environment("NODELINK_PROXY_PASSWORD_FILE");
-    if (url == NULL) {
-        from = cli->known.dir;
-        url = cli->known.proxy;
-        password_file = cli->known.proxy_password_file;
-    }
-    return nl_proxy_use(url, password_file, error, sizeof error) == NL_OK
+    const struct nl_target_proxy proxy = nl_target_proxy(cli);
+    return nl_proxy_use(proxy.url, proxy.password_file, error, sizeof error) == NL_OK
                ? NL_EXIT_OK
-               : nl_cli_usage(cli, "%s: invalid proxy: %s", from, error);
+               : nl_cli_usage(cli, "%s: invalid proxy: %s", proxy.from, error);
 }
 
 // ---- together ------------------------------------------------------------------
@@ -254,7 +289,11 @@ static void choose_trace(struct nl_cli *cli) {
     }
 }
 
-int nl_target_load(struct nl_cli *cli) {
+const char *nl_target_cluster_name(const struct nl_cli *cli) {
+    return cli->known.dir != NULL ? strrchr(cli->known.dir, '/') + 1 : NULL;
+}
+
+int nl_target_load_connection(struct nl_cli *cli) {
     int rc = load_known(cli);
     rc = rc == NL_EXIT_OK ? load_addresses(cli) : rc;
     rc = rc == NL_EXIT_OK ? load_proxy(cli) : rc;
@@ -263,7 +302,11 @@ int nl_target_load(struct nl_cli *cli) {
     }
     choose_request_id(cli);
     choose_trace(cli);
-    rc = cli->insecure ? NL_EXIT_OK : load_tls(cli);
+    return cli->insecure ? NL_EXIT_OK : load_tls(cli);
+}
+
+int nl_target_load(struct nl_cli *cli) {
+    int rc = nl_target_load_connection(cli);
     return rc == NL_EXIT_OK ? load_token(cli) : rc;
 }
 

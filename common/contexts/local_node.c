@@ -1,0 +1,69 @@
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/err.h"
+#include "common/base/fs.h"
+#include "common/config/textfile.h"
+#include "common/contexts/conf.h"
+#include "common/contexts/contexts.h"
+#include "common/tls/store.h"
+
+enum { CONF_MAX = 1 << 20 };
+
+// Prints the gRPC address of each member NAME/ID/RAFT/GRPC that is, or is not, this node.
+static void print_members(FILE *out, const char *conf, bool own) {
+    char *members = nl_conf_text(conf, "members"), *rest = members, *member;
+    while ((member = strsep(&rest, ", \t\"'")) != NULL) {
+        const char *id = strchr(member, '/');
+        if (id != NULL && (strtoull(id + 1, NULL, 10) == nl_conf_number(conf, "node-id")) == own) {
+            fprintf(out, "%s%s", ftell(out) > 0 ? "," : "", strrchr(member, '/') + 1);
+        }
+    }
+    free(members);
+}
+
+// This node comes first, because `members` may still list nodes that were removed.
+static char *addresses_of(const char *conf) {
+    char *text = NULL, *listen = nl_conf_text(conf, "grpc-address");
+    size_t len = 0;
+    FILE *out = open_memstream(&text, &len);
+    if (out != NULL) {
+        print_members(out, conf, true);
+        fputs(ftell(out) == 0 && listen != NULL ? listen : "", out);
+        print_members(out, conf, false);
+    }
+    free(listen);
+    if (out == NULL || fclose(out) != 0 || len == 0) {
+        free(text);
+        return NULL;
+    }
+    return text;
+}
+
+// After a CA rotation, the current file is in the node's certificate store.
+static char *ca_file_of(const char *conf) {
+    char *file = nl_conf_text(conf, "tls-ca-file"), *data = nl_conf_text(conf, "data-dir");
+    char stored[NL_TLS_STORED_SIZE];
+    if (file != NULL && data != NULL) {
+        nl_tls_store_use_beside(data);
+    }
+    char *current = file != NULL ? strdup(nl_tls_store_path(file, stored)) : NULL;
+    free(data);
+    free(file);
+    return current;
+}
+
+bool nl_context_of_local_node(struct nl_context *ret) {
+    const char *path = getenv("NODELINKD_CONFIG");
+    char *conf = NULL;
+    *ret = (struct nl_context){0};
+    path = path != NULL && *path != '\0' ? path : "/etc/nodelink/nodelinkd.conf";
+    if (nl_fs_is_special(path) || nl_textfile_read(path, CONF_MAX, &conf) != NL_OK) {
+        return false;
+    }
+    ret->addresses = addresses_of(conf);
+    ret->ca_file = ret->addresses != NULL ? ca_file_of(conf) : NULL;
+    free(conf);
+    return ret->addresses != NULL;
+}

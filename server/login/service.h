@@ -1,0 +1,26 @@
+// LoginService, and what its methods share. Loop thread.
+#ifndef NODELINK_SERVER_LOGIN_SERVICE_H
+#define NODELINK_SERVER_LOGIN_SERVICE_H
+
+#include <nodelink/v1/login.pb-c.h>
+
+#include "server/control/control.h"
+
+extern const struct nl_rpc_method nl_login_methods[];  // `user` of each is the nl_server
+
+void nl_login_redeem(struct nl_rpc_call *call, void *user, ProtobufCMessage *message);
+void nl_login_exchange(struct nl_rpc_call *call, void *user, ProtobufCMessage *message);
+
+// Calls `then` with the operation once this node is up to date, or fails the operation.
+void nl_login_catch_up(struct nl_control_op *op, void (*then)(struct nl_control_op *op));
+// Records the refusal in the log and the audit log, and ends the operation. `id` is that of the
+// invitation, or "".
+void nl_login_refuse(struct nl_control_op *op, const char *id, const char *why);
+// The credential is valid: from now on the operation is this user's, also in the audit log.
+void nl_login_identify(struct nl_control_op *op, const char *user, const char *token_id);
+// Answers a login that has stored the token of op->who.
+void nl_login_reply(struct nl_control_op *op, uint64_t expires_ms);
+// Answers a login with an outcome that has no message of its own.
+void nl_login_failed(struct nl_control_op *op, struct nl_outcome outcome);
+
+#endif

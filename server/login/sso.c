@@ -1,0 +1,189 @@
+// LoginService.ExchangeIdToken.
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/crypto.h"
+#include "common/proto/messages.h"
+#include "server/auth/auth.h"
+#include "server/auth/jwks.h"
+#include "server/login/service.h"
+
+// One more than a user may have, so that the state machine sees when there are too many.
+enum { GROUPS_MAX = NL_STATE_USER_GROUPS_MAX + 1 };
+enum { WHY_SIZE = 600 };
+
+// The groups of an ID token that have a mapping. The names point into the state.
+struct groups {
+    const struct nl_state *state;
+    char *names[GROUPS_MAX];
+    size_t count;
+};
+
+static void add_group(void *user, const char *name) {
+    struct groups *groups = user;
+    const Nodelink__V1__AccessRecord *record =
+        nl_state_access(groups->state, NL_ACCESS_MAPPING, name);
+    for (size_t i = 0; record != NULL && i < groups->count; i++) {
+        if (groups->names[i] == record->mapping->group) {
+            return;
+        }
+    }
+    if (record != NULL && groups->count < GROUPS_MAX) {
+        groups->names[groups->count++] = record->mapping->group;
+    }
+}
+
+static int by_name(const void *a, const void *b) {
+    return strcmp(*(char *const *)a, *(char *const *)b);
+}
+
+// Without the signature, of which ECDSA allows a second form.
+static void derive_token_id(const char *id_token, char ret[NL_USER_TOKEN_PART]) {
+    uint8_t hash[NL_SHA256_LEN];
+    nl_sha256_of(id_token, (size_t)(strrchr(id_token, '.') - id_token), hash);
+    nl_hex_encode(hash, NL_USER_TOKEN_PART / 2, ret);
+}
+
+static void explain_no_role(const struct nl_control_op *op, char why[WHY_SIZE]) {
+    const Nodelink__V1__ExchangeIdTokenRequest *request = (const void *)op->request;
+    const char *claim = op->control->server->settings->jwt_groups_claim;
+    if (nl_jwt_groups(request->id_token, claim, NULL, NULL) == NL_JWT_GROUPS_ABSENT) {
+        snprintf(why, WHY_SIZE,
+                 "user %s has no role: the ID token has no claim '%.100s' with groups. Ask an "
+                 "administrator to add you to a group, or to check jwt-groups-claim and jwt-scopes",
+                 op->who.user, claim);
+    } else {
+        snprintf(why, WHY_SIZE,
+                 "user %s has no role: none of the user's groups is mapped to one. Ask an "
+                 "administrator (nodelink role map)",
+                 op->who.user);
+    }
+}
+
+static void exchanged(struct nl_control_op *op, struct nl_outcome outcome,
+                      Nodelink__V1__ReplyHeader *header) {
+    (void)header;
+    if (outcome.code == NL_OUTCOME_OK || outcome.code == NL_OUTCOME_EXISTED) {
+        nl_login_reply(op, outcome.value);
+    } else if (outcome.code == NL_OUTCOME_DENIED) {
+        char why[WHY_SIZE];
+        explain_no_role(op, why);
+        nl_control_fail(op->call, NL_RPC_PERMISSION_DENIED, "%s", why);
+    } else if (outcome.code == NL_OUTCOME_CONFLICT) {
+        nl_control_fail(op->call, NL_RPC_UNAUTHENTICATED,
+                        "the ID token was already used for a login; log in again");
+    } else if (outcome.code == NL_OUTCOME_LIMIT && outcome.value != 0) {
+        nl_control_fail(op->call, NL_RPC_FAILED_PRECONDITION,
+                        "failed: user %s is in more than %u mapped groups, or would have more than "
+                        "%u roles. Ask an administrator to combine some",
+                        op->who.user, NL_STATE_USER_GROUPS_MAX, NL_STATE_USER_ROLES_MAX);
+    } else {
+        nl_login_failed(op, outcome);
+    }
+}
+
+static void propose(struct nl_control_op *op, struct groups *groups) {
+    const Nodelink__V1__ExchangeIdTokenRequest *request = (const void *)op->request;
+    Nodelink__V1__SsoLogin m = NODELINK__V1__SSO_LOGIN__INIT;
+    Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
+    qsort(groups->names, groups->count, sizeof *groups->names, by_name);
+    m.user = op->who.user;
+    m.n_groups = groups->count;
+    m.groups = groups->names;
+    m.new_user_id = nl_control_new_user_id();
+    m.id = op->who.token;
+    m.token_sha256 = request->token_sha256;
+    m.token_name = request->token_name;
+    m.valid_ms = op->control->server->settings->jwt_login_lifetime_ms;
+    command.body_case = NODELINK__V1__COMMAND__BODY_SSO_LOGIN;
+    command.sso_login = &m;
+    op->what = "the login";
+    op->write_done = exchanged;
+    if (nl_control_all_know(op, NL_STATE_RULES_SAFE, "single sign-on logins")) {
+        nl_control_write(op, &command);
+    }
+}
+
+// Anyone with an account at the provider can get here. A refusal that changes no user therefore
+// stays out of the Raft log.
+static void refuse_here(struct nl_control_op *op, const char *why) {
+    struct nl_server *server = op->control->server;
+    op->who.token[0] = '\0';
+    nl_figures_reject(&server->figures, NL_REJECT_DENIED);
+    nl_audit_note(
+        nl_auth_audit(server->auth),
+        &(struct nl_audit_entry){.who = &op->who,
+                                 .peer = nl_rpc_call_peer(op->call),
+                                 .request_id = nl_control_request_id(op->call),
+                                 .verb = "login",
+                                 .command = "ExchangeIdToken",
+                                 .why = why,
+                                 .index = nl_state_index(nl_cluster_state(server->cluster))});
+    nl_control_fail(op->call, NL_RPC_PERMISSION_DENIED, "%s", why);
+}
+
+// This node now knows all users and mappings that existed when the request arrived.
+static void on_up_to_date(struct nl_control_op *read, Nodelink__V1__ReplyHeader *header) {
+    const Nodelink__V1__ExchangeIdTokenRequest *request = (const void *)read->request;
+    const struct nl_server *server = read->control->server;
+    struct groups groups = {.state = nl_cluster_state(server->cluster)};
+    bool ambiguous;
+    (void)header;
+    const Nodelink__V1__User *user = nl_auth_find_user(groups.state, read->who.user, &ambiguous);
+    enum nl_jwt_groups found =
+        nl_jwt_groups(request->id_token, server->settings->jwt_groups_claim, add_group, &groups);
+    if (user != NULL) {
+        snprintf(read->who.user, sizeof read->who.user, "%s", user->name);
+    }
+    if (ambiguous) {
+        refuse_here(read,
+                    "the ID token matches several users whose names differ only in case; ask "
+                    "an administrator to remove all but one");
+    } else if (found == NL_JWT_GROUPS_ELSEWHERE && (user == NULL || user->sso)) {
+        refuse_here(read,
+                    "the identity provider left the groups out of the ID token, because the "
+                    "user is in too many. Ask an administrator to send only the groups that "
+                    "are assigned to this application");
+    } else if (groups.count == 0 && (user == NULL || user->n_roles == 0)) {
+        char why[WHY_SIZE];
+        explain_no_role(read, why);
+        refuse_here(read, why);
+    } else {
+        struct nl_control_op *op = nl_control_op_again(read);
+        if (op != NULL) {
+            propose(op, &groups);
+        }
+    }
+}
+
+void nl_login_exchange(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+    const Nodelink__V1__ExchangeIdTokenRequest *request = (const void *)message;
+    struct nl_server *server = user;
+    struct nl_control_op *op = nl_control_op_new(server, call, message);
+    char id[NL_USER_TOKEN_PART];
+    struct nl_jwt jwt;
+    if (op == NULL) {
+        return;
+    }
+    if (server->settings->jwt_client_id == NULL) {
+        // Another node may have the setting already.
+        nl_control_op_fail(op, NL_RPC_UNAVAILABLE,
+                           "failed: node %s is not configured for single sign-on (jwt-client-id)",
+                           server->settings->node_name);
+        return;
+    }
+    const char *why =
+        nl_jwks_check_id_token(nl_auth_provider_keys(server->auth), server->settings,
+                               request->id_token, nl_cluster_wall_ms(server->cluster), &jwt);
+    if (nl_jwks_cannot_tell(why)) {
+        nl_control_op_fail(op, NL_RPC_UNAVAILABLE, "%s", why);
+    } else if (why != NULL) {
+        nl_login_refuse(op, "", why);
+    } else {
+        derive_token_id(request->id_token, id);
+        nl_login_identify(op, jwt.user, id);
+        op->read_done = on_up_to_date;
+        nl_control_read(op, NULL);
+    }
+}

@@ -1,0 +1,253 @@
+// Invitations, single sign-on logins and group mappings.
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/err.h"
+#include "tests/unit/state/fixture.h"
+
+enum { HASH = 32, HOUR_MS = 3600000 };
+
+// A list of texts, as its length and its items.
+struct list {
+    size_t n;
+    char **items;
+};
+#define LIST(...) \
+    ((struct list){sizeof((char *[]){__VA_ARGS__}) / sizeof(char *), (char *[]){__VA_ARGS__}})
+static const struct list NONE = {0};
+
+static struct fx fx;
+
+static int open_state(void **state) {
+    (void)state;
+    fx_open(&fx, NULL);
+    return 0;
+}
+
+// Whatever a test has built must also survive a snapshot.
+static int close_state(void **state) {
+    uint8_t before[NL_STATE_HASH_LEN], after[NL_STATE_HASH_LEN];
+    size_t len;
+    (void)state;
+    nl_state_hash(fx.state, before);
+    uint8_t *bytes = fx_snapshot(fx.state, &len);
+    assert_int_equal(nl_state_restore(fx.state, bytes, len), NL_OK);
+    nl_state_hash(fx.state, after);
+    assert_memory_equal(before, after, sizeof after);
+    free(bytes);
+    fx_close(&fx);
+    return 0;
+}
+
+// The invitation's secret is 1.
+static struct nl_outcome invite(char *id, char *user, struct list roles, uint64_t token_valid_ms) {
+    uint8_t secret[HASH] = {1};
+    Nodelink__V1__UserInvite m = NODELINK__V1__USER_INVITE__INIT;
+    m.id = id;
+    m.user = user;
+    m.n_roles = roles.n;
+    m.roles = roles.items;
+    m.new_user_id = fx.sequence + 1;
+    m.secret_sha256 = (ProtobufCBinaryData){HASH, secret};
+    m.valid_ms = HOUR_MS;
+    m.token_valid_ms = token_valid_ms;
+    return fx_do(&fx, USER_INVITE, &m);
+}
+
+static struct nl_outcome redeem(char *id, uint8_t secret, uint8_t token) {
+    uint8_t hashes[2][HASH] = {{secret}, {token}};
+    Nodelink__V1__InvitationRedeem m = NODELINK__V1__INVITATION_REDEEM__INIT;
+    m.id = id;
+    m.secret_sha256 = (ProtobufCBinaryData){HASH, hashes[0]};
+    m.token_sha256 = (ProtobufCBinaryData){HASH, hashes[1]};
+    return fx_do(&fx, INVITATION_REDEEM, &m);
+}
+
+static struct nl_outcome map(char *group, struct list roles) {
+    Nodelink__V1__GroupMapping mapping = NODELINK__V1__GROUP_MAPPING__INIT;
+    Nodelink__V1__GroupMappingSet m = NODELINK__V1__GROUP_MAPPING_SET__INIT;
+    mapping.group = group;
+    mapping.n_roles = roles.n;
+    mapping.roles = roles.items;
+    m.mapping = &mapping;
+    return fx_do(&fx, GROUP_MAPPING_SET, &m);
+}
+
+static struct nl_outcome log_in(char *id, char *user, struct list groups, uint8_t token) {
+    uint8_t hash[HASH] = {token};
+    Nodelink__V1__SsoLogin m = NODELINK__V1__SSO_LOGIN__INIT;
+    m.id = id;
+    m.user = user;
+    m.n_groups = groups.n;
+    m.groups = groups.items;
+    m.new_user_id = fx.sequence + 1;
+    m.token_sha256 = (ProtobufCBinaryData){HASH, hash};
+    m.valid_ms = HOUR_MS;
+    return fx_do(&fx, SSO_LOGIN, &m);
+}
+
+static void add_role(char *name) {
+    char *verbs[] = {"view"};
+    Nodelink__V1__Role role = NODELINK__V1__ROLE__INIT;
+    Nodelink__V1__RoleSet m = NODELINK__V1__ROLE_SET__INIT;
+    role.name = name;
+    role.n_verbs = 1;
+    role.verbs = verbs;
+    m.role = &role;
+    fx_expect(fx_do(&fx, ROLE_SET, &m), NL_OUTCOME_OK);
+}
+
+static const Nodelink__V1__AccessRecord *user(const char *name) {
+    return nl_state_access(fx.state, NL_ACCESS_USER, name);
+}
+
+static bool has_token(const char *id) {
+    return nl_state_access(fx.state, NL_ACCESS_TOKEN, id) != NULL;
+}
+
+static void expect_roles(const char *name, struct list roles) {
+    assert_int_equal(user(name)->user->n_roles, roles.n);
+    for (size_t i = 0; i < roles.n; i++) {
+        assert_string_equal(user(name)->user->roles[i], roles.items[i]);
+    }
+}
+
+static void an_invitation_is_redeemed_once(void **state) {
+    (void)state;
+    fx_expect(invite("i1", "ann", LIST("viewer"), 5000), NL_OUTCOME_OK);
+    fx_expect(redeem("i1", 9, 2), NL_OUTCOME_BAD_TOKEN);
+    fx_expect(redeem("i1", 1, 1), NL_OUTCOME_INVALID);
+    struct nl_outcome first = redeem("i1", 1, 2);
+    fx_expect(first, NL_OUTCOME_OK);
+    assert_int_equal(first.value, nl_state_clock_ms(fx.state) + 5000);
+    fx_expect(redeem("i1", 1, 3), NL_OUTCOME_CONFLICT);
+    fx.time_ms += 2 * HOUR_MS;
+    struct nl_outcome again = redeem("i1", 1, 2);
+    fx_expect(again, NL_OUTCOME_EXISTED);
+    assert_int_equal(again.value, first.value);
+
+    fx_expect(invite("i2", "ann", NONE, 0), NL_OUTCOME_OK);
+    fx.time_ms += HOUR_MS;
+    fx_expect(redeem("i2", 1, 2), NL_OUTCOME_TOO_LATE);
+}
+
+static void a_refused_invitation_changes_no_user(void **state) {
+    (void)state;
+    fx_expect(invite("i1", "ann", NONE, 0), NL_OUTCOME_NOTHING);
+    fx_expect(invite("i1", "ann", LIST("nosuch"), 0), NL_OUTCOME_NOTHING);
+    fx_expect(invite("-", "ann", LIST("viewer"), 0), NL_OUTCOME_INVALID);
+    fx_expect(invite("i1", "ann", LIST("viewer"), UINT64_MAX), NL_OUTCOME_INVALID);
+    fx_expect(invite("i1", "a b", LIST("viewer"), 0), NL_OUTCOME_INVALID);
+    assert_true(user("ann") == NULL && !has_token("i1"));
+    fx_expect(invite("i1", "ann", LIST("viewer"), 0), NL_OUTCOME_OK);
+    fx_expect(invite("i1", "ann", LIST("admin"), 0), NL_OUTCOME_CONFLICT);
+    expect_roles("ann", LIST("viewer"));
+}
+
+static void a_restore_drops_open_invitations(void **state) {
+    (void)state;
+    fx_expect(invite("used", "ann", LIST("viewer"), 0), NL_OUTCOME_OK);
+    fx_expect(invite("open", "ann", NONE, 0), NL_OUTCOME_OK);
+    fx_expect(redeem("used", 1, 2), NL_OUTCOME_OK);
+    assert_int_equal(nl_state_hold(fx.state), NL_OK);
+    assert_true(has_token("used") && !has_token("open"));
+}
+
+static void older_rules_refuse_all_of_it(void **state) {
+    (void)state;
+    fx.rules = NL_STATE_RULES_SAFE - 1;
+    fx_user(&fx, "ann", "viewer", 0);
+    fx_expect(invite("i1", "ann", NONE, 0), NL_OUTCOME_INVALID);
+    fx_expect(map("ops", LIST("viewer")), NL_OUTCOME_INVALID);
+    fx_expect(log_in("t1", "ann", NONE, 1), NL_OUTCOME_INVALID);
+}
+
+static void roles_follow_groups_and_mappings(void **state) {
+    (void)state;
+    fx_expect(map("dev", LIST("viewer", "operator")), NL_OUTCOME_OK);
+    fx_expect(map("Süd Ops", LIST("admin", "viewer")), NL_OUTCOME_OK);
+    fx_expect(map("a\nb", LIST("viewer")), NL_OUTCOME_INVALID);
+    fx_expect(log_in("t0", "ann", LIST("other"), 1), NL_OUTCOME_DENIED);
+    assert_null(user("ann"));
+    fx_expect(log_in("t1", "ann", LIST("dev", "other", "Süd Ops"), 1), NL_OUTCOME_OK);
+    fx_expect(log_in("t1", "ann", LIST("dev"), 1), NL_OUTCOME_EXISTED);
+    fx_expect(log_in("t1", "ann", LIST("dev"), 2), NL_OUTCOME_CONFLICT);
+    expect_roles("ann", LIST("viewer", "operator", "admin"));
+    uint64_t id = user("ann")->user_id;
+
+    fx_expect(map("dev", NONE), NL_OUTCOME_OK);
+    fx_expect(map("dev", NONE), NL_OUTCOME_NOTHING);
+    assert_int_equal(nl_state_access_index(fx.state), nl_state_index(fx.state) - 1);
+    // Her membership was not kept, so the new mapping needs a new login.
+    fx_expect(map("dev", LIST("operator")), NL_OUTCOME_OK);
+    expect_roles("ann", LIST("admin", "viewer"));
+    assert_true(has_token("t1"));
+
+    fx_expect(log_in("t2", "ann", NONE, 1), NL_OUTCOME_DENIED);
+    expect_roles("ann", NONE);
+    assert_false(has_token("t1") || has_token("t2"));
+    fx_expect(log_in("t3", "ann", LIST("dev"), 1), NL_OUTCOME_OK);
+    assert_int_equal(user("ann")->user_id, id);
+
+    fx_user(&fx, "ann", "viewer", 0);
+    fx_expect(log_in("t4", "ann", LIST("dev"), 1), NL_OUTCOME_OK);
+    fx_expect(map("dev", NONE), NL_OUTCOME_OK);
+    expect_roles("ann", LIST("viewer"));
+    assert_true(has_token("t4"));
+}
+
+static void no_user_gets_too_many_roles(void **state) {
+    char names[NL_STATE_USER_ROLES_MAX][8], *roles[NL_STATE_USER_ROLES_MAX];
+    (void)state;
+    for (unsigned i = 0; i < NL_STATE_USER_ROLES_MAX; i++) {
+        snprintf(names[i], sizeof names[i], "r%u", i);
+        add_role(roles[i] = names[i]);
+    }
+    fx_expect(map("many", (struct list){NL_STATE_USER_ROLES_MAX, roles}), NL_OUTCOME_OK);
+    fx_expect(map("one", LIST("r0")), NL_OUTCOME_OK);
+    fx_expect(map("more", LIST("viewer")), NL_OUTCOME_OK);
+    fx_expect(log_in("t1", "ann", LIST("many", "more"), 1), NL_OUTCOME_LIMIT);
+    fx_expect(log_in("t1", "ann", LIST("many", "one"), 1), NL_OUTCOME_OK);
+    fx_expect(map("one", LIST("admin")), NL_OUTCOME_CONFLICT);
+}
+
+static void expired_logins_make_room(void **state) {
+    char id[16], name[16];
+    (void)state;
+    fx.unchecked = true;
+    fx_expect(map("ops", LIST("viewer")), NL_OUTCOME_OK);
+    for (unsigned i = 0; i <= NL_STATE_SSO_TOKENS_MAX; i++) {
+        snprintf(id, sizeof id, "t%u", i);
+        fx.time_ms += 10;
+        fx_expect(log_in(id, "ann", LIST("ops"), 1), NL_OUTCOME_OK);
+    }
+    assert_true(!has_token("t0") && has_token("t1") && has_token(id));
+    // One place stays free, but a new user needs two.
+    for (unsigned i = 2 + NL_STATE_SSO_TOKENS_MAX; i < NL_STATE_ACCESS_MAX - 1; i++) {
+        snprintf(name, sizeof name, "u%u", i);
+        fx.ack_below = fx.sequence;
+        fx_user(&fx, name, "viewer", i);
+    }
+    fx_expect(log_in("b1", "bob", LIST("ops"), 1), NL_OUTCOME_LIMIT);
+    fx_expect(invite("b1", "bob", LIST("viewer"), 0), NL_OUTCOME_LIMIT);
+    assert_null(user("bob"));
+    fx_user(&fx, "last", "viewer", 1);
+    fx.time_ms += 2 * HOUR_MS;
+    fx_user(&fx, "beyond", "viewer", 2);
+    assert_false(has_token("t1"));
+    fx_expect(log_in("b1", "bob", LIST("ops"), 1), NL_OUTCOME_OK);
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, open_state, close_state)
+
+int main(void) {
+    const struct CMUnitTest tests[] = {
+        TEST(an_invitation_is_redeemed_once),   TEST(a_refused_invitation_changes_no_user),
+        TEST(a_restore_drops_open_invitations), TEST(older_rules_refuse_all_of_it),
+        TEST(roles_follow_groups_and_mappings), TEST(no_user_gets_too_many_roles),
+        TEST(expired_logins_make_room),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,235 @@
+// Which nodes `login` talks to, and how it knows that they are the right ones.
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+#include "common/base/err.h"
+#include "common/base/fs.h"
+#include "common/tls/ca_pin.h"
+#include "common/tls/generate.h"
+#include "common/tls/tls_files.h"
+#include "tools/core/target.h"
+#include "tools/login/login.h"
+
+enum { FETCH_MS = 5000, CA_BYTES_MAX = 1 << 20, WHY_SIZE = 400, ALL_SIZE = 1400 };
+
+// ---- calls and failures --------------------------------------------------------
+
+int nl_login_fail(const struct nl_cli *cli, const char *code, const char *next, const char *fmt,
+                  ...) {
+    char text[ALL_SIZE];
+    va_list args;
+    va_start(args, fmt);
+    vsnprintf(text, sizeof text, fmt, args);
+    va_end(args);
+    nl_cli_fail(cli, &(struct nl_failure){.code = code, .outcome = "failed", .next = next},
+                "failed: log in: %s", text);
+    return NL_EXIT_FAILED;
+}
+
+ProtobufCMessage *nl_login_call(const struct nl_cli *cli, const char *method,
+                                const ProtobufCMessage *request,
+                                struct nl_client_error *ret_error) {
+    bool reads = request->descriptor == &nodelink__v1__get_login_info_request__descriptor;
+    const struct nl_client_call call = {.service = &nodelink__v1__login_service__descriptor,
+                                        .method = method,
+                                        .request = request,
+                                        .repeat = reads ? NL_CLIENT_READ : NL_CLIENT_IDEMPOTENT,
+                                        .timeout_ms = cli->timeout_ms};
+    // The member cache is refreshed with a token, and there is none now.
+    struct nl_client_target target = cli->target;
+    target.learned.path = NULL;
+    struct nl_client *client = nl_client_new(&target);
+    ProtobufCMessage *reply = NULL;
+    *ret_error = (struct nl_client_error){.code = NL_RPC_INTERNAL, .text = "out of memory"};
+    if (client != NULL) {
+        nl_client_wait(client, &call, &reply, ret_error);
+    }
+    nl_client_free(client);
+    return reply;
+}
+
+int nl_login_call_failed(const struct nl_cli *cli, const struct nl_client_error *error,
+                         const char *what) {
+    nl_cli_fail_call(cli, error, what);
+    return error->unreachable ? NL_EXIT_UNREACHABLE : NL_EXIT_FAILED;
+}
+
+// ---- the nodes -----------------------------------------------------------------
+
+// The configured cluster that has all these addresses; owned. Of several, the default one is
+// preferred, and before that one that `login` created.
+static char *find_context(const char *addresses) {
+    struct nl_client_target given = {0};
+    struct nl_config_list names = {0};
+    char error[600], *usual = NULL, *found = NULL;
+    int best = 0;
+    if (nl_client_parse_addresses(addresses, &given, error, sizeof error) == NL_OK) {
+        (void)nl_contexts_names(&names);
+        (void)nl_contexts_default(&usual, error, sizeof error);
+    }
+    for (size_t i = 0; i < names.count; i++) {
+        struct nl_context context;
+        if (nl_context_read(names.items[i], &context, error, sizeof error) != NL_OK) {
+            continue;
+        }
+        int rank = 1 + (usual != NULL && strcmp(usual, names.items[i]) == 0) +
+                   2 * nl_context_uses_login(&context);
+        if (rank > best && nl_target_belongs_to(&given, &context)) {
+            free(found);
+            found = strdup(names.items[i]);
+            best = rank;
+        }
+        nl_context_close(&context);
+    }
+    free(usual);
+    nl_contexts_free_names(&names);
+    nl_client_target_close(&given);
+    return found;
+}
+
+// ---- the CA --------------------------------------------------------------------
+
+// gRPC reads certificates from files, and nothing is saved before the login has succeeded.
+static bool put_in_memory(struct nl_login *login, const char *pem) {
+    if (login->ca_fd >= 0) {
+        close(login->ca_fd);
+    }
+    login->ca_fd = memfd_create("ca.pem", MFD_CLOEXEC);
+    snprintf(login->ca_path, sizeof login->ca_path, "/proc/self/fd/%d", login->ca_fd);
+    return login->ca_fd >= 0 && write(login->ca_fd, pem, strlen(pem)) == (ssize_t)strlen(pem);
+}
+
+static void add_reason(char all[ALL_SIZE], const char *address, const char *why) {
+    size_t len = strlen(all);
+    snprintf(all + len, ALL_SIZE - len, "%s%.280s %s", len > 0 ? "; " : "", address, why);
+}
+
+static int use_pinned_ca(struct nl_login *login, const uint8_t sha256[NL_SHA256_LEN]) {
+    struct nl_client_target *target = &login->cli->target;
+    struct nl_tls_ca_pin pin = {0};
+    char why[WHY_SIZE], all[ALL_SIZE] = "";
+    bool answered = false;
+    for (size_t i = 0; pin.pem == NULL && i < target->n_addresses; i++) {
+        if (!nl_tls_ca_pin_fetch(target->addresses[i], sha256, FETCH_MS, &pin, why, sizeof why)) {
+            answered = answered || pin.other_ca;
+            add_reason(all, target->addresses[i], pin.other_ca ? "has another CA" : why);
+        }
+    }
+    if (pin.pem == NULL) {
+        nl_login_fail(login->cli, answered ? "UNAUTHENTICATED" : "UNAVAILABLE",
+                      answered ? "check the address; if the cluster's CA was rotated, ask an "
+                                 "administrator for a new login command"
+                               : "check the address and your network connection",
+                      "%s", all);
+        return answered ? NL_EXIT_FAILED : NL_EXIT_UNREACHABLE;
+    }
+    login->ca = pin.pem;
+    target->tls.ca_file = login->ca_path;
+    if (pin.any_node && !pin.names_host) {
+        target->tls.server_name = NL_TLS_ANY_NODE;
+    }
+    return put_in_memory(login, pin.pem) ? NL_EXIT_OK
+                                         : nl_login_fail(login->cli, "IO", NULL, "out of memory");
+}
+
+static bool is_trusted(const uint8_t sha256[NL_SHA256_LEN], const char *address) {
+    char hex[2 * NL_SHA256_LEN + 1], answer[16] = "";
+    nl_hex_encode(sha256, NL_SHA256_LEN, hex);
+    fprintf(stderr,
+            "The cluster at %s is not known on this machine. The SHA-256 of its CA is\n  %s\n"
+            "Compare it with the output of 'nodelink user invite --sso' from a colleague.\n"
+            "Trust this CA? [y/N] ",
+            address, hex);
+    return fgets(answer, sizeof answer, stdin) != NULL && (answer[0] == 'y' || answer[0] == 'Y');
+}
+
+// Without a fingerprint, only a person can decide.
+static int ask_about_ca(struct nl_login *login) {
+    static const char NEXT[] =
+        "ask a colleague for the output of 'nodelink user invite --sso', or add --ca-file; for a "
+        "cluster without TLS, add --insecure";
+    const struct nl_cli *cli = login->cli;
+    char why[WHY_SIZE], all[ALL_SIZE] = "", *chain = NULL;
+    const char *address = cli->target.addresses[0];
+    uint8_t sha256[NL_SHA256_LEN];
+    if (!nl_output_is_text(cli) || isatty(STDIN_FILENO) != 1 || isatty(STDERR_FILENO) != 1) {
+        return nl_login_fail(cli, "UNAUTHENTICATED", NEXT,
+                             "no CA is known that could verify the cluster at %s", address);
+    }
+    for (size_t i = 0; chain == NULL && i < cli->target.n_addresses; i++) {
+        address = cli->target.addresses[i];
+        if ((chain = nl_tls_ca_pin_shown(address, FETCH_MS, why, sizeof why)) == NULL) {
+            add_reason(all, address, why);
+        }
+    }
+    bool found = chain != NULL && put_in_memory(login, chain) &&
+                 nl_tls_ca_pin_sha256(login->ca_path, sha256) == NL_OK;
+    if (chain != NULL && !found) {
+        add_reason(all, address, "does not send its CA certificate");
+    }
+    free(chain);
+    if (!found) {
+        return nl_login_fail(cli, "UNAVAILABLE", NEXT, "%s", all);
+    }
+    return is_trusted(sha256, address)
+               ? use_pinned_ca(login, sha256)
+               : nl_login_fail(cli, "CANCELLED", NULL, "the CA of %s was not trusted", address);
+}
+
+static int use_ca_file(struct nl_login *login, const char *path) {
+    const char *const paths[NL_TLS_FILES] = {path};
+    enum nl_tls_file bad;
+    char text[600];
+    size_t len;
+    if (nl_tls_files_check(paths, &bad, text, sizeof text) != NL_OK) {
+        return nl_cli_usage(login->cli, "--ca-file: %s", text);
+    }
+    int rv = nl_fs_read(path, CA_BYTES_MAX, &login->ca, &len);
+    login->cli->target.tls.ca_file = path;
+    return rv == NL_OK ? NL_EXIT_OK : nl_cli_usage(login->cli, "%s: %s", path, nl_strerror(rv));
+}
+
+static int choose_ca(struct nl_login *login) {
+    const struct nl_login_options *o = login->options;
+    const struct nl_cli *cli = login->cli;
+    const char *file = o->ca_file != NULL ? o->ca_file : cli->target.tls.ca_file;
+    uint8_t sha256[NL_SHA256_LEN];
+    if (cli->insecure && (login->invitation.tls || o->ca_sha256 != NULL || o->ca_file != NULL)) {
+        return nl_cli_usage(cli, "--insecure cannot be used here, because the cluster uses TLS");
+    }
+    if (login->invitation.tls) {
+        return use_pinned_ca(login, login->invitation.ca_sha256);
+    }
+    if (o->ca_sha256 != NULL) {
+        return nl_hex_decode(o->ca_sha256, sha256, sizeof sha256) == NL_OK
+                   ? use_pinned_ca(login, sha256)
+                   : nl_cli_usage(cli, "--ca-sha256 must be 64 hexadecimal digits");
+    }
+    if (file != NULL) {
+        return use_ca_file(login, file);
+    }
+    // An invitation without a CA, like a configuration without one, is of a cluster without TLS.
+    bool plain = cli->insecure || o->invite != NULL || cli->known.addresses != NULL;
+    return plain ? NL_EXIT_OK : ask_about_ca(login);
+}
+
+int nl_login_connect(struct nl_login *login, const char *addresses) {
+    struct nl_cli *cli = login->cli;
+    if (addresses != NULL && cli->address_flag != NULL) {
+        return nl_cli_usage(cli, "give the nodes either as ADDRESS or with --addr");
+    }
+    cli->address_flag = addresses != NULL ? addresses : cli->address_flag;
+    if (cli->address_flag != NULL && cli->cluster == NULL) {
+        cli->cluster = login->found = find_context(cli->address_flag);
+    }
+    int rc = nl_target_load_connection(cli);
+    if (rc == NL_EXIT_OK && cli->address_flag == NULL && cli->known.addresses == NULL &&
+        nl_environment("NODELINK_ADDR") == NULL) {
+        return nl_cli_usage(cli, "no cluster is configured; name a node: nodelink login ADDRESS");
+    }
+    return rc == NL_EXIT_OK ? choose_ca(login) : rc;
+}

@@ -1,0 +1,143 @@
+// `user invite`: prints the command with which a new user logs in.
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "common/base/text.h"
+#include "tools/access/access.h"
+#include "tools/core/commands.h"
+#include "tools/login/login.h"
+
+struct options {
+    struct nl_arg_list roles;
+    uint64_t expires_ms, token_expires_ms;
+    bool sso;
+};
+
+#define ARG(f) offsetof(struct options, f)
+static const struct nl_arg ARGS[] = {
+    {"role", 'r', NL_ARG_LIST, ARG(roles), "ROLE[,...]", NULL,
+     "Roles of the user; required for a new user, and replaces those of an existing one"},
+    {"expires", 0, NL_ARG_DURATION, ARG(expires_ms), "DURATION", "1d",
+     "How long the invitation is valid"},
+    {"token-expires", 0, NL_ARG_DURATION, ARG(token_expires_ms), "DURATION", NULL,
+     "How long the user stays logged in (default: until the token is revoked)"},
+    {"sso", 0, NL_ARG_BOOL, ARG(sso), NULL, NULL,
+     "Print the single sign-on command instead; it is the same for everyone and holds no secret"},
+    {0},
+};
+
+enum { ADDRESSES_SIZE = 16 * NL_CLIENT_ADDRESS_SIZE };
+
+// Prints the command, and adds it to `json`, which it takes. `value` may be NULL.
+static int print_command(const struct nl_cli *cli, json_t *json, char *const *nodes, size_t n,
+                         char *flag, char *value) {
+    char addresses[ADDRESSES_SIZE];
+    nl_access_join(nodes, n, ",", addresses, sizeof addresses);
+    char *const words[] = {(char *)"nodelink", (char *)"login", addresses, flag, value};
+    char *command = nl_text_shell_join(words, value != NULL ? 5 : 4);
+    if (command == NULL) {
+        json_decref(json);
+        return NL_EXIT_FAILED;
+    }
+    json_object_set_new(json, "command", nl_output_string(command));
+    nl_output_result(cli, json, "%s\n", command);
+    free(command);
+    return NL_EXIT_OK;
+}
+
+static int print_single_sign_on(const struct nl_cli *cli) {
+    Nodelink__V1__GetLoginInfoRequest request = NODELINK__V1__GET_LOGIN_INFO_REQUEST__INIT;
+    const struct nl_client_target *target = &cli->target;
+    struct nl_client_error error;
+    char hex[2 * NL_SHA256_LEN + 1];
+    Nodelink__V1__GetLoginInfoReply *info =
+        (void *)nl_login_call(cli, "GetLoginInfo", &request.base, &error);
+    if (info == NULL) {
+        return nl_login_call_failed(cli, &error, "read the single sign-on settings");
+    }
+    bool tls = target->tls.ca_file != NULL, pinned = info->ca_sha256.len == NL_SHA256_LEN;
+    int rc = NL_EXIT_FAILED;
+    if (info->provider == NULL || (tls && !pinned)) {
+        nl_cli_fail(cli, &(struct nl_failure){.code = "FAILED_PRECONDITION", .outcome = "failed"},
+                    "failed: cluster %s %s", info->cluster,
+                    info->provider == NULL
+                        ? "is not configured for single sign-on; set jwt-client-id on its nodes"
+                        : "does not send its CA certificate; users must log in with --ca-file");
+    } else {
+        nl_hex_encode(info->ca_sha256.data, pinned ? NL_SHA256_LEN : 0, hex);
+        rc = print_command(cli, json_object(), target->addresses, target->n_addresses,
+                           (char *)(tls ? "--ca-sha256" : "--insecure"), tls ? hex : NULL);
+    }
+    nl_rpc_message_free(&info->base);
+    return rc;
+}
+
+static int invite(const struct nl_cli *cli, const Nodelink__V1__CreateInvitationRequest *request) {
+    const struct nl_client_call call = {
+        .method = "CreateInvitation", .request = &request->base, .repeat = NL_CLIENT_ONCE};
+    char what[300], expires[32];
+    int rc = NL_EXIT_OK;
+    snprintf(what, sizeof what, "invite user %s", request->user);
+    Nodelink__V1__CreateInvitationReply *reply = (void *)nl_cli_call(cli, &call, what, &rc);
+    if (reply == NULL) {
+        return rc;
+    }
+    json_t *json = json_pack("{s:s, s:s, s:s, s:I}", "id", reply->id, "user", request->user, "code",
+                             reply->code, "expires_ms", (json_int_t)reply->expires_ms);
+    rc =
+        print_command(cli, json, reply->servers, reply->n_servers, (char *)"--invite", reply->code);
+    nl_text_time(expires, reply->expires_ms);
+    nl_cli_confirm(cli, "Send this command to %s. It works once, until %s.", request->user,
+                   expires);
+    nl_rpc_message_free(&reply->base);
+    return rc;
+}
+
+static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+    static const char *const WITH_SSO[] = {"sso", NULL};
+    const struct options *o = options;
+    Nodelink__V1__CreateInvitationRequest request = NODELINK__V1__CREATE_INVITATION_REQUEST__INIT;
+    struct nl_access_words roles;
+    if (o->sso) {
+        return operands->count == 0 && nl_args_typed_beside(operands, WITH_SSO) == NULL
+                   ? print_single_sign_on(cli)
+                   : nl_cli_usage(cli, "--sso takes no user name, roles or lifetime");
+    }
+    if (operands->count == 0) {
+        return nl_cli_usage(cli, "name the user to invite, or use --sso");
+    }
+    if (o->expires_ms == 0) {
+        return nl_cli_usage(cli, "--expires must be greater than 0");
+    }
+    int rc = NL_EXIT_FAILED;
+    if (nl_access_split(&o->roles, &roles)) {
+        request.user = operands->items[0];
+        request.n_roles = roles.count;
+        request.roles = roles.items;
+        request.valid_ms = o->expires_ms;
+        request.token_valid_ms = o->token_expires_ms;
+        rc = invite(cli, &request);
+    }
+    nl_access_words_close(&roles);
+    return rc;
+}
+
+const struct nl_command NL_CMD_USER_INVITE = {
+    .name = "user invite",
+    .operands = "[NAME]",
+    .summary = "Print a command with which a user logs in",
+    .details =
+        "The command contains the node addresses, the fingerprint of the cluster's CA and a secret "
+        "that works once. Anyone who runs it first becomes this user, so send it privately.\n"
+        "\n"
+        "'nodelink token list' shows invitations, and 'nodelink token revoke' withdraws one.\n",
+    .examples =
+        "nodelink user invite ann --role operator\n"
+        "# Another machine of an existing user\n"
+        "nodelink user invite ann --expires 1h --token-expires 90d\n"
+        "nodelink user invite --sso\n",
+    .args = ARGS,
+    .options_size = sizeof(struct options),
+    .max = 1,
+    .run = run,
+};

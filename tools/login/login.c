@@ -1,0 +1,297 @@
+#include "tools/login/login.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "common/base/err.h"
+#include "common/base/fs.h"
+#include "common/base/text.h"
+#include "tools/access/access.h"
+#include "tools/core/commands.h"
+#include "tools/core/target.h"
+#include "tools/login/oidc.h"
+
+#define ARG(f) offsetof(struct nl_login_options, f)
+static const struct nl_arg ARGS[] = {
+    {"invite", 0, NL_ARG_STRING, ARG(invite), "CODE", NULL,
+     "Use this invitation instead of single sign-on; - reads it from standard input"},
+    {"ca-sha256", 0, NL_ARG_STRING, ARG(ca_sha256), "HEX", NULL,
+     "Trust the cluster only if its CA certificate has this SHA-256"},
+    {"ca-file", 0, NL_ARG_STRING, ARG(ca_file), "FILE", NULL,
+     "Verify the cluster with this CA certificate"},
+    {"as", 0, NL_ARG_STRING, ARG(as), "NAME", NULL,
+     "Save the cluster under this name (default: the cluster's own name)"},
+    {"browser", 0, NL_ARG_BOOL, ARG(browser), NULL, NULL,
+     "Sign in with a browser on this machine (default if there is a display or $BROWSER)"},
+    {"device", 0, NL_ARG_BOOL, ARG(device), NULL, NULL,
+     "Print a code, and sign in with a browser on any other device"},
+    {0},
+};
+
+enum { TOKEN_NAME_SIZE = 65, TOKEN_SIZE = 128, PART = NL_JOIN_TOKEN_PART - 1 };
+
+// The client's part of the new token. The cluster receives only the hash of the secret.
+struct draft {
+    char secret[NL_JOIN_TOKEN_PART];
+    uint8_t sha256[NL_SHA256_LEN];
+    char name[TOKEN_NAME_SIZE];
+};
+
+// The token is named after this machine, so that an administrator can tell a user's tokens apart.
+static void complete_draft(struct draft *draft) {
+    nl_sha256_of(draft->secret, strlen(draft->secret), draft->sha256);
+    if (gethostname(draft->name, sizeof draft->name - 1) != 0 || !nl_text_id_ok(draft->name)) {
+        snprintf(draft->name, sizeof draft->name, "login");
+    }
+}
+
+// ---- the result ----------------------------------------------------------------
+
+static void print_hints(const struct nl_login *login) {
+    char error[600], *usual = NULL;
+    const char *name = login->name;
+    if (nl_contexts_default(&usual, error, sizeof error) != NL_OK || usual == NULL ||
+        strcmp(usual, name) != 0) {
+        nl_cli_confirm(login->cli, "To make it your default cluster: nodelink cluster use %s",
+                       name);
+    }
+    if (nl_environment("NODELINK_TOKEN") != NULL) {
+        nl_cli_confirm(login->cli, "NODELINK_TOKEN is set and overrides this login; unset it.");
+    }
+    free(usual);
+}
+
+static void print_result(const struct nl_login *login, const Nodelink__V1__LoginReply *reply) {
+    char roles[1024], expires[32];
+    if (nl_output_value(
+            login->cli,
+            json_pack("{s:s, s:s, s:o, s:s, s:I}", "cluster", login->name, "user", reply->user,
+                      "roles", nl_access_texts(reply->roles, reply->n_roles), "token",
+                      reply->token_id, "expires_ms", (json_int_t)reply->expires_ms))) {
+        return;
+    }
+    nl_access_join(reply->roles, reply->n_roles, ", ", roles, sizeof roles);
+    nl_text_time(expires, reply->expires_ms);
+    nl_cli_confirm(login->cli, "Logged in to cluster %s as %s (%s)%s%s.", login->name, reply->user,
+                   roles, reply->expires_ms != 0 ? " until " : "",
+                   reply->expires_ms != 0 ? expires : "");
+    print_hints(login);
+}
+
+// Takes the reply.
+static int finish(const struct nl_login *login, const struct draft *draft,
+                  ProtobufCMessage *message) {
+    const Nodelink__V1__LoginReply *reply = (const void *)message;
+    char token[TOKEN_SIZE];
+    snprintf(token, sizeof token, "nlu_%s_%s\n", reply->token_id, draft->secret);
+    int rc = nl_login_save(login, reply, token);
+    explicit_bzero(token, sizeof token);
+    if (rc == NL_EXIT_OK) {
+        print_result(login, reply);
+    }
+    nl_rpc_message_free(message);
+    return rc;
+}
+
+// ---- by invitation -------------------------------------------------------------
+
+static int parse_invitation(struct nl_login *login) {
+    char line[NL_JOIN_TOKEN_SIZE + 8] = "";
+    if (strcmp(login->options->invite, "-") != 0) {
+        snprintf(line, sizeof line, "%s", login->options->invite);
+    } else if (fgets(line, sizeof line, stdin) == NULL) {
+        line[0] = '\0';
+    }
+    line[strcspn(line, " \t\r\n")] = '\0';
+    int rv = nl_invitation_parse(line, &login->invitation);
+    explicit_bzero(line, sizeof line);
+    return rv == NL_OK ? NL_EXIT_OK
+                       : nl_cli_usage(login->cli,
+                                      "the invitation is incomplete or malformed; it must start "
+                                      "with nli_ and have 57 or 122 characters");
+}
+
+// Reads the secret from a file that holds the token of this invitation.
+static bool read_secret(const char *path, const char *id, struct draft *ret) {
+    char start[TOKEN_SIZE], *token = NULL;
+    size_t len = (size_t)snprintf(start, sizeof start, "nlu_%s_", id);
+    if (path == NULL || nl_fs_read_secret(path, &token) != NL_OK) {
+        return false;
+    }
+    bool found = strncmp(token, start, len) == 0 && strlen(token + len) == PART;
+    if (found) {
+        memcpy(ret->secret, token + len, sizeof ret->secret);
+    }
+    explicit_bzero(token, strlen(token));
+    free(token);
+    return found;
+}
+
+// The cluster accepts a used invitation again only with the same secret. So a repeated command
+// takes it from the earlier attempt, or from the login that it completed. *ret_path is owned.
+static int keep_secret(const struct nl_login *login, struct draft *draft, char **ret_path) {
+    char *home = nl_contexts_home(), token[TOKEN_SIZE];
+    const char *id = login->invitation.id;
+    int rv = home != NULL && asprintf(ret_path, "%s/pending/%s", home, id) >= 0 ? NL_OK : NL_ENOMEM;
+    free(home);
+    if (rv != NL_OK) {
+        *ret_path = NULL;
+    } else if (!read_secret(login->context.token_file, id, draft) &&
+               !read_secret(*ret_path, id, draft)) {
+        char *slash = strrchr(*ret_path, '/');
+        nl_random_id(draft->secret);
+        snprintf(token, sizeof token, "nlu_%s_%s\n", id, draft->secret);
+        *slash = '\0';
+        rv = nl_fs_mkdirs(*ret_path, 0700);
+        *slash = '/';
+        rv = rv == NL_OK ? nl_fs_write_atomic(*ret_path, token, strlen(token), 0600) : rv;
+        explicit_bzero(token, sizeof token);
+    }
+    return rv == NL_OK
+               ? NL_EXIT_OK
+               : nl_login_fail(login->cli, "IO", NULL, "can't write %s: %s",
+                               *ret_path != NULL ? *ret_path : "the token", nl_strerror(rv));
+}
+
+static int redeem(struct nl_login *login, struct draft *draft) {
+    Nodelink__V1__RedeemInvitationRequest request = NODELINK__V1__REDEEM_INVITATION_REQUEST__INIT;
+    struct nl_client_error error;
+    char *pending = NULL;
+    int rc = keep_secret(login, draft, &pending);
+    if (rc != NL_EXIT_OK) {
+        free(pending);
+        return rc;
+    }
+    complete_draft(draft);
+    request.id = login->invitation.id;
+    request.secret = login->invitation.secret;
+    request.token_sha256 = (ProtobufCBinaryData){sizeof draft->sha256, draft->sha256};
+    request.token_name = draft->name;
+    ProtobufCMessage *reply = nl_login_call(login->cli, "RedeemInvitation", &request.base, &error);
+    bool rejected = reply == NULL && error.code == NL_RPC_UNAUTHENTICATED;
+    if (rejected || (reply == NULL && error.outcome == NL_CLIENT_UNKNOWN)) {
+        snprintf(error.next, sizeof error.next, "%s",
+                 rejected ? "ask an administrator for a new invitation"
+                          : "repeat the same command on this machine to complete the login");
+    }
+    rc = reply != NULL ? finish(login, draft, reply)
+                       : nl_login_call_failed(login->cli, &error, "log in");
+    if (rc == NL_EXIT_OK || rejected) {
+        unlink(pending);
+    }
+    free(pending);
+    return rc;
+}
+
+// ---- by single sign-on ---------------------------------------------------------
+
+static int sign_on(const struct nl_login *login, struct draft *draft,
+                   const Nodelink__V1__IdentityProvider *provider) {
+    const struct nl_login_options *o = login->options;
+    Nodelink__V1__ExchangeIdTokenRequest request = NODELINK__V1__EXCHANGE_ID_TOKEN_REQUEST__INIT;
+    struct nl_client_error error;
+    char why[NL_OIDC_ERROR_SIZE];
+    enum nl_oidc_flow flow = o->device    ? NL_OIDC_DEVICE
+                             : o->browser ? NL_OIDC_BROWSER
+                                          : NL_OIDC_ANY;
+    if ((request.id_token = nl_oidc_sign_in(provider, flow, why)) == NULL) {
+        return nl_login_fail(login->cli, "UNAUTHENTICATED", NULL, "%s", why);
+    }
+    nl_random_id(draft->secret);
+    complete_draft(draft);
+    request.token_sha256 = (ProtobufCBinaryData){sizeof draft->sha256, draft->sha256};
+    request.token_name = draft->name;
+    ProtobufCMessage *reply = nl_login_call(login->cli, "ExchangeIdToken", &request.base, &error);
+    explicit_bzero(request.id_token, strlen(request.id_token));
+    free(request.id_token);
+    if (reply != NULL) {
+        return finish(login, draft, reply);
+    }
+    if (error.code == NL_RPC_UNAUTHENTICATED || error.outcome == NL_CLIENT_UNKNOWN) {
+        snprintf(error.next, sizeof error.next, "%s",
+                 error.code == NL_RPC_UNAUTHENTICATED ? "show this message to an administrator"
+                                                      : "repeat the command");
+    }
+    return nl_login_call_failed(login->cli, &error, "log in");
+}
+
+// ---- the command ---------------------------------------------------------------
+
+static int log_in(struct nl_login *login) {
+    Nodelink__V1__GetLoginInfoRequest request = NODELINK__V1__GET_LOGIN_INFO_REQUEST__INIT;
+    struct nl_client_error error;
+    struct draft draft = {0};
+    bool invited = login->options->invite != NULL;
+    Nodelink__V1__GetLoginInfoReply *info =
+        (void *)nl_login_call(login->cli, "GetLoginInfo", &request.base, &error);
+    if (info == NULL) {
+        return nl_login_call_failed(login->cli, &error, "log in");
+    }
+    int rc = invited || info->provider != NULL
+                 ? nl_login_choose_context(login, info->cluster)
+                 : nl_login_fail(login->cli, "FAILED_PRECONDITION",
+                                 "ask an administrator for an invitation (nodelink user invite)",
+                                 "cluster %s is not configured for single sign-on", info->cluster);
+    if (rc == NL_EXIT_OK) {
+        rc = invited ? redeem(login, &draft) : sign_on(login, &draft, info->provider);
+    }
+    explicit_bzero(&draft, sizeof draft);
+    nl_rpc_message_free(&info->base);
+    return rc;
+}
+
+static int check_options(const struct nl_cli *cli, const struct nl_login_options *o) {
+    if ((o->invite != NULL) + o->browser + o->device > 1) {
+        return nl_cli_usage(cli, "use only one of --invite, --browser and --device");
+    }
+    if ((o->invite != NULL) + (o->ca_sha256 != NULL) + (o->ca_file != NULL) > 1) {
+        return nl_cli_usage(cli, "use only one of --invite, --ca-sha256 and --ca-file");
+    }
+    return NL_EXIT_OK;
+}
+
+static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+    struct nl_login login = {.cli = cli, .options = options, .ca_fd = -1};
+    int rc = check_options(cli, options);
+    rc = rc == NL_EXIT_OK && login.options->invite != NULL ? parse_invitation(&login) : rc;
+    rc = rc == NL_EXIT_OK
+             ? nl_login_connect(&login, operands->count > 0 ? operands->items[0] : NULL)
+             : rc;
+    rc = rc == NL_EXIT_OK ? log_in(&login) : rc;
+    if (login.ca_fd >= 0) {
+        close(login.ca_fd);
+    }
+    explicit_bzero(&login.invitation, sizeof login.invitation);
+    nl_context_close(&login.context);
+    cli->target.tls.ca_file = cli->cluster = NULL;  // they may point into `login`
+    free(login.name);
+    free(login.ca);
+    free(login.found);
+    return rc;
+}
+
+const struct nl_command NL_CMD_LOGIN = {
+    .name = "login",
+    .operands = "[ADDRESS]",
+    .summary = "Log in with an invitation or single sign-on",
+    .details =
+        "ADDRESS is a node as HOST[:PORT], or several separated by commas. Without it, the command "
+        "logs in to your current cluster again. It saves the addresses, the CA certificate and a "
+        "token, so later commands need no flags.\n"
+        "\n"
+        "'nodelink user invite' prints the complete command for a new user. Without --invite, you "
+        "sign in at the cluster's OIDC identity provider.\n",
+    .examples =
+        "nodelink login 10.0.0.1 --invite nli_...\n"
+        "# Single sign-on on a machine without a browser\n"
+        "nodelink login nodes.example.org --ca-file ca.pem --device\n"
+        "# Log in again after the token has expired\n"
+        "nodelink login\n",
+    .args = ARGS,
+    .options_size = sizeof(struct nl_login_options),
+    .max = 1,
+    .local = true,
+    .run = run,
+};

@@ -1,0 +1,234 @@
+#include "tools/login/oidc.h"
+
+#include <openssl/evp.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/crypto.h"
+#include "common/base/err.h"
+#include "common/term/escape.h"
+#include "tools/core/target.h"
+
+enum { BODY_MAX = 1 << 20, ID_TOKEN_MAX = 15000 };  // the latter as on the nodes
+
+void nl_oidc_fail(struct nl_oidc *oidc, const char *fmt, ...) {
+    va_list args;
+    va_start(args, fmt);
+    vsnprintf(oidc->error, NL_OIDC_ERROR_SIZE, fmt, args);
+    va_end(args);
+}
+
+const char *nl_oidc_text(const json_t *object, const char *name) {
+    const char *text = json_string_value(json_object_get(object, name));
+    return text != NULL ? text : "";
+}
+
+// ---- base64url and PKCE --------------------------------------------------------
+
+static void replace_all(char *text, char from, char to) {
+    while ((text = strchr(text, from)) != NULL) {
+        *text++ = to;
+    }
+}
+
+static void encode(const uint8_t bytes[NL_SHA256_LEN], char ret[NL_OIDC_RANDOM_SIZE]) {
+    unsigned char padded[NL_OIDC_RANDOM_SIZE + 1];
+    EVP_EncodeBlock(padded, bytes, NL_SHA256_LEN);
+    memcpy(ret, padded, NL_OIDC_RANDOM_SIZE - 1);
+    ret[NL_OIDC_RANDOM_SIZE - 1] = '\0';
+    replace_all(ret, '+', '-');
+    replace_all(ret, '/', '_');
+}
+
+void nl_oidc_random(char ret[NL_OIDC_RANDOM_SIZE]) {
+    uint8_t bytes[NL_SHA256_LEN];
+    nl_random_bytes(bytes, sizeof bytes);
+    encode(bytes, ret);
+}
+
+void nl_oidc_challenge(const char *verifier, char ret[NL_OIDC_RANDOM_SIZE]) {
+    uint8_t hash[NL_SHA256_LEN];
+    nl_sha256_of(verifier, strlen(verifier), hash);
+    encode(hash, ret);
+}
+
+// NULL: it is not a JWT.
+static json_t *claims_of(const char *token) {
+    const char *dot = strchr(token, '.');
+    int len = dot != NULL ? (int)strcspn(dot + 1, ".") : 0;
+    char *text = NULL;
+    uint8_t *data = NULL;
+    size_t size = 0;
+    if (len == 0 || asprintf(&text, "%.*s%.*s", len, dot + 1, (4 - len % 4) % 4, "===") < 0) {
+        return NULL;
+    }
+    replace_all(text, '-', '+');
+    replace_all(text, '_', '/');
+    json_t *claims = nl_base64_decode(text, &data, &size) == NL_OK
+                         ? json_loadb((const char *)data, size, JSON_REJECT_DUPLICATES, NULL)
+                         : NULL;
+    free(data);
+    free(text);
+    return claims;
+}
+
+// ---- requests ------------------------------------------------------------------
+
+char *nl_oidc_form(const char *const *fields) {
+    struct nl_buf form;
+    int rv = NL_OK;
+    nl_buf_init(&form, 0);
+    for (; rv == NL_OK && fields[0] != NULL; fields += 2) {
+        if (fields[1] != NULL && fields[1][0] != '\0') {
+            rv = nl_form_add(&form, fields[0], fields[1]);
+        }
+    }
+    if (rv != NL_OK) {
+        nl_buf_close(&form);
+        return NULL;
+    }
+    return (char *)form.data;
+}
+
+static char *form_with_client(const struct nl_oidc *oidc, const char *const *fields) {
+    const char *const client[] = {"client_id", oidc->provider->client_id, "client_secret",
+                                  oidc->provider->client_secret, NULL};
+    char *first = nl_oidc_form(client), *second = nl_oidc_form(fields), *form = NULL;
+    if (first == NULL || second == NULL || asprintf(&form, "%s&%s", first, second) < 0) {
+        form = NULL;
+    }
+    free(first);
+    free(second);
+    return form;
+}
+
+bool nl_oidc_request(struct nl_oidc *oidc, const char *url, const char *const *fields,
+                     struct nl_oidc_reply *ret) {
+    char why[300] = "out of memory", *form = fields != NULL ? form_with_client(oidc, fields) : NULL;
+    struct nl_buf body;
+    nl_buf_init(&body, BODY_MAX);
+    *ret = (struct nl_oidc_reply){0};
+    if (fields == NULL || form != NULL) {
+        ret->status = nl_provider_http(url, form, &body, why, sizeof why);
+    }
+    if (ret->status != 0 && body.len > 0) {
+        ret->body = json_loadb((const char *)body.data, body.len, 0, NULL);
+        explicit_bzero(body.data, body.len);
+    }
+    nl_buf_close(&body);
+    free(form);
+    const char *code = nl_oidc_text(ret->body, "error");
+    const char *details = nl_oidc_text(ret->body, "error_description");
+    if (ret->status == 0) {
+        nl_oidc_fail(oidc, "can't reach the identity provider at %s: %s", url, why);
+    } else if (*code != '\0') {
+        nl_oidc_fail(oidc, "the identity provider refused the request: %s%s%s", code,
+                     *details != '\0' ? ": " : "", details);
+    } else if (ret->status != 200 || !json_is_object(ret->body)) {
+        nl_oidc_fail(oidc, "the identity provider at %s answered with HTTP status %ld%s", url,
+                     ret->status, ret->status == 200 ? ", but not in JSON" : "");
+    }
+    return ret->status == 200 && json_is_object(ret->body) && *code == '\0';
+}
+
+char *nl_oidc_id_token(struct nl_oidc *oidc, const json_t *reply, const char *nonce) {
+    const char *token = nl_oidc_text(reply, "id_token");
+    json_t *claims = claims_of(token);
+    const char *problem =
+        *token == '\0' ? "sent no ID token; the client must be allowed the scope openid"
+        : strlen(token) > ID_TOKEN_MAX
+            ? "sent an ID token of more than 15000 bytes; ask an administrator to include only the "
+              "groups that are assigned to this application"
+        : claims == NULL ? "sent an ID token that is encrypted or malformed"
+        : nonce != NULL && strcmp(nl_oidc_text(claims, "nonce"), nonce) != 0
+            ? "sent an ID token that belongs to another login (wrong nonce)"
+            : NULL;
+    json_decref(claims);
+    if (problem != NULL) {
+        nl_oidc_fail(oidc, "the identity provider %s", problem);
+        return NULL;
+    }
+    return strdup(token);
+}
+
+// ---- discovery -----------------------------------------------------------------
+
+// Plain HTTP is for a provider on this machine only. One on the network must not point there.
+static bool is_safe(const struct nl_oidc *oidc, const char *text) {
+    struct nl_url url, issuer;
+    return nl_url_parse(text, &url) && nl_url_parse(oidc->provider->issuer, &issuer) &&
+           (url.https || (nl_url_is_loopback(&url) && nl_url_is_loopback(&issuer)));
+}
+
+const char *nl_oidc_endpoint(struct nl_oidc *oidc, const char *name) {
+    const char *url = nl_oidc_text(oidc->metadata, name);
+    if (is_safe(oidc, url)) {
+        return url;
+    }
+    nl_oidc_fail(oidc, "the identity provider %s has no %s%s", oidc->provider->issuer, name,
+                 *url != '\0' ? " that uses HTTPS" : "");
+    return NULL;
+}
+
+// OpenID Connect Discovery 1.0, section 4.
+static bool discover(struct nl_oidc *oidc) {
+    const char *issuer = oidc->provider->issuer;
+    size_t len = strlen(issuer);
+    struct nl_oidc_reply reply = {0};
+    char *url = NULL;
+    if (!is_safe(oidc, issuer)) {
+        nl_oidc_fail(oidc, "the identity provider '%s' is not an https:// URL", issuer);
+        return false;
+    }
+    len -= issuer[len - 1] == '/';
+    if (asprintf(&url, "%.*s/.well-known/openid-configuration", (int)len, issuer) < 0) {
+        return false;
+    }
+    bool ok = nl_oidc_request(oidc, url, NULL, &reply);
+    free(url);
+    oidc->metadata = reply.body;
+    if (ok && strcmp(nl_oidc_text(reply.body, "issuer"), issuer) != 0) {
+        nl_oidc_fail(oidc,
+                     "the identity provider calls itself '%s', but the nodes' jwt-issuer is '%s'; "
+                     "the two must be identical",
+                     nl_oidc_text(reply.body, "issuer"), issuer);
+        return false;
+    }
+    return ok;
+}
+
+// ---- the choice of flow --------------------------------------------------------
+
+bool nl_oidc_has_browser(void) {
+    return nl_environment("BROWSER") != NULL || nl_environment("DISPLAY") != NULL ||
+           nl_environment("WAYLAND_DISPLAY") != NULL;
+}
+
+static char *run_flow(struct nl_oidc *oidc, enum nl_oidc_flow flow) {
+    bool started = false;
+    if (flow == NL_OIDC_BROWSER || (flow == NL_OIDC_ANY && nl_oidc_has_browser())) {
+        return nl_oidc_browser_flow(oidc);
+    }
+    char *token = nl_oidc_device_flow(oidc, &started);
+    if (started || flow == NL_OIDC_DEVICE) {
+        return token;
+    }
+    // Many organizations turn the device flow off.
+    fputs("The device flow is not available: ", stderr);
+    nl_print_escaped(stderr, oidc->error, 2);
+    fputc('\n', stderr);
+    return nl_oidc_browser_flow(oidc);
+}
+
+char *nl_oidc_sign_in(const Nodelink__V1__IdentityProvider *provider, enum nl_oidc_flow flow,
+                      char error[NL_OIDC_ERROR_SIZE]) {
+    struct nl_oidc oidc = {.provider = provider, .error = error};
+    snprintf(error, NL_OIDC_ERROR_SIZE, "out of memory");
+    nl_oidc_random(oidc.verifier);
+    nl_oidc_challenge(oidc.verifier, oidc.challenge);
+    char *token = discover(&oidc) ? run_flow(&oidc, flow) : NULL;
+    json_decref(oidc.metadata);
+    return token;
+}

@@ -1,0 +1,72 @@
+// Obtains an ID token from an OpenID Connect provider. Blocking. Instructions for the user are
+// printed on stderr.
+#ifndef NODELINK_TOOLS_LOGIN_OIDC_H
+#define NODELINK_TOOLS_LOGIN_OIDC_H
+
+#include <jansson.h>
+#include <nodelink/v1/login.pb-c.h>
+#include <stdbool.h>
+
+#include "common/base/buf.h"
+#include "common/net/url.h"
+
+enum { NL_OIDC_ERROR_SIZE = 1024, NL_OIDC_RANDOM_SIZE = 44 };
+enum nl_oidc_flow { NL_OIDC_ANY, NL_OIDC_BROWSER, NL_OIDC_DEVICE };
+
+// Returns the ID token (owned), whose signature is not verified. NULL: `error` gives the reason.
+char *nl_oidc_sign_in(const Nodelink__V1__IdentityProvider *provider, enum nl_oidc_flow flow,
+                      char error[NL_OIDC_ERROR_SIZE]);
+
+// ---- for the flows ----
+
+struct nl_oidc {
+    const Nodelink__V1__IdentityProvider *provider;
+    json_t *metadata;                                                    // the discovery document
+    char verifier[NL_OIDC_RANDOM_SIZE], challenge[NL_OIDC_RANDOM_SIZE];  // PKCE
+    char *error;                                                         // NL_OIDC_ERROR_SIZE bytes
+};
+
+// Both return the ID token, or NULL with an error. *ret_started: the user was given a code.
+char *nl_oidc_browser_flow(struct nl_oidc *oidc);
+char *nl_oidc_device_flow(struct nl_oidc *oidc, bool *ret_started);
+
+bool nl_oidc_has_browser(void);  // judging by the environment
+void nl_oidc_fail(struct nl_oidc *oidc, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
+void nl_oidc_random(char ret[NL_OIDC_RANDOM_SIZE]);  // 256 bits in base64url
+void nl_oidc_challenge(const char *verifier, char ret[NL_OIDC_RANDOM_SIZE]);
+// The URL of this name in the discovery document. NULL with an error: it is missing or unsafe.
+const char *nl_oidc_endpoint(struct nl_oidc *oidc, const char *name);
+// `fields` holds names and values, and ends with NULL. A field whose value is NULL or "" is left
+// out. Returns the form (owned); NULL: no memory.
+char *nl_oidc_form(const char *const *fields);
+
+struct nl_oidc_reply {
+    long status;   // 0: there was no response
+    json_t *body;  // owned; NULL: it is not a JSON object
+};
+// Posts the fields with the client's credentials, or makes a GET request if `fields` is NULL. Sets
+// the error unless the reply is a JSON object with status 200 and no `error`.
+bool nl_oidc_request(struct nl_oidc *oidc, const char *url, const char *const *fields,
+                     struct nl_oidc_reply *ret);
+const char *nl_oidc_text(const json_t *object, const char *name);  // "" if it is not a string
+// The ID token in a reply of the token endpoint (owned), or NULL with an error. `nonce` may be
+// NULL.
+char *nl_oidc_id_token(struct nl_oidc *oidc, const json_t *reply, const char *nonce);
+
+// ---- provider_http.c ----
+
+// Posts the form, or makes a GET request if it is NULL. Follows no redirect. Returns the status, or
+// 0 with the reason in `why`.
+long nl_provider_http(const char *url, const char *form, struct nl_buf *body, char *why,
+                      size_t why_size);
+
+// ---- callback.c ----
+
+// Listens on the loopback address of the redirect URI, and sets its port if it has none. Returns
+// the socket, or -1 with errno.
+int nl_callback_listen(struct nl_url *redirect);
+// Serves requests until one for `path` has this `state`. Returns its query (owned); NULL: none
+// arrived in time.
+char *nl_callback_wait(int listener, const char *path, const char *state, uint64_t timeout_ms);
+
+#endif

@@ -1,0 +1,84 @@
+// One HTTP request to the identity provider, with libcurl.
+#include <stdio.h>
+#include <string.h>
+
+#include "common/base/err.h"
+#include "common/net/proxy.h"
+#include "common/trace/libcurl.h"
+#include "tools/core/target.h"
+#include "tools/login/oidc.h"
+
+enum { TIMEOUT_MS = 30000 };
+
+struct request {
+    const struct nl_libcurl *curl;
+    CURL *easy;
+    struct curl_slist *headers, *proxy_headers;
+    char error[CURL_ERROR_SIZE];
+};
+
+#define SET(option, value) (r->curl->easy_setopt(r->easy, CURLOPT_##option, (value)) == CURLE_OK)
+
+static size_t on_body(char *data, size_t one, size_t len, void *user) {
+    (void)one;
+    return nl_buf_append(user, data, len) == NL_OK ? len : 0;
+}
+
+// The usual variables come first, as for the browser. Without them, a user who needs a proxy to
+// reach the nodes most likely needs it for the provider too. Plain HTTP must not leave this
+// machine.
+static bool set_proxy(struct request *r, const char *url) {
+    char header[NL_PROXY_HEADER_SIZE];
+    if (strncmp(url, "https://", strlen("https://")) != 0) {
+        return SET(PROXY, "");
+    }
+    if (nl_proxy_address() == NULL || nl_environment("https_proxy") != NULL ||
+        nl_environment("HTTPS_PROXY") != NULL) {
+        return true;
+    }
+    nl_proxy_header(header);
+    r->proxy_headers = header[0] != '\0' ? r->curl->slist_append(NULL, header) : NULL;
+    explicit_bzero(header, sizeof header);
+    return SET(PROXY, nl_proxy_address()) && SET(PROXYHEADER, r->proxy_headers);
+}
+
+// libcurl does not read OpenSSL's environment variables.
+static bool set_trust(struct request *r) {
+    const char *file = nl_environment("SSL_CERT_FILE"), *dir = nl_environment("SSL_CERT_DIR");
+    return (file == NULL || SET(CAINFO, file)) && (dir == NULL || SET(CAPATH, dir));
+}
+
+static bool set_request(struct request *r, const char *url, const char *form, struct nl_buf *body) {
+    r->headers = r->curl->slist_append(NULL, "Accept: application/json");
+    return SET(ERRORBUFFER, r->error) && SET(URL, url) && SET(USERAGENT, "nodelink") &&
+           SET(HTTPHEADER, r->headers) && SET(NOSIGNAL, 1L) && SET(TIMEOUT_MS, (long)TIMEOUT_MS) &&
+           SET(WRITEFUNCTION, on_body) && SET(WRITEDATA, body) &&
+           (form == NULL || SET(POSTFIELDS, form));
+}
+
+long nl_provider_http(const char *url, const char *form, struct nl_buf *body, char *why,
+                      size_t why_size) {
+    struct request r = {.curl = nl_libcurl()};
+    CURLcode code = CURLE_FAILED_INIT;
+    long status = 0;
+    if (r.curl == NULL) {
+        snprintf(why, why_size, "libcurl.so.4 could not be loaded; install libcurl");
+        return 0;
+    }
+    r.easy = r.curl->easy_init();
+    if (r.easy != NULL && set_request(&r, url, form, body) && set_proxy(&r, url) && set_trust(&r)) {
+        code = r.curl->easy_perform(r.easy);
+    }
+    if (code == CURLE_OK) {
+        r.curl->easy_getinfo(r.easy, CURLINFO_RESPONSE_CODE, &status);
+    }
+    snprintf(why, why_size, "%.200s%s",
+             code == CURLE_WRITE_ERROR ? "the response is too large"
+             : r.error[0] != '\0'      ? r.error
+                                       : "the request could not be started",
+             code == CURLE_PEER_FAILED_VERIFICATION ? "; name its CA with SSL_CERT_FILE" : "");
+    r.curl->easy_cleanup(r.easy);
+    r.curl->slist_free_all(r.headers);
+    r.curl->slist_free_all(r.proxy_headers);
+    return status;
+}
