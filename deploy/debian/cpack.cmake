@@ -22,6 +22,7 @@ updates come with a new package of this one.")
 if(name STREQUAL "nodelink")
     set(what client)
     set(CPACK_DEBIAN_PACKAGE_DEPENDS tzdata)  # checks the time zone of a schedule
+    set(CPACK_DEBIAN_PACKAGE_RECOMMENDS libcurl4)  # for single sign-on
     set(CPACK_PACKAGE_DESCRIPTION "nodelink talks to any node of a cluster (package nodelinkd),
 which has an agent on each host (package nodelink-agent) run the command.
 ${carries}")

@@ -10,6 +10,7 @@
 #include "common/base/log.h"
 #include "common/base/text.h"
 #include "common/config/config_help.h"
+#include "common/net/url.h"
 #include "common/tls/store.h"
 #include "common/tls/tls_files.h"
 #include "common/trace/config.h"
@@ -73,9 +74,26 @@ const struct nl_config_key nl_settings_keys[] = {
     PLAIN("jwt-issuer", STRING, jwt_issuer, NULL, "JWT_ISSUER",
           "Required value of the iss claim of a JWT."),
     PLAIN("jwt-audience", STRING, jwt_audience, NULL, "JWT_AUDIENCE",
-          "Required value of the aud claim of a JWT."),
+          "Required value of the aud claim of a JWT that is used in place of a token."),
     PLAIN("jwt-claim", STRING, jwt_claim, "sub", "JWT_CLAIM",
           "JWT claim that contains the user name."),
+    PLAIN("jwt-client-id", STRING, jwt_client_id, NULL, "JWT_CLIENT_ID",
+          "Client ID that is registered for nodelink at the identity provider. It enables single "
+          "sign-on with `nodelink login`."),
+    PLAIN("jwt-public-client-secret", STRING, jwt_public_client_secret, NULL,
+          "JWT_PUBLIC_CLIENT_SECRET",
+          "Client secret, for providers such as Google that require one from installed programs. "
+          "Anyone who can reach a node can read it."),
+    PLAIN("jwt-scopes", STRING, jwt_scopes, "openid profile email", "JWT_SCOPES",
+          "Scopes that `nodelink login` requests, separated by spaces."),
+    PLAIN("jwt-redirect-uri", STRING, jwt_redirect_uri, "http://127.0.0.1/callback",
+          "JWT_REDIRECT_URI",
+          "Loopback address to which the provider redirects the browser. Without a port, "
+          "`nodelink login` chooses a free one."),
+    PLAIN("jwt-groups-claim", STRING, jwt_groups_claim, "groups", "JWT_GROUPS_CLAIM",
+          "Claim of the ID token that lists the user's groups. Dots select a nested claim."),
+    RANGE("jwt-login-lifetime", DURATION, jwt_login_lifetime_ms, "12h", "JWT_LOGIN_LIFETIME",
+          "How long the token from a single sign-on login is valid.", 1000, 30 * 86400000ull),
     RANGE("audit-max", SIZE, audit_max, "64MiB", "AUDIT_MAX",
           "Maximum size of this node's audit log, which is stored in data-dir. 0 disables the "
           "audit log.", 0, 0),
@@ -242,7 +260,7 @@ static const struct nl_config_section sections[] = {
 
 static const char *const reloadable[] = {
     "admin-token-sha256", "jwt-keys-file", "jwt-keys-url", "jwt-keys-ca-file", "jwt-keys-every",
-    "audit-max", "audit-commands",
+    "jwt-login-lifetime", "audit-max", "audit-commands",
     "leaderless-grace", "rebalance-after", "node-down-after",
     "unreachable-after",
     "disconnect-grace", "leave-orphans", "record-sessions", "agent-ping-interval", "retention-time",
@@ -513,6 +531,39 @@ static int check_values(const struct nl_settings *s, struct nl_config_error *err
     return rv == NL_OK ? check_issuer(s, error) : rv;
 }
 
+static bool has_word(const char *text, const char *word) {
+    for (size_t len; *text != '\0'; text += len + (text[len] == ' ')) {
+        len = strcspn(text, " ");
+        if (len == strlen(word) && strncmp(text, word, len) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static int check_single_sign_on(const struct nl_settings *s, struct nl_config_error *error) {
+    struct nl_url url;
+    if (s->jwt_keys_file == NULL && s->jwt_keys_url == NULL) {
+        return nl_config_refuse(&s->origins, error, "jwt-client-id",
+                                "needs the provider's keys; set jwt-keys-url or jwt-keys-file");
+    }
+    if (!nl_url_parse(s->jwt_issuer, &url) || (!url.https && !nl_url_is_loopback(&url))) {
+        return nl_config_refuse(&s->origins, error, "jwt-issuer",
+                                "must be an https:// URL if jwt-client-id is set");
+    }
+    if (s->jwt_redirect_uri == NULL || !nl_url_is_local_redirect(s->jwt_redirect_uri, &url)) {
+        return nl_config_refuse(&s->origins, error, "jwt-redirect-uri",
+                                "must be of the form http://127.0.0.1[:PORT]/PATH");
+    }
+    if (s->jwt_scopes == NULL || !has_word(s->jwt_scopes, "openid")) {
+        return nl_config_refuse(&s->origins, error, "jwt-scopes",
+                                "must include openid; separate the scopes with spaces");
+    }
+    return s->jwt_groups_claim != NULL
+               ? NL_OK
+               : nl_config_refuse(&s->origins, error, "jwt-groups-claim", "must name a claim");
+}
+
 static int check_login(const struct nl_settings *s, struct nl_config_error *error) {
     const char *problem = s->jwt_keys_url == NULL ? NULL
                           : s->jwt_keys_file != NULL
@@ -523,13 +574,13 @@ static int check_login(const struct nl_settings *s, struct nl_config_error *erro
     }
     // Without them a token that the provider made for something else would do.
     if ((s->jwt_keys_file != NULL || s->jwt_keys_url != NULL) &&
-        (s->jwt_issuer == NULL || s->jwt_audience == NULL)) {
-        return nl_config_refuse(&s->origins, error,
-                                s->jwt_issuer == NULL ? "jwt-issuer" : "jwt-audience",
-                                "is missing; %s needs jwt-issuer and jwt-audience",
-                                s->jwt_keys_url != NULL ? "jwt-keys-url" : "jwt-keys-file");
+        (s->jwt_issuer == NULL || (s->jwt_audience == NULL && s->jwt_client_id == NULL))) {
+        return nl_config_refuse(
+            &s->origins, error, s->jwt_issuer == NULL ? "jwt-issuer" : "jwt-audience",
+            "is missing; %s needs jwt-issuer and jwt-audience (or jwt-client-id)",
+            s->jwt_keys_url != NULL ? "jwt-keys-url" : "jwt-keys-file");
     }
-    return NL_OK;
+    return s->jwt_client_id != NULL ? check_single_sign_on(s, error) : NL_OK;
 }
 
 static int check_traces(struct nl_settings *s, struct nl_config_error *error) {

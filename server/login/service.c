@@ -8,6 +8,7 @@
 #include "common/base/log.h"
 #include "common/base/text.h"
 #include "common/proto/messages.h"
+#include "common/proto/names.h"
 #include "server/auth/auth.h"
 #include "server/auth/issuer.h"
 
@@ -132,11 +133,17 @@ static void logout_done(struct nl_control_op *op, struct nl_outcome outcome,
     reply_logout(op, outcome.code == NL_OUTCOME_OK);
 }
 
+// Not nl_auth_caller, which takes a call without a token for one from this node.
+static void identify_caller(const struct nl_control_op *op, struct nl_who *ret) {
+    const char *value = nl_rpc_call_metadata(op->call, NL_METADATA_AUTHORIZATION);
+    nl_auth_who(op->control->server, nl_auth_bearer(value), ret);
+}
+
 static void revoke_own_token(struct nl_control_op *op) {
     Nodelink__V1__AccessRemove m = NODELINK__V1__ACCESS_REMOVE__INIT;
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
     struct nl_who who;
-    nl_auth_caller(op->control->server, op->call, &who);
+    identify_caller(op, &who);
     if (who.kind == NL_WHO_NOBODY || who.kind == NL_WHO_UNSURE) {
         nl_login_refuse(op, who.token, who.why != NULL ? who.why : "wrong token");
         return;
@@ -161,7 +168,7 @@ static void logout(struct nl_rpc_call *call, void *user, ProtobufCMessage *messa
     if (op == NULL) {
         return;
     }
-    nl_auth_caller(user, call, &who);
+    identify_caller(op, &who);
     if (who.kind == NL_WHO_UNSURE) {
         nl_login_catch_up(op, revoke_own_token);
     } else {

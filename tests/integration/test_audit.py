@@ -9,13 +9,16 @@ import pytest
 
 from harness import Cluster, sha256, stubs, wait_for
 from http_client import Api
+from test_identity_provider import Provider
 
 # Log commands that no client asks for. They get no line, except node_remove and clock_rewind.
 INTERNAL = {
     "noop", "node_up", "node_down", "agent_register", "agent_disconnect", "agent_timeout",
     "task_start", "task_finish", "task_unknown", "task_expire", "task_prune", "user_token_use",
-    "run_step", "node_remove", "clock_rewind", "invitation_redeem", "sso_login", "notify_attempt",
+    "run_step", "node_remove", "clock_rewind", "notify_attempt",
 }
+# Methods outside ControlService. The caller's token is not their credential.
+SERVICES = {"Join": "join", "RedeemInvitation": "login", "ExchangeIdToken": "login"}
 BUSY = {"spec": {"cmd": "sleep 600"}, "agents": ["a1"]}
 HOURLY = {"name": "s1", "every_ms": 3600000, "selection": "a1", "plan": {"spec": {"cmd": "true"}}}
 RACK = [{"key": "rack", "value": "7"}]
@@ -25,6 +28,15 @@ TASK = {"agent_id": "a1", "cmd": "sleep 600", "env": ["COLOR=hidden-value"]}
 def join_request(made, **fields):
     _, token_id, secret = made["CreateJoinToken"].token.split("_")[:3]
     return dict(token_id=token_id, secret=secret, token_sha256=os.urandom(32), **fields)
+
+
+def redeem_request(made, invitation="CreateInvitation", **fields):
+    _, invitation_id, secret = made[invitation].code.split("_")[:3]
+    return dict(id=invitation_id, secret=secret, token_sha256=bytes(32), **fields)
+
+
+def exchange_request(made):
+    return {"id_token": made["id_token"], "token_sha256": os.urandom(32)}
 
 
 # In the order of execution: event, method, a request that succeeds with a part of its line, and a
@@ -51,6 +63,14 @@ ROWS = [
      {"command": "ChangeAccess Site Ops", "args": {"mapping": {"roles": ["r1"]}}},
      {"set_mapping": {"group": "nosuch"}},
      {"result": "no such role or mapping", "command": "ChangeAccess nosuch remove"}),
+    ("invitation_redeem", "RedeemInvitation",
+     lambda made: redeem_request(made, token_name="laptop"),
+     {"user": "ivy", "verb": "login", "args": {"token_name": "laptop"}},
+     lambda made: redeem_request(made, "spare", token_name="-"),
+     {"user": "ivy", "result": "invalid"}),
+    ("sso_login", "ExchangeIdToken",
+     exchange_request, {"user": "sam", "verb": "login", "args": {"groups": ["Site Ops"]}},
+     exchange_request, {"user": "sam", "result": "ID token was already used"}),
     ("access_remove", "ChangeAccess",
      {"remove_user": "zed"}, {"args": {"user": "zed"}},
      {"remove_role": "nosuch"}, {"result": "not found", "args": {"role": "nosuch"}}),
@@ -155,7 +175,8 @@ def find(cluster, part, *args):
 
 def call(channel, token, method, fields):
     """The request ID and the reply, which is None after an error."""
-    module, service = ("join", "JoinService") if method == "Join" else ("control", "ControlService")
+    module = SERVICES.get(method, "control")
+    service = f"{module.title()}Service"
     kind = stubs()[module].DESCRIPTOR.services_by_name[service].methods_by_name[method].input_type
     stub = getattr(stubs()[f"{module}_grpc"], f"{service}Stub")(channel)
     request_id = uuid.uuid4().hex
@@ -181,13 +202,15 @@ def test_every_kind_of_log_command_has_a_row():
     assert kinds == INTERNAL | {row[0] for row in ROWS} - {"request"}
 
 
-def perform(cluster, token):
+def perform(cluster, token, id_token):
     """Sends every row to n1. Returns, for each request ID, what its line must contain."""
-    made, expected, viewer = {}, {}, add_user(cluster, "guest", "viewer")
+    made, expected, viewer = {"id_token": id_token}, {}, add_user(cluster, "guest", "viewer")
     actor = {"user": "boss", "token": token.split("_")[1]}
     with grpc.insecure_channel(cluster.addr("n1")) as channel:
+        spare = {"user": "ivy", "roles": ["viewer"]}
+        _, made["spare"] = call(channel, token, "CreateInvitation", spare)
         for event, method, good, good_line, bad, bad_line in ROWS:
-            common = {"node": "n1", **({} if method == "Join" else actor)}
+            common = {"node": "n1", **({} if method in SERVICES else actor)}
             request_id, reply = call(channel, token, method, good(made) if callable(good) else good)
             assert reply is not None, method
             made[method] = reply
@@ -201,10 +224,12 @@ def perform(cluster, token):
     return made, expected
 
 
-def test_every_change_is_found_after_its_node_was_replaced():
-    with Cluster(nodes=3, agents=1) as cluster:
+def test_every_change_is_found_after_its_node_was_replaced(tmp_path):
+    provider = Provider(tmp_path)
+    sets = ["jwt-issuer=https://id", "jwt-client-id=nodelink", f"jwt-keys-file={provider.file}"]
+    with Cluster(nodes=3, agents=1, sets=sets) as cluster:
         token = add_user(cluster, "boss", "admin")
-        made, expected = perform(cluster, token)
+        made, expected = perform(cluster, token, provider.token(sub="sam", groups=["Site Ops"]))
         find(cluster, {"request": list(expected)[-1], "failed": True}, "--addr", cluster.addr("n2"))
         replace(cluster, "n1")
 
@@ -219,7 +244,8 @@ def test_every_change_is_found_after_its_node_was_replaced():
         assert not wrong, "\n".join(map(str, wrong))
         find(cluster, {"event": "node_remove", "actor": "cluster"})
         secrets = ["hidden-value", token.split("_")[2], made["CreateAgentToken"].token,
-                   made["CreateJoinToken"].token.split("_")[2]]
+                   made["CreateJoinToken"].token.split("_")[2], made["id_token"].split(".")[2],
+                   made["CreateInvitation"].code.split("_")[2]]
         files = "".join(f.read_text() for f in cluster.dir.rglob("audit*"))
         assert not [secret for secret in secrets if secret in files]
 

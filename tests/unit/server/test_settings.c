@@ -15,6 +15,7 @@
 #include "server/base/settings.h"
 
 #define HASH "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"
+#define SSO "insecure = true\njwt-client-id = c\njwt-keys-file = /k\n"
 #define GOOD                                                              \
     "node-id = 2\nmembers = n1/1/h1:7001/h1:7000, n2/2/h2:7001/h2:7000\n" \
     "data-dir = /d\ncluster-secret-file = /s\nadmin-token-sha256 = " HASH "\n"
@@ -100,6 +101,11 @@ static void what_is_wrong_is_named_with_file_line_and_key(void **state) {
         {GOOD "insecure = true\njwt-keys-url = https://a:b@id/k\n", "jwt-keys-url", 7},
         {GOOD "insecure = true\njwt-keys-url = file:///k\n", "jwt-keys-url", 7},
         {GOOD "insecure = true\njwt-keys-url = https://id\njwt-keys-file = k\n", "jwt-keys-url", 7},
+        {GOOD "insecure = true\njwt-client-id = c\n", "jwt-client-id", 7},
+        {GOOD SSO "jwt-issuer = http://id\n", "jwt-issuer", 9},
+        {GOOD SSO "jwt-issuer = https://id\njwt-scopes = openid,email\n", "jwt-scopes", 10},
+        {GOOD SSO "jwt-issuer = https://id\njwt-redirect-uri = http://id/\n", "jwt-redirect-uri",
+         10},
         {GOOD "tls-cert-file = /c\n", "tls-ca-file", 0},
         {GOOD "insecure = true\ntls-issuer-cert-file = /c\n", "tls-issuer-key-file", 0},
         {GOOD "insecure = true\ntls-issuer-cert-file = /c\ntls-issuer-key-file = /k\n",
