@@ -1,5 +1,6 @@
 #include "tools/login/login.h"
 
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -130,38 +131,36 @@ static bool read_secret(const char *path, const char *id, struct draft *ret) {
 }
 
 // The cluster accepts a used invitation again only with the same secret. So a repeated command
-// takes it from the earlier attempt, or from the login that it completed. *ret_path is owned.
-static int keep_secret(const struct nl_login *login, struct draft *draft, char **ret_path) {
-    char *home = nl_contexts_home(), token[TOKEN_SIZE];
+// takes it from the earlier attempt, or from the login that it completed.
+static int keep_secret(const struct nl_login *login, struct draft *draft, char path[PATH_MAX]) {
+    char *home = nl_contexts_home(), dir[PATH_MAX - NL_JOIN_TOKEN_PART], token[TOKEN_SIZE];
     const char *id = login->invitation.id;
-    int rv = home != NULL && asprintf(ret_path, "%s/pending/%s", home, id) >= 0 ? NL_OK : NL_ENOMEM;
+    bool named = home != NULL && (size_t)snprintf(dir, sizeof dir, "%s/pending", home) < sizeof dir;
     free(home);
-    if (rv != NL_OK) {
-        *ret_path = NULL;
-    } else if (!read_secret(login->context.token_file, id, draft) &&
-               !read_secret(*ret_path, id, draft)) {
-        char *slash = strrchr(*ret_path, '/');
-        nl_random_id(draft->secret);
-        snprintf(token, sizeof token, "nlu_%s_%s\n", id, draft->secret);
-        *slash = '\0';
-        rv = nl_fs_mkdirs(*ret_path, 0700);
-        *slash = '/';
-        rv = rv == NL_OK ? nl_fs_write_atomic(*ret_path, token, strlen(token), 0600) : rv;
-        explicit_bzero(token, sizeof token);
+    if (!named) {
+        return nl_login_fail(login->cli, "IO", "check HOME and XDG_CONFIG_HOME",
+                             "the path of your configuration directory is too long");
     }
+    snprintf(path, PATH_MAX, "%s/%s", dir, id);
+    if (read_secret(login->context.token_file, id, draft) || read_secret(path, id, draft)) {
+        return NL_EXIT_OK;
+    }
+    nl_random_id(draft->secret);
+    snprintf(token, sizeof token, "nlu_%s_%s\n", id, draft->secret);
+    int rv = nl_fs_mkdirs(dir, 0700);
+    rv = rv == NL_OK ? nl_fs_write_atomic(path, token, strlen(token), 0600) : rv;
+    explicit_bzero(token, sizeof token);
     return rv == NL_OK
                ? NL_EXIT_OK
-               : nl_login_fail(login->cli, "IO", NULL, "can't write %s: %s",
-                               *ret_path != NULL ? *ret_path : "the token", nl_strerror(rv));
+               : nl_login_fail(login->cli, "IO", NULL, "can't write %s: %s", path, nl_strerror(rv));
 }
 
 static int redeem(struct nl_login *login, struct draft *draft) {
     Nodelink__V1__RedeemInvitationRequest request = NODELINK__V1__REDEEM_INVITATION_REQUEST__INIT;
     struct nl_client_error error;
-    char *pending = NULL;
-    int rc = keep_secret(login, draft, &pending);
+    char pending[PATH_MAX];
+    int rc = keep_secret(login, draft, pending);
     if (rc != NL_EXIT_OK) {
-        free(pending);
         return rc;
     }
     complete_draft(draft);
@@ -181,7 +180,6 @@ static int redeem(struct nl_login *login, struct draft *draft) {
     if (rc == NL_EXIT_OK || rejected) {
         unlink(pending);
     }
-    free(pending);
     return rc;
 }
 
