@@ -135,6 +135,9 @@ static void make_id(const struct nl_state *state, const Target *target, char out
 
 int nl_notify_add(struct nl_state *state, Target *target, const Notification *event) {
     const Notification *oldest = nl_state_notify_next(state, target->name, NL_NOTIFY_QUEUE, NULL);
+    if (oldest != NULL && oldest->sending) {  // its result is still to come
+        oldest = nl_state_notify_next(state, target->name, NL_NOTIFY_QUEUE, oldest);
+    }
     Notification n = *event;
     char id[ID_SIZE];
     n.sequence = ++target->sequence;

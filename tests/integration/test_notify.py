@@ -222,7 +222,8 @@ def test_a_schedule_whose_owner_was_removed_is_reported_to_slack(one, receiver):
     do(one, "user", "remove", user)
     request = wait_for("a message", lambda: receiver.requests)[0]
     assert request.json["text"].startswith(f"[{one.status()['cluster']}] Schedule hers failed: ")
-    assert "<" not in request.json["text"] and "webhook-signature" not in request.headers
+    assert "user &lt;!channel&gt;&amp;olga, was removed" in request.json["text"]
+    assert "webhook-signature" not in request.headers
     do(one, "schedule", "remove", "hers")
     do(one, "notify", "remove", "slack")
 

@@ -97,7 +97,8 @@ def test_the_next_leader_waits_for_a_running_job(w, tmp_path):
 
 
 def test_a_lost_leader_and_a_lost_agent_are_reported(tmp_path):
-    with world(nodes=3, agents=1, sets=["disconnect-grace=2s"]) as w, Receiver() as receiver:
+    sets = ["unreachable-after=1s", "disconnect-grace=2s"]
+    with world(nodes=3, agents=1, sets=sets) as w, Receiver() as receiver:
         def seen(kind):
             return [e["data"] for e in receiver.events() if e["type"] == kind]
 

@@ -1,5 +1,6 @@
 // ControlService: the stored notifications. They name any user's runs and any agent, so the caller
 // must be allowed to view everything.
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -34,10 +35,12 @@ static void cut(struct newest *found) {
 }
 
 static void search(const struct nl_state *state, const Request *request, struct newest *found) {
-    const Notification *n = nl_state_notification_next(state, NULL);
-    for (; n != NULL; n = nl_state_notification_next(state, n->key)) {
-        if ((request->target[0] != '\0' && strcmp(request->target, n->target) != 0) ||
-            (request->id[0] != '\0' && strcmp(request->id, n->id) != 0) ||
+    char prefix[NL_STATE_ACCESS_NAME_MAX + 2];  // of the keys that can match
+    snprintf(prefix, sizeof prefix, "%s%s", request->target, request->target[0] != '\0' ? "/" : "");
+    const Notification *n = nl_state_notification_next(state, prefix);
+    for (; n != NULL && strncmp(n->key, prefix, strlen(prefix)) == 0;
+         n = nl_state_notification_next(state, n->key)) {
+        if ((request->id[0] != '\0' && strcmp(request->id, n->id) != 0) ||
             (request->state != 0 && request->state != n->state)) {
             continue;
         }

@@ -451,9 +451,12 @@ static void test_every_list_is_bounded(void **unused) {
     (void)unused;
     set_schedule(NODELINK__V1__SCHEDULE__OVERLAP__FORBID);
     fx.unchecked = true;
-    for (int i = 0; i < EVENTS; i++) {
+    fire("");
+    OK(take_step(queued(0), STEP(START)));
+    for (int i = 1; i < EVENTS; i++) {
         fire("");
     }
+    assert_int_equal(queued(0)->failures, 1);  // an attempt under way is not displaced
     assert_int_equal(ops()->pending, NL_NOTIFY_PENDING_MAX);
     assert_int_equal(ops()->failed, NL_NOTIFY_FAILED_MAX);
     assert_int_equal(ops()->failed_total, EVENTS - NL_NOTIFY_PENDING_MAX);

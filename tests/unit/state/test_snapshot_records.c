@@ -64,7 +64,7 @@ static void test_no_two_frames_may_change_places(void **unused) {
             kinds++;
         }
     }
-    assert_int_equal(kinds, 11);  // all had a pair
+    assert_int_equal(kinds, 13);  // all had a pair
     free(copy);
     free(data);
     fx_close(&fx);

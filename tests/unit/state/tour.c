@@ -2,6 +2,8 @@
 
 #include <string.h>
 
+#include "cluster/state/notify.h"
+
 #define OK(call) fx_expect(call, NL_OUTCOME_OK)
 #define EXITED NODELINK__V1__TASK_RESULT__KIND__EXITED
 
@@ -187,6 +189,48 @@ static void schedules(struct fx *fx) {
     OK(fx_do(fx, SCHEDULE_CHANGE, &change));
 }
 
+static void attempt(struct fx *fx, Nodelink__V1__NotifyAttempt__Step result) {
+    Nodelink__V1__NotifyAttempt m = NODELINK__V1__NOTIFY_ATTEMPT__INIT;
+    for (int ends = 0; ends < 2; ends++) {
+        const Nodelink__V1__Notification *n =
+            nl_state_notify_next(fx->state, "t1", NL_NOTIFY_QUEUE, NULL);
+        m.key = n->key;
+        m.id = n->id;
+        m.attempts = n->attempts;
+        m.step = ends ? result : NODELINK__V1__NOTIFY_ATTEMPT__STEP__START;
+        m.error = m.step == NODELINK__V1__NOTIFY_ATTEMPT__STEP__GONE ? "gone" : "";
+        OK(fx_do(fx, NOTIFY_ATTEMPT, &m));
+    }
+}
+
+static void notifications(struct fx *fx) {
+    Nodelink__V1__NotifyTarget target = NODELINK__V1__NOTIFY_TARGET__INIT;
+    Nodelink__V1__NotifyTargetSet set = NODELINK__V1__NOTIFY_TARGET_SET__INIT;
+    Nodelink__V1__NotifyTargetChange change = NODELINK__V1__NOTIFY_TARGET_CHANGE__INIT;
+    char *names[] = {"t1", "t2", "t3"};
+    target.kind = NODELINK__V1__NOTIFY_TARGET__KIND__SLACK;
+    target.watch_agents = target.watch_nodes = true;
+    set.target = &target;
+    set.sealed = (ProtobufCBinaryData){1, secret};
+    for (size_t i = 0; i < 3; i++) {
+        target.name = change.name = names[i];
+        OK(fx_do(fx, NOTIFY_TARGET_SET, &set));
+    }
+    fx_agent(fx, "lost");
+    OK(fx_disconnect(fx, "lost", 1));
+    OK(fx_lost(fx, "lost", 1));
+    OK(fx_node_up(fx, 9, 1));
+    OK(fx_node_down(fx, 9, 1));
+    OK(fx_node_up(fx, 9, 2));
+    change.verb = NODELINK__V1__NOTIFY_TARGET_CHANGE__VERB__REMOVE;
+    OK(fx_do(fx, NOTIFY_TARGET_CHANGE, &change));
+    attempt(fx, NODELINK__V1__NOTIFY_ATTEMPT__STEP__GONE);
+    change.name = "t1";
+    change.verb = NODELINK__V1__NOTIFY_TARGET_CHANGE__VERB__RETRY;
+    OK(fx_do(fx, NOTIFY_TARGET_CHANGE, &change));
+    attempt(fx, NODELINK__V1__NOTIFY_ATTEMPT__STEP__DELIVERED);
+}
+
 void tour(struct fx *fx) {
     fx_agent(fx, "a");
     fx_agent(fx, "b");
@@ -198,6 +242,7 @@ void tour(struct fx *fx) {
     tasks(fx);
     runs(fx);
     schedules(fx);
+    notifications(fx);
     OK(fx_pause(fx, "a", "disk"));
     OK(fx_disconnect(fx, "a", 2));
 }
