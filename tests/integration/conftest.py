@@ -8,7 +8,7 @@ HERE = pathlib.Path(__file__).parent
 sys.path.insert(0, str(HERE))
 os.environ.setdefault("NL_SLOW", "3")  # harness.SLOW, also in the programs that tests start
 
-from harness import Cluster, Evidence  # noqa: E402
+from harness import SLOW, Cluster, Evidence  # noqa: E402
 
 
 def pytest_configure(config):
@@ -40,6 +40,15 @@ def pytest_sessionfinish(session, exitstatus):
         session.exitstatus = pytest.ExitCode.OK
 
 
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_makereport(item, call):
+    """Shows the logs of the clusters that fixtures hold, because those never see the exception."""
+    report = (yield).get_result()
+    if report.when == "call" and report.failed:
+        for c in list(Cluster.started):
+            report.sections.append((f"logs of {c.dir}", c.logs(30)))
+
+
 @pytest.fixture(autouse=True)
 def shared_clusters_are_left_idle():
     """Torn down after the test's own fixtures, so the clusters that are still up are shared."""
@@ -58,7 +67,8 @@ def cluster():
 @pytest.fixture(scope="module")
 def shared():
     """Three nodes, three agents for the tests of one file; they must leave it healthy and idle."""
-    with Cluster() as c:
+    # Timers must not move an agent to another node in the middle of whichever test runs then.
+    with Cluster(sets=["rebalance-after=0", f"leaderless-grace={3 * SLOW}s"]) as c:
         yield c
 
 

@@ -87,8 +87,9 @@ def test_terminal(cluster):
         terminal.resize(21, 77)
         wait_for("the new size", lambda: terminal.ask("stty size") == "21 77")
         assert terminal.ask("tty").startswith("/dev/pts/")
-        terminal.type("sleep 300\r")
-        terminal.wait("sleep 300\r\n")
+        # The echo of the line comes before the program runs, so wait for the program's own output.
+        terminal.type("sh -c 'echo sl\"\"eeping; exec sleep 300'\r")
+        terminal.wait("sleeping\r\n")
         terminal.type("\x03")  # of the program there, not of the session
         assert terminal.ask("echo $?") == "130"
         terminal.type("stty raw -echo; echo g''o; head -c 3 | tail -c 2; stty sane\r")
