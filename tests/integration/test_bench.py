@@ -117,6 +117,13 @@ def test_agents(cluster):
     assert tokens(cluster) == []
 
 
+def test_groups_of_agents_have_their_own_names(cluster):
+    bench(cluster, "agents", "--agents", "2", "--hold", "2", "--ping", "100ms", "--group", "g1")
+    assert {"bench-g1-0", "bench-g1-1"} <= {a["id"] for a in cluster.json("agent", "list")}
+    r = cluster.nl("bench", "agents", "--group", "a/b")
+    assert r.returncode == 2 and "--group must be" in r.stderr
+
+
 def test_interrupt_cleans_up(cluster):
     p = cluster.spawn("bench", "submit", "--duration", "60", "--warmup", "0", "-o", "json")
     wait_for("tasks of the benchmark", lambda: active(cluster))

@@ -12,10 +12,11 @@
 #include "tools/bench/options.h"
 #include "tools/core/commands.h"
 
-enum { CALL_MS = 2000, PAUSE_US = 50000 };
+enum { CALL_MS = 2000, PAUSE_US = 50000, GROUP_MAX = 16 };
 
 struct options {
     uint64_t agents, hold_ms, rate, ping_ms, node_pid;
+    const char *group;
     bool check, first;
 };
 
@@ -37,6 +38,8 @@ static const struct nl_arg ARGS[] = {
      "Count an agent as reconnected only after it has finished a task"},
     {"first", 0, NL_ARG_BOOL, offsetof(struct options, first), NULL, NULL,
      "Connect all agents to the first address, so that they must fail over if that node dies"},
+    {"group", 0, NL_ARG_STRING, offsetof(struct options, group), "NAME", "agent",
+     "Name the agents bench-NAME-*, so that several benchmarks can run at the same time"},
     {0},
 };
 // clang-format on
@@ -224,8 +227,10 @@ static uint64_t memory_now(const struct load *load) {
 static int run_load(struct load *load) {
     static const struct nl_bench_load LOAD = {.start = start, .tick = tick, .progress = progress};
     struct nl_bench *b = &load->bench;
+    char prefix[sizeof "bench-" + GROUP_MAX];
+    snprintf(prefix, sizeof prefix, "bench-%s", load->options->group);
     struct nl_fleet_options fleet = {.count = load->options->agents,
-                                     .prefix = "bench-agent",
+                                     .prefix = prefix,
                                      .connects_per_s = load->options->rate,
                                      .ping_ms = load->options->ping_ms,
                                      .together = load->options->first,
@@ -255,6 +260,10 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     if (o->agents == 0 || o->agents > NL_BENCH_AGENTS_MAX || o->rate == 0) {
         return nl_cli_usage(cli, "--agents must be between 1 and %d, and --rate at least 1",
                             NL_BENCH_AGENTS_MAX);
+    }
+    size_t len = strspn(o->group, "abcdefghijklmnopqrstuvwxyz0123456789");
+    if (len == 0 || len > GROUP_MAX || o->group[len] != '\0') {
+        return nl_cli_usage(cli, "--group must be 1 to %d lowercase letters or digits", GROUP_MAX);
     }
     struct load *load = calloc(1, sizeof *load);
     struct checked *checked = calloc(o->agents, sizeof *checked);
