@@ -6,9 +6,9 @@
 
 #include <stdio.h>
 
-#include "cluster/state/internal.h"
 #include "cluster/state/notify_internal.h"
 #include "cluster/state/planted.h"
+#include "cluster/state/run_internal.h"
 #include "common/base/text.h"
 #include "common/proto/runs.h"
 
@@ -80,6 +80,11 @@ int nl_schedules_change(struct nl_state *state,
 static int put(struct nl_apply *a, const Record *record, uint64_t value) {
     int rv = nl_schedule_put(a->state, record);
     return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_OK, value) : rv;
+}
+
+static int put_missed(struct nl_apply *a, const Record *record, uint64_t due_ms) {
+    int rv = nl_schedule_put_missed(a->state, record, due_ms);
+    return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_OK, 0) : rv;
 }
 
 static bool same_times(const Nodelink__V1__Schedule *a, const Nodelink__V1__Schedule *b) {
@@ -244,12 +249,12 @@ static int replan(struct nl_apply *a, const Record *old, uint64_t next_ms, const
     Record record = *old;
     record.replan = false;
     record.next_ms = next_ms;
-    int rv = NL_OK;
     if (reason[0] != '\0') {
         nl_schedule_fail(&record, ++record.firings, reason);
-        rv = nl_notify_schedule_failed(a->state, &record, NULL, reason);
+        int rv = nl_notify_schedule_failed(a->state, &record, NULL, reason);
+        return rv == NL_OK ? put_missed(a, &record, old->next_ms) : rv;
     }
-    return rv == NL_OK ? put(a, &record, 0) : rv;
+    return put(a, &record, 0);
 }
 
 static void count_firing(const struct nl_state *state, const Nodelink__V1__ScheduleFire *m,
@@ -307,5 +312,9 @@ int nl_apply_schedule_fire(struct nl_apply *a, const Nodelink__V1__ScheduleFire 
     if (!begun && !m->now) {
         rv = nl_notify_schedule_failed(a->state, &record, NULL, record.last_reason);
     }
-    return rv == NL_OK ? put(a, &record, begun) : rv;
+    if (rv != NL_OK) {
+        return rv;
+    }
+    bool missed = !begun && !m->now && nl_state_is_safe(a->state);
+    return missed ? put_missed(a, &record, m->planned_ms) : put(a, &record, begun);
 }

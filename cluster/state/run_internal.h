@@ -22,4 +22,10 @@ int nl_run_start_check(struct nl_apply *a, struct nl_run_rec *rec);
 // Creates one task that waits for a reboot or verifies a host.
 int nl_run_start_follow_up(struct nl_apply *a, struct nl_run_rec *rec);
 
+// ---- schedule_results.c ----
+
+// Stores the record, and adds a due time that started no run to its recent results.
+int nl_schedule_put_missed(struct nl_state *state, const Nodelink__V1__ScheduleRecord *record,
+                           uint64_t due_ms);
+
 #endif

@@ -10,6 +10,7 @@
 #include "cluster/state/notify_internal.h"
 #include "cluster/state/planted.h"
 #include "cluster/state/run_internal.h"
+#include "common/proto/runs.h"
 
 // Of one run with one command, which then has taken a few milliseconds. RunStep does the rest.
 enum { STEPS_MAX = 256 };
@@ -20,13 +21,11 @@ static uint32_t agents_of(const struct nl_run *run) {
     return (uint32_t)run->plan->n_agents;
 }
 
+_Static_assert(NL_STATE_PERCENT == NL_RUN_PERCENT, "one flag for percentages");
+
 // A number of a plan as agents.
 static uint32_t count_of(const struct nl_run *run, uint32_t count) {
-    if ((count & NL_STATE_PERCENT) == 0) {
-        return count;
-    }
-    uint64_t part = (uint64_t)agents_of(run) * (count & ~NL_STATE_PERCENT) / 100;
-    return part > 0 ? (uint32_t)part : 1;
+    return nl_run_agents_in(count, agents_of(run));
 }
 
 static bool is_active(const struct nl_run *run) {

@@ -5,6 +5,7 @@
 
 #include "cluster/state/notify_internal.h"
 #include "cluster/state/run_internal.h"
+#include "common/proto/runs.h"
 
 typedef Nodelink__V1__ScheduleRecord Record;
 
@@ -14,6 +15,27 @@ void nl_schedule_fail(Record *record, uint64_t firing, const char *why) {
     record->judged = firing;
     record->failures += record->failures < UINT32_MAX;
     record->failure = (char *)(uintptr_t)why;
+}
+
+// Stores the record with one more recent result, in place of the oldest if the list is full.
+static int put_with_result(struct nl_state *state, Record record,
+                           Nodelink__V1__ScheduleResult *result) {
+    Nodelink__V1__ScheduleResult *results[NL_SCHEDULE_RESULTS_MAX];
+    size_t kept =
+        record.n_results < NL_SCHEDULE_RESULTS_MAX ? record.n_results : NL_SCHEDULE_RESULTS_MAX - 1;
+    for (size_t i = 0; i < kept; i++) {
+        results[i] = record.results[record.n_results - kept + i];
+    }
+    results[kept] = result;
+    record.results = results;
+    record.n_results = kept + 1;
+    return nl_schedule_put(state, &record);
+}
+
+int nl_schedule_put_missed(struct nl_state *state, const Record *record, uint64_t due_ms) {
+    Nodelink__V1__ScheduleResult result = NODELINK__V1__SCHEDULE_RESULT__INIT;
+    result.time_ms = due_ms;
+    return put_with_result(state, *record, &result);
 }
 
 bool nl_run_problem(const struct nl_run *run, char out[NL_SCHEDULE_WHY]) {
@@ -62,7 +84,13 @@ int nl_schedule_run_ended(struct nl_state *state, const struct nl_run *run) {
     int rv = failed                 ? nl_notify_schedule_failed(state, &record, run, why)
              : firing > old->judged ? nl_notify_schedule_succeeded(state, &record, run)
                                     : NL_OK;
-    return rv == NL_OK ? nl_schedule_put(state, &record) : rv;
+    Nodelink__V1__ScheduleResult result = NODELINK__V1__SCHEDULE_RESULT__INIT;
+    result.time_ms = run->plan->planned_ms;
+    result.run_id = run->id;
+    result.succeeded = !failed;
+    result.agents = (uint32_t)run->plan->n_agents;
+    result.agents_failed = nl_run_failures(run) + run->n[NL_RUN_TAKEN_BACK];
+    return rv == NL_OK ? put_with_result(state, record, &result) : rv;
 }
 
 void nl_state_schedule_view(const struct nl_state *state, const Record *record,

@@ -1,4 +1,6 @@
 // Runs over many agents, and schedules.
+#include <string.h>
+
 #include "common/json/view.h"
 #include "common/proto/runs.h"
 
@@ -41,6 +43,15 @@ const char *nl_run_state_name(const Run *run) {
         default:
             return "?";
     }
+}
+
+bool nl_run_is_since(const Run *run, uint64_t since_ms) {
+    return run->finished_ms == 0 || run->finished_ms >= since_ms;
+}
+
+bool nl_run_has_failed(const Run *run) {
+    return nl_run_failed(run) > 0 || run->state == STATE(STOPPED) ||
+           strcmp(nl_run_state_name(run), "failed") == 0;
 }
 
 Nodelink__V1__RunDetail nl_run_host_detail(const Run *run, size_t i) {
@@ -107,15 +118,31 @@ json_t *nl_json_run(const Run *run) {
     return object;
 }
 
+static json_t *results_json(const Nodelink__V1__ScheduleRecord *record) {
+    json_t *list = json_array();
+    for (size_t i = 0; i < record->n_results; i++) {
+        const Nodelink__V1__ScheduleResult *r = record->results[i];
+        const char *result = r->succeeded           ? "succeeded"
+                             : r->run_id[0] != '\0' ? "failed"
+                                                    : "not_started";
+        json_array_append_new(
+            list, json_pack("{s:I, s:s, s:s, s:I, s:I}", "time_ms", (json_int_t)r->time_ms, "run",
+                            r->run_id, "result", result, "agents", (json_int_t)r->agents,
+                            "agents_failed", (json_int_t)r->agents_failed));
+    }
+    return list;
+}
+
 static json_t *health_json(const Nodelink__V1__ScheduleRecord *r, uint64_t now_ms) {
     if (now_ms == 0) {
         return json_null();
     }
-    return json_pack("{s:s, s:s, s:s, s:I, s:I}", "state",
+    return json_pack("{s:s, s:s, s:s, s:I, s:I, s:o}", "state",
                      nl_schedule_health_name(nl_schedule_health(r, now_ms)), "reason",
                      nl_schedule_health_reason(r, now_ms), "last_result",
                      nl_schedule_last_result(r), "last_success_ms", (json_int_t)r->last_success_ms,
-                     "consecutive_failures", (json_int_t)r->failures);
+                     "consecutive_failures", (json_int_t)r->failures, "recent_results",
+                     results_json(r));
 }
 
 json_t *nl_json_schedule(const Nodelink__V1__ScheduleRecord *r, uint64_t now_ms) {

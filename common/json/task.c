@@ -217,6 +217,11 @@ static json_t *job(const void *record) {
     return spec != NULL ? json_string(spec->job) : NULL;
 }
 
+static json_t *run(const void *record) {
+    const Nodelink__V1__TaskSpec *spec = ((const Task *)record)->spec;
+    return spec != NULL ? json_string(spec->run) : NULL;
+}
+
 static json_t *as_user(const void *record) {
     const Nodelink__V1__TaskSpec *spec = ((const Task *)record)->spec;
     return spec != NULL ? json_string(spec->as_user) : NULL;
@@ -358,6 +363,13 @@ static void print_job(FILE *out, const char *label, const void *record) {
     const Nodelink__V1__TaskSpec *spec = ((const Task *)record)->spec;
     if (spec != NULL && spec->job[0] != '\0') {
         nl_field_print_line(out, label, spec->job);
+    }
+}
+
+static void print_run(FILE *out, const char *label, const void *record) {
+    const Nodelink__V1__TaskSpec *spec = ((const Task *)record)->spec;
+    if (spec != NULL && spec->run[0] != '\0') {
+        nl_field_print_line(out, label, spec->run);
     }
 }
 
@@ -521,5 +533,6 @@ const struct nl_field nl_task_fields[] = {
      .print = print_submitted},
     {"submitted_as", .value = submitted_as, .schema = NL_SCHEMA_TEXT},
     {"job", .value = job, .schema = NL_SCHEMA_TEXT, .label = "job", .print = print_job},
+    {"run", .value = run, .schema = NL_SCHEMA_TEXT, .label = "run", .print = print_run},
     {0},
 };

@@ -34,6 +34,8 @@ json_t *nl_json_members(Nodelink__V1__Member *const *members, size_t n, uint64_t
 
 // A run as GetRun or ListRuns have it: `hosts`, its agents one by one, if its marks are there.
 json_t *nl_json_run(const Nodelink__V1__Run *run);
+// The settings of a plan, with percentages converted to numbers of agents.
+json_t *nl_json_run_plan(const Nodelink__V1__RunPlan *plan);
 // `now_ms`: as the reply has it; 0 from a node of an earlier version, which reports no health.
 json_t *nl_json_schedule(const Nodelink__V1__ScheduleRecord *schedule, uint64_t now_ms);
 // The phase of host `i` in the run, or the cause of its result; "": its mark says it all.
@@ -47,6 +49,10 @@ extern const char *const nl_run_mark_names[];
 uint32_t nl_run_count(const Nodelink__V1__Run *run, Nodelink__V1__RunMark mark);
 // Agents on which it did not succeed, as far as is known.
 uint32_t nl_run_failed(const Nodelink__V1__Run *run);
+// Whether the run was stopped, or did not succeed on a host for a reason other than a cancel.
+bool nl_run_has_failed(const Nodelink__V1__Run *run);
+// Whether the run was active at this time or later.
+bool nl_run_is_since(const Nodelink__V1__Run *run, uint64_t since_ms);
 
 // ---- what people read ------------------------------------------------------
 

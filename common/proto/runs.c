@@ -44,6 +44,14 @@ bool nl_is_keyed_task_id(const char *id) {
     return strncmp(id, KEYED, sizeof KEYED - 1) == 0;
 }
 
+uint32_t nl_run_agents_in(uint32_t count, size_t n_agents) {
+    if ((count & NL_RUN_PERCENT) == 0) {
+        return count;
+    }
+    uint64_t part = (uint64_t)n_agents * (count & ~NL_RUN_PERCENT) / 100;
+    return part > 0 ? (uint32_t)part : 1;
+}
+
 uint64_t nl_run_verify_ms(const Nodelink__V1__RunPlan *plan) {
     return plan->verify_ms != 0 ? plan->verify_ms : NL_RUN_VERIFY_MS;
 }

@@ -4,6 +4,7 @@
 
 #include <nodelink/v1/command.pb-c.h>
 #include <stdbool.h>
+#include <stddef.h>
 #include <stdint.h>
 
 enum {
@@ -12,7 +13,8 @@ enum {
     NL_RUN_CHECK_MS = 600000,
     NL_RUN_VERIFY_MS = 300000,
     NL_RUN_REBOOT_MS = 600000,
-    NL_SCHEDULE_LATE_MS = 60000,  // a due time that has not fired for this long was missed
+    NL_SCHEDULE_LATE_MS = 60000,   // a due time that has not fired for this long was missed
+    NL_SCHEDULE_RESULTS_MAX = 14,  // of ScheduleRecord.results
 };
 
 // "RUN-3" for the third host. RUN_DETAIL_BOOTING and NOT_BACK give "RUN-3-boot", VERIFYING and
@@ -25,6 +27,11 @@ void nl_run_check_id(const char *run, uint32_t batch, char out[NL_RUN_TASK_ID_SI
 enum { NL_KEYED_TASK_ID_SIZE = 45 };
 void nl_keyed_task_id(const char *key, const char *agent, char out[NL_KEYED_TASK_ID_SIZE]);
 bool nl_is_keyed_task_id(const char *id);
+
+// A batch size or stop rule of a plan as a number of agents. With NL_RUN_PERCENT it is a percentage
+// of `n_agents`, rounded down, but at least 1.
+#define NL_RUN_PERCENT 0x80000000u
+uint32_t nl_run_agents_in(uint32_t count, size_t n_agents);
 
 uint64_t nl_run_verify_ms(const Nodelink__V1__RunPlan *plan);
 uint64_t nl_run_reboot_ms(const Nodelink__V1__RunPlan *plan);

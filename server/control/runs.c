@@ -10,6 +10,7 @@
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/config/config.h"
+#include "common/json/view.h"
 #include "common/proto/messages.h"
 #include "common/proto/runs.h"
 #include "common/tls/seal.h"
@@ -355,6 +356,45 @@ static void propose(struct nl_control_op *op) {
     nl_control_write_stamped(op, &command);
 }
 
+static void dry_run_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+    const Nodelink__V1__CreateRunRequest *request = (const void *)op->request;
+    const struct nl_state *state = nl_cluster_state(op->control->server->cluster);
+    Nodelink__V1__CreateRunReply reply = NODELINK__V1__CREATE_RUN_REPLY__INIT;
+    Nodelink__V1__Run run = NODELINK__V1__RUN__INIT;
+    size_t n = request->plan->n_agents;
+    uint8_t *bytes = calloc(2, n);
+    if (bytes == NULL) {
+        nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
+        return;
+    }
+    for (size_t i = 0; i < n; i++) {
+        const struct nl_agent *agent = nl_state_agent(state, request->plan->agents[i]);
+        if (agent != NULL && agent->connection != NL_AGENT_DELETED &&
+            nl_access_shows(state, &op->who, agent->id, NULL)) {
+            bytes[i] = (uint8_t)agent->connection;
+            bytes[n + i] = agent->paused != NULL;
+        }
+    }
+    run.id = request->run_id;
+    run.plan = request->plan;
+    reply.header = header;
+    reply.run = &run;
+    reply.connections = (ProtobufCBinaryData){n, bytes};
+    reply.paused = (ProtobufCBinaryData){n, bytes + n};
+    nl_rpc_call_reply(op->call, &reply.base);
+    free(bytes);
+}
+
+static void propose_or_preview(struct nl_control_op *op) {
+    const Nodelink__V1__CreateRunRequest *request = (const void *)op->request;
+    if (request->dry_run) {
+        op->read_done = dry_run_done;
+        nl_control_read(op, NULL);
+    } else {
+        propose(op);
+    }
+}
+
 // As of a submit: the reply and the audit need an id.
 static ProtobufCMessage *with_id(ProtobufCMessage *message) {
     Nodelink__V1__CreateRunRequest *request = (void *)message;
@@ -404,7 +444,7 @@ static void begin(struct nl_server *server, struct nl_rpc_call *call, ProtobufCM
     } else if (nl_control_all_know(op, NL_STATE_RULES_RUNS, "runs") &&
                nl_run_all_know(op, plan, strstr(nl_rpc_call_method(call), "Extended") != NULL) &&
                nl_submit_has_room(op, bytes)) {
-        propose(op);
+        propose_or_preview(op);
     }
 }
 
@@ -636,6 +676,18 @@ static bool first_of_page(const struct nl_state *state, const char *token,
     return ok;
 }
 
+static bool is_wanted(const Nodelink__V1__ListRunsRequest *request, const struct nl_run *run) {
+    const char *retry_of = run->plan->retry_of;
+    bool any_retry = strcmp(request->retry_of, "*") == 0 && retry_of[0] != '\0';
+    Nodelink__V1__Run record;
+    nl_run_fill(run, &record);
+    return (request->schedule[0] == '\0' || strcmp(request->schedule, run->plan->schedule) == 0) &&
+           (request->retry_of[0] == '\0' || any_retry ||
+            strcmp(request->retry_of, retry_of) == 0) &&
+           (!request->failed || nl_run_has_failed(&record)) &&
+           nl_run_is_since(&record, request->since_ms);
+}
+
 static void list_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__ListRunsRequest *request = (const void *)op->request;
     const struct nl_server *server = op->control->server;
@@ -652,9 +704,7 @@ static void list_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *heade
     Nodelink__V1__Run **pointers = calloc(limit, sizeof(Nodelink__V1__Run *));
     for (; records != NULL && pointers != NULL && run != NULL && n < limit;
          run = nl_state_run_next_older(state, run)) {
-        bool wanted =
-            request->schedule[0] == '\0' || strcmp(request->schedule, run->plan->schedule) == 0;
-        if (wanted && may(server, op->call, "view", run)) {
+        if (is_wanted(request, run) && may(server, op->call, "view", run)) {
             fill_brief(run, &records[n]);
             pointers[n] = &records[n].run;
             n++;

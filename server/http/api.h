@@ -30,6 +30,8 @@ void nl_http_agents_show(struct nl_http_request *request, void *user);
 void nl_http_runs_list(struct nl_http_request *request, void *user);
 void nl_http_runs_show(struct nl_http_request *request, void *user);
 void nl_http_runs_begin(struct nl_http_request *request, void *user);
+void nl_http_runs_results(struct nl_http_request *request, void *user);
+void nl_http_runs_retry(struct nl_http_request *request, void *user);
 void nl_http_runs_pause(struct nl_http_request *request, void *user);
 void nl_http_runs_resume(struct nl_http_request *request, void *user);
 void nl_http_runs_cancel(struct nl_http_request *request, void *user);
@@ -47,6 +49,7 @@ void nl_http_hold_release(struct nl_http_request *request, void *user);
 void nl_http_whoami(struct nl_http_request *request, void *user);
 void nl_http_audit(struct nl_http_request *request, void *user);
 // nodes.c
+void nl_http_status(struct nl_http_request *request, void *user);
 void nl_http_nodes_list(struct nl_http_request *request, void *user);
 void nl_http_nodes_add(struct nl_http_request *request, void *user);
 void nl_http_nodes_move(struct nl_http_request *request, void *user);

@@ -213,6 +213,52 @@ void nl_http_call(struct nl_http_request *request, struct nl_server *server, con
     }
 }
 
+struct first_step {
+    struct nl_http_request *request;  // a reference
+    struct nl_server *server;
+    struct nl_rpc_call *rpc;  // a reference
+    ProtobufCMessage *reply;  // owned
+    nl_http_next next;
+};
+
+static int keep_reply(void *user, const ProtobufCMessage *message) {
+    struct first_step *step = user;
+    step->reply = nl_message_clone(message);
+    return step->reply != NULL ? NL_OK : NL_ENOMEM;
+}
+
+static void on_first_step_end(void *user, const struct nl_rpc_status *status) {
+    struct first_step *step = user;
+    if (status->code != NL_RPC_OK) {
+        nl_http_fail_call(step->request, step->rpc, status);
+    } else if (step->reply == NULL) {
+        nl_http_no_memory(step->request);
+    } else {
+        step->next(step->request, step->server, step->reply);
+    }
+    nl_http_request_unref(step->request);
+    nl_rpc_call_unref(step->rpc);
+    nl_rpc_message_free(step->reply);
+    free(step);
+}
+
+void nl_http_call_then(struct nl_http_request *request, struct nl_server *server,
+                       const char *method, const ProtobufCMessage *message, nl_http_next next) {
+    static const struct nl_rpc_local_events events = {keep_reply, on_first_step_end};
+    struct first_step *step = calloc(1, sizeof *step);
+    if (step == NULL) {
+        nl_http_no_memory(request);
+        return;
+    }
+    nl_http_request_ref(request);
+    *step = (struct first_step){.request = request, .server = server, .next = next};
+    if (nl_http_start(request, server, method, message, &events, step, &step->rpc) != NL_OK) {
+        nl_http_no_memory(request);
+        nl_http_request_unref(request);
+        free(step);
+    }
+}
+
 // ---- replies ---------------------------------------------------------------
 
 static void set_number(struct nl_http_request *request, const char *name, uint64_t value) {

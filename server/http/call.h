@@ -28,6 +28,13 @@ typedef void (*nl_http_render)(struct nl_http_request *request, const ProtobufCM
 void nl_http_call(struct nl_http_request *request, struct nl_server *server, const char *method,
                   const ProtobufCMessage *message, nl_http_render render);
 
+// For a request that takes two steps. `next` gets the reply (borrowed) once the call has ended, and
+// must answer the request. If the call fails, the request is answered with that error instead.
+typedef void (*nl_http_next)(struct nl_http_request *request, struct nl_server *server,
+                             const ProtobufCMessage *reply);
+void nl_http_call_then(struct nl_http_request *request, struct nl_server *server,
+                       const char *method, const ProtobufCMessage *message, nl_http_next next);
+
 // Begins a call with a copy of `message` for the request; whoever asks answers it. Of a stream the
 // time is not limited. Errors as from nl_rpc_local_start.
 int nl_http_start(struct nl_http_request *request, struct nl_server *server, const char *method,

@@ -1,11 +1,14 @@
-// Nodes over HTTP: list, add, move, remove, lead.
+// Nodes over HTTP: list, health, add, move, remove, lead.
+#include <stdlib.h>
 #include <string.h>
 
+#include "common/base/err.h"
 #include "common/json/view.h"
 #include "common/proto/messages.h"
 #include "server/http/api.h"
 #include "server/http/call.h"
 #include "server/http/spec.h"
+#include "server/node/survey.h"
 
 static void listed(struct nl_http_request *request, const ProtobufCMessage *message) {
     const Nodelink__V1__GetStatusReply *r = (const void *)message;
@@ -18,6 +21,48 @@ void nl_http_nodes_list(struct nl_http_request *request, void *user) {
     Nodelink__V1__GetStatusRequest m = NODELINK__V1__GET_STATUS_REQUEST__INIT;
     if (nl_http_query_known(request, known)) {
         nl_http_call(request, user, "GetStatus", &m.base, listed);
+    }
+}
+
+// ---- health ----------------------------------------------------------------
+
+static void surveyed(void *user, const struct nl_overview *o) {
+    struct nl_http_request *request = user;
+    const Nodelink__V1__FleetStatus *fleet = o->view->fleet;
+    json_t *object = nl_overview_json(o), *warnings = json_array();
+    for (size_t i = 0; i < o->n_notes; i++) {
+        if (i < o->fleet_notes_begin || i >= o->fleet_notes_end) {
+            json_array_append_new(warnings, json_string(o->notes[i]));
+        }
+    }
+    json_object_set_new(object, "warnings", warnings);
+    json_object_set_new(object, "held", json_integer(fleet != NULL ? (json_int_t)fleet->held : 0));
+    char *text = object != NULL ? json_dumps(object, JSON_COMPACT) : NULL;
+    if (text != NULL) {
+        nl_http_reply(request, 200, "application/json", text, strlen(text));
+    } else {
+        nl_http_no_memory(request);
+    }
+    free(text);
+    json_decref(object);
+    nl_http_request_unref(request);
+}
+
+static void survey(struct nl_http_request *request, struct nl_server *server,
+                   const ProtobufCMessage *own) {
+    nl_http_request_ref(request);
+    if (nl_node_survey(server, (const void *)own, nl_http_token(request),
+                       nl_http_request_peer(request), surveyed, request) != NL_OK) {
+        nl_http_no_memory(request);
+        nl_http_request_unref(request);
+    }
+}
+
+void nl_http_status(struct nl_http_request *request, void *user) {
+    static const char *const known[] = {NULL};
+    Nodelink__V1__GetStatusRequest m = NODELINK__V1__GET_STATUS_REQUEST__INIT;
+    if (nl_http_query_known(request, known)) {
+        nl_http_call_then(request, user, "GetStatus", &m.base, survey);
     }
 }
 

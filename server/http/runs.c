@@ -5,9 +5,12 @@
 #include "common/base/err.h"
 #include "common/json/view.h"
 #include "common/proto/messages.h"
+#include "common/proto/rerun.h"
+#include "server/auth/auth.h"
 #include "server/http/api.h"
 #include "server/http/call.h"
 #include "server/http/plan.h"
+#include "server/jobs/run_groups.h"
 
 enum { PATH_MAX_LEN = 200 };
 
@@ -24,32 +27,69 @@ static void listed(struct nl_http_request *request, const ProtobufCMessage *mess
 }
 
 void nl_http_runs_list(struct nl_http_request *request, void *user) {
-    static const char *const known[] = {"schedule", "limit", "page", "min-index", "stale", NULL};
+    static const char *const known[] = {"schedule", "failed",    "since_ms", "retry_of", "limit",
+                                        "page",     "min-index", "stale",    NULL};
+    bool failed = false;
     Nodelink__V1__ReadOptions read;
     Nodelink__V1__ListRunsRequest m = NODELINK__V1__LIST_RUNS_REQUEST__INIT;
     m.read = &read;
     m.schedule = nl_message_text(nl_http_request_query(request, "schedule"));
+    m.retry_of = nl_message_text(nl_http_request_query(request, "retry_of"));
     m.page_token = nl_message_text(nl_http_request_query(request, "page"));
     if (nl_http_query_known(request, known) && nl_http_query_read(request, &read) &&
-        nl_http_query_limit(request, &m.limit)) {
+        nl_http_query_limit(request, &m.limit) && nl_http_query_bool(request, "failed", &failed) &&
+        nl_http_query_u64(request, "since_ms", &m.since_ms)) {
+        m.failed = failed;
         nl_http_call(request, user, "ListRuns", &m.base, listed);
     }
 }
 
-static void shown(struct nl_http_request *request, const ProtobufCMessage *message) {
+static void shown(struct nl_http_request *request, struct nl_server *server,
+                  const ProtobufCMessage *message) {
     const Nodelink__V1__GetRunReply *reply = (const void *)message;
+    (void)server;
     nl_http_reply_json(request, 200, reply->header, nl_json_run(reply->run));
 }
 
-void nl_http_runs_show(struct nl_http_request *request, void *user) {
+static void grouped(struct nl_http_request *request, struct nl_server *server,
+                    const ProtobufCMessage *message) {
+    const Nodelink__V1__GetRunReply *reply = (const void *)message;
+    struct nl_who who;
+    if (server->cluster == NULL) {
+        nl_http_fail_status(request,
+                            &(struct nl_rpc_status){NL_RPC_UNAVAILABLE, "this node is stopping"});
+        return;
+    }
+    nl_auth_who(server, nl_http_token(request), &who);
+    Nodelink__V1__Run summary = *reply->run;
+    summary.marks.len = 0;  // leaves out `hosts`
+    json_t *object = nl_json_run(&summary);
+    json_t *groups = nl_run_groups(nl_cluster_state(server->cluster), &who, reply->run);
+    json_object_set_new(object, "plan", nl_json_run_plan(summary.plan));
+    if (json_object_set_new(object, "groups", groups) != 0) {
+        json_decref(object);
+        object = NULL;
+    }
+    nl_http_reply_json(request, 200, reply->header, object);
+}
+
+static void get_run(struct nl_http_request *request, struct nl_server *server, nl_http_next next) {
     static const char *const known[] = {"min-index", "stale", NULL};
     Nodelink__V1__ReadOptions read;
     Nodelink__V1__GetRunRequest m = NODELINK__V1__GET_RUN_REQUEST__INIT;
     m.read = &read;
     m.run_id = nl_message_text(nl_http_request_param(request, 0));
     if (nl_http_query_known(request, known) && nl_http_query_read(request, &read)) {
-        nl_http_call(request, user, "GetRun", &m.base, shown);
+        nl_http_call_then(request, server, "GetRun", &m.base, next);
     }
+}
+
+void nl_http_runs_show(struct nl_http_request *request, void *user) {
+    get_run(request, user, shown);
+}
+
+void nl_http_runs_results(struct nl_http_request *request, void *user) {
+    get_run(request, user, grouped);
 }
 
 // ---- begin -------------------------------------------------------------------
@@ -69,8 +109,34 @@ static void begun(struct nl_http_request *request, const ProtobufCMessage *messa
                                  "agents", (json_int_t)agents));
 }
 
+static void previewed(struct nl_http_request *request, const ProtobufCMessage *message) {
+    const Nodelink__V1__CreateRunReply *reply = (const void *)message;
+    const Nodelink__V1__RunPlan *plan = reply->run->plan;
+    json_t *hosts = json_array();
+    for (size_t i = 0; i < plan->n_agents; i++) {
+        uint8_t connection = reply->connections.data[i];
+        const char *state = connection == 0
+                                ? "absent"
+                                : nl_format_connection((Nodelink__V1__AgentConnection)connection);
+        json_array_append_new(hosts, json_pack("{s:s, s:s, s:b}", "agent", plan->agents[i], "state",
+                                               state, "paused", (int)reply->paused.data[i]));
+    }
+    nl_http_reply_json(
+        request, 200, reply->header,
+        json_pack("{s:b, s:o, s:o}", "dry_run", 1, "hosts", hosts, "plan", nl_json_run_plan(plan)));
+}
+
+static void create(struct nl_http_request *request, struct nl_server *server,
+                   Nodelink__V1__CreateRunRequest *m) {
+    bool dry_run = false;
+    if (nl_http_query_bool(request, "dry-run", &dry_run)) {
+        m->dry_run = dry_run;
+        nl_http_call(request, server, "CreateRun", &m->base, dry_run ? previewed : begun);
+    }
+}
+
 void nl_http_runs_begin(struct nl_http_request *request, void *user) {
-    static const char *const known[] = {NULL};
+    static const char *const known[] = {"dry-run", NULL};
     static const char *const fields[][2] = {
         {"id", "run_id"}, {"selection", "selection"}, {NULL, NULL}};
     char why[512];
@@ -85,9 +151,62 @@ void nl_http_runs_begin(struct nl_http_request *request, void *user) {
     const struct nl_plan_body body = {&m->base, fields, &m->plan};
     if (nl_http_query_known(request, known) &&
         nl_http_taken(request, nl_http_plan_parse(text, len, &body, why, sizeof why), why)) {
-        nl_http_call(request, user, "CreateRun", &m->base, begun);
+        create(request, user, m);
     }
     protobuf_c_message_free_unpacked(&m->base, NULL);
+}
+
+// ---- retry -------------------------------------------------------------------
+
+static void refuse_empty_retry(struct nl_http_request *request, const Nodelink__V1__Run *run) {
+    uint32_t unknown = nl_run_count(run, NODELINK__V1__RUN_MARK__RUN_LOST);
+    if (unknown == 0) {
+        nl_http_fail(request, 409, "FAILED_PRECONDITION", "",
+                     "failed: run %s succeeded on all its agents, so there is nothing to retry",
+                     run->id);
+        return;
+    }
+    nl_http_fail(request, 409, "FAILED_PRECONDITION",
+                 "check those hosts; unknown=true runs the command there again",
+                 "failed: the outcome of run %s is unknown on %u agent%s, and it succeeded on the "
+                 "others; nothing was done",
+                 run->id, unknown, unknown == 1 ? "" : "s");
+}
+
+static void retry(struct nl_http_request *request, struct nl_server *server,
+                  const ProtobufCMessage *message) {
+    const Nodelink__V1__Run *run = ((const Nodelink__V1__GetRunReply *)(const void *)message)->run;
+    Nodelink__V1__CreateRunRequest m = NODELINK__V1__CREATE_RUN_REQUEST__INIT;
+    const char *problem = nl_run_retry_problem(run);
+    struct nl_run_retry again;
+    bool unknown_too = false;
+    if (!nl_http_query_bool(request, "unknown", &unknown_too)) {
+        return;
+    }
+    if (problem != NULL) {
+        nl_http_fail(request, 409, "FAILED_PRECONDITION", "", "failed: run %s %s", run->id,
+                     problem);
+        return;
+    }
+    if (nl_run_retry_open(run, unknown_too, &again) != NL_OK) {
+        nl_http_no_memory(request);
+    } else if (again.plan.n_agents == 0) {
+        refuse_empty_retry(request, run);
+    } else {
+        m.run_id = nl_message_text(nl_http_request_query(request, "id"));
+        m.plan = &again.plan;
+        create(request, server, &m);
+    }
+    nl_run_retry_close(&again);
+}
+
+void nl_http_runs_retry(struct nl_http_request *request, void *user) {
+    static const char *const known[] = {"id", "unknown", "dry-run", NULL};
+    Nodelink__V1__GetRunRequest m = NODELINK__V1__GET_RUN_REQUEST__INIT;
+    m.run_id = nl_message_text(nl_http_request_param(request, 0));
+    if (nl_http_query_known(request, known)) {
+        nl_http_call_then(request, user, "GetRun", &m.base, retry);
+    }
 }
 
 // ---- change ------------------------------------------------------------------

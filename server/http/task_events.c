@@ -368,9 +368,7 @@ static void ready(struct nl_sse_sub *base) {
                (base->at.output.attempt == 0 || base->at.output.attempt > task->attempt)) {
         nl_http_refuse(base->request, "the cursor is not valid; use the id of an earlier event");
     } else {
-        if (!base->resumed) {
-            note(sub, task, role, NULL);
-        }
+        note(sub, task, role, NULL);  // also with a cursor, which a client can make up
         begin(sub, task);
     }
 }

@@ -179,70 +179,29 @@ void nl_http_tasks_cancel(struct nl_http_request *request, void *user) {
 
 // ---- once more ---------------------------------------------------------------
 
-// The task is looked at first, then submitted anew.
-struct rerun {
-    struct nl_http_request *request;  // a reference
-    struct nl_server *server;
-    struct nl_rpc_call *rpc;  // a reference
-    ProtobufCMessage *task;   // GetTaskReply; owned
-};
-
-static int on_task(void *user, const ProtobufCMessage *message) {
-    struct rerun *rerun = user;
-    rerun->task = nl_message_clone(message);
-    return rerun->task != NULL ? NL_OK : NL_ENOMEM;
-}
-
-static void submit_again(const struct rerun *rerun) {
+static void submit_again(struct nl_http_request *request, struct nl_server *server,
+                         const ProtobufCMessage *reply) {
     const Nodelink__V1__Task *task =
-        ((const Nodelink__V1__GetTaskReply *)(void *)rerun->task)->task;
+        ((const Nodelink__V1__GetTaskReply *)(const void *)reply)->task;
     Nodelink__V1__SubmitTaskRequest m = NODELINK__V1__SUBMIT_TASK_REQUEST__INIT;
     Nodelink__V1__TaskSpec spec;
     const char *problem = nl_task_rerun(task, &spec);
     if (problem != NULL) {
-        nl_http_fail(rerun->request, 409, "FAILED_PRECONDITION", "submit it as a new task",
+        nl_http_fail(request, 409, "FAILED_PRECONDITION", "submit it as a new task",
                      "failed: task %s can't run again: %s", task->id, problem);
         return;
     }
-    m.task_id = nl_message_text(nl_http_request_query(rerun->request, "id"));
+    m.task_id = nl_message_text(nl_http_request_query(request, "id"));
     m.spec = &spec;
-    nl_http_call(rerun->request, rerun->server, "SubmitTask", &m.base, nl_http_submitted);
-}
-
-static void on_looked(void *user, const struct nl_rpc_status *status) {
-    struct rerun *rerun = user;
-    if (status->code != NL_RPC_OK) {
-        nl_http_fail_call(rerun->request, rerun->rpc, status);
-    } else if (rerun->task == NULL) {
-        nl_http_no_memory(rerun->request);
-    } else {
-        submit_again(rerun);
-    }
-    nl_http_request_unref(rerun->request);
-    nl_rpc_call_unref(rerun->rpc);
-    nl_rpc_message_free(rerun->task);
-    free(rerun);
+    nl_http_call(request, server, "SubmitTask", &m.base, nl_http_submitted);
 }
 
 void nl_http_tasks_rerun(struct nl_http_request *request, void *user) {
     static const char *const known[] = {"id", NULL};
-    static const struct nl_rpc_local_events events = {on_task, on_looked};
     Nodelink__V1__GetTaskRequest m = NODELINK__V1__GET_TASK_REQUEST__INIT;
-    if (!nl_http_query_known(request, known)) {
-        return;
-    }
-    struct rerun *rerun = calloc(1, sizeof *rerun);
-    if (rerun == NULL) {
-        nl_http_no_memory(request);
-        return;
-    }
-    nl_http_request_ref(request);
-    *rerun = (struct rerun){.request = request, .server = user};
     m.task_id = nl_message_text(nl_http_request_param(request, 0));
-    if (nl_http_start(request, user, "GetTask", &m.base, &events, rerun, &rerun->rpc) != NL_OK) {
-        nl_http_no_memory(request);
-        nl_http_request_unref(request);
-        free(rerun);
+    if (nl_http_query_known(request, known)) {
+        nl_http_call_then(request, user, "GetTask", &m.base, submit_again);
     }
 }
 

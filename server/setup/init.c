@@ -332,6 +332,22 @@ static void say_client(const struct init *s, bool known) {
     free(usual);
 }
 
+static void print_web_url(const struct init *s) {
+    size_t i = 0;
+    while (i < s->nodes.count && s->places[i].http == 0) {
+        i++;
+    }
+    char *address =
+        i < s->nodes.count ? nl_node_address_address(&s->places[i], s->places[i].http) : NULL;
+    if (address != NULL) {
+        printf(
+            "The web UI will be at https://%s/\nImport %s/ca.pem into your browser as a trusted "
+            "certificate authority, and sign in with the token in %s/admin.token.\n",
+            address, s->dir, s->dir);
+    }
+    free(address);
+}
+
 static void say_next(const struct init *s, bool known) {
     printf("Copy each file to the host of its node and run there:\n");
     for (size_t i = 0; i < s->nodes.count; i++) {
@@ -339,6 +355,7 @@ static void say_next(const struct init *s, bool known) {
                s->nodes.items[i], s->dir, s->nodes.items[i]);
     }
     say_client(s, known);
+    print_web_url(s);
     if (s->ca == NULL) {
         printf(
             "%s/ca.key signs new certificates (nodelink cert issue). Keep it safe, and do not "

@@ -1,72 +1,15 @@
-// What the answers of the nodes mean together: the cluster's health, each node's state, where
-// they disagree and what to do next. Pure: no calls, no clock.
+// The cluster's health (common/health) from the responses that this program collected.
 #ifndef NODELINK_TOOLS_CLUSTER_OVERVIEW_H
 #define NODELINK_TOOLS_CLUSTER_OVERVIEW_H
 
-#include <jansson.h>
 #include <stdbool.h>
-#include <stddef.h>
-#include <stdint.h>
 #include <stdio.h>
 
+#include "common/health/overview.h"
 #include "tools/cluster/probe.h"
 
-enum nl_health { NL_HEALTHY, NL_DEGRADED, NL_NO_QUORUM, NL_UNREACHABLE };
-
-enum nl_node_state {
-    NL_NODE_OK,
-    NL_NODE_DOWN,         // doesn't answer, and the others don't hear it either
-    NL_NODE_UNREACHABLE,  // doesn't answer here, or TLS keeps us apart; others hear it, or nobody
-                          // knows better
-    NL_NODE_ISOLATED,  // answers, but takes neither agents nor writes, or the leader is deaf to it
-    NL_NODE_JOINING,   // it was added, and its machine has not been started
-    NL_NODE_CATCHING_UP,  // it gets the log, and a vote when it has it
-    NL_NODE_LEAVING,      // it works until the one that replaces it has a vote
-};
-
-struct nl_node_view {
-    uint64_t id;
-    const char *name, *address, *role;
-    enum nl_node_state state;
-    const Nodelink__V1__GetStatusReply *reply;  // NULL: no answer
-    const char *error;                          // then: why
-    const char *next;                           // then: what to do for TLS; NULL: TLS is not why
-    bool silent;                                // then: nobody refused the connection
-    bool heard;                                 // then: by a node in touch with the leader
-    bool voter;
-    uint64_t last_seen_ms;  // since the leader heard from it; UINT64_MAX: not known
-    uint64_t match_index;   // what the leader knows it has; 0: not known
-};
-
-enum { NL_NOTES_MAX = 32, NL_NODES_MAX = 64 };
-
-// Borrows from the probes that it was made from.
-struct nl_overview {
-    enum nl_health health;
-    const char *cluster;
-    const Nodelink__V1__GetStatusReply
-        *leader;                               // its own answer; NULL: none leads, or none answered
-    const Nodelink__V1__GetStatusReply *view;  // whose numbers of the fleet are shown
-    const char *leader_name;                   // NULL: none known
-    uint64_t leader_id;
-    struct nl_node_view nodes[NL_NODES_MAX];  // by id
-    size_t n_nodes;
-    size_t voters, voters_ok;
-    bool linearizable;               // a linearizable read went through just now; set by the caller
-    uint64_t now_ms;                 // wall clock, for show; set by the caller
-    char notes[NL_NOTES_MAX][1400];  // without the '!'
-    size_t n_notes;
-    size_t n_node_notes;  // the first ones: of nodes, not of agents and tasks
-};
-
-// `one_node`: only one was asked; the others' states are what it says of them.
+// As nl_overview_judge. The overview borrows from the probes.
 void nl_overview_make(const struct nl_probes *probes, bool one_node, struct nl_overview *ret);
-// The leader's answer to a linearizable read failed: there is no working quorum.
-void nl_overview_read_failed(struct nl_overview *overview, const char *why);
-const char *nl_health_name(enum nl_health health);  // "healthy", "degraded", "no-quorum", ...
-int nl_health_exit(enum nl_health health);
-
-json_t *nl_overview_json(const struct nl_overview *overview);
 void nl_overview_print(const struct nl_overview *overview, bool color, FILE *out);
 
 #endif

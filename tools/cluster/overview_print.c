@@ -1,120 +1,29 @@
-// An overview as JSON and for people.
+// Builds an overview from probes, and prints it for people.
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
 
-#include "common/base/crypto.h"
+#include "common/term/escape.h"
 #include "tools/cluster/overview.h"
 #include "tools/core/format.h"
 
 typedef Nodelink__V1__GetStatusReply Reply;
 
-static const char *state_name(enum nl_node_state state) {
-    static const char *const NAMES[] = {"ok",      "down",        "unreachable", "isolated",
-                                        "joining", "catching-up", "leaving"};
-    return NAMES[state];
-}
-
-static size_t tolerated(const struct nl_overview *o) {
-    size_t needed = o->voters / 2 + 1;
-    return o->health != NL_NO_QUORUM && o->voters_ok > needed ? o->voters_ok - needed : 0;
-}
-
-static uint64_t lag(const struct nl_overview *o, const Reply *reply) {
-    uint64_t commit = o->leader != NULL ? o->leader->commit : reply->commit;
-    return commit > reply->applied ? commit - reply->applied : 0;
-}
-
-// ---- JSON ------------------------------------------------------------------
-
-static json_t *number(bool known, uint64_t value) {
-    return known ? json_integer((json_int_t)value) : json_null();
-}
-
-static json_t *hash_json(const Reply *reply) {
-    char hex[2 * NL_SHA256_LEN + 1];
-    if (reply == NULL || reply->state_hash.len > NL_SHA256_LEN || reply->state_hash.len == 0) {
-        return json_null();
+void nl_overview_make(const struct nl_probes *probes, bool one_node, struct nl_overview *ret) {
+    struct nl_node_answer answers[NL_NODES_MAX] = {0};
+    size_t n = probes->count < NL_NODES_MAX ? probes->count : NL_NODES_MAX;
+    for (size_t i = 0; i < n; i++) {
+        const struct nl_probe *probe = &probes->items[i];
+        answers[i] =
+            (struct nl_node_answer){.address = probe->address,
+                                    .reply = probe->reply,
+                                    .error = probe->error.text,
+                                    .tls_next = probe->error.unverified ? probe->error.next : NULL,
+                                    .refused = probe->error.unreachable};
     }
-    nl_hex_encode(reply->state_hash.data, reply->state_hash.len, hex);
-    return json_string(hex);
+    nl_overview_judge(answers, n, one_node, ret);
 }
-
-static json_t *node_json(const struct nl_overview *o, const struct nl_node_view *node) {
-    const Reply *r = node->reply;
-    json_t *object = json_object();
-    json_object_set_new(object, "name", json_string(node->name));
-    json_object_set_new(object, "id", json_integer((json_int_t)node->id));
-    json_object_set_new(object, "address", json_string(node->address));
-    json_object_set_new(object, "role", json_string(node->role));
-    json_object_set_new(object, "state", json_string(state_name(node->state)));
-    json_object_set_new(object, "term", number(r != NULL, r != NULL ? r->term : 0));
-    json_object_set_new(object, "commit", number(r != NULL, r != NULL ? r->commit : 0));
-    json_object_set_new(object, "applied", number(r != NULL, r != NULL ? r->applied : 0));
-    json_object_set_new(object, "match_index", number(node->match_index > 0, node->match_index));
-    json_object_set_new(object, "lag", number(r != NULL, r != NULL ? lag(o, r) : 0));
-    json_object_set_new(object, "agents", number(true, r != NULL ? r->agents : 0));
-    json_object_set_new(object, "tasks", number(true, r != NULL ? r->tasks_active : 0));
-    json_object_set_new(object, "leader_id", number(r != NULL, r != NULL ? r->leader_id : 0));
-    json_object_set_new(object, "quorum", r != NULL ? json_boolean(r->quorum) : json_null());
-    json_object_set_new(object, "fsync_p99_us", number(r != NULL, r != NULL ? r->fsync_p99_us : 0));
-    json_object_set_new(object, "loop_lag_us",
-                        number(r != NULL, r != NULL ? r->loop_lag_minute_us : 0));
-    json_object_set_new(object, "loop_lag_max_us",
-                        number(r != NULL, r != NULL ? r->loop_lag_max_us : 0));
-    json_object_set_new(object, "rss_bytes", number(r != NULL, r != NULL ? r->rss_bytes : 0));
-    json_object_set_new(
-        object, "disk_free_bytes",
-        number(r != NULL && r->disk_free_min > 0, r != NULL ? r->disk_free_bytes : 0));
-    json_object_set_new(
-        object, "disk_free_min",
-        number(r != NULL && r->disk_free_min > 0, r != NULL ? r->disk_free_min : 0));
-    json_object_set_new(
-        object, "certificate_end_s",
-        number(r != NULL && r->certificate_end_s > 0, r != NULL ? r->certificate_end_s : 0));
-    json_object_set_new(
-        object, "not_serving",
-        r != NULL && *r->not_serving != '\0' ? json_string(r->not_serving) : json_null());
-    json_object_set_new(object, "uptime_ms", number(r != NULL, r != NULL ? r->uptime_ms : 0));
-    json_object_set_new(object, "boot", number(r != NULL, r != NULL ? r->boot : 0));
-    json_object_set_new(object, "last_seen_ms",
-                        number(node->last_seen_ms != UINT64_MAX, node->last_seen_ms));
-    json_object_set_new(object, "version", r != NULL ? json_string(r->version) : json_null());
-    json_object_set_new(object, "rules",
-                        number(r != NULL && r->rules > 0, r != NULL ? r->rules : 0));
-    json_object_set_new(object, "state_hash", hash_json(r));
-    json_object_set_new(object, "error",
-                        node->error != NULL ? json_string(node->error) : json_null());
-    return object;
-}
-
-json_t *nl_overview_json(const struct nl_overview *o) {
-    json_t *nodes = json_array();
-    json_t *notes = json_array();
-    for (size_t i = 0; i < o->n_nodes; i++) {
-        json_array_append_new(nodes, node_json(o, &o->nodes[i]));
-    }
-    for (size_t i = 0; i < o->n_notes; i++) {
-        json_array_append_new(notes, json_string(o->notes[i]));
-    }
-    json_t *object = json_pack(
-        "{s:s, s:s, s:s?, s:o, s:{s:I, s:I, s:I}, s:o, s:o, s:{s:s, s:b, s:I}}", "cluster",
-        o->cluster, "health", nl_health_name(o->health), "leader", o->leader_name, "term",
-        number(o->leader != NULL, o->leader != NULL ? o->leader->term : 0), "quorum", "voters",
-        (json_int_t)o->voters, "ok", (json_int_t)o->voters_ok, "tolerates",
-        (json_int_t)tolerated(o), "nodes", nodes, "notes", notes, "view", "node",
-        o->view != NULL ? o->view->name : "", "linearizable", (int)o->linearizable, "as_of_ms",
-        (json_int_t)o->now_ms);
-    if (o->view != NULL && o->view->fleet != NULL) {
-        json_t *fleet = nl_json_fleet(o->view->fleet);
-        json_object_update(object, fleet);
-        json_decref(fleet);
-    }
-    return object;
-}
-
-// ---- for people ------------------------------------------------------------
 
 static const char *color_of(enum nl_health health) {
     static const char *const COLORS[] = {"\033[32m", "\033[33m", "\033[31m", "\033[31m"};
@@ -131,8 +40,8 @@ static void print_head(const struct nl_overview *o, bool color, FILE *out) {
         fprintf(out, "  %zu needed  no leader\n", o->voters / 2 + 1);
         return;
     }
-    fprintf(out, "  tolerates %zu more failure%s  leader %s", tolerated(o),
-            tolerated(o) == 1 ? "" : "s", o->leader_name);
+    fprintf(out, "  tolerates %zu more failure%s  leader %s", nl_overview_tolerated(o),
+            nl_overview_tolerated(o) == 1 ? "" : "s", o->leader_name);
     if (o->leader != NULL) {
         fprintf(out, " (term %" PRIu64 ", for %s)", o->leader->term,
                 nl_format_age(age, o->leader->leader_since_ms));
@@ -166,7 +75,7 @@ static void add_node(const struct nl_overview *o, struct nl_table *table,
     add_known(table, known, r->commit);
     add_known(table, known, r->applied);
     add_known(table, node->match_index > 0, node->match_index);
-    add_known(table, known, known ? lag(o, r) : 0);
+    add_known(table, known, known ? nl_overview_lag(o, r) : 0);
     nl_table_add(table, "%s", nl_format_us(text, r->fsync_p99_us));
     add_known(table, known, r->agents);
     add_known(table, known, r->tasks_active);
@@ -242,6 +151,11 @@ void nl_overview_print(const struct nl_overview *o, bool color, FILE *out) {
     nl_table_print(&table, out);
     nl_table_close(&table);
     print_fleet(o, out);
+    if (nl_overview_web_url(o) != NULL) {
+        fputs("WEB UI ", out);
+        nl_print_escaped(out, nl_overview_web_url(o), 0);
+        fputs("/\n", out);
+    }
     for (size_t i = 0; i < o->n_notes; i++) {
         fprintf(out, "! %s\n", o->notes[i]);
     }

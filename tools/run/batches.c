@@ -9,11 +9,10 @@
 #include "common/base/text.h"
 #include "common/config/value.h"
 #include "common/proto/messages.h"
+#include "common/proto/rerun.h"
 #include "common/proto/runs.h"
 #include "common/selector/selector.h"
 #include "common/term/escape.h"
-
-#define PERCENT 0x80000000u
 
 bool nl_run_has_batches(const struct nl_run_options *o) {
     return o->batch != NULL || o->pause != NULL || o->stop_after != NULL || o->check != NULL ||
@@ -36,7 +35,7 @@ static bool read_count(const char *text, size_t len, uint32_t *ret) {
     if (nl_parse_u64(digits, &value) != NL_OK || value == 0 || value > (percent ? 100 : 1000000)) {
         return false;
     }
-    *ret = (uint32_t)value | (percent ? PERCENT : 0);
+    *ret = (uint32_t)value | (percent ? NL_RUN_PERCENT : 0);
     return true;
 }
 
@@ -66,29 +65,6 @@ static int read_pause(const struct nl_cli *cli, const char *text, Nodelink__V1__
         return NL_EXIT_OK;
     }
     return nl_cli_usage(cli, "--pause %s: expected a duration such as 5m, or 'ask'", text);
-}
-
-static void inherit(const Nodelink__V1__RunPlan *old, struct nl_run_batches *ret) {
-    Nodelink__V1__RunPlan *plan = &ret->plan;
-    plan->batches = old->batches;
-    plan->n_batches = old->n_batches;
-    plan->parallel = old->parallel;
-    plan->failures_max = old->failures_max;
-    plan->pause_ms = old->pause_ms;
-    plan->ask = old->ask;
-    plan->verify_ms = old->verify_ms;
-    plan->reboot = old->reboot;
-    plan->reboot_ms = old->reboot_ms;
-    if (old->check != NULL) {
-        ret->check = *old->check;
-        ret->check.traceparent = nl_message_text(NULL);
-        plan->check = &ret->check;
-    }
-    if (old->verify != NULL) {
-        ret->verify = *old->verify;
-        ret->verify.traceparent = nl_message_text(NULL);
-        plan->verify = &ret->verify;
-    }
 }
 
 // An empty command removes the one of a run that is retried.
@@ -176,7 +152,7 @@ int nl_run_read_batches(const struct nl_cli *cli, const struct nl_run_plan *of,
     nodelink__v1__task_spec__init(&ret->check);
     nodelink__v1__task_spec__init(&ret->verify);
     if (of->retried != NULL) {
-        inherit(of->retried->plan, ret);
+        nl_run_inherit_rollout(of->retried->plan, plan, &ret->check, &ret->verify);
     }
     if ((o->batch != NULL && read_sizes(cli, o->batch, ret) != NL_EXIT_OK) ||
         (o->pause != NULL && read_pause(cli, o->pause, plan) != NL_EXIT_OK)) {
@@ -215,7 +191,7 @@ void nl_run_print_field(FILE *out, const char *name, const char *text) {
 static void print_counts(FILE *out, const char *name, const uint32_t *counts, size_t n) {
     for (size_t i = 0; i < n; i++) {
         fprintf(out, "%-*s%" PRIu32 "%s%s", i == 0 ? 14 : 0, i == 0 ? name : ",",
-                counts[i] & ~PERCENT, (counts[i] & PERCENT) != 0 ? "%" : "",
+                counts[i] & ~NL_RUN_PERCENT, (counts[i] & NL_RUN_PERCENT) != 0 ? "%" : "",
                 i + 1 == n ? "\n" : "");
     }
 }

@@ -148,10 +148,6 @@ static int read_retry(struct nl_cli *cli, struct nl_run_plan *plan,
 
 // ---- where -------------------------------------------------------------------
 
-static bool is_retried(const struct nl_run_options *o, uint8_t mark) {
-    return mark != MARK(SUCCEEDED) && (mark != MARK(LOST) || o->retry_unknown);
-}
-
 // No host is known to have failed.
 static int nothing_to_retry(const struct nl_cli *cli, const Run *run, uint32_t unknown) {
     if (unknown > 0) {
@@ -198,7 +194,7 @@ static int retry(struct nl_cli *cli, struct nl_run_plan *plan) {
         return nl_cli_usage(cli, "out of memory");
     }
     for (size_t i = 0; i < run->plan->n_agents; i++) {
-        if (is_retried(plan->options, run->marks.data[i])) {
+        if (nl_run_retry_includes(run->marks.data[i], plan->options->retry_unknown)) {
             chosen.ids[chosen.n++] = run->plan->agents[i];
         }
     }
@@ -236,14 +232,9 @@ int nl_run_retry(struct nl_cli *cli, struct nl_run_plan *plan, const struct nl_o
         return NL_EXIT_CLUSTER;
     }
     char **env = calloc(run->plan->spec->n_env + o->env.count + 1, sizeof *env);
-    if (run->finished_ms == 0) {
-        rc = nl_cli_usage(cli, "run %s is still active; wait for it, or use nodelink run cancel",
-                          run->id);
-    } else if (strcmp(run->plan->spec->builtin, "send") == 0) {
-        rc = nl_cli_usage(cli,
-                          "run %s fetched files to a client, so the cluster cannot retry it; run "
-                          "nodelink cp again",
-                          run->id);
+    const char *problem = nl_run_retry_problem(run);
+    if (problem != NULL) {
+        rc = nl_cli_usage(cli, "run %s %s", run->id, problem);
     } else if (env == NULL) {
         rc = nl_cli_usage(cli, "out of memory");
     } else {

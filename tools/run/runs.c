@@ -74,15 +74,6 @@ int nl_runs_each(struct nl_cli *cli, struct nl_client *client, const char *sched
     return NL_EXIT_OK;
 }
 
-bool nl_run_is_since(const Run *run, uint64_t since_ms) {
-    return run->finished_ms == 0 || run->finished_ms >= since_ms;
-}
-
-bool nl_run_has_failed(const Run *run) {
-    return nl_run_failed(run) > 0 || run->state == STATE(STOPPED) ||
-           strcmp(nl_run_state_name(run), "failed") == 0;
-}
-
 static bool is_in_state(const Run *run, const char *state) {
     if (strcmp(state, "failed") == 0) {
         return nl_run_has_failed(run);

@@ -14,10 +14,6 @@ const Nodelink__V1__Run *nl_run_get(struct nl_cli *cli, const char *id,
 // Returns an exit code; failures are reported.
 int nl_runs_each(struct nl_cli *cli, struct nl_client *client, const char *schedule,
                  bool (*each)(void *user, const Nodelink__V1__Run *run), void *user);
-// It is still active, or it ended at this time or later.
-bool nl_run_is_since(const Nodelink__V1__Run *run, uint64_t since_ms);
-// It was stopped, or did not succeed on some host for another reason than its own cancellation.
-bool nl_run_has_failed(const Nodelink__V1__Run *run);
 
 // Calls `each` once for the hosts that have the same mark and note.
 typedef void (*nl_run_hosts_cb)(void *user, Nodelink__V1__RunMark mark, const char *note,

@@ -1,21 +1,26 @@
-#include "tools/cluster/overview.h"
+#include "common/health/overview.h"
 
 #include <inttypes.h>
 #include <stdarg.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
 
 #include "common/base/crypto.h"
 #include "common/base/text.h"
+#include "common/json/view.h"
 #include "common/proto/names.h"
 #include "common/term/escape.h"
-#include "tools/core/cli.h"
-#include "tools/core/format.h"
 
 enum { HEARD_LATELY_MS = 2000 };
 
 typedef Nodelink__V1__GetStatusReply Reply;
+
+struct answers {
+    const struct nl_node_answer *items;
+    size_t count;
+};
 
 const char *nl_health_name(enum nl_health health) {
     static const char *const NAMES[] = {"healthy", "degraded", "no-quorum", "unreachable"};
@@ -39,6 +44,15 @@ static void note(struct nl_overview *o, const char *fmt, ...) {
     nl_text_utf8_mend(o->notes[o->n_notes++]);  // it may have been cut
 }
 
+static const char *format_age(char out[32], uint64_t ms) {
+    if (ms == UINT64_MAX) {
+        snprintf(out, 32, "-");
+    } else {
+        nl_text_duration(out, ms);
+    }
+    return out;
+}
+
 // ---- who leads, whose view counts ------------------------------------------
 
 static bool leads(const Reply *reply) {
@@ -46,7 +60,7 @@ static bool leads(const Reply *reply) {
 }
 
 // The leader: of the nodes that say they lead and have a quorum, the one of the newest term.
-static const Reply *find_leader(const struct nl_probes *probes) {
+static const Reply *find_leader(const struct answers *probes) {
     const Reply *leader = NULL;
     for (size_t i = 0; i < probes->count; i++) {
         const Reply *reply = probes->items[i].reply;
@@ -59,7 +73,7 @@ static const Reply *find_leader(const struct nl_probes *probes) {
 }
 
 // Of those that are in touch with a leader, if any is.
-static const Reply *find_most_applied(const struct nl_probes *probes) {
+static const Reply *find_most_applied(const struct answers *probes) {
     const Reply *best = NULL;
     for (size_t i = 0; i < probes->count; i++) {
         const Reply *reply = probes->items[i].reply;
@@ -85,6 +99,7 @@ static struct nl_node_view *node_by_id(struct nl_overview *o, uint64_t id) {
     struct nl_node_view *node = &o->nodes[o->n_nodes++];
     *node =
         (struct nl_node_view){.id = id, .name = "?", .address = "", .role = NL_MEMBER_ROLE_VOTER};
+    node->http_url = "";
     node->last_seen_ms = UINT64_MAX;
     node->voter = true;
     return node;
@@ -100,6 +115,7 @@ static void add_members(struct nl_overview *o, const Reply *from) {
         }
         node->name = *member->name != '\0' ? member->name : "?";
         node->address = member->grpc_address;
+        node->http_url = member->http_url;
         node->role = *member->role != '\0' ? member->role : NL_MEMBER_ROLE_VOTER;
         node->voter = strcmp(node->role, NL_MEMBER_ROLE_VOTER) == 0;
         node->last_seen_ms = member->last_seen_ms;
@@ -129,6 +145,8 @@ static void add_answer(struct nl_overview *o, const Reply *reply) {
     node->name = *reply->name != '\0' ? reply->name : node->name;
     node->address = *reply->grpc_address != '\0' ? reply->grpc_address : node->address;
     node->role = *reply->role != '\0' ? reply->role : node->role;
+    const Nodelink__V1__Member *self = member_of(reply, reply->node_id);
+    node->http_url = self != NULL ? self->http_url : node->http_url;
     node->reply = reply;
     node->state = NL_NODE_OK;
 }
@@ -158,16 +176,16 @@ static bool is_quorum_there(const struct nl_overview *o) {
 // No answer. A refused connection says that nothing runs there; silence alone may be our own
 // network, so the others' word counts, if there are any who would know. Where TLS fails, something
 // runs.
-static void add_silence(struct nl_overview *o, const struct nl_probe *probe) {
+static void add_silence(struct nl_overview *o, const struct nl_node_answer *probe) {
     for (size_t i = 0; i < o->n_nodes; i++) {
         struct nl_node_view *node = &o->nodes[i];
         if (node->reply != NULL || strcmp(node->address, probe->address) != 0) {
             continue;
         }
         node->heard = is_heard(o, node->id);
-        node->error = probe->error.text;
-        node->next = probe->error.unverified ? probe->error.next : NULL;
-        node->silent = !probe->error.unreachable;
+        node->error = probe->error;
+        node->next = probe->tls_next;
+        node->silent = !probe->refused;
         bool unclear = node->silent && (node->heard || !is_quorum_there(o));
         node->state = unclear || node->next != NULL ? NL_NODE_UNREACHABLE : NL_NODE_DOWN;
     }
@@ -178,7 +196,7 @@ static int by_id(const void *a, const void *b) {
     return (x->id > y->id) - (x->id < y->id);
 }
 
-static void gather_nodes(struct nl_overview *o, const struct nl_probes *probes) {
+static void gather_nodes(struct nl_overview *o, const struct answers *probes) {
     add_members(o, o->view);
     // A leader knows all; others may still name one that was removed.
     for (size_t i = 0; i < probes->count && o->leader == NULL; i++) {
@@ -342,7 +360,7 @@ static void note_isolated(struct nl_overview *o, const struct nl_node_view *node
     } else if (!node->reply->quorum) {
         note(o, "%s responds but cannot reach a quorum. Next: %s", node->name, next);
     } else {
-        nl_format_age(age, node->last_seen_ms);
+        format_age(age, node->last_seen_ms);
         note(o, "%s responds here, but the leader %s last heard from it %s%s. Next: %s", node->name,
              o->leader_name, node->last_seen_ms != UINT64_MAX ? age : "never",
              node->last_seen_ms != UINT64_MAX ? " ago" : "", next);
@@ -359,7 +377,7 @@ static bool note_unreached(struct nl_overview *o, const struct nl_node_view *fro
             note(o,
                  "%s has had no gRPC response from %s for %s, so it cannot read the output of that "
                  "node's agents. Next: check the network from %s to %s",
-                 from->name, to->name, nl_format_age(age, member->unreached_ms), from->name,
+                 from->name, to->name, format_age(age, member->unreached_ms), from->name,
                  to->address);
             return true;
         }
@@ -411,7 +429,7 @@ static void note_certificates(struct nl_overview *o) {
 
 static void note_node(struct nl_overview *o, const struct nl_node_view *node) {
     char age[32];
-    nl_format_age(age, node->last_seen_ms);
+    format_age(age, node->last_seen_ms);
     bool aged = node->last_seen_ms != UINT64_MAX && node->last_seen_ms > 0;
     switch (node->state) {
         case NL_NODE_DOWN:
@@ -576,7 +594,34 @@ void nl_overview_read_failed(struct nl_overview *o, const char *why) {
          o->leader_name != NULL ? o->leader_name : o->view->name, why);
 }
 
-void nl_overview_make(const struct nl_probes *probes, bool one_node, struct nl_overview *ret) {
+size_t nl_overview_tolerated(const struct nl_overview *o) {
+    size_t needed = o->voters / 2 + 1;
+    return o->health != NL_NO_QUORUM && o->voters_ok > needed ? o->voters_ok - needed : 0;
+}
+
+uint64_t nl_overview_lag(const struct nl_overview *o, const Reply *reply) {
+    uint64_t commit = o->leader != NULL ? o->leader->commit : reply->commit;
+    return commit > reply->applied ? commit - reply->applied : 0;
+}
+
+const char *nl_overview_web_url(const struct nl_overview *o) {
+    const char *fallback = NULL;
+    for (size_t i = 0; i < o->n_nodes; i++) {
+        const struct nl_node_view *node = &o->nodes[i];
+        if (node->reply == NULL || node->http_url[0] == '\0') {
+            continue;
+        }
+        if (node->state == NL_NODE_OK) {
+            return node->http_url;
+        }
+        fallback = fallback != NULL ? fallback : node->http_url;
+    }
+    return fallback;
+}
+
+void nl_overview_judge(const struct nl_node_answer *answers, size_t n, bool one_node,
+                       struct nl_overview *ret) {
+    const struct answers *probes = &(struct answers){answers, n};
     struct nl_overview *o = ret;
     *o = (struct nl_overview){.health = NL_UNREACHABLE, .cluster = ""};
     o->leader = find_leader(probes);
@@ -603,6 +648,8 @@ void nl_overview_make(const struct nl_probes *probes, bool one_node, struct nl_o
     note_quorum(o);
     o->n_node_notes = o->n_notes;
     note_certificates(o);  // nothing has to wait for that
+    o->fleet_notes_begin = o->n_notes;
     note_fleet(o);
+    o->fleet_notes_end = o->n_notes;
     note_shared(o);
 }

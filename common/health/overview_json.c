@@ -1,0 +1,101 @@
+// An overview as JSON, for `nodelink status` and GET /v1/status.
+#include "common/base/crypto.h"
+#include "common/health/overview.h"
+#include "common/json/view.h"
+
+typedef Nodelink__V1__GetStatusReply Reply;
+
+static const char *state_name(enum nl_node_state state) {
+    static const char *const NAMES[] = {"ok",      "down",        "unreachable", "isolated",
+                                        "joining", "catching-up", "leaving"};
+    return NAMES[state];
+}
+
+static json_t *number(bool known, uint64_t value) {
+    return known ? json_integer((json_int_t)value) : json_null();
+}
+
+static json_t *hash_json(const Reply *reply) {
+    char hex[2 * NL_SHA256_LEN + 1];
+    if (reply == NULL || reply->state_hash.len > NL_SHA256_LEN || reply->state_hash.len == 0) {
+        return json_null();
+    }
+    nl_hex_encode(reply->state_hash.data, reply->state_hash.len, hex);
+    return json_string(hex);
+}
+
+static json_t *node_json(const struct nl_overview *o, const struct nl_node_view *node) {
+    const Reply *r = node->reply;
+    json_t *object = json_object();
+    json_object_set_new(object, "name", json_string(node->name));
+    json_object_set_new(object, "id", json_integer((json_int_t)node->id));
+    json_object_set_new(object, "address", json_string(node->address));
+    json_object_set_new(object, "http_url", json_string(node->http_url));
+    json_object_set_new(object, "role", json_string(node->role));
+    json_object_set_new(object, "state", json_string(state_name(node->state)));
+    json_object_set_new(object, "term", number(r != NULL, r != NULL ? r->term : 0));
+    json_object_set_new(object, "commit", number(r != NULL, r != NULL ? r->commit : 0));
+    json_object_set_new(object, "applied", number(r != NULL, r != NULL ? r->applied : 0));
+    json_object_set_new(object, "match_index", number(node->match_index > 0, node->match_index));
+    json_object_set_new(object, "lag", number(r != NULL, r != NULL ? nl_overview_lag(o, r) : 0));
+    json_object_set_new(object, "agents", number(true, r != NULL ? r->agents : 0));
+    json_object_set_new(object, "tasks", number(true, r != NULL ? r->tasks_active : 0));
+    json_object_set_new(object, "leader_id", number(r != NULL, r != NULL ? r->leader_id : 0));
+    json_object_set_new(object, "quorum", r != NULL ? json_boolean(r->quorum) : json_null());
+    json_object_set_new(object, "fsync_p99_us", number(r != NULL, r != NULL ? r->fsync_p99_us : 0));
+    json_object_set_new(object, "loop_lag_us",
+                        number(r != NULL, r != NULL ? r->loop_lag_minute_us : 0));
+    json_object_set_new(object, "loop_lag_max_us",
+                        number(r != NULL, r != NULL ? r->loop_lag_max_us : 0));
+    json_object_set_new(object, "rss_bytes", number(r != NULL, r != NULL ? r->rss_bytes : 0));
+    json_object_set_new(
+        object, "disk_free_bytes",
+        number(r != NULL && r->disk_free_min > 0, r != NULL ? r->disk_free_bytes : 0));
+    json_object_set_new(
+        object, "disk_free_min",
+        number(r != NULL && r->disk_free_min > 0, r != NULL ? r->disk_free_min : 0));
+    json_object_set_new(
+        object, "certificate_end_s",
+        number(r != NULL && r->certificate_end_s > 0, r != NULL ? r->certificate_end_s : 0));
+    json_object_set_new(
+        object, "not_serving",
+        r != NULL && *r->not_serving != '\0' ? json_string(r->not_serving) : json_null());
+    json_object_set_new(object, "uptime_ms", number(r != NULL, r != NULL ? r->uptime_ms : 0));
+    json_object_set_new(object, "boot", number(r != NULL, r != NULL ? r->boot : 0));
+    json_object_set_new(object, "last_seen_ms",
+                        number(node->last_seen_ms != UINT64_MAX, node->last_seen_ms));
+    json_object_set_new(object, "version", r != NULL ? json_string(r->version) : json_null());
+    json_object_set_new(object, "rules",
+                        number(r != NULL && r->rules > 0, r != NULL ? r->rules : 0));
+    json_object_set_new(object, "state_hash", hash_json(r));
+    json_object_set_new(object, "error",
+                        node->error != NULL ? json_string(node->error) : json_null());
+    return object;
+}
+
+json_t *nl_overview_json(const struct nl_overview *o) {
+    json_t *nodes = json_array();
+    json_t *notes = json_array();
+    for (size_t i = 0; i < o->n_nodes; i++) {
+        json_array_append_new(nodes, node_json(o, &o->nodes[i]));
+    }
+    for (size_t i = 0; i < o->n_notes; i++) {
+        json_array_append_new(notes, json_string(o->notes[i]));
+    }
+    json_t *object = json_pack(
+        "{s:s, s:s, s:s?, s:o, s:{s:I, s:I, s:I}, s:o, s:o, s:{s:s, s:b, s:I}}", "cluster",
+        o->cluster, "health", nl_health_name(o->health), "leader", o->leader_name, "term",
+        number(o->leader != NULL, o->leader != NULL ? o->leader->term : 0), "quorum", "voters",
+        (json_int_t)o->voters, "ok", (json_int_t)o->voters_ok, "tolerates",
+        (json_int_t)nl_overview_tolerated(o), "nodes", nodes, "notes", notes, "view", "node",
+        o->view != NULL ? o->view->name : "", "linearizable", (int)o->linearizable, "as_of_ms",
+        (json_int_t)o->now_ms);
+    const char *url = nl_overview_web_url(o);
+    json_object_set_new(object, "web_url", url != NULL ? json_string(url) : json_null());
+    if (o->view != NULL && o->view->fleet != NULL) {
+        json_t *fleet = nl_json_fleet(o->view->fleet);
+        json_object_update(object, fleet);
+        json_decref(fleet);
+    }
+    return object;
+}

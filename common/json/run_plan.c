@@ -1,0 +1,62 @@
+// What a run does, for people who are about to start it or want to know how it ran.
+#include <string.h>
+
+#include "common/json/view.h"
+#include "common/proto/runs.h"
+
+typedef Nodelink__V1__RunPlan Plan;
+typedef Nodelink__V1__TaskSpec Spec;
+
+// The values of environment variables may be confidential.
+static json_t *variable_names(const Spec *spec) {
+    json_t *names = json_array();
+    for (size_t i = 0; i < spec->n_env; i++) {
+        json_array_append_new(names, json_stringn(spec->env[i], strcspn(spec->env[i], "=")));
+    }
+    return names;
+}
+
+static json_t *secret_names(const Spec *spec) {
+    json_t *names = json_array();
+    for (size_t i = 0; spec->secrets != NULL && i < spec->secrets->n_names; i++) {
+        json_array_append_new(names, json_string(spec->secrets->names[i]));
+    }
+    return names;
+}
+
+static json_t *command_json(const Spec *spec) {
+    return json_pack("{s:s, s:s, s:s, s:s, s:o, s:o, s:I, s:I, s:I, s:b}", "cmd", spec->cmd, "job",
+                     spec->job, "as_user", spec->as_user, "working_dir", spec->working_dir, "env",
+                     variable_names(spec), "secrets", secret_names(spec), "timeout_ms",
+                     (json_int_t)spec->timeout_ms, "attempts",
+                     (json_int_t)(spec->attempts > 1 ? spec->attempts : 1), "wait_for_agent_ms",
+                     (json_int_t)spec->wait_for_agent_ms, "private", (int)spec->private_output);
+}
+
+static json_t *batch_sizes(const Plan *plan) {
+    json_t *sizes = json_array();
+    for (size_t i = 0; i < plan->n_batches; i++) {
+        json_array_append_new(sizes,
+                              json_integer(nl_run_agents_in(plan->batches[i], plan->n_agents)));
+    }
+    return sizes;
+}
+
+json_t *nl_json_run_plan(const Plan *plan) {
+    json_t *object = command_json(plan->spec);
+    json_t *check = plan->check == NULL ? json_null()
+                                        : json_pack("{s:s, s:s}", "cmd", plan->check->cmd, "agent",
+                                                    plan->check->agent_id);
+    json_t *verify = plan->verify == NULL
+                         ? json_null()
+                         : json_pack("{s:s, s:I}", "cmd", plan->verify->cmd, "within_ms",
+                                     (json_int_t)nl_run_verify_ms(plan));
+    json_object_update_new(
+        object, json_pack("{s:o, s:I, s:I, s:I, s:b, s:o, s:o, s:I}", "batch_sizes",
+                          batch_sizes(plan), "parallel", (json_int_t)plan->parallel, "stop_after",
+                          (json_int_t)nl_run_agents_in(plan->failures_max, plan->n_agents),
+                          "pause_ms", (json_int_t)plan->pause_ms, "ask", (int)plan->ask, "check",
+                          check, "verify", verify, "reboot_within_ms",
+                          (json_int_t)(plan->reboot ? nl_run_reboot_ms(plan) : 0)));
+    return object;
+}

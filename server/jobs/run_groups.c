@@ -1,0 +1,232 @@
+#include "server/jobs/run_groups.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/json/view.h"
+#include "common/proto/messages.h"
+#include "common/proto/runs.h"
+
+#define MARK(name) NODELINK__V1__RUN_MARK__RUN_##name
+#define COMPARE(a, b) (((a) > (b)) - ((a) < (b)))
+
+enum {
+    GROUPS_MAX = 20,  // for each state; the remaining hosts of that state form one more group
+    HOSTS_MAX = 20,   // named in a group
+};
+
+enum output {
+    OUTPUT_NONE,
+    OUTPUT_SAME,
+    OUTPUT_RUNNING,
+    OUTPUT_PRIVATE,
+    OUTPUT_PRUNED,
+    OUTPUT_UNKNOWN,
+    OUTPUT_MIXED,
+};
+static const char *const OUTPUT_NAMES[] = {"none",   "same",    "running", "private",
+                                           "pruned", "unknown", "mixed"};
+
+struct host {
+    size_t place;
+    uint8_t mark, detail;
+    enum output output;
+    const struct nl_task *task;  // or NULL
+};
+
+struct group {
+    const struct host *hosts;
+    size_t n;
+};
+
+// ---- hosts -------------------------------------------------------------------
+
+static const struct nl_task *task_of(const struct nl_state *state, const struct nl_who *who,
+                                     const Nodelink__V1__Run *run, size_t i) {
+    const char *agent = run->plan->agents[i];
+    Nodelink__V1__RunDetail detail = nl_run_host_detail(run, i);
+    bool keyed = run->plan->task_key[0] != '\0';
+    char id[NL_RUN_TASK_ID_SIZE];
+    if (run->marks.data[i] == MARK(WAITING) ||
+        detail == NODELINK__V1__RUN_DETAIL__RUN_DETAIL_ID_TAKEN) {
+        return NULL;
+    }
+    if (keyed) {
+        nl_keyed_task_id(run->plan->task_key, agent, id);
+    } else {
+        nl_run_host_task_id(run->id, (uint32_t)i + 1, detail, id);
+    }
+    const struct nl_task *task = nl_state_task(state, id);
+    bool ours = task != NULL && (keyed || strcmp(task->spec->run, run->id) == 0);
+    return ours && nl_access_shows(state, who, agent, task) ? task : NULL;
+}
+
+static enum output output_of(uint8_t mark, const struct nl_task *task) {
+    if (mark == MARK(WAITING) || mark == MARK(UNREACHED) || mark == MARK(SKIPPED)) {
+        return OUTPUT_NONE;
+    }
+    if (task != NULL && task->spec->private_output) {
+        return OUTPUT_PRIVATE;
+    }
+    if (mark == MARK(BEGUN)) {
+        return OUTPUT_RUNNING;
+    }
+    if (task == NULL) {
+        return OUTPUT_PRUNED;
+    }
+    if (task->result == NULL || mark == MARK(LOST)) {
+        return task->dispatched_ms == 0 && task->earlier == NULL ? OUTPUT_NONE : OUTPUT_UNKNOWN;
+    }
+    return task->result->stdout_bytes + task->result->stderr_bytes > 0 ? OUTPUT_SAME : OUTPUT_NONE;
+}
+
+// The result and the reason count only when the host is finished.
+static const Nodelink__V1__TaskResult *result_of(const struct host *host) {
+    return host->task != NULL && host->mark != MARK(BEGUN) ? host->task->result : NULL;
+}
+
+static const char *reason_of(const struct host *host) {
+    return nl_message_text(host->task != NULL && host->mark != MARK(BEGUN) ? host->task->reason
+                                                                           : NULL);
+}
+
+static int compare_bytes(const ProtobufCBinaryData *a, const ProtobufCBinaryData *b) {
+    return a->len != b->len || a->len == 0 ? COMPARE(a->len, b->len)
+                                           : memcmp(a->data, b->data, a->len);
+}
+
+static int compare_results(const struct host *x, const struct host *y) {
+    const Nodelink__V1__TaskResult *a = result_of(x), *b = result_of(y);
+    if (a == NULL || b == NULL) {
+        return COMPARE(a != NULL, b != NULL);
+    }
+    int order = COMPARE(a->exit_code, b->exit_code);
+    order = order != 0 ? order : COMPARE(a->signal, b->signal);
+    if (order == 0 && x->output == OUTPUT_SAME) {
+        order = compare_bytes(&a->stdout_sha256, &b->stdout_sha256);
+        order = order != 0 ? order : compare_bytes(&a->stderr_sha256, &b->stderr_sha256);
+    }
+    return order;
+}
+
+// 0: the hosts belong to the same group.
+static int compare_hosts(const struct host *a, const struct host *b) {
+    int order = COMPARE(a->mark, b->mark);
+    order = order != 0 ? order : COMPARE(a->detail, b->detail);
+    order = order != 0 ? order : COMPARE(a->output, b->output);
+    order = order != 0 ? order : compare_results(a, b);
+    return order != 0 ? order : strcmp(reason_of(a), reason_of(b));
+}
+
+static int by_group_and_place(const void *left, const void *right) {
+    const struct host *a = left, *b = right;
+    int order = compare_hosts(a, b);
+    return order != 0 ? order : COMPARE(a->place, b->place);
+}
+
+// ---- groups ------------------------------------------------------------------
+
+static int by_state_and_size(const void *left, const void *right) {
+    const struct group *a = left, *b = right;
+    int order = COMPARE(a->hosts->mark, b->hosts->mark);
+    order = order != 0 ? order : COMPARE(b->n, a->n);
+    return order != 0 ? order : COMPARE(a->hosts->place, b->hosts->place);
+}
+
+// The task to read the output from. A connected agent may have more of it than the cluster.
+static const char *sample_of(const struct nl_state *state, const struct group *group) {
+    for (size_t i = 0; i < group->n; i++) {
+        const struct nl_task *task = group->hosts[i].task;
+        const struct nl_agent *agent = nl_state_agent(state, task->spec->agent_id);
+        if (agent != NULL && agent->connection == NL_AGENT_CONNECTED) {
+            return task->id;
+        }
+    }
+    return group->hosts->task->id;
+}
+
+static void add_hosts(json_t *list, const Nodelink__V1__Run *run, const struct group *group) {
+    for (size_t i = 0; i < group->n && json_array_size(list) < HOSTS_MAX; i++) {
+        const struct host *host = &group->hosts[i];
+        json_array_append_new(
+            list, json_pack("{s:s, s:s?}", "agent", run->plan->agents[host->place], "task",
+                            host->task != NULL ? host->task->id : NULL));
+    }
+}
+
+// Describes `n` groups of the same state as one.
+static json_t *groups_json(const struct nl_state *state, const Nodelink__V1__Run *run,
+                           const struct group *groups, size_t n) {
+    const struct host *first = groups->hosts;
+    const Nodelink__V1__TaskResult *result = n == 1 ? result_of(first) : NULL;
+    enum output output = n == 1 ? first->output : OUTPUT_MIXED;
+    json_t *hosts = json_array();
+    size_t count = 0;
+    for (size_t i = 0; i < n; i++) {
+        add_hosts(hosts, run, &groups[i]);
+        count += groups[i].n;
+    }
+    return json_pack(
+        "{s:s, s:I, s:o, s:s, s:s, s:o, s:o, s:s, s:s?}", "state",
+        first->mark < NL_RUN_MARK_NAMES ? nl_run_mark_names[first->mark] : "?", "count",
+        (json_int_t)count, "hosts", hosts, "note",
+        n == 1 ? nl_run_host_note(run, first->place) : "", "reason", n == 1 ? reason_of(first) : "",
+        "exit_code",
+        nl_result_has_exit_code(result) ? json_integer(result->exit_code) : json_null(), "signal",
+        result != NULL && result->signal != 0 ? json_integer(result->signal) : json_null(),
+        "output", OUTPUT_NAMES[output], "task",
+        output == OUTPUT_SAME ? sample_of(state, groups) : NULL);
+}
+
+static size_t make_groups(struct host *hosts, size_t n, struct group *groups) {
+    size_t count = 0;
+    qsort(hosts, n, sizeof *hosts, by_group_and_place);
+    for (size_t i = 0; i < n; i++) {
+        if (i == 0 || compare_hosts(&hosts[i - 1], &hosts[i]) != 0) {
+            groups[count++].hosts = &hosts[i];
+        }
+        groups[count - 1].n++;
+    }
+    qsort(groups, count, sizeof *groups, by_state_and_size);
+    return count;
+}
+
+static json_t *list_groups(const struct nl_state *state, const Nodelink__V1__Run *run,
+                           const struct group *groups, size_t count) {
+    json_t *list = json_array();
+    for (size_t begin = 0, end = 0; begin < count; begin = end) {
+        while (end < count && groups[end].hosts->mark == groups[begin].hosts->mark) {
+            end++;
+        }
+        size_t rest = end - begin > GROUPS_MAX ? begin + GROUPS_MAX : end;
+        for (size_t i = begin; i < rest; i++) {
+            json_array_append_new(list, groups_json(state, run, &groups[i], 1));
+        }
+        if (rest < end) {
+            json_array_append_new(list, groups_json(state, run, &groups[rest], end - rest));
+        }
+    }
+    return list;
+}
+
+json_t *nl_run_groups(const struct nl_state *state, const struct nl_who *who,
+                      const Nodelink__V1__Run *run) {
+    size_t n = run->plan->n_agents < run->marks.len ? run->plan->n_agents : run->marks.len;
+    struct host *hosts = calloc(n + 1, sizeof *hosts);
+    struct group *groups = calloc(n + 1, sizeof *groups);
+    json_t *list = NULL;
+    if (hosts != NULL && groups != NULL) {
+        for (size_t i = 0; i < n; i++) {
+            const struct nl_task *task = task_of(state, who, run, i);
+            hosts[i] = (struct host){.place = i,
+                                     .mark = run->marks.data[i],
+                                     .detail = (uint8_t)nl_run_host_detail(run, i),
+                                     .output = output_of(run->marks.data[i], task),
+                                     .task = task};
+        }
+        list = list_groups(state, run, groups, make_groups(hosts, n, groups));
+    }
+    free(hosts);
+    free(groups);
+    return list;
+}

@@ -1,0 +1,17 @@
+// Groups the hosts of a run by result and output, so that a client reads each output only once.
+// Loop thread.
+#ifndef NODELINK_SERVER_JOBS_RUN_GROUPS_H
+#define NODELINK_SERVER_JOBS_RUN_GROUPS_H
+
+#include <jansson.h>
+#include <nodelink/v1/control.pb-c.h>
+
+#include "cluster/state/state.h"
+#include "server/auth/rbac.h"
+
+// The `groups` of GET /v1/runs/{id}/results. Its size does not depend on the number of hosts. Tasks
+// that `who` may not see are treated as pruned. NULL: no memory.
+json_t *nl_run_groups(const struct nl_state *state, const struct nl_who *who,
+                      const Nodelink__V1__Run *run);
+
+#endif

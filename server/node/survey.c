@@ -1,0 +1,213 @@
+#include "server/node/survey.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "cluster/cluster.h"
+#include "common/base/clock.h"
+#include "common/base/err.h"
+#include "common/base/text.h"
+#include "common/proto/messages.h"
+#include "common/proto/names.h"
+#include "common/rpc/rpc.h"
+
+enum {
+    TIMEOUT_MS = 1500,  // the default of `nodelink status`
+    HEARD_LATELY_MS = 2000,
+    ERROR_SIZE = 400,
+    PEER_SIZE = 128,
+};
+
+typedef Nodelink__V1__GetStatusReply Reply;
+
+struct survey;
+
+struct question {
+    struct survey *survey;
+    uint64_t node_id;
+    ProtobufCMessage *reply;  // owned
+    char error[ERROR_SIZE];
+};
+
+struct survey {
+    struct nl_server *server;
+    nl_node_survey_done done;
+    void *user;
+    char *bearer;  // owned
+    char peer[PEER_SIZE];
+    struct nl_rpc_metadata metadata[2];
+    struct question questions[NL_NODES_MAX];  // the first one is this node's
+    struct nl_node_answer answers[NL_NODES_MAX];
+    size_t n, waiting;
+    struct nl_rpc_call *local_read;  // a reference, or NULL
+    struct nl_overview overview;
+};
+
+static void survey_free(struct survey *s) {
+    for (size_t i = 0; i < s->n; i++) {
+        nl_rpc_message_free(s->questions[i].reply);
+    }
+    if (s->local_read != NULL) {
+        nl_rpc_call_unref(s->local_read);
+    }
+    if (s->bearer != NULL) {
+        explicit_bzero(s->bearer, strlen(s->bearer));
+    }
+    free(s->bearer);
+    free(s);
+}
+
+static void finish(struct survey *s) {
+    s->overview.now_ms = nl_clock_wall_ms();
+    s->done(s->user, &s->overview);
+    survey_free(s);
+}
+
+// NULL while this node is stopping.
+static struct nl_rpc_channel *channel_to(const struct survey *s, uint64_t node_id) {
+    struct nl_cluster *cluster = s->server->cluster;
+    return cluster != NULL ? nl_cluster_peer_channel(cluster, node_id) : NULL;
+}
+
+static int ask_peer(struct survey *s, uint64_t node_id, const char *method,
+                    const ProtobufCMessage *request, bool wait, nl_rpc_unary_cb done, void *user) {
+    struct nl_rpc_channel *channel = channel_to(s, node_id);
+    const struct nl_rpc_call_options options = {
+        .metadata = s->metadata, .timeout_ms = TIMEOUT_MS, .wait_for_ready = wait};
+    return channel == NULL ? NL_EAGAIN
+                           : nl_rpc_unary(channel, &nodelink__v1__control_service__descriptor,
+                                          method, &options, request, done, user, NULL);
+}
+
+// ---- the read that proves the quorum -----------------------------------------
+
+static void on_read_end(void *user, const struct nl_rpc_status *status) {
+    struct survey *s = user;
+    s->overview.linearizable = status->code == NL_RPC_OK;
+    // A rate limit says nothing about the quorum.
+    if (status->code != NL_RPC_OK && status->code != NL_RPC_RESOURCE_EXHAUSTED) {
+        nl_overview_read_failed(&s->overview, status->message);
+    }
+    finish(s);
+}
+
+static void on_peer_read(void *user, const struct nl_rpc_status *status, ProtobufCMessage *reply) {
+    nl_rpc_message_free(reply);
+    on_read_end(user, status);
+}
+
+static int ignore_reply(void *user, const ProtobufCMessage *reply) {
+    (void)user;
+    (void)reply;
+    return NL_OK;
+}
+
+static int read_here(struct survey *s, const ProtobufCMessage *request) {
+    static const struct nl_rpc_local_events events = {ignore_reply, on_read_end};
+    const struct nl_rpc_local_options options = {.service = s->server->control_service,
+                                                 .method = "ListAgents",
+                                                 .peer = s->peer,
+                                                 .timeout_ms = TIMEOUT_MS,
+                                                 .metadata = s->metadata};
+    ProtobufCMessage *copy = nl_message_clone(request);
+    return copy == NULL
+               ? NL_ENOMEM
+               : nl_rpc_local_start(s->server->rpc, &options, copy, &events, s, &s->local_read);
+}
+
+// Only a linearizable read shows that the leader still leads.
+static void judge(struct survey *s) {
+    Nodelink__V1__ListAgentsRequest request = NODELINK__V1__LIST_AGENTS_REQUEST__INIT;
+    int rv = NL_EAGAIN;
+    request.limit = 1;
+    nl_overview_judge(s->answers, s->n, false, &s->overview);
+    uint64_t node_id = s->overview.view->node_id;
+    if (s->overview.health != NL_NO_QUORUM && s->server->cluster != NULL) {
+        rv = node_id == s->questions[0].node_id
+                 ? read_here(s, &request.base)
+                 : ask_peer(s, node_id, "ListAgents", &request.base, false, on_peer_read, s);
+    }
+    if (rv != NL_OK) {
+        finish(s);
+    }
+}
+
+// ---- the other nodes ---------------------------------------------------------
+
+static void describe_failure(struct question *q, struct nl_node_answer *answer,
+                             const struct nl_rpc_status *status) {
+    const struct nl_rpc_channel *channel = channel_to(q->survey, q->node_id);
+    answer->refused = status->code == NL_RPC_UNAVAILABLE &&
+                      (channel == NULL || !nl_rpc_channel_is_connected(channel));
+    if (answer->refused) {
+        snprintf(q->error, sizeof q->error, "can't connect to %s", answer->address);
+    } else if (status->code == NL_RPC_DEADLINE_EXCEEDED) {
+        snprintf(q->error, sizeof q->error, "no answer from %s in time", answer->address);
+    } else {
+        snprintf(q->error, sizeof q->error, "%s", status->message);
+    }
+    nl_text_utf8_mend(q->error);
+}
+
+static void on_status(void *user, const struct nl_rpc_status *status, ProtobufCMessage *reply) {
+    struct question *q = user;
+    struct survey *s = q->survey;
+    struct nl_node_answer *answer = &s->answers[q - s->questions];
+    q->reply = reply;
+    answer->reply = (const Reply *)(const void *)reply;
+    if (reply == NULL) {
+        describe_failure(q, answer, status);
+    }
+    if (--s->waiting == 0) {
+        judge(s);
+    }
+}
+
+static void ask_member(struct survey *s, const Nodelink__V1__Member *member) {
+    const Nodelink__V1__GetStatusRequest request = NODELINK__V1__GET_STATUS_REQUEST__INIT;
+    struct question *q = &s->questions[s->n];
+    *q = (struct question){.survey = s, .node_id = member->id};
+    s->answers[s->n++] =
+        (struct nl_node_answer){.address = member->grpc_address, .error = q->error};
+    // A node that has just returned is not down only because this channel is still reconnecting.
+    bool wait = member->last_seen_ms <= HEARD_LATELY_MS;
+    s->waiting++;
+    if (ask_peer(s, member->id, "GetStatus", &request.base, wait, on_status, q) != NL_OK) {
+        on_status(q, &(struct nl_rpc_status){NL_RPC_UNAVAILABLE, "the request was not sent"}, NULL);
+    }
+}
+
+int nl_node_survey(struct nl_server *server, const Reply *own, const char *token, const char *peer,
+                   nl_node_survey_done done, void *user) {
+    struct survey *s = calloc(1, sizeof *s);
+    if (s == NULL) {
+        return NL_ENOMEM;
+    }
+    s->questions[s->n++] =
+        (struct question){.node_id = own->node_id, .reply = nl_message_clone(&own->base)};
+    if (asprintf(&s->bearer, "Bearer %s", nl_message_text(token)) < 0) {
+        s->bearer = NULL;
+    }
+    const Reply *copy = (const Reply *)(const void *)s->questions[0].reply;
+    if (copy == NULL || s->bearer == NULL) {
+        survey_free(s);
+        return NL_ENOMEM;
+    }
+    s->server = server;
+    s->done = done;
+    s->user = user;
+    snprintf(s->peer, sizeof s->peer, "%s", nl_message_text(peer));
+    s->metadata[0] = (struct nl_rpc_metadata){NL_METADATA_AUTHORIZATION, s->bearer};
+    s->answers[0] = (struct nl_node_answer){.address = copy->grpc_address, .reply = copy};
+    s->waiting = 1;  // until all requests are sent
+    for (size_t i = 0; i < copy->n_members && s->n < NL_NODES_MAX; i++) {
+        if (copy->members[i]->id != copy->node_id) {
+            ask_member(s, copy->members[i]);
+        }
+    }
+    if (--s->waiting == 0) {
+        judge(s);
+    }
+    return NL_OK;
+}
