@@ -184,7 +184,8 @@ static void add_silence(struct nl_overview *o, const struct nl_node_answer *prob
         }
         node->heard = is_heard(o, node->id);
         node->error = probe->error;
-        node->next = probe->tls_next;
+        node->proxy_failed = probe->proxy_next != NULL;
+        node->next = node->proxy_failed ? probe->proxy_next : probe->tls_next;
         node->silent = !probe->refused;
         bool unclear = node->silent && (node->heard || !is_quorum_there(o));
         node->state = unclear || node->next != NULL ? NL_NODE_UNREACHABLE : NL_NODE_DOWN;
@@ -441,6 +442,11 @@ static void note_node(struct nl_overview *o, const struct nl_node_view *node) {
                 node->address);
             break;
         case NL_NODE_UNREACHABLE:
+            if (node->proxy_failed) {
+                note(o, "%s cannot be reached through the proxy: %s. Next: %s", node->name,
+                     node->error, node->next);
+                break;
+            }
             if (node->next != NULL) {
                 note(o, "%s answers, but this client can't verify it: %s. Next: %s", node->name,
                      node->error, node->next);
@@ -494,6 +500,14 @@ static bool are_unverified(const struct nl_overview *o) {
     return unverified;
 }
 
+static bool has_proxy_failed(const struct nl_overview *o) {
+    bool failed = false;
+    for (size_t i = 0; i < o->n_nodes; i++) {
+        failed = failed || o->nodes[i].proxy_failed;
+    }
+    return failed;
+}
+
 // Silence may be this host's own network; a refused connection isn't.
 static bool are_silent(const struct nl_overview *o) {
     bool silent = false;
@@ -516,8 +530,8 @@ static void note_quorum(struct nl_overview *o) {
     } else if (o->voters_ok < needed && are_unverified(o)) {
         note(o,
              "no leader is known, and nodes can't be verified from here: %zu of %zu voters answer, "
-             "%zu are needed. Next: fix the TLS problem, then try again",
-             o->voters_ok, o->voters, needed);
+             "%zu are needed. Next: fix the %s problem, then try again",
+             o->voters_ok, o->voters, needed, has_proxy_failed(o) ? "proxy" : "TLS");
     } else if (o->voters_ok >= needed) {
         note(o,
              "no leader, though %zu of %zu voters answer: an election is in progress. Next: try "

@@ -58,5 +58,6 @@ json_t *nl_json_run_plan(const Plan *plan) {
                           "pause_ms", (json_int_t)plan->pause_ms, "ask", (int)plan->ask, "check",
                           check, "verify", verify, "reboot_within_ms",
                           (json_int_t)(plan->reboot ? nl_run_reboot_ms(plan) : 0)));
+    json_object_set_new(object, "no_wait", json_boolean(plan->no_wait));
     return object;
 }

@@ -15,12 +15,13 @@ void nl_overview_make(const struct nl_probes *probes, bool one_node, struct nl_o
     size_t n = probes->count < NL_NODES_MAX ? probes->count : NL_NODES_MAX;
     for (size_t i = 0; i < n; i++) {
         const struct nl_probe *probe = &probes->items[i];
-        answers[i] =
-            (struct nl_node_answer){.address = probe->address,
-                                    .reply = probe->reply,
-                                    .error = probe->error.text,
-                                    .tls_next = probe->error.unverified ? probe->error.next : NULL,
-                                    .refused = probe->error.unreachable};
+        answers[i] = (struct nl_node_answer){
+            .address = probe->address,
+            .reply = probe->reply,
+            .error = probe->error.text,
+            .tls_next = probe->error.unverified ? probe->error.next : NULL,
+            .proxy_next = probe->error.proxy_failed ? probe->error.next : NULL,
+            .refused = probe->error.unreachable};
     }
     nl_overview_judge(answers, n, one_node, ret);
 }
