@@ -20,10 +20,32 @@ export function nl(args, { any = false } = {}) {
 }
 export const local = (...args) => nl(["local", ...args, "--dir", cluster.dir]);
 
-export const browser = await chromium.launch({
-  executablePath: process.env.CHROMIUM || "/usr/bin/chromium",
-  args: ["--no-sandbox"],
-});
+/** Another cluster inside this one's directory, for a test that needs its own settings. */
+export function otherCluster(name, ...flags) {
+  const dir = `${cluster.dir}/${name}`;
+  const local = (...args) => nl(["local", ...args, "--dir", dir]);
+  local("up", "--timeout", "3m", ...flags);
+  const sh = (script) =>
+    execFileSync("sh", ["-ec", `. "$0/env"; ${script}`, dir], {
+      encoding: "utf8",
+      stdio: "pipe",
+    }).trim();
+  const [url, token] = sh('echo "$NODELINK_HTTP" "$NODELINK_TOKEN"').split(" ");
+  return { dir, local, sh, url, token };
+}
+
+export const launch = (...args) =>
+  chromium.launch({
+    executablePath: process.env.CHROMIUM || "/usr/bin/chromium",
+    args: ["--no-sandbox", ...args],
+  });
+export const browser = await launch();
+
+/** Saves a picture of the page if NL_SCREENSHOTS names a directory. */
+export async function picture(page, name, fullPage = true) {
+  const dir = process.env.NL_SCREENSHOTS;
+  if (dir) await page.screenshot({ path: `${dir}/${name}.png`, fullPage });
+}
 
 /** A tab; `problems` are errors of its scripts and what its policy kept out. */
 export async function tab(

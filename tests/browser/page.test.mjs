@@ -214,9 +214,16 @@ test("runs a command on a selection: shows where, pauses, resumes, cancels", asy
   await page.getByLabel("Target agents").fill("a[1-3],!a2");
   await page.getByText("2 agents: a1, a3").waitFor();
   await page.getByLabel("Command (runs in /bin/sh)").fill("sleep 600");
-  await page.getByLabel("Batch sizes").fill("1");
+  assert.equal(await page.locator("[placeholder]").count(), 0); // they would look like defaults
   await page.getByRole("button", { name: "Preview" }).click();
-  await page.getByRole("button", { name: "Run on 2 agents" }).click();
+  const dialog = page.getByRole("dialog");
+  await dialog.filter({ hasText: /All hosts at once.*does not stop the other hosts/ }).waitFor();
+  await dialog.getByRole("button", { name: "Cancel" }).click();
+  await page.getByLabel("Batch sizes").fill("50%");
+  await page.getByLabel("Stop after").fill("1");
+  await page.getByRole("button", { name: "Preview" }).click();
+  await dialog.filter({ hasText: /One host at a time.*Stop after 1 failed host/ }).waitFor();
+  await page.getByRole("button", { name: "Run on 2 hosts" }).click();
   await page.getByRole("button", { name: "Pause" }).click();
   await page.getByRole("button", { name: "Resume" }).click();
   await page.getByRole("button", { name: "Pause" }).waitFor();
@@ -238,11 +245,9 @@ test("who may run a job and nothing else runs it, with its parameters", async ()
   await page.getByLabel("how").selectOption("bye");
   await page.getByLabel("Target agents").fill("a[2-3]");
   await page.getByRole("button", { name: "Preview" }).click();
-  await page.getByRole("button", { name: "Run on at most 2 agents" }).click();
-  await page.getByRole("link", { name: "Output of a2" }).waitFor();
+  await page.getByRole("button", { name: "Run on 1 host" }).click();
+  await page.getByRole("region", { name: "Output of a2" }).getByText("bye $(id); x").waitFor();
   assert.equal(await page.getByRole("link", { name: "a3" }).count(), 0);
-  await page.getByRole("link", { name: "Output of a2" }).click();
-  await page.getByRole("region", { name: "Output" }).filter({ hasText: "bye $(id); x" }).waitFor();
   assert.deepEqual(page.problems, []);
 });
 
@@ -256,8 +261,7 @@ test("sets a schedule, runs it now, removes it; the activity has it", async () =
   await page.getByRole("button", { name: "Save schedule" }).click();
   await page.getByRole("button", { name: "Run now" }).click();
   await page.getByRole("button", { name: "Start run" }).click();
-  await page.getByRole("link", { name: "Output of a4" }).click();
-  await page.getByRole("region", { name: "Output" }).filter({ hasText: "by night" }).waitFor();
+  await page.getByRole("region", { name: "Output of a4" }).filter({ hasText: "by night" }).waitFor();
   await page.getByRole("link", { name: "Schedules" }).click();
   await page.getByRole("button", { name: "Remove" }).click();
   await page.getByRole("button", { name: "Remove schedule" }).click();
@@ -270,12 +274,12 @@ test("shows that a schedule is failing, and why", async () => {
   nl(["schedule", "add", "broken", "--every", "1s", "role=nobody", "--", "true"]);
   try {
     const page = await tab("#/");
-    await page.getByText("1 schedule is failing or late").waitFor();
     await page.getByText("Healthy").waitFor(); // as in `nodelink status`
-    await page.getByRole("link", { name: "View schedules" }).click();
-    const row = page.getByRole("row").filter({ hasText: "broken" });
+    const table = page.getByRole("table", { name: "Unhealthy schedules" });
+    const row = table.getByRole("row").filter({ hasText: "broken" });
     await row.filter({ hasText: /failing \(\d+ failures in a row\)no agent/ }).waitFor();
-    await row.filter({ hasText: "Last result: failedLast success: never" }).waitFor();
+    await row.filter({ hasText: "Last success: never" }).waitFor();
+    await row.getByRole("img", { name: /no run started/ }).first().waitFor();
     assert.deepEqual(await barriers(page), []);
     assert.deepEqual(page.problems, []);
     await page.context().close();
@@ -331,20 +335,17 @@ test("reads the output of a private task only on request", async () => {
   await page.context().close();
 });
 
-test("the overview waits for no node that hangs, and judges when all have spoken", async () => {
+test("the overview does not wait for the status, and does not guess it", async () => {
   const context = await browser.newContext();
   let letGo;
   const held = new Promise((resolve) => (letGo = resolve));
-  await context.route(`${cluster.nodes.n2}/**`, (route) => held.then(() => route.continue()));
-  await context.clock.install({ time: 0 });
-  await context.clock.pauseAt(Date.now()); // so it never gives that node up
+  await context.route("**/v1/status", (route) => held.then(() => route.continue()));
   const page = await tab("#/", { context });
   await page.getByText("agents connected").waitFor();
   assert.equal(await page.getByText("Healthy").count(), 0);
   letGo();
   await page.getByText("Healthy").waitFor();
-  await context.route("**/v1/cluster", (route) => route.abort());
-  await context.clock.runFor(5000);
+  await context.route("**/v1/status", (route) => route.abort());
   await page.getByText("Status unknown").waitFor();
   await context.close();
 });
@@ -433,7 +434,7 @@ test("goes on at the same place when its node is killed", async () => {
     const all = Array.from({ length: lines }, (_, i) => `line ${i}\n`).join("");
     assert.equal(await output.textContent(), all);
     await page.getByRole("link", { name: "Overview" }).click();
-    await page.getByText(/n1 is down/).waitFor();
+    await page.getByText(/^n1 down/).waitFor();
   } finally {
     local("start", "n1");
   }

@@ -7,6 +7,7 @@ import { load } from "./modules.mjs";
 
 const { Screen } = await load("screen");
 const { codeOf } = await load("keys");
+const { mouseReport, WHEEL_UP } = await load("mouse");
 
 function shown(text, columns = 12, rows = 4) {
   const answers = [];
@@ -171,4 +172,26 @@ test("keys", () => {
     [{ ...control, shiftKey: true, key: "C" }, null],
   ])
     assert.equal(codeOf(e, application || false), code, JSON.stringify(e));
+});
+
+test("the mouse is reported as the program asked", () => {
+  const at = { x: 2, y: 4 };
+  for (const [modes, action, code] of [
+    ["", { type: "down", button: 0 }, null],
+    ["1000h", { type: "down", button: 0 }, "\x1b[M #%"],
+    ["1000h", { type: "up", button: 2 }, "\x1b[M##%"],
+    ["1000h", { type: "down", button: 0, x: 200 }, "\x1b[M \xe9%"],
+    ["1000h", { type: "down", button: 0, x: 223 }, null],
+    ["1000h", { type: "move", button: 0 }, null],
+    ["9h", { type: "up", button: 0 }, null],
+    ["1000;1006h", { type: "up", button: 2, ctrlKey: true }, "\x1b[<18;3;5m"],
+    ["1000;1006h", { type: "down", button: WHEEL_UP }, "\x1b[<64;3;5M"],
+    ["1002;1006h", { type: "move", button: 0 }, "\x1b[<32;3;5M"],
+    ["1002;1006h", { type: "move", button: null }, null],
+    ["1003;1006h", { type: "move", button: null }, "\x1b[<35;3;5M"],
+    ["1000h\x1b[?1000l", { type: "down", button: 0 }, null],
+  ]) {
+    const report = mouseReport({ ...at, ...action }, shown(`\x1b[?${modes}`).screen.mouse);
+    assert.equal(report && String.fromCharCode(...report), code, JSON.stringify([modes, action]));
+  }
 });

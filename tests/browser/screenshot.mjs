@@ -3,8 +3,8 @@
 import { browser, tab } from "./browser.mjs";
 
 const page = await tab("#/", { viewport: { width: 1100, height: 545 }, colorScheme: "light" });
-await page.getByText("web-3").first().waitFor();
-await page.getByText("n3").first().waitFor();
+await page.getByRole("table", { name: "Unhealthy schedules" }).waitFor();
+await page.getByText("Healthy", { exact: true }).waitFor();
 await page.screenshot({ path: process.argv[2], fullPage: true });
 await browser.close();
 if (page.problems.length > 0) throw new Error(page.problems.join("\n"));

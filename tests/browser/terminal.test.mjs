@@ -1,6 +1,7 @@
 // A terminal on the page, on a real host.
 
 import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
 import { after, test } from "node:test";
 import { barriers, browser, cluster, local, nl, tab } from "./browser.mjs";
 
@@ -45,6 +46,36 @@ test("a shell: keys, size, colors, its end", async () => {
   await page.locator(".head").filter({ hasText: "exit 3" }).waitFor();
   await page.getByText("ended", { exact: true }).waitFor();
   assert.deepEqual(page.problems, []);
+});
+
+test("its title names the host, characters stay on the grid, and the mouse works", async () => {
+  const page = await shell("a2");
+  assert.match(await page.title(), /^a2: /);
+  await page.getByRole("heading", { level: 1, name: /^a2: / }).waitFor();
+  // Each line has 12 columns before its bar: CJK, emoji, box drawing, Hebrew and ASCII.
+  const lines = ["\u6f22", "\u{1f600}", "\u2500\u2500", "\u05d0\u05d1", "xx"];
+  const text = lines.map((pair) => `${pair.repeat(6)}\x1b[31m|\x1b[m\n`).join("");
+  writeFileSync(`${cluster.dir}/wide`, text);
+  await page.keyboard.type(`PS1='$ '; clear; cat ${cluster.dir}/wide\n`);
+  await screen(page, /x{12}\|/);
+  const lefts = await page.evaluate(() =>
+    [...document.querySelectorAll(".terminal .f-1")]
+      .filter((bar) => bar.textContent === "|")
+      .map((bar) => bar.getBoundingClientRect().left),
+  );
+  assert.equal(lefts.length, 5);
+  assert.ok(Math.max(...lefts) - Math.min(...lefts) < 1, String(lefts));
+
+  await page.keyboard.type(
+    "clear; stty -icanon -echo; printf '\\033[?1000;1006h\\n  \\033[32mX\\033[m\\n'; cat -v\n",
+  );
+  await page.waitForFunction(() => /^\s*X\s*$/.test(document.querySelector(".terminal").innerText));
+  await page.locator(".terminal .f-2").getByText("X", { exact: true }).click();
+  await screen(page, /\^\[\[<0;3;2M\^\[\[<0;3;2m/);
+  await page.mouse.wheel(0, 100);
+  await screen(page, /\^\[\[<65;3;2M/);
+  assert.deepEqual(page.problems, []);
+  await page.context().close();
 });
 
 test("a flood runs at the page's pace, and Ctrl-C ends it", async () => {

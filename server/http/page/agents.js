@@ -1,7 +1,7 @@
 // #/agents : the hosts, filtered by the nodes. #/agents/ID : one of them.
 
 import { get } from "./api.js";
-import { badge, errorNote, fields, fill, follow, h, place, when } from "./dom.js";
+import { badge, bytes, errorNote, fields, fill, follow, h, place, when } from "./dom.js";
 import { keepFresh, latest } from "./live.js";
 import { LABEL, pager, search } from "./search.js";
 import { runButton } from "./runs.js";
@@ -34,6 +34,19 @@ function labelFields({ labels, label_sources: sources }) {
   return [
     ["Labels set by the cluster", from("cluster")],
     ["Labels set by the agent", from("agent")],
+  ];
+}
+
+/** What the agent reported about its host; older agents report nothing. @param {any} a */
+function factFields({ facts: f }) {
+  if (!f) return [];
+  return [
+    ["Operating system", `${f.os} ${f.os_version}`.trim()],
+    ["Kernel", f.kernel],
+    ["Architecture", f.arch],
+    ["CPUs", f.cpus || ""],
+    ["Memory", f.memory_bytes ? bytes(f.memory_bytes) : ""],
+    ["Booted", f.boot_ms ? when(f.boot_ms) : ""],
   ];
 }
 
@@ -181,7 +194,18 @@ export async function agent(page) {
       get(`/v1/agents/${where}`, page.signal),
       get(`/v1/tasks?agent=${where}&brief=true&limit=${TASKS}`, page.signal),
     ]);
-    if (reply.status === "rejected") throw reply.reason;
+    if (list.status === "fulfilled") rows.show(list.value.tasks);
+    else fill(rows.node, errorNote(list.reason));
+    if (reply.status === "rejected") {
+      // The tasks of a deleted agent remain in the history.
+      const known = top.firstChild || (list.status === "fulfilled" && list.value.tasks.length > 0);
+      if (reply.reason.status !== 404 || !known) throw reply.reason;
+      follow(top, null, () => [
+        h("div", { class: "head" }, h("h1", { tabindex: "-1" }, id), badge("deleted")),
+        h("div", { class: "note warn" }, "This agent was deleted, or you may no longer see it."),
+      ]);
+      return;
+    }
     const a = reply.value.agent;
     follow(top, a, () => [
       h(
@@ -196,6 +220,7 @@ export async function agent(page) {
         ["Since", when(sinceOf(a))],
         ...labelFields(a),
         ["Host", `${a.hostname} (${a.address})`],
+        ...factFields(a),
         ["Connected to", a.node],
         [
           "Tasks",
@@ -206,8 +231,6 @@ export async function agent(page) {
         ["Version", a.version],
       ]),
     ]);
-    if (list.status === "fulfilled") rows.show(list.value.tasks);
-    else fill(rows.node, errorNote(list.reason));
   }
   await refresh();
   keepFresh(page.signal, refresh, ({ data }) => data.agent === id || data.id === id);

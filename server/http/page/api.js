@@ -1,14 +1,15 @@
 // The API of the nodes. The token is in memory and in this tab's sessionStorage, and goes out in a
 // header only. When a node doesn't answer, the next one is asked.
 
-import { learnTime } from "./dom.js";
+import { isNodeUrl, learnTime } from "./dom.js";
 
 /** An answer that says no. */
 export class Refusal extends Error {
-  /** @param {number} status @param {{message: string, hint?: string}} error */
+  /** @param {number} status @param {{message: string, hint?: string, nodes?: string[]}} error */
   constructor(status, error) {
     super(error.message);
     this.status = status;
+    this.nodes = status === 0 ? error.nodes : undefined; // addresses that the hint refers to
     this.hint =
       status === 401 ? "check that you copied the whole token, or use another" : error.hint || "";
   }
@@ -18,6 +19,7 @@ const SILENCE_MS = 10000; // then another node is asked
 const EACH_MS = 2000; // where all are asked nobody waits longer for one
 const EVENTS_SILENCE_MS = 25000; // a comment comes every 10 s
 const VISIT_MS = 3000;
+const PROBE_AGAIN_MS = 30000;
 
 /** What has to be known before any other reply is shown. @type {Promise<any>} */
 let first = Promise.resolve();
@@ -35,17 +37,25 @@ let trouble = null;
  */
 export const onTrouble = (tell) => (tellTrouble = tell);
 
-/** @param {Refusal | null} error */
-function noteTrouble(error) {
-  if (error === trouble) return;
-  trouble = error;
-  tellTrouble(trouble, node());
+let troubleNode = ""; // the node that was last reported with it
+
+/** @param {Refusal | null} error @param {string} [from]  the node that responded */
+function noteTrouble(error, from = troubleNode) {
+  if (error?.message === trouble?.message && from === troubleNode && error?.status !== 401) return;
+  [trouble, troubleNode] = [error, from];
+  tellTrouble(trouble, from);
 }
 
 const session = { token: sessionStorage.getItem("token") || "" };
 /** Where the nodes are; the first is the one that gave this page. @type {string[]} */
 let nodes = [""];
 let at = 0;
+/** Whether this page has the address of a node. If not, the other nodes reject its requests. */
+let atNodeAddress = false;
+/** The nodes that have responded to this page at least once. @type {Set<string>} */
+const reached = new Set();
+/** @type {Map<string, {ms: number, done: Promise<any>}>} */
+const probes = new Map();
 
 export const hasToken = () => session.token !== "";
 export const token = () => session.token;
@@ -65,15 +75,46 @@ export function signOut() {
 /** Addresses that the cluster tells of its nodes. @param {string[]} urls */
 export function learnNodes(urls) {
   const current = node();
-  nodes = ["", ...urls.filter((url) => url !== location.origin && /^https?:\/\//.test(url))];
+  nodes = ["", ...urls.filter((url) => url !== location.origin && isNodeUrl(url))];
   at = Math.max(0, nodes.indexOf(current));
+  atNodeAddress ||= urls.includes(location.origin);
 }
+
+/** @param {string} url */
+const probe = (url) => send("/healthz", {}, SILENCE_MS, url).catch(() => {});
+
+/** Finds out early which nodes this browser can reach, to explain a later failure correctly. */
+export function probeNodes() {
+  if (atNodeAddress) nodes.slice(1).forEach(probe);
+}
+
+/** Those of these working nodes that this browser cannot connect to. @param {string[]} urls */
+export async function blockedNodes(urls) {
+  const doubtful = urls.filter((url) => atNodeAddress && nodes.indexOf(url) > 0);
+  for (const url of doubtful) {
+    if (!reached.has(url) && !(Date.now() - (probes.get(url)?.ms ?? 0) < PROBE_AGAIN_MS))
+      probes.set(url, { ms: Date.now(), done: probe(url) });
+  }
+  await Promise.all(doubtful.map((url) => probes.get(url)?.done));
+  return doubtful.filter((url) => !reached.has(url));
+}
+
+/** Browsers do not tell a page why a connection failed, so this names the usual cause. */
+export const BLOCKED =
+  location.protocol === "https:"
+    ? {
+        cause: "The likely cause is that the browser does not trust the cluster's CA.",
+        hint: "import the cluster's ca.pem into the browser, or accept the certificate warning at",
+      }
+    : {
+        cause: "The likely cause is a firewall or a missing route.",
+        hint: "check that you can open",
+      };
 
 /** On to the next node, unless another request has moved on already. @param {string} from */
 function leave(from) {
   if (from !== node() || nodes.length === 1) return;
   at = (at + 1) % nodes.length;
-  tellTrouble(trouble, node());
 }
 
 /** @param {Response} reply */
@@ -93,7 +134,7 @@ async function send(path, options, silence, from) {
   const signals = options.signal ? [options.signal, late.signal] : [late.signal];
   const headers = { Authorization: `Bearer ${session.token}`, ...options.headers };
   try {
-    return await fetch(from + path, {
+    const reply = await fetch(from + path, {
       ...options,
       headers,
       signal: AbortSignal.any(signals),
@@ -101,6 +142,8 @@ async function send(path, options, silence, from) {
       credentials: "same-origin",
       redirect: "error",
     });
+    reached.add(from);
+    return reply;
   } finally {
     clearTimeout(timer);
   }
@@ -122,7 +165,7 @@ export async function ask(method, path, { body, signal, early } = {}) {
       const reply = await send(path, options, SILENCE_MS, from);
       if (reply.ok) {
         if (from === "") learnTime(reply.headers.get("Date"));
-        noteTrouble(null);
+        noteTrouble(null, from);
         const [said] = await Promise.all([reply.json(), early || first]);
         return said;
       }
@@ -149,14 +192,29 @@ export const sayTo = (from, path, body) =>
     () => false,
   );
 
-/** @param {string} method */
+/** The error for a request that no node responded to. @param {string} method */
 function unreached(method) {
+  const never = nodes.filter((url) => url !== "" && !reached.has(url));
+  const outcome = method === "GET" ? "" : " It is unknown whether the request was carried out.";
+  const silent = `${location.host}, which served this page, is not responding`;
+  if (never.length === 0)
+    return new Refusal(0, {
+      message: "No node is responding." + outcome,
+      hint: "check the network and that nodelinkd is running; this page reconnects automatically",
+    });
+  if (!atNodeAddress)
+    return new Refusal(0, {
+      message: `${silent}. The page cannot switch to another node from this address.${outcome}`,
+      hint: "wait for it to return, or open a node directly:",
+      nodes: never,
+    });
   return new Refusal(0, {
     message:
-      method === "GET"
-        ? "No node is responding."
-        : "No node is responding, so it is unknown whether the request was carried out.",
-    hint: "check the network and that nodelinkd is running; this page reconnects automatically",
+      `${silent}, and this browser has never been able to connect to ` +
+      `${never.map((url) => new URL(url).host).join(" or ")}. ${BLOCKED.cause} ` +
+      `The cluster itself may be working.${outcome}`,
+    hint: BLOCKED.hint,
+    nodes: never,
   });
 }
 
@@ -245,6 +303,7 @@ const looked = (signal, most = 0) =>
  * @param {number} [visits]  a hidden tab has them for a moment every so many ms: somebody is there
  */
 export async function* events(path, cursor, signal, told, visits = 0) {
+  let failures = 0; // connections in a row that got no response
   for (let pause = 0; !signal.aborted; pause = Math.min(5000, pause * 2 + 100)) {
     await looked(signal, visits);
     const from = node();
@@ -255,7 +314,10 @@ export async function* events(path, cursor, signal, told, visits = 0) {
     const both = AbortSignal.any([signal, stop.signal]);
     try {
       const query = cursor && (path.includes("?") ? "&" : "?") + "cursor=" + cursor;
+      failures++;
       const reply = await send(path + query, { signal: both }, SILENCE_MS, from);
+      failures = 0;
+      if (reply.ok && (!trouble || trouble.status === 0)) noteTrouble(null, from);
       if (reply.status === 204) return;
       if (!reply.ok && reply.status !== 503 && reply.status !== 429) throw await refusal(reply);
       told(reply.ok, from);
@@ -275,10 +337,12 @@ export async function* events(path, cursor, signal, told, visits = 0) {
       stop.abort();
     }
     if (document.hidden) {
+      failures = 0;
       told(false, from);
       continue;
     }
     told(false, from);
+    if (failures > nodes.length) noteTrouble(unreached("GET"));
     leave(from);
     await new Promise((resolve) => setTimeout(resolve, pause));
   }

@@ -3,6 +3,7 @@
 import { ask, get, newId } from "./api.js";
 import { confirmed, count, errorNote, fill, h, place } from "./dom.js";
 import { latest } from "./live.js";
+import { planText } from "./plan.js";
 
 const NAMED = 8;
 const TYPING_MS = 250;
@@ -25,7 +26,6 @@ export function selection(signal, value = "") {
     required: true,
     spellcheck: "false",
     autocomplete: "off",
-    placeholder: "web-*, role=db, !web-3",
   });
   let timer = 0;
   const look = latest(
@@ -62,7 +62,6 @@ const batchesOf = (text) =>
  * @property {string} title
  * @property {any} fields  where it is typed
  * @property {() => any} spec  as the API takes it
- * @property {() => string} text  as it is shown before it begins
  * @property {string} [timeout]  what holds if none is given
  * @property {string} [only]  the agents that it is for
  */
@@ -79,22 +78,24 @@ export async function begin(page) {
     title: "Run a command",
     fields: h("label", {}, "Command (runs in /bin/sh)", command),
     spec: () => ({ cmd: command.value }),
-    text: () => command.value,
   });
 }
 
-/** Shows where, and asks. @param {Work} work @param {string} where @param {AbortSignal} signal */
-async function agreed(work, where, signal) {
-  const { total, text } = await chosen(where, signal);
-  if (total === 0) throw new Error("No agents match.");
-  const narrowed = work.only && work.only !== where;
-  const agents = (narrowed ? "at most " : "") + count(total, "agent");
-  const names = narrowed ? `${text}; limited by the job to ${work.only}` : text;
-  return confirmed(
-    `Run this on ${agents}?`,
-    [h("code", {}, work.text()), h("br"), h("br"), names],
-    `Run on ${agents}`,
-  );
+/** Asks the node what the request would do, and the user whether to send it. @param {any} body */
+async function agreed(body) {
+  const preview = await ask("POST", "/v1/runs?dry-run=true", { body });
+  const hosts = count(preview.hosts.length, "host");
+  return confirmed(`Run this on ${hosts}?`, planText(preview), `Run on ${hosts}`);
+}
+
+/**
+ * An optional field. Its hint is not a placeholder, which would look like a default value.
+ * @param {string} name @param {HTMLInputElement} input @param {string} hint
+ */
+function optional(name, input, hint) {
+  const id = `hint-${input.name}`;
+  input.setAttribute("aria-describedby", id);
+  return h("div", {}, h("label", {}, name, input), h("span", { class: "soft", id }, hint));
 }
 
 /** @param {import("./main.js").Page} page @param {Work} work */
@@ -102,36 +103,27 @@ export function runForm(page, work) {
   const id = newId("web"); // the same for each try: it begins once
   const on = selection(page.signal, page.query.get("on") || work.only || "");
   const said = h("div");
-  const batches = h("input", { name: "batches", placeholder: "1, 10%, 50%" });
-  const stop = h("input", { name: "stop", placeholder: "1" });
-  const timeout = h("input", {
-    name: "timeout",
-    type: "number",
-    min: "1",
-    placeholder: work.timeout ?? "none",
-  });
+  const batches = h("input", { name: "batches", autocomplete: "off" });
+  const stop = h("input", { name: "stop", autocomplete: "off" });
+  const timeout = h("input", { name: "timeout", type: "number", min: "1" });
 
   async function start(/** @type {Event} */ e) {
     e.preventDefault();
-    const where = on.input.value.trim();
+    const body = {
+      id,
+      selection: on.input.value.trim(),
+      spec: { ...work.spec(), ...(timeout.value && { timeout_ms: Number(timeout.value) * 1000 }) },
+      ...(batches.value.trim() && { batches: batchesOf(batches.value) }),
+      ...(stop.value.trim() && { stop_after: stop.value.trim() }),
+    };
     try {
-      if (!(await agreed(work, where, page.signal))) return;
-      const spec = {
-        ...work.spec(),
-        ...(timeout.value && { timeout_ms: Number(timeout.value) * 1000 }),
-      };
-      const reply = await ask("POST", "/v1/runs", {
-        body: {
-          id,
-          selection: where,
-          spec,
-          ...(batches.value.trim() && { batches: batchesOf(batches.value) }),
-          ...(stop.value.trim() && { stop_after: stop.value.trim() }),
-        },
-      });
+      fill(said);
+      if (!(await agreed(body))) return;
+      const reply = await ask("POST", "/v1/runs", { body });
       location.replace(place("runs", reply.id));
     } catch (error) {
       fill(said, errorNote(error));
+      said.scrollIntoView({ block: "nearest" });
     }
   }
   return {
@@ -144,13 +136,17 @@ export function runForm(page, work) {
         { class: "stack", onsubmit: start },
         on.node,
         work.fields,
-        h(
-          "div",
-          { class: "filters" },
-          h("label", {}, "Batch sizes", batches),
-          h("label", {}, "Stop after this many failures", stop),
-          h("label", {}, "Timeout in seconds", timeout),
+        optional(
+          "Batch sizes",
+          batches,
+          "If empty, all hosts start at once. Enter sizes such as 1, 10%, 50% for a rollout.",
         ),
+        optional(
+          "Stop after this many failures",
+          stop,
+          "If empty, the run continues however many hosts fail.",
+        ),
+        optional("Timeout in seconds", timeout, `If empty, ${work.timeout ?? "there is none"}.`),
         h("div", {}, h("button", { class: "main" }, "Preview\u2026")),
       ),
     ],

@@ -172,9 +172,12 @@ setInterval(() => {
 
 const LOOKS = {
   good: ["completed", "connected", "ok", "leader", "follower", "ended", "succeeded", "active"],
-  bad: ["failed", "timed_out", "lost", "down", "stopped", "no quorum", "unreachable", "failing"],
+  bad: [
+    ...["failed", "timed_out", "not_reached", "stopped", "failing"],
+    ...["lost", "down", "no quorum", "unreachable"],
+  ],
   warn: ["unknown", "disconnected", "degraded", "paused", "isolated", "late", "held"],
-  busy: ["running", "dispatched", "pending", "goes", "waiting", "begun"],
+  busy: ["running", "dispatched", "pending", "goes", "waiting", "begun", "between batches"],
 };
 
 /** A state as a word, with a mark. @param {string} state @param {string} [text] */
@@ -198,6 +201,24 @@ export function bytes(n) {
   return `${(n / 2 ** (10 * power)).toFixed(1)} ${["", "KiB", "MiB", "GiB", "TiB"][power]}`;
 }
 
+/** Links that open other nodes in a new tab. @param {string[]} urls  reported by the cluster */
+export function nodeLinks(urls) {
+  return urls.filter(isNodeUrl).map((url, i) => {
+    const link = h("a", { target: "_blank", rel: "noopener" }, url);
+    link.href = url + "/";
+    return [i > 0 && ", ", link];
+  });
+}
+
+/** @param {string} url */
+export const isNodeUrl = (url) => /^https?:\/\/[\w.:[\]-]+$/.test(url);
+
+/** "a1, a2 and 5 more". @param {any[]} names  texts or links @param {number} total */
+export function someOf(names, total = names.length) {
+  const rest = total - names.length;
+  return [names.map((name, i) => [i > 0 && ", ", name]), rest > 0 && ` and ${whole(rest)} more`];
+}
+
 /** @param {any} error */
 export function errorNote(error) {
   const message = error.message.replace(/\.$/, "");
@@ -207,6 +228,7 @@ export function errorNote(error) {
     message,
     ".",
     error.hint && [" Next: ", error.hint],
+    error.nodes?.length > 0 && [" ", nodeLinks(error.nodes)],
   );
 }
 
@@ -237,7 +259,7 @@ export function confirmed(title, text, yes, no = "Cancel") {
       "dialog",
       { "aria-labelledby": "asked", onclose: close(false) },
       h("h1", { id: "asked" }, title),
-      h("p", {}, text),
+      h("div", { class: "question" }, text),
       h(
         "div",
         { class: "actions" },

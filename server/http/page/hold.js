@@ -21,7 +21,7 @@ export const holdNote = (what) => h("div", { class: "note warn" }, holdText(what
 
 /** @param {{kind: string, id: string}} work */
 const linkTo = ({ kind, id }) =>
-  h("a", { href: kind === "schedule" ? place("schedules") : place(kind + "s", id) }, id);
+  h("a", { href: place(kind === "schedule" ? kind : kind + "s", id) }, id);
 
 const heldTable = () =>
   table(

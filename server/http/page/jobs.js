@@ -20,7 +20,7 @@ export async function jobs(page) {
       { name: "Description", of: (j) => j.about },
       {
         name: "Command",
-        look: "clip wide",
+        look: "clip",
         of: (j) => h("span", { class: "mono", title: commandOf(j) }, commandOf(j)),
       },
       { name: "Agents", look: "wide", of: (j) => j.selection || "any agent" },
@@ -63,13 +63,12 @@ export async function job(page) {
   const values = () => inputs.map(([key, field]) => [key, field.value]);
   return runForm(page, {
     title: `Run ${name}`,
-    timeout: "as set in the job",
+    timeout: "the timeout of the job applies",
     only: saved.selection,
     fields: [
       h("div", {}, saved.about && [saved.about, ": "], h("code", {}, commandOf(saved))),
       inputs.map(([key, field]) => h("label", {}, key, field)),
     ],
     spec: () => ({ job: name, parameters: Object.fromEntries(values()) }),
-    text: () => [name, ...values().map((pair) => pair.join("="))].join(" "),
   });
 }

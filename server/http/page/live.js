@@ -144,3 +144,10 @@ export function latest(ask, show) {
     }
   };
 }
+
+/** Lets overlapping calls share the one that is in progress. @param {() => Promise<void>} run */
+export function alone(run) {
+  /** @type {Promise<void> | null} */
+  let running = null;
+  return () => (running ??= run().finally(() => (running = null)));
+}

@@ -2,15 +2,26 @@
 
 import { activity } from "./activity.js";
 import { agent, agents } from "./agents.js";
-import { afterThese, ask, hasToken, learnNodes, onTrouble, signIn, signOut, token } from "./api.js";
+import {
+  afterThese,
+  ask,
+  hasToken,
+  learnNodes,
+  onTrouble,
+  probeNodes,
+  signIn,
+  signOut,
+  token,
+} from "./api.js";
 import { begin } from "./begin.js";
-import { errorNote, fill, h, place } from "./dom.js";
+import { errorNote, fill, h, place, shown } from "./dom.js";
 import { hold } from "./hold.js";
 import { job, jobs } from "./jobs.js";
 import { startLive, stopLive } from "./live.js";
 import { overview } from "./overview.js";
-import { run, runs } from "./runs.js";
-import { newSchedule, schedules } from "./schedules.js";
+import { run } from "./run.js";
+import { runs } from "./runs.js";
+import { newSchedule, schedule, schedules } from "./schedules.js";
 import { task } from "./task.js";
 import { tasks } from "./tasks.js";
 import { learnWho, may, userName } from "./who.js";
@@ -41,6 +52,7 @@ const VIEWS = [
   ["schedules", "Schedules", schedules, newSchedule],
   ["activity", "Audit log", activity],
   ["run", "", begin],
+  ["schedule", "", schedules, schedule],
   ["hold", "", hold],
 ];
 /** @type {Record<string, string>} */
@@ -80,6 +92,7 @@ async function start(text) {
   const early = !text && EARLY.includes(address().path[0]) && show(known);
   if (early) early.catch(() => {}); // it is `known` that failed
   learnNodes((await known)[1].nodes.map((/** @type {any} */ n) => n.http_url));
+  probeNodes();
   startLive();
   await (early || show());
 }
@@ -132,8 +145,12 @@ function showSignIn(error) {
         h("code", {}, "nodelink"),
         " command: ",
         h("code", {}, "$NODELINK_TOKEN"),
-        ", or the output of ",
+        ", the output of ",
         h("code", {}, "nodelink token create"),
+        ", or, after ",
+        h("code", {}, "nodelink login"),
+        ", the contents of ",
+        h("code", {}, "~/.config/nodelink/clusters/NAME/login.token"),
         ". The browser keeps the token until you sign out or close its tabs.",
       ),
     ),
@@ -175,7 +192,7 @@ function address() {
 }
 
 function showHeader() {
-  const at = address().path[0] === "run" ? "runs" : address().path[0];
+  const at = address().path[0].replace(/^(run|schedule)$/, "$1s");
   const links = VIEWS.filter(([path, name]) => name && (!NEEDS[path] || may(NEEDS[path])));
   const out = () => {
     tabs.postMessage({ gone: token() });
@@ -257,7 +274,7 @@ async function show(known) {
     const made = await view(mine.page);
     if (current !== mine) return;
     mine.update = made.update;
-    document.title = `${made.title} \u2013 nodelink`;
+    document.title = `${shown(made.title)} \u2013 nodelink`;
     fill(main, made.body);
   } catch (error) {
     if (current !== mine) return;

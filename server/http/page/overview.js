@@ -1,16 +1,21 @@
 // #/ : the nodes, what is wrong and what to do about it, how many of what, and what failed lately.
 
-import { advice, clusterOf, nodeAdvice, stateOf } from "./advice.js";
-import { get, getFromAll, learnNodes } from "./api.js";
-import { badge, duration, errorNote, fill, follow, h, now, place, whole } from "./dom.js";
-import { keepFresh } from "./live.js";
+import { advice, blockedNote } from "./advice.js";
+import { blockedNodes, get, getFromAll, learnNodes } from "./api.js";
+import { badge, duration, errorNote, fill, follow, h, place, whole } from "./dom.js";
+import { failures } from "./failures.js";
+import { alone, keepFresh } from "./live.js";
 import { runButton } from "./runs.js";
 import { table } from "./table.js";
-import { taskColumns } from "./tasks.js";
 
 const LAG_MAX = 1000; // log entries; beyond that it shows
 const ASK_MS = 5000; // nothing tells when a node dies
-const DAY_MS = 86400000;
+/** @type {Record<string, [string, string]>} */
+const HEALTH = {
+  healthy: ["ok", "Healthy"],
+  degraded: ["degraded", "Degraded"],
+  "no-quorum": ["no quorum", "No quorum"],
+};
 
 /** @param {number} n @param {string} what @param {string} href @param {string} [look] */
 function figure(n, what, href, look) {
@@ -37,12 +42,6 @@ function figures({ agents: a, tasks: t }) {
   );
 }
 
-/** Like `nodelink status`, it judges the nodes alone. @param {any[][]} notes  about the nodes */
-function headline(notes) {
-  if (notes.some(([look]) => look === "bad")) return badge("no quorum", "No quorum");
-  return notes.length > 0 ? badge("degraded", "Degraded") : badge("ok", "Healthy");
-}
-
 /** Whole minutes: less changes all the time. @param {number} ms */
 function upFor(ms) {
   if (ms < 60000) return "< 1 min";
@@ -55,7 +54,7 @@ function nodesTable() {
     "Nodes",
     [
       { name: "Node", of: (n) => h("b", {}, n.name), look: "tight" },
-      { name: "State", of: (n) => badge(n.state), look: "tight" },
+      { name: "State", of: (n) => badge(n.state, n.state.replace("-", " ")), look: "tight" },
       { name: "Role", of: (n) => n.role },
       {
         name: "Lag",
@@ -72,22 +71,32 @@ function nodesTable() {
   );
 }
 
-/** @param {import("./advice.js").Cluster} c */
-function nodeRows(c) {
-  return c.view.nodes.map((/** @type {any} */ n) => {
-    const answer = c.answers.get(n.name);
-    const applied = answer?.applied ?? n.applied ?? null;
-    return {
-      name: n.name,
-      address: n.address,
-      state: stateOf(n, c),
-      role: n.name === c.view.leader ? "leader" : n.role === "voter" ? "follower" : n.role,
-      lag: applied === null ? null : Math.max(0, c.view.commit - applied),
-      agents: answer?.agents_here,
-      version: answer?.version,
-      up: answer && upFor(answer.uptime_ms),
-    };
+/** @param {any} n  a node of /v1/status or /v1/cluster @param {string | null} leader */
+const nodeRow = (n, leader) => ({
+  name: n.name,
+  address: n.address,
+  state: n.state ?? "checking",
+  role: n.role !== "voter" ? n.role : n.name === leader ? "leader" : "follower",
+  lag: n.lag,
+  agents: n.version ? n.agents : null,
+  version: n.version,
+  up: n.version ? upFor(n.uptime_ms) : null,
+});
+
+/**
+ * A node without a quorum may be the one that is cut off, and a node of an earlier version does not
+ * have the route. In both cases another node may know better. @param {AbortSignal} signal
+ */
+async function readStatus(signal) {
+  const status = await get("/v1/status", signal).catch((error) => {
+    if (error.status !== 404) throw error;
   });
+  if (status && status.health !== "no-quorum") return status;
+  const { replies } = await getFromAll("/v1/status", signal).catch((error) => {
+    if (!status) throw error;
+    return { replies: [] };
+  });
+  return replies.find((reply) => reply.health !== "no-quorum") ?? status ?? replies[0];
 }
 
 /** @type {import("./main.js").View} */
@@ -95,88 +104,78 @@ export async function overview(page) {
   const title = h("h1", { tabindex: "-1" });
   const health = h("span", {}, badge("checking", "Checking\u2026"));
   const actions = h("div", { class: "actions" });
-  const top = h("div");
-  const counts = h("div");
+  const [top, blocked, counts] = [h("div"), h("div"), h("div")];
   const nodes = nodesTable();
-  const failed = table(
-    "Failed in the last 24 hours",
-    taskColumns({}),
-    () => "Nothing failed in the last 24 hours.",
-  );
+  /** @type {any} */
+  let status = null;
+  const failed = failures(page.signal, () => status);
 
-  const refreshCluster = () =>
-    getFromAll("/v1/cluster", page.signal).then(showCluster, (error) => {
-      fill(health, badge("unknown", "Status unknown"));
-      follow(top, error.message, () => errorNote(error));
-    });
-  /** @param {{replies: any[]}} answered */
-  function showCluster({ replies }) {
-    const c = clusterOf(replies);
-    const notes = advice(c);
-    learnNodes(c.view.nodes.map((/** @type {any} */ n) => n.http_url));
+  /** @param {any[]} all  nodes of /v1/status */
+  async function showBlocked(all) {
+    const urls = await blockedNodes(all.filter((n) => n.state === "ok").map((n) => n.http_url));
+    const some = all.filter((n) => urls.includes(n.http_url));
+    follow(blocked, urls, () => some.length > 0 && blockedNote(some));
+  }
+
+  /** @param {any} reply */
+  function showStatus(reply) {
+    const changed = (/** @type {(s: any) => any} */ of) =>
+      JSON.stringify(of(reply)) !== JSON.stringify(of(status));
+    const outdated = changed((s) => [s.health === "no-quorum", s.notifications]);
+    const notes = advice((status = reply));
+    learnNodes(status.nodes.map((/** @type {any} */ n) => n.http_url));
     follow(
       top,
-      notes.map(([, ...text]) => text.map((part) => part.textContent || part)),
+      notes.map((note) => note.map((part) => part.textContent || part)),
       () => notes.map(([look, ...text]) => h("div", { class: `note ${look}` }, text)),
     );
-    fill(health, headline(nodeAdvice(c)));
-    follow(counts, [c.view.agents, c.view.tasks], () => figures(c.view));
-    nodes.show(nodeRows(c));
+    fill(health, badge(...HEALTH[status.health]));
+    follow(counts, [status.agents, status.tasks], () => figures(status));
+    nodes.show(status.nodes.map((/** @type {any} */ n) => nodeRow(n, status.leader)));
+    showBlocked(status.nodes);
+    if (outdated) failed.refresh();
   }
-  async function refreshFailed() {
-    const since = Math.floor((now() - DAY_MS) / 60000) * 60000;
-    try {
-      failed.show(
-        (
-          await get(
-            "/v1/tasks?state=failed&state=timed_out&brief=true&limit=10&since_ms=" + since,
-            page.signal,
-          )
-        ).tasks,
-      );
-    } catch (error) {
-      fill(failed.node, errorNote(error));
-    }
+
+  /** @param {any} error */
+  function showUnknown(error) {
+    fill(health, badge("unknown", "Status unknown"));
+    // If no node responds, the banner above the page explains why.
+    follow(top, error.message, () => error.status !== 0 && errorNote(error));
+    follow(blocked, [], () => null);
+    nodes.show(
+      status.nodes.map((/** @type {any} */ { name, address }) =>
+        nodeRow({ name, address, role: "\u2013", state: "unknown" }, null),
+      ),
+    );
   }
-  // What the first node knows comes at once. How the nodes are only all of them together can say,
-  // and one that hangs takes seconds.
-  async function showFirst() {
-    const c = clusterOf([await get("/v1/cluster", page.signal)]);
-    learnNodes(c.view.nodes.map((/** @type {any} */ n) => n.http_url));
-    fill(title, c.view.cluster || "Cluster");
-    fill(actions, runButton(""));
-    fill(counts, figures(c.view));
-    nodes.show(nodeRows(c).map((/** @type {any} */ n) => ({ ...n, state: "checking", lag: null })));
-  }
+
+  // This node's own view comes at once. The status takes seconds if another node hangs.
+  status = await get("/v1/cluster", page.signal);
+  learnNodes(status.nodes.map((/** @type {any} */ n) => n.http_url));
+  fill(title, status.cluster || "Cluster");
+  fill(actions, runButton(""));
+  fill(counts, figures(status));
+  nodes.show(status.nodes.map((/** @type {any} */ n) => nodeRow(n, status.leader)));
+
+  const refreshStatus = alone(() => readStatus(page.signal).then(showStatus, showUnknown));
+  const refreshFailures = alone(failed.refresh);
   const refresh = async () => {
-    await Promise.all([refreshCluster(), refreshFailed()]);
+    await Promise.all([refreshStatus(), refreshFailures()]);
   };
-  await showFirst();
   refresh();
-  keepFresh(page.signal, refresh);
-  page.every(ASK_MS, refreshCluster);
+  keepFresh(page.signal, refreshStatus);
+  keepFresh(page.signal, refreshFailures, ({ data }) => /failed|timed_out/.test(data.state));
+  page.every(ASK_MS, refresh);
   return {
     title: "Overview",
     body: [
       h("div", { class: "head" }, title, health, actions),
       top,
       counts,
-      h("h2", {}, "Nodes"),
-      nodes.node,
-      h(
-        "div",
-        { class: "bar" },
-        h("h2", {}, "Failed in the last 24 hours"),
-        h(
-          "a",
-          {
-            class: "right",
-            href: place("tasks", { state: ["failed", "timed_out"], since: "24h" }),
-          },
-          "View all",
-        ),
-      ),
       failed.node,
+      h("h2", {}, "Nodes"),
+      blocked,
+      nodes.node,
     ],
   };
 }

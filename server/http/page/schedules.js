@@ -1,10 +1,12 @@
-// #/schedules : what begins by itself, and when. #/schedules/new : another one.
+// #/schedules : all schedules. #/schedule/NAME : one of them. #/schedules/new : the form for one.
 
 import { ask, get, newId } from "./api.js";
 import { selection } from "./begin.js";
-import { badge, confirmed, count, errorNote, fill, follow, h, place, when } from "./dom.js";
+import { badge, confirmed, count, errorNote, fields, fill, follow, h, place, when } from "./dom.js";
 import { holdNote } from "./hold.js";
 import { keepFresh, latest } from "./live.js";
+import { span } from "./plan.js";
+import { scheduleLink } from "./runs.js";
 import { table } from "./table.js";
 import { may } from "./who.js";
 
@@ -13,7 +15,7 @@ const POLL_MS = 5000; // a due time that starts no run sends no event
 
 /** @param {any} s */
 const timesOf = (s) =>
-  s.at_ms ? "once" : (s.cron ? `${s.cron} ${s.timezone}` : `every ${s.every_ms / 1000} s`);
+  s.at_ms ? "once" : (s.cron ? `${s.cron} ${s.timezone}` : `every ${span(s.every_ms)}`);
 
 /** `health` is missing if the node runs an earlier version. @param {any} s */
 function healthOf({ health, last_reason }) {
@@ -26,92 +28,183 @@ function healthOf({ health, last_reason }) {
   ];
 }
 
+/** Oldest first. @param {any} s @returns {any[]} */
+const resultsOf = (s) =>
+  (s.health?.recent_results ?? []).toSorted(
+    (/** @type {any} */ a, /** @type {any} */ b) => a.time_ms - b.time_ms,
+  );
+
+/** @param {any} r  a recent result */
+function resultText(r) {
+  if (r.result === "not_started") return "no run started";
+  if (r.result === "succeeded") return "succeeded";
+  return r.agents_failed > 0
+    ? `failed on ${r.agents_failed} of ${count(r.agents, "host")}`
+    : "did not complete on all hosts";
+}
+
+/** One mark for each recent result, with the newest on the right. @param {any} s */
+function strip(s) {
+  const marks = resultsOf(s).map((r) => {
+    const text = `${new Date(r.time_ms).toLocaleString("en-GB")}: ${resultText(r)}`;
+    const mark = { class: r.result, title: text, "aria-label": text };
+    return r.run
+      ? h("a", { ...mark, href: place("runs", r.run) })
+      : h("span", { ...mark, role: "img" });
+  });
+  const group = { class: "strip", role: "group", "aria-label": `Recent results of ${s.name}` };
+  return marks.length > 0 && h("div", group, marks);
+}
+
 /** @param {any} s */
-function lastRunOf(s) {
-  const success = s.health?.last_success_ms;
-  return [
-    s.last_run ? h("a", { href: place("runs", s.last_run) }, when(s.last_ms)) : "\u2013",
-    s.health?.last_result && h("div", { class: "soft" }, "Last result: ", s.health.last_result),
-    s.health?.last_result === "failed" &&
-      h("div", { class: "soft" }, "Last success: ", success ? when(success) : "never"),
-  ];
+const lastSuccess = ({ health }) =>
+  health?.last_success_ms ? when(health.last_success_ms) : "never";
+
+/** @param {any} s */
+const recentOf = (s) => [
+  strip(s),
+  h(
+    "div",
+    { class: "soft" },
+    s.last_run
+      ? [
+          h("a", { href: place("runs", s.last_run) }, "Last run"),
+          !s.last_reason && [" ", when(s.last_ms)], // otherwise it is the time of a missed run
+        ]
+      : "No run yet",
+  ),
+  s.health?.last_result === "failed" &&
+    h("div", { class: "soft" }, "Last success: ", lastSuccess(s)),
+];
+
+/** @param {any} s */
+const nextOf = (s) => (s.paused && !s.health ? badge("paused") : when(s.next_ms));
+
+/** The columns that the overview shows too. @type {import("./table.js").Column[]} */
+export const SCHEDULE_COLUMNS = [
+  { name: "Name", look: "lead", of: (s) => h("b", {}, scheduleLink(s.name)) },
+  { name: "Command", look: "clip", of: (s) => h("span", { class: "mono", title: s.cmd }, s.cmd) },
+  { name: "Health", look: "prose", of: healthOf },
+  { name: "Recent results", look: "results", of: recentOf },
+  { name: "Next run", look: "tight", labelled: true, sorted: "ascending", of: nextOf },
+];
+
+/**
+ * @param {any} s @param {HTMLElement} said  for errors
+ * @param {(removed: boolean) => any} done @param {string} [look]  of the buttons
+ */
+function buttons(s, said, done, look) {
+  /** @param {string} text @param {string} method @param {string} verb @param {string[]} [q] */
+  const button = (text, method, verb, q) => {
+    const onclick = async () => {
+      if (q && !(await confirmed(q[0], q[1], q[2]))) return;
+      try {
+        const reply = await ask(method, `/v1/schedules/${encodeURIComponent(s.name)}${verb}`);
+        fill(said);
+        if (reply.run) location.hash = place("runs", reply.run);
+        else await done(method === "DELETE");
+      } catch (error) {
+        fill(said, errorNote(error));
+      }
+    };
+    return [h("button", { class: look, onclick }, text), " "];
+  };
+  return (
+    may("run") && [
+      button("Run now\u2026", "POST", `/run-now?id=${newId("web")}`, [
+        `Run ${s.name} now?`,
+        `${s.cmd} on ${s.selection || "all agents"}`,
+        "Start run",
+      ]),
+      button(s.paused ? "Resume" : "Pause", "POST", s.paused ? "/resume" : "/pause"),
+      button("Remove\u2026", "DELETE", "", [
+        `Remove schedule ${s.name}?`,
+        "No further runs will start. Runs in progress continue.",
+        "Remove schedule",
+      ]),
+    ]
+  );
+}
+
+/** @type {import("./main.js").View} */
+export async function schedule(page) {
+  const name = page.path[1];
+  const [top, said] = [h("div"), h("div")];
+  const rows = table(
+    "Recent results",
+    [
+      { name: "Due", look: "tight", sorted: "descending", of: (r) => when(r.time_ms) },
+      {
+        name: "Result",
+        of: (r) => badge(r.result === "succeeded" ? "ok" : "failed", resultText(r)),
+      },
+      { name: "Run", of: (r) => r.run && h("a", { href: place("runs", r.run) }, "View run") },
+    ],
+    () => "No results yet.",
+    (r) => `${r.time_ms} ${r.run}`,
+  );
+  const done = (/** @type {boolean} */ removed) =>
+    removed ? location.replace(place("schedules")) : refresh();
+
+  async function refresh() {
+    const reply = await get(`/v1/schedules/${encodeURIComponent(name)}`, page.signal);
+    const { index, term, node, stale, ...s } = reply;
+    follow(top, s, () => [
+      h(
+        "div",
+        { class: "head" },
+        h("h1", { tabindex: "-1" }, `Schedule ${name}`),
+        h("div", { class: "actions" }, buttons(s, said, done)),
+      ),
+      s.health?.state === "held" && holdNote("This schedule is"),
+      fields([
+        ["Health", healthOf(s)],
+        ["Results", strip(s) || ""],
+        ["Command", h("code", {}, s.cmd)],
+        ["Agents", s.selection],
+        ["Times", h("span", { class: "mono" }, timesOf(s))],
+        ["Next run", nextOf(s)],
+        ["Last run", s.last_run && h("a", { href: place("runs", s.last_run) }, s.last_run)],
+        ["Last success", s.health && lastSuccess(s)],
+        ["Owner", s.submitted_by],
+      ]),
+    ]);
+    rows.show(resultsOf(s).toReversed());
+  }
+  await refresh();
+  keepFresh(page.signal, refresh, ({ data }) => String(data.id).startsWith(name));
+  page.every(POLL_MS, refresh);
+  return {
+    title: `Schedule ${name}`,
+    body: [
+      said,
+      top,
+      h(
+        "div",
+        { class: "bar" },
+        h("h2", {}, "Recent results"),
+        h("a", { class: "right", href: place("runs", { schedule: name }) }, "View all runs"),
+      ),
+      rows.node,
+    ],
+  };
 }
 
 /** @type {import("./main.js").View} */
 export async function schedules(page) {
   const said = h("div");
   const top = h("div");
-  /** @param {any} s @param {string} method @param {string} [verb] @param {string[]} [question] */
-  const change =
-    (s, method, verb = "", question) =>
-    async () => {
-      if (question && !(await confirmed(question[0], question[1], question[2]))) return;
-      try {
-        const reply = await ask(method, `/v1/schedules/${encodeURIComponent(s.name)}${verb}`);
-        fill(said);
-        if (reply.run) location.hash = place("runs", reply.run);
-        else await refresh();
-      } catch (error) {
-        fill(said, errorNote(error));
-      }
-    };
-  /** @param {any} s */
-  const buttons = (s) =>
-    may("run") && [
-      h(
-        "button",
-        {
-          class: "plain",
-          onclick: change(s, "POST", `/run-now?id=${newId("web")}`, [
-            `Run ${s.name} now?`,
-            `${s.cmd} on ${s.selection || "all agents"}`,
-            "Start run",
-          ]),
-        },
-        "Run now\u2026",
-      ),
-      " ",
-      h(
-        "button",
-        { class: "plain", onclick: change(s, "POST", s.paused ? "/resume" : "/pause") },
-        s.paused ? "Resume" : "Pause",
-      ),
-      " ",
-      h(
-        "button",
-        {
-          class: "plain",
-          onclick: change(s, "DELETE", "", [
-            `Remove schedule ${s.name}?`,
-            "No further runs will start. Runs in progress continue.",
-            "Remove schedule",
-          ]),
-        },
-        "Remove\u2026",
-      ),
-    ];
   const add = () =>
     may("run") && h("a", { class: "button main", href: place("schedules", "new") }, "New schedule");
   const rows = table(
     "Schedules",
     [
-      { name: "Name", of: (s) => h("b", {}, s.name) },
-      { name: "Health", look: "prose", of: healthOf },
-      { name: "Schedule", look: "tight", of: (s) => h("span", { class: "mono" }, timesOf(s)) },
+      ...SCHEDULE_COLUMNS.slice(0, -1),
       {
-        name: "Next run",
-        look: "tight",
-        sorted: "ascending",
-        of: (s) => (s.paused && !s.health ? badge("paused") : when(s.next_ms)),
+        ...SCHEDULE_COLUMNS[SCHEDULE_COLUMNS.length - 1],
+        of: (s) => [nextOf(s), " ", h("div", { class: "soft mono" }, timesOf(s))],
       },
-      { name: "Last run", look: "tight", of: lastRunOf },
-      {
-        name: "Command",
-        look: "clip wide",
-        of: (s) => h("span", { class: "mono", title: s.cmd }, s.cmd),
-      },
-      { name: "Agents", look: "wide", of: (s) => s.selection },
-      { name: "Actions", look: "tight", of: buttons },
+      { name: "Actions", look: "tight full", of: (s) => buttons(s, said, refresh, "plain") },
     ],
     () => ["No schedules yet. ", add()],
     (s) => s.name,
@@ -153,7 +246,6 @@ export async function newSchedule(page) {
   const cron = h("input", {
     name: "cron",
     required: true,
-    placeholder: "30 2 * * *",
     autocomplete: "off",
     class: "mono",
   });
@@ -180,7 +272,7 @@ export async function newSchedule(page) {
 
   const showTimes = latest(
     async () => {
-      if (!cron.value.trim()) return [];
+      if (!cron.value.trim()) return ["For example, 30 2 * * * is every night at 02:30."];
       try {
         const reply = await put("?dry-run=true", command.value || "true");
         return [
@@ -202,6 +294,7 @@ export async function newSchedule(page) {
   };
   cron.addEventListener("input", look);
   zone.addEventListener("input", look);
+  showTimes();
 
   async function save(/** @type {Event} */ e) {
     e.preventDefault();

@@ -2,21 +2,16 @@
 // has for xterm-256color. Pure: it knows no page and no time.
 
 import { charsetLine, isCombining, isWide } from "./glyphs.js";
+import { PLAIN, applySgr } from "./sgr.js";
 
 const SCROLLED_MAX = 2000; // lines that wait to be taken
 const PARAMETERS_MAX = 32;
 const STRING_MAX = 4096; // of a title and the like
 
 /**
- * How characters look; one object for all that look alike.
- * @typedef {{fg: string | number | null, bg: string | number | null, flags: string}} Look
+ * @typedef {import("./sgr.js").Look} Look
  * @typedef {{text: string, look: Look, width: number}} Cell
  */
-/** @type {Look} */
-const PLAIN = { fg: null, bg: null, flags: "" };
-/** Of SGR: on, off. */
-const FLAGS = { 1: "b", 2: "d", 3: "i", 4: "u", 7: "r", 8: "h", 9: "s" };
-const OFF = { 22: "bd", 23: "i", 24: "u", 27: "r", 28: "h", 29: "s" };
 
 /** @param {number} columns @param {Look} look @returns {Cell[]} */
 const blank = (columns, look = PLAIN) =>
@@ -40,6 +35,8 @@ export class Screen {
     this.bottom = this.rows - 1;
     this.modes = { wrap: true, origin: false, insert: false, newline: false, cursor: true };
     this.keys = { application: false, bracketed: false };
+    /** `tracking`: 0, or the number of the mode that reports the mouse. */
+    this.mouse = { tracking: 0, sgr: false };
     this.charsets = ["B", "B"];
     this.charset = 0;
     this.tabs = new Set(Array.from({ length: 64 }, (_, i) => 8 * (i + 1)));
@@ -327,7 +324,7 @@ export class Screen {
       l: () => n.forEach((mode) => this.set(mode, false)),
       "?h": () => n.forEach((mode) => this.setPrivate(mode, true)),
       "?l": () => n.forEach((mode) => this.setPrivate(mode, false)),
-      m: () => this.paint(texts),
+      m: () => (this.look = applySgr(this.look, texts)),
       n: () =>
         n[0] === 6
           ? this.answer(`\x1b[${this.y + 1 - shift};${this.x + 1}R`)
@@ -373,7 +370,7 @@ export class Screen {
     this.full = false;
   }
 
-  // ---- modes and looks -----------------------------------------------------
+  // ---- modes ---------------------------------------------------------------
 
   /** @param {number} mode @param {boolean} on */
   set(mode, on) {
@@ -385,6 +382,8 @@ export class Screen {
   setPrivate(mode, on) {
     if (mode === 1) this.keys.application = on;
     else if (mode === 2004) this.keys.bracketed = on;
+    else if ([9, 1000, 1002, 1003].includes(mode)) this.mouse.tracking = on ? mode : 0;
+    else if (mode === 1006) this.mouse.sgr = on;
     else if (mode === 6) {
       this.modes.origin = on;
       this.go(0, on ? this.top : 0);
@@ -398,52 +397,4 @@ export class Screen {
       if (!on) this.restore();
     }
   }
-
-  /** @param {string[]} texts */
-  paint(texts) {
-    let { fg, bg, flags } = this.look;
-    for (let i = 0; i < texts.length; i++) {
-      const parts = texts[i].split(":");
-      const n = parseInt(parts[0]) || 0;
-      if (n === 0) [fg, bg, flags] = [null, null, ""];
-      else if (n === 4 && parts[1] === "0") flags = flags.replace("u", "");
-      else if (n in FLAGS) flags = flags.replace(FLAGS[n], "") + FLAGS[n];
-      else if (n in OFF) flags = [...flags].filter((f) => !OFF[n].includes(f)).join("");
-      else if (n === 38 || n === 48) {
-        const rest = parts.length > 1 ? parts.slice(1) : texts.slice(i + 1);
-        const [color, used] = colorOf(rest, parts.length > 1);
-        if (parts.length === 1) i += used;
-        if (n === 38) fg = color;
-        else bg = color;
-      } else if (n === 39) fg = null;
-      else if (n === 49) bg = null;
-      else if ((n >= 30 && n < 38) || (n >= 90 && n < 98)) fg = n < 38 ? n - 30 : n - 82;
-      else if ((n >= 40 && n < 48) || (n >= 100 && n < 108)) bg = n < 48 ? n - 40 : n - 92;
-    }
-    this.look = fg === null && bg === null && flags === "" ? PLAIN : { fg, bg, flags };
-  }
-}
-
-/**
- * Behind 38 or 48: one of 256, or red, green and blue. How many numbers that were.
- * @param {string[]} rest @param {boolean} colons  then the color space may stand there, too
- * @returns {[string | number | null, number]}
- */
-function colorOf(rest, colons) {
-  const n = rest.map((t) => Math.min(255, parseInt(t) || 0));
-  if (n[0] === 5) return [n[1] < 16 ? n[1] : cube(n[1] ?? 0), 2];
-  if (n[0] !== 2) return [null, 0];
-  const [r = 0, g = 0, b = 0] = n.slice(colons && n.length > 4 ? 2 : 1);
-  return [`rgb(${r} ${g} ${b})`, 4];
-}
-
-/** @param {number} n  from 16 on */
-function cube(n) {
-  const step = (/** @type {number} */ i) => (i === 0 ? 0 : 55 + 40 * i);
-  const grey = 8 + 10 * (n - 232);
-  const [r, g, b] =
-    n < 232
-      ? [Math.floor((n - 16) / 36), Math.floor((n - 16) / 6) % 6, (n - 16) % 6].map(step)
-      : [grey, grey, grey];
-  return `rgb(${r} ${g} ${b})`;
 }

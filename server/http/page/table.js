@@ -9,6 +9,7 @@ const FIRST_ROWS = 25; // a screen of them is drawn before the others are made
  * @property {string} name
  * @property {(row: any) => any} of
  * @property {string} [look]   classes of its cells: tight, number, clip, prose, wide
+ * @property {boolean} [labelled]  on a phone, where there is no header, its cells show its name
  * @property {"ascending" | "descending"} [sorted]  by the server
  */
 
@@ -25,7 +26,8 @@ export function table(caption, columns, empty, key = (row) => row.id) {
   );
   const whole = h(
     "table",
-    {},
+    // On a phone, each row of a table with commands becomes a card with a full line for them.
+    { class: columns.some((c) => /clip|prose/.test(c.look ?? "")) && "cards" },
     h("caption", { class: "hidden-text" }, caption),
     h("thead", {}, h("tr", {}, head)),
     body,
@@ -39,7 +41,9 @@ export function table(caption, columns, empty, key = (row) => row.id) {
     h(
       "tr",
       {},
-      columns.map((c) => h("td", { class: c.look }, c.of(record))),
+      columns.map((c) =>
+        h("td", { class: c.look, "data-label": c.labelled && c.name }, c.of(record)),
+      ),
     );
 
   /** @param {any[]} records */

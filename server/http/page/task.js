@@ -6,14 +6,32 @@ import { labelLinks } from "./agents.js";
 import { holdNote } from "./hold.js";
 import { keepFresh } from "./live.js";
 import { output } from "./output.js";
+import { scheduleLink } from "./runs.js";
 import { terminal } from "./terminal.js";
-import { may } from "./who.js";
+import { may, userName } from "./who.js";
 import { commandOf, ENDED, outcome, took } from "./tasks.js";
 
 const TITLE = 200; // characters
 
-/** @param {any} t */
-function allFields(t) {
+/** A terminal's title starts with its host, to tell tabs apart. @param {any} t @param {number} n */
+const titleOf = (t, n) => (t.terminal ? `${t.agent}: ` : "") + commandOf(t).slice(0, n);
+
+/** The schedule that started a run, or "". @param {string} run @param {AbortSignal} signal */
+async function scheduleOf(run, signal) {
+  try {
+    return (await get(`/v1/runs/${encodeURIComponent(run)}/results`, signal)).schedule;
+  } catch (/** @type {any} */ error) {
+    if (error.status !== 404) throw error;
+  }
+  // A schedule remembers its recent runs for longer than their records are kept.
+  const { schedules } = await get("/v1/schedules", signal);
+  const started = (/** @type {any} */ s) =>
+    s.health?.recent_results?.some((/** @type {any} */ result) => result.run === run);
+  return schedules.find(started)?.name ?? "";
+}
+
+/** @param {any} t @param {string} schedule */
+function allFields(t, schedule) {
   const { stdout_bytes: out, stderr_bytes: err } = t;
   return fields([
     [
@@ -23,6 +41,8 @@ function allFields(t) {
         : "",
     ],
     ["Agent", h("a", { href: place("agents", t.agent) }, t.agent)],
+    ["Run", t.run && h("a", { href: place("runs", t.run) }, t.run)],
+    ["Schedule", schedule && scheduleLink(schedule)],
     [
       "Submitted",
       [
@@ -61,14 +81,14 @@ function raw(t) {
   );
 }
 
-/** @param {() => void} read */
-const privateNote = (read) =>
+/** @param {any} t @param {() => void} read */
+const privateNote = (t, read) =>
   h(
     "div",
     { class: "note" },
     "This task is private. Only its submitter can read the output, and the agent deletes the ",
     "output once it has been read. ",
-    h("button", { onclick: read }, "Read the output"),
+    t.submitted_by === userName() && h("button", { onclick: read }, "Read the output"),
   );
 
 /** @type {import("./main.js").View} */
@@ -123,11 +143,13 @@ export async function task(page) {
 
   /** @type {any} */
   let current = null;
+  let schedule = "";
   /** @param {any} t */
   function show({ index, term, node, stale, ...t }) {
     current = { ...t, index };
     const ended = ENDED.includes(t.state);
-    const button = !may(ended ? "run" : "cancel")
+    const repeatable = may("run") && !t.terminal && !t.spec_trimmed;
+    const button = !(ended ? repeatable : may("cancel"))
       ? null
       : ended
         ? h("button", { class: "main", onclick: again }, "Run again\u2026")
@@ -136,11 +158,11 @@ export async function task(page) {
             { class: "danger", onclick: cancel, disabled: t.cancel_requested },
             t.cancel_requested ? "Cancelling" : "Cancel\u2026",
           );
-    follow(top, t, () => [
+    follow(top, [t, schedule], () => [
       h(
         "div",
         { class: "head" },
-        h("h1", { tabindex: "-1", class: "mono" }, commandOf(t).slice(0, TITLE)),
+        h("h1", { tabindex: "-1", class: "mono" }, titleOf(t, TITLE)),
         badge(t.state),
         h("span", {}, outcome(t)),
         h("div", { class: "actions" }, button),
@@ -149,10 +171,10 @@ export async function task(page) {
       t.reason &&
         t.reason !== `exit code ${t.exit_code}` &&
         h("div", { class: `note ${t.state === "completed" ? "" : "warn"}` }, t.reason),
-      !t.terminal && allFields(t),
+      !t.terminal && allFields(t, schedule),
     ]);
     // A terminal needs the height.
-    follow(more, t, () => [t.terminal && h("div", { class: "below" }, allFields(t)), raw(t)]);
+    follow(more, t, () => [t.terminal && h("div", { class: "below" }, allFields(t, "")), raw(t)]);
   }
 
   /** The whole record, after a change. */
@@ -173,16 +195,23 @@ export async function task(page) {
     }
   }
   await reload();
+  if (current.run) {
+    const found = (/** @type {string} */ name) => {
+      schedule = name;
+      show(current);
+    };
+    scheduleOf(current.run, page.signal).then(found, () => {}); // the link to the run remains
+  }
   const text = current.terminal ? terminal(path, current) : output(`${path}/output`, id);
-  const shown = h("div");
+  const section = h("div");
   const read = () => {
-    fill(shown, text.node);
+    fill(section, text.node);
     listen();
   };
   if (current.private) {
     // Reading deletes the output, so follow only the task's state until the user asks for more.
-    fill(shown, privateNote(read));
+    fill(section, privateNote(current, read));
     keepFresh(page.signal, reload, ({ data }) => data.id === id);
   } else read();
-  return { title: commandOf(current).slice(0, 60), body: [said, top, shown, more] };
+  return { title: titleOf(current, 60), body: [said, top, section, more] };
 }

@@ -110,6 +110,7 @@ export async function tasks(page) {
     },
     { key: "agent", name: "Agent" },
     { key: "by", name: "Submitted by" },
+    { key: "run", name: "Run ID" },
     LABEL,
   ]);
 

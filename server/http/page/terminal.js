@@ -3,29 +3,38 @@
 import { ask, newId } from "./api.js";
 import { errorNote, fill, h, now, place, shown } from "./dom.js";
 import { codeOf } from "./keys.js";
-import { pieceOf, saveButton, tailOf } from "./output.js";
+import { WHEEL_DOWN, WHEEL_UP, mouseReport } from "./mouse.js";
+import { pieceOf, saveButton, spanOf, tailOf } from "./output.js";
 import { Screen } from "./screen.js";
 import { typing } from "./typing.js";
 import { may } from "./who.js";
 
 const KEPT = 2000; // lines above the screen
+const ELEMENTS_KEPT = 50000; // in those lines
+const WHEEL_STEPS_MAX = 10; // for one event
 const PAINT_MS = 30;
 const REPLAY_MS = 1000; // what a program asked before that has its answer from others
 const VISITS_MS = 240000; // of a hidden tab: the shell ends when nobody was there for 10 minutes
 const BRACKETS = ["\x1b[200~", "\x1b[201~"];
 
-/** Columns and rows of a terminal that fits there. @param {Element} text  a `pre` of terminals */
-function fitting(text) {
+/** The size of one character in pixels. @param {Element} text  a `pre` of terminals */
+function cellSize(text) {
   const line = h("div", {}, h("span", {}, "M".repeat(50)));
   text.append(line);
   const { width } = line.firstChild.getBoundingClientRect();
   const { height } = line.getBoundingClientRect();
   line.remove();
+  return { width: width / 50 || 1, height: height || 1 };
+}
+
+/** Columns and rows of a terminal that fits there. @param {Element} text */
+function fitting(text) {
+  const { width, height } = cellSize(text);
   const style = getComputedStyle(text);
   const room = text.clientWidth - parseFloat(style.paddingLeft) - parseFloat(style.paddingRight);
   return {
-    columns: Math.max(20, Math.min(300, Math.floor((50 * room) / (width || 1)))),
-    rows: Math.max(10, Math.min(100, Math.floor((0.65 * innerHeight) / (height || 1)))),
+    columns: Math.max(20, Math.min(300, Math.floor(room / width))),
+    rows: Math.max(10, Math.min(100, Math.floor((0.65 * innerHeight) / height))),
   };
 }
 
@@ -46,21 +55,7 @@ export function shellButton(agent, said) {
   return may("shell") && h("button", { onclick: begin }, "Open a terminal");
 }
 
-/** @param {import("./screen.js").Look} look */
-function spanOf({ fg, bg, flags }, cursor = false) {
-  const span = document.createElement("span");
-  const turned = flags.includes("r") !== cursor;
-  const [front, back] = turned ? [bg ?? "back", fg ?? "front"] : [fg, bg];
-  const names = [...flags].filter((f) => f !== "r").map((f) => "t-" + f);
-  if (typeof front === "string" && front.startsWith("rgb")) span.style.color = front;
-  else if (front !== null) names.push(`f-${front}`);
-  if (typeof back === "string" && back.startsWith("rgb")) span.style.backgroundColor = back;
-  else if (back !== null) names.push(`b-${back}`);
-  span.className = names.join(" ");
-  return span;
-}
-
-/** @param {import("./screen.js").Look} look */
+/** @param {import("./sgr.js").Look} look */
 const isPlain = ({ bg, flags }) => bg === null && !/[ru]/.test(flags);
 
 /** @param {import("./screen.js").Cell[]} cells @param {number} cursor  -1: elsewhere */
@@ -71,15 +66,78 @@ function lineOf(cells, cursor = -1) {
   let end = cells.length; // blanks behind it would be copied, too
   while (end > cursor + 1 && cells[end - 1].text === " " && isPlain(cells[end - 1].look)) end--;
   for (let x = 0; x < end; x++) {
-    const { text, look } = cells[x];
-    if (!last || last.look !== look || x === cursor || x === cursor + 1) {
-      last = { look, span: spanOf(look, x === cursor) };
+    const { text, look, width } = cells[x];
+    if (width === 0) continue;
+    if (!last || last.look !== look || x === cursor || last.cursor) {
+      last = { look, cursor: x === cursor, span: spanOf(look, x === cursor) };
       line.append(last.span);
     }
-    last.span.append(shown(text));
+    // Other characters may come from a fallback font, so each gets a box of its exact width.
+    const latin = text.length === 1 && text < "\u0180";
+    last.span.append(latin ? shown(text) : h("span", { class: `cell w${width}` }, text));
   }
   line.normalize();
   return line;
+}
+
+/**
+ * Passes clicks, drags and the wheel to a program that asks for them. With Shift, the browser
+ * handles the mouse, so that text can still be selected.
+ * @param {HTMLElement} text @param {Screen} screen
+ * @param {() => HTMLElement | undefined} firstRow @param {(input: string | Uint8Array) => void} say
+ */
+function forwardMouse(text, screen, firstRow, say) {
+  /** @type {number | null} */
+  let held = null;
+  let lastCell = "";
+  let turned = 0; // pixels of the wheel that are not yet a whole row
+  let size = { width: 1, height: 1 };
+
+  /** @param {MouseEvent} e @param {"down" | "up" | "move"} type @param {number | null} button */
+  function report(e, type, button) {
+    const origin = firstRow()?.getBoundingClientRect();
+    if (!origin) return;
+    if (type === "down" || !lastCell) size = cellSize(text);
+    const within = (/** @type {number} */ n, /** @type {number} */ count) =>
+      Math.max(0, Math.min(count - 1, Math.floor(n)));
+    const x = within((e.clientX - origin.left) / size.width, screen.columns);
+    const y = within((e.clientY - origin.top) / size.height, screen.rows);
+    if (type === "move" && lastCell === `${x} ${y}`) return;
+    lastCell = `${x} ${y}`;
+    const { altKey, ctrlKey } = e;
+    const code = mouseReport({ type, button, x, y, altKey, ctrlKey }, screen.mouse);
+    if (code) say(code);
+  }
+  const wanted = (/** @type {MouseEvent} */ e) => screen.mouse.tracking !== 0 && !e.shiftKey;
+
+  text.addEventListener("mousedown", (e) => {
+    if (!wanted(e) || e.button > 2) return;
+    e.preventDefault();
+    getSelection()?.removeAllRanges();
+    held = e.button;
+    report(e, "down", held);
+    const release = (/** @type {MouseEvent} */ up) => {
+      report(up, "up", e.button);
+      held = null;
+    };
+    addEventListener("mouseup", release, { once: true }); // also outside of the terminal
+  });
+  text.addEventListener("mousemove", (e) => wanted(e) && report(e, "move", held));
+  text.addEventListener("contextmenu", (e) => wanted(e) && e.preventDefault());
+  text.addEventListener("wheel", (e) => {
+    // A full-screen program that ignores the mouse, such as less, gets cursor keys.
+    if (!wanted(e) && (!screen.main || e.shiftKey || e.ctrlKey)) return;
+    e.preventDefault();
+    const row = cellSize(text).height;
+    const step = wanted(e) ? 3 * row : row;
+    turned += e.deltaMode === WheelEvent.DOM_DELTA_PIXEL ? e.deltaY : e.deltaY * row;
+    const steps = Math.trunc(turned / step);
+    turned -= steps * step;
+    for (let i = 0; i < Math.min(Math.abs(steps), WHEEL_STEPS_MAX); i++) {
+      if (wanted(e)) report(e, "down", steps < 0 ? WHEEL_UP : WHEEL_DOWN);
+      else say((screen.keys.application ? "\x1bO" : "\x1b[") + (steps < 0 ? "A" : "B"));
+    }
+  });
 }
 
 /** As `output` of output.js. @param {string} path @param {any} task */
@@ -108,20 +166,40 @@ export function terminal(path, task) {
   const decoder = new TextDecoder();
   /** @type {HTMLElement[]} */
   let drawn = [];
+  /** The number of elements in each line above the screen. @type {number[]} */
+  const sizes = [];
   let painting = 0;
   let answers = false;
   let over = false;
   let from = "";
 
+  /** The lines that have left the screen since the last call, as many as can be kept. */
+  function takeScrolled() {
+    const scrolled = screen.scrolled.splice(0);
+    const lines = [];
+    for (let elements = 0; scrolled.length > 0 && elements <= ELEMENTS_KEPT; ) {
+      const line = lineOf(scrolled.pop() ?? []);
+      const size = line.getElementsByTagName("span").length;
+      lines.unshift({ line, size });
+      elements += size;
+    }
+    sizes.push(...lines.map(({ size }) => size));
+    return lines.map(({ line }) => line);
+  }
+
   function paint() {
     painting = 0;
     const atEnd = text.scrollTop + text.clientHeight >= text.scrollHeight - 30;
-    const above = screen.scrolled.splice(0).map((cells) => lineOf(cells));
+    const above = takeScrolled();
     const cursor = screen.modes.cursor && !over ? screen.y : -1;
     drawn.forEach((line) => line.remove());
     drawn = screen.lines.map((cells, y) => lineOf(cells, y === cursor ? screen.x : -1));
     text.append(...above, ...drawn);
-    while (text.childElementCount > KEPT + screen.rows) text.firstChild.remove();
+    let elements = sizes.reduce((sum, n) => sum + n, 0);
+    while (sizes.length > KEPT || elements > ELEMENTS_KEPT) {
+      elements -= sizes.shift() ?? 0;
+      text.firstChild.remove();
+    }
     if (atEnd) text.scrollTop = text.scrollHeight;
   }
   const due = () => (painting = painting || setTimeout(paint, PAINT_MS));
@@ -168,6 +246,7 @@ export function terminal(path, task) {
   input.addEventListener("compositionend", take);
   input.addEventListener("paste", paste);
   text.addEventListener("mouseup", () => String(getSelection()) || input.focus());
+  if (types) forwardMouse(text, screen, () => (over ? undefined : drawn[0]), keys.say);
 
   // ---- its size ----------------------------------------------------------------
 
@@ -200,7 +279,7 @@ export function terminal(path, task) {
       h(
         "div",
         { class: "bar" },
-        h("h2", {}, "Terminal"),
+        h("h2", {}, `Terminal on ${task.agent}`),
         said,
         others,
         h("div", { class: "right" }, save),
@@ -235,6 +314,7 @@ export function terminal(path, task) {
     },
     ended() {
       over = true;
+      screen.mouse.tracking = 0;
       watcher.disconnect();
       input.remove();
       clearTimeout(painting);

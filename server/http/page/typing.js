@@ -43,9 +43,9 @@ export function typing(path, writer) {
   }
 
   return {
-    /** @param {string} text */
-    say(text) {
-      const more = new TextEncoder().encode(text);
+    /** @param {string | Uint8Array} input */
+    say(input) {
+      const more = typeof input === "string" ? new TextEncoder().encode(input) : input;
       const all = new Uint8Array(bytes.length + more.length);
       all.set(bytes);
       all.set(more, bytes.length);

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "cluster/state/frame.h"
+#include "common/proto/runs.h"
 #include "tests/unit/state/fixture.h"
 
 enum { MINUTE = 60000, FIRST = 10 * MINUTE };
@@ -104,6 +105,42 @@ static void test_a_time_fires_once(void **state) {
     fx_expect(set_at(&fx, FIRST, NODELINK__V1__SCHEDULE__OVERLAP__FORBID), NL_OUTCOME_OK);
     fx_expect(fire(&fx, second), NL_OUTCOME_NOTHING);
     fx_expect(fire(&fx, fire_at(&fx, FIRST + MINUTE)), NL_OUTCOME_NOTHING);
+    fx_close(&fx);
+}
+
+static void test_the_latest_results_are_kept(void **state) {
+    (void)state;
+    enum { TIMES = NL_SCHEDULE_RESULTS_MAX + 3 };
+    struct fx fx;
+    char task[80];
+    fx_open(&fx, NULL);
+    fx_agent(&fx, "a1");
+    fx_expect(set(&fx, NODELINK__V1__SCHEDULE__OVERLAP__FORBID), NL_OUTCOME_OK);
+    // In turn: a success, a failure, and a due time that starts no run.
+    for (uint64_t i = 0; i < TIMES; i++) {
+        Nodelink__V1__ScheduleFire m = fire_at(&fx, FIRST + i * MINUTE);
+        snprintf(task, sizeof task, "%s-1", m.run_id);
+        if (i % 3 == 2) {
+            m.run_id = (char *)"";
+            m.reason = (char *)"no agent matches";
+        }
+        fx_expect(fire(&fx, m), NL_OUTCOME_OK);
+        if (i % 3 != 2) {
+            fx_expect(fx_start(&fx, task, "a1", 1), NL_OUTCOME_OK);
+            fx_expect(fx_finish(&fx, task, "a1", 1, NODELINK__V1__TASK_RESULT__KIND__EXITED,
+                                (int32_t)(i % 3)),
+                      NL_OUTCOME_OK);
+        }
+    }
+    fx_expect(set(&fx, NODELINK__V1__SCHEDULE__OVERLAP__ALLOW), NL_OUTCOME_OK);
+    assert_int_equal(record_of(&fx)->n_results, NL_SCHEDULE_RESULTS_MAX);
+    for (uint64_t i = TIMES - NL_SCHEDULE_RESULTS_MAX, k = 0; i < TIMES; i++, k++) {
+        const Nodelink__V1__ScheduleResult *result = record_of(&fx)->results[k];
+        assert_int_equal(result->time_ms, FIRST + i * MINUTE);
+        assert_int_equal(result->succeeded, i % 3 == 0);
+        assert_int_equal(result->agents_failed, i % 3 == 1);
+        assert_string_equal(result->run_id, i % 3 == 2 ? "" : fire_at(&fx, result->time_ms).run_id);
+    }
     fx_close(&fx);
 }
 
@@ -348,6 +385,7 @@ static void test_there_are_so_many(void **state) {
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_time_fires_once),
+        cmocka_unit_test(test_the_latest_results_are_kept),
         cmocka_unit_test(test_what_a_run_that_goes_on_means),
         cmocka_unit_test(test_paused_it_fires_not),
         cmocka_unit_test(test_nobody_to_run_on_is_said),

@@ -517,6 +517,29 @@ static void test_agents_of_two_hosts(void **state) {
     free(c.text);
 }
 
+static void test_web_url_is_of_a_working_node(void **state) {
+    (void)state;
+    static char *const URLS[] = {"https://n1:7002", "", "https://n3:7002"};
+    struct cluster c;
+    init_cluster(&c);
+    for (size_t teller = 0; teller < NODES; teller++) {
+        for (size_t i = 0; i < NODES; i++) {
+            c.members[teller][i].http_url = URLS[i];
+        }
+    }
+    look(&c);
+    expect_text(&c, "\nWEB UI https://n1:7002/\n");
+    free(c.text);
+    silence(&c, 0, true);
+    look(&c);
+    expect_text(&c, "\nWEB UI https://n3:7002/\n");
+    free(c.text);
+    silence(&c, 2, true);
+    look(&c);
+    assert_null(strstr(c.text, "WEB UI"));
+    free(c.text);
+}
+
 static void test_json(void **state) {
     (void)state;
     struct cluster c;
@@ -643,6 +666,7 @@ int main(void) {
         cmocka_unit_test(test_read_failed),
         cmocka_unit_test(test_read_failed_without_voters),
         cmocka_unit_test(test_agents_of_two_hosts),
+        cmocka_unit_test(test_web_url_is_of_a_working_node),
         cmocka_unit_test(test_json),
         cmocka_unit_test(test_upgrade_followers_first),
         cmocka_unit_test(test_upgrade_by_age),

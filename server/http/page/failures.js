@@ -1,0 +1,151 @@
+// The overview's lists of what needs attention: schedules, runs, tasks and notifications.
+
+import { get } from "./api.js";
+import { badge, count, duration, errorNote, fill, h, now, place, when } from "./dom.js";
+import { latest } from "./live.js";
+import { RUN_COLUMNS, runBadge } from "./runs.js";
+import { SCHEDULE_COLUMNS } from "./schedules.js";
+import { table } from "./table.js";
+import { taskColumns } from "./tasks.js";
+
+const DAY_MS = 86400000;
+const ROWS = 10;
+const RUNS_READ = 500;
+const FAILED_TASKS = "/v1/tasks?state=failed&state=timed_out&brief=true&limit=100";
+
+/**
+ * A heading and a table, hidden while there is nothing to list.
+ * @param {string} title @param {import("./table.js").Column[]} columns
+ * @param {string} all  the address of the full list, or "" @param {(row: any) => string} [key]
+ */
+function section(title, columns, all, key) {
+  const rows = table(title, columns, () => "", key);
+  const [body, rest] = [h("div"), h("p", { class: "soft", hidden: true })];
+  const link = all && h("a", { class: "right", href: all }, "View all");
+  const bar = h("div", { class: "bar" }, h("h2", {}, title), link);
+  const node = h("div", { hidden: true }, bar, body, rest);
+  return {
+    node,
+    /**
+     * @param {PromiseSettledResult<any>} read @param {() => any[]} records  called if it succeeded
+     * @param {boolean} [cut]  the reply was not the whole list
+     */
+    show(read, records, cut = false) {
+      const list = read.status === "fulfilled" ? records() : [];
+      node.hidden = read.status === "fulfilled" && list.length === 0;
+      rest.hidden = list.length <= ROWS && !cut;
+      fill(rest, cut ? "There are more." : `${list.length - ROWS} more are not shown.`);
+      rows.show(list.slice(0, ROWS));
+      if (read.status === "rejected") fill(body, errorNote(read.reason));
+      else if (body.firstChild !== rows.node) fill(body, rows.node);
+    },
+  };
+}
+
+/**
+ * Keeps the newest run of each schedule, so that a frequent one does not hide the others, and adds
+ * the latest retry of each run. @param {any[]} failed @param {any[]} retries  both newest first
+ */
+function failedRuns(failed, retries) {
+  const retryOf = new Map(retries.toReversed().map((r) => [r.retry_of, r]));
+  const rows = new Map();
+  for (const run of failed) {
+    const key = run.schedule ? `schedule ${run.schedule}` : run.id;
+    if (rows.has(key)) rows.get(key).earlier++;
+    else rows.set(key, { ...run, earlier: 0, retry: retryOf.get(run.id) });
+  }
+  return [...rows.values()];
+}
+
+/** @type {import("./table.js").Column[]} */
+const FAILED_RUN_COLUMNS = RUN_COLUMNS.map((column) => {
+  const retried = (/** @type {any} */ { retry }) =>
+    retry && [h("a", { href: place("runs", retry.id) }, "Retry"), ": ", runBadge(retry)];
+  const earlier = (/** @type {any} */ r) =>
+    r.earlier > 0 &&
+    h(
+      "a",
+      { href: place("runs", { failed: true, schedule: r.schedule }) },
+      count(r.earlier, "earlier failure"),
+    );
+  const extra = { Hosts: retried, "Started by": earlier }[column.name];
+  return { ...column, of: (r) => [column.of(r), extra?.(r) && h("div", {}, extra(r))] };
+});
+
+/** @type {import("./table.js").Column[]} */
+const TARGET_COLUMNS = [
+  { name: "Target", look: "lead", of: (t) => h("b", {}, t.name) },
+  { name: "State", look: "tight", of: (t) => badge(t.status.state) },
+  { name: "Waiting", look: "number", labelled: true, of: (t) => t.status.pending },
+  { name: "Not delivered", look: "number", labelled: true, of: (t) => t.status.failed },
+  { name: "Last tried", look: "tight", labelled: true, of: (t) => when(t.status.last_attempt_ms) },
+  {
+    name: "Error and next step",
+    look: "prose full",
+    of: (t) => [
+      t.status.error,
+      h("div", { class: "soft" }, "Run ", h("code", {}, `nodelink notify show ${t.name}`)),
+    ],
+  },
+];
+
+/** @param {AbortSignal} signal @param {() => any} status  the latest /v1/status, or null */
+export function failures(signal, status) {
+  const byName = (/** @type {any} */ row) => row.name;
+  const unhealthy = section("Unhealthy schedules", SCHEDULE_COLUMNS, place("schedules"), byName);
+  const runs = section(
+    "Failed runs in the last 24 hours",
+    FAILED_RUN_COLUMNS,
+    place("runs", { failed: true }),
+  );
+  const allTasks = place("tasks", { state: ["failed", "timed_out"], since: "24h" });
+  const tasks = section("Other failed tasks in the last 24 hours", taskColumns({}), allTasks);
+  const targets = section("Failed notifications", TARGET_COLUMNS, "", byName);
+  const remark = h("div");
+
+  function read() {
+    const since = Math.floor((now() - DAY_MS) / 60000) * 60000;
+    // Without a quorum, a node can only report what it knew last.
+    const stale = status()?.health === "no-quorum";
+    const list = (/** @type {string} */ path) => get(`${path}stale=${stale}`, signal);
+    const { targets_failing: failing = 0, failed = 0 } = status()?.notifications ?? {};
+    return Promise.allSettled([
+      list("/v1/schedules?"),
+      list(`/v1/runs?failed=true&since_ms=${since}&limit=${RUNS_READ}&`),
+      list(`/v1/runs?retry_of=*&since_ms=${since}&limit=${RUNS_READ}&`),
+      list(`${FAILED_TASKS}&since_ms=${since}&`),
+      failing + failed > 0 ? list("/v1/notify-targets?") : { targets: [] },
+    ]);
+  }
+
+  /** @param {PromiseSettledResult<any>[]} all */
+  function show(all) {
+    const [s, r, retries, t, n] = all.map((one) => (one.status === "fulfilled" ? one.value : null));
+    const listed = new Set(r?.runs.map((/** @type {any} */ run) => run.id));
+    const bad = (/** @type {any} */ one) => ["failing", "late"].includes(one.health?.state);
+    const undelivered = (/** @type {any} */ { status: d }) => d.state === "failing" || d.failed > 0;
+    unhealthy.show(all[0], () => s.schedules.filter(bad));
+    runs.show(all[1], () => failedRuns(r.runs, retries?.runs ?? []), r?.runs.length === RUNS_READ);
+    const others = () => t.tasks.filter((/** @type {any} */ task) => !listed.has(task.run));
+    tasks.show(all[3], others, Boolean(t?.next_page));
+    targets.show(all[4], () => n.targets.filter(undelivered));
+    const kept = status()?.history?.tasks_ms;
+    fill(
+      remark,
+      r?.stale && h("p", { class: "soft" }, "Without a quorum, these lists may be out of date."),
+      runs.node.hidden &&
+        tasks.node.hidden &&
+        h(
+          "p",
+          { class: "calm" },
+          kept && kept < DAY_MS
+            ? `No failures are recorded, but history older than ${duration(kept)} was pruned.`
+            : "Nothing failed in the last 24 hours.",
+        ),
+    );
+  }
+  return {
+    node: h("div", {}, remark, runs.node, unhealthy.node, tasks.node, targets.node),
+    refresh: latest(read, show),
+  };
+}

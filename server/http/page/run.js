@@ -1,0 +1,218 @@
+// #/runs/ID : one run with its results, and the buttons to pause, cancel or retry it.
+
+import { ask, get, newId } from "./api.js";
+import {
+  confirmed,
+  count,
+  duration,
+  elapsed,
+  errorNote,
+  fields,
+  fill,
+  follow,
+  h,
+  place,
+  when,
+} from "./dom.js";
+import { holdNote } from "./hold.js";
+import { keepFresh } from "./live.js";
+import { planFields, planText } from "./plan.js";
+import { results } from "./results.js";
+import { runBadge, scheduleLink, summary } from "./runs.js";
+import { table } from "./table.js";
+import { taskColumns } from "./tasks.js";
+import { may } from "./who.js";
+
+const ASK_MS = 3000;
+const TITLE = 200; // characters
+const RETRIES = 5;
+const TASKS = 100;
+
+/** @param {any} r */
+const hostCount = (r) => Object.values(r.agents).reduce((a, b) => a + b, 0);
+
+/** @param {any[]} retries  newest first */
+const retryNotes = (retries) =>
+  retries.map((retry) =>
+    h(
+      "div",
+      { class: "note" },
+      h("a", { href: place("runs", retry.id) }, "Retried"),
+      [" ", when(retry.created_ms), retry.submitted_by && ` by ${retry.submitted_by}`, ": "],
+      [runBadge(retry), ` (${summary(retry)})`],
+    ),
+  );
+
+/** @param {any} r */
+function details(r) {
+  const long = r.cmd.length > TITLE;
+  return fields([
+    ["Command", long ? h("code", {}, r.cmd) : ""],
+    ["Selector", `${r.selection || "a list of agents"} (${count(hostCount(r), "host")})`],
+    ["Duration", r.finished_ms ? duration(r.finished_ms - r.created_ms) : elapsed(r.created_ms)],
+    ["Current batch", r.batch > 1 && !r.finished_ms ? r.batch : ""],
+    ...planFields(r.plan, hostCount(r)),
+    ["ID", h("code", {}, r.id)],
+  ]);
+}
+
+/** @param {any} r */
+const origin = (r) =>
+  h(
+    "p",
+    {},
+    `${summary(r)}. Started `,
+    when(r.created_ms),
+    r.schedule && [" by schedule ", scheduleLink(r.schedule)],
+    !r.schedule && r.submitted_by && ` by ${r.submitted_by}`,
+    r.retry_of && [" as a retry of ", h("a", { href: place("runs", r.retry_of) }, r.retry_of)],
+    ".",
+  );
+
+/** Failed tasks are kept longer than their run. @param {import("./main.js").Page} page */
+async function withoutRecord(page, /** @type {any} */ error) {
+  const id = page.path[1];
+  const query = new URLSearchParams({ run: id, brief: "true", limit: String(TASKS) });
+  const { tasks } = await get("/v1/tasks?" + query, page.signal);
+  if (tasks.length === 0) throw error;
+  const rows = table("Remaining tasks", taskColumns({}), () => "");
+  rows.show(tasks);
+  return {
+    title: "Run",
+    body: [
+      h("div", { class: "head" }, h("h1", { tabindex: "-1" }, `Run ${id}`)),
+      h(
+        "div",
+        { class: "note warn" },
+        "The record of this run is no longer kept, or your roles do not allow you to see it. It ",
+        "cannot be retried as a whole. These tasks remain, and the run may have had others.",
+      ),
+      rows.node,
+      h("p", {}, h("a", { href: place("tasks", { run: id }) }, "View and filter these tasks")),
+    ],
+  };
+}
+
+/** @type {import("./main.js").View} */
+export async function run(page) {
+  const id = page.path[1];
+  const path = `/v1/runs/${encodeURIComponent(id)}`;
+  const retryId = newId("web"); // repeating the request after an error starts no second run
+  const [top, said, more] = [h("div"), h("div"), h("div")];
+  const groups = results(page.signal);
+  /** @type {any} */
+  let current = null;
+  /** @type {any[]} */
+  let retries = [];
+
+  /** @param {() => Promise<void>} action */
+  const reporting = (action) => () => {
+    fill(said);
+    action().catch((error) => fill(said, errorNote(error)));
+  };
+
+  /** @param {string} verb */
+  const change = (verb) =>
+    reporting(async () => {
+      const text = "No further tasks will start. Running tasks receive SIGTERM, then SIGKILL.";
+      if (verb === "cancel") {
+        if (!(await confirmed("Cancel this run?", text, "Cancel the run", "Keep running"))) return;
+      }
+      await ask("POST", `${path}/${verb}`);
+      await refresh();
+    });
+
+  /** @param {boolean} unknown  include the hosts whose outcome is unknown */
+  const retry = (unknown) =>
+    reporting(async () => {
+      const request = `${path}/retry?id=${retryId}&unknown=${unknown}`;
+      const [preview] = await Promise.all([ask("POST", `${request}&dry-run=true`), refresh()]);
+      const hosts = count(preview.hosts.length, "host");
+      const open = count(current.agents.unknown, "host");
+      const warnings = [
+        retries.length > 0 && `This run was already retried (${summary(retries[0])}).`,
+        current.agents.unknown > 0 &&
+          (unknown
+            ? `The command may already have run on ${open} with an unknown outcome.`
+            : `This leaves out ${open} with an unknown outcome.`),
+        preview.plan.cmd !== current.cmd && "The job's command has changed since this run.",
+      ];
+      const text = [
+        planText(preview),
+        warnings.map((warning) => warning && h("div", { class: "note warn" }, warning)),
+        current.schedule &&
+          h("p", { class: "soft" }, "A retry does not change the health of the schedule."),
+      ];
+      const title = `Retry on ${preview.hosts.length} of ${count(hostCount(current), "host")}?`;
+      if (!(await confirmed(title, text, `Retry on ${hosts}`))) return;
+      location.hash = place("runs", (await ask("POST", request)).id);
+    });
+
+  /** @param {any} r */
+  function buttons(r) {
+    const [verb, label] = r.state === "paused" ? ["resume", "Resume"] : ["pause", "Pause"];
+    if (!r.finished_ms)
+      return [
+        may("run") && h("button", { onclick: change(verb) }, label),
+        may("cancel") &&
+          h("button", { class: "danger", onclick: change("cancel") }, "Cancel\u2026"),
+      ];
+    if (r.agents.succeeded === hostCount(r)) return null;
+    if (!may("run")) return h("span", { class: "soft" }, "Your roles do not allow a retry.");
+    return [
+      r.agents.succeeded + r.agents.unknown < hostCount(r) &&
+        h("button", { class: "main", onclick: retry(false) }, "Retry the failed hosts\u2026"),
+      r.agents.unknown > 0 &&
+        h("button", { onclick: retry(true) }, "Retry, including unknown outcomes\u2026"),
+    ];
+  }
+
+  async function refresh() {
+    const query = new URLSearchParams({ retry_of: id, limit: String(RETRIES) });
+    const [reply, later] = await Promise.all([
+      get(`${path}/results`, page.signal),
+      get("/v1/runs?" + query, page.signal),
+    ]);
+    const { index, term, node, stale, groups: _, ...r } = reply;
+    [current, retries] = [r, later.runs];
+    follow(top, [r, retries], () => [
+      h(
+        "div",
+        { class: "head" },
+        h("h1", { tabindex: "-1", class: "mono" }, r.cmd.slice(0, TITLE) || id),
+        runBadge(r),
+        h("div", { class: "actions" }, buttons(r)),
+      ),
+      origin(r),
+      r.held ? holdNote("This run is") : r.reason && h("div", { class: "note warn" }, r.reason),
+      retryNotes(retries),
+    ]);
+    follow(more, r, () => details(r));
+    groups.show(reply);
+  }
+  try {
+    await refresh();
+  } catch (/** @type {any} */ error) {
+    if (error.status !== 404) throw error;
+    return withoutRecord(page, error);
+  }
+  const active = () => [current, ...retries].some((r) => !r.finished_ms);
+  keepFresh(page.signal, refresh, ({ data }) => String(data.id).startsWith(id));
+  page.every(ASK_MS, async () => active() && refresh());
+  return {
+    title: `Run: ${current.cmd.slice(0, 60)}`,
+    body: [
+      top,
+      said,
+      h(
+        "div",
+        { class: "bar" },
+        h("h2", {}, "Results"),
+        h("a", { class: "right", href: place("tasks", { run: id }) }, "View all tasks"),
+      ),
+      groups.node,
+      h("h2", {}, "Details"),
+      more,
+    ],
+  };
+}

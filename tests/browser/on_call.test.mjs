@@ -1,0 +1,280 @@
+// The web UI in an incident: finding, reading and retrying a failure, also when other things fail.
+
+import assert from "node:assert/strict";
+import { X509Certificate, createHash } from "node:crypto";
+import { readFileSync, writeFileSync } from "node:fs";
+import { after, test } from "node:test";
+import { barriers, browser, cluster, launch, nl, otherCluster, picture, tab } from "./browser.mjs";
+
+after(() => browser.close());
+
+const SIZES = {
+  desktop: { viewport: { width: 1280, height: 800 } },
+  phone: { viewport: { width: 375, height: 667 }, isMobile: true, hasTouch: true },
+};
+
+/** Starts a run and waits for its end. Returns its id. */
+function finished(...args) {
+  const id = nl(["run", "--detach", ...args]);
+  nl(["run", "follow", id], { any: true });
+  return id;
+}
+
+/** The view is accessible and no wider than the screen. */
+async function checkView(page, name, size) {
+  await picture(page, `${size}-${name}`, (await page.getByRole("dialog").count()) === 0);
+  assert.deepEqual(await barriers(page), [], name);
+  const width = await page.evaluate(() => document.documentElement.scrollWidth);
+  assert.ok(width <= SIZES[size].viewport.width, `${name} is ${width} pixels wide`);
+}
+
+/** A backup that succeeded three times, and then failed on a2 and a3. */
+function failedBackup(name) {
+  const [script, disk] = [`${cluster.dir}/${name}`, `${cluster.dir}/${name}.disk`];
+  writeFileSync(
+    script,
+    String.raw`printf 'copying  10%%\rcopying  55%%\r'
+    if grep -qw "$NODELINK_AGENT_ID" ${disk}; then
+      printf '\n\033[1;31mERROR\033[0m /var/backups: no space left on device\n'; exit 28
+    fi
+    printf 'copying 100%%\n\033[32mbackup complete\033[0m\n'`,
+  );
+  const command = `sh ${script} --full --verify`;
+  const rollout = ["--batch", "1,2", "--stop-after", "3", "--timeout", "1h"];
+  nl(["schedule", "add", name, "--all", "--cron", "0 2 1 1 *", ...rollout, "--", command]);
+  for (const full of ["", "", "", "a2 a3"]) {
+    writeFileSync(disk, full);
+    nl(["run", "follow", nl(["schedule", "run-now", name])], { any: true });
+  }
+  return { command, freeSpace: () => writeFileSync(disk, "") };
+}
+
+for (const [size, options] of Object.entries(SIZES)) {
+  test(`${size}: last night's failure is found, read and retried in four clicks`, async () => {
+    const name = `backup-${size}`;
+    const { command, freeSpace } = failedBackup(name);
+    const page = await tab("#/", options);
+    let clicks = 0;
+    const click = (target) => target.click().then(() => clicks++);
+
+    const runs = page.getByRole("table", { name: "Failed runs" });
+    const failed = runs.getByRole("link", { name: command });
+    await failed.waitFor();
+    await page.getByText("Healthy", { exact: true }).waitFor();
+    const box = await failed.boundingBox();
+    assert.ok(box.y + box.height <= options.viewport.height, "it is on the first screen");
+    if (size === "phone") assert.ok(box.width > 300, `the command has ${box.width} pixels`);
+    const strip = page.getByRole("group", { name: `Recent results of ${name}` });
+    assert.deepEqual(
+      await strip.getByRole("link").evaluateAll((all) => all.map((a) => a.title.split(": ")[1])),
+      ["succeeded", "succeeded", "succeeded", "failed on 2 of 4 hosts"],
+    );
+    await checkView(page, "overview", size);
+    await click(failed);
+
+    const group = page.locator(".group").first();
+    const output = group.getByRole("region", { name: "Output of a2" });
+    await output.getByText("no space left on device").waitFor();
+    assert.match(await group.innerText(), /^2 hosts failed\s+exit 28, identical output\s+a2, a3\s/);
+    assert.equal(
+      await output.textContent(),
+      "copying  55%\nERROR /var/backups: no space left on device\n",
+    );
+    assert.equal(await output.locator(".f-1.t-b").textContent(), "ERROR");
+    await page.getByRole("region", { name: "Output of a1" }).getByText("backup complete").waitFor();
+    await checkView(page, "run", size);
+
+    freeSpace();
+    await click(page.getByRole("button", { name: "Retry the failed hosts" }));
+    const dialog = page.getByRole("dialog", { name: "Retry on 2 of 4 hosts?" });
+    assert.match(await dialog.innerText(), /a2, a3\s+Order\s+One host at a time[^]*Timeout\s+1 h/);
+    await checkView(page, "retry", size);
+    await click(dialog.getByRole("button", { name: "Retry on 2 hosts" }));
+    await page.getByRole("heading", { name: "2 hosts succeeded" }).waitFor();
+    await page.getByRole("region", { name: "Output of a2" }).getByText("backup complete").waitFor();
+    assert.ok(clicks <= 4, `${clicks} clicks`);
+    const retry = nl(["run", "show", page.url().split("/").at(-1)]);
+    assert.match(retry, /retry of +backup[^]*batches +1,2\nstop after +3\n/);
+
+    // The retry is visible where the failure was, and each record links to the next.
+    await page.getByRole("link", { name: "Overview" }).click();
+    await page.getByRole("row").filter({ hasText: name }).getByText("Retry: completed").waitFor();
+    await failed.click();
+    await page.getByText(/^Retried .*completed/).waitFor();
+    await group.getByRole("link", { name: "a3" }).click();
+    const fields = page.locator("dl.fields");
+    await fields.getByRole("link", { name: new RegExp(`^${name}-.`) }).waitFor();
+    await page.getByText("complete", { exact: true }).waitFor();
+    await checkView(page, "task", size);
+    await page.getByLabel("Show control characters").check();
+    await page.getByText(String.raw`10%\x0dcopying`).waitFor();
+    await fields.getByRole("link", { name, exact: true }).click();
+    await page.getByRole("heading", { name: `Schedule ${name}` }).waitFor();
+    await checkView(page, "schedule", size);
+    await page.getByRole("link", { name: "Schedules" }).click();
+    await page.getByRole("table", { name: "Schedules" }).waitFor();
+    await checkView(page, "schedules", size);
+    assert.deepEqual(page.problems, []);
+    await page.context().close();
+    nl(["schedule", "remove", name]);
+  });
+}
+
+test("a viewer can read a failure but not retry it, and private output stays unread", async () => {
+  nl(["user", "add", "vera", "--role", "viewer"]);
+  const token = nl(["token", "create", "--user", "vera"]);
+  const page = await tab(`#/runs/${finished("a[1-2]", "--", "echo broken; false")}`, { token });
+  await page.getByRole("region", { name: "Output of a1" }).getByText("broken").waitFor();
+  await page.getByText("Your roles do not allow a retry").waitFor();
+  assert.equal(await page.getByRole("button", { name: "Retry" }).count(), 0);
+
+  const id = nl(["run", "--detach", "a[1-2]", "--private", "--", "echo $((6 * 7))x; false"]);
+  const owner = await tab(`#/runs/${id}`);
+  for (const each of [owner, page]) {
+    await each.evaluate((hash) => (location.hash = hash), `#/runs/${id}`);
+    await each.getByRole("heading", { name: "2 hosts failed" }).waitFor();
+    await each.getByText("The output is private").waitFor();
+    await each.getByRole("link", { name: "a1", exact: true }).click();
+    await each.getByText("This task is private").waitFor();
+  }
+  assert.equal(await page.getByRole("button", { name: "Read the output" }).count(), 0);
+  await owner.getByRole("button", { name: "Read the output" }).click();
+  await owner.getByRole("region", { name: "Output" }).getByText("42x").waitFor();
+  for (const each of [owner, page]) await each.context().close();
+});
+
+test("an operator of other hosts is told why the retry is refused", async () => {
+  nl(["agent", "label", "a1", "team=blue"]);
+  nl(["role", "add", "blue", "--verb", "run", "--label", "team=blue"]);
+  nl(["user", "add", "bob", "--role", "blue", "--role", "viewer"]);
+  const token = nl(["token", "create", "--user", "bob"]);
+  const page = await tab(`#/runs/${finished("a[1-2]", "--", "false")}`, { token });
+  await page.getByRole("button", { name: "Retry the failed hosts" }).click();
+  await page.getByRole("alert").filter({ hasText: /not allowed.*a2/ }).waitFor();
+  assert.equal(await page.getByRole("dialog").count(), 0);
+  await page.context().close();
+});
+
+test("hostile output on a run's page stays text and stays small", async () => {
+  const command = String.raw`case $NODELINK_AGENT_ID in
+    a1) head -c 3000000 /dev/zero | tr '\0' x;;
+    a2) yes "$(printf '\033[31ma\033[42mb')" | head -n 200000;;
+    a3) printf '\033]8;;javascript:alert(1)\007<img src=x>\033[8mhidden\033[999999A';;
+    esac; false`;
+  const page = await tab(`#/runs/${finished("a[1-3]", "--", command)}`, SIZES.phone);
+  const third = page.getByRole("region", { name: "Output of a3" });
+  await third.getByText("hidden").waitFor({ state: "visible" });
+  assert.equal(await third.textContent(), String.raw`<img src=x>hidden\x1b[999999A`);
+  await page.getByRole("region", { name: "Output of a1" }).getByText("xxxx").waitFor();
+  await page.getByRole("region", { name: "Output of a2" }).locator(".b-2").first().waitFor();
+  assert.equal(await page.locator("img, .output a").count(), 0);
+  assert.ok((await page.locator("main").textContent()).length < 64 << 10);
+  assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= 375));
+  assert.deepEqual(page.problems, []);
+  await page.context().close();
+});
+
+test("paused, lost and deleted agents", async () => {
+  const sets = ["--set", "unreachable-after=3s", "--set", "disconnect-grace=5s"];
+  const other = otherCluster("agents", "--nodes", "1", "--agents", "4", ...sets);
+  try {
+    const command = "echo on $NODELINK_AGENT_ID; test $NODELINK_AGENT_ID = a4 && sleep 600";
+    other.sh("nodelink agent pause a2");
+    const id = other.sh(`nodelink run --all --batch 4 -d -- '${command}'`);
+    const page = await tab(`#/runs/${id}`, other);
+    await page.getByRole("region", { name: "Output of a3" }).getByText("on a3").waitFor();
+    await page.getByText("skipped: the agent is paused").waitFor();
+    other.sh(`until nodelink task show ${id}-4 | grep -q '^state *running'; do sleep 0.1; done`);
+    other.local("kill", "a4");
+    other.sh("nodelink agent delete a3 --force");
+    await page.getByText("The command may have run, so check the host").waitFor();
+    await page.reload();
+    await page.getByRole("region", { name: "Output of a3" }).getByText("on a3").waitFor();
+    await picture(page, "desktop-agents-run");
+
+    const dialog = page.getByRole("dialog");
+    await page.getByRole("button", { name: "Retry the failed hosts" }).click();
+    assert.match(
+      await dialog.innerText(),
+      /3 of 4 hosts[^]*will be skipped: a2\s+Deleted.*: a3\s+This leaves out 1 host/,
+    );
+    await dialog.getByRole("button", { name: "Cancel" }).click();
+    await page.getByRole("button", { name: "Retry, including unknown outcomes" }).click();
+    assert.match(
+      await dialog.innerText(),
+      /4 of 4 hosts[^]*Not connected.*not reached: a4\s+The command may already have run on 1 host/,
+    );
+    await picture(page, "desktop-agents-retry", false);
+    await dialog.getByRole("button", { name: "Cancel" }).click();
+    await page.evaluate(() => (location.hash = "#/agents/a3"));
+    await page.getByText("This agent was deleted").waitFor();
+    await page.getByRole("table", { name: "Tasks of a3" }).waitFor();
+    assert.deepEqual(page.problems, []);
+    await page.context().close();
+  } finally {
+    other.local("down");
+  }
+});
+
+test("a run that was pruned", async () => {
+  const brief = ["--set", "retention-time=2s"];
+  const other = otherCluster("pruned", "--nodes", "1", "--agents", "2", ...brief);
+  try {
+    other.sh("nodelink schedule add old --all --cron '0 2 1 1 *' -- 'echo gone wrong; false'");
+    const id = other.sh("nodelink schedule run-now old");
+    other.sh(`timeout 90 sh -c 'while nodelink run show ${id}; do sleep 0.5; done'`);
+    const page = await tab("#/", other);
+    await page.getByRole("table", { name: "Other failed tasks" }).waitFor();
+    await page.getByRole("link", { name: /failed on 2 of 2 hosts/ }).click();
+    await page.getByText("The record of this run is no longer kept").waitFor();
+    assert.equal(await page.getByRole("button", { name: "Retry" }).count(), 0);
+    await page.getByRole("link", { name: "echo gone wrong" }).first().click();
+    await page.getByRole("region", { name: "Output" }).getByText("gone wrong").waitFor();
+    await page.getByRole("link", { name: "old", exact: true }).waitFor();
+    assert.deepEqual(page.problems, []);
+    await page.context().close();
+  } finally {
+    other.local("down");
+  }
+});
+
+test("a browser that does not trust the CA: a stopped node, and no quorum", async () => {
+  const other = otherCluster("tls", "--tls", "--agents", "2", "--election-timeout", "1500ms");
+  // As if the user had accepted the certificate warning of n1 only.
+  const key = new X509Certificate(readFileSync(`${other.dir}/n1/node.pem`)).publicKey;
+  const pin = createHash("sha256").update(key.export({ type: "spki", format: "der" }));
+  const wary = await launch(`--ignore-certificate-errors-spki-list=${pin.digest("base64")}`);
+  try {
+    const id = other.sh("nodelink run --all -d -- false");
+    other.sh(`! nodelink run follow ${id}`);
+    const context = await wary.newContext();
+    const page = await tab("#/", { ...other, context });
+    await page.getByText("Healthy", { exact: true }).waitFor();
+    await page.getByText(/cannot connect to n2 or n3.*does not trust the cluster's CA/).waitFor();
+
+    other.local("kill", "n1");
+    const banner = page.locator("#trouble");
+    await banner.getByText(/served this page, is not responding.*does not trust/).waitFor();
+    assert.equal(await banner.getByRole("link").count(), 2);
+    await page.getByText("Status unknown").waitFor();
+    assert.equal(await page.getByText("No node is responding").count(), 0);
+    await picture(page, "desktop-untrusted");
+    other.local("start", "n1");
+    await banner.getByRole("alert").waitFor({ state: "detached" });
+
+    other.local("kill", "n2");
+    await page.getByText("Degraded", { exact: true }).waitFor();
+    await page.getByText(/^n2 down/).waitFor();
+    other.local("kill", "n3");
+    await page.getByText("No quorum", { exact: true }).waitFor();
+    await page.getByText("these lists may be out of date").waitFor();
+    await picture(page, "desktop-no-quorum");
+    await page.locator(`a[href="#/runs/${id}"]`).click();
+    await page.getByRole("alert").filter({ hasText: /leader|quorum/ }).first().waitFor();
+    assert.equal(await page.getByRole("button", { name: "Retry the" }).count(), 0);
+    assert.deepEqual(page.problems, []);
+  } finally {
+    await wary.close();
+    other.local("down");
+  }
+});
