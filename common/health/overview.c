@@ -576,6 +576,12 @@ static void note_fleet(struct nl_overview *o) {
         note(o, "Schedules that are failing or late: %u. Next: nodelink schedule list",
              fleet->schedules_failing);
     }
+    if (fleet->notify_targets_failing > 0 || fleet->notifications_failed > 0) {
+        note(o,
+             "Notification targets that are failing: %u; messages that were not delivered: %u. "
+             "Next: nodelink notify list",
+             fleet->notify_targets_failing, fleet->notifications_failed);
+    }
     uint64_t untracked = 0;
     for (size_t i = 0; i < o->n_nodes; i++) {
         const Nodelink__V1__GetStatusReply *reply = o->nodes[i].reply;

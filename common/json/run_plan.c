@@ -1,6 +1,7 @@
 // What a run does, for people who are about to start it or want to know how it ran.
 #include <string.h>
 
+#include "common/json/notify.h"
 #include "common/json/view.h"
 #include "common/proto/runs.h"
 
@@ -59,5 +60,6 @@ json_t *nl_json_run_plan(const Plan *plan) {
                           check, "verify", verify, "reboot_within_ms",
                           (json_int_t)(plan->reboot ? nl_run_reboot_ms(plan) : 0)));
     json_object_set_new(object, "no_wait", json_boolean(plan->no_wait));
+    json_object_set_new(object, "notify", nl_json_notify(plan->notify));
     return object;
 }

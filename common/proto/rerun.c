@@ -94,6 +94,12 @@ int nl_run_retry_open(const Nodelink__V1__Run *run, bool unknown_too, struct nl_
     plan->retry_of = run->id;
     plan->no_wait = old->no_wait;
     nl_run_inherit_rollout(old, plan, &ret->check, &ret->verify);
+    if (old->notify != NULL) {
+        ret->notify = *old->notify;
+        ret->notify.after = 0;  // these two apply only to schedules
+        ret->notify.once = false;
+        plan->notify = &ret->notify;
+    }
     bool grouped = ret->spec.secrets != NULL && old->n_sealed_group == old->n_agents;
     plan->sealed = old->sealed;
     plan->n_sealed = grouped ? old->n_sealed : 0;

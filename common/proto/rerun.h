@@ -28,6 +28,7 @@ void nl_run_inherit_rollout(const Nodelink__V1__RunPlan *old, Nodelink__V1__RunP
 struct nl_run_retry {
     Nodelink__V1__RunPlan plan;  // may have no agents
     Nodelink__V1__TaskSpec spec, check, verify;
+    Nodelink__V1__Notify notify;
 };
 // NL_ENOMEM. To be closed in every case.
 int nl_run_retry_open(const Nodelink__V1__Run *run, bool unknown_too, struct nl_run_retry *ret);

@@ -125,6 +125,8 @@ ROUTES = {
         OPERATORS, lambda a, t: ("/v1/runs", {"agents": [a], "spec": {"cmd": "true"}}),
     ),
     ("GET", "/v1/runs/{id}"): (ANYBODY, lambda a, t: ("/v1/runs/none", None)),
+    ("GET", "/v1/runs/{id}/results"): (ANYBODY, lambda a, t: ("/v1/runs/none/results", None)),
+    ("POST", "/v1/runs/{id}/retry"): (ANYBODY, lambda a, t: ("/v1/runs/none/retry", None)),
     ("POST", "/v1/runs/{id}/pause"): (ANYBODY, lambda a, t: ("/v1/runs/none/pause", None)),
     ("POST", "/v1/runs/{id}/resume"): (ANYBODY, lambda a, t: ("/v1/runs/none/resume", None)),
     ("POST", "/v1/runs/{id}/cancel"): (ANYBODY, lambda a, t: ("/v1/runs/none/cancel", None)),
@@ -153,6 +155,7 @@ ROUTES = {
     ("POST", "/v1/jobs/{name}/run"): (
         ANYBODY, lambda a, t: ("/v1/jobs/none/run", {"agent": a})),
     ("GET", "/v1/groups"): (ANYBODY, lambda a, t: ("/v1/groups", None)),
+    ("GET", "/v1/status"): (ANYBODY, lambda a, t: ("/v1/status", None)),
     ("GET", "/v1/cluster"): (ANYBODY, lambda a, t: ("/v1/cluster", None)),
     ("GET", "/v1/nodes"): (ANYBODY, lambda a, t: ("/v1/nodes", None)),
     ("POST", "/v1/nodes"): (ADMINS, lambda a, t: (f"/v1/nodes{DRY}", dict(NODE, name="x"))),

@@ -61,7 +61,7 @@ export function planFields(plan, total) {
     ["Directory", plan.working_dir],
     ["Variables", plan.env.join(", ")],
     ["Secrets", plan.secrets.join(", ")],
-    ["Notify", plan.notify?.join(", ")],
+    ["Notify", plan.notify?.targets.join(", ")],
     ["Output", plan.private ? "Private" : ""],
   ];
 }
