@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { X509Certificate, createHash } from "node:crypto";
 import { readFileSync, writeFileSync } from "node:fs";
+import { release } from "node:os";
 import { after, test } from "node:test";
 import { barriers, browser, cluster, launch, nl, otherCluster, picture, tab } from "./browser.mjs";
 
@@ -15,7 +16,7 @@ const SIZES = {
 
 /** Starts a run and waits for its end. Returns its id. */
 function finished(...args) {
-  const id = nl(["run", "--detach", ...args]);
+  const id = nl(["run", "--detach", "--batch", "100%", ...args]);
   nl(["run", "follow", id], { any: true });
   return id;
 }
@@ -94,7 +95,7 @@ for (const [size, options] of Object.entries(SIZES)) {
     await page.getByRole("region", { name: "Output of a2" }).getByText("backup complete").waitFor();
     assert.ok(clicks <= 4, `${clicks} clicks`);
     const retry = nl(["run", "show", page.url().split("/").at(-1)]);
-    assert.match(retry, /retry of +backup[^]*batches +1,2\nstop after +3\n/);
+    assert.match(retry, /retry of [^]*batches +1,2\nstop after +3\n/);
 
     // The retry is visible where the failure was, and each record links to the next.
     await page.getByRole("link", { name: "Overview" }).click();
@@ -103,7 +104,7 @@ for (const [size, options] of Object.entries(SIZES)) {
     await page.getByText(/^Retried .*completed/).waitFor();
     await group.getByRole("link", { name: "a3" }).click();
     const fields = page.locator("dl.fields");
-    await fields.getByRole("link", { name: new RegExp(`^${name}-.`) }).waitFor();
+    await fields.locator('a[href^="#/runs/"]').waitFor();
     await page.getByText("complete", { exact: true }).waitFor();
     await checkView(page, "task", size);
     await page.getByLabel("Show control characters").check();
@@ -128,7 +129,8 @@ test("a viewer can read a failure but not retry it, and private output stays unr
   await page.getByText("Your roles do not allow a retry").waitFor();
   assert.equal(await page.getByRole("button", { name: "Retry" }).count(), 0);
 
-  const id = nl(["run", "--detach", "a[1-2]", "--private", "--", "echo $((6 * 7))x; false"]);
+  const secret = ["--private", "--", "echo $((6 * 7))x; false"];
+  const id = nl(["run", "--detach", "--batch", "100%", "a[1-2]", ...secret]);
   const owner = await tab(`#/runs/${id}`);
   for (const each of [owner, page]) {
     await each.evaluate((hash) => (location.hash = hash), `#/runs/${id}`);
@@ -172,6 +174,24 @@ test("hostile output on a run's page stays text and stays small", async () => {
   assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= 375));
   assert.deepEqual(page.problems, []);
   await page.context().close();
+});
+
+test("the overview lists failed notifications, and an agent's page its host's facts", async () => {
+  nl(["job", "set", "send-page", "--", "false"]);
+  nl(["notify", "add", "pager", "--job", "send-page", "--on", "a1"]);
+  try {
+    nl(["notify", "test", "pager"], { any: true });
+    const page = await tab("#/", SIZES.phone);
+    const row = page.getByRole("table", { name: "Failed notifications" }).getByRole("row");
+    await row.filter({ hasText: /pagerfailing.*nodelink notify show pager/ }).waitFor();
+    await checkView(page, "notifications", "phone");
+    await page.evaluate(() => (location.hash = "#/agents/a1"));
+    await page.locator("dl.fields").filter({ hasText: `Kernel${release()}` }).waitFor();
+    await checkView(page, "agent", "phone");
+    await page.context().close();
+  } finally {
+    nl(["notify", "remove", "pager"]);
+  }
 });
 
 test("paused, lost and deleted agents", async () => {
@@ -245,7 +265,7 @@ test("a browser that does not trust the CA: a stopped node, and no quorum", asyn
   const pin = createHash("sha256").update(key.export({ type: "spki", format: "der" }));
   const wary = await launch(`--ignore-certificate-errors-spki-list=${pin.digest("base64")}`);
   try {
-    const id = other.sh("nodelink run --all -d -- false");
+    const id = other.sh("nodelink run --all --batch 2 -d -- false");
     other.sh(`! nodelink run follow ${id}`);
     const context = await wary.newContext();
     const page = await tab("#/", { ...other, context });

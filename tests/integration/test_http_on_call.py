@@ -35,8 +35,14 @@ def results(api, run):
     return wait_for(f"the end of run {run}", finished)
 
 
+def started(cluster, *args, **options):
+    """Runs a command that starts a run, and returns the id of that run."""
+    ok(cluster, *args, **options)
+    return cluster.json("run", "list", "--limit", 1)[0]["id"]
+
+
 def run_to_end(cluster, api, *args):
-    return results(api, cluster.json("run", "--detach", *args)["run"])
+    return results(api, started(cluster, "run", "--detach", *args))
 
 
 def groups(run):
@@ -113,8 +119,10 @@ def test_a_dry_run_reports_the_plan_and_starts_nothing(fleet, api):
     body = {"id": new_id(), "selection": "*", "spec": {"cmd": "true", "env": ["KEY=hidden"]},
             "batches": [1, "50%"], "stop_after": "10%"}
     ok(fleet, "agent", "pause", "a2")
-    reply = api.ask("POST", "/v1/runs?dry-run=true", body)
-    ok(fleet, "agent", "resume", "a2")
+    try:
+        reply = api.ask("POST", "/v1/runs?dry-run=true", body)
+    finally:
+        ok(fleet, "agent", "resume", "a2")
     plan = reply.json()["plan"]
     assert (plan["batch_sizes"], plan["stop_after"], plan["env"]) == ([1, 2], 1, ["KEY"])
     assert b"hidden" not in reply.body
@@ -134,7 +142,7 @@ def stored_plan(cluster, run):
 
 ROLLOUT = ["--batch", "1,50%", "--stop-after", "2", "--parallel", "1", "--pause", "10ms",
            "--check", "true", "--verify", "true", "--timeout", "1h", "--cwd", "/", "-e", "A=1",
-           "--finish-by", "1h", "--kill-grace", "3s"]
+           "--finish-by", "1h", "--kill-grace", "3s", "--notify", "ops"]
 
 
 @pytest.mark.parametrize("kind", [
@@ -146,11 +154,14 @@ def test_a_retry_is_the_same_as_retry_failed(fleet, api, tmp_path, kind):
     if kind == "job":
         ok(fleet, "job", "set", "picky", "--param", "who=a1", "--",
            "sh", "-c", 'test "$NODELINK_AGENT_ID" = "$0"', "{who}")
+    if kind == "rollout":
+        ok(fleet, "job", "set", "page", "--", "true")
+        ok(fleet, "notify", "add", "ops", "--job", "page", "--on", "a1")
     args = {"rollout": ["run", "--detach", "--all", *ROLLOUT, "--", ONLY_A1],
             "job": ["job", "run", "picky", "*", "--detach"],
             "secret": ["run", "--detach", "--all", "--secret", f"KEY={file}", "--", ONLY_A1],
             "script": ["run", "--detach", "--all", "--", "-"]}[kind]
-    first = results(api, ok(fleet, *args, input=script if kind == "script" else None))
+    first = results(api, started(fleet, *args, input=script if kind == "script" else None))
     by_cli = results(api, ok(fleet, "run", "--retry-failed", first["id"], "--detach"))
     name = new_id()
     assert [retry(api, first, f"id={name}").status for _ in range(2)] == [201, 200]
@@ -167,7 +178,7 @@ def test_retries_that_are_refused(fleet, api):
     assert b"nothing to retry" in retry(api, good).body
     bad = run_to_end(fleet, api, "a[1-2]", "--", "false")
     assert retry(user(fleet, "viewer"), bad).status == 403
-    active = {"id": ok(fleet, "run", "--detach", "a[1-2]", "--", "sleep 600")}
+    active = {"id": started(fleet, "run", "--detach", "a[1-2]", "--", "sleep 600")}
     reply = retry(api, active)
     ok(fleet, "run", "cancel", active["id"])
     assert reply.status == 409 and b"still active" in reply.body
@@ -179,7 +190,7 @@ def test_retries_with_lost_and_deleted_agents():
     with Cluster(nodes=1, agents=3, sets=sets) as cluster:
         api = Api(cluster, "n1")
         command = 'test "$NODELINK_AGENT_ID" = a3 && sleep 600'
-        name = ok(cluster, "run", "--detach", "--all", "--", command)
+        name = started(cluster, "run", "--detach", "--all", "--", command)
         cluster.wait_task(f"{name}-3", states=("running",))
         cluster.kill("a3")
         run = results(api, name)

@@ -140,7 +140,7 @@ static int read_notify(const struct nl_cli *cli, const struct nl_run_plan *of,
     notify->no_recovery = notify->no_recovery || o->notify_no_recovery;
     ret->plan.notify = notify->n_targets > 0 ? notify : NULL;
     return notify->n_targets == 0 && (notify->after != 0 || notify->once || notify->no_recovery)
-               ? nl_cli_usage(cli, "--notify is missing; the other --notify-... flags need it")
+               ? nl_cli_usage(cli, "--notify is missing; the other notification flags need it")
                : NL_EXIT_OK;
 }
 
