@@ -25,7 +25,8 @@ function orderText(batches, parallel) {
   if (batches.every((size) => size === 1)) return "One host at a time";
   const named = batches.slice(0, SIZES_NAMED).map(whole).join(", ");
   const more = batches.length > SIZES_NAMED ? ", \u2026" : "";
-  const text = `${whole(batches.length)} batches of ${named}${more} hosts`;
+  const sizes = more ? named + more : named.replace(/, (?=[\d,]+$)/, " and ");
+  const text = `${whole(batches.length)} batches of ${sizes} hosts`;
   return limit ? `${text}, at most ${limit} at a time` : text;
 }
 
@@ -33,7 +34,7 @@ function orderText(batches, parallel) {
 function failureText({ stop_after: limit }, total, together) {
   if (total === 1) return "";
   if (together) return "A failure does not stop the other hosts";
-  return limit > 0 && limit < total
+  return limit > 0
     ? `Stop after ${count(limit, "failed host")}`
     : "Continue, however many hosts fail";
 }

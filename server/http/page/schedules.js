@@ -23,7 +23,7 @@ function healthOf({ health, last_reason }) {
   const failures = health.consecutive_failures;
   return [
     badge(health.state, health.state === "held" ? "on hold" : health.state),
-    failures > 0 && ` (${count(failures, "failure")} in a row)`,
+    failures > 1 && ` (${count(failures, "failure")} in a row)`,
     health.reason && h("div", { class: "soft" }, health.reason),
   ];
 }
