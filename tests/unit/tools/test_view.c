@@ -385,7 +385,7 @@ static void check_full_json(Nodelink__V1__Task *task) {
         "srv','as_user':'','bounds':null,'terminal':false,'private':false,'timeout_ms':5,'labels':{"
         "},"
         "'secrets':[],"
-        "'submitted_by':'','submitted_as':'','job':''}");
+        "'submitted_by':'','submitted_as':'','job':'','run':''}");
 }
 
 static void check_full_lines(Nodelink__V1__Task *task) {
