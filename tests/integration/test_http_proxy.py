@@ -26,10 +26,12 @@ class Proxy:
         self.password.write_text(PASSWORD + "\n")
         self.start(allowed_port)
 
-    def start(self, allowed_port, password=PASSWORD):
+    def start(self, allowed_port, password=PASSWORD, denied_hosts=()):
+        denied = self.conf.with_name("denied")
+        denied.write_text("".join(f"^{host}$\n" for host in denied_hosts))
         self.conf.write_text(
             f"Listen {PROXY_HOST}\nPort {self.port}\nConnectPort {allowed_port}\n"
-            "MaxClients 100\nTimeout 600\nLogLevel Connect\n"
+            f'MaxClients 100\nTimeout 600\nLogLevel Connect\nFilter "{denied}"\n'
             + (f"BasicAuth alice {password}\n" if password else "")
         )
         with open(self.log, "a") as log:
@@ -144,6 +146,15 @@ def test_errors_name_the_proxy(cluster, proxy, host, fault):
     assert got.returncode == 3 and expected in got.stderr, got.stderr
     got = host.join(cluster.token(), *proxy.flags())
     assert got.returncode == 1 and expected in got.stderr, got.stderr
+
+
+@pytest.mark.slow
+def test_status_blames_the_proxy_for_a_node_that_it_denies(cluster, proxy):
+    proxy.stop()
+    proxy.start(cluster.ports[7000], denied_hosts=[HOSTS["n3"]])
+    said = client(cluster, proxy, "status").stdout
+    assert "n3 cannot be reached through the proxy" in said and "HTTP 403" in said, said
+    assert "UNREACHABLE" in said and "verify" not in said and "TLS" not in said, said
 
 
 @pytest.mark.slow
