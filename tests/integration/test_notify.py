@@ -101,6 +101,7 @@ def test_failed_deliveries_are_visible_and_secrets_are_not(one, receiver, tmp_pa
     assert (message["id"], message["type"]) == (receiver.requests[0].id, "run.failed")
     assert api.get("/v1/cluster").json()["notifications"] == {
         "targets_failing": 1, "pending": 0, "failed": 1}
+    assert "nodelink notify list" in one.nl("status").stdout
     metrics = api.get("/metrics").body.decode()
     assert 'nodelink_notifications{state="failed"} 1\n' in metrics
     assert 'nodelink_notify_targets{state="failing"} 1\n' in metrics
