@@ -1,15 +1,13 @@
 #include "agent/docker/proc.h"
 
-#include <errno.h>
 #include <fcntl.h>
-#include <signal.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "common/base/err.h"
+#include "common/base/pidfd.h"
 
 static bool is_of(int32_t pid, const char *container_id) {
     char path[64], text[4096];
@@ -24,15 +22,11 @@ static bool is_of(int32_t pid, const char *container_id) {
 }
 
 int dk_proc_signal(int32_t pid, const char *container_id, int sig) {
-    // The descriptor first: the number can't become another's between the look and the signal.
-    int fd = (int)syscall(SYS_pidfd_open, pid, 0);
-    if (fd < 0) {
+    struct nl_pidfd process;
+    if (!nl_pidfd_open(pid, &process)) {
         return NL_ENOTFOUND;
     }
-    int rv = is_of(pid, container_id) ? NL_OK : NL_ENOTFOUND;
-    if (rv == NL_OK && syscall(SYS_pidfd_send_signal, fd, sig, NULL, 0) != 0) {
-        rv = nl_err_from_errno(errno);
-    }
-    close(fd);
+    int rv = is_of(pid, container_id) ? nl_pidfd_signal(&process, sig) : NL_ENOTFOUND;
+    nl_pidfd_close(&process);
     return rv;
 }

@@ -1,5 +1,6 @@
 #include "agent/supervisor/child.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/keyctl.h>
@@ -97,6 +98,44 @@ CHILD static long try_programs(const struct sup_child_request *r) {
     return kept;
 }
 
+// Returns the number that is the entry's name, or -1 for "." and "..".
+CHILD static long fd_of(const struct dirent64 *entry) {
+    long fd = 0;
+    for (const char *digit = entry->d_name; *digit != '\0'; digit++) {
+        if (*digit < '0' || *digit > '9') {
+            return -1;
+        }
+        fd = fd * 10 + (*digit - '0');
+    }
+    return fd;
+}
+
+// Closes `first` and all higher descriptors. close_range needs Linux 5.9.
+CHILD static long close_from(long first) {
+    if (call(SYS_close_range, first, ~0u, 0, 0) == 0) {
+        return 0;
+    }
+    call(SYS_close, first, 0, 0, 0);  // the table may be full
+    long dir = call(SYS_openat, AT_FDCWD, (long)"/proc/self/fd", O_RDONLY | O_DIRECTORY, 0);
+    if (dir < 0) {
+        return dir;
+    }
+    struct dirent64 entries[8];  // of varying length; the type only aligns them
+    long len;
+    while ((len = call(SYS_getdents64, dir, (long)entries, sizeof entries, 0)) > 0) {
+        for (long at = 0; at < len;) {
+            const struct dirent64 *entry = (const void *)((const char *)entries + at);
+            long fd = fd_of(entry);
+            if (fd >= first && fd != dir) {
+                call(SYS_close, fd, 0, 0, 0);
+            }
+            at += entry->d_reclen;
+        }
+    }
+    call(SYS_close, dir, 0, 0, 0);
+    return len;
+}
+
 // The status pipe is descriptor 3 and closes itself on exec; everything above goes, but for a job.
 CHILD static long arrange_fds(const struct sup_child_request *r) {
     const int from[] = {r->in, r->out[0], r->out[1]};
@@ -112,7 +151,7 @@ CHILD static long arrange_fds(const struct sup_child_request *r) {
     if (rv >= 0 && r->job >= 0) {
         rv = job < 0 ? job : call(SYS_dup3, job, 4, 0, 0);
     }
-    return rv < 0 ? rv : call(SYS_close_range, r->job >= 0 ? 5 : 4, ~0u, 0, 0);
+    return rv < 0 ? rv : close_from(r->job >= 0 ? 5 : 4);
 }
 
 // Until the exec this process has no mark by which a later supervisor could find it.
@@ -184,6 +223,12 @@ pid_t sup_child_start(struct sup_child *child) {
     return pid;
 #else
     int memory = child->request.spec->user == NULL ? CLONE_VM : 0;
-    return clone(run, child->stack + sizeof child->stack, memory | SIGCHLD, &child->request);
+    void *stack = child->stack + sizeof child->stack;
+    pid_t pid = clone(run, stack, memory | SIGCHLD, &child->request);
+    if (pid < 0 && errno == EINVAL && memory != 0) {
+        // Emulators such as qemu-user share memory only between threads.
+        pid = clone(run, stack, SIGCHLD, &child->request);
+    }
+    return pid;
 #endif
 }

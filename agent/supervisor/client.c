@@ -2,7 +2,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <linux/close_range.h>
 #include <signal.h>
 #include <stdbool.h>
 #include <stdio.h>
@@ -123,7 +122,7 @@ _Noreturn static void exec_supervisor(const char *self_exe, char *const args[], 
     int null_fd = open("/dev/null", O_RDONLY);
     if (null_fd >= 0 && dup2(null_fd, 0) == 0 && dup2(log_fd, 1) == 1 && dup2(log_fd, 2) == 2 &&
         (answer_fd == 3 || dup3(answer_fd, 3, O_CLOEXEC) == 3)) {
-        close_range(4, ~0u, 0);
+        closefrom(4);  // unlike close_range, it also works before Linux 5.9
         answer_fd = 3;
         execv(self_exe, args);
     }

@@ -6,10 +6,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "common/base/err.h"
+#include "common/base/pidfd.h"
 
 enum {
     STAT_BYTES = 1024,
@@ -286,17 +286,17 @@ size_t sup_tree_count(const struct sup_tree *tree, const struct sup_task *task) 
 
 // By pidfd, after checking that the number still names the process of the picture.
 static void signal_one(const struct sup_proc *p, int sig) {
-    int fd = (int)syscall(SYS_pidfd_open, p->pid, 0);
-    if (fd < 0) {
+    struct nl_pidfd process;
+    if (!nl_pidfd_open(p->pid, &process)) {
         return;
     }
     if (sup_proc_start(p->pid) == p->start) {
-        syscall(SYS_pidfd_send_signal, fd, sig, NULL, 0);
+        nl_pidfd_signal(&process, sig);
         if (sig == SIGTERM) {
-            syscall(SYS_pidfd_send_signal, fd, SIGCONT, NULL, 0);
+            nl_pidfd_signal(&process, SIGCONT);
         }
     }
-    close(fd);
+    nl_pidfd_close(&process);
 }
 
 void sup_tree_signal(const struct sup_tree *tree, const struct sup_task *task, int sig) {

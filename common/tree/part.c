@@ -7,11 +7,11 @@
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
 
 #include "common/base/err.h"
+#include "common/base/pidfd.h"
 
 enum {
     LEFT_OVER_S = 24 * 3600,
@@ -35,18 +35,17 @@ static pid_t holder_of(int fd) {
     return known ? held.l_pid : 0;
 }
 
-// It can be no other process that has its number by now: of the one that is opened here the number
-// is compared again. Before Linux 5.3 nobody is asked.
+// The holder is read again after the handle is opened, because its number could have been reused.
 static void ask_to_leave(int fd) {
     pid_t holder = holder_of(fd);
-    int process = holder > 1 ? (int)syscall(SYS_pidfd_open, holder, 0) : -1;
-    if (process < 0) {
+    struct nl_pidfd process;
+    if (holder <= 1 || !nl_pidfd_open(holder, &process)) {
         return;
     }
     if (holder_of(fd) == holder) {
-        syscall(SYS_pidfd_send_signal, process, SIGUSR1, NULL, 0);
+        nl_pidfd_signal(&process, SIGUSR1);
     }
-    close(process);
+    nl_pidfd_close(&process);
 }
 
 static int lock(int fd, bool take_over) {

@@ -9,13 +9,13 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
+#include "common/base/pidfd.h"
 #include "common/config/config.h"
 
 enum { STAT_BYTES = 1024, PATH_BYTES = 4096, ENVIRON_BYTES = 1 << 20, CLOCK_SLACK_MS = 2000 };
@@ -138,20 +138,13 @@ enum nl_process_state nl_process_state(const struct nl_process *process) {
 }
 
 int nl_process_signal(const struct nl_process *process, int number) {
-    if (process->pid <= 0) {
+    struct nl_pidfd handle;
+    if (!nl_pidfd_open(process->pid, &handle)) {
         return NL_ENOTFOUND;
     }
-    int fd = (int)syscall(SYS_pidfd_open, process->pid, 0);
-    if (fd < 0) {
-        return NL_ENOTFOUND;
-    }
-    int rc = NL_ENOTFOUND;
-    if (nl_process_state(process) != NL_PROCESS_GONE) {
-        rc = syscall(SYS_pidfd_send_signal, fd, number, NULL, 0) == 0 ? NL_OK
-             : errno == ESRCH                                         ? NL_ENOTFOUND
-                                                                      : NL_EPERM;
-    }
-    close(fd);
+    bool gone = nl_process_state(process) == NL_PROCESS_GONE;
+    int rc = gone ? NL_ENOTFOUND : nl_pidfd_signal(&handle, number);
+    nl_pidfd_close(&handle);
     return rc;
 }
 

@@ -1,0 +1,106 @@
+"""The agent and the client work on Linux 4.18. A seccomp filter makes every later call fail."""
+
+import ctypes
+import errno
+import os
+import pathlib
+import signal
+import struct
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from harness import BIN, SLOW, Cluster, alive, wait_for
+
+# The calls that were added after Linux 4.18 have the same numbers on x86-64 and arm64.
+FIRST_NEW_CALL = 424
+PR_SET_SECCOMP, PR_SET_NO_NEW_PRIVS, SECCOMP_MODE_FILTER = 22, 38, 2
+LOAD, JUMP_IF_AT_LEAST, RETURN = 0x20, 0x35, 0x06
+FAIL, ALLOW = 0x00050000, 0x7FFF0000
+
+
+def forbid_new_calls():
+    """Applies to this thread and to the processes that it starts."""
+    steps = [(LOAD, 0, 0, 0), (JUMP_IF_AT_LEAST, 0, 1, FIRST_NEW_CALL),
+             (RETURN, 0, 0, FAIL | errno.ENOSYS), (RETURN, 0, 0, ALLOW)]
+    code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in steps))
+    program = struct.pack("HP", len(steps), ctypes.addressof(code))
+    libc = ctypes.CDLL(None)
+    assert libc.prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) == 0
+    assert libc.prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, program, 0, 0) == 0
+    with pytest.raises(OSError, match="not implemented"):
+        os.pidfd_open(os.getpid())
+
+
+class OldKernelCluster(Cluster):
+    """Every program of this cluster runs under the filter."""
+
+    def __init__(self, **options):
+        super().__init__(**options)
+        self.thread = ThreadPoolExecutor(1, initializer=forbid_new_calls)
+
+    def nl(self, *args, **options):
+        return self.thread.submit(super().nl, *args, **options).result()
+
+    def popen(self, *args, **options):
+        return self.thread.submit(subprocess.Popen, list(map(str, args)), **options).result()
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with OldKernelCluster(nodes=1, agents=1) as c:
+        yield c
+
+
+def test_cancel_reaches_a_process_in_another_session(cluster, tmp_path):
+    file = tmp_path / "pid"
+    task = cluster.submit("a1", f"setsid sh -c 'echo $$ >{file}; exec sleep 600' & wait")
+    pid = int(wait_for("the process", lambda: file.exists() and file.read_text()))
+    assert "Seccomp:\t2" in pathlib.Path(f"/proc/{pid}/status").read_text()
+    assert cluster.nl("task", "cancel", task).returncode == 0
+    assert cluster.wait_task(task)["state"] == "cancelled"
+    wait_for("the process ends", lambda: not alive(pid))
+
+
+def test_copy_of_a_directory(cluster, tmp_path):
+    (tmp_path / "from/a/b").mkdir(parents=True)
+    (tmp_path / "from/a/b/file").write_text("content")
+    for source, target in [(f"{tmp_path}/from", f"a1:{tmp_path}/there"),
+                           (f"a1:{tmp_path}/there", f"{tmp_path}/back")]:
+        r = cluster.nl("cp", source, target)
+        assert r.returncode == 0, r.stderr
+    assert (tmp_path / "back/a/b/file").read_text() == "content"
+
+
+def open_files(pid):
+    return [os.path.realpath(fd) for fd in pathlib.Path(f"/proc/{pid}/fd").iterdir()]
+
+
+@pytest.mark.parametrize("heir", ["link", "supervisor"])
+def test_inherited_descriptors_are_not_passed_on(cluster, tmp_path, heir):
+    """The link does not pass them to the supervisor, and the supervisor not to a task."""
+    token, state, leak = tmp_path / "token", tmp_path / "state", tmp_path / "leak"
+    assert cluster.nl("agent", "token", "create", heir, "--out", token).returncode == 0
+    state.mkdir(0o700)
+    common = [f"--agent-id={heir}", f"--state-dir={state}"]
+    # More than fit into one read of /proc/self/fd.
+    fds = [os.open(leak, os.O_CREAT | os.O_RDONLY) for _ in range(200)]
+    if heir == "supervisor":
+        supervisor = cluster.popen(BIN / "nodelink-agent", "supervisor", *common, pass_fds=fds)
+        wait_for("the supervisor", (state / "supervisor.pid").exists)
+    link = cluster.popen(BIN / "nodelink-agent", *common, f"--token-file={token}", "--insecure",
+                         f"--servers={cluster.addr('n1')}", pass_fds=fds)
+    try:
+        r = cluster.nl("run", heir, "--wait-for-agent", "1m", "--", "ls", "-l", "/proc/self/fd/")
+        assert r.returncode == 0 and "pipe:" in r.stdout, r.stderr
+        assert str(leak) not in r.stdout
+        held = open_files(int((state / "supervisor.pid").read_text())).count(str(leak))
+        assert held == (len(fds) if heir == "supervisor" else 0)
+    finally:
+        link.send_signal(signal.SIGQUIT)
+        link.wait(30 * SLOW)
+        if heir == "supervisor":
+            supervisor.terminate()
+            supervisor.wait(30 * SLOW)
+        for fd in fds:
+            os.close(fd)
