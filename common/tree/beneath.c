@@ -2,34 +2,123 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <linux/openat2.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
-// Before Linux 5.6 no link is followed at all.
-static int walk(int root, const char *path) {
-    int fd = openat(root, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    while (fd >= 0 && *path != '\0') {
-        char part[256];
-        size_t len = strcspn(path, "/");
-        if (len >= sizeof part) {
-            errno = ENAMETOOLONG;
-            close(fd);
-            return -1;
-        }
-        memcpy(part, path, len);
-        part[len] = '\0';
-        int next = openat(fd, part, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-        int kept = errno;
-        close(fd);
-        errno = kept;
-        fd = next;
-        path += len + (path[len] == '/');
+// ---- without openat2, before Linux 5.6 -------------------------------------
+
+enum { LINKS_MAX = 40 };  // as in the kernel
+
+// The kernel never follows a link or ".." here, so a concurrent rename cannot lead out of the root.
+// The functions return an errno value, or 0.
+struct walk {
+    int root;
+    int fd;               // the current directory; owned unless it is the root
+    char path[PATH_MAX];  // its name below the root, without links; each part starts with '/'
+    unsigned links;
+};
+
+static int follow(struct walk *w, char *path);
+
+static void move_to(struct walk *w, int fd) {
+    if (w->fd != w->root) {
+        close(w->fd);
     }
+    w->fd = fd;
+}
+
+static int step_up(struct walk *w) {
+    const char *last = strrchr(w->path, '/');
+    if (last == NULL) {
+        return EXDEV;
+    }
+    char *parent = strndup(w->path, (size_t)(last - w->path));
+    move_to(w, w->root);
+    w->path[0] = '\0';
+    int error = parent != NULL ? follow(w, parent) : ENOMEM;
+    free(parent);
+    return error;
+}
+
+static int follow_link(struct walk *w, int link, uid_t owner) {
+    struct stat dir;
+    if (++w->links > LINKS_MAX) {
+        return ELOOP;
+    }
+    if (fstat(w->fd, &dir) != 0) {
+        return errno;
+    }
+    // As with fs.protected_symlinks: another user's link in a directory like /tmp is not trusted.
+    if ((dir.st_mode & S_ISVTX) != 0 && (dir.st_mode & S_IWOTH) != 0 && owner != geteuid() &&
+        owner != dir.st_uid) {
+        return EACCES;
+    }
+    char *target = calloc(1, PATH_MAX);
+    if (target == NULL) {
+        return ENOMEM;
+    }
+    int error = readlinkat(link, "", target, PATH_MAX - 1) < 0 ? errno
+                : target[0] == '/'                             ? EXDEV
+                                                               : follow(w, target);
+    free(target);
+    return error;
+}
+
+static int step_down(struct walk *w, const char *name) {
+    struct stat st;
+    size_t len = strlen(w->path);
+    if (len + 1 + strlen(name) >= sizeof w->path) {
+        return ENAMETOOLONG;
+    }
+    int fd = openat(w->fd, name, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+    if (fd < 0) {
+        return errno;
+    }
+    int error = fstat(fd, &st) != 0 ? errno : 0;
+    if (error == 0 && S_ISDIR(st.st_mode)) {
+        snprintf(w->path + len, sizeof w->path - len, "/%s", name);
+        move_to(w, fd);
+        return 0;
+    }
+    if (error == 0) {
+        error = S_ISLNK(st.st_mode) ? follow_link(w, fd, st.st_uid) : ENOTDIR;
+    }
+    close(fd);
+    return error;
+}
+
+// Overwrites `path`.
+static int follow(struct walk *w, char *path) {
+    int error = 0;
+    for (const char *name; error == 0 && (name = strsep(&path, "/")) != NULL;) {
+        if (strcmp(name, "..") == 0) {
+            error = step_up(w);
+        } else if (name[0] != '\0' && strcmp(name, ".") != 0) {
+            error = step_down(w, name);
+        }
+    }
+    return error;
+}
+
+static int walk(int root, const char *path) {
+    struct walk w = {.root = root, .fd = root};
+    char *copy = strdup(path);
+    int error = copy == NULL ? ENOMEM : path[0] == '/' ? EXDEV : follow(&w, copy);
+    int fd = error == 0 ? openat(w.fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
+    error = error == 0 ? errno : error;
+    move_to(&w, root);
+    free(copy);
+    errno = error;
     return fd;
 }
+
+// ---- opening ---------------------------------------------------------------
 
 int nl_tree_open_beneath(int root, const char *path) {
     struct open_how how = {.flags = O_RDONLY | O_DIRECTORY | O_CLOEXEC,

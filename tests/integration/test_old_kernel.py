@@ -65,11 +65,13 @@ def test_cancel_reaches_a_process_in_another_session(cluster, tmp_path):
 def test_copy_of_a_directory(cluster, tmp_path):
     (tmp_path / "from/a/b").mkdir(parents=True)
     (tmp_path / "from/a/b/file").write_text("content")
-    for source, target in [(f"{tmp_path}/from", f"a1:{tmp_path}/there"),
+    (tmp_path / "there/real").mkdir(parents=True)
+    (tmp_path / "there/a").symlink_to("real")
+    for source, target in [(f"{tmp_path}/from/.", f"a1:{tmp_path}/there"),
                            (f"a1:{tmp_path}/there", f"{tmp_path}/back")]:
         r = cluster.nl("cp", source, target)
         assert r.returncode == 0, r.stderr
-    assert (tmp_path / "back/a/b/file").read_text() == "content"
+    assert (tmp_path / "back/real/b/file").read_text() == "content"
 
 
 def open_files(pid):
