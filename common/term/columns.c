@@ -7,10 +7,12 @@
 #include <string.h>
 #include <wchar.h>
 
-#define MARK "..."
-enum { MARK_LEN = sizeof MARK - 1, UTF8_LEN_MAX = 4 };
+#include "common/base/text.h"
 
-// glibc knows widths by character set, and it has this one without any files (since 2.35).
+#define MARK "..."
+enum { MARK_LEN = sizeof MARK - 1 };
+
+// glibc reads the widths of characters from this locale, which a minimal host may lack.
 static locale_t utf8;
 static pthread_once_t once = PTHREAD_ONCE_INIT;
 
@@ -18,14 +20,29 @@ static void make_locale(void) {
     utf8 = newlocale(LC_CTYPE_MASK, "C.UTF-8", (locale_t)0);
 }
 
-// Bytes of the character at `text`, 0 at the end; *ret_columns: what it takes. What is no character
-// counts as one of a byte, and so does everything where the locale is missing.
+// Returns the length of the UTF-8 character at `text`, or 0 if there is none. Unlike mbrtowc, this
+// needs no locale.
+static size_t decode(const char *text, wchar_t *ret) {
+    uint32_t c = (uint8_t)text[0];
+    size_t len = c < 0x80 ? 1 : c < 0xe0 ? 2 : c < 0xf0 ? 3 : 4;
+    if (strnlen(text, len) < len || !nl_text_utf8_ok(text, len)) {
+        return 0;
+    }
+    c &= len > 1 ? 0x7fu >> len : 0x7fu;
+    for (size_t i = 1; i < len; i++) {
+        c = c << 6 | ((uint8_t)text[i] & 0x3fu);
+    }
+    *ret = (wchar_t)c;
+    return len;
+}
+
+// Returns the bytes of the character at `text`, or 0 at the end. An invalid byte takes one column,
+// and so does every character if the locale is missing.
 static size_t next(const char *text, size_t *ret_columns) {
-    mbstate_t state = {0};
     wchar_t c = 0;
-    size_t left = strnlen(text, UTF8_LEN_MAX), len = mbrtowc(&c, text, left, &state);
+    size_t len = decode(text, &c);
     *ret_columns = 1;
-    if (*text == '\0' || len == 0 || len > left) {
+    if (len == 0) {
         return *text != '\0';
     }
     int wide = wcwidth(c);
