@@ -4,6 +4,7 @@ project(nodelink VERSION 0.1.0 DESCRIPTION "Runs commands on a fleet, through a 
 option(NL_WERROR "Treat warnings as errors (CI)" OFF)
 option(NL_FAILPOINTS "Compile the fail points in" OFF)
 option(NL_FUZZ "Build the fuzz targets with libFuzzer (needs clang)" OFF)
+option(NL_STATIC_ONLY "Configure only what the static agent and client need (cross builds)" OFF)
 set(NL_SANITIZE "" CACHE STRING "Sanitizer: empty, address (with undefined) or thread")
 set_property(CACHE NL_SANITIZE PROPERTY STRINGS "" address thread)
 
@@ -14,7 +15,11 @@ include(CTest)
 include(NodelinkHelpers)
 
 # The tree builds with any subset of the folders; the order is the dependency order.
-foreach(dir IN ITEMS proto common cluster server agent tools tests jepsen deploy)
+set(folders proto common cluster server agent tools tests jepsen deploy)
+if(NL_STATIC_ONLY)
+    set(folders proto common agent tools)
+endif()
+foreach(dir IN LISTS folders)
     if(EXISTS ${PROJECT_SOURCE_DIR}/${dir}/CMakeLists.txt)
         add_subdirectory(${dir})
     endif()

@@ -9,6 +9,7 @@ target_compile_definitions(nl_tools PRIVATE NL_VERSION="${PROJECT_VERSION}")
 nl_executable(nodelink SOURCES main.c LINK nl_tools)
 # 58 shared libraries would take most of the time of a short command.
 nl_carry_libraries(nodelink)
+nl_static_program(nodelink)
 install(TARGETS nodelink RUNTIME COMPONENT nodelink)
 
 # scp -S and GIT_SSH take one word, so `nodelink ssh` also has a name of its own.

@@ -59,6 +59,9 @@ struct sup_spec_context {
     const char *secrets_root;  // of its tasks (secrets.h); empty: there can't be any
 };
 
+// Looks up the agent's own user, which can block on a directory service. Call it before the loop
+// starts; otherwise the first sup_spec_new does the lookup.
+void sup_spec_read_own_user(void);
 // Copies what it needs of the request. NL_ENOMEM; NL_EINVAL with `reason`: nothing that can
 // be run (no command, an environment entry without '=').
 int sup_spec_new(const Nodelink__V1__SupRun *run, const struct sup_spec_context *context,

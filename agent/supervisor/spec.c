@@ -79,6 +79,10 @@ static const struct passwd *own_user(void) {
     return found;
 }
 
+void sup_spec_read_own_user(void) {
+    own_user();
+}
+
 struct login {
     const char *name, *home, *shell;  // name NULL: not known
 };

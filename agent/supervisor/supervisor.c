@@ -325,6 +325,7 @@ static void prepare_process(struct sup_driver *d) {
     raised.rlim_cur = raised.rlim_max;
     setrlimit(RLIMIT_NOFILE, &raised);
     prctl(PR_SET_CHILD_SUBREAPER, 1);
+    sup_spec_read_own_user();
     sup_proc_boot_id(d->kernel_boot);
     nl_random_id(d->boot_id);
     d->now_ms = nl_clock_mono_ms();

@@ -53,6 +53,9 @@ static int read_groups(struct nl_task_user *user) {
             user->n_groups = (size_t)n;
             return 0;
         }
+        if (n == 0) {
+            return errno;  // only in the static agent; see common/static/accounts.h
+        }
         n = n > room ? n : 2 * room;
     } while (n <= GROUPS_MAX);
     return E2BIG;

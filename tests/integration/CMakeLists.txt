@@ -15,7 +15,8 @@ foreach(file IN LISTS files)
     if(file IN_LIST slow_files)
         list(APPEND labels full)
     endif()
-    if(short MATCHES "^(alerts|docs|package|tutorial)$")  # sanitizers would add nothing
+    # Sanitizers would add nothing to these, and do not work in static programs.
+    if(short MATCHES "^(alerts|docs|package|tutorial|static|docker_static)$")
         list(APPEND labels release_only)
     endif()
     nl_pytest(integration_${short} FILES ${file} LABELS ${labels})

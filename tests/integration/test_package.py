@@ -54,7 +54,8 @@ def output(*argv, **kw):
 def packages(tmp_path_factory):
     """{name: file}, made of the programs that are there."""
     directory = tmp_path_factory.mktemp("packages")
-    command = [ROOT / "scripts/package", "--dir", directory, "--build", BIN.parent]
+    command = [ROOT / "scripts/package", "--format", "deb", "--dir", directory]
+    command += ["--build", BIN.parent]
     printed = output(*command, env={**os.environ, "COMPRESSION": "gzip"})
     files = printed.splitlines()
     assert [os.path.basename(f).split("_")[0] for f in files] == list(NAMES)
@@ -74,27 +75,18 @@ def test_contents(packages, name):
     assert ("tzdata" in depends.strip().split(", ")) == (name != "nodelink-agent")
 
 
+@pytest.mark.parametrize("name", ["nodelink", "nodelink-agent"])
+def test_notices_of_linked_libraries(packages, name, tmp_path):
+    output("dpkg-deb", "-x", packages[name], tmp_path)
+    text = (tmp_path / f"usr/share/doc/{name}/copyright").read_text()
+    listed = set(re.findall(r"(?m)^======== (\S+)", text))
+    assert {"libgrpc-dev", "libssl-dev", "libuv1-dev", "uthash-dev"} <= listed
+
+
 def test_lintian(packages):
     if not shutil.which("lintian"):
         pytest.skip("lintian is not installed")
     assert output("lintian", "--allow-root", "--fail-on=error,warning", *packages.values()) == ""
-
-
-def test_archives_run_where_the_manual_says(packages, tmp_path):
-    """Of the C library's functions, they need none that came later."""
-    if 'VERSION_ID="12"' not in open("/etc/os-release").read():
-        pytest.skip("the manual names what is built on Debian 12")
-    page = (ROOT / "docs/getting-started/install.md").read_text()
-    says = re.search(r"glibc\s(\d\.\d+)", page)[1]
-    directory = os.path.dirname(packages["nodelink"])
-    for archive in [f for f in os.listdir(directory) if f.endswith(".tar.gz")]:
-        output("tar", "-C", tmp_path, "-xzf", f"{directory}/{archive}")
-    for program in ("nodelink", "nodelink-agent"):
-        symbols = output("readelf", "-W", "-V", tmp_path / "bin" / program)
-        needed = {int(n) for n in re.findall(r"GLIBC_2\.(\d+)", symbols)}
-        assert f"2.{max(needed)}" == says, program
-        libraries = re.findall(r"File: (\S+)", symbols)
-        assert not [x for x in libraries if not re.match(r"(libc|libm|ld-linux.*)\.so", x)]
 
 
 def test_agent_without_libmicrohttpd(tmp_path):

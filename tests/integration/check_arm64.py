@@ -1,0 +1,49 @@
+"""Runs the arm64 archives in $NL_PACKAGES under qemu-user. scripts/package-arm64 calls this."""
+
+import os
+import pathlib
+import signal
+import subprocess
+
+from harness import SLOW, wait_for
+from ports import free_port
+from static_programs import check_metrics_endpoint, output, query_rpm
+from test_join import Host, cluster  # noqa: F401: a fixture
+
+PACKAGES = pathlib.Path(os.environ["NL_PACKAGES"])
+
+
+def test_rpm_architecture():
+    assert query_rpm("--qf", "%{ARCH} ", *PACKAGES.glob("*.rpm")) == "aarch64 " * 2
+
+
+def test_the_agent_joins_and_runs_tasks(cluster, tmp_path):  # noqa: F811
+    for archive in PACKAGES.glob("*-linux-arm64.tar.gz"):
+        output("tar", "-C", tmp_path, "-xzf", archive)
+    assert "libgrpc-dev" in (tmp_path / "share/doc/nodelink-agent/copyright").read_text()
+    agent = ["qemu-aarch64", tmp_path / "bin/nodelink-agent"]
+    client = ["qemu-aarch64", tmp_path / "bin/nodelink"]
+    env = {"NODELINK_ADDR": cluster.address("n1"), "NODELINK_CACERT": cluster.directory / "ca.pem",
+           "NODELINK_TOKEN": (cluster.directory / "admin.token").read_text().strip(),
+           "HOME": tmp_path, "PATH": os.environ["PATH"]}
+    host, port = Host(cluster, tmp_path, "arm"), free_port()
+    output(*agent, *host.command(cluster.token()))
+
+    # Without a binfmt handler, an emulated program cannot start another arm64 program. The test
+    # therefore starts the supervisor, and the tasks are this machine's programs.
+    state = host.root / "state"
+    state.mkdir(0o700, exist_ok=True)
+    supervisor = subprocess.Popen([*agent, "supervisor", "--agent-id=arm", f"--state-dir={state}"])
+    processes, listen = [supervisor], ["--http-listen", f"127.0.0.1:{port}"]
+    try:
+        wait_for("the supervisor", (state / "supervisor.pid").exists)
+        processes.append(subprocess.Popen([*agent, f"--config={host.conf}", *listen]))
+        r = subprocess.run(
+            [*client, "run", "arm", "--wait-for-agent", "1m", "--", "echo $PPID; exit 3"],
+            env=env, capture_output=True, text=True, timeout=120 * SLOW)
+        assert (r.returncode, r.stdout) == (3, f"{supervisor.pid}\n"), r.stderr
+        check_metrics_endpoint(port)
+    finally:
+        for process in processes:
+            process.send_signal(signal.SIGKILL)
+            process.wait()
