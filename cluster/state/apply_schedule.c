@@ -133,6 +133,20 @@ static uint64_t first_firing(const struct nl_state *state, const char *name) {
     return last;
 }
 
+// Overrides what keep_progress decided. As with ScheduleChange, pausing or resuming ends a hold.
+static void set_pause(const Nodelink__V1__ScheduleSet *m, const Record *old, Record *record) {
+    if (m->pause == NODELINK__V1__SCHEDULE_SET__PAUSE__RESUME && record->paused) {
+        record->paused = record->held = record->replan = false;
+        record->next_ms = m->next_ms;
+    } else if (m->pause == NODELINK__V1__SCHEDULE_SET__PAUSE__PAUSE) {
+        record->paused = true;
+        record->held = record->replan = false;
+    } else if (m->pause == NODELINK__V1__SCHEDULE_SET__PAUSE__KEEP && old != NULL && old->paused) {
+        record->paused = true;
+        record->held = old->held;
+    }
+}
+
 int nl_apply_schedule_set(struct nl_apply *a, const Nodelink__V1__ScheduleSet *m) {
     Record record = NODELINK__V1__SCHEDULE_RECORD__INIT;
     if (m->schedule == NULL) {
@@ -160,6 +174,9 @@ int nl_apply_schedule_set(struct nl_apply *a, const Nodelink__V1__ScheduleSet *m
         rv = keep_progress(old, &record);
     } else if (nl_state_is_safe(a->state)) {
         record.first_firing = record.firings = record.judged = first_firing(a->state, record.name);
+    }
+    if (nl_state_is_safe(a->state)) {
+        set_pause(m, old, &record);
     }
     return rv == NL_OK ? put(a, &record, old != NULL) : rv;
 }

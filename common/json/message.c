@@ -11,7 +11,9 @@
 
 #include "common/base/crypto.h"
 #include "common/base/err.h"
+#include "common/base/text.h"
 #include "common/json/fields.h"
+#include "common/json/view.h"
 #include "common/proto/messages.h"
 
 enum { ITEMS_MAX = 65536, NAME_MAX_LEN = 64, NAMES_MAX = 256 };
@@ -27,6 +29,15 @@ __attribute__((format(printf, 2, 3))) static int refuse(const struct take *t, co
     va_start(args, fmt);
     vsnprintf(t->error_text, t->error_size, fmt, args);
     va_end(args);
+    return NL_EINVAL;
+}
+
+int nl_json_refuse(char *error_text, size_t error_size, const char *fmt, ...) {
+    va_list args;
+    va_start(args, fmt);
+    vsnprintf(error_text, error_size, fmt, args);
+    va_end(args);
+    nl_text_utf8_mend(error_text);  // where it was cut
     return NL_EINVAL;
 }
 
@@ -59,7 +70,7 @@ static bool value_name(const ProtobufCEnumDescriptor *type, unsigned i, char out
     for (char *c = out; *c != '\0'; c++) {
         *c = (char)tolower((unsigned char)*c);
     }
-    return strcmp(out, "unspecified") != 0;
+    return strstr(out, "unspecified") == NULL;
 }
 
 static int take_enum(const struct take *t, const ProtobufCEnumDescriptor *type, const char *name,
@@ -247,6 +258,79 @@ static int take_object(const struct take *t, ProtobufCMessage *message, const ch
     return NL_OK;
 }
 
+// ---- to JSON ---------------------------------------------------------------------
+
+static json_t *enum_value(const ProtobufCEnumDescriptor *type, int value) {
+    const ProtobufCEnumValue *known = protobuf_c_enum_descriptor_get_value(type, value);
+    char name[NAME_MAX_LEN] = "unspecified";
+    if (known != NULL) {
+        value_name(type, (unsigned)(known - type->values), name);
+    }
+    return json_string(name);
+}
+
+static json_t *object_value(const ProtobufCMessage *message) {
+    json_t *object = json_object();
+    for (unsigned i = 0; i < message->descriptor->n_fields; i++) {
+        const ProtobufCFieldDescriptor *field = &message->descriptor->fields[i];
+        const void *which = (const char *)message + field->quantifier_offset;
+        if ((field->flags & PROTOBUF_C_FIELD_FLAG_ONEOF) == 0) {
+            nl_json_put(object, field->name, message, field->name);
+        } else if (*(const uint32_t *)which == field->id) {
+            json_object_set_new(object, field->name, nl_json_value(message, field));
+        }
+    }
+    return object;
+}
+
+static json_t *one_value(const ProtobufCFieldDescriptor *field, const void *at) {
+    switch (field->type) {
+        case PROTOBUF_C_TYPE_STRING:
+            return json_string(nl_message_text(*(char *const *)at));
+        case PROTOBUF_C_TYPE_UINT64:
+            return json_integer(*(const uint64_t *)at < INT64_MAX ? *(const int64_t *)at
+                                                                  : INT64_MAX);
+        case PROTOBUF_C_TYPE_UINT32:
+            return json_integer(*(const uint32_t *)at);
+        case PROTOBUF_C_TYPE_BOOL:
+            return json_boolean(*(const protobuf_c_boolean *)at);
+        case PROTOBUF_C_TYPE_ENUM:
+            return enum_value(field->descriptor, *(const int *)at);
+        case PROTOBUF_C_TYPE_MESSAGE: {
+            const ProtobufCMessage *inner = *(ProtobufCMessage *const *)at;
+            return inner != NULL ? object_value(inner) : NULL;
+        }
+        default:
+            return NULL;
+    }
+}
+
+json_t *nl_json_value(const ProtobufCMessage *message, const ProtobufCFieldDescriptor *field) {
+    const void *at = (const char *)message + field->offset;
+    if (field->label != PROTOBUF_C_LABEL_REPEATED) {
+        return one_value(field, at);
+    }
+    size_t n = *(const size_t *)(const void *)((const char *)message + field->quantifier_offset);
+    const void *items = *(void *const *)at;
+    if (is_labels(field)) {
+        return nl_json_labels(items, n);
+    }
+    json_t *array = json_array();
+    for (size_t i = 0; i < n; i++) {
+        json_array_append_new(array, one_value(field, (const char *)items + i * size_of(field)));
+    }
+    return array;
+}
+
+void nl_json_put(json_t *object, const char *key, const ProtobufCMessage *message,
+                 const char *member) {
+    if (nl_message_has(message, member)) {
+        const ProtobufCFieldDescriptor *field =
+            protobuf_c_message_descriptor_get_field_by_name(message->descriptor, member);
+        json_object_set_new(object, key, nl_json_value(message, field));
+    }
+}
+
 // ---- the schema ------------------------------------------------------------------
 
 static json_t *enum_schema(const ProtobufCEnumDescriptor *type) {
@@ -260,6 +344,11 @@ static json_t *enum_schema(const ProtobufCEnumDescriptor *type) {
     return json_pack("{s:s, s:o}", "type", "string", "enum", names);
 }
 
+json_t *nl_json_object_schema(json_t *properties) {
+    return json_pack("{s:s, s:o, s:b}", "type", "object", "properties", properties,
+                     "additionalProperties", 0);
+}
+
 static json_t *object_schema(const ProtobufCMessageDescriptor *type) {
     json_t *properties = json_object();
     unsigned choices = 0;  // only one of these can be
@@ -267,8 +356,7 @@ static json_t *object_schema(const ProtobufCMessageDescriptor *type) {
         json_object_set_new(properties, type->fields[i].name, nl_json_schema(&type->fields[i]));
         choices += (type->fields[i].flags & PROTOBUF_C_FIELD_FLAG_ONEOF) != 0;
     }
-    json_t *schema = json_pack("{s:s, s:o, s:b}", "type", "object", "properties", properties,
-                               "additionalProperties", 0);
+    json_t *schema = nl_json_object_schema(properties);
     if (choices > 0) {
         json_object_set_new(schema, "minProperties", json_integer(1));
         json_object_set_new(schema, "maxProperties", json_integer(type->n_fields - choices + 1));

@@ -1,4 +1,5 @@
 // Saved jobs and groups of agents.
+#include "common/json/definition.h"
 #include "common/json/view.h"
 
 static json_t *texts(char *const *list, size_t n) {
@@ -20,9 +21,11 @@ json_t *nl_json_job(const Nodelink__V1__JobSet *job) {
     for (size_t i = 0; i < job->n_parameters; i++) {
         json_array_append_new(parameters, parameter(job->parameters[i]));
     }
-    return json_pack("{s:s, s:s, s:s, s:o, s:o, s:s, s:s}", "name", job->name, "about", job->about,
-                     "cmd", job->spec->cmd, "argv", texts(job->spec->argv, job->spec->n_argv),
-                     "parameters", parameters, "selection", job->selection, "set_by", job->set_by);
+    json_t *object =
+        json_pack("{s:s, s:s, s:s, s:o, s:o, s:s, s:s}", "name", job->name, "about", job->about,
+                  "cmd", job->spec->cmd, "argv", texts(job->spec->argv, job->spec->n_argv),
+                  "parameters", parameters, "selection", job->selection, "set_by", job->set_by);
+    return nl_definition_complete(NL_KIND_JOB, &job->base, object);
 }
 
 json_t *nl_json_group(const Nodelink__V1__GroupSet *group) {

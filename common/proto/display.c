@@ -25,6 +25,16 @@ static const char *behind(const char *text, const char *prefix) {
     return text != NULL && strncmp(text, prefix, len) == 0 ? text + len : NULL;
 }
 
+size_t nl_script_interpreter(const char *script, const char **ret) {
+    const char *at = behind(script, "#!");
+    *ret = at != NULL ? at + strspn(at, " \t") : "";
+    size_t len = strcspn(*ret, "\n");
+    while (len > 0 && ((*ret)[len - 1] == ' ' || (*ret)[len - 1] == '\t')) {
+        len--;
+    }
+    return len;
+}
+
 // `cmd` is the script, and its #! line names exactly the program that runs it.
 static bool shows_script(const Spec *spec) {
     if (!is_wrapped(spec, NL_SCRIPT_FROM_ARGUMENT) || spec->n_argv < WRAPPER_WORDS + 2 ||

@@ -24,6 +24,12 @@
     "{ echo 'nodelink: the script arrived incomplete or damaged and was not run' >&2; "      \
     "exit 126; }; shift 2; exec \"$@\" /dev/fd/3 </dev/null 4<&- 5<&- 6>&-"
 
+// The longest script that is passed as an argument. Linux takes no argument over 128 KiB.
+enum { NL_SCRIPT_ARGUMENT_MAX = 120 << 10 };
+// What follows "#!" in the first line of a script, without the blanks around it. Returns its
+// length, or 0 if the script names no interpreter.
+size_t nl_script_interpreter(const char *script, const char **ret);
+
 // Sets *ret to the text that describes what the spec runs (owned), or to NULL if spec->cmd does so
 // already. NL_ENOMEM.
 int nl_spec_correct_cmd(const Nodelink__V1__TaskSpec *spec, char **ret);

@@ -301,10 +301,22 @@ static bool put_command(struct args *a, const Nodelink__V1__TaskSpec *spec) {
     return any;
 }
 
+// An administrator can save a schedule for another user. Returns whether it wrote a field.
+static bool put_owner(struct args *a, const ProtobufCMessage *message) {
+    if (message->descriptor != &nodelink__v1__schedule_set__descriptor ||
+        a->options->main == NULL) {
+        return false;
+    }
+    const char *owner = a->options->main->submitted_by;
+    put(&a->w, "\"owner\":");
+    put_string(&a->w, owner, strlen(owner), NL_AUDIT_SHORT_TEXT_MAX);
+    return true;
+}
+
 // NOLINTNEXTLINE(misc-no-recursion)
 static void put_message(struct args *a, const ProtobufCMessage *message) {
     put(&a->w, "{");
-    bool any = is_spec(message) && put_command(a, (const void *)message);
+    bool any = is_spec(message) ? put_command(a, (const void *)message) : put_owner(a, message);
     for (unsigned i = 0; i < message->descriptor->n_fields; i++) {
         const ProtobufCFieldDescriptor *field = &message->descriptor->fields[i];
         if (!is_set(message, field) || is_left_out(a, message, field)) {

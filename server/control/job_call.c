@@ -23,9 +23,6 @@ static Spec **find_spec(ProtobufCMessage *message, char ***ret_agents, size_t *r
         *ret_n = plan->n_agents;
         return &plan->spec;
     }
-    if (type == &nodelink__v1__set_schedule_request__descriptor) {
-        return &((Nodelink__V1__SetScheduleRequest *)(void *)message)->schedule->plan->spec;
-    }
     Spec **spec = &((Nodelink__V1__SubmitTaskRequest *)(void *)message)->spec;
     *ret_agents = &(*spec)->agent_id;
     *ret_n = 1;
@@ -73,20 +70,6 @@ static ProtobufCMessage *with_spec(ProtobufCMessage *message, Spec *spec) {
     return copy;
 }
 
-// A schedule takes the job as it is when a time has come, so it has nothing to add.
-static bool times_ok(const ProtobufCMessage *message, const Spec *asked,
-                     char why[NL_SAVED_JOB_WHY]) {
-    const Spec least = nl_saved_job_asked(asked);
-    bool ok = message->descriptor != &nodelink__v1__set_schedule_request__descriptor ||
-              protobuf_c_message_get_packed_size(&asked->base) ==
-                  protobuf_c_message_get_packed_size(&least.base);
-    if (!ok) {
-        snprintf(why, NL_SAVED_JOB_WHY,
-                 "a schedule of job %.64s may specify only the job and its parameters", asked->job);
-    }
-    return ok;
-}
-
 static void fill(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     struct nl_server *server = op->control->server;
     const struct nl_state *state = nl_cluster_state(server->cluster);
@@ -102,8 +85,7 @@ static void fill(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
         return;
     }
     nl_auth_caller(server, op->call, &op->who);
-    int rv = times_ok(op->request, asked, why) ? check_agents(state, &op->who, job, agents, n, why)
-                                               : NL_EINVAL;
+    int rv = check_agents(state, &op->who, job, agents, n, why);
     rv = rv == NL_OK ? nl_saved_job_fill(job, asked, &filled, why) : rv;
     ProtobufCMessage *request = rv == NL_OK ? with_spec(op->request, filled) : NULL;
     if (filled != NULL) {

@@ -238,9 +238,9 @@ bool nl_run_knows_check(const struct nl_server *server, const Nodelink__V1__RunP
     return plan->check == NULL || (agent != NULL && agent->connection != NL_AGENT_DELETED);
 }
 
-// `anew`: what was uploaded for it has to be the caller's own.
-static bool may_do(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan, const char *where,
-                   bool anew) {
+// Whether the caller may do what the plan does on all agents, and its check. Else the call is
+// ended.
+static bool may_do(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan) {
     struct nl_server *server = op->control->server;
     const Nodelink__V1__TaskSpec *specs[] = {plan->check, plan->verify, plan->spec};
     nl_auth_caller(server, op->call, &op->who);
@@ -252,12 +252,9 @@ static bool may_do(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan, 
             continue;
         }
         const struct nl_wish wish = {.verb = nl_access_verb(spec),
-                                     .agent = spec == plan->check ? spec->agent_id : where,
+                                     .agent = spec == plan->check ? spec->agent_id : "",
                                      .spec = spec};
-        bool ok =
-            anew ? nl_submit_allows(server, &op->who, wish.agent, spec, &role, why)
-                 : nl_access_allows(nl_cluster_state(server->cluster), &op->who, &wish, &role, why);
-        if (!ok) {
+        if (!nl_access_allows(nl_cluster_state(server->cluster), &op->who, &wish, &role, why)) {
             nl_authorize_note(server, op->call, &op->who, &wish, NULL, why);
             nl_figures_reject(&server->figures, NL_REJECT_DENIED);
             nl_control_fail(op->call, NL_RPC_PERMISSION_DENIED, "%s", why);
@@ -268,18 +265,13 @@ static bool may_do(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan, 
     return true;
 }
 
-bool nl_run_may_begin(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan,
-                      const char *where) {
-    return may_do(op, plan, where, true);
-}
-
 bool nl_run_may_go_on(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan) {
     struct nl_server *server = op->control->server;
     const struct nl_state *state = nl_cluster_state(server->cluster);
     const struct nl_wish wish = {.verb = nl_access_verb(plan->spec), .about = plan->spec};
     char why[NL_RIGHTS_WHY];
     nl_auth_caller(server, op->call, &op->who);
-    if (!nl_access_owns(state, &op->who, &wish) && !may_do(op, plan, "", false)) {
+    if (!nl_access_owns(state, &op->who, &wish) && !may_do(op, plan)) {
         return false;
     }
     // Whoever resumes it, it runs with the rights of its owner.

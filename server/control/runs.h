@@ -23,11 +23,7 @@ void nl_run_sign(const struct nl_control_op *op, const Nodelink__V1__RunPlan *pl
 // Points into the run; without its plan.
 void nl_run_fill(const struct nl_run *run, Nodelink__V1__Run *ret);
 
-// Whether the caller may begin what the plan does, on the agents `where` (NULL: on any, "": on
-// all), and its check. Else the call is ended. Sets the role.
-bool nl_run_may_begin(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan,
-                      const char *where);
-// Whether he may have it go on: it does what it does with the right of who began it.
+// Whether the caller may resume it. It runs with the permissions of the user who started it.
 bool nl_run_may_go_on(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan);
 
 #endif

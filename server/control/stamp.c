@@ -75,6 +75,10 @@ static int stamp_all(const struct stamp *stamp, ProtobufCMessage *message) {
     return rv;
 }
 
+int nl_control_stamp(const struct nl_state *state, Nodelink__V1__Command *command) {
+    return stamp_all(&(struct stamp){state, stored_cmd(state, command)}, &command->base);
+}
+
 // Submits are frequent, so they are not cloned.
 static int write_task(struct nl_control_op *op, const struct stamp *stamp,
                       const Nodelink__V1__Command *of) {

@@ -10,6 +10,7 @@
 #include "server/control/upload.h"
 #include "server/http/authenticate.h"
 #include "server/http/call.h"
+#include "server/http/definitions.h"
 #include "server/http/input_stream.h"
 #include "server/http/notify.h"
 #include "server/http/openapi.h"
@@ -74,9 +75,27 @@ static const struct nl_http_route routes[] = {
     {"POST", "/v1/hold/release", nl_http_hold_release, 0},
     {"GET", "/v1/whoami", nl_http_whoami, 0},
     {"GET", "/v1/audit", nl_http_audit, 0},
-    {"GET", "/v1/jobs", nl_http_jobs_list, 0},
+    {"GET", "/v1/jobs", nl_http_definitions_list, NL_HTTP_KIND(JOB)},
+    {"GET", "/v1/jobs/{name}", nl_http_definitions_show, NL_HTTP_KIND(JOB)},
+    {"PUT", "/v1/jobs/{name}", nl_http_definitions_set, NL_HTTP_KIND(JOB)},
+    {"DELETE", "/v1/jobs/{name}", nl_http_definitions_remove, NL_HTTP_KIND(JOB)},
     {"POST", "/v1/jobs/{name}/run", nl_http_jobs_run, 0},
-    {"GET", "/v1/groups", nl_http_groups_list, 0},
+    {"GET", "/v1/groups", nl_http_definitions_list, NL_HTTP_KIND(GROUP)},
+    {"GET", "/v1/groups/{name}", nl_http_definitions_show, NL_HTTP_KIND(GROUP)},
+    {"PUT", "/v1/groups/{name}", nl_http_definitions_set, NL_HTTP_KIND(GROUP)},
+    {"DELETE", "/v1/groups/{name}", nl_http_definitions_remove, NL_HTTP_KIND(GROUP)},
+    {"GET", "/v1/roles", nl_http_definitions_list, NL_HTTP_KIND(ROLE)},
+    {"GET", "/v1/roles/{name}", nl_http_definitions_show, NL_HTTP_KIND(ROLE)},
+    {"PUT", "/v1/roles/{name}", nl_http_definitions_set, NL_HTTP_KIND(ROLE)},
+    {"DELETE", "/v1/roles/{name}", nl_http_definitions_remove, NL_HTTP_KIND(ROLE)},
+    {"GET", "/v1/users", nl_http_definitions_list, NL_HTTP_KIND(USER)},
+    {"GET", "/v1/users/{name}", nl_http_definitions_show, NL_HTTP_KIND(USER)},
+    {"PUT", "/v1/users/{name}", nl_http_definitions_set, NL_HTTP_KIND(USER)},
+    {"DELETE", "/v1/users/{name}", nl_http_definitions_remove, NL_HTTP_KIND(USER)},
+    {"GET", "/v1/mappings", nl_http_definitions_list, NL_HTTP_KIND(MAPPING)},
+    {"GET", "/v1/mappings/{name}", nl_http_definitions_show, NL_HTTP_KIND(MAPPING)},
+    {"PUT", "/v1/mappings/{name}", nl_http_definitions_set, NL_HTTP_KIND(MAPPING)},
+    {"DELETE", "/v1/mappings/{name}", nl_http_definitions_remove, NL_HTTP_KIND(MAPPING)},
     {"GET", "/v1/cluster", nl_http_cluster_show, 0},
     {"GET", "/v1/status", nl_http_status, 0},
     {"GET", "/v1/nodes", nl_http_nodes_list, 0},

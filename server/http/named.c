@@ -1,57 +1,12 @@
-// Saved jobs and groups over HTTP; a task of a job.
+// Runs a saved job as a task, over HTTP.
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "common/base/err.h"
-#include "common/json/message.h"
-#include "common/json/view.h"
-#include "common/proto/messages.h"
 #include "server/http/api.h"
 #include "server/http/call.h"
 #include "server/http/spec.h"
-
-// ---- lists -------------------------------------------------------------------
-
-static void jobs_listed(struct nl_http_request *request, const ProtobufCMessage *message) {
-    const Nodelink__V1__ListJobsReply *reply = (const void *)message;
-    json_t *jobs = json_array();
-    for (size_t i = 0; i < reply->n_jobs; i++) {
-        json_array_append_new(jobs, nl_json_job(reply->jobs[i]));
-    }
-    nl_http_reply_json(request, 200, reply->header, json_pack("{s:o}", "jobs", jobs));
-}
-
-static const char *const READS[] = {"min-index", "stale", NULL};
-
-void nl_http_jobs_list(struct nl_http_request *request, void *user) {
-    Nodelink__V1__ReadOptions read;
-    Nodelink__V1__ListJobsRequest m = NODELINK__V1__LIST_JOBS_REQUEST__INIT;
-    m.read = &read;
-    if (nl_http_query_known(request, READS) && nl_http_query_read(request, &read)) {
-        nl_http_call(request, user, "ListJobs", &m.base, jobs_listed);
-    }
-}
-
-static void groups_listed(struct nl_http_request *request, const ProtobufCMessage *message) {
-    const Nodelink__V1__ListGroupsReply *reply = (const void *)message;
-    json_t *groups = json_array();
-    for (size_t i = 0; i < reply->n_groups; i++) {
-        json_array_append_new(groups, nl_json_group(reply->groups[i]));
-    }
-    nl_http_reply_json(request, 200, reply->header, json_pack("{s:o}", "groups", groups));
-}
-
-void nl_http_groups_list(struct nl_http_request *request, void *user) {
-    Nodelink__V1__ReadOptions read;
-    Nodelink__V1__ListGroupsRequest m = NODELINK__V1__LIST_GROUPS_REQUEST__INIT;
-    m.read = &read;
-    if (nl_http_query_known(request, READS) && nl_http_query_read(request, &read)) {
-        nl_http_call(request, user, "ListGroups", &m.base, groups_listed);
-    }
-}
-
-// ---- run ---------------------------------------------------------------------
 
 // The body is that of a submit, with `parameters` and without a command. Errors as of
 // nl_http_spec_parse.

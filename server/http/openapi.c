@@ -2,7 +2,10 @@
 
 #include <jansson.h>
 
+#include "common/json/definition.h"
 #include "common/json/fields.h"
+#include "common/json/plan.h"
+#include "common/json/spec.h"
 #include "common/proto/names.h"
 #include "server/http/spec.h"
 
@@ -29,6 +32,32 @@ static void add_too_many(json_t *paths) {
     }
 }
 
+static json_t *properties_of(const json_t *schema) {
+    return json_object_get(schema, "properties");
+}
+
+// The schemas in openapi.json have descriptions. They get the fields that they do not list.
+static void add_definitions(json_t *schemas) {
+    static const char *const NAMES[NL_KINDS] = {
+        [NL_KIND_GROUP] = "GroupDefinition",     [NL_KIND_JOB] = "JobDefinition",
+        [NL_KIND_ROLE] = "RoleDefinition",       [NL_KIND_USER] = "UserDefinition",
+        [NL_KIND_MAPPING] = "MappingDefinition", [NL_KIND_SCHEDULE] = "ScheduleRequest"};
+    for (int kind = 0; kind < NL_KINDS; kind++) {
+        json_t *generated = NAMES[kind] != NULL ? nl_definition_schema((enum nl_kind)kind) : NULL;
+        if (generated != NULL) {
+            json_object_update_missing(properties_of(json_object_get(schemas, NAMES[kind])),
+                                       properties_of(generated));
+        }
+        json_decref(generated);
+    }
+    json_t *plan = json_object();
+    nl_json_plan_schema(plan);
+    json_object_update_missing(properties_of(json_object_get(schemas, "RunRequest")), plan);
+    json_decref(plan);
+    json_object_update_missing(properties_of(json_object_get(schemas, "Schedule")),
+                               properties_of(json_object_get(schemas, "ScheduleRequest")));
+}
+
 const char *nl_openapi_text(void) {
     static char *text;
     if (text != NULL) {
@@ -40,9 +69,10 @@ const char *nl_openapi_text(void) {
     json_object_set_new(schemas, "AgentState", names_schema(nl_connection_names));
     json_object_set_new(schemas, "Task", nl_fields_schema(nl_task_fields));
     json_object_set_new(schemas, "Agent", nl_fields_schema(nl_agent_fields));
-    json_object_set_new(schemas, "Submit", nl_http_spec_schema(NL_SPEC_SUBMIT));
-    json_object_set_new(schemas, "TaskOfRun", nl_http_spec_schema(NL_SPEC_OF_RUN));
-    json_object_set_new(schemas, "Check", nl_http_spec_schema(NL_SPEC_CHECK));
+    json_object_set_new(schemas, "Submit", nl_http_submit_schema());
+    json_object_set_new(schemas, "TaskOfRun", nl_json_spec_schema(NL_SPEC_OF_RUN));
+    json_object_set_new(schemas, "Check", nl_json_spec_schema(NL_SPEC_CHECK));
+    add_definitions(schemas);
     add_too_many(json_object_get(document, "paths"));
     text = json_dumps(document, JSON_COMPACT);
     json_decref(document);

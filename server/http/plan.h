@@ -1,4 +1,4 @@
-// What is to be done on many agents, from JSON: the body of POST /v1/runs, and of a schedule.
+// What is to be done on many agents, from JSON: the body of POST /v1/runs.
 #ifndef NODELINK_SERVER_HTTP_PLAN_H
 #define NODELINK_SERVER_HTTP_PLAN_H
 

@@ -1,14 +1,12 @@
 // Schedules, over HTTP.
 #include <stdio.h>
-#include <string.h>
 
 #include "common/base/crypto.h"
-#include "common/base/err.h"
 #include "common/json/view.h"
 #include "common/proto/messages.h"
 #include "server/http/api.h"
 #include "server/http/call.h"
-#include "server/http/plan.h"
+#include "server/http/definitions.h"
 
 enum { PATH_MAX_LEN = 200 };
 
@@ -65,40 +63,18 @@ static void was_set(struct nl_http_request *request, const ProtobufCMessage *mes
                   times, "paused", (int)reply->paused, "no_agents", (int)reply->no_agents));
 }
 
-static int take_body(struct nl_http_request *request, Nodelink__V1__SetScheduleRequest *m,
-                     char *why, size_t why_size) {
-    static const char *const fields[][2] = {{"cron", "cron"},           {"timezone", "timezone"},
-                                            {"every_ms", "every_ms"},   {"at_ms", "at_ms"},
-                                            {"missed", "missed"},       {"overlap", "overlap"},
-                                            {"selection", "selection"}, {NULL, NULL}};
-    size_t len = 0;
-    const char *text = nl_http_request_body(request, &len);
-    m->schedule = (void *)nl_message_new(&nodelink__v1__schedule__descriptor);
-    char *name = m->schedule != NULL ? strdup(nl_http_request_param(request, 0)) : NULL;
-    if (name == NULL) {
-        return NL_ENOMEM;
-    }
-    m->schedule->name = name;
-    const struct nl_plan_body body = {&m->schedule->base, fields, &m->schedule->plan};
-    return nl_http_plan_parse(text, len, &body, why, why_size);
-}
-
 void nl_http_schedules_set(struct nl_http_request *request, void *user) {
     static const char *const known[] = {"dry-run", NULL};
-    char why[512] = "";
     bool dry_run = false;
-    Nodelink__V1__SetScheduleRequest *m =
-        (void *)nl_message_new(&nodelink__v1__set_schedule_request__descriptor);
-    if (m == NULL) {
-        nl_http_no_memory(request);
+    if (!nl_http_query_known(request, known) || !nl_http_query_bool(request, "dry-run", &dry_run)) {
         return;
     }
-    if (nl_http_query_known(request, known) && nl_http_query_bool(request, "dry-run", &dry_run) &&
-        nl_http_taken(request, take_body(request, m, why, sizeof why), why)) {
-        m->dry_run = dry_run;
-        nl_http_call(request, user, "SetSchedule", &m->base, was_set);
+    Nodelink__V1__ConfigChange *change = nl_http_definition_take(request, NL_KIND_SCHEDULE);
+    if (change != NULL) {
+        change->schedule->dry_run = dry_run;
+        nl_http_call(request, user, "SetSchedule", &change->schedule->base, was_set);
     }
-    protobuf_c_message_free_unpacked(&m->base, NULL);
+    nl_change_free(change);
 }
 
 // ---- change ------------------------------------------------------------------

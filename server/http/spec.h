@@ -1,4 +1,4 @@
-// What a task is asked for with, from JSON: the body of POST /v1/tasks, and parts of others.
+// What a task is asked for with, from JSON: the body of POST /v1/tasks.
 #ifndef NODELINK_SERVER_HTTP_SPEC_H
 #define NODELINK_SERVER_HTTP_SPEC_H
 
@@ -12,20 +12,11 @@
 int nl_http_spec_parse(const char *text, size_t len, Nodelink__V1__SubmitTaskRequest **ret,
                        char *error_text, size_t error_size);
 
-// The same fields where they are a part of something else.
-enum nl_spec_kind {
-    NL_SPEC_SUBMIT,  // all
-    NL_SPEC_CHECK,   // without an id and a job
-    NL_SPEC_OF_RUN,  // without an id and an agent: there are many
-};
-// Freed as above. Results as above; the sentence does not say in which field of the whole it is.
-int nl_http_spec_take(json_t *object, enum nl_spec_kind kind, Nodelink__V1__TaskSpec **ret,
-                      char *error_text, size_t error_size);
 // The body, if it is a JSON object; owned. NULL with a sentence: it isn't.
 json_t *nl_http_body_parse(const char *text, size_t len, char *error_text, size_t error_size);
 
 // What is taken, as a JSON schema. Owned by the caller; NULL: no memory.
-json_t *nl_http_spec_schema(enum nl_spec_kind kind);
+json_t *nl_http_submit_schema(void);
 
 // Answers with the reply to a submit (tasks.c).
 void nl_http_submitted(struct nl_http_request *request, const ProtobufCMessage *reply);

@@ -24,6 +24,8 @@ if(TARGET nl_selector)
 endif()
 if(TARGET nl_tools)
     nl_fuzz_target(fuzz_hosts SOURCES fuzz_hosts.c LINK nl_tools CORPUS corpus/hosts)
+    nl_fuzz_target(fuzz_apply_files SOURCES fuzz_apply_files.c LINK nl_tools
+        CORPUS corpus/apply_files)
 endif()
 if(TARGET nl_tree)
     nl_fuzz_target(fuzz_tree SOURCES fuzz_tree.c LINK nl_tree nl_base CORPUS corpus/tree)
@@ -48,11 +50,13 @@ endif()
 if(TARGET nl_server)
     set(server ${PROJECT_SOURCE_DIR}/server)
     set(unpack ${PROJECT_SOURCE_DIR}/common/rpc/unpack.c)
-    file(GLOB control CONFIGURE_DEPENDS ${server}/control/*.c ${server}/auth/*.c ${server}/jobs/*.c)
+    file(GLOB control CONFIGURE_DEPENDS ${server}/control/*.c ${server}/control/config/*.c
+        ${server}/control/notify/*.c ${server}/auth/*.c ${server}/jobs/*.c)
     list(FILTER control EXCLUDE
         REGEX "/control/(authenticate|backup|input|peer_service|upload|watch)\\.c$")
     set(others base/defer.c base/download.c base/refusals.c base/scans.c base/topics.c
-        node/sharing.c node/traces.c output/ends_core.c uploads/id.c)
+        node/sharing.c node/traces.c notify/job.c notify/secrets.c notify/targets.c
+        output/ends_core.c uploads/id.c)
     list(TRANSFORM others PREPEND ${server}/)
     nl_fuzz_target(fuzz_control
         SOURCES fuzz_control.c fake_call.c ${unpack} ${control} ${others}

@@ -22,6 +22,7 @@
 #include "server/control/upload.h"
 #include "server/node/node_life.h"
 #include "server/node/sharing.h"
+#include "server/notify/notifier.h"
 #include "tests/fuzz/fake_call.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -201,6 +202,12 @@ const char *nl_cluster_role_name(enum nl_cluster_role role) {
 }
 
 // ---- what the server has beside ----
+
+const struct nl_notify_key *nl_notifier_key(const struct nl_notifier *notifier) {
+    static const struct nl_notify_key key;
+    (void)notifier;
+    return &key;
+}
 
 uint32_t nl_sessions_count(const struct nl_sessions *sessions) {
     (void)sessions;

@@ -131,6 +131,11 @@ ROWS = [
      {"schedule": HOURLY},
      {"command": "SetSchedule s1: true", "args": {"schedule": {"every_ms": 3600000}}},
      {"schedule": dict(HOURLY, every_ms=0, cron="x")}, {"args": {"schedule": {"cron": "x"}}}),
+    # As nodelink apply sends it.
+    ("schedule_set", "SetExtendedSchedule",
+     {"schedule": dict(HOURLY, name="s2"), "owner": {"user": "boss"}, "pause": "PAUSE"},
+     {"args": {"owner": "boss", "pause": "PAUSE"}},
+     {"schedule": HOURLY, "owner": {"user": "nobody"}}, {"args": {"owner": {"user": "nobody"}}}),
     ("schedule_fire", "ChangeSchedule",
      {"name": "s1", "run_id": "now1"}, {"schedule": "s1", "run": "now1", "agents": "a1"},
      {"name": "nosuch", "run_id": "now2"}, {"args": {"run_id": "now2"}}),

@@ -33,6 +33,7 @@
     DO(WHOAMI) DO(CAN) DO(AUDIT) \
     DO(NODE_LOG_LEVEL) DO(NODE_UPGRADE_CHECK) \
     DO(STATUS) DO(BACKUP) \
+    DO(APPLY) DO(EXPORT) \
     DO(HOLD_LIST) DO(HOLD_RELEASE) \
     DO(DEBUG) \
     DO(CLUSTER_LIST) DO(CLUSTER_USE) DO(CLUSTER_VERIFY) \
@@ -65,6 +66,7 @@
     {NULL, "node", "Add, replace, remove and upgrade nodes"}, \
     {NULL, "cluster", "List and choose configured clusters; verify replicas"}, \
     {NULL, "cert", "Create, inspect and rotate TLS certificates"}, \
+    {NULL, "apply", NULL}, \
     {NULL, "backup", NULL}, \
     {"Control access", "login", NULL}, \
     {NULL, "user", "Invite and manage users"}, \
@@ -74,6 +76,7 @@
     {NULL, "audit", NULL}, \
     {"More commands", "logout", NULL}, \
     {NULL, "can", NULL}, \
+    {NULL, "export", NULL}, \
     {NULL, "hold", "Review and release work on hold after a restore"}, \
     {NULL, "local", "Run a test cluster on this machine"}, \
     {NULL, "drill", NULL}, \

@@ -15,7 +15,6 @@
 #include "common/proto/display.h"
 
 enum {
-    ARGUMENT_BYTES_MAX = 120 << 10,  // Linux takes none over 128 KiB
     SCRIPT_BYTES_MAX = 64 << 20,
     READ_BYTES = 16 << 10,
 };
@@ -69,14 +68,8 @@ static bool strip_returns(char *text) {
 
 // "#! /usr/bin/env -S python3 -u": the program, and all the rest as one argument.
 static void split_first_line(struct nl_run_script *s) {
-    if (strncmp(s->text, "#!", 2) != 0) {
-        return;
-    }
-    const char *at = s->text + 2 + strspn(s->text + 2, " \t");
-    size_t len = strcspn(at, "\n");
-    while (len > 0 && (at[len - 1] == ' ' || at[len - 1] == '\t')) {
-        len--;
-    }
+    const char *at;
+    size_t len = nl_script_interpreter(s->text, &at);
     s->interpreter = len > 0 ? strndup(at, len) : NULL;
 }
 
@@ -127,7 +120,7 @@ void nl_run_take_script(char *take_text, struct nl_run_script *ret, bool *ret_me
     }
     *ret_mended = strip_returns(take_text);
     ret->len = strlen(take_text);
-    ret->large = ret->len > ARGUMENT_BYTES_MAX;
+    ret->large = ret->len > NL_SCRIPT_ARGUMENT_MAX;
     if (ret->large) {
         describe(ret);
     }

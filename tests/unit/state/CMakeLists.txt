@@ -19,6 +19,7 @@ nl_unit_test(test_state_run_model SOURCES test_run_model.c run_fixture.c LINK nl
 nl_unit_test(test_state_schedules SOURCES test_schedules.c LINK nl_state_fixture)
 nl_unit_test(test_state_named SOURCES test_named.c LINK nl_state_fixture)
 nl_unit_test(test_state_notify SOURCES test_notify.c LINK nl_state_fixture)
+nl_unit_test(test_state_draft SOURCES test_draft.c LINK nl_state_fixture)
 nl_unit_test(test_state_search SOURCES test_search.c LINK nl_state_fixture)
 nl_unit_test(test_state_dedup SOURCES test_dedup.c LINK nl_state_fixture)
 nl_unit_test(test_state_docker SOURCES test_docker.c LINK nl_state_fixture)

@@ -10,6 +10,7 @@
 #include "common/proto/messages.h"
 #include "common/tls/join_token.h"
 #include "server/auth/auth.h"
+#include "server/control/config/prepare.h"
 #include "server/control/control.h"
 #include "server/jobs/selection.h"
 
@@ -176,53 +177,60 @@ void nl_control_list_access(struct nl_rpc_call *call, void *user, ProtobufCMessa
 // ---- change --------------------------------------------------------------------
 
 #define NAMES "1 to 64 characters from A-Z a-z 0-9 . _ : @ -, not starting with - or ."
+#define FULL "failed: the limit of %u users, roles and tokens is reached; remove some"
 
-static void user_refused(struct nl_control_op *op, const Nodelink__V1__User *user,
-                         struct nl_outcome outcome) {
+static bool no_role(const char *role, struct nl_problem *problem) {
+    return nl_problem_set(problem, NL_RPC_NOT_FOUND, "roles",
+                          "failed: there is no role %s; nothing was changed", role);
+}
+
+static bool user_refused(const Nodelink__V1__User *user, struct nl_outcome outcome,
+                         struct nl_problem *problem) {
     if (outcome.code == NL_OUTCOME_NOTHING && outcome.value - 1 < user->n_roles) {
-        nl_control_fail(op->call, NL_RPC_NOT_FOUND,
-                        "failed: there is no role %s; nothing was changed",
-                        user->roles[outcome.value - 1]);
-    } else {
-        nl_control_fail(
-            op->call, NL_RPC_INVALID_ARGUMENT,
-            "user %s is not valid: a name must have 1 to 255 printable ASCII characters "
-            "without spaces, double quotes or backslashes, and a user has 1 to 16 roles, each once",
-            user->name);
+        return no_role(user->roles[outcome.value - 1], problem);
     }
+    return nl_problem_set(
+        problem, NL_RPC_INVALID_ARGUMENT, NULL,
+        "user %s is not valid: a name must have 1 to 255 printable ASCII characters "
+        "without spaces, double quotes or backslashes, and a user has 1 to 16 roles, each once",
+        user->name);
 }
 
-static void mapping_refused(struct nl_control_op *op, const Nodelink__V1__GroupMapping *mapping,
-                            struct nl_outcome outcome) {
+static bool mapping_refused(const Nodelink__V1__GroupMapping *mapping, struct nl_outcome outcome,
+                            struct nl_problem *problem) {
     if (outcome.code == NL_OUTCOME_NOTHING && outcome.value - 1 < mapping->n_roles) {
-        nl_control_fail(op->call, NL_RPC_NOT_FOUND,
-                        "failed: there is no role %s; nothing was changed",
-                        mapping->roles[outcome.value - 1]);
-    } else if (outcome.code == NL_OUTCOME_CONFLICT) {
-        nl_control_fail(op->call, NL_RPC_FAILED_PRECONDITION,
-                        "failed: a member of group %s would have more than %u roles; nothing was "
-                        "changed. Combine some roles into one",
-                        mapping->group, NL_STATE_USER_ROLES_MAX);
-    } else {
-        nl_control_fail(op->call, NL_RPC_INVALID_ARGUMENT,
-                        "the group mapping is not valid: a group name must have 1 to 255 bytes "
-                        "without control characters, and a group has 1 to 16 roles, each once");
+        return no_role(mapping->roles[outcome.value - 1], problem);
     }
+    if (outcome.code == NL_OUTCOME_CONFLICT) {
+        return nl_problem_set(problem, NL_RPC_FAILED_PRECONDITION, "roles",
+                              "failed: a member of group %s would have more than %u roles; nothing "
+                              "was changed. Combine some roles into one",
+                              mapping->group, NL_STATE_USER_ROLES_MAX);
+    }
+    return nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, NULL,
+                          "the group mapping is not valid: a group name must have 1 to 255 bytes "
+                          "without control characters, and a group has 1 to 16 roles, each once");
 }
 
-static void change_refused(struct nl_control_op *op, struct nl_outcome outcome) {
-    const Nodelink__V1__ChangeAccessRequest *request = (const void *)op->request;
+bool nl_access_accepted(const Nodelink__V1__ChangeAccessRequest *request, struct nl_outcome outcome,
+                        struct nl_problem *problem) {
+    bool removes = request->set_user == NULL && request->set_role == NULL &&
+                   (request->set_mapping == NULL || request->set_mapping->n_roles == 0);
+    if (outcome.code == NL_OUTCOME_OK || (removes && outcome.code == NL_OUTCOME_NOTHING)) {
+        return true;
+    }
     if (outcome.code == NL_OUTCOME_LIMIT) {
-        nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED,
-                        "failed: the limit of %u users, roles and tokens is reached; remove some",
-                        NL_STATE_ACCESS_MAX);
-    } else if (request->set_user != NULL) {
-        user_refused(op, request->set_user, outcome);
-    } else if (request->set_mapping != NULL) {
-        mapping_refused(op, request->set_mapping, outcome);
-    } else if (request->set_role != NULL) {
-        nl_control_fail(
-            op->call, NL_RPC_INVALID_ARGUMENT,
+        return nl_problem_set(problem, NL_RPC_RESOURCE_EXHAUSTED, NULL, FULL, NL_STATE_ACCESS_MAX);
+    }
+    if (request->set_user != NULL) {
+        return user_refused(request->set_user, outcome, problem);
+    }
+    if (request->set_mapping != NULL) {
+        return mapping_refused(request->set_mapping, outcome, problem);
+    }
+    if (request->set_role != NULL) {
+        return nl_problem_set(
+            problem, NL_RPC_INVALID_ARGUMENT, NULL,
             "role %s is not valid: the name must not be a built-in one and must have " NAMES
             "; verbs are view, output, run, cancel, shell, put, get, forward, docker, admin, each "
             "once; "
@@ -230,17 +238,17 @@ static void change_refused(struct nl_control_op *op, struct nl_outcome outcome) 
             "run and cancel; forward targets need the verb forward, and are HOST:PORT, a socket "
             "path, loopback or *",
             request->set_role->name);
-    } else if (outcome.value == 0) {
-        nl_control_fail(op->call, NL_RPC_FAILED_PRECONDITION,
-                        "failed: role %s is in use by a group mapping; nothing was changed. See "
-                        "nodelink role mappings",
-                        request->remove_role);
-    } else {
-        nl_control_fail(op->call, NL_RPC_FAILED_PRECONDITION,
-                        "failed: role %s is in use (users with it: %" PRIu64
-                        "); nothing was changed. Assign them another role first",
-                        request->remove_role, outcome.value);
     }
+    if (outcome.value == 0) {
+        return nl_problem_set(problem, NL_RPC_FAILED_PRECONDITION, NULL,
+                              "failed: role %s is in use by a group mapping; nothing was changed. "
+                              "See nodelink role mappings",
+                              request->remove_role);
+    }
+    return nl_problem_set(problem, NL_RPC_FAILED_PRECONDITION, NULL,
+                          "failed: role %s is in use (users with it: %" PRIu64
+                          "); nothing was changed. Assign them another role first",
+                          request->remove_role, outcome.value);
 }
 
 // The names point into the state, and the array is owned. Without memory the list is incomplete.
@@ -260,10 +268,9 @@ static void list_schedules_of(const struct nl_state *state, const char *user,
 static void change_done(struct nl_control_op *op, struct nl_outcome outcome,
                         Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__ChangeAccessRequest *request = (const void *)op->request;
-    bool removes = request->set_user == NULL && request->set_role == NULL &&
-                   (request->set_mapping == NULL || request->set_mapping->n_roles == 0);
-    if (outcome.code != NL_OUTCOME_OK && !(removes && outcome.code == NL_OUTCOME_NOTHING)) {
-        change_refused(op, outcome);
+    struct nl_problem problem;
+    if (!nl_access_accepted(request, outcome, &problem)) {
+        nl_problem_fail(op, &problem);
         return;
     }
     struct nl_who who;
@@ -307,81 +314,96 @@ static int count_changes(const Nodelink__V1__ChangeAccessRequest *request) {
            (request->revoke_token[0] != '\0') + (request->set_mapping != NULL);
 }
 
-static void set_mapping(struct nl_control_op *op, Nodelink__V1__GroupMapping *mapping) {
-    Nodelink__V1__GroupMappingSet m = NODELINK__V1__GROUP_MAPPING_SET__INIT;
+bool nl_prepare_access(const Nodelink__V1__ChangeAccessRequest *request, struct nl_prepared *ret) {
+    Nodelink__V1__UserSet user_set = NODELINK__V1__USER_SET__INIT;
+    Nodelink__V1__User user = NODELINK__V1__USER__INIT;
+    Nodelink__V1__RoleSet role_set = NODELINK__V1__ROLE_SET__INIT;
+    Nodelink__V1__GroupMappingSet mapping_set = NODELINK__V1__GROUP_MAPPING_SET__INIT;
+    Nodelink__V1__AccessRemove remove = NODELINK__V1__ACCESS_REMOVE__INIT;
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
-    m.mapping = mapping;
-    command.body_case = NODELINK__V1__COMMAND__BODY_GROUP_MAPPING_SET;
-    command.group_mapping_set = &m;
-    nl_control_op_name(op, "the mapping of group %s", mapping->group);
-    if (nl_control_all_know(op, NL_STATE_RULES_SAFE, "group mappings")) {
-        nl_control_write(op, &command);
+    if (count_changes(request) != 1) {
+        return nl_problem_set(&ret->problem, NL_RPC_INVALID_ARGUMENT, NULL,
+                              "the request must contain exactly one change");
+    }
+    if (request->set_user != NULL) {
+        user.name = request->set_user->name;  // the other fields are not a client's to set
+        user.n_roles = request->set_user->n_roles;
+        user.roles = request->set_user->roles;
+        user_set.user = &user;
+        user_set.new_user_id = nl_control_new_user_id();
+        command.body_case = NODELINK__V1__COMMAND__BODY_USER_SET;
+        command.user_set = &user_set;
+    } else if (request->set_role != NULL) {
+        role_set.role = request->set_role;
+        if (role_set.role->n_verbs > 1) {
+            qsort(role_set.role->verbs, role_set.role->n_verbs, sizeof(char *), compare_verbs);
+        }
+        command.body_case = NODELINK__V1__COMMAND__BODY_ROLE_SET;
+        command.role_set = &role_set;
+    } else if (request->set_mapping != NULL) {
+        mapping_set.mapping = request->set_mapping;
+        command.body_case = NODELINK__V1__COMMAND__BODY_GROUP_MAPPING_SET;
+        command.group_mapping_set = &mapping_set;
+    } else {
+        remove.user = request->remove_user;
+        remove.role = request->remove_role;
+        remove.token = request->revoke_token;
+        command.body_case = NODELINK__V1__COMMAND__BODY_ACCESS_REMOVE;
+        command.access_remove = &remove;
+    }
+    return nl_prepared_set(ret, NULL, &command);
+}
+
+static void name_change(struct nl_control_op *op,
+                        const Nodelink__V1__ChangeAccessRequest *request) {
+    if (request->set_user != NULL) {
+        nl_control_op_name(op, "user %s", request->set_user->name);
+    } else if (request->set_role != NULL) {
+        nl_control_op_name(op, "role %s", request->set_role->name);
+    } else if (request->set_mapping != NULL) {
+        nl_control_op_name(op, "the mapping of group %s", request->set_mapping->group);
+    } else {
+        nl_control_op_name(op, "the removal of %s%s%s%s",
+                           request->remove_user[0] != '\0'   ? "user "
+                           : request->remove_role[0] != '\0' ? "role "
+                                                             : "token ",
+                           request->remove_user, request->remove_role, request->revoke_token);
     }
 }
 
-// Names the operation. False: it is not one of the changes.
-static bool make_change(struct nl_control_op *op, Nodelink__V1__Command *command,
-                        Nodelink__V1__UserSet *user, Nodelink__V1__RoleSet *role,
-                        Nodelink__V1__AccessRemove *remove) {
-    const Nodelink__V1__ChangeAccessRequest *request = (const void *)op->request;
-    if (request->set_user != NULL) {
-        user->user->name = request->set_user->name;  // the other fields are not a client's to set
-        user->user->n_roles = request->set_user->n_roles;
-        user->user->roles = request->set_user->roles;
-        user->new_user_id = nl_control_new_user_id();
-        command->body_case = NODELINK__V1__COMMAND__BODY_USER_SET;
-        command->user_set = user;
-        nl_control_op_name(op, "user %s", user->user->name);
-    } else if (request->set_role != NULL) {
-        role->role = request->set_role;
-        qsort(role->role->verbs, role->role->n_verbs, sizeof(char *), compare_verbs);
-        command->body_case = NODELINK__V1__COMMAND__BODY_ROLE_SET;
-        command->role_set = role;
-        nl_control_op_name(op, "role %s", role->role->name);
-    } else {
-        remove->user = request->remove_user;
-        remove->role = request->remove_role;
-        remove->token = request->revoke_token;
-        command->body_case = NODELINK__V1__COMMAND__BODY_ACCESS_REMOVE;
-        command->access_remove = remove;
-        nl_control_op_name(op, "the removal of %s%s%s%s",
-                           remove->user[0] != '\0'   ? "user "
-                           : remove->role[0] != '\0' ? "role "
-                                                     : "token ",
-                           remove->user, remove->role, remove->token);
+// Whether all nodes support the change. If not, the operation is over.
+static bool all_know(struct nl_control_op *op, const Nodelink__V1__ChangeAccessRequest *request) {
+    const Nodelink__V1__Role *role = request->set_role;
+    if (request->set_mapping != NULL) {
+        return nl_control_all_know(op, NL_STATE_RULES_SAFE, "group mappings");
     }
-    return count_changes(request) == 1;
+    if (request->set_user != NULL && nl_user_name_is_extended(request->set_user->name)) {
+        return nl_control_all_know(op, NL_STATE_RULES_SAFE,
+                                   "user names with special characters or over 64 bytes");
+    }
+    if (role != NULL && (nl_role_forwards(role) || role->n_forward_targets > 0)) {
+        return nl_control_all_know(op, NL_STATE_RULES_SAFE, "roles with port forwarding");
+    }
+    return role != NULL && role->n_jobs > 0
+               ? nl_control_all_know(op, NL_STATE_RULES_HOSTS, "roles of jobs")
+               : nl_control_all_know(op, NL_STATE_RULES_ACCESS, "users and roles");
 }
 
 void nl_control_change_access(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
-    Nodelink__V1__UserSet user_set = NODELINK__V1__USER_SET__INIT;
-    Nodelink__V1__User new_user = NODELINK__V1__USER__INIT;
-    Nodelink__V1__RoleSet role_set = NODELINK__V1__ROLE_SET__INIT;
-    Nodelink__V1__AccessRemove remove = NODELINK__V1__ACCESS_REMOVE__INIT;
-    Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
+    const Nodelink__V1__ChangeAccessRequest *request = (const void *)message;
+    struct nl_prepared prepared = {0};
     struct nl_control_op *op = nl_control_op_new(user, call, message);
     if (op == NULL) {
         return;
     }
-    const Nodelink__V1__ChangeAccessRequest *request = (const void *)message;
     op->write_done = change_done;
-    user_set.user = request->set_user != NULL ? &new_user : NULL;
-    if (request->set_mapping != NULL && count_changes(request) == 1) {
-        set_mapping(op, request->set_mapping);
-    } else if (!make_change(op, &command, &user_set, &role_set, &remove)) {
-        nl_control_op_fail(op, NL_RPC_INVALID_ARGUMENT,
-                           "the request must contain exactly one change");
-    } else if (user_set.user != NULL && nl_user_name_is_extended(user_set.user->name)
-                   ? nl_control_all_know(op, NL_STATE_RULES_SAFE,
-                                         "user names with special characters or over 64 bytes")
-               : role_set.role != NULL &&
-                       (nl_role_forwards(role_set.role) || role_set.role->n_forward_targets > 0)
-                   ? nl_control_all_know(op, NL_STATE_RULES_SAFE, "roles with port forwarding")
-               : role_set.role != NULL && role_set.role->n_jobs > 0
-                   ? nl_control_all_know(op, NL_STATE_RULES_HOSTS, "roles of jobs")
-                   : nl_control_all_know(op, NL_STATE_RULES_ACCESS, "users and roles")) {
-        nl_control_write(op, &command);
+    name_change(op, request);
+    if (!nl_prepare_access(request, &prepared)) {
+        nl_control_op_fail(op, prepared.problem.code, "%s", prepared.problem.text);
+    } else if (all_know(op, request)) {
+        nl_control_write(op, prepared.command);
     }
+    nl_prepared_close(&prepared);
 }
 
 // ---- tokens --------------------------------------------------------------------
@@ -395,7 +417,7 @@ static void token_done(struct nl_control_op *op, struct nl_outcome outcome,
         return;
     }
     if (outcome.code == NL_OUTCOME_LIMIT) {
-        change_refused(op, outcome);
+        nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED, FULL, NL_STATE_ACCESS_MAX);
         return;
     }
     if (outcome.code != NL_OUTCOME_OK) {
@@ -457,7 +479,7 @@ static void invitation_refused(struct nl_control_op *op, struct nl_outcome outco
     const Nodelink__V1__User user = {
         .name = request->user, .n_roles = request->n_roles, .roles = request->roles};
     if (outcome.code == NL_OUTCOME_LIMIT) {
-        change_refused(op, outcome);
+        nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED, FULL, NL_STATE_ACCESS_MAX);
     } else if (outcome.code == NL_OUTCOME_NOTHING && outcome.value == 0) {
         nl_control_fail(op->call, NL_RPC_NOT_FOUND,
                         "failed: there is no user %s; name the roles of the new user with --role",
@@ -467,7 +489,9 @@ static void invitation_refused(struct nl_control_op *op, struct nl_outcome outco
         nl_control_fail(op->call, NL_RPC_INVALID_ARGUMENT,
                         "the invitation is not valid: the longest lifetime is ten years");
     } else {
-        user_refused(op, &user, outcome);
+        struct nl_problem problem;
+        user_refused(&user, outcome, &problem);
+        nl_problem_fail(op, &problem);
     }
 }
 

@@ -1,0 +1,89 @@
+#include "cluster/state/draft.h"
+
+#include "cluster/state/internal.h"
+
+enum { SLOTS_PER_STEP = 16 };
+
+struct nl_draft {
+    struct nl_state *state;
+    struct nl_table own_agents;  // empty; the state has a shallow copy of the original's instead
+    size_t table;                // where the copy continues
+    uint32_t slot;
+};
+
+struct nl_draft *nl_draft_new(const struct nl_state *original) {
+    struct nl_draft *draft = calloc(1, sizeof *draft);
+    if (draft == NULL || nl_state_new(&original->limits, &draft->state) != NL_OK) {
+        free(draft);
+        return NULL;
+    }
+    draft->state->clock_ms = original->clock_ms;
+    draft->state->globals = original->globals;
+    draft->own_agents = draft->state->agents;
+    draft->slot = 1;
+    return draft;
+}
+
+void nl_draft_free(struct nl_draft *draft) {
+    if (draft != NULL) {
+        draft->state->agents = draft->own_agents;
+        nl_state_free(draft->state);
+        free(draft);
+    }
+}
+
+int nl_draft_copy(struct nl_draft *draft, const struct nl_state *original) {
+    if (draft->table == NL_RECORD_TYPE_COUNT) {
+        return 0;
+    }
+    const struct nl_table *from = &original->tables[draft->table];
+    const struct nl_record_type *type = from->type;
+    // Users refer to roles, so both are copied in one step. Their records are small.
+    uint32_t end = from == &original->access ? UINT32_MAX : draft->slot + SLOTS_PER_STEP;
+    for (; type->valid != NULL && draft->slot < from->next_slot; draft->slot++) {
+        if (draft->slot == end) {
+            return 1;
+        }
+        if (nl_table_get(from, draft->slot) == NULL) {
+            continue;
+        }
+        const ProtobufCMessage *message = nl_note_at(from, draft->slot)->message;
+        int rv = nl_note_put(draft->state, &draft->state->tables[draft->table], message,
+                             type->order != NULL ? type->order(message) : 0);
+        if (rv != NL_OK) {
+            return rv;
+        }
+    }
+    draft->table++;
+    draft->slot = 1;
+    return 1;
+}
+
+const struct nl_state *nl_draft_state(struct nl_draft *draft, const struct nl_state *original) {
+    draft->state->agents = original->agents;
+    return draft->state;
+}
+
+static void on_effect(void *user, const struct nl_effect *effect) {
+    if (effect->kind == NL_EFFECT_OUTCOME) {
+        *(struct nl_outcome *)user = effect->outcome;
+    }
+}
+
+int nl_draft_apply(struct nl_draft *draft, const struct nl_state *original,
+                   const Nodelink__V1__Command *command, struct nl_outcome *ret) {
+    Nodelink__V1__Command stamped = *command;
+    stamped.proposer = 0;  // no de-duplication
+    stamped.rules = NL_STATE_RULES;
+    stamped.time_ms = original->clock_ms;
+    size_t len = protobuf_c_message_get_packed_size(&stamped.base);
+    uint8_t *data = malloc(len);
+    if (data == NULL) {
+        return NL_ENOMEM;
+    }
+    protobuf_c_message_pack(&stamped.base, data);
+    nl_draft_state(draft, original);
+    int rv = nl_state_apply(draft->state, draft->state->index + 1, data, len, on_effect, ret);
+    free(data);
+    return rv;
+}

@@ -1,0 +1,23 @@
+// A private copy of a state's configuration, on which commands can be tried without any effect on
+// the cluster. It has its own users, roles, groups, jobs, schedules and other records that are
+// stored as messages. It borrows the agents, and has no nodes, tasks or runs.
+//
+// Every function takes the original, which may change between calls.
+#ifndef NODELINK_CLUSTER_STATE_DRAFT_H
+#define NODELINK_CLUSTER_STATE_DRAFT_H
+
+#include "cluster/state/state.h"
+
+struct nl_draft;
+
+struct nl_draft *nl_draft_new(const struct nl_state *original);  // NULL: no memory
+void nl_draft_free(struct nl_draft *draft);                      // NULL is allowed
+// Copies the next few records. 1: there are more; 0: the draft is complete; NL_ENOMEM.
+int nl_draft_copy(struct nl_draft *draft, const struct nl_state *original);
+// For queries. Valid until the original changes.
+const struct nl_state *nl_draft_state(struct nl_draft *draft, const struct nl_state *original);
+// Applies a command that changes only the copied records. Errors as from nl_state_apply.
+int nl_draft_apply(struct nl_draft *draft, const struct nl_state *original,
+                   const Nodelink__V1__Command *command, struct nl_outcome *ret);
+
+#endif

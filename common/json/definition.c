@@ -1,0 +1,280 @@
+#include "common/json/definition.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "common/base/err.h"
+#include "common/json/message.h"
+#include "common/proto/messages.h"
+
+typedef Nodelink__V1__ConfigChange Change;
+
+// Every response of the HTTP API has these.
+static const char *const HEADER[] = {"index", "term", "node", "stale", NULL};
+
+// ---- paths -------------------------------------------------------------------
+
+static const ProtobufCFieldDescriptor *member_of(const ProtobufCMessageDescriptor *type,
+                                                 const char *name) {
+    return protobuf_c_message_descriptor_get_field_by_name(type, name);
+}
+
+// The member that a path starts with. Moves *path behind it.
+static const ProtobufCFieldDescriptor *next_member(const ProtobufCMessage *message,
+                                                   const char **path) {
+    char name[32];
+    size_t len = strcspn(*path, ".");
+    snprintf(name, sizeof name, "%.*s", (int)len, *path);
+    *path += len + ((*path)[len] == '.');
+    return member_of(message->descriptor, name);
+}
+
+static const void *follow(const ProtobufCMessage *message, const char *path) {
+    while (message != NULL && path != NULL && *path != '\0') {
+        const ProtobufCFieldDescriptor *field = next_member(message, &path);
+        message = *(ProtobufCMessage *const *)(const void *)((const char *)message + field->offset);
+    }
+    return message;
+}
+
+// Creates the messages along the path in a new change, and returns the last one. If the path ends
+// with a string, that is set to `text`. NULL: no memory.
+static ProtobufCMessage *make_path(Change *change, const char *path, const char *text) {
+    ProtobufCMessage *message = change != NULL ? &change->base : NULL;
+    while (message != NULL && *path != '\0') {
+        const ProtobufCFieldDescriptor *field = next_member(message, &path);
+        void *at = (char *)message + field->offset;
+        if (field->type == PROTOBUF_C_TYPE_STRING) {
+            *(char **)at = strdup(text);
+            return *(char **)at != NULL ? message : NULL;
+        }
+        message = nl_message_new(field->descriptor);
+        *(ProtobufCMessage **)at = message;
+    }
+    return message;
+}
+
+static const char *member_name(const struct nl_kind_field *field) {
+    return field->member != NULL ? field->member : field->key;
+}
+
+// ---- to JSON -----------------------------------------------------------------
+
+static json_t *message_json(const struct nl_kind_info *info, const ProtobufCMessage *message) {
+    json_t *object = json_object();
+    for (const struct nl_kind_field *f = info->fields; f->key != NULL; f++) {
+        nl_json_put(object, f->key, message, member_name(f));
+    }
+    if (info->put != NULL) {
+        info->put(object, message);
+    }
+    return object;
+}
+
+// A schedule on hold is not paused by anyone's choice.
+static void put_schedule_state(json_t *object, const Nodelink__V1__ScheduleRecord *record) {
+    nl_json_put(object, "owner", &record->schedule->plan->spec->base, "submitted_by");
+    if (!record->held) {
+        nl_json_put(object, "paused", &record->base, "paused");
+    }
+}
+
+json_t *nl_definition(enum nl_kind kind, const ProtobufCMessage *record) {
+    const struct nl_kind_info *info = &NL_KIND_INFO[kind];
+    json_t *object = message_json(info, follow(record, info->in_record));
+    if (kind == NL_KIND_SCHEDULE) {
+        put_schedule_state(object, (const void *)record);
+    } else if (kind == NL_KIND_USER) {
+        nl_json_put(object, "sso", record, "sso");
+    }
+    return object;
+}
+
+json_t *nl_definition_of_change(enum nl_kind kind, const Change *change) {
+    const struct nl_kind_info *info = &NL_KIND_INFO[kind];
+    json_t *object = message_json(info, follow(&change->base, info->set_path));
+    const Nodelink__V1__SetScheduleRequest *request = change->schedule;
+    if (request != NULL && request->owner != NULL) {
+        nl_json_put(object, "owner", &request->owner->base, "user");
+    }
+    if (request != NULL && request->pause == NODELINK__V1__SCHEDULE_SET__PAUSE__PAUSE) {
+        json_object_set_new(object, "paused", json_true());
+    }
+    return object;
+}
+
+json_t *nl_definition_complete(enum nl_kind kind, const ProtobufCMessage *record, json_t *object) {
+    const struct nl_kind_info *info = &NL_KIND_INFO[kind];
+    const ProtobufCMessage *message = follow(record, info->in_record);
+    for (const struct nl_kind_field *f = info->fields; f->key != NULL; f++) {
+        json_object_set_new(object, f->key,
+                            nl_json_value(message, member_of(info->message, member_name(f))));
+    }
+    json_t *definition = nl_definition(kind, record);
+    if (json_object_get(object, "argv") != NULL) {
+        json_object_del(definition, "script");  // the same in another form
+    }
+    json_object_update_missing(object, definition);
+    json_decref(definition);
+    if (kind == NL_KIND_SCHEDULE && json_object_get(object, "owner") == NULL) {
+        json_object_set_new(object, "owner", json_string(""));
+    }
+    return object;
+}
+
+ProtobufCMessage *const *nl_definition_records(enum nl_kind kind, const ProtobufCMessage *reply,
+                                               size_t *ret_n) {
+    const ProtobufCFieldDescriptor *field =
+        member_of(reply->descriptor, NL_KIND_INFO[kind].list_member);
+    *ret_n = *(const size_t *)(const void *)((const char *)reply + field->quantifier_offset);
+    return *(ProtobufCMessage *const *const *)(const void *)((const char *)reply + field->offset);
+}
+
+const char *nl_definition_name(enum nl_kind kind, const ProtobufCMessage *record) {
+    const struct nl_kind_info *info = &NL_KIND_INFO[kind];
+    const char *message = follow(record, info->in_record);
+    size_t offset = member_of(info->message, member_name(info->fields))->offset;
+    return *(char *const *)(const void *)(message + offset);
+}
+
+static void add_read_only(json_t *properties, const char *const *keys) {
+    for (; keys != NULL && *keys != NULL; keys++) {
+        json_object_set_new(properties, *keys, json_pack("{s:b}", "readOnly", 1));
+    }
+}
+
+json_t *nl_definition_schema(enum nl_kind kind) {
+    const struct nl_kind_info *info = &NL_KIND_INFO[kind];
+    json_t *properties = json_object();
+    for (const struct nl_kind_field *f = info->fields; f->key != NULL; f++) {
+        json_object_set_new(properties, f->key,
+                            nl_json_schema(member_of(info->message, member_name(f))));
+    }
+    if (info->schema != NULL) {
+        info->schema(properties);
+    }
+    add_read_only(properties, info->read_only);
+    add_read_only(properties, HEADER);
+    return nl_json_object_schema(properties);
+}
+
+// ---- from JSON ---------------------------------------------------------------
+
+static void drop_keys(json_t *object, const char *const *keys) {
+    for (; keys != NULL && *keys != NULL; keys++) {
+        json_object_del(object, *keys);
+    }
+}
+
+// Removes from `rest` the keys that it has used.
+static int take_fields(const struct nl_kind_info *info, ProtobufCMessage *message, json_t *rest,
+                       char *error_text, size_t error_size) {
+    int rv = NL_OK;
+    for (const struct nl_kind_field *f = info->fields; rv == NL_OK && f->key != NULL; f++) {
+        json_t *value = json_object_get(rest, f->key);
+        if (value != NULL) {
+            rv = nl_json_take(message, member_of(info->message, member_name(f)), f->key, value,
+                              error_text, error_size);
+            json_object_del(rest, f->key);
+        }
+    }
+    return rv;
+}
+
+static int take_all(const struct nl_kind_info *info, Change *change, ProtobufCMessage *message,
+                    json_t *rest, char *error_text, size_t error_size) {
+    drop_keys(rest, HEADER);
+    drop_keys(rest, info->read_only);
+    int rv = take_fields(info, message, rest, error_text, error_size);
+    if (rv == NL_OK && info->take != NULL) {
+        rv = info->take(change, rest, error_text, error_size);
+    } else if (rv == NL_OK && json_object_size(rest) > 0) {
+        rv = nl_json_refuse(error_text, error_size, "unknown field '%.64s'",
+                            json_object_iter_key(json_object_iter(rest)));
+    }
+    // For some kinds, the cluster reads an empty field as a request to remove the object.
+    for (const struct nl_kind_field *f = info->fields; rv == NL_OK && f->key != NULL; f++) {
+        if (f->required && !nl_message_has(message, member_name(f))) {
+            rv = nl_json_refuse(error_text, error_size, "%s is missing or empty", f->key);
+        }
+    }
+    if (rv == NL_OK && info->normalize != NULL) {
+        info->normalize(message);
+    }
+    return rv;
+}
+
+int nl_definition_parse(enum nl_kind kind, json_t *object, Change **ret, char *error_text,
+                        size_t error_size) {
+    const struct nl_kind_info *info = &NL_KIND_INFO[kind];
+    *ret = NULL;
+    if (!json_is_object(object)) {
+        return nl_json_refuse(error_text, error_size, "an object is needed");
+    }
+    Change *change = (void *)nl_message_new(&nodelink__v1__config_change__descriptor);
+    ProtobufCMessage *message = make_path(change, info->set_path, "");
+    json_t *rest = json_copy(object);
+    int rv = message != NULL && rest != NULL
+                 ? take_all(info, change, message, rest, error_text, error_size)
+                 : NL_ENOMEM;
+    json_decref(rest);
+    if (rv != NL_OK) {
+        nl_change_free(change);
+        return rv;
+    }
+    *ret = change;
+    return NL_OK;
+}
+
+// ---- changes -----------------------------------------------------------------
+
+Change *nl_definition_removal(enum nl_kind kind, const char *name) {
+    Change *change = (void *)nl_message_new(&nodelink__v1__config_change__descriptor);
+    if (make_path(change, NL_KIND_INFO[kind].remove_path, name) == NULL) {
+        nl_change_free(change);
+        return NULL;
+    }
+    if (change->remove_schedule != NULL) {
+        change->remove_schedule->verb = NODELINK__V1__SCHEDULE_CHANGE__VERB__REMOVE;
+    }
+    if (change->remove_target != NULL) {
+        change->remove_target->verb = NODELINK__V1__NOTIFY_TARGET_CHANGE__VERB__REMOVE;
+    }
+    return change;
+}
+
+const ProtobufCMessage *nl_change_request(const Change *change, const char **ret_method) {
+    static const char *const METHODS[][2] = {
+        {"group", "SetGroup"},
+        {"job", "SetJob"},
+        {"access", "ChangeAccess"},
+        {"schedule", "SetExtendedSchedule"},
+        {"remove_schedule", "ChangeSchedule"},
+        {"target", "SetNotifyTarget"},
+        {"remove_target", "ChangeNotifyTarget"},
+    };
+    for (size_t i = 0; i < sizeof METHODS / sizeof *METHODS; i++) {
+        const ProtobufCMessage *request = follow(&change->base, METHODS[i][0]);
+        if (request != NULL) {
+            *ret_method = METHODS[i][1];
+            return request;
+        }
+    }
+    return NULL;
+}
+
+static void wipe(ProtobufCBinaryData *secret) {
+    if (secret->len > 0) {
+        explicit_bzero(secret->data, secret->len);
+    }
+}
+
+void nl_change_free(Change *change) {
+    if (change != NULL && change->target != NULL) {
+        wipe(&change->target->url);
+        wipe(&change->target->key);
+    }
+    if (change != NULL) {
+        protobuf_c_message_free_unpacked(&change->base, NULL);
+    }
+}

@@ -1,0 +1,18 @@
+// What runs on many agents, and in which batches (RunPlan), from JSON and to JSON. A plan has no
+// object of its own: its fields are part of a run or a schedule. Any thread.
+#ifndef NODELINK_COMMON_JSON_PLAN_H
+#define NODELINK_COMMON_JSON_PLAN_H
+
+#include <jansson.h>
+#include <nodelink/v1/command.pb-c.h>
+
+// Sets one field of a plan of nl_message_new. NL_EINVAL with a message, also for an unknown key;
+// NL_ENOMEM. What was set before an error stays.
+int nl_json_plan_take(Nodelink__V1__RunPlan *plan, const char *key, json_t *value, char *error_text,
+                      size_t error_size);
+// Adds the fields that do not have their default value.
+void nl_json_plan_put(json_t *object, const Nodelink__V1__RunPlan *plan);
+// Adds the JSON schema of each field but `agents`.
+void nl_json_plan_schema(json_t *properties);
+
+#endif

@@ -1,0 +1,5 @@
+groups:
+  - name: web
+    selection: role=web
+  - name: databases
+    selection: role=db

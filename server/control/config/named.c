@@ -1,0 +1,174 @@
+// ControlService: saved jobs and groups of agents.
+//
+// Who administers the cluster sets them. Groups are shown to everybody who uses the cluster; a job
+// to who may run it, or may see everything; others hear what their roles lack.
+#include <string.h>
+
+#include "server/auth/auth.h"
+#include "server/control/config/prepare.h"
+#include "server/control/control.h"
+
+typedef Nodelink__V1__JobSet Job;
+typedef Nodelink__V1__GroupSet Group;
+
+static const struct nl_state *state_of(const struct nl_control_op *op) {
+    return nl_cluster_state(op->control->server->cluster);
+}
+
+static void propose(struct nl_control_op *op, struct nl_prepared *prepared, const char *what) {
+    if (nl_control_all_know(op, NL_STATE_RULES_HOSTS, what)) {
+        nl_control_write(op, prepared->command);
+    }
+}
+
+// ---- set: jobs ---------------------------------------------------------------
+
+static void job_done(struct nl_control_op *op, struct nl_outcome outcome,
+                     Nodelink__V1__ReplyHeader *header) {
+    const Nodelink__V1__SetJobRequest *request = (const void *)op->request;
+    Nodelink__V1__SetJobReply reply = NODELINK__V1__SET_JOB_REPLY__INIT;
+    struct nl_problem problem;
+    if (!nl_named_accepted("job", request->job->name, outcome, &problem)) {
+        nl_problem_fail(op, &problem);
+        return;
+    }
+    reply.header = header;
+    reply.existed = outcome.code == NL_OUTCOME_OK && outcome.value != 0;
+    nl_rpc_call_reply(op->call, &reply.base);
+}
+
+// Its agents may be groups, so this node has to be up to date.
+static void set_job_now(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+    const Nodelink__V1__SetJobRequest *request = (const void *)op->request;
+    struct nl_prepared prepared = {0};
+    struct nl_control_op *write = NULL;
+    (void)header;
+    if (nl_prepare_job(state_of(op), &op->who, request, &prepared)) {
+        write = nl_control_op_again(op);
+    } else {
+        nl_problem_fail(op, &prepared.problem);
+    }
+    if (write != NULL) {
+        write->write_done = job_done;
+        nl_control_op_name(write, "job %s", request->job->name);
+        propose(write, &prepared, "saved jobs");
+    }
+    nl_prepared_close(&prepared);
+}
+
+void nl_control_set_job(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+    struct nl_control_op *op = nl_control_op_new(user, call, message);
+    if (op != NULL) {
+        nl_auth_caller(user, call, &op->who);
+        op->read_done = set_job_now;
+        nl_control_read(op, NULL);
+    }
+}
+
+// ---- set: groups -------------------------------------------------------------
+
+static void group_done(struct nl_control_op *op, struct nl_outcome outcome,
+                       Nodelink__V1__ReplyHeader *header) {
+    const Nodelink__V1__SetGroupRequest *request = (const void *)op->request;
+    Nodelink__V1__SetGroupReply reply = NODELINK__V1__SET_GROUP_REPLY__INIT;
+    struct nl_problem problem;
+    if (!nl_named_accepted("group", request->group->name, outcome, &problem)) {
+        nl_problem_fail(op, &problem);
+        return;
+    }
+    reply.header = header;
+    reply.existed = outcome.code == NL_OUTCOME_OK && outcome.value != 0;
+    nl_rpc_call_reply(op->call, &reply.base);
+}
+
+void nl_control_set_group(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+    const Nodelink__V1__SetGroupRequest *request = (const void *)message;
+    struct nl_prepared prepared = {0};
+    struct nl_control_op *op = nl_control_op_new(user, call, message);
+    if (op == NULL) {
+        return;
+    }
+    nl_auth_caller(user, call, &op->who);
+    if (nl_prepare_group(&op->who, request, &prepared)) {
+        op->write_done = group_done;
+        nl_control_op_name(op, "group %s", request->group->name);
+        propose(op, &prepared, "groups");
+    } else {
+        nl_control_op_fail(op, prepared.problem.code, "%s", prepared.problem.text);
+    }
+    nl_prepared_close(&prepared);
+}
+
+// ---- list --------------------------------------------------------------------
+
+static bool shows(const struct nl_control_op *op, const Job *job, char why[NL_ACCESS_WHY]) {
+    Nodelink__V1__TaskSpec spec = *job->spec;
+    const struct nl_wish sees = {.verb = "view", .agent = "", .about = &spec};
+    const struct nl_wish runs = {.verb = "run", .spec = &spec};
+    spec.job = job->name;
+    spec.submitted_by = (char *)protobuf_c_empty_string;  // no user owns a job
+    return nl_access_allows(state_of(op), &op->who, &sees, NULL, NULL) ||
+           nl_access_allows(state_of(op), &op->who, &runs, NULL, why);
+}
+
+static void jobs_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+    const Nodelink__V1__ListJobsRequest *request = (const void *)op->request;
+    const Job *list[NL_STATE_NAMED_MAX], *job = NULL;
+    Nodelink__V1__ListJobsReply reply = NODELINK__V1__LIST_JOBS_REPLY__INIT;
+    char why[NL_ACCESS_WHY] = "";
+    nl_auth_caller(op->control->server, op->call, &op->who);
+    while ((job = nl_state_job_next(state_of(op), job != NULL ? job->name : NULL)) != NULL) {
+        bool wanted = request->name[0] == '\0' || strcmp(request->name, job->name) == 0;
+        if (wanted && shows(op, job, why)) {
+            list[reply.n_jobs++] = job;
+        }
+    }
+    if (request->name[0] != '\0' && reply.n_jobs == 0) {
+        bool denied = why[0] != '\0';
+        nl_control_fail(op->call, denied ? NL_RPC_PERMISSION_DENIED : NL_RPC_NOT_FOUND, "%s%s",
+                        denied ? why : "no job is called ", denied ? "" : request->name);
+        return;
+    }
+    reply.header = header;
+    reply.jobs = (Job **)(uintptr_t)list;
+    nl_rpc_call_reply(op->call, &reply.base);
+}
+
+void nl_control_list_jobs(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+    const Nodelink__V1__ListJobsRequest *request = (const void *)message;
+    struct nl_control_op *op = nl_control_op_new(user, call, message);
+    if (op != NULL) {
+        op->read_done = jobs_done;
+        op->is_scan = true;
+        nl_control_read(op, request->read);
+    }
+}
+
+static void groups_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+    const Nodelink__V1__ListGroupsRequest *request = (const void *)op->request;
+    const Group *list[NL_STATE_NAMED_MAX], *group = NULL;
+    Nodelink__V1__ListGroupsReply reply = NODELINK__V1__LIST_GROUPS_REPLY__INIT;
+    while ((group = nl_state_group_next(state_of(op), group != NULL ? group->name : NULL)) !=
+           NULL) {
+        if (request->name[0] == '\0' || strcmp(request->name, group->name) == 0) {
+            list[reply.n_groups++] = group;
+        }
+    }
+    if (request->name[0] != '\0' && reply.n_groups == 0) {
+        nl_control_fail(op->call, NL_RPC_NOT_FOUND, "no group is called %s", request->name);
+        return;
+    }
+    reply.header = header;
+    reply.groups = (Group **)(uintptr_t)list;
+    nl_rpc_call_reply(op->call, &reply.base);
+}
+
+void nl_control_list_groups(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+    const Nodelink__V1__ListGroupsRequest *request = (const void *)message;
+    struct nl_control_op *op = nl_control_op_new(user, call, message);
+    if (op != NULL) {
+        op->read_done = groups_done;
+        op->is_scan = true;
+        nl_control_read(op, request->read);
+    }
+}

@@ -1,0 +1,217 @@
+// What all kinds share, and groups and saved jobs.
+#include "server/control/config/prepare.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "common/base/err.h"
+#include "common/base/text.h"
+#include "common/proto/messages.h"
+#include "common/proto/runs.h"
+#include "server/control/authorize.h"
+#include "server/control/stamp.h"
+#include "server/control/submit.h"
+#include "server/jobs/saved_job.h"
+#include "server/jobs/selection.h"
+
+typedef Nodelink__V1__TaskSpec Spec;
+
+// ---- problems ----------------------------------------------------------------
+
+bool nl_problem_set(struct nl_problem *problem, enum nl_rpc_code code, const char *field,
+                    const char *fmt, ...) {
+    va_list args;
+    *problem = (struct nl_problem){.code = code, .field = field};
+    va_start(args, fmt);
+    vsnprintf(problem->text, sizeof problem->text, fmt, args);
+    va_end(args);
+    nl_text_utf8_mend(problem->text);  // where it was cut
+    return false;
+}
+
+bool nl_problem_no_memory(struct nl_problem *problem) {
+    return nl_problem_set(problem, NL_RPC_RESOURCE_EXHAUSTED, NULL,
+                          "failed: this node is out of memory");
+}
+
+void nl_problem_note(const struct nl_control_op *op, const struct nl_problem *problem) {
+    Spec spec = NODELINK__V1__TASK_SPEC__INIT;
+    if (problem->verb == NULL) {
+        return;
+    }
+    spec.as_user = nl_message_text(problem->as_user);
+    const struct nl_wish wish = {.verb = problem->verb,
+                                 .agent = problem->agent[0] != '\0' ? problem->agent : NULL,
+                                 .spec = &spec};
+    nl_authorize_note(op->control->server, op->call, &op->who, &wish, NULL, problem->text);
+    nl_figures_reject(&op->control->server->figures, NL_REJECT_DENIED);
+}
+
+void nl_problem_fail(const struct nl_control_op *op, const struct nl_problem *problem) {
+    nl_problem_note(op, problem);
+    nl_control_fail(op->call, problem->code, "%s", problem->text);
+}
+
+// ---- commands ----------------------------------------------------------------
+
+void nl_prepared_close(struct nl_prepared *prepared) {
+    if (prepared->command != NULL) {
+        protobuf_c_message_free_unpacked(&prepared->command->base, NULL);
+        prepared->command = NULL;
+    }
+}
+
+bool nl_prepared_set(struct nl_prepared *prepared, const struct nl_state *state,
+                     const Nodelink__V1__Command *command) {
+    prepared->command = (void *)nl_message_clone(&command->base);
+    return (prepared->command != NULL &&
+            (state == NULL || nl_control_stamp(state, prepared->command) == NL_OK)) ||
+           nl_problem_no_memory(&prepared->problem);
+}
+
+bool nl_is_admin(const struct nl_state *state, const struct nl_who *who, const char **ret_role) {
+    return nl_access_allows(state, who, &(struct nl_wish){.verb = "admin"}, ret_role, NULL);
+}
+
+// ---- secrets and uploaded scripts --------------------------------------------
+
+static bool same_texts(char *const *a, size_t n_a, char *const *b, size_t n_b) {
+    size_t same = 0;
+    while (n_a == n_b && same < n_a && strcmp(a[same], b[same]) == 0) {
+        same++;
+    }
+    return n_a == n_b && same == n_a;
+}
+
+// Secrets are sealed for one command (common/tls/seal.h).
+static bool same_command(const Spec *a, const Spec *b) {
+    return same_texts(a->argv, a->n_argv, b->argv, b->n_argv) &&
+           (a->n_argv > 0 || strcmp(a->cmd, b->cmd) == 0) &&
+           same_texts(a->env, a->n_env, b->env, b->n_env) &&
+           strcmp(a->working_dir, b->working_dir) == 0 && strcmp(a->as_user, b->as_user) == 0 &&
+           a->input == b->input;
+}
+
+bool nl_spec_keep_hidden(Spec *spec, const Spec *old, struct nl_problem *problem) {
+    if (spec->input && spec->upload[0] == '\0' && spec->builtin[0] == '\0' && spec->n_argv > 0) {
+        if (old == NULL || old->upload[0] == '\0' ||
+            !same_texts(spec->argv, spec->n_argv, old->argv, old->n_argv)) {
+            return nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, "spec",
+                                  "a run cannot have a terminal or standard input, and the cluster "
+                                  "has no uploaded script for this command; upload a script of "
+                                  "more than 120 KiB with nodelink schedule add");
+        }
+        spec->upload = old->upload;
+        spec->cmd = old->cmd;
+    }
+    if (spec->secrets == NULL || spec->secrets->sealed.len > 0) {
+        return true;
+    }
+    if (old == NULL || !nl_secrets_alike(spec->secrets, old->secrets)) {
+        return nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, "spec",
+                              "secrets: the cluster has no values for these names; set them with "
+                              "nodelink schedule add --secret");
+    }
+    if (!same_command(spec, old)) {
+        return nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, "spec",
+                              "secrets: the stored values are encrypted for another command, env, "
+                              "working_dir or as_user; set them again with nodelink schedule add "
+                              "--secret");
+    }
+    spec->secrets = old->secrets;
+    spec->cmd = old->cmd;
+    return true;
+}
+
+// ---- groups and saved jobs ---------------------------------------------------
+
+static bool name_ok(const char *name, struct nl_problem *problem) {
+    return (nl_text_id_ok(name) && strlen(name) <= NL_STATE_ACCESS_NAME_MAX) ||
+           nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, "name",
+                          "'%.64s': a name must have 1 to 64 characters from A-Z a-z 0-9 . _ : -",
+                          name);
+}
+
+// Without a state, the selector is that of a group. An empty one is valid.
+static bool selection_ok(const struct nl_state *state, const char *text,
+                         struct nl_problem *problem) {
+    struct nl_selector *selector = NULL;
+    char error[NL_SAVED_JOB_WHY];
+    int rv = text[0] == '\0' ? NL_OK
+             : state != NULL ? nl_selection_read(state, text, &selector, error, sizeof error)
+                             : nl_selection_of_group(text, &selector, error, sizeof error);
+    nl_selector_free(selector);
+    return rv == NL_OK || nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, "selection", "%s",
+                                         rv == NL_EINVAL ? error : nl_strerror(rv));
+}
+
+bool nl_prepare_group(const struct nl_who *who, const Nodelink__V1__SetGroupRequest *request,
+                      struct nl_prepared *ret) {
+    Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
+    if (request->group == NULL) {
+        return nl_problem_set(&ret->problem, NL_RPC_INVALID_ARGUMENT, NULL, "group is missing");
+    }
+    Nodelink__V1__GroupSet group = *request->group;
+    group.set_by = nl_message_text(who->user);
+    command.body_case = NODELINK__V1__COMMAND__BODY_GROUP_SET;
+    command.group_set = &group;
+    return selection_ok(NULL, group.selection, &ret->problem) &&
+           name_ok(group.name, &ret->problem) && nl_prepared_set(ret, NULL, &command);
+}
+
+static bool job_ok(const Nodelink__V1__JobSet *job, struct nl_problem *problem) {
+    const Spec *spec = job->spec;
+    const char *text = nl_submit_spec_problem(spec);
+    char why[NL_SAVED_JOB_WHY];
+    if (text == NULL) {
+        text = spec->agent_id[0] != '\0' || spec->job[0] != '\0' || spec->n_job_parameters > 0
+                   ? "a saved job cannot specify an agent or another job"
+               : spec->docker != NULL || spec->terminal != NULL || spec->input ||
+                       spec->builtin[0] != '\0' || spec->start_by_ms != 0 || spec->finish_by_ms != 0
+                   ? "a saved job must be a command without input, terminal, container or deadlines"
+                   : NULL;
+    }
+    if (text != NULL) {
+        return nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, NULL, "%s", text);
+    }
+    return nl_saved_job_ok(job, why) ||
+           nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, "parameters", "%s", why);
+}
+
+bool nl_prepare_job(const struct nl_state *state, const struct nl_who *who,
+                    const Nodelink__V1__SetJobRequest *request, struct nl_prepared *ret) {
+    Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
+    Spec spec;
+    if (request->job == NULL) {
+        return nl_problem_set(&ret->problem, NL_RPC_INVALID_ARGUMENT, NULL, "job is missing");
+    }
+    Nodelink__V1__JobSet job = *request->job;
+    if (job.spec != NULL) {
+        const Nodelink__V1__JobSet *old = nl_state_job(state, job.name);
+        spec = *job.spec;
+        job.spec = &spec;
+        bool kept =
+            spec.input || nl_spec_keep_hidden(&spec, old != NULL ? old->spec : NULL, &ret->problem);
+        if (!kept || !job_ok(&job, &ret->problem)) {
+            return false;
+        }
+    }
+    job.set_by = nl_message_text(who->user);
+    command.body_case = NODELINK__V1__COMMAND__BODY_JOB_SET;
+    command.job_set = &job;
+    return name_ok(job.name, &ret->problem) && selection_ok(state, job.selection, &ret->problem) &&
+           nl_prepared_set(ret, state, &command);
+}
+
+bool nl_named_accepted(const char *kind, const char *name, struct nl_outcome outcome,
+                       struct nl_problem *problem) {
+    if (outcome.code == NL_OUTCOME_LIMIT) {
+        return nl_problem_set(problem, NL_RPC_RESOURCE_EXHAUSTED, NULL,
+                              "failed: %s %s: the limit of %u is reached; remove some", kind, name,
+                              NL_STATE_NAMED_MAX);
+    }
+    return outcome.code == NL_OUTCOME_OK || outcome.code == NL_OUTCOME_NOTHING ||
+           nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, NULL,
+                          "%s %s is not valid, or larger than 64 KiB", kind, name);
+}

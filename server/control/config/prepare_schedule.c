@@ -1,0 +1,445 @@
+// Validates a schedule, decides whose it is, and checks the permissions of the caller and the
+// owner.
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/err.h"
+#include "common/base/text.h"
+#include "common/config/timezone.h"
+#include "common/json/definition.h"
+#include "common/proto/messages.h"
+#include "server/control/config/prepare.h"
+#include "server/control/runs.h"
+#include "server/jobs/saved_job.h"
+#include "server/jobs/schedule_times.h"
+#include "server/notify/targets.h"
+#include "server/uploads/uploads.h"
+
+enum { EVERY_MS_MIN = 1000 };
+#define EVERY_MS_MAX (3660ULL * 24 * 3600 * 1000)  // ten years
+#define PAUSE(name) NODELINK__V1__SCHEDULE_SET__PAUSE__##name
+
+typedef Nodelink__V1__ScheduleRecord Record;
+typedef Nodelink__V1__TaskSpec Spec;
+
+struct setting {
+    const struct nl_state *state;
+    const struct nl_who *caller;
+    uint64_t now_ms;
+    const Nodelink__V1__SetScheduleRequest *request;
+    const Record *old;  // or NULL
+    struct nl_who owner;
+    char owner_role[NL_STATE_ACCESS_NAME_MAX + 1];
+    // A shallow copy of the request's schedule, which is completed.
+    Nodelink__V1__Schedule schedule;
+    Nodelink__V1__RunPlan plan;
+    Spec spec, check, verify;
+    Spec *of_job;  // owned; or NULL
+    struct nl_prepared *ret;
+    struct nl_problem *problem;
+};
+
+static bool invalid(struct nl_problem *problem, const char *field, const char *text) {
+    return nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, field, "%s", text);
+}
+
+// ---- times -------------------------------------------------------------------
+
+bool nl_schedule_list_times(const Record *record, uint64_t now_ms, uint64_t first_ms,
+                            uint64_t ret[NL_SCHEDULE_TIMES], struct nl_problem *problem) {
+    const Nodelink__V1__Schedule *schedule = record->schedule;
+    char error[512];
+    memset(ret, 0, NL_SCHEDULE_TIMES * sizeof *ret);
+    ret[0] = first_ms;
+    for (int i = first_ms != 0; i < NL_SCHEDULE_TIMES && (i == 0 || ret[i - 1] != 0); i++) {
+        if (nl_schedule_next(record, i > 0 ? ret[i - 1] : now_ms, &ret[i], error, sizeof error) !=
+            NL_OK) {
+            return invalid(problem, "cron", error);
+        }
+    }
+    if (ret[0] == 0 && schedule->at_ms != 0) {
+        return invalid(problem, "at_ms", "at_ms: that time is in the past");
+    }
+    return ret[0] != 0 || nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, "cron",
+                                         "'%s' never comes", schedule->cron);
+}
+
+// ---- validity ----------------------------------------------------------------
+
+static bool schedule_ok(const Nodelink__V1__Schedule *s, struct nl_problem *problem) {
+    if (!nl_text_id_ok(s->name) || strlen(s->name) > NL_STATE_ACCESS_NAME_MAX) {
+        return invalid(problem, "name",
+                       "name must have 1 to 64 characters from A-Z a-z 0-9 . _ : -");
+    }
+    if (s->every_ms != 0 && (s->every_ms < EVERY_MS_MIN || s->every_ms > EVERY_MS_MAX)) {
+        return invalid(problem, "every_ms", "every_ms must be between one second and ten years");
+    }
+    const char *text =
+        (s->cron[0] != '\0') + (s->every_ms != 0) + (s->at_ms != 0) != 1
+            ? "give exactly one of cron, every_ms and at_ms"
+        : s->selection[0] == '\0'                                 ? "selection is missing"
+        : s->overlap > NODELINK__V1__SCHEDULE__OVERLAP__SKIP_HOST ? "overlap: unknown value"
+        : s->plan->task_key[0] != '\0' ? "plan.task_key: a schedule with it would run only once"
+        : s->plan->n_agents > 0        ? "plan.agents cannot be set in a schedule; use selection"
+                                       : nl_run_plan_problem(s->plan);
+    if (text != NULL) {
+        return invalid(problem, NULL, text);
+    }
+    return s->timezone[0] == '\0' || nl_timezone_exists(s->timezone) ||
+           nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, "timezone",
+                          "this node knows no time zone '%.64s'; use a name such as Europe/Berlin "
+                          "(from the package tzdata) or an offset such as UTC+2",
+                          s->timezone);
+}
+
+// A schedule takes the job as it is when a time has come, so it has nothing to add to it.
+static bool fill_job(struct setting *s) {
+    const Spec least = nl_saved_job_asked(&s->spec);
+    const Nodelink__V1__JobSet *job = nl_state_job(s->state, s->spec.job);
+    char why[NL_SAVED_JOB_WHY] = "";
+    if (job == NULL) {
+        return nl_problem_set(s->problem, NL_RPC_INVALID_ARGUMENT, "spec",
+                              "failed: no job is called %.64s; nothing was done", s->spec.job);
+    }
+    if (protobuf_c_message_get_packed_size(&s->spec.base) !=
+        protobuf_c_message_get_packed_size(&least.base)) {
+        return nl_problem_set(s->problem, NL_RPC_INVALID_ARGUMENT, "spec",
+                              "a schedule of job %.64s may specify only the job and its parameters",
+                              s->spec.job);
+    }
+    int rv = nl_saved_job_fill(job, &s->spec, &s->of_job, why);
+    if (rv != NL_OK) {
+        return rv == NL_EINVAL ? invalid(s->problem, "spec", why)
+                               : nl_problem_no_memory(s->problem);
+    }
+    s->spec = *s->of_job;
+    return true;
+}
+
+// ---- permissions -------------------------------------------------------------
+
+static bool may(const struct nl_state *state, const struct nl_who *who, const char *verb,
+                const Record *record) {
+    const struct nl_wish wish = {.verb = verb, .agent = "", .about = record->schedule->plan->spec};
+    return nl_access_allows(state, who, &wish, NULL, NULL);
+}
+
+const Record *nl_schedule_to_change(const struct nl_state *state, const struct nl_who *who,
+                                    const char *name, struct nl_problem *problem) {
+    const Record *record = nl_state_schedule(state, name);
+    if (record == NULL || !may(state, who, "view", record)) {
+        nl_problem_set(problem, NL_RPC_NOT_FOUND, "name", "no schedule is called %s", name);
+        return NULL;
+    }
+    if (!may(state, who, "cancel", record)) {
+        nl_problem_set(problem, NL_RPC_PERMISSION_DENIED, "name",
+                       "not allowed: schedule %s belongs to another user", name);
+        return NULL;
+    }
+    return record;
+}
+
+static bool may_replace(const struct setting *s) {
+    if (s->old != NULL && !may(s->state, s->caller, "view", s->old)) {
+        return nl_problem_set(s->problem, NL_RPC_NOT_FOUND, "name",
+                              "no schedule is called %s among those that you may see, but another "
+                              "user has taken the name; choose another one",
+                              s->old->name);
+    }
+    return s->old == NULL ||
+           nl_schedule_to_change(s->state, s->caller, s->old->name, s->problem) != NULL;
+}
+
+static bool is_callers(const struct setting *s) {
+    return strcmp(s->owner.user, s->caller->user) == 0;
+}
+
+static bool deny(const struct setting *s, const struct nl_wish *wish, const char *why) {
+    nl_problem_set(s->problem, NL_RPC_PERMISSION_DENIED, NULL, "%s", why);
+    s->problem->verb = wish->verb;
+    snprintf(s->problem->agent, sizeof s->problem->agent, "%s", nl_message_text(wish->agent));
+    snprintf(s->problem->as_user, sizeof s->problem->as_user, "%s", nl_wish_host_user(wish));
+    return false;
+}
+
+// Whether `who` may run all commands of the plan on `where` (NULL: on any agent; "": on all).
+static bool may_run(const struct setting *s, const struct nl_who *who,
+                    const Nodelink__V1__RunPlan *plan, const char *where, const char **ret_role) {
+    const Spec *specs[] = {plan->check, plan->verify, plan->spec};
+    char why[NL_ACCESS_WHY];
+    for (size_t i = 0; i < sizeof specs / sizeof *specs; i++) {
+        const Spec *spec = specs[i];
+        if (spec == NULL) {
+            continue;
+        }
+        const struct nl_wish wish = {.verb = nl_access_verb(spec),
+                                     .agent = spec == plan->check ? spec->agent_id : where,
+                                     .spec = spec};
+        if (!nl_access_allows(s->state, who, &wish, ret_role, why)) {
+            return deny(s, &wish, why);
+        }
+    }
+    return true;
+}
+
+// Only its own user may use a new upload.
+static bool may_use_uploads(const struct setting *s) {
+    const Nodelink__V1__RunPlan *plan = s->request->schedule->plan;
+    const Spec *specs[] = {plan->check, plan->verify, plan->spec};
+    char why[NL_ACCESS_WHY];
+    for (size_t i = 0; s->caller->kind == NL_WHO_USER && i < sizeof specs / sizeof *specs; i++) {
+        const Spec *spec = specs[i];
+        if (spec != NULL && spec->upload[0] != '\0' &&
+            !nl_upload_is_of(spec->upload, s->caller->user)) {
+            snprintf(why, sizeof why, "not allowed: upload %s belongs to another user",
+                     spec->upload);
+            return deny(s, &(struct nl_wish){.verb = nl_access_verb(spec), .spec = spec}, why);
+        }
+    }
+    return true;
+}
+
+// ---- the owner ---------------------------------------------------------------
+
+static bool choose_owner(struct setting *s) {
+    const Nodelink__V1__ScheduleOwner *asked = s->request->owner;
+    const char *name = asked == NULL    ? s->caller->user
+                       : !asked->keep   ? asked->user
+                       : s->old != NULL ? s->old->schedule->plan->spec->submitted_by
+                                        : s->caller->user;
+    s->owner = (struct nl_who){.kind = name[0] != '\0' ? NL_WHO_USER : NL_WHO_SETTINGS};
+    snprintf(s->owner.user, sizeof s->owner.user, "%s", name);
+    return strlen(name) < sizeof s->owner.user ||
+           invalid(s->problem, "owner", "owner: a user's name has at most 255 characters");
+}
+
+static bool keeps_owner(const struct setting *s) {
+    return s->old != NULL && strcmp(s->old->schedule->plan->spec->submitted_by, s->owner.user) == 0;
+}
+
+// A user who has the name of a removed owner does not inherit the schedule.
+static bool owner_exists(const struct setting *s) {
+    if (s->owner.kind != NL_WHO_USER) {
+        return true;
+    }
+    if (s->request->owner != NULL && s->request->owner->keep && s->old != NULL &&
+        nl_state_owner(s->state, s->old->schedule->plan->spec) == NULL) {
+        return nl_problem_set(s->problem, NL_RPC_FAILED_PRECONDITION, NULL,
+                              "its owner, user %s, was removed; name a new one in the field owner",
+                              s->owner.user);
+    }
+    return nl_state_access(s->state, NL_ACCESS_USER, s->owner.user) != NULL ||
+           nl_problem_set(s->problem, NL_RPC_INVALID_ARGUMENT, "owner",
+                          "owner: there is no user %s", s->owner.user);
+}
+
+static bool may_set(struct setting *s) {
+    const char *role = NULL, *own_role = NULL;
+    if (!is_callers(s) && !nl_is_admin(s->state, s->caller, &own_role)) {
+        char why[NL_ACCESS_WHY];
+        snprintf(why, sizeof why,
+                 "not allowed: only an administrator can save a schedule that runs as %s%s; to "
+                 "make it yours, set its owner to %s",
+                 s->owner.kind == NL_WHO_USER ? "user " : "the admin token", s->owner.user,
+                 s->caller->user);
+        return may_replace(s) && deny(s, &(struct nl_wish){.verb = "admin"}, why);
+    }
+    if (!owner_exists(s) || !may_run(s, &s->owner, &s->plan, NULL, &role) || !may_use_uploads(s)) {
+        return false;
+    }
+    snprintf(s->owner_role, sizeof s->owner_role, "%s", nl_message_text(role));
+    snprintf(s->ret->role, sizeof s->ret->role, "%s",
+             nl_message_text(is_callers(s) ? role : own_role));
+    return may_replace(s);
+}
+
+// ---- a schedule whose definition stays ---------------------------------------
+
+static bool has_new_data(const Spec *spec) {
+    return spec != NULL &&
+           (spec->upload[0] != '\0' || (spec->secrets != NULL && spec->secrets->sealed.len > 0));
+}
+
+static json_t *definition_of(Nodelink__V1__Schedule *schedule) {
+    Record record = NODELINK__V1__SCHEDULE_RECORD__INIT;
+    record.schedule = schedule;
+    json_t *definition = nl_definition(NL_KIND_SCHEDULE, &record.base);
+    json_object_del(definition, "owner");
+    return definition;
+}
+
+// A request without an owner always makes the schedule the caller's, and is never the same.
+static bool is_same(const struct setting *s) {
+    const Nodelink__V1__RunPlan *plan = s->request->schedule->plan;
+    if (s->request->owner == NULL || !keeps_owner(s) || !may(s->state, s->caller, "view", s->old) ||
+        has_new_data(plan->spec) || has_new_data(plan->check) || has_new_data(plan->verify)) {
+        return false;
+    }
+    json_t *old = definition_of(s->old->schedule), *now = definition_of(s->request->schedule);
+    bool same = json_equal(old, now) != 0;
+    json_decref(old);
+    json_decref(now);
+    return same;
+}
+
+// Whoever resumes it, it runs with the permissions of its owner.
+static bool may_resume(const struct setting *s) {
+    const Nodelink__V1__RunPlan *plan = s->old->schedule->plan;
+    const struct nl_wish wish = {.verb = nl_access_verb(plan->spec), .about = plan->spec};
+    char why[NL_RIGHTS_WHY], text[NL_ACCESS_WHY];
+    if (!nl_access_owns(s->state, s->caller, &wish) && !may_run(s, s->caller, plan, "", NULL)) {
+        return false;
+    }
+    if (nl_owner_may_start(s->state, plan->spec, NULL, why) &&
+        (plan->verify == NULL || nl_owner_may_start(s->state, plan->verify, NULL, why))) {
+        return true;
+    }
+    snprintf(text, sizeof text, "not allowed: %s; give the schedule another owner", why);
+    return deny(s, &wish, text);
+}
+
+static bool prepare_pause(const struct setting *s) {
+    Nodelink__V1__ScheduleChange m = NODELINK__V1__SCHEDULE_CHANGE__INIT;
+    Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
+    uint64_t times[NL_SCHEDULE_TIMES] = {0};
+    bool pause = s->request->pause == PAUSE(PAUSE) && (!s->old->paused || s->old->held);
+    bool resume = s->request->pause == PAUSE(RESUME) && s->old->paused;
+    if (!pause && !resume) {
+        return true;
+    }
+    if (!may_replace(s) ||
+        (resume &&
+         (!may_resume(s) || !nl_schedule_list_times(s->old, s->now_ms, 0, times, s->problem)))) {
+        return false;
+    }
+    m.name = s->old->name;
+    m.verb = resume ? NODELINK__V1__SCHEDULE_CHANGE__VERB__RESUME
+                    : NODELINK__V1__SCHEDULE_CHANGE__VERB__PAUSE;
+    m.next_ms = times[0];
+    command.body_case = NODELINK__V1__COMMAND__BODY_SCHEDULE_CHANGE;
+    command.schedule_change = &m;
+    return nl_prepared_set(s->ret, NULL, &command);
+}
+
+// ---- a new definition --------------------------------------------------------
+
+static bool copy_spec(const struct setting *s, Spec **place, Spec *copy, const Spec *old) {
+    if (*place == NULL) {
+        return true;
+    }
+    *copy = **place;
+    *place = copy;
+    return copy->job[0] != '\0' || nl_spec_keep_hidden(copy, old, s->problem);
+}
+
+static bool complete(struct setting *s) {
+    static const Nodelink__V1__RunPlan NONE = NODELINK__V1__RUN_PLAN__INIT;
+    // Taking a schedule over does not give access to its script.
+    bool keeps = keeps_owner(s) || (s->old != NULL && nl_is_admin(s->state, s->caller, NULL));
+    const Nodelink__V1__RunPlan *old = keeps ? s->old->schedule->plan : &NONE;
+    s->schedule = *s->request->schedule;
+    s->plan = *s->schedule.plan;
+    s->schedule.plan = &s->plan;
+    if (s->plan.what[0] == '\0') {
+        bool same = keeps && strcmp(s->old->schedule->selection, s->schedule.selection) == 0;
+        s->plan.what = same ? old->what : s->schedule.selection;
+    }
+    return copy_spec(s, &s->plan.spec, &s->spec, old->spec) &&
+           copy_spec(s, &s->plan.check, &s->check, old->check) &&
+           copy_spec(s, &s->plan.verify, &s->verify, old->verify) &&
+           (s->spec.job[0] == '\0' || fill_job(s));
+}
+
+static bool make_command(const struct setting *s, uint64_t next_ms) {
+    Nodelink__V1__Schedule schedule = s->schedule;
+    Nodelink__V1__ScheduleSet m = NODELINK__V1__SCHEDULE_SET__INIT;
+    Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
+    struct nl_control_op as_owner = {.who = s->owner};
+    struct nl_signed_plan signed_plan;
+    memcpy(as_owner.role, s->owner_role, sizeof as_owner.role);
+    // With a trace, each of its runs would be a part of this call.
+    nl_run_sign(&as_owner, &s->plan, nl_message_text(NULL), &signed_plan);
+    schedule.plan = &signed_plan.plan;
+    m.schedule = &schedule;
+    m.next_ms = next_ms;
+    m.pause = s->request->pause;
+    command.body_case = NODELINK__V1__COMMAND__BODY_SCHEDULE_SET;
+    command.schedule_set = &m;
+    return nl_prepared_set(s->ret, s->state, &command);
+}
+
+static bool agents_ok(const struct setting *s) {
+    const Spec *check = s->plan.check;
+    const struct nl_agent *agent = check != NULL ? nl_state_agent(s->state, check->agent_id) : NULL;
+    char error[512], **agents;
+    size_t n;
+    if (check != NULL && (agent == NULL || agent->connection == NL_AGENT_DELETED)) {
+        return nl_problem_set(s->problem, NL_RPC_NOT_FOUND, "check", NL_RUN_NO_CHECK,
+                              check->agent_id);
+    }
+    // A request that names no owner is accepted even if the caller's role reaches no agent yet.
+    const Nodelink__V1__Schedule *schedule =
+        s->request->owner != NULL ? s->ret->command->schedule_set->schedule : &s->schedule;
+    int rv = nl_schedule_agents(s->state, schedule, &agents, &n, error, sizeof error);
+    free((void *)agents);
+    s->ret->no_agents = n == 0;
+    return rv == NL_OK ||
+           invalid(s->problem, "selection", rv == NL_EINVAL ? error : nl_strerror(rv));
+}
+
+static bool notify_ok(const struct setting *s) {
+    char why[NL_NOTIFY_WHY];
+    return nl_notify_settings_ok(s->state, s->plan.notify, why) ||
+           invalid(s->problem, "notify", why);
+}
+
+static bool prepare_definition(struct setting *s) {
+    Record fresh = NODELINK__V1__SCHEDULE_RECORD__INIT;
+    uint64_t times[NL_SCHEDULE_TIMES];
+    fresh.schedule = &s->schedule;
+    return complete(s) && schedule_ok(&s->schedule, s->problem) && may_set(s) && notify_ok(s) &&
+           nl_schedule_list_times(&fresh, s->now_ms, 0, times, s->problem) &&
+           make_command(s, times[0]) && agents_ok(s);
+}
+
+bool nl_prepare_schedule(const struct nl_state *state, const struct nl_who *who, uint64_t now_ms,
+                         const Nodelink__V1__SetScheduleRequest *request, struct nl_prepared *ret) {
+    const Nodelink__V1__Schedule *schedule = request->schedule;
+    if (schedule == NULL || schedule->plan == NULL || schedule->plan->spec == NULL) {
+        return invalid(&ret->problem, NULL,
+                       schedule == NULL ? "schedule is missing" : "plan.spec is missing");
+    }
+    if ((unsigned)request->pause > PAUSE(RESUME)) {
+        return invalid(&ret->problem, NULL, "pause: unknown value");
+    }
+    struct setting s = {.state = state,
+                        .caller = who,
+                        .now_ms = now_ms,
+                        .request = request,
+                        .old = nl_state_schedule(state, schedule->name),
+                        .ret = ret,
+                        .problem = &ret->problem};
+    bool ok = choose_owner(&s) && (is_same(&s) ? prepare_pause(&s) : prepare_definition(&s));
+    if (s.of_job != NULL) {
+        protobuf_c_message_free_unpacked(&s.of_job->base, NULL);
+    }
+    return ok;
+}
+
+bool nl_schedule_accepted(const char *name, struct nl_outcome outcome, struct nl_problem *problem) {
+    if (outcome.code == NL_OUTCOME_OK || outcome.code == NL_OUTCOME_NOTHING) {
+        return true;
+    }
+    if (outcome.code == NL_OUTCOME_NO_TASK) {
+        return nl_problem_set(problem, NL_RPC_NOT_FOUND, "name", "no schedule is called %s", name);
+    }
+    if (outcome.code == NL_OUTCOME_LIMIT) {
+        return nl_problem_set(problem, NL_RPC_RESOURCE_EXHAUSTED, NULL,
+                              "failed: schedule %s is refused (%s): there are at most %u", name,
+                              nl_outcome_name(outcome.code), NL_STATE_SCHEDULES_MAX);
+    }
+    return nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, NULL,
+                          "failed: schedule %s is refused (%s)", name,
+                          nl_outcome_name(outcome.code));
+}

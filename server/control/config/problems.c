@@ -1,0 +1,387 @@
+// ListChangeProblems: tries a sequence of changes on a draft of the state, a few milliseconds in
+// each turn of the loop. Then it looks for what the changes would break: jobs, targets and
+// schedules that work now, and would not afterwards.
+#include <jansson.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "cluster/state/draft.h"
+#include "cluster/state/notify.h"
+#include "common/base/clock.h"
+#include "common/base/err.h"
+#include "common/json/definition.h"
+#include "common/proto/messages.h"
+#include "server/auth/auth.h"
+#include "server/control/config/prepare.h"
+#include "server/jobs/saved_job.h"
+#include "server/jobs/selection.h"
+#include "server/notify/job.h"
+
+enum { TURN_MS = 5, PROBLEMS_MAX = 100, KEY_SIZE = NL_STATE_USER_NAME_MAX + 3 };
+#define NO_CHANGE UINT32_MAX
+
+typedef Nodelink__V1__ConfigChange Change;
+typedef Nodelink__V1__ScheduleRecord Record;
+
+enum phase { COPYING, CHANGES, JOBS, TARGETS, SCHEDULES, DONE };
+
+struct trial {
+    struct nl_draft *draft;
+    uint64_t deadline_ms;  // monotonic; other scans wait until this one ends
+    enum phase phase;
+    uint32_t change;  // the one that is tried
+    // The records that were looked at last. The draft no longer changes then.
+    const Nodelink__V1__JobSet *job;
+    const Nodelink__V1__NotifyTargetRecord *target;
+    const Record *schedule;
+    json_t *changed;  // "KIND:NAME" of groups, jobs and users -> index of the change
+    bool affects_others, denied;
+    size_t n, n_errors;
+    Nodelink__V1__ChangeProblem problems[2 * PROBLEMS_MAX], *pointers[2 * PROBLEMS_MAX];
+    // For one turn.
+    struct nl_control_op *op;
+    const struct nl_state *live, *state;
+};
+
+static void drop(void *kept) {
+    struct trial *t = kept;
+    for (size_t i = 0; i < t->n; i++) {
+        free(t->problems[i].text);
+    }
+    json_decref(t->changed);
+    nl_draft_free(t->draft);
+    free(t);
+}
+
+// A problem with the code NL_RPC_OK is a warning. NL_ENOMEM.
+static int report(struct trial *t, uint32_t change, const struct nl_problem *problem) {
+    bool error = problem->code != NL_RPC_OK;
+    if ((error ? t->n_errors : t->n - t->n_errors) == PROBLEMS_MAX) {
+        return NL_OK;
+    }
+    Nodelink__V1__ChangeProblem *added = &t->problems[t->n];
+    nodelink__v1__change_problem__init(added);
+    added->text = strdup(problem->text);
+    if (added->text == NULL) {
+        return NL_ENOMEM;
+    }
+    added->change = change;
+    added->code = (uint32_t)problem->code;
+    added->field = nl_message_text(problem->field);
+    t->pointers[t->n++] = added;
+    t->n_errors += error;
+    if (problem->verb != NULL && !t->denied) {
+        t->denied = true;
+        nl_problem_note(t->op, problem);
+    }
+    return NL_OK;
+}
+
+static void remember(struct trial *t, enum nl_kind kind, const char *name) {
+    char key[KEY_SIZE];
+    snprintf(key, sizeof key, "%c:%s", 'a' + (int)kind, name);
+    json_object_set_new(t->changed, key, json_integer(t->change));
+}
+
+static uint32_t change_of(const struct trial *t, enum nl_kind kind, const char *name) {
+    char key[KEY_SIZE];
+    snprintf(key, sizeof key, "%c:%s", 'a' + (int)kind, name);
+    const json_t *index = json_object_get(t->changed, key);
+    return index != NULL ? (uint32_t)json_integer_value(index) : NO_CHANGE;
+}
+
+// ---- one change --------------------------------------------------------------
+
+static bool prepare_removal(const struct trial *t,
+                            const Nodelink__V1__ChangeScheduleRequest *request,
+                            struct nl_prepared *ret) {
+    Nodelink__V1__ScheduleChange m = NODELINK__V1__SCHEDULE_CHANGE__INIT;
+    Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
+    m.name = request->name;
+    m.verb = NODELINK__V1__SCHEDULE_CHANGE__VERB__REMOVE;
+    command.body_case = NODELINK__V1__COMMAND__BODY_SCHEDULE_CHANGE;
+    command.schedule_change = &m;
+    return nl_schedule_to_change(t->state, &t->op->who, m.name, &ret->problem) != NULL &&
+           nl_prepared_set(ret, NULL, &command);
+}
+
+static bool prepare(const struct trial *t, const Change *c, struct nl_prepared *ret) {
+    const struct nl_who *who = &t->op->who;
+    char why[NL_ACCESS_WHY];
+    int requests = (c->group != NULL) + (c->job != NULL) + (c->access != NULL) +
+                   (c->schedule != NULL) + (c->remove_schedule != NULL) + (c->target != NULL) +
+                   (c->remove_target != NULL);
+    if (requests != 1) {
+        return nl_problem_set(&ret->problem, NL_RPC_INVALID_ARGUMENT, NULL,
+                              "a change must contain exactly one request that this node knows");
+    }
+    if (c->schedule != NULL) {
+        uint64_t now_ms = nl_cluster_wall_ms(t->op->control->server->cluster);
+        return nl_prepare_schedule(t->state, who, now_ms, c->schedule, ret);
+    }
+    if (c->remove_schedule != NULL) {
+        return prepare_removal(t, c->remove_schedule, ret);
+    }
+    if (!nl_access_allows(t->state, who, &(struct nl_wish){.verb = "admin"}, NULL, why)) {
+        nl_problem_set(&ret->problem, NL_RPC_PERMISSION_DENIED, NULL, "%s", why);
+        ret->problem.verb = "admin";
+        return false;
+    }
+    return c->group != NULL    ? nl_prepare_group(who, c->group, ret)
+           : c->job != NULL    ? nl_prepare_job(t->state, who, c->job, ret)
+           : c->access != NULL ? nl_prepare_access(c->access, ret)
+           : c->target != NULL ? nl_prepare_target(t->op->control->server, t->state, c->target, ret)
+                               : nl_prepare_target_removal(c->remove_target->name, ret);
+}
+
+static bool accepted(struct trial *t, const Change *c, struct nl_outcome outcome,
+                     struct nl_problem *problem) {
+    if (c->schedule != NULL || c->remove_schedule != NULL) {
+        return nl_schedule_accepted(
+            c->schedule != NULL ? c->schedule->schedule->name : c->remove_schedule->name, outcome,
+            problem);
+    }
+    if (c->target != NULL || c->remove_target != NULL) {
+        return nl_target_accepted(
+            t->state, c->target != NULL ? c->target->target->name : c->remove_target->name, outcome,
+            problem);
+    }
+    t->affects_others = true;
+    if (c->access != NULL) {
+        const Nodelink__V1__User *user = c->access->set_user;
+        remember(t, NL_KIND_USER, user != NULL ? user->name : c->access->remove_user);
+        return nl_access_accepted(c->access, outcome, problem);
+    }
+    enum nl_kind kind = c->group != NULL ? NL_KIND_GROUP : NL_KIND_JOB;
+    const char *name = c->group != NULL ? c->group->group->name : c->job->job->name;
+    remember(t, kind, name);
+    return nl_named_accepted(NL_KIND_INFO[kind].name, name, outcome, problem);
+}
+
+// Valid, but probably not what was meant.
+static bool has_warning(const struct trial *t, const Change *c, struct nl_prepared *prepared) {
+    const Nodelink__V1__Role *role = c->access != NULL ? c->access->set_role : NULL;
+    const Nodelink__V1__RunPlan *plan = c->schedule != NULL ? c->schedule->schedule->plan : NULL;
+    struct nl_problem *warning = &prepared->problem;
+    for (size_t i = 0; role != NULL && i < role->n_jobs; i++) {
+        if (nl_state_job(t->state, role->jobs[i]) == NULL) {
+            return !nl_problem_set(warning, NL_RPC_OK, "jobs", "there is no job %s", role->jobs[i]);
+        }
+    }
+    if (plan != NULL && plan->reboot && plan->n_batches == 0 && plan->parallel == 0) {
+        return !nl_problem_set(warning, NL_RPC_OK, "reboot",
+                               "all hosts reboot at the same time; set batches and stop_after");
+    }
+    return prepared->no_agents &&
+           !nl_problem_set(warning, NL_RPC_OK, "selection",
+                           "the selector matches no agent that the owner may use; the schedule "
+                           "fails until it does");
+}
+
+static int try_change(struct trial *t, const Change *c) {
+    struct nl_prepared prepared = {0};
+    struct nl_outcome outcome = {.code = NL_OUTCOME_NOTHING};
+    int rv = NL_OK;
+    bool ok = prepare(t, c, &prepared);
+    if (ok && prepared.command != NULL) {
+        rv = nl_draft_apply(t->draft, t->live, prepared.command, &outcome);
+        ok = rv == NL_OK ? accepted(t, c, outcome, &prepared.problem)
+                         : nl_problem_set(&prepared.problem, NL_RPC_INVALID_ARGUMENT, NULL,
+                                          "too large or not valid");
+    }
+    if (ok && c->access != NULL && !nl_is_admin(t->state, &t->op->who, NULL)) {
+        ok = nl_problem_set(&prepared.problem, NL_RPC_FAILED_PRECONDITION, NULL,
+                            "this change would take the admin permission from you (user %s); keep "
+                            "it in the files, or let another administrator apply them",
+                            t->op->who.user);
+        t->phase = DONE;
+    }
+    if (rv != NL_ENOMEM) {
+        rv = !ok || has_warning(t, c, &prepared) ? report(t, t->change, &prepared.problem) : NL_OK;
+    }
+    nl_prepared_close(&prepared);
+    return rv;
+}
+
+// ---- what the changes break --------------------------------------------------
+
+struct lookup {
+    const struct trial *trial;
+    uint32_t removal;  // of a group that the selector names
+};
+
+static const char *find_group(void *user, const char *name) {
+    struct lookup *lookup = user;
+    const Nodelink__V1__GroupSet *group = nl_state_group(lookup->trial->state, name);
+    if (group == NULL) {
+        lookup->removal = change_of(lookup->trial, NL_KIND_GROUP, name);
+    }
+    return group != NULL ? group->selection : NULL;
+}
+
+static int check_groups(struct trial *t, const char *kind, const char *name, const char *text) {
+    struct lookup lookup = {t, NO_CHANGE};
+    struct nl_selector_error ignored;
+    struct nl_problem problem;
+    if (strchr(text, '@') == NULL) {
+        return NL_OK;
+    }
+    struct nl_selector *selector = nl_selector_new();
+    if (selector == NULL) {
+        return NL_ENOMEM;
+    }
+    nl_selector_kept_groups(selector, find_group, &lookup);
+    int rv = nl_selector_add(selector, text, &ignored);
+    nl_selector_free(selector);
+    if (rv != NL_EINVAL || lookup.removal == NO_CHANGE) {
+        return rv == NL_ENOMEM ? rv : NL_OK;
+    }
+    nl_problem_set(&problem, NL_RPC_FAILED_PRECONDITION, NULL,
+                   "%s %s still uses it; change or remove that %s too", kind, name, kind);
+    return report(t, lookup.removal, &problem);
+}
+
+static int check_target(struct trial *t, const Nodelink__V1__NotifyTarget *target) {
+    uint32_t job = change_of(t, NL_KIND_JOB, target->job);
+    struct nl_problem problem;
+    char why[NL_NOTIFY_JOB_WHY];
+    int rv = check_groups(t, "target", target->name, target->selection);
+    if (rv != NL_OK || job == NO_CHANGE || nl_notify_job_check(t->live, target, why) != NL_OK ||
+        nl_notify_job_check(t->state, target, why) != NL_EINVAL) {
+        return rv;
+    }
+    nl_problem_set(&problem, NL_RPC_FAILED_PRECONDITION, NULL,
+                   "target %s would fail: %s; change or remove that target too", target->name, why);
+    return report(t, job, &problem);
+}
+
+static bool job_fits(const struct nl_state *state, const Nodelink__V1__TaskSpec *spec,
+                     char why[NL_SAVED_JOB_WHY]) {
+    const Nodelink__V1__JobSet *job = nl_state_job(state, spec->job);
+    Nodelink__V1__TaskSpec asked = nl_saved_job_asked(spec), *filled = NULL;
+    snprintf(why, NL_SAVED_JOB_WHY, "it runs this job");
+    int rv = job != NULL ? nl_saved_job_fill(job, &asked, &filled, why) : NL_EINVAL;
+    if (filled != NULL) {
+        protobuf_c_message_free_unpacked(&filled->base, NULL);
+    }
+    return rv != NL_EINVAL;
+}
+
+static int check_schedule(struct trial *t, const Record *record) {
+    const Nodelink__V1__TaskSpec *spec = record->schedule->plan->spec;
+    uint32_t job = change_of(t, NL_KIND_JOB, spec->job);
+    struct nl_problem problem;
+    char why[NL_SAVED_JOB_WHY], owner_why[NL_RIGHTS_WHY];
+    if (record->next_ms == 0) {
+        return NL_OK;  // it never runs again
+    }
+    int rv = check_groups(t, "schedule", record->name, record->schedule->selection);
+    if (rv == NL_OK && job != NO_CHANGE && job_fits(t->live, spec, why) &&
+        !job_fits(t->state, spec, why)) {
+        nl_problem_set(&problem, NL_RPC_FAILED_PRECONDITION, NULL,
+                       "schedule %s would fail: %s; change or remove that schedule too",
+                       record->name, why);
+        rv = report(t, job, &problem);
+    }
+    // Only a warning: a schedule must not prevent taking someone's access away.
+    if (rv == NL_OK && nl_owner_may_start(t->live, spec, NULL, NULL) &&
+        !nl_owner_may_start(t->state, spec, NULL, owner_why)) {
+        nl_problem_set(&problem, NL_RPC_OK, NULL,
+                       "schedule %s will stop: %s; give the schedule another owner", record->name,
+                       owner_why);
+        rv = report(t, change_of(t, NL_KIND_USER, spec->submitted_by), &problem);
+    }
+    return rv;
+}
+
+// ---- steps -------------------------------------------------------------------
+
+static int step(struct trial *t) {
+    const Nodelink__V1__ListChangeProblemsRequest *request = (const void *)t->op->request;
+    int rv = NL_OK;
+    if (t->phase == COPYING) {
+        rv = nl_draft_copy(t->draft, t->live);
+        t->phase = rv == 0 ? CHANGES : COPYING;
+    } else if (t->phase == CHANGES && t->change < request->n_changes) {
+        rv = try_change(t, request->changes[t->change]);
+        t->change++;
+        t->phase = t->n_errors == PROBLEMS_MAX ? DONE : t->phase;
+    } else if (t->phase == CHANGES) {
+        // Only administrators have made such changes, and they may see every job and schedule.
+        t->phase = t->affects_others && t->n_errors == 0 ? JOBS : DONE;
+    } else if (t->phase == JOBS) {
+        t->job = nl_state_job_next(t->state, t->job != NULL ? t->job->name : NULL);
+        t->phase = t->job != NULL ? JOBS : TARGETS;
+        rv = t->job != NULL ? check_groups(t, "job", t->job->name, t->job->selection) : NL_OK;
+    } else if (t->phase == TARGETS) {
+        t->target = nl_state_target_next(t->state, t->target != NULL ? t->target->name : NULL);
+        t->phase = t->target != NULL ? TARGETS : SCHEDULES;
+        rv = t->target != NULL ? check_target(t, t->target->target) : NL_OK;
+    } else {
+        t->schedule = nl_state_schedule_next(t->state, t->schedule);
+        t->phase = t->schedule != NULL ? SCHEDULES : DONE;
+        rv = t->schedule != NULL ? check_schedule(t, t->schedule) : NL_OK;
+    }
+    return rv < 0 ? rv : NL_OK;
+}
+
+static struct trial *begin(struct nl_control_op *op, const struct nl_state *live) {
+    struct trial *t = calloc(1, sizeof *t);
+    if (t == NULL) {
+        return NULL;
+    }
+    t->op = op;
+    t->deadline_ms = nl_clock_mono_ms() + nl_control_timeout_ms(op->call);
+    t->draft = nl_draft_new(live);
+    t->changed = json_object();
+    op->kept = t;
+    op->drop = drop;
+    nl_auth_caller(op->control->server, op->call, &op->who);
+    return t->draft != NULL && t->changed != NULL ? t : NULL;
+}
+
+static void take_turn(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+    const struct nl_state *live = nl_cluster_state(op->control->server->cluster);
+    struct trial *t = op->kept != NULL ? op->kept : begin(op, live);
+    uint64_t end_ms = nl_clock_mono_ms() + TURN_MS;
+    int rv = t != NULL ? NL_OK : NL_ENOMEM;
+    if (t != NULL) {
+        t->live = live;
+        t->state = nl_draft_state(t->draft, live);
+        do {
+            rv = step(t);
+        } while (rv == NL_OK && t->phase != DONE && nl_clock_mono_ms() < end_ms);
+    }
+    if (rv != NL_OK) {
+        nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
+    } else if (t->phase == DONE) {
+        Nodelink__V1__ListChangeProblemsReply reply =
+            NODELINK__V1__LIST_CHANGE_PROBLEMS_REPLY__INIT;
+        reply.header = header;
+        reply.problems = t->pointers;
+        reply.n_problems = t->n;
+        nl_rpc_call_reply(op->call, &reply.base);
+    } else if (nl_clock_mono_ms() >= t->deadline_ms) {
+        nl_control_fail(op->call, NL_RPC_DEADLINE_EXCEEDED,
+                        "failed: the changes could not be checked in time; allow up to a minute "
+                        "with --timeout, or apply fewer files at once");
+    } else {
+        op->again = true;
+    }
+}
+
+void nl_control_list_problems(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+    const Nodelink__V1__ListChangeProblemsRequest *request = (const void *)message;
+    struct nl_control_op *op = nl_control_op_new(user, call, message);
+    if (op == NULL) {
+        return;
+    }
+    op->what = "the changes";
+    op->read_done = take_turn;
+    op->is_scan = true;
+    // The draft follows this version's rules, so every node must.
+    if (nl_control_all_know(op, NL_STATE_RULES_SAFE, "configuration files")) {
+        nl_control_read(op, request->read);
+    }
+}

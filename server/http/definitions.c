@@ -1,0 +1,165 @@
+#include "server/http/definitions.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/err.h"
+#include "common/json/message.h"
+#include "common/json/view.h"
+#include "common/proto/messages.h"
+#include "server/http/call.h"
+#include "server/http/spec.h"
+
+static enum nl_kind kind_of(const struct nl_http_request *request) {
+    return (enum nl_kind)(nl_http_request_flags(request) >> NL_HTTP_KIND_SHIFT);
+}
+
+// The member with this name; NULL: the message has none.
+static void *member(const ProtobufCMessage *message, const char *name) {
+    const ProtobufCFieldDescriptor *field =
+        protobuf_c_message_descriptor_get_field_by_name(message->descriptor, name);
+    return field != NULL ? (char *)(uintptr_t)message + field->offset : NULL;
+}
+
+static const Nodelink__V1__ReplyHeader *header_of(const ProtobufCMessage *reply) {
+    return *(Nodelink__V1__ReplyHeader **)member(reply, "header");
+}
+
+static void not_found(struct nl_http_request *request) {
+    nl_http_fail(request, 404, "NOT_FOUND", "", "no %s is called %s",
+                 NL_KIND_INFO[kind_of(request)].name, nl_http_request_param(request, 0));
+}
+
+// ---- list, show --------------------------------------------------------------
+
+static json_t *record_json(enum nl_kind kind, const ProtobufCMessage *record) {
+    return kind == NL_KIND_JOB     ? nl_json_job((const void *)record)
+           : kind == NL_KIND_GROUP ? nl_json_group((const void *)record)
+                                   : nl_definition_complete(kind, record, json_object());
+}
+
+static void listed(struct nl_http_request *request, const ProtobufCMessage *reply) {
+    enum nl_kind kind = kind_of(request);
+    size_t n = 0;
+    ProtobufCMessage *const *records = nl_definition_records(kind, reply, &n);
+    json_t *list = json_array();
+    for (size_t i = 0; i < n; i++) {
+        json_array_append_new(list, record_json(kind, records[i]));
+    }
+    nl_http_reply_json(request, 200, header_of(reply),
+                       json_pack("{s:o}", NL_KIND_INFO[kind].list, list));
+}
+
+static void shown(struct nl_http_request *request, const ProtobufCMessage *reply) {
+    enum nl_kind kind = kind_of(request);
+    size_t n = 0;
+    ProtobufCMessage *const *records = nl_definition_records(kind, reply, &n);
+    for (size_t i = 0; i < n; i++) {
+        if (strcmp(nl_definition_name(kind, records[i]), nl_http_request_param(request, 0)) == 0) {
+            nl_http_reply_json(request, 200, header_of(reply), record_json(kind, records[i]));
+            return;
+        }
+    }
+    not_found(request);
+}
+
+static void list(struct nl_http_request *request, struct nl_server *server, const char *name,
+                 nl_http_render render) {
+    static const char *const known[] = {"min-index", "stale", NULL};
+    const struct nl_kind_info *info = &NL_KIND_INFO[kind_of(request)];
+    Nodelink__V1__ReadOptions read;
+    if (!nl_http_query_known(request, known) || !nl_http_query_read(request, &read)) {
+        return;
+    }
+    ProtobufCMessage *m = nl_message_new(info->list_request);
+    if (m == NULL) {
+        nl_http_no_memory(request);
+        return;
+    }
+    char **filter = member(m, "name");
+    if (filter != NULL) {
+        *filter = nl_message_text(name);
+    }
+    *(Nodelink__V1__ReadOptions **)member(m, "read") = &read;
+    nl_http_call(request, server, info->list_method, m, render);
+    free(m);
+}
+
+void nl_http_definitions_list(struct nl_http_request *request, void *user) {
+    list(request, user, NULL, listed);
+}
+
+void nl_http_definitions_show(struct nl_http_request *request, void *user) {
+    list(request, user, nl_http_request_param(request, 0), shown);
+}
+
+// ---- set, remove -------------------------------------------------------------
+
+Nodelink__V1__ConfigChange *nl_http_definition_take(struct nl_http_request *request,
+                                                    enum nl_kind kind) {
+    Nodelink__V1__ConfigChange *change = NULL;
+    char why[512] = "";
+    size_t len = 0;
+    const char *text = nl_http_request_body(request, &len);
+    json_t *body = nl_http_body_parse(text, len, why, sizeof why);
+    json_t *name = json_string(nl_http_request_param(request, 0));
+    const json_t *given = json_object_get(body, "name");
+    int rv = body == NULL ? NL_EINVAL
+             : given != NULL && !json_equal(given, name)
+                 ? nl_json_refuse(why, sizeof why, "name: it differs from the name in the path")
+             : json_object_set(body, "name", name) != 0
+                 ? NL_ENOMEM
+                 : nl_definition_parse(kind, body, &change, why, sizeof why);
+    json_decref(name);
+    json_decref(body);
+    nl_http_taken(request, rv, why);
+    return change;
+}
+
+// Takes the change.
+static void send_change(struct nl_http_request *request, struct nl_server *server,
+                        Nodelink__V1__ConfigChange *change, nl_http_render render) {
+    const char *method = NULL;
+    const ProtobufCMessage *m = nl_change_request(change, &method);
+    nl_http_call(request, server, method, m, render);
+    nl_change_free(change);
+}
+
+static void was_set(struct nl_http_request *request, const ProtobufCMessage *reply) {
+    nl_http_reply_json(request, 200, header_of(reply),
+                       json_pack("{s:s}", "name", nl_http_request_param(request, 0)));
+}
+
+static const char *const NO_QUERY[] = {NULL};
+
+void nl_http_definitions_set(struct nl_http_request *request, void *user) {
+    Nodelink__V1__ConfigChange *change = nl_http_query_known(request, NO_QUERY)
+                                             ? nl_http_definition_take(request, kind_of(request))
+                                             : NULL;
+    if (change != NULL) {
+        send_change(request, user, change, was_set);
+    }
+}
+
+static void was_removed(struct nl_http_request *request, const ProtobufCMessage *reply) {
+    if (!nl_message_has(reply, "existed")) {
+        not_found(request);
+        return;
+    }
+    json_t *object = json_pack("{s:s}", "name", nl_http_request_param(request, 0));
+    nl_json_put(object, "stopped_schedules", reply, "stopped_schedules");
+    nl_http_reply_json(request, 200, header_of(reply), object);
+}
+
+void nl_http_definitions_remove(struct nl_http_request *request, void *user) {
+    if (!nl_http_query_known(request, NO_QUERY)) {
+        return;
+    }
+    Nodelink__V1__ConfigChange *change =
+        nl_definition_removal(kind_of(request), nl_http_request_param(request, 0));
+    if (change != NULL) {
+        send_change(request, user, change, was_removed);
+    } else {
+        nl_http_no_memory(request);
+    }
+}

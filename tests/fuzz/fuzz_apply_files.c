@@ -1,0 +1,65 @@
+// A file for `nodelink apply` is either refused with a line, or its export reads as the same
+// objects.
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/err.h"
+#include "tools/config/diff.h"
+#include "tools/config/files.h"
+#include "tools/config/yaml_write.h"
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+static void require(bool condition) {
+    if (!condition) {
+        abort();
+    }
+}
+
+static void compare(const char *before, const char *after) {
+    char *text = NULL;
+    size_t len = 0;
+    FILE *out = open_memstream(&text, &len);
+    require(out != NULL && nl_diff_print(out, before, after, false) == NL_OK && fclose(out) == 0);
+    free(text);
+}
+
+// Returns the YAML.
+static char *export_and_read(const struct nl_declared *object) {
+    struct nl_files again = {.sandboxed = true};
+    json_t *definition = nl_definition_of_change(object->kind, object->change);
+    json_t *document = json_pack("{s:[O]}", NL_KIND_INFO[object->kind].list, definition);
+    char *text = nl_yaml_write(document);
+    require(text != NULL);
+    int rv = nl_files_parse(&again, "export", strdup(text), strlen(text));
+    // YAML limits a key to 1024 characters, and the cluster limits it to 64.
+    require(rv == NL_OK || strlen(text) > 1024);
+    if (rv == NL_OK) {
+        json_t *read = nl_definition_of_change(object->kind, again.objects[0].change);
+        require(again.n == 1 && json_equal(definition, read));
+        json_decref(read);
+    }
+    json_decref(document);
+    json_decref(definition);
+    nl_files_close(&again);
+    return text;
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
+    struct nl_files files = {.sandboxed = true};
+    char *text = calloc(1, size + 1), *previous = NULL;
+    require(text != NULL);
+    memcpy(text, data, size);
+    int rv = nl_files_parse(&files, "input", text, size);
+    require(rv == NL_OK || (rv == NL_EINVAL && files.error.text[0] != '\0'));
+    require(rv == NL_OK || files.error.line > 0 || strstr(files.error.text, "not a text") != NULL);
+    for (size_t i = 0; i < files.n && i < 8; i++) {
+        char *yaml = export_and_read(&files.objects[i]);
+        compare(previous != NULL ? previous : "", yaml);
+        free(previous);
+        previous = yaml;
+    }
+    free(previous);
+    nl_files_close(&files);
+    return 0;
+}

@@ -1,0 +1,106 @@
+// What nodelink apply needs of the state machine: drafts, and setting a schedule without losing its
+// pause or its hold.
+#include <stdio.h>
+#include <string.h>
+
+#include "cluster/state/draft.h"
+#include "tests/unit/state/fixture.h"
+
+#define PAUSE(name) NODELINK__V1__SCHEDULE_SET__PAUSE__##name
+
+enum { GROUPS = 50 };  // more than are copied in one step
+
+static struct nl_outcome try_group(struct nl_draft *draft, const struct fx *fx, const char *name,
+                                   const char *selection) {
+    Nodelink__V1__GroupSet group = NODELINK__V1__GROUP_SET__INIT;
+    Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
+    struct nl_outcome outcome = {0};
+    group.name = (char *)(uintptr_t)name;
+    group.selection = (char *)(uintptr_t)selection;
+    command.body_case = NODELINK__V1__COMMAND__BODY_GROUP_SET;
+    command.group_set = &group;
+    assert_int_equal(nl_draft_apply(draft, fx->state, &command, &outcome), 0);
+    return outcome;
+}
+
+static void test_a_draft_has_its_own_records_and_the_current_agents(void **state) {
+    struct fx fx;
+    char name[16];
+    uint8_t before[NL_STATE_HASH_LEN], after[NL_STATE_HASH_LEN];
+    (void)state;
+    fx_open(&fx, NULL);
+    fx_user(&fx, "ann", "viewer", 7);
+    for (int i = 0; i < GROUPS; i++) {
+        Nodelink__V1__GroupSet group = NODELINK__V1__GROUP_SET__INIT;
+        snprintf(name, sizeof name, "g%d", i);
+        group.name = group.selection = name;
+        fx_expect(fx_do(&fx, GROUP_SET, &group), NL_OUTCOME_OK);
+    }
+    struct nl_draft *draft = nl_draft_new(fx.state);
+    while (nl_draft_copy(draft, fx.state) == 1) {
+        fx_noop(&fx);
+    }
+    fx_agent(&fx, "late");
+    nl_state_hash(fx.state, before);
+    for (int i = 0; i < GROUPS; i++) {
+        snprintf(name, sizeof name, "g%d", i);
+        fx_expect(try_group(draft, &fx, name, ""), NL_OUTCOME_OK);  // it was there
+    }
+    fx_expect(try_group(draft, &fx, "new", "late"), NL_OUTCOME_OK);
+    const struct nl_state *copy = nl_draft_state(draft, fx.state);
+    assert_string_equal(nl_state_group_next(copy, NULL)->name, "new");
+    assert_int_equal(nl_state_access(copy, NL_ACCESS_USER, "ann")->user_id, 7);
+    assert_non_null(nl_state_agent(copy, "late"));
+    nl_draft_free(draft);
+    nl_state_hash(fx.state, after);
+    assert_memory_equal(before, after, sizeof before);
+    assert_null(nl_state_group(fx.state, "new"));
+    fx_check(fx.state);
+    fx_close(&fx);
+}
+
+// Returns "running", "paused" or "held".
+static const char *set(struct fx *fx, uint64_t every_ms, Nodelink__V1__ScheduleSet__Pause pause) {
+    Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
+    Nodelink__V1__RunPlan plan = NODELINK__V1__RUN_PLAN__INIT;
+    Nodelink__V1__Schedule schedule = NODELINK__V1__SCHEDULE__INIT;
+    Nodelink__V1__ScheduleSet m = NODELINK__V1__SCHEDULE_SET__INIT;
+    spec.cmd = schedule.name = schedule.selection = (char *)"s";
+    plan.spec = &spec;
+    schedule.plan = &plan;
+    schedule.every_ms = m.next_ms = every_ms;
+    m.schedule = &schedule;
+    m.pause = pause;
+    fx_expect(fx_do(fx, SCHEDULE_SET, &m), NL_OUTCOME_OK);
+    const Nodelink__V1__ScheduleRecord *record = nl_state_schedule(fx->state, "s");
+    return !record->paused ? "running" : record->held ? "held" : "paused";
+}
+
+static void test_setting_a_schedule_can_keep_or_change_its_pause(void **state) {
+    struct fx fx;
+    (void)state;
+    fx_open(&fx, NULL);
+    assert_string_equal(set(&fx, 1000, PAUSE(PAUSE)), "paused");
+    assert_string_equal(set(&fx, 2000, PAUSE(KEEP)), "paused");
+    assert_string_equal(set(&fx, 2000, PAUSE(IF_UNCHANGED)), "paused");
+    assert_string_equal(set(&fx, 2000, PAUSE(RESUME)), "running");
+    assert_string_equal(set(&fx, 3000, PAUSE(KEEP)), "running");
+    assert_int_equal(nl_state_hold(fx.state), 0);
+    assert_string_equal(set(&fx, 4000, PAUSE(KEEP)), "held");
+    assert_string_equal(set(&fx, 5000, PAUSE(PAUSE)), "paused");
+    assert_string_equal(set(&fx, 6000, PAUSE(IF_UNCHANGED)), "running");
+    fx_close(&fx);
+
+    fx_open(&fx, NULL);
+    fx.rules = NL_STATE_RULES_RUN_IDS;  // nodes of that version ignore the field
+    assert_string_equal(set(&fx, 1000, PAUSE(PAUSE)), "running");
+    fx_close(&fx);
+}
+
+int main(void) {
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_a_draft_has_its_own_records_and_the_current_agents),
+        cmocka_unit_test(test_setting_a_schedule_can_keep_or_change_its_pause),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,329 @@
+// `nodelink apply`: makes the cluster match configuration files.
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/err.h"
+#include "common/term/escape.h"
+#include "tools/config/diff.h"
+#include "tools/config/plan.h"
+#include "tools/config/yaml_write.h"
+#include "tools/core/commands.h"
+
+// A node accepts requests of up to 4 MiB.
+enum { REQUEST_BYTES_MAX = (4 << 20) - 1024, MESSAGE_SIZE = 2048 };
+
+struct options {
+    struct nl_arg_list paths;
+    bool dry_run, prune;
+};
+
+#define ARG(f) offsetof(struct options, f)
+static const struct nl_arg ARGS[] = {
+    {"file", 'f', NL_ARG_LIST, ARG(paths), "FILE", NULL,
+     "A YAML file, a directory of them, or '-' for standard input"},
+    {"dry-run", 0, NL_ARG_BOOL, ARG(dry_run), NULL, NULL,
+     "Check the files, print the differences and change nothing"},
+    {"prune", 0, NL_ARG_BOOL, ARG(prune), NULL, NULL,
+     "Also remove objects that are not in the files, of each kind that the files have a list of"},
+    {0},
+};
+
+#define NOTHING_CHANGED "nothing was changed; correct this and apply again"
+
+enum action { CREATE, UPDATE, REMOVE, ACTIONS };
+static const char *const ACTION_NAMES[] = {"create", "update", "remove"};
+
+static enum action action_of(const struct nl_step *step) {
+    return step->before == NULL ? CREATE : step->after != NULL ? UPDATE : REMOVE;
+}
+
+static int no_memory(const struct nl_cli *cli) {
+    nl_cli_fail(cli, &(struct nl_failure){.code = "INTERNAL", .outcome = "failed"},
+                "out of memory");
+    return NL_EXIT_FAILED;
+}
+
+// ---- reading and checking ----------------------------------------------------
+
+static int read_files(const struct nl_cli *cli, const struct options *o, struct nl_files *files) {
+    static const struct nl_failure INVALID = {"INVALID_ARGUMENT", "failed", NOTHING_CHANGED, NULL};
+    int rv = NL_OK;
+    bool has_list = false;
+    for (size_t i = 0; rv == NL_OK && i < o->paths.count; i++) {
+        rv = nl_files_read(files, o->paths.items[i]);
+    }
+    for (int kind = 0; kind < NL_KINDS; kind++) {
+        has_list = has_list || files->names[kind] != NULL;
+    }
+    if (rv == NL_EINVAL && files->error.line > 0) {
+        nl_cli_fail(cli, &INVALID, "%s:%zu: %s", files->file, files->error.line, files->error.text);
+    } else if (rv == NL_EINVAL) {
+        nl_cli_fail(cli, &INVALID, "%s: %s", files->file, files->error.text);
+    } else if (rv != NL_OK) {
+        return no_memory(cli);
+    } else if (!has_list) {
+        nl_cli_fail(cli, &INVALID, "%s: the input is empty; nodelink export shows the format",
+                    o->paths.items[0]);
+    }
+    return rv == NL_OK && has_list ? NL_EXIT_OK : NL_EXIT_USAGE;
+}
+
+// "FILE:LINE: job backup: TEXT".
+static void describe_problem(const struct nl_plan *plan, const Nodelink__V1__ChangeProblem *problem,
+                             char out[MESSAGE_SIZE]) {
+    static const char FAILED[] = "failed: ";
+    const struct nl_step *step = problem->change < plan->n ? &plan->steps[problem->change] : NULL;
+    const char *text = problem->text;
+    text += strncmp(text, FAILED, strlen(FAILED)) == 0 ? strlen(FAILED) : 0;
+    if (step == NULL) {
+        snprintf(out, MESSAGE_SIZE, "%s", text);
+    } else if (step->declared == NULL) {
+        snprintf(out, MESSAGE_SIZE, "%s %s is not in the files, and --prune removes it: %s",
+                 NL_KIND_INFO[step->kind].name, step->name, text);
+    } else {
+        snprintf(out, MESSAGE_SIZE, "%s:%zu: %s %s: %s", step->declared->file,
+                 nl_declared_line(step->declared, problem->field), NL_KIND_INFO[step->kind].name,
+                 step->name, text);
+    }
+}
+
+// Prints the errors, and adds the warnings to the plan.
+static int report_problems(const struct nl_cli *cli, const struct nl_plan *plan,
+                           const Nodelink__V1__ListChangeProblemsReply *reply) {
+    size_t errors = 0;
+    int rc = NL_EXIT_OK;
+    for (size_t i = 0; i < reply->n_problems; i++) {
+        errors += reply->problems[i]->code != NL_RPC_OK;
+    }
+    for (size_t i = 0; i < reply->n_problems; i++) {
+        enum nl_rpc_code code = (enum nl_rpc_code)reply->problems[i]->code;
+        char text[MESSAGE_SIZE];
+        describe_problem(plan, reply->problems[i], text);
+        if (code == NL_RPC_OK) {
+            json_array_append_new(plan->warnings, nl_output_string(text));
+            continue;
+        }
+        const struct nl_failure failure = {.code = nl_rpc_code_name(code),
+                                           .outcome = "failed",
+                                           .next = --errors == 0 ? NOTHING_CHANGED : NULL};
+        nl_cli_fail(cli, &failure, "%s", text);
+        rc = code == NL_RPC_PERMISSION_DENIED || rc == NL_EXIT_FAILED ? NL_EXIT_FAILED
+                                                                      : NL_EXIT_USAGE;
+    }
+    return rc;
+}
+
+static int check(const struct nl_plan *plan, struct nl_current *current) {
+    Nodelink__V1__ListChangeProblemsRequest request =
+        NODELINK__V1__LIST_CHANGE_PROBLEMS_REQUEST__INIT;
+    const struct nl_client_call call = {
+        .method = "ListChangeProblems", .request = &request.base, .repeat = NL_CLIENT_READ};
+    ProtobufCMessage *reply = NULL;
+    int rc;
+    request.changes = calloc(plan->n + 1, sizeof(Nodelink__V1__ConfigChange *));
+    if (request.changes == NULL) {
+        return no_memory(current->cli);
+    }
+    for (; request.n_changes < plan->n; request.n_changes++) {
+        request.changes[request.n_changes] = plan->steps[request.n_changes].change;
+    }
+    if (protobuf_c_message_get_packed_size(&request.base) > REQUEST_BYTES_MAX) {
+        rc = nl_cli_usage(current->cli,
+                          "the changes are larger than 4 MiB; nothing was changed. Apply some of "
+                          "the files first, without --prune");
+    } else if (nl_current_call(current, call, &reply)) {
+        rc = report_problems(current->cli, plan, (const void *)reply);
+    } else {
+        if (current->error.code == NL_RPC_UNIMPLEMENTED) {
+            snprintf(current->error.text, sizeof current->error.text,
+                     "the node at %s is too old for nodelink apply; nothing was changed",
+                     current->error.address);
+            snprintf(current->error.next, sizeof current->error.next, "upgrade all nodes");
+        }
+        rc = nl_current_fail(current, "check the changes");
+    }
+    nl_rpc_message_free(reply);
+    free((void *)request.changes);
+    return rc;
+}
+
+// ---- output ------------------------------------------------------------------
+
+static void print_step(const char *prefix, const struct nl_step *step, bool done, bool with_place) {
+    printf("%s%s%s %s ", prefix, ACTION_NAMES[action_of(step)], done ? "d" : "",
+           NL_KIND_INFO[step->kind].name);
+    nl_print_escaped(stdout, step->name, 0);
+    if (with_place && step->declared != NULL) {
+        fputs(" (", stdout);
+        nl_print_escaped(stdout, step->declared->file, 0);
+        printf(":%zu)", nl_declared_line(step->declared, ""));
+    }
+    putchar('\n');
+    fflush(stdout);
+}
+
+static int print_diff(const struct nl_cli *cli, const struct nl_step *step) {
+    char *before = nl_yaml_write(step->before), *after = nl_yaml_write(step->after);
+    print_step("", step, false, true);
+    int rv = before != NULL && after != NULL ? nl_diff_print(stdout, before, after, cli->color)
+                                             : NL_ENOMEM;
+    free(before);
+    free(after);
+    return rv == NL_OK ? NL_EXIT_OK : no_memory(cli);
+}
+
+static void print_warnings(const struct nl_plan *plan) {
+    for (size_t i = 0; i < json_array_size(plan->warnings); i++) {
+        fputs("nodelink: warning: ", stderr);
+        nl_print_escaped(stderr, json_string_value(json_array_get(plan->warnings, i)), 2);
+        fputc('\n', stderr);
+    }
+}
+
+static void print_summary(const struct nl_plan *plan, bool dry_run) {
+    size_t counts[ACTIONS] = {0}, left = 0, unknown = 0;
+    for (size_t i = 0; i < plan->n; i++) {
+        const struct nl_step *step = &plan->steps[i];
+        if (dry_run || step->result == NL_STEP_APPLIED) {
+            counts[action_of(step)]++;
+            continue;
+        }
+        print_step(step->result == NL_STEP_UNKNOWN ? "outcome unknown: " : "not applied: ", step,
+                   false, false);
+        unknown += step->result == NL_STEP_UNKNOWN;
+        left += step->result != NL_STEP_UNKNOWN;
+    }
+    printf(dry_run ? "Dry run: %zu to create, %zu to update, %zu to remove, %zu unchanged"
+                   : "%zu created, %zu updated, %zu removed, %zu unchanged",
+           counts[CREATE], counts[UPDATE], counts[REMOVE], plan->unchanged);
+    if (unknown > 0) {
+        printf(", %zu unknown", unknown);
+    }
+    if (left > 0) {
+        printf(", %zu not applied", left);
+    }
+    puts(".");
+}
+
+static json_t *plan_json(const struct nl_plan *plan, bool dry_run) {
+    static const char *const RESULTS[] = {[NL_STEP_NOT_APPLIED] = "not_applied",
+                                          [NL_STEP_APPLIED] = "applied",
+                                          [NL_STEP_FAILED] = "failed",
+                                          [NL_STEP_UNKNOWN] = "unknown"};
+    json_t *changes = json_array();
+    for (size_t i = 0; i < plan->n; i++) {
+        const struct nl_step *step = &plan->steps[i];
+        const struct nl_declared *declared = step->declared;
+        json_array_append_new(
+            changes,
+            json_pack("{s:s, s:s, s:s, s:s, s:o, s:I, s:O?, s:O?}", "kind",
+                      NL_KIND_INFO[step->kind].name, "name", step->name, "action",
+                      ACTION_NAMES[action_of(step)], "result", RESULTS[step->result], "file",
+                      nl_output_string(declared != NULL ? declared->file : ""), "line",
+                      (json_int_t)(declared != NULL ? nl_declared_line(declared, "") : 0), "before",
+                      step->before, "after", step->after));
+    }
+    return json_pack("{s:b, s:o, s:I, s:O}", "dry_run", (int)dry_run, "changes", changes,
+                     "unchanged", (json_int_t)plan->unchanged, "warnings", plan->warnings);
+}
+
+// ---- applying ----------------------------------------------------------------
+
+static bool apply_step(struct nl_step *step, struct nl_current *current) {
+    struct nl_client_call call = {.repeat = NL_CLIENT_IDEMPOTENT};
+    call.request = nl_change_request(step->change, &call.method);
+    // A repeated removal finds nothing if the first try has succeeded.
+    bool ok = nl_current_call(current, call, NULL) ||
+              (step->change->remove_schedule != NULL && current->error.code == NL_RPC_NOT_FOUND);
+    step->result = ok                                            ? NL_STEP_APPLIED
+                   : current->error.outcome == NL_CLIENT_UNKNOWN ? NL_STEP_UNKNOWN
+                                                                 : NL_STEP_FAILED;
+    return ok;
+}
+
+// Stops at the first failure, because later changes may depend on that one.
+static int apply(const struct nl_cli *cli, const struct nl_plan *plan, struct nl_current *current) {
+    for (size_t i = 0; i < plan->n; i++) {
+        struct nl_step *step = &plan->steps[i];
+        if (!apply_step(step, current)) {
+            char what[512];
+            snprintf(what, sizeof what, "%s %s %s", ACTION_NAMES[action_of(step)],
+                     NL_KIND_INFO[step->kind].name, step->name);
+            snprintf(current->error.next, sizeof current->error.next,
+                     "%zu of %zu changes were applied before this one; run the same command again "
+                     "to apply the rest",
+                     i, plan->n);
+            nl_current_fail(current, what);
+            return NL_EXIT_FAILED;
+        }
+        if (nl_output_is_text(cli)) {
+            print_step("", step, true, false);
+        }
+    }
+    return NL_EXIT_OK;
+}
+
+static int carry_out(const struct nl_cli *cli, const struct nl_plan *plan,
+                     struct nl_current *current, bool dry_run) {
+    int rc = plan->n > 0 ? check(plan, current) : NL_EXIT_OK;
+    if (rc != NL_EXIT_OK) {
+        return rc;
+    }
+    if (nl_output_is_text(cli)) {
+        print_warnings(plan);
+    }
+    for (size_t i = 0; dry_run && nl_output_is_text(cli) && rc == NL_EXIT_OK && i < plan->n; i++) {
+        rc = print_diff(cli, &plan->steps[i]);
+    }
+    rc = dry_run ? rc : apply(cli, plan, current);
+    if (nl_output_is_text(cli)) {
+        print_summary(plan, dry_run);
+    } else {
+        nl_output_print(plan_json(plan, dry_run));
+    }
+    return rc;
+}
+
+static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+    const struct options *o = options;
+    struct nl_files files = {0};
+    struct nl_current current = {0};
+    struct nl_plan plan = {0};
+    (void)operands;
+    if (o->paths.count == 0) {
+        return nl_cli_usage(cli, "name the files with -f, as in: nodelink apply -f config/");
+    }
+    int rc = read_files(cli, o, &files);
+    if (rc == NL_EXIT_OK) {
+        rc = nl_current_open(&current, cli) && nl_plan_make(&plan, &files, &current, o->prune)
+                 ? carry_out(cli, &plan, &current, o->dry_run)
+                 : nl_current_fail(&current, "read the cluster's configuration");
+    }
+    nl_plan_close(&plan);
+    nl_current_close(&current);
+    nl_files_close(&files);
+    return rc;
+}
+
+const struct nl_command NL_CMD_APPLY = {
+    .name = "apply",
+    .operands = "",
+    .summary = "Apply users, roles, jobs and schedules from YAML files",
+    .details =
+        "A file has any of the lists groups, jobs, targets, roles, users, mappings and schedules. "
+        "'nodelink export' prints the cluster's objects in this format.\n"
+        "\n"
+        "The cluster checks all changes before the first one is applied. If a file is invalid, "
+        "nothing changes, and the error names the file and line. Objects that are unchanged are "
+        "not "
+        "touched. A schedule keeps its owner and its pause unless the file sets them.\n"
+        "\n"
+        "--prune never removes built-in roles or single sign-on users, and refuses to remove your "
+        "own admin permission.\n",
+    .examples =
+        "nodelink apply -f config/ --dry-run\n"
+        "nodelink apply -f config/ --prune\n",
+    .args = ARGS,
+    .options_size = sizeof(struct options),
+    .run = run,
+};

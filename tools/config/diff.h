@@ -1,0 +1,12 @@
+// A line-by-line comparison of two texts.
+#ifndef NODELINK_TOOLS_CONFIG_DIFF_H
+#define NODELINK_TOOLS_CONFIG_DIFF_H
+
+#include <stdbool.h>
+#include <stdio.h>
+
+// Prints removed lines behind "-", added lines behind "+", and up to three unchanged lines around
+// them. Every line of both texts ends with '\n'. NL_ENOMEM.
+int nl_diff_print(FILE *out, const char *before, const char *after, bool color);
+
+#endif

@@ -1,0 +1,116 @@
+// `nodelink export`: prints the cluster's configuration as `nodelink apply` reads it.
+#include <stdlib.h>
+#include <string.h>
+
+#include "tools/config/current.h"
+#include "tools/config/yaml_write.h"
+#include "tools/core/commands.h"
+
+static const struct nl_arg NO_ARGS[] = {{0}};
+
+static int choose_kinds(const struct nl_cli *cli, const struct nl_operands *operands,
+                        bool wanted[NL_KINDS]) {
+    for (size_t i = 0; i < operands->count; i++) {
+        const char *word = operands->items[i];
+        int kind = 0;
+        while (kind < NL_KINDS && strcmp(word, NL_KIND_INFO[kind].list) != 0 &&
+               strcmp(word, NL_KIND_INFO[kind].name) != 0) {
+            kind++;
+        }
+        if (kind == NL_KINDS) {
+            return nl_cli_usage(cli,
+                                "unknown kind '%s'; valid kinds are groups, jobs, targets, roles, "
+                                "users, mappings and schedules",
+                                word);
+        }
+        wanted[kind] = true;
+    }
+    return NL_EXIT_OK;
+}
+
+static json_t *list_of(enum nl_kind kind, json_t *objects) {
+    json_t *list = json_array(), *definition;
+    const char *name;
+    json_object_foreach(objects, name, definition) {
+        if (!nl_is_automatic(kind, definition) && json_array_append(list, definition) != 0) {
+            json_decref(list);
+            return NULL;
+        }
+    }
+    return list;
+}
+
+// Without `wanted`, it leaves out what the caller may not read and what the node does not have.
+// There is no list of such a kind then, so applying the result with --prune leaves it alone.
+static bool collect(struct nl_current *current, const bool *wanted, json_t *document) {
+    for (int i = 0; i < NL_KINDS; i++) {
+        enum nl_kind kind = (enum nl_kind)i;
+        bool for_admins = strcmp(NL_KIND_INFO[kind].list_method, "ListAccess") == 0;
+        if (wanted != NULL ? !wanted[kind] : for_admins && !current->is_admin) {
+            continue;
+        }
+        if (!nl_current_read(current, kind)) {
+            if (wanted != NULL || current->error.code != NL_RPC_UNIMPLEMENTED) {
+                return false;
+            }
+        } else if (json_object_set_new(document, NL_KIND_INFO[kind].list,
+                                       list_of(kind, current->objects[kind])) != 0) {
+            return nl_current_no_memory(current);
+        }
+    }
+    return true;
+}
+
+static bool print(const struct nl_cli *cli, struct nl_current *current, json_t *document) {
+    if (nl_output_value(cli, json_incref(document))) {
+        return true;
+    }
+    char *text = nl_yaml_write(document);
+    if (text == NULL) {
+        return nl_current_no_memory(current);
+    }
+    fputs(text, stdout);
+    free(text);
+    return true;
+}
+
+static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+    bool wanted[NL_KINDS] = {false};
+    struct nl_current current;
+    (void)options;
+    int rc = choose_kinds(cli, operands, wanted);
+    if (rc != NL_EXIT_OK) {
+        return rc;
+    }
+    json_t *document = json_object();
+    if (!nl_current_open(&current, cli) ||
+        !collect(&current, operands->count > 0 ? wanted : NULL, document) ||
+        !print(cli, &current, document)) {
+        rc = nl_current_fail(&current, "export the configuration");
+    } else if (!current.is_admin) {
+        nl_output_note(cli,
+                       "nodelink: warning: you are not an administrator, so this export has only "
+                       "the objects that you may see\n");
+    }
+    json_decref(document);
+    nl_current_close(&current);
+    return rc;
+}
+
+const struct nl_command NL_CMD_EXPORT = {
+    .name = "export",
+    .operands = "[KIND...]",
+    .summary = "Print users, roles, jobs and schedules as YAML",
+    .details =
+        "KIND is groups, jobs, targets, roles, users, mappings or schedules; the default is all. "
+        "'nodelink apply' reads the output, and applying it to the same cluster changes nothing.\n"
+        "\n"
+        "The output contains no tokens, secrets, built-in roles or single sign-on users. It does "
+        "contain commands and their environment variables.\n",
+    .examples =
+        "nodelink export > cluster.yaml\n"
+        "nodelink export roles users\n",
+    .args = NO_ARGS,
+    .max = NL_KINDS,
+    .run = run,
+};

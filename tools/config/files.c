@@ -1,0 +1,380 @@
+#include "tools/config/files.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+#include <sys/stat.h>
+
+#include "common/base/err.h"
+#include "common/base/fs.h"
+#include "common/config/textfile.h"
+#include "common/json/message.h"
+#include "common/proto/display.h"
+
+enum { FILE_BYTES_MAX = 16 << 20, VALUE_BYTES_MAX = 64 << 10, DEPTH_MAX = 16, KEY_SIZE = 64 };
+
+// Fields of a target that a file can take from elsewhere, so that no secret has to be in git.
+static const struct {
+    const char *key, *from_file, *from_variable;
+} REFERENCES[] = {
+    {"url", "url_file", "url_env"}, {"key", "key_file", "key_env"}, {"ca", "ca_file", "ca_env"}};
+
+static size_t line_of(const json_t *lines, const char *field) {
+    const json_t *line = json_object_get(lines, field);
+    return (size_t)json_integer_value(line != NULL ? line : json_object_get(lines, ""));
+}
+
+size_t nl_declared_line(const struct nl_declared *object, const char *field) {
+    return line_of(object->lines, field);
+}
+
+void nl_files_close(struct nl_files *files) {
+    for (size_t i = 0; i < files->n; i++) {
+        json_decref(files->objects[i].lines);
+        nl_change_free(files->objects[i].change);
+    }
+    for (int kind = 0; kind < NL_KINDS; kind++) {
+        json_decref(files->names[kind]);
+    }
+    nl_buf_close(&files->storage);
+    json_decref(files->schema);
+    json_decref(files->paths);
+}
+
+// The lists of the HTTP API are valid files, so their other keys are skipped.
+static json_t *file_schema(void) {
+    static const char *const SKIPPED[] = {"index", "term", "node", "stale"};
+    json_t *properties = json_object();
+    for (int kind = 0; kind < NL_KINDS; kind++) {
+        json_t *schema = nl_definition_schema((enum nl_kind)kind);
+        json_t *fields = json_object_get(schema, "properties");
+        for (size_t i = 0; kind == NL_KIND_TARGET && i < sizeof REFERENCES / sizeof *REFERENCES;
+             i++) {
+            json_object_set(fields, REFERENCES[i].from_file, json_object_get(fields, "name"));
+            json_object_set(fields, REFERENCES[i].from_variable, json_object_get(fields, "name"));
+        }
+        json_object_set_new(properties, NL_KIND_INFO[kind].list,
+                            json_pack("{s:s, s:o}", "type", "array", "items", schema));
+    }
+    for (size_t i = 0; i < sizeof SKIPPED / sizeof *SKIPPED; i++) {
+        json_object_set_new(properties, SKIPPED[i], json_pack("{s:b}", "readOnly", 1));
+    }
+    return nl_json_object_schema(properties);
+}
+
+// ---- values from files and the environment -----------------------------------
+
+// A relative path starts at the directory of the file that has it.
+static int read_value(const struct nl_files *files, const char *path, json_t **ret) {
+    const char *slash = strrchr(files->file, '/');
+    char full[PATH_MAX], *text = NULL;
+    int directory_len = path[0] != '/' && slash != NULL ? (int)(slash + 1 - files->file) : 0;
+    int len = snprintf(full, sizeof full, "%.*s%s", directory_len, files->file, path);
+    int rv = len < (int)sizeof full ? nl_textfile_read(full, VALUE_BYTES_MAX, &text) : NL_ETOOBIG;
+    if (rv == NL_OK) {
+        *ret = json_string(text);
+        explicit_bzero(text, strlen(text));
+        free(text);
+    }
+    return rv;
+}
+
+static int resolve_reference(struct nl_files *files, json_t *object, const json_t *lines,
+                             size_t i) {
+    const char *key = REFERENCES[i].key;
+    const char *path = json_string_value(json_object_get(object, REFERENCES[i].from_file));
+    const char *variable = json_string_value(json_object_get(object, REFERENCES[i].from_variable));
+    const char *used = path != NULL ? REFERENCES[i].from_file : REFERENCES[i].from_variable;
+    size_t line = line_of(lines, used);
+    json_t *value = NULL;
+    if (path == NULL && variable == NULL) {
+        return NL_OK;
+    }
+    if ((path != NULL && variable != NULL) || json_object_get(object, key) != NULL) {
+        return nl_yaml_fail(&files->error, line, "give only one of %s, %s_file and %s_env", key,
+                            key, key);
+    }
+    int rv = files->sandboxed ? NL_EPERM : path != NULL ? read_value(files, path, &value) : NL_OK;
+    if (rv != NL_OK) {
+        return nl_yaml_fail(&files->error, line, "%s: cannot read the file that it names: %s", used,
+                            nl_strerror(rv));
+    }
+    value = path != NULL ? value : json_string(getenv(variable));
+    // An empty secret would keep the stored one, and hide the mistake.
+    if (json_string_length(value) == 0) {
+        json_decref(value);
+        return nl_yaml_fail(&files->error, line, "%s: the %s", used,
+                            path != NULL ? "file that it names is empty, or is not UTF-8 text"
+                                         : "environment variable that it names is unset or empty");
+    }
+    json_object_del(object, used);
+    return json_object_set_new(object, key, value) == 0 ? NL_OK : NL_ENOMEM;
+}
+
+// ---- objects -----------------------------------------------------------------
+
+// The cluster would ignore this `cmd`. Its author probably took argv for its arguments.
+static bool has_two_commands(const Nodelink__V1__TaskSpec *spec) {
+    char *shown = NULL;
+    if (spec == NULL || spec->n_argv == 0 || spec->cmd[0] == '\0' || spec->input) {
+        return false;
+    }
+    bool differs = nl_spec_correct_cmd(spec, &shown) == NL_OK && shown != NULL;
+    free(shown);
+    return differs;
+}
+
+// The field with two commands, or NULL.
+static const char *find_two_commands(const Nodelink__V1__ConfigChange *change) {
+    if (change->job != NULL) {
+        return has_two_commands(change->job->job->spec) ? "cmd" : NULL;
+    }
+    const Nodelink__V1__RunPlan *plan =
+        change->schedule != NULL ? change->schedule->schedule->plan : NULL;
+    return plan == NULL                     ? NULL
+           : has_two_commands(plan->spec)   ? "spec"
+           : has_two_commands(plan->check)  ? "check"
+           : has_two_commands(plan->verify) ? "verify"
+                                            : NULL;
+}
+
+static int parse_object(struct nl_files *files, json_t *object, const json_t *lines,
+                        Nodelink__V1__ConfigChange **ret) {
+    const char *kind = NL_KIND_INFO[files->kind].name;
+    char why[400], field[KEY_SIZE];
+    int rv = NL_OK;
+    for (size_t i = 0; rv == NL_OK && i < sizeof REFERENCES / sizeof *REFERENCES; i++) {
+        rv = resolve_reference(files, object, lines, i);
+    }
+    if (rv != NL_OK) {
+        return rv;
+    }
+    const char *name = json_string_value(json_object_get(object, "name"));
+    rv = nl_definition_parse(files->kind, object, ret, why, sizeof why);
+    if (rv == NL_EINVAL) {
+        snprintf(field, sizeof field, "%.*s", (int)strcspn(why, ": "), why);
+        return nl_yaml_fail(&files->error, line_of(lines, field), "%s%s%.64s: %s", kind,
+                            name != NULL ? " " : "", name != NULL ? name : "", why);
+    }
+    const char *twice = rv == NL_OK ? find_two_commands(*ret) : NULL;
+    return twice == NULL ? rv
+                         : nl_yaml_fail(&files->error, line_of(lines, twice),
+                                        "%s %.64s: cmd and argv are different commands; keep one "
+                                        "(argv includes the program)",
+                                        kind, name);
+}
+
+static int on_list(void *user, const char *key) {
+    struct nl_files *files = user;
+    files->kind = NL_KIND_GROUP;
+    while (strcmp(NL_KIND_INFO[files->kind].list, key) != 0) {
+        files->kind++;
+    }
+    if (files->names[files->kind] == NULL) {
+        files->names[files->kind] = json_object();
+    }
+    return files->names[files->kind] != NULL ? NL_OK : NL_ENOMEM;
+}
+
+static int add_object(struct nl_files *files, struct nl_declared *object, const char *name) {
+    json_t *names = files->names[object->kind];
+    const json_t *index = json_object_get(names, name);
+    if (index != NULL) {
+        const struct nl_declared *first = &files->objects[json_integer_value(index)];
+        return nl_yaml_fail(&files->error, nl_declared_line(object, "name"),
+                            "%s %.64s is already defined at %s:%zu",
+                            NL_KIND_INFO[object->kind].name, name, first->file,
+                            nl_declared_line(first, "name"));
+    }
+    if (json_object_set_new(names, name, json_integer((json_int_t)files->n)) != 0) {
+        return NL_ENOMEM;
+    }
+    object->name = json_object_iter_key(json_object_iter_at(names, name));
+    if (nl_buf_append(&files->storage, object, sizeof *object) != NL_OK) {
+        return NL_ENOMEM;
+    }
+    json_incref(object->lines);
+    files->objects = (struct nl_declared *)(void *)files->storage.data;
+    files->n++;
+    return NL_OK;
+}
+
+static int on_object(void *user, json_t *object, json_t *lines, struct nl_yaml_error *error) {
+    struct nl_files *files = user;
+    struct nl_declared declared = {.kind = files->kind, .file = files->file, .lines = lines};
+    (void)error;  // it is files->error
+    int rv = parse_object(files, object, lines, &declared.change);
+    if (rv == NL_OK) {
+        rv = add_object(files, &declared, json_string_value(json_object_get(object, "name")));
+    }
+    if (rv != NL_OK) {
+        nl_change_free(declared.change);
+    }
+    return rv;
+}
+
+// ---- files and directories ---------------------------------------------------
+
+// Keeps a copy of the path for messages.
+static int set_file(struct nl_files *files, const char *path) {
+    json_t *copy = json_string_nocheck(path);
+    files->paths = files->paths != NULL ? files->paths : json_array();
+    if (json_array_append_new(files->paths, copy) != 0) {
+        return NL_ENOMEM;
+    }
+    files->file = json_string_value(copy);
+    return NL_OK;
+}
+
+// JSON escapes a character beyond U+FFFF as a surrogate pair, which libyaml refuses. In valid JSON,
+// every backslash is inside a string, so the pairs can be replaced with YAML's escape in place.
+static void join_surrogates(char *text) {
+    enum { HALF = 6, JOINED = 10 };
+    json_t *json = strcasestr(text, "\\ud") != NULL ? json_loads(text, 0, NULL) : NULL;
+    char *to = text;
+    if (json == NULL) {
+        return;
+    }
+    json_decref(json);
+    for (const char *from = text; *from != '\0';) {
+        char digits[JOINED + 1] = "";
+        if (strncmp(from, "\\u", 2) == 0) {
+            memcpy(digits, from + 2, HALF - 2);
+        }
+        unsigned long high = strtoul(digits, NULL, 16);
+        if (high < 0xd800 || high > 0xdbff) {
+            size_t len = from[0] == '\\' ? 2 : 1;
+            memmove(to, from, len);
+            to += len;
+            from += len;
+            continue;
+        }
+        memcpy(digits, from + HALF + 2, HALF - 2);
+        unsigned long low = strtoul(digits, NULL, 16);
+        snprintf(digits, sizeof digits, "\\U%08x",
+                 (unsigned)(0x10000 + ((high - 0xd800) << 10) + (low - 0xdc00)));
+        memcpy(to, digits, JOINED);
+        to += JOINED;
+        from += HALF + HALF;
+    }
+    *to = '\0';
+}
+
+int nl_files_parse(struct nl_files *files, const char *path, char *take_data, size_t len) {
+    char *text = NULL;
+    int rv = nl_textfile_clean(take_data, len, &text);
+    files->schema = files->schema != NULL ? files->schema : file_schema();
+    if (set_file(files, path) != NL_OK || files->schema == NULL) {
+        rv = NL_ENOMEM;
+    } else if (rv == NL_EINVAL) {
+        nl_yaml_fail(&files->error, 0, "not a text file; save it as UTF-8");
+    } else if (rv == NL_OK) {
+        const struct nl_yaml_handler handler = {files->schema, on_list, on_object, files};
+        join_surrogates(text);
+        rv = nl_yaml_read(text, &handler, &files->error);
+    }
+    free(text);
+    return rv;
+}
+
+static int fail_path(struct nl_files *files, const char *path, const char *why) {
+    return set_file(files, path) == NL_OK ? nl_yaml_fail(&files->error, 0, "%s", why) : NL_ENOMEM;
+}
+
+static int read_stdin(char **ret, size_t *ret_len) {
+    struct nl_buf data;
+    char piece[16 << 10];
+    int rv = NL_OK;
+    nl_buf_init(&data, FILE_BYTES_MAX + 1);
+    for (size_t n; rv == NL_OK && (n = fread(piece, 1, sizeof piece, stdin)) > 0;) {
+        rv = nl_buf_append(&data, piece, n);
+    }
+    *ret_len = data.len;
+    rv = rv != NL_OK ? rv : ferror(stdin) != 0 ? NL_EIO : nl_buf_append(&data, "", 1);
+    if (rv != NL_OK) {
+        nl_buf_close(&data);
+        return rv;
+    }
+    *ret = (char *)data.data;
+    return NL_OK;
+}
+
+static int read_file(struct nl_files *files, const char *path) {
+    bool is_stdin = strcmp(path, "-") == 0;
+    const char *name = is_stdin ? "standard input" : path;
+    char *data = NULL;
+    size_t len = 0;
+    int rv = is_stdin ? read_stdin(&data, &len) : nl_fs_read(path, FILE_BYTES_MAX, &data, &len);
+    if (rv != NL_OK) {
+        return fail_path(
+            files, name,
+            rv == NL_ETOOBIG ? "the file is larger than 16 MiB; split it" : nl_strerror(rv));
+    }
+    return nl_files_parse(files, name, data, len);
+}
+
+static int is_visible(const struct dirent *entry) {
+    return entry->d_name[0] != '.';
+}
+
+static bool is_yaml(const char *name) {
+    const char *dot = strrchr(name, '.');
+    return dot != NULL && (strcasecmp(dot, ".yaml") == 0 || strcasecmp(dot, ".yml") == 0);
+}
+
+static int read_directory(struct nl_files *files, const char *path, unsigned depth);
+
+// Whatever cannot be read is an error: with --prune, skipping it would remove its objects.
+static int read_entry(struct nl_files *files, const char *directory, const char *name,
+                      unsigned depth) {
+    char *path = NULL;
+    struct stat st;
+    int rv = NL_OK;
+    bool has_slash = directory[strlen(directory) - 1] == '/';
+    if (asprintf(&path, "%s%s%s", directory, has_slash ? "" : "/", name) < 0) {
+        return NL_ENOMEM;
+    }
+    if (stat(path, &st) != 0) {
+        rv = fail_path(files, path, strerror(errno));
+    } else if (S_ISDIR(st.st_mode)) {
+        rv = read_directory(files, path, depth + 1);
+    } else if (is_yaml(name)) {
+        rv = S_ISREG(st.st_mode) ? read_file(files, path)
+                                 : fail_path(files, path, "not a regular file");
+    }
+    free(path);
+    return rv;
+}
+
+static int read_directory(struct nl_files *files, const char *path, unsigned depth) {
+    struct dirent **entries = NULL;
+    if (depth > DEPTH_MAX) {
+        return fail_path(files, path,
+                         "directories are nested more than 16 levels deep; look for a symbolic "
+                         "link that forms a loop");
+    }
+    int n = scandir(path, &entries, is_visible, alphasort);
+    int rv = n >= 0 ? NL_OK : fail_path(files, path, strerror(errno));
+    for (int i = 0; i < n; i++) {
+        rv = rv == NL_OK ? read_entry(files, path, entries[i]->d_name, depth) : rv;
+        free(entries[i]);
+    }
+    free((void *)entries);
+    return rv;
+}
+
+int nl_files_read(struct nl_files *files, const char *path) {
+    struct stat st;
+    size_t before = json_array_size(files->paths);
+    if (strcmp(path, "-") == 0 || stat(path, &st) != 0 || !S_ISDIR(st.st_mode)) {
+        return read_file(files, path);
+    }
+    int rv = read_directory(files, path, 0);
+    return rv == NL_OK && json_array_size(files->paths) == before
+               ? fail_path(files, path, "the directory has no file named *.yaml or *.yml")
+               : rv;
+}

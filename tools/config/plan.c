@@ -1,0 +1,191 @@
+#include "tools/config/plan.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/proto/messages.h"
+
+#define PAUSE(name) NODELINK__V1__SCHEDULE_SET__PAUSE__##name
+
+void nl_plan_close(struct nl_plan *plan) {
+    for (size_t i = 0; i < plan->n; i++) {
+        json_decref(plan->steps[i].before);
+        json_decref(plan->steps[i].after);
+        nl_change_free(plan->steps[i].declared == NULL ? plan->steps[i].change : NULL);
+    }
+    free(plan->steps);
+    json_decref(plan->warnings);
+}
+
+// ---- objects in the files ----------------------------------------------------
+
+static void inherit(json_t *after, const json_t *before, const char *key) {
+    json_t *value = json_object_get(before, key);
+    if (value != NULL) {
+        json_object_set(after, key, value);
+    }
+}
+
+// The owner and the pause of a schedule stay as they are unless the file sets them.
+static bool keep_unstated(const struct nl_step *step, const struct nl_current *current) {
+    Nodelink__V1__SetScheduleRequest *request = step->change->schedule;
+    if (request->owner == NULL) {
+        request->owner = (void *)nl_message_new(&nodelink__v1__schedule_owner__descriptor);
+        if (request->owner == NULL) {
+            return false;
+        }
+        request->owner->keep = true;
+        inherit(step->after, step->before, "owner");
+        if (step->before == NULL && current->user[0] != '\0') {
+            json_object_set_new(step->after, "owner", json_string(current->user));
+        }
+    }
+    if (request->pause == PAUSE(IF_UNCHANGED)) {
+        request->pause = PAUSE(KEEP);
+        inherit(step->after, step->before, "paused");
+    }
+    return true;
+}
+
+// A target's URL and key cannot be read back, so a node compares them. If it refuses the request,
+// they count as new, and the check of all changes reports the problem with its line.
+static bool mark_new_secrets(const struct nl_step *step, struct nl_current *current) {
+    Nodelink__V1__SetNotifyTargetRequest request = *step->change->target;
+    bool new_url = request.url.len > 0, new_key = request.key.len > 0;
+    ProtobufCMessage *message = NULL;
+    request.dry_run = true;
+    const struct nl_client_call call = {
+        .method = "SetNotifyTarget", .request = &request.base, .repeat = NL_CLIENT_READ};
+    if (step->before != NULL && (new_url || new_key)) {
+        if (nl_current_call(current, call, &message)) {
+            const Nodelink__V1__SetNotifyTargetReply *reply = (const void *)message;
+            new_url = reply->url_changed;
+            new_key = reply->key_changed;
+            nl_rpc_message_free(message);
+        } else if (current->error.code != NL_RPC_INVALID_ARGUMENT) {
+            return false;
+        }
+    }
+    if (new_url) {
+        json_object_set_new(step->after, "url", json_string("(new secret)"));
+    }
+    if (new_key) {
+        json_object_set_new(step->after, "key", json_string("(new secret)"));
+    }
+    return true;
+}
+
+static bool add_declared(struct nl_plan *plan, const struct nl_declared *object,
+                         struct nl_current *current) {
+    struct nl_step *step = &plan->steps[plan->n++];
+    *step = (struct nl_step){
+        .kind = object->kind,
+        .name = object->name,
+        .declared = object,
+        .before = json_incref(json_object_get(current->objects[object->kind], object->name)),
+        .after = nl_definition_of_change(object->kind, object->change),
+        .change = object->change};
+    if (step->after == NULL || (step->kind == NL_KIND_SCHEDULE && !keep_unstated(step, current))) {
+        return nl_current_no_memory(current);
+    }
+    if (step->kind == NL_KIND_TARGET && !mark_new_secrets(step, current)) {
+        return false;
+    }
+    if (json_equal(step->before, step->after)) {
+        json_decref(step->before);
+        json_decref(step->after);
+        plan->n--;
+        plan->unchanged++;
+    } else if (json_is_true(json_object_get(step->before, "sso"))) {
+        json_array_append_new(plan->warnings,
+                              json_sprintf("user %s was created by single sign-on; from now on its "
+                                           "roles come from the files, not from group mappings",
+                                           step->name));
+    }
+    return true;
+}
+
+// ---- objects that are not in the files ---------------------------------------
+
+static bool is_of_another_user(const json_t *definition, const struct nl_current *current) {
+    const char *owner = json_string_value(json_object_get(definition, "owner"));
+    return strcmp(nl_message_text(owner), current->user) != 0;
+}
+
+static bool add_removals(struct nl_plan *plan, enum nl_kind kind, const struct nl_files *files,
+                         struct nl_current *current) {
+    const char *name, *list = NL_KIND_INFO[kind].list;
+    json_t *definition;
+    size_t kept = 0;
+    json_object_foreach(current->objects[kind], name, definition) {
+        if (json_object_get(files->names[kind], name) != NULL ||
+            nl_is_automatic(kind, definition)) {
+            continue;
+        }
+        if (files->names[kind] == NULL || (kind == NL_KIND_SCHEDULE && !current->is_admin &&
+                                           is_of_another_user(definition, current))) {
+            kept++;
+            continue;
+        }
+        struct nl_step *step = &plan->steps[plan->n++];
+        *step = (struct nl_step){.kind = kind,
+                                 .name = name,
+                                 .before = json_incref(definition),
+                                 .change = nl_definition_removal(kind, name)};
+        if (step->change == NULL) {
+            return nl_current_no_memory(current);
+        }
+    }
+    if (kept > 0) {
+        json_array_append_new(
+            plan->warnings,
+            files->names[kind] == NULL
+                ? json_sprintf(
+                      "%s are not pruned (the cluster has %zu), because no file has a list "
+                      "of them; '%s: []' removes them all",
+                      list, kept, list)
+                : json_sprintf("schedules of other users are not pruned (%zu are not in the "
+                               "files); only an administrator can prune them",
+                               kept));
+    }
+    return true;
+}
+
+// ---- the plan ----------------------------------------------------------------
+
+// A kind that no file has is read only for the warning that it is not pruned.
+static bool read_kinds(const struct nl_files *files, struct nl_current *current, bool prune,
+                       size_t *ret_count) {
+    for (int kind = 0; kind < NL_KINDS; kind++) {
+        bool needed = files->names[kind] != NULL;
+        if ((needed || (prune && current->is_admin)) &&
+            !nl_current_read(current, (enum nl_kind)kind) &&
+            (needed || current->error.code != NL_RPC_UNIMPLEMENTED)) {
+            return false;
+        }
+        *ret_count += json_object_size(current->objects[kind]);
+    }
+    return true;
+}
+
+bool nl_plan_make(struct nl_plan *plan, const struct nl_files *files, struct nl_current *current,
+                  bool prune) {
+    size_t existing = 0;
+    if (!read_kinds(files, current, prune, &existing)) {
+        return false;
+    }
+    plan->steps = calloc(files->n + existing + 1, sizeof *plan->steps);
+    plan->warnings = json_array();
+    bool ok = (plan->steps != NULL && plan->warnings != NULL) || nl_current_no_memory(current);
+    // An object is created before those that refer to it, and removed after them.
+    for (int kind = 0; kind < NL_KINDS; kind++) {
+        for (size_t i = 0; ok && i < files->n; i++) {
+            ok = (int)files->objects[i].kind != kind ||
+                 add_declared(plan, &files->objects[i], current);
+        }
+    }
+    for (int kind = NL_KINDS - 1; ok && prune && kind >= 0; kind--) {
+        ok = add_removals(plan, (enum nl_kind)kind, files, current);
+    }
+    return ok;
+}
