@@ -73,6 +73,7 @@ def test_a_schedule_reports_failures_and_its_recovery(one, receiver, tmp_path):
     do(one, "schedule", "add", "nightly", "a1", *YEARLY, "--notify", target, "--notify-after", 2,
        "--", f"test -e {fixed}")
     assert f"{target}; after 2 failures in a row" in do(one, "schedule", "show", "nightly")
+    assert Api(one, "n1").get("/v1/schedules/nightly").json()["notify"]["targets"] == [target]
     runs = [run_schedule(one, "nightly") for _ in range(2)]
     fixed.touch()
     runs.append(run_schedule(one, "nightly"))
@@ -196,6 +197,7 @@ def test_invalid_targets_are_refused_without_quoting_secrets(one):
     unknown = "no notification target is called 'nosuch'"
     assert unknown in do(one, "run", "a1", "--notify", "nosuch", "--", "true", code=125)
     add = ["schedule", "add", "bad", "a1", *YEARLY]
+    assert unknown in do(one, *add, "--notify", "nosuch", "--", "true", code=1)
     assert "--notify is missing" in do(one, *add, "--notify-once", "--", "true", code=2)
 
 
