@@ -461,12 +461,13 @@ class Relay(grpc.GenericRpcHandler):
 def test_a_failure_midway_is_reported_as_it_is(c, outcome, line):
     def fault(method, request):
         lost = method == "SetGroup" and b"second" in request
-        return lost and (grpc.StatusCode.UNAVAILABLE, f"{outcome}: no quorum")
+        return lost and (grpc.StatusCode.UNAVAILABLE, f"{outcome}: no quorum: nothing was done")
 
     config = {"groups": [{"name": n, "selection": "a1"} for n in ("first", "second", "third")]}
     with Relay(c, fault) as flags:
         done = send(c, config, *flags)
     assert done.returncode == 1 and "1 of 3 changes were applied" in done.stderr
+    assert ("nothing was done" in done.stderr) == (outcome == "failed")
     assert done.stdout.startswith(f"created group first\n{line}not applied: create group third\n")
     assert apply(c, config) == ["create group second", "create group third"]
 

@@ -253,6 +253,13 @@ static int apply(const struct nl_cli *cli, const struct nl_plan *plan, struct nl
                      "%zu of %zu changes were applied before this one; run the same command again "
                      "to apply the rest",
                      i, plan->n);
+            // The node's answer is about the last try only.
+            if (step->result == NL_STEP_UNKNOWN &&
+                strstr(current->error.text, "nothing was done") != NULL) {
+                snprintf(current->error.text, sizeof current->error.text,
+                         "the request was sent, but the cluster has not confirmed it; see "
+                         "nodelink status");
+            }
             nl_current_fail(current, what);
             return NL_EXIT_FAILED;
         }
