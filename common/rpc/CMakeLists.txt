@@ -6,7 +6,7 @@ nl_proto_library(nl_rpc_proto ROOT ../../proto
 set(root ${PROJECT_SOURCE_DIR}/proto)
 set(protos nodelink/v1/task.proto nodelink/v1/control.proto nodelink/v1/peer.proto
     grpc/health/v1/health.proto grpc/reflection/v1alpha/reflection.proto)
-set(imported nodelink/v1/command.proto)
+file(GLOB imported ${root}/nodelink/v1/*.proto)
 list(TRANSFORM protos PREPEND ${root}/ OUTPUT_VARIABLE proto_paths)
 set(descriptors ${CMAKE_CURRENT_BINARY_DIR}/descriptors)
 add_custom_command(
@@ -16,7 +16,7 @@ add_custom_command(
     COMMAND ${NL_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/embed-descriptors ${descriptors}.pb
         ${descriptors}.c
     WORKING_DIRECTORY ${root}
-    DEPENDS ${proto_paths} ${root}/${imported} embed-descriptors
+    DEPENDS ${proto_paths} ${imported} embed-descriptors
     COMMENT "descriptors for reflection"
     VERBATIM)
 

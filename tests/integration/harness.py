@@ -69,7 +69,7 @@ def stubs():
 
         out = tempfile.mkdtemp(prefix="nl-stubs-")
         atexit.register(shutil.rmtree, out, True)
-        names = ["task", "command", "control", "peer", "supervisor", "join", "login"]
+        names = [path.stem for path in (ROOT / "proto/nodelink/v1").glob("*.proto")]
         args = ["protoc", f"-I{ROOT / 'proto'}", f"--python_out={out}", f"--grpc_python_out={out}"]
         assert protoc.main(args + [f"nodelink/v1/{n}.proto" for n in names]) == 0
         sys.path.insert(0, out)

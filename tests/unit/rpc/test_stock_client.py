@@ -269,8 +269,9 @@ class StockClient(unittest.TestCase):
                        "nodelink.v1.Task", "nodelink.v1.CancelTaskReply.Outcome"):
             names = [file.name for file in self.files(file_containing_symbol=symbol)]
             self.assertEqual(names[0], "nodelink/v1/control.proto")
-            self.assertEqual(sorted(names[1:]), ["nodelink/v1/command.proto",
-                                                 "nodelink/v1/task.proto"])
+            self.assertEqual(sorted(names[1:]), [
+                f"nodelink/v1/{name}.proto"
+                for name in ("access", "command", "header", "notify", "task")])
 
     def test_reflection_finds_files(self):
         file, = self.files(file_by_filename="nodelink/v1/task.proto")
