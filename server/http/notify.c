@@ -121,7 +121,7 @@ static void removed(struct nl_http_request *request, const ProtobufCMessage *mes
 static void queued(struct nl_http_request *request, const ProtobufCMessage *message) {
     const Changed *reply = (const void *)message;
     nl_http_reply_json(
-        request, 202, reply->header,
+        request, 200, reply->header,
         json_pack("{s:s, s:s}", "name", nl_http_request_param(request, 0), "id", reply->id));
 }
 
