@@ -19,6 +19,10 @@ static bool is_wrapped(const Spec *spec, const char *line) {
            strcmp(spec->argv[2], line) == 0 && strcmp(spec->argv[3], "script") == 0;
 }
 
+const char *nl_spec_script_argument(const Spec *spec) {
+    return is_wrapped(spec, NL_SCRIPT_FROM_ARGUMENT) ? spec->argv[WRAPPER_WORDS] : NULL;
+}
+
 // The text behind this prefix; NULL: `text` is NULL or starts otherwise.
 static const char *behind(const char *text, const char *prefix) {
     size_t len = strlen(prefix);

@@ -30,6 +30,9 @@ enum { NL_SCRIPT_ARGUMENT_MAX = 120 << 10 };
 // length, or 0 if the script names no interpreter.
 size_t nl_script_interpreter(const char *script, const char **ret);
 
+// The argument that holds the text of a script (NL_SCRIPT_FROM_ARGUMENT), or NULL.
+const char *nl_spec_script_argument(const Nodelink__V1__TaskSpec *spec);
+
 // Sets *ret to the text that describes what the spec runs (owned), or to NULL if spec->cmd does so
 // already. NL_ENOMEM.
 int nl_spec_correct_cmd(const Nodelink__V1__TaskSpec *spec, char **ret);

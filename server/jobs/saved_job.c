@@ -8,6 +8,7 @@
 #include "common/base/buf.h"
 #include "common/base/err.h"
 #include "common/base/text.h"
+#include "common/proto/display.h"
 #include "common/proto/messages.h"
 
 enum { PARAMETERS_MAX = 32, VALUE_MAX = 4096 };
@@ -116,6 +117,12 @@ static bool is_choice(const Parameter *p, const char *value) {
     return false;
 }
 
+// Whether the script's interpreter would execute any text that a user gives for this parameter.
+static bool is_code(const Job *job, const Parameter *p) {
+    const char *script = nl_spec_script_argument(job->spec);
+    return script != NULL && p->n_choices == 0 && holds(job, script, p);
+}
+
 static bool parameter_ok(const Job *job, size_t i, char why[NL_SAVED_JOB_WHY]) {
     const Parameter *p = job->parameters[i];
     if (!nl_text_label_ok(p->name, "")) {
@@ -138,7 +145,11 @@ static bool parameter_ok(const Job *job, size_t i, char why[NL_SAVED_JOB_WHY]) {
         return say(why, "parameter %s selects the program to run, so it needs a list of choices",
                    p->name);
     }
-    return true;
+    return !is_code(job, p) ||
+           say(why,
+               "parameter %s: the script would execute its value; give it a list of choices, or "
+               "pass it as an argument: bash -c 'ls \"$1\"' bash {NAME}",
+               p->name);
 }
 
 bool nl_saved_job_ok(const Job *job, char why[NL_SAVED_JOB_WHY]) {
@@ -202,6 +213,13 @@ static bool value_ok(const Job *job, const Parameter *p, const char *value,
         }
         nl_text_utf8_mend(why);
         return false;
+    }
+    // Earlier releases stored such jobs. The default is the administrator's own text.
+    if (is_code(job, p) && !(p->has_default && strcmp(value, p->default_value) == 0)) {
+        return say(why,
+                   "job %s: its script would execute the value of %s; ask an administrator to "
+                   "save the job with a list of choices",
+                   job->name, p->name);
     }
     return strlen(value) <= VALUE_MAX ||
            say(why, "job %s: %s has more than %d bytes", job->name, p->name, VALUE_MAX);

@@ -10,9 +10,14 @@
 #include <cmocka.h>
 
 #include "common/base/err.h"
+#include "common/proto/display.h"
 #include "server/jobs/saved_job.h"
 
 enum { ARGV_MAX = 8, PARAMETERS_MAX = 3, PARAMETER_SIZE = 5 };
+
+// The arguments that `job set -- -` makes of a script for bash.
+#define SCRIPT(text) \
+    { "/bin/sh", "-c", NL_SCRIPT_FROM_ARGUMENT, "script", text, "/bin/bash" }
 
 struct job {
     const char *argv[ARGV_MAX];
@@ -66,6 +71,9 @@ static void test_what_can_be_one(void **state) {
         {{{"sh", "-c", "ls {d}"}, {{"d"}}}, "a shell would"},
         {{{"env", "A=1", "/bin/bash", "-l", "-ec", "ls {d}"}, {{"d"}}}, "a shell would"},
         {{{"sh", "-c", "ls \"$1\"", "sh", "{d}"}, {{"d"}}}, NULL},
+        {{SCRIPT("ls {d}"), {{"d"}}}, "the script would execute"},
+        {{SCRIPT("ls ${d}"), {{"d", "/x"}}}, "the script would execute"},
+        {{SCRIPT("ls {d}"), {{"d", NULL, "-l", "-a"}}}, NULL},
         {{{0}, {{"d"}}}, "cannot have parameters"},
     };
     (void)state;
@@ -101,6 +109,13 @@ static void test_what_a_request_means(void **state) {
         {{{"tar", "-C{d}"}, {{"d"}}}, {"d", "-x"}, "[tar][-C-x]"},
         {{{"ls", "{d}"}, {{"d", NULL, "-l", "-a"}}}, {"d", "-l"}, "[ls][-l]"},
         {{{"ls", "{d}"}, {{"d", NULL, "-l", "-a"}}}, {"d", "-R"}, "job j: d must be one of -l, -a"},
+        {{SCRIPT("ls {d}"), {{"d", "/x"}}},
+         {"d", "; id"},
+         "job j: its script would execute the value of d; ask an administrator to save the job "
+         "with a list of choices"},
+        {{SCRIPT("ls {d}"), {{"d", "/x"}}},
+         {NULL},
+         "[/bin/sh][-c][" NL_SCRIPT_FROM_ARGUMENT "][script][ls /x][/bin/bash]"},
     };
     (void)state;
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
