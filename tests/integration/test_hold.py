@@ -111,6 +111,9 @@ def test_the_audit_log_says_that_a_restore_lost_its_past(tmp_path):
     with Cluster(nodes=1, agents=1) as cluster:
         assert cluster.nl("run", "a1", "--", "true").returncode == 0
         backup(cluster, tmp_path / "backup")
+        # Reading writes the buffered entries. A kill right after the backup's snapshot would lose
+        # them, and the node would rightly report a gap.
+        assert cluster.nl("audit").returncode == 0
         cluster.kill("n1")
         cluster.start("n1")
         cluster.wait_healthy()
