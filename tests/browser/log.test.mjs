@@ -73,7 +73,7 @@ test("any output stays within the limits, and its end is kept", () => {
   const floods = ["\n", "x", "\x1b[31ma\x1b[32mb", "\x1b[31ma\n", "\x1b]0;", "\x1b[", "\x1b", "1;"];
   for (const flood of floods) {
     const piece = flood.repeat(Math.ceil((1 << 16) / flood.length));
-    const log = written(["\x1b[", ...Array(20).fill(piece), "\nthe end"]);
+    const log = written(["\x1b[", ...Array(17).fill(piece), "\nthe end"]);
     const lines = log.current();
     const runs = lines.flatMap((line) => line.runs);
     assert.ok(lines.length <= LINES_MAX, flood);

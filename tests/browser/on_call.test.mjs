@@ -289,8 +289,10 @@ test("a browser that does not trust the CA: a stopped node, and no quorum", asyn
     await page.getByText("No quorum", { exact: true }).waitFor();
     await page.getByText("these lists may be out of date").waitFor();
     await picture(page, "desktop-no-quorum");
+    await page.reload();
+    await page.getByText("No quorum", { exact: true }).waitFor();
     await page.locator(`a[href="#/runs/${id}"]`).click();
-    await page.getByRole("alert").filter({ hasText: /leader|quorum/ }).first().waitFor();
+    await page.locator("main").getByRole("alert").getByText("n1 has no quorum").waitFor();
     assert.equal(await page.getByRole("button", { name: "Retry the" }).count(), 0);
     assert.deepEqual(page.problems, []);
   } finally {

@@ -274,7 +274,7 @@ test("shows that a schedule is failing, and why", async () => {
   nl(["schedule", "add", "broken", "--every", "1s", "role=nobody", "--", "true"]);
   try {
     const page = await tab("#/");
-    await page.getByText("Healthy").waitFor(); // as in `nodelink status`
+    await page.getByText("Healthy", { exact: true }).waitFor(); // as in `nodelink status`
     const table = page.getByRole("table", { name: "Unhealthy schedules" });
     const row = table.getByRole("row").filter({ hasText: "broken" });
     await row.filter({ hasText: /failing \(\d+ failures in a row\)no agent/ }).waitFor();
@@ -342,9 +342,9 @@ test("the overview does not wait for the status, and does not guess it", async (
   await context.route("**/v1/status", (route) => held.then(() => route.continue()));
   const page = await tab("#/", { context });
   await page.getByText("agents connected").waitFor();
-  assert.equal(await page.getByText("Healthy").count(), 0);
+  assert.equal(await page.getByText("Healthy", { exact: true }).count(), 0);
   letGo();
-  await page.getByText("Healthy").waitFor();
+  await page.getByText("Healthy", { exact: true }).waitFor();
   await context.route("**/v1/status", (route) => route.abort());
   await page.getByText("Status unknown").waitFor();
   await context.close();

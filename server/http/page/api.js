@@ -16,10 +16,12 @@ export class Refusal extends Error {
 }
 
 const SILENCE_MS = 10000; // then another node is asked
+const QUORUM_CHECK_MS = 3000;
 const EACH_MS = 2000; // where all are asked nobody waits longer for one
 const EVENTS_SILENCE_MS = 25000; // a comment comes every 10 s
 const VISIT_MS = 3000;
 const PROBE_AGAIN_MS = 30000;
+const OUTCOME_UNKNOWN = " It is unknown whether the request was carried out.";
 
 /** What has to be known before any other reply is shown. @type {Promise<any>} */
 let first = Promise.resolve();
@@ -150,6 +152,35 @@ async function send(path, options, silence, from) {
 }
 
 /**
+ * As `send`. A node without a quorum holds a request while it waits for a leader, which looks like
+ * a node that is down. So if the response is late, this asks the node whether it has a quorum.
+ * @param {string} path @param {RequestInit} options @param {string} from @param {boolean} writes
+ */
+async function sendWithQuorum(path, options, from, writes) {
+  const stop = new AbortController();
+  let waiting = true;
+  const check = async () => {
+    const view = await (await send("/v1/cluster", {}, EACH_MS, from)).json();
+    if (!waiting || view.quorum !== false) return;
+    stop.abort(
+      new Refusal(503, {
+        message: `${view.node} has no quorum.` + (writes ? OUTCOME_UNKNOWN : ""),
+        hint: "open the overview to see which nodes are down",
+      }),
+    );
+  };
+  const local = /^\/v1\/(status|cluster)\b|stale=true/.test(path); // these need no quorum
+  const timer = local ? 0 : setInterval(() => check().catch(() => {}), QUORUM_CHECK_MS);
+  const signal = AbortSignal.any(options.signal ? [options.signal, stop.signal] : [stop.signal]);
+  try {
+    return await send(path, { ...options, signal }, SILENCE_MS, from);
+  } finally {
+    waiting = false;
+    clearInterval(timer);
+  }
+}
+
+/**
  * A request, to each node in turn until one answers. So what it asks for must be the same when it
  * comes twice: tasks and runs have an id from here.
  * @param {string} method @param {string} path
@@ -157,12 +188,13 @@ async function send(path, options, silence, from) {
  */
 export async function ask(method, path, { body, signal, early } = {}) {
   const options = { method, signal, body: body && JSON.stringify(body) };
+  const writes = method !== "GET" && !path.includes("dry-run=true");
   /** @type {any} */
   let last = null;
   for (let tries = 0; tries < Math.max(2, nodes.length); tries++) {
     const from = node();
     try {
-      const reply = await send(path, options, SILENCE_MS, from);
+      const reply = await sendWithQuorum(path, options, from, writes);
       if (reply.ok) {
         if (from === "") learnTime(reply.headers.get("Date"));
         noteTrouble(null, from);
@@ -173,8 +205,8 @@ export async function ask(method, path, { body, signal, early } = {}) {
       if (reply.status === 401) noteTrouble(last);
       if (reply.status !== 503) throw last;
     } catch (error) {
-      if (signal?.aborted || error instanceof Refusal) throw error;
-      last = last instanceof Refusal ? last : unreached(method);
+      if (signal?.aborted || (error instanceof Refusal && error.status !== 503)) throw error;
+      last = error instanceof Refusal ? error : (last ?? unreached(writes));
     }
     leave(from);
   }
@@ -192,10 +224,10 @@ export const sayTo = (from, path, body) =>
     () => false,
   );
 
-/** The error for a request that no node responded to. @param {string} method */
-function unreached(method) {
+/** The error for a request that no node responded to. @param {boolean} [writes] */
+function unreached(writes = false) {
   const never = nodes.filter((url) => url !== "" && !reached.has(url));
-  const outcome = method === "GET" ? "" : " It is unknown whether the request was carried out.";
+  const outcome = writes ? OUTCOME_UNKNOWN : "";
   const silent = `${location.host}, which served this page, is not responding`;
   if (never.length === 0)
     return new Refusal(0, {
@@ -235,7 +267,7 @@ export async function getFromAll(path, signal) {
   );
   const replies = all.flatMap((r) => (r.status === "fulfilled" ? [r.value] : []));
   const refused = all.find((r) => r.status === "rejected" && r.reason instanceof Refusal);
-  if (replies.length === 0) throw refused ? /** @type {any} */ (refused).reason : unreached("GET");
+  if (replies.length === 0) throw refused ? /** @type {any} */ (refused).reason : unreached();
   return { replies, failed: all.length - replies.length };
 }
 
@@ -342,7 +374,7 @@ export async function* events(path, cursor, signal, told, visits = 0) {
       continue;
     }
     told(false, from);
-    if (failures > nodes.length) noteTrouble(unreached("GET"));
+    if (failures > nodes.length) noteTrouble(unreached());
     leave(from);
     await new Promise((resolve) => setTimeout(resolve, pause));
   }

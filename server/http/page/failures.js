@@ -89,7 +89,7 @@ const TARGET_COLUMNS = [
   },
 ];
 
-/** @param {AbortSignal} signal @param {() => any} status  the latest /v1/status, or null */
+/** @param {AbortSignal} signal @param {() => any} status  the latest /v1/status or /v1/cluster */
 export function failures(signal, status) {
   const byName = (/** @type {any} */ row) => row.name;
   const unhealthy = section("Unhealthy schedules", SCHEDULE_COLUMNS, place("schedules"), byName);
@@ -106,9 +106,9 @@ export function failures(signal, status) {
   function read() {
     const since = Math.floor((now() - DAY_MS) / 60000) * 60000;
     // Without a quorum, a node can only report what it knew last.
-    const stale = status()?.health === "no-quorum";
+    const stale = status().health === "no-quorum" || status().quorum === false;
     const list = (/** @type {string} */ path) => get(`${path}stale=${stale}`, signal);
-    const { targets_failing: failing = 0, failed = 0 } = status()?.notifications ?? {};
+    const { targets_failing: failing = 0, failed = 0 } = status().notifications ?? {};
     return Promise.allSettled([
       list("/v1/schedules?"),
       list(`/v1/runs?failed=true&since_ms=${since}&limit=${RUNS_READ}&`),
@@ -120,6 +120,11 @@ export function failures(signal, status) {
 
   /** @param {PromiseSettledResult<any>[]} all */
   function show(all) {
+    // The banner above the page reports these errors, so the lists keep what they showed last.
+    if (all.some((one) => one.status === "rejected" && [0, 503].includes(one.reason.status))) {
+      fill(remark, h("p", { class: "calm" }, "The lists of failures cannot be updated now."));
+      return;
+    }
     const [s, r, retries, t, n] = all.map((one) => (one.status === "fulfilled" ? one.value : null));
     const listed = new Set(r?.runs.map((/** @type {any} */ run) => run.id));
     const bad = (/** @type {any} */ one) => ["failing", "late"].includes(one.health?.state);
@@ -129,10 +134,10 @@ export function failures(signal, status) {
     const others = () => t.tasks.filter((/** @type {any} */ task) => !listed.has(task.run));
     tasks.show(all[3], others, Boolean(t?.next_page));
     targets.show(all[4], () => n.targets.filter(undelivered));
-    const kept = status()?.history?.tasks_ms;
+    const kept = status().history?.tasks_ms;
     fill(
       remark,
-      r?.stale && h("p", { class: "soft" }, "Without a quorum, these lists may be out of date."),
+      r?.stale && h("p", { class: "calm" }, "Without a quorum, these lists may be out of date."),
       runs.node.hidden &&
         tasks.node.hidden &&
         h(

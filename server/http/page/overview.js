@@ -76,7 +76,7 @@ const nodeRow = (n, leader) => ({
   name: n.name,
   address: n.address,
   state: n.state ?? "checking",
-  role: n.role !== "voter" ? n.role : n.name === leader ? "leader" : "follower",
+  role: n.role !== "voter" ? n.role : n.name === leader ? "leader" : "\u2013",
   lag: n.lag,
   agents: n.version ? n.agents : null,
   version: n.version,

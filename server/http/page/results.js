@@ -39,6 +39,7 @@ async function readOutput(id, parent, signal) {
 function heading(group, run) {
   const ended = outcome(group);
   const reason = group.reason === `exit code ${group.exit_code}` ? "" : group.reason;
+  const state = group.state === "unknown" ? "with unknown outcome" : hostState(group.state, run);
   const same = group.output === "same" && group.count > 1;
   const hosts = group.hosts.map((/** @type {any} */ { agent, task }) =>
     h("a", { href: task ? place("tasks", task) : place("agents", agent) }, agent),
@@ -47,7 +48,7 @@ function heading(group, run) {
     h(
       "h3",
       {},
-      badge(group.state, `${count(group.count, "host")} ${hostState(group.state, run)}`),
+      badge(group.state, `${count(group.count, "host")} ${state}`),
       h("span", { class: "soft" }, [ended, same && "identical output"].filter(Boolean).join(", ")),
     ),
     h("div", { class: "hosts" }, someOf(hosts, group.count)),

@@ -83,7 +83,14 @@ const nextOf = (s) => (s.paused && !s.health ? badge("paused") : when(s.next_ms)
 /** The columns that the overview shows too. @type {import("./table.js").Column[]} */
 export const SCHEDULE_COLUMNS = [
   { name: "Name", look: "lead", of: (s) => h("b", {}, scheduleLink(s.name)) },
-  { name: "Command", look: "clip", of: (s) => h("span", { class: "mono", title: s.cmd }, s.cmd) },
+  {
+    name: "Command",
+    look: "clip",
+    of: (s) => [
+      h("span", { class: "mono", title: s.cmd }, s.cmd),
+      h("div", { class: "soft", title: s.selection }, "on ", s.selection),
+    ],
+  },
   { name: "Health", look: "prose", of: healthOf },
   { name: "Recent results", look: "results", of: recentOf },
   { name: "Next run", look: "tight", labelled: true, sorted: "ascending", of: nextOf },

@@ -8,6 +8,8 @@ let who = { user: "", may: [] };
 
 export async function learnWho() {
   who = await ask("GET", "/v1/whoami", { early: true }).catch((error) => {
+    // The overview must open without a quorum.
+    if (error.status === 503) return ask("GET", "/v1/whoami?stale=true", { early: true });
     if (error.status !== 404) throw error;
     return { user: "", may: null }; // a node of an earlier version, in the middle of an upgrade
   });
