@@ -198,7 +198,9 @@ test("paused, lost and deleted agents", async () => {
   const sets = ["--set", "unreachable-after=3s", "--set", "disconnect-grace=5s"];
   const other = otherCluster("agents", "--nodes", "1", "--agents", "4", ...sets);
   try {
-    const command = "echo on $NODELINK_AGENT_ID; test $NODELINK_AGENT_ID = a4 && sleep 600";
+    // Longer than the part that the cluster keeps once the agent is gone.
+    const command =
+      "seq 50000; echo on $NODELINK_AGENT_ID; test $NODELINK_AGENT_ID = a4 && sleep 600";
     other.sh("nodelink agent pause a2");
     const id = other.sh(`nodelink run --all --batch 4 -d -- '${command}'`);
     const page = await tab(`#/runs/${id}`, other);

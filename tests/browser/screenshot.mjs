@@ -2,7 +2,7 @@
 
 import { browser, tab } from "./browser.mjs";
 
-const page = await tab("#/", { viewport: { width: 1100, height: 545 }, colorScheme: "light" });
+const page = await tab("#/", { viewport: { width: 1200, height: 545 }, colorScheme: "light" });
 await page.getByRole("table", { name: "Unhealthy schedules" }).waitFor();
 await page.getByText("Healthy", { exact: true }).waitFor();
 await page.screenshot({ path: process.argv[2], fullPage: true });

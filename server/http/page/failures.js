@@ -99,7 +99,7 @@ export function failures(signal, status) {
     place("runs", { failed: true }),
   );
   const allTasks = place("tasks", { state: ["failed", "timed_out"], since: "24h" });
-  const tasks = section("Other failed tasks in the last 24 hours", taskColumns({}), allTasks);
+  const tasks = section("Other failed tasks", taskColumns({}), allTasks);
   const targets = section("Failed notifications", TARGET_COLUMNS, "", byName);
   const remark = h("div");
 

@@ -193,7 +193,8 @@ export async function run(page) {
   try {
     await refresh();
   } catch (/** @type {any} */ error) {
-    if (error.status !== 404) throw error;
+    // A node of an earlier version also returns 404, because it does not have the route.
+    if (error.status !== 404 || !error.message.startsWith("no run ")) throw error;
     return withoutRecord(page, error);
   }
   const active = () => [current, ...retries].some((r) => !r.finished_ms);
