@@ -172,9 +172,10 @@ static void ask_member(struct survey *s, const Nodelink__V1__Member *member) {
         (struct nl_node_answer){.address = member->grpc_address, .error = q->error};
     // A node that has just returned is not down only because this channel is still reconnecting.
     bool wait = member->last_seen_ms <= HEARD_LATELY_MS;
-    s->waiting++;
-    if (ask_peer(s, member->id, "GetStatus", &request.base, wait, on_status, q) != NL_OK) {
-        on_status(q, &(struct nl_rpc_status){NL_RPC_UNAVAILABLE, "the request was not sent"}, NULL);
+    if (ask_peer(s, member->id, "GetStatus", &request.base, wait, on_status, q) == NL_OK) {
+        s->waiting++;
+    } else {
+        snprintf(q->error, sizeof q->error, "the request could not be sent");
     }
 }
 
@@ -200,13 +201,12 @@ int nl_node_survey(struct nl_server *server, const Reply *own, const char *token
     snprintf(s->peer, sizeof s->peer, "%s", nl_message_text(peer));
     s->metadata[0] = (struct nl_rpc_metadata){NL_METADATA_AUTHORIZATION, s->bearer};
     s->answers[0] = (struct nl_node_answer){.address = copy->grpc_address, .reply = copy};
-    s->waiting = 1;  // until all requests are sent
     for (size_t i = 0; i < copy->n_members && s->n < NL_NODES_MAX; i++) {
         if (copy->members[i]->id != copy->node_id) {
             ask_member(s, copy->members[i]);
         }
     }
-    if (--s->waiting == 0) {
+    if (s->waiting == 0) {
         judge(s);
     }
     return NL_OK;

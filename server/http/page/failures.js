@@ -60,7 +60,11 @@ function failedRuns(failed, retries) {
 /** @type {import("./table.js").Column[]} */
 const FAILED_RUN_COLUMNS = RUN_COLUMNS.map((column) => {
   const retried = (/** @type {any} */ { retry }) =>
-    retry && [h("a", { href: place("runs", retry.id) }, "Retry"), ": ", runBadge(retry)];
+    retry && [
+      h("a", { class: "inline", href: place("runs", retry.id) }, "Retry"),
+      ": ",
+      runBadge(retry),
+    ];
   const earlier = (/** @type {any} */ r) =>
     r.earlier > 0 &&
     h(
