@@ -42,8 +42,13 @@ def active(cluster):
     ]
 
 
+def until(count):
+    """Flags that end a benchmark by count. A busy disk can hold all writes for a whole second."""
+    return "--count", str(count), "--duration", "3600", "--warmup", "0"
+
+
 def test_submit(cluster):
-    r = bench(cluster, "submit", "--clients", "8", "--duration", "1", "--warmup", "200ms")
+    r = bench(cluster, "submit", "--clients", "8", *until(200))
     assert r["clients"] == 8 and r["ops"] == pytest.approx(r["ops_per_s"] * r["seconds"], abs=1)
     assert active(cluster) == []
     assert tokens(cluster) == []
@@ -51,28 +56,25 @@ def test_submit(cluster):
 
 def test_submit_through_each_node(cluster):
     for name in cluster.names():
-        bench(
-            cluster, "submit", "--duration", "1", "--warmup", "100ms", "--addr", cluster.addr(name)
-        )
+        assert bench(cluster, "submit", *until(20), "--addr", cluster.addr(name))["ops"] == 20
 
 
 def test_submit_on_streams(cluster):
-    r = bench(cluster, "submit", "--stream", "--clients", "32", "--duration", "1")
-    assert r["stream"] and r["ops"] > 32
+    r = bench(cluster, "submit", "--stream", "--clients", "32", *until(320))
+    assert r["stream"] and r["ops"] == 320
     assert active(cluster) == []
 
 
 def test_submit_count_and_agents(cluster):
     before = len(cluster.json("task", "list", "--state", "completed"))
-    args = ("--count", "50", "--duration", "3600", "--warmup", "0", "--agents", "4")
-    r = bench(cluster, "submit", *args)
+    r = bench(cluster, "submit", *until(50), "--agents", "4")
     assert r["ops"] == 50
     assert active(cluster) == []
     assert len(cluster.json("task", "list", "--state", "completed")) == before + 50
 
 
 def test_task(cluster):
-    r = bench(cluster, "task", "--clients", "4", "--duration", "1", "--warmup", "200ms")
+    r = bench(cluster, "task", "--clients", "4", *until(100))
     assert r["submit"]["p50_us"] < r["p50_us"]  # the submit is a part of the task
     assert active(cluster) == [] and tokens(cluster) == []
 
