@@ -1,11 +1,7 @@
-"""Single sign-on against a real OpenID Connect provider: Debian's glewlwyd, on loopback.
-
-GLEWLWYD_ROOT names a directory with the unpacked packages, if they are not installed.
-"""
+"""Single sign-on against a real OpenID Connect provider: Debian's glewlwyd, on loopback."""
 
 import http.client
 import json
-import os
 import pathlib
 import re
 import sqlite3
@@ -19,13 +15,13 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from harness import SLOW, Cluster, free_ports, wait_for
 from newcomer import Newcomer, fails, finish, ok, words
 
-ROOT = pathlib.Path(os.environ.get("GLEWLWYD_ROOT", "/"))
+ROOT = pathlib.Path(__file__).resolve().parents[2] / ".deps/glewlwyd"
 PROGRAM, MODULES = ROOT / "usr/bin/glewlwyd", ROOT / "usr/lib/glewlwyd"
 SCHEMA = ROOT / "usr/share/dbconfig-common/data/glewlwyd/install/sqlite3"
 CLIENT, PASSWORD = "nodelink", "password"  # the schema gives its administrator this one too
 
 pytestmark = pytest.mark.skipif(
-    not PROGRAM.exists(), reason="glewlwyd is not installed (scripts/bootstrap sso installs it)")
+    not PROGRAM.exists(), reason="glewlwyd is missing (scripts/bootstrap sso unpacks it)")
 
 
 class Session:
