@@ -22,9 +22,12 @@ def memory_mb(pid: int, field: str = "VmRSS") -> float:
     return int(status.split(f"{field}:")[1].split()[0]) / 1024
 
 
-def wait_connected(cluster: Cluster, count: int, without: str | None = None) -> None:
+def wait_connected(cluster: Cluster, count: int, without: str | None = None,
+                   client: typing.Any = None) -> None:
     """Counts the streams that the nodes hold, so agents of a dead node do not count."""
     def connected() -> bool:
+        if client is not None and client.poll() is not None:
+            raise SystemExit(f"nodelink bench agents failed: {client.stderr.read()}")
         nodes = cluster.status().get("nodes", [])
         return sum(n.get("agents") or 0 for n in nodes if n["name"] != without) >= count
 
@@ -39,7 +42,7 @@ def connect(cluster: Cluster, stack: contextlib.ExitStack, total: int) -> None:
             "--addr", ",".join(cluster.nodes.values()), "-o", "json")
         stack.callback(process.communicate)
         stack.callback(process.send_signal, signal.SIGKILL)  # the cluster is discarded as well
-        wait_connected(cluster, first + count)
+        wait_connected(cluster, first + count, client=process)
 
 
 def seconds_of(cluster: Cluster, *args: object) -> float:
