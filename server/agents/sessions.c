@@ -151,10 +151,21 @@ struct nl_session *nl_sessions_find(struct nl_sessions *sessions, const char *ag
 uint32_t nl_sessions_tasks_active(struct nl_sessions *sessions) {
     const struct nl_state *state = nl_cluster_state(sessions->server->cluster);
     struct entry *entry, *tmp;
+    struct nl_state_counts counts;
     uint32_t sum = 0;
+    nl_state_counts(state, &counts);
+    // Each lookup costs cache misses, which add up to tens of milliseconds in a large fleet.
+    uint64_t unseen = counts.tasks_total - counts.tasks_terminal;
     HASH_ITER (hh, sessions->entries, entry, tmp) {
+        if (unseen == 0) {
+            break;
+        }
         const struct nl_agent *agent = nl_state_agent(state, entry->agent_id);
-        if (agent != NULL && nl_sessions_find(sessions, agent->id, agent->epoch) != NULL) {
+        if (agent == NULL || agent->tasks_active == 0) {
+            continue;
+        }
+        unseen -= agent->tasks_active;
+        if (nl_sessions_find(sessions, agent->id, agent->epoch) != NULL) {
             sum += agent->tasks_active;
         }
     }
