@@ -10,9 +10,15 @@ import typing
 from benchmark import Cluster, cpu_seconds, wait_for
 
 NODES = 5
-GROUP_SIZE = 12_500  # agents per client process; each one needs a file descriptor
+# Agents per client process. Each one needs a file descriptor, and the client's statically linked
+# gRPC searches a list of all open operations whenever one completes.
+GROUP_SIZE = 2_500
+# All nodes and agents share the processors. On two cores, the default pings alone use them up, and
+# a burst of connections delays a node for longer than the default election timeout.
+SETTINGS = ["agent-ping-interval=30s", "election-timeout=2s", "leaderless-grace=20s",
+            "node-down-after=10s"]
 RUN_MAX = 50_000  # agents in one run
-IDLE_S = 20
+IDLE_S = 30
 
 Peers = typing.Any
 
@@ -31,7 +37,7 @@ def wait_connected(cluster: Cluster, count: int, without: str | None = None,
         nodes = cluster.status().get("nodes", [])
         return sum(n.get("agents") or 0 for n in nodes if n["name"] != without) >= count
 
-    wait_for(f"{count} connected agents", connected, 300, 0.25)
+    wait_for(f"{count} connected agents", connected, 120, 0.5)
 
 
 def connect(cluster: Cluster, stack: contextlib.ExitStack, total: int) -> None:
@@ -43,6 +49,7 @@ def connect(cluster: Cluster, stack: contextlib.ExitStack, total: int) -> None:
         stack.callback(process.communicate)
         stack.callback(process.send_signal, signal.SIGKILL)  # the cluster is discarded as well
         wait_connected(cluster, first + count, client=process)
+        print(f"  {first + count} agents connected", flush=True)
 
 
 def seconds_of(cluster: Cluster, *args: object) -> float:
@@ -89,7 +96,8 @@ def lose_leader(peers: Peers, cluster: Cluster) -> None:
 
 
 def measure(peers: Peers) -> None:
-    with peers.cluster(share=False, nodes=NODES) as cluster, contextlib.ExitStack() as clients:
+    cluster = peers.cluster(share=False, nodes=NODES, sets=SETTINGS)
+    with cluster, contextlib.ExitStack() as clients:
         pids = cluster.pids()
         empty_mb = statistics.mean(map(memory_mb, pids))
         began, term = time.monotonic(), cluster.status()["term"]

@@ -71,9 +71,7 @@ def start(folder, port):
         hash_algorithm = "SHA512"
         database = {{ type = "sqlite3"; path = "{folder}/db"; }}
     """)
-    libraries = ":".join(map(str, [*ROOT.glob("usr/lib/*-linux-*"), *ROOT.glob("lib/*-linux-*")]))
-    return subprocess.Popen([PROGRAM, "--config-file", folder / "conf"],
-                            env={"LD_LIBRARY_PATH": libraries})
+    return subprocess.Popen([PROGRAM, "--config-file", folder / "conf"], env={})
 
 
 def plugin(issuer):
