@@ -23,6 +23,7 @@ struct nl_session_core {
 
 static struct nl_agent agent;
 static uint64_t disconnected;  // this epoch was
+static unsigned lookups;       // of agents
 static int thing;              // where only a pointer is wanted
 
 // ---- made up ---------------------------------------------------------------
@@ -74,7 +75,13 @@ uint64_t nl_cluster_boot(const struct nl_cluster *cluster) {
 
 const struct nl_agent *nl_state_agent(const struct nl_state *state, const char *agent_id) {
     (void)state, (void)agent_id;
+    lookups++;
     return &agent;
+}
+
+void nl_state_counts(const struct nl_state *state, struct nl_state_counts *ret) {
+    (void)state;
+    *ret = (struct nl_state_counts){.tasks_total = 9 + agent.tasks_active, .tasks_terminal = 9};
 }
 
 const struct nl_agent *nl_state_agent_next(const struct nl_state *state, const char *after_id) {
@@ -173,7 +180,31 @@ static void late_registration_beside_another(void **state) {
     }
 }
 
+static void counting_tasks_looks_up_no_agent_in_an_idle_cluster(void **state) {
+    struct nl_server server = {.cluster = (void *)&thing};
+    struct nl_session_core core = {.state = NL_SESSION_ACTIVE, .epoch = 5};
+    struct nl_session session = {.server = &server, .core = &core, .agent_id = (char[]){"a"}};
+    struct nl_sessions *sessions = nl_sessions_new(&server);
+    (void)state;
+    agent = (struct nl_agent){.id = session.agent_id, .epoch = 5};
+    assert_int_equal(nl_sessions_add(sessions, &session), NL_OK);
+    lookups = 0;
+    assert_int_equal(nl_sessions_tasks_active(sessions), 0);
+    assert_int_equal(lookups, 0);
+    agent.tasks_active = 3;
+    assert_int_equal(nl_sessions_tasks_active(sessions), 3);
+    agent.epoch = 6;  // it has moved to another node
+    assert_int_equal(nl_sessions_tasks_active(sessions), 0);
+    core.state = NL_SESSION_CLOSING;
+    nl_sessions_left(sessions, &session);
+    nl_sessions_ended(sessions, &session);
+    nl_sessions_close(sessions);
+}
+
 int main(void) {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(late_registration_beside_another)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(late_registration_beside_another),
+        cmocka_unit_test(counting_tasks_looks_up_no_agent_in_an_idle_cluster),
+    };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
