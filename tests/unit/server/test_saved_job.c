@@ -15,9 +15,11 @@
 
 enum { ARGV_MAX = 8, PARAMETERS_MAX = 3, PARAMETER_SIZE = 5 };
 
+static const char WRAPPER[] = NL_SCRIPT_FROM_ARGUMENT;
+
 // The arguments that `job set -- -` makes of a script for bash.
 #define SCRIPT(text) \
-    { "/bin/sh", "-c", NL_SCRIPT_FROM_ARGUMENT, "script", text, "/bin/bash" }
+    { "/bin/sh", "-c", WRAPPER, "script", text, "/bin/bash" }
 
 struct job {
     const char *argv[ARGV_MAX];
