@@ -158,8 +158,10 @@ static void test_stop_with_a_finish_that_waits(void **state) {
     while (nl_rpc_call_send(fx->chat, &echo.base) == NL_OK) {
     }
     nl_rpc_call_finish(fx->chat, NL_RPC_OK, NULL);
+    nl_rpc_call_ref(probe.call);  // the stop may close it
     fixture_stop_server(fx, 50);
     nl_rpc_call_cancel(probe.call);
+    nl_rpc_call_unref(probe.call);
     WAIT_FOR(fx, probe.closed);
 }
 

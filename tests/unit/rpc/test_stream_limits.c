@@ -231,9 +231,11 @@ static void test_an_end_that_nobody_reads(void **state) {
     WAIT_FOR(fx, fx->chats_open == 1);
     uint64_t sent = send_until_stuck(fx, fx->chat);
     nl_rpc_call_finish(fx->chat, NL_RPC_OK, NULL);
+    nl_rpc_call_ref(probe.call);  // the reset may close it
     WAIT_FOR(fx, fx->chats_closed == 1);
     assert_int_equal(fx->chat_code, NL_RPC_CANCELLED);
     nl_rpc_call_resume(probe.call);
+    nl_rpc_call_unref(probe.call);
     WAIT_FOR(fx, probe.closed);
     assert_true(probe.received < sent);
     assert_int_equal(probe.code, NL_RPC_RESOURCE_EXHAUSTED);
