@@ -16,7 +16,7 @@ struct watched {
     char role[NL_STATE_ACCESS_NAME_MAX + 1];
     char agent[NL_STATE_ID_MAX + 1], task[NL_STATE_ID_MAX + 1];
     const char *verb;
-    bool is_read, recorded;
+    bool is_read, is_dry_run, recorded;
 };
 
 // A call from within the process has only the last part of the path.
@@ -35,14 +35,16 @@ static bool only_reads(const char *method) {
            starts_with(method, "Read");
 }
 
-// A dry run, or a request that asks for the current value.
+static bool is_dry_run(const ProtobufCMessage *request) {
+    const ProtobufCFieldDescriptor *field =
+        protobuf_c_message_descriptor_get_field_by_name(request->descriptor, "dry_run");
+    return field != NULL &&
+           *(const protobuf_c_boolean *)(const void *)((const char *)request + field->offset);
+}
+
+// A request that asks for the current value.
 static bool is_query(const ProtobufCMessage *request) {
     const ProtobufCMessageDescriptor *type = request->descriptor;
-    const ProtobufCFieldDescriptor *dry_run =
-        protobuf_c_message_descriptor_get_field_by_name(type, "dry_run");
-    if (dry_run != NULL) {
-        return *(const protobuf_c_boolean *)(const void *)((const char *)request + dry_run->offset);
-    }
     return (type == &nodelink__v1__certify_request__descriptor ||
             type == &nodelink__v1__set_log_levels_request__descriptor) &&
            protobuf_c_message_get_packed_size(request) == 0;
@@ -94,14 +96,19 @@ static void on_ended(struct nl_rpc_observer *observer, struct nl_rpc_call *call,
     free(w);
 }
 
+// A table cuts off the arguments, so the text itself must show that a dry run changed nothing.
+static void set_command(struct watched *w, const char *method, const char *object) {
+    snprintf(w->command, sizeof w->command, "%s%s%s%s", method, w->is_dry_run ? " (dry run)" : "",
+             object != NULL ? " " : "", nl_message_text(object));
+}
+
 static void name_object(struct watched *w, const char *method, const ProtobufCMessage *request) {
     static const char *const NAMES[] = {"name", "run_id", "id"};
     const char *object = NULL;
     for (size_t i = 0; object == NULL && i < sizeof NAMES / sizeof NAMES[0]; i++) {
         object = nl_audit_find_text(request, NAMES[i]);
     }
-    snprintf(w->command, sizeof w->command, "%s%s%s", method, object != NULL ? " " : "",
-             nl_message_text(object));
+    set_command(w, method, object);
     snprintf(w->agent, sizeof w->agent, "%s",
              nl_message_text(nl_audit_find_text(request, "agent_id")));
     snprintf(w->task, sizeof w->task, "%s",
@@ -126,7 +133,8 @@ void nl_audit_call_begin(struct nl_server *server, struct nl_rpc_call *call,
     w->who = *who;
     w->verb =
         request->descriptor == &nodelink__v1__create_run_request__descriptor ? "run" : "admin";
-    w->is_read = is_query(request);
+    w->is_dry_run = is_dry_run(request);
+    w->is_read = w->is_dry_run || is_query(request);
     name_object(w, method, request);
     nl_buf_init(&w->args, 0);
     nl_audit_args(&w->args, request, &options);
@@ -142,7 +150,7 @@ static void on_decided(struct watched *w, const struct nl_rpc_call *call,
         snprintf(w->agent, sizeof w->agent, "%s", wish->agent);
     }
     if (wish->what != NULL) {
-        snprintf(w->command, sizeof w->command, "%s %s", method_of(call), wish->what);
+        set_command(w, method_of(call), wish->what);
     }
     struct nl_audit_entry e = entry_of(w, call);
     e.as_user = wish->spec != NULL ? wish->spec->as_user : NULL;
