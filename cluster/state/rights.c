@@ -142,6 +142,10 @@ const Nodelink__V1__User *nl_state_owner(const struct nl_state *state,
     return record != NULL && record->user_id == spec->submitter_id ? record->user : NULL;
 }
 
+bool nl_owner_was_removed(const struct nl_state *state, const Nodelink__V1__TaskSpec *spec) {
+    return spec->submitted_by[0] != '\0' && nl_state_owner(state, spec) == NULL;
+}
+
 bool nl_task_of_former_agent(const struct nl_state *state, const struct nl_task *task) {
     const struct nl_agent *agent = nl_state_agent(state, task->spec->agent_id);
     return agent != NULL && task->order < agent->first_order;

@@ -46,6 +46,8 @@ const Nodelink__V1__Role *nl_user_role_for(const struct nl_state *state,
 // another id.
 const Nodelink__V1__User *nl_state_owner(const struct nl_state *state,
                                          const Nodelink__V1__TaskSpec *spec);
+// false for a spec that was submitted with an admin token of the configuration.
+bool nl_owner_was_removed(const struct nl_state *state, const Nodelink__V1__TaskSpec *spec);
 // Whether the task ran on a deleted agent whose name another host has now.
 bool nl_task_of_former_agent(const struct nl_state *state, const struct nl_task *task);
 

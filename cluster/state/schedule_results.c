@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "cluster/state/notify_internal.h"
+#include "cluster/state/rights.h"
 #include "cluster/state/run_internal.h"
 #include "common/proto/runs.h"
 
@@ -97,6 +98,7 @@ void nl_state_schedule_view(const struct nl_state *state, const Record *record,
                             struct nl_schedule_view *ret) {
     Record *view = &ret->record;
     *view = *record;
+    view->owner_removed = nl_owner_was_removed(state, record->schedule->plan->spec);
     if (record->firings > record->first_firing || record->last_ms == 0) {
         return;
     }

@@ -74,6 +74,7 @@ static json_t *message_json(const struct nl_kind_info *info, const ProtobufCMess
 // A schedule on hold is not paused by anyone's choice.
 static void put_schedule_state(json_t *object, const Nodelink__V1__ScheduleRecord *record) {
     nl_json_put(object, "owner", &record->schedule->plan->spec->base, "submitted_by");
+    nl_json_put(object, "owner_removed", &record->base, "owner_removed");
     if (!record->held) {
         nl_json_put(object, "paused", &record->base, "paused");
     }
@@ -96,6 +97,7 @@ json_t *nl_definition_of_change(enum nl_kind kind, const Change *change) {
     const Nodelink__V1__SetScheduleRequest *request = change->schedule;
     if (request != NULL && request->owner != NULL) {
         nl_json_put(object, "owner", &request->owner->base, "user");
+        nl_json_put(object, "owner_removed", &request->owner->base, "keep");
     }
     if (request != NULL && request->pause == NODELINK__V1__SCHEDULE_SET__PAUSE__PAUSE) {
         json_object_set_new(object, "paused", json_true());

@@ -220,10 +220,17 @@ static void user_schema(json_t *properties) {
 
 static int take_schedule_field(Nodelink__V1__SetScheduleRequest *request, const char *key,
                                json_t *value, char *error_text, size_t error_size) {
-    if (strcmp(key, "owner") == 0) {
-        request->owner = (void *)nl_message_new(TYPE(schedule_owner));
+    bool removed = strcmp(key, "owner_removed") == 0;
+    if (removed && json_is_false(value)) {
+        return NL_OK;
+    }
+    if (removed || strcmp(key, "owner") == 0) {
+        if (request->owner == NULL) {
+            request->owner = (void *)nl_message_new(TYPE(schedule_owner));
+        }
         return request->owner != NULL
-                   ? take_member(&request->owner->base, "user", key, value, error_text, error_size)
+                   ? take_member(&request->owner->base, removed ? "keep" : "user", key, value,
+                                 error_text, error_size)
                    : NL_ENOMEM;
     }
     if (strcmp(key, "paused") == 0) {
@@ -260,6 +267,7 @@ static void put_schedule(json_t *object, const void *message) {
 static void schedule_schema(json_t *properties) {
     nl_json_plan_schema(properties);
     add_schema(properties, "owner", NL_SCHEMA_TEXT);
+    add_schema(properties, "owner_removed", NL_SCHEMA_BOOL);
     add_schema(properties, "paused", NL_SCHEMA_BOOL);
 }
 

@@ -295,6 +295,26 @@ def test_a_schedule_runs_with_the_permissions_of_its_owner(c):
     assert apply(c, {"schedules": [dict(HOURLY, owner="boss")]}) == ["update schedule s"]
 
 
+def test_reverting_the_removal_of_an_owner_restarts_the_schedule(c):
+    ann = {"users": [{"name": "ann", "roles": ["operator"]}]}
+    hers = {"schedules": [dict(HOURLY, owner="ann", spec={"cmd": "echo back"})]}
+    apply(c, {**ann, **hers})
+    assert apply(c, {"users": []}, "--prune") == ["remove user ann"]
+    assert "there is no user ann" in refused(c, hers)
+    apply(c, ann)
+    # Neither an export nor a GET passes the schedule to the new user by accident.
+    exported, api = do(c, "export"), Api(c, "n1")
+    assert "owner_removed: true" in exported and apply(c, exported) == []
+    assert api.ask("PUT", "/v1/schedules/s", api.get("/v1/schedules/s").json()).status == 200
+    assert record(c, "s").owner_removed
+    for copy in (exported.replace("echo back", "echo edited"), exported.replace(": s\n", ": t\n")):
+        assert "delete the field owner_removed" in refused(c, copy)
+    assert apply(c, hers) == ["update schedule s"]
+    assert run_now(c, "s") == "back\n"
+    assert apply(c, hers) == []
+    assert "delete the field owner_removed" in refused(c, exported)
+
+
 # ---- permissions and pruning ----------------------------------------------------
 
 
@@ -399,6 +419,9 @@ def test_the_secrets_of_a_target(c, tmp_path):
     assert c.json("export", "targets") == {"targets": [{"name": "t", "kind": "webhook"}]}
     assert len(apply(c, {"targets": [{"name": "t", "kind": "webhook", "group_wait_ms": 5}]})) == 1
     assert "(new secret)" not in plan(url + "2", "--dry-run")
+    entries = [x for x in c.json("audit") if x.get("command", "").startswith("SetNotifyTarget")]
+    assert {(x["command"], bool(x["args"].get("dry_run"))) for x in entries[-4:]} == {
+        ("SetNotifyTarget t", False), ("SetNotifyTarget (dry run) t", True)}
 
 
 # ---- HTTP -----------------------------------------------------------------------

@@ -36,6 +36,7 @@ static bool keep_unstated(const struct nl_step *step, const struct nl_current *c
         }
         request->owner->keep = true;
         inherit(step->after, step->before, "owner");
+        inherit(step->after, step->before, "owner_removed");
         if (step->before == NULL && current->user[0] != '\0') {
             json_object_set_new(step->after, "owner", json_string(current->user));
         }

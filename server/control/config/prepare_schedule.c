@@ -202,10 +202,20 @@ static bool may_use_uploads(const struct setting *s) {
 
 // ---- the owner ---------------------------------------------------------------
 
+static bool had_removed_owner(const struct setting *s) {
+    return s->old != NULL && nl_owner_was_removed(s->state, s->old->schedule->plan->spec);
+}
+
+// As opposed to the user who has that name now.
+static bool means_removed_owner(const struct setting *s) {
+    const Nodelink__V1__ScheduleOwner *asked = s->request->owner;
+    return asked != NULL && asked->keep && (asked->user[0] != '\0' || had_removed_owner(s));
+}
+
 static bool choose_owner(struct setting *s) {
     const Nodelink__V1__ScheduleOwner *asked = s->request->owner;
-    const char *name = asked == NULL    ? s->caller->user
-                       : !asked->keep   ? asked->user
+    const char *name = asked == NULL                            ? s->caller->user
+                       : !asked->keep || asked->user[0] != '\0' ? asked->user
                        : s->old != NULL ? s->old->schedule->plan->spec->submitted_by
                                         : s->caller->user;
     s->owner = (struct nl_who){.kind = name[0] != '\0' ? NL_WHO_USER : NL_WHO_SETTINGS};
@@ -214,20 +224,21 @@ static bool choose_owner(struct setting *s) {
            invalid(s->problem, "owner", "owner: a user's name has at most 255 characters");
 }
 
+// A user who has the name of a removed owner is a new owner.
 static bool keeps_owner(const struct setting *s) {
-    return s->old != NULL && strcmp(s->old->schedule->plan->spec->submitted_by, s->owner.user) == 0;
+    return s->old != NULL && had_removed_owner(s) == means_removed_owner(s) &&
+           strcmp(s->old->schedule->plan->spec->submitted_by, s->owner.user) == 0;
 }
 
-// A user who has the name of a removed owner does not inherit the schedule.
 static bool owner_exists(const struct setting *s) {
     if (s->owner.kind != NL_WHO_USER) {
         return true;
     }
-    if (s->request->owner != NULL && s->request->owner->keep && s->old != NULL &&
-        nl_state_owner(s->state, s->old->schedule->plan->spec) == NULL) {
-        return nl_problem_set(s->problem, NL_RPC_FAILED_PRECONDITION, NULL,
-                              "its owner, user %s, was removed; name a new one in the field owner",
-                              s->owner.user);
+    if (means_removed_owner(s)) {
+        return nl_problem_set(
+            s->problem, NL_RPC_FAILED_PRECONDITION, NULL,
+            "its owner, user %s, was removed; name a new one in the field owner%s", s->owner.user,
+            s->request->owner->user[0] != '\0' ? ", and delete the field owner_removed" : "");
     }
     return nl_state_access(s->state, NL_ACCESS_USER, s->owner.user) != NULL ||
            nl_problem_set(s->problem, NL_RPC_INVALID_ARGUMENT, "owner",
