@@ -68,8 +68,10 @@ def test_a_removed_group_and_a_removed_job(fleet, add):
     assert fleet.nl("job", "set", "tidy", "--", "true").returncode == 0
     by_group, _ = add("@web", "--every", "1s", "--", "true")
     by_job, _ = add("a2", "--every", "1s", "--job", "tidy")
-    assert fleet.nl("group", "remove", "web").returncode == 0
-    assert fleet.nl("job", "remove", "tidy").returncode == 0
+    for kind, name, schedule in (("group", "web", by_group), ("job", "tidy", by_job)):
+        done = fleet.nl(kind, "remove", name)
+        assert done.returncode == 0
+        assert f"warning: {kind} {name}: schedule {schedule}" in done.stderr
     wait_for("the group is named", lambda: "web" in health(fleet, by_group)["reason"])
     wait_for("the job is named", lambda: "tidy" in health(fleet, by_job)["reason"])
 

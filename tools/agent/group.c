@@ -40,12 +40,15 @@ static int run_remove(struct nl_cli *cli, const struct nl_operands *operands, co
     (void)options;
     group.name = operands->items[0];
     request.group = &group;
+    Nodelink__V1__ConfigChange change = NODELINK__V1__CONFIG_CHANGE__INIT;
+    change.group = &request;
     return nl_remove(cli, &(struct nl_removal){.method = "SetGroup",
                                                .request = &request.base,
                                                .verb = "remove",
                                                .kind = "group",
                                                .name = group.name,
-                                               .key = "name"});
+                                               .key = "name",
+                                               .change = &change});
 }
 
 static int run_list(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {

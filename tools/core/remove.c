@@ -3,6 +3,10 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/term/escape.h"
+
+enum { PROBLEMS_TIMEOUT_MS = 2000 };
+
 static bool has_existed(const ProtobufCMessage *reply) {
     const ProtobufCFieldDescriptor *field =
         protobuf_c_message_descriptor_get_field_by_name(reply->descriptor, "existed");
@@ -10,7 +14,28 @@ static bool has_existed(const ProtobufCMessage *reply) {
     return *(const protobuf_c_boolean *)at != 0;
 }
 
-int nl_remove(const struct nl_cli *cli, const struct nl_removal *r) {
+// What the change would break. NULL: unknown, for example because a node is too old to tell.
+static ProtobufCMessage *find_problems(const struct nl_cli *cli,
+                                       Nodelink__V1__ConfigChange *change) {
+    Nodelink__V1__ListChangeProblemsRequest request =
+        NODELINK__V1__LIST_CHANGE_PROBLEMS_REQUEST__INIT;
+    const struct nl_client_call call = {.method = "ListChangeProblems",
+                                        .request = &request.base,
+                                        .repeat = NL_CLIENT_READ,
+                                        .timeout_ms = PROBLEMS_TIMEOUT_MS};
+    struct nl_client *client = nl_client_new(&cli->target);
+    struct nl_client_error ignored;
+    ProtobufCMessage *reply = NULL;
+    request.changes = &change;
+    request.n_changes = 1;
+    if (client != NULL) {
+        reply = nl_client_wait(client, &call, &reply, &ignored) ? reply : NULL;
+        nl_client_free(client);
+    }
+    return reply;
+}
+
+static int remove_and_report(const struct nl_cli *cli, const struct nl_removal *r) {
     bool doubt = false;
     struct nl_client_call call = {.method = r->method,
                                   .request = r->request,
@@ -45,6 +70,19 @@ int nl_remove(const struct nl_cli *cli, const struct nl_removal *r) {
     }
     nl_rpc_message_free(reply);
     return NL_EXIT_OK;
+}
+
+int nl_remove(const struct nl_cli *cli, const struct nl_removal *r) {
+    ProtobufCMessage *message = r->change != NULL ? find_problems(cli, r->change) : NULL;
+    const Nodelink__V1__ListChangeProblemsReply *found = (const void *)message;
+    int rc = remove_and_report(cli, r);
+    for (size_t i = 0; rc == NL_EXIT_OK && found != NULL && i < found->n_problems; i++) {
+        fprintf(stderr, "nodelink: warning: %s %s: ", r->kind, r->name);
+        nl_print_escaped(stderr, found->problems[i]->text, 0);
+        fputc('\n', stderr);
+    }
+    nl_rpc_message_free(message);
+    return rc;
 }
 
 char *nl_token_id(char *text) {

@@ -2,6 +2,7 @@
 #ifndef NODELINK_TOOLS_CORE_REMOVE_H
 #define NODELINK_TOOLS_CORE_REMOVE_H
 
+#include "common/proto/messages.h"
 #include "tools/core/cli.h"
 
 struct nl_removal {
@@ -12,6 +13,8 @@ struct nl_removal {
     const char *key;          // the JSON key for the name
     // Optional: reports more of the reply, into `json` or, if that is NULL, on stdout.
     void (*report)(const ProtobufCMessage *reply, json_t *json);
+    // Optional: the same request as a change, to warn about the objects that still use this one.
+    Nodelink__V1__ConfigChange *change;
 };
 // Deletes the object and prints the result. A missing object is an error.
 int nl_remove(const struct nl_cli *cli, const struct nl_removal *removal);

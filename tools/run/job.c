@@ -180,12 +180,15 @@ static int run_remove(struct nl_cli *cli, const struct nl_operands *operands, co
     (void)options;
     job.name = operands->items[0];
     request.job = &job;
+    Nodelink__V1__ConfigChange change = NODELINK__V1__CONFIG_CHANGE__INIT;
+    change.job = &request;
     return nl_remove(cli, &(struct nl_removal){.method = "SetJob",
                                                .request = &request.base,
                                                .verb = "remove",
                                                .kind = "job",
                                                .name = job.name,
-                                               .key = "name"});
+                                               .key = "name",
+                                               .change = &change});
 }
 
 // ---- list, show --------------------------------------------------------------
