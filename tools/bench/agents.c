@@ -101,8 +101,13 @@ static void on_reply(void *user, const struct nl_rpc_status *status, ProtobufCMe
     struct checked *k = user;
     k->asked = false;
     if (status->code != NL_RPC_OK && k->lost_us != 0) {
+        // Like every client, it pauses only after it has tried all addresses.
         k->line = (k->line + 1) % k->load->bench.n_lines;
-        k->resume_us = nl_clock_mono_us() + PAUSE_US;
+        if (k->line != 0) {
+            try_task(k);
+        } else {
+            k->resume_us = nl_clock_mono_us() + PAUSE_US;
+        }
     }
     nl_rpc_message_free(reply);
 }
