@@ -75,14 +75,12 @@ static bool is_same(const char *key) {
 
 int nl_json_plan_take(Plan *plan, const char *key, json_t *value, char *error_text,
                       size_t error_size) {
-    Nodelink__V1__TaskSpec **spec = strcmp(key, "spec") == 0     ? &plan->spec
-                                    : strcmp(key, "check") == 0  ? &plan->check
-                                    : strcmp(key, "verify") == 0 ? &plan->verify
-                                                                 : NULL;
-    if (spec != NULL) {
+    bool check = strcmp(key, "check") == 0, verify = strcmp(key, "verify") == 0;
+    if (check || verify || strcmp(key, "spec") == 0) {
+        Nodelink__V1__TaskSpec **spec = check ? &plan->check : verify ? &plan->verify : &plan->spec;
         char why[256] = "";
-        int rv = nl_json_spec_take(value, spec == &plan->check ? NL_SPEC_CHECK : NL_SPEC_OF_RUN,
-                                   spec, why, sizeof why);
+        int rv =
+            nl_json_spec_take(value, check ? NL_SPEC_CHECK : NL_SPEC_OF_RUN, spec, why, sizeof why);
         return rv == NL_EINVAL ? nl_json_refuse(error_text, error_size, "%s: %s", key, why) : rv;
     }
     if (is_same(key)) {
