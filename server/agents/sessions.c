@@ -25,14 +25,16 @@ struct entry {
     char *agent_id;
     struct nl_session *list;
     uint32_t count;
+    uint32_t tasks_active;                  // its part of nl_sessions.tasks_active
+    struct entry *stale_prev, *stale_next;  // stale_prev is NULL while that part is up to date
     UT_hash_handle hh;
 };
 
 struct nl_sessions {
     struct nl_server *server;
-    struct entry *entries;
+    struct entry *entries, *stale;
     struct nl_session *all;
-    uint32_t streams, objects;
+    uint32_t streams, objects, tasks_active;
     struct nl_leaving *leaving;
     struct nl_stock *stock;
 };
@@ -79,6 +81,23 @@ static struct entry *entry_find(const struct nl_sessions *sessions, const char *
     return entry;
 }
 
+// Accepts NULL.
+static struct entry *mark_stale(struct nl_sessions *sessions, struct entry *entry) {
+    if (entry != NULL && entry->stale_prev == NULL) {
+        DL_APPEND2(sessions->stale, entry, stale_prev, stale_next);
+    }
+    return entry;
+}
+
+static void set_tasks(struct nl_sessions *sessions, struct entry *entry, uint32_t tasks_active) {
+    if (entry->stale_prev != NULL) {
+        DL_DELETE2(sessions->stale, entry, stale_prev, stale_next);
+        entry->stale_prev = NULL;
+    }
+    sessions->tasks_active += tasks_active - entry->tasks_active;
+    entry->tasks_active = tasks_active;
+}
+
 static struct entry *entry_get(struct nl_sessions *sessions, const char *agent_id) {
     struct entry *entry = entry_find(sessions, agent_id);
     if (entry != NULL) {
@@ -93,7 +112,7 @@ static struct entry *entry_get(struct nl_sessions *sessions, const char *agent_i
     }
     entry->agent_id = copy;
     HASH_ADD_KEYPTR(hh, sessions->entries, entry->agent_id, strlen(entry->agent_id), entry);
-    return entry;
+    return mark_stale(sessions, entry);
 }
 
 int nl_sessions_add(struct nl_sessions *sessions, struct nl_session *session) {
@@ -116,6 +135,7 @@ void nl_sessions_ended(struct nl_sessions *sessions, struct nl_session *session)
     DL_DELETE2(sessions->all, session, all_prev, all_next);
     sessions->objects--;
     if (--entry->count == 0) {
+        set_tasks(sessions, entry, 0);
         HASH_DEL(sessions->entries, entry);
         free(entry->agent_id);
         free(entry);
@@ -148,28 +168,22 @@ struct nl_session *nl_sessions_find(struct nl_sessions *sessions, const char *ag
     return NULL;
 }
 
+static bool is_connected_here(struct nl_cluster *cluster, const struct nl_agent *agent) {
+    return agent->connection == NL_AGENT_CONNECTED && agent->owner == nl_cluster_id(cluster) &&
+           agent->owner_boot == nl_cluster_boot(cluster);
+}
+
+// Looks only at the agents that have changed: a walk over a large fleet takes tens of milliseconds,
+// and clients poll the status.
 uint32_t nl_sessions_tasks_active(struct nl_sessions *sessions) {
-    const struct nl_state *state = nl_cluster_state(sessions->server->cluster);
-    struct entry *entry, *tmp;
-    struct nl_state_counts counts;
-    uint32_t sum = 0;
-    nl_state_counts(state, &counts);
-    // Each lookup costs cache misses, which add up to tens of milliseconds in a large fleet.
-    uint64_t unseen = counts.tasks_total - counts.tasks_terminal;
-    HASH_ITER (hh, sessions->entries, entry, tmp) {
-        if (unseen == 0) {
-            break;
-        }
-        const struct nl_agent *agent = nl_state_agent(state, entry->agent_id);
-        if (agent == NULL || agent->tasks_active == 0) {
-            continue;
-        }
-        unseen -= agent->tasks_active;
-        if (nl_sessions_find(sessions, agent->id, agent->epoch) != NULL) {
-            sum += agent->tasks_active;
-        }
+    struct nl_cluster *cluster = sessions->server->cluster;
+    while (sessions->stale != NULL) {
+        struct entry *entry = sessions->stale;
+        const struct nl_agent *agent = nl_state_agent(nl_cluster_state(cluster), entry->agent_id);
+        bool here = agent != NULL && is_connected_here(cluster, agent);
+        set_tasks(sessions, entry, here ? agent->tasks_active : 0);
     }
-    return sum;
+    return sessions->tasks_active;
 }
 
 uint32_t nl_sessions_untracked(struct nl_sessions *sessions, nl_untracked_cb each, void *user) {
@@ -206,8 +220,7 @@ static bool has_stream_of(const struct entry *entry, uint64_t epoch) {
 // whose stream ended meanwhile, or whose outcome was given up.
 static void check_orphan(struct nl_sessions *sessions, const struct nl_agent *agent) {
     struct nl_cluster *cluster = sessions->server->cluster;
-    if (cluster == NULL || agent->connection != NL_AGENT_CONNECTED ||
-        agent->owner != nl_cluster_id(cluster) || agent->owner_boot != nl_cluster_boot(cluster)) {
+    if (cluster == NULL || !is_connected_here(cluster, agent)) {
         return;
     }
     const struct entry *entry = entry_find(sessions, agent->id);
@@ -235,7 +248,7 @@ void nl_sessions_left(struct nl_sessions *sessions, struct nl_session *session) 
 
 static void on_task(struct nl_sessions *sessions, const struct nl_task *task,
                     enum nl_session_event_kind kind) {
-    struct entry *entry = entry_find(sessions, task->spec->agent_id);
+    struct entry *entry = mark_stale(sessions, entry_find(sessions, task->spec->agent_id));
     if (entry != NULL) {
         tell(entry, &(struct nl_session_event){.kind = kind, .task = task});
     }
@@ -251,7 +264,7 @@ void nl_sessions_on_effect(struct nl_sessions *sessions, const struct nl_effect 
             on_task(sessions, effect->task, NL_SESSION_EV_PRUNED);
             return;
         case NL_EFFECT_AGENT:
-            entry = entry_find(sessions, effect->agent->id);
+            entry = mark_stale(sessions, entry_find(sessions, effect->agent->id));
             if (entry != NULL) {
                 tell(entry, &(struct nl_session_event){.kind = NL_SESSION_EV_AGENT});
             }
@@ -267,7 +280,8 @@ void nl_sessions_on_effect(struct nl_sessions *sessions, const struct nl_effect 
 void nl_sessions_on_restored(struct nl_sessions *sessions) {
     struct entry *entry, *tmp;
     HASH_ITER (hh, sessions->entries, entry, tmp) {
-        tell(entry, &(struct nl_session_event){.kind = NL_SESSION_EV_RESTORED});
+        tell(mark_stale(sessions, entry),
+             &(struct nl_session_event){.kind = NL_SESSION_EV_RESTORED});
     }
     if (sessions->server->cluster == NULL) {
         return;

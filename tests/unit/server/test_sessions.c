@@ -79,11 +79,6 @@ const struct nl_agent *nl_state_agent(const struct nl_state *state, const char *
     return &agent;
 }
 
-void nl_state_counts(const struct nl_state *state, struct nl_state_counts *ret) {
-    (void)state;
-    *ret = (struct nl_state_counts){.tasks_total = 9 + agent.tasks_active, .tasks_terminal = 9};
-}
-
 const struct nl_agent *nl_state_agent_next(const struct nl_state *state, const char *after_id) {
     (void)state;
     return after_id == NULL ? &agent : NULL;
@@ -180,31 +175,46 @@ static void late_registration_beside_another(void **state) {
     }
 }
 
-static void counting_tasks_looks_up_no_agent_in_an_idle_cluster(void **state) {
+static void counting_tasks_looks_up_only_agents_that_changed(void **state) {
     struct nl_server server = {.cluster = (void *)&thing};
     struct nl_session_core core = {.state = NL_SESSION_ACTIVE, .epoch = 5};
     struct nl_session session = {.server = &server, .core = &core, .agent_id = (char[]){"a"}};
     struct nl_sessions *sessions = nl_sessions_new(&server);
     (void)state;
-    agent = (struct nl_agent){.id = session.agent_id, .epoch = 5};
+    Nodelink__V1__TaskSpec spec = {.agent_id = session.agent_id};
+    const struct nl_task task = {.spec = &spec};
+    agent = (struct nl_agent){.id = session.agent_id,
+                              .epoch = 5,
+                              .connection = NL_AGENT_CONNECTED,
+                              .owner = NODE,
+                              .owner_boot = BOOT,
+                              .tasks_active = 3};
     assert_int_equal(nl_sessions_add(sessions, &session), NL_OK);
-    lookups = 0;
-    assert_int_equal(nl_sessions_tasks_active(sessions), 0);
-    assert_int_equal(lookups, 0);
-    agent.tasks_active = 3;
     assert_int_equal(nl_sessions_tasks_active(sessions), 3);
-    agent.epoch = 6;  // it has moved to another node
+    lookups = 0;
+    assert_int_equal(nl_sessions_tasks_active(sessions), 3);
+    assert_int_equal(lookups, 0);
+    agent.tasks_active = 2;
+    nl_sessions_on_effect(sessions, &(struct nl_effect){.kind = NL_EFFECT_TASK, .task = &task});
+    assert_int_equal(nl_sessions_tasks_active(sessions), 2);
+    agent.owner = NODE + 1;
+    nl_sessions_on_effect(sessions, &(struct nl_effect){.kind = NL_EFFECT_AGENT, .agent = &agent});
     assert_int_equal(nl_sessions_tasks_active(sessions), 0);
+    agent.owner = NODE;
+    nl_sessions_on_restored(sessions);
+    assert_int_equal(nl_sessions_tasks_active(sessions), 2);
+    nl_sessions_on_restored(sessions);
     core.state = NL_SESSION_CLOSING;
     nl_sessions_left(sessions, &session);
     nl_sessions_ended(sessions, &session);
+    assert_int_equal(nl_sessions_tasks_active(sessions), 0);
     nl_sessions_close(sessions);
 }
 
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(late_registration_beside_another),
-        cmocka_unit_test(counting_tasks_looks_up_no_agent_in_an_idle_cluster),
+        cmocka_unit_test(counting_tasks_looks_up_only_agents_that_changed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
