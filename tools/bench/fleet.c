@@ -336,6 +336,13 @@ static uint64_t pause_us(const struct nl_fleet_agent *agent) {
     return 1000 * (1 + (uint64_t)rand() % most);
 }
 
+// Like real agents, those of a lost node spread over all the other nodes.
+static size_t next_address(const struct nl_fleet_agent *agent, bool was_up) {
+    size_t n = agent->fleet->bench->cli->target.n_addresses;
+    size_t skipped = was_up && n > 1 ? nl_fleet_index(agent) / n % (n - 1) : 0;
+    return (agent->address + 1 + skipped) % n;
+}
+
 static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_status *status) {
     struct nl_fleet_agent *agent = user;
     struct nl_fleet *fleet = agent->fleet;
@@ -357,7 +364,7 @@ static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_
     nl_rpc_channel_free(agent->channel);
     agent->channel = NULL;
     agent->state = IDLE;
-    agent->address = (agent->address + 1) % fleet->bench->cli->target.n_addresses;
+    agent->address = next_address(agent, was_up);
     agent->due_us = now + pause_us(agent);
     agent->tries++;
     if (was_up && fleet->hooks.lost != NULL) {
