@@ -18,6 +18,7 @@
 #include "common/tls/csr.h"
 #include "common/tls/tls_files.h"
 #include "server/auth/issuer.h"
+#include "server/base/capacity.h"
 #include "server/base/version.h"
 #include "server/notify.h"
 #include "server/setup/setup.h"
@@ -347,6 +348,17 @@ static void raise_limits(void) {
     }
 }
 
+static void log_capacity(const struct nl_settings *settings) {
+    struct nl_capacity c = nl_capacity_of(settings);
+    if (c.grpc_connections < settings->connections_max ||
+        c.http_connections < settings->http_connections_max) {
+        nl_log(NL_LOG_INFO, "settings", "the limit on open files lowers the connection limits",
+               "open_files", nl_log_u64(c.open_files).s, "agents", nl_log_u64(c.agents).s,
+               "grpc_connections", nl_log_u64(c.grpc_connections).s, "http_connections",
+               nl_log_u64(c.http_connections).s, NULL);
+    }
+}
+
 // Once a process has threads, each doubling of its table of descriptors stops all who open one for
 // tens of milliseconds (synchronize_rcu in expand_fdtable, Linux's fs/file.c): just when many
 // connect. It never shrinks, and takes 8 bytes a place.
@@ -399,6 +411,7 @@ int nl_program_prepare(struct nl_program *p) {
     }
     signal(SIGPIPE, SIG_IGN);
     raise_limits();
+    log_capacity(&p->settings);
     enlarge_descriptor_table(p->settings.connections_max);
     if (NL_FAILPOINT("start.loop") || uv_loop_init(&p->loop) != 0) {
         return complain(NL_EXIT_FAILURE,

@@ -20,6 +20,7 @@
 #include "server/agents/stock.h"
 #include "server/auth/auth.h"
 #include "server/auth/issuer.h"
+#include "server/base/capacity.h"
 #include "server/base/version.h"
 #include "server/control/authenticate.h"
 #include "server/control/control.h"
@@ -263,7 +264,7 @@ static int listen_grpc(struct nl_server *server, char *error_text, size_t error_
     struct nl_rpc_server_options options = {
         .address = s->grpc_address,
         .tls = s->tls_cert_file != NULL ? &tls : NULL,
-        .connections_max = (uint32_t)s->connections_max,
+        .connections_max = (uint32_t)nl_capacity_of(s).grpc_connections,
         .strangers_bytes_max = STRANGERS_BYTES_MAX,
         .large_windows = true,
     };

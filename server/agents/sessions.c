@@ -17,6 +17,7 @@
 #include "server/agents/leaving.h"
 #include "server/agents/stock.h"
 #include "server/auth/auth.h"
+#include "server/base/capacity.h"
 
 enum { TOKEN_LEN_MAX = 4096, STREAMS_PER_AGENT_MAX = 4 };
 
@@ -339,12 +340,14 @@ static void refuse(struct nl_server *server, struct nl_rpc_call *call, enum nl_r
 static bool room_for(struct nl_server *server, struct nl_rpc_call *call, const char *agent_id) {
     struct nl_sessions *sessions = server->sessions;
     const struct entry *entry = entry_find(sessions, agent_id);
-    if (sessions->streams >= server->settings->agents_max) {
-        char text[96];
+    uint64_t max = nl_capacity_of(server->settings).agents;
+    if (sessions->streams >= max) {
+        char text[160];
         snprintf(text, sizeof text,
-                 "this node has reached its limit of agents (agents-max): %" PRIu64
-                 " (agents-max); try another",
-                 server->settings->agents_max);
+                 "this node has reached its limit of agents: %" PRIu64 " (%s); try another", max,
+                 max < server->settings->agents_max
+                     ? "its limit on open files is too low for agents-max"
+                     : "agents-max");
         refuse(server, call, NL_REJECT_AGENTS_MAX, NL_RPC_RESOURCE_EXHAUSTED, text);
         return false;
     }

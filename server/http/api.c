@@ -5,6 +5,7 @@
 
 #include "common/base/err.h"
 #include "server/auth/auth.h"
+#include "server/base/capacity.h"
 #include "server/control/control.h"
 #include "server/control/input.h"
 #include "server/control/upload.h"
@@ -159,7 +160,7 @@ int nl_http_api_open(struct nl_server *server, char *error_text, size_t error_si
         .user = server,
         .authorize = nl_http_authenticate,
         .on_reply = on_reply,
-        .connections_max = (uint32_t)s->http_connections_max,
+        .connections_max = (uint32_t)nl_capacity_of(s).http_connections,
         .stream_bytes_max = STREAM_BYTES_MAX,
         .reply_timeout_ms = (uint32_t)s->reader_timeout_ms,
         .allow_origin = s->http_allow_origin,

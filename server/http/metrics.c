@@ -8,6 +8,7 @@
 #include "common/tls/tls_files.h"
 #include "server/agents/sessions.h"
 #include "server/agents/stock.h"
+#include "server/base/capacity.h"
 #include "server/base/version.h"
 #include "server/control/control.h"
 #include "server/node/sharing.h"
@@ -190,8 +191,8 @@ static void write_queues(struct nl_server *server, struct nl_metrics *m) {
     const struct nl_settings *s = server->settings;
     size_t n = NL_CLUSTER_QUEUES;
     nl_cluster_queues(server->cluster, queues);
-    queues[n++] =
-        (struct nl_cluster_queue){"agents", nl_sessions_count(server->sessions), s->agents_max};
+    queues[n++] = (struct nl_cluster_queue){"agents", nl_sessions_count(server->sessions),
+                                            nl_capacity_of(s).agents};
     queues[n++] = (struct nl_cluster_queue){"watches", nl_watches_count(server->control->watches),
                                             s->watches_max};
     queues[n++] = (struct nl_cluster_queue){
