@@ -152,7 +152,7 @@ def test_slow_reader_is_cut_off(alone):
     task_id, n = new_id(), 6000
     s = Stream(alone, "n1")
     s.submit(task_id, "sleep 600")
-    wait_for("it runs", lambda: alone.task(task_id)["state"] == "running")
+    alone.wait_task(task_id, states=("running",))  # the stream submits in the background
     assert alone.nl("task", "cancel", task_id, "--reason", "x" * 1000).returncode == 0
     s.wait_end(task_id)
     s.finish()
