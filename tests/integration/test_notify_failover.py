@@ -9,8 +9,6 @@ from harness import Evidence, alive, new_id, wait_for
 from test_notify import YEARLY, add_webhook, do, wait_status
 from webhooks import Receiver
 
-pytestmark = pytest.mark.slow
-
 # In the order in which a message passes them. The names with a dot are failpoints.
 STEPS = ["running", "notify.before_start", "notify.before_send", "request", "notify.before_result",
          "backoff"]
