@@ -1,6 +1,7 @@
 // A client's channel and the start of its calls.
 
 #include <assert.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -60,9 +61,15 @@ static grpc_channel *make_core(struct nl_rpc_channel *channel) {
                                                 : grpc_insecure_credentials_create();
     grpc_channel_args args = nl_rpc_args_core(&channel->args);
     nl_connect_options_link();
+    // gRPC starts its event engine's threads here. If one of them took a signal, the loop thread
+    // could act on later events before the handler has run.
+    sigset_t all, before;
+    sigfillset(&all);
+    pthread_sigmask(SIG_SETMASK, &all, &before);
     grpc_channel *core = channel->tunnel_to != NULL
                              ? make_tunnel(channel, credentials)
                              : grpc_channel_create(channel->target, credentials, &args);
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
     grpc_channel_credentials_release(credentials);
     return core;
 }

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import pathlib
 import signal
 import subprocess
 
@@ -114,6 +115,20 @@ def test_client_and_producer_interrupted(cluster, tmp_path):
         client.send_signal(signal.SIGCONT)
         assert cluster.wait_task(task)["state"] == "cancelled"
     assert not (tmp_path / "final").exists()
+
+
+def test_only_the_main_thread_takes_signals(cluster, tmp_path):
+    """Otherwise it can pass on the end of file before another thread has run the handler."""
+    def takes_signals(thread):
+        with contextlib.suppress(OSError):  # the thread has ended
+            blocked = int((thread / "status").read_text().split("SigBlk:")[1].split()[0], 16)
+            return not blocked >> (signal.SIGTERM - 1) & 1
+
+    with feeding(cluster, tmp_path, COMMIT) as (client, _):
+        threads = list(pathlib.Path(f"/proc/{client.pid}/task").iterdir())
+        assert len(threads) > 2
+        assert {t.name for t in threads if takes_signals(t)} <= {str(client.pid)}
+        client.communicate(timeout=30 * SLOW)
 
 
 def test_background_reader_outlives_its_task(cluster, tmp_path):

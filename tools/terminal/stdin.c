@@ -4,19 +4,19 @@
 #include <fcntl.h>
 #include <poll.h>
 #include <semaphore.h>
-#include <signal.h>
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <stdlib.h>
 #include <unistd.h>
 
 #include "common/base/err.h"
+#include "common/base/thread.h"
 
 enum { PIECE_MAX = 256 * 1024, LOOK_MS = 50 };
 
 // The thread has `data` from nl_stdin_next until it wakes the loop, the loop has it then.
 struct nl_stdin {
-    uv_thread_t thread;
+    pthread_t thread;
     uv_async_t read;
     struct nl_stdin_reader reader;
     nl_stdin_cb callback;
@@ -72,16 +72,13 @@ static size_t read_piece(struct nl_stdin *in) {
     }
 }
 
-static void run(void *user) {
+static void *run(void *user) {
     struct nl_stdin *in = user;
-    sigset_t all;
-    sigfillset(&all);
-    pthread_sigmask(SIG_BLOCK, &all, NULL);  // signals are the main thread's
     for (;;) {
         while (sem_wait(&in->wanted) != 0) {
         }
         if (atomic_load(&in->stopped) || (in->reader.read == NULL && !wait_for_input(in))) {
-            return;
+            return NULL;
         }
         in->len = in->reader.read != NULL
                       ? in->reader.read(in->reader.user, in->data, sizeof in->data)
@@ -120,7 +117,7 @@ void nl_stdin_stop(struct nl_stdin *in) {
     atomic_store(&in->stopped, true);
     close(in->stop[1]);
     sem_post(&in->wanted);
-    uv_thread_join(&in->thread);
+    pthread_join(in->thread, NULL);
     uv_close((uv_handle_t *)&in->read, on_closed);
 }
 
@@ -145,7 +142,7 @@ int nl_stdin_start(uv_loop_t *loop, const struct nl_stdin_reader *reader, nl_std
         return NL_EIO;
     }
     in->read.data = in;
-    if (uv_thread_create(&in->thread, run, in) != 0) {
+    if (nl_thread_start(&in->thread, run, in) != NL_OK) {
         close(in->stop[1]);
         uv_close((uv_handle_t *)&in->read, on_closed);
         return NL_EIO;
