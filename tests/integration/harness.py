@@ -40,17 +40,22 @@ RECONNECT = [
     ("grpc.max_reconnect_backoff_ms", 300),
 ]
 PR_SET_CHILD_SUBREAPER = 36
+POLL_SECONDS = 0.05
 
 
 class Timeout(AssertionError):
     pass
 
 
-def wait_for(what, condition, seconds=30, every=0.05):
+def wait_for(what, condition, seconds=30, every=POLL_SECONDS):
     """Calls condition until it returns something true, which is returned. A gRPC call that fails in
-    it is asked again."""
+    it is asked again.
+
+    A slow condition, such as one that starts the CLI, is polled less often, so that it does not
+    take the processor from the work it waits for. An `every` below the default turns this off."""
     deadline = time.monotonic() + seconds * SLOW
     while True:
+        began = time.monotonic()
         try:
             value, error = condition(), ""
         except grpc.RpcError as e:
@@ -59,7 +64,8 @@ def wait_for(what, condition, seconds=30, every=0.05):
             return value
         if time.monotonic() > deadline:
             raise Timeout(f"not within {seconds * SLOW} s: {what}{error}")
-        time.sleep(every)
+        backoff = min(2 * (time.monotonic() - began), 1) if every >= POLL_SECONDS else 0
+        time.sleep(max(every, backoff))
 
 
 def stubs():
