@@ -2,6 +2,9 @@
 //
 // A single task never causes one, so a notification job that fails cannot start a loop.
 
+#include <inttypes.h>
+#include <stdio.h>
+
 #include "cluster/state/notify_internal.h"
 #include "common/proto/labels.h"
 #include "common/proto/messages.h"
@@ -84,6 +87,12 @@ int nl_notify_run_ended(struct nl_state *state, const struct nl_run *run) {
         return NL_OK;
     }
     bool failed = nl_run_problem(run, why);
+    // The hosts of a retry have not succeeded yet, so skipping one of them is no recovery.
+    if (!failed && run->plan->retry_of[0] != '\0' && run->n[NL_RUN_SKIPPED] > 0) {
+        snprintf(why, sizeof why, "run %s skipped %" PRIu32 " of %zu agents that are paused",
+                 run->id, run->n[NL_RUN_SKIPPED], run->plan->n_agents);
+        failed = true;
+    }
     describe_run(run, &event, names);
     event.type = nl_message_text(failed ? NL_NOTIFY_RUN_FAILED : NL_NOTIFY_RUN_RECOVERED);
     event.retry_of = run->plan->retry_of;

@@ -157,6 +157,19 @@ test("an operator of other hosts is told why the retry is refused", async () => 
   await page.context().close();
 });
 
+test("the overview shows that a retry skipped a host", async () => {
+  const fixed = `${cluster.dir}/skipped.fixed`;
+  const id = finished("a[1-2]", "--", `test -e ${fixed}`);
+  writeFileSync(fixed, "");
+  nl(["agent", "pause", "a2"]);
+  nl(["run", "--retry-failed", id], { any: true });
+  nl(["agent", "resume", "a2"]);
+  const page = await tab("#/");
+  const row = page.getByRole("row").filter({ hasText: fixed });
+  await row.getByText("Retry: completed (1 skipped, 1 succeeded)").waitFor();
+  await page.context().close();
+});
+
 test("hostile output on a run's page stays text and stays small", async () => {
   const command = String.raw`case $NODELINK_AGENT_ID in
     a1) head -c 3000000 /dev/zero | tr '\0' x;;

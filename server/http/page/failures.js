@@ -3,7 +3,7 @@
 import { get } from "./api.js";
 import { badge, count, duration, errorNote, fill, h, now, place, when } from "./dom.js";
 import { latest } from "./live.js";
-import { RUN_COLUMNS, runBadge } from "./runs.js";
+import { RUN_COLUMNS, runBadge, summary } from "./runs.js";
 import { SCHEDULE_COLUMNS } from "./schedules.js";
 import { table } from "./table.js";
 import { taskColumns } from "./tasks.js";
@@ -64,6 +64,7 @@ const FAILED_RUN_COLUMNS = RUN_COLUMNS.map((column) => {
       h("a", { class: "inline", href: place("runs", retry.id) }, "Retry"),
       ": ",
       runBadge(retry),
+      retry.agents.skipped > 0 && ` (${summary(retry)})`,
     ];
   const earlier = (/** @type {any} */ r) =>
     r.earlier > 0 &&

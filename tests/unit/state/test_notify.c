@@ -250,6 +250,18 @@ static void test_rollouts(void **unused) {
     assert_string_equal(queued(2)->retry_of, "bad");
 }
 
+static void test_a_retry_that_skips_a_host_is_no_recovery(void **unused) {
+    (void)unused;
+    OK(fx_pause(&fx, "b", "repair"));
+    start_run("first", "");
+    OK(fx_finish(&fx, "first-1", "a", 1, EXITED, 0));
+    expect_queue("");
+    start_run("again", "bad");
+    OK(fx_finish(&fx, "again-1", "a", 1, EXITED, 0));
+    expect_queue("run.failed");
+    assert_string_equal(queued(0)->reason, "run again skipped 1 of 2 agents that are paused");
+}
+
 // ---- agents and nodes --------------------------------------------------------
 
 static void lose(const char *agent) {
@@ -520,6 +532,7 @@ int main(void) {
         TEST(test_a_failure_that_is_overtaken_is_still_reported),
         TEST(test_an_overtaken_success_is_no_recovery),
         TEST(test_rollouts),
+        TEST(test_a_retry_that_skips_a_host_is_no_recovery),
         TEST(test_ten_thousand_agents_share_one_message),
         TEST(test_groups_keep_the_order_of_each_agent),
         TEST(test_paused_and_deleted_agents),
