@@ -2,7 +2,6 @@
 
 #include <errno.h>
 #include <pthread.h>
-#include <signal.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
@@ -12,6 +11,7 @@
 
 #include "common/base/err.h"
 #include "common/base/failpoint.h"
+#include "common/base/thread.h"
 
 enum { THREADS_MAX = 8 };
 
@@ -85,20 +85,13 @@ static void *run(void *user) {
     return NULL;
 }
 
-// Under the lock. Signals are the supervisor's thread's.
+// The caller holds the lock.
 static void start_thread(struct sup_lookups *l) {
-    sigset_t all, kept;
     pthread_t thread;
-    pthread_attr_t attr;
-    if (l->threads == THREADS_MAX || pthread_attr_init(&attr) != 0) {
-        return;
+    if (l->threads < THREADS_MAX && nl_thread_start(&thread, run, l) == NL_OK) {
+        pthread_detach(thread);
+        l->threads++;
     }
-    pthread_attr_setdetachstate(&attr, PTHREAD_CREATE_DETACHED);
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &kept);
-    l->threads += pthread_create(&thread, &attr, run, l) == 0;
-    pthread_sigmask(SIG_SETMASK, &kept, NULL);
-    pthread_attr_destroy(&attr);
 }
 
 int sup_lookups_new(struct sup_lookups **ret) {

@@ -3,7 +3,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <pthread.h>
-#include <signal.h>
 #include <stdlib.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
@@ -11,6 +10,7 @@
 #include "agent/supervisor/journal.h"
 #include "common/base/err.h"
 #include "common/base/failpoint.h"
+#include "common/base/thread.h"
 
 STAILQ_HEAD(job_queue, sup_sync_job);
 
@@ -108,16 +108,8 @@ static void *run_lane(void *user) {
     return NULL;
 }
 
-// Signals are the supervisor's thread's.
 static bool start_lane(struct lane *lane) {
-    sigset_t all, kept;
-    if (lane->started) {
-        return true;
-    }
-    sigfillset(&all);
-    pthread_sigmask(SIG_SETMASK, &all, &kept);
-    lane->started = pthread_create(&lane->thread, NULL, run_lane, lane) == 0;
-    pthread_sigmask(SIG_SETMASK, &kept, NULL);
+    lane->started = lane->started || nl_thread_start(&lane->thread, run_lane, lane) == NL_OK;
     return lane->started;
 }
 
