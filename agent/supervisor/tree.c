@@ -299,6 +299,13 @@ static void signal_one(const struct sup_proc *p, int sig) {
     nl_pidfd_close(&process);
 }
 
+// nodelink-docker gets SIGCONT only if it is stopped. The signal discards a pending SIGSTOP, and in
+// a sanitizer build the leak check at exit would then wait for that stop until SIGKILL.
+static bool may_be_stopped(const struct sup_task *task) {
+    struct sup_proc p;
+    return task->docker == 0 || !sup_proc_read(task->pid, &p) || p.state == 'T';
+}
+
 void sup_tree_signal(const struct sup_tree *tree, const struct sup_task *task, int sig) {
     // While the main process is not reaped its group can't be anybody else's, and one call
     // reaches those too that were forked since the picture was taken.
@@ -306,7 +313,7 @@ void sup_tree_signal(const struct sup_tree *tree, const struct sup_task *task, i
     if (group && kill(-task->pid, sig) != 0) {
         kill(task->pid, sig);  // it has not made its session yet
     }
-    if (group && sig == SIGTERM) {
+    if (group && sig == SIGTERM && may_be_stopped(task)) {
         kill(-task->pid, SIGCONT);
     }
     for (size_t i = 0; i < tree->now.count; i++) {
