@@ -473,6 +473,18 @@ def test_cancel_takes_grace_and_then_kills(cluster, engine):
     engine.wait_gone(task)
 
 
+def test_cancel_reaches_a_stopped_helper(cluster, engine):
+    task = run_detached(cluster, SLEEPS.replace("sleep", "echo on; sleep"), "--kill-grace", "1h")
+    wait_for("it handles TERM", lambda: cluster.nl("task", "logs", task).stdout == "on\n")
+    supervisor = str(cluster.config()["agents"][0]["supervisor_pid"])
+    pgrep = ["pgrep", "--newest", "--parent", supervisor, "nodelink-docker"]
+    helper = int(subprocess.check_output(pgrep))
+    os.kill(helper, signal.SIGSTOP)
+    wait_for("it is stopped", lambda: subprocess.run([*pgrep, "--runstates", "T"]).returncode == 0)
+    cancel(cluster, task)
+    assert engine.running(task) == []
+
+
 def test_cancel_of_an_exec_ends_its_process_only(cluster, engine):
     box = run_detached(cluster, SLEEPS)
     wait_for("it runs", lambda: engine.running(box))
