@@ -9,7 +9,7 @@ import types
 
 import pytest
 
-from harness import ROOT, wait_for
+from harness import ROOT, SLOW, wait_for
 from http_client import Api
 from ports import free_port
 from test_tls import NODES, TlsCluster, make_cert
@@ -64,6 +64,7 @@ class Proxied(TlsCluster):
         here = f"127.0.0.1:{self.proxies[proxy]}"
         places = {"/etc/nodelink/": f"{self.dir}/", "listen 443": f"listen {here}"}
         places["bind :443"] = f"bind {here}"
+        places["inter 1s"] = f"inter {SLOW}s"  # also the timeout of a health check
         for i, n in enumerate(NODES, 1):
             places[f"10.0.0.{i}:7000"] = self.addr(n)
             places[f"10.0.0.{i}:7002"] = f"127.0.0.1:{self.https[n]}"
@@ -146,7 +147,7 @@ def test_a_node_stops_behind_a_balancer(cluster):
         assert all(r.status == 200 for r in replies), [r.body for r in replies]
         return all(r.headers["Nodelink-Node"] != "n1" for r in replies)
 
-    assert not others_only()
+    wait_for("n1 gets requests", lambda: not others_only())
     cluster.signal("n1", signal.SIGTERM)
     wait_for("all requests go to the others", others_only)
     for address in (cluster.servers("a2"), cluster.addr("n1")):
