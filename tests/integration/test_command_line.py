@@ -13,6 +13,7 @@ import termios
 import pytest
 
 from harness import BIN, SLOW, Cluster, new_id, wait_for
+from proxy import Proxy
 
 
 @pytest.fixture(scope="module")
@@ -158,6 +159,16 @@ def test_a_long_name_is_passed_over(small):
     addresses = f"{'a' * 130}:7000,{small.addr('n1')}"
     r = small.nl("run", "a1", "--", "echo there", env={"NODELINK_ADDR": addresses})
     assert (r.returncode, r.stdout) == (0, "there\n"), r
+
+
+def test_one_slow_handshake_is_not_final(small):
+    with Proxy(small.addr("n1")) as proxy:
+        proxy.limit["down"] = 0
+        p = small.spawn("agent", "list", "--addr", proxy.address, "--timeout", "1h")
+        wait_for("a second connection", lambda: len(proxy.sockets) > 2 or p.poll() is not None)
+        proxy.limit.clear()
+        out, err = p.communicate(timeout=30 * SLOW)
+    assert p.returncode == 0 and b"a1" in out, err
 
 
 def test_a_wrong_token_is_no_silence(small):

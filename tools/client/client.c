@@ -549,7 +549,10 @@ static bool again(struct request *r, const struct nl_client_error *error) {
     nl_client_next(r->client, r->address);
     if (++r->tries >= r->client->n_nodes) {
         uint64_t now = nl_clock_mono_ms();
-        if (!r->reached && now - r->started_ms >= CONNECT_GRACE_MS) {
+        uint64_t spent = now - r->started_ms;
+        // One slow handshake can use up the grace, so the first round is repeated if that fits.
+        bool repeats = r->backoff_ms == BACKOFF_MS && now + 2 * spent < r->deadline_ms;
+        if (!r->reached && spent >= CONNECT_GRACE_MS && !repeats) {
             return false;
         }
         pause = r->backoff_ms;
