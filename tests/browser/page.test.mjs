@@ -297,7 +297,9 @@ test("after a restore, shows the work on hold and releases it", async () => {
         encoding: "utf8",
         stdio: "pipe",
       });
-    there(`"$1" schedule add yearly --cron "0 2 1 1 *" a1 -- true; "$1" backup "$0/backup"`);
+    there(`"$1" schedule add yearly --cron "0 2 1 1 *" a1 -- true
+      "$1" job set mail -- true; "$1" notify add ops --job mail --on a1
+      "$1" notify add spare --job mail --on a1; "$1" backup "$0/backup"`);
     nl(["local", "kill", "n1", "--dir", dir]);
     const conf = `${dir}/n1/nodelinkd.conf`;
     rmSync(/^data-dir = (.*)/m.exec(readFileSync(conf, "utf8"))[1], { recursive: true });
@@ -306,11 +308,22 @@ test("after a restore, shows the work on hold and releases it", async () => {
     const [url, token] = there('echo "$NODELINK_HTTP" "$NODELINK_TOKEN"').trim().split(" ");
 
     const page = await tab("#/", { url, token });
-    await page.getByText("1 item is on hold").waitFor();
+    await page.getByText("3 items are on hold").waitFor();
     await page.getByRole("link", { name: "Schedules", exact: true }).click();
     await page.getByText("1 schedule is on hold").waitFor();
     await page.getByRole("link", { name: "Review the held work" }).click();
-    await page.getByRole("table", { name: "Work on hold" }).getByText("yearly").waitFor();
+    const held = page.getByRole("table", { name: "Work on hold" });
+    await held.getByText("spare").waitFor();
+    assert.deepEqual(await held.getByRole("link").allInnerTexts(), ["yearly"]);
+
+    // An open tab follows changes, but does not fill the audit log with listings.
+    let listings = 0;
+    page.on("request", (r) => (listings += r.url().includes("/v1/hold")));
+    for (let i = 0; i < 2; i++) await page.waitForResponse(/\/v1\/cluster/);
+    assert.equal(listings, 0);
+    there('"$1" notify remove spare');
+    await held.getByText("spare").waitFor({ state: "detached" });
+
     await page.getByRole("button", { name: "Release all" }).click();
     await page.getByRole("button", { name: "Release the hold" }).click();
     await page.getByText("Nothing is on hold").waitFor();

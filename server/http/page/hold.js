@@ -1,4 +1,4 @@
-// #/hold : the runs, schedules and tasks that a restore or recovery put on hold.
+// #/hold : the work and the notification targets that a restore or recovery put on hold.
 
 import { ask, get } from "./api.js";
 import { confirmed, count, errorNote, fill, follow, h, place } from "./dom.js";
@@ -19,9 +19,12 @@ export const holdText = (what) => [
 /** @param {string} what */
 export const holdNote = (what) => h("div", { class: "note warn" }, holdText(what));
 
+/** The kinds that have a page. @type {Record<string, string>} */
+const PAGES = { run: "runs", task: "tasks", schedule: "schedule" };
+
 /** @param {{kind: string, id: string}} work */
 const linkTo = ({ kind, id }) =>
-  h("a", { href: place(kind === "schedule" ? kind : kind + "s", id) }, id);
+  kind in PAGES ? h("a", { href: place(PAGES[kind], id) }, id) : id;
 
 const heldTable = () =>
   table(
@@ -91,8 +94,17 @@ export async function hold(page) {
         h("button", { class: "main", onclick: () => release(total) }, "Release all\u2026"),
     );
   }
-  await refresh();
-  page.every(POLL_MS, refresh);
+
+  // Each listing adds an entry to the audit log, so only the counts are polled.
+  let listed = "";
+  async function refreshIfChanged() {
+    const { node, held, tasks_untracked } = await get("/v1/cluster", page.signal);
+    const counts = `${node} ${held} ${tasks_untracked}`;
+    if (counts !== listed) await refresh();
+    listed = counts;
+  }
+  await refreshIfChanged();
+  page.every(POLL_MS, refreshIfChanged);
   return {
     title: "Work on hold",
     body: [
