@@ -589,7 +589,7 @@ static void note_fleet(struct nl_overview *o) {
     }
     if (fleet->held + untracked > 0) {
         note(o,
-             "After a restore, %" PRIu64 " runs, schedules and tasks are on hold and %" PRIu64
+             "After a restore, %" PRIu64 " items are on hold and %" PRIu64
              " running tasks are untracked. Next: nodelink hold list",
              fleet->held, untracked);
     }

@@ -147,7 +147,7 @@ static void write_schedules(struct nl_server *server, struct nl_metrics *m) {
     }
     write_failing(state, now_ms, m);
     nl_metrics_gauge(m, "nodelink_held",
-                     "Runs, schedules and tasks on hold after a restore or recovery.",
+                     "Runs, schedules, tasks and notification targets that are on hold.",
                      (double)nl_state_held(state, NULL, NULL));
 }
 

@@ -143,8 +143,7 @@ static int run_release(struct nl_cli *cli, const struct nl_operands *operands,
     if (reply != NULL && !nl_output_is_text(cli)) {
         nl_output_print(json_pack("{s:I}", "released", (json_int_t)reply->count));
     } else if (reply != NULL && reply->count > 0) {
-        nl_cli_confirm(cli, "Released the runs, schedules and tasks on hold (%" PRIu64 ").",
-                       reply->count);
+        nl_cli_confirm(cli, "Released everything that was on hold (%" PRIu64 ").", reply->count);
     } else if (reply != NULL) {
         nl_cli_confirm(cli, "Nothing is on hold.");
     }
