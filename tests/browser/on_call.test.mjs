@@ -315,3 +315,23 @@ test("a browser that does not trust the CA: a stopped node, and no quorum", asyn
     other.local("down");
   }
 });
+
+test("nodes are added and removed while a tab is open", async () => {
+  const other = otherCluster("members", "--agents", "1", "--election-timeout", "1500ms");
+  try {
+    const page = await tab("#/", other);
+    await page.getByText("Healthy", { exact: true }).waitFor();
+    other.local("add-node", "--timeout", "3m");
+    const note = page.getByText("cannot connect to n4");
+    await note.filter({ hasText: "Next: reload the page" }).waitFor();
+
+    other.local("remove-node", "n1", "--timeout", "3m");
+    const banner = page.locator("#trouble");
+    await banner.getByText("If nodes were added or removed, open another node").waitFor();
+    await page.goto(await banner.getByRole("link").last().getAttribute("href"));
+    await page.getByText("Healthy", { exact: true }).waitFor();
+    await page.context().close();
+  } finally {
+    other.local("down");
+  }
+});

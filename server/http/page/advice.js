@@ -1,7 +1,7 @@
 // The problems that /v1/status reports, with links. The node decides the cluster's health with the
 // same code as `nodelink status`; nothing here judges it.
 
-import { BLOCKED } from "./api.js";
+import { BLOCKED, needsReload } from "./api.js";
 import { count, h, nodeLinks, place } from "./dom.js";
 import { holdText } from "./hold.js";
 
@@ -25,13 +25,24 @@ export function advice({ health, warnings, agents, tasks, held }) {
   ].filter(Boolean);
 }
 
-/** @param {any[]} nodes  that work, but that this browser cannot connect to */
-export const blockedNote = (nodes) =>
+/** @param {any[]} nodes @param {any[]} why */
+const blockedNote = (nodes, why) =>
+  nodes.length > 0 &&
   h(
     "div",
     { class: "note" },
     `This browser cannot connect to ${nodes.map((n) => n.name).join(" or ")}, so this page cannot `,
-    `switch to ${nodes.length > 1 ? "them" : "it"} if its node stops. ${BLOCKED.cause} `,
-    `Next: ${BLOCKED.hint} `,
-    nodeLinks(nodes.map((n) => n.http_url)),
+    `switch to ${nodes.length > 1 ? "them" : "it"} if its node stops. `,
+    why,
   );
+
+/** @param {any[]} nodes  that work, but that this browser cannot connect to */
+export function blockedNotes(nodes) {
+  const added = nodes.filter((n) => needsReload(n.http_url));
+  const rest = nodes.filter((n) => !added.includes(n));
+  const links = nodeLinks(rest.map((n) => n.http_url));
+  return [
+    blockedNote(added, ["The nodes changed after this page was loaded. Next: reload the page."]),
+    blockedNote(rest, [`${BLOCKED.cause} Next: ${BLOCKED.hint} `, links]),
+  ];
+}

@@ -58,6 +58,13 @@ let atNodeAddress = false;
 const reached = new Set();
 /** @type {Map<string, {ms: number, done: Promise<any>}>} */
 const probes = new Map();
+/** The page's security policy allows only the nodes that were known when it loaded. */
+const outsidePolicy = new Set();
+addEventListener("securitypolicyviolation", ({ blockedURI }) =>
+  outsidePolicy.add(blockedURI.split("/", 3).join("/")),
+);
+/** @param {string} url  of a node */
+export const needsReload = (url) => outsidePolicy.has(url);
 
 export const hasToken = () => session.token !== "";
 export const token = () => session.token;
@@ -226,13 +233,18 @@ export const sayTo = (from, path, body) =>
 
 /** The error for a request that no node responded to. @param {boolean} [writes] */
 function unreached(writes = false) {
-  const never = nodes.filter((url) => url !== "" && !reached.has(url));
+  const others = nodes.slice(1);
+  const never = others.filter((url) => !reached.has(url) && !needsReload(url));
   const outcome = writes ? OUTCOME_UNKNOWN : "";
   const silent = `${location.host}, which served this page, is not responding`;
   if (never.length === 0)
     return new Refusal(0, {
-      message: "No node is responding." + outcome,
-      hint: "check the network and that nodelinkd is running; this page reconnects automatically",
+      message: "No node is responding to this page." + outcome,
+      // The nodes reject requests from the page of a removed node, which looks like no response.
+      hint:
+        "check the network and that nodelinkd is running; this page reconnects automatically" +
+        (others.length > 0 ? ". If nodes were added or removed, open another node:" : ""),
+      nodes: others,
     });
   if (!atNodeAddress)
     return new Refusal(0, {

@@ -1,7 +1,7 @@
 // #/ : the nodes, what is wrong and what to do about it, how many of what, and what failed lately.
 
-import { advice, blockedNote } from "./advice.js";
-import { blockedNodes, get, getFromAll, learnNodes } from "./api.js";
+import { advice, blockedNotes } from "./advice.js";
+import { blockedNodes, get, getFromAll, learnNodes, needsReload } from "./api.js";
 import { badge, duration, errorNote, fill, follow, h, place, whole } from "./dom.js";
 import { failures } from "./failures.js";
 import { alone, keepFresh } from "./live.js";
@@ -114,7 +114,7 @@ export async function overview(page) {
   async function showBlocked(all) {
     const urls = await blockedNodes(all.filter((n) => n.state === "ok").map((n) => n.http_url));
     const some = all.filter((n) => urls.includes(n.http_url));
-    follow(blocked, urls, () => some.length > 0 && blockedNote(some));
+    follow(blocked, [urls, urls.map(needsReload)], () => blockedNotes(some));
   }
 
   /** @param {any} reply */
