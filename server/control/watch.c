@@ -36,7 +36,7 @@ struct watch {
     uint64_t version;  // of the task, last sent
     struct nl_watch_gap gap;
     bool task_dirty, gap_due, close_due, blocked, finished;
-    bool stale, report_close;  // as asked for
+    bool stale, report_close, reports_progress;  // as asked for
     uint64_t blocked_since_ms;
     uint64_t sent, received;  // bytes of output; `received` is 0 unless the client reports it
     struct watch *prev, *next;
@@ -124,7 +124,7 @@ static bool send_piece(struct watch *w, enum nl_stream stream, uint64_t offset, 
     Nodelink__V1__WatchTaskEvent event = NODELINK__V1__WATCH_TASK_EVENT__INIT;
     ProtobufCBinaryData bytes = {len, (uint8_t *)(uintptr_t)data};
     // gRPC's own window can grow without limit, and the client would have to buffer all of it.
-    if (w->received > 0 && w->sent - w->received >= NL_WINDOW_MAX) {
+    if (w->reports_progress && w->sent - w->received >= NL_WINDOW_MAX) {
         w->blocked = true;
         w->blocked_since_ms = nl_clock_mono_ms();
         return false;
@@ -528,8 +528,9 @@ static void start(struct nl_watches *watches, struct nl_rpc_call *call,
     w->call = call;
     w->stale = request->stale;
     w->report_close = request->report_close;
+    w->reports_progress = request->reports_progress;
     nl_rpc_call_set_handler(call, &handler, w);
-    if (request->output) {
+    if (request->reports_progress) {
         nl_rpc_call_read_more(call);
     }
     wake(w);

@@ -9,15 +9,18 @@ import hashlib
 import json
 import os
 import pathlib
+import queue
 import selectors
 import shutil
 import signal
 import subprocess
+import threading
 import time
 
 import pytest
 
-from harness import SANITIZED, SLOW, Cluster, alive, new_id, processes_with, sha256, wait_for
+from harness import (SANITIZED, SLOW, Cluster, alive, new_id, processes_with, sha256, stubs,
+                     wait_for)
 
 MIB = 1 << 20
 LARGE = int(os.environ.get("NL_HOSTILE_MB", 64)) * 1000 * 1000
@@ -158,6 +161,40 @@ def test_exits_before_its_output_is_read(shared, large):
         assert read_and_compare(p.stdout, path, memory) == digest
     memory.check()
     check_record(shared, task, LARGE, digest)
+
+
+def test_a_client_that_has_not_reported_yet_gets_one_window(shared):
+    """A client can be late with its first report, for example on a busy machine."""
+    size, messages = 16 * MIB, stubs()["control"]
+    task = shared.submit("a1", f"head -c {size} /dev/zero")
+    shared.wait_task(task)
+    _, channel = shared.stub("n1")
+    watch = channel.stream_stream("/nodelink.v1.ControlService/WatchTask",
+                                  messages.WatchTaskRequest.SerializeToString,
+                                  messages.WatchTaskEvent.FromString)
+    requests, sizes = queue.Queue(), []
+    requests.put(messages.WatchTaskRequest(task_id=task, output=True, reports_progress=True))
+    call = watch(iter(requests.get, None), timeout=120 * SLOW,
+                 metadata=[("authorization", f"Bearer {shared.env['NODELINK_TOKEN']}")])
+
+    def read():
+        for event in call:
+            sizes.append(len(event.stdout))
+
+    def report_and_check():
+        requests.put(messages.WatchTaskRequest(stdout_offset=sum(sizes)))
+        return not reader.is_alive()
+
+    reader = threading.Thread(target=read, daemon=True)
+    reader.start()
+    with channel:
+        wait_for("the first window", lambda: sum(sizes) >= 4 * MIB)
+        # Another reader gets everything meanwhile, so the node had time to send more.
+        assert len(shared.nl("logs", task, "--addr", shared.addr("n1")).stdout) == size
+        assert sum(sizes) < 5 * MIB
+        wait_for("the rest", report_and_check)
+        requests.put(None)
+    assert sum(sizes) == size
 
 
 def test_at_the_bound_of_its_spool_a_task_is_slowed_not_cut(large):

@@ -15,7 +15,6 @@ enum {
     QUIET_MS = 5000,        // then silence is normal, but looked into
     CHECK_MS = 3000,
     BACKOFF_MS = 50,
-    FIRST_REPORT_BYTES = 16 * 1024,
     REPORT_BYTES = 512 * 1024,
     BACKOFF_MS_MAX = 1000,
 };
@@ -142,13 +141,12 @@ static void keep_task(struct nl_follow *f, Nodelink__V1__WatchTaskEvent *event) 
 
 static void on_quiet(uv_timer_t *timer);
 
-// From the first report on, the node stays at most one window ahead. That bounds this process's
+// The node stays at most one window ahead of these reports, which bounds this process's
 // memory. An older node does not read the reports.
 static void report_progress(struct nl_follow *f, struct nl_rpc_call *call, size_t bytes) {
     Nodelink__V1__WatchTaskRequest report = NODELINK__V1__WATCH_TASK_REQUEST__INIT;
     report.stdout_offset = f->received += bytes;
-    if (nl_client_has_large_windows(f->client) &&
-        f->received - f->reported >= (f->reported == 0 ? FIRST_REPORT_BYTES : REPORT_BYTES) &&
+    if (nl_client_has_large_windows(f->client) && f->received - f->reported >= REPORT_BYTES &&
         nl_rpc_call_send(call, &report.base) == NL_OK) {
         f->reported = f->received;
     }
@@ -254,6 +252,7 @@ static int start_call(struct nl_follow *f, struct nl_rpc_channel *channel) {
     request.output = f->options.output;
     request.no_follow = f->options.no_follow;
     request.report_close = f->options.report_close;
+    request.reports_progress = nl_client_has_large_windows(f->client);
     request.stdout_offset = f->options.offset[NL_STDOUT];
     request.stderr_offset = f->options.offset[NL_STDERR];
     request.attempt = f->options.attempt;
@@ -273,7 +272,7 @@ static int start_call(struct nl_follow *f, struct nl_rpc_channel *channel) {
     rc = nl_rpc_call_send(f->call, &request.base);
     if (rc != NL_OK) {
         nl_rpc_call_cancel(f->call);  // on_closed goes on from here
-    } else if (!nl_client_has_large_windows(f->client)) {
+    } else if (!request.reports_progress) {
         nl_rpc_call_half_close(f->call);
     }
     return NL_OK;
