@@ -404,7 +404,8 @@ static void snapshot_done(struct nl_guard_snapshot *put, int status) {
     g->snapshots_taken += status == 0 && put->trailing > 0;
     g->snapshot_index = status == 0 ? put->snapshot->index : g->snapshot_index;
     free(put);
-    cb(orig, status);
+    // While it closes, libraft frees a leader's snapshot only if the installation was cancelled.
+    cb(orig, g->closing ? RAFT_CANCELED : status);
     stepped(g);
 }
 

@@ -422,6 +422,19 @@ static void closing_waits_for_the_encoder(void **state) {
     assert_int_equal(calls, 0);  // nothing is written any more
 }
 
+static void closing_cancels_an_installation(void **state) {
+    (void)state;
+    assert_int_equal(put_snapshot(0), 0);
+    run_workers();
+    close_guard();
+    put_cb(put_req, 0);
+    assert_int_equal(status_heard, RAFT_CANCELED);
+    close_cb(&guard.inner);
+    assert_int_equal(ends, 1);
+    assert_int_equal(closed, 1);
+    assert_int_equal(fatals, 0);
+}
+
 static void closing_ends_what_hangs(void **state) {
     (void)state;
     assert_int_equal(append(0), 0);
@@ -515,6 +528,7 @@ int main(void) {
         TEST(what_a_snapshot_leaves),
         TEST(a_snapshot_that_ends_badly),
         TEST(closing_waits_for_the_encoder),
+        TEST(closing_cancels_an_installation),
         TEST(closing_ends_what_hangs),
         TEST(a_disk_that_hangs_stops_the_node),
         TEST(only_time_that_it_ran_counts),
