@@ -390,14 +390,16 @@ void fixture_node_up_as(struct fixture *f, unsigned node, const char *version) {
     up.version = (char *)(uintptr_t)version;
     command.body_case = NODELINK__V1__COMMAND__BODY_NODE_UP;
     command.node_up = &up;
-    // On a machine that stands still for seconds nobody may know what became of it. Said again it
-    // is the same.
+    // On a slow machine the proposal can time out, also before it is sent: a restarted node has to
+    // catch up first. Repeating it is safe.
+    uint64_t deadline_ms = nl_clock_mono_ms() + 2 * WAIT_MS;
     do {
         r = (struct result){0};
         assert_int_equal(nl_cluster_propose(f->nodes[node].cluster, &command, 0, on_proposed, &r),
                          NL_OK);
         fixture_wait(f, &r);
-    } while (r.result == NL_EUNKNOWN);
+    } while ((r.result == NL_EUNKNOWN || r.result == NL_ETIMEOUT) &&
+             nl_clock_mono_ms() < deadline_ms);
     assert_int_equal(r.result, NL_OK);
     assert_int_equal(r.outcome.code, NL_OUTCOME_OK);
 }
