@@ -276,7 +276,7 @@ static void change_done(struct nl_control_op *op, struct nl_outcome outcome,
     struct nl_who who;
     nl_auth_caller(op->control->server, op->call, &who);
     nl_log(NL_LOG_INFO, "control", "access changed", "what", op->what, "peer",
-           nl_rpc_call_peer(op->call), "by", who.user[0] != '\0' ? who.user : NULL, NULL);
+           nl_rpc_call_peer(op->call), "by", who.user[0] != '\0' ? who.user : "(settings)", NULL);
     Nodelink__V1__ChangeAccessReply reply = NODELINK__V1__CHANGE_ACCESS_REPLY__INIT;
     reply.header = header;
     reply.existed = outcome.code == NL_OUTCOME_OK;
