@@ -9,6 +9,7 @@ import os
 import pathlib
 import shutil
 import signal
+import stat
 import subprocess
 import sys
 import tempfile
@@ -66,6 +67,25 @@ def wait_for(what, condition, seconds=30, every=POLL_SECONDS):
             raise Timeout(f"not within {seconds * SLOW} s: {what}{error}")
         backoff = min(2 * (time.monotonic() - began), 1) if every >= POLL_SECONDS else 0
         time.sleep(max(every, backoff))
+
+
+def files_below(directory, name="*"):
+    """The files with a matching name. Unlike rglob, this tolerates directories that disappear, as
+    the spools of a running agent do."""
+    found = (pathlib.Path(d, f) for d, _, names in os.walk(directory) for f in names)
+    return sorted(p for p in found if p.match(name))
+
+
+def contents_below(directory):
+    """The bytes of each file by path. Starts again if a file is renamed or deleted meanwhile."""
+    def read():
+        try:
+            files = (p for p in files_below(directory) if stat.S_ISREG(p.lstat().st_mode))
+            return [{p: p.read_bytes() for p in files}]
+        except FileNotFoundError:
+            return None
+
+    return wait_for(f"reading the files in {directory}", read)[0]
 
 
 def stubs():
@@ -181,9 +201,7 @@ class Cluster:
             assert not sanitizer, sanitizer
 
     def log_files(self):
-        # os.walk: spools come and go while the cluster runs, and rglob stumbles over that.
-        found = (pathlib.Path(d, f) for d, _, names in os.walk(self.dir) for f in names)
-        return sorted(p for p in found if p.name.endswith("log"))
+        return files_below(self.dir, "*log")
 
     def logs(self, lines=60):
         text = ""

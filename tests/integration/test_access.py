@@ -11,7 +11,7 @@ import threading
 import grpc
 import pytest
 
-from harness import SLOW, Cluster, new_id, stubs, wait_for
+from harness import SLOW, Cluster, files_below, new_id, stubs, wait_for
 from http_client import Api
 from people import USERS, People
 
@@ -489,9 +489,14 @@ def test_the_audit_says_who_did_what(people):
     assert audit(people, "--user", "nobody") == []
     assert "refused" in people.cluster.nl("audit", "--user", "doer").stdout
     for token in people.tokens.values():
-        for file in people.cluster.dir.rglob("audit.jsonl"):
+        for file in files_below(people.cluster.dir, "audit.jsonl"):
             assert file.stat().st_mode & 0o077 == 0
             assert not token or token.split("_")[-1] not in file.read_text()
+
+
+def test_the_log_names_the_admin_token_as_the_audit_log_does(people):
+    log = "".join(path.read_text(errors="replace") for path in people.cluster.log_files())
+    assert " by=(settings)" in log and "=(null)" not in log
 
 
 def test_the_audit_has_what_was_answered_a_moment_ago(people):
@@ -506,7 +511,7 @@ def test_the_audit_is_bounded(tmp_path):
         for n in range(4):
             cluster.nl("bench", "submit", "--count", "300")
             cluster.submit("a1", f"echo secret-{n}")
-        files = list(cluster.dir.rglob("audit.jsonl*"))
+        files = files_below(cluster.dir, "audit.jsonl*")
         assert len(files) == 2 and sum(f.stat().st_size for f in files) <= 64 << 10
         assert len(cluster.json("audit", "-n", "5")) == 5
         assert "secret" not in "".join(f.read_text() for f in files)

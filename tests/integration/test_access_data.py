@@ -9,7 +9,7 @@ import grpc
 import pytest
 
 from fake_agents import new_token
-from harness import Cluster, new_id, stubs, wait_for
+from harness import Cluster, contents_below, new_id, stubs, wait_for
 from http_client import Api
 from people import People
 from test_access import DENIED, METHODS, ROUTES, grpc_code, http_status
@@ -186,13 +186,7 @@ def test_a_recording_is_of_a_session_that_one_may_read(people):
 
 
 def files_with(directory, data):
-    def has(file):
-        try:
-            return file.is_file() and data in file.read_bytes()
-        except FileNotFoundError:
-            return False
-
-    return [file for file in directory.rglob("*") if has(file)]
+    return [file for file, content in contents_below(directory).items() if data in content]
 
 
 def test_private_output_is_stored_nowhere_and_deleted_once_read(people, tmp_path):

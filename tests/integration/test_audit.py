@@ -7,7 +7,7 @@ import uuid
 import grpc
 import pytest
 
-from harness import Cluster, sha256, stubs, wait_for
+from harness import Cluster, contents_below, files_below, sha256, stubs, wait_for
 from http_client import Api
 from test_identity_provider import Provider
 
@@ -251,7 +251,7 @@ def test_every_change_is_found_after_its_node_was_replaced(tmp_path):
         secrets = ["hidden-value", token.split("_")[2], made["CreateAgentToken"].token,
                    made["CreateJoinToken"].token.split("_")[2], made["id_token"].split(".")[2],
                    made["CreateInvitation"].code.split("_")[2]]
-        files = "".join(f.read_text() for f in cluster.dir.rglob("audit*"))
+        files = "".join(f.read_text() for f in files_below(cluster.dir, "audit*"))
         assert not [secret for secret in secrets if secret in files]
 
         cluster.kill("n2")
@@ -369,5 +369,6 @@ def test_missing_periods_are_reported():
         assert [g["kind"] for g in gaps] == ["changes"]
 
         wait_for("a rotation", lambda: change(50) or "audit-max" in cluster.nl("audit").stderr)
-        assert sum(f.stat().st_size for f in cluster.dir.glob("n2/**/audit*jsonl*")) <= 64 << 10
+        stored = contents_below(cluster.dir / "n2")
+        assert sum(len(data) for f, data in stored.items() if f.match("audit*jsonl*")) <= 64 << 10
         wait_for("a complete period", lambda: cluster.nl("audit", "--since", "1s").stderr == "")

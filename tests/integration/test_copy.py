@@ -10,7 +10,7 @@ import threading
 
 import pytest
 
-from harness import BIN, SLOW, Cluster, new_id, sha256, stubs, wait_for
+from harness import BIN, SLOW, Cluster, contents_below, new_id, sha256, stubs, wait_for
 from proxy import Proxy
 
 
@@ -213,8 +213,8 @@ def test_not_in_the_log(cluster, there, tmp_path):
     assert (tmp_path / "back").read_text() == words["copied"]
     task = next(t for t in cluster.json("task", "list") if f"{there}/copied" in t["cmd"])
     assert words["copied"].encode() in cluster.nl("task", "logs", task["id"], text=False).stdout
-    kept = b"".join(f.read_bytes() for name in cluster.names()
-                    for f in (cluster.dir / name).rglob("*") if f.is_file())
+    kept = b"".join(data for name in cluster.names()
+                    for data in contents_below(cluster.dir / name).values())
     assert words["said"].encode() in kept, "what a command says is kept, so the rest would be found"
     assert words["copied"].encode() not in kept
 

@@ -77,7 +77,8 @@ def copy(cluster, way, args, code=0):
 
 
 def left_over(*folders):
-    return [p for f in folders for p in f.rglob("*") if ".nodelink-" in p.name]
+    return [f"{where}/{name}" for f in folders for where, dirs, files in os.walk(f)
+            for name in dirs + files if ".nodelink-" in name]
 
 
 def running(cluster):

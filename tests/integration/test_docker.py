@@ -14,7 +14,7 @@ import grpc
 import pytest
 
 from docker_engine import API, IMAGE, Engine, Podman, busybox, missing
-from harness import ROOT, SLOW, Cluster, new_id, sha256, stubs, wait_for
+from harness import ROOT, SLOW, Cluster, files_below, new_id, sha256, stubs, wait_for
 from registry import RealRegistry, Registry, digest
 
 pytestmark = pytest.mark.skipif(missing() is not None, reason=str(missing()))
@@ -567,7 +567,7 @@ def test_log_driver(cluster, engine):
 
 
 def spooled(cluster, task):
-    spool = cluster.dir.glob(f"a1/**/spool/{task}*/stdout")
+    spool = files_below(cluster.dir / "a1", f"spool/{task}*/stdout")
     return sum(path.stat().st_size for path in spool)
 
 

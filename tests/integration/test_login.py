@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 import grpc
 import pytest
 
-from harness import SLOW, Cluster, free_ports, stubs, wait_for
+from harness import SLOW, Cluster, contents_below, free_ports, stubs, wait_for
 from newcomer import Newcomer, fails, finish, ok, words
 from proxy import Proxy
 from test_backup import backup, restore, set_aside
@@ -61,7 +61,8 @@ def test_from_nothing_to_a_first_command(cluster, ann):
     assert [(x["verb"], x["command"]) for x in lines if x["verb"] == "login" and "result" in x] == [
         ("login", "RedeemInvitation ann"), ("login", "RedeemInvitation ann"),
         ("login", f"Logout {token.split('_')[1]}")]
-    stored = b"".join(p.read_bytes() for p in cluster.dir.glob("n*/**/*") if p.is_file())
+    stored = b"".join(data for node in cluster.dir.glob("n*/")
+                      for data in contents_below(node).values())
     for secret in (token.split("_")[2], line.split("_")[2]):
         assert secret.encode() not in stored
 

@@ -10,7 +10,8 @@ import grpc
 import pytest
 
 from fake_agents import JournalAgent, StockAgent
-from harness import BIN, RECONNECT, ROOT, SLOW, Cluster, Control, alive, stubs, wait_for
+from harness import (BIN, RECONNECT, ROOT, SLOW, Cluster, Control, alive, files_below, stubs,
+                     wait_for)
 from names import NAME, Name, impossible
 from ports import free_ports
 from test_start import config_of
@@ -102,7 +103,7 @@ class Growing:
 
 def cached(cluster):
     """The nodes that the agent keeps on its disk."""
-    (path,) = (cluster.dir / "a1").rglob("servers.cache")
+    (path,) = files_below(cluster.dir / "a1", "servers.cache")
     return {line[7:] for line in path.read_text().splitlines() if line.startswith("server ")}
 
 

@@ -8,7 +8,7 @@ import threading
 
 import pytest
 
-from harness import Cluster, new_id, wait_for
+from harness import Cluster, contents_below, new_id, wait_for
 from http_client import Api
 from test_backup import backup, restore, set_aside
 from test_start import config_of
@@ -110,8 +110,8 @@ def test_failed_deliveries_are_visible_and_secrets_are_not(one, receiver, tmp_pa
     shown = [do(one, "notify", *args) for args in (["list"], ["show", target], ["history"])]
     assert all("HTTP status 410" in text for text in shown)
     shown += [do(one, "audit"), api.get("/v1/notify-targets").body.decode()]
-    files = [backup(one, tmp_path / "backup"), *(p for p in one.dir.rglob("*") if p.is_file())]
-    stored = b"".join(p.read_bytes() for p in files if "spool" not in str(p))
+    stored = backup(one, tmp_path / "backup").read_bytes()
+    stored += b"".join(data for p, data in contents_below(one.dir).items() if "spool" not in str(p))
     assert target.encode() in stored
     for secret in (receiver.secret, receiver.key.removeprefix("whsec_")):
         assert secret not in "".join(shown) and secret.encode() not in stored

@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from harness import SLOW, Cluster, alive, sha256, wait_for
+from harness import SLOW, Cluster, alive, files_below, sha256, wait_for
 from http_client import Api
 
 TAIL = 64 * 1024
@@ -149,7 +149,7 @@ def test_spool_is_kept_for_a_time():
         spool = next(p for p in [c.dir / "a1"] if p.exists())
 
         def gone():
-            return not any(task in str(p) for p in spool.rglob("stdout"))
+            return not any(task in str(p) for p in files_below(spool, "stdout"))
 
         wait_for("the spool is gone", gone, 30)
         r = c.nl("logs", task)

@@ -1,13 +1,12 @@
 """A session's terminal waits for the client that types into it, and for nobody else."""
 
 import os
-import pathlib
 import threading
 import time
 
 import pytest
 
-from harness import Cluster, wait_for
+from harness import Cluster, files_below, wait_for
 from terminal import Terminal
 
 KIB = 1024
@@ -49,7 +48,7 @@ def shell(cluster, *args, kind=SlowTerminal, **kw):
 
 
 def produced(cluster, task):
-    (spool,) = pathlib.Path(cluster.agent("a1")["dir"]).rglob(f"{task}.1/stdout")
+    (spool,) = files_below(cluster.agent("a1")["dir"], f"{task}.1/stdout")
     return spool.stat().st_size
 
 
