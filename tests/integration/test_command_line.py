@@ -9,7 +9,9 @@ import stat
 import struct
 import subprocess
 import termios
+from concurrent.futures import ThreadPoolExecutor
 
+import grpc
 import pytest
 
 from harness import BIN, SLOW, Cluster, new_id, wait_for
@@ -169,6 +171,31 @@ def test_one_slow_handshake_is_not_final(small):
         proxy.limit.clear()
         out, err = p.communicate(timeout=30 * SLOW)
     assert p.returncode == 0 and b"a1" in out, err
+
+
+class StoppingNode(grpc.GenericRpcHandler):
+    """Cancels every call, as gRPC does while its server shuts down."""
+
+    def __init__(self):
+        self.calls = 0
+
+    def service(self, _):
+        self.calls += 1
+        return grpc.stream_stream_rpc_method_handler(
+            lambda _, call: call.abort(grpc.StatusCode.CANCELLED, "CANCELLED"))
+
+
+@pytest.mark.parametrize("args", [("agent", "list"), ("run", "a1", "--", "echo a1")])
+def test_a_call_that_a_stopping_node_cancels_goes_to_the_next_node(small, args):
+    stopping = StoppingNode()
+    server = grpc.server(ThreadPoolExecutor(2), [stopping])
+    port = server.add_insecure_port("127.0.0.1:0")
+    server.start()
+    try:
+        r = small.nl(*args, env={"NODELINK_ADDR": f"127.0.0.1:{port},{small.addr('n1')}"})
+    finally:
+        server.stop(0).wait()
+    assert r.returncode == 0 and "a1" in r.stdout and stopping.calls > 0, r
 
 
 def test_a_wrong_token_is_no_silence(small):

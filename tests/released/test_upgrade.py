@@ -45,8 +45,12 @@ class Load:
                 return
             task, patience = f"c{number}-{n}", f"{30 * SLOW}s"
             command = self.evidence.command(task, f"echo {task}; exit {n % 3}")
-            r = released.call(bins / "nodelink", "run", agent, "--task-id", task,
-                              "--wait-for-agent", patience, "--", command, env=self.env)
+            args = ["run", agent, "--task-id", task, "--wait-for-agent", patience, "--", command]
+            r = released.call(bins / "nodelink", *args, env=self.env)
+            # Released clients give up when a stopping node cancels the call. They report an
+            # unknown outcome and tell the user to run the same command again.
+            if bins != BIN and r.returncode == 127 and f"agent {agent}: CANCELLED" in r.stderr:
+                r = released.call(bins / "nodelink", *args, env=self.env)
             assert (r.returncode, r.stdout) == (n % 3, f"{task}\n"), f"{bins}: {task}: {r.stderr}"
             self.finished[bins, agent].append((task, n % 3))
 

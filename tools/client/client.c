@@ -506,12 +506,17 @@ static void note_index(struct nl_client *client, const ProtobufCMessage *reply) 
     }
 }
 
+// gRPC answers CANCELLED to a call that arrives while its server shuts down.
+static bool is_transient(enum nl_rpc_code code) {
+    return code == NL_RPC_UNAVAILABLE || code == NL_RPC_DEADLINE_EXCEEDED ||
+           code == NL_RPC_CANCELLED;
+}
+
 static bool may_repeat(const struct request *r, const struct nl_client_error *error) {
-    bool transient = error->code == NL_RPC_UNAVAILABLE || error->code == NL_RPC_DEADLINE_EXCEEDED;
     bool safe = r->call.repeat != NL_CLIENT_ONCE || error->outcome == NL_CLIENT_FAILED;
     bool known_again = error->code != NL_RPC_DEADLINE_EXCEEDED || r->call.repeat != NL_CLIENT_ONCE;
-    return transient && safe && known_again && !r->stopping && r->call.only == NULL &&
-           nl_clock_mono_ms() < r->deadline_ms;
+    return is_transient(error->code) && safe && known_again && !r->stopping &&
+           r->call.only == NULL && nl_clock_mono_ms() < r->deadline_ms;
 }
 
 static void on_timer(uv_timer_t *timer);
@@ -602,9 +607,7 @@ static void fail(struct request *r, const struct nl_rpc_status *status) {
     }
     // A later "certainly not" does not take back an earlier "maybe", but a refusal that comes
     // from the state machine after it does: the write was looked at and is not there.
-    bool only_transport =
-        error.code == NL_RPC_UNAVAILABLE || error.code == NL_RPC_DEADLINE_EXCEEDED;
-    if (r->ambiguous && only_transport) {
+    if (r->ambiguous && is_transient(error.code)) {
         error.outcome = NL_CLIENT_UNKNOWN;
     }
     if (error.unreachable && r->call.only == NULL && r->client->n_nodes > 1) {
