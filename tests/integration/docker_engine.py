@@ -12,6 +12,7 @@ import subprocess
 import sys
 import tarfile
 import tempfile
+import time
 import urllib.parse
 
 from harness import SLOW, wait_for
@@ -187,6 +188,13 @@ class Engine:
         status, answer = self.ask("GET", f"{API}/containers/{container}/json")
         assert status == 200, answer
         return json.loads(answer)
+
+    def events(self, container):
+        query = urllib.parse.quote(json.dumps({"container": [container]}))
+        status, answer = self.ask("GET", f"{API}/events?since=1&until={time.time():.0f}"
+                                         f"&filters={query}")
+        assert status == 200, answer
+        return [json.loads(line)["Action"] for line in answer.splitlines()]
 
     def remove(self, container):
         status, answer = self.ask("DELETE", f"{API}/containers/{container}?force=1&v=1")

@@ -593,11 +593,18 @@ def test_timeout(cluster, engine):
 
 
 def test_out_of_memory_is_said(cluster, engine):
+    """The engine can miss a kill just after the start or just before the exit. The container
+    therefore repeats it, and exits only after the engine has noticed one."""
     task = new_id()
-    script = "head -c 200000000 /dev/zero | tail -c 190000000 >/dev/null"
-    r = cluster.nl(*run_args(task, "--memory", "16MiB"), "sh", "-c", script)
+    script = ("trap 'exit 137' USR1; while :; do head -c 200000000 /dev/zero |"
+              " tail -c 190000000 >/dev/null; sleep 0.5; done")
+    p = cluster.spawn(*run_args(task, "--memory", "16MiB"), "sh", "-c", script)
+    container = wait_for("the container", lambda: engine.running(task))[0]["Id"]
+    wait_for("the engine notices the kill", lambda: "oom" in engine.events(container))
+    assert engine.ask("POST", f"{API}/containers/{container}/kill?signal=USR1")[0] == 204
+    p.communicate(timeout=60 * SLOW)
     t = cluster.task(task)
-    assert r.returncode not in (0, 125) and t["state"] == "failed"
+    assert p.returncode == 137 and t["state"] == "failed"
     assert "out of memory" in t["reason"], t
 
 
