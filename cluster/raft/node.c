@@ -1,12 +1,14 @@
 // Puts together libraft, its disk backend behind the guard, the transport and the state machine.
 
 #include <assert.h>
+#include <limits.h>
 #include <raft.h>
 #include <raft/uv.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "cluster/raft/catch_up.h"
 #include "cluster/raft/node_own.h"
 #include "cluster/raft/push.h"
 #include "cluster/raft/segments.h"
@@ -67,9 +69,6 @@ static uint64_t log_bytes_max(const struct nl_raft_node *node) {
 static void bound_log(struct nl_raft_node *node) {
     const struct nl_raft_options *o = &node->options;
     const struct nl_guard *g = &node->guard;
-    if (g->snapshot != NULL || g->log_entries == 0) {
-        return;
-    }
     // A snapshot costs in proportion to the whole state, a longer log at the next start to its own
     // length: with a million tasks every 8192 entries would mean snapshots without a pause.
     struct nl_state_counts counts;
@@ -79,12 +78,20 @@ static void bound_log(struct nl_raft_node *node) {
     uint64_t threshold = counts.tasks_total / 16 * (4 + o->id % 3) / 4;
     threshold = threshold < o->snapshot_threshold ? o->snapshot_threshold : threshold;
     uint64_t bytes = log_bytes_max(node);
-    bool large = g->log_bytes > bytes || node->wanted_snapshot > g->snapshot_index;
-    uint64_t trailing = bytes / 4 / (g->log_bytes / g->log_entries + 1);
-    trailing = trailing < TRAILING_MIN ? TRAILING_MIN : trailing;
-    trailing = trailing < o->snapshot_trailing ? trailing : o->snapshot_trailing;
-    raft_set_snapshot_threshold(&node->raft, large ? 1 : (unsigned)threshold);
-    raft_set_snapshot_trailing(&node->raft, (unsigned)trailing);
+    // libraft reads this number at the start and at the end of a snapshot.
+    if (g->snapshot == NULL && g->log_entries > 0) {
+        uint64_t trailing = bytes / 4 / (g->log_bytes / g->log_entries + 1);
+        trailing = trailing < TRAILING_MIN ? TRAILING_MIN : trailing;
+        trailing = trailing < o->snapshot_trailing ? trailing : o->snapshot_trailing;
+        raft_set_snapshot_trailing(&node->raft, (unsigned)trailing);
+    }
+    if (nl_catch_up_needs_log(&node->raft, &node->guard)) {
+        threshold = UINT_MAX;
+    }
+    // Not during a snapshot: libraft would start the next one as soon as that one ends.
+    bool is_due =
+        g->snapshot == NULL && (g->log_bytes > bytes || node->wanted_snapshot > g->snapshot_index);
+    raft_set_snapshot_threshold(&node->raft, is_due ? 1 : (unsigned)threshold);
 }
 
 static void on_push(uv_timer_t *timer) {

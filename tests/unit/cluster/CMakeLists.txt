@@ -32,6 +32,10 @@ nl_unit_test(test_append SOURCES test_append.c LINK nl_test_cluster nl_raft_node
 target_link_options(test_append PRIVATE -Wl,--wrap=nl_frame_add -Wl,--wrap=nl_raft_append)
 nl_unit_test(test_open SOURCES test_open.c LINK nl_test_cluster)
 nl_unit_test(test_cluster SOURCES test_cluster.c LINK nl_test_cluster TIMEOUT 180)
+nl_unit_test(test_snapshot_timing SOURCES test_snapshot_timing.c LINK nl_test_cluster nl::raft
+    TIMEOUT 120)
+target_link_options(test_snapshot_timing PRIVATE
+    -Wl,--wrap=nl_fsm_snapshot_write,--wrap=nl_fsm_snapshot_load)
 nl_unit_test(test_lead SOURCES test_lead.c LINK nl_test_cluster nl_raft_node TIMEOUT 120)
 nl_unit_test(test_lead_choice SOURCES test_lead_choice.c LINK nl_cluster)
 target_link_options(test_lead_choice PRIVATE

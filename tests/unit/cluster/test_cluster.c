@@ -7,6 +7,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/err.h"
+#include "common/base/log.h"
 #include "tests/unit/cluster/fixture.h"
 
 static struct fixture f;
@@ -828,7 +829,7 @@ static void lost_packets_are_repeated_soon(void **state) {
     assert_true(found >= 8);  // the leader has one each way to each of the two others
 }
 
-int main(void) {
+int main(int argc, char **argv) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(single_node, setup1, teardown),
         cmocka_unit_test_setup_teardown(write_and_read_through_every_node, setup3, teardown),
@@ -850,5 +851,10 @@ int main(void) {
         cmocka_unit_test_setup_teardown(lost_packets_are_repeated_soon, setup3, teardown),
         cmocka_unit_test_setup_teardown(figures, setup3, teardown),
     };
+    if (argc > 1) {
+        cmocka_set_test_filter(argv[1]);
+    }
+    // Every restart logs several lines, which would bury the report of a failure.
+    nl_log_set_levels("warn");
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

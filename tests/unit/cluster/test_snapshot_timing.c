@@ -1,0 +1,192 @@
+// When a node takes its snapshots. A gate holds the worker that encodes or installs one, so the
+// tests decide what is written in the meantime.
+
+#include <stdatomic.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "cluster/raft/fsm.h"
+#include "common/base/err.h"
+#include "tests/unit/cluster/fixture.h"
+
+enum { THRESHOLD = 50, WAIT_MS = 30000 };
+
+struct gate {
+    atomic_bool closed;
+    atomic_uint arrivals;
+};
+
+static struct fixture f;
+static struct gate encoding, installing;
+static unsigned leader;
+
+static void pass(struct gate *gate) {
+    gate->arrivals++;
+    while (gate->closed) {
+        usleep(1000);
+    }
+}
+
+int __real_nl_fsm_snapshot_write(struct nl_fsm *fsm, uint8_t **ret, size_t *ret_len);
+int __wrap_nl_fsm_snapshot_write(struct nl_fsm *fsm, uint8_t **ret, size_t *ret_len);
+void __real_nl_fsm_snapshot_load(struct nl_fsm *fsm, const uint8_t *data, size_t len);
+void __wrap_nl_fsm_snapshot_load(struct nl_fsm *fsm, const uint8_t *data, size_t len);
+
+int __wrap_nl_fsm_snapshot_write(struct nl_fsm *fsm, uint8_t **ret, size_t *ret_len) {
+    pass(&encoding);
+    return __real_nl_fsm_snapshot_write(fsm, ret, ret_len);
+}
+
+void __wrap_nl_fsm_snapshot_load(struct nl_fsm *fsm, const uint8_t *data, size_t len) {
+    pass(&installing);
+    __real_nl_fsm_snapshot_load(fsm, data, len);
+}
+
+static struct nl_cluster_status status_of(unsigned node) {
+    struct nl_cluster_status status;
+    nl_cluster_status(f.nodes[node].cluster, &status);
+    return status;
+}
+
+static bool has_arrival(struct fixture *fixture, void *arg) {
+    (void)fixture;
+    return ((struct gate *)arg)->arrivals > 0;
+}
+
+static bool have_snapshots(struct fixture *fixture, void *arg) {
+    (void)fixture;
+    return status_of(leader).snapshots_taken >= *(uint64_t *)arg;
+}
+
+static void await_snapshots(uint64_t n) {
+    assert_true(fixture_until(&f, WAIT_MS, have_snapshots, &n));
+}
+
+// Each command gets a log entry of its own, and leaves the state as it is.
+static void write_entries(unsigned n, size_t bytes) {
+    static char reason[20000];
+    Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
+    Nodelink__V1__AgentDisconnect body = NODELINK__V1__AGENT_DISCONNECT__INIT;
+    assert_true(bytes < sizeof reason);
+    memset(reason, 'x', bytes);
+    reason[bytes] = '\0';
+    body.agent_id = (char *)(uintptr_t) "nobody";
+    body.reason = reason;
+    command.body_case = NODELINK__V1__COMMAND__BODY_AGENT_DISCONNECT;
+    command.agent_disconnect = &body;
+    for (unsigned i = 0; i < n; i++) {
+        struct result r = {0};
+        assert_int_equal(
+            nl_cluster_propose(f.nodes[leader].cluster, &command, WAIT_MS, on_proposed, &r), NL_OK);
+        fixture_wait(&f, &r);
+        assert_int_equal(r.result, NL_OK);
+    }
+}
+
+static void open_nodes(unsigned n) {
+    fixture_open(&f, n);
+    f.snapshot_threshold = THRESHOLD;
+    f.snapshot_trailing = 5;
+    f.snapshot_bytes = 100000;
+    encoding.arrivals = installing.arrivals = 0;
+    leader = 0;
+}
+
+// The third node starts late, and is held while it installs the leader's first snapshot.
+static int with_slow_follower(void **state) {
+    (void)state;
+    open_nodes(3);
+    fixture_start(&f, 0);
+    fixture_start(&f, 1);
+    fixture_node_up(&f, 0);
+    // The first leader has entries queued for the third node, which would replace the snapshot.
+    // It stops, and the other node takes over.
+    unsigned first = (unsigned)fixture_leader(&f);
+    leader = 1 - first;
+    write_entries(THRESHOLD, 1);
+    await_snapshots(1);
+    fixture_stop(&f, first);
+    installing.closed = true;
+    fixture_start(&f, 2);
+    assert_true(fixture_until(&f, WAIT_MS, has_arrival, &installing));
+    fixture_start(&f, first);
+    return 0;
+}
+
+static int with_one_node(void **state) {
+    (void)state;
+    open_nodes(1);
+    fixture_start(&f, 0);
+    fixture_node_up(&f, 0);
+    return 0;
+}
+
+static int teardown(void **state) {
+    (void)state;
+    encoding.closed = installing.closed = false;
+    fixture_close(&f);
+    return 0;
+}
+
+static void slow_follower_needs_one_snapshot(void **state) {
+    (void)state;
+    uint64_t term = status_of(leader).term;
+    write_entries(3 * THRESHOLD, 1);
+    installing.closed = false;
+    fixture_assert_equal(&f);
+    // A new leader may have compacted its log while it was a follower.
+    assert_in_range(f.nodes[2].restored, 1, 1 + status_of(leader).term - term);
+    await_snapshots(2);
+}
+
+static void lost_follower_does_not_postpone_snapshots(void **state) {
+    (void)state;
+    write_entries(2 * THRESHOLD, 1);
+    installing.closed = false;
+    fixture_stop(&f, 2);
+    await_snapshots(2);
+}
+
+static void byte_limit_applies_while_a_follower_catches_up(void **state) {
+    (void)state;
+    write_entries(10, 15000);
+    await_snapshots(2);
+    installing.closed = false;
+    fixture_assert_equal(&f);
+}
+
+static void on_backup(void *user, int result, const struct nl_cluster_backup *backup) {
+    *(struct result *)user = (struct result){.calls = 1, .result = result};
+    if (result == NL_OK) {
+        close(backup->fd);
+    }
+}
+
+static void backup_under_load_takes_one_snapshot(void **state) {
+    struct result r = {0};
+    (void)state;
+    encoding.closed = true;
+    assert_int_equal(nl_cluster_backup(f.nodes[0].cluster, on_backup, &r), NL_OK);
+    assert_true(fixture_until(&f, WAIT_MS, has_arrival, &encoding));
+    write_entries(5, 1);
+    encoding.closed = false;
+    fixture_wait(&f, &r);
+    assert_int_equal(r.result, NL_OK);
+    write_entries(5, 1);
+    fixture_stop(&f, 0);  // waits for the workers
+    assert_int_equal(encoding.arrivals, 1);
+}
+
+int main(void) {
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(slow_follower_needs_one_snapshot, with_slow_follower,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(lost_follower_does_not_postpone_snapshots,
+                                        with_slow_follower, teardown),
+        cmocka_unit_test_setup_teardown(byte_limit_applies_while_a_follower_catches_up,
+                                        with_slow_follower, teardown),
+        cmocka_unit_test_setup_teardown(backup_under_load_takes_one_snapshot, with_one_node,
+                                        teardown),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
