@@ -1,6 +1,7 @@
 """nodelink bench: each kind runs, measures, and leaves nothing behind but names."""
 
 import json
+import os
 import signal
 import time
 
@@ -121,6 +122,24 @@ def test_agents(cluster):
     assert r["ping"]["count"] > 40 * 2  # more than the node's default interval would allow
     assert sum(n["agents"] for n in r["nodes"]) == 41  # and a1
     assert tokens(cluster) == []
+
+
+def test_slow_pong_loses_no_stream(cluster):
+    def connected():
+        agents = cluster.json("agent", "list")
+        return sum(a["id"].startswith("bench-slow-") and a["state"] == "connected" for a in agents)
+
+    flags = ("--agents", "6", "--hold", "600", "--ping", "10ms", "--group", "slow", "-o", "json")
+    p = cluster.spawn("bench", "agents", *flags)
+    wait_for("the agents of the benchmark", lambda: connected() == 6)
+    pid = cluster.node("n2")["pid"]
+    os.kill(pid, signal.SIGSTOP)
+    time.sleep(0.2)  # the fault: twenty ping intervals
+    os.kill(pid, signal.SIGCONT)
+    cluster.wait_healthy()
+    p.send_signal(signal.SIGINT)
+    out, err = p.communicate(timeout=60)
+    assert json.loads(out)["streams_lost"] == 0, err
 
 
 def test_groups_of_agents_have_their_own_names(cluster):

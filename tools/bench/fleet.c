@@ -43,12 +43,13 @@ struct nl_fleet_agent {
     struct nl_rpc_channel *channel;
     struct nl_rpc_call *call;
     uint64_t epoch;
-    uint64_t due_us;     // IDLE: connect; CONNECTING, GREETING: give up; UP: ping
-    uint64_t began_us;   // connecting
-    uint64_t lost_us;    // 0: never was up, or is up
-    uint64_t pinged_us;  // 0: no ping is unanswered
-    uint64_t ping_us;    // between pings
-    uint32_t tries;      // since it was up
+    uint64_t due_us;       // IDLE: connect; CONNECTING, GREETING: give up; UP: ping
+    uint64_t began_us;     // connecting
+    uint64_t lost_us;      // 0: never was up, or is up
+    uint64_t pinged_us;    // 0: no ping is unanswered
+    uint64_t ping_us;      // between pings
+    uint64_t patience_us;  // for a pong
+    uint32_t tries;        // since it was up
     struct result *results;
 };
 
@@ -229,6 +230,9 @@ static void on_welcome(struct nl_fleet_agent *agent, const Nodelink__V1__Welcome
     agent->ping_us =
         1000 * (fleet->options.ping_ms > 0 ? fleet->options.ping_ms : welcome->ping_interval_ms);
     agent->ping_us = agent->ping_us > 0 ? agent->ping_us : 10000000;
+    // Frequent pings must measure a slow answer, not drop a stream that a real agent would keep.
+    uint64_t node_us = 1000 * (uint64_t)welcome->ping_interval_ms;
+    agent->patience_us = PINGS_MISSED_MAX * (node_us > agent->ping_us ? node_us : agent->ping_us);
     // Spread, so that pings of a fleet that connected together don't come together for ever.
     agent->due_us = now + (uint64_t)rand() % agent->ping_us;
     fleet->stats.connected++;
@@ -433,8 +437,7 @@ static void on_due(struct nl_fleet *fleet, struct nl_fleet_agent *agent, uint64_
             nl_rpc_call_cancel(agent->call);
             return;
         case UP:
-            if (agent->pinged_us != 0 &&
-                now_us - agent->pinged_us > PINGS_MISSED_MAX * agent->ping_us) {
+            if (agent->pinged_us != 0 && now_us - agent->pinged_us > agent->patience_us) {
                 agent->due_us = UINT64_MAX;
                 nl_rpc_call_cancel(agent->call);
                 return;
