@@ -1,6 +1,7 @@
 // When a node takes its snapshots. A gate holds the worker that encodes or installs one, so the
 // tests decide what is written in the meantime.
 
+#include <pthread.h>
 #include <stdatomic.h>
 #include <string.h>
 #include <unistd.h>
@@ -12,18 +13,31 @@
 enum { THRESHOLD = 50, WAIT_MS = 30000 };
 
 struct gate {
-    atomic_bool closed;
+    pthread_mutex_t lock;  // the test holds it while the gate is closed
+    bool closed;
     atomic_uint arrivals;
 };
 
 static struct fixture f;
-static struct gate encoding, installing;
+static struct gate encoding = {.lock = PTHREAD_MUTEX_INITIALIZER};
+static struct gate installing = {.lock = PTHREAD_MUTEX_INITIALIZER};
 static unsigned leader;
 
 static void pass(struct gate *gate) {
     gate->arrivals++;
-    while (gate->closed) {
-        usleep(1000);
+    pthread_mutex_lock(&gate->lock);
+    pthread_mutex_unlock(&gate->lock);
+}
+
+static void close_gate(struct gate *gate) {
+    pthread_mutex_lock(&gate->lock);
+    gate->closed = true;
+}
+
+static void open_gate(struct gate *gate) {
+    if (gate->closed) {
+        gate->closed = false;
+        pthread_mutex_unlock(&gate->lock);
     }
 }
 
@@ -106,7 +120,7 @@ static int with_slow_follower(void **state) {
     write_entries(THRESHOLD, 1);
     await_snapshots(1);
     fixture_stop(&f, first);
-    installing.closed = true;
+    close_gate(&installing);
     fixture_start(&f, 2);
     assert_true(fixture_until(&f, WAIT_MS, has_arrival, &installing));
     fixture_start(&f, first);
@@ -123,7 +137,8 @@ static int with_one_node(void **state) {
 
 static int teardown(void **state) {
     (void)state;
-    encoding.closed = installing.closed = false;
+    open_gate(&encoding);
+    open_gate(&installing);
     fixture_close(&f);
     return 0;
 }
@@ -132,7 +147,7 @@ static void slow_follower_needs_one_snapshot(void **state) {
     (void)state;
     uint64_t term = status_of(leader).term;
     write_entries(3 * THRESHOLD, 1);
-    installing.closed = false;
+    open_gate(&installing);
     fixture_assert_equal(&f);
     // A new leader may have compacted its log while it was a follower.
     assert_in_range(f.nodes[2].restored, 1, 1 + status_of(leader).term - term);
@@ -142,7 +157,7 @@ static void slow_follower_needs_one_snapshot(void **state) {
 static void lost_follower_does_not_postpone_snapshots(void **state) {
     (void)state;
     write_entries(2 * THRESHOLD, 1);
-    installing.closed = false;
+    open_gate(&installing);
     fixture_stop(&f, 2);
     await_snapshots(2);
 }
@@ -151,7 +166,7 @@ static void byte_limit_applies_while_a_follower_catches_up(void **state) {
     (void)state;
     write_entries(10, 15000);
     await_snapshots(2);
-    installing.closed = false;
+    open_gate(&installing);
     fixture_assert_equal(&f);
 }
 
@@ -165,11 +180,11 @@ static void on_backup(void *user, int result, const struct nl_cluster_backup *ba
 static void backup_under_load_takes_one_snapshot(void **state) {
     struct result r = {0};
     (void)state;
-    encoding.closed = true;
+    close_gate(&encoding);
     assert_int_equal(nl_cluster_backup(f.nodes[0].cluster, on_backup, &r), NL_OK);
     assert_true(fixture_until(&f, WAIT_MS, has_arrival, &encoding));
     write_entries(5, 1);
-    encoding.closed = false;
+    open_gate(&encoding);
     fixture_wait(&f, &r);
     assert_int_equal(r.result, NL_OK);
     write_entries(5, 1);
