@@ -5,10 +5,12 @@ import fcntl
 import json
 import os
 import signal
+import socket
 import stat
 import struct
 import subprocess
 import termios
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import grpc
@@ -171,6 +173,30 @@ def test_one_slow_handshake_is_not_final(small):
         proxy.limit.clear()
         out, err = p.communicate(timeout=30 * SLOW)
     assert p.returncode == 0 and b"a1" in out, err
+
+
+@pytest.mark.slow
+def test_a_deadline_during_a_reconnect_reports_the_failure_to_connect(small):
+    """The client stands still between two tries, so its last try has no time left. The timeout
+    and the connection error then race, which is why the test uses many clients."""
+    timeout = 2 * SLOW
+
+    def delayed_client(_):
+        with socket.create_server(("127.0.0.1", 0)) as listener:
+            listener.settimeout(30 * SLOW)
+            address = f"127.0.0.1:{listener.getsockname()[1]}"
+            p = small.spawn("whoami", "--addr", address, "--timeout", f"{timeout}s")
+            listener.accept()[0].close()
+            listener.accept()[0].close()
+        time.sleep(0.1)  # aims at the client's pause; any other moment must give the same result
+        p.send_signal(signal.SIGSTOP)
+        time.sleep(timeout)
+        p.send_signal(signal.SIGCONT)
+        _, err = p.communicate(timeout=60 * SLOW)
+        assert p.returncode == 3 and f"can't connect to {address}" in err.decode(), err
+
+    with ThreadPoolExecutor(12) as pool:
+        list(pool.map(delayed_client, range(24)))
 
 
 class StoppingNode(grpc.GenericRpcHandler):

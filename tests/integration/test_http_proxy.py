@@ -142,7 +142,7 @@ def test_errors_name_the_proxy(cluster, proxy, host, fault):
     cause = {"password": "requires a valid user and password", "stopped": "is unreachable",
              "port": "does not allow this host or port"}[fault]
     expected = f"the proxy {PROXY_HOST}:{proxy.port} {cause}"
-    got = client(cluster, proxy, "whoami", "--timeout", "2s")
+    got = client(cluster, proxy, "whoami")
     assert got.returncode == 3 and expected in got.stderr, got.stderr
     got = host.join(cluster.token(), *proxy.flags())
     assert got.returncode == 1 and expected in got.stderr, got.stderr
@@ -171,7 +171,7 @@ def test_the_password_changes_without_a_restart(cluster, proxy, host):
 def test_a_password_is_needed_only_if_the_proxy_asks_for_one(cluster, proxy):
     anonymous = {"NODELINK_PROXY": proxy.url.replace("alice@", ""),
                  "NODELINK_PROXY_PASSWORD_FILE": ""}
-    got = client(cluster, proxy, "whoami", "--timeout", "1s", **anonymous)
+    got = client(cluster, proxy, "whoami", **anonymous)
     assert got.returncode == 3 and "requires a valid user and password" in got.stderr, got.stderr
     proxy.stop()
     proxy.start(cluster.ports[7000], password=None)
@@ -214,7 +214,7 @@ def test_a_stream_survives_the_death_of_the_node_behind_the_proxy(cluster, proxy
 def test_tls_verifies_the_name_of_the_node(cluster, proxy):
     """The proxy resolves 127.1 to the address of n1, whose certificate does not have that name."""
     address = f"127.1:{cluster.ports[7000]}"
-    got = client(cluster, proxy, "whoami", "--timeout", "2s", NODELINK_ADDR=address)
+    got = client(cluster, proxy, "whoami", NODELINK_ADDR=address)
     assert got.returncode == 3 and "does not name" in got.stderr, got.stderr
 
 
@@ -231,7 +231,7 @@ def test_a_named_cluster_has_its_own_proxy(cluster, proxy, tmp_path):
     got = client(cluster, proxy, "--cluster", "far", "whoami", **env)
     assert got.returncode == 0, got.stderr
     proxy.stop()
-    got = client(cluster, proxy, "--cluster", "far", "whoami", "--timeout", "2s", **env)
+    got = client(cluster, proxy, "--cluster", "far", "whoami", **env)
     assert got.returncode == 3 and "is unreachable" in got.stderr, got.stderr
 
 

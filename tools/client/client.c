@@ -581,7 +581,19 @@ static void name_all(const struct nl_client *client, struct nl_client_error *err
     }
 }
 
+// Every node was unreachable in an earlier round, and this try is still connecting.
+static bool is_reconnecting(const struct request *r) {
+    for (size_t i = 0; i < r->client->n_nodes; i++) {
+        const struct node *node = &r->client->nodes[i];
+        if (node->channel != NULL && nl_rpc_channel_is_connected(node->channel)) {
+            return false;
+        }
+    }
+    return r->backoff_ms > BACKOFF_MS && *r->answer.text == '\0';
+}
+
 static void fail(struct request *r, const struct nl_rpc_status *status) {
+    static const struct nl_rpc_status NOT_CONNECTED = {NL_RPC_UNAVAILABLE, "failed to connect"};
     struct nl_client_error error;
     // A refused token means that nothing was done, so any call may be repeated.
     if (!r->stopping && nl_clock_mono_ms() < r->deadline_ms &&
@@ -594,15 +606,18 @@ static void fail(struct request *r, const struct nl_rpc_status *status) {
     // Of a write it matters more that the last word is missing.
     bool silent = status->code == NL_RPC_DEADLINE_EXCEEDED && r->call.repeat == NL_CLIENT_READ;
     bool mute = error.unreachable || silent;
+    bool cut_short = silent && is_reconnecting(r);
     if (!mute || (silent && *r->answer.text == '\0')) {
         r->answer = error;
     }
     if (wait_as_told(r, &error) || again(r, &error)) {
         return;
     }
-    // What a node said is worth more than that the one asked last is not there, or had no time
-    // left.
-    if (mute && *r->answer.text != '\0') {
+    // The earlier failures to connect, or what a node said, are worth more than that the one asked
+    // last is not there, or had no time left.
+    if (cut_short) {
+        nl_client_read_status(&NOT_CONNECTED, r->address, false, &error);
+    } else if (mute && *r->answer.text != '\0') {
         error = r->answer;
     }
     // A later "certainly not" does not take back an earlier "maybe", but a refusal that comes
