@@ -65,9 +65,11 @@ class Nodes:
         conf = self.directory / name / "etc/nodelinkd.conf"
         self.change_ports(conf)
         assert run("nodelinkd", "validate", conf).stdout == "OK\n"
+        # Rebalancing would reconnect an agent in the middle of any test that takes half a minute.
+        flags = [*RAFT_FLAGS, "--rebalance-after", "0"]
         with open(self.directory / f"{name}.log", "a") as log:
             self.running[name] = subprocess.Popen(
-                [BIN / "nodelinkd", "--config", conf, *RAFT_FLAGS], stdout=log, stderr=log
+                [BIN / "nodelinkd", "--config", conf, *flags], stdout=log, stderr=log
             )
 
     def kill(self, name):
