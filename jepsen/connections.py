@@ -13,7 +13,10 @@ import socket
 import struct
 
 SOCK_DIAG = 4  # protocol of AF_NETLINK
+SOCK_DIAG_BY_FAMILY = 20
 SOCK_DESTROY = 21
+STATE, COOKIE = 1, slice(44, 52)  # in struct inet_diag_msg
+NO_COOKIE = b"\xff" * 8
 NLMSG_ERROR = 2
 ACKNOWLEDGED_REQUEST = 5
 ESTABLISHED = "01"
@@ -60,24 +63,31 @@ def of_process(pid):
     return [c for inode, c in sorted(_established().items()) if inode in inodes]
 
 
-def cut(connection):
-    """Returns whether it was there and is cut. OSError: the kernel does not let us."""
+def _ask(request, connection, cookie):
+    """The kernel's description of the socket, b"" for an acknowledgement, None if it is gone."""
     ids = struct.pack(">HH", connection.local[1], connection.remote[1])
-    ids += (
-        connection.local[0]
-        + connection.remote[0]
-        + struct.pack("=III", 0, ~0 & 0xFFFFFFFF, ~0 & 0xFFFFFFFF)
-    )
+    ids += connection.local[0] + connection.remote[0] + struct.pack("=I", 0) + cookie
     body = struct.pack("=BBBBI", connection.family, socket.IPPROTO_TCP, 0, 0, 1 << 1) + ids
-    head = struct.pack("=IHHII", 16 + len(body), SOCK_DESTROY, ACKNOWLEDGED_REQUEST, 1, 0)
+    head = struct.pack("=IHHII", 16 + len(body), request, ACKNOWLEDGED_REQUEST, 1, 0)
     with socket.socket(socket.AF_NETLINK, socket.SOCK_DGRAM, SOCK_DIAG) as s:
         s.send(head + body)
         reply = s.recv(4096)
-    kind, code = struct.unpack_from("=H", reply, 4)[0], struct.unpack_from("=i", reply, 16)[0]
-    assert kind == NLMSG_ERROR, kind
-    if code in (0, -errno.ENOENT):
-        return code == 0
-    raise OSError(-code, os.strerror(-code))
+    if struct.unpack_from("=H", reply, 4)[0] != NLMSG_ERROR:
+        return reply[16:]
+    code = -struct.unpack_from("=i", reply, 16)[0]
+    if code not in (0, errno.ENOENT, errno.ESTALE):
+        raise OSError(code, os.strerror(code))
+    return None if code else b""
+
+
+def cut(connection):
+    """Returns whether it was there and is cut. OSError: the kernel does not let us."""
+    # If the connection has ended, the kernel matches the listener of its port instead. The cookie
+    # identifies one socket.
+    found = _ask(SOCK_DIAG_BY_FAMILY, connection, NO_COOKIE)
+    if found is None or found[STATE] != int(ESTABLISHED, 16):
+        return False
+    return _ask(SOCK_DESTROY, connection, found[COOKIE]) is not None
 
 
 def possible():

@@ -623,6 +623,16 @@ def test_received_bytes_are_compared():
 
 
 @pytest.mark.skipif(not connections.possible(), reason="takes CAP_NET_ADMIN")
+def test_cutting_a_connection_that_has_ended_spares_the_listener():
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        port = server.getsockname()[1]
+        with socket.create_connection(server.getsockname()), server.accept()[0]:
+            [accepted] = [c for c in connections.of_process(os.getpid()) if c.local[1] == port]
+            assert connections.cut(accepted) and not connections.cut(accepted)
+        assert server.getsockopt(socket.SOL_SOCKET, socket.SO_ACCEPTCONN)
+
+
+@pytest.mark.skipif(not connections.possible(), reason="takes CAP_NET_ADMIN")
 def test_connections_are_found_and_cut():
     with socket.create_server(("127.0.0.1", 0)) as server:
         mine = socket.create_connection(server.getsockname())
