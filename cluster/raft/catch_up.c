@@ -18,8 +18,12 @@ bool nl_catch_up_needs_log(struct raft *raft, struct nl_guard *guard) {
         raft_id id = raft->configuration.servers[i].id;
         struct nl_guard_peer *peer = id != raft->id ? nl_guard_peer(guard, id) : NULL;
         if (peer != NULL) {
-            peer->catching_up = leads && (progressState(raft, i) == PROGRESS__SNAPSHOT ||
-                                          (peer->catching_up && is_behind(raft, peer)));
+            // libraft also sends a snapshot to a follower that has just stopped.
+            bool gets_snapshot = leads && progressState(raft, i) == PROGRESS__SNAPSHOT;
+            peer->catching_up = peer->catching_up
+                                    ? gets_snapshot || (leads && is_behind(raft, peer))
+                                    : gets_snapshot && peer->just_seen;
+            peer->just_seen = false;
             needed = needed || peer->catching_up;
         }
     }

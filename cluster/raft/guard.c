@@ -272,6 +272,7 @@ static void on_recv(struct raft_io *inner, struct raft_message *message) {
     struct nl_guard_peer *peer = nl_guard_peer(g, message->server_id);
     if (peer != NULL) {
         peer->seen_ms = nl_clock_mono_ms();
+        peer->just_seen = true;
     }
     if (nl_side_is(message)) {
         nl_side_receive(g, message);

@@ -36,6 +36,7 @@ struct nl_guard_peer {
     size_t queued_messages;
     size_t queued_bytes;
     bool snapshot_queued;
+    bool just_seen;              // since the last step
     bool catching_up;            // from a snapshot: see catch_up.h
     raft_time snapshot_sent_ms;  // libraft's clock; the latest that was written whole; 0: none
     struct nl_elect_peer elect;
