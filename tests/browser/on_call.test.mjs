@@ -157,6 +157,40 @@ test("an operator of other hosts is told why the retry is refused", async () => 
   await page.context().close();
 });
 
+test("an open tab follows a change of roles, and a refused command links to no task", async () => {
+  const give = (role) => nl(["user", "add", "rita", "--role", role]);
+  give("operator");
+  const token = nl(["token", "create", "--user", "rita"]);
+  const page = await tab(`#/runs/${finished("a[1-2]", "--", "false")}`, { token });
+  await page.getByRole("button", { name: "Retry the failed hosts" }).waitFor();
+
+  // The tab's node may apply the change after the node that acknowledged it.
+  const applied = () =>
+    fetch(`${cluster.nodes.n1}/v1/whoami`, { headers: { Authorization: `Bearer ${token}` } });
+  give("viewer");
+  await applied();
+  await page.evaluate(() => dispatchEvent(new Event("focus")));
+  await page.getByText("Your roles do not allow a retry").waitFor();
+  assert.equal(await page.getByRole("button", { name: "Retry" }).count(), 0);
+
+  const refused = await fetch(`${cluster.nodes.n1}/v1/tasks`, {
+    method: "POST",
+    headers: { Authorization: `Bearer ${token}`, "Content-Type": "application/json" },
+    body: JSON.stringify({ id: "never-created", agent: "a1", cmd: "echo refused" }),
+  });
+  assert.equal(refused.status, 403);
+
+  give("admin");
+  await applied();
+  await page.getByRole("link", { name: "Overview" }).click();
+  await page.getByRole("link", { name: "Audit log" }).click();
+  const row = page.getByRole("row").filter({ hasText: "rita" }).filter({ hasText: "refused:" });
+  await row.getByText("echo refused").waitFor();
+  assert.deepEqual(await row.getByRole("link").allInnerTexts(), ["a1"]);
+  assert.deepEqual(page.problems, []);
+  await page.context().close();
+});
+
 test("the overview shows that a retry skipped a host", async () => {
   const fixed = `${cluster.dir}/skipped.fixed`;
   const id = finished("a[1-2]", "--", `test -e ${fixed}`);

@@ -10,7 +10,8 @@ import { table } from "./table.js";
 const LINES = 200;
 
 /** @param {any} l  a record */
-const detailsOf = (l) => [l.command, l.args && JSON.stringify(l.args)].filter(Boolean).join(" ");
+const detailsOf = (l) =>
+  [l.command || l.task, l.args && JSON.stringify(l.args)].filter(Boolean).join(" ");
 
 /** @param {any} l  a record */
 function outcomeOf(l) {
@@ -60,7 +61,7 @@ export async function activity(page) {
         name: "Details",
         look: "clip",
         of: (l) =>
-          l.task
+          l.task && !l.refused && !l.failed // such a request may have created no task
             ? h(
                 "a",
                 {

@@ -24,7 +24,7 @@ import { runs } from "./runs.js";
 import { newSchedule, schedule, schedules } from "./schedules.js";
 import { task } from "./task.js";
 import { tasks } from "./tasks.js";
-import { learnWho, may, userName } from "./who.js";
+import { learnWho, may, permissionsChanged, userName } from "./who.js";
 
 /**
  * What a view gets. `path` and `query` are those of the address, behind `#/`.
@@ -286,8 +286,17 @@ async function show(known) {
   scrollTo(0, 0);
 }
 
+/** An administrator can change the user's roles while this tab is open. */
+async function followPermissions() {
+  if (!current || !(await permissionsChanged()) || !current) return;
+  current.update = undefined; // rebuild the view with the right buttons
+  await show();
+}
+
 document.getElementById("skip")?.addEventListener("click", () => main.focus());
 addEventListener("hashchange", () => current && show());
+addEventListener("hashchange", followPermissions);
+addEventListener("focus", followPermissions);
 addEventListener("keydown", (e) => {
   const typing = /** @type {HTMLElement} */ (e.target).closest?.("input, textarea, select, dialog");
   const box = /** @type {HTMLElement | null} */ (main.querySelector("input[type=search]"));

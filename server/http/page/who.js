@@ -1,7 +1,7 @@
 // Who is signed in, and what he may do anywhere. The nodes decide each time; this only keeps the
 // page from offering what would be refused.
 
-import { ask } from "./api.js";
+import { ask, token } from "./api.js";
 
 /** @type {{user: string, may: string[] | null}} */
 let who = { user: "", may: [] };
@@ -14,6 +14,16 @@ export async function learnWho() {
     return { user: "", may: null }; // a node of an earlier version, in the middle of an upgrade
   });
 }
+
+/** Reads the permissions again, and returns whether they have changed. */
+export async function permissionsChanged() {
+  const [before, askedWith] = [String(who.may), token()];
+  const now = await ask("GET", "/v1/whoami?stale=true").catch(() => null);
+  if (!now || token() !== askedWith) return false;
+  who = now;
+  return String(who.may) !== before;
+}
+
 /** "": a token of the nodes' settings, which has no name. */
 export const userName = () => who.user;
 /** @param {string} verb  run, cancel, admin, ... */
