@@ -35,7 +35,7 @@ nl_unit_test(test_cluster SOURCES test_cluster.c LINK nl_test_cluster TIMEOUT 18
 nl_unit_test(test_snapshot_timing SOURCES test_snapshot_timing.c LINK nl_test_cluster nl::raft
     TIMEOUT 120)
 target_link_options(test_snapshot_timing PRIVATE
-    -Wl,--wrap=nl_fsm_snapshot_write,--wrap=nl_fsm_snapshot_load)
+    -Wl,--wrap=nl_fsm_snapshot_write,--wrap=nl_fsm_snapshot_load,--wrap=nl_catch_up_needs_log)
 nl_unit_test(test_lead SOURCES test_lead.c LINK nl_test_cluster nl_raft_node TIMEOUT 120)
 nl_unit_test(test_lead_choice SOURCES test_lead_choice.c LINK nl_cluster)
 target_link_options(test_lead_choice PRIVATE

@@ -6,6 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "cluster/raft/catch_up.h"
 #include "cluster/raft/fsm.h"
 #include "common/base/err.h"
 #include "tests/unit/cluster/fixture.h"
@@ -22,6 +23,7 @@ static struct fixture f;
 static struct gate encoding = {.lock = PTHREAD_MUTEX_INITIALIZER};
 static struct gate installing = {.lock = PTHREAD_MUTEX_INITIALIZER};
 static unsigned leader;
+static bool postponed;  // a node has held back snapshots for a follower
 
 static void pass(struct gate *gate) {
     gate->arrivals++;
@@ -45,6 +47,8 @@ int __real_nl_fsm_snapshot_write(struct nl_fsm *fsm, uint8_t **ret, size_t *ret_
 int __wrap_nl_fsm_snapshot_write(struct nl_fsm *fsm, uint8_t **ret, size_t *ret_len);
 void __real_nl_fsm_snapshot_load(struct nl_fsm *fsm, const uint8_t *data, size_t len);
 void __wrap_nl_fsm_snapshot_load(struct nl_fsm *fsm, const uint8_t *data, size_t len);
+bool __real_nl_catch_up_needs_log(struct raft *raft, struct nl_guard *guard);
+bool __wrap_nl_catch_up_needs_log(struct raft *raft, struct nl_guard *guard);
 
 int __wrap_nl_fsm_snapshot_write(struct nl_fsm *fsm, uint8_t **ret, size_t *ret_len) {
     pass(&encoding);
@@ -54,6 +58,12 @@ int __wrap_nl_fsm_snapshot_write(struct nl_fsm *fsm, uint8_t **ret, size_t *ret_
 void __wrap_nl_fsm_snapshot_load(struct nl_fsm *fsm, const uint8_t *data, size_t len) {
     pass(&installing);
     __real_nl_fsm_snapshot_load(fsm, data, len);
+}
+
+bool __wrap_nl_catch_up_needs_log(struct raft *raft, struct nl_guard *guard) {
+    bool needed = __real_nl_catch_up_needs_log(raft, guard);
+    postponed = postponed || needed;
+    return needed;
 }
 
 static struct nl_cluster_status status_of(unsigned node) {
@@ -104,6 +114,7 @@ static void open_nodes(unsigned n) {
     f.snapshot_bytes = 100000;
     encoding.arrivals = installing.arrivals = 0;
     leader = 0;
+    postponed = false;
 }
 
 // The third node starts late, and is held while it installs the leader's first snapshot.
@@ -124,6 +135,19 @@ static int with_slow_follower(void **state) {
     fixture_start(&f, 2);
     assert_true(fixture_until(&f, WAIT_MS, has_arrival, &installing));
     fixture_start(&f, first);
+    return 0;
+}
+
+static int with_three_nodes(void **state) {
+    (void)state;
+    open_nodes(3);
+    for (unsigned i = 0; i < 3; i++) {
+        fixture_start(&f, i);
+    }
+    for (unsigned i = 0; i < 3; i++) {
+        fixture_node_up(&f, i);
+    }
+    leader = (unsigned)fixture_leader(&f);
     return 0;
 }
 
@@ -162,6 +186,15 @@ static void lost_follower_does_not_postpone_snapshots(void **state) {
     await_snapshots(2);
 }
 
+// libraft starts to send a snapshot to a follower that it has heard from recently.
+static void follower_that_just_stopped_does_not_postpone_snapshots(void **state) {
+    (void)state;
+    fixture_stop(&f, (leader + 1) % 3);
+    write_entries(4 * THRESHOLD, 1);
+    await_snapshots(2);
+    assert_false(postponed);
+}
+
 static void byte_limit_applies_while_a_follower_catches_up(void **state) {
     (void)state;
     write_entries(10, 15000);
@@ -198,6 +231,8 @@ int main(void) {
                                         teardown),
         cmocka_unit_test_setup_teardown(lost_follower_does_not_postpone_snapshots,
                                         with_slow_follower, teardown),
+        cmocka_unit_test_setup_teardown(follower_that_just_stopped_does_not_postpone_snapshots,
+                                        with_three_nodes, teardown),
         cmocka_unit_test_setup_teardown(byte_limit_applies_while_a_follower_catches_up,
                                         with_slow_follower, teardown),
         cmocka_unit_test_setup_teardown(backup_under_load_takes_one_snapshot, with_one_node,
