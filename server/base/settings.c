@@ -122,7 +122,9 @@ const struct nl_config_key nl_settings_keys[] = {
           "How long a follower waits for the leader before it starts an election. It must be at "
           "least three heartbeats.", 50, 60000),
     RANGE("snapshot-threshold", U64, snapshot_threshold, "8192", "SNAPSHOT_THRESHOLD",
-          "Number of log entries between snapshots.", 16, 10000000),
+          "Usual number of log entries between snapshots. Large entries shorten the interval. A "
+          "long task history lengthens it, and so does a follower that is catching up from a "
+          "snapshot.", 16, 10000000),
     RANGE("snapshot-trailing", U64, snapshot_trailing, "4096", "SNAPSHOT_TRAILING",
           "Number of log entries to keep after a snapshot, so that slow followers can catch up.",
           1, 10000000),
