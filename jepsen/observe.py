@@ -209,6 +209,7 @@ class Observer:
     # ---- processes --------------------------------------------------------------
 
     def _sample(self, node=None):
+        down = set(self.on_purpose())  # a fault can end while the pids are read
         config = self.cluster.config()
         named = {n["name"]: n["pid"] for n in config["nodes"]}
         for a in config["agents"]:
@@ -220,7 +221,7 @@ class Observer:
             if seen is not None:
                 age = now - self.born.setdefault((name, pid), now)
                 self.samples.append(Sample(name, pid, now, age, *seen))
-            elif (name, pid) in self.born and name in self.on_purpose() and not alive(pid):
+            elif (name, pid) in self.born and name in down | self.on_purpose() and not alive(pid):
                 del self.born[name, pid]  # its pid may be read again when the fault is over
             elif (name, pid) in self.born and self._died_by_itself(name, pid):
                 self.deaths.append(f"{name} (pid {pid}) ended by itself{self._last_words(name)}")

@@ -22,6 +22,7 @@ import connections  # noqa: E402
 import evidence  # noqa: E402
 import history  # noqa: E402
 import nemesis  # noqa: E402
+import observe  # noqa: E402
 import report  # noqa: E402
 import runner  # noqa: E402
 import workload  # noqa: E402
@@ -716,3 +717,20 @@ def test_journal_lines():
     for bad in ("", "start t1 1 77", "end t1 1 77 123", "start t1 x 77 123"):
         with pytest.raises(ValueError):
             evidence.parse(bad)
+
+
+@pytest.mark.parametrize("down, deaths", [({"a1.supervisor"}, 0), (set(), 1)])
+def test_a_fault_that_ends_during_a_sample_explains_a_dead_process(
+    monkeypatch, tmp_path, down, deaths
+):
+    def config():
+        down.clear()
+        return {"nodes": [], "agents": [{"id": "a1", "pid": None, "supervisor_pid": 208}]}
+
+    monkeypatch.setattr(observe, "Nodes", lambda _: types.SimpleNamespace(names=[]))
+    monkeypatch.setattr(observe, "alive", lambda _: False)
+    monkeypatch.setattr(observe, "rss_and_fds", lambda _: None)
+    watcher = observe.Observer(types.SimpleNamespace(config=config, dir=tmp_path), lambda: down)
+    watcher.born["a1.supervisor", 208] = 0
+    watcher._sample()
+    assert len(watcher.deaths) == deaths
