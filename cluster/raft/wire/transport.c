@@ -10,6 +10,7 @@
 #include <utlist.h>
 
 #include "cluster/raft/wire/handshake.h"
+#include "cluster/raft/wire/lookup.h"
 #include "cluster/raft/wire/nowhere.h"
 #include "cluster/raft/wire/peers.h"
 #include "cluster/raft/wire/place.h"
@@ -19,7 +20,6 @@
 #include "common/base/err.h"
 #include "common/base/failpoint.h"
 #include "common/base/log.h"
-#include "common/config/config.h"
 
 enum {
     CONNECT_TIMEOUT_MS = 2000,
@@ -54,8 +54,7 @@ struct conn {
     uint8_t binding[NL_TLS_BINDING_LEN];
     char address[64];  // the peer's, for the log
     bool outgoing;
-    bool to_other;   // outgoing: to the other address that the member may have
-    bool resolving;  // the resolver still holds `resolve`
+    bool to_other;  // outgoing: to the other address that the member may have
     unsigned writes_pending;
     uint64_t deadline_ms;
     struct nl_peer *peer;  // incoming: NULL until the hello names it
@@ -66,7 +65,7 @@ struct conn {
     uv_write_t write[2];
     unsigned writes;
     uv_connect_t connect;
-    uv_getaddrinfo_t resolve;
+    struct nl_lookup *lookup;         // while RESOLVING
     struct raft_uv_connect *request;  // outgoing
     int status;                       // outgoing: what the request ends with
     struct conn *prev, *next;
@@ -92,6 +91,7 @@ struct nl_transport {
     struct nl_tls_context *tls;  // NULL: plain
     struct nl_tls_pumps pumps;
     struct nl_probes probes;
+    struct nl_lookups lookups;
 };
 
 static void log_refused(struct nl_transport *t, const struct conn *c, const char *why) {
@@ -120,8 +120,8 @@ static const char *address_of(const struct conn *c) {
 // ---- end of a connection -----------------------------------------------------
 
 static void maybe_closed(struct nl_transport *t) {
-    if (!t->closing || t->handles > 0 || t->conns != NULL || t->pumps.list != NULL ||
-        t->probes.list != NULL) {
+    if (!t->closing || t->handles > 0 || t->lookups.pending > 0 || t->conns != NULL ||
+        t->pumps.list != NULL || t->probes.list != NULL) {
         return;
     }
     if (t->close_cb != NULL) {
@@ -164,10 +164,7 @@ static void conn_abort(struct conn *c, int status) {
     }
     c->state = CLOSING;
     c->status = status;
-    if (c->resolving) {
-        uv_cancel((uv_req_t *)&c->resolve);  // the handle is closed when the resolver lets go
-        return;
-    }
+    nl_lookup_drop(&c->lookup);
     uv_close((uv_handle_t *)c->stream, conn_on_closed);
     if (c->pump != NULL) {
         nl_tls_pump_end(c->pump);
@@ -614,42 +611,34 @@ static void conn_connect(struct conn *c, const struct sockaddr *addr) {
     }
 }
 
-static void conn_on_resolved(uv_getaddrinfo_t *req, int status, struct addrinfo *res) {
-    struct conn *c = req->data;
-    c->resolving = false;
-    if (c->state == CLOSING) {
-        uv_close((uv_handle_t *)c->stream, conn_on_closed);
+// A DNS outage must not keep running nodes apart. The handshake still proves who answers.
+static void conn_without_dns(struct conn *c) {
+    const struct nl_known *known = known_of(c);
+    uint32_t suppressed = 0;
+    nl_lookup_drop(&c->lookup);
+    if (known->reached.ss_family == AF_UNSPEC || known->sends_to_other != c->to_other) {
+        conn_refuse(c, "DNS does not answer for its host name");
+        return;
+    }
+    if (nl_log_allow(&c->transport->log_limit, nl_clock_mono_ms(), 5, 10000, &suppressed)) {
+        nl_log(NL_LOG_WARN, "raft", "DNS does not answer; trying the peer's last IP address",
+               "peer", c->peer->member.name, "address", address_of(c), "suppressed",
+               nl_log_u64(suppressed).s, NULL);
+    }
+    c->deadline_ms = nl_clock_mono_ms() + c->transport->options.connect_timeout_ms;
+    conn_connect(c, (const struct sockaddr *)&known->reached);
+}
+
+static void conn_on_resolved(void *asker, int status, const struct addrinfo *res) {
+    struct conn *c = asker;
+    if (status == UV_EAI_AGAIN) {
+        conn_without_dns(c);
     } else if (status != 0) {
         conn_refuse(c, "its host name can't be resolved");
     } else {
         unsigned places = c->peer->member.other != NULL ? 2 : 1;
         conn_connect(c, nl_place_choose(res, known_of(c)->turn / places)->ai_addr);
     }
-    uv_freeaddrinfo(res);
-}
-
-static int conn_resolve(struct conn *c, const char *address) {
-    char *host;
-    uint16_t port;
-    char service[8];
-    struct sockaddr_storage numeric;
-    struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM};
-    if (nl_parse_address(address, &host, &port) != NL_OK) {
-        return -1;
-    }
-    if (nl_place_numeric(host, port, &numeric)) {
-        free(host);
-        conn_connect(c, (struct sockaddr *)&numeric);
-        return 0;
-    }
-    snprintf(service, sizeof service, "%u", port);
-    c->state = RESOLVING;
-    c->resolve.data = c;
-    int rv = uv_getaddrinfo(c->transport->options.loop, &c->resolve, conn_on_resolved, host,
-                            service, &hints);
-    c->resolving = rv == 0;
-    free(host);
-    return rv;
 }
 
 // libraft's own idea of the address is not used: the member list decides.
@@ -675,7 +664,8 @@ static int transport_connect(struct raft_uv_transport *raft, struct raft_uv_conn
     c->hs.by_id = t->by_id;
     conn_prove(c, t->options.id, id);
     c->deadline_ms = nl_clock_mono_ms() + t->options.connect_timeout_ms;
-    if (conn_resolve(c, address_of(c)) != 0) {
+    c->state = RESOLVING;
+    if (!nl_lookup_start(&t->lookups, address_of(c), c, &c->lookup)) {
         conn_abort(c, RAFT_NOCONNECTION);
     }
     return 0;
@@ -699,7 +689,9 @@ static void on_sweep(uv_timer_t *timer) {
         if (c->state == CLOSING || now < c->deadline_ms) {
             continue;
         }
-        if (c->state == RESOLVING || c->state == CONNECTING) {
+        if (c->state == RESOLVING) {
+            conn_without_dns(c);
+        } else if (c->state == CONNECTING) {
             conn_abort(c, RAFT_NOCONNECTION);
         } else {
             conn_refuse(c, "the handshake took too long");
@@ -749,7 +741,7 @@ void nl_transport_free(struct nl_transport *t) {
     if (t == NULL) {
         return;
     }
-    assert(t->handles == 0 && t->conns == NULL && t->pumps.list == NULL);
+    assert(t->handles == 0 && t->lookups.pending == 0 && t->conns == NULL && t->pumps.list == NULL);
     nl_tls_context_free(t->tls);
     nl_peers_free(&t->peers);
     free(t->own_address);
@@ -870,6 +862,8 @@ int nl_transport_new(const struct nl_transport_options *options, struct nl_trans
     uv_timer_init(options->loop, &t->sweep);
     t->listener.data = t->sweep.data = t;
     t->handles = 2;
+    t->lookups = (struct nl_lookups){
+        .loop = options->loop, .on_answer = conn_on_resolved, .on_ended = on_list_empty, .user = t};
     uv_timer_start(&t->sweep, on_sweep, SWEEP_MS, SWEEP_MS);
     t->pumps = (struct nl_tls_pumps){
         .loop = options->loop, .on_failed = on_tls_failed, .on_empty = on_list_empty, .user = t};
