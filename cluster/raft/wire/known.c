@@ -23,18 +23,26 @@ void nl_known_cut(const struct nl_known_socket *old) {
 }
 
 void nl_known_connected(struct nl_known *known, int fd, bool to_other) {
-    socklen_t len = sizeof known->reached;
     known->sending = nl_known_socket(fd);
     known->path = (struct nl_tcp_path){0};
     known->sends_to_other = to_other;
-    if (getpeername(fd, (struct sockaddr *)&known->reached, &len) != 0) {
-        known->reached.ss_family = AF_UNSPEC;
+}
+
+void nl_known_verified(struct nl_known *known) {
+    struct sockaddr_storage address;
+    socklen_t len = sizeof address;
+    if (is_open(&known->sending) &&
+        getpeername(known->sending.fd, (struct sockaddr *)&address, &len) == 0) {
+        known->reached = address;
+        known->reached_other = known->sends_to_other;
     }
 }
 
 void nl_known_changed(struct nl_known *known, bool moved) {
     if (moved || known->sends_to_other) {
         nl_known_cut(&known->sending);
+    }
+    if (moved || known->reached_other) {
         known->reached.ss_family = AF_UNSPEC;
     }
     if (moved) {

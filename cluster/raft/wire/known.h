@@ -26,7 +26,8 @@ struct nl_known {
     // listen on one of them only.
     unsigned turn;
     const void *reader;               // the stream of `accepted`; only compared; NULL: none
-    struct sockaddr_storage reached;  // the other end of `sending`; AF_UNSPEC: not known
+    struct sockaddr_storage reached;  // where it last passed our handshake; AF_UNSPEC: not known
+    bool reached_other;               // `reached` belongs to the member's other address
 };
 
 struct nl_known_socket nl_known_socket(int fd);
@@ -35,6 +36,8 @@ struct nl_known_socket nl_known_socket(int fd);
 void nl_known_cut(const struct nl_known_socket *old);
 // Records a new outgoing connection.
 void nl_known_connected(struct nl_known *known, int fd, bool to_other);
+// The new outgoing connection passed the handshake.
+void nl_known_verified(struct nl_known *known);
 // The member's addresses changed (nl_peer_changed). Cuts the connections to the old ones.
 void nl_known_changed(struct nl_known *known, bool moved);
 // Looks at how the connections fare (common/net/tcp.h).

@@ -195,7 +195,9 @@ static void conn_hand_over(struct conn *c) {
     struct raft_uv_connect *request = c->request;
     struct nl_peer *peer = c->peer;
     (void)NL_FAILPOINT(c->outgoing ? "start.peer_out" : "start.peer_in");
-    if (!c->outgoing) {
+    if (c->outgoing) {
+        nl_known_verified(known_of(c));
+    } else {
         remember_accepted(c);
     }
     if (c->pump != NULL) {
@@ -616,7 +618,7 @@ static void conn_without_dns(struct conn *c) {
     const struct nl_known *known = known_of(c);
     uint32_t suppressed = 0;
     nl_lookup_drop(&c->lookup);
-    if (known->reached.ss_family == AF_UNSPEC || known->sends_to_other != c->to_other) {
+    if (known->reached.ss_family == AF_UNSPEC || known->reached_other != c->to_other) {
         conn_refuse(c, "DNS does not answer for its host name");
         return;
     }
