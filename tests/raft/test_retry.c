@@ -159,10 +159,12 @@ static void write_one(uv_loop_t *loop, struct raft_io *io) {
     REQUIRE(a.status == 0);
 }
 
+// In every scenario, the loop and the backend are static: libraft's worker threads can still use
+// them after the scenario returns, until its process has exited.
 static void failed_write(void) {
-    uv_loop_t loop;
-    struct raft_uv_transport transport;
-    struct raft_io io;
+    static uv_loop_t loop;
+    static struct raft_uv_transport transport;
+    static struct raft_io io;
     REACH(uv_loop_init(&loop) == 0 && uv_timer_init(&loop, &failing_timer) == 0);
     start_io(&io, &loop, &transport);
     REACH(load(&io) == 0);
@@ -184,9 +186,9 @@ static void failed_write(void) {
 
 // The segments that are open when the backend closes end there.
 static void end_of_segment(void) {
-    uv_loop_t loop;
-    struct raft_uv_transport transport;
-    struct raft_io io;
+    static uv_loop_t loop;
+    static struct raft_uv_transport transport;
+    static struct raft_io io;
     submits = 1;  // none fails
     loop_thread = pthread_self();
     REACH(uv_loop_init(&loop) == 0);
@@ -210,9 +212,9 @@ enum { LATER_BLOCK = 64 * 1024 };
 
 // Behind the first entry, too, there is data and not only room.
 static void new_blocks(void) {
-    uv_loop_t loop;
-    struct raft_uv_transport transport;
-    struct raft_io io;
+    static uv_loop_t loop;
+    static struct raft_uv_transport transport;
+    static struct raft_io io;
     char path[64];
     submits = 1;  // none fails
     REACH(uv_loop_init(&loop) == 0);
@@ -239,9 +241,9 @@ static void on_deadline(uv_timer_t *timer) {
 
 // As a node has it: a write to the log is never tried again.
 static void snapshot_without_room(void) {
-    uv_loop_t loop;
-    struct raft_uv_transport transport;
-    struct raft_io io;
+    static uv_loop_t loop;
+    static struct raft_uv_transport transport;
+    static struct raft_io io;
     char state[] = "state";
     struct raft_buffer buf = {.base = state, .len = sizeof state};
     struct raft_snapshot snapshot = {
@@ -273,9 +275,9 @@ static void on_appended(struct raft_io_append *req, int status) {
 
 // The first segments can't be made when the backend starts, nor when the first entry comes.
 static void segment_without_room(void) {
-    uv_loop_t loop;
-    struct raft_uv_transport transport;
-    struct raft_io io;
+    static uv_loop_t loop;
+    static struct raft_uv_transport transport;
+    static struct raft_io io;
     uint64_t payload = 42;
     struct raft_entry entry = {.term = 1, .type = RAFT_COMMAND};
     uv_timer_t deadline;
