@@ -16,6 +16,7 @@
 #include "common/base/err.h"
 #include "common/base/failpoint.h"
 #include "common/base/log.h"
+#include "common/net/dns.h"
 #include "server/agents/sessions.h"
 #include "server/agents/stock.h"
 #include "server/auth/auth.h"
@@ -128,6 +129,9 @@ static int follow_members(struct nl_server *server) {
         return rv;
     }
     server->addresses = now;
+    for (size_t i = 0; i < now.count; i++) {
+        nl_dns_prefetch(now.list[i], true);
+    }
     nl_sessions_members(server->sessions);
     nl_addresses_close(&old);
     return NL_OK;
@@ -323,6 +327,7 @@ static int open_steps(struct nl_server *server, const char *secret, void (*on_re
         snprintf(error_text, error_size, "can't start: %s", nl_strerror(rv));
         return rv;
     }
+    nl_dns_cache_load(server->settings->data_dir);
     rv = nl_issuer_new(server->settings, &server->issuer, error_text, error_size);
     rv = rv == NL_OK ? listen_grpc(server, error_text, error_size) : rv;
     if (rv == NL_OK) {
@@ -330,6 +335,7 @@ static int open_steps(struct nl_server *server, const char *secret, void (*on_re
     }
     rv = rv == NL_OK ? open_cluster(server, secret, error_text, error_size) : rv;
     if (rv == NL_OK) {
+        nl_dns_cache_keep(server->settings->data_dir);  // only now: a new one must be empty
         // The snapshot on disk is ahead of the audit files after a restore or a crash.
         on_history(server, nl_cluster_state(server->cluster), NULL);
     }

@@ -29,6 +29,8 @@
 #include "common/base/fs.h"
 #include "common/base/log.h"
 #include "common/base/text.h"
+#include "common/net/dns.h"
+#include "common/net/proxy.h"
 
 #define MODULE "link"
 
@@ -99,7 +101,16 @@ static void log_action(const struct nl_link_action *action) {
            pairs[4], pairs[5], NULL);
 }
 
+// Failover during a DNS outage needs the addresses of nodes that the agent has never used.
+static void prefetch_servers(const struct link *l) {
+    const struct nl_link_servers *servers = nl_link_core_servers(l->core);
+    for (size_t i = 0; i < servers->count && nl_proxy_address() == NULL; i++) {
+        nl_dns_prefetch(servers->items[i].address, true);
+    }
+}
+
 static void save_servers(struct link *l) {
+    prefetch_servers(l);
     (void)NL_FAILPOINT("link.start.welcomed");
     int rv = nl_link_dir_save_cache(&l->dir, nl_link_core_servers(l->core));
     if (rv != NL_OK) {
@@ -703,6 +714,9 @@ static void run_loop(struct link *l) {
     signal(SIGPIPE, SIG_IGN);  // a supervisor that died is an error of write, not our end
     make_handles(l);
     (void)NL_FAILPOINT("link.start.signals");
+    nl_dns_cache_load(l->dir.path);
+    nl_dns_cache_keep(l->dir.path);
+    prefetch_servers(l);
     nl_link_sup_connect(&l->sup);
     nl_log(NL_LOG_INFO, MODULE, "agent started", "agent", l->settings.agent_id, "version",
            NL_VERSION, "state-dir", l->dir.path, NULL);

@@ -26,15 +26,15 @@ static struct module_level {
     const char *name;
     atomic_int level;
 } modules[] = {
-    {"agent", LEVEL_INHERIT},      {"audit", LEVEL_INHERIT},   {"auth", LEVEL_INHERIT},
-    {"backup", LEVEL_INHERIT},     {"cluster", LEVEL_INHERIT}, {"control", LEVEL_INHERIT},
-    {"dev", LEVEL_INHERIT},        {"events", LEVEL_INHERIT},  {"failpoint", LEVEL_INHERIT},
-    {"files", LEVEL_INHERIT},      {"grpc", LEVEL_INHERIT},    {"housekeeping", LEVEL_INHERIT},
-    {"http", LEVEL_INHERIT},       {"link", LEVEL_INHERIT},    {"node", LEVEL_INHERIT},
-    {"notify", LEVEL_INHERIT},     {"output", LEVEL_INHERIT},  {"raft", LEVEL_INHERIT},
-    {"runs", LEVEL_INHERIT},       {"session", LEVEL_INHERIT}, {"settings", LEVEL_INHERIT},
-    {"supervisor", LEVEL_INHERIT}, {"task", LEVEL_INHERIT},    {"trace", LEVEL_INHERIT},
-    {"watch", LEVEL_INHERIT},
+    {"agent", LEVEL_INHERIT},        {"audit", LEVEL_INHERIT},      {"auth", LEVEL_INHERIT},
+    {"backup", LEVEL_INHERIT},       {"cluster", LEVEL_INHERIT},    {"control", LEVEL_INHERIT},
+    {"dev", LEVEL_INHERIT},          {"dns", LEVEL_INHERIT},        {"events", LEVEL_INHERIT},
+    {"failpoint", LEVEL_INHERIT},    {"files", LEVEL_INHERIT},      {"grpc", LEVEL_INHERIT},
+    {"housekeeping", LEVEL_INHERIT}, {"http", LEVEL_INHERIT},       {"link", LEVEL_INHERIT},
+    {"node", LEVEL_INHERIT},         {"notify", LEVEL_INHERIT},     {"output", LEVEL_INHERIT},
+    {"raft", LEVEL_INHERIT},         {"runs", LEVEL_INHERIT},       {"session", LEVEL_INHERIT},
+    {"settings", LEVEL_INHERIT},     {"supervisor", LEVEL_INHERIT}, {"task", LEVEL_INHERIT},
+    {"trace", LEVEL_INHERIT},        {"watch", LEVEL_INHERIT},
 };
 enum { MODULE_COUNT = sizeof modules / sizeof modules[0] };
 

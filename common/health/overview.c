@@ -186,6 +186,11 @@ static void add_silence(struct nl_overview *o, const struct nl_node_answer *prob
         node->error = probe->error;
         node->proxy_failed = probe->proxy_next != NULL;
         node->next = node->proxy_failed ? probe->proxy_next : probe->tls_next;
+        node->dns_failed = probe->dns_next != NULL;
+        // If a majority has lost the node too, its name was probably deleted with its host.
+        if (node->dns_failed && (node->heard || !is_quorum_there(o))) {
+            node->next = probe->dns_next;
+        }
         node->silent = !probe->refused;
         bool unclear = node->silent && (node->heard || !is_quorum_there(o));
         node->state = unclear || node->next != NULL ? NL_NODE_UNREACHABLE : NL_NODE_DOWN;
@@ -442,6 +447,11 @@ static void note_node(struct nl_overview *o, const struct nl_node_view *node) {
                 node->address);
             break;
         case NL_NODE_UNREACHABLE:
+            if (node->dns_failed) {
+                note(o, "%s cannot be reached from here: %s. Next: %s", node->name, node->error,
+                     node->next);
+                break;
+            }
             if (node->proxy_failed) {
                 note(o, "%s cannot be reached through the proxy: %s. Next: %s", node->name,
                      node->error, node->next);
@@ -500,12 +510,13 @@ static bool are_unverified(const struct nl_overview *o) {
     return unverified;
 }
 
-static bool has_proxy_failed(const struct nl_overview *o) {
-    bool failed = false;
+static const char *connection_problem(const struct nl_overview *o) {
     for (size_t i = 0; i < o->n_nodes; i++) {
-        failed = failed || o->nodes[i].proxy_failed;
+        if (o->nodes[i].proxy_failed || o->nodes[i].dns_failed) {
+            return o->nodes[i].proxy_failed ? "proxy" : "DNS";
+        }
     }
-    return failed;
+    return "TLS";
 }
 
 // Silence may be this host's own network; a refused connection isn't.
@@ -531,7 +542,7 @@ static void note_quorum(struct nl_overview *o) {
         note(o,
              "no leader is known, and nodes can't be verified from here: %zu of %zu voters answer, "
              "%zu are needed. Next: fix the %s problem, then try again",
-             o->voters_ok, o->voters, needed, has_proxy_failed(o) ? "proxy" : "TLS");
+             o->voters_ok, o->voters, needed, connection_problem(o));
     } else if (o->voters_ok >= needed) {
         note(o,
              "no leader, though %zu of %zu voters answer: an election is in progress. Next: try "

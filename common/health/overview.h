@@ -16,6 +16,7 @@ struct nl_node_answer {
     const char *error;
     const char *tls_next;    // the next step if TLS verification failed; otherwise NULL
     const char *proxy_next;  // the next step if the client's HTTP proxy failed; otherwise NULL
+    const char *dns_next;    // the next step if the host name was not resolved; otherwise NULL
     bool refused;            // no connection could be opened, as opposed to a timeout
 };
 
@@ -41,6 +42,7 @@ struct nl_node_view {
     const char *error;                          // then: why
     const char *next;                           // then: what to do for TLS; NULL: TLS is not why
     bool proxy_failed;  // then: `next` is about the client's HTTP proxy instead
+    bool dns_failed;    // then: `next` is about DNS instead
     bool silent;        // then: nobody refused the connection
     bool heard;         // then: by a node in touch with the leader
     bool voter;

@@ -12,6 +12,7 @@
 
 #include "common/base/err.h"
 #include "common/config/config.h"
+#include "common/net/dns.h"
 
 enum { BACKLOG = 4096 };
 
@@ -54,22 +55,18 @@ static int explain(int error, const char *address, char *error_text, size_t erro
                                                              : NL_EIO;
 }
 
-static int resolve(const char *address, struct addrinfo **ret, char *error_text,
+static int resolve(const char *address, struct nl_dns_result *ret, char *error_text,
                    size_t error_size) {
     char *host = NULL;
     uint16_t port = 0;
-    char service[8];
     if (nl_parse_address(address, &host, &port) != NL_OK) {
         snprintf(error_text, error_size, "%s is not an address; expected host:port", address);
         return NL_EINVAL;
     }
-    snprintf(service, sizeof service, "%u", (unsigned)port);
-    struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_PASSIVE | AI_NUMERICSERV};
-    int error = getaddrinfo(host, service, &hints, ret);
+    bool found = nl_dns_resolve_local(host, port, ret);
     free(host);
-    if (error != 0) {
-        snprintf(error_text, error_size, "can't listen on %s for HTTP: %s", address,
-                 gai_strerror(error));
+    if (!found) {
+        snprintf(error_text, error_size, "can't listen on %s for HTTP: %s", address, ret->error);
         return NL_EINVAL;
     }
     return NL_OK;
@@ -77,17 +74,16 @@ static int resolve(const char *address, struct addrinfo **ret, char *error_text,
 
 int nl_http_listen(const char *address, int *ret_fd, uint16_t *ret_port, char *error_text,
                    size_t error_size) {
-    struct addrinfo *list = NULL;
-    int rv = resolve(address, &list, error_text, error_size);
+    struct nl_dns_result found;
+    int rv = resolve(address, &found, error_text, error_size);
     if (rv != NL_OK) {
         return rv;
     }
     int fd = -1, error = EADDRNOTAVAIL;
-    for (const struct addrinfo *ai = list; ai != NULL && fd < 0; ai = ai->ai_next) {
+    for (const struct addrinfo *ai = found.list; ai != NULL && fd < 0; ai = ai->ai_next) {
         fd = try_listen(ai);
         error = errno;
     }
-    freeaddrinfo(list);
     if (fd < 0) {
         return explain(error, address, error_text, error_size);
     }

@@ -15,6 +15,7 @@
 #include "common/base/fs.h"
 #include "common/config/textfile.h"
 #include "common/config/value.h"
+#include "common/net/dns.h"
 #include "common/net/tcp.h"
 
 #define SCHEME "http://"
@@ -168,7 +169,12 @@ static long read_status(int fd, uint32_t timeout_ms) {
 int nl_proxy_connect(const char *host, uint16_t port, uint32_t timeout_ms, char *why,
                      size_t why_size) {
     const char *proxy = nl_proxy_address();
+    struct nl_dns_result found;
     why[0] = '\0';
+    if (!nl_dns_resolve(proxy != NULL ? current.host : host, port, &found)) {
+        snprintf(why, why_size, "%s", found.error);
+        return -1;
+    }
     if (proxy == NULL) {
         return nl_tcp_connect(host, port, timeout_ms);
     }

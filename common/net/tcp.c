@@ -1,4 +1,5 @@
 #include "common/net/tcp.h"
+#include "common/net/dns.h"
 
 #include <errno.h>
 #include <linux/tcp.h>
@@ -117,18 +118,15 @@ void nl_tcp_suit(int fd, struct nl_tcp_path *path, uint64_t now_ms) {
 }
 
 int nl_tcp_connect(const char *host, uint16_t port, uint32_t timeout_ms) {
-    const struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM};
     const struct timeval limit = {.tv_sec = timeout_ms / 1000,
                                   .tv_usec = (suseconds_t)(timeout_ms % 1000) * 1000};
-    struct addrinfo *list = NULL;
-    char service[8];
+    struct nl_dns_result found;
     int fd = -1;
-    snprintf(service, sizeof service, "%u", (unsigned)port);
-    if (getaddrinfo(host, service, &hints, &list) != 0) {
+    if (!nl_dns_resolve(host, port, &found)) {
         errno = 0;
         return -1;
     }
-    for (const struct addrinfo *to = list; to != NULL && fd < 0; to = to->ai_next) {
+    for (const struct addrinfo *to = found.list; to != NULL && fd < 0; to = to->ai_next) {
         fd = socket(to->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
         // Linux ends connect() by the time-out for sending, too (socket(7)).
         if (fd >= 0 && (setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof limit) != 0 ||
@@ -138,6 +136,5 @@ int nl_tcp_connect(const char *host, uint16_t port, uint32_t timeout_ms) {
             fd = -1;
         }
     }
-    freeaddrinfo(list);
     return fd;
 }

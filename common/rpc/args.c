@@ -19,9 +19,6 @@
 // What an attempt to connect may take, TLS and HTTP/2 included: gRPC makes that of the "minimal
 // backoff". Busy nodes and long ways need it; a SYN that is lost is sent again after a second.
 #define CONNECT_MS 2000
-// A name may lead to another host by the next attempt to connect; gRPC's default asks DNS again
-// after 30 s only.
-#define NAME_KEPT_MS 1000
 #define METADATA_BYTES_MAX (16 * 1024)
 // Without large windows: what one stream may have in flight towards us beyond the posted RECV.
 #define LOOKAHEAD_BYTES (256 * 1024)
@@ -100,7 +97,6 @@ void nl_rpc_args_channel(struct nl_rpc_args *args, const struct nl_rpc_channel_o
     // setting. Service configs are not looked up in DNS.
     add_int(args, GRPC_ARG_ENABLE_HTTP_PROXY, 0);
     add_int(args, GRPC_ARG_SERVICE_CONFIG_DISABLE_RESOLUTION, 1);
-    add_int(args, GRPC_ARG_DNS_MIN_TIME_BETWEEN_RESOLUTIONS_MS, NAME_KEPT_MS);
     if (options->compress) {
         add_int(args, GRPC_COMPRESSION_CHANNEL_DEFAULT_ALGORITHM, GRPC_COMPRESS_GZIP);
     }

@@ -71,7 +71,7 @@ static int try_all(const struct addrinfo *list, const char *address, char *error
     return any ? NL_OK : explain(absent, address, error_text, error_size);
 }
 
-int nl_rpc_bind_probe(const char *address, bool *ret_ipv4_only, char *error_text,
+int nl_rpc_bind_probe(const char *address, struct nl_dns_result *ret, char *error_text,
                       size_t error_size) {
     char *host;
     uint16_t port;
@@ -79,21 +79,11 @@ int nl_rpc_bind_probe(const char *address, bool *ret_ipv4_only, char *error_text
         snprintf(error_text, error_size, "%s is not an address; use host:port", address);
         return NL_EINVAL;
     }
-    char service[8];
-    snprintf(service, sizeof service, "%u", (unsigned)port);
-    struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_PASSIVE | AI_NUMERICSERV};
-    struct addrinfo *list;
-    int error = getaddrinfo(host, service, &hints, &list);
+    bool found = nl_dns_resolve_local(host, port, ret);
     free(host);
-    if (error != 0) {
-        snprintf(error_text, error_size, "can't listen on %s: %s", address, gai_strerror(error));
+    if (!found) {
+        snprintf(error_text, error_size, "can't listen on %s: %s", address, ret->error);
         return NL_EINVAL;
     }
-    *ret_ipv4_only = true;
-    for (const struct addrinfo *ai = list; ai != NULL; ai = ai->ai_next) {
-        *ret_ipv4_only &= ai->ai_family == AF_INET;
-    }
-    int rc = try_all(list, address, error_text, error_size);
-    freeaddrinfo(list);
-    return rc;
+    return try_all(ret->list, address, error_text, error_size);
 }

@@ -224,6 +224,7 @@ void nl_rpc_call_cancel(struct nl_rpc_call *call) {
         nl_rpc_local_cancel(call);
         return;
     }
+    nl_rpc_channel_stop_waiting(call);
     pthread_mutex_lock(&call->mutex);
     call->send_closed = true;
     bool watch = nl_rpc_close_arm(call);

@@ -6,6 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/config/config.h"
+#include "common/net/dns.h"
 #include "common/net/proxy.h"
 #include "common/rpc/internal.h"
 #include "common/rpc/interpose/connect_options.h"
@@ -13,14 +15,21 @@
 struct nl_rpc_channel {  // loop only
     struct nl_rpc *rpc;
     char *target;
-    char *tunnel_to;  // the address that the proxy is asked for; NULL without a proxy
+    bool tunnel;  // through the HTTP proxy
+    char *host;   // to resolve: the target's or the proxy's; NULL: gRPC reads the target itself
+    uint16_t port;
+    char *addresses;  // of `host`, as a gRPC target; NULL until it is resolved
+    uint64_t addresses_id;
+    bool confirmed;            // a server has answered at `addresses`
+    uv_timer_t *lookup_timer;  // polls the lookup while calls wait for it; NULL until needed
+    size_t n_waiting;          // calls without a core
     struct nl_rpc_limits limits;
     struct nl_rpc_args args;
     char *server_name;              // in args
     struct nl_rpc_tls_files *tls;   // NULL: plain, or
     struct nl_rpc_tls_files *self;  // borrowed: of the server in this process that it goes to
-    grpc_channel *core;
-    struct nl_rpc_call *calls;  // open ones
+    grpc_channel *core;             // NULL until `host` is resolved
+    struct nl_rpc_call *calls;      // open ones
     size_t n_calls;
 };
 
@@ -30,26 +39,27 @@ static grpc_arg string_arg(const char *key, const char *value) {
     return (grpc_arg){GRPC_ARG_STRING, (char *)(uintptr_t)key, {(char *)(uintptr_t)value}};
 }
 
-// Sets the arguments that gRPC's own proxy support would set. That support is not used because it
-// lets no_proxy in the environment bypass the proxy, and cannot parse every password. The default
-// authority is the name that TLS verifies.
-static grpc_channel *make_tunnel(const struct nl_rpc_channel *channel,
-                                 grpc_channel_credentials *credentials) {
-    char proxy[300], header[NL_PROXY_HEADER_SIZE];
+// The default authority is the name that TLS verifies. For a tunnel, this sets the arguments that
+// gRPC's own proxy support would set. That support is not used because it lets no_proxy in the
+// environment bypass the proxy, and cannot parse every password.
+static grpc_channel *make_resolved(const struct nl_rpc_channel *channel,
+                                   grpc_channel_credentials *credentials) {
+    char header[NL_PROXY_HEADER_SIZE] = "";
     grpc_arg list[NL_RPC_ARGS_MAX + 3];
     grpc_channel_args args = {channel->args.count, list};
-    const char *name = channel->server_name != NULL ? channel->server_name : channel->tunnel_to;
+    const char *name = channel->server_name != NULL ? channel->server_name : channel->target;
     memcpy(list, channel->args.list, args.num_args * sizeof *list);
     list[args.num_args++] = string_arg(GRPC_ARG_DEFAULT_AUTHORITY, name);
-    list[args.num_args++] = string_arg("grpc.http_connect_server", channel->tunnel_to);
-    nl_proxy_header(header);
+    if (channel->tunnel) {
+        list[args.num_args++] = string_arg("grpc.http_connect_server", channel->target);
+        nl_proxy_header(header);
+    }
     if (header[0] != '\0') {
         char *blank = strchr(header, ' ');  // gRPC adds its own after the colon
         memmove(blank, blank + 1, strlen(blank));
         list[args.num_args++] = string_arg("grpc.http_connect_headers", header);
     }
-    snprintf(proxy, sizeof proxy, "dns:///%s", nl_proxy_address());
-    grpc_channel *core = grpc_channel_create(proxy, credentials, &args);
+    grpc_channel *core = grpc_channel_create(channel->addresses, credentials, &args);
     explicit_bzero(header, sizeof header);
     return core;
 }
@@ -66,8 +76,8 @@ static grpc_channel *make_core(struct nl_rpc_channel *channel) {
     sigset_t all, before;
     sigfillset(&all);
     pthread_sigmask(SIG_SETMASK, &all, &before);
-    grpc_channel *core = channel->tunnel_to != NULL
-                             ? make_tunnel(channel, credentials)
+    grpc_channel *core = channel->host != NULL
+                             ? make_resolved(channel, credentials)
                              : grpc_channel_create(channel->target, credentials, &args);
     pthread_sigmask(SIG_SETMASK, &before, NULL);
     grpc_channel_credentials_release(credentials);
@@ -77,44 +87,73 @@ static grpc_channel *make_core(struct nl_rpc_channel *channel) {
 // gRPC's client credentials are fixed for a channel, so new files mean a new channel below. The
 // calls of the old one go on.
 static void renew_core(struct nl_rpc_channel *channel) {
-    if (channel->tls != NULL && nl_rpc_tls_reload(channel->tls)) {
+    if (channel->tls != NULL && nl_rpc_tls_reload(channel->tls) && channel->core != NULL) {
         grpc_channel_destroy(channel->core);
         channel->core = make_core(channel);
     }
 }
 
+// Points the channel at the addresses. A gRPC target has one address family, so IPv4 addresses in a
+// mixed list are written as IPv4-mapped; gRPC opens an IPv4 socket for them if it has to.
+static bool use_addresses(struct nl_rpc_channel *channel, const struct nl_dns_result *found) {
+    char text[NL_DNS_ADDRESSES_MAX * (NL_DNS_IP_SIZE + 16)];
+    if (channel->core != NULL && channel->addresses_id == found->id) {
+        return true;
+    }
+    bool ipv6 = false;
+    for (unsigned i = 0; i < found->count; i++) {
+        ipv6 |= found->list[i].ai_family == AF_INET6;
+    }
+    size_t len = (size_t)snprintf(text, sizeof text, "%s", ipv6 ? "ipv6" : "ipv4");
+    for (unsigned i = 0; i < found->count; i++) {
+        const char *bracket = found->list[i].ai_family == AF_INET6 ? "[" : "[::ffff:";
+        len += (size_t)snprintf(text + len, sizeof text - len, "%c%s%s%s:%u", i == 0 ? ':' : ',',
+                                ipv6 ? bracket : "", found->ips[i], ipv6 ? "]" : "", channel->port);
+    }
+    char *addresses = strdup(text);
+    if (addresses == NULL) {
+        return false;
+    }
+    if (channel->core != NULL) {
+        grpc_channel_destroy(channel->core);
+    }
+    free(channel->addresses);
+    channel->addresses = addresses;
+    channel->addresses_id = found->id;
+    channel->confirmed = false;
+    channel->core = make_core(channel);
+    return true;
+}
+
+static void on_lookup_timer_closed(uv_handle_t *timer) {
+    nl_rpc_object_gone(timer->data);
+    free(timer);
+}
+
 static void channel_close(struct nl_rpc_channel *channel) {
+    if (channel->lookup_timer != NULL) {
+        channel->lookup_timer->data = channel->rpc;
+        uv_close((uv_handle_t *)channel->lookup_timer, on_lookup_timer_closed);
+    }
     if (channel->core != NULL) {
         grpc_channel_destroy(channel->core);
     }
     nl_rpc_tls_close(channel->tls);
     free(channel->server_name);
-    free(channel->tunnel_to);
+    free(channel->addresses);
+    free(channel->host);
     free(channel->target);
     free(channel);
-}
-
-// HOST:PORT as gRPC wants it: a host that is called like one of its schemes is one all the same.
-static char *target_of(const char *address) {
-    static const char *const schemes[] = {"dns:", "unix:", "ipv4:", "ipv6:", "vsock:", "xds:"};
-    char *target = NULL;
-    for (size_t i = 0; i < sizeof schemes / sizeof schemes[0]; i++) {
-        size_t len = strlen(schemes[i]);
-        if (strncmp(address, schemes[i], len) == 0 &&
-            strspn(address + len, "0123456789") == strlen(address + len)) {
-            return asprintf(&target, "dns:///%s", address) < 0 ? NULL : target;
-        }
-    }
-    return strdup(address);
 }
 
 // Copies what outlives the caller's options.
 static int channel_init(struct nl_rpc_channel *channel, const char *target,
                         const struct nl_rpc_channel_options *options) {
-    channel->target = target_of(target);
-    bool tunnel = nl_proxy_address() != NULL;
-    channel->tunnel_to = tunnel ? strdup(target) : NULL;
-    if (channel->target == NULL || (tunnel && channel->tunnel_to == NULL)) {
+    channel->target = strdup(target);
+    channel->tunnel = nl_proxy_address() != NULL;
+    const char *next_hop = channel->tunnel ? nl_proxy_address() : target;
+    if (channel->target == NULL ||
+        nl_parse_address(next_hop, &channel->host, &channel->port) == NL_ENOMEM) {
         return NL_ENOMEM;
     }
     struct nl_rpc_channel_options copy = *options;
@@ -137,7 +176,13 @@ static int channel_init(struct nl_rpc_channel *channel, const char *target,
     }
     nl_rpc_args_channel(&channel->args, &copy, &channel->limits,
                         nl_rpc_pings_are_minded(channel->target));
-    channel->core = make_core(channel);
+    struct nl_dns_result found;
+    if (channel->host == NULL) {
+        channel->core = make_core(channel);
+    } else if (nl_dns_poll(channel->host, channel->port, &found) == NL_DNS_FOUND &&
+               !use_addresses(channel, &found)) {
+        return NL_ENOMEM;
+    }
     return NL_OK;
 }
 
@@ -212,6 +257,7 @@ void nl_rpc_channel_free(struct nl_rpc_channel *channel) {
     }
     while (channel->calls != NULL) {
         struct nl_rpc_call *call = channel->calls;
+        nl_rpc_channel_stop_waiting(call);
         unlink_call(call);
         nl_rpc_call_cancel(call);
     }
@@ -221,15 +267,30 @@ void nl_rpc_channel_free(struct nl_rpc_channel *channel) {
 }
 
 void nl_rpc_channel_reset_backoff(struct nl_rpc_channel *channel) {
-    grpc_channel_reset_connect_backoff(channel->core);
-    grpc_channel_check_connectivity_state(channel->core, 1);
+    if (channel->core != NULL) {
+        grpc_channel_reset_connect_backoff(channel->core);
+        grpc_channel_check_connectivity_state(channel->core, 1);
+    }
 }
 
 bool nl_rpc_channel_is_connected(const struct nl_rpc_channel *channel) {
-    return grpc_channel_check_connectivity_state(channel->core, 0) == GRPC_CHANNEL_READY;
+    return channel->core != NULL &&
+           grpc_channel_check_connectivity_state(channel->core, 0) == GRPC_CHANNEL_READY;
+}
+
+void nl_rpc_channel_answered(struct nl_rpc_call *call) {
+    struct nl_rpc_channel *channel = call->channel;
+    if (channel != NULL && channel->host != NULL && !channel->confirmed &&
+        nl_rpc_channel_is_connected(channel)) {
+        channel->confirmed = true;
+        nl_dns_confirm(channel->host, channel->addresses_id);
+    }
 }
 
 void nl_rpc_channel_call_ends(struct nl_rpc_call *call) {
+    if (call->code == NL_RPC_OK) {
+        nl_rpc_channel_answered(call);
+    }
     if (call->channel != NULL && call->code == NL_RPC_UNAVAILABLE) {
         nl_rpc_pings_call_ended(call->core, call->channel->target);
     }
@@ -257,7 +318,7 @@ static int set_options(struct nl_rpc_call *call, const struct nl_rpc_call_option
     return nl_rpc_outgoing_init(&call->outgoing, options->metadata);
 }
 
-// A call with gRPC's part made and nothing started.
+// A call that waits for start_waiting_calls.
 static int make_call(struct nl_rpc_channel *channel, const ProtobufCServiceDescriptor *service,
                      const char *method, const struct nl_rpc_call_options *options,
                      struct nl_rpc_call **ret) {
@@ -282,15 +343,100 @@ static int make_call(struct nl_rpc_channel *channel, const ProtobufCServiceDescr
     call->send_type = descriptor->input;
     call->recv_type = descriptor->output;
     renew_core(channel);
-    grpc_slice path = grpc_slice_from_copied_string(call->path);
-    call->core = grpc_channel_create_call(channel->core, NULL, GRPC_PROPAGATE_DEFAULTS,
-                                          channel->rpc->queue, path, NULL, call->deadline, NULL);
-    grpc_slice_unref(path);
+    channel->n_waiting++;
     call->state = NL_RPC_CALL_OPEN;
     link_call(channel, call);
     nl_rpc_object_born(channel->rpc);
     *ret = call;
     return NL_OK;
+}
+
+static void start_stream(struct nl_rpc_call *call);
+static void start_unary(struct nl_rpc_call *call);
+
+static void start_on(struct nl_rpc_call *call, grpc_channel *core) {
+    grpc_slice path = grpc_slice_from_copied_string(call->path);
+    call->core = grpc_channel_create_call(core, NULL, GRPC_PROPAGATE_DEFAULTS, call->rpc->queue,
+                                          path, NULL, call->deadline, NULL);
+    grpc_slice_unref(path);
+    call->channel->n_waiting--;
+    if (call->unary_done != NULL) {
+        start_unary(call);
+    } else {
+        start_stream(call);
+    }
+}
+
+// A lame channel fails every call, so the call ends by the same path as any other.
+static void fail_waiting(struct nl_rpc_call *call, grpc_status_code code, const char *message) {
+    grpc_channel *lame = grpc_lame_client_channel_create(call->channel->target, code, message);
+    call->deadline = gpr_inf_future(GPR_CLOCK_MONOTONIC);
+    start_on(call, lame);
+    grpc_channel_destroy(lame);
+}
+
+void nl_rpc_channel_stop_waiting(struct nl_rpc_call *call) {
+    if (call->channel != NULL && call->core == NULL) {
+        fail_waiting(call, GRPC_STATUS_CANCELLED, "cancelled here");
+    }
+}
+
+static void on_lookup_timer(uv_timer_t *timer);
+
+static bool poll_later(struct nl_rpc_channel *channel, uint32_t ms) {
+    if (channel->lookup_timer == NULL) {
+        channel->lookup_timer = malloc(sizeof *channel->lookup_timer);
+        if (channel->lookup_timer == NULL) {
+            return false;
+        }
+        uv_timer_init(channel->rpc->async.loop, channel->lookup_timer);
+        channel->lookup_timer->data = channel;
+        nl_rpc_object_born(channel->rpc);
+    }
+    return uv_timer_start(channel->lookup_timer, on_lookup_timer, ms, 0) == 0;
+}
+
+// The name may have a new address by now, so a channel without a connection resolves it again.
+static enum nl_dns_status resolve(struct nl_rpc_channel *channel, struct nl_dns_result *found) {
+    if (channel->host == NULL || nl_rpc_channel_is_connected(channel)) {
+        return NL_DNS_FOUND;
+    }
+    enum nl_dns_status status = nl_dns_poll(channel->host, channel->port, found);
+    if ((status == NL_DNS_FOUND && !use_addresses(channel, found)) ||
+        (status == NL_DNS_PENDING && !poll_later(channel, found->poll_ms))) {
+        snprintf(found->error, sizeof found->error, NL_DNS_FAILED_TEXT ": out of memory");
+        return NL_DNS_FAILED;
+    }
+    return status;
+}
+
+// Starts or fails the calls that have no core, oldest first, unless they can wait for the lookup.
+static void start_waiting_calls(struct nl_rpc_channel *channel) {
+    struct nl_dns_result found;
+    enum nl_dns_status status = resolve(channel, &found);
+    struct nl_rpc_call **link = &channel->calls;  // the newest call is first
+    for (size_t left = channel->n_waiting; left > 0; link = &(*link)->channel_next) {
+        left -= (*link)->core == NULL;
+    }
+    while (link != &channel->calls) {
+        struct nl_rpc_call *call = NL_CONTAINER(link, struct nl_rpc_call, channel_next);
+        link = call->channel_link;
+        if (call->core != NULL) {
+            continue;
+        }
+        if (status == NL_DNS_FOUND) {
+            start_on(call, channel->core);
+        } else if (status == NL_DNS_FAILED || nl_rpc_call_time_left_ms(call) == 0) {
+            fail_waiting(call, GRPC_STATUS_UNAVAILABLE, found.error);
+        }
+    }
+}
+
+static void on_lookup_timer(uv_timer_t *timer) {
+    struct nl_rpc_channel *channel = timer->data;
+    if (channel->n_waiting > 0) {
+        start_waiting_calls(channel);
+    }
 }
 
 // The status that RECV_STATUS brought. The mutex is held.
@@ -353,6 +499,12 @@ int nl_rpc_call_start(struct nl_rpc_channel *channel, const ProtobufCServiceDesc
         return rc;
     }
     nl_rpc_call_set_handler(call, handler, user);
+    start_waiting_calls(channel);
+    *ret = call;
+    return NL_OK;
+}
+
+static void start_stream(struct nl_rpc_call *call) {
     call->op_headers.done = on_headers;
     call->op_terminal.done = on_status;
     pthread_mutex_lock(&call->mutex);
@@ -366,8 +518,6 @@ int nl_rpc_call_start(struct nl_rpc_channel *channel, const ProtobufCServiceDesc
     nl_rpc_start_batch(call->core, &op, 1, &call->op_headers);
     set_recv_status(call, &op);
     nl_rpc_start_batch(call->core, &op, 1, &call->op_terminal);
-    *ret = call;
-    return NL_OK;
 }
 
 // ---- unary: all of it is one batch -----------------------------------------
@@ -446,7 +596,7 @@ int nl_rpc_unary(struct nl_rpc_channel *channel, const ProtobufCServiceDescripto
     nl_rpc_call_set_handler(call, &unary_handler, user);
     call->unary_done = done;
     call->unary_request = nl_rpc_pack(request, size);
-    start_unary(call);
+    start_waiting_calls(channel);
     if (ret_call != NULL) {
         *ret_call = call;
     }

@@ -153,6 +153,9 @@ void nl_rpc_call_run(struct nl_rpc_node *node) {
     if (call->state == NL_RPC_CALL_NEW) {
         nl_rpc_accept_on_loop(call, news.ended);
     }
+    if (news.events & NL_RPC_EV_HEADERS) {
+        nl_rpc_channel_answered(call);
+    }
     if ((news.events & NL_RPC_EV_HEADERS) && call->handler.on_headers != NULL && !call->discard) {
         call->handler.on_headers(call, call->user);
     }

@@ -456,6 +456,9 @@ void nl_rpc_ending_remove(struct nl_rpc_call *call);  // also of one that is not
 
 // Loop. It has ended and nobody has heard of it yet; then everybody has.
 void nl_rpc_channel_call_ends(struct nl_rpc_call *call);
+void nl_rpc_channel_answered(struct nl_rpc_call *call);
+// Gives a call that still waits for a DNS lookup a cancelled core.
+void nl_rpc_channel_stop_waiting(struct nl_rpc_call *call);
 void nl_rpc_channel_call_gone(struct nl_rpc_call *call);
 
 // ---- credentials: credentials.c --------------------------------------------

@@ -9,6 +9,7 @@
 
 #include "common/base/failpoint.h"
 #include "common/base/log.h"
+#include "common/net/dns.h"
 #include "common/rpc/internal.h"
 
 // Some of gRPC's threads outlive grpc_shutdown, and OpenSSL's cleanup at exit would free the state
@@ -133,6 +134,7 @@ static void stop_core(struct nl_rpc *rpc) {
     assert(rpc->head == NULL);
     grpc_completion_queue_destroy(rpc->queue);
     grpc_shutdown();
+    nl_dns_cache_flush();
 }
 
 static void on_poller_exited(struct nl_rpc_node *node) {

@@ -76,7 +76,7 @@ static bool prepare(struct nl_rpc_call *call, struct batch *batch) {
     batch->count = 0;
     batch->last = false;
     batch->details = batch->retry.value = grpc_empty_slice();
-    if (call->send_inflight || call->terminal) {
+    if (call->send_inflight || call->terminal || call->core == NULL) {
         return false;
     }
     bool message = call->send_head != NULL;

@@ -159,19 +159,34 @@ static int make_routes(struct nl_rpc_server *server, const struct nl_rpc_service
     return rc;
 }
 
+// Passes IP addresses, because gRPC would resolve a name again. Returns the port, or 0.
+static int add_ports(grpc_server *core, const struct nl_dns_result *found,
+                     grpc_server_credentials *credentials) {
+    int bound = 0;
+    for (unsigned i = 0; i < found->count; i++) {
+        char address[NL_DNS_IP_SIZE + 16];
+        bool ipv4 = found->list[i].ai_family == AF_INET;
+        int port = bound > 0 ? bound : ntohs(found->storage[i].sin6_port);
+        snprintf(address, sizeof address, ipv4 ? "%.63s:%d" : "[%.63s]:%d", found->ips[i], port);
+        nl_rpc_bind_ipv4_only(ipv4);
+        port = grpc_server_add_http2_port(core, address, credentials);
+        bound = port > 0 ? port : bound;
+    }
+    return bound;
+}
+
 static int bind_port(struct nl_rpc_server *server, const struct nl_rpc_server_options *options,
                      char *error_text, size_t error_size) {
-    bool ipv4_only;
-    int rc = nl_rpc_bind_probe(options->address, &ipv4_only, error_text, error_size);
+    struct nl_dns_result found;
+    int rc = nl_rpc_bind_probe(options->address, &found, error_text, error_size);
     if (rc != NL_OK) {
         return rc;
     }
     grpc_server_credentials *credentials = server->tls != NULL
                                                ? nl_rpc_tls_server(server->tls)
                                                : grpc_insecure_server_credentials_create();
-    nl_rpc_bind_ipv4_only(ipv4_only);
     nl_accept_guard_opens(server->guard);
-    int port = grpc_server_add_http2_port(server->core, options->address, credentials);
+    int port = add_ports(server->core, &found, credentials);
     nl_accept_guard_opens(NULL);
     nl_rpc_bind_ipv4_only(false);
     grpc_server_credentials_release(credentials);

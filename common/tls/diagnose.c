@@ -17,6 +17,7 @@
 #include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/config/value.h"
+#include "common/net/dns.h"
 #include "common/net/proxy.h"
 #include "common/tls/errors.h"
 #include "common/tls/load.h"
@@ -80,19 +81,15 @@ static bool connect_to(struct asking *a, const char *host, uint16_t port) {
     if (nl_proxy_address() != NULL) {
         return connect_through_proxy(a, host, port);
     }
-    const struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM};
-    struct addrinfo *list = NULL;
-    char service[8];
-    snprintf(service, sizeof service, "%u", (unsigned)port);
+    struct nl_dns_result found;
     bool ok = false;
-    if (getaddrinfo(host, service, &hints, &list) != 0) {
+    if (!nl_dns_resolve(host, port, &found)) {
         return false;
     }
     a->deadline_ms = nl_clock_mono_ms() + a->ask->timeout_ms;
-    for (const struct addrinfo *to = list; to != NULL && !ok; to = to->ai_next) {
+    for (const struct addrinfo *to = found.list; to != NULL && !ok; to = to->ai_next) {
         ok = connect_one(a, to);
     }
-    freeaddrinfo(list);
     return ok;
 }
 

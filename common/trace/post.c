@@ -91,7 +91,7 @@ static bool set_tls(CURL *easy, const struct nl_otlp_config *config) {
 static bool set_options(CURL *easy, struct request *r) {
     const struct nl_otlp_config *config = r->post->config;
     return SET(ERRORBUFFER, r->error) && SET(URL, config->url) && SET(PROXY, "") &&
-           SET(NOSIGNAL, 1L) && SET(TIMEOUT_MS, (long)config->timeout_ms) &&
+           SET(NOSIGNAL, 1L) && SET(QUICK_EXIT, 1L) && SET(TIMEOUT_MS, (long)config->timeout_ms) &&
            SET(WRITEFUNCTION, on_body) && SET(WRITEDATA, &r->response.body) &&
            SET(XFERINFOFUNCTION, on_progress) && SET(XFERINFODATA, r->post) &&
            SET(NOPROGRESS, 0L) && set_headers(easy, r) && set_body(easy, r) &&

@@ -13,6 +13,7 @@
 #include "common/base/err.h"
 #include "common/base/fs.h"
 #include "common/http/http.h"
+#include "common/net/dns.h"
 #include "server/node/node_life.h"
 
 enum {
@@ -77,18 +78,19 @@ static bool connects(const struct addrinfo *to, int *ret_errno) {
 
 // A listener on all addresses is asked on loopback, as the kernel takes 0.0.0.0 and [::].
 static void try_port(const char *address, char why[WHY_LEN]) {
-    char *host = NULL, port_text[8];
+    char *host = NULL;
     uint16_t port = 0;
-    struct addrinfo hints = {.ai_socktype = SOCK_STREAM}, *found = NULL;
+    struct nl_dns_result found = {0};
     int error = EINVAL;
-    if (nl_parse_address(address, &host, &port) == NL_OK) {
-        snprintf(port_text, sizeof port_text, "%u", (unsigned)port);
-        if (getaddrinfo(host, port_text, &hints, &found) != 0) {
-            found = NULL;
-        }
+    bool resolved =
+        nl_parse_address(address, &host, &port) == NL_OK && nl_dns_resolve(host, port, &found);
+    free(host);
+    if (!resolved) {
+        snprintf(why, WHY_LEN, "%.150s", found.error);
+        return;
     }
     bool ok = false;
-    for (const struct addrinfo *to = found; to != NULL && !ok; to = to->ai_next) {
+    for (const struct addrinfo *to = found.list; to != NULL && !ok; to = to->ai_next) {
         ok = connects(to, &error);
     }
     if (!ok) {
@@ -98,10 +100,6 @@ static void try_port(const char *address, char why[WHY_LEN]) {
                         : "does not answer: ",
                  closes ? "" : strerror(error));
     }
-    if (found != NULL) {
-        freeaddrinfo(found);
-    }
-    free(host);
 }
 
 static void try_disk(const char *path, char why[WHY_LEN]) {

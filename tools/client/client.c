@@ -13,6 +13,8 @@
 #include "common/base/text.h"
 #include "common/config/config.h"
 #include "common/config/textfile.h"
+#include "common/net/dns.h"
+#include "common/net/proxy.h"
 #include "common/proto/names.h"
 #include "common/term/escape.h"
 #include "tools/client/tls_reason.h"
@@ -162,9 +164,9 @@ int nl_client_read_token(const char *path, char **ret) {
 // ---- errors ----------------------------------------------------------------
 
 static bool not_sent(const char *message) {
-    static const char *const SIGNS[] = {
-        "failed to connect",     "onnection refused",      "connections to all backends failing",
-        "DNS resolution failed", "name resolution failed", "empty address list"};
+    static const char *const SIGNS[] = {"failed to connect", "onnection refused",
+                                        "connections to all backends failing",
+                                        "empty address list"};
     for (size_t i = 0; i < sizeof SIGNS / sizeof SIGNS[0]; i++) {
         if (strcasestr(message, SIGNS[i]) != NULL) {
             return true;
@@ -191,6 +193,13 @@ void nl_client_read_status(const struct nl_rpc_status *status, const char *addre
     if (strncmp(text, UNKNOWN, strlen(UNKNOWN)) == 0) {
         ret->outcome = write ? NL_CLIENT_UNKNOWN : NL_CLIENT_FAILED;
         snprintf(ret->text, sizeof ret->text, "%s", text + strlen(UNKNOWN));
+        return;
+    }
+    if (status->code == NL_RPC_UNAVAILABLE &&
+        strncmp(text, NL_DNS_FAILED_TEXT, strlen(NL_DNS_FAILED_TEXT)) == 0) {
+        ret->unreachable = ret->dns_failed = true;
+        snprintf(ret->text, sizeof ret->text, "can't connect to %s: %s", address, text);
+        snprintf(ret->next, sizeof ret->next, "check the host name and /etc/resolv.conf");
         return;
     }
     if (status->code == NL_RPC_UNAVAILABLE && not_sent(text)) {
@@ -262,6 +271,9 @@ static int init_nodes(struct nl_client *client) {
         if (!has_address(target, client->learned.addresses[i])) {
             client->nodes[client->n_nodes++].address = client->learned.addresses[i];
         }
+    }
+    for (size_t i = 0; i < client->n_nodes && nl_proxy_address() == NULL; i++) {
+        nl_dns_prefetch(client->nodes[i].address, false);
     }
     bool skips = target->learned.first && client->n_nodes > target->n_addresses;
     client->current = skips ? target->n_addresses : 0;
@@ -627,9 +639,13 @@ static void fail(struct request *r, const struct nl_rpc_status *status) {
     }
     if (error.unreachable && r->call.only == NULL && r->client->n_nodes > 1) {
         name_all(r->client, &error);
+        size_t len = strlen(error.text);
+        if (error.dns_failed) {
+            snprintf(error.text + len, sizeof error.text - len, " (%s)", status->message);
+        }
     }
     // Without an address there is nobody to ask, and a second look-up may take long.
-    if (error.unreachable && !r->stopping && strcasestr(status->message, "resolution") == NULL) {
+    if (error.unreachable && !r->stopping && !error.dns_failed) {
         nl_tls_reason_add(r->client->target, r->call.only, &error);
     }
     finish(r, &error, NULL);

@@ -51,6 +51,7 @@ struct nl_client_error {
     bool unreachable;                      // no node could be connected to
     bool unverified;                       // and that is for TLS: one is there
     bool proxy_failed;                     // or for the HTTP proxy: one may be there
+    bool dns_failed;                       // or because its host name was not resolved
     char address[NL_CLIENT_ADDRESS_SIZE];  // of the node that said it last
     char text[768];                        // without the "failed: " or "unknown: " of the wire
     char next[300];                        // what to do; "": as for every such error

@@ -204,7 +204,7 @@ static void go_on(struct nl_follow *f) {
     uint64_t since_ms = f->options.no_follow ? f->last_output_ms : f->last_word_ms;
     if (now - since_ms >= f->options.patience_ms) {
         f->error.outcome = f->options.no_follow ? NL_CLIENT_FAILED : NL_CLIENT_UNKNOWN;
-        if (f->error.unreachable) {
+        if (f->error.unreachable && !f->error.dns_failed) {
             nl_tls_reason_add(nl_client_target(f->client), NULL, &f->error);
         }
         end(f, &f->error);

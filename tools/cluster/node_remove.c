@@ -39,7 +39,8 @@ static bool has_stopped(const struct nl_cli *cli, const char *address, uint64_t 
                                       .only = address};
         struct nl_client_error error;
         ProtobufCMessage *reply = NULL;
-        stopped = !nl_client_wait(client, &call, &reply, &error) && error.unreachable;
+        stopped = !nl_client_wait(client, &call, &reply, &error) && error.unreachable &&
+                  !error.dns_failed;
         nl_rpc_message_free(reply);
         nl_cli_pause_ms(stopped ? 0 : AGAIN_MS);
     }

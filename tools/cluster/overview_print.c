@@ -21,6 +21,7 @@ void nl_overview_make(const struct nl_probes *probes, bool one_node, struct nl_o
             .error = probe->error.text,
             .tls_next = probe->error.unverified ? probe->error.next : NULL,
             .proxy_next = probe->error.proxy_failed ? probe->error.next : NULL,
+            .dns_next = probe->error.dns_failed ? probe->error.next : NULL,
             .refused = probe->error.unreachable};
     }
     nl_overview_judge(answers, n, one_node, ret);

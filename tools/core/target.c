@@ -8,6 +8,7 @@
 #include "common/base/err.h"
 #include "common/base/fs.h"
 #include "common/base/text.h"
+#include "common/net/dns.h"
 #include "common/net/proxy.h"
 #include "common/tls/tls_files.h"
 #include "common/trace/traceparent.h"
@@ -135,6 +136,8 @@ static int load_addresses(struct nl_cli *cli) {
     if (given == NULL && known != NULL) {
         if (cli->known.dir != NULL) {
             nl_member_cache_load(cli->known.dir, &cli->target.learned);
+            nl_dns_cache_load(cli->known.dir);
+            nl_dns_cache_keep(cli->known.dir);
         }
         return parse(cli, known, origin(cli), &cli->target);
     }

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "common/base/err.h"
+#include "common/net/dns.h"
 
 struct nl_peer *nl_peers_find(struct nl_peer *peers, uint64_t id) {
     for (struct nl_peer *p = peers; p != NULL; p = p->next) {
@@ -77,6 +78,7 @@ static int set_one(struct nl_peer **peers, const struct nl_raft_member *member,
         *peers = p;
     }
     p->member = texts;
+    nl_dns_prefetch(texts.address, true);  // followers first connect to each other in an election
     return NL_OK;
 }
 

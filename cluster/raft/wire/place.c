@@ -19,43 +19,43 @@ char *nl_place_host(const char *address) {
     return nl_parse_address(address, &host, &port) == NL_OK ? host : NULL;
 }
 
-bool nl_place_numeric(const char *host, uint16_t port, struct sockaddr_storage *ret) {
-    return uv_ip4_addr(host, port, (struct sockaddr_in *)ret) == 0 ||
-           uv_ip6_addr(host, port, (struct sockaddr_in6 *)ret) == 0;
+enum nl_dns_status nl_place_poll(const char *address, struct nl_dns_result *ret) {
+    char *host = NULL;
+    uint16_t port;
+    int rv = nl_parse_address(address, &host, &port);
+    if (rv != NL_OK) {
+        snprintf(ret->error, sizeof ret->error, "%s", nl_strerror(rv));
+        return NL_DNS_FAILED;
+    }
+    enum nl_dns_status status = nl_dns_poll(host, port, ret);
+    free(host);
+    return status;
 }
 
-const struct addrinfo *nl_place_choose(const struct addrinfo *list, unsigned turn) {
-    unsigned n = 1;
-    for (const struct addrinfo *a = list->ai_next; a != NULL; a = a->ai_next) {
-        n++;
+void nl_place_confirm(const char *address, uint64_t id) {
+    char *host = nl_place_host(address);
+    if (host != NULL) {
+        nl_dns_confirm(host, id);
     }
-    for (turn %= n; turn > 0; turn--) {
-        list = list->ai_next;
-    }
-    return list;
+    free(host);
 }
 
 int nl_place_listen(const char *address, uv_tcp_t *listener, uv_connection_cb cb, char *error_text,
                     size_t error_size) {
     char *host;
     uint16_t port;
-    char service[8];
-    struct addrinfo hints = {
-        .ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM, .ai_flags = AI_PASSIVE};
-    struct addrinfo *res;
+    struct nl_dns_result found;
     if (nl_parse_address(address, &host, &port) != NL_OK) {
         snprintf(error_text, error_size, "raft address %s: not host:port", address);
         return NL_EINVAL;
     }
-    snprintf(service, sizeof service, "%u", port);
-    int rv = getaddrinfo(host, service, &hints, &res);
+    bool resolved = nl_dns_resolve_local(host, port, &found);
     free(host);
-    if (rv != 0) {
-        snprintf(error_text, error_size, "raft address %s: %s", address, gai_strerror(rv));
+    if (!resolved) {
+        snprintf(error_text, error_size, "raft address %s: %s", address, found.error);
         return NL_EINVAL;
     }
-    rv = uv_tcp_bind(listener, res->ai_addr, 0);
-    freeaddrinfo(res);
+    int rv = uv_tcp_bind(listener, found.list->ai_addr, 0);
     rv = rv != 0 ? rv : uv_listen((uv_stream_t *)listener, BACKLOG, cb);
     if (rv != 0) {
         snprintf(error_text, error_size, "can't listen on raft address %s: %s", address,

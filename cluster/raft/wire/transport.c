@@ -10,7 +10,6 @@
 #include <utlist.h>
 
 #include "cluster/raft/wire/handshake.h"
-#include "cluster/raft/wire/lookup.h"
 #include "cluster/raft/wire/nowhere.h"
 #include "cluster/raft/wire/peers.h"
 #include "cluster/raft/wire/place.h"
@@ -65,7 +64,7 @@ struct conn {
     uv_write_t write[2];
     unsigned writes;
     uv_connect_t connect;
-    struct nl_lookup *lookup;         // while RESOLVING
+    uint64_t addresses_id;            // outgoing: of the DNS result
     struct raft_uv_connect *request;  // outgoing
     int status;                       // outgoing: what the request ends with
     struct conn *prev, *next;
@@ -91,7 +90,6 @@ struct nl_transport {
     struct nl_tls_context *tls;  // NULL: plain
     struct nl_tls_pumps pumps;
     struct nl_probes probes;
-    struct nl_lookups lookups;
 };
 
 static void log_refused(struct nl_transport *t, const struct conn *c, const char *why) {
@@ -120,8 +118,8 @@ static const char *address_of(const struct conn *c) {
 // ---- end of a connection -----------------------------------------------------
 
 static void maybe_closed(struct nl_transport *t) {
-    if (!t->closing || t->handles > 0 || t->lookups.pending > 0 || t->conns != NULL ||
-        t->pumps.list != NULL || t->probes.list != NULL) {
+    if (!t->closing || t->handles > 0 || t->conns != NULL || t->pumps.list != NULL ||
+        t->probes.list != NULL) {
         return;
     }
     if (t->close_cb != NULL) {
@@ -164,7 +162,6 @@ static void conn_abort(struct conn *c, int status) {
     }
     c->state = CLOSING;
     c->status = status;
-    nl_lookup_drop(&c->lookup);
     uv_close((uv_handle_t *)c->stream, conn_on_closed);
     if (c->pump != NULL) {
         nl_tls_pump_end(c->pump);
@@ -197,6 +194,7 @@ static void conn_hand_over(struct conn *c) {
     (void)NL_FAILPOINT(c->outgoing ? "start.peer_out" : "start.peer_in");
     if (c->outgoing) {
         nl_known_verified(known_of(c));
+        nl_place_confirm(address_of(c), c->addresses_id);
     } else {
         remember_accepted(c);
     }
@@ -613,33 +611,22 @@ static void conn_connect(struct conn *c, const struct sockaddr *addr) {
     }
 }
 
-// A DNS outage must not keep running nodes apart. The handshake still proves who answers.
-static void conn_without_dns(struct conn *c) {
-    const struct nl_known *known = known_of(c);
-    uint32_t suppressed = 0;
-    nl_lookup_drop(&c->lookup);
-    if (known->reached.ss_family == AF_UNSPEC || known->reached_other != c->to_other) {
-        conn_refuse(c, "DNS does not answer for its host name");
-        return;
-    }
-    if (nl_log_allow(&c->transport->log_limit, nl_clock_mono_ms(), 5, 10000, &suppressed)) {
-        nl_log(NL_LOG_WARN, "raft", "DNS does not answer; trying the peer's last IP address",
-               "peer", c->peer->member.name, "address", address_of(c), "suppressed",
-               nl_log_u64(suppressed).s, NULL);
-    }
-    c->deadline_ms = nl_clock_mono_ms() + c->transport->options.connect_timeout_ms;
-    conn_connect(c, (const struct sockaddr *)&known->reached);
-}
+static void on_sweep(uv_timer_t *timer);
 
-static void conn_on_resolved(void *asker, int status, const struct addrinfo *res) {
-    struct conn *c = asker;
-    if (status == UV_EAI_AGAIN) {
-        conn_without_dns(c);
-    } else if (status != 0) {
-        conn_refuse(c, "its host name can't be resolved");
-    } else {
+// The lookup has its own deadline. The connect timeout starts when the address is known.
+static void conn_resolve(struct conn *c) {
+    struct nl_transport *t = c->transport;
+    struct nl_dns_result found;
+    enum nl_dns_status status = nl_place_poll(address_of(c), &found);
+    if (status == NL_DNS_FAILED) {
+        conn_refuse(c, found.error);
+    } else if (status == NL_DNS_FOUND) {
         unsigned places = c->peer->member.other != NULL ? 2 : 1;
-        conn_connect(c, nl_place_choose(res, known_of(c)->turn / places)->ai_addr);
+        c->addresses_id = found.id;
+        c->deadline_ms = nl_clock_mono_ms() + t->options.connect_timeout_ms;
+        conn_connect(c, found.list[known_of(c)->turn / places % found.count].ai_addr);
+    } else if (found.poll_ms < uv_timer_get_due_in(&t->sweep)) {
+        uv_timer_start(&t->sweep, on_sweep, found.poll_ms, SWEEP_MS);
     }
 }
 
@@ -665,11 +652,8 @@ static int transport_connect(struct raft_uv_transport *raft, struct raft_uv_conn
     c->to_other = peer->member.other != NULL && peer->known.turn % 2 != 0;
     c->hs.by_id = t->by_id;
     conn_prove(c, t->options.id, id);
-    c->deadline_ms = nl_clock_mono_ms() + t->options.connect_timeout_ms;
-    c->state = RESOLVING;
-    if (!nl_lookup_start(&t->lookups, address_of(c), c, &c->lookup)) {
-        conn_abort(c, RAFT_NOCONNECTION);
-    }
+    c->state = RESOLVING;  // without a deadline, so every sweep polls the lookup
+    conn_resolve(c);
     return 0;
 }
 
@@ -692,7 +676,7 @@ static void on_sweep(uv_timer_t *timer) {
             continue;
         }
         if (c->state == RESOLVING) {
-            conn_without_dns(c);
+            conn_resolve(c);
         } else if (c->state == CONNECTING) {
             conn_abort(c, RAFT_NOCONNECTION);
         } else {
@@ -743,7 +727,7 @@ void nl_transport_free(struct nl_transport *t) {
     if (t == NULL) {
         return;
     }
-    assert(t->handles == 0 && t->lookups.pending == 0 && t->conns == NULL && t->pumps.list == NULL);
+    assert(t->handles == 0 && t->conns == NULL && t->pumps.list == NULL);
     nl_tls_context_free(t->tls);
     nl_peers_free(&t->peers);
     free(t->own_address);
@@ -864,8 +848,6 @@ int nl_transport_new(const struct nl_transport_options *options, struct nl_trans
     uv_timer_init(options->loop, &t->sweep);
     t->listener.data = t->sweep.data = t;
     t->handles = 2;
-    t->lookups = (struct nl_lookups){
-        .loop = options->loop, .on_answer = conn_on_resolved, .on_ended = on_list_empty, .user = t};
     uv_timer_start(&t->sweep, on_sweep, SWEEP_MS, SWEEP_MS);
     t->pumps = (struct nl_tls_pumps){
         .loop = options->loop, .on_failed = on_tls_failed, .on_empty = on_list_empty, .user = t};
