@@ -5,19 +5,23 @@ option(NL_WERROR "Treat warnings as errors (CI)" OFF)
 option(NL_FAILPOINTS "Compile the fail points in" OFF)
 option(NL_FUZZ "Build the fuzz targets with libFuzzer (needs clang)" OFF)
 option(NL_STATIC_ONLY "Configure only what the static agent and client need (cross builds)" OFF)
+option(NL_SHARED_DEPS "Link the agent and the client to shared libraries only" OFF)
+option(NL_UNTESTED_GRPC "Accept a gRPC version other than 1.51" OFF)
 set(NL_SANITIZE "" CACHE STRING "Sanitizer: empty, address (with undefined) or thread")
 set_property(CACHE NL_SANITIZE PROPERTY STRINGS "" address thread)
 
 list(APPEND CMAKE_MODULE_PATH ${PROJECT_SOURCE_DIR}/cmake)
 include(Compiler)
-include(Deps)
 include(CTest)
+include(Deps)
 include(NodelinkHelpers)
 
 # The tree builds with any subset of the folders; the order is the dependency order.
 set(folders proto common cluster server agent tools tests jepsen deploy)
 if(NL_STATIC_ONLY)
     set(folders proto common agent tools)
+elseif(NOT BUILD_TESTING)
+    list(REMOVE_ITEM folders tests jepsen)
 endif()
 foreach(dir IN LISTS folders)
     if(EXISTS ${PROJECT_SOURCE_DIR}/${dir}/CMakeLists.txt)
@@ -45,4 +49,5 @@ nl_test(lint COMMAND ${PROJECT_SOURCE_DIR}/scripts/lint ${CMAKE_BINARY_DIR}
 nl_test(lint_self_test
     COMMAND ${PROJECT_SOURCE_DIR}/scripts/lint --self-test
     TIMEOUT 300 LABELS style release_only)
+set_tests_properties(lint lint_self_test PROPERTIES SKIP_RETURN_CODE 77)
 nl_test(check_format COMMAND ${PROJECT_SOURCE_DIR}/scripts/format --check LABELS style)

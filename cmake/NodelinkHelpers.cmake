@@ -105,7 +105,7 @@ function(nl_executable name)
 endfunction()
 
 function(nl_carry_libraries name)
-    if(NOT NL_SANITIZE)
+    if(NOT NL_SANITIZE AND NOT NL_SHARED_DEPS)
         set_target_properties(${name} PROPERTIES NL_ARCHIVES ON)
         target_link_options(${name} PRIVATE -static-libgcc)
     endif()
