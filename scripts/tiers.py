@@ -25,6 +25,7 @@ SLOTS_PER_CORE = 6  # nl_test in cmake/NodelinkHelpers.cmake sets how many slots
 CLUSTERS = ("integration", "jepsen", "browser", "stop")
 RELEASE_ONLY = ("release_only", "style")
 FUZZ_SECONDS = 20
+LINT_SKIPPED = 77
 
 
 @dataclasses.dataclass(frozen=True)
@@ -66,18 +67,18 @@ class Background:
         self.process: subprocess.Popen[bytes] | None = None
         self.stopped = False
 
-    def add(self, name: str, command: list[str]) -> "Future[tuple[bool, str]]":
-        """The result is (succeeded, output)."""
+    def add(self, name: str, command: list[str]) -> "Future[tuple[int, str]]":
+        """The result is (exit code, output)."""
         return self.pool.submit(self.run, ROOT / f"build/{name}.log", command)
 
-    def run(self, log: pathlib.Path, command: list[str]) -> tuple[bool, str]:
+    def run(self, log: pathlib.Path, command: list[str]) -> tuple[int, str]:
         with self.lock, log.open("wb") as file:
             if self.stopped:
-                return False, ""
+                return 1, ""
             self.process = process = subprocess.Popen(
                 ["nice", "-n", "15", *command], stdin=subprocess.DEVNULL, stdout=file,
                 stderr=subprocess.STDOUT, process_group=0)
-        return process.wait() == 0, log.read_text(errors="replace")
+        return process.wait(), log.read_text(errors="replace")
 
     def stop(self) -> None:
         with self.lock, contextlib.suppress(ProcessLookupError):
@@ -189,7 +190,8 @@ def run(options: argparse.Namespace, arguments: list[str], background: Backgroun
     for stage in stages:
         announce(f"building {stage.preset}")
         if stage in builds:
-            built, output = builds[stage].result()
+            code, output = builds[stage].result()
+            built = code == 0
             print("" if built else output, end="", flush=True)
         else:
             built = subprocess.run(stage.build()).returncode == 0
@@ -208,9 +210,12 @@ def run(options: argparse.Namespace, arguments: list[str], background: Backgroun
         results.step("fuzzing", subprocess.run(["scripts/fuzz", str(FUZZ_SECONDS)]).returncode == 0)
     if lint:
         announce("waiting for lint")
-        passed, output = lint.result()
+        code, output = lint.result()
         print(output, end="")
-        results.step("lint", passed)
+        if code == LINT_SKIPPED:
+            results.skipped.append("lint")
+        else:
+            results.step("lint", code == 0)
     announce("done; the slowest tests, in seconds:")
     for name, seconds in collections.Counter(results.seconds).most_common(8):
         print(f"  {seconds:4.0f} {name}")
