@@ -16,6 +16,7 @@
 #include "common/base/err.h"
 #include "common/base/failpoint.h"
 #include "common/base/log.h"
+#include "common/contexts/node_file.h"
 #include "common/net/dns.h"
 #include "server/agents/sessions.h"
 #include "server/agents/stock.h"
@@ -316,6 +317,7 @@ static int open_cluster(struct nl_server *server, const char *secret, char *erro
 
 static int open_steps(struct nl_server *server, const char *secret, void (*on_ready)(void *user),
                       void *user, char *error_text, size_t error_size) {
+    nl_node_secret_proof(secret, server->secret_proof);
     int rv = make_parts(server, secret, on_ready, user);
     if (rv == NL_OK) {
         rv = make_services(server);

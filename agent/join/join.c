@@ -351,7 +351,7 @@ static int had_joined(const struct join *j) {
 }
 
 static int join(struct join *j) {
-    int rv = nl_fs_mkdirs(j->dir, 0755);
+    int rv = nl_fs_mkdirs_for_service(j->dir, 0755);
     rv = rv == NL_OK ? nl_join_files_open(j->dir, &j->files) : rv;
     if (rv != NL_OK) {
         return nl_join_fail(1, "%s: can't be created: %s", j->dir, nl_strerror(rv));

@@ -177,6 +177,14 @@ int nl_fs_mkdirs(const char *path, mode_t mode) {
     return S_ISDIR(st.st_mode) ? NL_OK : NL_EEXIST;
 }
 
+int nl_fs_mkdirs_for_service(const char *path, mode_t mode) {
+    bool is_new = access(path, F_OK) != 0;
+    mode_t before = umask(022);
+    int rv = nl_fs_mkdirs(path, 0755);
+    umask(before);
+    return rv == NL_OK && is_new && chmod(path, mode) != 0 ? errno_err() : rv;
+}
+
 static pid_t read_pid(int fd) {
     char text[32] = {0};
     ssize_t n = pread(fd, text, sizeof text - 1, 0);

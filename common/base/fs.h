@@ -34,6 +34,9 @@ int nl_fs_write_for(const char *path, const void *data, size_t len, mode_t mode,
                     gid_t gid);
 // mkdir -p with this mode for the parts it makes.
 int nl_fs_mkdirs(const char *path, mode_t mode);
+// The same for a service that runs as another user: missing parents get mode 0755, and the umask
+// has no effect. Changes the umask meanwhile, so no other thread may create files.
+int nl_fs_mkdirs_for_service(const char *path, mode_t mode);
 // Takes an exclusive lock on path (made if missing) for the life of *ret_fd; NL_EBUSY if held,
 // then *ret_holder is the pid written in it (0: not known).
 int nl_fs_lock(const char *path, int *ret_fd, pid_t *ret_holder);

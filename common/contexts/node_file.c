@@ -114,3 +114,14 @@ void nl_node_file_close(struct nl_node_file *file) {
     }
     *file = (struct nl_node_file){0};
 }
+
+void nl_node_secret_proof(const char *secret, uint8_t ret[NL_SHA256_LEN]) {
+    static const char PURPOSE[] = "nodelink node file";
+    nl_hmac_sha256(secret, strlen(secret), PURPOSE, strlen(PURPOSE), ret);
+}
+
+bool nl_token_is_personal(const char *token) {
+    enum { USER_TOKEN_LEN = 57 };
+    return (strncmp(token, "nlu_", 4) == 0 && strlen(token) == USER_TOKEN_LEN) ||
+           (strncmp(token, "eyJ", 3) == 0 && strchr(token, '.') != strrchr(token, '.'));
+}

@@ -7,6 +7,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "common/base/crypto.h"
 #include "common/tls/generate.h"
 
 // nl_node_file_write borrows the strings. After nl_node_file_read they are owned.
@@ -30,6 +31,11 @@ int nl_node_file_write(const char *path, const struct nl_node_file *file);
 // NL_ENOTFOUND, NL_EPERM, NL_EIO; NL_EINVAL: not a node file; NL_EVERSION: a later format.
 int nl_node_file_read(const char *path, struct nl_node_file *ret);
 void nl_node_file_close(struct nl_node_file *file);  // wipes the secrets
+
+// ChangeNodeRequest.secret_proof for this cluster secret.
+void nl_node_secret_proof(const char *secret, uint8_t ret[NL_SHA256_LEN]);
+// Whether this is a user's token or a JWT. Neither can be an admin token.
+bool nl_token_is_personal(const char *token);
 
 // A node's certificate, and the intermediate CA with which it signs those of joining hosts.
 struct nl_node_keys {

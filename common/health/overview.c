@@ -558,6 +558,57 @@ static void note_quorum(struct nl_overview *o) {
     }
 }
 
+static void note_backups(struct nl_overview *o) {
+    for (size_t i = 0; i < o->n_nodes; i++) {
+        const Reply *reply = o->nodes[i].reply;
+        if (reply != NULL && *reply->backup_error != '\0') {
+            note(o,
+                 "Automatic backups of %s are failing: %s. Next: check its backup-dir and its log",
+                 o->nodes[i].name, reply->backup_error);
+        }
+    }
+}
+
+static const char *next_line(const char *line) {
+    line += strcspn(line, "\n");
+    return line + (*line == '\n');
+}
+
+// Appends the key of each "KEY = HASH" line whose start, up to `end`, begins no line of `others`.
+static void add_missing_keys(const char *lines, const char *others, const char *end, char *keys,
+                             size_t size) {
+    for (const char *line = lines; *line != '\0'; line = next_line(line)) {
+        const char *other = others;
+        while (*other != '\0' && strncmp(line, other, strcspn(line, end) + 1) != 0) {
+            other = next_line(other);
+        }
+        size_t len = strlen(keys);
+        if (*other == '\0') {
+            snprintf(keys + len, size - len, "%s%.*s", len > 0 ? ", " : "", (int)strcspn(line, " "),
+                     line);
+        }
+    }
+}
+
+static void note_settings(struct nl_overview *o) {
+    const Reply *first = NULL;
+    for (size_t i = 0; i < o->n_nodes; i++) {
+        const Reply *reply = o->nodes[i].reply;
+        char keys[1000] = "";
+        if (reply == NULL || *reply->setting_digests == '\0') {
+            continue;
+        }
+        first = first != NULL ? first : reply;
+        add_missing_keys(first->setting_digests, reply->setting_digests, "\n", keys, sizeof keys);
+        add_missing_keys(reply->setting_digests, first->setting_digests, " ", keys, sizeof keys);
+        if (keys[0] != '\0') {
+            note(o,
+                 "Settings that differ between %s and %s: %s. Next: compare their nodelinkd.conf",
+                 first->name, reply->name, keys);
+        }
+    }
+}
+
 static void note_shared(struct nl_overview *o) {
     for (size_t i = 0; i < o->view->n_shared_agents; i++) {
         char text[NL_SHARED_TEXT];
@@ -679,6 +730,8 @@ void nl_overview_judge(const struct nl_node_answer *answers, size_t n, bool one_
     note_quorum(o);
     o->n_node_notes = o->n_notes;
     note_certificates(o);  // nothing has to wait for that
+    note_backups(o);
+    note_settings(o);
     o->fleet_notes_begin = o->n_notes;
     note_fleet(o);
     o->fleet_notes_end = o->n_notes;

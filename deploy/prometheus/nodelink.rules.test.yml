@@ -166,6 +166,19 @@ tests:
           - exp_labels: {severity: warning, job: nodelink, instance: n1, certificate: node}
             exp_annotations: {summary: "n1: the node certificate expires in 10d 0h 0m 0s"}
 
+  - name: backups that keep failing
+    interval: 1m
+    input_series:
+      - {series: 'nodelink_backup_failing{job="nodelink",instance="n1"}', values: '1x40 0x10'}
+    alert_rule_test:
+      - {eval_time: 20m, alertname: NodelinkBackupFailing}
+      - eval_time: 35m
+        alertname: NodelinkBackupFailing
+        exp_alerts:
+          - exp_labels: {severity: warning, job: nodelink, instance: n1}
+            exp_annotations: {summary: "n1: automatic backups are failing"}
+      - {eval_time: 45m, alertname: NodelinkBackupFailing}
+
   - name: schedules that are late, or whose run failed
     interval: 15s
     input_series:

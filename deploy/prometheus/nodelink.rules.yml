@@ -114,6 +114,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is low on disk space; writes are rejected if all nodes are"
 
+      - alert: NodelinkBackupFailing
+        expr: nodelink_backup_failing == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: automatic backups are failing"
+
       - alert: NodelinkCertificateExpiring
         expr: nodelink_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 1h

@@ -9,6 +9,7 @@
 #include "common/base/err.h"
 #include "common/base/log.h"
 #include "common/base/text.h"
+#include "common/contexts/node_file.h"
 #include "common/proto/names.h"
 #include "server/auth/auth_limit.h"
 #include "server/auth/jwks.h"
@@ -297,7 +298,8 @@ void nl_auth_who(const struct nl_server *server, const char *token, struct nl_wh
         ret->kind = strchr(token, '.') != NULL ? look_for_login(server, token, ret)
                                                : look_for_user(server, token, ret);
     }
-    if (token != NULL && ret->kind != NL_WHO_USER) {
+    // The hash of a personal token in the configuration must not outlive its user.
+    if (token != NULL && ret->kind != NL_WHO_USER && !nl_token_is_personal(token)) {
         ret->of_settings = of_settings(server->settings, token);
         if (ret->of_settings != 0) {
             ret->token[0] = '\0';

@@ -64,6 +64,7 @@ struct nl_server {
     struct nl_balance *balance;
     struct nl_sharing *sharing;
     struct nl_backups *backups;
+    uint8_t secret_proof[32];  // nl_node_secret_proof of the cluster secret
     struct nl_uploads *uploads;
     struct nl_deliveries *deliveries;  // of uploads to tasks
     struct nl_traces *traces;

@@ -13,6 +13,7 @@
 #include "common/base/log.h"
 #include "common/base/text.h"
 #include "common/proto/messages.h"
+#include "server/base/shared_settings.h"
 #include "server/control/control.h"
 #include "server/control/peer_service.h"
 
@@ -54,13 +55,23 @@ static void fail_unknown(struct nl_server *server, struct nl_rpc_call *call, con
 
 // ---- a change under way ----------------------------------------------------------
 
+enum asker {
+    CLIENT,
+    CLIENT_WITH_SECRET,  // writes a node file, and gets the shared settings for it
+    PEER,
+};
+
+static enum asker asker_of(const Nodelink__V1__ChangeNodeRequest *r) {
+    return r->secret_proof.len > 0 ? CLIENT_WITH_SECRET : CLIENT;
+}
+
 struct change {
     struct nl_control *control;
     struct nl_rpc_call *call;  // a reference
     char name[129];
     enum nl_cluster_verb verb;
     bool dry;
-    bool of_peer;  // PeerService asked
+    enum asker asker;
 };
 
 static void reply_peer(const struct change *c, const struct nl_cluster_changed *changed) {
@@ -98,7 +109,19 @@ static void reply_client(const struct change *c, const struct nl_cluster_changed
         reply.n_members = leave_out(changed->id, pointers, reply.n_members);
     }
     reply.members = pointers;
-    nl_rpc_call_reply(c->call, &reply.base);
+    if (c->asker != CLIENT_WITH_SECRET) {
+        nl_rpc_call_reply(c->call, &reply.base);
+        return;
+    }
+    reply.settings = nl_settings_list(server->settings, NL_SETTINGS_VALUES);
+    reply.local_settings = nl_settings_list(server->settings, NL_SETTINGS_LOCAL);
+    if (reply.settings != NULL && reply.local_settings != NULL) {
+        nl_rpc_call_reply(c->call, &reply.base);
+    } else {
+        nl_control_fail(c->call, NL_RPC_UNAVAILABLE, "unknown: out of memory; repeat the request");
+    }
+    free(reply.settings);
+    free(reply.local_settings);
 }
 
 static void log_done(const struct change *c, uint64_t id) {
@@ -119,7 +142,7 @@ static void on_changed(void *user, int result, const struct nl_cluster_changed *
                         "unknown: node %s: this node is stopping; ask another node", c->name);
     } else if (result == NL_OK) {
         log_done(c, changed->id);
-        if (c->of_peer) {
+        if (c->asker == PEER) {
             reply_peer(c, changed);
         } else {
             reply_client(c, changed);
@@ -148,7 +171,7 @@ static uint64_t time_for(const struct nl_rpc_call *call, uint64_t wanted_ms) {
 
 // Takes over the call's end. `name` is for what is said.
 static void begin(struct nl_server *server, struct nl_rpc_call *call, const char *name,
-                  const struct nl_cluster_change *wanted, uint64_t timeout_ms, bool of_peer) {
+                  const struct nl_cluster_change *wanted, uint64_t timeout_ms, enum asker asker) {
     struct change *c = calloc(1, sizeof *c);
     int rv = NL_ENOMEM;
     if (c != NULL) {
@@ -156,7 +179,7 @@ static void begin(struct nl_server *server, struct nl_rpc_call *call, const char
                              .call = call,
                              .verb = wanted->verb,
                              .dry = wanted->dry,
-                             .of_peer = of_peer};
+                             .asker = asker};
         snprintf(c->name, sizeof c->name, "%s", name);
         rv = nl_cluster_change(server->cluster, wanted, time_for(call, timeout_ms), on_changed, c);
     }
@@ -226,7 +249,7 @@ static void add_node(struct nl_server *server, struct nl_rpc_call *call,
             "failed: %s is running at these addresses; stop it first, or choose other addresses",
             r->node);
     } else {
-        begin(server, call, r->node, &wanted, r->timeout_ms, false);
+        begin(server, call, r->node, &wanted, r->timeout_ms, asker_of(r));
     }
 }
 
@@ -250,15 +273,22 @@ static void change_node(struct nl_server *server, struct nl_rpc_call *call,
         .member = {peer->id, r->node, raft, grpc},
         .dry = r->dry_run};
     if (wanted.verb != NL_CLUSTER_MOVE || addresses_ok(call, raft, grpc)) {
-        begin(server, call, r->node, &wanted, r->timeout_ms, false);
+        begin(server, call, r->node, &wanted, r->timeout_ms, asker_of(r));
     }
 }
 
 // Now this node knows every member that there was when it was asked.
 static void read_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__ChangeNodeRequest *request = (const void *)op->request;
+    const ProtobufCBinaryData *proof = &request->secret_proof;
     (void)header;
-    if (request->verb == NODELINK__V1__CHANGE_NODE_REQUEST__VERB__ADD) {
+    if (proof->len > 0 &&
+        (proof->len != NL_SHA256_LEN ||
+         !nl_equal_const_time(proof->data, op->control->server->secret_proof, proof->len))) {
+        nl_control_fail(op->call, NL_RPC_FAILED_PRECONDITION,
+                        "failed: the cluster secret on this machine is not the one that the nodes "
+                        "use; set --secret-file to a copy of any node's cluster-secret-file");
+    } else if (request->verb == NODELINK__V1__CHANGE_NODE_REQUEST__VERB__ADD) {
         add_node(op->control->server, op->call, request);
     } else {
         change_node(op->control->server, op->call, request);
@@ -314,7 +344,7 @@ static void come_back(struct nl_server *server, struct nl_rpc_call *call,
             .member = {0, m->name, m->raft_address, m->grpc_address},
             .replaces = old->id,
             .dry = change->dry};
-        begin(server, call, m->name, &wanted, 0, true);
+        begin(server, call, m->name, &wanted, 0, PEER);
     }
 }
 

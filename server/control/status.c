@@ -3,6 +3,7 @@
 
 #include <fcntl.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <unistd.h>
 
 #include "cluster/state/notify.h"
@@ -12,8 +13,10 @@
 #include "server/agents/sessions.h"
 #include "server/auth/auth.h"
 #include "server/auth/issuer.h"
+#include "server/base/shared_settings.h"
 #include "server/base/version.h"
 #include "server/control/control.h"
+#include "server/node/backups.h"
 #include "server/node/node_life.h"
 #include "server/node/sharing.h"
 
@@ -124,6 +127,7 @@ static void fill_node(struct nl_server *server, Nodelink__V1__GetStatusReply *re
     ret->loop_lag_us = status.loop_lag_us;
     ret->loop_lag_minute_us = status.loop_lag_minute_us;
     ret->loop_lag_max_us = status.loop_lag_max_us;
+    ret->backup_error = nl_message_text(nl_backups_status(server->backups, &ret->backup_last_s));
     ret->rss_bytes = resident_bytes();
     ret->disk_free_bytes = status.disk_free_bytes;
     ret->disk_free_min = status.disk_free_min;
@@ -155,6 +159,17 @@ static void fill_shared(struct nl_server *server, const struct nl_rpc_call *call
     ret->shared_agents = shared->pointers;
 }
 
+// Owned, or NULL. Others get none, because a digest lets them test guesses of an admin token.
+static char *setting_digests(struct nl_server *server, const struct nl_rpc_call *call) {
+    const struct nl_wish wish = {.verb = "admin"};
+    struct nl_who who;
+    nl_auth_caller(server, call, &who);
+    if (!nl_access_allows(nl_cluster_state(server->cluster), &who, &wish, NULL, NULL)) {
+        return NULL;
+    }
+    return nl_settings_list(server->settings, NL_SETTINGS_DIGESTS);
+}
+
 void nl_control_status(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
     struct nl_server *server = user;
     const struct nl_state *state = nl_cluster_state(server->cluster);
@@ -179,5 +194,8 @@ void nl_control_status(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
     reply.fleet = &fleet;
     reply.n_members = nl_control_fill_members(server, records, pointers);
     reply.members = pointers;
+    char *digests = setting_digests(server, call);
+    reply.setting_digests = nl_message_text(digests);
     nl_rpc_call_reply(call, &reply.base);
+    free(digests);
 }

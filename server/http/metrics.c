@@ -11,6 +11,7 @@
 #include "server/base/capacity.h"
 #include "server/base/version.h"
 #include "server/control/control.h"
+#include "server/node/backups.h"
 #include "server/node/sharing.h"
 #include "server/node/traces.h"
 
@@ -259,6 +260,17 @@ static void write_certificates(const struct nl_settings *s, struct nl_metrics *m
     }
 }
 
+static void write_backups(const struct nl_server *server, struct nl_metrics *m) {
+    uint64_t last_s = 0;
+    bool failing = *nl_backups_status(server->backups, &last_s) != '\0';
+    nl_metrics_family(m, NL_METRICS_GAUGE, "nodelink_backup_failing",
+                      "1 if the last automatic backup of this node failed.");
+    nl_metrics_count(m, failing, NULL);
+    nl_metrics_family(m, NL_METRICS_GAUGE, "nodelink_backup_last_success_timestamp_seconds",
+                      "Time of the newest backup in backup-dir in Unix seconds, or 0.");
+    nl_metrics_count(m, last_s, NULL);
+}
+
 static void write_node(struct nl_server *server, struct nl_metrics *m) {
     const struct nl_settings *s = server->settings;
     nl_metrics_family(m, NL_METRICS_GAUGE, "nodelink_node_info",
@@ -285,6 +297,7 @@ int nl_metrics_page(struct nl_server *server, struct nl_buf *out) {
     nl_exporter_metrics(nl_traces_exporter(server->traces), &m);
     write_http(server, &m);
     write_certificates(server->settings, &m);
+    write_backups(server, &m);
     nl_process_metrics(&m);
     return nl_metrics_end(&m);
 }

@@ -28,6 +28,8 @@ struct nl_backups {
     uv_timer_t timer;
     uv_work_t work;
     bool busy, stopped, warned;
+    time_t last;        // `newest`, for the loop thread
+    char failure[128];  // "": none
     // Of the work under way; settings may change meanwhile.
     char *dir;  // owned
     char prefix[160], path[4400], head[HEAD_MAX];
@@ -122,6 +124,7 @@ static void write_file(uv_work_t *work) {
 static void fail(struct nl_backups *b, const char *what, const char *where, const char *why) {
     uint64_t every = b->server->settings->backup_every_ms;
     b->again_ms = nl_clock_mono_ms() + (every < AGAIN_MS ? every : AGAIN_MS);
+    snprintf(b->failure, sizeof b->failure, "%s", why);
     nl_log(NL_LOG_ERROR, "backup", what, "path", where, "why", why, NULL);
 }
 
@@ -131,6 +134,8 @@ static void after_write(uv_work_t *work, int status) {
     close(b->fd);
     b->busy = false;
     if (b->error == 0) {
+        b->last = b->now;
+        b->failure[0] = '\0';
         nl_log(NL_LOG_INFO, "backup", "written", "file", b->path, NULL);
     } else {
         fail(b, "backup not written; will retry", b->path, strerror(b->error));
@@ -154,6 +159,7 @@ static void on_snapshot(void *user, int result, const struct nl_cluster_backup *
         uv_queue_work(b->server->loop, &b->work, write_file, after_write) != 0) {
         close(b->fd);
         b->busy = false;
+        fail(b, "backup not written; will retry", b->path, nl_strerror(NL_ENOMEM));
     }
 }
 
@@ -178,7 +184,17 @@ static void after_look(uv_work_t *work, int status) {
     warn_of_clock(b);
     bool due =
         b->error == 0 && b->now >= b->newest + every && !b->stopped && server->cluster != NULL;
-    b->busy = due && nl_cluster_backup(server->cluster, on_snapshot, b) == NL_OK;
+    if (b->error == 0) {
+        b->last = b->newest;
+    }
+    if (b->error == 0 && !due) {
+        b->failure[0] = '\0';
+    }
+    int rv = due ? nl_cluster_backup(server->cluster, on_snapshot, b) : NL_OK;
+    b->busy = due && rv == NL_OK;
+    if (rv != NL_OK) {
+        snprintf(b->failure, sizeof b->failure, "%s", nl_strerror(rv));
+    }
 }
 
 static time_t now_of(const struct nl_server *server) {
@@ -224,6 +240,12 @@ void nl_backups_stop(struct nl_backups *b) {
         b->stopped = true;
         uv_timer_stop(&b->timer);
     }
+}
+
+const char *nl_backups_status(const struct nl_backups *b, uint64_t *ret_last_s) {
+    bool on = b != NULL && b->server->settings->backup_dir != NULL;
+    *ret_last_s = on ? (uint64_t)b->last : 0;
+    return on ? b->failure : "";
 }
 
 bool nl_backups_idle(const struct nl_backups *b) {

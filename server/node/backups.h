@@ -4,6 +4,7 @@
 #define NODELINK_SERVER_NODE_BACKUPS_H
 
 #include <stdbool.h>
+#include <stdint.h>
 
 struct nl_server;
 struct nl_backups;
@@ -13,5 +14,7 @@ void nl_backups_start(struct nl_backups *backups);
 void nl_backups_stop(struct nl_backups *backups);        // NULL is allowed
 bool nl_backups_idle(const struct nl_backups *backups);  // no file is being written
 void nl_backups_close(struct nl_backups *backups);       // NULL is allowed
+// Returns why the last backup failed, or "". *ret_last_s is the time of the newest one, or 0.
+const char *nl_backups_status(const struct nl_backups *backups, uint64_t *ret_last_s);
 
 #endif

@@ -40,7 +40,7 @@ int nl_setup_give_data_dir(const char *command, const struct nl_settings *settin
     if (geteuid() != 0 || uid == 0 || has_data(dir)) {
         return 0;
     }
-    int rv = nl_fs_mkdirs(dir, 0700);
+    int rv = nl_fs_mkdirs_for_service(dir, 0700);
     rv = rv == NL_OK && chown(dir, uid, gid) != 0 ? nl_err_from_errno(errno) : rv;
     return rv == NL_OK
                ? 0

@@ -246,7 +246,7 @@ static int found(const struct rejoin *r, const Nodelink__V1__MemberChanged *chan
                                           .incarnation = changed->incarnation};
     uid_t uid = geteuid();
     gid_t gid = getegid();
-    int rv = nl_fs_mkdirs(s->data_dir, 0700);
+    int rv = nl_fs_mkdirs_for_service(s->data_dir, 0700);
     if (rv != NL_OK || (uid == 0 && chown(s->data_dir, r->uid, r->gid) != 0) ||
         setegid(r->gid) != 0 || seteuid(r->uid) != 0) {
         return fail(1, "%s: can't be created: %s", s->data_dir,

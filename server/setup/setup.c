@@ -248,7 +248,7 @@ static int write_settings(const struct setup *s) {
 // As the node's user, so that all in it is its own.
 static int found(const struct setup *s) {
     char text[512] = "can't start a child process";
-    int rv = nl_fs_mkdirs(s->data_dir, 0700);
+    int rv = nl_fs_mkdirs_for_service(s->data_dir, 0700);
     if (rv != NL_OK || (s->as_root && chown(s->data_dir, s->uid, s->gid) != 0)) {
         return fail(1, "%s: can't be created: %s", s->data_dir,
                     rv != NL_OK ? nl_strerror(rv) : strerror(errno));
@@ -280,7 +280,7 @@ static int found(const struct setup *s) {
 // ---- together ------------------------------------------------------------------------
 
 static int write_all(const struct setup *s) {
-    int rv = nl_fs_mkdirs(s->dir, 0755);
+    int rv = nl_fs_mkdirs_for_service(s->dir, 0755);
     if (rv != NL_OK) {
         return fail(1, "%s: can't be created: %s", s->dir, nl_strerror(rv));
     }

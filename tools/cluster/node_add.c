@@ -218,9 +218,49 @@ static int do_it(struct job *j, Nodelink__V1__ChangeNodeRequest *request) {
     return rc;
 }
 
+// Takes the leader's shared settings, and appends them to the plan.
+static int inherit_settings(struct job *j, Nodelink__V1__ChangeNodeRequest request, char *plan,
+                            size_t size) {
+    struct nl_node_options options = *j->o;
+    int rc = NL_EXIT_OK;
+    for (size_t i = 0; i < j->status->n_members; i++) {
+        if (j->status->members[i]->id == j->status->leader_id) {
+            options.prefer = j->status->members[i]->grpc_address;
+        }
+    }
+    request.dry_run = true;
+    Nodelink__V1__ChangeNodeReply *reply = nl_node_change(j->cli, &options, &request, &rc);
+    if (reply == NULL) {
+        return rc;
+    }
+    rc = nl_node_secrets_inherit(j->cli, &j->secrets, reply->settings, !j->moves);
+    FILE *out = rc == NL_EXIT_OK && !j->moves ? fmemopen(plan, size - 1, "a") : NULL;
+    if (out != NULL) {
+        fputs(*reply->settings != '\0'
+                  ? "\nIts settings, from the cluster and --set:"
+                  : "\nThe nodes are too old to pass on their settings; use --set.",
+              out);
+        for (const char *line = j->secrets.settings; *line != '\0'; line += strspn(line, "\n")) {
+            size_t len = strcspn(line, "\n"), key_len = strcspn(line, " \n");
+            bool hidden =
+                memmem(line, key_len, "secret", 6) != NULL || strncmp(line, "admin-", 6) == 0;
+            fprintf(out, "\n    %.*s", (int)(hidden ? key_len : len), line);
+            line += len;
+        }
+        if (*reply->local_settings != '\0') {
+            fprintf(out, "\nNot copied, because they depend on a local file: %s.",
+                    reply->local_settings);
+        }
+        fclose(out);
+    }
+    nl_rpc_message_free(&reply->base);
+    return rc;
+}
+
 static int go(struct job *j) {
     Nodelink__V1__ChangeNodeRequest request = NODELINK__V1__CHANGE_NODE_REQUEST__INIT;
-    char plan[1000];
+    char plan[8000] = "";
+    uint8_t proof[NL_SHA256_LEN];
     int rc =
         nl_node_secrets_open(j->cli, j->o, j->status->cluster, j->name, j->place.host, &j->secrets);
     if (rc != NL_EXIT_OK) {
@@ -238,7 +278,13 @@ static int go(struct job *j) {
     request.raft_address = j->raft;
     request.grpc_address = j->grpc;
     request.replaces = (char *)(uintptr_t)(j->replaces != NULL ? j->replaces : "");
+    nl_node_secret_proof(j->secrets.secret, proof);
+    request.secret_proof = (ProtobufCBinaryData){sizeof proof, proof};
     say_plan(j, plan, sizeof plan);
+    rc = inherit_settings(j, request, plan, sizeof plan);
+    if (rc != NL_EXIT_OK) {
+        return rc;
+    }
     return nl_node_agree(j->cli, j->o, &request, plan, &rc) ? do_it(j, &request) : rc;
 }
 

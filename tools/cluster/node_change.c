@@ -167,6 +167,9 @@ Nodelink__V1__ChangeNodeReply *nl_node_change(const struct nl_cli *cli,
     if (client == NULL) {
         return NULL;
     }
+    if (o->prefer != NULL) {
+        nl_client_prefer(client, o->prefer);
+    }
     if (nl_client_wait(client, &call, &reply, &error)) {
         *ret_exit = NL_EXIT_OK;
     } else if (error.code == NL_RPC_NOT_FOUND && !request->dry_run &&

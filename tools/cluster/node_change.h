@@ -10,6 +10,7 @@
 struct nl_node_options {
     bool yes, dry_run, wait;
     uint64_t timeout_ms;  // 0: the usual one
+    const char *prefer;   // the address of the node to ask first; or NULL
     // Of those that write a node's file.
     const char *dir, *secret_file, *ca, *ca_key, *cert, *key;
     struct nl_arg_list sets;

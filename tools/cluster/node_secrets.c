@@ -10,6 +10,7 @@
 #include "common/base/err.h"
 #include "common/base/fs.h"
 #include "common/base/text.h"
+#include "common/contexts/conf.h"
 #include "common/tls/tls_files.h"
 
 static int fail(const struct nl_cli *cli, const char *next, const char *text) {
@@ -158,17 +159,43 @@ static int take_settings(const struct nl_cli *cli, const struct nl_arg_list *set
 int nl_node_secrets_open(const struct nl_cli *cli, const struct nl_node_options *o,
                          const char *cluster, const char *name, const char *host,
                          struct nl_node_secrets *ret) {
-    uint8_t hash[NL_SHA256_LEN];
-    const char *token = cli->target.token != NULL ? cli->target.token : "";
     *ret = (struct nl_node_secrets){.dir = nl_node_secrets_dir(o->dir, cluster)};
     if (ret->dir == NULL) {
         return fail(cli, NULL, "no memory");
     }
-    nl_sha256_of(token, strlen(token), hash);
-    nl_hex_encode(hash, sizeof hash, ret->admin_sha256);
     int rc = take_settings(cli, &o->sets, ret);
     rc = rc == NL_EXIT_OK ? find_secret(cli, o, cluster, ret) : rc;
     return rc == NL_EXIT_OK ? find_tls(cli, o, name, host, ret) : rc;
+}
+
+int nl_node_secrets_inherit(const struct nl_cli *cli, struct nl_node_secrets *s, const char *shared,
+                            bool all) {
+    const char *token = cli->target.token != NULL ? cli->target.token : "";
+    char *merged = nl_conf_with(shared, s->settings != NULL ? s->settings : "");
+    if (merged == NULL) {
+        return fail(cli, NULL, "no memory");
+    }
+    s->admin_sha256 = nl_conf_text(merged, "admin-token-sha256");
+    if (all) {
+        free(s->settings);
+        s->settings = merged;
+    } else {
+        free(merged);
+    }
+    if (s->admin_sha256 == NULL && nl_token_is_personal(token)) {
+        return fail(
+            cli,
+            "use the admin token, or --set admin-token-sha256=HASH from a node's configuration",
+            "the nodes are too old to pass on the admin token's hash");
+    }
+    if (s->admin_sha256 == NULL) {
+        uint8_t hash[NL_SHA256_LEN];
+        char hex[2 * NL_SHA256_LEN + 1];
+        nl_sha256_of(token, strlen(token), hash);
+        nl_hex_encode(hash, sizeof hash, hex);
+        s->admin_sha256 = strdup(hex);
+    }
+    return s->admin_sha256 != NULL ? NL_EXIT_OK : fail(cli, NULL, "no memory");
 }
 
 void nl_node_secrets_close(struct nl_node_secrets *s) {
@@ -176,6 +203,7 @@ void nl_node_secrets_close(struct nl_node_secrets *s) {
         explicit_bzero(s->secret, strlen(s->secret));
     }
     free(s->secret);
+    free(s->admin_sha256);
     free(s->dir);
     free(s->ca);
     free(s->settings);

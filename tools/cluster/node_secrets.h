@@ -12,8 +12,8 @@ struct nl_node_secrets {
     char *secret;  // the nodes'
     char *ca;      // NULL: the cluster speaks without TLS
     struct nl_node_keys keys;
-    char admin_sha256[65];  // of the token that this client uses
-    char *settings;         // lines; or NULL
+    char *admin_sha256;  // the value of admin-token-sha256
+    char *settings;      // lines; or NULL
 };
 
 // The directory that `nodelinkd init` made for the cluster: `dir`, or the usual place if that is
@@ -23,6 +23,10 @@ char *nl_node_secrets_dir(const char *dir, const char *cluster);
 int nl_node_secrets_open(const struct nl_cli *cli, const struct nl_node_options *options,
                          const char *cluster, const char *name, const char *host,
                          struct nl_node_secrets *ret);
+// Takes the admin token hashes from the cluster's shared settings, and with `all` the other lines
+// too. --set overrides them. `shared` is empty if the node is too old to send it. Exit code.
+int nl_node_secrets_inherit(const struct nl_cli *cli, struct nl_node_secrets *secrets,
+                            const char *shared, bool all);
 void nl_node_secrets_close(struct nl_node_secrets *secrets);
 
 #endif

@@ -137,6 +137,22 @@ static void print_view(const struct nl_overview *o, FILE *out) {
             o->linearizable ? "linearizable" : "stale (this node's own)", clock);
 }
 
+static void print_backup(const struct nl_overview *o, FILE *out) {
+    const Reply *newest = o->view;
+    char text[32];
+    struct tm tm;
+    for (size_t i = 0; i < o->n_nodes; i++) {
+        const Reply *reply = o->nodes[i].reply;
+        if (reply != NULL && reply->backup_last_s > newest->backup_last_s) {
+            newest = reply;
+        }
+    }
+    time_t at = (time_t)newest->backup_last_s;
+    if (at != 0 && gmtime_r(&at, &tm) != NULL && strftime(text, sizeof text, "%FT%TZ", &tm) > 0) {
+        fprintf(out, "BACKUP %s on %s\n", text, newest->name);
+    }
+}
+
 void nl_overview_print(const struct nl_overview *o, bool color, FILE *out) {
     static const char *const TITLES[] = {"NODE",      "ADDR",   "ROLE",    "STATE",   "LAST-SEEN",
                                          "TERM",      "COMMIT", "APPLIED", "MATCH",   "LAG",
@@ -153,6 +169,7 @@ void nl_overview_print(const struct nl_overview *o, bool color, FILE *out) {
     nl_table_print(&table, out);
     nl_table_close(&table);
     print_fleet(o, out);
+    print_backup(o, out);
     if (nl_overview_web_url(o) != NULL) {
         fputs("WEB UI ", out);
         nl_print_escaped(out, nl_overview_web_url(o), 0);

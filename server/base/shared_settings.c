@@ -1,0 +1,152 @@
+#include "server/base/shared_settings.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/err.h"
+
+static bool is_among(const char *key, const char *const *keys) {
+    while (*keys != NULL && strcmp(*keys, key) != 0) {
+        keys++;
+    }
+    return *keys != NULL;
+}
+
+// `nodelinkd setup` writes these itself, or they apply only to one process.
+static bool is_identity(const char *key) {
+    static const char *const KEYS[] = {"cluster-name",
+                                       "node-id",
+                                       "node-name",
+                                       "data-dir",
+                                       "members",
+                                       "bootstrap",
+                                       "cluster-secret-file",
+                                       "grpc-address",
+                                       "raft-address",
+                                       "http-listen",
+                                       "tls-ca-file",
+                                       "tls-cert-file",
+                                       "tls-key-file",
+                                       "tls-issuer-cert-file",
+                                       "tls-issuer-key-file",
+                                       "insecure",
+                                       "dev",
+                                       "pid-file",
+                                       "log-level",
+                                       NULL};
+    return is_among(key, KEYS);
+}
+
+// A new node would not start with a setting that depends on a file of this host.
+static bool needs_local_file(const struct nl_settings *s, const char *key) {
+    if (strncmp(key, "jwt-", 4) == 0) {
+        return s->jwt_keys_file != NULL || s->jwt_keys_ca_file != NULL;
+    }
+    return strncmp(key, "trace-", 6) == 0 && s->trace_headers_file != NULL;
+}
+
+static void print_number(FILE *out, const struct nl_config_key *key, uint64_t value) {
+    static const struct {
+        uint64_t ms;
+        const char *name;
+    } UNITS[] = {{3600000, "h"}, {60000, "m"}, {1000, "s"}, {1, "ms"}};
+    bool is_duration = key->type == NL_CONFIG_DURATION;
+    uint64_t fallback = 0;
+    if (key->fallback != NULL) {
+        (void)(is_duration ? nl_parse_duration_ms : nl_parse_size)(key->fallback, &fallback);
+    }
+    if (value != fallback && is_duration) {
+        size_t i = 0;
+        while (value % UNITS[i].ms != 0) {
+            i++;
+        }
+        fprintf(out, "%" PRIu64 "%s", value / UNITS[i].ms, UNITS[i].name);
+    } else if (value != fallback) {
+        fprintf(out, "%" PRIu64, value);
+    }
+}
+
+// Sorted, because the order has no meaning.
+static void print_list(FILE *out, const struct nl_config_list *list) {
+    for (const char *last = "";;) {
+        const char *next = NULL;
+        for (size_t i = 0; i < list->count; i++) {
+            const char *item = list->items[i];
+            if (strcmp(item, last) > 0 && (next == NULL || strcmp(item, next) < 0)) {
+                next = item;
+            }
+        }
+        if (next == NULL) {
+            return;
+        }
+        fprintf(out, "%s%s", *last != '\0' ? ", " : "", next);
+        last = next;
+    }
+}
+
+// The value as a configuration file has it, or "" for the default. Owned; NULL: no memory.
+static char *value_of(const struct nl_settings *s, const struct nl_config_key *key) {
+    const void *field = (const char *)s + key->offset;
+    const char *text = NULL, *fallback = key->fallback != NULL ? key->fallback : "";
+    char *value = NULL;
+    size_t size = 0;
+    FILE *out = open_memstream(&value, &size);
+    if (out == NULL) {
+        return NULL;
+    }
+    if (key->type == NL_CONFIG_LIST) {
+        print_list(out, field);
+    } else if (key->type == NL_CONFIG_STRING) {
+        text = *(char *const *)field;
+    } else if (key->type == NL_CONFIG_BOOL) {
+        text = *(const bool *)field ? "true" : "false";
+        fallback = *fallback != '\0' ? fallback : "false";
+    } else {
+        print_number(out, key, *(const uint64_t *)field);
+    }
+    if (text != NULL && strcmp(text, fallback) != 0) {
+        const char *quote = "";
+        if (*text == '\0' || strpbrk(text, " \t#") != NULL) {
+            quote = strchr(text, '"') != NULL ? "'" : "\"";
+        }
+        fprintf(out, "%s%.*s%s", quote, (int)strcspn(text, "\r\n"), text, quote);
+    }
+    return fclose(out) == 0 ? value : NULL;
+}
+
+static void print_setting(FILE *out, enum nl_settings_form form, const char *key, const char *value,
+                          bool local) {
+    if (form == NL_SETTINGS_DIGESTS && strstr(key, "-file") == NULL) {
+        uint8_t hash[NL_SHA256_LEN];
+        char hex[9];
+        nl_sha256_of(value, strlen(value), hash);
+        nl_hex_encode(hash, 4, hex);
+        fprintf(out, "%s = %s\n", key, hex);
+    } else if (form == NL_SETTINGS_VALUES && !local) {
+        fprintf(out, "%s = %s\n", key, value);
+    } else if (form == NL_SETTINGS_LOCAL && local) {
+        fprintf(out, "%s%s", ftell(out) > 0 ? ", " : "", key);
+    }
+}
+
+char *nl_settings_list(const struct nl_settings *settings, enum nl_settings_form form) {
+    char *text = NULL;
+    size_t size = 0;
+    FILE *out = open_memstream(&text, &size);
+    bool ok = out != NULL;
+    for (const struct nl_config_key *key = nl_settings_keys; ok && key->key != NULL; key++) {
+        char *value = value_of(settings, key);
+        ok = value != NULL;
+        if (ok && *value != '\0' && !is_identity(key->key)) {
+            print_setting(out, form, key->key, value, needs_local_file(settings, key->key));
+        }
+        free(value);
+    }
+    if (out != NULL && (fclose(out) != 0 || !ok)) {
+        free(text);
+        return NULL;
+    }
+    return text;
+}
