@@ -1,5 +1,6 @@
 // nodelink-agent: the link in the foreground, the supervisor that it starts, or what that starts to
 // read behind ended tasks.
+#include <nodelink/version.h>
 #include <stdio.h>
 #include <string.h>
 

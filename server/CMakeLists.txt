@@ -24,7 +24,6 @@ nl_library(nl_server
         ${CMAKE_CURRENT_BINARY_DIR}/openapi.c ${CMAKE_CURRENT_BINARY_DIR}/page_html.c
     LINK nl_cluster nl_state nl_rpc nl_http nl_json nl_health nl_contexts nl_tree nl_trace nl_selector nl_base nl_docker_rules nl_proto nl::uv nl::xxhash
     PRIVATE_LINK nl::curl nl::glib nl::zlib)
-target_compile_definitions(nl_server PUBLIC NL_VERSION="${PROJECT_VERSION}")
 
 nl_executable(nodelinkd SOURCES main.c LINK nl_server nl_accept_guard)
 install(TARGETS nodelinkd RUNTIME COMPONENT nodelinkd)

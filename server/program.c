@@ -2,6 +2,7 @@
 
 #include <assert.h>
 #include <fcntl.h>
+#include <nodelink/version.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -19,7 +20,6 @@
 #include "common/tls/tls_files.h"
 #include "server/auth/issuer.h"
 #include "server/base/capacity.h"
-#include "server/base/version.h"
 #include "server/notify.h"
 #include "server/setup/setup.h"
 

@@ -2,6 +2,7 @@
 // was opened before it, in the reverse order.
 #include "server/server.h"
 
+#include <nodelink/version.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -23,7 +24,6 @@
 #include "server/auth/auth.h"
 #include "server/auth/issuer.h"
 #include "server/base/capacity.h"
-#include "server/base/version.h"
 #include "server/control/authenticate.h"
 #include "server/control/control.h"
 #include "server/control/input.h"

@@ -4,7 +4,6 @@ nl_library(nl_tools
     SOURCES commands.c
     LINK nl_selector nl_tree nl_json nl_health nl_contexts nl_trace nl_proto nl_base nl_docker_rules nl_rpc nl::jansson nl::uv
     PRIVATE_LINK nl::ssl nl::xxhash nl::zlib nl::yaml)
-target_compile_definitions(nl_tools PRIVATE NL_VERSION="${PROJECT_VERSION}")
 
 nl_executable(nodelink SOURCES main.c LINK nl_tools)
 # 58 shared libraries would take most of the time of a short command.

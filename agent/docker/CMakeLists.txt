@@ -11,6 +11,5 @@ nl_library(nl_docker_duplex SOURCES duplex.c LINK nl_base)
 # A program of its own: the agent's processes load neither libcurl nor what it needs.
 nl_executable(nodelink-docker SOURCES driver.c main.c proc.c
     LINK nl_docker_duplex nl_docker_login nl_docker_op nl_base nl_proto nl::curl)
-target_compile_definitions(nodelink-docker PRIVATE NL_VERSION="${PROJECT_VERSION}")
 nl_static_program(nodelink-docker)
 install(TARGETS nodelink-docker RUNTIME COMPONENT nodelink-agent)

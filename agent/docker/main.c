@@ -3,6 +3,7 @@
 // output and error are the task's. Of a command that reads standard input is the task's, too, and
 // the file is descriptor 4. SIGTERM and SIGHUP cancel. Not for people to call.
 #include <fcntl.h>
+#include <nodelink/version.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>

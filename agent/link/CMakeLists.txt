@@ -11,4 +11,3 @@ nl_library(nl_link
         facts.c http.c labels.c link.c output.c renewal.c settings.c state_dir.c streams.c
         sup_client.c supervisor_args.c tail.c tls.c traces.c
     LINK nl_link_core nl_supervisor nl_rpc nl_http nl_trace nl_base nl::uv)
-target_compile_definitions(nl_link PUBLIC NL_VERSION="${PROJECT_VERSION}")

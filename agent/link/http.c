@@ -1,5 +1,6 @@
 #include "agent/link/http.h"
 
+#include <nodelink/version.h>
 #include <stdio.h>
 
 #include "agent/link/link.h"

@@ -2,6 +2,7 @@
 
 #include <assert.h>
 #include <limits.h>
+#include <nodelink/version.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -1,5 +1,6 @@
 #include "agent/link/traces.h"
 
+#include <nodelink/version.h>
 #include <stdlib.h>
 #include <string.h>
 #include <uthash.h>

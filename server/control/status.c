@@ -1,4 +1,5 @@
 // ControlService: this node's own view. Asks nobody, so it answers without a quorum.
+#include <nodelink/version.h>
 #include <string.h>
 
 #include <fcntl.h>
@@ -14,7 +15,6 @@
 #include "server/auth/auth.h"
 #include "server/auth/issuer.h"
 #include "server/base/shared_settings.h"
-#include "server/base/version.h"
 #include "server/control/control.h"
 #include "server/node/backups.h"
 #include "server/node/node_life.h"

@@ -1,10 +1,10 @@
 // Whether this node is well, and its figures, for those who watch. All of it is public: it names no
 // task, no agent and no content.
+#include <nodelink/version.h>
 #include <stdio.h>
 
 #include "common/base/clock.h"
 #include "common/base/err.h"
-#include "server/base/version.h"
 #include "server/control/control.h"
 #include "server/http/api.h"
 #include "server/http/metrics.h"

@@ -2,6 +2,7 @@
 #include "cluster/state/notify.h"
 #include "common/proto/runs.h"
 
+#include <nodelink/version.h>
 #include "common/base/clock.h"
 #include "common/http/http.h"
 #include "common/metrics/process.h"
@@ -9,7 +10,6 @@
 #include "server/agents/sessions.h"
 #include "server/agents/stock.h"
 #include "server/base/capacity.h"
-#include "server/base/version.h"
 #include "server/control/control.h"
 #include "server/node/backups.h"
 #include "server/node/sharing.h"

@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <jansson.h>
+#include <nodelink/version.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -12,7 +13,6 @@
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/outfile.h"
-#include "server/base/version.h"
 
 enum { PIECE = 256 * 1024 };
 

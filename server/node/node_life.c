@@ -1,5 +1,6 @@
 #include "server/node/node_life.h"
 
+#include <nodelink/version.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -9,7 +10,6 @@
 #include "common/base/log.h"
 #include "common/proto/messages.h"
 #include "server/agents/sessions.h"
-#include "server/base/version.h"
 
 enum { TICK_MS = 100, NODE_UP_RETRY_MS = 500, MOVE_GRACE_MS = 2000 };
 

@@ -1,5 +1,6 @@
 #include "server/node/traces.h"
 
+#include <nodelink/version.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -10,7 +11,6 @@
 #include "common/base/err.h"
 #include "common/base/log.h"
 #include "common/trace/timing.h"
-#include "server/base/version.h"
 
 enum { CLOSE_GRACE_MS = 1000, PHASES_MAX = 4 * NL_STATE_ATTEMPTS_MAX, NS_PER_MS = 1000000 };
 enum { RANDOM_LEN = 4096 };

@@ -62,7 +62,6 @@ if(TARGET nl_server)
         SOURCES fuzz_control.c fake_call.c ${unpack} ${control} ${others}
         LINK nl_json nl_trace nl_selector nl_docker_rules nl_state nl_messages nl_base nl_proto nl::curl nl::glib nl::jansson nl::ssl nl::uv
         CORPUS corpus/control)
-    target_compile_definitions(fuzz_control PRIVATE NL_VERSION="${PROJECT_VERSION}")
     nl_fuzz_target(fuzz_config SOURCES fuzz_config.c LINK nl_server nl_link CORPUS corpus/config)
 endif()
 if(TARGET nl_cluster)

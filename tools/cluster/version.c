@@ -1,4 +1,5 @@
 // `nodelink version`: of this program, and of every node.
+#include <nodelink/version.h>
 #include <stdio.h>
 
 #include "tools/cluster/probe.h"

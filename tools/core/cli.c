@@ -1,6 +1,7 @@
 #include "tools/core/cli.h"
 
 #include <errno.h>
+#include <nodelink/version.h>
 #include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -22,10 +23,6 @@
 #include "tools/core/lookup.h"
 #include "tools/core/resolve.h"
 #include "tools/core/target.h"
-
-#ifndef NL_VERSION
-#define NL_VERSION "unknown"
-#endif
 
 enum { ERROR_MAX = 768 };
 

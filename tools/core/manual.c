@@ -1,5 +1,6 @@
 // `nodelink manual`: the help of all commands as a man page or as Markdown.
 #include <ctype.h>
+#include <nodelink/version.h>
 #include <stdio.h>
 #include <string.h>
 

@@ -1,4 +1,5 @@
 #include <errno.h>
+#include <nodelink/version.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -1,6 +1,7 @@
 // `nodelink ssh`: a replacement for ssh in rsync, git, scp, sftp and Ansible.
 #include <fcntl.h>
 #include <fnmatch.h>
+#include <nodelink/version.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
