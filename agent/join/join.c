@@ -1,13 +1,16 @@
 #include "agent/join/join.h"
 
 #include <nodelink/v1/join.pb-c.h>
+#include <poll.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "agent/join/files.h"
+#include "agent/join/joined.h"
 #include "agent/link/settings.h"
+#include "common/base/clock.h"
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
@@ -29,9 +32,11 @@ struct join {
     char *token_text, *token_file, *name, *dir, *state_dir, *proxy, *proxy_password_file;
     struct nl_config_list labels;
     bool no_start;
+    uint64_t wait_ms;
     // Made from them.
     char *servers[SERVERS_MAX];  // owned
     size_t n_servers;
+    uint64_t started_ms;
     struct nl_join_token_parts token;
     char host[NAME_SIZE];
     struct nl_join_files files;
@@ -59,6 +64,8 @@ static const struct nl_config_key KEYS[] = {
         "Directory for the task journal and task output."),
     KEY("proxy", STRING, proxy, NULL, NL_PROXY_HELP " The agent then uses it too."),
     KEY("proxy-password-file", STRING, proxy_password_file, NULL, NL_PROXY_PASSWORD_HELP),
+    KEY("wait", DURATION, wait_ms, "0s",
+        "Keep trying for this long while the cluster is unreachable or has no quorum."),
     KEY("no-start", BOOL, no_start, "false", "Do not start the agent."),
     {.key = NULL},
 };
@@ -153,23 +160,47 @@ static int take_proxy(const struct join *j) {
 
 // ---- the cluster ---------------------------------------------------------------
 
-// Its CA, by the token: who has another one is not asked anything.
-static int learn_root(struct join *j) {
-    char why[400] = "", all[1600] = "";
-    for (size_t i = 0; j->token.tls && i < j->n_servers; i++) {
+// Pauses and returns true while --wait allows another try.
+static bool wait_to_retry(const struct join *j, const char *why) {
+    uint64_t spent_ms = nl_clock_mono_ms() - j->started_ms;
+    if (spent_ms >= j->wait_ms) {
+        return false;
+    }
+    nl_join_fail(0, "waiting for the cluster: %s", why);
+    uint64_t pause_ms = spent_ms < 20000 ? 500 + spent_ms / 2 : 10000;
+    poll(NULL, 0, (int)(pause_ms < j->wait_ms - spent_ms ? pause_ms : j->wait_ms - spent_ms));
+    return true;
+}
+
+static bool may_retry(const struct join *j, const struct nl_rpc_answer *answer) {
+    return (answer->code == NL_RPC_UNAVAILABLE || answer->code == NL_RPC_DEADLINE_EXCEEDED) &&
+           wait_to_retry(j, answer->text);
+}
+
+static bool fetch_root(struct join *j, char *all, size_t size) {
+    char why[400] = "";
+    all[0] = '\0';
+    for (size_t i = 0; i < j->n_servers; i++) {
         if (nl_tls_ca_pin_fetch(j->servers[i], j->token.ca_sha256, FETCH_MS, &j->root, why,
                                 sizeof why)) {
-            break;
+            return true;
         }
         size_t len = strlen(all);
-        snprintf(all + len, sizeof all - len, "%s%.280s %s", len > 0 ? "; " : "", j->servers[i],
-                 why);
+        snprintf(all + len, size - len, "%s%.280s %s", len > 0 ? "; " : "", j->servers[i], why);
     }
+    return false;
+}
+
+// The token pins the CA. A server with another CA never sees the token.
+static int learn_root(struct join *j) {
+    char all[1600];
     if (!j->token.tls) {
         return 0;
     }
-    if (j->root.pem == NULL) {
-        return nl_join_fail(1, "this host did not join: %s", all);
+    while (!fetch_root(j, all, sizeof all)) {
+        if (!wait_to_retry(j, all)) {
+            return nl_join_fail(1, "this host did not join: %s", all);
+        }
     }
     int rv = nl_fs_write_atomic(j->files.ca, j->root.pem, strlen(j->root.pem), 0644);
     return rv == NL_OK ? 0
@@ -206,9 +237,11 @@ static Nodelink__V1__JoinReply *ask(const struct join *j) {
                                             .service = &nodelink__v1__join_service__descriptor,
                                             .method = "Join",
                                             .request = &request.base};
-    if (!nl_rpc_first_reply(&call, &answer)) {
-        nl_join_fail(1, "this host did not join: %s", answer.text);
-        return NULL;
+    while (!nl_rpc_first_reply(&call, &answer)) {
+        if (!may_retry(j, &answer)) {
+            nl_join_fail(1, "this host did not join: %s", answer.text);
+            return NULL;
+        }
     }
     return (Nodelink__V1__JoinReply *)answer.reply;
 }
@@ -329,6 +362,37 @@ static int start(const struct join *j, const char *agent) {
     return 0;
 }
 
+// Asks the nodes that the command names, with the CA and the token that the agent uses.
+static int check_membership(const struct join *j, const struct nl_link_settings *s) {
+    const struct nl_rpc_tls tls = {.ca_file = s->tls_ca_file, .server_name = s->tls_server_name};
+    Nodelink__V1__CheckAgentRequest request = NODELINK__V1__CHECK_AGENT_REQUEST__INIT;
+    struct nl_joined host = {.settings = *s};
+    struct nl_rpc_answer answer;
+    for (; host.n_servers < j->n_servers && host.n_servers < NL_LINK_SERVERS_MAX;
+         host.n_servers++) {
+        host.servers[host.n_servers] = j->servers[host.n_servers];
+    }
+    if (nl_proxy_use(s->proxy, s->proxy_password_file, answer.text, sizeof answer.text) != NL_OK) {
+        return nl_join_fail(1, "%s: %s", j->files.conf, answer.text);
+    }
+    while (!nl_joined_ask(&host, &tls, "CheckAgent", &request.base, &answer) &&
+           may_retry(j, &answer)) {
+    }
+    nl_rpc_message_free(answer.reply);
+    if (answer.code == NL_RPC_UNIMPLEMENTED) {
+        return nl_join_fail(0, "warning: the nodes are too old to check the token of agent %s",
+                            s->agent_id);
+    }
+    if (answer.code != NL_RPC_OK) {
+        return nl_join_fail(1,
+                            "this host is configured as the agent %s, but cannot connect: %s. If "
+                            "the agent was deleted or belongs to another cluster, run "
+                            "`nodelink-agent leave`, then join again",
+                            s->agent_id, answer.text);
+    }
+    return 0;
+}
+
 // Its settings are there: by this command, or made by hand.
 static int had_joined(const struct join *j) {
     struct nl_link_settings settings;
@@ -342,7 +406,7 @@ static int had_joined(const struct join *j) {
                           "%s already configures agent %s and was not written by this command. "
                           "Remove it to join again",
                           j->files.conf, settings.agent_id);
-    } else {
+    } else if ((rc = check_membership(j, &settings)) == 0) {
         printf("this host is already the agent %s; nothing was changed\n", settings.agent_id);
         rc = start(j, settings.agent_id);
     }
@@ -394,7 +458,7 @@ static void close_all(struct join *j) {
 }
 
 int nl_join_main(int argc, char **argv) {
-    struct join j = {0};
+    struct join j = {.started_ms = nl_clock_mono_ms()};
     struct nl_config_error error;
     int argi = 0;
     if (argc < 2 || nl_config_asks_for_help(argv[1])) {

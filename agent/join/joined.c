@@ -10,6 +10,7 @@
 #include "common/base/fs.h"
 #include "common/config/config.h"
 #include "common/config/textfile.h"
+#include "common/net/dns.h"
 #include "common/net/proxy.h"
 #include "common/proto/names.h"
 
@@ -24,6 +25,7 @@ static int find_servers(struct nl_joined *host) {
     if (nl_link_server_list(s, &list, &error) != NL_OK) {
         return nl_join_fail(1, "%s", error.text);
     }
+    nl_dns_cache_load(s->state_dir);
     if (!s->servers_only) {
         nl_link_dir_load_cache(&dir, &cache);
     }

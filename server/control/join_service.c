@@ -233,17 +233,42 @@ static void leave(struct nl_rpc_call *call, void *user, ProtobufCMessage *messag
 
 // ---- renew -------------------------------------------------------------------
 
-static void renew_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
-    const Nodelink__V1__RenewRequest *request = (const void *)op->request;
+// Fails the call unless the token is valid.
+static bool agent_token_ok(struct nl_control_op *op) {
     const struct nl_server *server = op->control->server;
     const char *token = nl_rpc_call_metadata(op->call, NL_METADATA_AGENT_TOKEN);
     uint8_t hash[NL_SHA256_LEN];
-    (void)header;
     nl_sha256_of(token, strlen(token), hash);
     if (!nl_auth_agent_token_ok(nl_cluster_state(server->cluster), op->text, hash)) {
         nl_auth_agent_failed(server->auth, op->call, op->text, "wrong token");
         nl_control_fail(op->call, NL_RPC_UNAUTHENTICATED,
                         "the cluster has no agent %s with this token", op->text);
+        return false;
+    }
+    return true;
+}
+
+static void check_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+    Nodelink__V1__CheckAgentReply reply = NODELINK__V1__CHECK_AGENT_REPLY__INIT;
+    (void)header;
+    if (agent_token_ok(op)) {
+        nl_rpc_call_reply(op->call, &reply.base);
+    }
+}
+
+static void check_agent(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+    uint8_t hash[NL_SHA256_LEN];
+    struct nl_control_op *op = op_of_agent(call, user, message, hash);
+    if (op != NULL) {
+        op->read_done = check_done;
+        nl_control_read(op, NULL);
+    }
+}
+
+static void renew_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+    const Nodelink__V1__RenewRequest *request = (const void *)op->request;
+    (void)header;
+    if (!agent_token_ok(op)) {
         return;
     }
     Nodelink__V1__RenewReply reply = NODELINK__V1__RENEW_REPLY__INIT;
@@ -276,6 +301,7 @@ static void renew(struct nl_rpc_call *call, void *user, ProtobufCMessage *messag
 const struct nl_rpc_method nl_join_methods[] = {
     {"Join", NL_RPC_UNARY, join, NULL},
     {"Leave", NL_RPC_UNARY, leave, NULL},
+    {"CheckAgent", NL_RPC_UNARY, check_agent, NULL},
     {"Renew", NL_RPC_UNARY, renew, NULL},
     {NULL, NL_RPC_UNARY, NULL, NULL},
 };
