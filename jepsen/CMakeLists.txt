@@ -17,10 +17,10 @@ nl_test(jepsen_checkers
         ${CMAKE_CURRENT_SOURCE_DIR}/test_checkers.py
         ${CMAKE_CURRENT_SOURCE_DIR}/test_round_checkers.py
     TIMEOUT 120 LABELS jepsen release_only ENV "${env}")
-# Long enough for every kind of victim, with the default Raft timing.
+# Long enough for every kind of victim, with the default Raft timing. The only run without TLS.
 nl_test(jepsen_kill_run
     COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/kill-run --minutes 1 --kill-every 8 --restart-after 3
-        --seed 1 --store ${CMAKE_BINARY_DIR}/jepsen-store
+        --plaintext --seed 1 --store ${CMAKE_BINARY_DIR}/jepsen-store
     TIMEOUT 600 LABELS jepsen full ENV "${env}")
 # All faults, each kind at least once. It runs beside compilers, hence NL_SLOW.
 nl_test(jepsen_tasks_run
@@ -32,6 +32,9 @@ nl_test(jepsen_matrix
     COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/matrix --short --seed 1
         --store ${CMAKE_BINARY_DIR}/jepsen-store
     TIMEOUT 600 LABELS jepsen full ENV "${env}")
-set_tests_properties(jepsen_matrix PROPERTIES SKIP_RETURN_CODE 77)
+# 100 agent processes share the machine with the nodes, hence NL_SLOW.
+nl_test(jepsen_fleet_failover COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/fleet-failover
+    TIMEOUT 1200 LABELS jepsen full release_only ENV "${env};NL_SLOW=3")
+set_tests_properties(jepsen_matrix jepsen_fleet_failover PROPERTIES SKIP_RETURN_CODE 77)
 # These two check how long writes stall, so they get a core to themselves.
 set_tests_properties(jepsen_kill_run jepsen_matrix PROPERTIES PROCESSORS 6)

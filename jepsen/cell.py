@@ -10,6 +10,7 @@ HERE = pathlib.Path(__file__).resolve().parent
 sys.path[:0] = [str(HERE), str(HERE.parent / "tests/integration")]
 sys.dont_write_bytecode = True
 
+import disks  # noqa: E402
 import faults  # noqa: E402
 import nemesis  # noqa: E402
 import runner  # noqa: E402
@@ -31,7 +32,7 @@ def arguments() -> argparse.Namespace:
     add("--rate", type=float, required=True)
     add("--store", type=pathlib.Path, required=True)
     add("--set", action="append", default=[])
-    add("--tls", action="store_true")
+    add("--plaintext", action="store_true")
     add("--without", action="append", default=[], help="faults that can't be done here")
     args = parser.parse_args()
     # The rounds decide how long it takes.
@@ -63,13 +64,13 @@ def at_random(cluster: Cluster, history: History, args: argparse.Namespace) -> N
 def main() -> int:
     args = arguments()
     args.set = [*faults.sets(args.fault), *args.set]
-    needs = faults.needs(args.fault) | ({"tls"} if args.tls else set())
+    hosts = functools.partial(Hosts, needs=faults.needs(args.fault), tls=not args.plaintext)
     make = rounds
     if args.fault == faults.ALL:
         args.minutes, make = args.seconds / 60, at_random
     name = f"{args.fault}-{args.nodes}"
-    return runner.run(name, args, make, functools.partial(Hosts, needs=needs))
+    return runner.run(name, args, make, hosts)
 
 
 if __name__ == "__main__":
-    spaces.as_first_process(main)
+    spaces.as_first_process(main, disks.resume_all)

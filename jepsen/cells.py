@@ -10,6 +10,7 @@ import threading
 import time
 import typing
 
+import faults
 import spaces
 import table
 
@@ -26,6 +27,10 @@ class Cell:
     def name(self) -> str:
         return f"{self.fault}-{self.nodes}"
 
+    def slots(self, jobs: int) -> int:
+        """How many of the parallel jobs it occupies."""
+        return jobs if self.fault != faults.ALL and faults.FAULTS[self.fault].exclusive else 1
+
 
 class Cells:
     """options: those of cell.py that are the same for all. seconds: for all cells together."""
@@ -35,7 +40,7 @@ class Cells:
     ) -> None:
         self.cells, self.options, self.store, self.jobs = cells, options, store, jobs
         self.end = time.monotonic() + seconds
-        self.left = len(cells)
+        self.left = sum(cell.slots(jobs) for cell in cells)
         self.lock = threading.Lock()
 
     def run(self, say: typing.Callable[[table.Row], None]) -> list[table.Row]:
@@ -46,19 +51,22 @@ class Cells:
             say(row)
             return row
 
+        rows = {cell: one(cell) for cell in self.cells if cell.slots(self.jobs) > 1}
+        others = [cell for cell in self.cells if cell not in rows]
         with concurrent.futures.ThreadPoolExecutor(self.jobs) as pool:
-            return list(pool.map(one, self.cells))
+            rows.update(zip(others, pool.map(one, others)))
+        return [rows[cell] for cell in self.cells]
 
-    def _share(self) -> float:
+    def _share(self, cell: Cell) -> float:
         """Seconds of rounds for the next cell: those that begin at once share what is left."""
         with self.lock:
             turns = max(1.0, self.left / self.jobs)
-            self.left -= 1
+            self.left -= cell.slots(self.jobs)
         return max(1.0, (self.end - time.monotonic()) / turns - AROUND_S)
 
     def _one(self, cell: Cell) -> table.Row:
         argv = ["/usr/bin/python3", str(HERE / "cell.py"), "--fault", cell.fault, *self.options]
-        argv += ["--nodes", str(cell.nodes), "--seconds", f"{self._share():.1f}"]
+        argv += ["--nodes", str(cell.nodes), "--seconds", f"{self._share(cell):.1f}"]
         argv += ["--store", str(self.store)]
         # A cell that is killed leaves its files: they go here.
         with tempfile.TemporaryDirectory(prefix="nl-") as directory:

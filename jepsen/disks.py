@@ -1,4 +1,4 @@
-"""A small disk for each host, a loop-mounted ext4, that can fill up, slow down and lose power."""
+"""A small loop-mounted ext4 disk for each host, which can fill up, be slow, stall or lose power."""
 
 import contextlib
 import fcntl
@@ -6,6 +6,8 @@ import os
 import pathlib
 import secrets
 import struct
+import subprocess
+import tempfile
 import time
 import typing
 
@@ -13,6 +15,7 @@ from harness import wait_for
 from network import sh
 
 SIZE = "200M"
+STORAGE = "shared-storage"
 FS_IOC_SHUTDOWN, WITHOUT_FLUSH = 0x8004587D, 2  # linux/fs.h: ext4 drops what is not on the disk
 BLKIO = pathlib.Path("/sys/fs/cgroup/blkio")  # of cgroup v1
 # Whether a disk can be made here.
@@ -24,22 +27,40 @@ mkdir /mnt/disk
 mount -o loop /mnt/image /mnt/disk"""
 
 
+def resume_all() -> None:
+    """For an interrupted cell: the kernel cannot end a process that waits for a stalled disk."""
+    for storage in pathlib.Path(tempfile.gettempdir()).glob(f"*/{STORAGE}/data"):
+        if storage.is_mount():
+            subprocess.run(["fsfreeze", "--unfreeze", storage], capture_output=True, check=False)
+
+
 class Disks:
     def __init__(self, directory: pathlib.Path) -> None:
         self.directory = directory
+        self.sharing: list[str] = []
+
+    def share(self, names: list[str]) -> None:
+        """Keeps the disks of these hosts on one more disk, which can stall. Call before add()."""
+        (self.directory / STORAGE).mkdir()
+        self.add(STORAGE, "2G")
+        self.sharing = names
+
+    def _image(self, name: str) -> pathlib.Path:
+        directory = self.mount_point(STORAGE) if name in self.sharing else self.directory
+        return directory / f"{name}.img"
 
     def mount_point(self, name: str) -> pathlib.Path:
         return self.directory / name / "data"
 
-    def add(self, name: str) -> None:
-        image = self.directory / f"{name}.img"
-        sh("truncate", "-s", SIZE, image)
+    def add(self, name: str, size: str = SIZE) -> None:
+        image = self._image(name)
+        sh("truncate", "-s", size, image)
         sh("mkfs.ext4", "-q", "-m", "0", image)
         self.mount_point(name).mkdir()
         self._mount(name)
 
     def _mount(self, name: str) -> None:
-        sh("mount", "-o", "loop", self.directory / f"{name}.img", self.mount_point(name))
+        sh("mount", "-o", "loop", self._image(name), self.mount_point(name))
 
     # ---- full
 
@@ -88,6 +109,23 @@ class Disks:
         sh("sh", "-c", words, group / "cgroup.procs", probe)
         probe.unlink()
         return time.monotonic() - begin
+
+    # ---- stalled
+
+    def stall(self) -> bool:
+        """Freezes the shared storage. Returns whether a synced write hangs on each of its disks."""
+        assert self.mount_point(STORAGE).is_mount(), "this would freeze the machine's own disk"
+        sh("fsfreeze", "--freeze", self.mount_point(STORAGE))
+        dd = ["dd", "if=/dev/zero", "count=1", "oflag=dsync", "status=none"]
+        self.probes = [
+            subprocess.Popen([*dd, f"of={self.mount_point(name)}/probe"]) for name in self.sharing
+        ]
+        time.sleep(1)
+        return all(probe.poll() is None for probe in self.probes)
+
+    def resume(self) -> None:
+        sh("fsfreeze", "--unfreeze", self.mount_point(STORAGE))
+        assert all(probe.wait(60) == 0 for probe in self.probes), "a stalled write failed"
 
     # ---- power
 

@@ -48,7 +48,7 @@ LANES: list[list[type[Fault]]] = [
     [network.Loss, line.Latency],
 ]
 ALONE: list[type[Fault]] = [network.MinorityCut, network.AgentLost, network.AllApart]
-ALONE += [host.PowerNodes]
+ALONE += [host.PowerNodes, host.DisksStall, host.DisksFull, host.KillStandby, line.FirstNameServer]
 FAULTS = {fault.name: fault for lane in [*LANES, ALONE] for fault in lane}
 ALL = "all"  # the lanes, beside each other, at random
 EXPLAINED = {ALL: "all that keep a majority, at random times and beside each other"}
@@ -71,5 +71,5 @@ def impossible(name: str) -> str:
 
 def needs(name: str) -> frozenset[str]:
     """What the cluster has to be made with."""
-    chosen = FAULTS.values() if name == ALL else [FAULTS[name]]
+    chosen = [f for lane in LANES for f in lane] if name == ALL else [FAULTS[name]]
     return frozenset().union(*(fault.needs for fault in chosen))

@@ -3,15 +3,18 @@
 import contextlib
 import os
 import signal
+import time
 
 from disks import BLKIO, TRIAL, Disks
-from harness import SANITIZED, alive, wait_for
+from harness import SANITIZED, alive, stubs, wait_for
 from nemesis import Done, Expected, Fault, KillLink, KillNode, PauseLink, PauseNode, stopped
 from network_faults import ELECTION_S, SEEN_S, away, cut_off
+from units import Units
 
 HOUR_S = 3600
 SHORT_OF_DISK = 40 << 20  # a node wants 64 MiB
 SLOW_WRITES = 20
+STANDBY_S = 90  # agents open their standby connections gradually
 
 
 def lost(*agents: str) -> Expected:
@@ -44,6 +47,41 @@ class KillLeader(OfLeader, KillNode):
     """kill -9 of the leader; it is started again with its data"""
 
     name = "kill-leader"
+
+
+class KillOwner(KillNode):
+    """The victim is the node that an agent is connected to."""
+
+    def choose(self) -> tuple[str, str, int]:
+        self.agent = self.rng.choice(sorted(wait_for("a connected agent", self.cluster.owners)))
+        victim = self.node_of(self.agent)
+        self.expected = cut_off(victim)
+        return victim, victim, self.cluster.node(victim)["pid"]
+
+    def node_of(self, agent: str) -> str:
+        return self.cluster.owner(agent)
+
+    def await_quorum(self) -> None:
+        control, request = self.cluster.control(self.victim), stubs()["control"].GetStatusRequest()
+        wait_for(f"{self.victim} rejoins", lambda: control.GetStatus(request).quorum, 60)
+
+
+class KillStandby(KillOwner):
+    """kill -9 of the node that holds an agent's standby connection; in turn, of its own node"""
+
+    name = "kill-standby"
+    turn = 0
+
+    def node_of(self, agent: str) -> str:
+        """Each round needs a standby, so the agent must have replaced the one that it lost."""
+
+        def pair() -> tuple[str, str] | None:
+            owner = self.cluster.owner(agent)
+            others = self.cluster.connected_nodes(agent) - {owner}
+            return (owner, others.pop()) if len(others) == 1 else None
+
+        self.turn += 1
+        return wait_for(f"a standby connection of {agent}", pair, STANDBY_S)[self.turn % 2]
 
 
 class StopLeader(OfLeader, PauseNode):
@@ -112,7 +150,7 @@ class ClockBehind(ClockAhead):
 
 
 class OfDisk(Fault):
-    """A node may stop when its disk fails it; then it is started again once the disk is well."""
+    """A node may stop when its disk fails it; it is restarted if its systemd unit would be."""
 
     needs = frozenset(["disks"])
     trial = TRIAL
@@ -121,10 +159,6 @@ class OfDisk(Fault):
     @property
     def disks(self) -> Disks:
         return self.cluster.disks
-
-    def start_again(self) -> None:
-        if not alive(self.cluster.node(self.victim)["pid"]):
-            self.cluster.start(self.victim)
 
 
 class DiskFull(OfDisk):
@@ -135,14 +169,14 @@ class DiskFull(OfDisk):
     def hit(self) -> Done:
         self.victim = self.broken = self.cluster.leader()
         self.expected = cut_off(self.victim)
+        self.units = Units(self.cluster, [self.victim])
         self.disks.fill(self.victim, self.leave)
         free = self.disks.free(self.victim)
         return free <= self.leave + (1 << 20), {"victim": self.victim, "free": free}
 
     def heal(self) -> Done:
         self.disks.clear(self.victim)
-        self.start_again()
-        return True, {"victim": self.victim, "free": self.disks.free(self.victim)}
+        return True, {"victim": self.victim, "exits": self.units.close()}
 
 
 class DiskShort(DiskFull):
@@ -191,6 +225,68 @@ class DiskSlow(OfDisk):
     def heal(self) -> Done:
         self.stack.close()
         return True, {"victim": self.victim}
+
+
+class OfAllDisks(OfDisk):
+    """Hits the disks of all nodes at once. The cluster has to recover without an operator."""
+
+    keeps_majority = False
+    nodes: list[str] = []
+
+    def begin(self) -> bool:
+        """Returns whether the fault was observed."""
+        raise NotImplementedError
+
+    def end(self) -> None:
+        raise NotImplementedError
+
+    @property
+    def down(self) -> set[str]:
+        return set(self.nodes)
+
+    def hit(self) -> Done:
+        self.nodes, began = self.cluster.names(), time.monotonic()
+        self.units = Units(self.cluster, self.nodes)
+        observed = self.begin()
+        stall_s = time.monotonic() - began + self.seconds + ELECTION_S
+        agents = frozenset(self.cluster.agent_names)
+        self.expected = Expected(frozenset(self.nodes), agents, health=None, stall_s=stall_s)
+        return observed, {"victim": ",".join(self.nodes)}
+
+    def heal(self) -> Done:
+        self.end()
+        exits, self.nodes = self.units.close(), []
+        return True, {"exits": exits}
+
+
+class DisksStall(OfAllDisks):
+    """the storage that all nodes share completes no write"""
+
+    name, healed = "disks-stall", "disks-resume"
+    needs = frozenset(["disks", "shared-storage"])
+
+    def begin(self) -> bool:
+        return self.disks.stall()
+
+    def end(self) -> None:
+        self.disks.resume()
+
+
+class DisksFull(OfAllDisks):
+    """the disks of all nodes are full to the last block"""
+
+    name, healed = "disks-full", "disks-cleared"
+
+    def begin(self) -> bool:
+        free = []
+        for node in self.nodes:
+            self.disks.fill(node, 0)
+            free.append(self.disks.free(node))
+        return max(free) <= 1 << 20
+
+    def end(self) -> None:
+        for node in self.nodes:
+            self.disks.clear(node)
 
 
 # ---- power -----------------------------------------------------------------------

@@ -6,6 +6,7 @@ of `nodelink local` that the harness says.
 """
 
 import contextlib
+import functools
 import hashlib
 import os
 import pathlib
@@ -22,9 +23,9 @@ import names
 from certificates import Certificates
 from clocks import Clocks, ahead
 from disks import Disks
-from harness import BIN, SANITIZED, SLOW, Cluster, Control, alive, stubs, wait_for
+from harness import BIN, RAFT_TIMING, SLOW, Cluster, alive, wait_for
 from http_client import Api
-from network import GRPC, HTTP, OUTSIDE, RAFT, Network, serve_names
+from network import GRPC, HTTP, OUTSIDE, RAFT, Network, serve_names, sh
 
 STOP_S = 15
 CLIENT = "client"
@@ -39,26 +40,28 @@ class Hosts(Cluster):
         agent_sets: tuple[str, ...] = (),
         keep: bool | None = None,
         needs: frozenset[str] = frozenset(),
+        tls: bool = True,
     ) -> None:
-        """needs: any of names, disks, clocks, tls."""
+        """needs: any of names, disks, shared-storage, clocks. TLS is mutual."""
         self.node_names = [f"n{i + 1}" for i in range(nodes)]
         self.agent_names = [f"a{i + 1}" for i in range(agents)]
         self.addresses = {n: f"10.77.0.{i + 1}" for i, n in enumerate(self.node_names)}
         self.addresses |= {a: f"10.77.0.{i + 11}" for i, a in enumerate(self.agent_names)}
         self.net = Network(self.addresses)
-        super().__init__(nodes, agents, sets, agent_sets, keep)
+        super().__init__(nodes, agents, sets, agent_sets, keep, tls=tls)
         self.sets, self.agent_sets = list(sets), list(agent_sets)
-        if SANITIZED:
-            self.sets += ["election-timeout=1200ms", "heartbeat=200ms"]
+        if SLOW > 1:
+            self.sets += [f"{key}={value}" for key, value in RAFT_TIMING.items()]
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
         self.starting = threading.Lock()
         self.clocks = Clocks(self.dir) if "clocks" in needs else None
         self.disks = Disks(self.dir) if "disks" in needs else None
-        self.certificates = Certificates(self.dir) if "tls" in needs else None
-        self.tls: ssl.SSLContext | None = None  # as http_client.Api wants it
+        self.certificates = Certificates(self.dir) if tls else None
+        if self.disks and "shared-storage" in needs:
+            self.disks.share(self.node_names)
         self.named = "names" in needs
         if self.named:
-            self.name_server = serve_names(OUTSIDE, self.addresses, self.dir)
+            self.name_servers = serve_names(self.addresses, self.dir)
 
     # ---- files
 
@@ -119,7 +122,6 @@ class Hosts(Cluster):
         if self.certificates:
             self.certificates.make(CLIENT, OUTSIDE, CLIENT)
             self.env |= self.certificates.environment(CLIENT)
-            self.tls = self.certificates.context(CLIENT)
         for name in self.node_names + self.agent_names:
             self._make_host(name)
         for name in self.node_names:
@@ -228,19 +230,22 @@ class Hosts(Cluster):
 
     # ---- what harness.Cluster knows of its nodes
 
+    def connected_nodes(self, agent: str) -> set[str]:
+        """The nodes to which the agent's host has a TCP connection."""
+        peers = sh(*self.net.inside(agent), "ss", "-Htn", "state", "established")
+        peers = peers.replace("]", "")  # gRPC uses IPv4-mapped addresses
+        return {n for n in self.node_names if self.addr(n) in peers}
+
     def clock_of(self, node: str) -> float:
         return ahead(Api(self, node).connect(5))
 
-    def stub(
-        self, name: str, token: str | None = None, options: typing.Iterable[tuple[str, int]] = ()
-    ) -> tuple[Control, grpc.Channel]:
-        if self.certificates is None:
-            return super().stub(name, token, options)
-        channel = grpc.secure_channel(
-            self.addr(name), self.certificates.credentials(CLIENT), options=list(options)
-        )
-        service = stubs()["control_grpc"].ControlServiceStub(channel)
-        return Control(service, token or self.env["NODELINK_TOKEN"]), channel
+    @functools.cached_property
+    def tls(self) -> ssl.SSLContext | None:
+        return self.certificates.context(CLIENT) if self.certificates else None
+
+    def credentials(self) -> grpc.ChannelCredentials:
+        assert self.certificates
+        return self.certificates.credentials(CLIENT)
 
     def config(self) -> dict[str, typing.Any]:
         """As cluster.json of `nodelink local up`."""

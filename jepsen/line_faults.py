@@ -1,12 +1,10 @@
 """Lines between hosts that are slow, and names that nobody knows."""
 
-import signal
-
-import names
 from delay import QUEUE
 from harness import Timeout, wait_for
+from host_faults import KillOwner
 from nemesis import Done, Expected, Fault
-from network import OUTSIDE, sh
+from network import sh
 from network_faults import SEEN_S
 
 DELAY_MS = 50
@@ -71,20 +69,31 @@ class NoNames(Fault):
             away=frozenset(self.cluster.agent_names),
             health=None,
         )
-        self.cluster.name_server.send_signal(signal.SIGSTOP)
-        try:
-            names.ask(OUTSIDE, f"{leader}.{names.DOMAIN}", 1)
-            silent = False
-        except TimeoutError:
-            silent = True
+        silent = all([server.silence() for server in self.cluster.name_servers])
         inside = self.cluster.net.inside(self.victim)
         cut = sh(*inside, "ss", "-HKtn", "state", "established").count("\n")
         return silent and cut > 0, {"victim": self.victim, "connections": cut}
 
     def heal(self) -> Done:
-        self.cluster.name_server.send_signal(signal.SIGCONT)
-        address = names.ask(OUTSIDE, f"{self.victim}.{names.DOMAIN}", 10)
-        return address == self.cluster.addresses[self.victim], {"victim": self.victim}
+        answer = all([server.resume() for server in self.cluster.name_servers])
+        return answer, {"victim": self.victim}
 
 
-ALL = [Latency, SlowLine, NoNames]
+class FirstNameServer(KillOwner):
+    """the first of two name servers is silent, while an agent's node is killed and restarted"""
+
+    name = "first-dns-silent"
+    needs = frozenset(["names"])
+
+    def hit(self) -> Done:
+        silent = self.cluster.name_servers[0].silence()
+        killed, fields = super().hit()
+        return silent and killed, fields
+
+    def heal(self) -> Done:
+        try:
+            started, fields = super().heal()
+            self.await_quorum()
+        finally:
+            answers = self.cluster.name_servers[0].resume()
+        return started and answers, fields

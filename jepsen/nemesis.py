@@ -49,6 +49,7 @@ class Fault:
     needs: frozenset[str] = frozenset()
     least_nodes = 3
     keeps_majority = True
+    exclusive = False  # no other cell of the matrix may run at the same time
     sets: tuple[str, ...] = ()  # settings of every node
     trial = ""  # shell commands, for new namespaces, that fail where this can't be done
 
@@ -101,7 +102,7 @@ class Kill(Fault):
 
     def hit(self):
         self.victim, broken, pid = self.choose()
-        was_alive = alive(pid)
+        self.killed = was_alive = alive(pid)
         self.broken = broken  # before: whoever looks for the dead must not blame this one
         if was_alive:
             self.cluster.kill(self.victim)
@@ -109,6 +110,8 @@ class Kill(Fault):
         return was_alive, {"victim": broken, "pid": pid}
 
     def heal(self):
+        if not self.killed:  # it exited by itself, and systemd may not restart it
+            return False, {"victim": self.broken}
         with self.starting:
             self.cluster.start(self.victim)
         pid = processes(self.cluster)[self.broken]

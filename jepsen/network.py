@@ -9,6 +9,7 @@ import json
 import os
 import pathlib
 import re
+import signal
 import socket
 import subprocess
 import threading
@@ -16,11 +17,13 @@ import time
 import typing
 
 import delay
+import names
 from harness import wait_for
 from spaces import enter
 
 HERE = pathlib.Path(__file__).resolve().parent
-OUTSIDE = "10.77.0.100"  # the bridge's own address
+OUTSIDE = "10.77.0.254"  # the bridge's own address
+NAME_SERVERS = ("10.77.0.253", OUTSIDE)
 GRPC, RAFT, HTTP, NOTHING = 7000, 7001, 7002, 9
 
 # ARP passes, so that each direction is apart from the other.
@@ -188,15 +191,37 @@ class Network:
         return self.call_inside(a, lambda: min(refused() for _ in range(3)))
 
 
-def serve_names(
-    address: str, addresses: dict[str, str], directory: pathlib.Path
-) -> "subprocess.Popen[str]":
-    """NAME.nodes for all that run in these namespaces, by a server of their own (names.py)."""
+class NameServer:
+    """A process of names.py."""
+
+    def __init__(self, address: str, addresses: dict[str, str]) -> None:
+        self.address = address
+        sh("ip", "addr", "replace", f"{address}/24", "dev", "br0")
+        hosts = [f"{n}={a}" for n, a in addresses.items()]
+        argv = ["/usr/bin/python3", str(HERE / "names.py"), address, *hosts]
+        self.process = subprocess.Popen(argv, stdout=subprocess.PIPE, text=True)
+        out = self.process.stdout
+        assert out and out.readline() == "ready\n", "names.py does not work"
+
+    def _answers(self, seconds: float) -> bool:
+        try:
+            return bool(names.ask(self.address, f"n1.{names.DOMAIN}", seconds))
+        except TimeoutError:
+            return False
+
+    def silence(self) -> bool:
+        """Queries get neither an answer nor an error. Returns whether that was observed."""
+        self.process.send_signal(signal.SIGSTOP)
+        return not self._answers(1)
+
+    def resume(self) -> bool:
+        self.process.send_signal(signal.SIGCONT)
+        return any(self._answers(1) for _ in range(10))  # its queue may be full at first
+
+
+def serve_names(addresses: dict[str, str], directory: pathlib.Path) -> list[NameServer]:
+    """Resolves NAME.nodes for every process in these namespaces."""
     config = directory / "resolv.conf"
-    config.write_text(f"nameserver {address}\n")
+    config.write_text("".join(f"nameserver {address}\n" for address in NAME_SERVERS))
     sh("mount", "--bind", config, "/etc/resolv.conf")
-    hosts = [f"{n}={a}" for n, a in addresses.items()]
-    argv = ["/usr/bin/python3", str(HERE / "names.py"), address, *hosts]
-    process = subprocess.Popen(argv, stdout=subprocess.PIPE, text=True)
-    assert process.stdout and process.stdout.readline() == "ready\n", "names.py does not work"
-    return process
+    return [NameServer(address, addresses) for address in NAME_SERVERS]

@@ -53,6 +53,10 @@ class FollowerRejected(Resets):
 class Repeated(Resets):
     """Strikes whichever node leads, about once a second."""
 
+    # Each strike costs the leader several TLS handshakes with every follower. If other clusters
+    # take the processors, those outlast the election timeout, and an election is then correct.
+    exclusive = True
+
     def strike(self, leader: str) -> int:
         """Returns the number of connections that were reset."""
         raise NotImplementedError

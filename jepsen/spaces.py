@@ -9,12 +9,14 @@ import ctypes
 import functools
 import os
 import shutil
+import signal
 import subprocess
 import threading
 import typing
 
 TOOLS = ("unshare", "nsenter", "ip", "tc", "nft", "iptables", "mount", "mkfs.ext4")
 NEW = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
+SKIPPED = 77  # the exit code where they are impossible
 CLONE_NEWNET = 0x40000000
 # What the runs cannot do without; what the kernel lacks of it is said by these tools.
 TRIAL = """
@@ -41,27 +43,37 @@ def impossible() -> str:
     return f"no namespaces here: {said}" if said else ""
 
 
-def run(argv: list[str], log: typing.IO[str], env: dict[str, str]) -> None:
+def run(argv: list[str], log: typing.IO[str], env: dict[str, str]) -> int:
     """In new namespaces. The program has to begin with as_first_process()."""
     pipe = subprocess.PIPE
     argv = [*NEW, *argv]
     with subprocess.Popen(argv, stdin=pipe, stdout=log, stderr=log, env=env) as p:
-        p.wait()
+        return p.wait()
 
 
-def as_first_process(main: typing.Callable[[], int]) -> typing.NoReturn:
+def as_first_process(
+    main: typing.Callable[[], int], cleanup: typing.Callable[[], None] = lambda: None
+) -> typing.NoReturn:
     """Runs main in a child, and buries what loses its parent, as process 1 has to. When whoever
     holds the other end of its standard input ends, so does all in these namespaces."""
     child = os.fork()
     if child == 0:
         os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
         os._exit(main())
-    threading.Thread(target=lambda: (os.read(0, 1), os._exit(1)), daemon=True).start()
+
+    def end(code: int) -> typing.NoReturn:
+        try:
+            cleanup()
+        finally:
+            os._exit(code)
+
+    signal.signal(signal.SIGINT, lambda *_: end(1))
+    threading.Thread(target=lambda: (os.read(0, 1), end(1)), daemon=True).start()
     while True:
         with contextlib.suppress(InterruptedError):
             pid, status = os.wait()
             if pid == child:
-                os._exit(os.waitstatus_to_exitcode(status) & 0xFF)
+                end(os.waitstatus_to_exitcode(status) & 0xFF)
 
 
 def enter(space: str) -> None:

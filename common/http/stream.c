@@ -68,12 +68,14 @@ static ssize_t fetch(void *cls, uint64_t position, char *out, size_t max) {
     (void)position;
     size_t n = waiting(request) < max ? waiting(request) : max;
     if (n == 0 && request->ended) {
-        if (request->broken && request->unframed) {
-            nl_http_conn_shut(request->conn);  // libmicrohttpd would end it
+        // Makes the write of the last chunk fail. After MHD_CONTENT_READER_END_WITH_ERROR,
+        // libmicrohttpd 0.9.75 can keep the closed connection, which still counts against the
+        // limit.
+        if (request->broken) {
+            nl_http_conn_shut(request->conn);
         }
         request->conn->unframed = false;
-        return request->broken ? MHD_CONTENT_READER_END_WITH_ERROR
-                               : MHD_CONTENT_READER_END_OF_STREAM;
+        return MHD_CONTENT_READER_END_OF_STREAM;
     }
     if (n == 0) {  // all of it is with the kernel
         nl_http_conn_deadline(request->conn, 0);

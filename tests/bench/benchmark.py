@@ -45,8 +45,8 @@ class Cluster(harness.Cluster):
     """A running cluster of the programs in `binaries`, with its data in tempfile's directory.
     Call close() when done, or use it in a `with` statement."""
 
-    def __init__(self, binaries, agents=0, boosted=False, **options):
-        super().__init__(agents=agents, **options)
+    def __init__(self, binaries, agents=0, boosted=False, tls=False, **options):
+        super().__init__(agents=agents, tls=tls, **options)
         self.bin, self.boosted = pathlib.Path(binaries).resolve(), boosted
         self.args += ["--timeout", "300s"]  # a large state takes long to load
         super().__enter__()

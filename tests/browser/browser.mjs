@@ -39,7 +39,8 @@ export const launch = (...args) =>
     executablePath: process.env.CHROMIUM || "/usr/bin/chromium",
     args: ["--no-sandbox", ...args],
   });
-export const browser = await launch();
+// Chromium has no option to trust a CA file.
+export const browser = await launch("--ignore-certificate-errors");
 
 /** Saves a picture of the page if NL_SCREENSHOTS names a directory. */
 export async function picture(page, name, fullPage = true) {

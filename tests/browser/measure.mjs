@@ -1,7 +1,7 @@
 // How soon the page shows something with 10,000 agents, and what 200 open streams of events cost
 // the node: with_cluster.py node measure.mjs [AGENTS [STREAMS]]; without agents: only the latter
 
-import { request } from "node:http";
+import { request } from "node:https";
 import { browser, cluster, nl, tab } from "./browser.mjs";
 
 const [agents, streams] = [process.argv[2] ?? 10000, process.argv[3] ?? 200].map(Number);

@@ -17,11 +17,12 @@ signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # not without an end of
 with Cluster(nodes=3, agents=4) as cluster:
     cluster.wait_healthy()
     about = {
-        "nodes": {n: "http://" + cluster.node(n)["http"] for n in cluster.names()},
+        "nodes": {n: cluster.node(n)["url"] for n in cluster.names()},
         "token": cluster.env["NODELINK_TOKEN"],
         "dir": str(cluster.dir),
         "nodelink": str(BIN / "nodelink"),
     }
     env = dict(os.environ, **cluster.env, NL_PAGE=json.dumps(about))
+    env["NODE_EXTRA_CA_CERTS"] = str(cluster.ca)
     code = subprocess.run(sys.argv[1:], env=env, check=False).returncode
 sys.exit(code)

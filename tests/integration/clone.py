@@ -30,8 +30,8 @@ class Clone:
         flags = [f for s in QUICK_AGENTS for f in ("--" + s.split("=")[0], s.split("=")[1])]
         with open(self.dir / "clone.log", "a") as log:
             self.link = subprocess.Popen(
-                [BIN / "nodelink-agent", "--insecure", "--agent-id", agent_id, *flags]
-                + ["--token-file", token_file or self.agent["token_file"]]
+                [BIN / "nodelink-agent", self.cluster.agent_tls_flag, "--agent-id", agent_id]
+                + [*flags, "--token-file", token_file or self.agent["token_file"]]
                 + ["--servers", servers, "--state-dir", self.state_dir],
                 stderr=log,
             )

@@ -83,8 +83,8 @@ def far_agent(cluster, name, node, seconds):
     assert made.returncode == 0, made.stderr
     with DelayProxy(cluster.addr(node), seconds) as proxy, open(home / "link.log", "w") as log:
         link = subprocess.Popen(
-            [cluster.bin / "nodelink-agent", "--insecure", "--agent-id", name, "--servers-only"]
-            + ["--servers", proxy.address, "--token-file", home / "token"]
+            [cluster.bin / "nodelink-agent", cluster.agent_tls_flag, "--agent-id", name]
+            + ["--servers-only", "--servers", proxy.address, "--token-file", home / "token"]
             + ["--state-dir", home / "state"], stderr=log)
         try:
             wait_for(f"agent {name}", lambda: cluster.owners().get(name))

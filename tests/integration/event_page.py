@@ -15,7 +15,7 @@ class Page:
     def __init__(self, cluster, task, alone=False, submit=None):
         self.names = cluster.names()
         self.config = {
-            "nodes": ["http://" + cluster.node(n)["http"] for n in self.names],
+            "nodes": [cluster.node(n)["url"] for n in self.names],
             "path": f"/v1/tasks/{task}/events",
             "token": cluster.env["NODELINK_TOKEN"],
             "alone": alone,
@@ -72,6 +72,7 @@ class Page:
                 "chromium",
                 "--headless=new",
                 "--no-sandbox",
+                "--ignore-certificate-errors",
                 "--disable-gpu",
                 "--disable-dev-shm-usage",
                 f"--user-data-dir={self.profile}",

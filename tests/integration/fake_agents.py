@@ -35,7 +35,7 @@ class FakeAgent:
 
     def open(self, node, *metadata):
         self.out, self.status = queue.Queue(), None  # status: (code, details) of the stream's end
-        self.channel = grpc.insecure_channel(self.cluster.addr(node))
+        self.channel = self.cluster.channel(node)
         service = stubs()["task_grpc"].TaskServiceStub(self.channel)
         who = zip(self.names, (self.agent_id, self.token))
         stream = service.StreamTasks(iter(self.out.get, None), metadata=(*who, *metadata))

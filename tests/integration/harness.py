@@ -3,12 +3,14 @@
 import atexit
 import contextlib
 import ctypes
+import functools
 import hashlib
 import json
 import os
 import pathlib
 import shutil
 import signal
+import ssl
 import stat
 import subprocess
 import sys
@@ -143,11 +145,16 @@ class Cluster:
     bin = BIN  # the directory of the programs
     started = set()  # the clusters of this process that are up
 
-    def __init__(self, nodes=3, agents=3, sets=(), agent_sets=(), keep=None, under=None):
+    def __init__(self, nodes=3, agents=3, sets=(), agent_sets=(), keep=None, under=None, tls=True):
+        """tls=False is for tests that are about plaintext, or that must read the wire."""
         self.dir = pathlib.Path(tempfile.mkdtemp(prefix="nl-cluster-", dir=under))
         self.keep = os.environ.get("NL_KEEP") if keep is None else keep
         base = free_ports(3 * nodes)
         self.args = ["--nodes", str(nodes), "--agents", str(agents), "--base-port", str(base)]
+        self.ca = self.dir / "ca.pem" if tls else None
+        self.agent_tls_flag = f"--tls-ca-file={self.ca}" if tls else "--insecure"
+        if tls:
+            self.args.append("--tls")
         for s in sets:
             self.args += ["--set", s]
         for s in agent_sets:
@@ -283,7 +290,9 @@ class Cluster:
         return json.loads((self.dir / "cluster.json").read_text())
 
     def node(self, name):
-        return next(n for n in self.config()["nodes"] if n["name"] == name)
+        """The node's entry in cluster.json, plus "url", the base of its HTTP API."""
+        node = next(n for n in self.config()["nodes"] if n["name"] == name)
+        return dict(node, url=f"{'https' if self.ca else 'http'}://{node['http']}")
 
     def agent(self, agent_id):
         return next(a for a in self.config()["agents"] if a["id"] == agent_id)
@@ -379,13 +388,32 @@ class Cluster:
         r = self.nl("cluster", "verify", timeout=60)
         assert r.returncode == 0, r.stdout + r.stderr
 
+    @functools.cached_property
+    def tls(self) -> ssl.SSLContext | None:
+        """The context for HTTPS clients."""
+        return ssl.create_default_context(cafile=self.ca) if self.ca else None
+
+    def credentials(self) -> grpc.ChannelCredentials:
+        return grpc.ssl_channel_credentials(self.ca.read_bytes())
+
+    def channel(self, node: str, options=()) -> grpc.Channel:
+        """A channel without a token to a node, given by name or as HOST:PORT."""
+        address = node if ":" in node else self.addr(node)
+        if not self.ca:
+            return grpc.insecure_channel(address, options)
+        return grpc.secure_channel(address, self.credentials(), options)
+
+    def listen(self, server: grpc.Server) -> str:
+        """Gives a mock node a port with the certificate of n1, and returns its address."""
+        pair = tuple((self.dir / "n1" / name).read_bytes() for name in ("node.key", "node.pem"))
+        port = server.add_secure_port("127.0.0.1:0", grpc.ssl_server_credentials([pair]))
+        return f"127.0.0.1:{port}"
+
     def stub(self, name, token=None, options=()):
         """ControlService of one node by python3-grpcio, with the credential."""
         m = stubs()
         token = self.env["NODELINK_TOKEN"] if token is None else token
-        channel = grpc.insecure_channel(
-            self.addr(name), options=[("grpc.max_send_message_length", -1), *options]
-        )
+        channel = self.channel(name, [("grpc.max_send_message_length", -1), *options])
         return Control(m["control_grpc"].ControlServiceStub(channel), token), channel
 
     def control(self, name):
@@ -393,6 +421,11 @@ class Cluster:
         if name not in self.controls:
             self.controls[name], _ = self.stub(name, options=RECONNECT)
         return self.controls[name]
+
+
+def has_local_tls(bins: pathlib.Path) -> bool:
+    """The first release cannot start a local cluster with TLS."""
+    return b" --tls " in subprocess.check_output([bins / "nodelink", "local", "up", "--help"])
 
 
 class Control:

@@ -27,12 +27,19 @@ class Api:
         self.port = int(port)
         self.token = cluster.env["NODELINK_TOKEN"] if token is None else token
         self.tls = getattr(cluster, "tls", None)  # an ssl.SSLContext, if it speaks TLS
+        self.url = f"{'https' if self.tls else 'http'}://{self.host}:{self.port}"
 
     def connect(self, timeout):
         if self.tls is None:
             return http.client.HTTPConnection(self.host, self.port, timeout=timeout * SLOW)
         where = {"timeout": timeout * SLOW, "context": self.tls}
         return http.client.HTTPSConnection(self.host, self.port, **where)
+
+    def socket(self, timeout: float = 20) -> socket.socket:
+        """A connection on which the test writes HTTP itself."""
+        connection = self.connect(timeout)
+        connection.connect()
+        return connection.sock
 
     def headers(self, more=None):
         headers = {"Authorization": f"Bearer {self.token}"} if self.token else {}
@@ -55,7 +62,7 @@ class Api:
 
     def raw(self, data, timeout=10):
         """Sends bytes as they are, reads until the server closes."""
-        with socket.create_connection((self.host, self.port), timeout=timeout * SLOW) as s:
+        with self.socket(timeout) as s:
             s.sendall(data)
             out = b""
             try:

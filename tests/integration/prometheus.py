@@ -4,6 +4,7 @@ import json
 import pathlib
 import re
 import shutil
+import ssl
 import subprocess
 import tempfile
 import urllib.error
@@ -14,12 +15,15 @@ from harness import ROOT, wait_for
 from ports import free_port
 
 RULES = ROOT / "deploy/prometheus/nodelink.rules.yml"
+ANY_CERTIFICATE = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+ANY_CERTIFICATE.check_hostname, ANY_CERTIFICATE.verify_mode = False, ssl.CERT_NONE
 
 
-def fetch(address, path, scheme="http"):
-    """(status, text) of one GET."""
+def fetch(address, path):
+    """(status, text) of one GET. address is a node's URL, or HOST:PORT of a plaintext server."""
+    url = address if "://" in address else f"http://{address}"
     try:
-        with urllib.request.urlopen(f"{scheme}://{address}{path}", timeout=10) as reply:
+        with urllib.request.urlopen(url + path, timeout=10, context=ANY_CERTIFICATE) as reply:
             return reply.status, reply.read().decode()
     except urllib.error.HTTPError as e:
         return e.code, e.read().decode()
@@ -36,7 +40,7 @@ def figures(node):
     ago, which is a long one while the machine is busy."""
 
     def now():
-        status, text = fetch(node["http"], "/metrics")
+        status, text = fetch(node["url"], "/metrics")
         assert status == 200, text
         return samples(text)
 

@@ -47,7 +47,7 @@ def test_every_method(tmp_path):
     sets = ["jwt-issuer=https://id", "jwt-client-id=cli", f"jwt-keys-file={keys}"]
     with Cluster(nodes=1, agents=2, sets=sets) as cluster:
         people = People(cluster)
-        with grpc.insecure_channel(cluster.addr("n1")) as channel:
+        with cluster.channel("n1") as channel:
             for method, (_, for_strangers, for_users) in METHODS.items():
                 for who in [*STRANGERS, *USERS]:
                     expected = for_strangers if who in STRANGERS else for_users

@@ -101,7 +101,7 @@ def world(tmp_path_factory):
         with TlsNode(directory) as tls:
             tls.certify(365)
             jobs = {
-                "nodelink": ([n["http"] for n in cluster.config()["nodes"]], "http"),
+                "nodelink": ([n["http"] for n in cluster.config()["nodes"]], "https"),
                 "nodelink-cluster-tls": ([tls.http], "https"),
             }
             with Prometheus(jobs) as prometheus:

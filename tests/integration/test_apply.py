@@ -365,7 +365,7 @@ def test_single_sign_on_users_are_neither_exported_nor_pruned(tmp_path):
     provider = Provider(tmp_path)
     sets = ["jwt-issuer=https://id", "jwt-client-id=nodelink", f"jwt-keys-file={provider.file}"]
     mappings = {"mappings": [{"name": "ops", "roles": ["admin"]}]}
-    with Cluster(nodes=1, agents=1, sets=sets) as c, grpc.insecure_channel(c.addr("n1")) as channel:
+    with Cluster(nodes=1, agents=1, sets=sets) as c, c.channel("n1") as channel:
         apply(c, mappings)
         secret = "s" * 26
         request = stubs()["login"].ExchangeIdTokenRequest(
@@ -454,9 +454,9 @@ class Relay(grpc.GenericRpcHandler):
     """Passes calls on to a node. `fault(method, request)` may return an error to give instead."""
 
     def __init__(self, cluster, fault):
-        self.channel, self.fault = grpc.insecure_channel(cluster.addr("n1")), fault
+        self.channel, self.fault = cluster.channel("n1"), fault
         self.server = grpc.server(concurrent.futures.ThreadPoolExecutor(2), handlers=[self])
-        self.address = f"127.0.0.1:{self.server.add_insecure_port('127.0.0.1:0')}"
+        self.address = cluster.listen(self.server)
 
     def service(self, details):
         def call(request, context):

@@ -211,7 +211,7 @@ def perform(cluster, token, id_token):
     """Sends every row to n1. Returns, for each request ID, what its line must contain."""
     made, expected, viewer = {"id_token": id_token}, {}, add_user(cluster, "guest", "viewer")
     actor = {"user": "boss", "token": token.split("_")[1]}
-    with grpc.insecure_channel(cluster.addr("n1")) as channel:
+    with cluster.channel("n1") as channel:
         spare = {"user": "ivy", "roles": ["viewer"]}
         _, made["spare"] = call(channel, token, "CreateInvitation", spare)
         for event, method, good, good_line, bad, bad_line in ROWS:
@@ -342,7 +342,7 @@ def test_a_restart_neither_repeats_nor_loses_lines():
 def test_refusals_are_counted_and_push_out_no_change():
     with Cluster(nodes=1, agents=0, sets=["audit-max=256KiB"]) as cluster:
         token = add_user(cluster, "eve", "viewer")
-        with grpc.insecure_channel(cluster.addr("n1")) as channel:
+        with cluster.channel("n1") as channel:
             for _ in range(1000):
                 assert call(channel, token, "ChangeAccess", {"remove_user": "x" * 200})[1] is None
         lines = cluster.json("audit", "--user", "eve")
@@ -355,7 +355,7 @@ def test_missing_periods_are_reported():
     sets = ["snapshot-threshold=16", "snapshot-trailing=8", "audit-max=64KiB"]
     with Cluster(nodes=1, agents=0, sets=sets) as cluster:
         def change(times):
-            with grpc.insecure_channel(cluster.addr(cluster.names()[0])) as channel:
+            with cluster.channel(cluster.names()[0]) as channel:
                 for _ in range(times):
                     call(channel, cluster.env["NODELINK_TOKEN"], "SetGroup",
                          {"group": {"name": "g", "selection": "a1"}})

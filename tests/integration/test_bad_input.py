@@ -73,7 +73,7 @@ def test_wrong_or_missing_token(shared, control, token):
 
 def test_peer_service_needs_its_credential(shared):
     m = stubs()
-    channel = grpc.insecure_channel(shared.addr("n1"))
+    channel = shared.channel("n1")
     peer = m["peer_grpc"].PeerServiceStub(channel)
     request = m["peer"].PeerRequest(id=1, read_index=m["peer"].ReadIndex())
     for metadata in ((), (("nodelink-peer", "2"), ("nodelink-peer-auth", "00" * 32))):
@@ -123,9 +123,7 @@ def test_bad_specs_are_refused(shared, control, kw):
 
 def raw(shared, node, method, data):
     """Calls a method with bytes as they are."""
-    channel = grpc.insecure_channel(
-        shared.addr(node), options=[("grpc.max_send_message_length", -1)]
-    )
+    channel = shared.channel(node, [("grpc.max_send_message_length", -1)])
     call = channel.unary_unary(
         method, request_serializer=lambda b: b, response_deserializer=lambda b: b
     )
@@ -169,7 +167,7 @@ def test_unknown_method(shared):
 
 
 def agent_stream(shared, node, metadata, frames):
-    channel = grpc.insecure_channel(shared.addr(node))
+    channel = shared.channel(node)
     call = channel.stream_stream(
         "/nodelink.v1.TaskService/StreamTasks",
         request_serializer=lambda b: b,

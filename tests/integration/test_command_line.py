@@ -215,10 +215,10 @@ class StoppingNode(grpc.GenericRpcHandler):
 def test_a_call_that_a_stopping_node_cancels_goes_to_the_next_node(small, args):
     stopping = StoppingNode()
     server = grpc.server(ThreadPoolExecutor(2), [stopping])
-    port = server.add_insecure_port("127.0.0.1:0")
+    address = small.listen(server)
     server.start()
     try:
-        r = small.nl(*args, env={"NODELINK_ADDR": f"127.0.0.1:{port},{small.addr('n1')}"})
+        r = small.nl(*args, env={"NODELINK_ADDR": f"{address},{small.addr('n1')}"})
     finally:
         server.stop(0).wait()
     assert r.returncode == 0 and "a1" in r.stdout and stopping.calls > 0, r

@@ -18,12 +18,10 @@ def set_election_timeout(cluster: Cluster, name: str, timeout: str) -> None:
     cluster.wait_healthy()
 
 
-@pytest.mark.parametrize("flags", [[], pytest.param(["--tls"], marks=pytest.mark.slow)])
-def test_killed_leader_is_replaced_before_the_timeout(flags: list[str]) -> None:
+@pytest.mark.parametrize("tls", [True, pytest.param(False, marks=pytest.mark.slow)])
+def test_killed_leader_is_replaced_before_the_timeout(tls: bool) -> None:
     """P10. With this timeout, a regular election would start after 100 s."""
-    cluster = Cluster(agents=0)
-    cluster.args += flags
-    with cluster:
+    with Cluster(agents=0, tls=tls) as cluster:
         leader = cluster.leader()
         for name in sorted(set(cluster.names()) - {leader}):
             set_election_timeout(cluster, name, "1m")

@@ -139,7 +139,6 @@ def cluster(provider):
         f"jwt-issuer={provider.issuer}", f"jwt-keys-url={provider.issuer}/jwks",
         f"jwt-client-id={CLIENT}", f"jwt-redirect-uri={provider.redirect_uri}",
         "jwt-claim=email", "jwt-scopes=openid"])
-    made.args.append("--tls")
     with made:
         ok(made.nl("role", "map", "ops", "--role", "operator"))
         yield made

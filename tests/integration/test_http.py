@@ -1,6 +1,5 @@
 """The HTTP API: every route on a real cluster, replies as described, bad input, lost clients."""
 
-import socket
 
 import jsonschema
 import pytest
@@ -272,7 +271,7 @@ def test_clients_that_vanish(shared, api):
     ]
     for _ in range(20):
         for piece in pieces:
-            s = socket.create_connection((api.host, api.port))
+            s = api.socket()
             s.sendall(piece.encode())
             s.close()
     assert ended(api, task)["state"] == "completed"

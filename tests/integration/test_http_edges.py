@@ -2,7 +2,6 @@
 
 import http.client
 import re
-import socket
 import time
 
 import pytest
@@ -38,9 +37,8 @@ def open_readers(api, task, n):
     """Sockets that have the head of /output?follow=true."""
     request = f"GET /v1/tasks/{task}/output?follow=true HTTP/1.1\r\nHost: x\r\n"
     request += f"Authorization: Bearer {api.token}\r\n\r\n"
-    readers = [socket.create_connection((api.host, api.port)) for _ in range(n)]
+    readers = [api.socket() for _ in range(n)]
     for s in readers:
-        s.settimeout(20 * SLOW)
         s.sendall(request.encode())
     for s in readers:
         assert s.recv(12) == b"HTTP/1.1 200"
@@ -48,7 +46,7 @@ def open_readers(api, task, n):
 
 
 def figure(api, name):
-    return figures({"http": f"{api.host}:{api.port}"}).get(name, 0)
+    return figures({"url": api.url}).get(name, 0)
 
 
 def streams(api):

@@ -131,7 +131,7 @@ def test_a_node_waits_for_what_the_cursor_saw(shared, api):
 
 def test_a_reader_that_stands_still_slows_nobody(shared, api):
     task = submit(api, "yes 0123456789abcdef | head -c 30000000", agent="a1")
-    s = socket.create_connection((api.host, api.port))
+    s = api.socket()
     s.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
     s.sendall(
         f"GET /v1/tasks/{task}/events HTTP/1.1\r\nHost: x\r\n"
@@ -156,7 +156,7 @@ def test_a_reload_reaches_readers_that_stand_still():
         conf.write_text(text)
         os.kill(c.node("n1")["pid"], signal.SIGHUP)
         task = submit(api, "yes 0123456789abcdef | head -c 30000000", agent="a1")
-        s = socket.create_connection((api.host, api.port))
+        s = api.socket()
         s.sendall(
             f"GET /v1/tasks/{task}/events HTTP/1.1\r\nHost: x\r\n"
             f"Authorization: Bearer {api.token}\r\n\r\n".encode()
@@ -278,7 +278,7 @@ def test_the_lines_of_the_guide_run_as_written(shared):
     assert len(block.strip().splitlines()) == 6
     r = subprocess.run(
         ["bash", "-euo", "pipefail", "-O", "expand_aliases", "-c", block],
-        env=shared.env,
+        env=dict(shared.env, CURL_CA_BUNDLE=str(shared.ca)),
         capture_output=True,
         text=True,
         timeout=60 * SLOW,

@@ -3,7 +3,6 @@
 import http.client
 import os
 import re
-import socket
 import threading
 import urllib.parse
 import urllib.request
@@ -74,7 +73,7 @@ def test_the_digest_comes_behind_a_long_file(api, there):
     data = os.urandom(300_000)
     (there / "file").write_bytes(data)
     request = f"GET {files('a1', there / 'file')} HTTP/1.1\r\nHost: x\r\n"
-    with socket.create_connection((api.host, api.port), timeout=20) as s:
+    with api.socket() as s:
         s.sendall(f"{request}Authorization: Bearer {api.token}\r\n\r\n".encode())
         out = b""
         while not out.endswith(b"\r\n\r\n") or b"\r\n0\r\n" not in out:
@@ -179,7 +178,7 @@ def test_a_stream_becomes_folders(api, there):
 
 def head_of_put(api, path, size, *more):
     """A request whose body the test sends by itself."""
-    s = socket.create_connection((api.host, api.port), timeout=20)
+    s = api.socket()
     lines = [f"PUT {path} HTTP/1.1", "Host: x", f"Authorization: Bearer {api.token}",
              f"Content-Length: {size}", *more]
     s.sendall("\r\n".join(lines + ["", ""]).encode())
@@ -202,7 +201,7 @@ def test_refused_before_the_body(cluster, there, offline):
 
 
 def connections(api):
-    page = urllib.request.urlopen(f"http://{api.host}:{api.port}/metrics", timeout=20).read()
+    page = api.get("/metrics").body
     return int(re.search(rb"^nodelink_http_connections (\d+)", page, re.MULTILINE)[1])
 
 

@@ -228,7 +228,7 @@ def test_health_is_that_of_nodelink_status():
         assert healthy["view"]["linearizable"] and healthy["warnings"] == []
         cluster.kill("n1")
         degraded = both("degraded")
-        assert degraded["web_url"] == f"http://{cluster.node('n2')['http']}"
+        assert degraded["web_url"] == cluster.node("n2")["url"]
         assert any(text.startswith("n1 down") for text in degraded["warnings"])
         cluster.kill("n2")
         assert any("no quorum" in text for text in both("no-quorum")["warnings"])
@@ -238,7 +238,7 @@ def test_health_is_that_of_nodelink_status():
 
 
 def test_status_and_init_print_the_address_of_the_web_ui(fleet, api, tmp_path):
-    url = f"http://{fleet.node('n1')['http']}"
+    url = fleet.node("n1")["url"]
     assert f"WEB UI {url}/\n" in fleet.nl("status").stdout
     status = api.get("/v1/status").json()
     assert (status["health"], status["web_url"]) == ("healthy", url)

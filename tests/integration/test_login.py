@@ -18,9 +18,7 @@ from test_start import config_of
 
 @pytest.fixture(scope="module")
 def cluster():
-    made = Cluster(nodes=3, agents=1)
-    made.args.append("--tls")
-    with made:
+    with Cluster(nodes=3, agents=1) as made:
         yield made
 
 
@@ -186,9 +184,9 @@ def test_a_node_needs_no_address_or_ca(cluster, tmp_path):
     assert ok(root.nl("whoami")) == "hal (operator)"
 
 
-def lose_the_answers(address):
+def lose_the_answers(cluster):
     """A node that passes logins on, and fails before it can answer them."""
-    channel = grpc.insecure_channel(address)
+    channel = cluster.channel("n1")
     real = stubs()["login_grpc"].LoginServiceStub(channel)
 
     class Service(stubs()["login_grpc"].LoginServiceServicer):
@@ -201,16 +199,16 @@ def lose_the_answers(address):
 
     server = grpc.server(ThreadPoolExecutor(1))
     stubs()["login_grpc"].add_LoginServiceServicer_to_server(Service(), server)
-    port = server.add_insecure_port("127.0.0.1:0")
+    address = cluster.listen(server)
     server.start()
-    return server, f"127.0.0.1:{port}"
+    return server, address
 
 
 @pytest.mark.slow
 def test_unknown_outcome_restore_and_an_unreachable_cluster(ann, tmp_path):
     with Cluster(nodes=1, agents=0) as cluster:
         made, later = invite(cluster, "ann"), invite(cluster, "bob")
-        server, address = lose_the_answers(cluster.addr("n1"))
+        server, address = lose_the_answers(cluster)
         try:
             fails(ann.nl("login", address, "--invite", made["code"]), "repeat the same command")
         finally:

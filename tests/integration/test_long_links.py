@@ -23,7 +23,7 @@ def cluster():
 
 
 def granted(cluster):
-    nodes = cluster.config()["nodes"]
+    nodes = map(cluster.node, cluster.names())
     return sum(figures(node)["nodelink_transfer_window_bytes"] for node in nodes)
 
 

@@ -6,7 +6,6 @@ import re
 import subprocess
 import time
 
-import grpc
 import pytest
 
 from fake_agents import JournalAgent, StockAgent
@@ -15,6 +14,7 @@ from harness import (BIN, RECONNECT, ROOT, SLOW, Cluster, Control, alive, files_
 from names import NAME, Name, impossible
 from ports import free_ports
 from test_start import config_of
+from test_tls import make_cert
 
 C = stubs()["control"]
 CHANGE = C.ChangeNodeRequest
@@ -30,7 +30,7 @@ class Growing:
         self.processes = {}
 
     def control(self, name):
-        channel = grpc.insecure_channel(self.addresses[name], options=RECONNECT)
+        channel = self.cluster.channel(self.addresses[name], RECONNECT)
         stub = stubs()["control_grpc"].ControlServiceStub(channel)
         return Control(stub, self.cluster.env["NODELINK_TOKEN"])
 
@@ -115,6 +115,7 @@ class Client:
         self.entry = home / "nodelink/clusters/prod"
         self.entry.mkdir(parents=True)
         self.conf = f"addresses = {cluster.env['NODELINK_ADDR']}\ntoken-file = token\n"
+        self.conf += f"ca-file = {cluster.ca}\n"
         (self.entry / "cluster.conf").write_text(self.conf)
         (self.entry / "token").write_text(cluster.env["NODELINK_TOKEN"])
         (self.entry / "token").chmod(0o600)
@@ -223,6 +224,11 @@ def test_client_whose_name_leads_elsewhere(tmp_path):
     with Growing(nodes=1, agents=1) as growing:
         cluster, name, go = growing.cluster, Name(tmp_path), tmp_path / "go"
         port = cluster.addr("n1").rsplit(":", 1)[1]
+        # Both nodes use this certificate.
+        make_cert(cluster.dir / "n1", "node", "../ca", f"IP:127.0.0.1,IP:127.0.0.2,DNS:{NAME}")
+        cluster.kill("n1")
+        cluster.start("n1")
+        cluster.wait_healthy()
         growing.add("n2", "n1", rpc=f"127.0.0.2:{port}")
         wait_for("the agent knows n2", lambda: len(cached(cluster)) == 2)
         script = f"echo one; while [ ! -e {go} ]; do sleep 0.05; done; echo two"

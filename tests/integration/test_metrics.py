@@ -37,7 +37,7 @@ def world():
 
 
 def http(cluster, name):
-    return cluster.node(name)["http"]
+    return cluster.node(name)["url"]
 
 
 def page(cluster, name):
@@ -214,7 +214,7 @@ def test_health_without_a_quorum(world):
     name = world.owner("a1")
     others = [n for n in world.names() if n != name]
     assert fetch(world.agent_http, "/healthz")[0] == 200
-    with grpc.insecure_channel(world.addr(name)) as channel:
+    with world.channel(name) as channel:
         tasks = Watch(channel, "nodelink.v1.TaskService")
         control = Watch(channel, "nodelink.v1.ControlService")
         # The last word counts: a slow machine may lose its leader, and say so, in between.
@@ -239,7 +239,7 @@ def test_health_without_a_quorum(world):
         world.wait_healthy()
         wait_for("tasks are served", lambda: tasks.seen[-1] == serving)
     assert fetch(world.agent_http, "/healthz")[0] == 200
-    stub_pb2, stub = health_stub(grpc.insecure_channel(world.addr(name)))
+    stub_pb2, stub = health_stub(world.channel(name))
     for service in ("", "nodelink.v1.TaskService", "nodelink.v1.PeerService"):
         assert stub.Check(stub_pb2.HealthCheckRequest(service=service)).status == serving
     with pytest.raises(grpc.RpcError) as e:
@@ -326,8 +326,8 @@ def test_the_id_of_a_request_over_http(world):
         "Content-Type": "application/json",
         "X-Request-Id": request,
     }
-    url = f"http://{http(world, 'n1')}/v1/tasks"
-    with urllib.request.urlopen(urllib.request.Request(url, body, headers), timeout=20) as reply:
+    post = urllib.request.Request(f"{http(world, 'n1')}/v1/tasks", body, headers)
+    with urllib.request.urlopen(post, timeout=20, context=world.tls) as reply:
         assert reply.status in (200, 201)
     wait_for("its end is logged under it", lambda: told(world, request=request, event="completed"))
     figures = page(world, "n1")
@@ -395,7 +395,7 @@ def test_the_lines_of_the_guide_run_as_written(world):
     r = subprocess.run(
         ["bash", "-euo", "pipefail", "-x", "-c", block],
         cwd=ROOT,
-        env=world.env,
+        env=dict(world.env, CURL_CA_BUNDLE=str(world.ca)),
         capture_output=True,
         text=True,
         timeout=120,

@@ -68,7 +68,7 @@ def test_over_grpc(cluster):
 def test_on_a_connection_without_a_credential_so_far(cluster, method):
     """Its request is not read until the token is known."""
     name, other = behind(cluster)
-    channel = grpc.insecure_channel(cluster.addr(name), [("grpc.use_local_subchannel_pool", 1)])
+    channel = cluster.channel(name, [("grpc.use_local_subchannel_pool", 1)])
     call = getattr(stubs()["control_grpc"].ControlServiceStub(channel), method)
     request = stubs()["control"].SubmitTaskRequest(
         task_id=new_id(), spec={"agent_id": "a1", "cmd": ": " + "x" * 30000})
@@ -92,6 +92,7 @@ def test_on_a_connection_without_a_credential_so_far(cluster, method):
 def test_over_http(cluster, tmp_path, method, path, body, status):
     name, other = behind(cluster)
     with contextlib.closing(Api(cluster, name).connect(30)) as connection:
+        connection.connect()
         with stopped(cluster, name):
             headers = {"Authorization": f"Bearer {new_token(cluster, other)}"}
             connection.request(method, path.format(tmp_path), body, headers)

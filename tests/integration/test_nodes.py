@@ -360,7 +360,7 @@ def test_certificates_made_by_hand(nodes):
 
 
 def test_without_tls(tmp_path):
-    with Cluster(nodes=1, agents=1) as cluster:
+    with Cluster(nodes=1, agents=1, tls=False) as cluster:
         first = free_ports(2)
         flags = ["--dir", tmp_path, "--secret-file", cluster.dir / "secret"]
         place = f"n2=127.0.0.1:{first}:{first + 1}"

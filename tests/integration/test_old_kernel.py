@@ -90,8 +90,8 @@ def test_inherited_descriptors_are_not_passed_on(cluster, tmp_path, heir):
     if heir == "supervisor":
         supervisor = cluster.popen(BIN / "nodelink-agent", "supervisor", *common, pass_fds=fds)
         wait_for("the supervisor", (state / "supervisor.pid").exists)
-    link = cluster.popen(BIN / "nodelink-agent", *common, f"--token-file={token}", "--insecure",
-                         f"--servers={cluster.addr('n1')}", pass_fds=fds)
+    link = cluster.popen(BIN / "nodelink-agent", *common, f"--token-file={token}",
+                         cluster.agent_tls_flag, f"--servers={cluster.addr('n1')}", pass_fds=fds)
     try:
         r = cluster.nl("run", heir, "--wait-for-agent", "1m", "--", "ls", "-l", "/proc/self/fd/")
         assert r.returncode == 0 and "pipe:" in r.stdout, r.stderr

@@ -25,7 +25,7 @@ def test_only_its_own_script_may_run(shared):
 
 def test_nodes_let_each_others_pages_read(shared):
     """And nobody else's; a page of a stranger gets no answer that it could read."""
-    urls = {name: "http://" + shared.node(name)["http"] for name in shared.names()}
+    urls = {name: shared.node(name)["url"] for name in shared.names()}
 
     def known(api):
         return {n["name"]: n["http_url"] for n in api.get("/v1/cluster").json()["nodes"]}

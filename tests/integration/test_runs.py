@@ -217,7 +217,7 @@ def test_ctrl_c_cancels_it(cluster, journal):
 @pytest.mark.parametrize("flags", [[], ["--detach"]])
 def test_ctrl_c_before_the_cluster_has_answered(cluster, journal, flags):
     with Proxy(cluster.addr("n1")) as slow:
-        slow.rate = 500
+        slow.rate = 2000  # the TLS handshake must fit into the connect timeout
         process = cluster.spawn("run", "a[1-4]", "--batch", "1", "--addr", slow.address, *flags,
                                 "--", journal.command("sleep 60"))
         wait_for("it began", journal.begun)

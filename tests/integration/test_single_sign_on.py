@@ -37,9 +37,8 @@ def provider(running_provider):
 
 @pytest.fixture(scope="module")
 def cluster(running_provider):
-    made = Cluster(nodes=1, agents=1, sets=[*running_provider.settings(), f"jwt-audience={CLIENT}"])
-    made.args.append("--tls")
-    with made:
+    sets = [*running_provider.settings(), f"jwt-audience={CLIENT}"]
+    with Cluster(nodes=1, agents=1, sets=sets) as made:
         ok(made.nl("role", "map", "Site Ops", "--role", "operator"))
         made.line = ok(made.nl("user", "invite", "--sso"))
         yield made

@@ -281,7 +281,7 @@ def test_secret_file_open_to_others(stopped, tmp_path):
 def test_plain_needs_to_be_said(stopped, tmp_path):
     text = config_of(stopped, "n3").read_text()
     conf = tmp_path / "n3.conf"
-    conf.write_text("\n".join(l for l in text.splitlines() if not l.startswith("insecure")) + "\n")
+    conf.write_text("\n".join(l for l in text.splitlines() if not l.startswith("tls-")) + "\n")
     r = start("--config", conf)
     assert r.returncode == 2 and "insecure" in r.stderr and "tls" in r.stderr.lower()
 

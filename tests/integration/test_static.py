@@ -255,7 +255,6 @@ def test_single_sign_on(root, tmp_path):
         provider.claims = {"user": "ann@example.org", "groups": ["ops"]}
         root.write("/etc/ssl/ca-bundle.pem", pathlib.Path(provider.ca).read_text())
         nodes = Cluster(nodes=1, agents=0, sets=[*provider.settings(), f"jwt-audience={CLIENT}"])
-        nodes.args.append("--tls")
         with nodes:
             assert nodes.nl("role", "map", "ops", "--role", "operator").returncode == 0
             login = nodes.nl("user", "invite", "--sso").stdout

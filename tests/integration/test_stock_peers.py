@@ -21,7 +21,11 @@ def stock_agent(cluster, node, agent_id, tmp_path):
     assert r.returncode == 0 and re.fullmatch(r"\S+\n", r.stdout), r.stderr
     token = tmp_path / "token"
     token.write_text(r.stdout)
-    return JsonProcess("agent.py", cluster.addr(node), agent_id, token)
+    return start_stock_agent(cluster, node, agent_id, token)
+
+
+def start_stock_agent(cluster, node, agent_id, token):
+    return JsonProcess("agent.py", cluster.addr(node), agent_id, token, cluster.ca)
 
 
 def connected(cluster, agent_id):
@@ -163,7 +167,7 @@ def test_stock_agent_is_never_sent_a_task_twice(tmp_path):
             connected(cluster, "s1")
             task = cluster.submit("s1", "sleep 300")
             agent.wait(event="started", task=task)
-        with JsonProcess("agent.py", cluster.addr("n2"), "s1", tmp_path / "token") as agent:
+        with start_stock_agent(cluster, "n2", "s1", tmp_path / "token") as agent:
             wait_for(
                 "connected again",
                 lambda: cluster.json("agent", "show", "s1")["epoch"] >= 2
@@ -180,7 +184,7 @@ def test_second_stream_replaces_the_first(cluster, tmp_path):
     """P7: one owner per agent; the older stream is closed, tasks go to the newer."""
     with stock_agent(cluster, "n1", "s4", tmp_path) as first:
         connected(cluster, "s4")
-        with JsonProcess("agent.py", cluster.addr("n2"), "s4", tmp_path / "token") as second:
+        with start_stock_agent(cluster, "n2", "s4", tmp_path / "token") as second:
             first.wait(event="closed")
             wait_for("owner n2", lambda: cluster.json("agent", "show", "s4")["node"] == "n2")
             assert cluster.nl("run", "s4", "--", "true").returncode == 0

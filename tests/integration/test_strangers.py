@@ -112,13 +112,13 @@ class Witness(threading.Thread):
 def cluster(monkeypatch):
     # By default, ASan holds back 256 MiB of freed memory, which would count as the node's own.
     monkeypatch.setenv("ASAN_OPTIONS", asan_options("quarantine_size_mb=16"))
-    with Cluster(nodes=1, agents=1) as c:
+    with Cluster(nodes=1, agents=1, tls=False) as c:
         yield c
 
 
 @pytest.fixture(scope="module")
 def calm():
-    with Cluster(nodes=1, agents=1) as c:
+    with Cluster(nodes=1, agents=1, tls=False) as c:
         yield c
 
 

@@ -28,7 +28,7 @@ class Stream:
         m = stubs()
         self.pb = m["control"]
         self.command = m["command"]
-        self.channel = grpc.insecure_channel(cluster.addr(node))
+        self.channel = cluster.channel(node)
         stub = m["control_grpc"].ControlServiceStub(self.channel)
         token = cluster.env["NODELINK_TOKEN"] if token is None else token
         self.requests = queue.SimpleQueue()

@@ -30,7 +30,7 @@ class Stream:
     def __init__(self, cluster, node, read=True):
         m = stubs()
         self.pb, self.command = m["control"], m["command"]
-        self.channel = grpc.insecure_channel(cluster.addr(node))
+        self.channel = cluster.channel(node)
         stub = m["control_grpc"].ControlServiceStub(self.channel)
         self.requests = queue.SimpleQueue()
         self.call = stub.SubmitTasks(

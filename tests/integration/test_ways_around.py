@@ -183,7 +183,7 @@ def test_the_audit_says_what_really_ran(people):
 
 def knock(people, agent, token):
     """How a stream of this agent ends that says nothing."""
-    with grpc.insecure_channel(people.cluster.addr("n1")) as channel:
+    with people.cluster.channel("n1") as channel:
         stub = stubs()["task_grpc"].TaskServiceStub(channel)
         metadata = (("agent-id", agent), ("agent-token", token))
         call = stub.StreamTasks(iter([]), metadata=metadata, timeout=10)

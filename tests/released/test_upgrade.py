@@ -15,7 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import released
-from harness import BIN, ROOT, SLOW, Cluster, Evidence, alive, wait_for
+from harness import BIN, ROOT, SLOW, Cluster, Evidence, alive, has_local_tls, wait_for
 
 RELEASES = [os.environ["NL_RELEASE"]] if os.environ.get("NL_RELEASE") else released.releases()
 AGENTS = ("a1", "a2", "a3")
@@ -104,7 +104,7 @@ def upgrade_steps(cluster, old):
 def test_rolling_upgrade_under_load(old, tmp_path):
     """P1, P2, P12: no task is lost, started twice or reported wrongly, and the replicas agree."""
     evidence, go = Evidence(tmp_path), tmp_path / "go"
-    cluster = Cluster()
+    cluster = Cluster(tls=has_local_tls(old))
     cluster.bin = old
     with cluster:
         script = f"echo before; until [ -e {go} ]; do sleep 0.2; done; echo after"

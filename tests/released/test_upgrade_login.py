@@ -20,7 +20,7 @@ def test_invitations_wait_for_the_last_node(old, tmp_path):  # noqa: F811
         fails(cluster.nl(*invite, *new), "node n3 (version")
         fails(cluster.nl("role", "map", "ops", "--role", "admin", *new), "node n3 (version")
         fails(cluster.nl(*invite, "--addr", last), "upgrade all nodes")
-        fails(ann.nl("login", last, "--insecure"), "upgrade all nodes")
+        fails(ann.nl("login", last, "--ca-file", cluster.ca), "upgrade all nodes")
         assert cluster.json("user", "list") == []
 
         restart(cluster, "n3", BIN)

@@ -196,8 +196,8 @@ def main() -> int:
     for name in args.only.split(","):
         run, agents = RUNS[name]
         with tempfile.TemporaryDirectory(prefix=f"nl-{name}-") as folder:
-            cluster = Cluster(agents=agents, sets=["rebalance-after=0"] * (name == "return"))
-            cluster.args += ["--tls"] * (name in WITH_TLS)
+            cluster = Cluster(agents=agents, sets=["rebalance-after=0"] * (name == "return"),
+                              tls=name in WITH_TLS)
             with cluster:
                 print(f"{name}: {run(cluster, pathlib.Path(folder))}", flush=True)
     return 0

@@ -1,4 +1,4 @@
-"""A stock agent: knows only the fixed fields. Usage: agent.py ADDRESS AGENT_ID TOKEN_FILE
+"""A stock agent: knows only the fixed fields. Usage: agent.py ADDRESS AGENT_ID TOKEN_FILE CA_FILE
 
 Runs each command with /bin/sh -c, pushes its output as it comes, then the final response.
 Prints a JSON line for each thing that happens. Commands on stdin: "quit" (leave cleanly), "move
@@ -24,7 +24,8 @@ def say(**event):
 
 
 class Agent:
-    def __init__(self, address, agent_id, token):
+    def __init__(self, address, agent_id, token, ca):
+        self.credentials = grpc.ssl_channel_credentials(ca)
         self.agent_id = agent_id
         self.metadata = (("agent_id", agent_id), ("agent_token", token))
         self.out = queue.Queue()
@@ -35,7 +36,7 @@ class Agent:
 
     def connect(self, address):
         out = queue.Queue()
-        stub = rpc.TaskServiceStub(grpc.insecure_channel(address))
+        stub = rpc.TaskServiceStub(grpc.secure_channel(address, self.credentials))
         self.streams.put(stub.StreamTasks(iter(out.get, None), metadata=self.metadata))
         before, self.out = self.out, out
         before.put(None)
@@ -117,9 +118,9 @@ class Agent:
 
 
 def main():
-    address, agent_id, token_file = sys.argv[1:4]
-    with open(token_file) as f:
-        agent = Agent(address, agent_id, f.read().strip())
+    address, agent_id, token_file, ca_file = sys.argv[1:5]
+    with open(token_file) as f, open(ca_file, "rb") as ca:
+        agent = Agent(address, agent_id, f.read().strip(), ca.read())
 
     def commands():
         for line in sys.stdin:

@@ -1,0 +1,51 @@
+"""The main paths of a cluster with the `insecure` setting. Other tests use TLS."""
+
+import os
+import pathlib
+from collections.abc import Iterator
+
+import pytest
+
+from harness import Cluster, Evidence, wait_for
+from http_client import Api
+from newcomer import Newcomer, ok
+
+
+@pytest.fixture(scope="module")
+def plain() -> Iterator[Cluster]:
+    with Cluster(agents=2, tls=False) as cluster:
+        yield cluster
+
+
+def test_http_and_login(plain: Cluster, tmp_path: pathlib.Path) -> None:
+    api, ann = Api(plain, "n1"), Newcomer(tmp_path / "ann")
+    assert api.url.startswith("http://")
+    wait_for("readiness", lambda: api.get("/readyz").status == 200)
+    assert api.url in [n["http_url"] for n in api.get("/v1/cluster").json()["nodes"]]
+    ok(ann.paste(ok(plain.nl("user", "invite", "ann", "--role", "operator"))))
+    assert ok(ann.nl("run", "a1", "--", "echo hello")) == "hello"
+
+
+def test_copy_through_every_node(plain: Cluster, tmp_path: pathlib.Path) -> None:
+    data = os.urandom(1 << 20)
+    (tmp_path / "file").write_bytes(data)
+    for node in plain.names():
+        copy, remote = ["cp", "--addr", plain.addr(node)], f"a1:{tmp_path}/{node}"
+        ok(plain.nl(*copy, tmp_path / "file", remote))
+        assert plain.nl(*copy, remote, "-", text=False).stdout == data
+
+
+def test_task_survives_its_node(plain: Cluster, evidence: Evidence, tmp_path: pathlib.Path) -> None:
+    """P2, P9."""
+    script = f"echo before; until [ -e {tmp_path}/go ]; do sleep 0.1; done; echo after"
+    task = plain.submit("a1", evidence.command("task", script))
+    wait_for("the start", evidence.starts)
+    owner = plain.owner("a1")
+    plain.kill(owner)
+    (tmp_path / "go").touch()
+    assert plain.wait_task(task)["state"] == "completed"
+    assert ok(plain.nl("task", "logs", task)) == "before\nafter"
+    assert evidence.starts() == {"task": 1}
+    plain.start(owner)
+    plain.wait_healthy()
+    plain.verify()
