@@ -20,6 +20,7 @@
 #include "common/contexts/node_file.h"
 #include "common/net/dns.h"
 #include "server/agents/sessions.h"
+#include "server/agents/standbys.h"
 #include "server/agents/stock.h"
 #include "server/auth/auth.h"
 #include "server/auth/issuer.h"
@@ -130,6 +131,7 @@ static int follow_members(struct nl_server *server) {
         return rv;
     }
     server->addresses = now;
+    nl_standbys_update_offer(server);
     for (size_t i = 0; i < now.count; i++) {
         nl_dns_prefetch(now.list[i], true);
     }
@@ -175,6 +177,7 @@ static int make_parts(struct nl_server *server, const char *secret, void (*on_re
         !made(server->auth = nl_auth_new(server)) ||
         !made(server->outputs = nl_outputs_new(server)) ||
         !made(server->sessions = nl_sessions_new(server)) ||
+        !made(server->standbys = calloc(1, sizeof *server->standbys)) ||
         !made(server->takeovers = nl_takeovers_new(server)) ||
         !made(server->control = nl_control_new(server)) ||
         !made(server->feeds = nl_feeds_new(server)) || !made(server->sse = nl_sse_new(server)) ||
@@ -222,6 +225,10 @@ static bool may_stream(struct nl_rpc_call *call, void *user) {
     const char *why = NULL;
     if (!is_open(call, server)) {
         return false;
+    }
+    if (nl_standbys_requested(call)) {
+        nl_node_life_takes_agents(server->life, &why);
+        return nl_standbys_admit(server, call, why);
     }
     server->figures.agent_connections++;
     if (nl_node_life_takes_agents(server->life, &why)) {

@@ -82,6 +82,7 @@ static void free_parts(struct nl_server *server) {
     nl_issuer_free(server->issuer);
     nl_takeovers_free(server->takeovers);
     nl_sessions_close(server->sessions);
+    free(server->standbys);
     nl_outputs_free(server->outputs);
     nl_auth_free(server->auth);
     nl_topics_free(server->task_topics);

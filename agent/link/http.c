@@ -38,6 +38,8 @@ static int write_page(const struct nl_link_http *http, struct nl_buf *out) {
     nl_metrics_count(&m, 1, "version", NL_VERSION, NULL);
     nl_metrics_gauge(&m, "nodelink_agent_connected",
                      "1 while this agent is registered with a node.", is_connected(http));
+    nl_metrics_gauge(&m, "nodelink_agent_standby", "1 while this agent has a standby connection.",
+                     nl_link_core_has_standby(http->core));
     nl_metrics_gauge(&m, "nodelink_agent_supervisor_attached",
                      "1 while the supervisor is connected and has reported its tasks.",
                      nl_link_core_attached(http->core));

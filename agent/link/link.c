@@ -228,11 +228,17 @@ static void do_connect(struct link *l, const struct nl_link_action *action, stru
     int code = 0;
     (void)NL_FAILPOINT("link.start.connect");
     nl_link_facts_collect(&l->facts);  // the clock, the hardware or the system may have changed
-    int rv = nl_link_streams_connect(&l->streams, action->call, action->address, &code,
-                                     a->texts[a->count], sizeof a->texts[0]);
+    int rv = nl_link_streams_connect(&l->streams, action->call, action->address, action->standby,
+                                     &code, a->texts[a->count], sizeof a->texts[0]);
     if (rv != NL_OK) {
         answer_closed(a, action->call, code);
     }
+}
+
+static void do_take_over(struct link *l, const struct nl_link_action *action, struct answers *a) {
+    nl_link_facts_collect(&l->facts);
+    nl_link_streams_take_over(&l->streams, action->call);
+    answer(a, NL_LINK_CALL_HEADERS, action->call)->headers.extended = true;
 }
 
 static void do_probe(struct link *l, const struct nl_link_action *action, struct answers *a) {
@@ -263,6 +269,9 @@ static void execute(struct link *l, const struct nl_link_action *action, struct 
     switch (action->type) {
         case NL_LINK_CONNECT:
             do_connect(l, action, a);
+            break;
+        case NL_LINK_TAKE_OVER:
+            do_take_over(l, action, a);
             break;
         case NL_LINK_PROBE:
             do_probe(l, action, a);
@@ -639,6 +648,7 @@ static struct nl_link_core_options core_options(struct link *l) {
     }
     return (struct nl_link_core_options){
         .servers_only = s->servers_only,
+        .standby = s->standby,
         .docker_off = !nl_link_settings_docker(&l->settings),
         .not_root = geteuid() != 0,
         .task_users = {s->task_users.items, s->task_users.count},

@@ -44,6 +44,8 @@ static const struct nl_config_key KEYS[] = {
     {KEY("servers-only", NL_CONFIG_BOOL, servers_only, "false", "SERVERS_ONLY",
          "Connect only to the configured addresses, not to those learned from the cluster. Use it "
          "behind a load balancer.")},
+    {KEY("standby", NL_CONFIG_BOOL, standby, "true", "STANDBY",
+         "Keep an idle connection to a second node for faster failover.")},
     {KEY("proxy", NL_CONFIG_STRING, proxy, NULL, "PROXY", NL_PROXY_HELP)},
     {KEY("proxy-password-file", NL_CONFIG_STRING, proxy_password_file, NULL, "PROXY_PASSWORD_FILE",
          NL_PROXY_PASSWORD_HELP " It is read on every connection attempt.")},

@@ -14,7 +14,7 @@ struct nl_link_settings {
     char *token_file;
     struct nl_config_list servers;
     char *servers_file;
-    bool servers_only;
+    bool servers_only, standby;
     char *proxy, *proxy_password_file;
     char *state_dir;
     bool insecure;

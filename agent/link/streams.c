@@ -36,6 +36,7 @@ struct nl_link_stream {
     size_t outbox_bytes;
     bool left;  // the core has no interest in it any more
     bool half_close_due;
+    bool standby;
     bool heard;    // a message came
     bool counted;  // its end
 };
@@ -52,7 +53,7 @@ static struct nl_link_stream *find(const struct nl_link_streams *s, uint64_t num
 
 static void count_end(struct nl_link_stream *stream, bool badly) {
     struct nl_link_stream_figures *f = &stream->owner->figures;
-    if (!stream->counted) {
+    if (!stream->counted && !stream->standby) {
         f->failures += !stream->heard;
         f->errors += stream->heard && badly;
     }
@@ -94,6 +95,8 @@ static void on_headers(struct nl_rpc_call *call, void *user) {
     const char *protocol = nl_rpc_call_metadata(call, NL_METADATA_PROTOCOL);
     struct nl_link_event event = {.type = NL_LINK_CALL_HEADERS, .call = stream->number};
     event.headers.extended = protocol != NULL && strcmp(protocol, "1") == 0;
+    event.headers.standby = nl_rpc_call_metadata(call, NL_METADATA_STANDBY) != NULL;
+    event.headers.node = nl_rpc_call_metadata(call, NL_METADATA_NODE);
     stream->owner->on_event(stream->owner->user, &event);
 }
 
@@ -144,7 +147,7 @@ static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_
     stream->call = NULL;
     count_end(stream, !stream->left && status->code != NL_RPC_OK);
     // gRPC has hardly a word about why.
-    if (!stream->left && status->code == NL_RPC_UNAVAILABLE &&
+    if (!stream->left && !stream->standby && status->code == NL_RPC_UNAVAILABLE &&
         strstr(status->message, "failed to connect") != NULL) {
         nl_link_tls_inquire(&s->inquiry, s->leave_timer.loop, s->settings, stream->address);
     }
@@ -189,6 +192,7 @@ static int start_call(struct nl_link_stream *stream, const struct nl_link_settin
     const struct nl_rpc_metadata metadata[] = {{NL_METADATA_AGENT_ID, settings->agent_id},
                                                {NL_METADATA_AGENT_TOKEN, token},
                                                {NL_METADATA_PROTOCOL, "1"},
+                                               {stream->standby ? NL_METADATA_STANDBY : NULL, "1"},
                                                {NULL, NULL}};
     const struct nl_rpc_call_options call_options = {.metadata = metadata};
     return nl_rpc_call_start(stream->channel, &nodelink__v1__task_service__descriptor,
@@ -215,9 +219,9 @@ static int explain_start(int rv, const struct nl_link_settings *settings, int *r
 }
 
 int nl_link_streams_connect(struct nl_link_streams *s, uint64_t call, const char *address,
-                            int *ret_code, char *error_text, size_t error_size) {
+                            bool standby, int *ret_code, char *error_text, size_t error_size) {
     char *token = NULL;
-    s->figures.connects++;
+    s->figures.connects += !standby;
     int rv = nl_textfile_read_token(s->settings->token_file, &token);
     if (rv != NL_OK) {
         return explain_token(rv, s->settings->token_file, ret_code, error_text, error_size);
@@ -228,6 +232,7 @@ int nl_link_streams_connect(struct nl_link_streams *s, uint64_t call, const char
     } else {
         stream->owner = s;
         stream->number = call;
+        stream->standby = standby;
         stream->address = strdup(address);
         STAILQ_INIT(&stream->outbox);
         rv = stream->address == NULL ? NL_ENOMEM : start_call(stream, s->settings, address, token);
@@ -242,6 +247,14 @@ int nl_link_streams_connect(struct nl_link_streams *s, uint64_t call, const char
     }
     LIST_INSERT_HEAD(&s->list, stream, in_list);
     return NL_OK;
+}
+
+void nl_link_streams_take_over(struct nl_link_streams *s, uint64_t call) {
+    struct nl_link_stream *stream = find(s, call);
+    if (stream != NULL) {
+        stream->standby = false;
+        s->figures.connects++;
+    }
 }
 
 bool nl_link_streams_is_connected(const struct nl_link_streams *s, uint64_t call) {

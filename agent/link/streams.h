@@ -47,7 +47,9 @@ void nl_link_streams_stop(struct nl_link_streams *s);
 // Reads the token and starts the call. On failure nothing was started: *ret_code and error_text
 // are for the CALL_CLOSED that the caller owes the core.
 int nl_link_streams_connect(struct nl_link_streams *s, uint64_t call, const char *address,
-                            int *ret_code, char *error_text, size_t error_size);
+                            bool standby, int *ret_code, char *error_text, size_t error_size);
+// A standby counts as a connection attempt only from here on.
+void nl_link_streams_take_over(struct nl_link_streams *s, uint64_t call);
 bool nl_link_streams_is_connected(const struct nl_link_streams *s, uint64_t call);
 // Never refused: what the send queue has no room for waits in an outbox of the stream; a stream
 // whose outbox overflows is cut (CALL_CLOSED follows). NL_OK, NL_ETOOBIG: dropped, NL_ECLOSED,

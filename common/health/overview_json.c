@@ -39,6 +39,7 @@ static json_t *node_json(const struct nl_overview *o, const struct nl_node_view 
     json_object_set_new(object, "match_index", number(node->match_index > 0, node->match_index));
     json_object_set_new(object, "lag", number(r != NULL, r != NULL ? nl_overview_lag(o, r) : 0));
     json_object_set_new(object, "agents", number(true, r != NULL ? r->agents : 0));
+    json_object_set_new(object, "standbys", number(true, r != NULL ? r->standbys : 0));
     json_object_set_new(object, "tasks", number(true, r != NULL ? r->tasks_active : 0));
     json_object_set_new(object, "leader_id", number(r != NULL, r != NULL ? r->leader_id : 0));
     json_object_set_new(object, "quorum", r != NULL ? json_boolean(r->quorum) : json_null());

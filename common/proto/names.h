@@ -27,6 +27,7 @@ int nl_number_of(const char *const *names, const char *name);
 #define NL_METADATA_TRACEPARENT "traceparent"         // of a client: W3C Trace Context
 #define NL_METADATA_PROTOCOL "nodelink-protocol"      // of agent and node: "1" with the extensions
 #define NL_METADATA_NODE "nodelink-node"              // the node's name, for its agents
+#define NL_METADATA_STANDBY "nodelink-standby"        // of agent and node: "1" on a standby
 #define NL_METADATA_PEER "nodelink-peer"              // of a node, for the others: its id
 #define NL_METADATA_PEER_AUTH "nodelink-peer-auth"
 

@@ -4,7 +4,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/clock.h"
 #include "common/rpc/internal.h"
+#include "common/tls/renew.h"
 #include "common/tls/tls_files.h"
 
 // A status message travels in a header; peers accept 8 KiB of headers by default.
@@ -375,6 +377,16 @@ bool nl_rpc_call_peer_is_client_only(const struct nl_rpc_call *call) {
     free(chain);
     free(reused);
     return is;
+}
+
+uint64_t nl_rpc_call_certificate_end_s(const struct nl_rpc_call *call) {
+    char *pem = cert_property(call, GRPC_X509_PEM_CERT_PROPERTY_NAME);
+    uint64_t from_s, end_s = UINT64_MAX;
+    if (pem != NULL && !nl_tls_turn_times(pem, nl_clock_wall_ms() / 1000, &from_s, &end_s)) {
+        end_s = 0;
+    }
+    free(pem);
+    return end_s;
 }
 
 const char *nl_rpc_call_method(const struct nl_rpc_call *call) {

@@ -274,6 +274,8 @@ const char *nl_rpc_call_peer(const struct nl_rpc_call *call);  // address, for l
 const char *nl_rpc_call_peer_name(const struct nl_rpc_call *call);
 // The peer has shown a certificate that is for clients only, or from a CA that is.
 bool nl_rpc_call_peer_is_client_only(const struct nl_rpc_call *call);
+// When the peer's certificate expires, in seconds since 1970; UINT64_MAX without mutual TLS.
+uint64_t nl_rpc_call_certificate_end_s(const struct nl_rpc_call *call);
 const char *nl_rpc_call_method(const struct nl_rpc_call *call);  // "/package.Service/Method"
 // Server: its first message is read before it is authorized, since its connection is known.
 bool nl_rpc_call_reads_ahead(const struct nl_rpc_call *call);

@@ -10,6 +10,7 @@
 #include "common/base/text.h"
 #include "common/proto/names.h"
 #include "server/agents/sessions.h"
+#include "server/agents/standbys.h"
 #include "server/agents/stock.h"
 #include "server/auth/auth.h"
 
@@ -319,6 +320,9 @@ static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
     struct nl_session *s = user;
     const Nodelink__V1__TaskResponse *frame = (const void *)message;
     count_frame(&s->server->figures, frame);
+    if (s->standby) {
+        nl_standbys_on_frame(s, frame);
+    }
     if (!s->extended) {
         on_stock_frame(s, frame);
     } else {
@@ -352,7 +356,9 @@ static void on_writable(struct nl_rpc_call *call, void *user) {
 static void count_end(struct nl_session *s, enum nl_rpc_code code, bool ours) {
     struct nl_figures *figures = &s->server->figures;
     bool on_purpose = code == NL_RPC_OK || (ours && code == NL_RPC_UNAVAILABLE);
-    if (s->registered) {
+    if (s->standby) {
+        figures->standbys--;
+    } else if (s->registered) {
         figures->connected_agents--;
         figures->stream_errors += !on_purpose;
     } else {
@@ -398,6 +404,7 @@ static void push_headers(struct nl_session *s) {
 static void authorized(struct nl_session *s) {
     struct nl_rpc_metadata metadata[] = {{NL_METADATA_PROTOCOL, "1"},
                                          {NL_METADATA_NODE, s->server->settings->node_name},
+                                         {s->standby ? NL_METADATA_STANDBY : NULL, "1"},
                                          {NULL, NULL}};
     nl_rpc_call_known(s->call);
     nl_rpc_call_send_headers(s->call, metadata);
@@ -453,6 +460,8 @@ static int core_new(struct nl_session *s, struct nl_rpc_call *call) {
         .agent_id = s->agent_id,
         .address = nl_rpc_call_peer(call),
         .extended = s->extended,
+        .standby = s->standby,
+        .standby_within_ms = &server->standbys->within_ms,
         .node = nl_cluster_id(server->cluster),
         .node_boot = nl_cluster_boot(server->cluster),
         .node_name = server->settings->node_name,
@@ -477,6 +486,9 @@ static struct nl_session *session_new(struct nl_server *server, struct nl_rpc_ca
     }
     s->server = server;
     s->extended = extended;
+    // An unknown token takes the ordinary path, which counts and audits the failure.
+    s->standby = extended && nl_standbys_requested(call) &&
+                 nl_auth_agent_token_ok(nl_cluster_state(server->cluster), agent_id, token_sha256);
     s->turn.run = on_turn;
     s->agent_id = strdup(agent_id);
     memcpy(s->token_sha256, token_sha256, sizeof s->token_sha256);
@@ -509,6 +521,9 @@ void nl_session_start(struct nl_server *server, struct nl_rpc_call *call, const 
     nl_rpc_call_ref(call);
     s->call = call;
     nl_rpc_call_set_handler(call, &handler, s);
+    if (s->standby) {
+        nl_standbys_opened(s);
+    }
     set_paused(s);
     check_token(s);
 }

@@ -21,11 +21,13 @@ struct nl_session {
     char *agent_id;  // owned
     uint8_t token_sha256[32];
     bool extended, paused, left, freed, listed;
-    bool registered;                 // and counted among the connected agents
-    uint64_t stays_until_ms;         // it came, or was asked to move, a moment ago
-    uint64_t moves_until_ms;         // it was asked to, and is probably on its way
-    uint32_t pending;                // callbacks that still need the session
-    struct nl_session *prev, *next;  // of the same agent
+    bool registered;          // and counted among the connected agents
+    uint64_t stays_until_ms;  // it came, or was asked to move, a moment ago
+    uint64_t moves_until_ms;  // it was asked to, and is probably on its way
+    bool standby;             // opened as a standby connection, and has not taken over
+    uint64_t certificate_end_s, ca_version;  // of a standby with mutual TLS
+    uint32_t pending;                        // callbacks that still need the session
+    struct nl_session *prev, *next;          // of the same agent
     struct nl_session *all_prev, *all_next;
 };
 

@@ -255,6 +255,10 @@ static bool next_register(struct nl_session_core *core, const struct nl_state *s
     return true;
 }
 
+static uint64_t standby_within_ms(const struct nl_session_core *core) {
+    return core->config.standby_within_ms != NULL ? *core->config.standby_within_ms : 0;
+}
+
 static void fill_welcome(struct nl_session_core *core, struct nl_session_action *a) {
     begin_send(core, a, NL_SESSION_WELCOME, "", 0);
     Nodelink__V1__Welcome *w = &a->body.welcome;
@@ -266,6 +270,7 @@ static void fill_welcome(struct nl_session_core *core, struct nl_session_action 
     w->servers = (char **)(uintptr_t)core->config.servers;
     w->ping_interval_ms = core->config.ping_interval_ms;
     w->beat_ms = session_beat_ms(core);
+    w->standby_within_ms = standby_within_ms(core);
     a->frame.control_case = NODELINK__V1__TASK_REQUEST__CONTROL_WELCOME;
     a->frame.welcome = w;
 }
@@ -313,6 +318,7 @@ static void fill_pong(struct nl_session_core *core, struct nl_session_action *a)
 static void fill_servers(struct nl_session_core *core, struct nl_session_action *a) {
     begin_send(core, a, NL_SESSION_SERVERS, "", 0);
     nodelink__v1__pong__init(&a->body.pong);
+    a->body.pong.standby_within_ms = standby_within_ms(core);
     a->body.pong.n_servers = core->config.n_servers;
     a->body.pong.servers = (char **)(uintptr_t)core->config.servers;
     a->frame.control_case = NODELINK__V1__TASK_REQUEST__CONTROL_PONG;
@@ -632,8 +638,23 @@ static bool next_run(struct nl_session_core *core, uint64_t now_ms, const struct
     return fill_run(core, now_ms, task, a);
 }
 
+static bool next_standby(struct nl_session_core *core, const struct nl_state *state,
+                         struct nl_session_action *a) {
+    const struct nl_agent *agent = nl_state_agent(state, core->config.agent_id);
+    if (agent == NULL || !token_valid(core, agent)) {
+        session_close(core, NL_RPC_UNAUTHENTICATED, "the agent's token was revoked");
+    } else if (core->pong_due && !core->blocked) {
+        fill_pong(core, a);
+        return true;
+    }
+    return next_close(core, a);
+}
+
 bool nl_session_core_next(struct nl_session_core *core, uint64_t now_ms,
                           const struct nl_state *state, struct nl_session_action *ret) {
+    if (core->state == NL_SESSION_STANDBY) {
+        return next_standby(core, state, ret);
+    }
     if (core->state == NL_SESSION_ACTIVE && core->reconcile_due) {
         core->reconcile_due = core->check_due = false;
         session_reconcile(core, now_ms, state);

@@ -15,7 +15,8 @@
 #include "server/agents/session_slots.h"
 
 const char *nl_session_state_name(enum nl_session_state state) {
-    static const char *const names[] = {"auth", "hello", "registering", "active", "closing"};
+    static const char *const names[] = {"auth",   "hello",   "registering",
+                                        "active", "closing", "standby"};
     return names[state];
 }
 
@@ -91,6 +92,9 @@ static void on_authorized(struct nl_session_core *core, uint64_t now_ms) {
     core->entered_at_ms = core->heard_at_ms = now_ms;
     core->state = core->config.extended ? NL_SESSION_HELLO : NL_SESSION_REGISTERING;
     core->register_due = !core->config.extended;
+    if (core->config.standby) {
+        core->state = NL_SESSION_STANDBY;
+    }
 }
 
 static void on_register_refused(struct nl_session_core *core, struct nl_outcome outcome) {
@@ -345,6 +349,11 @@ static void on_tick(struct nl_session_core *core, uint64_t now_ms) {
         session_close(core, NL_RPC_DEADLINE_EXCEEDED, "no Hello within %d s",
                       SESSION_HELLO_LIMIT_MS / 1000);
     }
+    if (core->state == NL_SESSION_STANDBY &&
+        now_ms >= core->heard_at_ms + SESSION_STANDBY_SILENCE_MS) {
+        session_close(core, NL_RPC_DEADLINE_EXCEEDED, "no ping on the standby connection for %d s",
+                      SESSION_STANDBY_SILENCE_MS / 1000);
+    }
     if (core->state == NL_SESSION_ACTIVE && core->config.extended) {
         on_silence(core, now_ms);
         on_quiet(core, now_ms);
@@ -383,6 +392,9 @@ static void on_drain(struct nl_session_core *core, uint64_t now_ms,
 
 // Unlike a drain this is a wish: tasks go on to come here until the agent has its new stream.
 static void on_move(struct nl_session_core *core, const struct nl_session_event *event) {
+    if (core->state == NL_SESSION_STANDBY) {
+        session_close(core, NL_RPC_UNAVAILABLE, "this node asked the agent to move");
+    }
     if (!nl_session_core_movable(core) || core->drain_due) {
         return;
     }
@@ -531,6 +543,9 @@ static uint64_t proposals_deadline(const struct nl_session_core *core) {
 
 uint64_t nl_session_core_deadline(const struct nl_session_core *core) {
     uint64_t at = proposals_deadline(core);
+    if (core->state == NL_SESSION_STANDBY) {
+        at = min_u64(at, core->heard_at_ms + SESSION_STANDBY_SILENCE_MS);
+    }
     if (core->state == NL_SESSION_HELLO) {
         at = min_u64(at, core->entered_at_ms + SESSION_HELLO_LIMIT_MS);
     }

@@ -11,6 +11,10 @@
 // AUTH          | AUTHORIZED, agent speaks the extensions  | HELLO
 // AUTH          | AUTHORIZED, stock agent                  | REGISTERING (proposes AgentRegister)
 // AUTH          | REFUSED                                  | CLOSING
+// AUTH          | AUTHORIZED, standby connection           | STANDBY
+// STANDBY       | FRAME with Ping                          | STANDBY (Pong)
+// STANDBY       | any other FRAME                          | as in HELLO
+// STANDBY       | revoked token, silence, DRAIN, MOVE      | CLOSING
 // HELLO         | FRAME with Hello                         | REGISTERING
 // HELLO         | any other FRAME, time limit              | CLOSING (INVALID_ARGUMENT, DEADLINE)
 // REGISTERING   | REGISTERED ok                            | ACTIVE (Welcome, reconcile, tasks)
@@ -51,6 +55,7 @@ enum nl_session_state {
     NL_SESSION_REGISTERING,
     NL_SESSION_ACTIVE,
     NL_SESSION_CLOSING,
+    NL_SESSION_STANDBY,
 };
 const char *nl_session_state_name(enum nl_session_state state);
 
@@ -60,6 +65,8 @@ struct nl_session_config {
     const char *agent_id;
     const char *address;  // of the agent, for show
     bool extended;
+    bool standby;                       // the Hello may come much later, or never
+    const uint64_t *standby_within_ms;  // for the Welcome; NULL: 0
     uint8_t token_sha256[32];
     uint64_t node, node_boot;
     const char *node_name, *cluster_name;

@@ -245,7 +245,11 @@ void session_frame(struct nl_session_core *core, uint64_t now_ms,
     if (!envelope_ok(core, event->frame)) {
         return;
     }
-    if (core->state == NL_SESSION_HELLO) {
+    bool standby = core->state == NL_SESSION_STANDBY;
+    if (standby && event->frame->control_case == NODELINK__V1__TASK_RESPONSE__CONTROL_PING) {
+        core->pong_due = true;
+        core->pong_nonce = event->frame->ping->nonce;
+    } else if (standby || core->state == NL_SESSION_HELLO) {
         on_hello(core, event->frame);
     } else if (core->state == NL_SESSION_ACTIVE) {
         on_active_frame(core, now_ms, event);

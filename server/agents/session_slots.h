@@ -17,7 +17,8 @@ enum {
     SESSION_START_DELAY_MS = 20,  // a result within it saves the TaskStart
     SESSION_RETRY_MS = 500,
     SESSION_HELLO_LIMIT_MS = 10000,
-    SESSION_LINGER_MS = 10000,  // results go on to the log after the stream's end
+    SESSION_STANDBY_SILENCE_MS = 60000,  // three of the agent's pings
+    SESSION_LINGER_MS = 10000,           // results go on to the log after the stream's end
 };
 
 enum slot_queue { SLOT_IDLE, SLOT_START, SLOT_FINISH, SLOT_IN_FLIGHT };

@@ -124,10 +124,14 @@ int nl_sessions_add(struct nl_sessions *sessions, struct nl_session *session) {
     DL_APPEND(entry->list, session);
     DL_APPEND2(sessions->all, session, all_prev, all_next);
     entry->count++;
-    sessions->streams++;
+    sessions->streams += !session->standby;
     sessions->objects++;
     session->listed = true;
     return NL_OK;
+}
+
+void nl_sessions_took_over(struct nl_sessions *sessions) {
+    sessions->streams++;
 }
 
 void nl_sessions_ended(struct nl_sessions *sessions, struct nl_session *session) {
@@ -202,7 +206,9 @@ uint32_t nl_sessions_untracked(struct nl_sessions *sessions, nl_untracked_cb eac
 static void tell(struct entry *entry, const struct nl_session_event *event) {
     struct nl_session *s;
     DL_FOREACH (entry->list, s) {
-        nl_session_post(s, event);
+        if (!s->standby || event->task == NULL) {
+            nl_session_post(s, event);
+        }
     }
 }
 
@@ -232,7 +238,7 @@ static void check_orphan(struct nl_sessions *sessions, const struct nl_agent *ag
 
 void nl_sessions_left(struct nl_sessions *sessions, struct nl_session *session) {
     struct nl_cluster *cluster = sessions->server->cluster;
-    sessions->streams--;
+    sessions->streams -= !session->standby;
     if (cluster == NULL) {
         return;
     }

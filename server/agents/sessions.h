@@ -34,7 +34,7 @@ void nl_sessions_end(struct nl_sessions *sessions, enum nl_rpc_code code, const 
 // Streams, and proposals and disconnects of streams that are over: 0 when all is done.
 size_t nl_sessions_busy(const struct nl_sessions *sessions);
 size_t nl_sessions_objects(const struct nl_sessions *sessions);  // sessions not freed yet
-uint32_t nl_sessions_count(const struct nl_sessions *sessions);  // streams
+uint32_t nl_sessions_count(const struct nl_sessions *sessions);  // streams, without standbys
 
 // The active session of the agent under this epoch, or NULL.
 struct nl_session *nl_sessions_find(struct nl_sessions *sessions, const char *agent_id,
@@ -50,6 +50,8 @@ struct nl_stock *nl_sessions_stock(struct nl_sessions *sessions);
 
 // ---- for session.c ----
 int nl_sessions_add(struct nl_sessions *sessions, struct nl_session *session);  // NL_ENOMEM
+// A standby now counts as a stream.
+void nl_sessions_took_over(struct nl_sessions *sessions);
 // Its stream is over and its results are settled.
 void nl_sessions_left(struct nl_sessions *sessions, struct nl_session *session);
 // It is about to be freed.

@@ -12,11 +12,13 @@
 #define NL_FIGURES_ROUTES 32
 
 struct nl_figures {
-    uint64_t messages_received, messages_sent;   // frames of agents' streams
-    uint64_t agent_connections;                  // streams that came
-    uint64_t connection_failures;                // of them: never registered
-    uint64_t stream_errors;                      // of them: registered, ended badly
-    uint32_t connected_agents;                   // registered streams that are open
+    uint64_t messages_received, messages_sent;  // frames of agents' streams
+    uint64_t agent_connections;                 // streams that came
+    uint64_t connection_failures;               // of them: never registered
+    uint64_t stream_errors;                     // of them: registered, ended badly
+    uint32_t connected_agents;                  // registered streams that are open
+    uint32_t standbys;                          // standby connections that are open
+    uint64_t standby_takeovers, standbys_shed;
     uint64_t output_received, output_delivered;  // bytes: from agents, to readers
     uint64_t rejections[NL_REJECTIONS];
     uint64_t finished[9];     // tasks that came to a terminal state, by enum nl_task_state

@@ -33,6 +33,7 @@ struct nl_runs;
 struct nl_sessions;
 struct nl_sharing;
 struct nl_sse;
+struct nl_standbys;
 struct nl_takeovers;
 struct nl_traces;
 struct nl_uploads;
@@ -50,6 +51,7 @@ struct nl_server {
     struct nl_auth *auth;
     struct nl_catch_up catch_up;
     struct nl_sessions *sessions;
+    struct nl_standbys *standbys;
     struct nl_outputs *outputs;
     struct nl_takeovers *takeovers;
     struct nl_control *control;

@@ -183,6 +183,9 @@ const struct nl_config_key nl_settings_keys[] = {
           "Fraction of tasks to trace, from 0 to 1, when the client sent no trace context."),
     RANGE("agents-max", U64, agents_max, "20000", "AGENTS_MAX",
           "Maximum number of agents connected to this node.", 1, 1000000),
+    RANGE("standbys-max", U64, standbys_max, "20000", "STANDBYS_MAX",
+          "Maximum number of idle connections that agents of other nodes keep to this node for "
+          "faster failover. 0 turns standby connections off.", 0, 1000000),
     RANGE("connections-max", U64, connections_max, "30000", "CONNECTIONS_MAX",
           "Maximum number of open connections to this node.", 16, 1000000),
     RANGE("http-connections-max", U64, http_connections_max, "4096", "HTTP_CONNECTIONS_MAX",
@@ -271,7 +274,7 @@ static const char *const reloadable[] = {
     "agents-max", "watches-max", "transfer-memory-max", "reader-timeout", "drain-notice",
     "limit-submits", "limit-reads", "limit-connections", "limit-agent-submits",
     "limit-agent-reads", "limit-agent-connections", "limit-settings-tokens",
-    "drain-timeout", "log-level",
+    "standbys-max", "drain-timeout", "log-level",
     NULL,
 };
 // clang-format on

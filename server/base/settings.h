@@ -54,7 +54,7 @@ struct nl_settings {
     char *trace_ratio_text;
     char *backup_dir;  // or NULL
     uint64_t backup_every_ms, backup_keep;
-    uint64_t agents_max, connections_max, http_connections_max, watches_max;
+    uint64_t agents_max, standbys_max, connections_max, http_connections_max, watches_max;
     // A second; 0: none. Of a user, and of an agent.
     uint64_t limits[NL_LIMIT_KINDS], agent_limits[NL_LIMIT_KINDS];
     bool limit_settings_tokens;

@@ -117,6 +117,7 @@ static void fill_node(struct nl_server *server, Nodelink__V1__GetStatusReply *re
     ret->applied = nl_state_index(nl_cluster_state(server->cluster));
     ret->leader_id = status.leader;
     ret->agents = nl_sessions_count(server->sessions);
+    ret->standbys = server->figures.standbys;
     ret->tasks_active = nl_sessions_tasks_active(server->sessions);
     ret->uptime_ms = nl_clock_mono_ms() - server->started_ms;
     ret->fsync_p99_us = status.fsync_p99_us;

@@ -21,6 +21,15 @@ static void write_agents(struct nl_server *server, struct nl_metrics *m) {
     const struct nl_figures *f = &server->figures;
     nl_metrics_gauge(m, "nodelink_connected_agents", "Agents connected to this node.",
                      f->connected_agents);
+    nl_metrics_gauge(m, "nodelink_standby_connections",
+                     "Standby connections that agents of other nodes keep to this node.",
+                     f->standbys);
+    nl_metrics_counter(m, "nodelink_standby_takeovers_total",
+                       "Standby connections on which an agent asked to register.",
+                       f->standby_takeovers);
+    nl_metrics_counter(m, "nodelink_standbys_shed_total",
+                       "Standby connections closed because of a limit or low memory.",
+                       f->standbys_shed);
     nl_metrics_counter(m, "nodelink_agent_connections_total",
                        "Agent connections opened to this node.", f->agent_connections);
     nl_metrics_counter(m, "nodelink_messages_received_total", "Messages received from agents.",

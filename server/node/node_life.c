@@ -10,6 +10,7 @@
 #include "common/base/log.h"
 #include "common/proto/messages.h"
 #include "server/agents/sessions.h"
+#include "server/agents/standbys.h"
 
 enum { TICK_MS = 100, NODE_UP_RETRY_MS = 500, MOVE_GRACE_MS = 2000 };
 
@@ -156,8 +157,8 @@ static void check_leader(struct nl_node_life *life, const struct nl_cluster_stat
     if (agents > 0) {
         nl_log(NL_LOG_WARN, "node", "cut off: agents are sent to other nodes", "why", why, "for_ms",
                nl_log_u64(for_ms).s, "agents", nl_log_u64(agents).s, NULL);
-        nl_sessions_drain(life->server->sessions, text_for_agents(life, why), MOVE_GRACE_MS);
     }
+    nl_sessions_drain(life->server->sessions, text_for_agents(life, why), MOVE_GRACE_MS);
 }
 
 // ---- health ----------------------------------------------------------------
@@ -198,6 +199,7 @@ static void on_timer(uv_timer_t *timer) {
     const char *why = problem(life, &status, text);
     check_leader(life, &status, why);
     update_health(life, why == NULL);
+    nl_standbys_tick(life->server);
     if (up && !life->was_ready) {
         life->was_ready = true;
         life->on_ready(life->user);

@@ -205,7 +205,7 @@ def test_agents_that_know_nothing_of_it():
         growing.add("n2", "n1")
         news = wait_for("news", lambda: [r for r in earlier.news if r.pong.servers])
         assert [list(r.pong.servers) for r in news] == [list(growing.addresses.values())]
-        assert read_as_released(news[0]) == ["agent_id", "epoch", "pong", "60", "60"]
+        assert read_as_released(news[0]) == ["agent_id", "epoch", "pong", "60", "60", "61"]
         assert not stock.requests
         # Both go on, on the same streams.
         cluster.submit("e1", "true", options=["--task-id", "t1"])

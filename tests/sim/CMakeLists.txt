@@ -49,7 +49,7 @@ nl_test(sim_same_trace COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/same-trace $<TARGET_F
 foreach(name IN ITEMS figure-8 install-and-kill all-off hand-over newer-snapshot late-snapshot
     wrong-clock slow-commits late-registration late-and-past-deadline late-and-cancelled lost-journal
     cancel-unheard lost-disk unheard-joiner moved-unheard half-joined withdrawn-move
-    withdrawn-removal)
+    withdrawn-removal standby-takeover standby-lost)
     nl_test(sim_scenario_${name} COMMAND sim --scenario ${name} --seed 1 --count ${scenario_seeds}
         --quiet
         TIMEOUT 300 LABELS sim)

@@ -49,6 +49,14 @@ static void move(unsigned agent) {
     }
 }
 
+static void shed(unsigned agent) {
+    struct sim_node *node = sim_standby_node(agent);
+    if (node != NULL) {
+        sim.counts[SIM_F_STANDBYS_SHED]++;
+        sim_sessions_shed(node);
+    }
+}
+
 static void open_path(uint64_t path) {
     sim_path_stall((unsigned)(path / SIM_NODES_MAX), (unsigned)(path % SIM_NODES_MAX), false);
 }
@@ -98,7 +106,7 @@ static const struct {
     void (*run)(unsigned agent);
 } kinds[] = {
     {20, kill_link}, {4, kill_supervisor}, {2, reboot}, {1, lose_journal}, {15, break_streams},
-    {20, move},      {15, move_late},      {15, stall}, {10, slow},
+    {20, move},      {15, move_late},      {15, stall}, {10, slow},        {5, shed},
 };
 
 void sim_agent_faults_step(uint64_t arg) {

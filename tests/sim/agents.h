@@ -50,7 +50,7 @@ void sim_streams_init(void);
 void sim_streams_free(void);
 void sim_path_stall(unsigned agent, unsigned node, bool stalled);
 // The agent's side: `call` is the link's number of it.
-void sim_stream_open(unsigned agent, uint64_t call, unsigned node);
+void sim_stream_open(unsigned agent, uint64_t call, unsigned node, bool standby);
 bool sim_stream_connected(unsigned agent, uint64_t call);
 void sim_stream_say(unsigned agent, uint64_t call, const Nodelink__V1__TaskResponse *response);
 void sim_stream_leave(unsigned agent, uint64_t call);  // half-close
@@ -58,6 +58,7 @@ void sim_stream_cancel(unsigned agent, uint64_t call);
 void sim_streams_link_gone(unsigned agent);  // its process ended
 // The node's side. NL_OK, NL_EFULL, NL_ECLOSED.
 int sim_stream_send(struct sim_stream *stream, const Nodelink__V1__TaskRequest *request);
+bool sim_stream_is_standby(const struct sim_stream *stream);  // the agent opened it as one
 void sim_stream_headers(struct sim_stream *stream);
 void sim_stream_finish(struct sim_stream *stream, int code, const char *text);
 void sim_streams_node_gone(const struct sim_node *node);
@@ -77,6 +78,9 @@ void sim_sessions_free(struct sim_node *node);  // its life is over
 void sim_sessions_drain(struct sim_node *node, uint64_t grace_ms);
 // Asks the agent to move to another node. false: there is no stream of it that can be asked.
 bool sim_session_move(struct sim_node *node, unsigned agent, unsigned to);
+void sim_sessions_shed(struct sim_node *node);  // closes its standbys
+// The node that holds the agent's standby, or NULL.
+struct sim_node *sim_standby_node(unsigned agent);
 // In the stream's memory: its session, while the node has one.
 void sim_stream_set_session(struct sim_stream *stream, struct sim_session *session);
 
@@ -102,6 +106,8 @@ bool sim_link_runs(unsigned agent);
 void sim_link_event(unsigned agent, struct nl_link_event *event);
 // The agent's stream is registered, and to this node.
 bool sim_link_is_up(unsigned agent);
+bool sim_link_has_standby(unsigned agent);
+unsigned sim_link_connects(unsigned agent);  // new streams so far, without standbys
 
 // ---- host.c: the supervisor and the commands under it -------------------------------------
 
@@ -175,5 +181,7 @@ void sim_late_and_past_deadline(void);
 void sim_late_and_cancelled(void);
 void sim_lost_journal(void);
 void sim_cancel_unheard(void);
+void sim_standby_takeover(void);
+void sim_standby_lost(void);
 
 #endif

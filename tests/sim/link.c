@@ -17,6 +17,7 @@ static struct link {
     uint64_t epoch;             // on the disk
     uint64_t calls;             // numbers of earlier processes' calls are not used again
     uint64_t tick_us;           // when the core will be told the time; UINT64_MAX: not
+    unsigned connects;
 } links[SIM_AGENTS_MAX];
 
 void sim_links_init(void) {
@@ -31,6 +32,14 @@ bool sim_link_is_up(unsigned agent) {
     return links[agent].core != NULL && nl_link_core_state(links[agent].core) == NL_LINK_UP;
 }
 
+bool sim_link_has_standby(unsigned agent) {
+    return links[agent].core != NULL && nl_link_core_has_standby(links[agent].core);
+}
+
+unsigned sim_link_connects(unsigned agent) {
+    return links[agent].connects;
+}
+
 // ---- actions -----------------------------------------------------------------------------
 
 // A process's calls begin at 1 again; streams of two processes must not be mixed up.
@@ -41,7 +50,8 @@ static uint64_t call_of(unsigned agent, uint64_t call) {
 static void connect_to(unsigned agent, const struct nl_link_action *action) {
     unsigned node = sim_machine_of(action->address);
     SIM_CHECK(node < sim.n, "agent %u connects to %s, which is nobody", agent + 1, action->address);
-    sim_stream_open(agent, call_of(agent, action->call), node);
+    sim_stream_open(agent, call_of(agent, action->call), node, action->standby);
+    links[agent].connects += !action->standby;
 }
 
 static struct nl_link_event probe(unsigned agent, uint64_t call) {
@@ -68,6 +78,11 @@ static bool execute(unsigned agent, const struct nl_link_action *a, struct nl_li
         case NL_LINK_CONNECT:
             connect_to(agent, a);
             return false;
+        case NL_LINK_TAKE_OVER:
+            sim.counts[SIM_STANDBY_TAKEOVERS]++;
+            *answer = (struct nl_link_event){
+                .type = NL_LINK_CALL_HEADERS, .call = a->call, .headers.extended = true};
+            return true;
         case NL_LINK_PROBE:
             *answer = probe(agent, a->call);
             return true;
@@ -188,6 +203,7 @@ void sim_link_start(unsigned agent) {
                                            .hostname = id,
                                            .os = "sim",
                                            .pid = 1,
+                                           .standby = agent % 2 == 0,
                                            .capacity = SIM_CAPACITY,
                                            .servers = {servers, sim.n},
                                            .epoch = l->epoch,

@@ -388,6 +388,8 @@ static const struct {
     {"late-and-cancelled", 3, sim_late_and_cancelled},
     {"lost-journal", 3, sim_lost_journal},
     {"cancel-unheard", 3, sim_cancel_unheard},
+    {"standby-takeover", 3, sim_standby_takeover},
+    {"standby-lost", 5, sim_standby_lost},
     {"lost-disk", 0, sim_lost_disk},
     {"unheard-joiner", 0, sim_unheard_joiner},
     {"moved-unheard", 0, sim_moved_unheard},

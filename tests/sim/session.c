@@ -38,6 +38,10 @@ static uint64_t now_ms(void) {
     return sim.now_us / SIM_MS;
 }
 
+static bool is_standby(const struct sim_session *s) {
+    return nl_session_core_state(s->core) == NL_SESSION_STANDBY;
+}
+
 // ---- the turn ------------------------------------------------------------------------
 
 static void run_turn(struct sim_pending *pending, enum sim_how how);
@@ -102,6 +106,8 @@ static int propose(struct sim_session *s, struct nl_session_action *a) {
 }
 
 static int perform(struct sim_session *s, struct nl_session_action *a) {
+    SIM_CHECK(!is_standby(s) || a->purpose == NL_SESSION_PONG, "a standby connection performs '%s'",
+              nl_session_purpose_name(a->purpose));
     if (a->purpose != NL_SESSION_PING && a->purpose != NL_SESSION_PONG) {
         sim_note("node %u, agent %u, epoch %llu: %s %s", s->node->index + 1, s->agent + 1,
                  (unsigned long long)nl_session_core_epoch(s->core),
@@ -300,6 +306,7 @@ static void check_token(struct sim_session *s) {
 
 static struct sim_session *session_new(struct sim_node *node, struct sim_stream *stream,
                                        unsigned agent) {
+    static const uint64_t standby_within_ms = 300;
     static const char *addresses[SIM_NODES_MAX];
     char id[16];
     struct sim_session *s = calloc(1, sizeof *s);
@@ -311,6 +318,8 @@ static struct sim_session *session_new(struct sim_node *node, struct sim_stream 
     struct nl_session_config config = {.agent_id = id,
                                        .address = id,
                                        .extended = true,
+                                       .standby = sim_stream_is_standby(stream),
+                                       .standby_within_ms = &standby_within_ms,
                                        .node = node->id,
                                        .node_boot = nl_cluster_boot(node->cluster),
                                        .node_name = node->address,
@@ -333,10 +342,13 @@ static struct sim_session *session_new(struct sim_node *node, struct sim_stream 
 }
 
 void sim_session_accept(struct sim_node *node, struct sim_stream *stream, unsigned agent) {
-    const struct sim_session *other;
+    struct sim_session *other;
     unsigned n = 0;
     DL_FOREACH (sessions[node->index], other) {
         n += other->agent == agent;
+        if (other->agent == agent && is_standby(other) && sim_stream_is_standby(stream)) {
+            refuse(other, NL_RPC_UNAVAILABLE, "the agent opened another standby connection");
+        }
     }
     if (!sim_node_takes_agents(node)) {
         sim_stream_finish(stream, NL_RPC_UNAVAILABLE, "this node has no quorum; try another");
@@ -419,6 +431,27 @@ void sim_sessions_drain(struct sim_node *node, uint64_t grace_ms) {
                                            .text = "this node has no leader; try another",
                                            .grace_ms = grace_ms});
     }
+}
+
+void sim_sessions_shed(struct sim_node *node) {
+    struct sim_session *s;
+    DL_FOREACH (sessions[node->index], s) {
+        if (is_standby(s)) {
+            refuse(s, NL_RPC_RESOURCE_EXHAUSTED, "this node is low on memory");
+        }
+    }
+}
+
+struct sim_node *sim_standby_node(unsigned agent) {
+    for (unsigned i = 0; i < sim.n; i++) {
+        struct sim_session *s;
+        DL_FOREACH (sessions[i], s) {
+            if (s->agent == agent && is_standby(s)) {
+                return s->node;
+            }
+        }
+    }
+    return NULL;
 }
 
 bool sim_session_move(struct sim_node *node, unsigned agent, unsigned to) {

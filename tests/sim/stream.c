@@ -38,6 +38,7 @@ struct sim_stream {
     bool link_open, left;           // the agent's side; left: the link has no interest in it
     struct sim_pending *up, *down;  // frames on their way
     unsigned down_count;
+    bool standby;
     bool full;  // the node was refused a message
     struct sim_stream *next;
 };
@@ -233,6 +234,8 @@ static void tell_link(struct sim_stream *s, const struct frame *f) {
     } else if (f->kind == HEADERS) {
         event.type = NL_LINK_CALL_HEADERS;
         event.headers.extended = true;
+        event.headers.standby = s->standby;
+        event.headers.node = s->node->address;
         sim_link_event(s->agent, &event);
     } else if (f->kind == CLOSE) {
         event.type = NL_LINK_CALL_CLOSED;
@@ -263,11 +266,12 @@ static void deliver_down(uint64_t number) {
 
 // ---- the agent's side ------------------------------------------------------------------------
 
-void sim_stream_open(unsigned agent, uint64_t call, unsigned node) {
+void sim_stream_open(unsigned agent, uint64_t call, unsigned node, bool standby) {
     struct sim_stream *s = calloc(1, sizeof *s);
     assert(s != NULL);
     s->number = ++last_number;
     s->call = call;
+    s->standby = standby;
     s->agent = agent;
     s->node = &sim.nodes[node];
     s->link_open = true;
@@ -333,6 +337,10 @@ int sim_stream_send(struct sim_stream *s, const Nodelink__V1__TaskRequest *reque
     }
     push(s, false, frame_new(MESSAGE, &request->base));
     return NL_OK;
+}
+
+bool sim_stream_is_standby(const struct sim_stream *s) {
+    return s->standby;
 }
 
 void sim_stream_headers(struct sim_stream *s) {

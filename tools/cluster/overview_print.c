@@ -102,6 +102,16 @@ static void print_skew(const struct nl_overview *o, FILE *out) {
     }
 }
 
+static void print_standbys(const struct nl_overview *o, FILE *out) {
+    uint64_t sum = 0;
+    for (size_t i = 0; i < o->n_nodes; i++) {
+        sum += o->nodes[i].reply != NULL ? o->nodes[i].reply->standbys : 0;
+    }
+    if (o->n_nodes > 1) {
+        fprintf(out, "   %" PRIu64 " with standby", sum);
+    }
+}
+
 static void print_fleet(const struct nl_overview *o, FILE *out) {
     const Nodelink__V1__FleetStatus *f = o->view->fleet;
     if (f == NULL) {
@@ -110,6 +120,7 @@ static void print_fleet(const struct nl_overview *o, FILE *out) {
     fprintf(out, "AGENTS %u connected / %u reconnecting / %u unreachable / %u lost",
             f->agents_connected, f->agents_disconnected, f->agents_unreachable, f->agents_lost);
     print_skew(o, out);
+    print_standbys(o, out);
     fprintf(out,
             "\nTASKS  %" PRIu64 " running / %" PRIu64 " waiting / %" PRIu64 " unknown / %" PRIu64
             " ended\n",

@@ -72,8 +72,10 @@ void nl_link_do(struct nl_link_core *core, enum nl_link_action_type type, uint64
 void nl_link_do_connect(struct nl_link_core *core, const struct nl_link_conn *conn) {
     char *address = nl_link_strdup(core, conn->address);
     if (address != NULL) {
-        append(core, (struct nl_link_action){
-                         .type = NL_LINK_CONNECT, .call = conn->call, .address = address});
+        append(core, (struct nl_link_action){.type = NL_LINK_CONNECT,
+                                             .call = conn->call,
+                                             .standby = conn == &core->standby.conn,
+                                             .address = address});
     }
 }
 

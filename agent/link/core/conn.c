@@ -87,7 +87,7 @@ static void no_server_left(struct nl_link_core *core) {
 }
 
 static void schedule_retry(struct nl_link_core *core) {
-    if (nl_link_conn_next_server(core) != NULL) {
+    if (nl_link_standby_usable(core) || nl_link_conn_next_server(core) != NULL) {
         core->retry_at_ms = core->now_ms;
     } else {
         no_server_left(core);
@@ -107,6 +107,10 @@ static struct nl_link_conn *wanted(struct nl_link_core *core) {
 }
 
 static void connect_next(struct nl_link_core *core, struct nl_link_conn *conn) {
+    if (nl_link_standby_usable(core)) {
+        nl_link_standby_take_over(core, conn);
+        return;
+    }
     const char *address = nl_link_conn_next_server(core);
     if (address == NULL) {
         no_server_left(core);
@@ -209,6 +213,9 @@ static void closed(struct nl_link_core *core, struct nl_link_conn *conn, int cod
     core->round_refused |= is_refusal(code) && !conn->outdated;
     core->round_failed |= !is_refusal(code);
     count_replaced(core, conn, code);
+    if (is_refusal(code) || code == CODE_ABORTED) {
+        nl_link_standby_reset(core);  // the problem is the agent's identity, not the node
+    }
     if (code == CODE_UNAUTHENTICATED) {
         nl_link_log_failure(core, NL_LOG_ERROR,
                             "the server refused the agent's token; put a valid one into the token "
@@ -310,6 +317,7 @@ void nl_link_conn_supervisor_gone(struct nl_link_core *core) {
     struct nl_link_conn *conns[] = {&core->spare, &core->main};
     nl_link_output_drop_all(core);
     core->inputs = false;
+    nl_link_standby_reset(core);
     nl_link_race_end(core);
     for (size_t i = 0; i < 2; i++) {
         if (conns[i]->state != NL_LINK_NONE) {
@@ -356,6 +364,7 @@ void nl_link_conn_welcome(struct nl_link_core *core, struct nl_link_conn *conn,
     conn->epoch = welcome->epoch;
     nl_link_silence_welcome(conn, welcome);
     nl_link_conn_learn(core, welcome->servers, welcome->n_servers);
+    nl_link_standby_welcome(core, welcome);
     // Acting on an epoch that a crash could make us forget would let an older owner back in.
     enter(core, conn, NL_LINK_SAVING, 0);
     nl_link_silence_opening(core, conn);
@@ -437,6 +446,7 @@ void nl_link_conn_servers_changed(struct nl_link_core *core) {
 
 // What kept it out may be mended: its token, a certificate. An attempt under way has the old ones.
 void nl_link_conn_settings_read(struct nl_link_core *core) {
+    nl_link_standby_reset(core);
     core->main.outdated = core->spare.outdated = true;
     for (int i = 0; i < NL_LINK_RIVALS_MAX; i++) {
         core->rivals[i].outdated = true;
@@ -574,6 +584,10 @@ uint64_t nl_link_conn_deadline_ms(const struct nl_link_core *core) {
 void nl_link_conn_event(struct nl_link_core *core, const struct nl_link_event *event) {
     if (event->type == NL_LINK_EPOCH_SAVED) {
         epoch_saved(core, event->ok);
+        return;
+    }
+    if (event->call != 0 && event->call == core->standby.conn.call) {
+        nl_link_standby_event(core, event);
         return;
     }
     struct nl_link_conn *conn = nl_link_conn_find(core, event->call);

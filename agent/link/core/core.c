@@ -132,6 +132,9 @@ void nl_link_core_free(struct nl_link_core *core) {
     nl_labels_close(&core->labels);
     free(core->main.address);
     free(core->spare.address);
+    free(core->standby.conn.address);
+    free(core->standby.node);
+    free(core->standby.owner);
     for (size_t i = 0; i < NL_LINK_RIVALS_MAX; i++) {
         free(core->rivals[i].address);
     }
@@ -210,6 +213,7 @@ static void housekeep(struct nl_link_core *core) {
 
 static void leave(struct nl_link_core *core) {
     nl_link_race_end(core);
+    nl_link_standby_reset(core);
     if (core->main.state != NL_LINK_NONE) {
         nl_link_conn_goodbye(core, &core->main, "the agent is stopping");
     }
@@ -298,6 +302,7 @@ int nl_link_core_step(struct nl_link_core *core, uint64_t now_ms, const struct n
     }
     if (!core->exited) {
         nl_link_conn_tick(core);
+        nl_link_standby_tick(core);
         nl_link_sup_tick(core);
         if (core->housekeep_ms != 0 && core->housekeep_ms <= now_ms) {
             housekeep(core);
@@ -318,7 +323,7 @@ static uint64_t earlier(uint64_t a, uint64_t b) {
 }
 
 uint64_t nl_link_core_deadline_ms(const struct nl_link_core *core) {
-    uint64_t at = nl_link_conn_deadline_ms(core);
+    uint64_t at = earlier(nl_link_conn_deadline_ms(core), nl_link_standby_deadline_ms(core));
     if (core->exited) {
         return UINT64_MAX;
     }

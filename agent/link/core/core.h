@@ -16,6 +16,7 @@
 //   any --(closed, time limit, silence)--> NONE; `spare` UP becomes `main`, the old one is left
 //
 // While one is CONNECTING and its transport isn't up soon, others are tried beside it (race.c).
+// An idle stream to a second node can take the place of a new one in CONNECTING (standby.c).
 //
 // Memory: actions and what they point to belong to the core and live until the next step. Events
 // are borrowed. Threads: the loop's, or none. The one error is NL_ENOMEM: the machine is
@@ -56,6 +57,7 @@ struct nl_link_core_options {
     struct nl_link_strings task_users;  // whom they may be; "*": anybody
     struct nl_link_strings forward_targets;
     bool servers_only;  // the configured ones: none is learned
+    bool standby;       // keep a standby connection if the node offers it
     // The rest has defaults for 0.
     uint64_t attach_ms;          // until the supervisor has said all its tasks [10 s]
     uint64_t supervisor_ms;      // without it so long: the server is left [10 s]
@@ -97,7 +99,9 @@ struct nl_link_event {
     uint64_t call;  // CALL_*: number given by NL_LINK_CONNECT
     union {
         struct {
-            bool extended;  // nodelink-protocol: 1
+            bool extended;     // nodelink-protocol: 1
+            bool standby;      // nodelink-standby: 1
+            const char *node;  // nodelink-node, or NULL
         } headers;
         struct {
             int code;  // enum nl_rpc_code
@@ -121,6 +125,7 @@ struct nl_link_event {
 
 enum nl_link_action_type {
     NL_LINK_CONNECT,       // open a stream to `address` as number `call`
+    NL_LINK_TAKE_OVER,     // `call` is no longer a standby; CALL_HEADERS follows at once
     NL_LINK_PROBE,         // is the transport of `call` up? CALL_UP or CALL_CLOSED follows at once
     NL_LINK_LOOK,          // if the transport of `call` isn't up yet, CALL_LATE follows at once
     NL_LINK_SEND,          // response, on `call`; the driver packs or copies it; tail
@@ -145,6 +150,7 @@ struct nl_link_tail_source {
 struct nl_link_action {
     enum nl_link_action_type type;
     uint64_t call;
+    bool standby;                     // CONNECT: request a standby connection
     struct nl_link_tail_source tail;  // SEND of a result: the driver adds it
     union {
         const char *address;  // CONNECT
@@ -211,6 +217,7 @@ enum nl_link_state {
     NL_LINK_STOCK,
 };
 enum nl_link_state nl_link_core_state(const struct nl_link_core *core);
+bool nl_link_core_has_standby(const struct nl_link_core *core);
 uint64_t nl_link_core_epoch(const struct nl_link_core *core);
 // Tasks that run, or whose result is not acknowledged.
 uint32_t nl_link_core_tasks(const struct nl_link_core *core);

@@ -36,6 +36,16 @@ struct nl_link_conn {
     bool results_held;     // there are more, for which there was no room
 };
 
+struct nl_link_standby {
+    struct nl_link_conn conn;  // NONE, CONNECTING, or UP once the node has accepted it
+    char *node, *owner;        // owned: the names of its node and of the node of `main`, or NULL
+    uint64_t within_ms;        // from the owner node; 0: it offers no standby
+    uint64_t due_ms;           // the next attempt, the attempt's timeout or the next ping
+    unsigned failures;         // failed attempts in a row
+    bool pinged;               // the answer is outstanding
+    bool checked;              // pinged since `main` fell silent
+};
+
 // Attempts beside the newest one.
 #define NL_LINK_RIVALS_MAX 3
 
@@ -47,6 +57,7 @@ struct nl_link_core {
     struct nl_link_conn main, spare;
     struct nl_link_conn rivals[NL_LINK_RIVALS_MAX];  // race.c
     uint64_t look_at_ms;                             // whether the newest attempt is late; 0: not
+    struct nl_link_standby standby;
     uint64_t next_call;
     uint64_t retry_at_ms;  // when to connect next, if one is wanted
     bool round_refused;    // this round: a server refused us for good reason (token, id)
@@ -157,6 +168,19 @@ struct nl_link_conn *nl_link_race_won(struct nl_link_core *core, struct nl_link_
 // After the end of an attempt: another is under way, and no retry has to be scheduled.
 bool nl_link_race_goes_on(struct nl_link_core *core);
 
+// ---- the standby connection: standby.c --------------------------------
+
+void nl_link_standby_welcome(struct nl_link_core *core, const Nodelink__V1__Welcome *welcome);
+void nl_link_standby_offer(struct nl_link_core *core, uint64_t within_ms);
+void nl_link_standby_event(struct nl_link_core *core, const struct nl_link_event *event);
+void nl_link_standby_tick(struct nl_link_core *core);
+uint64_t nl_link_standby_deadline_ms(const struct nl_link_core *core);
+// Closes the standby, if there is one. Another is opened after the usual delay.
+void nl_link_standby_reset(struct nl_link_core *core);
+// Whether the standby can be the next stream.
+bool nl_link_standby_usable(const struct nl_link_core *core);
+void nl_link_standby_take_over(struct nl_link_core *core, struct nl_link_conn *conn);
+
 // ---- whether the node is still there: silence.c -----------------------
 
 void nl_link_silence_welcome(struct nl_link_conn *conn, const Nodelink__V1__Welcome *welcome);
@@ -171,6 +195,7 @@ void nl_link_silence_beat(struct nl_link_core *core, struct nl_link_conn *conn);
 void nl_link_silence_tick(struct nl_link_core *core, struct nl_link_conn *conn);   // ping_at_ms
 // After a pause of this process: may drop the stream.
 void nl_link_silence_awake(struct nl_link_core *core, struct nl_link_conn *conn);
+void nl_link_ping(struct nl_link_core *core, struct nl_link_conn *conn);
 void nl_link_silence_pong(struct nl_link_conn *conn, uint64_t nonce);
 
 // ---- requests of a server: request.c ----------------------------------

@@ -279,7 +279,8 @@ static bool control(struct nl_link_core *core, struct nl_link_conn *conn,
             return true;
         case NODELINK__V1__TASK_REQUEST__CONTROL_PONG:
             nl_link_silence_pong(conn, request->pong->nonce);
-            if (is_main) {
+            if (is_main && request->pong->n_servers > 0) {
+                nl_link_standby_offer(core, request->pong->standby_within_ms);
                 nl_link_conn_learn(core, request->pong->servers, request->pong->n_servers);
             }
             return true;  // that something came was noted

@@ -195,6 +195,26 @@ const char *nl_link_servers_pick(const struct nl_link_servers *s, const char *ex
     return best == NULL ? NULL : best->address;
 }
 
+const char *nl_link_servers_pick_standby(const struct nl_link_servers *s, const char *own,
+                                         unsigned attempt) {
+    const struct nl_link_server *order[NL_LINK_SERVERS_MAX], *used = find(s, own);
+    size_t n = 0;
+    for (size_t i = 0; i < s->count; i++) {
+        if (&s->items[i] == used) {
+            continue;
+        }
+        size_t at = n++;
+        for (; at > 0 && s->items[i].score > order[at - 1]->score; at--) {
+            order[at] = order[at - 1];
+        }
+        order[at] = &s->items[i];
+    }
+    if (used != NULL && !used->learned) {
+        order[n++] = used;
+    }
+    return n == 0 ? NULL : order[attempt % n]->address;
+}
+
 void nl_link_servers_tried(struct nl_link_servers *s, const char *address) {
     struct nl_link_server *item = find(s, address);
     if (item != NULL) {

@@ -60,6 +60,10 @@ bool nl_link_servers_prefers(const struct nl_link_servers *s, const char *addres
 // Best server not yet tried in this round, other than `except` (may be NULL). NULL: none left.
 // Borrowed until the list changes.
 const char *nl_link_servers_pick(const struct nl_link_servers *s, const char *except);
+// The address for attempt number `attempt` to open a standby beside a stream to `own`, or NULL.
+// `own` is a candidate, the last one, if it is no node's address and so may be a load balancer.
+const char *nl_link_servers_pick_standby(const struct nl_link_servers *s, const char *own,
+                                         unsigned attempt);
 void nl_link_servers_tried(struct nl_link_servers *s, const char *address);
 void nl_link_servers_dropped(struct nl_link_servers *s, const char *address);
 void nl_link_servers_new_round(struct nl_link_servers *s);

@@ -46,7 +46,7 @@ void nl_link_silence_welcome(struct nl_link_conn *conn, const Nodelink__V1__Welc
     conn->beat_ms = welcome->beat_ms;
 }
 
-static void ping(struct nl_link_core *core, struct nl_link_conn *conn) {
+void nl_link_ping(struct nl_link_core *core, struct nl_link_conn *conn) {
     Nodelink__V1__Ping message = NODELINK__V1__PING__INIT;
     message.nonce = conn->ping_nonce = core->random;
     Nodelink__V1__TaskResponse response = NODELINK__V1__TASK_RESPONSE__INIT;
@@ -68,11 +68,12 @@ void nl_link_silence_opening(struct nl_link_core *core, struct nl_link_conn *con
 // After a pause, when the node may have heard nothing for so long.
 static bool goes_on(struct nl_link_core *core, struct nl_link_conn *conn, uint64_t silent_ms) {
     if (silent_ms >= NODE_WAITS_PINGS * conn->ping_ms) {
+        nl_link_standby_reset(core);  // a suspended host may wake up on another network
         nl_link_conn_drop(core, conn,
                           "this process was stalled for longer than the node's timeout");
         return false;
     }
-    ping(core, conn);  // what is behind its answer has not waited
+    nl_link_ping(core, conn);  // what is behind its answer has not waited
     return true;
 }
 
@@ -135,7 +136,7 @@ static void beat_is_late(struct nl_link_core *core, struct nl_link_conn *conn) {
         return;
     }
     conn->missed++;
-    ping(core, conn);
+    nl_link_ping(core, conn);
     conn->ping_at_ms = core->now_ms + step_ms(core);
 }
 
@@ -150,7 +151,7 @@ void nl_link_silence_tick(struct nl_link_core *core, struct nl_link_conn *conn) 
         return;
     }
     if (!conn->heard || !conn->sent) {
-        ping(core, conn);
+        nl_link_ping(core, conn);
     }
     conn->heard = false;
     conn->sent = false;

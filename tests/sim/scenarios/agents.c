@@ -151,3 +151,75 @@ void sim_late_and_past_deadline(void) {
 void sim_late_and_cancelled(void) {
     late_and_unknown(true);
 }
+
+static bool has_standby(void *arg) {
+    (void)arg;
+    return sim_link_has_standby(0) && sim_standby_node(0) != NULL;
+}
+
+static struct sim_node *standby(void) {
+    SIM_CHECK(sim_run_until(has_standby, NULL, 60 * SIM_S), "the agent gets no standby");
+    SIM_CHECK(sim_standby_node(0) != owner(), "the standby is on the agent's own node");
+    return sim_standby_node(0);
+}
+
+static void start_task(struct sim_node *node) {
+    struct sim_task *task = sim_task_new(0);
+    task->run_us = sim_below(4 * SIM_S);
+    sim_work_submit(node, task);
+    SIM_CHECK(sim_run_until(is_running, task, 5 * SIM_S), "the node sends no task");
+}
+
+// The agent's node dies, as a follower and as the leader. The agent opens no new stream.
+void sim_standby_takeover(void) {
+    sim_start_all();
+    sim_run_for(2 * SIM_S);
+    sim_agents_init(1);
+    for (unsigned round = 0; round < 4; round++) {
+        if (round % 2 == 1 && owner() != sim_leader()) {
+            sim_session_move(owner(), 0, sim_leader()->index);
+            sim_run_for(5 * SIM_S);
+        }
+        struct sim_node *to = standby(), *from = owner();
+        unsigned connects = sim_link_connects(0);
+        start_task(from);
+        sim_node_crash(from, false);
+        SIM_CHECK(owner() == to && sim_link_connects(0) == connects, "the standby was not used");
+        start_task(to);
+        sim_node_start(from);
+        sim_run_for(5 * SIM_S);
+    }
+}
+
+// The standby's node dies alone, which must not disturb the agent. Then both of the agent's nodes
+// die, or fall silent, at the same time.
+void sim_standby_lost(void) {
+    sim_start_all();
+    sim_run_for(2 * SIM_S);
+    sim_agents_init(1);
+    struct sim_node *second = standby(), *first = owner();
+    unsigned connects = sim_link_connects(0);
+    start_task(first);
+    sim_node_crash(second, false);
+    sim_run_for(SIM_S);
+    standby();
+    SIM_CHECK(owner() == first && sim_link_connects(0) == connects, "the agent reconnected");
+    sim_node_start(second);
+    sim_run_for(5 * SIM_S);
+
+    second = standby();
+    start_task(first);
+    sim_node_crash(first, false);
+    sim_node_crash(second, false);
+    start_task(owner());
+    sim_node_start(first);
+    sim_node_start(second);
+    sim_run_for(15 * SIM_S);
+
+    second = standby();
+    first = owner();
+    sim_path_stall(0, first->index, true);
+    sim_path_stall(0, second->index, true);
+    sim_run_for(6 * SIM_S);
+    SIM_CHECK(is_connected(NULL) && owner() != first, "the agent waits for a silent standby");
+}

@@ -180,13 +180,17 @@ static void take_connect(struct fixture *f, const struct nl_link_action *action)
     f->connects++;
     f->call = action->call;
     snprintf(f->connect_to, sizeof f->connect_to, "%s", action->address);
-    say(f, "connect %llu %s\n", (unsigned long long)action->call, action->address);
+    say(f, "%s %llu %s\n", action->standby ? "standby" : "connect",
+        (unsigned long long)action->call, action->address);
 }
 
 static void take(struct fixture *f, const struct nl_link_action *action) {
     switch (action->type) {
         case NL_LINK_CONNECT:
             take_connect(f, action);
+            break;
+        case NL_LINK_TAKE_OVER:
+            say(f, "take over %llu\n", (unsigned long long)action->call);
             break;
         case NL_LINK_PROBE:
             say(f, "probe %llu\n", (unsigned long long)action->call);
@@ -498,6 +502,7 @@ void fx_welcome(struct fixture *f, uint64_t call, uint64_t epoch) {
     welcome.node = "n";
     welcome.ping_interval_ms = 5000;
     welcome.beat_ms = f->beat_ms;
+    welcome.standby_within_ms = f->standby_within_ms;
     Nodelink__V1__TaskRequest request = NODELINK__V1__TASK_REQUEST__INIT;
     request.control_case = NODELINK__V1__TASK_REQUEST__CONTROL_WELCOME;
     request.welcome = &welcome;

@@ -15,6 +15,9 @@ nl_unit_test(test_session_retry SOURCES test_session_retry.c session_rig.c
     LINK nl_server nl_state_fixture)
 nl_unit_test(test_session_silence SOURCES test_session_silence.c session_rig.c
     LINK nl_server nl_state_fixture)
+nl_unit_test(test_session_standby SOURCES test_session_standby.c session_rig.c
+    LINK nl_server nl_state_fixture)
+nl_unit_test(test_low_memory SOURCES test_low_memory.c LINK nl_server)
 nl_unit_test(test_balance_core SOURCES test_balance_core.c LINK nl_server)
 nl_unit_test(test_busy_day SOURCES test_busy_day.c LINK nl_server nl_state_fixture
     TIMEOUT 600 LABELS full release_only)

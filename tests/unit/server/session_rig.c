@@ -13,6 +13,7 @@ static void open_core(struct rig *rig, bool extended) {
     struct nl_session_config config = {.agent_id = "a1",
                                        .address = "10.1.1.1:5000",
                                        .extended = extended,
+                                       .standby = rig->standby,
                                        .leave_orphans = rig->leave_orphans,
                                        .record_sessions = rig->record_sessions,
                                        .node = 1,

@@ -24,6 +24,7 @@ struct rig {
     uint32_t attempt;                            // of the agent's frames; 1
     uint64_t last_epoch;                         // the highest that the agent says to have seen
     bool extended;                               // for rig_again
+    bool standby;                                // for rig_again
     bool leave_orphans;                          // for rig_again
     bool beats, input, hosts;                    // the agent takes them
     const bool *record_sessions;                 // for rig_again

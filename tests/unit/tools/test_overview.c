@@ -126,7 +126,8 @@ static void test_healthy(void **state) {
         "1.8ms      5012    37     1.2.0\n"
         "n3    10.0.0.3:7000  follower  ok     40ms       41    90211   90209    90210  2    "
         "1.8ms      2493    37     1.2.0\n"
-        "AGENTS 9998 connected / 2 reconnecting / 0 unreachable / 0 lost   skew 75.5%\n"
+        "AGENTS 9998 connected / 2 reconnecting / 0 unreachable / 0 lost   skew 75.5%   0 with "
+        "standby\n"
         "TASKS  78 running / 0 waiting / 0 unknown / 0 ended\n"
         "view: n2, linearizable, as of 12:04:31Z\n");
     free(c.text);

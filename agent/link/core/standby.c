@@ -1,0 +1,202 @@
+// The standby connection: an authenticated stream to a second node on which no Hello has been sent.
+// It has no epoch and carries only pings. To fail over, conn.c uses it in place of a new stream.
+#include <stdlib.h>
+#include <string.h>
+
+#include "agent/link/core/internal.h"
+
+enum {
+    CONNECT_MS = 30000,  // nothing waits for it, and a cancelled handshake is wasted work
+    PING_MS = 20000,     // below the usual idle timeouts of proxies
+    ANSWER_MS = 750,     // a standby whose ping is unanswered for longer is not used
+    NEXT_ADDRESS_MS = 500,
+    ROUND_MIN = 3,  // attempts: a load balancer may choose the agent's own node
+    DOUBLINGS_MAX = 10,
+    WAIT_MS_MAX = 600000,
+};
+
+bool nl_link_core_has_standby(const struct nl_link_core *core) {
+    return core->standby.conn.state == NL_LINK_UP;
+}
+
+static bool is_wanted(const struct nl_link_core *core) {
+    return core->options.standby && core->standby.within_ms != 0 && !core->stopping &&
+           core->main.state == NL_LINK_UP && !core->main.draining;
+}
+
+// The delay before each round spreads a fleet's handshakes. It doubles after a failed round.
+static void schedule(struct nl_link_core *core) {
+    struct nl_link_standby *s = &core->standby;
+    size_t round = core->servers.count > ROUND_MIN ? core->servers.count : ROUND_MIN;
+    uint64_t wait_ms = NEXT_ADDRESS_MS;
+    if (s->failures % round == 0) {
+        size_t rounds = s->failures / round;
+        wait_ms = s->within_ms << (rounds < DOUBLINGS_MAX ? rounds : DOUBLINGS_MAX);
+        wait_ms = wait_ms < WAIT_MS_MAX ? wait_ms : WAIT_MS_MAX;
+    }
+    s->due_ms = core->now_ms + wait_ms - core->random % (wait_ms / 2 + 1);
+}
+
+static void forget(struct nl_link_core *core) {
+    struct nl_link_standby *s = &core->standby;
+    free(s->conn.address);
+    memset(&s->conn, 0, sizeof s->conn);
+    s->pinged = s->checked = false;
+    schedule(core);
+}
+
+void nl_link_standby_reset(struct nl_link_core *core) {
+    if (core->standby.conn.state != NL_LINK_NONE) {
+        nl_link_do(core, NL_LINK_CANCEL, core->standby.conn.call);
+    }
+    core->standby.failures = 0;
+    forget(core);
+}
+
+// A node loses all its standbys at once, so an established one is replaced after the full delay.
+static void ended(struct nl_link_core *core, const char *why) {
+    struct nl_link_standby *s = &core->standby;
+    if (s->conn.state == NL_LINK_UP) {
+        nl_link_log_conn(core, NL_LOG_INFO, "standby connection closed", &s->conn, why);
+        s->failures = 0;
+    } else {
+        nl_link_log_conn(core, s->failures < ROUND_MIN ? NL_LOG_INFO : NL_LOG_DEBUG,
+                         "no standby connection", &s->conn, why);
+        s->failures++;
+    }
+    forget(core);
+}
+
+static void give_up(struct nl_link_core *core, const char *why) {
+    nl_link_do(core, NL_LINK_CANCEL, core->standby.conn.call);
+    ended(core, why);
+}
+
+// ---- what nodes send -------------------------------------------------------
+
+static bool is_on_owner(const struct nl_link_standby *s) {
+    return s->node != NULL && s->owner != NULL && strcmp(s->node, s->owner) == 0;
+}
+
+void nl_link_standby_offer(struct nl_link_core *core, uint64_t within_ms) {
+    struct nl_link_standby *s = &core->standby;
+    s->within_ms = within_ms < WAIT_MS_MAX ? within_ms : WAIT_MS_MAX;
+    if (within_ms == 0 || s->conn.state != NL_LINK_UP || is_on_owner(s)) {
+        nl_link_standby_reset(core);
+    }
+}
+
+void nl_link_standby_welcome(struct nl_link_core *core, const Nodelink__V1__Welcome *welcome) {
+    free(core->standby.owner);
+    core->standby.owner = nl_link_strdup(core, welcome->node);
+    nl_link_standby_offer(core, welcome->standby_within_ms);
+}
+
+static void headers(struct nl_link_core *core, const struct nl_link_event *event) {
+    struct nl_link_standby *s = &core->standby;
+    if (!event->headers.extended) {
+        return;  // a refusal follows, with its reason
+    }
+    if (!event->headers.standby || event->headers.node == NULL) {
+        give_up(core, "the node does not support standby connections");
+        return;
+    }
+    free(s->node);
+    s->node = nl_link_strdup(core, event->headers.node);
+    if (is_on_owner(s)) {
+        give_up(core, "the address leads to the agent's own node");
+        return;
+    }
+    s->conn.state = NL_LINK_UP;
+    s->due_ms = core->now_ms + PING_MS;
+    nl_link_log_conn(core, NL_LOG_INFO, "standby connection ready", &s->conn, NULL);
+}
+
+void nl_link_standby_event(struct nl_link_core *core, const struct nl_link_event *event) {
+    struct nl_link_standby *s = &core->standby;
+    if (event->type == NL_LINK_CALL_HEADERS) {
+        headers(core, event);
+    } else if (event->type == NL_LINK_CALL_CLOSED) {
+        ended(core, event->closed.message);
+    } else if (event->type == NL_LINK_CALL_MESSAGE &&
+               event->request->control_case == NODELINK__V1__TASK_REQUEST__CONTROL_PONG &&
+               event->request->pong->nonce == s->conn.ping_nonce) {
+        s->pinged = false;
+    }
+}
+
+// ---- time ------------------------------------------------------------------
+
+static void attempt(struct nl_link_core *core) {
+    struct nl_link_standby *s = &core->standby;
+    const char *address =
+        nl_link_servers_pick_standby(&core->servers, core->main.address, s->failures);
+    s->due_ms = core->now_ms + CONNECT_MS;
+    s->conn.address = address != NULL ? nl_link_strdup(core, address) : NULL;
+    if (s->conn.address != NULL) {
+        s->conn.call = ++core->next_call;
+        s->conn.state = NL_LINK_CONNECTING;
+        nl_link_do_connect(core, &s->conn);
+    }
+}
+
+// If the owner node falls silent, the fault may be in the agent's own network. The standby then has
+// to answer a ping before the agent relies on it.
+static void keep_alive(struct nl_link_core *core, bool due) {
+    struct nl_link_standby *s = &core->standby;
+    bool silent = core->main.missed > 0;
+    if (!s->pinged && (due || (silent && !s->checked))) {
+        nl_link_ping(core, &s->conn);
+        s->pinged = true;
+        s->due_ms = core->now_ms + PING_MS;
+    }
+    s->checked = silent;
+}
+
+void nl_link_standby_tick(struct nl_link_core *core) {
+    struct nl_link_standby *s = &core->standby;
+    bool due = nl_link_standby_deadline_ms(core) <= core->now_ms;
+    if (s->conn.state == NL_LINK_NONE) {
+        if (due) {
+            attempt(core);
+        }
+    } else if (due && (s->conn.state == NL_LINK_CONNECTING || s->pinged)) {
+        give_up(core, "the node does not respond");
+    } else if (s->conn.state == NL_LINK_UP) {
+        keep_alive(core, due);
+    }
+}
+
+uint64_t nl_link_standby_deadline_ms(const struct nl_link_core *core) {
+    bool idle = core->standby.conn.state == NL_LINK_NONE && !is_wanted(core);
+    return idle ? UINT64_MAX : core->standby.due_ms;
+}
+
+// ---- takeover --------------------------------------------------------------
+
+bool nl_link_standby_usable(const struct nl_link_core *core) {
+    const struct nl_link_standby *s = &core->standby;
+    bool overdue = s->pinged && core->now_ms >= s->conn.said_at_ms + ANSWER_MS;
+    if (s->conn.state != NL_LINK_UP || overdue ||
+        !nl_link_servers_has(&core->servers, s->conn.address)) {
+        return false;
+    }
+    if (core->main.wish) {
+        return nl_link_servers_prefers(&core->servers, s->conn.address);
+    }
+    return core->main.state == NL_LINK_NONE || core->main.draining;
+}
+
+// The address does not count as tried. If the takeover fails, a new connection to it may succeed,
+// for example with a newer token.
+void nl_link_standby_take_over(struct nl_link_core *core, struct nl_link_conn *conn) {
+    struct nl_link_standby *s = &core->standby;
+    *conn = (struct nl_link_conn){.state = NL_LINK_CONNECTING,
+                                  .call = s->conn.call,
+                                  .address = s->conn.address,
+                                  .outdated = true};
+    s->conn.address = NULL;
+    forget(core);
+    nl_link_log_conn(core, NL_LOG_INFO, "switching to the standby connection", conn, NULL);
+    nl_link_do(core, NL_LINK_TAKE_OVER, conn->call);
+}

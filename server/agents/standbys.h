@@ -1,0 +1,33 @@
+// Decides how many standby connections a node keeps, and whether one may take over. A standby is a
+// session whose agent has not sent its Hello. It is not part of the replicated state.
+//
+// Loop thread.
+#ifndef NODELINK_SERVER_AGENTS_STANDBYS_H
+#define NODELINK_SERVER_AGENTS_STANDBYS_H
+
+#include "server/agents/session.h"
+
+// Starts zeroed.
+struct nl_standbys {
+    uint64_t within_ms;  // Welcome.standby_within_ms
+    uint64_t check_at_ms;
+    uint64_t refused, shed;  // the counts of connections and of standbys at the last check
+    uint64_t ca_version;     // changes with the CA file
+    const char *shortage;    // why `ceiling` applies; NULL: it does not
+    uint64_t ceiling, shortage_until_ms;
+};
+
+// Call it several times a second. Closes the standbys for which there is no room.
+void nl_standbys_tick(struct nl_server *server);
+// Recomputes within_ms. True if the offer started or ended, so that agents have to be told.
+bool nl_standbys_update_offer(struct nl_server *server);
+
+bool nl_standbys_requested(const struct nl_rpc_call *call);
+// Ends the call and returns false if there is no room, or if `not_serving` gives a reason.
+bool nl_standbys_admit(struct nl_server *server, struct nl_rpc_call *call, const char *not_serving);
+// Replaces the agent's earlier standby on this node.
+void nl_standbys_opened(struct nl_session *session);
+// Call it before the session's core sees the frame. It may close the session or clear `standby`.
+void nl_standbys_on_frame(struct nl_session *session, const Nodelink__V1__TaskResponse *frame);
+
+#endif

@@ -1,0 +1,247 @@
+"""Standby connections between real agents and nodes."""
+
+import contextlib
+import datetime
+import json
+import os
+import pathlib
+import signal
+import socket
+import subprocess
+import time
+from collections.abc import Iterator
+
+import pytest
+
+import test_proxies
+from fake_agents import JournalAgent
+from harness import BIN, SLOW, Cluster, Evidence, preload, wait_for
+from prometheus import figures
+from test_tls import NODES, TlsCluster, make_cert
+
+SWITCH = "switching to the standby connection"
+SETS = ["rebalance-after=0", f"leaderless-grace={3 * SLOW}s"]
+
+
+def standbys(c: Cluster | TlsCluster) -> dict[str, int]:
+    args = ("status", "-o", "json")
+    r = c.nl(*args) if isinstance(c, Cluster) else c.nl(*args, check=False)
+    return {n["name"]: n["standbys"] for n in json.loads(r.stdout)["nodes"] if n["standbys"]}
+
+
+def wait_standbys(c: Cluster | TlsCluster, count: int) -> None:
+    wait_for(f"{count} standbys", lambda: sum(standbys(c).values()) == count, 60)
+
+
+def standby_node(c: Cluster) -> str:
+    """For a cluster with one agent."""
+    (node,) = wait_for("a standby", lambda: standbys(c))
+    assert node != c.owner("a1")
+    return node
+
+
+def log(c: Cluster, name: str) -> str:
+    return "".join(p.read_text() for p in c.log_files() if name in p.parts)
+
+
+def configure(c: Cluster, key: str, value: int) -> None:
+    for name in c.names():
+        path = c.dir / name / "nodelinkd.conf"
+        lines = [line for line in path.read_text().splitlines() if not line.startswith(key)]
+        path.write_text("\n".join([*lines, f"{key} = {value}\n"]))
+        os.kill(c.node(name)["pid"], signal.SIGHUP)
+
+
+@pytest.fixture
+def c() -> Iterator[Cluster]:
+    with Cluster(agents=1, sets=SETS) as cluster:
+        yield cluster
+
+
+def test_takeover_from_a_dead_leader(c: Cluster, evidence: Evidence) -> None:
+    """The token file is gone, so the agent cannot have opened a new connection."""
+    first, second, go = c.owner("a1"), standby_node(c), c.dir / "go"
+    wait_for("the transfer", lambda: c.nl("node", "lead", first).returncode == 0)
+    assert "1 with standby" in c.nl("status").stdout
+    idle = figures(c.node(second))
+    assert (idle["nodelink_standby_connections"], idle["nodelink_connected_agents"]) == (1, 0)
+    task = c.submit("a1", evidence.command("t", f"until [ -e {go} ]; do sleep 0.05; done"))
+    c.wait_task(task, states={"running"})
+    (c.dir / "a1/token").unlink()
+    c.kill(first)
+    go.touch()
+    assert c.wait_task(task)["state"] == "completed" and evidence.starts() == {"t": 1}
+    assert c.owner("a1") == second
+    after = figures(c.node(second))
+    assert after["nodelink_standby_takeovers_total"] == after["nodelink_connected_agents"] == 1
+    assert after["nodelink_standby_connections"] == 0
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("how", [signal.SIGTERM, signal.SIGSTOP])
+def test_takeover_from_a_stopping_or_frozen_node(c: Cluster, how: signal.Signals) -> None:
+    first, second = c.owner("a1"), standby_node(c)
+    os.kill(c.node(first)["pid"], how)
+    wait_for("the takeover", lambda: SWITCH in log(c, "a1"))
+    c.local("kill", first)
+    wait_for("the registration", lambda: c.owners() == {"a1": second})
+    assert standby_node(c) != first
+
+
+@pytest.mark.slow
+def test_losing_the_standby_does_not_disturb_the_agent(c: Cluster) -> None:
+    second, before = standby_node(c), c.json("agent", "show", "a1")
+    c.kill(second)
+    assert standby_node(c) != second
+    assert c.json("agent", "show", "a1")["epoch"] == before["epoch"]
+
+
+@pytest.mark.slow
+def test_rotated_and_revoked_tokens(c: Cluster) -> None:
+    standby_node(c)
+    assert c.nl("agent", "token", "create", "a1", "--out", c.dir / "new").returncode == 0
+    (c.dir / "new").replace(c.dir / "a1/token")
+    assert c.nl("agent", "token", "create", "a1").returncode == 0  # invalidates the first token
+    wait_for("a new standby", lambda: log(c, "a1").count("standby connection ready") == 2)
+    os.kill(c.agent("a1")["pid"], signal.SIGSTOP)  # the node must close the standby by itself
+    assert c.nl("agent", "token", "revoke", "a1").returncode == 0
+    wait_standbys(c, 0)
+    os.kill(c.agent("a1")["pid"], signal.SIGCONT)
+    assert c.owners() == {}
+
+
+@pytest.mark.slow
+def test_the_node_setting_applies_on_reload(c: Cluster) -> None:
+    standby_node(c)
+    configure(c, "standbys-max", 0)
+    wait_standbys(c, 0)
+    configure(c, "standbys-max", 5)
+    standby_node(c)
+    assert "disconnected" not in log(c, "a1")
+
+
+def open_standby(agent: JournalAgent, node: str) -> JournalAgent:
+    agent.open(node, ("nodelink-protocol", "1"), ("nodelink-standby", "1"))
+    return agent
+
+
+def refusal(agent: JournalAgent) -> str:
+    details = wait_for("the end of the stream", lambda: agent.status)[1]
+    agent.leave()
+    return details
+
+
+@pytest.mark.slow
+def test_admission() -> None:
+    with Cluster(agents=0, sets=[*SETS, "standbys-max=2", "agents-max=1"]) as c:
+        first = open_standby(JournalAgent(c, "f1"), "n1")
+        wait_standbys(c, 1)
+        assert "wrong agent id or token" in refusal(open_standby(JournalAgent(c, "f1", "x"), "n1"))
+        assert first.status is None and c.owners() == {}
+        second = open_standby(first.twin(), "n1")
+        assert "another standby" in refusal(first)
+        wait_standbys(c, 1)
+        other = open_standby(JournalAgent(c, "f2"), "n1")
+        wait_standbys(c, 2)
+        assert "standbys-max" in refusal(open_standby(JournalAgent(c, "f3"), "n1"))
+        agent = JournalAgent(c, "f4")
+        agent.join("n1")
+        assert "agents-max" in refusal(second) and "agents-max" in refusal(other)
+        assert figures(c.node("n1"))["nodelink_standbys_shed_total"] == 2
+        agent.leave()
+
+
+@pytest.mark.slow
+def test_standbys_make_room_for_other_connections() -> None:
+    with Cluster(agents=1, sets=[*SETS, "connections-max=16"]) as c, contextlib.ExitStack() as held:
+        host, port = c.addr(standby_node(c)).split(":")
+        for _ in range(20):
+            held.enter_context(socket.create_connection((host, int(port))))
+        wait_for("the standby is closed", lambda: "near its connection limit" in log(c, "a1"))
+        assert "disconnected" not in log(c, "a1")
+
+
+MEMINFO = """
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <stdio.h>
+#include <string.h>
+FILE *fopen(const char *path, const char *mode) {
+    FILE *(*real)(const char *, const char *) = dlsym(RTLD_NEXT, "fopen");
+    return real(strcmp(path, "/proc/meminfo") == 0 ? "%s" : path, mode);
+}
+FILE *fopen64(const char *path, const char *mode) { return fopen(path, mode); }
+"""
+
+
+@pytest.mark.slow
+def test_low_memory(tmp_path: pathlib.Path) -> None:
+    meminfo, c = tmp_path / "meminfo", Cluster(agents=1, sets=SETS)
+    c.env.update(preload(tmp_path, MEMINFO % meminfo))
+    with c:
+        second = standby_node(c)
+        meminfo.write_text("MemTotal: 1000000 kB\nMemAvailable: 1000 kB\n")
+        wait_standbys(c, 0)
+        assert "low on memory" in log(c, second)
+        meminfo.unlink()
+        wait_standbys(c, 1)
+        assert "disconnected" not in log(c, "a1")
+
+
+@pytest.mark.slow
+def test_a_changed_ca_ends_standbys() -> None:
+    with TlsCluster() as c:
+        wait_standbys(c, 2)
+        with open(c.dir / "ca.pem", "a") as ca:
+            ca.write((c.dir / "other.pem").read_text())
+        c.wait_log("a1", "the trusted CAs have changed", seconds=40)
+        wait_standbys(c, 2)
+
+
+@pytest.mark.slow
+def test_an_expired_certificate_cannot_take_over() -> None:
+    with TlsCluster() as c:
+        make_cert(c.dir, "a3")
+        end = int(time.time()) + 5 * SLOW
+        date = datetime.datetime.fromtimestamp(end, datetime.timezone.utc)
+        (c.dir / "index").touch()
+        (c.dir / "ca.cnf").write_text(
+            "[x]\ndatabase=index\nserial=serial\npolicy=p\n[p]\ncommonName=supplied\n"
+        )
+        sign = "openssl ca -batch -notext -config ca.cnf -name x -md sha256 -rand_serial -outdir ."
+        files = "-cert ca.pem -keyfile ca.key -in a3.csr -extfile a3.ext -out a3.pem"
+        command = f"{sign} {files} -enddate {date:%y%m%d%H%M%SZ}"
+        subprocess.run(command.split(), cwd=c.dir, check=True)
+        c.start_agent("a3")
+        c.wait_log("a3", "standby connection ready")
+        before = c.agent("a3")
+        wait_for("the expiry", lambda: time.time() > end + 1)
+        c.stop(before["node"], gently=False)
+        c.wait_log("a3", "certificate of this connection has expired")
+        assert wait_for("a leader", lambda: c.agent("a3"))["epoch"] == before["epoch"]
+
+
+class BehindProxies(test_proxies.Proxied):
+    def spawn(self, name: str, *args: object) -> None:
+        only = ["--servers-only"] if args[0] == BIN / "nodelink-agent" else []
+        super().spawn(name, *args, *only)
+
+
+@pytest.mark.slow
+def test_takeover_through_load_balancers() -> None:
+    with BehindProxies() as c:
+        for agent in test_proxies.PROXY_OF:
+
+            def ready() -> bool:
+                lines = [line for line in c.log(agent).splitlines() if "standby conn" in line]
+                return bool(lines) and "ready" in lines[-1]
+
+            wait_for("a standby", ready, 60)
+            first, seen = c.agent(agent)["node"], len(c.log(agent))
+            c.stop(first, gently=False)
+            c.wait_log(agent, SWITCH, c.servers(agent), after=seen)
+            wait_for("the move", lambda: c.agent(agent).get("node") in set(NODES) - {first})
+            assert c.nl("run", agent, "--", "echo here").stdout == "here\n"
+            assert "connect failed" not in c.log(agent)[seen:]
+            c.start_node(first)
+            c.wait_healthy()

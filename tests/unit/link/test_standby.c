@@ -1,0 +1,250 @@
+// The agent's standby connection. Call 1 is the first stream, to node "n".
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "tests/unit/link/fixture.h"
+
+enum { WITHIN_MS = 4000, UNAVAILABLE = 14, UNAUTHENTICATED = 16 };
+
+static struct fixture f;
+static char own[64];
+
+static void start(const char *servers, bool wanted, uint64_t within_ms) {
+    struct nl_link_core_options options = fx_options();
+    options.standby = wanted;
+    fx_init_with(&f, servers, &options);
+    f.standby_within_ms = within_ms;
+    f.beat_ms = 2250;
+    fx_up(&f, 3);
+    snprintf(own, sizeof own, "%s", f.connect_to);
+}
+
+static int finish(void **state) {
+    (void)state;
+    fx_close(&f);
+    return 0;
+}
+
+// Returns how long the agent waited.
+static uint64_t next_attempt(void) {
+    uint64_t from_ms = f.now_ms;
+    for (int before = f.connects; f.connects == before;) {
+        fx_advance_alive(&f, 1, 10);
+        assert_true(f.now_ms - from_ms <= 600000);
+    }
+    fx_expect_no(&f, "connect ");
+    return f.now_ms - from_ms;
+}
+
+static void accept_on(const char *node) {
+    struct nl_link_event event = {
+        .type = NL_LINK_CALL_HEADERS, .call = f.call, .headers = {true, true, node}};
+    fx_step(&f, &event);
+}
+
+static void start_with_standby(void) {
+    start("a:1 b:1 c:1", true, WITHIN_MS);
+    assert_in_range(next_attempt(), WITHIN_MS / 2, WITHIN_MS);
+    assert_string_not_equal(f.connect_to, own);
+    accept_on("other");
+    assert_true(nl_link_core_has_standby(f.core));
+    fx_expect_no(&f, "hello");
+}
+
+static void answer_ping(void) {
+    Nodelink__V1__Pong pong = NODELINK__V1__PONG__INIT;
+    Nodelink__V1__TaskRequest request = NODELINK__V1__TASK_REQUEST__INIT;
+    pong.nonce = f.pinged;
+    request.control_case = NODELINK__V1__TASK_REQUEST__CONTROL_PONG;
+    request.pong = &pong;
+    fx_request(&f, 2, &request);
+}
+
+static void expect_takeover(void) {
+    fx_expect_part(&f, "take over 2\n");
+    fx_headers(&f, 2, true);
+    fx_expect_part(&f, "2: hello");
+    assert_int_equal(f.connects, 2);
+}
+
+static void takes_over_under_a_new_epoch(void **state) {
+    (void)state;
+    start_with_standby();
+    fx_closed(&f, 1, UNAVAILABLE, "reset");
+    expect_takeover();
+    fx_welcome(&f, 2, 4);
+    assert_int_equal(nl_link_core_state(f.core), NL_LINK_UP);
+    fx_advance_alive(&f, 2, WITHIN_MS);
+    fx_expect_part(&f, "standby 3 ");
+}
+
+static void refuses_an_old_epoch(void **state) {
+    (void)state;
+    start_with_standby();
+    fx_closed(&f, 1, UNAVAILABLE, "reset");
+    expect_takeover();
+    fx_welcome(&f, 2, 3);
+    fx_expect_part(&f, "drop 2\nconnect 3 ");
+}
+
+static void obeys_nothing_on_a_standby(void **state) {
+    (void)state;
+    start_with_standby();
+    fx_welcome(&f, 2, 9);
+    fx_shell(&f, 2, "t1", 3);
+    fx_drain(&f, 2, NULL, 0);
+    fx_expect(&f, "");
+    assert_int_equal(nl_link_core_epoch(f.core), 3);
+}
+
+static void needs_the_setting_and_an_offer(void **state) {
+    (void)state;
+    start("a:1 b:1", false, WITHIN_MS);
+    fx_advance_alive(&f, 1, 60000);
+    assert_int_equal(f.connects, 1);
+    fx_close(&f);
+    start("a:1 b:1", true, 0);
+    fx_advance_alive(&f, 1, 60000);
+    assert_int_equal(f.connects, 1);
+}
+
+static void reconnects_at_once_after_a_refused_takeover(void **state) {
+    (void)state;
+    start_with_standby();
+    fx_closed(&f, 1, UNAVAILABLE, "reset");
+    expect_takeover();
+    fx_closed(&f, 2, UNAUTHENTICATED, "old token");
+    fx_expect_part(&f, "connect 3 ");
+}
+
+static void is_not_used_with_a_revoked_token(void **state) {
+    (void)state;
+    start_with_standby();
+    fx_closed(&f, 1, UNAUTHENTICATED, "revoked");
+    fx_expect_part(&f, "connect 3 ");
+    assert_false(nl_link_core_has_standby(f.core));
+}
+
+static void backs_off_from_older_nodes(void **state) {
+    (void)state;
+    start("a:1 b:1 c:1", true, WITHIN_MS);
+    for (unsigned i = 0; i < 60; i++) {
+        uint64_t most_ms = i % 3 != 0 ? 500 : (uint64_t)WITHIN_MS << (i / 3);
+        most_ms = most_ms < 600000 ? most_ms : 600000;
+        assert_in_range(next_attempt(), most_ms / 2, most_ms);
+        fx_headers(&f, f.call, true);
+        fx_expect_part(&f, "drop ");
+    }
+    assert_int_equal(nl_link_core_state(f.core), NL_LINK_UP);
+}
+
+static void avoids_its_own_node_behind_a_load_balancer(void **state) {
+    (void)state;
+    start("balancer:1", true, WITHIN_MS);
+    next_attempt();
+    accept_on("n");
+    fx_expect_part(&f, "drop 2\n");
+    next_attempt();
+    accept_on("other");
+    fx_closed(&f, 1, UNAVAILABLE, "reset");
+    fx_expect_part(&f, "take over 3\n");
+}
+
+static void is_replaced_gradually(void **state) {
+    (void)state;
+    start_with_standby();
+    fx_closed(&f, 2, UNAVAILABLE, "reset");
+    assert_in_range(next_attempt(), WITHIN_MS / 2, WITHIN_MS);
+    fx_advance_alive(&f, 1, 30000);
+    fx_expect_part(&f, "drop 3\n");
+}
+
+static void is_dropped_without_pongs(void **state) {
+    (void)state;
+    start_with_standby();
+    fx_advance_alive(&f, 1, 20000);
+    answer_ping();
+    fx_advance_alive(&f, 1, 39000);
+    fx_expect_no(&f, "drop 2");
+    fx_advance_alive(&f, 1, 1000);
+    fx_expect_part(&f, "drop 2\n");
+}
+
+static void replaces_a_silent_node_only_if_it_answers(void **state) {
+    (void)state;
+    start_with_standby();
+    fx_advance(&f, 3600);
+    answer_ping();
+    fx_advance(&f, 1000);
+    expect_takeover();
+    fx_close(&f);
+    start_with_standby();
+    fx_advance(&f, 4600);
+    fx_expect_part(&f, "connect 3 ");
+}
+
+static void is_not_trusted_after_a_suspend(void **state) {
+    (void)state;
+    start_with_standby();
+    fx_jump(&f, 3600000);
+    fx_expect_part(&f, "connect 3 ");
+}
+
+static void serves_a_drain(void **state) {
+    (void)state;
+    start_with_standby();
+    fx_advance_alive(&f, 1, 10000);
+    fx_drain(&f, 1, NULL, 0);
+    expect_takeover();
+    assert_int_equal(nl_link_core_state(f.core), NL_LINK_UP);
+    fx_welcome(&f, 2, 4);
+    fx_expect_part(&f, "leave 1\n");
+}
+
+static void is_kept_when_rebalancing_names_a_third_node(void **state) {
+    (void)state;
+    start_with_standby();
+    fx_advance_alive(&f, 1, 10000);
+    fx_drain(&f, 1, (char *[]){"d:1"}, 1);
+    fx_expect_part(&f, "connect 3 d:1\n");
+    fx_headers(&f, 3, true);
+    fx_welcome(&f, 3, 4);
+    assert_true(nl_link_core_has_standby(f.core));
+}
+
+static void closes_on_reload_and_stop(void **state) {
+    (void)state;
+    start_with_standby();
+    fx_config(&f, (char *[]){"a:1", "b:1", "c:1"}, 3);
+    fx_expect(&f, "drop 2\n");
+    next_attempt();
+    fx_stop(&f, false);
+    fx_expect_part(&f, "drop 3\n");
+}
+
+int main(void) {
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_teardown(takes_over_under_a_new_epoch, finish),
+        cmocka_unit_test_teardown(refuses_an_old_epoch, finish),
+        cmocka_unit_test_teardown(obeys_nothing_on_a_standby, finish),
+        cmocka_unit_test_teardown(needs_the_setting_and_an_offer, finish),
+        cmocka_unit_test_teardown(reconnects_at_once_after_a_refused_takeover, finish),
+        cmocka_unit_test_teardown(is_not_used_with_a_revoked_token, finish),
+        cmocka_unit_test_teardown(backs_off_from_older_nodes, finish),
+        cmocka_unit_test_teardown(avoids_its_own_node_behind_a_load_balancer, finish),
+        cmocka_unit_test_teardown(is_replaced_gradually, finish),
+        cmocka_unit_test_teardown(is_dropped_without_pongs, finish),
+        cmocka_unit_test_teardown(replaces_a_silent_node_only_if_it_answers, finish),
+        cmocka_unit_test_teardown(is_not_trusted_after_a_suspend, finish),
+        cmocka_unit_test_teardown(serves_a_drain, finish),
+        cmocka_unit_test_teardown(is_kept_when_rebalancing_names_a_third_node, finish),
+        cmocka_unit_test_teardown(closes_on_reload_and_stop, finish),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
