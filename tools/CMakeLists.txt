@@ -2,7 +2,7 @@ nl_library(nl_tools
     FOLDERS client core select upload agent task access login cluster debug terminal run config copy
         ssh docker local cert drill bench
     SOURCES commands.c
-    LINK nl_selector nl_tree nl_json nl_health nl_contexts nl_trace nl_proto nl_base nl_docker_rules nl_rpc nl::jansson nl::uv
+    LINK nl_selector nl_tree nl_mux nl_json nl_health nl_contexts nl_trace nl_proto nl_base nl_docker_rules nl_rpc nl::jansson nl::uv
     PRIVATE_LINK nl::ssl nl::xxhash nl::zlib nl::yaml)
 
 nl_executable(nodelink SOURCES main.c LINK nl_tools)
@@ -11,7 +11,9 @@ nl_carry_libraries(nodelink)
 nl_static_program(nodelink)
 install(TARGETS nodelink RUNTIME COMPONENT nodelink)
 
-# scp -S and GIT_SSH take one word, so `nodelink ssh` also has a name of its own.
-add_custom_command(TARGET nodelink POST_BUILD
-    COMMAND ${CMAKE_COMMAND} -E create_symlink nodelink ${CMAKE_BINARY_DIR}/bin/nodelink-ssh)
-install(PROGRAMS ${CMAKE_BINARY_DIR}/bin/nodelink-ssh TYPE BIN COMPONENT nodelink)
+# scp -S, GIT_SSH and ansible_rsync_path take one word, so these have names of their own.
+foreach(name IN ITEMS nodelink-ssh nodelink-rsync)
+    add_custom_command(TARGET nodelink POST_BUILD
+        COMMAND ${CMAKE_COMMAND} -E create_symlink nodelink ${CMAKE_BINARY_DIR}/bin/${name})
+    install(PROGRAMS ${CMAKE_BINARY_DIR}/bin/${name} TYPE BIN COMPONENT nodelink)
+endforeach()

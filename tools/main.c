@@ -1,12 +1,17 @@
 #include <stdio.h>
+#include <string.h>
 
 #include "common/metrics/process.h"
 #include "tools/core/cli.h"
 #include "tools/core/interrupt.h"
+#include "tools/ssh/rsync.h"
 
 enum { ADDRESS_SPACE = 96 << 20 };  // threads, buffers, a page of a list
 
 int main(int argc, char **argv) {
+    if (argc > 0 && strcmp(basename(argv[0]), "nodelink-rsync") == 0) {
+        return nl_rsync_main(argv);
+    }
     nl_process_fill_stdio();
     nl_process_reset_signals();
     nl_process_keep_memory();

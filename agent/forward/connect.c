@@ -11,9 +11,11 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/base/thread.h"
 #include "common/config/value.h"
+#include "common/forward/mux.h"
 #include "common/net/tcp.h"
 #include "common/proto/streams.h"
 
@@ -24,8 +26,8 @@ struct connection {
     int fd;
 };
 
-static _Noreturn void fail(const struct connection *c, const char *doing) {
-    fprintf(stderr, "cannot %s %s: %s\n", doing, c->target,
+static _Noreturn void fail(const char *target, const char *doing) {
+    fprintf(stderr, "cannot %s %s: %s\n", doing, target,
             errno != 0 ? strerror(errno) : "the host name was not found");
     _exit(1);
 }
@@ -34,7 +36,11 @@ static int connect_unix(const char *path) {
     struct sockaddr_un address = {.sun_family = AF_UNIX};
     snprintf(address.sun_path, sizeof address.sun_path, "%s", path);
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    return fd >= 0 && connect(fd, (struct sockaddr *)&address, sizeof address) == 0 ? fd : -1;
+    if (fd >= 0 && connect(fd, (struct sockaddr *)&address, sizeof address) != 0) {
+        close(fd);
+        return -1;
+    }
+    return fd;
 }
 
 static int connect_tcp(const char *target) {
@@ -54,6 +60,10 @@ static int connect_tcp(const char *target) {
         nl_tcp_keep_alive(fd, KEEP_ALIVE_S);
     }
     return fd;
+}
+
+static int connect_to(const char *target) {
+    return target[0] == '/' ? connect_unix(target) : connect_tcp(target);
 }
 
 static ssize_t read_some(int fd, char *data) {
@@ -76,6 +86,8 @@ static bool write_all(int fd, const char *data, size_t len) {
     return true;
 }
 
+// ---- one connection --------------------------------------------------------
+
 // Returns NULL, or the connection with errno set. A target that answers and closes without reading
 // everything makes the write fail, and its answer must still reach the client.
 static void *to_target(void *user) {
@@ -86,7 +98,7 @@ static void *to_target(void *user) {
     while ((n = read_some(STDIN_FILENO, data)) > 0 && write_all(c->fd, data, (size_t)n)) {
     }
     if (n < 0) {
-        fail(c, "read the data for");
+        fail(c->target, "read the data for");
     }
     error = errno;
     shutdown(c->fd, SHUT_WR);
@@ -99,26 +111,119 @@ static void from_target(const struct connection *c) {
     do {
         n = read_some(c->fd, frame + NL_FORWARD_HEADER);
         if (n < 0) {
-            fail(c, "read from");
+            fail(c->target, "read from");
         }
         uint32_t len = htonl((uint32_t)n);
         memcpy(frame, &len, sizeof len);
         if (!write_all(STDOUT_FILENO, frame, NL_FORWARD_HEADER + (size_t)n)) {
-            fail(c, "pass on the data from");
+            fail(c->target, "pass on the data from");
         }
     } while (n > 0);
 }
 
+// ---- a tunnel --------------------------------------------------------------
+
+// Threads resolve the name and connect. Their number also limits the burst that the target sees.
+#define CONNECT_THREADS "16"
+enum { QUEUED_MS_MAX = 120000 };
+// The client's last connection can be delayed, for example by a node failure.
+enum { ADMIT_MS = NL_MUX_ADMIT_MS + 120000 };
+
+struct tunnel {
+    const char *target;
+    struct nl_mux *mux;
+    uint64_t started_ms;
+};
+
+struct attempt {
+    uv_work_t work;
+    const struct tunnel *tunnel;
+    uint64_t queued_ms;
+    uint16_t id;
+    int fd, error;
+};
+
+static void try_to_connect(uv_work_t *work) {
+    struct attempt *a = work->data;
+    errno = ETIMEDOUT;
+    a->fd = nl_clock_mono_ms() - a->queued_ms < QUEUED_MS_MAX ? connect_to(a->tunnel->target) : -1;
+    a->error = errno != 0 ? errno : NL_MUX_UNKNOWN_HOST;
+}
+
+static void on_tried(uv_work_t *work, int status) {
+    struct attempt *a = work->data;
+    (void)status;
+    nl_mux_connected(a->tunnel->mux, a->id, a->fd, a->error);
+    free(a);
+}
+
+static void on_open(void *user, uint16_t id) {
+    const struct tunnel *t = user;
+    uint64_t now = nl_clock_mono_ms();
+    bool late = now - t->started_ms > ADMIT_MS;
+    struct attempt *a = late ? NULL : malloc(sizeof *a);
+    if (a == NULL) {
+        nl_mux_connected(t->mux, id, -1, late ? ETIME : ENOMEM);
+        return;
+    }
+    *a = (struct attempt){.work.data = a, .tunnel = t, .queued_ms = now, .id = id};
+    uv_queue_work(uv_default_loop(), &a->work, try_to_connect, on_tried);
+}
+
+// Blocking is the backpressure here: the client never waits for a socket before it reads on.
+static void to_client(void *user, const uint8_t *data, size_t len) {
+    const struct tunnel *t = user;
+    if (!write_all(STDOUT_FILENO, (const char *)data, len)) {
+        fail(t->target, "pass on the data from");
+    }
+}
+
+// The exit resets the connections that are still open.
+static void from_client(uv_poll_t *handle, int status, int events) {
+    static char data[PIECE];
+    const struct tunnel *t = handle->data;
+    (void)status;
+    (void)events;
+    ssize_t n = read_some(STDIN_FILENO, data);
+    if (n == 0 && nl_mux_count(t->mux) == 0) {
+        _exit(0);
+    }
+    if (n < 0 ? errno != EAGAIN : n == 0 || !nl_mux_receive(t->mux, (uint8_t *)data, (size_t)n)) {
+        errno = n < 0 ? errno : EPROTO;
+        fail(t->target, "read the data for");
+    }
+}
+
+static _Noreturn void run_tunnel(const char *target) {
+    static const struct nl_mux_events events = {.send = to_client, .on_open = on_open};
+    struct tunnel t = {.target = target, .started_ms = nl_clock_mono_ms()};
+    uv_poll_t input = {.data = &t};
+    setenv("UV_THREADPOOL_SIZE", CONNECT_THREADS, 1);
+    uv_loop_t *loop = uv_default_loop();
+    t.mux = loop != NULL ? nl_mux_new(loop, NL_MUX_AGENT, &events, &t) : NULL;
+    if (t.mux == NULL || uv_poll_init(loop, &input, STDIN_FILENO) != 0) {
+        fail(target, "forward data to");
+    }
+    uv_poll_start(&input, UV_READABLE, from_client);
+    for (;;) {
+        nl_mux_flush(t.mux);
+        uv_run(loop, UV_RUN_ONCE);
+    }
+}
+
 int nl_connect_main(int argc, char **argv) {
-    if (argc != 2 || !nl_forward_target_ok(argv[1])) {
-        fputs("usage: nodelink-agent connect HOST:PORT|PATH\n", stderr);
-        return 2;
+    if (!nl_forward_arguments_ok(argv + 1, (size_t)argc - 1)) {
+        fputs("usage: nodelink-agent connect HOST:PORT|PATH [multiplex]\n", stderr);
+        return NL_FORWARD_EXIT_USAGE;
     }
     signal(SIGPIPE, SIG_IGN);
+    if (argc == 3) {
+        run_tunnel(argv[1]);
+    }
     struct connection c = {.target = argv[1]};
-    c.fd = c.target[0] == '/' ? connect_unix(c.target) : connect_tcp(c.target);
+    c.fd = connect_to(c.target);
     if (c.fd < 0) {
-        fail(&c, "connect to");
+        fail(c.target, "connect to");
     }
     // If this process fails or is killed, the target must see a reset and not a complete stream.
     setsockopt(c.fd, SOL_SOCKET, SO_LINGER, &(struct linger){1, 0}, sizeof(struct linger));
@@ -126,13 +231,13 @@ int nl_connect_main(int argc, char **argv) {
     void *error = NULL;
     if (nl_thread_start(&thread, to_target, &c) != NL_OK) {
         errno = ENOMEM;
-        fail(&c, "forward data to");
+        fail(c.target, "forward data to");
     }
     from_target(&c);
     pthread_join(thread, &error);
     if (error != NULL) {
         errno = *(const int *)error;
-        fail(&c, "write to");
+        fail(c.target, "write to");
     }
     setsockopt(c.fd, SOL_SOCKET, SO_LINGER, &(struct linger){0, 0}, sizeof(struct linger));
     return 0;

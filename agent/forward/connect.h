@@ -1,4 +1,4 @@
-// `nodelink-agent connect TARGET`: one forwarded connection (common/proto/streams.h).
+// `nodelink-agent connect TARGET [multiplex]`: forwarded connections (common/proto/streams.h).
 #ifndef NODELINK_AGENT_FORWARD_CONNECT_H
 #define NODELINK_AGENT_FORWARD_CONNECT_H
 

@@ -544,6 +544,10 @@ void sup_do(struct sup_driver *d, const struct sup_action *a) {
         case SUP_DO_SIGNAL:
             do_tree(d, t, (int)a->arg);
             break;
+        case SUP_DO_HANG_UP:
+            sup_stdin_hang_up(d, t->io);
+            sup_output_hang_up(d, t->io);
+            break;
         case SUP_DO_SCAN:
             do_tree(d, t, 0);
             break;

@@ -205,6 +205,7 @@ void sup_pipe_init(struct sup_pipe *p, struct sup_io *io, unsigned stream);
 // Of a task that never waits: its files are there from the start on, and say so to the supervisor
 // after this one.
 void sup_prepare_spool(struct sup_driver *d, struct sup_io *io);
+void sup_output_hang_up(struct sup_driver *d, struct sup_io *io);
 void sup_pipe_ready(struct sup_driver *d, struct sup_watch *w, uint32_t events);
 void sup_pipe_read(struct sup_driver *d, struct sup_pipe *p, size_t max);
 void sup_pipe_read_last(struct sup_driver *d, struct sup_pipe *p, size_t max);
@@ -223,6 +224,7 @@ void sup_lookups_close(struct sup_driver *d);
 int sup_stdin_new(struct sup_driver *d, struct sup_io *io);               // NL_ENOMEM
 void sup_stdin_started(struct sup_driver *d, struct sup_io *io, int fd);  // takes the descriptor
 void sup_stdin_end(struct sup_driver *d, struct sup_io *io);              // the task reads no more
+void sup_stdin_hang_up(struct sup_driver *d, struct sup_io *io);
 void sup_stdin_free(struct sup_driver *d, struct sup_io *io);
 bool sup_has_terminal(const struct sup_io *io);
 void sup_stdin_shown(const struct sup_io *io, const uint8_t *data, size_t len);  // by its terminal

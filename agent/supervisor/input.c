@@ -1,5 +1,6 @@
 // The standard input of tasks that have one: from the link to a pipe or a terminal.
 #include <errno.h>
+#include <poll.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -82,6 +83,7 @@ static void tell_word(struct sup_driver *d, const struct sup_stdin *s, uint64_t 
         word->others.recorded = s->io->times != NULL;
         word->others.record_lacks = (char *)(uintptr_t)describe_lack(s->io, lack);
     }
+    word->taken.hangs_up = s->io->task->hangs_up;
     tell(d, stream, &word->taken);
 }
 
@@ -151,12 +153,16 @@ static void step_attended(struct sup_driver *d, const struct sup_stdin *s, bool 
 
 // Nobody reads it any more: the task goes on, its writers hear of it. They go for good then, so
 // from here on it needs nobody.
-static void broken(struct sup_driver *d, struct sup_stdin *s) {
-    close_end(d, s);
+static void dismiss_writers(struct sup_driver *d, struct sup_stdin *s) {
     d->attended -= has_part(s);
     s->who.closed = true;
     sup_input_all_due(&s->who);
     step_attended(d, s, true);
+}
+
+static void broken(struct sup_driver *d, struct sup_stdin *s) {
+    close_end(d, s);
+    dismiss_writers(d, s);
 }
 
 static void kill_task(const struct sup_task *t) {
@@ -183,7 +189,10 @@ static size_t write_some(struct sup_driver *d, struct sup_stdin *s, const uint8_
         if (n < 0 && errno == EINTR) {
             continue;
         }
-        if (n < 0 && errno != EAGAIN) {
+        if (n < 0 && errno != EAGAIN && s->io->task->hangs_up) {
+            // The client stays attached so that it can hang up. Its credit runs out.
+            sup_watch_close(d, &s->watch);
+        } else if (n < 0 && errno != EAGAIN) {
             broken(d, s);
             return 0;
         }
@@ -368,12 +377,30 @@ int sup_end_redraws(struct sup_driver *d) {
     return wait;
 }
 
+// A shared terminal stays open for the other clients that can type.
+static void on_hang_up(struct sup_driver *d, struct sup_stdin *s, struct sup_writer *w) {
+    bool last = !w->watch;
+    end_writer(d, w->stream, w->sub, NODELINK__V1__INPUT_TAKEN__END__CLOSED, "");
+    sup_input_leave(&s->who, w);
+    attend(d, s, true);
+    for (size_t i = 0; i < s->who.n; i++) {
+        last = last && (s->who.writers[i].stream == 0 || s->who.writers[i].watch);
+    }
+    if (last) {
+        sup_driver_step(d, &(struct sup_event){.type = SUP_EV_HANG_UP, .task = s->io->task});
+    }
+}
+
 static void on_data(struct sup_driver *d, uint64_t stream, const Nodelink__V1__InputData *data) {
     struct sup_stdin *s = NULL;
     struct sup_writer *w = find(d, stream, data->sub, &s);
     size_t skip = 0, len = 0;
     if (w == NULL) {
         return;  // it was refused, or has left
+    }
+    if (data->hang_up && s->io->task->hangs_up) {
+        on_hang_up(d, s, w);
+        return;
     }
     sup_input_allow_output(w, data->output_limit);
     if (data->output_limit != 0 && data->data.len == 0 && data->size == NULL && !data->end) {
@@ -477,9 +504,26 @@ void sup_stdin_started(struct sup_driver *d, struct sup_io *io, int fd) {
 
 void sup_stdin_end(struct sup_driver *d, struct sup_io *io) {
     sup_input_guard_disarm(&io->guard);
-    if (io->input != NULL && !io->input->who.closed) {
+    if (io->input != NULL && (!io->input->who.closed || io->task->hung_up)) {
         broken(d, io->input);
     }
+}
+
+// Complete input is still delivered. Incomplete input must not get an end of file (P22), so the
+// guard keeps its pipe open, and SIGHUP ends the processes that would wait for it.
+void sup_stdin_hang_up(struct sup_driver *d, struct sup_io *io) {
+    struct sup_stdin *s = io->input;
+    struct pollfd pipe = {.fd = s->watch.fd};
+    if (s->who.ended) {
+        dismiss_writers(d, s);
+        return;
+    }
+    bool has_reader = !s->who.terminal && pipe.fd >= 0 && poll(&pipe, 1, 0) != 1;
+    if (has_reader && !io->task->exited) {
+        kill(-io->task->pid, SIGHUP);
+    }
+    sup_input_guard_disarm(&io->guard);
+    broken(d, s);
 }
 
 void sup_stdin_free(struct sup_driver *d, struct sup_io *io) {

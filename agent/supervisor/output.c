@@ -50,6 +50,11 @@ static void end(struct sup_driver *d, struct sup_pipe *p) {
     }
 }
 
+void sup_output_hang_up(struct sup_driver *d, struct sup_io *io) {
+    end(d, &io->out[0]);
+    end(d, &io->out[1]);
+}
+
 // A Docker run that goes on under another supervisor. What is large or partly gone is not hashed
 // again: the result goes without its digest.
 static int reopen_spool(struct sup_driver *d, struct sup_io *io) {

@@ -1,6 +1,7 @@
 // The producer that an ended task counts for, and how far back the history is complete.
 
 #include "cluster/state/internal.h"
+#include "common/proto/streams.h"
 
 // Two producers whose names have the same hash would only share one account.
 static uint64_t producer_of(const struct nl_state *state, const struct nl_task *task) {
@@ -8,6 +9,9 @@ static uint64_t producer_of(const struct nl_state *state, const struct nl_task *
     bool scheduled = run != NULL && run->plan->schedule[0] != '\0';
     const char *name = scheduled ? run->plan->schedule : task->spec->submitted_by;
     uint64_t hash = nl_hash_bytes(name, strlen(name)).lo;
+    if (state->globals.rules >= NL_STATE_RULES_PLANS && nl_task_is_stream(task->spec)) {
+        return hash << 2 | 3u;  // a user's connections must not displace that user's commands
+    }
     return hash << 2 | (scheduled ? 2u : 1u);
 }
 

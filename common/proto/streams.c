@@ -14,7 +14,15 @@ const char NL_SSH_LAUNCHER[] =
     "[ -z \"$e\" ] || eval \"$(printf %b \"$e\")\"; [ -n \"$1$c\" ] || exec \"$SHELL\"; "
     "[ -z \"$c\" ] || c=$(printf %b \"$c\"); exec \"$SHELL\" -c \"$1$c\"";
 
+// As with sshd, the account's shell starts the server, so a restricted shell can refuse it.
 const char NL_SSH_SFTP[] =
+    "cd \"$HOME\" 2>/dev/null; case $SHELL in ''|*/nologin|*/false) SHELL=/bin/sh; esac; "
+    "for p in /usr/lib/openssh /usr/libexec/openssh /usr/lib/ssh /usr/libexec; do "
+    "[ ! -x $p/sftp-server ] || exec \"$SHELL\" -c $p/sftp-server; done; "
+    "echo 'sftp-server is not installed on this host; install it (Debian: openssh-sftp-server), "
+    "or use nodelink cp' >&2; exit 127";
+
+static const char SFTP_OF_OLDER_CLIENTS[] =
     "for p in /usr/lib/openssh /usr/libexec/openssh /usr/lib/ssh /usr/libexec; do "
     "[ ! -x $p/sftp-server ] || exec $p/sftp-server; done; "
     "echo 'sftp-server is not installed on this host; install it (Debian: openssh-sftp-server), "
@@ -27,7 +35,8 @@ char *nl_ssh_describe(const Nodelink__V1__TaskSpec *spec) {
         return NULL;
     }
     const char *program = spec->argv[4];
-    if (strcmp(spec->argv[2], NL_SSH_SFTP) == 0) {
+    if (strcmp(spec->argv[2], NL_SSH_SFTP) == 0 ||
+        strcmp(spec->argv[2], SFTP_OF_OLDER_CLIENTS) == 0) {
         return strdup("(ssh) sftp");
     }
     bool known = strcmp(spec->argv[2], NL_SSH_LAUNCHER) == 0;
@@ -41,6 +50,17 @@ bool nl_task_is_stream(const Nodelink__V1__TaskSpec *spec) {
     for (size_t i = 0; spec->private_output && spec->input && i < spec->n_labels; i++) {
         if (strcmp(spec->labels[i]->key, NL_STREAM_LABEL) == 0) {
             return true;
+        }
+    }
+    return false;
+}
+
+bool nl_task_hangs_up(const Nodelink__V1__TaskSpec *spec) {
+    bool fits = spec->docker == NULL && spec->builtin[0] == '\0' && spec->upload[0] == '\0' &&
+                (spec->terminal != NULL || nl_task_is_stream(spec));
+    for (size_t i = 0; fits && i < spec->n_labels; i++) {
+        if (strcmp(spec->labels[i]->key, NL_STREAM_LABEL) == 0) {
+            return strcmp(spec->labels[i]->value, "ssh") == 0;
         }
     }
     return false;
@@ -74,6 +94,11 @@ bool nl_forward_target_ok(const char *target) {
     return target[0] == '/'
                ? path_ok(target)
                : colon != NULL && host_ok(target, (size_t)(colon - target)) && port_ok(colon + 1);
+}
+
+bool nl_forward_arguments_ok(char *const *argv, size_t n) {
+    return (n == 1 || (n == 2 && strcmp(argv[1], NL_FORWARD_MULTIPLEX) == 0)) &&
+           nl_forward_target_ok(argv[0]);
 }
 
 bool nl_forward_pattern_ok(const char *pattern) {

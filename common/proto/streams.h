@@ -8,6 +8,8 @@
 
 #define NL_STREAM_LABEL "stream"  // its value is "ssh" or "forward"
 bool nl_task_is_stream(const Nodelink__V1__TaskSpec *spec);
+// Whether it is a stream or terminal session of `nodelink ssh` (ShellOptions.hangs_up).
+bool nl_task_hangs_up(const Nodelink__V1__TaskSpec *spec);
 
 // The tasks of `nodelink ssh` run `/bin/sh -c SCRIPT ssh PROGRAM` with one of these scripts.
 //
@@ -25,6 +27,11 @@ char *nl_ssh_describe(const Nodelink__V1__TaskSpec *spec);
 // that reliably: the output of a killed process closes too, and that must become a reset.
 #define NL_FORWARD_BUILTIN "connect"
 enum { NL_FORWARD_HEADER = 4 };
+// With this as argv[1], the builtin carries many connections instead (common/forward). Older nodes
+// and agents refuse such a task before it connects.
+#define NL_FORWARD_MULTIPLEX "multiplex"
+enum { NL_FORWARD_EXIT_USAGE = 2 };  // the agent does not know the builtin or its arguments
+bool nl_forward_arguments_ok(char *const *argv, size_t n);
 
 // A target is HOST:PORT, [IPV6]:PORT or the absolute path of a Unix socket.
 bool nl_forward_target_ok(const char *target);

@@ -39,8 +39,17 @@ struct nl_tls_files {
 
 // ---- what the files hold ---------------------------------------------------
 
+// OpenSSL 3.0 parses slowly, and a client checks the same CA at its start and for each channel. So
+// this remembers the last valid text if it is short and contains no key.
 static bool is_cert(const char *pem) {
+    static _Thread_local char valid[4096];
+    if (valid[0] != '\0' && strcmp(valid, pem) == 0) {
+        return true;
+    }
     X509 *cert = nl_tls_parse_cert(pem);
+    if (cert != NULL && strlen(pem) < sizeof valid && strstr(pem, "PRIVATE KEY") == NULL) {
+        memcpy(valid, pem, strlen(pem) + 1);
+    }
     X509_free(cert);
     ERR_clear_error();
     return cert != NULL;

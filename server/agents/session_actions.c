@@ -10,6 +10,7 @@
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/proto/messages.h"
+#include "common/proto/streams.h"
 #include "common/proto/task_features.h"
 #include "server/agents/session_reconcile.h"
 #include "server/agents/session_reports.h"
@@ -609,6 +610,7 @@ static bool fill_run(struct nl_session_core *core, uint64_t now_ms, const struct
             options->sealed_secrets = spec->secrets->sealed;
         }
         options->record = core->config.record_sessions != NULL && *core->config.record_sessions;
+        options->hangs_up = nl_task_hangs_up(spec);
         options->start_within_ms = left_of(core, now_ms, nl_task_start_deadline_ms(task));
         options->finish_within_ms = left_of(core, now_ms, nl_task_finish_deadline_ms(task));
         a->frame.attempt = task->attempt;

@@ -77,10 +77,10 @@ static const char *builtin_problem(const Nodelink__V1__TaskSpec *spec) {
         return NULL;
     }
     // Being private also keeps it from nodes that do not know the permission `forward`.
-    if (is_forward && (spec->n_argv != 1 || !nl_forward_target_ok(spec->argv[0]) || !spec->input ||
+    if (is_forward && (!nl_forward_arguments_ok(spec->argv, spec->n_argv) || !spec->input ||
                        !spec->private_output || spec->upload[0] != '\0')) {
         return "builtin connect requires input and private, and one argument: HOST:PORT or the "
-               "absolute path of a socket";
+               "absolute path of a socket, optionally followed by multiplex";
     }
     // With these its user could make another program of the agent's own.
     bool shaped = spec->n_env > 0 || spec->working_dir[0] != '\0' || spec->secrets != NULL;

@@ -8,10 +8,10 @@ from harness import BIN, SLOW, Cluster, wait_for
 
 
 @contextlib.contextmanager
-def cluster_at_home(home, **settings):
+def cluster_at_home(home, shell="/bin/sh", **settings):
     """The agents' home directory is `home`, and nodelink-ssh is on the PATH."""
     cluster = Cluster(**settings)
-    cluster.env.update(HOME=str(home), SHELL="/bin/sh", PATH=f"{BIN}:{os.environ['PATH']}")
+    cluster.env.update(HOME=str(home), SHELL=shell, PATH=f"{BIN}:{os.environ['PATH']}")
     with cluster:
         yield cluster
 

@@ -4,9 +4,11 @@ import contextlib
 import http.server
 import os
 import pathlib
+import resource
 import signal
 import socket
 import socketserver
+import struct
 import subprocess
 import sys
 import threading
@@ -49,7 +51,7 @@ def serving(handle, path=None):
     kind = socketserver.ThreadingUnixStreamServer if path else socketserver.ThreadingTCPServer
 
     class Server(kind):
-        request_queue_size = 64
+        request_queue_size = 2048
 
     return running(Server(str(path) if path else ("127.0.0.1", 0), lambda s, *_: handle(s)))
 
@@ -63,10 +65,12 @@ def reverse(connection):
 
 
 @contextlib.contextmanager
-def forwarding(cluster, *specs):
+def forwarding(cluster, *specs, env=None, **more):
     """The context's value has the local address of each -L, and then the process."""
     flags = [word for spec in specs for word in ("-L", spec)]
-    with cluster.spawn("forward", "a1", *flags, text=True) as process:
+    with subprocess.Popen(["nodelink", "forward", "a1", *flags], env=cluster.env | (env or {}),
+                          stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
+                          **more) as process:
         try:
             lines = [process.stdout.readline() for _ in specs]
             assert all(lines), process.stderr.read()
@@ -100,7 +104,7 @@ def test_ports_and_sockets_carry_many_connections(cluster, home, tmp_path):
             assert local.stat().st_mode & 0o777 == 0o600
             sent = [marker + os.urandom(n * 70_000) for n in range(6)]
             assert list(pool.map(ask, addresses * 2, sent)) == [data[::-1] for data in sent]
-            assert_nothing_is_kept(cluster, marker)
+    assert_nothing_is_kept(cluster, marker)
     assert not local.exists() and cluster.json("task", "list") == []
     assert streams(cluster, "forward")[0]["cmd"].startswith("(connect) ")
 
@@ -137,6 +141,106 @@ def test_a_failure_resets_both_ends(cluster):
             cluster.nl("task", "cancel", streams(cluster, "forward")[0]["id"])
             read_all(connection)
         assert isinstance(wait_for("the target", lambda: ends)[0], ConnectionResetError)
+
+
+@contextlib.contextmanager
+def pairs(cluster, **more):
+    """The context's value opens a forwarded connection and returns both of its ends."""
+    with socket.create_server(("127.0.0.1", 0)) as server, contextlib.ExitStack() as stack:
+        def pair():
+            near = stack.enter_context(connect(address))
+            far = stack.enter_context(server.accept()[0])
+            far.settimeout(60 * SLOW)
+            return near, far
+
+        server.settimeout(60 * SLOW)
+        with forwarding(cluster, f"0:127.0.0.1:{server.getsockname()[1]}", **more) as (address, _):
+            yield pair
+        wait_for("the tunnel to end", lambda: not cluster.open_work())
+
+
+def test_a_thousand_connections_share_one_task(cluster):
+    resource.setrlimit(resource.RLIMIT_NOFILE, [resource.getrlimit(resource.RLIMIT_NOFILE)[1]] * 2)
+    before = len(streams(cluster, "forward"))
+    with pairs(cluster) as pair:
+        ends = [pair() for _ in range(1000)]
+        for sender in (0, 1):
+            for n, both in enumerate(ends):
+                both[sender].sendall(b"%d" % n)
+                both[sender].shutdown(socket.SHUT_WR)
+            assert [int(read_all(both[1 - sender])) for both in ends] == list(range(1000))
+    assert len(streams(cluster, "forward")) == before + 1
+
+
+def test_connections_beyond_the_limit_wait(cluster):
+    def few_files():
+        resource.setrlimit(resource.RLIMIT_NOFILE, (132, 132))
+
+    with serving(reverse) as (_, port), contextlib.ExitStack() as stack:
+        address, _ = stack.enter_context(
+            forwarding(cluster, f"0:localhost:{port}", preexec_fn=few_files))
+        connections = [stack.enter_context(connect(address)) for _ in range(150)]
+        for connection in connections:
+            connection.sendall(b"ab")
+            connection.shutdown(socket.SHUT_WR)
+        assert {read_all(connection) for connection in connections} == {b"ba"}
+
+
+@pytest.mark.parametrize("sender", [0, 1])
+def test_a_stalled_or_reset_connection_does_not_affect_others(cluster, sender):
+    data = os.urandom(32 << 20)
+    with pairs(cluster) as pair, ThreadPoolExecutor(1) as pool:
+        stalled, sent = pair(), 0
+        stalled[sender].settimeout(0.3)
+        with pytest.raises(TimeoutError):
+            while sent < len(data):
+                sent += stalled[sender].send(data[sent : sent + 65536])
+        other = pair()
+        other[sender].sendall(b"!")
+        assert other[1 - sender].recv(1) == b"!"
+        other[sender].setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        other[sender].close()
+        with pytest.raises(ConnectionResetError):
+            other[1 - sender].recv(1)
+        received = pool.submit(read_all, stalled[1 - sender])
+        stalled[sender].settimeout(60 * SLOW)
+        stalled[sender].sendall(data[sent:])
+        stalled[sender].close()
+        assert hash(received.result()) == hash(data)
+
+
+@pytest.mark.parametrize("name, said", [("allowed", "refused"), ("other", "forward-targets")])
+def test_failing_connections_are_reset_and_cost_few_tasks(cluster, home, name, said):
+    before = len(streams(cluster, "forward"))
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        target = f"127.0.0.1:{closed.getsockname()[1]}" if name == "allowed" else home / name
+        with forwarding(cluster, f"0:{target}") as (address, process):
+            for _ in range(30):
+                with pytest.raises(ConnectionResetError), connect(address) as connection:
+                    connection.recv(1)
+            assert said in process.stderr.readline()
+    assert len(streams(cluster, "forward")) < before + 10
+
+
+def test_a_tunnel_is_replaced_and_ends_with_the_permission(cluster):
+    for command in (["role", "add", "port", "-v", "forward"],
+                    ["user", "add", "p", "--role", "port"]):
+        assert cluster.nl(*command).returncode == 0
+    env = {"NODELINK_TOKEN": cluster.nl("token", "create", "--user", "p").stdout.strip()}
+    with pairs(cluster, env=env) as pair:
+        near, _ = pair()
+        cluster.nl("task", "cancel", streams(cluster, "forward")[0]["id"])
+        with pytest.raises(ConnectionResetError):
+            near.recv(1)
+        pair()
+    with pairs(cluster, env=env) as pair:
+        near, _ = pair()
+        done = cluster.nl("role", "add", "port", "-v", "forward", "--forward-to", "localhost:1")
+        assert done.returncode == 0, done.stderr
+        with pytest.raises(ConnectionResetError):
+            near.recv(1)
+        cluster.nl("task", "cancel", streams(cluster, "forward")[0]["id"])
 
 
 def test_the_role_and_the_agent_both_limit_the_targets(cluster, home):

@@ -56,6 +56,10 @@ def test_the_command_line_reaches_a_shell_unchanged_and_stays_private(cluster, h
     (["-s", "a1", "netconf"], 255, "sftp"),
     (["-l"], 255, "needs a value"),
     (["--cluster", "x", "a1"], 255, "before 'ssh'"),
+    (["-Jjump", "-oHostName=other", "-p2222", "a1", "true"], 0, "ignoring -J, -o HostName, -p;"),
+    (["-tt", "a1", "true"], 0, "no terminal"),
+    (["-qtt", "-oForwardAgent=yes", "a1", "true"], 0, ""),
+    (["-ikey", "-oForwardAgent=no", "-oControlPersist=60s", "-oPort=22", "a1", "true"], 0, ""),
     (["-G", "-p", "1", "nobody-here"], 0, ""),
 ])
 def test_only_its_own_failures_exit_with_255(cluster, arguments, code, said):
@@ -130,7 +134,9 @@ def test_a_hangup_ends_a_stream_silently(cluster):
     with start_cat(cluster, SSH, "a1", "cat") as process:
         process.send_signal(signal.SIGHUP)
         assert process.stderr.read() == b""
-    assert streams(cluster, "ssh")[0]["state"] == "cancelled"
+    wait_for("the task to end", lambda: not cluster.open_work())
+    task = streams(cluster, "ssh")[0]
+    assert task["state"] == "cancelled" and "hung up" in task["reason"]
 
 
 def test_a_hangup_leaves_no_task_waiting_for_an_end_of_file(cluster):
@@ -253,6 +259,47 @@ def test_the_end_of_the_output_survives_a_failure(cluster, tmp_path, kind, fault
     assert (tmp_path / "input").read_text() == "still open"
 
 
+def test_overlapping_commands_leave_a_shared_pipe_blocking(cluster):
+    reader, writer = os.pipe()
+    with open(reader, "rb"), open(writer, "wb"), contextlib.ExitStack() as stack:
+        clients = []
+        for _ in range(2):
+            command = [SSH, "a1", "echo; cat"]
+            clients.append(stack.enter_context(started(cluster, command, stdout=writer)))
+            assert os.read(reader, 1) == b"\n"
+        for process in clients:
+            process.communicate(timeout=60 * SLOW)
+        assert os.get_blocking(writer)
+
+
+def test_scp_starts_in_the_home_directory(cluster, home):
+    assert str(home).encode() in succeeds(cluster, "sftp", "-S", SSH, "-b-", "a1", input=b"pwd\n")
+    succeeds(cluster, "scp", "-S", SSH, __file__, "a1:~/uploaded")
+    assert (home / "uploaded").exists()
+
+
+def test_a_restricted_shell_gets_no_sftp(tmp_path):
+    with cluster_at_home(tmp_path, shell="/bin/rbash", nodes=1, agents=1) as cluster:
+        done = run(cluster, "sftp", "-S", SSH, "-b-", "a1", input=b"pwd\n")
+    assert done.returncode != 0 and b"restricted" in done.stderr
+
+
+def test_streams_do_not_push_commands_out_of_the_history(tmp_path):
+    with cluster_at_home(tmp_path, nodes=1, agents=1, sets=["retention-count=4"]) as cluster:
+        succeeds(cluster, "nodelink", "run", "a1", "--", "true")
+        for _ in range(8):
+            succeeds(cluster, SSH, "a1", "true")
+        wait_for("the pruning", lambda: len(streams(cluster, "ssh")) <= 4)
+        assert len(cluster.json("task", "list")) == 1
+
+
+def with_ansibles_rsync(cluster, source, target):
+    """As the synchronize module calls it."""
+    inventory = json.loads(cluster.nl("agent", "list", "-o", "ansible").stdout)
+    succeeds(cluster, inventory["nodelink"]["vars"]["ansible_rsync_path"], "--archive",
+             "--rsh=/missing/ssh -S none -o StrictHostKeyChecking=no", source, f"a1:{target}")
+
+
 def with_rsync(cluster, source, target):
     succeeds(cluster, "rsync", "-a", "-e", SSH, source, f"a1:{target}")
 
@@ -277,7 +324,7 @@ def with_git(cluster, source, target):
              env={"GIT_SSH_COMMAND": SSH})
 
 
-TOOLS = [with_rsync, with_scp, with_legacy_scp, with_sftp, with_git]
+TOOLS = [with_rsync, with_ansibles_rsync, with_scp, with_legacy_scp, with_sftp, with_git]
 
 
 def transfer(cluster, tmp_path, tool, size):

@@ -10,9 +10,10 @@
 
 json_t *nl_ansible_new(void) {
     // Ansible starts sftp and scp without ssh_executable, so files go through the ssh stream.
-    return json_pack("{s:{s:{}}, s:{s:[], s:{s:s, s:s, s:b}}}", "_meta", "hostvars", "nodelink",
-                     "hosts", "vars", "ansible_ssh_executable", "nodelink-ssh",
-                     "ansible_ssh_transfer_method", "piped", "ansible_pipelining", 1);
+    return json_pack("{s:{s:{}}, s:{s:[], s:{s:s, s:s, s:b, s:b, s:s}}}", "_meta", "hostvars",
+                     "nodelink", "hosts", "vars", "ansible_ssh_executable", "nodelink-ssh",
+                     "ansible_ssh_transfer_method", "piped", "ansible_pipelining", 1,
+                     "ansible_ssh_use_tty", 0, "ansible_rsync_path", "nodelink-rsync");
 }
 
 static int add_to_group(json_t *inventory, const char *name, const char *host) {

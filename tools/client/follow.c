@@ -37,6 +37,7 @@ struct nl_follow {
     bool heard;                   // something came on this stream
     bool tried;                   // there was a stream
     bool stopping;
+    bool moving;      // the stream was cancelled by nl_follow_move
     bool paused;      // the current stream
     bool ended;       // the event with `end` came
     bool checking;    // a check's reply is awaited
@@ -199,6 +200,11 @@ static bool is_final(enum nl_rpc_code code) {
 
 static void go_on(struct nl_follow *f) {
     uint64_t now = nl_clock_mono_ms();
+    // A running client notices a silent node sooner than this. Time for which the process was
+    // suspended does not count against its patience.
+    if (f->heard && now - f->last_word_ms > QUIET_MS + CHECK_MS) {
+        f->last_word_ms = now - QUIET_MS - CHECK_MS;
+    }
     // What there is now may be out of reach while every node answers: that is waited for only so
     // long, too. Following, it is the server who says when to stop waiting.
     uint64_t since_ms = f->options.no_follow ? f->last_output_ms : f->last_word_ms;
@@ -235,7 +241,7 @@ static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_
     if (f->stopping) {
         f->error.code = NL_RPC_CANCELLED;
         end(f, &f->error);
-    } else if (nl_client_token_renewed(f->client, status, f->token_version)) {
+    } else if (f->moving || nl_client_token_renewed(f->client, status, f->token_version)) {
         uv_timer_start(&f->retry, on_retry, 0, 0);
     } else if (is_final(status->code)) {
         end(f, &f->error);
@@ -281,7 +287,7 @@ static int start_call(struct nl_follow *f, struct nl_rpc_channel *channel) {
 static void open_stream(struct nl_follow *f) {
     struct nl_rpc_channel *channel = nl_client_channel(f->client);
     snprintf(f->address, sizeof f->address, "%s", nl_client_address(f->client));
-    f->heard = f->paused = false;
+    f->heard = f->paused = f->moving = false;
     f->received = f->reported = 0;
     int rc = channel != NULL ? start_call(f, channel) : NL_ENOMEM;
     if (rc != NL_OK) {
@@ -375,6 +381,13 @@ void nl_follow_pause(struct nl_follow *f, bool paused) {
     if (f != NULL && f->call != NULL && f->paused != paused) {
         f->paused = paused;
         (paused ? nl_rpc_call_pause : nl_rpc_call_resume)(f->call);
+    }
+}
+
+void nl_follow_move(struct nl_follow *f) {
+    if (f->call != NULL && strcmp(f->address, nl_client_address(f->client)) != 0) {
+        f->moving = true;
+        nl_rpc_call_cancel(f->call);
     }
 }
 

@@ -59,6 +59,8 @@ int nl_follow_start(struct nl_client *client, const struct nl_follow_options *op
                     const struct nl_follow_events *events, void *user, struct nl_follow **ret);
 // Holds back further output, apart from what has already arrived. NULL is allowed.
 void nl_follow_pause(struct nl_follow *follow, bool paused);
+// Continues through the client's current node.
+void nl_follow_move(struct nl_follow *follow);
 // on_end comes with code CANCELLED, from the loop.
 void nl_follow_stop(struct nl_follow *follow);
 

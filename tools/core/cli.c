@@ -192,6 +192,14 @@ ProtobufCMessage *nl_cli_call(const struct nl_cli *cli, const struct nl_client_c
         *ret_exit = NL_EXIT_FAILED;
         return NULL;
     }
+    ProtobufCMessage *reply = nl_cli_call_on(cli, client, call, what, ret_exit);
+    nl_client_free(client);
+    return reply;
+}
+
+ProtobufCMessage *nl_cli_call_on(const struct nl_cli *cli, struct nl_client *client,
+                                 const struct nl_client_call *call, const char *what,
+                                 int *ret_exit) {
     struct nl_client_call timed = *call;
     if (timed.timeout_ms == 0) {
         timed.timeout_ms = cli->timeout_ms;
@@ -203,7 +211,6 @@ ProtobufCMessage *nl_cli_call(const struct nl_cli *cli, const struct nl_client_c
         *ret_exit = exit_of(&error);
         reply = NULL;
     }
-    nl_client_free(client);
     return reply;
 }
 

@@ -124,5 +124,9 @@ struct nl_client *nl_cli_client(const struct nl_cli *cli);
 // with nl_rpc_message_free.
 ProtobufCMessage *nl_cli_call(const struct nl_cli *cli, const struct nl_client_call *call,
                               const char *what, int *ret_exit);
+// The same on a client that stays open.
+ProtobufCMessage *nl_cli_call_on(const struct nl_cli *cli, struct nl_client *client,
+                                 const struct nl_client_call *call, const char *what,
+                                 int *ret_exit);
 
 #endif

@@ -183,7 +183,10 @@ int nl_run_check_features(const struct nl_cli *cli, const struct nl_run_plan *pl
     if (nl_task_unsupported_by_nodes(&plan->spec, 14) == NULL) {
         return NL_EXIT_OK;
     }
-    ProtobufCMessage *reply = nl_cli_call(cli, &call, "check the version of the cluster", &rc);
+    const char *what = "check the version of the cluster";
+    ProtobufCMessage *reply = plan->client != NULL
+                                  ? nl_cli_call_on(cli, plan->client, &call, what, &rc)
+                                  : nl_cli_call(cli, &call, what, &rc);
     if (reply == NULL) {
         return NL_EXIT_CLUSTER;
     }

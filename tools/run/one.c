@@ -45,6 +45,7 @@ struct session {
     bool turned;    // submitted again: submit_turned()
     bool no_agent;  // of this name
     bool cancel_wanted, cancel_sent;
+    bool hanging_up;   // instead of a cancel; the agent has not answered yet
     bool reader_gone;  // nobody reads our stdout any more
     bool gaps;
     bool left;                       // Ctrl-C twice
@@ -91,10 +92,20 @@ static void send_cancel(struct session *s) {
     nl_client_start(s->client, &call, on_cancel_reply, s);
 }
 
+static void on_lingered(uv_timer_t *timer);
+
 static void want_cancel(struct session *s) {
+    if (s->plan->hangs_up && !s->cancel_wanted &&
+        s->state != NODELINK__V1__TASK_STATE__TASK_PENDING && nl_console_hang_up(s->console)) {
+        s->hanging_up = true;
+        uv_update_time(s->linger.loop);
+        uv_timer_start(&s->linger, on_lingered, LINGER_MS, 0);
+    }
     s->cancel_wanted = true;
     nl_console_hush(s->console);
-    send_cancel(s);
+    if (!s->hanging_up) {
+        send_cancel(s);
+    }
 }
 
 // Its client goes, the session stays.
@@ -118,8 +129,33 @@ static void leave(struct session *s) {
     }
 }
 
+static void finish_hangup(void *user) {
+    struct session *s = user;
+    if (s->hanging_up && nl_console_can_hang_up(s->console)) {
+        leave(s);
+    } else if (s->hanging_up) {
+        s->hanging_up = false;
+        send_cancel(s);
+        uv_timer_start(&s->linger, on_lingered, LINGER_MS, 0);
+    }
+}
+
 static void on_lingered(uv_timer_t *timer) {
-    leave(timer->data);
+    struct session *s = timer->data;
+    if (s->hanging_up) {
+        finish_hangup(s);
+    } else {
+        leave(s);
+    }
+}
+
+// After a signal or the loss of the user's terminal.
+static void leave_terminal(struct session *s) {
+    if (s->plan->hangs_up && nl_console_can_hang_up(s->console)) {
+        want_cancel(s);
+    } else {
+        detach(s);
+    }
 }
 
 // A hangup leaves a task running, but not waiting for input that will never come. An end of file
@@ -140,7 +176,10 @@ static bool linger_after_hangup(struct session *s) {
 static void on_interrupt(void *user, unsigned count) {
     struct session *s = user;
     if (s->console != NULL && s->plan->spec.terminal != NULL && s->follow != NULL) {
-        detach(s);
+        leave_terminal(s);
+        return;
+    }
+    if (s->hanging_up) {
         return;
     }
     if (count == 1) {
@@ -166,7 +205,9 @@ static void on_order(void *user, enum nl_escape_order order) {
     }
     if (order == NL_ESCAPE_DETACH || s->plan->watch) {
         detach(s);
-    } else if (s->cancel_sent) {
+    } else if (order == NL_ESCAPE_GONE) {
+        leave_terminal(s);
+    } else if (s->cancel_sent || s->hanging_up) {
         s->left = true;  // it was asked to end, and nobody answers
         nl_follow_stop(s->follow);
     } else {
@@ -206,7 +247,8 @@ static void on_refused(void *user, const char *why) {
 }
 
 static int open_console(struct session *s) {
-    static const struct nl_console_events events = {.on_order = on_order, .on_refused = on_refused};
+    static const struct nl_console_events events = {
+        .on_order = on_order, .on_refused = on_refused, .on_closed = finish_hangup};
     const Nodelink__V1__TaskSpec *spec = &s->plan->spec;
     if ((!spec->input || spec->upload[0] != '\0') && spec->terminal == NULL) {
         return NL_OK;
@@ -486,6 +528,9 @@ static void on_end(void *user, const struct nl_client_error *error,
         s->exit_code = nl_interrupt_count() > 0 ? 128 + SIGINT : NL_EXIT_OK;
         return;
     }
+    if (s->hanging_up && !not_started) {
+        return;
+    }
     int unread = s->plan->transfer != NULL ? NL_EXIT_FAILED : NL_EXIT_UNREAD;
     s->exit_code = s->reader_gone ? unread : verdict.exit_code;
     s->exited = error == NULL && task != NULL && task->has_result && !s->gaps &&
@@ -659,7 +704,7 @@ int nl_run_one(struct nl_cli *cli, const struct nl_run_plan *plan, const char *a
     struct session s = {.cli = cli, .plan = plan, .agent = agent, .exit_code = NL_EXIT_CLUSTER};
     s.task_id = plan->existing != NULL ? plan->existing->task_id
                                        : nl_run_task_id(plan->options, agent, s.made_id);
-    s.client = nl_cli_client(cli);
+    s.client = plan->client != NULL ? plan->client : nl_cli_client(cli);
     if (s.client == NULL) {
         return NL_EXIT_CLUSTER;
     }
@@ -668,7 +713,9 @@ int nl_run_one(struct nl_cli *cli, const struct nl_run_plan *plan, const char *a
         nl_buf_init(&s.captured[i], nl_run_json_output_max(plan, i));
     }
     if (plan->transfer != NULL) {
-        nl_run_connect_to_owner(s.client, agent);
+        if (plan->client == NULL) {
+            nl_run_connect_to_owner(s.client, agent);
+        }
         if (plan->transfer->on_begin != NULL) {
             plan->transfer->on_begin(plan->transfer->user, nl_client_loop(s.client));
         }

@@ -1,48 +1,58 @@
 #include "tools/run/owner_node.h"
 
-#include <nodelink/v1/control.pb-c.h>
+#include "common/base/err.h"
 
 enum { ASK_MS = 2000 };
 
-// 0: not known.
-static uint64_t find_owner(struct nl_client *client, const char *agent) {
-    Nodelink__V1__GetAgentRequest request = NODELINK__V1__GET_AGENT_REQUEST__INIT;
-    Nodelink__V1__ReadOptions read = NODELINK__V1__READ_OPTIONS__INIT;
-    struct nl_client_error error;
-    ProtobufCMessage *reply = NULL;
-    read.stale = true;  // a wrong answer only makes the way longer
-    request.agent_id = (char *)(uintptr_t)agent;
-    request.read = &read;
-    struct nl_client_call call = {.method = "GetAgent",
-                                  .request = &request.base,
-                                  .repeat = NL_CLIENT_READ,
-                                  .timeout_ms = ASK_MS};
-    if (!nl_client_wait(client, &call, &reply, &error)) {
-        return 0;
-    }
-    const Nodelink__V1__Agent *found = ((const Nodelink__V1__GetAgentReply *)reply)->agent;
-    uint64_t node = found != NULL ? found->node_id : 0;
-    nl_rpc_message_free(reply);
-    return node;
+static void ask(struct nl_owner_search *s, const char *method, const ProtobufCMessage *request,
+                nl_client_cb done) {
+    struct nl_client_call call = {
+        .method = method, .request = request, .repeat = NL_CLIENT_READ, .timeout_ms = ASK_MS};
+    s->running = nl_client_start(s->client, &call, done, s) == NL_OK;
 }
 
-void nl_run_connect_to_owner(struct nl_client *client, const char *agent) {
-    Nodelink__V1__GetStatusRequest request = NODELINK__V1__GET_STATUS_REQUEST__INIT;
-    struct nl_client_error error;
-    ProtobufCMessage *message = NULL;
-    struct nl_client_call call = {.method = "GetStatus",
-                                  .request = &request.base,
-                                  .repeat = NL_CLIENT_READ,
-                                  .timeout_ms = ASK_MS};
-    uint64_t owner = nl_client_target(client)->n_addresses > 1 ? find_owner(client, agent) : 0;
-    if (owner == 0 || !nl_client_wait(client, &call, &message, &error)) {
-        return;
-    }
-    const Nodelink__V1__GetStatusReply *status = (const Nodelink__V1__GetStatusReply *)message;
-    for (size_t i = 0; i < status->n_members; i++) {
-        if (status->members[i]->id == owner) {
-            nl_client_prefer(client, status->members[i]->grpc_address);
+static void on_status(void *user, const struct nl_client_error *error, ProtobufCMessage *message) {
+    struct nl_owner_search *s = user;
+    const Nodelink__V1__GetStatusReply *status = (const void *)message;
+    s->running = false;
+    for (size_t i = 0; error == NULL && i < status->n_members; i++) {
+        if (status->members[i]->id == s->owner) {
+            nl_client_prefer(s->client, status->members[i]->grpc_address);
         }
     }
     nl_rpc_message_free(message);
+    if (error == NULL && s->on_found != NULL) {
+        s->on_found(s->user);
+    }
+}
+
+static void on_agent(void *user, const struct nl_client_error *error, ProtobufCMessage *message) {
+    static const Nodelink__V1__GetStatusRequest request = NODELINK__V1__GET_STATUS_REQUEST__INIT;
+    struct nl_owner_search *s = user;
+    const Nodelink__V1__GetAgentReply *reply = (const void *)message;
+    s->running = false;
+    s->owner = error == NULL && reply->agent != NULL ? reply->agent->node_id : 0;
+    nl_rpc_message_free(message);
+    if (s->owner != 0) {
+        ask(s, "GetStatus", &request.base, on_status);
+    }
+}
+
+void nl_owner_search_start(struct nl_owner_search *s, const char *agent) {
+    nodelink__v1__get_agent_request__init(&s->request);
+    nodelink__v1__read_options__init(&s->read);
+    s->read.stale = true;  // a wrong answer only makes the way longer
+    s->request.agent_id = (char *)(uintptr_t)agent;
+    s->request.read = &s->read;
+    if (nl_client_target(s->client)->n_addresses > 1) {
+        ask(s, "GetAgent", &s->request.base, on_agent);
+    }
+}
+
+void nl_run_connect_to_owner(struct nl_client *client, const char *agent) {
+    struct nl_owner_search s = {.client = client};
+    nl_owner_search_start(&s, agent);
+    while (s.running) {
+        uv_run(nl_client_loop(client), UV_RUN_ONCE);
+    }
 }

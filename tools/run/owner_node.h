@@ -3,9 +3,23 @@
 #ifndef NODELINK_TOOLS_RUN_OWNER_NODE_H
 #define NODELINK_TOOLS_RUN_OWNER_NODE_H
 
+#include <nodelink/v1/control.pb-c.h>
+
 #include "tools/client/client.h"
 
 // Switches to that node if the client knows its address. Does nothing if the lookup fails.
 void nl_run_connect_to_owner(struct nl_client *client, const char *agent);
+
+// The same without waiting. Set the first three members, and keep it until the client is freed.
+struct nl_owner_search {
+    struct nl_client *client;
+    void (*on_found)(void *user);  // optional
+    void *user;
+    bool running;
+    uint64_t owner;
+    Nodelink__V1__GetAgentRequest request;
+    Nodelink__V1__ReadOptions read;
+};
+void nl_owner_search_start(struct nl_owner_search *search, const char *agent);
 
 #endif

@@ -37,9 +37,9 @@ struct nl_run_transfer {
     void (*on_begin)(void *user, uv_loop_t *loop);
     void (*on_message)(void *user);
     void (*on_end)(void *user);
-    const struct nl_console *console;  // set between the last two, if it has one
-    struct nl_follow *follow;          // the same
-    void *session;                     // the same; private to one.c
+    struct nl_console *console;  // set between the last two, if it has one
+    struct nl_follow *follow;    // the same
+    void *session;               // the same; private to one.c
     bool complete;  // result: the command exited by itself, and none of its output is missing
 };
 void nl_run_transfer_cancel(struct nl_run_transfer *transfer);
@@ -81,6 +81,9 @@ struct nl_run_plan {
     ProtobufCBinaryData input_prefix;  // sent before the standard input
     // It carries another program's connection: a hangup cancels it, and a cancel prints nothing.
     bool is_stream;
+    bool hangs_up;  // `nodelink ssh`: it leaves with a hangup instead of a cancel, if the agent can
+    // Not NULL: the connection to use, which nl_run_one frees. The caller has chosen the node.
+    struct nl_client *client;
     int own_failure_exit;  // not 0: the exit code if the command did not exit by itself
     bool watch;            // with it: as one who only looks
     // With `existing`, of a terminal: its modes, as its agent says them.

@@ -1,10 +1,6 @@
 // `nodelink forward` and `nodelink ssh-config`: connections to ports and sockets of a host.
-#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/socket.h>
-#include <sys/wait.h>
-#include <unistd.h>
 
 #include "common/base/text.h"
 #include "common/proto/messages.h"
@@ -12,6 +8,9 @@
 #include "tools/core/commands.h"
 #include "tools/ssh/listeners.h"
 #include "tools/ssh/stream.h"
+
+// The connections of a killed client may hold locks in a database, so they end soon.
+enum { TUNNEL_KEEP_MS = 60000 };
 
 struct options {
     struct nl_arg_list local;
@@ -30,7 +29,6 @@ static const struct nl_arg ARGS[] = {
 
 static int forward_stdio(struct nl_cli *cli, const struct options *given, const char *agent,
                          const char *target) {
-    enum { EXIT_UNKNOWN_BUILTIN = 2 };
     struct nl_run_options o = nl_stream_options();
     struct nl_run_plan plan = {.options = &o, .spec = NODELINK__V1__TASK_SPEC__INIT};
     char *argv[] = {nl_message_text(target)};
@@ -39,7 +37,7 @@ static int forward_stdio(struct nl_cli *cli, const struct options *given, const 
     plan.spec.argv = argv;
     plan.spec.n_argv = 1;
     int rc = nl_stream_run(cli, &plan, agent, "forward");
-    if (rc == EXIT_UNKNOWN_BUILTIN) {
+    if (rc == NL_FORWARD_EXIT_USAGE) {
         nl_cli_fail(cli,
                     &(struct nl_failure){.code = "FAILED_PRECONDITION",
                                          .next = "upgrade the agent and restart its supervisor"},
@@ -48,29 +46,21 @@ static int forward_stdio(struct nl_cli *cli, const struct options *given, const 
     return rc == NL_EXIT_OK || rc > 128 ? rc : NL_EXIT_SSH;
 }
 
-// The local program must see a reset if the connection did not end normally.
-static int forward_socket(struct nl_cli *cli, const struct options *o, const char *agent,
-                          const char *target) {
-    setsockopt(STDIN_FILENO, SOL_SOCKET, SO_LINGER, &(struct linger){1, 0}, sizeof(struct linger));
-    int rc = forward_stdio(cli, o, agent, target);
-    setsockopt(STDIN_FILENO, SOL_SOCKET, SO_LINGER, &(struct linger){rc != NL_EXIT_OK, 0},
-               sizeof(struct linger));
-    return rc;
-}
-
 // Finds a wrong name, a bad token or a missing permission before the first connection does.
-static int check_access(struct nl_cli *cli, const struct options *o, const char *agent) {
+static int check_access(struct nl_cli *cli, struct nl_client *client, const struct options *o,
+                        const char *agent) {
     Nodelink__V1__WhoAmIRequest request = NODELINK__V1__WHO_AM_IREQUEST__INIT;
     struct nl_client_call call = {
         .method = "WhoAmI", .request = &request.base, .repeat = NL_CLIENT_READ};
     struct nl_selected selected;
-    int rc = nl_select_single(cli, &(struct nl_wanted){.selection = agent}, &selected);
+    int rc = nl_select_agents(cli, client, &(struct nl_wanted){.selection = agent}, &selected);
     nl_selected_close(&selected);
     request.verb = nl_message_text("forward");
     request.agent_id = nl_message_text(agent);
     request.host_user = nl_message_text(o->as_user);
     ProtobufCMessage *message =
-        rc == NL_EXIT_OK ? nl_cli_call(cli, &call, "check the forward permission", &rc) : NULL;
+        rc == NL_EXIT_OK ? nl_cli_call_on(cli, client, &call, "check the forward permission", &rc)
+                         : NULL;
     const Nodelink__V1__WhoAmIReply *reply = (const void *)message;
     bool allowed = reply != NULL && reply->allowed;
     if (reply != NULL && !allowed) {
@@ -83,7 +73,6 @@ static int check_access(struct nl_cli *cli, const struct options *o, const char 
 
 static int forward_ports(struct nl_cli *cli, const struct options *o, const char *agent) {
     struct nl_listener listeners[NL_LISTENERS_MAX];
-    const char *target = NULL;
     if (o->local.count > NL_LISTENERS_MAX) {
         return nl_cli_usage(cli, "-L can be given at most %d times", NL_LISTENERS_MAX);
     }
@@ -93,19 +82,20 @@ static int forward_ports(struct nl_cli *cli, const struct options *o, const char
                                 o->local.items[i]);
         }
     }
-    // gRPC does not survive a fork, so even this check runs in a child.
-    int status = 1;
-    pid_t pid = fork();
-    if (pid == 0) {
-        return check_access(cli, o, agent);
+    struct nl_run_options options = nl_stream_options();
+    struct nl_run_plan plan = {.options = &options, .spec = NODELINK__V1__TASK_SPEC__INIT};
+    options.keep_ms = TUNNEL_KEEP_MS;
+    options.spec.as_user = (char *)(uintptr_t)o->as_user;
+    plan.spec.agent_id = nl_message_text(agent);
+    plan.spec.builtin = nl_message_text(NL_FORWARD_BUILTIN);
+    if (!nl_stream_prepare(cli, &plan, "forward")) {
+        return NL_EXIT_FAILED;
     }
-    if (pid < 0 || waitpid(pid, &status, 0) < 0) {
-        nl_cli_fail(cli, &(struct nl_failure){.code = "IO"}, "cannot start a process: %s",
-                    strerror(errno));
+    if (check_access(cli, plan.client, o, agent) != NL_EXIT_OK) {
+        nl_client_free(plan.client);
+        return NL_EXIT_FAILED;
     }
-    int rc = status == 0 ? nl_listeners_serve(cli, agent, listeners, o->local.count, &target)
-                         : NL_EXIT_FAILED;
-    return target != NULL ? forward_socket(cli, o, agent, target) : rc;
+    return nl_listeners_serve(cli, &plan, listeners, o->local.count);
 }
 
 static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {

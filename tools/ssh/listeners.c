@@ -3,31 +3,50 @@
 #include <errno.h>
 #include <netdb.h>
 #include <netinet/tcp.h>
-#include <poll.h>
 #include <signal.h>
 #include <string.h>
-#include <sys/prctl.h>
-#include <sys/signalfd.h>
+#include <sys/param.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/un.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include "common/base/err.h"
 #include "common/base/text.h"
+#include "common/forward/mux.h"
 #include "common/proto/streams.h"
+#include "tools/core/interrupt.h"
+#include "tools/run/owner_node.h"
+#include "tools/ssh/tunnel.h"
 
-// Further connections wait in the kernel's queue.
-enum { CONNECTIONS_MAX = 256, RETRY_MS = 100 };
+// Connections wait in the kernel's queue until a tunnel has room for them. After a tunnel fails to
+// start, its port rests, so that a program that keeps connecting cannot flood the audit log.
+enum { TUNNELS_MAX = 256, REST_MS = 1000, REST_MS_MAX = 8000, TICK_MS = 1000 };
+
+struct port {
+    struct server *server;
+    const struct nl_listener *listener;
+    uv_poll_t poll;
+    struct nl_tunnel *tunnel;  // the one for new connections; or NULL
+    uint64_t rest_ms, rest_until_ms;
+    uint64_t single_until_ms;  // until then each connection gets its own task
+};
 
 struct server {
-    struct nl_listener *listeners;
-    size_t n_listeners;
-    pid_t children[CONNECTIONS_MAX];
-    size_t n_children;
-    sigset_t mask_before;
-    int signals;
+    const struct nl_cli *cli;
+    const struct nl_run_plan *plan;
+    uv_loop_t *loop;
+    uv_prepare_t step;
+    uv_timer_t tick;
+    struct nl_owner_search search;
+    struct port ports[NL_LISTENERS_MAX];
+    struct {
+        struct nl_tunnel *tunnel;
+        struct port *port;
+    } tunnels[TUNNELS_MAX];
+    size_t n_ports, n_tunnels, connections, connections_max;
+    bool starved;  // accept failed for lack of descriptors or memory; retried at the next tick
+    bool stopping;
 };
 
 // The colon in front of the target; NULL if there is none.
@@ -97,123 +116,199 @@ static const char *open_listener(struct nl_listener *l) {
     return problem;
 }
 
-static void close_all(struct server *s, bool remove_sockets) {
-    for (size_t i = 0; i < s->n_listeners && s->listeners[i].fd >= 0; i++) {
-        close(s->listeners[i].fd);
-        if (remove_sockets && s->listeners[i].is_path) {
-            unlink(s->listeners[i].local);
-        }
+static void close_listener(const struct nl_listener *l) {
+    close(l->fd);
+    if (l->is_path) {
+        unlink(l->local);
     }
-    close(s->signals);
-    sigprocmask(SIG_SETMASK, &s->mask_before, NULL);
 }
 
-// true: this is the child now.
-static bool accept_one(struct server *s, const struct nl_listener *l) {
-    int fd = accept4(l->fd, NULL, NULL, SOCK_CLOEXEC);
-    pid_t parent = getpid(), pid = fd >= 0 ? fork() : -1;
-    if (pid < 0 && errno != EAGAIN) {
-        poll(NULL, 0, RETRY_MS);  // out of memory or descriptors
-    }
-    if (pid == 0) {
-        close_all(s, false);
-        setpgid(0, 0);  // Ctrl-C reaches it once, through the parent
-        signal(SIGTTOU, SIG_IGN);
-        if (prctl(PR_SET_PDEATHSIG, SIGTERM) != 0 || getppid() != parent) {
-            _exit(NL_EXIT_FAILED);
-        }
-        setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
-        dup2(fd, STDIN_FILENO);
-        dup2(fd, STDOUT_FILENO);
-    } else if (pid > 0) {
-        s->children[s->n_children++] = pid;
-    }
+// ---- connections -----------------------------------------------------------
+
+static int accept_one(struct port *p) {
+    int fd = accept4(p->listener->fd, NULL, NULL, SOCK_CLOEXEC | SOCK_NONBLOCK);
     if (fd >= 0) {
-        close(fd);
+        setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
     }
-    return pid == 0;
+    return fd;
 }
 
-// Returns a signal that ends the program, or 0.
-static int take_signal(struct server *s) {
-    struct signalfd_siginfo info;
-    if (read(s->signals, &info, sizeof info) != sizeof info) {
-        return 0;
+// Resets the connections that waited for the tunnel, and those that arrive during the rest.
+static void start_rest(struct port *p) {
+    if (uv_now(p->server->loop) >= p->rest_until_ms) {
+        p->rest_ms = p->rest_ms == 0 ? REST_MS : MIN(2 * p->rest_ms, REST_MS_MAX);
+        p->rest_until_ms = uv_now(p->server->loop) + p->rest_ms;
     }
-    for (size_t i = s->n_children; i-- > 0;) {
-        if (waitpid(s->children[i], NULL, WNOHANG) != 0) {
-            s->children[i] = s->children[--s->n_children];
-        }
-    }
-    return info.ssi_signo == SIGCHLD ? 0 : (int)info.ssi_signo;
+    p->single_until_ms = 0;
 }
 
-// Returns the signal that ended it, or 0 in a child.
-static int serve(struct server *s, const char **ret_target) {
-    for (;;) {
-        struct pollfd fds[NL_LISTENERS_MAX + 1] = {{.fd = s->signals, .events = POLLIN}};
-        size_t n = s->n_children < CONNECTIONS_MAX ? s->n_listeners : 0;
-        for (size_t i = 0; i < n; i++) {
-            fds[i + 1] = (struct pollfd){.fd = s->listeners[i].fd, .events = POLLIN};
+static struct nl_tunnel *start_tunnel(struct port *p, int fd) {
+    struct server *s = p->server;
+    struct nl_tunnel *t = nl_tunnel_start(s->cli, s->plan, p->listener->target, fd);
+    if (t == NULL) {
+        start_rest(p);
+        return NULL;
+    }
+    s->tunnels[s->n_tunnels].tunnel = t;
+    s->tunnels[s->n_tunnels++].port = p;
+    if (fd < 0 && !s->search.running) {  // the agent may have moved to another node
+        nl_owner_search_start(&s->search, s->plan->spec.agent_id);
+    }
+    return t;
+}
+
+static bool has_room(const struct port *p) {
+    const struct server *s = p->server;
+    if (s->connections >= s->connections_max || s->starved) {
+        return false;
+    }
+    return p->tunnel != NULL ? nl_tunnel_state(p->tunnel) == NL_TUNNEL_OPEN
+                             : s->n_tunnels < TUNNELS_MAX;
+}
+
+static void on_connection(uv_poll_t *handle, int status, int events) {
+    struct port *p = handle->data;
+    struct server *s = p->server;
+    bool resting = uv_now(s->loop) < p->rest_until_ms;
+    (void)status;
+    (void)events;
+    if (has_room(p) && p->tunnel == NULL && !resting && uv_now(s->loop) >= p->single_until_ms) {
+        p->tunnel = start_tunnel(p, -1);
+        return;
+    }
+    for (; has_room(p); s->connections++) {
+        int fd = accept_one(p);
+        if (fd < 0) {
+            s->starved = errno != EAGAIN && errno != ECONNABORTED;
+            return;
         }
-        poll(fds, n + 1, -1);
-        int number = fds[0].revents != 0 ? take_signal(s) : 0;
-        if (number != 0) {
-            return number;
-        }
-        for (size_t i = 0; i < n && s->n_children < CONNECTIONS_MAX; i++) {
-            if (fds[i + 1].revents != 0 && accept_one(s, &s->listeners[i])) {
-                *ret_target = s->listeners[i].target;
-                return 0;
-            }
+        if (p->tunnel != NULL) {
+            nl_tunnel_add(p->tunnel, fd);
+        } else if (resting) {
+            nl_mux_reset_socket(fd);
+        } else {
+            start_tunnel(p, fd);
         }
     }
 }
 
-static void watch_signals(struct server *s) {
-    struct sigaction hangup;
-    sigset_t set;
-    sigemptyset(&set);
-    sigaddset(&set, SIGINT);
-    sigaddset(&set, SIGTERM);
-    sigaddset(&set, SIGCHLD);
-    if (sigaction(SIGHUP, NULL, &hangup) == 0 && hangup.sa_handler != SIG_IGN) {  // else nohup
-        sigaddset(&set, SIGHUP);
+// Returns false if the tunnel has ended and was freed.
+static bool step_tunnel(struct port *p, struct nl_tunnel *t) {
+    bool alive = nl_tunnel_step(t);
+    enum nl_tunnel_state state = nl_tunnel_state(t);
+    if (state == NL_TUNNEL_UNSUPPORTED) {
+        p->single_until_ms = uv_now(p->server->loop) + NL_MUX_ADMIT_MS;
+    } else if (state == NL_TUNNEL_FAILED) {
+        start_rest(p);
+    } else if (state == NL_TUNNEL_OPEN) {
+        p->rest_ms = 0;
     }
-    sigprocmask(SIG_BLOCK, &set, &s->mask_before);
-    s->signals = signalfd(-1, &set, SFD_CLOEXEC);
+    if (p->tunnel == t && state >= NL_TUNNEL_RETIRED) {
+        p->tunnel = NULL;
+    }
+    p->server->connections += nl_tunnel_connections(t);
+    if (!alive) {
+        nl_tunnel_free(t);
+    }
+    return alive;
 }
 
-int nl_listeners_serve(const struct nl_cli *cli, const char *agent, struct nl_listener *listeners,
-                       size_t n, const char **ret_target) {
-    struct server s = {.listeners = listeners, .n_listeners = n};
-    watch_signals(&s);
-    for (size_t i = 0; i < n; i++) {
-        const char *problem = s.signals >= 0 ? open_listener(&listeners[i]) : strerror(errno);
-        if (problem != NULL) {
-            nl_cli_fail(cli, &(struct nl_failure){.code = "IO", .next = "choose another address"},
-                        "cannot listen on %s: %s", listeners[i].local, problem);
-            close_all(&s, true);
+static void on_step(uv_prepare_t *handle) {
+    struct server *s = handle->data;
+    s->connections = 0;
+    for (size_t i = s->n_tunnels; i-- > 0;) {
+        if (!step_tunnel(s->tunnels[i].port, s->tunnels[i].tunnel)) {
+            s->tunnels[i] = s->tunnels[--s->n_tunnels];
+        }
+    }
+    for (struct port *p = s->ports; !s->stopping && p < s->ports + s->n_ports; p++) {
+        bool wanted = has_room(p);
+        if (wanted != (uv_is_active((uv_handle_t *)&p->poll) != 0)) {
+            uv_poll_start(&p->poll, wanted ? UV_READABLE : 0, on_connection);
+        }
+    }
+    if (s->stopping && s->n_tunnels == 0) {
+        uv_stop(s->loop);
+    }
+}
+
+static void on_tick(uv_timer_t *timer) {
+    struct server *s = timer->data;
+    s->starved = false;
+}
+
+static void on_interrupt(void *user, unsigned count) {
+    struct server *s = user;
+    (void)count;
+    if (s->stopping) {
+        return;
+    }
+    s->stopping = true;
+    for (struct port *p = s->ports; p < s->ports + s->n_ports; p++) {
+        uv_close((uv_handle_t *)&p->poll, NULL);
+        close_listener(p->listener);
+    }
+    for (size_t i = 0; i < s->n_tunnels; i++) {
+        nl_tunnel_stop(s->tunnels[i].tunnel);
+    }
+    nl_interrupt_close();  // a second signal now ends this process
+}
+
+static bool open_port(struct server *s, struct nl_listener *l) {
+    struct port *p = &s->ports[s->n_ports];
+    const char *problem = open_listener(l);
+    *p = (struct port){.server = s, .listener = l, .poll.data = p};
+    if (problem == NULL && uv_poll_init(s->loop, &p->poll, l->fd) != 0) {
+        close_listener(l);
+        problem = "out of memory";
+    }
+    if (problem != NULL) {
+        nl_cli_fail(s->cli, &(struct nl_failure){.code = "IO", .next = "choose another address"},
+                    "cannot listen on %s: %s", l->local, problem);
+    }
+    return problem == NULL;
+}
+
+static int serve(struct server *s, struct nl_listener *listeners, size_t n) {
+    const char *agent = s->plan->spec.agent_id;
+    for (; s->n_ports < n; s->n_ports++) {
+        if (!open_port(s, &listeners[s->n_ports])) {
+            on_interrupt(s, 0);
             return NL_EXIT_FAILED;
         }
     }
     for (const struct nl_listener *l = listeners; l < listeners + n; l++) {
-        nl_output_result(cli,
+        nl_output_result(s->cli,
                          json_pack("{s:o, s:s, s:o}", "listen", nl_output_string(l->local), "agent",
                                    agent, "target", nl_output_string(l->target)),
                          "Forwarding %s to %s on %s\n", l->local, l->target, agent);
     }
     fflush(stdout);
-    int number = serve(&s, ret_target);
-    if (number == 0) {
-        return NL_EXIT_OK;
+    s->step.data = s->tick.data = s;
+    uv_prepare_init(s->loop, &s->step);
+    uv_prepare_start(&s->step, on_step);
+    uv_timer_init(s->loop, &s->tick);
+    uv_timer_start(&s->tick, on_tick, TICK_MS, TICK_MS);
+    uv_run(s->loop, UV_RUN_DEFAULT);
+    uv_close((uv_handle_t *)&s->step, NULL);
+    uv_close((uv_handle_t *)&s->tick, NULL);
+    return 128 + SIGINT;
+}
+
+int nl_listeners_serve(const struct nl_cli *cli, const struct nl_run_plan *plan,
+                       struct nl_listener *listeners, size_t n) {
+    struct server s = {.cli = cli,
+                       .plan = plan,
+                       .loop = nl_client_loop(plan->client),
+                       .search.client = plan->client,
+                       .connections_max = nl_mux_raise_file_limit()};
+    int rc = NL_EXIT_FAILED;
+    nl_run_connect_to_owner(plan->client, plan->spec.agent_id);
+    if (nl_interrupt_watch(s.loop, on_interrupt, &s) == NL_OK) {
+        rc = serve(&s, listeners, n);
+    } else {
+        nl_cli_fail(cli, &(struct nl_failure){.code = "IO"}, "cannot watch for signals");
     }
-    close_all(&s, true);  // a second signal now ends this process
-    for (size_t i = 0; i < s.n_children; i++) {
-        kill(s.children[i], SIGTERM);
-    }
-    for (size_t i = 0; i < s.n_children; i++) {
-        waitpid(s.children[i], NULL, 0);
-    }
-    return 128 + number;
+    nl_client_free(plan->client);
+    return rc;
 }

@@ -2,7 +2,7 @@
 #ifndef NODELINK_TOOLS_SSH_LISTENERS_H
 #define NODELINK_TOOLS_SSH_LISTENERS_H
 
-#include "tools/core/cli.h"
+#include "tools/run/run.h"
 
 enum { NL_LISTENERS_MAX = 64 };
 
@@ -16,10 +16,8 @@ struct nl_listener {
 // Parses [BIND:]PORT:TARGET or PATH:TARGET.
 bool nl_listener_parse(const char *text, struct nl_listener *ret);
 
-// Listens and accepts connections until a signal arrives. Each connection gets a child process, so
-// the caller must not have used gRPC. In the child, this returns with *ret_target set and the
-// connection as standard input and output. In the parent it returns the exit code.
-int nl_listeners_serve(const struct nl_cli *cli, const char *agent, struct nl_listener *listeners,
-                       size_t n, const char **ret_target);
+// Forwards connections until a signal arrives, then frees plan->client. Returns the exit code.
+int nl_listeners_serve(const struct nl_cli *cli, const struct nl_run_plan *plan,
+                       struct nl_listener *listeners, size_t n);
 
 #endif

@@ -16,7 +16,7 @@
 #include "tools/ssh/ssh_args.h"
 #include "tools/ssh/stream.h"
 
-enum { COMMAND_MAX = 120 * 1024, PROGRAM_MAX = 128, SESSION_KEEP_MS = 600000 };
+enum { COMMAND_MAX = 120 * 1024, PROGRAM_MAX = 128 };
 
 // One line that `printf %b` turns back into the text.
 static int append_escaped(struct nl_buf *out, const char *text) {
@@ -100,17 +100,19 @@ static int run_stream(struct nl_cli *cli, struct nl_run_plan *plan, const struct
 // An ordinary session, which can be shared and recorded.
 static int run_session(struct nl_cli *cli, struct nl_run_plan *plan, const char *agent,
                        const char *line) {
-    int rc = nl_run_set_terminal(cli, plan);
-    rc = rc == NL_EXIT_OK ? nl_run_set_process(cli, plan) : rc;
+    if (!nl_stream_prepare(cli, plan, "ssh")) {
+        return NL_EXIT_SSH;
+    }
     plan->terminal.login = line[0] == '\0';
     plan->spec.cmd = nl_message_text(plan->terminal.login ? "(login shell)" : line);
     plan->own_failure_exit = NL_EXIT_SSH;
-    return rc == NL_EXIT_OK ? nl_run_one(cli, plan, agent) : NL_EXIT_SSH;
+    return nl_run_one(cli, plan, agent);
 }
 
 static int run_line(struct nl_cli *cli, struct nl_ssh_args *a, const char *line) {
     struct nl_run_options o = nl_stream_options();
-    struct nl_run_plan plan = {.options = &o, .spec = NODELINK__V1__TASK_SPEC__INIT};
+    struct nl_run_plan plan = {
+        .options = &o, .spec = NODELINK__V1__TASK_SPEC__INIT, .hangs_up = true};
     o.spec.as_user = a->user[0] != '\0' ? a->user : NULL;
     if (a->subsystem && strcmp(line, "sftp") != 0) {
         nl_cli_usage(cli, "-s: the only subsystem is sftp");
@@ -124,11 +126,17 @@ static int run_line(struct nl_cli *cli, struct nl_ssh_args *a, const char *line)
     // Ansible passes -tt, and a terminal's output cannot be private. Only a person gets one.
     bool wanted = a->terminal || (line[0] == '\0' && !a->no_terminal);
     if (!wanted || a->subsystem || isatty(STDIN_FILENO) != 1 || isatty(STDOUT_FILENO) != 1) {
+        if (a->terminal && !a->quiet) {
+            fputs(
+                "nodelink: warning: no terminal is allocated, because standard input or output is "
+                "not a terminal\n",
+                stderr);
+        }
         return run_stream(cli, &plan, a, line);
     }
     o.tty = true;
     o.private_output = false;
-    o.keep_ms = SESSION_KEEP_MS;
+    o.escape = a->escape != NULL ? a->escape : o.escape;
     return run_session(cli, &plan, a->host, line);
 }
 
@@ -147,6 +155,9 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     if (a.print_config) {  // git asks this to find out whether it may pass OpenSSH's flags
         printf("host %s\nhostname %s\n", a.host, a.host);
         return NL_EXIT_OK;
+    }
+    if (a.ignored[0] != '\0' && !a.quiet) {
+        fprintf(stderr, "nodelink: warning: ignoring %s; see nodelink ssh --help\n", a.ignored);
     }
     struct nl_buf line;
     nl_buf_init(&line, COMMAND_MAX);
@@ -179,7 +190,8 @@ const struct nl_command NL_CMD_SSH = {
         "The command's arguments, input and output are private. The task and the audit log name "
         "only the program.\n"
         "\n"
-        "Flags for keys, ports and ciphers are ignored. Flags for forwarding are refused. A "
+        "Flags for keys, ciphers and connection sharing are not needed and are ignored. Flags for "
+        "forwarding are refused. Other unsupported options cause a warning, which -q hides. A "
         "terminal is allocated only if standard input and output are terminals.\n"
         "\n"
         "The exit code is that of the command, or 255 if nodelink failed.\n",

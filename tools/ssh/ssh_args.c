@@ -1,5 +1,6 @@
 #include "tools/ssh/ssh_args.h"
 
+#include <fnmatch.h>
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
@@ -24,6 +25,51 @@ static bool is_key(const char *text, size_t len, const char *key) {
     return strlen(key) == len && strncasecmp(text, key, len) == 0;
 }
 
+static void ignore(struct nl_ssh_args *a, const char *prefix, const char *name, size_t len) {
+    size_t at = strlen(a->ignored);
+    snprintf(a->ignored + at, sizeof a->ignored - at, "%s%s%.*s", at > 0 ? ", " : "", prefix,
+             (int)len, name);
+}
+
+// Whether the option only tunes SSH's own authentication or transport, or turns a feature off.
+static bool is_harmless(const char *text, size_t len, const char *value) {
+    static const char *const KEYS[] = {"*Authentication*",
+                                       "*Algorithms",
+                                       "*HostKey*",
+                                       "*KnownHosts*",
+                                       "*Password*",
+                                       "*Alive*",
+                                       "Identit*",
+                                       "GSSAPI*",
+                                       "Control*",
+                                       "Connect*",
+                                       "AddressFamily",
+                                       "BatchMode",
+                                       "CertificateFile",
+                                       "CheckHostIP",
+                                       "Ciphers",
+                                       "ClearAllForwardings",
+                                       "Compression",
+                                       "ExitOnForwardFailure",
+                                       "IPQoS",
+                                       "MACs",
+                                       "Protocol",
+                                       "RekeyLimit"};
+    char key[NL_SSH_NAME_SIZE];
+    snprintf(key, sizeof key, "%.*s", (int)len, text);
+    for (size_t i = 0; i < sizeof KEYS / sizeof *KEYS; i++) {
+        if (fnmatch(KEYS[i], key, FNM_CASEFOLD) == 0) {
+            return true;
+        }
+    }
+    return strcasecmp(value, "no") == 0 || strcasecmp(value, "none") == 0 ||
+           (is_key(text, len, "Port") && strcmp(value, "22") == 0);
+}
+
+static bool is_escape(const char *value) {
+    return strlen(value) == 1 || strcmp(value, "none") == 0;
+}
+
 // KEY=VALUE or KEY VALUE.
 static bool take_option(struct nl_ssh_args *a, const char *text, char *error) {
     static const char *const UNSUPPORTED[] = {"LocalForward",  "RemoteForward", "DynamicForward",
@@ -44,10 +90,18 @@ static bool take_option(struct nl_ssh_args *a, const char *text, char *error) {
             return REFUSE("-o SendEnv can be given at most %d times", NL_SSH_SEND_ENV_MAX);
         }
         a->send_env[a->n_send_env++] = value;
-    }
-    if (is_key(text, len, "RequestTTY")) {
+    } else if (is_key(text, len, "RequestTTY")) {
         a->terminal = strcasecmp(value, "yes") == 0 || strcasecmp(value, "force") == 0;
         a->no_terminal = strcasecmp(value, "no") == 0;
+    } else if (is_key(text, len, "StdinNull")) {
+        a->no_input |= strcasecmp(value, "yes") == 0;
+    } else if (is_key(text, len, "LogLevel")) {
+        a->quiet |= strcasecmp(value, "quiet") == 0 || strcasecmp(value, "fatal") == 0 ||
+                    strcasecmp(value, "error") == 0;
+    } else if (is_key(text, len, "EscapeChar") && is_escape(value)) {
+        a->escape = value;
+    } else if (!is_harmless(text, len, value)) {
+        ignore(a, "-o ", text, len);
     }
     return true;
 }
@@ -64,13 +118,21 @@ static bool take_flag(struct nl_ssh_args *a, char letter, const char *value, cha
         a->terminal = letter == 't';
         a->no_terminal = letter == 'T';
     }
+    if (letter == 'e' && is_escape(value)) {
+        a->escape = value;
+    } else if (strchr("BEFJbepy", letter) != NULL && strcmp(value, "none") != 0 &&
+               strcmp(value, letter == 'p' ? "22" : "/dev/null") != 0) {
+        ignore(a, "-", &letter, 1);
+    }
+    a->quiet |= letter == 'q';
     a->no_input |= letter == 'n';
     a->subsystem |= letter == 's';
     a->print_config |= letter == 'G';
     a->print_version |= letter == 'V';
-    return letter == 'l'   ? set_user(a, value, strlen(value), error)
-           : letter == 'o' ? take_option(a, value, error)
-                           : true;
+    if (letter == 'l') {
+        return set_user(a, value, strlen(value), error);
+    }
+    return letter != 'o' || take_option(a, value, error);
 }
 
 // The flags in argv[*at], and a value in the next word.

@@ -16,6 +16,9 @@ struct nl_ssh_args {
     size_t n_send_env;
     bool terminal, no_terminal, no_input, subsystem;  // -t, -T, -n, -s
     bool print_config, print_version;                 // -G, -V
+    bool quiet;                                       // -q
+    const char *escape;                               // -e; or NULL
+    char ignored[NL_SSH_ERROR_SIZE];  // the options that deserve a warning, without their values
 };
 
 // Ignores what concerns only SSH's own transport and authentication. Refuses flags whose effect

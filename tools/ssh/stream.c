@@ -13,16 +13,25 @@
 #include "common/proto/streams.h"
 #include "tools/core/interrupt.h"
 #include "tools/core/write.h"
+#include "tools/run/owner_node.h"
 
-// A node failure takes the agent and the client away for a moment. KEEP_MS also ends the task of a
-// client that was killed.
-enum { PATIENCE_MS = 60000, KEEP_MS = 60000 };
+// A node failure takes the agent and the client away for a moment. The agent waits KEEP_MS for a
+// client that is suspended or was killed.
+enum { PATIENCE_MS = 60000, KEEP_MS = 15 * 60000 };
+// Connecting to the agent's node costs a second TLS handshake, which a short command cannot earn
+// back. A stream moves there once it carries much data or has lasted a while.
+enum { MOVE_BYTES = 512 * 1024, MOVE_CHECK_MS = 20, MOVE_CHECKS_MAX = 100 };
 
 // While standard output is full, the task's output is paused and its input keeps flowing. A
 // blocking write would stop both, and deadlock a program that sends everything before it reads.
 struct stream {
     struct nl_run_transfer transfer;
     struct nl_buf unwritten;
+    const char *agent;
+    struct nl_owner_search search;
+    uv_timer_t move;
+    unsigned move_checks;
+    uint64_t received;
     uv_poll_t poll;
     bool polled;    // standard output is a pipe or socket; `poll` is open
     int fd_flags;   // of standard output, to restore
@@ -46,7 +55,9 @@ static void stop_polling(struct stream *s) {
     if (s->polled) {
         s->polled = false;
         uv_close((uv_handle_t *)&s->poll, NULL);
-        fcntl(STDOUT_FILENO, F_SETFL, s->fd_flags);
+        if ((s->fd_flags & O_NONBLOCK) == 0) {
+            fcntl(STDOUT_FILENO, F_SETFL, fcntl(STDOUT_FILENO, F_GETFL) & ~O_NONBLOCK);
+        }
     }
 }
 
@@ -105,6 +116,7 @@ static int on_output(void *user, const uint8_t *data, size_t len) {
     if (nl_interrupt_count() > 0) {
         return NL_OK;  // the task is being cancelled
     }
+    s->received += len;
     while (len > 0 && !s->failed && !s->ended) {
         size_t skip = s->framed ? take_header(s, data, len) : 0;
         size_t n = s->framed && s->left < len - skip ? s->left : len - skip;
@@ -125,8 +137,28 @@ static void on_close(void *user) {
     flush(s);
 }
 
+static void on_owner_found(void *user) {
+    const struct stream *s = user;
+    if (s->transfer.follow != NULL) {
+        nl_follow_move(s->transfer.follow);
+        nl_console_move(s->transfer.console);
+    }
+}
+
+static void on_move_check(uv_timer_t *timer) {
+    struct stream *s = timer->data;
+    if (++s->move_checks == MOVE_CHECKS_MAX ||
+        s->received + nl_console_under_way(s->transfer.console) >= MOVE_BYTES) {
+        uv_timer_stop(timer);
+        nl_owner_search_start(&s->search, s->agent);
+    }
+}
+
 static void on_begin(void *user, uv_loop_t *loop) {
     struct stream *s = user;
+    uv_timer_init(loop, &s->move);
+    s->move.data = s;
+    uv_timer_start(&s->move, on_move_check, MOVE_CHECK_MS, MOVE_CHECK_MS);
     s->fd_flags = fcntl(STDOUT_FILENO, F_GETFL);
     // A terminal is shared with the shell, and must stay in blocking mode.
     s->polled = isatty(STDOUT_FILENO) != 1 && uv_poll_init(loop, &s->poll, STDOUT_FILENO) == 0;
@@ -134,27 +166,53 @@ static void on_begin(void *user, uv_loop_t *loop) {
 }
 
 static void on_end(void *user) {
-    stop_polling(user);
+    struct stream *s = user;
+    stop_polling(s);
+    if (!uv_is_closing((uv_handle_t *)&s->move)) {
+        uv_close((uv_handle_t *)&s->move, NULL);
+    }
+}
+
+static void set_label(struct nl_run_plan *plan, const char *kind) {
+    static Nodelink__V1__Label label = NODELINK__V1__LABEL__INIT, *labels[] = {&label};
+    label.key = nl_message_text(NL_STREAM_LABEL);
+    label.value = nl_message_text(kind);
+    plan->spec.labels = labels;
+    plan->spec.n_labels = 1;
+}
+
+bool nl_stream_prepare(const struct nl_cli *cli, struct nl_run_plan *plan, const char *kind) {
+    set_label(plan, kind);
+    plan->client = nl_cli_client(cli);
+    if (plan->client == NULL) {
+        return false;
+    }
+    nl_client_use_large_windows(plan->client);
+    if (nl_run_set_terminal(cli, plan) != NL_EXIT_OK ||
+        nl_run_set_process(cli, plan) != NL_EXIT_OK) {
+        nl_client_free(plan->client);
+        return false;
+    }
+    return true;
 }
 
 int nl_stream_run(struct nl_cli *cli, struct nl_run_plan *plan, const char *agent,
                   const char *kind) {
     struct stream s = {
         .transfer = {.write = on_output, .on_begin = on_begin, .on_end = on_end, .user = &s},
+        .agent = agent,
         .framed = strcmp(plan->spec.builtin, NL_FORWARD_BUILTIN) == 0};
     s.transfer.on_close = s.framed ? NULL : on_close;
-    Nodelink__V1__Label label = NODELINK__V1__LABEL__INIT, *labels[] = {&label};
     struct nl_run_plan own = *plan;
-    label.key = nl_message_text(NL_STREAM_LABEL);
-    label.value = nl_message_text(kind);
-    own.spec.labels = labels;
-    own.spec.n_labels = 1;
     own.transfer = &s.transfer;
     own.is_stream = true;
     cli->output = NULL;
-    int rc = nl_run_set_terminal(cli, &own);
-    rc = rc == NL_EXIT_OK ? nl_run_set_process(cli, &own) : rc;
-    rc = rc == NL_EXIT_OK ? nl_run_one(cli, &own, agent) : rc;
+    if (!nl_stream_prepare(cli, &own, kind)) {
+        return NL_EXIT_SSH;
+    }
+    s.search =
+        (struct nl_owner_search){.client = own.client, .on_found = on_owner_found, .user = &s};
+    int rc = nl_run_one(cli, &own, agent);
     bool interrupted = nl_interrupt_count() > 0;
     if (s.unwritten.len > 0 && !interrupted) {
         s.failed = nl_cli_write(cli, STDOUT_FILENO, s.unwritten.data, s.unwritten.len) != NL_OK;

@@ -52,6 +52,7 @@ struct nl_console {
     char recording_told[200];
     bool hushed;
     bool input_complete;
+    bool typed;  // standard input was a terminal at the start
 };
 
 // ---- small things ----------------------------------------------------------
@@ -154,7 +155,7 @@ static void end_of_input(struct nl_console *c) {
     static const uint8_t ends[] = {4, 4};
     int error = nl_stdin_error(c->in);
     if (c->raw) {
-        c->events->on_order(c->user, NL_ESCAPE_DETACH);  // its user has gone
+        c->events->on_order(c->user, NL_ESCAPE_GONE);
     } else if (error != 0) {
         c->events->on_refused(c->user, strerror(error));
     } else if (c->options.terminal) {
@@ -199,6 +200,8 @@ static void on_closed(void *user, const char *why) {
     struct nl_console *c = user;
     if (why != NULL) {
         c->events->on_refused(c->user, why);
+    } else {
+        c->events->on_closed(c->user);
     }
 }
 
@@ -346,6 +349,7 @@ int nl_console_open(struct nl_client *client, const struct nl_console_options *o
     c->events = events;
     c->user = user;
     c->alone = true;
+    c->typed = isatty(STDIN_FILENO) == 1;
     c->shown = c->shown_told = options->offset;
     nl_escape_init(&c->escape, options->escape);
     name_user(c->who);
@@ -391,6 +395,27 @@ static void on_signal_closed(uv_handle_t *handle) {
 void nl_console_hush(struct nl_console *c) {
     if (c != NULL && !c->options.terminal) {
         c->hushed = true;
+    }
+}
+
+bool nl_console_hang_up(struct nl_console *c) {
+    if (c == NULL || c->typing == NULL) {
+        return false;
+    }
+    // Typed input has no producer that the signal could have cut short.
+    if (c->typed && !c->options.terminal && nl_typing_can_hang_up(c->typing)) {
+        nl_typing_say(c->typing, NULL, 0, true);
+    }
+    return nl_typing_hang_up(c->typing);
+}
+
+bool nl_console_can_hang_up(const struct nl_console *c) {
+    return c != NULL && c->typing != NULL && nl_typing_can_hang_up(c->typing);
+}
+
+void nl_console_move(struct nl_console *c) {
+    if (c != NULL && c->typing != NULL) {
+        nl_typing_move(c->typing);
     }
 }
 

@@ -32,10 +32,12 @@ struct nl_console_options {
 };
 
 struct nl_console_events {
-    // The user wants to END or DETACH.
+    // The user wants to END or DETACH, or is GONE.
     void (*on_order)(void *user, enum nl_escape_order order);
     // This client can't be at it. The task goes on.
     void (*on_refused)(void *user, const char *why);
+    // The task takes no more input from this client.
+    void (*on_closed)(void *user);
 };
 
 // "none", or one character. false: neither.
@@ -66,6 +68,10 @@ enum nl_console_input { NL_INPUT_OPEN, NL_INPUT_COMPLETE, NL_INPUT_BROKEN };
 enum nl_console_input nl_console_input(const struct nl_console *c);
 // Bytes of standard input that the task has not taken yet. c may be NULL.
 uint64_t nl_console_under_way(const struct nl_console *c);
+// As nl_typing_hang_up, nl_typing_can_hang_up and nl_typing_move. c may be NULL.
+bool nl_console_hang_up(struct nl_console *c);
+bool nl_console_can_hang_up(const struct nl_console *c);
+void nl_console_move(struct nl_console *c);
 // Gives the terminal back. NULL is allowed.
 void nl_console_close(struct nl_console *c);
 

@@ -12,6 +12,7 @@ enum nl_escape_order {
     NL_ESCAPE_DETACH,   // ~d
     NL_ESCAPE_SUSPEND,  // ~^Z
     NL_ESCAPE_HELP,     // ~?
+    NL_ESCAPE_GONE,     // not a key: the user's terminal has closed
 };
 
 struct nl_escape {

@@ -45,6 +45,7 @@ struct nl_typing {
     bool ended, end_sent;
     bool full;  // the call's queue
     bool over, stopping;
+    bool can_hang_up, hanging_up, hang_up_sent;
     Nodelink__V1__TerminalSize size;
     bool size_due, redraw_due;
     uint64_t output_limit;
@@ -137,8 +138,39 @@ static bool send_one(struct nl_typing *t) {
     return true;
 }
 
+static void send_hang_up(struct nl_typing *t) {
+    Nodelink__V1__InputRequest request = NODELINK__V1__INPUT_REQUEST__INIT;
+    Nodelink__V1__InputData data = NODELINK__V1__INPUT_DATA__INIT;
+    data.offset = t->sent;
+    data.hang_up = true;
+    request.data = &data;
+    t->hang_up_sent = nl_rpc_call_send(t->call, &request.base) == NL_OK;
+}
+
 static void pump(struct nl_typing *t) {
-    while (t->call != NULL && t->known && !t->full && send_one(t)) {
+    if (t->call == NULL || !t->known || t->hang_up_sent) {
+        return;
+    }
+    while (!t->full && send_one(t)) {
+    }
+    if (t->hanging_up && t->can_hang_up) {
+        send_hang_up(t);
+    }
+}
+
+bool nl_typing_hang_up(struct nl_typing *t) {
+    t->hanging_up = !t->over && (t->can_hang_up || !t->heard);
+    pump(t);
+    return t->hanging_up;
+}
+
+bool nl_typing_can_hang_up(const struct nl_typing *t) {
+    return t->can_hang_up;
+}
+
+void nl_typing_move(struct nl_typing *t) {
+    if (t->call != NULL && strcmp(t->address, nl_client_address(t->client)) != 0) {
+        nl_rpc_call_cancel(t->call);
     }
 }
 
@@ -233,6 +265,7 @@ static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
         t->taken = taken->taken;
         t->limit = taken->limit;
         t->backpressure = taken->backpressure;
+        t->can_hang_up = taken->hangs_up;
         if (!t->known) {  // the first word of this call: all behind it goes again
             t->known = true;
             t->sent = t->taken;
@@ -245,6 +278,9 @@ static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
         }
         if (!had_room && nl_typing_has_room(t)) {
             t->events->on_room(t->user);
+        }
+        if (t->hanging_up && !t->can_hang_up) {
+            close_it(t, NULL);
         }
     } else if (taken->end == NODELINK__V1__INPUT_TAKEN__END__CLOSED) {
         close_it(t, NULL);
@@ -273,7 +309,7 @@ static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_
     (void)call;
     struct nl_typing *t = user;
     t->call = NULL;
-    t->known = t->full = false;
+    t->known = t->full = t->hang_up_sent = false;
     if (t->over) {
         free_if_idle(t);
         return;

@@ -44,6 +44,13 @@ int nl_typing_say(struct nl_typing *t, const uint8_t *data, size_t len, bool end
 void nl_typing_resize(struct nl_typing *t, uint32_t columns, uint32_t rows, bool redraw);
 // This client can take the terminal's output up to this offset. The terminal pauses there.
 void nl_typing_allow_output(struct nl_typing *t, uint64_t limit);
+// Asks the agent to close the task's pipes or terminal. on_closed follows, also if the agent turns
+// out not to support that. Returns false if this is already known, or if the input is closed.
+bool nl_typing_hang_up(struct nl_typing *t);
+// Whether the agent has confirmed that it supports a hangup for this task.
+bool nl_typing_can_hang_up(const struct nl_typing *t);
+// Continues through the client's current node.
+void nl_typing_move(struct nl_typing *t);
 // Why this client was refused before it was ever attached; NL_RPC_OK: it was not.
 enum nl_rpc_code nl_typing_refusal(const struct nl_typing *t);
 // Leaves; the task goes on. Frees it when the loop has turned. NULL is allowed.

@@ -142,7 +142,7 @@ static const char *target_problem(const struct nl_link_core *core,
                                   const Nodelink__V1__ShellOptions *options) {
     const struct nl_link_strings *allowed = &core->options.forward_targets;
     if (options == NULL || strcmp(options->builtin, NL_FORWARD_BUILTIN) != 0 ||
-        (options->n_argv == 1 && allowed->count > 0 &&
+        (nl_forward_arguments_ok(options->argv, options->n_argv) && allowed->count > 0 &&
          nl_forward_allows(allowed->items, allowed->count, options->argv[0]))) {
         return NULL;
     }

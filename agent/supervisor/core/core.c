@@ -255,7 +255,7 @@ static void judge(struct sup_task *t) {
     }
     if (t->why == SUP_WHY_LOST) {
         r->kind = SUP_KIND_LOST;
-    } else if (t->why == SUP_WHY_CANCEL) {
+    } else if (t->why == SUP_WHY_CANCEL || t->hung_up) {
         r->kind = SUP_KIND_CANCELLED;
     } else if (t->not_started && t->docker == 0) {
         r->kind = SUP_KIND_NOT_STARTED;
@@ -319,8 +319,10 @@ static void on_exited(struct sup_core *c, const struct sup_event *e) {
     }
     sup_docker_take(t, e->docker_outcome);
     t->phase = SUP_DRAINING;
-    t->timers.timeout_at = 0;
-    sup_set_timer(c, &t->timers.drain_at, c->limits.drain_ms);
+    if (!sup_is_undecided(t)) {
+        t->timers.timeout_at = 0;
+        sup_set_timer(c, &t->timers.drain_at, c->limits.drain_ms);
+    }
     for (unsigned i = 0; i < 2; i++) {
         t->out[i].overshoot_end = t->out[i].end + SUP_OVERSHOOT_BYTES;
         sup_resume(c, t, i);
@@ -383,6 +385,9 @@ static void start_kill(struct sup_core *c, struct sup_task *t) {
     if (t->kill != SUP_KILL_NONE) {
         return;
     }
+    if (t->exited && t->hangs_up) {
+        sup_set_timer(c, &t->timers.drain_at, c->limits.drain_ms);
+    }
     t->kill = SUP_KILL_TERM;
     sup_set_timer(c, &t->timers.kill_at, t->grace_ms + (t->docker != 0 ? SUP_DOCKER_GRACE_MS : 0));
     signal_tree(c, t, SIGTERM);
@@ -427,13 +432,13 @@ static void give_up(struct sup_core *c, struct sup_task *t) {
     sup_maybe_record(c, t);
 }
 
-static void cancel(struct sup_core *c, struct sup_task *t, const char *reason) {
+void sup_cancel(struct sup_core *c, struct sup_task *t, const char *reason) {
     if (t->phase >= SUP_RECORDING) {
         sup_push(c, SUP_DO_REPORT, t);
         return;
     }
     // The main process's own end decides; a cancel after it only takes down what is left.
-    if (!t->exited && t->why == SUP_WHY_NONE) {
+    if (sup_is_undecided(t)) {
         t->why = SUP_WHY_CANCEL;
         sup_note(&t->result, reason != NULL && reason[0] != '\0' ? reason : "cancelled");
     }
@@ -451,23 +456,7 @@ static void on_cancel(struct sup_core *c, const struct sup_event *e) {
         refuse(c, e->id, e->attempt, "cancel: no such task");
         return;
     }
-    cancel(c, t, e->text);
-}
-
-// Its client may come back, or another one.
-static void on_attended(struct sup_core *c, struct sup_task *t, bool attended) {
-    t->attended = attended;
-    t->timers.alone_at = 0;
-    if (!attended && t->phase < SUP_DRAINING) {
-        sup_set_timer(c, &t->timers.alone_at, t->unattended_ms);
-    }
-}
-
-static void end_alone(struct sup_core *c, struct sup_task *t) {
-    char took[32], text[96];
-    nl_text_duration(took, t->unattended_ms);
-    snprintf(text, sizeof text, "no client was attached to its standard input for %s", took);
-    cancel(c, t, text);
+    sup_cancel(c, t, e->text);
 }
 
 // ---- start -----------------------------------------------------------------
@@ -513,6 +502,7 @@ static void on_run(struct sup_core *c, const struct sup_event *e) {
     t->docker = e->docker;
     t->never_waits = e->flag;
     t->unattended_ms = e->unattended_ms;
+    t->hangs_up = e->hangs_up;
     t->start_by_ms = e->start_within_ms != 0 ? c->now + e->start_within_ms : 0;
     t->finish_by_ms = e->finish_within_ms != 0 ? c->now + e->finish_within_ms : 0;
     t->phase = SUP_INTENT;
@@ -603,7 +593,7 @@ static void on_spawned(struct sup_core *c, const struct sup_event *e) {
     LIST_INSERT_HEAD(&c->pids[pid_bucket_of(t->pid)], t, pid_bucket);
     t->docker_starts += t->docker != 0;
     if (t->unattended_ms > 0 && !t->attended) {
-        on_attended(c, t, false);
+        sup_on_attended(c, t, false);
     }
     set_timeout(c, t);
     if (!t->docker_again) {
@@ -662,7 +652,7 @@ static void on_stop(struct sup_core *c, bool kill_tasks) {
     if (kill_tasks) {
         TAILQ_FOREACH(t, &c->tasks, order) {
             if (t->phase < SUP_RECORDING) {
-                cancel(c, t, "the agent was stopped");
+                sup_cancel(c, t, "the agent was stopped");
             }
         }
     }
@@ -716,12 +706,12 @@ static void tick_task(struct sup_core *c, struct sup_task *t) {
     if (t->looking && fires(c, &m->timeout_at)) {
         stop_looking(c, t, true);
     }
-    if (fires(c, &m->timeout_at) && !t->exited && t->why == SUP_WHY_NONE) {
+    if (fires(c, &m->timeout_at) && sup_is_undecided(t)) {
         t->why = SUP_WHY_TIMEOUT;
         start_kill(c, t);
     }
     if (fires(c, &m->alone_at)) {
-        end_alone(c, t);
+        sup_end_unattended(c, t);
     }
     if (fires(c, &m->look_at) && t->looking) {
         stop_looking(c, t, false);
@@ -792,7 +782,10 @@ static void dispatch(struct sup_core *c, const struct sup_event *e) {
             on_cancel(c, e);
             break;
         case SUP_EV_ATTENDED:
-            on_attended(c, e->task, e->flag);
+            sup_on_attended(c, e->task, e->flag);
+            break;
+        case SUP_EV_HANG_UP:
+            sup_client_left(c, e->task, "the client hung up");
             break;
         case SUP_EV_FORGET:
             on_forget(c, e);

@@ -133,8 +133,9 @@ struct sup_task {
     uint64_t unattended_ms;  // it has a standard input: ended when nobody was there for so long
     uint64_t start_by_ms, finish_by_ms;  // monotonic; 0: no matter
     bool attended;
-    int32_t pid;         // 0: none yet; process group and session have the same number
-    uint64_t pid_start;  // from /proc, with pid it names one process of this boot
+    bool hangs_up, hung_up;  // it ends as under sshd (hangup.c); its client has left
+    int32_t pid;             // 0: none yet; process group and session have the same number
+    uint64_t pid_start;      // from /proc, with pid it names one process of this boot
     uint64_t started_wall_ms;
     bool exited;  // the main process
     int32_t wait_status;
@@ -172,6 +173,7 @@ enum sup_event_type {
                             // finish_within_ms
     SUP_EV_CANCEL,          // id, attempt, text (reason)
     SUP_EV_ATTENDED,        // task, flag: somebody is at its standard input
+    SUP_EV_HANG_UP,         // task: its client has left for good
     SUP_EV_OUTPUT_LIMIT,    // task, bytes: the new output_limit
     SUP_EV_FORGET,          // id, attempt
     SUP_EV_RELEASE,         // id, attempt, offsets, flag (no_reader), old_link
@@ -206,6 +208,7 @@ struct sup_event {
     uint64_t timeout_ms, grace_ms, unattended_ms, start_within_ms, finish_within_ms;
     uint8_t docker;                                   // RUN
     const struct sup_docker_outcome *docker_outcome;  // EXITED; NULL: it said nothing
+    bool hangs_up;                                    // RUN
     const char *text;
     bool flag;
     bool old_link;
@@ -227,6 +230,7 @@ enum sup_action_type {
     SUP_DO_REPORT,          // tell the link
     SUP_DO_SIGNAL,          // arg: signal for the whole tree, then SUP_EV_TREE
     SUP_DO_SCAN,            // then SUP_EV_TREE
+    SUP_DO_HANG_UP,         // close its pipes or terminal; then SUP_EV_EOF
     SUP_DO_READ,            // stream, arg bytes at most; then OUTPUT, EOF or SPOOL_FAILED
     SUP_DO_READ_LAST,       // stream: what there is, then EOF whatever comes
     SUP_DO_PAUSE,           // stream

@@ -117,7 +117,9 @@ const char *sup_input_take(struct sup_input *in, struct sup_writer *w, uint64_t 
     if (end > w->limit) {
         return "it sent more input than it had credit for";
     }
-    if (!in->terminal || data->data.len == 0 || data->data.len > SUP_KEYS_BYTES_MAX) {
+    bool is_short = in->terminal ? data->data.len <= SUP_KEYS_BYTES_MAX
+                                 : end / SUP_PIPE_TOLD_BYTES == data->offset / SUP_PIPE_TOLD_BYTES;
+    if (!is_short || data->data.len == 0 || data->end || in->closed) {
         w->due = true;
     } else if (w->due_at == 0) {
         w->due_at = now_ms + SUP_KEYS_TOLD_MS;

@@ -17,6 +17,7 @@ enum {
     SUP_INPUT_WINDOW_MIN = 32 << 10,  // of one
     // That keys were taken is told later: the word would go all the way ahead of their echo.
     SUP_KEYS_BYTES_MAX = 64,
+    SUP_PIPE_TOLD_BYTES = 4096,  // short writes to a pipe share one reply for this many bytes
     SUP_KEYS_TOLD_MS = 200,
     // How long a terminal waits for a client that takes no output, and for one that has left and
     // may be moving to another node.

@@ -40,6 +40,15 @@ void sup_push_stream(struct sup_core *c, enum sup_action_type type, struct sup_t
 void sup_set_timer(struct sup_core *c, uint64_t *timer, uint64_t delay_ms);
 void sup_note(struct sup_result *r, const char *text);  // adds to the reason
 void sup_maybe_record(struct sup_core *c, struct sup_task *t);
+void sup_cancel(struct sup_core *c, struct sup_task *t, const char *reason);
+
+// hangup.c
+// Whether the outcome is open: the main process runs, or the task waits for other writers.
+bool sup_is_undecided(const struct sup_task *t);
+void sup_on_attended(struct sup_core *c, struct sup_task *t, bool attended);
+void sup_end_unattended(struct sup_core *c, struct sup_task *t);
+// Hangs up on a task of `nodelink ssh`, and cancels any other.
+void sup_client_left(struct sup_core *c, struct sup_task *t, const char *reason);
 
 // docker.c
 enum sup_kind sup_docker_judge(const struct sup_task *t);

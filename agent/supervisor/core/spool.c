@@ -239,7 +239,7 @@ void sup_retry_spool(struct sup_core *c, struct sup_task *t) {
 // Whether a client may be waiting for the end of the output before it ends the input. The pipes of
 // a Docker operation are not the command's, and a terminal (never_waits) cannot be half closed.
 static bool is_half_closed(const struct sup_task *t) {
-    return t->unattended_ms > 0 && t->docker == 0 && !t->never_waits && !t->exited &&
+    return t->unattended_ms > 0 && t->docker == 0 && !t->never_waits && !t->exited && !t->hung_up &&
            !t->not_started && t->why == SUP_WHY_NONE && !t->out[0].cut;
 }
 

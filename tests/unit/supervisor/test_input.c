@@ -79,6 +79,7 @@ static void the_limit_holds_and_is_never_taken_back(void **state) {
     assert_int_equal(say(&in, w, 0, SUP_INPUT_WINDOW_MIN + 1, false), SIZE_MAX);
     assert_true(sup_input_next(&in, ROOM, &word));
     assert_int_equal(say(&in, w, 0, 10, false), 10);
+    sup_input_tick(&in, now_ms + SUP_KEYS_TOLD_MS);
     assert_true(sup_input_next(&in, 0, &word));  // others use all the room now
     assert_int_equal(word.taken.limit, ROOM);
     assert_int_equal(say(&in, w, 10, ROOM - 10, false), ROOM - 10);
@@ -262,17 +263,14 @@ static void a_closed_input_swallows_and_says_so(void **state) {
     assert_null(word.taken.others);  // they are the same as before
 }
 
-static void only_keys_are_told_later(void **state) {
+static void only_short_input_is_told_later(void **state) {
     (void)state;
     static const struct {
         size_t len;
         bool terminal;
         unsigned told;
-    } ROWS[] = {{1, false, 1},
-                {0, true, 1},
-                {1, true, 0},
-                {SUP_KEYS_BYTES_MAX, true, 0},
-                {SUP_KEYS_BYTES_MAX + 1, true, 1}};
+    } ROWS[] = {{1, false, 0}, {SUP_PIPE_TOLD_BYTES, false, 1}, {0, true, 1},
+                {1, true, 0},  {SUP_KEYS_BYTES_MAX, true, 0},   {SUP_KEYS_BYTES_MAX + 1, true, 1}};
     for (size_t i = 0; i < sizeof ROWS / sizeof *ROWS; i++) {
         struct sup_input in = {.terminal = ROWS[i].terminal};
         struct sup_writer *w = come(&in, 7, 1, "a", false);
@@ -453,7 +451,7 @@ int main(void) {
         cmocka_unit_test(a_pipe_is_not_taken_by_watching),
         cmocka_unit_test(an_end_may_come_without_bytes),
         cmocka_unit_test(a_closed_input_swallows_and_says_so),
-        cmocka_unit_test(only_keys_are_told_later),
+        cmocka_unit_test(only_short_input_is_told_later),
         cmocka_unit_test(the_earliest_keys_decide),
         cmocka_unit_test(who_is_there_hears_of_changes),
         cmocka_unit_test(room_is_told_when_it_is_worth_a_word),

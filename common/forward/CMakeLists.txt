@@ -1,0 +1,1 @@
+nl_library(nl_mux FOLDERS . LINK nl_messages nl_base nl::uv)

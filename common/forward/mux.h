@@ -1,0 +1,63 @@
+// One end of a tunnel: copies between sockets and one stream of frames (README.md). Loop thread.
+#ifndef NODELINK_COMMON_FORWARD_MUX_H
+#define NODELINK_COMMON_FORWARD_MUX_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <uv.h>
+
+enum {
+    NL_MUX_CONNECTIONS_MAX = 2048,
+    NL_MUX_UNKNOWN_HOST = 65535,  // in place of an errno
+    // A tunnel takes new connections for this long. The next tunnel is a new task, to which the
+    // agent's current settings apply.
+    NL_MUX_ADMIT_MS = 10 * 60000,
+};
+
+enum nl_mux_role {
+    NL_MUX_AGENT,
+    NL_MUX_CLIENT,
+    NL_MUX_SINGLE,  // the client of a task that carries one connection (NL_FORWARD_BUILTIN)
+};
+
+struct nl_mux_events {
+    // Bytes for the other end. With NL_MUX_SINGLE, a length of 0 ends the task's input.
+    void (*send)(void *user, const uint8_t *data, size_t len);
+    // Agent: connect to the target, then call nl_mux_connected.
+    void (*on_open)(void *user, uint16_t id);
+    // Client: the agent could not connect. With NL_MUX_SINGLE, the local socket failed (error 0).
+    void (*on_failed)(void *user, int error);
+};
+
+struct nl_mux;
+
+// Raises this process's limit on open files. Returns how many connections fit into it.
+size_t nl_mux_raise_file_limit(void);
+// Closes a socket so that its peer sees a reset.
+void nl_mux_reset_socket(int fd);
+
+// NULL: no memory.
+struct nl_mux *nl_mux_new(uv_loop_t *loop, enum nl_mux_role role,
+                          const struct nl_mux_events *events, void *user);
+// Resets the remaining connections. The loop must run once more. NULL is allowed.
+void nl_mux_free(struct nl_mux *mux);
+
+// Takes bytes from the other end. Returns false if they break the protocol; only free it then.
+bool nl_mux_receive(struct nl_mux *mux, const uint8_t *data, size_t len);
+// Sends the collected frames. Call it before the loop waits.
+void nl_mux_flush(struct nl_mux *mux);
+// Stops or resumes reading from the sockets.
+void nl_mux_pause(struct nl_mux *mux, bool paused);
+
+// Client: adds a connection, if nl_mux_count is below nl_mux_capacity. Takes the descriptor.
+void nl_mux_add(struct nl_mux *mux, int fd);
+// Agent: answers on_open with a socket, which it takes, or with -1 and an errno.
+void nl_mux_connected(struct nl_mux *mux, uint16_t id, int fd, int error);
+
+size_t nl_mux_count(const struct nl_mux *mux);
+size_t nl_mux_capacity(const struct nl_mux *mux);  // 0 until the agent is ready
+// NL_MUX_SINGLE has no credit. Pause the task's output while this is true.
+bool nl_mux_is_full(const struct nl_mux *mux);
+
+#endif

@@ -1,0 +1,314 @@
+#include "tools/ssh/tunnel.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <sys/param.h>
+#include <time.h>
+
+#include "common/base/err.h"
+#include "common/base/text.h"
+#include "common/forward/mux.h"
+#include "common/proto/messages.h"
+#include "common/proto/streams.h"
+#include "common/term/escape.h"
+#include "tools/run/submit.h"
+#include "tools/terminal/typing.h"
+
+enum { CANCEL_MS = 10000 };
+
+struct nl_tunnel {
+    const struct nl_cli *cli;
+    const struct nl_run_plan *plan;
+    char id[NL_TASK_ID_SIZE];
+    char *argv[2];
+    Nodelink__V1__TaskSpec spec;
+    Nodelink__V1__SubmitTaskRequest submit;
+    Nodelink__V1__CancelTaskRequest cancel;
+    struct nl_mux *mux;  // NULL after a stop
+    struct nl_follow *follow;
+    struct nl_typing *typing;
+    enum nl_tunnel_state state;  // never NL_TUNNEL_FULL
+    uint64_t started_ms;
+    bool single;
+    bool calling;  // the submit or the cancel is in progress
+    bool running;  // the task may exist, and has neither ended nor been cancelled
+    bool stopping, input_ended;
+    char errors[256];  // the start of the task's standard error
+};
+
+// Includes the time for which this machine slept, because the agent's clock kept running.
+static uint64_t now_ms(void) {
+    struct timespec now;
+    clock_gettime(CLOCK_BOOTTIME, &now);
+    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+}
+
+void nl_tunnel_stop(struct nl_tunnel *t) {
+    t->stopping = true;
+    if (t->state == NL_TUNNEL_STARTING) {
+        t->state = NL_TUNNEL_FAILED;
+    } else if (t->state == NL_TUNNEL_OPEN) {
+        t->state = NL_TUNNEL_RETIRED;
+    }
+}
+
+static void report(const struct nl_tunnel *t, const char *why) {
+    char *text = nl_text_escaped(why);
+    nl_cli_fail(t->cli, &(struct nl_failure){.code = "UNAVAILABLE"},
+                "cannot forward to %s on %s: %s", t->argv[0], t->spec.agent_id,
+                text != NULL ? text : "out of memory");
+    free(text);
+}
+
+static void fail(struct nl_tunnel *t, const char *why) {
+    if (!t->stopping) {
+        report(t, why);
+    }
+    nl_tunnel_stop(t);
+}
+
+// A refusal for another reason than the version is reported by the single task that follows.
+static void note_refusal(struct nl_tunnel *t) {
+    if (!t->single && t->state == NL_TUNNEL_STARTING) {
+        t->state = NL_TUNNEL_UNSUPPORTED;
+        t->stopping = true;
+    }
+}
+
+// ---- input -----------------------------------------------------------------
+
+static void send_input(void *user, const uint8_t *data, size_t len) {
+    struct nl_tunnel *t = user;
+    t->input_ended |= len == 0;
+    if (t->typing != NULL && !t->stopping &&
+        nl_typing_say(t->typing, data, len, len == 0) != NL_OK) {
+        fail(t, "out of memory");
+    }
+}
+
+static void on_connection_failed(void *user, int error) {
+    if (error == 0) {
+        nl_tunnel_stop(user);
+    } else {
+        report(user,
+               error == NL_MUX_UNKNOWN_HOST ? "the host name was not found" : strerror(error));
+    }
+}
+
+static void on_room(void *user) {
+    (void)user;  // the next step resumes the sockets
+}
+
+static void on_input_closed(void *user, const char *why) {
+    if (why != NULL) {
+        fail(user, why);
+    }
+}
+
+// New connections get a new task, which waits for the agent only for a limited time.
+static void on_away(void *user, bool away) {
+    struct nl_tunnel *t = user;
+    if (away && t->state == NL_TUNNEL_OPEN) {
+        t->state = NL_TUNNEL_RETIRED;
+    }
+}
+
+// Only for a task that has started, because a refused task also has its input refused.
+static void open_input(struct nl_tunnel *t) {
+    static const struct nl_typing_events events = {
+        .on_room = on_room, .on_closed = on_input_closed, .on_away = on_away};
+    const struct nl_typing_options options = {.task_id = t->id, .who = "nodelink forward"};
+    if (t->state != NL_TUNNEL_STARTING) {
+        return;
+    }
+    t->state = t->single ? NL_TUNNEL_RETIRED : NL_TUNNEL_OPEN;
+    if (nl_typing_start(t->plan->client, &options, &events, t, &t->typing) != NL_OK) {
+        fail(t, "out of memory");
+    }
+}
+
+// ---- the task --------------------------------------------------------------
+
+static void on_task(void *user, const Nodelink__V1__Task *task) {
+    struct nl_tunnel *t = user;
+    if (t->single && task->state == NODELINK__V1__TASK_STATE__TASK_RUNNING) {
+        open_input(t);
+    }
+}
+
+static void on_output(void *user, enum nl_stream stream, const uint8_t *data, size_t len) {
+    struct nl_tunnel *t = user;
+    if (stream == NL_STDERR) {
+        size_t at = strlen(t->errors);
+        memcpy(t->errors + at, data, MIN(len, sizeof t->errors - 1 - at));
+    } else if (t->stopping || !nl_mux_receive(t->mux, data, len)) {
+        fail(t, "the agent sent invalid data");
+    } else if (nl_mux_capacity(t->mux) > 0) {
+        open_input(t);
+    }
+}
+
+static void on_gap(void *user, enum nl_stream stream, uint64_t from, uint64_t to,
+                   const char *reason) {
+    char range[NL_GAP_TEXT], text[400];
+    if (stream == NL_STDOUT) {
+        snprintf(text, sizeof text, "%s (%s)", nl_follow_gap_text(range, from, to), reason);
+        fail(user, text);
+    }
+}
+
+static void on_end(void *user, const struct nl_client_error *error,
+                   const Nodelink__V1__Task *task) {
+    struct nl_tunnel *t = user;
+    t->follow = NULL;
+    if (error != NULL || task == NULL) {
+        fail(t, error != NULL ? error->text : "the node did not report the task");
+        return;
+    }
+    t->running = false;
+    if (task->state == NODELINK__V1__TASK_STATE__TASK_COMPLETED && t->input_ended) {
+        return;
+    }
+    bool too_old = task->has_result && task->result->exit_code == NL_FORWARD_EXIT_USAGE;
+    if (too_old ||
+        (task->has_result && task->result->kind == NODELINK__V1__TASK_RESULT__KIND__NOT_STARTED)) {
+        note_refusal(t);
+    } else if (t->single && task->has_result) {
+        t->state = NL_TUNNEL_RETIRED;  // the task started, and only its connection failed
+    }
+    char text[600];
+    t->errors[strcspn(t->errors, "\n")] = '\0';
+    snprintf(text, sizeof text, "task %s ended: %s", t->id,
+             t->errors[0] != '\0' ? t->errors : task->reason);
+    fail(t, too_old ? "the agent does not support port forwarding; upgrade it" : text);
+}
+
+static void on_submitted(void *user, const struct nl_client_error *error, ProtobufCMessage *reply) {
+    static const struct nl_follow_events events = {
+        .on_task = on_task, .on_output = on_output, .on_gap = on_gap, .on_end = on_end};
+    struct nl_tunnel *t = user;
+    const struct nl_follow_options options = {.task_id = t->id,
+                                              .output = true,
+                                              .submitted = true,
+                                              .attempt = 1,
+                                              .patience_ms = t->plan->options->patience_ms};
+    nl_rpc_message_free(reply);
+    t->calling = false;
+    t->running = error == NULL || error->outcome == NL_CLIENT_UNKNOWN;
+    if (error != NULL && error->code == NL_RPC_INVALID_ARGUMENT) {
+        note_refusal(t);
+    }
+    if (error != NULL) {
+        fail(t, error->text);
+    } else if (nl_follow_start(t->plan->client, &options, &events, t, &t->follow) != NL_OK) {
+        fail(t, "out of memory");
+    }
+}
+
+// If the cancel fails, the agent ends the task when it has had no client for long enough.
+static void on_cancelled(void *user, const struct nl_client_error *error, ProtobufCMessage *reply) {
+    struct nl_tunnel *t = user;
+    (void)error;
+    nl_rpc_message_free(reply);
+    t->calling = false;
+}
+
+static void cancel(struct nl_tunnel *t) {
+    const struct nl_client_call call = {.method = "CancelTask",
+                                        .request = &t->cancel.base,
+                                        .repeat = NL_CLIENT_IDEMPOTENT,
+                                        .timeout_ms = CANCEL_MS};
+    nodelink__v1__cancel_task_request__init(&t->cancel);
+    t->cancel.task_id = t->id;
+    t->cancel.reason = nl_message_text("the client stopped forwarding");
+    t->running = false;
+    t->calling = nl_client_start(t->plan->client, &call, on_cancelled, t) == NL_OK;
+    if (t->follow != NULL) {
+        nl_follow_pause(t->follow, false);
+        nl_follow_stop(t->follow);
+    }
+}
+
+bool nl_tunnel_step(struct nl_tunnel *t) {
+    if (!t->stopping) {
+        nl_mux_pause(t->mux, t->typing == NULL || !nl_typing_has_room(t->typing));
+        nl_mux_flush(t->mux);
+        nl_follow_pause(t->follow, nl_mux_is_full(t->mux));
+        if (!t->input_ended && nl_mux_count(t->mux) == 0 &&
+            nl_tunnel_state(t) == NL_TUNNEL_RETIRED) {
+            send_input(t, NULL, 0);
+        }
+    }
+    if (t->stopping) {
+        nl_mux_free(t->mux);
+        t->mux = NULL;
+    }
+    if (t->stopping && t->running) {
+        cancel(t);
+    }
+    return t->calling || t->follow != NULL || nl_tunnel_connections(t) > 0;
+}
+
+struct nl_tunnel *nl_tunnel_start(const struct nl_cli *cli, const struct nl_run_plan *plan,
+                                  const char *target, int fd) {
+    static const struct nl_mux_events events = {.send = send_input,
+                                                .on_failed = on_connection_failed};
+    struct nl_tunnel *t = malloc(sizeof *t);
+    enum nl_mux_role role = fd >= 0 ? NL_MUX_SINGLE : NL_MUX_CLIENT;
+    struct nl_mux *mux =
+        t != NULL ? nl_mux_new(nl_client_loop(plan->client), role, &events, t) : NULL;
+    if (mux == NULL) {
+        if (fd >= 0) {
+            nl_mux_reset_socket(fd);
+        }
+        free(t);
+        return NULL;
+    }
+    *t =
+        (struct nl_tunnel){.cli = cli,
+                           .plan = plan,
+                           .argv = {nl_message_text(target), nl_message_text(NL_FORWARD_MULTIPLEX)},
+                           .spec = plan->spec,
+                           .submit = NODELINK__V1__SUBMIT_TASK_REQUEST__INIT,
+                           .mux = mux,
+                           .started_ms = now_ms(),
+                           .single = fd >= 0};
+    t->spec.argv = t->argv;
+    t->spec.n_argv = t->single ? 1 : 2;
+    t->submit.task_id = nl_message_text(nl_run_task_id(plan->options, t->spec.agent_id, t->id));
+    t->submit.spec = &t->spec;
+    nl_mux_pause(mux, true);
+    if (t->single) {
+        nl_mux_add(mux, fd);
+    }
+    t->calling = nl_run_submit(plan->client, &t->submit, NULL, plan->options->patience_ms,
+                               on_submitted, t) == NL_OK;
+    if (!t->calling) {
+        fail(t, "out of memory");
+    }
+    return t;
+}
+
+enum nl_tunnel_state nl_tunnel_state(const struct nl_tunnel *t) {
+    if (t->state != NL_TUNNEL_OPEN) {
+        return t->state;
+    }
+    if (now_ms() - t->started_ms >= NL_MUX_ADMIT_MS) {
+        return NL_TUNNEL_RETIRED;
+    }
+    return nl_mux_count(t->mux) < nl_mux_capacity(t->mux) ? NL_TUNNEL_OPEN : NL_TUNNEL_FULL;
+}
+
+void nl_tunnel_add(struct nl_tunnel *t, int fd) {
+    nl_mux_add(t->mux, fd);
+}
+
+size_t nl_tunnel_connections(const struct nl_tunnel *t) {
+    return t->mux != NULL ? nl_mux_count(t->mux) : 0;
+}
+
+void nl_tunnel_free(struct nl_tunnel *t) {
+    nl_typing_stop(t->typing);
+    nl_mux_free(t->mux);
+    free(t);
+}
