@@ -56,7 +56,7 @@ static void emit_outcome(struct nl_apply *a, bool duplicate) {
                                 .duplicate = duplicate});
 }
 
-static int dispatch(struct nl_apply *a) {
+int nl_apply_dispatch(struct nl_apply *a) {
     const Nodelink__V1__Command *c = a->command;
     switch (c->body_case) {
         case NODELINK__V1__COMMAND__BODY_NOOP:
@@ -78,7 +78,7 @@ static int apply_new(struct nl_apply *a) {
     }
     nl_state_raise_rules(state, a->command->rules);
     // Text that isn't UTF-8 could not be sent to a client in a string field.
-    int rv = nl_message_utf8_ok(&a->command->base) ? dispatch(a)
+    int rv = nl_message_utf8_ok(&a->command->base) ? nl_apply_dispatch(a)
                                                    : nl_apply_done(a, NL_OUTCOME_INVALID, 0);
     rv = rv == NL_OK ? nl_runs_go_on(a) : rv;
     rv = rv == NL_OK ? a->failed : rv;

@@ -59,7 +59,7 @@ int nl_draft_copy(struct nl_draft *draft, const struct nl_state *original) {
     return 1;
 }
 
-const struct nl_state *nl_draft_state(struct nl_draft *draft, const struct nl_state *original) {
+struct nl_state *nl_draft_state(struct nl_draft *draft, const struct nl_state *original) {
     draft->state->agents = original->agents;
     return draft->state;
 }

@@ -110,6 +110,7 @@ struct nl_apply;
     DO(HOLD_RELEASE, hold_release, HoldRelease, nl_apply_hold_release) \
     DO(CLOCK_REWIND, clock_rewind, ClockRewind, nl_apply_clock_rewind) \
     DO(GROUP_SET, group_set, GroupSet, nl_apply_group_set) \
+    DO(CONFIG_BATCH, config_batch, ConfigBatch, nl_apply_config_batch) \
     DO(JOB_SET, job_set, JobSet, nl_apply_job_set) \
     DO(NOTIFY_TARGET_SET, notify_target_set, NotifyTargetSet, nl_apply_target_set) \
     DO(NOTIFY_TARGET_CHANGE, notify_target_change, NotifyTargetChange, nl_apply_target_change) \
@@ -125,5 +126,6 @@ struct nl_apply;
     int function(struct nl_apply *a, const Nodelink__V1__##message *m);
 NL_STATE_COMMANDS(NL_STATE_COMMAND)
 #undef NL_STATE_COMMAND
+int nl_apply_dispatch(struct nl_apply *a);  // calls the function for the command's body
 
 #endif

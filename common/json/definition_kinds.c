@@ -34,6 +34,17 @@ static void add_schema(json_t *properties, const char *key, const char *schema) 
     json_object_set_new(properties, key, json_loads(schema, 0, NULL));
 }
 
+#define CONFIRMATION "{\"type\":\"boolean\",\"writeOnly\":true}"
+
+// Moves a field that confirms a change, and is not stored, from `rest` into the request.
+static int take_confirmation(ProtobufCMessage *request, const char *key, json_t *rest,
+                             char *error_text, size_t error_size) {
+    json_t *value = json_object_get(rest, key);
+    int rv = value != NULL ? take_member(request, key, key, value, error_text, error_size) : NL_OK;
+    json_object_del(rest, key);
+    return rv;
+}
+
 // ---- jobs --------------------------------------------------------------------
 
 static int take_parameter(Parameter *parameter, json_t *object, char *error_text,
@@ -83,6 +94,9 @@ static int take_job(Change *change, json_t *rest, char *error_text, size_t error
     json_t *parameters = json_object_get(rest, "parameters");
     int rv = parameters != NULL ? take_parameters(job, parameters, error_text, error_size) : NL_OK;
     json_object_del(rest, "parameters");
+    if (rv == NL_OK) {
+        rv = take_confirmation(&change->job->base, "all_hosts", rest, error_text, error_size);
+    }
     if (rv == NL_OK && job->n_parameters > 0 && json_object_get(rest, "script") != NULL) {
         return nl_json_refuse(error_text, error_size,
                               "script cannot have parameters, because their values would be "
@@ -118,6 +132,7 @@ static void put_job(json_t *object, const void *message) {
 
 static void job_schema(json_t *properties) {
     json_t *parameter = json_object(), *spec = nl_json_spec_schema(NL_SPEC_OF_JOB);
+    add_schema(properties, "all_hosts", CONFIRMATION);
     add_schema(parameter, "name", NL_SCHEMA_TEXT);
     add_schema(parameter, "default", NL_SCHEMA_TEXT_OR_NULL);
     json_object_set_new(parameter, "choices",
@@ -183,7 +198,21 @@ static void sort_verbs(void *message) {
     qsort((void *)role->verbs, role->n_verbs, sizeof(char *), compare_verbs);
 }
 
+static int take_role(Change *change, json_t *rest, char *error_text, size_t error_size) {
+    int rv = take_confirmation(&change->access->base, "all_hosts", rest, error_text, error_size);
+    if (rv == NL_OK) {
+        rv = take_confirmation(&change->access->base, "all_commands", rest, error_text, error_size);
+    }
+    if (rv == NL_OK && json_object_size(rest) > 0) {
+        return nl_json_refuse(error_text, error_size, "unknown field '%.64s'",
+                              json_object_iter_key(json_object_iter(rest)));
+    }
+    return rv;
+}
+
 static void role_schema(json_t *properties) {
+    add_schema(properties, "all_hosts", CONFIRMATION);
+    add_schema(properties, "all_commands", CONFIRMATION);
     json_t *verbs = json_array();
     for (const char *const *verb = VERBS; *verb != NULL; verb++) {
         json_array_append_new(verbs, json_string(*verb));
@@ -310,7 +339,7 @@ const struct nl_kind_info NL_KIND_INFO[NL_KINDS] = {
         .set_path = "access.set_role", .remove_path = "access.remove_role",
         .fields = FIELDS(NAME, REQUIRED("verbs"), OPTIONAL("labels"), OPTIONAL("host_users"),
                          OPTIONAL("argv"), OPTIONAL("jobs"), OPTIONAL("forward_targets")),
-        .normalize = sort_verbs, .schema = role_schema,
+        .take = take_role, .normalize = sort_verbs, .schema = role_schema,
     },
     [NL_KIND_USER] = {
         "user", "users", "ListAccess", TYPE(list_access_request), "users",

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cluster/state/draft.h"
 #include "common/base/err.h"
 #include "server/auth/audit_internal.h"
 #include "server/auth/command_text.h"
@@ -340,7 +341,8 @@ static char *summary_of(const struct applied *a, const struct line *l, const cha
     return n >= 0 ? text : NULL;
 }
 
-static void on_command(const struct applied *a) {
+// `part` makes the ids of the lines of one command differ.
+static void on_command(const struct applied *a, uint32_t part) {
     const Nodelink__V1__Command *c = a->command;
     const ProtobufCFieldDescriptor *body =
         protobuf_c_message_descriptor_get_field(c->base.descriptor, (unsigned)c->body_case);
@@ -368,11 +370,33 @@ static void on_command(const struct applied *a) {
     l.entry.args = args_of(a, l.args, l.spec);
     // Anybody who reaches a node can try to join.
     bool refusal = l.entry.failed && c->actor != NULL && c->actor->host;
-    struct nl_audit_stamp stamp = stamp_of(a, 0, id);
+    struct nl_audit_stamp stamp = stamp_of(a, part, id);
     nl_audit_queue_entry(a->audit, refusal ? NL_AUDIT_REFUSALS : NL_AUDIT_CHANGES, &stamp,
                          &l.entry);
     free(summary);
     free(owned);
+}
+
+// Each change has the line that it would have as a single request.
+static void on_batch(const struct applied *a) {
+    const Nodelink__V1__ConfigBatch *m = a->command->config_batch;
+    for (size_t i = 0; i < m->n_steps; i++) {
+        Nodelink__V1__Command command = nl_config_step_command(a->command, m->steps[i]);
+        Nodelink__V1__Actor actor;
+        struct nl_effect effect = *a->effect;
+        if (command.actor != NULL) {
+            actor = *command.actor;
+            actor.method = m->steps[i]->method;
+            actor.role = m->steps[i]->role;
+            command.actor = &actor;
+        }
+        if (effect.outcome.code != NL_OUTCOME_OK) {
+            effect.outcome = (struct nl_outcome){NL_OUTCOME_TOO_LATE, 0};
+        } else if (m->steps[i]->no_change) {
+            effect.outcome.code = NL_OUTCOME_NOTHING;
+        }
+        on_command(&(struct applied){a->audit, a->state, &effect, &command}, ++a->audit->n_held);
+    }
 }
 
 // ---- the lines of other nodes --------------------------------------------------
@@ -448,7 +472,11 @@ void nl_audit_on_history(struct nl_audit *audit, const struct nl_state *state,
     if (effect->kind == NL_EFFECT_TASK) {
         on_task(&a);
     } else if (effect->kind == NL_EFFECT_OUTCOME && !effect->duplicate) {
-        on_command(&a);
+        if (a.command->body_case == BODY(CONFIG_BATCH)) {
+            on_batch(&a);
+        } else {
+            on_command(&a, 0);
+        }
         if (a.command->body_case == BODY(NOOP) && effect->outcome.code == NL_OUTCOME_OK) {
             on_shared(&a);
         }

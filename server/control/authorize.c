@@ -334,6 +334,7 @@ static enum nl_limit limit_of(const char *method) {
         {"CreateExtendedRun", NL_LIMIT_SUBMITS},
         {"Get", NL_LIMIT_READS},
         {"List", NL_LIMIT_READS},
+        {"ApplyChanges", NL_LIMIT_READS},
         {"WhoAmI", NL_LIMIT_READS},
         {"ReadAudit", NL_LIMIT_READS},
         {"Watch", NL_LIMIT_CONNECTIONS},

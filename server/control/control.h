@@ -64,6 +64,7 @@ void nl_control_free(struct nl_control *control);             // nothing under w
     REQUEST(ListNotifyTargets, UNARY, nl_control_list_notify_targets, anybody) \
     REQUEST(ListNotifications, UNARY, nl_control_list_notifications, anybody) \
     REQUEST(ListChangeProblems, UNARY, nl_control_list_problems, anybody) \
+    REQUEST(ApplyChanges, UNARY, nl_control_apply_changes, anybody) \
     REQUEST(GetAgent, UNARY, nl_control_get_agent, of_get_agent) \
     REQUEST(ListAgents, UNARY, nl_control_list_agents, anybody) \
     REQUEST(CreateAgentToken, UNARY, nl_control_create_token, admin) \

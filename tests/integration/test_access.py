@@ -73,6 +73,7 @@ METHODS = {
     "ChangeNotifyTarget": (ADMINS, lambda a, t: {"name": "none", "verb": "TEST"}),
     "ListNotifyTargets": (ANYBODY, lambda a, t: {}),
     "ListNotifications": (VIEWERS, lambda a, t: {}),
+    "ApplyChanges": (ANYBODY, lambda a, t: {}),
     "ListChangeProblems": (ANYBODY, lambda a, t: {}),
     "GetAgent": (READERS, lambda a, t: {"agent_id": a}),
     "ListAgents": (ANYBODY, lambda a, t: {}),

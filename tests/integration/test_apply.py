@@ -394,6 +394,7 @@ def test_prune_keeps_what_is_in_use_and_kinds_without_a_list(c):
                         ("targets", "still uses it"), ("roles", "role web-operator is in use")]:
         assert error in refused(c, {kind: []}, "--prune")
     job = {"name": "restart-nginx", "argv": ["echo", "{p}"], "parameters": [{"name": "p"}]}
+    job["all_hosts"] = True
     assert "would fail: job restart-nginx needs p=VALUE" in refused(c, {"jobs": [job]})
     done = send(c, {"mappings": []}, "--prune")
     assert done.stdout.startswith("removed mapping On-call engineers\n0 created, 0 updated, 1 rem")
@@ -483,6 +484,8 @@ class Relay(grpc.GenericRpcHandler):
     ("unknown", "outcome unknown: create group second\n")])
 def test_a_failure_midway_is_reported_as_it_is(c, outcome, line):
     def fault(method, request):
+        if method == "ApplyChanges":  # as an older node
+            return grpc.StatusCode.UNIMPLEMENTED, ""
         lost = method == "SetGroup" and b"second" in request
         return lost and (grpc.StatusCode.UNAVAILABLE, f"{outcome}: no quorum: nothing was done")
 

@@ -1,3 +1,5 @@
+#include <string.h>
+
 #include <stdio.h>
 
 #include "common/base/err.h"
@@ -9,6 +11,7 @@
 
 struct options {
     struct nl_arg_list verbs, labels, host_users, jobs, targets;
+    bool all_hosts, all_commands;
 };
 
 #define ARG(f) offsetof(struct options, f)
@@ -25,14 +28,17 @@ static const struct nl_arg ADD_ARGS[] = {
     {"forward-to", 0, NL_ARG_LIST, ARG(targets), "TARGET", NULL,
      "Allow forwarding to this HOST:PORT or socket path; HOST and PORT can be * (default: "
      "loopback)"},
+    {"all-hosts", 0, NL_ARG_BOOL, ARG(all_hosts), NULL, NULL,
+     "Confirm that an existing role is no longer limited by labels"},
+    {"all-commands", 0, NL_ARG_BOOL, ARG(all_commands), NULL, NULL,
+     "Confirm that an existing role is no longer limited to jobs or a command"},
     {0},
 };
 static const struct nl_arg NO_ARGS[] = {{0}};
 
-static int add(struct nl_cli *cli, const struct nl_operands *operands,
-               const struct nl_arg_list *targets, const struct nl_access_words *verbs,
-               const struct nl_access_words *host_users, const struct nl_access_words *jobs,
-               const struct nl_labels *labels) {
+static int add(struct nl_cli *cli, const struct nl_operands *operands, const struct options *o,
+               const struct nl_access_words *verbs, const struct nl_access_words *host_users,
+               const struct nl_access_words *jobs, const struct nl_labels *labels) {
     Nodelink__V1__ChangeAccessRequest request = NODELINK__V1__CHANGE_ACCESS_REQUEST__INIT;
     Nodelink__V1__Role role = NODELINK__V1__ROLE__INIT;
     char what[256];
@@ -47,13 +53,21 @@ static int add(struct nl_cli *cli, const struct nl_operands *operands,
     role.argv = operands->command;
     role.n_jobs = jobs->count;
     role.jobs = jobs->items;
-    role.n_forward_targets = targets->count;
-    role.forward_targets = (char **)targets->items;
+    role.n_forward_targets = o->targets.count;
+    role.forward_targets = (char **)o->targets.items;
+    request.all_hosts = o->all_hosts;
+    request.all_commands = o->all_commands;
     request.set_role = &role;
     snprintf(what, sizeof what, "add role %s", role.name);
     int rc = nl_access_change(cli, &request, what);
     if (rc == NL_EXIT_OK && !nl_output_value(cli, json_pack("{s:s}", "role", role.name))) {
-        nl_cli_confirm(cli, "Saved role %s.", role.name);
+        bool runs = false;
+        for (size_t i = 0; i < role.n_verbs; i++) {
+            runs |= strcmp(role.verbs[i], "run") == 0;
+        }
+        nl_cli_confirm(cli, "Saved role %s.%s%s", role.name,
+                       role.n_labels == 0 ? " It applies to all hosts." : "",
+                       runs && role.n_jobs + role.n_argv == 0 ? " It allows all commands." : "");
     }
     return rc;
 }
@@ -71,7 +85,7 @@ static int run_add(struct nl_cli *cli, const struct nl_operands *operands, const
     if (nl_access_split(&o->verbs, &verbs) && nl_access_split(&o->host_users, &host_users) &&
         nl_access_split(&o->jobs, &jobs)) {
         rc = nl_labels_parse_lists(o->labels.items, o->labels.count, &labels, &bad) == NL_OK
-                 ? add(cli, operands, &o->targets, &verbs, &host_users, &jobs, &labels)
+                 ? add(cli, operands, o, &verbs, &host_users, &jobs, &labels)
                  : nl_cli_usage(cli, "--label %s is not KEY=VALUE", bad);
         nl_labels_close(&labels);
     }

@@ -113,21 +113,13 @@ static int report_problems(const struct nl_cli *cli, const struct nl_plan *plan,
     return rc;
 }
 
-static int check(const struct nl_plan *plan, struct nl_current *current) {
-    Nodelink__V1__ListChangeProblemsRequest request =
-        NODELINK__V1__LIST_CHANGE_PROBLEMS_REQUEST__INIT;
+static int check(const struct nl_plan *plan, struct nl_current *current,
+                 const Nodelink__V1__ListChangeProblemsRequest *request) {
     const struct nl_client_call call = {
-        .method = "ListChangeProblems", .request = &request.base, .repeat = NL_CLIENT_READ};
+        .method = "ListChangeProblems", .request = &request->base, .repeat = NL_CLIENT_READ};
     ProtobufCMessage *reply = NULL;
     int rc;
-    request.changes = calloc(plan->n + 1, sizeof(Nodelink__V1__ConfigChange *));
-    if (request.changes == NULL) {
-        return no_memory(current->cli);
-    }
-    for (; request.n_changes < plan->n; request.n_changes++) {
-        request.changes[request.n_changes] = plan->steps[request.n_changes].change;
-    }
-    if (protobuf_c_message_get_packed_size(&request.base) > REQUEST_BYTES_MAX) {
+    if (protobuf_c_message_get_packed_size(&request->base) > REQUEST_BYTES_MAX) {
         rc = nl_cli_usage(current->cli,
                           "the changes are larger than 4 MiB; nothing was changed. Apply some of "
                           "the files first, without --prune");
@@ -143,7 +135,6 @@ static int check(const struct nl_plan *plan, struct nl_current *current) {
         rc = nl_current_fail(current, "check the changes");
     }
     nl_rpc_message_free(reply);
-    free((void *)request.changes);
     return rc;
 }
 
@@ -241,8 +232,19 @@ static bool apply_step(struct nl_step *step, struct nl_current *current) {
     return ok;
 }
 
-// Stops at the first failure, because later changes may depend on that one.
-static int apply(const struct nl_cli *cli, const struct nl_plan *plan, struct nl_current *current) {
+static int fail_write(struct nl_current *current, const char *what) {
+    // The node's answer is about the last try only.
+    if (current->error.outcome == NL_CLIENT_UNKNOWN) {
+        snprintf(current->error.text, sizeof current->error.text,
+                 "the request was sent, but the cluster has not confirmed it; see nodelink status");
+    }
+    nl_current_fail(current, what);
+    return NL_EXIT_FAILED;
+}
+
+// For older nodes. Stops at the first failure, because later changes may depend on that one.
+static int apply_each(const struct nl_cli *cli, const struct nl_plan *plan,
+                      struct nl_current *current) {
     for (size_t i = 0; i < plan->n; i++) {
         struct nl_step *step = &plan->steps[i];
         if (!apply_step(step, current)) {
@@ -253,15 +255,7 @@ static int apply(const struct nl_cli *cli, const struct nl_plan *plan, struct nl
                      "%zu of %zu changes were applied before this one; run the same command again "
                      "to apply the rest",
                      i, plan->n);
-            // The node's answer is about the last try only.
-            if (step->result == NL_STEP_UNKNOWN &&
-                strstr(current->error.text, "nothing was done") != NULL) {
-                snprintf(current->error.text, sizeof current->error.text,
-                         "the request was sent, but the cluster has not confirmed it; see "
-                         "nodelink status");
-            }
-            nl_current_fail(current, what);
-            return NL_EXIT_FAILED;
+            return fail_write(current, what);
         }
         if (nl_output_is_text(cli)) {
             print_step("", step, true, false);
@@ -270,10 +264,69 @@ static int apply(const struct nl_cli *cli, const struct nl_plan *plan, struct nl
     return NL_EXIT_OK;
 }
 
+// The cluster has changed since the check, possibly by an earlier try of the same request.
+static bool is_refused(const struct nl_plan *plan,
+                       const Nodelink__V1__ListChangeProblemsReply *reply, bool repeated,
+                       struct nl_client_error *ret) {
+    char text[MESSAGE_SIZE];
+    for (size_t i = 0; i < reply->n_problems; i++) {
+        if (reply->problems[i]->code != NL_RPC_OK) {
+            *ret = (struct nl_client_error){
+                .code = (enum nl_rpc_code)reply->problems[i]->code,
+                .outcome = repeated ? NL_CLIENT_UNKNOWN : NL_CLIENT_FAILED};
+            describe_problem(plan, reply->problems[i], text);
+            snprintf(ret->text, sizeof ret->text, "%.700s", text);
+            return true;
+        }
+    }
+    return false;
+}
+
+static int apply(const struct nl_cli *cli, const struct nl_plan *plan, struct nl_current *current,
+                 const Nodelink__V1__ListChangeProblemsRequest *request) {
+    ProtobufCMessage *reply = NULL;
+    bool repeated = false;
+    const struct nl_client_call call = {.method = "ApplyChanges",
+                                        .request = &request->base,
+                                        .repeat = NL_CLIENT_IDEMPOTENT,
+                                        .ret_doubt = &repeated};
+    bool ok = nl_current_call(current, call, &reply) &&
+              !is_refused(plan, (const void *)reply, repeated, &current->error);
+    nl_rpc_message_free(reply);
+    if (!ok && current->error.code == NL_RPC_UNIMPLEMENTED) {
+        return apply_each(cli, plan, current);
+    }
+    // The request that got in between may have been an earlier try of this one.
+    bool unknown = !ok && (current->error.outcome == NL_CLIENT_UNKNOWN ||
+                           current->error.code == NL_RPC_ABORTED);
+    for (size_t i = 0; i < plan->n && (ok || unknown); i++) {
+        plan->steps[i].result = ok ? NL_STEP_APPLIED : NL_STEP_UNKNOWN;
+        if (ok && nl_output_is_text(cli)) {
+            print_step("", &plan->steps[i], true, false);
+        }
+    }
+    if (ok) {
+        return NL_EXIT_OK;
+    }
+    snprintf(current->error.next, sizeof current->error.next, "%s; run the same command again",
+             unknown ? "either all changes were applied or none" : "nothing was changed");
+    return fail_write(current, "apply the changes");
+}
+
 static int carry_out(const struct nl_cli *cli, const struct nl_plan *plan,
                      struct nl_current *current, bool dry_run) {
-    int rc = plan->n > 0 ? check(plan, current) : NL_EXIT_OK;
+    Nodelink__V1__ListChangeProblemsRequest request =
+        NODELINK__V1__LIST_CHANGE_PROBLEMS_REQUEST__INIT;
+    request.changes = calloc(plan->n + 1, sizeof(Nodelink__V1__ConfigChange *));
+    if (request.changes == NULL) {
+        return no_memory(cli);
+    }
+    for (; request.n_changes < plan->n; request.n_changes++) {
+        request.changes[request.n_changes] = plan->steps[request.n_changes].change;
+    }
+    int rc = plan->n > 0 ? check(plan, current, &request) : NL_EXIT_OK;
     if (rc != NL_EXIT_OK) {
+        free((void *)request.changes);
         return rc;
     }
     if (nl_output_is_text(cli)) {
@@ -282,7 +335,10 @@ static int carry_out(const struct nl_cli *cli, const struct nl_plan *plan,
     for (size_t i = 0; dry_run && nl_output_is_text(cli) && rc == NL_EXIT_OK && i < plan->n; i++) {
         rc = print_diff(cli, &plan->steps[i]);
     }
-    rc = dry_run ? rc : apply(cli, plan, current);
+    if (!dry_run && plan->n > 0) {
+        rc = apply(cli, plan, current, &request);
+    }
+    free((void *)request.changes);
     if (nl_output_is_text(cli)) {
         print_summary(plan, dry_run);
     } else {
@@ -320,7 +376,7 @@ const struct nl_command NL_CMD_APPLY = {
         "A file has any of the lists groups, jobs, targets, roles, users, mappings and schedules. "
         "'nodelink export' prints the cluster's objects in this format.\n"
         "\n"
-        "The cluster checks all changes before the first one is applied. If a file is invalid, "
+        "All changes take effect at once, or none does. If a file is invalid, "
         "nothing changes, and the error names the file and line. Objects that are unchanged are "
         "not "
         "touched. A schedule keeps its owner and its pause unless the file sets them.\n"

@@ -20,6 +20,7 @@ enum { PARAMETERS_MAX = 32, CHOICES_MAX = 64, COMMAND_COLUMNS = 60 };
 struct set_options {
     struct nl_run_options run;  // first: the flags of `run` that make sense here
     const char *about, *on;
+    bool all_hosts;
     struct nl_arg_list parameters, choices;
 };
 
@@ -31,6 +32,8 @@ static const struct nl_arg SET_ARGS[] = {
      "Declare a parameter that accepts only these values"},
     {"on", 0, NL_ARG_STRING, ARG(on), "AGENTS", NULL,
      "Agents that the job may run on; also the default for 'nodelink job run'"},
+    {"all-hosts", 0, NL_ARG_BOOL, ARG(all_hosts), NULL, NULL,
+     "Confirm that an existing job is no longer limited by --on"},
     {"about", 0, NL_ARG_STRING, ARG(about), "TEXT", NULL, "Description of the job"},
     NL_RUN_TIMEOUT_ARG,
     NL_RUN_PROCESS_ARGS,
@@ -137,10 +140,11 @@ static void put_parameters(struct parameters *p, Job *job) {
     }
 }
 
-static int save(struct nl_cli *cli, Job *job) {
+static int save(struct nl_cli *cli, Job *job, bool all_hosts) {
     Nodelink__V1__SetJobRequest request = NODELINK__V1__SET_JOB_REQUEST__INIT;
     int rc = NL_EXIT_OK;
     request.job = job;
+    request.all_hosts = all_hosts;
     struct nl_client_call call = {
         .method = "SetJob", .request = &request.base, .repeat = NL_CLIENT_IDEMPOTENT};
     ProtobufCMessage *message = nl_cli_call(cli, &call, "save the job", &rc);
@@ -167,7 +171,7 @@ static int run_set(struct nl_cli *cli, const struct nl_operands *operands, const
         job.spec = &plan.spec;
         job.about = o->about != NULL ? (char *)(uintptr_t)o->about : job.about;
         job.selection = o->on != NULL ? (char *)(uintptr_t)o->on : job.selection;
-        rc = save(cli, &job);
+        rc = save(cli, &job, o->all_hosts);
     }
     nl_run_plan_close(&plan);
     free(parameters.texts);

@@ -42,7 +42,8 @@ bool nl_prepare_group(const struct nl_who *who, const Nodelink__V1__SetGroupRequ
                       struct nl_prepared *ret);
 bool nl_prepare_job(const struct nl_state *state, const struct nl_who *who,
                     const Nodelink__V1__SetJobRequest *request, struct nl_prepared *ret);
-bool nl_prepare_access(const Nodelink__V1__ChangeAccessRequest *request, struct nl_prepared *ret);
+bool nl_prepare_access(const struct nl_state *state,
+                       const Nodelink__V1__ChangeAccessRequest *request, struct nl_prepared *ret);
 bool nl_prepare_target(const struct nl_server *server, const struct nl_state *state,
                        const Nodelink__V1__SetNotifyTargetRequest *request,
                        struct nl_prepared *ret);
@@ -58,6 +59,11 @@ bool nl_access_accepted(const Nodelink__V1__ChangeAccessRequest *request, struct
 bool nl_target_accepted(const struct nl_state *state, const char *name, struct nl_outcome outcome,
                         struct nl_problem *problem);
 bool nl_schedule_accepted(const char *name, struct nl_outcome outcome, struct nl_problem *problem);
+
+// An empty restriction allows everything, so removing one needs a confirmation: the field all_WHAT,
+// where `what` is "hosts" or "commands". `fields` names the restriction.
+bool nl_restriction_ok(bool had, bool has, bool confirmed, const char *what, const char *fields,
+                       struct nl_problem *problem);
 
 bool nl_is_admin(const struct nl_state *state, const struct nl_who *who, const char **ret_role);
 

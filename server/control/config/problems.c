@@ -1,6 +1,7 @@
 // ListChangeProblems: tries a sequence of changes on a draft of the state, a few milliseconds in
 // each turn of the loop. Then it looks for what the changes would break: jobs, targets and
-// schedules that work now, and would not afterwards.
+// schedules that work now, and would not afterwards. ApplyChanges does the same, and then proposes
+// all changes as one command.
 #include <jansson.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -39,6 +40,7 @@ struct trial {
     bool affects_others, denied;
     size_t n, n_errors;
     Nodelink__V1__ChangeProblem problems[2 * PROBLEMS_MAX], *pointers[2 * PROBLEMS_MAX];
+    Nodelink__V1__ConfigBatch batch;  // only ApplyChanges has steps
     // For one turn.
     struct nl_control_op *op;
     const struct nl_state *live, *state;
@@ -49,6 +51,10 @@ static void drop(void *kept) {
     for (size_t i = 0; i < t->n; i++) {
         free(t->problems[i].text);
     }
+    for (size_t i = 0; i < t->batch.n_steps; i++) {
+        nl_rpc_message_free(&t->batch.steps[i]->base);
+    }
+    free((void *)t->batch.steps);
     json_decref(t->changed);
     nl_draft_free(t->draft);
     free(t);
@@ -102,6 +108,9 @@ static bool prepare_removal(const struct trial *t,
     m.verb = NODELINK__V1__SCHEDULE_CHANGE__VERB__REMOVE;
     command.body_case = NODELINK__V1__COMMAND__BODY_SCHEDULE_CHANGE;
     command.schedule_change = &m;
+    if (t->batch.steps != NULL && nl_state_schedule(t->state, m.name) == NULL) {
+        return true;  // a repeated request finds nothing if the first one succeeded
+    }
     return nl_schedule_to_change(t->state, &t->op->who, m.name, &ret->problem) != NULL &&
            nl_prepared_set(ret, NULL, &command);
 }
@@ -123,14 +132,16 @@ static bool prepare(const struct trial *t, const Change *c, struct nl_prepared *
     if (c->remove_schedule != NULL) {
         return prepare_removal(t, c->remove_schedule, ret);
     }
-    if (!nl_access_allows(t->state, who, &(struct nl_wish){.verb = "admin"}, NULL, why)) {
+    const char *role = NULL;
+    if (!nl_access_allows(t->state, who, &(struct nl_wish){.verb = "admin"}, &role, why)) {
         nl_problem_set(&ret->problem, NL_RPC_PERMISSION_DENIED, NULL, "%s", why);
         ret->problem.verb = "admin";
         return false;
     }
+    snprintf(ret->role, sizeof ret->role, "%s", nl_message_text(role));
     return c->group != NULL    ? nl_prepare_group(who, c->group, ret)
            : c->job != NULL    ? nl_prepare_job(t->state, who, c->job, ret)
-           : c->access != NULL ? nl_prepare_access(c->access, ret)
+           : c->access != NULL ? nl_prepare_access(t->state, c->access, ret)
            : c->target != NULL ? nl_prepare_target(t->op->control->server, t->state, c->target, ret)
                                : nl_prepare_target_removal(c->remove_target->name, ret);
 }
@@ -179,6 +190,25 @@ static bool has_warning(const struct trial *t, const Change *c, struct nl_prepar
                            "fails until it does");
 }
 
+static int add_step(struct trial *t, const Change *c, struct nl_prepared *prepared,
+                    struct nl_outcome outcome) {
+    Nodelink__V1__ConfigStep step = NODELINK__V1__CONFIG_STEP__INIT;
+    const char *method = NULL;
+    (void)nl_change_request(c, &method);
+    step.method = nl_message_text(method);
+    step.role = prepared->role;
+    step.no_change = outcome.code == NL_OUTCOME_NOTHING;
+    // The reverse of nl_config_step_command.
+    step.body_case = (Nodelink__V1__ConfigStep__BodyCase)prepared->command->body_case;
+    step.user_set = prepared->command->user_set;
+    t->batch.steps[t->batch.n_steps] = (void *)nl_message_clone(&step.base);
+    if (t->batch.steps[t->batch.n_steps] == NULL) {
+        return NL_ENOMEM;
+    }
+    t->batch.n_steps++;
+    return NL_OK;
+}
+
 static int try_change(struct trial *t, const Change *c) {
     struct nl_prepared prepared = {0};
     struct nl_outcome outcome = {.code = NL_OUTCOME_NOTHING};
@@ -196,6 +226,9 @@ static int try_change(struct trial *t, const Change *c) {
                             "it in the files, or let another administrator apply them",
                             t->op->who.user);
         t->phase = DONE;
+    }
+    if (ok && prepared.command != NULL && t->batch.steps != NULL) {
+        rv = add_step(t, c, &prepared, outcome);
     }
     if (rv != NL_ENOMEM) {
         rv = !ok || has_warning(t, c, &prepared) ? report(t, t->change, &prepared.problem) : NL_OK;
@@ -326,7 +359,46 @@ static int step(struct trial *t) {
     return rv < 0 ? rv : NL_OK;
 }
 
-static struct trial *begin(struct nl_control_op *op, const struct nl_state *live) {
+static void reply_problems(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+    Nodelink__V1__ListChangeProblemsReply reply = NODELINK__V1__LIST_CHANGE_PROBLEMS_REPLY__INIT;
+    struct trial *t = op->kept;
+    reply.header = header;
+    reply.problems = t->pointers;
+    reply.n_problems = t->n;
+    nl_rpc_call_reply(op->call, &reply.base);
+}
+
+static void batch_done(struct nl_control_op *op, struct nl_outcome outcome,
+                       Nodelink__V1__ReplyHeader *header) {
+    if (outcome.code == NL_OUTCOME_OK) {
+        reply_problems(op, header);
+    } else {
+        nl_control_fail(op->call, NL_RPC_ABORTED,
+                        "failed: another request changed the configuration at the same time");
+    }
+}
+
+static void propose_batch(struct nl_control_op *op) {
+    Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
+    struct trial *t = op->kept;
+    struct nl_control_op *write = nl_control_op_again(op);
+    if (write == NULL) {
+        return;
+    }
+    nl_draft_free(t->draft);
+    t->draft = NULL;
+    op->kept = NULL;
+    write->kept = t;
+    write->drop = drop;
+    write->what = op->what;
+    write->write_done = batch_done;
+    command.body_case = NODELINK__V1__COMMAND__BODY_CONFIG_BATCH;
+    command.config_batch = &t->batch;
+    nl_control_write(write, &command);
+}
+
+static struct trial *begin(struct nl_control_op *op, const struct nl_state *live, bool applies) {
+    const Nodelink__V1__ListChangeProblemsRequest *request = (const void *)op->request;
     struct trial *t = calloc(1, sizeof *t);
     if (t == NULL) {
         return NULL;
@@ -338,12 +410,17 @@ static struct trial *begin(struct nl_control_op *op, const struct nl_state *live
     op->kept = t;
     op->drop = drop;
     nl_auth_caller(op->control->server, op->call, &op->who);
+    nodelink__v1__config_batch__init(&t->batch);
+    if (applies &&
+        (t->batch.steps = calloc(request->n_changes + 1, sizeof *t->batch.steps)) == NULL) {
+        return NULL;
+    }
     return t->draft != NULL && t->changed != NULL ? t : NULL;
 }
 
-static void take_turn(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+static void take_turn(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header, bool applies) {
     const struct nl_state *live = nl_cluster_state(op->control->server->cluster);
-    struct trial *t = op->kept != NULL ? op->kept : begin(op, live);
+    struct trial *t = op->kept != NULL ? op->kept : begin(op, live, applies);
     uint64_t end_ms = nl_clock_mono_ms() + TURN_MS;
     int rv = t != NULL ? NL_OK : NL_ENOMEM;
     if (t != NULL) {
@@ -355,19 +432,40 @@ static void take_turn(struct nl_control_op *op, Nodelink__V1__ReplyHeader *heade
     }
     if (rv != NL_OK) {
         nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
+    } else if (t->phase == DONE && t->n_errors == 0 && t->batch.n_steps > 0) {
+        propose_batch(op);
     } else if (t->phase == DONE) {
-        Nodelink__V1__ListChangeProblemsReply reply =
-            NODELINK__V1__LIST_CHANGE_PROBLEMS_REPLY__INIT;
-        reply.header = header;
-        reply.problems = t->pointers;
-        reply.n_problems = t->n;
-        nl_rpc_call_reply(op->call, &reply.base);
+        reply_problems(op, header);
     } else if (nl_clock_mono_ms() >= t->deadline_ms) {
         nl_control_fail(op->call, NL_RPC_DEADLINE_EXCEEDED,
                         "failed: the changes could not be checked in time; allow up to a minute "
                         "with --timeout, or apply fewer files at once");
     } else {
         op->again = true;
+    }
+}
+
+static void check_turn(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+    take_turn(op, header, false);
+}
+
+static void apply_turn(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+    uint64_t oldest = 0;
+    if (nl_cluster_rules(op->control->server->cluster, &oldest) >= NL_STATE_RULES_PLANS) {
+        take_turn(op, header, true);
+    } else {
+        nl_control_fail(op->call, NL_RPC_UNIMPLEMENTED,
+                        "failed: not all nodes can apply changes at once; upgrade them");
+    }
+}
+
+void nl_control_apply_changes(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+    struct nl_control_op *op = nl_control_op_new(user, call, message);
+    if (op != NULL) {
+        op->what = "the changes";
+        op->read_done = apply_turn;
+        op->is_scan = true;
+        nl_control_read(op, NULL);
     }
 }
 
@@ -378,7 +476,7 @@ void nl_control_list_problems(struct nl_rpc_call *call, void *user, ProtobufCMes
         return;
     }
     op->what = "the changes";
-    op->read_done = take_turn;
+    op->read_done = check_turn;
     op->is_scan = true;
     // The draft follows this version's rules, so every node must.
     if (nl_control_all_know(op, NL_STATE_RULES_SAFE, "configuration files")) {

@@ -314,7 +314,24 @@ static int count_changes(const Nodelink__V1__ChangeAccessRequest *request) {
            (request->revoke_token[0] != '\0') + (request->set_mapping != NULL);
 }
 
-bool nl_prepare_access(const Nodelink__V1__ChangeAccessRequest *request, struct nl_prepared *ret) {
+static bool restrictions_ok(const struct nl_state *state,
+                            const Nodelink__V1__ChangeAccessRequest *request,
+                            struct nl_problem *problem) {
+    const Nodelink__V1__Role *role = request->set_role;
+    const Nodelink__V1__AccessRecord *record = nl_state_access(state, NL_ACCESS_ROLE, role->name);
+    const Nodelink__V1__Role *old = record != NULL ? record->role : role;
+    bool runs = false;
+    for (size_t i = 0; i < role->n_verbs; i++) {
+        runs |= strcmp(role->verbs[i], "run") == 0;
+    }
+    return nl_restriction_ok(old->n_labels > 0, role->n_labels > 0, request->all_hosts, "hosts",
+                             "labels", problem) &&
+           nl_restriction_ok(runs && old->n_jobs + old->n_argv > 0, role->n_jobs + role->n_argv > 0,
+                             request->all_commands, "commands", "jobs or a command", problem);
+}
+
+bool nl_prepare_access(const struct nl_state *state,
+                       const Nodelink__V1__ChangeAccessRequest *request, struct nl_prepared *ret) {
     Nodelink__V1__UserSet user_set = NODELINK__V1__USER_SET__INIT;
     Nodelink__V1__User user = NODELINK__V1__USER__INIT;
     Nodelink__V1__RoleSet role_set = NODELINK__V1__ROLE_SET__INIT;
@@ -334,6 +351,9 @@ bool nl_prepare_access(const Nodelink__V1__ChangeAccessRequest *request, struct 
         command.body_case = NODELINK__V1__COMMAND__BODY_USER_SET;
         command.user_set = &user_set;
     } else if (request->set_role != NULL) {
+        if (!restrictions_ok(state, request, &ret->problem)) {
+            return false;
+        }
         role_set.role = request->set_role;
         if (role_set.role->n_verbs > 1) {
             qsort(role_set.role->verbs, role_set.role->n_verbs, sizeof(char *), compare_verbs);
@@ -389,21 +409,36 @@ static bool all_know(struct nl_control_op *op, const Nodelink__V1__ChangeAccessR
                : nl_control_all_know(op, NL_STATE_RULES_ACCESS, "users and roles");
 }
 
-void nl_control_change_access(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
-    const Nodelink__V1__ChangeAccessRequest *request = (const void *)message;
+static void propose_change(struct nl_control_op *op) {
+    const Nodelink__V1__ChangeAccessRequest *request = (const void *)op->request;
     struct nl_prepared prepared = {0};
-    struct nl_control_op *op = nl_control_op_new(user, call, message);
-    if (op == NULL) {
-        return;
-    }
     op->write_done = change_done;
     name_change(op, request);
-    if (!nl_prepare_access(request, &prepared)) {
+    if (!nl_prepare_access(nl_cluster_state(op->control->server->cluster), request, &prepared)) {
         nl_control_op_fail(op, prepared.problem.code, "%s", prepared.problem.text);
     } else if (all_know(op, request)) {
         nl_control_write(op, prepared.command);
     }
     nl_prepared_close(&prepared);
+}
+
+static void propose_role(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+    struct nl_control_op *write = nl_control_op_again(op);
+    (void)header;
+    if (write != NULL) {
+        propose_change(write);
+    }
+}
+
+void nl_control_change_access(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+    const Nodelink__V1__ChangeAccessRequest *request = (const void *)message;
+    struct nl_control_op *op = nl_control_op_new(user, call, message);
+    if (op != NULL && request->set_role != NULL) {
+        op->read_done = propose_role;  // it is compared with the stored role, which must be current
+        nl_control_read(op, NULL);
+    } else if (op != NULL) {
+        propose_change(op);
+    }
 }
 
 // ---- tokens --------------------------------------------------------------------

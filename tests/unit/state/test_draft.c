@@ -97,9 +97,48 @@ static void test_setting_a_schedule_can_keep_or_change_its_pause(void **state) {
     fx_close(&fx);
 }
 
+static void test_a_batch_applies_completely_or_not_at_all(void **state) {
+    Nodelink__V1__GroupSet group = NODELINK__V1__GROUP_SET__INIT;
+    Nodelink__V1__AccessRemove removal = NODELINK__V1__ACCESS_REMOVE__INIT;
+    Nodelink__V1__ConfigStep first = NODELINK__V1__CONFIG_STEP__INIT, second = first;
+    Nodelink__V1__ConfigBatch batch = NODELINK__V1__CONFIG_BATCH__INIT;
+    struct fx fx;
+    (void)state;
+    group.name = group.selection = "g";
+    removal.user = "ann";
+    first.body_case = NODELINK__V1__CONFIG_STEP__BODY_GROUP_SET;
+    first.group_set = &group;
+    second.body_case = NODELINK__V1__CONFIG_STEP__BODY_ACCESS_REMOVE;
+    second.access_remove = &removal;
+    batch.steps = (Nodelink__V1__ConfigStep *[]){&first, &second};
+    batch.n_steps = 2;
+    fx_open(&fx, NULL);
+    fx_expect(fx_do(&fx, CONFIG_BATCH, &batch), NL_OUTCOME_CONFLICT);
+    assert_null(nl_state_group(fx.state, "g"));
+    fx_user(&fx, "ann", "viewer", 7);
+    fx_expect(fx_do(&fx, CONFIG_BATCH, &batch), NL_OUTCOME_OK);
+    assert_non_null(nl_state_group(fx.state, "g"));
+    assert_null(nl_state_access(fx.state, NL_ACCESS_USER, "ann"));
+    fx_close(&fx);
+}
+
+static void test_steps_have_the_field_numbers_of_commands(void **state) {
+    const ProtobufCMessageDescriptor *step = &nodelink__v1__config_step__descriptor;
+    (void)state;
+    for (const ProtobufCFieldDescriptor *f = step->fields; f < step->fields + step->n_fields; f++) {
+        if (f->type == PROTOBUF_C_TYPE_MESSAGE) {
+            assert_ptr_equal(f->descriptor, protobuf_c_message_descriptor_get_field(
+                                                &nodelink__v1__command__descriptor, f->id)
+                                                ->descriptor);
+        }
+    }
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_draft_has_its_own_records_and_the_current_agents),
+        cmocka_unit_test(test_a_batch_applies_completely_or_not_at_all),
+        cmocka_unit_test(test_steps_have_the_field_numbers_of_commands),
         cmocka_unit_test(test_setting_a_schedule_can_keep_or_change_its_pause),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
