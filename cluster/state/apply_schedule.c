@@ -8,6 +8,7 @@
 
 #include "cluster/state/notify_internal.h"
 #include "cluster/state/planted.h"
+#include "cluster/state/run_guards.h"
 #include "cluster/state/run_internal.h"
 #include "common/base/text.h"
 #include "common/proto/runs.h"
@@ -235,9 +236,11 @@ static int make_way(struct nl_apply *a, const Record *of, const char **ret_why) 
 }
 
 static int begin(struct nl_apply *a, const Record *of, const Nodelink__V1__ScheduleFire *m,
-                 char run_id[NL_STATE_ID_MAX + 1], const char **ret_why) {
+                 char run_id[NL_STATE_ID_MAX + 1], char obstacle[NL_RUN_OBSTACLE_WHY],
+                 const char **ret_why) {
     enum nl_outcome_code code = NL_OUTCOME_INVALID;
-    Nodelink__V1__RunPlan plan = *of->schedule->plan;
+    Nodelink__V1__RunPlan plan =
+        m->plan != NULL && nl_state_has_plans(a->state) ? *m->plan : *of->schedule->plan;
     plan.agents = m->agents;
     plan.n_agents = m->n_agents;
     plan.schedule = of->name;
@@ -254,6 +257,10 @@ static int begin(struct nl_apply *a, const Record *of, const Nodelink__V1__Sched
             nl_run_free_id(a, m->run_id, &plan, run_id);
         }
         rv = nl_run_create(a, run_id, &plan, &code);
+    }
+    if (rv == NL_OK && code == NL_OUTCOME_LOCKED) {
+        *ret_why = obstacle;
+        return nl_run_obstacle(a->state, &plan, &code, obstacle);
     }
     if (rv == NL_OK && *ret_why == NULL && code != NL_OUTCOME_OK) {
         *ret_why = nl_outcome_name(code);
@@ -311,8 +318,8 @@ int nl_apply_schedule_fire(struct nl_apply *a, const Nodelink__V1__ScheduleFire 
     if (m->now && nl_state_run(a->state, m->run_id) != NULL) {
         return nl_apply_done(a, NL_OUTCOME_EXISTED, 0);
     }
-    char run_id[NL_STATE_ID_MAX + 1];
-    int rv = m->run_id[0] != '\0' ? begin(a, old, m, run_id, &why) : NL_OK;
+    char run_id[NL_STATE_ID_MAX + 1], obstacle[NL_RUN_OBSTACLE_WHY];
+    int rv = m->run_id[0] != '\0' ? begin(a, old, m, run_id, obstacle, &why) : NL_OK;
     if (rv != NL_OK) {
         return rv;
     }

@@ -129,7 +129,7 @@ bool nl_proposer_check(struct nl_check *c, const struct nl_rec *rec) {
         const struct nl_done *done = &p->done[p->first + i];
         MUST(c, done->sequence >= p->done_below, "proposer", id);
         MUST(c, i == 0 || done->sequence > done[-1].sequence, "proposer", id);
-        MUST(c, done->code >= NL_OUTCOME_OK && done->code <= NL_OUTCOME_DENIED, "proposer", id);
+        MUST(c, done->code >= NL_OUTCOME_OK && done->code <= NL_OUTCOME_RETRIED, "proposer", id);
         MUST(c, done->code != NL_OUTCOME_STALE_BOOT, "proposer", id);
         if (!c->loaded) {
             nl_sum_add(&c->sum, nl_hash_done(p, done));

@@ -42,6 +42,8 @@ const char *nl_outcome_name(enum nl_outcome_code code) {
         [NL_OUTCOME_NOTHING] = "nothing",
         [NL_OUTCOME_STALE_BOOT] = "stale boot",
         [NL_OUTCOME_DENIED] = "not allowed",
+        [NL_OUTCOME_LOCKED] = "locked by another run",
+        [NL_OUTCOME_RETRIED] = "already retried",
     };
     size_t i = (size_t)code;
     return i < sizeof names / sizeof names[0] && names[i] != NULL ? names[i] : "?";

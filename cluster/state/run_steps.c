@@ -9,6 +9,7 @@
 
 #include "cluster/state/notify_internal.h"
 #include "cluster/state/planted.h"
+#include "cluster/state/run_guards.h"
 #include "cluster/state/run_internal.h"
 #include "common/proto/runs.h"
 
@@ -26,6 +27,15 @@ _Static_assert(NL_STATE_PERCENT == NL_RUN_PERCENT, "one flag for percentages");
 // A number of a plan as agents.
 static uint32_t count_of(const struct nl_run *run, uint32_t count) {
     return nl_run_agents_in(count, agents_of(run));
+}
+
+// Nodes before feature version 16 store a plan's groups, but ignore them.
+static Nodelink__V1__RunPlan batching(const struct nl_state *state, const struct nl_run *run) {
+    Nodelink__V1__RunPlan plan = *run->plan;
+    if (!nl_state_has_plans(state) || NL_PLANTED_DEFECT("batch-spans-groups")) {
+        plan.n_groups = 0;
+    }
+    return plan;
 }
 
 static bool is_active(const struct nl_run *run) {
@@ -84,13 +94,14 @@ int nl_run_mark(struct nl_state *state, struct nl_run_rec *rec, uint32_t i, enum
     run->n[to]++;
     uint32_t failures = nl_run_failures(run), max = count_of(run, run->plan->failures_max);
     if (run->details != NULL) {
+        const Nodelink__V1__RunPlan plan = batching(state, run);
         run->follow_ups -= nl_run_follow_up_due(run, i);
         run->details[i] = (uint8_t)detail;
         run->follow_ups += nl_run_follow_up_due(run, i);
         failures += NL_PLANTED_DEFECT("cancel-is-no-failure") ? 0 : run->n[NL_RUN_TAKEN_BACK];
         // The command did not run there, so the next host takes this place in the batch.
         run->batch_end += (to == NL_RUN_SKIPPED || to == NL_RUN_UNREACHED) &&
-                          run->batch_end < agents_of(run) &&
+                          run->batch_end < nl_run_group_end(&plan, run->batch_start) &&
                           !NL_PLANTED_DEFECT("skipped-fills-batch");
     }
     bool goes = run->state == NL_RUN_GOES || run->state == NL_RUN_PAUSED;
@@ -116,15 +127,10 @@ static uint32_t next_stage(struct nl_run *run) {
     return run->stage;
 }
 
-static void next_batch(struct nl_run *run) {
-    const Nodelink__V1__RunPlan *plan = run->plan;
-    size_t last = plan->n_batches > 0 ? plan->n_batches - 1 : 0;
+static void next_batch(const struct nl_state *state, struct nl_run *run) {
+    const Nodelink__V1__RunPlan plan = batching(state, run);
     uint32_t stage = next_stage(run);
-    uint32_t size = plan->n_batches == 0
-                        ? agents_of(run)
-                        : count_of(run, plan->batches[stage < last ? stage : last]);
-    uint32_t left = agents_of(run) - run->batch_end;
-    run->batch_end += size < left ? size : left;
+    run->batch_end = nl_run_batch_end(&plan, stage, run->batch_end);
     run->batch++;
     run->resume_ms = 0;
 }
@@ -144,7 +150,7 @@ static int end_batch(struct nl_apply *a, struct nl_run_rec *rec) {
         run->resume_ms = a->state->clock_ms + pause_ms;
         return NL_OK;
     }
-    next_batch(run);
+    next_batch(a->state, run);
     return NL_OK;
 }
 
@@ -287,7 +293,13 @@ int nl_run_create(struct nl_apply *a, const char *id, const Nodelink__V1__RunPla
         *ret = NL_OUTCOME_CONFLICT;
         return NL_OK;
     }
-    int rv = make_room(state, protobuf_c_message_get_packed_size(&plan->base), &room);
+    char why[NL_RUN_OBSTACLE_WHY];
+    *ret = NL_OUTCOME_OK;
+    int rv = nl_state_has_plans(state) ? nl_run_obstacle(state, plan, ret, why) : NL_OK;
+    if (rv != NL_OK || *ret != NL_OUTCOME_OK) {
+        return rv;
+    }
+    rv = make_room(state, protobuf_c_message_get_packed_size(&plan->base), &room);
     *ret = room ? NL_OUTCOME_OK : NL_OUTCOME_LIMIT;
     if (rv != NL_OK || !room) {
         return rv;
@@ -310,7 +322,7 @@ int nl_run_create(struct nl_apply *a, const char *id, const Nodelink__V1__RunPla
     rv = nl_run_add(state, &record, &rec);
     free(marks);
     if (rv == NL_OK) {
-        next_batch(&rec->run);
+        next_batch(state, &rec->run);
         nl_run_note(state, rec);
     }
     return rv;

@@ -340,6 +340,17 @@ static Nodelink__V1__RunDetail detail_of_refusal(enum nl_outcome_code code) {
     }
 }
 
+// Gives the spec the copy of its secrets that host `i` can open.
+static void use_sealed_group(Spec *spec, const Nodelink__V1__RunPlan *plan, uint32_t i,
+                             const ProtobufCBinaryData *sealed, size_t n_sealed,
+                             Nodelink__V1__Secrets *secrets) {
+    if (spec->secrets != NULL && i < plan->n_sealed_group && plan->sealed_group[i] < n_sealed) {
+        *secrets = *spec->secrets;
+        secrets->sealed = sealed[plan->sealed_group[i]];
+        spec->secrets = secrets;
+    }
+}
+
 static Spec command_of(const struct nl_run *run, uint32_t i, Nodelink__V1__Secrets *secrets) {
     const Nodelink__V1__RunPlan *plan = run->plan;
     Spec spec = *plan->spec;
@@ -350,12 +361,7 @@ static Spec command_of(const struct nl_run *run, uint32_t i, Nodelink__V1__Secre
     spec.start_by_ms = start_deadline(run);
     spec.finish_by_ms = finish_deadline(run);
     spec.start_within_ms = spec.finish_within_ms = 0;
-    if (spec.secrets != NULL && i < plan->n_sealed_group &&
-        plan->sealed_group[i] < plan->n_sealed) {
-        *secrets = *spec.secrets;
-        secrets->sealed = plan->sealed[plan->sealed_group[i]];
-        spec.secrets = secrets;
-    }
+    use_sealed_group(&spec, plan, i, plan->sealed, plan->n_sealed, secrets);
     return spec;
 }
 
@@ -471,6 +477,10 @@ int nl_run_start_follow_up(struct nl_apply *a, struct nl_run_rec *rec) {
     bool boot = rec->run.details[i] == DETAIL(BOOT_DUE);
     Nodelink__V1__RunDetail phase = boot ? DETAIL(BOOTING) : DETAIL(VERIFYING);
     Spec spec = boot ? probe_of(plan->spec, agent) : *plan->verify;
+    Nodelink__V1__Secrets secrets;
+    if (nl_state_has_plans(a->state)) {
+        use_sealed_group(&spec, plan, i, plan->verify_sealed, plan->n_verify_sealed, &secrets);
+    }
     spec.agent_id = plan->agents[i];
     spec.finish_by_ms = finish_deadline(&rec->run);
     keep_trying(&spec, boot ? nl_run_reboot_ms(plan) : nl_run_verify_ms(plan));

@@ -101,6 +101,10 @@ bool nl_state_is_safe(const struct nl_state *state) {
     return state->globals.rules >= NL_STATE_RULES_SAFE;
 }
 
+bool nl_state_has_plans(const struct nl_state *state) {
+    return state->globals.rules >= NL_STATE_RULES_PLANS;
+}
+
 void nl_state_raise_rules(struct nl_state *state, uint32_t rules) {
     if (rules < NL_STATE_RULES_SAFE || rules <= state->globals.rules) {
         return;

@@ -284,6 +284,8 @@ enum nl_outcome_code {
     NL_OUTCOME_NOTHING = 14,           // conditional command whose condition no longer holds
     NL_OUTCOME_STALE_BOOT = 15,        // command of an earlier boot of its proposer
     NL_OUTCOME_DENIED = 16,            // submit: its user was removed or lacks the permission
+    NL_OUTCOME_LOCKED = 17,            // run: another open run has its lock
+    NL_OUTCOME_RETRIED = 18,           // run: another retry is open, or has fixed one of its hosts
 };
 const char *nl_outcome_name(enum nl_outcome_code code);
 
@@ -363,6 +365,8 @@ uint64_t nl_state_clock_ms(const struct nl_state *state);
 // Whether a command of NL_STATE_RULES_SAFE or later has applied. From then on every command follows
 // those rules, including one that was proposed earlier: no older node can follow this log any more.
 bool nl_state_is_safe(const struct nl_state *state);
+// The same for NL_STATE_RULES_PLANS.
+bool nl_state_has_plans(const struct nl_state *state);
 
 // ---- queries ---------------------------------------------------------------
 

@@ -9,22 +9,28 @@
 #include "common/base/text.h"
 #include "common/json/message.h"
 #include "common/json/spec.h"
+#include "common/proto/messages.h"
+#include "common/proto/plan.h"
+#include "common/proto/runs.h"
 
 typedef Nodelink__V1__RunPlan Plan;
+typedef Nodelink__V1__TaskSpec Spec;
+typedef struct nl_plan_field Field;
 
-#define PERCENT 0x80000000u  // see RunPlan
 #define COUNT "a number of agents, or \"1%\" to \"100%\""
 
 enum { AGENTS_MAX = 50000, BATCHES_MAX = 1000 };
 
-// The fields that have the same name and value in the message.
-static const char *const SAME[] = {"parallel", "pause_ms",  "ask",     "verify_ms",
-                                   "reboot",   "reboot_ms", "no_wait", "wait_paused",
-                                   "retry_of", "notify",    NULL};
+static bool is_spec(const Field *field) {
+    return nl_plan_member(field)->descriptor == &nodelink__v1__task_spec__descriptor;
+}
 
-static const ProtobufCFieldDescriptor *member_of(const char *name) {
-    return protobuf_c_message_descriptor_get_field_by_name(&nodelink__v1__run_plan__descriptor,
-                                                           name);
+static enum nl_spec_kind spec_kind(const Field *field) {
+    return strcmp(field->name, "check") == 0 ? NL_SPEC_CHECK : NL_SPEC_OF_RUN;
+}
+
+static bool is_list(const Field *field) {
+    return nl_plan_member(field)->label == PROTOBUF_C_LABEL_REPEATED;
 }
 
 // ---- from JSON ---------------------------------------------------------------
@@ -43,7 +49,7 @@ static bool read_count(const json_t *value, uint32_t *ret) {
         snprintf(digits, sizeof digits, "%.*s", (int)len, text);
         number = nl_parse_u64(digits, &number) == NL_OK ? number : 0;
     }
-    *ret = (uint32_t)number | (percent ? PERCENT : 0);
+    *ret = (uint32_t)number | (percent ? NL_RUN_PERCENT : 0);
     return number > 0 && number <= (percent ? 100 : AGENTS_MAX);
 }
 
@@ -65,34 +71,31 @@ static int take_batches(Plan *plan, const json_t *value, char *error_text, size_
     return NL_OK;
 }
 
-static bool is_same(const char *key) {
-    const char *const *name = SAME;
-    while (*name != NULL && strcmp(key, *name) != 0) {
-        name++;
+static int take_field(Plan *plan, const Field *field, json_t *value, char *error_text,
+                      size_t error_size) {
+    const char *key = field->api_name;
+    void *place = (char *)plan + nl_plan_member(field)->offset;
+    if (is_spec(field)) {
+        char why[256] = "";
+        int rv = nl_json_spec_take(value, spec_kind(field), place, why, sizeof why);
+        return rv == NL_EINVAL ? nl_json_refuse(error_text, error_size, "%s: %s", key, why) : rv;
     }
-    return *name != NULL || strcmp(key, "agents") == 0;
+    if (field->kind != NL_PLAN_HOSTS) {
+        return nl_json_take(&plan->base, nl_plan_member(field), key, value, error_text, error_size);
+    }
+    if (place == &plan->batches) {
+        return take_batches(plan, value, error_text, error_size);
+    }
+    return read_count(value, place) ? NL_OK
+                                    : nl_json_refuse(error_text, error_size, "%s: %s", key, COUNT);
 }
 
 int nl_json_plan_take(Plan *plan, const char *key, json_t *value, char *error_text,
                       size_t error_size) {
-    bool check = strcmp(key, "check") == 0, verify = strcmp(key, "verify") == 0;
-    if (check || verify || strcmp(key, "spec") == 0) {
-        Nodelink__V1__TaskSpec **spec = check ? &plan->check : verify ? &plan->verify : &plan->spec;
-        char why[256] = "";
-        int rv =
-            nl_json_spec_take(value, check ? NL_SPEC_CHECK : NL_SPEC_OF_RUN, spec, why, sizeof why);
-        return rv == NL_EINVAL ? nl_json_refuse(error_text, error_size, "%s: %s", key, why) : rv;
-    }
-    if (is_same(key)) {
-        return nl_json_take(&plan->base, member_of(key), key, value, error_text, error_size);
-    }
-    if (strcmp(key, "batches") == 0) {
-        return take_batches(plan, value, error_text, error_size);
-    }
-    if (strcmp(key, "stop_after") == 0) {
-        return read_count(value, &plan->failures_max)
-                   ? NL_OK
-                   : nl_json_refuse(error_text, error_size, "stop_after: %s", COUNT);
+    for (const Field *f = NL_PLAN_FIELDS; f->name != NULL; f++) {
+        if (f->api_name != NULL && strcmp(key, f->api_name) == 0) {
+            return take_field(plan, f, value, error_text, error_size);
+        }
     }
     return nl_json_refuse(error_text, error_size, "unknown field '%.64s'", key);
 }
@@ -101,16 +104,16 @@ int nl_json_plan_take(Plan *plan, const char *key, json_t *value, char *error_te
 
 // A run has at most AGENTS_MAX agents, so a larger number means the same.
 static json_t *count_value(uint32_t count) {
-    if ((count & PERCENT) != 0) {
-        return json_sprintf("%" PRIu32 "%%", count & ~PERCENT);
+    if ((count & NL_RUN_PERCENT) != 0) {
+        return json_sprintf("%" PRIu32 "%%", count & ~NL_RUN_PERCENT);
     }
     return json_integer(count < AGENTS_MAX ? count : AGENTS_MAX);
 }
 
 // The cluster fills in the rest of a spec that names a saved job.
-static json_t *spec_value(const Nodelink__V1__TaskSpec *spec) {
+static json_t *spec_value(const Spec *spec, enum nl_spec_kind kind) {
     if (spec->job[0] == '\0') {
-        return nl_json_spec(spec, NL_SPEC_OF_RUN);
+        return nl_json_spec(spec, kind);
     }
     json_t *object = json_object();
     nl_json_put(object, "job", &spec->base, "job");
@@ -118,41 +121,49 @@ static json_t *spec_value(const Nodelink__V1__TaskSpec *spec) {
     return object;
 }
 
+static json_t *field_value(const Plan *plan, const Field *field) {
+    size_t n;
+    const void *values = nl_message_values(&plan->base, nl_plan_member(field), &n);
+    const uint32_t *counts = values;
+    if (is_spec(field)) {
+        return spec_value(*(Spec *const *)values, spec_kind(field));
+    }
+    if (field->kind != NL_PLAN_HOSTS) {
+        return nl_json_value(&plan->base, nl_plan_member(field));
+    }
+    if (!is_list(field)) {
+        return count_value(counts[0]);
+    }
+    json_t *list = json_array();
+    for (size_t i = 0; i < n; i++) {
+        json_array_append_new(list, count_value(counts[i]));
+    }
+    return list;
+}
+
 void nl_json_plan_put(json_t *object, const Plan *plan) {
-    json_object_set_new(object, "spec", spec_value(plan->spec));
-    if (plan->n_batches > 0) {
-        json_t *batches = json_array();
-        for (size_t i = 0; i < plan->n_batches; i++) {
-            json_array_append_new(batches, count_value(plan->batches[i]));
+    for (const Field *f = NL_PLAN_FIELDS; f->name != NULL; f++) {
+        if (f->api_name != NULL && nl_message_has(&plan->base, f->name)) {
+            json_object_set_new(object, f->api_name, field_value(plan, f));
         }
-        json_object_set_new(object, "batches", batches);
-    }
-    if (plan->failures_max != 0) {
-        json_object_set_new(object, "stop_after", count_value(plan->failures_max));
-    }
-    if (plan->check != NULL) {
-        json_object_set_new(object, "check", nl_json_spec(plan->check, NL_SPEC_CHECK));
-    }
-    if (plan->verify != NULL) {
-        json_object_set_new(object, "verify", nl_json_spec(plan->verify, NL_SPEC_OF_RUN));
-    }
-    for (const char *const *name = SAME; *name != NULL; name++) {
-        nl_json_put(object, *name, &plan->base, *name);
     }
 }
 
-static json_t *count_schema(void) {
-    return json_pack("{s:[s, s]}", "type", "string", "integer");
+static json_t *field_schema(const Field *field) {
+    if (is_spec(field)) {
+        return nl_json_spec_schema(spec_kind(field));
+    }
+    if (field->kind != NL_PLAN_HOSTS) {
+        return nl_json_schema(nl_plan_member(field));
+    }
+    json_t *count = json_pack("{s:[s, s]}", "type", "string", "integer");
+    return is_list(field) ? json_pack("{s:s, s:o}", "type", "array", "items", count) : count;
 }
 
 void nl_json_plan_schema(json_t *properties) {
-    json_object_set_new(properties, "spec", nl_json_spec_schema(NL_SPEC_OF_RUN));
-    json_object_set_new(properties, "batches",
-                        json_pack("{s:s, s:o}", "type", "array", "items", count_schema()));
-    json_object_set_new(properties, "stop_after", count_schema());
-    json_object_set_new(properties, "check", nl_json_spec_schema(NL_SPEC_CHECK));
-    json_object_set_new(properties, "verify", nl_json_spec_schema(NL_SPEC_OF_RUN));
-    for (const char *const *name = SAME; *name != NULL; name++) {
-        json_object_set_new(properties, *name, nl_json_schema(member_of(*name)));
+    for (const Field *f = NL_PLAN_FIELDS; f->name != NULL; f++) {
+        if (f->api_name != NULL && strcmp(f->name, "agents") != 0) {
+            json_object_set_new(properties, f->api_name, field_schema(f));
+        }
     }
 }

@@ -54,8 +54,8 @@ ProtobufCMessage *nl_message_unpack(const ProtobufCMessageDescriptor *type, cons
     return protobuf_c_message_unpack(type, &allocator, len, data);
 }
 
-static size_t value_size(const ProtobufCFieldDescriptor *field) {
-    switch (field->label == PROTOBUF_C_LABEL_REPEATED ? PROTOBUF_C_TYPE_MESSAGE : field->type) {
+static size_t item_size(const ProtobufCFieldDescriptor *field) {
+    switch (field->type) {
         case PROTOBUF_C_TYPE_STRING:
         case PROTOBUF_C_TYPE_MESSAGE:
             return sizeof(void *);
@@ -71,6 +71,10 @@ static size_t value_size(const ProtobufCFieldDescriptor *field) {
         default:
             return sizeof(uint32_t);
     }
+}
+
+static size_t value_size(const ProtobufCFieldDescriptor *field) {
+    return field->label == PROTOBUF_C_LABEL_REPEATED ? sizeof(void *) : item_size(field);
 }
 
 bool nl_message_has(const ProtobufCMessage *message, const char *name) {
@@ -103,4 +107,30 @@ void nl_message_copy_field(ProtobufCMessage *to, const ProtobufCMessage *from, c
         memcpy((char *)to + target->quantifier_offset,
                (const char *)from + source->quantifier_offset, sizeof(size_t));
     }
+}
+
+const void *nl_message_values(const ProtobufCMessage *message,
+                              const ProtobufCFieldDescriptor *field, size_t *ret_n) {
+    const void *value = (const char *)message + field->offset;
+    *ret_n = 1;
+    if (field->label != PROTOBUF_C_LABEL_REPEATED) {
+        return value;
+    }
+    memcpy(ret_n, (const char *)message + field->quantifier_offset, sizeof *ret_n);
+    return *(const void *const *)value;
+}
+
+bool nl_message_same_field(const ProtobufCMessage *a, const ProtobufCMessage *b, const char *name) {
+    const ProtobufCFieldDescriptor *field =
+        protobuf_c_message_descriptor_get_field_by_name(a->descriptor, name);
+    size_t n, n_b;
+    const void *x = nl_message_values(a, field, &n), *y = nl_message_values(b, field, &n_b);
+    bool same = n == n_b;
+    if (field->type != PROTOBUF_C_TYPE_STRING) {
+        return same && (n == 0 || memcmp(x, y, n * item_size(field)) == 0);
+    }
+    for (size_t i = 0; same && i < n; i++) {
+        same = strcmp(((char *const *)x)[i], ((char *const *)y)[i]) == 0;
+    }
+    return same;
 }

@@ -20,6 +20,11 @@ char *nl_message_text(const char *text);
 bool nl_message_has(const ProtobufCMessage *message, const char *name);
 // Shallow copy of a field that both messages have, with the same name and type.
 void nl_message_copy_field(ProtobufCMessage *to, const ProtobufCMessage *from, const char *name);
+// Whether a field is equal in two messages of one type. Messages and bytes are compared by address.
+bool nl_message_same_field(const ProtobufCMessage *a, const ProtobufCMessage *b, const char *name);
+// The values of a field, as an array of *ret_n items. A field that is not repeated has one.
+const void *nl_message_values(const ProtobufCMessage *message,
+                              const ProtobufCFieldDescriptor *field, size_t *ret_n);
 
 // How much memory a message may take when it is unpacked.
 struct nl_message_cap {

@@ -52,18 +52,40 @@ uint32_t nl_run_agents_in(uint32_t count, size_t n_agents) {
     return part > 0 ? (uint32_t)part : 1;
 }
 
+const Nodelink__V1__BatchGroup *nl_run_group_at(const Nodelink__V1__RunPlan *plan, uint32_t index) {
+    size_t low = 0, high = plan->n_groups;
+    while (low < high) {
+        size_t middle = (low + high) / 2;
+        if (plan->groups[middle]->end > index) {
+            high = middle;
+        } else {
+            low = middle + 1;
+        }
+    }
+    return low < plan->n_groups ? plan->groups[low] : NULL;
+}
+
+uint32_t nl_run_group_end(const Nodelink__V1__RunPlan *plan, uint32_t index) {
+    const Nodelink__V1__BatchGroup *group = nl_run_group_at(plan, index);
+    return group != NULL && group->end < plan->n_agents ? group->end : (uint32_t)plan->n_agents;
+}
+
+uint32_t nl_run_batch_end(const Nodelink__V1__RunPlan *plan, uint32_t stage, uint32_t start) {
+    uint32_t end = nl_run_group_end(plan, start);
+    if (plan->n_batches == 0) {
+        return end;
+    }
+    size_t last = plan->n_batches - 1;
+    uint32_t size = nl_run_agents_in(plan->batches[stage < last ? stage : last], plan->n_agents);
+    return size < end - start ? start + size : end;
+}
+
 uint64_t nl_run_verify_ms(const Nodelink__V1__RunPlan *plan) {
     return plan->verify_ms != 0 ? plan->verify_ms : NL_RUN_VERIFY_MS;
 }
 
 uint64_t nl_run_reboot_ms(const Nodelink__V1__RunPlan *plan) {
     return plan->reboot_ms != 0 ? plan->reboot_ms : NL_RUN_REBOOT_MS;
-}
-
-bool nl_run_plan_is_extended(const Nodelink__V1__RunPlan *plan) {
-    return plan->verify != NULL || plan->verify_ms != 0 || plan->reboot || plan->reboot_ms != 0 ||
-           plan->no_wait || plan->task_key[0] != '\0' || plan->n_sealed > 0 ||
-           plan->n_sealed_group > 0 || plan->wait_paused || plan->notify != NULL;
 }
 
 bool nl_secrets_alike(const Nodelink__V1__Secrets *a, const Nodelink__V1__Secrets *b) {

@@ -32,11 +32,14 @@ bool nl_is_keyed_task_id(const char *id);
 // of `n_agents`, rounded down, but at least 1.
 #define NL_RUN_PERCENT 0x80000000u
 uint32_t nl_run_agents_in(uint32_t count, size_t n_agents);
+// The group of the host with this index, or NULL. No batch continues past the end of a group.
+const Nodelink__V1__BatchGroup *nl_run_group_at(const Nodelink__V1__RunPlan *plan, uint32_t index);
+uint32_t nl_run_group_end(const Nodelink__V1__RunPlan *plan, uint32_t index);
+// The end of the batch that starts at this host and has the size with the index `stage`.
+uint32_t nl_run_batch_end(const Nodelink__V1__RunPlan *plan, uint32_t stage, uint32_t start);
 
 uint64_t nl_run_verify_ms(const Nodelink__V1__RunPlan *plan);
 uint64_t nl_run_reboot_ms(const Nodelink__V1__RunPlan *plan);
-// Whether the plan uses a field that nodes before feature version 15 would ignore.
-bool nl_run_plan_is_extended(const Nodelink__V1__RunPlan *plan);
 
 // Whether both are there and have the same names. Sealed values cannot be compared.
 bool nl_secrets_alike(const Nodelink__V1__Secrets *a, const Nodelink__V1__Secrets *b);

@@ -12,6 +12,7 @@
 #include "common/config/config.h"
 #include "common/json/view.h"
 #include "common/proto/messages.h"
+#include "common/proto/plan.h"
 #include "common/proto/runs.h"
 #include "common/tls/seal.h"
 #include "server/auth/auth.h"
@@ -200,8 +201,11 @@ static bool is_allowed(struct nl_control_op *op, const Nodelink__V1__RunPlan *pl
 }
 
 bool nl_run_all_know(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan, bool extended) {
-    return (!(extended || nl_run_plan_is_extended(plan)) ||
-            nl_control_all_know(op, NL_STATE_RULES_SAFE, "these options of runs and schedules")) &&
+    uint32_t version = nl_plan_version(plan);
+    if (extended && version < NL_STATE_RULES_SAFE) {
+        version = NL_STATE_RULES_SAFE;
+    }
+    return nl_control_all_know(op, version, "these options of runs and schedules") &&
            nl_submit_all_know(op, plan->spec) &&
            (plan->check == NULL || nl_submit_all_know(op, plan->check)) &&
            (plan->verify == NULL || nl_submit_all_know(op, plan->verify));

@@ -5,6 +5,7 @@
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/proto/messages.h"
+#include "common/proto/plan.h"
 #include "common/proto/runs.h"
 #include "tools/run/rollout.h"
 #include "tools/run/secrets.h"
@@ -31,7 +32,7 @@ static bool ask_create(struct creation *c) {
     uint64_t patience_ms = c->many->plan->options->patience_ms;
     // Earlier nodes would ignore the new fields, and drop an upload while the run still needs it.
     bool extended =
-        nl_run_plan_is_extended(c->request.plan) || (c->spec.input && !is_rollout(c->many->plan));
+        nl_plan_version(c->request.plan) > 0 || (c->spec.input && !is_rollout(c->many->plan));
     struct nl_client_call call = {
         .method = extended ? "CreateExtendedRun" : "CreateRun",
         .request = &c->request.base,

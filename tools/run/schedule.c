@@ -9,6 +9,7 @@
 #include "common/base/text.h"
 #include "common/config/timezone.h"
 #include "common/json/view.h"
+#include "common/proto/plan.h"
 #include "common/proto/runs.h"
 #include "common/term/columns.h"
 #include "common/term/escape.h"
@@ -165,7 +166,7 @@ static int set(struct nl_cli *cli, Nodelink__V1__Schedule *schedule, bool dry_ru
     // Earlier nodes would ignore new fields, read an offset the wrong way round, and drop an
     // upload.
     int32_t offset_s = 0;
-    bool extended = nl_run_plan_is_extended(schedule->plan) ||
+    bool extended = nl_plan_version(schedule->plan) > 0 ||
                     schedule->plan->spec->upload[0] != '\0' ||
                     schedule->overlap == NODELINK__V1__SCHEDULE__OVERLAP__SKIP_HOST ||
                     (nl_timezone_offset(schedule->timezone, &offset_s) == NL_OK && offset_s != 0);

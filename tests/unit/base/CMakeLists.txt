@@ -37,5 +37,6 @@ nl_unit_test(test_tree_request SOURCES test_tree_request.c tree_folder.c LINK nl
 nl_unit_test(test_timezone SOURCES test_timezone.c LINK nl_base)
 nl_unit_test(test_contexts SOURCES test_contexts.c LINK nl_contexts)
 nl_unit_test(test_conf SOURCES test_conf.c LINK nl_contexts)
+nl_unit_test(test_plan SOURCES test_plan.c LINK nl_messages)
 nl_unit_test(test_task_features SOURCES test_task_features.c LINK nl_messages)
 nl_unit_test(test_config_command SOURCES test_config_command.c LINK nl_base)

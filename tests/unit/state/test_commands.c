@@ -795,7 +795,7 @@ static void test_an_unknown_outcome_has_a_name(void **unused) {
     (void)unused;
     assert_string_equal(nl_outcome_name(0), "?");
     assert_string_equal(nl_outcome_name(NL_OUTCOME_STALE_BOOT), "stale boot");
-    assert_string_equal(nl_outcome_name(NL_OUTCOME_DENIED + 1), "?");
+    assert_string_equal(nl_outcome_name(NL_OUTCOME_RETRIED + 1), "?");
 }
 
 static void test_only_its_agent_may_say_that_a_task_is_unknown(void **unused) {

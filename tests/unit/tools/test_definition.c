@@ -11,6 +11,7 @@
 
 #include "common/base/err.h"
 #include "common/proto/messages.h"
+#include "common/proto/plan.h"
 #include "tools/config/diff.h"
 #include "tools/config/files.h"
 #include "tools/config/yaml_write.h"
@@ -29,14 +30,14 @@ static const char *const NOT_DEFINED[] = {
     // The cluster sets these. A schedule's submitted_by is its `owner`.
     ".set_by", "user.sso", "user.sso_groups", ".submitted_by", ".submitted_as", ".submitter_id",
     "spec.run", "check.run", "verify.run", ".run_place", ".traceparent", ".after_boot_id",
-    "plan.what", "plan.schedule", "plan.planned_ms", "plan.firing", "plan.skip_busy",
+    "schedule.deferred_defaults", "job.rollout",
     // The cluster keeps these (nl_spec_keep_hidden).
     ".upload", "secrets.sealed",
     // The cluster refuses these here.
-    "spec.agent_id", "verify.agent_id", ".terminal", "plan.agents", "plan.task_key", "plan.sealed",
-    "plan.sealed_group", "check.job", "check.job_parameters", "job.spec.job",
-    "job.spec.job_parameters", "job.spec.docker", "job.spec.input", "job.spec.unattended_ms",
-    "job.spec.builtin", "job.spec.start_by_ms", "job.spec.finish_by_ms"};
+    "spec.agent_id", "verify.agent_id", ".terminal", "plan.agents", "check.job",
+    "check.job_parameters", "job.spec.job", "job.spec.job_parameters", "job.spec.docker",
+    "job.spec.input", "job.spec.unattended_ms", "job.spec.builtin", "job.spec.start_by_ms",
+    "job.spec.finish_by_ms"};
 
 struct walk {
     enum nl_kind kind;
@@ -46,6 +47,15 @@ struct walk {
 };
 
 static bool is_defined(const char *path) {
+    for (const struct nl_plan_field *f = NL_PLAN_FIELDS; f->name != NULL; f++) {
+        char in_schedule[64], in_job[64];
+        snprintf(in_schedule, sizeof in_schedule, "schedule.plan.%s", f->name);
+        snprintf(in_job, sizeof in_job, "job.rollout.%s", f->name);
+        if ((f->api_name == NULL && strcmp(path, in_schedule) == 0) ||
+            (!nl_plan_is_rule(f) && strcmp(path, in_job) == 0)) {
+            return false;
+        }
+    }
     for (size_t i = 0; i < COUNT(NOT_DEFINED); i++) {
         size_t len = strlen(NOT_DEFINED[i]);
         if (strlen(path) >= len && strcmp(path + strlen(path) - len, NOT_DEFINED[i]) == 0) {

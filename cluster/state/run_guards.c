@@ -1,0 +1,177 @@
+#include "cluster/state/run_guards.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "cluster/state/internal.h"
+#include "cluster/state/planted.h"
+#include "common/base/text.h"
+
+typedef Nodelink__V1__RunPlan Plan;
+
+// For retries without a stored root. Reused ids can make their links circular.
+enum { LINKS_MAX = 16 };
+
+// ---- finding a host in a plan ------------------------------------------------
+
+struct host {
+    const char *id;
+    size_t index;
+};
+
+static int by_id(const void *a, const void *b) {
+    return strcmp(((const struct host *)a)->id, ((const struct host *)b)->id);
+}
+
+// Owned; NULL: no memory.
+static struct host *sorted_hosts(const Plan *plan) {
+    struct host *hosts = calloc(plan->n_agents, sizeof *hosts);
+    if (hosts != NULL) {
+        for (size_t i = 0; i < plan->n_agents; i++) {
+            hosts[i] = (struct host){plan->agents[i], i};
+        }
+        qsort(hosts, plan->n_agents, sizeof *hosts, by_id);
+    }
+    return hosts;
+}
+
+static const struct host *find_host(const struct host *hosts, const Plan *plan, const char *id) {
+    return bsearch(&(struct host){.id = id}, hosts, plan->n_agents, sizeof *hosts, by_id);
+}
+
+// ---- chains of retries -------------------------------------------------------
+
+void nl_run_root(const struct nl_state *state, const struct nl_run *run,
+                 char out[NL_RUN_ROOT_SIZE]) {
+    for (int n = 0; n < LINKS_MAX; n++) {
+        if (run->plan->retry_root[0] != '\0' && !NL_PLANTED_DEFECT("pruning-breaks-chain")) {
+            snprintf(out, NL_RUN_ROOT_SIZE, "%s", run->plan->retry_root);
+            return;
+        }
+        const struct nl_run *earlier = nl_state_run(state, run->plan->retry_of);
+        if (earlier == NULL || earlier->created_ms > run->created_ms) {
+            break;
+        }
+        run = earlier;
+    }
+    snprintf(out, NL_RUN_ROOT_SIZE, "%s@%" PRIu64, run->id, run->created_ms);
+}
+
+// The other retries in the chain of `of`, newest first.
+static const struct nl_run *next_retry(const struct nl_state *state, const struct nl_run *of,
+                                       const struct nl_run *run) {
+    char root[NL_RUN_ROOT_SIZE], other[NL_RUN_ROOT_SIZE];
+    nl_run_root(state, of, root);
+    while ((run = nl_state_run_next_older(state, run)) != NULL) {
+        if (run == of || run->plan->retry_of[0] == '\0' || run->plan->schedule[0] != '\0') {
+            continue;
+        }
+        nl_run_root(state, run, other);
+        if (strcmp(other, root) == 0) {
+            break;
+        }
+    }
+    return run;
+}
+
+// A host that a retry did not reach or finish keeps its earlier result.
+static bool is_result(uint8_t mark) {
+    return mark == NL_RUN_FAILED || mark == NL_RUN_TIMED_OUT || mark == NL_RUN_LOST;
+}
+
+int nl_run_latest_marks(const struct nl_state *state, const struct nl_run *run, uint8_t *marks) {
+    struct host *hosts = sorted_hosts(run->plan);
+    const struct nl_run *retry = NULL;
+    if (hosts == NULL) {
+        return NL_ENOMEM;
+    }
+    memset(marks, NL_RUN_WAITING, run->plan->n_agents);
+    while ((retry = next_retry(state, run, retry)) != NULL) {
+        for (size_t i = 0; i < retry->plan->n_agents; i++) {
+            const struct host *host = find_host(hosts, run->plan, retry->plan->agents[i]);
+            uint8_t mark = retry->marks[i];
+            bool newer = is_result(mark) && retry->created_ms >= run->created_ms;
+            if (host != NULL &&
+                (mark == NL_RUN_SUCCEEDED || (newer && marks[host->index] == NL_RUN_WAITING))) {
+                marks[host->index] = mark;
+            }
+        }
+    }
+    for (size_t i = 0; i < run->plan->n_agents; i++) {
+        if (marks[i] == NL_RUN_WAITING || run->marks[i] == NL_RUN_SUCCEEDED) {
+            marks[i] = run->marks[i];
+        }
+    }
+    free(hosts);
+    return NL_OK;
+}
+
+int nl_run_marks_of_retry(const struct nl_run *run, const struct nl_run *retry, uint8_t *marks) {
+    struct host *hosts = sorted_hosts(retry->plan);
+    if (hosts == NULL) {
+        return NL_ENOMEM;
+    }
+    for (size_t i = 0; i < run->plan->n_agents; i++) {
+        bool included = find_host(hosts, retry->plan, run->plan->agents[i]) != NULL;
+        marks[i] = included ? NL_RUN_FAILED : NL_RUN_SUCCEEDED;
+    }
+    free(hosts);
+    return NL_OK;
+}
+
+static bool repeats(const Plan *plan, const struct host *hosts, const struct nl_run *retry,
+                    char why[NL_RUN_OBSTACLE_WHY]) {
+    if (retry->finished_ms == 0 && !NL_PLANTED_DEFECT("retries-overlap")) {
+        snprintf(why, NL_RUN_OBSTACLE_WHY,
+                 "another retry, run %s, is still active; wait for it, or cancel it", retry->id);
+        return true;
+    }
+    for (size_t i = 0; i < retry->plan->n_agents; i++) {
+        const char *agent = retry->plan->agents[i];
+        if (retry->marks[i] == NL_RUN_SUCCEEDED && find_host(hosts, plan, agent) != NULL &&
+            !NL_PLANTED_DEFECT("retry-repeats-success")) {
+            snprintf(why, NL_RUN_OBSTACLE_WHY,
+                     "another retry, run %s, has already succeeded on %s; retry that run instead",
+                     retry->id, agent);
+            return true;
+        }
+    }
+    return false;
+}
+
+// ---- locks -------------------------------------------------------------------
+
+static bool is_locked(const struct nl_state *state, const char *lock,
+                      char why[NL_RUN_OBSTACLE_WHY]) {
+    const struct nl_run *run = NULL;
+    while (lock[0] != '\0' && (run = nl_state_run_open_next(state, run)) != NULL) {
+        const char *user = run->plan->spec->submitted_by;
+        if (strcmp(run->plan->lock, lock) == 0 &&
+            !(run->state == NL_RUN_CANCELLED && NL_PLANTED_DEFECT("cancel-frees-lock"))) {
+            snprintf(why, NL_RUN_OBSTACLE_WHY,
+                     "lock %s is held by run %s%s%s; wait for that run, or cancel it", lock,
+                     run->id, user[0] != '\0' ? " of user " : "", user);
+            nl_text_utf8_mend(why);
+            return true;
+        }
+    }
+    return false;
+}
+
+int nl_run_obstacle(const struct nl_state *state, const Plan *plan, enum nl_outcome_code *ret,
+                    char why[NL_RUN_OBSTACLE_WHY]) {
+    const struct nl_run *retried = nl_state_run(state, plan->retry_of), *retry = NULL;
+    *ret = is_locked(state, plan->lock, why) ? NL_OUTCOME_LOCKED : NL_OUTCOME_OK;
+    if (retried == NULL || plan->schedule[0] != '\0') {
+        return NL_OK;
+    }
+    struct host *hosts = sorted_hosts(plan);
+    if (hosts == NULL) {
+        return NL_ENOMEM;
+    }
+    while (*ret == NL_OUTCOME_OK && (retry = next_retry(state, retried, retry)) != NULL) {
+        *ret = repeats(plan, hosts, retry, why) ? NL_OUTCOME_RETRIED : NL_OUTCOME_OK;
+    }
+    free(hosts);
+    return NL_OK;
+}

@@ -1,0 +1,153 @@
+#include "common/proto/plan.h"
+
+#include <string.h>
+
+#include "common/proto/messages.h"
+
+typedef Nodelink__V1__RunPlan Plan;
+typedef Nodelink__V1__TaskSpec Spec;
+
+const struct nl_plan_field NL_PLAN_FIELDS[] = {
+    {"spec", "spec", 0, NL_PLAN_OF_REQUEST},
+    {"agents", "agents", 0, NL_PLAN_OF_REQUEST},
+    {"batches", "batches", 0, NL_PLAN_HOSTS},
+    {"batch_by", NULL, 16, NL_PLAN_FIXED},
+    {"failures_max", "stop_after", 0, NL_PLAN_HOSTS},
+    {"check", "check", 0, NL_PLAN_FIXED},
+    {"verify", "verify", 15, NL_PLAN_FIXED},
+    {"parallel", "parallel", 0, NL_PLAN_AT_MOST},
+    {"pause_ms", "pause_ms", 0, NL_PLAN_AT_LEAST},
+    {"ask", "ask", 0, NL_PLAN_FIXED},
+    {"verify_ms", "verify_ms", 15, NL_PLAN_AT_MOST},
+    {"reboot", "reboot", 15, NL_PLAN_FIXED},
+    {"reboot_ms", "reboot_ms", 15, NL_PLAN_AT_MOST},
+    {"no_wait", "no_wait", 15, NL_PLAN_FIXED},
+    {"wait_paused", "wait_paused", 15, NL_PLAN_FIXED},
+    {"lock", NULL, 16, NL_PLAN_FIXED},
+    {"retry_of", "retry_of", 0, NL_PLAN_OF_REQUEST},
+    {"notify", "notify", 15, NL_PLAN_NOTIFY},
+    {"what", NULL, 0, NL_PLAN_OF_REQUEST},
+    {"task_key", NULL, 15, NL_PLAN_OF_REQUEST},
+    {"sealed", NULL, 15, NL_PLAN_OF_REQUEST},
+    {"sealed_group", NULL, 15, NL_PLAN_OF_REQUEST},
+    {"verify_sealed", NULL, 16, NL_PLAN_OF_REQUEST},
+    {"schedule", NULL, 0, NL_PLAN_SET_BY_CLUSTER},
+    {"planned_ms", NULL, 0, NL_PLAN_SET_BY_CLUSTER},
+    {"firing", NULL, 15, NL_PLAN_SET_BY_CLUSTER},
+    {"skip_busy", NULL, 15, NL_PLAN_SET_BY_CLUSTER},
+    {"groups", NULL, 16, NL_PLAN_SET_BY_CLUSTER},
+    {"from_job", NULL, 16, NL_PLAN_SET_BY_CLUSTER},
+    {"retry_root", NULL, 16, NL_PLAN_SET_BY_CLUSTER},
+    {0},
+};
+
+bool nl_plan_is_rule(const struct nl_plan_field *field) {
+    return field->kind >= NL_PLAN_FIXED;
+}
+
+const ProtobufCFieldDescriptor *nl_plan_member(const struct nl_plan_field *field) {
+    return protobuf_c_message_descriptor_get_field_by_name(&nodelink__v1__run_plan__descriptor,
+                                                           field->name);
+}
+
+uint32_t nl_plan_version(const Plan *plan) {
+    uint32_t version = 0;
+    for (const struct nl_plan_field *f = NL_PLAN_FIELDS; f->name != NULL; f++) {
+        if (f->version > version && nl_message_has(&plan->base, f->name)) {
+            version = f->version;
+        }
+    }
+    return version;
+}
+
+bool nl_plan_has_rules(const Plan *plan) {
+    for (const struct nl_plan_field *f = NL_PLAN_FIELDS; f->name != NULL; f++) {
+        if (nl_plan_is_rule(f) && nl_message_has(&plan->base, f->name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static Spec *copy_spec(const Spec *spec, Spec *copy) {
+    if (spec == NULL) {
+        nodelink__v1__task_spec__init(copy);
+        return NULL;
+    }
+    *copy = *spec;
+    return copy;
+}
+
+void nl_plan_copy(const Plan *plan, struct nl_plan_copy *ret) {
+    ret->plan = *plan;
+    ret->plan.spec = copy_spec(plan->spec, &ret->spec);
+    ret->plan.check = copy_spec(plan->check, &ret->check);
+    ret->plan.verify = copy_spec(plan->verify, &ret->verify);
+}
+
+// ---- defaults ----------------------------------------------------------------
+
+static const char *const DERIVED[] = {"as_user", "working_dir", "env", "private_output", NULL};
+
+static bool is_command(const Spec *spec) {
+    return spec != NULL && spec->docker == NULL && spec->builtin[0] == '\0';
+}
+
+static void derive(Spec *check, const Spec *command) {
+    for (const char *const *name = DERIVED; is_command(check) && *name != NULL; name++) {
+        if (!nl_message_has(&check->base, *name)) {
+            nl_message_copy_field(&check->base, &command->base, *name);
+        }
+    }
+}
+
+void nl_plan_complete(Plan *plan) {
+    static const uint32_t ONE_AT_A_TIME = 1;
+    if (plan->failures_max == 0 && (plan->verify != NULL || plan->reboot)) {
+        plan->failures_max = 1;
+    }
+    if (plan->n_batches == 0 && plan->reboot) {
+        plan->batches = (uint32_t *)(uintptr_t)&ONE_AT_A_TIME;
+        plan->n_batches = 1;
+    }
+    if (plan->check != NULL && plan->check->agent_id[0] == '\0' && plan->n_agents > 0) {
+        plan->check->agent_id = plan->agents[0];
+    }
+    derive(plan->check, plan->spec);
+    derive(plan->verify, plan->spec);
+}
+
+static void clear_derived(Spec *check, const Spec *command) {
+    static const Spec NONE = NODELINK__V1__TASK_SPEC__INIT;
+    for (const char *const *name = DERIVED; is_command(check) && *name != NULL; name++) {
+        if (nl_message_same_field(&check->base, &command->base, *name)) {
+            nl_message_copy_field(&check->base, &NONE.base, *name);
+        }
+    }
+}
+
+void nl_plan_clear_derived(Plan *plan) {
+    clear_derived(plan->check, plan->spec);
+    clear_derived(plan->verify, plan->spec);
+}
+
+static bool lacks_user(const Spec *check, const Spec *command) {
+    return is_command(check) && check->as_user[0] == '\0' && command->as_user[0] != '\0';
+}
+
+const char *nl_schedule_warning(const Nodelink__V1__Schedule *schedule) {
+    const Plan *plan = schedule->plan;
+    if (schedule->deferred_defaults) {
+        return NULL;
+    }
+    if (plan->reboot && plan->n_batches == 0 && plan->parallel == 0) {
+        return "all hosts reboot at the same time; set batches and stop_after";
+    }
+    if (plan->failures_max == 0 && (plan->verify != NULL || plan->reboot)) {
+        return "an unhealthy host does not stop the rollout; set stop_after";
+    }
+    if (lacks_user(plan->verify, plan->spec) || lacks_user(plan->check, plan->spec)) {
+        return "a health check runs as the agent's user, not as the command's; set its as_user";
+    }
+    return NULL;
+}

@@ -1,0 +1,57 @@
+// The fields of a run's plan, and its safe defaults. One table drives the JSON form, the version
+// checks, retries and the rules of saved jobs. Pure.
+#ifndef NODELINK_COMMON_PROTO_PLAN_H
+#define NODELINK_COMMON_PROTO_PLAN_H
+
+#include <nodelink/v1/command.pb-c.h>
+#include <stdbool.h>
+#include <stdint.h>
+
+enum nl_plan_kind {
+    NL_PLAN_SET_BY_CLUSTER,  // ignored in a request
+    NL_PLAN_OF_REQUEST,      // belongs to one request
+    // The rest are rollout rules: a job can carry them, and a retry keeps them. The kind defines
+    // what a job-only user may put in the place of the job's value.
+    NL_PLAN_FIXED,     // nothing else
+    NL_PLAN_AT_MOST,   // a smaller number
+    NL_PLAN_AT_LEAST,  // a larger number
+    NL_PLAN_HOSTS,     // fewer hosts; the field holds counts or percentages (NL_RUN_PERCENT)
+    NL_PLAN_NOTIFY,    // more notifications
+};
+
+struct nl_plan_field {
+    const char *name;      // in RunPlan; NULL ends the table
+    const char *api_name;  // in JSON and YAML; NULL: not accepted there
+    uint32_t version;      // the feature version that all nodes need for it; 0: any with runs
+    enum nl_plan_kind kind;
+};
+extern const struct nl_plan_field NL_PLAN_FIELDS[];
+
+// From this feature version on, nodes apply the defaults and jobs carry rules.
+enum { NL_PLAN_VERSION = 16 };
+
+bool nl_plan_is_rule(const struct nl_plan_field *field);
+const ProtobufCFieldDescriptor *nl_plan_member(const struct nl_plan_field *field);
+// The feature version that the plan needs. Older nodes would ignore some of its fields.
+uint32_t nl_plan_version(const Nodelink__V1__RunPlan *plan);
+bool nl_plan_has_rules(const Nodelink__V1__RunPlan *plan);
+
+// A shallow copy of a plan whose commands can be changed. It points into itself.
+struct nl_plan_copy {
+    Nodelink__V1__RunPlan plan;
+    Nodelink__V1__TaskSpec spec, check, verify;
+};
+void nl_plan_copy(const Nodelink__V1__RunPlan *plan, struct nl_plan_copy *ret);
+
+// Applies the defaults, in place. `verify` and `reboot` stop at the first failure, and `reboot`
+// takes one host at a time. `verify` and `check` get the command's user, directory, environment and
+// privacy, unless they have their own.
+void nl_plan_complete(Nodelink__V1__RunPlan *plan);
+// Clears the settings that `verify` and `check` share with the command, in place, so that they
+// follow a changed command.
+void nl_plan_clear_derived(Nodelink__V1__RunPlan *plan);
+
+// Why a schedule that was stored without the defaults is unsafe, and how to fix it; or NULL.
+const char *nl_schedule_warning(const Nodelink__V1__Schedule *schedule);
+
+#endif
