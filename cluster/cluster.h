@@ -228,6 +228,7 @@ struct nl_cluster_peer_status {
     uint64_t last_seen_ms;  // since the last word from it on any link; UINT64_MAX: never
     uint64_t unreached_ms;  // since its last answer over gRPC; 0: it answers
     bool cut_off;           // it says that it gets nothing into the log
+    bool backlog;           // it says that new connections have to wait
     bool retires;           // it says that it is about to stop
     uint64_t boot;          // as it last said; 0: not known
     // While this node leads: the highest index known to be on that member's disk; else 0.
@@ -235,6 +236,9 @@ struct nl_cluster_peer_status {
     const char *http_url;  // of its HTTP API, as it last said; "": not known, or none
     uint64_t applied;      // as it last said; 0: not known
 };
+
+// Tells the other nodes whether new connections have to wait at this one.
+void nl_cluster_set_backlog(struct nl_cluster *cluster, bool backlog);
 
 struct nl_cluster_status {
     enum nl_cluster_role role;

@@ -136,6 +136,7 @@ struct nl_link {
     uint32_t on_link;     // of the proposes: sent on the Link itself
     uint64_t session;     // of this call, random
     bool side;            // the node takes requests beside the Link
+    bool backlog;         // new connections have to wait there, as it last said
     bool retires;         // it is about to stop, as it last said
     uint64_t side_at_ms;  // nothing beside the Link before
     // While the Link doesn't answer: requests and answers go on the Raft connections.
@@ -401,6 +402,7 @@ struct nl_cluster {
     bool statfs_under_way;
     bool disk_full;
     bool retires;     // nl_cluster_retire
+    bool backlog;     // nl_cluster_set_backlog
     bool ends_links;  // nl_cluster_end_links
     // Few others answer this node soon: for how long, and when that last was a reason not to lead.
     uint64_t line_slow_ms, line_slow_at_ms;

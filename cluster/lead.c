@@ -137,6 +137,7 @@ void nl_lead_say(const struct nl_cluster *cluster, uint64_t to, Nodelink__V1__Pe
     reply->disk_free_min = cluster->disk_free_min;
     reply->disk_full = cluster->disk_full;
     reply->retires = cluster->retires;
+    reply->backlog = cluster->backlog;
     reply->line_slow = is_line_slow(cluster, nl_clock_mono_ms());
     reply->take_over = cluster->heir == to;
     reply->http_url = cluster->http_url;
@@ -149,6 +150,7 @@ void nl_lead_hear(struct nl_link *link, const Nodelink__V1__PeerReply *reply, ui
                                           .free_bytes = reply->disk_free,
                                           .free_min = reply->disk_free_min};
     link->retires = reply->retires;
+    link->backlog = reply->backlog;
     link->line_slow = reply->line_slow;
     link->applied = reply->applied;
     snprintf(link->http_url, sizeof link->http_url, "%s", reply->http_url);

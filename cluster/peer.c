@@ -180,6 +180,7 @@ const struct nl_cluster_peer_status *nl_cluster_peer_next(struct nl_cluster *clu
         .last_seen_ms = seen_ago_ms(cluster, m->id),
         .unreached_ms = silent_ms >= UNREACHED_MS ? silent_ms : 0,
         .cut_off = link != NULL ? link->cut_off : nl_cluster_is_cut_off(cluster),
+        .backlog = link != NULL ? link->backlog : cluster->backlog,
         .retires = link != NULL ? link->retires : cluster->retires,
         .boot = link != NULL ? link->boot : cluster->boot,
         .match_index = nl_raft_match(cluster->raft, m->id),
@@ -296,4 +297,8 @@ void nl_cluster_status(struct nl_cluster *cluster, struct nl_cluster_status *ret
         .disk_free_bytes = cluster->disk_free_bytes,
         .disk_free_min = cluster->disk_free_min,
     };
+}
+
+void nl_cluster_set_backlog(struct nl_cluster *cluster, bool backlog) {
+    cluster->backlog = backlog;
 }

@@ -330,6 +330,7 @@ static int open_steps(struct nl_server *server, const char *secret, void (*on_re
         rv = make_services(server);
     }
     if (rv == NL_OK) {
+        nl_rpc_ask_priority();
         rv = NL_FAILPOINT("start.rpc") ? NL_EIO : nl_rpc_new(server->loop, &server->rpc);
     }
     if (rv != NL_OK) {

@@ -20,6 +20,14 @@
 #define SILENT_MS 500
 #define COMING_MS 10000
 #define COMING_WHILE_OTHERS_WAIT_MS 3000
+// A caller that has sent as much as a TLS ClientHello may be busy or distant, and the server has
+// already paid for most of its handshake. It gets more time than an agent's connect-timeout.
+#define HELLO_BYTES_MIN 128
+#define HANDSHAKE_MS 5000
+// At this pace, the overdraft of one address lasts for HANDSHAKE_MS.
+#define OVERDRAFT 3
+#define OVERDRAW_EVERY_MS 40
+#define QUIET_PART 4
 // Of bytes_max: what an address may take, and what all may with those that have just come.
 #define HOST_PART 2
 #define CROWD 4
@@ -28,8 +36,8 @@
 #define BURST 1000
 #define BURST_RATE 200
 // In a queue: of one address, and of all until one that brings many is refused.
-#define QUEUED_OF_HOST_MAX 2048
-#define QUEUED_MAX 3072
+#define QUEUED_OF_HOST_MAX 8192
+#define QUEUED_MAX 12288
 // Already these let those of other addresses go first.
 #define MANY 32
 // Looking through all of them again is worth nothing sooner, if none could go.
@@ -45,6 +53,7 @@ struct nl_preauth_host {
     // Those that hold no more than usual, and more; the one that has been silent for the longest
     // first.
     struct nl_preauth_conn *usual, *large;
+    struct nl_preauth_host *prev, *next;  // in nl_preauth.active while `bytes` is not 0
     UT_hash_handle hh;
 };
 
@@ -66,11 +75,18 @@ static bool is_crowd(const struct nl_preauth *s, const struct nl_preauth_host *h
 }
 
 static void add_bytes(struct nl_preauth *s, const struct nl_preauth_conn *x, size_t bytes) {
-    if (!x->shut && !x->queued) {
-        s->hosts_over -= is_over(s, x->host);
-        s->bytes += bytes;
-        x->host->bytes += bytes;
-        s->hosts_over += is_over(s, x->host);
+    if (x->shut || x->queued || bytes == 0) {
+        return;
+    }
+    if (x->host->bytes == 0) {
+        DL_APPEND(s->active, x->host);
+    }
+    s->hosts_over -= is_over(s, x->host);
+    s->bytes += bytes;
+    x->host->bytes += bytes;
+    s->hosts_over += is_over(s, x->host);
+    if (x->host->bytes == 0) {
+        DL_DELETE(s->active, x->host);
     }
 }
 
@@ -193,8 +209,31 @@ void nl_preauth_admit(struct nl_preauth *s, struct nl_preauth_conn *x, uint64_t 
     }
 }
 
-bool nl_preauth_has_room(const struct nl_preauth *s, const struct nl_preauth_conn *x) {
-    return x->host->bytes == 0 || x->host->bytes + s->connection_bytes <= s->bytes_max / HOST_PART;
+static bool fits(const struct nl_preauth *s, size_t used, size_t limit) {
+    return used == 0 || used + s->connection_bytes <= limit;
+}
+
+static bool fits_budgets(const struct nl_preauth *s, const struct nl_preauth_conn *x, bool of_many,
+                         size_t total) {
+    return fits(s, s->bytes, total) && (!of_many || fits(s, x->host->bytes, total / HOST_PART));
+}
+
+bool nl_preauth_has_room(const struct nl_preauth *s, const struct nl_preauth_conn *x,
+                         bool of_many) {
+    return fits_budgets(s, x, of_many, s->bytes_max);
+}
+
+bool nl_preauth_may_overdraw(struct nl_preauth *s, const struct nl_preauth_conn *x, bool of_many,
+                             uint64_t now_ms) {
+    if (now_ms < s->overdraw_at_ms || !fits_budgets(s, x, of_many, s->bytes_max * OVERDRAFT)) {
+        return false;
+    }
+    s->overdraw_at_ms = now_ms + OVERDRAW_EVERY_MS;
+    return true;
+}
+
+bool nl_preauth_is_quiet(const struct nl_preauth *s) {
+    return fits(s, s->bytes, s->bytes_max / QUIET_PART);
 }
 
 // NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
@@ -252,8 +291,12 @@ void nl_preauth_call_ends(struct nl_preauth *s, struct nl_preauth_conn *x, uint6
 
 static bool is_coming(const struct nl_preauth *s, const struct nl_preauth_conn *x,
                       uint64_t now_ms) {
-    bool in_time = x->host->queued > 0 ? now_ms - x->let_in_ms < COMING_WHILE_OTHERS_WAIT_MS
-                                       : now_ms - x->came_ms < COMING_MS;
+    bool started = x->early || x->received >= HELLO_BYTES_MIN;
+    if (s->has_queue && started && now_ms - x->let_in_ms < HANDSHAKE_MS) {
+        return true;
+    }
+    bool in_time = s->queued > 0 ? now_ms - x->let_in_ms < COMING_WHILE_OTHERS_WAIT_MS
+                                 : now_ms - x->came_ms < COMING_MS;
     return (now_ms - x->heard_ms < SILENT_MS && in_time) || s->is_unread(x);
 }
 
@@ -284,18 +327,24 @@ static void mark_shut(struct nl_preauth *s, struct nl_preauth_conn *x) {
     x->list = NULL;
 }
 
+// Of the address that uses most. Without `any`, only addresses over their budget are considered.
+static struct nl_preauth_conn *worst_of_all(const struct nl_preauth *s, bool any, uint64_t now_ms) {
+    struct nl_preauth_conn *worst = NULL;
+    for (struct nl_preauth_host *host = s->active; host != NULL; host = host->next) {
+        if ((any || is_over(s, host)) && (worst == NULL || host->bytes > worst->host->bytes)) {
+            struct nl_preauth_conn *x = worst_of(s, host, now_ms);
+            worst = x != NULL ? x : worst;
+        }
+    }
+    return worst;
+}
+
 struct nl_preauth_conn *nl_preauth_shut(struct nl_preauth *s, uint64_t now_ms) {
     bool all_over = s->bytes > s->bytes_max, crowd = s->bytes > s->bytes_max * CROWD;
     if ((!all_over && s->hosts_over == 0) || (!crowd && now_ms < s->none_until_ms)) {
         return NULL;
     }
-    struct nl_preauth_conn *worst = NULL;
-    for (struct nl_preauth_host *host = s->hosts; host != NULL; host = host->hh.next) {
-        if ((all_over || is_over(s, host)) && (worst == NULL || host->bytes > worst->host->bytes)) {
-            struct nl_preauth_conn *x = worst_of(s, host, now_ms);
-            worst = x != NULL ? x : worst;
-        }
-    }
+    struct nl_preauth_conn *worst = worst_of_all(s, all_over, now_ms);
     if (worst == NULL) {
         s->none_until_ms = now_ms + PAUSE_MS;
         return NULL;
@@ -305,8 +354,10 @@ struct nl_preauth_conn *nl_preauth_shut(struct nl_preauth *s, uint64_t now_ms) {
 }
 
 struct nl_preauth_conn *nl_preauth_evict(struct nl_preauth *s, const struct nl_preauth_conn *x,
-                                         uint64_t now_ms) {
-    struct nl_preauth_conn *worst = worst_of(s, x->host, now_ms);
+                                         bool of_many, uint64_t now_ms) {
+    bool host_is_full = of_many && !fits(s, x->host->bytes, s->bytes_max / HOST_PART);
+    struct nl_preauth_conn *worst =
+        host_is_full ? worst_of(s, x->host, now_ms) : worst_of_all(s, true, now_ms);
     if (worst != NULL) {
         mark_shut(s, worst);
     }
@@ -328,6 +379,7 @@ void nl_preauth_shut_idle(struct nl_preauth *s, uint64_t now_ms, uint64_t idle_m
 void nl_preauth_note(const struct nl_preauth *s, const struct nl_preauth_conn *x,
                      struct nl_preauth_report *report) {
     report->closed++;
+    report->excessive = x->host == NULL || nl_preauth_is_large(x) || x->host->connections > MANY;
     report->peer = x->peer;
     report->bytes = x->received;
     report->bytes_max = s->bytes_max;
@@ -343,10 +395,11 @@ void nl_preauth_tell(const struct nl_preauth_report *report, const char *compone
     const struct in6_addr *address = &report->peer.address;
     bool ipv4 = IN6_IS_ADDR_V4MAPPED(address);
     inet_ntop(ipv4 ? AF_INET : AF_INET6, &address->s6_addr[ipv4 ? 12 : 0], host, sizeof host);
-    snprintf(why, sizeof why,
-             "unauthenticated clients may use %zu MiB in total, and this address used the most; if "
-             "you do not recognize it, block it from this port",
-             report->bytes_max >> 20);
+    snprintf(why, sizeof why, "unauthenticated clients may use %zu MiB in total, and %s",
+             report->bytes_max >> 20,
+             report->excessive
+                 ? "this address used the most; if you do not recognize it, block it from this port"
+                 : "this one stalled while others were waiting; an agent will try again");
     pthread_mutex_lock(&limit_mutex);
     nl_log_limited(&limit, nl_clock_mono_ms(), 1, LOG_PERIOD_MS, NL_LOG_WARN, component,
                    "connection closed", "address", host, "sent", nl_log_u64(report->bytes).s, "why",

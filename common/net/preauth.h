@@ -36,6 +36,7 @@ struct nl_preauth_conn {
     size_t received;    // bytes since its last call ended
     unsigned calls;     // open calls
     bool queued;        // not yet passed to the server
+    bool early;         // admitted before it had sent anything, while there was room to spare
     bool shut;          // chosen for closing; no longer counted
     UT_hash_handle hh, hh_peer;
     struct nl_preauth_conn **list;  // the list of its host that contains it
@@ -49,11 +50,13 @@ struct nl_preauth {
     size_t bytes, queued;
     size_t hosts_over;  // addresses that exceed their budget
     uint64_t last_id;
-    uint64_t none_until_ms;  // until then nothing is closed, except under overload
+    uint64_t overdraw_at_ms;  // the earliest time for the next admission beyond the budget
+    uint64_t none_until_ms;   // until then nothing is closed, except under overload
     // Whether the connection has data waiting that the server has not read yet.
     bool (*is_unread)(const struct nl_preauth_conn *x);
     struct nl_preauth_conn *by_fd, *by_peer;  // hash tables
     struct nl_preauth_host *hosts;            // hash table
+    struct nl_preauth_host *active;           // list of the hosts that use memory
 };
 
 // False: neither IPv4 nor IPv6.
@@ -63,11 +66,18 @@ bool nl_preauth_peer_of(const struct sockaddr *address, struct nl_preauth_peer *
 // peer. False: no memory, and `x` was not added.
 bool nl_preauth_add(struct nl_preauth *s, struct nl_preauth_conn *x, int fd,
                     const struct nl_preauth_peer *peer, uint64_t now_ms);
-// For a queued connection: whether its address has budget left for it.
-bool nl_preauth_has_room(const struct nl_preauth *s, const struct nl_preauth_conn *x);
-// Chooses a connection of the same address to close for `x`, and stops counting it. NULL: none.
+// For a queued connection: whether the total budget has room for it and, with `of_many`, also the
+// budget of its address.
+bool nl_preauth_has_room(const struct nl_preauth *s, const struct nl_preauth_conn *x, bool of_many);
+// Chooses a stalled connection to close for `x`, and stops counting it. NULL: none.
 struct nl_preauth_conn *nl_preauth_evict(struct nl_preauth *s, const struct nl_preauth_conn *x,
-                                         uint64_t now_ms);
+                                         bool of_many, uint64_t now_ms);
+// Whether to admit `x` although there is no room. Slow handshakes look like abandoned ones for
+// seconds. Meanwhile a few more connections are admitted, so that the queue never stops.
+bool nl_preauth_may_overdraw(struct nl_preauth *s, const struct nl_preauth_conn *x, bool of_many,
+                             uint64_t now_ms);
+// Whether there is room to spare for a connection that has sent nothing yet.
+bool nl_preauth_is_quiet(const struct nl_preauth *s);
 // Moves the connection from the queue to the server.
 void nl_preauth_admit(struct nl_preauth *s, struct nl_preauth_conn *x, uint64_t now_ms);
 void nl_preauth_remove(struct nl_preauth *s, struct nl_preauth_conn *x);
@@ -97,6 +107,7 @@ struct nl_preauth_report {
     struct nl_preauth_peer peer;  // the last one closed
     size_t bytes, bytes_max;
     unsigned closed;
+    bool excessive;  // it sent too much, or its address opened many connections
 };
 void nl_preauth_note(const struct nl_preauth *s, const struct nl_preauth_conn *x,
                      struct nl_preauth_report *report);

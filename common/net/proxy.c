@@ -132,7 +132,7 @@ void nl_proxy_header(char ret[NL_PROXY_HEADER_SIZE]) {
 
 // ---- tunnel ----------------------------------------------------------------
 
-static bool send_request(int fd, const char *host, uint16_t port) {
+bool nl_proxy_request(int fd, const char *host, uint16_t port) {
     char target[ADDRESS_SIZE], header[NL_PROXY_HEADER_SIZE];
     char request[2 * ADDRESS_SIZE + NL_PROXY_HEADER_SIZE + 64];
     bool v6 = strchr(host, ':') != NULL;
@@ -183,7 +183,7 @@ int nl_proxy_connect(const char *host, uint16_t port, uint32_t timeout_ms, char 
         snprintf(why, why_size, "the proxy %s is unreachable", proxy);
         return -1;
     }
-    long status = send_request(fd, host, port) ? read_status(fd, timeout_ms) : -1;
+    long status = nl_proxy_request(fd, host, port) ? read_status(fd, timeout_ms) : -1;
     if (status >= 200 && status < 300) {
         return fd;
     }

@@ -4,6 +4,7 @@
 #ifndef NODELINK_COMMON_NET_PROXY_H
 #define NODELINK_COMMON_NET_PROXY_H
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -24,6 +25,8 @@ const char *nl_proxy_address(void);
 // cannot be read. The file is read on each call, so that the password can change.
 void nl_proxy_header(char ret[NL_PROXY_HEADER_SIZE]);
 
+// Sends the CONNECT request on a new connection to the proxy.
+bool nl_proxy_request(int fd, const char *host, uint16_t port);
 // As nl_tcp_connect, but through the proxy if there is one. On failure, `why` says what is wrong
 // with the proxy, or is "" if only the target is unreachable.
 int nl_proxy_connect(const char *host, uint16_t port, uint32_t timeout_ms, char *why,

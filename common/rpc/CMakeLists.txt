@@ -28,6 +28,7 @@ nl_library(nl_rpc
         reflection.c route.c rpc.c self_check.c send.c server.c unpack.c ${descriptors}.c
         interpose/accept_guard.c interpose/accept_queue.c interpose/bind_family.c
         interpose/connect_options.c interpose/epoll_rearm.c interpose/preauth_guard.c
+        interpose/bio_pair.c interpose/tls_hooks.c
     LINK nl_rpc_codes
     PRIVATE_LINK nl_rpc_proto nl::grpc nl::ssl nl::zlib Threads::Threads)
 

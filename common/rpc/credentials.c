@@ -6,6 +6,7 @@
 
 #include "common/base/err.h"
 #include "common/rpc/internal.h"
+#include "common/rpc/interpose/tls_hooks.h"
 #include "common/tls/tls_files.h"
 
 struct nl_rpc_tls_files {
@@ -54,6 +55,7 @@ int nl_rpc_tls_open(const struct nl_rpc_tls *tls, bool is_server, struct nl_rpc_
         snprintf(error_text, error_size, "no memory");
         return NL_ENOMEM;
     }
+    nl_tls_hooks_install();
     files->asks_clients = is_server && tls->ca_file != NULL;
     files->lets_strangers_in = files->asks_clients && tls->lets_strangers_in;
     pthread_mutex_init(&files->mutex, NULL);
@@ -65,6 +67,10 @@ int nl_rpc_tls_open(const struct nl_rpc_tls *tls, bool is_server, struct nl_rpc_
     }
     *ret = files;
     return NL_OK;
+}
+
+void nl_rpc_ask_priority(void) {
+    nl_tls_hooks_ask_priority();
 }
 
 // ---- for gRPC --------------------------------------------------------------

@@ -64,4 +64,7 @@ void nl_rpc_server_metrics(const struct nl_rpc_server *server, struct nl_metrics
         m, "nodelink_strangers_closed_total",
         "Connections closed because unauthenticated clients used too many resources.",
         stats.strangers_closed);
+    nl_metrics_gauge(m, "nodelink_connections_queued",
+                     "New gRPC connections that wait for their handshake.",
+                     (double)stats.connections_queued);
 }

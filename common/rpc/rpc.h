@@ -81,6 +81,9 @@ struct nl_rpc_tls {
     const char *server_name;  // client: name to verify instead of the target's; or NULL
 };
 
+// Makes all TLS channels of this process ask busy servers to admit them before waiting agents.
+void nl_rpc_ask_priority(void);
+
 // ---- server ----------------------------------------------------------------
 
 enum nl_rpc_kind { NL_RPC_UNARY, NL_RPC_CLIENT_STREAM, NL_RPC_SERVER_STREAM, NL_RPC_BIDI };
@@ -154,6 +157,9 @@ int nl_rpc_server_new(struct nl_rpc *rpc, const struct nl_rpc_server_options *op
 uint16_t nl_rpc_server_port(const struct nl_rpc_server *server);
 // service "" is the server as a whole.
 void nl_rpc_server_set_health(struct nl_rpc_server *server, const char *service, bool serving);
+// For a TLS server that would refuse most callers now: new connections without priority get only a
+// few handshakes a second. The others stay queued, which is cheaper than a handshake and a retry.
+void nl_rpc_server_throttle(struct nl_rpc_server *server, bool throttled);
 // Stops accepting (GOAWAY), lets calls end for up to grace_ms, cancels the rest, then frees
 // the server and calls done.
 void nl_rpc_server_stop(struct nl_rpc_server *server, uint32_t grace_ms, void (*done)(void *user),
@@ -170,6 +176,8 @@ int nl_rpc_server_check(struct nl_rpc_server *server, const char *address, uint6
 struct nl_rpc_server_stats {
     uint64_t connections_refused;  // by the accept guard (no descriptors, or over the cap)
     uint64_t strangers_closed;     // for want of room among those who show no credential
+    uint64_t connections_queued;   // accepted, and waiting for their handshake
+    uint64_t backlog_ms;           // when one last waited for long (monotonic); 0: never
     uint64_t calls_started;
     uint64_t calls_open;
     uint64_t bad_messages;

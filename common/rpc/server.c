@@ -291,7 +291,17 @@ void nl_rpc_server_set_health(struct nl_rpc_server *server, const char *service,
     nl_rpc_health_set(server->health, service, serving);
 }
 
+void nl_rpc_server_throttle(struct nl_rpc_server *server, bool throttled) {
+    if (!server->destroyed && server->tls != NULL && server->strangers != NULL) {
+        nl_preauth_guard_throttle(server->strangers, throttled);
+    }
+}
+
 void nl_rpc_server_stats(const struct nl_rpc_server *server, struct nl_rpc_server_stats *ret) {
+    if (server->destroyed) {
+        *ret = (struct nl_rpc_server_stats){0};
+        return;
+    }
     *ret = (struct nl_rpc_server_stats){
         .connections_refused = nl_accept_guard_refused(server->guard),
         .strangers_closed =
@@ -300,4 +310,5 @@ void nl_rpc_server_stats(const struct nl_rpc_server *server, struct nl_rpc_serve
         .calls_open = atomic_load(&server->calls_open),
         .bad_messages = atomic_load(&server->bad_messages),
     };
+    ret->connections_queued = nl_accept_guard_queued(server->guard, &ret->backlog_ms);
 }

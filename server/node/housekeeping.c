@@ -6,6 +6,7 @@
 #include "common/base/err.h"
 #include "common/base/log.h"
 #include "server/node/housekeeping_core.h"
+#include "server/node/node_life.h"
 
 enum {
     TICK_MS = 100,
@@ -15,6 +16,8 @@ enum {
     AWAY_MS = 1000,  // ticks that far apart: this process did not run
     LINES = 200,     // of the log
     LINES_PERIOD_MS = 1000,
+    BACKLOG_KEPT_MS = 2000,  // long enough for the leader to hear of it
+    BACKLOG_LOG_MS = 60000,
 };
 
 struct nl_housekeeping {
@@ -215,10 +218,36 @@ static void set_clocks(struct nl_housekeeping *h, uint64_t now) {
     noted(nl_housekeeper_lead(h->core, now, &times, nl_cluster_state(h->server->cluster)));
 }
 
+static void manage_backlog(struct nl_housekeeping *h, uint64_t now) {
+    static struct nl_log_limit limit;
+    struct nl_rpc_server_stats stats;
+    const char *why;
+    nl_rpc_server_throttle(h->server->grpc, !nl_node_life_takes_agents(h->server->life, &why));
+    nl_rpc_server_stats(h->server->grpc, &stats);
+    bool backlog = stats.backlog_ms != 0 && now < stats.backlog_ms + BACKLOG_KEPT_MS;
+    nl_cluster_set_backlog(h->server->cluster, backlog);
+    if (backlog) {
+        nl_log_limited(&limit, now, 1, BACKLOG_LOG_MS, NL_LOG_INFO, "housekeeping",
+                       "new connections are queued; disconnected agents get more time to return",
+                       "queued", nl_log_u64(stats.connections_queued).s, NULL);
+    }
+}
+
+static void spare_waiting_agents(struct nl_housekeeping *h, uint64_t now) {
+    struct nl_housekeeping_times times = times_of(h);
+    const struct nl_cluster_peer_status *peer = nl_cluster_peer_next(h->server->cluster, 0);
+    for (; peer != NULL; peer = nl_cluster_peer_next(h->server->cluster, peer->id)) {
+        if (peer->backlog && peer->last_seen_ms < BACKLOG_KEPT_MS) {
+            nl_housekeeper_on_backlog(h->core, now, &times);
+        }
+    }
+}
+
 static void on_timer(uv_timer_t *timer) {
     struct nl_housekeeping *h = timer->data;
     uint64_t now = nl_clock_mono_ms();
     check_presence(h, now);
+    manage_backlog(h, now);
     if (h->leading_since_ms == 0 || nl_cluster_wall_ms(h->server->cluster) == 0) {
         return;
     }
@@ -226,6 +255,7 @@ static void on_timer(uv_timer_t *timer) {
         set_clocks(h, now);
     }
     judge_nodes(h, now);
+    spare_waiting_agents(h, now);
     judge(h, now);
     prune(h, now);
 }

@@ -10,11 +10,12 @@
 
 // A pruned task costs every node a few microseconds of its loop, and all of a command's go at once.
 enum { AGAIN_MS = 1000, PRUNE_MAX = 250, PART_OF_FAILED = 10 };
+enum { SPARED_MS_MAX = 600000 };
 
 enum kind { AGENT_UNREACHABLE, AGENT_LOST, TASK_WAITED, TASK_DEADLINE, TASK_SILENT };
 
 struct due {
-    uint64_t at_ms;
+    uint64_t at_ms, first_at_ms;
     enum kind kind;
     uint64_t epoch;  // of the agent
     size_t place;    // in the heap
@@ -26,6 +27,7 @@ struct due {
 // time comes; a task has one, which goes when the task changes its state.
 struct nl_housekeeper {
     bool leading;
+    uint64_t spare_until_ms;
     struct due **heap;
     size_t count, cap;
     struct due *tasks;  // those of tasks, by id
@@ -106,7 +108,7 @@ static struct due *push(struct nl_housekeeper *hk, uint64_t at_ms, enum kind kin
     if (due == NULL) {
         return NULL;
     }
-    due->at_ms = at_ms;
+    due->at_ms = due->first_at_ms = at_ms;
     due->kind = kind;
     due->epoch = epoch;
     memcpy(due->id, id, size);
@@ -232,6 +234,11 @@ int nl_housekeeper_on_task(struct nl_housekeeper *hk, uint64_t now_ms,
     return watch_task(hk, now_ms, times, task);
 }
 
+void nl_housekeeper_on_backlog(struct nl_housekeeper *hk, uint64_t now_ms,
+                               const struct nl_housekeeping_times *times) {
+    hk->spare_until_ms = later(now_ms, times->disconnect_grace_ms);
+}
+
 // ---- judgements ------------------------------------------------------------
 
 static bool judge_agent(const struct due *due, const struct nl_state *state,
@@ -286,10 +293,23 @@ static bool judge_task(const struct due *due, const struct nl_state *state,
     return true;
 }
 
+static uint64_t spared_until(const struct nl_housekeeper *hk, const struct due *due) {
+    if (due->kind != AGENT_LOST && due->kind != TASK_SILENT) {
+        return 0;
+    }
+    uint64_t latest = later(due->first_at_ms, SPARED_MS_MAX);
+    return hk->spare_until_ms < latest ? hk->spare_until_ms : latest;
+}
+
 bool nl_housekeeper_next(struct nl_housekeeper *hk, uint64_t now_ms, const struct nl_state *state,
                          struct nl_judgement *ret) {
     while (hk->count > 0 && hk->heap[0]->at_ms <= now_ms) {
         struct due *due = hk->heap[0];
+        if (spared_until(hk, due) > now_ms) {
+            due->at_ms = spared_until(hk, due);
+            sift_down(hk, 0);
+            continue;
+        }
         ret->agent_id = ret->task_id = NULL;
         nodelink__v1__command__init(&ret->command);
         if (is_of_agent(due) ? judge_agent(due, state, ret) : judge_task(due, state, ret)) {

@@ -37,6 +37,12 @@ int nl_housekeeper_on_task(struct nl_housekeeper *hk, uint64_t now_ms,
                            const struct nl_housekeeping_times *times, const struct nl_task *task,
                            enum nl_task_state old);
 
+// New connections have to wait at some node, and any disconnected agent may be among them. No agent
+// is lost within the grace period from now. Each is spared for at most 10 extra minutes, so that a
+// flood of connections cannot hide a dead host forever.
+void nl_housekeeper_on_backlog(struct nl_housekeeper *hk, uint64_t now_ms,
+                               const struct nl_housekeeping_times *times);
+
 // The next judgement that is due. Points into itself and the state: not to be copied.
 struct nl_judgement {
     Nodelink__V1__Command command;

@@ -14,7 +14,8 @@ import harness
 from harness import wait_for
 from ports import free_port, free_ports
 
-__all__ = ["Cluster", "Sshd", "boost", "cpu_seconds", "free_ports", "percentile", "wait_for"]
+__all__ = ["Cluster", "Sshd", "boost", "cpu_seconds", "free_ports", "memory_mb", "percentile",
+           "wait_for"]
 
 
 def boost(pids, realtime=True):
@@ -34,6 +35,11 @@ def cpu_seconds(pid, children=False):
     """Processor time of a process, optionally with the children it has waited for."""
     fields = pathlib.Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
     return sum(map(int, fields[11 : 15 if children else 13])) / os.sysconf("SC_CLK_TCK")
+
+
+def memory_mb(pid: int, field: str = "VmRSS") -> float:
+    status = pathlib.Path(f"/proc/{pid}/status").read_text()
+    return int(status.split(f"{field}:")[1].split()[0]) / 1024
 
 
 def percentile(values, percent):

@@ -4,7 +4,7 @@
 //   etcd_put CLIENTS SECONDS VALUE_BYTES ADDRESS...
 //
 // Prints the JSON of `nodelink bench`. Clients are spread over the addresses, each has one put in
-// flight, all of them to an address share one connection.
+// flight, all of them to an address share one connection. ETCDCTL_CACERT turns on TLS.
 #include <bench/etcd.pb-c.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -71,7 +71,8 @@ static void on_closed(void *user) {
 }
 
 static bool open_all(char **addresses, int n) {
-    struct nl_rpc_channel_options options = {0};
+    const struct nl_rpc_tls tls = {.ca_file = getenv("ETCDCTL_CACERT")};
+    struct nl_rpc_channel_options options = {.tls = tls.ca_file != NULL ? &tls : NULL};
     if (uv_loop_init(&run.loop) != 0 || nl_rpc_new(&run.loop, &run.rpc) != NL_OK) {
         return false;
     }

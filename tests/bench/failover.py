@@ -16,9 +16,8 @@ import typing
 
 from benchmark import Cluster, boost, percentile, wait_for
 from delay_proxy import DelayProxy
-from nomad import Nomad, NotIsolated, private_network, request, require_isolation
+from nomad import Nomad, NotIsolated, client_context, private_network, request, require_isolation
 
-AGENTS = 500
 FAR_ROUND_TRIP_MS = 150
 WRITE_EVERY_S = 0.02
 SETTLE_S = 1  # between kills, so that each one hits a cluster in its steady state
@@ -55,46 +54,6 @@ def write_outage(peers: Peers) -> None:
     peers.note("leader kill to acknowledged write, p50", percentile(gaps, 50), (100, True), " ms")
     peers.note("leader kill to acknowledged write, p99", percentile(gaps, 99), (200, True), " ms")
     peers.results["leader kills, ms"] = gaps
-
-
-# ---- the agents of the killed node
-
-
-def kill_owner(cluster: Cluster, victim: str) -> float:
-    """Connects all agents to one node and kills it. Returns the p99 of the seconds until an agent
-    has received a task through another node."""
-    order = sorted(cluster.nodes, key=lambda name: name != victim)
-    process = cluster.spawn(
-        *("bench", "agents", "--agents", AGENTS, "--hold", "12", "--check", "--first"),
-        *("--addr", ",".join(cluster.nodes[name] for name in order), "-o", "json"),
-    )
-    wait_for(f"{AGENTS} agents",
-             lambda: cluster.status().get("agents", {}).get("connected", 0) >= AGENTS, 60, 0.2)
-    role = "leader" if cluster.leader() == victim else "follower"
-    cluster.kill(victim)
-    out, err = process.communicate()
-    result = json.loads(out)
-    if result["usable"]["count"] < AGENTS or result["errors"]:
-        raise SystemExit(f"only {result['usable']['count']} of {AGENTS} agents returned: {err}")
-    away, usable = ({k: v / 1e6 for k, v in result[key].items()} for key in ("away", "usable"))
-    say(f"  {role} killed: reconnected p50 {away['p50_us']:.2f} s, max {away['max_us']:.2f} s; "
-        f"usable p50 {usable['p50_us']:.2f} s, p99 {usable['p99_us']:.2f} s, "
-        f"max {usable['max_us']:.2f} s")
-    cluster.restart(victim)
-    return float(usable["p99_us"])
-
-
-def owner_kills(peers: Peers) -> None:
-    """Kills the leader and a follower in turns."""
-    seconds: dict[str, list[float]] = {}
-    with peers.cluster() as cluster:
-        for role in itertools.islice(itertools.cycle(("leader", "follower")), peers.o.owner_kills):
-            victim = cluster.leader() if role == "leader" else cluster.followers()[0]
-            seconds.setdefault(role, []).append(kill_owner(cluster, victim))
-    for role, values in seconds.items():
-        peers.note(f"{role} kill, its {AGENTS} agents usable again, p99", max(values),
-                   (0.3, True), " s")
-    peers.results["owner kills, s"] = seconds
 
 
 # ---- distant nodes
@@ -177,10 +136,11 @@ def kill_to_write_ms(pid: int, survivors: list[str], write: typing.Callable[[str
 def nodelink_failover_ms(cluster: Cluster) -> float:
     http = {node["name"]: node["http"] for node in cluster.config()["nodes"]}
     headers = {"Authorization": f"Bearer {cluster.env['NODELINK_TOKEN']}"}
+    tls = client_context(cluster.env.get("NODELINK_CACERT"))
 
     def write(name: str) -> bool:
         body = {"agent": "a1", "cmd": "true"}
-        return request(http[name], "POST", "/v1/tasks", body, headers) is not None
+        return request(http[name], tls, "POST", "/v1/tasks", body, headers) is not None
 
     leader = cluster.leader()
     ms = kill_to_write_ms(cluster.node(leader)["pid"], sorted(set(http) - {leader}), write)
@@ -199,7 +159,8 @@ def nomad_failover_ms(nomad: Nomad, boosted: bool) -> float:
 
 def compare_with_nomad(peers: Peers, program: str) -> None:
     times: dict[str, list[float]] = {"nodelink": [], "Nomad": []}
-    with Nomad(program, peers.dir.parent) as nomad, peers.cluster(agents=1) as cluster:
+    servers = Nomad(program, peers.dir.parent, peers.certificates)
+    with servers as nomad, peers.cluster(agents=1) as cluster:
         say(f"  Nomad {nomad.version()}")
         for i in range(peers.o.rounds):
             time.sleep(SETTLE_S)

@@ -10,6 +10,7 @@ import pathlib
 import pwd
 import shutil
 import socket
+import ssl
 import subprocess
 import tempfile
 import typing
@@ -55,10 +56,15 @@ def require_isolation() -> None:
         raise NotIsolated(f"Nomad's network namespace has other interfaces: {', '.join(others)}")
 
 
-def request(address: str, method: str, path: str, body: object = None,
+def client_context(ca: str | pathlib.Path | None) -> ssl.SSLContext | None:
+    return ssl.create_default_context(cafile=ca) if ca else None
+
+
+def request(address: str, tls: ssl.SSLContext | None, method: str, path: str, body: object = None,
             headers: dict[str, str] | None = None) -> bytes | None:
     """One HTTP request on a new connection. Returns the body of a 2xx response, or None."""
-    connection = http.client.HTTPConnection(address, timeout=15)
+    connection = (http.client.HTTPSConnection(address, timeout=15, context=tls) if tls
+                  else http.client.HTTPConnection(address, timeout=15))
     try:
         connection.request(method, path, None if body is None else json.dumps(body),
                            {"Content-Type": "application/json", **(headers or {})})
@@ -71,13 +77,23 @@ def request(address: str, method: str, path: str, body: object = None,
 
 
 class Nomad(contextlib.AbstractContextManager["Nomad"]):
-    """The servers run as the user nobody, with their data in a new directory under `parent`."""
+    """The servers run as the user nobody, with their data in a new directory under `parent`.
+    `certificates` is a directory with ca.pem, peer.pem and peer.key, or None for plaintext."""
 
-    def __init__(self, program: str, parent: pathlib.Path) -> None:
+    def __init__(self, program: str, parent: pathlib.Path,
+                 certificates: pathlib.Path | None = None) -> None:
         require_isolation()
         self.program, self.user = program, pwd.getpwnam("nobody")
         self.dir = pathlib.Path(tempfile.mkdtemp(prefix="bench-nomad-", dir=parent))
         os.chown(self.dir, self.user.pw_uid, self.user.pw_gid)
+        self.tls = client_context(certificates and certificates / "ca.pem")
+        self.tls_settings: dict[str, object] = {}
+        if certificates:
+            self.tls_settings = {"http": True, "rpc": True}
+            for kind, name in {"ca": "ca.pem", "cert": "peer.pem", "key": "peer.key"}.items():
+                copy = shutil.copy(certificates / name, self.dir)
+                self.tls_settings[f"{kind}_file"] = copy
+                os.chown(copy, self.user.pw_uid, self.user.pw_gid)
         base = free_ports(9)
         self.ports = {
             f"s{i}": {kind: base + 3 * i + j for j, kind in enumerate(("http", "rpc", "serf"))}
@@ -113,6 +129,7 @@ class Nomad(contextlib.AbstractContextManager["Nomad"]):
             "bind_addr": "127.0.0.1",
             "advertise": dict.fromkeys(self.ports[name], "127.0.0.1"),
             "ports": self.ports[name],
+            "tls": self.tls_settings,
             "disable_update_check": True,
             "consul": {"auto_advertise": False, "server_auto_join": False,
                        "client_auto_join": False},
@@ -136,7 +153,7 @@ class Nomad(contextlib.AbstractContextManager["Nomad"]):
             )
 
     def _servers(self, name: str) -> list[dict[str, typing.Any]]:
-        answer = request(self.http[name], "GET", "/v1/operator/raft/configuration")
+        answer = request(self.http[name], self.tls, "GET", "/v1/operator/raft/configuration")
         return json.loads(answer)["Servers"] if answer else []
 
     def _wait_healthy(self) -> None:
@@ -148,7 +165,7 @@ class Nomad(contextlib.AbstractContextManager["Nomad"]):
         wait_for("three Nomad voters", lambda: all(map(ready, self.http)), 60, every=0.2)
 
     def version(self) -> str:
-        answer = request(self.http["s0"], "GET", "/v1/agent/self")
+        answer = request(self.http["s0"], self.tls, "GET", "/v1/agent/self")
         return str(json.loads(answer or "")["member"]["Tags"]["build"])
 
     def leader(self) -> str:
@@ -160,7 +177,7 @@ class Nomad(contextlib.AbstractContextManager["Nomad"]):
 
     def write(self, name: str) -> bool:
         body = {"Items": {"value": os.urandom(8).hex()}}  # an unchanged value may be skipped
-        return request(self.http[name], "PUT", "/v1/var/bench", body) is not None
+        return request(self.http[name], self.tls, "PUT", "/v1/var/bench", body) is not None
 
     def restart(self, name: str) -> None:
         """Starts a killed server and waits until it is a voter again."""

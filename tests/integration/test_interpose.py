@@ -10,7 +10,8 @@ OVERRIDES = {"accept4", "bind", "close", "connect", "epoll_ctl", "epoll_wait", "
 
 # The agent contains gRPC, but loads libmicrohttpd at run time.
 @pytest.mark.parametrize("program, needed",
-                         [("nodelinkd", OVERRIDES), ("nodelink-agent", {"epoll_wait"})])
+                         [("nodelinkd", OVERRIDES | {"BIO_new_bio_pair"}),
+                          ("nodelink-agent", {"epoll_wait"})])
 def test_overrides_are_exported(program, needed):
     symbols = subprocess.check_output(["nm", "-D", "--defined-only", BIN / program], text=True)
     assert needed <= set(symbols.split())

@@ -1,5 +1,6 @@
 // `bench agents`: connects many agents, holds them, measures pings, memory, and how long they are
 // away when a node dies.
+#include <arpa/inet.h>
 #include <nodelink/v1/control.pb-c.h>
 #include <stdlib.h>
 #include <string.h>
@@ -16,8 +17,8 @@ enum { CALL_MS = 2000, PAUSE_US = 50000, GROUP_MAX = 16 };
 
 struct options {
     uint64_t agents, hold_ms, rate, ping_ms, node_pid;
-    const char *group;
-    bool check, first;
+    const char *group, *source;
+    bool check, first, no_standby;
 };
 
 // clang-format off
@@ -40,6 +41,11 @@ static const struct nl_arg ARGS[] = {
      "Connect all agents to the first address, so that they must fail over if that node dies"},
     {"group", 0, NL_ARG_STRING, offsetof(struct options, group), "NAME", "agent",
      "Name the agents bench-NAME-*, so that several benchmarks can run at the same time"},
+    {"no-standby", 0, NL_ARG_BOOL, offsetof(struct options, no_standby), NULL, NULL,
+     "Do not open standby connections"},
+    {"source", 0, NL_ARG_STRING, offsetof(struct options, source), "IPV4", NULL,
+     "Connect from consecutive local addresses that start at this one (default: one address for "
+     "each agent if the nodes are on loopback)"},
     {0},
 };
 // clang-format on
@@ -60,7 +66,10 @@ struct load {
     const struct options *options;
     struct nl_fleet *fleet;
     struct checked *checked;
-    struct nl_histogram usable_us;
+    struct nl_histogram usable_us, outage_us;
+    uint64_t outage_began_us;
+    size_t line;  // the one that last accepted a task
+    uint32_t source;
     size_t away;  // with --check: not yet usable again
     uint64_t memory_before;
 };
@@ -100,7 +109,9 @@ static void try_task(struct checked *k);
 static void on_reply(void *user, const struct nl_rpc_status *status, ProtobufCMessage *reply) {
     struct checked *k = user;
     k->asked = false;
-    if (status->code != NL_RPC_OK && k->lost_us != 0) {
+    if (status->code == NL_RPC_OK) {
+        k->load->line = k->line;
+    } else if (k->lost_us != 0) {
         // Like every client, it pauses only after it has tried all addresses.
         k->line = (k->line + 1) % k->load->bench.n_lines;
         if (k->line != 0) {
@@ -133,7 +144,9 @@ static void on_lost(void *user, struct nl_fleet_agent *agent) {
     struct checked *k = &load->checked[nl_fleet_index(agent)];
     if (load->options->check && !load->bench.stopped && k->lost_us == 0) {
         k->lost_us = nl_clock_mono_us();
-        load->away++;
+        if (load->away++ == 0) {
+            load->outage_began_us = k->lost_us;
+        }
     }
 }
 
@@ -147,6 +160,7 @@ static void on_up(void *user, struct nl_fleet_agent *agent, uint64_t away_us) {
     snprintf(k->task_id, sizeof k->task_id, "bench-%s-%zu-%llu", load->bench.run_id, index,
              (unsigned long long)k->n++);
     if (!k->asked) {
+        k->line = load->line;
         try_task(k);
     } else {
         k->resume_us = nl_clock_mono_us() + PAUSE_US;
@@ -159,6 +173,7 @@ static void on_run(void *user, struct nl_fleet_agent *agent, const char *task_id
     struct checked *k = &load->checked[nl_fleet_index(agent)];
     if (k->lost_us != 0 && strcmp(task_id, k->task_id) == 0) {
         nl_histogram_add(&load->usable_us, nl_clock_mono_us() - k->lost_us);
+        nl_histogram_add(&load->outage_us, nl_clock_mono_us() - load->outage_began_us);
         k->lost_us = 0;
         load->away--;
     }
@@ -218,7 +233,11 @@ static json_t *extras(struct load *load, double connects_per_s, uint64_t memory)
     json_object_set_new(
         object, "rss_per_agent_bytes",
         known ? json_integer((json_int_t)(grown / load->options->agents)) : json_null());
+    json_object_set_new(object, "standbys", json_integer((json_int_t)f->standbys));
+    json_object_set_new(object, "reconnect_handshakes",
+                        json_integer((json_int_t)f->reconnect_handshakes));
     if (load->options->check) {
+        json_object_set_new(object, "outage", nl_bench_histogram_json(&load->outage_us));
         json_object_set_new(object, "usable", nl_bench_histogram_json(&load->usable_us));
     }
     return object;
@@ -239,6 +258,8 @@ static int run_load(struct load *load) {
                                      .connects_per_s = load->options->rate,
                                      .ping_ms = load->options->ping_ms,
                                      .together = load->options->first,
+                                     .standbys = !load->options->no_standby,
+                                     .source = load->source,
                                      .hooks = &HOOKS,
                                      .user = load};
     int rc = nl_fleet_open(b, &fleet, &load->fleet);
@@ -270,6 +291,10 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     if (len == 0 || len > GROUP_MAX || o->group[len] != '\0') {
         return nl_cli_usage(cli, "--group must be 1 to %d lowercase letters or digits", GROUP_MAX);
     }
+    struct in_addr source = {0};
+    if (o->source != NULL && inet_pton(AF_INET, o->source, &source) != 1) {
+        return nl_cli_usage(cli, "--source must be an IPv4 address, such as 10.1.0.1");
+    }
     struct load *load = calloc(1, sizeof *load);
     struct checked *checked = calloc(o->agents, sizeof *checked);
     int rc = NL_EXIT_FAILED;
@@ -277,6 +302,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
         struct nl_bench_options bench = {.duration_ms = o->hold_ms};
         load->options = o;
         load->checked = checked;
+        load->source = ntohl(source.s_addr);
         for (uint64_t i = 0; i < o->agents; i++) {
             checked[i].load = load;
         }
@@ -299,7 +325,8 @@ const struct nl_command NL_CMD_BENCH_AGENTS = {
         "  ops_per_s  Connections per second\n"
         "  p50_us     Round-trip time of pings, like the other percentiles\n"
         "  away       Time from losing a connection until the agent is connected again\n"
-        "  usable     Time from losing a connection until the agent receives a task\n",
+        "  usable     Time from losing a connection until the agent receives a task\n"
+        "  outage     The same, but from the moment when the first agent lost its connection\n",
     .examples = "nodelink bench agents --agents 5000 --hold 60s\n",
     .args = ARGS,
     .options_size = sizeof(struct options),

@@ -393,6 +393,7 @@ int nl_bench_report(struct nl_bench *b, const char *what, json_t *more) {
         print_table(b, what, more);
     }
     json_decref(more);
+    fflush(stdout);  // cleaning up can take long
     if (s->errors > 0) {
         nl_cli_fail(b->cli,
                     &(struct nl_failure){.code = "BENCH",

@@ -3,18 +3,29 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 
 #include "common/base/clock.h"
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/proto/names.h"
+#include "tools/bench/dial.h"
 
 enum {
     TICK_MS = 5,
     CONNECTS_PER_S = 2000,
-    WELCOME_MS = 10000,
+    // The timing of a real agent with default settings.
+    RACE_US = 500000,
+    CONNECT_US = 3000000,
+    HEADERS_US = 5000000,
+    WELCOME_US = 10000000,
+    STANDBY_PING_US = 20000000,
     BACKOFF_MS = 1000,
     BACKOFF_MS_MAX = 60000,
+    PACED_US = 50000,
+    OPENING_MAX = 128,  // first connections at a time
+    LINKS_MAX = 3,
+    STANDBYS_STALLED_US = 3000000,
     ALL_UP_MS_MIN = 30000,
     GONE_MS = 5000,
     PINGS_MISSED_MAX = 3,
@@ -31,20 +42,32 @@ struct result {
     char task_id[];
 };
 
-enum agent_state { IDLE, CONNECTING, GREETING, UP };
+// FREE -> CONNECTING -(headers)-> GREETING -(Welcome)-> UP
+// FREE -> PREPARING -(headers)-> STANDBY -(the link that is UP ends)-> GREETING
+enum link_state { FREE, CONNECTING, GREETING, UP, PREPARING, STANDBY };
 
-// IDLE -(due)-> CONNECTING -(headers)-> GREETING -(Welcome)-> UP; the end of the stream -> IDLE
+struct link {
+    struct nl_fleet_agent *agent;
+    enum link_state state;
+    struct nl_dial *dial;
+    size_t address;
+    uint64_t began_us;
+    uint64_t due_us;  // UP and STANDBY: the next ping; otherwise the deadline
+};
+
 struct nl_fleet_agent {
+    uint64_t due_us;  // the earliest of its times; 0: to be computed
     struct nl_fleet *fleet;
     char id[48];
-    char *token;  // owned
-    enum agent_state state;
-    size_t address;  // of the next or current connection
-    struct nl_rpc_channel *channel;
-    struct nl_rpc_call *call;
+    char node[64];  // of its latest Welcome
+    char *token;    // owned
+    struct link links[LINKS_MAX];
+    struct link *main;           // GREETING or UP; or NULL
+    size_t address;              // of the next connection
+    uint64_t open_us;            // when to open it; UINT64_MAX: none is wanted
+    uint64_t standby_within_us;  // 0: no standby
+    bool paced;                  // it has not lost a stream yet
     uint64_t epoch;
-    uint64_t due_us;       // IDLE: connect; CONNECTING, GREETING: give up; UP: ping
-    uint64_t began_us;     // connecting
     uint64_t lost_us;      // 0: never was up, or is up
     uint64_t pinged_us;    // 0: no ping is unanswered
     uint64_t ping_us;      // between pings
@@ -63,7 +86,9 @@ struct nl_fleet {
     uint8_t of_nothing[32];  // SHA-256
     uv_timer_t timer;
     bool started, closing;
-    size_t open_calls;
+    struct nl_dialer *dialer;
+    size_t open_calls, standbys_wanted;
+    uint64_t progress_us;   // the latest Welcome or new standby
     size_t unacked;         // results
     uint64_t quiet_us;      // since when there are none
     uint64_t allowance_us;  // when the next new connection may begin
@@ -86,7 +111,7 @@ size_t nl_fleet_index(const struct nl_fleet_agent *agent) {
 int nl_fleet_send(struct nl_fleet_agent *agent, Nodelink__V1__TaskResponse *response) {
     response->agent_id = agent->id;
     response->epoch = agent->epoch;
-    return agent->call != NULL ? nl_rpc_call_send(agent->call, &response->base) : NL_ECLOSED;
+    return agent->main != NULL ? nl_dial_send(agent->main->dial, response) : NL_ECLOSED;
 }
 
 static void say_hello(struct nl_fleet_agent *agent) {
@@ -217,13 +242,197 @@ static void no_output(struct nl_fleet_agent *agent, const Nodelink__V1__TaskRequ
     nl_fleet_send(agent, &response);
 }
 
+// ---- its connections -------------------------------------------------------
+
+static size_t n_addresses(const struct nl_fleet *fleet) {
+    return fleet->bench->cli->target.n_addresses;
+}
+
+static struct link *link_in(struct nl_fleet_agent *agent, enum link_state state) {
+    for (size_t i = 0; i < LINKS_MAX; i++) {
+        if (agent->links[i].state == state) {
+            return &agent->links[i];
+        }
+    }
+    return NULL;
+}
+
+static void close_link(struct link *link) {
+    struct nl_fleet_agent *agent = link->agent;
+    agent->fleet->open_calls--;
+    agent->fleet->stats.standbys -= link->state == STANDBY;
+    agent->main = agent->main != link ? agent->main : NULL;
+    agent->due_us = 0;
+    nl_dial_close(link->dial);
+    link->state = FREE;
+}
+
+static void close_links_except(struct nl_fleet_agent *agent, const struct link *kept) {
+    for (size_t i = 0; i < LINKS_MAX; i++) {
+        if (agent->links[i].state != FREE && &agent->links[i] != kept) {
+            close_link(&agent->links[i]);
+        }
+    }
+}
+
+static uint64_t pause_us(const struct nl_fleet_agent *agent) {
+    double ceiling = BACKOFF_MS;
+    for (size_t round = agent->tries / n_addresses(agent->fleet);
+         round > 1 && ceiling < BACKOFF_MS_MAX; round--) {
+        ceiling *= 1.5;
+    }
+    return 1000 * (1 + (uint64_t)rand() % MIN((uint64_t)ceiling, BACKOFF_MS_MAX));
+}
+
+// Like real agents, those of one node spread over all the other nodes.
+static size_t other_address(const struct link *link) {
+    size_t n = n_addresses(link->agent->fleet);
+    return n > 1 ? (link->address + 1 + (size_t)rand() % (n - 1)) % n : 0;
+}
+
+static void plan_standby(struct nl_fleet_agent *agent, bool at_once) {
+    uint64_t half_us = agent->standby_within_us / 2;
+    agent->address = other_address(agent->main);
+    agent->open_us = UINT64_MAX;
+    if (half_us > 0) {
+        agent->open_us = at_once ? 0 : nl_clock_mono_us() + half_us + (uint64_t)rand() % half_us;
+    }
+}
+
+static void greet(struct link *link) {
+    struct nl_fleet_agent *agent = link->agent;
+    close_links_except(agent, link);
+    agent->fleet->stats.standbys -= link->state == STANDBY;
+    agent->main = link;
+    agent->open_us = UINT64_MAX;
+    link->state = GREETING;
+    link->due_us = nl_clock_mono_us() + WELCOME_US;
+    say_hello(agent);
+}
+
+static void fail_over(struct nl_fleet_agent *agent, size_t address) {
+    struct nl_fleet *fleet = agent->fleet;
+    struct link *standby = link_in(agent, STANDBY);
+    fleet->stats.connected--;
+    fleet->stats.lost++;
+    agent->lost_us = agent->open_us = nl_clock_mono_us();
+    agent->address = address;
+    agent->paced = false;
+    close_links_except(agent, standby);
+    if (fleet->hooks.lost != NULL) {
+        fleet->hooks.lost(fleet->options.user, agent);
+    }
+    if (standby != NULL) {
+        standby->began_us = agent->lost_us;
+        greet(standby);
+    }
+}
+
+static void on_ended(void *user, const char *why) {
+    struct link *link = user;
+    struct nl_fleet_agent *agent = link->agent;
+    struct nl_fleet *fleet = agent->fleet;
+    enum link_state state = link->state;
+    close_link(link);
+    if (state == UP) {
+        fail_over(agent, other_address(link));
+    } else if (state == PREPARING || state == STANDBY) {
+        plan_standby(agent, false);
+    } else {
+        fleet->stats.refused++;
+        snprintf(fleet->stats.last_refusal, sizeof fleet->stats.last_refusal, "%s", why);
+        if (agent->tries == 0 || agent->tries % n_addresses(fleet) != 0) {
+            agent->open_us = 0;
+        } else if (link_in(agent, CONNECTING) == NULL) {
+            agent->open_us = nl_clock_mono_us() + pause_us(agent);
+        }
+    }
+}
+
+static void on_handshake(void *user) {
+    const struct link *link = user;
+    link->agent->fleet->stats.reconnect_handshakes +=
+        link->state == CONNECTING && link->agent->lost_us != 0;
+}
+
+static void on_headers(void *user) {
+    struct link *link = user;
+    struct nl_fleet *fleet = link->agent->fleet;
+    if (link->state == CONNECTING) {
+        greet(link);
+    } else if (link->state == PREPARING &&
+               nl_dial_header_is(link->dial, NL_METADATA_STANDBY, "1") &&
+               !nl_dial_header_is(link->dial, NL_METADATA_NODE, link->agent->node)) {
+        link->state = STANDBY;
+        fleet->stats.standbys++;
+        fleet->progress_us = nl_clock_mono_us();
+        link->due_us = fleet->progress_us + STANDBY_PING_US;
+    } else {
+        on_ended(link, "unexpected response headers");
+    }
+}
+
+static bool awaits_headers(const struct nl_fleet_agent *agent) {
+    for (size_t i = 0; i < LINKS_MAX; i++) {
+        if (agent->links[i].state == CONNECTING && nl_dial_is_connected(agent->links[i].dial)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+// Opens the standby of a connected agent, or else makes the next attempt of the round.
+static void open_link(struct nl_fleet_agent *agent) {
+    struct nl_fleet *fleet = agent->fleet;
+    struct link *link = link_in(agent, FREE);
+    bool standby = agent->main != NULL;
+    uint64_t now = nl_clock_mono_us();
+    const struct nl_rpc_metadata metadata[] = {{"agent-id", agent->id},
+                                               {"agent-token", agent->token},
+                                               {NL_METADATA_PROTOCOL, "1"},
+                                               {standby ? NL_METADATA_STANDBY : NULL, "1"},
+                                               {NULL, NULL}};
+    const char *why = NULL;
+    agent->open_us = UINT64_MAX;
+    if (link == NULL || awaits_headers(agent)) {
+        return;
+    }
+    *link = (struct link){.agent = agent,
+                          .state = standby ? PREPARING : CONNECTING,
+                          .address = agent->address,
+                          .began_us = now,
+                          .due_us = now + CONNECT_US};
+    agent->address = (agent->address + 1) % n_addresses(fleet);
+    agent->tries += !standby;
+    // First connections do not race, so that the agents end up where the benchmark wants them.
+    if (!agent->paced && agent->tries % n_addresses(fleet) != 0) {
+        agent->open_us = now + RACE_US;
+    }
+    fleet->open_calls++;
+    uint32_t source = fleet->options.source + (uint32_t)nl_fleet_index(agent);
+    link->dial = nl_dial_open(fleet->dialer, link->address, source, metadata, link, &why);
+    if (link->dial == NULL) {
+        on_ended(link, why);
+    }
+}
+
 // ---- what it is told -------------------------------------------------------
 
 static void on_welcome(struct nl_fleet_agent *agent, const Nodelink__V1__Welcome *welcome) {
     struct nl_fleet *fleet = agent->fleet;
     uint64_t now = nl_clock_mono_us();
     uint64_t away = agent->lost_us != 0 ? now - agent->lost_us : 0;
-    agent->state = UP;
+    if (agent->main->state == UP) {
+        return;
+    }
+    agent->main->state = UP;
+    agent->due_us = 0;
+    snprintf(agent->node, sizeof agent->node, "%s", welcome->node);
+    fleet->standbys_wanted -= agent->standby_within_us > 0;
+    agent->standby_within_us =
+        fleet->options.standbys && n_addresses(fleet) > 1 ? 1000 * welcome->standby_within_ms : 0;
+    fleet->standbys_wanted += agent->standby_within_us > 0;
+    plan_standby(agent, agent->paced);
     agent->epoch = welcome->epoch;
     agent->tries = 0;
     agent->lost_us = agent->pinged_us = 0;
@@ -234,10 +443,10 @@ static void on_welcome(struct nl_fleet_agent *agent, const Nodelink__V1__Welcome
     uint64_t node_us = 1000 * (uint64_t)welcome->ping_interval_ms;
     agent->patience_us = PINGS_MISSED_MAX * (node_us > agent->ping_us ? node_us : agent->ping_us);
     // Spread, so that pings of a fleet that connected together don't come together for ever.
-    agent->due_us = now + (uint64_t)rand() % agent->ping_us;
+    agent->main->due_us = now + (uint64_t)rand() % agent->ping_us;
     fleet->stats.connected++;
-    fleet->stats.last_us = now;
-    nl_histogram_add(&fleet->stats.connect_us, now - agent->began_us);
+    fleet->stats.last_us = fleet->progress_us = now;
+    nl_histogram_add(&fleet->stats.connect_us, now - agent->main->began_us);
     if (away > 0) {
         nl_histogram_add(&fleet->stats.away_us, away);
     }
@@ -281,7 +490,7 @@ static void on_control(struct nl_fleet_agent *agent, const Nodelink__V1__TaskReq
             on_ack(agent, request->result_ack);
             return;
         case NODELINK__V1__TASK_REQUEST__CONTROL_DRAIN:
-            nl_rpc_call_cancel(agent->call);
+            on_ended(agent->main, request->drain->reason);
             return;
         case NODELINK__V1__TASK_REQUEST__CONTROL_OUTPUT_OPEN:
         case NODELINK__V1__TASK_REQUEST__CONTROL_OUTPUT_CREDIT:
@@ -297,10 +506,12 @@ static void on_control(struct nl_fleet_agent *agent, const Nodelink__V1__TaskReq
     }
 }
 
-static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
-    struct nl_fleet_agent *agent = user;
-    const Nodelink__V1__TaskRequest *request = (const void *)message;
-    (void)call;
+static void on_message(void *user, const Nodelink__V1__TaskRequest *request) {
+    struct link *link = user;
+    struct nl_fleet_agent *agent = link->agent;
+    if (link != agent->main) {
+        return;
+    }
     if (request->task_case == NODELINK__V1__TASK_REQUEST__TASK_SHELL_EXECUTE) {
         if (agent->fleet->hooks.run != NULL) {
             agent->fleet->hooks.run(agent->fleet->options.user, agent, request->task_id,
@@ -311,98 +522,6 @@ static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
     } else if (request->control_case != NODELINK__V1__TASK_REQUEST__CONTROL__NOT_SET) {
         on_control(agent, request);
     }
-    nl_rpc_message_free(message);
-}
-
-// ---- its stream ------------------------------------------------------------
-
-static void on_headers(struct nl_rpc_call *call, void *user) {
-    struct nl_fleet_agent *agent = user;
-    const char *protocol = nl_rpc_call_metadata(call, NL_METADATA_PROTOCOL);
-    if (protocol == NULL || strcmp(protocol, "1") != 0) {
-        nl_rpc_call_cancel(call);  // no nodelink node
-        return;
-    }
-    agent->state = GREETING;
-    say_hello(agent);
-}
-
-static uint64_t pause_us(const struct nl_fleet_agent *agent) {
-    size_t n = agent->fleet->bench->cli->target.n_addresses;
-    if (agent->tries < n) {
-        return 0;
-    }
-    double ceiling = BACKOFF_MS;
-    for (size_t round = agent->tries / n; round > 1 && ceiling < BACKOFF_MS_MAX; round--) {
-        ceiling *= 1.5;
-    }
-    uint64_t most = (uint64_t)ceiling < BACKOFF_MS_MAX ? (uint64_t)ceiling : BACKOFF_MS_MAX;
-    return 1000 * (1 + (uint64_t)rand() % most);
-}
-
-// Like real agents, those of a lost node spread over all the other nodes.
-static size_t next_address(const struct nl_fleet_agent *agent, bool was_up) {
-    size_t n = agent->fleet->bench->cli->target.n_addresses;
-    size_t skipped = was_up && n > 1 ? nl_fleet_index(agent) / n % (n - 1) : 0;
-    return (agent->address + 1 + skipped) % n;
-}
-
-static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_status *status) {
-    struct nl_fleet_agent *agent = user;
-    struct nl_fleet *fleet = agent->fleet;
-    uint64_t now = nl_clock_mono_us();
-    bool was_up = agent->state == UP;
-    (void)call;
-    fleet->open_calls--;
-    if (was_up) {
-        fleet->stats.connected--;
-        fleet->stats.lost++;
-        agent->lost_us = now;
-    } else {
-        fleet->stats.refused++;
-        snprintf(fleet->stats.last_refusal, sizeof fleet->stats.last_refusal, "%s: %s",
-                 nl_rpc_code_name(status->code), status->message);
-    }
-    nl_rpc_call_unref(agent->call);
-    agent->call = NULL;
-    nl_rpc_channel_free(agent->channel);
-    agent->channel = NULL;
-    agent->state = IDLE;
-    agent->address = next_address(agent, was_up);
-    agent->due_us = now + pause_us(agent);
-    agent->tries++;
-    if (was_up && fleet->hooks.lost != NULL) {
-        fleet->hooks.lost(fleet->options.user, agent);
-    }
-}
-
-static void open_stream(struct nl_fleet_agent *agent, uint64_t now_us) {
-    static const struct nl_rpc_handler HANDLER = {
-        .on_headers = on_headers, .on_message = on_message, .on_closed = on_closed};
-    struct nl_fleet *fleet = agent->fleet;
-    const struct nl_client_target *target = &fleet->bench->cli->target;
-    struct nl_rpc_channel_options channel = {.tls =
-                                                 target->tls.ca_file != NULL ? &target->tls : NULL};
-    struct nl_rpc_metadata metadata[] = {{NL_METADATA_AGENT_ID, agent->id},
-                                         {NL_METADATA_AGENT_TOKEN, agent->token},
-                                         {NL_METADATA_PROTOCOL, "1"},
-                                         {NULL, NULL}};
-    struct nl_rpc_call_options call = {.metadata = metadata};
-    agent->due_us = now_us + (uint64_t)WELCOME_MS * 1000;
-    if (nl_rpc_channel_new(fleet->bench->rpc, target->addresses[agent->address], &channel,
-                           &agent->channel) != NL_OK) {
-        return;
-    }
-    if (nl_rpc_call_start(agent->channel, &nodelink__v1__task_service__descriptor, "StreamTasks",
-                          &call, &HANDLER, agent, &agent->call) != NL_OK) {
-        nl_rpc_channel_free(agent->channel);
-        agent->channel = NULL;
-        return;
-    }
-    nl_rpc_call_ref(agent->call);
-    agent->state = CONNECTING;
-    agent->began_us = now_us;
-    fleet->open_calls++;
 }
 
 // ---- time ------------------------------------------------------------------
@@ -412,10 +531,12 @@ static bool may_connect(struct nl_fleet *fleet, const struct nl_fleet_agent *age
                         uint64_t now_us) {
     uint64_t per_s =
         fleet->options.connects_per_s > 0 ? fleet->options.connects_per_s : CONNECTS_PER_S;
-    if (agent->epoch != 0) {
+    if (!agent->paced) {
         return true;
     }
-    if (fleet->allowance_us > now_us) {
+    bool too_early = agent->main != NULL && fleet->stats.connected < fleet->options.count;
+    uint64_t opening = fleet->open_calls - fleet->stats.connected - fleet->stats.standbys;
+    if (too_early || opening >= OPENING_MAX || fleet->allowance_us > now_us) {
         return false;
     }
     uint64_t oldest = now_us - (uint64_t)TICK_MS * 2000;
@@ -424,29 +545,50 @@ static bool may_connect(struct nl_fleet *fleet, const struct nl_fleet_agent *age
     return true;
 }
 
+static void ping_standby(struct link *link) {
+    Nodelink__V1__Ping ping = NODELINK__V1__PING__INIT;
+    Nodelink__V1__TaskResponse response = NODELINK__V1__TASK_RESPONSE__INIT;
+    response.agent_id = link->agent->id;
+    response.control_case = NODELINK__V1__TASK_RESPONSE__CONTROL_PING;
+    response.ping = &ping;
+    nl_dial_send(link->dial, &response);
+}
+
+static void on_link_due(struct link *link, uint64_t now_us) {
+    struct nl_fleet_agent *agent = link->agent;
+    if (link->state == STANDBY) {
+        link->due_us = now_us + STANDBY_PING_US;
+        ping_standby(link);
+    } else if (link->state == UP && agent->pinged_us == 0) {
+        link->due_us = now_us + agent->ping_us;
+        say_ping(agent, now_us);
+    } else if (link->state == UP && now_us - agent->pinged_us <= agent->patience_us) {
+        link->due_us = now_us + agent->ping_us;
+    } else if (link != agent->main && nl_dial_is_connected(link->dial) &&
+               now_us < link->began_us + CONNECT_US + HEADERS_US) {
+        link->due_us = link->began_us + CONNECT_US + HEADERS_US;
+    } else {
+        on_ended(link, "the node did not answer in time");
+    }
+}
+
 static void on_due(struct nl_fleet *fleet, struct nl_fleet_agent *agent, uint64_t now_us) {
-    switch (agent->state) {
-        case IDLE:
-            if (!fleet->closing && may_connect(fleet, agent, now_us)) {
-                open_stream(agent, now_us);
-            }
-            return;
-        case CONNECTING:
-        case GREETING:
-            agent->due_us = UINT64_MAX;
-            nl_rpc_call_cancel(agent->call);
-            return;
-        case UP:
-            if (agent->pinged_us != 0 && now_us - agent->pinged_us > agent->patience_us) {
-                agent->due_us = UINT64_MAX;
-                nl_rpc_call_cancel(agent->call);
-                return;
-            }
-            agent->due_us = now_us + agent->ping_us;
-            if (agent->pinged_us == 0) {
-                say_ping(agent, now_us);
-            }
-            return;
+    for (size_t i = 0; i < LINKS_MAX; i++) {
+        if (agent->links[i].state != FREE && now_us >= agent->links[i].due_us) {
+            on_link_due(&agent->links[i], now_us);
+        }
+    }
+    if (now_us >= agent->open_us && !fleet->closing && may_connect(fleet, agent, now_us)) {
+        open_link(agent);
+    }
+    agent->due_us = agent->open_us;
+    if (agent->open_us <= now_us && agent->paced) {
+        agent->due_us = now_us + (uint64_t)rand() % PACED_US;
+    }
+    for (size_t i = 0; i < LINKS_MAX; i++) {
+        if (agent->links[i].state != FREE) {
+            agent->due_us = MIN(agent->due_us, agent->links[i].due_us);
+        }
     }
 }
 
@@ -473,8 +615,17 @@ static void take_token(void *user, size_t i, const char *token) {
     fleet->agents[i].token = token != NULL ? strdup(token) : NULL;
 }
 
+// Fleets with different prefixes are unlikely to overlap.
+static uint32_t first_loopback_source(const char *prefix) {
+    uint8_t hash[32];
+    nl_sha256_of(prefix, strlen(prefix), hash);
+    return 127u << 24 | (1u + hash[0] % 250) << 16 | (uint32_t)hash[1] << 8 | 1;
+}
+
 int nl_fleet_open(struct nl_bench *bench, const struct nl_fleet_options *options,
                   struct nl_fleet **ret) {
+    static const struct nl_dial_events EVENTS = {
+        .handshake = on_handshake, .headers = on_headers, .message = on_message, .ended = on_ended};
     struct nl_fleet *fleet = calloc(1, sizeof *fleet);
     if (fleet == NULL || (fleet->agents = calloc(options->count, sizeof *fleet->agents)) == NULL) {
         free(fleet);
@@ -486,17 +637,25 @@ int nl_fleet_open(struct nl_bench *bench, const struct nl_fleet_options *options
     if (options->hooks != NULL) {
         fleet->hooks = *options->hooks;
     }
+    if (options->source == 0) {
+        fleet->options.source = first_loopback_source(options->prefix);
+    }
     nl_random_id(fleet->boot_id);
     nl_sha256_of("", 0, fleet->of_nothing);
     for (size_t i = 0; i < options->count; i++) {
         struct nl_fleet_agent *agent = &fleet->agents[i];
         agent->fleet = fleet;
+        agent->paced = true;
         agent->address = options->together ? 0 : i % bench->cli->target.n_addresses;
         snprintf(agent->id, sizeof agent->id, "%s-%zu", options->prefix, i);
     }
     uv_timer_init(bench->loop, &fleet->timer);
     fleet->timer.data = fleet;
     *ret = fleet;
+    fleet->dialer = nl_dialer_new(bench, &EVENTS);
+    if (fleet->dialer == NULL) {
+        return NL_EXIT_FAILED;
+    }
     struct nl_bench_jobs jobs = {.kind = NL_BENCH_CREATE_TOKEN,
                                  .n = options->count,
                                  .doing = "creating tokens",
@@ -517,12 +676,23 @@ static bool all_up(void *user) {
     return fleet->stats.connected == fleet->options.count;
 }
 
+// Nodes may refuse standbys, so this does not insist on all of them.
+static bool standbys_settled(void *user) {
+    struct nl_fleet *fleet = user;
+    return fleet->stats.standbys >= fleet->standbys_wanted || fleet->stats.lost > 0 ||
+           nl_clock_mono_us() - fleet->progress_us > STANDBYS_STALLED_US;
+}
+
 int nl_fleet_connect(struct nl_fleet *fleet) {
     struct nl_bench *b = fleet->bench;
     fleet->started = true;
     fleet->stats.first_us = nl_clock_mono_us();
     uv_timer_start(&fleet->timer, on_timer, 1, TICK_MS);
-    bool ok = nl_bench_wait(b, all_up, fleet, ALL_UP_MS_MIN + fleet->options.count * 10);
+    uint64_t timeout_ms = ALL_UP_MS_MIN + fleet->options.count * 10;
+    bool ok = nl_bench_wait(b, all_up, fleet, timeout_ms);
+    if (ok) {
+        nl_bench_wait(b, standbys_settled, fleet, timeout_ms);
+    }
     nl_bench_draw(b, "");
     if (!ok && !b->interrupted) {
         bool refused = fleet->stats.last_refusal[0] != '\0';
@@ -554,11 +724,11 @@ static void say_goodbye(struct nl_fleet_agent *agent) {
     goodbye.reason = (char *)"the benchmark is over";
     response.control_case = NODELINK__V1__TASK_RESPONSE__CONTROL_GOODBYE;
     response.goodbye = &goodbye;
-    if (agent->state == UP) {
+    struct link *up = link_in(agent, UP);
+    close_links_except(agent, up);
+    if (up != NULL) {
         nl_fleet_send(agent, &response);
-        nl_rpc_call_half_close(agent->call);
-    } else {
-        nl_rpc_call_cancel(agent->call);
+        nl_dial_half_close(up->dial);
     }
 }
 
@@ -568,19 +738,15 @@ static void leave(struct nl_fleet *fleet) {
         nl_bench_wait(fleet->bench, settled, fleet, GONE_MS);
     }
     for (size_t i = 0; i < fleet->options.count; i++) {
-        if (fleet->agents[i].call != NULL) {
-            say_goodbye(&fleet->agents[i]);
-        }
+        say_goodbye(&fleet->agents[i]);
     }
     nl_bench_wait(fleet->bench, all_gone, fleet, GONE_MS);
     for (size_t i = 0; i < fleet->options.count; i++) {
-        if (fleet->agents[i].call != NULL) {
-            nl_rpc_call_cancel(fleet->agents[i].call);
+        if (fleet->agents[i].main != NULL) {
+            on_ended(fleet->agents[i].main, "the benchmark is over");
         }
     }
-    while (fleet->open_calls > 0) {
-        uv_run(fleet->bench->loop, UV_RUN_ONCE);
-    }
+    nl_dialer_free(fleet->dialer);
 }
 
 static void on_timer_closed(uv_handle_t *handle) {

@@ -1,8 +1,8 @@
 // Agents that a benchmark brings along: thousands in one process, each with a connection and a
 // stream of its own, speaking the extended protocol. They run nothing: each task is answered at
 // once with its result, which is repeated until it is acknowledged, as the real
-// agent does. A lost stream is opened again at the next address, at once, and after a round over
-// all of them with a growing pause of random length.
+// agent does. They also fail over like real agents: to a standby connection if they have one, and
+// otherwise with overlapping attempts, deadlines and a growing random pause between rounds.
 //
 // Loop thread only.
 #ifndef NODELINK_TOOLS_BENCH_FLEET_H
@@ -37,6 +37,8 @@ struct nl_fleet_options {
     uint64_t connects_per_s;             // 0: 2000
     uint64_t ping_ms;                    // 0: as the node asks for
     bool together;                       // all begin at the first address, not spread over all
+    bool standbys;                       // keep standby connections if the nodes offer them
+    uint32_t source;                     // IPv4 address of agent 0 (dial.h); 0: one on loopback
     const struct nl_fleet_hooks *hooks;  // NULL or any of them NULL: answer at once
     void *user;
 };
@@ -45,7 +47,8 @@ struct nl_fleet_stats {
     struct nl_histogram connect_us;  // from the connect to the Welcome
     struct nl_histogram ping_us;
     struct nl_histogram away_us;  // from the loss of a stream to the next Welcome
-    uint64_t connected, lost, refused, finished;
+    uint64_t connected, lost, refused, finished, standbys;
+    uint64_t reconnect_handshakes;  // attempts after a loss that a node answered
     uint64_t first_us, last_us;  // of the first connects: when the first began, the last was done
     char last_refusal[160];
 };
@@ -54,7 +57,7 @@ struct nl_fleet_stats {
 // cases (it may be NULL).
 int nl_fleet_open(struct nl_bench *bench, const struct nl_fleet_options *options,
                   struct nl_fleet **ret);
-// Until all are welcomed. NL_EXIT_OK or the failure was printed.
+// Until all are welcomed and have standbys. NL_EXIT_OK or the failure was printed.
 int nl_fleet_connect(struct nl_fleet *fleet);
 // Says goodbye, waits for the ends of the streams, revokes the tokens. NULL is allowed.
 void nl_fleet_close(struct nl_fleet *fleet);
@@ -65,7 +68,7 @@ struct nl_fleet_stats *nl_fleet_stats(struct nl_fleet *fleet);
 // ---- for hooks -------------------------------------------------------------
 
 size_t nl_fleet_index(const struct nl_fleet_agent *agent);
-// As nl_rpc_call_send; fills agent_id and epoch. NL_ECLOSED without a stream.
+// As nl_dial_send; fills agent_id and epoch. NL_ECLOSED without a stream.
 int nl_fleet_send(struct nl_fleet_agent *agent, Nodelink__V1__TaskResponse *response);
 // What agents without hooks do: the result, which says the start, too.
 void nl_fleet_answer(struct nl_fleet_agent *agent, const char *task_id, uint32_t attempt);

@@ -287,6 +287,7 @@ struct nl_client *nl_client_new(const struct nl_client_target *target) {
         return NULL;
     }
     client->target = target;
+    nl_rpc_ask_priority();
     if (uv_loop_init(&client->loop) != 0) {
         free(client);
         return NULL;

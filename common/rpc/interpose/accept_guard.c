@@ -24,16 +24,13 @@
 #define SWEEP_INTERVAL_MS 100
 // So many errors in a row that may have left the connection where it waits: then no more for now.
 #define FAILURES_MAX 16
-#define QUEUE_SWEEP_MS 250
 #define LOG_PERIOD_MS 10000
-// So many connections the server gets in a row before others are served again, and so many of an
-// address that brings many: each of them costs it some tenths of a millisecond.
-#define ROW_MAX 32
-#define ROW_OF_MANY 4
+// New connections between two rounds over the established ones. Each TLS handshake delays those by
+// about a millisecond.
+#define ROW_MAX 4
 #define LISTENERS_MAX 8
-// Taken from the kernel at a time, and in all before the server gets them.
+// Taken from the kernel at a time.
 #define TAKE_MAX 512
-#define QUEUE_MAX 4096
 
 // A connection is known by its descriptor and, since descriptors are used again, its inode.
 struct tracked {
@@ -44,7 +41,6 @@ struct listener {
     int bell;      // epoll_rearm.h; 0: none yet
     uint32_t row;  // what the server got since it was told that none waits, ROW_MAX at most
     struct nl_accept_queue queue;
-    uint64_t swept_ms;  // the queue
 };
 
 struct nl_accept_guard {
@@ -139,6 +135,17 @@ static bool grow(struct nl_accept_guard *guard, size_t fd) {
     return true;
 }
 
+// Closes a waiting connection. False: the queue is short.
+static bool shed(struct nl_accept_guard *guard, struct nl_accept_queue *queue) {
+    int fd = nl_accept_queue_shed(queue);
+    if (fd >= 0 && (size_t)fd < guard->fd_max && guard->by_fd[fd].inode != 0) {
+        guard->by_fd[fd].inode = 0;
+        guard->count--;
+    }
+    guard->refused += fd >= 0;
+    return fd >= 0;
+}
+
 // Whether the new connection fits under the cap; then it is counted.
 static bool admit(struct nl_accept_guard *guard, int fd) {
     if (guard == NULL || guard->max == 0) {
@@ -154,6 +161,9 @@ static bool admit(struct nl_accept_guard *guard, int fd) {
     }
     if (guard->count >= guard->max) {
         sweep(guard);
+    }
+    for (size_t i = 0; i < LISTENERS_MAX && guard->count >= guard->max; i++) {
+        shed(guard, &guard->listeners[i].queue);
     }
     if (guard->count >= guard->max) {
         return false;
@@ -248,7 +258,7 @@ static int accept_guarded(struct nl_accept_guard *guard, int listener, struct so
         }
         int fd = accept_once(guard, listener, addr, len, flags, &lane);
         if (fd >= 0 && guard != NULL && guard->strangers != NULL) {
-            nl_preauth_guard_admit(guard->strangers, fd, false);
+            nl_preauth_guard_admit_now(guard->strangers, fd);
         }
         if (fd >= 0 || (fd == -1 && is_callers(errno))) {
             return fd;
@@ -268,12 +278,16 @@ static int accept_guarded(struct nl_accept_guard *guard, int listener, struct so
 static int take(struct nl_accept_guard *guard, struct nl_accept_queue *queue, int listener,
                 int flags, int *ret_failure) {
     int failures = 0;
-    for (unsigned i = 0; i < TAKE_MAX && queue->n < QUEUE_MAX; i++) {
+    nl_accept_queue_sweep(queue, nl_clock_mono_ms());
+    for (unsigned i = 0; i < TAKE_MAX; i++) {
+        if (nl_accept_queue_overflows(queue) && shed(guard, queue)) {
+            continue;
+        }
         struct sockaddr_storage address;
         socklen_t len = sizeof address;
         const void *lane = NULL;
         int fd = accept_once(guard, listener, (struct sockaddr *)&address, &len, flags, &lane);
-        if (fd >= 0 && !nl_accept_queue_push(queue, fd, &address, len, lane)) {
+        if (fd >= 0 && !nl_accept_queue_push(queue, fd, &address, len, lane, nl_clock_mono_ms())) {
             close(fd);
         } else if (fd == -1 && is_callers(errno)) {
             return errno;
@@ -304,18 +318,16 @@ static int accept_in_turn(struct nl_accept_guard *guard, struct listener *l, int
                           struct sockaddr *addr, socklen_t *len, int flags, int *ret_failure) {
     const struct nl_polled *polled = &guard->polled[l - guard->listeners];
     int error = EAGAIN, fd = -1;
-    uint32_t cost = 0;
     if (l->row < ROW_MAX || !ring(polled, l)) {
         bool takes = l->row == 0 || l->queue.n == 0;
         error = takes ? take(guard, &l->queue, listener, flags, ret_failure) : EAGAIN;
-        cost = l->queue.few != NULL ? 1 : ROW_MAX / ROW_OF_MANY;
-        fd = nl_accept_queue_pop(&l->queue, addr, len);
+        fd = nl_accept_queue_pop(&l->queue, addr, len, nl_clock_mono_ms());
         // The kernel may have more.
         if (fd < 0 && (error == 0 || !takes)) {
             ring(polled, l);
         }
     }
-    l->row = fd >= 0 ? l->row + cost : 0;
+    l->row = fd >= 0 ? l->row + 1 : 0;
     errno = error != 0 ? error : EAGAIN;
     return fd;
 }
@@ -368,7 +380,8 @@ void nl_accept_guard_watch(struct nl_accept_guard *guard, uint16_t port, uint32_
     guard->port = port;
     guard->max = connections_max;
     guard->strangers = strangers;
-    for (size_t i = 0; strangers != NULL && i < LISTENERS_MAX; i++) {
+    for (size_t i = 0; strangers != NULL && i < LISTENERS_MAX && guard->polled[i].is; i++) {
+        nl_accept_queue_open(&guard->listeners[i].queue);
         guard->listeners[i].queue.may_come = nl_preauth_guard_admit;
         guard->listeners[i].queue.user = strangers;
     }
@@ -404,17 +417,27 @@ void nl_accept_guard_free(struct nl_accept_guard *guard) {
 bool nl_accept_guard_tick(struct nl_accept_guard *guard) {
     bool more = false;
     pthread_mutex_lock(&mutex);
-    uint64_t now = nl_clock_mono_ms();
     for (size_t i = 0; guard != NULL && i < LISTENERS_MAX; i++) {
         struct listener *l = &guard->listeners[i];
-        if (l->queue.lanes != NULL && now - l->swept_ms >= QUEUE_SWEEP_MS &&
-            !nl_accept_queue_sweep(&l->queue)) {
-            l->swept_ms = now;
-        }
         more = (l->queue.n > 0 && ring(&guard->polled[i], l)) || more;
     }
     pthread_mutex_unlock(&mutex);
     return more;
+}
+
+uint64_t nl_accept_guard_queued(const struct nl_accept_guard *guard, uint64_t *ret_backlog_ms) {
+    uint64_t n = 0;
+    *ret_backlog_ms = 0;
+    pthread_mutex_lock(&mutex);
+    for (size_t i = 0; i < LISTENERS_MAX; i++) {
+        const struct nl_accept_queue *queue = &guard->listeners[i].queue;
+        n += queue->n;
+        if (queue->backlog_ms > *ret_backlog_ms) {
+            *ret_backlog_ms = queue->backlog_ms;
+        }
+    }
+    pthread_mutex_unlock(&mutex);
+    return n;
 }
 
 uint64_t nl_accept_guard_refused(const struct nl_accept_guard *guard) {

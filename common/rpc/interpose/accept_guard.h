@@ -27,6 +27,8 @@ void nl_accept_guard_watch(struct nl_accept_guard *guard, uint16_t port, uint32_
 // For connections that wait for room among the strangers: to be called with nl_preauth_guard_tick,
 // and as long. NULL is allowed.
 bool nl_accept_guard_tick(struct nl_accept_guard *guard);
+// The number of waiting connections, and when one last waited for long (0: never).
+uint64_t nl_accept_guard_queued(const struct nl_accept_guard *guard, uint64_t *ret_backlog_ms);
 // Connections closed instead of served: over the cap, or for want of descriptors.
 uint64_t nl_accept_guard_refused(const struct nl_accept_guard *guard);
 

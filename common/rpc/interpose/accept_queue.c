@@ -3,144 +3,245 @@
 #include <poll.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/epoll.h>
 #include <sys/ioctl.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 #include <utlist.h>
 
-// In a shorter queue nobody has waited for long enough to give up.
-enum { LONG_QUEUE = 64 };
-// Closed at a stretch; each takes some ten microseconds.
-enum { CLOSES_MAX = 64 };
-// More than a caller sends before it hears from the server.
-enum { UNREAD_BYTES_MAX = 16 * 1024 };
+#include "common/rpc/interpose/tls_hooks.h"
+
+enum {
+    LONG_QUEUE = 64,
+    QUEUE_MAX = 16384,
+    QUEUE_BYTES_MAX = 48 << 20,
+    UNREAD_BYTES_MAX = 16 << 10,  // more than a caller sends before it hears from the server
+    BATCH = 256,                  // connections examined or closed in one call
+    NEWEST_FIRST_MS = 250,        // an agent tries a second node after 500 ms
+    BACKLOG_MS = 1000,
+    SILENT_MS_MAX = 10000,
+};
 
 struct nl_accepted {
     struct nl_accepted *prev, *next;
-    int fd;
+    struct nl_accept_lane *lane;  // NULL: silent
+    const void *key;
+    int fd, unread;
+    bool priority;
+    uint64_t since_ms;  // in its current list
     socklen_t len;
     struct sockaddr_storage address;
 };
 
-struct nl_accept_lane {
-    struct nl_accept_lane *prev, *next;
-    const void *key;
-    struct nl_accepted *waiting;  // never empty
-};
+void nl_accept_queue_open(struct nl_accept_queue *queue) {
+    int fd = epoll_create1(EPOLL_CLOEXEC);
+    queue->epoll = fd > 0 ? fd : 0;
+}
+
+// Bypasses the override of epoll_ctl, which would mistake this registration for gRPC's.
+static bool watch(const struct nl_accept_queue *queue, int op, struct nl_accepted *x) {
+    struct epoll_event event = {.events = EPOLLIN | EPOLLRDHUP | EPOLLET, .data.ptr = x};
+    return queue->epoll != 0 && syscall(SYS_epoll_ctl, queue->epoll, op, x->fd, &event) == 0;
+}
+
+// ---- lanes -----------------------------------------------------------------
 
 static struct nl_accept_lane *lane_of(struct nl_accept_queue *queue, const void *key) {
     struct nl_accept_lane *lane;
     LL_SEARCH_SCALAR(queue->lanes, lane, key, key);
-    if (lane == NULL && (lane = calloc(1, sizeof *lane)) != NULL) {
+    if (lane == NULL && key != NULL && (lane = calloc(1, sizeof *lane)) != NULL) {
         lane->key = key;
         DL_APPEND(queue->lanes, lane);
     }
-    return lane;
+    return lane != NULL ? lane : &queue->shared;
 }
 
-bool nl_accept_queue_push(struct nl_accept_queue *queue, int fd,
-                          const struct sockaddr_storage *address, socklen_t len, const void *lane) {
-    struct nl_accepted *x = malloc(sizeof *x);
-    struct nl_accept_lane *own = x != NULL && lane != NULL ? lane_of(queue, lane) : NULL;
-    if (x == NULL || (lane != NULL && own == NULL)) {
-        free(x);
-        return false;
-    }
-    struct nl_accepted **list = own != NULL ? &own->waiting : &queue->few;
-    *x = (struct nl_accepted){.fd = fd, .len = len, .address = *address};
-    DL_APPEND(*list, x);
-    queue->n++;
-    return true;
+static void enter_lane(struct nl_accept_queue *queue, struct nl_accepted *x, uint64_t now_ms) {
+    DL_DELETE(queue->silent, x);
+    x->lane = lane_of(queue, x->key);
+    x->priority = nl_tls_hooks_asks_priority(x->fd);
+    x->since_ms = now_ms;
+    DL_APPEND(x->lane->waiting[x->priority], x);
 }
 
-// Returns its descriptor.
-static int take_out(struct nl_accept_queue *queue, struct nl_accepted **list,
-                    struct nl_accepted *x) {
+// Returns its descriptor. Frees its lane if that becomes empty.
+static int take_out(struct nl_accept_queue *queue, struct nl_accepted *x) {
+    struct nl_accept_lane *lane = x->lane;
+    struct nl_accepted **list = lane != NULL ? &lane->waiting[x->priority] : &queue->silent;
     int fd = x->fd;
+    watch(queue, EPOLL_CTL_DEL, x);
     DL_DELETE(*list, x);
     queue->n--;
+    queue->unread_bytes -= (size_t)x->unread;
     free(x);
+    if (lane != NULL && lane != &queue->shared && lane->waiting[0] == NULL &&
+        lane->waiting[1] == NULL) {
+        DL_DELETE(queue->lanes, lane);
+        free(lane);
+    }
     return fd;
 }
 
-// To the end of the lanes, or away with it if it is empty.
-static void end_turn(struct nl_accept_queue *queue, struct nl_accept_lane *lane) {
-    DL_DELETE(queue->lanes, lane);
-    if (lane->waiting != NULL) {
-        DL_APPEND(queue->lanes, lane);
-    } else {
-        free(lane);
+static void count_unread(struct nl_accept_queue *queue, struct nl_accepted *x) {
+    queue->unread_bytes -= (size_t)x->unread;
+    (void)ioctl(x->fd, FIONREAD, &x->unread);
+    queue->unread_bytes += (size_t)x->unread;
+}
+
+bool nl_accept_queue_push(struct nl_accept_queue *queue, int fd,
+                          const struct sockaddr_storage *address, socklen_t len, const void *lane,
+                          uint64_t now_ms) {
+    struct nl_accepted *x = malloc(sizeof *x);
+    if (x == NULL) {
+        return false;
     }
-}
-
-static bool has_gone(int fd) {
-    struct pollfd p = {.fd = fd, .events = POLLRDHUP};
-    return poll(&p, 1, 0) > 0 && (p.revents & POLLNVAL) == 0;
-}
-
-static bool may_come(const struct nl_accept_queue *queue, int fd, bool of_many) {
-    return queue->may_come == NULL || queue->may_come(queue->user, fd, of_many);
-}
-
-static int pop_first(struct nl_accept_queue *queue, struct nl_accepted **list,
-                     struct sockaddr *address, socklen_t *len) {
-    size_t closes = 0;
-    while (*list != NULL && queue->n > LONG_QUEUE && closes++ < CLOSES_MAX &&
-           has_gone((*list)->fd)) {
-        close(take_out(queue, list, *list));
+    *x = (struct nl_accepted){
+        .key = lane, .fd = fd, .since_ms = now_ms, .len = len, .address = *address};
+    DL_APPEND(queue->silent, x);
+    queue->n++;
+    count_unread(queue, x);
+    if (!watch(queue, EPOLL_CTL_ADD, x) || x->unread > 0) {
+        enter_lane(queue, x, now_ms);
     }
-    const struct nl_accepted *x = *list;
-    if (x == NULL || !may_come(queue, x->fd, list != &queue->few)) {
+    return true;
+}
+
+// ---- whose turn it is ------------------------------------------------------
+
+static bool may_come(const struct nl_accept_queue *queue, const struct nl_accepted *x) {
+    enum nl_accept_kind kind = x->priority ? NL_ACCEPT_PRIORITY : NL_ACCEPT_NORMAL;
+    return queue->may_come == NULL || queue->may_come(queue->user, x->fd, x->key != NULL,
+                                                      x->lane != NULL ? kind : NL_ACCEPT_SILENT);
+}
+
+static struct nl_accepted *admit_from_list(struct nl_accept_queue *queue,
+                                           struct nl_accepted *oldest, uint64_t now_ms) {
+    if (oldest == NULL) {
+        return NULL;
+    }
+    if (now_ms - oldest->since_ms >= BACKLOG_MS) {
+        queue->backlog_ms = now_ms;
+    }
+    struct nl_accepted *x = now_ms - oldest->since_ms >= NEWEST_FIRST_MS ? oldest->prev : oldest;
+    return may_come(queue, x) ? x : NULL;
+}
+
+static struct nl_accepted *admit_from(struct nl_accept_queue *queue, struct nl_accept_lane *lane,
+                                      uint64_t now_ms) {
+    struct nl_accepted *x = admit_from_list(queue, lane->waiting[!lane->served_priority], now_ms);
+    if (x == NULL) {
+        x = admit_from_list(queue, lane->waiting[lane->served_priority], now_ms);
+    }
+    if (x != NULL) {
+        lane->served_priority = x->priority;
+        queue->served_shared = lane == &queue->shared;
+    }
+    return x;
+}
+
+static struct nl_accepted *admit_from_lanes(struct nl_accept_queue *queue, uint64_t now_ms) {
+    for (struct nl_accept_lane *lane = queue->lanes; lane != NULL; lane = lane->next) {
+        struct nl_accepted *x = admit_from(queue, lane, now_ms);
+        if (x != NULL) {
+            DL_DELETE(queue->lanes, lane);
+            DL_APPEND(queue->lanes, lane);
+            return x;
+        }
+    }
+    return NULL;
+}
+
+static struct nl_accepted *admit_next(struct nl_accept_queue *queue, uint64_t now_ms) {
+    struct nl_accepted *x = queue->served_shared ? admit_from_lanes(queue, now_ms) : NULL;
+    if (x == NULL) {
+        x = admit_from(queue, &queue->shared, now_ms);
+    }
+    if (x == NULL && !queue->served_shared) {
+        x = admit_from_lanes(queue, now_ms);
+    }
+    if (x == NULL && queue->silent != NULL && may_come(queue, queue->silent)) {
+        x = queue->silent;
+    }
+    return x;
+}
+
+// A caller may also close its half of the connection right after a request, and still be served.
+static bool has_given_up(const struct nl_accept_queue *queue, const struct nl_accepted *x,
+                         uint64_t now_ms) {
+    struct pollfd p = {.fd = x->fd, .events = POLLRDHUP};
+    return (queue->n > LONG_QUEUE || now_ms - x->since_ms >= NEWEST_FIRST_MS) &&
+           poll(&p, 1, 0) > 0 && (p.revents & POLLNVAL) == 0;
+}
+
+int nl_accept_queue_pop(struct nl_accept_queue *queue, struct sockaddr *address, socklen_t *len,
+                        uint64_t now_ms) {
+    struct nl_accepted *x = admit_next(queue, now_ms);
+    for (int i = 0; i < BATCH && x != NULL && has_given_up(queue, x, now_ms); i++) {
+        close(take_out(queue, x));
+        x = admit_next(queue, now_ms);
+    }
+    if (x == NULL) {
         return -1;
     }
     if (address != NULL && len != NULL) {
         memcpy(address, &x->address, x->len < *len ? x->len : *len);
         *len = x->len;
     }
-    return take_out(queue, list, *list);
+    return take_out(queue, x);
 }
 
-static size_t count_lanes(const struct nl_accept_queue *queue) {
-    const struct nl_accept_lane *lane;
-    size_t n = 0;
-    DL_COUNT(queue->lanes, lane, n);
-    return n;
-}
+// ---- connections that will not be served -----------------------------------
 
-int nl_accept_queue_pop(struct nl_accept_queue *queue, struct sockaddr *address, socklen_t *len) {
-    int fd = pop_first(queue, &queue->few, address, len);
-    for (size_t left = fd < 0 ? count_lanes(queue) : 0; fd < 0 && left > 0; left--) {
-        struct nl_accept_lane *lane = queue->lanes;
-        fd = pop_first(queue, &lane->waiting, address, len);
-        end_turn(queue, lane);
+void nl_accept_queue_sweep(struct nl_accept_queue *queue, uint64_t now_ms) {
+    struct epoll_event events[BATCH];
+    int n = queue->epoll != 0 && queue->n > 0 ? epoll_wait(queue->epoll, events, BATCH, 0) : 0;
+    for (int i = 0; i < n; i++) {
+        struct nl_accepted *x = events[i].data.ptr;
+        count_unread(queue, x);
+        if (has_given_up(queue, x, now_ms) || (x->key != NULL && x->unread > UNREAD_BYTES_MAX)) {
+            close(take_out(queue, x));
+        } else if (x->lane == NULL) {
+            enter_lane(queue, x, now_ms);
+        }
     }
+    while (n++ < BATCH && queue->silent != NULL &&
+           now_ms - queue->silent->since_ms >= SILENT_MS_MAX) {
+        close(take_out(queue, queue->silent));
+    }
+}
+
+bool nl_accept_queue_overflows(const struct nl_accept_queue *queue) {
+    return queue->n > QUEUE_MAX || queue->unread_bytes > QUEUE_BYTES_MAX;
+}
+
+// Closes the oldest, preferably of an address with many connections. -1: the queue is empty.
+static int close_least_useful(struct nl_accept_queue *queue) {
+    const struct nl_accept_lane *lane = queue->lanes != NULL ? queue->lanes : &queue->shared;
+    struct nl_accepted *candidates[] = {queue->silent, lane->waiting[0], lane->waiting[1]};
+    struct nl_accepted *x = NULL;
+    for (size_t i = 0; i < sizeof candidates / sizeof candidates[0]; i++) {
+        if (x == NULL || (candidates[i] != NULL && candidates[i]->since_ms < x->since_ms)) {
+            x = candidates[i];
+        }
+    }
+    if (x == NULL) {
+        return -1;
+    }
+    int fd = take_out(queue, x);
+    close(fd);
     return fd;
 }
 
-static bool is_useless(int fd) {
-    int unread = 0;
-    return has_gone(fd) || (ioctl(fd, FIONREAD, &unread) == 0 && unread > UNREAD_BYTES_MAX);
-}
-
-bool nl_accept_queue_sweep(struct nl_accept_queue *queue) {
-    size_t closes = 0;
-    for (size_t left = count_lanes(queue); left > 0 && closes < CLOSES_MAX; left--) {
-        struct nl_accept_lane *lane = queue->lanes;
-        struct nl_accepted *x, *next;
-        DL_FOREACH_SAFE (lane->waiting, x, next) {
-            if (closes < CLOSES_MAX && is_useless(x->fd)) {
-                close(take_out(queue, &lane->waiting, x));
-                closes++;
-            }
-        }
-        end_turn(queue, lane);
-    }
-    return closes == CLOSES_MAX;
+int nl_accept_queue_shed(struct nl_accept_queue *queue) {
+    return queue->n > LONG_QUEUE ? close_least_useful(queue) : -1;
 }
 
 void nl_accept_queue_close(struct nl_accept_queue *queue) {
-    int fd;
-    queue->may_come = NULL;
-    while ((fd = nl_accept_queue_pop(queue, NULL, NULL)) >= 0) {
-        close(fd);
+    while (queue->n > 0) {
+        close_least_useful(queue);
+    }
+    if (queue->epoll != 0) {
+        close(queue->epoll);
+        queue->epoll = 0;
     }
 }

@@ -1,6 +1,13 @@
-// A queue of accepted connections that wait for the server. The kernel's queue is first in, first
-// out, so one client could wait behind a thousand connections from another address. Here, addresses
-// with many connections wait for the others and take turns among themselves.
+// A queue of accepted connections that wait for the server. It chooses the order in which they are
+// served, which the kernel's queue cannot:
+//
+// - Connections that have sent nothing come last, so idle callers delay nobody.
+// - Each address with many connections has its own lane. Together, these lanes get every second
+//   turn. All other addresses share one lane.
+// - In a lane, connections that ask for priority (tls_hooks.h) get every second turn. Anyone can
+//   ask, so they must not get more.
+// - In a backlog, the newest connection is served first. The oldest is about to reach its client's
+//   deadline, and its handshake would be wasted.
 //
 // Not thread-safe.
 #ifndef NODELINK_COMMON_RPC_INTERPOSE_ACCEPT_QUEUE_H
@@ -8,31 +15,51 @@
 
 #include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
 #include <sys/socket.h>
 
 struct nl_accepted;
-struct nl_accept_lane;
+
+enum nl_accept_kind { NL_ACCEPT_SILENT, NL_ACCEPT_NORMAL, NL_ACCEPT_PRIORITY };
+
+struct nl_accept_lane {
+    struct nl_accept_lane *prev, *next;
+    const void *key;
+    struct nl_accepted *waiting[2];  // without and with priority; oldest first
+    bool served_priority;            // in its last turn
+};
 
 // Zero it before use.
 struct nl_accept_queue {
-    struct nl_accepted *few;       // from addresses with few connections; oldest first
-    struct nl_accept_lane *lanes;  // one for each address with many; the next one first
-    size_t n;
-    // Whether one of `few`, or the first of a lane, may pass to the server now. NULL: always.
-    bool (*may_come)(void *user, int fd, bool of_many);
+    struct nl_accepted *silent;    // oldest first
+    struct nl_accept_lane shared;  // for addresses with few connections
+    struct nl_accept_lane *lanes;  // the next one first; none is empty
+    bool served_shared;            // in the last turn
+    size_t n, unread_bytes;
+    int epoll;            // reports data and hang-ups of waiting connections; 0: not open
+    uint64_t backlog_ms;  // when a caller was last seen to wait for long; 0: never
+    // Whether the connection may pass to the server now. NULL: always.
+    bool (*may_come)(void *user, int fd, bool of_many, enum nl_accept_kind kind);
     void *user;
 };
 
+// If this fails for lack of descriptors, the queue treats no connection as silent.
+void nl_accept_queue_open(struct nl_accept_queue *queue);
 // Takes ownership of `fd`, unless it returns false (no memory). `lane` identifies an address with
 // many connections and is only compared. It is NULL for other addresses.
 bool nl_accept_queue_push(struct nl_accept_queue *queue, int fd,
-                          const struct sockaddr_storage *address, socklen_t len, const void *lane);
-// Returns a descriptor and its address like accept(2). -1: none is waiting or admitted. In a long
-// queue, connections whose peers have given up are closed instead.
-int nl_accept_queue_pop(struct nl_accept_queue *queue, struct sockaddr *address, socklen_t *len);
-// Closes the connections in lanes whose peers have left or are filling kernel buffers. True: it
-// stopped early to limit its run time.
-bool nl_accept_queue_sweep(struct nl_accept_queue *queue);
+                          const struct sockaddr_storage *address, socklen_t len, const void *lane,
+                          uint64_t now_ms);
+// Returns a descriptor and its address like accept(2). -1: none is waiting or admitted.
+int nl_accept_queue_pop(struct nl_accept_queue *queue, struct sockaddr *address, socklen_t *len,
+                        uint64_t now_ms);
+// Notices new data. Closes connections whose peers have left, stay silent or fill kernel buffers.
+void nl_accept_queue_sweep(struct nl_accept_queue *queue, uint64_t now_ms);
+// Whether it holds too many connections, or too much data in the kernel's buffers.
+bool nl_accept_queue_overflows(const struct nl_accept_queue *queue);
+// Closes the connection that is least likely to be served, and returns the descriptor that it had.
+// -1: the queue is short, so all will be served soon.
+int nl_accept_queue_shed(struct nl_accept_queue *queue);
 // Closes all waiting connections.
 void nl_accept_queue_close(struct nl_accept_queue *queue);
 

@@ -27,6 +27,9 @@
 #define UNJUDGED_MAX 64
 // What is read in a tick, 12 MiB a second, until those who have sent more than callers do wait.
 #define TICK_BYTES (128u << 10)
+// While throttled: connections without priority that pass at once, and the interval after those.
+#define THROTTLE_BURST 50
+#define THROTTLE_EVERY_MS 40
 // Descriptors beyond share a mark, which then costs a look into the hash.
 #define MARKS 65536
 
@@ -46,6 +49,8 @@ struct nl_preauth_guard {
     uint64_t tick_ms;         // when it began
     size_t tick_bytes;
     uv_async_t *waits;  // NULL: not started
+    bool throttled;
+    uint64_t refilled_ms;  // when a whole burst may pass again
     uint64_t closed;
     struct nl_preauth_guard *prev, *next;
 };
@@ -364,33 +369,73 @@ bool nl_preauth_guard_accepted(struct nl_preauth_guard *guard, int fd, const voi
 }
 
 // The mutex is held.
-static bool find_room(struct nl_preauth_guard *guard, const struct nl_preauth_conn *x,
+static bool find_room(struct nl_preauth_guard *guard, const struct nl_preauth_conn *x, bool of_many,
                       struct nl_preauth_report *report) {
-    while (!nl_preauth_has_room(&guard->strangers, x)) {
-        struct nl_preauth_conn *other = nl_preauth_evict(&guard->strangers, x, nl_clock_mono_ms());
+    struct nl_preauth *s = &guard->strangers;
+    uint64_t now = nl_clock_mono_ms();
+    while (!nl_preauth_has_room(s, x, of_many)) {
+        struct nl_preauth_conn *other = nl_preauth_evict(s, x, of_many, now);
         if (other == NULL) {
-            return false;
+            return nl_preauth_may_overdraw(s, x, of_many, now);
         }
         shut_for_room(guard, other, report);
     }
     return true;
 }
 
-bool nl_preauth_guard_admit(void *user, int fd, bool of_many) {
-    struct nl_preauth_guard *guard = user;
+void nl_preauth_guard_admit_now(struct nl_preauth_guard *guard, int fd) {
     struct nl_preauth_report report = {.closed = 0};
     pthread_mutex_lock(&mutex);
     struct nl_preauth_conn *x = nl_preauth_at(&guard->strangers, fd);
-    bool waits = x != NULL && of_many && guard->waits != NULL && !find_room(guard, x, &report);
-    if (waits) {
-        uv_async_send(guard->waits);
-    } else if (x != NULL) {
+    if (x != NULL) {
         nl_preauth_admit(&guard->strangers, x, nl_clock_mono_ms());
         make_room(guard, &report);
     }
     pthread_mutex_unlock(&mutex);
     tell(&report);
-    return !waits;
+}
+
+void nl_preauth_guard_throttle(struct nl_preauth_guard *guard, bool throttled) {
+    pthread_mutex_lock(&mutex);
+    guard->throttled = throttled;
+    pthread_mutex_unlock(&mutex);
+}
+
+// The mutex is held.
+static bool passes_throttle(struct nl_preauth_guard *guard, enum nl_accept_kind kind) {
+    uint64_t now = nl_clock_mono_ms();
+    if (!guard->throttled || kind == NL_ACCEPT_PRIORITY) {
+        return true;
+    }
+    if (kind == NL_ACCEPT_SILENT ||
+        guard->refilled_ms > now + (uint64_t)THROTTLE_BURST * THROTTLE_EVERY_MS) {
+        return false;
+    }
+    guard->refilled_ms = (guard->refilled_ms > now ? guard->refilled_ms : now) + THROTTLE_EVERY_MS;
+    return true;
+}
+
+bool nl_preauth_guard_admit(void *user, int fd, bool of_many, enum nl_accept_kind kind) {
+    struct nl_preauth_guard *guard = user;
+    struct nl_preauth_report report = {.closed = 0};
+    pthread_mutex_lock(&mutex);
+    struct nl_preauth_conn *x = nl_preauth_at(&guard->strangers, fd);
+    bool silent = kind == NL_ACCEPT_SILENT, admitted = x == NULL || guard->waits == NULL;
+    if (!admitted && passes_throttle(guard, kind)) {
+        admitted =
+            silent ? nl_preauth_is_quiet(&guard->strangers) : find_room(guard, x, of_many, &report);
+    }
+    if (!admitted) {
+        uv_async_send(guard->waits);
+    } else if (x != NULL) {
+        x->early = silent;
+    }
+    pthread_mutex_unlock(&mutex);
+    tell(&report);
+    if (admitted) {
+        nl_preauth_guard_admit_now(guard, fd);
+    }
+    return admitted;
 }
 
 uint64_t nl_preauth_guard_call(struct nl_preauth_guard *guard, const char *peer) {

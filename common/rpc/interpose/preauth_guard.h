@@ -6,8 +6,8 @@
 // - Their memory is counted. Beyond the budget, common/net/preauth.c chooses which to close.
 // - They are read in turns, at a limited rate and no faster than their calls can be authenticated,
 //   so that the pollers have time for other connections.
-// - An address with many connections has them passed to gRPC only as fast as they authenticate.
-//   The rest wait in accept_queue.h, and those beyond 2048 are closed.
+// - New connections are passed to gRPC only as fast as earlier ones authenticate. The rest wait in
+//   accept_queue.h.
 //
 // recvmsg() is overridden for the whole process to count bytes and enforce turns, and close() so
 // that a reused descriptor is never shut down. For other descriptors this costs one table lookup.
@@ -21,6 +21,8 @@
 #include <stddef.h>
 #include <stdint.h>
 #include <uv.h>
+
+#include "common/rpc/interpose/accept_queue.h"
 
 #define NL_PREAUTH_TICK_MS 10
 
@@ -40,7 +42,11 @@ void nl_preauth_guard_close_idle(struct nl_preauth_guard *guard, uint64_t idle_m
 // is the argument for nl_accept_queue_push.
 bool nl_preauth_guard_accepted(struct nl_preauth_guard *guard, int fd, const void **ret_lane);
 // The `may_come` callback of nl_accept_queue. False: ask again at the next tick.
-bool nl_preauth_guard_admit(void *guard, int fd, bool of_many);
+bool nl_preauth_guard_admit(void *guard, int fd, bool of_many, enum nl_accept_kind kind);
+// See nl_rpc_server_throttle.
+void nl_preauth_guard_throttle(struct nl_preauth_guard *guard, bool throttled);
+// For a listener without a queue.
+void nl_preauth_guard_admit_now(struct nl_preauth_guard *guard, int fd);
 // Called by epoll_rearm.c when gRPC starts to poll the connection.
 void nl_preauth_guard_polled(int fd, const struct nl_polled *polled);
 // Whether any connection is unauthenticated. Takes no lock; call it before the functions below.

@@ -9,6 +9,7 @@
 
 #include "common/net/preauth.h"
 #include "common/rpc/interpose/accept_queue.h"
+#include "common/rpc/interpose/tls_hooks.h"
 #include "tests/unit/rpc/fixture.h"
 
 #define CONNECTION 10000
@@ -54,6 +55,7 @@ static void go_all(struct nl_preauth *s) {
     assert_int_equal(s->bytes, 0);
     assert_int_equal(s->hosts_over, 0);
     assert_null(s->hosts);
+    assert_null(s->active);
 }
 
 static void test_silent_ones_go(void **state) {
@@ -131,17 +133,17 @@ static void test_others_go_first(void **state) {
     for (int fd = 101; fd <= 104; fd++) {
         address.sin_port = (in_port_t)fd;
         memcpy(&storage, &address, sizeof address);
-        assert_true(
-            nl_accept_queue_push(&queue, fd, &storage, sizeof address, fd != 103 ? &queue : NULL));
+        assert_true(nl_accept_queue_push(&queue, fd, &storage, sizeof address,
+                                         fd != 103 ? &queue : NULL, 0));
     }
     assert_int_equal(queue.n, 4);
-    assert_int_equal(nl_accept_queue_pop(&queue, (struct sockaddr *)&got, &len), 103);
+    assert_int_equal(nl_accept_queue_pop(&queue, (struct sockaddr *)&got, &len, 0), 103);
     assert_int_equal(got.sin_port, 103);
     assert_int_equal(len, sizeof got);
-    assert_int_equal(nl_accept_queue_pop(&queue, NULL, NULL), 101);
-    assert_int_equal(nl_accept_queue_pop(&queue, NULL, NULL), 102);
-    assert_int_equal(nl_accept_queue_pop(&queue, NULL, NULL), 104);
-    assert_int_equal(nl_accept_queue_pop(&queue, NULL, NULL), -1);
+    assert_int_equal(nl_accept_queue_pop(&queue, NULL, NULL, 0), 101);
+    assert_int_equal(nl_accept_queue_pop(&queue, NULL, NULL, 0), 102);
+    assert_int_equal(nl_accept_queue_pop(&queue, NULL, NULL, 0), 104);
+    assert_int_equal(nl_accept_queue_pop(&queue, NULL, NULL, 0), -1);
     assert_int_equal(queue.n, 0);
 }
 
@@ -156,20 +158,20 @@ static void test_those_in_a_queue_take_nothing(void **state) {
     assert_int_equal(next(&s, 20000), 0);
     struct nl_preauth_conn *third = nl_preauth_at(&s, 103);
     for (int fd = 101; fd <= 102; fd++) {
-        assert_true(nl_preauth_has_room(&s, third));
+        assert_true(nl_preauth_has_room(&s, third, true));
         nl_preauth_admit(&s, nl_preauth_at(&s, fd), 20000);
     }
-    assert_false(nl_preauth_has_room(&s, third));
-    assert_true(nl_preauth_has_room(&s, come(&s, 201, 20000)));
+    assert_false(nl_preauth_has_room(&s, third, true));
+    assert_true(nl_preauth_has_room(&s, come(&s, 201, 20000), true));
     // Their time began when they were let in.
-    assert_null(nl_preauth_evict(&s, third, 20400));
+    assert_null(nl_preauth_evict(&s, third, true, 20400));
     nl_preauth_received(&s, nl_preauth_at(&s, 101), 1, 20400);
-    assert_int_equal(nl_preauth_evict(&s, third, 20500)->fd, 102);
-    assert_true(nl_preauth_has_room(&s, third));
+    assert_int_equal(nl_preauth_evict(&s, third, true, 20500)->fd, 102);
+    assert_true(nl_preauth_has_room(&s, third, true));
     // To keep awake is not enough while others wait.
     nl_preauth_received(&s, nl_preauth_at(&s, 101), 1, 22900);
-    assert_null(nl_preauth_evict(&s, third, 22999));
-    assert_int_equal(nl_preauth_evict(&s, third, 23000)->fd, 101);
+    assert_null(nl_preauth_evict(&s, third, true, 22999));
+    assert_int_equal(nl_preauth_evict(&s, third, true, 23000)->fd, 101);
     go_all(&s);
     assert_int_equal(s.queued, 0);
 }
@@ -190,8 +192,8 @@ static void test_a_queue_keeps_room_for_others(void **state) {
     (void)state;
     struct nl_preauth s = strangers(10 * CONNECTION);
     s.has_queue = true;
-    assert_int_equal(fill_queue(&s, 101), 2048);
-    assert_int_equal(fill_queue(&s, 201), 1024);
+    assert_int_equal(fill_queue(&s, 101), 8192);
+    assert_int_equal(fill_queue(&s, 201), 4096);
     assert_int_equal(fill_queue(&s, 301), 32);
     // Nor does one get into a lane by waiting a little.
     assert_true(nl_preauth_flood(&s, &nl_preauth_at(&s, 301)->peer, 4));
@@ -204,7 +206,8 @@ static void test_a_queue_keeps_room_for_others(void **state) {
     go_all(&s);
 }
 
-static bool is_not(void *user, int fd, bool of_many) {
+static bool is_not(void *user, int fd, bool of_many, enum nl_accept_kind kind) {
+    assert_int_equal(kind, NL_ACCEPT_NORMAL);
     return !of_many || fd != *(int *)user;
 }
 
@@ -216,14 +219,14 @@ static void test_addresses_take_turns(void **state) {
     const struct sockaddr_storage address = {0};
     static const int came[] = {101, 102, 103, 201, 202, 203}, order[] = {101, 201, 202, 203, -1};
     for (size_t i = 0; i < sizeof came / sizeof came[0]; i++) {
-        assert_true(nl_accept_queue_push(&queue, came[i], &address, 0, &lanes[came[i] / 100]));
+        assert_true(nl_accept_queue_push(&queue, came[i], &address, 0, &lanes[came[i] / 100], 0));
     }
     for (size_t i = 0; i < sizeof order / sizeof order[0]; i++) {
-        assert_int_equal(nl_accept_queue_pop(&queue, NULL, NULL), order[i]);
+        assert_int_equal(nl_accept_queue_pop(&queue, NULL, NULL, 0), order[i]);
     }
     held = 0;
-    assert_int_equal(nl_accept_queue_pop(&queue, NULL, NULL), 102);
-    assert_int_equal(nl_accept_queue_pop(&queue, NULL, NULL), 103);
+    assert_int_equal(nl_accept_queue_pop(&queue, NULL, NULL, 0), 102);
+    assert_int_equal(nl_accept_queue_pop(&queue, NULL, NULL, 0), 103);
     assert_null(queue.lanes);
 }
 
@@ -233,19 +236,133 @@ static void test_who_has_gone_or_sends_much_leaves_the_queue(void **state) {
     struct nl_accept_queue queue = {.n = 0};
     const struct sockaddr_storage address = {0};
     int pairs[3][2];
+    nl_accept_queue_open(&queue);
     for (int i = 0; i < 3; i++) {
         assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM, 0, pairs[i]), 0);
-        assert_true(nl_accept_queue_push(&queue, pairs[i][0], &address, 0, much));
+        assert_true(nl_accept_queue_push(&queue, pairs[i][0], &address, 0, much, 0));
     }
     close(pairs[0][1]);
     assert_int_equal(write(pairs[1][1], much, sizeof much), sizeof much);
     assert_int_equal(write(pairs[2][1], much, 2000), 2000);
-    nl_accept_queue_sweep(&queue);
+    nl_accept_queue_sweep(&queue, 1000);
     assert_int_equal(queue.n, 1);
-    assert_int_equal(nl_accept_queue_pop(&queue, NULL, NULL), pairs[2][0]);
+    assert_int_equal(nl_accept_queue_pop(&queue, NULL, NULL, 0), pairs[2][0]);
     close(pairs[1][1]);
     close(pairs[2][0]);
     close(pairs[2][1]);
+    nl_accept_queue_close(&queue);
+}
+
+struct callers {
+    struct nl_accept_queue queue;
+    int pairs[80][2];
+    int n;
+};
+
+static void call_in(struct callers *c, const char *text, uint64_t now_ms) {
+    const struct sockaddr_storage address = {0};
+    int *pair = c->pairs[c->n++];
+    if (c->n == 1) {
+        nl_accept_queue_open(&c->queue);
+    }
+    assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM, 0, pair), 0);
+    assert_int_equal(write(pair[1], text, strlen(text)), strlen(text));
+    assert_true(nl_accept_queue_push(&c->queue, pair[0], &address, 0, NULL, now_ms));
+}
+
+// `order` has a digit for each caller, counted from 0 in the order of arrival.
+static void assert_served(struct callers *c, const char *order, uint64_t now_ms) {
+    nl_accept_queue_sweep(&c->queue, now_ms);
+    for (; *order != '\0'; order++) {
+        int fd = nl_accept_queue_pop(&c->queue, NULL, NULL, now_ms);
+        assert_int_equal(fd, c->pairs[*order - '0'][0]);
+        close(fd);
+    }
+}
+
+static void hang_up(struct callers *c) {
+    nl_accept_queue_close(&c->queue);
+    assert_int_equal(c->queue.unread_bytes, 0);
+    for (int i = 0; i < c->n; i++) {
+        close(c->pairs[i][1]);
+    }
+}
+
+static void test_a_backlog_is_served_newest_first(void **state) {
+    (void)state;
+    struct callers c = {.n = 0};
+    for (uint64_t i = 0; i < 5; i++) {
+        call_in(&c, "hello", i);
+    }
+    assert_served(&c, "0", 100);
+    assert_served(&c, "4", 500);
+    assert_int_equal(c.queue.backlog_ms, 0);
+    shutdown(c.pairs[3][1], SHUT_RDWR);  // its deadline has passed
+    assert_served(&c, "21", 3000);
+    assert_int_equal(c.queue.backlog_ms, 3000);
+    hang_up(&c);
+}
+
+static void test_priority_gets_every_second_turn(void **state) {
+    (void)state;
+    struct callers c = {.n = 0};
+    for (int i = 0; i < 6; i++) {
+        call_in(&c, i < 3 ? "hello" : "hello " NL_TLS_PRIORITY_TEXT, 0);
+    }
+    assert_served(&c, "304152", 0);
+    hang_up(&c);
+}
+
+static void test_silent_callers_come_last_and_expire(void **state) {
+    (void)state;
+    struct callers c = {.n = 0};
+    for (int i = 0; i < 4; i++) {
+        call_in(&c, i < 3 ? "" : "hello", 0);
+    }
+    assert_int_equal(write(c.pairs[2][1], "x", 1), 1);
+    assert_served(&c, "320", 1);
+    assert_served(&c, "", 9999);
+    assert_int_equal(c.queue.n, 1);
+    assert_served(&c, "", 10000);
+    assert_int_equal(c.queue.n, 0);
+    assert_int_equal(c.queue.backlog_ms, 0);
+    hang_up(&c);
+}
+
+static void test_a_long_queue_sheds_its_oldest(void **state) {
+    (void)state;
+    struct callers c = {.n = 0};
+    for (uint64_t i = 0; i < 66; i++) {
+        call_in(&c, i % 2 == 0 ? "hello" : "", i);
+    }
+    assert_int_equal(nl_accept_queue_shed(&c.queue), c.pairs[0][0]);
+    assert_int_equal(nl_accept_queue_shed(&c.queue), c.pairs[1][0]);
+    assert_int_equal(nl_accept_queue_shed(&c.queue), -1);
+    hang_up(&c);
+}
+
+static void test_many_addresses_share_the_budget(void **state) {
+    (void)state;
+    enum { HELLO = 300 };
+    struct nl_preauth s = strangers(4 * (CONNECTION + HELLO));
+    s.has_queue = true;
+    uint64_t now = 0;
+    for (int i = 1; i <= 12; i++, now += 40) {
+        struct nl_preauth_conn *x = come(&s, 100 * i, now);
+        assert_int_equal(nl_preauth_is_quiet(&s), i == 1);
+        assert_int_equal(nl_preauth_has_room(&s, x, false), i <= 4);
+        assert_true(nl_preauth_may_overdraw(&s, x, false, now));
+        assert_false(nl_preauth_may_overdraw(&s, x, false, now + 39));
+        nl_preauth_admit(&s, x, now);
+        nl_preauth_received(&s, x, HELLO, now);
+    }
+    struct nl_preauth_conn *waiting = come(&s, 1300, now);
+    assert_false(nl_preauth_may_overdraw(&s, waiting, false, 4999));
+    // Handshakes that have started get time to finish.
+    assert_int_equal(next(&s, 4999), 0);
+    assert_null(nl_preauth_evict(&s, waiting, false, 4999));
+    assert_int_equal(nl_preauth_evict(&s, waiting, false, 5000)->fd, 100);
+    go_all(&s);
 }
 
 static void test_one_that_only_keeps_awake(void **state) {
@@ -348,6 +465,7 @@ static void test_room_for_those_who_are_known(void **state) {
     WAIT_FOR(fx, fx->chats_open == 1);
     for (int i = 0; i < SILENT; i++) {
         fds[i] = dial(nl_rpc_server_port(fx->server));
+        assert_int_equal(write(fds[i], "PRI", 3), 3);
     }
     // One that comes makes the others go that have been silent for long enough.
     WAIT_FOR(fx, (close(dial(nl_rpc_server_port(fx->server))), closed(fx) > SILENT / 2));
@@ -402,6 +520,11 @@ int main(void) {
         cmocka_unit_test(test_a_queue_keeps_room_for_others),
         cmocka_unit_test(test_addresses_take_turns),
         cmocka_unit_test(test_who_has_gone_or_sends_much_leaves_the_queue),
+        cmocka_unit_test(test_a_backlog_is_served_newest_first),
+        cmocka_unit_test(test_priority_gets_every_second_turn),
+        cmocka_unit_test(test_silent_callers_come_last_and_expire),
+        cmocka_unit_test(test_a_long_queue_sheds_its_oldest),
+        cmocka_unit_test(test_many_addresses_share_the_budget),
         cmocka_unit_test(test_one_that_only_keeps_awake),
         cmocka_unit_test(test_idle_ones_go),
         cmocka_unit_test(test_the_address_that_takes_most_pays),

@@ -67,6 +67,22 @@ static void an_agent_away_becomes_unreachable_then_lost(void **state) {
     assert_int_equal(nl_housekeeper_count(hk), 0);
 }
 
+static void a_backlog_postpones_the_loss_for_a_limited_time(void **state) {
+    (void)state;
+    fx_register(&fx, (struct fx_hello){.agent = "a1"});
+    fx_disconnect(&fx, "a1", 1);
+    nl_housekeeper_lead(hk, 0, &times, fx.state);
+    nl_housekeeper_on_backlog(hk, 4000, &times);
+    apply_due(5000, "agent unreachable");
+    assert_string_equal(due(63999), "");
+    assert_string_equal(due(64000), "agent lost");
+    for (uint64_t now = 65000; now < 660000; now += 5000) {
+        nl_housekeeper_on_backlog(hk, now, &times);
+        assert_string_equal(due(now), "");
+    }
+    apply_due(660000, "agent lost");
+}
+
 static void an_agent_that_came_back_is_not_judged(void **state) {
     (void)state;
     nl_housekeeper_lead(hk, 0, &times, fx.state);
@@ -368,6 +384,7 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         TEST(an_agent_away_becomes_unreachable_then_lost),
         TEST(an_agent_that_came_back_is_not_judged),
+        TEST(a_backlog_postpones_the_loss_for_a_limited_time),
         TEST(a_new_leader_starts_the_clocks_anew),
         TEST(without_grace_it_is_lost_at_once),
         TEST(a_task_waits_as_long_as_it_may),

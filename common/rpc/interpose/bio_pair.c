@@ -1,0 +1,133 @@
+#include "common/rpc/interpose/bio_pair.h"
+
+#include <pthread.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/param.h>
+
+enum { DEFAULT_CAPACITY = 17 * 1024 };  // a whole TLS record
+
+// One BIO of a pair, with the bytes that were written to it and that its peer has not read yet.
+struct half {
+    struct half *peer;  // NULL: freed
+    char *data;         // NULL while `len` is 0
+    size_t start, len, capacity;
+};
+
+static BIO_METHOD *method;
+
+static int write_half(BIO *bio, const char *data, int size) {
+    struct half *own = BIO_get_data(bio);
+    BIO_clear_retry_flags(bio);
+    if (size <= 0) {
+        return 0;
+    }
+    size_t n = MIN((size_t)size, own->capacity - own->len);
+    if (n == 0) {
+        BIO_set_retry_write(bio);
+        return -1;
+    }
+    if (own->data == NULL && (own->data = malloc(own->capacity)) == NULL) {
+        return -1;
+    }
+    if (own->start + own->len + n > own->capacity) {
+        memmove(own->data, own->data + own->start, own->len);
+        own->start = 0;
+    }
+    memcpy(own->data + own->start + own->len, data, n);
+    own->len += n;
+    return (int)n;
+}
+
+static int read_half(BIO *bio, char *data, int size) {
+    struct half *peer = ((struct half *)BIO_get_data(bio))->peer;
+    BIO_clear_retry_flags(bio);
+    if (size <= 0 || peer == NULL) {
+        return 0;
+    }
+    size_t n = MIN((size_t)size, peer->len);
+    if (n == 0) {
+        BIO_set_retry_read(bio);
+        return -1;
+    }
+    memcpy(data, peer->data + peer->start, n);
+    peer->start += n;
+    peer->len -= n;
+    if (peer->len == 0) {
+        free(peer->data);
+        peer->data = NULL;
+        peer->start = 0;
+    }
+    return (int)n;
+}
+
+static long control_half(BIO *bio, int command, long number, void *pointer) {
+    const struct half *own = BIO_get_data(bio);
+    (void)number;
+    (void)pointer;
+    switch (command) {
+        case BIO_CTRL_PENDING:
+            return own->peer != NULL ? (long)own->peer->len : 0;
+        case BIO_CTRL_WPENDING:
+            return (long)own->len;
+        case BIO_CTRL_EOF:
+            return own->peer == NULL;
+        default:
+            return command == BIO_CTRL_FLUSH;
+    }
+}
+
+static int destroy_half(BIO *bio) {
+    struct half *own = BIO_get_data(bio);
+    if (own->peer != NULL) {
+        own->peer->peer = NULL;
+    }
+    free(own->data);
+    free(own);
+    return 1;
+}
+
+static void make_method(void) {
+    method = BIO_meth_new(BIO_TYPE_BIO, "nodelink BIO pair");
+    if (method != NULL) {
+        BIO_meth_set_write(method, write_half);
+        BIO_meth_set_read(method, read_half);
+        BIO_meth_set_ctrl(method, control_half);
+        BIO_meth_set_destroy(method, destroy_half);
+    }
+}
+
+static BIO *new_half(size_t capacity) {
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    pthread_once(&once, make_method);
+    struct half *own = calloc(1, sizeof *own);
+    BIO *bio = own != NULL && method != NULL ? BIO_new(method) : NULL;
+    if (bio == NULL) {
+        free(own);
+        return NULL;
+    }
+    own->capacity = capacity != 0 ? capacity : DEFAULT_CAPACITY;
+    BIO_set_data(bio, own);
+    BIO_set_init(bio, 1);
+    return bio;
+}
+
+// Weak, because a program that links OpenSSL statically may also contain the original.
+__attribute__((weak, visibility("default"))) int BIO_new_bio_pair(BIO **bio1, size_t writebuf1,
+                                                                  BIO **bio2, size_t writebuf2) {
+    *bio1 = new_half(writebuf1);
+    *bio2 = *bio1 != NULL ? new_half(writebuf2) : NULL;
+    if (*bio2 == NULL) {
+        BIO_free(*bio1);
+        *bio1 = NULL;
+        return 0;
+    }
+    struct half *first = BIO_get_data(*bio1), *second = BIO_get_data(*bio2);
+    first->peer = second;
+    second->peer = first;
+    return 1;
+}
+
+bool nl_bio_is_pair(const BIO *bio) {
+    return bio != NULL && BIO_method_type(bio) == BIO_TYPE_BIO;
+}

@@ -1,0 +1,77 @@
+#include "common/rpc/interpose/tls_hooks.h"
+
+#include <openssl/ssl.h>
+#include <pthread.h>
+#include <stdatomic.h>
+#include <string.h>
+#include <sys/socket.h>
+
+#include "common/rpc/interpose/bio_pair.h"
+
+enum {
+    PRIORITY_EXTENSION = 0xff6e,  // extension types that start with 255 are for private use
+    PEEK_BYTES = 1024,            // OpenSSL writes custom extensions before its own
+};
+
+static atomic_bool asks_priority;
+
+// Only gRPC connects OpenSSL to the network through a BIO pair.
+static bool is_of_grpc(const SSL *ssl) {
+    return nl_bio_is_pair(SSL_get_rbio(ssl));
+}
+
+// NOLINTNEXTLINE(readability-non-const-parameter): OpenSSL defines the signature
+static int on_client_hello(SSL *ssl, int *alert, void *user) {
+    (void)alert;
+    (void)user;
+    if (is_of_grpc(ssl)) {
+        SSL_set_mode(ssl, SSL_MODE_RELEASE_BUFFERS);
+        SSL_set_num_tickets(ssl, 0);
+    }
+    return SSL_CLIENT_HELLO_SUCCESS;
+}
+
+// NOLINTNEXTLINE(readability-non-const-parameter): OpenSSL defines the signature
+static int add_priority(SSL *ssl, unsigned type, const unsigned char **out, size_t *len, int *alert,
+                        void *user) {
+    (void)type;
+    (void)alert;
+    (void)user;
+    *out = (const unsigned char *)NL_TLS_PRIORITY_TEXT;
+    *len = strlen(NL_TLS_PRIORITY_TEXT);
+    return is_of_grpc(ssl);
+}
+
+static void on_new_context(void *context, void *value, CRYPTO_EX_DATA *data, int index, long number,
+                           void *user) {
+    (void)value;
+    (void)data;
+    (void)index;
+    (void)number;
+    (void)user;
+    SSL_CTX_set_client_hello_cb(context, on_client_hello, NULL);
+    if (atomic_load(&asks_priority)) {
+        SSL_CTX_add_client_custom_ext(context, PRIORITY_EXTENSION, add_priority, NULL, NULL, NULL,
+                                      NULL);
+    }
+}
+
+static void install(void) {
+    SSL_CTX_get_ex_new_index(0, NULL, on_new_context, NULL, NULL);
+}
+
+void nl_tls_hooks_install(void) {
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    pthread_once(&once, install);
+}
+
+void nl_tls_hooks_ask_priority(void) {
+    atomic_store(&asks_priority, true);
+}
+
+bool nl_tls_hooks_asks_priority(int fd) {
+    char hello[PEEK_BYTES];
+    ssize_t n = recv(fd, hello, sizeof hello, MSG_PEEK | MSG_DONTWAIT);
+    return n > 0 &&
+           memmem(hello, (size_t)n, NL_TLS_PRIORITY_TEXT, strlen(NL_TLS_PRIORITY_TEXT)) != NULL;
+}

@@ -1,0 +1,41 @@
+// The connections of simulated agents, each with one StreamTasks call. They do not use gRPC, which
+// cannot choose a source address and builds a TLS context for every connection. That costs five
+// times as much processor time as the node's side of the handshake.
+//
+// Loop thread only.
+#ifndef NODELINK_TOOLS_BENCH_DIAL_H
+#define NODELINK_TOOLS_BENCH_DIAL_H
+
+#include <nodelink/v1/task.pb-c.h>
+
+#include "tools/bench/bench.h"
+
+struct nl_dialer;
+struct nl_dial;
+
+// Called from the loop, never from a function below. Each may close the connection.
+struct nl_dial_events {
+    void (*handshake)(void *user);  // the server has started to answer
+    void (*headers)(void *user);
+    void (*message)(void *user, const Nodelink__V1__TaskRequest *request);
+    void (*ended)(void *user, const char *why);  // must close the connection
+};
+
+// Reads the TLS files and resolves the addresses of the benchmark's target. Blocking. NULL: the
+// failure was printed.
+struct nl_dialer *nl_dialer_new(struct nl_bench *bench, const struct nl_dial_events *events);
+void nl_dialer_free(struct nl_dialer *dialer);  // after its connections; NULL is allowed
+
+// `address` is an index into the target's addresses. `source` is an IPv4 address in host order. One
+// in 127.0.0.0/8 is used only for such a target. NULL: *ret_why is the reason.
+struct nl_dial *nl_dial_open(struct nl_dialer *dialer, size_t address, uint32_t source,
+                             const struct nl_rpc_metadata *metadata, void *user,
+                             const char **ret_why);
+void nl_dial_close(struct nl_dial *dial);  // no event follows; NULL is allowed
+int nl_dial_send(struct nl_dial *dial,
+                 const Nodelink__V1__TaskResponse *response);  // as nl_h2_send
+void nl_dial_half_close(struct nl_dial *dial);
+bool nl_dial_is_connected(const struct nl_dial *dial);  // TCP, TLS and HTTP/2
+bool nl_dial_header_is(const struct nl_dial *dial, const char *name, const char *value);
+
+#endif

@@ -1,0 +1,42 @@
+// The client side of an HTTP/2 connection (RFC 9113) that carries exactly one gRPC stream. Pure.
+//
+// It turns off the server's header table and does not decode Huffman strings. Nodes send none, but
+// the response headers of a proxy that terminates HTTP/2 may therefore appear to be missing.
+#ifndef NODELINK_TOOLS_BENCH_H2_H
+#define NODELINK_TOOLS_BENCH_H2_H
+
+#include "common/rpc/rpc.h"
+
+struct nl_h2_bytes {
+    uint8_t *data;
+    size_t start, end, size;  // the contents are data[start..end)
+};
+
+struct nl_h2 {
+    struct nl_h2_bytes out;  // for the caller to write to the connection
+    struct nl_h2_bytes in, unsent, messages, headers;
+    int64_t connection_window, stream_window, initial_window;  // for sending
+    uint32_t unacknowledged;  // bytes received since the last WINDOW_UPDATE
+    bool has_settings;        // the server has answered
+    bool closing, has_trailers;
+    const char *error;  // why the stream has failed, or NULL
+};
+
+enum nl_h2_event { NL_H2_NOTHING, NL_H2_HEADERS, NL_H2_MESSAGE, NL_H2_END };
+
+void nl_h2_open(struct nl_h2 *h, bool tls, const char *authority, const char *path,
+                const struct nl_rpc_metadata *metadata);
+void nl_h2_close(struct nl_h2 *h);
+// NL_OK, NL_EFULL (1 MiB is waiting) or NL_ECLOSED.
+int nl_h2_send(struct nl_h2 *h, const ProtobufCMessage *message);
+void nl_h2_half_close(struct nl_h2 *h);
+// Moves as much of the sent messages to `out` as flow control allows.
+void nl_h2_pump(struct nl_h2 *h);
+
+void nl_h2_feed(struct nl_h2 *h, const void *data, size_t len);
+// Call it until NOTHING or END. A message is valid until the next call.
+enum nl_h2_event nl_h2_next(struct nl_h2 *h, ProtobufCBinaryData *ret_message);
+// Copies a value from the latest headers or trailers. False, and "": there is none.
+bool nl_h2_header(const struct nl_h2 *h, const char *name, char *out, size_t size);
+
+#endif
