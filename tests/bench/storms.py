@@ -108,12 +108,12 @@ def watch_recovery(agents: Agents, running: int, limit_s: float) -> Recovery:
 
 
 def wait_until_idle(cluster: Cluster, limit_s: int = 10) -> None:
-    """Until nothing has been committed for a second."""
-    before = None
+    """Until no task has changed for a second."""
     for _ in range(limit_s):
-        if before == (before := total(status(cluster), "applied")):
-            return
+        before = status(cluster).get("tasks")
         time.sleep(1)
+        if status(cluster).get("tasks") == before:
+            return
 
 
 def in_turns(peers: Peers, trial: typing.Callable[..., Json],
@@ -153,7 +153,10 @@ def kill_owner(peers: Peers, agents: Agents, count: int, role: str) -> Json:
     if seen.connected >= count:
         wait_until_idle(cluster)
     result["elections"] = (status(cluster).get("term") or float("nan")) - term
-    outages = [report["outage"] for report in agents.reports()]
+    reports = agents.reports()
+    if (dropped := sum(report["streams_lost"] for report in reports)) < count:
+        raise SystemExit(f"only {dropped} of {count} agents were on the killed node; run it again")
+    outages = [report["outage"] for report in reports]
     usable = sum(outage["count"] for outage in outages)
     p99 = max(outage["p99_us"] for outage in outages) / 1e6 if usable >= count else float("inf")
     return {"usable": usable, "usable_p99_s": p99} | result | dataclasses.asdict(seen)

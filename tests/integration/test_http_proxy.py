@@ -253,3 +253,8 @@ def test_a_readable_password_file_is_refused(cluster, proxy):
     proxy.password.chmod(0o644)
     got = client(cluster, proxy, "whoami")
     assert got.returncode == 2 and f"password file {proxy.password}" in got.stderr, got.stderr
+
+
+def test_simulated_agents_use_the_proxy(cluster, proxy):
+    r = client(cluster, proxy, "bench", "task", "--count", "5", "--warmup", "0")
+    assert r.returncode == 0, r.stderr

@@ -11,9 +11,10 @@
 #include "tools/bench/bench.h"
 #include "tools/bench/fleet.h"
 #include "tools/bench/options.h"
+#include "tools/bench/submits.h"
 #include "tools/core/commands.h"
 
-enum { CALL_MS = 2000, PAUSE_US = 50000, GROUP_MAX = 16 };
+enum { CALL_US = 2000000, PAUSE_US = 50000, GROUP_MAX = 16 };
 
 struct options {
     uint64_t agents, hold_ms, rate, ping_ms, node_pid;
@@ -54,8 +55,7 @@ static const struct nl_arg ARGS[] = {
 struct checked {
     struct load *load;
     uint64_t lost_us;    // 0: not away
-    uint64_t resume_us;  // try again then; 0: not waiting
-    bool asked;
+    uint64_t resume_us;  // try the next line then; 0: not waiting
     uint64_t n;
     size_t line;
     char task_id[64];
@@ -66,9 +66,10 @@ struct load {
     const struct options *options;
     struct nl_fleet *fleet;
     struct checked *checked;
+    struct nl_bench_submits *submits;
     struct nl_histogram usable_us, outage_us;
     uint64_t outage_began_us;
-    size_t line;  // the one that last accepted a task
+    size_t line;  // for the next task
     uint32_t source;
     size_t away;  // with --check: not yet usable again
     uint64_t memory_before;
@@ -104,40 +105,57 @@ static uint64_t memory_of_nodes(const struct nl_bench *b) {
 
 // ---- is it usable again? ---------------------------------------------------
 
-static void try_task(struct checked *k);
-
-static void on_reply(void *user, const struct nl_rpc_status *status, ProtobufCMessage *reply) {
-    struct checked *k = user;
-    k->asked = false;
-    if (status->code == NL_RPC_OK) {
-        k->load->line = k->line;
-    } else if (k->lost_us != 0) {
-        // Like every client, it pauses only after it has tried all addresses.
-        k->line = (k->line + 1) % k->load->bench.n_lines;
-        if (k->line != 0) {
-            try_task(k);
-        } else {
-            k->resume_us = nl_clock_mono_us() + PAUSE_US;
-        }
-    }
-    nl_rpc_message_free(reply);
-}
-
 // Under the same id until it is acknowledged: what was lost with a node is asked for again.
 static void try_task(struct checked *k) {
-    struct nl_bench *b = &k->load->bench;
     Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
     Nodelink__V1__SubmitTaskRequest request = NODELINK__V1__SUBMIT_TASK_REQUEST__INIT;
-    struct nl_rpc_call_options options = {.metadata = nl_client_metadata(b->client),
-                                          .timeout_ms = CALL_MS};
     spec.agent_id = (char *)nl_fleet_id(k->load->fleet, (size_t)(k - k->load->checked));
     spec.cmd = (char *)"true";
     request.task_id = k->task_id;
     request.spec = &spec;
-    k->resume_us = 0;
-    k->asked = nl_rpc_unary(b->lines[k->line].channel, &nodelink__v1__control_service__descriptor,
-                            "SubmitTask", &options, &request.base, on_reply, k, NULL) == NL_OK;
+    bool sent = nl_bench_submits_send(k->load->submits, k->line, &request) == NL_OK;
+    k->resume_us = nl_clock_mono_us() + (sent ? CALL_US : PAUSE_US);
 }
+
+// Like every client, it pauses only after it has tried all addresses.
+static void plan_retry(struct checked *k) {
+    bool was_last = k->line + 1 == k->load->bench.n_lines;
+    k->resume_us = nl_clock_mono_us() + (was_last ? PAUSE_US : 0);
+}
+
+static void on_answered(void *user, const char *task_id, const struct nl_rpc_status *status,
+                        uint64_t log_index) {
+    struct load *load = user;
+    const char *last_dash = strrchr(task_id, '-');
+    uint64_t index = last_dash != NULL ? strtoull(last_dash + 1, NULL, 10) : UINT64_MAX;
+    (void)log_index;
+    if (index >= load->options->agents || strcmp(load->checked[index].task_id, task_id) != 0) {
+        return;
+    }
+    struct checked *k = &load->checked[index];
+    if (status->code == NL_RPC_OK) {
+        k->resume_us = 0;
+        load->line = k->line;
+    } else {
+        plan_retry(k);
+    }
+}
+
+static void on_line_ended(void *user, size_t line, const struct nl_rpc_status *status) {
+    struct load *load = user;
+    (void)status;
+    if (load->line == line) {
+        load->line = (line + 1) % load->bench.n_lines;
+    }
+    for (size_t i = 0; i < load->options->agents; i++) {
+        if (load->checked[i].line == line && load->checked[i].resume_us != 0) {
+            plan_retry(&load->checked[i]);
+        }
+    }
+}
+
+static const struct nl_bench_submits_events SUBMITS = {.answered = on_answered,
+                                                       .ended = on_line_ended};
 
 static void on_lost(void *user, struct nl_fleet_agent *agent) {
     struct load *load = user;
@@ -157,14 +175,10 @@ static void on_up(void *user, struct nl_fleet_agent *agent, uint64_t away_us) {
     if (away_us == 0 || k->lost_us == 0) {
         return;
     }
-    snprintf(k->task_id, sizeof k->task_id, "bench-%s-%zu-%llu", load->bench.run_id, index,
-             (unsigned long long)k->n++);
-    if (!k->asked) {
-        k->line = load->line;
-        try_task(k);
-    } else {
-        k->resume_us = nl_clock_mono_us() + PAUSE_US;
-    }
+    snprintf(k->task_id, sizeof k->task_id, "bench-%s-%llu-%zu", load->bench.run_id,
+             (unsigned long long)k->n++, index);
+    k->line = load->line;
+    try_task(k);
 }
 
 static void on_run(void *user, struct nl_fleet_agent *agent, const char *task_id,
@@ -174,7 +188,7 @@ static void on_run(void *user, struct nl_fleet_agent *agent, const char *task_id
     if (k->lost_us != 0 && strcmp(task_id, k->task_id) == 0) {
         nl_histogram_add(&load->usable_us, nl_clock_mono_us() - k->lost_us);
         nl_histogram_add(&load->outage_us, nl_clock_mono_us() - load->outage_began_us);
-        k->lost_us = 0;
+        k->lost_us = k->resume_us = 0;
         load->away--;
     }
     nl_fleet_answer(agent, task_id, attempt);
@@ -192,7 +206,8 @@ static void tick(void *user, uint64_t now_us) {
     struct load *load = user;
     for (size_t i = 0; load->away > 0 && i < load->options->agents; i++) {
         struct checked *k = &load->checked[i];
-        if (k->resume_us != 0 && now_us >= k->resume_us && !k->asked) {
+        if (k->resume_us != 0 && now_us >= k->resume_us) {
+            k->line = (k->line + 1) % load->bench.n_lines;
             try_task(k);
         }
     }
@@ -307,8 +322,12 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
             checked[i].load = load;
         }
         rc = nl_bench_open(&load->bench, cli, &bench);
-        rc = rc == NL_EXIT_OK ? run_load(load) : rc;
+        if (rc == NL_EXIT_OK) {
+            load->submits = nl_bench_submits_new(&load->bench, &SUBMITS, load);
+            rc = load->submits != NULL ? run_load(load) : NL_EXIT_FAILED;
+        }
         nl_bench_close(&load->bench);
+        nl_bench_submits_free(load->submits);
     }
     free(checked);
     free(load);

@@ -567,6 +567,10 @@ static void on_link_due(struct link *link, uint64_t now_us) {
     } else if (link != agent->main && nl_dial_is_connected(link->dial) &&
                now_us < link->began_us + CONNECT_US + HEADERS_US) {
         link->due_us = link->began_us + CONNECT_US + HEADERS_US;
+    } else if (agent->paced && link != agent->main &&
+               now_us < agent->fleet->progress_us + CONNECT_US) {
+        link->due_us =
+            now_us + CONNECT_US;  // a first connection keeps its node while others get in
     } else {
         on_ended(link, "the node did not answer in time");
     }
