@@ -1,20 +1,24 @@
-"""TLS for a whole cluster: a certificate for each host, by the functions of test_tls.py."""
+"""A certificate for each host. `nodelink cert` backdates them, which the clock faults need."""
 
 import pathlib
 import ssl
+import subprocess
 
 import grpc
 
-from test_tls import make_ca, make_cert
+from harness import BIN
 
 
 class Certificates:
     def __init__(self, directory: pathlib.Path) -> None:
         self.directory = directory
-        make_ca(directory, "ca")
+        self._cert("init", ".")
+
+    def _cert(self, *args: str) -> None:
+        subprocess.check_output([BIN / "nodelink", "cert", *args], cwd=self.directory)
 
     def make(self, name: str, address: str, host: str) -> None:
-        make_cert(self.directory, name, names=f"IP:{address},DNS:{host}")
+        self._cert("issue", name, address, host)
 
     def _files(self, name: str) -> list[pathlib.Path]:
         return [self.directory / f for f in ("ca.pem", f"{name}.pem", f"{name}.key")]
@@ -25,11 +29,6 @@ class Certificates:
         return {k: str(f) for k, f in zip(keys, self._files(name))}
 
     # ---- of clients
-
-    def environment(self, name: str) -> dict[str, str]:
-        """For `nodelink`."""
-        keys = ("NODELINK_CACERT", "NODELINK_CLIENT_CERT", "NODELINK_CLIENT_KEY")
-        return {k: str(f) for k, f in zip(keys, self._files(name))}
 
     def credentials(self, name: str) -> grpc.ChannelCredentials:
         ca, certificate, key = (f.read_bytes() for f in self._files(name))

@@ -32,6 +32,8 @@ CLIENT = "client"
 
 
 class Hosts(Cluster):
+    env: dict[str, str]
+
     def __init__(
         self,
         nodes: int = 3,
@@ -79,6 +81,9 @@ class Hosts(Cluster):
         """As nodes and agents know it."""
         return f"{name}.{names.DOMAIN}" if self.named else self.addresses[name]
 
+    def _servers(self) -> str:
+        return ",".join(f"{self._host(n)}:{GRPC}" for n in self.node_names)
+
     def _make_host(self, name: str) -> None:
         (self.dir / name).mkdir()
         if self.disks:
@@ -109,19 +114,26 @@ class Hosts(Cluster):
         text = "".join(f"{k} = {v}\n" for k, v in values.items())
         (self.dir / name / "nodelinkd.conf").write_text(text)
 
+    def _configure_client(self, token: str) -> None:
+        """Saves the cluster as a login does, so that `nodelink` remembers its IP addresses."""
+        entry = self.dir / CLIENT / "nodelink/clusters/hosts"
+        entry.mkdir(parents=True)
+        values = {"addresses": self._servers(), "token-file": self._private("admin.token", token)}
+        if self.certificates:
+            self.certificates.make(CLIENT, OUTSIDE, CLIENT)
+            files = self.certificates.settings(CLIENT)
+            values |= {key.removeprefix("tls-"): file for key, file in files.items()}
+        (entry / "cluster.conf").write_text("".join(f"{k} = {v}\n" for k, v in values.items()))
+        self.env |= {"XDG_CONFIG_HOME": str(self.dir / CLIENT), "NODELINK_CLUSTER": "hosts"}
+
     # ---- beginning and end
 
     def up(self) -> None:
         token = secrets.token_hex(16)
         self._private("secret", secrets.token_hex(32))
-        self.env: dict[str, str] = {
-            k: v for k, v in self.env.items() if not k.startswith("NODELINK")
-        }
+        self.env = {k: v for k, v in self.env.items() if not k.startswith("NODELINK")}
         self.env["NODELINK_TOKEN"] = token
-        self.env["NODELINK_ADDR"] = ",".join(f"{self.addresses[n]}:{GRPC}" for n in self.node_names)
-        if self.certificates:
-            self.certificates.make(CLIENT, OUTSIDE, CLIENT)
-            self.env |= self.certificates.environment(CLIENT)
+        self._configure_client(token)
         for name in self.node_names + self.agent_names:
             self._make_host(name)
         for name in self.node_names:
@@ -137,7 +149,7 @@ class Hosts(Cluster):
     def _agent_command(self, name: str) -> list[object]:
         argv = [BIN / "nodelink-agent", "--agent-id", name, "--state-dir", self.data(name)]
         argv += ["--token-file", self.dir / f"{name}.token"]
-        argv += ["--servers", ",".join(f"{self._host(n)}:{GRPC}" for n in self.node_names)]
+        argv += ["--servers", self._servers()]
         if self.certificates:
             argv += [f"--{k}={v}" for k, v in self.certificates.settings(name).items()]
         else:

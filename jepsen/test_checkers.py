@@ -672,7 +672,7 @@ def test_a_victim_that_ended_by_itself_is_no_effect(kind):
     fault = kind(cluster, 1, 3)
     assert fault.hit()[0] is False
     fault.heal()
-    assert started == (["n1"] if kind is nemesis.KillNode else [])
+    assert started == []  # its systemd unit may not restart it either
 
 
 def test_the_command_refuses_to_run_without_evidence(tmp_path):

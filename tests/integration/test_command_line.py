@@ -17,6 +17,7 @@ import grpc
 import pytest
 
 from harness import BIN, SLOW, Cluster, new_id, wait_for
+from ports import free_port
 from proxy import Proxy
 
 
@@ -222,6 +223,18 @@ def test_a_call_that_a_stopping_node_cancels_goes_to_the_next_node(small, args):
     finally:
         server.stop(0).wait()
     assert r.returncode == 0 and "a1" in r.stdout and stopping.calls > 0, r
+
+
+def test_status_does_not_need_the_advertised_address():
+    """As for a client that uses IP addresses during a DNS outage."""
+    with Cluster(nodes=1, agents=0) as c:
+        c.kill("n1")
+        conf = c.dir / "n1/nodelinkd.conf"
+        closed = f"127.0.0.1:{free_port()}"
+        conf.write_text(conf.read_text().replace(f"/{c.addr('n1')}", f"/{closed}"))
+        c.start("n1")
+        c.wait_healthy(10)
+        assert c.status()["nodes"][0]["address"] == closed
 
 
 def test_a_wrong_token_is_no_silence(small):

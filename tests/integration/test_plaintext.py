@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
+import test_bad_input
 from harness import Cluster, Evidence, wait_for
 from http_client import Api
 from newcomer import Newcomer, ok
@@ -24,6 +25,11 @@ def test_http_and_login(plain: Cluster, tmp_path: pathlib.Path) -> None:
     assert api.url in [n["http_url"] for n in api.get("/v1/cluster").json()["nodes"]]
     ok(ann.paste(ok(plain.nl("user", "invite", "ann", "--role", "operator"))))
     assert ok(ann.nl("run", "a1", "--", "echo hello")) == "hello"
+
+
+def test_garbage_reaches_the_parsers(plain: Cluster) -> None:
+    """With TLS, the handshake already rejects it."""
+    test_bad_input.test_garbage_on_the_ports(plain)
 
 
 def test_copy_through_every_node(plain: Cluster, tmp_path: pathlib.Path) -> None:

@@ -4,8 +4,19 @@
 
 #include "common/base/clock.h"
 
+// This client may be unable to resolve or reach the address that the node advertises.
+static const char *answering_address(const struct nl_survey *survey) {
+    for (size_t i = 0; i < survey->probes.count; i++) {
+        if (survey->probes.items[i].reply == survey->overview.view) {
+            return survey->probes.items[i].address;
+        }
+    }
+    return NULL;
+}
+
 // The leader says that it leads; whether it still does only a linearizable read proves.
-static void prove(struct nl_client *client, struct nl_overview *o, uint64_t timeout_ms) {
+static void prove(struct nl_client *client, struct nl_survey *survey, uint64_t timeout_ms) {
+    struct nl_overview *o = &survey->overview;
     Nodelink__V1__ListAgentsRequest request = NODELINK__V1__LIST_AGENTS_REQUEST__INIT;
     struct nl_client_error error;
     ProtobufCMessage *reply = NULL;
@@ -18,7 +29,7 @@ static void prove(struct nl_client *client, struct nl_overview *o, uint64_t time
         .request = &request.base,
         .repeat = NL_CLIENT_READ,
         .timeout_ms = timeout_ms,
-        .only = o->view->grpc_address,
+        .only = answering_address(survey),
     };
     o->linearizable = nl_client_wait(client, &call, &reply, &error);
     if (!o->linearizable) {
@@ -31,7 +42,7 @@ int nl_survey(const struct nl_cli *cli, struct nl_client *client, uint64_t timeo
               struct nl_survey *ret) {
     int rc = nl_probes_run(client, &cli->target, !cli->one_node, timeout_ms, &ret->probes);
     nl_overview_make(&ret->probes, cli->one_node, &ret->overview);
-    prove(client, &ret->overview, timeout_ms);
+    prove(client, ret, timeout_ms);
     ret->overview.now_ms = nl_clock_wall_ms();
     return rc;
 }
