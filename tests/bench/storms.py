@@ -15,6 +15,7 @@ import typing
 from benchmark import Cluster, cpu_seconds, memory_mb, wait_for
 
 FEW_AGENTS = 500
+COLLAPSE_S = 30  # a trial ends if less than a tenth of the agents has returned by then
 GROUP_SIZE = 5_000  # agents per process; each needs up to three file descriptors
 # Rebalancing would move the agents off the node that is about to be killed.
 SETTINGS = ["rebalance-after=0"]
@@ -103,6 +104,8 @@ def watch_recovery(agents: Agents, running: int, limit_s: float) -> Recovery:
         seen.status_failures += answers < running
         seen.status_max_s = max(seen.status_max_s, time.monotonic() - asked)
         seen.connected, seen.seconds = total(state, "agents"), time.monotonic() - began
+        if seen.seconds > COLLAPSE_S and seen.connected < agents.count / 10:
+            break
     seen.lost = sum(log.read_text().count("agent lost") for log in agents.cluster.log_files())
     return seen
 

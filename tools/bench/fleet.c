@@ -24,6 +24,9 @@ enum {
     BACKOFF_MS_MAX = 60000,
     PACED_US = 50000,
     OPENING_MAX = 128,  // first connections at a time
+    // Rounds of attempts that start in one tick. Real agents have a processor each. Here, thousands
+    // of new attempts at once would delay the running handshakes beyond their deadlines.
+    ROUNDS_MAX = 6,
     LINKS_MAX = 3,
     STANDBYS_STALLED_US = 3000000,
     ALL_UP_MS_MIN = 30000,
@@ -87,6 +90,8 @@ struct nl_fleet {
     uv_timer_t timer;
     bool started, closing;
     struct nl_dialer *dialer;
+    size_t rounds;        // started in this tick
+    size_t last_started;  // the agent of the latest one
     size_t open_calls, standbys_wanted;
     uint64_t progress_us;   // the latest Welcome or new standby
     size_t unacked;         // results
@@ -526,12 +531,20 @@ static void on_message(void *user, const Nodelink__V1__TaskRequest *request) {
 
 // ---- time ------------------------------------------------------------------
 
-// First connections are paced, what comes back after a loss is not: its pauses are its own.
+// First connections follow --rate. After a loss, agents return as fast as this process allows.
 static bool may_connect(struct nl_fleet *fleet, const struct nl_fleet_agent *agent,
                         uint64_t now_us) {
     uint64_t per_s =
         fleet->options.connects_per_s > 0 ? fleet->options.connects_per_s : CONNECTS_PER_S;
+    if (!agent->paced && agent->tries % n_addresses(fleet) != 0) {
+        return true;
+    }
     if (!agent->paced) {
+        if (fleet->rounds == ROUNDS_MAX) {
+            return false;
+        }
+        fleet->rounds++;
+        fleet->last_started = nl_fleet_index(agent);
         return true;
     }
     bool too_early = agent->main != NULL && fleet->stats.connected < fleet->options.count;
@@ -599,8 +612,10 @@ static void on_due(struct nl_fleet *fleet, struct nl_fleet_agent *agent, uint64_
 static void on_timer(uv_timer_t *timer) {
     struct nl_fleet *fleet = timer->data;
     uint64_t now = nl_clock_mono_us();
+    size_t first = fleet->last_started;
+    fleet->rounds = 0;
     for (size_t i = 0; i < fleet->options.count; i++) {
-        struct nl_fleet_agent *agent = &fleet->agents[i];
+        struct nl_fleet_agent *agent = &fleet->agents[(first + i) % fleet->options.count];
         if (now >= agent->due_us) {
             on_due(fleet, agent, now);
         }
