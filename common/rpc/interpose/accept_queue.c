@@ -192,6 +192,19 @@ int nl_accept_queue_pop(struct nl_accept_queue *queue, struct sockaddr *address,
 
 // ---- connections that will not be served -----------------------------------
 
+// The first bytes of a caller with priority must not wait behind thousands of other events.
+static void check_newest_silent(struct nl_accept_queue *queue, uint64_t now_ms) {
+    struct nl_accepted *x = queue->silent != NULL ? queue->silent->prev : NULL;
+    for (int i = 0; i < BATCH && x != NULL; i++) {
+        struct nl_accepted *older = x != queue->silent ? x->prev : NULL;
+        count_unread(queue, x);
+        if (x->unread > 0) {
+            enter_lane(queue, x, now_ms);
+        }
+        x = older;
+    }
+}
+
 void nl_accept_queue_sweep(struct nl_accept_queue *queue, uint64_t now_ms) {
     struct epoll_event events[BATCH];
     int n = queue->epoll != 0 && queue->n > 0 ? epoll_wait(queue->epoll, events, BATCH, 0) : 0;
@@ -203,6 +216,9 @@ void nl_accept_queue_sweep(struct nl_accept_queue *queue, uint64_t now_ms) {
         } else if (x->lane == NULL) {
             enter_lane(queue, x, now_ms);
         }
+    }
+    if (n == BATCH) {
+        check_newest_silent(queue, now_ms);
     }
     while (n++ < BATCH && queue->silent != NULL &&
            now_ms - queue->silent->since_ms >= SILENT_MS_MAX) {
