@@ -63,15 +63,30 @@ int nl_apply_target_set(struct nl_apply *a, const Nodelink__V1__NotifyTargetSet 
     return finish(a, NL_OK, &target, old != NULL);
 }
 
-const Nodelink__V1__ScheduleRecord *nl_state_target_user(const struct nl_state *state,
-                                                         const char *target) {
+static bool notifies(const Nodelink__V1__RunPlan *plan, const char *target) {
+    for (size_t i = 0; plan != NULL && plan->notify != NULL && i < plan->notify->n_targets; i++) {
+        if (strcmp(plan->notify->targets[i], target) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+const char *nl_state_target_user(const struct nl_state *state, const char *target,
+                                 const char **ret_kind) {
     const Nodelink__V1__ScheduleRecord *record = NULL;
+    const Nodelink__V1__JobSet *job =
+        nl_state_has_plans(state) ? nl_state_job_next(state, NULL) : NULL;
+    *ret_kind = "schedule";
     while ((record = nl_state_schedule_next(state, record)) != NULL) {
-        const Nodelink__V1__Notify *notify = record->schedule->plan->notify;
-        for (size_t i = 0; notify != NULL && i < notify->n_targets; i++) {
-            if (strcmp(notify->targets[i], target) == 0) {
-                return record;
-            }
+        if (notifies(record->schedule->plan, target)) {
+            return record->name;
+        }
+    }
+    for (; job != NULL; job = nl_state_job_next(state, job->name)) {
+        if (notifies(job->rollout, target)) {
+            *ret_kind = "job";
+            return job->name;
         }
     }
     return NULL;
@@ -90,7 +105,8 @@ static int remove_target(struct nl_apply *a, Target *target) {
     static const enum nl_notify_list LISTS[] = {NL_NOTIFY_TESTS, NL_NOTIFY_QUEUE, NL_NOTIFY_FAILED,
                                                 NL_NOTIFY_HISTORY};
     struct nl_table *table = &a->state->notify_targets;
-    if (nl_state_target_user(a->state, target->name) != NULL) {
+    const char *kind;
+    if (nl_state_target_user(a->state, target->name, &kind) != NULL) {
         return nl_apply_done(a, NL_OUTCOME_CONFLICT, 0);
     }
     int rv = NL_OK;

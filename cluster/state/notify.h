@@ -50,9 +50,9 @@ const Nodelink__V1__Notification *nl_state_notify_next(const struct nl_state *st
                                                        const Nodelink__V1__Notification *after);
 // Whether it still collects events at this time, and must not be sent yet.
 bool nl_notification_collects(const Nodelink__V1__Notification *n, uint64_t now_ms);
-// A schedule that notifies this target, or NULL.
-const Nodelink__V1__ScheduleRecord *nl_state_target_user(const struct nl_state *state,
-                                                         const char *target);
+// The name of a schedule or job that notifies this target, or NULL. *ret_kind tells which.
+const char *nl_state_target_user(const struct nl_state *state, const char *target,
+                                 const char **ret_kind);
 
 struct nl_notify_counts {
     uint32_t targets, targets_failing, pending, failed;

@@ -45,9 +45,19 @@ static void describe_run(const struct nl_run *run, Notification *event,
     }
 }
 
+// The schedule's own settings, or else those of its job.
+static const Nodelink__V1__Notify *notify_of(const struct nl_state *state,
+                                             const Nodelink__V1__ScheduleRecord *record) {
+    const Nodelink__V1__RunPlan *plan = record->schedule->plan;
+    const Nodelink__V1__JobSet *job = nl_state_job(state, plan->spec->job);
+    bool of_job =
+        plan->notify == NULL && nl_state_has_plans(state) && job != NULL && job->rollout != NULL;
+    return of_job ? job->rollout->notify : plan->notify;
+}
+
 int nl_notify_schedule_failed(struct nl_state *state, Nodelink__V1__ScheduleRecord *record,
                               const struct nl_run *run, const char *why) {
-    const Nodelink__V1__Notify *notify = record->schedule->plan->notify;
+    const Nodelink__V1__Notify *notify = notify_of(state, record);
     Notification event = NODELINK__V1__NOTIFICATION__INIT;
     char *names[NL_NOTIFY_NAMES_MAX];
     // The counter is 0 if this run ends after a later one has succeeded.
@@ -68,7 +78,7 @@ int nl_notify_schedule_failed(struct nl_state *state, Nodelink__V1__ScheduleReco
 
 int nl_notify_schedule_succeeded(struct nl_state *state, Nodelink__V1__ScheduleRecord *record,
                                  const struct nl_run *run) {
-    const Nodelink__V1__Notify *notify = record->schedule->plan->notify;
+    const Nodelink__V1__Notify *notify = notify_of(state, record);
     Notification event = NODELINK__V1__NOTIFICATION__INIT;
     bool recovered = record->failure_reported;
     record->failure_reported = false;

@@ -10,6 +10,7 @@
 #include "common/json/plan.h"
 #include "common/json/spec.h"
 #include "common/proto/messages.h"
+#include "common/proto/plan.h"
 
 typedef Nodelink__V1__ConfigChange Change;
 typedef Nodelink__V1__JobSet Job;
@@ -88,7 +89,29 @@ static int take_parameters(Job *job, const json_t *list, char *error_text, size_
     return rv;
 }
 
-// The fields of the spec are directly in the job's object.
+// Removes from `rest` the keys that it has used.
+static int take_rules(Job *job, json_t *rest, char *error_text, size_t error_size) {
+    Nodelink__V1__RunPlan *rules = (void *)nl_message_new(TYPE(run_plan));
+    int rv = NL_OK;
+    if (rules == NULL) {
+        return NL_ENOMEM;
+    }
+    for (const struct nl_plan_field *f = NL_PLAN_FIELDS; rv == NL_OK && f->name != NULL; f++) {
+        json_t *value = nl_plan_is_rule(f) ? json_object_get(rest, f->api_name) : NULL;
+        if (value != NULL) {
+            rv = nl_json_plan_take(rules, f->api_name, value, error_text, error_size);
+            json_object_del(rest, f->api_name);
+        }
+    }
+    if (nl_plan_has_rules(rules)) {
+        job->rollout = rules;
+    } else {
+        protobuf_c_message_free_unpacked(&rules->base, NULL);
+    }
+    return rv;
+}
+
+// The fields of the spec and the rollout rules are directly in the job's object.
 static int take_job(Change *change, json_t *rest, char *error_text, size_t error_size) {
     Job *job = change->job->job;
     json_t *parameters = json_object_get(rest, "parameters");
@@ -97,6 +120,7 @@ static int take_job(Change *change, json_t *rest, char *error_text, size_t error
     if (rv == NL_OK) {
         rv = take_confirmation(&change->job->base, "all_hosts", rest, error_text, error_size);
     }
+    rv = rv == NL_OK ? take_rules(job, rest, error_text, error_size) : rv;
     if (rv == NL_OK && job->n_parameters > 0 && json_object_get(rest, "script") != NULL) {
         return nl_json_refuse(error_text, error_size,
                               "script cannot have parameters, because their values would be "
@@ -128,6 +152,9 @@ static void put_job(json_t *object, const void *message) {
         spec.cmd = spec.n_argv > 0 ? nl_message_text(NULL) : spec.cmd;  // never as `script`
     }
     json_object_update_new(object, nl_json_spec(&spec, NL_SPEC_OF_JOB));
+    if (job->rollout != NULL) {
+        nl_json_plan_put(object, job->rollout);
+    }
 }
 
 static void job_schema(json_t *properties) {
@@ -141,6 +168,7 @@ static void job_schema(json_t *properties) {
         properties, "parameters",
         json_pack("{s:s, s:o}", "type", "array", "items", nl_json_object_schema(parameter)));
     json_object_update(properties, json_object_get(spec, "properties"));
+    nl_json_plan_schema(properties, true);
     json_decref(spec);
 }
 
@@ -294,7 +322,7 @@ static void put_schedule(json_t *object, const void *message) {
 }
 
 static void schedule_schema(json_t *properties) {
-    nl_json_plan_schema(properties);
+    nl_json_plan_schema(properties, false);
     add_schema(properties, "owner", NL_SCHEMA_TEXT);
     add_schema(properties, "owner_removed", NL_SCHEMA_BOOL);
     add_schema(properties, "paused", NL_SCHEMA_BOOL);
@@ -362,7 +390,7 @@ const struct nl_kind_info NL_KIND_INFO[NL_KINDS] = {
                          OPTIONAL("at_ms"), REQUIRED("selection"), OPTIONAL("missed"),
                          OPTIONAL("overlap")),
         .read_only = KEYS("cmd", "next_ms", "last_run", "last_ms", "last_reason", "left_out",
-                          "submitted_by", "health"),
+                          "submitted_by", "health", "warning"),
         .take = take_schedule, .put = put_schedule, .schema = schedule_schema,
     },
 };

@@ -149,6 +149,36 @@ void nl_json_plan_put(json_t *object, const Plan *plan) {
     }
 }
 
+static bool same_but_for_pause(const json_t *a, const json_t *b) {
+    json_t *x = json_deep_copy(a), *y = json_deep_copy(b);
+    json_object_del(x, "paused");
+    json_object_del(y, "paused");
+    bool same = json_equal(x, y) != 0;
+    json_decref(x);
+    json_decref(y);
+    return same;
+}
+
+bool nl_json_plan_as_stored(json_t *definition, const Plan *plan, const json_t *stored) {
+    struct nl_plan_copy copy;
+    if (plan->spec->job[0] != '\0') {
+        // Fields beside the job are an error, which must not pass as "unchanged".
+        json_object_set_new(definition, "spec", nl_json_spec(plan->spec, NL_SPEC_OF_RUN));
+        return false;
+    }
+    if (same_but_for_pause(definition, stored)) {
+        return true;
+    }
+    nl_plan_copy(plan, &copy);
+    nl_plan_complete(&copy.plan);
+    if (copy.verify.secrets == NULL &&
+        json_object_get(json_object_get(stored, "verify"), "secrets") != NULL) {
+        copy.verify.secrets = copy.spec.secrets;
+    }
+    nl_json_plan_put(definition, &copy.plan);
+    return false;
+}
+
 static json_t *field_schema(const Field *field) {
     if (is_spec(field)) {
         return nl_json_spec_schema(spec_kind(field));
@@ -160,9 +190,10 @@ static json_t *field_schema(const Field *field) {
     return is_list(field) ? json_pack("{s:s, s:o}", "type", "array", "items", count) : count;
 }
 
-void nl_json_plan_schema(json_t *properties) {
+void nl_json_plan_schema(json_t *properties, bool only_rules) {
     for (const Field *f = NL_PLAN_FIELDS; f->name != NULL; f++) {
-        if (f->api_name != NULL && strcmp(f->name, "agents") != 0) {
+        if (f->api_name != NULL && strcmp(f->name, "agents") != 0 &&
+            (!only_rules || nl_plan_is_rule(f))) {
             json_object_set_new(properties, f->api_name, field_schema(f));
         }
     }

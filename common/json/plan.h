@@ -5,6 +5,7 @@
 
 #include <jansson.h>
 #include <nodelink/v1/command.pb-c.h>
+#include <stdbool.h>
 
 // Sets one field of a plan of nl_message_new. NL_EINVAL with a message, also for an unknown key;
 // NL_ENOMEM. What was set before an error stays.
@@ -12,7 +13,12 @@ int nl_json_plan_take(Nodelink__V1__RunPlan *plan, const char *key, json_t *valu
                       size_t error_size);
 // Adds the fields that do not have their default value.
 void nl_json_plan_put(json_t *object, const Nodelink__V1__RunPlan *plan);
-// Adds the JSON schema of each field but `agents`.
-void nl_json_plan_schema(json_t *properties);
+// Turns `definition`, which was made from a request with this plan, into what the cluster would
+// store, so that it can be compared with `stored` (or NULL). Returns true if it already equals a
+// stored definition, which then keeps its behavior and gets no defaults.
+bool nl_json_plan_as_stored(json_t *definition, const Nodelink__V1__RunPlan *plan,
+                            const json_t *stored);
+// Adds the JSON schema of each field but `agents`, or only of the rollout rules.
+void nl_json_plan_schema(json_t *properties, bool only_rules);
 
 #endif

@@ -3,6 +3,7 @@
 
 #include "common/json/definition.h"
 #include "common/json/view.h"
+#include "common/proto/plan.h"
 #include "common/proto/runs.h"
 
 typedef Nodelink__V1__Run Run;
@@ -156,5 +157,8 @@ json_t *nl_json_schedule(const Nodelink__V1__ScheduleRecord *r, uint64_t now_ms)
         r->last_run, "last_ms", (json_int_t)r->last_ms, "last_reason", r->last_reason, "left_out",
         (json_int_t)r->left_out, "submitted_by", s->plan->spec->submitted_by, "health",
         health_json(r, now_ms));
+    if (nl_schedule_warning(s) != NULL) {
+        json_object_set_new(object, "warning", json_string(nl_schedule_warning(s)));
+    }
     return nl_definition_complete(NL_KIND_SCHEDULE, &r->base, object);
 }

@@ -2,7 +2,9 @@
 #include <string.h>
 
 #include "common/json/notify.h"
+#include "common/json/plan.h"
 #include "common/json/view.h"
+#include "common/proto/messages.h"
 #include "common/proto/runs.h"
 
 typedef Nodelink__V1__RunPlan Plan;
@@ -43,6 +45,26 @@ static json_t *batch_sizes(const Plan *plan) {
     return sizes;
 }
 
+static json_t *groups_json(const Plan *plan) {
+    json_t *groups = json_array();
+    for (size_t i = 0; i < plan->n_groups; i++) {
+        uint32_t hosts = plan->groups[i]->end - (i > 0 ? plan->groups[i - 1]->end : 0);
+        json_array_append_new(groups, json_pack("{s:s, s:I}", "value", plan->groups[i]->value,
+                                                "hosts", (json_int_t)hosts));
+    }
+    return groups;
+}
+
+// The rules that have no other form here appear as in a request.
+static json_t *rules_json(Plan plan) {
+    json_t *rules = json_object();
+    plan.spec = plan.check = plan.verify = NULL;
+    plan.n_agents = 0;
+    plan.retry_of = nl_message_text(NULL);
+    nl_json_plan_put(rules, &plan);
+    return rules;
+}
+
 json_t *nl_json_run_plan(const Plan *plan) {
     json_t *object = command_json(plan->spec);
     json_t *check = plan->check == NULL ? json_null()
@@ -61,5 +83,7 @@ json_t *nl_json_run_plan(const Plan *plan) {
                           (json_int_t)(plan->reboot ? nl_run_reboot_ms(plan) : 0)));
     json_object_set_new(object, "no_wait", json_boolean(plan->no_wait));
     json_object_set_new(object, "notify", nl_json_notify(plan->notify));
+    json_object_set_new(object, "groups", groups_json(plan));
+    json_object_update_missing_new(object, rules_json(*plan));
     return object;
 }

@@ -103,7 +103,7 @@ static int take_field(Spec *spec, enum nl_spec_kind kind, json_t *object, const 
 }
 
 static bool needs_agent(enum nl_spec_kind kind) {
-    return kind == NL_SPEC_SUBMIT || kind == NL_SPEC_CHECK;
+    return kind == NL_SPEC_SUBMIT;
 }
 
 int nl_json_spec_take(json_t *object, enum nl_spec_kind kind, Spec **ret, char *error_text,

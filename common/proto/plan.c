@@ -11,7 +11,7 @@ const struct nl_plan_field NL_PLAN_FIELDS[] = {
     {"spec", "spec", 0, NL_PLAN_OF_REQUEST},
     {"agents", "agents", 0, NL_PLAN_OF_REQUEST},
     {"batches", "batches", 0, NL_PLAN_HOSTS},
-    {"batch_by", NULL, 16, NL_PLAN_FIXED},
+    {"batch_by", "batch_by", 16, NL_PLAN_FIXED},
     {"failures_max", "stop_after", 0, NL_PLAN_HOSTS},
     {"check", "check", 0, NL_PLAN_FIXED},
     {"verify", "verify", 15, NL_PLAN_FIXED},
@@ -23,7 +23,7 @@ const struct nl_plan_field NL_PLAN_FIELDS[] = {
     {"reboot_ms", "reboot_ms", 15, NL_PLAN_AT_MOST},
     {"no_wait", "no_wait", 15, NL_PLAN_FIXED},
     {"wait_paused", "wait_paused", 15, NL_PLAN_FIXED},
-    {"lock", NULL, 16, NL_PLAN_FIXED},
+    {"lock", "lock", 16, NL_PLAN_FIXED},
     {"retry_of", "retry_of", 0, NL_PLAN_OF_REQUEST},
     {"notify", "notify", 15, NL_PLAN_NOTIFY},
     {"what", NULL, 0, NL_PLAN_OF_REQUEST},
@@ -58,6 +58,13 @@ uint32_t nl_plan_version(const Plan *plan) {
         }
     }
     return version;
+}
+
+uint32_t nl_job_rules_version(const Plan *rules) {
+    if (rules == NULL) {
+        return 0;
+    }
+    return nl_plan_version(rules) > NL_PLAN_VERSION ? nl_plan_version(rules) : NL_PLAN_VERSION;
 }
 
 bool nl_plan_has_rules(const Plan *plan) {
@@ -101,7 +108,7 @@ static void derive(Spec *check, const Spec *command) {
     }
 }
 
-void nl_plan_complete(Plan *plan) {
+void nl_plan_default_limits(Plan *plan) {
     static const uint32_t ONE_AT_A_TIME = 1;
     if (plan->failures_max == 0 && (plan->verify != NULL || plan->reboot)) {
         plan->failures_max = 1;
@@ -110,6 +117,10 @@ void nl_plan_complete(Plan *plan) {
         plan->batches = (uint32_t *)(uintptr_t)&ONE_AT_A_TIME;
         plan->n_batches = 1;
     }
+}
+
+void nl_plan_complete(Plan *plan) {
+    nl_plan_default_limits(plan);
     if (plan->check != NULL && plan->check->agent_id[0] == '\0' && plan->n_agents > 0) {
         plan->check->agent_id = plan->agents[0];
     }

@@ -34,6 +34,8 @@ bool nl_plan_is_rule(const struct nl_plan_field *field);
 const ProtobufCFieldDescriptor *nl_plan_member(const struct nl_plan_field *field);
 // The feature version that the plan needs. Older nodes would ignore some of its fields.
 uint32_t nl_plan_version(const Nodelink__V1__RunPlan *plan);
+// The same for the rules of a saved job, which may be NULL.
+uint32_t nl_job_rules_version(const Nodelink__V1__RunPlan *rules);
 bool nl_plan_has_rules(const Nodelink__V1__RunPlan *plan);
 
 // A shallow copy of a plan whose commands can be changed. It points into itself.
@@ -43,9 +45,10 @@ struct nl_plan_copy {
 };
 void nl_plan_copy(const Nodelink__V1__RunPlan *plan, struct nl_plan_copy *ret);
 
-// Applies the defaults, in place. `verify` and `reboot` stop at the first failure, and `reboot`
-// takes one host at a time. `verify` and `check` get the command's user, directory, environment and
-// privacy, unless they have their own.
+// `verify` and `reboot` stop at the first failure, and `reboot` takes one host at a time.
+void nl_plan_default_limits(Nodelink__V1__RunPlan *plan);
+// Applies all defaults, in place. `verify` and `check` get the command's user, directory,
+// environment and privacy, unless they have their own.
 void nl_plan_complete(Nodelink__V1__RunPlan *plan);
 // Clears the settings that `verify` and `check` share with the command, in place, so that they
 // follow a changed command.

@@ -4,6 +4,8 @@
 #include <string.h>
 
 #include "common/base/err.h"
+#include "common/proto/messages.h"
+#include "common/proto/runs.h"
 
 void nl_job_ask(Nodelink__V1__TaskSpec *spec) {
     const Nodelink__V1__TaskSpec old = *spec;
@@ -27,6 +29,13 @@ static void ask_again(const Nodelink__V1__TaskSpec *spec, Nodelink__V1__TaskSpec
     nl_job_ask(ret);
 }
 
+static bool is_health_check(const Nodelink__V1__Task *task) {
+    char id[NL_RUN_TASK_ID_SIZE];
+    nl_run_host_task_id(task->spec->run, task->spec->run_place,
+                        NODELINK__V1__RUN_DETAIL__RUN_DETAIL_NONE, id);
+    return task->spec->run[0] != '\0' && strcmp(id, task->id) != 0;
+}
+
 const char *nl_task_rerun(const Nodelink__V1__Task *task, Nodelink__V1__TaskSpec *ret) {
     const Nodelink__V1__TaskSpec *spec = task->spec;
     if (task->spec_trimmed) {
@@ -35,6 +44,9 @@ const char *nl_task_rerun(const Nodelink__V1__Task *task, Nodelink__V1__TaskSpec
     // What only the first one could have.
     if (spec->input || spec->terminal != NULL || spec->builtin[0] != '\0') {
         return "it used a terminal or standard input, which can't be replayed";
+    }
+    if (spec->job[0] != '\0' && is_health_check(task)) {
+        return "it is a health check of a saved job, and runs only as a part of that job";
     }
     ask_again(spec, ret);
     return NULL;
@@ -51,60 +63,63 @@ const char *nl_run_retry_problem(const Nodelink__V1__Run *run) {
                : NULL;
 }
 
-bool nl_run_retry_includes(uint8_t mark, bool unknown_too) {
+// The command may have run on a host whose outcome is unknown, so that needs a request.
+static bool is_included(uint8_t mark, bool unknown_too) {
     return mark != NODELINK__V1__RUN_MARK__RUN_SUCCEEDED &&
            (mark != NODELINK__V1__RUN_MARK__RUN_LOST || unknown_too);
 }
 
-void nl_run_inherit_rollout(const Nodelink__V1__RunPlan *old, Nodelink__V1__RunPlan *plan,
-                            Nodelink__V1__TaskSpec *check, Nodelink__V1__TaskSpec *verify) {
-    plan->batches = old->batches;
-    plan->n_batches = old->n_batches;
-    plan->parallel = old->parallel;
-    plan->failures_max = old->failures_max;
-    plan->pause_ms = old->pause_ms;
-    plan->ask = old->ask;
-    plan->verify_ms = old->verify_ms;
-    plan->reboot = old->reboot;
-    plan->reboot_ms = old->reboot_ms;
-    if (old->check != NULL) {
-        *check = *old->check;
-        check->traceparent = (char *)protobuf_c_empty_string;
-        plan->check = check;
+static bool is_from_job(const Nodelink__V1__RunPlan *plan, const char *name) {
+    for (size_t i = 0; i < plan->n_from_job; i++) {
+        if (strcmp(plan->from_job[i], name) == 0) {
+            return true;
+        }
     }
-    if (old->verify != NULL) {
-        *verify = *old->verify;
-        verify->traceparent = (char *)protobuf_c_empty_string;
-        plan->verify = verify;
-    }
+    return false;
 }
 
-int nl_run_retry_open(const Nodelink__V1__Run *run, bool unknown_too, struct nl_run_retry *ret) {
+// The request without what the node has added: it derives the checks and reads the job again.
+static void recover_request(const Nodelink__V1__RunPlan *old, bool same_command,
+                            struct nl_plan_copy *ret) {
+    Nodelink__V1__RunPlan plan = NODELINK__V1__RUN_PLAN__INIT;
+    char *none = nl_message_text(NULL);
+    plan.spec = old->spec;
+    for (const struct nl_plan_field *f = NL_PLAN_FIELDS; f->name != NULL; f++) {
+        if (nl_plan_is_rule(f) && !(same_command && is_from_job(old, f->name))) {
+            nl_message_copy_field(&plan.base, &old->base, f->name);
+        }
+    }
+    nl_plan_copy(&plan, ret);
+    nl_plan_clear_derived(&ret->plan);
+    ask_again(old->spec, &ret->spec);
+    ret->spec.traceparent = ret->check.traceparent = ret->verify.traceparent = none;
+    ret->check.job = ret->verify.job = none;
+}
+
+int nl_run_retry_open(const Nodelink__V1__Run *run, bool unknown_too, bool same_command,
+                      struct nl_run_retry *ret) {
     const Nodelink__V1__RunPlan *old = run->plan;
-    Nodelink__V1__RunPlan *plan = &ret->plan;
-    nodelink__v1__run_plan__init(plan);
+    Nodelink__V1__RunPlan *plan = &ret->request.plan;
+    recover_request(old, same_command, &ret->request);
     plan->agents = calloc(old->n_agents + 1, sizeof *plan->agents);
     plan->sealed_group = calloc(old->n_sealed_group + 1, sizeof *plan->sealed_group);
     if (plan->agents == NULL || plan->sealed_group == NULL) {
         return NL_ENOMEM;
     }
-    ask_again(old->spec, &ret->spec);
-    ret->spec.traceparent = (char *)protobuf_c_empty_string;
-    plan->spec = &ret->spec;
     plan->retry_of = run->id;
-    plan->no_wait = old->no_wait;
-    nl_run_inherit_rollout(old, plan, &ret->check, &ret->verify);
-    if (old->notify != NULL) {
+    if (plan->notify != NULL) {
         ret->notify = *old->notify;
         ret->notify.after = 0;  // these two apply only to schedules
         ret->notify.once = false;
         plan->notify = &ret->notify;
     }
-    bool grouped = ret->spec.secrets != NULL && old->n_sealed_group == old->n_agents;
+    bool grouped = plan->spec->secrets != NULL && old->n_sealed_group == old->n_agents;
     plan->sealed = old->sealed;
     plan->n_sealed = grouped ? old->n_sealed : 0;
+    plan->verify_sealed = old->verify_sealed;
+    plan->n_verify_sealed = grouped ? old->n_verify_sealed : 0;
     for (size_t i = 0; i < old->n_agents && i < run->marks.len; i++) {
-        if (!nl_run_retry_includes(run->marks.data[i], unknown_too)) {
+        if (!is_included(run->marks.data[i], unknown_too)) {
             continue;
         }
         plan->agents[plan->n_agents++] = old->agents[i];
@@ -116,6 +131,6 @@ int nl_run_retry_open(const Nodelink__V1__Run *run, bool unknown_too, struct nl_
 }
 
 void nl_run_retry_close(struct nl_run_retry *retry) {
-    free((void *)retry->plan.agents);
-    free(retry->plan.sealed_group);
+    free((void *)retry->request.plan.agents);
+    free(retry->request.plan.sealed_group);
 }

@@ -12,25 +12,8 @@
 
 typedef Nodelink__V1__TaskSpec Spec;
 
-// Where the request has its spec, and the agents that it names.
-static Spec **find_spec(ProtobufCMessage *message, char ***ret_agents, size_t *ret_n) {
-    const ProtobufCMessageDescriptor *type = message->descriptor;
-    *ret_n = 0;
-    *ret_agents = NULL;
-    if (type == &nodelink__v1__create_run_request__descriptor) {
-        Nodelink__V1__RunPlan *plan = ((Nodelink__V1__CreateRunRequest *)(void *)message)->plan;
-        *ret_agents = plan->agents;
-        *ret_n = plan->n_agents;
-        return &plan->spec;
-    }
-    Spec **spec = &((Nodelink__V1__SubmitTaskRequest *)(void *)message)->spec;
-    *ret_agents = &(*spec)->agent_id;
-    *ret_n = 1;
-    return spec;
-}
-
 // Agents that the job is not for are refused by name; of those that are not there the submit tells.
-static int check_agents(const struct nl_state *state, const struct nl_who *who,
+int nl_job_check_agents(const struct nl_state *state, const struct nl_who *who,
                         const Nodelink__V1__JobSet *job, char *const *agents, size_t n,
                         char why[NL_SAVED_JOB_WHY]) {
     struct nl_selector *choose;
@@ -61,9 +44,7 @@ static int check_agents(const struct nl_state *state, const struct nl_who *who,
 
 // The request with this spec instead of its own; owned. NULL: no memory.
 static ProtobufCMessage *with_spec(ProtobufCMessage *message, Spec *spec) {
-    char **agents;
-    size_t n;
-    Spec **place = find_spec(message, &agents, &n), *asked = *place;
+    Spec **place = &((Nodelink__V1__SubmitTaskRequest *)(void *)message)->spec, *asked = *place;
     *place = spec;
     ProtobufCMessage *copy = nl_message_clone(message);
     *place = asked;
@@ -74,9 +55,8 @@ static void fill(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     struct nl_server *server = op->control->server;
     const struct nl_state *state = nl_cluster_state(server->cluster);
     const nl_job_serve *serve = op->user;
-    char why[NL_SAVED_JOB_WHY] = "", **agents;
-    size_t n;
-    Spec *asked = *find_spec(op->request, &agents, &n), *filled = NULL;
+    char why[NL_SAVED_JOB_WHY] = "";
+    Spec *asked = ((Nodelink__V1__SubmitTaskRequest *)(void *)op->request)->spec, *filled = NULL;
     const Nodelink__V1__JobSet *job = nl_state_job(state, asked->job);
     (void)header;
     if (job == NULL) {
@@ -84,8 +64,16 @@ static void fill(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
                         "failed: no job is called %.64s; nothing was done", asked->job);
         return;
     }
+    if (job->rollout != NULL) {
+        nl_control_fail(
+            op->call, NL_RPC_INVALID_ARGUMENT,
+            "failed: job %s has rollout rules, which a single task cannot follow; start "
+            "it with an up-to-date nodelink job run, or with POST /v1/runs",
+            job->name);
+        return;
+    }
     nl_auth_caller(server, op->call, &op->who);
-    int rv = check_agents(state, &op->who, job, agents, n, why);
+    int rv = nl_job_check_agents(state, &op->who, job, &asked->agent_id, 1, why);
     rv = rv == NL_OK ? nl_saved_job_fill(job, asked, &filled, why) : rv;
     ProtobufCMessage *request = rv == NL_OK ? with_spec(op->request, filled) : NULL;
     if (filled != NULL) {

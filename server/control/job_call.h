@@ -3,8 +3,14 @@
 #define NODELINK_SERVER_CONTROL_JOB_CALL_H
 
 #include "server/control/control.h"
+#include "server/jobs/saved_job.h"
 
-// The message is a SubmitTaskRequest or CreateRunRequest whose spec names a job. When this node is
+// Whether the job may run on these agents. NL_EPERM or NL_EINVAL with `why`; NL_ENOMEM.
+int nl_job_check_agents(const struct nl_state *state, const struct nl_who *who,
+                        const Nodelink__V1__JobSet *job, char *const *agents, size_t n,
+                        char why[NL_SAVED_JOB_WHY]);
+
+// The message is a SubmitTaskRequest whose spec names a job. When this node is
 // up to date, the job's command is put in, and `serve` goes on as with any other; else the call is
 // ended. From here on a spec that names a job has its command. Takes the message; `serve` points to
 // what is there all the time.

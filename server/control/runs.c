@@ -14,7 +14,6 @@
 #include "common/proto/messages.h"
 #include "common/proto/plan.h"
 #include "common/proto/runs.h"
-#include "common/tls/seal.h"
 #include "server/auth/auth.h"
 #include "server/control/authorize.h"
 #include "server/control/control.h"
@@ -22,6 +21,7 @@
 #include "server/control/runs.h"
 #include "server/control/stamp.h"
 #include "server/control/submit.h"
+#include "server/jobs/rollout.h"
 #include "server/jobs/selection.h"
 #include "server/notify/targets.h"
 
@@ -29,7 +29,6 @@ enum {
     LIST_DEFAULT = 100,
     LIST_MAX = 1000,
     REASON_BYTES_MAX = 1024,
-    FOLLOW_UP_MS_MAX = 86400000,
 };
 
 // ---- records -----------------------------------------------------------------
@@ -64,123 +63,21 @@ static bool may(const struct nl_server *server, struct nl_rpc_call *call, const 
 
 // ---- a new one ---------------------------------------------------------------
 
-static const char *task_problem(const Nodelink__V1__TaskSpec *spec) {
-    const char *problem = nl_submit_spec_problem(spec);
-    return problem != NULL ? problem
-           : strcmp(spec->builtin, "recording") == 0
-               ? "a recording cannot be part of a run or a schedule; use nodelink session recording"
-           : spec->terminal != NULL ||
-                   (spec->input && spec->upload[0] == '\0' && strcmp(spec->builtin, "send") != 0)
-               ? "a run cannot have a terminal or standard input"
-               : NULL;
-}
-
-static const char *check_problem(const Nodelink__V1__TaskSpec *check) {
-    return check->job[0] != '\0' ? "the check can't be a saved job" : task_problem(check);
-}
-
-static const char *count_problem(uint32_t count) {
-    uint32_t percent = count & ~NL_STATE_PERCENT;
-    bool ok = (count & NL_STATE_PERCENT) == 0 ? count > 0 : percent > 0 && percent <= 100;
-    return ok ? NULL : "batches and failures_max must be a number of agents, or 1 to 100 percent";
-}
-
-static const char *verify_problem(const Nodelink__V1__RunPlan *plan) {
-    const Nodelink__V1__TaskSpec *verify = plan->verify;
-    if (plan->verify_ms > FOLLOW_UP_MS_MAX || plan->reboot_ms > FOLLOW_UP_MS_MAX) {
-        return "verify_ms, reboot_ms: at most a day";
-    }
-    if (plan->reboot && plan->spec->attempts > 1) {
-        return "reboot cannot be combined with attempts: the host would be rebooted again";
-    }
-    if ((plan->verify_ms != 0 && verify == NULL) || (plan->reboot_ms != 0 && !plan->reboot)) {
-        return "verify_ms needs verify, and reboot_ms needs reboot";
-    }
-    if (verify != NULL && (verify->job[0] != '\0' || verify->input || verify->attempts > 1)) {
-        return "verify cannot be a saved job, read input or set its own attempts";
-    }
-    return verify != NULL ? task_problem(verify) : NULL;
-}
-
-static const char *sealed_problem(const Nodelink__V1__RunPlan *plan) {
-    if (plan->n_sealed == 0 && plan->n_sealed_group == 0) {
-        return NULL;
-    }
-    bool ok =
-        plan->spec->secrets != NULL && plan->n_agents > 0 && plan->n_sealed_group == plan->n_agents;
-    for (size_t i = 0; ok && i < plan->n_sealed; i++) {
-        ok = nl_sealed_ok(plan->sealed[i].data, plan->sealed[i].len);
-    }
-    for (size_t i = 0; ok && i < plan->n_sealed_group; i++) {
-        ok = plan->sealed_group[i] < plan->n_sealed;
-    }
-    return ok ? NULL : "sealed needs spec.secrets, and a valid sealed_group for each agent";
-}
-
-static const char *extension_problem(const Nodelink__V1__RunPlan *plan) {
-    const char *problem = verify_problem(plan);
-    if (problem == NULL && plan->task_key[0] != '\0' && (plan->verify != NULL || plan->reboot)) {
-        problem = "task_key cannot be combined with verify or reboot";
-    }
-    return problem != NULL ? problem : sealed_problem(plan);
-}
-
-const char *nl_run_plan_problem(const Nodelink__V1__RunPlan *plan) {
-    if (plan == NULL || plan->spec == NULL) {
-        return "plan.spec is missing";
-    }
-    const char *problem = task_problem(plan->spec);
-    problem = problem == NULL ? extension_problem(plan) : problem;
-    if (problem == NULL && plan->check != NULL) {
-        problem = nl_text_id_ok(plan->check->agent_id)
-                      ? check_problem(plan->check)
-                      : "the check must name the agent that it runs on";
-    }
-    for (size_t i = 0; problem == NULL && i < plan->n_batches; i++) {
-        problem = count_problem(plan->batches[i]);
-    }
-    if (problem == NULL && plan->failures_max != 0) {
-        problem = count_problem(plan->failures_max);
-    }
-    return problem != NULL                              ? problem
-           : plan->n_batches > NL_STATE_RUN_BATCHES_MAX ? "batches: at most 1000 sizes"
-           : protobuf_c_message_get_packed_size(&plan->base) > NL_STATE_RUN_BYTES_MAX
-               ? "the plan is larger than 2 MiB"
-               : NULL;
-}
-
-static int by_name(const void *a, const void *b) {
-    return strcmp(*(char *const *)a, *(char *const *)b);
-}
-
-static const char *agents_problem(const Nodelink__V1__RunPlan *plan) {
-    const char *problem = plan->n_agents == 0                        ? "no agent is named"
-                          : plan->n_agents > NL_STATE_RUN_AGENTS_MAX ? "agents: at most 50000"
-                                                                     : NULL;
-    char **sorted = problem == NULL ? malloc(plan->n_agents * sizeof *sorted) : NULL;
-    if (sorted == NULL) {
-        return problem != NULL ? problem : "this node is out of memory";
-    }
-    memcpy(sorted, plan->agents, plan->n_agents * sizeof *sorted);
-    qsort(sorted, plan->n_agents, sizeof *sorted, by_name);
-    for (size_t i = 0; problem == NULL && i < plan->n_agents; i++) {
-        problem = !nl_text_id_ok(sorted[i])                        ? "an agent's name is not valid"
-                  : i > 0 && strcmp(sorted[i], sorted[i - 1]) == 0 ? "an agent is named twice"
-                                                                   : NULL;
-    }
-    free(sorted);
-    return problem;
-}
-
 static bool is_allowed_on(struct nl_control_op *op, const char *agent,
-                          const Nodelink__V1__TaskSpec *spec) {
+                          const Nodelink__V1__TaskSpec *spec, bool is_check) {
+    const struct nl_server *server = op->control->server;
     const char *role = NULL;
     char why[NL_ACCESS_WHY];
     if (spec == NULL) {
         return true;
     }
     const struct nl_wish wish = {.verb = nl_access_verb(spec), .agent = agent, .spec = spec};
-    if (!nl_submit_allows(op->control->server, &op->who, agent, spec, &role, why)) {
+    // The time limits of a job do not apply to its health checks.
+    bool allowed =
+        is_check && spec->job[0] != '\0'
+            ? nl_access_allows(nl_cluster_state(server->cluster), &op->who, &wish, &role, why)
+            : nl_submit_allows(server, &op->who, agent, spec, &role, why);
+    if (!allowed) {
         nl_authorize_note(op->control->server, op->call, &op->who, &wish, NULL, why);
         nl_control_op_fail(op, NL_RPC_PERMISSION_DENIED, "%s", why);
         return false;
@@ -192,12 +89,12 @@ static bool is_allowed_on(struct nl_control_op *op, const char *agent,
 // On every agent, and on that of the check. Else it is told, and the operation is over.
 static bool is_allowed(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan) {
     for (size_t i = 0; i < plan->n_agents; i++) {
-        if (!is_allowed_on(op, plan->agents[i], plan->verify) ||
-            !is_allowed_on(op, plan->agents[i], plan->spec)) {
+        if (!is_allowed_on(op, plan->agents[i], plan->verify, true) ||
+            !is_allowed_on(op, plan->agents[i], plan->spec, false)) {
             return false;
         }
     }
-    return plan->check == NULL || is_allowed_on(op, plan->check->agent_id, plan->check);
+    return plan->check == NULL || is_allowed_on(op, plan->check->agent_id, plan->check, true);
 }
 
 bool nl_run_all_know(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan, bool extended) {
@@ -212,26 +109,16 @@ bool nl_run_all_know(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan
 }
 
 void nl_run_sign(const struct nl_control_op *op, const Nodelink__V1__RunPlan *plan, char *trace,
-                 struct nl_signed_plan *ret) {
-    char *none = (char *)protobuf_c_empty_string;
-    ret->plan = *plan;
-    Nodelink__V1__TaskSpec **specs[] = {&ret->plan.spec, &ret->plan.check, &ret->plan.verify};
+                 struct nl_plan_copy *ret) {
+    Nodelink__V1__TaskSpec *specs[] = {&ret->spec, &ret->check, &ret->verify};
+    nl_plan_copy(plan, ret);
     for (size_t i = 0; i < sizeof specs / sizeof *specs; i++) {
-        Nodelink__V1__TaskSpec *spec = &ret->specs[i];
-        if (*specs[i] == NULL) {
-            continue;
-        }
-        *spec = **specs[i];
-        spec->submitted_by = (char *)(uintptr_t)op->who.user;
-        spec->submitted_as = (char *)(uintptr_t)op->role;
-        spec->traceparent = trace;
-        spec->run = none;
-        spec->agent_id = specs[i] == &ret->plan.check ? spec->agent_id : none;
-        *specs[i] = spec;
+        specs[i]->submitted_by = nl_message_text(op->who.user);
+        specs[i]->submitted_as = nl_message_text(op->role);
+        specs[i]->traceparent = trace;
+        specs[i]->run = nl_message_text(NULL);
     }
-    ret->plan.schedule = none;
-    ret->plan.planned_ms = ret->plan.firing = 0;
-    ret->plan.skip_busy = false;
+    ret->spec.agent_id = ret->verify.agent_id = nl_message_text(NULL);
 }
 
 bool nl_run_knows_check(const struct nl_server *server, const Nodelink__V1__RunPlan *plan) {
@@ -306,6 +193,17 @@ static void refuse_id(struct nl_control_op *op, bool is_of_a_run) {
                     op->what, taken->id);
 }
 
+// Why another run prevents the requested one; otherwise `fallback`.
+static char *obstacle(const struct nl_control_op *op, const char *fallback,
+                      char why[NL_RUN_OBSTACLE_WHY]) {
+    const Nodelink__V1__CreateRunRequest *request = (const void *)op->request;
+    const struct nl_state *state = nl_cluster_state(op->control->server->cluster);
+    enum nl_outcome_code code;
+    bool found =
+        nl_run_obstacle(state, request->plan, &code, why) == NL_OK && code != NL_OUTCOME_OK;
+    return found ? why : nl_message_text(fallback);
+}
+
 static void create_done(struct nl_control_op *op, struct nl_outcome outcome,
                         Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__CreateRunRequest *request = (const void *)op->request;
@@ -322,6 +220,12 @@ static void create_done(struct nl_control_op *op, struct nl_outcome outcome,
         refuse_id(op, run != NULL);
         return;
     }
+    if (outcome.code == NL_OUTCOME_LOCKED || outcome.code == NL_OUTCOME_RETRIED) {
+        char why[NL_RUN_OBSTACLE_WHY];
+        nl_control_fail(op->call, NL_RPC_FAILED_PRECONDITION, "failed: nothing was started: %s",
+                        obstacle(op, nl_outcome_name(outcome.code), why));
+        return;
+    }
     if ((outcome.code != NL_OUTCOME_OK && outcome.code != NL_OUTCOME_EXISTED) || run == NULL) {
         bool full = outcome.code == NL_OUTCOME_LIMIT;
         nl_control_fail(op->call, full ? NL_RPC_RESOURCE_EXHAUSTED : NL_RPC_INVALID_ARGUMENT,
@@ -332,6 +236,7 @@ static void create_done(struct nl_control_op *op, struct nl_outcome outcome,
     Nodelink__V1__Run record;
     Nodelink__V1__CreateRunReply reply = NODELINK__V1__CREATE_RUN_REPLY__INIT;
     nl_run_fill(run, &record);
+    record.plan = request->with_plan ? run->plan : NULL;
     reply.header = header;
     reply.existed = outcome.code == NL_OUTCOME_EXISTED;
     reply.run = &record;
@@ -342,7 +247,7 @@ static void propose(struct nl_control_op *op) {
     Nodelink__V1__CreateRunRequest *request = (void *)op->request;
     Nodelink__V1__RunCreate m = NODELINK__V1__RUN_CREATE__INIT;
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
-    struct nl_signed_plan signed_plan;
+    struct nl_plan_copy signed_plan;
     nl_run_sign(op, request->plan, nl_control_trace(op, request->run_id, request->plan->spec),
                 &signed_plan);
     m.run_id = request->run_id;
@@ -371,6 +276,8 @@ static void dry_run_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *he
             bytes[n + i] = agent->paused != NULL;
         }
     }
+    char why[NL_RUN_OBSTACLE_WHY];
+    reply.obstacle = obstacle(op, "", why);
     run.id = request->run_id;
     run.plan = request->plan;
     reply.header = header;
@@ -410,12 +317,6 @@ static ProtobufCMessage *with_id(ProtobufCMessage *message) {
 // Takes the request.
 static void begin(struct nl_server *server, struct nl_rpc_call *call, ProtobufCMessage *owned) {
     const Nodelink__V1__CreateRunRequest *request = (const void *)owned;
-    const char *problem = agents_problem(request->plan);
-    if (problem != NULL) {
-        nl_control_fail(call, NL_RPC_INVALID_ARGUMENT, "%s", problem);
-        nl_rpc_message_free(owned);
-        return;
-    }
     struct nl_control_op *op = nl_control_op_new(server, call, owned);
     if (op == NULL) {
         return;
@@ -448,10 +349,9 @@ static void begin(struct nl_server *server, struct nl_rpc_call *call, ProtobufCM
 
 // Of those that the caller may see, and that the saved job is for. The ids are the state's, the
 // array is owned.
-static int select_agents(struct nl_control_op *op, const char *selection,
-                         const Nodelink__V1__TaskSpec *spec, char ***ret, size_t *ret_n,
-                         char *error, size_t error_size) {
-    const struct nl_state *state = nl_cluster_state(op->control->server->cluster);
+static int select_agents(const struct nl_state *state, const struct nl_who *who,
+                         const char *selection, const Nodelink__V1__TaskSpec *spec, char ***ret,
+                         size_t *ret_n, char *error, size_t error_size) {
     const Nodelink__V1__JobSet *job = nl_state_job(state, spec->job);
     const struct nl_agent *agent = NULL;
     struct nl_selector *choose, *of_job = NULL;
@@ -460,14 +360,12 @@ static int select_agents(struct nl_control_op *op, const char *selection,
     if (rv == NL_OK && job != NULL && job->selection[0] != '\0') {
         rv = nl_selection_read(state, job->selection, &of_job, error, error_size);
     }
-    nl_auth_caller(op->control->server, op->call, &op->who);
     while (rv == NL_OK &&
            (agent = nl_state_agent_next(state, agent != NULL ? agent->id : NULL)) != NULL) {
-        if (nl_access_shows(state, &op->who, agent->id, NULL) &&
-            nl_selection_takes(choose, agent) &&
+        if (nl_access_shows(state, who, agent->id, NULL) && nl_selection_takes(choose, agent) &&
             (of_job == NULL || nl_selection_takes(of_job, agent))) {
-            bool trusted = nl_selection_trusts(state, &op->who, spec, choose, agent, error) &&
-                           nl_selection_trusts(state, &op->who, spec, of_job, agent, error);
+            bool trusted = nl_selection_trusts(state, who, spec, choose, agent, error) &&
+                           nl_selection_trusts(state, who, spec, of_job, agent, error);
             rv = trusted ? nl_selection_add(ret, ret_n, agent->id) : NL_EPERM;
         }
     }
@@ -491,96 +389,149 @@ static int select_agents(struct nl_control_op *op, const char *selection,
     return rv;
 }
 
-static void select_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
-    Nodelink__V1__CreateRunRequest request = *(Nodelink__V1__CreateRunRequest *)(void *)op->request;
-    Nodelink__V1__RunPlan plan = *request.plan;
-    const struct nl_run *old =
-        nl_state_run(nl_cluster_state(op->control->server->cluster), request.run_id);
-    char error[NL_SELECTOR_TRUST_WHY], **agents = NULL;
-    int rv = NL_OK;
-    (void)header;
-    if (plan.what[0] == '\0') {
-        plan.what = request.selection;
+// ---- from the request to the plan --------------------------------------------
+
+struct planning {
+    const struct nl_state *state;
+    struct nl_who who;
+    const struct nl_run *existing;           // or NULL
+    const Nodelink__V1__JobSet *job;         // or NULL
+    Nodelink__V1__CreateRunRequest request;  // shallow copies, which are completed
+    Nodelink__V1__RunPlan plan;
+    char **selected;  // owned
+    struct nl_rollout rollout;
+    char why[NL_SELECTOR_TRUST_WHY + NL_SAVED_JOB_WHY];
+};
+
+static int note_problem(struct planning *p, const char *problem) {
+    snprintf(p->why, sizeof p->why, "%s", nl_message_text(problem));
+    return problem != NULL ? NL_EINVAL : NL_OK;
+}
+
+static int use_selection(struct planning *p) {
+    Nodelink__V1__TaskSpec spec = *(p->job != NULL ? p->job->spec : p->plan.spec);
+    char error[NL_SELECTOR_TRUST_WHY] = "";
+    spec.job = p->plan.spec->job;
+    if (p->plan.what[0] == '\0') {
+        p->plan.what = p->request.selection;
     }
-    // Asked for again it is the same run, whoever has come and gone since.
-    if (old != NULL && strcmp(old->plan->what, plan.what) == 0) {
-        plan.agents = old->plan->agents;
-        plan.n_agents = old->plan->n_agents;
-    } else {
-        rv = select_agents(op, request.selection, plan.spec, &agents, &plan.n_agents, error,
-                           sizeof error);
-        plan.agents = agents;
+    // A repeated request is the same run, even if agents have joined or left.
+    if (p->existing != NULL && strcmp(p->existing->plan->what, p->plan.what) == 0) {
+        p->plan.agents = p->existing->plan->agents;
+        p->plan.n_agents = p->existing->plan->n_agents;
+        return NL_OK;
     }
-    request.plan = &plan;
-    request.selection = (char *)protobuf_c_empty_string;
-    const char *problem = rv == NL_OK ? nl_run_plan_problem(&plan) : NULL;
-    if (problem != NULL) {
-        snprintf(error, sizeof error, "%s", problem);
-        rv = NL_EINVAL;
+    int rv = select_agents(p->state, &p->who, p->request.selection, &spec, &p->selected,
+                           &p->plan.n_agents, error, sizeof error);
+    p->plan.agents = p->selected;
+    snprintf(p->why, sizeof p->why, "%s%s", rv == NL_EPERM ? "not allowed: " : "", error);
+    return rv;
+}
+
+static int find_agents(struct planning *p) {
+    if (p->request.selection[0] != '\0') {
+        return use_selection(p);
     }
-    ProtobufCMessage *copy = rv == NL_OK ? nl_message_clone(&request.base) : NULL;
-    free(agents);
+    if (p->job == NULL) {
+        return NL_OK;
+    }
+    // Such a client would report results for the wrong hosts, or before they are verified.
+    if (p->job->rollout != NULL && !p->request.with_plan) {
+        return note_problem(p,
+                            "the job has rollout rules, which this client cannot follow; upgrade "
+                            "nodelink, or set with_plan in the request");
+    }
+    return nl_job_check_agents(p->state, &p->who, p->job, p->plan.agents, p->plan.n_agents, p->why);
+}
+
+static int make_plan(struct planning *p) {
+    const struct nl_rollout_request request = {
+        .plan = &p->plan, .who = &p->who, .existing = p->existing};
+    int rv = find_agents(p);
+    rv = rv == NL_OK ? note_problem(p, nl_run_agents_problem(&p->plan)) : rv;
+    if (rv != NL_OK) {
+        return rv;
+    }
+    rv = nl_rollout_make(p->state, &request, &p->rollout);
+    if (rv != NL_OK) {
+        note_problem(p, p->rollout.why);
+        return rv;
+    }
+    p->request.plan = &p->rollout.made.plan;
+    return note_problem(p, nl_run_plan_problem(p->request.plan));
+}
+
+static void plan_and_begin(struct nl_server *server, struct nl_rpc_call *call,
+                           const Nodelink__V1__CreateRunRequest *request) {
+    const struct nl_state *state = nl_cluster_state(server->cluster);
+    struct planning p = {.state = state,
+                         .existing = nl_state_run(state, request->run_id),
+                         .job = nl_state_job(state, request->plan->spec->job),
+                         .request = *request,
+                         .plan = *request->plan};
+    nl_auth_caller(server, call, &p.who);
+    int rv = make_plan(&p);
+    ProtobufCMessage *copy = rv == NL_OK ? nl_message_clone(&p.request.base) : NULL;
+    nl_rollout_close(&p.rollout);
+    free((void *)p.selected);
     if (copy != NULL) {
-        begin(op->control->server, op->call, copy);
+        begin(server, call, copy);
     } else if (rv == NL_EPERM) {
-        nl_control_fail(op->call, NL_RPC_PERMISSION_DENIED, "not allowed: %s", error);
+        const struct nl_wish wish = {.verb = nl_access_verb(p.plan.spec), .spec = p.plan.spec};
+        nl_authorize_note(server, call, &p.who, &wish, NULL, p.why);
+        nl_control_fail(call, NL_RPC_PERMISSION_DENIED, "%s", p.why);
     } else if (rv == NL_EINVAL) {
-        nl_control_fail(op->call, NL_RPC_INVALID_ARGUMENT, "%s", error);
+        nl_control_fail(call, NL_RPC_INVALID_ARGUMENT, "%s", p.why);
     } else {
-        nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
+        nl_control_fail(call, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
     }
 }
 
-// Now this node is up to date, and can tell whether there is an agent for the check.
-static void begin_now(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
-    ProtobufCMessage *copy = nl_message_clone(op->request);
+static void plan_now(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     (void)header;
-    if (copy != NULL) {
-        begin(op->control->server, op->call, copy);
-    } else {
-        nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
-    }
+    plan_and_begin(op->control->server, op->call, (const void *)op->request);
 }
 
-static void create_run(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+static const char *request_problem(const Nodelink__V1__CreateRunRequest *request) {
+    if (request->plan == NULL || request->plan->spec == NULL) {
+        return "plan.spec is missing";
+    }
+    if (!nl_text_id_ok(request->run_id) || strlen(request->run_id) > NL_STATE_RUN_ID_MAX) {
+        return "run_id must have at most 100 characters from A-Z a-z 0-9 . _ : -";
+    }
+    return request->selection[0] != '\0' && request->plan->n_agents > 0
+               ? "give either plan.agents or a selection"
+               : NULL;
+}
+
+// Whether the plan depends on the state, so that this node has to be up to date first.
+static bool reads_state(const Nodelink__V1__CreateRunRequest *request) {
+    const Nodelink__V1__RunPlan *plan = request->plan;
+    return request->selection[0] != '\0' || plan->spec->job[0] != '\0' || plan->check != NULL ||
+           plan->notify != NULL || plan->batch_by[0] != '\0' || plan->retry_of[0] != '\0';
+}
+
+void nl_control_create_run(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
     ProtobufCMessage *owned = with_id(message);
     const Nodelink__V1__CreateRunRequest *request = (const void *)owned;
     if (owned == NULL) {
         nl_control_fail(call, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
         return;
     }
-    const char *problem = nl_run_plan_problem(request->plan);
-    if (problem == NULL &&
-        (!nl_text_id_ok(request->run_id) || strlen(request->run_id) > NL_STATE_RUN_ID_MAX)) {
-        problem = "run_id must have at most 100 characters from A-Z a-z 0-9 . _ : -";
-    }
-    if (problem == NULL && request->selection[0] != '\0' && request->plan->n_agents > 0) {
-        problem = "give either plan.agents or a selection";
-    }
+    const char *problem = request_problem(request);
     if (problem != NULL) {
         nl_control_fail(call, NL_RPC_INVALID_ARGUMENT, "%s", problem);
         nl_rpc_message_free(owned);
-    } else if (request->selection[0] == '\0' && request->plan->check == NULL &&
-               request->plan->notify == NULL) {
-        begin(user, call, owned);
+    } else if (!reads_state(request)) {
+        plan_and_begin(user, call, request);
+        nl_rpc_message_free(owned);
     } else {
-        bool selects = request->selection[0] != '\0';
         struct nl_control_op *op = nl_control_op_new(user, call, owned);
         if (op != NULL) {
-            op->read_done = selects ? select_done : begin_now;
-            op->is_scan = selects;
+            op->read_done = plan_now;
+            op->is_scan = request->selection[0] != '\0';
             nl_control_read(op, NULL);
         }
-    }
-}
-
-void nl_control_create_run(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
-    static const nl_job_serve serve = create_run;
-    const Nodelink__V1__RunPlan *plan = ((Nodelink__V1__CreateRunRequest *)(void *)message)->plan;
-    if (plan != NULL && plan->spec != NULL && plan->spec->job[0] != '\0') {
-        nl_job_call(call, user, message, &serve);
-    } else {
-        create_run(call, user, message);
     }
 }
 
@@ -606,6 +557,27 @@ static const struct nl_run *find(const struct nl_control_op *op, const char *id,
     return NULL;
 }
 
+// The marks from which a client chooses the hosts of a retry. Owned; NULL: no memory.
+static uint8_t *retry_marks(const struct nl_state *state, const struct nl_run *run,
+                            const char *retry_id, uint32_t counts[NL_RUN_MARKS]) {
+    const struct nl_run *retry = nl_state_run(state, retry_id);
+    bool repeated = retry != NULL && strcmp(retry->plan->retry_of, run->id) == 0;
+    uint8_t *marks = malloc(run->plan->n_agents);
+    if (marks == NULL) {
+        return NULL;
+    }
+    int rv = repeated ? nl_run_marks_of_retry(run, retry, marks)
+                      : nl_run_latest_marks(state, run, marks);
+    if (rv != NL_OK) {
+        free(marks);
+        return NULL;
+    }
+    for (size_t i = 0; i < run->plan->n_agents; i++) {
+        counts[marks[i]]++;
+    }
+    return marks;
+}
+
 static void get_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__GetRunRequest *request = (const void *)op->request;
     const struct nl_run *run = find(op, request->run_id, "view");
@@ -618,13 +590,26 @@ static void get_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header
     record.plan = request->brief ? NULL : run->plan;
     reply.header = header;
     reply.run = &record;
-    nl_rpc_call_reply(op->call, &reply.base);
+    uint32_t counts[NL_RUN_MARKS] = {0};
+    uint8_t *marks = NULL;
+    if (request->for_retry) {
+        record.marks.data = marks = retry_marks(nl_cluster_state(op->control->server->cluster), run,
+                                                request->retry_id, counts);
+        record.counts = counts;
+    }
+    if (record.marks.data != NULL) {
+        nl_rpc_call_reply(op->call, &reply.base);
+    } else {
+        nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
+    }
+    free(marks);
 }
 
 void nl_control_get_run(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
     const Nodelink__V1__GetRunRequest *request = (const void *)message;
     struct nl_control_op *op = nl_control_op_new(user, call, message);
     if (op != NULL) {
+        op->is_scan = request->for_retry;
         op->read_done = get_done;
         nl_control_read(op, request->read);
     }

@@ -51,7 +51,9 @@ static void add_definitions(json_t *schemas) {
         json_decref(generated);
     }
     json_t *plan = json_object();
-    nl_json_plan_schema(plan);
+    nl_json_plan_schema(plan, true);
+    json_object_update_missing(properties_of(json_object_get(schemas, "RunPlan")), plan);
+    nl_json_plan_schema(plan, false);
     json_object_update_missing(properties_of(json_object_get(schemas, "RunRequest")), plan);
     json_decref(plan);
     json_object_update_missing(properties_of(json_object_get(schemas, "Schedule")),

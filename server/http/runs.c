@@ -121,9 +121,9 @@ static void previewed(struct nl_http_request *request, const ProtobufCMessage *m
         json_array_append_new(hosts, json_pack("{s:s, s:s, s:b}", "agent", plan->agents[i], "state",
                                                state, "paused", (int)reply->paused.data[i]));
     }
-    nl_http_reply_json(
-        request, 200, reply->header,
-        json_pack("{s:b, s:o, s:o}", "dry_run", 1, "hosts", hosts, "plan", nl_json_run_plan(plan)));
+    nl_http_reply_json(request, 200, reply->header,
+                       json_pack("{s:b, s:o, s:o, s:s}", "dry_run", 1, "hosts", hosts, "plan",
+                                 nl_json_run_plan(plan), "obstacle", reply->obstacle));
 }
 
 static void create(struct nl_http_request *request, struct nl_server *server,
@@ -131,6 +131,7 @@ static void create(struct nl_http_request *request, struct nl_server *server,
     bool dry_run = false;
     if (nl_http_query_bool(request, "dry-run", &dry_run)) {
         m->dry_run = dry_run;
+        m->with_plan = m->plan->spec->job[0] != '\0';
         nl_http_call(request, server, "CreateRun", &m->base, dry_run ? previewed : begun);
     }
 }
@@ -162,7 +163,8 @@ static void refuse_empty_retry(struct nl_http_request *request, const Nodelink__
     uint32_t unknown = nl_run_count(run, NODELINK__V1__RUN_MARK__RUN_LOST);
     if (unknown == 0) {
         nl_http_fail(request, 409, "FAILED_PRECONDITION", "",
-                     "failed: run %s succeeded on all its agents, so there is nothing to retry",
+                     "failed: run %s or its retries succeeded on all its agents, so there is "
+                     "nothing to retry",
                      run->id);
         return;
     }
@@ -188,13 +190,13 @@ static void retry(struct nl_http_request *request, struct nl_server *server,
                      problem);
         return;
     }
-    if (nl_run_retry_open(run, unknown_too, &again) != NL_OK) {
+    if (nl_run_retry_open(run, unknown_too, true, &again) != NL_OK) {
         nl_http_no_memory(request);
-    } else if (again.plan.n_agents == 0) {
+    } else if (again.request.plan.n_agents == 0) {
         refuse_empty_retry(request, run);
     } else {
         m.run_id = nl_message_text(nl_http_request_query(request, "id"));
-        m.plan = &again.plan;
+        m.plan = &again.request.plan;
         create(request, server, &m);
     }
     nl_run_retry_close(&again);
@@ -204,6 +206,8 @@ void nl_http_runs_retry(struct nl_http_request *request, void *user) {
     static const char *const known[] = {"id", "unknown", "dry-run", NULL};
     Nodelink__V1__GetRunRequest m = NODELINK__V1__GET_RUN_REQUEST__INIT;
     m.run_id = nl_message_text(nl_http_request_param(request, 0));
+    m.for_retry = true;
+    m.retry_id = nl_message_text(nl_http_request_query(request, "id"));
     if (nl_http_query_known(request, known)) {
         nl_http_call_then(request, user, "GetRun", &m.base, retry);
     }

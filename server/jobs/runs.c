@@ -11,7 +11,7 @@
 #include "common/base/err.h"
 #include "common/base/log.h"
 #include "common/proto/messages.h"
-#include "server/jobs/saved_job.h"
+#include "server/jobs/rollout.h"
 #include "server/jobs/schedule_times.h"
 
 enum {
@@ -74,31 +74,56 @@ static void go_on(struct nl_runs *runs, uint64_t now_ms) {
 
 // ---- schedules ---------------------------------------------------------------
 
-// The command of a saved job as it is now; *ret is owned, NULL: it has none. NL_EINVAL, also if
-// the owner may no longer run it; NL_ENOMEM.
-static int job_now(const struct nl_state *state, const Nodelink__V1__TaskSpec *spec,
-                   Nodelink__V1__TaskSpec **ret, char *error, size_t error_size) {
-    const Nodelink__V1__JobSet *job = nl_state_job(state, spec->job);
-    char why[NL_SAVED_JOB_WHY] = "";
-    *ret = NULL;
+// NL_EINVAL if the job is gone, or the owner may no longer run the command.
+static int check_command(const struct nl_state *state, const Nodelink__V1__TaskSpec *spec,
+                         char *error, size_t error_size) {
+    char why[NL_RIGHTS_WHY] = "";
     if (!nl_owner_may_start(state, spec, NULL, why)) {
         snprintf(error, error_size, "%s", why);
         return NL_EINVAL;
     }
-    if (spec->job[0] == '\0') {
+    if (spec->job[0] != '\0' && nl_state_job(state, spec->job) == NULL) {
+        snprintf(error, error_size, "there is no job %s any more", spec->job);
+        return NL_EINVAL;
+    }
+    return NL_OK;
+}
+
+// Orders the command's agents, and adds what differs from the stored plan. NL_ENOMEM.
+static int put_plan(const struct nl_state *state, Nodelink__V1__RunPlan plan,
+                    Nodelink__V1__ScheduleFire *m) {
+    memmove((void *)m->agents, (const void *)plan.agents, m->n_agents * sizeof *m->agents);
+    plan.n_agents = 0;
+    if (plan.spec->job[0] != '\0') {
+        m->spec = (void *)nl_message_clone(&plan.spec->base);
+        if (m->spec == NULL) {
+            return NL_ENOMEM;
+        }
+        plan.spec = NULL;
+    }
+    if (plan.n_groups == 0 && (m->spec == NULL || !nl_state_has_plans(state))) {
         return NL_OK;
     }
-    Nodelink__V1__TaskSpec asked = nl_saved_job_asked(spec);
-    int rv = job != NULL ? nl_saved_job_fill(job, &asked, ret, why) : NL_EINVAL;
-    if (job == NULL) {
-        snprintf(error, error_size, "there is no job %s any more", spec->job);
-    } else if (rv == NL_EINVAL) {
-        snprintf(error, error_size, "%s", why);
+    m->plan = (void *)nl_message_clone(&plan.base);
+    return m->plan != NULL ? NL_OK : NL_ENOMEM;
+}
+
+// The plan for the command's agents, with the job as it is now. NL_EINVAL; NL_ENOMEM.
+static int plan_now(const struct nl_state *state, Nodelink__V1__Schedule schedule,
+                    Nodelink__V1__ScheduleFire *m, char *error, size_t error_size) {
+    struct nl_rollout rollout;
+    int rv = nl_rollout_of_schedule(state, &schedule, m->agents, m->n_agents, &rollout);
+    schedule.plan = &rollout.made.plan;
+    if (rv == NL_EINVAL || rv == NL_EPERM) {
+        snprintf(error, error_size, "%s", rollout.why);
+        rv = NL_EINVAL;
+    } else if (rv == NL_OK && !nl_schedule_check_ok(state, &schedule)) {
+        snprintf(error, error_size, "its owner may not run its check any more");
+        rv = NL_EINVAL;
     } else if (rv == NL_OK) {
-        (*ret)->submitted_by = strdup(spec->submitted_by);
-        (*ret)->submitted_as = strdup(spec->submitted_as);
-        (*ret)->submitter_id = spec->submitter_id;
+        rv = put_plan(state, rollout.made.plan, m);
     }
+    nl_rollout_close(&rollout);
     return rv;
 }
 
@@ -121,6 +146,9 @@ static int room_for(const struct nl_server *server, const Nodelink__V1__TaskSpec
 
 void nl_runs_command_close(Nodelink__V1__ScheduleFire *m) {
     free(m->agents);
+    if (m->plan != NULL) {
+        protobuf_c_message_free_unpacked(&m->plan->base, NULL);
+    }
     if (m->spec != NULL) {
         protobuf_c_message_free_unpacked(&m->spec->base, NULL);
     }
@@ -148,10 +176,13 @@ int nl_runs_command(struct nl_server *server, const Nodelink__V1__ScheduleRecord
                             : NL_OK;
     m->replan = run_id == NULL && record->replan;
     if (rv == NL_OK && due.reason == NULL && !m->replan) {
-        rv = job_now(state, record->schedule->plan->spec, &m->spec, error, error_size);
+        rv = check_command(state, record->schedule->plan->spec, error, error_size);
         rv = rv == NL_OK ? nl_schedule_agents(state, record->schedule, &m->agents, &m->n_agents,
                                               error, error_size)
                          : rv;
+        if (rv == NL_OK && m->n_agents > 0) {
+            rv = plan_now(state, *record->schedule, m, error, error_size);
+        }
         // Asked for again it stores nothing.
         bool begun = run_id != NULL && nl_state_run(state, run_id) != NULL;
         rv = rv == NL_OK && !begun
@@ -160,9 +191,7 @@ int nl_runs_command(struct nl_server *server, const Nodelink__V1__ScheduleRecord
                  : rv;
         due.reason = rv == NL_EINVAL && run_id == NULL ? error
                      : m->n_agents == 0 ? "no agent matches, or none that its owner may use"
-                     : !nl_schedule_check_ok(state, record->schedule)
-                         ? "its owner may not run its check any more"
-                         : NULL;
+                                        : NULL;
         // A group or a job that is gone leaves this time out, and the schedule goes on.
         rv = due.reason == error ? NL_OK : rv;
     }

@@ -112,7 +112,7 @@ bool nl_schedule_catches_up(const struct nl_state *state, const Record *record, 
 
 // ---- whom it is for ----------------------------------------------------------
 
-static struct nl_who owner_of(const Nodelink__V1__Schedule *schedule) {
+struct nl_who nl_schedule_owner(const Nodelink__V1__Schedule *schedule) {
     const char *user = schedule->plan->spec->submitted_by;
     struct nl_who who = {.kind = user[0] != '\0' ? NL_WHO_USER : NL_WHO_SETTINGS};
     snprintf(who.user, sizeof who.user, "%s", user);
@@ -121,7 +121,7 @@ static struct nl_who owner_of(const Nodelink__V1__Schedule *schedule) {
 
 bool nl_schedule_check_ok(const struct nl_state *state, const Nodelink__V1__Schedule *schedule) {
     const Nodelink__V1__TaskSpec *check = schedule->plan->check;
-    const struct nl_who who = owner_of(schedule);
+    const struct nl_who who = nl_schedule_owner(schedule);
     if (check == NULL) {
         return true;
     }
@@ -136,7 +136,7 @@ static int collect(const struct nl_state *state, const Nodelink__V1__Schedule *s
                    struct nl_selector *choose, struct nl_selector *of_job, char ***ret,
                    size_t *ret_n, char untrusted[NL_SELECTOR_TRUST_WHY]) {
     const Nodelink__V1__TaskSpec *spec = schedule->plan->spec, *verify = schedule->plan->verify;
-    const struct nl_who who = owner_of(schedule);
+    const struct nl_who who = nl_schedule_owner(schedule);
     const struct nl_agent *agent = NULL;
     int rv = NL_OK;
     while (rv == NL_OK &&

@@ -5,6 +5,7 @@
 #define NODELINK_SERVER_JOBS_SCHEDULE_TIMES_H
 
 #include "cluster/state/state.h"
+#include "server/auth/rbac.h"
 
 // Sets *ret to the first due time after `after_ms`, or to 0 if there is none. NL_EINVAL with a
 // message: the schedule's times are invalid.
@@ -28,6 +29,7 @@ bool nl_schedule_catches_up(const struct nl_state *state,
 int nl_schedule_agents(const struct nl_state *state, const Nodelink__V1__Schedule *schedule,
                        char ***ret, size_t *ret_n, char *error, size_t error_size);
 
+struct nl_who nl_schedule_owner(const Nodelink__V1__Schedule *schedule);
 // Whether the schedule's owner may run its check.
 bool nl_schedule_check_ok(const struct nl_state *state, const Nodelink__V1__Schedule *schedule);
 

@@ -41,6 +41,11 @@ static int job_open(const struct nl_state *state, const Nodelink__V1__NotifyTarg
     if (saved == NULL) {
         snprintf(why, NL_NOTIFY_JOB_WHY, "no job is called %.64s; see nodelink job list",
                  target->job);
+    } else if (saved->rollout != NULL) {
+        snprintf(
+            why, NL_NOTIFY_JOB_WHY,
+            "job %s has rollout rules, which a notification cannot follow; use a job without them",
+            saved->name);
     } else if (saved->spec->secrets != NULL) {
         // Secrets are bound to one exact environment, and the event changes it.
         snprintf(why, NL_NOTIFY_JOB_WHY,

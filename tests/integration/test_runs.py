@@ -93,11 +93,11 @@ def test_the_first_failure_stops_it(cluster, journal):
     }
     # Again only where it has not succeeded; without a command it is the same one.
     journal.file.write_text("")
+    again = cluster.nl("run", "--retry-failed", run, "--dry-run")
+    assert again.stdout.split() == ["a2", "a3", "a4"]
     done = cluster.nl("run", "--retry-failed", run, "--", journal.command())
     assert done.returncode == 0, done.stderr
     assert journal.begun() == {"a2", "a3", "a4"}
-    again = cluster.nl("run", "--retry-failed", run, "--dry-run")
-    assert again.stdout.split() == ["a2", "a3", "a4"]
 
 
 def test_the_same_key_is_the_same_run(cluster, journal, tmp_path):

@@ -200,6 +200,11 @@ DEFECTS = {
 for name, rule in {
     "skipped-fills-batch": "a batch opened",
     "failure-widens-batch": "a batch opened without a success",
+    "batch-spans-groups": "a batch opened in two groups",
+    "cancel-frees-lock": "two runs used one lock at once",
+    "retries-overlap": "two retries were active at once",
+    "retry-repeats-success": "a retry repeated a host that was fixed",
+    "pruning-breaks-chain": "two retries were active at once",
     "cancel-is-no-failure": "although the stop rule was reached",
     "starts-after-cancel": "a task started after the cancel",
     "skipped-time-is-ok": "ok although its last due time did not succeed",

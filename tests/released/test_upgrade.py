@@ -4,6 +4,7 @@ NL_RELEASE selects one commit. scripts/build-released builds its programs.
 """
 
 import itertools
+import json
 import os
 import pathlib
 import select
@@ -164,6 +165,52 @@ def test_paths_of_copies_between_versions(old, tmp_path):
         assert cluster.nl("cp", f"a1:{site}/.", target).returncode == 0
         assert sorted(os.listdir(target / "site")) == ["x1", "x[1]"]
         cluster.bin = BIN
+
+
+@pytest.mark.parametrize("old", ["a35e927"], indirect=True)
+def test_plans_between_versions(old):
+    """Older nodes never ignore a rule, and stored schedules keep their behavior."""
+    def hosts_changed(*start):
+        run = cluster.nl(*start).stdout.strip()
+        cluster.nl("run", "follow", run)
+        return cluster.json("run", "show", run)["agents"]["failed"]
+
+    def apply(**lists):
+        return cluster.nl("apply", "-f", "-", input=json.dumps(lists))
+
+    sick = ["--batch", "1", "--verify", "false", "--verify-timeout", "200ms"]
+    paused = ["schedule", "add", "paused", "*", "--cron", "@yearly", "--job", "j", *sick]
+    schedules = [{"name": name, "cron": "@yearly", "selection": "*", "spec": {name: value},
+                  "batches": [1], "verify": {"cmd": "false"}, "verify_ms": 200}
+                 for name, value in (("cmd", "true"), ("job", "j"))]
+    cluster = Cluster(nodes=2, agents=2)
+    cluster.bin = old
+    with cluster:
+        assert apply(jobs=[{"name": "j", "cmd": "true"}], schedules=schedules).returncode == 0
+        assert cluster.nl(*paused).returncode == 0
+        cluster.nl("schedule", "pause", "paused")
+        cluster.bin = BIN
+        for node in cluster.names():
+            assert hosts_changed("run", "*", "-d", *sick, "--", "true") == 1
+            for r in (cluster.nl("run", "*", "--lock", "x", "--", "true"),
+                      cluster.nl("job", "set", "j", "--batch", "1", "--", "true"),
+                      apply(jobs=[{"name": "j", "cmd": "true", "batches": [1]}])):
+                assert r.returncode != 0 and "upgrade all nodes" in r.stderr, r.stderr
+            restart(cluster, node, BIN)
+            cluster.verify()
+        r = apply(schedules=schedules)
+        assert "2 unchanged" in r.stdout and "does not stop the rollout" in r.stderr, r
+        for name in ("cmd", "job"):
+            assert "set stop_after" in cluster.json("schedule", "show", name)["warning"]
+            assert hosts_changed("schedule", "run-now", name) == 2
+        assert cluster.nl(*paused).returncode == 0
+        assert cluster.json("schedule", "show", "paused")["paused"]
+        cluster.nl("job", "set", "j", "--lock", "x", "--", "true")
+        assert hosts_changed("schedule", "run-now", "job") == 1
+        for agents in ("a1", "*"):
+            r = released.call(old / "nodelink", "job", "run", "j", agents, env=cluster.env)
+            assert r.returncode == 125 and "rollout rules" in r.stderr, r.stderr
+        cluster.verify()
 
 
 def half_closed_run(cluster, bins, agent):

@@ -52,6 +52,7 @@ bool nl_current_open(struct nl_current *current, const struct nl_cli *cli) {
     }
     const Nodelink__V1__WhoAmIReply *reply = (const void *)message;
     current->user = strdup(reply->user);
+    current->feature_version = reply->feature_version;
     current->is_admin = has_verb(reply->verbs, reply->n_verbs, "admin");
     nl_rpc_message_free(message);
     return current->user != NULL || nl_current_no_memory(current);

@@ -11,6 +11,7 @@ struct nl_current {
     struct nl_client *client;
     char *user;  // the caller; "" with an admin token of the configuration
     bool is_admin;
+    uint32_t feature_version;
     json_t *objects[NL_KINDS];     // name -> definition, sorted by name; NULL: not read
     struct nl_client_error error;  // after a function has returned false
     ProtobufCMessage *listed;      // private: the last list, which may have several kinds

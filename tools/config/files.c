@@ -130,11 +130,13 @@ static bool has_two_commands(const Nodelink__V1__TaskSpec *spec) {
 
 // The field with two commands, or NULL.
 static const char *find_two_commands(const Nodelink__V1__ConfigChange *change) {
-    if (change->job != NULL) {
-        return has_two_commands(change->job->job->spec) ? "cmd" : NULL;
+    if (change->job != NULL && has_two_commands(change->job->job->spec)) {
+        return "cmd";
     }
-    const Nodelink__V1__RunPlan *plan =
-        change->schedule != NULL ? change->schedule->schedule->plan : NULL;
+    const Nodelink__V1__RunPlan *plan = change->job != NULL ? change->job->job->rollout : NULL;
+    if (change->schedule != NULL) {
+        plan = change->schedule->schedule->plan;
+    }
     return plan == NULL                     ? NULL
            : has_two_commands(plan->spec)   ? "spec"
            : has_two_commands(plan->check)  ? "check"

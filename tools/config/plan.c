@@ -1,9 +1,12 @@
 #include "tools/config/plan.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/json/plan.h"
 #include "common/proto/messages.h"
+#include "common/proto/plan.h"
 
 #define PAUSE(name) NODELINK__V1__SCHEDULE_SET__PAUSE__##name
 
@@ -76,6 +79,37 @@ static bool mark_new_secrets(const struct nl_step *step, struct nl_current *curr
     return true;
 }
 
+// An older node would store rollout options that it does not know, and ignore them.
+static bool is_supported(const struct nl_step *step, struct nl_current *current) {
+    uint32_t version = 0;
+    if (step->kind == NL_KIND_SCHEDULE) {
+        version = nl_plan_version(step->change->schedule->schedule->plan);
+    } else if (step->kind == NL_KIND_JOB) {
+        version = nl_job_rules_version(step->change->job->job->rollout);
+    }
+    if (version <= current->feature_version) {
+        return true;
+    }
+    current->error = (struct nl_client_error){.code = NL_RPC_FAILED_PRECONDITION,
+                                              .next = "upgrade all nodes, then try again"};
+    snprintf(current->error.text, sizeof current->error.text,
+             "not every node supports the rollout options of %s %s; nothing was changed",
+             NL_KIND_INFO[step->kind].name, step->name);
+    return false;
+}
+
+// Shows the defaults that the cluster adds, and warns about a schedule that stays without them.
+static void expect_defaults(struct nl_plan *plan, const struct nl_step *step,
+                            const struct nl_current *current) {
+    const Nodelink__V1__Schedule *schedule = step->change->schedule->schedule;
+    const char *warning = nl_schedule_warning(schedule);
+    bool as_written = current->feature_version < NL_PLAN_VERSION ||
+                      nl_json_plan_as_stored(step->after, schedule->plan, step->before);
+    if (as_written && warning != NULL) {
+        json_array_append_new(plan->warnings, json_sprintf("schedule %s: %s", step->name, warning));
+    }
+}
+
 static bool add_declared(struct nl_plan *plan, const struct nl_declared *object,
                          struct nl_current *current) {
     struct nl_step *step = &plan->steps[plan->n++];
@@ -91,6 +125,12 @@ static bool add_declared(struct nl_plan *plan, const struct nl_declared *object,
     }
     if (step->kind == NL_KIND_TARGET && !mark_new_secrets(step, current)) {
         return false;
+    }
+    if (!is_supported(step, current)) {
+        return false;
+    }
+    if (step->kind == NL_KIND_SCHEDULE) {
+        expect_defaults(plan, step, current);
     }
     if (json_equal(step->before, step->after)) {
         json_decref(step->before);
@@ -169,6 +209,31 @@ static bool read_kinds(const struct nl_files *files, struct nl_current *current,
     return true;
 }
 
+static bool is_notifying_job(const struct nl_step *step) {
+    return step->kind == NL_KIND_JOB &&
+           json_object_get(step->declared != NULL ? step->after : step->before, "notify") != NULL;
+}
+
+// A target can run a job, and another job can notify that target. Such a job is therefore saved
+// after the targets, and removed before them.
+static bool is_too_early(const struct nl_step *step, const struct nl_step *next) {
+    const struct nl_step *job = step->declared != NULL ? step : next;
+    const struct nl_step *other = step->declared != NULL ? next : step;
+    return (step->declared != NULL) == (next->declared != NULL) && is_notifying_job(job) &&
+           (other->kind == NL_KIND_TARGET ||
+            (other->kind == NL_KIND_JOB && !is_notifying_job(other)));
+}
+
+static void order_jobs(struct nl_plan *plan) {
+    for (size_t i = 1; i < plan->n; i++) {
+        for (size_t k = i; k > 0 && is_too_early(&plan->steps[k - 1], &plan->steps[k]); k--) {
+            struct nl_step step = plan->steps[k];
+            plan->steps[k] = plan->steps[k - 1];
+            plan->steps[k - 1] = step;
+        }
+    }
+}
+
 bool nl_plan_make(struct nl_plan *plan, const struct nl_files *files, struct nl_current *current,
                   bool prune) {
     size_t existing = 0;
@@ -188,5 +253,6 @@ bool nl_plan_make(struct nl_plan *plan, const struct nl_files *files, struct nl_
     for (int kind = NL_KINDS - 1; ok && prune && kind >= 0; kind--) {
         ok = add_removals(plan, (enum nl_kind)kind, files, current);
     }
+    order_jobs(plan);
     return ok;
 }

@@ -8,16 +8,42 @@
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/config/value.h"
+#include "common/json/message.h"
 #include "common/proto/messages.h"
-#include "common/proto/rerun.h"
+#include "common/proto/plan.h"
 #include "common/proto/runs.h"
 #include "common/selector/selector.h"
 #include "common/term/escape.h"
 
+// Whether a flag has written this field of `rules`. An empty text counts, and removes a setting.
+static bool is_given(const struct nl_run_options *o, const struct nl_plan_field *field) {
+    const ProtobufCFieldDescriptor *member = nl_plan_member(field);
+    Nodelink__V1__RunPlan rules = o->rules;
+    size_t n;
+    rules.base.descriptor = &nodelink__v1__run_plan__descriptor;
+    if (member->type != PROTOBUF_C_TYPE_STRING) {
+        return nl_message_has(&rules.base, field->name);
+    }
+    char *const *texts = nl_message_values(&rules.base, member, &n);
+    return n > 0 && texts[0] != NULL;
+}
+
 bool nl_run_has_batches(const struct nl_run_options *o) {
+    for (const struct nl_plan_field *f = NL_PLAN_FIELDS; f->name != NULL; f++) {
+        if (is_given(o, f)) {
+            return true;
+        }
+    }
     return o->batch != NULL || o->pause != NULL || o->stop_after != NULL || o->check != NULL ||
-           o->verify != NULL || o->reboot || o->check_ms != 0 || o->verify_ms != 0 ||
-           o->reboot_ms != 0 || o->notify.count > 0 || o->notify_no_recovery;
+           o->verify != NULL || o->check_ms != 0 || o->notify.count > 0 || o->notify_no_recovery;
+}
+
+static const Nodelink__V1__RunPlan *job_rules(const struct nl_run_plan *of) {
+    return of->job != NULL ? of->job->rollout : NULL;
+}
+
+bool nl_run_is_rollout(const struct nl_run_plan *plan) {
+    return plan->retried != NULL || job_rules(plan) != NULL || nl_run_has_batches(plan->options);
 }
 
 // ---- reading -----------------------------------------------------------------
@@ -71,13 +97,14 @@ static int read_pause(const struct nl_cli *cli, const char *text, Nodelink__V1__
 static void set_command(const char *text, Nodelink__V1__TaskSpec *spec,
                         Nodelink__V1__TaskSpec **field) {
     if (text != NULL) {
+        // Secrets are encrypted for one command.
+        spec->secrets = spec->n_argv == 0 && strcmp(spec->cmd, text) == 0 ? spec->secrets : NULL;
         spec->cmd = nl_message_text(text);
         spec->n_argv = 0;
         *field = text[0] != '\0' ? spec : NULL;
     }
 }
 
-// Neither the check nor the verify command gets more rights than the command that it looks at.
 static int read_check(const struct nl_cli *cli, const struct nl_run_plan *of,
                       struct nl_run_batches *ret) {
     const struct nl_run_options *o = of->options;
@@ -87,46 +114,67 @@ static int read_check(const struct nl_cli *cli, const struct nl_run_plan *of,
     }
     ret->check.agent_id = o->check_on != NULL ? nl_message_text(o->check_on) : ret->check.agent_id;
     ret->check.timeout_ms = o->check_ms != 0 ? o->check_ms : ret->check.timeout_ms;
-    ret->check.as_user = of->spec.as_user;
     return NL_EXIT_OK;
 }
 
-static int read_verify(const struct nl_cli *cli, const struct nl_run_plan *of,
-                       struct nl_run_batches *ret) {
-    const struct nl_run_options *o = of->options;
-    Nodelink__V1__RunPlan *plan = &ret->plan;
-    set_command(o->verify, &ret->verify, &plan->verify);
-    plan->reboot = plan->reboot || o->reboot;
-    if (o->verify_ms != 0 && plan->verify == NULL) {
-        return nl_cli_usage(cli, "--verify-timeout needs --verify");
-    }
-    if (o->reboot_ms != 0 && !plan->reboot) {
-        return nl_cli_usage(cli, "--reboot-timeout needs --reboot");
-    }
-    plan->verify_ms = plan->verify == NULL ? 0 : o->verify_ms != 0 ? o->verify_ms : plan->verify_ms;
-    plan->reboot_ms = o->reboot_ms != 0 ? o->reboot_ms : plan->reboot_ms;
-    ret->verify.as_user = of->spec.as_user;
-    ret->verify.working_dir = of->spec.working_dir;
-    ret->verify.env = of->spec.env;
-    ret->verify.n_env = of->spec.n_env;
-    ret->verify.private_output = of->spec.private_output;
-    // Whoever asks for these does not want the next host taken down after one has stayed down.
-    if (plan->failures_max == 0 && (o->reboot || (o->verify != NULL && plan->verify != NULL))) {
-        plan->failures_max = 1;
-    }
-    if (plan->n_batches == 0 && o->reboot) {
-        ret->sizes[0] = 1;
-        plan->batches = ret->sizes;
-        plan->n_batches = 1;
+static int read_plain_flags(const struct nl_cli *cli, const struct nl_run_plan *of,
+                            Nodelink__V1__RunPlan *plan) {
+    Nodelink__V1__RunPlan rules = of->options->rules;
+    rules.base.descriptor = plan->base.descriptor;
+    for (const struct nl_plan_field *f = NL_PLAN_FIELDS; f->name != NULL; f++) {
+        if (!is_given(of->options, f)) {
+            continue;
+        }
+        // An unset shell variable must not silently remove a guard.
+        if (of->retried == NULL && !nl_message_has(&rules.base, f->name)) {
+            return nl_cli_usage(cli, "%s: the value is empty; give a name, or leave the flag out",
+                                f->api_name);
+        }
+        nl_message_copy_field(&plan->base, &rules.base, f->name);
     }
     return NL_EXIT_OK;
+}
+
+static bool has_batches(const Nodelink__V1__RunPlan *plan) {
+    return plan != NULL && (plan->n_batches > 0 || plan->batch_by[0] != '\0' || plan->reboot);
+}
+
+// Flags that have no effect without another one, unless the job may supply that.
+static int check_pairs(const struct nl_cli *cli, const struct nl_run_plan *of,
+                       const Nodelink__V1__RunPlan *plan) {
+    const struct nl_run_options *o = of->options;
+    bool of_job = nl_message_text(of->spec.job)[0] != '\0';
+    if (of_job && (of->job == NULL || job_rules(of) != NULL)) {
+        return NL_EXIT_OK;
+    }
+    if (o->rules.verify_ms != 0 && plan->verify == NULL) {
+        return nl_cli_usage(cli, "--verify-timeout needs --verify");
+    }
+    if (o->rules.reboot_ms != 0 && !plan->reboot) {
+        return nl_cli_usage(cli, "--reboot-timeout needs --reboot");
+    }
+    if ((o->pause != NULL || (o->check != NULL && plan->check != NULL)) && !has_batches(plan)) {
+        return nl_cli_usage(cli, "--pause and --check apply between batches: --batch is missing");
+    }
+    return NL_EXIT_OK;
+}
+
+// The default of --parallel limits a run without batches whose client waits for it.
+static void read_parallel(const struct nl_run_plan *of, Nodelink__V1__RunPlan *plan) {
+    const Nodelink__V1__RunPlan *rules = job_rules(of);
+    uint64_t parallel = of->options->parallel;
+    bool decided = of->retried != NULL || has_batches(plan) || has_batches(rules) ||
+                   (rules != NULL && rules->parallel != 0);
+    if (of->parallel_given || (!decided && (!of->options->detach || nl_run_is_rollout(of)))) {
+        plan->parallel = parallel < UINT32_MAX ? (uint32_t)parallel : UINT32_MAX;
+    }
 }
 
 // An empty name removes the targets of a run that is retried.
 static int read_notify(const struct nl_cli *cli, const struct nl_run_plan *of,
                        struct nl_run_batches *ret) {
     const struct nl_run_options *o = of->options;
-    const Nodelink__V1__Notify *old = of->retried != NULL ? of->retried->plan->notify : NULL;
+    const Nodelink__V1__Notify *old = ret->plan.notify;
     Nodelink__V1__Notify *notify = &ret->notify;
     nodelink__v1__notify__init(notify);
     if (o->notify.count == 0 && old != NULL) {
@@ -148,12 +196,17 @@ int nl_run_read_batches(const struct nl_cli *cli, const struct nl_run_plan *of,
                         struct nl_run_batches *ret) {
     const struct nl_run_options *o = of->options;
     Nodelink__V1__RunPlan *plan = &ret->plan;
+    struct nl_plan_copy start;
     nodelink__v1__run_plan__init(plan);
-    nodelink__v1__task_spec__init(&ret->check);
-    nodelink__v1__task_spec__init(&ret->verify);
-    if (of->retried != NULL) {
-        nl_run_inherit_rollout(of->retried->plan, plan, &ret->check, &ret->verify);
-    }
+    nl_plan_copy(of->inherited != NULL ? of->inherited : plan, &start);
+    *ret =
+        (struct nl_run_batches){.plan = start.plan, .check = start.check, .verify = start.verify};
+    plan->spec = NULL;
+    plan->check = plan->check != NULL ? &ret->check : NULL;
+    plan->verify = plan->verify != NULL ? &ret->verify : NULL;
+    set_command(o->verify, &ret->verify, &plan->verify);
+    plan->verify_ms = o->verify != NULL && plan->verify == NULL ? 0 : plan->verify_ms;
+    plan->n_verify_sealed = ret->verify.secrets != NULL ? plan->n_verify_sealed : 0;
     if ((o->batch != NULL && read_sizes(cli, o->batch, ret) != NL_EXIT_OK) ||
         (o->pause != NULL && read_pause(cli, o->pause, plan) != NL_EXIT_OK)) {
         return NL_EXIT_USAGE;
@@ -163,19 +216,47 @@ int nl_run_read_batches(const struct nl_cli *cli, const struct nl_run_plan *of,
         return nl_cli_usage(cli, "--stop-after %s: expected a number of failures such as 1 or 10%%",
                             o->stop_after);
     }
-    if (read_check(cli, of, ret) != NL_EXIT_OK || read_verify(cli, of, ret) != NL_EXIT_OK ||
+    if (read_check(cli, of, ret) != NL_EXIT_OK || read_plain_flags(cli, of, plan) != NL_EXIT_OK ||
         read_notify(cli, of, ret) != NL_EXIT_OK) {
         return NL_EXIT_USAGE;
     }
-    if ((o->pause != NULL || (o->check != NULL && plan->check != NULL)) && plan->n_batches == 0) {
-        return nl_cli_usage(cli, "--pause and --check apply between batches: --batch is missing");
-    }
-    // The default of --parallel limits a run without batches whose client waits for it.
-    bool limited =
-        plan->n_batches == 0 && of->retried == NULL && (!o->detach || nl_run_has_batches(o));
-    plan->parallel = of->parallel_given || limited ? (uint32_t)o->parallel : plan->parallel;
+    read_parallel(of, plan);
     plan->no_wait = of->no_wait;
-    return NL_EXIT_OK;
+    plan->wait_paused = plan->wait_paused && !(of->no_wait && o->wait_for_agent != NULL);
+    return check_pairs(cli, of, plan);
+}
+
+int nl_run_fit_nodes(const struct nl_cli *cli, struct nl_client *client,
+                     struct nl_run_batches *request) {
+    Nodelink__V1__RunPlan *plan = &request->plan;
+    // Nodes before feature version 15 refuse the extended methods by themselves.
+    uint32_t needed = nl_plan_version(plan) >= NL_PLAN_VERSION ? nl_plan_version(plan) : 0;
+    uint32_t version = 0;
+    if (needed == 0 && plan->check == NULL && plan->verify == NULL && !plan->reboot) {
+        return NL_EXIT_OK;
+    }
+    int rc = nl_run_need_version(cli, client, needed, "these rollout options", &version);
+    request->older_nodes = version < NL_PLAN_VERSION;
+    if (request->older_nodes) {
+        nl_plan_complete(plan);
+    }
+    return rc;
+}
+
+int nl_run_selector(const struct nl_cli *cli, const struct nl_arg_list *given_labels,
+                    const char *given, struct nl_buf *out) {
+    struct nl_labels labels;
+    const char *bad = "";
+    int rv = nl_labels_parse_lists(given_labels->items, given_labels->count, &labels, &bad);
+    rv = rv == NL_OK ? nl_buf_printf(out, "%s", given != NULL ? given : "*") : rv;
+    for (size_t i = 0; rv == NL_OK && i < labels.count; i++) {
+        rv = nl_buf_printf(out, ",&%s=%s", labels.list[i].key, labels.list[i].value);
+    }
+    nl_labels_close(&labels);
+    if (rv == NL_EINVAL) {
+        return nl_cli_usage(cli, "--label %s is not KEY=VALUE", bad);
+    }
+    return rv == NL_OK ? NL_EXIT_OK : nl_cli_usage(cli, "out of memory");
 }
 
 // ---- showing -----------------------------------------------------------------
@@ -214,6 +295,25 @@ static void print_notify(FILE *out, const Nodelink__V1__Notify *notify) {
             notify->no_recovery ? "; no recovery" : "");
 }
 
+// Newer rules need no code of their own: they are printed under their names in the API.
+static void print_plain_rules(FILE *out, const Nodelink__V1__RunPlan *plan) {
+    for (const struct nl_plan_field *f = NL_PLAN_FIELDS; f->name != NULL; f++) {
+        if (f->version < NL_PLAN_VERSION || !nl_plan_is_rule(f) ||
+            !nl_message_has(&plan->base, f->name)) {
+            continue;
+        }
+        json_t *value = nl_json_value(&plan->base, nl_plan_member(f));
+        char *text = json_dumps(value, JSON_ENCODE_ANY), name[64];
+        snprintf(name, sizeof name, "%s", f->api_name);
+        for (char *at = name; (at = strchr(at, '_')) != NULL;) {
+            *at = ' ';
+        }
+        nl_run_print_field(out, name, json_is_string(value) ? json_string_value(value) : text);
+        free(text);
+        json_decref(value);
+    }
+}
+
 void nl_run_print_plan(FILE *out, const Nodelink__V1__RunPlan *plan) {
     const Nodelink__V1__TaskSpec *spec = plan->spec;
     nl_run_print_field(out, "job", spec->job);
@@ -229,6 +329,7 @@ void nl_run_print_plan(FILE *out, const Nodelink__V1__RunPlan *plan) {
     }
     print_duration(out, "timeout", spec->timeout_ms);
     print_counts(out, "batches", plan->batches, plan->n_batches);
+    print_plain_rules(out, plan);
     print_counts(out, "parallel", &plan->parallel, plan->parallel != 0);
     nl_run_print_field(out, "pause", plan->ask ? "until it is resumed" : "");
     print_duration(out, "pause", plan->pause_ms);
@@ -236,15 +337,55 @@ void nl_run_print_plan(FILE *out, const Nodelink__V1__RunPlan *plan) {
     if (plan->check != NULL) {
         nl_run_print_field(out, "check", plan->check->cmd);
         nl_run_print_field(out, "check on", plan->check->agent_id);
+        nl_run_print_field(out, "check as", plan->check->as_user);
     }
     print_duration(out, "reboot within", plan->reboot ? nl_run_reboot_ms(plan) : 0);
     if (plan->verify != NULL) {
         nl_run_print_field(out, "verify", plan->verify->cmd);
+        nl_run_print_field(out, "verify as", plan->verify->as_user);
         print_duration(out, "verify within", nl_run_verify_ms(plan));
     }
     if (plan->notify != NULL) {
         print_notify(out, plan->notify);
     }
+}
+
+static void print_batch(const Nodelink__V1__RunPlan *plan, uint32_t number, uint32_t start,
+                        uint32_t end) {
+    const Nodelink__V1__BatchGroup *group = nl_run_group_at(plan, start);
+    char *agents = nl_run_fold_copy(plan->agents + start, end - start);
+    fprintf(stderr, "batch %-7" PRIu32 " ", number);
+    nl_print_escaped(stderr, agents != NULL ? agents : "(out of memory)", 0);
+    if (group != NULL && group->value[0] != '\0') {
+        fprintf(stderr, " (%s=", plan->batch_by);
+        nl_print_escaped(stderr, group->value, 0);
+        fputc(')', stderr);
+    }
+    fputc('\n', stderr);
+    free(agents);
+}
+
+void nl_run_print_preview(const Nodelink__V1__RunPlan *plan) {
+    fflush(stdout);
+    nl_run_print_plan(stderr, plan);
+    nl_run_print_field(stderr, "as user", plan->spec->as_user[0] == '\0' ? "the agent's user" : "");
+    nl_run_print_field(stderr, "stop after", plan->failures_max == 0 ? "never" : "");
+    for (uint32_t stage = 0, start = 0; start < plan->n_agents; stage++) {
+        uint32_t end = nl_run_batch_end(plan, stage, start);
+        print_batch(plan, stage + 1, start, end);
+        start = end;
+    }
+}
+
+char *nl_run_fold_copy(char *const *agents, size_t n) {
+    const char **copy = calloc(n + 1, sizeof *copy);
+    if (copy == NULL) {
+        return NULL;
+    }
+    memcpy((void *)copy, (const void *)agents, n * sizeof *copy);
+    char *folded = nl_run_fold(copy, n);
+    free((void *)copy);
+    return folded;
 }
 
 char *nl_run_fold(const char **agents, size_t n) {

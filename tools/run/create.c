@@ -19,20 +19,16 @@ struct creation {
     Nodelink__V1__TaskSpec spec;
     Nodelink__V1__CreateRunRequest request;
     struct nl_run_sealed sealed;
+    struct nl_buf selector;
     struct nl_client_error error;
     const char *fallback;  // why this program has to submit the tasks itself; or NULL
 };
 
-// Only the cluster can do what these ask for.
-static bool is_rollout(const struct nl_run_plan *plan) {
-    return plan->retried != NULL || nl_run_has_batches(plan->options);
-}
-
 static bool ask_create(struct creation *c) {
     uint64_t patience_ms = c->many->plan->options->patience_ms;
     // Earlier nodes would ignore the new fields, and drop an upload while the run still needs it.
-    bool extended =
-        nl_plan_version(c->request.plan) > 0 || (c->spec.input && !is_rollout(c->many->plan));
+    bool extended = nl_plan_version(c->request.plan) > 0 ||
+                    (c->spec.input && !nl_run_is_rollout(c->many->plan));
     struct nl_client_call call = {
         .method = extended ? "CreateExtendedRun" : "CreateRun",
         .request = &c->request.base,
@@ -64,6 +60,9 @@ static bool ask_again(struct creation *c) {
         c->spec.secrets = old->spec->secrets;
         c->request.plan->sealed = old->sealed;
         c->request.plan->n_sealed = old->n_sealed;
+        c->batches.verify.secrets = old->verify != NULL ? old->verify->secrets : NULL;
+        c->request.plan->verify_sealed = old->verify_sealed;
+        c->request.plan->n_verify_sealed = old->n_verify_sealed;
     }
     c->spec.upload = old->spec->upload;
     bool begun = ask_create(c);
@@ -89,7 +88,7 @@ static int fail(struct creation *c) {
     return nl_verdict_of_submit(error).exit_code;
 }
 
-static void fill_plan(struct creation *c, char **agents) {
+static int fill_plan(struct creation *c, char **agents) {
     const struct nl_run_plan *of = c->many->plan;
     Nodelink__V1__RunPlan *plan = c->request.plan = &c->batches.plan;
     const char *key = of->options->idempotency_key;
@@ -104,12 +103,9 @@ static void fill_plan(struct creation *c, char **agents) {
     plan->what = nl_message_text(of->who.selection != NULL ? of->who.selection
                                  : of->who.all             ? "*"
                                                            : "");
-    plan->retry_of = nl_message_text(of->retried != NULL ? of->retried->id : "");
-    if (plan->check != NULL && plan->check->agent_id[0] == '\0') {
-        plan->check->agent_id = agents[0];
-    }
+    c->request.with_plan = nl_run_is_rollout(of);
     // The key names a rollout as a whole; otherwise it names the task on each agent.
-    if (is_rollout(of)) {
+    if (nl_run_is_rollout(of)) {
         snprintf(c->roll->id, sizeof c->roll->id, "%s", nl_run_task_id(of->options, "", made));
     } else {
         nl_random_id(c->roll->id);
@@ -119,13 +115,23 @@ static void fill_plan(struct creation *c, char **agents) {
         c->fallback = key != NULL && key[0] == '\0' ? "the idempotency key is empty" : NULL;
     }
     c->request.run_id = c->roll->id;
+    if (of->who.labels != NULL && of->who.labels->count > 0) {
+        if (nl_run_selector(c->many->cli, of->who.labels, of->who.selection, &c->selector) !=
+            NL_EXIT_OK) {
+            return NL_EXIT_USAGE;
+        }
+        plan->what = (char *)c->selector.data;
+    }
+    return nl_run_fit_nodes(c->many->cli, c->many->client, &c->batches) == NL_EXIT_OK
+               ? NL_EXIT_OK
+               : NL_EXIT_CLUSTER;
 }
 
 static int create(struct creation *c) {
     struct nl_run_many *m = c->many;
     Nodelink__V1__RunPlan *plan = c->request.plan;
-    bool optional = !is_rollout(m->plan);
-    if (!nl_run_seal_plan(m->plan, m->client, optional, plan, &c->sealed, &c->error)) {
+    bool optional = !nl_run_is_rollout(m->plan);
+    if (!nl_run_seal_plan(m->plan, m->client, optional, &c->batches, &c->sealed, &c->error)) {
         return fail(c);
     }
     if (m->cancelled) {  // while keys were asked for
@@ -147,7 +153,10 @@ static int create(struct creation *c) {
     bool too_old =
         c->error.code == NL_RPC_UNIMPLEMENTED || c->error.code == NL_RPC_FAILED_PRECONDITION;
     c->fallback = too_old && optional ? "a node is too old for it" : NULL;
-    return c->fallback != NULL ? NL_EXIT_OK : fail(c);
+    int rc = c->fallback != NULL ? NL_EXIT_OK : fail(c);
+    // A held lock or another retry says nothing about the agents.
+    bool refused = rc == NL_EXIT_AGENT && c->error.code == NL_RPC_FAILED_PRECONDITION;
+    return refused ? NL_EXIT_CLUSTER : rc;
 }
 
 static int take_plan(struct nl_run_roll *roll, const Nodelink__V1__RunPlan *plan) {
@@ -157,6 +166,51 @@ static int take_plan(struct nl_run_roll *roll, const Nodelink__V1__RunPlan *plan
     return plan->task_key[0] != '\0' && roll->task_key == NULL
                ? nl_cli_usage(roll->many->cli, "out of memory")
                : NL_EXIT_OK;
+}
+
+static int by_agent(const void *a, const void *b) {
+    return strcmp(((const struct nl_run_job *)a)->agent, ((const struct nl_run_job *)b)->agent);
+}
+
+// Puts the jobs, none of which has started, in the order that the node has chosen.
+static bool order_jobs(struct nl_run_many *m, const Nodelink__V1__RunPlan *plan) {
+    struct nl_run_job *ordered = plan->n_agents == m->n ? calloc(m->n, sizeof *ordered) : NULL;
+    if (ordered == NULL) {
+        return false;
+    }
+    qsort(m->jobs, m->n, sizeof *m->jobs, by_agent);
+    for (size_t i = 0; i < m->n; i++) {
+        const struct nl_run_job *job = bsearch(&(struct nl_run_job){.agent = plan->agents[i]},
+                                               m->jobs, m->n, sizeof *m->jobs, by_agent);
+        if (job == NULL) {
+            free(ordered);
+            return false;
+        }
+        ordered[i] = *job;
+    }
+    free(m->jobs);
+    m->jobs = ordered;
+    return true;
+}
+
+// Follows the plan that the node has made. An older node replies with none, and changes nothing.
+static int adopt(const struct creation *c) {
+    const Nodelink__V1__RunPlan *made = c->roll->run->plan;
+    const Nodelink__V1__RunPlan *plan = made != NULL ? made : c->request.plan;
+    const Nodelink__V1__Run *retried = c->many->plan->retried;
+    if (plan->n_groups > 0 && !order_jobs(c->many, plan)) {
+        nl_run_roll_report_leaving(c->roll);
+        return NL_EXIT_UNKNOWN;
+    }
+    if (retried != NULL && nl_output_is_text(c->many->cli)) {
+        char *agents = nl_run_fold_copy(plan->agents, plan->n_agents);
+        fprintf(stderr, "Retrying run %s on %zu of %zu agents:\n", retried->id, plan->n_agents,
+                retried->plan->n_agents);
+        nl_run_print_field(stderr, "agents", agents);
+        nl_run_print_plan(stderr, plan);
+        free(agents);
+    }
+    return take_plan(c->roll, plan);
 }
 
 int nl_run_roll_begin(struct nl_run_many *m, struct nl_run_roll **ret) {
@@ -175,10 +229,11 @@ int nl_run_roll_begin(struct nl_run_many *m, struct nl_run_roll **ret) {
     int rc = agents != NULL ? nl_run_read_batches(m->cli, m->plan, &c.batches)
                             : nl_cli_usage(m->cli, "out of memory");
     if (rc == NL_EXIT_OK && agents != NULL) {
-        fill_plan(&c, agents);
-        rc = take_plan(roll, c.request.plan);
+        rc = fill_plan(&c, agents);
         rc = rc == NL_EXIT_OK ? create(&c) : rc;
+        rc = rc == NL_EXIT_OK && roll->run != NULL ? adopt(&c) : rc;
     }
+    nl_buf_close(&c.selector);
     nl_run_sealed_close(&c.sealed);
     free(agents);
     if (rc == NL_EXIT_OK && c.fallback != NULL) {

@@ -5,10 +5,11 @@
 
 #include "common/base/buf.h"
 #include "common/base/err.h"
+#include "common/proto/plan.h"
 #include "common/term/columns.h"
 #include "tools/core/commands.h"
 #include "tools/core/remove.h"
-#include "tools/run/run.h"
+#include "tools/run/batches.h"
 
 typedef Nodelink__V1__JobSet Job;
 typedef Nodelink__V1__JobParameter Parameter;
@@ -39,6 +40,9 @@ static const struct nl_arg SET_ARGS[] = {
     NL_RUN_PROCESS_ARGS,
     NL_RUN_KILL_GRACE_ARG,
     NL_RUN_ATTEMPTS_ARG,
+    NL_RUN_HOST_ARGS,
+    NL_RUN_ROLLOUT_ARGS,
+    NL_RUN_PARALLEL_ARG(NULL),
     {0},
 };
 
@@ -158,13 +162,28 @@ static int save(struct nl_cli *cli, Job *job, bool all_hosts) {
     return rc;
 }
 
+static int read_rules(const struct nl_cli *cli, struct nl_run_plan *plan,
+                      struct nl_run_batches *rules, Job *job) {
+    uint32_t version;
+    plan->parallel_given = true;
+    int rc = nl_run_read_batches(cli, plan, rules);
+    if (rc != NL_EXIT_OK || !nl_plan_has_rules(&rules->plan)) {
+        return rc;
+    }
+    job->rollout = &rules->plan;
+    return nl_run_need_version(cli, NULL, nl_job_rules_version(job->rollout),
+                               "rollout rules in saved jobs", &version);
+}
+
 static int run_set(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     const struct set_options *o = options;
     struct nl_run_plan plan = {.options = &o->run, .spec = NODELINK__V1__TASK_SPEC__INIT};
     struct parameters parameters = {.n = 0};
+    struct nl_run_batches rules;
     Job job = NODELINK__V1__JOB_SET__INIT;
     int rc = read_parameters(cli, o, &parameters);
     rc = rc == NL_EXIT_OK ? nl_run_read_plan(cli, &plan, operands, operands->count) : rc;
+    rc = rc == NL_EXIT_OK ? read_rules(cli, &plan, &rules, &job) : rc;
     if (rc == NL_EXIT_OK) {
         put_parameters(&parameters, &job);
         job.name = operands->items[0];
@@ -227,6 +246,15 @@ static void add_parameters(struct nl_table *table, const Job *job) {
     nl_buf_close(&out);
 }
 
+static void print_rules(const Job *job) {
+    struct nl_plan_copy copy;
+    nl_plan_copy(job->rollout, &copy);
+    copy.plan.spec = job->spec;
+    nl_plan_complete(&copy.plan);
+    putchar('\n');
+    nl_run_print_plan(stdout, &copy.plan);
+}
+
 static int list(struct nl_cli *cli, const char *name) {
     static const char *const titles[] = {"NAME", "PARAMETERS", "AGENTS", "COMMAND", "ABOUT", NULL};
     int rc = NL_EXIT_OK;
@@ -255,6 +283,10 @@ static int list(struct nl_cli *cli, const char *name) {
         nl_table_sort(&table);
         nl_output_end_list(cli, n, &table);
     }
+    if (reply != NULL && name[0] != '\0' && nl_output_is_text(cli) && reply->n_jobs == 1 &&
+        reply->jobs[0]->rollout != NULL) {
+        print_rules(reply->jobs[0]);
+    }
     nl_table_close(&table);
     nl_rpc_message_free(message);
     return rc;
@@ -277,7 +309,7 @@ static const struct nl_arg RUN_ARGS[] = {
     NL_RUN_SUBMIT_ARGS,
     {"label", 'l', NL_ARG_LIST, NL_RUN_OPTION(labels), "KEY=VALUE", NULL,
      "Run only on the selected agents that have this label"},
-    NL_DRY_RUN_ARG(struct nl_run_options),
+    NL_RUN_DRY_RUN_ARG,
     NL_RUN_ROLLOUT_ARGS,
     NL_RUN_OUTPUT_ARGS,
     NL_RUN_PATIENCE_ARG,
@@ -333,10 +365,14 @@ static int run_job(struct nl_cli *cli, const struct nl_operands *operands,
     }
     if (rc == NL_EXIT_OK) {
         char *who[] = {(char *)(uintptr_t)agents, NULL};
-        const struct nl_operands chosen = {.items = who, .count = agents[0] != '\0'};
+        const struct nl_operands chosen = {.items = who,
+                                           .count = agents[0] != '\0',
+                                           .flags = operands->flags,
+                                           .n_flags = operands->n_flags};
         o.attempts = 1;
         o.kill_grace_ms = NL_ARG_NONE;
         plan.who.nobody = doubt(job, agents, no_parameter, sizeof no_parameter);
+        plan.job = job;
         plan.spec.job = job->name;
         plan.spec.job_parameters = parameters.pointers;
         plan.spec.n_job_parameters = parameters.count;
@@ -369,7 +405,9 @@ const struct nl_command NL_CMD_JOB_SET = {
         "A parameter's value is inserted into its argument as plain text. It cannot start an "
         "option, unless --choice or the default allows that value.\n"
         "\n"
-        "To let a user run this job and nothing else, use 'nodelink role add --job'.\n",
+        "To let a user run this job and nothing else, use 'nodelink role add --job'. "
+        "Rollout flags such as --batch become rules of the job, which such a user can only "
+        "tighten.\n",
     .examples =
         "nodelink job set backup --on role=db --param dir=/srv -- /opt/backup {dir}\n"
         "nodelink job run backup dir=/home\n",

@@ -171,37 +171,41 @@ int nl_run_set_host(const struct nl_cli *cli, struct nl_run_plan *plan) {
                              &plan->bounds.cpu_millis);
 }
 
-// Features up to version 14 need no question: nodes without them refuse the SubmitInputTask method.
-int nl_run_check_features(const struct nl_cli *cli, const struct nl_run_plan *plan) {
+int nl_run_need_version(const struct nl_cli *cli, struct nl_client *client, uint32_t needed,
+                        const char *what, uint32_t *ret) {
     Nodelink__V1__WhoAmIRequest request = NODELINK__V1__WHO_AM_IREQUEST__INIT;
     struct nl_client_call call = {
         .method = "WhoAmI", .request = &request.base, .repeat = NL_CLIENT_READ};
     int rc = NL_EXIT_OK;
+    const char *action = "check the version of the cluster";
+    ProtobufCMessage *reply = client != NULL ? nl_cli_call_on(cli, client, &call, action, &rc)
+                                             : nl_cli_call(cli, &call, action, &rc);
+    if (reply == NULL) {
+        return rc;
+    }
+    *ret = ((const Nodelink__V1__WhoAmIReply *)reply)->feature_version;
+    nl_rpc_message_free(reply);
+    if (*ret >= needed) {
+        return NL_EXIT_OK;
+    }
+    nl_cli_fail(cli,
+                &(struct nl_failure){.code = "FAILED_PRECONDITION",
+                                     .outcome = "failed",
+                                     .next = "upgrade all nodes, then try again"},
+                "not every node of this cluster supports %s; nothing was run", what);
+    return NL_EXIT_FAILED;
+}
+
+// Features up to version 14 need no question: nodes without them refuse the SubmitInputTask method.
+int nl_run_check_features(const struct nl_cli *cli, const struct nl_run_plan *plan) {
+    const struct nl_task_feature *newest = nl_task_unsupported_by_nodes(&plan->spec, 14);
+    uint32_t version;
     if (plan->spec.private_output && plan->options->tty) {
         return nl_cli_usage(cli, "--private cannot be combined with -t");
     }
-    if (nl_task_unsupported_by_nodes(&plan->spec, 14) == NULL) {
-        return NL_EXIT_OK;
-    }
-    const char *what = "check the version of the cluster";
-    ProtobufCMessage *reply = plan->client != NULL
-                                  ? nl_cli_call_on(cli, plan->client, &call, what, &rc)
-                                  : nl_cli_call(cli, &call, what, &rc);
-    if (reply == NULL) {
-        return NL_EXIT_CLUSTER;
-    }
-    const struct nl_task_feature *missing = nl_task_unsupported_by_nodes(
-        &plan->spec, ((const Nodelink__V1__WhoAmIReply *)reply)->feature_version);
-    nl_rpc_message_free(reply);
-    if (missing != NULL) {
-        nl_cli_fail(cli,
-                    &(struct nl_failure){.code = "FAILED_PRECONDITION",
-                                         .outcome = "failed",
-                                         .next = "upgrade all nodes, then try again"},
-                    "not every node of this cluster supports %s; nothing was run", missing->what);
-        return NL_EXIT_CLUSTER;
-    }
-    return NL_EXIT_OK;
+    bool ok = newest == NULL || nl_run_need_version(cli, plan->client, newest->node_version,
+                                                    newest->what, &version) == NL_EXIT_OK;
+    return ok ? NL_EXIT_OK : NL_EXIT_CLUSTER;
 }
 
 void nl_run_name_flags(char *text) {

@@ -693,8 +693,7 @@ static int begin_and_follow(struct nl_run_many *m) {
     int rc = without_run ? NL_EXIT_OK : nl_run_roll_begin(m, &m->roll);
     m->beginning = false;
     // A detached rollout prints its id; any other detached run lists its tasks.
-    bool detaches =
-        o->detach && !m->cancelled && (m->plan->retried != NULL || nl_run_has_batches(o));
+    bool detaches = o->detach && !m->cancelled && nl_run_is_rollout(m->plan);
     if (rc == NL_EXIT_OK && !detaches) {
         run_jobs(m);
     }

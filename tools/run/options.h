@@ -29,10 +29,11 @@ struct nl_run_options {
     // Which agents.
     bool all, retry_unknown;
     const char *hosts_from, *agent, *retry_failed;
-    // Rollout. Durations of 0 mean the default.
+    // Rollout. Durations of 0 mean the default. As with `spec`, a flag whose value goes into the
+    // plan unchanged writes to `rules`, and needs no other code.
+    Nodelink__V1__RunPlan rules;
     const char *batch, *pause, *stop_after, *check, *check_on, *verify;
-    uint64_t parallel, check_ms, verify_ms, reboot_ms;
-    bool reboot;
+    uint64_t parallel, check_ms;
     // Notifications.
     struct nl_arg_list notify;
     uint64_t notify_after;
@@ -83,6 +84,12 @@ struct nl_run_options {
 #define NL_RUN_PATIENCE_ARG \
     {"patience", 0, NL_ARG_DURATION, NL_RUN_OPTION(patience_ms), "DURATION", "30s", \
      "Stop following if the cluster does not answer for this long (exit code 127)"}
+#define NL_RUN_PARALLEL_ARG(fallback) \
+    {"parallel", 0, NL_ARG_U64, NL_RUN_OPTION(parallel), "N", (fallback), \
+     "Maximum number of agents to work on at the same time"}
+#define NL_RUN_DRY_RUN_ARG \
+    {"dry-run", 0, NL_ARG_BOOL, NL_RUN_OPTION(dry_run), NULL, NULL, \
+     "Print the selected agents, and the plan on standard error, without running anything"}
 #define NL_RUN_SUBMIT_ARGS \
     NL_RUN_DETACH_ARG, \
     {"task-id", 0, NL_ARG_STRING, NL_RUN_OPTION(task_id), "ID", NULL, \
@@ -99,8 +106,7 @@ struct nl_run_options {
     {"finish-by", 0, NL_ARG_STRING, NL_RUN_OPTION(finish_by), "WHEN", NULL, \
      "Kill the command if it still runs at this time, or this long after the run was submitted " \
      "(exit code 124)"}, \
-    {"parallel", 0, NL_ARG_U64, NL_RUN_OPTION(parallel), "N", "50", \
-     "Maximum number of agents to work on at the same time"}
+    NL_RUN_PARALLEL_ARG("50")
 
 #define NL_RUN_TERMINAL_ARGS \
     {"escape", 0, NL_ARG_STRING, NL_RUN_OPTION(escape), "CHARACTER", "~", \
@@ -124,6 +130,10 @@ struct nl_run_options {
 #define NL_RUN_ROLLOUT_ARGS \
     {"batch", 0, NL_ARG_STRING, NL_RUN_OPTION(batch), "LIST", NULL, \
      "Batch sizes, such as 1,10%,50%; the last one repeats"}, \
+    {"batch-by", 0, NL_ARG_STRING, NL_RUN_OPTION(rules.batch_by), "LABEL", NULL, \
+     "Order the hosts by this label, and keep each batch within one of its values"}, \
+    {"lock", 0, NL_ARG_STRING, NL_RUN_OPTION(rules.lock), "NAME", NULL, \
+     "Refuse to start while another run with this lock is active"}, \
     {"pause", 0, NL_ARG_STRING, NL_RUN_OPTION(pause), "DURATION", NULL, \
      "Pause between batches; 'ask' waits for 'nodelink run resume'"}, \
     {"stop-after", 0, NL_ARG_STRING, NL_RUN_OPTION(stop_after), "N or P%", NULL, \
@@ -137,17 +147,18 @@ struct nl_run_options {
      "Time limit for --check (default: 10m)"}, \
     {"verify", 0, NL_ARG_STRING, NL_RUN_OPTION(verify), "CMD", NULL, \
      "Health check that runs on each host after its command, and is retried until it succeeds"}, \
-    {"verify-timeout", 0, NL_ARG_DURATION, NL_RUN_OPTION(verify_ms), "DURATION", NULL, \
+    {"verify-timeout", 0, NL_ARG_DURATION, NL_RUN_OPTION(rules.verify_ms), "DURATION", NULL, \
      "Count a host as failed if --verify has not succeeded after this long (default: 5m)"}, \
-    {"reboot", 0, NL_ARG_BOOL, NL_RUN_OPTION(reboot), NULL, NULL, \
+    {"reboot", 0, NL_ARG_BOOL, NL_RUN_OPTION(rules.reboot), NULL, NULL, \
      "The command reboots the host: wait until it is back. The default batch size is 1"}, \
-    {"reboot-timeout", 0, NL_ARG_DURATION, NL_RUN_OPTION(reboot_ms), "DURATION", NULL, \
+    {"reboot-timeout", 0, NL_ARG_DURATION, NL_RUN_OPTION(rules.reboot_ms), "DURATION", NULL, \
      "Count a host as failed if it is not back after this long (default: 10m)"}, \
     {"notify", 0, NL_ARG_LIST, NL_RUN_OPTION(notify), "NAME", NULL, \
      "Report failures and recoveries to this target of 'nodelink notify list'"}, \
     {"notify-no-recovery", 0, NL_ARG_BOOL, NL_RUN_OPTION(notify_no_recovery), NULL, NULL, \
      "With --notify, report only failures"}
 #define NL_RUN_ROLLOUT_FLAGS \
+    "batch-by", "lock", \
     "batch", "pause", "stop-after", "check", "check-on", "check-timeout", "verify", \
     "verify-timeout", "reboot", "reboot-timeout", "notify", "notify-no-recovery"
 // clang-format on

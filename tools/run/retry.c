@@ -2,6 +2,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/err.h"
 #include "common/proto/messages.h"
 #include "common/proto/rerun.h"
 #include "tools/core/commands.h"
@@ -83,7 +84,8 @@ static void inherit_settings(struct nl_run_plan *plan, const Nodelink__V1__RunPl
     }
     spec->labels = old->labels;
     spec->n_labels = old->n_labels;
-    plan->no_wait = nl_args_was_typed(operands, "wait-for-agent") ? plan->no_wait : of->no_wait;
+    plan->no_wait =
+        nl_args_was_typed(operands, "wait-for-agent") ? plan->no_wait : plan->inherited->no_wait;
     merge_bounds(plan, old->bounds);
 }
 
@@ -123,6 +125,12 @@ static int check_kept(const struct nl_cli *cli, const struct nl_run_options *o,
                             "the secrets of the run are bound to its command, environment, "
                             "directory and user; pass them again with --secret");
     }
+    if (old->secrets != NULL && o->secrets.count == 0 && o->verify != NULL &&
+        o->verify[0] != '\0') {
+        nl_output_note(cli,
+                       "nodelink: note: a changed --verify gets the secrets only if you pass "
+                       "--secret again\n");
+    }
     return NL_EXIT_OK;
 }
 
@@ -161,56 +169,28 @@ static int nothing_to_retry(const struct nl_cli *cli, const Run *run, uint32_t u
             run->id, unknown, unknown == 1 ? "" : "s");
         return NL_EXIT_FAILED;
     }
-    fprintf(stderr, "nodelink: nothing to do: run %s succeeded on all its agents\n", run->id);
-    return NL_EXIT_OK;
-}
-
-static int print_plan(const struct nl_cli *cli, struct nl_run_plan *plan,
-                      const struct nl_selected *chosen) {
-    struct nl_run_batches batches;
-    int rc = nl_run_read_batches(cli, plan, &batches);
-    const char **ids =
-        rc == NL_EXIT_OK && nl_output_is_text(cli) ? calloc(chosen->n, sizeof *ids) : NULL;
-    if (ids == NULL) {
-        return rc;
-    }
-    memcpy((void *)ids, (const void *)chosen->ids, chosen->n * sizeof *ids);
-    char *agents = nl_run_fold(ids, chosen->n);
-    batches.plan.spec = &plan->spec;
-    fprintf(stderr, "Retrying run %s on %zu of %zu agents:\n", plan->retried->id, chosen->n,
-            plan->retried->plan->n_agents);
-    nl_run_print_field(stderr, "agents", agents);
-    nl_run_print_plan(stderr, &batches.plan);
-    free(agents);
-    free((void *)ids);
+    fprintf(stderr, "nodelink: nothing to do: run %s or its retries succeeded on all its agents\n",
+            run->id);
     return NL_EXIT_OK;
 }
 
 static int retry(struct nl_cli *cli, struct nl_run_plan *plan) {
     const Run *run = plan->retried;
     uint32_t unknown = plan->options->retry_unknown ? 0 : nl_run_count(run, MARK(LOST));
-    struct nl_selected chosen = {.ids = calloc(run->plan->n_agents, sizeof(char *))};
-    if (chosen.ids == NULL) {
-        return nl_cli_usage(cli, "out of memory");
-    }
-    for (size_t i = 0; i < run->plan->n_agents; i++) {
-        if (nl_run_retry_includes(run->marks.data[i], plan->options->retry_unknown)) {
-            chosen.ids[chosen.n++] = run->plan->agents[i];
-        }
-    }
+    const struct nl_selected chosen = {.ids = plan->inherited->agents,
+                                       .n = plan->inherited->n_agents};
     if (unknown > 0 && chosen.n > 0) {
         fprintf(stderr,
                 "nodelink: note: the outcome is unknown on %u agent%s; --retry-unknown includes "
                 "them\n",
                 unknown, unknown == 1 ? "" : "s");
     }
-    int rc = chosen.n == 0 ? nothing_to_retry(cli, run, unknown) : print_plan(cli, plan, &chosen);
-    if (rc == NL_EXIT_OK && chosen.n > 0) {
-        plan->chosen = &chosen;
-        rc = plan->options->dry_run ? nl_selected_print(cli, &chosen) : nl_run_many(cli, plan);
-        plan->chosen = NULL;
+    if (chosen.n == 0) {
+        return nothing_to_retry(cli, run, unknown);
     }
-    free(chosen.ids);
+    plan->chosen = &chosen;
+    int rc = plan->options->dry_run ? nl_run_preview(cli, plan, &chosen) : nl_run_many(cli, plan);
+    plan->chosen = NULL;
     return rc;
 }
 
@@ -227,20 +207,27 @@ int nl_run_retry(struct nl_cli *cli, struct nl_run_plan *plan, const struct nl_o
     if (rc != NL_EXIT_OK) {
         return rc;
     }
-    const Run *run = plan->retried = nl_run_get(cli, o->retry_failed, &message, &rc);
+    char id[NL_TASK_ID_SIZE];
+    const Run *run = plan->retried =
+        nl_run_get(cli, o->retry_failed, nl_run_task_id(o, "", id), &message, &rc);
     if (run == NULL) {
         return NL_EXIT_CLUSTER;
     }
     char **env = calloc(run->plan->spec->n_env + o->env.count + 1, sizeof *env);
     const char *problem = nl_run_retry_problem(run);
+    struct nl_run_retry again;
+    int rv = nl_run_retry_open(run, o->retry_unknown, operands->n_command == 0, &again);
+    plan->inherited = &again.request.plan;
     if (problem != NULL) {
         rc = nl_cli_usage(cli, "run %s %s", run->id, problem);
-    } else if (env == NULL) {
+    } else if (env == NULL || rv != NL_OK) {
         rc = nl_cli_usage(cli, "out of memory");
     } else {
         rc = read_retry(cli, plan, operands, env);
         rc = rc == NL_EXIT_OK ? retry(cli, plan) : rc;
     }
+    plan->inherited = NULL;
+    nl_run_retry_close(&again);
     nl_run_plan_close(plan);
     free(env);
     nl_rpc_message_free(message);

@@ -49,7 +49,7 @@ static const struct nl_arg ARGS[] = {
      "Do not warn that standard input is a pipe that is not read"},
     {"all", 0, NL_ARG_BOOL, NL_RUN_OPTION(all), NULL, NULL, "Run on every agent"},
     NL_HOSTS_FROM_ARG(struct nl_run_options),
-    NL_DRY_RUN_ARG(struct nl_run_options),
+    NL_RUN_DRY_RUN_ARG,
     NL_RUN_ROLLOUT_ARGS,
     {"retry-failed", 0, NL_ARG_STRING, NL_RUN_OPTION(retry_failed), "RUN", NULL,
      "Run again on the hosts where this run did not succeed, with its command and settings unless "
@@ -244,7 +244,7 @@ static int find_who(const struct nl_cli *cli, const struct nl_operands *operands
                                               : "-";
     bool selection = nl_selector_is_expression(first), named = strcmp(first, "-") != 0;
     *ret_many = o->all || o->hosts_from != NULL || selection ||
-                (named && (wants_look(o) || nl_run_has_batches(o))) ||
+                (named && (wants_look(o) || nl_run_is_rollout(plan))) ||
                 (o->labels.count > 0 && !named);
     plan->who =
         (struct nl_wanted){.all = o->all, .hosts_from = o->hosts_from, .nobody = plan->who.nobody};
@@ -306,6 +306,28 @@ void nl_run_plan_close(struct nl_run_plan *plan) {
     free(plan->cmd);
 }
 
+// It needs no command, and reads neither a script nor secrets.
+static int dry_run(struct nl_cli *cli, struct nl_run_plan *plan,
+                   const struct nl_operands *operands) {
+    const char *first = operands->n_command > 0 ? operands->command[0] : "";
+    bool has_command = plan->job != NULL || (first[0] != '\0' && strcmp(first, "-") != 0);
+    bool is_session = plan->options->tty || plan->options->interactive;
+    struct nl_selected chosen;
+    int rc = nl_select_single(cli, &plan->who, &chosen);
+    if (rc == NL_EXIT_OK && has_command) {
+        rc = set_command(cli, plan, operands, operands->count);
+    } else {
+        plan->spec.cmd = (char *)"(not read)";
+    }
+    if (rc == NL_EXIT_OK && !is_session && (has_command || nl_run_is_rollout(plan))) {
+        rc = nl_run_preview(cli, plan, &chosen);
+    } else if (rc == NL_EXIT_OK) {
+        rc = nl_selected_print(cli, &chosen);
+    }
+    nl_selected_close(&chosen);
+    return rc;
+}
+
 static int run_plan(struct nl_cli *cli, struct nl_run_plan *plan,
                     const struct nl_operands *operands, bool many) {
     const struct nl_run_options *o = plan->options;
@@ -313,11 +335,7 @@ static int run_plan(struct nl_cli *cli, struct nl_run_plan *plan,
     rc = rc == NL_EXIT_OK ? make_plan(cli, plan, many) : rc;
     rc = rc == NL_EXIT_OK ? nl_run_set_terminal(cli, plan) : rc;
     if (rc == NL_EXIT_OK && o->dry_run) {
-        struct nl_selected chosen;
-        rc = nl_select_single(cli, &plan->who, &chosen);
-        rc = rc == NL_EXIT_OK ? nl_selected_print(cli, &chosen) : rc;
-        nl_selected_close(&chosen);
-        return rc;
+        return dry_run(cli, plan, operands);
     }
     if (rc == NL_EXIT_OK) {
         bool by_operand = plan->who.selection != NULL && o->agent == NULL;

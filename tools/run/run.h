@@ -61,8 +61,10 @@ struct nl_run_plan {
     const struct nl_selected *chosen;  // not NULL: these instead
     const Nodelink__V1__Run *run;      // not NULL: it is there, with its plan, and is gone on with
     const Nodelink__V1__Run *retried;  // whose failures are tried again, with its plan; or NULL
-    bool parallel_given;               // --parallel is not just its default
-    Nodelink__V1__TaskSpec spec;       // agent_id is set per task; points into the rest of this
+    const Nodelink__V1__RunPlan *inherited;  // with `retried`: the request that the flags change
+    const Nodelink__V1__JobSet *job;         // the saved job, if it was read; or NULL
+    bool parallel_given;                     // --parallel is not just its default
+    Nodelink__V1__TaskSpec spec;  // agent_id is set per task; points into the rest of this
     struct nl_labels labels;
     char *cmd;                       // owned
     struct nl_run_script script;     // if there is one
@@ -126,6 +128,10 @@ int nl_run_set_process(const struct nl_cli *cli, struct nl_run_plan *plan);
 // Its parts: --as and the resource limits; the check that all nodes support what the spec uses.
 int nl_run_set_host(const struct nl_cli *cli, struct nl_run_plan *plan);
 int nl_run_check_features(const struct nl_cli *cli, const struct nl_run_plan *plan);
+// Reads the cluster's feature version, and refuses `what` if it is lower than `needed`.
+// `client` may be NULL.
+int nl_run_need_version(const struct nl_cli *cli, struct nl_client *client, uint32_t needed,
+                        const char *what, uint32_t *ret);
 // The terminal of -t, and what else a session wants, into the plan. NL_EXIT_OK or NL_EXIT_USAGE.
 int nl_run_set_terminal(const struct nl_cli *cli, struct nl_run_plan *plan);
 
@@ -146,6 +152,10 @@ void nl_run_plan_close(struct nl_run_plan *plan);
 // On the agents that the operands and options choose, what the spec has: a saved job. Closes the
 // plan.
 int nl_run_go(struct nl_cli *cli, struct nl_run_plan *plan, const struct nl_operands *operands);
+
+// For --dry-run: prints the agents, and on stderr the plan that a node makes. An exit code.
+int nl_run_preview(struct nl_cli *cli, const struct nl_run_plan *plan,
+                   const struct nl_selected *chosen);
 
 // Exit codes.
 int nl_run_one(struct nl_cli *cli, const struct nl_run_plan *plan, const char *agent);

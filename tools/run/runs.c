@@ -148,11 +148,13 @@ static int run_list(struct nl_cli *cli, const struct nl_operands *operands, cons
 
 // ---- one ---------------------------------------------------------------------
 
-const Run *nl_run_get(struct nl_cli *cli, const char *id, ProtobufCMessage **ret_message,
-                      int *ret_exit) {
+const Run *nl_run_get(struct nl_cli *cli, const char *id, const char *retry_id,
+                      ProtobufCMessage **ret_message, int *ret_exit) {
     Nodelink__V1__GetRunRequest request = NODELINK__V1__GET_RUN_REQUEST__INIT;
     Nodelink__V1__ReadOptions read = NODELINK__V1__READ_OPTIONS__INIT;
     request.run_id = (char *)(uintptr_t)id;
+    request.for_retry = retry_id != NULL;
+    request.retry_id = nl_message_text(retry_id);
     request.read = &read;
     struct nl_client_call call = {.method = "GetRun",
                                   .request = &request.base,
@@ -216,7 +218,7 @@ static int run_show(struct nl_cli *cli, const struct nl_operands *operands, cons
     ProtobufCMessage *message;
     int rc = NL_EXIT_OK;
     (void)options;
-    const Run *run = nl_run_get(cli, operands->items[0], &message, &rc);
+    const Run *run = nl_run_get(cli, operands->items[0], NULL, &message, &rc);
     if (run != NULL && !nl_output_value(cli, nl_json_run(run))) {
         print_run(run);
     }
@@ -236,7 +238,7 @@ static int run_follow(struct nl_cli *cli, const struct nl_operands *operands, co
     struct nl_selected chosen;
     ProtobufCMessage *message;
     int rc = NL_EXIT_OK;
-    const Run *run = nl_run_get(cli, operands->items[0], &message, &rc);
+    const Run *run = nl_run_get(cli, operands->items[0], NULL, &message, &rc);
     if (run != NULL) {
         o.parallel = RUN_PARALLEL;
         choose_all(run, &chosen);

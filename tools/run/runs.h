@@ -7,7 +7,8 @@
 
 // With its plan; freed with nl_rpc_message_free(*ret_message). NULL: reported, and *ret_exit is
 // set.
-const Nodelink__V1__Run *nl_run_get(struct nl_cli *cli, const char *id,
+// With the id of a planned retry, its marks include the results of earlier retries.
+const Nodelink__V1__Run *nl_run_get(struct nl_cli *cli, const char *id, const char *retry_id,
                                     ProtobufCMessage **ret_message, int *ret_exit);
 
 // Calls `each` for the runs of a schedule (NULL: all runs), newest first, until it returns false.

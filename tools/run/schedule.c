@@ -58,12 +58,13 @@ static const struct nl_arg ADD_ARGS[] = {
     NL_RUN_WAIT_UNTIL_LOST_ARG,
     NL_RUN_ATTEMPTS_ARG,
     NL_RUN_ROLLOUT_ARGS,
+    NL_RUN_PARALLEL_ARG(NULL),
     {"notify-after", 0, NL_ARG_U64, NL_RUN_OPTION(notify_after), "N", NULL,
      "With --notify, report only after this many failures in a row (default: 1)"},
     {"notify-once", 0, NL_ARG_BOOL, NL_RUN_OPTION(notify_once), NULL, NULL,
      "With --notify, report no further failures until the schedule has recovered"},
     {"dry-run", 0, NL_ARG_BOOL, NL_RUN_OPTION(dry_run), NULL, NULL,
-     "Print the next times and change nothing"},
+     "Print the next times and the plan, and change nothing"},
     {0},
 };
 
@@ -76,24 +77,11 @@ static const char *const OVERLAP[] = {"forbid", "allow", "replace", "skip-host",
 // The agents as one selection: what is given, narrowed by each label.
 static int make_selection(const struct nl_cli *cli, const struct nl_run_options *o,
                           const char *given, struct nl_buf *out) {
-    struct nl_labels labels;
-    const char *bad = "";
-    int rv = nl_labels_parse_lists(o->labels.items, o->labels.count, &labels, &bad);
-    if (rv == NL_EINVAL) {
-        nl_labels_close(&labels);
-        return nl_cli_usage(cli, "--label %s is not KEY=VALUE", bad);
-    }
-    if (given == NULL && !o->all && labels.count == 0) {
-        nl_labels_close(&labels);
+    if (given == NULL && !o->all && o->labels.count == 0) {
         return nl_cli_usage(cli,
                             "on which agents? Give AGENTS after the name, or use --label or --all");
     }
-    rv = rv == NL_OK ? nl_buf_printf(out, "%s", given != NULL ? given : "*") : rv;
-    for (size_t i = 0; rv == NL_OK && i < labels.count; i++) {
-        rv = nl_buf_printf(out, ",&%s=%s", labels.list[i].key, labels.list[i].value);
-    }
-    nl_labels_close(&labels);
-    return rv == NL_OK ? NL_EXIT_OK : nl_cli_usage(cli, "out of memory");
+    return nl_run_selector(cli, &o->labels, given, out);
 }
 
 // The index of the flag's value, which the parser has checked; 0 if it was not given.
@@ -146,6 +134,9 @@ static int read_times(const struct nl_cli *cli, const struct options *o,
 
 static void report_set(const struct nl_cli *cli, const Nodelink__V1__Schedule *schedule,
                        const Nodelink__V1__SetScheduleReply *reply, bool dry_run) {
+    if (reply->plan != NULL) {
+        nl_run_print_preview(reply->plan);
+    }
     if (reply->no_agents) {
         fputs("nodelink: warning: no agent that you may use matches '", stderr);
         nl_print_escaped(stderr, schedule->selection, 0);
@@ -200,8 +191,9 @@ static int read_job(const struct nl_cli *cli, const struct options *o,
                     const struct nl_operands *operands, struct nl_run_plan *plan) {
     // What is said of the schedule; a job says the rest itself.
     static const char *const OURS[] = {
-        "cron", "timezone", "every", "at",      "missed",       "overlap",     "label",
-        "all",  "job",      "param", "dry-run", "notify-after", "notify-once", NL_RUN_ROLLOUT_FLAGS,
+        "cron",    "timezone",     "every",       "at",       "missed",
+        "overlap", "label",        "all",         "job",      "param",
+        "dry-run", "notify-after", "notify-once", "parallel", NL_RUN_ROLLOUT_FLAGS,
         NULL};
     const char *bad = "", *other = nl_args_typed_beside(operands, OURS);
     if (operands->n_command > 0) {
@@ -224,9 +216,9 @@ static int read_job(const struct nl_cli *cli, const struct options *o,
 
 // Which agents these are later nobody knows now.
 static int seal(struct nl_cli *cli, struct nl_run_plan *plan, const char *selection,
-                Nodelink__V1__Secrets *ret) {
+                struct nl_run_batches *request, struct nl_run_sealed *ret) {
     const struct nl_wanted who = {.selection = selection, .secrets = true};
-    struct nl_client_error error;
+    struct nl_client_error error = {.code = NL_RPC_INVALID_ARGUMENT};
     struct nl_selected chosen = {0};
     int rc = nl_run_read_secrets(cli, &plan->options->secrets, false, &plan->secrets);
     if (rc != NL_EXIT_OK || plan->secrets == NULL) {
@@ -234,13 +226,20 @@ static int seal(struct nl_cli *cli, struct nl_run_plan *plan, const char *select
     }
     struct nl_client *client = nl_cli_client(cli);
     rc = client != NULL ? nl_select_agents(cli, client, &who, &chosen) : NL_EXIT_CLUSTER;
-    if (rc == NL_EXIT_OK && nl_run_seal_for_all(plan->secrets, &plan->spec, client, chosen.ids,
-                                                chosen.n, ret, &error)) {
-        plan->spec.secrets = ret;
-    } else if (rc == NL_EXIT_OK) {
+    request->plan.agents = chosen.ids;
+    request->plan.n_agents = chosen.n;
+    bool too_many = chosen.n > NL_RUN_SEALED_AGENTS_MAX;
+    if (too_many) {
+        snprintf(error.text, sizeof error.text,
+                 "a schedule can have secrets on at most %d agents, not %zu; nothing was done",
+                 NL_RUN_SEALED_AGENTS_MAX, chosen.n);
+    }
+    if (rc == NL_EXIT_OK &&
+        (too_many || !nl_run_seal_plan(plan, client, false, request, ret, &error))) {
         nl_cli_fail_call(cli, &error, "set the schedule");
         rc = NL_EXIT_FAILED;
     }
+    request->plan.n_agents = 0;
     nl_selected_close(&chosen);
     nl_client_free(client);
     return rc;
@@ -255,6 +254,7 @@ static int run_add(struct nl_cli *cli, const struct nl_operands *operands, const
     struct nl_buf selection;
     nl_buf_init(&selection, 0);
     run.kill_grace_ms = NL_ARG_NONE;
+    plan.parallel_given = true;
     int rc = o->job == NULL && o->parameters.count > 0
                  ? nl_cli_usage(cli, "--param applies to a saved job, but --job is missing")
                  : read_times(cli, o, &schedule);
@@ -266,16 +266,17 @@ static int run_add(struct nl_cli *cli, const struct nl_operands *operands, const
          : o->job != NULL ? read_job(cli, o, operands, &plan)
                           : nl_run_read_and_upload_plan(cli, &plan, operands, operands->count);
     rc = rc == NL_EXIT_OK ? nl_run_read_batches(cli, &plan, &batches) : rc;
-    Nodelink__V1__Secrets sealed = NODELINK__V1__SECRETS__INIT;
-    rc = rc == NL_EXIT_OK ? seal(cli, &plan, (const char *)selection.data, &sealed) : rc;
+    batches.plan.spec = &plan.spec;
+    rc = rc == NL_EXIT_OK ? nl_run_fit_nodes(cli, NULL, &batches) : rc;
+    struct nl_run_sealed sealed = {0};
+    rc = rc == NL_EXIT_OK ? seal(cli, &plan, (const char *)selection.data, &batches, &sealed) : rc;
     if (rc == NL_EXIT_OK) {
-        batches.plan.spec = &plan.spec;
         batches.plan.what = schedule.selection = (char *)selection.data;
         schedule.name = operands->items[0];
         schedule.plan = &batches.plan;
         rc = set(cli, &schedule, run.dry_run);
     }
-    free(sealed.sealed.data);
+    nl_run_sealed_close(&sealed);
     nl_run_plan_close(&plan);
     nl_buf_close(&selection);
     return rc;
@@ -349,6 +350,14 @@ static void print_schedule(const Nodelink__V1__ScheduleRecord *r, uint64_t now_m
     nl_run_print_field(stdout, "agents", r->schedule->selection);
     nl_run_print_field(stdout, "owner", r->schedule->plan->spec->submitted_by);
     nl_run_print_plan(stdout, r->schedule->plan);
+    nl_run_print_field(stdout, "warning", nl_schedule_warning(r->schedule));
+}
+
+static void warn_if_unsafe(const Nodelink__V1__Schedule *schedule) {
+    const char *warning = nl_schedule_warning(schedule);
+    if (warning != NULL) {
+        fprintf(stderr, "nodelink: warning: schedule %s: %s\n", schedule->name, warning);
+    }
 }
 
 static int list(struct nl_cli *cli, const char *name) {
@@ -375,6 +384,7 @@ static int list(struct nl_cli *cli, const char *name) {
             print_schedule(reply->schedules[i], reply->now_ms);
         } else {
             add_row(&table, reply->schedules[i], reply->now_ms);
+            warn_if_unsafe(reply->schedules[i]->schedule);
         }
     }
     if (reply != NULL && name[0] == '\0') {

@@ -8,12 +8,13 @@
 #include <unistd.h>
 
 #include "common/base/err.h"
+#include "common/proto/plan.h"
 #include "common/tls/seal.h"
-#include "tools/run/run.h"
+#include "tools/run/batches.h"
 
 // A task carries the keys for all the agents that its secrets were sealed for. A larger run is
 // therefore sealed in groups.
-enum { AGENTS_MAX = 100, GROUP = 50 };
+enum { AGENTS_MAX = NL_RUN_SEALED_AGENTS_MAX, GROUP = 50 };
 
 struct nl_run_secrets {
     size_t n;
@@ -191,9 +192,11 @@ static ProtobufCMessage *ask(struct nl_client *client, char *agent,
 }
 
 // `lenient`: an agent without a key is left out, and its task fails, unless that is true of all.
-static bool seal_group(const struct nl_run_secrets *secrets, const Nodelink__V1__TaskSpec *spec,
-                       struct nl_client *client, char *const *agents, size_t n, bool lenient,
-                       Nodelink__V1__Secrets *ret, struct nl_client_error *ret_error) {
+static bool seal_group(const struct nl_run_secrets *secrets, const Nodelink__V1__RunPlan *group,
+                       struct nl_client *client, bool lenient, struct nl_run_sealed *ret,
+                       struct nl_client_error *ret_error) {
+    char *const *agents = group->agents;
+    size_t n = group->n_agents, index = ret->n_groups++;
     ProtobufCMessage *replies[AGENTS_MAX];
     char *certificates[AGENTS_MAX];
     size_t asked = 0, keys = 0;
@@ -204,87 +207,74 @@ static bool seal_group(const struct nl_run_secrets *secrets, const Nodelink__V1_
         keys += certificates[keys] != NULL;
     }
     ok = ok && asked == n && keys > 0 &&
-         nl_run_seal(secrets, spec, certificates, keys, ret, ret_error);
+         nl_run_seal(secrets, group->spec, certificates, keys, &ret->command.secrets, ret_error);
+    if (ok) {
+        ret->command.groups[index] = ret->command.secrets.sealed;
+        ok = group->verify == NULL || nl_run_seal(secrets, group->verify, certificates, keys,
+                                                  &ret->verify.secrets, ret_error);
+    }
+    if (ok) {
+        ret->verify.groups[index] = ret->verify.secrets.sealed;
+    }
     while (asked > 0) {
         nl_rpc_message_free(replies[--asked]);
     }
     return ok;
 }
 
-bool nl_run_seal_for_all(const struct nl_run_secrets *secrets, const Nodelink__V1__TaskSpec *spec,
-                         struct nl_client *client, char *const *agents, size_t n,
-                         Nodelink__V1__Secrets *ret, struct nl_client_error *ret_error) {
-    if (n > AGENTS_MAX) {
-        *ret_error = (struct nl_client_error){.code = NL_RPC_INVALID_ARGUMENT};
-        snprintf(ret_error->text, sizeof ret_error->text,
-                 "a schedule can have secrets on at most %d agents, not %zu; nothing was done",
-                 AGENTS_MAX, n);
-        return false;
-    }
-    return seal_group(secrets, spec, client, agents, n, false, ret, ret_error);
+static void put_sealed(struct nl_run_sealed *sealed, bool verifies,
+                       struct nl_run_batches *request) {
+    Nodelink__V1__RunPlan *plan = &request->plan;
+    plan->spec->secrets = &sealed->command.secrets;
+    plan->sealed = sealed->command.groups;
+    plan->n_sealed = sealed->n_groups > 1 ? sealed->n_groups : 0;
+    plan->sealed_group = sealed->group_of;
+    plan->n_sealed_group = plan->n_sealed > 0 ? plan->n_agents : 0;
+    request->verify.secrets = verifies ? &sealed->verify.secrets : NULL;
+    plan->verify_sealed = sealed->verify.groups;
+    plan->n_verify_sealed = verifies ? plan->n_sealed : 0;
 }
 
-static bool make_groups(Nodelink__V1__RunPlan *plan, size_t n, struct nl_run_sealed *ret,
-                        struct nl_client_error *ret_error) {
-    ret->groups = calloc(n, sizeof *ret->groups);
-    ret->group_of = calloc(plan->n_agents, sizeof *ret->group_of);
-    if (ret->groups == NULL || ret->group_of == NULL) {
+bool nl_run_seal_plan(const struct nl_run_plan *of, struct nl_client *client, bool lenient,
+                      struct nl_run_batches *request, struct nl_run_sealed *ret,
+                      struct nl_client_error *ret_error) {
+    size_t n = request->plan.n_agents, size = n <= AGENTS_MAX ? AGENTS_MAX : GROUP;
+    struct nl_plan_copy group;
+    if (of->secrets == NULL) {
+        return true;
+    }
+    ret->command.groups = calloc(n / size + 1, sizeof(ProtobufCBinaryData));
+    ret->verify.groups = calloc(n / size + 1, sizeof(ProtobufCBinaryData));
+    ret->group_of = calloc(n, sizeof *ret->group_of);
+    if (ret->command.groups == NULL || ret->verify.groups == NULL || ret->group_of == NULL) {
         *ret_error =
             (struct nl_client_error){.code = NL_RPC_RESOURCE_EXHAUSTED, .text = "out of memory"};
         return false;
     }
-    if (n > 1) {
-        plan->sealed = ret->groups;
-        plan->n_sealed = n;
-        plan->sealed_group = ret->group_of;
-        plan->n_sealed_group = plan->n_agents;
-    }
-    return true;
-}
-
-// The agents of a retry are some of the earlier run's, in the same order.
-static bool reuse_groups(const Nodelink__V1__RunPlan *old, Nodelink__V1__RunPlan *plan,
-                         struct nl_run_sealed *ret, struct nl_client_error *ret_error) {
-    if (!make_groups(plan, old->n_sealed, ret, ret_error)) {
-        return false;
-    }
-    memcpy(ret->groups, old->sealed, old->n_sealed * sizeof *old->sealed);
-    for (size_t i = 0, n = 0; i < old->n_sealed_group && n < plan->n_agents; i++) {
-        if (strcmp(old->agents[i], plan->agents[n]) == 0) {
-            ret->group_of[n++] = old->sealed_group[i];
-        }
-    }
-    return true;
-}
-
-bool nl_run_seal_plan(const struct nl_run_plan *of, struct nl_client *client, bool lenient,
-                      Nodelink__V1__RunPlan *plan, struct nl_run_sealed *ret,
-                      struct nl_client_error *ret_error) {
-    size_t n = plan->n_agents, size = n <= AGENTS_MAX ? AGENTS_MAX : GROUP;
-    if (of->secrets == NULL) {
-        bool grouped =
-            plan->spec->secrets != NULL && of->retried != NULL && of->retried->plan->n_sealed > 0;
-        return !grouped || reuse_groups(of->retried->plan, plan, ret, ret_error);
-    }
-    bool ok = make_groups(plan, (n + size - 1) / size, ret, ret_error);
-    for (size_t i = 0; ok && i < n; i++) {
+    for (size_t i = 0; i < n; i++) {
         ret->group_of[i] = (uint32_t)(i / size);
     }
-    for (size_t at = 0; ok && at < n; at += size) {
-        ok = seal_group(of->secrets, plan->spec, client, plan->agents + at,
-                        n - at < size ? n - at : size, lenient, &ret->secrets, ret_error);
-        if (ok) {
-            ret->groups[ret->owned++] = ret->secrets.sealed;
+    // The node cannot encrypt, so this has to foresee the settings that it derives for verify.
+    nl_plan_copy(&request->plan, &group);
+    nl_plan_complete(&group.plan);
+    group.plan.verify = request->older_nodes ? NULL : group.plan.verify;
+    for (size_t at = 0; at < n; at += size) {
+        group.plan.agents = request->plan.agents + at;
+        group.plan.n_agents = n - at < size ? n - at : size;
+        if (!seal_group(of->secrets, &group.plan, client, lenient, ret, ret_error)) {
+            return false;
         }
     }
-    plan->spec->secrets = &ret->secrets;
-    return ok;
+    put_sealed(ret, group.plan.verify != NULL, request);
+    return true;
 }
 
 void nl_run_sealed_close(struct nl_run_sealed *sealed) {
-    for (size_t i = 0; i < sealed->owned; i++) {
-        free(sealed->groups[i].data);
+    for (size_t i = 0; i < sealed->n_groups; i++) {
+        free(sealed->command.groups[i].data);
+        free(sealed->verify.groups[i].data);
     }
-    free(sealed->groups);
+    free(sealed->command.groups);
+    free(sealed->verify.groups);
     free(sealed->group_of);
 }

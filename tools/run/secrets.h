@@ -26,23 +26,24 @@ bool nl_run_seal(const struct nl_run_secrets *secrets, const Nodelink__V1__TaskS
 // An agent's certificate, borrowed; NULL: it can't have secrets, *ret_error says why.
 char *nl_run_certificate(const Nodelink__V1__GetAgentReply *reply,
                          struct nl_client_error *ret_error);
-// Asks each agent's first, and waits.
-bool nl_run_seal_for_all(const struct nl_run_secrets *secrets, const Nodelink__V1__TaskSpec *spec,
-                         struct nl_client *client, char *const *agents, size_t n,
-                         Nodelink__V1__Secrets *ret, struct nl_client_error *ret_error);
 
 struct nl_run_plan;
+struct nl_run_batches;
 struct nl_run_sealed {
-    Nodelink__V1__Secrets secrets;
-    ProtobufCBinaryData *groups;
+    // Secrets are encrypted for one command, so the verify command needs its own copy.
+    struct nl_run_sealed_copy {
+        Nodelink__V1__Secrets secrets;
+        ProtobufCBinaryData *groups;  // owned, with their bytes
+    } command, verify;
+    size_t n_groups;
     uint32_t *group_of;  // each agent
-    size_t owned;        // groups whose bytes are owned
 };
-// Puts the secrets of `of`, if it has any, into a plan that has its command and agents. The plan
+enum { NL_RUN_SEALED_AGENTS_MAX = 100 };  // without groups, which a schedule cannot have
+// Puts the secrets of `of`, if it has any, into a request that has its command and agents. It then
 // points into *ret, which starts zeroed and is closed in every case. `lenient`: an agent without a
 // key does not fail the whole run.
 bool nl_run_seal_plan(const struct nl_run_plan *of, struct nl_client *client, bool lenient,
-                      Nodelink__V1__RunPlan *plan, struct nl_run_sealed *ret,
+                      struct nl_run_batches *request, struct nl_run_sealed *ret,
                       struct nl_client_error *ret_error);
 void nl_run_sealed_close(struct nl_run_sealed *sealed);
 

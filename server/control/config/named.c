@@ -4,6 +4,7 @@
 // to who may run it, or may see everything; others hear what their roles lack.
 #include <string.h>
 
+#include "common/proto/plan.h"
 #include "server/auth/auth.h"
 #include "server/control/config/prepare.h"
 #include "server/control/control.h"
@@ -51,7 +52,11 @@ static void set_job_now(struct nl_control_op *op, Nodelink__V1__ReplyHeader *hea
     if (write != NULL) {
         write->write_done = job_done;
         nl_control_op_name(write, "job %s", request->job->name);
-        propose(write, &prepared, "saved jobs");
+        const Nodelink__V1__RunPlan *rules = prepared.command->job_set->rollout;
+        if (rules == NULL || nl_control_all_know(write, nl_job_rules_version(rules),
+                                                 "rollout rules in saved jobs")) {
+            propose(write, &prepared, "saved jobs");
+        }
     }
     nl_prepared_close(&prepared);
 }

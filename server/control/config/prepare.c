@@ -10,10 +10,12 @@
 #include "common/proto/messages.h"
 #include "common/proto/runs.h"
 #include "server/control/authorize.h"
+#include "server/control/runs.h"
 #include "server/control/stamp.h"
 #include "server/control/submit.h"
 #include "server/jobs/saved_job.h"
 #include "server/jobs/selection.h"
+#include "server/notify/targets.h"
 
 typedef Nodelink__V1__TaskSpec Spec;
 
@@ -56,6 +58,8 @@ void nl_problem_fail(const struct nl_control_op *op, const struct nl_problem *pr
 // ---- commands ----------------------------------------------------------------
 
 void nl_prepared_close(struct nl_prepared *prepared) {
+    nl_rpc_message_free((ProtobufCMessage *)prepared->preview);
+    prepared->preview = NULL;
     if (prepared->command != NULL) {
         protobuf_c_message_free_unpacked(&prepared->command->base, NULL);
         prepared->command = NULL;
@@ -192,6 +196,36 @@ static bool job_ok(const Nodelink__V1__JobSet *job, struct nl_problem *problem) 
            nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, "parameters", "%s", why);
 }
 
+static bool is_plain(const Spec *check) {
+    return check->job[0] == '\0' && !check->input && check->secrets == NULL;
+}
+
+static bool rules_ok(const struct nl_state *state, const Nodelink__V1__JobSet *job,
+                     struct nl_problem *problem) {
+    char *anyone[] = {(char *)"agent"}, why[NL_NOTIFY_WHY];
+    struct nl_plan_copy copy;
+    for (const struct nl_plan_field *f = NL_PLAN_FIELDS; f->name != NULL; f++) {
+        if (!nl_plan_is_rule(f) && nl_message_has(&job->rollout->base, f->name)) {
+            return nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, NULL,
+                                  "rollout.%s cannot be set in a saved job", f->name);
+        }
+    }
+    nl_plan_copy(job->rollout, &copy);
+    copy.plan.spec = job->spec;
+    copy.plan.agents = anyone;
+    copy.plan.n_agents = 1;
+    nl_plan_complete(&copy.plan);
+    const char *text =
+        is_plain(&copy.check) && is_plain(&copy.verify)
+            ? nl_run_plan_problem(&copy.plan)
+            : "the health checks of a job cannot be jobs, read input or have secrets";
+    if (text != NULL) {
+        return nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, NULL, "%s", text);
+    }
+    return nl_notify_settings_ok(state, copy.plan.notify, why) ||
+           nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, "notify", "%s", why);
+}
+
 bool nl_prepare_job(const struct nl_state *state, const struct nl_who *who,
                     const Nodelink__V1__SetJobRequest *request, struct nl_prepared *ret) {
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
@@ -208,10 +242,12 @@ bool nl_prepare_job(const struct nl_state *state, const struct nl_who *who,
             spec.input || nl_spec_keep_hidden(&spec, old != NULL ? old->spec : NULL, &ret->problem);
         if (!kept || !job_ok(&job, &ret->problem) ||
             !nl_restriction_ok(old != NULL && *old->selection != '\0', *job.selection != '\0',
-                               request->all_hosts, "hosts", "a selection", &ret->problem)) {
+                               request->all_hosts, "hosts", "a selection", &ret->problem) ||
+            (job.rollout != NULL && !rules_ok(state, &job, &ret->problem))) {
             return false;
         }
     }
+    job.rollout = job.rollout != NULL && nl_plan_has_rules(job.rollout) ? job.rollout : NULL;
     job.set_by = nl_message_text(who->user);
     command.body_case = NODELINK__V1__COMMAND__BODY_JOB_SET;
     command.job_set = &job;

@@ -30,6 +30,7 @@ struct nl_prepared {
     // For schedules.
     char role[NL_STATE_ACCESS_NAME_MAX + 1];  // the caller's, that allows the change
     bool no_agents;
+    Nodelink__V1__RunPlan *preview;  // owned; for a dry run, the plan of a run that starts now
 };
 void nl_prepared_close(struct nl_prepared *prepared);
 // Stores a copy of the command. With a state, its specs are stamped (stamp.h).

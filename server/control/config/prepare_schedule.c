@@ -8,10 +8,11 @@
 #include "common/base/text.h"
 #include "common/config/timezone.h"
 #include "common/json/definition.h"
+#include "common/json/plan.h"
 #include "common/proto/messages.h"
 #include "server/control/config/prepare.h"
 #include "server/control/runs.h"
-#include "server/jobs/saved_job.h"
+#include "server/jobs/rollout.h"
 #include "server/jobs/schedule_times.h"
 #include "server/notify/targets.h"
 #include "server/uploads/uploads.h"
@@ -33,9 +34,9 @@ struct setting {
     char owner_role[NL_STATE_ACCESS_NAME_MAX + 1];
     // A shallow copy of the request's schedule, which is completed.
     Nodelink__V1__Schedule schedule;
-    Nodelink__V1__RunPlan plan;
-    Spec spec, check, verify;
-    Spec *of_job;  // owned; or NULL
+    struct nl_plan_copy asked;
+    struct nl_rollout rollout;
+    Nodelink__V1__RunPlan plan;  // with the job's current rules and the defaults
     struct nl_prepared *ret;
     struct nl_problem *problem;
 };
@@ -86,6 +87,11 @@ static bool schedule_ok(const Nodelink__V1__Schedule *s, struct nl_problem *prob
     if (text != NULL) {
         return invalid(problem, NULL, text);
     }
+    if (s->plan->lock[0] != '\0' && s->overlap == NODELINK__V1__SCHEDULE__OVERLAP__REPLACE) {
+        return invalid(problem, "overlap",
+                       "overlap 'replace' cannot be combined with a lock, which the cancelled run "
+                       "holds until its tasks have ended; use 'forbid'");
+    }
     return s->timezone[0] == '\0' || nl_timezone_exists(s->timezone) ||
            nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, "timezone",
                           "this node knows no time zone '%.64s'; use a name such as Europe/Berlin "
@@ -94,27 +100,13 @@ static bool schedule_ok(const Nodelink__V1__Schedule *s, struct nl_problem *prob
 }
 
 // A schedule takes the job as it is when a time has come, so it has nothing to add to it.
-static bool fill_job(struct setting *s) {
-    const Spec least = nl_saved_job_asked(&s->spec);
-    const Nodelink__V1__JobSet *job = nl_state_job(s->state, s->spec.job);
-    char why[NL_SAVED_JOB_WHY] = "";
-    if (job == NULL) {
-        return nl_problem_set(s->problem, NL_RPC_INVALID_ARGUMENT, "spec",
-                              "failed: no job is called %.64s; nothing was done", s->spec.job);
-    }
-    if (protobuf_c_message_get_packed_size(&s->spec.base) !=
-        protobuf_c_message_get_packed_size(&least.base)) {
-        return nl_problem_set(s->problem, NL_RPC_INVALID_ARGUMENT, "spec",
-                              "a schedule of job %.64s may specify only the job and its parameters",
-                              s->spec.job);
-    }
-    int rv = nl_saved_job_fill(job, &s->spec, &s->of_job, why);
-    if (rv != NL_OK) {
-        return rv == NL_EINVAL ? invalid(s->problem, "spec", why)
-                               : nl_problem_no_memory(s->problem);
-    }
-    s->spec = *s->of_job;
-    return true;
+static bool adds_nothing_to_job(const Spec *spec, struct nl_problem *problem) {
+    const Spec least = nl_saved_job_asked(spec);
+    return protobuf_c_message_get_packed_size(&spec->base) ==
+               protobuf_c_message_get_packed_size(&least.base) ||
+           nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, "spec",
+                          "a schedule of job %.64s may specify only the job and its parameters",
+                          spec->job);
 }
 
 // ---- permissions -------------------------------------------------------------
@@ -288,6 +280,7 @@ static bool is_same(const struct setting *s) {
         return false;
     }
     json_t *old = definition_of(s->old->schedule), *now = definition_of(s->request->schedule);
+    nl_json_plan_as_stored(now, plan, old);
     bool same = json_equal(old, now) != 0;
     json_decref(old);
     json_decref(now);
@@ -335,13 +328,32 @@ static bool prepare_pause(const struct setting *s) {
 
 // ---- a new definition --------------------------------------------------------
 
-static bool copy_spec(const struct setting *s, Spec **place, Spec *copy, const Spec *old) {
-    if (*place == NULL) {
-        return true;
+// Reports the result of nl_rollout_make.
+static bool was_made(const struct setting *s, int rv, const struct nl_rollout *rollout,
+                     const char *field) {
+    if (rv == NL_EPERM) {
+        return deny(s, &(struct nl_wish){.verb = "run"}, rollout->why);
     }
-    *copy = **place;
-    *place = copy;
-    return copy->job[0] != '\0' || nl_spec_keep_hidden(copy, old, s->problem);
+    if (rv == NL_EINVAL) {
+        return invalid(s->problem, field, rollout->why);
+    }
+    return rv == NL_OK || nl_problem_no_memory(s->problem);
+}
+
+static bool keep_hidden(struct setting *s, const Nodelink__V1__RunPlan *old) {
+    struct nl_plan_copy *asked = &s->asked;
+    bool of_job = asked->spec.job[0] != '\0';
+    if (!of_job) {
+        nl_plan_complete(&asked->plan);  // secrets are bound to the derived settings
+    }
+    if (asked->plan.verify != NULL && asked->verify.secrets == NULL &&
+        !has_new_data(&asked->spec) && old->verify != NULL && old->verify->secrets != NULL) {
+        asked->verify.secrets = asked->spec.secrets;
+    }
+    return (of_job ? adds_nothing_to_job(&asked->spec, s->problem)
+                   : nl_spec_keep_hidden(&asked->spec, old->spec, s->problem)) &&
+           nl_spec_keep_hidden(&asked->check, old->check, s->problem) &&
+           nl_spec_keep_hidden(&asked->verify, old->verify, s->problem);
 }
 
 static bool complete(struct setting *s) {
@@ -350,16 +362,46 @@ static bool complete(struct setting *s) {
     bool keeps = keeps_owner(s) || (s->old != NULL && nl_is_admin(s->state, s->caller, NULL));
     const Nodelink__V1__RunPlan *old = keeps ? s->old->schedule->plan : &NONE;
     s->schedule = *s->request->schedule;
-    s->plan = *s->schedule.plan;
-    s->schedule.plan = &s->plan;
-    if (s->plan.what[0] == '\0') {
+    nl_plan_copy(s->schedule.plan, &s->asked);
+    if (s->asked.plan.what[0] == '\0') {
         bool same = keeps && strcmp(s->old->schedule->selection, s->schedule.selection) == 0;
-        s->plan.what = same ? old->what : s->schedule.selection;
+        s->asked.plan.what = same ? old->what : s->schedule.selection;
     }
-    return copy_spec(s, &s->plan.spec, &s->spec, old->spec) &&
-           copy_spec(s, &s->plan.check, &s->check, old->check) &&
-           copy_spec(s, &s->plan.verify, &s->verify, old->verify) &&
-           (s->spec.job[0] == '\0' || fill_job(s));
+    const struct nl_rollout_request request = {.plan = &s->asked.plan, .who = &s->owner};
+    if (!keep_hidden(s, old) ||
+        !was_made(s, nl_rollout_make(s->state, &request, &s->rollout), &s->rollout, "spec")) {
+        return false;
+    }
+    s->plan = s->rollout.made.plan;
+    if (s->asked.plan.check == NULL && s->rollout.made.check.agent_id[0] == '\0') {
+        s->plan.check = NULL;  // the job's check gets its agent at each due time
+    }
+    s->schedule.plan = &s->plan;
+    s->schedule.deferred_defaults = s->plan.spec->job[0] != '\0' && nl_state_has_plans(s->state);
+    return true;
+}
+
+static json_t *completed_definition(Nodelink__V1__Schedule schedule) {
+    struct nl_plan_copy copy;
+    nl_plan_copy(schedule.plan, &copy);
+    nl_plan_complete(&copy.plan);
+    copy.verify.secrets = NULL;
+    schedule.plan = &copy.plan;
+    return definition_of(&schedule);
+}
+
+// Saving a paused schedule unchanged must not resume it, even if it gains defaults or its verify
+// command gets newly encrypted secrets. The state machine would see both as changes.
+static bool stays_paused(const struct setting *s, const Nodelink__V1__Schedule *schedule) {
+    if (s->request->pause != PAUSE(IF_UNCHANGED) || !keeps_owner(s) || !s->old->paused ||
+        !nl_state_is_safe(s->state)) {
+        return false;
+    }
+    json_t *old = completed_definition(*s->old->schedule), *now = completed_definition(*schedule);
+    bool same = json_equal(old, now) != 0;
+    json_decref(old);
+    json_decref(now);
+    return same;
 }
 
 static bool make_command(const struct setting *s, uint64_t next_ms) {
@@ -367,17 +409,42 @@ static bool make_command(const struct setting *s, uint64_t next_ms) {
     Nodelink__V1__ScheduleSet m = NODELINK__V1__SCHEDULE_SET__INIT;
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
     struct nl_control_op as_owner = {.who = s->owner};
-    struct nl_signed_plan signed_plan;
+    struct nl_plan_copy signed_plan;
+    Nodelink__V1__RunPlan plan = schedule.deferred_defaults ? s->rollout.asked : s->plan;
+    plan.spec = s->plan.spec;
     memcpy(as_owner.role, s->owner_role, sizeof as_owner.role);
     // With a trace, each of its runs would be a part of this call.
-    nl_run_sign(&as_owner, &s->plan, nl_message_text(NULL), &signed_plan);
+    nl_run_sign(&as_owner, &plan, nl_message_text(NULL), &signed_plan);
     schedule.plan = &signed_plan.plan;
     m.schedule = &schedule;
     m.next_ms = next_ms;
-    m.pause = s->request->pause;
+    m.pause = stays_paused(s, &schedule) ? PAUSE(KEEP) : s->request->pause;
     command.body_case = NODELINK__V1__COMMAND__BODY_SCHEDULE_SET;
     command.schedule_set = &m;
     return nl_prepared_set(s->ret, s->state, &command);
+}
+
+// Whether the schedule could start a run on these agents now.
+static bool could_start(const struct setting *s, char **agents, size_t n) {
+    struct nl_rollout rollout;
+    int rv = nl_rollout_of_schedule(s->state, s->ret->command->schedule_set->schedule, agents, n,
+                                    &rollout);
+    if (rv == NL_OK && s->request->dry_run) {
+        s->ret->preview = (void *)nl_message_clone(&rollout.made.plan.base);
+        rv = s->ret->preview != NULL ? NL_OK : NL_ENOMEM;
+    }
+    nl_rollout_close(&rollout);
+    return was_made(s, rv, &rollout, NULL);
+}
+
+static size_t keep_allowed(const struct setting *s, char **agents, size_t n) {
+    const Spec *spec = s->ret->command->schedule_set->schedule->plan->spec;
+    size_t kept = 0;
+    for (size_t i = 0; i < n; i++) {
+        agents[kept] = agents[i];
+        kept += nl_owner_may_start(s->state, spec, agents[i], NULL);
+    }
+    return kept;
 }
 
 static bool agents_ok(const struct setting *s) {
@@ -393,10 +460,12 @@ static bool agents_ok(const struct setting *s) {
     const Nodelink__V1__Schedule *schedule =
         s->request->owner != NULL ? s->ret->command->schedule_set->schedule : &s->schedule;
     int rv = nl_schedule_agents(s->state, schedule, &agents, &n, error, sizeof error);
+    bool ok =
+        rv == NL_OK || invalid(s->problem, "selection", rv == NL_EINVAL ? error : nl_strerror(rv));
+    ok = ok && could_start(s, agents, keep_allowed(s, agents, n));
     free((void *)agents);
     s->ret->no_agents = n == 0;
-    return rv == NL_OK ||
-           invalid(s->problem, "selection", rv == NL_EINVAL ? error : nl_strerror(rv));
+    return ok;
 }
 
 static bool notify_ok(const struct setting *s) {
@@ -432,9 +501,7 @@ bool nl_prepare_schedule(const struct nl_state *state, const struct nl_who *who,
                         .ret = ret,
                         .problem = &ret->problem};
     bool ok = choose_owner(&s) && (is_same(&s) ? prepare_pause(&s) : prepare_definition(&s));
-    if (s.of_job != NULL) {
-        protobuf_c_message_free_unpacked(&s.of_job->base, NULL);
-    }
+    nl_rollout_close(&s.rollout);
     return ok;
 }
 

@@ -34,10 +34,10 @@ bool nl_prepare_target_removal(char *name, struct nl_prepared *ret) {
 bool nl_target_accepted(const struct nl_state *state, const char *name, struct nl_outcome outcome,
                         struct nl_problem *problem) {
     if (outcome.code == NL_OUTCOME_CONFLICT) {
-        const Nodelink__V1__ScheduleRecord *user = nl_state_target_user(state, name);
+        const char *kind, *user = nl_state_target_user(state, name, &kind);
         return nl_problem_set(problem, NL_RPC_FAILED_PRECONDITION, NULL,
-                              "schedule %s still uses it; change or remove that schedule too",
-                              user != NULL ? user->name : "?");
+                              "%s %s still uses it; change or remove that %s too", kind,
+                              user != NULL ? user : "?", kind);
     }
     if (outcome.code == NL_OUTCOME_LIMIT) {
         return nl_problem_set(problem, NL_RPC_RESOURCE_EXHAUSTED, NULL,

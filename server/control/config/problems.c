@@ -173,16 +173,11 @@ static bool accepted(struct trial *t, const Change *c, struct nl_outcome outcome
 // Valid, but probably not what was meant.
 static bool has_warning(const struct trial *t, const Change *c, struct nl_prepared *prepared) {
     const Nodelink__V1__Role *role = c->access != NULL ? c->access->set_role : NULL;
-    const Nodelink__V1__RunPlan *plan = c->schedule != NULL ? c->schedule->schedule->plan : NULL;
     struct nl_problem *warning = &prepared->problem;
     for (size_t i = 0; role != NULL && i < role->n_jobs; i++) {
         if (nl_state_job(t->state, role->jobs[i]) == NULL) {
             return !nl_problem_set(warning, NL_RPC_OK, "jobs", "there is no job %s", role->jobs[i]);
         }
-    }
-    if (plan != NULL && plan->reboot && plan->n_batches == 0 && plan->parallel == 0) {
-        return !nl_problem_set(warning, NL_RPC_OK, "reboot",
-                               "all hosts reboot at the same time; set batches and stop_after");
     }
     return prepared->no_agents &&
            !nl_problem_set(warning, NL_RPC_OK, "selection",

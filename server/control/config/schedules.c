@@ -55,7 +55,7 @@ static bool times_of(const struct nl_control_op *op, const Record *record, uint6
 
 // `stored` is NULL for a schedule that was not saved.
 static void reply_set(const struct nl_control_op *op, Nodelink__V1__ReplyHeader *header,
-                      const Record *stored) {
+                      const Record *stored, Nodelink__V1__RunPlan *preview) {
     const Nodelink__V1__SetScheduleRequest *request = (const void *)op->request;
     Nodelink__V1__SetScheduleReply reply = NODELINK__V1__SET_SCHEDULE_REPLY__INIT;
     Record record = NODELINK__V1__SCHEDULE_RECORD__INIT;
@@ -68,6 +68,7 @@ static void reply_set(const struct nl_control_op *op, Nodelink__V1__ReplyHeader 
         return;
     }
     reply.header = header;
+    reply.plan = preview;
     reply.paused = record.paused;
     reply.no_agents = op->user != NULL;
     reply.next_ms = times;
@@ -82,7 +83,7 @@ static void set_done(struct nl_control_op *op, struct nl_outcome outcome,
     const Nodelink__V1__SetScheduleRequest *request = (const void *)op->request;
     struct nl_problem problem;
     if (nl_schedule_accepted(request->schedule->name, outcome, &problem)) {
-        reply_set(op, header, nl_state_schedule(state_of(op), request->schedule->name));
+        reply_set(op, header, nl_state_schedule(state_of(op), request->schedule->name), NULL);
     } else {
         nl_problem_fail(op, &problem);
     }
@@ -132,9 +133,9 @@ static void set_now(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header)
     if (!ok) {
         nl_problem_fail(op, &prepared.problem);
     } else if (prepared.command == NULL) {
-        reply_set(op, header, nl_state_schedule(state_of(op), request->schedule->name));
+        reply_set(op, header, nl_state_schedule(state_of(op), request->schedule->name), NULL);
     } else if (request->dry_run) {
-        reply_set(op, header, NULL);
+        reply_set(op, header, NULL, prepared.preview);
     } else {
         propose_set(op, &prepared);
     }

@@ -109,11 +109,10 @@ static void change_done(struct nl_control_op *op, struct nl_outcome outcome,
     reply.count = (uint32_t)outcome.value;
     reply.id = op->kept;
     if (outcome.code == NL_OUTCOME_CONFLICT) {
-        const Nodelink__V1__ScheduleRecord *user =
-            nl_state_target_user(state_of(op), request->name);
+        const char *kind, *user = nl_state_target_user(state_of(op), request->name, &kind);
         nl_control_fail(op->call, NL_RPC_FAILED_PRECONDITION,
-                        "failed: %s is used by schedule %s; change or remove the schedule first",
-                        op->what, user != NULL ? user->name : "(since changed)");
+                        "failed: %s is used by %s %s; change or remove the %s first", op->what,
+                        kind, user != NULL ? user : "(since changed)", kind);
     } else if (outcome.code == NL_OUTCOME_LIMIT) {
         nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED,
                         "failed: %s already has %d test messages waiting; try again later",

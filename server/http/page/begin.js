@@ -63,6 +63,7 @@ const batchesOf = (text) =>
  * @property {any} fields  where it is typed
  * @property {() => any} spec  as the API takes it
  * @property {string} [timeout]  what holds if none is given
+ * @property {string} [rules]  the hint for empty rollout fields
  * @property {string} [only]  the agents that it is for
  */
 
@@ -139,12 +140,13 @@ export function runForm(page, work) {
         optional(
           "Batch sizes",
           batches,
-          "If empty, all hosts start at once. Enter sizes such as 1, 10%, 50% for a rollout.",
+          work.rules ??
+            "If empty, all hosts start at once. Enter sizes such as 1, 10%, 50% for a rollout.",
         ),
         optional(
           "Stop after this many failures",
           stop,
-          "If empty, the run continues however many hosts fail.",
+          work.rules ?? "If empty, the run continues however many hosts fail.",
         ),
         optional("Timeout in seconds", timeout, `If empty, ${work.timeout ?? "there is none"}.`),
         h("div", {}, h("button", { class: "main" }, "Preview\u2026")),

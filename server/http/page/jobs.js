@@ -64,6 +64,7 @@ export async function job(page) {
   return runForm(page, {
     title: `Run ${name}`,
     timeout: "the timeout of the job applies",
+    rules: "If empty, the rules of the job apply. The preview shows them.",
     only: saved.selection,
     fields: [
       h("div", {}, saved.about && [saved.about, ": "], h("code", {}, commandOf(saved))),

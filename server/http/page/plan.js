@@ -9,11 +9,12 @@ const SIZES_NAMED = 6;
 export const span = (ms) => duration(ms).replace(/ 0 \w+$|\.0(?= s)/, "");
 const code = (/** @type {string} */ text) => h("code", {}, text);
 
-/** The size of each batch if all hosts succeed. @param {number[]} sizes @param {number} total */
-function batchesOf(sizes, total) {
+/** The size of each batch if all hosts succeed. @param {any} plan @param {number} total */
+function batchesOf({ batch_sizes: sizes, groups }, total) {
   const batches = [];
-  for (let left = total; left > 0; left -= batches[batches.length - 1])
-    batches.push(Math.min(left, sizes[batches.length] ?? sizes.at(-1) ?? total));
+  for (const { hosts } of groups?.length ? groups : [{ hosts: total }])
+    for (let left = hosts; left > 0; left -= batches[batches.length - 1])
+      batches.push(Math.min(left, sizes[batches.length] ?? sizes.at(-1) ?? total));
   return batches;
 }
 
@@ -42,12 +43,14 @@ function failureText({ stop_after: limit }, total, together) {
 /** Pairs for `fields`. @param {any} plan @param {number} total  hosts */
 export function planFields(plan, total) {
   const { check, verify, parallel } = plan;
-  const batches = batchesOf(plan.batch_sizes, total);
+  const batches = batchesOf(plan, total);
   const together = batches.length === 1 && (parallel === 0 || parallel >= total);
   const pause = plan.ask ? "Until you resume the run" : plan.pause_ms ? span(plan.pause_ms) : "";
   return [
     ["Job", plan.job],
     ["Order", orderText(batches, parallel)],
+    ["Batch by label", plan.batch_by],
+    ["Lock", plan.lock],
     ["On failure", failureText(plan, total, together)],
     ["Pause between batches", batches.length > 1 ? pause : ""],
     [
@@ -70,7 +73,7 @@ export function planFields(plan, total) {
 /** Why a host would not start the command now; or "". @param {any} host @param {any} plan */
 function obstacle({ state, paused }, plan) {
   if (state === "absent") return "Deleted or unknown, and will count as not reached";
-  if (paused) return "Paused, and will be skipped";
+  if (paused) return plan.wait_paused ? "Paused; the run waits" : "Paused, and will be skipped";
   if (state === "connected") return "";
   const gone = state === "lost" || state === "never_connected";
   if (plan.no_wait || (gone && !plan.wait_for_agent_ms))
@@ -87,8 +90,11 @@ const names = (hosts) =>
     hosts.length,
   );
 
-/** The content of a confirmation. @param {{hosts: any[], plan: any}} preview  of a dry run */
-export function planText({ hosts, plan }) {
+/**
+ * The content of a confirmation.
+ * @param {{hosts: any[], plan: any, obstacle?: string}} preview  of a dry run
+ */
+export function planText({ hosts, plan, obstacle: blocked }) {
   /** @type {Map<string, any[]>} */
   const obstacles = new Map();
   for (const host of hosts) {
@@ -101,6 +107,7 @@ export function planText({ hosts, plan }) {
   return [
     command,
     fields([["Hosts", names(hosts)], ...planFields(plan, hosts.length)]),
+    blocked && h("div", { class: "note warn" }, "It cannot start now: ", blocked),
     [...obstacles].map(([text, some]) => h("div", { class: "note warn" }, text, ": ", names(some))),
   ];
 }

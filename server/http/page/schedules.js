@@ -166,6 +166,7 @@ export async function schedule(page) {
       s.health?.state === "held" && holdNote("This schedule is"),
       fields([
         ["Health", healthOf(s)],
+        ["Warning", s.warning],
         ["Results", strip(s) || ""],
         ["Command", h("code", {}, s.cmd)],
         ["Agents", s.selection],

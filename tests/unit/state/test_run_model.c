@@ -1,12 +1,13 @@
 // Seeded histories of runs and schedules, mixed with paused, lost and deleted agents,
-// cancellations, pruning, snapshots, holds and clock jumps. An observer that knows only the plans
-// and the tasks checks the rules of rollouts and schedules after every command.
+// locks, chains of retries, cancellations, pruning, snapshots, holds and clock jumps. An observer
+// that knows only the plans and the tasks checks the rules after every command.
 //
 // NL_SEED=N runs one seed.
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "cluster/state/run_guards.h"
 #include "common/base/err.h"
 #include "common/proto/runs.h"
 #include "tests/unit/state/generate.h"
@@ -27,6 +28,10 @@ struct watched_run {
     uint32_t stage, size, used;  // of the current batch; used: hosts that fill a place in it
     bool proven;                 // one host of the current batch has succeeded
     bool cancelled, held;
+    const struct watched_run *root;  // the first run of its chain of retries
+    unsigned fixed;                  // a bit for each agent on which it has succeeded
+    uint32_t group;                  // of the current batch
+    bool locks;
 };
 
 struct watched_schedule {
@@ -47,6 +52,7 @@ struct world {
 // What the histories have covered, over all seeds.
 static struct {
     unsigned batches, replaced, verified, cancelled, ok, failing, rewinds, repeats_refused;
+    unsigned groups, locked, retries, retries_refused, left_out;
 } seen;
 
 static char *const SCHEDULE_NAMES[SCHEDULES] = {"s0", "s1"};
@@ -87,6 +93,33 @@ static bool any_active(const struct watched_run *r) {
     return active;
 }
 
+static unsigned bit_of(const char *agent) {
+    return 1u << (agent[1] - '1');
+}
+
+static void check_other_runs(const struct world *w, const struct watched_run *r,
+                             const char *agent) {
+    for (const struct watched_run *other = w->runs; other < w->runs + w->n_runs; other++) {
+        const struct nl_run *run = nl_state_run(w->fx.state, other->id);
+        bool active = run != NULL && run->finished_ms == 0 && any_active(other);
+        if (other == r) {
+            continue;
+        }
+        require(w, !(r->locks && other->locks && active), "two runs used one lock at once", r->id);
+        require(w, other->root != r->root || !active, "two retries were active at once", r->id);
+        require(w, other->root != r->root || (other->fixed & bit_of(agent)) == 0,
+                "a retry repeated a host that was fixed", r->id);
+    }
+}
+
+static uint32_t group_of(const Plan *plan, uint32_t host) {
+    uint32_t group = 0;
+    while (group < plan->n_groups && plan->groups[group]->end <= host) {
+        group++;
+    }
+    return group;
+}
+
 static void host_started(struct world *w, struct watched_run *r, const struct nl_run *run,
                          uint32_t host) {
     const Plan *plan = run->plan;
@@ -101,7 +134,13 @@ static void host_started(struct world *w, struct watched_run *r, const struct nl
     require(w, plan->failures_max == 0 || r->failures < plan->failures_max,
             "a host started although the stop rule was reached", r->id);
     r->size = r->size != 0 ? r->size : size_of(plan, 0);
-    if (r->used == r->size) {
+    r->locks = plan->lock[0] != '\0';
+    check_other_runs(w, r, plan->agents[host]);
+    bool next_group = group_of(plan, host) != r->group;
+    require(w, !next_group || !any_active(r), "a batch opened in two groups", r->id);
+    r->group = group_of(plan, host);
+    seen.groups += next_group;
+    if (r->used == r->size || next_group) {
         require(w, !any_active(r),
                 r->proven ? "a batch opened before the previous one had ended"
                           : "a batch opened without a success in the previous one",
@@ -127,6 +166,7 @@ static void task_ended(struct watched_run *r, const struct nl_run *run,
     }
     r->hosts[host] = task->state == NL_TASK_COMPLETED ? SUCCEEDED : never_sent ? NOT_RUN : FAILED;
     r->proven = r->proven || r->hosts[host] == SUCCEEDED;
+    r->fixed |= r->hosts[host] == SUCCEEDED ? bit_of(task->spec->agent_id) : 0;
     r->used -= never_sent;
     r->failures +=
         task->state != NL_TASK_COMPLETED && !(never_sent && task->state == NL_TASK_CANCELLED);
@@ -190,6 +230,7 @@ struct made_plan {
     Plan plan;
     Nodelink__V1__TaskSpec spec, verify;
     uint32_t sizes[3];
+    Nodelink__V1__BatchGroup groups[2], *group_list[2];
 };
 
 static void make_plan(struct world *w, struct made_plan *m) {
@@ -205,6 +246,14 @@ static void make_plan(struct world *w, struct made_plan *m) {
     m->plan.pause_ms = pick(w, 3) == 0 ? 1500 : 0;
     m->plan.verify = pick(w, 4) == 0 ? &m->verify : NULL;
     m->spec.attempts = pick(w, 4) == 0 ? 2 : 0;
+    m->plan.lock = (char *)(pick(w, 3) == 0 ? "deploy" : "");
+    m->plan.groups = m->group_list;
+    m->plan.n_groups = pick(w, 4) == 0 ? 2 : 0;
+    for (size_t i = 0; i < m->plan.n_groups; i++) {
+        m->group_list[i] = &m->groups[i];
+        nodelink__v1__batch_group__init(&m->groups[i]);
+        m->groups[i].end = i == 0 ? 1 + (uint32_t)pick(w, HOSTS - 1) : HOSTS;
+    }
 }
 
 // NULL: there is no room for more.
@@ -212,16 +261,78 @@ static struct watched_run *add_run(struct world *w) {
     struct watched_run *r = w->n_runs < RUNS ? &w->runs[w->n_runs] : NULL;
     if (r != NULL) {
         snprintf(r->id, sizeof r->id, "r%zu", w->n_runs++);
+        r->root = r;
     }
     return r;
 }
 
+// `stale`: its hosts were chosen without a look at other retries.
+static void submit_run(struct world *w, Plan *plan, const struct watched_run *root, bool stale) {
+    Nodelink__V1__RunCreate m = NODELINK__V1__RUN_CREATE__INIT;
+    struct watched_run *r = add_run(w);
+    const struct nl_run *open = NULL;
+    bool locked = false, retried = stale;
+    if (r == NULL) {
+        return;
+    }
+    while ((open = nl_state_run_open_next(w->fx.state, open)) != NULL) {
+        locked = locked || (plan->lock[0] != '\0' && open->plan->lock[0] != '\0');
+        retried = retried || watched(w, open->id)->root == root;
+    }
+    r->root = root != NULL ? root : r;
+    m.run_id = r->id;
+    m.plan = plan;
+    enum nl_outcome_code code = fx_do(&w->fx, RUN_CREATE, &m).code;
+    require(w,
+            code == NL_OUTCOME_OK || (code == NL_OUTCOME_LOCKED && locked) ||
+                (code == NL_OUTCOME_RETRIED && retried),
+            "refused without a reason", r->id);
+    w->n_runs -= code != NL_OUTCOME_OK;
+    seen.locked += code == NL_OUTCOME_LOCKED;
+    seen.retries += code == NL_OUTCOME_OK && root != NULL;
+    seen.retries_refused += code == NL_OUTCOME_RETRIED;
+}
+
 static void start_run(struct world *w) {
     struct made_plan m;
-    const struct watched_run *r = add_run(w);
     make_plan(w, &m);
-    if (r != NULL) {
-        fx_expect(create(&w->fx, r->id, &m.plan, HOSTS), NL_OUTCOME_OK);
+    m.plan.agents = agents;
+    m.plan.n_agents = HOSTS;
+    submit_run(w, &m.plan, NULL, false);
+}
+
+// Retries one of the latest runs, with the hosts that a current or an outdated client chooses.
+static void retry_run(struct world *w) {
+    size_t back = 1 + pick(w, 5);
+    const struct watched_run *of = back <= w->n_runs ? &w->runs[w->n_runs - back] : NULL;
+    const struct nl_run *run = of != NULL ? nl_state_run(w->fx.state, of->id) : NULL;
+    char *hosts[HOSTS], root[NL_RUN_ROOT_SIZE];
+    bool stale = pick(w, 3) == 0;
+    uint8_t marks[HOSTS];
+    struct made_plan m;
+    if (run == NULL || run->finished_ms == 0) {
+        return;
+    }
+    make_plan(w, &m);
+    assert_int_equal(nl_run_latest_marks(w->fx.state, run, marks), NL_OK);
+    nl_run_root(w->fx.state, run, root);
+    m.plan.agents = hosts;
+    m.plan.retry_of = run->id;
+    m.plan.retry_root = root;
+    for (size_t i = 0; i < run->plan->n_agents; i++) {
+        unsigned fixed = 0;
+        for (size_t k = 0; k < w->n_runs; k++) {
+            fixed |= w->runs[k].root == of->root ? w->runs[k].fixed : 0;
+        }
+        require(w, marks[i] != NL_RUN_SUCCEEDED || (fixed & bit_of(run->plan->agents[i])) != 0,
+                "a retry left out a host that was not fixed", run->id);
+        seen.left_out += marks[i] == NL_RUN_SUCCEEDED && run->marks[i] != NL_RUN_SUCCEEDED;
+        if ((stale ? run->marks[i] : marks[i]) != NL_RUN_SUCCEEDED) {
+            hosts[m.plan.n_agents++] = run->plan->agents[i];
+        }
+    }
+    if (m.plan.n_agents > 0) {
+        submit_run(w, &m.plan, of->root, stale);
     }
 }
 
@@ -432,6 +543,8 @@ static void take_step(struct world *w) {
         hold(w);
     } else if (what < 76) {
         release(w);
+    } else if (what < 100) {
+        retry_run(w);
     } else {
         work(w, agents[pick(w, HOSTS)], false);
     }
@@ -492,7 +605,9 @@ static void test_runs_and_schedules_keep_their_rules(void **state) {
         live(&world);
     }
     const unsigned counts[] = {seen.batches, seen.replaced, seen.verified, seen.cancelled,
-                               seen.ok,      seen.failing,  seen.rewinds,  seen.repeats_refused};
+                               seen.ok,      seen.failing,  seen.rewinds,  seen.repeats_refused,
+                               seen.groups,  seen.locked,   seen.retries,  seen.retries_refused,
+                               seen.left_out};
     for (size_t i = 0; only == NULL && i < sizeof counts / sizeof *counts; i++) {
         assert_in_range(counts[i], 10, UINT32_MAX);
     }

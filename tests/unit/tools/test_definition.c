@@ -30,7 +30,7 @@ static const char *const NOT_DEFINED[] = {
     // The cluster sets these. A schedule's submitted_by is its `owner`.
     ".set_by", "user.sso", "user.sso_groups", ".submitted_by", ".submitted_as", ".submitter_id",
     "spec.run", "check.run", "verify.run", ".run_place", ".traceparent", ".after_boot_id",
-    "schedule.deferred_defaults", "job.rollout",
+    "schedule.deferred_defaults",
     // The cluster keeps these (nl_spec_keep_hidden).
     ".upload", "secrets.sealed",
     // The cluster refuses these here.
@@ -174,7 +174,7 @@ static void test_every_stored_field_survives_export_and_apply(void **state) {
     (void)state;
     assert_int_equal(parse(&files,
                            "groups: [{name: a, selection: b}]\n"
-                           "jobs: [{name: a}]\n"
+                           "jobs: [{name: a, lock: b}]\n"
                            "targets: [{name: a, kind: webhook}]\n"
                            "roles: [{name: a, verbs: [run]}]\n"
                            "users: [{name: a, roles: [b]}]\n"

@@ -1,0 +1,125 @@
+// Validates the plan of a run, a schedule or a saved job.
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/text.h"
+#include "common/tls/seal.h"
+#include "server/control/runs.h"
+#include "server/control/submit.h"
+
+enum { FOLLOW_UP_MS_MAX = 86400000 };
+
+static const char *task_problem(const Nodelink__V1__TaskSpec *spec) {
+    const char *problem = nl_submit_spec_problem(spec);
+    return problem != NULL ? problem
+           : strcmp(spec->builtin, "recording") == 0
+               ? "a recording cannot be part of a run or a schedule; use nodelink session recording"
+           : spec->terminal != NULL ||
+                   (spec->input && spec->upload[0] == '\0' && strcmp(spec->builtin, "send") != 0)
+               ? "a run cannot have a terminal or standard input"
+               : NULL;
+}
+
+static const char *count_problem(uint32_t count) {
+    uint32_t percent = count & ~NL_STATE_PERCENT;
+    bool ok = (count & NL_STATE_PERCENT) == 0 ? count > 0 : percent > 0 && percent <= 100;
+    return ok ? NULL : "batches and failures_max must be a number of agents, or 1 to 100 percent";
+}
+
+static const char *verify_problem(const Nodelink__V1__RunPlan *plan) {
+    const Nodelink__V1__TaskSpec *verify = plan->verify;
+    if (plan->verify_ms > FOLLOW_UP_MS_MAX || plan->reboot_ms > FOLLOW_UP_MS_MAX) {
+        return "verify_ms, reboot_ms: at most a day";
+    }
+    if (plan->reboot && plan->spec->attempts > 1) {
+        return "reboot cannot be combined with attempts: the host would be rebooted again";
+    }
+    if ((plan->verify_ms != 0 && verify == NULL) || (plan->reboot_ms != 0 && !plan->reboot)) {
+        return "verify_ms needs verify, and reboot_ms needs reboot";
+    }
+    if (verify != NULL && (verify->input || verify->attempts > 1)) {
+        return "verify cannot read input or set its own attempts";
+    }
+    return verify != NULL ? task_problem(verify) : NULL;
+}
+
+static const char *sealed_problem(const Nodelink__V1__RunPlan *plan) {
+    if (plan->n_sealed == 0 && plan->n_sealed_group == 0 && plan->n_verify_sealed == 0) {
+        return NULL;
+    }
+    bool ok =
+        plan->spec->secrets != NULL && plan->n_agents > 0 && plan->n_sealed_group == plan->n_agents;
+    for (size_t i = 0; ok && i < plan->n_sealed; i++) {
+        ok = nl_sealed_ok(plan->sealed[i].data, plan->sealed[i].len);
+    }
+    for (size_t i = 0; ok && i < plan->n_verify_sealed; i++) {
+        ok = plan->n_verify_sealed == plan->n_sealed &&
+             nl_sealed_ok(plan->verify_sealed[i].data, plan->verify_sealed[i].len);
+    }
+    for (size_t i = 0; ok && i < plan->n_sealed_group; i++) {
+        ok = plan->sealed_group[i] < plan->n_sealed;
+    }
+    return ok ? NULL : "sealed needs spec.secrets, and a valid sealed_group for each agent";
+}
+
+static bool is_name_or_empty(const char *text) {
+    return text[0] == '\0' || (nl_text_id_ok(text) && strlen(text) <= NL_STATE_ACCESS_NAME_MAX);
+}
+
+static const char *extension_problem(const Nodelink__V1__RunPlan *plan) {
+    if (!is_name_or_empty(plan->lock) || !is_name_or_empty(plan->batch_by)) {
+        return "lock and batch_by must have at most 64 characters from A-Z a-z 0-9 . _ : -";
+    }
+    const char *problem = verify_problem(plan);
+    if (problem == NULL && plan->task_key[0] != '\0' && (plan->verify != NULL || plan->reboot)) {
+        problem = "task_key cannot be combined with verify or reboot";
+    }
+    return problem != NULL ? problem : sealed_problem(plan);
+}
+
+const char *nl_run_plan_problem(const Nodelink__V1__RunPlan *plan) {
+    if (plan == NULL || plan->spec == NULL) {
+        return "plan.spec is missing";
+    }
+    const char *problem = task_problem(plan->spec);
+    problem = problem == NULL ? extension_problem(plan) : problem;
+    if (problem == NULL && plan->check != NULL) {
+        problem = nl_text_id_ok(plan->check->agent_id)
+                      ? task_problem(plan->check)
+                      : "the check must name the agent that it runs on";
+    }
+    for (size_t i = 0; problem == NULL && i < plan->n_batches; i++) {
+        problem = count_problem(plan->batches[i]);
+    }
+    if (problem == NULL && plan->failures_max != 0) {
+        problem = count_problem(plan->failures_max);
+    }
+    return problem != NULL                              ? problem
+           : plan->n_batches > NL_STATE_RUN_BATCHES_MAX ? "batches: at most 1000 sizes"
+           : protobuf_c_message_get_packed_size(&plan->base) > NL_STATE_RUN_BYTES_MAX
+               ? "the plan is larger than 2 MiB"
+               : NULL;
+}
+
+static int by_name(const void *a, const void *b) {
+    return strcmp(*(char *const *)a, *(char *const *)b);
+}
+
+const char *nl_run_agents_problem(const Nodelink__V1__RunPlan *plan) {
+    const char *problem = plan->n_agents == 0                        ? "no agent is named"
+                          : plan->n_agents > NL_STATE_RUN_AGENTS_MAX ? "agents: at most 50000"
+                                                                     : NULL;
+    char **sorted = problem == NULL ? malloc(plan->n_agents * sizeof *sorted) : NULL;
+    if (sorted == NULL) {
+        return problem != NULL ? problem : "this node is out of memory";
+    }
+    memcpy(sorted, plan->agents, plan->n_agents * sizeof *sorted);
+    qsort(sorted, plan->n_agents, sizeof *sorted, by_name);
+    for (size_t i = 0; problem == NULL && i < plan->n_agents; i++) {
+        problem = !nl_text_id_ok(sorted[i])                        ? "an agent's name is not valid"
+                  : i > 0 && strcmp(sorted[i], sorted[i - 1]) == 0 ? "an agent is named twice"
+                                                                   : NULL;
+    }
+    free(sorted);
+    return problem;
+}

@@ -1,0 +1,275 @@
+#include "server/jobs/rollout.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/err.h"
+#include "common/base/text.h"
+#include "common/proto/messages.h"
+#include "server/jobs/job_rules.h"
+#include "server/jobs/schedule_times.h"
+#include "server/jobs/selection.h"
+
+typedef Nodelink__V1__RunPlan Plan;
+typedef Nodelink__V1__TaskSpec Spec;
+typedef struct nl_rollout_request Request;
+
+_Static_assert(NL_PLAN_VERSION == NL_STATE_RULES_PLANS, "clients and nodes agree on the version");
+
+__attribute__((format(printf, 3, 4))) static int refuse(struct nl_rollout *r, int error,
+                                                        const char *fmt, ...) {
+    va_list args;
+    va_start(args, fmt);
+    vsnprintf(r->why, sizeof r->why, fmt, args);
+    va_end(args);
+    nl_text_utf8_mend(r->why);
+    return error;
+}
+
+// ---- the saved job -----------------------------------------------------------
+
+static void copy_owner(Spec *to, const Spec *from) {
+    to->submitted_by = from->submitted_by;
+    to->submitted_as = from->submitted_as;
+    to->submitter_id = from->submitter_id;
+}
+
+static bool is_job_only(const struct nl_state *state, const struct nl_who *who, const Plan *plan) {
+    bool only = nl_access_only_as_job(state, who, NULL, plan->spec);
+    for (size_t i = 0; !only && i < plan->n_agents; i++) {
+        only = nl_access_only_as_job(state, who, plan->agents[i], plan->spec);
+    }
+    return only;
+}
+
+static int take_rules(const struct nl_state *state, const Request *request,
+                      const Nodelink__V1__JobSet *job, Plan *plan, struct nl_rollout *r) {
+    plan->from_job = r->from_job = calloc(plan->base.descriptor->n_fields, sizeof(char *));
+    if (r->from_job == NULL) {
+        return NL_ENOMEM;
+    }
+    nl_job_rules_inherit(job->rollout, plan);
+    const char *rule = nl_job_rules_loosened(job->rollout, plan);
+    if (rule == NULL || !is_job_only(state, request->who, plan)) {
+        return NL_OK;
+    }
+    return refuse(r, NL_EPERM,
+                  "not allowed: %s may only tighten the rollout rules of job %s, but the request "
+                  "loosens or replaces '%s'; leave that option out, or see nodelink job show %s",
+                  request->who->user, job->name, rule, job->name);
+}
+
+static int take_job(const struct nl_state *state, const Request *request, struct nl_rollout *r) {
+    Plan plan = r->asked;
+    const Nodelink__V1__JobSet *job = nl_state_job(state, plan.spec->job);
+    if (job == NULL) {
+        return refuse(r, NL_EINVAL, "failed: no job is called %.64s; nothing was done",
+                      plan.spec->job);
+    }
+    int rv = nl_saved_job_fill(job, plan.spec, &r->job_spec, r->why);
+    plan.spec = r->job_spec;
+    if (rv == NL_OK && job->rollout != NULL) {
+        rv = take_rules(state, request, job, &plan, r);
+    }
+    nl_plan_copy(&plan, &r->made);
+    copy_owner(&r->made.spec, r->asked.spec);
+    copy_owner(&r->made.check, r->asked.spec);
+    copy_owner(&r->made.verify, r->asked.spec);
+    // The right to run a job includes the job's own health checks.
+    r->made.check.job = nl_message_text(r->asked.check == NULL ? job->name : NULL);
+    r->made.verify.job = nl_message_text(r->asked.verify == NULL ? job->name : NULL);
+    return rv;
+}
+
+// ---- batches by label --------------------------------------------------------
+
+struct host {
+    char *value;  // of the label; empty: the agent does not exist
+    size_t index;
+};
+
+static int by_value(const void *a, const void *b) {
+    const struct host *x = a, *y = b;
+    int order = (x->value[0] == '\0') - (y->value[0] == '\0');
+    order = order != 0 ? order : nl_selector_order(x->value, y->value);
+    return order != 0 ? order : (x->index > y->index) - (x->index < y->index);
+}
+
+// NULL: the agent lacks the label. A deleted agent must not prevent a retry on the others.
+static char *label_of(const struct nl_state *state, const struct nl_who *who, const char *id,
+                      const char *key) {
+    const struct nl_agent *agent = nl_state_agent(state, id);
+    size_t n;
+    if (agent == NULL || agent->connection == NL_AGENT_DELETED ||
+        !nl_access_shows(state, who, id, NULL)) {
+        return nl_message_text(NULL);
+    }
+    Nodelink__V1__Label **labels = nl_agent_labels(agent, &n);
+    for (size_t i = 0; i < n; i++) {
+        if (strcmp(labels[i]->key, key) == 0 && labels[i]->value[0] != '\0') {
+            return labels[i]->value;
+        }
+    }
+    return NULL;
+}
+
+static void put_in_order(struct nl_rollout *r, const struct host *hosts) {
+    Plan *plan = &r->made.plan;
+    bool sealed = plan->n_sealed_group == plan->n_agents;
+    for (size_t i = 0; i < plan->n_agents; i++) {
+        r->agents[i] = plan->agents[hosts[i].index];
+        r->sealed_group[i] = sealed ? plan->sealed_group[hosts[i].index] : 0;
+        if (i + 1 == plan->n_agents || strcmp(hosts[i].value, hosts[i + 1].value) != 0) {
+            Nodelink__V1__BatchGroup *group = &r->groups[plan->n_groups];
+            nodelink__v1__batch_group__init(group);
+            group->value = hosts[i].value;
+            group->end = (uint32_t)i + 1;
+            r->group_list[plan->n_groups++] = group;
+        }
+    }
+    plan->agents = r->agents;
+    plan->sealed_group = sealed ? r->sealed_group : plan->sealed_group;
+    plan->groups = r->group_list;
+}
+
+// A repeated request gives the same plan, even if labels have changed. `room` holds both lists.
+static bool reuse_order(Plan *plan, const struct nl_run *existing, char **room) {
+    const Plan *old = existing != NULL ? existing->plan : NULL;
+    size_t n = plan->n_agents;
+    if (old == NULL || old->n_agents != n || old->n_sealed_group != plan->n_sealed_group ||
+        strcmp(old->batch_by, plan->batch_by) != 0) {
+        return false;
+    }
+    memcpy((void *)room, (const void *)plan->agents, n * sizeof *room);
+    memcpy((void *)(room + n), (const void *)old->agents, n * sizeof *room);
+    nl_selection_sort(room, n);
+    nl_selection_sort(room + n, n);
+    for (size_t i = 0; i < n; i++) {
+        if (strcmp(room[i], room[n + i]) != 0) {
+            return false;
+        }
+    }
+    plan->agents = old->agents;
+    plan->sealed_group = old->sealed_group;
+    plan->groups = old->groups;
+    plan->n_groups = old->n_groups;
+    return true;
+}
+
+static int sort_hosts(const struct nl_state *state, const Request *request, struct host *hosts,
+                      struct nl_rollout *r) {
+    const Plan *plan = &r->made.plan;
+    for (size_t i = 0; i < plan->n_agents; i++) {
+        hosts[i] = (struct host){label_of(state, request->who, plan->agents[i], plan->batch_by), i};
+        if (hosts[i].value == NULL) {
+            return refuse(r, NL_EINVAL,
+                          "agent %s has no label '%.64s' to batch by; set it with nodelink agent "
+                          "label, or leave the agent out",
+                          plan->agents[i], plan->batch_by);
+        }
+    }
+    qsort(hosts, plan->n_agents, sizeof *hosts, by_value);
+    put_in_order(r, hosts);
+    return NL_OK;
+}
+
+static int group_hosts(const struct nl_state *state, const Request *request, struct nl_rollout *r) {
+    size_t n = r->made.plan.n_agents;
+    struct host *hosts = calloc(n, sizeof *hosts);
+    int rv = NL_OK;
+    r->agents = calloc(2 * n, sizeof *r->agents);
+    r->sealed_group = calloc(n, sizeof *r->sealed_group);
+    r->groups = calloc(n, sizeof *r->groups);
+    r->group_list = calloc(n, sizeof(Nodelink__V1__BatchGroup *));
+    if (hosts == NULL || r->agents == NULL || r->sealed_group == NULL || r->groups == NULL ||
+        r->group_list == NULL) {
+        rv = NL_ENOMEM;
+    } else if (!reuse_order(&r->made.plan, request->existing, r->agents)) {
+        rv = sort_hosts(state, request, hosts, r);
+    }
+    free(hosts);
+    return rv;
+}
+
+// ---- retries -----------------------------------------------------------------
+
+static int link_retry(const struct nl_state *state, const Request *request, struct nl_rollout *r) {
+    Plan *plan = &r->made.plan;
+    const struct nl_run *retried = nl_state_run(state, plan->retry_of);
+    if (request->existing != NULL) {
+        plan->retry_root = request->existing->plan->retry_root;
+        return NL_OK;
+    }
+    if (retried == NULL || plan->n_agents == 0) {
+        return NL_OK;
+    }
+    // The results of a retry decide which hosts later retries leave out.
+    const struct nl_wish wish = {.verb = "view", .agent = "", .about = retried->plan->spec};
+    if (!nl_access_allows(state, request->who, &wish, NULL, NULL)) {
+        return refuse(r, NL_EPERM, "not allowed: run %s belongs to another user; remove retry_of",
+                      retried->id);
+    }
+    if (nl_state_has_plans(state)) {
+        nl_run_root(state, retried, r->root);
+        plan->retry_root = r->root;
+    }
+    return NL_OK;
+}
+
+// ---- the plan ----------------------------------------------------------------
+
+int nl_rollout_make(const struct nl_state *state, const Request *request, struct nl_rollout *ret) {
+    static const Plan NONE = NODELINK__V1__RUN_PLAN__INIT;
+    Plan *plan = &ret->made.plan;
+    *ret = (struct nl_rollout){.asked = *request->plan};
+    for (const struct nl_plan_field *f = NL_PLAN_FIELDS; f->name != NULL; f++) {
+        if (f->kind == NL_PLAN_SET_BY_CLUSTER) {
+            nl_message_copy_field(&ret->asked.base, &NONE.base, f->name);
+        }
+    }
+    nl_plan_copy(&ret->asked, &ret->made);
+    if (ret->made.check.job[0] != '\0') {
+        return refuse(ret, NL_EINVAL, "the check can't be a saved job");
+    }
+    if (ret->made.verify.job[0] != '\0') {
+        return refuse(ret, NL_EINVAL, "verify cannot be a saved job");
+    }
+    int rv = plan->spec->job[0] != '\0' ? take_job(state, request, ret) : NL_OK;
+    if (rv == NL_OK && plan->batch_by[0] != '\0' && plan->n_agents > 0) {
+        rv = group_hosts(state, request, ret);
+    }
+    if (rv == NL_OK && !request->without_defaults) {
+        nl_plan_complete(plan);
+    }
+    return rv == NL_OK ? link_retry(state, request, ret) : rv;
+}
+
+int nl_rollout_of_schedule(const struct nl_state *state, const Nodelink__V1__Schedule *schedule,
+                           char **agents, size_t n_agents, struct nl_rollout *ret) {
+    const struct nl_who owner = nl_schedule_owner(schedule);
+    Plan plan = *schedule->plan;
+    Spec asked = nl_saved_job_asked(plan.spec);
+    const Nodelink__V1__JobSet *job = nl_state_job(state, asked.job);
+    bool defaults = schedule->deferred_defaults || (job != NULL && job->rollout != NULL);
+    copy_owner(&asked, plan.spec);
+    plan.spec = asked.job[0] != '\0' ? &asked : plan.spec;
+    plan.agents = agents;
+    plan.n_agents = n_agents;
+    int rv = nl_rollout_make(
+        state, &(Request){.plan = &plan, .who = &owner, .without_defaults = !defaults}, ret);
+    ret->asked.spec = schedule->plan->spec;
+    return rv;
+}
+
+void nl_rollout_close(struct nl_rollout *rollout) {
+    if (rollout->job_spec != NULL) {
+        protobuf_c_message_free_unpacked(&rollout->job_spec->base, NULL);
+    }
+    free((void *)rollout->from_job);
+    free((void *)rollout->agents);
+    free(rollout->sealed_group);
+    free(rollout->groups);
+    free((void *)rollout->group_list);
+}

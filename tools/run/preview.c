@@ -1,0 +1,72 @@
+// `run --dry-run` and `job run --dry-run`: asks a node for the plan that it would store.
+#include "common/term/escape.h"
+#include "tools/run/batches.h"
+
+static void warn(const char *what, const char *why) {
+    fprintf(stderr, "nodelink: warning: %s: ", what);
+    nl_print_escaped(stderr, why, 0);
+    fputc('\n', stderr);
+}
+
+static void print_reply(const Nodelink__V1__CreateRunReply *reply) {
+    const Nodelink__V1__RunPlan *plan = reply->run->plan;
+    nl_run_print_preview(plan);
+    for (size_t i = 0; i < plan->n_agents && i < reply->paused.len && i < reply->connections.len;
+         i++) {
+        if (reply->paused.data[i] != 0) {
+            nl_run_print_field(stderr, "paused", plan->agents[i]);
+        } else if (reply->connections.data[i] != NODELINK__V1__AGENT_CONNECTION__AGENT_CONNECTED) {
+            nl_run_print_field(stderr, "not connected", plan->agents[i]);
+        }
+    }
+    if (reply->obstacle[0] != '\0') {
+        warn("the run could not start now", reply->obstacle);
+    }
+}
+
+// Without rollout options the list of agents is the result, and a viewer may ask for that too.
+static int ask_node(struct nl_cli *cli, Nodelink__V1__RunPlan *plan, bool is_rollout) {
+    Nodelink__V1__CreateRunRequest request = NODELINK__V1__CREATE_RUN_REQUEST__INIT;
+    // A node that would ignore `dry_run` does not know this method.
+    const struct nl_client_call call = {
+        .method = "CreateExtendedRun", .request = &request.base, .repeat = NL_CLIENT_READ};
+    struct nl_client *client = nl_cli_client(cli);
+    struct nl_client_error error;
+    ProtobufCMessage *reply = NULL;
+    int rc = NL_EXIT_OK;
+    if (client == NULL) {
+        return NL_EXIT_CLUSTER;
+    }
+    request.plan = plan;
+    request.dry_run = request.with_plan = true;
+    if (nl_client_wait(client, &call, &reply, &error)) {
+        print_reply((const void *)reply);
+    } else if (!is_rollout || error.code == NL_RPC_UNIMPLEMENTED ||
+               error.code == NL_RPC_FAILED_PRECONDITION) {
+        warn("cannot show the plan", error.text);
+    } else {
+        nl_cli_fail_call(cli, &error, "plan the run");
+        rc = NL_EXIT_CLUSTER;
+    }
+    nl_rpc_message_free(reply);
+    nl_client_free(client);
+    return rc;
+}
+
+int nl_run_preview(struct nl_cli *cli, const struct nl_run_plan *plan,
+                   const struct nl_selected *chosen) {
+    Nodelink__V1__TaskSpec spec = plan->spec;
+    struct nl_run_batches request;
+    int rc = nl_run_read_batches(cli, plan, &request);
+    if (rc != NL_EXIT_OK) {
+        return rc;
+    }
+    request.plan.spec = &spec;
+    request.plan.agents = chosen->ids;
+    request.plan.n_agents = chosen->n;
+    if (nl_run_fit_nodes(cli, NULL, &request) != NL_EXIT_OK) {
+        return NL_EXIT_CLUSTER;
+    }
+    rc = ask_node(cli, &request.plan, nl_run_is_rollout(plan));
+    return rc == NL_EXIT_OK ? nl_selected_print(cli, chosen) : rc;
+}
