@@ -186,7 +186,7 @@ static json_t *field_schema(const Field *field) {
     if (field->kind != NL_PLAN_HOSTS) {
         return nl_json_schema(nl_plan_member(field));
     }
-    json_t *count = json_pack("{s:[s, s]}", "type", "string", "integer");
+    json_t *count = json_pack("{s:[s, s], s:s}", "type", "string", "integer", "format", "int64");
     return is_list(field) ? json_pack("{s:s, s:o}", "type", "array", "items", count) : count;
 }
 

@@ -113,7 +113,12 @@ def test_secrets_for_more_agents_than_one_group(tmp_path):
     command = ('grep -q value "$NODELINK_SECRETS/k" && '
                f"case $NODELINK_AGENT_ID in a7|a101) [ -e {fixed} ];; esac")
     with Cluster(nodes=1, agents=101) as cluster:
-        _, first, _ = run(cluster, "--all", "--secret", f"k={secret}", "--", command)
+        # The node moves the last hosts to the front, and their secrets must move with them.
+        cluster.nl("agent", "label", "a[1-90]", "rack=2")
+        cluster.nl("agent", "label", "a[91-101]", "rack=1")
+        _, first, _ = run(cluster, "--all", "--secret", f"k={secret}", "--batch-by", "rack",
+                          "--verify", 'grep -q value "$NODELINK_SECRETS/k"', "--stop-after", "100%",
+                          "--", command)
         assert first["succeeded"] == 99
         fixed.touch()
         code, _, tasks = run(cluster, "--retry-failed", first["run"])
