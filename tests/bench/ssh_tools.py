@@ -8,7 +8,7 @@ import subprocess
 from benchmark import Sshd
 from streams import in_turns, median_ratio, random_file, seconds_of
 
-HOSTS, TASKS, RSYNC_BYTES = 5, 10, 256 << 20
+HOSTS, TASKS, RSYNC_BYTES, DOWNLOAD_BYTES = 5, 10, 256 << 20, 512 << 20
 
 
 def playbook_command(peers, name, hosts, **variables):
@@ -34,10 +34,13 @@ def compare(peers, name, rounds, env, ours, theirs, target):
 
 def ssh_tools(peers):
     peers.need("ssh", "rsync", "ansible-playbook")
-    with Sshd(peers.dir / "ssh-tools") as sshd, peers.cluster(agents=HOSTS) as cluster:
+    with Sshd(peers.dir / "ssh-tools") as sshd, peers.cluster(agents=HOSTS, tls=True) as cluster:
         ssh, rounds = cluster.bin / "nodelink-ssh", peers.o.rounds
         env = dict(cluster.env, LC_ALL="C.UTF-8", ANSIBLE_HOME=str(peers.dir / "ansible"))
         compare(peers, "remote true", 5 * rounds, env, [ssh, "a1", "true"], sshd.command("true"), 5)
+
+        download = f"head -c {DOWNLOAD_BYTES} /dev/zero"
+        compare(peers, "download", rounds, env, [ssh, "a1", download], sshd.command(download), 1)
 
         source, copy = random_file(peers.dir / "data", RSYNC_BYTES), peers.dir / "copy"
         rsync = ["rsync", "--ignore-times", "--whole-file", source, "-e"]

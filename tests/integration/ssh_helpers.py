@@ -2,7 +2,11 @@
 
 import contextlib
 import os
+import signal
+import socket
+import socketserver
 import subprocess
+import threading
 
 from harness import BIN, SLOW, Cluster, wait_for
 
@@ -59,3 +63,73 @@ def assert_nothing_is_kept(cluster, marker):
                     assert marker not in file.read(), f"{folder}/{name}"
                     searched += 1
     assert searched > 0
+
+
+@contextlib.contextmanager
+def running(server):
+    server.daemon_threads = True
+    threading.Thread(target=server.serve_forever, args=(0.05,)).start()
+    with server:
+        try:
+            yield server.server_address
+        finally:
+            server.shutdown()
+
+
+def serving(handle, path=None):
+    """Calls handle(socket) for each connection. The context's value is the address."""
+    kind = socketserver.ThreadingUnixStreamServer if path else socketserver.ThreadingTCPServer
+
+    class Server(kind):
+        request_queue_size = 2048
+
+    return running(Server(str(path) if path else ("127.0.0.1", 0), lambda s, *_: handle(s)))
+
+
+def read_all(connection):
+    return b"".join(iter(lambda: connection.recv(1 << 20), b""))
+
+
+def reverse(connection):
+    connection.sendall(read_all(connection)[::-1])
+
+
+@contextlib.contextmanager
+def forwarding(cluster, *specs, env=None, **more):
+    """The context's value has the local address of each -L, and then the process."""
+    flags = [word for spec in specs for word in ("-L", spec)]
+    with subprocess.Popen(["nodelink", "forward", "a1", *flags], env=cluster.env | (env or {}),
+                          stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
+                          **more) as process:
+        try:
+            lines = [process.stdout.readline() for _ in specs]
+            assert all(lines), process.stderr.read()
+            yield [line.split()[1] for line in lines] + [process]
+        finally:
+            process.terminate()
+            said = process.communicate(timeout=60 * SLOW)[1]
+    assert process.returncode == 128 + signal.SIGTERM and "Sanitizer" not in said, said
+
+
+def connect(address):
+    host, _, port = address.rpartition(":")
+    connection = socket.socket(socket.AF_INET if host else socket.AF_UNIX)
+    connection.settimeout(60 * SLOW)
+    connection.connect((host, int(port)) if host else address)
+    return connection
+
+
+def ask(address, data):
+    with connect(address) as connection:
+        connection.sendall(data)
+        connection.shutdown(socket.SHUT_WR)
+        return read_all(connection)
+
+
+def start_cat(cluster, *command):
+    process = subprocess.Popen(
+        command, env=cluster.env, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0,
+        stderr=subprocess.PIPE, preexec_fn=lambda: signal.signal(signal.SIGHUP, signal.SIG_DFL))
+    process.stdin.write(b"x")
+    assert process.stdout.read(1) == b"x"
+    return process

@@ -5,9 +5,7 @@ import http.server
 import os
 import pathlib
 import resource
-import signal
 import socket
-import socketserver
 import struct
 import subprocess
 import sys
@@ -18,7 +16,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from harness import SLOW, new_id, wait_for
 from ssh_helpers import (
-    assert_nothing_is_kept, cluster_at_home, no_fault, node_killed, run, streams, succeeds)
+    ask, assert_nothing_is_kept, cluster_at_home, connect, forwarding, no_fault, node_killed,
+    read_all, reverse, run, running, serving, streams, succeeds)
 
 sys.path.insert(0, str(pathlib.Path(__file__).parent.parent / "bench"))
 
@@ -33,67 +32,6 @@ def cluster(home):
     targets = f"forward-targets=loopback,{home}/allowed"
     with cluster_at_home(home, nodes=3, agents=1, agent_sets=[targets]) as c:
         yield c
-
-
-@contextlib.contextmanager
-def running(server):
-    server.daemon_threads = True
-    threading.Thread(target=server.serve_forever, args=(0.05,)).start()
-    with server:
-        try:
-            yield server.server_address
-        finally:
-            server.shutdown()
-
-
-def serving(handle, path=None):
-    """Calls handle(socket) for each connection. The context's value is the address."""
-    kind = socketserver.ThreadingUnixStreamServer if path else socketserver.ThreadingTCPServer
-
-    class Server(kind):
-        request_queue_size = 2048
-
-    return running(Server(str(path) if path else ("127.0.0.1", 0), lambda s, *_: handle(s)))
-
-
-def read_all(connection):
-    return b"".join(iter(lambda: connection.recv(1 << 20), b""))
-
-
-def reverse(connection):
-    connection.sendall(read_all(connection)[::-1])
-
-
-@contextlib.contextmanager
-def forwarding(cluster, *specs, env=None, **more):
-    """The context's value has the local address of each -L, and then the process."""
-    flags = [word for spec in specs for word in ("-L", spec)]
-    with subprocess.Popen(["nodelink", "forward", "a1", *flags], env=cluster.env | (env or {}),
-                          stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
-                          **more) as process:
-        try:
-            lines = [process.stdout.readline() for _ in specs]
-            assert all(lines), process.stderr.read()
-            yield [line.split()[1] for line in lines] + [process]
-        finally:
-            process.terminate()
-            said = process.communicate(timeout=60 * SLOW)[1]
-    assert process.returncode == 128 + signal.SIGTERM and "Sanitizer" not in said, said
-
-
-def connect(address):
-    host, _, port = address.rpartition(":")
-    connection = socket.socket(socket.AF_INET if host else socket.AF_UNIX)
-    connection.settimeout(60 * SLOW)
-    connection.connect((host, int(port)) if host else address)
-    return connection
-
-
-def ask(address, data):
-    with connect(address) as connection:
-        connection.sendall(data)
-        connection.shutdown(socket.SHUT_WR)
-        return read_all(connection)
 
 
 def test_ports_and_sockets_carry_many_connections(cluster, home, tmp_path):

@@ -14,7 +14,8 @@ import pytest
 from fake_agents import Job, JournalAgent, T
 from harness import SLOW, alive, new_id, wait_for
 from ssh_helpers import (
-    assert_nothing_is_kept, cluster_at_home, no_fault, node_killed, run, streams, succeeds)
+    assert_nothing_is_kept, cluster_at_home, no_fault, node_killed, run, start_cat, streams,
+    succeeds)
 
 SSH = "nodelink-ssh"
 
@@ -119,15 +120,6 @@ def test_only_a_person_gets_a_terminal(cluster):
         done = subprocess.run([SSH, "-t", "a1", "test -t 1 && exit 7"], env=cluster.env,
                               stdin=slave, stdout=slave, timeout=60 * SLOW)
     assert done.returncode == 7
-
-
-def start_cat(cluster, *command):
-    process = subprocess.Popen(
-        command, env=cluster.env, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0,
-        stderr=subprocess.PIPE, preexec_fn=lambda: signal.signal(signal.SIGHUP, signal.SIG_DFL))
-    process.stdin.write(b"x")
-    assert process.stdout.read(1) == b"x"
-    return process
 
 
 def test_a_hangup_ends_a_stream_silently(cluster):

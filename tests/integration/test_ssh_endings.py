@@ -4,6 +4,7 @@ import contextlib
 import os
 import pathlib
 import pty
+import select
 import signal
 import subprocess
 import sys
@@ -132,6 +133,7 @@ def test_a_signal_only_closes_the_pipes(both: Both, number: int) -> None:
         return [c.read("writer"), c.read("job")]
 
     assert both(scenario) == [[str(128 + signal.SIGPIPE), "done"]] * 2
+    assert both(lambda c: c.process.returncode) == [255, 128 + number]
 
 
 @pytest.mark.parametrize("ending", ["pipe", "terminal", "escape"])
@@ -214,6 +216,23 @@ def test_a_cancel_still_ends_every_process(cluster: Cluster, ours: Client, hang_
     assert cluster.nl("task", "cancel", task["id"]).returncode == 0
     ours.wait_until_gone("job")
     assert ours.result()[0] != 0
+
+
+@pytest.mark.slow
+def test_a_shared_terminal_outlives_its_first_client(cluster: Cluster, ours: Client) -> None:
+    screen, slave = ours.terminal()
+    ours.start("head -n 1 > first; head -n 1 > second", "-t", stdin=slave, stdout=slave)
+    task, = wait_for("the task", lambda: streams(cluster, "ssh", "--state", "running"))
+    keys, slave = ours.terminal()
+    other = ours.enter_context(subprocess.Popen(
+        ["nodelink", "attach", task["id"]], env=cluster.env, stdin=slave, stdout=slave))
+    ours.callback(other.terminate)
+    assert select.select([ours.process.stderr], [], [], 60 * SLOW)[0]  # "also attached"
+    os.write(screen, b"1\n")
+    ours.read("first")
+    ours.leave(signal.SIGHUP)
+    os.write(keys, b"2\n")
+    assert ours.read("second") == "2" and other.wait(60 * SLOW) == 0
 
 
 @pytest.mark.slow

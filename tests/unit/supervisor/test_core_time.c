@@ -176,6 +176,18 @@ static void nobody_comes_to_its_input(void **state) {
     assert_string_equal(t->result.reason, "no client was attached to its standard input for 2s");
 }
 
+static void an_ssh_task_waits_for_writers_until_its_client_is_gone(void **state) {
+    struct machine *m = *state;
+    struct sup_task *t = launch(m, (struct sup_event){.unattended_ms = 2000, .hangs_up = true});
+    EXPECT(m, "", .type = SUP_EV_ATTENDED, .task = t, .flag = true);
+    EXPECT(m, "", .type = SUP_EV_EXITED, .task = t);
+    tick_at(m, 9000, "");
+    EXPECT(m, "", .type = SUP_EV_ATTENDED, .task = t, .flag = false);
+    wakes_at(m, 11000, "hang-up(t.1)");
+    close_pipes(m, t, "close-output(t.1)");
+    assert_int_equal(t->result.kind, SUP_KIND_CANCELLED);  // exit code 0, but output is missing
+}
+
 static void its_time_alone_begins_anew(void **state) {
     struct machine *m = *state;
     struct sup_task *t = launch(m, (struct sup_event){.unattended_ms = 2000});
@@ -209,6 +221,7 @@ int test_core_time(void) {
         TEST(the_longest_timeout_does_not_wrap),
         TEST(a_timeout_after_a_cancel_changes_nothing),
         TEST(nobody_comes_to_its_input),
+        TEST(an_ssh_task_waits_for_writers_until_its_client_is_gone),
         TEST(its_time_alone_begins_anew),
         TEST(attended_from_before_its_start_to_its_end),
     };
