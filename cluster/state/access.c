@@ -4,6 +4,7 @@
 
 #include "cluster/state/internal.h"
 #include "cluster/state/rights.h"
+#include "cluster/state/users.h"
 #include "common/proto/labels.h"
 #include "common/proto/streams.h"
 
@@ -167,7 +168,8 @@ static bool roles_ok(const struct nl_state *state, char *const *roles, size_t n)
 static bool user_ok(const struct nl_state *state, const Nodelink__V1__User *user) {
     bool groups_ok = user->sso ? user->n_sso_groups <= NL_STATE_USER_GROUPS_MAX
                                : user->n_sso_groups == 0 && user->n_roles > 0;
-    return user_name_ok(user->name) && groups_ok && roles_ok(state, user->roles, user->n_roles);
+    return user_name_ok(user->name) && groups_ok && nl_identity_ok(user->identity) &&
+           roles_ok(state, user->roles, user->n_roles);
 }
 
 // Identity providers choose the names of groups, so any text without control characters is valid.

@@ -2,6 +2,7 @@
 // what. Of a token the cluster holds a hash only (P14).
 
 #include "cluster/state/internal.h"
+#include "cluster/state/users.h"
 
 // So long it is still said of a token that it has expired.
 #define REMEMBERED_MS (7u * (uint64_t)86400000u)
@@ -48,6 +49,12 @@ int nl_access_store(struct nl_apply *a, enum nl_access_kind kind, const char *na
     record.id = id;
     record.created_ms = old != NULL ? old->created_ms : state->clock_ms;
     record.user_id = old != NULL ? old->user_id : of->user_id;
+    Nodelink__V1__User user;
+    if (kind == NL_ACCESS_USER && old != NULL && old->user->identity != NULL) {
+        user = *of->user;
+        user.identity = old->user->identity;  // only UserLink replaces it
+        record.user = &user;
+    }
     if (!nl_access_ok(state, &record)) {
         return nl_apply_done(a, NL_OUTCOME_INVALID, 0);
     }
@@ -70,12 +77,15 @@ int nl_apply_user_set(struct nl_apply *a, const Nodelink__V1__UserSet *m) {
     if (a->command->rules < NL_STATE_RULES_SAFE && nl_user_name_is_extended(m->user->name)) {
         return nl_apply_done(a, NL_OUTCOME_INVALID, 0);
     }
+    char buffer[NL_STATE_USER_NAME_MAX + 1];
     Nodelink__V1__User user = *m->user;
+    user.name = nl_stored_user_name(a->state, user.name, buffer);
+    user.identity = NULL;
     user.sso = false;
     user.n_sso_groups = 0;
     record.user = &user;
     record.user_id = nl_state_is_safe(a->state) ? m->new_user_id : 0;
-    return nl_access_store(a, NL_ACCESS_USER, m->user->name, &record, 0);
+    return nl_access_store(a, NL_ACCESS_USER, user.name, &record, 0);
 }
 
 int nl_apply_role_set(struct nl_apply *a, const Nodelink__V1__RoleSet *m) {
@@ -110,13 +120,15 @@ int nl_apply_user_token_create(struct nl_apply *a, const Nodelink__V1__UserToken
     if (rv != NL_OK) {
         return rv;
     }
-    if (nl_state_access(a->state, NL_ACCESS_USER, m->token->user) == NULL) {
+    char buffer[NL_STATE_USER_NAME_MAX + 1];
+    Nodelink__V1__UserToken token = *m->token;
+    token.user = nl_stored_user_name(a->state, token.user, buffer);
+    if (nl_state_access(a->state, NL_ACCESS_USER, token.user) == NULL) {
         return nl_apply_done(a, NL_OUTCOME_NOTHING, 0);
     }
     if (nl_state_access(a->state, NL_ACCESS_TOKEN, m->token->id) != NULL) {
         return nl_apply_done(a, NL_OUTCOME_CONFLICT, 0);
     }
-    Nodelink__V1__UserToken token = *m->token;
     token.used_ms = 0;
     token.expires_ms = m->valid_ms != 0 ? a->state->clock_ms + m->valid_ms : 0;
     record.token = &token;
@@ -172,6 +184,10 @@ int nl_apply_access_remove(struct nl_apply *a, const Nodelink__V1__AccessRemove 
                                                  : NL_ACCESS_TOKEN;
     if ((m->user[0] != '\0') + (m->role[0] != '\0') + (m->token[0] != '\0') != 1) {
         return nl_apply_done(a, NL_OUTCOME_INVALID, 0);
+    }
+    char buffer[NL_STATE_USER_NAME_MAX + 1];
+    if (kind == NL_ACCESS_USER) {
+        name = nl_stored_user_name(state, m->user, buffer);
     }
     if (nl_state_access(state, kind, name) == NULL) {
         return nl_apply_done(a, NL_OUTCOME_NOTHING, 0);

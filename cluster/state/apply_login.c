@@ -1,7 +1,8 @@
-// UserInvite, InvitationRedeem, SsoLogin, GroupMappingSet: how people obtain tokens, and the roles
-// of single sign-on users.
+// UserInvite, InvitationRedeem, SsoLogin, UserLink, GroupMappingSet: how people obtain tokens, and
+// the roles of single sign-on users.
 
 #include "cluster/state/internal.h"
+#include "cluster/state/users.h"
 
 typedef Nodelink__V1__AccessRecord Record;
 typedef Nodelink__V1__UserToken Token;
@@ -60,22 +61,23 @@ int nl_apply_user_invite(struct nl_apply *a, const Nodelink__V1__UserInvite *m) 
         m->token_valid_ms > NL_STATE_TOKEN_VALID_MAX_MS) {
         return nl_apply_done(a, NL_OUTCOME_INVALID, 0);
     }
+    char buffer[NL_STATE_USER_NAME_MAX + 1];
+    char *name = nl_stored_user_name(state, m->user, buffer);
     size_t missing = nl_missing_role(state, m->roles, m->n_roles);
-    if (missing > 0 ||
-        (m->n_roles == 0 && nl_state_access(state, NL_ACCESS_USER, m->user) == NULL)) {
+    if (missing > 0 || (m->n_roles == 0 && nl_state_access(state, NL_ACCESS_USER, name) == NULL)) {
         return nl_apply_done(a, NL_OUTCOME_NOTHING, missing);
     }
     if (nl_state_access(state, NL_ACCESS_TOKEN, m->id) != NULL) {
         return nl_apply_done(a, NL_OUTCOME_CONFLICT, 0);
     }
     Nodelink__V1__User user = NODELINK__V1__USER__INIT;
-    user.name = m->user;
+    user.name = name;
     user.n_roles = m->n_roles;
     user.roles = m->roles;
     Token token = NODELINK__V1__USER_TOKEN__INIT;
     token.kind = KIND(INVITATION);
     token.id = m->id;
-    token.user = m->user;
+    token.user = name;
     token.secret_sha256 = m->secret_sha256;
     token.expires_ms = state->clock_ms + m->valid_ms;
     token.token_valid_ms = m->token_valid_ms;
@@ -165,6 +167,7 @@ static bool map_groups(const struct nl_state *state, const Nodelink__V1__User *o
     nodelink__v1__user__init(user);
     user->name = of->name;
     user->sso = true;
+    user->identity = of->identity;
     user->sso_groups = ret->groups;
     user->roles = ret->roles;
     for (size_t i = 0; i < of->n_sso_groups; i++) {
@@ -291,6 +294,7 @@ static int deny(struct nl_apply *a, const Record *old, Nodelink__V1__User *user)
     int rv = NL_OK;
     if (old != NULL) {
         a->state->access_index = a->index;
+        user->identity = old->user->identity;  // a refused login links nobody
         rv = replace_user(a->state, old, user);
         rv = rv == NL_OK ? nl_tokens_drop(a->state, has_no_role, NULL) : rv;
     }
@@ -303,6 +307,16 @@ static int repeat_login(struct nl_apply *a, const Nodelink__V1__SsoLogin *m, con
                 : nl_apply_done(a, NL_OUTCOME_CONFLICT, 0);
 }
 
+// The node chose the user before it proposed the login. Another command may have come first.
+static bool is_right_user(const struct nl_state *state, char *name, const Record *old,
+                          const Nodelink__V1__Identity *identity) {
+    char buffer[NL_STATE_USER_NAME_MAX + 1];
+    const Nodelink__V1__User *user = old != NULL ? old->user : NULL;
+    const Nodelink__V1__User *linked = nl_state_linked_user(state, identity);
+    return nl_user_accepts(user, identity) && (linked == NULL || linked == user) &&
+           strcmp(nl_stored_user_name(state, name, buffer), name) == 0;
+}
+
 int nl_apply_sso_login(struct nl_apply *a, const Nodelink__V1__SsoLogin *m) {
     struct nl_state *state = a->state;
     if (!nl_state_is_safe(state) || !lifetime_ok(m->valid_ms)) {
@@ -312,8 +326,12 @@ int nl_apply_sso_login(struct nl_apply *a, const Nodelink__V1__SsoLogin *m) {
     if (issued != NULL) {
         return repeat_login(a, m, issued->token);
     }
-    // A user that an administrator added keeps its own roles.
     const Record *old = nl_state_access(state, NL_ACCESS_USER, m->user);
+    Nodelink__V1__Identity *identity = nl_state_links_users(state) ? m->identity : NULL;
+    if (!is_right_user(state, m->user, old, identity)) {
+        return nl_apply_done(a, NL_OUTCOME_BAD_TOKEN, 0);
+    }
+    // A user that an administrator added keeps its own roles.
     bool follows_groups = old == NULL || old->user->sso;
     const Nodelink__V1__User claimed = {
         .name = m->user, .n_sso_groups = m->n_groups, .sso_groups = m->groups};
@@ -331,9 +349,38 @@ int nl_apply_sso_login(struct nl_apply *a, const Nodelink__V1__SsoLogin *m) {
     token.name = m->token_name;
     token.secret_sha256 = m->token_sha256;
     token.expires_ms = state->clock_ms + m->valid_ms;
+    Nodelink__V1__User user = follows_groups ? member.user : *old->user;
+    bool changes = follows_groups || (user.identity == NULL && identity != NULL);
+    user.identity = identity;
     int rv = nl_tokens_drop(state, is_expired_session, m->user);
-    rv = rv == NL_OK
-             ? store_with_user(a, follows_groups ? &member.user : NULL, m->new_user_id, &token)
-             : rv;
+    rv = rv == NL_OK ? store_with_user(a, changes ? &user : NULL, m->new_user_id, &token) : rv;
     return rv == NL_OK && a->outcome.code == NL_OUTCOME_OK ? limit_sessions(state, &token) : rv;
+}
+
+static bool is_session_of(const struct nl_state *state, const Token *token, const void *user) {
+    (void)state;
+    return token->kind == KIND(SSO) && strcmp(token->user, user) == 0;
+}
+
+int nl_apply_user_link(struct nl_apply *a, const Nodelink__V1__UserLink *m) {
+    struct nl_state *state = a->state;
+    char buffer[NL_STATE_USER_NAME_MAX + 1];
+    if (!nl_state_links_users(state) || !nl_identity_ok(m->identity)) {
+        return nl_apply_done(a, NL_OUTCOME_INVALID, 0);
+    }
+    const char *name = nl_stored_user_name(state, m->user, buffer);
+    const Record *old = nl_state_access(state, NL_ACCESS_USER, name);
+    if (old == NULL) {
+        return nl_apply_done(a, NL_OUTCOME_NOTHING, 0);
+    }
+    const Nodelink__V1__User *linked = nl_state_linked_user(state, m->identity);
+    if (linked != NULL) {
+        return nl_apply_done(a, linked == old->user ? NL_OUTCOME_OK : NL_OUTCOME_CONFLICT, 0);
+    }
+    Nodelink__V1__User user = *old->user;
+    user.identity = m->identity;
+    state->access_index = a->index;
+    int rv = replace_user(state, old, &user);
+    rv = rv == NL_OK ? nl_tokens_drop(state, is_session_of, name) : rv;
+    return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_OK, 0) : rv;
 }

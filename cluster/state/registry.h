@@ -93,6 +93,7 @@ struct nl_apply;
     DO(USER_INVITE, user_invite, UserInvite, nl_apply_user_invite) \
     DO(INVITATION_REDEEM, invitation_redeem, InvitationRedeem, nl_apply_invitation_redeem) \
     DO(SSO_LOGIN, sso_login, SsoLogin, nl_apply_sso_login) \
+    DO(USER_LINK, user_link, UserLink, nl_apply_user_link) \
     DO(GROUP_MAPPING_SET, group_mapping_set, GroupMappingSet, nl_apply_group_mapping_set) \
     DO(AGENT_DELETE, agent_delete, AgentDelete, nl_apply_delete) \
     DO(AGENT_LABEL, agent_label, AgentLabel, nl_apply_label) \

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cluster/state/users.h"
 #include "common/base/clock.h"
 #include "common/base/crypto.h"
 #include "common/base/err.h"
@@ -191,30 +192,6 @@ static enum nl_who_kind look_for_user(const struct nl_server *server, const char
 
 // ---- tokens of an identity provider ----------------------------------------
 
-// Subjects such as "auth0|a@b" are not addresses, and their case matters.
-static bool is_email_address(const char *name) {
-    const char *at = strchr(name, '@');
-    return at != NULL && at != name && at[1] != '\0' && strpbrk(name, "|:/") == NULL;
-}
-
-const Nodelink__V1__User *nl_auth_find_user(const struct nl_state *state, const char *name,
-                                            bool *ret_ambiguous) {
-    const Nodelink__V1__AccessRecord *record = nl_state_access(state, NL_ACCESS_USER, name);
-    const Nodelink__V1__User *found = NULL;
-    *ret_ambiguous = false;
-    if (record != NULL || !is_email_address(name)) {
-        return record != NULL ? record->user : NULL;
-    }
-    for (record = nl_state_access_next(state, NL_ACCESS_USER, NULL); record != NULL;
-         record = nl_state_access_next(state, NL_ACCESS_USER, record->user->name)) {
-        if (strcasecmp(record->user->name, name) == 0) {
-            *ret_ambiguous = found != NULL;
-            found = record->user;
-        }
-    }
-    return *ret_ambiguous ? NULL : found;
-}
-
 // Valid until the next token is checked.
 static const char *no_user(struct nl_auth *auth, char *name, bool ambiguous) {
     for (char *c = name; *c != '\0'; c++) {
@@ -241,9 +218,17 @@ static enum nl_who_kind look_for_login(const struct nl_server *server, const cha
     }
     bool ambiguous;
     const Nodelink__V1__User *user =
-        nl_auth_find_user(nl_cluster_state(server->cluster), jwt.user, &ambiguous);
+        nl_state_find_user(nl_cluster_state(server->cluster), jwt.user, &ambiguous);
     if (user == NULL) {
         ret->why = no_user(server->auth, jwt.user, ambiguous);
+        return NL_WHO_UNSURE;
+    }
+    const Nodelink__V1__Identity identity = {.issuer = server->settings->jwt_issuer,
+                                             .subject = jwt.subject};
+    if (!nl_user_accepts(user, &identity)) {
+        ret->why =
+            "the token is valid, but its user is linked to another identity (iss, sub); ask an "
+            "administrator (nodelink user link)";
         return NL_WHO_UNSURE;
     }
     // Only a login updates the roles. With a bare JWT, a user could keep those of a former group.

@@ -19,11 +19,6 @@ struct nl_audit *nl_auth_audit(struct nl_auth *auth);   // NULL: there is none
 struct nl_rate_limits *nl_auth_limits(const struct nl_auth *auth);
 struct nl_jwks *nl_auth_provider_keys(const struct nl_auth *auth);
 
-// The user that an identity provider's name refers to: the one of exactly this name, or else the
-// only one with this e-mail address in another case. NULL: there is none, or there are several.
-const Nodelink__V1__User *nl_auth_find_user(const struct nl_state *state, const char *name,
-                                            bool *ret_ambiguous);
-
 // The token in "Bearer TOKEN"; NULL: none. value may be NULL.
 const char *nl_auth_bearer(const char *value);
 // Whose token it is. NULL: nobody's.

@@ -383,7 +383,7 @@ static bool is_verified(const json_t *claims, const char *name) {
     return json_is_true(json_object_get(claims, name)) || text_is(claims, name, "true");
 }
 
-static const char *user_problem(const json_t *claims, const char *claim) {
+static const char *take_user(const json_t *claims, const char *claim, struct nl_jwt *ret) {
     const char *user = json_string_value(json_object_get(claims, claim));
     if (user == NULL || user[0] == '\0') {
         return "the token does not say whose it is: the claim that jwt-claim names is missing, "
@@ -398,6 +398,7 @@ static const char *user_problem(const json_t *claims, const char *claim) {
         return "the token's e-mail address is not verified (email_verified, or xms_edov from "
                "Entra); verify it with the identity provider";
     }
+    snprintf(ret->user, sizeof ret->user, "%s", user);
     return NULL;
 }
 
@@ -436,14 +437,24 @@ static const char *claims_problem(const json_t *claims, const struct nl_jwt_rule
         return "the token is not valid yet (nbf); check the clocks of the node and the identity "
                "provider";
     }
-    problem = user_problem(claims, rules->claim);
-    if (problem != NULL) {
-        return problem;
+    const char *subject = json_string_value(json_object_get(claims, "sub"));
+    *ret = (struct nl_jwt){.expires_s = (uint64_t)expires + NL_JWT_LEEWAY_S};
+    if (subject != NULL && strlen(subject) < NL_JWT_TEXT) {
+        snprintf(ret->subject, sizeof ret->subject, "%s", subject);
+    } else if (rules->id_token && json_object_get(claims, "sub") != NULL) {
+        return "the ID token's subject (sub) is not a string of at most 255 bytes";
     }
-    snprintf(ret->user, sizeof ret->user, "%s",
-             json_string_value(json_object_get(claims, rules->claim)));
-    ret->expires_s = (uint64_t)expires + NL_JWT_LEEWAY_S;
-    return NULL;
+    bool later = rules->id_token && json_object_get(claims, rules->claim) == NULL;
+    return later ? NULL : take_user(claims, rules->claim, ret);
+}
+
+// OpenID Connect Core 1.0, section 5.3.2: the access token may be somebody else's.
+const char *nl_jwt_complete(struct nl_jwt *jwt, const json_t *userinfo, const char *claim) {
+    const char *subject = json_string_value(json_object_get(userinfo, "sub"));
+    if (userinfo != NULL && (subject == NULL || strcmp(subject, jwt->subject) != 0)) {
+        return "the UserInfo response is about another person than the ID token (sub)";
+    }
+    return jwt->user[0] != '\0' ? NULL : take_user(userinfo, claim, jwt);
 }
 
 // ---- the whole -----------------------------------------------------------------------
@@ -505,11 +516,14 @@ static const json_t *find_claim(const json_t *claims, const char *name) {
     return value;
 }
 
-enum nl_jwt_groups nl_jwt_groups(const char *token, const char *claim,
+enum nl_jwt_groups nl_jwt_groups(const char *token, const json_t *userinfo, const char *claim,
                                  void (*each)(void *user, const char *group), void *user) {
     const char *text = strchr(token, '.') + 1;
     json_t *claims = object_of(text, strcspn(text, "."));
     const json_t *groups = find_claim(claims, claim);
+    if (groups == NULL || json_is_null(groups)) {
+        groups = find_claim(userinfo, claim);
+    }
     size_t n = json_is_array(groups) ? json_array_size(groups) : 1;
     for (size_t i = 0; each != NULL && i < n; i++) {
         const json_t *group = json_is_array(groups) ? json_array_get(groups, i) : groups;

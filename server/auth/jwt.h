@@ -4,6 +4,7 @@
 #ifndef NODELINK_SERVER_AUTH_JWT_H
 #define NODELINK_SERVER_AUTH_JWT_H
 
+#include <jansson.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -25,7 +26,8 @@ struct nl_jwt_rules {
     uint64_t now_s;                 // wall clock
 };
 struct nl_jwt {
-    char user[NL_JWT_TEXT];
+    char user[NL_JWT_TEXT];     // "": an ID token lacks the claim
+    char subject[NL_JWT_TEXT];  // or ""
     uint64_t expires_s;
 };
 // Whether newer keys of the provider could remove this reason for a refusal.
@@ -34,6 +36,10 @@ bool nl_jwt_needs_other_keys(const char *why);
 const char *nl_jwt_check(const struct nl_jwt_keys *keys, const struct nl_jwt_rules *rules,
                          const char *token, struct nl_jwt *ret);
 
+// Checks that a UserInfo response (or NULL) is about the token's subject, and takes the user from
+// it if the token named none. Returns NULL, or the reason for a refusal.
+const char *nl_jwt_complete(struct nl_jwt *jwt, const json_t *userinfo, const char *claim);
+
 enum nl_jwt_groups {
     NL_JWT_GROUPS_ABSENT,
     NL_JWT_GROUPS_LISTED,
@@ -41,7 +47,8 @@ enum nl_jwt_groups {
 };
 // Calls `each` (or NULL) with every group of a token that nl_jwt_check has accepted. `claim` holds
 // a list or one text. If no claim has exactly this name, dots select nested claims.
-enum nl_jwt_groups nl_jwt_groups(const char *token, const char *claim,
+// `userinfo` (or NULL) is used if the token lacks the claim.
+enum nl_jwt_groups nl_jwt_groups(const char *token, const json_t *userinfo, const char *claim,
                                  void (*each)(void *user, const char *group), void *user);
 
 #endif

@@ -172,6 +172,16 @@ struct nl_download *nl_download_begin(const char *url, const char *ca_file, size
     return d != NULL ? start(d, set_request(d, url) && set_trust(d, url, ca_file)) : NULL;
 }
 
+struct nl_download *nl_download_with_token(const char *url, const char *ca_file, size_t bytes_max,
+                                           const char *token) {
+    struct nl_download *d = create(bytes_max);
+    if (d == NULL) {
+        return NULL;
+    }
+    return start(d, set_request(d, url) && set_trust(d, url, ca_file) && SET(FOLLOWLOCATION, 0L) &&
+                        SET(HTTPAUTH, CURLAUTH_BEARER) && SET(XOAUTH2_BEARER, token));
+}
+
 static bool set_post(struct nl_download *d, const struct nl_download_post *post) {
     struct curl_blob ca = {(void *)(uintptr_t)post->ca, strlen(post->ca), CURL_BLOB_COPY};
     // Without this line, libcurl may wait for "100 Continue" before it sends the body.

@@ -15,6 +15,9 @@ const char *nl_download_url_problem(const char *url);
 
 // `ca_file`: NULL for the CAs of the host. Both texts are copied. NULL: no memory, or no thread.
 struct nl_download *nl_download_begin(const char *url, const char *ca_file, size_t bytes_max);
+// The same with a bearer token, which must be printable ASCII. Redirects are not followed.
+struct nl_download *nl_download_with_token(const char *url, const char *ca_file, size_t bytes_max,
+                                           const char *token);
 // Within ten seconds it is.
 bool nl_download_is_over(const struct nl_download *download);
 // Once it is over. NULL, and the document: it came whole. Else why not. Both are the download's.

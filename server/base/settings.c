@@ -67,8 +67,8 @@ const struct nl_config_key nl_settings_keys[] = {
     PLAIN("jwt-keys-url", STRING, jwt_keys_url, NULL, "JWT_KEYS_URL",
           "URL of the provider's public keys (its jwks_uri). Use it instead of jwt-keys-file."),
     PLAIN("jwt-keys-ca-file", STRING, jwt_keys_ca_file, NULL, "JWT_KEYS_CA_FILE",
-          "CA certificate that verifies jwt-keys-url. By default the host's trusted CAs are "
-          "used."),
+          "CA certificate that verifies the identity provider. By default the host's trusted CAs "
+          "are used."),
     RANGE("jwt-keys-every", DURATION, jwt_keys_every_ms, "10m", "JWT_KEYS_EVERY",
           "Interval between downloads of jwt-keys-url.", 1000, 0),
     PLAIN("jwt-issuer", STRING, jwt_issuer, NULL, "JWT_ISSUER",

@@ -46,6 +46,7 @@ static void of_change(const void *request, struct demand *ret) {
     ret->what = change->set_user != NULL         ? change->set_user->name
                 : change->set_role != NULL       ? change->set_role->name
                 : change->set_mapping != NULL    ? change->set_mapping->group
+                : change->link_user != NULL      ? change->link_user->user
                 : change->remove_user[0] != '\0' ? change->remove_user
                 : change->remove_role[0] != '\0' ? change->remove_role
                                                  : change->revoke_token;

@@ -7,6 +7,7 @@
 #include "common/json/message.h"
 #include "common/json/view.h"
 #include "common/proto/messages.h"
+#include "common/proto/users.h"
 #include "server/http/call.h"
 #include "server/http/spec.h"
 
@@ -54,13 +55,20 @@ static void shown(struct nl_http_request *request, const ProtobufCMessage *reply
     enum nl_kind kind = kind_of(request);
     size_t n = 0;
     ProtobufCMessage *const *records = nl_definition_records(kind, reply, &n);
+    const char *wanted = nl_http_request_param(request, 0);
+    const ProtobufCMessage *found = NULL;
     for (size_t i = 0; i < n; i++) {
-        if (strcmp(nl_definition_name(kind, records[i]), nl_http_request_param(request, 0)) == 0) {
-            nl_http_reply_json(request, 200, header_of(reply), record_json(kind, records[i]));
-            return;
+        const char *name = nl_definition_name(kind, records[i]);
+        if (strcmp(name, wanted) == 0 ||
+            (found == NULL && kind == NL_KIND_USER && nl_user_names_match(name, wanted))) {
+            found = records[i];
         }
     }
-    not_found(request);
+    if (found != NULL) {
+        nl_http_reply_json(request, 200, header_of(reply), record_json(kind, found));
+    } else {
+        not_found(request);
+    }
 }
 
 static void list(struct nl_http_request *request, struct nl_server *server, const char *name,

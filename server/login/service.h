@@ -2,6 +2,7 @@
 #ifndef NODELINK_SERVER_LOGIN_SERVICE_H
 #define NODELINK_SERVER_LOGIN_SERVICE_H
 
+#include <jansson.h>
 #include <nodelink/v1/login.pb-c.h>
 
 #include "server/control/control.h"
@@ -13,6 +14,10 @@ void nl_login_exchange(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
 
 // Calls `then` with the operation once this node is up to date, or fails the operation.
 void nl_login_catch_up(struct nl_control_op *op, void (*then)(struct nl_control_op *op));
+// Asks the provider's UserInfo endpoint and calls `then`, or fails the operation. `then` takes the
+// claims, which are NULL if the provider has no such endpoint. The token is borrowed until then.
+void nl_login_userinfo(struct nl_control_op *op, const char *access_token,
+                       void (*then)(struct nl_control_op *op, json_t *claims));
 // Records the refusal in the log and the audit log, and ends the operation. `id` is that of the
 // invitation, or "".
 void nl_login_refuse(struct nl_control_op *op, const char *id, const char *why);

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cluster/state/users.h"
 #include "common/base/crypto.h"
 #include "common/proto/messages.h"
 #include "server/auth/auth.h"
@@ -11,7 +12,31 @@
 
 // One more than a user may have, so that the state machine sees when there are too many.
 enum { GROUPS_MAX = NL_STATE_USER_GROUPS_MAX + 1 };
-enum { WHY_SIZE = 600 };
+enum { WHY_SIZE = 900 };
+
+// What the provider has confirmed. It is the `kept` of each operation of a login.
+struct person {
+    struct nl_jwt jwt;
+    Nodelink__V1__Identity identity;
+    json_t *userinfo;  // owned, or NULL
+    bool may_ask;      // the UserInfo endpoint
+};
+
+static void free_person(void *kept) {
+    json_decref(((struct person *)kept)->userinfo);
+    free(kept);
+}
+
+// The operation that continues the login after a read. NULL: the call has failed.
+static struct nl_control_op *next_op(struct nl_control_op *read) {
+    struct nl_control_op *op = nl_control_op_again(read);
+    if (op != NULL) {
+        op->kept = read->kept;
+        op->drop = free_person;
+        read->kept = NULL;
+    }
+    return op;
+}
 
 // The groups of an ID token that have a mapping. The names point into the state.
 struct groups {
@@ -48,9 +73,11 @@ static void derive_token_id(const char *id_token, char ret[NL_USER_TOKEN_PART]) 
 static void explain_no_role(const struct nl_control_op *op, char why[WHY_SIZE]) {
     const Nodelink__V1__ExchangeIdTokenRequest *request = (const void *)op->request;
     const char *claim = op->control->server->settings->jwt_groups_claim;
-    if (nl_jwt_groups(request->id_token, claim, NULL, NULL) == NL_JWT_GROUPS_ABSENT) {
+    const struct person *person = op->kept;
+    if (nl_jwt_groups(request->id_token, person->userinfo, claim, NULL, NULL) ==
+        NL_JWT_GROUPS_ABSENT) {
         snprintf(why, WHY_SIZE,
-                 "user %s has no role: the ID token has no claim '%.100s' with groups. Ask an "
+                 "user %s has no role: the provider sent no claim '%.100s' with groups. Ask an "
                  "administrator to add you to a group, or to check jwt-groups-claim and jwt-scopes",
                  op->who.user, claim);
     } else {
@@ -70,6 +97,10 @@ static void exchanged(struct nl_control_op *op, struct nl_outcome outcome,
         char why[WHY_SIZE];
         explain_no_role(op, why);
         nl_control_fail(op->call, NL_RPC_PERMISSION_DENIED, "%s", why);
+    } else if (outcome.code == NL_OUTCOME_BAD_TOKEN) {
+        nl_control_fail(op->call, NL_RPC_PERMISSION_DENIED,
+                        "the identity of user %s changed during the login; log in again",
+                        op->who.user);
     } else if (outcome.code == NL_OUTCOME_CONFLICT) {
         nl_control_fail(op->call, NL_RPC_UNAUTHENTICATED,
                         "the ID token was already used for a login; log in again");
@@ -88,6 +119,11 @@ static void propose(struct nl_control_op *op, struct groups *groups) {
     Nodelink__V1__SsoLogin m = NODELINK__V1__SSO_LOGIN__INIT;
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
     qsort(groups->names, groups->count, sizeof *groups->names, by_name);
+    struct person *person = op->kept;
+    if (person->jwt.subject[0] != '\0' &&
+        nl_cluster_rules(op->control->server->cluster, NULL) >= NL_STATE_RULES_PLANS) {
+        m.identity = &person->identity;
+    }
     m.user = op->who.user;
     m.n_groups = groups->count;
     m.groups = groups->names;
@@ -123,16 +159,61 @@ static void refuse_here(struct nl_control_op *op, const char *why) {
     nl_control_fail(op->call, NL_RPC_PERMISSION_DENIED, "%s", why);
 }
 
+static void refuse_other_person(struct nl_control_op *op) {
+    const struct person *person = op->kept;
+    char why[WHY_SIZE];
+    snprintf(why, sizeof why,
+             "user %s is linked to another identity than yours (subject '%s'). Ask an "
+             "administrator to run nodelink user link if the account is yours, or nodelink user "
+             "remove if its owner has left",
+             op->who.user, person->jwt.subject);
+    refuse_here(op, why);
+}
+
+static void on_up_to_date(struct nl_control_op *read, Nodelink__V1__ReplyHeader *header);
+
+// Continues with the claims of the ID token, and with `userinfo` unless it is NULL.
+static void on_claims(struct nl_control_op *op, json_t *userinfo) {
+    const Nodelink__V1__ExchangeIdTokenRequest *request = (const void *)op->request;
+    struct person *person = op->kept;
+    char id[NL_USER_TOKEN_PART];
+    person->userinfo = userinfo;
+    const char *why =
+        nl_jwt_complete(&person->jwt, userinfo, op->control->server->settings->jwt_claim);
+    if (why != NULL) {
+        nl_login_refuse(op, "", why);
+        return;
+    }
+    derive_token_id(request->id_token, id);
+    nl_login_identify(op, person->jwt.user, id);
+    op->read_done = on_up_to_date;
+    nl_control_read(op, NULL);
+}
+
+// Accepts NULL.
+static void ask_provider(struct nl_control_op *op) {
+    if (op != NULL) {
+        const Nodelink__V1__ExchangeIdTokenRequest *request = (const void *)op->request;
+        ((struct person *)op->kept)->may_ask = false;
+        nl_login_userinfo(op, request->access_token, on_claims);
+    }
+}
+
 // This node now knows all users and mappings that existed when the request arrived.
 static void on_up_to_date(struct nl_control_op *read, Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__ExchangeIdTokenRequest *request = (const void *)read->request;
     const struct nl_server *server = read->control->server;
+    const struct person *person = read->kept;
     struct groups groups = {.state = nl_cluster_state(server->cluster)};
-    bool ambiguous;
+    bool ambiguous = false;
     (void)header;
-    const Nodelink__V1__User *user = nl_auth_find_user(groups.state, read->who.user, &ambiguous);
+    const Nodelink__V1__User *user = nl_state_linked_user(groups.state, &person->identity);
+    if (user == NULL) {
+        user = nl_state_find_user(groups.state, person->jwt.user, &ambiguous);
+    }
     enum nl_jwt_groups found =
-        nl_jwt_groups(request->id_token, server->settings->jwt_groups_claim, add_group, &groups);
+        nl_jwt_groups(request->id_token, person->userinfo, server->settings->jwt_groups_claim,
+                      add_group, &groups);
     if (user != NULL) {
         snprintf(read->who.user, sizeof read->who.user, "%s", user->name);
     }
@@ -140,6 +221,10 @@ static void on_up_to_date(struct nl_control_op *read, Nodelink__V1__ReplyHeader 
         refuse_here(read,
                     "the ID token matches several users whose names differ only in case; ask "
                     "an administrator to remove all but one");
+    } else if (!nl_user_accepts(user, &person->identity)) {
+        refuse_other_person(read);
+    } else if (found == NL_JWT_GROUPS_ABSENT && (user == NULL || user->sso) && person->may_ask) {
+        ask_provider(next_op(read));
     } else if (found == NL_JWT_GROUPS_ELSEWHERE && (user == NULL || user->sso)) {
         refuse_here(read,
                     "the identity provider left the groups out of the ID token, because the "
@@ -150,10 +235,31 @@ static void on_up_to_date(struct nl_control_op *read, Nodelink__V1__ReplyHeader 
         explain_no_role(read, why);
         refuse_here(read, why);
     } else {
-        struct nl_control_op *op = nl_control_op_again(read);
+        struct nl_control_op *op = next_op(read);
         if (op != NULL) {
             propose(op, &groups);
         }
+    }
+}
+
+static void on_verified(struct nl_control_op *op, const struct nl_jwt *jwt) {
+    const Nodelink__V1__ExchangeIdTokenRequest *request = (const void *)op->request;
+    struct person *person = malloc(sizeof *person);
+    if (person == NULL) {
+        nl_control_op_fail(op, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
+        return;
+    }
+    *person = (struct person){.jwt = *jwt, .identity = NODELINK__V1__IDENTITY__INIT};
+    person->identity.issuer = op->control->server->settings->jwt_issuer;
+    person->identity.subject = person->jwt.subject;
+    person->may_ask = request->access_token[0] != '\0' && jwt->subject[0] != '\0';
+    op->kept = person;
+    op->drop = free_person;
+    nl_rpc_call_known(op->call);
+    if (jwt->user[0] == '\0' && person->may_ask) {
+        ask_provider(op);
+    } else {
+        on_claims(op, NULL);
     }
 }
 
@@ -161,7 +267,6 @@ void nl_login_exchange(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
     const Nodelink__V1__ExchangeIdTokenRequest *request = (const void *)message;
     struct nl_server *server = user;
     struct nl_control_op *op = nl_control_op_new(server, call, message);
-    char id[NL_USER_TOKEN_PART];
     struct nl_jwt jwt;
     if (op == NULL) {
         return;
@@ -181,9 +286,6 @@ void nl_login_exchange(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
     } else if (why != NULL) {
         nl_login_refuse(op, "", why);
     } else {
-        derive_token_id(request->id_token, id);
-        nl_login_identify(op, jwt.user, id);
-        op->read_done = on_up_to_date;
-        nl_control_read(op, NULL);
+        on_verified(op, &jwt);
     }
 }

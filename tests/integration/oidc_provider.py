@@ -40,6 +40,9 @@ class Handler(http.server.BaseHTTPRequestHandler):
         provider, url = self.server.provider, urllib.parse.urlsplit(self.path)
         if url.path == "/tenant/.well-known/openid-configuration":
             self.answer(*provider.discover())
+        elif url.path == "/userinfo":
+            assert self.headers["Authorization"] == "Bearer opaque"
+            self.answer(*provider.userinfo, Location=provider.url + "/elsewhere")
         elif url.path == "/authorize":
             self.answer(302, b"", Location=provider.authorize(fields(url.query)))
         else:
@@ -79,6 +82,7 @@ class Provider:
         self.claims = {}  # of the user who signs in
         self.metadata, self.response, self.device, self.tokens = {}, {}, {}, {}  # None removes
         self.discovery = None  # a reply instead of the document
+        self.userinfo = 500, b""
         self.device_error = None
         self.device_needs_pkce = False
         self.polls = []  # replies before the token; None closes the connection
@@ -105,6 +109,7 @@ class Provider:
         return self.discovery or (200, self.merge({
             "issuer": self.issuer,
             "authorization_endpoint": f"{self.url}/authorize?policy=b2c",
+            "userinfo_endpoint": f"{self.url}/userinfo",
             "token_endpoint": f"{self.url}/token",
             "device_authorization_endpoint": f"{self.url}/device",
             "authorization_response_iss_parameter_supported": True,

@@ -1,6 +1,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/proto/messages.h"
 #include "tools/access/access.h"
 #include "tools/core/commands.h"
 #include "tools/core/remove.h"
@@ -8,12 +9,20 @@
 
 struct options {
     struct nl_arg_list roles;
+    const char *subject, *issuer;
 };
 
 #define ARG(f) offsetof(struct options, f)
 static const struct nl_arg ADD_ARGS[] = {
     {"role", 'r', NL_ARG_LIST, ARG(roles), "ROLE[,...]", NULL,
      "Roles to assign: viewer, operator, admin, or one from `nodelink role list`"},
+    {0},
+};
+static const struct nl_arg LINK_ARGS[] = {
+    {"subject", 0, NL_ARG_STRING, ARG(subject), "SUB", NULL,
+     "The person's subject (sub claim) at the identity provider. A refused login prints it"},
+    {"issuer", 0, NL_ARG_STRING, ARG(issuer), "URL", NULL,
+     "The identity provider, if it is not the nodes' jwt-issuer"},
     {0},
 };
 static const struct nl_arg NO_ARGS[] = {{0}};
@@ -46,6 +55,52 @@ static int run_add(struct nl_cli *cli, const struct nl_operands *operands, const
     return rc;
 }
 
+static int set_identity(const struct nl_cli *cli, char *user, Nodelink__V1__Identity *identity) {
+    Nodelink__V1__ChangeAccessRequest request = NODELINK__V1__CHANGE_ACCESS_REQUEST__INIT;
+    Nodelink__V1__UserLink link = NODELINK__V1__USER_LINK__INIT;
+    char what[300];
+    link.user = user;
+    link.identity = identity;
+    request.link_user = &link;
+    snprintf(what, sizeof what, "%s user %s", identity != NULL ? "link" : "unlink", user);
+    int rc = nl_access_change(cli, &request, what);
+    const char *subject = identity != NULL ? identity->subject : NULL;
+    if (rc != NL_EXIT_OK ||
+        nl_output_value(cli, json_pack("{s:s, s:s?}", "user", user, "subject", subject))) {
+        return rc;
+    }
+    if (subject != NULL) {
+        nl_cli_confirm(cli, "Linked user %s to subject %s.", user, subject);
+    } else {
+        nl_cli_confirm(cli, "Unlinked user %s. The next login with this name gets the account.",
+                       user);
+    }
+    return rc;
+}
+
+static int run_link(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+    const struct options *o = options;
+    Nodelink__V1__Identity identity = NODELINK__V1__IDENTITY__INIT;
+    identity.subject = nl_message_text(o->subject);
+    identity.issuer = nl_message_text(o->issuer);
+    if (identity.subject[0] == '\0') {
+        return nl_cli_usage(cli,
+                            "--subject is required; to remove a link, use nodelink user unlink");
+    }
+    return set_identity(cli, operands->items[0], &identity);
+}
+
+static int run_unlink(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+    (void)options;
+    return set_identity(cli, operands->items[0], NULL);
+}
+
+static json_t *identity_json(const Nodelink__V1__Identity *identity) {
+    return identity != NULL
+               ? json_pack("{s:s, s:s}", "issuer", identity->issuer, "subject", identity->subject)
+               : json_null();
+}
+
 static const char *const TITLES[] = {"USER", "ROLES", "TOKENS", "SSO-GROUPS", NULL};
 
 static int tokens_of(const Nodelink__V1__ListAccessReply *reply, const char *user) {
@@ -62,10 +117,11 @@ static void print_json(const Nodelink__V1__ListAccessReply *reply) {
     for (size_t i = 0; i < reply->n_users; i++) {
         const Nodelink__V1__User *user = reply->users[i];
         json_array_append_new(
-            list, json_pack("{s:s, s:o, s:i, s:b, s:o}", "user", user->name, "roles",
+            list, json_pack("{s:s, s:o, s:i, s:b, s:o, s:o}", "user", user->name, "roles",
                             nl_access_texts(user->roles, user->n_roles), "tokens",
                             tokens_of(reply, user->name), "sso", (int)user->sso, "sso_groups",
-                            nl_access_texts(user->sso_groups, user->n_sso_groups)));
+                            nl_access_texts(user->sso_groups, user->n_sso_groups), "identity",
+                            identity_json(user->identity)));
     }
     nl_output_print(list);
 }
@@ -141,6 +197,35 @@ const struct nl_command NL_CMD_USER_ADD = {
     .min = 1,
     .max = 1,
     .run = run_add,
+};
+
+const struct nl_command NL_CMD_USER_LINK = {
+    .name = "user link",
+    .operands = "NAME",
+    .summary = "Link a user to a person at the identity provider",
+    .details =
+        "Only this person can then use single sign-on as the user. A changed link revokes the "
+        "user's single sign-on tokens. Its other tokens stay valid.\n",
+    .examples = "nodelink user link ann@example.org --subject 00u1a2b3c4\n",
+    .args = LINK_ARGS,
+    .options_size = sizeof(struct options),
+    .min = 1,
+    .max = 1,
+    .run = run_link,
+};
+
+const struct nl_command NL_CMD_USER_UNLINK = {
+    .name = "user unlink",
+    .operands = "NAME",
+    .summary = "Reset a user's link to the identity provider",
+    .details =
+        "The user's single sign-on tokens are revoked. The next person who logs in with this name "
+        "gets the account, with its roles and schedules.\n",
+    .examples = "nodelink user unlink ann@example.org\n",
+    .args = NO_ARGS,
+    .min = 1,
+    .max = 1,
+    .run = run_unlink,
 };
 
 const struct nl_command NL_CMD_USER_LIST = {

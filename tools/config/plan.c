@@ -7,6 +7,7 @@
 #include "common/json/plan.h"
 #include "common/proto/messages.h"
 #include "common/proto/plan.h"
+#include "common/proto/users.h"
 
 #define PAUSE(name) NODELINK__V1__SCHEDULE_SET__PAUSE__##name
 
@@ -43,6 +44,11 @@ static bool keep_unstated(const struct nl_step *step, const struct nl_current *c
         if (step->before == NULL && current->user[0] != '\0') {
             json_object_set_new(step->after, "owner", json_string(current->user));
         }
+    }
+    const char *owner = json_string_value(json_object_get(step->before, "owner"));
+    if (owner != NULL && nl_user_names_match(owner, request->owner->user) &&
+        json_object_get(current->objects[NL_KIND_USER], request->owner->user) == NULL) {
+        inherit(step->after, step->before, "owner");
     }
     if (request->pause == PAUSE(IF_UNCHANGED)) {
         request->pause = PAUSE(KEEP);
@@ -110,18 +116,73 @@ static void expect_defaults(struct nl_plan *plan, const struct nl_step *step,
     }
 }
 
+// The name of the existing object that a declaration changes, or else `name`.
+static const char *stored_name(const struct nl_current *current, enum nl_kind kind,
+                               const char *name) {
+    json_t *objects = current->objects[kind], *value;
+    const char *key;
+    if (kind == NL_KIND_USER && json_object_get(objects, name) == NULL) {
+        json_object_foreach(objects, key, value) {
+            if (nl_user_names_match(key, name)) {
+                return key;
+            }
+        }
+    }
+    return name;
+}
+
+static bool is_declared(const struct nl_files *files, const struct nl_current *current,
+                        enum nl_kind kind, const char *name) {
+    json_t *value;
+    const char *key;
+    if (json_object_get(files->names[kind], name) != NULL) {
+        return true;
+    }
+    json_object_foreach(files->names[kind], key, value) {
+        if (nl_user_names_match(key, name) && strcmp(stored_name(current, kind, key), name) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+// Two spellings of one e-mail address would overwrite each other, unless both users exist already.
+static bool is_declared_once(const struct nl_declared *user, const struct nl_files *files,
+                             struct nl_current *current) {
+    json_t *value;
+    const char *key;
+    if (user->kind != NL_KIND_USER ||
+        json_object_get(current->objects[NL_KIND_USER], user->name) != NULL) {
+        return true;
+    }
+    json_object_foreach(files->names[NL_KIND_USER], key, value) {
+        if (nl_user_names_match(key, user->name) && strcmp(key, user->name) != 0) {
+            current->error = (struct nl_client_error){.code = NL_RPC_INVALID_ARGUMENT};
+            snprintf(current->error.text, sizeof current->error.text,
+                     "%.100s:%zu: user %.64s is also defined as %.64s; remove one of them",
+                     user->file, nl_declared_line(user, "name"), user->name, key);
+            return false;
+        }
+    }
+    return true;
+}
+
 static bool add_declared(struct nl_plan *plan, const struct nl_declared *object,
                          struct nl_current *current) {
     struct nl_step *step = &plan->steps[plan->n++];
+    const char *name = stored_name(current, object->kind, object->name);
     *step = (struct nl_step){
         .kind = object->kind,
-        .name = object->name,
+        .name = name,
         .declared = object,
-        .before = json_incref(json_object_get(current->objects[object->kind], object->name)),
+        .before = json_incref(json_object_get(current->objects[object->kind], name)),
         .after = nl_definition_of_change(object->kind, object->change),
         .change = object->change};
     if (step->after == NULL || (step->kind == NL_KIND_SCHEDULE && !keep_unstated(step, current))) {
         return nl_current_no_memory(current);
+    }
+    if (name != object->name) {
+        inherit(step->after, step->before, "name");
     }
     if (step->kind == NL_KIND_TARGET && !mark_new_secrets(step, current)) {
         return false;
@@ -159,8 +220,7 @@ static bool add_removals(struct nl_plan *plan, enum nl_kind kind, const struct n
     json_t *definition;
     size_t kept = 0;
     json_object_foreach(current->objects[kind], name, definition) {
-        if (json_object_get(files->names[kind], name) != NULL ||
-            nl_is_automatic(kind, definition)) {
+        if (nl_is_automatic(kind, definition) || is_declared(files, current, kind, name)) {
             continue;
         }
         if (files->names[kind] == NULL || (kind == NL_KIND_SCHEDULE && !current->is_admin &&
@@ -247,7 +307,8 @@ bool nl_plan_make(struct nl_plan *plan, const struct nl_files *files, struct nl_
     for (int kind = 0; kind < NL_KINDS; kind++) {
         for (size_t i = 0; ok && i < files->n; i++) {
             ok = (int)files->objects[i].kind != kind ||
-                 add_declared(plan, &files->objects[i], current);
+                 (is_declared_once(&files->objects[i], files, current) &&
+                  add_declared(plan, &files->objects[i], current));
         }
     }
     for (int kind = NL_KINDS - 1; ok && prune && kind >= 0; kind--) {

@@ -194,7 +194,7 @@ static int sign_on(const struct nl_login *login, struct draft *draft,
     enum nl_oidc_flow flow = o->device    ? NL_OIDC_DEVICE
                              : o->browser ? NL_OIDC_BROWSER
                                           : NL_OIDC_ANY;
-    if ((request.id_token = nl_oidc_sign_in(provider, flow, why)) == NULL) {
+    if ((request.id_token = nl_oidc_sign_in(provider, flow, &request.access_token, why)) == NULL) {
         return nl_login_fail(login->cli, "UNAUTHENTICATED", NULL, "%s", why);
     }
     nl_random_id(draft->secret);
@@ -204,6 +204,10 @@ static int sign_on(const struct nl_login *login, struct draft *draft,
     ProtobufCMessage *reply = nl_login_call(login->cli, "ExchangeIdToken", &request.base, &error);
     explicit_bzero(request.id_token, strlen(request.id_token));
     free(request.id_token);
+    if (request.access_token != NULL) {
+        explicit_bzero(request.access_token, strlen(request.access_token));
+        free(request.access_token);
+    }
     if (reply != NULL) {
         return finish(login, draft, reply);
     }

@@ -150,6 +150,7 @@ char *nl_oidc_id_token(struct nl_oidc *oidc, const json_t *reply, const char *no
         nl_oidc_fail(oidc, "the identity provider %s", problem);
         return NULL;
     }
+    oidc->access_token = strdup(nl_oidc_text(reply, "access_token"));
     return strdup(token);
 }
 
@@ -223,12 +224,13 @@ static char *run_flow(struct nl_oidc *oidc, enum nl_oidc_flow flow) {
 }
 
 char *nl_oidc_sign_in(const Nodelink__V1__IdentityProvider *provider, enum nl_oidc_flow flow,
-                      char error[NL_OIDC_ERROR_SIZE]) {
+                      char **ret_access_token, char error[NL_OIDC_ERROR_SIZE]) {
     struct nl_oidc oidc = {.provider = provider, .error = error};
     snprintf(error, NL_OIDC_ERROR_SIZE, "out of memory");
     nl_oidc_random(oidc.verifier);
     nl_oidc_challenge(oidc.verifier, oidc.challenge);
     char *token = discover(&oidc) ? run_flow(&oidc, flow) : NULL;
     json_decref(oidc.metadata);
+    *ret_access_token = oidc.access_token;
     return token;
 }

@@ -14,8 +14,9 @@ enum { NL_OIDC_ERROR_SIZE = 1024, NL_OIDC_RANDOM_SIZE = 44 };
 enum nl_oidc_flow { NL_OIDC_ANY, NL_OIDC_BROWSER, NL_OIDC_DEVICE };
 
 // Returns the ID token (owned), whose signature is not verified. NULL: `error` gives the reason.
+// With the ID token, *ret_access_token is owned, and may be empty or NULL.
 char *nl_oidc_sign_in(const Nodelink__V1__IdentityProvider *provider, enum nl_oidc_flow flow,
-                      char error[NL_OIDC_ERROR_SIZE]);
+                      char **ret_access_token, char error[NL_OIDC_ERROR_SIZE]);
 
 // ---- for the flows ----
 
@@ -23,6 +24,7 @@ struct nl_oidc {
     const Nodelink__V1__IdentityProvider *provider;
     json_t *metadata;                                                    // the discovery document
     char verifier[NL_OIDC_RANDOM_SIZE], challenge[NL_OIDC_RANDOM_SIZE];  // PKCE
+    char *access_token;                                                  // set with the ID token
     char *error;                                                         // NL_OIDC_ERROR_SIZE bytes
 };
 

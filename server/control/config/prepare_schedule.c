@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cluster/state/users.h"
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/config/timezone.h"
@@ -210,6 +211,11 @@ static bool choose_owner(struct setting *s) {
                        : !asked->keep || asked->user[0] != '\0' ? asked->user
                        : s->old != NULL ? s->old->schedule->plan->spec->submitted_by
                                         : s->caller->user;
+    bool ambiguous;
+    const Nodelink__V1__User *user = nl_state_find_user(s->state, name, &ambiguous);
+    if (user != NULL && !means_removed_owner(s)) {
+        name = user->name;
+    }
     s->owner = (struct nl_who){.kind = name[0] != '\0' ? NL_WHO_USER : NL_WHO_SETTINGS};
     snprintf(s->owner.user, sizeof s->owner.user, "%s", name);
     return strlen(name) < sizeof s->owner.user ||

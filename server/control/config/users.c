@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cluster/state/users.h"
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/log.h"
@@ -192,7 +193,8 @@ static bool user_refused(const Nodelink__V1__User *user, struct nl_outcome outco
     return nl_problem_set(
         problem, NL_RPC_INVALID_ARGUMENT, NULL,
         "user %s is not valid: a name must have 1 to 255 printable ASCII characters "
-        "without spaces, double quotes or backslashes, and a user has 1 to 16 roles, each once",
+        "without spaces, double quotes or backslashes, and a user has 1 to 16 roles, each once. "
+        "If several users have this address in different case, use the exact name",
         user->name);
 }
 
@@ -212,8 +214,27 @@ static bool mapping_refused(const Nodelink__V1__GroupMapping *mapping, struct nl
                           "without control characters, and a group has 1 to 16 roles, each once");
 }
 
+static bool link_refused(const Nodelink__V1__UserLink *link, struct nl_outcome outcome,
+                         struct nl_problem *problem) {
+    if (outcome.code == NL_OUTCOME_NOTHING) {
+        return nl_problem_set(problem, NL_RPC_NOT_FOUND, NULL, "failed: there is no user %s",
+                              link->user);
+    }
+    if (outcome.code == NL_OUTCOME_CONFLICT) {
+        return nl_problem_set(problem, NL_RPC_FAILED_PRECONDITION, NULL,
+                              "failed: another user is linked to this identity; find it with "
+                              "nodelink user list -o json, and unlink it first");
+    }
+    return nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, NULL,
+                          "the identity is not valid: it needs a subject of 1 to 255 bytes, and an "
+                          "issuer (--issuer, or jwt-issuer on the nodes)");
+}
+
 bool nl_access_accepted(const Nodelink__V1__ChangeAccessRequest *request, struct nl_outcome outcome,
                         struct nl_problem *problem) {
+    if (request->link_user != NULL && outcome.code != NL_OUTCOME_OK) {
+        return link_refused(request->link_user, outcome, problem);
+    }
     bool removes = request->set_user == NULL && request->set_role == NULL &&
                    (request->set_mapping == NULL || request->set_mapping->n_roles == 0);
     if (outcome.code == NL_OUTCOME_OK || (removes && outcome.code == NL_OUTCOME_NOTHING)) {
@@ -257,7 +278,9 @@ static void list_schedules_of(const struct nl_state *state, const char *user,
     const Nodelink__V1__ScheduleRecord *record = NULL;
     int rv = NL_OK;
     while (rv == NL_OK && (record = nl_state_schedule_next(state, record)) != NULL) {
-        if (record->next_ms != 0 && strcmp(record->schedule->plan->spec->submitted_by, user) == 0) {
+        const Nodelink__V1__TaskSpec *spec = record->schedule->plan->spec;
+        if (record->next_ms != 0 && nl_user_names_match(spec->submitted_by, user) &&
+            nl_owner_was_removed(state, spec)) {
             rv = nl_selection_add(&reply->stopped_schedules, &reply->n_stopped_schedules,
                                   record->name);
         }
@@ -311,7 +334,8 @@ uint64_t nl_control_new_user_id(void) {
 static int count_changes(const Nodelink__V1__ChangeAccessRequest *request) {
     return (request->set_user != NULL) + (request->set_role != NULL) +
            (request->remove_user[0] != '\0') + (request->remove_role[0] != '\0') +
-           (request->revoke_token[0] != '\0') + (request->set_mapping != NULL);
+           (request->revoke_token[0] != '\0') + (request->set_mapping != NULL) +
+           (request->link_user != NULL);
 }
 
 static bool restrictions_ok(const struct nl_state *state,
@@ -364,6 +388,9 @@ bool nl_prepare_access(const struct nl_state *state,
         mapping_set.mapping = request->set_mapping;
         command.body_case = NODELINK__V1__COMMAND__BODY_GROUP_MAPPING_SET;
         command.group_mapping_set = &mapping_set;
+    } else if (request->link_user != NULL) {
+        command.body_case = NODELINK__V1__COMMAND__BODY_USER_LINK;
+        command.user_link = request->link_user;
     } else {
         remove.user = request->remove_user;
         remove.role = request->remove_role;
@@ -382,6 +409,8 @@ static void name_change(struct nl_control_op *op,
         nl_control_op_name(op, "role %s", request->set_role->name);
     } else if (request->set_mapping != NULL) {
         nl_control_op_name(op, "the mapping of group %s", request->set_mapping->group);
+    } else if (request->link_user != NULL) {
+        nl_control_op_name(op, "the identity of user %s", request->link_user->user);
     } else {
         nl_control_op_name(op, "the removal of %s%s%s%s",
                            request->remove_user[0] != '\0'   ? "user "
@@ -394,6 +423,9 @@ static void name_change(struct nl_control_op *op,
 // Whether all nodes support the change. If not, the operation is over.
 static bool all_know(struct nl_control_op *op, const Nodelink__V1__ChangeAccessRequest *request) {
     const Nodelink__V1__Role *role = request->set_role;
+    if (request->link_user != NULL) {
+        return nl_control_all_know(op, NL_STATE_RULES_PLANS, "linked identities");
+    }
     if (request->set_mapping != NULL) {
         return nl_control_all_know(op, NL_STATE_RULES_SAFE, "group mappings");
     }
@@ -409,12 +441,29 @@ static bool all_know(struct nl_control_op *op, const Nodelink__V1__ChangeAccessR
                : nl_control_all_know(op, NL_STATE_RULES_ACCESS, "users and roles");
 }
 
+static bool prepare_with_issuer(const struct nl_server *server,
+                                Nodelink__V1__ChangeAccessRequest request,
+                                struct nl_prepared *ret) {
+    Nodelink__V1__UserLink link = NODELINK__V1__USER_LINK__INIT;
+    Nodelink__V1__Identity identity = NODELINK__V1__IDENTITY__INIT;
+    if (request.link_user != NULL && request.link_user->identity != NULL) {
+        const Nodelink__V1__Identity *given = request.link_user->identity;
+        identity.subject = given->subject;
+        identity.issuer = nl_message_text(given->issuer[0] != '\0' ? given->issuer
+                                                                   : server->settings->jwt_issuer);
+        link.user = request.link_user->user;
+        link.identity = &identity;
+        request.link_user = &link;
+    }
+    return nl_prepare_access(nl_cluster_state(server->cluster), &request, ret);
+}
+
 static void propose_change(struct nl_control_op *op) {
     const Nodelink__V1__ChangeAccessRequest *request = (const void *)op->request;
     struct nl_prepared prepared = {0};
     op->write_done = change_done;
     name_change(op, request);
-    if (!nl_prepare_access(nl_cluster_state(op->control->server->cluster), request, &prepared)) {
+    if (!prepare_with_issuer(op->control->server, *request, &prepared)) {
         nl_control_op_fail(op, prepared.problem.code, "%s", prepared.problem.text);
     } else if (all_know(op, request)) {
         nl_control_write(op, prepared.command);

@@ -19,10 +19,12 @@ struct list {
 static const struct list NONE = {0};
 
 static struct fx fx;
+static Nodelink__V1__Identity *identity;  // of the next logins and links
 
 static int open_state(void **state) {
     (void)state;
     fx_open(&fx, NULL);
+    identity = NULL;
     return 0;
 }
 
@@ -85,6 +87,7 @@ static struct nl_outcome log_in(char *id, char *user, struct list groups, uint8_
     m.new_user_id = fx.sequence + 1;
     m.token_sha256 = (ProtobufCBinaryData){HASH, hash};
     m.valid_ms = HOUR_MS;
+    m.identity = identity;
     return fx_do(&fx, SSO_LOGIN, &m);
 }
 
@@ -240,14 +243,72 @@ static void expired_logins_make_room(void **state) {
     fx_expect(log_in("b1", "bob", LIST("ops"), 1), NL_OUTCOME_OK);
 }
 
+static void become(char *issuer, char *subject) {
+    static Nodelink__V1__Identity person = NODELINK__V1__IDENTITY__INIT;
+    person.issuer = issuer;
+    person.subject = subject;
+    identity = &person;
+}
+
+static struct nl_outcome link_user(char *name) {
+    Nodelink__V1__UserLink m = NODELINK__V1__USER_LINK__INIT;
+    m.user = name;
+    m.identity = identity;
+    return fx_do(&fx, USER_LINK, &m);
+}
+
+static void a_link_survives_every_other_change(void **state) {
+    (void)state;
+    fx_expect(map("ops", LIST("admin")), NL_OUTCOME_OK);
+    become("idp", "1");
+    fx_expect(log_in("t1", "a@x", LIST("ops"), 1), NL_OUTCOME_OK);
+    fx_expect(log_in("t2", "b@x", LIST("ops"), 1), NL_OUTCOME_BAD_TOKEN);
+    fx_expect(map("ops", LIST("viewer")), NL_OUTCOME_OK);
+    fx_expect(log_in("t2", "a@x", NONE, 1), NL_OUTCOME_DENIED);
+    fx_user(&fx, "A@x", "viewer", 5);
+    fx_expect(invite("i1", "a@X", LIST("operator"), 0), NL_OUTCOME_OK);
+    expect_roles("a@x", LIST("operator"));
+    become("idp", "2");
+    fx_expect(log_in("t3", "a@x", NONE, 1), NL_OUTCOME_BAD_TOKEN);
+    fx_expect(log_in("t3", "A@X", LIST("ops"), 1), NL_OUTCOME_BAD_TOKEN);
+    become("other", "1");
+    fx_expect(log_in("t3", "a@x", NONE, 1), NL_OUTCOME_BAD_TOKEN);
+    identity = NULL;
+    fx_expect(log_in("t3", "a@x", NONE, 1), NL_OUTCOME_BAD_TOKEN);
+}
+
+static void users_are_linked_after_the_upgrade(void **state) {
+    (void)state;
+    fx.rules = NL_STATE_RULES_PLANS - 1;
+    fx_user(&fx, "a@x", "viewer", 1);
+    fx_user(&fx, "A@x", "admin", 2);
+    become("idp", "1");
+    fx_expect(link_user("a@x"), NL_OUTCOME_INVALID);
+    fx_expect(log_in("t1", "a@x", NONE, 1), NL_OUTCOME_OK);
+    assert_null(user("a@x")->user->identity);
+    fx.rules = NL_STATE_RULES_PLANS;
+    fx_expect(invite("i1", "A@X", LIST("viewer"), 0), NL_OUTCOME_INVALID);
+    fx_expect(log_in("t2", "a@x", NONE, 1), NL_OUTCOME_OK);
+    expect_roles("a@x", LIST("viewer"));
+    fx_expect(link_user("A@x"), NL_OUTCOME_CONFLICT);
+    fx_expect(link_user("a@x"), NL_OUTCOME_OK);
+    assert_true(has_token("t2"));
+    become("idp", "");
+    fx_expect(link_user("a@x"), NL_OUTCOME_INVALID);
+    become("idp", "2");
+    fx_expect(link_user("a@x"), NL_OUTCOME_OK);
+    assert_false(has_token("t2"));
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, open_state, close_state)
 
 int main(void) {
     const struct CMUnitTest tests[] = {
-        TEST(an_invitation_is_redeemed_once),   TEST(a_refused_invitation_changes_no_user),
-        TEST(a_restore_drops_open_invitations), TEST(older_rules_refuse_all_of_it),
-        TEST(roles_follow_groups_and_mappings), TEST(no_user_gets_too_many_roles),
-        TEST(expired_logins_make_room),
+        TEST(an_invitation_is_redeemed_once),     TEST(a_refused_invitation_changes_no_user),
+        TEST(a_restore_drops_open_invitations),   TEST(older_rules_refuse_all_of_it),
+        TEST(roles_follow_groups_and_mappings),   TEST(no_user_gets_too_many_roles),
+        TEST(expired_logins_make_room),           TEST(a_link_survives_every_other_change),
+        TEST(users_are_linked_after_the_upgrade),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

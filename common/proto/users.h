@@ -1,0 +1,15 @@
+// How user names and identities are compared. The state machine depends on these rules.
+#ifndef NODELINK_COMMON_PROTO_USERS_H
+#define NODELINK_COMMON_PROTO_USERS_H
+
+#include <nodelink/v1/command.pb-c.h>
+#include <stdbool.h>
+
+// Subjects such as "auth0|a@b" are not addresses.
+bool nl_is_email_address(const char *name);
+// E-mail addresses are compared without case, and all other names exactly.
+bool nl_user_names_match(const char *a, const char *b);
+// NULL matches nothing.
+bool nl_identities_match(const Nodelink__V1__Identity *a, const Nodelink__V1__Identity *b);
+
+#endif
