@@ -23,6 +23,7 @@
 #include "agent/link/tail.h"
 #include "agent/link/traces.h"
 #include "agent/supervisor/client.h"
+#include "agent/supervisor/space.h"
 #include "common/base/clock.h"
 #include "common/base/crypto.h"
 #include "common/base/err.h"
@@ -39,6 +40,7 @@ enum {
     PUMP_BYTES_MAX = 1024 * 1024,
     SUPERVISOR_LOG_BYTES_MAX = 8 * 1024 * 1024,
     STARTUP_ERROR_LEN = 600,
+    SPACE_MS = 5000,  // between measurements of the free space
     TASK_LINES = 200,
     TASK_LINES_PERIOD_MS = 1000,
     ANSWERS_MAX = 8,  // in one step: each attempt to connect, and a new one
@@ -69,7 +71,9 @@ struct link {
     struct nl_rpc *rpc;
     uv_loop_t loop;
     uv_timer_t timer;  // the core's deadline
-    uv_idle_t pump;    // active while there is output to send
+    uv_timer_t space_timer;
+    bool disk_low;
+    uv_idle_t pump;  // active while there is output to send
     uv_signal_t signals[SIGNAL_COUNT];
     bool stepping;  // the core is in a step: events must not nest
     bool ending;
@@ -133,7 +137,8 @@ static void log_task(const char *event, const char *task_id, uint32_t attempt,
 // result that is sent again later may come without.
 static int send_with_tail(struct link *l, const struct nl_link_action *action) {
     struct nl_link_tail tail;
-    int rv = nl_link_tail_read(l->dir.path, &action->tail, l->settings.tail_bytes_max, &tail);
+    int rv = nl_link_tail_read(l->dir.path, l->sup.windows_fd, &action->tail,
+                               l->settings.tail_bytes_max, &tail);
     if (rv != NL_OK) {
         nl_log(NL_LOG_WARN, MODULE, "sending the result without the output tail", "task",
                action->response->task_id, "reason", nl_strerror(rv), NULL);
@@ -224,10 +229,15 @@ static void answer_closed(struct answers *a, uint64_t call, int code) {
     event->closed.message = text;
 }
 
+static void collect_facts(struct link *l) {
+    nl_link_facts_collect(&l->facts);
+    l->facts.message.disk_low = l->disk_low;
+}
+
 static void do_connect(struct link *l, const struct nl_link_action *action, struct answers *a) {
     int code = 0;
     (void)NL_FAILPOINT("link.start.connect");
-    nl_link_facts_collect(&l->facts);  // the clock, the hardware or the system may have changed
+    collect_facts(l);  // the clock, the hardware or the system may have changed
     int rv = nl_link_streams_connect(&l->streams, action->call, action->address, action->standby,
                                      &code, a->texts[a->count], sizeof a->texts[0]);
     if (rv != NL_OK) {
@@ -236,7 +246,7 @@ static void do_connect(struct link *l, const struct nl_link_action *action, stru
 }
 
 static void do_take_over(struct link *l, const struct nl_link_action *action, struct answers *a) {
-    nl_link_facts_collect(&l->facts);
+    collect_facts(l);
     nl_link_streams_take_over(&l->streams, action->call);
     answer(a, NL_LINK_CALL_HEADERS, action->call)->headers.extended = true;
 }
@@ -367,7 +377,7 @@ static void step(struct link *l, struct nl_link_event *event) {
 static int send_chunk(struct link *l, const struct nl_link_output *output) {
     struct nl_link_output_frame frame;
     uint64_t base[2];
-    int rv = nl_link_output_read(l->dir.path, output, l->chunk, base);
+    int rv = nl_link_output_read(l->dir.path, l->sup.windows_fd, output, l->chunk, base);
     if (rv == NL_EGAP && base[output->stream] > output->offset) {
         struct nl_link_event event = {.type = NL_LINK_OUTPUT_DROPPED};
         memcpy(event.base, base, sizeof base);
@@ -455,6 +465,25 @@ static void on_sup_down(void *user, const char *why) {
     step(l, &event);
 }
 
+// The limits differ, because every change costs a registration. A spool that has grown up to the
+// reserve counts as low.
+static bool is_disk_low(const struct link *l) {
+    struct sup_space space = sup_space_measure(l->dir.path);
+    return space.free < space.reserve + space.reserve / (l->disk_low ? 4 : 32);
+}
+
+static void on_space_timer(uv_timer_t *timer) {
+    struct link *l = timer->data;
+    if (is_disk_low(l) != l->disk_low) {
+        l->facts.message.disk_low = l->disk_low = !l->disk_low;
+        nl_log(
+            l->disk_low ? NL_LOG_WARN : NL_LOG_INFO, MODULE,
+            l->disk_low ? "the disk is low on space or inodes" : "the disk has enough space again",
+            "path", l->dir.path, NULL);
+        step(l, &(struct nl_link_event){.type = NL_LINK_FACTS});
+    }
+}
+
 // What can change without a new process: servers, labels, token and TLS files, log level.
 static void reload(struct link *l) {
     struct nl_link_settings fresh;
@@ -525,6 +554,7 @@ static void on_rpc_closed(void *user) {
     nl_link_streams_close(&l->streams);
     nl_link_renewal_close(&l->renewal);
     close_handle((uv_handle_t *)&l->timer);
+    close_handle((uv_handle_t *)&l->space_timer);
     close_handle((uv_handle_t *)&l->pump);
 }
 
@@ -703,7 +733,9 @@ static int make_core(struct link *l) {
 static void make_handles(struct link *l) {
     uv_timer_init(&l->loop, &l->timer);
     uv_idle_init(&l->loop, &l->pump);
-    l->timer.data = l->pump.data = l;
+    uv_timer_init(&l->loop, &l->space_timer);
+    l->timer.data = l->pump.data = l->space_timer.data = l;
+    uv_timer_start(&l->space_timer, on_space_timer, 0, SPACE_MS);
     for (size_t i = 0; i < SIGNAL_COUNT; i++) {
         uv_signal_init(&l->loop, &l->signals[i]);
         l->signals[i].data = l;

@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "agent/supervisor/client.h"
+#include "agent/supervisor/window.h"
 #include "common/base/err.h"
 #include "common/base/failpoint.h"
 
@@ -41,17 +42,13 @@ static void read_base(const char *state_dir, const char *spool_dir, uint64_t ret
     }
 }
 
-int nl_link_output_read(const char *state_dir, const struct nl_link_output *output, uint8_t *data,
-                        uint64_t ret_base[2]) {
+static int read_file(const char *state_dir, const struct nl_link_output *output, uint8_t *data,
+                     uint64_t ret_base[2]) {
     char path[PATH_LEN];
-    ret_base[0] = ret_base[1] = 0;
     int n = snprintf(path, sizeof path, "%s/%s/%s", state_dir, output->spool_dir,
                      output->stream == 0 ? "stdout" : "stderr");
     if (n < 0 || n >= PATH_LEN) {
         return NL_ETOOBIG;
-    }
-    if (NL_FAILPOINT("link.spool_read")) {
-        return NL_EIO;
     }
     // Opened for each chunk: the supervisor removes spools, and descriptors held for a thousand
     // readers cost more than an open of a file in the cache.
@@ -67,4 +64,36 @@ int nl_link_output_read(const char *state_dir, const struct nl_link_output *outp
         rv = ret_base[output->stream] > output->offset ? NL_EGAP : NL_OK;
     }
     return rv;
+}
+
+int nl_link_output_read(const char *state_dir, int windows_fd, const struct nl_link_output *output,
+                        uint8_t *data, uint64_t ret_base[2]) {
+    struct sup_window window = {.fd = windows_fd, .number = output->window};
+    struct nl_link_output on_disk = *output;
+    unsigned stream = (unsigned)output->stream;
+    const char *slash = strrchr(output->spool_dir, '/');
+    ret_base[0] = ret_base[1] = 0;
+    if (NL_FAILPOINT("link.spool_read")) {
+        return NL_EIO;
+    }
+    if (slash == NULL || !sup_window_load(&window, slash + 1)) {
+        return read_file(state_dir, output, data, ret_base);
+    }
+    uint64_t from = window.header.from[stream];
+    if (from < output->offset + output->len) {
+        on_disk.len = from > output->offset ? (uint32_t)(from - output->offset) : 0;
+    }
+    int error = sup_window_read(&window, stream, output->offset + on_disk.len, data + on_disk.len,
+                                output->len - on_disk.len);
+    if (!sup_window_load(&window, slash + 1)) {
+        return read_file(state_dir, output, data, ret_base);  // it has just moved, or was deleted
+    }
+    if (window.header.base[stream] > output->offset) {
+        memcpy(ret_base, window.header.base, sizeof window.header.base);
+        return NL_EGAP;
+    }
+    if (error != 0) {
+        return nl_err_from_errno(error);
+    }
+    return on_disk.len > 0 ? read_file(state_dir, &on_disk, data, ret_base) : NL_OK;
 }

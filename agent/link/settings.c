@@ -116,7 +116,8 @@ static const struct nl_config_key KEYS[] = {
          "Action when an output limit is reached. wait blocks the task until its output is read. "
          "drop discards the oldest unread output and reports the gap to readers.")},
     {KEY("spool-keep", NL_CONFIG_DURATION, spool_keep_ms, "1h", "SPOOL_KEEP",
-         "How long to keep a task's output after the cluster has stored its result."),
+         "How long to keep a task's output after the cluster has stored its result. Output of "
+         "a failed task is kept for the nodes' retention-failed-time if that is longer."),
      .max = 30u * 86400000u},
     {KEY("tail-max", NL_CONFIG_SIZE, tail_bytes_max, "64KiB", "TAIL_MAX",
          "Amount of final output that is stored in the cluster with the task's result. 0 stores "

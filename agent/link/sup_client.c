@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/socket.h>
 #include <unistd.h>
 
 #include "agent/supervisor/client.h"
@@ -27,6 +28,7 @@ struct nl_link_sup_pipe {
     uv_connect_t connect;
     struct nl_link_sup *sup;  // NULL: given up
     struct nl_buf received;
+    bool peeked;  // at its first byte
     char chunk[RECEIVE_BYTES];
 };
 
@@ -160,9 +162,29 @@ static void complain(struct nl_link_sup *sup, const char *why) {
 
 // ---- receive ---------------------------------------------------------------
 
+static void set_windows(struct nl_link_sup *sup, int fd) {
+    if (sup->windows_fd >= 0) {
+        close(sup->windows_fd);
+    }
+    sup->windows_fd = fd;
+}
+
+// libuv's read would discard the descriptor that comes with the first byte.
+static void take_windows(struct nl_link_sup_pipe *pipe) {
+    int socket = -1, fd = -1;
+    uv_fileno((uv_handle_t *)&pipe->handle, &socket);
+    pipe->peeked = nl_sup_receive(socket, pipe->chunk, 1, MSG_PEEK, &fd) > 0;
+    if (pipe->peeked) {
+        set_windows(pipe->sup, fd);
+    }
+}
+
 static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buf) {
     (void)suggested;
     struct nl_link_sup_pipe *pipe = handle->data;
+    if (!pipe->peeked && pipe->sup != NULL) {
+        take_windows(pipe);
+    }
     *buf = uv_buf_init(pipe->chunk, sizeof pipe->chunk);
 }
 
@@ -312,6 +334,7 @@ int nl_link_sup_init(struct nl_link_sup *sup, uv_loop_t *loop) {
         return NL_ENOMEM;
     }
     sup->loop = loop;
+    sup->windows_fd = -1;
     sup->state = NL_LINK_SUP_STATE_DOWN;
     sup->retry_ms = RETRY_MS_MIN;
     sup->may_start = true;
@@ -328,6 +351,7 @@ void nl_link_sup_close(struct nl_link_sup *sup) {
         return;
     }
     sup->closed = true;
+    set_windows(sup, -1);
     drop_pipe(sup);
     forget_process(sup);
     sup->state = NL_LINK_SUP_STATE_DOWN;

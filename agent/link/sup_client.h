@@ -33,6 +33,7 @@ struct nl_link_sup {
 
     uv_loop_t *loop;
     char *socket_path;  // owned
+    int windows_fd;     // the memory windows of the latest supervisor; -1: none
     enum nl_link_sup_state state;
     struct nl_link_sup_pipe *pipe;  // of the connection at hand; frees itself when closed
     uv_process_t *process;          // a supervisor started from here that still lives, or NULL

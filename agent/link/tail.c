@@ -17,9 +17,11 @@ static void divide(const struct nl_link_tail_source *s, uint64_t max, uint64_t r
     ret[0] = smaller(out, max - ret[1]);
 }
 
-static int read_stream(const char *state_dir, const struct nl_link_tail_source *source, int stream,
-                       uint64_t len, uint8_t **ret) {
+static int read_stream(const char *state_dir, int windows_fd,
+                       const struct nl_link_tail_source *source, int stream, uint64_t len,
+                       uint8_t **ret) {
     struct nl_link_output output = {.spool_dir = source->spool_dir,
+                                    .window = source->window,
                                     .stream = stream,
                                     .offset = source->end[stream] - len,
                                     .len = (uint32_t)len};
@@ -28,13 +30,14 @@ static int read_stream(const char *state_dir, const struct nl_link_tail_source *
         return NL_ENOMEM;
     }
     uint64_t base[2];
-    return len == 0 ? NL_OK : nl_link_output_read(state_dir, &output, *ret, base);
+    return len == 0 ? NL_OK : nl_link_output_read(state_dir, windows_fd, &output, *ret, base);
 }
 
-static int take_stream(const char *state_dir, const struct nl_link_tail_source *source, int stream,
-                       uint64_t len, struct nl_lz4_piece *ret) {
+static int take_stream(const char *state_dir, int windows_fd,
+                       const struct nl_link_tail_source *source, int stream, uint64_t len,
+                       struct nl_lz4_piece *ret) {
     uint8_t *data = NULL;
-    int rv = read_stream(state_dir, source, stream, len, &data);
+    int rv = read_stream(state_dir, windows_fd, source, stream, len, &data);
     if (rv != NL_OK) {
         free(data);
         return rv;
@@ -43,14 +46,15 @@ static int take_stream(const char *state_dir, const struct nl_link_tail_source *
     return NL_OK;
 }
 
-int nl_link_tail_read(const char *state_dir, const struct nl_link_tail_source *source,
-                      size_t max_bytes, struct nl_link_tail *ret) {
+int nl_link_tail_read(const char *state_dir, int windows_fd,
+                      const struct nl_link_tail_source *source, size_t max_bytes,
+                      struct nl_link_tail *ret) {
     struct nl_link_tail t = {.message = NODELINK__V1__OUTPUT_TAIL__INIT};
     uint64_t len[2];
     divide(source, max_bytes, len);
-    int rv = take_stream(state_dir, source, 0, len[0], &t.pieces[0]);
+    int rv = take_stream(state_dir, windows_fd, source, 0, len[0], &t.pieces[0]);
     if (rv == NL_OK) {
-        rv = take_stream(state_dir, source, 1, len[1], &t.pieces[1]);
+        rv = take_stream(state_dir, windows_fd, source, 1, len[1], &t.pieces[1]);
     }
     if (rv != NL_OK) {
         nl_link_tail_close(&t);

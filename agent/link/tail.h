@@ -15,8 +15,9 @@ struct nl_link_tail {
 // Reads at most max_bytes of both streams together from the spool, as nl_link_output_read does, and
 // compresses them. stderr has at least half of it if it has so much. NL_OK; NL_EGAP: the spool is
 // gone; NL_ENOMEM, NL_EIO and others.
-int nl_link_tail_read(const char *state_dir, const struct nl_link_tail_source *source,
-                      size_t max_bytes, struct nl_link_tail *ret);
+int nl_link_tail_read(const char *state_dir, int windows_fd,
+                      const struct nl_link_tail_source *source, size_t max_bytes,
+                      struct nl_link_tail *ret);
 void nl_link_tail_close(struct nl_link_tail *tail);
 
 #endif

@@ -11,7 +11,12 @@
 #include "common/base/err.h"
 #include "common/base/failpoint.h"
 
-enum { REWRITE_SIZE_MIN = 4 * 1024 * 1024, REWRITE_RETRY_MS = 5000, DISK_HANGS_MS = 30000 };
+enum {
+    REWRITE_SIZE_MIN = 4 * 1024 * 1024,
+    REWRITE_RETRY_MS = 5000,
+    CRAMPED_RETRY_MS = 60000,
+    DISK_HANGS_MS = 30000,
+};
 
 // ---- io objects ------------------------------------------------------------
 
@@ -155,7 +160,7 @@ int sup_journal_emit_all(void *user, struct sup_journal *fresh) {
 }
 
 static bool rewrite_is_due(const struct sup_driver *d) {
-    bool large = sup_journal_size(d->journal) > d->rewrite_size;
+    bool large = sup_journal_size(d->journal) > d->rewrite_size || sup_journal_cramped(d->journal);
     return (large || sup_journal_broken(d->journal)) && d->now_ms >= d->rewrite_after_ms;
 }
 
@@ -172,6 +177,9 @@ void sup_maintain_journal(struct sup_driver *d) {
                nl_strerror(rv), "broken", broken ? "yes" : "no", NULL);
         d->rewrite_after_ms = d->now_ms + REWRITE_RETRY_MS;
         return;
+    }
+    if (sup_journal_cramped(d->journal)) {
+        d->rewrite_after_ms = d->now_ms + CRAMPED_RETRY_MS;
     }
     uint64_t twice = 2 * sup_journal_size(d->journal);
     d->rewrite_size = twice > REWRITE_SIZE_MIN ? twice : REWRITE_SIZE_MIN;
@@ -448,15 +456,18 @@ static void do_tree(struct sup_driver *d, struct sup_task *t, int sig) {
 // ---- the rest --------------------------------------------------------------
 
 // Durable first: after a restart a hole must not be taken for zeros that the task wrote.
+int sup_record_bases(struct sup_driver *d, const struct sup_task *t) {
+    if (t->never_waits) {
+        return sup_spool_set_base(d->spool_fd, t->key,
+                                  (uint64_t[]){t->out[0].base, t->out[1].base});
+    }
+    int rv = append_dropped(d->journal, t);
+    return rv == NL_OK ? sup_journal_sync(d->journal) : rv;
+}
+
 static void do_drop(struct sup_driver *d, struct sup_task *t) {
     const uint64_t base[] = {t->out[0].base, t->out[1].base};
-    int rv;
-    if (t->never_waits) {
-        rv = sup_spool_set_base(d->spool_fd, t->key, base);  // also on a full disk
-    } else {
-        rv = append_dropped(d->journal, t);
-        rv = rv == NL_OK ? sup_journal_sync(d->journal) : rv;
-    }
+    int rv = sup_record_bases(d, t);
     if (rv == NL_OK) {
         rv = sup_spool_punch(d->spool_fd, t->key, base);
     }
@@ -479,9 +490,10 @@ static void note_append(struct sup_driver *d, const struct sup_task *t, int rv) 
 // False: there was none.
 static bool remove_spool(struct sup_driver *d, const struct sup_task *t) {
     struct sup_io *io = t->io;
-    if (io == NULL || !io->spool_made) {
+    if (io == NULL || (!io->spool_made && io->window.number == 0)) {
         return false;
     }
+    sup_window_close(&io->window);
     io->spool_made = false;
     sup_spool_delete(d->spool_fd, t->key);
     return true;
@@ -514,6 +526,13 @@ static void do_stream(struct sup_driver *d, const struct sup_action *a) {
             break;
         case SUP_DO_RETRY:
             sup_pipe_retry(d, p);
+            break;
+        case SUP_DO_TRIM:
+            sup_window_trim(&io->window, a->task, io->bulk);
+            sup_mark_spool(d, io);
+            break;
+        case SUP_DO_SPILL:
+            sup_spill_window(d, io);
             break;
         case SUP_DO_CUT:
             sup_pipe_cut(p);

@@ -11,7 +11,6 @@
 #include "agent/supervisor/docker.h"
 #include "agent/supervisor/driver.h"
 #include "common/base/err.h"
-#include "common/base/fs.h"
 #include "common/base/text.h"
 
 enum {
@@ -23,6 +22,7 @@ enum {
     SPOOL_TELL_MS = 5,
     ECHO_BYTES_MAX = 512,
     LINK_LOOKS_AT_BASE = 2,  // from this version on
+    LINK_READS_WINDOWS = 5,
     UNATTENDED_MS = 10 * 60 * 1000,
 };
 
@@ -162,12 +162,19 @@ static int pack_spools(struct sup_driver *d) {
     return -1;
 }
 
+// The first bytes carry the descriptor of the memory windows.
+static ssize_t send_some(const struct sup_driver *d, struct sup_conn *conn, size_t sent) {
+    int passed = conn->has_windows ? -1 : d->windows_fd;
+    ssize_t n = nl_sup_send(conn->watch.fd, conn->out.data + sent, conn->out.len - sent, passed);
+    conn->has_windows = conn->has_windows || n > 0;
+    return n;
+}
+
 // Writes what is packed and watches for room or input accordingly.
 static void write_out(struct sup_driver *d, struct sup_conn *conn) {
     size_t sent = 0;
     while (sent < conn->out.len) {
-        ssize_t n = send(conn->watch.fd, conn->out.data + sent, conn->out.len - sent,
-                         MSG_NOSIGNAL | MSG_DONTWAIT);
+        ssize_t n = send_some(d, conn, sent);
         if (n < 0 && errno == EINTR) {
             continue;
         }
@@ -256,6 +263,7 @@ static int on_attach(struct sup_driver *d, struct sup_conn *conn,
     }
     d->link = conn;
     d->link_version = attach->version;
+    sup_core_allow_windows(d->core, d->windows_fd >= 0 && attach->version >= LINK_READS_WINDOWS);
     sup_core_set_link(d->core, d->now_ms, true);
     nl_log(NL_LOG_INFO, "supervisor", "link attached", "pid", nl_log_i64(attach->pid).s, "version",
            nl_log_u64(attach->version).s, NULL);
@@ -308,16 +316,11 @@ static int digest_of(const Nodelink__V1__SupRun *run, uint8_t out[NL_SHA256_LEN]
     return rv;
 }
 
-static const char *disk_refusal(struct sup_driver *d) {
-    uint64_t free_bytes = 0;
-    if (sup_journal_broken(d->journal)) {
-        return "the agent's journal can't be written";
-    }
-    if (nl_fs_free_bytes(d->options->state_dir, &free_bytes) != NL_OK ||
-        free_bytes < d->options->disk_free_bytes_min) {
-        return "the agent's disk is full";
-    }
-    return NULL;
+static struct sup_output_policy policy_of(const Nodelink__V1__ShellOptions *options) {
+    return (struct sup_output_policy){.streamed = options->streamed,
+                                      .is_private = options->private_output,
+                                      .recorded = options->record && options->terminal != NULL,
+                                      .keep_failed_ms = options->keep_failed_ms};
 }
 
 static void warn_of_other_request(const struct sup_task *t, const uint8_t *digest) {
@@ -356,17 +359,19 @@ static void on_run(struct sup_driver *d, const Nodelink__V1__SupRun *run) {
         e.text = "out of memory";
         memset(digest, 0, sizeof digest);
     }
+    sup_check_space(d);
     struct sup_task *known = sup_core_find(d->core, run->task_id, run->attempt);
     if (known != NULL && !sup_core_is_reused(known, digest)) {
         warn_of_other_request(known, digest);
     } else if (e.text == NULL) {
-        e.text = disk_refusal(d);
+        e.text = sup_journal_broken(d->journal) ? "the agent's journal can't be written" : NULL;
         e.docker = sup_docker_flags(run);
         if (e.text == NULL && new_spec(run, &context, reason, &d->run_spec) != NL_OK) {
             e.text = reason;
         }
     }
     if (run->options != NULL) {
+        e.policy = policy_of(run->options);
         e.timeout_ms = run->options->timeout_ms;
         e.grace_ms = run->options->kill_grace_ms;
         e.start_within_ms = run->options->start_within_ms;
@@ -384,6 +389,7 @@ static void on_release(struct sup_driver *d, const Nodelink__V1__SupRelease *rel
                           .offsets = {release->stdout_offset, release->stderr_offset},
                           .flag = release->no_reader,
                           .discard = release->discard,
+                          .acknowledged = release->acknowledged,
                           .old_link = d->link_version < LINK_LOOKS_AT_BASE};
     struct sup_task *t = sup_core_find(d->core, release->task_id, release->attempt);
     bool had_no_reader = t != NULL && t->no_reader;

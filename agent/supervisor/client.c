@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/resource.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/un.h>
 #include <sys/wait.h>
@@ -107,6 +108,37 @@ int nl_sup_decode_to(const void *data, size_t len, Nodelink__V1__ToSupervisor **
     return rv;
 }
 
+ssize_t nl_sup_send(int socket, const void *data, size_t len, int fd) {
+    _Alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof fd)] = {0};
+    struct iovec part = {(void *)(uintptr_t)data, len};
+    struct msghdr m = {.msg_iov = &part, .msg_iovlen = 1};
+    if (fd >= 0) {
+        m.msg_control = control;
+        m.msg_controllen = sizeof control;
+        struct cmsghdr *c = CMSG_FIRSTHDR(&m);
+        *c = (struct cmsghdr){
+            .cmsg_len = CMSG_LEN(sizeof fd), .cmsg_level = SOL_SOCKET, .cmsg_type = SCM_RIGHTS};
+        memcpy(CMSG_DATA(c), &fd, sizeof fd);
+    }
+    return sendmsg(socket, &m, MSG_DONTWAIT | MSG_NOSIGNAL);
+}
+
+ssize_t nl_sup_receive(int socket, void *data, size_t len, int flags, int *ret_fd) {
+    _Alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof *ret_fd)];
+    struct iovec part = {data, len};
+    struct msghdr m = {.msg_iov = &part,
+                       .msg_iovlen = 1,
+                       .msg_control = control,
+                       .msg_controllen = sizeof control};
+    ssize_t n = recvmsg(socket, &m, flags | MSG_DONTWAIT | MSG_CMSG_CLOEXEC);
+    struct cmsghdr *c = n > 0 ? CMSG_FIRSTHDR(&m) : NULL;
+    *ret_fd = -1;
+    if (c != NULL && c->cmsg_type == SCM_RIGHTS && c->cmsg_len == CMSG_LEN(sizeof *ret_fd)) {
+        memcpy(ret_fd, CMSG_DATA(c), sizeof *ret_fd);
+    }
+    return n;
+}
+
 // ---- starting the supervisor -----------------------------------------------
 
 struct spawn_answer {
@@ -173,10 +205,13 @@ static int read_answers(int fd, pid_t *ret_pid) {
 }
 
 static int open_log(const char *log_file) {
-    if (log_file == NULL) {
-        return fcntl(STDERR_FILENO, F_DUPFD_CLOEXEC, 3);
+    if (log_file != NULL) {
+        int fd = open(log_file, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOCTTY, 0600);
+        if (fd >= 0 || (errno != ENOSPC && errno != EDQUOT)) {
+            return fd;
+        }
     }
-    return open(log_file, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC | O_NOCTTY, 0600);
+    return fcntl(STDERR_FILENO, F_DUPFD_CLOEXEC, 3);
 }
 
 int nl_supervisor_spawn(const char *self_exe, char *const args[], const char *log_file,

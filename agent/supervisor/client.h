@@ -19,8 +19,8 @@
 #define NL_SUP_FRAME_BYTES_MAX (1024u * 1024u)
 #define NL_SUP_FRAME_HEADER 4u
 // Version 2: the link looks at NL_SUP_BASE_FILE. 3: tasks have standard input and terminals. 4:
-// they run as other users, and have bounds.
-#define NL_SUP_PROTOCOL_VERSION 4u
+// they run as other users, and have bounds. 5: output can be in memory windows (window.h).
+#define NL_SUP_PROTOCOL_VERSION 5u
 // The oldest supervisor that a link of this version can talk to. An upgrade of the agent finds the
 // supervisor of the version before, with tasks under it: keep this low.
 #define NL_SUP_PROTOCOL_OLDEST 1u
@@ -52,6 +52,10 @@ int nl_sup_decode_from(const void *data, size_t len, Nodelink__V1__FromSuperviso
                        size_t *ret_used);
 int nl_sup_decode_to(const void *data, size_t len, Nodelink__V1__ToSupervisor **ret,
                      size_t *ret_used);
+
+// send() and recv() that do not block, and pass a descriptor along with the bytes. -1: none.
+ssize_t nl_sup_send(int socket, const void *data, size_t len, int fd);
+ssize_t nl_sup_receive(int socket, void *data, size_t len, int flags, int *ret_fd);
 
 // Starts `self_exe args...` detached: double fork, new session, every descriptor closed but
 // stdin (/dev/null) and stdout/stderr, which both become log_file (appended; NULL: this

@@ -4,12 +4,13 @@
 #include <signal.h>
 #include <stdbool.h>
 #include <stdint.h>
-#include <string.h>
 #include <sys/epoll.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
 #include <unistd.h>
+
+#include "agent/supervisor/client.h"
 
 enum { READ_BYTES = 64 * 1024, EVENTS_MAX = 64, FROM_FD = STDIN_FILENO };
 
@@ -24,25 +25,10 @@ static bool watch(const struct drain *s, int fd) {
     return epoll_ctl(s->epoll_fd, EPOLL_CTL_ADD, fd, &e) == 0;
 }
 
-// Its end of the pipe, -1: the kernel had no descriptor for it.
-static int pipe_of(struct msghdr *m) {
-    struct cmsghdr *c = CMSG_FIRSTHDR(m);
-    int fd = -1;
-    if (c != NULL && c->cmsg_type == SCM_RIGHTS && c->cmsg_len == CMSG_LEN(sizeof fd)) {
-        memcpy(&fd, CMSG_DATA(c), sizeof fd);
-    }
-    return fd;
-}
-
 static void take_pipe(struct drain *s) {
     char text;
-    _Alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof(int))];
-    struct iovec part = {&text, 1};
-    struct msghdr m = {.msg_iov = &part,
-                       .msg_iovlen = 1,
-                       .msg_control = control,
-                       .msg_controllen = sizeof control};
-    ssize_t n = recvmsg(FROM_FD, &m, MSG_DONTWAIT | MSG_CMSG_CLOEXEC);
+    int fd = -1;
+    ssize_t n = nl_sup_receive(FROM_FD, &text, 1, 0, &fd);
     if (n < 0) {
         return;  // also once if the supervisor died with a word of ours unread: more may wait
     }
@@ -51,7 +37,6 @@ static void take_pipe(struct drain *s) {
         close(FROM_FD);
         return;
     }
-    int fd = pipe_of(&m);
     s->taken++;
     if (fd >= 0 && watch(s, fd)) {
         s->pipes++;

@@ -7,6 +7,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "agent/supervisor/client.h"
 #include "agent/supervisor/drain.h"
 #include "agent/supervisor/driver.h"
 #include "common/base/err.h"
@@ -147,22 +148,6 @@ static int start(struct sup_driver *d, char reason[256]) {
 
 // ---- what it gets ------------------------------------------------------------
 
-// False, with errno.
-static bool send_pipe(int socket, int fd) {
-    char text = 'p';
-    _Alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof fd)] = {0};
-    struct iovec part = {&text, 1};
-    struct msghdr m = {.msg_iov = &part,
-                       .msg_iovlen = 1,
-                       .msg_control = control,
-                       .msg_controllen = sizeof control};
-    struct cmsghdr *c = CMSG_FIRSTHDR(&m);
-    *c = (struct cmsghdr){
-        .cmsg_len = CMSG_LEN(sizeof fd), .cmsg_level = SOL_SOCKET, .cmsg_type = SCM_RIGHTS};
-    memcpy(CMSG_DATA(c), &fd, sizeof fd);
-    return sendmsg(socket, &m, MSG_DONTWAIT | MSG_NOSIGNAL) == 1;
-}
-
 // It holds as many pipes as its limit of open files allows: the next ones go to another process.
 static bool is_full(const struct sup_driver *d) {
     const struct sup_drainer *r = d->drainer;
@@ -186,7 +171,7 @@ static void hand_over(struct sup_driver *d) {
             return;
         }
         int fd = r->waiting[r->count - 1];
-        int failed = send_pipe(r->socket.fd, fd) ? 0 : errno;
+        int failed = nl_sup_send(r->socket.fd, "p", 1, fd) == 1 ? 0 : errno;
         if (failed == EAGAIN) {
             break;
         }

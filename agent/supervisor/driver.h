@@ -34,6 +34,7 @@
 #include "agent/supervisor/sync.h"
 #include "agent/supervisor/times.h"
 #include "agent/supervisor/tree.h"
+#include "agent/supervisor/window.h"
 #include "common/base/buf.h"
 #include "common/base/log.h"
 
@@ -56,7 +57,7 @@ struct sup_pipe {
     struct sup_io *io;
     unsigned stream;
     int file;                // of the spool, -1: none (nothing was written yet)
-    struct nl_sha256 *hash;  // of what is in the spool; NULL without a file
+    struct nl_sha256 *hash;  // of the stream so far; or NULL
     uint8_t *pending;        // read, and not yet written because of a failure
     size_t pending_at, pending_len;
     bool cut;
@@ -73,6 +74,8 @@ struct sup_io {
     struct sup_lookup *lookup;  // of its user; NULL: none is under way
     struct sup_watch status;
     struct sup_pipe out[2];
+    struct sup_window window;
+    bool bulk;                // one of the few streams that get more memory, for speed
     struct sup_stdin *input;  // NULL: it has none
     struct sup_input_guard guard;
     struct sup_times *times;   // of a session that is recorded; or NULL
@@ -100,7 +103,8 @@ TAILQ_HEAD(sup_io_list, sup_io);
 struct sup_conn {
     struct sup_watch watch;
     struct nl_buf in, out;
-    bool held;  // frames were left in `in` for want of room for answers
+    bool held;         // frames were left in `in` for want of room for answers
+    bool has_windows;  // the memory file was passed to it
     bool closed;
     TAILQ_ENTRY(sup_conn) all;
 };
@@ -125,6 +129,10 @@ struct sup_driver {
     struct sup_tree *tree;
     bool tree_fresh;  // taken in this turn
     int spool_fd, lock_fd, epoll_fd;
+    int windows_fd;  // -1: there are no memory windows
+    unsigned bulk_streams;
+    uint64_t space_ms, space_held;  // when the free space was measured, and the spool's size then
+    bool space_low;
     struct sup_watch signals, listener;
     struct sup_syncer *syncer;
     struct sup_watch synced;  // its descriptor is the syncer's
@@ -185,6 +193,7 @@ void sup_commit_done(struct sup_driver *d);  // the syncer has returned d->commi
 // Blocks until no task waits for the journal. Not while actions are carried out.
 void sup_commit_now(struct sup_driver *d);
 void sup_maintain_journal(struct sup_driver *d);
+int sup_record_bases(struct sup_driver *d, const struct sup_task *t);  // durably
 void sup_reap(struct sup_driver *d);
 // Of /proc; one serves all kills of a turn, unless it is wanted anew. False: there is none.
 bool sup_take_picture(struct sup_driver *d, bool anew);
@@ -211,6 +220,9 @@ void sup_pipe_read(struct sup_driver *d, struct sup_pipe *p, size_t max);
 void sup_pipe_read_last(struct sup_driver *d, struct sup_pipe *p, size_t max);
 void sup_pipe_retry(struct sup_driver *d, struct sup_pipe *p);
 void sup_pipe_cut(struct sup_pipe *p);
+void sup_spill_window(struct sup_driver *d, struct sup_io *io);
+// Tells the core the free space. Not while actions are carried out.
+void sup_check_space(struct sup_driver *d);
 void sup_pipe_free(struct sup_driver *d, struct sup_pipe *p);
 void sup_close_output(struct sup_driver *d, struct sup_io *io);
 int sup_sync_open(struct sup_driver *d);

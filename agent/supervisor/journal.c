@@ -6,35 +6,95 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "agent/supervisor/journal_format.h"
+#include "agent/supervisor/space.h"
 #include "common/base/buf.h"
 #include "common/base/err.h"
 #include "common/base/failpoint.h"
 #include "common/base/fs.h"
 
-enum { ROOM_BYTES = 256 * 1024 };
+// For a full disk, RESERVE_BYTES are allocated behind the records. The spare file, which receives
+// the next rewrite, is allocated to the same length.
+enum { ROOM_BYTES = 256 * 1024, RESERVE_BYTES = 3 << 20 };
+#define SPARE_NAME "journal.spare"
 
 struct sup_journal {
     char *dir;
     char *path;
+    char *spare_path;
     int fd;
     uint64_t nonce;
     uint64_t size;     // of what was appended
     uint64_t durable;  // of it, known to be on disk
     uint64_t room;     // of the file: behind `size` there are zeros
-    bool broken;
+    bool broken, cramped;
     struct nl_buf scratch;
     // The kernel reports a write error only once, so flushes take turns and share their failure.
     pthread_mutex_t flush_lock;
     bool flush_failed;
 };
 
-// Back to what was appended: no zeros, no part of a record.
+static int write_at(int fd, const uint8_t *data, size_t len, uint64_t offset) {
+    while (len > 0) {
+        ssize_t n = pwrite(fd, data, len, (off_t)offset);
+        if (n < 0 && errno == EINTR) {
+            continue;
+        }
+        if (n <= 0) {
+            return n < 0 ? nl_err_from_errno(errno) : NL_EIO;
+        }
+        data += n;
+        len -= (size_t)n;
+        offset += (uint64_t)n;
+    }
+    return NL_OK;
+}
+
+// Writes zeros from the last record up to `end`.
+static int write_zeros(struct sup_journal *j, uint64_t end) {
+    static const uint8_t zeros[4096];
+    for (j->room = j->size; j->room < end;) {
+        size_t len = end - j->room < sizeof zeros ? end - j->room : sizeof zeros;
+        int rv = write_at(j->fd, zeros, len, j->room);
+        if (rv != NL_OK) {
+            return rv;
+        }
+        j->room += len;
+    }
+    return NL_OK;
+}
+
+// Allocates as much as the disk and the file system allow.
+static void reserve(const struct sup_journal *j) {
+    off_t len = (off_t)(j->size + RESERVE_BYTES);
+    if (fallocate(j->fd, FALLOC_FL_KEEP_SIZE, 0, len) != 0) {
+        return;
+    }
+    int spare = open(j->spare_path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+    if (spare >= 0) {
+        (void)fallocate(spare, FALLOC_FL_KEEP_SIZE, 0, len);
+        close(spare);
+    }
+}
+
+// Removes whatever follows the last record. Truncating frees the reserved blocks, so on a disk that
+// might not return them, the rest is overwritten instead.
 static int cut(struct sup_journal *j) {
+    struct sup_space space = sup_space_measure(j->dir);
+    struct stat st;
+    if (space.free < space.reserve && fstat(j->fd, &st) == 0 &&
+        write_zeros(j, (uint64_t)st.st_size) == NL_OK) {
+        return NL_OK;
+    }
     j->room = j->size;
-    return ftruncate(j->fd, (off_t)j->size) == 0 ? NL_OK : nl_err_from_errno(errno);
+    if (ftruncate(j->fd, (off_t)j->size) != 0) {
+        return nl_err_from_errno(errno);
+    }
+    reserve(j);
+    return NL_OK;
 }
 
 static struct sup_journal *journal_new(const char *dir, const char *name) {
@@ -48,6 +108,9 @@ static struct sup_journal *journal_new(const char *dir, const char *name) {
     j->dir = strdup(dir);
     if (j->dir == NULL || asprintf(&j->path, "%s/%s", dir, name) < 0) {
         j->path = NULL;
+    }
+    if (j->path == NULL || asprintf(&j->spare_path, "%s/" SPARE_NAME, dir) < 0) {
+        j->spare_path = NULL;
         sup_journal_close(j);
         return NULL;
     }
@@ -66,39 +129,17 @@ void sup_journal_close(struct sup_journal *j) {
     nl_buf_close(&j->scratch);
     free(j->dir);
     free(j->path);
+    free(j->spare_path);
     free(j);
-}
-
-static int write_at(int fd, const uint8_t *data, size_t len, uint64_t offset) {
-    while (len > 0) {
-        ssize_t n = pwrite(fd, data, len, (off_t)offset);
-        if (n < 0 && errno == EINTR) {
-            continue;
-        }
-        if (n <= 0) {
-            return n < 0 ? nl_err_from_errno(errno) : NL_EIO;
-        }
-        data += n;
-        len -= (size_t)n;
-        offset += (uint64_t)n;
-    }
-    return NL_OK;
 }
 
 // Zeros for the records to come, many at a time: a record that makes the file longer costs a commit
 // of the file system's own journal at each fdatasync. Where they don't fit, a record still may.
 static void make_room(struct sup_journal *j, uint64_t len) {
-    static const uint8_t zeros[4096];
-    uint64_t end = j->size + len + ROOM_BYTES;
-    if (j->size + len <= j->room) {
-        return;
-    }
-    for (uint64_t at = j->size; at < end; at += sizeof zeros) {
-        if (write_at(j->fd, zeros, sizeof zeros, at) != NL_OK) {
-            (void)cut(j);
-            return;
-        }
-        j->room = at + sizeof zeros;
+    // Ahead of the need, so that a full disk is noticed while records still fit.
+    if (j->size + len + ROOM_BYTES / 4 > j->room) {
+        reserve(j);
+        j->cramped = write_zeros(j, j->size + len + ROOM_BYTES) == NL_EFULL;
     }
 }
 
@@ -128,18 +169,13 @@ static int judge(struct sup_journal *j, const struct sup_journal_scan *scan, cha
 }
 
 // The torn tail goes for good: a later append must not complete it to something valid.
-static int cut_tail(struct sup_journal *j, const struct sup_journal_scan *scan) {
-    j->nonce = scan->nonce;
-    j->size = j->durable = scan->good;
-    int fd = open(j->path, O_RDWR | O_CLOEXEC);
-    if (fd < 0) {
-        return nl_err_from_errno(errno);
+static int open_file(struct sup_journal *j) {
+    j->fd = open(j->path, O_RDWR | O_CLOEXEC);
+    int rv = j->fd < 0 ? nl_err_from_errno(errno) : cut(j);
+    if (rv == NL_OK) {
+        reserve(j);
+        rv = fsync(j->fd) == 0 ? NL_OK : nl_err_from_errno(errno);
     }
-    int rv = NL_OK;
-    if (ftruncate(fd, (off_t)scan->good) != 0 || fsync(fd) != 0) {
-        rv = nl_err_from_errno(errno);
-    }
-    close(fd);
     return rv;
 }
 
@@ -153,9 +189,8 @@ static int replay(struct sup_journal *j, sup_journal_take take, void *user, char
         struct sup_journal_scan scan;
         sup_journal_scan((const uint8_t *)data, len, take, user, &scan);
         rv = judge(j, &scan, why);
-        if (rv == NL_OK) {
-            rv = cut_tail(j, &scan);
-        }
+        j->nonce = scan.nonce;
+        j->size = j->durable = scan.good;
         free(data);
         if (rv == NL_ECORRUPT || rv == NL_EVERSION) {
             return rv;
@@ -176,8 +211,7 @@ int sup_journal_open(const char *dir, sup_journal_take take, void *user, char wh
     }
     int rv = replay(j, take, user, why);
     if (rv == NL_OK) {
-        j->fd = open(j->path, O_RDWR | O_CLOEXEC);
-        rv = j->fd < 0 ? nl_err_from_errno(errno) : NL_OK;
+        rv = open_file(j);
         if (rv != NL_OK) {
             snprintf(why, 512, "%.400s: %s", j->path, nl_strerror(rv));
         }
@@ -239,6 +273,10 @@ bool sup_journal_broken(const struct sup_journal *j) {
     return j->broken;
 }
 
+bool sup_journal_cramped(const struct sup_journal *j) {
+    return j->cramped;
+}
+
 bool sup_journal_dirty(const struct sup_journal *j) {
     return j->durable != j->size;
 }
@@ -249,13 +287,14 @@ uint64_t sup_journal_size(const struct sup_journal *j) {
 
 static int fill(struct sup_journal *fresh, int (*emit)(void *, struct sup_journal *), void *user) {
     uint8_t header[SUP_JOURNAL_HEADER];
-    fresh->fd = open(fresh->path, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+    fresh->fd = open(fresh->path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
     if (fresh->fd < 0) {
         return nl_err_from_errno(errno);
     }
     nl_random_bytes(&fresh->nonce, sizeof fresh->nonce);
     sup_journal_encode_header(fresh->nonce, header);
-    int rv = write_at(fresh->fd, header, sizeof header, 0);
+    int rv = cut(fresh);
+    rv = rv == NL_OK ? write_at(fresh->fd, header, sizeof header, 0) : rv;
     fresh->size = sizeof header;
     if (rv == NL_OK) {
         rv = emit(user, fresh);
@@ -265,16 +304,19 @@ static int fill(struct sup_journal *fresh, int (*emit)(void *, struct sup_journa
 
 int sup_journal_rewrite(struct sup_journal *j, int (*emit)(void *user, struct sup_journal *fresh),
                         void *user) {
-    struct sup_journal *fresh = journal_new(j->dir, "journal.new");
+    struct sup_journal *fresh = journal_new(j->dir, SPARE_NAME);
     if (fresh == NULL) {
         return NL_ENOMEM;
     }
-    int rv = fill(fresh, emit, user);
-    if (rv == NL_OK && rename(fresh->path, j->path) != 0) {
+    // Until the last exchange is durable, the spare may still be the journal on the disk.
+    int rv = nl_fs_sync_dir(j->dir);
+    rv = rv == NL_OK ? fill(fresh, emit, user) : rv;
+    // The old file becomes the spare, if the file system can exchange names.
+    if (rv == NL_OK && renameat2(AT_FDCWD, fresh->path, AT_FDCWD, j->path, RENAME_EXCHANGE) != 0 &&
+        rename(fresh->path, j->path) != 0) {
         rv = nl_err_from_errno(errno);
     }
     if (rv != NL_OK) {
-        unlink(fresh->path);
         sup_journal_close(fresh);
         return rv;
     }
@@ -283,6 +325,7 @@ int sup_journal_rewrite(struct sup_journal *j, int (*emit)(void *user, struct su
     j->nonce = fresh->nonce;
     j->size = fresh->size;
     j->room = fresh->room;
+    j->cramped = fresh->cramped;
     j->durable = fresh->durable;
     j->flush_failed = false;
     // The name is not durable yet: until it is, nothing may be said to be.

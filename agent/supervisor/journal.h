@@ -77,6 +77,8 @@ int sup_journal_sync(struct sup_journal *j);
 int sup_journal_flush(struct sup_journal *j);
 int sup_journal_flushed(struct sup_journal *j, uint64_t size, int result);
 bool sup_journal_broken(const struct sup_journal *j);
+// The disk is full, and the reserved space is nearly used up. A rewrite makes room.
+bool sup_journal_cramped(const struct sup_journal *j);
 bool sup_journal_dirty(const struct sup_journal *j);  // appended and not synced
 uint64_t sup_journal_size(const struct sup_journal *j);
 // Writes a new file with what `emit` appends to it and puts it in the old one's place, durably.

@@ -10,6 +10,7 @@
 #include "common/base/err.h"
 
 enum { EVENTS_MAX = 64, WAIT_MS_MAX = 60000, JOURNAL_LOOK_MS = 1000, SLEEP_MS_MIN = 1000 };
+enum { SPACE_MS = 1000, SPACE_BYTES = 1 << 20 };  // between measurements of the free space
 
 // ---- watches ---------------------------------------------------------------
 
@@ -78,7 +79,6 @@ int sup_loop_open(struct sup_driver *d) {
     sigaddset(&set, SIGHUP);  // read and ignored: the terminal it may have come from is gone
     sigprocmask(SIG_BLOCK, &set, NULL);
     signal(SIGPIPE, SIG_IGN);
-    signal(SIGXFSZ, SIG_IGN);  // a file size limit is an error to handle, not a death
     d->epoll_fd = epoll_create1(EPOLL_CLOEXEC);
     if (d->epoll_fd < 0) {
         return nl_err_from_errno(errno);
@@ -190,6 +190,10 @@ void sup_loop_run(struct sup_driver *d) {
     while (!d->exiting) {
         take_ready(d, wait_ms(d, tell_ms));
         sup_process_again(d);
+        if (d->now_ms >= d->space_ms + SPACE_MS ||
+            sup_core_held_bytes(d->core) >= d->space_held + SPACE_BYTES) {
+            sup_check_space(d);
+        }
         tick(d);
         sup_commit(d);
         sup_maintain_journal(d);

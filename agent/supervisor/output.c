@@ -1,4 +1,5 @@
 #include <errno.h>
+#include <fcntl.h>
 #include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
@@ -7,11 +8,19 @@
 
 #include "agent/supervisor/drain.h"
 #include "agent/supervisor/driver.h"
+#include "agent/supervisor/space.h"
 #include "agent/supervisor/spool.h"
 #include "common/base/err.h"
 #include "common/base/failpoint.h"
 
 #define DIGEST_BYTES_MAX (64u << 20)
+
+enum {
+    ANNOUNCE_BYTES = 256 * 1024,  // of a window: one message to the node
+    BULK_BYTES = 4 << 20,
+    BULK_STREAMS_MAX = 4,
+    BULK_PIPE_BYTES = SUP_OVERSHOOT_BYTES / 2,
+};
 
 void sup_pipe_init(struct sup_pipe *p, struct sup_io *io, unsigned stream) {
     *p = (struct sup_pipe){.io = io, .stream = stream, .file = -1};
@@ -28,7 +37,9 @@ static void step_output(struct sup_driver *d, struct sup_pipe *p, size_t bytes, 
     struct sup_io *io = p->io;
     struct sup_event e = {
         .type = SUP_EV_OUTPUT, .task = io->task, .stream = p->stream, .bytes = bytes, .flag = all};
-    if (io->times != NULL) {
+    if (io->times != NULL && io->task->window != 0) {
+        sup_times_interrupt(io->times, d->now_ms, io->task->out[p->stream].end);
+    } else if (io->times != NULL) {
         e.beside = sup_times_output(io->times, d->spool_fd, io->task->key, d->now_ms,
                                     io->task->out[p->stream].end);
     }
@@ -65,7 +76,8 @@ static int reopen_spool(struct sup_driver *d, struct sup_io *io) {
     for (unsigned i = 0; i < 2; i++) {
         const struct sup_stream *s = &io->task->out[i];
         io->out[i].file = files[i];
-        if (s->base == 0 && s->end <= DIGEST_BYTES_MAX) {
+        if (io->out[i].hash == NULL && io->task->window == 0 && s->base == 0 &&
+            s->end <= DIGEST_BYTES_MAX) {
             io->out[i].hash = sup_spool_hash(files[i], s->end);
         }
     }
@@ -76,31 +88,78 @@ static int reopen_spool(struct sup_driver *d, struct sup_io *io) {
 // more than the rest of a short one. 0 or an errno.
 static int make_spool(struct sup_driver *d, struct sup_io *io) {
     const struct sup_task *t = io->task;
-    if (t->out[0].end > 0 || t->out[1].end > 0) {
+    if (io->spool_made && (t->out[0].end > 0 || t->out[1].end > 0)) {
         int failed = reopen_spool(d, io);
-        if (failed != ENOENT || !t->never_waits) {
-            return failed;  // else there was no room for the files, and what came is lost
+        if (failed != ENOENT || !(t->never_waits || t->window != 0)) {
+            return failed;  // else there was no room for the files
         }
     }
     int files[2];
-    struct nl_sha256 *hashes[2] = {nl_sha256_new(), nl_sha256_new()};
-    int kept = ENOMEM;
-    if (hashes[0] != NULL && hashes[1] != NULL) {
-        io->spool_made = true;
-        kept = sup_spool_create(d->spool_fd, t->key, files) == NL_OK ? 0 : errno;
+    io->spool_made = true;
+    if (sup_spool_create(d->spool_fd, t->key, files) != NL_OK) {
+        return errno;
     }
-    if (kept == 0 && t->never_waits) {
+    if (t->never_waits) {
         sup_spool_set_base(d->spool_fd, t->key, (uint64_t[]){t->out[0].base, t->out[1].base});
     }
-    for (unsigned i = 0; i < 2; i++) {
-        if (kept == 0) {
-            io->out[i].file = files[i];
-            io->out[i].hash = hashes[i];
-        } else {
-            nl_sha256_free(hashes[i]);
-        }
+    io->out[0].file = files[0];
+    io->out[1].file = files[1];
+    return 0;
+}
+
+void sup_check_space(struct sup_driver *d) {
+    struct sup_space space = sup_space_measure(d->options->state_dir);
+    uint64_t reserve = d->options->disk_free_bytes_min;
+    struct sup_event e = {
+        .type = SUP_EV_DISK, .bytes = space.free, .beside = reserve != 0 ? reserve : space.reserve};
+    sup_driver_step(d, &e);
+    if (d->space_low && e.bytes >= e.beside) {
+        sup_placeholders_create(d->options->state_dir);
     }
-    return kept;
+    d->space_low = e.bytes < e.beside;
+    d->space_ms = d->now_ms;
+    d->space_held = sup_core_held_bytes(d->core);
+}
+
+static void close_file(struct sup_pipe *p) {
+    if (p->file >= 0) {
+        close(p->file);
+        p->file = -1;
+    }
+}
+
+static bool spill_stream(struct sup_driver *d, const struct sup_pipe *p) {
+    const struct sup_task *t = p->io->task;
+    const struct sup_stream *s = &t->out[p->stream];
+    int error = 0;
+    uint64_t at = s->base > s->window_from ? s->base : s->window_from;
+    while (error == 0 && at < s->end) {
+        size_t len = s->end - at < SUP_READ_BYTES_MAX ? s->end - at : SUP_READ_BYTES_MAX;
+        error = sup_window_read(&p->io->window, p->stream, at, d->buffer, len);
+        at += error == 0 ? sup_spool_write(p->file, at, d->buffer, len, &error) : 0;
+    }
+    return error == 0 && ftruncate(p->file, (off_t)s->end) == 0 &&
+           (t->phase < SUP_RECORDING || s->end == 0 || fdatasync(p->file) == 0);
+}
+
+void sup_spill_window(struct sup_driver *d, struct sup_io *io) {
+    struct sup_task *t = io->task;
+    if (t->window == 0) {
+        return;  // it has expired in the same step
+    }
+    // What was dropped from the window becomes a hole in the files.
+    bool ok = (io->out[0].file >= 0 || make_spool(d, io) == 0) &&
+              (t->out[0].base + t->out[1].base == 0 || sup_record_bases(d, t) == NL_OK) &&
+              spill_stream(d, &io->out[0]) && spill_stream(d, &io->out[1]);
+    if (t->phase >= SUP_RECORDING) {
+        close_file(&io->out[0]);
+        close_file(&io->out[1]);
+    }
+    if (ok) {
+        sup_window_close(&io->window);
+        sup_mark_spool(d, io);
+    }
+    sup_driver_step(d, &(struct sup_event){.type = SUP_EV_SPILLED, .task = t, .flag = ok});
 }
 
 void sup_prepare_spool(struct sup_driver *d, struct sup_io *io) {
@@ -123,23 +182,58 @@ static void note_read(struct sup_io *io, unsigned stream, uint64_t bytes) {
 }
 
 // Whether somebody probably waits for these bytes: the first output of a task, the echo of a key,
-// or a short answer to standard input. The link hears of other output in batches.
+// a short answer to standard input, or a full message of a window. The link hears of other output
+// in batches.
 static bool is_awaited(const struct sup_pipe *p, size_t len) {
     const struct sup_io *io = p->io;
-    return io->task->out[p->stream].end == 0 || sup_has_terminal(io) ||
-           (io->input != NULL && len < SUP_READ_BYTES_MAX / 2);
+    uint64_t end = io->task->out[p->stream].end;
+    return end == 0 || sup_has_terminal(io) ||
+           (io->input != NULL && len < SUP_READ_BYTES_MAX / 2) ||
+           (io->task->window != 0 && end % ANNOUNCE_BYTES + len >= ANNOUNCE_BYTES);
+}
+
+// Returns 0 or an errno.
+static int write_window(struct sup_driver *d, struct sup_pipe *p, const uint8_t *data, size_t len) {
+    struct sup_io *io = p->io;
+    uint64_t offset = io->task->out[p->stream].end;
+    if (!io->bulk && offset >= BULK_BYTES && d->bulk_streams < BULK_STREAMS_MAX) {
+        io->bulk = true;
+        d->bulk_streams++;
+        (void)fcntl(p->watch.fd, F_SETPIPE_SZ, BULK_PIPE_BYTES);
+    }
+    int error = io->window.number == 0 ? sup_window_open(&io->window, d->windows_fd, io->task) : 0;
+    return error != 0 ? error : sup_window_write(&io->window, p->stream, offset, data, len);
+}
+
+static size_t write_output(struct sup_driver *d, struct sup_pipe *p, const uint8_t *data,
+                           size_t len, int *ret_errno) {
+    const struct sup_task *t = p->io->task;
+    size_t n = 0;
+    if (t->window == 0) {
+        *ret_errno = p->file < 0 ? make_spool(d, p->io) : 0;
+        if (*ret_errno == 0) {
+            n = sup_spool_write(p->file, t->out[p->stream].end, data, len, ret_errno);
+        }
+        if (n < len) {
+            step(d, p, SUP_EV_DISK_FAILED, NULL);
+        }
+    }
+    if (t->window != 0) {
+        *ret_errno = write_window(d, p, data, len);
+        n = *ret_errno == 0 ? len : 0;
+    }
+    return n;
 }
 
 // Writes at the stream's end. Returns how much of it went; the core knows then.
 static size_t store(struct sup_driver *d, struct sup_pipe *p, const uint8_t *data, size_t len,
                     int *ret_errno) {
-    uint64_t offset = p->io->task->out[p->stream].end;
-    size_t n = 0;
-    *ret_errno = EIO;
-    if (!NL_FAILPOINT("spool.during_output")) {
-        *ret_errno = p->file < 0 ? make_spool(d, p->io) : 0;
-        n = *ret_errno == 0 ? sup_spool_write(p->file, offset, data, len, ret_errno) : 0;
+    const struct sup_task *t = p->io->task;
+    if (p->hash == NULL && t->out[p->stream].end == 0 && !t->policy.is_private) {
+        p->hash = nl_sha256_new();
     }
+    *ret_errno = EIO;
+    size_t n = NL_FAILPOINT("spool.during_output") ? 0 : write_output(d, p, data, len, ret_errno);
     if (n > 0) {
         if (p->hash != NULL) {
             nl_sha256_update(p->hash, data, n);
@@ -174,6 +268,7 @@ static void keep(struct sup_driver *d, struct sup_pipe *p, const uint8_t *data, 
     } else {
         p->cut = true;
         p->io->task->out[p->stream].cut = true;
+        p->io->task->result.cut_bytes[p->stream] += len;
     }
     failed(d, p, sys_errno);
 }
@@ -197,7 +292,8 @@ static void lose(struct sup_driver *d, struct sup_pipe *p, const uint8_t *data, 
         sup_check_recording(p->io);
     }
     // Its length is the stream's, also when nothing comes behind them.
-    bool longer = p->file >= 0 && ftruncate(p->file, (off_t)t->out[p->stream].end) == 0;
+    bool longer =
+        p->file >= 0 && t->window == 0 && ftruncate(p->file, (off_t)t->out[p->stream].end) == 0;
     (void)longer;
 }
 
@@ -215,6 +311,7 @@ static bool read_once(struct sup_driver *d, struct sup_pipe *p, size_t max) {
         return false;
     }
     if (p->cut) {
+        p->io->task->result.cut_bytes[p->stream] += (size_t)n;
         return true;
     }
     sup_stdin_shown(p->io, d->buffer, (size_t)n);
@@ -275,6 +372,7 @@ void sup_pipe_retry(struct sup_driver *d, struct sup_pipe *p) {
 }
 
 void sup_pipe_cut(struct sup_pipe *p) {
+    p->io->task->result.cut_bytes[p->stream] += p->pending_len;
     p->cut = true;
     free(p->pending);
     p->pending = NULL;
@@ -283,10 +381,7 @@ void sup_pipe_cut(struct sup_pipe *p) {
 
 void sup_pipe_free(struct sup_driver *d, struct sup_pipe *p) {
     sup_watch_close(d, &p->watch);
-    if (p->file >= 0) {
-        close(p->file);
-        p->file = -1;
-    }
+    close_file(p);
     nl_sha256_free(p->hash);
     p->hash = NULL;
     free(p->pending);
@@ -318,7 +413,7 @@ static void step_closed(struct sup_driver *d, struct sup_io *io) {
 static int hand_over(struct sup_driver *d, struct sup_pipe *p) {
     const struct sup_task *t = p->io->task;
     int file = p->file;
-    if (t->out[p->stream].end == 0) {
+    if (t->out[p->stream].end == 0 || !p->io->spool_made) {
         return -1;
     }
     p->file = -1;
@@ -337,11 +432,17 @@ void sup_close_output(struct sup_driver *d, struct sup_io *io) {
             nl_sha256_peek(p->hash, t->result.sha256[i]);
             t->result.sha256_known[i] = true;
         } else {
-            t->result.sha256_known[i] = digest_of_file(d, t, i);
+            // The digest of private output stays zeros.
+            t->result.sha256_known[i] = t->policy.is_private || digest_of_file(d, t, i);
         }
         io->sync.files[i] = hand_over(d, p);
         io->sync.bytes += t->out[i].end - t->out[i].base;
         sup_pipe_free(d, p);
+    }
+    if (io->bulk) {
+        io->bulk = false;
+        d->bulk_streams--;
+        sup_window_trim(&io->window, t, false);
     }
     if (io->times != NULL) {  // a terminal has no stderr
         io->sync.files[1] = sup_times_end(io->times);

@@ -14,6 +14,7 @@
 #include "agent/supervisor/client.h"
 #include "agent/supervisor/drain.h"
 #include "agent/supervisor/driver.h"
+#include "agent/supervisor/space.h"
 #include "agent/supervisor/spool.h"
 #include "common/base/clock.h"
 #include "common/base/err.h"
@@ -45,7 +46,6 @@ static struct nl_supervisor_options with_defaults(const struct nl_supervisor_opt
     o.spool_total_bytes_max = or_default(o.spool_total_bytes_max, NL_SUP_SPOOL_TOTAL_BYTES_MAX);
     o.spool_keep_ms = or_default(o.spool_keep_ms, NL_SUP_SPOOL_KEEP_MS);
     o.spool_stuck_ms = or_default(o.spool_stuck_ms, NL_SUP_SPOOL_STUCK_MS);
-    o.disk_free_bytes_min = or_default(o.disk_free_bytes_min, NL_SUP_DISK_FREE_BYTES_MIN);
     o.docker_wait_ms = or_default(o.docker_wait_ms, NL_SUP_DOCKER_WAIT_MS);
     o.docker_socket = o.docker_socket != NULL ? o.docker_socket : NL_SUP_DOCKER_SOCKET;
     o.tasks_max = (uint32_t)or_default(o.tasks_max, NL_SUP_TASKS_MAX);
@@ -256,7 +256,26 @@ static int write_pid_file(struct sup_driver *d) {
     char text[32], *path = in_state(d, "supervisor.pid");
     int len = snprintf(text, sizeof text, "%d\n", (int)getpid());
     int rv = path == NULL ? NL_ENOMEM : nl_fs_write_atomic(path, text, (size_t)len, 0600);
+    if (rv == NL_EFULL) {
+        unlink(path);  // it may name an earlier supervisor
+        nl_log(NL_LOG_WARN, "supervisor", "the disk is full; starting without supervisor.pid",
+               NULL);
+        rv = NL_OK;
+    }
     free(path);
+    return rv;
+}
+
+static int create_names(struct sup_driver *d) {
+    const char *dir = d->options->state_dir;
+    if (sup_space_measure(dir).free == 0) {
+        sup_placeholders_release(dir);
+    }
+    int rv = NL_FAILPOINT("supervisor.start.listen") ? NL_EIO : sup_listen(d);
+    if (rv == NL_OK) {
+        rv = NL_FAILPOINT("supervisor.start.pid_file") ? NL_EIO : write_pid_file(d);
+    }
+    sup_placeholders_create(dir);
     return rv;
 }
 
@@ -317,6 +336,8 @@ static void fill_standard_fds(void) {
 
 static void prepare_process(struct sup_driver *d) {
     fill_standard_fds();
+    signal(SIGXFSZ, SIG_IGN);  // a file size limit is an error to handle, not a death
+    d->windows_fd = sup_windows_create();
     d->spawn_base.null_fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
     d->spawn_base.input_guard = d->options->input_guard;
     d->spawn_base.umask = umask(077);
@@ -376,10 +397,7 @@ static int start(struct sup_driver *d) {
     }
     rv = NL_FAILPOINT("supervisor.start.loop") ? NL_EIO : sup_loop_open(d);
     if (rv == NL_OK) {
-        rv = NL_FAILPOINT("supervisor.start.listen") ? NL_EIO : sup_listen(d);
-    }
-    if (rv == NL_OK) {
-        rv = NL_FAILPOINT("supervisor.start.pid_file") ? NL_EIO : write_pid_file(d);
+        rv = create_names(d);
     }
     if (rv != NL_OK) {
         return fail("can't make the socket or supervisor.pid", d->options->state_dir,
@@ -421,6 +439,7 @@ static void stop(struct sup_driver *d) {
     if (d->listener.fd >= 0) {  // a start that failed later than that has names, too
         sup_hang_up_all(d);
         remove_names(d);
+        sup_placeholders_create(d->options->state_dir);
     }
     if (d->journal != NULL) {
         sup_journal_sync(d->journal);
@@ -438,6 +457,9 @@ static void stop(struct sup_driver *d) {
     free(d->buffer);
     if (d->spawn_base.null_fd >= 0) {
         close(d->spawn_base.null_fd);
+    }
+    if (d->windows_fd >= 0) {
+        close(d->windows_fd);
     }
     if (d->spool_fd >= 0) {
         close(d->spool_fd);

@@ -18,7 +18,7 @@ struct nl_supervisor_options {
     uint64_t spool_total_bytes_max;  // [8 GiB]
     uint64_t spool_keep_ms;          // spool of a forgotten task [1 h]
     uint64_t spool_stuck_ms;         // a spool that can't be written for so long is cut [30 s]
-    uint64_t disk_free_bytes_min;    // below it new runs are refused [64 MiB]
+    uint64_t disk_free_bytes_min;    // free space that the spool leaves [space.h]
     uint64_t idle_exit_ms;           // without link and running tasks; 0: never
     const char *drainer;        // program whose argument `drain` calls nl_drain_main; NULL: what
                                 // tasks leave in the background has no reader
@@ -39,7 +39,6 @@ struct nl_supervisor_options {
 #define NL_SUP_SPOOL_TOTAL_BYTES_MAX (8ull << 30)
 #define NL_SUP_SPOOL_KEEP_MS 3600000u
 #define NL_SUP_SPOOL_STUCK_MS 30000u
-#define NL_SUP_DISK_FREE_BYTES_MIN (64ull << 20)
 #define NL_SUP_TASKS_MAX 4096u
 #define NL_SUP_DOCKER_SOCKET "/var/run/docker.sock"
 #define NL_SUP_DOCKER_WAIT_MS 60000u

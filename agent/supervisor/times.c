@@ -150,6 +150,14 @@ void sup_times_resize(struct sup_times *t, uint64_t now_ms, uint64_t offset, uin
     }
 }
 
+void sup_times_interrupt(struct sup_times *t, uint64_t now_ms, uint64_t offset) {
+    uint64_t ms = now_ms - t->begun_ms;
+    if (t->fd >= 0 && t->error == 0) {
+        say(t, ms, offset, " m the disk is full; later output may be missing");
+    }
+    fail(t, ENOSPC, ms);
+}
+
 void sup_times_lost(struct sup_times *t, int sys_errno) {
     t->first_error = t->first_error != 0 ? t->first_error : sys_errno;
 }

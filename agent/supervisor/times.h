@@ -34,5 +34,7 @@ void sup_times_resize(struct sup_times *t, uint64_t now_ms, uint64_t offset, uin
 void sup_times_lost(struct sup_times *t, int sys_errno);
 // Why it isn't whole, the first reason; 0: it is.
 int sup_times_error(const struct sup_times *t);
+// The output from `offset` on is in memory, where the recording cannot reach it.
+void sup_times_interrupt(struct sup_times *t, uint64_t now_ms, uint64_t offset);
 
 #endif

@@ -136,6 +136,7 @@ int nl_agent_set_facts(struct nl_state *state, struct nl_agent *agent,
         Nodelink__V1__HostFacts known = *facts;
         known.base.n_unknown_fields = 0;
         known.base.unknown_fields = NULL;
+        known.disk_low = known.disk_low && nl_state_stores_disk_low(state);
         copy = nl_message_compact(&known.base);
         if (copy == NULL) {
             return NL_ENOMEM;
@@ -144,6 +145,20 @@ int nl_agent_set_facts(struct nl_state *state, struct nl_agent *agent,
     nl_release(state, agent->facts);
     agent->facts = copy;
     return NL_OK;
+}
+
+bool nl_state_stores_disk_low(const struct nl_state *state) {
+    return state->globals.rules >= NL_STATE_RULES_PLANS;
+}
+
+const struct nl_agent *nl_state_disk_low_next(const struct nl_state *state,
+                                              const struct nl_agent *after) {
+    const struct nl_agent *a = after;
+    do {
+        a = nl_state_agent_next(state, a != NULL ? a->id : NULL);
+    } while (a != NULL &&
+             (a->connection != NL_AGENT_CONNECTED || a->facts == NULL || !a->facts->disk_low));
+    return a;
 }
 
 // ---- labels ----

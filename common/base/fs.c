@@ -195,7 +195,8 @@ static pid_t read_pid(int fd) {
 static int write_pid(int fd) {
     char text[32];
     int len = snprintf(text, sizeof text, "%ld\n", (long)getpid());
-    if (ftruncate(fd, 0) != 0 || pwrite(fd, text, (size_t)len, 0) != len) {
+    // In place, because a full disk might not return the block.
+    if (pwrite(fd, text, (size_t)len, 0) != len || ftruncate(fd, len) != 0) {
         return NL_EIO;
     }
     return NL_OK;

@@ -11,6 +11,7 @@
 #include "common/base/text.h"
 #include "common/json/view.h"
 #include "common/proto/names.h"
+#include "common/term/columns.h"
 #include "common/term/escape.h"
 
 enum { HEARD_LATELY_MS = 2000 };
@@ -625,6 +626,20 @@ static void note_shared(struct nl_overview *o) {
     }
 }
 
+static void note_disk_low(struct nl_overview *o) {
+    char names[200] = "";
+    size_t n = o->view->n_disk_low_agents;
+    for (size_t i = 0; i < n; i++) {
+        nl_text_append(names, sizeof names, i == 0 ? " (" : ", ");
+        nl_text_append(names, sizeof names, o->view->disk_low_agents[i]);
+    }
+    if (n > 0) {
+        nl_text_append(names, sizeof names, n < o->view->fleet->agents_disk_low ? ", ...)" : ")");
+    }
+    note(o, "Hosts that are low on disk space: %u%s. Next: free space with nodelink shell HOST",
+         o->view->fleet->agents_disk_low, names);
+}
+
 static void note_fleet(struct nl_overview *o) {
     const Nodelink__V1__FleetStatus *fleet = o->view->fleet;
     if (fleet == NULL) {
@@ -633,6 +648,9 @@ static void note_fleet(struct nl_overview *o) {
     if (fleet->agents_unreachable + fleet->agents_lost > 0) {
         note(o, "%u agents unreachable, %u lost. Next: nodelink agent list shows which, and why",
              fleet->agents_unreachable, fleet->agents_lost);
+    }
+    if (fleet->agents_disk_low > 0) {
+        note_disk_low(o);
     }
     if (fleet->schedules_failing > 0) {
         note(o, "Schedules that are failing or late: %u. Next: nodelink schedule list",

@@ -103,6 +103,21 @@ static void print_facts(FILE *out, const char *label, const void *record) {
     nl_facts_print(out, agent->facts);
 }
 
+static bool is_disk_low(const Agent *agent) {
+    return agent->facts != NULL && agent->facts->disk_low;
+}
+
+static json_t *disk_low(const void *record) {
+    return json_boolean(is_disk_low(record));
+}
+
+static void print_disk(FILE *out, const char *label, const void *record) {
+    if (is_disk_low(record)) {
+        nl_field_print_line(
+            out, label, "low on space or inodes; commands run, but little of their output is kept");
+    }
+}
+
 static void print_capacity(FILE *out, const char *label, const void *record) {
     const Agent *agent = record;
     if (agent->capacity > 0) {
@@ -171,6 +186,7 @@ const struct nl_field nl_agent_fields[] = {
      .label = "shared", .print = print_shared},
     {"version", NL_FIELD_TEXT, AT(version), .label = "version"},
     {"facts", .value = facts, .schema = NL_SCHEMA_FACTS, .label = "os", .print = print_facts},
+    {"disk_low", .value = disk_low, .schema = NL_SCHEMA_BOOL, .label = "disk", .print = print_disk},
     {"labels", .value = labels, .schema = NL_SCHEMA_LABELS, .label = "labels",
      .print = print_labels},
     {"label_sources", .value = label_sources,

@@ -11,6 +11,7 @@
 #include "common/json/fields.h"
 #include "common/json/view.h"
 #include "common/proto/display.h"
+#include "common/proto/output.h"
 #include "common/term/escape.h"
 
 typedef Nodelink__V1__Task Task;
@@ -86,6 +87,14 @@ static json_t *pid(const void *record) {
 static json_t *processes_left(const void *record) {
     const Result *result = result_of(record);
     return json_integer(result != NULL ? (json_int_t)result->processes_left : 0);
+}
+
+static json_t *output_lost(const void *record) {
+    return json_boolean(nl_output_was_lost(result_of(record)));
+}
+
+static json_t *output_lost_bytes(const void *record) {
+    return json_integer((json_int_t)nl_output_lost_bytes(result_of(record)));
 }
 
 static json_t *stdout_bytes(const void *record) {
@@ -421,6 +430,16 @@ static void print_took(FILE *out, const char *label, const void *record) {
     nl_field_print_line(out, label, text);
 }
 
+static void print_lost(FILE *out, const char *label, const void *record) {
+    uint64_t bytes = nl_output_lost_bytes(result_of(record));
+    if (bytes > 0) {
+        fprintf(out, "%-10s %" PRIu64 " bytes of output, which the host could not store\n", label,
+                bytes);
+    } else if (nl_output_was_lost(result_of(record))) {
+        nl_field_print_line(out, label, "the end of the output, which the host could not store");
+    }
+}
+
 static void print_left(FILE *out, const char *label, const void *record) {
     const Result *result = result_of(record);
     if (result != NULL && result->processes_left > 0) {
@@ -506,6 +525,9 @@ const struct nl_field nl_task_fields[] = {
     {"pid", .value = pid, .schema = NL_SCHEMA_INTEGER_OR_NULL, .label = "pid"},
     {"processes_left", .value = processes_left, .schema = NL_SCHEMA_COUNT, .label = "left",
      .print = print_left},
+    {"output_lost", .value = output_lost, .schema = NL_SCHEMA_BOOL, .label = "lost",
+     .print = print_lost},
+    {"output_lost_bytes", .value = output_lost_bytes, .schema = NL_SCHEMA_COUNT},
     {"stdout_bytes", .value = stdout_bytes, .schema = NL_SCHEMA_COUNT, .label = "stdout",
      .print = print_stdout},
     {"stdout_sha256", .value = stdout_sha256, .schema = SHA256},

@@ -38,7 +38,7 @@ const struct nl_task_field NL_TASK_FIELDS[] = {
     {"as_user", "as_user", true, &HOST},
     {"bounds", "bounds", true, &HOST},
     {"secrets", "secrets", false, &SECRETS},
-    {"private_output", "private", false, &PRIVATE},
+    {"private_output", "private", true, &PRIVATE},
     // A node that does not know jobs refuses the request, because it has no command.
     {"job", "job", false, NULL},
     {"job_parameters", "parameters", false, NULL},

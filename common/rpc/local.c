@@ -62,6 +62,10 @@ int nl_rpc_local_send(struct nl_rpc_call *call, const ProtobufCMessage *message)
     return rv;
 }
 
+bool nl_rpc_call_is_local(const struct nl_rpc_call *call) {
+    return call->local != NULL;
+}
+
 void nl_rpc_local_writable(struct nl_rpc_call *call) {
     if (call->local->full && !call->local->over) {
         call->local->full = false;

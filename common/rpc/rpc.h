@@ -322,6 +322,7 @@ int nl_rpc_local_start(struct nl_rpc *rpc, const struct nl_rpc_local_options *op
                        ProtobufCMessage *request, const struct nl_rpc_local_events *events,
                        void *user, struct nl_rpc_call **ret);
 void nl_rpc_local_writable(struct nl_rpc_call *call);
+bool nl_rpc_call_is_local(const struct nl_rpc_call *call);
 // One more request of a stream; takes it in every case. NL_EFULL: the method reads none now;
 // NL_ECLOSED.
 int nl_rpc_local_say(struct nl_rpc_call *call, ProtobufCMessage *request);

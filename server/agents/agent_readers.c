@@ -9,6 +9,7 @@
 #include "common/base/err.h"
 #include "common/base/log.h"
 #include "common/proto/messages.h"
+#include "common/proto/output.h"
 #include "server/agents/session.h"
 
 #define CONTAINER(ptr, type, member) ((type *)(void *)((char *)(ptr)-offsetof(type, member)))
@@ -67,6 +68,8 @@ static int send_open(struct nl_agent_reader *r, Nodelink__V1__TaskRequest *frame
     open.now = r->request.now;
     open.report_close = r->request.report_close;
     open.discard_when_read = r->request.discard;
+    Nodelink__V1__OutputAck ack = nl_output_ack(r->request.acked);
+    open.ack = r->request.acks ? &ack : NULL;
     frame->task_id = open.task_id;
     frame->attempt = open.attempt;
     frame->control_case = NODELINK__V1__TASK_REQUEST__CONTROL_OUTPUT_OPEN;
@@ -79,6 +82,8 @@ static int send_credit(struct nl_agent_reader *r, Nodelink__V1__TaskRequest *fra
     credit.sub = r->sub;
     credit.bytes = r->limit - r->limit_told;
     credit.consumed = r->window.budget != NULL ? r->consumed : 0;
+    Nodelink__V1__OutputAck ack = nl_output_ack(r->request.acked);
+    credit.ack = r->request.acks ? &ack : NULL;
     frame->control_case = NODELINK__V1__TASK_REQUEST__CONTROL_OUTPUT_CREDIT;
     frame->output_credit = &credit;
     return nl_session_send(r->readers->session, frame);
@@ -156,6 +161,14 @@ static void on_credit(struct nl_output_reader *reader, size_t bytes) {
     }
 }
 
+static void on_acknowledge(struct nl_output_reader *reader, const uint64_t offset[2]) {
+    struct nl_agent_reader *r = CONTAINER(reader, struct nl_agent_reader, base);
+    memcpy(r->request.acked, offset, sizeof r->request.acked);
+    if (r->readers != NULL && r->phase == OPEN) {
+        make_due(r);
+    }
+}
+
 static void on_close(struct nl_output_reader *reader) {
     struct nl_agent_reader *r = CONTAINER(reader, struct nl_agent_reader, base);
     nl_output_released(reader);
@@ -176,7 +189,8 @@ int nl_agent_readers_open(struct nl_agent_readers *readers, const struct nl_outp
         free(id);
         return NL_ENOMEM;
     }
-    r->base = (struct nl_output_reader){.credit = on_credit, .close = on_close};
+    r->base = (struct nl_output_reader){
+        .credit = on_credit, .acknowledge = on_acknowledge, .close = on_close};
     r->readers = readers;
     r->sub = ++readers->last_sub;
     r->request = *request;

@@ -34,9 +34,11 @@ struct nl_output_request {
     const char *task_id;
     uint32_t attempt;
     uint64_t offset[2];
-    bool now;            // only what is there now; an older agent or node goes on instead
-    bool discard;        // set by the agent's node: the task is private
-    bool report_close;   // call on_stdout_closed; an older agent or node never does
+    bool now;           // only what is there now; an older agent or node goes on instead
+    bool discard;       // set by the agent's node: the task is private
+    bool report_close;  // call on_stdout_closed; an older agent or node never does
+    bool acks;          // the client acknowledges output, and has done so up to `acked`
+    uint64_t acked[2];
     uint32_t within_ms;  // of a reader at another node: BROKEN after so long; 0: never
 };
 
@@ -54,7 +56,8 @@ struct nl_output_events {
 // Common head of the kinds of readers.
 struct nl_output_reader {
     void (*credit)(struct nl_output_reader *reader, size_t bytes);
-    void (*close)(struct nl_output_reader *reader);  // frees
+    void (*acknowledge)(struct nl_output_reader *reader, const uint64_t offset[2]);  // or NULL
+    void (*close)(struct nl_output_reader *reader);                                  // frees
     const struct nl_output_events *events;
     void *user;
     struct nl_figures *figures;

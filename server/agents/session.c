@@ -471,6 +471,7 @@ static int core_new(struct nl_session *s, struct nl_rpc_call *call) {
         .ping_interval_ms = server->settings->agent_ping_interval_ms,
         .leave_orphans = server->settings->leave_orphans,
         .record_sessions = &server->settings->record_sessions,
+        .keep_failed_ms = &server->settings->retention_failed_ms,
         .traces = server->settings->tracing,
     };
     memcpy(config.token_sha256, s->token_sha256, sizeof config.token_sha256);

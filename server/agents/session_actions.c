@@ -10,6 +10,7 @@
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/proto/messages.h"
+#include "common/proto/output.h"
 #include "common/proto/streams.h"
 #include "common/proto/task_features.h"
 #include "server/agents/session_reconcile.h"
@@ -608,6 +609,10 @@ static bool fill_run(struct nl_session_core *core, uint64_t now_ms, const struct
         nl_task_copy_options(options, spec);
         if (spec->secrets != NULL) {
             options->sealed_secrets = spec->secrets->sealed;
+        }
+        options->streamed = nl_output_is_streamed(spec);
+        if (!options->streamed && core->config.keep_failed_ms != NULL) {
+            options->keep_failed_ms = *core->config.keep_failed_ms;
         }
         options->record = core->config.record_sessions != NULL && *core->config.record_sessions;
         options->hangs_up = nl_task_hangs_up(spec);

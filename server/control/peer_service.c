@@ -193,6 +193,11 @@ static void open_reader(struct relay *r, const Nodelink__V1__PeerOutputRequest *
         .now = request->now,
         .report_close = request->report_close,
     };
+    if (request->ack != NULL) {
+        wanted.acks = true;
+        wanted.acked[NL_STDOUT] = request->ack->stdout_offset;
+        wanted.acked[NL_STDERR] = request->ack->stderr_offset;
+    }
     r->opened = true;
     int rv = nl_output_open(r->server->outputs, &wanted, true, &events, r, &r->reader);
     if (rv != NL_OK) {
@@ -205,6 +210,10 @@ static void on_request(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
     struct relay *r = user;
     const Nodelink__V1__PeerOutputRequest *request = (const void *)message;
     r->limit = request->limit > r->limit ? request->limit : r->limit;
+    if (request->ack != NULL) {
+        nl_output_acknowledge(
+            r->reader, (uint64_t[]){request->ack->stdout_offset, request->ack->stderr_offset});
+    }
     if (r->opened) {
         flush(r);
     } else {

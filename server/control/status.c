@@ -20,7 +20,7 @@
 #include "server/node/node_life.h"
 #include "server/node/sharing.h"
 
-enum { SHARED_MAX = 3, SOON_S = 30 * 86400 };
+enum { SHARED_MAX = 3, DISK_LOW_MAX = 5, SOON_S = 30 * 86400 };
 
 // The kernel answers from memory, so this blocks nobody. 0: not known.
 static uint64_t resident_bytes(void) {
@@ -171,6 +171,22 @@ static char *setting_digests(struct nl_server *server, const struct nl_rpc_call 
     return nl_settings_list(server->settings, NL_SETTINGS_DIGESTS);
 }
 
+static void fill_disk_low(struct nl_server *server, const struct nl_rpc_call *call,
+                          char *ids[DISK_LOW_MAX], Nodelink__V1__GetStatusReply *ret) {
+    const struct nl_state *state = nl_cluster_state(server->cluster);
+    const struct nl_agent *agent = NULL;
+    struct nl_who who;
+    nl_auth_caller(server, call, &who);
+    ret->disk_low_agents = ids;
+    while ((agent = nl_state_disk_low_next(state, agent)) != NULL) {
+        ret->fleet->agents_disk_low++;
+        if (ret->n_disk_low_agents < DISK_LOW_MAX &&
+            nl_access_shows(state, &who, agent->id, NULL)) {
+            ids[ret->n_disk_low_agents++] = nl_message_text(agent->id);
+        }
+    }
+}
+
 void nl_control_status(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
     struct nl_server *server = user;
     const struct nl_state *state = nl_cluster_state(server->cluster);
@@ -193,6 +209,8 @@ void nl_control_status(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
     reply.header = &header;
     reply.state_hash = (ProtobufCBinaryData){sizeof hash, hash};
     reply.fleet = &fleet;
+    char *disk_low[DISK_LOW_MAX];
+    fill_disk_low(server, call, disk_low, &reply);
     reply.n_members = nl_control_fill_members(server, records, pointers);
     reply.members = pointers;
     char *digests = setting_digests(server, call);

@@ -10,7 +10,9 @@
 
 #include "common/base/clock.h"
 #include "common/base/err.h"
+#include "common/base/failpoint.h"
 #include "common/base/log.h"
+#include "common/proto/output.h"
 #include "server/auth/auth.h"
 #include "server/base/window.h"
 #include "server/control/authorize.h"
@@ -22,6 +24,8 @@
 #define CONTAINER(ptr, type, member) ((type *)(void *)((char *)(ptr)-offsetof(type, member)))
 
 #define REVOKED "failed: the token is no longer valid, or a role of its user has changed"
+
+enum { LAST_ACK_MS = 1000 };  // for the last acknowledgement to reach the agent
 
 struct watch {
     struct nl_watches *owner;
@@ -39,6 +43,10 @@ struct watch {
     bool stale, report_close, reports_progress;  // as asked for
     uint64_t blocked_since_ms;
     uint64_t sent, received;  // bytes of output; `received` is 0 unless the client reports it
+    bool acks;                // the client acknowledges output
+    bool acks_on_send;        // the client is a part of this node, and has what it was sent
+    uint64_t acked[2];
+    uint64_t end_by_ms;  // the end waits for the source until then; 0: it does not
     struct watch *prev, *next;
 };
 
@@ -119,6 +127,15 @@ static bool send_event(struct watch *w, Nodelink__V1__WatchTaskEvent *event) {
     return rv == NL_OK;
 }
 
+static void acknowledge(struct watch *w, uint64_t stdout_offset, uint64_t stderr_offset) {
+    const uint64_t offset[] = {stdout_offset, stderr_offset};
+    for (int i = 0; i < 2; i++) {
+        uint64_t at = offset[i] < w->core.next[i] ? offset[i] : w->core.next[i];
+        w->acked[i] = at > w->acked[i] ? at : w->acked[i];
+    }
+    nl_output_acknowledge(w->reader, w->acked);
+}
+
 static bool send_piece(struct watch *w, enum nl_stream stream, uint64_t offset, const uint8_t *data,
                        size_t len) {
     Nodelink__V1__WatchTaskEvent event = NODELINK__V1__WATCH_TASK_EVENT__INIT;
@@ -138,6 +155,10 @@ static bool send_piece(struct watch *w, enum nl_stream stream, uint64_t offset, 
     }
     bool sent = send_event(w, &event);
     w->sent += sent ? len : 0;
+    if (sent && w->acks_on_send) {
+        acknowledge(w, stream == NL_STDOUT ? offset + len : 0,
+                    stream == NL_STDERR ? offset + len : 0);
+    }
     return sent;
 }
 
@@ -263,7 +284,9 @@ static void open_source(struct watch *w) {
                                         .attempt = w->core.attempt,
                                         .offset = {w->core.next[0], w->core.next[1]},
                                         .now = w->core.no_follow && !w->core.terminal,
-                                        .report_close = w->report_close};
+                                        .report_close = w->report_close,
+                                        .acks = w->acks,
+                                        .acked = {w->acked[0], w->acked[1]}};
     int rv = nl_output_open(server_of(w)->outputs, &request, false, &events, w, &w->reader);
     if (rv == NL_OK) {
         nl_watch_core_opened(&w->core, nl_clock_mono_ms());
@@ -305,6 +328,7 @@ static void go_on(struct watch *w) {
     nl_output_close(w->reader);
     w->reader = NULL;
     nl_watch_core_advance(&w->core);
+    w->acked[0] = w->acked[1] = 0;
     wake(w);
 }
 
@@ -323,6 +347,21 @@ static void end_with_gap(struct watch *w) {
     }
 }
 
+// Closing the source now would lose the last acknowledgement, which lets the agent free the output.
+// The agent ends the source when it has received it.
+static bool awaits_last_ack(struct watch *w, const struct nl_task *task) {
+    if (!w->acks || w->reader == NULL || w->reader->acknowledge == NULL ||
+        w->sent < (nl_output_is_streamed(task->spec) ? 1 : NL_OUTPUT_ACK_BYTES)) {
+        return false;
+    }
+    bool all =
+        w->acks_on_send || (w->acked[0] >= w->core.next[0] && w->acked[1] >= w->core.next[1]);
+    if (all && w->end_by_ms == 0) {
+        w->end_by_ms = nl_clock_mono_ms() + LAST_ACK_MS;
+    }
+    return !all || nl_clock_mono_ms() < w->end_by_ms;
+}
+
 // false: nothing more to do in this turn.
 static bool step(struct watch *w, const struct nl_task *task) {
     switch (nl_watch_core_next(&w->core, nl_clock_mono_ms())) {
@@ -337,11 +376,16 @@ static bool step(struct watch *w, const struct nl_task *task) {
             w->gap_due = true;
             wake(w);
             return false;
+        case NL_WATCH_CUT:
+            nl_watch_core_cut(&w->core, &w->gap);
+            w->gap_due = true;
+            wake(w);
+            return false;
         case NL_WATCH_NEXT:
             go_on(w);
             return false;
         case NL_WATCH_END:
-            if (send_end(w)) {
+            if (!awaits_last_ack(w, task) && send_end(w)) {
                 finish(w, NL_RPC_OK, "");
             }
             return false;
@@ -367,6 +411,8 @@ static void arm(struct watch *w) {
     uint64_t now = nl_clock_mono_ms(), at = nl_watch_core_deadline(&w->core);
     if (w->blocked) {
         at = w->blocked_since_ms + server_of(w)->settings->reader_timeout_ms;
+    } else if (w->end_by_ms != 0) {
+        at = w->end_by_ms;
     }
     if (at == UINT64_MAX || w->finished) {
         uv_timer_stop(&w->timer);
@@ -457,7 +503,12 @@ static void on_writable(struct nl_rpc_call *call, void *user) {
 
 static void on_progress(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
     struct watch *w = user;
-    uint64_t received = ((const Nodelink__V1__WatchTaskRequest *)message)->stdout_offset;
+    const Nodelink__V1__WatchTaskRequest *request = (const void *)message;
+    uint64_t received = request->stdout_offset;
+    if (w->acks && request->ack != NULL && request->attempt == w->core.attempt) {
+        acknowledge(w, request->ack->stdout_offset, request->ack->stderr_offset);
+        wake(w);
+    }
     if (received > w->received && received <= w->sent) {
         w->received = received;
         on_writable(call, w);
@@ -530,7 +581,12 @@ static void start(struct nl_watches *watches, struct nl_rpc_call *call,
     w->report_close = request->report_close;
     w->reports_progress = request->reports_progress;
     nl_rpc_call_set_handler(call, &handler, w);
-    if (request->reports_progress) {
+    // A look at the output of a running task does not consume it.
+    w->acks = request->ack != NULL && (!request->no_follow || nl_task_is_terminal(task->state));
+    w->acks_on_send =
+        w->acks && (nl_rpc_call_is_local(call) || NL_FAILPOINT("planted.sent_is_received"));
+    memcpy(w->acked, offset, sizeof offset);
+    if (!nl_rpc_call_is_local(call) && (request->reports_progress || request->ack != NULL)) {
         nl_rpc_call_read_more(call);
     }
     wake(w);

@@ -7,6 +7,7 @@
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/text.h"
+#include "common/proto/gap.h"
 #include "common/proto/messages.h"
 #include "common/tree/path.h"
 #include "server/http/call.h"
@@ -181,7 +182,8 @@ static int on_event(void *user, const ProtobufCMessage *message) {
     const Nodelink__V1__WatchTaskEvent *event = (const void *)message;
     const ProtobufCBinaryData *bytes = &event->stdout;
     note_errors(c, &event->stderr);
-    if (event->gap != NULL && event->gap->stdout_to > event->gap->stdout_from) {
+    if (event->gap != NULL &&
+        (event->gap->stdout_to > event->gap->stdout_from || nl_gap_is_rest(event->gap))) {
         drop_call(&c->call);
         end(c, NL_RPC_DATA_LOSS, event->gap->reason);
         return NL_ECLOSED;
@@ -215,6 +217,8 @@ static void follow(struct nl_copy_task *c) {
     static const struct nl_rpc_local_events events = {on_event, on_watch_end};
     Nodelink__V1__WatchTaskRequest m = NODELINK__V1__WATCH_TASK_REQUEST__INIT;
     m.task_id = c->id;
+    Nodelink__V1__OutputAck ack = NODELINK__V1__OUTPUT_ACK__INIT;
+    m.ack = &ack;
     m.output = true;
     m.stale = true;
     c->phase = FOLLOWED;

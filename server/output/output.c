@@ -131,6 +131,12 @@ void nl_output_credit(struct nl_output_reader *reader, size_t bytes) {
     }
 }
 
+void nl_output_acknowledge(struct nl_output_reader *reader, const uint64_t offset[2]) {
+    if (reader != NULL && !reader->closed && reader->acknowledge != NULL) {
+        reader->acknowledge(reader, offset);
+    }
+}
+
 void nl_output_close(struct nl_output_reader *reader) {
     if (reader == NULL) {
         return;

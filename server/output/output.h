@@ -28,5 +28,7 @@ bool nl_output_is_elsewhere(const struct nl_server *server, const char *agent_id
 void nl_output_credit(struct nl_output_reader *reader, size_t bytes);
 // No callback comes after it. NULL is allowed.
 void nl_output_close(struct nl_output_reader *reader);
+// For a request with `acks`: the client has received everything below these offsets.
+void nl_output_acknowledge(struct nl_output_reader *reader, const uint64_t offset[2]);
 
 #endif

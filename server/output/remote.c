@@ -10,6 +10,7 @@
 #include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/proto/messages.h"
+#include "common/proto/output.h"
 
 #define CONTAINER(ptr, type, member) ((type *)(void *)((char *)(ptr)-offsetof(type, member)))
 
@@ -20,6 +21,8 @@ struct remote_reader {
     bool paused;
     struct nl_window window;
     uint64_t limit_told;
+    Nodelink__V1__OutputAck ack;
+    bool ack_due;
 };
 
 static void drop_call(struct remote_reader *r) {
@@ -32,19 +35,30 @@ static void drop_call(struct remote_reader *r) {
     }
 }
 
-static void raise_limit(struct remote_reader *r, size_t consumed) {
+static void send_progress(struct nl_rpc_call *call, void *user) {
+    struct remote_reader *r = user;
     Nodelink__V1__PeerOutputRequest message = NODELINK__V1__PEER_OUTPUT_REQUEST__INIT;
-    message.limit = nl_window_advance(&r->window, r->window.done + consumed, nl_clock_mono_ms());
-    if (r->call != NULL && message.limit - r->limit_told >= NL_WINDOW_STEP &&
-        nl_rpc_call_send(r->call, &message.base) == NL_OK) {
+    message.limit = r->window.limit;
+    message.ack = r->ack_due ? &r->ack : NULL;
+    if (call != NULL && (r->ack_due || message.limit - r->limit_told >= NL_WINDOW_STEP) &&
+        nl_rpc_call_send(call, &message.base) == NL_OK) {
         r->limit_told = message.limit;
+        r->ack_due = false;
     }
+}
+
+static void on_acknowledge(struct nl_output_reader *reader, const uint64_t offset[2]) {
+    struct remote_reader *r = CONTAINER(reader, struct remote_reader, base);
+    r->ack = nl_output_ack(offset);
+    r->ack_due = true;
+    send_progress(r->call, r);
 }
 
 static void on_credit(struct nl_output_reader *reader, size_t bytes) {
     struct remote_reader *r = CONTAINER(reader, struct remote_reader, base);
     r->owed -= bytes < r->owed ? bytes : r->owed;
-    raise_limit(r, bytes);
+    nl_window_advance(&r->window, r->window.done + bytes, nl_clock_mono_ms());
+    send_progress(r->call, r);
     if (r->paused && r->owed < NL_OUTPUT_WINDOW / 2 && r->call != NULL) {
         r->paused = false;
         nl_rpc_call_resume(r->call);
@@ -118,7 +132,8 @@ static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_
 
 static int start(struct remote_reader *r, struct nl_server *server, uint64_t node,
                  const struct nl_output_request *request) {
-    static const struct nl_rpc_handler handler = {.on_message = on_message, .on_closed = on_closed};
+    static const struct nl_rpc_handler handler = {
+        .on_message = on_message, .on_writable = send_progress, .on_closed = on_closed};
     struct nl_rpc_channel *channel = nl_cluster_peer_channel(server->cluster, node);
     if (channel == NULL) {
         return NL_EAGAIN;
@@ -140,6 +155,8 @@ static int start(struct remote_reader *r, struct nl_server *server, uint64_t nod
     message.stderr_offset = request->offset[1];
     message.now = request->now;
     message.report_close = request->report_close;
+    r->ack = nl_output_ack(request->acked);
+    message.ack = request->acks ? &r->ack : NULL;
     message.limit = r->limit_told = NL_OUTPUT_WINDOW;
     nl_window_open(&r->window, &server->windows, 0, NL_OUTPUT_WINDOW);
     return nl_rpc_call_send(call, &message.base);
@@ -151,7 +168,8 @@ int nl_output_remote_open(struct nl_server *server, uint64_t node,
     if (r == NULL) {
         return NL_ENOMEM;
     }
-    r->base = (struct nl_output_reader){.credit = on_credit, .close = on_close};
+    r->base = (struct nl_output_reader){
+        .credit = on_credit, .acknowledge = on_acknowledge, .close = on_close};
     int rv = start(r, server, node, request);
     if (rv != NL_OK) {
         drop_call(r);

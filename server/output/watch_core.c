@@ -5,6 +5,7 @@
 
 #include "common/base/err.h"
 #include "common/base/failpoint.h"
+#include "common/proto/output.h"
 
 enum {
     RETRY_MS_MIN = 50,
@@ -43,6 +44,11 @@ static uint64_t end_of(uint64_t offset, uint32_t size, const ProtobufCBinaryData
 // Without totals (a stock agent that changed its node) the tail still says where the output ends.
 static void look_at_result(struct nl_watch_core *w, const Nodelink__V1__TaskResult *result,
                            const Nodelink__V1__OutputTail *tail) {
+    w->cut = nl_output_was_cut(result);
+    if (w->cut) {
+        w->cut_bytes[NL_STDOUT] = result->stdout_cut_bytes;
+        w->cut_bytes[NL_STDERR] = result->stderr_cut_bytes;
+    }
     w->totals_known = has_totals(result);
     if (w->totals_known) {
         w->total[NL_STDOUT] = result->stdout_bytes;
@@ -257,6 +263,9 @@ static enum nl_watch_todo next_of_attempt(const struct nl_watch_core *w, uint64_
 
 enum nl_watch_todo nl_watch_core_next(const struct nl_watch_core *w, uint64_t now_ms) {
     enum nl_watch_todo todo = next_of_attempt(w, now_ms);
+    if (todo == NL_WATCH_END && w->output && w->cut && !w->cut_told) {
+        return NL_WATCH_CUT;
+    }
     return todo == NL_WATCH_END && w->followed ? NL_WATCH_NEXT : todo;
 }
 
@@ -274,6 +283,15 @@ void nl_watch_core_no_tail(struct nl_watch_core *w) {
 
 void nl_watch_core_to_tail(struct nl_watch_core *w, struct nl_watch_gap *ret) {
     gap_to(w, w->tail, ret);
+}
+
+void nl_watch_core_cut(struct nl_watch_core *w, struct nl_watch_gap *ret) {
+    for (int i = 0; i < 2; i++) {
+        ret->from[i] = w->totals_known ? w->total[i] : w->next[i];
+        ret->to[i] = ret->from[i] + w->cut_bytes[i];
+    }
+    w->cut_told = true;
+    snprintf(w->why, sizeof w->why, "the agent could not write the output to its disk");
 }
 
 void nl_watch_core_rest(const struct nl_watch_core *w, struct nl_watch_gap *ret) {

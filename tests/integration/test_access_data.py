@@ -213,9 +213,10 @@ def test_private_output_is_stored_nowhere_and_deleted_once_read(people, tmp_path
     assert tails == [True, False]
     assert len(files_with(cluster.dir, values["plain"].encode())) > 1  # the spool and the log
 
-    wait_for("the spool is deleted", lambda: not files_with(cluster.dir, values["read"].encode()))
-    # Reading only its end has not used up the other one, which exists once: in the spool.
-    assert len(files_with(cluster.dir, values["unread"].encode())) == 1
+    assert not files_with(cluster.dir, values["read"].encode())
+    # Each read keeps the output for another 10 s.
+    wait_for("deletion", lambda: "are gone" in people.nl("owner", "logs", task).stderr, every=11)
+    # Reading only its end has not used up the other one.
     assert cluster.nl("task", "logs", unread).stdout == values["unread"]
 
 

@@ -17,6 +17,7 @@ READERS = 15  # the others stay for short requests
 @pytest.fixture(scope="module")
 def api():
     sets = [f"watches-max={WATCHES}", f"http-connections-max={CONNECTIONS}"]
+    sets.append("retention-failed-time=1s")  # the host keeps the output of failures that long
     with Cluster(nodes=1, agents=1, sets=sets, agent_sets=["spool-keep=1s"]) as c:
         api = Api(c, "n1")
         api.cluster = c

@@ -87,7 +87,8 @@ def test_small_output_outlives_its_agent(kept):
     connection.request("GET", path, headers=Api(kept, "n1").headers())
     follower = connection.getresponse()
     assert len(follower.read(108894)) == 108894
-    events = Api(kept, "n2").events(f"/v1/tasks/{lost}/events", timeout=60)
+    events = iter(Api(kept, "n2").events(f"/v1/tasks/{lost}/events", timeout=60))
+    assert any(d.get("offset", 0) + len(d.get("data", "")) == 108894 for _, _, d in events)
     destroy(kept, "a1")
     kept.wait_task(lost)
     check_lost(kept, lost, follower, events)

@@ -164,6 +164,14 @@ DEFECTS = {
             ),
         ],
     ),
+    "gap-is-success": (
+        (POINT, "planted.gap_is_success=error"),
+        [Cluster("test_output_whole.py", "test_expired_output", "run was not told")],
+    ),
+    "sent-is-received": (
+        (POINT, "planted.sent_is_received=error"),
+        [Cluster("test_output_whole.py", "test_killed_node[True]", "lost output")],
+    ),
     "input-repeated": (
         (POINT, "planted.input_repeated=error"),
         [

@@ -8,6 +8,7 @@
 #include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/proto/gap.h"
+#include "common/proto/output.h"
 #include "tools/client/tls_reason.h"
 
 enum {
@@ -16,6 +17,8 @@ enum {
     CHECK_MS = 3000,
     BACKOFF_MS = 50,
     REPORT_BYTES = 512 * 1024,
+    ACK_SOON_MS = 2,    // for NL_OUTPUT_ACK_BYTES
+    ACK_LATE_MS = 200,  // for less
     BACKOFF_MS_MAX = 1000,
 };
 
@@ -28,7 +31,7 @@ struct nl_follow {
     void *user;
     struct nl_rpc_call *call;              // the stream; NULL between two
     char address[NL_CLIENT_ADDRESS_SIZE];  // of its node
-    uv_timer_t retry, quiet;
+    uv_timer_t retry, quiet, report;
     unsigned open_handles;  // timers not closed yet; frees at zero
     uint64_t backoff_ms;
     uint64_t received, reported;  // bytes of output on the current stream
@@ -36,6 +39,8 @@ struct nl_follow {
     uint64_t last_word_ms;        // when a node last said something
     bool heard;                   // something came on this stream
     bool tried;                   // there was a stream
+    bool acks;                    // it reads the whole output, and so may acknowledge it
+    uint64_t acked;               // the sum of both offsets
     bool stopping;
     bool moving;      // the stream was cancelled by nl_follow_move
     bool paused;      // the current stream
@@ -68,6 +73,7 @@ static void finish_if_idle(struct nl_follow *f) {
     }
     uv_close((uv_handle_t *)&f->retry, on_closed_handle);
     uv_close((uv_handle_t *)&f->quiet, on_closed_handle);
+    uv_close((uv_handle_t *)&f->report, on_closed_handle);
 }
 
 static void end(struct nl_follow *f, const struct nl_client_error *error) {
@@ -127,7 +133,7 @@ static void take_attempt(struct nl_follow *f, uint32_t attempt) {
     if (first) {
         return;
     }
-    f->options.offset[NL_STDOUT] = f->options.offset[NL_STDERR] = 0;
+    f->options.offset[NL_STDOUT] = f->options.offset[NL_STDERR] = f->acked = 0;
     if (f->events->on_attempt != NULL) {
         f->events->on_attempt(f->user, attempt);
     }
@@ -142,21 +148,61 @@ static void keep_task(struct nl_follow *f, Nodelink__V1__WatchTaskEvent *event) 
 
 static void on_quiet(uv_timer_t *timer);
 
-// The node stays at most one window ahead of these reports, which bounds this process's
-// memory. An older node does not read the reports.
-static void report_progress(struct nl_follow *f, struct nl_rpc_call *call, size_t bytes) {
+static uint64_t delivered(const struct nl_follow *f) {
+    return f->options.offset[NL_STDOUT] + f->options.offset[NL_STDERR];
+}
+
+// The node stays at most one window ahead of these reports, which bounds this process's memory.
+// The agent keeps the output that they have not acknowledged. An older node does not read them.
+static void send_report(uv_timer_t *timer) {
+    struct nl_follow *f = timer->data;
     Nodelink__V1__WatchTaskRequest report = NODELINK__V1__WATCH_TASK_REQUEST__INIT;
-    report.stdout_offset = f->received += bytes;
-    if (nl_client_has_large_windows(f->client) && f->received - f->reported >= REPORT_BYTES &&
-        nl_rpc_call_send(call, &report.base) == NL_OK) {
+    Nodelink__V1__OutputAck ack = nl_output_ack(f->options.offset);
+    report.stdout_offset = f->received;
+    report.attempt = f->options.attempt;
+    report.ack = f->acks ? &ack : NULL;
+    uv_timer_stop(timer);
+    int rv = f->call != NULL ? nl_rpc_call_send(f->call, &report.base) : NL_ECLOSED;
+    if (rv == NL_OK) {
         f->reported = f->received;
+        f->acked = delivered(f);
+    } else if (rv == NL_EFULL) {
+        uv_timer_start(timer, send_report, ACK_LATE_MS, 0);
+    }
+}
+
+// The end of a stream waits for the last acknowledgement. The first output is often the only one,
+// so it is acknowledged at once, while the result is still being stored.
+static bool is_ack_urgent(const struct nl_follow *f) {
+    const Nodelink__V1__Task *task = task_of(f);
+    if (task == NULL || task->spec == NULL) {
+        return false;
+    }
+    if (nl_output_is_streamed(task->spec)) {
+        return f->acked == 0 || task->has_result;
+    }
+    return task->has_result && f->received >= NL_OUTPUT_ACK_BYTES;
+}
+
+static void report_progress(struct nl_follow *f) {
+    if (f->ended || (!f->acks && !nl_client_has_large_windows(f->client))) {
+        return;
+    }
+    uint64_t unacked = f->acks ? delivered(f) - f->acked : 0;
+    uint64_t delay_ms = unacked >= NL_OUTPUT_ACK_BYTES ? ACK_SOON_MS : ACK_LATE_MS;
+    if (f->received - f->reported >= REPORT_BYTES || (unacked > 0 && is_ack_urgent(f))) {
+        send_report(&f->report);
+    } else if (unacked > 0 && (!uv_is_active((uv_handle_t *)&f->report) ||
+                               uv_timer_get_due_in(&f->report) > delay_ms)) {
+        uv_timer_start(&f->report, send_report, delay_ms, 0);
     }
 }
 
 static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
     struct nl_follow *f = user;
     Nodelink__V1__WatchTaskEvent *event = (Nodelink__V1__WatchTaskEvent *)message;
-    report_progress(f, call, event->stdout.len + event->stderr.len);
+    (void)call;
+    f->received += event->stdout.len + event->stderr.len;
     f->heard = true;
     f->backoff_ms = BACKOFF_MS;
     if (event->header != NULL) {
@@ -186,6 +232,7 @@ static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
     } else {
         nl_rpc_message_free(message);
     }
+    report_progress(f);
 }
 
 // ---- the stream ------------------------------------------------------------
@@ -261,6 +308,9 @@ static int start_call(struct nl_follow *f, struct nl_rpc_channel *channel) {
     request.reports_progress = nl_client_has_large_windows(f->client);
     request.stdout_offset = f->options.offset[NL_STDOUT];
     request.stderr_offset = f->options.offset[NL_STDERR];
+    Nodelink__V1__OutputAck ack = nl_output_ack(f->options.offset);
+    request.ack = f->acks ? &ack : NULL;
+    f->acked = delivered(f);
     request.attempt = f->options.attempt;
     request.only_attempt = f->options.only_attempt;
     request.min_index = nl_client_index(f->client);
@@ -278,7 +328,7 @@ static int start_call(struct nl_follow *f, struct nl_rpc_channel *channel) {
     rc = nl_rpc_call_send(f->call, &request.base);
     if (rc != NL_OK) {
         nl_rpc_call_cancel(f->call);  // on_closed goes on from here
-    } else if (!request.reports_progress) {
+    } else if (!request.reports_progress && !f->acks) {
         nl_rpc_call_half_close(f->call);
     }
     return NL_OK;
@@ -371,7 +421,10 @@ int nl_follow_start(struct nl_client *client, const struct nl_follow_options *op
     uv_timer_init(nl_client_loop(client), &f->quiet);
     f->retry.data = f;
     f->quiet.data = f;
-    f->open_handles = 2;
+    uv_timer_init(nl_client_loop(client), &f->report);
+    f->report.data = f;
+    f->open_handles = 3;
+    f->acks = options->output && delivered(f) == 0;
     uv_timer_start(&f->retry, on_retry, 0, 0);
     *ret = f;
     return NL_OK;

@@ -2,6 +2,7 @@
 
 #include <signal.h>
 
+#include "common/base/failpoint.h"
 #include "tools/core/cli.h"
 #include "tools/core/format.h"
 
@@ -79,6 +80,13 @@ struct nl_verdict nl_verdict_of_task(const Nodelink__V1__Task *task, bool by_us)
         default:
             return UNKNOWN;
     }
+}
+
+struct nl_verdict nl_verdict_with_gaps(struct nl_verdict verdict) {
+    if (verdict.exit_code != NL_EXIT_OK || NL_FAILPOINT("planted.gap_is_success")) {
+        return verdict;
+    }
+    return (struct nl_verdict){"incomplete", NL_EXIT_FAILED};
 }
 
 struct nl_verdict nl_verdict_of_submit(const struct nl_client_error *error) {

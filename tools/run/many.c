@@ -123,7 +123,7 @@ static void on_output(void *user, enum nl_stream stream, const uint8_t *data, si
 static void on_gap(void *user, enum nl_stream stream, uint64_t from, uint64_t to,
                    const char *reason) {
     struct nl_run_job *job = user;
-    job->gaps = true;
+    job->gaps = job->incomplete = true;
     if (!nl_output_is_text(job->many->cli)) {
         return;
     }
@@ -136,6 +136,7 @@ static void on_gap(void *user, enum nl_stream stream, uint64_t from, uint64_t to
 static void on_attempt(void *user, uint32_t attempt) {
     struct nl_run_job *job = user;
     (void)attempt;
+    job->incomplete = false;
     if (job->many->look != NULL) {
         nl_run_aggregate_again(job);
     }
@@ -155,6 +156,9 @@ static void launch(struct nl_run_many *m);
 
 static void finish_job(struct nl_run_job *job, struct nl_verdict verdict, const char *why) {
     struct nl_run_many *m = job->many;
+    if (job->incomplete && m->plan->run == NULL) {  // not if it only follows an existing run
+        verdict = nl_verdict_with_gaps(verdict);
+    }
     job->verdict = verdict;
     job->done = true;
     job->awaiting = false;
@@ -260,6 +264,7 @@ static void on_end(void *user, const struct nl_client_error *error,
         job->awaiting = true;
         job->task_known = error == NULL && task != NULL;
         job->gaps = job->gaps || error != NULL;
+        job->incomplete = job->incomplete || error != NULL;
         job->task = task != NULL ? (void *)nl_message_clone(&task->base) : NULL;
         job->why = why != NULL ? strdup(why) : NULL;
         nl_run_disconnected_over(&job->away);

@@ -29,6 +29,7 @@ struct nl_run_job {
     struct nl_buf said[NL_N_STREAMS];  // with plan->report: the beginning
     struct nl_run_captured heard;      // with many->look
     bool accepted, cancel_sent, done, gaps;
+    bool incomplete;  // output of the latest attempt is missing
     bool awaiting, told_phase;
     bool task_known;  // `verdict` is that of its ended task
     struct nl_verdict verdict;

@@ -1,4 +1,5 @@
 // `run AGENT`: submit, follow, pass everything through.
+#include <inttypes.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
@@ -48,6 +49,7 @@ struct session {
     bool hanging_up;   // instead of a cancel; the agent has not answered yet
     bool reader_gone;  // nobody reads our stdout any more
     bool gaps;
+    uint64_t missing;                // bytes in the gaps whose size is known
     bool left;                       // Ctrl-C twice
     bool detached;                   // it goes on, as its user wants
     struct nl_client_error refusal;  // why `attach` was refused; code NL_RPC_OK: it was not
@@ -386,6 +388,7 @@ static void on_gap(void *user, enum nl_stream stream, uint64_t from, uint64_t to
                    const char *reason) {
     struct session *s = user;
     s->gaps = true;
+    s->missing += to - from;
     nl_console_shown(s->console, to - from);
     if (s->plan->is_stream) {
         want_cancel(s);  // what follows a gap must not reach the other program
@@ -406,6 +409,7 @@ static void on_attempt(void *user, uint32_t attempt) {
         s->bytes[i] = 0;
     }
     s->gaps = false;
+    s->missing = 0;
     if (remarks(s)) {
         fprintf(stderr, "nodelink: attempt %u of task %s\n", attempt, s->task_id);
     }
@@ -501,12 +505,28 @@ static void print_refused(const struct session *s) {
                 s->refusal.text);
 }
 
+// A terminal drops old output by design, and `attach` did not run the command.
+static struct nl_verdict verdict_of(const struct session *s, const Nodelink__V1__Task *task) {
+    struct nl_verdict verdict = nl_verdict_of_task(task, s->cancel_sent && !s->reader_gone);
+    bool for_person = s->plan->spec.terminal != NULL && isatty(STDOUT_FILENO) == 1;
+    return s->gaps && !for_person && s->plan->existing == NULL ? nl_verdict_with_gaps(verdict)
+                                                               : verdict;
+}
+
+static void print_missing(const struct session *s) {
+    if (s->missing > 0 && nl_output_is_text(s->cli)) {
+        fprintf(stderr,
+                "nodelink: the output of task %s on %s is incomplete: %" PRIu64
+                " bytes are missing\n",
+                s->task_id, s->agent, s->missing);
+    }
+}
+
 static void on_end(void *user, const struct nl_client_error *error,
                    const Nodelink__V1__Task *task) {
     struct session *s = user;
     struct nl_client_error left = {.code = NL_RPC_CANCELLED, .outcome = NL_CLIENT_UNKNOWN};
-    struct nl_verdict verdict =
-        nl_verdict_of_task(error == NULL ? task : NULL, s->cancel_sent && !s->reader_gone);
+    struct nl_verdict verdict = verdict_of(s, error == NULL ? task : NULL);
     bool not_started = task != NULL && task->has_result &&
                        task->result->kind == NODELINK__V1__TASK_RESULT__KIND__NOT_STARTED;
     if (s->input_error[0] != '\0' && !not_started) {
@@ -528,6 +548,7 @@ static void on_end(void *user, const struct nl_client_error *error,
         s->exit_code = nl_interrupt_count() > 0 ? 128 + SIGINT : NL_EXIT_OK;
         return;
     }
+    print_missing(s);
     if (s->hanging_up && !not_started) {
         return;
     }

@@ -107,7 +107,8 @@ void nl_link_do_send_result(struct nl_link_core *core, struct nl_link_conn *conn
                             const struct nl_link_task *task,
                             const Nodelink__V1__TaskResponse *response) {
     struct nl_link_tail_source tail = {.base = {task->base[0], task->base[1]},
-                                       .end = {task->end[0], task->end[1]}};
+                                       .end = {task->end[0], task->end[1]},
+                                       .window = task->window};
     bool has_output = tail.end[0] > tail.base[0] || tail.end[1] > tail.base[1];
     if (conn->extended && has_output && task->spool_dir != NULL && !task->local) {
         tail.spool_dir = nl_link_strdup(core, task->spool_dir);

@@ -179,6 +179,28 @@ static void begin_settling_anew(struct nl_link_core *core) {
     }
 }
 
+// The supervisor keeps the output of a failed task longer, and reports when it has deleted it.
+static bool has_failure_output(const struct nl_link_task *task) {
+    return task->result != NULL && task->result->keep_failed_ms > 0 &&
+           (task->base[0] < task->end[0] || task->base[1] < task->end[1]);
+}
+
+static void expire_forgotten(struct nl_link_core *core) {
+    struct nl_link_task *task;
+    uint32_t spared = 0;
+    while ((task = TAILQ_FIRST(&core->tasks.forgotten)) != NULL &&
+           (core->tasks.forgotten_count > core->options.forgotten_max ||
+            task->forgotten_at_ms + core->options.forgotten_keep_ms <= core->now_ms)) {
+        if (has_failure_output(task) && spared++ < core->options.forgotten_max / 2) {
+            task->forgotten_at_ms = core->now_ms;
+            TAILQ_REMOVE(&core->tasks.forgotten, task, in_order);
+            TAILQ_INSERT_TAIL(&core->tasks.forgotten, task, in_order);
+        } else {
+            nl_link_remove_task(core, task);
+        }
+    }
+}
+
 static void housekeep(struct nl_link_core *core) {
     if (core->now_ms > core->housekeep_ms + SLEPT_MS) {
         begin_settling_anew(core);
@@ -199,11 +221,7 @@ static void housekeep(struct nl_link_core *core) {
         }
         task = next;
     }
-    while ((task = TAILQ_FIRST(&core->tasks.forgotten)) != NULL &&
-           (core->tasks.forgotten_count > core->options.forgotten_max ||
-            task->forgotten_at_ms + core->options.forgotten_keep_ms <= core->now_ms)) {
-        nl_link_remove_task(core, task);
-    }
+    expire_forgotten(core);
     if (!TAILQ_EMPTY(&core->tasks.live) || !TAILQ_EMPTY(&core->tasks.forgotten)) {
         nl_link_housekeep_soon(core);
     }
@@ -266,6 +284,9 @@ static void dispatch(struct nl_link_core *core, const struct nl_link_event *even
             break;
         case NL_LINK_CONFIG:
             config(core, event);
+            break;
+        case NL_LINK_FACTS:
+            nl_link_conn_hello_changed(core);
             break;
         case NL_LINK_STOP:
             stop(core, event->kill_tasks);

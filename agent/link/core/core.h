@@ -78,6 +78,7 @@ struct nl_link_core_options {
 enum nl_link_event_type {
     NL_LINK_TICK,    // nl_link_core_deadline_ms has come, or nothing else
     NL_LINK_CONFIG,  // servers and labels were read again
+    NL_LINK_FACTS,   // the host facts have changed, and the cluster has to know
     NL_LINK_STOP,
     NL_LINK_EPOCH_SAVED,  // answers NL_LINK_SAVE_EPOCH
     NL_LINK_CALL_UP,      // answers NL_LINK_PROBE: the transport is up
@@ -145,6 +146,7 @@ enum nl_link_action_type {
 struct nl_link_tail_source {
     char *spool_dir;  // below the state directory; NULL: there is none
     uint64_t base[2], end[2];
+    uint64_t window;  // as in SupSpool
 };
 
 struct nl_link_action {
@@ -191,6 +193,7 @@ const struct nl_link_servers *nl_link_core_servers(const struct nl_link_core *co
 struct nl_link_output {
     uint64_t call;
     const char *spool_dir;  // below the state directory
+    uint64_t window;        // as in SupSpool
     int stream;             // 0 stdout, 1 stderr
     uint64_t offset;
     uint32_t len;

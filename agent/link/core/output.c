@@ -165,6 +165,18 @@ static void release_and_fence(struct nl_link_core *core, struct nl_link_sub *sub
     sub->fence = core->sup_attached ? sub->task->releases_sent : UINT32_MAX;  // until it is
 }
 
+static void take_ack(struct nl_link_sub *sub, const Nodelink__V1__OutputAck *ack) {
+    const uint64_t offsets[] = {ack->stdout_offset, ack->stderr_offset};
+    for (int i = 0; i < NL_LINK_STREAMS; i++) {
+        if (offsets[i] > sub->acked[i] && offsets[i] <= sub->offset[i]) {
+            sub->acked[i] = offsets[i];
+        }
+        if (sub->acked[i] > sub->task->read_to[i]) {
+            sub->task->read_to[i] = sub->acked[i];
+        }
+    }
+}
+
 void nl_link_output_open(struct nl_link_core *core, struct nl_link_conn *conn,
                          const Nodelink__V1__OutputOpen *open) {
     (void)conn;
@@ -194,6 +206,10 @@ void nl_link_output_open(struct nl_link_core *core, struct nl_link_conn *conn,
         return;
     }
     sub->wants_close = open->report_close;
+    if (open->ack != NULL) {
+        sub->acks = true;
+        take_ack(sub, open->ack);
+    }
     if (open->now) {
         memcpy(sub->until, task->end, sizeof sub->until);
     }
@@ -205,6 +221,9 @@ void nl_link_output_credit(struct nl_link_core *core, const Nodelink__V1__Output
     struct nl_link_sub *sub = nl_link_subs_find(&core->subs, credit->sub);
     if (sub != NULL) {
         nl_link_subs_credit(sub, credit->bytes);
+        if (sub->acks && credit->ack != NULL) {
+            take_ack(sub, credit->ack);
+        }
         if (credit->consumed != 0) {
             sub->returned = credit->consumed < sub->sent ? credit->consumed : sub->sent;
         }
@@ -255,6 +274,7 @@ bool nl_link_core_output_next(const struct nl_link_core *core, struct nl_link_ou
     *ret = (struct nl_link_output){
         .call = core->main.call,
         .spool_dir = dir == NULL ? "" : dir,
+        .window = chunk.sub->task->window,
         .stream = chunk.stream,
         .offset = chunk.offset,
         .len = chunk.len,
@@ -353,7 +373,9 @@ void nl_link_output_event(struct nl_link_core *core, const struct nl_link_event 
     }
     core->main.sent = true;
     core->main.said_at_ms = core->now_ms;
-    note_read(&chunk);
+    if (!chunk.sub->acks) {
+        note_read(&chunk);
+    }
     nl_link_subs_sent(&core->subs, &chunk);
     if (chunk.sub->push) {
         nl_link_sup_release(core, chunk.sub->task);

@@ -3,6 +3,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/proto/output.h"
+
 void nl_link_subs_init(struct nl_link_subs *s) {
     memset(s, 0, sizeof *s);
     TAILQ_INIT(&s->ready);
@@ -83,6 +85,16 @@ static bool has_gap(const struct nl_link_sub *sub) {
     return false;
 }
 
+// The subscription stays open for the acknowledgement that lets the supervisor free the output.
+static bool awaits_ack(const struct nl_link_sub *sub) {
+    const struct nl_link_task *task = sub->task;
+    uint64_t rest = 0;
+    for (int i = 0; sub->acks && i < NL_LINK_STREAMS; i++) {
+        rest += task->end[i] > sub->acked[i] ? task->end[i] - sub->acked[i] : 0;
+    }
+    return rest >= (task->discard_when_read || task->window != 0 ? 1 : NL_OUTPUT_ACK_BYTES);
+}
+
 static enum nl_link_sub_state judge(const struct nl_link_sub *sub) {
     if (sub->fenced) {
         return NL_LINK_SUB_PARKED;
@@ -94,7 +106,8 @@ static enum nl_link_sub_state judge(const struct nl_link_sub *sub) {
         if (sub->until[0] != UINT64_MAX) {
             return NL_LINK_SUB_NOW;
         }
-        return sub->task->phase >= NL_LINK_FINISHED ? NL_LINK_SUB_COMPLETE : NL_LINK_SUB_PARKED;
+        return sub->task->phase >= NL_LINK_FINISHED && !awaits_ack(sub) ? NL_LINK_SUB_COMPLETE
+                                                                        : NL_LINK_SUB_PARKED;
     }
     return sub->credit > 0 ? NL_LINK_SUB_READY : NL_LINK_SUB_PARKED;
 }
@@ -165,6 +178,9 @@ void nl_link_subs_sent(struct nl_link_subs *s, const struct nl_link_chunk *chunk
 }
 
 uint64_t nl_link_subs_needed(const struct nl_link_sub *sub, int stream) {
+    if (sub->acks) {
+        return sub->acked[stream];
+    }
     uint64_t unconfirmed = sub->sent - sub->returned;
     uint64_t offset = sub->offset[stream];
     uint64_t low = offset > unconfirmed ? offset - unconfirmed : 0;

@@ -23,11 +23,13 @@ struct nl_link_sub {
     struct nl_link_task *task;
     uint64_t id;  // chosen by the node; with push: none
     bool push;    // to a stock server: no id, no credit, no end frame
+    bool acks;    // its client acknowledges output
     bool ready;
     bool wants_close;  // the node asked for TaskResponse.stdout_closed, and has not got it yet
     uint32_t fence;    // number of the release that lifts it
     bool fenced;       // the supervisor has not yet confirmed that nothing more is dropped
     unsigned turn;     // stream that is served first, when both have bytes
+    uint64_t acked[NL_LINK_STREAMS];
     uint64_t opened[NL_LINK_STREAMS];
     uint64_t offset[NL_LINK_STREAMS];  // next byte to send
     uint64_t until[NL_LINK_STREAMS];   // what was there when it was opened; UINT64_MAX: follows
@@ -72,9 +74,8 @@ struct nl_link_chunk {
 bool nl_link_subs_next(const struct nl_link_subs *s, struct nl_link_chunk *ret);
 // It was sent: advances, and the sub goes to the end of the ring (settle it afterwards).
 void nl_link_subs_sent(struct nl_link_subs *s, const struct nl_link_chunk *chunk);
-// Lowest byte of a stream that this reader may still ask for again: everything that it has
-// not yet confirmed by giving credit back. The confirmation doesn't say of which stream the bytes
-// were, so all of it is assumed to be of this one.
+// Lowest byte of a stream that this reader may still ask for again. Without acknowledgements,
+// this is estimated from the returned credit, which does not distinguish the streams.
 uint64_t nl_link_subs_needed(const struct nl_link_sub *sub, int stream);
 
 #endif

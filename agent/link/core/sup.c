@@ -115,7 +115,7 @@ static void lowest_needed(const struct nl_link_task *task, uint64_t low[NL_LINK_
     }
 }
 
-// A private task has ended, all its output was sent, and its readers have left.
+// A private task has ended, all its output was read, and its readers have left.
 static bool may_discard(const struct nl_link_task *task) {
     bool read =
         task->discard_when_read && task->phase >= NL_LINK_FINISHED && TAILQ_EMPTY(&task->subs);
@@ -133,6 +133,7 @@ static void send_release(struct nl_link_core *core, struct nl_link_task *task,
     release.stdout_offset = low[NL_LINK_OUT];
     release.stderr_offset = low[NL_LINK_ERR];
     release.no_reader = no_reader;
+    release.acknowledged = task->released_acknowledged;
     release.discard = task->discard_sent = may_discard(task);
     Nodelink__V1__ToSupervisor message = NODELINK__V1__TO_SUPERVISOR__INIT;
     message.body_case = NODELINK__V1__TO_SUPERVISOR__BODY_RELEASE;
@@ -164,9 +165,20 @@ void nl_link_sup_cancel(struct nl_link_core *core, struct nl_link_task *task) {
     }
 }
 
+static bool has_acknowledging_reader(const struct nl_link_task *task) {
+    const struct nl_link_sub *sub;
+    TAILQ_FOREACH(sub, &task->subs, in_task) {
+        if (sub->acks) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static bool worth_telling(const struct nl_link_task *task, const uint64_t low[NL_LINK_STREAMS]) {
+    uint64_t step = task->released_acknowledged ? 1 : RELEASE_BYTES_MIN;  // clients batch already
     for (int i = 0; i < NL_LINK_STREAMS; i++) {
-        if (low[i] < task->released[i] || low[i] >= task->released[i] + RELEASE_BYTES_MIN) {
+        if (low[i] < task->released[i] || low[i] >= task->released[i] + step) {
             return true;
         }
     }
@@ -197,8 +209,10 @@ void nl_link_sup_release(struct nl_link_core *core, struct nl_link_task *task) {
     uint64_t low[NL_LINK_STREAMS];
     lowest_needed(task, low);
     task->no_reader_at_ms = 0;
+    bool acknowledged = has_acknowledging_reader(task);
     if (task->release_unknown || task->released_no_reader || task->discard_sent ||
-        worth_telling(task, low)) {
+        acknowledged != task->released_acknowledged || worth_telling(task, low)) {
+        task->released_acknowledged = acknowledged;
         send_release(core, task, low, false);
     }
 }
@@ -208,6 +222,12 @@ void nl_link_sup_release(struct nl_link_core *core, struct nl_link_task *task) {
 static void take_spool(struct nl_link_task *task, const Nodelink__V1__SupSpool *spool) {
     const uint64_t bases[] = {spool->stdout_base, spool->stderr_base};
     const uint64_t ends[] = {spool->stdout_end, spool->stderr_end};
+    if (task->window != 0 && spool->window == 0) {
+        // If the window was lost with its supervisor, the output is shorter now.
+        memcpy(task->base, bases, sizeof bases);
+        memcpy(task->end, ends, sizeof ends);
+    }
+    task->window = spool->window;
     for (int i = 0; i < NL_LINK_STREAMS; i++) {
         task->base[i] = bases[i] > task->base[i] ? bases[i] : task->base[i];
         task->end[i] = ends[i] > task->end[i] ? ends[i] : task->end[i];

@@ -73,16 +73,18 @@ struct nl_link_task {
     char *spool_dir;                 // owned; relative to the state directory; NULL: not known yet
     uint64_t base[NL_LINK_STREAMS];  // lowest byte that is there
     uint64_t end[NL_LINK_STREAMS];
+    uint64_t window;                         // as in SupSpool
     struct nl_link_reads *reads;             // owned; NULL: of one stream only, or not known
     uint64_t pushed[NL_LINK_STREAMS];        // to stock servers
     uint64_t released[NL_LINK_STREAMS];      // last told to the supervisor
     bool released_no_reader;                 // the same
+    bool released_acknowledged;              // the same
     bool release_unknown;                    // what the supervisor was told last is not known
     uint32_t releases_sent, releases_taken;  // since the attach; taken: as the supervisor says
     uint64_t no_reader_at_ms;                // when to say so; 0: there is a reader, or it was said
     bool discard_when_read;                  // a private task, as a reader's node said
     bool discard_sent;                       // the supervisor was told that all of it was read
-    uint64_t read_to[NL_LINK_STREAMS];       // everything below was sent to a reader, or is gone
+    uint64_t read_to[NL_LINK_STREAMS];       // everything below has reached a reader, or is gone
     bool stdout_closed;                      // by the command, which kept running
     uint64_t stderr_at_close;                // end[NL_LINK_ERR] when that became known
     struct nl_link_sub_list subs;

@@ -20,6 +20,10 @@ void sup_result_to_message(const struct sup_result *r, struct sup_result_message
     m->signal = r->signal;
     m->stdout_bytes = r->bytes[0];
     m->stderr_bytes = r->bytes[1];
+    m->stdout_cut_bytes = r->cut_bytes[0];
+    m->stderr_cut_bytes = r->cut_bytes[1];
+    m->dropped_bytes = r->dropped_bytes;
+    m->keep_failed_ms = r->keep_failed_ms;
     set_digest(&m->stdout_sha256, r, 0);
     set_digest(&m->stderr_sha256, r, 1);
     m->started_ms = r->started_wall_ms;
@@ -75,6 +79,10 @@ int sup_result_from_message(const Nodelink__V1__TaskResult *m, struct sup_result
     r.signal = m->signal;
     r.bytes[0] = m->stdout_bytes;
     r.bytes[1] = m->stderr_bytes;
+    r.cut_bytes[0] = m->stdout_cut_bytes;
+    r.cut_bytes[1] = m->stderr_cut_bytes;
+    r.dropped_bytes = m->dropped_bytes;
+    r.keep_failed_ms = m->keep_failed_ms;
     r.started_wall_ms = m->started_ms;
     r.finished_wall_ms = m->finished_ms;
     r.user_us = m->user_us;
@@ -96,6 +104,7 @@ void sup_spool_to_message(struct sup_task *t, Nodelink__V1__SupSpool *ret) {
     ret->stderr_base = t->out[1].base;
     ret->stderr_end = t->out[1].end;
     ret->stdout_closed = t->stdout_closed;
+    ret->window = t->window;
 }
 
 void sup_task_to_message(struct sup_task *t, struct sup_task_message *ret) {

@@ -100,6 +100,7 @@ static uint64_t find_next_tick(const struct sup_core *c) {
         earliest(&next, m->alone_at);
         earliest(&next, m->look_at);
         earliest(&next, m->close_at);
+        earliest(&next, m->window_at);
     }
     if (idle(c)) {
         earliest(&next, c->idle_since + c->limits.idle_exit_ms);
@@ -215,6 +216,7 @@ int sup_core_new(const struct sup_limits *limits, struct sup_core **ret) {
         return NL_ENOMEM;
     }
     c->limits = *limits;
+    c->disk_max = UINT64_MAX;
     TAILQ_INIT(&c->tasks);
     TAILQ_INIT(&c->forgotten);
     TAILQ_INIT(&c->spent);
@@ -272,6 +274,7 @@ static void judge(struct sup_task *t) {
         r->signal = t->docker_known ? 0 : r->signal;
     }
     r->started_wall_ms = t->started_wall_ms;
+    r->keep_failed_ms = sup_has_failed(t) ? t->policy.keep_failed_ms : 0;
 }
 
 void sup_maybe_record(struct sup_core *c, struct sup_task *t) {
@@ -501,6 +504,7 @@ static void on_run(struct sup_core *c, const struct sup_event *e) {
     t->grace_ms = e->grace_ms != 0 ? e->grace_ms : c->limits.kill_grace_ms;
     t->docker = e->docker;
     t->never_waits = e->flag;
+    t->policy = e->policy;
     t->unattended_ms = e->unattended_ms;
     t->hangs_up = e->hangs_up;
     t->start_by_ms = e->start_within_ms != 0 ? c->now + e->start_within_ms : 0;
@@ -610,25 +614,6 @@ static void on_exec_ok(struct sup_core *c, const struct sup_event *e) {
 
 // ---- after the end ---------------------------------------------------------
 
-static void on_forget(struct sup_core *c, const struct sup_event *e) {
-    struct sup_task *t = sup_core_find(c, e->id, e->attempt);
-    if (t == NULL || t->phase != SUP_FINISHED) {
-        return;
-    }
-    if (t->out[0].end == 0 && t->out[1].end == 0) {
-        sup_spend(c, t);  // nothing to keep for a reader
-        return;
-    }
-    t->phase = SUP_FORGOTTEN;
-    sup_shelve(c, t);
-    sup_keep_spool(c, t);
-    sup_push(c, SUP_DO_JOURNAL_FORGOTTEN, t);
-    sup_resume_waiting(c);
-    if (c->forgotten_count > SUP_FORGOTTEN_MAX) {
-        sup_spend(c, TAILQ_FIRST(&c->forgotten));
-    }
-}
-
 static void keep_expired(struct sup_core *c, struct sup_task *t) {
     if (t->phase == SUP_FORGOTTEN) {
         sup_spend(c, t);
@@ -692,7 +677,7 @@ static void on_recover(struct sup_core *c) {
         }
         if (t->phase == SUP_FORGOTTEN) {
             sup_shelve(c, t);
-            sup_set_timer(c, &t->timers.keep_at, c->limits.keep_ms);
+            sup_keep_spool(c, t);
         } else if (t->phase == SUP_SPENT) {
             sup_shelve(c, t);
             sup_set_timer(c, &t->timers.keep_at, c->limits.spent_ms);
@@ -739,6 +724,9 @@ static void tick_task(struct sup_core *c, struct sup_task *t) {
             sup_retry_spool(c, t);
         }
     }
+    if (fires(c, &m->window_at)) {
+        sup_window_tick(c, t);
+    }
     if (fires(c, &m->keep_at)) {
         keep_expired(c, t);
     }
@@ -770,6 +758,7 @@ static void maybe_exit(struct sup_core *c) {
         return;
     }
     c->exit_said = true;
+    sup_spill_all(c);
     sup_push(c, SUP_DO_EXIT, NULL);
 }
 
@@ -788,7 +777,7 @@ static void dispatch(struct sup_core *c, const struct sup_event *e) {
             sup_client_left(c, e->task, "the client hung up");
             break;
         case SUP_EV_FORGET:
-            on_forget(c, e);
+            sup_on_forget(c, e);
             break;
         case SUP_EV_RELEASE:
             sup_on_release(c, e);
@@ -817,13 +806,6 @@ static void dispatch(struct sup_core *c, const struct sup_event *e) {
         case SUP_EV_EXITED:
             on_exited(c, e);
             break;
-        case SUP_EV_READABLE:
-        case SUP_EV_OUTPUT:
-        case SUP_EV_OUTPUT_LIMIT:
-        case SUP_EV_SPOOL_FAILED:
-        case SUP_EV_OUTPUT_LOST:
-            sup_on_output_event(c, e);
-            break;
         case SUP_EV_EOF:
             on_eof(c, e);
             break;
@@ -838,6 +820,9 @@ static void dispatch(struct sup_core *c, const struct sup_event *e) {
             break;
         case SUP_EV_TICK:
             on_tick(c);
+            break;
+        default:
+            sup_on_output_event(c, e);
             break;
     }
 }

@@ -35,9 +35,14 @@
 // byte of the main process is lost.
 #define SUP_OVERSHOOT_BYTES (1024u * 1024u)
 #define SUP_SPENT_MAX 4096u
-// How long the output of a private task stays after it was read. The last bytes may be lost with a
-// node, and the reader then asks for them again.
+// How long streamed or private output stays after a client has acknowledged all of it.
 #define SUP_DISCARD_MS 10000u
+// How long a reader that has not acknowledged everything is expected to come back.
+#define SUP_READER_AWAY_MS (15u * 60u * 1000u)
+// Output in memory. Windows shrink as their sum approaches SUP_MEMORY_BYTES.
+#define SUP_WINDOW_BYTES_MAX (8u << 20)
+#define SUP_WINDOW_BYTES_MIN (256u << 10)
+#define SUP_MEMORY_BYTES (128u << 20)
 #define SUP_FORGOTTEN_MAX 16384u
 // A command that exits closes its standard output first. Readers learn of the close only if the
 // command still runs after this time, so that a normal end reaches them together with its result.
@@ -83,7 +88,8 @@ struct sup_result {
     enum sup_kind kind;
     int32_t exit_code;
     int32_t signal;
-    uint64_t bytes[2];  // of stdout, stderr
+    uint64_t bytes[2];                                     // of stdout, stderr
+    uint64_t cut_bytes[2], dropped_bytes, keep_failed_ms;  // as in TaskResult
     uint8_t sha256[2][NL_SHA256_LEN];
     bool sha256_known[2];
     uint64_t started_wall_ms, finished_wall_ms;
@@ -108,6 +114,7 @@ struct sup_stream {
     uint64_t base;            // lowest offset still in the spool
     uint64_t end;             // bytes so far
     uint64_t released;        // delivered to every reader
+    uint64_t window_from;     // with a window: the output from here on is in memory
     uint64_t overshoot_end;   // set at exit: how far the bound may be exceeded
     uint64_t stuck_since_ms;  // 0: the spool can be written
     bool eof;
@@ -115,9 +122,15 @@ struct sup_stream {
     bool cut;     // bytes from here on are read and dropped; the result says so
 };
 
+// How the node wants a task's output to be kept (ShellOptions). Not journalled.
+struct sup_output_policy {
+    bool streamed, is_private, recorded;
+    uint64_t keep_failed_ms;
+};
+
 struct sup_timers {  // monotonic ms, 0: not set
     uint64_t timeout_at, kill_at, scan_at, give_up_at, drain_at, retry_at, keep_at, alone_at,
-        look_at, close_at;
+        look_at, close_at, window_at;
 };
 
 struct sup_task {
@@ -147,6 +160,13 @@ struct sup_task {
     bool not_started;  // the result's reason says why
     bool looking;      // STARTING: its user is being looked up, there is no process yet
     struct sup_stream out[2];
+    uint64_t window;  // number of the memory window that holds its newest output; 0: none
+    struct sup_output_policy policy;
+    bool had_reader;
+    bool was_used_up;           // a client has acknowledged all of its final output before
+    bool acknowledged;          // a client has confirmed the released offsets
+    uint64_t disk_retry_ms;     // a write failed: the disk is not tried again before this time
+    uint64_t starved_since_ms;  // it has had neither disk space nor a reader since then; or 0
     bool stdout_closed;     // by a command with standard input that kept running; not journalled
     uint64_t output_limit;  // of a terminal: reading pauses at this offset; 0: never
     uint64_t beside;        // bytes that its spool holds beside the output: when a session said it
@@ -192,6 +212,9 @@ enum sup_event_type {
     SUP_EV_EOF,            // task, stream
     SUP_EV_SPOOL_FAILED,   // task, stream, text
     SUP_EV_OUTPUT_LOST,    // task, stream, bytes: could not be written, of one that never waits
+    SUP_EV_DISK,           // bytes: free space; beside: how much of it the spool has to leave
+    SUP_EV_DISK_FAILED,    // task: a write failed; the task gets a window if there are any
+    SUP_EV_SPILLED,        // task, flag (its window is on the disk now)
     SUP_EV_TREE,           // task, bytes: living processes
     SUP_EV_OUTPUT_CLOSED,  // task: its output is durable
     SUP_EV_RESULT_WRITTEN,  // task, flag (durable)
@@ -212,7 +235,8 @@ struct sup_event {
     const char *text;
     bool flag;
     bool old_link;
-    bool discard;  // RELEASE
+    bool discard, acknowledged;       // RELEASE
+    struct sup_output_policy policy;  // RUN
     unsigned stream;
     uint64_t bytes, beside;
     uint64_t offsets[2];
@@ -238,6 +262,8 @@ enum sup_action_type {
     SUP_DO_RETRY,           // stream: write what is left over from a failure
     SUP_DO_CUT,             // stream: drop it, and what comes after
     SUP_DO_DROP,            // journal the new bases durably, then free the bytes below
+    SUP_DO_TRIM,            // free the bytes of its window below the bases
+    SUP_DO_SPILL,           // move its window to the disk; then SUP_EV_SPILLED
     SUP_DO_CLOSE_OUTPUT,    // close the pipes, put totals, digests and what it left running into
                             // the result, make the output durable; then SUP_EV_OUTPUT_CLOSED
     SUP_DO_JOURNAL_RESULT,  // then SUP_EV_RESULT_WRITTEN
@@ -301,6 +327,9 @@ struct sup_task *sup_core_walk(const struct sup_core *core, const struct sup_tas
 size_t sup_core_running(const struct sup_core *core);  // before FINISHED
 size_t sup_core_count(const struct sup_core *core);    // all
 uint64_t sup_core_held_bytes(const struct sup_core *core);
+uint64_t sup_core_memory_bytes(const struct sup_core *core);
+// Whether tasks can get memory windows from now on. At first they cannot.
+void sup_core_allow_windows(struct sup_core *core, bool allow);
 bool sup_core_stopping(const struct sup_core *core);
 // For the idle exit: whether a link is attached.
 void sup_core_set_link(struct sup_core *core, uint64_t now_ms, bool attached);

@@ -1,4 +1,4 @@
-// What core.c and spool.c share; nobody else includes it.
+// What the files of the core share; nobody else includes it.
 #ifndef NODELINK_AGENT_SUPERVISOR_CORE_INTERNAL_H
 #define NODELINK_AGENT_SUPERVISOR_CORE_INTERNAL_H
 
@@ -24,7 +24,11 @@ struct sup_core {
     struct sup_task_list tasks;
     struct sup_task_list forgotten, spent;  // in these phases
     size_t count, running, forgotten_count, spent_count;
-    uint64_t held;       // bytes of all spools
+    uint64_t held;      // bytes of all spools on the disk
+    uint64_t disk_max;  // `held` at which the disk has only its reserve left
+    uint64_t memory;    // bytes of all windows
+    uint64_t last_window;
+    bool windows_allowed;
     uint64_t now, wall;  // of the event being handled
     uint64_t next_tick;  // not later than the earliest timer; 0: none
     uint64_t idle_since;
@@ -67,15 +71,52 @@ void sup_resume(struct sup_core *c, struct sup_task *t, unsigned stream);
 void sup_resume_all(struct sup_core *c);
 // More may go than before: those that wait for room in all try again, on_readable drops it.
 void sup_resume_waiting(struct sup_core *c);
-// Starts the time for which the output of a forgotten task stays.
-void sup_keep_spool(struct sup_core *c, struct sup_task *t);
-void sup_spend(struct sup_core *c, struct sup_task *t);
-void sup_shelve(struct sup_core *c, struct sup_task *t);    // it is FORGOTTEN or SPENT now
-void sup_unshelve(struct sup_core *c, struct sup_task *t);  // before its phase changes
+bool sup_may_lose(const struct sup_core *c, const struct sup_task *t);
+// The offset below which no reader needs the stream any more.
+uint64_t sup_releasable(const struct sup_core *c, const struct sup_task *t, unsigned stream);
+void sup_drop_below(struct sup_core *c, struct sup_task *t, const uint64_t base[2]);
+// These two enclose every change of a task's offsets, to keep `held` and `memory` right.
+void sup_uncount(struct sup_core *c, const struct sup_task *t);
+void sup_count(struct sup_core *c, const struct sup_task *t);
 void sup_on_output_event(struct sup_core *c, const struct sup_event *e);
 void sup_on_release(struct sup_core *c, const struct sup_event *e);
 void sup_retry_spool(struct sup_core *c, struct sup_task *t);
 void sup_note_eof(struct sup_core *c, struct sup_task *t, unsigned stream);
 void sup_report_close(struct sup_core *c, struct sup_task *t);  // SUP_CLOSE_MS after that
+
+// keep.c
+void sup_on_forget(struct sup_core *c, const struct sup_event *e);
+// Starts the time for which the output of a forgotten task stays.
+void sup_keep_spool(struct sup_core *c, struct sup_task *t);
+bool sup_has_failed(const struct sup_task *t);
+bool sup_is_used_up(const struct sup_task *t);  // its one client has acknowledged all of it
+void sup_spend(struct sup_core *c, struct sup_task *t);
+void sup_shelve(struct sup_core *c, struct sup_task *t);    // it is FORGOTTEN or SPENT now
+void sup_unshelve(struct sup_core *c, struct sup_task *t);  // before its phase changes
+void sup_relieve_total(struct sup_core *c);                 // at total_bytes_max
+void sup_relieve_disk(struct sup_core *c);                  // at disk_max
+
+// memory.c
+uint64_t sup_memory_of(const struct sup_task *t);
+void sup_use_window(struct sup_core *c, struct sup_task *t);  // if windows are allowed
+// How many bytes the window can take, after making room in it.
+uint64_t sup_window_room(struct sup_core *c, struct sup_task *t);
+void sup_window_released(struct sup_core *c, struct sup_task *t);
+void sup_window_tick(struct sup_core *c, struct sup_task *t);
+bool sup_spill(struct sup_core *c, struct sup_task *t);  // false: it has to stay in memory
+void sup_spill_all(struct sup_core *c);                  // before the exit
+void sup_on_window_event(struct sup_core *c, const struct sup_event *e);
+
+static inline uint64_t sup_min(uint64_t a, uint64_t b) {
+    return a < b ? a : b;
+}
+
+static inline uint64_t sup_max(uint64_t a, uint64_t b) {
+    return a > b ? a : b;
+}
+
+static inline uint64_t sup_excess(uint64_t a, uint64_t b) {
+    return a > b ? a - b : 0;
+}
 
 #endif

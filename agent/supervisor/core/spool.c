@@ -6,8 +6,22 @@
 // Two windows, two send queues, and some to spare.
 enum { ON_THE_WAY_BYTES = 16 << 20, SMALL_BOUND_BYTES = 64 << 20 };
 
+// A recording is worth this much of the disk's reserve.
+enum { RECORDING_BYTES = 4 << 20 };
+
 uint64_t sup_held_by(const struct sup_task *t) {
-    return t->out[0].end - t->out[0].base + t->out[1].end - t->out[1].base + t->beside;
+    uint64_t all = t->out[0].end - t->out[0].base + t->out[1].end - t->out[1].base;
+    return all - sup_memory_of(t) + t->beside;
+}
+
+void sup_uncount(struct sup_core *c, const struct sup_task *t) {
+    c->held -= sup_held_by(t);
+    c->memory -= sup_memory_of(t);
+}
+
+void sup_count(struct sup_core *c, const struct sup_task *t) {
+    c->held += sup_held_by(t);
+    c->memory += sup_memory_of(t);
 }
 
 static uint64_t room_for(const struct sup_core *c, const struct sup_task *t, unsigned stream) {
@@ -40,103 +54,97 @@ void sup_resume_all(struct sup_core *c) {
     }
 }
 
-static bool may_lose(const struct sup_core *c, const struct sup_task *t) {
+bool sup_may_lose(const struct sup_core *c, const struct sup_task *t) {
     return (t->never_waits && !t->old_reader) || (t->no_reader && c->limits.drop_unread);
 }
 
-// What a reader at another node has been sent is on its way for a while, and lost with that node:
-// it comes again for it. Small bounds have no room for that, and none is left when all are full.
-static uint64_t releasable(const struct sup_core *c, const struct sup_stream *s) {
+// Without acknowledgements, released bytes may still be on their way, and are lost if a node dies.
+// The reader then requests them again. Small limits and a full spool have no room for that.
+uint64_t sup_releasable(const struct sup_core *c, const struct sup_task *t, unsigned stream) {
+    const struct sup_stream *s = &t->out[stream];
     bool has_room =
         c->limits.task_bytes_max >= SMALL_BOUND_BYTES && c->held < c->limits.total_bytes_max;
-    uint64_t kept = has_room ? ON_THE_WAY_BYTES : 0;
-    uint64_t released = s->released < s->end ? s->released : s->end;
-    return released > kept ? released - kept : 0;
+    uint64_t kept = has_room && !t->acknowledged ? ON_THE_WAY_BYTES : 0;
+    return sup_excess(sup_min(s->released, s->end), kept);
 }
 
-// Raises the bases of t by what may go, at most `want` bytes. Larger pieces than asked for:
-// each costs a durable journal record.
-static uint64_t drop_oldest(struct sup_core *c, struct sup_task *t, uint64_t want) {
-    uint64_t piece = c->limits.task_bytes_max / 8;
-    want = want > piece ? want : piece;
-    uint64_t dropped = 0;
-    for (unsigned i = 0; i < 2 && dropped < want; i++) {
+void sup_drop_below(struct sup_core *c, struct sup_task *t, const uint64_t base[2]) {
+    uint64_t held = c->held, memory = c->memory;
+    sup_uncount(c, t);
+    for (unsigned i = 0; i < 2; i++) {
         struct sup_stream *s = &t->out[i];
-        uint64_t upto = may_lose(c, t) ? s->end : releasable(c, s);
-        uint64_t can = upto > s->base ? upto - s->base : 0;
-        uint64_t n = can < want - dropped ? can : want - dropped;
-        s->base += n;
-        dropped += n;
+        if (t->phase < SUP_RECORDING) {
+            t->result.dropped_bytes += sup_excess(base[i], sup_max(s->base, s->released));
+        }
+        s->base = sup_max(s->base, base[i]);
     }
-    c->held -= dropped;
-    if (dropped > 0) {
+    sup_count(c, t);
+    if (c->memory < memory) {
+        sup_push(c, SUP_DO_TRIM, t);
+    }
+    if (c->held < held) {
         sup_push(c, SUP_DO_DROP, t);
     }
-    return dropped;
 }
 
-void sup_shelve(struct sup_core *c, struct sup_task *t) {
-    if (t->phase == SUP_SPENT) {
-        TAILQ_INSERT_TAIL(&c->spent, t, shelf);
-        c->spent_count++;
-    } else {
-        TAILQ_INSERT_TAIL(&c->forgotten, t, shelf);
-        c->forgotten_count++;
+// Drops a large piece, because each drop costs a durable journal record.
+static void drop_oldest(struct sup_core *c, struct sup_task *t) {
+    uint64_t want = sup_max(SUP_READ_BYTES_MAX, c->limits.task_bytes_max / 8), base[2];
+    for (unsigned i = 0; i < 2; i++) {
+        const struct sup_stream *s = &t->out[i];
+        uint64_t upto = sup_may_lose(c, t) ? s->end : sup_releasable(c, t, i);
+        upto = t->window != 0 ? sup_min(upto, s->window_from) : upto;
+        base[i] = s->base + sup_min(sup_excess(upto, s->base), want);
+        want -= base[i] - s->base;
     }
-}
-
-void sup_unshelve(struct sup_core *c, struct sup_task *t) {
-    if (t->phase == SUP_SPENT) {
-        TAILQ_REMOVE(&c->spent, t, shelf);
-        c->spent_count--;
-    } else if (t->phase == SUP_FORGOTTEN) {
-        TAILQ_REMOVE(&c->forgotten, t, shelf);
-        c->forgotten_count--;
-    }
-}
-
-void sup_keep_spool(struct sup_core *c, struct sup_task *t) {
-    bool sooner = t->discard && c->limits.keep_ms > SUP_DISCARD_MS;
-    sup_set_timer(c, &t->timers.keep_at, sooner ? SUP_DISCARD_MS : c->limits.keep_ms);
-}
-
-void sup_spend(struct sup_core *c, struct sup_task *t) {
-    c->held -= sup_held_by(t);
-    t->out[0].base = t->out[0].end;
-    t->out[1].base = t->out[1].end;
-    t->beside = 0;
-    sup_unshelve(c, t);
-    t->phase = SUP_SPENT;
-    sup_shelve(c, t);
-    sup_push(c, SUP_DO_DELETE_SPOOL, t);
-    sup_set_timer(c, &t->timers.keep_at, c->limits.spent_ms);
-}
-
-// Oldest first: spools that are kept only for late readers.
-static bool spend_oldest(struct sup_core *c) {
-    struct sup_task *t;
-    TAILQ_FOREACH(t, &c->forgotten, shelf) {
-        if (sup_held_by(t) > 0) {
-            sup_spend(c, t);
-            return true;
-        }
-    }
-    return false;
+    sup_drop_below(c, t, base);
 }
 
 static void make_room(struct sup_core *c, struct sup_task *t) {
-    while (c->held >= c->limits.total_bytes_max && spend_oldest(c)) {
-    }
+    sup_relieve_total(c);
     if (sup_held_by(t) >= c->limits.task_bytes_max || c->held >= c->limits.total_bytes_max) {
-        drop_oldest(c, t, SUP_READ_BYTES_MAX);
+        drop_oldest(c, t);
     }
     struct sup_task *other;
     TAILQ_FOREACH(other, &c->tasks, order) {
         if (c->held < c->limits.total_bytes_max) {
             return;
         }
-        drop_oldest(c, other, SUP_READ_BYTES_MAX);
+        drop_oldest(c, other);
     }
+}
+
+// Streams start in memory, and return there with their client. Other output moves there when the
+// disk has only its reserve left.
+static void choose_storage(struct sup_core *c, struct sup_task *t) {
+    bool has_client = t->acknowledged && (t->unattended_ms > 0 ? t->attended : !t->no_reader);
+    if (t->policy.streamed && (has_client || t->out[0].end + t->out[1].end == 0)) {
+        sup_use_window(c, t);
+    }
+    if (t->window != 0 || (t->policy.recorded && sup_held_by(t) < RECORDING_BYTES)) {
+        return;
+    }
+    sup_relieve_disk(c);
+    if (c->held >= c->disk_max) {
+        sup_use_window(c, t);
+    }
+}
+
+static uint64_t find_room(struct sup_core *c, struct sup_task *t, unsigned stream) {
+    const struct sup_stream *s = &t->out[stream];
+    choose_storage(c, t);
+    if (t->window != 0) {
+        uint64_t overshoot = sup_excess(s->overshoot_end, s->end);
+        return sup_min(overshoot > 0 ? overshoot : sup_window_room(c, t), SUP_READ_BYTES_MAX);
+    }
+    if (room_for(c, t, stream) == 0) {
+        make_room(c, t);
+    }
+    uint64_t room = room_for(c, t, stream);
+    if (room == 0 && t->never_waits && sup_may_lose(c, t)) {
+        return SUP_READ_BYTES_MAX;  // others hold it all: beyond the bound by one read
+    }
+    return room;
 }
 
 // What the main process has left in its terminal is read without waiting for a client.
@@ -161,13 +169,7 @@ static void on_readable(struct sup_core *c, const struct sup_event *e) {
         sup_push_stream(c, SUP_DO_READ, t, e->stream, SUP_READ_BYTES_MAX);
         return;
     }
-    if (room_for(c, t, e->stream) == 0) {
-        make_room(c, t);
-    }
-    uint64_t room = room_for(c, t, e->stream);
-    if (room == 0 && t->never_waits && may_lose(c, t)) {
-        room = SUP_READ_BYTES_MAX;  // others hold it all: beyond the bound by one read
-    }
+    uint64_t room = find_room(c, t, e->stream);
     if (room == 0 || waits_for_client(t)) {
         s->paused = true;
         sup_push_stream(c, SUP_DO_PAUSE, t, e->stream, 0);
@@ -178,9 +180,10 @@ static void on_readable(struct sup_core *c, const struct sup_event *e) {
 
 static void on_output(struct sup_core *c, const struct sup_event *e) {
     struct sup_stream *s = &e->task->out[e->stream];
+    sup_uncount(c, e->task);
     s->end += e->bytes;
     e->task->beside += e->beside;
-    c->held += e->bytes + e->beside;
+    sup_count(c, e->task);
     if (s->stuck_since_ms != 0 && e->flag) {
         s->stuck_since_ms = 0;
         sup_resume(c, e->task, e->stream);
@@ -191,10 +194,11 @@ static void on_output(struct sup_core *c, const struct sup_event *e) {
 // There is no hole in the middle of a spool: what was before it goes, too, and makes room.
 static void on_output_lost(struct sup_core *c, const struct sup_event *e) {
     struct sup_stream *s = &e->task->out[e->stream];
-    c->held -= s->end - s->base;
-    s->end += e->bytes;
-    s->base = s->end;
-    sup_push(c, SUP_DO_DROP, e->task);
+    uint64_t base[2] = {0, 0};
+    sup_uncount(c, e->task);
+    base[e->stream] = s->end += e->bytes;
+    sup_count(c, e->task);
+    sup_drop_below(c, e->task, base);
 }
 
 static void cut(struct sup_core *c, struct sup_task *t, unsigned stream, const char *why) {
@@ -269,16 +273,21 @@ void sup_on_release(struct sup_core *c, const struct sup_event *e) {
     if (t == NULL) {
         return;
     }
-    bool changed = t->discard != e->discard;
+    bool was_discard = t->discard, was_used_up = sup_is_used_up(t);
+    t->was_used_up = t->was_used_up || (was_used_up && t->phase >= SUP_FINISHED);
     t->discard = e->discard;
-    if (changed && t->phase == SUP_FORGOTTEN) {
-        sup_keep_spool(c, t);
-    }
+    t->acknowledged = e->acknowledged;
+    t->had_reader = t->had_reader || !e->flag;
     t->no_reader = e->flag;
     t->old_reader = e->old_link && !e->flag;
     for (unsigned i = 0; i < 2; i++) {
         t->out[i].released = e->offsets[i];
     }
+    bool changed = was_discard != t->discard || was_used_up != sup_is_used_up(t);
+    if (changed && t->phase == SUP_FORGOTTEN) {
+        sup_keep_spool(c, t);
+    }
+    sup_window_released(c, t);
     sup_resume(c, t, 0);
     sup_resume(c, t, 1);
     sup_resume_waiting(c);
@@ -300,6 +309,14 @@ void sup_on_output_event(struct sup_core *c, const struct sup_event *e) {
             break;
         case SUP_EV_OUTPUT_LOST:
             on_output_lost(c, e);
+            break;
+        case SUP_EV_DISK:
+            c->disk_max = sup_excess(c->held + e->bytes, e->beside);
+            sup_relieve_disk(c);
+            break;
+        case SUP_EV_DISK_FAILED:
+        case SUP_EV_SPILLED:
+            sup_on_window_event(c, e);
             break;
         default:
             break;

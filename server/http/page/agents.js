@@ -151,6 +151,8 @@ export async function agents(page) {
 function warnings(a) {
   const [one, two] = a.shared_by;
   return [
+    a.disk_low &&
+      h("div", { class: "note warn" }, "The disk is nearly full. Little task output is kept."),
     a.paused &&
       h(
         "div",

@@ -87,7 +87,7 @@ static void the_bound_is_divided(void **state) {
         memcpy(source.base, rows[i].base, sizeof source.base);
         memcpy(source.end, rows[i].end, sizeof source.end);
         struct nl_link_tail tail;
-        assert_int_equal(nl_link_tail_read(dir, &source, rows[i].max, &tail), NL_OK);
+        assert_int_equal(nl_link_tail_read(dir, -1, &source, rows[i].max, &tail), NL_OK);
         const Nodelink__V1__OutputTail *m = &tail.message;
         assert_int_equal(m->stdout_offset, rows[i].out_from);
         assert_int_equal(m->stderr_offset, rows[i].err_from);
@@ -101,10 +101,10 @@ static void a_spool_that_is_gone_or_short(void **state) {
     (void)state;
     struct nl_link_tail tail;
     struct nl_link_tail_source gone = {.spool_dir = (char *)(uintptr_t) "u.1", .end = {10, 0}};
-    assert_int_equal(nl_link_tail_read(dir, &gone, 1000, &tail), NL_EGAP);
+    assert_int_equal(nl_link_tail_read(dir, -1, &gone, 1000, &tail), NL_EGAP);
     struct nl_link_tail_source shorter = {.spool_dir = (char *)(uintptr_t) "t.1",
                                           .end = {10, SIZE + 1}};
-    assert_int_equal(nl_link_tail_read(dir, &shorter, 1000, &tail), NL_EGAP);
+    assert_int_equal(nl_link_tail_read(dir, -1, &shorter, 1000, &tail), NL_EGAP);
 }
 
 // What the supervisor has dropped are zeros in the file: they are no output.
@@ -119,13 +119,13 @@ static void bytes_that_were_dropped(void **state) {
     assert_int_equal(fwrite(base, sizeof base[0], 2, file), 2);
     fclose(file);
     struct nl_link_output output = {.spool_dir = "t.1", .offset = 4999, .len = sizeof data};
-    assert_int_equal(nl_link_output_read(dir, &output, data, got), NL_EGAP);
+    assert_int_equal(nl_link_output_read(dir, -1, &output, data, got), NL_EGAP);
     assert_int_equal(got[0], 5000);
     output.offset = 5000;
-    assert_int_equal(nl_link_output_read(dir, &output, data, got), NL_OK);
+    assert_int_equal(nl_link_output_read(dir, -1, &output, data, got), NL_OK);
     assert_memory_equal(data, bytes[0] + 5000, sizeof data);
     output = (struct nl_link_output){.spool_dir = "t.1", .stream = 1, .len = sizeof data};
-    assert_int_equal(nl_link_output_read(dir, &output, data, got), NL_OK);
+    assert_int_equal(nl_link_output_read(dir, -1, &output, data, got), NL_OK);
     unlink(path);
 }
 

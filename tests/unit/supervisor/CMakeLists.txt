@@ -3,7 +3,8 @@ target_link_libraries(sup_harness
     PUBLIC nl_supervisor nl::cmocka PRIVATE $<BUILD_INTERFACE:nl_warnings>)
 
 nl_unit_test(test_supervisor_core LINK nl_supervisor
-    SOURCES test_core.c test_core_time.c test_core_spool.c test_core_docker.c machine.c)
+    SOURCES test_core.c test_core_time.c test_core_spool.c test_core_memory.c test_core_docker.c
+        machine.c)
 target_link_options(test_supervisor_core PRIVATE ${NL_WRAP_MALLOC})
 nl_unit_test(test_supervisor_slept SOURCES test_slept.c LINK nl_supervisor)
 nl_unit_test(test_supervisor_input SOURCES test_input.c LINK nl_supervisor)

@@ -56,6 +56,7 @@ void wakes_at(struct machine *m, uint64_t at, const char *want);
 // The other files of the program; each returns how many of its tests failed.
 int test_core_time(void);
 int test_core_spool(void);
+int test_core_memory(void);
 int test_core_docker(void);
 
 #endif

@@ -7,8 +7,11 @@
 #include <string.h>
 // cmocka needs the four above first
 #include <cmocka.h>
+#include <fcntl.h>
+#include <sched.h>
 #include <signal.h>
 #include <stdio.h>
+#include <sys/mount.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -32,6 +35,9 @@ static int setup(void **state) {
 
 static int teardown(void **state) {
     (void)state;
+    char spare[128];
+    snprintf(spare, sizeof spare, "%s.spare", path);
+    unlink(spare);
     unlink(path);
     return rmdir(dir);
 }
@@ -291,6 +297,43 @@ static void rewriting(void **state) {
     sup_journal_close(j);
 }
 
+static void fill_disk(int junk) {
+    static const char block[4096];
+    while (write(junk, block, sizeof block) > 0) {
+    }
+}
+
+// Another program takes every block that becomes free, and there is no free inode.
+static void the_reserve_is_reused_on_a_full_disk(void **state) {
+    (void)state;
+    static struct replayed p;
+    char why[512];
+    struct sup_journal *j = NULL;
+    if (unshare(CLONE_NEWNS) != 0 || mount("", "/", NULL, MS_REC | MS_PRIVATE, NULL) != 0 ||
+        mount("disk", dir, "tmpfs", 0, "size=8m,nr_inodes=4") != 0) {
+        skip();
+    }
+    assert_int_equal(open_journal(&p, why, &j), NL_OK);
+    int junk = open(dir, O_TMPFILE | O_WRONLY, 0600);
+    assert_true(junk >= 0);
+    struct sup_record r = intent("old");
+    for (int round = 0; round < 3; round++) {
+        fill_disk(junk);
+        while (!sup_journal_cramped(j)) {
+            assert_int_equal(sup_journal_append(j, &r), NL_OK);
+        }
+        assert_true(sup_journal_size(j) > 2 << 20);
+        assert_int_equal(sup_journal_rewrite(j, emit_one, (void *)(uintptr_t) "kept"), NL_OK);
+        sup_journal_close(j);
+        fill_disk(junk);
+        assert_int_equal(open_journal(&p, why, &j), NL_OK);
+        assert_int_equal(p.count, 1);
+    }
+    sup_journal_close(j);
+    close(junk);
+    assert_int_equal(umount(dir), 0);
+}
+
 static uint64_t file_size(void) {
     struct stat st;
     assert_int_equal(stat(path, &st), 0);
@@ -394,6 +437,7 @@ int main(void) {
         TEST(not_a_journal),
         TEST(contradiction),
         TEST(rewriting),
+        TEST(the_reserve_is_reused_on_a_full_disk),
         TEST(zeros_ahead),
         TEST(full_disk),
 #ifdef NL_FAILPOINTS

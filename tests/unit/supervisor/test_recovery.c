@@ -296,6 +296,7 @@ static void spool_full_for_good(void **state) {
     assert_int_equal(r->kind, KIND(EXITED));
     assert_int_equal(r->exit_code, 4);
     assert_int_equal(r->stdout_bytes, 100000);
+    assert_int_equal(r->stdout_cut_bytes, 400000);
     assert_non_null(strstr(r->reason, "stdout cut at byte 100000: File too large"));
     harness_shell(h, "small", "echo fits");
     harness_finished(h, "small");

@@ -1,0 +1,200 @@
+// How long the output of finished tasks stays, and which output is deleted first. Part of the core.
+#include "agent/supervisor/core/internal.h"
+#include "common/proto/output.h"
+
+enum {
+    SLACK_BYTES = 8 << 20,   // freed beyond the need, so that the next read does not need more
+    SMALL_BYTES = 1 << 20,   // deleting less does not help a full disk
+    TAIL_BYTES = 256 << 10,  // the result may carry this much of the newest output
+    CANCELLED_STREAM_MS = 60000,
+    SPILL_MS = 30000,  // for a reader to arrive before finished output leaves the memory
+};
+
+// What kept output is worth. The lowest is deleted first.
+enum worth { ORDINARY, FAILED, AWAITED };
+
+void sup_shelve(struct sup_core *c, struct sup_task *t) {
+    if (t->phase == SUP_SPENT) {
+        TAILQ_INSERT_TAIL(&c->spent, t, shelf);
+        c->spent_count++;
+    } else {
+        TAILQ_INSERT_TAIL(&c->forgotten, t, shelf);
+        c->forgotten_count++;
+    }
+}
+
+void sup_unshelve(struct sup_core *c, struct sup_task *t) {
+    if (t->phase == SUP_SPENT) {
+        TAILQ_REMOVE(&c->spent, t, shelf);
+        c->spent_count--;
+    } else if (t->phase == SUP_FORGOTTEN) {
+        TAILQ_REMOVE(&c->forgotten, t, shelf);
+        c->forgotten_count--;
+    }
+}
+
+void sup_spend(struct sup_core *c, struct sup_task *t) {
+    sup_uncount(c, t);
+    t->out[0].base = t->out[0].end;
+    t->out[1].base = t->out[1].end;
+    t->beside = t->window = 0;
+    sup_unshelve(c, t);
+    t->phase = SUP_SPENT;
+    sup_shelve(c, t);
+    sup_push(c, SUP_DO_DELETE_SPOOL, t);
+    sup_set_timer(c, &t->timers.keep_at, c->limits.spent_ms);
+}
+
+// ---- time ------------------------------------------------------------------
+
+bool sup_has_failed(const struct sup_task *t) {
+    const struct sup_result *r = &t->result;
+    return r->kind == SUP_KIND_EXITED ? r->exit_code != 0 : r->kind != SUP_KIND_CANCELLED;
+}
+
+static uint64_t unreleased(const struct sup_task *t) {
+    return sup_excess(t->out[0].end, t->out[0].released) +
+           sup_excess(t->out[1].end, t->out[1].released);
+}
+
+static uint64_t age_ms(const struct sup_core *c, const struct sup_task *t) {
+    return sup_excess(c->wall, t->result.finished_wall_ms);
+}
+
+bool sup_is_used_up(const struct sup_task *t) {
+    if (t->discard && t->was_used_up) {
+        return true;  // a later reader has left again
+    }
+    return (t->discard || t->policy.streamed) && t->acknowledged && unreleased(t) == 0;
+}
+
+static uint64_t keep_ms(const struct sup_core *c, const struct sup_task *t) {
+    uint64_t usual = c->limits.keep_ms;
+    if (sup_is_used_up(t) || (t->policy.streamed && t->hung_up)) {
+        return sup_min(usual, SUP_DISCARD_MS);
+    }
+    if (t->policy.streamed && t->unattended_ms > 0 && t->result.kind == SUP_KIND_CANCELLED) {
+        return sup_min(usual, CANCELLED_STREAM_MS);
+    }
+    if (t->discard) {
+        return sup_min(usual, SUP_READER_AWAY_MS);
+    }
+    return sup_max(usual, sup_excess(t->result.keep_failed_ms, age_ms(c, t)));
+}
+
+void sup_keep_spool(struct sup_core *c, struct sup_task *t) {
+    sup_set_timer(c, &t->timers.keep_at, keep_ms(c, t));
+}
+
+// ---- space -----------------------------------------------------------------
+
+static enum worth worth_of(const struct sup_core *c, const struct sup_task *t) {
+    bool unread = t->policy.streamed ? unreleased(t) > 0
+                                     : t->had_reader && unreleased(t) >= NL_OUTPUT_ACK_BYTES;
+    if (unread && age_ms(c, t) < SUP_READER_AWAY_MS) {
+        return AWAITED;
+    }
+    return t->result.keep_failed_ms > 0 ? FAILED : ORDINARY;
+}
+
+// Deletes spools of at least `bytes_min`, oldest first, until all hold less than `target`.
+static void delete_spools(struct sup_core *c, enum worth worth, uint64_t bytes_min,
+                          uint64_t target) {
+    struct sup_task *t = TAILQ_FIRST(&c->forgotten);
+    while (t != NULL && c->held >= target) {
+        struct sup_task *next = TAILQ_NEXT(t, shelf);
+        if (sup_held_by(t) >= bytes_min && worth_of(c, t) == worth) {
+            sup_spend(c, t);
+        }
+        t = next;
+    }
+}
+
+void sup_relieve_total(struct sup_core *c) {
+    for (enum worth worth = ORDINARY; worth <= AWAITED; worth++) {
+        delete_spools(c, worth, 1, c->limits.total_bytes_max);
+    }
+}
+
+static void drop_delivered(struct sup_core *c, struct sup_task *t) {
+    uint64_t base[2], gain = 0;
+    for (unsigned i = 0; i < 2; i++) {
+        const struct sup_stream *s = &t->out[i];
+        uint64_t most = t->window != 0 ? s->window_from : sup_excess(s->end, TAIL_BYTES);
+        base[i] = sup_min(sup_releasable(c, t, i), most);
+        gain += sup_excess(base[i], s->base);
+    }
+    if (gain >= SMALL_BYTES) {
+        sup_drop_below(c, t, base);
+    }
+}
+
+// Output that a reader is waiting for stays, because new output can use memory instead.
+void sup_relieve_disk(struct sup_core *c) {
+    if (c->held < c->disk_max || c->held == 0) {
+        return;
+    }
+    uint64_t target = sup_excess(c->disk_max, SLACK_BYTES);
+    struct sup_task *t;
+    TAILQ_FOREACH(t, &c->tasks, order) {
+        if (c->held >= target && t->result.keep_failed_ms == 0 && !t->policy.recorded) {
+            drop_delivered(c, t);
+        }
+    }
+    // Small outputs are deleted only if that can restore the reserve.
+    uint64_t bytes_min = target > 0 ? 1 : SMALL_BYTES;
+    delete_spools(c, ORDINARY, bytes_min, c->held >= c->disk_max ? target : UINT64_MAX);
+    // Failures yield only to other programs, which have taken a part of the reserve.
+    delete_spools(c, FAILED, SMALL_BYTES, c->disk_max + SMALL_BYTES);
+}
+
+// Finished tasks must leave memory for the running ones.
+static void relieve_memory(struct sup_core *c) {
+    uint64_t memory = c->memory;
+    for (enum worth worth = ORDINARY; worth <= AWAITED; worth++) {
+        uint64_t target = worth == AWAITED ? 2 * SUP_MEMORY_BYTES : SUP_MEMORY_BYTES / 2;
+        struct sup_task *t = TAILQ_FIRST(&c->forgotten);
+        while (t != NULL && memory > target) {
+            struct sup_task *next = TAILQ_NEXT(t, shelf);
+            if (t->window != 0 && worth_of(c, t) == worth) {
+                memory -= sup_memory_of(t);
+                if (!sup_spill(c, t)) {
+                    sup_spend(c, t);
+                }
+            }
+            t = next;
+        }
+    }
+}
+
+// Output that is worth more can take half of the places.
+static void relieve_count(struct sup_core *c) {
+    struct sup_task *t = TAILQ_FIRST(&c->forgotten);
+    for (unsigned i = 0; i < SUP_FORGOTTEN_MAX / 2 && worth_of(c, t) != ORDINARY; i++) {
+        t = TAILQ_NEXT(t, shelf);
+    }
+    sup_spend(c, worth_of(c, t) == ORDINARY ? t : TAILQ_FIRST(&c->forgotten));
+}
+
+void sup_on_forget(struct sup_core *c, const struct sup_event *e) {
+    struct sup_task *t = sup_core_find(c, e->id, e->attempt);
+    if (t == NULL || t->phase != SUP_FINISHED) {
+        return;
+    }
+    if (t->out[0].end == 0 && t->out[1].end == 0) {
+        sup_spend(c, t);  // nothing to keep for a reader
+        return;
+    }
+    if (t->window != 0) {
+        relieve_memory(c);
+        sup_set_timer(c, &t->timers.window_at, SPILL_MS);
+    }
+    t->phase = SUP_FORGOTTEN;
+    sup_shelve(c, t);
+    sup_keep_spool(c, t);
+    sup_push(c, SUP_DO_JOURNAL_FORGOTTEN, t);
+    sup_resume_waiting(c);
+    if (c->forgotten_count > SUP_FORGOTTEN_MAX) {
+        relieve_count(c);
+    }
+}

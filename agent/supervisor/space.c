@@ -1,0 +1,54 @@
+#include "agent/supervisor/space.h"
+
+#include <fcntl.h>
+#include <limits.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <sys/statvfs.h>
+#include <unistd.h>
+
+enum {
+    RESERVE_MIN = 64 << 20,
+    RESERVE_MAX = 256 << 20,
+    INODES_MIN = 32,
+    PLACEHOLDERS = 3,  // the socket, the pid file and its temporary name
+};
+
+struct sup_space sup_space_measure(const char *state_dir) {
+    struct sup_space space = {.reserve = RESERVE_MIN};
+    struct statvfs fs;
+    if (statvfs(state_dir, &fs) != 0) {
+        return space;
+    }
+    uint64_t share = (uint64_t)fs.f_blocks * fs.f_frsize / 20;
+    if (share > RESERVE_MIN) {
+        space.reserve = share < RESERVE_MAX ? share : RESERVE_MAX;
+    }
+    bool has_inodes = fs.f_files == 0 || fs.f_favail >= INODES_MIN;  // 0: there is no limit
+    space.free = has_inodes ? (uint64_t)fs.f_bavail * fs.f_frsize : 0;
+    return space;
+}
+
+static const char *placeholder(char path[PATH_MAX], const char *state_dir, int i) {
+    snprintf(path, PATH_MAX, "%s/reserved.%d", state_dir, i);
+    return path;
+}
+
+void sup_placeholders_create(const char *state_dir) {
+    char path[PATH_MAX];
+    for (int i = 0; i < PLACEHOLDERS; i++) {
+        int fd = open(placeholder(path, state_dir, i), O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC,
+                      0600);
+        if (fd >= 0) {
+            (void)posix_fallocate(fd, 0, 1);
+            close(fd);
+        }
+    }
+}
+
+void sup_placeholders_release(const char *state_dir) {
+    char path[PATH_MAX];
+    for (int i = 0; i < PLACEHOLDERS; i++) {
+        unlink(placeholder(path, state_dir, i));
+    }
+}

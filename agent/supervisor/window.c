@@ -1,0 +1,121 @@
+#include "agent/supervisor/window.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+#include "agent/supervisor/spool.h"
+
+enum {
+    PAGE = 64 * 1024,  // a multiple of every page size
+    RING = 12 << 20,   // part of the protocol with the link process
+    REGION = PAGE + 2 * RING,
+};
+_Static_assert(RING >= SUP_WINDOW_BYTES_MAX + 3 * SUP_OVERSHOOT_BYTES, "room for a task's end");
+
+static uint64_t position(const struct sup_window *w, unsigned stream, uint64_t offset) {
+    return w->number * REGION + PAGE + (uint64_t)stream * RING + offset % RING;
+}
+
+// How much of `len` comes before the ring wraps around.
+static size_t first_part(uint64_t offset, size_t len) {
+    size_t room = RING - offset % RING;
+    return len < room ? len : room;
+}
+
+static void punch(const struct sup_window *w, uint64_t at, size_t len) {
+    if (len > 0) {
+        (void)fallocate(w->fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, (off_t)at, (off_t)len);
+    }
+}
+
+static int write_header(const struct sup_window *w) {
+    int error = 0;
+    sup_spool_write(w->fd, w->number * REGION, &w->header, sizeof w->header, &error);
+    return error;
+}
+
+static uint64_t lowest(const struct sup_window *w, unsigned stream) {
+    const struct sup_window_header *h = &w->header;
+    return h->base[stream] > h->from[stream] ? h->base[stream] : h->from[stream];
+}
+
+int sup_windows_create(void) {
+    struct rlimit size;  // it applies to the offsets of a memory file, too
+    bool unlimited = getrlimit(RLIMIT_FSIZE, &size) == 0 && size.rlim_cur == RLIM_INFINITY;
+    return unlimited ? memfd_create("nodelink-output", MFD_CLOEXEC) : -1;
+}
+
+int sup_window_open(struct sup_window *w, int fd, const struct sup_task *t) {
+    *w = (struct sup_window){.fd = fd, .number = t->window};
+    memcpy(w->header.key, t->key, sizeof t->key);
+    for (unsigned i = 0; i < 2; i++) {
+        w->header.from[i] = t->out[i].window_from;
+        w->header.base[i] = t->out[i].base;
+    }
+    int error = write_header(w);
+    w->number = error == 0 ? w->number : 0;
+    return error;
+}
+
+int sup_window_write(const struct sup_window *w, unsigned stream, uint64_t offset, const void *data,
+                     size_t len) {
+    if (offset + len - lowest(w, stream) > RING - PAGE) {
+        return ENOBUFS;
+    }
+    int error = 0;
+    size_t n = first_part(offset, len);
+    if (sup_spool_write(w->fd, position(w, stream, offset), data, n, &error) == n) {
+        sup_spool_write(w->fd, position(w, stream, 0), (const char *)data + n, len - n, &error);
+    }
+    return error;
+}
+
+int sup_window_read(const struct sup_window *w, unsigned stream, uint64_t offset, void *data,
+                    size_t len) {
+    for (size_t done = 0; done < len;) {
+        ssize_t n = pread(w->fd, (char *)data + done, first_part(offset + done, len - done),
+                          (off_t)position(w, stream, offset + done));
+        if (n <= 0) {
+            return n < 0 ? errno : EIO;
+        }
+        done += (size_t)n;
+    }
+    return 0;
+}
+
+void sup_window_trim(struct sup_window *w, const struct sup_task *t, bool keep_pages) {
+    if (w->number == 0) {
+        return;
+    }
+    w->header.base[0] = t->out[0].base;
+    w->header.base[1] = t->out[1].base;
+    if (write_header(w) != 0 || keep_pages) {
+        return;
+    }
+    // The unused part of a ring reaches from the newest byte around to the oldest.
+    for (unsigned i = 0; i < 2; i++) {
+        uint64_t from = (t->out[i].end + PAGE - 1) / PAGE * PAGE;
+        size_t len = lowest(w, i) / PAGE * PAGE + RING - from, n = first_part(from, len);
+        punch(w, position(w, i, from), n);
+        punch(w, position(w, i, 0), len - n);
+    }
+}
+
+void sup_window_close(struct sup_window *w) {
+    if (w->number != 0) {
+        punch(w, w->number * REGION, PAGE);  // the header first
+        punch(w, position(w, 0, 0), REGION - PAGE);
+        w->number = 0;
+    }
+}
+
+bool sup_window_load(struct sup_window *w, const char *key) {
+    const ssize_t len = sizeof w->header;
+    return w->number != 0 &&
+           pread(w->fd, &w->header, sizeof w->header, (off_t)(w->number * REGION)) == len &&
+           strncmp(w->header.key, key, sizeof w->header.key) == 0;
+}

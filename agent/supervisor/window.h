@@ -1,0 +1,44 @@
+// Memory windows: the newest output of tasks, kept off the disk.
+//
+// All windows are regions of one sparse memory file. The supervisor writes it, and passes its
+// descriptor to the link process with the first byte of each connection. A window has a header and
+// a ring for each stream. A supervisor uses each window number once.
+#ifndef NODELINK_AGENT_SUPERVISOR_WINDOW_H
+#define NODELINK_AGENT_SUPERVISOR_WINDOW_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "agent/supervisor/core/core.h"
+
+// Written before bytes are freed, so a reader checks it after reading them.
+struct sup_window_header {
+    uint64_t from[2];  // earlier output is in the spool files
+    uint64_t base[2];  // earlier output was dropped
+    char key[SUP_KEY_SIZE];
+};
+
+struct sup_window {
+    int fd;           // of the memory file; borrowed
+    uint64_t number;  // 0: closed
+    struct sup_window_header header;
+};
+
+// The memory file, or -1 if this process cannot have one.
+int sup_windows_create(void);
+
+// These return 0 or an errno.
+int sup_window_open(struct sup_window *w, int fd, const struct sup_task *t);
+int sup_window_write(const struct sup_window *w, unsigned stream, uint64_t offset, const void *data,
+                     size_t len);
+int sup_window_read(const struct sup_window *w, unsigned stream, uint64_t offset, void *data,
+                    size_t len);
+// Raises the bases to the task's. With keep_pages, the memory stays allocated for new output.
+void sup_window_trim(struct sup_window *w, const struct sup_task *t, bool keep_pages);
+void sup_window_close(struct sup_window *w);  // frees its memory; a closed one is allowed
+
+// For a reader: loads the header of w->number. False: the task no longer has this window.
+bool sup_window_load(struct sup_window *w, const char *key);
+
+#endif

@@ -1,0 +1,149 @@
+// The supervisor's core: memory windows, free space, and which output is deleted first.
+#include "tests/unit/supervisor/machine.h"
+
+#define MIB (UINT64_C(1) << 20)
+#define HOUR UINT64_C(3600000)
+
+static struct machine *roomy(void **state) {
+    struct machine *m = *state;
+    struct sup_limits l = limits();
+    l.task_bytes_max = l.total_bytes_max = 1024 * MIB;
+    l.keep_ms = HOUR;
+    l.tasks_max = 100;
+    reopen(m, l);
+    sup_core_allow_windows(m->core, true);
+    return m;
+}
+
+// Ignores the actions. Returns how much the core wants to read.
+static uint64_t step(struct machine *m, struct sup_event e) {
+    struct sup_action a;
+    uint64_t room = 0;
+    sup_core_step(m->core, m->now, WALL_MS + m->now, &e);
+    while (sup_core_next(m->core, &a)) {
+        room += a.type == SUP_DO_READ ? a.arg : 0;
+    }
+    return room;
+}
+
+// The command writes until it is blocked, but at most `max` bytes. Returns how many.
+static uint64_t flood(struct machine *m, struct sup_task *t, uint64_t max) {
+    uint64_t sum = 0, n;
+    while (sum < max && (n = step(m, (struct sup_event){.type = SUP_EV_READABLE, .task = t})) > 0) {
+        writes(m, t, 0, n);
+        sum += n;
+    }
+    return sum;
+}
+
+static void acknowledge(struct machine *m, const struct sup_task *t, uint64_t offset) {
+    step(m, (struct sup_event){.type = SUP_EV_RELEASE,
+                               .id = t->id,
+                               .attempt = 1,
+                               .offsets = {offset},
+                               .acknowledged = true});
+}
+
+static struct sup_task *stream(struct machine *m, const char *id) {
+    struct sup_task *t = start(m, id, 0);
+    t->policy.streamed = true;
+    acknowledge(m, t, 0);
+    return t;
+}
+
+static void forget(struct machine *m, const struct sup_task *t) {
+    step(m, (struct sup_event){.type = SUP_EV_FORGET, .id = t->id, .attempt = 1});
+}
+
+static void a_stream_keeps_only_unacknowledged_bytes(void **state) {
+    struct machine *m = roomy(state);
+    struct sup_task *t = stream(m, "t");
+    assert_int_equal(flood(m, t, 99 * MIB), SUP_WINDOW_BYTES_MAX);
+    acknowledge(m, t, 3 * MIB);
+    assert_int_equal(sup_core_memory_bytes(m->core), SUP_WINDOW_BYTES_MAX - 3 * MIB);
+    assert_int_equal(flood(m, t, 3 * MIB), 3 * MIB);
+    assert_int_equal(sup_core_held_bytes(m->core), 0);
+    finish(m, t);
+    forget(m, t);
+    tick_at(m, m->now + SUP_READER_AWAY_MS, "");
+    acknowledge(m, t, t->out[0].end);
+    tick_at(m, m->now + SUP_DISCARD_MS, "delete-spool(t.1)");
+    assert_int_equal(sup_core_memory_bytes(m->core), 0);
+    assert_int_equal(t->result.dropped_bytes, 0);
+}
+
+static void stalled_streams_share_the_memory_and_block_nobody(void **state) {
+    struct machine *m = roomy(state);
+    struct sup_task *t = NULL;
+    for (int i = 0; i < 50; i++) {
+        char id[16];
+        snprintf(id, sizeof id, "s%d", i);
+        t = stream(m, id);
+        assert_in_range(flood(m, t, 99 * MIB), SUP_WINDOW_BYTES_MIN, SUP_WINDOW_BYTES_MAX);
+    }
+    assert_true(sup_core_memory_bytes(m->core) < SUP_MEMORY_BYTES + 50 * SUP_WINDOW_BYTES_MIN);
+    acknowledge(m, t, t->out[0].end);
+    assert_true(flood(m, t, MIB) > 0);
+    assert_int_equal(flood(m, start(m, "t", 0), 20 * MIB), 20 * MIB);
+}
+
+static void output_returns_to_a_disk_that_has_room(void **state) {
+    struct machine *m = roomy(state);
+    struct sup_task *t = start(m, "t", 0);
+    EXPECT(m, "", .type = SUP_EV_DISK, .bytes = 66 * MIB, .beside = 64 * MIB);
+    assert_int_equal(flood(m, t, 99 * MIB), 2 * MIB + SUP_WINDOW_BYTES_MAX);
+    assert_int_equal(sup_core_held_bytes(m->core), 2 * MIB);
+    EXPECT(m, "", .type = SUP_EV_DISK, .bytes = 200 * MIB, .beside = 64 * MIB);
+    tick_at(m, m->now + 1000, "resume(t.1 out)");
+    readable(m, t, 0, "spill(t.1) pause(t.1 out)");
+    EXPECT(m, "resume(t.1 out)", .type = SUP_EV_SPILLED, .task = t, .flag = false);
+    readable(m, t, 0, "pause(t.1 out)");
+    tick_at(m, m->now + 5000, "resume(t.1 out)");
+    readable(m, t, 0, "spill(t.1) pause(t.1 out)");
+    EXPECT(m, "resume(t.1 out)", .type = SUP_EV_SPILLED, .task = t, .flag = true);
+    assert_int_equal(sup_core_held_bytes(m->core), t->out[0].end);
+    assert_int_equal(sup_core_memory_bytes(m->core), 0);
+}
+
+static void unread_output_on_a_full_disk_is_dropped_and_counted(void **state) {
+    struct machine *m = roomy(state);
+    struct sup_task *t = start(m, "t", 0);
+    EXPECT(m, "", .type = SUP_EV_DISK, .beside = 64 * MIB);
+    EXPECT(m, "", .type = SUP_EV_RELEASE, .id = "t", .attempt = 1, .flag = true);
+    assert_int_equal(flood(m, t, 99 * MIB), SUP_WINDOW_BYTES_MAX);
+    tick_at(m, m->now + limits().stuck_ms, "resume(t.1 out)");
+    assert_int_equal(flood(m, t, 20 * MIB), 20 * MIB);
+    assert_int_equal(t->result.dropped_bytes + sup_core_memory_bytes(m->core), t->out[0].end);
+}
+
+static void a_filling_disk_takes_the_least_valuable_output_first(void **state) {
+    static const char *const IDS[] = {"awaited", "failed", "old"};
+    struct machine *m = roomy(state);
+    for (size_t i = 0; i < ROWS_OF(IDS); i++) {
+        struct sup_task *t = start(m, IDS[i], 0);
+        writes(m, t, 0, 20 * MIB);
+        finish(m, t);
+        t->had_reader = i == 0;
+        t->result.keep_failed_ms = i == 1 ? 24 * HOUR : 0;
+        forget(m, t);
+    }
+    struct sup_task *t = start(m, "t", 0);
+    writes(m, t, 0, 20 * MIB);
+    acknowledge(m, t, 10 * MIB);
+    static const char *const WANT[] = {"drop(t.1 10485760 0)", "delete-spool(old.1)",
+                                       "delete-spool(failed.1)", ""};
+    for (size_t i = 0; i < ROWS_OF(WANT); i++) {
+        EXPECT(m, WANT[i], .type = SUP_EV_DISK, .bytes = 63 * MIB, .beside = 64 * MIB);
+    }
+}
+
+int test_core_memory(void) {
+    const struct CMUnitTest tests[] = {
+        TEST(a_stream_keeps_only_unacknowledged_bytes),
+        TEST(stalled_streams_share_the_memory_and_block_nobody),
+        TEST(output_returns_to_a_disk_that_has_room),
+        TEST(unread_output_on_a_full_disk_is_dropped_and_counted),
+        TEST(a_filling_disk_takes_the_least_valuable_output_first),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
