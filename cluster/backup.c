@@ -17,6 +17,7 @@ enum { READ_MS = 10000 };
 struct nl_backup_waiter {
     struct nl_cluster *cluster;
     uint64_t index;  // that it has to hold
+    bool started;    // the snapshot was requested
     nl_backup_cb done;
     void *user;
     struct nl_backup_waiter *prev, *next;
@@ -54,12 +55,27 @@ static void answer(struct nl_backup_waiter *w) {
     free(w);
 }
 
+// A snapshot that does not fit would be retried until the watchdog stops the node.
+static void start(struct nl_backup_waiter *w) {
+    struct nl_cluster *cluster = w->cluster;
+    if (cluster->disk_free_bytes < nl_raft_snapshot_space(cluster->raft)) {
+        DL_DELETE(cluster->backups, w);
+        w->done(w->user, NL_EFULL, NULL);
+        free(w);
+        return;
+    }
+    w->started = true;
+    nl_raft_want_snapshot(cluster->raft, w->index);
+}
+
 void nl_backup_tick(struct nl_cluster *cluster) {
     struct nl_backup_waiter *w, *next;
     uint64_t stored = cluster->backups != NULL ? nl_raft_snapshot_index(cluster->raft) : 0;
     DL_FOREACH_SAFE (cluster->backups, w, next) {
         if (stored >= w->index) {
             answer(w);
+        } else if (!w->started && cluster->statfs_at_ms != 0 && !cluster->statfs_under_way) {
+            start(w);
         }
     }
 }
@@ -77,13 +93,14 @@ static void on_read(void *user, int result, uint64_t index, uint64_t term) {
     struct nl_backup_waiter *w = user;
     (void)term;
     if (result != NL_OK || w->cluster->closing) {
+        result = result == NL_EFULL ? NL_EAGAIN : result;  // a queue, not the disk
         w->done(w->user, result != NL_OK ? result : NL_ECANCELED, NULL);
         free(w);
         return;
     }
     w->index = index;
     DL_APPEND(w->cluster->backups, w);
-    nl_raft_want_snapshot(w->cluster->raft, index);
+    w->cluster->statfs_at_ms = 0;  // measure the free space now
 }
 
 int nl_cluster_backup(struct nl_cluster *cluster, nl_backup_cb done, void *user) {
@@ -97,4 +114,9 @@ int nl_cluster_backup(struct nl_cluster *cluster, nl_backup_cb done, void *user)
         free(w);
     }
     return rv;
+}
+
+const char *nl_cluster_backup_error(int result) {
+    return result == NL_EFULL ? "the disk of its data directory has no room for a snapshot"
+                              : nl_strerror(result);
 }

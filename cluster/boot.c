@@ -29,7 +29,7 @@ static uint64_t counted(const struct nl_cluster *cluster) {
 
 void nl_cluster_check_boot(struct nl_cluster *cluster, uint64_t boot) {
     if (cluster->boot != 0 && boot > counted(cluster)) {  // 0: still opening, see nl_boot_open
-        nl_cluster_fatal(cluster, not_the_last_directory);
+        nl_cluster_fatal(cluster, NL_ECORRUPT, not_the_last_directory);
     }
 }
 
@@ -71,7 +71,7 @@ static void after_count(uv_work_t *work, int status) {
         snprintf(text, sizeof text, "the boot counter can't be written: %s",
                  cluster->boot_result == NL_EFULL ? "not enough space, or too many open files"
                                                   : nl_strerror(cluster->boot_result));
-        nl_cluster_fatal(cluster, text);
+        nl_cluster_fatal(cluster, NL_EIO, text);
     }
     cluster->boot_counted = true;
 }

@@ -30,13 +30,13 @@ enum {
 
 // ---- raft's events -------------------------------------------------------------
 
-void nl_cluster_fatal(struct nl_cluster *cluster, const char *why) {
-    cluster->events.on_fatal(cluster->user, why);
+void nl_cluster_fatal(struct nl_cluster *cluster, int cause, const char *why) {
+    cluster->events.on_fatal(cluster->user, cause, why);
     abort();  // the contract says that it does not return
 }
 
-static void on_fatal(void *user, const char *why) {
-    nl_cluster_fatal(user, why);
+static void on_fatal(void *user, int cause, const char *why) {
+    nl_cluster_fatal(user, cause, why);
 }
 
 // The node that holds the agent's stream has something to send to it.
@@ -70,6 +70,8 @@ static void on_restored(void *user) {
     if (node != NULL) {
         nl_cluster_check_boot(cluster, node->boot);
     }
+    nl_propose_check_sequence(cluster,
+                              nl_state_sequence_done(cluster->state, cluster->id, cluster->boot));
     // Outcomes of commands that the snapshot holds are never announced here: asked for again,
     // they come as duplicates.
     nl_core_resend(cluster->proposer.core);

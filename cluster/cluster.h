@@ -80,8 +80,9 @@ struct nl_cluster_events {
     // allowed.
     void (*on_removed)(void *user);
     // The node must stop at once (disk error, corrupt log, bug): says why; the callee exits the
-    // process without touching the data directory. Does not return.
-    void (*on_fatal)(void *user, const char *why);
+    // process without touching the data directory. Does not return. `cause` is NL_ECORRUPT or
+    // NL_EVERSION if the node's data cannot be used. After any other error, a restart may help.
+    void (*on_fatal)(void *user, int cause, const char *why);
 };
 
 // Loads or makes the data directory (identity checked: cluster name, node id), starts Raft and
@@ -160,11 +161,12 @@ struct nl_cluster_backup {
     uint64_t current_term;    // of this node
     const char *incarnation;  // "": of a cluster that was never restored
 };
-// result: NL_OK; as of a read; NL_EIO: the snapshot is not there.
+// result: NL_OK; as of a read; NL_EIO: the snapshot is not there; NL_EFULL: no disk space for it.
 typedef void (*nl_backup_cb)(void *user, int result, const struct nl_cluster_backup *backup);
 // The state with everything that was acknowledged before this call; takes as long as a snapshot.
 // Errors as of nl_cluster_read.
 int nl_cluster_backup(struct nl_cluster *cluster, nl_backup_cb done, void *user);
+const char *nl_cluster_backup_error(int result);
 
 // ---- members ---------------------------------------------------------------
 

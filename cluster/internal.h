@@ -58,6 +58,8 @@ void nl_propose_set_time(uint8_t *command, size_t len, uint64_t time_ms);
 void nl_propose_flush(struct nl_cluster *cluster);  // sends what is ready to the leader
 void nl_propose_verdict(struct nl_cluster *cluster, const struct nl_core_batch *batch,
                         enum nl_core_verdict verdict, uint64_t hint);
+// Stops the node if the log holds a sequence number of this start that the node has not used yet.
+void nl_propose_check_sequence(struct nl_cluster *cluster, uint64_t sequence);
 void nl_propose_effect(struct nl_cluster *cluster, const struct nl_effect *effect);
 void nl_propose_answer(struct nl_cluster *cluster);  // calls the callers back
 void nl_propose_tick(struct nl_cluster *cluster, uint64_t now_ms);
@@ -444,7 +446,8 @@ struct nl_cluster {
 
 const struct nl_cluster_member *nl_cluster_member_of(const struct nl_cluster *cluster, uint64_t id);
 void nl_cluster_maybe_closed(struct nl_cluster *cluster);
-void nl_cluster_fatal(struct nl_cluster *cluster, const char *why) __attribute__((noreturn));
+void nl_cluster_fatal(struct nl_cluster *cluster, int cause, const char *why)
+    __attribute__((noreturn));
 
 // backup.c, restore.c
 void nl_backup_tick(struct nl_cluster *cluster);

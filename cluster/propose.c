@@ -213,11 +213,20 @@ void nl_propose_verdict(struct nl_cluster *cluster, const struct nl_core_batch *
     hold(proposer, now_ms);
 }
 
+// Its next commands would be taken for duplicates. A restart gives it a new boot number.
+void nl_propose_check_sequence(struct nl_cluster *cluster, uint64_t sequence) {
+    if (sequence >= nl_core_next_sequence(cluster->proposer.core)) {
+        nl_cluster_fatal(cluster, NL_EAGAIN,
+                         "this process was reverted to a snapshot of its memory; restart it");
+    }
+}
+
 void nl_propose_effect(struct nl_cluster *cluster, const struct nl_effect *effect) {
     if (effect->kind != NL_EFFECT_OUTCOME || effect->proposer != cluster->id ||
         effect->boot != cluster->boot) {
         return;
     }
+    nl_propose_check_sequence(cluster, effect->sequence);
     cluster->proposer.hold_ms = 0;
     nl_core_outcome(cluster->proposer.core, effect->sequence, effect->outcome, effect->index, 0);
 }

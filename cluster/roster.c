@@ -191,7 +191,7 @@ static void change(struct nl_cluster *cluster, const struct nl_cluster_member *m
         rv = same ? tell_raft(cluster) : tell_parts(cluster);
     }
     if (rv != NL_OK) {
-        nl_cluster_fatal(cluster, "no memory for the list of members");
+        nl_cluster_fatal(cluster, NL_ENOMEM, "no memory for the list of members");
     }
     if (!same) {
         say_moved(cluster);
@@ -207,7 +207,7 @@ static void take_first(struct nl_cluster *cluster, bool committed) {
     cluster->members_settled = committed;
     rv = rv == NL_OK ? tell_parts(cluster) : rv;
     if (rv != NL_OK) {
-        nl_cluster_fatal(cluster, "no memory for the list of members");
+        nl_cluster_fatal(cluster, NL_ENOMEM, "no memory for the list of members");
     }
 }
 
@@ -215,7 +215,7 @@ void nl_roster_follow(struct nl_cluster *cluster) {
     struct nl_raft_servers servers;
     struct nl_cluster_member list[NL_CLUSTER_MEMBERS_MAX];
     if (nl_raft_servers(cluster->raft, &servers) != NL_OK) {
-        nl_cluster_fatal(cluster, "no memory for the list of members");
+        nl_cluster_fatal(cluster, NL_ENOMEM, "no memory for the list of members");
     }
     cluster->joins = cluster->joins && servers.n == 0;
     // What was heard is committed, so the own log will come to it.
@@ -325,7 +325,7 @@ static void hear_place(struct nl_cluster *cluster, const Nodelink__V1__PeerMembe
                            : hear_new_one(cluster, m);
     }
     if (rv != NL_OK) {
-        nl_cluster_fatal(cluster, "no memory for the list of members");
+        nl_cluster_fatal(cluster, NL_ENOMEM, "no memory for the list of members");
     }
 }
 

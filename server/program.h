@@ -7,9 +7,9 @@
 
 enum {
     NL_EXIT_OK = 0,
-    NL_EXIT_FAILURE = 1,    // port in use, foreign or corrupt directory
-    NL_EXIT_USAGE = 2,      // command line or configuration
-    NL_EXIT_FAIL_STOP = 3,  // the disk can't be trusted
+    NL_EXIT_FAILURE = 1,  // port in use, foreign or corrupt directory
+    NL_EXIT_USAGE = 2,    // command line or configuration
+    // 3 and 4: see on_fatal in server.c
 };
 
 struct nl_program {

@@ -52,7 +52,7 @@
 #include "server/uploads/deliveries.h"
 #include "server/uploads/uploads.h"
 
-enum { EXIT_FAIL_STOP = 3, LAST_WORD_MS = 1000 };
+enum { EXIT_BAD_DATA = 3, EXIT_TEMPORARY = 4, LAST_WORD_MS = 1000 };
 
 // What callers may take before they have shown a credential, and those who have none.
 #define STRANGERS_BYTES_MAX (8u << 20)
@@ -156,11 +156,11 @@ static void on_removed(void *user) {
 }
 
 // The data directory must not be touched any more: no orderly stop.
-static void on_fatal(void *user, const char *why) {
+static void on_fatal(void *user, int cause, const char *why) {
     (void)user;
     nl_log_set_patience(LAST_WORD_MS);
     nl_log(NL_LOG_ERROR, "node", "stopped at once, to be safe", "why", why, NULL);
-    _exit(EXIT_FAIL_STOP);
+    _exit(cause == NL_ECORRUPT || cause == NL_EVERSION ? EXIT_BAD_DATA : EXIT_TEMPORARY);
 }
 
 // ---- steps -----------------------------------------------------------------

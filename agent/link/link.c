@@ -313,6 +313,9 @@ static void execute(struct link *l, const struct nl_link_action *action, struct 
         case NL_LINK_SAVE_SERVERS:
             save_servers(l);
             break;
+        case NL_LINK_SAVE_NEWEST:
+            nl_link_dir_save_newest(&l->dir, nl_link_core_newest(l->core));
+            break;
         case NL_LINK_OUTPUT:
             break;  // step looks itself whether the pump has to run
         case NL_LINK_LOG:
@@ -705,6 +708,7 @@ static struct nl_link_core_options core_options(struct link *l) {
 
 static int make_core(struct link *l) {
     struct nl_link_core_options options = core_options(l);
+    nl_link_dir_load_newest(&l->dir, &options.newest);
     int rv =
         NL_FAILPOINT("link.start.epoch") ? NL_EIO : nl_link_dir_load_epoch(&l->dir, &options.epoch);
     if (rv != NL_OK) {

@@ -15,6 +15,7 @@
 #include "common/base/err.h"
 #include "common/base/failpoint.h"
 #include "common/base/fs.h"
+#include "common/base/text.h"
 #include "common/config/config.h"
 
 enum { FILE_LEN_MAX = 64 * 1024, PATH_LEN = 4096, SLOT_LEN = 4096 };
@@ -208,6 +209,35 @@ int nl_link_dir_save_epoch(struct nl_link_dir *dir, uint64_t epoch) {
         dir->epoch_slot = 1;
     }
     return rv;
+}
+
+// ---- newest task -----------------------------------------------------------
+
+void nl_link_dir_load_newest(const struct nl_link_dir *dir, struct nl_link_newest *ret) {
+    char path[PATH_LEN], *text = NULL, end = 0;
+    size_t len = 0;
+    if (path_of(dir, "newest-task", path) != NL_OK ||
+        nl_fs_read(path, FILE_LEN_MAX, &text, &len) != NL_OK ||
+        sscanf(text, "%" SCNu64 " %" SCNu64 " %128s%c", &ret->epoch, &ret->submitted_ms, ret->id,
+               &end) != 4 ||
+        end != '\n' || !nl_text_id_ok(ret->id)) {
+        *ret = (struct nl_link_newest){0};
+    }
+    free(text);
+}
+
+// In place and within one sector, so that it is never torn and needs no space on a full disk.
+void nl_link_dir_save_newest(const struct nl_link_dir *dir, const struct nl_link_newest *newest) {
+    char path[PATH_LEN], text[256] = "";
+    snprintf(text, sizeof text, "%" PRIu64 " %" PRIu64 " %s\n", newest->epoch, newest->submitted_ms,
+             newest->id);
+    int fd = path_of(dir, "newest-task", path) == NL_OK
+                 ? open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600)
+                 : -1;
+    if (fd >= 0) {
+        (void)!write(fd, text, sizeof text);
+        close(fd);
+    }
 }
 
 // ---- cache -----------------------------------------------------------------

@@ -1,6 +1,7 @@
 // What the link keeps in its state directory, beside what the supervisor keeps there:
 //   link.pid       pid of the link that runs; locked by it
 //   epoch          highest epoch seen; written durably before it is acted on, on a full disk too
+//   newest-task    struct nl_link_newest, as text
 //   servers.cache  servers learned from the cluster and the last good one
 // Blocking calls of bounded size. Threads: any, one at a time.
 #ifndef NODELINK_AGENT_LINK_STATE_DIR_H
@@ -10,6 +11,7 @@
 #include <stdint.h>
 #include <sys/types.h>
 
+#include "agent/link/core/core.h"
 #include "agent/link/core/servers.h"
 
 struct nl_link_dir {
@@ -29,6 +31,10 @@ void nl_link_dir_close(struct nl_link_dir *dir);  // also of a zeroed one with l
 // NL_OK with 0 if there is none. NL_ECORRUPT: the file has no epoch that is whole.
 int nl_link_dir_load_epoch(struct nl_link_dir *dir, uint64_t *ret);
 int nl_link_dir_save_epoch(struct nl_link_dir *dir, uint64_t epoch);
+
+// Best effort, without a sync: an older or missing record only weakens the detection of a revert.
+void nl_link_dir_load_newest(const struct nl_link_dir *dir, struct nl_link_newest *ret);
+void nl_link_dir_save_newest(const struct nl_link_dir *dir, const struct nl_link_newest *newest);
 
 struct nl_link_cache {
     char *servers[NL_LINK_SERVERS_MAX];  // owned

@@ -9,7 +9,7 @@ static bool is_behind(struct raft *raft, const struct nl_guard_peer *peer) {
     raft_index match = 0;
     return raft_match_index(raft, peer->id, &match) == 0 &&
            match + raft->legacy.snapshot_trailing <= raft_commit_index(raft) &&
-           nl_clock_mono_ms() < peer->seen_ms + SILENT_MS;
+           (peer->snapshot_queued || nl_clock_mono_ms() < peer->seen_ms + SILENT_MS);
 }
 
 bool nl_catch_up_needs_log(struct raft *raft, struct nl_guard *guard) {

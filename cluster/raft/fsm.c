@@ -16,7 +16,7 @@ static void fatal(struct nl_fsm *fsm, const char *what, uint64_t index, int rv) 
     snprintf(text, sizeof text, "%s at index %llu: %s", what, (unsigned long long)index,
              rv == NL_EVERSION ? "written by a later version of this program; upgrade this node"
                                : nl_strerror(rv));
-    fsm->on_fatal(fsm->user, text);
+    fsm->on_fatal(fsm->user, rv == NL_ENOMEM || rv == NL_EVERSION ? rv : NL_ECORRUPT, text);
 }
 
 // libraft moves last_applied after each entry, for barriers and configurations too, and calls

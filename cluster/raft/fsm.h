@@ -14,7 +14,7 @@ struct nl_fsm {
     struct nl_state *state;  // borrowed
     nl_effect_cb on_effect;
     void (*on_restored)(void *user);
-    void (*on_fatal)(void *user, const char *why);
+    void (*on_fatal)(void *user, int cause, const char *why);
     void *user;
     struct nl_reaper *reaper;            // for what is large; NULL: freed at once
     struct nl_state_snapshot *snapshot;  // being taken, or NULL

@@ -8,6 +8,7 @@
 #include <utlist.h>
 
 #include "cluster/raft/background.h"
+#include "cluster/raft/flow.h"
 #include "cluster/raft/libraft.h"
 #include "cluster/raft/push.h"
 #include "cluster/raft/servers.h"
@@ -98,7 +99,8 @@ static void fatal(struct nl_guard *g, const char *what, int rv) {
     char text[RAFT_ERRMSG_BUF_SIZE + 128];
     snprintf(text, sizeof text, "%s failed: %s%s%s", what, raft_strerror(rv),
              g->inner.errmsg[0] != '\0' ? ": " : "", g->inner.errmsg);
-    g->hooks.fatal(g->hooks.user, text);
+    bool corrupt = rv == RAFT_CORRUPT || rv == RAFT_MALFORMED;
+    g->hooks.fatal(g->hooks.user, corrupt ? NL_ECORRUPT : NL_EIO, text);
 }
 
 // A write that must not fail, because libraft would go on with what is not on disk.
@@ -166,6 +168,11 @@ static int guard_load(struct raft_io *io, raft_term *term, raft_id *voted_for,
         // What it said of the unwritten end of a segment; it would stand behind a later error.
         g->inner.errmsg[0] = '\0';
         g->next_index = *start_index + *n_entries;
+        g->base_bytes = *snapshot != NULL ? (*snapshot)->bufs[0].len : 0;
+        for (size_t i = 0; i < *n_entries; i++) {
+            bool in_snapshot = *snapshot != NULL && *start_index + i <= (*snapshot)->index;
+            g->base_bytes += in_snapshot ? 0 : (*entries)[i].buf.len;
+        }
     }
     return rv;
 }
@@ -282,6 +289,7 @@ static void on_recv(struct raft_io *inner, struct raft_message *message) {
         nl_sift_free(message);
         return;
     }
+    nl_flow_received(peer, message);
     if (nl_sift_received(g, message)) {
         g->hears_commit = is_push(g->io.data, message);
         g->recv_cb(&g->io, message);  // when closing it only frees the message
@@ -422,6 +430,7 @@ static void on_snapshot_put(struct raft_io_snapshot_put *req, int status) {
 static int snapshot_pass(struct nl_guard_snapshot *put) {
     struct nl_guard *g = put->guard;
     put->passed = true;
+    g->base_bytes = put->snapshot->bufs[0].len;
     int rv = NL_FAILPOINT("raft.snapshot_put")
                  ? RAFT_IOERR
                  : g->inner.snapshot_put(&g->inner, put->trailing, &put->req, put->snapshot,
@@ -455,7 +464,7 @@ static void after_encode(uv_work_t *work, int status) {
         return;
     }
     if (put->encode_result != NL_OK) {
-        g->hooks.fatal(g->hooks.user, "the state can't be encoded for a snapshot");
+        g->hooks.fatal(g->hooks.user, NL_ENOMEM, "the state can't be encoded for a snapshot");
     }
     put->encoded = true;
     if (put->waits_for == NULL) {
@@ -694,8 +703,8 @@ static bool is_repeated(const struct nl_guard *g, struct nl_guard_peer *peer,
     return false;
 }
 
-static int guard_send(struct raft_io *io, struct raft_io_send *req,
-                      const struct raft_message *message, raft_io_send_cb cb) {
+static int send_one(struct raft_io *io, struct raft_io_send *req,
+                    const struct raft_message *message, raft_io_send_cb cb) {
     struct nl_guard *g = of_io(io);
     struct nl_guard_peer *peer = nl_guard_peer(g, message->server_id);
     size_t bytes = message_bytes(message);
@@ -752,6 +761,11 @@ static int guard_send(struct raft_io *io, struct raft_io_send *req,
     return 0;
 }
 
+static int guard_send(struct raft_io *io, struct raft_io_send *req,
+                      const struct raft_message *message, raft_io_send_cb cb) {
+    return nl_flow_send(of_io(io), req, message, cb, send_one);
+}
+
 // ---- close ---------------------------------------------------------------------
 
 static void drop_hung_appends(struct nl_guard *g) {
@@ -806,12 +820,12 @@ static void watch_appends(struct nl_guard *g, uint64_t step_ms) {
     // The backend keeps a failed write for a try that never comes (DISK_RETRY_MS).
     if (ms > APPEND_FAILED_MS_MAX && g->inner.errmsg[0] != '\0') {
         snprintf(text, sizeof text, "a write to the log failed: %s", g->inner.errmsg);
-        g->hooks.fatal(g->hooks.user, text);
+        g->hooks.fatal(g->hooks.user, NL_EIO, text);
     }
     if (ms > APPEND_MS_MAX) {
         snprintf(text, sizeof text, "a write to the log takes longer than %d ms: the disk hangs",
                  APPEND_MS_MAX);
-        g->hooks.fatal(g->hooks.user, text);
+        g->hooks.fatal(g->hooks.user, NL_EIO, text);
     }
 }
 
@@ -822,7 +836,7 @@ static void watch_snapshot(struct nl_guard *g, uint64_t step_ms) {
         (g->snapshot->watched_ms += step_ms) > SNAPSHOT_MS_MAX) {
         snprintf(text, sizeof text, "writing a snapshot takes longer than %d ms%s%s",
                  SNAPSHOT_MS_MAX, g->inner.errmsg[0] != '\0' ? ": " : "", g->inner.errmsg);
-        g->hooks.fatal(g->hooks.user, text);
+        g->hooks.fatal(g->hooks.user, NL_EIO, text);
     }
 }
 

@@ -33,6 +33,7 @@ struct nl_guard_peer {
     uint64_t sent_ms;         // monotonic; when something was last sent to it
     // The last "accepted" that was sent to it: term, end of the log, when (monotonic ms; 0: none).
     uint64_t answered_term, answered_index, answered_ms;
+    uint64_t sent_term, sent_index;  // the last entry that was sent to it: see flow.h
     size_t queued_messages;
     size_t queued_bytes;
     bool snapshot_queued;
@@ -46,7 +47,7 @@ struct nl_guard_hooks {
     void *user;
     // The library returned from an event: state may have changed.
     void (*stepped)(void *user);
-    void (*fatal)(void *user, const char *why);  // does not return
+    void (*fatal)(void *user, int cause, const char *why);  // does not return
     // A message of our own came from a member, or may be lost on the way to it (side.h).
     void (*side)(void *user, uint64_t from, const uint8_t *data, size_t len);
     void (*side_lost)(void *user, uint64_t to);
@@ -85,9 +86,10 @@ struct nl_guard {
     uint64_t snapshots_taken;
     uint64_t snapshot_index;          // of the last one that was stored; 0: none since the start
     uint64_t log_bytes, log_entries;  // appended since the last snapshot was begun
-    struct nl_mark mark;              // opened by the owner
-    uint64_t next_index;              // of the log: what is appended next
-    uint64_t cuts;                    // how often its end was cut off
+    uint64_t base_bytes;  // of that snapshot, and of the later entries that the start loaded
+    struct nl_mark mark;  // opened by the owner
+    uint64_t next_index;  // of the log: what is appended next
+    uint64_t cuts;        // how often its end was cut off
     struct nl_elect elect;
     struct nl_log_limit log_limit;
     struct nl_histogram_recent append_us;

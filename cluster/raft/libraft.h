@@ -10,6 +10,16 @@ raft_term TrailTermOf(const struct raft_trail *trail, raft_index index);
 
 // src/progress.h. At a leader, of the server at place `i` of the configuration:
 enum { PROGRESS__PROBE, PROGRESS__PIPELINE, PROGRESS__SNAPSHOT };
+// An element of leader_state.progress. No function of libraft lowers a match index.
+struct raft_progress {
+    unsigned short state, catch_up, features, capacity;
+    raft_index next_index, match_index;
+    raft_time last_send, last_recv;
+    struct {
+        raft_index index;
+        raft_time last_send;
+    } snapshot;
+};
 int progressState(struct raft *raft, unsigned i);
 // What it is sent next.
 raft_index progressNextIndex(struct raft *raft, unsigned i);
@@ -22,6 +32,8 @@ void progressAbortSnapshot(struct raft *raft, unsigned i);
 int membershipCanChangeConfiguration(struct raft *raft);
 // src/configuration.h: the content of a RAFT_CHANGE entry.
 int configurationEncode(const struct raft_configuration *conf, struct raft_buffer *buf);
+// The place of a server in the configuration, or `conf->n`.
+unsigned configurationIndexOf(const struct raft_configuration *conf, raft_id id);
 // src/legacy.h: an event of this node's own.
 int LegacyForwardToRaftIo(struct raft *raft, struct raft_event *event);
 

@@ -142,7 +142,7 @@ static void on_stepped(void *user) {
     struct raft *raft = &node->raft;
     bool leads = raft_state(raft) == RAFT_LEADER;
     if (raft_state(raft) == RAFT_UNAVAILABLE) {
-        node->events.on_fatal(node->user, raft_errmsg(raft));
+        node->events.on_fatal(node->user, NL_ECORRUPT, raft_errmsg(raft));
     }
     if (raft_last_applied(raft) > nl_state_index(node->options.state)) {
         nl_state_set_index(node->options.state, raft_last_applied(raft));
@@ -165,9 +165,9 @@ static void on_stepped(void *user) {
     }
 }
 
-static void on_fatal(void *user, const char *why) {
+static void on_fatal(void *user, int cause, const char *why) {
     struct nl_raft_node *node = user;
-    node->events.on_fatal(node->user, why);
+    node->events.on_fatal(node->user, cause, why);
 }
 
 static void on_side(void *user, uint64_t from, const uint8_t *data, size_t len) {
@@ -469,6 +469,7 @@ static int open_transport(struct nl_raft_node *node, char *error_text, size_t er
 static int init(struct nl_raft_node *node, char *error_text, size_t error_size) {
     const char *step = "can't open the log";
     init_fsm(node);
+    nl_segments_drop_cache(node->options.dir);
     int rv = NL_FAILPOINT("start.raft_io") ? RAFT_NOMEM : init_io(node);
     if (rv != 0) {
         report(node, step, node->guard.inner.errmsg, rv, error_text, error_size);
@@ -615,6 +616,11 @@ uint64_t nl_raft_snapshot_index(const struct nl_raft_node *node) {
     return node->guard.snapshot_index;
 }
 
+// A snapshot also closes the open segments, and new ones replace them.
+uint64_t nl_raft_snapshot_space(const struct nl_raft_node *node) {
+    return node->guard.base_bytes + node->guard.log_bytes + LOG_BYTES_MIN;
+}
+
 void nl_raft_hurry(struct nl_raft_node *node, uint64_t id) {
     nl_push_hurry(&node->guard, id);
 }
@@ -659,7 +665,7 @@ static struct request *request_new(nl_raft_done done, void *user) {
 static int refused(struct nl_raft_node *node, struct request *request, int rv) {
     free(request);
     if (rv != RAFT_NOTLEADER) {
-        node->events.on_fatal(node->user, raft_strerror(rv));
+        node->events.on_fatal(node->user, NL_ENOMEM, raft_strerror(rv));
     }
     return NL_ENOTLEADER;
 }
@@ -738,7 +744,7 @@ int nl_raft_change(struct nl_raft_node *node, const struct nl_members_one *list,
     int rv = nl_servers_change(&node->raft, list, n);
     nl_guard_release_appends(&node->guard);
     if (rv == NL_ENOMEM) {
-        node->events.on_fatal(node->user, "no memory for a change of the members");
+        node->events.on_fatal(node->user, NL_ENOMEM, "no memory for a change of the members");
     }
     return rv;
 }

@@ -51,8 +51,8 @@ struct nl_raft_events {
     void (*on_side_lost)(void *user, uint64_t to);
     // Outside the library, before on_step. Another configuration is in force: nl_raft_servers.
     void (*on_members)(void *user);
-    // Does not return.
-    void (*on_fatal)(void *user, const char *why);
+    // Does not return. `cause`: as in cluster.h.
+    void (*on_fatal)(void *user, int cause, const char *why);
 };
 
 enum nl_raft_role {
@@ -155,7 +155,9 @@ void nl_raft_hold_back(struct nl_raft_node *node, bool late, bool takes_none);
 void nl_raft_ping_answered(struct nl_raft_node *node, uint64_t id, uint64_t boot, uint64_t trip_ms);
 // The state as it is at `index`, or later, is to be stored soon, not only when the log is long.
 void nl_raft_want_snapshot(struct nl_raft_node *node, uint64_t index);
-uint64_t nl_raft_snapshot_index(const struct nl_raft_node *node);  // stored since the start; or 0
+uint64_t nl_raft_snapshot_index(const struct nl_raft_node *node);
+// An estimate of the free disk space that the next snapshot needs.
+uint64_t nl_raft_snapshot_space(const struct nl_raft_node *node);  // stored since the start; or 0
 // How many bytes more the disk may take before the node can't lead; any number until the first
 // call.
 void nl_raft_room(struct nl_raft_node *node, uint64_t bytes);

@@ -2,6 +2,7 @@
 
 #include <dirent.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <limits.h>
 #include <stdbool.h>
 #include <stdio.h>
@@ -417,4 +418,21 @@ int nl_segments_finish_cut(const char *dir, char *error_text, size_t error_size)
         snprintf(error_text, error_size, "can't remove truncated log entries: %s", nl_strerror(rv));
     }
     return rv;
+}
+
+void nl_segments_drop_cache(const char *dir) {
+    DIR *listing = opendir(dir);
+    if (listing == NULL) {
+        return;
+    }
+    for (const struct dirent *e; (e = readdir(listing)) != NULL;) {
+        bool in_place = strncmp(e->d_name, "open-", 5) == 0 ||
+                        strncmp(e->d_name, "metadata", 8) == 0 || strcmp(e->d_name, "stored") == 0;
+        int fd = in_place ? openat(dirfd(listing), e->d_name, O_RDONLY | O_CLOEXEC) : -1;
+        if (fd >= 0) {
+            (void)posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
+            close(fd);
+        }
+    }
+    closedir(listing);
 }

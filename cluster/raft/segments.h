@@ -33,4 +33,8 @@ int nl_segments_finish_install(const char *dir, uint64_t index, uint64_t term, c
 // gap goes. To be called only if a cut was under way: a gap may also be damage. NL_EIO, NL_ENOMEM.
 int nl_segments_finish_cut(const char *dir, char *error_text, size_t error_size);
 
+// After a failed write, the page cache can hold data that is not on the disk. This evicts the files
+// that are written in place, so that a restart reads what the disk really has.
+void nl_segments_drop_cache(const char *dir);
+
 #endif

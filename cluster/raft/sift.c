@@ -4,6 +4,7 @@
 
 #include "cluster/raft/libraft.h"
 #include "common/base/clock.h"
+#include "common/base/err.h"
 
 // How long a snapshot that was written to the connection may take to be read at its other end. If
 // it is lost for a reason that nobody here sees, it is sent again after this time.
@@ -94,7 +95,7 @@ static void stop_if_diverged(struct nl_guard *g, const struct raft_append_entrie
                      "%llu has term %llu here and term %llu on the leader. Was this node restored "
                      "from a different backup? Empty its data directory and run `nodelinkd rejoin`",
                      index, ours, theirs);
-            g->hooks.fatal(g->hooks.user, text);
+            g->hooks.fatal(g->hooks.user, NL_ECORRUPT, text);
         }
     }
 }
@@ -118,8 +119,9 @@ static bool drop_snapshot(struct nl_guard *g, struct raft_message *message) {
     return true;
 }
 
-// A follower that rejects an entry which it has acknowledged: an old message, or its log is lost.
-// libraft would take its match index back and end in an assertion, at the healthy leader.
+// A follower that rejects an entry which it has acknowledged has lost the end of its log, for
+// example with a reverted disk. libraft would abort the healthy leader. The leader instead forgets
+// what the follower has stored, like a new leader, and its next probe finds out.
 static bool takes_back(struct nl_guard *g, const struct raft_message *message) {
     const struct raft_append_entries_result *result = &message->append_entries_result;
     struct raft *raft = g->io.data;
@@ -131,20 +133,19 @@ static bool takes_back(struct nl_guard *g, const struct raft_message *message) {
         return false;
     }
     if (nl_log_allow(&g->log_limit, nl_clock_mono_ms(), 1, 10000, &suppressed)) {
-        nl_log(NL_LOG_WARN, "raft", "a node rejects an entry that it has stored", "node",
-               nl_log_u64(message->server_id).s, "rejected", nl_log_u64(result->rejected).s,
+        nl_log(NL_LOG_WARN, "raft", "a node lost entries that it had stored; sending them again",
+               "node", nl_log_u64(message->server_id).s, "rejected", nl_log_u64(result->rejected).s,
                "stored", nl_log_u64(match).s, "holds", nl_log_u64(result->last_log_index).s, NULL);
     }
-    return true;
-}
-
-// The member's place in the configuration, or `configuration.n`.
-static unsigned place_of(const struct raft *raft, raft_id id) {
-    unsigned i = 0;
-    while (i < raft->configuration.n && raft->configuration.servers[i].id != id) {
-        i++;
+    struct raft_progress *progress =
+        &raft->leader_state
+             .progress[configurationIndexOf(&raft->configuration, message->server_id)];
+    progress->match_index = 0;
+    if (progress->state == PROGRESS__PIPELINE) {
+        progress->state = PROGRESS__PROBE;
+        progress->next_index = match + 1;
     }
-    return i;
+    return true;
 }
 
 // While a follower waits for a snapshot, heartbeats behind that snapshot's last entry go to it.
@@ -165,7 +166,7 @@ static void await_snapshot(struct nl_guard *g, struct raft_message *message) {
     struct raft *raft = g->io.data;
     struct raft_append_entries_result *result = &message->append_entries_result;
     const struct nl_guard_peer *peer = nl_guard_peer(g, message->server_id);
-    unsigned i = place_of(raft, message->server_id);
+    unsigned i = configurationIndexOf(&raft->configuration, message->server_id);
     if (message->type != RAFT_APPEND_ENTRIES_RESULT || g->closing || peer == NULL ||
         raft_state(raft) != RAFT_LEADER || result->term != raft_current_term(raft) ||
         i == raft->configuration.n || progressState(raft, i) != PROGRESS__SNAPSHOT) {

@@ -74,6 +74,9 @@ void nl_agent_count(struct nl_state *state, struct nl_agent *agent, enum nl_agen
     state->counts.agents_paused += agent->paused != NULL;
     state->counts.agents_paused -= agent->counted_paused;
     agent->counted_paused = agent->paused != NULL;
+    state->counts.agents_held += agent->held;
+    state->counts.agents_held -= agent->counted_held;
+    agent->counted_held = agent->held;
     state->counts.agents_sealing += agent->sealing_certificate != NULL;
     state->counts.agents_sealing -= agent->counted_sealing;
     agent->counted_sealing = agent->sealing_certificate != NULL;

@@ -96,6 +96,8 @@ int nl_apply_clock_rewind(struct nl_apply *a, const Nodelink__V1__ClockRewind *m
     uint64_t by_ms = state->clock_ms - now;
     state->globals.clock_peak_ms = nl_state_peak_ms(state);
     state->clock_ms = now;
+    state->globals.restored_ms = at_most(state->globals.restored_ms, now);
+    state->globals.reverted_ms = at_most(state->globals.reverted_ms, now);
     state->globals.tasks_complete_ms = at_most(state->globals.tasks_complete_ms, now);
     state->globals.tails_complete_ms = at_most(state->globals.tails_complete_ms, now);
     int rv = nl_tasks_each_active(a, rewind_task);

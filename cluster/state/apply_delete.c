@@ -25,6 +25,8 @@ static int forget(struct nl_state *state, struct nl_agent *agent, uint32_t rules
     agent->facts = NULL;
     memset(agent->token_sha256, 0, sizeof agent->token_sha256);
     agent->tokens = 0;
+    agent->held = false;
+    agent->reverted_ms = 0;
     agent->connection = NL_AGENT_DELETED;
     agent->disconnected_ms = nl_state_peak_ms(state);  // no task of it ended later (gone.c)
     int rv = nl_text_replace(state, &agent->disconnect_reason, REASON);

@@ -56,6 +56,11 @@ static const Nodelink__V1__TaskRef *journal_find(const struct journal *journal,
     return found ? journal->entries[low].ref : NULL;
 }
 
+static uint64_t journal_started_ms(const struct journal *journal, const struct nl_task *task) {
+    const Nodelink__V1__TaskRef *ref = journal_find(journal, task);
+    return ref != NULL ? ref->started_ms : 0;
+}
+
 // What the registration means for one active task.
 enum fate {
     FATE_KEEP,      // as it is
@@ -132,7 +137,8 @@ static enum fate fate_of(const struct nl_apply *a, const struct nl_task *task,
                : fate_by_earlier_rules(task, m, same_journal);
 }
 
-int nl_task_reassign(struct nl_apply *a, uint32_t slot, enum nl_task_state to, uint64_t epoch) {
+static int reassign(struct nl_apply *a, uint32_t slot, enum nl_task_state to, uint64_t epoch,
+                    uint64_t started_ms) {
     struct nl_task_rec *rec = nl_task_at(a->state, slot);
     char why[NL_RIGHTS_WHY];
     if (rec->task.state == NL_TASK_PENDING && to == NL_TASK_DISPATCHED &&
@@ -155,10 +161,14 @@ int nl_task_reassign(struct nl_apply *a, uint32_t slot, enum nl_task_state to, u
         task->dispatched_ms = a->state->clock_ms;
     }
     if (to == NL_TASK_RUNNING && task->started_ms == 0) {
-        task->started_ms = a->state->clock_ms;
+        task->started_ms = nl_task_start_time(a->state, task, started_ms);
         nl_task_set_held(a->state, task, task->held && task->attempt < task->spec->attempts);
     }
     return nl_task_commit(a, rec, old);
+}
+
+int nl_task_reassign(struct nl_apply *a, uint32_t slot, enum nl_task_state to, uint64_t epoch) {
+    return reassign(a, slot, to, epoch, 0);
 }
 
 // Nobody knows how it ended.
@@ -170,7 +180,8 @@ static int lose(struct nl_apply *a, uint32_t slot, const char *reason) {
                                  .retry_on = NODELINK__V1__RETRY_ON__RETRY_ON_LOST});
 }
 
-static int settle(struct nl_apply *a, uint32_t slot, enum fate fate, uint64_t epoch) {
+static int settle(struct nl_apply *a, uint32_t slot, enum fate fate, uint64_t epoch,
+                  const struct journal *journal) {
     const struct nl_task *task = &nl_task_at(a->state, slot)->task;
     switch (fate) {
         case FATE_KEEP:
@@ -178,7 +189,7 @@ static int settle(struct nl_apply *a, uint32_t slot, enum fate fate, uint64_t ep
         case FATE_DISPATCH:
             return nl_task_reassign(a, slot, NL_TASK_DISPATCHED, epoch);
         case FATE_RUNNING:
-            return nl_task_reassign(a, slot, NL_TASK_RUNNING, epoch);
+            return reassign(a, slot, NL_TASK_RUNNING, epoch, journal_started_ms(journal, task));
         case FATE_ADOPT:
             return nl_task_reassign(a, slot, task->state, epoch);
         case FATE_UNKNOWN:
@@ -212,7 +223,9 @@ static int settle_tasks(struct nl_apply *a, uint32_t agent_slot, uint64_t epoch,
         if (rebooted && (task->started_ms != 0 || journal_find(&journal, task) != NULL)) {
             rv = nl_runs_host_rebooted(a, task);
         }
-        rv = rv == NL_OK ? settle(a, slot, fate_of(a, task, &journal, m, same_journal), epoch) : rv;
+        rv = rv == NL_OK
+                 ? settle(a, slot, fate_of(a, task, &journal, m, same_journal), epoch, &journal)
+                 : rv;
         slot = next;
     }
     free(journal.entries);
@@ -324,8 +337,9 @@ int nl_apply_register(struct nl_apply *a, const Nodelink__V1__AgentRegister *m) 
     bool rebooted = rec->agent.host_boot_id != NULL && m->host_boot_id[0] != '\0' &&
                     !nl_agent_has_boot_id(&rec->agent, m->host_boot_id);
     uint32_t slot = rec->head.slot;
-    uint64_t epoch;
-    int rv = connect_agent(a, slot, m, &epoch);
+    uint64_t epoch = 0;
+    int rv = same_journal ? nl_revert_check(a, slot, m) : NL_OK;
+    rv = rv == NL_OK ? connect_agent(a, slot, m, &epoch) : rv;
     if (rv == NL_OK) {
         rv = settle_tasks(a, slot, epoch, m, same_journal, rebooted);
     }

@@ -51,6 +51,11 @@ static enum nl_task_state first_state(const struct nl_agent *agent,
                : NL_TASK_PENDING;
 }
 
+// The step of a run from before a revert may have run on this host already.
+static bool starts_held(const struct nl_apply *a, const struct nl_agent *agent) {
+    return agent->held && a->origin_ms != 0 && a->origin_ms <= agent->reverted_ms;
+}
+
 static void fill(struct nl_task *task, const struct nl_state *state, const struct nl_agent *agent,
                  enum nl_task_state first) {
     task->state = first;
@@ -83,6 +88,8 @@ static int create(struct nl_apply *a, const Nodelink__V1__TaskSubmit *m, uint32_
         rv = nl_text_copy(m->request_id, &rec->task.request_id);
     }
     fill(&rec->task, state, &agent->agent, first);
+    rec->task.held = starts_held(a, &agent->agent);
+    rv = rv == NL_OK && rec->task.held ? nl_text_copy(NL_REASON_REVERTED, &rec->task.reason) : rv;
     rv = rec->task.spec == NULL || rv != NL_OK ? NL_ENOMEM : nl_task_insert(state, rec, agent_slot);
     if (rv != NL_OK) {
         nl_task_rec_free(state, rec);
@@ -135,6 +142,7 @@ int nl_task_submit(struct nl_apply *a, const Nodelink__V1__TaskSubmit *m, struct
     if (agent->agent.tasks_active >= a->state->limits.tasks_per_agent_active_max) {
         return done(ret, NL_OUTCOME_LIMIT, 0);
     }
+    first = starts_held(a, &agent->agent) ? NL_TASK_PENDING : first;
     done(ret, NL_OUTCOME_OK, first);
     return create(a, m, agent->head.slot, first, sha256);
 }

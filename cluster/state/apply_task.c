@@ -5,6 +5,7 @@
 
 #include "cluster/state/internal.h"
 #include "cluster/state/planted.h"
+#include "common/proto/task_times.h"
 
 typedef Nodelink__V1__TaskResult Result;
 
@@ -18,6 +19,13 @@ static bool is_current_epoch(const struct nl_state *state, const char *agent_id,
 static bool is_current(const struct nl_state *state, const struct nl_task *task, uint64_t epoch,
                        uint32_t attempt) {
     return is_current_epoch(state, task->spec->agent_id, epoch) && task->attempt == attempt;
+}
+
+uint64_t nl_task_start_time(const struct nl_state *state, const struct nl_task *task,
+                            uint64_t reported_ms) {
+    return state->globals.rules >= NL_STATE_RULES_PLANS
+               ? nl_timing_start(reported_ms, task->dispatched_ms, state->clock_ms)
+               : state->clock_ms;
 }
 
 int nl_apply_start(struct nl_apply *a, const Nodelink__V1__TaskStart *m) {
@@ -51,7 +59,7 @@ int nl_apply_start(struct nl_apply *a, const Nodelink__V1__TaskStart *m) {
     rec->task.epoch = m->epoch;
     rec->task.pid = m->pid;
     if (rec->task.started_ms == 0) {
-        rec->task.started_ms = a->state->clock_ms;
+        rec->task.started_ms = nl_task_start_time(a->state, &rec->task, m->started_ms);
     }
     rv = nl_task_commit(a, rec, old);
     return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_OK, 0) : rv;

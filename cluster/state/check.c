@@ -198,6 +198,7 @@ bool nl_agent_check(struct nl_check *c, const struct nl_rec *rec) {
     c->counts.agents[a->connection]++;
     c->counts.agents_total += a->connection != NL_AGENT_DELETED;
     c->counts.agents_marked += a->marked;
+    c->counts.agents_held += a->held;
     c->counts.agents_paused += a->paused != NULL;
     c->counts.agents_sealing += a->sealing_certificate != NULL;
     return true;

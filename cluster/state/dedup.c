@@ -48,6 +48,13 @@ uint64_t nl_state_proposer_boot(const struct nl_state *state, uint64_t node) {
     return slot != NL_SLOT_NONE ? as_proposer(nl_table_get(&state->proposers, slot))->boot : 0;
 }
 
+uint64_t nl_state_sequence_done(const struct nl_state *state, uint64_t proposer, uint64_t boot) {
+    uint32_t slot = nl_order_find(&state->proposers, proposer);
+    const struct nl_proposer_rec *rec =
+        slot != NL_SLOT_NONE ? as_proposer(nl_table_get(&state->proposers, slot)) : NULL;
+    return rec != NULL && rec->boot == boot && rec->done_below > 0 ? rec->done_below - 1 : 0;
+}
+
 // Position of the first outcome that is not below `sequence`.
 static uint32_t position(const struct nl_proposer_rec *rec, uint64_t sequence) {
     uint32_t low = 0, high = rec->count;

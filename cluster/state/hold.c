@@ -1,9 +1,11 @@
 // Work on hold. A backup, or the log of a surviving node, may be older than what the hosts have
 // done: a step may have run, or been cancelled, since. So after a restore or recovery nothing
 // starts until an operator releases it (HoldRelease, or the resume of one run or schedule).
+// Evidence that the nodes were reverted starts the same hold in a running cluster (revert.c).
 
 #include "cluster/state/internal.h"
 #include "cluster/state/notify_internal.h"
+#include "common/proto/messages.h"
 
 typedef Nodelink__V1__ScheduleRecord Record;
 
@@ -17,7 +19,7 @@ static bool is_unconfirmed(const struct nl_state *state, const struct nl_task *t
            nl_state_agent(state, task->spec->agent_id)->extended;
 }
 
-static int hold_task(struct nl_apply *a, uint32_t slot) {
+static int hold_task(struct nl_apply *a, uint32_t slot, const char *reason) {
     const struct nl_task *task = &nl_task_at(a->state, slot)->task;
     enum nl_task_state old = task->state;
     bool waits = old == NL_TASK_PENDING || is_unconfirmed(a->state, task);
@@ -26,7 +28,7 @@ static int hold_task(struct nl_apply *a, uint32_t slot) {
         return NL_OK;
     }
     int rv = nl_task_edit(a->state, slot, &rec);
-    rv = rv == NL_OK && waits ? nl_text_replace(a->state, &rec->task.reason, REASON) : rv;
+    rv = rv == NL_OK && waits ? nl_text_replace(a->state, &rec->task.reason, reason) : rv;
     if (rv != NL_OK) {
         return rv;
     }
@@ -36,6 +38,17 @@ static int hold_task(struct nl_apply *a, uint32_t slot) {
     }
     nl_task_set_held(a->state, &rec->task, true);
     return nl_task_commit(a, rec, old);
+}
+
+static int hold_restored_task(struct nl_apply *a, uint32_t slot) {
+    return hold_task(a, slot, REASON);
+}
+
+// In a running cluster, a dispatched task may be on its way. Its agent's own evidence decides.
+static int hold_unsent_task(struct nl_apply *a, uint32_t slot) {
+    const struct nl_task *task = &nl_task_at(a->state, slot)->task;
+    return task->state == NL_TASK_PENDING && !task->held ? hold_task(a, slot, NL_REASON_REVERTED)
+                                                         : NL_OK;
 }
 
 static int release_task(struct nl_apply *a, uint32_t slot) {
@@ -59,6 +72,52 @@ static int release_task(struct nl_apply *a, uint32_t slot) {
     bool paused = agent->paused != NULL;
     rv = nl_task_commit(a, rec, rec->task.state);
     return rv == NL_OK && paused ? nl_task_skip_paused(a, slot) : rv;
+}
+
+// ---- agents ------------------------------------------------------------------
+
+static int set_agent(struct nl_apply *a, uint32_t slot, bool held) {
+    struct nl_agent_rec *rec;
+    int rv = nl_agent_edit(a->state, slot, &rec);
+    if (rv == NL_OK) {
+        rec->agent.held = held;
+        rec->agent.reverted_ms = held ? a->state->clock_ms : rec->agent.reverted_ms;
+        nl_agent_commit(a, rec, rec->agent.connection);
+    }
+    return rv;
+}
+
+int nl_hold_agent(struct nl_apply *a, uint32_t agent_slot) {
+    int rv = set_agent(a, agent_slot, true);
+    uint32_t slot = nl_task_active_first(a->state, agent_slot);
+    for (; rv == NL_OK && slot != NL_SLOT_NONE; slot = nl_task_active_next(a->state, slot)) {
+        rv = hold_task(a, slot, NL_REASON_REVERTED);
+    }
+    return rv;
+}
+
+static int release_agents(struct nl_apply *a) {
+    const struct nl_table *agents = &a->state->agents;
+    int rv = NL_OK;
+    uint32_t slot = nl_order_first(agents, NL_ORDER_ALL, agents->root);
+    for (; rv == NL_OK && slot != NL_SLOT_NONE; slot = nl_order_next(agents, NL_ORDER_ALL, slot)) {
+        const struct nl_agent_rec *rec = (const void *)nl_table_get(agents, slot);
+        rv = rec->agent.held ? set_agent(a, slot, false) : NL_OK;
+    }
+    return rv;
+}
+
+static uint64_t agents_held(const struct nl_state *state, nl_held_cb each, void *user) {
+    Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
+    const struct nl_agent *agent = NULL;
+    spec.cmd = nl_message_text("(it has seen newer cluster data: the nodes were reverted)");
+    while (each != NULL && state->counts.agents_held > 0 &&
+           (agent = nl_state_agent_next(state, agent != NULL ? agent->id : NULL)) != NULL) {
+        if (agent->held) {
+            each(user, "agent", agent->id, agent->id, &spec);
+        }
+    }
+    return state->counts.agents_held;
 }
 
 // ---- runs --------------------------------------------------------------------
@@ -112,17 +171,29 @@ static bool release_schedule(const struct nl_state *state, Record *record) {
 
 // ---- all ---------------------------------------------------------------------
 
+static int hold_all(struct nl_apply *a, int (*hold)(struct nl_apply *a, uint32_t slot)) {
+    a->state->globals.restored = true;
+    int rv = nl_tasks_each_active(a, hold);
+    rv = rv == NL_OK ? set_runs(a->state, true) : rv;
+    rv = rv == NL_OK ? nl_schedules_change(a->state, hold_schedule) : rv;
+    // An invitation may have been redeemed since, and its code must not work a second time.
+    return rv == NL_OK ? nl_invitations_drop(a->state) : rv;
+}
+
+// Notifications continue, because no operator knows of this hold yet.
+int nl_hold_cluster(struct nl_apply *a) {
+    return hold_all(a, hold_unsent_task);
+}
+
 int nl_state_hold(struct nl_state *state) {
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
     struct nl_apply a = {.state = state, .index = state->index, .command = &command};
     command.rules = NL_STATE_RULES_SAFE;
     nl_state_raise_rules(state, command.rules);
-    state->globals.restored = true;
-    int rv = nl_tasks_each_active(&a, hold_task);
-    rv = rv == NL_OK ? set_runs(state, true) : rv;
-    rv = rv == NL_OK ? nl_schedules_change(state, hold_schedule) : rv;
-    // An invitation may have been redeemed since, and its code must not work a second time.
-    rv = rv == NL_OK ? nl_invitations_drop(state) : rv;
+    if (state->globals.rules >= NL_STATE_RULES_PLANS) {
+        state->globals.restored_ms = state->clock_ms;
+    }
+    int rv = hold_all(&a, hold_restored_task);
     rv = rv == NL_OK ? nl_targets_hold(state, true) : rv;
     rv = rv == NL_OK ? nl_runs_go_on(&a) : rv;
     return rv == NL_OK ? a.failed : rv;
@@ -159,7 +230,7 @@ uint64_t nl_state_held(const struct nl_state *state, nl_held_cb each, void *user
             }
         }
     }
-    return n;
+    return n + agents_held(state, each, user);
 }
 
 int nl_apply_hold_release(struct nl_apply *a, const Nodelink__V1__HoldRelease *m) {
@@ -168,7 +239,8 @@ int nl_apply_hold_release(struct nl_apply *a, const Nodelink__V1__HoldRelease *m
     if (n == 0) {
         return nl_apply_done(a, NL_OUTCOME_NOTHING, 0);
     }
-    int rv = nl_tasks_each_active(a, release_task);
+    int rv = release_agents(a);
+    rv = rv == NL_OK ? nl_tasks_each_active(a, release_task) : rv;
     rv = rv == NL_OK ? set_runs(a->state, false) : rv;
     rv = rv == NL_OK ? nl_schedules_change(a->state, release_schedule) : rv;
     rv = rv == NL_OK ? nl_targets_hold(a->state, false) : rv;

@@ -197,6 +197,8 @@ struct nl_globals {
     uint64_t tails_bytes_max;  // 0: that of the limits
     // No task, and no tail alone, that ended after this time was removed.
     uint64_t tasks_complete_ms, tails_complete_ms;
+    // When all work was last put on hold for each cause. From NL_STATE_RULES_PLANS on.
+    uint64_t restored_ms, reverted_ms;
 };
 
 // One `type` for each record type, both by name (`tasks`) and in an array (`tables`).
@@ -275,6 +277,7 @@ struct nl_apply {
     struct nl_state *state;
     uint64_t index;
     const Nodelink__V1__Command *command;
+    uint64_t origin_ms;  // of the run that is submitting a task; else 0
     struct nl_outcome outcome;
     bool registered;      // the next agent that is committed has a new epoch
     bool other_instance;  // and the next effect of an agent says so
@@ -588,6 +591,7 @@ struct nl_task_rec *nl_run_open_task(const struct nl_state *state, const struct 
                                      uint32_t place);
 // The run that waits for this task, or NULL.
 const struct nl_run *nl_task_run(const struct nl_state *state, const struct nl_task *task);
+uint64_t nl_run_origin_ms(const struct nl_run *run);  // see nl_task_origin_ms
 // Host `i` is between two of its tasks.
 bool nl_run_follow_up_due(const struct nl_run *run, uint32_t i);
 // A task has ended: part of its commit.
@@ -762,6 +766,14 @@ void nl_emit_run(struct nl_apply *a, const struct nl_run *run);
 // Whether a task may be sent to it now.
 bool nl_agent_takes(const struct nl_agent *agent);
 bool nl_agent_has_boot_id(const struct nl_agent *agent, const char *boot_id);
+// Before a registration is applied: puts work on hold if it shows that the state was reverted.
+int nl_revert_check(struct nl_apply *a, uint32_t agent_slot, const Nodelink__V1__AgentRegister *m);
+int nl_hold_agent(struct nl_apply *a, uint32_t agent_slot);
+int nl_hold_cluster(struct nl_apply *a);
+#define NL_REASON_REVERTED "on hold: the cluster's data was reverted, so it may have run already"
+// The start time to record when the agent reports `reported_ms`.
+uint64_t nl_task_start_time(const struct nl_state *state, const struct nl_task *task,
+                            uint64_t reported_ms);
 // The agent takes tasks, and this one waits for no release, reboot or cancellation.
 bool nl_task_may_dispatch(const struct nl_state *state, const struct nl_agent *agent,
                           const struct nl_task *task);

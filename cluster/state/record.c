@@ -11,6 +11,8 @@ void nl_globals_to_message(const struct nl_globals *globals, Nodelink__V1__Snaps
     out->rules = globals->rules;
     out->clock_peak_ms = globals->clock_peak_ms;
     out->restored = globals->restored;
+    out->restored_ms = globals->restored_ms;
+    out->reverted_ms = globals->reverted_ms;
     out->tails_bytes_max = globals->tails_bytes_max;
     out->tasks_complete_ms = globals->tasks_complete_ms;
     out->tails_complete_ms = globals->tails_complete_ms;
@@ -75,6 +77,8 @@ const ProtobufCMessage *nl_agent_message(const void *record, struct nl_record_me
     out->host_boot_id = text_or_empty(agent->host_boot_id);
     out->facts = agent->facts;
     out->first_order = agent->first_order;
+    out->reverted_ms = agent->reverted_ms;
+    out->held = agent->held;
     out->loss_reported = agent->loss_reported;
     out->paused = text_or_empty(agent->paused);
     out->sealing_certificate = text_or_empty(agent->sealing_certificate);

@@ -223,6 +223,8 @@ int nl_agent_load(const struct nl_reader *r, const void *record) {
     agent->owner = m->owner;
     agent->owner_boot = m->owner_boot;
     agent->next_order = m->next_order;
+    agent->reverted_ms = m->reverted_ms;
+    agent->held = m->held;
     agent->loss_reported = m->loss_reported;
     agent->first_order = m->first_order;
     nl_agent_count(state, agent, 0);
@@ -528,6 +530,8 @@ static int read_body(struct nl_reader *r, const Nodelink__V1__SnapshotHeader *he
     r->state->globals = (struct nl_globals){.rules = header->rules,
                                             .clock_peak_ms = header->clock_peak_ms,
                                             .restored = header->restored,
+                                            .restored_ms = header->restored_ms,
+                                            .reverted_ms = header->reverted_ms,
                                             .tails_bytes_max = header->tails_bytes_max,
                                             .tasks_complete_ms = header->tasks_complete_ms,
                                             .tails_complete_ms = header->tails_complete_ms};

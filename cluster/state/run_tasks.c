@@ -209,6 +209,23 @@ static uint32_t keyed_place(const struct nl_state *state, const struct nl_run *r
     return 0;
 }
 
+uint64_t nl_run_origin_ms(const struct nl_run *run) {
+    return run->plan->schedule[0] != '\0' && run->plan->planned_ms != 0 ? run->plan->planned_ms
+                                                                        : run->created_ms;
+}
+
+uint64_t nl_task_origin_ms(const struct nl_state *state, const struct nl_task *task) {
+    const struct nl_run *run = nl_task_run(state, task);
+    if (run == NULL && nl_is_keyed_task_id(task->id)) {
+        do {
+            run = nl_state_run_open_next(state, run);
+        } while (run != NULL && keyed_place(state, run, task) == 0);
+    } else if (task->spec->run_place == 0) {
+        run = NULL;  // a check between batches must look at the present
+    }
+    return run != NULL ? nl_run_origin_ms(run) : task->created_ms;
+}
+
 int nl_runs_task_ended(struct nl_apply *a, const struct nl_task *task) {
     const struct nl_run *run = nl_task_run(a->state, task);
     if (run != NULL) {
@@ -279,7 +296,10 @@ static int submit(struct nl_apply *a, const struct nl_run *run, uint32_t place,
     }
     m.task_id = id;
     m.spec = &spec;
-    return nl_task_submit(a, &m, ret);
+    a->origin_ms = nl_run_origin_ms(run);
+    int rv = nl_task_submit(a, &m, ret);
+    a->origin_ms = 0;
+    return rv;
 }
 
 static bool is_busy(const struct nl_state *state, const struct nl_run *run,

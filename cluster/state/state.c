@@ -112,6 +112,10 @@ void nl_state_raise_rules(struct nl_state *state, uint32_t rules) {
     if (!nl_state_is_safe(state)) {  // earlier rules did not record what they removed
         state->globals.tasks_complete_ms = state->clock_ms;
     }
+    if (state->globals.restored && state->globals.restored_ms == 0 &&
+        rules >= NL_STATE_RULES_PLANS) {
+        state->globals.restored_ms = state->clock_ms;  // earlier rules did not record when
+    }
     state->globals.rules = rules;
 }
 

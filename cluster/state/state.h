@@ -160,6 +160,9 @@ struct nl_agent {
     uint64_t tasks_submitted, tasks_finished;
     uint32_t tasks_active;  // not terminal; derived
     bool loss_reported;     // a notification reported it lost, and none as recovered
+    uint64_t reverted_ms;   // when it last reported work that the cluster had lost; 0: never
+    bool held;              // its work from before reverted_ms is on hold
+    bool counted_held;      // is among counts.agents_held; derived
 };
 // The labels that count. Borrowed.
 Nodelink__V1__Label **nl_agent_labels(const struct nl_agent *agent, size_t *ret_n);
@@ -494,7 +497,13 @@ void nl_state_schedule_view(const struct nl_state *state,
 // while a snapshot is being taken. NL_ENOMEM: the state may be half changed.
 int nl_state_hold(struct nl_state *state);
 bool nl_state_was_restored(const struct nl_state *state);
-// How many are on hold. `each` may be NULL; `kind` is "run", "schedule", "target" or "task".
+// When the work of an active task was ordered: for a step of a run, the run's creation or due time.
+// It stays the same if a reverted or restored cluster creates the task a second time.
+uint64_t nl_task_origin_ms(const struct nl_state *state, const struct nl_task *task);
+// The proposer has seen the outcomes of all commands of this boot up to this sequence number.
+uint64_t nl_state_sequence_done(const struct nl_state *state, uint64_t proposer, uint64_t boot);
+// How many are on hold. `each` may be NULL; `kind` is "agent", "run", "schedule", "target" or
+// "task".
 typedef void (*nl_held_cb)(void *user, const char *kind, const char *id, const char *agents,
                            const Nodelink__V1__TaskSpec *spec);
 uint64_t nl_state_held(const struct nl_state *state, nl_held_cb each, void *user);
@@ -524,6 +533,7 @@ struct nl_state_counts {
     uint64_t tasks_total, agents_total, tasks_terminal;  // agents: without deleted ones
     uint64_t agents_marked;  // that a snapshot of version 4 can't hold: labelled, deleted
     uint64_t agents_paused;
+    uint64_t agents_held;
     uint64_t tasks_held;      // not terminal
     uint64_t agents_sealing;  // with a sealing_certificate
     uint64_t tails_bytes;

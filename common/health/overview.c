@@ -669,7 +669,7 @@ static void note_fleet(struct nl_overview *o) {
     }
     if (fleet->held + untracked > 0) {
         note(o,
-             "After a restore, %" PRIu64 " items are on hold and %" PRIu64
+             "After a restore or a revert of the nodes, %" PRIu64 " items are on hold and %" PRIu64
              " running tasks are untracked. Next: nodelink hold list",
              fleet->held, untracked);
     }

@@ -12,6 +12,7 @@
 #include "common/json/view.h"
 #include "common/proto/display.h"
 #include "common/proto/output.h"
+#include "common/proto/task_times.h"
 #include "common/term/escape.h"
 
 typedef Nodelink__V1__Task Task;
@@ -139,6 +140,8 @@ static json_t *earlier_attempts(const void *record) {
         const Nodelink__V1__AttemptRecord *a = earlier->attempts[i];
         const Result none = NODELINK__V1__TASK_RESULT__INIT;
         const Result *result = a->result != NULL ? a->result : &none;
+        uint64_t from_ms = a->started_ms, to_ms = a->finished_ms;
+        nl_timing_ran(a->result, a->dispatched_ms, &from_ms, &to_ms);
         json_array_append_new(
             list, json_pack("{s:I, s:s, s:o, s:o, s:s, s:I, s:I, s:I, s:I, s:I}", "attempt",
                             (json_int_t)a->attempt, "state",
@@ -146,8 +149,8 @@ static json_t *earlier_attempts(const void *record) {
                             exit_code_of(a->result), "signal", signal_of(a->result), "reason",
                             a->reason, "stdout_bytes", (json_int_t)result->stdout_bytes,
                             "stderr_bytes", (json_int_t)result->stderr_bytes, "dispatched_ms",
-                            (json_int_t)a->dispatched_ms, "started_ms", (json_int_t)a->started_ms,
-                            "finished_ms", (json_int_t)a->finished_ms));
+                            (json_int_t)a->dispatched_ms, "started_ms", (json_int_t)from_ms,
+                            "finished_ms", (json_int_t)to_ms));
     }
     return list;
 }

@@ -1,5 +1,7 @@
 #include "common/trace/timing.h"
 
+#include "common/proto/task_times.h"
+
 struct list {
     struct nl_phase *out;
     size_t n, max;
@@ -20,18 +22,6 @@ static void add(struct list *list, struct nl_phase phase) {
     }
 }
 
-// The agent's own stamps say how long the command ran. Its clock may be another one, so they are
-// moved to where the cluster knows that it was.
-static void place_run(const Nodelink__V1__TaskResult *result, uint64_t low_ms, uint64_t high_ms,
-                      struct nl_phase *run) {
-    uint64_t took =
-        result->finished_ms > result->started_ms ? result->finished_ms - result->started_ms : 0;
-    took = took < high_ms - low_ms ? took : high_ms - low_ms;
-    uint64_t from = result->started_ms > low_ms ? result->started_ms : low_ms;
-    run->from_ms = from < high_ms - took ? from : high_ms - took;
-    run->to_ms = run->from_ms + took;
-}
-
 // What became of one attempt that could begin at dispatched_ms.
 static void add_attempt(struct list *list, const struct nl_timing *t) {
     uint64_t end = t->ended ? t->finished_ms : t->now_ms;
@@ -43,9 +33,7 @@ static void add_attempt(struct list *list, const struct nl_timing *t) {
         return;
     }
     struct nl_phase run = {NL_PHASE_RUN, t->attempt, t->started_ms, end, !t->ended, t->result};
-    if (t->result != NULL && t->result->started_ms != 0) {
-        place_run(t->result, begin, end, &run);
-    }
+    nl_timing_ran(t->result, begin, &run.from_ms, &run.to_ms);
     bool ran = run.from_ms != 0;
     add(list, (struct nl_phase){NL_PHASE_DISPATCH, t->attempt, begin, ran ? run.from_ms : end,
                                 !ran && !t->ended, NULL});

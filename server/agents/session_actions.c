@@ -52,8 +52,9 @@ void session_check(struct nl_session_core *core, const struct nl_state *state) {
 // In a restored cluster, an attempt that the state has never heard of is newer than the backup.
 static void stop_if_unwanted(struct nl_session_core *core, const struct nl_state *state,
                              struct slot *slot, const struct nl_task *task, bool over) {
-    slot->untracked =
-        over && nl_state_was_restored(state) && (task == NULL || slot->attempt > task->attempt);
+    const struct nl_agent *agent = nl_state_agent(state, core->config.agent_id);
+    bool outdated = nl_state_was_restored(state) || (agent != NULL && agent->reverted_ms != 0);
+    slot->untracked = over && outdated && (task == NULL || slot->attempt > task->attempt);
     if ((task != NULL && task->cancel_requested) ||
         (over && !slot->untracked && !core->config.leave_orphans)) {
         session_slot_cancel(core, slot);
@@ -248,6 +249,9 @@ static bool next_register(struct nl_session_core *core, const struct nl_state *s
         r->n_tasks = hello->n_tasks;
         r->tasks = hello->tasks;
         r->next_epoch = next_epoch(core, state);
+        r->last_epoch = hello->last_epoch;
+        r->newest_task = hello->newest_task;
+        r->newest_task_ms = hello->newest_task_ms;
         r->host_boot_id = hello->host_boot_id;
         r->facts = hello->facts;
         r->sealing_certificate = hello->sealing_certificate;
@@ -596,8 +600,8 @@ static bool fill_docker(struct nl_session_core *core, const struct nl_task *task
     return true;
 }
 
-static bool fill_run(struct nl_session_core *core, uint64_t now_ms, const struct nl_task *task,
-                     struct nl_session_action *a) {
+static bool fill_run(struct nl_session_core *core, uint64_t now_ms, const struct nl_state *state,
+                     const struct nl_task *task, struct nl_session_action *a) {
     const Nodelink__V1__TaskSpec *spec = task->spec;
     begin_send(core, a, NL_SESSION_RUN, task->id, task->attempt);
     if (spec->docker != NULL ? !fill_docker(core, task, a) : !fill_shell(core, task, a)) {
@@ -619,7 +623,8 @@ static bool fill_run(struct nl_session_core *core, uint64_t now_ms, const struct
         options->start_within_ms = left_of(core, now_ms, nl_task_start_deadline_ms(task));
         options->finish_within_ms = left_of(core, now_ms, nl_task_finish_deadline_ms(task));
         a->frame.attempt = task->attempt;
-        a->frame.created_ms = task->created_ms;
+        a->frame.created_ms = nl_task_origin_ms(state, task);
+        a->frame.submitted_ms = task->created_ms;
         a->frame.shell_options = options;
         a->frame.request_id = nl_message_text(task->request_id);
     }
@@ -642,7 +647,7 @@ static bool next_run(struct nl_session_core *core, uint64_t now_ms, const struct
         return false;
     }
     core->sending = task;
-    return fill_run(core, now_ms, task, a);
+    return fill_run(core, now_ms, state, task, a);
 }
 
 static bool next_standby(struct nl_session_core *core, const struct nl_state *state,

@@ -41,6 +41,7 @@ static bool hello_ok(struct nl_session_core *core, const Nodelink__V1__Hello *he
     if (strlen(hello->version) > NAME_LEN_MAX || strlen(hello->boot_id) > NAME_LEN_MAX ||
         strlen(hello->hostname) > NAME_LEN_MAX || strlen(hello->journal_id) > NAME_LEN_MAX ||
         strlen(hello->host_boot_id) > NAME_LEN_MAX ||
+        strlen(hello->newest_task) > NL_STATE_ID_MAX ||
         strlen(hello->sealing_certificate) > NL_SEAL_CERTIFICATE_MAX) {
         return malformed(core, "a text field in Hello is too long");
     }

@@ -192,7 +192,8 @@ uint32_t nl_sessions_tasks_active(struct nl_sessions *sessions) {
 }
 
 uint32_t nl_sessions_untracked(struct nl_sessions *sessions, nl_untracked_cb each, void *user) {
-    bool restored = nl_state_was_restored(nl_cluster_state(sessions->server->cluster));
+    const struct nl_state *state = nl_cluster_state(sessions->server->cluster);
+    bool restored = nl_state_was_restored(state) || nl_state_held(state, NULL, NULL) > 0;
     uint32_t sum = 0;
     for (struct nl_session *s = restored ? nl_sessions_first(sessions) : NULL; s != NULL;
          s = s->all_next) {

@@ -116,7 +116,7 @@ static void on_snapshot(void *user, int result, const struct nl_cluster_backup *
     } else if (result != NL_OK) {
         nl_control_fail(b->call, NL_RPC_UNAVAILABLE,
                         "failed: node %s can't create a backup now (%s); try another node",
-                        b->server->settings->node_name, nl_strerror(result));
+                        b->server->settings->node_name, nl_cluster_backup_error(result));
     } else if (make_head(b, from)) {
         send_piece(b);
     } else {

@@ -1,6 +1,7 @@
 // Records of the state as messages. Nothing is copied: they are packed before the loop turns.
 #include "common/base/clock.h"
 #include "common/proto/messages.h"
+#include "common/proto/task_times.h"
 #include "server/control/control.h"
 #include "server/node/sharing.h"
 
@@ -12,6 +13,8 @@ void nl_control_fill_task(const struct nl_task *task, Nodelink__V1__Task *ret) {
 #define COPY(name) ret->name = task->name;
     NL_TASK_NUMBERS(COPY)
 #undef COPY
+    ret->reported_ms = task->finished_ms;
+    nl_timing_ran(task->result, task->dispatched_ms, &ret->started_ms, &ret->finished_ms);
     ret->reason = nl_message_text(task->reason);
     ret->has_result = task->result != NULL;
     ret->result = task->result;

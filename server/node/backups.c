@@ -148,7 +148,7 @@ static void on_snapshot(void *user, int result, const struct nl_cluster_backup *
     struct tm tm;
     if (result != NL_OK) {
         b->busy = false;
-        fail(b, "backup not created; will retry", b->dir, nl_strerror(result));
+        fail(b, "backup not created; will retry", b->dir, nl_cluster_backup_error(result));
         return;
     }
     strftime(stamp, sizeof stamp, "%Y%m%dT%H%M%SZ", gmtime_r(&b->now, &tm));

@@ -53,6 +53,12 @@ static void on_task(struct nl_server *server, const struct nl_effect *effect) {
 static void on_agent(struct nl_server *server, const struct nl_effect *effect) {
     static struct nl_log_limit limit;
     const struct nl_agent *agent = effect->agent;
+    if (effect->registered && agent->held && is_ours(server, agent)) {
+        nl_log_limited(&limit, nl_clock_mono_ms(), AGENT_LINES, PERIOD_MS, NL_LOG_WARN, "agent",
+                       "the agent has seen newer cluster data, so its work is on hold. Were the "
+                       "nodes reverted?",
+                       "agent", agent->id, "next", "nodelink hold list", NULL);
+    }
     if (agent->connection == effect->old_connection || !is_ours(server, agent)) {
         return;
     }

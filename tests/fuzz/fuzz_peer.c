@@ -230,8 +230,8 @@ uint32_t nl_cluster_rules(const struct nl_cluster *cluster, uint64_t *ret_node) 
     return NL_STATE_RULES;
 }
 
-void nl_cluster_fatal(struct nl_cluster *cluster, const char *why) {
-    (void)cluster;
+void nl_cluster_fatal(struct nl_cluster *cluster, int cause, const char *why) {
+    (void)cluster, (void)cause;
     fuzz_require(false, why);
     abort();
 }

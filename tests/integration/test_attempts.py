@@ -126,7 +126,11 @@ def test_pause_between_attempts(fast, tmp_path):
     for i, pause in enumerate((300, 600, 600)):
         assert starts[i + 1][1] - ends[i][1] >= pause, (i, starts, ends)
     t = fast.task(task)
-    assert t["not_before_ms"] == t["earlier_attempts"][-1]["finished_ms"] + 600
+    # The pause counts from when the cluster learned of the end.
+    control, _ = fast.stub(fast.leader())
+    stored = control.GetTask(stubs()["control"].GetTaskRequest(task_id=task)).task
+    reported_ms = stored.earlier.attempts[-1].finished_ms
+    assert t["earlier_attempts"][-1]["finished_ms"] <= reported_ms == t["not_before_ms"] - 600
 
 
 def test_cancel_in_the_pause(fast, evidence):

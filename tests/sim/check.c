@@ -267,6 +267,8 @@ void sim_check_state(struct sim_node *node) {
     node->state_checked = nl_state_index(node->cluster_state);
     SIM_CHECK(nl_state_check(node->cluster_state, why, sizeof why) == NL_OK,
               "node %u: its state is not consistent: %s", node->index + 1, why);
+    SIM_CHECK(nl_state_held(node->cluster_state, NULL, NULL) == 0,
+              "node %u: work is on hold, but nothing was reverted", node->index + 1);
 }
 
 // libraft's restore of a snapshot ends here: `state` gets the content of `loaded`.

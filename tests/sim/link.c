@@ -113,6 +113,7 @@ static bool execute(unsigned agent, const struct nl_link_action *a, struct nl_li
             return false;
         case NL_LINK_SUP_INPUT:  // no task here has one
         case NL_LINK_SAVE_SERVERS:
+        case NL_LINK_SAVE_NEWEST:
         case NL_LINK_OUTPUT:
         case NL_LINK_EXIT:
             return false;

@@ -253,7 +253,8 @@ static void on_removed(void *user) {
     sim_at_life(sim.now_us + sim_below(200 * SIM_MS), leave, node);
 }
 
-static void on_fatal(void *user, const char *why) {
+static void on_fatal(void *user, int cause, const char *why) {
+    (void)cause;
     struct sim_node *node = user;
     SIM_CHECK(node->may_stop, "node %u stops without a fault of its disk: %s", node->index + 1,
               why);

@@ -157,7 +157,8 @@ const struct nl_command NL_CMD_HOLD_LIST = {
     .summary = "List the work on hold after a restore or recovery",
     .details =
         "A restore or recovery puts unfinished runs, pending tasks and schedules on hold, because "
-        "they may have run or been cancelled since the data was written.\n"
+        "they may have run or been cancelled since the data was written. So do agents that notice "
+        "that the nodes were reverted to a snapshot.\n"
         "\n"
         "An untracked task is still running on its host but is newer than the data. The cluster "
         "leaves it running and does not record its result.\n",

@@ -25,8 +25,9 @@ static void look(const Nodelink__V1__GetTaskReply *reply, struct view *v) {
     struct nl_trace trace;
     *v = (struct view){
         .reply = reply, .from_ms = task->created_ms, .ended = nl_task_is_terminal(task->state)};
+    uint64_t end_ms = task->reported_ms != 0 ? task->reported_ms : task->finished_ms;
     // This host's clock may be behind.
-    v->to_ms = v->ended ? task->finished_ms : nl_clock_wall_ms();
+    v->to_ms = v->ended ? end_ms : nl_clock_wall_ms();
     uint64_t latest =
         task->started_ms > task->dispatched_ms ? task->started_ms : task->dispatched_ms;
     latest = latest > v->from_ms ? latest : v->from_ms;
@@ -34,7 +35,7 @@ static void look(const Nodelink__V1__GetTaskReply *reply, struct view *v) {
     const struct nl_timing timing = {.created_ms = task->created_ms,
                                      .dispatched_ms = task->dispatched_ms,
                                      .started_ms = task->started_ms,
-                                     .finished_ms = task->finished_ms,
+                                     .finished_ms = end_ms,
                                      .attempt = task->attempt,
                                      .ended = v->ended,
                                      .result = task->has_result ? task->result : NULL,

@@ -98,6 +98,7 @@ int nl_link_core_new(const struct nl_link_core_options *options, struct nl_link_
     set_defaults(&core->options);
     set_labels(core, options->labels);
     core->epoch = options->epoch;
+    core->newest = options->newest;
     core->attach_by_ms = core->sup_back_by_ms = core->sup_word_by_ms = UINT64_MAX;
     core->backoff = (struct nl_link_backoff){.start_ms = options->backoff_start_ms,
                                              .cap_ms = options->backoff_cap_ms,
@@ -362,6 +363,10 @@ const struct nl_link_servers *nl_link_core_servers(const struct nl_link_core *co
 
 enum nl_link_state nl_link_core_state(const struct nl_link_core *core) {
     return core->main.state;
+}
+
+const struct nl_link_newest *nl_link_core_newest(const struct nl_link_core *core) {
+    return &core->newest;
 }
 
 uint64_t nl_link_core_epoch(const struct nl_link_core *core) {

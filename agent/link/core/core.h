@@ -34,6 +34,12 @@
 
 struct nl_link_core;
 
+// The newest task that was received under an epoch. A cluster that does not know it was reverted.
+struct nl_link_newest {
+    uint64_t epoch, submitted_ms;
+    char id[129];
+};
+
 struct nl_link_core_options {
     const char *agent_id;
     const char *version;
@@ -48,6 +54,7 @@ struct nl_link_core_options {
     struct nl_link_strings learned;  // from the cache
     const char *last_good;           // from the cache; or NULL
     uint64_t epoch;                  // highest seen, from the disk; 0: none
+    struct nl_link_newest newest;    // from the disk; zeros: none
     uint64_t backoff_start_ms;
     uint64_t backoff_factor_percent;
     uint64_t backoff_cap_ms;
@@ -137,6 +144,7 @@ enum nl_link_action_type {
     NL_LINK_SUP_DROP,      // the supervisor does not answer: close the socket; SUP_DOWN follows
     NL_LINK_SAVE_EPOCH,    // durably; then step with EPOCH_SAVED before any other event
     NL_LINK_SAVE_SERVERS,  // nl_link_core_servers, to the cache
+    NL_LINK_SAVE_NEWEST,   // nl_link_core_newest; it need not be durable
     NL_LINK_OUTPUT,        // nl_link_core_output_next has something
     NL_LINK_LOG,           // level, event, and what of address, epoch, reason is set
     NL_LINK_EXIT,          // everything is said: let the calls that were left end, then leave
@@ -222,6 +230,7 @@ enum nl_link_state {
 enum nl_link_state nl_link_core_state(const struct nl_link_core *core);
 bool nl_link_core_has_standby(const struct nl_link_core *core);
 uint64_t nl_link_core_epoch(const struct nl_link_core *core);
+const struct nl_link_newest *nl_link_core_newest(const struct nl_link_core *core);
 // Tasks that run, or whose result is not acknowledged.
 uint32_t nl_link_core_tasks(const struct nl_link_core *core);
 bool nl_link_core_attached(const struct nl_link_core *core);  // the supervisor has said its tasks

@@ -67,6 +67,7 @@ struct nl_link_core {
     unsigned silences;     // streams left in a row because no beat came
     uint64_t epoch;        // highest seen and saved
     uint64_t epoch_pending;
+    struct nl_link_newest newest;
     bool stopping, exited;
     uint64_t stop_at_ms;  // SIGQUIT: don't wait for the supervisor longer than that
 

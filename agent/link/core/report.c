@@ -98,6 +98,10 @@ void nl_link_report_hello(struct nl_link_core *core, struct nl_link_conn *conn) 
         h.message.sealing_certificate = core->sealing_certificate;
         h.message.capacity = core->options.capacity;
         h.message.last_epoch = core->epoch;
+        if (core->newest.epoch == core->epoch) {
+            h.message.newest_task = core->newest.id;
+            h.message.newest_task_ms = core->newest.submitted_ms;
+        }
         h.message.hostname = (char *)core->options.hostname;
         h.message.os = (char *)core->options.os;
         h.message.host_boot_id = (char *)core->options.host_boot_id;

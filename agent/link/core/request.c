@@ -168,6 +168,17 @@ static const char *work_problem(const struct nl_link_core *core,
     return wrong == NULL ? secrets_problem(core, request->shell_options) : wrong;
 }
 
+static void note_newest(struct nl_link_core *core, const struct nl_link_conn *conn,
+                        const Nodelink__V1__TaskRequest *request) {
+    struct nl_link_newest *newest = &core->newest;
+    if (request->submitted_ms > (newest->epoch == conn->epoch ? newest->submitted_ms : 0)) {
+        newest->epoch = conn->epoch;
+        newest->submitted_ms = request->submitted_ms;
+        snprintf(newest->id, sizeof newest->id, "%s", request->task_id);
+        nl_link_do(core, NL_LINK_SAVE_NEWEST, 0);
+    }
+}
+
 static void work(struct nl_link_core *core, struct nl_link_conn *conn,
                  const Nodelink__V1__TaskRequest *request) {
     const char *wrong = work_problem(core, request);
@@ -178,6 +189,7 @@ static void work(struct nl_link_core *core, struct nl_link_conn *conn,
         nl_link_log_bad(core, "request ignored", "the agent is stopping");
     } else {
         run(core, conn, request);
+        note_newest(core, conn, request);
     }
 }
 

@@ -10,7 +10,7 @@ const ROWS = 500;
 
 /** The text for a note on another view. @param {string} what  such as "This run is" */
 export const holdText = (what) => [
-  `${what} on hold after a restore or recovery. `,
+  `${what} on hold after a restore, recovery or revert. `,
   may("admin")
     ? h("a", { href: place("hold") }, "Review the held work")
     : "Ask an administrator to review the held work.",
@@ -112,7 +112,7 @@ export async function hold(page) {
       h(
         "p",
         { class: "soft" },
-        "After a restore or recovery, the cluster does not know what ran in the meantime. ",
+        "After a restore or revert, the cluster does not know what ran in the meantime. ",
         "Cancel or remove anything that must not run again, then release the rest.",
       ),
       said,

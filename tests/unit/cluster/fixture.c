@@ -35,7 +35,8 @@ static void on_role(void *user, enum nl_cluster_role role, uint64_t term, uint64
     ((struct node *)user)->role = role;
 }
 
-static void on_fatal(void *user, const char *why) {
+static void on_fatal(void *user, int cause, const char *why) {
+    (void)cause;
     fprintf(stderr, "node %u: fatal: %s\n", ((struct node *)user)->index + 1, why);
     _exit(FIXTURE_FATAL);
 }

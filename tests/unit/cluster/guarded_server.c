@@ -35,7 +35,8 @@ static void fill_entry(const struct server *s, raft_index index, struct raft_ent
         entry->type = RAFT_CHANGE;
         assert_int_equal(configurationEncode(&s->conf, &entry->buf), 0);
     } else {
-        entry->buf = (struct raft_buffer){raft_calloc(1, 8), 8};
+        size_t len = s->entry_bytes != 0 ? s->entry_bytes : 8;
+        entry->buf = (struct raft_buffer){raft_calloc(1, len), len};
     }
     entry->batch = entry->buf.base;
 }
@@ -131,7 +132,8 @@ static void stepped(void *user) {
 }
 
 // The product's does not return.
-static void fatal(void *user, const char *why) {
+static void fatal(void *user, int cause, const char *why) {
+    (void)cause;
     struct server *s = user;
     if (!s->may_stop) {
         fail_msg("%s", why);

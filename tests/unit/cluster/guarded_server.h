@@ -28,6 +28,7 @@ struct server {
     // What it finds on its disk: entries `first` to `last`, all of one term.
     raft_term term;
     raft_index first, last, snapshot_index;
+    size_t entry_bytes;  // 0: 8
     raft_time now;
     raft_io_tick_cb tick;
     raft_io_recv_cb recv;

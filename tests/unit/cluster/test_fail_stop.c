@@ -8,6 +8,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "cluster/internal.h"
 #include "common/base/clock.h"
 #include "common/base/err.h"
 #include "tests/unit/cluster/fixture.h"
@@ -85,6 +86,22 @@ static void child_lost_directory(void) {
     fixture_until(&f, 20000, never, NULL);
 }
 
+// The node's memory is reverted: the log has a command of this start that the node never proposed.
+static void child_reverted_memory(void) {
+    static struct fixture f;
+    fixture_open(&f, 1);
+    printf("%s\n", f.dir);
+    fflush(stdout);
+    fixture_start(&f, 0);
+    fixture_leader(&f);
+    struct nl_cluster *cluster = f.nodes[0].cluster;
+    nl_propose_effect(
+        cluster, &(struct nl_effect){.kind = NL_EFFECT_OUTCOME,
+                                     .proposer = cluster->id,
+                                     .boot = cluster->boot,
+                                     .sequence = nl_core_next_sequence(cluster->proposer.core)});
+}
+
 static int run_child(const char *failpoint, void (*child)(void), char *dir, size_t dir_size,
                      uint64_t *ret_ms) {
     int fds[2], status = 0;
@@ -149,6 +166,11 @@ static void lost_directory(void **state) {
     expect_stop("", child_lost_directory, 15000);
 }
 
+static void reverted_memory(void **state) {
+    (void)state;
+    expect_stop("", child_reverted_memory, 15000);
+}
+
 static void bootstrap_error(void **state) {
     static struct fixture f;
     static const struct nl_cluster_events events;
@@ -175,7 +197,7 @@ int main(void) {
         cmocka_unit_test(append_error),   cmocka_unit_test(append_hangs),
         cmocka_unit_test(snapshot_error), cmocka_unit_test(term_error),
         cmocka_unit_test(vote_error),     cmocka_unit_test(bootstrap_error),
-        cmocka_unit_test(lost_directory),
+        cmocka_unit_test(lost_directory), cmocka_unit_test(reverted_memory),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -65,7 +65,10 @@ static int io_set(struct raft_io *io, unsigned long long value) {
 static int io_load(struct raft_io *io, raft_term *term, raft_id *voted_for,
                    struct raft_snapshot **snapshot, raft_index *start_index,
                    struct raft_entry *entries[], size_t *n_entries) {
-    (void)term, (void)voted_for, (void)snapshot, (void)entries;
+    static struct raft_entry stored[3];
+    (void)term, (void)voted_for;
+    *snapshot = NULL;
+    *entries = stored;
     *start_index = 5;
     *n_entries = 3;
     int rv = answer(io);
@@ -115,8 +118,9 @@ static void on_stepped(void *user) {
 }
 
 // The product's does not return.
-static void on_fatal(void *user, const char *text) {
+static void on_fatal(void *user, int cause, const char *text) {
     (void)user;
+    assert_int_not_equal(cause, NL_ECORRUPT);  // a restart may help
     fatals++;
     snprintf(why, sizeof why, "%s", text);
 }

@@ -147,7 +147,7 @@ static void result(struct server *leader, raft_index rejected, raft_index last) 
     deliver(leader, message, 1);
 }
 
-// A follower rejects what the leader knows it has stored: the leader goes on.
+// A follower rejects what the leader knows it has stored: the leader sends it again.
 static void rejection_of_what_is_stored(void **state) {
     struct server leader = {.term = 7, .first = 1, .last = 40};
     raft_index match = 0;
@@ -166,7 +166,47 @@ static void rejection_of_what_is_stored(void **state) {
     assert_int_equal(raft_state(&leader.raft), RAFT_LEADER);
     result(&leader, 40, 12);
     assert_int_equal(raft_match_index(&leader.raft, 1, &match), 0);
-    assert_int_equal(match, 40);
+    assert_int_equal(match, 0);
+    leader.n_sent = 0;
+    result(&leader, 40, 12);
+    assert_int_equal(leader.n_sent, 1);
+    assert_int_equal(leader.sent[0].append_entries.prev_log_index, 12);
+    server_close(&leader);
+}
+
+// Of the messages to server 1 since the last call.
+static unsigned entries_sent(struct server *leader, unsigned per_message_max) {
+    unsigned n = 0;
+    for (unsigned i = 0; i < leader->n_sent; i++) {
+        if (leader->sent[i].type == RAFT_APPEND_ENTRIES && leader->sent[i].server_id == 1) {
+            assert_in_range(leader->sent[i].append_entries.n_entries, 0, per_message_max);
+            n += leader->sent[i].append_entries.n_entries;
+        }
+    }
+    leader->n_sent = 0;
+    return n;
+}
+
+static void entries_are_sent_once_unless_rejected(void **state) {
+    struct server leader = {.term = 7, .first = 1, .last = 20, .entry_bytes = 32768};
+    (void)state;
+    server_open(&leader, 2);
+    elect(&leader);
+    raft_index last = raft_last_index(&leader.raft);
+    leader.n_sent = 0;
+    result(&leader, 20, 4);
+    assert_int_equal(entries_sent(&leader, 2), 2);  // a probe is small
+    result(&leader, 0, 6);
+    assert_int_equal(entries_sent(&leader, 2), last - 6);
+    for (unsigned i = 0; i < 5; i++) {  // it is silent, so libraft probes again
+        leader.now += HEARTBEAT_MS;
+        leader.tick(&leader.guard.inner);
+    }
+    result(&leader, 0, 8);
+    assert_int_equal(entries_sent(&leader, 2), 0);
+    result(&leader, last, 8);  // the connection broke
+    result(&leader, 0, 10);
+    assert_int_equal(entries_sent(&leader, 2), last - 8);
     server_close(&leader);
 }
 
@@ -680,6 +720,7 @@ int main(void) {
         cmocka_unit_test(resume_below_the_snapshot),
         cmocka_unit_test(entries_below_the_snapshot),
         cmocka_unit_test(rejection_of_what_is_stored),
+        cmocka_unit_test(entries_are_sent_once_unless_rejected),
         cmocka_unit_test(vote_request_is_no_rejection),
         cmocka_unit_test(snapshot_that_cant_be_read),
         cmocka_unit_test(a_snapshot_on_its_way_is_not_read_again),

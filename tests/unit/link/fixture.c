@@ -225,6 +225,9 @@ static void take(struct fixture *f, const struct nl_link_action *action) {
             f->epoch_to_save = action->epoch;
             say(f, "save epoch %llu\n", (unsigned long long)action->epoch);
             break;
+        case NL_LINK_SAVE_NEWEST:
+            say(f, "save newest\n");
+            break;
         case NL_LINK_SAVE_SERVERS:
             say(f, "save servers\n");
             break;

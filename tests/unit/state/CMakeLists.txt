@@ -20,6 +20,8 @@ nl_unit_test(test_state_schedules SOURCES test_schedules.c LINK nl_state_fixture
 nl_unit_test(test_state_named SOURCES test_named.c LINK nl_state_fixture)
 nl_unit_test(test_state_notify SOURCES test_notify.c LINK nl_state_fixture)
 nl_unit_test(test_state_draft SOURCES test_draft.c LINK nl_state_fixture)
+nl_unit_test(test_state_revert SOURCES test_revert.c run_fixture.c LINK nl_state_fixture)
+nl_unit_test(test_state_times SOURCES test_times.c LINK nl_state_fixture nl_messages)
 nl_unit_test(test_state_search SOURCES test_search.c LINK nl_state_fixture)
 nl_unit_test(test_state_dedup SOURCES test_dedup.c LINK nl_state_fixture)
 nl_unit_test(test_state_docker SOURCES test_docker.c LINK nl_state_fixture)

@@ -1,0 +1,48 @@
+// Detects that the nodes were reverted to an earlier state, such as a VM snapshot.
+//
+// Only the agents know: one of them has seen an epoch or a task that the state does not have. One
+// agent could be wrong, so its evidence holds only its own work. A second agent holds all work.
+
+#include "cluster/state/internal.h"
+
+typedef Nodelink__V1__AgentRegister Register;
+
+enum { WITNESSES = 2 };
+
+static bool lost_newest_task(const struct nl_state *state, const Register *m) {
+    const struct nl_task *task = nl_state_task(state, m->newest_task);
+    if (task != NULL && task->created_ms == m->newest_task_ms) {
+        return task->state == NL_TASK_PENDING && task->attempt == 1 && !task->held;  // never sent
+    }
+    // Retention may have removed the task, and a ClockRewind may have changed its time.
+    return m->newest_task_ms > state->globals.tasks_complete_ms &&
+           m->newest_task_ms > state->globals.clock_peak_ms;
+}
+
+static bool is_evidence(const struct nl_state *state, const struct nl_agent *agent,
+                        const Register *m) {
+    // After a restore the agents are expected to be ahead, and the work was put on hold then.
+    if (state->globals.rules < NL_STATE_RULES_PLANS ||
+        agent->connected_ms <= state->globals.restored_ms) {
+        return false;
+    }
+    return m->last_epoch > agent->epoch ||
+           (m->last_epoch == agent->epoch && lost_newest_task(state, m));
+}
+
+int nl_revert_check(struct nl_apply *a, uint32_t agent_slot, const Register *m) {
+    struct nl_state *state = a->state;
+    const struct nl_agent *agent = nl_state_agent(state, m->agent_id);
+    if (!is_evidence(state, agent, m)) {
+        return NL_OK;
+    }
+    // An agent that returns late reports a revert that has held the cluster already.
+    bool known = agent->connected_ms < state->globals.reverted_ms;
+    int rv = nl_hold_agent(a, agent_slot);
+    uint64_t witnesses = state->counts.agents_held;
+    if (rv != NL_OK || known || (witnesses < WITNESSES && witnesses < state->counts.agents_total)) {
+        return rv;
+    }
+    state->globals.reverted_ms = state->clock_ms;
+    return nl_hold_cluster(a);
+}

@@ -1,0 +1,46 @@
+"""P11: temporary disk trouble needs no operator."""
+
+import contextlib
+import pathlib
+import re
+import tempfile
+
+import pytest
+
+from harness import Cluster, adopted
+from test_guards import FAILS, HANGS, Inject, SmallDisk, back_to_health, needs_mount
+
+UNIT = pathlib.Path(__file__).parents[2] / "deploy" / "nodelinkd.service.in"
+
+
+@pytest.mark.parametrize(
+    "rules", [FAILS[0], pytest.param(HANGS[0], marks=pytest.mark.slow)], ids=["fail", "hang"])
+def test_all_disks_at_once(rules: list[str]) -> None:
+    assert "4" not in re.findall(r"RestartPreventExitStatus=(.*)", UNIT.read_text())[0].split()
+    with adopted(), Cluster(agents=1) as cluster:
+        task = cluster.submit("a1", "true")
+        cluster.wait_task(task)
+        with contextlib.ExitStack() as stack:
+            for name in cluster.names():
+                stack.enter_context(Inject(cluster.node(name)["pid"], *rules))
+            cluster.nl("agent", "join-token", "--timeout", "2s")
+            assert [cluster.exit_code(name) for name in cluster.names()] == [4, 4, 4]
+        back_to_health(cluster, *cluster.names())
+        assert cluster.task(task)["state"] == "completed"
+
+
+@needs_mount
+@pytest.mark.slow
+def test_backup_on_a_full_disk(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "disk").mkdir()
+    with SmallDisk(tmp_path / "disk") as disk:
+        monkeypatch.setattr(tempfile, "tempdir", str(disk.dir))
+        with Cluster(nodes=1, agents=0) as cluster:
+            disk.leave(0)
+            r = cluster.nl("backup", tmp_path / "backup", "--patience", "2s")
+            assert r.returncode != 0 and "no room for a snapshot" in r.stderr, r.stderr
+            assert not (tmp_path / "backup").exists()
+            disk.clear()
+            disk.leave(32 << 20)  # too little for writes, but enough for a backup
+            r = cluster.nl("backup", tmp_path / "backup")
+            assert r.returncode == 0, r.stderr

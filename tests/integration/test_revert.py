@@ -1,0 +1,97 @@
+"""P21: nodes that are reverted to a snapshot of their disks repeat no work, and catch up."""
+
+import pathlib
+import shutil
+
+import pytest
+
+from harness import Cluster, Evidence, alive, wait_for
+from test_guards import log_of, others
+from test_runs import show, wait_run
+from test_start import data_dir
+
+
+def snapshot(cluster: Cluster, name: str) -> None:
+    data = data_dir(cluster, name)
+    cluster.local("pause", name)
+    shutil.copytree(data, data.with_name("snapshot"))
+    cluster.local("resume", name)
+
+
+def revert(cluster: Cluster, name: str) -> None:
+    data = data_dir(cluster, name)
+    cluster.kill(name)
+    shutil.rmtree(data)
+    data.with_name("snapshot").rename(data)
+    cluster.start(name)
+
+
+def held(cluster: Cluster, kind: str) -> set[str]:
+    return {work["id"] for work in cluster.json("hold", "list")["held"] if work["kind"] == kind}
+
+
+def test_rollout_is_held_and_not_repeated(evidence: Evidence, tmp_path: pathlib.Path) -> None:
+    gate = tmp_path / "gate"
+    with Cluster(nodes=1, agents=3) as cluster:
+        command = evidence.command(
+            "$NODELINK_AGENT_ID",
+            f"until [ $NODELINK_AGENT_ID != a3 -o -e {gate} ]; do sleep 0.05; done; echo done")
+        cluster.kill("a1")
+        r = cluster.nl("run", "--all", "--batch", "1", "--wait-for-agent", "1h", "--detach",
+                       "--", command)
+        assert r.returncode == 0, r.stderr
+        run = r.stdout.strip()
+        snapshot(cluster, "n1")
+        cluster.start("a1")
+        wait_for("the last step runs", lambda: "a3" in evidence.starts())
+        cluster.kill("a2")  # its evidence must be on its disk
+        revert(cluster, "n1")
+        cluster.start("a2")
+        wait_for("all report it", lambda: held(cluster, "agent") == {"a1", "a2", "a3"})
+        assert show(cluster, run)["held"]
+        assert "revert of the nodes" in cluster.nl("status").stdout
+        assert "Were the nodes reverted?" in log_of(cluster, "n1")
+        assert cluster.nl("run", "--all", "--", "true").returncode == 0  # new work is not held
+        assert cluster.task(f"{run}-1")["held"] and alive(evidence.pid("a3"))
+
+        cluster.json("hold", "release")
+        wait_for("the last step", lambda: cluster.nl("task", "show", f"{run}-3").returncode == 0)
+        gate.touch()
+        wait_run(cluster, run, "completed")
+        assert evidence.starts() == {"a1": 1, "a2": 1, "a3": 1}
+        assert cluster.nl("task", "logs", f"{run}-2").stdout == "done\n"
+        assert cluster.json("hold", "list")["count"] == 0
+
+
+@pytest.mark.slow
+def test_one_time_schedule_runs_once(evidence: Evidence) -> None:
+    with Cluster(nodes=1, agents=2) as cluster:
+        def completed() -> list[dict]:
+            return cluster.json("run", "list", "--schedule", "once", "--state", "completed")
+
+        cluster.nl("schedule", "add", "once", "a1", "--at", "6s", "--", evidence.command("once"))
+        snapshot(cluster, "n1")
+        if cluster.json("schedule", "show", "once")["next_ms"] == 0:
+            pytest.skip("this machine took six seconds to copy the directory")
+        wait_for("it runs", completed)
+        revert(cluster, "n1")
+        wait_for("its task is held", lambda: held(cluster, "task"))
+        assert held(cluster, "agent") == {"a1"} and not held(cluster, "run")
+        cluster.json("hold", "release")
+        wait_for("the earlier result is recorded", completed)
+        assert evidence.starts() == {"once": 1}
+
+
+@pytest.mark.slow
+def test_follower_catches_up() -> None:
+    with Cluster(agents=1, sets=["election-timeout=3s"]) as cluster:
+        leader = cluster.leader()
+        follower = others(cluster, leader)[0]
+        snapshot(cluster, follower)
+        cluster.wait_task(cluster.submit("a1", "true"))
+        cluster.verify()
+        revert(cluster, follower)
+        cluster.wait_healthy()
+        cluster.verify()
+        assert "a node lost entries" in log_of(cluster, leader)
+        assert cluster.json("hold", "list")["count"] == 0
