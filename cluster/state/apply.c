@@ -77,11 +77,16 @@ static int apply_new(struct nl_apply *a) {
         state->clock_ms = a->command->time_ms;
     }
     nl_state_raise_rules(state, a->command->rules);
+    if (state->globals.failures_complete_ms > state->clock_ms) {  // after a restore or a rewind
+        state->globals.failures_complete_ms = state->clock_ms;
+    }
+    state->scopes.no_memory = false;
     // Text that isn't UTF-8 could not be sent to a client in a string field.
     int rv = nl_message_utf8_ok(&a->command->base) ? nl_apply_dispatch(a)
                                                    : nl_apply_done(a, NL_OUTCOME_INVALID, 0);
     rv = rv == NL_OK ? nl_runs_go_on(a) : rv;
     rv = rv == NL_OK ? a->failed : rv;
+    rv = state->scopes.no_memory ? NL_ENOMEM : rv;
     return rv == NL_OK ? nl_dedup_end(a) : rv;
 }
 

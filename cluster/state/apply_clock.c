@@ -104,7 +104,9 @@ int nl_apply_clock_rewind(struct nl_apply *a, const Nodelink__V1__ClockRewind *m
     const struct nl_run *run = nl_state_run_open_next(state, NULL);
     while (rv == NL_OK && run != NULL) {
         const struct nl_run *next = nl_state_run_open_next(state, run);
-        rv = run->created_ms > now || run->resume_ms > now ? rewind_run(state, run) : NL_OK;
+        bool reports = run->report_failing_ms != 0 || run->report_stuck_ms != 0;
+        rv = run->created_ms > now || run->resume_ms > now || reports ? rewind_run(state, run)
+                                                                      : NL_OK;
         run = next;
     }
     rv = rv == NL_OK ? nl_schedules_change(state, rewind_schedule) : rv;

@@ -80,6 +80,7 @@ int nl_agent_create(struct nl_state *state, const char *id, struct nl_agent_rec 
     *ret_old = deleted == NULL ? 0 : NL_AGENT_DELETED;
     agent->created_ms = state->clock_ms;
     agent->first_order = deleted != NULL && nl_state_is_safe(state) ? agent->next_order : 0;
+    agent->serial = nl_state_has_plans(state) ? ++state->globals.last_serial : 0;
     if (deleted != NULL) {
         // Its epochs go on (P7), and so it isn't one that never connected.
         agent->connection = agent->epoch == 0 ? NL_AGENT_NEVER_CONNECTED : NL_AGENT_LOST;

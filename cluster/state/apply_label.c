@@ -1,6 +1,7 @@
 // AgentLabel: labels that the cluster sets.
 
 #include "cluster/state/internal.h"
+#include "common/proto/streams.h"
 
 static bool is_named(const Nodelink__V1__AgentLabel *m, const char *key) {
     for (size_t i = 0; i < m->n_remove; i++) {
@@ -14,6 +15,29 @@ static bool is_named(const Nodelink__V1__AgentLabel *m, const char *key) {
         }
     }
     return false;
+}
+
+static bool is_session(const Nodelink__V1__TaskSpec *spec) {
+    return spec->terminal != NULL || nl_task_is_stream(spec) ||
+           strcmp(spec->builtin, NL_FORWARD_BUILTIN) == 0;
+}
+
+// Ends the shells, ssh streams and forwards of users who may no longer open them on this host.
+static int close_sessions(struct nl_apply *a, uint32_t agent_slot) {
+    uint32_t slot = nl_task_active_first(a->state, agent_slot);
+    int rv = NL_OK;
+    while (rv == NL_OK && slot != NL_SLOT_NONE) {
+        struct nl_task_rec *rec = nl_task_at(a->state, slot);
+        const Nodelink__V1__TaskSpec *spec = rec->task.spec;
+        char why[NL_RIGHTS_WHY];
+        struct nl_outcome ignored;
+        slot = nl_task_active_next(a->state, slot);
+        if (is_session(spec) && !rec->task.cancel_requested &&
+            !nl_owner_may_start(a->state, spec, spec->agent_id, why)) {
+            rv = nl_task_cancel(a, rec, why, &ignored);
+        }
+    }
+    return rv;
 }
 
 int nl_apply_label(struct nl_apply *a, const Nodelink__V1__AgentLabel *m) {
@@ -53,6 +77,8 @@ int nl_apply_label(struct nl_apply *a, const Nodelink__V1__AgentLabel *m) {
     if (rv != NL_OK) {
         return rv;
     }
+    a->state->access_index = a->index;  // roles apply by these labels
     nl_agent_commit(a, rec, agent->connection);
-    return nl_apply_done(a, NL_OUTCOME_OK, 0);
+    rv = nl_state_has_plans(a->state) ? close_sessions(a, rec->head.slot) : NL_OK;
+    return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_OK, 0) : rv;
 }

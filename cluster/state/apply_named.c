@@ -90,6 +90,7 @@ static int drop(struct nl_apply *a, struct nl_table *table, const char *name) {
 
 int nl_apply_group_set(struct nl_apply *a, const Group *m) {
     struct nl_table *table = &a->state->groups;
+    nl_scopes_clear(&a->state->scopes);
     return m->selection[0] == '\0' ? drop(a, table, m->name) : set(a, table, &m->base, m->name);
 }
 

@@ -276,5 +276,8 @@ int nl_apply_notify_attempt(struct nl_apply *a, const Nodelink__V1__NotifyAttemp
     }
     Target target = *nl_state_target(a->state, old->target);
     Notification n = *old;
+    if (starts && n.attempts == 0 && nl_state_has_plans(a->state)) {
+        n.url = m->url;
+    }
     return starts ? start_attempt(a, &target, &n, m->task) : end_attempt(a, &target, &n, m);
 }

@@ -1,6 +1,7 @@
 // AgentPause: a host that is taken care of. What runs there goes on, what is new waits.
 
 #include "cluster/state/internal.h"
+#include "cluster/state/planted.h"
 
 bool nl_agent_takes(const struct nl_agent *agent) {
     return agent->connection == NL_AGENT_CONNECTED && agent->paused == NULL;
@@ -26,7 +27,11 @@ bool nl_agent_has_boot_id(const struct nl_agent *agent, const char *boot_id) {
 
 bool nl_task_may_dispatch(const struct nl_state *state, const struct nl_agent *agent,
                           const struct nl_task *task) {
-    return nl_agent_takes(agent) && !is_barred(state, agent, task);
+    // A host that was paused during its reboot has still come back.
+    bool takes = nl_agent_takes(agent) ||
+                 (agent->connection == NL_AGENT_CONNECTED && nl_state_has_plans(state) &&
+                  nl_task_is_probe(state, task) && !NL_PLANTED_DEFECT("pause-hides-reboot"));
+    return takes && !is_barred(state, agent, task);
 }
 
 int nl_task_skip_paused(struct nl_apply *a, uint32_t slot) {

@@ -82,6 +82,7 @@ int nl_apply_prune(struct nl_apply *a, const Nodelink__V1__TaskPrune *m) {
         }
     }
     int rv = nl_gone_sweep(state);
+    rv = rv == NL_OK ? nl_failures_prune(state, m, limit) : rv;
     if (rv == NL_OK && a->command->rules >= NL_STATE_RULES_RUNS) {
         rv = prune_runs(a, m->finished_before_ms, limit, &gone);
     }

@@ -84,7 +84,8 @@ static int put(struct nl_apply *a, const Record *record, uint64_t value) {
 }
 
 static int put_missed(struct nl_apply *a, const Record *record, uint64_t due_ms) {
-    int rv = nl_schedule_put_missed(a->state, record, due_ms);
+    int rv = nl_record_schedule(a->state, record->schedule, record->failure);
+    rv = rv == NL_OK ? nl_schedule_put_missed(a->state, record, due_ms) : rv;
     return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_OK, 0) : rv;
 }
 
@@ -333,7 +334,8 @@ int nl_apply_schedule_fire(struct nl_apply *a, const Nodelink__V1__ScheduleFire 
     if (nl_state_is_safe(a->state)) {
         count_firing(a->state, m, begun, &record, fired);
     }
-    if (!begun && !m->now) {
+    rv = begun || !m->now ? nl_record_dropped(a->state, old->schedule, m) : NL_OK;
+    if (rv == NL_OK && !begun && !m->now) {
         rv = nl_notify_schedule_failed(a->state, &record, NULL, record.last_reason);
     }
     if (rv != NL_OK) {

@@ -173,6 +173,8 @@ static bool release_schedule(const struct nl_state *state, Record *record) {
 
 static int hold_all(struct nl_apply *a, int (*hold)(struct nl_apply *a, uint32_t slot)) {
     a->state->globals.restored = true;
+    // What failed since this state is unknown. The next command replaces this with its time.
+    a->state->globals.failures_complete_ms = nl_state_has_plans(a->state) ? UINT64_MAX : 0;
     int rv = nl_tasks_each_active(a, hold);
     rv = rv == NL_OK ? set_runs(a->state, true) : rv;
     rv = rv == NL_OK ? nl_schedules_change(a->state, hold_schedule) : rv;

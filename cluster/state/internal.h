@@ -199,6 +199,19 @@ struct nl_globals {
     uint64_t tasks_complete_ms, tails_complete_ms;
     // When all work was last put on hold for each cause. From NL_STATE_RULES_PLANS on.
     uint64_t restored_ms, reverted_ms;
+    // From NL_STATE_RULES_PLANS on; see SnapshotHeader.
+    uint64_t failure_sequence, failures_complete_ms, failures_start_ms, last_serial;
+};
+
+// Parsed selectors (scope.c). Only a cache: no result depends on its contents.
+enum { NL_SCOPES_CACHED = 32 };
+struct nl_scopes {
+    struct nl_scope_entry {
+        char *text;
+        struct nl_selector *selector;  // NULL: the text is not valid
+    } entries[NL_SCOPES_CACHED];
+    uint32_t next;
+    bool no_memory;  // a check of the current command could not be made
 };
 
 // One `type` for each record type, both by name (`tasks`) and in an array (`tables`).
@@ -225,6 +238,7 @@ struct nl_state {
     uint32_t runs_due;              // first of those to look at when the command is applied
     uint64_t runs_bytes;            // of all plans, encoded
     struct nl_gone gone;
+    struct nl_scopes scopes;
     // Roots of the terminal tasks: of those that failed or timed out, and of the others.
     uint32_t failed, finished;
     struct nl_ledger ledgers[NL_LEDGERS];
@@ -532,8 +546,24 @@ int nl_invitations_drop(struct nl_state *state);  // all that were not redeemed
 // ---- rights.c ----
 
 // As nl_owner_may_start, from feature version 15 on. Before that, everything may start.
+bool nl_owner_still_may(const struct nl_state *state, const Nodelink__V1__TaskSpec *spec,
+                        const char *agent, char why[NL_RIGHTS_WHY]);
+// The same, and nl_host_may_start.
 bool nl_may_start(const struct nl_state *state, const Nodelink__V1__TaskSpec *spec,
                   const char *agent, char why[NL_RIGHTS_WHY]);
+
+// ---- scope.c ----
+
+void nl_scopes_clear(struct nl_scopes *scopes);
+
+// ---- failures.c ----
+
+// Stores a failure of the work with this spec. Fills in its time, command, owner and host.
+int nl_failure_add(struct nl_state *state, const Nodelink__V1__TaskSpec *spec,
+                   Nodelink__V1__Failure failure);
+int nl_failures_prune(struct nl_state *state, const Nodelink__V1__TaskPrune *m, uint32_t limit);
+uint64_t nl_failure_sequence(const void *message);
+uint64_t nl_failure_source_size(const void *message);
 
 // ---- run_ids.c ----
 
@@ -600,6 +630,8 @@ int nl_runs_task_ended(struct nl_apply *a, const struct nl_task *task);
 int nl_runs_host_rebooted(struct nl_apply *a, const struct nl_task *task);
 // Whether the task's run gives it up instead of waiting for a paused agent.
 bool nl_run_skips_paused(const struct nl_state *state, const struct nl_task *task);
+// Whether the task only tells its run that the host has rebooted.
+bool nl_task_is_probe(const struct nl_state *state, const struct nl_task *task);
 
 // ---- hold.c ----
 

@@ -16,6 +16,9 @@ enum {
     NL_NOTIFY_TESTS_MAX = 8,   // further tests are refused
     NL_NOTIFY_NAMES_MAX = 20,  // agents that one notification names
     NL_NOTIFY_REJECTIONS_MAX = 8,
+    NL_NOTIFY_OTHERS_MAX = 200,    // of Notification.others
+    NL_NOTIFY_FAILING_MS = 10000,  // a run that ends this soon after a failure sends one message
+    NL_NOTIFY_STUCK_MS = 3600000,
     NL_NOTIFY_EXPIRY_MS = 86400000,
     NL_NOTIFY_GROUP_WAIT_MS = 10000,
     NL_NOTIFY_WAIT_MAX_MS = 3600000,  // of group_wait_ms, and between two attempts
@@ -26,6 +29,10 @@ enum {
 #define NL_NOTIFY_SCHEDULE_RECOVERED "schedule.recovered"
 #define NL_NOTIFY_RUN_FAILED "run.failed"
 #define NL_NOTIFY_RUN_RECOVERED "run.recovered"
+#define NL_NOTIFY_SCHEDULE_FAILING "schedule.failing"
+#define NL_NOTIFY_SCHEDULE_STUCK "schedule.stuck"
+#define NL_NOTIFY_RUN_FAILING "run.failing"
+#define NL_NOTIFY_RUN_STUCK "run.stuck"
 #define NL_NOTIFY_AGENT_LOST "agent.lost"
 #define NL_NOTIFY_AGENT_RECOVERED "agent.recovered"
 #define NL_NOTIFY_NODE_LOST "node.lost"

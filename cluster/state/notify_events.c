@@ -6,6 +6,8 @@
 #include <stdio.h>
 
 #include "cluster/state/notify_internal.h"
+#include "cluster/state/run_internal.h"
+#include "common/base/text.h"
 #include "common/proto/labels.h"
 #include "common/proto/messages.h"
 
@@ -22,44 +24,163 @@ static int tell(struct nl_state *state, const Nodelink__V1__Notify *notify,
         const Target *old = nl_state_target(state, notify->targets[i]);
         if (old != NULL) {
             Target target = *old;
-            rv = nl_notify_add(state, &target, event);
+            rv = nl_notify_add_grouped(state, &target, event);
             rv = rv == NL_OK ? nl_target_put(state, &target) : rv;
         }
     }
     return rv;
 }
 
-static void describe_run(const struct nl_run *run, Notification *event,
-                         char *names[NL_NOTIFY_NAMES_MAX]) {
-    event->run = run->id;
-    event->agents = names;
-    for (size_t i = 0; i < run->plan->n_agents; i++) {
-        uint8_t mark = run->marks[i];
-        bool failed = mark == NL_RUN_FAILED || mark == NL_RUN_TIMED_OUT || mark == NL_RUN_LOST ||
-                      mark == NL_RUN_UNREACHED ||
-                      (mark == NL_RUN_TAKEN_BACK && run->state != NL_RUN_CANCELLED);
-        event->agent_count += failed;
-        if (failed && event->n_agents < NL_NOTIFY_NAMES_MAX) {
-            names[event->n_agents++] = run->plan->agents[i];
-        }
-    }
-}
-
-// The schedule's own settings, or else those of its job.
-static const Nodelink__V1__Notify *notify_of(const struct nl_state *state,
-                                             const Nodelink__V1__ScheduleRecord *record) {
+static const Nodelink__V1__Notify *settings_of(const struct nl_state *state,
+                                               const Nodelink__V1__ScheduleRecord *record) {
     const Nodelink__V1__RunPlan *plan = record->schedule->plan;
     const Nodelink__V1__JobSet *job = nl_state_job(state, plan->spec->job);
     bool of_job =
-        plan->notify == NULL && nl_state_has_plans(state) && job != NULL && job->rollout != NULL;
+        plan->notify == NULL && job != NULL && job->rollout != NULL && nl_state_has_plans(state);
     return of_job ? job->rollout->notify : plan->notify;
+}
+
+const Nodelink__V1__Notify *nl_run_notify(const struct nl_state *state, const struct nl_run *run) {
+    if (run->plan->schedule[0] == '\0') {
+        return run->plan->notify;
+    }
+    const Nodelink__V1__ScheduleRecord *record = nl_run_schedule(state, run);
+    return record != NULL ? settings_of(state, record) : NULL;
+}
+
+enum { CAUSE_SIZE = 48 };
+
+// Storage for the texts of one event.
+struct texts {
+    char *names[NL_NOTIFY_NAMES_MAX], *causes[NL_NOTIFY_NAMES_MAX];
+    char cause[NL_NOTIFY_NAMES_MAX][CAUSE_SIZE], reason[NL_SCHEDULE_WHY + NL_RIGHTS_WHY];
+};
+
+static const char *const DETAIL_CAUSES[] = {
+    [DETAIL(REBOOTED)] = "rebooting",
+    [DETAIL(BOOT_DUE)] = "rebooting",
+    [DETAIL(BOOTING)] = "rebooting",
+    [DETAIL(VERIFY_DUE)] = "verifying",
+    [DETAIL(VERIFYING)] = "verifying",
+    [DETAIL(NOT_BACK)] = "not back after the reboot",
+    [DETAIL(UNHEALTHY)] = "verification failed",
+    [DETAIL(OFFLINE)] = "unreachable",
+    [DETAIL(NO_AGENT)] = "no such agent",
+    [DETAIL(FULL)] = "too many tasks",
+    [DETAIL(ID_TAKEN)] = "task ID in use",
+    [DETAIL(NO_BOOT_ID)] = "no boot ID",
+    [DETAIL(DENIED)] = "permission denied",
+    [DETAIL(BUSY)] = "busy with an earlier run",
+    [DETAIL(REPLACED)] = "host replaced",
+    [DETAIL(OUT_OF_SCOPE)] = "outside the selector",
+    [DETAIL(NOT_VERIFIED)] = "paused before verification",
+};
+
+// The task's own reason is not used, because it can quote the command.
+static const char *cause_of(const struct nl_state *state, const struct nl_run *run, uint32_t i,
+                            char out[CAUSE_SIZE]) {
+    static const char *const CAUSES[NL_RUN_MARKS] = {
+        [NL_RUN_BEGUN] = "still running",  [NL_RUN_FAILED] = "failed",
+        [NL_RUN_TIMED_OUT] = "timed out",  [NL_RUN_TAKEN_BACK] = "cancelled",
+        [NL_RUN_LOST] = "outcome unknown", [NL_RUN_UNREACHED] = "unreachable"};
+    if (run->details != NULL && run->details[i] != DETAIL(NONE)) {
+        return DETAIL_CAUSES[run->details[i]];
+    }
+    const struct nl_task *task = nl_run_host_task(state, run, i);
+    if (task != NULL && run->marks[i] == NL_RUN_BEGUN && task->started_ms == 0) {
+        return "waiting to start";
+    }
+    if (task == NULL || task->result == NULL || run->marks[i] != NL_RUN_FAILED) {
+        return CAUSES[run->marks[i]];
+    }
+    switch (task->result->kind) {
+        case NODELINK__V1__TASK_RESULT__KIND__EXITED:
+            snprintf(out, CAUSE_SIZE, "exit code %" PRId32, task->result->exit_code);
+            return out;
+        case NODELINK__V1__TASK_RESULT__KIND__SIGNALLED:
+            snprintf(out, CAUSE_SIZE, "killed by signal %" PRId32, task->result->signal);
+            return out;
+        default:
+            return "could not start";
+    }
+}
+
+// Names the hosts that have failed, or with `stuck` those that the run waits for.
+static void describe_run(const struct nl_state *state, const struct nl_run *run, bool stuck,
+                         Notification *event, struct texts *t) {
+    bool explains = nl_state_has_plans(state);
+    size_t n = 0;
+    for (uint32_t i = 0; i < run->plan->n_agents; i++) {
+        bool named = stuck ? run->marks[i] == NL_RUN_BEGUN : nl_run_host_failed(run, i);
+        event->agent_count += named;
+        if (named && n < NL_NOTIFY_NAMES_MAX) {
+            t->causes[n] = nl_message_text(cause_of(state, run, i, t->cause[n]));
+            t->names[n++] = run->plan->agents[i];
+        }
+    }
+    uint32_t dropped = stuck ? 0 : nl_run_dropped(run);
+    for (size_t i = 0; dropped > 0 && i < run->scope->n_dropped && n < NL_NOTIFY_NAMES_MAX; i++) {
+        char *name = run->scope->dropped[i];
+        t->causes[n] = nl_message_text(DETAIL_CAUSES[nl_dropped_detail(state, run->plan, name)]);
+        t->names[n++] = name;
+    }
+    event->run = run->id;
+    event->agent_count += dropped;
+    event->agents = t->names;
+    event->n_agents = n;
+    event->causes = t->causes;
+    event->n_causes = explains ? n : 0;
+    // No host explains a failed check or a missed deadline.
+    if (explains && n == 0 && run->state == NL_RUN_STOPPED && run->reason != NULL) {
+        snprintf(t->reason, sizeof t->reason, "%s: %s", event->reason, run->reason);
+        nl_text_utf8_mend(t->reason);
+        event->reason = t->reason;
+    }
+}
+
+static const char *activity_of(const struct nl_run *run) {
+    if (run->held || run->state == NL_RUN_PAUSED) {
+        return "waits to be resumed";
+    }
+    return run->state == NL_RUN_GOES ? "is still active" : "waits for its last tasks to end";
+}
+
+int nl_notify_run_open(struct nl_state *state, const struct nl_run *run, bool stuck) {
+    const Nodelink__V1__ScheduleRecord *old = nl_run_schedule(state, run);
+    const Nodelink__V1__Notify *notify = nl_run_notify(state, run);
+    Notification event = NODELINK__V1__NOTIFICATION__INIT;
+    char why[NL_SCHEDULE_WHY];
+    struct texts texts;
+    if (notify == NULL) {
+        return NL_OK;
+    }
+    snprintf(why, sizeof why, "run %s %s and %s", run->id,
+             stuck ? "makes no progress" : "has failures", activity_of(run));
+    event.type = nl_message_text(stuck ? NL_NOTIFY_RUN_STUCK : NL_NOTIFY_RUN_FAILING);
+    event.retry_of = run->plan->retry_of;
+    event.reason = why;
+    describe_run(state, run, stuck, &event, &texts);
+    if (old == NULL) {
+        return tell(state, notify, &event);
+    }
+    event.type = nl_message_text(stuck ? NL_NOTIFY_SCHEDULE_STUCK : NL_NOTIFY_SCHEDULE_FAILING);
+    event.schedule = old->name;
+    event.failures = old->failures + old->runs_failing;
+    if ((!stuck && event.failures < notify->after) ||
+        (notify->once && (old->failure_reported || old->warned))) {
+        return NL_OK;
+    }
+    Nodelink__V1__ScheduleRecord record = *old;
+    record.warned = true;
+    int rv = tell(state, notify, &event);
+    return rv == NL_OK ? nl_schedule_put(state, &record) : rv;
 }
 
 int nl_notify_schedule_failed(struct nl_state *state, Nodelink__V1__ScheduleRecord *record,
                               const struct nl_run *run, const char *why) {
-    const Nodelink__V1__Notify *notify = notify_of(state, record);
+    const Nodelink__V1__Notify *notify = settings_of(state, record);
     Notification event = NODELINK__V1__NOTIFICATION__INIT;
-    char *names[NL_NOTIFY_NAMES_MAX];
+    struct texts texts;
     // The counter is 0 if this run ends after a later one has succeeded.
     event.failures = record->failures > 0 ? record->failures : 1;
     if (notify == NULL || event.failures < notify->after ||
@@ -71,17 +192,17 @@ int nl_notify_schedule_failed(struct nl_state *state, Nodelink__V1__ScheduleReco
     event.schedule = record->name;
     event.reason = nl_message_text(why);
     if (run != NULL) {
-        describe_run(run, &event, names);
+        describe_run(state, run, false, &event, &texts);
     }
     return tell(state, notify, &event);
 }
 
 int nl_notify_schedule_succeeded(struct nl_state *state, Nodelink__V1__ScheduleRecord *record,
                                  const struct nl_run *run) {
-    const Nodelink__V1__Notify *notify = notify_of(state, record);
+    const Nodelink__V1__Notify *notify = settings_of(state, record);
     Notification event = NODELINK__V1__NOTIFICATION__INIT;
     bool recovered = record->failure_reported;
-    record->failure_reported = false;
+    record->failure_reported = record->warned = false;
     event.type = nl_message_text(NL_NOTIFY_SCHEDULE_RECOVERED);
     event.schedule = record->name;
     event.run = run->id;
@@ -92,7 +213,8 @@ int nl_notify_schedule_succeeded(struct nl_state *state, Nodelink__V1__ScheduleR
 int nl_notify_run_ended(struct nl_state *state, const struct nl_run *run) {
     const Nodelink__V1__Notify *notify = run->plan->notify;
     Notification event = NODELINK__V1__NOTIFICATION__INIT;
-    char *names[NL_NOTIFY_NAMES_MAX], why[NL_SCHEDULE_WHY] = "";
+    struct texts texts;
+    char why[NL_SCHEDULE_WHY] = "";
     if (notify == NULL) {
         return NL_OK;
     }
@@ -103,10 +225,10 @@ int nl_notify_run_ended(struct nl_state *state, const struct nl_run *run) {
                  run->id, run->n[NL_RUN_SKIPPED], run->plan->n_agents);
         failed = true;
     }
-    describe_run(run, &event, names);
     event.type = nl_message_text(failed ? NL_NOTIFY_RUN_FAILED : NL_NOTIFY_RUN_RECOVERED);
     event.retry_of = run->plan->retry_of;
     event.reason = why;
+    describe_run(state, run, false, &event, &texts);
     bool wanted = failed ? run->state != NL_RUN_CANCELLED || event.agent_count > 0
                          : event.retry_of[0] != '\0' && !notify->no_recovery;
     return wanted ? tell(state, notify, &event) : NL_OK;
@@ -119,11 +241,6 @@ static const Target *target_at(const struct nl_state *state, uint32_t slot) {
     const struct nl_table *table = &state->notify_targets;
     return nl_table_get(table, slot) != NULL ? (const Target *)nl_note_at(table, slot)->message
                                              : NULL;
-}
-
-static uint64_t due_ms(const struct nl_state *state, const Target *target) {
-    uint64_t wait_ms = target->target->group_wait_ms;
-    return state->clock_ms + (wait_ms != 0 ? wait_ms : NL_NOTIFY_GROUP_WAIT_MS);
 }
 
 // The notification that can take one more agent, or NULL. Adding the agent must not put this change
@@ -157,7 +274,7 @@ static int add_agent(struct nl_state *state, Target *target, const struct nl_age
         return nl_notify_store(state, target, &n);
     }
     n.type = nl_message_text(lost ? NL_NOTIFY_AGENT_LOST : NL_NOTIFY_AGENT_RECOVERED);
-    n.due_ms = due_ms(state, target);
+    n.due_ms = nl_notify_due_ms(state, target);
     int rv = nl_notify_add(state, target, &n);
     *(lost ? &target->lost_sequence : &target->recovered_sequence) = target->sequence;
     return rv == NL_OK ? nl_target_put(state, target) : rv;
@@ -207,7 +324,7 @@ static int add_node(struct nl_state *state, Target *target, char *node,
     bool lost = change == NL_NODE_LOST;
     event.type = nl_message_text(lost ? NL_NOTIFY_NODE_LOST : NL_NOTIFY_NODE_RECOVERED);
     event.node = node;
-    event.due_ms = lost ? due_ms(state, target) : 0;
+    event.due_ms = lost ? nl_notify_due_ms(state, target) : 0;
     int rv = loss != NULL                ? nl_notify_delete(state, target, loss)
              : change != NL_NODE_REMOVED ? nl_notify_add(state, target, &event)
                                          : NL_OK;

@@ -27,6 +27,15 @@ const Nodelink__V1__Notification *nl_notify_queued(const struct nl_state *state,
                                                    uint64_t sequence);
 bool nl_notification_is_test(const Nodelink__V1__Notification *n);
 
+// ---- notify_groups.c ----
+
+// As nl_notify_add, for an event of a run or schedule. It may join a waiting chat message.
+int nl_notify_add_grouped(struct nl_state *state, Nodelink__V1__NotifyTargetRecord *target,
+                          const Nodelink__V1__Notification *event);
+// When a message that starts to collect events now is complete.
+uint64_t nl_notify_due_ms(const struct nl_state *state,
+                          const Nodelink__V1__NotifyTargetRecord *target);
+
 // ---- notify_events.c ----
 
 // `record` is a copy with the new result, which the caller stores afterwards. `run` may be NULL.
@@ -35,6 +44,10 @@ int nl_notify_schedule_failed(struct nl_state *state, Nodelink__V1__ScheduleReco
 int nl_notify_schedule_succeeded(struct nl_state *state, Nodelink__V1__ScheduleRecord *record,
                                  const struct nl_run *run);
 int nl_notify_run_ended(struct nl_state *state, const struct nl_run *run);
+// The settings that apply to the run now, or NULL.
+const Nodelink__V1__Notify *nl_run_notify(const struct nl_state *state, const struct nl_run *run);
+// An unfinished run has failures, or is stuck.
+int nl_notify_run_open(struct nl_state *state, const struct nl_run *run, bool stuck);
 // Part of an agent's commit, before it is hashed.
 int nl_notify_agent(struct nl_state *state, struct nl_agent *agent);
 enum nl_node_change { NL_NODE_LOST, NL_NODE_RECOVERED, NL_NODE_REMOVED };
@@ -47,6 +60,11 @@ uint64_t nl_targets_held(const struct nl_state *state, nl_held_cb each, void *us
 
 // ---- schedule_results.c ----
 
+// NULL: no schedule started the run, or that one was removed since.
+const Nodelink__V1__ScheduleRecord *nl_run_schedule(const struct nl_state *state,
+                                                    const struct nl_run *run);
+// How many hosts its schedule names but could not use.
+uint32_t nl_run_dropped(const struct nl_run *run);
 // Writes why a finished run is no success. False: it is one.
 bool nl_run_problem(const struct nl_run *run, char out[NL_SCHEDULE_WHY]);
 

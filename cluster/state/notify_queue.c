@@ -77,7 +77,8 @@ bool nl_notification_ok(const struct nl_state *state, const void *record) {
     make_key(n->target, list_of(n), n->sequence, key);
     return target != NULL && n->sequence > 0 && n->sequence <= target->sequence &&
            strcmp(key, n->key) == 0 && nl_text_id_ok(n->id) && n->state >= STATE(PENDING) &&
-           n->state <= STATE(FAILED) && n->n_agents <= NL_NOTIFY_NAMES_MAX;
+           n->state <= STATE(FAILED) && n->n_agents <= NL_NOTIFY_NAMES_MAX &&
+           (n->n_causes == 0 || n->n_causes == n->n_agents) && n->n_others <= NL_NOTIFY_OTHERS_MAX;
 }
 
 // ---- changes -----------------------------------------------------------------

@@ -16,6 +16,10 @@ void nl_globals_to_message(const struct nl_globals *globals, Nodelink__V1__Snaps
     out->tails_bytes_max = globals->tails_bytes_max;
     out->tasks_complete_ms = globals->tasks_complete_ms;
     out->tails_complete_ms = globals->tails_complete_ms;
+    out->failure_sequence = globals->failure_sequence;
+    out->failures_complete_ms = globals->failures_complete_ms;
+    out->failures_start_ms = globals->failures_start_ms;
+    out->last_serial = globals->last_serial;
 }
 
 const ProtobufCMessage *nl_node_message(const void *record, struct nl_record_message *message) {
@@ -79,6 +83,7 @@ const ProtobufCMessage *nl_agent_message(const void *record, struct nl_record_me
     out->first_order = agent->first_order;
     out->reverted_ms = agent->reverted_ms;
     out->held = agent->held;
+    out->serial = agent->serial;
     out->loss_reported = agent->loss_reported;
     out->paused = text_or_empty(agent->paused);
     out->sealing_certificate = text_or_empty(agent->sealing_certificate);

@@ -2,6 +2,8 @@
 #ifndef NODELINK_CLUSTER_STATE_REGISTRY_H
 #define NODELINK_CLUSTER_STATE_REGISTRY_H
 
+#include <nodelink/v1/failures.pb-c.h>
+
 #include "cluster/state/state.h"
 
 // ---- record types ----
@@ -29,7 +31,10 @@
     MESSAGE(GROUP, groups, 52, 52, group_set, nl_group_ok, NULL) \
     MESSAGE(JOB, jobs, 53, 53, job_set, nl_job_ok, NULL) \
     MESSAGE(NOTIFY_TARGET, notify_targets, 70, 70, notify_target_record, nl_target_ok, NULL) \
-    MESSAGE(NOTIFICATION, notifications, 71, 71, notification, nl_notification_ok, NULL)
+    MESSAGE(NOTIFICATION, notifications, 71, 71, notification, nl_notification_ok, NULL) \
+    MESSAGE(FAILURE_SOURCE, failure_sources, 100, 100, failure_source, nl_failure_source_ok, \
+            nl_failure_source_size) \
+    MESSAGE(FAILURE, failures, 101, 101, failure, nl_failure_ok, nl_failure_sequence)
 // clang-format on
 
 struct nl_check;

@@ -227,6 +227,7 @@ int nl_agent_load(const struct nl_reader *r, const void *record) {
     agent->held = m->held;
     agent->loss_reported = m->loss_reported;
     agent->first_order = m->first_order;
+    agent->serial = m->serial;
     nl_agent_count(state, agent, 0);
     nl_rehash_record(state, r->table, &rec->head);
     return agent->connection == NL_AGENT_DELETED ? nl_gone_push(state, rec) : NL_OK;
@@ -532,6 +533,10 @@ static int read_body(struct nl_reader *r, const Nodelink__V1__SnapshotHeader *he
                                             .restored = header->restored,
                                             .restored_ms = header->restored_ms,
                                             .reverted_ms = header->reverted_ms,
+                                            .failure_sequence = header->failure_sequence,
+                                            .failures_complete_ms = header->failures_complete_ms,
+                                            .failures_start_ms = header->failures_start_ms,
+                                            .last_serial = header->last_serial,
                                             .tails_bytes_max = header->tails_bytes_max,
                                             .tasks_complete_ms = header->tasks_complete_ms,
                                             .tails_complete_ms = header->tails_complete_ms};

@@ -179,9 +179,20 @@ bool nl_owner_may_start(const struct nl_state *state, const Nodelink__V1__TaskSp
     return false;
 }
 
-bool nl_may_start(const struct nl_state *state, const Nodelink__V1__TaskSpec *spec,
-                  const char *agent, char why[NL_RIGHTS_WHY]) {
+bool nl_owner_still_may(const struct nl_state *state, const Nodelink__V1__TaskSpec *spec,
+                        const char *agent, char why[NL_RIGHTS_WHY]) {
     // A deleted agent has no labels. The caller reports it as missing, not as forbidden.
     bool present = agent != NULL && nl_agent_present(state, agent) != NULL;
     return !nl_state_is_safe(state) || nl_owner_may_start(state, spec, present ? agent : NULL, why);
+}
+
+bool nl_may_start(const struct nl_state *state, const Nodelink__V1__TaskSpec *spec,
+                  const char *agent, char why[NL_RIGHTS_WHY]) {
+    return nl_owner_still_may(state, spec, agent, why) && nl_host_may_start(state, spec, why);
+}
+
+bool nl_task_may_start(const struct nl_state *state, const struct nl_task *task,
+                       char why[NL_RIGHTS_WHY]) {
+    return nl_owner_may_start(state, task->spec, task->spec->agent_id, why) &&
+           nl_host_may_start(state, task->spec, why);
 }

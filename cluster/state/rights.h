@@ -58,5 +58,12 @@ bool nl_task_of_former_agent(const struct nl_state *state, const struct nl_task 
 enum { NL_RIGHTS_WHY = 512 };
 bool nl_owner_may_start(const struct nl_state *state, const Nodelink__V1__TaskSpec *spec,
                         const char *agent, char why[NL_RIGHTS_WHY]);
+// The rule for hosts (scope.c): whether the task's agent is still one that its run and its saved
+// job are meant for.
+bool nl_host_may_start(const struct nl_state *state, const Nodelink__V1__TaskSpec *spec,
+                       char why[NL_RIGHTS_WHY]);
+// Both rules, for the node that is about to send the task.
+bool nl_task_may_start(const struct nl_state *state, const struct nl_task *task,
+                       char why[NL_RIGHTS_WHY]);
 
 #endif

@@ -21,6 +21,36 @@ int nl_run_start_host(struct nl_apply *a, struct nl_run_rec *rec);
 int nl_run_start_check(struct nl_apply *a, struct nl_run_rec *rec);
 // Creates one task that waits for a reboot or verifies a host.
 int nl_run_start_follow_up(struct nl_apply *a, struct nl_run_rec *rec);
+// The task that decided the result of host `i`; NULL: there was none, or it was pruned.
+const struct nl_task *nl_run_host_task(const struct nl_state *state, const struct nl_run *run,
+                                       uint32_t i);
+
+// ---- scope.c ----
+
+// The scope of a run that the current command creates. Borrows from the plan, command and state.
+Nodelink__V1__RunScope nl_run_scope(const struct nl_apply *a, const Nodelink__V1__RunPlan *plan);
+// Why `spec` must not start on this agent: REPLACED or OUT_OF_SCOPE; NONE: it may. `place` is as in
+// TaskSpec.run_place, and `run` may be NULL.
+Nodelink__V1__RunDetail nl_host_problem(const struct nl_state *state, const struct nl_run *run,
+                                        uint32_t place, const Nodelink__V1__TaskSpec *spec,
+                                        const char *agent_id);
+// Why a schedule could not use a host that it names.
+Nodelink__V1__RunDetail nl_dropped_detail(const struct nl_state *state,
+                                          const Nodelink__V1__RunPlan *plan, const char *agent_id);
+
+// ---- failure_events.c ----
+
+bool nl_run_host_failed(const struct nl_run *run, uint32_t i);
+// Each of these stores the failure records that its event causes, if any.
+int nl_record_task(struct nl_state *state, const struct nl_task *task, enum nl_run_mark mark);
+int nl_record_host(struct nl_state *state, const struct nl_run *run, uint32_t i);
+int nl_record_run_end(struct nl_state *state, const struct nl_run *run);
+int nl_record_schedule(struct nl_state *state, const Nodelink__V1__Schedule *schedule,
+                       const char *why);
+int nl_record_dropped(struct nl_state *state, const Nodelink__V1__Schedule *schedule,
+                      const Nodelink__V1__ScheduleFire *m);
+// Part of the commit of an unfinished run: reports its first failure, and that it is stuck.
+int nl_run_watch(const struct nl_apply *a, struct nl_run *run);
 
 // ---- schedule_results.c ----
 

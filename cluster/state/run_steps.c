@@ -74,7 +74,9 @@ static enum step next_step(const struct nl_run *run, uint64_t now_ms) {
 }
 
 bool nl_run_waits(const struct nl_run *run, uint64_t now_ms) {
-    return next_step(run, now_ms) != STEP_NONE;
+    return next_step(run, now_ms) != STEP_NONE ||
+           (run->report_failing_ms != 0 && run->report_failing_ms <= now_ms) ||
+           (run->report_stuck_ms != 0 && run->report_stuck_ms <= now_ms);
 }
 
 // ---- states ------------------------------------------------------------------
@@ -84,6 +86,18 @@ int nl_run_stop(struct nl_state *state, struct nl_run_rec *rec, enum nl_run_stat
     rec->run.state = to;
     rec->run.resume_ms = 0;
     return nl_text_replace(state, &rec->run.reason, reason);
+}
+
+// A host that is busy with an earlier run of the schedule may still fail there. A rollout must not
+// get past it, or each due time would try a bad change on one more host.
+static bool is_blocked(const struct nl_run *run, uint32_t failures, uint32_t max) {
+    const Nodelink__V1__RunPlan *plan = run->plan;
+    bool rolling = plan->n_batches > 0 || plan->parallel > 0;
+    if (run->scope == NULL || run->busy == 0 || !rolling || run->begun == agents_of(run) ||
+        NL_PLANTED_DEFECT("busy-canary-is-skipped")) {
+        return false;
+    }
+    return max > 0 ? failures + run->busy >= max : plan->ask || plan->check != NULL;
 }
 
 int nl_run_mark(struct nl_state *state, struct nl_run_rec *rec, uint32_t i, enum nl_run_mark to,
@@ -97,6 +111,7 @@ int nl_run_mark(struct nl_state *state, struct nl_run_rec *rec, uint32_t i, enum
         const Nodelink__V1__RunPlan plan = batching(state, run);
         run->follow_ups -= nl_run_follow_up_due(run, i);
         run->details[i] = (uint8_t)detail;
+        run->busy += detail == DETAIL(BUSY);
         run->follow_ups += nl_run_follow_up_due(run, i);
         failures += NL_PLANTED_DEFECT("cancel-is-no-failure") ? 0 : run->n[NL_RUN_TAKEN_BACK];
         // The command did not run there, so the next host takes this place in the batch.
@@ -105,8 +120,15 @@ int nl_run_mark(struct nl_state *state, struct nl_run_rec *rec, uint32_t i, enum
                           !NL_PLANTED_DEFECT("skipped-fills-batch");
     }
     bool goes = run->state == NL_RUN_GOES || run->state == NL_RUN_PAUSED;
-    if (!goes || max == 0 || failures < max) {
-        return NL_OK;
+    int rv = nl_record_host(state, run, i);
+    if (rv != NL_OK || !goes) {
+        return rv;
+    }
+    if (max == 0 || failures < max) {
+        return is_blocked(run, failures, max)
+                   ? nl_run_stop(state, rec, NL_RUN_STOPPED,
+                                 "an earlier run has not yet succeeded on the hosts that are busy")
+                   : NL_OK;
     }
     char why[96];
     snprintf(why, sizeof why, "it did not succeed on %" PRIu32 " of %" PRIu32 " agents", failures,
@@ -206,12 +228,18 @@ static int finish(struct nl_state *state, struct nl_run_rec *rec) {
     run->finished_ms = state->clock_ms;
     nl_order_remove(&state->runs, NL_ORDER_LIFE, &state->runs_open, slot);
     nl_order_add(&state->runs, NL_ORDER_LIFE, &state->runs_over, slot, run->finished_ms);
+    run->report_failing_ms = run->report_stuck_ms = 0;
+    int rv = nl_record_run_end(state, run);
+    if (rv != NL_OK) {
+        return rv;
+    }
     return run->plan->schedule[0] != '\0' ? nl_schedule_run_ended(state, run)
                                           : nl_notify_run_ended(state, run);
 }
 
 static int commit(struct nl_apply *a, struct nl_run_rec *rec) {
     int rv = finish(a->state, rec);
+    rv = rv == NL_OK && rec->run.finished_ms == 0 ? nl_run_watch(a, &rec->run) : rv;
     rec->run.version++;
     struct nl_sum hash = rec->plan_hash;
     nl_sum_add(&hash, nl_hash_run_progress(&rec->run));
@@ -318,6 +346,8 @@ int nl_run_create(struct nl_apply *a, const char *id, const Nodelink__V1__RunPla
     progress.marks = (ProtobufCBinaryData){plan->n_agents, marks};
     progress.details.len = nl_state_is_safe(state) ? plan->n_agents : 0;
     progress.details.data = marks;
+    Nodelink__V1__RunScope scope = nl_run_scope(a, plan);
+    progress.scope = nl_state_has_plans(state) ? &scope : NULL;
     struct nl_run_rec *rec;
     rv = nl_run_add(state, &record, &rec);
     free(marks);

@@ -54,6 +54,13 @@ struct nl_task_rec *nl_run_open_task(const struct nl_state *state, const struct 
     return nl_task_get(state, id);
 }
 
+const struct nl_task *nl_run_host_task(const struct nl_state *state, const struct nl_run *run,
+                                       uint32_t i) {
+    char id[NL_RUN_TASK_ID_SIZE];
+    id_of(run, i + 1, detail_of(run, i), id);
+    return nl_state_task(state, id);
+}
+
 // A task can claim any run in its spec; it belongs to the run only if the run waits for it.
 const struct nl_run *nl_task_run(const struct nl_state *state, const struct nl_task *task) {
     const struct nl_run *run =
@@ -131,7 +138,7 @@ static int stop_if_denied(struct nl_state *state, struct nl_run_rec *rec, const 
                           const char *agent, bool *ret) {
     char why[NL_RIGHTS_WHY];
     bool active = rec->run.state == NL_RUN_GOES || rec->run.state == NL_RUN_PAUSED;
-    *ret = !nl_may_start(state, spec, agent, why);
+    *ret = !nl_owner_still_may(state, spec, agent, why);
     return *ret && active ? nl_run_stop(state, rec, NL_RUN_STOPPED, why) : NL_OK;
 }
 
@@ -147,9 +154,13 @@ static int host_task_ended(struct nl_apply *a, struct nl_run_rec *rec, uint32_t 
                           task->result->kind == NODELINK__V1__TASK_RESULT__KIND__NOT_STARTED);
     int rv = never_started ? stop_if_denied(state, rec, task->spec, task->spec->agent_id, &denied)
                            : NL_OK;
-    if (denied) {
+    Nodelink__V1__RunDetail refusal = denied ? DETAIL(DENIED) : DETAIL(NONE);
+    if (never_started && !denied) {
+        refusal = nl_host_problem(state, &rec->run, i + 1, task->spec, task->spec->agent_id);
+    }
+    if (refusal != DETAIL(NONE)) {
         mark = phase == DETAIL(NONE) ? NL_RUN_UNREACHED : NL_RUN_FAILED;
-        return rv == NL_OK ? nl_run_mark(state, rec, i, mark, DETAIL(DENIED)) : rv;
+        return rv == NL_OK ? nl_run_mark(state, rec, i, mark, refusal) : rv;
     }
     if (booting || phase == DETAIL(VERIFYING)) {
         if (mark == NL_RUN_SUCCEEDED && booting) {
@@ -158,6 +169,10 @@ static int host_task_ended(struct nl_apply *a, struct nl_run_rec *rec, uint32_t 
         if (mark == NL_RUN_SUCCEEDED || task->cancel_requested) {
             return nl_run_mark(state, rec, i, mark == NL_RUN_SUCCEEDED ? mark : NL_RUN_TAKEN_BACK,
                                DETAIL(NONE));
+        }
+        if (!booting && never_started && rec->run.scope != NULL &&
+            nl_state_agent(state, task->spec->agent_id)->paused != NULL) {
+            return nl_run_mark(state, rec, i, NL_RUN_FAILED, DETAIL(NOT_VERIFIED));
         }
         return nl_run_mark(state, rec, i, NL_RUN_FAILED,
                            booting ? DETAIL(NOT_BACK) : DETAIL(UNHEALTHY));
@@ -233,14 +248,18 @@ int nl_runs_task_ended(struct nl_apply *a, const struct nl_task *task) {
     }
     // A task with an idempotency key names no run: any number of runs may wait for it.
     int rv = NL_OK;
+    bool single = true;
     run = nl_is_keyed_task_id(task->id) ? nl_state_run_open_next(a->state, NULL) : NULL;
     while (rv == NL_OK && run != NULL) {
         const struct nl_run *next = nl_state_run_open_next(a->state, run);
         uint32_t place = keyed_place(a->state, run, task);
         rv = place != 0 ? ended_at(a, run, place, task) : NL_OK;
+        single = single && place == 0;
         run = next;
     }
-    return rv;
+    return rv == NL_OK && single
+               ? nl_record_task(a->state, task, mark_of(task, NL_STATE_RULES_PLANS))
+               : rv;
 }
 
 int nl_runs_host_rebooted(struct nl_apply *a, const struct nl_task *task) {
@@ -323,6 +342,10 @@ static enum nl_run_mark hindrance(const struct nl_state *state, const struct nl_
     if (key_of(run)[0] != '\0') {
         id_of(run, i + 1, DETAIL(NONE), id);
         agent = nl_state_task(state, id) != NULL ? NULL : agent;  // its result counts
+    }
+    if (agent != NULL &&
+        (*ret = nl_host_problem(state, run, i + 1, run->plan->spec, agent->id)) != DETAIL(NONE)) {
+        return NL_RUN_UNREACHED;
     }
     if (agent != NULL && agent->paused != NULL &&
         !(run->details != NULL && run->plan->wait_paused)) {
@@ -443,6 +466,10 @@ int nl_run_start_check(struct nl_apply *a, struct nl_run_rec *rec) {
     if (denied) {
         return rv;
     }
+    if (nl_host_problem(a->state, &rec->run, 0, &spec, spec.agent_id) != DETAIL(NONE)) {
+        return nl_run_stop(a->state, rec, NL_RUN_STOPPED,
+                           "another host took the name of the agent of its check");
+    }
     if (rec->run.details != NULL) {
         if (agent != NULL && agent->paused != NULL) {
             return nl_run_stop(a->state, rec, NL_RUN_STOPPED, "the agent of its check is paused");
@@ -506,8 +533,10 @@ int nl_run_start_follow_up(struct nl_apply *a, struct nl_run_rec *rec) {
     keep_trying(&spec, boot ? nl_run_reboot_ms(plan) : nl_run_verify_ms(plan));
     bool denied;
     int rv = stop_if_denied(a->state, rec, &spec, spec.agent_id, &denied);
-    if (denied) {
-        return rv == NL_OK ? nl_run_mark(a->state, rec, i, NL_RUN_FAILED, DETAIL(DENIED)) : rv;
+    Nodelink__V1__RunDetail refusal =
+        denied ? DETAIL(DENIED) : nl_host_problem(a->state, &rec->run, i + 1, &spec, spec.agent_id);
+    if (refusal != DETAIL(NONE)) {
+        return rv == NL_OK ? nl_run_mark(a->state, rec, i, NL_RUN_FAILED, refusal) : rv;
     }
     rv = submit(a, &rec->run, i + 1, phase, spec, &outcome);
     if (rv != NL_OK) {
@@ -520,10 +549,16 @@ int nl_run_start_follow_up(struct nl_apply *a, struct nl_run_rec *rec) {
 
 // ---- paused agents -----------------------------------------------------------
 
+bool nl_task_is_probe(const struct nl_state *state, const struct nl_task *task) {
+    const struct nl_run *run = nl_task_run(state, task);
+    uint32_t place = task->spec->run_place;
+    return run != NULL && place > 0 && detail_of(run, place - 1) == DETAIL(BOOTING);
+}
+
 bool nl_run_skips_paused(const struct nl_state *state, const struct nl_task *task) {
     const struct nl_run *run = nl_task_run(state, task);
     uint32_t place = task->spec->run_place;
-    // A probe or a verify command has a time limit, and waits for the end of the pause.
+    // The command has run there, so a probe or verify command waits until its time limit.
     return run != NULL && run->details != NULL && !run->plan->wait_paused &&
            (place == 0 || (detail_of(run, place - 1) != DETAIL(BOOTING) &&
                            detail_of(run, place - 1) != DETAIL(VERIFYING)));

@@ -85,6 +85,7 @@ void nl_run_rec_free(struct nl_state *state, void *record) {
     struct nl_run_rec *rec = record;
     nl_release(state, rec->run.plan);
     nl_release(state, rec->run.reason);
+    nl_release(state, rec->run.scope);
     nl_release(state, rec);
 }
 
@@ -106,11 +107,12 @@ static bool fill_details(struct nl_run *run, const ProtobufCBinaryData *details)
     for (uint32_t i = 0; i < details->len; i++) {
         uint8_t detail = run->details[i] = details->data[i];
         bool phase = detail >= DETAIL(REBOOTED) && detail <= DETAIL(VERIFYING);
-        if (detail > DETAIL(BUSY) || (phase && run->marks[i] != NL_RUN_BEGUN) ||
+        if (detail > DETAIL(NOT_VERIFIED) || (phase && run->marks[i] != NL_RUN_BEGUN) ||
             (detail == DETAIL(VERIFY_DUE) && run->plan->verify == NULL)) {
             return false;
         }
         run->follow_ups += nl_run_follow_up_due(run, i);
+        run->busy += detail == DETAIL(BUSY);
     }
     return true;
 }
@@ -144,6 +146,13 @@ static int fill(struct nl_run_rec *rec, const Nodelink__V1__RunProgress *p) {
     run->checks = p->checks;
     run->checking = p->checking;
     run->told = p->told;
+    run->failing = p->failing;
+    run->stuck = p->stuck;
+    run->report_failing_ms = p->report_failing_ms;
+    run->report_stuck_ms = p->report_stuck_ms;
+    if (p->scope != NULL && (run->scope = nl_message_compact(&p->scope->base)) == NULL) {
+        return NL_ENOMEM;
+    }
     return nl_text_copy(p->reason, &run->reason);
 }
 
@@ -181,6 +190,7 @@ int nl_run_add(struct nl_state *state, const Nodelink__V1__RunRecord *m, struct 
     if (rv != NL_OK) {
         free(rec->run.plan);
         free(rec->run.reason);
+        free(rec->run.scope);
         free(rec);
         return rv;
     }
@@ -247,6 +257,11 @@ void nl_run_to_message(const struct nl_run *run, Nodelink__V1__RunRecord *record
     progress->stage = run->stage;
     progress->batch_start = run->batch_start;
     progress->held = run->held;
+    progress->scope = run->scope;
+    progress->failing = run->failing;
+    progress->stuck = run->stuck;
+    progress->report_failing_ms = run->report_failing_ms;
+    progress->report_stuck_ms = run->report_stuck_ms;
 }
 
 // ---- queries -----------------------------------------------------------------

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "cluster/state/notify_internal.h"
+#include "cluster/state/planted.h"
 #include "cluster/state/rights.h"
 #include "cluster/state/run_internal.h"
 #include "common/proto/runs.h"
@@ -39,12 +40,22 @@ int nl_schedule_put_missed(struct nl_state *state, const Record *record, uint64_
     return put_with_result(state, *record, &result);
 }
 
+uint32_t nl_run_dropped(const struct nl_run *run) {
+    return run->scope != NULL && !NL_PLANTED_DEFECT("dropped-host-is-ok")
+               ? run->scope->dropped_count
+               : 0;
+}
+
+const Record *nl_run_schedule(const struct nl_state *state, const struct nl_run *run) {
+    const Record *record = nl_state_schedule(state, run->plan->schedule);
+    return record != NULL && run->details != NULL && run->plan->firing > record->first_firing
+               ? record
+               : NULL;
+}
+
 bool nl_run_problem(const struct nl_run *run, char out[NL_SCHEDULE_WHY]) {
-    uint32_t failed = nl_run_failures(run) + run->n[NL_RUN_TAKEN_BACK], busy = 0;
+    uint32_t failed = nl_run_failures(run) + run->n[NL_RUN_TAKEN_BACK], busy = run->busy;
     size_t n = run->plan->n_agents;
-    for (size_t i = 0; run->details != NULL && i < n; i++) {
-        busy += run->details[i] == DETAIL(BUSY);
-    }
     if (run->state == NL_RUN_CANCELLED) {
         snprintf(out, NL_SCHEDULE_WHY, "run %s was cancelled", run->id);
     } else if (failed > 0) {
@@ -56,6 +67,10 @@ bool nl_run_problem(const struct nl_run *run, char out[NL_SCHEDULE_WHY]) {
         snprintf(out, NL_SCHEDULE_WHY,
                  "run %s skipped %" PRIu32 " of %zu agents that were busy with an earlier run",
                  run->id, busy, n);
+    } else if (nl_run_dropped(run) > 0) {
+        snprintf(out, NL_SCHEDULE_WHY,
+                 "run %s could not use %" PRIu32 " of the agents that the schedule names", run->id,
+                 nl_run_dropped(run));
     } else if (run->n[NL_RUN_SUCCEEDED] == 0) {
         snprintf(out, NL_SCHEDULE_WHY, "run %s ran nowhere: all its agents are paused", run->id);
     } else {
@@ -65,15 +80,19 @@ bool nl_run_problem(const struct nl_run *run, char out[NL_SCHEDULE_WHY]) {
 }
 
 int nl_schedule_run_ended(struct nl_state *state, const struct nl_run *run) {
-    const Record *old = nl_state_schedule(state, run->plan->schedule);
-    uint64_t firing = run->details != NULL ? run->plan->firing : 0;
+    const Record *old = nl_run_schedule(state, run);
+    uint64_t firing = run->plan->firing;
     char why[NL_SCHEDULE_WHY];
-    if (old == NULL || firing <= old->first_firing) {
-        return NL_OK;  // also a run of an earlier schedule that had this name
+    if (old == NULL) {
+        return NL_OK;
     }
     Record record = *old;
     bool failed = nl_run_problem(run, why);
     record.last_success_ms = failed ? old->last_success_ms : state->clock_ms;
+    record.runs_failing -= run->failing;
+    if (!failed && run->scope != NULL) {
+        record.last_duration_ms = state->clock_ms - run->created_ms;
+    }
     // A later due time that failed or was left out stays the latest result.
     if (firing > old->judged && failed) {
         nl_schedule_fail(&record, firing, why);
@@ -81,6 +100,8 @@ int nl_schedule_run_ended(struct nl_state *state, const struct nl_run *run) {
         record.judged = firing;
         record.failures = 0;
         record.failure = (char *)protobuf_c_empty_string;
+    } else if (failed && old->failures == 0 && run->scope != NULL) {
+        nl_schedule_fail(&record, old->judged, why);  // it outlasted a later run that succeeded
     }
     int rv = failed                 ? nl_notify_schedule_failed(state, &record, run, why)
              : firing > old->judged ? nl_notify_schedule_succeeded(state, &record, run)

@@ -290,14 +290,16 @@ static int put_header(struct out *out, const struct nl_state_snapshot *snapshot)
                  has_note(&snapshot->access, is_role_of_jobs) ||
                  has_note(&snapshot->schedules, is_for_one_time) || snapshot->agents_sealing > 0 ||
                  snapshot->specs_traced > 0;
-    header.version = snapshot->globals.rules != 0  ? NL_SNAPSHOT_VERSION
-                     : hosts                       ? NL_SNAPSHOT_VERSION_NO_RULES
-                     : runs                        ? NL_SNAPSHOT_VERSION_NO_HOSTS
-                     : snapshot->access.count > 0  ? NL_SNAPSHOT_VERSION_NO_RUNS
-                     : joins                       ? NL_SNAPSHOT_VERSION_NO_USERS
-                     : snapshot->specs_trimmed > 0 ? NL_SNAPSHOT_VERSION_NO_JOINS
-                     : snapshot->events.count > 0  ? NL_SNAPSHOT_VERSION_WHOLE_SPECS
-                                                   : NL_SNAPSHOT_VERSION_NO_EVENTS;
+    bool plans = snapshot->globals.rules >= NL_STATE_RULES_PLANS;
+    header.version = plans                          ? NL_SNAPSHOT_VERSION
+                     : snapshot->globals.rules != 0 ? NL_SNAPSHOT_VERSION_NO_PLANS
+                     : hosts                        ? NL_SNAPSHOT_VERSION_NO_RULES
+                     : runs                         ? NL_SNAPSHOT_VERSION_NO_HOSTS
+                     : snapshot->access.count > 0   ? NL_SNAPSHOT_VERSION_NO_RUNS
+                     : joins                        ? NL_SNAPSHOT_VERSION_NO_USERS
+                     : snapshot->specs_trimmed > 0  ? NL_SNAPSHOT_VERSION_NO_JOINS
+                     : snapshot->events.count > 0   ? NL_SNAPSHOT_VERSION_WHOLE_SPECS
+                                                    : NL_SNAPSHOT_VERSION_NO_EVENTS;
     header.index = snapshot->index;
     header.clock_ms = snapshot->clock_ms;
     nl_globals_to_message(&snapshot->globals, &header);

@@ -70,6 +70,7 @@ void nl_state_free(struct nl_state *state) {
     for (size_t i = 0; i < NL_RECORD_TYPE_COUNT; i++) {
         free_records(state, &state->tables[i]);
     }
+    nl_scopes_clear(&state->scopes);
     free(state->gone.list);
     for (size_t i = 0; i < NL_LEDGERS; i++) {
         nl_ledger_close(&state->ledgers[i]);
@@ -115,6 +116,11 @@ void nl_state_raise_rules(struct nl_state *state, uint32_t rules) {
     if (state->globals.restored && state->globals.restored_ms == 0 &&
         rules >= NL_STATE_RULES_PLANS) {
         state->globals.restored_ms = state->clock_ms;  // earlier rules did not record when
+    }
+    // A cluster without agents and schedules has no earlier failures that could be missing.
+    if (rules >= NL_STATE_RULES_PLANS && !nl_state_has_plans(state) &&
+        state->agents.count + state->schedules.count > 0) {
+        state->globals.failures_start_ms = state->globals.failures_complete_ms = state->clock_ms;
     }
     state->globals.rules = rules;
 }

@@ -157,6 +157,7 @@ struct nl_agent {
     Nodelink__V1__HostFacts *facts;
     uint64_t next_order;
     uint64_t first_order;  // tasks of a lower order ran on a deleted agent with the same id
+    uint64_t serial;       // unique, unlike its id; 0: created before NL_STATE_RULES_PLANS
     uint64_t tasks_submitted, tasks_finished;
     uint32_t tasks_active;  // not terminal; derived
     bool loss_reported;     // a notification reported it lost, and none as recovered
@@ -225,6 +226,12 @@ struct nl_run {
     uint64_t resume_ms;  // 0, or when the pause before the next batch is over
     uint64_t version;    // 1 at creation, +1 with each change
     char *reason;        // why it is in this state, for a person; or NULL
+
+    Nodelink__V1__RunScope *scope;  // one block; NULL: created before NL_STATE_RULES_PLANS
+    uint32_t busy;                  // agents skipped for an earlier run; derived
+    bool failing;                   // it had a failure while it was still open
+    bool stuck;                     // it was reported as stuck
+    uint64_t report_failing_ms, report_stuck_ms;  // when these notifications are due; 0: never
 };
 
 struct nl_node {
@@ -445,7 +452,7 @@ const Nodelink__V1__AccessRecord *nl_state_access_next(const struct nl_state *st
                                                        enum nl_access_kind kind, const char *after);
 // Whether only feature version NL_STATE_RULES_SAFE and later accept this user name.
 bool nl_user_name_is_extended(const char *name);
-// Of log entries the last one that changed any of them, or a later one.
+// Of log entries the last one that changed any of them or an assigned label, or a later one.
 uint64_t nl_state_access_index(const struct nl_state *state);
 // The built-in ones, too.
 const Nodelink__V1__Role *nl_state_role(const struct nl_state *state, const char *name);

@@ -54,9 +54,14 @@ json_t *nl_json_notify(const Nodelink__V1__Notify *notify) {
     if (notify == NULL) {
         return json_null();
     }
-    return json_pack("{s:o, s:I, s:b, s:b}", "targets", texts(notify->targets, notify->n_targets),
-                     "after", (json_int_t)notify->after, "once", (int)notify->once, "no_recovery",
-                     (int)notify->no_recovery);
+    json_t *object =
+        json_pack("{s:o, s:I, s:b, s:b}", "targets", texts(notify->targets, notify->n_targets),
+                  "after", (json_int_t)notify->after, "once", (int)notify->once, "no_recovery",
+                  (int)notify->no_recovery);
+    if (notify->stuck_ms != 0) {
+        json_object_set_new(object, "stuck_ms", json_integer((json_int_t)notify->stuck_ms));
+    }
+    return object;
 }
 
 static json_t *status_json(const Nodelink__V1__NotifyTargetRecord *r) {
@@ -154,20 +159,49 @@ static bool is_type(const Notification *n, const char *type) {
     return strcmp(n->type, type) == 0;
 }
 
+// The verb for one or several runs or schedules.
+static const char *verb_of(const Notification *n) {
+    if (strstr(n->type, ".failing") != NULL) {
+        return n->n_others > 0 ? "are failing" : "is failing";
+    }
+    if (strstr(n->type, ".stuck") != NULL) {
+        return n->n_others > 0 ? "are stuck" : "is stuck";
+    }
+    return strstr(n->type, ".recovered") != NULL ? "recovered" : "failed";
+}
+
+static int put_group(struct nl_buf *out, const Notification *n) {
+    enum { OTHERS_SHOWN = 19 };
+    bool schedules = n->schedule[0] != '\0';
+    int rv =
+        nl_buf_printf(out, "%zu %s %s: %s", n->n_others + 1, schedules ? "schedules" : "rollouts",
+                      verb_of(n), schedules ? n->schedule : n->run);
+    for (size_t i = 0; rv == NL_OK && i < n->n_others && i < OTHERS_SHOWN; i++) {
+        rv = nl_buf_printf(out, ", %s", n->others[i]);
+    }
+    if (rv == NL_OK && n->n_others > OTHERS_SHOWN) {
+        rv = nl_buf_printf(out, " and %zu more", n->n_others - OTHERS_SHOWN);
+    }
+    // Events without hosts are grouped only if their reasons are equal.
+    return rv == NL_OK && n->n_agents == 0 && n->reason[0] != '\0'
+               ? nl_buf_printf(out, " (%s)", n->reason)
+               : rv;
+}
+
 static int put_summary(struct nl_buf *out, const Notification *n) {
     bool lost = strstr(n->type, ".lost") != NULL;
     if (is_type(n, "schedule.failed") && n->failures > 1) {
         return nl_buf_printf(out, "Schedule %s failed %" PRIu32 " times in a row: %s", n->schedule,
                              n->failures, n->reason);
     }
-    if (is_type(n, "schedule.failed")) {
-        return nl_buf_printf(out, "Schedule %s failed: %s", n->schedule, n->reason);
+    if (n->schedule[0] != '\0' && !is_type(n, "schedule.recovered")) {
+        return nl_buf_printf(out, "Schedule %s %s: %s", n->schedule, verb_of(n), n->reason);
     }
     if (is_type(n, "schedule.recovered")) {
         return nl_buf_printf(out, "Schedule %s recovered: run %s succeeded", n->schedule, n->run);
     }
-    if (is_type(n, "run.failed")) {
-        return nl_buf_printf(out, "Rollout failed: %s", n->reason);
+    if (n->run[0] != '\0' && !is_type(n, "run.recovered")) {
+        return nl_buf_printf(out, "Rollout %s: %s", verb_of(n), n->reason);
     }
     if (is_type(n, "run.recovered")) {
         return nl_buf_printf(out, "Rollout recovered: run %s, a retry of %s, succeeded", n->run,
@@ -185,14 +219,35 @@ static int put_summary(struct nl_buf *out, const Notification *n) {
                               : nl_buf_printf(out, "%s", n->type);
 }
 
+static const char *cause_at(const Notification *n, size_t i) {
+    return i < n->n_causes ? n->causes[i] : "";
+}
+
+// "a1, a3: exit code 1" for the cause of host `first`, unless an earlier host had that cause.
+static int put_hosts(struct nl_buf *out, const Notification *n, size_t first) {
+    const char *cause = cause_at(n, first), *separator = first == 0 ? " (" : "; ";
+    int rv = NL_OK;
+    for (size_t i = 0; rv == NL_OK && i < n->n_agents; i++) {
+        if (strcmp(cause_at(n, i), cause) != 0) {
+            continue;
+        }
+        if (i < first) {
+            return NL_OK;
+        }
+        rv = nl_buf_printf(out, "%s%s", i == first ? separator : ", ", n->agents[i]);
+    }
+    return rv == NL_OK && cause[0] != '\0' ? nl_buf_printf(out, ": %s", cause) : rv;
+}
+
 char *nl_notification_text(const Notification *n) {
     struct nl_buf out = {0};
-    int rv = put_summary(&out, n);
+    int rv = n->n_others > 0 ? put_group(&out, n) : put_summary(&out, n);
     for (size_t i = 0; rv == NL_OK && i < n->n_agents; i++) {
-        rv = nl_buf_printf(&out, "%s%s", i == 0 ? " (" : ", ", n->agents[i]);
+        rv = put_hosts(&out, n, i);
     }
     if (rv == NL_OK && n->agent_count > n->n_agents) {
-        rv = nl_buf_printf(&out, " and %zu more", n->agent_count - n->n_agents);
+        rv = nl_buf_printf(&out, "%s and %s%zu more", n->n_causes > 0 ? ";" : "",
+                           n->n_others > 0 ? "at least " : "", n->agent_count - n->n_agents);
     }
     const char *end = n->n_agents > 0 ? ")" : "";
     if (rv != NL_OK || nl_buf_append(&out, end, strlen(end) + 1) != NL_OK) {
@@ -210,10 +265,11 @@ static json_t *text_json(const Notification *n) {
 }
 
 static json_t *data_json(const Notification *n) {
-    return json_pack("{s:s, s:s, s:s, s:s, s:s, s:I, s:I, s:o}", "schedule", n->schedule, "run",
-                     n->run, "retry_of", n->retry_of, "node", n->node, "reason", n->reason,
+    return json_pack("{s:s, s:s, s:s, s:s, s:s, s:I, s:I, s:o, s:o, s:s}", "schedule", n->schedule,
+                     "run", n->run, "retry_of", n->retry_of, "node", n->node, "reason", n->reason,
                      "consecutive_failures", (json_int_t)n->failures, "agent_count",
-                     (json_int_t)n->agent_count, "agents", texts(n->agents, n->n_agents));
+                     (json_int_t)n->agent_count, "agents", texts(n->agents, n->n_agents), "causes",
+                     texts(n->causes, n->n_causes), "url", n->url);
 }
 
 json_t *nl_json_notification(const Notification *n) {
@@ -251,6 +307,9 @@ char *nl_notification_slack_body(const Notification *n, const char *cluster) {
     for (const char *c = text; rv == NL_OK && *c != '\0'; c++) {
         const char *entity = *c == '&' ? "&amp;" : *c == '<' ? "&lt;" : *c == '>' ? "&gt;" : NULL;
         rv = nl_buf_append(&out, entity != NULL ? entity : c, entity != NULL ? strlen(entity) : 1);
+    }
+    if (rv == NL_OK && n->url[0] != '\0') {
+        rv = nl_buf_printf(&out, "\n%s", n->url);
     }
     char *body =
         rv == NL_OK

@@ -4,6 +4,7 @@
 #include "common/json/definition.h"
 #include "common/json/view.h"
 #include "common/proto/plan.h"
+#include "common/proto/run_marks.h"
 #include "common/proto/runs.h"
 
 typedef Nodelink__V1__Run Run;
@@ -11,10 +12,6 @@ typedef Nodelink__V1__Run Run;
 #define STATE(name) NODELINK__V1__RUN_STATE__RUN_##name
 #define DETAIL(name) NODELINK__V1__RUN_DETAIL__RUN_DETAIL_##name
 #define MARK(name) NODELINK__V1__RUN_MARK__RUN_##name
-
-const char *const nl_run_mark_names[] = {"waiting",   "running",   "succeeded", "failed",
-                                         "timed_out", "cancelled", "unknown",   "not_reached",
-                                         "skipped",   NULL};
 
 uint32_t nl_run_count(const Run *run, Nodelink__V1__RunMark mark) {
     return run->n_counts > (size_t)mark ? run->counts[mark] : 0;
@@ -61,30 +58,7 @@ Nodelink__V1__RunDetail nl_run_host_detail(const Run *run, size_t i) {
 }
 
 const char *nl_run_host_note(const Run *run, size_t i) {
-    static const char *const NOTES[] = {
-        [DETAIL(REBOOTED)] = "the host has rebooted",
-        [DETAIL(BOOT_DUE)] = "waiting for the host to reboot",
-        [DETAIL(BOOTING)] = "waiting for the host to reboot",
-        [DETAIL(VERIFY_DUE)] = "verifying",
-        [DETAIL(VERIFYING)] = "verifying",
-        [DETAIL(NOT_BACK)] = "the host did not come back with a new boot id in time",
-        [DETAIL(UNHEALTHY)] = "the verify command did not succeed in time",
-        [DETAIL(OFFLINE)] = "not reached: the agent is not connected",
-        [DETAIL(NO_AGENT)] = "not reached: the agent does not exist",
-        [DETAIL(FULL)] = "not reached: the agent has too many unfinished tasks",
-        [DETAIL(ID_TAKEN)] = "not started: a different task already has this id or key",
-        [DETAIL(NO_BOOT_ID)] = "not started: the agent reports no boot id; upgrade or restart it",
-        [DETAIL(DENIED)] = "not started: the run's owner no longer has the permission",
-        [DETAIL(BUSY)] = "skipped: the host is still busy with an earlier run",
-    };
-    Nodelink__V1__RunDetail detail = nl_run_host_detail(run, i);
-    if (detail != DETAIL(NONE) && (size_t)detail < sizeof NOTES / sizeof *NOTES) {
-        return NOTES[detail];
-    }
-    return run->marks.data[i] == MARK(UNREACHED)
-               ? "not reached: the agent is disconnected or takes no more tasks"
-           : run->marks.data[i] == MARK(SKIPPED) ? "skipped: the agent is paused"
-                                                 : "";
+    return nl_run_mark_note((Nodelink__V1__RunMark)run->marks.data[i], nl_run_host_detail(run, i));
 }
 
 static json_t *hosts_json(const Run *run) {

@@ -10,6 +10,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "common/proto/run_marks.h"
+
 // Lower case, as all interfaces write them: "pending" ... "timed_out"; "unspecified" if not known.
 const char *nl_format_task_state(Nodelink__V1__TaskState state);
 // UNSPECIFIED: no such name.
@@ -43,9 +45,6 @@ const char *nl_run_host_note(const Nodelink__V1__Run *run, size_t i);
 Nodelink__V1__RunDetail nl_run_host_detail(const Nodelink__V1__Run *run, size_t i);
 // "running", "between batches", "paused", "stopping", "stopped", "cancelled", "completed", ...
 const char *nl_run_state_name(const Nodelink__V1__Run *run);
-// By RunMark: "waiting" ... "skipped".
-enum { NL_RUN_MARK_NAMES = 9 };
-extern const char *const nl_run_mark_names[];
 uint32_t nl_run_count(const Nodelink__V1__Run *run, Nodelink__V1__RunMark mark);
 // Agents on which it did not succeed, as far as is known.
 uint32_t nl_run_failed(const Nodelink__V1__Run *run);

@@ -15,9 +15,11 @@ static const char KEYED[] = "key-";
 
 void nl_run_host_task_id(const char *run, uint32_t place, Nodelink__V1__RunDetail phase,
                          char out[NL_RUN_TASK_ID_SIZE]) {
-    const char *suffix = phase == DETAIL(BOOTING) || phase == DETAIL(NOT_BACK)      ? "-boot"
-                         : phase == DETAIL(VERIFYING) || phase == DETAIL(UNHEALTHY) ? "-verify"
-                                                                                    : "";
+    bool verify =
+        phase == DETAIL(VERIFYING) || phase == DETAIL(UNHEALTHY) || phase == DETAIL(NOT_VERIFIED);
+    const char *suffix = phase == DETAIL(BOOTING) || phase == DETAIL(NOT_BACK) ? "-boot"
+                         : verify                                              ? "-verify"
+                                                                               : "";
     snprintf(out, NL_RUN_TASK_ID_SIZE, "%s-%" PRIu32 "%s", run, place, suffix);
 }
 
@@ -104,8 +106,10 @@ enum nl_schedule_health nl_schedule_health(const Record *record, uint64_t now_ms
         now_ms - record->next_ms > NL_SCHEDULE_LATE_MS) {
         return NL_SCHEDULE_LATE;
     }
-    return record->failures > 0                     ? NL_SCHEDULE_FAILING
-           : record->firings > record->judged       ? NL_SCHEDULE_RUNNING
+    if (record->failures > 0 || record->runs_failing > 0) {
+        return NL_SCHEDULE_FAILING;
+    }
+    return record->firings > record->judged         ? NL_SCHEDULE_RUNNING
            : record->next_ms == 0                   ? NL_SCHEDULE_DONE
            : record->judged == record->first_firing ? NL_SCHEDULE_NEW
                                                     : NL_SCHEDULE_OK;
@@ -124,7 +128,9 @@ const char *nl_schedule_health_reason(const Record *record, uint64_t now_ms) {
         case NL_SCHEDULE_LATE:
             return "a due time is more than a minute overdue";
         default:
-            return record->failure;
+            return record->failures == 0 && record->runs_failing > 0
+                       ? "a run that is still active has failures; see nodelink failures"
+                       : record->failure;
     }
 }
 

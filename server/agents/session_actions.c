@@ -520,7 +520,7 @@ static bool may_send(struct nl_session_core *core, uint64_t now_ms, const struct
     }
     // It may have waited here for long: for a free slot, or for the pause before a retry.
     char denied[NL_RIGHTS_WHY];
-    if (why == NULL && !nl_owner_may_start(state, task->spec, task->spec->agent_id, denied)) {
+    if (why == NULL && !nl_task_may_start(state, task, denied)) {
         session_give_up(core, now_ms, task, denied);
         return false;
     }

@@ -258,7 +258,7 @@ void session_sweep(struct nl_session_core *core, uint64_t now_ms, const struct n
                      session_slot_find(core, task->id, task->attempt) == NULL;
         const char *why = waits ? session_unfit(core, now_ms, task) : NULL;
         char denied[NL_RIGHTS_WHY];
-        if (waits && why == NULL && !nl_owner_may_start(state, task->spec, agent->id, denied)) {
+        if (waits && why == NULL && !nl_task_may_start(state, task, denied)) {
             why = denied;
         }
         if (why != NULL) {

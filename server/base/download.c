@@ -23,6 +23,7 @@ struct nl_download {
     struct curl_slist *headers;
     CURLcode code;
     size_t bytes_max;
+    char start[64];             // of the response to a POST
     char why[CURL_ERROR_SIZE];  // "": it came
 };
 
@@ -74,10 +75,11 @@ static size_t on_bytes(char *data, size_t one, size_t len, void *user) {
     return nl_buf_append(&d->body, data, len) == NL_OK ? len : 0;
 }
 
-static size_t discard(char *data, size_t one, size_t len, void *user) {
-    (void)data;
+static size_t keep_start(char *data, size_t one, size_t len, void *user) {
+    struct nl_download *d = user;
+    size_t used = strlen(d->start), room = sizeof d->start - 1 - used;
     (void)one;
-    (void)user;
+    memcpy(d->start + used, data, len < room ? len : room);
     return len;
 }
 
@@ -190,7 +192,7 @@ static bool set_post(struct nl_download *d, const struct nl_download_post *post)
         ok = curl_slist_append(d->headers, post->headers[i]) != NULL;
     }
     return ok && SET(URL, post->url) && SET(USERAGENT, "nodelink") && SET(HTTPHEADER, d->headers) &&
-           SET(COPYPOSTFIELDS, post->body) && SET(WRITEFUNCTION, discard) &&
+           SET(COPYPOSTFIELDS, post->body) && SET(WRITEFUNCTION, keep_start) && SET(WRITEDATA, d) &&
            set_trust(d, post->url, NULL) &&
            (ca.len == 0 || (SET(CAINFO_BLOB, &ca) && SET(CAINFO, NULL) && SET(CAPATH, NULL)));
 }
@@ -207,6 +209,7 @@ struct nl_download_answer nl_download_answer(const struct nl_download *d) {
     curl_easy_getinfo(d->easy, CURLINFO_RETRY_AFTER, &seconds);
     return (struct nl_download_answer){.status = status >= 200 ? (unsigned)status : 0,
                                        .retry_after_s = seconds > 0 ? (uint64_t)seconds : 0,
+                                       .start = d->start,
                                        .error = curl_easy_strerror(d->code)};
 }
 

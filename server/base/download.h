@@ -26,8 +26,8 @@ const char *nl_download_result(const struct nl_download *download, const char **
 // Cuts off one that is under way. NULL is allowed.
 void nl_download_free(struct nl_download *download);
 
-// A POST to a URL that is a secret: no text returned here contains a part of it. Redirects are not
-// followed, and the body of the response is discarded.
+// A POST to a URL that is a secret: no error returned here contains a part of it. Redirects are not
+// followed, and only the start of the response is kept.
 struct nl_download_post {
     const char *url;
     const char *ca;              // PEM; "": the CAs of the host
@@ -42,6 +42,7 @@ struct nl_download_answer {
     unsigned status;         // 0: there was no answer, and `error` says why
     uint64_t retry_after_s;  // 0: no Retry-After header
     const char *error;
+    const char *start;  // of the body; it may quote the URL
 };
 struct nl_download_answer nl_download_answer(
     const struct nl_download *download);  // once it is over

@@ -58,6 +58,9 @@ const struct nl_config_key nl_settings_keys[] = {
     PLAIN("http-allow-origin", STRING, http_allow_origin, NULL, "HTTP_ALLOW_ORIGIN",
           "Origin whose web pages may call the HTTP API (CORS), or * for any origin. By default "
           "no other origin is allowed."),
+    PLAIN("http-public-url", STRING, http_public_url, NULL, "HTTP_PUBLIC_URL",
+          "URL at which users open the web UI, for links in notifications. By default, links "
+          "point to this node's own HTTP address."),
     WORDS("admin-token-sha256", admin_hashes_text, "ADMIN_TOKEN_SHA256",
           "SHA-256 hashes, in hex, of the admin tokens. An admin token has every permission. At "
           "least one is required."),
@@ -157,8 +160,8 @@ const struct nl_config_key nl_settings_keys[] = {
           "Maximum number of finished tasks to keep. Beyond it, the user or schedule with the most "
           "tasks loses its oldest ones first.", 1, 10000000),
     RANGE("retention-failed-time", DURATION, retention_failed_ms, "7d", "RETENTION_FAILED_TIME",
-          "How long to keep failed and timed-out tasks (up to 10% of retention-count, in "
-          "addition to the other finished tasks).", 1000, 0),
+          "How long to keep failure records, and failed and timed-out tasks (up to 10% of "
+          "retention-count, in addition to the other finished tasks).", 1000, 0),
     RANGE("retention-output-size", SIZE, retention_output_size, "64MiB", "RETENTION_OUTPUT_SIZE",
           "Maximum total size of the output that the cluster stores with finished tasks. Every "
           "node keeps it in memory.", 1024 * 1024, 1024 * 1024 * 1024),
@@ -387,6 +390,12 @@ static int check_addresses(const struct nl_settings *s, struct nl_config_error *
     if (s->http_listen != NULL && !address_ok(s->http_listen)) {
         return nl_config_refuse(&s->origins, error, "http-listen", "'%s' is not HOST:PORT",
                                 s->http_listen);
+    }
+    const char *url = s->http_public_url;
+    if (url != NULL && ((strncmp(url, "https://", 8) != 0 && strncmp(url, "http://", 7) != 0) ||
+                        strlen(url) > 200 || strpbrk(url, " \t<>|#?") != NULL)) {
+        return nl_config_refuse(&s->origins, error, "http-public-url",
+                                "'%.200s' is not a URL such as https://nodelink.example.org", url);
     }
     return NL_OK;
 }

@@ -30,7 +30,7 @@ struct nl_settings {
     char *cluster_name, *node_name, *data_dir, *grpc_address, *raft_address;
     char *cluster_secret_file, *tls_ca_file, *tls_cert_file, *tls_key_file;
     char *tls_issuer_cert_file, *tls_issuer_key_file;
-    char *http_listen, *http_allow_origin;
+    char *http_listen, *http_allow_origin, *http_public_url;
     char *log_level, *log_format, *pid_file;
     bool bootstrap, insecure, tls_client_auth, dev, help, version;
     uint64_t node_id, tls_issuer_days;

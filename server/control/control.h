@@ -49,6 +49,7 @@ void nl_control_free(struct nl_control *control);             // nothing under w
     REQUEST(GetRun, UNARY, nl_control_get_run, anybody) \
     REQUEST(ListRuns, UNARY, nl_control_list_runs, anybody) \
     REQUEST(ChangeRun, UNARY, nl_control_change_run, anybody) \
+    REQUEST(ListFailures, UNARY, nl_control_list_failures, anybody) \
     REQUEST(SetSchedule, UNARY, nl_control_set_schedule, anybody) \
     REQUEST(SetExtendedSchedule, UNARY, nl_control_set_schedule, anybody) \
     REQUEST(ListSchedules, UNARY, nl_control_list_schedules, anybody) \

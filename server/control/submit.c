@@ -249,10 +249,11 @@ static void submit_refused(struct nl_control_op *op, struct nl_outcome outcome) 
     const Nodelink__V1__SubmitTaskRequest *request = (const void *)op->request;
     if (outcome.code == NL_OUTCOME_DENIED) {
         nl_figures_reject(&op->control->server->figures, NL_REJECT_DENIED);
-        nl_control_op_tell(op, NL_RPC_PERMISSION_DENIED,
-                           "not allowed: %s: your permissions changed while it was being "
-                           "submitted; check them with nodelink whoami",
-                           op->what);
+        nl_control_op_tell(
+            op, NL_RPC_PERMISSION_DENIED,
+            "not allowed: %s: your permissions or the host changed while it was being "
+            "submitted; check them with nodelink whoami",
+            op->what);
         return;
     }
     enum nl_rejection why = nl_rejection_of(outcome.code);

@@ -71,6 +71,7 @@ static const struct nl_http_route routes[] = {
     {"POST", "/v1/notify-targets/{name}/test", nl_http_targets_test, 0},
     {"POST", "/v1/notify-targets/{name}/retry", nl_http_targets_retry, 0},
     {"POST", "/v1/notify-targets/{name}/clear", nl_http_targets_clear, 0},
+    {"GET", "/v1/failures", nl_http_failures_list, 0},
     {"GET", "/v1/notifications", nl_http_notifications_list, 0},
     {"GET", "/v1/hold", nl_http_hold_list, 0},
     {"POST", "/v1/hold/release", nl_http_hold_release, 0},

@@ -26,6 +26,8 @@ void nl_http_cluster_show(struct nl_http_request *request, void *user);
 // agents.c
 void nl_http_agents_list(struct nl_http_request *request, void *user);
 void nl_http_agents_show(struct nl_http_request *request, void *user);
+// failures.c
+void nl_http_failures_list(struct nl_http_request *request, void *user);
 // runs.c, schedules.c
 void nl_http_runs_list(struct nl_http_request *request, void *user);
 void nl_http_runs_show(struct nl_http_request *request, void *user);

@@ -146,6 +146,7 @@ static int room_for(const struct nl_server *server, const Nodelink__V1__TaskSpec
 
 void nl_runs_command_close(Nodelink__V1__ScheduleFire *m) {
     free(m->agents);
+    free(m->dropped);
     if (m->plan != NULL) {
         protobuf_c_message_free_unpacked(&m->plan->base, NULL);
     }
@@ -180,6 +181,7 @@ int nl_runs_command(struct nl_server *server, const Nodelink__V1__ScheduleRecord
         rv = rv == NL_OK ? nl_schedule_agents(state, record->schedule, &m->agents, &m->n_agents,
                                               error, error_size)
                          : rv;
+        rv = rv == NL_OK ? nl_schedule_dropped(state, record->schedule, m) : rv;
         if (rv == NL_OK && m->n_agents > 0) {
             rv = plan_now(state, *record->schedule, m, error, error_size);
         }

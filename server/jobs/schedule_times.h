@@ -29,6 +29,12 @@ bool nl_schedule_catches_up(const struct nl_state *state,
 int nl_schedule_agents(const struct nl_state *state, const Nodelink__V1__Schedule *schedule,
                        char ***ret, size_t *ret_n, char *error, size_t error_size);
 
+// Sets m->dropped to the hosts that the selector names, outside of groups, and that are not among
+// m->agents, which must still be in the order of nl_schedule_agents. The array is one owned block.
+// NL_ENOMEM.
+int nl_schedule_dropped(const struct nl_state *state, const Nodelink__V1__Schedule *schedule,
+                        Nodelink__V1__ScheduleFire *m);
+
 struct nl_who nl_schedule_owner(const Nodelink__V1__Schedule *schedule);
 // Whether the schedule's owner may run its check.
 bool nl_schedule_check_ok(const struct nl_state *state, const Nodelink__V1__Schedule *schedule);

@@ -4,6 +4,7 @@
 #include <string.h>
 #include <uthash.h>
 
+#include "cluster/state/failures.h"
 #include "common/base/err.h"
 #include "common/proto/messages.h"
 #include "server/base/settings.h"
@@ -351,5 +352,6 @@ bool nl_housekeeper_prune(const struct nl_state *state, uint64_t wall_ms,
         ret->failed_keep_max = keep->count / PART_OF_FAILED;
         ret->failed_before_ms = wall_ms > keep->failed_time_ms ? wall_ms - keep->failed_time_ms : 0;
     }
-    return trims || runs || tails || nl_state_prunes(state, ret) != NULL;
+    return trims || runs || tails || nl_state_prunes(state, ret) != NULL ||
+           nl_state_prunes_failures(state, ret);
 }

@@ -9,6 +9,7 @@
 #include "common/base/err.h"
 #include "common/base/failpoint.h"
 #include "common/base/log.h"
+#include "common/base/text.h"
 #include "server/notify/job.h"
 #include "server/notify/post.h"
 
@@ -25,6 +26,7 @@ enum {
     BACKOFF_MAX_MS = 300000,
     SLACK_INTERVAL_MS = 1000,  // Slack accepts one message a second
     LINES = 20,
+    LINK_SIZE = 512,
     LINES_PERIOD_MS = 1000,
 };
 
@@ -114,6 +116,30 @@ static void add_task(struct nl_notifier *notifier, struct attempt *attempt, cons
     }
 }
 
+// The page of the web UI for this event; "": there is none.
+static void make_link(const struct nl_server *server, const Notification *n, char out[LINK_SIZE]) {
+    const char *base = server->settings->http_public_url;
+    uint64_t id = nl_cluster_id(server->cluster);
+    const struct nl_cluster_peer_status *self = nl_cluster_peer_next(server->cluster, id - 1);
+    if (base == NULL) {
+        base = self != NULL ? self->http_url : "";
+    }
+    out[0] = '\0';
+    if (base[0] == '\0' || (n->run[0] == '\0' && n->schedule[0] == '\0') ||
+        !nl_state_has_plans(nl_cluster_state(server->cluster))) {
+        return;
+    }
+    const char *slash = base[strlen(base) - 1] == '/' ? "" : "/";
+    if (n->n_others > 0) {
+        snprintf(out, LINK_SIZE, "%s%s", base, slash);
+    } else if (n->run[0] != '\0') {
+        snprintf(out, LINK_SIZE, "%s%s#/runs/%s", base, slash, n->run);
+    } else {
+        snprintf(out, LINK_SIZE, "%s%s#/schedule/%s", base, slash, n->schedule);
+    }
+    nl_text_utf8_mend(out);
+}
+
 static void start(struct nl_notifier *notifier, struct attempt *attempt, const Target *target,
                   const Notification *n) {
     Nodelink__V1__NotifyAttempt m = NODELINK__V1__NOTIFY_ATTEMPT__INIT;
@@ -128,10 +154,14 @@ static void start(struct nl_notifier *notifier, struct attempt *attempt, const T
         return;
     }
     (void)NL_FAILPOINT("notify.before_start");
+    char link[LINK_SIZE];
+    Notification linked = *n;
+    make_link(notifier->server, n, link);
+    m.url = linked.url = n->attempts == 0 ? link : n->url;
     if (target->target->kind == KIND(JOB)) {
         nl_random_id(task_id + strlen(task_id));
         task.task_id = task_id;
-        add_task(notifier, attempt, target, n, &task);
+        add_task(notifier, attempt, target, &linked, &task);
     }
     m.step = STEP(START);
     m.attempts = attempt->number++;
@@ -232,7 +262,8 @@ static void advance(struct nl_notifier *notifier, struct attempt *attempt, uint6
     if (n->task[0] != '\0') {
         watch_task(state, n->task, &attempt->result);
     } else if (attempt->request != NULL && nl_download_is_over(attempt->request)) {
-        nl_notify_post_result(attempt->request, &attempt->result);
+        nl_notify_post_result(attempt->request, target->target->kind == KIND(SLACK),
+                              &attempt->result);
     } else if (attempt->request == NULL && attempt->result.step == STEP(STEP_UNSPECIFIED)) {
         struct nl_attempt_result failure;
         (void)NL_FAILPOINT("notify.before_send");

@@ -60,7 +60,13 @@ struct nl_download *nl_notify_post(const struct nl_notify_key *key,
     return request;
 }
 
-void nl_notify_post_result(const struct nl_download *request, struct nl_attempt_result *ret) {
+// Such as "channel_is_archived". Any other response might quote the secret URL.
+static bool is_error_code(const char *text) {
+    return strchr(text, '_') != NULL && text[strspn(text, "abcdefghijklmnopqrstuvwxyz_")] == '\0';
+}
+
+void nl_notify_post_result(const struct nl_download *request, bool slack,
+                           struct nl_attempt_result *ret) {
     const struct nl_download_answer answer = nl_download_answer(request);
     unsigned status = answer.status;
     // Only these concern the message itself. Any other answer may be the same for all messages.
@@ -76,6 +82,9 @@ void nl_notify_post_result(const struct nl_download *request, struct nl_attempt_
                                                                        : NL_NOTIFY_WAIT_MAX_MS;
     if (status == 0) {
         snprintf(ret->error, sizeof ret->error, "no answer from the receiver: %s", answer.error);
+    } else if (slack && is_error_code(answer.start)) {
+        snprintf(ret->error, sizeof ret->error, "the receiver answered with HTTP status %u: %s",
+                 status, answer.start);
     } else {
         snprintf(ret->error, sizeof ret->error, "the receiver answered with HTTP status %u%s",
                  status, status / 100 == 3 ? "; redirects are not followed" : "");

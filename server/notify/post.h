@@ -5,7 +5,8 @@
 #include "server/base/download.h"
 #include "server/notify/secrets.h"
 
-// How an attempt ended. The error never contains the URL or a part of the response.
+// How an attempt ended. The error never contains the URL, and of the response only the error
+// code that Slack returns.
 struct nl_attempt_result {
     Nodelink__V1__NotifyAttempt__Step step;
     uint64_t wait_ms;  // that the receiver needs at least before the next request
@@ -17,6 +18,7 @@ struct nl_download *nl_notify_post(const struct nl_notify_key *key,
                                    const Nodelink__V1__NotifyTargetRecord *target,
                                    const Nodelink__V1__Notification *n, const char *cluster,
                                    uint64_t now_ms, struct nl_attempt_result *ret);
-void nl_notify_post_result(const struct nl_download *request, struct nl_attempt_result *ret);
+void nl_notify_post_result(const struct nl_download *request, bool slack,
+                           struct nl_attempt_result *ret);
 
 #endif

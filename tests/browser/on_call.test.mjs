@@ -289,11 +289,16 @@ test("a run that was pruned", async () => {
   const brief = ["--set", "retention-time=2s"];
   const other = otherCluster("pruned", "--nodes", "1", "--agents", "2", ...brief);
   try {
+    other.sh("nodelink agent token create ghost; nodelink run a1,ghost -- uname || true");
+    other.sh("nodelink agent delete ghost --force");
     other.sh("nodelink schedule add old --all --cron '0 2 1 1 *' -- 'echo gone wrong; false'");
     const id = other.sh("nodelink schedule run-now old");
     other.sh(`timeout 90 sh -c 'while nodelink run show ${id}; do sleep 0.5; done'`);
     const page = await tab("#/", other);
     await page.getByRole("table", { name: "Other failed tasks" }).waitFor();
+    const recorded = page.getByRole("table", { name: "Other recorded failures" });
+    await recorded.getByText("ghost").waitFor();
+    assert.equal(await recorded.locator("tbody tr").count(), 1);
     await page.getByRole("link", { name: /failed on 2 of 2 hosts/ }).click();
     await page.getByText("The record of this run is no longer kept").waitFor();
     assert.equal(await page.getByRole("button", { name: "Retry" }).count(), 0);

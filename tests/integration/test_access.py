@@ -72,6 +72,7 @@ METHODS = {
     "SetNotifyTarget": (ADMINS, lambda a, t: {"target": {"name": "none"}, "dry_run": True}),
     "ChangeNotifyTarget": (ADMINS, lambda a, t: {"name": "none", "verb": "TEST"}),
     "ListNotifyTargets": (ANYBODY, lambda a, t: {}),
+    "ListFailures": (ANYBODY, lambda a, t: {}),
     "ListNotifications": (VIEWERS, lambda a, t: {}),
     "ApplyChanges": (ANYBODY, lambda a, t: {}),
     "ListChangeProblems": (ANYBODY, lambda a, t: {}),

@@ -84,7 +84,9 @@ def test_a_schedule_reports_failures_and_its_recovery(one, receiver, tmp_path):
     assert failed["data"] == {
         "cluster": one.status()["cluster"], "schedule": "nightly", "run": runs[1], "retry_of": "",
         "node": "", "reason": reason, "consecutive_failures": 2, "agent_count": 1, "agents": ["a1"],
-        "text": f"Schedule nightly failed 2 times in a row: {reason} (a1)"}
+        "text": f"Schedule nightly failed 2 times in a row: {reason} (a1: exit code 1)",
+        "causes": ["exit code 1"], "url": failed["data"]["url"]}
+    assert re.fullmatch(rf"https?://[^/]+/#/runs/{runs[1]}", failed["data"]["url"])
     assert re.fullmatch(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ", failed["timestamp"])
     assert recovered["data"]["run"] == runs[2]
     wait_status(one, target, state="ok", pending=0, delivered_total=3)

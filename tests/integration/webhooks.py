@@ -51,11 +51,12 @@ class Handler(http.server.BaseHTTPRequestHandler):
         status, headers = receiver.answer(request)
         if status:
             request.status = status
+            reply = receiver.reply or self.path  # as error pages do
             self.send_response(status)
-            for name, value in {**headers, "Content-Length": len(self.path)}.items():
+            for name, value in {**headers, "Content-Length": len(reply)}.items():
                 self.send_header(name, value)
             self.end_headers()
-            self.wfile.write(self.path.encode())  # as error pages do
+            self.wfile.write(reply.encode())
 
     def log_message(self, *_):
         pass
@@ -66,6 +67,7 @@ class Receiver:
 
     def __init__(self, tls=None):
         self.requests, self.key, self.secret = [], new_key(), uuid.uuid4().hex
+        self.reply = ""
         self.answers(204)
         self.server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
         self.server.receiver = self

@@ -4,9 +4,9 @@ if(NL_FAILPOINTS)
     get_target_property(state_sources nl_state SOURCES)
     list(TRANSFORM state_sources PREPEND ${PROJECT_SOURCE_DIR}/cluster/state/)
     nl_library(nl_state_planted SOURCES ${state_sources} planted.c
-        LINK nl_proto PRIVATE_LINK nl_messages nl_base nl::xxhash)
+        LINK nl_proto PRIVATE_LINK nl_selector nl_messages nl_base nl::xxhash)
     target_compile_definitions(nl_state_planted PRIVATE NL_PLANTED)
-    foreach(name IN ITEMS promises dedup schedules run_model)
+    foreach(name IN ITEMS promises dedup schedules run_model host_model)
         nl_executable(planted_state_${name}
             SOURCES ../unit/state/test_${name}.c ../unit/state/fixture.c ../unit/state/generate.c
                 ../unit/state/run_fixture.c

@@ -221,6 +221,27 @@ for name, rule in {
     model = Unit("planted_state_run_model", "test_runs_and_schedules_keep_their_rules", rule)
     DEFECTS[name] = ((STATE, name), [model])
 
+# The same for the rules about hosts and failures.
+for name, rule in {
+    "name-is-identity": "started on a host that took the name",
+    "job-scope-unchecked": "started on a host outside its scope",
+    "run-scope-unchecked": "started on a host outside its scope",
+    "waiting-task-unchecked": "started on a host outside its scope",
+    "secret-trusts-own-label": "started on a host outside its scope",
+    "retry-forgets-scope": "started on a host",
+    "busy-canary-is-skipped": "a rollout passed a busy canary",
+    "pause-hides-reboot": "a reboot was not noticed",
+    "unreached-is-unrecorded": "a failure has no record",
+    "gap-is-silent": "a period with missing records counts as complete",
+    "dropped-host-is-ok": "the first failure was not reported in time",
+    "health-waits-for-end": "the health hides a failure",
+    "failure-waits-for-end": "the first failure was not reported in time",
+    "stuck-is-silent": "a stuck run was not reported",
+}.items():
+    model = Unit("planted_state_host_model", "test_work_stays_in_scope_and_failures_are_reported",
+                 rule)
+    DEFECTS[name] = ((STATE, name), [model])
+
 
 def environment(**more):
     """Ours, but for what would turn another defect on."""

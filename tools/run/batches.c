@@ -185,9 +185,11 @@ static int read_notify(const struct nl_cli *cli, const struct nl_run_plan *of,
     }
     notify->after = o->notify_after < UINT32_MAX ? (uint32_t)o->notify_after : UINT32_MAX;
     notify->once = o->notify_once;
+    notify->stuck_ms = o->notify_stuck_ms != 0 ? o->notify_stuck_ms : notify->stuck_ms;
     notify->no_recovery = notify->no_recovery || o->notify_no_recovery;
     ret->plan.notify = notify->n_targets > 0 ? notify : NULL;
-    return notify->n_targets == 0 && (notify->after != 0 || notify->once || notify->no_recovery)
+    return notify->n_targets == 0 && (notify->after != 0 || notify->once || notify->no_recovery ||
+                                      notify->stuck_ms != 0)
                ? nl_cli_usage(cli, "--notify is missing; the other notification flags need it")
                : NL_EXIT_OK;
 }
@@ -293,6 +295,7 @@ static void print_notify(FILE *out, const Nodelink__V1__Notify *notify) {
     }
     fprintf(out, "%s%s\n", notify->once ? "; once" : "",
             notify->no_recovery ? "; no recovery" : "");
+    print_duration(out, "stuck after", notify->stuck_ms);
 }
 
 // Newer rules need no code of their own: they are printed under their names in the API.

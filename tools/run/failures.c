@@ -1,4 +1,7 @@
 // `nodelink failures`: everything that did not succeed in a period, in one list.
+//
+// The list comes from the cluster's failure records. For the time before all nodes could record
+// failures, it is rebuilt from the runs and tasks that still exist.
 #include <stdlib.h>
 #include <string.h>
 
@@ -6,6 +9,7 @@
 #include "common/term/columns.h"
 #include "tools/core/commands.h"
 #include "tools/core/verdict.h"
+#include "tools/run/batches.h"
 #include "tools/run/runs.h"
 
 #define MARK(name) NODELINK__V1__RUN_MARK__RUN_##name
@@ -25,9 +29,12 @@ struct report {
     struct nl_cli *cli;
     struct nl_client *client;
     uint64_t since_ms;
+    uint64_t complete_after_ms, recorded_after_ms;  // as in ListFailuresReply
     json_t *rows;
-    json_t *runs;     // ids of all runs; true: it has failed in the period
-    json_t *covered;  // ids of tasks with an idempotency key that a listed run stands for
+    json_t *groups;     // rows from records, by what their records have in common
+    json_t *explained;  // for each schedule, the reason in its newest record
+    json_t *runs;       // ids of all runs; true: it is listed without its records
+    json_t *covered;    // ids of tasks with an idempotency key that a listed run stands for
     const Nodelink__V1__Run *run;  // whose rows are being added
 };
 
@@ -36,14 +43,15 @@ struct row {
     uint64_t time_ms;
 };
 
-static void add(struct report *r, const struct row *row) {
+static json_t *add(struct report *r, const struct row *row) {
     json_array_append_new(r->rows, json_pack("{s:I, s:s, s:s, s:s, s:s, s:s, s:s}", "time_ms",
                                              (json_int_t)row->time_ms, "kind", row->kind, "id",
                                              row->id, "agents", row->agents, "result", row->result,
                                              "reason", row->reason, "cmd", row->cmd));
+    return json_array_get(r->rows, json_array_size(r->rows) - 1);
 }
 
-// NULL: it was reported, and *ret_exit is set unless the object is merely gone.
+// NULL: it was reported, and *ret_exit is set unless the object or the method does not exist.
 static ProtobufCMessage *ask(struct report *r, const char *method, const ProtobufCMessage *request,
                              Nodelink__V1__ReadOptions *read, int *ret_exit) {
     struct nl_client_call call = {.method = method,
@@ -53,7 +61,8 @@ static ProtobufCMessage *ask(struct report *r, const char *method, const Protobu
                                   .timeout_ms = r->cli->timeout_ms};
     struct nl_client_error error;
     ProtobufCMessage *reply = NULL;
-    if (!nl_client_wait(r->client, &call, &reply, &error) && error.code != NL_RPC_NOT_FOUND) {
+    if (!nl_client_wait(r->client, &call, &reply, &error) && error.code != NL_RPC_NOT_FOUND &&
+        error.code != NL_RPC_UNIMPLEMENTED) {
         nl_cli_fail_call(r->cli, &error, "list failures");
         *ret_exit = error.unreachable ? NL_EXIT_UNREACHABLE : NL_EXIT_FAILED;
     }
@@ -65,7 +74,8 @@ static ProtobufCMessage *ask(struct report *r, const char *method, const Protobu
 static bool note_run(void *user, const Nodelink__V1__Run *run) {
     struct report *r = user;
     json_object_set_new(r->runs, run->id,
-                        json_boolean(nl_run_has_failed(run) && nl_run_is_since(run, r->since_ms)));
+                        json_boolean(run->created_ms <= r->recorded_after_ms &&
+                                     nl_run_has_failed(run) && nl_run_is_since(run, r->since_ms)));
     return true;
 }
 
@@ -122,7 +132,8 @@ static int add_runs(struct report *r) {
 
 // A failed task outlives the record of its run, and is then listed by itself.
 static void add_task(struct report *r, const Nodelink__V1__Task *task) {
-    if (task->finished_ms < r->since_ms || json_object_get(r->runs, task->spec->run) != NULL ||
+    if (task->finished_ms < r->since_ms || task->finished_ms > r->recorded_after_ms ||
+        json_object_get(r->runs, task->spec->run) != NULL ||
         json_object_get(r->covered, task->id) != NULL) {
         return;
     }
@@ -160,7 +171,7 @@ static int add_tasks(struct report *r) {
     return rc;
 }
 
-// A due time that started no run left nothing else behind.
+// Schedules that are late or failing now, unless a record gives the same reason.
 static int add_schedules(struct report *r) {
     Nodelink__V1__ListSchedulesRequest request = NODELINK__V1__LIST_SCHEDULES_REQUEST__INIT;
     Nodelink__V1__ReadOptions read = NODELINK__V1__READ_OPTIONS__INIT;
@@ -172,18 +183,98 @@ static int add_schedules(struct report *r) {
         const Nodelink__V1__ScheduleRecord *record = reply->schedules[i];
         enum nl_schedule_health health = nl_schedule_health(record, reply->now_ms);
         bool over = record->next_ms == 0 && record->last_ms != 0 && record->last_ms < r->since_ms;
-        if (health >= NL_SCHEDULE_LATE && !over) {
+        const char *reason = nl_schedule_health_reason(record, reply->now_ms);
+        const char *recorded = json_string_value(json_object_get(r->explained, record->name));
+        if (health >= NL_SCHEDULE_LATE && !over &&
+            (recorded == NULL || strcmp(recorded, reason) != 0)) {
             add(r, &(struct row){
                        .time_ms = health == NL_SCHEDULE_LATE ? record->next_ms : record->last_ms,
                        .kind = "schedule",
                        .id = record->name,
                        .agents = record->schedule->selection,
                        .result = nl_schedule_health_name(health),
-                       .reason = nl_schedule_health_reason(record, reply->now_ms),
+                       .reason = reason,
                        .cmd = record->schedule->plan->spec->cmd});
         }
     }
     nl_rpc_message_free(message);
+    return rc;
+}
+
+// ---- records -----------------------------------------------------------------
+
+// Records that differ only in their host or time share a row, which has the newest time.
+static void add_record(struct report *r, const Nodelink__V1__Failure *f) {
+    char key[2048];
+    if (strcmp(f->kind, "run") == 0 && json_is_true(json_object_get(r->runs, f->id))) {
+        return;
+    }
+    snprintf(key, sizeof key, "%s %s %s %s\n%s\n%s", f->kind, f->id, f->result,
+             f->one_host ? "" : f->agents, f->reason, f->cmd);
+    json_t *row = json_object_get(r->groups, key);
+    if (row == NULL) {
+        row = add(
+            r, &(struct row){f->kind, f->id, f->agents, f->result, f->reason, f->cmd, f->time_ms});
+        json_object_set_new(row, "hosts", json_object());
+        json_object_set(r->groups, key, row);
+    }
+    json_object_set_new(json_object_get(row, "hosts"), f->agents, json_true());
+    if (strcmp(f->kind, "schedule") == 0 && json_object_get(r->explained, f->id) == NULL) {
+        json_object_set_new(r->explained, f->id, json_string(f->reason));
+    }
+}
+
+static void fold_hosts(json_t *row) {
+    json_t *hosts = json_object_get(row, "hosts");
+    if (json_object_size(hosts) > 1) {
+        const char **ids = calloc(json_object_size(hosts), sizeof *ids);
+        size_t n = 0;
+        for (void *it = json_object_iter(hosts); ids != NULL && it != NULL;
+             it = json_object_iter_next(hosts, it)) {
+            ids[n++] = json_object_iter_key(it);
+        }
+        char *agents = ids != NULL ? nl_run_fold(ids, n) : NULL;
+        json_object_set_new(row, "agents", json_string(agents != NULL ? agents : "?"));
+        free(agents);
+        free((void *)ids);
+    }
+    json_object_del(row, "hosts");
+}
+
+static int add_unrecorded(struct report *r) {
+    if (r->recorded_after_ms == 0 || r->recorded_after_ms < r->since_ms) {
+        return NL_EXIT_OK;
+    }
+    int rc = add_runs(r);
+    return rc == NL_EXIT_OK ? add_tasks(r) : rc;
+}
+
+static int add_failures(struct report *r) {
+    Nodelink__V1__ListFailuresRequest request = NODELINK__V1__LIST_FAILURES_REQUEST__INIT;
+    Nodelink__V1__ReadOptions read = NODELINK__V1__READ_OPTIONS__INIT;
+    int rc = NL_EXIT_OK;
+    request.read = &read;
+    request.since_ms = r->since_ms;
+    request.limit = PAGE;
+    Nodelink__V1__ListFailuresReply *page =
+        (void *)ask(r, "ListFailures", &request.base, &read, &rc);
+    r->complete_after_ms = r->recorded_after_ms =
+        page != NULL ? page->recorded_after_ms : UINT64_MAX;
+    rc = rc == NL_EXIT_OK ? add_unrecorded(r) : rc;
+    while (page != NULL) {
+        for (size_t i = 0; i < page->n_failures; i++) {
+            add_record(r, page->failures[i]);
+        }
+        r->complete_after_ms = page->complete_after_ms;
+        request.page_token = page->next_page_token;
+        bool more = rc == NL_EXIT_OK && request.page_token[0] != '\0';
+        ProtobufCMessage *next = more ? ask(r, "ListFailures", &request.base, &read, &rc) : NULL;
+        nl_rpc_message_free(&page->base);
+        page = (void *)next;
+    }
+    for (size_t i = 0; i < json_array_size(r->rows); i++) {
+        fold_hosts(json_array_get(r->rows, i));
+    }
     return rc;
 }
 
@@ -202,6 +293,24 @@ static int newest_first(const void *left, const void *right) {
     int order = (time_of(a) < time_of(b)) - (time_of(a) > time_of(b));
     order = order != 0 ? order : strcmp(text_of(a, "id"), text_of(b, "id"));
     return order != 0 ? order : strcmp(text_of(a, "result"), text_of(b, "result"));
+}
+
+static void print_coverage(const struct report *r) {
+    char time[32];
+    fflush(stdout);
+    if (r->complete_after_ms == UINT64_MAX) {
+        fputs(
+            "nodelink: warning: the list may be incomplete, because the node is too old to record "
+            "failures\n",
+            stderr);
+    } else if (r->complete_after_ms != 0 && r->complete_after_ms >= r->since_ms) {
+        fprintf(stderr,
+                "nodelink: warning: the list may be incomplete up to %s, because older records "
+                "expired, exceeded the limit, or predate an upgrade or restore\n",
+                nl_format_time(time, r->complete_after_ms));
+    } else if (json_array_size(r->rows) == 0 && nl_output_is_text(r->cli)) {
+        fputs("No failures in this period.\n", stderr);
+    }
 }
 
 static int print_rows(const struct report *r) {
@@ -238,9 +347,8 @@ static int print_rows(const struct report *r) {
         nl_output_end_items(n_json);
     } else if (n > 0) {
         nl_table_print(&table, stdout);
-    } else {
-        fputs("No failures in this period.\n", stderr);
     }
+    print_coverage(r);
     nl_table_close(&table);
     free((void *)rows);
     return NL_EXIT_OK;
@@ -257,11 +365,14 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     r.rows = json_array();
     r.runs = json_object();
     r.covered = json_object();
-    int rc = r.client != NULL ? add_runs(&r) : NL_EXIT_FAILED;
-    rc = rc == NL_EXIT_OK ? add_tasks(&r) : rc;
+    r.groups = json_object();
+    r.explained = json_object();
+    int rc = r.client != NULL ? add_failures(&r) : NL_EXIT_FAILED;
     rc = rc == NL_EXIT_OK ? add_schedules(&r) : rc;
     rc = rc == NL_EXIT_OK ? print_rows(&r) : rc;
     json_decref(r.rows);
+    json_decref(r.groups);
+    json_decref(r.explained);
     json_decref(r.runs);
     json_decref(r.covered);
     nl_client_free(r.client);
@@ -274,7 +385,9 @@ const struct nl_command NL_CMD_FAILURES = {
     .summary = "List what failed recently: runs, tasks and schedules",
     .details =
         "The list includes commands that failed or timed out, hosts that were not reached or whose "
-        "outcome is unknown, and schedules that are failing now. The newest entry comes first.\n"
+        "outcome is unknown, due times that started no run, and schedules that are failing now. It "
+        "covers your own work and the hosts that you may view. The newest entry comes first. A "
+        "warning on stderr says when the period is incomplete.\n"
         "\n"
         "The exit code is 0 whenever the list could be read.\n",
     .examples = "# What failed last night?\nnodelink failures --since 12h\n",

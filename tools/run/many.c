@@ -443,8 +443,9 @@ static void take_up(struct nl_run_job *job, size_t i) {
     if (mark == MARK(UNREACHED) || mark == MARK(SKIPPED)) {
         Nodelink__V1__RunDetail detail = nl_run_host_detail(m->roll->run, i);
         struct nl_verdict verdict = verdict_of_mark(mark);
-        bool by_cluster =
-            detail == DETAIL(ID_TAKEN) || detail == DETAIL(FULL) || detail == DETAIL(DENIED);
+        bool by_cluster = detail == DETAIL(ID_TAKEN) || detail == DETAIL(FULL) ||
+                          detail == DETAIL(DENIED) || detail == DETAIL(REPLACED) ||
+                          detail == DETAIL(OUT_OF_SCOPE);
         verdict.exit_code = by_cluster ? NL_EXIT_CLUSTER : verdict.exit_code;
         finish_job(job, verdict, nl_run_host_note(m->roll->run, i));
         return;

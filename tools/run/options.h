@@ -36,7 +36,7 @@ struct nl_run_options {
     uint64_t parallel, check_ms;
     // Notifications.
     struct nl_arg_list notify;
-    uint64_t notify_after;
+    uint64_t notify_after, notify_stuck_ms;
     bool notify_once, notify_no_recovery;
     // Output of many agents.
     bool no_prefix, gather, diff;
@@ -155,12 +155,14 @@ struct nl_run_options {
      "Count a host as failed if it is not back after this long (default: 10m)"}, \
     {"notify", 0, NL_ARG_LIST, NL_RUN_OPTION(notify), "NAME", NULL, \
      "Report failures and recoveries to this target of 'nodelink notify list'"}, \
+    {"notify-stuck", 0, NL_ARG_DURATION, NL_RUN_OPTION(notify_stuck_ms), "DURATION", NULL, \
+     "With --notify, report a run that makes no progress for this long (default: at least 1h)"}, \
     {"notify-no-recovery", 0, NL_ARG_BOOL, NL_RUN_OPTION(notify_no_recovery), NULL, NULL, \
      "With --notify, report only failures"}
 #define NL_RUN_ROLLOUT_FLAGS \
     "batch-by", "lock", \
     "batch", "pause", "stop-after", "check", "check-on", "check-timeout", "verify", \
-    "verify-timeout", "reboot", "reboot-timeout", "notify", "notify-no-recovery"
+    "verify-timeout", "reboot", "reboot-timeout", "notify", "notify-stuck", "notify-no-recovery"
 // clang-format on
 
 #endif

@@ -94,6 +94,32 @@ const TARGET_COLUMNS = [
   },
 ];
 
+/** @type {import("./table.js").Column[]} */
+const RECORD_COLUMNS = [
+  { name: "Hosts", look: "lead", of: (f) => h("b", {}, f.agents) },
+  { name: "Result", look: "tight", of: (f) => badge(f.result) },
+  { name: "Command", look: "clip", of: (f) => h("code", {}, f.cmd) },
+  { name: "Reason", look: "prose", of: (f) => f.reason },
+  { name: "Part of", labelled: true, of: (f) => `${f.kind} ${f.id}` },
+  { name: "Time", look: "tight", labelled: true, of: (f) => when(f.time_ms) },
+];
+
+/**
+ * The failure records that no other list shows, for example those of pruned runs.
+ * @param {any[]} records @param {Set<string>} runs @param {any[]} tasks @param {any[]} schedules
+ */
+function otherRecords(records, runs, tasks, schedules) {
+  const shown = new Set([
+    ...[...runs].map((id) => `run ${id}`),
+    ...tasks.flatMap((task) => [`task ${task.id}`, `run ${task.run} ${task.agent}`]),
+    ...schedules.map((one) => `schedule ${one.name} ${one.selection}`),
+  ]);
+  return records.filter((f) => {
+    const key = `${f.kind} ${f.id} ${f.agents}`;
+    return !shown.has(`${f.kind} ${f.id}`) && !shown.has(key) && shown.add(key);
+  });
+}
+
 /** @param {AbortSignal} signal @param {() => any} status  the latest /v1/status or /v1/cluster */
 export function failures(signal, status) {
   const byName = (/** @type {any} */ row) => row.name;
@@ -105,6 +131,7 @@ export function failures(signal, status) {
   );
   const allTasks = place("tasks", { state: ["failed", "timed_out"], since: "24h" });
   const tasks = section("Other failed tasks", taskColumns({}), allTasks);
+  const records = section("Other recorded failures", RECORD_COLUMNS, "", (f) => `${f.sequence}`);
   const targets = section("Failed notifications", TARGET_COLUMNS, "", byName);
   const remark = h("div");
 
@@ -120,6 +147,10 @@ export function failures(signal, status) {
       list(`/v1/runs?retry_of=*&since_ms=${since}&limit=${RUNS_READ}&`),
       list(`${FAILED_TASKS}&since_ms=${since}&`),
       failing + failed > 0 ? list("/v1/notify-targets?") : { targets: [] },
+      list(`/v1/failures?since_ms=${since}&limit=${RUNS_READ}&`).catch((error) => {
+        if (error.status !== 404) throw error;
+        return { failures: [], complete_after_ms: now() }; // from a node of an older version
+      }),
     ]);
   }
 
@@ -130,7 +161,8 @@ export function failures(signal, status) {
       fill(remark, h("p", { class: "calm" }, "The lists of failures cannot be updated now."));
       return;
     }
-    const [s, r, retries, t, n] = all.map((one) => (one.status === "fulfilled" ? one.value : null));
+    const values = all.map((one) => (one.status === "fulfilled" ? one.value : null));
+    const [s, r, retries, t, n, f] = values;
     const listed = new Set(r?.runs.map((/** @type {any} */ run) => run.id));
     const bad = (/** @type {any} */ one) => ["failing", "late"].includes(one.health?.state);
     const undelivered = (/** @type {any} */ { status: d }) => d.state === "failing" || d.failed > 0;
@@ -139,23 +171,21 @@ export function failures(signal, status) {
     const others = () => t.tasks.filter((/** @type {any} */ task) => !listed.has(task.run));
     tasks.show(all[3], others, Boolean(t?.next_page));
     targets.show(all[4], () => n.targets.filter(undelivered));
-    const kept = status().history?.tasks_ms;
+    const unwell = s?.schedules.filter(bad) ?? [];
+    const rest = () => otherRecords(f.failures, listed, t?.tasks ?? [], unwell);
+    records.show(all[5], rest, Boolean(f?.next_page));
+    const kept = Math.max(0, now() - (f?.complete_after_ms ?? 0));
+    const none = [runs, tasks, records, unhealthy].every((list) => list.node.hidden);
     fill(
       remark,
       r?.stale && h("p", { class: "calm" }, "Without a quorum, these lists may be out of date."),
-      runs.node.hidden &&
-        tasks.node.hidden &&
-        h(
-          "p",
-          { class: "calm" },
-          kept && kept < DAY_MS
-            ? `No failures are recorded, but history older than ${duration(kept)} was pruned.`
-            : "Nothing failed in the last 24 hours.",
-        ),
+      kept < DAY_MS
+        ? h("p", { class: "calm" }, `Failures older than ${duration(kept)} may be missing.`)
+        : none && h("p", { class: "calm" }, "Nothing failed in the last 24 hours."),
     );
   }
   return {
-    node: h("div", {}, remark, runs.node, unhealthy.node, tasks.node, targets.node),
+    node: h("div", {}, remark, runs.node, unhealthy.node, tasks.node, records.node, targets.node),
     refresh: latest(read, show),
   };
 }

@@ -19,6 +19,9 @@ nl_unit_test(test_state_run_model SOURCES test_run_model.c run_fixture.c LINK nl
 nl_unit_test(test_state_schedules SOURCES test_schedules.c LINK nl_state_fixture)
 nl_unit_test(test_state_named SOURCES test_named.c LINK nl_state_fixture)
 nl_unit_test(test_state_notify SOURCES test_notify.c LINK nl_state_fixture)
+nl_unit_test(test_state_failures SOURCES test_failures.c run_fixture.c LINK nl_state_fixture)
+nl_unit_test(test_state_host_model SOURCES test_host_model.c run_fixture.c LINK nl_state_fixture
+    TIMEOUT 300)
 nl_unit_test(test_state_draft SOURCES test_draft.c LINK nl_state_fixture)
 nl_unit_test(test_state_revert SOURCES test_revert.c run_fixture.c LINK nl_state_fixture)
 nl_unit_test(test_state_times SOURCES test_times.c LINK nl_state_fixture nl_messages)

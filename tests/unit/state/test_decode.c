@@ -23,6 +23,8 @@ static const ProtobufCMessageDescriptor *const types[] = {
     [NL_FRAME_EVENT] = &nodelink__v1__event_record__descriptor,
     [NL_FRAME_JOIN_TOKEN] = &nodelink__v1__join_token_record__descriptor,
     [NL_FRAME_ACCESS] = &nodelink__v1__access_record__descriptor,
+    [NL_FRAME_FAILURE_SOURCE] = &nodelink__v1__failure_source__descriptor,
+    [NL_FRAME_FAILURE] = &nodelink__v1__failure__descriptor,
 };
 enum { TYPES = sizeof types / sizeof types[0] };
 
@@ -154,7 +156,8 @@ static void test_records_of_random_states(void **unused) {
         nl_state_free(state);
     }
     for (int type = NL_FRAME_HEADER; type < TYPES; type++) {
-        assert_true(seen[type] > 0 || type == NL_FRAME_JOIN_TOKEN);  // the generator makes none
+        // The generator makes no join tokens.
+        assert_true(seen[type] > 0 || types[type] == NULL || type == NL_FRAME_JOIN_TOKEN);
     }
     arena_free(arena);
 }

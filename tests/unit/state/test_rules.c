@@ -138,7 +138,7 @@ static void test_snapshots_that_an_earlier_version_reads(void **unused) {
     fx.rules = NL_STATE_RULES_SAFE - 1;
     fx_noop(&fx);
     data = fx_snapshot(fx.state, &len);
-    assert_int_equal(data[NL_FRAME_HEAD + 1], NL_SNAPSHOT_VERSION);
+    assert_int_equal(data[NL_FRAME_HEAD + 1], NL_SNAPSHOT_VERSION_NO_PLANS);
     assert_int_equal(nl_state_restore(fx.state, data, len), NL_OK);
     assert_true(nl_state_is_safe(fx.state));
     free(data);

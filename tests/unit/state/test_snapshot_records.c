@@ -64,7 +64,7 @@ static void test_no_two_frames_may_change_places(void **unused) {
             kinds++;
         }
     }
-    assert_int_equal(kinds, 13);  // all had a pair
+    assert_int_equal(kinds, 15);  // all had a pair
     free(copy);
     free(data);
     fx_close(&fx);
@@ -100,10 +100,10 @@ static void test_damage_to_records_of_every_kind(void **unused) {
             int rv = load_signed(&fx, data, len - TAIL);
             data[at] ^= bit;
             assert_true(rv == NL_OK || rv == NL_ECORRUPT);
-            taken += rv == NL_OK;
+            taken += rv == NL_OK && data[at] != 1;  // every value but 0 is a form of `true`
         }
     }
-    assert_in_range(taken, 0, 20);
+    assert_in_range(taken, 0, 4);
     free(data);
     fx_close(&fx);
 }

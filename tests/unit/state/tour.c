@@ -170,7 +170,7 @@ static void schedules(struct fx *fx) {
     spec.cmd = "backup";
     plan.spec = &spec;
     schedule.plan = &plan;
-    schedule.selection = "*";
+    schedule.selection = "*,!zone=mars";
     schedule.every_ms = set.next_ms = 60000;
     schedule.overlap = NODELINK__V1__SCHEDULE__OVERLAP__REPLACE;
     set.schedule = &schedule;
@@ -178,6 +178,8 @@ static void schedules(struct fx *fx) {
     fire.now = true;
     fire.agents = &agent;
     fire.n_agents = 1;
+    fire.dropped = names;
+    fire.n_dropped = fire.dropped_count = 1;
     for (size_t i = 0; i < 3; i++) {
         schedule.name = fire.run_id = change.name = names[i];
         OK(fx_do(fx, SCHEDULE_SET, &set));

@@ -1,0 +1,215 @@
+// Which changes of tasks, runs and schedules are failures, and when an open run is reported.
+
+#include "cluster/state/notify_internal.h"
+#include "cluster/state/planted.h"
+#include "cluster/state/run_internal.h"
+#include "common/proto/messages.h"
+#include "common/proto/run_marks.h"
+#include "common/selector/selector.h"
+
+typedef Nodelink__V1__Failure Failure;
+typedef Nodelink__V1__ScheduleRecord Record;
+
+static const char NOT_STARTED[] = "not_started";
+
+static Failure failure_of(const char *kind, char *id, char *agents, const char *result,
+                          const char *reason) {
+    Failure failure = NODELINK__V1__FAILURE__INIT;
+    failure.kind = nl_message_text(kind);
+    failure.id = id;
+    failure.agents = agents;
+    failure.result = nl_message_text(result);
+    failure.reason = nl_message_text(reason);
+    return failure;
+}
+
+static const char *note_of(unsigned mark, unsigned detail) {
+    return nl_run_mark_note((Nodelink__V1__RunMark)mark, (Nodelink__V1__RunDetail)detail);
+}
+
+// ---- tasks and schedules -----------------------------------------------------
+
+int nl_record_task(struct nl_state *state, const struct nl_task *task, enum nl_run_mark mark) {
+    if (!nl_task_has_failed(task)) {
+        return NL_OK;
+    }
+    bool never = mark == NL_RUN_UNREACHED ||
+                 (task->result != NULL && task->earlier == NULL &&
+                  task->result->kind == NODELINK__V1__TASK_RESULT__KIND__NOT_STARTED);
+    Failure failure = failure_of("task", task->id, task->spec->agent_id,
+                                 never ? NOT_STARTED : nl_run_mark_names[mark], task->reason);
+    failure.one_host = true;
+    return nl_failure_add(state, task->spec, failure);
+}
+
+int nl_record_schedule(struct nl_state *state, const Nodelink__V1__Schedule *schedule,
+                       const char *why) {
+    Failure failure = failure_of("schedule", schedule->name, schedule->selection, "failing", why);
+    failure.schedule = schedule->name;
+    return nl_failure_add(state, schedule->plan->spec, failure);
+}
+
+int nl_record_dropped(struct nl_state *state, const Nodelink__V1__Schedule *schedule,
+                      const Nodelink__V1__ScheduleFire *m) {
+    int rv = NL_OK;
+    for (size_t i = 0; rv == NL_OK && i < m->n_dropped; i++) {
+        const char *why =
+            note_of(NL_RUN_UNREACHED, nl_dropped_detail(state, schedule->plan, m->dropped[i]));
+        Failure failure = failure_of("schedule", schedule->name, m->dropped[i], NOT_STARTED, why);
+        failure.schedule = schedule->name;
+        failure.one_host = true;
+        rv = nl_failure_add(state, schedule->plan->spec, failure);
+    }
+    if (m->dropped_count > m->n_dropped && nl_state_has_plans(state)) {
+        state->globals.failures_complete_ms = state->clock_ms;
+    }
+    return rv;
+}
+
+// ---- runs --------------------------------------------------------------------
+
+bool nl_run_host_failed(const struct nl_run *run, uint32_t i) {
+    switch (run->marks[i]) {
+        case NL_RUN_FAILED:
+        case NL_RUN_TIMED_OUT:
+        case NL_RUN_LOST:
+        case NL_RUN_UNREACHED:
+            return true;
+        case NL_RUN_TAKEN_BACK:
+            return run->state != NL_RUN_CANCELLED;
+        default:
+            return run->scope != NULL && run->busy > 0 && run->details[i] == DETAIL(BUSY);
+    }
+}
+
+int nl_record_host(struct nl_state *state, const struct nl_run *run, uint32_t i) {
+    uint8_t mark = run->marks[i], detail = run->details != NULL ? run->details[i] : 0;
+    if (!nl_run_host_failed(run, i) ||
+        (mark == NL_RUN_UNREACHED && NL_PLANTED_DEFECT("unreached-is-unrecorded"))) {
+        return NL_OK;
+    }
+    const char *note = note_of(mark, detail);
+    const struct nl_task *task = note[0] == '\0' ? nl_run_host_task(state, run, i) : NULL;
+    Failure failure = failure_of("run", run->id, run->plan->agents[i], nl_run_mark_names[mark],
+                                 task != NULL ? task->reason : note);
+    failure.schedule = run->plan->schedule;
+    // The users of the new host have nothing to do with this run.
+    failure.one_host = detail != DETAIL(REPLACED);
+    return nl_failure_add(state, run->plan->spec, failure);
+}
+
+// One record for all hosts that have this mark without having failed themselves.
+static int record_rest(struct nl_state *state, const struct nl_run *run, enum nl_run_mark mark) {
+    const char **ids = calloc(run->n[mark] + 1, sizeof *ids);
+    struct nl_buf agents = {0};
+    size_t n = 0;
+    if (ids == NULL) {
+        return NL_ENOMEM;
+    }
+    for (uint32_t i = 0; i < run->plan->n_agents; i++) {
+        if (run->marks[i] == mark && !nl_run_host_failed(run, i)) {
+            ids[n++] = run->plan->agents[i];
+        }
+    }
+    int rv = n > 0 ? nl_selector_fold(ids, n, &agents) : NL_OK;
+    if (rv == NL_OK && n > 0 && (rv = nl_buf_append(&agents, "", 1)) == NL_OK) {
+        Failure failure = failure_of("run", run->id, (char *)agents.data,
+                                     mark == NL_RUN_WAITING ? NOT_STARTED : nl_run_mark_names[mark],
+                                     mark == NL_RUN_SKIPPED ? note_of(mark, 0) : run->reason);
+        failure.schedule = run->plan->schedule;
+        rv = nl_failure_add(state, run->plan->spec, failure);
+    }
+    nl_buf_close(&agents);
+    free((void *)ids);
+    return rv;
+}
+
+static bool has_failures(const struct nl_run *run) {
+    return nl_run_failures(run) > 0 || run->state == NL_RUN_STOPPED || run->busy > 0 ||
+           (run->n[NL_RUN_TAKEN_BACK] > 0 && run->state != NL_RUN_CANCELLED) ||
+           nl_run_dropped(run) > 0;
+}
+
+int nl_record_run_end(struct nl_state *state, const struct nl_run *run) {
+    const Record *record = nl_run_schedule(state, run);
+    char why[NL_SCHEDULE_WHY];
+    if (!nl_state_has_plans(state) || !nl_run_problem(run, why)) {
+        return NL_OK;
+    }
+    if (run->state == NL_RUN_CANCELLED && !has_failures(run)) {
+        return record != NULL ? nl_record_schedule(state, record->schedule, why) : NL_OK;
+    }
+    int rv = record_rest(state, run, NL_RUN_SKIPPED);
+    enum nl_run_mark rest = run->state == NL_RUN_CANCELLED ? NL_RUN_TAKEN_BACK : NL_RUN_WAITING;
+    return rv == NL_OK ? record_rest(state, run, rest) : rv;
+}
+
+// ---- runs that have not ended ------------------------------------------------
+
+static int watch_failures(struct nl_state *state, struct nl_run *run) {
+    uint64_t due_ms = state->clock_ms + NL_NOTIFY_FAILING_MS;
+    if (!run->failing && has_failures(run)) {
+        const Record *old = nl_run_schedule(state, run);
+        bool reports =
+            nl_run_notify(state, run) != NULL && !NL_PLANTED_DEFECT("failure-waits-for-end");
+        run->failing = true;
+        run->report_failing_ms = reports ? due_ms : 0;
+        if (old == NULL || NL_PLANTED_DEFECT("health-waits-for-end")) {
+            return NL_OK;
+        }
+        Record record = *old;
+        record.runs_failing++;
+        return nl_schedule_put(state, &record);
+    }
+    if (run->report_failing_ms > due_ms) {  // the clock was set back
+        run->report_failing_ms = due_ms;
+    }
+    if (run->report_failing_ms == 0 || run->report_failing_ms > state->clock_ms) {
+        return NL_OK;
+    }
+    run->report_failing_ms = 0;
+    return nl_notify_run_open(state, run, false);
+}
+
+static uint64_t larger(uint64_t a, uint64_t b) {
+    return a > b ? a : b;
+}
+
+// The default allows for commands that are known to take long.
+static uint64_t stuck_after_ms(const struct nl_state *state, const struct nl_run *run,
+                               const Nodelink__V1__Notify *notify) {
+    const Record *record = nl_run_schedule(state, run);
+    uint64_t usual_ms = record != NULL ? record->last_duration_ms : 0;
+    return notify->stuck_ms != 0
+               ? notify->stuck_ms
+               : larger(NL_NOTIFY_STUCK_MS, 2 * larger(usual_ms, run->plan->spec->timeout_ms));
+}
+
+// Every change of a run is progress, except for the step that the leader proposes for this report.
+static int watch_progress(const struct nl_apply *a, struct nl_run *run) {
+    struct nl_state *state = a->state;
+    const Nodelink__V1__Notify *notify = nl_run_notify(state, run);
+    bool due = run->report_stuck_ms != 0 && run->report_stuck_ms <= state->clock_ms;
+    run->report_stuck_ms = 0;
+    if (notify == NULL || run->stuck || run->held || NL_PLANTED_DEFECT("stuck-is-silent")) {
+        return NL_OK;
+    }
+    if (due && a->command->body_case == NODELINK__V1__COMMAND__BODY_RUN_STEP) {
+        run->stuck = true;
+        return nl_notify_run_open(state, run, true);
+    }
+    run->report_stuck_ms =
+        nl_deadline(larger(state->clock_ms, run->resume_ms), 0, stuck_after_ms(state, run, notify));
+    return NL_OK;
+}
+
+int nl_run_watch(const struct nl_apply *a, struct nl_run *run) {
+    if (!nl_state_has_plans(a->state)) {
+        return NL_OK;
+    }
+    // The step that reports the first failure is no progress either.
+    bool reports = run->report_failing_ms != 0 && run->report_failing_ms <= a->state->clock_ms &&
+                   a->command->body_case == NODELINK__V1__COMMAND__BODY_RUN_STEP;
+    int rv = watch_failures(a->state, run);
+    return rv == NL_OK && !reports ? watch_progress(a, run) : rv;
+}

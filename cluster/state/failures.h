@@ -1,0 +1,25 @@
+// Failure records. The command that causes a failure also records it.
+#ifndef NODELINK_CLUSTER_STATE_FAILURES_H
+#define NODELINK_CLUSTER_STATE_FAILURES_H
+
+#include <nodelink/v1/failures.pb-c.h>
+
+#include "cluster/state/state.h"
+
+enum {
+    // Beyond it, the schedule or user with the most records loses its oldest one.
+    NL_FAILURES_MAX = 20000,
+    NL_FAILURE_TEXT_SIZE = 400,    // longer commands, reasons and selectors are cut
+    NL_FAILURE_DROPPED_MAX = 100,  // of ScheduleFire.dropped
+};
+
+// The newest failure with a lower sequence number, or NULL.
+const Nodelink__V1__Failure *nl_state_failure_before(const struct nl_state *state,
+                                                     uint64_t sequence);
+// Whether this command would remove a record.
+bool nl_state_prunes_failures(const struct nl_state *state, const Nodelink__V1__TaskPrune *m);
+// Sets the two times of the reply that say which failures may be missing.
+void nl_state_failure_coverage(const struct nl_state *state, uint64_t now_ms,
+                               Nodelink__V1__ListFailuresReply *reply);
+
+#endif

@@ -1,0 +1,116 @@
+// Keeps chat channels readable. A Slack target gets a short burst of messages about runs and
+// schedules at once. Further messages wait for the group wait, and collect events that are alike.
+// Webhooks and jobs are read by programs, so they get every event by itself.
+
+#include "cluster/state/notify_internal.h"
+
+typedef Nodelink__V1__Notification Notification;
+typedef Nodelink__V1__NotifyTargetRecord Target;
+
+enum {
+    BURST = 5,
+    REFILL_MS = 60000,  // for one message of the burst
+    SEARCHED = 64,      // of the newest messages
+};
+
+uint64_t nl_notify_due_ms(const struct nl_state *state, const Target *target) {
+    uint64_t wait_ms = target->target->group_wait_ms;
+    return state->clock_ms + (wait_ms != 0 ? wait_ms : NL_NOTIFY_GROUP_WAIT_MS);
+}
+
+static char *subject_of(const Notification *n) {
+    return n->schedule[0] != '\0' ? n->schedule : n->run;
+}
+
+static bool is_about(const Notification *n, const char *subject) {
+    bool found = strcmp(subject_of(n), subject) == 0;
+    for (size_t i = 0; !found && i < n->n_others; i++) {
+        found = strcmp(n->others[i], subject) == 0;
+    }
+    return found;
+}
+
+static const char *main_cause(const Notification *n) {
+    return n->n_causes > 0 ? n->causes[0] : n->reason;
+}
+
+static bool can_join(const Notification *group, const Notification *event) {
+    return strcmp(group->type, event->type) == 0 && group->n_others < NL_NOTIFY_OTHERS_MAX &&
+           group->n_causes == group->n_agents && strcmp(main_cause(group), main_cause(event)) == 0;
+}
+
+static bool has_host(const Notification *n, const char *agent, const char *cause) {
+    for (size_t i = 0; i < n->n_agents; i++) {
+        if (strcmp(n->agents[i], agent) == 0 && strcmp(n->causes[i], cause) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+// Hosts without a name cannot be compared, so agent_count becomes a lower bound.
+static int join(struct nl_state *state, Target *target, const Notification *group,
+                const Notification *event) {
+    char *others[NL_NOTIFY_OTHERS_MAX], *agents[NL_NOTIFY_NAMES_MAX], *causes[NL_NOTIFY_NAMES_MAX];
+    Notification n = *group;
+    for (size_t i = 0; i < n.n_others; i++) {
+        others[i] = n.others[i];
+    }
+    for (size_t i = 0; i < n.n_agents; i++) {
+        agents[i] = n.agents[i];
+        causes[i] = n.causes[i];
+    }
+    n.others = others;
+    n.agents = agents;
+    n.causes = causes;
+    if (!is_about(group, subject_of(event))) {
+        others[n.n_others++] = subject_of(event);
+    }
+    uint32_t count = (uint32_t)n.n_agents;
+    for (size_t i = 0; i < event->n_agents; i++) {
+        if (!has_host(group, event->agents[i], event->causes[i]) && count++ < NL_NOTIFY_NAMES_MAX) {
+            agents[n.n_agents++] = event->agents[i];
+            causes[n.n_causes++] = event->causes[i];
+        }
+    }
+    count = count > event->agent_count ? count : event->agent_count;
+    n.agent_count = count > n.agent_count ? count : n.agent_count;
+    return nl_notify_store(state, target, &n);
+}
+
+static bool take_from_burst(Target *target, uint64_t now_ms) {
+    uint64_t full_ms = (uint64_t)BURST * REFILL_MS;
+    // A time that is further ahead dates from before the clock was set back.
+    if (target->quiet_ms < now_ms || target->quiet_ms - now_ms > full_ms) {
+        target->quiet_ms = now_ms;
+    }
+    bool left = target->quiet_ms - now_ms + REFILL_MS <= full_ms;
+    target->quiet_ms += left ? REFILL_MS : 0;
+    return left;
+}
+
+int nl_notify_add_grouped(struct nl_state *state, Target *target, const Notification *event) {
+    if (target->target->kind != NODELINK__V1__NOTIFY_TARGET__KIND__SLACK ||
+        !nl_state_has_plans(state)) {
+        return nl_notify_add(state, target, event);
+    }
+    bool waits = false;
+    for (uint64_t back = 0; back < SEARCHED && back < target->sequence; back++) {
+        const Notification *n = nl_notify_queued(state, target->name, target->sequence - back);
+        if (n == NULL || subject_of(n)[0] == '\0' ||
+            !nl_notification_collects(n, state->clock_ms)) {
+            continue;
+        }
+        if (can_join(n, event)) {
+            return join(state, target, n, event);
+        }
+        waits = true;
+        if (is_about(n, subject_of(event))) {
+            break;  // the events of one schedule stay in order
+        }
+    }
+    Notification n = *event;
+    n.due_ms =
+        !waits && take_from_burst(target, state->clock_ms) ? 0 : nl_notify_due_ms(state, target);
+    return nl_notify_add(state, target, &n);
+}

@@ -1,0 +1,37 @@
+#include "common/proto/run_marks.h"
+
+#define DETAIL(name) NODELINK__V1__RUN_DETAIL__RUN_DETAIL_##name
+#define MARK(name) NODELINK__V1__RUN_MARK__RUN_##name
+
+const char *const nl_run_mark_names[] = {"waiting",   "running",   "succeeded", "failed",
+                                         "timed_out", "cancelled", "unknown",   "not_reached",
+                                         "skipped",   NULL};
+
+const char *nl_run_mark_note(Nodelink__V1__RunMark mark, Nodelink__V1__RunDetail detail) {
+    static const char *const NOTES[] = {
+        [DETAIL(REBOOTED)] = "the host has rebooted",
+        [DETAIL(BOOT_DUE)] = "waiting for the host to reboot",
+        [DETAIL(BOOTING)] = "waiting for the host to reboot",
+        [DETAIL(VERIFY_DUE)] = "verifying",
+        [DETAIL(VERIFYING)] = "verifying",
+        [DETAIL(NOT_BACK)] = "the host did not come back with a new boot id in time",
+        [DETAIL(UNHEALTHY)] = "the verify command did not succeed in time",
+        [DETAIL(OFFLINE)] = "not reached: the agent is not connected",
+        [DETAIL(NO_AGENT)] = "not reached: the agent does not exist",
+        [DETAIL(FULL)] = "not reached: the agent has too many unfinished tasks",
+        [DETAIL(ID_TAKEN)] = "not started: a different task already has this id or key",
+        [DETAIL(NO_BOOT_ID)] = "not started: the agent reports no boot id; upgrade or restart it",
+        [DETAIL(DENIED)] = "not started: the run's owner no longer has the permission",
+        [DETAIL(BUSY)] = "skipped: the host is still busy with an earlier run",
+        [DETAIL(REPLACED)] = "another host took the agent's name after the run was created",
+        [DETAIL(OUT_OF_SCOPE)] = "the host no longer matches the selector of the run or its job",
+        [DETAIL(NOT_VERIFIED)] = "not verified: the agent was paused",
+    };
+    if (detail != DETAIL(NONE) && (size_t)detail < sizeof NOTES / sizeof *NOTES) {
+        return NOTES[detail];
+    }
+    if (mark == MARK(UNREACHED)) {
+        return "not reached: the agent is disconnected or takes no more tasks";
+    }
+    return mark == MARK(SKIPPED) ? "skipped: the agent is paused" : "";
+}

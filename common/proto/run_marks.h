@@ -1,0 +1,13 @@
+// The words for the result of a run on one host. Pure. Failure records store them, so a change
+// needs a new feature version.
+#ifndef NODELINK_COMMON_PROTO_RUN_MARKS_H
+#define NODELINK_COMMON_PROTO_RUN_MARKS_H
+
+#include <nodelink/v1/control.pb-c.h>
+
+enum { NL_RUN_MARK_NAMES = 9 };
+extern const char *const nl_run_mark_names[];  // by RunMark, ended by NULL
+// The phase or the cause; "": only the host's task can tell.
+const char *nl_run_mark_note(Nodelink__V1__RunMark mark, Nodelink__V1__RunDetail detail);
+
+#endif

@@ -1,0 +1,72 @@
+// ControlService: the failure records.
+#include "cluster/state/failures.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "common/base/err.h"
+#include "common/config/config.h"
+#include "server/auth/auth.h"
+#include "server/control/control.h"
+
+typedef Nodelink__V1__Failure Failure;
+
+enum { LIST_DEFAULT = 100, LIST_MAX = 1000 };
+
+// The labels of an agent do not apply to a deleted host that had the same name.
+static bool is_shown(const struct nl_state *state, const struct nl_who *who,
+                     const Failure *failure) {
+    const struct nl_agent *agent =
+        failure->one_host ? nl_state_agent(state, failure->agents) : NULL;
+    Nodelink__V1__TaskSpec work = NODELINK__V1__TASK_SPEC__INIT;
+    work.submitted_by = failure->submitted_by;
+    work.submitter_id = failure->submitter_id;
+    bool same_host = agent != NULL && agent->serial == failure->serial;
+    const struct nl_wish wish = {
+        .verb = "view", .agent = same_host ? agent->id : "", .about = &work};
+    return nl_access_allows(state, who, &wish, NULL, NULL);
+}
+
+static void list_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+    const Nodelink__V1__ListFailuresRequest *request = (const void *)op->request;
+    const struct nl_server *server = op->control->server;
+    const struct nl_state *state = nl_cluster_state(server->cluster);
+    Nodelink__V1__ListFailuresReply reply = NODELINK__V1__LIST_FAILURES_REPLY__INIT;
+    size_t limit = request->limit != 0 ? request->limit : LIST_DEFAULT;
+    const Failure *list[LIST_MAX], *failure;
+    uint64_t before = UINT64_MAX;
+    char next[24] = "";
+    if (request->page_token[0] != '\0' && nl_parse_u64(request->page_token, &before) != NL_OK) {
+        nl_control_fail(op->call, NL_RPC_INVALID_ARGUMENT,
+                        "page_token is not valid; use the one from the previous reply");
+        return;
+    }
+    nl_auth_caller(server, op->call, &op->who);
+    // Times are out of order where the clock was set back, so an old record does not end the list.
+    for (; (failure = nl_state_failure_before(state, before)) != NULL; before = failure->sequence) {
+        if (failure->time_ms < request->since_ms || !is_shown(state, &op->who, failure)) {
+            continue;
+        }
+        if (reply.n_failures == limit || reply.n_failures == LIST_MAX) {
+            snprintf(next, sizeof next, "%" PRIu64, before);
+            break;
+        }
+        list[reply.n_failures++] = failure;
+    }
+    uint64_t wall_ms = nl_cluster_wall_ms(server->cluster), state_ms = nl_state_clock_ms(state);
+    nl_state_failure_coverage(state, wall_ms > state_ms ? wall_ms : state_ms, &reply);
+    reply.header = header;
+    reply.failures = (Failure **)(uintptr_t)list;
+    reply.next_page_token = next;
+    nl_rpc_call_reply(op->call, &reply.base);
+}
+
+void nl_control_list_failures(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+    const Nodelink__V1__ListFailuresRequest *request = (const void *)message;
+    struct nl_control_op *op = nl_control_op_new(user, call, message);
+    if (op != NULL) {
+        op->read_done = list_done;
+        op->is_scan = true;
+        nl_control_read(op, request->read);
+    }
+}
