@@ -116,7 +116,7 @@ void nl_node_file_close(struct nl_node_file *file) {
 }
 
 void nl_node_secret_proof(const char *secret, uint8_t ret[NL_SHA256_LEN]) {
-    static const char PURPOSE[] = "nodelink node file";
+    static const char PURPOSE[] = "nodelink-node-file";
     nl_hmac_sha256(secret, strlen(secret), PURPOSE, strlen(PURPOSE), ret);
 }
 

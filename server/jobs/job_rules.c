@@ -58,7 +58,9 @@ static bool notifies_no_less(const Notify *rule, const Notify *notify) {
             found = strcmp(rule->targets[i], notify->targets[k]) == 0;
         }
     }
-    return found && (notify->after <= 1 || notify->after <= rule->after) &&
+    bool stuck_no_later = notify->stuck_ms == rule->stuck_ms ||
+                          (notify->stuck_ms != 0 && notify->stuck_ms < rule->stuck_ms);
+    return found && stuck_no_later && (notify->after <= 1 || notify->after <= rule->after) &&
            (!notify->once || rule->once) && (!notify->no_recovery || rule->no_recovery);
 }
 

@@ -57,11 +57,11 @@ if(TARGET nl_server)
         REGEX "/control/(authenticate|backup|input|peer_service|upload|watch)\\.c$")
     set(others base/defer.c base/download.c base/refusals.c base/scans.c base/topics.c
         node/sharing.c node/traces.c notify/job.c notify/secrets.c notify/targets.c
-        output/ends_core.c uploads/id.c)
+        base/settings.c base/shared_settings.c output/ends_core.c uploads/id.c)
     list(TRANSFORM others PREPEND ${server}/)
     nl_fuzz_target(fuzz_control
         SOURCES fuzz_control.c fake_call.c ${unpack} ${control} ${others}
-        LINK nl_json nl_trace nl_selector nl_docker_rules nl_state nl_messages nl_base nl_proto nl::curl nl::glib nl::jansson nl::ssl nl::uv
+        LINK nl_contexts nl_json nl_trace nl_selector nl_docker_rules nl_state nl_messages nl_base nl_proto nl::curl nl::glib nl::jansson nl::ssl nl::uv
         CORPUS corpus/control)
     nl_fuzz_target(fuzz_config SOURCES fuzz_config.c LINK nl_server nl_link CORPUS corpus/config)
 endif()

@@ -20,6 +20,7 @@
 #include "server/control/control.h"
 #include "server/control/input.h"
 #include "server/control/upload.h"
+#include "server/node/backups.h"
 #include "server/node/node_life.h"
 #include "server/node/sharing.h"
 #include "server/notify/notifier.h"
@@ -143,6 +144,12 @@ uint32_t nl_cluster_rules(const struct nl_cluster *cluster, uint64_t *ret_node) 
         *ret_node = common_rules < NL_STATE_RULES ? 1 : 0;
     }
     return common_rules;
+}
+
+const char *nl_backups_status(const struct nl_backups *backups, uint64_t *ret_last_s) {
+    (void)backups;
+    *ret_last_s = 0;
+    return "";
 }
 
 int nl_cluster_reload_tls(struct nl_cluster *cluster, char *error_text, size_t error_size) {

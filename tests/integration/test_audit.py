@@ -103,6 +103,10 @@ ROWS = [
     ("group_set", "SetGroup",
      {"group": {"name": "g1", "selection": "a1"}}, {"args": {"name": "g1", "selection": "a1"}},
      {"group": {"name": "nosuch"}}, {"command": "SetGroup nosuch remove"}),
+    # Each step of a config_batch has the line of its own kind.
+    ("group_set", "ApplyChanges",
+     {"changes": [{"group": {"group": {"name": "g2", "selection": "a1"}}}]},
+     {"command": "SetGroup g2"}, {"changes": [{}]}, {}),
     ("job_set", "SetJob",
      {"job": {"name": "j1", "spec": {"argv": ["uname", "-r"]}}},
      {"command": "SetJob j1: uname -r"},
@@ -208,7 +212,7 @@ def replace(cluster, name):
 
 def test_every_kind_of_log_command_has_a_row():
     kinds = {f.name for f in stubs()["command"].Command.DESCRIPTOR.oneofs_by_name["body"].fields}
-    assert kinds == INTERNAL | {row[0] for row in ROWS} - {"request"}
+    assert kinds - {"config_batch"} == INTERNAL | {row[0] for row in ROWS} - {"request"}
 
 
 def perform(cluster, token, id_token):
