@@ -264,35 +264,11 @@ static int apply_each(const struct nl_cli *cli, const struct nl_plan *plan,
     return NL_EXIT_OK;
 }
 
-// The cluster has changed since the check, possibly by an earlier try of the same request.
-static bool is_refused(const struct nl_plan *plan,
-                       const Nodelink__V1__ListChangeProblemsReply *reply, bool repeated,
-                       struct nl_client_error *ret) {
-    char text[MESSAGE_SIZE];
-    for (size_t i = 0; i < reply->n_problems; i++) {
-        if (reply->problems[i]->code != NL_RPC_OK) {
-            *ret = (struct nl_client_error){
-                .code = (enum nl_rpc_code)reply->problems[i]->code,
-                .outcome = repeated ? NL_CLIENT_UNKNOWN : NL_CLIENT_FAILED};
-            describe_problem(plan, reply->problems[i], text);
-            snprintf(ret->text, sizeof ret->text, "%.700s", text);
-            return true;
-        }
-    }
-    return false;
-}
-
 static int apply(const struct nl_cli *cli, const struct nl_plan *plan, struct nl_current *current,
                  const Nodelink__V1__ListChangeProblemsRequest *request) {
-    ProtobufCMessage *reply = NULL;
-    bool repeated = false;
-    const struct nl_client_call call = {.method = "ApplyChanges",
-                                        .request = &request->base,
-                                        .repeat = NL_CLIENT_IDEMPOTENT,
-                                        .ret_doubt = &repeated};
-    bool ok = nl_current_call(current, call, &reply) &&
-              !is_refused(plan, (const void *)reply, repeated, &current->error);
-    nl_rpc_message_free(reply);
+    const struct nl_client_call call = {
+        .method = "ApplyChanges", .request = &request->base, .repeat = NL_CLIENT_IDEMPOTENT};
+    bool ok = nl_current_call(current, call, NULL);
     if (!ok && current->error.code == NL_RPC_UNIMPLEMENTED) {
         return apply_each(cli, plan, current);
     }

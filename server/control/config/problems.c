@@ -429,6 +429,13 @@ static void take_turn(struct nl_control_op *op, Nodelink__V1__ReplyHeader *heade
         nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
     } else if (t->phase == DONE && t->n_errors == 0 && t->batch.n_steps > 0) {
         propose_batch(op);
+    } else if (t->phase == DONE && applies && t->n_errors > 0) {
+        const Nodelink__V1__ChangeProblem *first = t->problems;
+        while (first->code == NL_RPC_OK) {
+            first++;
+        }
+        nl_control_fail(op->call, NL_RPC_ABORTED, "failed: change %u: %s", first->change + 1,
+                        first->text);
     } else if (t->phase == DONE) {
         reply_problems(op, header);
     } else if (nl_clock_mono_ms() >= t->deadline_ms) {
