@@ -69,6 +69,10 @@ const Failure *nl_state_failure_before(const struct nl_state *state, uint64_t se
     return at(table, nl_order_below(table, NL_ORDER_ALL, table->root, sequence, NULL));
 }
 
+uint64_t nl_state_plans_since_ms(const struct nl_state *state) {
+    return nl_state_has_plans(state) ? state->globals.failures_start_ms : UINT64_MAX;
+}
+
 void nl_state_failure_coverage(const struct nl_state *state, uint64_t now_ms,
                                Nodelink__V1__ListFailuresReply *reply) {
     const struct nl_globals *g = &state->globals;

@@ -134,14 +134,17 @@ static json_t *stderr_sha256(const void *record) {
 }
 
 static json_t *earlier_attempts(const void *record) {
-    const Nodelink__V1__AttemptRecords *earlier = ((const Task *)record)->earlier;
+    const Task *task = record;
+    const Nodelink__V1__AttemptRecords *earlier = task->earlier;
     json_t *list = json_array();
     for (size_t i = 0; earlier != NULL && i < earlier->n_attempts; i++) {
         const Nodelink__V1__AttemptRecord *a = earlier->attempts[i];
         const Result none = NODELINK__V1__TASK_RESULT__INIT;
         const Result *result = a->result != NULL ? a->result : &none;
         uint64_t from_ms = a->started_ms, to_ms = a->finished_ms;
-        nl_timing_ran(a->result, a->dispatched_ms, &from_ms, &to_ms);
+        if (task->finished_ms == 0 || task->reported_ms != 0) {  // not of an earlier release
+            nl_timing_ran(a->result, a->dispatched_ms, &from_ms, &to_ms);
+        }
         json_array_append_new(
             list, json_pack("{s:I, s:s, s:o, s:o, s:s, s:I, s:I, s:I, s:I, s:I}", "attempt",
                             (json_int_t)a->attempt, "state",

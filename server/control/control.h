@@ -185,7 +185,8 @@ bool nl_control_id_ok(struct nl_rpc_call *call, const char *what, const char *id
 
 // ---- records as messages (they point into the state) -----------------------
 
-void nl_control_fill_task(const struct nl_task *task, Nodelink__V1__Task *ret);
+void nl_control_fill_task(const struct nl_state *state, const struct nl_task *task,
+                          Nodelink__V1__Task *ret);
 void nl_control_fill_agent(const struct nl_server *server, const struct nl_agent *agent,
                            Nodelink__V1__Agent *ret);
 // All nodes; returns how many (status.c).

@@ -1,11 +1,13 @@
 // Records of the state as messages. Nothing is copied: they are packed before the loop turns.
+#include "cluster/state/failures.h"
 #include "common/base/clock.h"
 #include "common/proto/messages.h"
 #include "common/proto/task_times.h"
 #include "server/control/control.h"
 #include "server/node/sharing.h"
 
-void nl_control_fill_task(const struct nl_task *task, Nodelink__V1__Task *ret) {
+void nl_control_fill_task(const struct nl_state *state, const struct nl_task *task,
+                          Nodelink__V1__Task *ret) {
     nodelink__v1__task__init(ret);
     ret->id = task->id;
     ret->spec = task->spec;
@@ -13,8 +15,11 @@ void nl_control_fill_task(const struct nl_task *task, Nodelink__V1__Task *ret) {
 #define COPY(name) ret->name = task->name;
     NL_TASK_NUMBERS(COPY)
 #undef COPY
-    ret->reported_ms = task->finished_ms;
-    nl_timing_ran(task->result, task->dispatched_ms, &ret->started_ms, &ret->finished_ms);
+    // Tasks that ended under an earlier release keep the times that it showed.
+    if (task->finished_ms > nl_state_plans_since_ms(state)) {
+        ret->reported_ms = task->finished_ms;
+        nl_timing_ran(task->result, task->dispatched_ms, &ret->started_ms, &ret->finished_ms);
+    }
     ret->reason = nl_message_text(task->reason);
     ret->has_result = task->result != NULL;
     ret->result = task->result;

@@ -104,7 +104,7 @@ static Nodelink__V1__TaskEnd *look(const struct nl_state *state, struct nl_end *
         ret->code = NL_RPC_NOT_FOUND;
         return ret;
     }
-    nl_control_fill_task(task, record);
+    nl_control_fill_task(state, task, record);
     record->id = (char *)(uintptr_t) "";  // once is enough
     record->spec = NULL;
     record->earlier = NULL;

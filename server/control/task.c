@@ -84,7 +84,7 @@ static void get_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header
     }
     reply.n_owners = owners.n;
     reply.owners = owners.list;
-    nl_control_fill_task(task, &record);
+    nl_control_fill_task(nl_cluster_state(op->control->server->cluster), task, &record);
     reply.header = header;
     reply.task = &record;
     nl_rpc_call_reply(op->call, &reply.base);
@@ -218,9 +218,9 @@ static void shorten(Nodelink__V1__Task *record, struct brief *brief) {
     }
 }
 
-static void add(struct list *list, const struct nl_task *task) {
+static void add(const struct nl_state *state, struct list *list, const struct nl_task *task) {
     Nodelink__V1__Task *record = &list->records[list->n];
-    nl_control_fill_task(task, record);
+    nl_control_fill_task(state, task, record);
     record->earlier = NULL;
     record->late_result = NULL;
     if (list->brief != NULL) {
@@ -259,7 +259,7 @@ static bool collect(struct filter *filter, const struct nl_task *task, struct li
             return false;
         }
         if (fits(filter, task)) {
-            add(list, task);
+            add(filter->state, list, task);
         }
         last = task;
     }
@@ -308,7 +308,7 @@ static void take_found(const struct filter *filter, struct nl_state_search *sear
     for (uint32_t i = 0; i < n && !is_full(list); i++) {
         const struct nl_task *task = nl_state_task(filter->state, found[i].id);
         if (task != NULL && fits((void *)(uintptr_t)filter, task)) {
-            add(list, task);
+            add(filter->state, list, task);
         }
         *ret_last = found[i];
     }

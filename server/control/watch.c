@@ -180,7 +180,7 @@ static bool send_chunks(struct watch *w) {
 static bool send_task(struct watch *w, const struct nl_task *task) {
     Nodelink__V1__Task record;
     Nodelink__V1__WatchTaskEvent event = NODELINK__V1__WATCH_TASK_EVENT__INIT;
-    nl_control_fill_task(task, &record);
+    nl_control_fill_task(nl_cluster_state(server_of(w)->cluster), task, &record);
     event.task = &record;
     if (!send_event(w, &event)) {
         return false;

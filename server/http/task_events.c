@@ -60,7 +60,7 @@ static int tell_record(struct task_sub *sub, const char *event, const struct nl_
     if (task == NULL) {
         return NL_ENOTFOUND;
     }
-    nl_control_fill_task(task, &record);
+    nl_control_fill_task(state_of(sub), task, &record);
     json_t *object = nl_json_task(&record, NULL);
     char *text = object != NULL ? json_dumps(object, JSON_COMPACT) : NULL;
     int rv = text != NULL ? nl_sse_write(&sub->base, event, at, text, strlen(text)) : NL_ENOMEM;
