@@ -123,6 +123,7 @@ ROUTES = {
         OPERATORS,
         lambda a, t: (f"/v1/agents/{a}/files?path=/dev/shm/{new_id('nl-access')}/none", "x"),
     ),
+    ("GET", "/v1/failures"): (ANYBODY, lambda a, t: ("/v1/failures", None)),
     ("GET", "/v1/runs"): (ANYBODY, lambda a, t: ("/v1/runs", None)),
     ("POST", "/v1/runs"): (
         OPERATORS, lambda a, t: ("/v1/runs", {"agents": [a], "spec": {"cmd": "true"}}),

@@ -38,10 +38,10 @@ def open_readers(api, task, n):
     """Sockets that have the head of /output?follow=true."""
     request = f"GET /v1/tasks/{task}/output?follow=true HTTP/1.1\r\nHost: x\r\n"
     request += f"Authorization: Bearer {api.token}\r\n\r\n"
-    readers = [api.socket() for _ in range(n)]
-    for s in readers:
+    readers = []
+    for _ in range(n):  # one at a time: the node closes a crowd that has not authenticated
+        readers.append(s := api.socket())
         s.sendall(request.encode())
-    for s in readers:
         assert s.recv(12) == b"HTTP/1.1 200"
     return readers
 

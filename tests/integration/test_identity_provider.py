@@ -106,8 +106,8 @@ def test_only_addresses_are_compared_without_case(cluster, provider):
     assert whoami(cluster, provider.token("Ann@Example.ORG")).stdout.startswith("ann@example.org ")
     for name in ("Kim@example.org", "KIM@example.org", "okta|Lee@x", "Max"):
         assert cluster.nl("user", "add", name, "--role", "viewer").returncode == 0
-    assert whoami(cluster, provider.token("KIM@example.org")).stdout.startswith("KIM@")
-    assert "differ only in case" in whoami(cluster, provider.token("kim@example.org")).stderr
+    for name in ("KIM@example.org", "kim@example.org"):  # adding KIM changed Kim
+        assert whoami(cluster, provider.token(name)).stdout.startswith("Kim@")
     for name in ("okta|lee@x", "max"):
         assert "is not a user" in whoami(cluster, provider.token(name)).stderr
 

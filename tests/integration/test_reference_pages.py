@@ -70,4 +70,7 @@ def test_fields_of_field_tables(record, heading):
 )
 def test_fields_of_schemas(schema, name, heading):
     fields = set(openapi()["components"]["schemas"][schema]["properties"])
-    assert fields and not fields - code_words(section(name, heading))
+    text = section(name, heading)
+    if "(definitions.md#rollout-fields)" in text:
+        text += section("definitions.md", "Rollout fields")
+    assert fields and not fields - code_words(text)
