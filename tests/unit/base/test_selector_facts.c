@@ -17,9 +17,9 @@
 #define GIB (UINT64_C(1) << 30)
 #define DAY_MS UINT64_C(86400000)
 #define NOW_MS (1000 * DAY_MS)
-#define FACTS(...)                                                                  \
-    &(Nodelink__V1__HostFacts) {                                                    \
-        PROTOBUF_C_MESSAGE_INIT(&nodelink__v1__host_facts__descriptor), __VA_ARGS__ \
+#define FACTS(...)                                                                         \
+    &(Nodelink__V1__HostFacts) {                                                           \
+        PROTOBUF_C_MESSAGE_INIT(&nodelink__v1__host_facts__descriptor), __VA_ARGS__, false \
     }
 
 static Nodelink__V1__Label web = {PROTOBUF_C_MESSAGE_INIT(&nodelink__v1__label__descriptor), "role",
