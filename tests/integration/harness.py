@@ -163,8 +163,8 @@ class Cluster:
             self.args += ["--timeout", f"{60 * SLOW}s"]
             if not any("election-timeout" in s for s in sets):
                 self.args += RAFT_FLAGS
-        # Interactive shells would otherwise write their history into the real home directory.
-        self.env = dict(os.environ, HISTFILE=str(self.dir / "shell-history"))
+        # Login shells would otherwise run the real profile, and write into the real home directory.
+        self.env = dict(os.environ, HOME=str(self.dir), HISTFILE=str(self.dir / "shell-history"))
         self.controls = {}
         self.stays_open = set()  # ids of tasks and runs that a module's fixture keeps on purpose
 
