@@ -78,7 +78,8 @@ bool nl_run_host_failed(const struct nl_run *run, uint32_t i) {
         case NL_RUN_TAKEN_BACK:
             return run->state != NL_RUN_CANCELLED;
         default:
-            return run->scope != NULL && run->busy > 0 && run->details[i] == DETAIL(BUSY);
+            return run->scope != NULL && run->busy > 0 && run->details != NULL &&
+                   run->details[i] == DETAIL(BUSY);
     }
 }
 

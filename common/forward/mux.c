@@ -250,15 +250,16 @@ static bool new_connection(struct nl_mux *m, uint16_t id) {
 
 void nl_mux_connected(struct nl_mux *m, uint16_t id, int fd, int error) {
     struct connection *c = m->connections[id];
-    c->poll = fd >= 0 ? malloc(sizeof *c->poll) : NULL;
+    uv_poll_t *poll = fd >= 0 ? malloc(sizeof *poll) : NULL;
     if (fd < 0) {
         finish(c, RESET, error);
-    } else if (c->poll == NULL || uv_poll_init(m->loop, c->poll, fd) != 0) {
-        free(c->poll);
+    } else if (poll == NULL || uv_poll_init(m->loop, poll, fd) != 0) {
+        free(poll);
         nl_mux_reset_socket(fd);
         finish(c, RESET, ENOMEM);
     } else {
-        c->poll->data = c;
+        poll->data = c;
+        c->poll = poll;
         c->fd = fd;
         set_reset_on_close(fd, true);  // also if this process is killed
         write_unwritten(c);

@@ -221,6 +221,7 @@ void nl_accept_queue_sweep(struct nl_accept_queue *queue, uint64_t now_ms) {
         check_newest_silent(queue, now_ms);
     }
     while (n++ < BATCH && queue->silent != NULL &&
+           // NOLINTNEXTLINE(clang-analyzer-unix.Malloc): it cannot tell which list holds an entry
            now_ms - queue->silent->since_ms >= SILENT_MS_MAX) {
         close(take_out(queue, queue->silent));
     }
@@ -243,6 +244,7 @@ static int close_least_useful(struct nl_accept_queue *queue) {
     if (x == NULL) {
         return -1;
     }
+    // NOLINTNEXTLINE(clang-analyzer-unix.Malloc): it cannot tell which list holds an entry
     int fd = take_out(queue, x);
     close(fd);
     return fd;
