@@ -116,6 +116,11 @@ bool nl_state_was_restored(const struct nl_state *state) {
     return false;
 }
 
+uint64_t nl_state_held(const struct nl_state *state, nl_held_cb each, void *user) {
+    (void)state, (void)each, (void)user;
+    return 0;
+}
+
 const char *nl_session_core_why(const struct nl_session_core *core) {
     (void)core;
     return "";
