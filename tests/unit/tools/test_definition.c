@@ -30,7 +30,7 @@ static const char *const NOT_DEFINED[] = {
     // The cluster sets these. A schedule's submitted_by is its `owner`.
     ".set_by", "user.sso", "user.sso_groups", ".submitted_by", ".submitted_as", ".submitter_id",
     "spec.run", "check.run", "verify.run", ".run_place", ".traceparent", ".after_boot_id",
-    "schedule.deferred_defaults",
+    "schedule.deferred_defaults", "user.identity",
     // The cluster keeps these (nl_spec_keep_hidden).
     ".upload", "secrets.sealed",
     // The cluster refuses these here.
