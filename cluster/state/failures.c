@@ -91,8 +91,7 @@ static const Failure *oldest(const struct nl_state *state) {
 
 bool nl_state_prunes_failures(const struct nl_state *state, const Nodelink__V1__TaskPrune *m) {
     const Failure *failure = oldest(state);
-    bool kept_longer = m->failed_before_ms != 0 || m->failed_keep_max != 0;
-    uint64_t before_ms = kept_longer ? m->failed_before_ms : m->finished_before_ms;
+    uint64_t before_ms = m->failed_before_ms != 0 ? m->failed_before_ms : m->finished_before_ms;
     return failure != NULL && failure->time_ms < before_ms;
 }
 

@@ -350,7 +350,8 @@ bool nl_housekeeper_prune(const struct nl_state *state, uint64_t wall_ms,
     ret->limit = PRUNE_MAX;
     if (keep->failed_time_ms > keep->time_ms) {
         ret->failed_keep_max = keep->count / PART_OF_FAILED;
-        ret->failed_before_ms = wall_ms > keep->failed_time_ms ? wall_ms - keep->failed_time_ms : 0;
+        // Never 0, which means that failures have no retention of their own.
+        ret->failed_before_ms = wall_ms > keep->failed_time_ms ? wall_ms - keep->failed_time_ms : 1;
     }
     return trims || runs || tails || nl_state_prunes(state, ret) != NULL ||
            nl_state_prunes_failures(state, ret);
