@@ -130,8 +130,10 @@ def test_another_secret():
             return any(first in n and "accepts neither" in n and "refused" in n for n in notes)
 
         wait_for("status tells why it is alone", told)
-        logs = [(cluster.dir / n / "nodelinkd.log").read_text() for n in cluster.names()]
-        assert any("it does not know the secret" in log for log in logs)
+        # Raft connects on its own schedule, so its refusal can follow the one of gRPC.
+        logs = [cluster.dir / n / "nodelinkd.log" for n in cluster.names()]
+        wait_for("a refused Raft connection",
+                 lambda: any("it does not know the secret" in log.read_text() for log in logs))
         assert cluster.nl("run", "a1", "--", "true").returncode == 0
         for name in rest:
             stop(cluster, name)
