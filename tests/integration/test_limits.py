@@ -1,6 +1,7 @@
 """How often one may ask a node: refusals say which limit it is and when to come again."""
 
 import os
+import pathlib
 import re
 import signal
 import time
@@ -8,7 +9,7 @@ import time
 import grpc
 import pytest
 
-from harness import Cluster, new_id, stubs, wait_for
+from harness import SLOW, Cluster, new_id, stubs, wait_for
 from http_client import Api
 from prometheus import figures
 
@@ -164,13 +165,30 @@ def test_an_agent_that_connects_too_often_comes_back(limited):
     command = f"while [ ! -e {go} ]; do sleep 0.1; done; exit 7"
     task = limited.cluster.submit("a2", command)
     limited.cluster.wait_task(task, states={"running"})
+    agent = limited.cluster.agent("a2")
+    log = pathlib.Path(agent["dir"], "agent.log")
+    token = pathlib.Path(agent["token_file"]).read_text().strip()
+    channel = limited.cluster.channel("n1")
+    service = stubs()["task_grpc"].TaskServiceStub(channel)
+
+    # A busy machine cannot restart the agent twice a second, so empty streams use up its rate.
+    def log_after_a_stream():
+        metadata = (("agent-id", "a2"), ("agent-token", token))
+        service.StreamTasks(iter([]), metadata=metadata, timeout=10 * SLOW).code()
+        return log.read_text()
 
     def is_refused():
         limited.cluster.kill("a2")
+        known = len(log_after_a_stream())
         limited.cluster.start("a2")
-        return limited.refusals("connections") > before
+        outcome = re.compile("limit-agent-connections|link: connected")
+        found = wait_for("the agent's first attempt",
+                         lambda: outcome.search(log_after_a_stream(), known), every=0.02)
+        return found[0] == "limit-agent-connections"
 
-    wait_for("a refusal", is_refused)
+    with channel:
+        wait_for("a refusal", is_refused)
+    assert limited.refusals("connections") > before
     go.touch()
     assert limited.cluster.wait_task(task)["exit_code"] == 7
     limited.set()
