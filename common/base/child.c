@@ -24,7 +24,7 @@ static int start(const struct nl_child *child, int out, pid_t *ret) {
     if (child->errors_too) {
         posix_spawn_file_actions_adddup2(&actions, out, STDERR_FILENO);
     }
-    // posix_spawnp takes its argv as it is; it does not change it.
+    // The cast is safe, because posix_spawnp does not modify argv.
     int rc = posix_spawnp(ret, child->argv[0], &actions, NULL, (char *const *)(void *)child->argv,
                           environ);
     posix_spawn_file_actions_destroy(&actions);
@@ -36,7 +36,7 @@ static uint64_t left_ms(uint64_t deadline_ms) {
     return now < deadline_ms ? deadline_ms - now : 0;
 }
 
-// To the end of its output, which it may have closed long before it ends.
+// Reads until end of file. The program may close its output long before it exits.
 static int read_all(int fd, uint64_t deadline_ms, struct nl_buf *out) {
     char chunk[CHUNK];
     for (;;) {

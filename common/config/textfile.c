@@ -36,7 +36,7 @@ static size_t put_utf8(uint8_t *out, uint32_t c) {
     return n;
 }
 
-// One character at *at, which moves behind it. UINT32_MAX: half of a pair.
+// Decodes the character at *at and advances *at. UINT32_MAX: an unpaired surrogate.
 static uint32_t character(const uint8_t *data, size_t len, bool big, size_t *at) {
     uint32_t c = unit(data, *at, big);
     *at += 2;
@@ -70,7 +70,7 @@ static int from_utf16(const uint8_t *data, size_t len, bool big, char **ret, siz
     return NL_OK;
 }
 
-// Without a mark it shows by its zeros: settings and addresses are mostly ASCII.
+// Without a byte order mark, zero bytes reveal UTF-16, because these files are mostly ASCII.
 static bool is_utf16(const uint8_t *data, size_t len, bool *ret_big) {
     if (len < 2 || len % 2 != 0) {
         return false;
@@ -81,7 +81,7 @@ static bool is_utf16(const uint8_t *data, size_t len, bool *ret_big) {
 
 // ---- lines -------------------------------------------------------------------
 
-// In place: the mark at the beginning goes, line ends become '\n', no-break spaces ' '.
+// In place: removes the byte order mark and converts line ends to '\n' and no-break spaces to ' '.
 static void simplify(char *text) {
     const char *from = strncmp(text, "\xef\xbb\xbf", 3) == 0 ? text + 3 : text;
     char *to = text;
@@ -96,7 +96,7 @@ static void simplify(char *text) {
             *to++ = *from++;
         }
     }
-    memset(to, 0, (size_t)(from - to) + 1);  // no copy of a token stays behind the text
+    memset(to, 0, (size_t)(from - to) + 1);  // leave no part of a token after the text
 }
 
 int nl_textfile_clean(char *take_data, size_t len, char **ret) {

@@ -25,7 +25,7 @@ static bool add_digit(uint64_t *value, char digit) {
     return true;
 }
 
-// "12" or "1.5": the digits as one number, and 10 to the power of how many are behind the point.
+// Parses "12" or "1.5". *ret gets the digits without the point, and *ret_scale the divisor.
 static bool number(const char **at, uint64_t *ret, uint64_t *ret_scale) {
     const char *c = *at;
     uint64_t value = 0, scale = 1;
@@ -65,7 +65,7 @@ static const struct unit *unit_at(const struct unit *units, const char **at) {
     return NULL;
 }
 
-// Parts with falling units, "1h30m". What is no whole number of the smallest unit is not rounded.
+// Parses parts with decreasing units, such as "1h30m". Fractions of the smallest unit are rejected.
 static int parts(const char *text, const struct unit *units, uint64_t *ret) {
     uint64_t sum = 0, last = UINT64_MAX;
     do {
@@ -144,7 +144,7 @@ static bool zone(const char *text, long *ret_s) {
     return hours <= 14 && minutes <= 59 && !half;
 }
 
-// ".123456789" as milliseconds, the rest is cut off; none: 0. NULL: a point without digits.
+// Parses an optional ".123456789", truncated to milliseconds. NULL: a point without digits.
 static const char *fraction(const char *text, unsigned *ret_ms) {
     unsigned unit = 100;
     *ret_ms = 0;
@@ -183,7 +183,7 @@ int nl_parse_time(const char *text, uint64_t *ret_ms, bool *ret_local) {
     }
     int day = tm.tm_mday;
     time_t at = local ? mktime(&tm) : timegm(&tm);
-    if (at <= 0 || at < offset || tm.tm_mday != day) {  // the 30th of February
+    if (at <= 0 || at < offset || tm.tm_mday != day) {  // such as February 30
         return NL_EINVAL;
     }
     *ret_ms = (uint64_t)(at - offset) * 1000 + ms;

@@ -49,7 +49,7 @@ static void remove_all(const char *dir) {
     rmdir(dir);
 }
 
-// Its token tells a cluster of `init` from any other one.
+// Compares the tokens to tell whether the existing context belongs to the same cluster.
 static bool is_same(const struct nl_context_new *known) {
     struct nl_context there;
     char error[512], *token = NULL;
@@ -65,7 +65,7 @@ static bool is_same(const struct nl_context_new *known) {
     return same;
 }
 
-// Under another name first: a rename doesn't replace a folder that holds something.
+// Builds the folder under a temporary name. The rename cannot replace a non-empty folder.
 static int make(const char *clusters, const char *dir, const struct nl_context_new *known) {
     char *begun = NULL;
     int rv = nl_fs_mkdirs(clusters, 0700);
@@ -118,7 +118,7 @@ int nl_contexts_set_default(const char *name) {
     return rv;
 }
 
-// A file that is there stays: its owner may want no usual cluster.
+// An existing file is left alone, because its owner may want no default cluster.
 static int make_usual(const char *home, const char *name) {
     char *path = NULL;
     if (asprintf(&path, "%s/nodelink.conf", home) < 0) {

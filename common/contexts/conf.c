@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-// Length of the key that a line begins with; 0: a comment, or an empty line.
+// Returns the length of the line's key, or 0 for a comment or an empty line.
 static size_t key_of(const char *line, const char **ret) {
     line += strspn(line, " \t");
     *ret = line;

@@ -43,14 +43,14 @@ static const char *environment(const char *name) {
 char *nl_contexts_home(void) {
     const char *config = environment("XDG_CONFIG_HOME"), *home = environment("HOME");
     char *path = NULL;
-    // A relative one is to be ignored, says the XDG specification.
+    // The XDG specification requires a relative path to be ignored.
     int n = config != NULL && *config == '/' ? asprintf(&path, "%s/nodelink", config)
             : home != NULL                   ? asprintf(&path, "%s/.config/nodelink", home)
                                              : -1;
     return n >= 0 ? path : NULL;
 }
 
-// ---- one of them -------------------------------------------------------------
+// ---- one context -------------------------------------------------------------
 
 static int from_folder(const char *dir, char **path) {
     char *whole = NULL;
@@ -113,7 +113,7 @@ void nl_context_close(struct nl_context *known) {
     *known = (struct nl_context){0};
 }
 
-// ---- all of them ---------------------------------------------------------------
+// ---- all contexts --------------------------------------------------------------
 
 static int by_name(const void *a, const void *b) {
     return strcmp(*(char *const *)a, *(char *const *)b);

@@ -11,7 +11,7 @@
 
 enum { RAFT_PORT = 7001, HTTP_PORT = 7002 };
 
-// Without brackets it can't be told from a host with ports in any other way.
+// Only parsing can distinguish an IPv6 address without brackets from a host with ports.
 static bool is_v6(const char *text) {
     struct in6_addr address;
     char plain[INET6_ADDRSTRLEN + 1];
@@ -24,7 +24,7 @@ static bool is_v6(const char *text) {
     return inet_pton(AF_INET6, plain, &address) == 1;
 }
 
-// Length of the host, with where the ports begin (at the end, or at a colon). 0: there is none.
+// Returns the host's length, or 0 if there is none. *ret_ports points to a colon or the end.
 static size_t host_of(const char *text, const char **ret_host, const char **ret_ports) {
     *ret_host = text;
     if (text[0] == '[') {
@@ -72,7 +72,7 @@ int nl_node_address_parse(const char *text, struct nl_node_address *ret) {
     if (place.host == NULL) {
         return NL_ENOMEM;
     }
-    // What can't stand in the settings' list of members.
+    // These characters cannot appear in the `members` setting.
     if (strpbrk(place.host, " \t,/[]") != NULL) {
         free(place.host);
         return NL_EINVAL;

@@ -7,14 +7,14 @@
 #include "common/base/err.h"
 #include "common/base/fs.h"
 
-// LATER: what programs that know the first format only would take for something else.
+// The LATER format is for files that programs with only the first format would misread.
 enum { FORMAT = 1, FORMAT_LATER = 2, BYTES_MAX = 1 << 20 };
 
 static const struct {
     const char *name;
     size_t offset;
     bool may_lack;
-    bool has_lines;  // the others become a line of the settings, or a part of one
+    bool has_lines;  // may span lines; other values must fit on a configuration line
 } TEXTS[] = {
     {"cluster", offsetof(struct nl_node_file, cluster), false, false},
     {"name", offsetof(struct nl_node_file, name), false, false},

@@ -6,7 +6,7 @@
 #include "common/contexts/node_file.h"
 #include "common/tls/renew.h"
 
-// Enough of them for as long as the CA lasts: its key will not be where the node is.
+// Issues enough certificates for the CA's lifetime, because the node will not have the CA's key.
 static int make_node(const struct nl_tls_order *order, const struct nl_tls_pair *authority,
                      struct nl_tls_pair *ret, char *text, size_t size) {
     char *all = NULL;

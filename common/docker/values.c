@@ -79,7 +79,7 @@ static bool port_range(const char *s, size_t len, uint16_t *ret_first, uint16_t 
                             *ret_last >= *ret_first && *ret_last - *ret_first < RANGE_MAX);
 }
 
-// What is no address the engine might take for "all".
+// Requires a valid IP address, because the engine might treat anything else as "all".
 static bool take_address(const char *s, size_t len, char out[NL_DOCKER_ADDRESS_SIZE]) {
     uint8_t bytes[16];
     bool brackets = len > 2 && s[0] == '[' && s[len - 1] == ']';
@@ -101,7 +101,7 @@ static bool take_protocol(const char *slash, const char **ret) {
     return slash == NULL;
 }
 
-// Where the last part of s begins, from a colon or bracket on.
+// Returns the index after the last character from `stops` before `end`, or 0.
 static size_t last_part(const char *s, size_t end, const char *stops) {
     while (end > 0 && strchr(stops, s[end - 1]) == NULL) {
         end--;
@@ -109,7 +109,7 @@ static size_t last_part(const char *s, size_t end, const char *stops) {
     return end;
 }
 
-// Read from its end, because an address may hold colons.
+// Parses from the end, because an address may contain colons.
 bool nl_docker_ports_parse(const char *text, struct nl_docker_ports *ret) {
     struct nl_docker_ports p = {0};
     const char *slash = strchr(text, '/');
@@ -209,7 +209,7 @@ static bool unix_time(const char *text, uint64_t *ret_ms) {
 bool nl_docker_time_parse(const char *text, uint64_t now_ms, uint64_t *ret_ms, bool *ret_local) {
     uint64_t ago = 0;
     *ret_local = false;
-    if (strcmp(text, "0") == 0) {  // from the beginning, for people who know docker
+    if (strcmp(text, "0") == 0) {  // from the beginning, as in Docker
         *ret_ms = 1;
         return true;
     }
@@ -217,7 +217,7 @@ bool nl_docker_time_parse(const char *text, uint64_t now_ms, uint64_t *ret_ms, b
         return true;
     }
     if (nl_parse_duration_ms(text, &ago) == NL_OK) {
-        *ret_ms = ago < now_ms ? now_ms - ago : 1;  // 0 is no time
+        *ret_ms = ago < now_ms ? now_ms - ago : 1;  // 0 would mean unset
         return true;
     }
     return nl_parse_time(text, ret_ms, ret_local) == NL_OK;

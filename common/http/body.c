@@ -1,24 +1,25 @@
-// Bodies of any length: a route's handler sees the headers, then the body in pieces.
+// Streams request bodies of any length. A route's handler sees the headers, then the body in
+// pieces.
 //
-// libmicrohttpd calls for the headers, and calls once more if the connection was suspended
-// meanwhile; only behind that call it says `100 Continue`. What is left of a piece comes again when
-// the connection is resumed. In the middle of a body it takes no answer: that waits for the end, or
-// is sent beside it.
+// libmicrohttpd calls the handler for the headers, and again if the connection was suspended
+// meanwhile. Only after that call does it send `100 Continue`. The unconsumed part of a piece is
+// delivered again when the connection resumes. libmicrohttpd accepts no response in the middle of a
+// body, so the response either waits for the end or bypasses the library.
 #include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/http/internal.h"
 
-enum { PROGRESS_BYTES = 16 * 1024 };  // one byte at a time gains nothing
+enum { PROGRESS_BYTES = 16 * 1024 };  // a slow trickle does not extend the deadline
 
 static void renew_deadline(struct nl_http_request *request) {
     request->body_due = request->body_bytes + PROGRESS_BYTES;
     nl_http_conn_deadline(request->conn, request->server->options.request_timeout_ms);
 }
 
-// ---- libmicrohttpd's turns -------------------------------------------------
+// ---- calls from libmicrohttpd ----------------------------------------------
 
-// Who did not ask first sends the body all the same, and many look for an answer only then: so it
-// waits (see `drop`), instead of closing the connection under them.
+// A client that sent no Expect header sends the body anyway, and may read the response only
+// afterwards. So discard the body (see `drop`) instead of closing the connection.
 static enum MHD_Result decided(struct nl_http_request *request) {
     if (request->response != NULL) {
         if (nl_http_request_header(request, "Expect") != NULL) {
@@ -50,8 +51,8 @@ enum MHD_Result nl_http_body_again(struct nl_http_request *request) {
     return decided(request);
 }
 
-// It was answered. Many clients look for that only when they have sent all, so some is waited for;
-// then they are told all the same, and have until the deadline to see it.
+// Discards the body of an answered request, because many clients read the response only after
+// sending everything. Beyond a limit, sends the response anyway and waits until the deadline.
 static enum MHD_Result drop(struct nl_http_request *request, size_t *size) {
     if (request->dropped == 0) {
         nl_http_conn_deadline(request->conn, request->server->options.reply_timeout_ms);
@@ -74,7 +75,7 @@ enum MHD_Result nl_http_body_piece(struct nl_http_request *request, const char *
     if (request->response == NULL) {
         taken = request->body_events.on_piece(request, request->body_user, data, *size);
     }
-    if (request->response != NULL) {  // maybe since then
+    if (request->response != NULL) {  // may have been set meanwhile
         return drop(request, size);
     }
     request->body_bytes += taken;

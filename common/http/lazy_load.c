@@ -10,7 +10,7 @@
 
 #define LIBRARY "libmicrohttpd.so.12"
 
-// GnuTLS comes with it. Global: errors.c stands before one of its functions.
+// Also loads GnuTLS. RTLD_GLOBAL is needed because errors.c interposes one of its functions.
 static void *find(const char *name) {
     static void *library;
     if (library == NULL) {
@@ -38,7 +38,7 @@ static void *find(const char *name) {
         }                                      \
     }
 
-// ELIBACC: the library is not there.
+// Fails with errno ELIBACC if the library is not installed.
 struct MHD_Daemon *MHD_start_daemon(unsigned flags, uint16_t port, MHD_AcceptPolicyCallback accept,
                                     void *accept_user, MHD_AccessHandlerCallback handle,
                                     void *handle_user, ...) {

@@ -10,14 +10,15 @@
 
 enum {
     BYTES_MAX = 8 * 1024 * 1024,
-    CONNECTION_BYTES = 4 * 1024,  // beside the headers
+    CONNECTION_BYTES = 4 * 1024,  // in addition to the headers
     TLS_BYTES = 40 * 1024,
-    PLACES = 2,  // silent ones may have one in so many connections
-    // Of their requests so many are handled in a turn of the loop.
+    PLACES = 2,  // silent clients may hold 1/PLACES of the connections
+    // Unauthenticated requests handled per loop iteration.
     TURN_REQUESTS = 8,
 };
 
-// One that has its answer and doesn't read it can't blame us for what it sent behind its request.
+// Whether input is waiting for this server to read it. Input that follows a request whose response
+// the client has not read does not count.
 static bool is_unread(const struct nl_preauth_conn *x) {
     int bytes = 0;
     return x->calls == 0 && ioctl(x->fd, FIONREAD, &bytes) == 0 && bytes > 0;
@@ -32,7 +33,7 @@ void nl_http_strangers_init(struct nl_http_server *server) {
                                             .is_unread = is_unread};
 }
 
-// With a reset: what the kernel still has for it goes, too.
+// Resets the connection, which discards unsent data.
 static void shut(struct nl_http_conn *conn) {
     const struct linger at_once = {.l_onoff = 1};
     setsockopt(conn->fd, SOL_SOCKET, SO_LINGER, &at_once, sizeof at_once);
@@ -50,8 +51,8 @@ static void make_room(struct nl_http_server *server) {
     nl_preauth_tell(&report, "http");
 }
 
-// Before anything is made for it: a flood is turned away as fast as it comes, or others wait in the
-// kernel's queue behind it.
+// Runs before anything is allocated. A flood must be rejected as fast as it arrives, or other
+// clients wait behind it in the kernel's queue.
 enum MHD_Result nl_http_stranger_may_come(void *server, const struct sockaddr *address,
                                           socklen_t len) {
     struct nl_http_server *to = server;
@@ -68,7 +69,7 @@ enum MHD_Result nl_http_stranger_may_come(void *server, const struct sockaddr *a
     return MHD_NO;
 }
 
-// A server that authorizes nobody has nobody to keep room for.
+// A server without authorization has no authorized clients to reserve room for.
 void nl_http_stranger_came(struct nl_http_conn *conn, const struct sockaddr *address) {
     struct nl_http_server *server = conn->server;
     struct nl_preauth_peer peer;
@@ -94,7 +95,7 @@ void nl_http_stranger_holds(struct nl_http_conn *conn, size_t bytes) {
     }
 }
 
-// What it doesn't read waits with the kernel.
+// Counts the unread part of the response, which the kernel buffers.
 void nl_http_stranger_answered(struct nl_http_conn *conn) {
     int unread = 0;
     if (conn->is_stranger) {
@@ -112,7 +113,7 @@ void nl_http_stranger_known(struct nl_http_conn *conn) {
     }
 }
 
-// ---- turns -------------------------------------------------------------------
+// ---- limit per loop iteration ------------------------------------------------
 
 void nl_http_strangers_turn(struct nl_http_server *server) {
     server->turn_requests = 0;

@@ -37,7 +37,7 @@ int nl_json_refuse(char *error_text, size_t error_size, const char *fmt, ...) {
     va_start(args, fmt);
     vsnprintf(error_text, error_size, fmt, args);
     va_end(args);
-    nl_text_utf8_mend(error_text);  // where it was cut
+    nl_text_utf8_mend(error_text);  // truncation may have split a character
     return NL_EINVAL;
 }
 
@@ -64,7 +64,7 @@ static size_t common_prefix(const ProtobufCEnumDescriptor *type) {
     return len;
 }
 
-// false: it stands for none.
+// Returns false for the "unspecified" value.
 static bool value_name(const ProtobufCEnumDescriptor *type, unsigned i, char out[NAME_MAX_LEN]) {
     snprintf(out, NAME_MAX_LEN, "%s", type->values[i].name + common_prefix(type));
     for (char *c = out; *c != '\0'; c++) {
@@ -124,7 +124,7 @@ static int take_number(const struct take *t, const ProtobufCFieldDescriptor *fie
     uint64_t number = (uint64_t)json_integer_value(value);
     if (field->type == PROTOBUF_C_TYPE_UINT64) {
         *(uint64_t *)at = number;
-    } else {  // what is too large for it is too large for its limit
+    } else {  // a value too large for the type also exceeds the field's limit
         *(uint32_t *)at = number < UINT32_MAX ? (uint32_t)number : UINT32_MAX;
     }
     return NL_OK;
@@ -158,13 +158,13 @@ static int take_one(const struct take *t, const ProtobufCFieldDescriptor *field,
     }
 }
 
-// ---- several -------------------------------------------------------------------
+// ---- lists ---------------------------------------------------------------------
 
 static size_t size_of(const ProtobufCFieldDescriptor *field) {
     return field->type == PROTOBUF_C_TYPE_ENUM ? sizeof(int) : sizeof(void *);
 }
 
-// Each counts as soon as it is there: who frees the message frees what an error left.
+// Counts each element as it is added, so that freeing the message cleans up after an error.
 static int take_array(const struct take *t, const ProtobufCFieldDescriptor *field, const char *name,
                       const json_t *value, void **ret, size_t *ret_n) {
     size_t n = json_array_size(value);
@@ -351,7 +351,7 @@ json_t *nl_json_object_schema(json_t *properties) {
 
 static json_t *object_schema(const ProtobufCMessageDescriptor *type) {
     json_t *properties = json_object();
-    unsigned choices = 0;  // only one of these can be
+    unsigned choices = 0;  // mutually exclusive fields
     for (unsigned i = 0; i < type->n_fields; i++) {
         json_object_set_new(properties, type->fields[i].name, nl_json_schema(&type->fields[i]));
         choices += (type->fields[i].flags & PROTOBUF_C_FIELD_FLAG_ONEOF) != 0;

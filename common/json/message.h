@@ -1,6 +1,5 @@
-// Messages of the protocol from JSON, by their descriptors. A field has the same name in both. The
-// value of an enumeration is its name in small letters, without what all its names begin with.
-// Labels are an object.
+// Converts protocol messages from and to JSON using their descriptors. Fields have the same name in
+// both. An enum value is its lower-case name without the common prefix. Labels are an object.
 //
 // Any thread.
 #ifndef NODELINK_COMMON_JSON_MESSAGE_H
@@ -10,9 +9,8 @@
 #include <protobuf-c/protobuf-c.h>
 #include <stddef.h>
 
-// Sets a field of a message of nl_message_new, once. `name` is what the sentence about a wrong
-// value begins with. NL_OK; NL_EINVAL with that sentence; NL_ENOMEM. What was set before an error
-// stays.
+// Sets a field of a message from nl_message_new. Call it once per field. Error messages start with
+// `name`. NL_OK; NL_EINVAL with a message; NL_ENOMEM. Values set before an error are kept.
 int nl_json_take(ProtobufCMessage *message, const ProtobufCFieldDescriptor *field, const char *name,
                  json_t *value, char *error_text, size_t error_size);
 
@@ -23,9 +21,9 @@ json_t *nl_json_value(const ProtobufCMessage *message, const ProtobufCFieldDescr
 void nl_json_put(json_t *object, const char *key, const ProtobufCMessage *message,
                  const char *member);
 
-// What nl_json_take takes, as a JSON schema. Owned by the caller; NULL: no memory.
+// Returns the JSON schema of what nl_json_take accepts. Owned by the caller; NULL: no memory.
 json_t *nl_json_schema(const ProtobufCFieldDescriptor *field);
-// The schema of an object with exactly these properties. Takes them.
+// Returns the schema of an object with exactly these properties, and takes ownership of them.
 json_t *nl_json_object_schema(json_t *properties);
 
 // Writes the message and returns NL_EINVAL.

@@ -280,7 +280,7 @@ json_t *nl_json_notification(const Notification *n) {
         (json_int_t)n->created_ms, "finished_ms", (json_int_t)n->finished_ms, "data", data_json(n));
 }
 
-// Takes the object.
+// Takes ownership of the object.
 static char *dump(json_t *object) {
     char *text = object != NULL ? json_dumps(object, JSON_COMPACT) : NULL;
     json_decref(object);

@@ -26,7 +26,7 @@ int nl_json_take_notify_target(json_t *object, const char *name,
                                Nodelink__V1__SetNotifyTargetRequest *request, char *error_text,
                                size_t error_size);
 
-// One line for people.
+// A one-line description for people.
 char *nl_notification_text(const Nodelink__V1__Notification *n);
 // The body of a webhook, and of a message to Slack.
 char *nl_notification_body(const Nodelink__V1__Notification *n, const char *cluster);

@@ -1,5 +1,5 @@
-// What runs on many agents, and in which batches (RunPlan), from JSON and to JSON. A plan has no
-// object of its own: its fields are part of a run or a schedule. Any thread.
+// Converts a RunPlan, which says what runs on many agents and in which batches, from and to JSON. A
+// plan has no JSON object of its own. Its fields are part of a run or a schedule. Any thread.
 #ifndef NODELINK_COMMON_JSON_PLAN_H
 #define NODELINK_COMMON_JSON_PLAN_H
 

@@ -62,7 +62,7 @@ static void unlock(void) {
     pthread_mutex_unlock(&mutex);
 }
 
-// The child has none of the threads.
+// A forked child has none of the lookup threads.
 static void unlock_in_child(void) {
     for (unsigned i = 0; i < cache.count; i++) {
         cache.names[i].running = false;

@@ -10,13 +10,13 @@
 #include "common/base/clock.h"
 #include "common/base/log.h"
 
-// What an open call takes beside its message.
+// The memory of an open call, without its message.
 #define CALL_BYTES (16u << 10)
-// What any caller holds before it is judged: its first call, a TLS handshake with certificates, the
-// call's head and a short message.
+// The memory that a normal client needs before authentication: its first call, a TLS handshake with
+// certificates, the call's headers and a short message.
 #define USUAL_BYTES (CALL_BYTES + (16u << 10))
-// One that says nothing for so long is no caller on its way, nor is one that has said nothing of
-// use for longer than a handshake may take.
+// A connection counts as stalled after this much silence, or after it has sent nothing useful for
+// longer than a handshake may take.
 #define SILENT_MS 500
 #define COMING_MS 10000
 #define COMING_WHILE_OTHERS_WAIT_MS 3000
@@ -28,36 +28,36 @@
 #define OVERDRAFT 3
 #define OVERDRAW_EVERY_MS 40
 #define QUIET_PART 4
-// Of bytes_max: what an address may take, and what all may with those that have just come.
+// Relative to bytes_max: the divisor for one address's budget, and the overload factor at which new
+// connections may be closed too.
 #define HOST_PART 2
 #define CROWD 4
-// From one address: so many may come at once, as when all agents of a network come back, and then
-// so many in a second.
+// Connections that one address may open at once, as when all agents of a network reconnect, and per
+// second after that.
 #define BURST 1000
 #define BURST_RATE 200
-// In a queue: of one address, and of all until one that brings many is refused.
+// Queue limits: for one address, and the total above which addresses with many are refused.
 #define QUEUED_OF_HOST_MAX 8192
 #define QUEUED_MAX 12288
-// Already these let those of other addresses go first.
+// An address with this many connections yields to other addresses.
 #define MANY 32
-// Looking through all of them again is worth nothing sooner, if none could go.
+// The pause after a scan that found no connection to close.
 #define PAUSE_MS 10
 #define LOG_PERIOD_MS 10000
-// The part of an IPv6 address that one customer has.
+// The IPv6 prefix that one customer usually gets.
 #define IPV6_NETWORK_BYTES 8
 
 struct nl_preauth_host {
     struct in6_addr address;
     size_t connections, queued, bytes;
-    uint64_t burst, came_ms;  // thousandths of those that count for BURST, and when that was so
-    // Those that hold no more than usual, and more; the one that has been silent for the longest
-    // first.
+    uint64_t burst, came_ms;  // recent connections for BURST, in thousandths, as of came_ms
+    // Connections with normal and with large memory use. The longest silent one comes first.
     struct nl_preauth_conn *usual, *large;
     struct nl_preauth_host *prev, *next;  // in nl_preauth.active while `bytes` is not 0
     UT_hash_handle hh;
 };
 
-// Beyond the connection itself.
+// Returns the memory used in addition to the connection's base cost.
 static size_t holds(const struct nl_preauth_conn *x) {
     return x->received + (size_t)x->calls * CALL_BYTES;
 }
@@ -278,7 +278,7 @@ void nl_preauth_call_begins(struct nl_preauth *s, struct nl_preauth_conn *x) {
     enter_list(x);
 }
 
-// What came for calls is gone with the last of them.
+// The received data is released when the last call ends.
 void nl_preauth_call_ends(struct nl_preauth *s, struct nl_preauth_conn *x, uint64_t now_ms) {
     take_bytes(s, x, CALL_BYTES);
     if (--x->calls == 0) {
@@ -300,7 +300,7 @@ static bool is_coming(const struct nl_preauth *s, const struct nl_preauth_conn *
     return (now_ms - x->heard_ms < SILENT_MS && in_time) || s->is_unread(x);
 }
 
-// Of one address: the one that holds most, or else has been silent for the longest. NULL: none.
+// Returns the address's connection that uses most memory, or else the longest silent one, or NULL.
 static struct nl_preauth_conn *worst_of(const struct nl_preauth *s, struct nl_preauth_host *host,
                                         uint64_t now_ms) {
     struct nl_preauth_conn *worst = NULL, *x;
@@ -327,7 +327,7 @@ static void mark_shut(struct nl_preauth *s, struct nl_preauth_conn *x) {
     x->list = NULL;
 }
 
-// Of the address that uses most. Without `any`, only addresses over their budget are considered.
+// Chooses from the address that uses most. Without `any`, considers only addresses over budget.
 static struct nl_preauth_conn *worst_of_all(const struct nl_preauth *s, bool any, uint64_t now_ms) {
     struct nl_preauth_conn *worst = NULL;
     for (struct nl_preauth_host *host = s->active; host != NULL; host = host->next) {

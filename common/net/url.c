@@ -19,7 +19,7 @@ static bool is_printable(const char *text) {
     return true;
 }
 
-// 0: it is not a host.
+// Returns 0 if the text does not start with a host.
 static size_t host_length(const char *at) {
     if (*at != '[') {
         return strspn(at, ALPHANUMERIC "._-");

@@ -23,7 +23,7 @@ const char *nl_spec_script_argument(const Spec *spec) {
     return is_wrapped(spec, NL_SCRIPT_FROM_ARGUMENT) ? spec->argv[WRAPPER_WORDS] : NULL;
 }
 
-// The text behind this prefix; NULL: `text` is NULL or starts otherwise.
+// Returns the text after `prefix`, or NULL if `text` is NULL or does not start with it.
 static const char *behind(const char *text, const char *prefix) {
     size_t len = strlen(prefix);
     return text != NULL && strncmp(text, prefix, len) == 0 ? text + len : NULL;

@@ -11,8 +11,8 @@ enum nl_plan_kind {
     NL_PLAN_SET_BY_CLUSTER,  // ignored in a request
     NL_PLAN_OF_REQUEST,      // belongs to one request
     // The rest are rollout rules: a job can carry them, and a retry keeps them. The kind defines
-    // what a job-only user may put in the place of the job's value.
-    NL_PLAN_FIXED,     // nothing else
+    // how a job-only user may override the job's value.
+    NL_PLAN_FIXED,     // no override
     NL_PLAN_AT_MOST,   // a smaller number
     NL_PLAN_AT_LEAST,  // a larger number
     NL_PLAN_HOSTS,     // fewer hosts; the field holds counts or percentages (NL_RUN_PERCENT)

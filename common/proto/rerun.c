@@ -24,7 +24,7 @@ static void ask_again(const Nodelink__V1__TaskSpec *spec, Nodelink__V1__TaskSpec
     ret->submitted_by = ret->submitted_as = ret->run = (char *)protobuf_c_empty_string;
     ret->run_place = 0;
     ret->submitter_id = 0;
-    // Those times are over.
+    // Absolute deadlines applied only to the original task.
     ret->start_by_ms = ret->finish_by_ms = 0;
     nl_job_ask(ret);
 }
@@ -41,7 +41,7 @@ const char *nl_task_rerun(const Nodelink__V1__Task *task, Nodelink__V1__TaskSpec
     if (task->spec_trimmed) {
         return "it ended too long ago, and its command is no longer stored";
     }
-    // What only the first one could have.
+    // Only the original task had this input.
     if (spec->input || spec->terminal != NULL || spec->builtin[0] != '\0') {
         return "it used a terminal or standard input, which can't be replayed";
     }
@@ -63,7 +63,7 @@ const char *nl_run_retry_problem(const Nodelink__V1__Run *run) {
                : NULL;
 }
 
-// The command may have run on a host whose outcome is unknown, so that needs a request.
+// A host with an unknown outcome may have run the command, so it is retried only on request.
 static bool is_included(uint8_t mark, bool unknown_too) {
     return mark != NODELINK__V1__RUN_MARK__RUN_SUCCEEDED &&
            (mark != NODELINK__V1__RUN_MARK__RUN_LOST || unknown_too);

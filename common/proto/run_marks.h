@@ -1,5 +1,5 @@
-// The words for the result of a run on one host. Pure. Failure records store them, so a change
-// needs a new feature version.
+// Names for the result of a run on one host. Pure. Failure records store them, so a change needs a
+// new feature version.
 #ifndef NODELINK_COMMON_PROTO_RUN_MARKS_H
 #define NODELINK_COMMON_PROTO_RUN_MARKS_H
 

@@ -9,7 +9,7 @@
 
 enum {
     NL_RUN_TASK_ID_SIZE = 160,
-    // Time limits of a plan that names none.
+    // Default time limits of a plan.
     NL_RUN_CHECK_MS = 600000,
     NL_RUN_VERIFY_MS = 300000,
     NL_RUN_REBOOT_MS = 600000,
@@ -41,7 +41,7 @@ uint32_t nl_run_batch_end(const Nodelink__V1__RunPlan *plan, uint32_t stage, uin
 uint64_t nl_run_verify_ms(const Nodelink__V1__RunPlan *plan);
 uint64_t nl_run_reboot_ms(const Nodelink__V1__RunPlan *plan);
 
-// Whether both are there and have the same names. Sealed values cannot be compared.
+// Whether both are present and have the same names. Sealed values cannot be compared.
 bool nl_secrets_alike(const Nodelink__V1__Secrets *a, const Nodelink__V1__Secrets *b);
 
 enum nl_schedule_health {

@@ -13,7 +13,7 @@ struct asking {
     bool done;
 };
 
-// One that doesn't know the method is of an earlier version; another one may know it.
+// A server that does not know the method is older, and another server may know it.
 static bool is_final(enum nl_rpc_code code) {
     return code != NL_RPC_UNAVAILABLE && code != NL_RPC_DEADLINE_EXCEEDED &&
            code != NL_RPC_UNIMPLEMENTED;

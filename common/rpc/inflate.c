@@ -1,6 +1,6 @@
-// Compressed messages. gRPC 1.51 would inflate one of any size before it looks at the limit (a MiB
-// becomes a GiB), so a server has that switched off and does it here, in pieces, up to the limit of
-// a message that comes plain.
+// Decompresses messages. gRPC 1.51 inflates a whole message before it checks the size limit, so 1
+// MiB can become 1 GiB. Servers therefore disable that and inflate here, in pieces, up to the limit
+// for uncompressed messages.
 
 #include <grpc/byte_buffer.h>
 #include <stdlib.h>
@@ -9,14 +9,14 @@
 #include "common/rpc/internal.h"
 
 #define FIRST_PIECE 4096u
-#define GZIP_ONLY 16  // zlib's way to say that a gzip header is expected instead of its own
+#define GZIP_ONLY 16  // zlib flag: expect a gzip header instead of a zlib header
 
 struct output {
     uint8_t *data;
     size_t len, room, max;
 };
 
-// Makes room behind what is there. One byte over the limit has room: it is the one that tells.
+// Grows the buffer to at most one byte over the limit, which is enough to detect an overflow.
 static int grow(struct output *out) {
     if (out->len > out->max) {
         return NL_ETOOBIG;
@@ -32,7 +32,7 @@ static int grow(struct output *out) {
     return NL_OK;
 }
 
-// Until the input is used up. *ended: so is the compressed stream.
+// Consumes the slice. Sets *ended at the end of the compressed stream.
 static int inflate_slice(z_stream *z, const grpc_slice *slice, struct output *out, bool *ended) {
     z->next_in = (Bytef *)(uintptr_t)GRPC_SLICE_START_PTR(*slice);
     z->avail_in = (uInt)GRPC_SLICE_LENGTH(*slice);

@@ -40,8 +40,7 @@ static bool read_pem(const char *path, char **ret, struct nl_rpc_once_result *re
     return rv == NL_OK;
 }
 
-// gRPC itself knows the host's CAs, but not where OpenSSL is told to look for others. NULL: a file
-// could not be read.
+// gRPC finds the system CAs but ignores SSL_CERT_FILE. Returns NULL if a file is unreadable.
 static grpc_channel_credentials *credentials_of(const struct nl_rpc_once *once,
                                                 struct nl_rpc_once_result *result) {
     grpc_channel_credentials *credentials = NULL;
@@ -113,7 +112,7 @@ static bool start(struct call *c, const struct nl_rpc_once *once) {
     return grpc_call_start_batch(c->core, ops, sizeof ops / sizeof ops[0], c, NULL) == GRPC_CALL_OK;
 }
 
-// The deadline ends it at the latest.
+// Returns at the call's deadline at the latest.
 static void wait(const struct call *c, const struct nl_rpc_once *once) {
     while (grpc_completion_queue_next(c->queue, in_ms(LOOK_MS), NULL).type == GRPC_QUEUE_TIMEOUT) {
         if (once->is_over != NULL && once->is_over(once->user)) {

@@ -1,5 +1,5 @@
-// One unary call with the bytes as they are, for a thread that may block. Each has a connection of
-// its own, and needs no nl_rpc.
+// Makes one blocking unary call with raw bytes. Each call opens its own connection and needs no
+// nl_rpc.
 #ifndef NODELINK_COMMON_RPC_ONCE_H
 #define NODELINK_COMMON_RPC_ONCE_H
 
@@ -21,7 +21,7 @@ struct nl_rpc_once {
     size_t n_headers;
     const struct nl_buf *request;
     uint32_t timeout_ms;
-    bool (*is_over)(void *user);  // looked at now and then: the call is cancelled. Or NULL
+    bool (*is_over)(void *user);  // polled; true cancels the call. May be NULL
     void *user;
 };
 

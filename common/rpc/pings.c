@@ -1,7 +1,7 @@
-// Servers that mind our pings. gRPC's default for servers, and some proxies', is to cut off who
-// pings more often than every 5 minutes. gRPC's client pings half as often on the next connection,
-// but of a channel: ours begin anew with each stream. The end of a call doesn't say why, only
-// gRPC's log does.
+// Detects servers that reject our pings. By default, gRPC servers and some proxies disconnect a
+// client that pings more often than every 5 minutes. gRPC then halves the ping rate, but only for
+// that channel, and we create a new channel for each stream. The reason for the disconnect appears
+// only in gRPC's log, not in the call's status.
 
 #include <stdio.h>
 #include <string.h>
@@ -12,15 +12,15 @@
 #define ADDRESS_SIZE 300
 #define KEPT 16
 
-// The newest KEPT ones.
+// A ring of the last KEPT addresses.
 struct addresses {
     char list[KEPT][ADDRESS_SIZE];
     unsigned next;
 };
 
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
-static struct addresses peers;    // [lock] as gRPC writes them, until their call has ended
-static struct addresses targets;  // [lock] as channels are given them
+static struct addresses peers;    // [lock] as in gRPC's log, until their call ends
+static struct addresses targets;  // [lock] as passed to channels
 
 static char *find(struct addresses *a, const char *address) {
     for (size_t i = 0; i < KEPT; i++) {

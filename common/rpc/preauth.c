@@ -44,7 +44,7 @@ static void on_look(uv_timer_t *timer) {
     }
 }
 
-// ---- turns ---------------------------------------------------------------------
+// ---- read rate limit -----------------------------------------------------------
 
 static void on_tick(uv_timer_t *timer) {
     struct nl_rpc_server *server = timer->data;

@@ -1,5 +1,5 @@
-// Whether a server serves, asked over its own port: the kernel takes connections for a listener
-// that has stopped taking them.
+// Checks that a server responds, by calling its own port. Connecting is not enough, because the
+// kernel completes connections even for a listener that no longer accepts them.
 
 #include <grpc/health/v1/health.pb-c.h>
 #include <stdio.h>
@@ -10,15 +10,15 @@
 #include "common/rpc/internal.h"
 
 struct nl_rpc_check {
-    struct nl_rpc_server *server;  // NULL: it is being stopped
+    struct nl_rpc_server *server;  // NULL: the server is stopping
     struct nl_rpc_channel *channel;
-    uint64_t handshakes;  // before it
+    uint64_t handshakes;  // count before the check
     void (*done)(void *user, const struct nl_rpc_status *status);
     void *user;
 };
 
-// Its own certificate need not be one that it would take from a client. When it has refused that,
-// it has answered.
+// The server may reject its own certificate as a client certificate. That still counts as a
+// response.
 static bool has_refused_us(const struct nl_rpc_check *check, const struct nl_rpc_status *status) {
     const struct nl_rpc_server *server = check->server;
     return status->code == NL_RPC_UNAVAILABLE && server != NULL && server->tls != NULL &&
@@ -43,7 +43,7 @@ void nl_rpc_check_forget(struct nl_rpc_server *server) {
     }
 }
 
-// A listener on all addresses is asked on loopback.
+// Uses loopback for a server that listens on all addresses.
 static char *target_of(const char *address) {
     char *host = NULL, *target = NULL;
     uint16_t port;

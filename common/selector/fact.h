@@ -7,7 +7,7 @@
 
 #include "common/proto/facts.h"
 
-// An operator is the set of orders that it accepts.
+// An operator is the set of comparison results that it accepts.
 enum { NL_FACT_LESS = 1, NL_FACT_EQUAL = 2, NL_FACT_GREATER = 4 };
 
 struct nl_fact_term {

@@ -6,7 +6,7 @@
 #include "common/base/err.h"
 #include "common/selector/selector.h"
 
-enum { RUNS = 4, DIGITS_MAX = 18 };  // numbers of an id that are looked at, from the right
+enum { RUNS = 4, DIGITS_MAX = 18 };  // numbers in an id to consider, from the right
 
 static bool is_digit(char c) {
     return c >= '0' && c <= '9';
@@ -20,7 +20,7 @@ static size_t digits(const char *text) {
     return n;
 }
 
-// Two numbers of any length by their value.
+// Compares two numbers of any length by value.
 static int compare_numbers(const char *a, size_t a_len, const char *b, size_t b_len) {
     for (; a_len > 1 && *a == '0'; a_len--) {
         a++;
@@ -47,13 +47,13 @@ int nl_selector_order(const char *a, const char *b) {
 
 // ---- folding ---------------------------------------------------------------
 
-// An id, and the number in it that may differ from the others'.
+// An id, and the position of the number that may vary within a group.
 struct item {
     const char *id;
-    size_t at, len;  // len 0: it has none
+    size_t at, len;  // len 0: no such number
 };
 
-// The number that is the `run`th from the right.
+// Finds the `run`th number from the right.
 static struct item locate(const char *id, size_t run) {
     size_t end = strlen(id);
     for (;; run--) {
@@ -72,7 +72,7 @@ static struct item locate(const char *id, size_t run) {
     }
 }
 
-// By what is around the number; those without one come first.
+// Compares the text around the number. Ids without a number come first.
 static int compare_around(const struct item *a, const struct item *b) {
     if (a->len == 0 || b->len == 0) {
         return a->len > 0 ? 1 : b->len > 0 ? -1 : strcmp(a->id, b->id);
@@ -85,7 +85,7 @@ static int compare_around(const struct item *a, const struct item *b) {
     return order != 0 ? order : strcmp(a->id + a->at + a->len, b->id + b->at + b->len);
 }
 
-// Then by length and value, so that 8 9 10 follow each other, and 08 09 10.
+// Breaks ties by length and value, so that 8 9 10 are adjacent, as are 08 09 10.
 static int compare_items(const void *left, const void *right) {
     const struct item *a = left, *b = right;
     int order = compare_around(a, b);
@@ -108,7 +108,7 @@ static size_t arrange(struct item *items, size_t n, size_t run) {
     return groups;
 }
 
-// b's number is written as a range that a begins would have it: 9 and 10, 09 and 10, not 9 and 010.
+// Whether b is the successor of a with the same padding: 9 and 10, or 09 and 10, but not 9 and 010.
 static bool follows(const struct item *a, const struct item *b, bool padded) {
     const char *x = a->id + a->at, *y = b->id + b->at;
     unsigned long long value = strtoull(x, NULL, 10), next = strtoull(y, NULL, 10);

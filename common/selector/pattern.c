@@ -39,9 +39,9 @@ static char peek(const struct reader *r) {
 
 // ---- reading ---------------------------------------------------------------
 
-// Adds one, zeroed. NULL: no memory.
+// Appends a zeroed element. NULL: no memory.
 static void *grow(void **array, size_t *n, size_t size) {
-    // By doubling: a bracket may list thousands of numbers.
+    // Double the capacity, because a bracket may list thousands of numbers.
     if ((*n & (*n - 1)) == 0) {
         void *larger = realloc(*array, (*n == 0 ? 1 : 2 * *n) * size);
         if (larger == NULL) {
@@ -54,7 +54,7 @@ static void *grow(void **array, size_t *n, size_t size) {
     return item;
 }
 
-// A number or a letter; *ret_len: its characters.
+// Reads a number or a letter. *ret_len is its length in characters.
 static int read_value(struct reader *r, uint64_t *ret, size_t *ret_len) {
     size_t begin = r->at;
     bool letter = is_letter(peek(r));
@@ -215,7 +215,7 @@ static bool in_range(const struct nl_range *range, const char *text, size_t len,
            (value - range->from) % range->step == 0;
 }
 
-// Marks where the set can end that begins at `at`.
+// Marks every position at which a match of the set that starts at `at` can end.
 static void match_set(const struct nl_pattern *p, const struct nl_part *part, const char *id,
                       size_t at, bool *ends) {
     uint64_t value = 0;
@@ -234,7 +234,8 @@ static void match_set(const struct nl_pattern *p, const struct nl_part *part, co
     }
 }
 
-// Of the places in the id that the parts before it can reach, makes those that this one can.
+// Given the positions in the id that the earlier parts can reach, computes those that this part
+// can.
 static void step(const struct nl_pattern *p, const struct nl_part *part, const char *id, size_t len,
                  const bool *from, bool *to) {
     const bool *first = memchr(from, true, len + 1);
@@ -269,7 +270,7 @@ bool nl_pattern_matches(const struct nl_pattern *p, const char *id) {
     return reach[now][len];
 }
 
-// ---- its names -------------------------------------------------------------
+// ---- expanding to names ----------------------------------------------------
 
 static uint64_t range_count(const struct nl_range *range) {
     return (range->to - range->from) / range->step + 1;
@@ -312,8 +313,8 @@ static int write_value(struct writer *w, size_t i, size_t len, const struct nl_r
     return n > 0 && (size_t)n < room ? write_from(w, i + 1, len + (size_t)n) : NL_ETOOBIG;
 }
 
-// The name has `len` characters so far, and the part i comes next. Each part adds one or more, so
-// this is no deeper than a name is long.
+// Appends part `i` to a name of `len` characters. Each part adds at least one character, so the
+// maximum name length bounds the recursion.
 static int write_from(struct writer *w, size_t i, size_t len) {
     int rv = NL_OK;
     if (i == w->pattern->n_parts) {

@@ -9,16 +9,16 @@
 #include "common/selector/fact.h"
 #include "common/selector/pattern.h"
 
-// What a term does: a plain one adds, '&' keeps only what fits, '!' leaves out.
+// A plain term adds agents, '&' keeps only those that match, and '!' excludes them.
 enum mode { ADD, KEEP, DROP };
 
 enum { KEY_MAX = 64, PATTERN_MAX = 512, GROUP_MAX = 128 };
 
-// What one term stands for, or a part of it.
+// One name that a term expands to.
 struct name {
-    size_t at;       // in `storage`; then `id` is set
-    const char *id;  // borrowed from there
-    size_t term;     // which it comes from
+    size_t at;       // offset in `storage`, from which `id` is set later
+    const char *id;  // points into `storage`
+    size_t term;     // the term that it comes from
     enum mode mode;
     bool seen, optional;
 };
@@ -33,11 +33,11 @@ struct wild {
 // A label, or a term about a host fact. Terms with the same mode and key are alternatives.
 struct label {
     char *key;                  // owned
-    const char *value;          // in the same memory
+    const char *value;          // in the same allocation as `key`
     struct nl_fact_term *fact;  // owned; NULL: it is a label
     enum mode mode;
     bool seen;
-    bool given_apart;  // by nl_selector_narrow, not in a text
+    bool given_apart;  // added by nl_selector_narrow, not parsed from text
 };
 
 struct group {
@@ -53,18 +53,18 @@ struct finder {
 };
 
 struct nl_selector {
-    struct nl_buf storage;  // ids, each with its NUL
+    struct nl_buf storage;  // NUL-terminated ids
     struct name *names;     // owned, as are the other two; sorted once `sorted` is true
     struct wild *wilds;
     struct label *labels;
     struct group *groups;
     size_t n_names, n_wilds, n_labels, n_groups;
     size_t names_room;
-    size_t terms;                  // so far
-    size_t keep_terms, last_keep;  // with '&', of names: how many, and the last one
+    size_t terms;                  // number of terms parsed
+    size_t keep_terms, last_keep;  // '&' terms with names: their count and the last one
     bool everybody, sorted;
     bool is_group, uses_facts;
-    struct nl_buf texts, limits;  // as they were given, each with its NUL
+    struct nl_buf texts, limits;  // the original texts, each NUL-terminated
     struct finder given, kept;
 };
 
@@ -109,7 +109,7 @@ struct term {
     const char *text;
     size_t at, len;
     enum mode mode;
-    bool optional;  // its names need not be known
+    bool optional;  // its names need not exist
 };
 
 static int wrong(struct nl_selector_error *error, size_t at, const char *text) {
@@ -137,7 +137,7 @@ static int add_name(void *user, const char *id) {
     return rv;
 }
 
-// NL_EINVAL: too many.
+// NL_EINVAL: too many names.
 static int add_names(struct nl_selector *c, const struct nl_pattern *pattern,
                      const struct term *t) {
     size_t before = c->n_names;
@@ -157,7 +157,7 @@ static int add_names(struct nl_selector *c, const struct nl_pattern *pattern,
     return rv;
 }
 
-// Room for one more that costs each agent a look.
+// Appends a zeroed term of a kind that must be tested against every agent.
 static void *add_slow(void **array, size_t *n, size_t size) {
     void *larger = realloc(*array, (*n + 1) * size);
     if (larger != NULL) {
@@ -174,7 +174,7 @@ static int add_wild(struct nl_selector *c, const struct term *t, struct nl_patte
     if (wild == NULL) {
         return NL_ENOMEM;
     }
-    // Again, of a text that stays.
+    // Parse it again from an owned copy, because the pattern borrows its text.
     wild->mode = t->mode;
     wild->text = strndup(t->text + t->at, t->len);
     nl_pattern_close(pattern);
@@ -196,7 +196,7 @@ static int add_label(struct nl_selector *c, const char *text, size_t len, enum m
     return NL_OK;
 }
 
-// A pattern or a label more?
+// Whether another pattern, label or group is within the limit.
 static bool has_room(const struct nl_selector *c, size_t at, struct nl_selector_error *error) {
     bool room = c->n_wilds + c->n_labels + c->n_groups < NL_SELECTOR_TERMS_MAX;
     if (!room) {
@@ -230,7 +230,7 @@ static int read_label(struct nl_selector *c, const struct term *t,
 }
 
 // The key of a term with = is the fact's name. A comparison has its whole text as its key, because
-// it is no alternative to any other term: ".cpus>=4,.cpus<=8" is a range.
+// comparisons are never alternatives: ".cpus>=4,.cpus<=8" is a range.
 static int read_fact(struct nl_selector *c, const struct term *t, struct nl_selector_error *error) {
     struct nl_fact_term term;
     char key[2 * NL_FACT_TEXT_MAX];
@@ -288,10 +288,10 @@ static bool is_blank(char c) {
     return c == ' ' || c == '\t' || c == '\n' || c == '\r';
 }
 
-// The term that begins at *at, which is SIZE_MAX behind the last one.
+// Returns the term that starts at *at and advances *at, to SIZE_MAX after the last term.
 static struct term next_term(const char *text, size_t *at) {
     size_t begin = *at, end = begin;
-    // A comma in brackets belongs to them; one that is never closed is wrong anyway.
+    // A comma inside brackets does not end the term. An unclosed bracket is an error anyway.
     for (bool inside = false; text[end] != '\0' && (inside || text[end] != ','); end++) {
         inside = text[end] == '[' || (inside && text[end] != ']');
     }
@@ -305,7 +305,7 @@ static struct term next_term(const char *text, size_t *at) {
     return (struct term){.text = text, .at = begin, .len = end - begin};
 }
 
-// All of them together are one term.
+// The whole list counts as one term.
 static int add_list(struct nl_selector *c, const char *names, enum mode mode, bool optional,
                     struct nl_selector_error *error) {
     int rv = NL_OK;
@@ -319,7 +319,7 @@ static int add_list(struct nl_selector *c, const char *names, enum mode mode, bo
     return rv;
 }
 
-// What the group of this name is. NULL: there is none; *ret_kept: the cluster keeps it.
+// Returns the group's selector, or NULL if there is none. *ret_kept: it is stored in the cluster.
 static const char *find_group(const struct nl_selector *c, const char *name, bool *ret_kept) {
     const char *text = c->given.find != NULL ? c->given.find(c->given.user, name) : NULL;
     *ret_kept = text == NULL;
@@ -454,7 +454,7 @@ bool nl_selector_uses_facts(const struct nl_selector *c) {
     return c->uses_facts;
 }
 
-// ---- asking ----------------------------------------------------------------
+// ---- matching --------------------------------------------------------------
 
 static int compare_names(const void *left, const void *right) {
     const struct name *a = left, *b = right;
@@ -480,11 +480,11 @@ static void sort(struct nl_selector *c) {
     c->sorted = true;
 }
 
-// What the terms say of one agent.
+// The combined result of all terms for one agent.
 struct opinion {
     bool added, dropped;
-    size_t kept;  // terms of names with '&' that have it
-    bool unkept;  // some other term with '&' has not
+    size_t kept;  // '&' terms with names that match the agent
+    bool unkept;  // another kind of '&' term does not match
 };
 
 static void say(struct opinion *o, enum mode mode, bool fits) {
@@ -548,7 +548,7 @@ static bool ask_label(struct label *label, const struct nl_selector_agent *agent
     return fits;
 }
 
-// They are sorted by mode and key: of each key one has to fit.
+// Labels are sorted by mode and key. For each key, one of them must match.
 static void ask_labels(struct nl_selector *c, const struct nl_selector_agent *agent,
                        enum guess guess, struct opinion *o) {
     bool any = false, all = true;
@@ -599,13 +599,13 @@ bool nl_selector_lacks_facts(struct nl_selector *c, const struct nl_selector_age
            !takes(c, agent, AGAINST);
 }
 
-// ---- what nobody has -------------------------------------------------------
+// ---- unmatched terms -------------------------------------------------------
 
 size_t nl_selector_unknown(struct nl_selector *c, const char **ret_name) {
     const char *last = "";
     size_t n = 0;
     *ret_name = NULL;
-    if (!c->sorted) {  // no agent was asked about
+    if (!c->sorted) {  // no agent has been tested
         sort(c);
     }
     for (size_t i = 0; i < c->n_names; i++) {

@@ -64,6 +64,6 @@ bool nl_selector_trusts(struct nl_selector *c, const struct nl_selector_agent *a
              "run: nodelink agent label %s",
              agent->id, what, agent->id);
     append_needed(c, &labelled, assigned, n_assigned, why);
-    nl_text_utf8_mend(why);  // where it was cut
+    nl_text_utf8_mend(why);  // truncation may have split a character
     return false;
 }

@@ -31,7 +31,7 @@ static bool has_line(const char *text, const char *line) {
     return false;
 }
 
-// A drop-in may give the service other settings: then it is not this node's.
+// A drop-in may select another configuration file, and then the service is not ours.
 static bool starts_with(const char *text, const char *conf) {
     const char *line = strstr(text, "ExecStart="), *end = line != NULL ? strchr(line, '\n') : NULL;
     const char *at = line != NULL ? strstr(line, conf) : NULL;
@@ -43,7 +43,7 @@ enum nl_unit_state nl_unit_state(const struct nl_unit *unit) {
                                 unit->name, NULL};
     char *text = NULL;
     int code = 0;
-    // As sd_booted(3) finds it out.
+    // The same test as sd_booted(3).
     if (access("/run/systemd/system", F_OK) != 0) {
         return NL_UNIT_NONE;
     }
@@ -68,7 +68,7 @@ static void print(char *text) {
     }
 }
 
-// The last lines that the node itself wrote since then.
+// Prints the last log lines that the service itself wrote after `since_ms`.
 static void print_log(const struct nl_unit *unit, uint64_t since_ms) {
     static const char *const SYNC[] = {"journalctl", "--sync", NULL};
     char since[40], of[128], *text = NULL;

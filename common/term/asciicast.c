@@ -35,11 +35,11 @@ int nl_cast_remark(struct nl_buf *out, uint64_t ms, const char *text) {
     return put_event(out, ms, 'm', text, strlen(text));
 }
 
-// Bytes at the end that begin a character and don't finish it.
+// Returns the length of an incomplete UTF-8 character at the end of the data.
 static size_t unfinished(const uint8_t *data, size_t len) {
     for (size_t back = 1; back <= 3 && back <= len; back++) {
         uint8_t byte = data[len - back];
-        size_t whole = byte >= 0xf8   ? 1  // none begins so
+        size_t whole = byte >= 0xf8   ? 1  // not a valid first byte
                        : byte >= 0xf0 ? 4
                        : byte >= 0xe0 ? 3
                        : byte >= 0xc0 ? 2

@@ -65,7 +65,7 @@ size_t nl_text_columns(const char *text) {
     return sum;
 }
 
-// The most bytes of whole characters that fit into both.
+// Returns the length of the longest prefix of whole characters that fits both limits.
 static size_t fitting(const char *text, size_t bytes, size_t columns) {
     size_t at = 0, used = 0, wide = 0;
     for (size_t len; (len = next(text + at, &wide)) > 0; at += len) {

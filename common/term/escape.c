@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-// What a sequence of UTF-8 at `s` stands for, if it is one that must not get through; else 0.
+// Returns the code point of the UTF-8 sequence at `s` if it must be escaped, else 0.
 static unsigned harmful(const unsigned char *s, size_t *ret_len) {
     *ret_len = 1;
     if (s[0] < 0x20 || s[0] == 0x7f) {
@@ -36,7 +36,7 @@ static int spell(char to[8], unsigned c) {
     return snprintf(to, 8, c < 0x80 ? "\\x%02x" : "\\u%04x", c);
 }
 
-// The next piece, at most 6 characters; *at moves behind it.
+// Writes the next character or its escape (at most 6 characters) to `out`, and advances *at.
 static int piece(const char **at, bool lines, char out[8]) {
     size_t len = 1;
     unsigned c = harmful((const unsigned char *)*at, &len);

@@ -4,8 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-// DEC private modes, "ESC [ ? NUMBER h" and "l" (xterm's ctlseqs). `normal`: it is on in a terminal
-// that nobody has touched.
+// DEC private modes, "ESC [ ? NUMBER h" and "l" (xterm's ctlseqs). `normal`: on by default.
 static const struct mode {
     unsigned number;
     bool normal, screen;
@@ -18,8 +17,8 @@ static const struct mode {
 enum {
     N_MODES = sizeof MODES / sizeof MODES[0],
     KEYPAD = N_MODES,  // ESC = and ESC >
-    KEYBOARD,          // ESC [ > ... u and ESC [ < u: reports of keys, which a shell can't read
-    MODIFIED,          // ESC [ > 4 ; ... m: the same of xterm
+    KEYBOARD,          // ESC [ > ... u and ESC [ < u: key reports that a shell cannot read
+    MODIFIED,          // ESC [ > 4 ; ... m: xterm's equivalent
 };
 
 static void set(struct nl_modes *m, unsigned bit, bool on) {
@@ -40,7 +39,7 @@ static void set_private(struct nl_modes *m, const char *numbers, bool on) {
     }
 }
 
-// "[>4;2m" and "[>4m"; other numbers than 4 are of other keys.
+// Handles "[>4;2m" and "[>4m". Numbers other than 4 control other keys.
 static void set_modified(struct nl_modes *m, const char *numbers) {
     char *end;
     if (strtoul(numbers, &end, 10) == 4) {
@@ -49,7 +48,7 @@ static void set_modified(struct nl_modes *m, const char *numbers) {
     }
 }
 
-// A whole sequence without its ESC.
+// Handles a complete sequence, without its ESC.
 static void take(struct nl_modes *m, char *text, size_t len) {
     char last = text[len - 1];
     text[len - 1] = '\0';
@@ -58,7 +57,7 @@ static void take(struct nl_modes *m, char *text, size_t len) {
     } else if (strncmp(text, "[?", 2) == 0 && (last == 'h' || last == 'l')) {
         set_private(m, text + 2, last == 'h');
     } else if (text[0] != '[') {
-        return;  // a short one, which has nothing more
+        return;  // a short sequence without parameters
     } else if (last == 'u' && (text[1] == '>' || text[1] == '<')) {
         set(m, KEYBOARD, text[1] == '>');
         m->keyboard = (uint8_t)strtoul(text + 2, NULL, 10);
@@ -121,7 +120,7 @@ size_t nl_modes_reset(const struct nl_modes *m, char out[NL_MODES_TEXT_MAX]) {
     n = (m->on & 1u << KEYPAD) != 0 ? put(out, n, "\x1b>") : n;
     n = (m->on & 1u << KEYBOARD) != 0 ? put(out, n, "\x1b[<u") : n;
     n = (m->on & 1u << MODIFIED) != 0 ? put(out, n, "\x1b[>4m") : n;
-    return n > 0 ? put(out, n, "\x1b[0m") : n;  // and no colour of it either
+    return n > 0 ? put(out, n, "\x1b[0m") : n;  // also reset the colors
 }
 
 size_t nl_modes_restore(const struct nl_modes *m, char out[NL_MODES_TEXT_MAX]) {

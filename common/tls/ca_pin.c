@@ -64,8 +64,8 @@ static X509 *find_root(const STACK_OF(X509) * chain, const uint8_t sha256[NL_SHA
     return NULL;
 }
 
-// Who holds the key of the certificate that was shown has proved it in the handshake; here it is
-// told whether that certificate is from the root.
+// Checks that the certificate chains to `root`. The handshake has already proved possession of its
+// key.
 static bool is_from(X509 *root, X509 *cert, STACK_OF(X509) * chain) {
     X509_STORE *store = X509_STORE_new();
     X509_STORE_CTX *ctx = X509_STORE_CTX_new();
@@ -112,7 +112,7 @@ static bool take_root(const SSL *ssl, void *user, char *text, size_t size) {
     return ret->pem != NULL;
 }
 
-// What to do with the certificates of a node. False: text says why, as the end of "ADDRESS ...".
+// Handles a node's certificates. On failure, `text` gives the reason, worded to follow the address.
 typedef bool (*take_fn)(const SSL *ssl, void *user, char *text, size_t size);
 
 static bool shake_hands(int fd, take_fn take, void *user, char *text, size_t size) {
@@ -122,7 +122,7 @@ static bool shake_hands(int fd, take_fn take, void *user, char *text, size_t siz
     bool ok = ssl != NULL && SSL_set_fd(ssl, fd) == 1;
     snprintf(text, size, ok ? "doesn't speak TLS" : "no memory");
     if (ok) {
-        SSL_set_verify(ssl, SSL_VERIFY_NONE, NULL);  // `take` does it
+        SSL_set_verify(ssl, SSL_VERIFY_NONE, NULL);  // `take` verifies the chain
         SSL_set_alpn_protos(ssl, h2, sizeof h2 - 1);
         ok = SSL_connect(ssl) == 1 && take(ssl, user, text, size);
     }
@@ -159,7 +159,7 @@ bool nl_tls_ca_pin_fetch(const char *address, const uint8_t sha256[NL_SHA256_LEN
     return ask(address, timeout_ms, take_root, &wanted, text, size);
 }
 
-// ---- all that a node shows -----------------------------------------------------
+// ---- a node's whole chain ------------------------------------------------------
 
 static bool take_all(const SSL *ssl, void *user, char *text, size_t size) {
     STACK_OF(X509) *chain = SSL_get_peer_cert_chain(ssl);

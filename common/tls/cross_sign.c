@@ -9,7 +9,7 @@
 #include "common/tls/renew.h"
 
 struct lists {
-    const char *trusted;  // mine, as a text
+    const char *trusted;  // `mine` as PEM text
     STACK_OF(X509) * mine, *shown, *next;
 };
 
@@ -34,7 +34,7 @@ static char *pem_of(STACK_OF(X509) * certs) {
     return nl_tls_take_text(out);
 }
 
-// By a trusted one, or by others in between that are shown, too.
+// Whether a trusted CA signed `cross`, directly or through other certificates in the chain.
 static bool is_signed(const struct lists *l, X509 *cross) {
     STACK_OF(X509) *way = sk_X509_dup(l->shown);  // borrows them
     char *pem = way != NULL && sk_X509_unshift(way, cross) > 0 ? pem_of(way) : NULL;
@@ -44,7 +44,7 @@ static bool is_signed(const struct lists *l, X509 *cross) {
     return is;
 }
 
-// A root that is new here: one that is trusted has signed the same name and key.
+// Whether a trusted CA has cross-signed the name and key of this new root.
 static bool is_introduced(const struct lists *l, const X509 *root) {
     for (int i = 0; i < sk_X509_num(l->shown); i++) {
         X509 *cert = sk_X509_value(l->shown, i);
@@ -69,7 +69,7 @@ static X509 *newest(STACK_OF(X509) * certs) {
     return best;
 }
 
-// A node may be behind: then what it doesn't show is newer than what it does, and stays.
+// A node may be outdated, so keep the trusted CAs that are newer than any that it presents.
 static bool choose(const struct lists *l) {
     for (int i = 0; i < sk_X509_num(l->shown); i++) {
         X509 *cert = sk_X509_value(l->shown, i);
@@ -106,7 +106,7 @@ char *nl_tls_cross_sign_next(const char *mine, const char *shown) {
         !same(l.next, l.mine)) {
         next = pem_of(l.next);
     }
-    sk_X509_free(l.next);  // borrowed from the others
+    sk_X509_free(l.next);  // the elements are borrowed
     sk_X509_pop_free(l.mine, X509_free);
     sk_X509_pop_free(l.shown, X509_free);
     ERR_clear_error();

@@ -55,7 +55,7 @@ static X509_REQ *parse(const struct nl_tls_request *request) {
         return d2i_X509_REQ(NULL, &at, (long)request->len);
     }
     BIO *in = BIO_new_mem_buf(request->data, (int)request->len);
-    // With an empty password instead of a question at the terminal.
+    // Pass an empty password so that OpenSSL does not prompt on the terminal.
     X509_REQ *parsed =
         in != NULL ? PEM_read_bio_X509_REQ(in, NULL, NULL, (void *)(uintptr_t) "") : NULL;
     BIO_free(in);
@@ -154,7 +154,7 @@ int nl_tls_issue(const struct nl_tls_files *issuer, const struct nl_tls_request 
     const struct nl_tls_pair ca = {.cert = (char *)(uintptr_t)pem.cert,
                                    .key = (char *)(uintptr_t)pem.key};
     char name[NL_TLS_NAME_MAX + 1], uri[160];
-    // With a blank it is no host's name, whatever the agent is called. The whole id is in the URI.
+    // The space keeps the name from being a valid host name. The full id is in the URI.
     snprintf(name, sizeof name, "agent %.58s", agent_id);
     snprintf(uri, sizeof uri, "urn:nodelink:agent:%.128s", agent_id);
     const struct nl_tls_order order = {.name = name,

@@ -26,12 +26,12 @@
 struct asking {
     const struct nl_tls_diagnose *ask;
     struct nl_tls_diagnosis *answer;
-    const char *host;  // that the certificate is to name
+    const char *host;  // the name that the certificate must contain
     uint64_t deadline_ms;
     int fd;
     SSL *ssl;
     bool found;        // answer is complete
-    bool cert_wanted;  // by the peer, of us
+    bool cert_wanted;  // the peer asked for a client certificate
 };
 
 static bool found(struct asking *a, const char *next) {
@@ -93,7 +93,7 @@ static bool connect_to(struct asking *a, const char *host, uint16_t port) {
     return ok;
 }
 
-// Once more after each wait, until it is decided: what SSL_get_error says.
+// Repeats `step` until it no longer needs to wait. Returns the result of SSL_get_error.
 static int repeat(struct asking *a, int (*step)(SSL *ssl)) {
     for (;;) {
         ERR_clear_error();
@@ -111,7 +111,7 @@ static int read_byte(SSL *ssl) {
     return SSL_read(ssl, &byte, 1);
 }
 
-// ---- what we hold against the peer's certificate -----------------------------
+// ---- problems with the peer's certificate ------------------------------------
 
 static const char *next_of_verdict(const struct asking *a, long code, char *text, size_t size) {
     switch (code) {
@@ -151,7 +151,7 @@ static int on_verified(int ok, X509_STORE_CTX *store) {
     return 0;
 }
 
-// ---- what the peer holds against ours ----------------------------------------
+// ---- problems with our certificate -------------------------------------------
 
 static int on_cert_wanted(SSL *ssl, void *user) {
     struct asking *a = user;
@@ -160,8 +160,8 @@ static int on_cert_wanted(SSL *ssl, void *user) {
     return 1;
 }
 
-// Is one of the issuers of our certificate and its chain among those that the peer named? It need
-// not name any.
+// Whether the peer's list of accepted CAs has an issuer of our certificate or its chain. The peer
+// need not send a list.
 static bool is_issuer_taken(const struct asking *a, const X509 *cert) {
     const STACK_OF(X509_NAME) *names = SSL_get0_peer_CA_list(a->ssl);
     STACK_OF(X509) *chain = NULL;
@@ -180,7 +180,7 @@ static bool is_issuer_taken(const struct asking *a, const X509 *cert) {
     return n == 0;
 }
 
-// gRPC's server closes the connection without an alert, so what is known here has to do.
+// gRPC's server closes the connection without an alert, so infer the reason from local information.
 static bool refused(struct asking *a) {
     struct nl_tls_diagnosis *answer = a->answer;
     const char *file = a->ask->cert_file;
@@ -246,7 +246,7 @@ static bool shake_hands(struct asking *a) {
                  a->ask->terms->plain);
         return found(a, next);
     }
-    // With TLS 1.3 the peer looks at our certificate when we are done already.
+    // In TLS 1.3, the peer checks our certificate after our side of the handshake is complete.
     if (error == SSL_ERROR_NONE) {
         error = repeat(a, read_byte);
     }
@@ -275,7 +275,7 @@ static bool ask_with(struct asking *a, SSL_CTX *ssl) {
     return ok;
 }
 
-// The files as they are now: that they can't be used is an answer, too.
+// Loads the current files. If they are unusable, that is the diagnosis.
 static SSL_CTX *load(struct asking *a) {
     const struct nl_tls_diagnose *ask = a->ask;
     struct nl_tls_files *files = NULL;

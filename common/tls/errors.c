@@ -18,7 +18,7 @@ static bool has(const char *data, size_t len, const char *words) {
     return memmem(data, len, words, strlen(words)) != NULL;
 }
 
-// NULL: it is text, or unknown.
+// Returns NULL if the data is text or has an unknown format.
 static const char *binary_problem(const char *data, size_t len, bool is_key) {
     const unsigned char *at = (const unsigned char *)data;
     PKCS12 *bundle = d2i_PKCS12(NULL, &at, (long)len);
@@ -116,7 +116,7 @@ bool nl_tls_date_problem(const X509 *cert, char *text, size_t size) {
     return false;
 }
 
-// What is in it a stranger wrote.
+// The name is untrusted, so replace unprintable characters.
 static void set_host(char text[NL_TLS_HOST_SIZE], const void *name, int len) {
     snprintf(text, NL_TLS_HOST_SIZE, "%.*s", len, (const char *)name);
     for (char *c = text; *c != '\0'; c++) {

@@ -21,7 +21,7 @@ enum {
 
 struct maker {
     const struct nl_tls_order *order;
-    struct nl_tls_signer ca;  // empty: signed by itself
+    struct nl_tls_signer ca;  // empty: self-signed
     const struct nl_tls_pair *ca_pem;
     EVP_PKEY *key;
     X509 *cert;
@@ -52,7 +52,7 @@ static int read_ca(struct maker *m, const struct nl_tls_pair *ca) {
 
 // ---- the certificate ---------------------------------------------------------
 
-// Never longer than its CA is valid.
+// The certificate never outlives its CA.
 static bool set_dates(const struct maker *m) {
     ASN1_TIME *end = X509_getm_notAfter(m->cert), *start = X509_getm_notBefore(m->cert);
     time_t now = m->order->now_s != 0 ? (time_t)m->order->now_s : time(NULL);
@@ -76,8 +76,8 @@ static bool add_extension(const struct maker *m, int nid, const char *value) {
     return nl_tls_add_extension(m->cert, m->ca.cert != NULL ? m->ca.cert : m->cert, nid, value);
 }
 
-// A node is server and client; so is whoever else has one, unless it says otherwise. What a CA is
-// not for, what it signs is not for either.
+// Certificates are valid for servers and clients unless clients_only is set. A CA's restriction
+// also applies to what it signs.
 static bool add_uses(const struct maker *m) {
     bool ca = m->order->is_ca, clients = m->order->clients_only;
     bool has_id = m->ca.cert != NULL && X509_get0_subject_key_id(m->ca.cert) != NULL;
@@ -102,7 +102,7 @@ static bool is_host_name(const char *host) {
                len;
 }
 
-// NULL: no memory. Not from a text with "DNS:" and commas: the host is the user's.
+// NULL: no memory. Avoids OpenSSL's "DNS:a,DNS:b" syntax, because the host is user input.
 static GENERAL_NAME *name_of(const char *host) {
     ASN1_OCTET_STRING *address = a2i_IPADDRESS(host);
     GENERAL_NAME *name = GENERAL_NAME_new();
@@ -133,7 +133,7 @@ static GENERAL_NAME *uri_name(const char *uri) {
     return NULL;
 }
 
-// Takes name; false: no memory.
+// Takes ownership of `name`. False: no memory.
 static bool push(GENERAL_NAMES *names, GENERAL_NAME *name) {
     if (name != NULL && sk_GENERAL_NAME_push(names, name) > 0) {
         return true;
@@ -180,7 +180,7 @@ static int check_order(const struct maker *m) {
     return NL_OK;
 }
 
-// ---- together ------------------------------------------------------------------
+// ---- assembly ------------------------------------------------------------------
 
 static bool write_key(const struct maker *m, struct nl_tls_pair *ret) {
     BIO *key = BIO_new(BIO_s_secmem());

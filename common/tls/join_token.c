@@ -17,7 +17,7 @@ static void format(const char *prefix, const struct nl_join_token_parts *parts,
              parts->tls ? "_" : "", ca);
 }
 
-// Up to the next '_' or the end; *at moves behind it.
+// Copies the part up to the next '_' or the end, and advances *at past it.
 static bool take(const char **at, char out[NL_JOIN_TOKEN_PART]) {
     size_t n = strspn(*at, "abcdefghijklmnopqrstuvwxyz0123456789");
     if (n != NL_JOIN_TOKEN_PART - 1 || ((*at)[n] != '_' && (*at)[n] != '\0')) {

@@ -14,7 +14,7 @@ static int no_password(char *out, int size, int writing, void *user) {
     (void)size;
     (void)writing;
     (void)user;
-    return 0;  // instead of asking at the terminal
+    return 0;  // do not prompt on the terminal
 }
 
 X509 *nl_tls_parse_cert(const char *pem) {
@@ -35,7 +35,7 @@ bool nl_tls_clients_only(X509 *cert) {
     return X509_get_extended_key_usage(cert) == XKU_SSL_CLIENT;
 }
 
-// With an empty password instead of a question at the terminal.
+// Passes an empty password so that OpenSSL does not prompt on the terminal.
 X509 *nl_tls_next_cert(BIO *bio) {
     return PEM_read_bio_X509(bio, NULL, NULL, (void *)(uintptr_t) "");
 }
@@ -58,14 +58,14 @@ char *nl_tls_take_text(BIO *written) {
     long len = written != NULL ? BIO_get_mem_data(written, &data) : 0;
     char *text = len > 0 ? malloc((size_t)len + 1) : NULL;
     if (text != NULL) {
-        memcpy(text, data, (size_t)len);  // no zero ends the data
+        memcpy(text, data, (size_t)len);  // the data is not NUL-terminated
         text[len] = '\0';
     }
     BIO_free(written);  // wipes it
     return text;
 }
 
-// The first is ours, the others lead to the CA.
+// The first certificate is ours. The others form the chain to the CA.
 static bool use_chain(SSL_CTX *ssl, BIO *bio) {
     X509 *cert = nl_tls_next_cert(bio);
     bool ok = cert != NULL && SSL_CTX_use_certificate(ssl, cert) == 1;
@@ -119,7 +119,7 @@ bool nl_tls_load(SSL_CTX *ssl, struct nl_tls_pem pem, enum nl_tls_file *ret_bad)
     return pem.key == NULL || use(ssl, pem.key, use_key);
 }
 
-// ---- would others take it ----------------------------------------------------
+// ---- checking as a peer would ------------------------------------------------
 
 static bool verify(SSL_CTX *ssl, X509_STORE_CTX *store, const char *ca, char *text, size_t size) {
     STACK_OF(X509) *chain = NULL;
@@ -143,7 +143,7 @@ bool nl_tls_doubt(struct nl_tls_pem pem, const char *ca, char *text, size_t size
     enum nl_tls_file bad;
     bool doubtful = false;
     if (ssl != NULL && store != NULL && nl_tls_load(ssl, pem, &bad)) {
-        // Without authorities only the dates can be judged.
+        // Without CAs, only the dates can be checked.
         doubtful = pem.ca != NULL ? !verify(ssl, store, ca, text, size)
                                   : nl_tls_date_problem(SSL_CTX_get0_certificate(ssl), text, size);
     }

@@ -25,13 +25,13 @@ static uint64_t lowest(uint64_t a, uint64_t b) {
     return a < b ? a : b;
 }
 
-// ---- making --------------------------------------------------------------------
+// ---- signing -------------------------------------------------------------------
 
 struct span {
     uint64_t from_s, until_s;
 };
 
-// All that a certificate says stays, but for who signed it and when it is valid. Owned.
+// Returns an owned copy of the certificate with a new issuer and validity period.
 static X509 *copy_of(const X509 *old, const struct nl_tls_signer *by, struct span span) {
     X509 *cert = X509_dup(old);
     int at = cert != NULL ? X509_get_ext_by_NID(cert, NID_authority_key_identifier, -1) : -1;
@@ -112,7 +112,7 @@ int nl_tls_cross(const char *ca, const struct nl_tls_pair *by, char **ret, char 
     return make(ca, by, 0, true, ret, text, size);
 }
 
-// ---- whose it is -----------------------------------------------------------------
+// ---- checking the issuer ---------------------------------------------------------
 
 bool nl_tls_is_issued_by(const char *pem, const char *roots) {
     STACK_OF(X509) *chain = sk_X509_new_null(), *trusted = sk_X509_new_null();
@@ -166,16 +166,16 @@ char *nl_tls_certs_of(const char *pem) {
     return nl_tls_take_text(out);
 }
 
-// ---- whose turn it is --------------------------------------------------------------
+// ---- choosing the current certificate ----------------------------------------------
 
-// Certificates for one key, none a CA's.
+// The certificates of a series have the same key and are not CAs.
 static bool is_turn_of(X509 *first, X509 *cert) {
     return X509_check_ca(cert) == 0 &&
            EVP_PKEY_eq(X509_get0_pubkey(first), X509_get0_pubkey(cert)) == 1;
 }
 
 struct turns {
-    int n, now;  // how many there are; where the one is whose turn it is
+    int n, now;  // length of the series; index of the current certificate
     uint64_t next_s, until_s;
 };
 

@@ -21,7 +21,7 @@ bool nl_secret_name_ok(const char *name) {
            strspn(name, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-") == len;
 }
 
-// ---- what it is for ----------------------------------------------------------
+// ---- binding to a command ----------------------------------------------------
 
 static void put_u32(uint8_t out[4], size_t value) {
     for (unsigned i = 0; i < 4; i++) {
@@ -102,7 +102,7 @@ char *nl_seal_certificate(const char *key) {
 
 // ---- seal --------------------------------------------------------------------
 
-// In a BIO that wipes its memory. NULL: no memory.
+// Writes the plaintext to a BIO that wipes its memory. NULL: no memory.
 static BIO *write_document(const uint8_t use[NL_SHA256_LEN], const struct nl_secret *secrets,
                            size_t n) {
     BIO *out = BIO_new(BIO_s_secmem());
@@ -133,7 +133,7 @@ static int add_recipient(CMS_ContentInfo *cms, const char *pem) {
     CMS_RecipientInfo *to = CMS_add1_recipient_cert(cms, cert, CMS_KEY_PARAM);
     EVP_PKEY_CTX *agreement = to != NULL ? CMS_RecipientInfo_get0_pkey_ctx(to) : NULL;
     X509_free(cert);
-    // Else OpenSSL takes SHA-1, which some systems have switched off.
+    // OpenSSL defaults to SHA-1, which some systems disable.
     return agreement != NULL && EVP_PKEY_CTX_set_ecdh_kdf_md(agreement, EVP_sha256()) == 1
                ? NL_OK
                : NL_ENOMEM;
@@ -167,7 +167,7 @@ static int take_der(const CMS_ContentInfo *cms, uint8_t **ret, size_t *ret_len) 
     return NL_OK;
 }
 
-// Takes the document. `shared` may be NULL.
+// Takes ownership of `document`. `shared` may be NULL.
 static int seal(BIO *document, char *const *certificates, size_t n, const uint8_t *shared,
                 uint8_t **ret, size_t *ret_len) {
     CMS_ContentInfo *cms =
@@ -223,7 +223,7 @@ static int pages_new(size_t size, struct nl_opened *ret) {
         return NL_ENOMEM;
     }
     (void)madvise(data, size, MADV_DONTDUMP);
-    (void)mlock(data, size);  // an unprivileged agent may have no right to so much
+    (void)mlock(data, size);  // may exceed an unprivileged agent's limit
     *ret = (struct nl_opened){.data = data, .size = size};
     return NL_OK;
 }
@@ -254,7 +254,7 @@ bool nl_opened_next(struct nl_opened *opened, struct nl_secret *ret) {
     return true;
 }
 
-// Who sealed it knew the agent's certificate, and that is no proof of good will.
+// The content is untrusted, because anyone with the agent's certificate can seal a message.
 static int check_document(struct nl_opened *opened, const uint8_t use[NL_SHA256_LEN]) {
     char names[NL_SEAL_SECRETS_MAX][NL_SEAL_NAME_MAX + 1];
     struct nl_secret secret;
@@ -281,7 +281,7 @@ static int check_document(struct nl_opened *opened, const uint8_t use[NL_SHA256_
     return rv;
 }
 
-// The last read checks the tag: until then nothing of it may be believed.
+// The last read checks the authentication tag. The plaintext is untrusted until then.
 static int decrypt(CMS_ContentInfo *cms, struct nl_opened *ret) {
     BIO *in = CMS_dataInit(cms, NULL);
     int n = 1;
@@ -303,7 +303,7 @@ static int unlock_private(CMS_ContentInfo *cms, const void *key) {
     int rv = cert != NULL && private != NULL ? NL_OK : NL_EINVAL;
     ERR_clear_error();
     if (rv == NL_OK && CMS_decrypt_set1_pkey(cms, private, cert) != 1) {
-        // Without a word, if keys of this kind are there and none is for this certificate.
+        // OpenSSL sets no error if there are recipients of this type but none for this certificate.
         unsigned long error = ERR_peek_last_error();
         bool other = error == 0 || ERR_GET_REASON(error) == CMS_R_NO_MATCHING_RECIPIENT;
         rv = other ? NL_ENOTFOUND : NL_ECORRUPT;
@@ -330,7 +330,7 @@ static int open_sealed(int (*unlock)(CMS_ContentInfo *cms, const void *key), con
     bool fits = cms != NULL && at == (const unsigned char *)sealed + len &&
                 OBJ_obj2nid(CMS_get0_type(cms)) == NID_id_smime_ct_authEnvelopedData;
     int rv = fits ? unlock(cms, key) : NL_ECORRUPT;
-    // Its content is shorter than itself.
+    // The plaintext is shorter than the message.
     rv = rv == NL_OK ? pages_new(len, ret) : rv;
     rv = rv == NL_OK ? decrypt(cms, ret) : rv;
     rv = rv == NL_OK ? check_document(ret, use) : rv;

@@ -60,7 +60,7 @@ static bool set_serial(X509 *cert) {
 
 bool nl_tls_sign(X509 *cert, EVP_PKEY *key) {
     int digest = NID_undef;
-    // Ed25519 has none that one could choose, and OpenSSL wants none then.
+    // Ed25519 has no selectable digest, and OpenSSL then requires NULL.
     bool chosen = EVP_PKEY_get_default_digest_nid(key, &digest) > 0 && digest != NID_undef;
     return set_serial(cert) && X509_sign(cert, key, chosen ? EVP_sha256() : NULL) > 0;
 }

@@ -30,7 +30,7 @@ void nl_tls_store_use_beside(const char *data_dir) {
     }
 }
 
-// "/etc/nodelink/node.pem" is "%etc%nodelink%node.pem" there. False: there is no store, or no room.
+// "/etc/nodelink/node.pem" is stored as "%etc%nodelink%node.pem". False: no store, or too long.
 static bool name_of(const char *path, char stored[NL_TLS_STORED_SIZE]) {
     int len = store != NULL ? snprintf(stored, NL_TLS_STORED_SIZE, "%s/", store) : -1;
     if (len < 0 || (size_t)len + strlen(path) >= NL_TLS_STORED_SIZE) {

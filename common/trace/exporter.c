@@ -18,13 +18,13 @@ enum {
     QUEUE_BYTES_MAX = 4 << 20,
     // Below gRPC's default limit of 4 MiB, and within nginx's of 1 MiB.
     REQUEST_BYTES_MAX = 1 << 20,
-    SEND_AT_BYTES = REQUEST_BYTES_MAX / 2,  // else once in a while
+    SEND_AT_BYTES = REQUEST_BYTES_MAX / 2,  // smaller batches wait for GATHER_MS
     GATHER_MS = 1000,
-    LINES_MS = 60000,  // one of a kind in the log
+    LINES_MS = 60000,  // minimum interval of similar log lines
 };
 
-// Owned by its thread and whoever made it: the last one frees it. So a close needn't wait for a
-// name server.
+// Shared by its thread and its creator, and freed by whichever finishes last. Closing therefore
+// need not wait for a name server.
 struct nl_exporter {
     pthread_t thread;
     pthread_mutex_t lock;
@@ -33,7 +33,7 @@ struct nl_exporter {
     struct nl_log_limit overflows;
     struct nl_exporter_stats stats;
     bool closing, cut, thread_ended, abandoned;
-    // The thread's own.
+    // Used only by the thread.
     struct nl_otlp_config config;
     char *service, *version, *instance;
     char user_agent[100];
@@ -107,7 +107,7 @@ void nl_exporter_metrics(struct nl_exporter *e, struct nl_metrics *m) {
 
 // ---- the thread --------------------------------------------------------------
 
-// Waits, with the lock, until there is enough to send, or for a while. False: it is over.
+// Call with the lock held. Waits for enough spans or for GATHER_MS. False: the thread must exit.
 static bool gather(struct nl_exporter *e) {
     while (e->queue.len == 0 && !e->closing) {
         pthread_cond_wait(&e->wake, &e->lock);
@@ -127,7 +127,7 @@ static bool is_over(void *user) {
     return cut;
 }
 
-// Sleeps; false: it is to end.
+// Sleeps. Returns false if the exporter is closing.
 static bool rest(struct nl_exporter *e, uint64_t ms) {
     struct timespec until = in_ms(ms);
     pthread_mutex_lock(&e->lock);
@@ -255,7 +255,7 @@ static void *work(void *user) {
     return NULL;
 }
 
-// ---- life ------------------------------------------------------------------
+// ---- setup and cleanup -----------------------------------------------------
 
 static void init_waits(struct nl_exporter *e) {
     pthread_condattr_t attributes;

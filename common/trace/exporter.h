@@ -1,7 +1,7 @@
-// Sends spans to a collector by OTLP over HTTP or gRPC, from a thread of its own. Whoever has a
-// span never waits: what doesn't fit the queue is dropped and counted.
+// Sends spans to a collector by OTLP over HTTP or gRPC, on a separate thread. Callers never block.
+// Spans that do not fit in the queue are dropped and counted.
 //
-// Any thread, but for new and close.
+// All functions except new and close may be called from any thread.
 #ifndef NODELINK_COMMON_TRACE_EXPORTER_H
 #define NODELINK_COMMON_TRACE_EXPORTER_H
 
@@ -15,7 +15,7 @@ struct nl_exporter;
 // NL_OK, NL_ENOMEM.
 int nl_exporter_new(const struct nl_otlp_settings *settings, const struct nl_span_source *source,
                     struct nl_exporter **ret);
-// Sends what is queued for up to grace_ms; it is dropped then. NULL is allowed.
+// Sends queued spans for up to grace_ms, then drops the rest. NULL is allowed.
 void nl_exporter_close(struct nl_exporter *exporter, uint32_t grace_ms);
 
 void nl_exporter_put(struct nl_exporter *exporter, const struct nl_span *span);
@@ -26,7 +26,7 @@ struct nl_exporter_stats {
     uint64_t queued_bytes, queue_max;
 };
 void nl_exporter_stats(struct nl_exporter *exporter, struct nl_exporter_stats *ret);
-// The same for a page of metrics. NULL: nothing.
+// Writes the same statistics as metrics. Does nothing if `exporter` is NULL.
 void nl_exporter_metrics(struct nl_exporter *exporter, struct nl_metrics *metrics);
 
 #endif

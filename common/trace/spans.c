@@ -1,4 +1,4 @@
-// Written from the end to the beginning: a message's length stands before it, and is known then.
+// Encodes back to front, so that a message's length is known when its prefix is written.
 #include "common/trace/spans.h"
 
 #include <stdbool.h>
@@ -81,14 +81,14 @@ static void put_bytes(struct writer *w, unsigned field, const void *data, size_t
 
 static void put_text(struct writer *w, unsigned field, const char *text) {
     size_t len = strnlen(text, TEXT_MAX + 1);
-    if (len > TEXT_MAX) {  // between two characters
+    if (len > TEXT_MAX) {  // cut at a character boundary
         for (len = TEXT_MAX; len > 0 && ((uint8_t)text[len] & 0xc0) == 0x80; len--) {
         }
     }
     put_bytes(w, field, text, len);
 }
 
-// What was written since `end` becomes a message in this field.
+// Wraps the bytes written since `end` as a nested message in this field.
 static void put_wrap(struct writer *w, unsigned field, const uint8_t *end) {
     put_varint(w, (uint64_t)(end - w->at));
     put_tag(w, field, BYTES);

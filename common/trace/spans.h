@@ -7,7 +7,7 @@
 
 #include "common/trace/traceparent.h"
 
-#define NL_SPAN_BYTES_MAX 4096  // of one, encoded
+#define NL_SPAN_BYTES_MAX 4096  // of one encoded span
 #define NL_SPAN_HEAD_MAX 2048
 
 enum nl_span_kind { NL_SPAN_INTERNAL = 1, NL_SPAN_SERVER = 2, NL_SPAN_CLIENT = 3 };
@@ -15,7 +15,7 @@ enum nl_span_status { NL_SPAN_UNSET = 0, NL_SPAN_OK = 1, NL_SPAN_ERROR = 2 };
 
 struct nl_span_attribute {
     const char *key;   // NULL: left out
-    const char *text;  // UTF-8; cut when it is long. NULL: `number`
+    const char *text;  // UTF-8, truncated if long; NULL: use `number`
     int64_t number;
 };
 
@@ -28,11 +28,11 @@ struct nl_span {
     const struct nl_span_attribute *attributes;
     size_t n_attributes;
     enum nl_span_status status;
-    const char *why;  // of an error; or NULL
+    const char *why;  // error message; or NULL
 };
 
-// To the end of `buffer`, as one element of ScopeSpans.spans. *ret: where it begins; returns its
-// length, 0: it is too long.
+// Encodes one element of ScopeSpans.spans at the end of `buffer`. Sets *ret to its start and
+// returns its length, or 0 if it is too long.
 size_t nl_span_encode(const struct nl_span *span, uint8_t buffer[NL_SPAN_BYTES_MAX],
                       const uint8_t **ret);
 
@@ -40,7 +40,8 @@ size_t nl_span_encode(const struct nl_span *span, uint8_t buffer[NL_SPAN_BYTES_M
 // is their number. `spans` must consist of results of nl_span_encode.
 size_t nl_spans_fit(const uint8_t *spans, size_t len, size_t max, uint64_t *ret_count);
 
-// What stands before `spans_len` bytes of such elements in an ExportTraceServiceRequest.
+// nl_span_head encodes the part of an ExportTraceServiceRequest that precedes `spans_len` bytes of
+// encoded spans.
 struct nl_span_source {
     const char *service, *version, *instance;
 };

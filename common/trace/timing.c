@@ -5,7 +5,7 @@
 struct list {
     struct nl_phase *out;
     size_t n, max;
-    uint64_t at_ms;  // end of the last one
+    uint64_t at_ms;  // end of the previous phase
 };
 
 const char *nl_phase_name(enum nl_phase_kind kind) {
@@ -22,7 +22,7 @@ static void add(struct list *list, struct nl_phase phase) {
     }
 }
 
-// What became of one attempt that could begin at dispatched_ms.
+// Adds the phases of one attempt.
 static void add_attempt(struct list *list, const struct nl_timing *t) {
     uint64_t end = t->ended ? t->finished_ms : t->now_ms;
     uint64_t begin = t->dispatched_ms != 0 ? t->dispatched_ms : end;

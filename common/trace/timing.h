@@ -1,4 +1,4 @@
-// Where a task's time went, from what the cluster records of it. Pure.
+// Splits a task's lifetime into phases, using the times that the cluster records. Pure.
 #ifndef NODELINK_COMMON_TRACE_TIMING_H
 #define NODELINK_COMMON_TRACE_TIMING_H
 
@@ -14,12 +14,12 @@ struct nl_timing {
     bool ended;
     const Nodelink__V1__TaskResult *result;       // or NULL
     const Nodelink__V1__AttemptRecords *earlier;  // or NULL
-    uint64_t now_ms;                              // for what still goes on
+    uint64_t now_ms;                              // the end of phases that are still open
 };
 
 enum nl_phase_kind {
-    NL_PHASE_WAIT,      // nobody could take it: its agent was away, or paused
-    NL_PHASE_DISPATCH,  // from when its agent could have it to the start of the command
+    NL_PHASE_WAIT,      // its agent was disconnected or paused
+    NL_PHASE_DISPATCH,  // from dispatch to the start of the command
     NL_PHASE_RUN,
     NL_PHASE_REPORT,  // the command had ended, and the cluster did not know yet
 };
@@ -29,12 +29,12 @@ struct nl_phase {
     enum nl_phase_kind kind;
     uint32_t attempt;
     uint64_t from_ms, to_ms;
-    bool open;                               // it goes on
+    bool open;                               // still in progress
     const Nodelink__V1__TaskResult *result;  // of RUN; or NULL
 };
 
-// In the order of time, without those that took nothing, but each run; at most `max`. Returns how
-// many.
+// Writes up to `max` phases in time order and returns their number. Finished phases of zero length
+// are omitted, except for RUN.
 size_t nl_timing_phases(const struct nl_timing *timing, struct nl_phase *out, size_t max);
 
 #endif

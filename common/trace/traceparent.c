@@ -10,7 +10,7 @@
 // 00-TRACE_ID-SPAN_ID-FLAGS
 enum { TRACE_AT = 3, SPAN_AT = 36, FLAGS_AT = 53, LEN = 55, SAMPLED = 1 };
 
-// `n` bytes as lower-case hex; false: they are something else.
+// Decodes `n` bytes from lower-case hex. Returns false for other characters.
 static bool read_hex(const char *text, uint8_t *out, size_t n) {
     char copy[2 * NL_TRACE_ID_LEN + 1];
     memcpy(copy, text, 2 * n);
@@ -36,7 +36,7 @@ bool nl_traceparent_parse(const char *text, struct nl_trace *ret) {
         !read_hex(text + FLAGS_AT, &flags, 1)) {
         return false;
     }
-    // A later version may have more behind another '-'.
+    // A later version may append fields after another '-'.
     bool ends = len == LEN || (version != 0 && text[LEN] == '-');
     ret->sampled = (flags & SAMPLED) != 0;
     return version != 0xff && ends && !is_zero(ret->trace_id, sizeof ret->trace_id) &&
@@ -61,7 +61,7 @@ void nl_trace_span_id(const struct nl_trace *parent, const char *task_id, const 
                        (unsigned long long)number, task_id);
     size_t used = head + (size_t)len;
     uint64_t hash = XXH3_64bits(text, used < sizeof text ? used : sizeof text - 1);
-    for (size_t i = 0; i < NL_SPAN_ID_LEN; i++) {  // on every machine the same
+    for (size_t i = 0; i < NL_SPAN_ID_LEN; i++) {  // independent of byte order
         out[i] = (uint8_t)(hash >> 8 * i);
     }
     out[0] |= (uint8_t)(hash == 0);

@@ -1,4 +1,4 @@
-// W3C Trace Context: which trace something is a part of. Pure.
+// Parses and formats the W3C Trace Context `traceparent` header. Pure.
 #ifndef NODELINK_COMMON_TRACE_TRACEPARENT_H
 #define NODELINK_COMMON_TRACE_TRACEPARENT_H
 
@@ -9,21 +9,21 @@
 #define NL_TRACE_ID_LEN 16
 #define NL_SPAN_ID_LEN 8
 
-// A span as others name it.
+// Identifies a span.
 struct nl_trace {
     uint8_t trace_id[NL_TRACE_ID_LEN];
     uint8_t span_id[NL_SPAN_ID_LEN];
     bool sampled;
 };
 
-// Strict: false for all that the specification calls invalid. NULL is allowed.
+// Returns false for everything that the specification calls invalid. NULL is allowed.
 bool nl_traceparent_parse(const char *text, struct nl_trace *ret);
 void nl_traceparent_format(const struct nl_trace *trace, char out[NL_TRACEPARENT_SIZE]);
 
 #define NL_TRACE_ATTEMPT "attempt"  // the span from a command's start to its end
 
-// The id of a span below `parent`, the same wherever it is asked for: the node that starts a
-// command tells it the span that another node may have to export.
+// Derives the id of a child span of `parent`. It is deterministic, because the node that passes the
+// id to a command may not be the node that exports the span.
 void nl_trace_span_id(const struct nl_trace *parent, const char *task_id, const char *name,
                       uint64_t number, uint8_t out[NL_SPAN_ID_LEN]);
 

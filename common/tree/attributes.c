@@ -18,7 +18,7 @@ bool nl_tree_parse_mode(const char *text, mode_t *ret) {
     return ok && mode <= MODE_MAX;
 }
 
-// The largest one means none to the kernel.
+// Rejects UINT32_MAX, which the kernel treats as "no id".
 static bool parse_number(const char *text, uint32_t *ret) {
     uint64_t number = 0;
     bool ok = nl_parse_u64(text, &number) == NL_OK && number < UINT32_MAX;

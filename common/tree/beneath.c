@@ -127,7 +127,7 @@ int nl_tree_open_beneath(int root, const char *path) {
     long fd;
     do {
         fd = syscall(SYS_openat2, root, name, &how, sizeof how);
-    } while (fd < 0 && errno == EAGAIN);  // a rename went on beside it
+    } while (fd < 0 && errno == EAGAIN);  // a concurrent rename interfered
     return fd < 0 && (errno == ENOSYS || errno == EPERM) ? walk(root, path) : (int)fd;
 }
 

@@ -1,10 +1,9 @@
-// Folders below another one, by names from outside: whatever links there are, they lead to nothing
-// above it.
+// Opens directories below a root by untrusted names. Symbolic links cannot lead out of the root.
 #ifndef NODELINK_COMMON_TREE_BENEATH_H
 #define NODELINK_COMMON_TREE_BENEATH_H
 
-// The folder `path` below `root` ("": root itself), opened. -1 with errno: EXDEV, ELOOP or ENOTDIR
-// when it leads out.
+// Opens the directory `path` below `root` ("": the root itself). Returns -1 with errno on failure:
+// EXDEV, ELOOP or ENOTDIR if the path leads outside.
 int nl_tree_open_beneath(int root, const char *path);
 // The same, but links below the first component of `path` may not lead out of that component.
 int nl_tree_open_confined(int root, const char *path);

@@ -8,7 +8,7 @@
 
 enum { LOOK_EVERY = 64 };
 
-// As the source does: what a file takes, if that is less than its size.
+// Counts like source.c: the allocated bytes of a file, if they are fewer than its size.
 static uint64_t bytes_of(const FTSENT *e) {
     if (e->fts_info != FTS_F) {
         return 0;

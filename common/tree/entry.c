@@ -76,7 +76,7 @@ bool nl_tree_get_entry(uint8_t *in, size_t len, struct nl_tree_entry *ret) {
         if (at + 2 + text > len || memchr(in + at + 2, '\0', text) != NULL) {
             return false;
         }
-        in[at] = '\0';  // ends the text before
+        in[at] = '\0';  // terminates the previous string
         *texts[i] = (const char *)in + at + 2;
         at += 2 + text;
     }

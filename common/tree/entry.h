@@ -12,7 +12,8 @@ enum {
     NL_TREE_MAGIC_LEN = 8,
     NL_TREE_HEAD_LEN = 5,
     NL_TREE_NAME_MAX = 4095,
-    NL_TREE_ENTRY_MAX = 32 + 4 * (2 + NL_TREE_NAME_MAX) + 16,  // of a record that is no bytes
+    // Limit for records other than file content.
+    NL_TREE_ENTRY_MAX = 32 + 4 * (2 + NL_TREE_NAME_MAX) + 16,
     NL_TREE_BYTES_MAX = 256 * 1024,
 };
 
@@ -47,10 +48,10 @@ enum { NL_TREE_QUERY_NAME_AT = 1 + 8 };
 struct nl_tree_entry {
     enum nl_tree_type type;
     uint32_t mode, uid, gid;
-    uint64_t room;  // of a file: what it takes on a disk
+    uint64_t room;  // a file's allocated size on disk
     int64_t seconds;
     uint32_t nanoseconds;
-    uint64_t size, stamp;  // of a file; the stamp is another one when the file was changed
+    uint64_t size, stamp;                       // of a file; the stamp changes when the file does
     const char *name, *target, *owner, *group;  // never NULL
 };
 
@@ -58,12 +59,12 @@ void nl_tree_put_head(uint8_t *out, enum nl_tree_type type, size_t len);
 size_t nl_tree_get_head(const uint8_t *in, enum nl_tree_type *ret_type);
 void nl_tree_put_u64(uint8_t *out, uint64_t value);
 uint64_t nl_tree_get_u64(const uint8_t *in);
-// The payload; returns its length, at most NL_TREE_ENTRY_MAX. 0: a text is too long.
+// Writes the payload and returns its length, at most NL_TREE_ENTRY_MAX. 0: a string is too long.
 size_t nl_tree_put_entry(uint8_t *out, const struct nl_tree_entry *entry);
-// `in` is changed (texts get their ends) and has room for one byte more. false: malformed.
+// Terminates the strings in place, so `in` needs one spare byte. Returns false if it is malformed.
 bool nl_tree_get_entry(uint8_t *in, size_t len, struct nl_tree_entry *ret);
-// A relative name that stays below where it begins: no "..", no empty part, and "." only as the
-// first part (NL_TREE_CONTENTS).
+// Whether the name is relative and stays below its root: no "..", no empty component, and "." only
+// as the first component (NL_TREE_CONTENTS).
 bool nl_tree_name_ok(const char *name);
 
 #endif

@@ -23,7 +23,7 @@ const char *nl_tree_blocks_folder(int dir, const char *name, nl_tree_opener open
 // errno on failure.
 int nl_tree_link_file(int from, const char *first, int dir, const char *name);
 
-// Whether the disk of `dir` has room for so many bytes. If not, `error` gives both numbers.
+// Whether the disk of `dir` has this many bytes free. If not, `error` gives both numbers.
 bool nl_tree_has_room(int dir, uint64_t bytes, char *error, size_t error_size);
 
 // Counts the bytes outside holes in the first `len` bytes of an existing file, so that a resumed

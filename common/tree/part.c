@@ -27,7 +27,7 @@ bool nl_tree_part_is_ours(const struct stat *st) {
            st->st_nlink == 1;
 }
 
-// ---- alone -----------------------------------------------------------------
+// ---- locking ---------------------------------------------------------------
 
 static pid_t holder_of(int fd) {
     struct flock held = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
@@ -63,9 +63,9 @@ static int lock(int fd, bool take_over) {
     return NL_EBUSY;
 }
 
-// ---- what it says ----------------------------------------------------------
+// ---- contents --------------------------------------------------------------
 
-// Damaged or cut off it says that nothing is there, or names a place that no stream has.
+// A damaged or truncated file yields no progress, or a position that matches no stream.
 static void read_said(struct nl_tree_part *p, const struct stat *st) {
     char said[SAID_LEN + 1];
     ssize_t n = pread(p->fd, said, SAID_LEN, 0);
@@ -88,7 +88,7 @@ void nl_tree_part_write(struct nl_tree_part *p) {
     memcpy(said + NL_TREE_PLACE_TEXT_MAX, p->sha256, NL_SHA256_LEN);
     memcpy(said + NAME_AT, p->under_way, strlen(p->under_way));
     memcpy(said + INODE_AT, &p->inode, sizeof p->inode);
-    // Without it the next copy begins at an earlier place.
+    // If this fails, the next copy resumes from an earlier position.
     if (pwrite(p->fd, said, sizeof said, 0) == SAID_LEN && fstat(p->fd, &st) == 0) {
         p->written = st.st_mtim;
     }
@@ -121,7 +121,7 @@ void nl_tree_part_sweep(int parent, const char *name) {
     }
 }
 
-// ---- life ------------------------------------------------------------------
+// ---- opening and closing ---------------------------------------------------
 
 int nl_tree_part_open(struct nl_tree_part *p, int dir, const char *key, bool take_over) {
     *p = (struct nl_tree_part){.dir = dir, .fd = -1};
@@ -143,7 +143,7 @@ int nl_tree_part_open(struct nl_tree_part *p, int dir, const char *key, bool tak
         if (!known || st.st_nlink > 0) {
             return rv == NL_OK ? NL_EPERM : rv;
         }
-        // The one before has removed it meanwhile.
+        // The previous holder has removed the file meanwhile.
     }
 }
 

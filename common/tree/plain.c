@@ -15,13 +15,13 @@ struct nl_plain {
     bool (*pass)(void *user, const void *data, size_t len);
     void *user;
     enum step step;
-    uint8_t record[NL_TREE_ENTRY_MAX + 1];  // what has come of a head or a payload
+    uint8_t record[NL_TREE_ENTRY_MAX + 1];  // the header or payload received so far
     size_t have, need;
     enum nl_tree_type type;
-    uint64_t left;             // of the bytes of a record
-    struct nl_sha256 *hash;    // of a file that has begun
-    uint64_t offset, fill_to;  // in the file; what lies between is a hole
-    bool closing;              // its end has come, and waits for a hole before it
+    uint64_t left;             // content bytes left in the current record
+    struct nl_sha256 *hash;    // set once a file has started
+    uint64_t offset, fill_to;  // file offsets; the range between them is a hole
+    bool closing;              // the end record has arrived, but a hole must be filled first
     bool ended, differs;       // `differs`: the reason may follow
     uint8_t told[NL_SHA256_LEN], sha256[NL_SHA256_LEN];
     enum nl_plain_found found;
@@ -190,7 +190,7 @@ static void take_place(struct nl_plain *p) {
     }
 }
 
-// What is needed of a head or a payload is there.
+// Handles a complete header or payload.
 static void take_whole(struct nl_plain *p) {
     if (p->step == HEAD) {
         take_head(p);
@@ -205,7 +205,7 @@ static void take_whole(struct nl_plain *p) {
     }
 }
 
-// Returns how many bytes were taken; 0: `pass` said no.
+// Returns the bytes consumed, or 0 if `pass` refused them.
 static size_t take_some(struct nl_plain *p, const uint8_t *data, size_t len) {
     if (p->step == BYTES) {
         size_t n = len < p->left ? len : (size_t)p->left;

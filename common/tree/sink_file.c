@@ -13,7 +13,7 @@
 
 enum {
     NAME_PART_MAX = 200,  // of a file's name within its temporary name
-    // What the next copy may receive twice if this one is killed: of one file, and of several.
+    // How much a resumed copy may have to receive again: for one file, and for a batch of files.
     FIRST_CHECKPOINT = 4 << 20,
     WAITING_BYTES_MAX = 16 << 20,
     WRITE_BEHIND = 8 << 20,  // the disk works while more arrives, not only at the sync

@@ -22,7 +22,7 @@ enum {
     DEPTH_MAX = 512,
     LINKS_MAX = 1000000,
     FIRST_LEN = NL_TREE_HEAD_LEN + 8,
-    HASHED_MAX = 64 << 20,  // without a word: the other side hashes the same meanwhile
+    HASHED_MAX = 64 << 20,  // between records; the receiver hashes in parallel
     // Work that produces little output is interrupted after about this many bytes, so that the
     // receiver can work in parallel.
     WORK_MAX = 2 << 20,
@@ -30,7 +30,7 @@ enum {
     END_LEN = NL_TREE_HEAD_LEN + 8 + NL_SHA256_LEN,
 };
 
-// A file with several names, for the others.
+// A file with hard links, remembered for its other names.
 struct seen {
     dev_t device;
     ino_t number;
@@ -39,7 +39,7 @@ struct seen {
 
 struct folder {
     DIR *dir;
-    size_t name_len;  // of its own name, in `name`
+    size_t name_len;  // length of the directory's path in `name`
 };
 
 struct nl_tree_source {
@@ -47,27 +47,27 @@ struct nl_tree_source {
     size_t n_paths, next_path;
     struct folder stack[DEPTH_MAX];
     size_t depth;
-    char name[NL_TREE_NAME_MAX + 300];  // of the entry at hand, as it is told
-    int file;                           // that is being read; -1: none
+    char name[NL_TREE_NAME_MAX + 300];  // the current entry's name in the stream
+    int file;                           // the file being read; -1: none
     bool is_pipe;
     struct stat before;
     struct nl_sha256 *hash;
     uint64_t offset;
     struct nl_tree_progress progress;
-    struct nl_tree_place place;  // where the stream is
-    struct nl_tree_place from;   // what the other side has; entries 0: nothing
-    uint64_t known;              // of the file at hand
-    uint64_t size;               // of all, to be told
-    uint64_t end;                // a file that grows is read to where it ended when it was opened
-    uint64_t data_end;           // of the piece without holes that offset is in
-    // Of the entry before: mostly that of the next one, and a look into /etc/passwd takes longer
-    // than a small file does.
+    struct nl_tree_place place;  // the current position
+    struct nl_tree_place from;   // what the receiver has; entries 0: nothing
+    uint64_t known;              // bytes of the current file that the receiver has
+    uint64_t size;               // the total size to announce
+    uint64_t end;                // the size at open; later growth is not read
+    uint64_t data_end;           // end of the data range that contains `offset`
+    // The previous entry's owner. The next one usually has the same, and a lookup takes longer than
+    // reading a small file.
     uid_t uid;
     gid_t gid;
     char owner[256], group[256];
-    void *seen;  // a tree of them (search.h)
+    void *seen;  // a tree of struct seen (search.h)
     size_t n_seen;
-    char note[NL_TREE_NAME_MAX + 500];  // to be told next; "": none
+    char note[NL_TREE_NAME_MAX + 500];  // the next note to send; "": none
     bool began, done;
     enum nl_tree_pass pass;
     struct nl_tree_comparison *comparison;  // borrowed, or &own_comparison; may be NULL
@@ -158,13 +158,13 @@ static void leave_out(struct nl_tree_source *s, const char *why) {
     }
 }
 
-// What a file takes on a disk: less than its size if it has holes.
+// Returns a file's allocated size, which is less than its size if it has holes.
 static uint64_t room_of(const struct stat *st) {
     uint64_t taken = (uint64_t)st->st_blocks * 512;
     return taken < (uint64_t)st->st_size ? taken : (uint64_t)st->st_size;
 }
 
-// Another file has another one, and so has this one when it was written to.
+// Returns a value that differs between files and changes when a file is written.
 static uint64_t stamp_of(const struct stat *st) {
     uint64_t changed = (uint64_t)st->st_ctim.tv_sec * 1000000000u + (uint64_t)st->st_ctim.tv_nsec;
     return changed ^ ((uint64_t)st->st_ino << 32 | (uint64_t)st->st_ino >> 32) ^
@@ -221,7 +221,7 @@ static size_t put_entry(struct nl_tree_source *s, uint8_t *out, enum nl_tree_typ
     return NL_TREE_HEAD_LEN + len;
 }
 
-// A place of the last file, with nothing in it: the other side hashes up to there.
+// Writes an offset without data. The receiver hashes the current file up to that offset.
 static size_t put_offset(uint8_t *out, uint64_t offset) {
     nl_tree_put_head(out, NL_TREE_BYTES, 8);
     nl_tree_put_u64(out + NL_TREE_HEAD_LEN, offset);
@@ -276,7 +276,7 @@ static int compare(const void *a, const void *b) {
                                     : 0;
 }
 
-// Of a file with several names the one that came before; NULL: this is the first.
+// For a file with hard links, returns the name under which it was already sent, or NULL.
 static const char *first_name(struct nl_tree_source *s, const struct stat *st) {
     if (st->st_nlink < 2 || s->n_seen >= LINKS_MAX) {
         return NULL;
@@ -394,14 +394,14 @@ static void hash_hole(struct nl_tree_source *s, uint64_t len) {
     }
 }
 
-// To where there is something again; false: only a hole is left. *ret_more: the hole goes on.
+// Skips to the next data. Returns false if only a hole remains. *ret_more: the hole continues.
 static bool skip_hole(struct nl_tree_source *s, bool *ret_more) {
     if (s->is_pipe || s->offset < s->data_end) {
         return true;
     }
     off_t data = lseek(s->file, (off_t)s->offset, SEEK_DATA);
     if (data < 0 && errno != ENXIO) {
-        s->data_end = UINT64_MAX;  // a file system that can't say
+        s->data_end = UINT64_MAX;  // the file system cannot report holes
         return true;
     }
     off_t hole = data >= 0 ? lseek(s->file, data, SEEK_HOLE) : -1;
@@ -421,7 +421,7 @@ static bool skip_hole(struct nl_tree_source *s, bool *ret_more) {
     return data >= 0 && s->offset < s->end;
 }
 
-// The other side has it, and its digest counts as that of the rest does.
+// Hashes the part that the receiver already has, because the digest covers the whole file.
 static size_t read_known(struct nl_tree_source *s, uint8_t *out, size_t size) {
     uint64_t stop = s->known - s->offset > HASHED_MAX ? s->offset + HASHED_MAX : s->known;
     while (s->offset < stop) {
@@ -431,7 +431,7 @@ static size_t read_known(struct nl_tree_source *s, uint8_t *out, size_t size) {
             nl_sha256_update(s->hash, out, (size_t)n);
             s->offset += (uint64_t)n;
             s->progress.bytes += (uint64_t)n;
-        } else if (n == 0 || errno != EINTR) {  // cut off meanwhile: the digests can't agree
+        } else if (n == 0 || errno != EINTR) {  // truncated meanwhile, so the digests will differ
             nl_sha256_update(s->hash, "", 1);
             s->offset = stop = s->known;
         }
@@ -448,7 +448,7 @@ static size_t end_file(struct nl_tree_source *s, uint8_t *out) {
     struct stat now;
     uint8_t digest[NL_SHA256_LEN];
     nl_sha256_peek(s->hash, digest);
-    // One that only grew, as logs do, is what it was when it was opened.
+    // A file that only grew, such as a log, counts as unchanged.
     bool changed =
         !s->is_pipe && fstat(s->file, &now) == 0 &&
         (now.st_size < s->before.st_size ||
@@ -494,7 +494,7 @@ static size_t read_file(struct nl_tree_source *s, uint8_t *out, size_t size) {
     }
     if (n <= 0) {
         if (n < 0) {
-            leave_out(s, strerror(errno));  // its digest can't agree either
+            leave_out(s, strerror(errno));  // the digests will differ too
             nl_sha256_update(s->hash, "", 1);
         }
         return end_file(s, out);
@@ -547,7 +547,7 @@ static size_t put_link(struct nl_tree_source *s, int dir, const char *path, cons
     return put_entry(s, out, NL_TREE_LINK, st, target);
 }
 
-// What is named by the user is followed if it is a link, what is found in a folder is not.
+// Follows a symbolic link only if the user named it, not if it was found in a directory.
 static size_t put_thing(struct nl_tree_source *s, int dir, const char *path, uint8_t *out) {
     struct stat st = {0};
     bool is_stdin = dir == AT_FDCWD && strcmp(path, "-") == 0;
@@ -596,7 +596,7 @@ static size_t next_in_folder(struct nl_tree_source *s, uint8_t *out) {
     return put_thing(s, dirfd(folder->dir), found->d_name, out);
 }
 
-// 0: nothing to say of that.
+// Returns 0 if this step produced no output.
 static size_t step(struct nl_tree_source *s, uint8_t *out, size_t size) {
     if (s->note[0] != '\0') {
         return put_note(s, out);

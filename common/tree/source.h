@@ -12,10 +12,10 @@
 
 struct nl_tree_source;
 
-enum { NL_TREE_READ_MIN = 16640 };  // room that a read needs; more is faster
+enum { NL_TREE_READ_MIN = 16640 };  // minimum buffer size for a read; more is faster
 
-// What each of the paths names comes under its last part. "-": standard input, as a file called
-// "stdin". NL_ENOMEM. The paths are borrowed.
+// Each path is sent under its last component. "-" sends standard input as a file named "stdin". The
+// paths are borrowed. NL_ENOMEM.
 int nl_tree_source_new(const char *const *paths, size_t n, struct nl_tree_source **ret);
 
 // The following four are called before the first read.
@@ -33,26 +33,26 @@ void nl_tree_source_set_pass(struct nl_tree_source *s, enum nl_tree_pass pass,
 // `await_answer`. If that returns NULL, the stream is cut off.
 void nl_tree_source_compare(struct nl_tree_source *s, const char *(*await_answer)(void *user),
                             void *user);
-// The other side has all up to `place`: it isn't sent, only what is there of the last file is read.
-// false: the files are others by now, so the stream is whole.
+// Resumes after `place`. Earlier data is not sent, and only the received part of the last file is
+// read. Returns false if the files have changed, in which case everything is sent.
 bool nl_tree_source_go_on(struct nl_tree_source *s, const struct nl_tree_place *place);
-// For the other side to know; 0: nobody does.
+// Announces the total size to the receiver. 0: unknown.
 void nl_tree_source_tell_size(struct nl_tree_source *s, uint64_t bytes);
 
-// The next bytes; 0: the end. What can't be read is left out, with a note.
+// Returns the number of bytes written, or 0 at the end. Unreadable files are skipped with a note.
 size_t nl_tree_source_read(struct nl_tree_source *s, uint8_t *out, size_t size);
 
 struct nl_tree_progress {
-    uint64_t bytes;  // of files, done with; not those of holes
-    uint64_t sent;   // of them, in this stream
+    uint64_t bytes;  // file bytes processed, excluding holes
+    uint64_t sent;   // the part of them sent in this stream
     uint64_t notes;  // about what was left out
-    bool hashing;    // what isn't sent: a hole, or what the other side has
+    bool hashing;    // reading unsent data: a hole, or what the receiver has
     bool comparing;  // a round of queries is under way
 };
 void nl_tree_source_progress(const struct nl_tree_source *s, struct nl_tree_progress *ret);
 void nl_tree_source_free(struct nl_tree_source *s);  // NULL is allowed
 
-// What the files of these paths have in all. false: it can't be counted within `ms`.
+// Sums the sizes of the files under these paths. Returns false if that takes longer than `ms`.
 bool nl_tree_count(const char *const *paths, size_t n, uint64_t ms, uint64_t *ret);
 
 #endif

@@ -6,7 +6,7 @@
 
 #include "common/net/tcp.h"
 
-// More than gRPC's own interval, so that it costs nothing where gRPC pings.
+// Longer than gRPC's ping interval, so it adds no traffic where gRPC pings.
 #define KEEPALIVE_S 15
 
 void nl_connect_options_link(void) {}

@@ -36,8 +36,8 @@ bool nl_epoll_rearm(struct nl_polled *polled) {
            real_epoll_ctl(polled->epoll, EPOLL_CTL_MOD, polled->fd, &polled->event) == 0;
 }
 
-// gRPC finds what is polled by the event's data alone (its ev_epoll1_linux.cc), and what it has for
-// a descriptor stays in memory when that is closed.
+// gRPC identifies a descriptor only by the event's data (its ev_epoll1_linux.cc), and that memory
+// stays valid after the descriptor is closed.
 int nl_poll_bell(const struct nl_polled *polled) {
     int bell = polled->is ? eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK) : -1;
     struct epoll_event event = {.events = EPOLLIN | EPOLLET, .data = polled->event.data};
@@ -48,7 +48,7 @@ int nl_poll_bell(const struct nl_polled *polled) {
     return bell;
 }
 
-// The count is never read: each change of it is told.
+// The counter is never read, because edge-triggered epoll reports every write.
 void nl_poll_ring(int bell) {
     eventfd_write(bell, 1);
 }

@@ -19,18 +19,18 @@
 #include "common/net/preauth.h"
 #include "common/rpc/interpose/epoll_rearm.h"
 
-// What is read from one before the others have their turn: the heads of some calls, of which each
-// costs as much as many bytes of a message.
+// Bytes read from one connection per turn. That is the headers of a few calls, each of which costs
+// as much as many bytes of message data.
 #define TURN_BYTES 2048
-// Nothing is read from any of them while so many calls wait for the loop to judge them, which would
-// have no time for others. When half are left it goes on.
+// Reading stops while this many calls wait for authentication, so that the loop has time for other
+// work. It resumes when half are left.
 #define UNJUDGED_MAX 64
-// What is read in a tick, 12 MiB a second, until those who have sent more than callers do wait.
+// Bytes read per tick (12 MiB/s). Beyond that, connections that have sent unusually much must wait.
 #define TICK_BYTES (128u << 10)
 // While throttled: connections without priority that pass at once, and the interval after those.
 #define THROTTLE_BURST 50
 #define THROTTLE_EVERY_MS 40
-// Descriptors beyond share a mark, which then costs a look into the hash.
+// Higher descriptors share marks, which only costs an extra hash lookup.
 #define MARKS 65536
 
 struct guarded {
@@ -44,9 +44,9 @@ struct guarded {
 struct nl_preauth_guard {
     struct nl_preauth strangers;
     atomic_uint count;
-    unsigned unjudged;        // calls
-    struct guarded *waiting;  // for that to be less, or the next tick
-    uint64_t tick_ms;         // when it began
+    unsigned unjudged;        // calls that await authentication
+    struct guarded *waiting;  // for fewer such calls, or for the next tick
+    uint64_t tick_ms;         // start of the current tick
     size_t tick_bytes;
     uv_async_t *waits;  // NULL: not started
     bool throttled;
@@ -57,7 +57,7 @@ struct nl_preauth_guard {
 
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 static struct nl_preauth_guard *guards;
-static atomic_ushort marks[MARKS];  // strangers with such a descriptor
+static atomic_ushort marks[MARKS];  // unauthenticated connections by descriptor
 
 static atomic_ushort *mark_of(int fd) {
     return &marks[(unsigned)fd % MARKS];
@@ -67,7 +67,7 @@ static bool may_be_stranger(int fd) {
     return fd >= 0 && atomic_load_explicit(mark_of(fd), memory_order_relaxed) != 0;
 }
 
-// ---- the other end -----------------------------------------------------------
+// ---- peer addresses ----------------------------------------------------------
 
 static bool peer_of_text(const char *text, struct nl_preauth_peer *ret) {
     char host[INET6_ADDRSTRLEN + 1];
@@ -93,7 +93,7 @@ static bool peer_of_socket(int fd, struct nl_preauth_peer *ret) {
            nl_preauth_peer_of((struct sockaddr *)&from, ret);
 }
 
-// ---- who has to go -------------------------------------------------------------
+// ---- closing connections -------------------------------------------------------
 
 static struct guarded *guarded(struct nl_preauth_conn *x) {
     return (void *)((char *)x - offsetof(struct guarded, stranger));
@@ -108,7 +108,7 @@ static void shut(const struct nl_preauth_conn *x) {
     shutdown(x->fd, SHUT_RDWR);
 }
 
-// The mutex is held. What is to be logged waits until it is free.
+// The mutex is held. Logging is deferred until it is released.
 static void shut_for_room(struct nl_preauth_guard *guard, const struct nl_preauth_conn *x,
                           struct nl_preauth_report *report) {
     shut(x);
@@ -148,7 +148,7 @@ static void resume(struct nl_preauth_guard *guard, struct guarded *x) {
     }
 }
 
-// The mutex is held. No more of them than there will be time for.
+// The mutex is held. Resumes only as many connections as one tick can serve.
 static void resume_some(struct nl_preauth_guard *guard) {
     for (size_t i = 0; i < TICK_BYTES / TURN_BYTES && guard->waiting != NULL; i++) {
         resume(guard, guard->waiting);
@@ -183,9 +183,9 @@ static struct nl_preauth_conn *find(int fd, struct nl_preauth_guard **ret_guard)
 
 enum turn { TURN_READ, TURN_LATER, TURN_OVER };
 
-// gRPC reads from a connection for as long as something comes, and does nothing else meanwhile. So
-// a stranger has turns: told that nothing is there, gRPC serves the others, and epoll is asked to
-// tell it again.
+// gRPC reads from a connection for as long as data arrives, and does nothing else meanwhile.
+// Unauthenticated connections therefore take turns: recvmsg reports no data, gRPC serves the
+// others, and epoll is rearmed to report the connection again.
 static bool has_to_wait(struct nl_preauth_guard *guard, const struct nl_preauth_conn *x) {
     if (guard->tick_bytes >= TICK_BYTES && guard->waits != NULL && nl_preauth_is_large(x)) {
         uint64_t now = nl_clock_mono_ms();
@@ -203,7 +203,7 @@ static enum turn turn_of(int fd) {
     enum turn turn = TURN_READ;
     pthread_mutex_lock(&mutex);
     struct nl_preauth_conn *x = find(fd, &guard);
-    if (x != NULL && x->shut) {  // it has ended at once, whatever still waits there
+    if (x != NULL && x->shut) {  // end it at once, even if data is pending
         turn = TURN_OVER;
     } else if (x != NULL && guarded(x)->polled.is && has_to_wait(guard, x)) {
         wait_for_loop(guard, guarded(x));
@@ -343,8 +343,9 @@ bool nl_preauth_guard_accepted(struct nl_preauth_guard *guard, int fd, const voi
     }
     struct guarded *x = calloc(1, sizeof *x);
     pthread_mutex_lock(&mutex);
-    forget(guard, nl_preauth_at(&guard->strangers, fd));  // it was closed unseen
-    // Its peer has given it up; or it goes to another address of ours, and would have no bounds.
+    forget(guard, nl_preauth_at(&guard->strangers, fd));  // its close was not noticed
+    // An older connection from the same peer was abandoned, or goes to another local address and
+    // would escape the limits.
     struct nl_preauth_conn *older = nl_preauth_from(&guard->strangers, &peer);
     if (older != NULL) {
         shut(older);
