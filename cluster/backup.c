@@ -1,5 +1,5 @@
-// A backup is a snapshot of Raft's own, of a state that holds all that was acknowledged before it
-// was asked for: one is taken sooner for it, if need be.
+// A backup is an ordinary Raft snapshot that contains everything acknowledged before the request.
+// If necessary, a snapshot is taken early.
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -16,14 +16,15 @@ enum { READ_MS = 10000 };
 
 struct nl_backup_waiter {
     struct nl_cluster *cluster;
-    uint64_t index;  // that it has to hold
+    uint64_t index;  // the snapshot must include this index
     bool started;    // the snapshot was requested
     nl_backup_cb done;
     void *user;
     struct nl_backup_waiter *prev, *next;
 };
 
-// The newest one; libraft keeps the last two. Its name: uv.h of libraft, UV__SNAPSHOT_TEMPLATE.
+// Opens the newest of the two snapshots that libraft keeps. For the file names, see
+// UV__SNAPSHOT_TEMPLATE in libraft's uv.h.
 static int open_newest(const char *path, struct nl_cluster_backup *ret) {
     char best[NAME_MAX + 1] = "";
     DIR *dir = opendir(path);

@@ -1,8 +1,8 @@
-// Members are added and removed: raft/members.h says what comes next, here it is done.
+// Adds and removes members. raft/members.h chooses each step, and this file performs it.
 //
-// Whoever is asked for a change asks the leader for its next step, again and again until it is done
-// or refused. The leader keeps nothing: all that it needs to know is in the configuration. So a
-// change goes on through any leader, and an answer that got lost does no harm.
+// The node that received the request keeps asking the leader for the next step until the change is
+// done or refused. The leader keeps no state outside the Raft configuration. A change therefore
+// survives a change of leader, and a lost reply is harmless.
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -28,12 +28,12 @@ enum {
 struct view {
     struct nl_raft_servers servers;
     struct nl_members now;
-    uint64_t last;  // entry of the log
+    uint64_t last;  // index of the last log entry
     char names[NL_CLUSTER_MEMBERS_MAX][32];
 };
 
-// Of a cluster that had no change yet the settings know names and gRPC addresses. They may leave
-// out one that is gone for good; it can still be removed, under a name made up here.
+// Until the first membership change, names and gRPC addresses come from the configuration file.
+// That may omit a node that is gone for good. It gets a generated name so that it can be removed.
 static void complete(const struct nl_cluster *cluster, char name[32], struct nl_members_one *m) {
     const struct nl_cluster_member *known = nl_cluster_member_of(cluster, m->id);
     if (m->grpc_address != NULL) {
@@ -45,14 +45,15 @@ static void complete(const struct nl_cluster *cluster, char name[32], struct nl_
     m->grpc_address = known != NULL ? known->grpc_address : m->raft_address;
 }
 
-// Since then it counts who answers. What answered long ago may be dead by now.
+// Whether a change was requested recently. Only replies after that time show that a member is
+// alive.
 static bool is_wanted(const struct nl_cluster *cluster, uint64_t now_ms) {
     return cluster->change_wanted_ms != 0 &&
            now_ms <= cluster->change_wanted_ms + cluster->election_timeout_ms;
 }
 
-// One that moves is heard from its old addresses until it is started anew, but doesn't hear us. Its
-// link is new since the change, and knows the other's clock from its first answer on.
+// Fills in a member's health. A moved member still sends from its old address until it restarts,
+// but cannot hear us. So also require a reply on the new peer link, which sets clock_known.
 static void judge(struct nl_cluster *cluster, uint64_t now_ms, uint64_t last,
                   struct nl_members_one *m) {
     const struct nl_link *link = nl_link_of(cluster, m->id);
@@ -65,12 +66,12 @@ static void judge(struct nl_cluster *cluster, uint64_t now_ms, uint64_t last,
                                  now_ms <= seen + 2 * (uint64_t)cluster->election_timeout_ms);
     m->unsure =
         m->id != cluster->id && (!is_wanted(cluster, now_ms) || seen <= cluster->change_wanted_ms);
-    // It may have some of the log already, if the change that gave it that was lost with a leader.
-    // Then it waits for no leave to take it, and its Raft knows only members of that time.
+    // The node may already have part of the log, if the change that added it was lost with a
+    // leader. It then does not wait for admission, and its Raft instance knows only the members of
+    // that time.
     m->joins = (link != NULL && link->pinged_ms != 0 && now_ms < link->pinged_ms + ANSWERS_MS) ||
                (seen != 0 && now_ms < seen + ANSWERS_MS);
-    // In a short log nobody lacks much, but a disk that takes nothing must not count for a
-    // majority.
+    // In a short log every member is close, but one that stored nothing must not get a vote.
     m->behind = m->id == cluster->id ? 0
                 : match == 0         ? NL_MEMBERS_BEHIND_ALL
                 : last > match       ? last - match
@@ -84,7 +85,7 @@ static uint64_t highest(uint64_t id, const struct nl_members_one *m) {
 
 static bool look(struct nl_cluster *cluster, struct view *ret) {
     struct nl_raft_servers *s = &ret->servers;
-    struct nl_raft_info info;  // of now; cluster->info is what others were told
+    struct nl_raft_info info;  // current; cluster->info is what was last reported
     uint64_t now_ms = nl_clock_mono_ms();
     if (nl_raft_servers(cluster->raft, s) != NL_OK || s->n > NL_CLUSTER_MEMBERS_MAX) {
         nl_raft_servers_free(s);
@@ -109,12 +110,12 @@ static bool look(struct nl_cluster *cluster, struct view *ret) {
 
 // ---- a step --------------------------------------------------------------------
 
-// What comes of it shows in the next look.
+// The next evaluation sees the result.
 static void on_ended(void *user, int result) {
     (void)user, (void)result;
 }
 
-// The configuration behind the step; how many there are in it.
+// Builds the configuration that results from `step`. Returns the number of members.
 static size_t make_list(const struct view *view, const struct nl_members_step *step,
                         const struct nl_members_one *wished, struct nl_members_one *list) {
     size_t n = 0;
@@ -137,8 +138,8 @@ static size_t make_list(const struct view *view, const struct nl_members_step *s
         list[n].id = step->id;
         list[n++].role = NL_MEMBERS_SPARE;
     }
-    // The ids that a cluster began with may be far above the index of its log's end. Then only this
-    // tells that one was given: its member may be gone.
+    // The initial ids may be far above the last log index. Only last_id then shows that an id was
+    // used, because its member may have been removed.
     if (n > 0 && view->now.last_id > view->last) {
         list[0].last_id = highest(view->now.last_id, &list[n - 1]);
     }
@@ -153,8 +154,8 @@ static int do_step(struct nl_cluster *cluster, struct view *view,
     }
     int rv = nl_raft_change(cluster->raft, list, make_list(view, step, wished, list));
     cluster->change_wanted_ms = 0;
-    // The only voter has moved itself: until it is started anew the others don't reach it, so it
-    // gives none a vote.
+    // The only voter has moved itself. The others cannot reach it until it restarts, so it must not
+    // promote any of them.
     if (rv == NL_OK && step->action == NL_MEMBERS_DO_MOVE && step->id == cluster->id) {
         cluster->tend_at_ms = UINT64_MAX;
     }
@@ -187,8 +188,8 @@ static void log_step(const struct view *view, const struct nl_members_step *step
            NULL);
 }
 
-// What the step waits for, as far as it comes from here. A leader writes nothing by itself when it
-// has applied all, and may begin no change before an entry of its own term is committed.
+// Triggers what the step waits for, if the leader can. A leader may not start a change until an
+// entry of its own term is committed, and an idle leader writes none by itself.
 static void prepare(struct nl_cluster *cluster, const struct nl_members_step *step) {
     uint64_t now_ms = nl_clock_mono_ms();
     if (step->action != NL_MEMBERS_WAIT) {
@@ -201,7 +202,7 @@ static void prepare(struct nl_cluster *cluster, const struct nl_members_step *st
     }
 }
 
-// ---- what is asked of the leader -------------------------------------------------
+// ---- requests to the leader ------------------------------------------------------
 
 static void say_why(struct nl_cluster *cluster, const struct view *view,
                     const struct nl_members_step *step, Nodelink__V1__MemberChanged *ret) {
@@ -243,7 +244,7 @@ static void answer(struct nl_cluster *cluster, struct view *view,
     ret->even = step.even;
     if (step.action == NL_MEMBERS_DONE) {
         ret->result = NODELINK__V1__MEMBER_CHANGED__RESULT__DONE;
-        // An answer must not be taken back: what is in force may not be committed yet.
+        // Do not report success yet: the current configuration may still be rolled back.
         if (view->now.changing && !dry) {
             say_again(ret, "");
         }
@@ -283,7 +284,7 @@ void nl_change_step(struct nl_cluster *cluster, const Nodelink__V1__MemberChange
     nl_raft_servers_free(&view.servers);
 }
 
-// ---- what the leader does by itself -------------------------------------------------
+// ---- automatic steps of the leader --------------------------------------------------
 
 static void on_forgotten(void *user, int result, struct nl_outcome outcome, uint64_t index,
                          uint64_t term) {
@@ -292,7 +293,7 @@ static void on_forgotten(void *user, int result, struct nl_outcome outcome, uint
     cluster->forgetting = false;
 }
 
-// A node that is no member any more stands in the state until this has applied.
+// A removed node stays in the replicated state until this proposal is applied.
 static void forget_removed(struct nl_cluster *cluster, const struct view *view) {
     const struct nl_node *node = nl_state_node_next(cluster->state, 0);
     char text[32];
@@ -319,7 +320,7 @@ static void tend(struct nl_cluster *cluster, uint64_t now_ms) {
         return;
     }
     cluster->tend_at_ms = now_ms + TEND_MS;
-    static const struct nl_members_one nobody = {0};  // it adds and moves none
+    static const struct nl_members_one nobody = {0};  // these steps never add or move a member
     struct nl_members_step step = nl_members_tend(&view.now);
     if (step.action >= NL_MEMBERS_DO_TRANSFER && do_step(cluster, &view, &step, &nobody) == NL_OK) {
         log_step(&view, &step, &nobody);
@@ -342,7 +343,7 @@ uint64_t nl_change_replaces(struct nl_cluster *cluster, uint64_t id) {
     return nl_cluster_member_of(cluster, replaces) != NULL ? replaces : 0;
 }
 
-// ---- at the node that was asked -------------------------------------------------------
+// ---- on the node that received the request --------------------------------------------
 
 struct nl_change {
     uint64_t id;
@@ -350,9 +351,9 @@ struct nl_change {
     struct nl_cluster_member *member;  // own copy
     uint64_t replaces;
     bool dry;
-    bool even;               // a step said so
-    bool asked;              // an answer is to come
-    uint64_t members_index;  // of the list that was known at first
+    bool even;               // a step warned of an even number of voters
+    bool asked;              // a reply is pending
+    uint64_t members_index;  // of the member list known at the start
     uint64_t at_ms, deadline_ms;
     char why[256];
     nl_change_cb done;
@@ -426,8 +427,8 @@ static void ask(struct nl_cluster *cluster, struct nl_change *change, uint64_t n
     change->asked = nl_link_change(link, &message, change->id);
 }
 
-// The only voter leads on while it moves. Once this node knows its new address, it can't ask it
-// there before it was started anew, and that waits for this answer.
+// The only voter remains leader while it moves. Once this node knows the new address, it cannot
+// reach the leader until that restarts, and the restart waits for this reply.
 static bool has_moved(const struct nl_cluster *cluster, const struct nl_change *change) {
     const struct nl_cluster_member *now = nl_cluster_member_of(cluster, change->member->id);
     return change->verb == NL_CLUSTER_MOVE && !change->dry && cluster->members_settled &&

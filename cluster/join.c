@@ -1,9 +1,9 @@
-// A node without a log: it joins, and gets everything from the others.
+// A node without a log joins the cluster and receives everything from the others.
 //
-// A directory that was lost and made anew has no log either, but the cluster counts on what the
-// node had voted and stored. So such a node takes nothing from Raft, and votes for nobody, until
-// the leader has said that it was never more than announced. That it was up before it hears from
-// any node, by the number of its last start (boot.c), and stops.
+// A node whose data directory was lost also has no log, but the cluster relies on its earlier votes
+// and entries. A node without a log therefore ignores Raft messages and does not vote until the
+// leader confirms that it was added but has never run. If any node reports an earlier boot counter
+// for it (boot.c), it stops.
 
 #include <string.h>
 
@@ -14,10 +14,10 @@ bool nl_join_waits(const struct nl_cluster *cluster) {
     return cluster->joins;
 }
 
-// It was never up and has no vote, so it never voted. Those that began the cluster have one from
-// the start, the others had to be up for it. A leader that has just started may not have applied
-// that yet; it has all once an entry of its own term is. What a node has acknowledged to this
-// leader it must not lack either: libraft would end this process.
+// A node may join if it has never run and is not a voter, because then it has never voted. Founding
+// members are voters from the start; others must run to become one. A new leader knows this only
+// after it has applied an entry of its own term. The node must also have acknowledged nothing to
+// this leader, or libraft would abort this process.
 bool nl_join_may(const struct nl_cluster *cluster, uint64_t id) {
     struct nl_raft_info info;
     const char *role = nl_raft_member_role(cluster->raft, id);
@@ -27,8 +27,8 @@ bool nl_join_may(const struct nl_cluster *cluster, uint64_t id) {
            nl_state_node(cluster->state, id) == NULL;
 }
 
-// Nobody takes anything from this node any more. Who waits here would wait until its time is up,
-// and hold up the stop; another node can serve it.
+// The cluster no longer accepts anything from this node. Fail waiting requests now, so that they do
+// not delay the stop and can be retried on another node.
 static void leave(struct nl_cluster *cluster) {
     if (!cluster->removed && cluster->events.on_removed != NULL) {
         cluster->removed = true;
@@ -45,7 +45,7 @@ void nl_join_hear(struct nl_link *link, const Nodelink__V1__PeerReply *reply) {
         leave(cluster);
         return;
     }
-    // A leader that nobody follows any more may not know what has become of this node.
+    // A leader without followers may have outdated information about this node.
     if (cluster->joins && !cluster->admitted && reply->leader == link->member->id &&
         !reply->cut_off && reply->may_join) {
         cluster->admitted = true;

@@ -1,9 +1,10 @@
-// Who the members are: as the settings say, until a member is added or removed; then as the log
-// says. The configuration counts as soon as it is in the log, committed or not (Raft, 4.1).
+// Tracks the members. They come from the configuration file until the first membership change, and
+// from the log after that. A configuration takes effect as soon as it is in the log, committed or
+// not (Raft, 4.1).
 //
-// A node that was away may know none that is still there, and one without a log knows only whom its
-// settings name. So the nodes tell each other, with their pings, who the members are, if the other
-// one knows an older list. What is heard so only decides whom the node talks to.
+// A node that was offline may know no current member, and a node without a log knows only those in
+// its configuration file. Pings therefore carry the member list to nodes that have an older one.
+// Such a list only determines which nodes to contact.
 
 #include <stdlib.h>
 #include <string.h>
@@ -108,7 +109,7 @@ void nl_roster_close(struct nl_cluster *cluster) {
     }
 }
 
-// ---- members that are elsewhere -----------------------------------------------------
+// ---- members at another address -----------------------------------------------------
 
 static const char *place_of(const struct nl_cluster *cluster, const struct nl_cluster_member *m) {
     size_t i = 0;
@@ -120,7 +121,7 @@ static const char *place_of(const struct nl_cluster *cluster, const struct nl_cl
     return elsewhere ? cluster->places[i].raft_address : NULL;
 }
 
-// Takes the room of one that is no member any more, if it has none.
+// Uses the member's own slot, or else the slot of a former member.
 static int set_place(struct nl_cluster *cluster, uint64_t id, const char *address) {
     struct nl_roster_place *at = NULL;
     for (size_t i = 0; i < NL_CLUSTER_MEMBERS_MAX; i++) {
@@ -140,7 +141,7 @@ static int set_place(struct nl_cluster *cluster, uint64_t id, const char *addres
     return NL_OK;
 }
 
-// ---- those who talk to them --------------------------------------------------------
+// ---- notifying Raft and the peer links ---------------------------------------------
 
 static int tell_raft(struct nl_cluster *cluster) {
     struct nl_raft_member members[NL_CLUSTER_MEMBERS_MAX];
@@ -169,7 +170,7 @@ static bool is_there(const struct nl_cluster *cluster, const struct nl_cluster_m
            strcmp(self->raft_address, cluster->raft_address) == 0;
 }
 
-// Nobody connects to a node that was moved, and from here that looks as if the others were gone.
+// Nobody connects to a moved node's old address, which looks as if the other nodes were down.
 static void say_moved(const struct nl_cluster *cluster) {
     const struct nl_cluster_member *self = nl_cluster_member_of(cluster, cluster->id);
     if (self != NULL && !is_there(cluster, self)) {
@@ -180,7 +181,7 @@ static void say_moved(const struct nl_cluster *cluster) {
     }
 }
 
-// Half a list would leave a member without a connection for good.
+// A failure is fatal, because a partial update would leave a member permanently unconnected.
 static void change(struct nl_cluster *cluster, const struct nl_cluster_member *members, size_t n,
                    uint64_t index) {
     bool same = cluster->members_named && is_same(cluster, members, n);
@@ -198,8 +199,8 @@ static void change(struct nl_cluster *cluster, const struct nl_cluster_member *m
     }
 }
 
-// The first change of the members was given up: a new leader has cut it off this node's log. So the
-// settings say again who they are.
+// A new leader has removed the first membership change from this node's log, so the members from
+// the configuration file apply again.
 static void take_first(struct nl_cluster *cluster, bool committed) {
     int rv = set_members(cluster, cluster->first_members, cluster->n_first_members);
     cluster->members_index = 0;
@@ -218,7 +219,7 @@ void nl_roster_follow(struct nl_cluster *cluster) {
         nl_cluster_fatal(cluster, NL_ENOMEM, "no memory for the list of members");
     }
     cluster->joins = cluster->joins && servers.n == 0;
-    // What was heard is committed, so the own log will come to it.
+    // A list received from a peer is committed, so the local log will catch up with it.
     if (servers.named && servers.n <= NL_CLUSTER_MEMBERS_MAX &&
         (!cluster->members_heard || servers.index >= cluster->members_index)) {
         for (size_t i = 0; i < servers.n; i++) {
@@ -235,7 +236,7 @@ void nl_roster_follow(struct nl_cluster *cluster) {
     nl_raft_servers_free(&servers);
 }
 
-// The highest id that was given up to the entry which has the members.
+// Returns the highest id assigned up to the log entry of the current member list.
 static uint64_t last_id(const struct nl_cluster *cluster) {
     struct nl_raft_servers servers;
     uint64_t id = cluster->members_index;
@@ -251,7 +252,7 @@ static uint64_t last_id(const struct nl_cluster *cluster) {
     return id;
 }
 
-// ---- told by the nodes ---------------------------------------------------------------
+// ---- lists received from peers -------------------------------------------------------
 
 static void put(struct nl_roster_message *ret, const struct nl_cluster_member *m) {
     Nodelink__V1__PeerMember *member = &ret->list[ret->members.n_list];
@@ -263,10 +264,10 @@ static void put(struct nl_roster_message *ret, const struct nl_cluster_member *m
     ret->pointers[ret->members.n_list++] = member;
 }
 
-// After a start nobody knows whether the last change is committed, before there is a leader. And
-// there may be none before a node that missed the change finds one that it moved or added, or
-// before the others find one that is to move and didn't yet. So without a leader each says where it
-// is itself: a list of one, with index 0.
+// After a restart, it is unknown whether the last change is committed until there is a leader. An
+// election may first require a node that missed the change to find a moved or added member, or the
+// others to find one that has not moved yet. So, without a leader, each node announces its own
+// address as a list of one with index 0.
 static void put_own_place(const struct nl_cluster *cluster, struct nl_roster_message *ret) {
     const struct nl_cluster_member *self = nl_cluster_member_of(cluster, cluster->id);
     if (self != NULL && cluster->info.leader == 0) {
@@ -294,7 +295,7 @@ Nodelink__V1__PeerMembers *nl_roster_tell(struct nl_cluster *cluster, uint64_t k
     return &ret->members;
 }
 
-// The list has it elsewhere: from now on this node looks for it at both places.
+// The member list has a different address. From now on, try both.
 static int hear_other_place(struct nl_cluster *cluster, const struct nl_cluster_member *known,
                             const char *address) {
     const char *before = place_of(cluster, known);
@@ -303,8 +304,7 @@ static int hear_other_place(struct nl_cluster *cluster, const struct nl_cluster_
     return same || rv != NL_OK ? rv : tell_raft(cluster);
 }
 
-// One that is unknown is new here, or was removed. Counts until the log says the same, or something
-// else.
+// An unknown node is either new or removed. A new one is listed until the log has a newer list.
 static int hear_new_one(struct nl_cluster *cluster, const Nodelink__V1__PeerMember *m) {
     struct nl_cluster_member list[NL_CLUSTER_MEMBERS_MAX];
     size_t n = cluster->n_members;
@@ -352,8 +352,8 @@ void nl_roster_hear(struct nl_cluster *cluster, const Nodelink__V1__PeerMembers 
     change(cluster, list, members->n_list, members->index);
 }
 
-// An id is never given twice, and is no lower than the entry that brought it in. What the node
-// knows says nothing of that: one that joins may have heard of a list from before it.
+// Ids are never reused, and an id is not lower than the index of the entry that added it. Comparing
+// list indexes is not enough: a joining node may know only a list from before it was added.
 bool nl_roster_removed(const struct nl_cluster *cluster, uint64_t id, uint64_t known_index) {
     return cluster->members_named && cluster->members_settled &&
            nl_cluster_member_of(cluster, id) == NULL && cluster->members_index >= known_index &&

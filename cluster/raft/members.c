@@ -23,7 +23,7 @@ static const struct nl_members_one *find(const struct nl_members *now, uint64_t 
     return NULL;
 }
 
-// ---- what the change leaves --------------------------------------------------
+// ---- voters after the change -------------------------------------------------
 
 struct voters {
     size_t n, answering;
@@ -44,8 +44,8 @@ static bool is_majority(struct voters voters) {
     return voters.answering > voters.n / 2;
 }
 
-// Whose program doesn't know enough to take part in a change, or may not: a voter that was never
-// up. One that joins says later what it knows.
+// Returns a member whose feature version is too old for a change, or a voter that has never run and
+// so may be too old. A joining member reports its version later.
 static const struct nl_members_one *old_program(const struct nl_members *now, uint64_t except) {
     for (size_t i = 0; i < now->n; i++) {
         const struct nl_members_one *m = &now->list[i];
@@ -57,7 +57,7 @@ static const struct nl_members_one *old_program(const struct nl_members *now, ui
     return NULL;
 }
 
-// ---- who has an address -------------------------------------------------------
+// ---- addresses ----------------------------------------------------------------
 
 static bool has_address(const struct nl_members_one *member, const char *address) {
     return strcmp(member->raft_address, address) == 0 || strcmp(member->grpc_address, address) == 0;
@@ -68,7 +68,7 @@ static bool same_addresses(const struct nl_members_one *a, const struct nl_membe
            strcmp(a->grpc_address, b->grpc_address) == 0;
 }
 
-// Another one than `except` that has one of the addresses, or NULL.
+// Returns a member other than `except` that uses one of the addresses, or NULL.
 static const struct nl_members_one *neighbour(const struct nl_members *now,
                                               const struct nl_members_one *wished,
                                               uint64_t except) {
@@ -82,15 +82,15 @@ static const struct nl_members_one *neighbour(const struct nl_members *now,
     return NULL;
 }
 
-// Somebody gave a wrong address, or changed their mind. It has no data that could be kept.
+// A spare that never started, for example because its address was wrong. It has no data to keep.
 static bool never_there(const struct nl_members_one *member) {
     return member->role == NL_MEMBERS_SPARE && member->rules == 0 && !member->joins;
 }
 
 // ---- add ---------------------------------------------------------------------
 
-// The same wish, fulfilled before. One that was up is another matter: a machine that is new can't
-// be it.
+// Finds the member that an identical earlier request added. A member that has already run does not
+// count, because a new machine cannot take its identity.
 static const struct nl_members_one *added(const struct nl_members *now,
                                           const struct nl_members_one *wished) {
     for (size_t i = 0; i < now->n; i++) {
@@ -141,7 +141,7 @@ static struct nl_members_step add(const struct nl_members *now,
 
 // ---- remove ------------------------------------------------------------------
 
-// The voter that can lead soonest; 0: none answers.
+// Returns the most up-to-date responding voter other than the leader, or 0.
 static uint64_t successor(const struct nl_members *now) {
     uint64_t id = 0, behind = UINT64_MAX;
     for (size_t i = 0; i < now->n; i++) {
@@ -173,7 +173,7 @@ static struct nl_members_step take_away(const struct nl_members *now,
 
 // ---- move, lead --------------------------------------------------------------
 
-// Until it is started with its new addresses the others don't reach it.
+// The others cannot reach a moved member until it restarts with its new addresses.
 static struct nl_members_step move(const struct nl_members *now,
                                    const struct nl_members_one *member,
                                    const struct nl_members_one *wished) {
@@ -204,10 +204,10 @@ static struct nl_members_step lead(const struct nl_members *now,
                                               : act(NL_MEMBERS_DO_TRANSFER, member->id);
 }
 
-// ---- any ---------------------------------------------------------------------
+// ---- checks for every step ---------------------------------------------------
 
-// A change that a majority can't store is in force all the same, and without that majority nobody
-// takes it back. So those who would be enough have answered since it was thought of.
+// A change takes effect even if no majority can store it, and then it cannot be undone. So a
+// majority of the new voters must have responded since the change was requested.
 static bool majority_is_sure(const struct nl_members *now, const struct nl_members_step *step) {
     size_t voters = 0, sure = 0;
     for (size_t i = 0; i < now->n; i++) {
@@ -251,7 +251,7 @@ struct nl_members_step nl_members_next(const struct nl_members *now,
     }
     const struct nl_members_one *member = find(now, id);
     if (member == NULL) {
-        // Asked again after it was done. It counts only once it is committed.
+        // A repeated request. The removal is done only once it is committed.
         return wish->verb != NL_MEMBERS_REMOVE || id > now->last_id ? refuse(NL_MEMBERS_UNKNOWN, id)
                : now->changing ? wait_while(NL_MEMBERS_UNCOMMITTED, now->leader)
                                : act(NL_MEMBERS_DONE, id);
@@ -261,7 +261,7 @@ struct nl_members_step nl_members_next(const struct nl_members *now,
                                                            : lead(now, member));
 }
 
-// ---- by itself -----------------------------------------------------------------
+// ---- automatic steps -----------------------------------------------------------
 
 static struct nl_members_step promote(const struct nl_members *now,
                                       const struct nl_members_one *member) {
@@ -272,7 +272,7 @@ static struct nl_members_step promote(const struct nl_members *now,
         return wait_while(NL_MEMBERS_BEHIND, member->id);
     }
     const struct nl_members_one *replaced = find(now, member->replaces);
-    // A dead voter would count beside the new one: with it two of four could be missing.
+    // Remove a dead voter first. Otherwise two of four voters could be unavailable.
     if (replaced != NULL && !replaced->answers) {
         return take_away(now, replaced);
     }
@@ -291,8 +291,8 @@ static struct nl_members_step tend_one(const struct nl_members *now,
             return member->joins ? act(NL_MEMBERS_DO_STANDBY, member->id)
                                  : wait_while(NL_MEMBERS_ABSENT, member->id);
         case NL_MEMBERS_STANDBY:
-            // If it was started anew before it got anything, it asks again whether it may, and only
-            // a leader with an entry of its own can tell.
+            // A stand-by that restarted before it received anything asks for admission again. Only
+            // a leader with a committed entry of its own term can grant it.
             return member->joins && !now->entry_committed
                        ? wait_while(NL_MEMBERS_NEW_LEADER, now->leader)
                        : promote(now, member);
@@ -306,7 +306,7 @@ struct nl_members_step nl_members_tend(const struct nl_members *now) {
     struct nl_members_step first = act(NL_MEMBERS_DONE, 0);
     for (size_t i = 0; i < now->n; i++) {
         struct nl_members_step step = when_ready(now, tend_one(now, &now->list[i]));
-        // What these wait for the leader has to see to itself, whatever others wait for.
+        // The leader must act on these steps, even if other members are waiting.
         if (step.action >= NL_MEMBERS_DO_TRANSFER || step.reason == NL_MEMBERS_NEW_LEADER ||
             step.reason == NL_MEMBERS_UNSURE) {
             return step;

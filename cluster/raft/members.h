@@ -1,20 +1,19 @@
-// What a leader does next to change the members: rules over what it sees, without I/O, clock or
-// libraft.
+// Decides the leader's next step in a membership change. No I/O, clock or libraft.
 //
-// A change is a row of steps, and each is found anew in the configuration that is in force: the
-// leader does what it is told here, and asks again. So the next leader goes on where one has
-// stopped, and to ask once more does no harm.
+// Each step is derived from the current configuration. The leader performs it and asks again. A new
+// leader therefore resumes where the old one stopped, and asking twice is harmless.
 //
-// What an operator wishes (nl_members_next):
-//   add      it becomes a spare: known, without log or vote
-//   move     it gets other addresses
-//   remove   it goes at once, whatever it is; a leader hands over first
-//   lead     it takes the lead
-// What the leader does by itself (nl_members_tend):
-//   a spare whose machine is there and waits becomes a stand-by, which gets the log; one that has
-//   nearly all of it becomes a voter; the one that it replaces goes, before that if it is dead.
+// Operator requests (nl_members_next):
+//   add     the node becomes a spare: a member without log or vote
+//   move    the member gets new addresses
+//   remove  the member is removed at once, in any role; a leader first transfers leadership
+//   lead    the member becomes the leader
 //
-// Behind the rules are design.md, "Members", and the fixes 11 to 16 of scripts/raft/README.md.
+// Automatic steps (nl_members_tend): a spare that is running and waiting becomes a stand-by, which
+// receives the log. A stand-by that has nearly caught up becomes a voter. The member that it
+// replaces is then removed, or earlier if that member is dead.
+//
+// For the reasons, see "Members" in design.md and fixes 11 to 16 in scripts/raft/README.md.
 #ifndef NODELINK_CLUSTER_RAFT_MEMBERS_H
 #define NODELINK_CLUSTER_RAFT_MEMBERS_H
 
@@ -22,11 +21,11 @@
 #include <stddef.h>
 #include <stdint.h>
 
-// A stand-by that lacks more entries waits before it gets a vote.
+// A stand-by that is more entries behind than this is not promoted to voter.
 #define NL_MEMBERS_BEHIND_MAX 1000u
-// Behind by all: the leader has not heard that anything is on its disk.
+// The leader has no confirmation that the member has stored anything.
 #define NL_MEMBERS_BEHIND_ALL (UINT64_MAX - 1)
-// As many as the settings may list.
+// The same limit as in the configuration file.
 #define NL_MEMBERS_MAX 9u
 
 enum nl_members_role { NL_MEMBERS_SPARE, NL_MEMBERS_STANDBY, NL_MEMBERS_VOTER };
@@ -35,44 +34,44 @@ struct nl_members_one {
     uint64_t id;  // not 0
     const char *name, *raft_address, *grpc_address;
     enum nl_members_role role;
-    uint64_t replaces;  // the member that goes when this one has a vote; 0: none
-    // No higher id was ever given, if the index of the log entry is below it; 0: it isn't, or
-    // another member has this.
+    uint64_t replaces;  // the member to remove once this one is a voter; 0: none
+    // The highest id ever assigned, if it exceeds the index of the log entry. 0 if it does not, or
+    // if another member carries the value.
     uint64_t last_id;
-    uint32_t rules;   // that its program knows (NL_STATE_RULES); 0: it was never up
-    bool answers;     // the leader has heard it lately, or is it
-    bool unsure;      // but not since it wants a change: it may have died just now
-    bool joins;       // its machine is there, and takes the log
+    uint32_t rules;   // its feature version (NL_STATE_RULES); 0: it has never run
+    bool answers;     // it is the leader, or the leader heard from it recently
+    bool unsure;      // not heard since the change was requested; it may just have died
+    bool joins;       // it is running and ready to receive the log
     uint64_t behind;  // entries that aren't on its disk yet
 };
 
 // What the leader sees.
 struct nl_members {
-    const struct nl_members_one *list;  // the configuration in force, committed or not
+    const struct nl_members_one *list;  // the current configuration, committed or not
     size_t n;
     uint64_t leader;
-    bool changing;         // the configuration in force isn't committed yet
-    uint64_t last_id;      // no higher id was ever given
-    uint32_t rules;        // that each program must know
-    bool entry_committed;  // one of the leader's own term is
+    bool changing;         // the current configuration is not committed yet
+    uint64_t last_id;      // the highest id ever assigned
+    uint32_t rules;        // the feature version that every member needs
+    bool entry_committed;  // an entry of the leader's own term is committed
 };
 
 enum nl_members_verb { NL_MEMBERS_ADD, NL_MEMBERS_REMOVE, NL_MEMBERS_MOVE, NL_MEMBERS_LEAD };
 
 struct nl_members_wish {
     enum nl_members_verb verb;
-    // To add one: name, addresses, and whom it replaces; to move one: id and addresses; else the id
-    // alone.
+    // Add uses the name, addresses and `replaces`. Move uses the id and addresses. The other verbs
+    // use only the id.
     struct nl_members_one member;
 };
 
 enum nl_members_action {
-    NL_MEMBERS_REFUSE,  // for `reason`
+    NL_MEMBERS_REFUSE,  // see `reason`
     NL_MEMBERS_DONE,
-    NL_MEMBERS_WAIT,  // for `reason` to go away
-    // To do:
-    NL_MEMBERS_DO_TRANSFER,  // let `id` lead, which then goes on
-    NL_MEMBERS_DO_SPARE,     // add the wish's member under this id
+    NL_MEMBERS_WAIT,  // until `reason` no longer applies
+    // Steps to perform:
+    NL_MEMBERS_DO_TRANSFER,  // transfer leadership to `id`, which continues the change
+    NL_MEMBERS_DO_SPARE,     // add the requested member with this id
     NL_MEMBERS_DO_STANDBY,
     NL_MEMBERS_DO_VOTER,
     NL_MEMBERS_DO_MOVE,
@@ -101,18 +100,19 @@ enum nl_members_reason {
 struct nl_members_step {
     enum nl_members_action action;
     enum nl_members_reason reason;
-    uint64_t id;  // whom the action or the reason is about
-    // A warning: the change leaves two voters, or four. As many may fail as with one less.
+    uint64_t id;  // the member that the action or reason refers to
+    // Warning: the change leaves an even number of voters, which tolerates no more failures than
+    // one voter fewer.
     bool even;
 };
 
 struct nl_members_step nl_members_next(const struct nl_members *now,
                                        const struct nl_members_wish *wish);
-// Done: there is nothing to do. Wait: why the first that joins doesn't get on.
+// DONE: nothing to do. WAIT: `reason` is why the first joining member cannot advance.
 struct nl_members_step nl_members_tend(const struct nl_members *now);
 
-// What is the matter with the member `id` of the step, and what to do about it: the rest of a
-// sentence that begins with its name.
+// Describes the problem with the step's member and the remedy. The text continues a sentence that
+// starts with the member's name.
 const char *nl_members_reason_text(enum nl_members_reason reason);
 
 #endif

@@ -1,4 +1,4 @@
-// What node.c and status.c share: all parts of a Raft node.
+// The Raft node's internal state, shared by node.c and status.c.
 #ifndef NODELINK_CLUSTER_RAFT_NODE_OWN_H
 #define NODELINK_CLUSTER_RAFT_NODE_OWN_H
 
@@ -21,19 +21,19 @@ struct nl_raft_node {
     struct nl_fsm fsm;
     struct nl_transport *transport;
     uv_timer_t watch;
-    uv_timer_t push;  // to those who are in no hurry
+    uv_timer_t push;  // delayed push to followers with no waiting client
     bool push_due;
-    uv_timer_t stand;  // for election: libraft looks at its clock at heartbeats only
+    uv_timer_t stand;  // starts an election; libraft checks only at heartbeats
     bool stand_due;
     struct raft_transfer transfer;
-    nl_raft_done transfer_done;  // NULL: none under way
+    nl_raft_done transfer_done;  // NULL: no transfer in progress
     void *transfer_user;
-    uint64_t wanted_snapshot;                  // of the state at this index or later; 0: none
-    uint64_t room;                             // on the disk
-    uint64_t room_log_bytes;                   // guard.log_bytes when that was said
+    uint64_t wanted_snapshot;                  // minimum snapshot index; 0: none wanted
+    uint64_t room;                             // free disk space
+    uint64_t room_log_bytes;                   // guard.log_bytes when `room` was set
     struct nl_metrics_histogram commit_times;  // of entries that this node appended as the leader
-    bool led;                                  // at the last step
-    uint64_t servers_mark;                     // of the configuration that on_members was told
+    bool led;                                  // was the leader at the last step
+    uint64_t servers_mark;                     // of the configuration last passed to on_members
     unsigned timers;                           // not yet closed
     bool raft_closed;
     void (*closed)(void *user);

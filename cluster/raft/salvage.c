@@ -31,11 +31,11 @@ struct work {
     raft_index first;
     struct raft_configuration conf;
     uint64_t conf_index;
-    char why[200];  // what is wrong with the content; "": libraft says it
-    int result;     // and its code
+    char why[200];  // error in the content; "": use libraft's message
+    int result;     // the code for `why`
 };
 
-// ---- a folder for libraft --------------------------------------------------------
+// ---- the scratch directory -------------------------------------------------------
 
 static bool is_read_only(const char *name) {
     unsigned long long first, last;
@@ -44,7 +44,7 @@ static bool is_read_only(const char *name) {
            (sscanf(name, "%16llu-%16llu%n", &first, &last, &end) == 2 && name[end] == '\0');
 }
 
-// An open segment is mostly zeros that were never written: they take no room in the copy.
+// Makes a sparse copy, because an open segment consists mostly of zeros.
 static bool copy_blocks(int from, int to, off_t size) {
     static const char zeros[BLOCK];
     char block[BLOCK];
@@ -85,7 +85,7 @@ static int mirror_one(const char *dir, int dir_fd, int scratch_fd, const char *n
     return n < (int)sizeof path && symlinkat(path, scratch_fd, name) == 0 ? NL_OK : NL_EIO;
 }
 
-// `dir` is absolute, for the links.
+// `dir` must be absolute, because the links point into it.
 static int mirror(const char *dir, const char *scratch) {
     DIR *from = opendir(dir);
     int to = open(scratch, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
@@ -107,7 +107,7 @@ static int mirror(const char *dir, const char *scratch) {
 static void remove_scratch(const char *scratch) {
     DIR *dir = opendir(scratch);
     for (struct dirent *e; dir != NULL && (e = readdir(dir)) != NULL;) {
-        (void)unlinkat(dirfd(dir), e->d_name, 0);  // "." and ".." refuse
+        (void)unlinkat(dirfd(dir), e->d_name, 0);  // fails harmlessly for "." and ".."
     }
     if (dir != NULL) {
         closedir(dir);
@@ -115,9 +115,10 @@ static void remove_scratch(const char *scratch) {
     (void)rmdir(scratch);
 }
 
-// ---- as a start does it (node.c) ---------------------------------------------------
+// ---- loading, as in node.c ---------------------------------------------------------
 
-// What a crash interrupted, and damage that libraft would take for the end of the log.
+// Completes work that a crash interrupted, and detects damage that libraft would mistake for the
+// end of the log.
 static int prepare(const char *scratch, uint64_t *ret_stored, char *text, size_t size) {
     struct nl_mark mark;
     uint64_t last = 0;
@@ -208,7 +209,7 @@ static int apply_all(struct work *w) {
     return rv;
 }
 
-// nl_servers_read wants an instance, and of it the configuration only.
+// nl_servers_read takes a Raft instance but uses only its configuration.
 static int read_servers(struct work *w) {
     struct raft *raft = calloc(1, sizeof *raft);
     int rv = NL_ENOMEM;
@@ -256,7 +257,7 @@ static int load(struct nl_backend *backend, void *user) {
     return rv;
 }
 
-// ---- all of it ---------------------------------------------------------------------
+// ---- entry point -------------------------------------------------------------------
 
 static int read_scratch(const char *scratch, uint64_t id, struct work *w, char *text, size_t size) {
     int rv = prepare(scratch, &w->stored, text, size);

@@ -1,4 +1,4 @@
-// Written by libraft's own backend, so that the files are what it reads.
+// Uses libraft's own backend, so the files have the format that libraft expects.
 #include "cluster/raft/seed.h"
 
 #include <errno.h>
@@ -32,7 +32,7 @@ static int by_id(const void *a, const void *b) {
     return (x > y) - (x < y);
 }
 
-// In the same order on every node.
+// Sorts the members so that every node gets the same order.
 static int configure(struct work *w) {
     const struct nl_raft_seed *p = w->plant;
     struct nl_raft_member *members = calloc(p->n_members, sizeof *members);
@@ -78,7 +78,7 @@ static int store(struct nl_backend *backend, void *user) {
     w->snapshot.n_bufs = 1;
     w->put.data = w;
     w->loop = &backend->loop;
-    // With some entries to be kept, of which there are none: no log has to be replaced.
+    // A nonzero trailing count keeps libraft from replacing the log, which is empty anyway.
     rv = rv == 0 ? io->snapshot_put(io, 1, &w->put, &w->snapshot, on_put) : rv;
     if (rv == 0) {
         uv_run(w->loop, UV_RUN_DEFAULT);
@@ -106,7 +106,7 @@ int nl_raft_seed_pack(struct nl_state *state, uint8_t **ret, size_t *ret_len) {
     return rv;
 }
 
-// libraft would wait for room without a word, and for ever.
+// On a full disk, libraft would wait silently forever.
 static int check_room(const struct nl_raft_seed *plant) {
     char path[PATH_MAX];
     int n = snprintf(path, sizeof path, "%s/tmp-room", plant->dir);

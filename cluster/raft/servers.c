@@ -37,7 +37,7 @@ static uint64_t number(const char *text) {
     return text != NULL && nl_parse_u64(text, &n) == NL_OK ? n : 0;
 }
 
-// "name raft-address grpc-address [replaces [last-id]]"; `text` is cut into its parts.
+// Splits "name raft-address grpc-address [replaces [last-id]]" in place.
 static void split(char *text, struct nl_members_one *ret) {
     char *rest = text;
     const char *first = strsep(&rest, " ");
@@ -96,7 +96,7 @@ void nl_raft_servers_free(struct nl_raft_servers *servers) {
     *servers = (struct nl_raft_servers){0};
 }
 
-// ---- where they may be ---------------------------------------------------------
+// ---- alternative addresses -----------------------------------------------------
 
 static struct nl_raft_member *find_place(struct nl_raft_member *list, size_t n, uint64_t id) {
     size_t i = 0;
@@ -145,8 +145,8 @@ static int add(struct raft_configuration *conf, const struct nl_members_one *m) 
     return rv;
 }
 
-// As raft_add does it, without a request to be answered: whether the entry is committed shows in
-// the configuration, also if the lead was lost meanwhile (raft 0.22.1, clientChangeConfiguration).
+// Like raft_add, but without a request object. The configuration shows whether the entry is
+// committed, even after leadership is lost (raft 0.22.1, clientChangeConfiguration).
 static int submit(struct raft *raft, const struct raft_configuration *conf) {
     struct raft_entry entry = {.type = RAFT_CHANGE, .term = raft_current_term(raft)};
     int rv = configurationEncode(conf, &entry.buf);

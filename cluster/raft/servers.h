@@ -1,12 +1,12 @@
-// The configuration that Raft has in its log: who the members are. An address there is a text that
-// only we read:
+// The member list in the Raft log. libraft does not interpret the address of a member, which has
+// one of these forms:
 //
-//   HOST:PORT                      as a cluster begins: the Raft address. Names and gRPC addresses
-//                                  are in the nodes' settings
-//   NAME HOST:PORT HOST:PORT [ID]  since the first change: name, Raft and gRPC address, and whom it
-//                                  replaces
+//   HOST:PORT                      In a new cluster: the Raft address. Names and gRPC addresses
+//                                  are in the configuration files.
+//   NAME HOST:PORT HOST:PORT [ID]  After the first change: name, Raft address, gRPC address,
+//                                  and the member that it replaces.
 //
-// Loop thread.
+// Loop thread only.
 #ifndef NODELINK_CLUSTER_RAFT_SERVERS_H
 #define NODELINK_CLUSTER_RAFT_SERVERS_H
 
@@ -16,16 +16,17 @@
 
 #include "cluster/raft/raft_node.h"
 
-// Which configuration is in force: another number says another one, in most cases.
+// Returns a number that identifies the current configuration. It usually changes when that does.
 uint64_t nl_servers_mark(const struct raft *raft);
 const struct raft_server *nl_servers_find(const struct raft *raft, uint64_t id);  // or NULL
-// As nl_raft_servers and nl_raft_change. NL_ENOMEM of a change: the node can't go on.
+// See nl_raft_servers and nl_raft_change. NL_ENOMEM from a change is fatal for the node.
 int nl_servers_read(const struct raft *raft, struct nl_raft_servers *ret);
-// The last committed one, if the one in force isn't; else an empty list.
+// Returns the last committed configuration if the current one is uncommitted, else an empty list.
 int nl_servers_read_before(const struct raft *raft, struct nl_raft_servers *ret);
-// A change that is not committed may be given up by a leader who never heard of it, and that leader
-// has to be found: adds to the n members of `list` where they were `before` it, and those whom it
-// removes. There must be room for before->n more, whose texts are those of `before`.
+// A leader that never saw an uncommitted change may discard it, and that leader must stay
+// reachable. Adds the addresses from `before` to the n members of `list`, and appends the members
+// that the change removes. `list` needs room for before->n more. Strings are borrowed from
+// `before`.
 size_t nl_servers_places(const struct nl_raft_servers *before, struct nl_raft_member *list,
                          size_t n);
 int nl_servers_change(struct raft *raft, const struct nl_members_one *list, size_t n);

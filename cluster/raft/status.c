@@ -1,4 +1,4 @@
-// What a Raft node says of itself and of the members.
+// Reports the status of a Raft node and its members.
 #include "cluster/raft/libraft.h"
 #include "cluster/raft/node_own.h"
 #include "cluster/raft/servers.h"

@@ -1,4 +1,4 @@
-// Records of users, their roles and tokens, and group mappings: one table of them all.
+// Users, roles, tokens and group mappings, which share one table.
 
 #include <stdio.h>
 
@@ -48,7 +48,7 @@ static const Nodelink__V1__Role *find_built_in(const char *name) {
     return NULL;
 }
 
-// ---- what is in bounds -------------------------------------------------------
+// ---- validation --------------------------------------------------------------
 
 static bool name_ok(const char *name) {
     size_t n = strspn(name, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._:@-");
@@ -69,7 +69,7 @@ bool nl_user_name_is_extended(const char *name) {
     return user_name_ok(name) && !name_ok(name);
 }
 
-// Each once, and in the order of all verbs, so that equal roles are equal bytes.
+// Verbs must be unique and in the order of VERBS, so that equal roles have equal encodings.
 static bool verbs_ok(const Nodelink__V1__Role *role) {
     size_t at = 0;
     for (size_t i = 0; i < role->n_verbs; i++, at++) {
@@ -128,8 +128,8 @@ static bool forward_targets_ok(const Nodelink__V1__Role *role) {
     return role->n_forward_targets == 0 || nl_role_forwards(role);
 }
 
-// Who may give rights has them all, so `admin` has no limits; and an exact command is none where a
-// shell, a file or a container would do the same without it.
+// `admin` can grant any permission, so it cannot be restricted. A role for an exact command or job
+// cannot include shell, file or container access, which would bypass the restriction.
 static bool role_ok(const Nodelink__V1__Role *role) {
     bool exact = role->n_argv > 0 || role->n_jobs > 0;
     bool limited =

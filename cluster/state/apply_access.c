@@ -1,10 +1,10 @@
-// UserSet, RoleSet, UserTokenCreate, UserTokenUse, AccessRemove: who may use the cluster, and for
-// what. Of a token the cluster holds a hash only (P14).
+// UserSet, RoleSet, UserTokenCreate, UserTokenUse, AccessRemove: users and their permissions. The
+// cluster stores only the hash of a token (P14).
 
 #include "cluster/state/internal.h"
 #include "cluster/state/users.h"
 
-// So long it is still said of a token that it has expired.
+// How long an expired token is kept, so that it can be reported as expired.
 #define REMEMBERED_MS (7u * (uint64_t)86400000u)
 
 static int changed(struct nl_apply *a, int rv, uint64_t value) {
@@ -135,7 +135,7 @@ int nl_apply_user_token_create(struct nl_apply *a, const Nodelink__V1__UserToken
     return nl_access_store(a, NL_ACCESS_TOKEN, token.id, &record, token.expires_ms);
 }
 
-// Changes nothing of who may do what, so nobody has to look again (access_index).
+// Does not change any permission, so access_index stays and nothing is rechecked.
 int nl_apply_user_token_use(struct nl_apply *a, const Nodelink__V1__UserTokenUse *m) {
     const Nodelink__V1__AccessRecord *old = nl_state_access(a->state, NL_ACCESS_TOKEN, m->id);
     if (old == NULL) {
@@ -149,7 +149,7 @@ int nl_apply_user_token_use(struct nl_apply *a, const Nodelink__V1__UserTokenUse
     return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_OK, 0) : rv;
 }
 
-// ---- the end -------------------------------------------------------------------
+// ---- removal -------------------------------------------------------------------
 
 static uint64_t users_of(const struct nl_state *state, const char *role) {
     const Nodelink__V1__AccessRecord *record = nl_state_access_next(state, NL_ACCESS_USER, NULL);

@@ -74,8 +74,8 @@ static int rewind_run(struct nl_state *state, const struct nl_run *old) {
     return NL_OK;
 }
 
-// A schedule fires no time before its creation, in case it is the clocks of now that are wrong.
-// One that is very young was probably added while they were ahead, and moves back with them.
+// A schedule never fires for a time before its creation, in case the current clocks are the wrong
+// ones. A very recent schedule was probably added while the clocks were ahead, so it is moved back.
 static bool rewind_schedule(const struct nl_state *state, Nodelink__V1__ScheduleRecord *record) {
     enum { YOUNG_MS = 3600000 };
     bool young = record->created_ms > state->clock_ms &&

@@ -1,4 +1,4 @@
-// AgentDelete: the agent is gone for everybody; its ended tasks stay.
+// AgentDelete: deletes an agent. Its finished tasks are kept.
 
 #include "cluster/state/internal.h"
 
@@ -15,7 +15,7 @@ static int end_tasks(struct nl_apply *a, uint32_t agent_slot) {
     return rv;
 }
 
-// By earlier rules whoever got the name next was paused, too.
+// In earlier feature versions, a new agent with the same name inherited the pause.
 static int forget(struct nl_state *state, struct nl_agent *agent, uint32_t rules) {
     nl_release(state, agent->set_labels);
     nl_release(state, agent->all_labels);
@@ -28,7 +28,7 @@ static int forget(struct nl_state *state, struct nl_agent *agent, uint32_t rules
     agent->held = false;
     agent->reverted_ms = 0;
     agent->connection = NL_AGENT_DELETED;
-    agent->disconnected_ms = nl_state_peak_ms(state);  // no task of it ended later (gone.c)
+    agent->disconnected_ms = nl_state_peak_ms(state);  // none of its tasks ended later (gone.c)
     int rv = nl_text_replace(state, &agent->disconnect_reason, REASON);
     if (rv == NL_OK && rules >= NL_STATE_RULES_HOSTS) {
         nl_release(state, agent->paused);
@@ -82,7 +82,7 @@ int nl_agent_create(struct nl_state *state, const char *id, struct nl_agent_rec 
     agent->first_order = deleted != NULL && nl_state_is_safe(state) ? agent->next_order : 0;
     agent->serial = nl_state_has_plans(state) ? ++state->globals.last_serial : 0;
     if (deleted != NULL) {
-        // Its epochs go on (P7), and so it isn't one that never connected.
+        // Its epochs continue (P7), so it cannot count as never connected.
         agent->connection = agent->epoch == 0 ? NL_AGENT_NEVER_CONNECTED : NL_AGENT_LOST;
         agent->disconnected_ms = agent->epoch == 0 ? 0 : agent->disconnected_ms;
         rv = agent->epoch == 0 ? nl_text_replace(state, &agent->disconnect_reason, NULL) : NL_OK;

@@ -1,12 +1,12 @@
-// JoinTokenCreate, JoinTokenRevoke, AgentJoin: hosts become agents with a token that was made for
-// many of them. Each gets an agent and a token of its own, once, however often it asks.
+// JoinTokenCreate, JoinTokenRevoke, AgentJoin: hosts become agents with a shared join token. Each
+// host gets exactly one agent and its own token, even if it repeats the request.
 
 #include <stdio.h>
 
 #include "cluster/state/internal.h"
 #include "common/base/text.h"
 
-// So long it is still said of a token that it has expired or was used up.
+// How long an expired or used-up token is kept, so that it can be reported as such.
 #define REMEMBERED_MS 86400000u
 #define USES_MAX 100000u
 #define VALID_MAX_MS (366u * (uint64_t)86400000u)
@@ -71,15 +71,15 @@ int nl_apply_join_token_revoke(struct nl_apply *a, const Nodelink__V1__JoinToken
     return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_OK, 0) : rv;
 }
 
-// ---- a host ----
+// ---- joining ----
 
 struct place {
     char id[NL_STATE_ID_MAX + 1];
-    uint32_t number;           // of NAME-number; 1: NAME
-    struct nl_agent_rec *rec;  // of this host; NULL: the name is free
+    uint32_t number;           // the suffix in NAME-number; 1: plain NAME
+    struct nl_agent_rec *rec;  // this host's agent; NULL: the name is free
 };
 
-// The host's agent, or the first name that is free. False: the name is taken, or gets too long.
+// Finds the host's existing agent or the first free name. False: the name is taken or too long.
 static bool find_place(const struct nl_state *state, const Nodelink__V1__AgentJoin *m,
                        struct place *ret) {
     for (ret->number = 1; ret->number == 1 || !m->exact; ret->number++) {
@@ -132,7 +132,7 @@ int nl_apply_join(struct nl_apply *a, const Nodelink__V1__AgentJoin *m) {
     if (!find_place(a->state, m, &place)) {
         return nl_apply_done(a, NL_OUTCOME_CONFLICT, 0);
     }
-    // What it has begun a host may finish, whatever became of the token since.
+    // A host may repeat its join even if the token is no longer valid.
     if (place.rec != NULL) {
         return nl_apply_done(a, NL_OUTCOME_EXISTED, place.number);
     }

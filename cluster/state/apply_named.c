@@ -1,6 +1,6 @@
-// GroupSet, JobSet: what the cluster keeps by a name, so that people need not say it again.
+// GroupSet, JobSet: saved host groups and jobs.
 //
-// What a selection or an argument means is the nodes' affair; here it is a text within bounds.
+// The server interprets selectors and arguments. Here they are only strings with size limits.
 
 #include "cluster/state/internal.h"
 #include "common/base/text.h"
@@ -35,7 +35,7 @@ const void *nl_state_named_next(const struct nl_state *state,
     return at(table, nl_order_above(table, NL_ORDER_ALL, table->root, 0, after));
 }
 
-// ---- what is in bounds -------------------------------------------------------
+// ---- validation --------------------------------------------------------------
 
 static bool name_ok(const char *name) {
     return nl_text_id_ok(name) && strlen(name) <= NL_STATE_ACCESS_NAME_MAX;
@@ -65,7 +65,7 @@ bool nl_job_ok(const struct nl_state *state, const void *record) {
 
 // ---- changes -----------------------------------------------------------------
 
-// The value of the outcome says whether there was one of this name.
+// The outcome's value tells whether a record with this name already existed.
 static int set(struct nl_apply *a, struct nl_table *table, const ProtobufCMessage *m,
                const char *name) {
     bool existed = nl_table_find(table, name) != NL_SLOT_NONE;

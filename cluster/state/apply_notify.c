@@ -132,7 +132,7 @@ static int add_test(struct nl_apply *a, Target *target, char *id) {
     return finish(a, nl_notify_add(a->state, target, &event), target, 0);
 }
 
-// As many as fit into the queue, where they keep their ids and their order.
+// Requeues as many failed notifications as fit. They keep their ids and their order.
 static int retry_failed(struct nl_apply *a, Target *target) {
     const Notification *old;
     uint32_t count = 0;

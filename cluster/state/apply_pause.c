@@ -1,4 +1,4 @@
-// AgentPause: a host that is taken care of. What runs there goes on, what is new waits.
+// AgentPause: pauses a host for maintenance. Running tasks continue, and new tasks wait.
 
 #include "cluster/state/internal.h"
 #include "cluster/state/planted.h"
@@ -56,7 +56,7 @@ static int skip_waiting(struct nl_apply *a, uint32_t agent_slot) {
     return rv;
 }
 
-// What has waited may be sent now.
+// Dispatches the pending tasks that are no longer blocked.
 static int send_waiting(struct nl_apply *a, uint32_t agent_slot, const struct nl_agent *agent) {
     int rv = NL_OK;
     uint32_t slot = nl_task_active_first(a->state, agent_slot);

@@ -1,4 +1,4 @@
-// RunCreate, RunStep, RunChange: the same on many agents.
+// RunCreate, RunStep, RunChange: runs, which execute the same task on many agents.
 
 #include "cluster/state/internal.h"
 #include "common/base/text.h"

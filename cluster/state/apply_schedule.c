@@ -1,8 +1,8 @@
-// ScheduleSet, ScheduleChange, ScheduleFire: runs that begin at set times.
+// ScheduleSet, ScheduleChange, ScheduleFire: runs that start at set times.
 //
-// A time is fired by the record: the command that begins the run also moves the schedule on, and
-// applies only to the time and version that it was made for. So a second leader, or a command that
-// was sent twice, finds that time gone. Time zones are the proposer's affair.
+// Each due time fires once. The command that starts the run also advances the schedule, and applies
+// only to the time and version that it names. A duplicate command, or one from a second leader,
+// therefore has no effect. The proposer handles time zones.
 
 #include <stdio.h>
 
@@ -15,7 +15,7 @@
 
 typedef Nodelink__V1__ScheduleRecord Record;
 
-// A time that fires within this delay had no other due time pass behind it.
+// A firing within this delay cannot have skipped a later due time.
 enum { ON_TIME_MS = 1000 };
 
 uint64_t nl_schedule_key(const void *message) {
@@ -94,8 +94,8 @@ static bool same_times(const Nodelink__V1__Schedule *a, const Nodelink__V1__Sche
            a->every_ms == b->every_ms && a->at_ms == b->at_ms;
 }
 
-// 1, 0, NL_ENOMEM. Sealing the same secrets again gives other bytes, and uploading the same script
-// another id, so those are not compared. The script's digest is in `argv`.
+// Returns 1, 0 or NL_ENOMEM. Sealed secrets and upload ids are not compared, because they differ
+// each time the same content is submitted. The script's digest is in `argv`.
 static int is_unchanged(const Nodelink__V1__Schedule *old, const Nodelink__V1__Schedule *now) {
     Nodelink__V1__Schedule schedule = *now;
     Nodelink__V1__RunPlan plan = *now->plan;
@@ -109,7 +109,7 @@ static int is_unchanged(const Nodelink__V1__Schedule *old, const Nodelink__V1__S
     return nl_message_same(&old->base, &schedule.base);
 }
 
-// Configuration tools set a schedule again and again: that must neither delay nor resume it.
+// Configuration tools set a schedule repeatedly. That must neither delay nor resume it.
 static int keep_progress(const Record *old, Record *record) {
     int unchanged = is_unchanged(old->schedule, record->schedule);
     bool times_kept = same_times(old->schedule, record->schedule);
@@ -210,14 +210,14 @@ int nl_apply_schedule_change(struct nl_apply *a, const Nodelink__V1__ScheduleCha
     return put(a, &record, 0);
 }
 
-// ---- its time has come -------------------------------------------------------
+// ---- firing ------------------------------------------------------------------
 
 static bool skips_hosts(const struct nl_state *state, const Record *of) {
     return nl_state_is_safe(state) &&
            of->schedule->overlap == NODELINK__V1__SCHEDULE__OVERLAP__SKIP_HOST;
 }
 
-// NULL: a run may begin. REPLACE ends the one before.
+// Applies the overlap policy. *ret_why is NULL if a run may start. REPLACE ends the previous run.
 static int make_way(struct nl_apply *a, const Record *of, const char **ret_why) {
     const struct nl_run *last =
         of->last_run[0] != '\0' ? nl_state_run(a->state, of->last_run) : NULL;
@@ -269,7 +269,7 @@ static int begin(struct nl_apply *a, const Record *of, const Nodelink__V1__Sched
     return rv;
 }
 
-// Moves the schedule to its next time without a run. With a reason, a time was lost.
+// Advances the schedule without starting a run. A non-empty `reason` records a missed due time.
 static int replan(struct nl_apply *a, const Record *old, uint64_t next_ms, const char *reason) {
     Record record = *old;
     record.replan = false;
@@ -284,7 +284,7 @@ static int replan(struct nl_apply *a, const Record *old, uint64_t next_ms, const
 
 static void count_firing(const struct nl_state *state, const Nodelink__V1__ScheduleFire *m,
                          bool begun, Record *record, uint64_t fired[NL_SCHEDULE_FIRED_MAX + 2]) {
-    // A run-now that is refused tells its caller, and says nothing about the due times.
+    // A refused run-now is reported to its caller and does not count as a firing.
     record->firings += begun || !m->now;
     if (m->now) {
         return;

@@ -1,4 +1,4 @@
-// Which changes of tasks, runs and schedules are failures, and when an open run is reported.
+// Decides which changes of tasks, runs and schedules are failures, and when to report an open run.
 
 #include "cluster/state/notify_internal.h"
 #include "cluster/state/planted.h"
@@ -208,7 +208,7 @@ int nl_run_watch(const struct nl_apply *a, struct nl_run *run) {
     if (!nl_state_has_plans(a->state)) {
         return NL_OK;
     }
-    // The step that reports the first failure is no progress either.
+    // The step that reports the first failure does not count as progress either.
     bool reports = run->report_failing_ms != 0 && run->report_failing_ms <= a->state->clock_ms &&
                    a->command->body_case == NODELINK__V1__COMMAND__BODY_RUN_STEP;
     int rv = watch_failures(a->state, run);

@@ -20,7 +20,7 @@ const Nodelink__V1__Failure *nl_state_failure_before(const struct nl_state *stat
 bool nl_state_prunes_failures(const struct nl_state *state, const Nodelink__V1__TaskPrune *m);
 // When the cluster reached feature version 16. 0: it has no older history; UINT64_MAX: not yet.
 uint64_t nl_state_plans_since_ms(const struct nl_state *state);
-// Sets the two times of the reply that say which failures may be missing.
+// Sets the two times in the reply that show which failures may be missing.
 void nl_state_failure_coverage(const struct nl_state *state, uint64_t now_ms,
                                Nodelink__V1__ListFailuresReply *reply);
 

@@ -1,6 +1,6 @@
-// Deleted agents. A task's record names its agent, so an agent's record stays as long as the last
-// of its tasks. Those had all ended when it was deleted: when the oldest task that is left ended
-// later, none of the agent's is left.
+// Removes the records of deleted agents. A task refers to its agent's record, so that record must
+// outlive all its tasks. They had all ended before the deletion, so none is left once the oldest
+// remaining task ended after it.
 
 #include "cluster/state/internal.h"
 
@@ -43,7 +43,7 @@ void nl_gone_sort(struct nl_gone *gone) {
     }
 }
 
-// The agent may have come back since; then another entry stands for its next end, if any.
+// The agent may have been recreated since. If it was deleted again, it has another entry.
 static int remove_agent(struct nl_state *state, const struct nl_gone_at *at) {
     struct nl_rec *head = nl_table_get(&state->agents, at->slot);
     struct nl_agent_rec *rec = head == NULL ? NULL : NL_CONTAINER(head, struct nl_agent_rec, head);

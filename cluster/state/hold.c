@@ -13,7 +13,7 @@ static const char REASON[] = "on hold after a restore or recovery";
 
 // ---- tasks -------------------------------------------------------------------
 
-// It was allowed to be sent, and no start is recorded. Only an agent's journal can tell more.
+// The task may have been sent, but no start is recorded. Only the agent's journal can tell.
 static bool is_unconfirmed(const struct nl_state *state, const struct nl_task *task) {
     return task->started_ms == 0 && !nl_task_had_other_journal(task) &&
            nl_state_agent(state, task->spec->agent_id)->extended;
@@ -158,7 +158,7 @@ static bool hold_schedule(const struct nl_state *state, Record *record) {
     return true;
 }
 
-// It continues with its next time: those that passed meanwhile may have run already.
+// The schedule resumes at its next due time, because the times in between may already have run.
 static bool release_schedule(const struct nl_state *state, Record *record) {
     (void)state;
     if (!record->held) {
@@ -173,7 +173,7 @@ static bool release_schedule(const struct nl_state *state, Record *record) {
 
 static int hold_all(struct nl_apply *a, int (*hold)(struct nl_apply *a, uint32_t slot)) {
     a->state->globals.restored = true;
-    // What failed since this state is unknown. The next command replaces this with its time.
+    // Failures after this state are unknown. The next command replaces this with its time.
     a->state->globals.failures_complete_ms = nl_state_has_plans(a->state) ? UINT64_MAX : 0;
     int rv = nl_tasks_each_active(a, hold);
     rv = rv == NL_OK ? set_runs(a->state, true) : rv;

@@ -42,7 +42,7 @@ int nl_join_token_edit(struct nl_state *state, uint32_t slot, struct nl_join_tok
     int rv = nl_table_edit(state, &state->join_tokens, slot, size, &head);
     if (rv == NL_OK) {
         *ret = as_token(head);
-        (*ret)->token.id = (*ret)->id;  // a copy's own
+        (*ret)->token.id = (*ret)->id;  // point to the copy's own id
     }
     return rv;
 }

@@ -1,5 +1,5 @@
 // A ledger records how much each producer holds of one limited resource (ended tasks, bytes of
-// output, ...), and names the task that has to give way next. Every operation is O(log n).
+// output, ...), and names the task that is evicted next. Every operation is O(log n).
 //
 // The answer depends only on the task records, never on slots or on the order of insertion, so a
 // replica that started from a snapshot gives the same one.

@@ -1,4 +1,4 @@
-// Records that are a message each, which is never changed, only replaced.
+// Records that consist of one immutable message, which is replaced as a whole.
 
 #include "cluster/state/internal.h"
 

@@ -51,11 +51,11 @@ enum nl_notify_list {
 NL_STATE_NAMED(target, NotifyTargetRecord, notify_target_record)
 NL_STATE_NAMED(notification, Notification, notification)
 
-// Iterates over one list, oldest first. NULL begins and ends.
+// Iterates over one list, oldest first. Pass NULL to start. Returns NULL at the end.
 const Nodelink__V1__Notification *nl_state_notify_next(const struct nl_state *state,
                                                        const char *target, enum nl_notify_list list,
                                                        const Nodelink__V1__Notification *after);
-// Whether it still collects events at this time, and must not be sent yet.
+// Whether the notification is still collecting events and must not be sent yet.
 bool nl_notification_collects(const Nodelink__V1__Notification *n, uint64_t now_ms);
 // The name of a schedule or job that notifies this target, or NULL. *ret_kind tells which.
 const char *nl_state_target_user(const struct nl_state *state, const char *target,

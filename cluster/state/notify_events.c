@@ -236,7 +236,7 @@ int nl_notify_run_ended(struct nl_state *state, const struct nl_run *run) {
 
 // ---- agents and nodes --------------------------------------------------------
 
-// NULL: the slot is free. Targets are independent, so the order of the slots does not matter.
+// Returns NULL for a free slot. Targets are independent, so the slot order does not matter.
 static const Target *target_at(const struct nl_state *state, uint32_t slot) {
     const struct nl_table *table = &state->notify_targets;
     return nl_table_get(table, slot) != NULL ? (const Target *)nl_note_at(table, slot)->message

@@ -32,7 +32,7 @@ bool nl_notification_is_test(const Nodelink__V1__Notification *n);
 // As nl_notify_add, for an event of a run or schedule. It may join a waiting chat message.
 int nl_notify_add_grouped(struct nl_state *state, Nodelink__V1__NotifyTargetRecord *target,
                           const Nodelink__V1__Notification *event);
-// When a message that starts to collect events now is complete.
+// Returns the time at which a message that starts collecting events now is due.
 uint64_t nl_notify_due_ms(const struct nl_state *state,
                           const Nodelink__V1__NotifyTargetRecord *target);
 
@@ -63,9 +63,9 @@ uint64_t nl_targets_held(const struct nl_state *state, nl_held_cb each, void *us
 // NULL: no schedule started the run, or that one was removed since.
 const Nodelink__V1__ScheduleRecord *nl_run_schedule(const struct nl_state *state,
                                                     const struct nl_run *run);
-// How many hosts its schedule names but could not use.
+// Returns how many hosts the run's schedule names but could not use.
 uint32_t nl_run_dropped(const struct nl_run *run);
-// Writes why a finished run is no success. False: it is one.
+// Writes why a finished run did not succeed. Returns false if it succeeded.
 bool nl_run_problem(const struct nl_run *run, char out[NL_SCHEDULE_WHY]);
 
 #endif

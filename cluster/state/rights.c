@@ -71,13 +71,13 @@ static bool to_target(const Nodelink__V1__Role *role, const Nodelink__V1__TaskSp
            nl_forward_allows(role->forward_targets, role->n_forward_targets, spec->argv[0]);
 }
 
-// A word that a shell takes as it is: one alone goes to the agent as a line for it.
+// True if a shell takes the word literally. A single word is sent to the agent as a shell line.
 static bool is_plain(const char *word) {
     return word[strspn(
                word, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_./-")] == '\0';
 }
 
-// Nothing beside the arguments, which could make another command of it.
+// The spec must contain only the role's arguments. Other fields could change what the command does.
 static bool is_exactly(const Nodelink__V1__Role *role, const Nodelink__V1__TaskSpec *spec) {
     if (spec->n_env > 0 || spec->working_dir[0] != '\0' || spec->input || spec->terminal != NULL ||
         spec->builtin[0] != '\0' || spec->docker != NULL || spec->secrets != NULL) {
@@ -104,7 +104,7 @@ static bool has_job(const Nodelink__V1__Role *role, const char *job) {
     return false;
 }
 
-// A job's name in a spec is the node's word, as is its command then.
+// The job name in a spec can be trusted, because the node sets both the name and the command.
 static bool may_run(const Nodelink__V1__Role *role, const Nodelink__V1__TaskSpec *spec) {
     return spec == NULL || (role->n_argv == 0 && role->n_jobs == 0) ||
            (role->n_argv > 0 && is_exactly(role, spec)) ||

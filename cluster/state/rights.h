@@ -8,15 +8,15 @@
 
 #include "cluster/state/state.h"
 
-// What somebody wants to do.
+// An action to be authorized.
 struct nl_wish {
-    const char *verb;            // as in roles: "run"
+    const char *verb;            // a permission, such as "run"
     const char *agent;           // on this agent; NULL: on at least one; "": on all
     const struct nl_task *task;  // with this task; or NULL
-    // Without a task: the spec of the run, schedule or job that it is about; or NULL.
+    // Without a task: the spec of the run, schedule or job concerned; or NULL.
     const Nodelink__V1__TaskSpec *about;
     const char *host_user;               // NULL: as `spec` says, else as the agent's own user
-    const Nodelink__V1__TaskSpec *spec;  // to run this; NULL: something
+    const Nodelink__V1__TaskSpec *spec;  // the spec to run; NULL: any
     const char *what;                    // what is administered, for the audit log; or NULL
 };
 
@@ -26,7 +26,7 @@ const char *nl_wish_host_user(const struct nl_wish *wish);  // "": the agent's o
 
 bool nl_role_forwards(const Nodelink__V1__Role *role);  // has the permission `forward`
 
-// The first thing that keeps a role from allowing a wish.
+// The first reason why a role does not allow an action.
 enum nl_lack {
     NL_LACK_NOTHING,
     NL_LACK_VERB,
@@ -37,7 +37,7 @@ enum nl_lack {
 };
 enum nl_lack nl_role_lacks(const struct nl_state *state, const Nodelink__V1__Role *role,
                            const struct nl_wish *wish);
-// The first role of the user that allows the wish; NULL: none does.
+// Returns the user's first role that allows the action, or NULL.
 const Nodelink__V1__Role *nl_user_role_for(const struct nl_state *state,
                                            const Nodelink__V1__User *user,
                                            const struct nl_wish *wish);

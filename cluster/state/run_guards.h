@@ -1,8 +1,8 @@
-// What one run means for another: locks, and chains of retries.
+// Constraints between runs: locks and chains of retries.
 //
-// The open run is the lock. A chain is a run with its retries and their retries. Only one run of a
-// chain is open at a time, and runs are pruned in the order of their end, so the later runs of a
-// chain outlive the run that is retried.
+// An open run holds its lock; there is no separate lock record. A chain is a run with its retries
+// and their retries. Only one run of a chain is open at a time, and runs are pruned in the order of
+// their end, so the later runs of a chain outlive the run that is retried.
 #ifndef NODELINK_CLUSTER_STATE_RUN_GUARDS_H
 #define NODELINK_CLUSTER_STATE_RUN_GUARDS_H
 

@@ -62,7 +62,7 @@ bool nl_run_ids_overlap(const struct nl_state *state, const char *run_id,
            (plan->check != NULL && open_run(state, longer, strlen(longer)) != NULL);
 }
 
-// Each candidate that is rejected is blocked by a record of its own, so the search ends.
+// The search terminates, because each rejected candidate is blocked by a different record.
 void nl_run_free_id(const struct nl_apply *a, const char *wanted, const Nodelink__V1__RunPlan *plan,
                     char out[NL_STATE_ID_MAX + 1]) {
     const struct nl_state *state = a->state;

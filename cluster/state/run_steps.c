@@ -1,8 +1,8 @@
-// How a run goes on: what comes next is decided by its record alone, so each replica, whoever
-// leads, begins the same tasks with the same commands.
+// Advances runs. The next step depends only on the run's record, so every replica starts the same
+// tasks at the same commands, whichever node leads.
 //
-// Inside of a commit a run only takes note of an end. Its next tasks begin when the command is
-// applied, because that changes agents that the command may be looking through.
+// During a task's commit, a run only records the end. Its next tasks start after the command is
+// applied, because starting them changes agents that the command may be iterating over.
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -13,7 +13,7 @@
 #include "cluster/state/run_internal.h"
 #include "common/proto/runs.h"
 
-// Of one run with one command, which then has taken a few milliseconds. RunStep does the rest.
+// Steps of one run per command, which take a few milliseconds. RunStep performs the rest.
 enum { STEPS_MAX = 256 };
 
 enum step { STEP_NONE, STEP_BEGIN, STEP_CANCEL, STEP_FOLLOW_UP, STEP_CHECK, STEP_BATCH };
@@ -24,7 +24,7 @@ static uint32_t agents_of(const struct nl_run *run) {
 
 _Static_assert(NL_STATE_PERCENT == NL_RUN_PERCENT, "one flag for percentages");
 
-// A number of a plan as agents.
+// Converts a plan's count or percentage to a number of agents.
 static uint32_t count_of(const struct nl_run *run, uint32_t count) {
     return nl_run_agents_in(count, agents_of(run));
 }
@@ -53,7 +53,7 @@ static enum step next_step(const struct nl_run *run, uint64_t now_ms) {
             run->follow_ups > 0 && memchr(run->details, DETAIL(BOOT_DUE), run->begun) != NULL;
         return probes ? STEP_FOLLOW_UP : STEP_NONE;
     }
-    // Also in a paused or stopped run: its command has run there, and the result is still open.
+    // Even in a paused or stopped run: the command has run on that host, and its result is open.
     if (run->follow_ups > 0) {
         return STEP_FOLLOW_UP;
     }
@@ -162,7 +162,7 @@ static void next_batch(const struct nl_state *state, struct nl_run *run) {
 static int end_batch(struct nl_apply *a, struct nl_run_rec *rec) {
     struct nl_run *run = &rec->run;
     uint64_t pause_ms = run->plan->pause_ms;
-    // The pause was begun when the batch had ended, and is over now.
+    // The pause starts when the batch ends. A nonzero resume_ms means that it is now over.
     if (run->resume_ms == 0 && run->plan->ask) {
         run->resume_ms = 1;
         run->state = NL_RUN_PAUSED;
@@ -213,7 +213,7 @@ static int take_step(struct nl_apply *a, struct nl_run_rec *rec, enum step step)
     }
 }
 
-// ---- going on ----------------------------------------------------------------
+// ---- advancing runs ----------------------------------------------------------
 
 static int finish(struct nl_state *state, struct nl_run_rec *rec) {
     struct nl_run *run = &rec->run;
@@ -285,9 +285,9 @@ int nl_runs_go_on(struct nl_apply *a) {
     return rv;
 }
 
-// ---- a new one ---------------------------------------------------------------
+// ---- creating a run ----------------------------------------------------------
 
-// Those that ended first make room.
+// Evicts finished runs, in the order in which they ended, until the new one fits.
 static int make_room(struct nl_state *state, size_t bytes, bool *ret) {
     int rv = NL_OK;
     for (;;) {
@@ -311,7 +311,7 @@ int nl_run_create(struct nl_apply *a, const char *id, const Nodelink__V1__RunPla
         *ret = same == 1 ? NL_OUTCOME_EXISTED : NL_OUTCOME_CONFLICT;
         return same < 0 ? same : NL_OK;
     }
-    // It would run again on some agents, and call the others unreached.
+    // Otherwise the run would repeat on some agents and report the others as unreached.
     if (a->command->rules >= NL_STATE_RULES_RUN_IDS &&
         nl_state_run_id_taken(state, id, plan) != NULL) {
         *ret = NL_OUTCOME_CONFLICT;

@@ -15,7 +15,7 @@ typedef Nodelink__V1__TaskSpec Spec;
 
 enum { VERIFY_DELAY_MS = 1000, VERIFY_DELAY_MAX_MS = 5000 };
 
-// ---- which task --------------------------------------------------------------
+// ---- identifying tasks -------------------------------------------------------
 
 static const char *key_of(const struct nl_run *run) {
     return run->details != NULL ? run->plan->task_key : "";
@@ -72,7 +72,7 @@ const struct nl_run *nl_task_run(const struct nl_state *state, const struct nl_t
 
 // ---- how a task ended --------------------------------------------------------
 
-// Whether nobody knows how the last attempt ended that was sent.
+// Whether the outcome of the last dispatched attempt is unknown.
 static bool is_lost(const struct nl_task *task) {
     const Nodelink__V1__AttemptRecord *earlier = nl_task_earlier(task, task->attempt - 1);
     if (task->dispatched_ms == 0 && task->held) {
@@ -96,7 +96,7 @@ static enum nl_run_mark mark_of(const struct nl_task *task, uint32_t rules) {
         case NL_TASK_TIMED_OUT:
             return NL_RUN_TIMED_OUT;
         case NL_TASK_CANCELLED:
-            // Only the pause of its agent ends a task that was not sent, without a request.
+            // An unsent task is cancelled without a request only if its agent is paused.
             return task->dispatched_ms == 0 && !task->cancel_requested ? NL_RUN_SKIPPED
                                                                        : NL_RUN_TAKEN_BACK;
         default:
@@ -122,7 +122,7 @@ static bool may_have_shut_down(const struct nl_task *task, enum nl_run_mark mark
                                 result->exit_code == SHELL_TERM)));
 }
 
-// The host is done, or `next` is due.
+// Finishes the host, or marks the phase `next` as due.
 static int advance(struct nl_state *state, struct nl_run_rec *rec, uint32_t i,
                    Nodelink__V1__RunDetail next) {
     if (next == DETAIL(VERIFY_DUE) && rec->run.plan->verify == NULL) {
@@ -236,7 +236,7 @@ uint64_t nl_task_origin_ms(const struct nl_state *state, const struct nl_task *t
             run = nl_state_run_open_next(state, run);
         } while (run != NULL && keyed_place(state, run, task) == 0);
     } else if (task->spec->run_place == 0) {
-        run = NULL;  // a check between batches must look at the present
+        run = NULL;  // a check between batches must use the current state
     }
     return run != NULL ? nl_run_origin_ms(run) : task->created_ms;
 }
@@ -287,8 +287,8 @@ static uint64_t finish_deadline(const struct nl_run *run) {
     return nl_deadline(run->created_ms, spec->finish_by_ms, spec->finish_within_ms);
 }
 
-// Uploading and sealing the same thing again gives other bytes, and a relative deadline another
-// time. None of that makes the request with this key a different one.
+// Copies the fields that differ when a request is repeated (upload id, sealed secrets, deadlines)
+// from the first task, so that they do not cause a conflict for the idempotency key.
 static void take_first_values(Spec *spec, const Spec *first) {
     if (spec->secrets != NULL && first->secrets != NULL &&
         nl_secrets_alike(spec->secrets, first->secrets)) {
@@ -333,7 +333,7 @@ static bool is_busy(const struct nl_state *state, const struct nl_run *run,
     return false;
 }
 
-// Why the command is not even submitted on this host; RUN_WAITING: it is.
+// Returns why the command must not be submitted on this host, or NL_RUN_WAITING if it may be.
 static enum nl_run_mark hindrance(const struct nl_state *state, const struct nl_run *run,
                                   uint32_t i, Nodelink__V1__RunDetail *ret) {
     const struct nl_agent *agent = nl_state_agent(state, run->plan->agents[i]);
@@ -486,7 +486,7 @@ int nl_run_start_check(struct nl_apply *a, struct nl_run_rec *rec) {
                : rv;
 }
 
-// Does nothing, in the name of the run's owner, as soon as the host has another boot id.
+// Builds a no-op task, owned by the run's user, that runs once the host has a new boot id.
 static Spec probe_of(const Spec *command, const struct nl_agent *agent) {
     char *none = (char *)protobuf_c_empty_string;
     Spec spec = *command;
@@ -502,7 +502,7 @@ static Spec probe_of(const Spec *command, const struct nl_agent *agent) {
     return spec;
 }
 
-// Tried again and again until it succeeds or the time is over.
+// Makes the task retry until it succeeds or `limit_ms` has passed.
 static void keep_trying(Spec *spec, uint64_t limit_ms) {
     uint64_t spread_ms = limit_ms / (NL_STATE_ATTEMPTS_MAX * 3 / 4);
     spec->attempts = NL_STATE_ATTEMPTS_MAX;

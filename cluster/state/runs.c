@@ -1,5 +1,5 @@
-// Records of runs: what never changes is a message, the marks of its agents are beside it in one
-// block, so that the end of a task costs the same however many agents there are.
+// Records of runs. The immutable plan is a message. The marks of the agents are in a separate
+// array, so the cost of ending a task does not depend on the number of agents.
 
 #include "cluster/state/run_internal.h"
 #include "common/base/text.h"
@@ -45,7 +45,7 @@ const struct nl_task *nl_state_run_id_taken(const struct nl_state *state, const 
     return task;
 }
 
-// ---- what is in bounds -------------------------------------------------------
+// ---- validation --------------------------------------------------------------
 
 static bool count_ok(uint32_t count) {
     uint32_t percent = count & ~NL_STATE_PERCENT;
@@ -62,7 +62,7 @@ static bool counts_ok(const Nodelink__V1__RunPlan *plan) {
            (plan->failures_max == 0 || count_ok(plan->failures_max));
 }
 
-// That each agent is there once is seen to by who proposes it.
+// The proposer ensures that each agent is listed only once.
 bool nl_run_plan_ok(const Nodelink__V1__RunPlan *plan) {
     if (plan->spec == NULL || plan->n_agents == 0 || plan->n_agents > NL_STATE_RUN_AGENTS_MAX ||
         !counts_ok(plan) || plan->spec->run[0] != '\0') {
@@ -93,7 +93,7 @@ static size_t size_of(size_t agents, const char *id) {
     return sizeof(struct nl_run_rec) + 2 * agents + strlen(id) + 1;
 }
 
-// After the record was made or copied: its marks, details and id are its own.
+// Points marks, details and id into the record's own storage after it is created or copied.
 static void point(struct nl_run_rec *rec, size_t agents, bool has_details) {
     rec->run.marks = rec->bytes;
     rec->run.details = has_details ? rec->bytes + agents : NULL;
@@ -117,7 +117,7 @@ static bool fill_details(struct nl_run *run, const ProtobufCBinaryData *details)
     return true;
 }
 
-// What a message says that was never checked: by a snapshot.
+// Loads progress from a snapshot, which has not been validated yet.
 static int fill(struct nl_run_rec *rec, const Nodelink__V1__RunProgress *p) {
     struct nl_run *run = &rec->run;
     if (p->marks.len != run->plan->n_agents || p->state < NL_RUN_GOES || p->state > NL_RUN_ENDED) {

@@ -1,4 +1,4 @@
-// What became of a schedule's due times: which were used, and whether the latest one succeeded.
+// Tracks which due times of a schedule have fired, and whether the latest one succeeded.
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -123,7 +123,7 @@ void nl_state_schedule_view(const struct nl_state *state, const Record *record,
     if (record->firings > record->first_firing || record->last_ms == 0) {
         return;
     }
-    // It last fired under earlier rules, which kept no results.
+    // It last fired under an earlier feature version, which kept no results.
     const struct nl_run *run = nl_state_run(state, record->last_run);
     view->firings++;
     if (record->last_reason[0] != '\0') {
@@ -138,7 +138,7 @@ void nl_state_schedule_view(const struct nl_state *state, const Record *record,
     }
 }
 
-// ---- times that were used ----------------------------------------------------
+// ---- times that have fired ---------------------------------------------------
 
 uint64_t nl_schedule_fired_until(const Record *record, uint64_t time_ms) {
     for (size_t i = 0; i + 1 < record->n_fired_ms; i += 2) {

@@ -1,12 +1,12 @@
-// Looking for tasks among all. What most people ask for (agent, who submitted it, state, exit code,
-// session) is kept beside the records, where a million are looked at in some milliseconds; a tree
-// for each of these would cost every submit.
+// Searches all tasks. The common filters (agent, submitter, state, exit code, session) are stored
+// next to the records, where a million can be scanned in a few milliseconds. An index for each
+// filter would slow down every submission.
 
 #include "cluster/state/internal.h"
 
 enum { STATE_BITS = 4, EXIT_BITS = 9, USER_AT = STATE_BITS + EXIT_BITS + 1, EXITED = 1 << 8 };
 
-// A part of a hash: what has another one is somebody else's.
+// Part of the user name's hash. A task with different bits belongs to another user.
 static uint32_t user_bits(const char *user) {
     return nl_hash_id(user) >> USER_AT << USER_AT;
 }
@@ -23,12 +23,12 @@ uint32_t nl_task_traits(const struct nl_task *task) {
            user_bits(task->spec->submitted_by);
 }
 
-// ---- what is found -----------------------------------------------------------
+// ---- results -----------------------------------------------------------------
 
 struct nl_state_search {
     struct nl_state_wanted wanted;
-    uint32_t swaps;  // of the state, when the search began
-    uint32_t slot;   // the next one; then those below
+    uint32_t swaps;  // state->swaps when the search started
+    uint32_t slot;   // the next slot; the search moves downward
     uint32_t n, limit;
     struct nl_state_found found[];  // a heap: the oldest on top
 };
@@ -71,7 +71,7 @@ static void take(struct nl_state_search *s, const struct nl_task *task) {
     }
 }
 
-// ---- looking -----------------------------------------------------------------
+// ---- searching ---------------------------------------------------------------
 
 static void begin(struct nl_state_search *s, const struct nl_state *state) {
     s->swaps = state->swaps;
@@ -90,7 +90,7 @@ struct nl_state_search *nl_state_search_new(const struct nl_state *state,
     return s;
 }
 
-// Beside the record: whether it may be one, and new enough to be among those that are told.
+// A quick filter that does not read the record: may the task match, and is it new enough?
 static bool may_fit(const struct nl_state_search *s, const struct nl_link *link, uint32_t agent,
                     uint32_t mask, uint32_t traits) {
     uint64_t created_ms = link->order[NL_ORDER_ALL].key;
@@ -101,7 +101,8 @@ static bool may_fit(const struct nl_state_search *s, const struct nl_link *link,
            created_ms <= w->until_ms && (s->n < s->limit || created_ms >= s->found[0].created_ms);
 }
 
-// Older than where the page before ended, and than all that is found if there is no more room.
+// The task must be older than the end of the previous page. If the result is full, it must also be
+// newer than the oldest entry.
 static bool has_place(const struct nl_state_search *s, const struct nl_task *task) {
     const struct nl_state_wanted *w = &s->wanted;
     bool before = task->created_ms < w->until_ms ||
@@ -132,7 +133,7 @@ bool nl_state_search_step(const struct nl_state *state, struct nl_state_search *
         mask |= 1u << (STATE_BITS + EXIT_BITS);
         traits |= 1u << (STATE_BITS + EXIT_BITS);
     }
-    // What came to the table since is newer than the question.
+    // Tasks added since the search started are newer than the query and need not be found.
     for (; s->slot > 0 && slots > 0; s->slot--, slots--) {
         if (may_fit(s, nl_table_link(&state->tasks, s->slot), agent, mask, traits)) {
             const struct nl_task *task = &nl_task_at(state, s->slot)->task;
@@ -145,7 +146,7 @@ bool nl_state_search_step(const struct nl_state *state, struct nl_state_search *
 }
 
 uint32_t nl_state_search_end(struct nl_state_search *s, const struct nl_state_found **ret) {
-    // The oldest goes to the end, again and again.
+    // Heap sort: repeatedly move the oldest to the end.
     for (uint32_t n = s->n; n > 1; n--) {
         struct nl_state_found last = s->found[n - 1];
         s->found[n - 1] = s->found[0];

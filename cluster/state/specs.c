@@ -1,15 +1,15 @@
-// What the specs of all tasks take, and what is given up of those of ended tasks (TaskPrune): their
-// large parts. A submit is compared by its SHA-256, which stays, so the id is remembered as before.
+// Tracks the total size of task specs, and removes the large parts from the specs of ended tasks
+// (TaskPrune). The SHA-256 is kept, so a repeated submission is still recognized.
 
 #include "cluster/state/internal.h"
 
-// Each task that was submitted has one of these.
+// Every untrimmed spec has one of these three fields.
 bool nl_task_spec_trimmed(const struct nl_task *task) {
     const Nodelink__V1__TaskSpec *spec = task->spec;
     return spec->cmd[0] == '\0' && spec->n_argv == 0 && spec->docker == NULL;
 }
 
-// One that can be trimmed: once only, whatever the rest of it takes.
+// Whether the spec can be trimmed. That happens only once, however large the remainder is.
 static bool is_large(const struct nl_task *task) {
     return task->spec_bytes > NL_SPEC_SMALL && !nl_task_spec_trimmed(task);
 }
@@ -45,8 +45,8 @@ void nl_specs_remove(struct nl_state *state, const struct nl_task_rec *rec) {
     }
 }
 
-// Numbers, the agent's id and who submitted it stay, and labels unless they are large themselves.
-// NULL: no memory.
+// Returns the trimmed spec, or NULL if out of memory. Keeps the numbers, agent id and submitter,
+// and the labels unless they are large.
 static Nodelink__V1__TaskSpec *rest_of(const struct nl_apply *a,
                                        const Nodelink__V1__TaskSpec *spec) {
     uint32_t rules = a->command->rules;
@@ -56,14 +56,14 @@ static Nodelink__V1__TaskSpec *rest_of(const struct nl_apply *a,
     rest.n_argv = rest.n_env = rest.n_retry_on = rest.n_job_parameters = 0;
     rest.docker = NULL;
     rest.secrets = NULL;
-    if (rules < NL_STATE_RULES_ACCESS) {  // then they were among the unknown fields
+    if (rules < NL_STATE_RULES_ACCESS) {  // these were unknown fields in that version
         rest.submitted_by = rest.submitted_as = (char *)protobuf_c_empty_string;
     }
-    if (rules < NL_STATE_RULES_HOSTS) {  // the same
+    if (rules < NL_STATE_RULES_HOSTS) {  // likewise
         rest.traceparent = rest.as_user = rest.job = (char *)protobuf_c_empty_string;
         rest.bounds = NULL;
     }
-    if (!nl_state_is_safe(a->state)) {  // the same
+    if (!nl_state_is_safe(a->state)) {  // likewise
         rest.private_output = false;
         rest.submitter_id = 0;
     }

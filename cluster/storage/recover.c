@@ -1,11 +1,11 @@
-// Old and new are exchanged inside of the data directory, which may be a disk of its own:
+// The old and new data are swapped inside the data directory, which may be a separate disk:
 //
-//   recovering/new/   the new one grows here; cut off, it is thrown away
-//   recovered/new/    it is complete: from now on it counts. Its files take their places, those of
-//                     the old one go to recovered/
-//   before-TIME/      what recovered/ is called in the end, with the old files
+//   recovering/new/  the new data is built here, and discarded after an interruption
+//   recovered/new/   the new data is complete and now authoritative. Its files move into place,
+//                    and the old ones move to recovered/.
+//   before-TIME/     the final name of recovered/, with the old files
 //
-// So whoever finds recovered/ goes on from there (nl_recover_finish).
+// If recovered/ exists, nl_recover_finish resumes the swap.
 #include "cluster/storage/recover.h"
 
 #include <errno.h>
@@ -32,7 +32,7 @@ struct nl_recover {
     struct nl_state *state;
     struct nl_raft_salvage log;
     struct nl_recover_found found;
-    // As the log will have them: name and addresses are one owned text.
+    // In the form that the log stores: name and addresses in one owned string.
     struct nl_raft_member members[NL_RECOVER_MEMBERS_MAX];
     size_t n_members;
     char old[PATH_MAX];
@@ -69,9 +69,9 @@ static void remove_all(const char *dir, const char *name) {
     }
 }
 
-// ---- old and new change places -----------------------------------------------------
+// ---- swapping old and new ----------------------------------------------------------
 
-// As often as it is cut off.
+// Safe to repeat after an interruption.
 static int exchange(const char *data, const char *recovered, const char *name) {
     char fresh[PATH_MAX];
     if (!path_of(fresh, recovered, "new") || !exists(fresh, name)) {
@@ -84,7 +84,7 @@ static int exchange(const char *data, const char *recovered, const char *name) {
     return rv == NL_OK ? rename_in(fresh, name, data, name) : rv;
 }
 
-// What is left of recovered/ are the files from before, to be called *ret.
+// Renames recovered/, which now has only the old files, and writes the new path to `ret`.
 static int set_aside(const char *data, const char *recovered, char ret[PATH_MAX]) {
     char fresh[PATH_MAX], at[24], name[40];
     time_t now = time(NULL);
@@ -118,7 +118,7 @@ int nl_recover_finish(const char *data_dir) {
     return exists(data_dir, "recovered") ? finish(data_dir, old) : NL_OK;
 }
 
-// ---- what the directory holds --------------------------------------------------------
+// ---- reading the directory -----------------------------------------------------------
 
 static const struct nl_cluster_member *by_settings(const struct nl_recover_options *o,
                                                    const struct nl_data_dir *dir, uint64_t id) {
@@ -131,7 +131,8 @@ static const struct nl_cluster_member *by_settings(const struct nl_recover_optio
     return NULL;
 }
 
-// The highest id that was ever given, if the log's end doesn't tell: none is given twice. Else 0.
+// Returns the highest id ever assigned if it exceeds the last log index, else 0. Ids are never
+// reused.
 static uint64_t last_id(const struct nl_recover *r) {
     uint64_t last = 0;
     for (size_t i = 0; i < r->log.servers.n; i++) {
@@ -142,8 +143,8 @@ static uint64_t last_id(const struct nl_recover *r) {
     return last > r->log.index ? last : 0;
 }
 
-// As servers.h has it. Since the first change of the members the log has names and addresses; else
-// only the settings.
+// Formats a member as described in servers.h. Names and addresses come from the log after the first
+// membership change, and from the configuration file before it.
 static char *text_of(const struct nl_members_one *m, const struct nl_cluster_member *known,
                      uint64_t last) {
     bool named = m->grpc_address != NULL;
@@ -157,7 +158,7 @@ static char *text_of(const struct nl_members_one *m, const struct nl_cluster_mem
     return n >= 0 ? text : NULL;
 }
 
-// Who was to be replaced has a namesake: the later one stays.
+// A member that is being replaced may have the same name as its replacement. The later one is kept.
 static bool has_successor(const struct nl_raft_servers *servers, size_t at, uint64_t self) {
     const struct nl_members_one *m = &servers->list[at];
     bool found = false;
@@ -169,7 +170,7 @@ static bool has_successor(const struct nl_raft_servers *servers, size_t at, uint
     return found;
 }
 
-// The others stay members, without a vote: so they can come back as themselves.
+// The other nodes remain members without a vote, so that they can rejoin with the same ids.
 static int note_members(struct nl_recover *r, const struct nl_recover_options *o) {
     struct nl_recover_found *f = &r->found;
     for (size_t i = 0; i < r->log.servers.n && i < NL_RECOVER_MEMBERS_MAX; i++) {
@@ -238,7 +239,7 @@ static int read_all(struct nl_recover *r, const struct nl_recover_options *o, ch
     return rv;
 }
 
-// nl_data_dir_open would make what is not there.
+// Checks first, because nl_data_dir_open would create a missing directory.
 static int check_there(const struct nl_recover_options *o, char *text, size_t size) {
     if (exists(o->data_dir, "identity") || exists(o->data_dir, "recovered")) {
         return NL_OK;
@@ -299,7 +300,7 @@ void nl_recover_close(struct nl_recover *r) {
 
 // ---- a new directory -------------------------------------------------------------------
 
-// A snapshot of everything, in which this node is the only voter since the last entry.
+// Writes a snapshot of the whole state, with this node as the only voter as of the last entry.
 static int plant(const struct nl_recover *r, const struct nl_data_dir *dir, char *text,
                  size_t size) {
     struct nl_raft_seed p = {.dir = dir->raft_path,
@@ -342,7 +343,7 @@ static int build(const struct nl_recover *r, const char *path, char *text, size_
     return rv;
 }
 
-// From the rename on the new one counts.
+// The rename makes the new data authoritative.
 static int commit(const char *data, const char *recovering) {
     int rv = nl_fs_sync_dir(recovering);
     rv = rv == NL_OK ? rename_in(data, "recovering", data, "recovered") : rv;

@@ -1,9 +1,9 @@
-// A data directory made of a backup: of the whole cluster, which begins anew from there, or of one
-// node that lost its own.
+// Creates a data directory from a backup, either to restore the whole cluster or to replace one
+// node's lost directory.
 //
-// **Incarnation.** A restored cluster gives numbers a second time to entries that other directories
-// hold with other content. So it has a name of its own, which every node's identity holds and which
-// changes the secret that the nodes know each other by: a directory from before can't come back.
+// A restored cluster reuses log indexes that older directories hold with different content. It
+// therefore gets a new incarnation: a name that is stored in every node's identity and changes the
+// secret with which nodes authenticate each other. An older directory cannot rejoin.
 #include "cluster/storage/restore.h"
 
 #include <stdio.h>
@@ -16,7 +16,7 @@
 #include "common/base/err.h"
 #include "common/base/lz4.h"
 
-// The state, to be sure that a node can begin with it, and what it knows of this one.
+// Loads the state, to verify that a node can start from it and to read this node's record.
 static int load(const struct nl_cluster_restore *r, struct nl_state **ret, char *text,
                 size_t size) {
     static const struct nl_state_limits limits;
@@ -38,8 +38,8 @@ static int load(const struct nl_cluster_restore *r, struct nl_state **ret, char 
     return rv;
 }
 
-// One that comes back must not forget what it had promised: it may only begin with a state that the
-// cluster had when the old directory was out of use already.
+// A rejoining node must not forget its votes and acknowledgments. The backup must therefore date
+// from after the old directory was last used.
 static int check_rejoin(const struct nl_cluster_restore *r, const struct nl_node *self, char *text,
                         size_t size) {
     const char *why = self == NULL ? "the backup's cluster has no such node"
@@ -54,7 +54,8 @@ static int check_rejoin(const struct nl_cluster_restore *r, const struct nl_node
     return NL_OK;
 }
 
-// The state that a cluster begins anew with. All its nodes make the same of the same backup.
+// Builds the initial state of a restored cluster. The same backup gives the same bytes on all
+// nodes.
 static int renew(struct nl_state *state, uint8_t **ret, size_t *ret_len, char *text, size_t size) {
     int rv = nl_state_forget_proposers(state);
     rv = rv == NL_OK ? nl_state_hold(state) : rv;
@@ -65,7 +66,7 @@ static int renew(struct nl_state *state, uint8_t **ret, size_t *ret_len, char *t
     return rv;
 }
 
-// As the log has a member that was changed (raft/servers.c), or as it has those of the settings.
+// Formats a member's address for the log, with or without its name (raft/servers.h).
 static char *place_of(const struct nl_cluster_restore *r, const struct nl_cluster_member *m) {
     char *text = NULL;
     int n = r->named ? asprintf(&text, "%s %s %s", m->name, m->raft_address, m->grpc_address)
@@ -111,8 +112,8 @@ int nl_cluster_restore(const struct nl_cluster_restore *r, char *error_text, siz
         return rv;
     }
     const struct nl_node *self = nl_state_node(state, r->id);
-    // Above any before; but who comes back goes on counting: had it been started again since the
-    // backup, the cluster knows, and refuses a directory that doesn't (boot.c).
+    // A restored cluster needs a boot counter above all earlier ones. A rejoining node keeps its
+    // counter, so the cluster refuses it if it has started since the backup (boot.c).
     uint64_t boot = self != NULL ? self->boot : 0, now = (uint64_t)time(NULL);
     boot = !r->rejoins && now > boot ? now : boot;
     rv = check_rejoin(r, self, error_text, error_size);

@@ -1,14 +1,13 @@
-// A connection to nobody: all that is written to it fails.
+// A dummy connection on which every write fails.
 //
-// libraft keeps what it can't send yet, and of that the last few messages also when it can't
-// connect. It would keep them for good for a member that was removed: nothing more is ever sent
-// there. With this as the connection they end at once.
+// libraft queues messages that it cannot send, and keeps the last few even if it cannot connect.
+// For a removed member it would keep them forever. This connection makes them fail at once.
 #ifndef NODELINK_CLUSTER_RAFT_WIRE_NOWHERE_H
 #define NODELINK_CLUSTER_RAFT_WIRE_NOWHERE_H
 
 #include <uv.h>
 
-// raft_malloc, as libraft wants it. NULL: no memory, or no descriptor.
+// Allocated with raft_malloc, as libraft requires. NULL: out of memory or descriptors.
 uv_stream_t *nl_nowhere_new(uv_loop_t *loop);
 
 #endif

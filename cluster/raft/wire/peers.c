@@ -45,7 +45,7 @@ static bool copy(const struct nl_raft_member *from, struct nl_raft_member *to) {
     return true;
 }
 
-// Handshakes that prove addresses have borrowed the other texts.
+// Replaces only the name, because handshakes in progress have borrowed the address strings.
 static int set_name(struct nl_peer *p, const char *name) {
     char *copy = strdup(name);
     if (copy == NULL) {
