@@ -14,9 +14,9 @@
 
 enum { CONNECT_S = 10, NOT_HTTP = 599 };
 
-// ---- life ------------------------------------------------------------------
+// ---- setup and cleanup -----------------------------------------------------
 
-// One that is too busy to take the connection is waited for.
+// Waits up to CONNECT_S if the engine is too busy to accept the connection.
 static int connect_to(int fd, const struct sockaddr_un *address) {
     struct timeval patience = {.tv_sec = CONNECT_S};
     return setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &patience, sizeof patience) == 0
@@ -83,7 +83,7 @@ static void send_some(struct dk_duplex *x) {
         if (n < 0 && errno == EAGAIN) {
             return;
         }
-        if (n < 0) {  // nobody reads it any more; what was said before is still to come
+        if (n < 0) {  // the engine stopped reading, but its output may still arrive
             x->in = -1;
             x->shut = true;
             break;
@@ -107,14 +107,14 @@ static void pass_input(struct dk_duplex *x) {
         }
         send_some(x);
     }
-    bool over = x->in < 0 || x->status >= 300;  // what refuses waits for the next request
+    bool over = x->in < 0 || x->status >= 300;  // the engine keeps a refused connection open
     if (over && !x->shut && x->len == 0) {
         x->shut = true;
         shutdown(x->fd, SHUT_WR);
     }
 }
 
-// ---- from it ---------------------------------------------------------------
+// ---- from the engine -------------------------------------------------------
 
 static int status_of(const char *head) {
     static const char VERSION[] = "HTTP/1.";
@@ -124,7 +124,7 @@ static int status_of(const char *head) {
     return status >= 100 && status < 600 ? (int)status : NOT_HTTP;
 }
 
-// Returns how much of the data belongs to the answer's head.
+// Returns how many bytes of `data` belong to the response header.
 static size_t take_head(struct dk_duplex *x, const uint8_t *data, size_t len) {
     static const char END[] = "\r\n\r\n";
     size_t n = 0, end = sizeof END - 1;
@@ -146,7 +146,7 @@ bool dk_duplex_turn(struct dk_duplex *x, bool room, dk_duplex_take take, void *u
     if (!room || (n < 0 && (errno == EAGAIN || errno == EINTR))) {
         return true;
     }
-    if (n <= 0) {  // a reset, too: the engine closed it with input that nobody had read
+    if (n <= 0) {  // includes a reset, which means that the engine left input unread
         return false;
     }
     size_t head = take_head(x, data, (size_t)n);

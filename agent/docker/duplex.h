@@ -1,10 +1,10 @@
-// A connection of the engine that becomes a command's input and output: the engine calls it
-// upgraded, or hijacked. libcurl can't end the one while it reads the other. Single-threaded.
+// An upgraded ("hijacked") Docker Engine connection that carries a command's input and output.
+// libcurl cannot close the input while it keeps reading the output. Single-threaded.
 //
 // Source: Docker Engine API, ContainerAttach, "Hijacking"; moby,
-// api/server/router/container/exec.go and container/stream/attach.go: the answer is 101 (200
-// without the Upgrade header), what was sent before it may be lost, and the end of what is sent is
-// the end of the command's input.
+// api/server/router/container/exec.go and container/stream/attach.go. The response status is 101
+// (200 without the Upgrade header). Input sent before the response may be lost. Closing the sending
+// side ends the command's input.
 #ifndef NODELINK_AGENT_DOCKER_DUPLEX_H
 #define NODELINK_AGENT_DOCKER_DUPLEX_H
 
@@ -16,29 +16,29 @@
 enum { DK_DUPLEX_PIECE = 64 * 1024, DK_DUPLEX_HEAD_MAX = 8 * 1024, DK_DUPLEX_FDS = 2 };
 
 struct dk_duplex {
-    int fd;       // of the engine, owned; -1: there is none
-    int in;       // what goes to it; -1: it is at its end
-    bool shut;    // and that was said
-    int status;   // of the answer; 0: not yet
-    size_t head;  // of the answer, so far
+    int fd;       // connection to the engine, owned; -1: closed
+    int in;       // source of the command's input; -1: at end of file
+    bool shut;    // the sending side has been shut down
+    int status;   // HTTP status; 0: not received yet
+    size_t head;  // bytes of the response header received so far
     char head_text[DK_DUPLEX_HEAD_MAX];
-    size_t at, len;  // of `out`: what still has to go
+    size_t at, len;  // the part of `out` that is not sent yet
     uint8_t out[DK_DUPLEX_PIECE];
 };
 
-// What comes behind the answer's head: output, or the text of a refusal.
+// Receives the response body: the command's output or an error message.
 typedef void (*dk_duplex_take)(void *user, const uint8_t *data, size_t len);
 
-// The engine's socket; or negative NL_E*.
+// Returns a socket connected to the engine, or a negative NL_E* code.
 int dk_duplex_connect(const char *path);
 // Takes `fd`, borrows `in`; both become non-blocking. False: the request is too long.
 bool dk_duplex_begin(struct dk_duplex *x, int fd, int in, const char *path, const char *body);
-void dk_duplex_close(struct dk_duplex *x);  // also one that is closed
+void dk_duplex_close(struct dk_duplex *x);  // safe to call twice
 
 bool dk_duplex_accepted(const struct dk_duplex *x);
-// What to wait for; room: more may come in. Returns how many.
+// Fills `out` for poll() and returns the count. room: the caller can accept more output.
 size_t dk_duplex_wants(const struct dk_duplex *x, bool room, struct pollfd out[DK_DUPLEX_FDS]);
-// Passes on what there is, without waiting. False: the connection is at its end.
+// Transfers the available data without blocking. Returns false once the connection has ended.
 bool dk_duplex_turn(struct dk_duplex *x, bool room, dk_duplex_take take, void *user);
 
 #endif

@@ -1,7 +1,7 @@
-// What `docker login` keeps, and how the engine is told. The formats are those of Docker's client:
-// github.com/docker/cli, cli/config/configfile/file.go,
-// cli/config/credentials/{file,native}_store.go and cli/command/registry.go; of helpers
-// github.com/docker/docker-credential-helpers, client/client.go.
+// Reads the credentials that `docker login` stores and encodes them for the engine. The formats are
+// those of Docker's client: github.com/docker/cli, cli/config/configfile/file.go,
+// cli/config/credentials/{file,native}_store.go and cli/command/registry.go. For credential
+// helpers, see github.com/docker/docker-credential-helpers, client/client.go.
 #include <jansson.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -11,7 +11,7 @@
 #include "common/base/err.h"
 #include "common/base/json_text.h"
 
-static const char TOKEN_USER[] = "<token>";  // of a helper: its secret is an identity token
+static const char TOKEN_USER[] = "<token>";  // user name for an identity token
 
 static const char *text_of(json_t *object, const char *key) {
     const char *text = json_string_value(json_object_get(object, key));
@@ -20,7 +20,7 @@ static const char *text_of(json_t *object, const char *key) {
 
 // ---- base64 ----------------------------------------------------------------
 
-// Owned; NULL: no base64.
+// The caller frees the result. Returns NULL if the text is not valid base64.
 static char *decode(const char *text) {
     static const char DIGITS[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     char *out = malloc(strlen(text) + 1);
@@ -45,7 +45,7 @@ static char *decode(const char *text) {
     return out;
 }
 
-// With the two digits that URLs have; takes the value.
+// Encodes `value` as URL-safe base64 and takes ownership of it.
 static char *encode(json_t *value) {
     char *json = json_dumps(value, JSON_COMPACT), *out = NULL;
     struct nl_buf text;
@@ -85,7 +85,7 @@ static int make_header(const char *registry, const struct secrets *s, char **ret
         if (fields[i].value[0] != '\0' &&
             json_object_set_new(auth, fields[i].key, json_string(fields[i].value)) != 0) {
             json_decref(auth);
-            return NL_ECORRUPT;  // no UTF-8
+            return NL_ECORRUPT;  // not valid UTF-8
         }
     }
     if (json_object_size(auth) == 0) {
@@ -99,7 +99,7 @@ static int make_header(const char *registry, const struct secrets *s, char **ret
 
 // ---- config.json -----------------------------------------------------------
 
-// Old clients kept "https://HOST/v1/" where today's keep HOST.
+// Old Docker clients use "https://HOST/v1/" as the key; current ones use HOST.
 static json_t *entry_of(json_t *auths, const char *registry) {
     json_t *entry = json_object_get(auths, registry), *value;
     const char *key;

@@ -1,5 +1,6 @@
-// The last bytes of a stream that went out, to see whether a log still has them at their place: one
-// that was cut and grew again is as long as one that is whole, and begins elsewhere. Pure.
+// Keeps the last forwarded bytes of a stream, to check that the container's log still has them at
+// the same offset. Length alone cannot show this, because a log may be truncated and grow again. No
+// I/O.
 #ifndef NODELINK_AGENT_DOCKER_LAST_H
 #define NODELINK_AGENT_DOCKER_LAST_H
 
@@ -7,29 +8,29 @@
 #include <stddef.h>
 #include <stdint.h>
 
-enum { DK_LAST_BYTES = 20 * 1024 };  // the engine logs a line at its end, or when it has 16 KiB
+enum { DK_LAST_BYTES = 20 * 1024 };  // the engine logs whole lines, or 16 KiB pieces
 
 struct dk_last {
-    uint64_t end;                     // of the stream, so far
-    size_t len;                       // of data: the bytes before `end`
-    uint8_t data[2 * DK_LAST_BYTES];  // at least DK_LAST_BYTES of them, if there were so many
+    uint64_t end;                     // current length of the stream
+    size_t len;                       // `data` holds this many bytes before `end`
+    uint8_t data[2 * DK_LAST_BYTES];  // at least DK_LAST_BYTES, if the stream is that long
 };
-// Of what went out before, `data` is the end; it may be empty.
+// `data` is the tail of the output that was already forwarded. It may be empty.
 void dk_last_init(struct dk_last *last, uint64_t end, const uint8_t *data, size_t len);
 void dk_last_add(struct dk_last *last, const uint8_t *data, size_t len);
 
 enum dk_log {
     DK_LOG_WHOLE,
-    DK_LOG_BEHIND,  // the line that came last is not in it yet
+    DK_LOG_BEHIND,  // the log does not contain the last line yet
     DK_LOG_CUT,
 };
 struct dk_place {
-    uint64_t at;  // of the log, so far
+    uint64_t at;  // bytes of the log read so far
     bool differs;
 };
 void dk_place_feed(struct dk_place *place, const struct dk_last *last, const uint8_t *data,
                    size_t len);
-// Once the log was read up to the time of the last byte.
+// Call after reading the log up to the timestamp of the last forwarded byte.
 enum dk_log dk_place_is(const struct dk_place *place, const struct dk_last *last);
 
 #endif

@@ -19,7 +19,7 @@
 enum {
     CONFIG_BYTES_MAX = 4 << 20,
     ANSWER_BYTES_MAX = 1 << 20,
-    NO_PROGRAM = 127,  // as shells say it
+    NO_PROGRAM = 127,  // the exit code that shells use
     LOOK_MS = 5,
 };
 
@@ -30,7 +30,7 @@ struct limits {
     int stop_fd;
 };
 
-// False: the time is over, or it is to stop.
+// Returns false on timeout or when a stop is requested.
 static bool wait_readable(int fd, const struct limits *limits) {
     uint64_t now = nl_clock_mono_ms();
     struct pollfd fds[] = {{.fd = fd, .events = POLLIN}, {.fd = limits->stop_fd, .events = POLLIN}};
@@ -48,7 +48,7 @@ static bool wait_end(pid_t pid, const struct limits *limits, int *ret_status) {
     return true;
 }
 
-// The program's standard error is nobody's: it is not known what it says there.
+// Executes the helper. Its standard error is discarded because the content is unknown.
 static void become(const char *program, int in, int out) {
     sigset_t none;
     sigemptyset(&none);
@@ -63,7 +63,8 @@ static void become(const char *program, int in, int out) {
     _exit(NO_PROGRAM);
 }
 
-// Its process, which has been told the registry; *ret_out is its standard output. -1: none.
+// Starts the helper and sends it the registry name. Returns its pid, or -1. *ret_out is its
+// standard output.
 static pid_t start(const char *program, const char *registry, int *ret_out) {
     int in[2] = {-1, -1}, out[2] = {-1, -1};
     bool ok = pipe2(in, O_CLOEXEC) == 0 && pipe2(out, O_CLOEXEC) == 0;
@@ -72,7 +73,7 @@ static pid_t start(const char *program, const char *registry, int *ret_out) {
         become(program, in[0], out[1]);
     }
     if (pid > 0 && write(in[1], registry, strlen(registry)) < 0) {
-        kill(pid, SIGKILL);  // not told, it must not wait for it
+        kill(pid, SIGKILL);  // otherwise it would keep waiting for the name
     }
     close(in[0]);
     close(in[1]);
@@ -81,7 +82,7 @@ static pid_t start(const char *program, const char *registry, int *ret_out) {
     return pid;
 }
 
-// All that it says, and its wait status. NL_ETIMEOUT: it was killed.
+// Collects the helper's output and wait status. NL_ETIMEOUT: the helper was killed.
 static int listen_to(pid_t pid, int fd, const struct limits *limits, struct nl_buf *answer,
                      int *ret_status) {
     uint8_t piece[4096];
@@ -94,7 +95,7 @@ static int listen_to(pid_t pid, int fd, const struct limits *limits, struct nl_b
         return NL_OK;
     }
     kill(-pid, SIGKILL);
-    kill(pid, SIGKILL);  // before it had its group
+    kill(pid, SIGKILL);  // in case it has not created its process group yet
     waitpid(pid, ret_status, 0);
     return n < 0 ? NL_OK : NL_ETIMEOUT;
 }
@@ -132,7 +133,7 @@ static void config_path(char *out, size_t size) {
     }
 }
 
-// As Docker's client takes it: before what is kept in the file, and left if it is none.
+// As in Docker's client, DOCKER_AUTH_CONFIG overrides the file and is ignored if it is invalid.
 static char *login_of_env(const char *registry) {
     const char *config = getenv("DOCKER_AUTH_CONFIG");
     struct dk_login login = {0};

@@ -1,10 +1,10 @@
-// What a run's container said while nobody listened: from the engine's log.
+// Recovers from the engine's log the output that a container wrote while the agent was detached.
 #include <stdio.h>
 #include <string.h>
 
 #include "agent/docker/op_internal.h"
 
-// What went out is skipped by its length as long as the log has all of it; else by its time.
+// Skips output that was already forwarded: by length if the log is complete, otherwise by time.
 static void read_log(struct dk_op *op, bool follow) {
     op->step = follow ? STEP_FOLLOW : STEP_FINAL;
     dk_request(op, DK_STREAM, DK_SINK_MUX, "GET", NULL,
@@ -18,14 +18,14 @@ static void read_log(struct dk_op *op, bool follow) {
 
 void dk_find_rest(struct dk_op *op, bool follow) {
     op->gap = true;
-    // An engine that was killed takes along what it had not logged yet, of any log.
+    // With any kind of log, a killed engine loses the output that it had not logged yet.
     if ((!op->container.log_bounded && !op->engine_lost) || op->log_cut) {
         read_log(op, follow);
         return;
     }
     op->step = STEP_MEASURE;
     op->follow = follow;
-    // What was said later doesn't count: it would make up for what was cut.
+    // Do not count later output, which would hide a truncation.
     dk_request(op, DK_STREAM, DK_SINK_COUNT, "GET", NULL,
                "/containers/%s/logs?stdout=1&stderr=1&follow=0", op->id);
     dk_until_last(op);
@@ -33,13 +33,13 @@ void dk_find_rest(struct dk_op *op, bool follow) {
 
 bool dk_measured(struct dk_op *op, const struct dk_event *e) {
     op->log_closed = e->status >= 400;
-    // A line that an engine had not logged yet went with it; else it comes.
+    // A line that is not logged yet will still arrive, unless the engine died.
     op->log_cut =
         !op->log_closed && (e->log == DK_LOG_CUT || (e->log == DK_LOG_BEHIND && op->engine_lost));
     if (!op->log_closed) {
         read_log(op, op->follow);
     } else if (op->follow) {
-        // Only what it says from now on can be had.
+        // Only future output is available.
         op->step = STEP_FOLLOW;
         dk_request(op, DK_STREAM, DK_SINK_MUX, "POST", NULL,
                    "/containers/%s/attach?stream=1&stdout=1&stderr=1", op->id);

@@ -24,13 +24,13 @@
 
 enum {
     PIECE = 256 * 1024 + 64,
-    PIPE_BYTES = 1 << 20,  // so that neither side waits for the other with each piece
-    COUNT_MS = 300,        // what it may take to say how much will come
+    PIPE_BYTES = 1 << 20,  // so that the two sides do not wait for each other on every piece
+    COUNT_MS = 300,        // time limit for calculating the total size
     LAST_NS = 200 * 1000 * 1000,
-    SUMS_BYTES_MAX = 12 * 1024,  // of 16 KiB that clients of many agents keep of each
+    SUMS_BYTES_MAX = 12 * 1024,  // clients keep 16 KiB per agent when they address many agents
     CHANGES_BYTES_MAX = 32 * 1024,
     DRY_RUN_ANSWER_MAX = 48 * 1024,  // the cluster keeps the last 64 KiB of a task's output
-    TELLS = 20,                      // words about how far it is
+    TELLS = 20,                      // maximum number of progress reports
     EXIT_FAILED = 1,
     EXIT_USAGE = 2,
     EXIT_STALE = 3,
@@ -91,8 +91,8 @@ static int complain(const char *what, const char *why) {
 
 // ---- receive ---------------------------------------------------------------
 
-// The read that waits comes back, and what isn't whole is removed. After SIGUSR1 it stays: the
-// process that sends it, until this one has gone, goes on with it.
+// Interrupts the blocking read, after which incomplete files are removed. After SIGUSR1 they are
+// kept: the process that repeats this signal until we exit resumes the copy.
 static void on_stop(int number) {
     stopped = number;
 }
@@ -179,20 +179,20 @@ static int take_flags(int argc, char **argv, struct nl_tree_sink_options *o) {
     o->on_change = flags.dry_run ? on_change : NULL;
     o->answer_max = flags.dry_run ? DRY_RUN_ANSWER_MAX : 0;
     o->key = flags.key;
-    o->take_over = flags.key != NULL;  // a client with the key knows that the earlier one is dead
+    o->take_over = flags.key != NULL;  // the key's holder knows the earlier client is dead
     return 0;
 }
 
-// Its client is dead, but what was on the way from it need not come twice.
+// After a takeover, first reads the data still in transit, so that it need not be sent again.
 static bool is_over(void) {
     struct pollfd in = {.fd = STDIN_FILENO, .events = POLLIN};
-    sigset_t asked;  // it comes again and again
+    sigset_t asked;  // SIGUSR1 is sent repeatedly
     sigemptyset(&asked);
     sigaddset(&asked, SIGUSR1);
     return stopped == SIGUSR1 && ppoll(&in, 1, &(struct timespec){.tv_nsec = LAST_NS}, &asked) == 0;
 }
 
-// While it hashes what was there.
+// Called while existing files are hashed.
 static bool on_busy(void *user) {
     (void)user;
     return stopped == 0;
@@ -228,7 +228,7 @@ static int take_all(struct nl_tree_sink *sink) {
     }
 }
 
-// Its client waits for this line: from there on it sends.
+// The client waits for this line, which tells it where to start sending.
 static void print_place(const struct nl_tree_sink *sink) {
     char text[NL_TREE_PLACE_TEXT_MAX] = "";
     const struct nl_tree_place *place = nl_tree_sink_place(sink);
@@ -278,11 +278,11 @@ int nl_files_receive(int argc, char **argv) {
     if (rc != 0) {
         return rc;
     }
-    struct sigaction action = {.sa_handler = on_stop};  // not restarting
+    struct sigaction action = {.sa_handler = on_stop};  // no SA_RESTART
     sigaction(SIGTERM, &action, NULL);
     sigaction(SIGINT, &action, NULL);
     sigaction(SIGUSR1, &action, NULL);
-    fcntl(STDIN_FILENO, F_SETPIPE_SZ, PIPE_BYTES);  // of other users there may be enough already
+    fcntl(STDIN_FILENO, F_SETPIPE_SZ, PIPE_BYTES);  // may fail if the user's pipe quota is used up
     struct nl_tree_sink *sink = nl_tree_sink_new(&o, error, sizeof error);
     if (sink == NULL) {
         return complain("failed", error);

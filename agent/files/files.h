@@ -1,4 +1,4 @@
-// `nodelink-agent receive` and `send`. Each is a process of its own and waits for the disk.
+// `nodelink-agent receive` and `send`. Each runs as a separate process and uses blocking I/O.
 #ifndef NODELINK_AGENT_FILES_FILES_H
 #define NODELINK_AGENT_FILES_FILES_H
 

@@ -92,7 +92,7 @@ int nl_join_files_request(const struct nl_join_files *files, char **ret) {
 }
 
 void nl_join_files_remove(const struct nl_join_files *files) {
-    unlink(files->conf);  // first: without it the rest means nothing
+    unlink(files->conf);  // first, because it marks the host as joined
     unlink(files->token);
     unlink(files->ca);
     unlink(files->cert);

@@ -33,7 +33,7 @@ struct join {
     struct nl_config_list labels;
     bool no_start;
     uint64_t wait_ms;
-    // Made from them.
+    // Derived from the flags.
     char *servers[SERVERS_MAX];  // owned
     size_t n_servers;
     uint64_t started_ms;
@@ -41,7 +41,7 @@ struct join {
     char host[NAME_SIZE];
     struct nl_join_files files;
     char *secret;   // the agent's token
-    char *request;  // for a certificate; NULL: without TLS there is none
+    char *request;  // certificate request; NULL without TLS
     struct nl_tls_ca_pin root;
 };
 
@@ -70,7 +70,7 @@ static const struct nl_config_key KEYS[] = {
     {.key = NULL},
 };
 
-// ---- what was asked for --------------------------------------------------------
+// ---- arguments -----------------------------------------------------------------
 
 static int take_servers(struct join *j, const char *list) {
     char *copy = strdup(list), *rest = copy, *word;
@@ -125,7 +125,7 @@ static int take_token(struct join *j) {
                                       "with nlj_ and have 57 or 122 characters");
 }
 
-// The host's name, with '-' for what an agent's name can't have.
+// Defaults to the host name, with '-' replacing characters that an agent name cannot contain.
 static int take_name(struct join *j) {
     if (j->name != NULL) {
         return nl_text_id_ok(j->name)
@@ -207,7 +207,7 @@ static int learn_root(struct join *j) {
                        : nl_join_fail(1, "%s: can't be written: %s", j->files.ca, nl_strerror(rv));
 }
 
-// Key and token are kept before it asks: whoever asks again with them is the same agent.
+// Stores the key and token before the request, so that a retry counts as the same agent.
 static int make_credentials(struct join *j) {
     int rv = nl_join_files_token(&j->files, &j->secret);
     if (rv != NL_OK) {
@@ -246,8 +246,8 @@ static Nodelink__V1__JoinReply *ask(const struct join *j) {
     return (Nodelink__V1__JoinReply *)answer.reply;
 }
 
-// The node that let it join may sign no certificates where others do. If none does, the host has
-// none.
+// The node that accepted the join may not sign certificates, so ask the others. If no node signs,
+// the host gets no certificate.
 static void ask_others(const struct join *j, Nodelink__V1__JoinReply *joined) {
     const struct nl_rpc_tls tls = {.ca_file = j->files.ca,
                                    .server_name = j->root.any_node ? NL_TLS_ANY_NODE : NULL};
@@ -318,7 +318,7 @@ static void print_settings(FILE *out, const struct join *j, const Nodelink__V1__
     }
 }
 
-// Not every node signs them: then the key is of no use.
+// Deletes the unused key if no node signed a certificate.
 static int write_certificate(const struct join *j, const Nodelink__V1__JoinReply *reply) {
     const char *pem = reply->certificate;
     if (pem[0] == '\0') {
@@ -393,7 +393,7 @@ static int check_membership(const struct join *j, const struct nl_link_settings 
     return 0;
 }
 
-// Its settings are there: by this command, or made by hand.
+// Handles a host that already has a configuration file, written by `join` or by hand.
 static int had_joined(const struct join *j) {
     struct nl_link_settings settings;
     struct nl_config_error error;

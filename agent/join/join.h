@@ -1,10 +1,9 @@
-// `nodelink-agent join`, `renew` and `leave`: this host becomes an agent of a cluster, gets a new
-// certificate, and is no agent any more.
-// Programs of their own within the binary: blocking, and the agent need not run.
+// `nodelink-agent join`, `renew` and `leave`: add this host to a cluster, renew its certificate,
+// and remove it. These subcommands block and do not need a running agent.
 #ifndef NODELINK_AGENT_JOIN_JOIN_H
 #define NODELINK_AGENT_JOIN_JOIN_H
 
-// argv begins with "join" / "renew" / "leave". Exit code.
+// argv starts with "join", "renew" or "leave". Each returns an exit code.
 int nl_join_main(int argc, char **argv);
 int nl_renew_main(int argc, char **argv);
 int nl_leave_main(int argc, char **argv);

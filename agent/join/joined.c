@@ -14,8 +14,8 @@
 #include "common/net/proxy.h"
 #include "common/proto/names.h"
 
-// The settings are as old as the host; the agent has learned since where the nodes are. The last
-// one that it was connected to comes first.
+// The configured addresses may be outdated, so also use those that the agent has cached. The node
+// that it last connected to comes first.
 static int find_servers(struct nl_joined *host) {
     const struct nl_link_settings *s = &host->settings;
     const struct nl_link_dir dir = {.path = s->state_dir, .lock_fd = -1};

@@ -1,4 +1,4 @@
-// A host that `join` has made an agent: what `renew` and `leave` share.
+// Code shared by `renew` and `leave`, which act on a host that has joined.
 #ifndef NODELINK_AGENT_JOIN_JOINED_H
 #define NODELINK_AGENT_JOIN_JOINED_H
 
@@ -12,10 +12,10 @@
 
 struct nl_joined {
     char *dir;
-    bool if_due;  // `renew`: only if it is time
+    bool if_due;  // `renew`: only if renewal is due
     struct nl_join_files files;
     struct nl_link_settings settings;
-    // Whom to ask, in turn: those that the agent itself would connect to. Borrowed from `known`.
+    // The nodes that the agent would connect to, in the order to try them. Borrowed from `known`.
     char *servers[NL_LINK_SERVERS_MAX];
     size_t n_servers;
     struct nl_link_servers known;
@@ -28,11 +28,11 @@ struct nl_joined {
             false                                                                              \
     }
 
-// Takes the flags and reads the settings, then calls `run`. `help` comes before the flags,
-// `by_hand` says what to do on a host whose settings `join` has not written. Exit code.
+// Parses the flags, loads the configuration and calls `run`. `help` is printed before the flag
+// list. `by_hand` is the advice for a host that `join` did not configure. Returns an exit code.
 int nl_joined_main(int argc, char **argv, const struct nl_config_key *flags, const char *help,
                    const char *by_hand, int (*run)(struct nl_joined *host));
-// Asks the cluster with the agent's token; as nl_rpc_first_reply.
+// Calls `method` with the agent's token. Returns the same as nl_rpc_first_reply.
 bool nl_joined_ask(const struct nl_joined *host, const struct nl_rpc_tls *tls, const char *method,
                    const ProtobufCMessage *request, struct nl_rpc_answer *ret);
 

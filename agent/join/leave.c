@@ -14,7 +14,7 @@ static const char HELP[] =
     "Example:\n"
     "  nodelink-agent leave\n\n";
 
-// The cluster first: what it refuses, an agent with unfinished tasks, must go on as before.
+// Runs first, so that the agent keeps working if the cluster refuses (it has unfinished tasks).
 static int tell_cluster(const struct nl_joined *host) {
     const struct nl_link_settings *s = &host->settings;
     const struct nl_rpc_tls tls = {.ca_file = s->tls_ca_file,
@@ -25,7 +25,7 @@ static int tell_cluster(const struct nl_joined *host) {
     struct nl_rpc_answer answer;
     bool ok = nl_joined_ask(host, &tls, "Leave", &request.base, &answer);
     nl_rpc_message_free(answer.reply);
-    // One that has expired is refused; nodes that sign them need none here.
+    // An expired certificate is rejected. Nodes that sign certificates need none for this call.
     if (!ok && answer.code == NL_RPC_UNAVAILABLE && s->tls_cert_file != NULL) {
         const struct nl_rpc_tls bare = {.ca_file = tls.ca_file, .server_name = tls.server_name};
         ok = nl_joined_ask(host, &bare, "Leave", &request.base, &answer);

@@ -25,7 +25,7 @@ static const char HELP[] =
     "Example:\n"
     "  nodelink-agent renew --if-due\n\n";
 
-// Of the cluster. It is asked without the agent's certificate, which may have expired.
+// Requests a new certificate without presenting the current one, which may have expired.
 static int ask(const struct nl_joined *host, const char *csr, struct nl_rpc_answer *ret) {
     const struct nl_rpc_tls tls = {.ca_file = host->settings.tls_ca_file,
                                    .server_name = host->settings.tls_server_name};
@@ -59,7 +59,7 @@ static bool is_valid_now(const char *pem) {
     return nl_tls_turn_times(pem, now_s, &from_s, &until_s) && from_s <= now_s && now_s < until_s;
 }
 
-// A node may sign by a clock that is wrong.
+// True if only the old certificate is valid now. The signing node's clock may be wrong.
 static bool is_worse(const struct nl_joined *host, const char *certificate) {
     char *old = NULL;
     size_t len;
@@ -70,7 +70,7 @@ static bool is_worse(const struct nl_joined *host, const char *certificate) {
     return is;
 }
 
-// The key stays, so one file changes, at once: the agent can't find a pair that doesn't fit.
+// The key is unchanged and one file is replaced atomically, so key and certificate always match.
 static int take(const struct nl_joined *host, const char *certificate) {
     const char *bad = host->files.cert;
     if (is_worse(host, certificate)) {
@@ -119,13 +119,13 @@ static int renew_certificate(struct nl_joined *host) {
 // ---- the cluster's CA ------------------------------------------------------------
 
 struct trust {
-    char *mine;       // owned; NULL: the file is not one that `join` has written
-    char *next;       // owned; NULL: nothing new, as far as is known
-    char alone[500];  // why no node could be asked; or ""
+    char *mine;       // owned; NULL: `join` did not write the CA file
+    char *next;       // owned; NULL: no CA change is known
+    char alone[500];  // why no node could be reached; or ""
 };
 
-// What the first node that answers shows; owned. NULL: `why` not. Each host begins with another
-// one.
+// Returns the certificates presented by the first node that answers (owned), or NULL with `why`
+// set. The starting node varies, to spread the load.
 static char *shown_by_nodes(const struct nl_joined *host, char *why, size_t size) {
     char text[200], *shown = NULL;
     size_t n = host->n_servers, first = (size_t)(nl_clock_mono_ms() % (n > 0 ? n : 1));
@@ -170,9 +170,9 @@ static bool is_outdated(const struct nl_joined *host, const struct trust *t) {
     return is;
 }
 
-// ---- together --------------------------------------------------------------------
+// ---- certificate and CA ----------------------------------------------------------
 
-// The certificate first: what was trusted before says whose it was.
+// Renews the certificate first, because the old CA file is needed to identify its issuer.
 static int renew_both(struct nl_joined *host, const struct trust *t) {
     bool wanted =
         !host->if_due || (has_own_certificate(host) &&

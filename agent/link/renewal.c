@@ -11,7 +11,7 @@
 #include "common/base/log.h"
 #include "common/tls/tls_files.h"
 
-// Up to as much again is added by chance, so that hosts that joined together don't ask together.
+// A random delay of up to the same length keeps hosts from renewing at the same time.
 enum { FIRST_MS = 2000, LOOK_MS = 600000, AGAIN_MS = 60000, SOON_MS = 100 };
 
 static void on_timer(uv_timer_t *timer);
@@ -24,7 +24,7 @@ static void look_after(struct nl_link_renewal *r, uint64_t ms) {
     }
 }
 
-// The directory where `join` keeps this agent's files, owned; NULL: they are from elsewhere.
+// Returns the directory of the files that `join` wrote (owned), or NULL if it did not write them.
 static char *dir_of_join(const struct nl_link_settings *s) {
     static const char CA[] = "/agent-ca.pem", TOKEN[] = "/agent.token";
     size_t len = s->tls_ca_file != NULL ? strlen(s->tls_ca_file) : 0;
@@ -47,7 +47,7 @@ uint64_t nl_link_renewal_due_in(const char *cert_file) {
     return due_ms > now_ms && until_s > from_s && from_s * 1000 <= now_ms ? due_ms - now_ms : 0;
 }
 
-// Not before it is due, or the look would be for nothing.
+// Schedules the next check, just after the due time if that is before the next regular check.
 static void look_in_turn(struct nl_link_renewal *r) {
     const char *cert = r->settings->tls_cert_file;
     uint64_t due_ms = cert != NULL ? nl_link_renewal_due_in(cert) : UINT64_MAX;
@@ -83,7 +83,7 @@ static void on_exit_of_process(uv_process_t *process, int64_t status, int signal
     ended(process->data, signal == 0 ? status : -1);
 }
 
-// A process of its own: it has a loop of its own, and says itself on stderr what is wrong.
+// Uses a child process, which has its own event loop and prints its errors on stderr.
 static void renew(struct nl_link_renewal *r, char *dir) {
     char *args[] = {(char *)(uintptr_t)r->self_exe, (char *)(uintptr_t) "renew",
                     (char *)(uintptr_t) "--dir",    dir,

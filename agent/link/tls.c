@@ -31,7 +31,7 @@ int nl_link_tls_check(const struct nl_link_settings *s, struct nl_config_error *
 
 // ---- connections -----------------------------------------------------------
 
-// Copies, as the settings may change meanwhile.
+// Holds copies, because the settings may change during the diagnosis.
 struct nl_tls_question {
     char *address, *ca_file, *cert_file, *key_file, *server_name;
     bool found;

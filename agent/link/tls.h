@@ -1,5 +1,5 @@
-// What is wrong with the agent's TLS, by the words of common/base: with its files, and with a
-// connection that could not be had. Loop thread; the latter is looked into on uv's pool.
+// Diagnoses the agent's TLS problems: unusable files and failed connections. Call on the loop
+// thread. Connections are diagnosed on the libuv thread pool.
 #ifndef NODELINK_AGENT_LINK_TLS_H
 #define NODELINK_AGENT_LINK_TLS_H
 
@@ -10,19 +10,19 @@
 
 #include "agent/link/settings.h"
 
-// Blocking reads of small files. NL_OK: they can be used, or there are none; then error->text is ""
-// or a warning. Otherwise it says which setting, file and why.
+// Checks the TLS files with small blocking reads. NL_OK: they are usable or not configured, and
+// error->text is "" or a warning. Otherwise error->text names the setting, the file and the cause.
 int nl_link_tls_check(const struct nl_link_settings *settings, struct nl_config_error *error);
 
 struct nl_link_tls_inquiry {
     uv_work_t work;
     bool busy;
-    uint64_t next_ms;           // not before then: every round of attempts fails alike
-    struct nl_tls_question *q;  // of the one under way; owned
+    uint64_t next_ms;           // earliest next diagnosis; repeated attempts fail in the same way
+    struct nl_tls_question *q;  // the diagnosis in progress; owned
 };
 
-// Finds out whether TLS or the proxy made a connection to `address` fail, and logs it. Nothing if
-// one is under way or was made lately. A zeroed inquiry is ready; the loop ends after it, within a
+// Logs whether TLS or the proxy made a connection to `address` fail. Does nothing if a diagnosis is
+// running or ran recently. A zeroed struct is ready for use. Delays the loop's exit by at most a
 // second.
 void nl_link_tls_inquire(struct nl_link_tls_inquiry *inquiry, uv_loop_t *loop,
                          const struct nl_link_settings *settings, const char *address);

@@ -12,7 +12,7 @@ enum { TASKS_MAX = 16384, CLOSE_GRACE_MS = 1000, NS_PER_MS = 1000000 };
 struct nl_link_traced {
     UT_hash_handle hh;
     uint32_t attempt;
-    struct nl_trace trace;  // with the span that the command was told
+    struct nl_trace trace;  // with the span id that was passed to the command
     char task_id[];
 };
 
@@ -44,7 +44,7 @@ void nl_link_traces_close(struct nl_link_traces *t) {
     t->exporter = NULL;
 }
 
-// As a command finds it in its environment; NULL: in none.
+// Returns the traceparent in the task's environment, or NULL.
 static const char *trace_of(const Nodelink__V1__TaskRequest *request) {
     static const char NAME[] = "TRACEPARENT=";
     const Nodelink__V1__ShellExecute *shell =
@@ -67,7 +67,7 @@ void nl_link_traces_on_request(struct nl_link_traces *t, const Nodelink__V1__Tas
     }
     struct nl_link_traced *task = find(t, request->task_id);
     if (task == NULL && HASH_COUNT(t->tasks) >= TASKS_MAX) {
-        forget(t, t->tasks);  // the oldest: some were refused, and never end
+        forget(t, t->tasks);  // drop the oldest: refused tasks never report an end
     }
     size_t size = strlen(request->task_id) + 1;
     if (task == NULL && (task = calloc(1, sizeof *task + size)) != NULL) {

@@ -1,7 +1,7 @@
-// What the host itself knows of traced tasks: when their processes ran, as spans for a collector.
+// Exports a span for the time that each traced task's process ran on this host.
 //
-// Loop thread; a thread of its own sends them, and nobody waits for it. A task whose start another
-// link process saw has no such span.
+// Call on the loop thread. A separate thread sends the spans, and nothing waits for it. A task that
+// started under an earlier link process gets no span.
 #ifndef NODELINK_AGENT_LINK_TRACES_H
 #define NODELINK_AGENT_LINK_TRACES_H
 
@@ -13,8 +13,8 @@ struct nl_link_traced;
 
 struct nl_link_traces {
     const char *agent_id;          // borrowed
-    struct nl_exporter *exporter;  // NULL: none is wanted
-    struct nl_link_traced *tasks;  // that run; uthash
+    struct nl_exporter *exporter;  // NULL: tracing is off
+    struct nl_link_traced *tasks;  // running tasks; uthash
 };
 
 // NL_OK, also if tracing is off; NL_ENOMEM.

@@ -1,12 +1,12 @@
-// Tasks as another user of the host. Who that is, the host's databases say in their time; meanwhile
-// the task is STARTING without a process.
+// Runs tasks as another user of the host. Looking up the user can be slow. Until the lookup ends,
+// the task is STARTING and has no process.
 #include <stdio.h>
 #include <sys/epoll.h>
 
 #include "agent/supervisor/driver.h"
 #include "common/base/err.h"
 
-// All that depends on the user is made anew: environment, directory, login shell.
+// Rebuilds everything that depends on the user: environment, directory and login shell.
 static int make_spec(const struct sup_driver *d, struct sup_io *io, struct sup_found *found) {
     const struct sup_spec_context context = {.agent_id = d->options->agent_id,
                                              .journal_id = d->journal_id,

@@ -21,9 +21,9 @@ enum { PATH_SIZE = 4096, NAME_SIZE = 256, TEXT_SIZE = 4096, MOVES = 3, PERIOD_US
 
 // ---- files -----------------------------------------------------------------
 
-// In one write: each is a command to the kernel. Returns an errno.
+// Uses a single write, because the kernel treats each write as a command. Returns an errno.
 static int put(int dir, const char *name, const char *text) {
-    int fd = openat(dir, name, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);  // O_CREAT is for plain ones
+    int fd = openat(dir, name, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);  // O_CREAT is for tests
     if (fd < 0) {
         return errno;
     }
@@ -42,7 +42,7 @@ static bool get(int dir, const char *name, char text[TEXT_SIZE]) {
     return n >= 0;
 }
 
-// No id has a '+'.
+// The name is unambiguous because task ids cannot contain '+'.
 static void name_group(char name[NAME_SIZE], const char *key, unsigned number) {
     int len = snprintf(name, NAME_SIZE, PREFIX "%s", key);
     if (number > 0) {
@@ -56,9 +56,9 @@ static int open_group(const struct sup_cgroups *g, const char *key, unsigned num
     return g->fd < 0 ? -1 : openat(g->fd, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 }
 
-// ---- the one that is divided -----------------------------------------------
+// ---- the parent group ------------------------------------------------------
 
-// A restart of the agent leaves its supervisor where it is.
+// Restarting the agent does not move its supervisor to another group.
 static void say_next_step(char reason[256], const char *why) {
     snprintf(reason, 256,
              "the agent can't create control groups under its own (%.40s): set "
@@ -72,7 +72,7 @@ static bool is_cgroup2(const char *path) {
     return statfs(path, &fs) == 0 && fs.f_type == CGROUP2_SUPER_MAGIC;
 }
 
-// As systemd marks it.
+// Checks the attribute that systemd sets on delegated groups.
 static bool is_delegated(const char *path) {
     char value[2] = "";
     return (getxattr(path, "trusted.delegate", value, sizeof value) == 1 ||
@@ -80,7 +80,7 @@ static bool is_delegated(const char *path) {
            value[0] == '1';
 }
 
-// The one above the supervisor's own. False: `reason` says why not.
+// Finds the parent of the supervisor's own group. On failure, returns false and fills `reason`.
 static bool find(char path[PATH_SIZE], char reason[256]) {
     const char *mount = is_cgroup2("/sys/fs/cgroup") ? "/sys/fs/cgroup" : "/sys/fs/cgroup/unified";
     char text[TEXT_SIZE];
@@ -100,7 +100,7 @@ static bool find(char path[PATH_SIZE], char reason[256]) {
     return false;
 }
 
-// What tasks that have ended left in the background may have ended since.
+// Removes the groups of ended tasks once their background processes have exited.
 static void sweep(struct sup_cgroups *g) {
     int fd = openat(g->fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     DIR *dir = fd >= 0 ? fdopendir(fd) : NULL;
@@ -146,7 +146,8 @@ void sup_cgroups_close(struct sup_cgroups *g) {
     }
 }
 
-// It can be divided when nobody is in it: an earlier supervisor may be, or what holds it open.
+// The parent group must be empty before it can have controlled subgroups. It may still contain an
+// earlier supervisor or a process that keeps the group alive.
 static void move_all(const struct sup_cgroups *g) {
     char text[TEXT_SIZE], *rest = text;
     mkdirat(g->fd, "others", 0755);
@@ -178,7 +179,7 @@ static int enable(const struct sup_cgroups *g, const char *controller, char reas
     return error;
 }
 
-// ---- one task's ------------------------------------------------------------
+// ---- a task's group --------------------------------------------------------
 
 static int fail(const char *what, int error, char reason[256]) {
     snprintf(reason, 256, "the task's resource limits can't be set (%s): %s", what,
@@ -203,8 +204,8 @@ static int set_all(const struct sup_cgroups *g, int group, const struct sup_boun
     if (b->memory_bytes > 0) {
         snprintf(text, sizeof text, "%" PRIu64, b->memory_bytes);
         rv = bound(g, group, "memory", "memory.max", text, reason);
-        put(group, "memory.swap.max", "0");   // not there without swap
-        put(group, "memory.oom.group", "1");  // all of it ends, not just some process
+        put(group, "memory.swap.max", "0");   // missing on hosts without swap
+        put(group, "memory.oom.group", "1");  // an OOM kill ends all processes of the task
     }
     if (rv == NL_OK && b->cpu_millis > 0) {
         snprintf(text, sizeof text, "%" PRIu64 " %d", b->cpu_millis * PERIOD_US / 1000, PERIOD_US);
@@ -217,8 +218,7 @@ static int set_all(const struct sup_cgroups *g, int group, const struct sup_boun
     return rv;
 }
 
-// The group that is divided may have come, or been made anew, since it was opened. Returns an
-// errno.
+// Reopens the parent group if it was created or recreated after it was opened. Returns an errno.
 static int make_folder(struct sup_cgroups *g, const char *name) {
     int error = g->fd < 0 ? ENOENT : mkdirat(g->fd, name, 0755) != 0 ? errno : 0;
     if (error == ENOENT || error == ENODEV) {
@@ -265,7 +265,7 @@ int sup_cgroup_make(struct sup_cgroups *g, const char *key, const struct sup_bou
     return rv;
 }
 
-// From Linux 5.14 on; the supervisor signals each process all the same.
+// Needs Linux 5.14. The supervisor also signals each process individually.
 void sup_cgroup_kill(const struct sup_cgroups *g, const char *key, unsigned number) {
     int group = open_group(g, key, number);
     if (group >= 0) {
@@ -274,7 +274,7 @@ void sup_cgroup_kill(const struct sup_cgroups *g, const char *key, unsigned numb
     }
 }
 
-// Of "oom 2\noom_kill 1\n".
+// Reads one counter from a file such as "oom 2\noom_kill 1\n".
 static uint64_t count_of(int group, const char *file, const char *name) {
     char text[TEXT_SIZE], *rest = text;
     size_t len = strlen(name);

@@ -30,7 +30,7 @@ static void take_pipe(struct drain *s) {
     int fd = -1;
     ssize_t n = nl_sup_receive(FROM_FD, &text, 1, 0, &fd);
     if (n < 0) {
-        return;  // also once if the supervisor died with a word of ours unread: more may wait
+        return;  // also once if the supervisor died with our reply unread; more may be queued
     }
     if (n == 0) {
         s->open = false;
@@ -70,7 +70,7 @@ static void turn(struct drain *s) {
     }
 }
 
-// Only its pipes' writers end it: who stops the agent, or the machine, tells those, too.
+// Exits only when its pipes have no writers. Stopping the agent or host signals those, too.
 static void prepare(void) {
     static const int ignored[] = {SIGHUP, SIGINT, SIGQUIT, SIGTERM};
     for (size_t i = 0; i < sizeof ignored / sizeof *ignored; i++) {

@@ -1,11 +1,11 @@
-// What a task left in the background goes on writing to its pipes when the task has ended. Somebody
-// has to read that, or it dies of SIGPIPE, and somebody who outlives the supervisor. So there is a
-// process of our own program (`nodelink-agent drain`), one for all tasks: it gets the pipes' read
-// ends over a socket, throws away what comes, and ends when nobody writes any more. It knows
-// nothing else: no task, no file, no environment. A later supervisor starts its own.
+// A task's background processes may keep writing to its pipes after the task ends. They would die
+// of SIGPIPE without a reader, and that reader must outlive the supervisor. One process
+// (`nodelink-agent drain`) therefore serves all tasks. It receives the read ends over a socket,
+// discards the data, and exits when no writer is left. It has no access to tasks, files or the
+// environment. Each supervisor starts its own.
 //
-//   drain.c    the process
-//   drainer.c  the supervisor's part: starts it when it is needed, lets it go when it has nothing
+//   drain.c    the drain process
+//   drainer.c  the supervisor's side: starts the process on demand and releases it when idle
 #ifndef NODELINK_AGENT_SUPERVISOR_DRAIN_H
 #define NODELINK_AGENT_SUPERVISOR_DRAIN_H
 
@@ -13,16 +13,17 @@
 
 struct sup_driver;
 
-// The process; its standard input is the socket. Each message there brings one pipe; when it has
-// none left it says how many it got (uint32_t). Returns the exit status.
+// The drain process. Its standard input is the socket, on which each message carries one pipe. When
+// no pipe is left, it replies with the number received (uint32_t). Returns the exit status.
 int nl_drain_main(void);
 
-// Takes over the read end of a pipe, which does not block. Without a process for it the pipe is
-// closed, and the log says why. Supervisor's thread.
+// Takes ownership of a pipe's non-blocking read end. If no drain process can take it, closes the
+// pipe and logs the reason. Supervisor's thread only.
 void sup_drainer_take(struct sup_driver *d, int fd);
-// The last one that was started, 0: none.
+// Returns the pid of the most recently started drain process, or 0.
 pid_t sup_drainer_pid(const struct sup_driver *d);
-// At the end of the supervisor: hands over what waits, for some seconds at most. The process stays.
+// Call at supervisor exit. Spends up to a few seconds handing over queued pipes. The drain process
+// keeps running.
 void sup_drainer_close(struct sup_driver *d);
 
 #endif

@@ -15,12 +15,12 @@
 enum { OWN_FILES = 16, CLOSE_WAIT_MS = 5000 };
 
 struct sup_drainer {
-    struct sup_watch socket;  // fd -1: there is no process, or it was let go
-    struct sup_watch exec;    // until that has worked
-    struct sup_spec *spec;    // as long as `exec`
-    pid_t pid;                // of the last one
-    uint32_t handed;          // pipes, since it was started
-    int *waiting;             // for room in the socket; in no order
+    struct sup_watch socket;  // fd -1: no process, or it was released
+    struct sup_watch exec;    // open until exec succeeds
+    struct sup_spec *spec;    // lives as long as `exec`
+    pid_t pid;                // the most recently started process
+    uint32_t handed;          // pipes sent to that process
+    int *waiting;             // pipes that wait for room in the socket; unordered
     size_t count, cap;
     struct nl_log_limit log;
 };
@@ -32,16 +32,16 @@ static void complain(struct sup_driver *d, const char *why) {
                    "error", why, NULL);
 }
 
-// Without one to take them.
+// Used when no process can take the queued pipes.
 static void close_waiting(struct sup_drainer *r) {
     while (r->count > 0) {
         close(r->waiting[--r->count]);
     }
 }
 
-// ---- its start ---------------------------------------------------------------
+// ---- starting the process ----------------------------------------------------
 
-// 0: it has not said yet. 1: it runs. -1: it can't be started; `reason` says why.
+// Returns 0 if exec has no result yet, 1 if the process runs, or -1 with `reason` set.
 static int read_exec(struct sup_driver *d, char reason[256]) {
     struct sup_drainer *r = d->drainer;
     uint8_t status[SUP_STATUS_LEN];
@@ -51,7 +51,7 @@ static int read_exec(struct sup_driver *d, char reason[256]) {
     }
     if (n == (ssize_t)sizeof status) {
         sup_spawn_explain(r->spec, status, reason);
-        return -1;  // it reads the spec until the pipe's end
+        return -1;  // the child reads the spec until the pipe closes
     }
     sup_watch_close(d, &r->exec);
     sup_spec_free(r->spec);
@@ -146,9 +146,9 @@ static int start(struct sup_driver *d, char reason[256]) {
     return rv;
 }
 
-// ---- what it gets ------------------------------------------------------------
+// ---- handing over pipes ------------------------------------------------------
 
-// It holds as many pipes as its limit of open files allows: the next ones go to another process.
+// True if the process has reached its open file limit. Further pipes need another process.
 static bool is_full(const struct sup_driver *d) {
     const struct sup_drainer *r = d->drainer;
     return r->spec == NULL && r->handed + OWN_FILES >= d->spawn_base.nofile.rlim_max;
@@ -189,7 +189,7 @@ static void hand_over(struct sup_driver *d) {
     sup_watch_set(d, &r->socket, EPOLLIN | (r->count > 0 ? EPOLLOUT : 0));
 }
 
-// It has died, or it has read everything up to the ends of the pipes: then it may go.
+// The process has either died or drained all its pipes, in which case it is released.
 static void socket_ready(struct sup_driver *d, struct sup_watch *w, uint32_t events) {
     struct sup_drainer *r = d->drainer;
     char reason[256] = "its process has died";
@@ -241,7 +241,7 @@ pid_t sup_drainer_pid(const struct sup_driver *d) {
     return d->drainer != NULL ? d->drainer->pid : 0;
 }
 
-// ---- the supervisor's end ----------------------------------------------------
+// ---- supervisor exit ---------------------------------------------------------
 
 static bool wait_for(int fd, short events) {
     struct pollfd p = {.fd = fd, .events = events};
@@ -265,7 +265,7 @@ void sup_drainer_close(struct sup_driver *d) {
     }
     close_waiting(r);
     sup_watch_close(d, &r->socket);
-    sup_watch_close(d, &r->exec);  // a spec that is still there its process may read yet
+    sup_watch_close(d, &r->exec);  // a remaining spec is kept: the child may still read it
     free(r->waiting);
     free(r);
     d->drainer = NULL;

@@ -18,20 +18,20 @@
 enum { LACK_SIZE = 160, REDRAW_MS = 100 };
 
 struct sup_stdin {
-    struct sup_watch watch;  // the write end; fd -1: not there yet, or closed
+    struct sup_watch watch;  // the write end; fd -1: not open yet, or closed
     struct sup_io *io;
     struct sup_input who;
-    struct nl_buf waits;  // taken, and not written yet: from `at` on
+    struct nl_buf waits;  // accepted input; unwritten from offset `at`
     size_t at;
     bool truncated;             // bytes were lost here, so the task must not see end of file
-    struct nl_modes modes;      // of its terminal
-    uint64_t other_size_until;  // to make its program draw anew; 0: it has the right one
+    struct nl_modes modes;      // terminal modes
+    uint64_t other_size_until;  // end of a temporary resize that forces a redraw; 0: none
     TAILQ_ENTRY(sup_stdin) all;
 };
 
-// ---- telling ---------------------------------------------------------------
+// ---- reports to writers ----------------------------------------------------
 
-// What a writer may send beyond what was taken: its part of the bound for all.
+// Returns how much more a writer may send: this task's share of the window, minus buffered input.
 static size_t room_of(const struct sup_driver *d, const struct sup_stdin *s) {
     size_t window = SUP_INPUT_WINDOW_MAX / (d->attended > 0 ? d->attended : 1);
     size_t held = s->waits.len - s->at;
@@ -62,7 +62,7 @@ static void refuse(struct sup_driver *d, uint64_t stream, uint64_t sub, const ch
     end_writer(d, stream, sub, NODELINK__V1__INPUT_TAKEN__END__REFUSED, why);
 }
 
-// What its recording can't show, and why; "": nothing.
+// Describes what is missing from the recording, and why. "": nothing.
 static const char *describe_lack(const struct sup_io *io, char text[LACK_SIZE]) {
     text[0] = '\0';
     if (io->times == NULL) {
@@ -141,7 +141,8 @@ static void close_end(struct sup_driver *d, struct sup_stdin *s) {
     s->at = 0;
 }
 
-// Whether it has a part of the bound for all: it is kept for as long as its task's output is.
+// Whether this input gets a share of the common window. Closed inputs are kept for as long as the
+// task's output, so they must not count.
 static bool has_part(const struct sup_stdin *s) {
     return !s->who.closed && sup_input_is_attended(&s->who);
 }
@@ -151,8 +152,8 @@ static void step_attended(struct sup_driver *d, const struct sup_stdin *s, bool 
     sup_driver_step(d, &e);
 }
 
-// Nobody reads it any more: the task goes on, its writers hear of it. They go for good then, so
-// from here on it needs nobody.
+// Nothing reads the input any more. The task continues, and its writers are notified. They will not
+// return, so the task no longer needs a client to be attached.
 static void dismiss_writers(struct sup_driver *d, struct sup_stdin *s) {
     d->attended -= has_part(s);
     s->who.closed = true;
@@ -180,7 +181,7 @@ static void truncate_input(struct sup_driver *d, struct sup_stdin *s) {
     broken(d, s);
 }
 
-// Returns how much went; 0 also when it is broken now.
+// Returns the number of bytes written. May also return 0 because the pipe broke.
 static size_t write_some(struct sup_driver *d, struct sup_stdin *s, const uint8_t *data,
                          size_t len) {
     size_t done = 0;
@@ -215,7 +216,7 @@ static void flush(struct sup_driver *d, struct sup_stdin *s) {
         nl_buf_clear(&s->waits);
     }
     if (all && s->who.ended) {
-        close_end(d, s);  // the end of the file
+        close_end(d, s);  // the task sees end of file
         sup_input_guard_release(&s->io->guard);
     } else if (s->watch.fd >= 0 && sup_watch_set(d, &s->watch, all ? 0 : EPOLLOUT) != NL_OK) {
         truncate_input(d, s);
@@ -228,8 +229,8 @@ static void ready(struct sup_driver *d, struct sup_watch *w, uint32_t events) {
     flush(d, CONTAINER(w, struct sup_stdin, watch));
 }
 
-// Behind what waits. What is done with is dropped only when it is more than the rest, so that each
-// byte is moved once on average.
+// Appends to the buffered input. Written bytes are dropped only when they exceed the unwritten
+// ones, so that each byte is moved once on average.
 static void keep(struct sup_driver *d, struct sup_stdin *s, const uint8_t *data, size_t len) {
     if (s->at > s->waits.len / 2) {
         nl_buf_consume(&s->waits, s->at);
@@ -244,7 +245,7 @@ static void take(struct sup_driver *d, struct sup_stdin *s, const uint8_t *data,
     bool waits = s->at < s->waits.len;
     if (waits && s->who.terminal && s->watch.fd >= 0) {
         size_t done = sup_terminal_interrupt(s->watch.fd, data, len);
-        if (done > 0) {  // as the terminal does it: what was typed before is thrown away
+        if (done > 0) {  // like a terminal, discard what was typed earlier
             nl_buf_clear(&s->waits);
             s->at = 0;
             waits = false;
@@ -261,7 +262,7 @@ static void take(struct sup_driver *d, struct sup_stdin *s, const uint8_t *data,
 
 // ---- from the link ---------------------------------------------------------
 
-// Whether somebody is there decides how long it may go on alone.
+// Tracks whether a client is attached, which determines how long the task may keep running.
 static void attend(struct sup_driver *d, struct sup_stdin *s, bool before) {
     bool now = sup_input_is_attended(&s->who);
     if (now == before) {
@@ -289,7 +290,7 @@ static void on_open(struct sup_driver *d, uint64_t stream, const Nodelink__V1__I
     struct sup_io *io = t != NULL ? t->io : NULL;
     const char *why = NULL;
     if (t != NULL && t->phase >= SUP_RECORDING && open->look_at == 0) {
-        // A short task may be over before its input is there: nothing is wrong with that.
+        // A short task may end before its input is opened. That is not an error.
         end_writer(d, stream, open->sub, NODELINK__V1__INPUT_TAKEN__END__CLOSED, "");
         return;
     }
@@ -318,7 +319,7 @@ static void on_open(struct sup_driver *d, uint64_t stream, const Nodelink__V1__I
     attend(d, io->input, before);
 }
 
-// Mostly the one that spoke last.
+// Tries the most recently used input first, which usually matches.
 static struct sup_writer *find(struct sup_driver *d, uint64_t stream, uint64_t sub,
                                struct sup_stdin **ret) {
     struct sup_writer *w =
@@ -338,7 +339,7 @@ static struct sup_writer *find(struct sup_driver *d, uint64_t stream, uint64_t s
     return NULL;
 }
 
-// Programs draw their whole screen when they find it changed: one row less, until they have looked.
+// Programs redraw when the size changes, so `redraw` briefly makes the terminal one row smaller.
 static void set_size(struct sup_driver *d, struct sup_stdin *s, bool redraw) {
     const struct sup_io *io = s->io;
     uint16_t rows = s->who.rows;
@@ -396,7 +397,7 @@ static void on_data(struct sup_driver *d, uint64_t stream, const Nodelink__V1__I
     struct sup_writer *w = find(d, stream, data->sub, &s);
     size_t skip = 0, len = 0;
     if (w == NULL) {
-        return;  // it was refused, or has left
+        return;  // the writer was refused or has left
     }
     if (data->hang_up && s->io->task->hangs_up) {
         on_hang_up(d, s, w);
@@ -419,7 +420,7 @@ static void on_data(struct sup_driver *d, uint64_t stream, const Nodelink__V1__I
         attend(d, s, before);
     } else if (len > 0 || s->who.ended) {
         w->typed_at = len > 0 ? d->now_ms : w->typed_at;
-        end_redraw(d, s);  // what is typed may ask for the size
+        end_redraw(d, s);  // the typed command may query the size
         take(d, s, data->data.data + skip, len);
     }
 }
@@ -450,7 +451,7 @@ void sup_on_input(struct sup_driver *d, const Nodelink__V1__SupInput *m) {
     }
 }
 
-// ---- life ------------------------------------------------------------------
+// ---- setup and cleanup -----------------------------------------------------
 
 static int start_recording(const struct sup_driver *d, struct sup_io *io) {
     const char *agent = d->options->agent_id != NULL ? d->options->agent_id : "";

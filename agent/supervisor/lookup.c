@@ -24,9 +24,9 @@ STAILQ_HEAD(lookup_queue, sup_lookup);
 
 struct sup_lookups {
     pthread_mutex_t lock;
-    struct lookup_queue waiting, done;  // all of these under the lock
+    struct lookup_queue waiting, done;  // protected by `lock`, as are the fields below
     unsigned threads;
-    bool closed;  // the supervisor's thread is gone: the last thread frees it
+    bool closed;  // the supervisor is done; the last worker frees this struct
     int event;
 };
 
@@ -52,7 +52,7 @@ static void free_all(struct sup_lookups *l) {
     free(l);
 }
 
-// The counter can't be full: it is one for each answer in the list.
+// The eventfd counter cannot overflow: it grows by one for each queued result.
 static void tell(const struct sup_lookups *l) {
     const uint64_t one = 1;
     ssize_t n;
@@ -163,7 +163,7 @@ bool sup_lookups_take(struct sup_lookups *l, struct sup_found *ret) {
         if (lookup != NULL) {
             STAILQ_REMOVE_HEAD(&l->done, queue);
         } else if (read(l->event, &count, sizeof count) < 0) {
-            count = 0;  // was not set
+            count = 0;  // the event was not set
         }
         pthread_mutex_unlock(&l->lock);
         if (lookup == NULL) {

@@ -10,8 +10,8 @@
 
 enum orphans {
     NONE,   // no child can be this task's
-    KNOWN,  // the picture has those that may be
-    NEW,    // some are not in the picture
+    KNOWN,  // the snapshot has all children that may be this task's
+    NEW,    // some children are not in the snapshot
 };
 
 void sup_tree_reaped(struct sup_tree *tree, pid_t pid) {
@@ -24,7 +24,7 @@ void sup_tree_reaped(struct sup_tree *tree, pid_t pid) {
 static enum orphans look_at(const struct sup_tree *tree, pid_t pid, const struct sup_task *task) {
     const struct sup_proc *p = sup_proc_table_find(&tree->now, pid);
     if (sup_core_find_pid(tree->core, pid) != NULL) {
-        return NONE;  // the main process of another one
+        return NONE;  // the main process of another task
     }
     if (p == NULL || p->reaped) {
         return NEW;
@@ -32,13 +32,13 @@ static enum orphans look_at(const struct sup_tree *tree, pid_t pid, const struct
     return p->task == task ? KNOWN : NONE;
 }
 
-// Only by the numbers of the children: most tasks leave nothing, and a picture is expensive.
+// Looks only at the children's pids. Most tasks leave nothing, and a snapshot is expensive.
 static enum orphans find_orphans(struct sup_tree *tree, const struct sup_task *task) {
     char path[64], *at = tree->text, *end = NULL;
     enum orphans found = NONE;
     snprintf(path, sizeof path, "/proc/self/task/%d/children", (int)getpid());
     if (sup_proc_file(path, at, SUP_TREE_TEXT_BYTES) < 0) {
-        return NEW;  // a kernel without it
+        return NEW;  // the kernel does not provide this file
     }
     for (long pid = strtol(at, &end, 10); end != at; pid = strtol(at, &end, 10)) {
         enum orphans one = look_at(tree, (pid_t)pid, task);
@@ -48,7 +48,7 @@ static enum orphans find_orphans(struct sup_tree *tree, const struct sup_task *t
     return found;
 }
 
-// Whether nobody but this task can have started what came since the picture before.
+// Whether only this task can have started the processes that are new since the last snapshot.
 static bool is_alone(const struct sup_core *core, const struct sup_task *task) {
     for (const struct sup_task *t = sup_core_walk(core, NULL); t != NULL;
          t = sup_core_walk(core, t)) {
@@ -59,8 +59,8 @@ static bool is_alone(const struct sup_core *core, const struct sup_task *task) {
     return true;
 }
 
-// A daemon with a session and an environment of its own (service, sudo) says nothing of its task.
-// Good enough to count it, not to kill it.
+// A daemon with its own session and environment (service, sudo) cannot be traced to its task. This
+// guess is good enough for counting it, but not for killing it.
 static bool is_stray(const struct sup_driver *d, const struct sup_proc *p,
                      const struct sup_task *task) {
     const struct sup_tree *tree = d->tree;
@@ -77,7 +77,7 @@ static bool is_stray(const struct sup_driver *d, const struct sup_proc *p,
            p->pid != sup_drainer_pid(d);
 }
 
-// Its files are closed before a process is gone, and that may be what ended the task.
+// False for an exiting process. It closes its files first, which may be what ended the task.
 static bool goes_on(const struct sup_proc *p) {
     struct sup_proc now;
     return sup_proc_read(p->pid, &now) && now.start == p->start && sup_proc_lives(&now) &&

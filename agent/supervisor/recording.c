@@ -20,12 +20,12 @@ enum { PIECE = 64 * 1024, EXIT_FAILED = 1, EXIT_USAGE = 2 };
 struct cast {
     int output, base;  // files of the spool
     FILE *times;
-    uint64_t at, end;  // of the output: the next byte, and behind the last one
-    uint64_t ms;       // when that byte came
+    uint64_t at, end;  // output offsets: the next byte and the end
+    uint64_t ms;       // when the byte at `at` arrived
     uint64_t gone;     // bytes that the spool has dropped
-    bool gap;          // right before `at`
+    bool gap;          // output is missing directly before `at`
     struct nl_cast_text text;
-    struct nl_buf lines;  // made, and not written yet
+    struct nl_buf lines;  // formatted but not written yet
 };
 
 static int complain(const char *what, const char *why) {
@@ -45,7 +45,8 @@ static bool write_lines(struct cast *c, int made) {
 
 // ---- output ----------------------------------------------------------------
 
-// Below this the spool has dropped it. Read after the output: then it was there (client.h).
+// Returns the offset below which the spool has dropped output. Call it after reading the output, to
+// confirm that the bytes were valid (client.h).
 static uint64_t read_base(const struct cast *c) {
     uint64_t base[2] = {0, 0};
     return pread(c->base, base, sizeof base, 0) == (ssize_t)sizeof base ? base[0] : 0;
@@ -58,7 +59,7 @@ static void skip(struct cast *c, uint64_t upto) {
     c->text.n_rest = 0;
 }
 
-// Who plays it sees it, too.
+// Writes a notice that is visible during playback.
 static bool put_gap(struct cast *c) {
     char text[128];
     int n = snprintf(text, sizeof text,
@@ -93,7 +94,7 @@ static bool put_output(struct cast *c, uint64_t upto) {
 
 // ---- times -----------------------------------------------------------------
 
-// "MS OFFSET", and perhaps " KIND TEXT". What is no such line is passed over.
+// Parses "MS OFFSET", optionally followed by " KIND TEXT". Skips invalid lines.
 static bool take_line(struct cast *c, char *line) {
     char *rest = NULL;
     unsigned columns = 0, rows = 0;

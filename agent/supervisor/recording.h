@@ -1,10 +1,9 @@
-// `nodelink-agent recording STATE_DIR TASK ATTEMPT`: a recorded session, also one that goes on, as
-// an asciicast on standard output. A task's process: it reads what the supervisor keeps (times.h),
-// and waits for the disk.
+// `nodelink-agent recording STATE_DIR TASK ATTEMPT` prints a recorded session, finished or not, as
+// an asciicast. It runs as a task and reads the supervisor's files (times.h) with blocking I/O.
 #ifndef NODELINK_AGENT_SUPERVISOR_RECORDING_H
 #define NODELINK_AGENT_SUPERVISOR_RECORDING_H
 
-// 1: there is none, or something is missing in it; stderr says what.
+// Returns 1 and prints the reason on stderr if the recording is missing or incomplete.
 int nl_recording_main(int argc, char **argv);
 
 #endif

@@ -79,7 +79,7 @@ static bool is_memory(const struct statfs *fs) {
     return fs->f_type == TMPFS_MAGIC || fs->f_type == RAMFS_MAGIC;
 }
 
-// Follows no link: what is in there may be the task's.
+// Never follows symbolic links, because the task may have created them.
 static void remove_all(int parent, const char *name, int depth) {
     if (unlinkat(parent, name, 0) == 0 || errno == ENOENT || depth > DEPTH_MAX) {
         return;
@@ -103,7 +103,8 @@ static void remove_all(int parent, const char *name, int depth) {
     unlinkat(parent, name, AT_REMOVEDIR);
 }
 
-// One for each state directory, also when that was made anew: so what was left is found.
+// The name depends only on the state directory's path, so leftover files are found even after that
+// directory is recreated.
 static void name_root(const char *base, const char *state_dir, char *out, size_t size) {
     uint8_t digest[NL_SHA256_LEN];
     char hex[17], *path = realpath(state_dir, NULL);
@@ -114,7 +115,7 @@ static void name_root(const char *base, const char *state_dir, char *out, size_t
     snprintf(out, size, "%s/nodelink-secrets-%s", base, hex);
 }
 
-// /run first: in /dev/shm the system removes files of users who have logged out.
+// Prefers /run, because the system deletes a user's files in /dev/shm at logout.
 static void find_root(const char *state_dir, char *out, size_t size) {
     static const char *const BASES[] = {"/run", "/dev/shm"};
     char path[64];
@@ -153,7 +154,7 @@ void sup_secrets_close(struct sup_secrets *secrets) {
     *secrets = (struct sup_secrets){.root_fd = -1};
 }
 
-// Everybody may pass through it to a directory of his own, and nobody may look around.
+// Mode 0711 lets users reach their own directory but not list the others.
 static int open_root(struct sup_secrets *secrets) {
     struct statfs fs;
     struct stat st;
@@ -201,7 +202,7 @@ static int write_files(struct sup_secrets *secrets, const char *key, struct nl_o
     if (secrets->root_fd < 0 && open_root(secrets) != 0) {
         return -1;
     }
-    remove_all(secrets->root_fd, key, 0);  // ids are used again
+    remove_all(secrets->root_fd, key, 0);  // task ids can be reused
     if (mkdirat(secrets->root_fd, key, 0700) != 0) {
         return -1;
     }
@@ -210,7 +211,7 @@ static int write_files(struct sup_secrets *secrets, const char *key, struct nl_o
     while (rv == 0 && nl_opened_next(opened, &secret)) {
         rv = write_file(dir, &secret, user, group);
     }
-    rv = rv == 0 ? fchown(dir, user, group) : rv;  // last: from here on it is the user's
+    rv = rv == 0 ? fchown(dir, user, group) : rv;  // last, as it gives the user control
     int kept = errno;
     if (dir >= 0) {
         close(dir);

@@ -1,6 +1,6 @@
-// What clients sealed for this agent (common/tls/seal.h), as files in memory that only the task
-// can read: ROOT/KEY/NAME, there from just before its start until its end. Single-threaded; opening
-// one task's takes less than a millisecond.
+// Decrypts the secrets that clients sealed for this agent (common/tls/seal.h) into in-memory files
+// that only the task can read. ROOT/KEY/NAME exists from just before the task starts until it ends.
+// Single-threaded. Decrypting one task's secrets takes less than a millisecond.
 #ifndef NODELINK_AGENT_SUPERVISOR_SECRETS_H
 #define NODELINK_AGENT_SUPERVISOR_SECRETS_H
 
@@ -12,24 +12,24 @@
 
 struct sup_secrets {
     char *key_path;     // owned
-    char *certificate;  // owned; NULL: there is no key, so nobody can seal anything
-    char root[64];      // a directory on a file system in memory; empty: there is none
+    char *certificate;  // owned; NULL: the agent has no key and cannot receive secrets
+    char root[64];      // a directory on an in-memory file system; empty: none found
     int root_fd;        // -1: not needed yet
 };
 
-// As it came with a request.
+// Encrypted secrets, as received in a request.
 struct sup_sealed {
     uint8_t use[NL_SHA256_LEN];
     size_t len;
     uint8_t data[];
 };
 
-// Makes the agent's key if it has none, and removes what a supervisor before has left. What does
-// not work is in the log and in the answers to tasks with secrets; others don't need it.
+// Creates the agent's key if necessary and removes files left by an earlier supervisor. Failures
+// are logged and reported to tasks that have secrets. Other tasks are not affected.
 void sup_secrets_open(const char *state_dir, struct sup_secrets *ret);
 void sup_secrets_close(struct sup_secrets *secrets);
 
-// NL_OK, or why the task can't have them, and what to do. Then, too, sup_secrets_remove.
+// On failure, `reason` gives the cause and the next step. Call sup_secrets_remove in either case.
 int sup_secrets_write(struct sup_secrets *secrets, const char *key, const struct sup_sealed *sealed,
                       uid_t user, gid_t group, char reason[256]);
 void sup_secrets_remove(const struct sup_secrets *secrets, const char *key);

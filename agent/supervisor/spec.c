@@ -1,4 +1,4 @@
-// What a task's process is started with, from the request.
+// Builds the arguments, environment and directory of a task's process from its request.
 #include <pwd.h>
 #include <stdarg.h>
 #include <stdbool.h>
@@ -64,7 +64,7 @@ static char **copy_strings(char *const *from, size_t n) {
     return list;
 }
 
-// As a login would have it. Read once: the answer may come over the network.
+// Returns the passwd entry of the agent's user. Cached, because the lookup may use the network.
 static const struct passwd *own_user(void) {
     static struct passwd entry, *found;
     static char text[4096], none[] = "", root[] = "/", shell[] = "/bin/sh";
@@ -84,7 +84,7 @@ void sup_spec_read_own_user(void) {
 }
 
 struct login {
-    const char *name, *home, *shell;  // name NULL: not known
+    const char *name, *home, *shell;  // name NULL: unknown user
 };
 
 static struct login login_of(const struct sup_spec_context *context) {
@@ -115,7 +115,7 @@ static char **builtin_argv(const Nodelink__V1__ShellOptions *options,
     }
     argv[n++] = (char *)(uintptr_t) "nodelink-agent";
     argv[n++] = options->builtin;
-    if (strcmp(options->builtin, "recording") == 0) {  // of what this supervisor keeps
+    if (strcmp(options->builtin, "recording") == 0) {  // reads this supervisor's files
         state_dir = realpath(context->state_dir, NULL);
         argv[n++] = state_dir != NULL ? state_dir : (char *)(uintptr_t)context->state_dir;
     }
@@ -126,7 +126,7 @@ static char **builtin_argv(const Nodelink__V1__ShellOptions *options,
     return copy;
 }
 
-// As login(1) starts it: a name that begins with '-' makes it read the profile.
+// As in login(1), a leading '-' in argv[0] makes the shell read its profile.
 static char **login_argv(const char *shell) {
     const char *slash = strrchr(shell, '/');
     char *name = NULL;
@@ -196,7 +196,7 @@ __attribute__((format(printf, 3, 4))) static int put_env_format(char **list, siz
     return rv;
 }
 
-// The supervisor's own, but for another user only what is the host's.
+// Copies the supervisor's variables. For another user, copies only the host-wide ones.
 static int put_base_env(char **list, size_t *count, const struct sup_spec_context *context) {
     const struct login user = login_of(context);
     const struct {
@@ -227,7 +227,7 @@ static bool has_secrets(const Nodelink__V1__SupRun *run) {
     return run->shell != NULL && run->options != NULL && run->options->sealed_secrets.len > 0;
 }
 
-// The marks come last: a request can't pass its processes off as another task's.
+// These variables are set last, so a request cannot pass its processes off as another task's.
 static int put_marks(char **list, size_t *count, const Nodelink__V1__SupRun *run,
                      const struct sup_spec_context *context) {
     int rv = put_env_format(list, count, "NODELINK_TASK_ID=%s", run->task_id);
@@ -240,14 +240,14 @@ static int put_marks(char **list, size_t *count, const Nodelink__V1__SupRun *run
     if (rv == NL_OK && context->agent_id != NULL) {
         rv = put_env_format(list, count, "NODELINK_AGENT_ID=%s", context->agent_id);
     }
-    if (rv == NL_OK && has_secrets(run)) {  // as sup_task.key
+    if (rv == NL_OK && has_secrets(run)) {  // same form as sup_task.key
         rv = put_env_format(list, count, "NODELINK_SECRETS=%s/%s.%u", context->secrets_root,
                             run->task_id, run->attempt);
     }
     return rv;
 }
 
-// What a terminal's programs look at. The request's own environment comes after it.
+// Sets the variables that terminal programs need. The request's environment overrides them.
 static int put_terminal_env(char **list, size_t *count, const Nodelink__V1__SupRun *run) {
     const Nodelink__V1__Terminal *terminal =
         run->options != NULL && run->shell != NULL ? run->options->terminal : NULL;
@@ -364,7 +364,7 @@ static int build_bounds(const Nodelink__V1__SupRun *run, struct sup_spec *spec) 
     return NL_OK;
 }
 
-// Where the supervisor is another user may not even look.
+// Defaults to the home directory, because another user may have no access to the supervisor's.
 static int build_dir(const Nodelink__V1__SupRun *run, const struct sup_spec_context *context,
                      struct sup_spec *spec) {
     const char *dir = run->shell != NULL ? run->shell->working_dir : "";
@@ -390,7 +390,7 @@ static Nodelink__V1__SupRun *copy_request(const Nodelink__V1__SupRun *run) {
     return copy;
 }
 
-// What the values are for is said by who sealed them; here it is what will run.
+// The client sealed the secrets for one use. This derives the use from what will actually run.
 static int build_secrets(const Nodelink__V1__SupRun *run, const struct sup_spec_context *context,
                          struct sup_spec *spec, char reason[256]) {
     if (!has_secrets(run)) {
@@ -434,7 +434,7 @@ int sup_spec_new(const Nodelink__V1__SupRun *run, const struct sup_spec_context 
         rv = build_env(run, context, spec, reason);
     }
     if (rv == NL_OK) {
-        // This program, also when its file was replaced by an upgrade.
+        // /proc/self/exe works even after an upgrade has replaced the file.
         rv = build_candidates(spec, is_login(run)     ? login_of(context).shell
                                     : is_builtin(run) ? "/proc/self/exe"
                                                       : spec->argv[0]);

@@ -10,7 +10,7 @@
 
 #include "common/base/err.h"
 
-// From linux/tty.h's ioctls, which older C libraries don't name.
+// A Linux terminal ioctl that older C libraries do not define.
 #ifndef TIOCGPTPEER
 #define TIOCGPTPEER _IO('T', 0x41)
 #endif
@@ -23,7 +23,7 @@ void sup_terminal_resize(int master, uint16_t columns, uint16_t rows) {
     ioctl(master, TIOCSWINSZ, &size);
 }
 
-// Erase then takes a whole character away; a new terminal has this off.
+// Makes the erase key delete a whole UTF-8 character. This is off in a new terminal.
 static void set_utf8(int master) {
     struct termios t;
     if (tcgetattr(master, &t) == 0) {
@@ -34,7 +34,7 @@ static void set_utf8(int master) {
 
 int sup_terminal_open(uint16_t columns, uint16_t rows, struct sup_terminal *ret) {
     int master = posix_openpt(O_RDWR | O_NOCTTY | O_CLOEXEC | O_NONBLOCK);
-    // Its name may lead elsewhere in another mount namespace: asked for by the master instead.
+    // Open the slave through the master. Its path may be wrong in another mount namespace.
     int slave = master >= 0 && grantpt(master) == 0 && unlockpt(master) == 0
                     ? ioctl(master, TIOCGPTPEER, O_RDWR | O_NOCTTY | O_CLOEXEC)
                     : -1;

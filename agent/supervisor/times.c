@@ -18,15 +18,15 @@
 enum { TOGETHER_MS = 20 };
 
 struct sup_times {
-    struct sup_size size;  // of the terminal
+    struct sup_size size;  // terminal size
     char *title;
     uint64_t begun_ms, begun_wall_ms;
-    int fd;             // -1: not made yet
-    uint64_t end;       // of the file
-    uint64_t told;      // of it
-    uint64_t last_ms;   // of the last line
-    int error;          // lines are missing
-    uint64_t error_ms;  // from then on
+    int fd;             // -1: not created yet
+    uint64_t end;       // file length
+    uint64_t told;      // file length already reported to the caller
+    uint64_t last_ms;   // time of the last line
+    int error;          // errno if lines are missing
+    uint64_t error_ms;  // time of the first missing line
     int first_error;
 };
 
@@ -71,7 +71,7 @@ static bool fail(struct sup_times *t, int sys_errno, uint64_t ms) {
     return false;
 }
 
-// All of it, or nothing: the next word is written over a part.
+// Appends all of `text` or nothing. The next append overwrites a partial write.
 static bool append(struct sup_times *t, uint64_t ms, const struct nl_buf *text) {
     errno = ENOSPC;
     ssize_t n = NL_FAILPOINT("spool.during_times")
@@ -144,7 +144,7 @@ void sup_times_resize(struct sup_times *t, uint64_t now_ms, uint64_t offset, uin
     bool same = columns == t->size.columns && rows == t->size.rows;
     t->size.columns = columns;
     t->size.rows = rows;
-    if (t->fd >= 0 && !same) {  // else the header says it
+    if (t->fd >= 0 && !same) {  // otherwise the header has the size
         snprintf(what, sizeof what, " r %ux%u", columns, rows);
         say(t, now_ms - t->begun_ms, offset, what);
     }

@@ -1,12 +1,13 @@
-// When a session said what: the file NL_SUP_TIMES_FILE beside its output in the spool, from which,
-// with that, `nodelink-agent recording` makes an asciicast. Lines of text, offsets never fall:
+// Records the timing of a session's output in NL_SUP_TIMES_FILE, next to the output in the spool.
+// `nodelink-agent recording` combines both into an asciicast. The file has text lines whose offsets
+// never decrease:
 //
-//   the header of the asciicast, then
-//   MS OFFSET              the output from here on came then (ms since the beginning)
-//   MS OFFSET r 100x30     and in between the terminal got this size
-//   MS OFFSET m TEXT       a remark
+//     the header of the asciicast, then
+//     MS OFFSET             output from OFFSET on arrived MS milliseconds after the start
+//     MS OFFSET r 100x30    the terminal was resized
+//     MS OFFSET m TEXT      a marker
 //
-// Output within 20 ms has one line. Single-threaded.
+// Output within 20 ms shares one line. Single-threaded.
 #ifndef NODELINK_AGENT_SUPERVISOR_TIMES_H
 #define NODELINK_AGENT_SUPERVISOR_TIMES_H
 
@@ -18,21 +19,21 @@
 
 struct sup_times;
 
-// NULL: no memory. The file comes with the first output.
+// Returns NULL if out of memory. The file is created with the first output.
 struct sup_times *sup_times_new(const struct sup_size *size, const char *title, uint64_t now_ms);
 void sup_times_free(struct sup_times *t);  // NULL is allowed
-// The same, but for the file: the caller's, to make it durable. -1: there is none.
+// Like sup_times_free, but returns the open file for the caller to sync and close. -1: no file.
 int sup_times_end(struct sup_times *t);
 
-// Output begins at `offset`. What can't be written is left out, and the next line that can says so.
-// Returns the bytes that came to the file since the last call.
+// Records that output starts at `offset`. Lines that cannot be written are skipped, and the next
+// successful write notes the gap. Returns the bytes added to the file since the last call.
 size_t sup_times_output(struct sup_times *t, int spool_fd, const char *key, uint64_t now_ms,
                         uint64_t offset);
 void sup_times_resize(struct sup_times *t, uint64_t now_ms, uint64_t offset, uint16_t columns,
                       uint16_t rows);
-// Output was lost on the way to the spool, and what was before it went.
+// Records that output could not be written to the spool and that earlier output was dropped.
 void sup_times_lost(struct sup_times *t, int sys_errno);
-// Why it isn't whole, the first reason; 0: it is.
+// Returns the errno of the first failure, or 0 if the recording is complete.
 int sup_times_error(const struct sup_times *t);
 // The output from `offset` on is in memory, where the recording cannot reach it.
 void sup_times_interrupt(struct sup_times *t, uint64_t now_ms, uint64_t offset);

@@ -22,7 +22,7 @@ void nl_task_user_free(struct nl_task_user *user) {
     }
 }
 
-// The entry's texts are in *text, owned. Returns an errno; 0 without *ret: there is none.
+// *text (owned) holds the entry's strings. Returns an errno; 0 with *ret NULL means no such user.
 static int read_entry(const char *name, struct passwd *entry, char **text, struct passwd **ret) {
     int error = ERANGE;
     *text = NULL;
@@ -35,11 +35,11 @@ static int read_entry(const char *name, struct passwd *entry, char **text, struc
         *text = larger;
         error = getpwnam_r(name, entry, *text, size, ret);
     }
-    // So some databases say that they have no such entry.
+    // Some databases use these errors for a missing entry.
     return error == ENOENT || error == ESRCH ? 0 : error;
 }
 
-// getgrouplist says how many there are when there is no room for all.
+// If the buffer is too small, getgrouplist reports the required size.
 static int read_groups(struct nl_task_user *user) {
     int room = GROUPS, n = GROUPS;
     do {

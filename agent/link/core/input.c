@@ -1,4 +1,4 @@
-// Input of tasks: the supervisor takes it, and knows who is there. Here it only passes, both ways.
+// Relays task input and its acknowledgments. The supervisor consumes it and tracks the writers.
 #include "agent/link/core/internal.h"
 
 void nl_link_input(struct nl_link_core *core, struct nl_link_conn *conn,
@@ -8,7 +8,7 @@ void nl_link_input(struct nl_link_core *core, struct nl_link_conn *conn,
         nl_link_do_input(core, conn, request);
         return;
     }
-    // It comes again, when the writer does.
+    // The request is repeated when the writer reconnects.
     if (request->control_case != NODELINK__V1__TASK_REQUEST__CONTROL_INPUT_OPEN) {
         return;
     }
@@ -23,7 +23,7 @@ void nl_link_input_taken(struct nl_link_core *core, uint64_t stream,
                          const Nodelink__V1__InputTaken *taken) {
     struct nl_link_conn *conn = &core->main;
     if (conn->state != NL_LINK_UP || conn->call != stream || taken == NULL) {
-        return;  // its node is gone, and the writer comes by another one
+        return;  // the node is gone; the writer reconnects through another one
     }
     Nodelink__V1__TaskResponse response = NODELINK__V1__TASK_RESPONSE__INIT;
     response.agent_id = (char *)core->options.agent_id;

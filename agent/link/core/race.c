@@ -1,8 +1,9 @@
-// Servers tried side by side: one whose transport isn't up soon gets company, and the first to
-// answer is taken. An address that swallows packets costs half a second, not a whole time limit.
+// Connects to several servers in parallel. If a transport is not up soon, another attempt starts,
+// and the first to answer wins. An address that drops packets costs half a second, not a full
+// timeout.
 //
-// The newest attempt is in its place, `main` or `spare`; older ones are `rivals`, each with its own
-// time limit. They have said nothing yet, so giving one up means nothing to its server.
+// The newest attempt is in `main` or `spare`. Older ones are `rivals`, each with its own timeout.
+// They have sent nothing yet, so abandoning one does not affect its server.
 #include <stdlib.h>
 #include <string.h>
 
@@ -15,7 +16,7 @@ static void clear(struct nl_link_conn *conn) {
     memset(conn, 0, sizeof *conn);
 }
 
-// Where the stream that is being built belongs.
+// Returns the slot for the stream that is being opened.
 static struct nl_link_conn *place(struct nl_link_core *core) {
     return nl_link_conn_serving(core) != NULL ? &core->spare : &core->main;
 }
@@ -83,7 +84,7 @@ struct nl_link_conn *nl_link_race_won(struct nl_link_core *core, struct nl_link_
 bool nl_link_race_goes_on(struct nl_link_core *core) {
     struct nl_link_conn *to = place(core), *rival = rival_in(core, true);
     if (to->state != NL_LINK_NONE) {
-        core->look_at_ms = core->now_ms + LATE_MS;  // there is room for another one
+        core->look_at_ms = core->now_ms + LATE_MS;  // another attempt can start
         return true;
     }
     if (rival == NULL || nl_link_conn_next_server(core) != NULL) {

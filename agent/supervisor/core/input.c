@@ -5,7 +5,7 @@
 
 #include "common/base/failpoint.h"
 
-// ---- who is there ----------------------------------------------------------
+// ---- writers ---------------------------------------------------------------
 
 void sup_input_tell_all(struct sup_input *in) {
     for (size_t i = 0; i < in->n; i++) {
@@ -23,7 +23,7 @@ static struct sup_writer *find_id(struct sup_input *in, const char *id) {
     return NULL;
 }
 
-// A free place, or that of the one who left first.
+// Returns a free slot, or that of the writer that left first.
 static struct sup_writer *find_place(struct sup_input *in) {
     if (in->n < SUP_WRITERS_MAX) {
         return &in->writers[in->n++];
@@ -38,7 +38,7 @@ static struct sup_writer *find_place(struct sup_input *in) {
     return oldest;
 }
 
-// Two who write into one pipe would mix what neither of them knows.
+// A pipe allows only one writer, because the data of two would be interleaved.
 static bool pipe_is_taken(const struct sup_input *in) {
     for (size_t i = 0; i < in->n; i++) {
         if (!in->writers[i].watch) {
@@ -105,7 +105,7 @@ bool sup_input_is_attended(const struct sup_input *in) {
     return false;
 }
 
-// ---- what they say ---------------------------------------------------------
+// ---- input from writers ----------------------------------------------------
 
 const char *sup_input_take(struct sup_input *in, struct sup_writer *w, uint64_t now_ms,
                            const Nodelink__V1__InputData *data, size_t *ret_skip, size_t *ret_len) {
@@ -191,7 +191,7 @@ uint64_t sup_input_output_limit(struct sup_input *in, uint64_t now_ms, uint64_t 
     return chosen != NULL ? chosen->output_limit : 0;
 }
 
-// ---- what they are told ----------------------------------------------------
+// ---- reports to writers ----------------------------------------------------
 
 static void add_others(struct sup_input *in, const struct sup_writer *w,
                        struct sup_input_word *ret) {

@@ -1,7 +1,8 @@
-// Who is at the standard input of one task, and how much of theirs it has got. Pure.
+// Tracks the writers of one task's standard input and how many bytes each has delivered. No I/O.
 //
-// Each writer counts its own bytes. One that comes back, by another node or after a restart of the
-// link, goes on behind `taken`: what it repeats is dropped, what it left out is asked for.
+// Each writer counts its own bytes. A writer that reconnects, through another node or after a
+// restart of the link process, resumes at `taken`. Repeated bytes are dropped, and missing ones are
+// requested again.
 #ifndef NODELINK_AGENT_SUPERVISOR_CORE_INPUT_H
 #define NODELINK_AGENT_SUPERVISOR_CORE_INPUT_H
 
@@ -11,11 +12,12 @@
 #include <stdint.h>
 
 enum {
-    SUP_WRITERS_MAX = 16,  // of one task; one that is gone makes room for another
+    SUP_WRITERS_MAX = 16,  // per task; a detached writer's slot can be reused
     SUP_WRITER_TEXT_MAX = 64,
-    SUP_INPUT_WINDOW_MAX = 4 << 20,   // bytes taken and not written, of all tasks
-    SUP_INPUT_WINDOW_MIN = 32 << 10,  // of one
-    // That keys were taken is told later: the word would go all the way ahead of their echo.
+    SUP_INPUT_WINDOW_MAX = 4 << 20,   // bytes accepted but not written, for all tasks
+    SUP_INPUT_WINDOW_MIN = 32 << 10,  // per task
+    // Keystrokes are acknowledged with a delay, so that the reply does not travel ahead of their
+    // echo.
     SUP_KEYS_BYTES_MAX = 64,
     SUP_PIPE_TOLD_BYTES = 4096,  // short writes to a pipe share one reply for this many bytes
     SUP_KEYS_TOLD_MS = 200,
@@ -29,16 +31,16 @@ struct sup_writer {
     char id[SUP_WRITER_TEXT_MAX + 1];
     char who[SUP_WRITER_TEXT_MAX + 1];
     bool watch;
-    uint64_t stream, sub;  // where it is attached; stream 0: it is not
+    uint64_t stream, sub;  // the attachment; stream 0: detached
     uint64_t taken;
-    uint64_t limit;       // up to where it may send; never taken back
-    uint64_t turn;        // of the last word; the lowest goes first
-    uint64_t typed_at;    // when it typed last; 0: never
-    uint64_t size_count;  // of its newest size; 0: none
+    uint64_t limit;       // offset up to which it may send; never lowered
+    uint64_t turn;        // order of last activity; the lowest is evicted first
+    uint64_t typed_at;    // time of its last input; 0: never
+    uint64_t size_count;  // sequence number of its newest size; 0: none
     uint16_t columns, rows;
-    bool due;               // it is to be told how far it got
-    bool writers_due;       // and who else is there
-    uint64_t due_at;        // when it is due for its keys; 0: none are untold
+    bool due;               // a progress report is due
+    bool writers_due;       // the report must list the other writers
+    uint64_t due_at;        // when to acknowledge its keystrokes; 0: none pending
     uint64_t output_limit;  // it can take the terminal's output up to here; 0: any amount
     uint64_t ignore_at;     // from then on the terminal does not wait for it; 0: no deadline
 };
@@ -47,27 +49,26 @@ struct sup_input {
     struct sup_writer writers[SUP_WRITERS_MAX];
     size_t n;
     uint64_t turn;
-    bool terminal;  // else a pipe, which has one writer
-    bool ended;     // its writer has said all
-    bool closed;    // the task takes no more
+    bool terminal;  // otherwise a pipe, which has one writer
+    bool ended;     // the writer has sent end of file
+    bool closed;    // the task accepts no more input
     uint16_t columns, rows;
-    uint64_t alone_at;  // since when nobody is there; 0: somebody is
+    uint64_t alone_at;  // when the last writer left; 0: one is attached
 };
 
-// The writer is here now; NULL: *ret_why says why it can't be.
+// Attaches a writer. On failure, returns NULL and sets *ret_why.
 struct sup_writer *sup_input_open(struct sup_input *in, uint64_t stream,
                                   const Nodelink__V1__InputOpen *open, const char **ret_why);
-// NULL: nobody is attached there.
+// Returns NULL if no writer is attached with this stream and subscription.
 struct sup_writer *sup_input_find(struct sup_input *in, uint64_t stream, uint64_t sub);
 void sup_input_leave(struct sup_input *in, struct sup_writer *w);
 void sup_input_leave_all(struct sup_input *in);
 bool sup_input_is_attended(const struct sup_input *in);
 
-// How many of these bytes are new, from *ret_skip on; they count as taken. Not NULL: what is wrong
-// with them.
+// Accepts the new part of `data`: *ret_len bytes from *ret_skip. Returns NULL or an error message.
 const char *sup_input_take(struct sup_input *in, struct sup_writer *w, uint64_t now_ms,
                            const Nodelink__V1__InputData *data, size_t *ret_skip, size_t *ret_len);
-// Whether the terminal gets another size now: that of the one who typed, or changed it, last.
+// Returns true if the terminal must be resized. It follows the writer that last typed or resized.
 bool sup_input_resize(struct sup_input *in, struct sup_writer *w,
                       const Nodelink__V1__TerminalSize *size);
 
@@ -80,8 +81,8 @@ void sup_input_allow_output(struct sup_writer *w, uint64_t limit);
 uint64_t sup_input_output_limit(struct sup_input *in, uint64_t now_ms, uint64_t end,
                                 uint64_t *ret_at);
 
-// For those who are due, one after the other; points into `in` and itself. `room`: what may be sent
-// beyond what was taken. False: nobody.
+// A report to one writer, which points into `in` and into itself. sup_input_next returns the next
+// due report, or false. `room` is how much the writer may send beyond the accepted bytes.
 struct sup_input_word {
     uint64_t stream;
     Nodelink__V1__InputTaken taken;
@@ -90,14 +91,14 @@ struct sup_input_word {
     Nodelink__V1__InputWriter *pointers[SUP_WRITERS_MAX];
 };
 bool sup_input_next(struct sup_input *in, size_t room, struct sup_input_word *ret);
-// All who are there, for one who only asks.
+// Lists the attached writers for a client that only asks for the status.
 void sup_input_look(struct sup_input *in, uint64_t now_ms, struct sup_input_word *ret);
-// All of them hear again who is there, and what else is said of it.
+// Schedules a report to every writer that includes the list of other writers.
 void sup_input_tell_all(struct sup_input *in);
 void sup_input_all_due(struct sup_input *in);
-// Whose keys have waited long enough is due. Returns when the next one is; 0: nobody waits.
+// Marks delayed keystroke acknowledgments as due. Returns the next due time, or 0.
 uint64_t sup_input_tick(struct sup_input *in, uint64_t now_ms);
-// There is room again: who can send much more than before hears of it.
+// Schedules a report for each writer whose credit would grow substantially.
 void sup_input_has_room(struct sup_input *in, size_t room);
 
 #endif

@@ -10,7 +10,7 @@ enum {
     SPILL_MS = 30000,  // for a reader to arrive before finished output leaves the memory
 };
 
-// What kept output is worth. The lowest is deleted first.
+// Retention priority of stored output. The lowest is deleted first.
 enum worth { ORDINARY, FAILED, AWAITED };
 
 void sup_shelve(struct sup_core *c, struct sup_task *t) {
@@ -144,7 +144,7 @@ void sup_relieve_disk(struct sup_core *c) {
     // Small outputs are deleted only if that can restore the reserve.
     uint64_t bytes_min = target > 0 ? 1 : SMALL_BYTES;
     delete_spools(c, ORDINARY, bytes_min, c->held >= c->disk_max ? target : UINT64_MAX);
-    // Failures yield only to other programs, which have taken a part of the reserve.
+    // Output of failed tasks is deleted only if other programs have used part of the reserve.
     delete_spools(c, FAILED, SMALL_BYTES, c->disk_max + SMALL_BYTES);
 }
 
@@ -167,7 +167,7 @@ static void relieve_memory(struct sup_core *c) {
     }
 }
 
-// Output that is worth more can take half of the places.
+// Output with a higher priority may occupy up to half of the slots.
 static void relieve_count(struct sup_core *c) {
     struct sup_task *t = TAILQ_FIRST(&c->forgotten);
     for (unsigned i = 0; i < SUP_FORGOTTEN_MAX / 2 && worth_of(c, t) != ORDINARY; i++) {

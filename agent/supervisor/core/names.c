@@ -1,4 +1,4 @@
-// What actions are called, in logs and tests.
+// Names of actions, for logs and tests.
 #include "agent/supervisor/core/core.h"
 
 const char *sup_action_name(enum sup_action_type type) {

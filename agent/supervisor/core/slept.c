@@ -1,13 +1,13 @@
 #include "agent/supervisor/core/internal.h"
 
-// Never to 0: that is none.
+// Never yields 0, which means no deadline.
 static void bring_nearer(uint64_t *deadline_ms, uint64_t ms) {
     if (*deadline_ms != 0) {
         *deadline_ms = *deadline_ms > ms ? *deadline_ms - ms : 1;
     }
 }
 
-// A timer that is set fires at its deadline at the latest.
+// Makes a running timer fire no later than the deadline.
 static void limit(struct sup_core *c, uint64_t *timer, uint64_t deadline_ms) {
     if (deadline_ms != 0 && deadline_ms < *timer) {
         *timer = deadline_ms;
