@@ -7,15 +7,15 @@
 #include "common/proto/messages.h"
 #include "server/agents/session.h"
 
-// OPENING -> OPEN -> CLOSING -> freed. A closed one whose InputOpen went out stays until its
-// InputClose is sent: else its task would think that somebody is there.
+// OPENING -> OPEN -> CLOSING -> freed. If its InputOpen was sent, a closed input stays until its
+// InputClose is sent. Otherwise the task would still count the writer as attached.
 enum phase { OPENING, OPEN, CLOSING };
 
 struct nl_agent_input {
     struct nl_agent_inputs *inputs;  // NULL: nothing can be sent any more
     Nodelink__V1__InputOpen *open;   // owned
     enum phase phase;
-    bool due;  // something waits for room
+    bool due;  // a frame is waiting for room in the queue
     const struct nl_agent_input_events *events;
     void *user;
     uint64_t sub;
@@ -48,7 +48,7 @@ static void begin(const struct nl_agent_input *i, Nodelink__V1__TaskRequest *fra
     frame->epoch = nl_session_epoch(session);
 }
 
-// NL_EAGAIN: the task itself has not gone out, so the agent would know nothing of it.
+// NL_EAGAIN: the task has not been sent yet, so the agent would not know it.
 static int send_open(struct nl_agent_input *i) {
     Nodelink__V1__TaskRequest frame;
     if (!nl_session_core_knows(i->inputs->session->core, i->open->task_id)) {

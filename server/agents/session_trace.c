@@ -1,17 +1,17 @@
-// The trace that a command is a part of, as its environment says it.
+// Passes the trace context to a command in its environment.
 #include <stdlib.h>
 #include <string.h>
 
 #include "server/agents/session_slots.h"
 
-enum { ENV_MAX = 8192 };  // that agents take
+enum { ENV_MAX = 8192 };  // the agents' limit
 
 static const char NAME[] = "TRACEPARENT";
 
 static bool has_own(char *const *env, size_t n) {
     size_t len = sizeof NAME - 1;
     for (size_t i = 0; i < n; i++) {
-        // Of a container the name alone removes it.
+        // For a container, the name without a value unsets the variable.
         if (strncmp(env[i], NAME, len) == 0 && (env[i][len] == '=' || env[i][len] == '\0')) {
             return true;
         }

@@ -40,7 +40,7 @@ static void end(struct nl_session *s, enum nl_rpc_code code, const char *why) {
 
 struct room {
     uint64_t max;
-    const char *why;  // there can be no more
+    const char *why;  // why the limit applies
 };
 
 static void limit_to(struct room *room, uint64_t max, const char *why) {

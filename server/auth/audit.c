@@ -253,7 +253,7 @@ void nl_audit_note(struct nl_audit *audit, const struct nl_audit_entry *entry) {
     add_own(audit, is_read ? NL_AUDIT_READS : NL_AUDIT_CHANGES, entry);
 }
 
-// ---- life --------------------------------------------------------------------
+// ---- setup and cleanup -------------------------------------------------------
 
 static void on_tick(uv_timer_t *timer) {
     struct nl_audit *audit = timer->data;

@@ -61,7 +61,7 @@ struct nl_audit_answer {
 };
 // The answer is borrowed. NULL: no memory, or a file cannot be read.
 typedef void (*nl_audit_read_cb)(void *user, const struct nl_audit_answer *answer);
-// Reads all that was recorded before the call, on uv's pool. After NL_ENOMEM, `done` is not called.
+// Reads everything recorded before the call, on uv's pool. After NL_ENOMEM, `done` is not called.
 int nl_audit_read(struct nl_audit *audit, const struct nl_audit_query *query, nl_audit_read_cb done,
                   void *user);
 

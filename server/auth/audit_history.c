@@ -253,7 +253,7 @@ static void describe_submit(const Nodelink__V1__TaskSubmit *m, struct line *l) {
     }
 }
 
-// Adds what the descriptor does not tell.
+// Adds the fields that cannot be found through the descriptor.
 static void describe(const struct applied *a, struct line *l) {
     const Nodelink__V1__Command *c = a->command;
     if (c->body_case == BODY(TASK_SUBMIT)) {

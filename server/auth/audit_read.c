@@ -230,7 +230,7 @@ static void read_file(struct nl_audit_reading *r, int kind, FILE *file) {
     fclose(file);
 }
 
-// Empty places first.
+// Sorts empty slots first.
 static int compare(const void *a, const void *b) {
     const struct item *x = a, *y = b;
     const uint64_t left[] = {x->line != NULL, x->time_ms, x->index, x->order};
@@ -270,7 +270,7 @@ static void read_work(uv_work_t *request) {
     merge(r);
 }
 
-// ---- life --------------------------------------------------------------------
+// ---- setup and cleanup -------------------------------------------------------
 
 static void reading_free(struct nl_audit_reading *r) {
     for (size_t i = 0; r->items != NULL && i < (size_t)NL_AUDIT_KINDS * r->query.limit; i++) {

@@ -7,7 +7,7 @@
 #include "common/base/text.h"
 #include "common/proto/streams.h"
 
-// The first words, then what the message has as its command or arguments.
+// Joins `head` and `tail`, the operation's command or arguments, into a shell line.
 static const char *join(char *const *head, size_t n_head, char *const *tail, size_t n_tail,
                         char **owned) {
     char **words = malloc((n_head + n_tail) * sizeof *words);
@@ -22,7 +22,7 @@ static const char *join(char *const *head, size_t n_head, char *const *tail, siz
     return *owned;
 }
 
-// "docker exec web ls /": by the names that the protocol has for them.
+// Formats "docker exec web ls /", using the protocol's names for the operations.
 static const char *docker_text(const Nodelink__V1__DockerOperation *docker, char **owned) {
     const ProtobufCFieldDescriptor *operation = protobuf_c_message_descriptor_get_field(
         docker->base.descriptor, (unsigned)docker->operation_case);
@@ -51,7 +51,7 @@ static const char *docker_text(const Nodelink__V1__DockerOperation *docker, char
     return join(head, head[2] != NULL && head[2][0] != '\0' ? 3 : 2, tail, n_tail, owned);
 }
 
-// A script that was uploaded is the command's input. What it is only the client says: its digest.
+// An uploaded script is the command's input. Only the client's digest in `cmd` identifies it.
 static const char *with_input(const Nodelink__V1__TaskSpec *spec, char **owned) {
     char *text = NULL;
     if (*owned != NULL && asprintf(&text, "%s < %s", *owned, spec->cmd) < 0) {

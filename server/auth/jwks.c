@@ -13,7 +13,7 @@
 #include "server/base/download.h"
 
 enum { KEYS_BYTES_MAX = 1 << 20, SEEN = 4096 };
-// Anybody can name a key that is not known: that must not flood the provider.
+// Anybody can send an unknown key id, so limit the requests that this causes to the provider.
 enum { UNKNOWN_KEY_MS = 30000, RETRY_MS = 5000 };
 
 static const char NO_KEYS[] =
@@ -25,8 +25,8 @@ static const char FETCHING[] =
 static const char NO_NEWER_KEYS[] =
     "failed: this node does not know the token's key and can't fetch new keys; check its log";
 
-// A token that was valid: a signature costs a node up to a tenth of a millisecond. Its place is
-// that of its hash, and another one of the same place takes it.
+// A cached valid token, because verifying a signature takes up to 0.1 ms. The hash selects the
+// slot, and a collision replaces the entry.
 struct seen {
     uint8_t sha256[NL_SHA256_LEN];
     struct nl_jwt jwt;  // expires_s 0: none
@@ -35,17 +35,17 @@ struct seen {
 // Keys from a URL. Times are monotonic.
 struct remote {
     char *url;                     // owned; NULL: there is none
-    struct nl_download *download;  // under way, or NULL
-    uint64_t ended_ms;             // of the last one; 0: none has
-    uint64_t deaf_until_ms;        // to keys that are not known
-    bool failed;                   // the last one
+    struct nl_download *download;  // in progress, or NULL
+    uint64_t ended_ms;             // end of the last download; 0: none yet
+    uint64_t deaf_until_ms;        // unknown keys cause no download before this
+    bool failed;                   // the last download failed
 };
 
 struct nl_jwks {
     struct nl_jwt_keys *keys;  // or NULL
-    bool looked;               // for their file
-    struct stat file;          // as it was then; zeros: not there
-    struct seen *seen;         // SEEN of them; NULL: no keys yet, or no memory
+    bool looked;               // the key file has been checked
+    struct stat file;          // at that check; zeros: missing
+    struct seen *seen;         // SEEN entries; NULL: no keys yet, or no memory
     struct remote remote;
     uint8_t sha256[NL_SHA256_LEN];  // of the keys' text
     bool changed;                   // since the last refresh
@@ -79,7 +79,7 @@ void nl_jwks_free(struct nl_jwks *login) {
 
 enum { WHY_SIZE = 200 };
 
-// NULL, or why not. A text that holds none changes nothing: better the old keys than nobody.
+// Returns NULL or an error message. If the text has no usable key, the old keys are kept.
 static const char *take_keys(struct nl_jwks *login, const char *text, size_t len,
                              char why[WHY_SIZE]) {
     struct nl_jwt_keys *keys = NULL;
@@ -189,7 +189,7 @@ bool nl_jwks_refresh(struct nl_jwks *login, const struct nl_settings *settings) 
     return changed;
 }
 
-// The provider may have a new one. Returns what the caller is told.
+// Fetches the keys again, because the provider may have a new one. Returns the caller's error.
 static const char *on_unknown_key(struct remote *remote, const struct nl_settings *settings,
                                   const char *why) {
     uint64_t now_ms = nl_clock_mono_ms();

@@ -63,8 +63,8 @@ static int value_of(char c) {
     return at != NULL ? (int)(at - digits) : -1;
 }
 
-// Without padding, blanks, or bits that say nothing: each text has one spelling. SIZE_MAX: it is
-// none, or too long.
+// Rejects padding, blanks and nonzero trailing bits, so that each value has one encoding. Returns
+// SIZE_MAX if the text is invalid or too long.
 static size_t decode(const char *text, size_t len, uint8_t *out, size_t size) {
     uint32_t bits = 0;
     unsigned n_bits = 0;
@@ -167,7 +167,7 @@ static bool fits(const json_t *jwk, const struct algorithm *alg) {
             (json_object_get(jwk, "crv") != NULL && text_is(jwk, "crv", alg->curve)));
 }
 
-// False: it is not for signatures that we accept.
+// Returns false if the key is not for a supported signature algorithm.
 static bool take_key(const json_t *jwk, struct key *ret) {
     const char *id = json_string_value(json_object_get(jwk, "kid"));
     const struct algorithm *alg = NULL;
@@ -236,7 +236,7 @@ void nl_jwt_keys_free(struct nl_jwt_keys *keys) {
 
 // ---- signatures ------------------------------------------------------------------
 
-// r and s side by side become what OpenSSL takes. 0: they are none.
+// Converts the concatenated r and s to DER for OpenSSL. Returns the length, or 0 on failure.
 static size_t to_der(const uint8_t *signature, size_t coordinate, uint8_t out[DER_MAX]) {
     ECDSA_SIG *pair = ECDSA_SIG_new();
     BIGNUM *r = BN_bin2bn(signature, (int)coordinate, NULL);
@@ -299,7 +299,7 @@ bool nl_jwt_needs_other_keys(const char *why) {
     return why == UNKNOWN_KEY || why == NO_KEY_ID || why == OTHER_ALGORITHM || why == BAD_SIGNATURE;
 }
 
-// As the bits of struct key.
+// Returns a bit set like key.algorithms.
 static uint32_t algorithms_named(const json_t *header) {
     uint32_t found = 0;
     for (size_t i = 0; i < N_ALGORITHMS; i++) {
@@ -319,7 +319,7 @@ static const char *header_problem(const json_t *header, bool id_token) {
     if (json_object_get(header, "crit") != NULL) {
         return "the token requires an unsupported extension (crit)";
     }
-    // One that was made for something else is not one to log in with (RFC 8725, 3.11).
+    // A token of another type must not be usable for logging in (RFC 8725, 3.11).
     if (json_object_get(header, "typ") != NULL &&
         (type == NULL || (strcasecmp(type, "JWT") != 0 && strcasecmp(type, "at+jwt") != 0 &&
                           strcasecmp(type, "application/at+jwt") != 0))) {
@@ -331,7 +331,7 @@ static const char *header_problem(const json_t *header, bool id_token) {
     return NULL;
 }
 
-// What the token itself says of keys (jwk, jku, x5u, x5c) is not looked at.
+// Ignores keys that the token itself supplies or refers to (jwk, jku, x5u, x5c).
 static const char *signature_problem(const struct nl_jwt_keys *keys, const json_t *header,
                                      const struct signed_text *s) {
     const json_t *id = json_object_get(header, "kid");
@@ -354,7 +354,7 @@ static const char *signature_problem(const struct nl_jwt_keys *keys, const json_
     return problem;
 }
 
-// ---- what it says ------------------------------------------------------------------
+// ---- claims ------------------------------------------------------------------------
 
 static bool holds(const json_t *value, const char *wanted) {
     bool found = json_is_string(value) && strcmp(json_string_value(value), wanted) == 0;
@@ -365,7 +365,7 @@ static bool holds(const json_t *value, const char *wanted) {
     return found;
 }
 
-// A number of seconds; false: it is none.
+// Returns false unless the value is a valid number of seconds.
 static bool seconds(const json_t *value, double *ret) {
     *ret = json_number_value(value);
     return json_is_number(value) && isfinite(*ret) && *ret >= 0 && *ret < 1e11;
@@ -457,7 +457,7 @@ const char *nl_jwt_complete(struct nl_jwt *jwt, const json_t *userinfo, const ch
     return jwt->user[0] != '\0' ? NULL : take_user(userinfo, claim, jwt);
 }
 
-// ---- the whole -----------------------------------------------------------------------
+// ---- checking a token ----------------------------------------------------------------
 
 static const char MALFORMED[] = "wrong token: it is not a well-formed JWT";
 

@@ -16,7 +16,7 @@ enum { HOST_LEN = 128, NS_PER_MS = 1000000 };
 
 struct nl_rate_limits {
     struct nl_token_buckets *rates;
-    uint64_t seed;  // so that nobody can choose whose bucket he shares
+    uint64_t seed;  // so that nobody can choose whose bucket to share
 };
 
 struct nl_rate_limits *nl_rate_limits_new(void) {
@@ -39,12 +39,12 @@ void nl_rate_limits_free(struct nl_rate_limits *limits) {
     }
 }
 
-// ---- what is said --------------------------------------------------------------
+// ---- messages ------------------------------------------------------------------
 
 static const struct {
     enum nl_rejection why;
     const char *setting;
-    const char *caller[2], *agent[2];  // what it may do, and the unit
+    const char *caller[2], *agent[2];  // the verb and the unit
 } WORDS[NL_LIMIT_KINDS] = {
     [NL_LIMIT_SUBMITS] = {NL_REJECT_LIMIT_SUBMITS,
                           "submits",
@@ -72,7 +72,7 @@ static void say(struct nl_server *server, enum nl_limit kind, bool of_agent, con
              words[0], rate, words[1], ret->retry_ms);
 }
 
-// ---- whose bucket --------------------------------------------------------------
+// ---- choosing the bucket -------------------------------------------------------
 
 static uint64_t key_of(const struct nl_rate_limits *limits, const void *name, size_t len, char type,
                        enum nl_limit kind) {

@@ -6,7 +6,7 @@
 
 #include "common/base/text.h"
 
-// ---- what there is to allow --------------------------------------------------
+// ---- permissions -------------------------------------------------------------
 
 static const char *in_words(const char *verb) {
     static const char *const words[][2] = {
@@ -29,7 +29,7 @@ static const char *in_words(const char *verb) {
     return verb;
 }
 
-// ---- what it lacks -----------------------------------------------------------
+// ---- what a role lacks -------------------------------------------------------
 
 static void add(char why[NL_ACCESS_WHY], const char *fmt, ...)
     __attribute__((format(printf, 2, 3)));
@@ -76,7 +76,7 @@ static void add_lack(char why[NL_ACCESS_WHY], const struct nl_state *state,
     }
 }
 
-// ---- all roles of somebody ---------------------------------------------------
+// ---- all roles of a user -----------------------------------------------------
 
 static void begin_why(char why[NL_ACCESS_WHY], const struct nl_who *who,
                       const struct nl_wish *wish) {
@@ -102,7 +102,7 @@ static void explain(char why[NL_ACCESS_WHY], const struct nl_state *state, const
             add_lack(why, state, role, wish);
         }
     }
-    nl_text_utf8_mend(why);  // where it was cut
+    nl_text_utf8_mend(why);  // truncation may have split a character
 }
 
 bool nl_access_owns(const struct nl_state *state, const struct nl_who *who,

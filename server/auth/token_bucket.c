@@ -21,7 +21,7 @@ void nl_token_buckets_free(struct nl_token_buckets *rates) {
     free(rates);
 }
 
-// The key's bucket, or that of whom it matters least to forget.
+// Returns the key's bucket. If there is none, reuses the fullest one in its set.
 static struct bucket *find(struct nl_token_buckets *rates, uint64_t key) {
     struct bucket *set = &rates->buckets[key % (NL_TOKEN_BUCKETS_BUCKETS / WAYS) * WAYS],
                   *least = set;

@@ -1,5 +1,5 @@
-// Where agents reach the nodes: the gRPC addresses of all members, in the order of their ids.
-// Loop thread.
+// The gRPC addresses of all members, in the order of their ids, for agents to connect to. Loop
+// thread.
 #ifndef NODELINK_SERVER_BASE_ADDRESSES_H
 #define NODELINK_SERVER_BASE_ADDRESSES_H
 
@@ -8,13 +8,13 @@
 
 #include "cluster/cluster.h"
 
-// Zeroed: none.
+// A zeroed struct is an empty list.
 struct nl_addresses {
-    char **list;  // owned, with the texts
+    char **list;  // owned, including the strings
     size_t count;
 };
 
-// As the members are now. NL_ENOMEM: *ret is empty.
+// Reads the current members. After NL_ENOMEM, *ret is empty.
 int nl_addresses_read(struct nl_cluster *cluster, struct nl_addresses *ret);
 bool nl_addresses_same(const struct nl_addresses *a, const struct nl_addresses *b);
 void nl_addresses_close(struct nl_addresses *addresses);

@@ -16,7 +16,7 @@ enum { TIMEOUT_MS = 10000, REDIRECTS_MAX = 3 };
 struct nl_download {
     pthread_t thread;
     atomic_bool cut, over;
-    // The thread's, until it is over.
+    // Used only by the thread until `over` is set.
     CURLM *multi;
     CURL *easy;
     struct nl_buf body;
@@ -24,10 +24,10 @@ struct nl_download {
     CURLcode code;
     size_t bytes_max;
     char start[64];             // of the response to a POST
-    char why[CURL_ERROR_SIZE];  // "": it came
+    char why[CURL_ERROR_SIZE];  // "": success
 };
 
-// ---- where from --------------------------------------------------------------
+// ---- URLs --------------------------------------------------------------------
 
 // libcurl takes localhost for loopback, whatever DNS says (lib/hostip.c).
 static bool is_loopback(const char *host) {
@@ -115,12 +115,12 @@ static void *fetch(void *user) {
     return NULL;
 }
 
-// ---- life --------------------------------------------------------------------
+// ---- setup and cleanup -------------------------------------------------------
 
 #define SET(option, value) (curl_easy_setopt(d->easy, CURLOPT_##option, (value)) == CURLE_OK)
 
 static bool set_trust(struct nl_download *d, const char *url, const char *ca_file) {
-    // Through a proxy of the environment plain text would leave the host.
+    // A proxy from the environment would carry unencrypted traffic off the host.
     return (!is_plain(url) || SET(PROXY, "")) && SET(REDIR_PROTOCOLS_STR, "https") &&
            (ca_file == NULL || (SET(CAINFO, ca_file) && SET(CAPATH, NULL)));
 }
@@ -131,7 +131,7 @@ static bool set_request(struct nl_download *d, const char *url) {
            SET(WRITEDATA, d) && SET(ERRORBUFFER, d->why);
 }
 
-// Without QUICK_EXIT the end waits for a name server that is silent (CURLOPT_QUICK_EXIT(3)).
+// Without QUICK_EXIT, cleanup waits for an unresponsive name server (CURLOPT_QUICK_EXIT(3)).
 static bool set_end(struct nl_download *d) {
     return SET(TIMEOUT_MS, (long)TIMEOUT_MS) && SET(NOSIGNAL, 1L) && SET(QUICK_EXIT, 1L) &&
            SET(FORBID_REUSE, 1L);
@@ -152,7 +152,7 @@ static struct nl_download *create(size_t bytes_max) {
     }
     nl_buf_init(&d->body, bytes_max);
     d->bytes_max = bytes_max;
-    d->easy = curl_easy_init();  // sets the library up, the first time
+    d->easy = curl_easy_init();  // initializes the library on first use
     d->multi = curl_multi_init();
     if (d->easy == NULL || d->multi == NULL) {
         release(d);

@@ -1,6 +1,6 @@
-// One small HTTP request, made by libcurl on a thread of its own: a download, or a POST.
+// One small HTTP request (a download or a POST), made by libcurl on a separate thread.
 //
-// The functions are for one thread, and none of them waits for the network.
+// Call all functions from the same thread. None of them waits for the network.
 #ifndef NODELINK_SERVER_BASE_DOWNLOAD_H
 #define NODELINK_SERVER_BASE_DOWNLOAD_H
 
@@ -10,7 +10,7 @@
 
 struct nl_download;
 
-// NULL: what comes from there can be trusted (HTTPS, or HTTP on loopback). Else why not.
+// Returns NULL if the URL is secure (HTTPS, or HTTP on loopback), otherwise the reason.
 const char *nl_download_url_problem(const char *url);
 
 // `ca_file`: NULL for the CAs of the host. Both texts are copied. NULL: no memory, or no thread.
@@ -18,12 +18,13 @@ struct nl_download *nl_download_begin(const char *url, const char *ca_file, size
 // The same with a bearer token, which must be printable ASCII. Redirects are not followed.
 struct nl_download *nl_download_with_token(const char *url, const char *ca_file, size_t bytes_max,
                                            const char *token);
-// Within ten seconds it is.
+// Becomes true within ten seconds.
 bool nl_download_is_over(const struct nl_download *download);
-// Once it is over. NULL, and the document: it came whole. Else why not. Both are the download's.
+// Call once the download is over. Returns NULL and sets *ret on success, or returns an error
+// message. The download owns both strings.
 const char *nl_download_result(const struct nl_download *download, const char **ret,
                                size_t *ret_len);
-// Cuts off one that is under way. NULL is allowed.
+// Cancels the download if it is in progress. NULL is allowed.
 void nl_download_free(struct nl_download *download);
 
 // A POST to a URL that is a secret: no error returned here contains a part of it. Redirects are not

@@ -1,8 +1,7 @@
-// What a request asks for is read from its message, never from the name of the method alone.
+// The permission that a request needs is read from its message, never from the method name alone.
 //
-// A node may be behind the others: what it doesn't know yet (a token, a task, an agent) it judges
-// only when it is up to date. Calls from within, and those with a token of the settings, wait for
-// nothing here.
+// A node may lag behind the others, so it catches up before it decides about an unknown token, task
+// or agent. Internal calls and calls with an admin token never wait here.
 #include "server/control/authorize.h"
 
 #include <stdio.h>
@@ -16,11 +15,11 @@
 #include "server/control/input.h"
 #include "server/control/upload.h"
 
-// What the caller has to be allowed. No verb: it is enough to be somebody; then the method itself
-// asks for each thing that it does or shows.
+// The permission that the caller needs. Without a verb, authentication is enough, and the method
+// itself checks each thing that it does or shows.
 struct demand {
     const char *verb, *agent_id, *task_id;
-    const char *what;  // of what is administered, for the audit; or NULL
+    const char *what;  // what is administered, for the audit log; or NULL
 };
 typedef void (*demand_fn)(const void *request, struct demand *ret);
 
@@ -105,7 +104,7 @@ static void of_get_agent(const void *request, struct demand *ret) {
     ret->agent_id = ((const Nodelink__V1__GetAgentRequest *)request)->agent_id;
 }
 
-// ---- judging -----------------------------------------------------------------
+// ---- decisions ---------------------------------------------------------------
 
 void nl_authorize_note(struct nl_server *server, const struct nl_rpc_call *call,
                        const struct nl_who *who, const struct nl_wish *wish, const char *role,
@@ -140,13 +139,13 @@ bool nl_authorize_stream(const struct nl_server *server, const struct nl_rpc_cal
             nl_access_allows(nl_cluster_state(server->cluster), &who, wish, NULL, NULL));
 }
 
-// ---- who knocks --------------------------------------------------------------
+// ---- incoming calls ----------------------------------------------------------
 
 struct knock {
     struct nl_server *server;
     enum nl_limit limit;
-    struct nl_rpc_call *call;   // a reference, while it waits
-    ProtobufCMessage *message;  // owned; NULL: of a stream
+    struct nl_rpc_call *call;   // a reference, held while the call waits
+    ProtobufCMessage *message;  // owned; NULL for a stream
     demand_fn demand;
     void (*request)(struct nl_rpc_call *call, void *user, ProtobufCMessage *message);
     void (*stream)(struct nl_rpc_call *call, void *user);
@@ -166,7 +165,7 @@ static void let_in(const struct knock *k) {
     }
 }
 
-// Not more often than the settings say. `agent_id`: that it is about; or NULL.
+// Admits the call unless it exceeds a rate limit. `agent_id`: the agent concerned, or NULL.
 static void enter(const struct knock *k, const struct nl_who *who, const char *agent_id) {
     struct nl_limited limited;
     if (k->limit == NL_LIMIT_NONE ||
@@ -178,14 +177,15 @@ static void enter(const struct knock *k, const struct nl_who *who, const char *a
     refuse(k, NL_RPC_RESOURCE_EXHAUSTED, limited.text);
 }
 
-// What is demanded may not be here yet.
+// Whether this node already knows the task and agent that the request names.
 static bool is_known(const struct nl_state *state, const struct demand *demand) {
     return (demand->task_id == NULL || nl_state_task(state, demand->task_id) != NULL) &&
            (demand->agent_id == NULL || nl_state_agent(state, demand->agent_id) != NULL);
 }
 
-// Who may do it everywhere hears the method's own words, and who may do it nowhere that he may not.
-// The others hear it here: it may come to be until the method looks.
+// The task or agent does not exist. A caller with the permission on all agents gets the method's
+// own error, and one without it on any agent is denied. Others are refused here, because the object
+// might be created before the method looks it up.
 static void not_there(const struct knock *k, const struct nl_who *who,
                       const struct demand *demand) {
     static const Nodelink__V1__TaskSpec NOBODYS = NODELINK__V1__TASK_SPEC__INIT;
@@ -207,7 +207,7 @@ static void not_there(const struct knock *k, const struct nl_who *who,
     }
 }
 
-// `sure`: this node was up to date a moment ago. False: it has to be first.
+// `sure`: this node has just caught up. Returns false if it must catch up before it can decide.
 static bool judge(const struct knock *k, bool sure) {
     struct demand demand = {0};
     struct nl_who who;
@@ -218,7 +218,7 @@ static bool judge(const struct knock *k, bool sure) {
     }
     const struct nl_state *state = nl_cluster_state(k->server->cluster);
     k->demand(k->message, &demand);
-    // A token of the settings is good for all that there is, and for what there is not.
+    // An admin token is valid for every object, whether it exists or not.
     bool known =
         who.kind == NL_WHO_SETTINGS || (who.kind == NL_WHO_USER && is_known(state, &demand));
     if (!known && !sure) {
@@ -322,8 +322,8 @@ static void knock(const struct knock *k) {
 
 // ---- the table ---------------------------------------------------------------
 
-// Which limit holds, by what a method's name begins with. Who ends or changes something is free: it
-// must go through just when there is too much.
+// Chooses the rate limit by the method name's prefix. Requests that end or change something are not
+// limited, because they must succeed especially under overload.
 static enum nl_limit limit_of(const char *method) {
     static const struct {
         const char *begins;

@@ -1,4 +1,4 @@
-// ControlService.Backup: the bytes of a backup's file (server/node/backup_file.h).
+// ControlService.Backup: streams a backup file (server/node/backup_file.h).
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -10,18 +10,18 @@
 
 enum { PIECE = 256 * 1024 };
 
-// waiting for the snapshot -> (read -> sent)* -> over
+// States: waiting for the snapshot -> (read -> sent)* -> ended
 struct backup {
     struct nl_server *server;
-    struct nl_rpc_call *call;  // a reference; NULL when it is over
+    struct nl_rpc_call *call;  // a reference; NULL after the call has ended
     struct nl_sha256 *sha256;
     uv_fs_t read;
-    bool busy;   // with the snapshot or a read
+    bool busy;   // waiting for the snapshot or a read
     bool last;   // the piece is the digest
     int fd;      // -1: none yet
     int64_t at;  // in the snapshot
     uint8_t *piece;
-    size_t len;  // of what is to be sent
+    size_t len;  // bytes of `piece` to send
 };
 
 static void free_if_idle(struct backup *b) {
@@ -52,7 +52,7 @@ static void send_piece(struct backup *b) {
     Nodelink__V1__BackupPiece message = NODELINK__V1__BACKUP_PIECE__INIT;
     message.data = (ProtobufCBinaryData){b->len, b->piece};
     if (b->len == 0 || nl_rpc_call_send(b->call, &message.base) != NL_OK) {
-        return;  // there will be room, or its end comes
+        return;  // wait for room or for the end of the call
     }
     b->len = 0;
     if (b->last) {
@@ -99,7 +99,7 @@ static void read_next(struct backup *b) {
     b->busy = uv_fs_read(b->server->loop, &b->read, b->fd, &buf, 1, b->at, on_read) == 0;
 }
 
-// ---- the beginning -----------------------------------------------------------
+// ---- the header --------------------------------------------------------------
 
 static bool make_head(struct backup *b, const struct nl_cluster_backup *from) {
     b->len = nl_backup_head(b->server, from, (char *)b->piece, PIECE);

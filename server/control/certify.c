@@ -1,6 +1,6 @@
-// ControlService: newer certificates for this node, from who has the CA's key. The keys stay here.
-// What is for something else than before is not taken, nor a CA that none of before vouches for:
-// the token of an administrator alone can't bring one.
+// ControlService: installs renewed certificates on this node, sent by the holder of the CA's key.
+// The node's keys stay here. A certificate must have the same key, names and usages as before, and
+// a new CA must be cross-signed by a trusted one, so an admin token alone cannot introduce a CA.
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -17,11 +17,11 @@
 
 enum { FILE_BYTES_MAX = 1 << 20, FILES = 3, CA = 0, CERT, ISSUER };
 
-// In the order in which they are written: whatever a crash leaves behind fits together.
+// The files are in write order, which keeps them consistent after a crash at any point.
 struct set {
-    const char *path[FILES];  // of the settings; NULL: not used
+    const char *path[FILES];  // from the settings; NULL: not used
     char *pem[FILES];         // owned
-    bool came[FILES];         // over the cluster, before
+    bool came[FILES];         // the current one was received through the cluster
 };
 
 static void open_set(const struct nl_settings *s, struct set *ret) {
@@ -32,7 +32,7 @@ static void open_set(const struct nl_settings *s, struct set *ret) {
         const char *path = ret->path[i] != NULL ? nl_tls_store_path(ret->path[i], stored) : NULL;
         ret->came[i] = path != ret->path[i];
         if (path != NULL && nl_fs_read(path, FILE_BYTES_MAX, &text, &len) == NL_OK) {
-            ret->pem[i] = nl_tls_certs_of(text);  // a file may hold its key, too
+            ret->pem[i] = nl_tls_certs_of(text);  // the file may also contain its key
             explicit_bzero(text, len);
             free(text);
         }
@@ -45,7 +45,7 @@ static void close_set(struct set *set) {
     }
 }
 
-// NULL: they can be taken.
+// Returns why the new certificates are refused, or NULL.
 static const char *problem_of(const struct set *set, const char *const new[FILES]) {
     const char *ca = new[CA][0] != '\0' ? new[CA] : set->pem[CA];
     const char *cert = new[CERT][0] != '\0' ? new[CERT] : set->pem[CERT];
@@ -72,13 +72,13 @@ static int put(const struct set *set, const char *const new[FILES], char *text, 
     return rv;
 }
 
-// New connections look at the files themselves; this is for what goes by them otherwise.
+// New connections read the files themselves. This updates the components that cache them.
 static int reload(struct nl_server *server, char *text, size_t size) {
     int rv = nl_issuer_reload(server->issuer, text, size);
     return rv == NL_OK ? nl_cluster_reload_tls(server->cluster, text, size) : rv;
 }
 
-// What counted before does so again: with certificates that it can't use a node never starts again.
+// Restores the previous certificates, because a node cannot start with unusable ones.
 static void take_back(struct nl_server *server, const struct set *set,
                       const char *const new[FILES]) {
     char text[600];

@@ -1,5 +1,5 @@
-// ControlService: agents are deleted, paused, and get labels from the cluster. An agent that leaves
-// deletes itself (join_service.c).
+// ControlService: deletes, pauses and labels agents. An agent that leaves deletes itself
+// (join_service.c).
 #include <inttypes.h>
 #include <string.h>
 

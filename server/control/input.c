@@ -17,18 +17,18 @@
 
 enum { DATA_BYTES_MAX = 256 * 1024, TEXT_MAX = 64, USER_SHOWN_MAX = 48, READ_MS = 3000 };
 
-// opening (-> looking, where this node may be behind) -> here or there -> over
+// States: opening (-> catching up, if this node may lag) -> local or forwarded -> ended
 struct input {
     struct nl_inputs *owner;
-    struct nl_rpc_call *call;             // a reference; NULL when it is over
-    Nodelink__V1__InputRequest *request;  // owned; the first one, then one that waits for room
-    struct nl_agent_input *here;          // at the agent's stream, or NULL
-    struct nl_rpc_call *there;            // at the node that has it: a reference, or NULL
+    struct nl_rpc_call *call;             // a reference; NULL after the call has ended
+    Nodelink__V1__InputRequest *request;  // owned; the first message, later one that waits for room
+    struct nl_agent_input *here;          // to the agent's stream on this node, or NULL
+    struct nl_rpc_call *there;            // to the owner node: a reference, or NULL
     bool from_peer, opened, half_closed, finished;
-    const char *verb;  // that it needs; NULL: not known yet
+    const char *verb;  // the required permission; NULL: not known yet
     char task_id[NL_STATE_ID_MAX + 1];
-    unsigned looking;  // a read of the cluster is under way
-    uint64_t sent;     // end of what was passed on
+    unsigned looking;  // a cluster read is in progress
+    uint64_t sent;     // end offset of the forwarded data
     struct nl_window window;
     struct input *prev, *next;
 };
@@ -84,16 +84,16 @@ static void finish(struct input *i, enum nl_rpc_code code, const char *text) {
         i->finished = true;
         let_go(i);
         if (code == NL_RPC_OK || code == NL_RPC_ABORTED) {
-            nl_rpc_call_finish(i->call, code, text);  // nothing that its log has to say
+            nl_rpc_call_finish(i->call, code, text);  // not worth logging
         } else {
             nl_control_fail(i->call, code, "%s", text);
         }
     }
 }
 
-// ---- how far it got --------------------------------------------------------
+// ---- progress --------------------------------------------------------------
 
-// While its input was on the way; its agent may have forgotten it since.
+// Whether the task ended while its input was in transit. Its agent may have forgotten it since.
 static bool has_ended(const struct input *i) {
     const struct nl_cluster *cluster = i->owner->server->cluster;
     const struct nl_task *task =
@@ -140,7 +140,7 @@ static void on_taken(void *user, const Nodelink__V1__InputTaken *taken) {
     }
 }
 
-// ---- what it says ----------------------------------------------------------
+// ---- data from the client --------------------------------------------------
 
 static int pass_on(struct input *i, const Nodelink__V1__InputRequest *request) {
     const Nodelink__V1__InputData *data = request->data;
@@ -152,7 +152,7 @@ static int pass_on(struct input *i, const Nodelink__V1__InputRequest *request) {
     return rv;
 }
 
-// What waits for room goes; then the client is read again.
+// Sends the waiting message, then resumes reading from the client.
 static void on_room(void *user) {
     struct input *i = user;
     if (i->finished || !i->opened) {
@@ -189,7 +189,7 @@ static void there_message(struct nl_rpc_call *call, void *user, ProtobufCMessage
     struct input *i = user;
     Nodelink__V1__InputTaken *taken = (void *)message;
     restrict_limit(i, taken);
-    // Why it ended comes with the status.
+    // The reason for an end follows in the call's status.
     if (nl_rpc_call_send(i->call, message) != NL_OK) {
         finish(i, NL_RPC_RESOURCE_EXHAUSTED,
                "failed: the client is not reading the replies on its input stream");
@@ -294,7 +294,7 @@ static void connect_to_task(struct input *i, const struct nl_task *task) {
     nl_rpc_call_resume(i->call);
 }
 
-// To say something is to run something, as whom the task runs; to look on is to read.
+// Writing needs the permission to run the task as its host user. Watching needs only `output`.
 static struct nl_wish wish_of(const char *verb, const struct nl_task *task) {
     return (struct nl_wish){.verb = verb,
                             .agent = task->spec->agent_id,
@@ -302,7 +302,7 @@ static struct nl_wish wish_of(const char *verb, const struct nl_task *task) {
                             .spec = strcmp(verb, "output") == 0 ? NULL : task->spec};
 }
 
-// False: told.
+// Returns false after refusing the call.
 static bool is_allowed(struct input *i, const struct nl_task *task) {
     struct nl_server *server = i->owner->server;
     const Nodelink__V1__InputOpen *open = i->request->open;
@@ -328,7 +328,7 @@ static bool takes_input(const struct nl_task *task) {
     return task->spec->input || task->spec->terminal != NULL;
 }
 
-// `sure`: this node was up to date a moment ago.
+// `sure`: this node has just caught up.
 static void look(struct input *i, bool sure);
 
 static void on_read(void *user, int result, uint64_t index, uint64_t term) {

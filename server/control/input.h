@@ -1,5 +1,5 @@
-// SendInput: from a client, or from the node that it speaks to, to the agent's stream or to the
-// node that has it.
+// SendInput: relays input from a client or another node to the agent's stream, or to the node that
+// owns that stream.
 //
 // Loop thread.
 #ifndef NODELINK_SERVER_CONTROL_INPUT_H
@@ -10,11 +10,11 @@
 struct nl_inputs;
 
 struct nl_inputs *nl_inputs_new(struct nl_server *server);  // NULL: no memory
-void nl_inputs_free(struct nl_inputs *inputs);              // none is open
+void nl_inputs_free(struct nl_inputs *inputs);              // no input may be open
 size_t nl_inputs_count(const struct nl_inputs *inputs);
-// Ends them all; clients go on at another node.
+// Ends all inputs. Clients resume on another node.
 void nl_inputs_end(struct nl_inputs *inputs, const char *text);
-void nl_inputs_recheck(struct nl_inputs *inputs);  // ends those that may not stay
+void nl_inputs_recheck(struct nl_inputs *inputs);  // ends those that are no longer authorized
 
 void nl_control_input(struct nl_rpc_call *call, void *user);  // ControlService.SendInput
 void nl_peer_input(struct nl_rpc_call *call, void *user);     // PeerService.SendInput

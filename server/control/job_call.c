@@ -12,7 +12,7 @@
 
 typedef Nodelink__V1__TaskSpec Spec;
 
-// Agents that the job is not for are refused by name; of those that are not there the submit tells.
+// Refuses, by name, agents that the job is not for. Unknown agents are reported by the submission.
 int nl_job_check_agents(const struct nl_state *state, const struct nl_who *who,
                         const Nodelink__V1__JobSet *job, char *const *agents, size_t n,
                         char why[NL_SAVED_JOB_WHY]) {
@@ -34,7 +34,7 @@ int nl_job_check_agents(const struct nl_state *state, const struct nl_who *who,
         } else if (agent != NULL &&
                    !nl_selection_trusts(state, who, &spec, choose, agent, untrusted)) {
             snprintf(why, NL_SAVED_JOB_WHY, "not allowed: %.490s", untrusted);
-            nl_text_utf8_mend(why);  // where it was cut
+            nl_text_utf8_mend(why);  // truncation may have split a character
             rv = NL_EPERM;
         }
     }
@@ -42,7 +42,7 @@ int nl_job_check_agents(const struct nl_state *state, const struct nl_who *who,
     return rv;
 }
 
-// The request with this spec instead of its own; owned. NULL: no memory.
+// Returns an owned copy of the request with this spec. NULL: no memory.
 static ProtobufCMessage *with_spec(ProtobufCMessage *message, Spec *spec) {
     Spec **place = &((Nodelink__V1__SubmitTaskRequest *)(void *)message)->spec, *asked = *place;
     *place = spec;

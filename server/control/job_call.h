@@ -10,10 +10,10 @@ int nl_job_check_agents(const struct nl_state *state, const struct nl_who *who,
                         const Nodelink__V1__JobSet *job, char *const *agents, size_t n,
                         char why[NL_SAVED_JOB_WHY]);
 
-// The message is a SubmitTaskRequest whose spec names a job. When this node is
-// up to date, the job's command is put in, and `serve` goes on as with any other; else the call is
-// ended. From here on a spec that names a job has its command. Takes the message; `serve` points to
-// what is there all the time.
+// Handles a SubmitTaskRequest whose spec names a job. Once this node has caught up, fills in the
+// job's command and calls `serve` as for any other request. On failure, ends the call. After this
+// point, a spec that names a job always has its command. Takes ownership of the message. `serve`
+// must point to static storage.
 typedef void (*nl_job_serve)(struct nl_rpc_call *call, void *user, ProtobufCMessage *message);
 void nl_job_call(struct nl_rpc_call *call, struct nl_server *server, ProtobufCMessage *message,
                  const nl_job_serve *serve);

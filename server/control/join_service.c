@@ -21,8 +21,8 @@ static const char SHUT[] =
 
 // ---- certificates --------------------------------------------------------------
 
-// Before anything is done: whoever asks with a bad one hears so at once. False: it is told, and the
-// operation is over.
+// Validates the certificate request before anything is changed. On failure, fails the call, ends
+// the operation and returns false.
 static bool csr_ok(struct nl_control_op *op, const ProtobufCBinaryData *csr) {
     const struct nl_tls_request request = {csr->data, csr->len};
     char text[200];
@@ -33,14 +33,14 @@ static bool csr_ok(struct nl_control_op *op, const ProtobufCBinaryData *csr) {
     return false;
 }
 
-// PEM, owned; NULL: the call is ended. Another node may be able to sign: agents go on to the next
-// one when this one is UNAVAILABLE.
+// Returns the PEM certificate (owned), or NULL after ending the call. Agents try the next node
+// after UNAVAILABLE, because it may be able to sign.
 static char *sign(const struct nl_control_op *op, const ProtobufCBinaryData *csr,
                   const char *agent_id) {
     const struct nl_server *server = op->control->server;
     const struct nl_tls_request request = {csr->data, csr->len};
     char text[400], *certificate = NULL;
-    // The other nodes judge it by their clocks.
+    // Use the cluster's time, because the other nodes validate the certificate by their clocks.
     uint64_t now_s = nl_cluster_wall_ms(server->cluster) / 1000;
     if (nl_issuer_sign(server->issuer, &request, agent_id, now_s, &certificate, text,
                        sizeof text) != NL_OK) {
@@ -96,7 +96,7 @@ static void join_refused(struct nl_control_op *op, struct nl_outcome outcome) {
     }
 }
 
-// And can have one here.
+// Whether a certificate was requested and this node can sign it.
 static bool wants_certificate(const struct nl_control_op *op) {
     const Nodelink__V1__JoinRequest *request = (const void *)op->request;
     return request->csr.len > 0 && nl_issuer_signs(op->control->server->issuer);
@@ -166,9 +166,10 @@ static void join(struct nl_rpc_call *call, void *user, ProtobufCMessage *message
     }
 }
 
-// ---- what an agent asks for ----------------------------------------------------
+// ---- requests of agents --------------------------------------------------------
 
-// Its id is op->text. Only the form of its credential is looked at. NULL: the call is ended.
+// Creates an operation with the agent's id in op->text. Checks only the form of the credential.
+// Returns NULL after ending the call.
 static struct nl_control_op *op_of_agent(struct nl_rpc_call *call, struct nl_server *server,
                                          ProtobufCMessage *message,
                                          uint8_t ret_token_sha256[NL_SHA256_LEN]) {
@@ -209,14 +210,14 @@ static void leave_done(struct nl_control_op *op, struct nl_outcome outcome,
                         op->text);
         return;
     }
-    // Not known: asked again after the answer was lost, or deleted from elsewhere.
+    // An unknown agent is a success: this is a retry, or it was deleted from elsewhere.
     if (outcome.code == NL_OUTCOME_NO_AGENT || nl_control_deleted(op, op->text, outcome)) {
         Nodelink__V1__LeaveReply reply = NODELINK__V1__LEAVE_REPLY__INIT;
         nl_rpc_call_reply(op->call, &reply.base);
     }
 }
 
-// The token is judged when the entry applies: this node may know less than the others.
+// The token is checked when the log entry is applied, because this node may lag behind.
 static void leave(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
     uint8_t hash[NL_SHA256_LEN];
     struct nl_control_op *op = op_of_agent(call, user, message, hash);

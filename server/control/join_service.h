@@ -1,5 +1,5 @@
-// JoinService: hosts become agents, and leave. Its callers have no client's token: each method
-// looks at the credential that it asks for.
+// JoinService: hosts join and leave as agents. Callers have no user token, so each method checks
+// its own credential.
 #ifndef NODELINK_SERVER_CONTROL_JOIN_SERVICE_H
 #define NODELINK_SERVER_CONTROL_JOIN_SERVICE_H
 

@@ -1,5 +1,4 @@
-// ControlService: tokens with which hosts join. Only the SHA-256 of a token's secret goes into the
-// log.
+// ControlService: join tokens. Only the SHA-256 of a token's secret is written to the Raft log.
 #include <stdlib.h>
 #include <string.h>
 

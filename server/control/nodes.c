@@ -1,7 +1,7 @@
-// ControlService and PeerService: nodes are added, removed, moved and made the leader.
+// ControlService and PeerService: add, remove and move nodes, and transfer leadership.
 //
-// People know nodes by their names, the cluster by ids. While one is replaced by another of the
-// same name there are two: the first is the one that goes.
+// Users refer to nodes by name, and the cluster by id. During a replacement, two nodes may have the
+// same name. The one with the lower id is being removed.
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,10 +17,10 @@
 #include "server/control/control.h"
 #include "server/control/peer_service.h"
 
-// A node that was heard so lately may still run.
+// A node that responded within HEARD_MS may still be running.
 enum { TIMEOUT_MS = 30000, TIMEOUT_MS_MAX = 60000, HEARD_MS = 2000, NAMES_SIZE = 700 };
 
-// ---- who they are --------------------------------------------------------------
+// ---- finding nodes -------------------------------------------------------------
 
 static const struct nl_cluster_peer_status *by_id(struct nl_server *server, uint64_t id) {
     const struct nl_cluster_peer_status *peer =
@@ -28,7 +28,7 @@ static const struct nl_cluster_peer_status *by_id(struct nl_server *server, uint
     return peer != NULL && peer->id == id ? peer : NULL;
 }
 
-// Of two with this name the one that goes, or the one that stays. 0: none has it.
+// Returns the id for this name, or 0. If two nodes have it, `goes` selects the one being replaced.
 static uint64_t id_of(struct nl_server *server, const char *name, bool goes) {
     const struct nl_cluster_peer_status *peer = nl_cluster_peer_next(server->cluster, 0);
     uint64_t id = 0;
@@ -53,7 +53,7 @@ static void fail_unknown(struct nl_server *server, struct nl_rpc_call *call, con
                     names);
 }
 
-// ---- a change under way ----------------------------------------------------------
+// ---- a change in progress --------------------------------------------------------
 
 enum asker {
     CLIENT,
@@ -83,7 +83,7 @@ static void reply_peer(const struct change *c, const struct nl_cluster_changed *
     nl_rpc_call_reply(c->call, &reply.base);
 }
 
-// A node that was removed may not know the list without itself yet.
+// A removed node's own member list may still include it.
 static size_t leave_out(uint64_t id, Nodelink__V1__Member **members, size_t n) {
     size_t left = 0;
     for (size_t i = 0; i < n; i++) {
@@ -169,7 +169,7 @@ static uint64_t time_for(const struct nl_rpc_call *call, uint64_t wanted_ms) {
     return left < limit ? left : limit;
 }
 
-// Takes over the call's end. `name` is for what is said.
+// Becomes responsible for ending the call. `name` is for messages.
 static void begin(struct nl_server *server, struct nl_rpc_call *call, const char *name,
                   const struct nl_cluster_change *wanted, uint64_t timeout_ms, enum asker asker) {
     struct change *c = calloc(1, sizeof *c);
@@ -221,8 +221,8 @@ static bool addresses_ok(struct nl_rpc_call *call, const char *raft, const char 
     return true;
 }
 
-// A living node can't be replaced by itself. One that is gone can: another machine has its name and
-// addresses.
+// A running node cannot replace itself. A dead one can be replaced by another machine with the same
+// name and addresses.
 static bool is_itself(struct nl_server *server, const Nodelink__V1__ChangeNodeRequest *r,
                       uint64_t replaced) {
     const struct nl_cluster_peer_status *old = by_id(server, replaced);
@@ -260,7 +260,7 @@ static void change_node(struct nl_server *server, struct nl_rpc_call *call,
         fail_unknown(server, call, r->node);
         return;
     }
-    // Copied: the status is one for all.
+    // Copy the addresses, because the status buffer is shared.
     char raft[300], grpc[300];
     snprintf(raft, sizeof raft, "%s",
              *r->raft_address != '\0' ? r->raft_address : peer->raft_address);
@@ -277,7 +277,7 @@ static void change_node(struct nl_server *server, struct nl_rpc_call *call,
     }
 }
 
-// Now this node knows every member that there was when it was asked.
+// This node now knows every member that existed when the request arrived.
 static void read_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__ChangeNodeRequest *request = (const void *)op->request;
     const ProtobufCBinaryData *proof = &request->secret_proof;
@@ -322,7 +322,7 @@ static bool is_return(const Nodelink__V1__MemberChange *change) {
            m != NULL && nl_text_id_ok(m->name);
 }
 
-// A node that lost its disk asks for itself. Its settings may say the id of an earlier life.
+// A node that lost its disk requests its own replacement. Its configuration may have an old id.
 static void come_back(struct nl_server *server, struct nl_rpc_call *call,
                       const Nodelink__V1__MemberChange *change) {
     const Nodelink__V1__PeerMember *m = change->member;

@@ -1,6 +1,6 @@
 // ControlService: runs over many agents.
 //
-// Who began a run may see and end it; others need the right on all agents.
+// The user who started a run may view and cancel it. Others need the permission on all agents.
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -36,7 +36,7 @@ enum {
 void nl_run_fill(const struct nl_run *run, Nodelink__V1__Run *ret) {
     nodelink__v1__run__init(ret);
     ret->id = run->id;
-    // Clients of earlier versions know no hold.
+    // Older clients do not know about holds.
     ret->state = (Nodelink__V1__RunState)(run->held && run->state == NL_RUN_GOES ? NL_RUN_PAUSED
                                                                                  : run->state);
     ret->held = run->held;
@@ -61,7 +61,7 @@ static bool may(const struct nl_server *server, struct nl_rpc_call *call, const 
     return nl_access_allows(nl_cluster_state(server->cluster), &who, &wish, NULL, NULL);
 }
 
-// ---- a new one ---------------------------------------------------------------
+// ---- creating a run ----------------------------------------------------------
 
 static bool is_allowed_on(struct nl_control_op *op, const char *agent,
                           const Nodelink__V1__TaskSpec *spec, bool is_check) {
@@ -86,7 +86,8 @@ static bool is_allowed_on(struct nl_control_op *op, const char *agent,
     return true;
 }
 
-// On every agent, and on that of the check. Else it is told, and the operation is over.
+// Checks the permissions on every agent, including that of the check. A refusal fails the call and
+// ends the operation.
 static bool is_allowed(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan) {
     for (size_t i = 0; i < plan->n_agents; i++) {
         if (!is_allowed_on(op, plan->agents[i], plan->verify, true) ||
@@ -129,8 +130,7 @@ bool nl_run_knows_check(const struct nl_server *server, const Nodelink__V1__RunP
     return plan->check == NULL || (agent != NULL && agent->connection != NL_AGENT_DELETED);
 }
 
-// Whether the caller may do what the plan does on all agents, and its check. Else the call is
-// ended.
+// Whether the caller may run the plan on all agents, and its check. If not, ends the call.
 static bool may_do(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan) {
     struct nl_server *server = op->control->server;
     const Nodelink__V1__TaskSpec *specs[] = {plan->check, plan->verify, plan->spec};
@@ -298,7 +298,7 @@ static void propose_or_preview(struct nl_control_op *op) {
     }
 }
 
-// As of a submit: the reply and the audit need an id.
+// Adds a random id if there is none. As with a task, the reply and the audit log need one.
 static ProtobufCMessage *with_id(ProtobufCMessage *message) {
     Nodelink__V1__CreateRunRequest *request = (void *)message;
     if (request->run_id[0] != '\0') {
@@ -314,7 +314,7 @@ static ProtobufCMessage *with_id(ProtobufCMessage *message) {
     return copy;
 }
 
-// Takes the request.
+// Takes ownership of the request.
 static void begin(struct nl_server *server, struct nl_rpc_call *call, ProtobufCMessage *owned) {
     const Nodelink__V1__CreateRunRequest *request = (const void *)owned;
     struct nl_control_op *op = nl_control_op_new(server, call, owned);
@@ -326,7 +326,7 @@ static void begin(struct nl_server *server, struct nl_rpc_call *call, ProtobufCM
     nl_control_op_name(op, "run %s on %zu agents", request->run_id, plan->n_agents);
     op->write_done = create_done;
     uint64_t bytes = plan->n_agents * protobuf_c_message_get_packed_size(&plan->spec->base);
-    // Asked for again it is the same run, whoever has gone since.
+    // A repeated request is the same run, even if the check's agent has been deleted since.
     bool known = nl_run_knows_check(server, plan) ||
                  nl_state_run(nl_cluster_state(server->cluster), request->run_id) != NULL;
     if (!is_allowed(op, plan)) {
@@ -345,10 +345,10 @@ static void begin(struct nl_server *server, struct nl_rpc_call *call, ProtobufCM
     }
 }
 
-// ---- whom a selection means ----------------------------------------------------
+// ---- resolving a selector ------------------------------------------------------
 
-// Of those that the caller may see, and that the saved job is for. The ids are the state's, the
-// array is owned.
+// Selects among the agents that the caller may see and that the saved job is for. The caller frees
+// the array; the ids are borrowed from the state.
 static int select_agents(const struct nl_state *state, const struct nl_who *who,
                          const char *selection, const Nodelink__V1__TaskSpec *spec, char ***ret,
                          size_t *ret_n, char *error, size_t error_size) {
@@ -535,7 +535,7 @@ void nl_control_create_run(struct nl_rpc_call *call, void *user, ProtobufCMessag
     }
 }
 
-// ---- one ---------------------------------------------------------------------
+// ---- one run -----------------------------------------------------------------
 
 static const struct nl_run *find(const struct nl_control_op *op, const char *id, const char *verb) {
     const struct nl_server *server = op->control->server;
@@ -615,9 +615,9 @@ void nl_control_get_run(struct nl_rpc_call *call, void *user, ProtobufCMessage *
     }
 }
 
-// ---- all ---------------------------------------------------------------------
+// ---- listing -----------------------------------------------------------------
 
-// What a list says of a plan.
+// A run with the parts of its plan that a list shows.
 struct brief {
     Nodelink__V1__Run run;
     Nodelink__V1__RunPlan plan;
@@ -740,7 +740,7 @@ static void change_done(struct nl_control_op *op, struct nl_outcome outcome,
     nl_rpc_call_reply(op->call, &reply.base);
 }
 
-// When this node is up to date: only then it knows whose the run is.
+// Runs after this node has caught up, because only then is the run's owner known.
 static void change_now(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     Nodelink__V1__ChangeRunRequest *request = (void *)op->request;
     const struct nl_run *run = find(op, request->run_id, "cancel");

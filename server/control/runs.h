@@ -1,24 +1,23 @@
-// What runs and schedules share. Loop thread.
+// Code shared by runs and schedules. Loop thread.
 #ifndef NODELINK_SERVER_CONTROL_RUNS_H
 #define NODELINK_SERVER_CONTROL_RUNS_H
 
 #include "common/proto/plan.h"
 #include "server/control/control.h"
 
-// What is wrong with it, its agents aside, for a person; NULL: nothing. `plan` may be NULL.
+// Returns an error message for the plan, ignoring its agents, or NULL. `plan` may be NULL.
 const char *nl_run_plan_problem(const Nodelink__V1__RunPlan *plan);
 const char *nl_run_agents_problem(const Nodelink__V1__RunPlan *plan);
-// Whether the agent of its check, if it has one, is there: for a node that is up to date.
+// Whether the agent of the plan's check, if any, exists. Reliable only on an up-to-date node.
 bool nl_run_knows_check(const struct nl_server *server, const Nodelink__V1__RunPlan *plan);
 #define NL_RUN_NO_CHECK "failed: no agent is called %s, for the check; nothing was done"
-// Whether all nodes know what the plan uses; `extended`: feature version 15 in any case. False: the
-// call is ended, and the operation is over.
+// Whether all nodes support the plan's features. `extended` requires at least feature version 15.
+// On failure, fails the call, ends the operation and returns false.
 bool nl_run_all_know(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan, bool extended);
-// The plan as it is stored: in the caller's name.
-// Points into the original and the operation.
+// Copies the plan for storage, with the caller as submitter. Borrows from `plan` and `op`.
 void nl_run_sign(const struct nl_control_op *op, const Nodelink__V1__RunPlan *plan, char *trace,
                  struct nl_plan_copy *ret);
-// Points into the run; without its plan.
+// Borrows from the run. Does not fill in the plan.
 void nl_run_fill(const struct nl_run *run, Nodelink__V1__Run *ret);
 
 // Whether the caller may resume it. It runs with the permissions of the user who started it.

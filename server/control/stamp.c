@@ -10,7 +10,8 @@
 
 typedef Nodelink__V1__TaskSpec Spec;
 
-// Of a `cmd` that the node writes. A longer one is cut with a mark; `argv` has all of it.
+// The size limit of a `cmd` that the node writes. A longer one is truncated with a mark, and `argv`
+// keeps the full command.
 enum { CMD_SIZE = 4096 };
 
 struct stamp {

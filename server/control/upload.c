@@ -15,31 +15,31 @@
 
 enum {
     GIVERS_MAX = 256,
-    COPY_WAIT_MS = 10000,  // without a word of the second copy; then the client hears without it
+    COPY_WAIT_MS = 10000,  // without progress of the second copy; then reply without it
     SOON_MS = 20,
-    LEFT_WAIT_MS = 5000,  // for the end of the call that wrote it before
-    KEPT_STEP = 1 << 20,  // each of them is told
-    AHEAD_MAX = 4 << 20,  // of the other node: this is lost with this one, and sent again
+    LEFT_WAIT_MS = 5000,  // for the previous writer's call to end
+    KEPT_STEP = 1 << 20,  // interval of progress reports
+    AHEAD_MAX = 4 << 20,  // lead over the other node; sent again if this node fails
 };
 
-// begun -> coming -> all is here (-> another node has it, too) -> told -> over
+// States: started -> receiving -> complete (-> copied to another node) -> replied -> ended
 struct giver {
     struct nl_givers *owner;
     struct nl_rpc_call *call;  // a reference
-    struct nl_upload *upload;  // NULL: nothing has come yet
+    struct nl_upload *upload;  // NULL: nothing received yet
     char user[NL_STATE_USER_NAME_MAX + 1];
-    // Of one that can be gone on with; "": it is none.
+    // Set for a resumable upload; otherwise "".
     char key[NL_UPLOAD_KEY_LEN + 1], id[NL_UPLOAD_ID_SIZE];
     uint64_t left_until_ms;
     struct nl_rpc_call *copy;  // KeepUpload at another node, or NULL
-    uint64_t asked;            // the node that was asked last for it; 0: none
-    uint64_t kept;             // that the other node has
+    uint64_t asked;            // the last node asked for a copy; 0: none
+    uint64_t kept;             // bytes that the other node has
     uint64_t kept_told;
     struct nl_window window;  // open once a client that obeys limits has an upload
     uint64_t limit_told;
     bool obeys_limit;
-    bool copied;   // or nobody can
-    bool stalled;  // the other node: the client doesn't wait for it
+    bool copied;   // also true if no node can take a copy
+    bool stalled;  // the other node is stalled, so the client does not wait for it
     bool writing;  // to this node's disk
     bool complete, told, finished;
     uv_timer_t timer;
@@ -147,7 +147,7 @@ static void tell(struct giver *g) {
     reply(g, &(Nodelink__V1__UploadReply){.whole = true});
 }
 
-// What a client that can't read it again need not keep any more.
+// Reports the stored offset, so that a client that cannot reread its input can drop its buffer.
 static void tell_kept(struct giver *g) {
     if (g->finished || g->key[0] == '\0' || g->complete) {
         return;
@@ -161,7 +161,7 @@ static void tell_kept(struct giver *g) {
 
 static void claim(struct giver *g);
 
-// With a key the client waits for the other node, too.
+// For a resumable upload, the client also waits for the other node.
 static void take_more(struct giver *g) {
     bool ahead = nl_upload_size(g->upload) > g->kept + AHEAD_MAX;
     bool waits = g->key[0] != '\0' && ahead && !g->copied && !g->stalled;
@@ -179,7 +179,7 @@ static void on_timer(uv_timer_t *timer) {
         claim(g);
     } else if (g->complete) {
         tell(g);
-    } else {  // who has nearly all waits for the client
+    } else {  // a nearly complete copy is waiting for the client, not stalled
         g->stalled = nl_upload_size(g->upload) >= g->kept + 2 * KEPT_STEP;
         tell_kept(g);
         take_more(g);
@@ -242,7 +242,7 @@ static bool ask(struct giver *g, uint64_t node) {
     return true;
 }
 
-// Of the nodes that answer, one after the other: alone, this one's death would lose it.
+// Asks each reachable node in turn to keep a copy, so that the upload survives this node's failure.
 static void ask_for_copy(struct giver *g) {
     struct nl_cluster *cluster = g->owner->server->cluster;
     const struct nl_cluster_peer_status *peer =
@@ -290,7 +290,7 @@ static bool begin_without_key(struct giver *g) {
     return begun;
 }
 
-// What is there of it, or a new one.
+// Takes over the interrupted upload, or starts a new one.
 static void claim(struct giver *g) {
     uint64_t now = nl_clock_mono_ms();
     int rv = g->left_until_ms != 0 ? nl_upload_take_over(g->owner->server->uploads, g->user, g->key,
@@ -323,7 +323,7 @@ static void begin_with_key(struct giver *g, const Nodelink__V1__UploadRequest *r
     claim(g);
 }
 
-// ---- what comes ------------------------------------------------------------
+// ---- incoming data ---------------------------------------------------------
 
 static void on_written(void *user, int rv) {
     struct giver *g = user;
@@ -380,7 +380,7 @@ static void on_half_close(struct nl_rpc_call *call, void *user) {
     }
 }
 
-// It is for tasks with input, of which one may submit some. False: told.
+// Uploads are the input of tasks, so the caller needs `run` or `put`. False: the call was refused.
 static bool is_allowed(struct nl_server *server, struct nl_rpc_call *call,
                        const struct nl_who *who) {
     const struct nl_wish run = {.verb = "run"}, put = {.verb = "put"};
@@ -441,14 +441,15 @@ struct reading {
     struct nl_rpc_call *call;         // a reference
     struct nl_upload_reader *reader;  // NULL before the first request
     uint64_t offset, limit;           // limit 0: none
-    bool whole;                       // it is kept here, and only told how much of it
+    bool whole;                       // this node keeps a copy and reports only its progress
     bool at_limit;
 };
 
 static void go_on(struct reading *r) {
     r->at_limit = !r->whole && r->limit != 0 && r->offset >= r->limit;
     if (r->whole) {
-        nl_upload_read(r->reader, r->offset + KEPT_STEP - 1, 1);  // when the last byte is there
+        // Wait for the last byte of the next step.
+        nl_upload_read(r->reader, r->offset + KEPT_STEP - 1, 1);
     } else if (!r->at_limit) {
         nl_upload_read(r->reader, r->offset, NL_UPLOAD_PIECE_MAX);
     }
@@ -463,13 +464,13 @@ static void on_data(void *user, const uint8_t *data, size_t len, bool end) {
         piece.data.len = 0;
         r->offset += len > 0 ? KEPT_STEP : 0;
         piece.kept = r->offset;
-        nl_rpc_call_send(r->call, &piece.base);  // if there is no room the next one says it
+        nl_rpc_call_send(r->call, &piece.base);  // if the queue is full, the next report covers it
         if (end) {
             nl_rpc_call_finish(r->call, NL_RPC_OK, "");
         } else {
             go_on(r);
         }
-    } else if (nl_rpc_call_send(r->call, &piece.base) == NL_OK) {  // else it is read again
+    } else if (nl_rpc_call_send(r->call, &piece.base) == NL_OK) {  // otherwise it is read again
         r->offset += len;
         if (end) {
             nl_rpc_call_finish(r->call, NL_RPC_OK, "");

@@ -1,4 +1,4 @@
-// Over HTTP: who the caller is, and what he may; who did what.
+// HTTP routes for the caller's identity and permissions, and for the audit log.
 #include <string.h>
 
 #include "common/proto/messages.h"
@@ -6,7 +6,8 @@
 #include "server/http/api.h"
 #include "server/http/call.h"
 
-// Lines of the audit are read and written again on the loop's thread: a few milliseconds.
+// Audit lines are parsed and serialized on the loop thread. The limit keeps that to a few
+// milliseconds.
 enum { LINES_DEFAULT = 100, LINES_MAX = 1000 };
 
 // ---- who am I ------------------------------------------------------------------
@@ -73,7 +74,7 @@ static void read_lines(struct nl_http_request *request, const ProtobufCMessage *
     while (at < end) {
         const char *newline = memchr(at, '\n', (size_t)(end - at));
         size_t len = newline != NULL ? (size_t)(newline - at) : (size_t)(end - at);
-        json_t *line = json_loadb(at, len, 0, NULL);  // NULL: cut off, as by a full disk
+        json_t *line = json_loadb(at, len, 0, NULL);  // NULL: truncated, for example by a full disk
         if (line != NULL) {
             json_array_append_new(lines, line);
         }

@@ -68,7 +68,8 @@ void nl_http_agents_list(struct nl_http_request *request, void *user) {
 static void shown(struct nl_http_request *request, const ProtobufCMessage *message) {
     const Nodelink__V1__GetAgentReply *reply = (const void *)message;
     json_t *object = nl_json_agent(reply->agent);
-    // "node" of an agent is its owner, so the answering one stands in the reply's head only.
+    // An agent's "node" is its owner. Nest it so that it does not clash with the reply's own
+    // "node".
     json_t *wrapped = json_pack("{s:o}", "agent", object);
     nl_http_reply_json(request, 200, reply->header, wrapped);
 }

@@ -15,7 +15,7 @@
 enum {
     ERRORS_MAX = 1024,
     ATTEND_AGAIN_MS = 500,
-    AWAY_MS = 3000,  // agents that move to another node are back by then
+    AWAY_MS = 3000,  // an agent that moves to another node reconnects within this time
     WAIT_MS = 10000,
 };
 
@@ -28,13 +28,13 @@ struct nl_copy_task {
     void *user;
     char *id, *agent;  // owned
     enum phase phase;
-    struct nl_rpc_call *call;       // of the phase: a reference; NULL: over
-    struct nl_rpc_call *attending;  // who is there for the task: a reference; or NULL
-    uv_timer_t again;               // to attend, when the agent had moved
+    struct nl_rpc_call *call;       // the current phase's call: a reference; NULL: ended
+    struct nl_rpc_call *attending;  // the input call that attends the task: a reference, or NULL
+    uv_timer_t again;               // attends again after the agent has moved
     bool attend, existed, offline;
-    bool submitted;     // it is the cluster's
-    bool left, cancel;  // as told while it was being submitted
-    uint64_t taken;     // of its output
+    bool submitted;     // the cluster has accepted the task
+    bool left, cancel;  // nl_copy_task_leave was called during the submission
+    uint64_t taken;     // output bytes consumed
     char errors[ERRORS_MAX];
     size_t n_errors;
 };
@@ -52,7 +52,7 @@ const struct nl_task *nl_copy_task_record(const struct nl_copy_task *c) {
     return cluster != NULL ? nl_state_task(nl_cluster_state(cluster), c->id) : NULL;
 }
 
-// ---- its end ---------------------------------------------------------------
+// ---- ending the task -------------------------------------------------------
 
 static int ignore_message(void *user, const ProtobufCMessage *message) {
     (void)user;
@@ -77,7 +77,7 @@ static int start_call(struct nl_server *server, const char *method, const Protob
                         : NL_ENOMEM;
 }
 
-// If it fails, the task ends by itself when nobody was there for a while.
+// If the cancel fails, the task still ends after it has been unattended for a while.
 static void end_task(struct nl_server *server, const char *id) {
     static const struct nl_rpc_local_events events = {ignore_message, on_cancelled};
     Nodelink__V1__CancelTaskRequest m = NODELINK__V1__CANCEL_TASK_REQUEST__INIT;
@@ -121,13 +121,13 @@ void nl_copy_task_leave(struct nl_copy_task *c, bool cancel) {
     c->cancel = cancel;
     uv_timer_stop(&c->again);
     drop_call(&c->attending);
-    if (c->phase != SUBMITTING || c->call == NULL) {  // else there may be a task, or not
+    if (c->phase != SUBMITTING || c->call == NULL) {  // else a task may yet be created
         drop_call(&c->call);
         dispose(c);
     }
 }
 
-// ---- somebody is there -----------------------------------------------------
+// ---- attending the task ----------------------------------------------------
 
 static void attend(struct nl_copy_task *c);
 
@@ -157,7 +157,7 @@ static void attend(struct nl_copy_task *c) {
     }
 }
 
-// ---- what it says ----------------------------------------------------------
+// ---- output ----------------------------------------------------------------
 
 static void note_errors(struct nl_copy_task *c, const ProtobufCBinaryData *bytes) {
     size_t room = sizeof c->errors - 1 - c->n_errors;
@@ -281,7 +281,8 @@ static int on_agent(void *user, const ProtobufCMessage *message) {
     return NL_OK;
 }
 
-// Before a client sends gigabytes, or waits, for nothing. What the submit says counts.
+// Fails early, before a client uploads gigabytes or waits in vain. The submission has the last
+// word.
 static void on_look_end(void *user, const struct nl_rpc_status *status) {
     struct nl_copy_task *c = user;
     char text[256];
@@ -337,7 +338,7 @@ char *nl_copy_task_command(const char *builtin, char *const *argv, size_t n) {
 
 // ---- refusals --------------------------------------------------------------
 
-// The texts are the C library's, which the agent's program has in English.
+// Matches the C library's error texts, which the agent always prints in English.
 void nl_copy_task_refuse(const struct nl_copy_task *c, struct nl_http_request *request,
                          const char *text) {
     static const struct {
@@ -361,7 +362,7 @@ void nl_copy_task_refuse(const struct nl_copy_task *c, struct nl_http_request *r
     nl_http_fail(request, kinds[i].status, kinds[i].code, "", "%s: %s", c->agent, text);
 }
 
-// Why it did not end well; `unknown`: maybe it did.
+// Returns why the task did not succeed. *ret_unknown: it may have succeeded after all.
 static const char *reason_of(const struct nl_copy_task *c, const struct nl_task *task,
                              bool *ret_unknown) {
     const Nodelink__V1__TaskResult *result = task->result;

@@ -1,8 +1,9 @@
-// The task of a copy that a request over HTTP stands for: submitted, then followed to its end,
-// wherever its agent goes.
+// The task behind an HTTP file copy. Submits it and follows it to its end, even if its agent moves
+// to another node.
 //
-// Loop thread. The events may come from inside of nl_copy_task_new and nl_copy_task_submit, and any
-// of them may call nl_copy_task_leave: behind these two a caller touches nothing of its own.
+// Loop thread. Events may be called from inside nl_copy_task_new and nl_copy_task_submit, and any
+// event may call nl_copy_task_leave. A caller must therefore not touch its own state after those
+// two calls.
 #ifndef NODELINK_SERVER_HTTP_COPY_TASK_H
 #define NODELINK_SERVER_HTTP_COPY_TASK_H
 
@@ -14,29 +15,30 @@
 struct nl_copy_task;
 
 struct nl_copy_task_events {
-    // Its agent is there, or it was submitted before.
+    // The agent is available, or the task was submitted earlier.
     void (*on_ready)(void *user);
-    // The next bytes of its standard output. NL_OK: all were taken; NL_EFULL: *ret_taken of them,
-    // the rest comes again after nl_copy_task_writable.
+    // Delivers standard output. Return NL_OK if all was consumed, or NL_EFULL with *ret_taken set.
+    // The rest is delivered again after nl_copy_task_writable.
     int (*on_output)(void *user, const uint8_t *data, size_t len, size_t *ret_taken);
-    // The last one. OK: the task has ended, and all of its output was told. Else it was not
-    // submitted, or can't be followed any more.
+    // The last event. OK: the task has ended and all its output was delivered. Otherwise it was not
+    // submitted, or can no longer be followed.
     void (*on_end)(void *user, const struct nl_rpc_status *status);
 };
 
-// Looks for the agent first. `request` is kept; id: NULL: one is made. NL_ENOMEM: no event came.
+// Starts by looking up the agent. Keeps a reference to `request`. A NULL `id` generates one. After
+// NL_ENOMEM, no event was called.
 int nl_copy_task_new(struct nl_server *server, struct nl_http_request *request, const char *agent,
                      const char *id, const struct nl_copy_task_events *events, void *user,
                      struct nl_copy_task **ret);
-// When it is ready. `spec` needs builtin, argv and cmd. attend: the task ends when nobody follows
-// it any more, also when this node dies.
+// Call after on_ready. `spec` needs builtin, argv and cmd. With `attend`, the task ends when nobody
+// follows it any more, even if this node dies.
 void nl_copy_task_submit(struct nl_copy_task *task, const Nodelink__V1__TaskSpec *spec,
                          bool attend);
 void nl_copy_task_writable(struct nl_copy_task *task);
-// Frees it. cancel: the task is ended, too. NULL is allowed.
+// Frees the object. With `cancel`, also cancels the task. NULL is allowed.
 void nl_copy_task_leave(struct nl_copy_task *task, bool cancel);
 
-// format=file (false; so it is without) or tree. false: it was refused.
+// Parses format=file (the default) or format=tree. false: the request was refused.
 bool nl_http_take_format(struct nl_http_request *request, bool *ret_tree);
 // A path is absolute or starts with ~. false: the request was refused.
 bool nl_http_check_path(struct nl_http_request *request, const char *path);
@@ -44,14 +46,14 @@ bool nl_http_check_path(struct nl_http_request *request, const char *path);
 char *nl_copy_task_command(const char *builtin, char *const *argv, size_t n);
 
 const char *nl_copy_task_id(const struct nl_copy_task *task);
-// As the cluster has it; NULL: it doesn't.
+// Returns the task's record in the replicated state, or NULL.
 const struct nl_task *nl_copy_task_record(const struct nl_copy_task *task);
 bool nl_copy_task_existed(const struct nl_copy_task *task);  // before this submit
 
-// Refuses the request with what was said about a file: `text` decides the status.
+// Refuses the request with the agent's message about a file. `text` determines the HTTP status.
 void nl_copy_task_refuse(const struct nl_copy_task *task, struct nl_http_request *request,
                          const char *text);
-// After on_end: if the task has not ended well the request is refused with the reason.
+// Call after on_end. If the task did not succeed, refuses the request with the reason.
 bool nl_copy_task_succeeded(const struct nl_copy_task *task, struct nl_http_request *request,
                             const struct nl_rpc_status *status);
 

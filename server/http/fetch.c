@@ -1,9 +1,9 @@
-// GET /v1/agents/{id}/files: a file of an agent's host as it is there, or files and folders as a
-// stream of them.
+// GET /v1/agents/{id}/files: downloads one file from an agent's host, or a stream of files and
+// directories.
 //
-// How long a file is nobody says before its end. So up to HELD_MAX bytes wait for it, and the head
-// of a short answer has the length and the digest. A longer one goes in chunks, the digest behind
-// them; if what came is not the whole file, the connection breaks off.
+// A file's length is not known before its end. Up to HELD_MAX bytes are buffered, so a short
+// response has the length and digest in its headers. A longer one is chunked, with the digest in a
+// trailer. If the file turns out to be incomplete, the connection is aborted.
 #include <stdlib.h>
 #include <string.h>
 
@@ -20,12 +20,12 @@ enum { HELD_MAX = 64 * 1024, PIECE = 64 * 1024, ARGV_MAX = 67 };
 
 struct fetch {
     struct nl_http_request *request;  // a reference
-    struct nl_copy_task *task;        // NULL: over
-    struct nl_plain *plain;           // NULL: the stream itself is wanted
-    struct nl_buf held;               // until the head is sent
-    char *argv[ARGV_MAX];             // of the task; the texts are the request's
+    struct nl_copy_task *task;        // NULL: ended
+    struct nl_plain *plain;           // NULL: the client wants the raw stream
+    struct nl_buf held;               // buffered until the headers are sent
+    char *argv[ARGV_MAX];             // of the task; the strings belong to the request
     size_t n_argv;
-    bool begun;  // then on_closed frees
+    bool begun;  // the response has started, so on_closed frees this
 };
 
 static void let_go(struct fetch *f, bool cancel) {
@@ -88,7 +88,7 @@ static bool pass_on(void *user, const void *data, size_t len) {
     return rv == NL_OK;
 }
 
-// All has come. What was held is the whole answer.
+// All data has arrived. If the response has not started, the buffer is the whole body.
 static void finish(struct fetch *f) {
     char hex[2 * NL_SHA256_LEN + 1] = "";
     if (f->plain != NULL) {
@@ -111,9 +111,9 @@ static void finish(struct fetch *f) {
     fetch_free(f);
 }
 
-// ---- what went wrong -------------------------------------------------------
+// ---- errors ----------------------------------------------------------------
 
-// Where the head was sent only the end of the connection can say so.
+// Once the headers are sent, an error can be reported only by aborting the connection.
 static bool broke_off(struct fetch *f) {
     if (f->begun) {
         nl_http_stream_break(f->request);
@@ -134,7 +134,7 @@ static void refuse(struct fetch *f, enum nl_plain_found found, const char *text)
         nl_http_fail(f->request, 502, "DATA_LOSS", "try again", "what the agent sent: %s", text);
     } else {
         nl_copy_task_refuse(f->task, f->request, text);
-        let_go(f, false);  // it has nothing more to say
+        let_go(f, false);  // the task has no more output
     }
     fetch_free(f);
 }
@@ -172,8 +172,8 @@ static bool none(void *user, const void *data, size_t len) {
     return true;
 }
 
-// Of a stream that came whole before anything was answered: what says why there is nothing in it.
-// NULL: there is something.
+// For a stream that ended before the response started: returns a parser that has the reason why the
+// stream is empty, or NULL if it is not empty.
 static struct nl_plain *why_nothing(const struct fetch *f) {
     size_t taken = 0;
     struct nl_plain *p = nl_plain_new(none, NULL);

@@ -15,33 +15,33 @@
 
 enum { AGAIN_MS = 250, WRITER_MAX = 64, DATA_BYTES_MAX = 256 * 1024 };
 
-// away (-> open -> away)* -> closed
+// States: AWAY (-> OPEN -> AWAY)* -> CLOSED
 enum place { AWAY, OPEN, CLOSED };
 
 struct nl_input_stream {
     struct nl_server *server;
-    struct nl_http_request *request;  // the stream's: borrowed
+    struct nl_http_request *request;  // the event stream's request; borrowed
     struct nl_who who;
     char writer[WRITER_MAX + 1];
     bool watches;
     void (*on_news)(void *user);
     void *user;
-    struct nl_rpc_call *call;  // a reference; NULL between two
+    struct nl_rpc_call *call;  // a reference; NULL between calls
     uv_timer_t again;
     enum place place;
     uint64_t taken, limit;
     bool backpressure;
-    uint32_t opened;       // so many calls: what was not taken by the last one goes again
-    struct nl_buf others;  // JSON: who else is there
+    uint32_t opened;       // number of calls; unaccepted input is resent after each
+    struct nl_buf others;  // JSON: the other attached clients
     char message[256];
-    struct nl_input_stream *prev, *next;  // of the server's
+    struct nl_input_stream *prev, *next;  // in the server's list
 };
 
 static const char *task_of(const struct nl_input_stream *t) {
     return nl_http_request_param(t->request, 0);
 }
 
-// ---- what the agent says ---------------------------------------------------
+// ---- reports from the agent ------------------------------------------------
 
 static void say(struct nl_input_stream *t, enum place place, const char *message) {
     t->place = place;
@@ -60,7 +60,7 @@ static void note_others(struct nl_input_stream *t, const Nodelink__V1__InputWrit
                  ? nl_buf_printf(&t->others, ",\"watches\":%s}", w->watch ? "true" : "false")
                  : rv;
     }
-    t->others.len = rv == NL_OK ? t->others.len : 0;  // else nobody is named
+    t->others.len = rv == NL_OK ? t->others.len : 0;  // on error, list nobody
 }
 
 static int on_message(void *user, const ProtobufCMessage *message) {
@@ -150,7 +150,7 @@ int nl_input_stream_open(struct nl_server *server, struct nl_http_request *reque
     uv_timer_init(server->loop, &t->again);
     t->again.data = t;
     DL_APPEND(server->typists, t);
-    // Not from inside of this function: whoever follows has not begun yet.
+    // Start from a timer, because the caller's event stream has not started yet.
     uv_timer_start(&t->again, on_again, 0, 0);
     *ret = t;
     return NL_OK;
@@ -186,14 +186,14 @@ int nl_input_stream_notify(const struct nl_input_stream *t, struct nl_buf *out) 
     return rv == NL_OK ? nl_buf_append(out, "}", 1) : rv;
 }
 
-// ---- a piece of what is typed ------------------------------------------------
+// ---- input requests ----------------------------------------------------------
 
 static bool is_his(const struct nl_input_stream *t, const struct nl_who *who) {
     return t->who.kind == who->kind && t->who.of_settings == who->of_settings &&
            strcmp(t->who.user, who->user) == 0;
 }
 
-// Only he himself knows his writer's name; still nobody else may use it.
+// Only the client knows its writer name, but still check that the caller is the same user.
 static struct nl_input_stream *find(struct nl_server *server, struct nl_http_request *request) {
     const char *writer = nl_http_request_query(request, "writer");
     struct nl_who who;

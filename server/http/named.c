@@ -8,7 +8,7 @@
 #include "server/http/call.h"
 #include "server/http/spec.h"
 
-// The body is that of a submit, with `parameters` and without a command. Errors as of
+// The body is that of a submission, with `parameters` and without a command. Errors as for
 // nl_http_spec_parse.
 static int parse(const char *text, size_t len, const char *job,
                  Nodelink__V1__SubmitTaskRequest **ret, char *error, size_t error_size) {

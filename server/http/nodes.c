@@ -85,7 +85,7 @@ static void change(struct nl_http_request *request, struct nl_server *server,
     }
 }
 
-// The texts belong to *ret_body, which is to be let go in every case.
+// The strings belong to *ret_body, which the caller must release even after an error.
 static bool take_body(struct nl_http_request *request, bool adds,
                       Nodelink__V1__ChangeNodeRequest *m, json_t **ret_body) {
     json_error_t error;

@@ -12,16 +12,16 @@
 #include "common/base/json_text.h"
 #include "server/base/parts.h"
 
-enum { GZIP_WINDOW = 15 + 16 };  // zlib: with a header of gzip
+enum { GZIP_WINDOW = 15 + 16 };  // zlib: write a gzip header
 
-// Made at the first request, then kept.
+// Built at the first request and cached.
 static struct {
-    struct nl_buf policy;  // what is the same each time of Content-Security-Policy, with its NUL
-    uint8_t *zipped;       // NULL: not made yet
+    struct nl_buf policy;  // the constant part of Content-Security-Policy, NUL-terminated
+    uint8_t *zipped;       // NULL: not built yet
     size_t len;
 } page;
 
-// What is between the tag's begin and its end, as browsers hash it.
+// Allows an inline element by the hash of the text between its tags, as browsers compute it.
 static int allow(struct nl_buf *policy, const char *directive, const char *begin, const char *end) {
     uint8_t hash[NL_SHA256_LEN];
     const char *from = strstr(nl_page_html, begin) + strlen(begin);
@@ -30,7 +30,7 @@ static int allow(struct nl_buf *policy, const char *directive, const char *begin
     size_t quote = policy->len;
     if (rv == NL_OK && (rv = nl_json_append_base64(policy, hash, sizeof hash)) == NL_OK) {
         memmove(policy->data + quote, policy->data + quote + 1, policy->len - quote - 1);
-        policy->len -= 2;  // the quotes of JSON
+        policy->len -= 2;  // remove the JSON quotes
         rv = nl_buf_printf(policy, "'; ");
     }
     return rv;
@@ -87,7 +87,7 @@ void nl_http_page_url(const struct nl_settings *s, char out[NL_PAGE_URL_SIZE]) {
     }
     size_t len = (size_t)(port - host);
     if (len == 0 || strncmp(host, "0.0.0.0:", 8) == 0 || strncmp(host, "[::]:", 5) == 0) {
-        // On all addresses of its host: the others know one.
+        // The node listens on all addresses, so use the host that it advertises.
         const char *end = s->advertised_grpc != NULL ? strrchr(s->advertised_grpc, ':') : NULL;
         host = s->advertised_grpc;
         len = end != NULL ? (size_t)(end - host) : 0;
@@ -111,7 +111,7 @@ bool nl_http_page_is_nodes(void *user, const char *origin) {
     return false;
 }
 
-// A policy has words with a meaning and marks between them: an address is neither.
+// Ensures that the URL cannot inject keywords or separators into the policy.
 static bool is_address(const char *url) {
     return strncmp(url, "http", 4) == 0 &&
            url[strspn(url,
@@ -119,7 +119,7 @@ static bool is_address(const char *url) {
                '\0';
 }
 
-// With whom the page may talk.
+// Sets the Content-Security-Policy, which lets the UI connect to the cluster's nodes.
 static void set_policy(struct nl_http_request *request, const struct nl_server *server) {
     const struct nl_cluster_peer_status *peer = NULL;
     uint64_t id = 0;

@@ -1,10 +1,11 @@
-// PUT /v1/agents/{id}/files: the body becomes a file on an agent's host, or is a stream of files.
+// PUT /v1/agents/{id}/files: writes the body, a single file or a stream of files, to an agent's
+// host.
 //
-// It is written to this node's disk first, as such a stream, and only a whole one becomes a task:
-// who breaks off leaves nothing. One piece is gathered while the one before is written; then the
-// client waits.
+// The body is first stored on this node's disk as a stream of files. Only a complete upload becomes
+// a task, so an aborted request leaves nothing behind. One piece is collected while the previous
+// one is written, and after that the client waits.
 //
-// Under an id that has a task already nothing is written: the body only has to be the same.
+// If a task with the id already exists, nothing is written. The body must only be the same.
 #include <jansson.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -27,23 +28,23 @@
 enum {
     PIECE_BYTES = 64 * 1024,
     BYTES_HEAD = NL_TREE_HEAD_LEN + 8,
-    TAIL = 2 * NL_TREE_HEAD_LEN + 8 + NL_SHA256_LEN,  // the file's end, and the stream's
+    TAIL = 2 * NL_TREE_HEAD_LEN + 8 + NL_SHA256_LEN,  // the end records of file and stream
     ARGV_MAX = 12,
     SAID_MAX = 16 * 1024,
-    NEW_MODE = 0600,  // as of a copy from a pipe
+    NEW_MODE = 0600,  // the same as for a copy from a pipe
 };
 
 struct put {
     struct nl_server *server;
-    struct nl_http_request *request;               // a reference; the texts are its
+    struct nl_http_request *request;               // a reference; owns the strings below
     const char *agent, *path, *mode, *owner, *id;  // mode, owner, id: or NULL
     bool tree, preserve;                           // the body is a stream of files
     char sha256[2 * NL_SHA256_LEN + 1];            // of the body, when it has ended
-    struct nl_upload *upload;                      // a reference; NULL: there was a task
+    struct nl_upload *upload;                      // a reference; NULL: the task already existed
     char *old_upload;                              // of that task; owned
     uint8_t piece[PIECE_BYTES];
-    size_t len, record;         // where the record of bytes begins that is being filled
-    bool writing, ended, last;  // `last`: nothing comes behind what is written
+    size_t len, record;         // `record`: start of the content record being filled
+    bool writing, ended, last;  // `last`: the piece being written is the final one
     struct nl_sha256 *hash;
     uint64_t size;
     struct nl_copy_task *task;
@@ -60,7 +61,7 @@ static void put_free(struct put *p) {
     free(p);
 }
 
-// A file that has come whole goes its way.
+// If the upload was complete, its task continues without the client.
 static void on_gone(struct nl_http_request *request, void *user) {
     (void)request;
     put_free(user);
@@ -78,7 +79,7 @@ static int on_output(void *user, const uint8_t *data, size_t len, size_t *ret_ta
     return NL_OK;
 }
 
-// Whether it is what the client has sent now: under an id that was there it could be another file.
+// Whether the task copied what the client just sent. An existing id could belong to another file.
 static bool is_same(const struct put *p, json_t *said) {
     const char *there = json_string_value(json_object_get(said, p->tree ? "stream" : "sha256"));
     return there != NULL && strcmp(there, p->sha256) == 0;
@@ -116,8 +117,8 @@ static void on_end(void *user, const struct nl_rpc_status *status) {
 
 // ---- the task --------------------------------------------------------------
 
-// "/a/b": the folder "/a/.", so that it has to be there, and the name "b", which no folder may
-// have.
+// For "/a/b", returns "/a/.". The directory must then exist, and the name "b" must not be a
+// directory.
 static char *folder_of(const char *path) {
     char *text = NULL;
     int len = (int)(strrchr(path, '/') - path);
@@ -241,7 +242,8 @@ static void refuse(struct put *p, int rv) {
 
 static void on_written(void *user, int rv);
 
-// A full piece, or the last one. Only one is on its way. false: it is over here, or was freed.
+// Writes a full piece or the last one, one at a time. Returns false if the upload has ended or `p`
+// was freed.
 static bool write_piece(struct put *p) {
     if (p->writing || (room(p) > 0 && !p->ended)) {
         return true;
@@ -411,7 +413,7 @@ static bool parse(struct put *p) {
                        "starting with - or .");
         return false;
     }
-    // What is sent would be taken for the whole (RFC 9110, 14.5).
+    // A partial body would be mistaken for the whole file (RFC 9110, 14.5).
     if (nl_http_request_header(request, "Content-Range") != NULL) {
         nl_http_refuse(request, "Content-Range: partial uploads are not supported");
         return false;

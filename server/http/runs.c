@@ -92,7 +92,7 @@ void nl_http_runs_results(struct nl_http_request *request, void *user) {
     get_run(request, user, grouped);
 }
 
-// ---- begin -------------------------------------------------------------------
+// ---- create ------------------------------------------------------------------
 
 static void begun(struct nl_http_request *request, const ProtobufCMessage *message) {
     const Nodelink__V1__CreateRunReply *reply = (const void *)message;

@@ -8,10 +8,10 @@
 #include "common/base/err.h"
 
 enum { MINUTE_S = 60, HOUR_S = 3600, DAY_S = 86400 };
-// February 29th may be nine years away, and then not on the weekday that is wanted.
+// February 29 may be nine years away, and decades if it must fall on a given weekday.
 enum { DAYS_MAX = 41 * 366 };
 
-// ---- the line ----------------------------------------------------------------
+// ---- parsing -----------------------------------------------------------------
 
 struct field {
     const char *name;
@@ -31,7 +31,7 @@ static const struct field FIELDS[] = {
 };
 enum { N_FIELDS = 5, FIELD_SIZE = 256, WEEKDAY = 4 };
 
-// A number, or a name; -1: neither.
+// Parses a number or a name. Returns -1 for anything else.
 static int read_value(const struct field *field, const char **at) {
     char *end;
     for (int i = 0; field->names != NULL && field->names[i] != NULL; i++) {
@@ -61,7 +61,7 @@ static bool read_step(const char **at, bool many, int *ret) {
     return ok;
 }
 
-// "*", "1-5", "3", and the first two with "/2".
+// Parses "*", "1-5" or "3". The first two may have a step, such as "/2".
 static bool read_range(const struct field *field, const char **at, uint64_t *bits) {
     int first = field->min, last = field->max, step;
     bool many = true;
@@ -191,7 +191,7 @@ static bool is_day(const struct nl_cron *c, int64_t day) {
            (c->any_day || c->any_weekday ? by_month && by_week : by_month || by_week);
 }
 
-// ---- lines that follow the clock ---------------------------------------------
+// ---- expressions that follow the clock ---------------------------------------
 
 struct clock {
     nl_cron_offset offset;
@@ -202,7 +202,7 @@ static int64_t local(const struct clock *k, int64_t utc_s) {
     return utc_s + k->offset(k->zone, utc_s);
 }
 
-// A time after t at which the clock shows at most `local_s`, or as near to it as is certain.
+// Advances from `t` as far as possible without the local time passing `local_s`.
 static int64_t forward(const struct clock *k, int64_t t, int64_t local_s) {
     int64_t u = local_s - k->offset(k->zone, t);
     int64_t v = local_s - k->offset(k->zone, u);
@@ -228,9 +228,9 @@ static int64_t by_clock(const struct nl_cron *c, const struct clock *k, int64_t 
     return 0;
 }
 
-// ---- lines with fixed times --------------------------------------------------
+// ---- expressions with fixed times --------------------------------------------
 
-// The end of the gap in which the clock does not show that time.
+// Returns the end of the daylight saving gap that skips this local time.
 static int64_t end_of_gap(const struct clock *k, int64_t local_s) {
     int64_t before = local_s - DAY_S, after = local_s + DAY_S;
     int32_t offset = k->offset(k->zone, before);
@@ -245,7 +245,7 @@ static int64_t end_of_gap(const struct clock *k, int64_t local_s) {
     return after;
 }
 
-// When the clock shows that time first.
+// Returns the first moment at which the clock shows this local time.
 static int64_t shown_first(const struct clock *k, int64_t local_s) {
     int64_t u = local_s - k->offset(k->zone, local_s - DAY_S);
     int64_t v = local_s - k->offset(k->zone, local_s + DAY_S);

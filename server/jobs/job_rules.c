@@ -81,7 +81,7 @@ static bool keeps(const Plan *rules, const Plan *plan, const Field *field) {
     }
 }
 
-// A default is as much a rule as a stated value.
+// Applies the defaults, which are as binding as explicit values.
 static Plan in_effect(const Plan *of) {
     Plan plan = *of;
     nl_plan_default_limits(&plan);

@@ -17,22 +17,22 @@
 enum {
     TICK_MS = 100,
     IN_FLIGHT_MAX = 64,
-    TURN_MS = 5,      // of the loop's time, for schedules that are due together
+    TURN_MS = 5,      // loop time spent on schedules that are due together
     AHEAD_MS = 5000,  // state time may be ahead of the clocks by this much
-    SURE_MS = 1000,   // for this long, until the other nodes' clocks are heard again
+    SURE_MS = 1000,   // how long that must last, to hear the other clocks again
     LINES = 20,
     LINES_PERIOD_MS = 1000,
-    WAITED_MS = 60000,  // before this leader saw that there is no room
+    WAITED_MS = 60000,  // a time due this long before no_room_since_ms counts as waiting
 };
 
 struct nl_runs {
     struct nl_server *server;
     uv_timer_t timer;
     struct nl_defer_item again;
-    uint64_t no_room_since_ms;  // by the cluster's clock: schedules wait for that; 0: none does
+    uint64_t no_room_since_ms;  // cluster time since which schedules wait for room; 0: none waits
     uint64_t ahead_since_ms;    // monotonic; 0: state time is not ahead
     uint32_t in_flight;
-    bool leads, stopped, waits;  // waits: one does, as of this look
+    bool leads, stopped, waits;  // waits: a schedule waits for room in this pass
 };
 
 #define CONTAINER(ptr, type, member) ((type *)(void *)((char *)(ptr)-offsetof(type, member)))
@@ -45,7 +45,7 @@ static void on_proposed(void *user, int result, struct nl_outcome outcome, uint6
     (void)outcome;
     (void)index;
     (void)term;
-    // What is still to be done is found again; after a failure at the next tick.
+    // Look for remaining work: at once after a success, otherwise at the next tick.
     if (--runs->in_flight == 0 && result == NL_OK && !runs->stopped) {
         nl_defer_post(&runs->server->defer, &runs->again);
     }
@@ -127,7 +127,8 @@ static int plan_now(const struct nl_state *state, Nodelink__V1__Schedule schedul
     return rv;
 }
 
-// Each task keeps its request until it has ended. NL_EFULL: not now; NL_EINVAL: never.
+// Checks room for the specs, which tasks keep until they end. NL_EFULL: no room now; NL_EINVAL:
+// they can never fit.
 static int room_for(const struct nl_server *server, const Nodelink__V1__TaskSpec *spec,
                     size_t n_agents, char *error, size_t error_size) {
     struct nl_state_counts counts;
@@ -155,7 +156,7 @@ void nl_runs_command_close(Nodelink__V1__ScheduleFire *m) {
     }
 }
 
-// A time that has been waiting for room was not missed.
+// A due time that has been waiting for room does not count as missed.
 static uint64_t judged_at(const struct nl_server *server,
                           const Nodelink__V1__ScheduleRecord *record, uint64_t now_ms) {
     uint64_t since_ms = server->runs->no_room_since_ms;
@@ -185,7 +186,7 @@ int nl_runs_command(struct nl_server *server, const Nodelink__V1__ScheduleRecord
         if (rv == NL_OK && m->n_agents > 0) {
             rv = plan_now(state, *record->schedule, m, error, error_size);
         }
-        // Asked for again it stores nothing.
+        // A repeated request stores nothing.
         bool begun = run_id != NULL && nl_state_run(state, run_id) != NULL;
         rv = rv == NL_OK && !begun
                  ? room_for(server, m->spec != NULL ? m->spec : record->schedule->plan->spec,
@@ -194,7 +195,7 @@ int nl_runs_command(struct nl_server *server, const Nodelink__V1__ScheduleRecord
         due.reason = rv == NL_EINVAL && run_id == NULL ? error
                      : m->n_agents == 0 ? "no agent matches, or none that its owner may use"
                                         : NULL;
-        // A group or a job that is gone leaves this time out, and the schedule goes on.
+        // If a group or job was removed, skip this due time and keep the schedule running.
         rv = due.reason == error ? NL_OK : rv;
     }
     if (rv != NL_OK) {
@@ -211,7 +212,7 @@ int nl_runs_command(struct nl_server *server, const Nodelink__V1__ScheduleRecord
     return NL_OK;
 }
 
-// The same for each node that would propose it.
+// The id is deterministic, so every leader proposes the same one.
 static void make_run_id(const Nodelink__V1__ScheduleRecord *record, char out[NL_STATE_ID_MAX]) {
     time_t at = (time_t)(record->next_ms / 1000);
     struct tm tm;
@@ -245,7 +246,7 @@ static void fire(struct nl_runs *runs, const Nodelink__V1__ScheduleRecord *recor
     nl_runs_command_close(&m);
 }
 
-// Those that can't fire stay due, and must not keep the others.
+// Schedules that cannot fire stay due, and must not block the others.
 static void fire_all(struct nl_runs *runs, uint64_t now_ms) {
     const struct nl_state *state = nl_cluster_state(runs->server->cluster);
     const Nodelink__V1__ScheduleRecord *record = nl_state_schedule_next(state, NULL);
@@ -319,7 +320,7 @@ void nl_runs_on_role(struct nl_runs *runs, enum nl_cluster_role role) {
     runs->leads = role == NL_ROLE_LEADER;
 }
 
-// ---- life --------------------------------------------------------------------
+// ---- setup and cleanup -------------------------------------------------------
 
 struct nl_runs *nl_runs_new(struct nl_server *server) {
     struct nl_runs *runs = calloc(1, sizeof *runs);

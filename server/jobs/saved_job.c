@@ -24,7 +24,7 @@ static bool say(char why[NL_SAVED_JOB_WHY], const char *fmt, ...) {
     va_start(args, fmt);
     vsnprintf(why, NL_SAVED_JOB_WHY, fmt, args);
     va_end(args);
-    nl_text_utf8_mend(why);  // where it was cut
+    nl_text_utf8_mend(why);  // truncation may have split a character
     return false;
 }
 
@@ -40,8 +40,8 @@ static const Parameter *find(const Job *job, const char *name, size_t len) {
     return NULL;
 }
 
-// The first parameter in the text, which is {NAME} at *ret_at and ends before *ret_end. Other
-// braces are text. NULL: no more.
+// Finds the first {NAME} parameter in the text, from *ret_at to before *ret_end. Other braces are
+// literal. Returns NULL if there is none.
 static const Parameter *next(const Job *job, const char *text, const char **ret_at,
                              const char **ret_end) {
     for (const char *at = strchr(text, '{'); at != NULL; at = strchr(at + 1, '{')) {
@@ -89,7 +89,7 @@ static bool is_shell(const char *word) {
     return false;
 }
 
-// The line of `sh -c LINE`, wherever among the arguments; NULL: there is none.
+// Returns LINE if `sh -c LINE` appears anywhere in the arguments, else NULL.
 static const char *shell_line(const Nodelink__V1__TaskSpec *spec) {
     for (size_t i = 0; i < spec->n_argv; i++) {
         bool line = false;
@@ -106,7 +106,7 @@ static const char *shell_line(const Nodelink__V1__TaskSpec *spec) {
     return NULL;
 }
 
-// ---- what can be one ---------------------------------------------------------
+// ---- validating a job --------------------------------------------------------
 
 static bool is_choice(const Parameter *p, const char *value) {
     for (size_t i = 0; i < p->n_choices; i++) {
@@ -174,9 +174,10 @@ bool nl_saved_job_ok(const Job *job, char why[NL_SAVED_JOB_WHY]) {
     return true;
 }
 
-// ---- a request for one -------------------------------------------------------
+// ---- expanding a request -----------------------------------------------------
 
-// It says where, when and for how long, and nothing that changes what runs.
+// Whether the request sets only where, when and how long to run, and nothing that changes what
+// runs.
 static bool says_no_more(const Nodelink__V1__TaskSpec *asked) {
     Nodelink__V1__TaskSpec rest = *asked;
     rest.agent_id = rest.job = rest.submitted_by = rest.submitted_as = rest.run = rest.traceparent =
@@ -247,7 +248,7 @@ static bool values_ok(const Job *job, const Nodelink__V1__TaskSpec *asked,
     return true;
 }
 
-// The argument with its values; owned. NL_EINVAL: one of them would make an option of it.
+// Substitutes the parameters into an argument (owned). NL_EINVAL: a value would make it an option.
 static int fill(const Job *job, const Nodelink__V1__TaskSpec *asked, const char *text, char **ret,
                 char why[NL_SAVED_JOB_WHY]) {
     struct nl_buf out = {0};
@@ -272,7 +273,7 @@ static int fill(const Job *job, const Nodelink__V1__TaskSpec *asked, const char 
     return rv == NL_OK && *ret == NULL ? NL_ENOMEM : rv;
 }
 
-// What the request says of where, when and for how long.
+// Copies the request's fields for where, when and how long to run.
 static void take_over(const Nodelink__V1__TaskSpec *asked, Nodelink__V1__TaskSpec *spec) {
     spec->agent_id = asked->agent_id;
     spec->job = asked->job;

@@ -41,13 +41,13 @@ static int next_time(const Nodelink__V1__Schedule *schedule, uint64_t after_ms, 
     return NL_OK;
 }
 
-// The first time of an interval after `after_ms`: they keep their distance from `anchor_ms`.
+// Returns the first time after `after_ms` that is a whole number of intervals from `anchor_ms`.
 static uint64_t next_of_interval(uint64_t anchor_ms, uint64_t every, uint64_t after_ms) {
     return anchor_ms > after_ms ? anchor_ms - (anchor_ms - after_ms - 1) / every * every
                                 : anchor_ms + ((after_ms - anchor_ms) / every + 1) * every;
 }
 
-// Passes over the times that were used while the clocks were ahead.
+// Skips the times that already fired while the clocks were ahead.
 static int skip_fired(const Record *record, uint64_t *time_ms, char *error, size_t error_size) {
     const Nodelink__V1__Schedule *schedule = record->schedule;
     uint64_t until_ms;
@@ -85,7 +85,7 @@ int nl_schedule_judge(const Record *record, uint64_t now_ms, struct nl_due *ret,
         }
         return NL_OK;
     }
-    // Clocks that are wrong by years in the past must not bring up times before its creation.
+    // A clock that is far behind must not produce due times before the schedule's creation.
     after = record->replan && after < record->created_ms ? record->created_ms : after;
     if (schedule->cron[0] != '\0') {
         return nl_schedule_next(record, after, &ret->next_ms, error, error_size);
@@ -110,7 +110,7 @@ bool nl_schedule_catches_up(const struct nl_state *state, const Record *record, 
             now_ms < last->created_ms + (next_ms - record->next_ms));
 }
 
-// ---- whom it is for ----------------------------------------------------------
+// ---- choosing agents ---------------------------------------------------------
 
 struct nl_who nl_schedule_owner(const Nodelink__V1__Schedule *schedule) {
     const char *user = schedule->plan->spec->submitted_by;
@@ -130,8 +130,8 @@ bool nl_schedule_check_ok(const struct nl_state *state, const Nodelink__V1__Sche
     return nl_access_allows(state, &who, &wish, NULL, NULL);
 }
 
-// `of_job`: on which its saved job may run; NULL: on all. An agent that matches only by labels of
-// its own may be left out; `untrusted` then says so.
+// `of_job` selects where the saved job may run; NULL: anywhere. An agent that matches only by
+// self-declared labels may be left out, and `untrusted` then gives the reason.
 static int collect(const struct nl_state *state, const Nodelink__V1__Schedule *schedule,
                    struct nl_selector *choose, struct nl_selector *of_job, char ***ret,
                    size_t *ret_n, char untrusted[NL_SELECTOR_TRUST_WHY]) {

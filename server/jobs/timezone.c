@@ -8,7 +8,7 @@
 
 enum { NAME_MAX_BYTES = 64 };
 
-// GLib takes offsets, rules of POSIX and paths, too.
+// Accepts only zone names, because GLib would also accept offsets, POSIX rules and paths.
 static int is_name(const char *name) {
     size_t n = strspn(name, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_+-/");
     return name[n] == '\0' && n <= NAME_MAX_BYTES && name[0] >= 'A';

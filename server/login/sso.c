@@ -19,7 +19,7 @@ struct person {
     struct nl_jwt jwt;
     Nodelink__V1__Identity identity;
     json_t *userinfo;  // owned, or NULL
-    bool may_ask;      // the UserInfo endpoint
+    bool may_ask;      // the UserInfo endpoint may still be asked
 };
 
 static void free_person(void *kept) {
@@ -63,7 +63,7 @@ static int by_name(const void *a, const void *b) {
     return strcmp(*(char *const *)a, *(char *const *)b);
 }
 
-// Without the signature, of which ECDSA allows a second form.
+// Hashes the token without its signature, because an ECDSA signature has two valid forms.
 static void derive_token_id(const char *id_token, char ret[NL_USER_TOKEN_PART]) {
     uint8_t hash[NL_SHA256_LEN];
     nl_sha256_of(id_token, (size_t)(strrchr(id_token, '.') - id_token), hash);

@@ -16,7 +16,7 @@
 
 enum { PIECE = 256 * 1024 };
 
-// As the log has them; the settings may be of the time when the cluster began.
+// Uses the members from the Raft log, because the configuration file may be outdated.
 static json_t *members_of(const struct nl_server *server) {
     json_t *list = json_array();
     const struct nl_cluster_peer_status *peer = nl_cluster_peer_next(server->cluster, 0);

@@ -16,13 +16,13 @@
 enum {
     LOOK_MS = 10000,
     LOOK_MS_MIN = 100,
-    AGAIN_MS = 10 * 60 * 1000,  // a try costs a snapshot, and a line of the log
+    AGAIN_MS = 10 * 60 * 1000,  // each retry costs a snapshot and a log line
     LEFT_OVER_S = 24 * 3600,
     HEAD_MAX = 16384,
     CLOCKS_DIFFER_S = 60,
 };
 
-// idle -> looking at what is there -> waiting for a snapshot -> writing -> idle
+// States: idle -> scanning the directory -> waiting for a snapshot -> writing -> idle
 struct nl_backups {
     struct nl_server *server;
     uv_timer_t timer;
@@ -30,21 +30,21 @@ struct nl_backups {
     bool busy, stopped, warned;
     time_t last;        // `newest`, for the loop thread
     char failure[128];  // "": none
-    // Of the work under way; settings may change meanwhile.
+    // Copied for the current work, because the settings may change meanwhile.
     char *dir;  // owned
     char prefix[160], path[4400], head[HEAD_MAX];
     size_t head_len;
     uint64_t keep;
     time_t now;         // by the cluster's clock, if it is known
     time_t newest;      // 0: there is none
-    char ahead[256];    // name of one from the future; or ""
-    uint64_t again_ms;  // after a failure: not before
+    char ahead[256];    // a backup with a future time; or ""
+    uint64_t again_ms;  // earliest retry after a failure
     int fd, error;
 };
 
 // ---- names -----------------------------------------------------------------
 
-// By name they are in the order of their times.
+// Whether the name is that of a complete or partial backup. Such names sort by time.
 static bool is_ours(const struct nl_backups *b, const char *name, bool whole) {
     size_t len = strlen(b->prefix);
     struct tm tm = {0};
@@ -61,7 +61,8 @@ static time_t time_of(const struct nl_backups *b, const char *name) {
     return timegm(&tm);
 }
 
-// Made while a clock was wrong. It says nothing of when the next one is due, nor of its own age.
+// A backup with a future time was made while a clock was wrong. It counts neither for the next due
+// time nor for retention.
 static bool is_ahead(const struct nl_backups *b, const char *name) {
     return time_of(b, name) > b->now + CLOCKS_DIFFER_S;
 }
@@ -87,12 +88,12 @@ static void look(uv_work_t *work) {
     }
 }
 
-// A part that was being written when the node was killed.
+// A partial file that was being written when the node was killed.
 static bool is_left_over(const struct nl_backups *b, const char *name) {
     return is_ours(b, name, false) && b->now > time_of(b, name) + LEFT_OVER_S;
 }
 
-// The oldest ones go.
+// Deletes the oldest backups beyond `keep`, and leftover partial files.
 static void clean_up(const struct nl_backups *b) {
     struct dirent **names = NULL;
     int n = scandir(b->dir, &names, NULL, alphasort);
@@ -120,7 +121,7 @@ static void write_file(uv_work_t *work) {
 
 // ---- on the loop -----------------------------------------------------------
 
-// Not at every look.
+// Logs the failure and delays the retry, so that it does not repeat at every check.
 static void fail(struct nl_backups *b, const char *what, const char *where, const char *why) {
     uint64_t every = b->server->settings->backup_every_ms;
     b->again_ms = nl_clock_mono_ms() + (every < AGAIN_MS ? every : AGAIN_MS);
@@ -217,7 +218,7 @@ static void on_timer(uv_timer_t *timer) {
     b->busy = b->dir != NULL && uv_queue_work(b->server->loop, &b->work, look, after_look) == 0;
 }
 
-// ---- all -------------------------------------------------------------------
+// ---- setup and cleanup -----------------------------------------------------
 
 struct nl_backups *nl_backups_new(struct nl_server *server) {
     struct nl_backups *b = calloc(1, sizeof *b);

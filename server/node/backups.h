@@ -1,5 +1,5 @@
-// Backups by the clock: a node with `backup-dir` writes one there every `backup-every`, and keeps
-// the last `backup-keep`. Loop thread; the files are left to uv's pool.
+// Periodic backups. A node with `backup-dir` writes one there every `backup-every`, and keeps the
+// last `backup-keep`. Loop thread; file I/O runs on uv's pool.
 #ifndef NODELINK_SERVER_NODE_BACKUPS_H
 #define NODELINK_SERVER_NODE_BACKUPS_H
 

@@ -6,9 +6,9 @@
 #include "common/proto/messages.h"
 
 enum {
-    IDS_MAX = 4096,     // with another agent lately, restarted ones too; then the oldest goes
-    INSTANCES_MAX = 8,  // remembered of each: a machine may have been cloned more than once
-    RETURNS_MIN = 2,    // a registration that was long on its way looks like one return
+    IDS_MAX = 4096,     // ids with a recent new instance, even by restart; the oldest is evicted
+    INSTANCES_MAX = 8,  // per id; a machine may have been cloned several times
+    RETURNS_MIN = 2,    // a single return may just be a delayed registration
 };
 
 // One run of an agent's supervisor on one host.
@@ -18,7 +18,7 @@ struct instance {
 };
 
 struct shared_id {
-    struct instance *instances[INSTANCES_MAX];  // owned; who registered last comes first
+    struct instance *instances[INSTANCES_MAX];  // owned; the most recently registered first
     size_t n;
     unsigned returns;
     uint64_t changed_ms;
@@ -53,7 +53,7 @@ void nl_sharing_free(struct nl_sharing *sharing) {
     free(sharing);
 }
 
-// Where it is, or where it belongs.
+// Returns the id's index, or the index at which to insert it.
 static size_t place_of(const struct nl_sharing *sharing, const char *agent_id) {
     size_t low = 0, high = sharing->n;
     while (low < high) {
@@ -93,7 +93,7 @@ static struct instance *instance_new(const struct nl_agent *agent) {
     return instance;
 }
 
-// What is old goes, and where that is not enough the oldest.
+// Removes expired ids and, if that is not enough, the oldest one.
 static void make_room(struct nl_sharing *sharing, uint64_t now_ms) {
     size_t oldest = 0;
     for (size_t i = sharing->n; i-- > 0;) {
@@ -109,7 +109,7 @@ static void make_room(struct nl_sharing *sharing, uint64_t now_ms) {
     }
 }
 
-// Finds or makes it. NULL: no memory.
+// Finds or creates the entry. NULL: no memory.
 static struct shared_id *get_id(struct nl_sharing *sharing, uint64_t now_ms, const char *agent_id) {
     struct shared_id *id = find(sharing, agent_id);
     if (id != NULL && now_ms - id->changed_ms < NL_SHARING_FORGET_MS) {
@@ -131,7 +131,7 @@ static struct shared_id *get_id(struct nl_sharing *sharing, uint64_t now_ms, con
     return id;
 }
 
-// Puts it first. It takes the place where it was before, else that of the oldest one.
+// Moves the instance to the front. It replaces its own earlier entry, or the oldest if full.
 static void put_first(struct shared_id *id, struct instance *instance) {
     size_t at = 0;
     while (at < id->n && (strcmp(id->instances[at]->boot_id, instance->boot_id) != 0 ||
@@ -156,7 +156,7 @@ bool nl_sharing_on_register(struct nl_sharing *sharing, uint64_t now_ms,
     struct instance *instance = instance_new(agent);
     struct shared_id *id = instance != NULL ? get_id(sharing, now_ms, agent->id) : NULL;
     if (id == NULL) {
-        free(instance);  // it registers again
+        free(instance);  // the agent will register again
         return false;
     }
     bool was_shared = is_shared(id, now_ms);

@@ -15,7 +15,7 @@
 enum { CLOSE_GRACE_MS = 1000, PHASES_MAX = 4 * NL_STATE_ATTEMPTS_MAX, NS_PER_MS = 1000000 };
 enum { RANDOM_LEN = 4096 };
 
-// An agent that has no node, or had none until now: what the state forgets when it is back.
+// A disconnected agent's last owner and disconnect time, which the state forgets on reconnect.
 struct away {
     UT_hash_handle hh;
     uint64_t since_ms, owner;
@@ -24,9 +24,9 @@ struct away {
 
 struct nl_traces {
     struct nl_server *server;
-    struct nl_exporter *exporter;  // NULL: none is wanted
+    struct nl_exporter *exporter;  // NULL: tracing is off
     struct away *away;
-    // For ids: asking the kernel for each would cost more than the rest.
+    // Random bytes for ids, because a system call for each id would dominate the cost.
     uint8_t random[RANDOM_LEN];
     size_t random_left;
 };
@@ -91,7 +91,7 @@ char *nl_traces_begin(struct nl_traces *t, const char *given, const char *task_i
     const struct nl_cluster *cluster = t->server->cluster;
     *ret = (struct nl_traced){.begun_ns = nl_clock_wall_ns()};
     bool has_parent = nl_traceparent_parse(given, &ret->parent);
-    // Nodes of earlier versions would take another submit with the same id for another task.
+    // Older nodes would treat a repeated submission with another traceparent as a different task.
     if ((!has_parent && t->exporter == NULL) || cluster == NULL ||
         nl_cluster_rules(cluster, NULL) < NL_STATE_RULES_HOSTS) {
         *ret = (struct nl_traced){0};
@@ -102,8 +102,7 @@ char *nl_traces_begin(struct nl_traces *t, const char *given, const char *task_i
         return ret->text;
     }
     if (has_parent) {
-        // When the first node dies under a submit, the one that is asked next tells of the same
-        // span.
+        // Derive the id, so that a retry on another node reports the same span.
         ret->own = ret->parent;
         nl_trace_span_id(&ret->parent, task_id, "submit", 0, ret->own.span_id);
     } else {
@@ -122,7 +121,7 @@ static const uint8_t *id_or_null(const uint8_t id[NL_SPAN_ID_LEN]) {
     return memcmp(id, zeros, sizeof zeros) != 0 ? id : NULL;
 }
 
-// A repeated submit that brought no trace belongs to that of the first one.
+// A repeated submission without a trace joins the trace of the first one.
 static void join_first(const struct nl_traces *t, const char *task_id, struct nl_traced *traced) {
     const struct nl_task *task = nl_state_task(nl_cluster_state(t->server->cluster), task_id);
     struct nl_trace first;
@@ -180,7 +179,7 @@ void nl_traces_end(struct nl_traces *t, const struct nl_traced *traced,
 
 // ---- tasks -----------------------------------------------------------------
 
-// One node tells of it: that of the agent, or the leader while it has none.
+// Only one node reports a task: the agent's owner, or the leader if the agent has none.
 static bool is_ours(const struct nl_server *server, const struct nl_agent *agent) {
     struct nl_cluster_status status;
     if (agent != NULL && agent->owner != 0) {
@@ -194,7 +193,7 @@ static const char *span_name(enum nl_phase_kind kind) {
     return kind == NL_PHASE_RUN ? NL_TRACE_ATTEMPT : nl_phase_name(kind);
 }
 
-// What one phase of a task says of itself.
+// Exports the span for one phase of a task.
 static void put_phase(struct nl_traces *t, const struct nl_task *task, const struct nl_trace *trace,
                       const struct nl_phase *phase) {
     const Nodelink__V1__TaskResult *result = phase->result;
@@ -266,7 +265,7 @@ static void on_agent_left(struct nl_traces *t, const struct nl_effect *effect) {
     const char *id = effect->agent->id;
     size_t size = strlen(id) + 1;
     struct away *away = malloc(sizeof *away + size);
-    if (away != NULL) {  // else it seems to have come back at once
+    if (away != NULL) {  // otherwise the agent appears to have reconnected at once
         memcpy(away->id, id, size);
         away->since_ms = effect->agent->disconnected_ms;
         away->owner = effect->old_owner;
@@ -302,7 +301,7 @@ static void put_takeover(struct nl_traces *t, const struct nl_task *task, const 
                                       .n_attributes = sizeof attributes / sizeof attributes[0]});
 }
 
-// What its earlier owner had sent goes on here.
+// Exports a takeover span for each active task that an earlier owner dispatched.
 static void on_agent_came(struct nl_traces *t, const struct nl_effect *effect,
                           const struct away *away) {
     const struct nl_state *state = nl_cluster_state(t->server->cluster);

@@ -172,7 +172,7 @@ static void start(struct nl_notifier *notifier, struct attempt *attempt, const T
     }
 }
 
-// NULL: the target has an attempt under way, or none is free.
+// Returns NULL if the target has an attempt in progress, or if no slot is free.
 static struct attempt *free_attempt(struct nl_notifier *notifier, const char *target) {
     struct attempt *found = NULL;
     for (size_t i = 0; i < NL_NOTIFY_TARGETS_MAX; i++) {
@@ -276,7 +276,7 @@ static void advance(struct nl_notifier *notifier, struct attempt *attempt, uint6
     }
 }
 
-// ---- life --------------------------------------------------------------------
+// ---- setup and cleanup -------------------------------------------------------
 
 static void on_timer(uv_timer_t *timer) {
     struct nl_notifier *notifier = timer->data;

@@ -18,17 +18,17 @@ enum {
     BYTES_PER_MS = 1024 * 1024,  // more than an agent can push
 };
 
-// One task. starting -> reading (-> starting, behind a gap)* -> over
+// One task. States: starting -> reading (-> starting, after a gap)* -> ended
 struct takeover {
     struct nl_takeovers *all;
     struct nl_output_reader *reader;  // NULL: starting
     struct nl_defer_item turn;
-    uint64_t from;  // the node
+    uint64_t from;  // the previous node
     struct takeover *prev, *next;
     char task_id[];
 };
 
-// A stock agent without a stream, and which node had the last one: the state forgets that.
+// A disconnected stock agent and its last node, which the state does not keep.
 struct left {
     uint64_t node;
     UT_hash_handle hh;
@@ -77,9 +77,9 @@ void nl_takeovers_stop(struct nl_takeovers *takeovers) {
     }
 }
 
-// ---- the record here -------------------------------------------------------
+// ---- the local record ------------------------------------------------------
 
-// NULL: it went meanwhile, or began anew.
+// Returns NULL if the record was removed or restarted meanwhile.
 static struct nl_stock_task *record_of(const struct takeover *t) {
     struct nl_stock *stock = nl_sessions_stock(t->all->server->sessions);
     struct nl_stock_task *record = nl_stock_find(stock, t->task_id);
@@ -95,8 +95,8 @@ static void fill(const struct takeover *t, int stream, uint64_t offset, const ui
     }
 }
 
-// Nobody can say where the output was. No reader may have had bytes at offsets that come again, so
-// it goes on where it can't have been yet.
+// The previous offset is unknown. Offsets that a reader may have seen must not be reused, so
+// continue at one that the output cannot have reached yet.
 static void skip_unknown(struct nl_server *server, struct nl_stock_task *record,
                          const struct nl_task *task) {
     uint64_t now_ms = nl_cluster_wall_ms(server->cluster);
@@ -122,11 +122,11 @@ static void place(struct nl_server *server, struct nl_stock_task *record, const 
     struct nl_session *session =
         agent != NULL ? nl_sessions_find(server->sessions, agent->id, agent->epoch) : NULL;
     if (session != NULL) {
-        nl_defer_post(&server->defer, &session->turn);  // it may be read now
+        nl_defer_post(&server->defer, &session->turn);  // resume reading from the agent
     }
 }
 
-// ---- the other node's ------------------------------------------------------
+// ---- reading from the previous node ----------------------------------------
 
 static void over(struct takeover *t, bool known) {
     struct nl_stock_task *record = record_of(t);
@@ -152,7 +152,7 @@ static void on_end(void *user, const struct nl_output_end *end) {
         nl_defer_post(&t->all->server->defer, &t->turn);
         return;
     }
-    // A node that never had any says "gone", too.
+    // A node that never had any output also reports GONE.
     bool none = end->why == NL_OUTPUT_GONE && end->total[0] == 0 && end->total[1] == 0;
     over(t, end->told && !none);
 }
@@ -167,7 +167,7 @@ static void on_turn(struct nl_defer_item *item) {
     }
     struct nl_output_request request = {
         .task_id = t->task_id,
-        .attempt = 1,  // a stock agent's only one
+        .attempt = 1,  // stock agents have only one attempt
         .offset = {nl_stock_total(record, NL_STDOUT), nl_stock_total(record, NL_STDERR)},
         .within_ms = FETCH_MS,
     };
@@ -177,7 +177,7 @@ static void on_turn(struct nl_defer_item *item) {
     }
 }
 
-// ---- which tasks -----------------------------------------------------------
+// ---- choosing tasks --------------------------------------------------------
 
 static void take(struct nl_takeovers *all, const struct nl_agent *agent, const struct nl_task *task,
                  uint64_t from) {
@@ -186,7 +186,7 @@ static void take(struct nl_takeovers *all, const struct nl_agent *agent, const s
     bool had = nl_stock_find(stock, task->id) != NULL;
     struct nl_stock_task *record = nl_stock_resume(stock, task->id, agent->id, agent->epoch);
     if (record == NULL) {
-        return;  // no memory: what comes is not kept
+        return;  // no memory: further output is not stored
     }
     size_t size = strlen(task->id) + 1;
     bool was_here = from == nl_cluster_id(server->cluster);
@@ -203,7 +203,7 @@ static void take(struct nl_takeovers *all, const struct nl_agent *agent, const s
     nl_defer_post(&server->defer, &t->turn);
 }
 
-// At its registration, before that has changed the tasks: those that were sent to it.
+// Takes over the tasks that were sent to the agent. Runs at registration, before the tasks change.
 static void take_all(struct nl_takeovers *all, const struct nl_agent *agent, uint64_t from) {
     const struct nl_state *state = nl_cluster_state(all->server->cluster);
     const struct nl_task *task = NULL;
@@ -214,9 +214,9 @@ static void take_all(struct nl_takeovers *all, const struct nl_agent *agent, uin
     }
 }
 
-// ---- what the cluster tells ------------------------------------------------
+// ---- effects ---------------------------------------------------------------
 
-// The node that an agent without one had last; it is forgotten here. 0: not known.
+// Returns and forgets the last node of a disconnected agent. 0: unknown.
 // NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
 static uint64_t take_left(struct nl_takeovers *all, const char *agent_id) {
     struct left *left = NULL;
@@ -239,7 +239,7 @@ static void note_left(struct nl_takeovers *all, const char *agent_id, uint64_t n
     }
 }
 
-// The node that has the agent now, or had it last, if that is known; noted until it is back.
+// Returns the agent's previous node, if known, and remembers it until the agent reconnects.
 static uint64_t last_owner(struct nl_takeovers *all, const struct nl_effect *effect) {
     uint64_t left = take_left(all, effect->agent->id);
     uint64_t node = effect->old_owner != 0 ? effect->old_owner : left;
@@ -261,7 +261,7 @@ void nl_takeovers_on_effect(struct nl_takeovers *all, const struct nl_effect *ef
             take_all(all, effect->agent, from);
         }
     } else if (effect->kind == NL_EFFECT_TASK && nl_task_is_terminal(effect->task->state)) {
-        // Also where the agent never had another word for it.
+        // Also needed if the agent never reported on the task again.
         struct nl_stock *stock = nl_sessions_stock(all->server->sessions);
         struct nl_stock_task *record = nl_stock_find(stock, effect->task->id);
         if (record != NULL) {

@@ -1,8 +1,9 @@
-// What a stock agent pushed to the node before this one, fetched when the agent has come here: its
-// tasks' output goes on behind that, at the same offsets as everywhere.
+// When a stock agent moves to this node, fetches the output that it pushed to its previous node.
+// New output continues after that, so offsets are the same on all nodes.
 //
-// Loop thread. The agent is not read meanwhile (nl_stock_waits), for at most two seconds. What
-// can't be fetched becomes a gap, which ends where the agent can't have been by then.
+// Loop thread. The agent's stream is paused meanwhile (nl_stock_waits), for at most two seconds.
+// Output that cannot be fetched becomes a gap, which ends at an offset that the agent cannot have
+// reached yet.
 #ifndef NODELINK_SERVER_OUTPUT_TAKEOVER_H
 #define NODELINK_SERVER_OUTPUT_TAKEOVER_H
 
@@ -11,9 +12,9 @@
 struct nl_takeovers;
 
 struct nl_takeovers *nl_takeovers_new(struct nl_server *server);  // NULL: no memory
-// Gives up what is under way; before the cluster closes. NULL is allowed.
+// Abandons the fetches in progress. Call it before the cluster closes. NULL is allowed.
 void nl_takeovers_stop(struct nl_takeovers *takeovers);
-void nl_takeovers_free(struct nl_takeovers *takeovers);  // stopped; NULL is allowed
+void nl_takeovers_free(struct nl_takeovers *takeovers);  // stop it first; NULL is allowed
 
 void nl_takeovers_on_effect(struct nl_takeovers *takeovers, const struct nl_effect *effect);
 

@@ -26,14 +26,14 @@ struct init {
     struct nl_config_list nodes;
     char *name, *dir, *ca, *ca_key, *as;
     bool help;
-    // Made from them.
-    struct nl_node_address *places;  // by node; the '=' of its item ends the name now
+    // Derived from the flags.
+    struct nl_node_address *places;  // one for each item of `nodes`, which is cut at its '='
     char secret[2 * SECRET_BYTES + 1], token[2 * SECRET_BYTES + 1];
     char token_sha256[2 * NL_SHA256_LEN + 1];
     char *members;    // as in the settings
     char *addresses;  // as --addr takes them
     struct nl_tls_pair authority;
-    bool goes_on;  // with the CA that is in dir
+    bool goes_on;  // reuses the CA found in `dir`
 };
 
 #define KEY(key, type, field, fallback, help)                                                      \
@@ -59,7 +59,7 @@ static const struct nl_config_key KEYS[] = {
 
 #define fail(...) nl_setup_fail("init", __VA_ARGS__)
 
-// ---- what was asked for --------------------------------------------------------
+// ---- arguments -----------------------------------------------------------------
 
 // Two nodes may share a host if their ports differ.
 static bool are_apart(const struct nl_node_address *a, const struct nl_node_address *b) {
@@ -110,7 +110,7 @@ static int check(struct init *s) {
     return split_nodes(s);
 }
 
-// ---- what is made ----------------------------------------------------------------
+// ---- generating ------------------------------------------------------------------
 
 static void make_secrets(struct init *s) {
     uint8_t bytes[SECRET_BYTES], hash[NL_SHA256_LEN];
@@ -123,7 +123,7 @@ static void make_secrets(struct init *s) {
     explicit_bzero(bytes, sizeof bytes);
 }
 
-// Where the nodes are: for each other, and for clients.
+// Builds the address lists for the nodes and for clients.
 static int make_members(struct init *s) {
     size_t size;
     FILE *members = open_memstream(&s->members, &size);
@@ -165,7 +165,7 @@ static int open_ca(struct init *s, const char *cert, const char *key) {
     return s->authority.cert != NULL && s->authority.key != NULL ? 0 : fail(1, "no memory");
 }
 
-// Its key may be the only one, and nodes may run with what it has signed.
+// Reuses the existing CA. This may be the only copy of its key, and nodes may already rely on it.
 static int go_on_with_ca(struct init *s) {
     char *cert = NULL, *key = NULL;
     bool ok = asprintf(&cert, "%s/ca.pem", s->dir) >= 0 && asprintf(&key, "%s/ca.key", s->dir) >= 0;
@@ -197,7 +197,7 @@ static int make_ca(struct init *s) {
     return rv == NL_OK ? 0 : fail(1, "%s", text);
 }
 
-// ---- what is written ---------------------------------------------------------------
+// ---- writing files -----------------------------------------------------------------
 
 static int write_text(const struct init *s, const char *name, const char *text, mode_t mode) {
     char *path = NULL;
@@ -250,8 +250,8 @@ static int write_node(const struct init *s, size_t i) {
     return rc;
 }
 
-// A run that was cut off leaves no other one than this one has: with a key or a node's file beside
-// it, it is somebody's.
+// An interrupted run cannot have left a different CA. If a key or node file is next to one, it
+// belongs to another cluster.
 static bool has_other_ca(const struct init *s) {
     char *path = NULL, *text = NULL;
     size_t len;
@@ -277,7 +277,7 @@ static int write_ca(const struct init *s) {
     return rc == 0 && s->ca == NULL ? write_text(s, "ca.key", s->authority.key, 0600) : rc;
 }
 
-// The token last: with it the files are complete, and may be in use.
+// The token is written last. It marks the files as complete and possibly in use.
 static int write_all(const struct init *s) {
     int rv = nl_fs_mkdirs(s->dir, 0700);
     if (rv != NL_OK) {
@@ -290,9 +290,9 @@ static int write_all(const struct init *s) {
     return rc == 0 ? write_text(s, "admin.token", s->token, 0600) : rc;
 }
 
-// ---- what this user's nodelink knows -------------------------------------------------
+// ---- the user's context --------------------------------------------------------------
 
-// Whatever comes of it, the cluster's files are made: it can be used without an entry.
+// A failure here is not fatal: the cluster's files exist, and it can be used without a context.
 static int make_entry(const struct init *s, const char *ca, const char *token) {
     const char *name = s->as != NULL ? s->as : s->name;
     const struct nl_context_new known = {
@@ -364,7 +364,7 @@ static void say_next(const struct init *s, bool known) {
     }
 }
 
-// ---- together --------------------------------------------------------------------------
+// ---- the command -----------------------------------------------------------------------
 
 static int make_cluster(struct init *s) {
     int rc = make_ca(s);
@@ -379,7 +379,7 @@ static int make_cluster(struct init *s) {
     return rc;
 }
 
-// The same line again: all files are there, but it may have been cut off before the entry.
+// Handles a repeated command. All files exist, but the context may not have been saved.
 static int finish(const struct init *s) {
     struct nl_node_file node = {0};
     char *node_path = NULL, *token_path = NULL, *token = NULL;

@@ -1,4 +1,4 @@
-// Whose a node's files are to be.
+// Decides which user owns a node's files.
 #ifndef NODELINK_SERVER_SETUP_OWNER_H
 #define NODELINK_SERVER_SETUP_OWNER_H
 
@@ -6,14 +6,14 @@
 
 struct nl_settings;
 
-// Who runs the node: its data directory is his; where that is gone, too, or root's, the cluster's
-// secret. Who isn't root can only be himself.
+// Finds the user that runs the node: the owner of the data directory or, if that is missing or
+// belongs to root, of the cluster secret. A caller that is not root always gets its own ids.
 void nl_setup_find_owner(const struct nl_settings *settings, uid_t *ret_uid, gid_t *ret_gid);
-// For root: the data directory is there, and belongs to that user unless it holds a node's data.
-// For others nothing. Returns an exit code, and says what is wrong, as `command`.
+// As root, creates the data directory and gives it to that user, unless it already holds a node's
+// data. Does nothing for other users. Prints errors under `command` and returns an exit code.
 int nl_setup_give_data_dir(const char *command, const struct nl_settings *settings);
-// Root becomes the user that `dir` belongs to, if it is there: so do the files that are made from
-// now on. Else nothing. Returns an exit code, and says what is wrong, as `command`.
+// As root, switches to the owner of `dir` if it exists, so that new files belong to that user.
+// Otherwise does nothing. Prints errors under `command` and returns an exit code.
 int nl_setup_become_owner(const char *command, const char *dir);
 
 #endif

@@ -1,8 +1,8 @@
-// `nodelinkd recover`: most nodes are gone for good, and the cluster goes on with what one has
-// left.
+// `nodelinkd recover`: restarts a cluster that has permanently lost its majority, from one
+// surviving node's data.
 //
-// Which one that should be shows only when the survivors are compared. So each prints a line for
-// the next one that carries what was found so far, and the last one names the node.
+// Choosing that node requires comparing the survivors. Each run prints a command for the next
+// survivor that carries the findings so far, and the last run names the node to use.
 #include "cluster/storage/recover.h"
 
 #include <inttypes.h>
@@ -26,11 +26,12 @@
 
 #define fail(...) nl_setup_fail("recover", __VA_ARGS__)
 
-#define USUAL_CONFIG "/etc/nodelink/nodelinkd.conf"  // as `nodelinkd setup` and the package have it
+// The path used by `nodelinkd setup` and the package.
+#define USUAL_CONFIG "/etc/nodelink/nodelinkd.conf"
 
 enum { SURVIVORS_MAX = NL_RECOVER_MEMBERS_MAX, SURVIVORS_SIZE = 4096 };
 
-// A node that can still be read, as it goes from one to the next: NAME=TERM.INDEX[.INCARNATION]
+// A node whose data is still readable. It is passed between runs as NAME=TERM.INDEX[.INCARNATION].
 struct survivor {
     char name[NL_RECOVER_NAME_SIZE];
     uint64_t term, index;
@@ -41,14 +42,14 @@ struct recover {
     bool dry, yes, json;
     char *output;
     struct nl_config_list others;
-    const char *config;  // the settings' file, as it was named; or NULL
+    const char *config;  // the configuration file as given; or NULL
     struct nl_settings settings;
     struct nl_recover *directory;
     const struct nl_recover_found *found;
-    struct survivor survivors[SURVIVORS_MAX];  // this one is the last
+    struct survivor survivors[SURVIVORS_MAX];  // this node is the last
     size_t n_survivors;
     const struct survivor *newest;
-    char problem[400];  // why this node is not to be recovered; or ""
+    char problem[400];  // why this node must not be recovered; or ""
 };
 
 static int help(void) {
@@ -152,12 +153,12 @@ static int open_directory(struct recover *r) {
     return 0;
 }
 
-// ---- which one ---------------------------------------------------------------
+// ---- choosing the node -------------------------------------------------------
 
 static void add_self(struct recover *r) {
     const struct nl_recover_found *f = r->found;
     size_t n = 0;
-    for (size_t i = 0; i < r->n_survivors; i++) {  // the same line may have been here before
+    for (size_t i = 0; i < r->n_survivors; i++) {  // the list may already include this node
         if (strcmp(r->survivors[i].name, f->name) != 0) {
             r->survivors[n++] = r->survivors[i];
         }
@@ -191,7 +192,7 @@ static size_t voters_left(const struct recover *r) {
     return n;
 }
 
-// Of equal logs the one that was read first, so that all hosts name the same node.
+// If logs are equal, chooses the one listed first, so that all hosts name the same node.
 static void judge(struct recover *r) {
     const struct survivor *self = &r->survivors[r->n_survivors - 1], *other = NULL;
     size_t all = voters(r->found), left = voters_left(r);
@@ -221,7 +222,7 @@ static void judge(struct recover *r) {
     }
 }
 
-// ---- saying it -----------------------------------------------------------------
+// ---- output --------------------------------------------------------------------
 
 static void print_others(const struct recover *r, FILE *out) {
     for (size_t i = 0; i < r->n_survivors; i++) {
@@ -342,7 +343,7 @@ static int print_json(const struct recover *r, const char *old) {
     return rc;
 }
 
-// ---- doing it ------------------------------------------------------------------
+// ---- recovery ------------------------------------------------------------------
 
 static int ask(const struct recover *r) {
     char answer[16] = "";

@@ -1,5 +1,5 @@
-// `nodelinkd rejoin`: a node that lost its data comes back, as a new member in its own place. The
-// cluster counted on what it had voted and stored, so it can't go on under its old id.
+// `nodelinkd rejoin`: a node that lost its data returns as a new member that replaces itself. It
+// cannot keep its old id, because the cluster relied on its votes and stored entries.
 #include <dirent.h>
 #include <errno.h>
 #include <inttypes.h>
@@ -24,13 +24,13 @@
 #include "server/setup/setup.h"
 
 #define USUAL_CONF "/etc/nodelink/nodelinkd.conf"
-// The others count a node as running for a moment after its end.
+// The other nodes consider a node running for a short time after it stops.
 enum { TRIES = 20, AGAIN_NS = 250000000 };
 
 #define fail(code, ...) (nl_setup_report("rejoin", __VA_ARGS__), (code))
 
 struct rejoin {
-    const char *config;  // the settings' file
+    const char *config;  // the configuration file
     bool yes;
     struct nl_settings settings;
     const struct nl_cluster_member *self;
@@ -58,7 +58,7 @@ static int help(void) {
     return 0;
 }
 
-// ---- what is there -----------------------------------------------------------------
+// ---- local checks ------------------------------------------------------------------
 
 static const struct nl_config_key FLAGS[] = {
     {"yes", NL_CONFIG_BOOL, offsetof(struct rejoin, yes), .short_flag = 'y'},
@@ -97,7 +97,7 @@ static int read_secret(struct rejoin *r) {
                       r->settings.node_name);
 }
 
-// `lock` is there as soon as somebody has tried to start the node, `lost+found` on a new disk.
+// Ignores `lock`, which any start attempt creates, and the `lost+found` of a new disk.
 static int check_empty(const struct rejoin *r) {
     const char *path = r->settings.data_dir;
     DIR *dir = opendir(path);
@@ -117,7 +117,7 @@ static int check_empty(const struct rejoin *r) {
                         path, path, path, path);
 }
 
-// ---- the others ----------------------------------------------------------------------
+// ---- contacting the other nodes ------------------------------------------------------
 
 static uint16_t port_of(const char *address) {
     char *host = NULL;
@@ -129,7 +129,7 @@ static uint16_t port_of(const char *address) {
     return port;
 }
 
-// This node's place as `nodelink node replace` takes it. Owned; NULL: no memory.
+// Returns this node's address in the form of `nodelink node replace`. Owned; NULL: no memory.
 static char *place_of(const struct rejoin *r) {
     struct nl_node_address place = {.raft = port_of(r->self->raft_address),
                                     .grpc = port_of(r->self->grpc_address),
@@ -151,8 +151,8 @@ static char *place_of(const struct rejoin *r) {
     return text;
 }
 
-// The settings are as old as the node: those that it knows may all be gone by now, and only who
-// knows the others can help.
+// All nodes in the configuration file may have been replaced since it was written. Only someone who
+// knows the current nodes can help then.
 static int fail_alone(const struct rejoin *r, const char *why) {
     char *place = place_of(r);
     const char *name = r->settings.node_name;
@@ -218,7 +218,7 @@ static int ask(const struct rejoin *r, bool dry, struct nl_rpc_answer *ret) {
                                   : fail(1, "%s. Repeat the command", ret->text);
 }
 
-// ---- what is done --------------------------------------------------------------------
+// ---- rejoining -----------------------------------------------------------------------
 
 static bool is_wanted(const struct rejoin *r) {
     char answer[16] = "";
@@ -234,7 +234,7 @@ static bool is_wanted(const struct rejoin *r) {
     return fgets(answer, sizeof answer, stdin) != NULL && (answer[0] == 'y' || answer[0] == 'Y');
 }
 
-// As the node's user, so that all in it is its own.
+// Creates the data directory as the node's user, so that this user owns its files.
 static int found(const struct rejoin *r, const Nodelink__V1__MemberChanged *changed) {
     const struct nl_settings *s = &r->settings;
     char text[512] = "";

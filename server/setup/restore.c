@@ -1,5 +1,5 @@
-// `nodelinkd restore`: a node's data directory, made of a backup (server/node/backup_file.h has
-// the form of the file).
+// `nodelinkd restore`: creates a node's data directory from a backup. For the file format, see
+// server/node/backup_file.h.
 #include <errno.h>
 #include <inttypes.h>
 #include <jansson.h>
@@ -23,16 +23,16 @@
 
 #define MAGIC "nodelink-backup 1\n"
 #define BYTES_MAX ((size_t)64 << 30)
-enum { MEMBERS_MAX = 16 };  // that a cluster opens with
+enum { MEMBERS_MAX = 16 };  // the most that a cluster can be opened with
 
 #define fail(...) nl_setup_fail("restore", __VA_ARGS__)
 
 struct restore {
-    const char *path, *config;  // config: the settings' file, or NULL
+    const char *path, *config;  // config: the configuration file, or NULL
     char *incarnation;
-    char *members;  // whose: "settings", "backup"; NULL: not said
+    char *members;  // their source: "settings" or "backup"; NULL: not given
     bool rejoins;
-    char *file;  // owned: all of it
+    char *file;  // owned; the whole file
     size_t len;
     json_t *head;
     const uint8_t *data;
@@ -150,7 +150,7 @@ static int read_file(struct restore *r) {
 
 // ---- the directory ---------------------------------------------------------
 
-// Is it the member that the settings have under this id? Earlier versions named it only.
+// Whether a member in the backup matches the configured one. Older backups have only its name.
 static bool is_same(const struct nl_cluster_member *mine, const json_t *member) {
     const char *name = "", *raft = mine->raft_address, *grpc = mine->grpc_address;
     const char *role = NL_MEMBER_ROLE_VOTER;
@@ -160,8 +160,8 @@ static bool is_same(const struct nl_cluster_member *mine, const json_t *member) 
            strcmp(mine->grpc_address, grpc) == 0 && strcmp(role, NL_MEMBER_ROLE_VOTER) == 0;
 }
 
-// Who comes back under its old id begins with the members of the settings. They have to be those
-// that the cluster has: else this node would ask others for their votes, for good.
+// A node that rejoins with its old id starts with the configured members. They must match the
+// cluster's, or the node would ask the wrong nodes for votes forever.
 static int check_members(const struct restore *r) {
     const struct nl_settings *s = &r->settings;
     const json_t *members = json_object_get(r->head, "members");
@@ -178,15 +178,14 @@ static int check_members(const struct restore *r) {
                        "a backup");
 }
 
-// ---- whose members ---------------------------------------------------------
+// ---- choosing the members --------------------------------------------------
 
 struct list {
     struct nl_cluster_member members[MEMBERS_MAX];
     size_t n;
 };
 
-// Those that had a vote when the backup was made. Earlier versions did not say where they are: then
-// none.
+// Returns the voters at the time of the backup. Empty for older backups, which have no addresses.
 static struct list voters_of(const struct restore *r) {
     const json_t *members = json_object_get(r->head, "members");
     struct list ret = {.n = 0};
@@ -203,7 +202,7 @@ static struct list voters_of(const struct restore *r) {
     return ret;
 }
 
-// By name and place: a node that lost its disk has another id since.
+// Matches by name and addresses, because a node that lost its disk has a new id.
 static const struct nl_cluster_member *find_place(const struct list *list,
                                                   const struct nl_cluster_member *m) {
     for (size_t i = 0; i < list->n; i++) {
@@ -225,8 +224,9 @@ static void print_names(char *out, size_t size, const struct nl_cluster_member *
     }
 }
 
-// Settings have the members of the time when their node was set up. If the node is where it was, it
-// is likely that they are only old, and a cluster of members that are gone never gets a quorum.
+// A configuration file lists the members at the time its node was set up. If this node's address is
+// unchanged, a different list is probably outdated, and a cluster of former members would never get
+// a quorum.
 static int choose_members(struct restore *r, const struct list *was,
                           struct nl_cluster_restore *restore) {
     const struct nl_settings *s = &r->settings;

@@ -19,14 +19,14 @@
 #include "server/setup/setup.h"
 
 #define ETC "/etc/nodelink"
-enum { RUNS = 3 };  // not an exit code of ours: a node runs here
+enum { RUNS = 3 };  // internal result, not an exit code: a node is running here
 enum { CONF_MAX = 1 << 20 };
 
 struct setup {
     // Flags.
     char *dir, *data_dir, *user;
     bool no_start;
-    // Made from them.
+    // Derived from the flags.
     const char *path;
     struct nl_node_file file;
     bool was_set_up;
@@ -98,7 +98,7 @@ static bool has_data(const struct setup *s) {
     return has;
 }
 
-// Of another node that this host was: it is to be a new one now.
+// Whether the configuration belongs to an earlier node on this host, which a new node now replaces.
 static bool was_another(const struct setup *s, const char *conf) {
     char *text = NULL;
     size_t len;
@@ -121,7 +121,8 @@ static int set_aside(const struct setup *s, const char *conf) {
     return rc;
 }
 
-// The settings are written last. A node that has them and no data had some, and may have voted.
+// The configuration is written last. If it exists without data, the node lost its data and may have
+// voted.
 static int check_data(struct setup *s) {
     char *conf = in_dir(s, "nodelinkd.conf");
     int rc = 0;
@@ -192,7 +193,7 @@ static void print_tls(const struct setup *s, FILE *out) {
     }
 }
 
-// What the file says. Owned; NULL: no memory.
+// Builds the configuration lines from the node file. Owned; NULL: no memory.
 static char *settings_of(const struct setup *s) {
     const struct nl_node_file *f = &s->file;
     char *text = NULL;
@@ -216,7 +217,7 @@ static char *settings_of(const struct setup *s) {
     return fclose(out) == 0 ? text : NULL;
 }
 
-// What stands there already, of a node that moves: its other settings stay. Owned.
+// Returns the text to start from (owned). A moving node keeps its existing settings.
 static char *settings_before(const struct setup *s) {
     char *path = in_dir(s, "nodelinkd.conf"), *text = NULL;
     size_t len;
@@ -245,7 +246,7 @@ static int write_settings(const struct setup *s) {
     return rc;
 }
 
-// As the node's user, so that all in it is its own.
+// Creates the data directory as the node's user, so that this user owns its files.
 static int found(const struct setup *s) {
     char text[512] = "can't start a child process";
     int rv = nl_fs_mkdirs_for_service(s->data_dir, 0700);
@@ -277,7 +278,7 @@ static int found(const struct setup *s) {
     return WIFEXITED(status) ? WEXITSTATUS(status) : 1;
 }
 
-// ---- together ------------------------------------------------------------------------
+// ---- the command ---------------------------------------------------------------------
 
 static int write_all(const struct setup *s) {
     int rv = nl_fs_mkdirs_for_service(s->dir, 0755);
@@ -296,7 +297,7 @@ static struct nl_unit unit_of(const struct setup *s, const char *conf) {
                             .program = "nodelinkd setup"};
 }
 
-// By the service, if systemd has one for these settings; else it is said how.
+// Starts the systemd service for this configuration, or prints how to start the node.
 static int start_node(const struct setup *s, bool runs) {
     char *conf = in_dir(s, "nodelinkd.conf");
     const struct nl_unit unit = unit_of(s, conf);
@@ -319,7 +320,7 @@ static int start_node(const struct setup *s, bool runs) {
     return rc;
 }
 
-// Its service is started again below.
+// The service is started again after the move.
 static int stop_node(const struct setup *s) {
     char *conf = in_dir(s, "nodelinkd.conf");
     const struct nl_unit unit = unit_of(s, conf);
@@ -329,7 +330,7 @@ static int stop_node(const struct setup *s) {
     return rc;
 }
 
-// A node that gets other addresses, here or on another host, keeps its data.
+// A node that moves to new addresses, on this host or another, keeps its data.
 static int move_here(const struct setup *s) {
     if (!has_data(s)) {
         return fail(
@@ -347,7 +348,7 @@ static int move_here(const struct setup *s) {
     return rc == 0 ? start_node(s, false) : rc;
 }
 
-// Settings and certificates of a node that was set up may be newer than the file.
+// An existing node's configuration and certificates may be newer than the node file.
 static int set_up(struct setup *s) {
     int rc = read_node_file(s);
     rc = rc == 0 ? find_user(s) : rc;

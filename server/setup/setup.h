@@ -1,5 +1,5 @@
-// Subcommands of nodelinkd for the first start of a node, and for one whose data was lost.
-// Blocking. argv begins with the subcommand; each returns an exit code and says what is wrong.
+// The nodelinkd subcommands that set up a node, or restore one whose data was lost. They block.
+// argv starts with the subcommand. Each prints its errors and returns an exit code.
 #ifndef NODELINK_SERVER_SETUP_SETUP_H
 #define NODELINK_SERVER_SETUP_SETUP_H
 

@@ -16,18 +16,18 @@ enum { SEEK_MS = 50 };
 
 #define CONTAINER(ptr, type, member) ((type *)(void *)((char *)(ptr)-offsetof(type, member)))
 
-// seeking (the agent's stream isn't ready) -> open -> over, or seeking again
+// States: seeking (the agent's stream is not ready) -> open -> ended, or seeking again
 struct delivery {
     struct nl_deliveries *owner;
     char *task_id;                 // owned
-    struct nl_defer_item turn;     // to look at its task
+    struct nl_defer_item turn;     // checks the task again
     struct nl_agent_input *input;  // NULL: seeking
     struct nl_upload_reader *reader;
     uint64_t sent, limit;
     struct nl_window window;
-    uint64_t read_at;  // where the piece begins that was asked for
-    bool known;        // how far the task is
-    bool reading;      // a piece is asked for
+    uint64_t read_at;  // offset of the requested piece
+    bool known;        // the agent has reported its position
+    bool reading;      // a read is in progress
     bool full;         // the agent's stream has no room
     bool ended;        // all was sent
     UT_hash_handle hh;
@@ -38,7 +38,7 @@ struct nl_deliveries {
     struct delivery *all;  // by task id
     size_t proposals;
     bool stopped;
-    uv_timer_t timer;  // runs while somebody seeks
+    uv_timer_t timer;  // runs while any delivery is seeking
 };
 
 // ---- end -------------------------------------------------------------------
@@ -56,14 +56,14 @@ static void drop(struct delivery *d) {
 static void on_cancelled(void *user, int result, struct nl_outcome outcome, uint64_t index,
                          uint64_t term) {
     struct nl_deliveries *deliveries = user;
-    (void)result;  // else the agent ends it: nobody is at its input
+    (void)result;  // on failure, the agent ends the task as unattended
     (void)outcome;
     (void)index;
     (void)term;
     deliveries->proposals--;
 }
 
-// It can't be brought to its end: the task hears why.
+// The input cannot be delivered completely, so cancel the task with the reason.
 static void give_up(struct delivery *d, const char *why) {
     struct nl_deliveries *deliveries = d->owner;
     struct nl_cluster *cluster = deliveries->server->cluster;
@@ -82,7 +82,7 @@ static void give_up(struct delivery *d, const char *why) {
     drop(d);
 }
 
-// ---- on its way ------------------------------------------------------------
+// ---- sending ---------------------------------------------------------------
 
 static void pump(struct delivery *d) {
     if (d->known && !d->reading && !d->full && !d->ended && d->sent < d->limit) {
@@ -94,12 +94,12 @@ static void pump(struct delivery *d) {
     }
 }
 
-// What finds no room is read again: nothing waits in memory for a slow agent.
+// If the queue is full, the piece is read again later, so a slow agent holds no memory.
 static void on_data(void *user, const uint8_t *data, size_t len, bool end) {
     struct delivery *d = user;
     d->reading = false;
     if (d->input == NULL || !d->known || d->sent != d->read_at) {
-        pump(d);  // it was for a stream that is gone
+        pump(d);  // the data was for a stream that has ended
         return;
     }
     Nodelink__V1__InputData piece = NODELINK__V1__INPUT_DATA__INIT;
@@ -141,7 +141,7 @@ static void on_taken(void *user, const Nodelink__V1__InputTaken *taken) {
             d->known = false;
             nl_defer_post(&d->owner->server->defer, &d->turn);
             return;
-        default:  // it wants no more: its end comes
+        default:  // the task takes no more input and will end
             d->ended = true;
             return;
     }
@@ -156,7 +156,7 @@ static void on_taken(void *user, const Nodelink__V1__InputTaken *taken) {
 
 // ---- finding the agent's stream --------------------------------------------
 
-// The agent's stream, if the task is to get its input from here.
+// Returns the agent's session if this node must deliver the task's input.
 static struct nl_session *session_of(const struct nl_deliveries *deliveries,
                                      const struct nl_task *task, bool *ret_ours) {
     struct nl_server *server = deliveries->server;
@@ -177,7 +177,7 @@ static void open_input(struct delivery *d, const struct nl_task *task, struct nl
     open.who = d->owner->server->settings->node_name;
     d->known = d->full = d->ended = false;
     if (nl_agent_input_open(&session->inputs, &open, &events, d, &d->input) != NL_OK) {
-        d->input = NULL;  // tried again
+        d->input = NULL;  // retried later
     }
 }
 
@@ -249,7 +249,7 @@ static struct delivery *add(struct nl_deliveries *deliveries, const char *task_i
     if (d == NULL || id == NULL) {
         free(d);
         free(id);
-        return NULL;  // the agent ends it: nobody is at its input
+        return NULL;  // the agent ends the task as unattended
     }
     *d = (struct delivery){.owner = deliveries, .task_id = id, .turn = {.run = on_turn}};
     insert(deliveries, d);
@@ -298,7 +298,7 @@ void nl_deliveries_on_restored(struct nl_deliveries *deliveries) {
     }
 }
 
-// ---- all -------------------------------------------------------------------
+// ---- setup and cleanup -----------------------------------------------------
 
 struct nl_deliveries *nl_deliveries_new(struct nl_server *server) {
     struct nl_deliveries *deliveries = calloc(1, sizeof *deliveries);

@@ -11,14 +11,14 @@
 enum { PATIENCE_MS = 20000, AGAIN_MS = 300, SOON_MS = 5 };
 
 struct nl_upload_fetch {
-    struct nl_upload *upload;  // NULL: nobody wants it any more
-    struct nl_rpc_call *call;  // NULL between two
+    struct nl_upload *upload;  // NULL: the fetch was stopped
+    struct nl_rpc_call *call;  // NULL between calls
     uv_timer_t timer;
-    uint64_t origin;          // the node that it was given to
-    uint64_t at;              // the node that is asked; 0: none yet
-    uint64_t until_ms;        // for who can't be reached; later with each piece
-    bool unreached;           // one of them, in this round
-    bool last;                // the piece that is written is the last one
+    uint64_t origin;          // the node that received it from the client
+    uint64_t at;              // the node being asked; 0: none yet
+    uint64_t until_ms;        // deadline for unreachable nodes; each piece extends it
+    bool unreached;           // a node was unreachable in this round
+    bool last;                // the piece being written is the last one
     struct nl_window window;  // of `call`
     uint64_t limit_told;
 };
@@ -47,7 +47,7 @@ void nl_upload_fetch_stop(struct nl_upload *upload) {
     }
 }
 
-// ---- its pieces ------------------------------------------------------------
+// ---- receiving pieces ------------------------------------------------------
 
 static void on_timer(uv_timer_t *timer);
 
@@ -95,13 +95,13 @@ static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
     nl_rpc_message_free(message);
 }
 
-// ---- whom to ask -----------------------------------------------------------
+// ---- choosing a node -------------------------------------------------------
 
 static void ask_next(struct nl_upload_fetch *f);
 
 static void on_timer(uv_timer_t *timer) {
     struct nl_upload_fetch *f = timer->data;
-    if (f->upload != NULL && f->upload->written_to) {  // by the fetch before this one
+    if (f->upload != NULL && f->upload->written_to) {  // the previous fetch is still writing
         uv_timer_start(&f->timer, on_timer, SOON_MS, 0);
     } else if (f->upload != NULL) {
         ask_next(f);
@@ -119,7 +119,7 @@ static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_
     }
     f->unreached =
         f->unreached || (status->code != NL_RPC_NOT_FOUND && status->code != NL_RPC_UNIMPLEMENTED);
-    if (!f->upload->writing) {  // else it goes on behind that piece
+    if (!f->upload->writing) {  // otherwise continue after that write
         uv_timer_start(&f->timer, on_timer, 0, 0);
     }
 }
@@ -144,7 +144,7 @@ static bool ask(struct nl_upload_fetch *f, struct nl_cluster *cluster) {
     return true;
 }
 
-// The origin first, then the others by number; 0: all were asked.
+// Returns the origin first, then the others by id. 0: all have been asked.
 static uint64_t next_node(const struct nl_upload_fetch *f, struct nl_cluster *cluster) {
     uint64_t self = nl_cluster_id(cluster);
     if (f->at == 0 && f->origin != self) {

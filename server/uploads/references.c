@@ -175,7 +175,7 @@ void nl_upload_references_replicate(struct nl_upload_references *needs, uint64_t
     }
 }
 
-// ---- life ------------------------------------------------------------------
+// ---- setup and cleanup -----------------------------------------------------
 
 struct nl_upload_references *nl_upload_references_new(void) {
     return calloc(1, sizeof(struct nl_upload_references));

@@ -24,16 +24,16 @@ enum {
     KEEP_MS = 10 * 60 * 1000,              // after its last use
     KEEP_FOR_RETRY_MS = 24 * 3600 * 1000,  // after the end of a run that did not succeed everywhere
     SWEEP_MS = 1000,
-    FETCHES_MAX = 4,  // no further upload is replicated while so many are being fetched
+    FETCHES_MAX = 4,  // no further replication starts while this many run
     VERIFY_STEP = 4 << 20,
     // Syncing a larger file would delay Raft's writes. The kernel writes it back soon, and the
     // checksum detects a file that a power failure has damaged.
     SYNC_BYTES_MAX = 64 << 20,
 };
 
-#define FREE_MIN ((uint64_t)256 << 20)  // that a node needs to lead, and room for its log
+#define FREE_MIN ((uint64_t)256 << 20)  // free space that a node needs to lead, plus log room
 
-// A piece on its way to the disk or from it.
+// Disk work for the thread pool.
 struct job {
     uv_work_t work;
     enum { JOB_READ, JOB_WRITE, JOB_VERIFY, JOB_SYNC } kind;
@@ -43,9 +43,9 @@ struct job {
     void *user;
     uint64_t offset;
     size_t len;
-    bool refused;    // of a write: all uploads have as much as they may
+    bool refused;    // of a write: it would exceed uploads-max
     ssize_t result;  // bytes, or -errno
-    uint8_t *data;   // owned; of a read only while it is at the pool and after
+    uint8_t *data;   // owned; a read allocates it only when it starts
     struct job *prev, *next;
 };
 
@@ -53,8 +53,8 @@ struct nl_upload_reader {
     struct nl_upload *upload;
     const struct nl_upload_events *events;
     void *user;
-    struct job *job;  // where its read is; NULL: none
-    bool waits;       // for more than is there
+    struct job *job;  // its current read; NULL: none
+    bool waits;       // for data that has not arrived yet
     uint64_t offset;
     size_t len;
     struct nl_upload_reader *prev, *next;
@@ -65,9 +65,9 @@ struct nl_uploads {
     struct nl_upload *all;
     struct job *queue;
     unsigned running;
-    uint64_t bytes;  // of all
+    uint64_t bytes;  // total size of all uploads
     struct nl_upload_references *needs;
-    bool loaded;  // the stored files
+    bool loaded;  // the stored files were loaded
     bool stopping;
     uv_timer_t sweep;
 };
@@ -100,7 +100,7 @@ uint64_t nl_upload_sum(const struct nl_upload *u) {
     return XXH3_64bits_digest(u->sum);
 }
 
-// ---- life ------------------------------------------------------------------
+// ---- setup and cleanup -----------------------------------------------------
 
 // Stored files are loaded on first use, because the node locks its data directory only after this
 // part was created.
@@ -190,7 +190,7 @@ void nl_uploads_on_restored(struct nl_uploads *uploads) {
     nl_upload_references_reset(uploads->needs);
 }
 
-// Somebody may go on with it.
+// Whether this is an interrupted upload that a client may resume.
 static bool is_left(const struct nl_upload *u) {
     return !u->finished && !u->broken && u->size > 0 && nl_upload_id_key(u->id) != NULL;
 }
@@ -518,7 +518,7 @@ static void add_job(struct job *job) {
 
 // ---- writing ---------------------------------------------------------------
 
-// A client writes it from now on.
+// Attaches a client as the writer.
 static struct nl_upload *take(struct nl_upload *u) {
     u->refs++;
     u->original = u->has_writer = true;
@@ -542,7 +542,8 @@ static bool has_key(const char *id, const char *key) {
     return own != NULL && strncmp(own, key, NL_UPLOAD_KEY_LEN) == 0;
 }
 
-// By its key only one that nobody is at, or that is whole: the same copy may go on beside this one.
+// Without an id, matches only an unused or complete upload, because an identical copy with the same
+// key may be running concurrently.
 static struct nl_upload *find_left(const struct nl_uploads *uploads, const char *user,
                                    const char *key, const char *id) {
     struct nl_upload *u, *found = NULL;
@@ -568,14 +569,14 @@ int nl_upload_take_over(struct nl_uploads *uploads, const char *user, const char
         *ret = u;
         return NL_OK;
     }
-    if (u->has_writer) {  // one that is gone, which isn't known here yet
+    if (u->has_writer) {  // a writer whose disconnect was not noticed yet
         return NL_EBUSY;
     }
     nl_upload_fetch_stop(u);
     if (u->written_to) {
         return NL_EBUSY;
     }
-    // The node that it came from may have more of it, under the old id, and never get the rest.
+    // Use a new id. The original node may have more data under the old one, and never get the rest.
     if (strtoull(u->id, NULL, 10) != nl_cluster_id(uploads->server->cluster)) {
         nl_upload_id_make(nl_cluster_id(uploads->server->cluster), user, key, u->id);
     }
@@ -641,7 +642,7 @@ void nl_upload_break(struct nl_upload *u, const char *why) {
                "upload", u->id, "error", u->error, NULL);
     }
     u->broken = true;
-    u->refs++;  // until all have heard it
+    u->refs++;  // until all readers have been notified
     DL_FOREACH_SAFE (u->readers, r, next) {
         r->events->on_broken(r->user, u->error);
     }
@@ -678,7 +679,7 @@ int nl_upload_open(struct nl_uploads *uploads, const char *id, bool only_origina
     }
     bool incomplete = !u->original && !u->finished && !u->verifying;
     if (incomplete && u->fetch == NULL && nl_upload_fetch_start(u) != NL_OK) {
-        free(r);  // it was left, and is wanted again
+        free(r);  // the fetch for an abandoned upload could not be restarted
         return NL_ENOMEM;
     }
     *r = (struct nl_upload_reader){.upload = u, .events = events, .user = user};
@@ -692,7 +693,7 @@ static void start_read(struct nl_upload_reader *r) {
     struct nl_upload *u = r->upload;
     uint64_t there = u->size > r->offset ? u->size - r->offset : 0;
     struct job *job = calloc(1, sizeof *job);
-    r->waits = job == NULL;  // tried again with the next change
+    r->waits = job == NULL;  // retried at the next change
     if (job != NULL) {
         *job = (struct job){.upload = u,
                             .reader = r,
@@ -738,7 +739,7 @@ void nl_upload_close(struct nl_upload_reader *r) {
     release(u);
 }
 
-// ---- all -------------------------------------------------------------------
+// ---- all uploads -----------------------------------------------------------
 
 struct nl_uploads *nl_uploads_new(struct nl_server *server) {
     struct nl_uploads *uploads = calloc(1, sizeof *uploads);
