@@ -1,4 +1,4 @@
-// What the commands about users, roles and tokens share.
+// Helpers shared by the commands for users, roles and tokens.
 #ifndef NODELINK_TOOLS_ACCESS_ACCESS_H
 #define NODELINK_TOOLS_ACCESS_ACCESS_H
 
@@ -6,24 +6,26 @@
 
 #include "tools/core/cli.h"
 
-// All users, roles and tokens. NULL: told, *ret_exit is set. To be freed with nl_rpc_message_free.
+// Lists all users, roles and tokens. Free the result with nl_rpc_message_free. On failure, prints
+// the error, sets *ret_exit and returns NULL.
 Nodelink__V1__ListAccessReply *nl_access_list(const struct nl_cli *cli, int *ret_exit);
-// One change. `what`: for a failure ("add user ann"). Told; the exit code.
+// Sends one change and returns the exit code. A failure is printed with `what` ("add user ann").
 int nl_access_change(const struct nl_cli *cli, const Nodelink__V1__ChangeAccessRequest *request,
                      const char *what);
-// Removes something that `kind` ("user") calls `name`, says so, and gives the exit code.
+// Removes the object of this `kind` ("user") and `name`, prints the result and returns the exit
+// code.
 int nl_access_take_away(const struct nl_cli *cli, const Nodelink__V1__ChangeAccessRequest *request,
                         const char *kind, const char *name);
 
-// "a,b" and "c" as a, b and c.
+// Flag values split at commas: "a,b" and "c" become a, b and c.
 struct nl_access_words {
     char *storage, **items;  // owned
     size_t count;
 };
-// False: no memory. To be closed in every case.
+// False: no memory. Close *ret in every case.
 bool nl_access_split(const struct nl_arg_list *list, struct nl_access_words *ret);
 void nl_access_words_close(struct nl_access_words *words);
-// "a, b"; cut to what fits.
+// Joins the items as "a, b", truncated to fit.
 void nl_access_join(char *const *items, size_t n, const char *between, char *out, size_t size);
 json_t *nl_access_texts(char *const *items, size_t n);
 

@@ -56,7 +56,7 @@ static json_int_t number_of(const json_t *line, const char *name) {
 
 // ---- asking --------------------------------------------------------------------
 
-// Of several copies the fullest one counts: a node that lags may lack the task's outcome.
+// Keeps the fullest of several copies, because a lagging node may lack the task's outcome.
 static void take_line(struct trail *t, json_t *line) {
     const char *id = text_of(line, "id");
     const json_t *place = json_object_get(t->places, id);
@@ -113,7 +113,8 @@ static void take_gaps(struct trail *t, const Nodelink__V1__ReadAuditReply *reply
     t->copies++;
 }
 
-// address NULL: the node that answers. False: it did not, and the error is printed.
+// Asks the node at `address`, or any node if it is NULL. Prints the error and returns false on
+// failure.
 static bool ask_node(const struct nl_cli *cli, const struct options *o, const char *address,
                      const char *name, struct trail *t) {
     Nodelink__V1__ReadAuditRequest request = NODELINK__V1__READ_AUDIT_REQUEST__INIT;

@@ -40,7 +40,7 @@ static int delete_chosen(struct nl_cli *cli, const char *agent, void *user) {
     return delete_one(cli, agent, ((const struct options *)user)->force);
 }
 
-// All of it is one selection: nothing is deleted unless each is known.
+// Combines the operands into one selector, so nothing is deleted unless all of them exist.
 static int delete_several(struct nl_cli *cli, const struct nl_operands *operands,
                           struct options options) {
     struct nl_buf text = {0};

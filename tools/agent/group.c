@@ -87,7 +87,7 @@ static int run_list(struct nl_cli *cli, const struct nl_operands *operands, cons
     return rc;
 }
 
-// Who is in it now.
+// Shows the group's current members.
 static int run_show(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     char selection[256];
     struct nl_selected chosen;

@@ -22,7 +22,7 @@ static const struct nl_arg RESUME_ARGS[] = {
     {0},
 };
 
-// `reason` empty: it takes tasks again.
+// An empty `reason` resumes the agent.
 static int change(struct nl_cli *cli, const char *agent, void *user) {
     Nodelink__V1__PauseAgentRequest request = NODELINK__V1__PAUSE_AGENT_REQUEST__INIT;
     char what[256];

@@ -38,7 +38,7 @@ static int write_file(const struct nl_authority *a, const char *name, const char
     return say(nl_fs_write_atomic(path, content, strlen(content), mode), path, text, size);
 }
 
-// What isn't there was moved before.
+// A missing file is not an error, because an earlier run has moved it.
 static int move(const struct nl_authority *a, const char *from, const char *to, char *text,
                 size_t size) {
     char old[PATH_SIZE], new[PATH_SIZE];
@@ -49,8 +49,8 @@ static int move(const struct nl_authority *a, const char *from, const char *to, 
 
 // ---- open ------------------------------------------------------------------------
 
-// A new CA counts from when the old one is kept as such; then its files only have to get their
-// names.
+// A new CA is committed once the old one is saved as ca-old. After that, only its files need
+// renaming.
 static int finish(const struct nl_authority *a, char *text, size_t size) {
     int rv = move(a, "ca-new.key", "ca.key", text, size);
     rv = rv == NL_OK ? move(a, "ca-new.pem", "ca.pem", text, size) : rv;
@@ -106,9 +106,9 @@ void nl_authority_close(struct nl_authority *a) {
     *a = (struct nl_authority){0};
 }
 
-// ---- the next one ------------------------------------------------------------------
+// ---- rotation ----------------------------------------------------------------------
 
-// "prod CA", "prod CA 2", "prod CA 3": two of one name would be taken for each other.
+// "prod CA", "prod CA 2", "prod CA 3". Two CAs with the same name would be confused.
 static void name_next(const char *own, char name[NL_TLS_NAME_MAX + 1]) {
     char old[NL_TLS_NAME_MAX + 1] = "";
     X509 *cert = nl_tls_parse_cert(own);
@@ -125,7 +125,7 @@ static void name_next(const char *own, char name[NL_TLS_NAME_MAX + 1]) {
              n > 0 ? n + 1 : 2);
 }
 
-// Each node shows them at each connection, so there is a limit.
+// Limits the number of cross-certificates, because nodes send them on every connection.
 static char *last_ones(const char *key) {
     char *certs = nl_tls_certs_of(key), *end = certs;
     for (int i = 0; end != NULL && i < VOUCHERS_MAX - 1; i++) {
@@ -138,7 +138,7 @@ static char *last_ones(const char *key) {
     return certs;
 }
 
-// Key and certificates, each as one text, for the files.
+// Creates the contents of the next CA's key file and certificate file.
 static int make_next(const struct nl_authority *a, struct nl_tls_pair *ret, char *text,
                      size_t size) {
     char name[NL_TLS_NAME_MAX + 1], *cross = NULL, *before = last_ones(a->ca.key);
@@ -179,7 +179,7 @@ int nl_authority_forget(struct nl_authority *a, char *text, size_t size) {
     int rv = write_file(a, "ca.pem", a->own, 0644, text, size);
     if (rv == NL_OK) {
         unlink(path_of(a, "ca-old.key", path));
-        unlink(path_of(a, "ca-old.pem", path));  // last: with it this begins again
+        unlink(path_of(a, "ca-old.pem", path));  // last, so that an interrupted call is repeated
         free(a->old);
         a->old = NULL;
     }

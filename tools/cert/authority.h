@@ -1,11 +1,10 @@
-// The CA in the directory that `nodelinkd init` made, and how the next one takes its place. Each
-// step can be cut off: whoever opens it again goes on.
+// The CA in the directory that `nodelinkd init` created, and its rotation. Each step may be
+// interrupted, and the next open resumes it.
 //
-//   ca.pem, ca.key           the CA. While one takes over from another: both certificates, the new
-//   one
-//                            first. Behind the key stand certificates by which the CAs before vouch
-//                            for this one.
-//   ca-old.pem, ca-old.key   the one before, until it counts no more
+//   ca.pem, ca.key          The CA. During a rotation, ca.pem has both certificates, the new one
+//                           first. The key is followed by the certificates with which earlier CAs
+//                           cross-sign this one.
+//   ca-old.pem, ca-old.key  The previous CA, until it is retired.
 #ifndef NODELINK_TOOLS_CERT_AUTHORITY_H
 #define NODELINK_TOOLS_CERT_AUTHORITY_H
 
@@ -15,15 +14,15 @@ struct nl_authority {
     char *dir;
     struct nl_tls_pair ca;  // as in the files
     char *own;              // the CA's own certificate, PEM
-    char *old;              // those of the CA before; NULL: none takes over
+    char *old;              // the previous CA's certificates; NULL: no rotation in progress
 };
 
-// NL_OK, or an error with a sentence. Takes dir. To be closed in every case.
+// Returns NL_OK, or an error with a message. Takes ownership of `dir`. Close *ret in every case.
 int nl_authority_open(char *dir, struct nl_authority *ret, char *text, size_t size);
 void nl_authority_close(struct nl_authority *authority);
-// Makes a new CA, which the old one vouches for.
+// Creates a new CA, cross-signed by the old one.
 int nl_authority_replace(struct nl_authority *authority, char *text, size_t size);
-// The old one is forgotten, with its key.
+// Deletes the old CA and its key.
 int nl_authority_forget(struct nl_authority *authority, char *text, size_t size);
 
 #endif

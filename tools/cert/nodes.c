@@ -66,7 +66,7 @@ void nl_cert_nodes_close(struct nl_cert_nodes *nodes) {
     *nodes = (struct nl_cert_nodes){0};
 }
 
-// A node says itself what it has. So nothing is signed that the CA has not signed before.
+// The node reports its own certificates, so renew only those that this CA has issued.
 static bool sign(struct nl_cert_node *node, const char *old, const struct nl_tls_pair *ca,
                  const char *known, char **ret) {
     if (old[0] == '\0') {

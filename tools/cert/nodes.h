@@ -1,5 +1,4 @@
-// The certificates of a cluster's nodes, over the cluster: what each has, and new ones for its
-// keys.
+// Reads and renews the certificates of a cluster's nodes through the cluster.
 #ifndef NODELINK_TOOLS_CERT_NODES_H
 #define NODELINK_TOOLS_CERT_NODES_H
 
@@ -10,7 +9,7 @@
 
 struct nl_cert_node {
     char *name, *address;
-    Nodelink__V1__CertifyReply *has;  // NULL: `why`
+    Nodelink__V1__CertifyReply *has;  // its certificates; NULL: see `why`
     char why[800];
 };
 struct nl_cert_nodes {
@@ -19,14 +18,14 @@ struct nl_cert_nodes {
     size_t n;
 };
 
-// Asks each of them. Exit code, said; a single node that doesn't answer is no failure. To be closed
-// in every case.
+// Queries every node. Prints errors and returns an exit code. A single node that does not answer is
+// not a failure. Close *ret in every case.
 int nl_cert_nodes_open(const struct nl_cli *cli, struct nl_cert_nodes *ret);
 void nl_cert_nodes_close(struct nl_cert_nodes *nodes);
 
-// Certificates for the keys that the node has, signed by `ca`, which has to have signed those of
-// before, or be known by `known` (PEM); `trust` is whom the node trusts from then on. false:
-// node->why.
+// Sends the node new certificates for its existing keys, signed by `ca`. Its current certificates
+// must chain to `known` (PEM). `trust` becomes the node's list of CAs. On failure, returns false
+// and sets node->why.
 bool nl_cert_node_give(const struct nl_cli *cli, struct nl_cert_node *node,
                        const struct nl_tls_pair *ca, const char *known, const char *trust);
 

@@ -73,9 +73,9 @@ static void close_job(struct job *j) {
     nl_authority_close(&j->authority);
 }
 
-// ---- whom a node trusts ------------------------------------------------------------
+// ---- a node's trusted CAs ----------------------------------------------------------
 
-// `list` without the certificates that `which` has, both as nl_tls_certs_of writes them; owned.
+// Returns `list` without the certificates in `which` (owned). Both come from nl_tls_certs_of.
 static char *without(const char *list, const char *which) {
     static const char END[] = "-----END CERTIFICATE-----\n";
     char *text = calloc(1, strlen(list) + 1), *to = text;
@@ -101,7 +101,7 @@ static char *with(const char *list, const char *more) {
     return text;
 }
 
-// ---- how far it is -----------------------------------------------------------------
+// ---- progress ----------------------------------------------------------------------
 
 static bool has_moved(const struct job *j, const struct nl_cert_node *node) {
     const char *own = j->authority.own;
@@ -165,7 +165,7 @@ static void say_node(const struct job *j, const struct nl_cert_node *node, bool 
     }
 }
 
-// drop: the old CA counts no more. How many did not get theirs.
+// With `drop`, the nodes stop trusting the old CA. Returns how many nodes were not updated.
 static size_t give_all(struct job *j, bool drop) {
     const struct nl_authority *a = &j->authority;
     const struct nl_tls_pair alone = {.cert = a->own, .key = a->ca.key};

@@ -51,7 +51,7 @@ void nl_cert_paths_close(struct nl_cert_paths *paths) {
     free(paths->key);
 }
 
-// The key first: a reader that finds the certificate finds its key, too.
+// Writes the key first, so that a reader that finds the certificate also finds its key.
 static int save(const struct nl_cli *cli, const struct nl_tls_pair *pair,
                 const struct nl_cert_paths *paths) {
     static const struct nl_failure IO = {.code = "IO", .outcome = "failed"};

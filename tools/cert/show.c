@@ -34,7 +34,7 @@ static json_t *hosts_of(const X509 *cert) {
     return hosts;
 }
 
-// As in JSON, so that both say the same.
+// Text and JSON output are both made from this object, so they agree.
 static json_t *view(const char *path, X509 *cert) {
     char name[NAME_SIZE], issuer[NAME_SIZE], from[NL_TLS_DATE_SIZE], until[NL_TLS_DATE_SIZE];
     char problem[NL_TLS_DATE_SIZE + 64] = "";
@@ -76,7 +76,7 @@ static void add_row(struct nl_table *table, const json_t *cert) {
     nl_table_add(table, "%s", text_of(cert, "issuer"));
 }
 
-// Every certificate of a text; how many.
+// Adds every certificate in the text and returns their number.
 static size_t add_certs(const char *path, const char *data, size_t len, json_t *certs) {
     BIO *bio = BIO_new_mem_buf(data, (int)len);
     size_t n = 0;
@@ -107,8 +107,8 @@ static int read_file(const struct nl_cli *cli, const char *path, json_t *certs) 
     return rc;
 }
 
-// The first one of a text. A node's is followed by others when its time is over: it ends with the
-// last.
+// Adds the first certificate in the text. A node has a series of them, so show when the last one
+// expires.
 static void add_first(const char *what, const char *pem, json_t *certs) {
     X509 *cert = nl_tls_parse_cert(pem);
     json_t *object = cert != NULL ? view(what, cert) : NULL;
@@ -144,7 +144,7 @@ static void add_node(const struct nl_cli *cli, const struct nl_cert_node *node, 
     }
 }
 
-// Of all nodes.
+// Adds the certificates of all nodes.
 static int ask_nodes(struct nl_cli *cli, json_t *certs) {
     struct nl_cert_nodes nodes = {0};
     int rc = nl_target_load(cli);

@@ -7,13 +7,13 @@
 #include "common/base/err.h"
 
 enum {
-    PIECE_BYTES = 60 << 10,  // the first: of an ended task the cluster has it, without its agent
+    PIECE_BYTES = 60 << 10,  // first read; for an ended task, the cluster stores this much
     PIECE_BYTES_MAX = 4 << 20,
     PIECE_GROWS = 8,
 };
-static const uint64_t BEYOND = (uint64_t)1 << 62;  // an offset that no output has
+static const uint64_t BEYOND = (uint64_t)1 << 62;  // an offset past any output
 
-// One read, of what is there now.
+// One read of the output that exists now.
 struct look {
     struct nl_follow *stream;
     bool over, failed;
@@ -21,11 +21,11 @@ struct look {
     uint32_t attempt;
     bool counted;
     uint64_t total[NL_N_STREAMS];
-    // The piece of a stream that is wanted: up to `to`.
+    // The requested piece of one stream, up to `to`.
     enum nl_stream which;
     uint64_t at, to;
-    bool gap;   // its beginning is gone
-    bool lost;  // all of it, and nobody knows how much it was
+    bool gap;   // the start of the piece is no longer available
+    bool lost;  // all output is lost, and its size is unknown
     struct nl_buf piece;
 };
 
@@ -72,7 +72,7 @@ static void on_end(void *user, const struct nl_client_error *error,
                    const Nodelink__V1__Task *task) {
     struct look *l = user;
     (void)task;
-    bool have_it = l->to > 0 && l->at >= l->to;  // it was stopped
+    bool have_it = l->to > 0 && l->at >= l->to;  // the read was stopped on purpose
     l->over = true;
     l->failed = error != NULL && !have_it;
     if (l->failed) {
@@ -99,12 +99,12 @@ static bool look(struct nl_client *client, const struct nl_follow_options *optio
     return !l->failed;
 }
 
-// The beginning of the last *lines lines of the piece: its index, or -1 and *lines without those
-// that were found. `last`: the output ends with it.
+// Returns the index at which the last *lines lines of the piece start. If it has too few, returns
+// -1 and subtracts those found from *lines. `last`: the piece is the end of the output.
 static ptrdiff_t line_begin(const struct nl_buf *piece, bool last, uint64_t *lines) {
     size_t end = piece->len;
     if (last && end > 0 && piece->data[end - 1] == '\n') {
-        end--;  // it ends the last line, and begins none
+        end--;  // a final newline does not start another line
     }
     const uint8_t *newline;
     while (end > 0 && (newline = memrchr(piece->data, '\n', end)) != NULL) {
@@ -133,7 +133,7 @@ static bool find(struct nl_client *client, const struct nl_follow_options *how, 
         ptrdiff_t begin = line_begin(&l->piece, to == end, &lines);
         *ret_offset = begin >= 0 ? to - l->piece.len + (uint64_t)begin : from;
         if (begin >= 0 || l->gap || l->at < to) {
-            return true;  // at a gap: who reads from there is told of it
+            return true;  // a read from there reports any gap
         }
         size = size * PIECE_GROWS < PIECE_BYTES_MAX ? size * PIECE_GROWS : PIECE_BYTES_MAX;
     }
@@ -149,7 +149,7 @@ bool nl_tail_find(struct nl_client *client, struct nl_follow_options *options, u
     nl_buf_init(&l.piece, PIECE_BYTES_MAX);
     bool ok = look(client, &how, &l);
     if (ok && l.lost) {
-        return true;  // who reads from the beginning is told
+        return true;  // a read from the beginning reports the loss
     }
     if (ok && !l.counted) {
         ok = false;

@@ -1,4 +1,4 @@
-// `nodelink backup`: the cluster's state into a file, from any node, while it works.
+// `nodelink backup`: saves the cluster's state to a file, from any node, while the cluster runs.
 #include <fcntl.h>
 #include <nodelink/v1/control.pb-c.h>
 #include <stdio.h>
@@ -15,7 +15,7 @@
 
 enum {
     BACKOFF_MS = 300,
-    LOOK_MS = 500,  // a node that has a quorum begins sooner, or has much to write
+    LOOK_MS = 500,  // a node with a quorum starts sooner, unless the state is large
     ASK_MS = 2000,
 };
 
@@ -39,22 +39,22 @@ struct backup {
     char address[NL_CLIENT_ADDRESS_SIZE];
     uv_timer_t retry, look;
     Nodelink__V1__GetStatusRequest ask;
-    char why[200];      // nothing comes, as far as is known
-    uint64_t until_ms;  // it begins anew
+    char why[200];      // the likely reason why no data arrives
+    uint64_t until_ms;  // deadline for retries
     uint64_t end_ms;    // of --timeout; 0: none
     uint64_t bytes;
-    struct nl_sha256 *sha256;    // of all but the end
-    uint8_t end[NL_SHA256_LEN];  // the last bytes so far: in the end the digest of the others
+    struct nl_sha256 *sha256;    // of everything except `end`
+    uint8_t end[NL_SHA256_LEN];  // the last bytes received; finally the file's digest
     size_t end_len;
     bool over, remarked;
     bool write_failed;
     struct nl_client_error error;
 };
 
-// ---- what comes ------------------------------------------------------------
+// ---- incoming data ---------------------------------------------------------
 
 static void hash(struct backup *b, const uint8_t *data, size_t len) {
-    size_t keep = len < NL_SHA256_LEN ? len : NL_SHA256_LEN;  // of `data`, at the end
+    size_t keep = len < NL_SHA256_LEN ? len : NL_SHA256_LEN;  // trailing bytes of `data`
     size_t old = b->end_len + keep > NL_SHA256_LEN ? b->end_len + keep - NL_SHA256_LEN : 0;
     nl_sha256_update(b->sha256, b->end, old);
     memmove(b->end, b->end + old, b->end_len - old);
@@ -112,7 +112,7 @@ static void on_status(void *user, const struct nl_client_error *error, ProtobufC
     nl_rpc_message_free(message);
 }
 
-// A node without a quorum hopes for one before it refuses.
+// Checks the node's status, because a node without a quorum waits for one before it refuses.
 static void on_look(uv_timer_t *timer) {
     struct backup *b = timer->data;
     struct nl_client_call call = {.method = "GetStatus",
@@ -201,7 +201,7 @@ static void receive(struct backup *b) {
 
 // ---- the file --------------------------------------------------------------
 
-// It holds the hashes of tokens, and what people gave their tasks.
+// A backup contains token hashes and the commands and environments of tasks.
 static int open_file(struct backup *b) {
     static const struct nl_outfile_options options = {.kind = NL_OUTFILE_NAMED};
     return b->path != NULL ? nl_outfile_open(&b->out, AT_FDCWD, b->path, &options)

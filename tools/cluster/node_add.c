@@ -1,5 +1,5 @@
-// A machine becomes a node, takes the place of one, or a node gets another address: the cluster is
-// told, and the file is written with which `nodelinkd setup` does the rest there.
+// Adds, replaces or moves a node. Updates the cluster's members and writes the node file, with
+// which `nodelinkd setup` completes the change on that host.
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -30,7 +30,7 @@ static int no_memory(const struct job *j) {
     return NL_EXIT_FAILED;
 }
 
-// ---- what is wanted ------------------------------------------------------------------
+// ---- arguments -----------------------------------------------------------------------
 
 static int take_place(struct job *j, const char *text) {
     const char *host = strchr(text, '=');
@@ -75,14 +75,14 @@ static void say_plan(const struct job *j, char *out, size_t size) {
     }
 }
 
-// ---- its file ------------------------------------------------------------------------
+// ---- the node file -------------------------------------------------------------------
 
 static bool shares_address(const struct job *j, const Nodelink__V1__Member *m) {
     return strcmp(m->raft_address, j->raft) == 0 || strcmp(m->grpc_address, j->grpc) == 0 ||
            strcmp(m->raft_address, j->grpc) == 0 || strcmp(m->grpc_address, j->raft) == 0;
 }
 
-// Another machine has its address: that one is gone.
+// Whether the member's replacement has taken its address, which means that it is gone.
 static bool is_succeeded(const Nodelink__V1__ChangeNodeReply *reply,
                          const Nodelink__V1__Member *member) {
     for (size_t i = 0; i < reply->n_members; i++) {
@@ -95,7 +95,8 @@ static bool is_succeeded(const Nodelink__V1__ChangeNodeReply *reply,
     return false;
 }
 
-// As in the settings, where no address may stand twice: whom it asks first, and itself.
+// Builds the `members` setting, which must not repeat an address: the node itself and the nodes
+// that it contacts first.
 static char *members_of(const struct job *j, const Nodelink__V1__ChangeNodeReply *reply) {
     char *text = NULL;
     size_t size;
@@ -114,7 +115,7 @@ static char *members_of(const struct job *j, const Nodelink__V1__ChangeNodeReply
     return fclose(out) == 0 ? text : NULL;
 }
 
-// The settings of a node that moves may say where it has listened so far.
+// A moving node's configuration may contain its old listen addresses, so override them.
 static char *settings_of(const struct job *j) {
     const char *more = j->secrets.settings != NULL ? j->secrets.settings : "";
     char *text = NULL;
@@ -168,7 +169,7 @@ static int write_file(struct job *j, const Nodelink__V1__ChangeNodeReply *reply)
     return NL_EXIT_OK;
 }
 
-// ---- what comes next -------------------------------------------------------------------
+// ---- next steps ------------------------------------------------------------------------
 
 static void say_next(const struct job *j, const Nodelink__V1__ChangeNodeReply *reply) {
     const char *slash = strrchr(j->path, '/');
@@ -187,8 +188,8 @@ static void say_next(const struct job *j, const Nodelink__V1__ChangeNodeReply *r
     fflush(stdout);
 }
 
-// Who replaces a node that runs wants to know when its machine may go. A script would have to set
-// up the new one first, so it says if it wants to wait.
+// A user who replaces a running node wants to know when the old machine can be removed. A script
+// must set up the new node first, so it waits only on request.
 static bool waits(const struct job *j) {
     const Nodelink__V1__Member *old =
         j->replaces != NULL ? nl_node_named(j->status, j->replaces) : NULL;

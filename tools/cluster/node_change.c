@@ -68,7 +68,7 @@ const Nodelink__V1__Member *nl_node_named(const Nodelink__V1__GetStatusReply *st
     return found;
 }
 
-// ---- before ------------------------------------------------------------------------
+// ---- before the change -------------------------------------------------------------
 
 static bool is_voter(const Nodelink__V1__Member *member) {
     return strcmp(member->role, NL_MEMBER_ROLE_VOTER) == 0;
@@ -97,8 +97,8 @@ static bool is_wanted(void) {
     return fgets(answer, sizeof answer, stdin) != NULL && (answer[0] == 'y' || answer[0] == 'Y');
 }
 
-// even: so many voters there will be, if that is no good number; else 0. A script reads JSON, and
-// wants to know only if it asks.
+// `even` is the resulting number of voters if it deserves a warning, else 0. With JSON output, the
+// plan is printed only for a dry run.
 static void say(const struct nl_cli *cli, const struct nl_node_options *o, const char *plan,
                 unsigned even) {
     if (!nl_output_is_text(cli)) {
@@ -174,7 +174,7 @@ Nodelink__V1__ChangeNodeReply *nl_node_change(const struct nl_cli *cli,
         *ret_exit = NL_EXIT_OK;
     } else if (error.code == NL_RPC_NOT_FOUND && !request->dry_run &&
                request->verb == NODELINK__V1__CHANGE_NODE_REQUEST__VERB__REMOVE) {
-        // It was there before: the answer got lost, and another node was asked again.
+        // The node existed before, so an earlier attempt removed it and its reply was lost.
         static const Nodelink__V1__ChangeNodeReply gone = NODELINK__V1__CHANGE_NODE_REPLY__INIT;
         reply = nl_message_clone(&gone.base);
         *ret_exit = NL_EXIT_OK;
@@ -187,7 +187,7 @@ Nodelink__V1__ChangeNodeReply *nl_node_change(const struct nl_cli *cli,
     return (void *)reply;
 }
 
-// ---- after ---------------------------------------------------------------------------
+// ---- after the change ----------------------------------------------------------------
 
 static bool is_of_node(const Nodelink__V1__GetStatusReply *status, const char *address) {
     for (size_t i = 0; i < status->n_members; i++) {
@@ -198,7 +198,7 @@ static bool is_of_node(const Nodelink__V1__GetStatusReply *status, const char *a
     return false;
 }
 
-// A balancer's address, or names that only this user's host knows, stay as they are.
+// Contexts that use a load balancer, or names that only this host knows, are left unchanged.
 static bool may_follow(const struct nl_cli *cli, const Nodelink__V1__GetStatusReply *before) {
     struct nl_client_target known = {0};
     char error[300];
@@ -222,7 +222,7 @@ static bool is_replaced(const Nodelink__V1__ChangeNodeReply *reply, uint64_t id)
     return false;
 }
 
-// One that is about to go is left out, unless only it is there yet.
+// Leaves out a node that is being replaced, unless it is the only existing one.
 static char *addresses_of(const Nodelink__V1__ChangeNodeReply *reply) {
     char *text = NULL;
     size_t size, n = 0;

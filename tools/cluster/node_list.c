@@ -11,7 +11,7 @@ static const struct nl_arg ARGS[] = {{0}};
 static const char *const TITLES[] = {"NAME", "ID",   "ROLE", "UP", "SEEN",
                                      "RAFT", "GRPC", "NOTE", NULL};
 
-// One that joins has nobody who would miss it: its disk may be full.
+// No other node notices if a joining node falls silent, for example on a full disk.
 enum { SILENT_MS = 5000 };
 
 static void add_note(struct nl_table *table, const Nodelink__V1__GetStatusReply *status,

@@ -1,4 +1,4 @@
-// Nodes leave, and take the lead.
+// `nodelink node` commands that remove a node or transfer leadership.
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -25,7 +25,7 @@ static int unknown(const struct nl_cli *cli, const Nodelink__V1__GetStatusReply 
 
 // ---- remove ------------------------------------------------------------------------
 
-// It hands over its agents first. Then its machine may be switched off.
+// Waits for the node to hand over its agents and stop. Its machine may then be switched off.
 static bool has_stopped(const struct nl_cli *cli, const char *address, uint64_t timeout_ms) {
     Nodelink__V1__GetStatusRequest request = NODELINK__V1__GET_STATUS_REQUEST__INIT;
     uint64_t deadline = nl_clock_mono_ms() + (timeout_ms != 0 ? timeout_ms : STOP_MS);

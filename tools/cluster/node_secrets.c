@@ -30,9 +30,9 @@ char *nl_node_secrets_dir(const char *dir, const char *cluster) {
     return strdup(dir != NULL ? dir : is_there ? cluster : ".");
 }
 
-// ---- the nodes' secret -------------------------------------------------------------
+// ---- the cluster secret ------------------------------------------------------------
 
-// The file of any node of this cluster has it.
+// Reads the secret from a node file. Any node file of this cluster contains it.
 static char *of_node_file(const struct nl_node_secrets *s, const char *name, const char *cluster) {
     struct nl_node_file file;
     char *path = in_dir(s, name), *secret = NULL;
@@ -135,7 +135,7 @@ static int find_tls(const struct nl_cli *cli, const struct nl_node_options *o, c
     return rc;
 }
 
-// ---- together --------------------------------------------------------------------------
+// ---- all secrets -----------------------------------------------------------------------
 
 static int take_settings(const struct nl_cli *cli, const struct nl_arg_list *sets,
                          struct nl_node_secrets *s) {

@@ -1,5 +1,5 @@
-// What a new node needs and the cluster never sends: the nodes' secret and keys, from files of the
-// operator. They go into the node's file, and nowhere else.
+// The cluster secret and keys that a new node needs. The cluster never sends them, so they come
+// from the operator's files. They are written only to the node file.
 #ifndef NODELINK_TOOLS_CLUSTER_NODE_SECRETS_H
 #define NODELINK_TOOLS_CLUSTER_NODE_SECRETS_H
 
@@ -8,18 +8,19 @@
 #include "tools/cluster/node_change.h"
 
 struct nl_node_secrets {
-    char *dir;     // where the node's file goes
-    char *secret;  // the nodes'
-    char *ca;      // NULL: the cluster speaks without TLS
+    char *dir;     // the directory for the node file
+    char *secret;  // the cluster secret
+    char *ca;      // NULL: the cluster does not use TLS
     struct nl_node_keys keys;
     char *admin_sha256;  // the value of admin-token-sha256
-    char *settings;      // lines; or NULL
+    char *settings;      // configuration lines; or NULL
 };
 
-// The directory that `nodelinkd init` made for the cluster: `dir`, or the usual place if that is
-// NULL. Owned.
+// Returns the directory that `nodelinkd init` created for the cluster: `dir`, or the default if
+// that is NULL. Owned.
 char *nl_node_secrets_dir(const char *dir, const char *cluster);
-// For the node `name` at `host`. Exit code; what is wrong was said. To be closed in every case.
+// Collects the secrets for the node `name` at `host`. Prints errors and returns an exit code. Close
+// *ret in every case.
 int nl_node_secrets_open(const struct nl_cli *cli, const struct nl_node_options *options,
                          const char *cluster, const char *name, const char *host,
                          struct nl_node_secrets *ret);

@@ -14,7 +14,7 @@ static const char *answering_address(const struct nl_survey *survey) {
     return NULL;
 }
 
-// The leader says that it leads; whether it still does only a linearizable read proves.
+// Only a linearizable read proves that the node that claims to lead still does.
 static void prove(struct nl_client *client, struct nl_survey *survey, uint64_t timeout_ms) {
     struct nl_overview *o = &survey->overview;
     Nodelink__V1__ListAgentsRequest request = NODELINK__V1__LIST_AGENTS_REQUEST__INIT;

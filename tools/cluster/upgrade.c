@@ -18,7 +18,7 @@ static void because(struct nl_upgrade *u, const char *fmt, ...) {
     u->reasons[u->n_reasons++] = text;
 }
 
-// ---- whether -------------------------------------------------------------------
+// ---- whether to restart --------------------------------------------------------
 
 static void look_at_quorum(const struct nl_overview *o, struct nl_upgrade *u) {
     size_t needed = o->voters / 2 + 1;
@@ -40,9 +40,9 @@ static void look_at_lag(const struct nl_overview *o, uint64_t committed, struct 
     }
 }
 
-// ---- which one -----------------------------------------------------------------
+// ---- which node ----------------------------------------------------------------
 
-// What they say of rules counts first: a version may have been built twice.
+// The feature version comes first, because two different builds may have the same version string.
 static int compare(const Reply *a, const Reply *b) {
     return a->rules != b->rules ? (a->rules > b->rules) - (a->rules < b->rules)
                                 : strverscmp(a->version, b->version);
@@ -60,8 +60,8 @@ static const Reply *newest(const struct nl_overview *o, bool *ret_mixed) {
     return best;
 }
 
-// Of those that have not got the newest version; with one version for all, of those that were not
-// restarted lately. The leader last, since each handover of the lead costs a pause.
+// Chooses among the nodes without the newest version or, if all versions are equal, among those not
+// restarted recently. The leader comes last, because each transfer of leadership pauses writes.
 static const struct nl_node_view *choose(const struct nl_overview *o, bool *ret_mixed) {
     const Reply *best = newest(o, ret_mixed);
     const struct nl_node_view *leader = NULL, *follower = NULL;

@@ -1,4 +1,4 @@
-// May the next node be restarted now, and which one? Pure: no calls, no clock.
+// Decides whether the next node may be restarted now, and which one. Pure: no calls, no clock.
 #ifndef NODELINK_TOOLS_CLUSTER_UPGRADE_H
 #define NODELINK_TOOLS_CLUSTER_UPGRADE_H
 
@@ -6,14 +6,15 @@
 
 // Borrows from the overview.
 struct nl_upgrade {
-    const struct nl_node_view *next;  // whose turn it is; NULL: wait
+    const struct nl_node_view *next;  // the node to restart; NULL: wait
     const char *reasons[NL_NOTES_MAX + NL_NODES_MAX + 2];
     size_t n_reasons;
-    char texts[NL_NODES_MAX + 2][300];  // of the reasons that are not notes
+    char texts[NL_NODES_MAX + 2][300];  // storage for the reasons that are not notes
     bool mixed;                         // nodes are of different versions
 };
 
-// `committed`: what the leader had committed a moment before; who has applied less lags behind.
+// `committed` is the leader's commit index a moment earlier. A node that has applied less is
+// lagging.
 void nl_upgrade_judge(const struct nl_overview *overview, uint64_t committed,
                       struct nl_upgrade *ret);
 

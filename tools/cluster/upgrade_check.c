@@ -5,7 +5,8 @@
 #include "tools/core/commands.h"
 #include "tools/core/format.h"
 
-// Between the two looks: who has not applied by then what was committed before lags behind.
+// The pause between the two surveys. A node that has not caught up with the first by then is
+// lagging.
 enum { CATCH_UP_MS = 500 };
 
 static const struct nl_arg ARGS[] = {{0}};
@@ -91,7 +92,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     if (client == NULL) {
         return NL_EXIT_FAILED;
     }
-    cli->one_node = false;  // whichever was given: it is about all
+    cli->one_node = false;  // check all nodes, even if one address was given
     uint64_t timeout_ms = cli->timeout_ms > 0 ? cli->timeout_ms : NL_SURVEY_MS;
     nl_survey(cli, client, timeout_ms, &l);
     uint64_t committed = l.overview.leader != NULL ? l.overview.leader->commit : 0;

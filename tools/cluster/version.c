@@ -1,4 +1,4 @@
-// `nodelink version`: of this program, and of every node.
+// `nodelink version`: prints the versions of this program and of every node.
 #include <nodelink/version.h>
 #include <stdio.h>
 

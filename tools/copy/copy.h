@@ -1,4 +1,4 @@
-// `nodelink cp`: what was asked for, and one agent's part of it.
+// `nodelink cp`: the parsed request, and the ways to carry it out.
 #ifndef NODELINK_TOOLS_COPY_COPY_H
 #define NODELINK_TOOLS_COPY_COPY_H
 
@@ -24,30 +24,30 @@ struct nl_copy_options {
 
 struct nl_copy {
     const struct nl_copy_options *options;
-    const struct nl_operands *typed;  // its flags
-    bool put;                         // to agents; else from them
+    const struct nl_operands *typed;  // the command line, for its flags
+    bool put;                         // to agents; otherwise from them
     char **paths;                     // the sources, without their agent
     size_t n_paths;
-    const char *target;  // the same
+    const char *target;  // without its agent
     bool literal;        // the sources are not patterns, because the agent is too old for those
-    // Of a copy from agents; those that get one know their users themselves.
+    // For a copy from agents. In a copy to agents, each agent looks up the user itself.
     bool set_mode;
     mode_t mode;
-    uid_t uid;  // -1: not asked for
+    uid_t uid;  // -1: not requested
     gid_t gid;
 };
 
-// In the environment of a copy with -o json: it says on standard output how far it is.
+// If this variable is set, a copy with -o json prints its progress on standard output.
 #define NL_COPY_TELL "NODELINK_CP_TELL"
 
 // In the environment of a fetch from one agent: the task that a run has started for it. The fetch
 // reads that task's output instead of submitting a task.
 #define NL_COPY_TASK "NODELINK_CP_TASK"
 
-#define NL_COPY_SUMS "100"  // files of an agent's result whose digests are told one by one
+#define NL_COPY_SUMS "100"  // the number of files per agent whose digests are listed
 
-// ", sha256 ..." of one file, and the end of the line. Of several each as sha256sum has it, but no
-// more than fit a screen. On stderr.
+// Ends the current line on stderr, with ", sha256 ..." for a single file. For several files, lists
+// the digests in the format of sha256sum, unless there are too many to fit on a screen.
 void nl_copy_print_sums(const json_t *result);
 
 // Adds the columns CHANGED and UNCHANGED of an agent's result, which may be NULL.

@@ -1,4 +1,4 @@
-// `nodelink cp`: which side is which.
+// `nodelink cp`: parses the operands into sources and target.
 #include <stdlib.h>
 #include <string.h>
 
@@ -48,10 +48,10 @@ static const struct nl_arg ARGS[] = {
 enum side {
     ONE,      // AGENT:PATH
     SEVERAL,  // AGENTS:PATH, as 'web-[1-3]:/srv/'
-    FLAGS,    // :PATH, and flags say which
+    FLAGS,    // :PATH, with the agents selected by flags
 };
 
-// The colon between agents and path; an agent's id may have one, too. NULL: a path of this machine.
+// Finds the colon between agents and path. An agent id may also contain colons. NULL: a local path.
 static char *find_colon(char *text, enum side side) {
     size_t head = strcspn(text, "/~");
     bool before_root = head > 0 && text[head] != '\0' && text[head - 1] == ':';
@@ -75,7 +75,7 @@ static bool has_side(char **items, size_t n, enum side side) {
     return found;
 }
 
-// Returns the path and ends what names the agents; NULL: a path of this machine.
+// Splits the operand at that colon and returns the path. NULL: a local path.
 static char *split(char *text, enum side side, const char **ret_agent) {
     char *colon = find_colon(text, side);
     if (colon == NULL) {
@@ -117,7 +117,7 @@ static int sort_out(const struct nl_cli *cli, struct nl_copy *copy, char **items
     return NL_EXIT_OK;
 }
 
-// Before anything is begun anywhere.
+// Validates the options before anything starts.
 static int read_asked(const struct nl_cli *cli, struct nl_copy *copy) {
     const struct nl_copy_options *o = copy->options;
     copy->set_mode = o->mode != NULL;
@@ -174,7 +174,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     char **items = operands->items;
     size_t n = operands->count;
     bool flags = o->all || o->labels.count > 0 || o->hosts_from != NULL;
-    // What is a path of this machine otherwise may be a selection only where nothing else is one.
+    // An operand that could be a local path is a selector only if no other operand is remote.
     enum side side = flags ? FLAGS : ONE;
     if (!has_side(items, n, side) && has_side(items, n, SEVERAL)) {
         side = SEVERAL;

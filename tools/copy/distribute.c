@@ -19,7 +19,7 @@ enum { OWN_FLAGS = 3 };
 
 // ---- the result ------------------------------------------------------------
 
-// What the agent has made; NULL: nothing, or not to its end.
+// Returns the agent's result, or NULL if its copy did not complete.
 static json_t *result_of(const struct nl_run_job *job) {
     const struct nl_buf *said = &job->said[NL_STDOUT];
     struct nl_copy_state state;
@@ -40,7 +40,7 @@ static const char *reason_of(const struct nl_run_job *job) {
                                                                             : job->why;
 }
 
-// The same for all.
+// The digests are the same for all agents, so print them once.
 static void print_sums(const struct nl_run_many *m) {
     json_t *result = NULL;
     for (size_t i = 0; result == NULL && i < m->n; i++) {
@@ -111,11 +111,11 @@ static void report(const struct nl_run_many *m, bool ok) {
     }
 }
 
-// ---- how far it is ---------------------------------------------------------
+// ---- progress --------------------------------------------------------------
 
-// As the agents say; what failed is done with.
+// Uses the progress that the agents report. A failed copy counts as complete.
 static void add_progress(const struct nl_run_many *m, char *out, size_t size) {
-    static struct nl_copy_progress rate;  // a process copies once
+    static struct nl_copy_progress rate;  // a process makes only one copy
     struct nl_copy_state all = {.phase = ""};
     uint64_t each = 0;
     for (size_t i = 0; i < m->n; i++) {
@@ -135,7 +135,7 @@ static void add_progress(const struct nl_run_many *m, char *out, size_t size) {
 
 // ---- the tasks -------------------------------------------------------------
 
-// What the program there is to say; not for lists.
+// Adds the flags that control the agent's reports. Task lists do not show them.
 static char **add_flags(const struct nl_copy_task *task) {
     static const char *const own[OWN_FLAGS] = {"--tell", "--sums", "16"};
     char **argv = calloc(task->spec.n_argv + OWN_FLAGS, sizeof *argv);

@@ -12,12 +12,12 @@
 #include "common/base/crypto.h"
 #include "common/base/fs.h"
 
-// Each with its end, so that no two lists look alike.
+// Includes the NUL, so that different lists never hash alike.
 static void add(struct nl_sha256 *h, const char *text) {
     nl_sha256_update(h, text != NULL ? text : "", text != NULL ? strlen(text) + 1 : 1);
 }
 
-// Hosts may share a disk, and containers a host: what one of them does is no other's.
+// Identifies the machine, because hosts may share a disk and containers may share a host.
 static void add_machine(struct nl_sha256 *h) {
     char name[256] = "", *id = NULL;
     size_t len = 0;
@@ -46,7 +46,7 @@ void nl_copy_key(const struct nl_copy *copy, const char *agent, char out[NL_TREE
     for (size_t i = 0; i < copy->n_paths; i++) {
         char real[PATH_MAX];
         bool known = copy->put && realpath(copy->paths[i], real) != NULL;
-        add(h, copy->paths[i]);  // its last part is the name that it gets
+        add(h, copy->paths[i]);  // its last component becomes the file's name
         add(h, known ? real : "");
     }
     nl_sha256_peek(h, digest);
@@ -54,7 +54,7 @@ void nl_copy_key(const struct nl_copy *copy, const char *agent, char out[NL_TREE
     nl_hex_encode(digest, NL_TREE_KEY_LEN / 2, out);
 }
 
-// A name of the kernel's, which is free again however this process ends.
+// Uses an abstract socket name, which the kernel releases however this process ends.
 int nl_copy_hold(const char *key) {
     struct sockaddr_un name = {.sun_family = AF_UNIX};
     int len = snprintf(name.sun_path + 1, sizeof name.sun_path - 1, "nodelink-cp-%s", key);

@@ -37,9 +37,9 @@ struct job {
     uv_process_t process;
     uv_pipe_t out, err;
     struct nl_buf said, complained;
-    struct nl_copy_state told;  // by it
+    struct nl_copy_state told;  // progress reported by the process
     uint64_t took_ms;
-    unsigned open;  // handles
+    unsigned open;  // open libuv handles
     int exit_code;
     bool alone;      // it has its own task outside the run
     bool has_files;  // its directory exists
@@ -49,7 +49,7 @@ struct job {
 struct many {
     struct nl_cli *cli;
     const struct nl_copy *copy;
-    char **flags;  // owned, with its strings: of the processes
+    char **flags;  // for the child processes; owned, with its strings
     size_t n_flags;
     struct job *jobs;
     size_t n;
@@ -65,7 +65,7 @@ static struct job *job_of(const struct nl_run_job *run_job) {
 
 // ---- one process -----------------------------------------------------------
 
-// What is still to come of those that have not begun is guessed from the others.
+// Estimates the size of copies that have not started from the others.
 static void add_progress(const struct nl_run_many *run, char *out, size_t size) {
     struct many *m = run->plan->worker->user;
     struct nl_copy_state all = {.phase = ""};
@@ -84,7 +84,7 @@ static void add_progress(const struct nl_run_many *run, char *out, size_t size) 
     }
 }
 
-// Each line of what it complained of, with the agent's name.
+// Prints each line of the process's stderr, prefixed with the agent's name.
 static void print_complaints(struct job *job) {
     nl_run_many_clear(job->run_job->many);
     char *rest = (char *)job->complained.data, *line;
@@ -128,7 +128,7 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buf) {
     if (n < 0) {
         uv_close((uv_handle_t *)stream, on_handle_closed);
     } else {
-        nl_buf_append(to, buf->base, (size_t)n);  // beyond its bound it is cut
+        nl_buf_append(to, buf->base, (size_t)n);  // truncated at the buffer's limit
         nl_buf_consume(&job->said, nl_copy_progress_told((const char *)job->said.data,
                                                          job->said.len, &job->told));
     }
@@ -153,7 +153,7 @@ static size_t global_args(const struct nl_cli *cli, char **args) {
     return n;
 }
 
-// The flags of this command as they were typed, but for those that say which agents.
+// Copies this command's flags as typed, except for those that select agents.
 static int make_flags(struct many *m) {
     static const char *const OURS[] = {"all",   "label", "hosts-from", "parallel",
                                        "batch", "pause", "stop-after", NULL};

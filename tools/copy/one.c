@@ -30,14 +30,14 @@
 #include "tools/terminal/console.h"
 
 enum {
-    LOST_MS = 60 * 1000,    // a get whose client is gone ends so long after that gives up
-    COUNT_MS = 300,         // what it may take to say how much there is
-    ASKED_MIN = 256 << 10,  // less is sent again sooner than the agent is asked what it has
+    LOST_MS = 60 * 1000,    // extra time before a fetch without a client ends
+    COUNT_MS = 300,         // time limit for calculating the total size
+    ASKED_MIN = 256 << 10,  // for less, resending is faster than asking the agent
     SAID_MAX = 2 * NL_TREE_ANSWER_MAX,
     CHANGES_BYTES_MAX = 32 * 1024,  // of the paths that a dry run lists
     OWN_MAX = 5,
-    SUMS_MAX = 100,  // files whose digests are told one by one
-    EXIT_STALE = 3,  // of the agent's program: what an earlier copy left there is not that any more
+    SUMS_MAX = 100,  // files whose digests are listed
+    EXIT_STALE = 3,  // the agent's exit code if the data of an interrupted copy has changed
 };
 
 // Shared between the loop and the thread that produces the task's standard input.
@@ -46,7 +46,7 @@ struct reader {
     uv_cond_t changed;
     struct nl_buf messages;  // lines for the thread, which empties it
     bool over;               // the copy has ended
-    struct nl_buf taken;     // the thread's own, as is `begun`
+    struct nl_buf taken;     // used only by the thread, as is `begun`
     bool begun;
     atomic_uint_fast64_t bytes, sent;
     atomic_bool hashing, comparing, ended;
@@ -65,8 +65,8 @@ struct transfer {
     struct reader reader;
     struct nl_copy_progress progress;
     char title[160];
-    char key[NL_TREE_KEY_LEN + 1];  // "": an earlier copy can't be gone on with
-    int hold;                       // of the key, or -1
+    char key[NL_TREE_KEY_LEN + 1];  // "": an earlier copy cannot be resumed
+    int hold;                       // lock on the key, or -1
     json_t *sums;                   // of a get: digests of the first files
     json_t *changes;                // of a dry run: the first paths that would change; else NULL
     size_t changes_bytes;
@@ -75,9 +75,9 @@ struct transfer {
     bool greeted;
     json_t *result;
     uint64_t size;      // of a put, if it is known
-    uint64_t received;  // of a get, with what is said of the files
-    bool hashing;       // the sink reads what is there
-    bool broken;        // it takes no more; that was said
+    uint64_t received;  // of a get, including metadata
+    bool hashing;       // the sink is hashing existing files
+    bool broken;        // the sink has failed, and that was reported
 };
 
 static bool is_dash(const char *path) {
@@ -144,7 +144,7 @@ static bool take_greeting(struct transfer *t) {
     return line != NULL;
 }
 
-// On the thread that reads.
+// Runs on the reader thread.
 static size_t read_source(void *user, uint8_t *data, size_t size) {
     struct transfer *t = user;
     struct nl_tree_progress at;
@@ -192,7 +192,7 @@ static int take_said(void *user, const uint8_t *data, size_t len) {
 
 // ---- a get: the sink -------------------------------------------------------
 
-// On the thread that reads: the request and the answers for the agent's program.
+// Runs on the reader thread. Supplies the request and the answers for the agent's program.
 static size_t read_requests(void *user, uint8_t *data, size_t size) {
     struct transfer *t = user;
     struct nl_buf *taken = &t->reader.taken;
@@ -251,7 +251,7 @@ static void on_file(void *user, const char *name, const uint8_t sha256[NL_SHA256
     }
 }
 
-// The loop stands still meanwhile.
+// The event loop is blocked while the sink hashes.
 static bool on_busy(void *user) {
     struct transfer *t = user;
     t->hashing = true;
@@ -259,7 +259,7 @@ static bool on_busy(void *user) {
     return nl_interrupt_count() == 0;
 }
 
-// ---- how far it is ---------------------------------------------------------
+// ---- progress --------------------------------------------------------------
 
 static void look(void *user, struct nl_copy_state *ret) {
     static const char WAITING[] = "waiting for node or agent";
@@ -273,7 +273,7 @@ static void look(void *user, struct nl_copy_state *ret) {
         ret->phase = t->hashing ? "hashing local files" : t->received == 0 ? WAITING : "";
         return;
     }
-    // Read and not there yet; what is said of the files is in it, too.
+    // Bytes read but not yet delivered, including metadata.
     uint64_t under_way = nl_console_under_way(t->run.console);
     uint64_t sent = atomic_load(&t->reader.sent);
     under_way = under_way < sent ? under_way : sent;
@@ -289,7 +289,7 @@ static void look(void *user, struct nl_copy_state *ret) {
 
 static void on_begin(void *user, uv_loop_t *loop) {
     struct transfer *t = user;
-    // A pipe's other end may show something, or be the user who types.
+    // Do not draw over a terminal that shows the file or that the user types into.
     bool typed = t->copy->put && has_dash(t->copy) && isatty(STDIN_FILENO) == 1;
     bool shown = t->stream.fd >= 0 && isatty(t->stream.fd) == 1;
     t->progress.tell = !nl_output_is_text(t->cli) && getenv(NL_COPY_TELL) != NULL;
@@ -317,8 +317,8 @@ static void on_end(void *user) {
 
 // ---- the two sides ---------------------------------------------------------
 
-// Whether the agent is asked for what it has: not for a pipe, which can't be read again, nor while
-// the same copy goes on beside this one.
+// Decides whether the copy can resume. It cannot for a pipe, which cannot be reread, or while an
+// identical copy is running.
 static void choose_key(struct transfer *t) {
     const struct nl_copy *copy = t->copy;
     if (has_dash(copy)) {
@@ -426,8 +426,8 @@ static int open_side(struct transfer *t) {
 
 // ---- the task --------------------------------------------------------------
 
-// What the two programs say to each other; not for lists. At most OWN_MAX; `place` has to live as
-// long as argv.
+// Adds at most OWN_MAX internal flags, which task lists do not show. `place` must live as long as
+// argv.
 static size_t own_flags(const struct transfer *t, char **argv, char place[NL_TREE_PLACE_TEXT_MAX]) {
     const struct nl_tree_place *there = t->sink != NULL ? nl_tree_sink_place(t->sink) : NULL;
     size_t n = 0;
@@ -472,7 +472,8 @@ static int run_task(struct transfer *t) {
         plan.spec = task.spec;
         plan.spec.argv = argv;
         plan.spec.n_argv += n;
-        // What is there of a put is for the same command; from where a get goes on is known here.
+        // A put's task stays so that the same command can resume it. A get's progress is stored
+        // here, so its task can end sooner.
         if (!copy->put) {
             plan.spec.unattended_ms = options.patience_ms + LOST_MS;
         }
@@ -487,7 +488,7 @@ static int run_task(struct transfer *t) {
 
 // ---- the result ------------------------------------------------------------
 
-// A terminal that is gone, or nodes that nobody reached, are no wish to have it removed.
+// A closed terminal or unreachable nodes do not mean that the user wants the partial copy removed.
 static bool was_lost(int rc) {
     bool left = nl_interrupt_count() > 0 && nl_interrupt_exit(NL_EXIT_OK) != 128 + SIGHUP;
     return rc == NL_EXIT_UNKNOWN && !left;
@@ -594,8 +595,6 @@ static struct transfer *new_transfer(struct nl_cli *cli, const struct nl_copy *c
     return t;
 }
 
-// Sets *ret_again if the data of an interrupted copy was modified and has been deleted, so that the
-// copy must start again. NULL: this is the second attempt.
 // A released agent knows no patterns, but it can still send a file whose name looks like one.
 static bool can_be_literal(const struct nl_copy *copy) {
     bool has_pattern = false;
@@ -608,6 +607,8 @@ static bool can_be_literal(const struct nl_copy *copy) {
     return has_pattern;
 }
 
+// Sets *ret_again if the data of an interrupted copy was modified and has been deleted, so that the
+// copy must start again. `ret_again` is NULL for the second attempt.
 static int copy_once(struct nl_cli *cli, struct nl_copy *copy, const char *agent, bool *ret_again) {
     struct transfer *t = new_transfer(cli, copy, agent);
     uint64_t begun = nl_clock_mono_ms();

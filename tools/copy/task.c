@@ -88,12 +88,12 @@ int nl_copy_task_init(struct nl_copy_task *task, const struct nl_copy *copy) {
     task->spec.n_argv = n;
     task->spec.argv = task->argv;
     task->spec.builtin = (char *)(uintptr_t)(copy->put ? "receive" : "send");
-    task->spec.cmd = task->cmd;  // for lists
+    task->spec.cmd = task->cmd;  // shown in task lists
     task->spec.working_dir = (char *)(uintptr_t) "";
     task->spec.as_user =
         (char *)(uintptr_t)(copy->options->as_user != NULL ? copy->options->as_user : "");
     task->spec.wait_for_agent_ms = copy->options->wait_for_agent_ms;
-    task->spec.input = true;  // also of one that sends: it ends when nobody is there any more
+    task->spec.input = true;  // even for `send`, so that it ends when its client leaves
     task->spec.unattended_ms = NL_COPY_KEEP_MS;
     return task->cmd != NULL ? NL_OK : NL_ENOMEM;
 }

@@ -1,4 +1,4 @@
-// The task that makes or reads the files on an agent.
+// The task that writes or reads the files on an agent.
 #ifndef NODELINK_TOOLS_COPY_TASK_H
 #define NODELINK_TOOLS_COPY_TASK_H
 
@@ -6,7 +6,7 @@
 
 #include "tools/copy/copy.h"
 
-enum { NL_COPY_KEEP_MS = 3600 * 1000 };  // a copy whose client is gone
+enum { NL_COPY_KEEP_MS = 3600 * 1000 };  // how long a copy waits for a client that has left
 
 struct nl_copy_task {
     Nodelink__V1__TaskSpec spec;  // without agent_id; borrows the copy's strings
@@ -16,7 +16,8 @@ struct nl_copy_task {
 // NL_ENOMEM. To be closed in every case.
 int nl_copy_task_init(struct nl_copy_task *task, const struct nl_copy *copy);
 void nl_copy_task_close(struct nl_copy_task *task);
-// What is to be copied to agents is there; else NL_EXIT_FAILED, said on stderr.
+// Checks that the sources of a copy to agents exist. If not, prints an error and returns
+// NL_EXIT_FAILED.
 int nl_copy_check(struct nl_cli *cli, const struct nl_copy *copy);
 
 #endif

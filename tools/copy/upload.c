@@ -11,8 +11,8 @@
 
 enum {
     COUNT_MS = 300,          // how long it may take to find the total size
-    COMPARED_MIN = 1 << 20,  // less is uploaded sooner than the agents are asked
-    RESUMED_MIN = 8 << 20,   // less is uploaded again sooner than a node is asked
+    COMPARED_MIN = 1 << 20,  // for less, uploading is faster than asking the agents
+    RESUMED_MIN = 8 << 20,   // for less, uploading again is faster than asking a node
     ANSWER_MS = 30 * 1000,   // for the first answer, in addition to the time for hashing
     HASHED_PER_MS = 10000,   // bytes, on a slow host
 };

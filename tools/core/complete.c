@@ -18,7 +18,7 @@ enum { WORDS_MAX = 64, CONNECTION_MAX = 16, WORD_MAX = 256, LIST_SECONDS = 2 };
 
 struct line {
     const char *current;     // the word being completed
-    size_t kept;             // of it, the terms of a selector before the last one
+    size_t kept;             // length of its part before the selector's last term
     char *words[WORDS_MAX];  // the command's name and operands
     int n_words;
     char *connection[CONNECTION_MAX];  // the flags that say which cluster to ask

@@ -15,7 +15,7 @@ enum { PREFIX_LEN = sizeof PREFIX - 1, NAME_SIZE = 32 };
 static const char *const OURS[] = {
     "ADDR",       "TOKEN",   "CACERT", "CLIENT_CERT",         "CLIENT_KEY",
     "REQUEST_ID", "CLUSTER", "PROXY",  "PROXY_PASSWORD_FILE", NULL};
-// Of tasks, of `local up` and of tests; a name that begins so belongs to an agent or to a task.
+// Prefixes of the variables that belong to agents, tasks, `local up` and tests.
 static const char *const OTHERS[] = {"AGENT_", "TASK_ID", "ATTEMPT", "HTTP", "FAILPOINT", NULL};
 
 static bool begins_with_one_of(const char *name, const char *const *words) {

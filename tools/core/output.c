@@ -22,7 +22,7 @@ void nl_output_print(json_t *value) {
     json_decref(value);
 }
 
-// A raw line break stands between values only: in a text it is an escape.
+// Raw line breaks occur only between values, because those inside strings are escaped.
 static int print_indented(const char *text, size_t len, void *user) {
     (void)user;
     while (len > 0) {

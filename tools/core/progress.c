@@ -13,7 +13,7 @@
 
 enum { EVERY_MS = 200, QUIET_MS = 2000, LINE_MAX_BYTES = 400, COLUMNS = 80 };
 
-static const double NEW_PART = 0.1;  // of what was measured last in the rate
+static const double NEW_PART = 0.1;  // weight of the latest sample in the rate
 
 void nl_copy_progress_text(char *out, size_t size, const char *title,
                            const struct nl_copy_state *state, double rate) {
@@ -101,7 +101,7 @@ void nl_copy_progress_draw(struct nl_copy_progress *p) {
         tell(p, now);
         return;
     }
-    // In the background the terminal is somebody else's.
+    // Do not draw while this process is in the background.
     if (p->before == NULL || now < p->drawn_ms + EVERY_MS ||
         tcgetpgrp(STDERR_FILENO) != getpgrp()) {
         return;
@@ -114,7 +114,7 @@ void nl_copy_progress_draw(struct nl_copy_progress *p) {
     nl_copy_progress_text(text, sizeof text, p->title, &state, p->rate);
     bool known = ioctl(STDERR_FILENO, TIOCGWINSZ, &size) == 0 && size.ws_col > 1;
     memcpy(line, "\r\033[K", 4);
-    // One that is wider than the terminal could not be taken away again.
+    // A line that wraps could not be erased again.
     nl_text_fit(line + 4, sizeof line - 4, text, (known ? size.ws_col : COLUMNS) - 1u);
     p->on_screen = write(STDERR_FILENO, line, strlen(line)) > 0;
 }
@@ -123,7 +123,7 @@ static void on_timer(uv_timer_t *timer) {
     nl_copy_progress_draw(timer->data);
 }
 
-// Messages come from everywhere, and all go through stdio.
+// Erases the progress line before a message. All messages go through stdio, so this sees them all.
 static ssize_t write_message(void *user, const char *data, size_t len) {
     nl_copy_progress_clear(user);
     return write(STDERR_FILENO, data, len);

@@ -48,7 +48,7 @@ static int remove_and_report(const struct nl_cli *cli, const struct nl_removal *
     if (reply == NULL) {
         return rc;
     }
-    // With a doubt it was there before, as far as one can know: the answer got lost.
+    // After an attempt with an unknown outcome, assume that it removed the object.
     bool existed = has_existed(reply) || doubt;
     if (!existed) {
         nl_rpc_message_free(reply);

@@ -71,7 +71,7 @@ static ProtobufCMessage *ask(struct search *s, const char *method,
     return nl_client_wait(s->client, &call, &reply, &error) ? reply : NULL;
 }
 
-// Spares the search for the common case: a short id that the user chose.
+// Avoids the search in the common case: a short id that the user chose.
 static bool task_is_missing(struct search *s) {
     Nodelink__V1__GetTaskRequest request = NODELINK__V1__GET_TASK_REQUEST__INIT;
     Nodelink__V1__ReadOptions read = NODELINK__V1__READ_OPTIONS__INIT;

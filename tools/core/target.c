@@ -57,7 +57,7 @@ static void load_unnamed(struct nl_cli *cli) {
     free(name);
 }
 
-// The one that is meant when none is named. Where nodes are given it may be missing or broken.
+// Loads the default context. It may be missing or broken if node addresses are given.
 static int load_usual(struct nl_cli *cli) {
     char error[ERROR_MAX], *name = NULL;
     int rv = nl_contexts_default(&name, error, sizeof error);
@@ -124,8 +124,8 @@ bool nl_target_belongs_to(const struct nl_client_target *target, const struct nl
     return known;
 }
 
-// A cluster's token and CA are for its own nodes: others that were given are spoken to without
-// them, unless the same line says both.
+// A context's token and CA are only for its own nodes. Other addresses are contacted without them,
+// unless the command line names both the context and the addresses.
 static int load_addresses(struct nl_cli *cli) {
     bool by_flag = cli->address_flag != NULL;
     const char *given = by_flag                ? cli->address_flag
@@ -176,7 +176,7 @@ static int read_token(struct nl_cli *cli, const char *file) {
                : nl_cli_usage(cli, "token file %s: %s", file, nl_fs_secret_problem(file, rc));
 }
 
-// What gRPC would refuse without a word about the token, as the end of a line.
+// Rejects tokens that gRPC would refuse without naming the cause, such as one with a line break.
 static int check_token(const struct nl_cli *cli, const char *from) {
     size_t len = cli->target.token != NULL ? strlen(cli->target.token) : 0;
     if (len > TOKEN_MAX) {
@@ -212,7 +212,7 @@ static int load_token(struct nl_cli *cli) {
 
 // ---- TLS -----------------------------------------------------------------------
 
-// gRPC would have one word for all that can be wrong with the files.
+// Checks the files first, because gRPC reports every problem with them in the same way.
 static int check_tls(const struct nl_cli *cli, const char *const paths[NL_TLS_FILES],
                      const char *const from[NL_TLS_FILES]) {
     enum nl_tls_file bad = NL_TLS_KEY;
@@ -269,9 +269,9 @@ static int load_proxy(const struct nl_cli *cli) {
                : nl_cli_usage(cli, "%s: invalid proxy: %s", proxy.from, error);
 }
 
-// ---- together ------------------------------------------------------------------
+// ---- loading the target --------------------------------------------------------
 
-// A script may give the name; else each run of the program has its own.
+// A script may set the id. Otherwise each invocation gets a random one.
 static void choose_request_id(struct nl_cli *cli) {
     char *id = cli->target.request_id;
     const char *given = nl_environment("NODELINK_REQUEST_ID");
@@ -284,7 +284,7 @@ static void choose_request_id(struct nl_cli *cli) {
     }
 }
 
-// A malformed one is as none: the node begins a new trace.
+// A malformed TRACEPARENT is ignored, and the node starts a new trace.
 static void choose_trace(struct nl_cli *cli) {
     struct nl_trace trace;
     if (nl_traceparent_parse(getenv("TRACEPARENT"), &trace)) {

@@ -49,7 +49,7 @@ int nl_archive_add(struct nl_archive *archive, const char *name, const char *dat
     if (strlen(name) >= sizeof header.name) {
         return NL_EINVAL;
     }
-    // All of it, or nothing.
+    // Reserve first, so that the file is added completely or not at all.
     int rv = nl_buf_reserve(&archive->tar, BLOCK + len + padding);
     if (rv != NL_OK) {
         return rv;

@@ -1,4 +1,4 @@
-// A tar archive, compressed by gzip, made in memory: it is some megabytes at most.
+// A gzip-compressed tar archive. It is built in memory, because it has a few megabytes at most.
 #ifndef NODELINK_TOOLS_DEBUG_ARCHIVE_H
 #define NODELINK_TOOLS_DEBUG_ARCHIVE_H
 
@@ -9,12 +9,12 @@
 
 struct nl_archive {
     struct nl_buf tar;
-    uint64_t time_s;  // of all its files
+    uint64_t time_s;  // the modification time of all files
 };
 
 void nl_archive_init(struct nl_archive *archive, uint64_t time_s);
 void nl_archive_close(struct nl_archive *archive);
-// name: at most 99 bytes. NL_EINVAL, NL_ENOMEM, NL_ETOOBIG: it is left out.
+// `name` has at most 99 bytes. After NL_EINVAL, NL_ENOMEM or NL_ETOOBIG, the file is left out.
 int nl_archive_add(struct nl_archive *archive, const char *name, const char *data, size_t len);
 // Writes it with mode 0600, as NL_OUTFILE_NAMED. On failure, *ret_problem is the cause.
 int nl_archive_write(struct nl_archive *archive, const char *path, const char **ret_problem);

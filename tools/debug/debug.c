@@ -57,7 +57,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
         json_decref(report.missing);
         return nl_cli_usage(cli, "--output %s is a directory; name a file", path);
     }
-    // What is wrong with the client's settings was said, and is worth a report itself.
+    // An error in the client's configuration was already printed, and is itself worth a report.
     if (nl_target_load(cli) == NL_EXIT_OK) {
         nl_report_cluster(&report);
     } else {

@@ -25,7 +25,7 @@ static void add_buf(struct nl_report *report, const char *name, struct nl_buf *t
     nl_report_miss(report, name, "%s", nl_strerror(rv != NL_OK ? rv : NL_ENOMEM));
 }
 
-// dir: where the names of files in it begin.
+// Relative file names in the configuration are resolved against `dir`.
 static void add_settings(struct nl_report *report, const char *name, const char *path,
                          const char *dir) {
     char *text = NULL;
@@ -83,7 +83,7 @@ void nl_report_client(struct nl_report *report) {
     }
 }
 
-// ---- what runs here ------------------------------------------------------------------
+// ---- local services ------------------------------------------------------------------
 
 static void add_log(struct nl_report *report, const char *unit) {
     static const char LINES[] = "--lines=" LOG_LINES;
@@ -116,7 +116,7 @@ void nl_report_host(struct nl_report *report, const char *const *settings, size_
         const char *path = given ? settings[i] : USUAL[i];
         const char *slash = strrchr(path, '/');
         char name[100];
-        // A host without a node, or without an agent, lacks nothing.
+        // It is normal for a host to have no node or no agent.
         if (!given && access(path, F_OK) != 0 && errno == ENOENT) {
             continue;
         }

@@ -12,7 +12,7 @@
 
 enum { FILE_MAX = 1 << 20, SECRET_MIN = 6, RUN_MIN = 20 };
 
-// ---- what is known to be secret --------------------------------------------------
+// ---- known secrets ---------------------------------------------------------------
 
 void nl_secrets_close(struct nl_secrets *secrets) {
     for (size_t i = 0; i < secrets->count; i++) {
@@ -27,13 +27,13 @@ static void add(struct nl_secrets *secrets, const char *text, size_t len) {
     char **items = realloc(secrets->items, (secrets->count + 1) * sizeof *items);
     char *copy = items != NULL ? strndup(text, len) : NULL;
     if (copy == NULL) {
-        abort();  // rather than to show one
+        abort();  // rather than risk showing a secret
     }
     secrets->items = items;
     items[secrets->count++] = copy;
 }
 
-// Shorter ones would put stars over half of the text, and are none.
+// Ignores very short lines, which are not secrets and would mask ordinary text.
 void nl_secrets_add(struct nl_secrets *secrets, const char *text) {
     while (text != NULL && *text != '\0') {
         size_t len = strcspn(text, "\r\n");
@@ -76,7 +76,7 @@ static void hide_behind(const char *mark, const char *ends, char *text, size_t l
     }
 }
 
-// Also where a log has them in one line.
+// Also finds keys that a log has printed on a single line.
 static void hide_keys(char *text, size_t len) {
     static const char BEGIN[] = "-----BEGIN ", KEY[] = "PRIVATE KEY-----";
     char *end = text + len;
@@ -116,7 +116,7 @@ static bool has_word(const char *key) {
     return false;
 }
 
-// Long, of letters and several digits: no name, path, address or number looks so.
+// Looks for a long run of letters with several digits, unlike any name, path, address or number.
 static bool looks_secret(const char *value) {
     size_t run = 0, digits = 0;
     for (;; value++) {

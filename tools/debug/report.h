@@ -1,4 +1,4 @@
-// What goes into the archive of `nodelink debug`, and what could not be had.
+// Collects the files for the archive of `nodelink debug`, and a list of what was unavailable.
 #ifndef NODELINK_TOOLS_DEBUG_REPORT_H
 #define NODELINK_TOOLS_DEBUG_REPORT_H
 
@@ -10,7 +10,7 @@ struct nl_report_file {
     size_t len;
 };
 
-// Texts stay as they are until all secrets are known, then those are hidden in all of them.
+// The texts are redacted only at the end, when all secrets are known.
 struct nl_report {
     const struct nl_cli *cli;
     struct nl_report_file *files;
@@ -19,20 +19,21 @@ struct nl_report {
     json_t *missing;  // [{what, why}]
 };
 
-// Takes the text, which ends with NUL. name: below the archive's folder, at most 80 bytes.
+// Takes ownership of the NUL-terminated text. `name` is relative to the archive's folder and has at
+// most 80 bytes.
 void nl_report_add(struct nl_report *report, const char *name, char *take_text, size_t len);
-// Said on stderr, too.
+// Records an unavailable item, and also prints it on stderr.
 void nl_report_miss(struct nl_report *report, const char *what, const char *fmt, ...)
     __attribute__((format(printf, 3, 4)));
-// Adds what is missing, hides all secrets and writes it. An exit code.
+// Adds the list of missing items, redacts all secrets and writes the archive. Returns an exit code.
 int nl_report_write(struct nl_report *report, const char *path);
 void nl_report_close(struct nl_report *report);
 
 // ---- the parts -------------------------------------------------------------------
 
-// cluster.c: each node's state, version and figures.
+// cluster.c: each node's state, version and metrics.
 void nl_report_cluster(struct nl_report *report);
-// host.c: the client's settings; those of the node and the agent that run here, and their logs.
+// host.c: the client's configuration, and the configuration and logs of the local node and agent.
 void nl_report_client(struct nl_report *report);
 void nl_report_host(struct nl_report *report, const char *const *settings, size_t n_settings);
 

@@ -10,7 +10,7 @@
 
 enum { FILE_BYTES_MAX = 1 << 20 };
 
-// Takes `entry`, which may be NULL for want of memory.
+// Takes ownership of `entry`, which is NULL after a failed allocation.
 static int add(struct nl_docker_env *env, char *entry) {
     char **items = entry != NULL ? realloc(env->items, (env->count + 1) * sizeof *items) : NULL;
     if (items == NULL) {
@@ -22,7 +22,7 @@ static int add(struct nl_docker_env *env, char *entry) {
     return NL_OK;
 }
 
-// KEY alone has its value from the environment of the command line.
+// A KEY without a value takes it from this process's environment.
 static char *with_value(const char *key) {
     const char *value = getenv(key);
     char *entry = NULL;
@@ -32,8 +32,8 @@ static char *with_value(const char *key) {
     return asprintf(&entry, "%s=%s", key, value) < 0 ? NULL : entry;
 }
 
-// NULL: taken. Values stay as they are, quotes and blanks too; a KEY without a value that is not in
-// the environment is left out.
+// Returns NULL or an error message. Values are literal, including quotes and blanks. A KEY that has
+// no value here or in the environment is left out.
 static const char *add_line(struct nl_docker_env *env, const char *line) {
     line += strspn(line, " \t\v\f\r");
     size_t key = strcspn(line, "=");
@@ -70,7 +70,7 @@ static int add_text(const struct nl_cli *cli, const char *path, char *text, size
             next++;
         }
         const char *problem = add_line(env, line);
-        if (problem != NULL) {  // not the line itself: it may be a secret
+        if (problem != NULL) {  // do not print the line, which may be a secret
             return nl_cli_usage(cli, "--env-file %s: line %u %s", path, number, problem);
         }
         line = next;

@@ -1,4 +1,4 @@
-// Drills in which processes end or stand still.
+// Drills that kill, restart or suspend processes.
 #include <signal.h>
 #include <stdio.h>
 #include <string.h>
@@ -7,7 +7,7 @@
 #include "tools/drill/drill.h"
 #include "tools/select/agents.h"
 
-// ---- whom ----------------------------------------------------------------------
+// ---- choosing a victim ---------------------------------------------------------
 
 bool nl_drill_choose_leader(struct nl_drill *d, char victim[NL_LOCAL_NAME]) {
     nl_drill_look(d, victim);
@@ -79,7 +79,7 @@ int nl_drill_nothing(struct nl_drill *d, char name[NL_LOCAL_NAME]) {
     return NL_EXIT_OK;
 }
 
-// The next one only when all is well.
+// Waits until the cluster is healthy, so that the next node can be restarted.
 static int restart_node(struct nl_drill *d, char name[NL_LOCAL_NAME]) {
     int rc = signal_node(d, name, SIGTERM);
     bool gone = nl_drill_wait_gone(d, &nl_local_node_by_name(&d->local, name)->process);
@@ -100,7 +100,7 @@ static int restart_each(struct nl_drill *d, char name[NL_LOCAL_NAME]) {
 
 // ---- links ---------------------------------------------------------------------
 
-// And starts it again, as a service manager does.
+// Signals the link process and starts it again, as a service manager would.
 static int restart_link(struct nl_drill *d, struct nl_local_agent *agent, int number) {
     nl_local_refresh(&d->local);
     if (nl_process_signal(&agent->link, number) != NL_OK || !nl_drill_wait_gone(d, &agent->link)) {

@@ -1,4 +1,5 @@
-// Drills in which nodes come and go, and disks with them. Each leaves as many nodes as it found.
+// Drills that add and remove nodes or lose their disks. Each ends with the original number of
+// nodes.
 #include <stdio.h>
 #include <string.h>
 
@@ -18,7 +19,7 @@ static int wait_for(struct nl_drill *d, const char *name, bool (*condition)(stru
     return nl_drill_wait_until(d, condition) != UINT64_MAX ? NL_EXIT_OK : NL_EXIT_FAILED;
 }
 
-// ---- one more, one less ------------------------------------------------------------
+// ---- adding and removing a node ----------------------------------------------------
 
 static bool choose_none(struct nl_drill *d, char victim[NL_LOCAL_NAME]) {
     (void)d;
@@ -78,8 +79,8 @@ static int rejoin(struct nl_drill *d, char victim[NL_LOCAL_NAME]) {
     return rc == NL_EXIT_OK ? wait_for(d, victim, votes) : rc;
 }
 
-// The leader has everything that was acknowledged, so nothing may be lost. Another survivor may
-// lack the last moment.
+// The leader survives, because it has every acknowledged entry. Another survivor might lack the
+// latest ones.
 static int lose_quorum(struct nl_drill *d, char survivor[NL_LOCAL_NAME]) {
     int rc = NL_EXIT_OK;
     for (size_t i = 0; i < d->local.n_nodes && rc == NL_EXIT_OK; i++) {

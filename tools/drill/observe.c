@@ -53,7 +53,8 @@ struct census {
     size_t *at;
 };
 
-// The cluster takes an agent for connected until it hears otherwise; here its node has to run.
+// The cluster counts an agent as connected until it learns otherwise, so also require its node to
+// be running.
 static int count_agent(void *user, const Nodelink__V1__Agent *agent) {
     struct census *census = user;
     const struct nl_drill *d = census->drill;

@@ -39,7 +39,7 @@ struct job {
     uint64_t deadline_ms;
 };
 
-// To all nodes that there are now: a new one may soon be the only one.
+// Connects to all current nodes, because a new one may soon be the only one.
 static int connect_anew(struct job *j) {
     nl_client_free(j->client);
     nl_client_target_close(&j->target);
@@ -88,7 +88,7 @@ static bool wait_until(const struct job *j, bool (*condition)(struct nl_client *
     return true;
 }
 
-// A node that is removed ends by itself.
+// A removed node exits by itself.
 static bool wait_end(const struct job *j, const struct nl_process *process) {
     while (nl_process_state(process) != NL_PROCESS_GONE) {
         if (nl_clock_mono_ms() >= j->deadline_ms) {

@@ -40,7 +40,7 @@ static Nodelink__V1__ChangeNodeReply *change(const struct nl_cli *cli, struct nl
     return (Nodelink__V1__ChangeNodeReply *)reply;
 }
 
-// How many members are called so, and whether the last one of them has a vote. -1: not known.
+// Returns how many members have this name, or -1 if unknown. *ret_votes: the last one is a voter.
 static int count_named(struct nl_client *client, const char *name, bool *ret_votes) {
     Nodelink__V1__GetStatusRequest request = NODELINK__V1__GET_STATUS_REQUEST__INIT;
     ProtobufCMessage *message = NULL;
@@ -103,9 +103,9 @@ int nl_local_lose_data(const struct nl_cli *cli, const struct nl_local_node *nod
     return NL_EXIT_OK;
 }
 
-// ---- a node more -----------------------------------------------------------------------
+// ---- adding a node ---------------------------------------------------------------------
 
-// The first name that none has had: what it left may still be there.
+// Chooses a name that was never used, because a removed node's files may still exist.
 static int name_next(const struct nl_cli *cli, const struct nl_local *local,
                      struct nl_local_node *node) {
     for (unsigned i = 1; i < LOST_MAX; i++) {
@@ -120,7 +120,7 @@ static int name_next(const struct nl_cli *cli, const struct nl_local *local,
     return nl_cli_usage(cli, "no unused node name is left in %s", local->dir);
 }
 
-// The settings that a file of `nodelinkd setup` has of its own.
+// The settings that `nodelinkd setup` writes itself.
 static bool is_own(const char *line) {
     static const char *const keys[] = {"#",
                                        "cluster-name",
@@ -148,7 +148,7 @@ static bool is_own(const char *line) {
     return false;
 }
 
-// What `local up` was told for every node stands in the first one's file. Owned.
+// Reads the settings that `local up` applied to all nodes from the first node's file. Owned.
 static char *shared_settings(const struct nl_local *local) {
     char path[NL_LOCAL_PATH], *text = NULL, *out = NULL, *rest;
     size_t len = 0, size = 0;
@@ -247,7 +247,7 @@ static int write_file(const struct nl_cli *cli, const struct nl_local *local,
     return NL_EXIT_OK;
 }
 
-// As on a host of its own, but that everything is in one folder.
+// Sets up the node as on a separate host, but with everything in one folder.
 static int set_up(const struct nl_cli *cli, const struct nl_local *local,
                   struct nl_local_node *node, const Nodelink__V1__ChangeNodeReply *reply) {
     char path[NL_LOCAL_PATH], data[NL_LOCAL_PATH];
@@ -264,7 +264,7 @@ static int set_up(const struct nl_cli *cli, const struct nl_local *local,
     return rc;
 }
 
-// Settings name whom a node asks first, above all one that has lost everything else.
+// Updates `members`, which lists the nodes to contact first. A node that lost its data needs it.
 static int tell_node(const struct nl_cli *cli, const struct nl_local_node *node,
                      const char *members) {
     char path[NL_LOCAL_PATH], *text = NULL;
@@ -279,7 +279,7 @@ static int tell_node(const struct nl_cli *cli, const struct nl_local_node *node,
     return rc;
 }
 
-// In all files: the nodes' settings, and those for clients and scripts.
+// Updates the nodes' configuration files and the files for clients and scripts.
 static int tell_all(const struct nl_cli *cli, const struct nl_local *local) {
     char *members = nl_local_members(local);
     int rc = members != NULL ? NL_EXIT_OK : no_memory(cli);
@@ -328,7 +328,7 @@ int nl_local_add_node(const struct nl_cli *cli, struct nl_local *local, struct n
     return rc == NL_EXIT_OK ? keep(cli, local, &node) : rc;
 }
 
-// ---- a node less -----------------------------------------------------------------------
+// ---- removing a node -------------------------------------------------------------------
 
 int nl_local_remove_node(const struct nl_cli *cli, struct nl_client *client, const char *name) {
     Nodelink__V1__ChangeNodeRequest request = NODELINK__V1__CHANGE_NODE_REQUEST__INIT;

@@ -26,7 +26,7 @@ static int save(const struct nl_cli *cli, const char *dir, const char *name, con
                                           : fail(cli, "the path is too long");
 }
 
-// The certificate last: it says that there is TLS.
+// Writes the certificate last, because its presence means that TLS is on.
 int nl_local_make_ca(const struct nl_cli *cli, const struct nl_local *local) {
     static const struct nl_tls_order ORDER = {
         .name = "local CA", .is_ca = true, .days = NL_NODE_CA_DAYS};

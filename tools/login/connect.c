@@ -1,4 +1,4 @@
-// Which nodes `login` talks to, and how it knows that they are the right ones.
+// Chooses the nodes that `login` contacts, and verifies that they are the right ones.
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>

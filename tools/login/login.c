@@ -81,7 +81,7 @@ static void print_result(const struct nl_login *login, const Nodelink__V1__Login
     print_hints(login);
 }
 
-// Takes the reply.
+// Takes ownership of the reply.
 static int finish(const struct nl_login *login, const struct draft *draft,
                   ProtobufCMessage *message) {
     const Nodelink__V1__LoginReply *reply = (const void *)message;

@@ -33,7 +33,7 @@ static bool trusts(const struct nl_context *context, const char *ca) {
     return trusted;
 }
 
-// A login command from a stranger must not redirect a cluster that the user already works with.
+// A login command from an untrusted source must not redirect a cluster that the user already uses.
 static bool is_same_cluster(const struct nl_login *login) {
     const struct nl_context *context = &login->context;
     bool same_nodes = nl_target_belongs_to(&login->cli->target, context);

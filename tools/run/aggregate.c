@@ -18,7 +18,7 @@
 
 static const char LINE[] = "---------------\n";
 
-// Without padding: it is compared as bytes.
+// Has no padding, because it is compared as bytes.
 struct key {
     char outcome[16];
     int32_t exit_code;
@@ -29,7 +29,7 @@ struct nl_run_group {
     struct key key;
     struct nl_kept kept[NL_N_STREAMS];
     struct nl_run_job *jobs;  // linked by heard.next
-    const char *first;        // of its agents, in their order
+    const char *first;        // its first agent in sort order
     size_t n;
     UT_hash_handle hh;
 };
@@ -40,8 +40,8 @@ struct nl_run_aggregate {
     struct nl_run_group *groups;  // by key
     int folder;                   // of --output-dir; -1: none
     bool grouped;
-    bool told;    // that something can't be kept
-    bool closed;  // nobody reads what is printed, or the disk is full
+    bool told;    // a storage error was reported
+    bool closed;  // the output was closed, or the disk is full
 };
 
 struct nl_run_aggregate *nl_run_aggregate_new(struct nl_run_many *m) {
@@ -90,7 +90,7 @@ void nl_run_aggregate_free(struct nl_run_aggregate *look) {
 
 // ---- while they run --------------------------------------------------------
 
-// The tasks go on: they may be halfway through something.
+// Reports the first error. The tasks continue, because they may be halfway through their work.
 static void check(struct nl_run_aggregate *look, int rv, const char *what, const char *which) {
     look->many->unwritten = look->many->unwritten || rv != NL_OK;
     if (rv != NL_OK && !look->told) {
@@ -174,7 +174,7 @@ void nl_run_aggregate_end(struct nl_run_job *job, const Nodelink__V1__Task *task
     }
 }
 
-// ---- when all is over ------------------------------------------------------
+// ---- after all tasks have ended --------------------------------------------
 
 static int by_size(const void *left, const void *right) {
     const struct nl_run_group *a = *(struct nl_run_group *const *)left;
@@ -214,7 +214,7 @@ static char *title(const struct nl_run_group *group) {
     return (char *)text.data;
 }
 
-// Not by nl_cli_write: who has pressed Ctrl-C twice sees what came until then, too.
+// Avoids nl_cli_write, so that the output so far is printed even after a second Ctrl-C.
 static int put(struct nl_run_aggregate *look, int fd, const void *data, size_t len) {
     const char *at = data;
     while (len > 0 && !look->closed) {
@@ -262,13 +262,13 @@ static void print_stream(struct nl_run_aggregate *look, const struct nl_kept *ke
     put(look, fd, "\n", p.last != '\n');
 }
 
-// Two descriptors of one terminal, pipe or file.
+// Whether both descriptors refer to the same terminal, pipe or file.
 static bool are_one(int a, int b) {
     struct stat x, y;
     return fstat(a, &x) == 0 && fstat(b, &y) == 0 && x.st_dev == y.st_dev && x.st_ino == y.st_ino;
 }
 
-// What the engine lists, as a table.
+// Prints a Docker listing as a table.
 static bool render(struct nl_run_aggregate *look, const struct nl_run_group *group) {
     const struct nl_run_plan *plan = look->many->plan;
     struct nl_buf text;
@@ -303,7 +303,7 @@ static void print_group(struct nl_run_aggregate *look, const struct nl_run_group
     free(name);
 }
 
-// The two differ somewhere.
+// The two groups must differ.
 static void print_difference(struct nl_run_aggregate *look, const struct nl_run_group *usual,
                              const struct nl_run_group *group) {
     char *from = title(usual), *to = title(group);
@@ -321,7 +321,7 @@ static void print_difference(struct nl_run_aggregate *look, const struct nl_run_
         }
     }
     if (rv == NL_OK && same) {
-        // Only in how they ended.
+        // They differ only in their result.
         put_text(look, STDOUT_FILENO,
                  (const char *const[]){"--- ", from, "\n+++ ", to, "\n", NULL});
     }

@@ -1,5 +1,5 @@
-// `nodelink attach`: goes on with a session, as another client or as the same one. `nodelink
-// session recording`: what it has shown so far.
+// `nodelink attach` reconnects to a session, as the same client or another one. `nodelink session
+// recording` fetches its output so far.
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -35,8 +35,8 @@ static Nodelink__V1__GetTaskReply *get_task(const struct nl_cli *cli, const char
     return (Nodelink__V1__GetTaskReply *)nl_cli_call(cli, &call, what, ret_exit);
 }
 
-// From a screenful before now on: what a program has drawn before that it draws again. It doesn't
-// set its modes again, so its agent is asked for them.
+// Starts one screenful before the current end, because a program redraws anything older. It does
+// not set its terminal modes again, so they are requested from the agent.
 static int find_start(const struct nl_cli *cli, Nodelink__V1__Task *task,
                       struct nl_follow_options *from, nl_participants **ret_there) {
     uint32_t columns = 0, rows = LINES;
@@ -142,8 +142,8 @@ static size_t read_nothing(void *user, uint8_t *data, size_t size) {
     return 0;
 }
 
-// The agent has it, and a task there makes an asciicast of it. It has a standard input only to end
-// when nobody is there any more.
+// A task on the agent converts the recording to an asciicast. It has a standard input only so that
+// it ends when the client leaves.
 static int fetch(struct nl_cli *cli, const Nodelink__V1__Task *task, const char *wait) {
     char attempt[16];
     char *argv[] = {task->id, attempt};
@@ -152,7 +152,7 @@ static int fetch(struct nl_cli *cli, const Nodelink__V1__Task *task, const char 
     struct nl_run_plan plan = {
         .options = &o, .spec = NODELINK__V1__TASK_SPEC__INIT, .read = read_nothing};
     snprintf(attempt, sizeof attempt, "%u", task->attempt);
-    plan.spec.cmd = (char *)"(recording of a session)";  // for lists
+    plan.spec.cmd = (char *)"(recording of a session)";  // shown in task lists
     plan.spec.builtin = (char *)"recording";
     plan.spec.argv = argv;
     plan.spec.n_argv = 2;

@@ -8,7 +8,7 @@
 
 enum { NL_RUN_BATCHES_MAX = 100 };
 
-// A request without command and agents. It points into the rest, and into what it was made from.
+// A request without command and agents. It points into itself and into its source.
 struct nl_run_batches {
     Nodelink__V1__RunPlan plan;
     Nodelink__V1__TaskSpec check, verify;
@@ -22,11 +22,12 @@ int nl_run_read_batches(const struct nl_cli *cli, const struct nl_run_plan *of,
                         struct nl_run_batches *ret);
 // Whether the command line has a rollout setting.
 bool nl_run_has_batches(const struct nl_run_options *options);
-// Whether only the cluster can carry it out: it has such settings, also from its job, or is a
+// Whether only the cluster can execute the run: it or its job has rollout settings, or it is a
 // retry.
 bool nl_run_is_rollout(const struct nl_run_plan *plan);
-// For a request that has its command and agents. Refuses options that older nodes would ignore, and
-// applies the defaults in their place. An exit code as of nl_cli_call; failures are reported.
+// Call it once the request has its command and agents. Refuses options that older nodes would
+// ignore, and applies the defaults for them. Prints failures and returns an exit code like
+// nl_cli_call.
 int nl_run_fit_nodes(const struct nl_cli *cli, struct nl_client *client,
                      struct nl_run_batches *request);
 // Writes one selector for `given` (NULL: all agents), narrowed by --label. An exit code.

@@ -37,8 +37,8 @@ static bool ask_create(struct creation *c) {
     return nl_client_wait(c->many->client, &call, &c->roll->reply, &c->error);
 }
 
-// There is a run with this id. What was sealed or uploaded again looks like something else: as with
-// a task (submit.c) that of the first time is sent, and the node compares the rest.
+// A run with this id exists. Secrets and uploads differ each time they are prepared, so resend the
+// stored ones, as for a task (submit.c), and let the node compare the rest.
 static bool ask_again(struct creation *c) {
     Nodelink__V1__GetRunRequest get = NODELINK__V1__GET_RUN_REQUEST__INIT;
     Nodelink__V1__ReadOptions read = NODELINK__V1__READ_OPTIONS__INIT;
@@ -134,7 +134,7 @@ static int create(struct creation *c) {
     if (!nl_run_seal_plan(m->plan, m->client, optional, &c->batches, &c->sealed, &c->error)) {
         return fail(c);
     }
-    if (m->cancelled) {  // while keys were asked for
+    if (m->cancelled) {  // while the agents' keys were being fetched
         return NL_EXIT_FAILED;
     }
     if (optional && (plan->n_agents > AGENTS_MAX ||

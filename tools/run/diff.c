@@ -15,7 +15,7 @@ static int write_piece(void *user, const uint8_t *data, size_t len) {
     return fwrite(data, 1, len, user) == len ? NL_OK : NL_EIO;
 }
 
-// A file for diff; NULL: *ret_rv.
+// Writes the output to a temporary file for diff. Returns NULL with *ret_rv on failure.
 static FILE *make_file(const struct nl_run_diff *diff, const struct nl_kept *kept, int *ret_rv) {
     int fd = nl_spool_file();
     FILE *file = fd >= 0 ? fdopen(fd, "w") : NULL;
@@ -47,7 +47,7 @@ static int run(char *const *argv, int from, int to) {
     sigaddset(&defaults, SIGPIPE);  // this process ignores it
     posix_spawnattr_setsigdefault(&attributes, &defaults);
     posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGDEF);
-    // The same number: it is only left open.
+    // dup2 to the same number only keeps the descriptor open across exec.
     posix_spawn_file_actions_adddup2(&actions, from, from);
     posix_spawn_file_actions_adddup2(&actions, to, to);
     int rc = posix_spawnp(&pid, argv[0], &actions, &attributes, argv, environ);

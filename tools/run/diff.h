@@ -1,4 +1,4 @@
-// --diff: how one output differs from another, by the program diff.
+// --diff: compares two outputs with the diff program.
 #ifndef NODELINK_TOOLS_RUN_DIFF_H
 #define NODELINK_TOOLS_RUN_DIFF_H
 
@@ -12,8 +12,8 @@ struct nl_run_diff {
     const char *from_name, *to_name;
     bool color;
 };
-// Prints it on stdout. NL_ECLOSED: nobody reads that; NL_ENOTFOUND: there is no such program;
-// NL_EIO and the like.
+// Prints the difference on stdout. NL_ECLOSED: stdout is closed; NL_ENOTFOUND: diff is not
+// installed; NL_EIO and other errors.
 int nl_run_diff(const struct nl_run_diff *diff);
 
 #endif

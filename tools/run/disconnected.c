@@ -8,8 +8,8 @@
 #include "common/term/escape.h"
 
 enum {
-    SHORT_MS = 1000,  // agents that move to another node are back by then
-    LOOK_MS = 2000,   // a task that does not start: the first look at its agent
+    SHORT_MS = 1000,  // an agent that moves to another node reconnects within this time
+    LOOK_MS = 2000,   // delay before checking the agent of a task that has not started
     LOOK_MS_MAX = 60000,
     ASK_MS = 5000,
 };
@@ -119,7 +119,7 @@ static void on_timer(uv_timer_t *timer) {
     nodelink__v1__read_options__init(&a->read);
     a->request.agent_id = (char *)a->agent;
     a->request.read = &a->read;
-    a->read.stale = true;  // it is not worth a round to the leader
+    a->read.stale = true;  // not worth a round trip to the leader
     struct nl_client_call call = {
         .method = "GetAgent",
         .request = &a->request.base,
@@ -160,7 +160,7 @@ void nl_run_disconnected_over(struct nl_run_disconnected *a) {
 
 // ---- not waiting -----------------------------------------------------------
 
-// It was taken back: says why it could not start.
+// The task was cancelled. Reports why it could not start.
 static void on_asked(void *user, const struct nl_client_error *error, ProtobufCMessage *message) {
     const struct nl_run_take_back *b = user;
     const Nodelink__V1__GetAgentReply *reply = (const Nodelink__V1__GetAgentReply *)message;

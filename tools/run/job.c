@@ -1,4 +1,4 @@
-// `nodelink job`: commands that the cluster keeps by a name, for everybody who may run them.
+// `nodelink job`: named commands that the cluster stores for everyone who may run them.
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -19,7 +19,7 @@ enum { PARAMETERS_MAX = 32, CHOICES_MAX = 64, COMMAND_COLUMNS = 60 };
 // ---- set ---------------------------------------------------------------------
 
 struct set_options {
-    struct nl_run_options run;  // first: the flags of `run` that make sense here
+    struct nl_run_options run;  // must be first; the flags of `run` that apply here
     const char *about, *on;
     bool all_hosts;
     struct nl_arg_list parameters, choices;
@@ -50,7 +50,7 @@ struct parameters {
     Parameter list[PARAMETERS_MAX], *pointers[PARAMETERS_MAX];
     char *choices[CHOICES_MAX];
     size_t n, n_choices;
-    char *texts;  // owned: a copy of all that was given, one behind the other
+    char *texts;  // owned; copies of all the given strings, back to back
     size_t used;
 };
 
@@ -62,7 +62,7 @@ static size_t size_of(const struct nl_arg_list *list) {
     return size;
 }
 
-// NAME[=VALUE] as a new one. NULL: too many; said.
+// Adds a parameter from NAME[=VALUE]. Prints an error and returns NULL if there are too many.
 static Parameter *add_parameter(const struct nl_cli *cli, struct parameters *p, const char *text,
                                 char **ret_value) {
     if (p->n == PARAMETERS_MAX) {
@@ -91,7 +91,7 @@ static Parameter *find_parameter(struct parameters *p, const char *name) {
     return NULL;
 }
 
-// Its values, one behind the other. The first of the same name, from --param, gets them.
+// Parses --choice NAME=VALUE,VALUE. If --param declared that name, the choices are added to it.
 static int add_choices(const struct nl_cli *cli, struct parameters *p, const char *text) {
     char *values;
     Parameter *one = add_parameter(cli, p, text, &values);
@@ -134,7 +134,7 @@ static int read_parameters(const struct nl_cli *cli, const struct set_options *o
     return rc;
 }
 
-// What --choice named is listed once.
+// A parameter named by both --param and --choice is listed once.
 static void put_parameters(struct parameters *p, Job *job) {
     job->parameters = p->pointers;
     for (size_t i = 0; i < p->n; i++) {
@@ -228,7 +228,7 @@ static ProtobufCMessage *ask(const struct nl_cli *cli, const char *name, int *re
     return nl_cli_call(cli, &call, "list the saved jobs", ret_exit);
 }
 
-// "dir=/srv level=full|new": as job run wants them.
+// Formats "dir=/srv level=full|new", as `job run` expects the parameters.
 static void add_parameters(struct nl_table *table, const Job *job) {
     struct nl_buf out = {0};
     int rv = NL_OK;
@@ -327,7 +327,7 @@ static bool has_parameter(const Job *job, const char *text) {
     return false;
 }
 
-// Which agents may come first; of what looks like both a parameter is meant.
+// An optional selector precedes the parameters. An ambiguous operand counts as a parameter.
 static int split(const struct nl_cli *cli, const struct nl_operands *operands, const Job *job,
                  const char **ret_agents, struct nl_labels *ret) {
     size_t first = operands->count > 1 && !has_parameter(job, operands->items[1]) ? 2 : 1;
@@ -344,7 +344,7 @@ static int split(const struct nl_cli *cli, const struct nl_operands *operands, c
     return rv == NL_OK ? NL_EXIT_OK : nl_cli_usage(cli, "'%s' is not NAME=VALUE", bad);
 }
 
-// What looks like labels may have been meant as a parameter.
+// Returns a hint if a label selector may have been meant as a parameter.
 static const char *doubt(const Job *job, const char *agents, char *out, size_t size) {
     size_t len = strcspn(agents, "=,&!*[@");
     snprintf(out, size, "job %s has no parameter %.*s", job->name, (int)len, agents);

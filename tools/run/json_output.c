@@ -9,7 +9,7 @@ size_t nl_run_json_output_max(const struct nl_run_plan *plan, enum nl_stream str
     return whole ? RENDER_BYTES_MAX : TEXT_BYTES_MAX;
 }
 
-// Without a digest nobody counted all of it (a stock agent that changed its node).
+// Without a digest the totals may be incomplete, as when a stock agent changed its node.
 bool nl_run_json_output_all(const Nodelink__V1__Task *task, const uint64_t bytes[NL_N_STREAMS]) {
     const Nodelink__V1__TaskResult *result = task != NULL && task->has_result ? task->result : NULL;
     bool counted =

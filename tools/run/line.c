@@ -6,7 +6,8 @@
 
 enum { ESCAPE = 0x1b };
 
-// "\x1b[2K": its length, its last letter and its first number. 0: no control sequence begins here.
+// Parses a control sequence such as "\x1b[2K". Returns its length, or 0 if none starts here, and
+// sets its final letter and first number.
 static size_t sequence(const uint8_t *data, size_t len, char *ret_letter, unsigned *ret_number) {
     size_t i = 2;
     bool first = true;
@@ -40,7 +41,7 @@ int nl_run_line(struct nl_buf *out, const char *prefix, const uint8_t *line, siz
         size_t n = sequence(line + i, len - i, &letter, &number);
         bool back = line[i] == '\r' || (letter == 'G' && number <= 1);
         coloured = coloured || letter == 'm';
-        // What erases the line would take the prefix with it: that comes first.
+        // Write the prefix after an erase sequence, which would otherwise erase it.
         if (!back && at_begin && letter != 'K') {
             rv = nl_buf_append(out, line + from, i - from);
             rv = rv == NL_OK ? nl_buf_append(out, prefix, prefix_len) : rv;

@@ -55,8 +55,8 @@ static void merge_bounds(struct nl_run_plan *plan, const Nodelink__V1__Bounds *o
     plan->spec.bounds = bounds;
 }
 
-// How the command runs: as before, except for the flags that were typed. A deadline that was a
-// point in time is over.
+// Keeps the command's earlier settings, except for the flags that were typed. Absolute deadlines
+// are dropped.
 static void inherit_settings(struct nl_run_plan *plan, const Nodelink__V1__RunPlan *of,
                              const struct nl_operands *operands) {
     Spec *spec = &plan->spec;
@@ -104,7 +104,7 @@ static void inherit_command(Spec *spec, const Spec *old) {
     spec->n_job_parameters = old->n_job_parameters;
 }
 
-// Flags that say nothing about the command.
+// Flags that do not affect the command.
 static const char *const OF_THE_RUN[] = {
     NL_RUN_ROLLOUT_FLAGS, "retry-failed", "retry-unknown", "detach",
     "idempotency-key",    "secret",       "private",       "dry-run",

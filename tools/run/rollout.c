@@ -11,7 +11,7 @@
 #define STATE(name) NODELINK__V1__RUN_STATE__RUN_##name
 
 enum {
-    // How often it polls: at first for those who wait for it, later for those who don't.
+    // Polling is fast at first, for short runs, and slows down later.
     ASK_MS = 50,
     ASK_MS_MAX = 1000,
     SLOWER_AFTER_MS = 5000,
@@ -50,7 +50,7 @@ const char *nl_run_roll_verdict(const struct nl_run_roll *roll, char *out, size_
     return out;
 }
 
-// Texts from the cluster may be other people's.
+// Texts from the cluster may come from other users, so they are escaped.
 __attribute__((format(printf, 2, 3))) static void remark(const struct nl_run_roll *roll,
                                                          const char *fmt, ...) {
     char text[1400];

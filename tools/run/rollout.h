@@ -33,7 +33,7 @@ struct nl_run_roll {
 // `run`; failures are reported. If the cluster cannot carry it out and it has no rollout settings,
 // *ret is NULL: this program submits the tasks itself.
 int nl_run_roll_begin(struct nl_run_many *m, struct nl_run_roll **ret);
-// The loop has turned since nl_run_roll_unwatch. NULL is allowed.
+// The loop must have run once since nl_run_roll_unwatch. NULL is allowed.
 void nl_run_roll_free(struct nl_run_roll *roll);
 
 // ---- rollout.c ----
@@ -50,7 +50,7 @@ bool nl_run_roll_is_ending(const struct nl_run_roll *roll);
 // Repeats the request until the cluster has answered it.
 void nl_run_roll_cancel(struct nl_run_roll *roll);
 bool nl_run_roll_is_cancelling(const struct nl_run_roll *roll);
-// This program exits before the run is over: reports on stderr what becomes of it.
+// Call it when this program exits before the run ends. Reports on stderr what happens to the run.
 void nl_run_roll_report_leaving(const struct nl_run_roll *roll);
 // "run R was stopped: it did not succeed on 2 of 6 agents"; NULL: nothing to report.
 const char *nl_run_roll_verdict(const struct nl_run_roll *roll, char *out, size_t size);

@@ -78,7 +78,7 @@ static bool is_in_state(const Run *run, const char *state) {
     if (strcmp(state, "failed") == 0) {
         return nl_run_has_failed(run);
     }
-    // "between batches", "stopping" and "cancelling" are on the way to the next name.
+    // "between batches", "stopping" and "cancelling" count as the state that they lead to.
     const char *name = run->state == STATE(GOES)        ? "running"
                        : run->state == STATE(STOPPED)   ? "stopped"
                        : run->state == STATE(CANCELLED) ? "cancelled"
@@ -226,7 +226,7 @@ static int run_show(struct nl_cli *cli, const struct nl_operands *operands, cons
     return rc;
 }
 
-// ---- go on with it -----------------------------------------------------------
+// ---- following a run ---------------------------------------------------------
 
 static void choose_all(const Run *run, struct nl_selected *ret) {
     *ret = (struct nl_selected){.ids = run->plan->agents, .n = run->plan->n_agents};

@@ -1,4 +1,4 @@
-// `nodelink schedule`: runs that the cluster begins at set times.
+// `nodelink schedule`: runs that the cluster starts at set times.
 #include <stdlib.h>
 #include <string.h>
 
@@ -19,7 +19,7 @@
 #include "tools/run/secrets.h"
 
 struct options {
-    struct nl_run_options run;  // first: the flags of `run` that make sense here
+    struct nl_run_options run;  // must be first; the flags of `run` that apply here
     const char *cron, *timezone, *at, *missed, *overlap, *job;
     struct nl_arg_list parameters;
     uint64_t every_ms;
@@ -68,13 +68,13 @@ static const struct nl_arg ADD_ARGS[] = {
     {0},
 };
 
-// By the numbers of the protocol.
+// Indexed by the protocol's enum values.
 static const char *const MISSED[] = {"once", "skip", "all", NULL};
 static const char *const OVERLAP[] = {"forbid", "allow", "replace", "skip-host", NULL};
 
 // ---- add ---------------------------------------------------------------------
 
-// The agents as one selection: what is given, narrowed by each label.
+// Builds one selector from the given one, narrowed by each label.
 static int make_selection(const struct nl_cli *cli, const struct nl_run_options *o,
                           const char *given, struct nl_buf *out) {
     if (given == NULL && !o->all && o->labels.count == 0) {
@@ -186,10 +186,10 @@ static int set(struct nl_cli *cli, Nodelink__V1__Schedule *schedule, bool dry_ru
     return rc;
 }
 
-// Into a zeroed plan.
+// `plan` must be zeroed.
 static int read_job(const struct nl_cli *cli, const struct options *o,
                     const struct nl_operands *operands, struct nl_run_plan *plan) {
-    // What is said of the schedule; a job says the rest itself.
+    // The flags that describe the schedule. The job defines everything else.
     static const char *const OURS[] = {
         "cron",    "timezone",     "every",       "at",       "missed",
         "overlap", "label",        "all",         "job",      "param",
@@ -214,7 +214,7 @@ static int read_job(const struct nl_cli *cli, const struct options *o,
     return NL_EXIT_OK;
 }
 
-// Which agents these are later nobody knows now.
+// Seals the secrets for the agents that match now, because future matches are unknown.
 static int seal(struct nl_cli *cli, struct nl_run_plan *plan, const char *selection,
                 struct nl_run_batches *request, struct nl_run_sealed *ret) {
     const struct nl_wanted who = {.selection = selection, .secrets = true};

@@ -22,7 +22,7 @@ enum {
 static char from_file[] = NL_SCRIPT_FROM_ARGUMENT;
 static char from_input[] = NL_SCRIPT_FROM_VERIFIED_INPUT;
 
-// The problem with standard input, or NULL. A part of a script must not be run for the whole.
+// Returns NULL or an error message. A partly read script must never be run.
 static const char *read_input(struct nl_buf *text) {
     char chunk[READ_BYTES];
     for (;;) {
@@ -45,7 +45,7 @@ static const char *read_input(struct nl_buf *text) {
     }
 }
 
-// Only where every line ends so: else they may be meant.
+// Strips '\r' only if every line ends with it. Otherwise it may be intentional.
 static bool strip_returns(char *text) {
     bool found = false;
     for (const char *c = text; (c = strchr(c, '\n')) != NULL; c++) {
@@ -66,7 +66,7 @@ static bool strip_returns(char *text) {
     return found;
 }
 
-// "#! /usr/bin/env -S python3 -u": the program, and all the rest as one argument.
+// Extracts the #! line, as in "#! /usr/bin/env -S python3 -u": a program and one optional argument.
 static void split_first_line(struct nl_run_script *s) {
     const char *at;
     size_t len = nl_script_interpreter(s->text, &at);
@@ -78,7 +78,7 @@ static void set_argv(struct nl_run_script *s) {
         s->interpreter = strdup("/bin/sh");
     }
     if (s->interpreter == NULL || (!s->large && strcmp(s->interpreter, "/bin/sh") == 0)) {
-        return;  // what runs the text anyway
+        return;  // /bin/sh runs the text by default
     }
     char *argument = s->interpreter + strcspn(s->interpreter, " \t");
     char *const argv[] = {"/bin/sh", "-c", s->large ? from_input : from_file, "script"};
@@ -97,7 +97,7 @@ static void set_argv(struct nl_run_script *s) {
     }
 }
 
-// Two scripts that differ do so here, too: submitted again under its id it is the same task.
+// The description includes the digest, so a repeated submission matches only for the same script.
 static void describe(struct nl_run_script *s) {
     struct nl_sha256 *hash = nl_sha256_new();
     if (hash == NULL) {

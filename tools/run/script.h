@@ -1,4 +1,4 @@
-// `run AGENT -- -`: the script on standard input, as the kernel would start it.
+// `run AGENT -- -`: runs the script on standard input with the interpreter of its #! line.
 #ifndef NODELINK_TOOLS_RUN_SCRIPT_H
 #define NODELINK_TOOLS_RUN_SCRIPT_H
 
@@ -12,26 +12,25 @@
 struct nl_run_script {
     char *text;         // owned
     char *interpreter;  // owned; NULL: /bin/sh -c takes the text
-    char *argv[10];     // of what is executed then; points into the rest; ended by NULL
+    char *argv[10];     // the command to execute; points into this struct; NULL-terminated
     size_t n_argv;
-    bool large;  // the text comes by standard input, and `what` is for display
+    bool large;  // the text is sent as standard input, and `what` is displayed
     char what[72];
-    char size[24], sha256[65];  // of a large one; its host verifies them
+    char size[24], sha256[65];  // of a large script; the host verifies them
     size_t len, fed;            // of the text
     struct nl_uploaded *given;  // owned
 };
 
-// NL_EXIT_OK; NL_EXIT_USAGE, said on stderr. To be closed in every case.
+// Returns NL_EXIT_OK, or NL_EXIT_USAGE after printing an error. Close *ret in every case.
 int nl_run_read_script(const struct nl_cli *cli, struct nl_run_script *ret);
-// The same of a text that is there: takes it. Its mark at the beginning and the '\r' of Windows'
-// line ends go; *ret_mended says that there were some.
+// The same for a text in memory, of which it takes ownership. Removes a byte order mark and Windows
+// line endings. *ret_mended tells whether there were such line endings.
 void nl_run_take_script(char *take_text, struct nl_run_script *ret, bool *ret_mended);
-// Of a large one: the cluster gets the text, for TaskSpec.upload. NL_EXIT_OK, or it was said on
-// stderr.
+// Uploads a large script for TaskSpec.upload. Prints errors and returns an exit code.
 int nl_run_give_script(struct nl_cli *cli, struct nl_run_script *script, uint64_t patience_ms);
 void nl_run_script_close(struct nl_run_script *script);
 
-// What a command can't be given yet: said on stderr if standard input is a pipe that holds more.
+// Warns on stderr if standard input is a pipe with data that the command will not receive.
 void nl_run_say_unread(const struct nl_cli *cli);
 
 #endif

@@ -26,7 +26,7 @@ struct nl_run_secrets {
 
 // ---- reading -----------------------------------------------------------------
 
-// Into the place behind the others, so that no copy is left anywhere. Returns errno, or 0.
+// Reads directly into the shared buffer, so that no other copy exists. Returns errno, or 0.
 static int read_value(struct nl_run_secrets *s, struct nl_secret *item, int fd) {
     item->value = s->values + s->len;
     while (s->len < sizeof s->values) {
@@ -80,7 +80,7 @@ static int read_one(const struct nl_cli *cli, struct nl_run_secrets *s, const ch
     return NL_EXIT_OK;
 }
 
-// At most one has standard input.
+// Standard input can be used only once.
 static int check_stdin(const struct nl_cli *cli, const struct nl_arg_list *given, bool input) {
     for (size_t i = 0; i < given->count; i++) {
         const char *file = strchr(given->items[i], '=');
@@ -110,7 +110,7 @@ int nl_run_read_secrets(const struct nl_cli *cli, const struct nl_arg_list *give
     if (s == NULL) {
         return nl_cli_usage(cli, "out of memory");
     }
-    prctl(PR_SET_DUMPABLE, 0);  // no core of this process from here on
+    prctl(PR_SET_DUMPABLE, 0);  // disable core dumps
     int rc = check_stdin(cli, given, input);
     for (size_t i = 0; rc == NL_EXIT_OK && i < given->count; i++) {
         rc = read_one(cli, s, given->items[i]);

@@ -12,18 +12,18 @@
 
 struct nl_run_secrets;
 
-// Reads the files; none given: *ret is NULL. `input`: standard input has something else to say.
-// NL_EXIT_OK, or NL_EXIT_USAGE, said on stderr.
+// Reads the files. *ret is NULL if none is given. `input`: standard input is already in use.
+// Returns NL_EXIT_OK, or NL_EXIT_USAGE after printing an error.
 int nl_run_read_secrets(const struct nl_cli *cli, const struct nl_arg_list *given, bool input,
                         struct nl_run_secrets **ret);
 void nl_run_secrets_free(struct nl_run_secrets *secrets);  // wipes; NULL is allowed
 
-// For the command of `spec` on these agents. ret->sealed.data is owned, the names are borrowed.
-// false: *ret_error says why. Each agent has one certificate, as GetAgent says it.
+// Seals the secrets for the command of `spec` on the agents with these certificates (one each, from
+// GetAgent). ret->sealed.data is owned, and the names are borrowed. false: see *ret_error.
 bool nl_run_seal(const struct nl_run_secrets *secrets, const Nodelink__V1__TaskSpec *spec,
                  char *const *certificates, size_t n, Nodelink__V1__Secrets *ret,
                  struct nl_client_error *ret_error);
-// An agent's certificate, borrowed; NULL: it can't have secrets, *ret_error says why.
+// Returns an agent's certificate (borrowed), or NULL with *ret_error if it cannot receive secrets.
 char *nl_run_certificate(const Nodelink__V1__GetAgentReply *reply,
                          struct nl_client_error *ret_error);
 
@@ -36,7 +36,7 @@ struct nl_run_sealed {
         ProtobufCBinaryData *groups;  // owned, with their bytes
     } command, verify;
     size_t n_groups;
-    uint32_t *group_of;  // each agent
+    uint32_t *group_of;  // the group of each agent
 };
 enum { NL_RUN_SEALED_AGENTS_MAX = 100 };  // without groups, which a schedule cannot have
 // Puts the secrets of `of`, if it has any, into a request that has its command and agents. It then

@@ -44,7 +44,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
         return rc;
     }
     plan.terminal.login = true;
-    plan.spec.cmd = (char *)"(login shell)";  // for lists
+    plan.spec.cmd = (char *)"(login shell)";  // shown in task lists
     return nl_run_one(cli, &plan, operands->items[0]);
 }
 

@@ -12,13 +12,13 @@
 enum {
     PIECE = 64 << 10,
     PIECE_LEAST = 4 << 10,
-    HELD_MAX = 16 << 20,  // in memory, of all together
+    HELD_MAX = 16 << 20,  // total bytes in memory
 };
 
 struct nl_spool {
     int fd;  // -1: not needed yet
     uint32_t places;
-    uint32_t *idle;  // places that nobody needs any more
+    uint32_t *idle;  // free places in the file
     size_t n_idle, idle_room;
     size_t held;
 };
@@ -39,7 +39,7 @@ void nl_spool_free(struct nl_spool *spool) {
     free(spool);
 }
 
-// Where large files may lie: /tmp is often in memory.
+// Prefers /var/tmp, because /tmp is often in memory.
 int nl_spool_file(void) {
     const char *const folders[] = {getenv("TMPDIR"), "/var/tmp", "/tmp"};
     int fd = -1;
@@ -75,13 +75,13 @@ static int write_at(int fd, const uint8_t *data, size_t len, off_t at) {
     return NL_OK;
 }
 
-// What is in memory goes into the file.
+// Moves the buffered output to the file.
 static int flush(struct nl_spool *spool, struct nl_kept *kept) {
     if (spool->fd < 0 && (spool->fd = nl_spool_file()) < 0) {
         kept->broken = true;
         return nl_err_from_errno(errno);
     }
-    // By doubling.
+    // Double the capacity.
     if ((kept->n_pieces & (kept->n_pieces - 1)) == 0) {
         size_t room = kept->n_pieces == 0 ? 1 : 2 * kept->n_pieces;
         struct nl_kept_piece *pieces = realloc(kept->pieces, room * sizeof *pieces);

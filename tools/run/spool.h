@@ -1,5 +1,5 @@
-// Output that is kept until it is shown. Short ones stay in memory, as long as all of them together
-// are few; the rest is in one file without a name, whose room is used again.
+// Stores output until it is shown. Short outputs stay in memory while their total is small. The
+// rest goes to one unnamed file, whose space is reused.
 #ifndef NODELINK_TOOLS_RUN_SPOOL_H
 #define NODELINK_TOOLS_RUN_SPOOL_H
 
@@ -12,35 +12,35 @@
 
 struct nl_spool;
 
-// What one stream of one task said. Zeroed it is empty.
+// The output of one stream of one task. A zeroed struct is empty.
 struct nl_kept {
     uint64_t bytes;
-    uint8_t sha256[NL_SHA256_LEN];  // after nl_spool_end; of nothing: zeros
-    struct nl_sha256 *hash;         // before it
-    struct nl_buf last;             // what is not in the file
+    uint8_t sha256[NL_SHA256_LEN];  // set by nl_spool_end; zeros for empty output
+    struct nl_sha256 *hash;         // until nl_spool_end
+    struct nl_buf last;             // the tail that is not in the file
     struct nl_kept_piece {
         uint32_t place, len;
-    } * pieces;  // of the file
+    } * pieces;  // locations in the file
     size_t n_pieces;
-    bool broken;  // the rest could not be kept
+    bool broken;  // further output could not be stored
 };
 
 struct nl_spool *nl_spool_new(void);  // NULL: no memory
 void nl_spool_free(struct nl_spool *spool);
 
-// Not NL_OK: the disk is full, or the like. It is said once, and what comes later is not kept.
+// An error, such as a full disk, is returned only once, and later data is not stored.
 int nl_spool_add(struct nl_spool *spool, struct nl_kept *kept, const uint8_t *data, size_t len);
-// Nothing more comes. The same errors.
+// Marks the end of the output. Errors as above.
 int nl_spool_end(struct nl_spool *spool, struct nl_kept *kept);
-// Calls each(user, data, len) for all of it, in pieces. Not NL_OK: its result, or an error.
+// Passes all data to `each` in pieces. Returns NL_OK, the first error from `each`, or a read error.
 int nl_spool_read(struct nl_spool *spool, const struct nl_kept *kept,
                   int (*each)(void *user, const uint8_t *data, size_t len), void *user);
-// The first bytes, as many as `out` takes.
+// Copies as many of the first bytes as fit in `out`.
 int nl_spool_begin(struct nl_spool *spool, const struct nl_kept *kept, struct nl_buf *out);
-// It is empty then.
+// Frees the output and leaves `kept` empty.
 void nl_spool_drop(struct nl_spool *spool, struct nl_kept *kept);
 
-// A file without a name where large ones may lie; -1 with errno.
+// Creates an unnamed temporary file that may grow large. Returns -1 with errno on failure.
 int nl_spool_file(void);
 
 #endif

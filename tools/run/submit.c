@@ -10,15 +10,14 @@
 
 enum { SUBMIT_MS_MAX = 10000, ASK_MS = 2000 };
 
-// (asking for the agent's certificate ->)
-// submitting (-> an earlier node refused: asking what it is called) -> done
-//            (-> the id is known: asking for its upload, or what it had sealed -> submitting)
+// Steps: fetch the agent's certificate if there are secrets, then submit. If an older node refuses,
+// ask for its name. If the id exists, fetch that task's upload and secrets and submit again.
 struct submit {
     struct nl_client *client;
     Nodelink__V1__SubmitTaskRequest *request;
     uint64_t patience_ms;
-    char *given;                         // the upload of this time; NULL: it is in the request
-    Nodelink__V1__GetTaskReply *before;  // owned; the task that has the id
+    char *given;                         // the new upload id; NULL: it is in the request
+    Nodelink__V1__GetTaskReply *before;  // owned; the existing task with this id
     nl_client_cb done;
     void *user;
     struct nl_client_error error;
@@ -81,9 +80,8 @@ static bool ask_status(struct submit *s) {
 
 // ---- the same task again -------------------------------------------------------
 
-// What was uploaded again has another id, and `cmd` says whether it is the same. What was sealed
-// again looks like something else, and nobody can say whether it is. So those of the first time go
-// with it, and the node compares the rest.
+// A repeated upload has a new id, and `cmd` shows whether it is the same. Resealed secrets cannot
+// be compared. So resend the original values, and let the node compare the rest.
 static void on_task(void *user, const struct nl_client_error *error, ProtobufCMessage *message) {
     struct submit *s = user;
     s->before = (Nodelink__V1__GetTaskReply *)message;

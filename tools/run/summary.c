@@ -1,4 +1,4 @@
-// The end of `run` on many agents: how it went on each.
+// The final summary of `run` on many agents: the result on each.
 #include <string.h>
 
 #include "tools/run/many.h"
@@ -17,12 +17,12 @@ static const char *outcome_of(const struct nl_run_job *job) {
     return open ? "unknown" : "not_started";
 }
 
-// Nobody has waited for what was only submitted.
+// With --detach, the tasks were only submitted and have no results.
 static bool is_detached(const struct nl_run_many *m) {
     return m->plan->options->detach && !m->cancelled;
 }
 
-// Output that is looked at in the end says how the others went.
+// With aggregated output, the table omits plain successes, which that output already shows.
 static bool is_listed(const struct nl_run_many *m, const struct nl_run_job *job) {
     return m->look == NULL || !job->done || job->verdict.exit_code != 0 || job->why != NULL ||
            job->gaps;
@@ -82,7 +82,7 @@ static json_t *job_json(const struct nl_run_job *job) {
     return object;
 }
 
-// A raw line break stands between values only: in a text it is an escape.
+// Raw line breaks occur only between values, because those inside strings are escaped.
 static int print_indented(const char *text, size_t len, void *user) {
     (void)user;
     while (len > 0) {
@@ -96,7 +96,7 @@ static int print_indented(const char *text, size_t len, void *user) {
     return 0;
 }
 
-// One by one: all that they said may be more than fits into memory.
+// Prints one agent at a time, because the total output may not fit in memory.
 void nl_run_many_json(struct nl_run_many *m, bool ok) {
     const char *outcome = !ok ? "failed" : is_detached(m) ? "submitted" : "completed";
     size_t succeeded = m->done - m->failed;

@@ -23,14 +23,14 @@ struct search {
     struct nl_selected known;  // all agents, sorted by strcmp; listed only for a host with a port
     bool listed;
     bool bad_group;       // a group of the inventory cannot be used; already reported
-    struct nl_buf group;  // what was found last
+    struct nl_buf group;  // the result of the last group lookup
     struct nl_selected *chosen;
     struct nl_client *client;
-    ProtobufCMessage *groups;  // that the cluster keeps; owned, NULL: not asked for yet
-    bool no_answer;            // said why
-    ProtobufCMessage *caller;  // WhoAmIReply, asked for a job only; owned
+    ProtobufCMessage *groups;               // the cluster's groups; owned; NULL: not fetched yet
+    bool no_answer;                         // the error was printed
+    ProtobufCMessage *caller;               // WhoAmIReply, asked for a job only; owned
     char untrusted[NL_SELECTOR_TRUST_WHY];  // why the first such agent is refused; or empty
-    size_t n_without_facts;                 // agents that are skipped for that reason
+    size_t n_without_facts;                 // agents skipped because they report no facts
     char without_facts[SHOWN_MAX];          // the first of them
 };
 
@@ -103,7 +103,7 @@ static bool ask_groups(struct search *s) {
     if (nl_client_wait(s->client, &call, &s->groups, &error)) {
         return true;
     }
-    // An earlier version has none.
+    // Older nodes have no groups.
     s->no_answer = error.code != NL_RPC_UNIMPLEMENTED;
     if (s->no_answer) {
         s->chosen->unreachable = error.unreachable;
@@ -188,7 +188,7 @@ static int read_hosts(struct search *s) {
     return all != NULL ? NL_EXIT_OK : NL_EXIT_USAGE;
 }
 
-// The file's names are all that may be chosen from. If nothing else is said, they are chosen.
+// Limits the selection to the names in the file. Without another selector, selects all of them.
 static int use_hosts(struct search *s, bool chosen) {
     struct nl_selector_error error;
     const char *all = find_group(s, "all");
@@ -232,7 +232,7 @@ static int read_wanted(struct search *s) {
     return rc;
 }
 
-// ---- who that is -----------------------------------------------------------
+// ---- matching agents -------------------------------------------------------
 
 static bool has_word(char *const *words, size_t n, const char *word) {
     for (size_t i = 0; i < n; i++) {
@@ -360,7 +360,7 @@ static int by_order(const void *a, const void *b) {
 
 static int find(struct search *s, struct nl_client *client) {
     struct nl_client_error error;
-    // Names have to be found whatever labels they have.
+    // Named agents must be found whatever their labels are.
     bool plain = s->wanted->selection == NULL && s->wanted->hosts_from == NULL;
     const struct nl_agents_query query = {
         .labels = plain && nl_select_one_each(&s->labels) ? &s->labels : NULL,

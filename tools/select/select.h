@@ -1,4 +1,5 @@
-// Which agents a command line means: its selection (common/selector), --label, --all, --hosts-from.
+// Selects the agents that a command line names with a selector (common/selector), --label, --all or
+// --hosts-from.
 #ifndef NODELINK_TOOLS_SELECT_SELECT_H
 #define NODELINK_TOOLS_SELECT_SELECT_H
 
@@ -11,17 +12,16 @@
 
 struct nl_wanted {
     const char *selection;             // or NULL
-    const struct nl_arg_list *labels;  // narrow it, or all agents; or NULL
-    const char *hosts_from;            // a file with names, which narrow, too; "-": standard input
+    const struct nl_arg_list *labels;  // narrow the selector, or all agents; or NULL
+    const char *hosts_from;            // a file with names that also narrow it; "-": standard input
     bool all;
-    bool stale;          // of what one node knows
-    const char *nobody;  // what else may be wrong if nobody matches; or NULL
-    // What the agents are to get. Secrets, and a job under a job-only role, are refused if an agent
-    // matches only by labels that it declares itself.
+    bool stale;          // allow a stale read from one node
+    const char *nobody;  // a further hint if no agent matches; or NULL
+    // What the agents will receive. Secrets, and a job under a job-only role, are refused if an
+    // agent matches only by labels that it declares itself.
     bool secrets;
     const char *job;  // or NULL
-    // Optional: called for each that is chosen, sorted by id, before it is certain that all is
-    // well.
+    // Optional. Called for each selected agent in id order, although the selection may still fail.
     int (*each)(void *user, const Nodelink__V1__Agent *agent);
     void *user;
 };
@@ -39,29 +39,31 @@ struct nl_wanted {
     }
 
 struct nl_selected {
-    char **ids;  // owned, in the order of people: a2 before a10; one or more
+    char **ids;  // owned, in natural order (a2 before a10); at least one
     size_t n;
     bool unreachable;  // no node could be asked
 };
 
-// To be closed in every case. Says on stderr what is wrong; the exit code is as of `run`:
-// NL_EXIT_USAGE, NL_EXIT_AGENT (an unknown one, or nobody), NL_EXIT_CLUSTER.
+// Prints errors on stderr and returns an exit code as for `run`: NL_EXIT_USAGE, NL_EXIT_AGENT (an
+// unknown agent, or no match) or NL_EXIT_CLUSTER. Close *ret in every case.
 int nl_select_agents(struct nl_cli *cli, struct nl_client *client, const struct nl_wanted *wanted,
                      struct nl_selected *ret);
 // The same with a client of its own.
 int nl_select_single(struct nl_cli *cli, const struct nl_wanted *wanted, struct nl_selected *ret);
 void nl_selected_close(struct nl_selected *chosen);
-// The same for a command whose failures all are 1.
+// Converts that exit code for commands other than `run`: a failure becomes NL_EXIT_FAILED or
+// NL_EXIT_UNREACHABLE.
 int nl_selected_exit(const struct nl_selected *chosen, int run_exit);
 
-// A node looks for agents that have all labels; where a key has two values, either will do.
+// Whether each key occurs once. A node requires all labels to match, but here two values of one key
+// are alternatives.
 bool nl_select_one_each(const struct nl_labels *labels);
 
-// For --dry-run: prints the agents, one on a line. NL_EXIT_OK.
+// For --dry-run: prints one agent per line. Returns NL_EXIT_OK.
 int nl_selected_print(const struct nl_cli *cli, const struct nl_selected *chosen);
 
-// Chooses agents and calls act(cli, id, user) for one after the other, or with dry_run prints them.
-// The exit code is the first that is not 0.
+// Selects agents and calls act(cli, id, user) for each in turn, or prints them with dry_run.
+// Returns the first nonzero exit code.
 int nl_select_each(struct nl_cli *cli, const struct nl_wanted *wanted, bool dry_run,
                    int (*act)(struct nl_cli *cli, const char *id, void *user), void *user);
 

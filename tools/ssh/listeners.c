@@ -20,7 +20,7 @@
 #include "tools/ssh/tunnel.h"
 
 // Connections wait in the kernel's queue until a tunnel has room for them. After a tunnel fails to
-// start, its port rests, so that a program that keeps connecting cannot flood the audit log.
+// start, its port backs off, so that a program that keeps connecting cannot flood the audit log.
 enum { TUNNELS_MAX = 256, REST_MS = 1000, REST_MS_MAX = 8000, TICK_MS = 1000 };
 
 struct port {
@@ -133,7 +133,7 @@ static int accept_one(struct port *p) {
     return fd;
 }
 
-// Resets the connections that waited for the tunnel, and those that arrive during the rest.
+// Resets the connections that waited for the tunnel, and those that arrive during the backoff.
 static void start_rest(struct port *p) {
     if (uv_now(p->server->loop) >= p->rest_until_ms) {
         p->rest_ms = p->rest_ms == 0 ? REST_MS : MIN(2 * p->rest_ms, REST_MS_MAX);

@@ -15,8 +15,8 @@
 #include "tools/core/write.h"
 #include "tools/run/owner_node.h"
 
-// A node failure takes the agent and the client away for a moment. The agent waits KEEP_MS for a
-// client that is suspended or was killed.
+// A node failure briefly disconnects the agent and the client. The agent waits KEEP_MS for a client
+// that is suspended or was killed.
 enum { PATIENCE_MS = 60000, KEEP_MS = 15 * 60000 };
 // Connecting to the agent's node costs a second TLS handshake, which a short command cannot earn
 // back. A stream moves there once it carries much data or has lasted a while.

@@ -47,7 +47,7 @@ static void look(const Nodelink__V1__GetTaskReply *reply, struct view *v) {
     }
 }
 
-// Of the nodes that had the agent the i-th: its part of the task's time.
+// Returns the part of the task's time during which the i-th owner node had the agent.
 static void owner_times(const struct view *v, size_t i, uint64_t *from_ms, uint64_t *to_ms) {
     uint64_t from = v->reply->owners[i]->time_ms;
     *from_ms = from > v->from_ms ? from : v->from_ms;

@@ -45,17 +45,17 @@ struct nl_console {
     uint64_t shown, shown_told;  // offsets in the task's output
     char who[65];
     bool raw;
-    bool held;            // the next piece is asked for when there is room
-    bool line_open;       // what was typed last is no whole line
-    bool alone;           // nobody else was there, as far as was told
-    char recording[200];  // what is to be said of it, when the screen is free
+    bool held;            // the next piece is read when there is room
+    bool line_open;       // the last input did not end a line
+    bool alone;           // no other client was reported as attached
+    char recording[200];  // the recording notice to print when the screen is free
     char recording_told[200];
     bool hushed;
     bool input_complete;
     bool typed;  // standard input was a terminal at the start
 };
 
-// ---- small things ----------------------------------------------------------
+// ---- helpers ---------------------------------------------------------------
 
 bool nl_console_parse_escape(const char *text, uint8_t *ret) {
     bool none = strcmp(text, "none") == 0;
@@ -97,9 +97,8 @@ void nl_console_say(const struct nl_console *c, const char *fmt, ...) {
 // ---- keys ------------------------------------------------------------------
 
 static void say(struct nl_console *c, const uint8_t *data, size_t len, bool end) {
-    // Ctrl-C ends the other programs of a pipeline as well: what they had not written yet is
-    // missing, and must not look like the end of the data. The loop may hear of the signal later
-    // than of that.
+    // Ctrl-C also ends the other programs of a pipeline. Their truncated output must not look like
+    // complete data. The loop may see the end of file before it sees the signal.
     if (!c->options.terminal && nl_interrupt_count() > 0) {
         c->hushed = true;
     }
@@ -137,8 +136,8 @@ static void take_keys(struct nl_console *c, const uint8_t *data, size_t len) {
     free(keys);
 }
 
-// A terminal forgets the character when its program takes it over, as a shell does once it has
-// begun, and after each command. The end of a file stays, so this comes again until the task ends.
+// A terminal discards a pending EOF character when its program changes its mode, as a shell does at
+// startup and after each command. A real end of file persists, so repeat it until the task ends.
 static void on_end_again(uv_timer_t *timer) {
     static const uint8_t end = 4;
     struct nl_console *c = timer->data;
@@ -149,8 +148,8 @@ static void on_end_again(uv_timer_t *timer) {
     uv_timer_start(timer, on_end_again, c->end_again_ms, 0);
 }
 
-// A terminal has no other end than its character, which counts at the beginning of a line; in the
-// middle of one the first only ends that.
+// On a terminal, end of file is a character that works only at the start of a line. In the middle
+// of a line, the first one only ends that line.
 static void end_of_input(struct nl_console *c) {
     static const uint8_t ends[] = {4, 4};
     int error = nl_stdin_error(c->in);
@@ -161,7 +160,7 @@ static void end_of_input(struct nl_console *c) {
     } else if (c->options.terminal) {
         say(c, ends, c->line_open ? 2 : 1, false);
         c->end_again_ms = END_AGAIN_MS;
-        if (!c->options.redraw) {  // one that was there before is not only this user's
+        if (!c->options.redraw) {  // an existing session may be shared with others
             uv_timer_start(&c->end_again, on_end_again, c->end_again_ms, 0);
         }
     } else if (nl_interrupt_count() == 0) {  // else the signal may have killed the producer, too
@@ -205,7 +204,7 @@ static void on_closed(void *user, const char *why) {
     }
 }
 
-// That they are recorded its users must know: a program on the whole screen only puts it off.
+// Users must be told that they are recorded. A full-screen program only delays the notice.
 static void say_recording(struct nl_console *c) {
     bool news = strcmp(c->recording, c->recording_told) != 0;
     if (news && !(c->raw && nl_modes_full_screen(&c->modes))) {
@@ -216,7 +215,7 @@ static void say_recording(struct nl_console *c) {
 
 static void on_recording(struct nl_console *c, const Nodelink__V1__InputWriters *others) {
     if (!others->recorded || isatty(STDERR_FILENO) == 0) {
-        return;  // or its reader is a script
+        return;  // not recorded, or a script reads stderr
     }
     char *lacks = others->record_lacks[0] != '\0' ? nl_text_escaped(others->record_lacks) : NULL;
     snprintf(c->recording, sizeof c->recording, "this session is recorded%s%s",
@@ -276,7 +275,8 @@ static void record_failed(struct nl_console *c) {
     c->record = NULL;
 }
 
-// Those that its program set before what is shown from now on; there they may change again.
+// Applies the modes that the program set before the output that is shown. Later output may change
+// them again.
 static void take_modes(struct nl_console *c) {
     size_t len = c->options.modes_len;
     if (c->raw && len > 0 && isatty(STDOUT_FILENO) == 1) {
@@ -322,7 +322,7 @@ enum nl_rpc_code nl_console_refusal(const struct nl_console *c) {
     return c != NULL && c->typing != NULL ? nl_typing_refusal(c->typing) : NL_RPC_OK;
 }
 
-// ---- life ------------------------------------------------------------------
+// ---- setup and cleanup -----------------------------------------------------
 
 static bool open_record(struct nl_console *c) {
     uint32_t columns = 80, rows = 24;

@@ -1,7 +1,7 @@
-// The user at a task's standard input: keys or a pipe go to it, and for a terminal this one becomes
-// raw, tells its size, and knows the escapes of ssh.
+// Forwards the user's keys or a pipe to a task's standard input. If the task has a terminal, puts
+// the local one in raw mode, reports its size and handles ssh-style escapes.
 //
-// On the client's loop, once per process.
+// Runs on the client's loop, once per process.
 #ifndef NODELINK_TOOLS_TERMINAL_CONSOLE_H
 #define NODELINK_TOOLS_TERMINAL_CONSOLE_H
 
@@ -16,12 +16,12 @@ struct nl_console;
 
 struct nl_console_options {
     const char *task_id;   // borrowed
-    const char *agent;     // borrowed; for the title of a record
-    bool terminal;         // the task has one
-    bool watch;            // says nothing to it
-    bool redraw;           // what it shows was there before
+    const char *agent;     // borrowed; for the title of a recording
+    bool terminal;         // the task has a terminal
+    bool watch;            // send no input
+    bool redraw;           // reattaching: the program must redraw its screen
     uint64_t offset;       // of the first byte of output that this client shows
-    const uint8_t *modes;  // what sets those of its terminal (InputWriters.modes); borrowed
+    const uint8_t *modes;  // sequences that restore the modes (InputWriters.modes); borrowed
     size_t modes_len;
     uint8_t escape;      // 0: none
     const char *record;  // a new file; or NULL
@@ -32,23 +32,23 @@ struct nl_console_options {
 };
 
 struct nl_console_events {
-    // The user wants to END or DETACH, or is GONE.
+    // The user asked to END or DETACH, or the user's terminal is GONE.
     void (*on_order)(void *user, enum nl_escape_order order);
-    // This client can't be at it. The task goes on.
+    // This client cannot attach. The task continues.
     void (*on_refused)(void *user, const char *why);
     // The task takes no more input from this client.
     void (*on_closed)(void *user);
 };
 
-// "none", or one character. false: neither.
+// Parses "none" or one character. Returns false for anything else.
 bool nl_console_parse_escape(const char *text, uint8_t *ret);
-// The size of this terminal. false: standard output is none.
+// Gets the local terminal's size. false: standard output is not a terminal.
 bool nl_console_size(uint32_t *ret_columns, uint32_t *ret_rows);
 
-// Errors were said on stderr.
+// Prints errors on stderr.
 int nl_console_open(struct nl_client *client, const struct nl_console_options *options,
                     const struct nl_console_events *events, void *user, struct nl_console **ret);
-// What the task wrote, before it is written here.
+// Call with the task's output before writing it to the local terminal.
 void nl_console_output(struct nl_console *c, const uint8_t *data, size_t len);
 // Backpressure: `len` more bytes of the task's terminal were written here or skipped. Call it at
 // least once for each NL_CONSOLE_PIECE_MAX bytes. c may be NULL.
@@ -56,11 +56,11 @@ enum { NL_CONSOLE_PIECE_MAX = 32 * 1024 };
 void nl_console_shown(struct nl_console *c, uint64_t len);
 // Why this client was refused before it was ever attached; NL_RPC_OK: it was not. c may be NULL.
 enum nl_rpc_code nl_console_refusal(const struct nl_console *c);
-// A line on stderr, which doesn't disturb a program that has the whole screen. c may be NULL.
+// Prints a line on stderr without disturbing a full-screen program. c may be NULL.
 void nl_console_say(const struct nl_console *c, const char *fmt, ...)
     __attribute__((format(printf, 2, 3)));
-// The task is being cancelled: it gets nothing more, above all no end of file, which it could take
-// for the end of its work. c may be NULL.
+// Call when the task is being cancelled. It then gets no more input, and especially no end of file,
+// which it could mistake for complete input. c may be NULL.
 void nl_console_hush(struct nl_console *c);
 // After a signal: whether the end of standard input was passed on before it (COMPLETE), or came
 // with it, so that the input may be truncated (BROKEN). c may be NULL.
@@ -72,7 +72,7 @@ uint64_t nl_console_under_way(const struct nl_console *c);
 bool nl_console_hang_up(struct nl_console *c);
 bool nl_console_can_hang_up(const struct nl_console *c);
 void nl_console_move(struct nl_console *c);
-// Gives the terminal back. NULL is allowed.
+// Restores the terminal. NULL is allowed.
 void nl_console_close(struct nl_console *c);
 
 #endif

@@ -31,7 +31,7 @@ size_t nl_escape_take(struct nl_escape *e, const uint8_t **data, const uint8_t *
             if (*ret_order != NL_ESCAPE_NONE) {
                 break;
             }
-            if (key != e->character) {  // twice is once
+            if (key != e->character) {  // typed twice, it is sent once
                 out[n++] = e->character;
             }
         } else if (e->state == NL_ESCAPE_LINE_BEGINS && e->character != 0 && key == e->character) {

@@ -1,4 +1,4 @@
-// Escapes of a session, as in ssh(1): a '~' right after Enter, and a letter. Pure.
+// Session escapes as in ssh(1): a '~' right after Enter, followed by a command character. Pure.
 #ifndef NODELINK_TOOLS_TERMINAL_ESCAPE_H
 #define NODELINK_TOOLS_TERMINAL_ESCAPE_H
 
@@ -16,13 +16,13 @@ enum nl_escape_order {
 };
 
 struct nl_escape {
-    uint8_t character;  // 0: there are none
+    uint8_t character;  // 0: escapes are off
     enum { NL_ESCAPE_IN_LINE, NL_ESCAPE_LINE_BEGINS, NL_ESCAPE_SEEN } state;
 };
 
 void nl_escape_init(struct nl_escape *e, uint8_t character);
-// Takes keys from *data on up to the first order and moves *data behind them. What the session gets
-// of them is put into `out`, which has room for one byte more than they are; returns its length.
+// Consumes keys from *data up to the first escape command, and advances *data. Writes the keys for
+// the session to `out`, which needs one byte more than the input, and returns their length.
 size_t nl_escape_take(struct nl_escape *e, const uint8_t **data, const uint8_t *end, uint8_t *out,
                       enum nl_escape_order *ret_order);
 

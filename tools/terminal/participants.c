@@ -13,7 +13,7 @@ enum { PATIENCE_MS = 2000, TYPES_MS = 5000 };
 
 struct question {
     struct asking *all;
-    struct nl_rpc_call *call;  // NULL: it is over
+    struct nl_rpc_call *call;  // NULL: ended
     nl_participants **answer;
 };
 
@@ -21,7 +21,7 @@ struct asking {
     struct question *questions;
     size_t n, open;
     uv_timer_t timer;
-    bool closed;  // the timer
+    bool closed;  // the timer is closed
 };
 
 // ---- asking ----------------------------------------------------------------
@@ -30,7 +30,7 @@ static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
     (void)call;
     struct question *q = user;
     Nodelink__V1__InputTaken *taken = (void *)message;
-    // An agent of an earlier version says no others, or refuses.
+    // An older agent omits the list of clients, or refuses.
     if (taken->others != NULL && *q->answer == NULL) {
         *q->answer = taken;
     } else {
@@ -86,7 +86,7 @@ void nl_participants_ask(struct nl_client *client, Nodelink__V1__Task *const *ta
     uv_loop_t *loop = nl_client_loop(client);
     for (size_t i = 0; i < n; i++) {
         ret[i] = NULL;
-        // One that waits in the cluster nobody can be at.
+        // Nobody can be attached to a pending task.
         if (a.questions != NULL && tasks[i]->state != NODELINK__V1__TASK_STATE__TASK_PENDING) {
             a.questions[i] = (struct question){.all = &a, .answer = &ret[i]};
             ask(client, tasks[i], &a.questions[i]);
@@ -107,7 +107,7 @@ void nl_participants_ask(struct nl_client *client, Nodelink__V1__Task *const *ta
 
 // ---- showing ---------------------------------------------------------------
 
-// The one who typed last; NULL: nobody did.
+// Returns the client that typed last, or NULL if none has typed.
 static const Nodelink__V1__InputWriter *last_to_type(const Nodelink__V1__InputWriters *others) {
     const Nodelink__V1__InputWriter *last = NULL;
     for (size_t i = 0; i < others->n_writers; i++) {

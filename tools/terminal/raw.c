@@ -15,15 +15,15 @@ enum { LOOK_MS = 50 };
 static struct {
     struct termios before, raw;
     atomic_bool entered, away;
-    atomic_bool waits;  // to be in the foreground
+    atomic_bool waits;  // waiting to be in the foreground
     struct words {
         char text[256];
         size_t len;
-    } reset[2], restore[2];  // those that count are never written to
+    } reset[2], restore[2];  // double-buffered; the active ones are never written
     atomic_int which;
 } terminal;
 
-// INT, TERM and HUP are the command's own: it leaves in order (tools/core/interrupt.h).
+// The command handles INT, TERM and HUP itself and exits cleanly (tools/core/interrupt.h).
 static const int DEADLY[] = {SIGQUIT, SIGABRT, SIGSEGV, SIGBUS,  SIGFPE,  SIGILL,
                              SIGALRM, SIGUSR1, SIGUSR2, SIGXCPU, SIGXFSZ, SIGSYS};
 
@@ -37,7 +37,7 @@ static void tell(const struct words *w) {
 
 static void give_back(void) {
     tell(&terminal.reset[atomic_load(&terminal.which)]);
-    // What was typed ahead is for the shell.
+    // Keep the type-ahead for the shell.
     tcsetattr(STDIN_FILENO, TCSADRAIN, &terminal.before);
 }
 
@@ -63,8 +63,8 @@ static void catch (int number, void (*handler)(int number)) {
     sigaction(number, &action, NULL);
 }
 
-// In the background (bg) the terminal is the shell's. The job is stopped until it is called (fg),
-// as by the kernel when it reads there. Without a shell that does nothing.
+// In the background, the terminal belongs to the shell. Stop the job until `fg`, as the kernel does
+// for a background read. Without a shell, this has no effect.
 static void wait_for_terminal(void) {
     pid_t front;
     while ((front = tcgetpgrp(STDIN_FILENO)) > 0 && front != getpgrp()) {
@@ -78,14 +78,14 @@ static bool is_raw(void) {
     return tcgetattr(STDIN_FILENO, &now) == 0 && (now.c_lflag & (ICANON | ECHO)) == 0;
 }
 
-// On any thread, and on several when there is more than one signal.
+// May run on any thread, and on several at once if there are several signals.
 static void on_continue(int number) {
     (void)number;
     if (!atomic_load(&terminal.entered) || atomic_exchange(&terminal.waits, true)) {
         return;
     }
     wait_for_terminal();
-    if (!is_raw()) {  // else nobody has had it
+    if (!is_raw()) {  // otherwise no other job has used it
         tcsetattr(STDIN_FILENO, TCSADRAIN, &terminal.raw);
         tell(&terminal.restore[atomic_load(&terminal.which)]);
     }
@@ -100,7 +100,7 @@ static void set_handlers(bool ours) {
     }
     catch (SIGTSTP, ours ? on_stop : SIG_DFL);
     catch (SIGCONT, ours ? on_continue : SIG_DFL);
-    // A background job that changes the terminal would be stopped for it.
+    // Otherwise a background job would be stopped for changing the terminal.
     catch (SIGTTOU, ours ? SIG_IGN : SIG_DFL);
 }
 
@@ -136,8 +136,8 @@ void nl_raw_leave(void) {
 }
 
 void nl_raw_suspend(void) {
-    // All of the job, as the key does: a script around this one would go on to wait for it, and its
-    // shell for the script.
+    // Stop the whole job, as the key does. Otherwise a script that runs this program would keep
+    // waiting for it, and the shell for the script.
     catch (SIGTSTP, SIG_IGN);
     kill(0, SIGTSTP);
     catch (SIGTSTP, on_stop);

@@ -1,21 +1,21 @@
-// The user's terminal while it is another one's: raw, and as it was before after every way out, a
-// signal and a stop (Ctrl-Z from outside) included; but for SIGKILL, which nobody sees.
+// Puts the user's terminal in raw mode for a remote session. Restores it on every exit, including
+// by signal, and when the process is stopped. Only SIGKILL cannot be handled.
 #ifndef NODELINK_TOOLS_TERMINAL_RAW_H
 #define NODELINK_TOOLS_TERMINAL_RAW_H
 
 #include <stdbool.h>
 #include <stddef.h>
 
-// Of standard input, once per process. NL_EIO: it is no terminal.
+// Applies to standard input; call once per process. NL_EIO: it is not a terminal.
 int nl_raw_enter(void);
-// What is written to the terminal when it is given back, and when it is taken again after a stop;
-// at most 256 bytes each.
+// Sets the sequences to write when the terminal is restored, and when raw mode resumes after a
+// stop. At most 256 bytes each.
 void nl_raw_set_modes(const char *reset, size_t reset_len, const char *restore, size_t restore_len);
-void nl_raw_leave(void);  // also when it was never entered
-// Gives it back, stops as Ctrl-Z does, and goes on raw.
+void nl_raw_leave(void);  // allowed without nl_raw_enter
+// Restores the terminal, stops the job as Ctrl-Z does, and returns to raw mode when it continues.
 void nl_raw_suspend(void);
-// Whether it was another one's since this was asked last: what stands there is to be drawn again.
-// SIGWINCH says when to ask.
+// Whether another job has used the terminal since the last call, so that the screen must be
+// redrawn. Call it on SIGWINCH.
 bool nl_raw_was_away(void);
 
 #endif

@@ -14,7 +14,7 @@ struct nl_record {
     bool failed;
     uint64_t begun_ms;
     struct nl_cast_text text;
-    struct nl_buf lines;  // made, and not written yet
+    struct nl_buf lines;  // formatted but not written yet
 };
 
 static uint64_t age(const struct nl_record *r) {

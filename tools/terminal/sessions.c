@@ -1,4 +1,4 @@
-// `nodelink session list`: the terminals that are open, and who is at them.
+// `nodelink session list`: the open terminals and who is attached to them.
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -14,7 +14,7 @@
 
 enum { PIECE_MAX = 256 * 1024, LOOK_MS = 50 };
 
-// The thread has `data` from nl_stdin_next until it wakes the loop, the loop has it then.
+// The thread owns `data` from nl_stdin_next until it wakes the loop. Then the loop owns it.
 struct nl_stdin {
     pthread_t thread;
     uv_async_t read;
@@ -25,11 +25,11 @@ struct nl_stdin {
     int stop[2];  // a pipe; its write end is closed to end the thread
     atomic_bool there, stopped;
     size_t len;
-    int error;  // errno of the read that was the last
+    int error;  // errno of the last read
     uint8_t data[PIECE_MAX];
 };
 
-// false: it is to end.
+// Returns false if the thread must exit.
 static bool wait_for_input(const struct nl_stdin *in) {
     struct pollfd fds[] = {{.fd = STDIN_FILENO, .events = POLLIN},
                            {.fd = in->stop[0], .events = POLLIN}};
@@ -38,14 +38,15 @@ static bool wait_for_input(const struct nl_stdin *in) {
     return fds[1].revents == 0;
 }
 
-// What is typed meanwhile is for the shell, and signals are blocked here: the kernel says EIO.
+// In the background, input belongs to the shell. Signals are blocked here, so a read fails with
+// EIO.
 static bool is_in_background(void) {
     pid_t front = tcgetpgrp(STDIN_FILENO);
     return front > 0 && front != getpgrp();
 }
 
-// It may be called to the foreground, or stopped for long, between the read and the look: only an
-// error that comes again there is one.
+// The job may return to the foreground, or be stopped, between the read and the check. So EIO
+// counts as an error only if it repeats in the foreground.
 static bool lasts(int error, unsigned *seen) {
     *seen = error == EIO && is_in_background() ? 0 : *seen + 1;
     return error != EIO || *seen > 1;

@@ -9,11 +9,11 @@
 
 enum {
     PIECE_MAX = 256 * 1024,   // of one message
-    KEPT_MAX = 8 << 20,       // beyond what the task has taken; twice what an agent lets through
-    FIRST_LIMIT = 32 * 1024,  // before the agent has said one
+    KEPT_MAX = 8 << 20,       // unacknowledged bytes; twice an agent's window
+    FIRST_LIMIT = 32 * 1024,  // until the agent announces a limit
     BACKOFF_MS = 10,
     BACKOFF_MS_MAX = 500,
-    AWAY_MS = 1000,  // most find another node sooner
+    AWAY_MS = 1000,  // most agents find another node sooner
 };
 
 struct piece {
@@ -23,7 +23,7 @@ struct piece {
     uint8_t data[];
 };
 
-// opening -> open -> (lost -> waiting -> opening)* -> over
+// States: opening -> open -> (lost -> waiting -> opening)* -> ended
 struct nl_typing {
     struct nl_client *client;
     uint32_t token_version;
@@ -31,19 +31,19 @@ struct nl_typing {
     const struct nl_typing_events *events;
     void *user;
     char writer[27];
-    struct nl_rpc_call *call;  // NULL between two
+    struct nl_rpc_call *call;  // NULL between calls
     char address[NL_CLIENT_ADDRESS_SIZE];
     uv_timer_t retry;
     uint64_t backoff_ms;
-    struct piece *first, **last;          // what is not known to be taken
-    uint64_t taken, sent, limit, length;  // offsets; length: of all that was said
-    bool known;                           // where the task is: said by this call
-    bool began;                           // some call was opened
+    struct piece *first, **last;          // unacknowledged pieces
+    uint64_t taken, sent, limit, length;  // offsets; length: of all queued input
+    bool known;                           // the task's position is known on this call
+    bool began;                           // a call has been opened before
     bool heard;                           // the agent has answered once
-    uint64_t away_since;                  // 0: it does
+    uint64_t away_since;                  // 0: the agent is connected
     bool away_told;
     bool ended, end_sent;
-    bool full;  // the call's queue
+    bool full;  // the call's queue is full
     bool over, stopping;
     bool can_hang_up, hanging_up, hang_up_sent;
     Nodelink__V1__TerminalSize size;
@@ -108,7 +108,7 @@ static const uint8_t *next_bytes(const struct nl_typing *t, size_t *ret_len) {
     return p->data + at;
 }
 
-// false: nothing to say now, or no room.
+// Returns false if there is nothing to send, or no room.
 static bool send_one(struct nl_typing *t) {
     size_t len = 0;
     const uint8_t *bytes = next_bytes(t, &len);
@@ -218,7 +218,7 @@ enum nl_rpc_code nl_typing_refusal(const struct nl_typing *t) {
     return t->refusal;
 }
 
-// ---- what comes back -------------------------------------------------------
+// ---- replies ---------------------------------------------------------------
 
 static void drop_taken(struct nl_typing *t) {
     while (t->first != NULL && t->first->offset + t->first->len <= t->taken) {
@@ -266,7 +266,7 @@ static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
         t->limit = taken->limit;
         t->backpressure = taken->backpressure;
         t->can_hang_up = taken->hangs_up;
-        if (!t->known) {  // the first word of this call: all behind it goes again
+        if (!t->known) {  // the first reply on this call: resend from its offset
             t->known = true;
             t->sent = t->taken;
             t->end_sent = false;
@@ -327,7 +327,7 @@ static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_
         return;
     }
     look_away(t);
-    if (status->code != NL_RPC_ABORTED) {  // that is no fault of the node's
+    if (status->code != NL_RPC_ABORTED) {  // ABORTED is not the node's fault
         nl_client_next(t->client, t->address);
     }
     t->size_due = t->size.columns != 0;
@@ -358,7 +358,7 @@ static void open_call(struct nl_typing *t) {
     open.output_limit = t->output_limit;
     request.open = &open;
     nl_rpc_call_send(t->call, &request.base);
-    t->known = !t->began;  // nobody has taken anything yet
+    t->known = !t->began;  // the first call starts at offset 0
     t->began = true;
     pump(t);
 }

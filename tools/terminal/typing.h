@@ -1,7 +1,7 @@
-// What a client says to the standard input, or the terminal, of a task: each byte once and in
-// order, through the loss of nodes. What the task has not taken is kept, and sent again from there.
+// Sends a client's input to a task's standard input or terminal. Each byte arrives once and in
+// order, even if nodes fail, because unacknowledged data is kept and sent again.
 //
-// On the client's loop.
+// Runs on the client's loop.
 #ifndef NODELINK_TOOLS_TERMINAL_TYPING_H
 #define NODELINK_TOOLS_TERMINAL_TYPING_H
 
@@ -17,18 +17,18 @@ struct nl_typing;
 struct nl_typing_events {
     // There is room for more.
     void (*on_room)(void *user);
-    // The task reads no more (why NULL), or this client can't be at it. Nothing else comes.
+    // The task reads no more (`why` is NULL), or this client cannot attach. No event follows.
     void (*on_closed)(void *user, const char *why);
-    // The task's agent is not connected to any node, for a second by now; it is again.
+    // The task's agent has been disconnected for a second (`away`), or has reconnected.
     void (*on_away)(void *user, bool away);
-    // Who else is there. Optional.
+    // Reports the other attached clients. Optional.
     void (*on_others)(void *user, const Nodelink__V1__InputWriters *others);
 };
 
 struct nl_typing_options {
     const char *task_id;    // borrowed
-    const char *who;        // borrowed; for the others to see
-    bool watch;             // says nothing
+    const char *who;        // borrowed; the name that other clients see
+    bool watch;             // send no input
     uint64_t output_limit;  // the first one, see nl_typing_allow_output; 0: none
 };
 
@@ -36,11 +36,11 @@ struct nl_typing_options {
 int nl_typing_start(struct nl_client *client, const struct nl_typing_options *options,
                     const struct nl_typing_events *events, void *user, struct nl_typing **ret);
 bool nl_typing_has_room(const struct nl_typing *t);
-// Bytes that were said, and that the task has not taken yet.
+// Returns the bytes that were queued but that the task has not accepted yet.
 uint64_t nl_typing_under_way(const struct nl_typing *t);
-// Copies. `end`: nothing comes behind it. NL_ENOMEM.
+// Queues a copy of the data. `end`: no more input follows. NL_ENOMEM.
 int nl_typing_say(struct nl_typing *t, const uint8_t *data, size_t len, bool end);
-// The terminal has this size now; `redraw`: its program is to draw it anew.
+// Reports the terminal's new size. `redraw` asks its program to redraw the screen.
 void nl_typing_resize(struct nl_typing *t, uint32_t columns, uint32_t rows, bool redraw);
 // This client can take the terminal's output up to this offset. The terminal pauses there.
 void nl_typing_allow_output(struct nl_typing *t, uint64_t limit);
@@ -53,7 +53,7 @@ bool nl_typing_can_hang_up(const struct nl_typing *t);
 void nl_typing_move(struct nl_typing *t);
 // Why this client was refused before it was ever attached; NL_RPC_OK: it was not.
 enum nl_rpc_code nl_typing_refusal(const struct nl_typing *t);
-// Leaves; the task goes on. Frees it when the loop has turned. NULL is allowed.
+// Detaches; the task continues. Frees it in the next loop iteration. NULL is allowed.
 void nl_typing_stop(struct nl_typing *t);
 
 #endif

@@ -24,20 +24,20 @@ struct nl_uploaded {
     struct nl_client *client;
     uint32_t token_version;
     struct nl_upload_source *supply;
-    struct nl_rpc_call *call;  // NULL between two
+    struct nl_rpc_call *call;  // NULL between calls
     char address[NL_CLIENT_ADDRESS_SIZE];
     struct nl_upload_input source;
     uint64_t moved, until_ms, patience_ms;
     char id[ID_SIZE];
-    uint64_t furthest;  // that was sent
-    uint64_t limit;     // that the node has announced on this call; 0: none
-    uint64_t most;      // that a node had of it
-    size_t without;     // nodes that were asked since, and have nothing
+    uint64_t furthest;  // the highest offset sent
+    uint64_t limit;     // announced by the node on this call; 0: none
+    uint64_t most;      // the most bytes that any node had
+    size_t without;     // nodes asked since then that have nothing
     uv_timer_t retry, seek;
     struct nl_copy_progress progress;
-    bool asked;  // what the node has
-    bool anew;   // that is of other files
-    bool same;   // node next time
+    bool asked;  // waiting to hear what the node has
+    bool anew;   // start over: the node's data is of other files
+    bool same;   // use the same node for the next call
     bool over, failed, interrupted;
     struct nl_client_error error;
 };
@@ -46,7 +46,7 @@ const char *nl_uploaded_id(const struct nl_uploaded *g) {
     return g->id;
 }
 
-// ---- the way there ---------------------------------------------------------
+// ---- sending ---------------------------------------------------------------
 
 static void pump(struct nl_uploaded *g) {
     while (g->call != NULL && !g->asked && !g->over) {
@@ -63,7 +63,7 @@ static void pump(struct nl_uploaded *g) {
         request.data = (ProtobufCBinaryData){len, (uint8_t *)(uintptr_t)data};
         request.obeys_limit = true;
         if (nl_rpc_call_send(g->call, &request.base) != NL_OK) {
-            return;  // there will be room, or its end comes
+            return;  // wait for room or for the end of the call
         }
         nl_upload_source_sent(g->supply, len);
         g->moved += len;
@@ -79,7 +79,7 @@ static void on_writable(struct nl_rpc_call *call, void *user) {
     pump(user);
 }
 
-// ---- from where ------------------------------------------------------------
+// ---- where to resume -------------------------------------------------------
 
 static size_t count_nodes(const struct nl_uploaded *g) {
     size_t n = 0;
@@ -115,7 +115,7 @@ static void on_seek(uv_timer_t *timer) {
     }
 }
 
-// The node that had it is gone, and one of the others has a copy.
+// Whether to try another node, which may have a copy from the node that failed.
 static bool is_elsewhere(struct nl_uploaded *g, const Nodelink__V1__UploadReply *reply) {
     bool nothing = reply->bytes == 0 && g->most > 0;
     return (nothing && ++g->without < count_nodes(g)) ||
@@ -143,7 +143,7 @@ static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
     if (reply->whole) {
         snprintf(g->id, sizeof g->id, "%s", reply->id);
         g->over = true;
-    } else if (reply->kept > 0) {  // also while this reads its way to where the node is
+    } else if (reply->kept > 0) {  // may also arrive during a seek
         g->most = reply->bytes;
         nl_upload_source_kept(g->supply, reply->kept);
         pump(g);
@@ -155,14 +155,14 @@ static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
     nl_rpc_message_free(message);
 }
 
-// ---- to which node ---------------------------------------------------------
+// ---- choosing a node -------------------------------------------------------
 
 static bool may_help(enum nl_rpc_code code) {
     return code == NL_RPC_UNAVAILABLE || code == NL_RPC_ABORTED || code == NL_RPC_CANCELLED ||
            code == NL_RPC_UNKNOWN || code == NL_RPC_INTERNAL || code == NL_RPC_RESOURCE_EXHAUSTED;
 }
 
-// A node that was left because it has nothing doesn't say why the one before failed.
+// Leaving a node that has no data must not overwrite the error from the previous node.
 static void explain(struct nl_uploaded *g, const struct nl_rpc_status *status) {
     bool left = status->code == NL_RPC_CANCELLED && g->error.text[0] != '\0';
     if (left && (!g->source.supply.once || g->error.code == NL_RPC_RESOURCE_EXHAUSTED)) {
@@ -243,7 +243,7 @@ static void on_retry(uv_timer_t *timer) {
     }
 }
 
-// ---- what is seen of it ----------------------------------------------------
+// ---- progress --------------------------------------------------------------
 
 static void look(void *user, struct nl_copy_state *ret) {
     const struct nl_uploaded *g = user;
@@ -261,7 +261,7 @@ static void on_interrupt(void *user, unsigned count) {
     g->interrupted = g->over = true;
 }
 
-// ---- all of it -------------------------------------------------------------
+// ---- the whole upload ------------------------------------------------------
 
 static int report(struct nl_uploaded *g) {
     if (g->interrupted) {
@@ -301,7 +301,7 @@ static int run(struct nl_uploaded *g) {
     return report(g);
 }
 
-// Who knows the key may name what was given in a task of his own, so nobody else can make it.
+// Anyone who knows the key could use the upload in their own task, so mix in the caller's token.
 static void hide_key(struct nl_uploaded *g) {
     const char *token = nl_client_target(g->client)->token;
     uint8_t digest[NL_SHA256_LEN];

@@ -7,19 +7,19 @@
 #include "common/base/err.h"
 
 enum {
-    KEPT_MAX = 16 << 20,  // of standard input: what may be on its way to two nodes
+    KEPT_MAX = 16 << 20,  // of standard input: data that two nodes may not have stored yet
     SEEK_STEP = 16 << 20,
 };
 
 struct nl_upload_source {
     struct nl_upload_origin source;
     bool ended;
-    uint8_t *held;         // of the stream from `base` on
-    size_t room, len, at;  // at: of what comes next
+    uint8_t *held;         // the buffered data, from offset `base`
+    size_t room, len, at;  // at: index of the next byte
     uint64_t base;
-    uint64_t kept;         // elsewhere
+    uint64_t kept;         // data before this offset is stored safely
     uint64_t target, sum;  // of a seek
-    XXH3_state_t *hash;    // of what it has passed
+    XXH3_state_t *hash;    // of the data that the seek has passed
 };
 
 static int begin(struct nl_upload_source *s) {
@@ -55,9 +55,9 @@ void nl_upload_source_free(struct nl_upload_source *s) {
     }
 }
 
-// ---- one after the other ---------------------------------------------------
+// ---- sequential reading ----------------------------------------------------
 
-// What nobody asks for any more goes. false: there is no room for a piece.
+// Drops data that is no longer needed. false: there is no room for a piece.
 static bool make_room(struct nl_upload_source *s) {
     if (s->room - s->len >= NL_UPLOAD_SOURCE_PIECE_MAX) {
         return true;
@@ -96,7 +96,7 @@ void nl_upload_source_kept(struct nl_upload_source *s, uint64_t offset) {
     s->kept = offset > s->kept ? offset : s->kept;
 }
 
-// ---- somewhere else --------------------------------------------------------
+// ---- seeking ---------------------------------------------------------------
 
 int nl_upload_source_seek(struct nl_upload_source *s, uint64_t offset, uint64_t sum) {
     if (offset >= s->base && offset <= s->base + s->len) {
