@@ -20,14 +20,31 @@ def nodelink(*args):
 
 
 @functools.cache
+def reference() -> tuple[str, dict[str, str]]:
+    """The introduction of the Markdown reference, and the section of each command."""
+    front, *parts = re.split(r"^### nodelink (.*)$", nodelink("manual").stdout, flags=re.M)
+    return front, dict(zip(parts[::2], parts[1::2]))
+
+
+def described(text: str) -> dict[str, str]:
+    """The flags that a section describes, each with its whole line."""
+    return {m[1]: m[0] for m in re.finditer(r"^- `(?:-\w, )?--([a-z0-9-]+).*", text, re.M)}
+
+
+def flags_of(command: str) -> dict[str, str]:
+    """The flags of a command, with the lines that a reader finds by following the links."""
+    sections = reference()[1]
+    found = described(sections[command])
+    for source, names in re.findall(r"^- As in \[`(.*?)`\]\S+ (.*)", sections[command], re.M):
+        found |= {name: described(sections[source])[name] for name in FLAG.findall(names)}
+    return found
+
+
+@functools.cache
 def commands():
     """The flags of each command, including the global ones."""
-    front, *parts = re.split(r"^### nodelink (.*)$", nodelink("manual").stdout, flags=re.M)
-
-    def flags(text):
-        return set(re.findall(r"^- `(?:-\w, )?--([a-z0-9-]+)", text, re.M))
-
-    return {name: flags(text) | flags(front) for name, text in zip(parts[::2], parts[1::2])}
+    front, sections = reference()
+    return {name: set(flags_of(name)) | set(described(front)) for name in sections}
 
 
 def texts(*folders):
@@ -87,6 +104,34 @@ def test_the_reference_is_up_to_date():
     page = ROOT / "docs/reference/cli.md"
     fresh = page.read_text() == nodelink("manual").stdout
     assert fresh, f"stale page; regenerate it with: {BIN}/nodelink manual > {page}"
+
+
+def test_the_reference_describes_a_shared_flag_once() -> None:
+    lines = [line for text in reference()[1].values() for line in described(text).values()]
+    assert len(lines) > 200 and len(lines) == len(set(lines))
+    assert "batch" in flags_of("job run") and "batch" not in described(reference()[1]["job run"])
+
+
+def test_the_index_of_the_reference_links_to_every_command() -> None:
+    front, sections = reference()
+    assert re.findall(r"\[`(.*?)`\]\(#nodelink-", front) == list(sections)
+
+
+def letters(text: str) -> str:
+    """The text without markup, punctuation and line breaks, which differ between the formats."""
+    return re.sub(r"\\f[BR]|\\\(..|\\e|[\W_]", "", text)
+
+
+def test_help_man_page_and_reference_describe_the_same_flags() -> None:
+    source = nodelink("manual", "--format", "man").stdout.replace("\\-", "-")
+    _, *parts = re.split(r"^\.SS nodelink (.*)$", source, flags=re.M)
+    for name, section in zip(parts[::2], parts[1::2]):
+        expected = sorted(map(letters, flags_of(name).values()))
+        in_man = re.findall(r"^\.TP\n(\\fB(?:-\w, )?--.*\n.*)", section, re.M)
+        assert sorted(map(letters, in_man)) == expected, name
+        table = re.search(r"^Flags:\n((?:.+\n)+)", nodelink(*name.split(), "--help").stdout, re.M)
+        in_help = re.split(r"^(?=  -)", table[1], flags=re.M)[1:] if table else []
+        assert sorted(map(letters, in_help)) == expected, name
 
 
 def test_the_man_page_has_every_command_and_no_warnings():

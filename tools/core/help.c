@@ -90,6 +90,14 @@ void nl_help_aliases(char out[NL_HELP_TEXT_MAX], const struct nl_command *comman
     }
 }
 
+void nl_help_own_aliases(char out[NL_HELP_TEXT_MAX], const struct nl_command *command) {
+    out[0] = '\0';
+    for (const char *at = command->alias; at != NULL && *at != '\0'; at++) {
+        const char letter[] = {*at, '\0'};
+        append(out, *at == ',' ? ", " : letter);
+    }
+}
+
 bool nl_help_next_block(const char **at, struct nl_help_block *ret) {
     const char *text = *at + strspn(*at, "\n");
     *ret = (struct nl_help_block){.text = text, .indented = *text == ' ', .spaced = text != *at};

@@ -26,6 +26,8 @@ void nl_help_flag_name(char out[NL_HELP_TEXT_MAX], const struct nl_arg *arg);
 void nl_help_flag_text(char out[NL_HELP_TEXT_MAX], const struct nl_arg *arg);
 // Other names of the command, separated by ", "; empty if it has none.
 void nl_help_aliases(char out[NL_HELP_TEXT_MAX], const struct nl_command *command);
+// The same, without the names that only replace the verb with a synonym.
+void nl_help_own_aliases(char out[NL_HELP_TEXT_MAX], const struct nl_command *command);
 
 // A paragraph of a command's details, or one indented line ("  TERM  text").
 struct nl_help_block {
