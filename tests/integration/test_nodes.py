@@ -23,17 +23,18 @@ QUICK = ["--set", "node-down-after=1s", "--set", "rebalance-after=1s"]
 class Nodes:
     """A cluster that `nodelinkd init` begins with one node, n1, and an agent."""
 
-    def __init__(self, root):
+    def __init__(self, root, names=("n1",)):
         self.root, self.directory, self.running, self.agent = root, root / "prod", {}, None
         self.places = {}
         env = {**os.environ, "XDG_CONFIG_HOME": str(root / "config")}
         self.env = {k: v for k, v in env.items() if not k.startswith("NODELINK_")}
-        node = f"--node=n1={self.place('n1')}"
-        args = ["--name", "prod", node, "--dir", self.directory]
+        first = [f"--node={name}={self.place(name)}" for name in names]
+        args = ["--name", "prod", *first, "--dir", self.directory]
         made = run("nodelinkd", "init", *args, env=self.env)
         assert made.returncode == 0, made.stderr
-        self.set_up("n1")
-        self.start("n1")
+        for name in names:
+            self.set_up(name)
+            self.start(name)
         self.ok("status", "--wait", "healthy", "--timeout", "30s")
 
     # ---- hosts

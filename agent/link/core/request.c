@@ -107,13 +107,13 @@ static void run(struct nl_link_core *core, struct nl_link_conn *conn,
     }
 }
 
-// A supervisor of the version before lives on as long as its tasks do.
+// An upgrade keeps the old supervisor if that was running a task.
 static const char *secrets_problem(const struct nl_link_core *core,
                                    const Nodelink__V1__ShellOptions *options) {
     bool sealed = options != NULL && options->sealed_secrets.len > 0;
     if (sealed && core->sup_attached && core->sealing_certificate[0] == '\0') {
-        return "the agent was upgraded, but its old supervisor does not support secrets and keeps "
-               "running until its tasks have ended: try again then";
+        return "the agent was upgraded, but its old supervisor does not support secrets; "
+               "restart the agent while it runs no task";
     }
     return NULL;
 }

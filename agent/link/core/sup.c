@@ -55,8 +55,8 @@ void nl_link_sup_run(struct nl_link_core *core, struct nl_link_task *task) {
     if (missing != NULL) {
         char why[256];
         snprintf(why, sizeof why,
-                 "the agent was upgraded, but its old supervisor does not support %s and keeps "
-                 "running until its tasks have ended: try again then",
+                 "the agent was upgraded, but its old supervisor does not support %s; "
+                 "restart the agent while it runs no task",
                  missing->what);
         nl_link_finish_locally(core, task, NODELINK__V1__TASK_RESULT__KIND__NOT_STARTED, why);
         return;
