@@ -49,7 +49,7 @@ static const char ENVIRONMENT[] =
 // What a format prints around each part.
 struct markup {
     const char *header;
-    const char *section[2], *command[2], *paragraph[2], *code[2], *term[2], *list;
+    const char *section[2], *command[2], *paragraph[2], *usage[2], *code[2], *term[2], *list;
     void (*put)(const char *text, size_t len, bool code);
 };
 
@@ -105,6 +105,7 @@ static const struct markup MAN = {
     .section = {".SH ", "\n"},
     .command = {".SS ", "\n"},
     .paragraph = {".PP\n", "\n"},
+    .usage = {".IP \"\" 2\n.nf\n", "\n.fi\n"},
     .code = {".IP \"\" 2\n.nf\n", "\n.fi\n"},
     .term = {".TP\n\\fB", "\\fR\n"},
     .list = "",
@@ -120,6 +121,7 @@ static const struct markup MARKDOWN = {
     .section = {"\n## ", "\n"},
     .command = {"\n### ", "\n"},
     .paragraph = {"\n", "\n"},
+    .usage = {"\n`", "`\n"},
     .code = {"\n```\n", "\n```\n"},
     .term = {"- `", "`: "},
     .list = "\n",
@@ -128,7 +130,7 @@ static const struct markup MARKDOWN = {
 
 static void put(const struct markup *m, const char *const around[2], const char *text, size_t len) {
     fputs(around[0], stdout);
-    m->put(text, len, around == m->code || around == m->term);
+    m->put(text, len, around == m->usage || around == m->code || around == m->term);
     fputs(around[1], stdout);
 }
 
@@ -267,11 +269,14 @@ static void put_aliases(const struct markup *m, const struct nl_command *command
     }
 }
 
-// The Markdown page omits an example that is only the name of the command.
+// Whether the examples are one line that only fills in the names of the usage line.
+static bool repeats_usage(const char *examples) {
+    size_t plain = strcspn(examples, "=<>|'\n");
+    return strcmp(examples + plain, "\n") == 0 && strstr(examples, " -") == NULL;
+}
+
 static void put_examples(const struct markup *m, const struct nl_command *command) {
-    char bare[NL_HELP_TEXT_MAX];
-    snprintf(bare, sizeof bare, "nodelink %s\n", command->name);
-    if (command->examples == NULL || (m == &MARKDOWN && strcmp(command->examples, bare) == 0)) {
+    if (command->examples == NULL || (m == &MARKDOWN && repeats_usage(command->examples))) {
         return;
     }
     size_t len = strlen(command->examples);
@@ -287,7 +292,7 @@ static void put_command(const struct markup *m, const struct nl_command *command
     m->put(command->summary, strlen(command->summary), false);
     puts(".");
     nl_help_usage(text, command);
-    put_text(m, m->code, text);
+    put_text(m, m->usage, text);
     if (command->details != NULL) {
         put_details(m, command->details);
     }
