@@ -313,15 +313,17 @@ static void put_index(void) {
     put_section(&MARKDOWN, "Commands");
     putchar('\n');
     for (const struct nl_topic *topic = NL_TOPICS; topic->name != NULL; topic++) {
-        const char *separator = "- ";
+        bool any = false;
         for (const struct nl_command *const *c = NL_COMMANDS; *c != NULL; c++) {
             if (belongs_to(*c, topic)) {
-                fputs(separator, stdout);
+                fputs(any ? ", " : "- ", stdout);
                 put_link(*c);
-                separator = ", ";
+                any = true;
             }
         }
-        putchar('\n');
+        if (any) {
+            putchar('\n');
+        }
     }
 }
 
