@@ -43,7 +43,7 @@ class Connection:
         self.open = False
         self.socket.close()
 
-    def begin(self, path, length, metadata=()):
+    def begin(self, path, length, metadata=(), compressed=False):
         """A call with a message of so many bytes."""
         stream, self.next = self.next, self.next + 2
         self.wanted[stream] = self.initial - 5
@@ -51,7 +51,7 @@ class Connection:
         self.out = memoryview(
             bytes(self.out)
             + frame(HEADERS, END_HEADERS, stream, headers(path, dict(metadata)))
-            + frame(DATA, 0, stream, struct.pack(">BI", 0, length)))
+            + frame(DATA, 0, stream, struct.pack(">BI", compressed, length)))
 
     def _frame(self, kind, flags, stream, payload):
         if kind == SETTINGS and not flags & ACK:

@@ -5,6 +5,7 @@
 """
 
 import contextlib
+import gzip
 import os
 import queue
 import socket
@@ -14,6 +15,7 @@ import tempfile
 import threading
 import time
 import unittest
+import zlib
 
 import grpc
 from google.protobuf import descriptor_pb2
@@ -46,7 +48,7 @@ import echo_pb2  # noqa: E402
 import health_pb2  # noqa: E402
 import reflection_pb2  # noqa: E402
 import task_pb2  # noqa: E402
-from http2_client import Connection  # noqa: E402
+from http2_client import DATA, HEADERS, Connection, frame  # noqa: E402
 
 
 class Requests:
@@ -81,6 +83,29 @@ def relay(listener, port, address):
         back.start()
         pump(near, far)
         back.join()
+
+
+class CompressedCall(Connection):
+    """One call whose request is already compressed. `replies` collects the response headers."""
+
+    def __init__(self, address, encoding, body):
+        super().__init__(address)
+        self.body, self.replies = body, b""
+        self.begin("/nltest.EchoService/Unary", len(body), {"grpc-encoding": encoding},
+                   compressed=True)
+
+    def _frame(self, kind, flags, stream, payload):
+        if kind == HEADERS:
+            self.replies += payload
+        super()._frame(kind, flags, stream, payload)
+
+    def _more(self):
+        size = min(self.wanted.get(1, 0), self.window, self.frame_max, len(self.body))
+        if size > 0:
+            self.wanted[1] -= size
+            self.window -= size
+            piece, self.body = self.body[:size], self.body[size:]
+            self.out = memoryview(frame(DATA, 0 if self.body else 1, 1, piece))  # 1: END_STREAM
 
 
 class StockClient(unittest.TestCase):
@@ -160,15 +185,21 @@ class StockClient(unittest.TestCase):
         self.assertRegex(caught.exception.details(), rf" \d+ bytes .* {MESSAGE_MAX} ")
 
     def test_compressed_request_is_not_inflated_beyond_the_limit(self):
-        for compression in (grpc.Compression.Gzip, grpc.Compression.Deflate):
-            # Compressing takes long on a busy machine, and the server closes a new connection
-            # whose first request is late.
-            self.compressed(b"first", compression)
+        # grpcio answers no keepalive ping while it compresses, and on a busy machine the server
+        # would close its connection. The request is therefore compressed in advance.
+        request = echo_pb2.Echo(data=bytes(200 << 20)).SerializeToString()
+        for encoding, compress in (("gzip", gzip.compress), ("deflate", zlib.compress)):
+            body = compress(request)
+            self.compressed(b"first")
             before = self.memory("VmRSS")
-            with self.assertRaises(grpc.RpcError) as caught:
-                self.compressed(bytes(200 << 20), compression)
-            self.assertEqual(caught.exception.code(), grpc.StatusCode.RESOURCE_EXHAUSTED,
-                             caught.exception.details())
+            call = CompressedCall(f"127.0.0.1:{self.port}", encoding, body)
+            with contextlib.closing(call):
+                deadline = time.monotonic() + TIMEOUT
+                while call.open and call.wanted and time.monotonic() < deadline:
+                    call.step()
+                    time.sleep(0.01)
+            self.assertIn(b"grpc-status\x018", call.replies)  # RESOURCE_EXHAUSTED
+            self.assertIn(b" %d " % MESSAGE_MAX, call.replies)
             self.assertLess(self.memory("VmHWM") - before, 64 << 20)
 
     def test_bidi(self):
