@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cluster/state/failures.h"
 #include "common/base/err.h"
 #include "server/node/housekeeping_core.h"
 #include "tests/unit/state/fixture.h"
@@ -351,6 +352,10 @@ static void of_failed_ones_some_stay_longer(void **state) {
     keep.failed_time_ms = 0;  // a node knows nothing of that
     assert_true(nl_housekeeper_prune(fx.state, ended + 1001, &keep, &prune));
     assert_int_equal(prune.failed_keep_max, 0);
+    // A retention that reaches back past time zero still has a cutoff of its own.
+    keep = (struct nl_retention){1000, 5, 0, UINT64_MAX, 0};
+    assert_true(nl_housekeeper_prune(fx.state, ended + 1001, &keep, &prune));
+    assert_false(nl_state_prunes_failures(fx.state, &prune));
 }
 
 static void large_specs_are_trimmed_when_all_take_too_much(void **state) {
