@@ -166,11 +166,12 @@ def test_a_long_name_is_passed_over(small):
     assert (r.returncode, r.stdout) == (0, "there\n"), r
 
 
-def test_one_slow_handshake_is_not_final(small):
+@pytest.mark.parametrize("slow", [1, 2])
+def test_a_slow_handshake_is_not_final(small, slow):
     with Proxy(small.addr("n1")) as proxy:
         proxy.limit["down"] = 0
         p = small.spawn("agent", "list", "--addr", proxy.address, "--timeout", "1h")
-        wait_for("a second connection", lambda: len(proxy.sockets) > 2 or p.poll() is not None)
+        wait_for("another attempt", lambda: len(proxy.sockets) > 2 * slow or p.poll() is not None)
         proxy.limit.clear()
         out, err = p.communicate(timeout=30 * SLOW)
     assert p.returncode == 0 and b"a1" in out, err

@@ -24,6 +24,7 @@ enum {
     CALL_MS = 10000,          // default for all tries of a call
     TRY_MS = 3000,            // one node, while there are others to ask
     CONNECT_GRACE_MS = 2000,  // a node being restarted is back by then
+    SLOW_ROUND_MS = 1500,     // longer than refusals take, shorter than the handshake timeout
     BACKOFF_MS = 100,
     BACKOFF_MS_MAX = 1000,
     MESSAGE_BYTES_MAX = 64 << 20,
@@ -46,6 +47,7 @@ struct request {
     struct nl_rpc_channel *own;  // of call.only; NULL else
     struct nl_rpc_call *rpc_call;
     char address[NL_CLIENT_ADDRESS_SIZE];  // being tried
+    uint64_t first_round_ms;
     uint64_t started_ms, deadline_ms;
     uint64_t backoff_ms;
     size_t tries;                   // in this round over the nodes
@@ -568,8 +570,14 @@ static bool again(struct request *r, const struct nl_client_error *error) {
     if (++r->tries >= r->client->n_nodes) {
         uint64_t now = nl_clock_mono_ms();
         uint64_t spent = now - r->started_ms;
-        // One slow handshake can use up the grace, so the first round is repeated if that fits.
-        bool repeats = r->backoff_ms == BACKOFF_MS && now + 2 * spent < r->deadline_ms;
+        if (r->backoff_ms == BACKOFF_MS) {
+            r->first_round_ms = spent;
+        }
+        // One slow handshake can use up the grace. The nodes may only be busy, so such a round is
+        // repeated while another one fits.
+        bool repeats = r->first_round_ms >= SLOW_ROUND_MS &&
+                       (spent == r->first_round_ms || spent < CALL_MS) &&
+                       now + 2 * r->first_round_ms < r->deadline_ms;
         if (!r->reached && spent >= CONNECT_GRACE_MS && !repeats) {
             return false;
         }
