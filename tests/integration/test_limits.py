@@ -5,6 +5,7 @@ import pathlib
 import re
 import signal
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import grpc
 import pytest
@@ -117,15 +118,29 @@ def test_a_retry_policy_waits_as_told(limited):
 
 
 def test_our_own_client_waits(limited):
+    """A busy machine cannot start the client twice a second, so the test uses up bob's rate."""
     env = {"NODELINK_TOKEN": limited.tokens["bob"]}
-    before = limited.refusals("submits")
+    control, channel = limited.cluster.stub("n1", token=limited.tokens["bob"])
+    make = stubs()["control"].SubmitTaskRequest
+    expected = limited.refusals("submits")  # grows with the test's own refusals
+
+    def use_up_rate():
+        nonlocal expected
+        with pytest.raises(grpc.RpcError, match="limit-submits"):
+            for _ in range(200):
+                control.SubmitTask(make(task_id=new_id(), spec={"agent_id": "a1", "cmd": "true"}))
+        expected += 1
 
     def was_refused():
-        done = limited.cluster.nl("run", "--detach", "a1", "--", "true", env=env)
-        assert done.returncode == 0, done.stderr
-        return limited.refusals("submits") > before
+        client = pool.submit(limited.cluster.nl, "run", "--detach", "a1", "--", "true", env=env)
+        while not client.done() and limited.refusals("submits") == expected:
+            use_up_rate()
+        assert client.result().returncode == 0, client.result().stderr
+        return limited.refusals("submits") > expected
 
-    wait_for("a refusal, which the client waits out", was_refused, every=0)
+    with channel, ThreadPoolExecutor(1) as pool:
+        use_up_rate()
+        wait_for("a refusal, which the client waits out", was_refused, every=0)
 
 
 def test_a_stream_of_submits_is_slowed(limited):
