@@ -3,7 +3,6 @@
 #include <string.h>
 
 #include "tools/core/commands.h"
-#include "tools/core/definitions.h"
 #include "tools/core/remove.h"
 #include "tools/core/view.h"
 #include "tools/select/select.h"
@@ -27,9 +26,9 @@ static int run_set(struct nl_cli *cli, const struct nl_operands *operands, const
     ProtobufCMessage *message = nl_cli_call(cli, &call, "set the group", &rc);
     const Nodelink__V1__SetGroupReply *reply = (const void *)message;
     if (reply != NULL) {
-        nl_definition_result(
-            cli, NL_KIND_GROUP, group.name, reply->report, false,
-            json_pack("{s:s, s:b}", "name", group.name, "existed", (int)reply->existed));
+        nl_output_result(
+            cli, json_pack("{s:s, s:b}", "name", group.name, "existed", (int)reply->existed),
+            "group %s is set\n", group.name);
     }
     nl_rpc_message_free(message);
     return rc;
@@ -92,9 +91,7 @@ static int run_list(struct nl_cli *cli, const struct nl_operands *operands, cons
 static int run_show(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     char selection[256];
     struct nl_selected chosen;
-    if (*(const bool *)options) {
-        return nl_definition_show(cli, NL_KIND_GROUP, operands->items[0]);
-    }
+    (void)options;
     snprintf(selection, sizeof selection, "@%s", operands->items[0]);
     const struct nl_wanted wanted = {.selection = selection};
     int rc = nl_select_single(cli, &wanted, &chosen);
@@ -147,8 +144,7 @@ const struct nl_command NL_CMD_GROUP_SHOW = {
     .operands = "NAME",
     .summary = "List the current members of a group",
     .examples = "nodelink group show web\n",
-    .args = NL_DEFINITION_ARGS,
-    .options_size = sizeof(bool),
+    .args = NO_ARGS,
     .min = 1,
     .max = 1,
     .run = run_show,
