@@ -68,7 +68,8 @@ def test_schedules_with_one_selector_keep_their_own_hosts(c: Cluster) -> None:
     effects, _ = plan(c, {
         "jobs": [{"name": "j", "cmd": "true", "selection": "a3"}],
         "roles": [{"name": "prod", "verbs": ["run"], "labels": {"env": "prod"}},
-                  {"name": "rack", "verbs": ["run"], "labels": {"rack": "r1"}, "host_users": ["x"]}],
+                  {"name": "rack", "verbs": ["run"], "labels": {"rack": "r1"},
+                   "host_users": ["x"]}],
         "users": [{"name": "u", "roles": ["prod"]}, {"name": "v", "roles": ["prod", "rack"]}],
         "schedules": [dict(HOURLY, name="all"), dict(HOURLY, name="job", spec={"job": "j"}),
                       dict(HOURLY, name="u", owner="u"), dict(HOURLY, name="v", owner="v"),
@@ -145,7 +146,8 @@ def test_a_limited_user_sees_only_the_effects_on_own_schedules_and_hosts(c: Clus
 
 
 def test_fields_beside_the_job_of_an_existing_schedule_are_refused(c: Cluster) -> None:
-    apply(c, {"jobs": [{"name": "j", "cmd": "true"}], "schedules": [dict(HOURLY, spec={"job": "j"})]})
+    apply(c, {"jobs": [{"name": "j", "cmd": "true"}],
+              "schedules": [dict(HOURLY, spec={"job": "j"})]})
     for field in {"as_user": "nobody"}, {"private": True}, {"timeout_ms": 5000}, {"env": ["A=b"]}:
         config = {"schedules": [dict(HOURLY, spec={"job": "j", **field})]}
         assert "may specify only the job" in refused(c, config)
