@@ -433,6 +433,8 @@ bool nl_plan_make(struct nl_plan *plan, const struct nl_files *files, struct nl_
     for (int kind = NL_KINDS - 1; ok && prune && kind >= 0; kind--) {
         ok = add_removals(plan, (enum nl_kind)kind, files, current);
     }
-    order_jobs(plan);
+    if (ok) {
+        order_jobs(plan);
+    }
     return ok;
 }
