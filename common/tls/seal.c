@@ -215,32 +215,6 @@ bool nl_sealed_ok(const void *sealed, size_t len) {
     return content == len - 2 - bytes && memcmp(data + 2 + bytes, TYPE, sizeof TYPE) == 0;
 }
 
-// A recipient is identified by its certificate's issuer and serial number, which is random. Parsing
-// the whole certificate would also decode its key, which is slow.
-bool nl_sealed_names(const void *sealed, size_t len, const char *certificate) {
-    BIO *in = BIO_new_mem_buf(certificate, -1);
-    char *name = NULL, *header = NULL;
-    unsigned char *der = NULL;
-    long der_len = 0, content = 0;
-    int tag = 0, tag_class = 0;
-    bool ok = in != NULL && PEM_read_bio(in, &name, &header, &der, &der_len) == 1;
-    const unsigned char *at = der, *start = der;
-    // Enter Certificate and TBSCertificate, skip the version, and stop at the serial number.
-    while (ok && (tag != V_ASN1_INTEGER || tag_class != V_ASN1_UNIVERSAL)) {
-        at += tag == V_ASN1_SEQUENCE ? 0 : content;
-        start = at;
-        ok = at < der + der_len &&
-             (ASN1_get_object(&at, &content, &tag, &tag_class, der + der_len - at) & 0x80) == 0;
-    }
-    ok = ok && len > 0 && memmem(sealed, len, start, (size_t)(at - start + content)) != NULL;
-    OPENSSL_free(name);
-    OPENSSL_free(header);
-    OPENSSL_free(der);
-    BIO_free(in);
-    ERR_clear_error();
-    return ok;
-}
-
 // ---- open --------------------------------------------------------------------
 
 static int pages_new(size_t size, struct nl_opened *ret) {
