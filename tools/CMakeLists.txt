@@ -1,5 +1,5 @@
 nl_library(nl_tools
-    FOLDERS client core select upload agent task access login cluster debug terminal run config copy
+    FOLDERS client core select upload agent task access login cluster debug terminal run config edit copy
         ssh docker local cert drill bench
     SOURCES commands.c
     LINK nl_selector nl_tree nl_mux nl_json nl_health nl_contexts nl_trace nl_proto nl_base nl_docker_rules nl_rpc nl::jansson nl::uv

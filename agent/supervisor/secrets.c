@@ -235,9 +235,11 @@ static int open_sealed(const struct sup_secrets *secrets, const struct sup_seale
         case NL_OK:
             break;
         case NL_ENOTFOUND:
-            snprintf(reason, 256,
-                     "its secrets were sealed for another key than the agent's current one (its "
-                     "state directory was recreated): run it again with --secret");
+            snprintf(
+                reason, 256,
+                "this host has no copy of its secrets: it was added, or got another key, after "
+                "they were encrypted; run it again with --secret, or use nodelink secret "
+                "rotate for a schedule");
             break;
         case NL_EPERM:
             snprintf(reason, 256,

@@ -1,5 +1,6 @@
 // One command from its bytes to its effects.
 
+#include "cluster/state/edits.h"
 #include "cluster/state/internal.h"
 
 int nl_apply_done(struct nl_apply *a, enum nl_outcome_code code, uint64_t value) {
@@ -58,6 +59,9 @@ static void emit_outcome(struct nl_apply *a, bool duplicate) {
 
 int nl_apply_dispatch(struct nl_apply *a) {
     const Nodelink__V1__Command *c = a->command;
+    if (!nl_state_revision_ok(a->state, c)) {
+        return nl_apply_done(a, NL_OUTCOME_STALE, 0);
+    }
     switch (c->body_case) {
         case NODELINK__V1__COMMAND__BODY_NOOP:
             return nl_apply_done(a, NL_OUTCOME_OK, 0);

@@ -6,6 +6,7 @@
 
 #include <stdio.h>
 
+#include "cluster/state/edits.h"
 #include "cluster/state/notify_internal.h"
 #include "cluster/state/planted.h"
 #include "cluster/state/run_guards.h"
@@ -177,7 +178,7 @@ int nl_apply_schedule_set(struct nl_apply *a, const Nodelink__V1__ScheduleSet *m
     } else if (nl_state_is_safe(a->state)) {
         record.first_firing = record.firings = record.judged = first_firing(a->state, record.name);
     }
-    if (nl_state_is_safe(a->state)) {
+    if (nl_state_is_safe(a->state) && !nl_schedule_keep_hold(a->state, m, old, &record)) {
         set_pause(m, old, &record);
     }
     return rv == NL_OK ? put(a, &record, old != NULL) : rv;
@@ -205,7 +206,7 @@ int nl_apply_schedule_change(struct nl_apply *a, const Nodelink__V1__ScheduleCha
     Record record = *old;
     record.version++;
     record.paused = !resume;
-    record.held = record.replan = false;
+    record.held = record.paused_after_hold = record.replan = false;
     record.next_ms = resume ? m->next_ms : old->next_ms;
     return put(a, &record, 0);
 }

@@ -164,8 +164,9 @@ static bool release_schedule(const struct nl_state *state, Record *record) {
     if (!record->held) {
         return false;
     }
-    record->paused = record->held = false;
-    record->replan = true;
+    record->paused = record->paused_after_hold;
+    record->held = record->paused_after_hold = false;
+    record->replan = !record->paused;
     return true;
 }
 

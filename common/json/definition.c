@@ -6,11 +6,13 @@
 #include "common/base/err.h"
 #include "common/json/message.h"
 #include "common/proto/messages.h"
+#include "common/proto/revision.h"
+#include "common/proto/users.h"
 
 typedef Nodelink__V1__ConfigChange Change;
 
-// Every response of the HTTP API has these.
-static const char *const HEADER[] = {"index", "term", "node", "stale", NULL};
+// The HTTP API adds these to an object of any kind.
+static const char *const HEADER[] = {"index", "term", "node", "stale", "revision", NULL};
 
 // ---- paths -------------------------------------------------------------------
 
@@ -75,7 +77,7 @@ static json_t *message_json(const struct nl_kind_info *info, const ProtobufCMess
 static void put_schedule_state(json_t *object, const Nodelink__V1__ScheduleRecord *record) {
     nl_json_put(object, "owner", &record->schedule->plan->spec->base, "submitted_by");
     nl_json_put(object, "owner_removed", &record->base, "owner_removed");
-    if (!record->held) {
+    if (!record->held || record->paused_after_hold) {
         nl_json_put(object, "paused", &record->base, "paused");
     }
 }
@@ -137,6 +139,28 @@ const char *nl_definition_name(enum nl_kind kind, const ProtobufCMessage *record
     const char *message = follow(record, info->in_record);
     size_t offset = member_of(info->message, member_name(info->fields))->offset;
     return *(char *const *)(const void *)(message + offset);
+}
+
+const ProtobufCMessage *nl_definition_find(enum nl_kind kind, const ProtobufCMessage *reply,
+                                           const char *wanted) {
+    size_t n = 0;
+    ProtobufCMessage *const *records = nl_definition_records(kind, reply, &n);
+    const ProtobufCMessage *found = NULL;
+    for (size_t i = 0; i < n; i++) {
+        const char *name = nl_definition_name(kind, records[i]);
+        if (strcmp(name, wanted) == 0 ||
+            (found == NULL && kind == NL_KIND_USER && nl_user_names_match(name, wanted))) {
+            found = records[i];
+        }
+    }
+    return found;
+}
+
+json_t *nl_definition_add_revision(const ProtobufCMessage *record, json_t *object) {
+    char revision[NL_REVISION_SIZE];
+    nl_revision(record, revision);
+    json_object_set_new(object, "revision", json_string(revision));
+    return object;
 }
 
 static void add_read_only(json_t *properties, const char *const *keys) {
@@ -263,6 +287,25 @@ const ProtobufCMessage *nl_change_request(const Change *change, const char **ret
         }
     }
     return NULL;
+}
+
+// The member with this name, which the message must have.
+static void *member_at(const ProtobufCMessage *message, const char *name) {
+    return (char *)(uintptr_t)message + member_of(message->descriptor, name)->offset;
+}
+
+int nl_request_set_options(const ProtobufCMessage *request, bool dry_run, const char *if_revision) {
+    *(protobuf_c_boolean *)member_at(request, "dry_run") = dry_run;
+    if (if_revision == NULL) {
+        return NL_OK;
+    }
+    char **revision = member_at(request, "if_revision");
+    *revision = strdup(if_revision);
+    return *revision != NULL ? NL_OK : NL_ENOMEM;
+}
+
+const Nodelink__V1__EditReport *nl_reply_report(const ProtobufCMessage *reply) {
+    return *(Nodelink__V1__EditReport **)member_at(reply, "report");
 }
 
 static void wipe(ProtobufCBinaryData *secret) {

@@ -64,6 +64,11 @@ json_t *nl_definition_complete(enum nl_kind kind, const ProtobufCMessage *record
 ProtobufCMessage *const *nl_definition_records(enum nl_kind kind, const ProtobufCMessage *reply,
                                                size_t *ret_n);
 const char *nl_definition_name(enum nl_kind kind, const ProtobufCMessage *record);
+// The record with this name in such a reply; or NULL. An e-mail address may differ in case.
+const ProtobufCMessage *nl_definition_find(enum nl_kind kind, const ProtobufCMessage *reply,
+                                           const char *name);
+// Adds the read-only field `revision`, and returns `object`.
+json_t *nl_definition_add_revision(const ProtobufCMessage *record, json_t *object);
 json_t *nl_definition_schema(enum nl_kind kind);
 
 // The change that creates or replaces the object. Free it with nl_change_free. NL_EINVAL with a
@@ -77,6 +82,10 @@ Nodelink__V1__ConfigChange *nl_definition_removal(enum nl_kind kind, const char 
 // The request inside a change, and the method that takes it; borrowed. NULL: it has none.
 const ProtobufCMessage *nl_change_request(const Nodelink__V1__ConfigChange *change,
                                           const char **ret_method);
+// For a request that sets an object and owns its parts. `if_revision` may be NULL. NL_ENOMEM.
+int nl_request_set_options(const ProtobufCMessage *request, bool dry_run, const char *if_revision);
+// Of the reply to such a request; NULL from an older node.
+const Nodelink__V1__EditReport *nl_reply_report(const ProtobufCMessage *reply);
 void nl_change_free(Nodelink__V1__ConfigChange *change);  // wipes its secrets; NULL is allowed
 
 #endif

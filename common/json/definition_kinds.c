@@ -48,6 +48,9 @@ static int take_confirmation(ProtobufCMessage *request, const char *key, json_t 
 
 // ---- jobs --------------------------------------------------------------------
 
+static const char *const JOB_CONFIRMATIONS[] = {"all_hosts", "all_values", "as_agent_user",
+                                                "shared_output", NULL};
+
 static int take_parameter(Parameter *parameter, json_t *object, char *error_text,
                           size_t error_size) {
     const char *key;
@@ -117,8 +120,8 @@ static int take_job(Change *change, json_t *rest, char *error_text, size_t error
     json_t *parameters = json_object_get(rest, "parameters");
     int rv = parameters != NULL ? take_parameters(job, parameters, error_text, error_size) : NL_OK;
     json_object_del(rest, "parameters");
-    if (rv == NL_OK) {
-        rv = take_confirmation(&change->job->base, "all_hosts", rest, error_text, error_size);
+    for (const char *const *key = JOB_CONFIRMATIONS; rv == NL_OK && *key != NULL; key++) {
+        rv = take_confirmation(&change->job->base, *key, rest, error_text, error_size);
     }
     rv = rv == NL_OK ? take_rules(job, rest, error_text, error_size) : rv;
     if (rv == NL_OK && job->n_parameters > 0 && json_object_get(rest, "script") != NULL) {
@@ -159,7 +162,9 @@ static void put_job(json_t *object, const void *message) {
 
 static void job_schema(json_t *properties) {
     json_t *parameter = json_object(), *spec = nl_json_spec_schema(NL_SPEC_OF_JOB);
-    add_schema(properties, "all_hosts", CONFIRMATION);
+    for (const char *const *key = JOB_CONFIRMATIONS; *key != NULL; key++) {
+        add_schema(properties, *key, CONFIRMATION);
+    }
     add_schema(parameter, "name", NL_SCHEMA_TEXT);
     add_schema(parameter, "default", NL_SCHEMA_TEXT_OR_NULL);
     json_object_set_new(parameter, "choices",
@@ -390,7 +395,7 @@ const struct nl_kind_info NL_KIND_INFO[NL_KINDS] = {
                          OPTIONAL("at_ms"), REQUIRED("selection"), OPTIONAL("missed"),
                          OPTIONAL("overlap")),
         .read_only = KEYS("cmd", "next_ms", "last_run", "last_ms", "last_reason", "left_out",
-                          "submitted_by", "health", "warning"),
+                          "submitted_by", "health", "warning", "hosts_without_secrets"),
         .take = take_schedule, .put = put_schedule, .schema = schedule_schema,
     },
 };

@@ -8,6 +8,7 @@
 #include "common/base/buf.h"
 #include "common/base/err.h"
 #include "common/base/text.h"
+#include "common/json/changes.h"
 #include "common/json/message.h"
 #include "common/json/view.h"
 #include "common/proto/messages.h"
@@ -86,13 +87,15 @@ json_t *nl_json_notify_target(const Nodelink__V1__NotifyTargetRecord *record) {
 
 json_t *nl_json_notify_target_set(const char *name,
                                   const Nodelink__V1__SetNotifyTargetReply *reply) {
-    return json_pack("{s:s, s:b, s:b, s:b, s:b}", "name", name, "existed", (int)reply->existed,
-                     "changed", (int)reply->changed, "url_changed", (int)reply->url_changed,
-                     "key_changed", (int)reply->key_changed);
+    json_t *object = json_pack("{s:s, s:b, s:b, s:b, s:b}", "name", name, "existed",
+                               (int)reply->existed, "changed", (int)reply->changed, "url_changed",
+                               (int)reply->url_changed, "key_changed", (int)reply->key_changed);
+    return nl_json_report(object, reply->report);
 }
 
 static bool is_read_only(const char *key) {
-    static const char *const NAMES[] = {"set_by", "status", "index", "term", "node", "stale"};
+    static const char *const NAMES[] = {"set_by", "status", "index",   "term",
+                                        "node",   "stale",  "revision"};
     for (size_t i = 0; i < sizeof NAMES / sizeof *NAMES; i++) {
         if (strcmp(key, NAMES[i]) == 0) {
             return true;

@@ -215,6 +215,33 @@ bool nl_sealed_ok(const void *sealed, size_t len) {
     return content == len - 2 - bytes && memcmp(data + 2 + bytes, TYPE, sizeof TYPE) == 0;
 }
 
+static bool is_recipient(CMS_RecipientInfo *info, X509 *cert) {
+    STACK_OF(CMS_RecipientEncryptedKey) *keys = CMS_RecipientInfo_kari_get0_reks(info);
+    for (int i = 0; i < sk_CMS_RecipientEncryptedKey_num(keys); i++) {
+        if (CMS_RecipientEncryptedKey_cert_cmp(sk_CMS_RecipientEncryptedKey_value(keys, i), cert) ==
+            0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool nl_sealed_for(const void *sealed, size_t len, const char *certificate) {
+    const unsigned char *at = sealed;
+    CMS_ContentInfo *cms =
+        nl_sealed_ok(sealed, len) ? d2i_CMS_ContentInfo(NULL, &at, (long)len) : NULL;
+    X509 *cert = cms != NULL ? nl_tls_parse_cert(certificate) : NULL;
+    STACK_OF(CMS_RecipientInfo) *infos = cert != NULL ? CMS_get0_RecipientInfos(cms) : NULL;
+    bool found = false;
+    for (int i = 0; !found && i < sk_CMS_RecipientInfo_num(infos); i++) {
+        found = is_recipient(sk_CMS_RecipientInfo_value(infos, i), cert);
+    }
+    X509_free(cert);
+    CMS_ContentInfo_free(cms);
+    ERR_clear_error();
+    return found;
+}
+
 // ---- open --------------------------------------------------------------------
 
 static int pages_new(size_t size, struct nl_opened *ret) {

@@ -91,6 +91,11 @@ static void set_result(const struct applied *a, struct nl_audit_entry *e) {
             return;
         }
     }
+    if (code == NL_OUTCOME_STALE && a->command->if_revision[0] != '\0') {
+        e->result = "changed by another request";
+        e->failed = true;
+        return;
+    }
     e->result = code == NL_OUTCOME_NOTHING ? "no change" : nl_outcome_name(code);
     e->failed = code != NL_OUTCOME_OK && code != NL_OUTCOME_EXISTED &&
                 code != NL_OUTCOME_CANCEL_REQUESTED && code != NL_OUTCOME_NOTHING;

@@ -4,10 +4,11 @@
 #include <string.h>
 
 #include "common/base/err.h"
+#include "common/base/text.h"
+#include "common/json/changes.h"
 #include "common/json/message.h"
 #include "common/json/view.h"
 #include "common/proto/messages.h"
-#include "common/proto/users.h"
 #include "server/http/call.h"
 #include "server/http/spec.h"
 
@@ -53,19 +54,11 @@ static void listed(struct nl_http_request *request, const ProtobufCMessage *repl
 
 static void shown(struct nl_http_request *request, const ProtobufCMessage *reply) {
     enum nl_kind kind = kind_of(request);
-    size_t n = 0;
-    ProtobufCMessage *const *records = nl_definition_records(kind, reply, &n);
-    const char *wanted = nl_http_request_param(request, 0);
-    const ProtobufCMessage *found = NULL;
-    for (size_t i = 0; i < n; i++) {
-        const char *name = nl_definition_name(kind, records[i]);
-        if (strcmp(name, wanted) == 0 ||
-            (found == NULL && kind == NL_KIND_USER && nl_user_names_match(name, wanted))) {
-            found = records[i];
-        }
-    }
+    const ProtobufCMessage *found =
+        nl_definition_find(kind, reply, nl_http_request_param(request, 0));
     if (found != NULL) {
-        nl_http_reply_json(request, 200, header_of(reply), record_json(kind, found));
+        nl_http_reply_json(request, 200, header_of(reply),
+                           nl_definition_add_revision(found, record_json(kind, found)));
     } else {
         not_found(request);
     }
@@ -134,20 +127,37 @@ static void send_change(struct nl_http_request *request, struct nl_server *serve
 }
 
 static void was_set(struct nl_http_request *request, const ProtobufCMessage *reply) {
+    json_t *object = json_pack("{s:s}", "name", nl_http_request_param(request, 0));
     nl_http_reply_json(request, 200, header_of(reply),
-                       json_pack("{s:s}", "name", nl_http_request_param(request, 0)));
+                       nl_json_report(object, nl_reply_report(reply)));
+}
+
+bool nl_http_definition_options(struct nl_http_request *request, const ProtobufCMessage *message) {
+    static const char *const known[] = {"dry-run", "if-revision", NULL};
+    const char *revision = nl_http_request_query(request, "if-revision");
+    bool dry_run = false;
+    if (!nl_http_query_known(request, known) || !nl_http_query_bool(request, "dry-run", &dry_run)) {
+        return false;
+    }
+    if (revision != NULL && !nl_text_id_ok(revision)) {
+        nl_http_refuse(request,
+                       "if-revision: give the object's revision, or none for a new object");
+        return false;
+    }
+    return nl_http_taken(request, nl_request_set_options(message, dry_run, revision), "");
+}
+
+void nl_http_definitions_set(struct nl_http_request *request, void *user) {
+    Nodelink__V1__ConfigChange *change = nl_http_definition_take(request, kind_of(request));
+    const char *method;
+    if (change != NULL && nl_http_definition_options(request, nl_change_request(change, &method))) {
+        send_change(request, user, change, was_set);
+    } else {
+        nl_change_free(change);
+    }
 }
 
 static const char *const NO_QUERY[] = {NULL};
-
-void nl_http_definitions_set(struct nl_http_request *request, void *user) {
-    Nodelink__V1__ConfigChange *change = nl_http_query_known(request, NO_QUERY)
-                                             ? nl_http_definition_take(request, kind_of(request))
-                                             : NULL;
-    if (change != NULL) {
-        send_change(request, user, change, was_set);
-    }
-}
 
 static void was_removed(struct nl_http_request *request, const ProtobufCMessage *reply) {
     if (!nl_message_has(reply, "existed")) {

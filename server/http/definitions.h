@@ -17,5 +17,8 @@ void nl_http_definitions_remove(struct nl_http_request *request, void *user);
 // The change that the body describes, for the name in the path. NULL: the request is refused.
 Nodelink__V1__ConfigChange *nl_http_definition_take(struct nl_http_request *request,
                                                     enum nl_kind kind);
+// Copies ?dry-run and ?if-revision into the message, which owns its parts. False: the request is
+// refused.
+bool nl_http_definition_options(struct nl_http_request *request, const ProtobufCMessage *message);
 
 #endif

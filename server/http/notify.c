@@ -6,6 +6,7 @@
 #include "common/json/notify.h"
 #include "common/proto/messages.h"
 #include "server/http/call.h"
+#include "server/http/definitions.h"
 
 #define VERB(name) NODELINK__V1__NOTIFY_TARGET_CHANGE__VERB__##name
 
@@ -25,7 +26,9 @@ static void listed(struct nl_http_request *request, const ProtobufCMessage *mess
 
 static void shown(struct nl_http_request *request, const ProtobufCMessage *message) {
     const Targets *reply = (const void *)message;
-    nl_http_reply_json(request, 200, reply->header, nl_json_notify_target(reply->targets[0]));
+    nl_http_reply_json(request, 200, reply->header,
+                       nl_definition_add_revision(&reply->targets[0]->base,
+                                                  nl_json_notify_target(reply->targets[0])));
 }
 
 static void list(struct nl_http_request *request, struct nl_server *server, const char *name,
@@ -77,18 +80,15 @@ static int take_body(struct nl_http_request *request, Nodelink__V1__SetNotifyTar
 }
 
 void nl_http_targets_set(struct nl_http_request *request, void *user) {
-    static const char *const known[] = {"dry-run", NULL};
     char why[512] = "";
-    bool dry_run = false;
     Nodelink__V1__SetNotifyTargetRequest *m =
         (void *)nl_message_new(&nodelink__v1__set_notify_target_request__descriptor);
     if (m == NULL) {
         nl_http_no_memory(request);
         return;
     }
-    if (nl_http_query_known(request, known) && nl_http_query_bool(request, "dry-run", &dry_run) &&
+    if (nl_http_definition_options(request, &m->base) &&
         nl_http_taken(request, take_body(request, m, why, sizeof why), why)) {
-        m->dry_run = dry_run;
         nl_http_call(request, user, "SetNotifyTarget", &m->base, was_set);
     }
     protobuf_c_message_free_unpacked(&m->base, NULL);

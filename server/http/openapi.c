@@ -41,13 +41,12 @@ static void add_definitions(json_t *schemas) {
     static const char *const NAMES[NL_KINDS] = {
         [NL_KIND_GROUP] = "GroupDefinition",     [NL_KIND_JOB] = "JobDefinition",
         [NL_KIND_ROLE] = "RoleDefinition",       [NL_KIND_USER] = "UserDefinition",
-        [NL_KIND_MAPPING] = "MappingDefinition", [NL_KIND_SCHEDULE] = "ScheduleRequest"};
+        [NL_KIND_MAPPING] = "MappingDefinition", [NL_KIND_SCHEDULE] = "ScheduleRequest",
+        [NL_KIND_TARGET] = "NotifyTargetRequest"};
     for (int kind = 0; kind < NL_KINDS; kind++) {
-        json_t *generated = NAMES[kind] != NULL ? nl_definition_schema((enum nl_kind)kind) : NULL;
-        if (generated != NULL) {
-            json_object_update_missing(properties_of(json_object_get(schemas, NAMES[kind])),
-                                       properties_of(generated));
-        }
+        json_t *generated = nl_definition_schema((enum nl_kind)kind);
+        json_object_update_missing(properties_of(json_object_get(schemas, NAMES[kind])),
+                                   properties_of(generated));
         json_decref(generated);
     }
     json_t *plan = json_object();

@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "common/base/crypto.h"
+#include "common/json/changes.h"
 #include "common/json/view.h"
 #include "common/proto/messages.h"
 #include "server/http/api.h"
@@ -25,8 +26,10 @@ static void listed(struct nl_http_request *request, const ProtobufCMessage *mess
 
 static void shown(struct nl_http_request *request, const ProtobufCMessage *message) {
     const List *reply = (const void *)message;
-    nl_http_reply_json(request, 200, reply->header,
-                       nl_json_schedule(reply->schedules[0], reply->now_ms));
+    nl_http_reply_json(
+        request, 200, reply->header,
+        nl_definition_add_revision(&reply->schedules[0]->base,
+                                   nl_json_schedule(reply->schedules[0], reply->now_ms)));
 }
 
 static void list(struct nl_http_request *request, struct nl_server *server, const char *name,
@@ -57,21 +60,15 @@ static void was_set(struct nl_http_request *request, const ProtobufCMessage *mes
     for (size_t i = 0; i < reply->n_next_ms; i++) {
         json_array_append_new(times, json_integer((json_int_t)reply->next_ms[i]));
     }
-    nl_http_reply_json(
-        request, 200, reply->header,
+    json_t *object =
         json_pack("{s:s, s:o, s:b, s:b}", "name", nl_http_request_param(request, 0), "next_ms",
-                  times, "paused", (int)reply->paused, "no_agents", (int)reply->no_agents));
+                  times, "paused", (int)reply->paused, "no_agents", (int)reply->no_agents);
+    nl_http_reply_json(request, 200, reply->header, nl_json_report(object, reply->report));
 }
 
 void nl_http_schedules_set(struct nl_http_request *request, void *user) {
-    static const char *const known[] = {"dry-run", NULL};
-    bool dry_run = false;
-    if (!nl_http_query_known(request, known) || !nl_http_query_bool(request, "dry-run", &dry_run)) {
-        return;
-    }
     Nodelink__V1__ConfigChange *change = nl_http_definition_take(request, NL_KIND_SCHEDULE);
-    if (change != NULL) {
-        change->schedule->dry_run = dry_run;
+    if (change != NULL && nl_http_definition_options(request, &change->schedule->base)) {
         nl_http_call(request, user, "SetSchedule", &change->schedule->base, was_set);
     }
     nl_change_free(change);

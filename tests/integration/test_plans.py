@@ -114,6 +114,8 @@ SEEDS = [1, 2, 3, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range
 def test_every_front_end_stores_the_same_plan(fleet: Cluster, api: Api, seed: int) -> None:
     flags, spec, rules = generate(seed)
     when = {"cron": "@yearly", "selection": "*"}
+    for job in ("yaml", "flags"):  # those of an earlier seed may have restrictions
+        api.ask("DELETE", f"/v1/jobs/{job}")
     files = {"jobs": [{"name": "yaml", **spec, **rules}],
              "schedules": [{"name": "yaml", **when, "spec": spec, **rules},
                            {"name": "job", **when, "spec": {"job": "yaml"}}]}

@@ -128,7 +128,7 @@ def test_setting_it_again_keeps_its_time_and_its_pause(fleet, add):
     assert set_again("echo changed")["next_ms"] == first
     assert fleet.nl("schedule", "pause", name).returncode == 0
     assert set_again("echo changed")["paused"]
-    assert not set_again("echo changed again")["paused"]
+    assert set_again("echo changed again")["paused"]
 
 
 def test_an_unchanged_long_script_stays_paused(fleet, add):

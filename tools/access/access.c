@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "tools/core/definitions.h"
 #include "tools/core/remove.h"
 
 Nodelink__V1__ListAccessReply *nl_access_list(const struct nl_cli *cli, int *ret_exit) {
@@ -23,6 +24,23 @@ int nl_access_change(const struct nl_cli *cli, const Nodelink__V1__ChangeAccessR
         .method = "ChangeAccess", .request = &request->base, .repeat = NL_CLIENT_IDEMPOTENT};
     int rc = NL_EXIT_OK;
     nl_rpc_message_free(nl_cli_call(cli, &call, what, &rc));
+    return rc;
+}
+
+int nl_access_save(const struct nl_cli *cli, const Nodelink__V1__ChangeAccessRequest *request,
+                   enum nl_kind kind, const char *name, json_t *value) {
+    struct nl_client_call call = {
+        .method = "ChangeAccess", .request = &request->base, .repeat = NL_CLIENT_IDEMPOTENT};
+    char what[300];
+    int rc = NL_EXIT_OK;
+    snprintf(what, sizeof what, "%s %s %s", kind == NL_KIND_MAPPING ? "map" : "add",
+             kind == NL_KIND_MAPPING ? "group" : NL_KIND_INFO[kind].name, name);
+    ProtobufCMessage *reply = nl_cli_call(cli, &call, what, &rc);
+    if (reply != NULL) {
+        nl_definition_result(cli, kind, name, nl_reply_report(reply), false, json_incref(value));
+    }
+    json_decref(value);
+    nl_rpc_message_free(reply);
     return rc;
 }
 

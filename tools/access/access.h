@@ -4,6 +4,7 @@
 
 #include <nodelink/v1/control.pb-c.h>
 
+#include "common/json/definition.h"
 #include "tools/core/cli.h"
 
 // Lists all users, roles and tokens. Free the result with nl_rpc_message_free. On failure, prints
@@ -12,6 +13,10 @@ Nodelink__V1__ListAccessReply *nl_access_list(const struct nl_cli *cli, int *ret
 // Sends one change and returns the exit code. A failure is printed with `what` ("add user ann").
 int nl_access_change(const struct nl_cli *cli, const Nodelink__V1__ChangeAccessRequest *request,
                      const char *what);
+// The same for a role, user or mapping that is set. Prints the changes, or with -o json `value`,
+// which it takes.
+int nl_access_save(const struct nl_cli *cli, const Nodelink__V1__ChangeAccessRequest *request,
+                   enum nl_kind kind, const char *name, json_t *value);
 // Removes the object of this `kind` ("user") and `name`, prints the result and returns the exit
 // code.
 int nl_access_take_away(const struct nl_cli *cli, const Nodelink__V1__ChangeAccessRequest *request,

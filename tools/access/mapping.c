@@ -24,7 +24,6 @@ static json_t *to_json(const Nodelink__V1__GroupMapping *mapping) {
 static int set_mapping(const struct nl_cli *cli, char *group, const struct nl_access_words *roles) {
     Nodelink__V1__ChangeAccessRequest request = NODELINK__V1__CHANGE_ACCESS_REQUEST__INIT;
     Nodelink__V1__GroupMapping mapping = NODELINK__V1__GROUP_MAPPING__INIT;
-    char what[300];
     if (roles->count == 0) {
         return nl_cli_usage(cli, "--role is required: name the roles of group %s", group);
     }
@@ -32,12 +31,7 @@ static int set_mapping(const struct nl_cli *cli, char *group, const struct nl_ac
     mapping.n_roles = roles->count;
     mapping.roles = roles->items;
     request.set_mapping = &mapping;
-    snprintf(what, sizeof what, "map group %s", group);
-    int rc = nl_access_change(cli, &request, what);
-    if (rc == NL_EXIT_OK && !nl_output_value(cli, to_json(&mapping))) {
-        nl_cli_confirm(cli, "Saved the mapping of group %s.", group);
-    }
-    return rc;
+    return nl_access_save(cli, &request, NL_KIND_MAPPING, group, to_json(&mapping));
 }
 
 static int run_map(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {

@@ -41,7 +41,6 @@ static int add(struct nl_cli *cli, const struct nl_operands *operands, const str
                const struct nl_access_words *jobs, const struct nl_labels *labels) {
     Nodelink__V1__ChangeAccessRequest request = NODELINK__V1__CHANGE_ACCESS_REQUEST__INIT;
     Nodelink__V1__Role role = NODELINK__V1__ROLE__INIT;
-    char what[256];
     role.name = operands->items[0];
     role.n_verbs = verbs->count;
     role.verbs = verbs->items;
@@ -58,18 +57,8 @@ static int add(struct nl_cli *cli, const struct nl_operands *operands, const str
     request.all_hosts = o->all_hosts;
     request.all_commands = o->all_commands;
     request.set_role = &role;
-    snprintf(what, sizeof what, "add role %s", role.name);
-    int rc = nl_access_change(cli, &request, what);
-    if (rc == NL_EXIT_OK && !nl_output_value(cli, json_pack("{s:s}", "role", role.name))) {
-        bool runs = false;
-        for (size_t i = 0; i < role.n_verbs; i++) {
-            runs |= strcmp(role.verbs[i], "run") == 0;
-        }
-        nl_cli_confirm(cli, "Saved role %s.%s%s", role.name,
-                       role.n_labels == 0 ? " It applies to all hosts." : "",
-                       runs && role.n_jobs + role.n_argv == 0 ? " It allows all commands." : "");
-    }
-    return rc;
+    return nl_access_save(cli, &request, NL_KIND_ROLE, role.name,
+                          json_pack("{s:s}", "role", role.name));
 }
 
 static int run_add(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {

@@ -30,7 +30,6 @@ static const struct nl_arg NO_ARGS[] = {{0}};
 static int run_add(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     const struct options *o = options;
     struct nl_access_words roles;
-    char what[256];
     int rc = NL_EXIT_FAILED;
     if (o->roles.count == 0) {
         return nl_cli_usage(cli, "--role is required: name the roles of user %s",
@@ -43,13 +42,9 @@ static int run_add(struct nl_cli *cli, const struct nl_operands *operands, const
         user.n_roles = roles.count;
         user.roles = roles.items;
         request.set_user = &user;
-        snprintf(what, sizeof what, "add user %s", user.name);
-        rc = nl_access_change(cli, &request, what);
-        if (rc == NL_EXIT_OK &&
-            !nl_output_value(cli, json_pack("{s:s, s:o}", "user", user.name, "roles",
-                                            nl_access_texts(user.roles, user.n_roles)))) {
-            nl_cli_confirm(cli, "Saved user %s.", user.name);
-        }
+        rc = nl_access_save(cli, &request, NL_KIND_USER, user.name,
+                            json_pack("{s:s, s:o}", "user", user.name, "roles",
+                                      nl_access_texts(user.roles, user.n_roles)));
     }
     nl_access_words_close(&roles);
     return rc;

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "tools/core/commands.h"
+#include "tools/core/definitions.h"
 #include "tools/core/remove.h"
 #include "tools/core/view.h"
 #include "tools/select/select.h"
@@ -26,9 +27,9 @@ static int run_set(struct nl_cli *cli, const struct nl_operands *operands, const
     ProtobufCMessage *message = nl_cli_call(cli, &call, "set the group", &rc);
     const Nodelink__V1__SetGroupReply *reply = (const void *)message;
     if (reply != NULL) {
-        nl_output_result(
-            cli, json_pack("{s:s, s:b}", "name", group.name, "existed", (int)reply->existed),
-            "group %s is set\n", group.name);
+        nl_definition_result(
+            cli, NL_KIND_GROUP, group.name, reply->report, false,
+            json_pack("{s:s, s:b}", "name", group.name, "existed", (int)reply->existed));
     }
     nl_rpc_message_free(message);
     return rc;
@@ -91,7 +92,9 @@ static int run_list(struct nl_cli *cli, const struct nl_operands *operands, cons
 static int run_show(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     char selection[256];
     struct nl_selected chosen;
-    (void)options;
+    if (*(const bool *)options) {
+        return nl_definition_show(cli, NL_KIND_GROUP, operands->items[0]);
+    }
     snprintf(selection, sizeof selection, "@%s", operands->items[0]);
     const struct nl_wanted wanted = {.selection = selection};
     int rc = nl_select_single(cli, &wanted, &chosen);
@@ -144,7 +147,8 @@ const struct nl_command NL_CMD_GROUP_SHOW = {
     .operands = "NAME",
     .summary = "List the current members of a group",
     .examples = "nodelink group show web\n",
-    .args = NO_ARGS,
+    .args = NL_DEFINITION_ARGS,
+    .options_size = sizeof(bool),
     .min = 1,
     .max = 1,
     .run = run_show,

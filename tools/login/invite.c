@@ -3,8 +3,10 @@
 #include <stdlib.h>
 
 #include "common/base/text.h"
+#include "common/json/changes.h"
 #include "tools/access/access.h"
 #include "tools/core/commands.h"
+#include "tools/core/definitions.h"
 #include "tools/login/login.h"
 
 struct options {
@@ -84,8 +86,11 @@ static int invite(const struct nl_cli *cli, const Nodelink__V1__CreateInvitation
     }
     json_t *json = json_pack("{s:s, s:s, s:s, s:I}", "id", reply->id, "user", request->user, "code",
                              reply->code, "expires_ms", (json_int_t)reply->expires_ms);
-    rc =
-        print_command(cli, json, reply->servers, reply->n_servers, (char *)"--invite", reply->code);
+    if (reply->report != NULL) {
+        nl_definition_confirm(cli, NL_KIND_USER, request->user, reply->report, false);
+    }
+    rc = print_command(cli, nl_json_report(json, reply->report), reply->servers, reply->n_servers,
+                       (char *)"--invite", reply->code);
     nl_text_time(expires, reply->expires_ms);
     nl_cli_confirm(cli, "Send this command to %s. It works once, until %s.", request->user,
                    expires);

@@ -8,6 +8,7 @@
 #include "common/proto/plan.h"
 #include "common/term/columns.h"
 #include "tools/core/commands.h"
+#include "tools/core/definitions.h"
 #include "tools/core/remove.h"
 #include "tools/run/batches.h"
 
@@ -21,7 +22,7 @@ enum { PARAMETERS_MAX = 32, CHOICES_MAX = 64, COMMAND_COLUMNS = 60 };
 struct set_options {
     struct nl_run_options run;  // must be first; the flags of `run` that apply here
     const char *about, *on;
-    bool all_hosts;
+    bool all_hosts, all_values, as_agent_user, shared_output;
     struct nl_arg_list parameters, choices;
 };
 
@@ -35,6 +36,12 @@ static const struct nl_arg SET_ARGS[] = {
      "Agents that the job may run on; also the default for 'nodelink job run'"},
     {"all-hosts", 0, NL_ARG_BOOL, ARG(all_hosts), NULL, NULL,
      "Confirm that an existing job is no longer limited by --on"},
+    {"all-values", 0, NL_ARG_BOOL, ARG(all_values), NULL, NULL,
+     "Confirm that a parameter of an existing job is no longer limited by --choice"},
+    {"as-agent-user", 0, NL_ARG_BOOL, ARG(as_agent_user), NULL, NULL,
+     "Confirm that an existing job no longer runs with --as"},
+    {"shared-output", 0, NL_ARG_BOOL, ARG(shared_output), NULL, NULL,
+     "Confirm that the output of an existing job is no longer private"},
     {"about", 0, NL_ARG_STRING, ARG(about), "TEXT", NULL, "Description of the job"},
     NL_RUN_TIMEOUT_ARG,
     NL_RUN_PROCESS_ARGS,
@@ -144,19 +151,22 @@ static void put_parameters(struct parameters *p, Job *job) {
     }
 }
 
-static int save(struct nl_cli *cli, Job *job, bool all_hosts) {
+static int save(struct nl_cli *cli, Job *job, const struct set_options *o) {
     Nodelink__V1__SetJobRequest request = NODELINK__V1__SET_JOB_REQUEST__INIT;
     int rc = NL_EXIT_OK;
     request.job = job;
-    request.all_hosts = all_hosts;
+    request.all_hosts = o->all_hosts;
+    request.all_values = o->all_values;
+    request.as_agent_user = o->as_agent_user;
+    request.shared_output = o->shared_output;
     struct nl_client_call call = {
         .method = "SetJob", .request = &request.base, .repeat = NL_CLIENT_IDEMPOTENT};
     ProtobufCMessage *message = nl_cli_call(cli, &call, "save the job", &rc);
     const Nodelink__V1__SetJobReply *reply = (const void *)message;
     if (reply != NULL) {
-        nl_output_result(cli,
-                         json_pack("{s:s, s:b}", "name", job->name, "existed", (int)reply->existed),
-                         "job %s is saved\n", job->name);
+        nl_definition_result(
+            cli, NL_KIND_JOB, job->name, reply->report, false,
+            json_pack("{s:s, s:b}", "name", job->name, "existed", (int)reply->existed));
     }
     nl_rpc_message_free(message);
     return rc;
@@ -190,7 +200,7 @@ static int run_set(struct nl_cli *cli, const struct nl_operands *operands, const
         job.spec = &plan.spec;
         job.about = o->about != NULL ? (char *)(uintptr_t)o->about : job.about;
         job.selection = o->on != NULL ? (char *)(uintptr_t)o->on : job.selection;
-        rc = save(cli, &job, o->all_hosts);
+        rc = save(cli, &job, o);
     }
     nl_run_plan_close(&plan);
     free(parameters.texts);
@@ -299,7 +309,9 @@ static int run_list(struct nl_cli *cli, const struct nl_operands *operands, cons
 }
 
 static int run_show(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
-    (void)options;
+    if (*(const bool *)options) {
+        return nl_definition_show(cli, NL_KIND_JOB, operands->items[0]);
+    }
     return list(cli, operands->items[0]);
 }
 
@@ -433,7 +445,8 @@ const struct nl_command NL_CMD_JOB_SHOW = {
     .operands = "NAME",
     .summary = "Show a saved job and its full command",
     .examples = "nodelink job show backup\n",
-    .args = NO_ARGS,
+    .args = NL_DEFINITION_ARGS,
+    .options_size = sizeof(bool),
     .min = 1,
     .max = 1,
     .run = run_show,

@@ -10,6 +10,7 @@
 #include "common/json/notify.h"
 #include "common/proto/messages.h"
 #include "tools/core/commands.h"
+#include "tools/core/definitions.h"
 #include "tools/core/remove.h"
 #include "tools/core/view.h"
 #include "tools/run/batches.h"
@@ -68,12 +69,13 @@ static int set(struct nl_cli *cli, const Nodelink__V1__SetNotifyTargetRequest *r
         nl_rpc_message_free(message);
         return rc;
     }
-    if (!reply->changed) {
-        nl_cli_confirm(cli, "Target %s is unchanged.", name);
-    } else if (request->dry_run) {
-        nl_cli_confirm(cli, "Target %s would be %s.", name, reply->existed ? "changed" : "created");
+    if (reply->report == NULL && !reply->changed) {
+        nl_cli_confirm(cli, "The target %s is unchanged.", name);
     } else {
-        nl_cli_confirm(cli, "Saved target %s. Next: nodelink notify test %s", name, name);
+        nl_definition_confirm(cli, NL_KIND_TARGET, name, reply->report, request->dry_run);
+    }
+    if (reply->changed && !request->dry_run) {
+        nl_cli_confirm(cli, "Next: nodelink notify test %s", name);
     }
     nl_rpc_message_free(message);
     return rc;
@@ -206,7 +208,9 @@ static void print_target(const Record *r) {
 
 static int run_show(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     int rc = NL_EXIT_OK;
-    (void)options;
+    if (*(const bool *)options) {
+        return nl_definition_show(cli, NL_KIND_TARGET, operands->items[0]);
+    }
     if (operands->items[0][0] == '\0') {
         return nl_cli_usage(cli, "the name is empty; see nodelink notify list");
     }
@@ -449,7 +453,8 @@ const struct nl_command NL_CMD_NOTIFY_SHOW = {
     .operands = "NAME",
     .summary = "Show a notification target, without its secrets",
     .examples = "nodelink notify show ops\n",
-    .args = NO_ARGS,
+    .args = NL_DEFINITION_ARGS,
+    .options_size = sizeof(bool),
     .min = 1,
     .max = 1,
     .run = run_show,

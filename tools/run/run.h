@@ -121,6 +121,9 @@ int nl_run_limits(const struct nl_cli *cli, struct nl_run_plan *plan);
 // The text of a flag, a time or a duration from now; one of both is set. NULL: neither.
 int nl_run_deadline(const struct nl_cli *cli, const char *flag, const char *text, uint64_t *ret_by,
                     uint64_t *ret_within);
+// The time of a schedule's --at in a time zone. Both may be NULL; *ret_ms starts as 0. An exit
+// code.
+int nl_run_read_at(const struct nl_cli *cli, const char *at, const char *zone, uint64_t *ret_ms);
 
 // The flags that say how the process runs, into the spec. These three report failures on stderr and
 // return an exit code.

@@ -8,19 +8,22 @@
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/config/timezone.h"
+#include "common/json/changes.h"
 #include "common/json/view.h"
+#include "common/proto/messages.h"
 #include "common/proto/plan.h"
 #include "common/proto/runs.h"
 #include "common/term/columns.h"
 #include "common/term/escape.h"
 #include "tools/core/commands.h"
+#include "tools/core/definitions.h"
 #include "tools/run/batches.h"
 #include "tools/run/run.h"
 #include "tools/run/secrets.h"
 
 struct options {
     struct nl_run_options run;  // must be first; the flags of `run` that apply here
-    const char *cron, *timezone, *at, *missed, *overlap, *job;
+    const char *cron, *timezone, *at, *missed, *overlap, *job, *owner;
     struct nl_arg_list parameters;
     uint64_t every_ms;
 };
@@ -48,12 +51,14 @@ static const struct nl_arg ADD_ARGS[] = {
     {"all", 0, NL_ARG_BOOL, NL_RUN_OPTION(all), NULL, NULL, "Run on every agent"},
     {"job", 'j', NL_ARG_STRING, ARG(job), "JOB", NULL,
      "Run this saved job, as it is defined at each due time"},
+    {"owner", 0, NL_ARG_STRING, ARG(owner), "USER", NULL,
+     "Run with this user's permissions (default: the present owner, or you for a new schedule)"},
     {"param", 'p', NL_ARG_LIST, ARG(parameters), "NAME=VALUE", NULL, "Set a parameter of --job"},
     NL_RUN_TIMEOUT_ARG,
     NL_RUN_PROCESS_ARGS,
     {"secret", 0, NL_ARG_LIST, NL_RUN_OPTION(secrets), "NAME=FILE", NULL,
      "Give the command this file as $NODELINK_SECRETS/NAME. Only the agents that match now can "
-     "read it; set the schedule again for new ones"},
+     "read it; use 'nodelink secret rotate' for new ones"},
     NL_RUN_HOST_ARGS,
     NL_RUN_WAIT_UNTIL_LOST_ARG,
     NL_RUN_ATTEMPTS_ARG,
@@ -93,25 +98,25 @@ static int choice(const char *text, const char *const *words) {
     return i;
 }
 
-static int read_at(const struct nl_cli *cli, const struct options *o, uint64_t *ret_ms) {
+int nl_run_read_at(const struct nl_cli *cli, const char *at, const char *zone, uint64_t *ret_ms) {
     uint64_t within_ms = 0;
-    int rv = o->at != NULL && o->timezone != NULL && o->timezone[0] != '\0'
-                 ? nl_timezone_parse_time(o->at, o->timezone, ret_ms)
+    int rv = at != NULL && zone != NULL && zone[0] != '\0'
+                 ? nl_timezone_parse_time(at, zone, ret_ms)
                  : NL_EINVAL;
     if (rv == NL_OK) {
         return NL_EXIT_OK;
     }
     if (rv == NL_EGAP) {
-        return nl_cli_usage(cli, "--at %s: %s skips this time when its clocks go forward", o->at,
-                            o->timezone);
+        return nl_cli_usage(cli, "--at %s: %s skips this time when its clocks go forward", at,
+                            zone);
     }
     if (rv != NL_EINVAL) {
         return nl_cli_usage(cli,
                             "--timezone %s: unknown time zone; use a name such as Europe/Berlin "
                             "(from the package tzdata) or an offset such as UTC+2",
-                            o->timezone);
+                            zone);
     }
-    int rc = nl_run_deadline(cli, "at", o->at, ret_ms, &within_ms);
+    int rc = nl_run_deadline(cli, "at", at, ret_ms, &within_ms);
     *ret_ms += within_ms != 0 ? nl_clock_wall_ms() + within_ms : 0;
     return rc;
 }
@@ -121,7 +126,7 @@ static int read_times(const struct nl_cli *cli, const struct options *o,
     if ((o->cron != NULL) + (o->every_ms != 0) + (o->at != NULL) != 1) {
         return nl_cli_usage(cli, "give exactly one of --cron '0 2 * * *', --every 1h or --at 10m");
     }
-    if (read_at(cli, o, &ret->at_ms) != NL_EXIT_OK) {
+    if (nl_run_read_at(cli, o->at, o->timezone, &ret->at_ms) != NL_EXIT_OK) {
         return NL_EXIT_USAGE;
     }
     ret->cron = (char *)(uintptr_t)(o->cron != NULL ? o->cron : "");
@@ -142,22 +147,22 @@ static void report_set(const struct nl_cli *cli, const Nodelink__V1__Schedule *s
         nl_print_escaped(stderr, schedule->selection, 0);
         fputs("'; the schedule fails until one does\n", stderr);
     }
-    if (reply->paused) {
-        nl_cli_confirm(cli, "Schedule %s is unchanged and stays paused.", schedule->name);
-    } else if (!dry_run) {
-        nl_cli_confirm(cli, "Saved schedule %s.", schedule->name);
-    }
+    nl_definition_confirm(cli, NL_KIND_SCHEDULE, schedule->name, reply->report, dry_run);
 }
 
-static int set(struct nl_cli *cli, Nodelink__V1__Schedule *schedule, bool dry_run) {
+static int set(struct nl_cli *cli, Nodelink__V1__Schedule *schedule, const struct options *o) {
     Nodelink__V1__SetScheduleRequest request = NODELINK__V1__SET_SCHEDULE_REQUEST__INIT;
+    Nodelink__V1__ScheduleOwner owner = NODELINK__V1__SCHEDULE_OWNER__INIT;
+    bool dry_run = o->run.dry_run;
     int rc = NL_EXIT_OK;
+    owner.user = nl_message_text(o->owner);
+    request.owner = o->owner != NULL ? &owner : NULL;
     request.schedule = schedule;
     request.dry_run = dry_run;
     // Earlier nodes would ignore new fields, read an offset the wrong way round, and drop an
     // upload.
     int32_t offset_s = 0;
-    bool extended = nl_plan_version(schedule->plan) > 0 ||
+    bool extended = o->owner != NULL || nl_plan_version(schedule->plan) > 0 ||
                     schedule->plan->spec->upload[0] != '\0' ||
                     schedule->overlap == NODELINK__V1__SCHEDULE__OVERLAP__SKIP_HOST ||
                     (nl_timezone_offset(schedule->timezone, &offset_s) == NL_OK && offset_s != 0);
@@ -176,8 +181,10 @@ static int set(struct nl_cli *cli, Nodelink__V1__Schedule *schedule, bool dry_ru
     }
     if (reply != NULL &&
         !nl_output_value(
-            cli, json_pack("{s:s, s:O, s:b, s:b}", "name", schedule->name, "next_ms", times,
-                           "paused", (int)reply->paused, "no_agents", (int)reply->no_agents))) {
+            cli, nl_json_report(
+                     json_pack("{s:s, s:O, s:b, s:b}", "name", schedule->name, "next_ms", times,
+                               "paused", (int)reply->paused, "no_agents", (int)reply->no_agents),
+                     reply->report))) {
         fflush(stdout);
         report_set(cli, schedule, reply, dry_run);
     }
@@ -190,11 +197,23 @@ static int set(struct nl_cli *cli, Nodelink__V1__Schedule *schedule, bool dry_ru
 static int read_job(const struct nl_cli *cli, const struct options *o,
                     const struct nl_operands *operands, struct nl_run_plan *plan) {
     // The flags that describe the schedule. The job defines everything else.
-    static const char *const OURS[] = {
-        "cron",    "timezone",     "every",       "at",       "missed",
-        "overlap", "label",        "all",         "job",      "param",
-        "dry-run", "notify-after", "notify-once", "parallel", NL_RUN_ROLLOUT_FLAGS,
-        NULL};
+    static const char *const OURS[] = {"cron",
+                                       "timezone",
+                                       "every",
+                                       "at",
+                                       "missed",
+                                       "overlap",
+                                       "label",
+                                       "all",
+                                       "job",
+                                       "param",
+                                       "dry-run",
+                                       "owner",
+                                       "notify-after",
+                                       "notify-once",
+                                       "parallel",
+                                       NL_RUN_ROLLOUT_FLAGS,
+                                       NULL};
     const char *bad = "", *other = nl_args_typed_beside(operands, OURS);
     if (operands->n_command > 0) {
         return nl_cli_usage(cli, "specify either --job or a command, not both");
@@ -214,37 +233,6 @@ static int read_job(const struct nl_cli *cli, const struct options *o,
     return NL_EXIT_OK;
 }
 
-// Seals the secrets for the agents that match now, because future matches are unknown.
-static int seal(struct nl_cli *cli, struct nl_run_plan *plan, const char *selection,
-                struct nl_run_batches *request, struct nl_run_sealed *ret) {
-    const struct nl_wanted who = {.selection = selection, .secrets = true};
-    struct nl_client_error error = {.code = NL_RPC_INVALID_ARGUMENT};
-    struct nl_selected chosen = {0};
-    int rc = nl_run_read_secrets(cli, &plan->options->secrets, false, &plan->secrets);
-    if (rc != NL_EXIT_OK || plan->secrets == NULL) {
-        return rc;
-    }
-    struct nl_client *client = nl_cli_client(cli);
-    rc = client != NULL ? nl_select_agents(cli, client, &who, &chosen) : NL_EXIT_CLUSTER;
-    request->plan.agents = chosen.ids;
-    request->plan.n_agents = chosen.n;
-    bool too_many = chosen.n > NL_RUN_SEALED_AGENTS_MAX;
-    if (too_many) {
-        snprintf(error.text, sizeof error.text,
-                 "a schedule can have secrets on at most %d agents, not %zu; nothing was done",
-                 NL_RUN_SEALED_AGENTS_MAX, chosen.n);
-    }
-    if (rc == NL_EXIT_OK &&
-        (too_many || !nl_run_seal_plan(plan, client, false, request, ret, &error))) {
-        nl_cli_fail_call(cli, &error, "set the schedule");
-        rc = NL_EXIT_FAILED;
-    }
-    request->plan.n_agents = 0;
-    nl_selected_close(&chosen);
-    nl_client_free(client);
-    return rc;
-}
-
 static int run_add(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     const struct options *o = options;
     struct nl_run_options run = o->run;
@@ -252,6 +240,9 @@ static int run_add(struct nl_cli *cli, const struct nl_operands *operands, const
     struct nl_run_batches batches;
     Nodelink__V1__Schedule schedule = NODELINK__V1__SCHEDULE__INIT;
     struct nl_buf selection;
+    if (o->owner != NULL && o->owner[0] == '\0') {
+        return nl_cli_usage(cli, "--owner: the value is empty; name a user, or leave the flag out");
+    }
     nl_buf_init(&selection, 0);
     run.kill_grace_ms = NL_ARG_NONE;
     plan.parallel_given = true;
@@ -269,12 +260,15 @@ static int run_add(struct nl_cli *cli, const struct nl_operands *operands, const
     batches.plan.spec = &plan.spec;
     rc = rc == NL_EXIT_OK ? nl_run_fit_nodes(cli, NULL, &batches) : rc;
     struct nl_run_sealed sealed = {0};
-    rc = rc == NL_EXIT_OK ? seal(cli, &plan, (const char *)selection.data, &batches, &sealed) : rc;
+    rc = rc == NL_EXIT_OK ? nl_run_read_secrets(cli, &run.secrets, false, &plan.secrets) : rc;
+    if (rc == NL_EXIT_OK && plan.secrets != NULL) {
+        rc = nl_run_seal_schedule(cli, &plan, (const char *)selection.data, &batches, &sealed);
+    }
     if (rc == NL_EXIT_OK) {
         batches.plan.what = schedule.selection = (char *)selection.data;
         schedule.name = operands->items[0];
         schedule.plan = &batches.plan;
-        rc = set(cli, &schedule, run.dry_run);
+        rc = set(cli, &schedule, o);
     }
     nl_run_sealed_close(&sealed);
     nl_run_plan_close(&plan);
@@ -353,6 +347,28 @@ static void print_schedule(const Nodelink__V1__ScheduleRecord *r, uint64_t now_m
     nl_run_print_field(stdout, "warning", nl_schedule_warning(r->schedule));
 }
 
+static void show(const struct nl_cli *cli, const Nodelink__V1__ScheduleRecord *r, uint64_t now_ms) {
+    const Nodelink__V1__Secrets *secrets = r->schedule->plan->spec->secrets;
+    json_t *hosts = secrets != NULL ? nl_run_hosts_without_secrets(cli, r->schedule) : NULL;
+    json_t *value = nl_json_schedule(r, now_ms);
+    if (json_array_size(hosts) > 0) {
+        json_object_set(value, "hosts_without_secrets", hosts);
+    }
+    if (!nl_output_value(cli, value)) {
+        print_schedule(r, now_ms);
+        for (size_t i = 0; secrets != NULL && i < secrets->n_names; i++) {
+            nl_run_print_field(stdout, i == 0 ? "secrets" : "", secrets->names[i]);
+        }
+        for (size_t i = 0; i < json_array_size(hosts); i++) {
+            char text[256];
+            snprintf(text, sizeof text, "%s has no copy of the secrets; use nodelink secret rotate",
+                     json_string_value(json_array_get(hosts, i)));
+            nl_run_print_field(stdout, "warning", text);
+        }
+    }
+    json_decref(hosts);
+}
+
 static void warn_if_unsafe(const Nodelink__V1__Schedule *schedule) {
     const char *warning = nl_schedule_warning(schedule);
     if (warning != NULL) {
@@ -376,12 +392,10 @@ static int list(struct nl_cli *cli, const char *name) {
     uint64_t n = 0;
     nl_table_init(&table, TITLES);
     for (size_t i = 0; reply != NULL && i < reply->n_schedules; i++) {
-        if (!nl_output_is_text(cli) && name[0] != '\0') {
-            nl_output_print(nl_json_schedule(reply->schedules[i], reply->now_ms));
+        if (name[0] != '\0') {
+            show(cli, reply->schedules[i], reply->now_ms);
         } else if (!nl_output_is_text(cli)) {
             nl_output_print_item(nl_json_schedule(reply->schedules[i], reply->now_ms), &n);
-        } else if (name[0] != '\0') {
-            print_schedule(reply->schedules[i], reply->now_ms);
         } else {
             add_row(&table, reply->schedules[i], reply->now_ms);
             warn_if_unsafe(reply->schedules[i]->schedule);
@@ -402,7 +416,9 @@ static int run_list(struct nl_cli *cli, const struct nl_operands *operands, cons
 }
 
 static int run_show(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
-    (void)options;
+    if (*(const bool *)options) {
+        return nl_definition_show(cli, NL_KIND_SCHEDULE, operands->items[0]);
+    }
     return list(cli, operands->items[0]);
 }
 
@@ -476,7 +492,7 @@ const struct nl_command NL_CMD_SCHEDULE_ADD = {
         "The selector is evaluated at each due time. Each due time starts at most one run, even if "
         "nodes fail at that moment.\n"
         "\n"
-        "Setting an unchanged schedule again keeps its next time and its pause.\n",
+        "Replacing a schedule prints each changed field. Its owner, a pause and a hold stay.\n",
     .examples =
         "nodelink schedule add backup role=db --cron '0 2 * * *' \\\n"
         "    --timezone Europe/Berlin -- /usr/local/bin/backup\n",
@@ -512,7 +528,8 @@ const struct nl_command NL_CMD_SCHEDULE_SHOW = {
     .operands = "NAME",
     .summary = "Show the health and settings of a schedule",
     .examples = "nodelink schedule show backup\n",
-    .args = NO_ARGS,
+    .args = NL_DEFINITION_ARGS,
+    .options_size = sizeof(bool),
     .min = 1,
     .max = 1,
     .run = run_show,

@@ -130,6 +130,39 @@ void nl_run_secrets_free(struct nl_run_secrets *secrets) {
     }
 }
 
+static const struct nl_secret *find(const struct nl_run_secrets *secrets, const char *name) {
+    for (size_t i = 0; i < secrets->n; i++) {
+        if (strcmp(secrets->items[i].name, name) == 0) {
+            return &secrets->items[i];
+        }
+    }
+    return NULL;
+}
+
+const char *nl_run_secret_missing(const struct nl_run_secrets *secrets,
+                                  const Nodelink__V1__Secrets *wanted) {
+    for (size_t i = 0; wanted != NULL && i < wanted->n_names; i++) {
+        if (find(secrets, wanted->names[i]) == NULL) {
+            return wanted->names[i];
+        }
+    }
+    return NULL;
+}
+
+struct nl_run_secrets *nl_run_secrets_pick(const struct nl_run_secrets *secrets,
+                                           const Nodelink__V1__Secrets *wanted) {
+    struct nl_run_secrets *picked = calloc(1, sizeof *picked);
+    for (size_t i = 0; picked != NULL && i < wanted->n_names && i < NL_SEAL_SECRETS_MAX; i++) {
+        const struct nl_secret *item = find(secrets, wanted->names[i]);
+        if (item != NULL) {
+            picked->items[picked->n] = *item;
+            picked->names[picked->n] = picked->items[picked->n].name;
+            picked->n++;
+        }
+    }
+    return picked;
+}
+
 // ---- sealing -----------------------------------------------------------------
 
 char *nl_run_certificate(const Nodelink__V1__GetAgentReply *reply,
@@ -277,4 +310,72 @@ void nl_run_sealed_close(struct nl_run_sealed *sealed) {
     free(sealed->command.groups);
     free(sealed->verify.groups);
     free(sealed->group_of);
+}
+
+// ---- schedules ---------------------------------------------------------------
+
+int nl_run_seal_schedule(struct nl_cli *cli, const struct nl_run_plan *plan, const char *selection,
+                         struct nl_run_batches *request, struct nl_run_sealed *ret) {
+    const struct nl_wanted who = {.selection = selection, .secrets = true};
+    struct nl_client_error error = {.code = NL_RPC_INVALID_ARGUMENT};
+    struct nl_selected chosen = {0};
+    struct nl_client *client = nl_cli_client(cli);
+    int rc = client != NULL ? nl_select_agents(cli, client, &who, &chosen) : NL_EXIT_CLUSTER;
+    request->plan.agents = chosen.ids;
+    request->plan.n_agents = chosen.n;
+    bool too_many = chosen.n > NL_RUN_SEALED_AGENTS_MAX;
+    if (too_many) {
+        snprintf(error.text, sizeof error.text,
+                 "a schedule can have secrets on at most %d agents, not %zu; nothing was done",
+                 NL_RUN_SEALED_AGENTS_MAX, chosen.n);
+    }
+    if (rc == NL_EXIT_OK &&
+        (too_many || !nl_run_seal_plan(plan, client, false, request, ret, &error))) {
+        nl_cli_fail_call(cli, &error, "set the schedule");
+        rc = NL_EXIT_FAILED;
+    }
+    request->plan.n_agents = 0;
+    nl_selected_close(&chosen);
+    nl_client_free(client);
+    return rc;
+}
+
+static bool add_if_without(struct nl_client *client, char *agent, const ProtobufCBinaryData *sealed,
+                           json_t *hosts, struct nl_client_error *ret_error) {
+    ProtobufCMessage *message = ask(client, agent, ret_error);
+    const Nodelink__V1__GetAgentReply *reply = (const void *)message;
+    if (reply == NULL) {
+        return false;
+    }
+    if (!nl_sealed_for(sealed->data, sealed->len, reply->agent->sealing_certificate)) {
+        json_array_append_new(hosts, json_string(agent));
+    }
+    nl_rpc_message_free(message);
+    return true;
+}
+
+json_t *nl_run_hosts_without_secrets(const struct nl_cli *cli,
+                                     const Nodelink__V1__Schedule *schedule) {
+    Nodelink__V1__ListAgentsRequest request = NODELINK__V1__LIST_AGENTS_REQUEST__INIT;
+    const struct nl_client_call call = {
+        .method = "ListAgents", .request = &request.base, .repeat = NL_CLIENT_READ};
+    struct nl_client_error error = {.text = "out of memory"};
+    struct nl_client *client = nl_cli_client(cli);
+    ProtobufCMessage *message = NULL;
+    json_t *hosts = json_array();
+    request.selection = schedule->selection;
+    request.limit = 2 * AGENTS_MAX;
+    bool ok = client != NULL && nl_client_wait(client, &call, &message, &error);
+    const Nodelink__V1__ListAgentsReply *reply = (const void *)message;
+    for (size_t i = 0; ok && i < reply->n_agents; i++) {
+        ok = add_if_without(client, reply->agents[i]->id, &schedule->plan->spec->secrets->sealed,
+                            hosts, &error);
+    }
+    if (!ok || reply->next_page_token[0] != '\0') {
+        nl_cli_confirm(cli, "nodelink: warning: more hosts may have no copy of the secrets: %s",
+                       ok ? "too many match to check them all" : error.text);
+    }
+    nl_rpc_message_free(message);
+    nl_client_free(client);
+    return hosts;
 }

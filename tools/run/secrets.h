@@ -17,6 +17,12 @@ struct nl_run_secrets;
 int nl_run_read_secrets(const struct nl_cli *cli, const struct nl_arg_list *given, bool input,
                         struct nl_run_secrets **ret);
 void nl_run_secrets_free(struct nl_run_secrets *secrets);  // wipes; NULL is allowed
+// The first of the wanted names that has no value; or NULL. `wanted` may be NULL.
+const char *nl_run_secret_missing(const struct nl_run_secrets *secrets,
+                                  const Nodelink__V1__Secrets *wanted);
+// Only the wanted ones, in their order. The result borrows the values. NULL: no memory.
+struct nl_run_secrets *nl_run_secrets_pick(const struct nl_run_secrets *secrets,
+                                           const Nodelink__V1__Secrets *wanted);
 
 // Seals the secrets for the command of `spec` on the agents with these certificates (one each, from
 // GetAgent). ret->sealed.data is owned, and the names are borrowed. false: see *ret_error.
@@ -46,5 +52,12 @@ bool nl_run_seal_plan(const struct nl_run_plan *of, struct nl_client *client, bo
                       struct nl_run_batches *request, struct nl_run_sealed *ret,
                       struct nl_client_error *ret_error);
 void nl_run_sealed_close(struct nl_run_sealed *sealed);
+
+// As nl_run_seal_plan, for the agents that match now. Prints failures, and returns an exit code.
+int nl_run_seal_schedule(struct nl_cli *cli, const struct nl_run_plan *plan, const char *selection,
+                         struct nl_run_batches *request, struct nl_run_sealed *ret);
+// For a schedule with secrets: the names of its agents that cannot decrypt them. Owned.
+json_t *nl_run_hosts_without_secrets(const struct nl_cli *cli,
+                                     const Nodelink__V1__Schedule *schedule);
 
 #endif

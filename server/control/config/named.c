@@ -6,6 +6,7 @@
 
 #include "common/proto/plan.h"
 #include "server/auth/auth.h"
+#include "server/control/config/edit.h"
 #include "server/control/config/prepare.h"
 #include "server/control/control.h"
 
@@ -18,7 +19,7 @@ static const struct nl_state *state_of(const struct nl_control_op *op) {
 
 static void propose(struct nl_control_op *op, struct nl_prepared *prepared, const char *what) {
     if (nl_control_all_know(op, NL_STATE_RULES_HOSTS, what)) {
-        nl_control_write(op, prepared->command);
+        nl_edit_write(op, prepared->command);
     }
 }
 
@@ -35,6 +36,7 @@ static void job_done(struct nl_control_op *op, struct nl_outcome outcome,
     }
     reply.header = header;
     reply.existed = outcome.code == NL_OUTCOME_OK && outcome.value != 0;
+    reply.report = nl_edit_report(op);
     nl_rpc_call_reply(op->call, &reply.base);
 }
 
@@ -43,14 +45,12 @@ static void set_job_now(struct nl_control_op *op, Nodelink__V1__ReplyHeader *hea
     const Nodelink__V1__SetJobRequest *request = (const void *)op->request;
     struct nl_prepared prepared = {0};
     struct nl_control_op *write = NULL;
-    (void)header;
-    if (nl_prepare_job(state_of(op), &op->who, request, &prepared)) {
-        write = nl_control_op_again(op);
-    } else {
+    if (!nl_prepare_job(state_of(op), &op->who, request, &prepared)) {
         nl_problem_fail(op, &prepared.problem);
+    } else if (nl_edit_compare(op, prepared.command, NULL)) {
+        write = nl_edit_begin(op, header, prepared.command, job_done);
     }
     if (write != NULL) {
-        write->write_done = job_done;
         nl_control_op_name(write, "job %s", request->job->name);
         const Nodelink__V1__RunPlan *rules = prepared.command->job_set->rollout;
         if (rules == NULL || nl_control_all_know(write, nl_job_rules_version(rules),
@@ -65,8 +65,7 @@ void nl_control_set_job(struct nl_rpc_call *call, void *user, ProtobufCMessage *
     struct nl_control_op *op = nl_control_op_new(user, call, message);
     if (op != NULL) {
         nl_auth_caller(user, call, &op->who);
-        op->read_done = set_job_now;
-        nl_control_read(op, NULL);
+        nl_edit_read(op, set_job_now);
     }
 }
 
@@ -83,25 +82,32 @@ static void group_done(struct nl_control_op *op, struct nl_outcome outcome,
     }
     reply.header = header;
     reply.existed = outcome.code == NL_OUTCOME_OK && outcome.value != 0;
+    reply.report = nl_edit_report(op);
     nl_rpc_call_reply(op->call, &reply.base);
 }
 
-void nl_control_set_group(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
-    const Nodelink__V1__SetGroupRequest *request = (const void *)message;
+static void set_group_now(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+    const Nodelink__V1__SetGroupRequest *request = (const void *)op->request;
     struct nl_prepared prepared = {0};
-    struct nl_control_op *op = nl_control_op_new(user, call, message);
-    if (op == NULL) {
-        return;
+    struct nl_control_op *write = NULL;
+    if (!nl_prepare_group(&op->who, request, &prepared)) {
+        nl_problem_fail(op, &prepared.problem);
+    } else if (nl_edit_compare(op, prepared.command, NULL)) {
+        write = nl_edit_begin(op, header, prepared.command, group_done);
     }
-    nl_auth_caller(user, call, &op->who);
-    if (nl_prepare_group(&op->who, request, &prepared)) {
-        op->write_done = group_done;
-        nl_control_op_name(op, "group %s", request->group->name);
-        propose(op, &prepared, "groups");
-    } else {
-        nl_control_op_fail(op, prepared.problem.code, "%s", prepared.problem.text);
+    if (write != NULL) {
+        nl_control_op_name(write, "group %s", request->group->name);
+        propose(write, &prepared, "groups");
     }
     nl_prepared_close(&prepared);
+}
+
+void nl_control_set_group(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+    struct nl_control_op *op = nl_control_op_new(user, call, message);
+    if (op != NULL) {
+        nl_auth_caller(user, call, &op->who);
+        nl_edit_read(op, set_group_now);
+    }
 }
 
 // ---- list --------------------------------------------------------------------

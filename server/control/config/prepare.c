@@ -10,6 +10,7 @@
 #include "common/proto/messages.h"
 #include "common/proto/runs.h"
 #include "server/control/authorize.h"
+#include "server/control/config/restrictions.h"
 #include "server/control/runs.h"
 #include "server/control/stamp.h"
 #include "server/control/submit.h"
@@ -74,19 +75,6 @@ bool nl_prepared_set(struct nl_prepared *prepared, const struct nl_state *state,
            nl_problem_no_memory(&prepared->problem);
 }
 
-bool nl_restriction_ok(bool had, bool has, bool confirmed, const char *what, const char *fields,
-                       struct nl_problem *problem) {
-    if (has && confirmed) {
-        return nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, NULL,
-                              "all_%s cannot be combined with %s", what, fields);
-    }
-    return !had || has || confirmed ||
-           nl_problem_set(problem, NL_RPC_FAILED_PRECONDITION, NULL,
-                          "without %s, it would allow all %s; if you want that, add --all-%s or "
-                          "the field all_%s: true",
-                          fields, what, what, what);
-}
-
 bool nl_is_admin(const struct nl_state *state, const struct nl_who *who, const char **ret_role) {
     return nl_access_allows(state, who, &(struct nl_wish){.verb = "admin"}, ret_role, NULL);
 }
@@ -133,7 +121,7 @@ bool nl_spec_keep_hidden(Spec *spec, const Spec *old, struct nl_problem *problem
     if (!same_command(spec, old)) {
         return nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, "spec",
                               "secrets: the stored values are encrypted for another command, env, "
-                              "working_dir or as_user; set them again with nodelink schedule add "
+                              "working_dir or as_user; set them again with nodelink schedule edit "
                               "--secret");
     }
     spec->secrets = old->secrets;
@@ -241,8 +229,7 @@ bool nl_prepare_job(const struct nl_state *state, const struct nl_who *who,
         bool kept =
             spec.input || nl_spec_keep_hidden(&spec, old != NULL ? old->spec : NULL, &ret->problem);
         if (!kept || !job_ok(&job, &ret->problem) ||
-            !nl_restriction_ok(old != NULL && *old->selection != '\0', *job.selection != '\0',
-                               request->all_hosts, "hosts", "a selection", &ret->problem) ||
+            !nl_job_restrictions_ok(state, request, &ret->problem) ||
             (job.rollout != NULL && !rules_ok(state, &job, &ret->problem))) {
             return false;
         }

@@ -61,11 +61,6 @@ bool nl_target_accepted(const struct nl_state *state, const char *name, struct n
                         struct nl_problem *problem);
 bool nl_schedule_accepted(const char *name, struct nl_outcome outcome, struct nl_problem *problem);
 
-// An empty restriction allows everything, so removing one needs a confirmation: the field all_WHAT,
-// where `what` is "hosts" or "commands". `fields` names the restriction.
-bool nl_restriction_ok(bool had, bool has, bool confirmed, const char *what, const char *fields,
-                       struct nl_problem *problem);
-
 bool nl_is_admin(const struct nl_state *state, const struct nl_who *who, const char **ret_role);
 
 // A definition names its secrets and its uploaded script, but does not contain them. Takes them

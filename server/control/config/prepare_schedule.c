@@ -205,12 +205,15 @@ static bool means_removed_owner(const struct setting *s) {
     return asked != NULL && asked->keep && (asked->user[0] != '\0' || had_removed_owner(s));
 }
 
+// A request that does not mention the owner takes over only the schedule of a removed user.
 static bool choose_owner(struct setting *s) {
     const Nodelink__V1__ScheduleOwner *asked = s->request->owner;
-    const char *name = asked == NULL                            ? s->caller->user
-                       : !asked->keep || asked->user[0] != '\0' ? asked->user
-                       : s->old != NULL ? s->old->schedule->plan->spec->submitted_by
-                                        : s->caller->user;
+    const char *name = s->caller->user;
+    if (asked != NULL && (!asked->keep || asked->user[0] != '\0')) {
+        name = asked->user;
+    } else if (s->old != NULL && (asked != NULL || !had_removed_owner(s))) {
+        name = s->old->schedule->plan->spec->submitted_by;
+    }
     bool ambiguous;
     const Nodelink__V1__User *user = nl_state_find_user(s->state, name, &ambiguous);
     if (user != NULL && !means_removed_owner(s)) {
@@ -249,7 +252,7 @@ static bool may_set(struct setting *s) {
         char why[NL_ACCESS_WHY];
         snprintf(why, sizeof why,
                  "not allowed: only an administrator can save a schedule that runs as %s%s; to "
-                 "make it yours, set its owner to %s",
+                 "make it yours, set its owner to %s (--owner)",
                  s->owner.kind == NL_WHO_USER ? "user " : "the admin token", s->owner.user,
                  s->caller->user);
         return may_replace(s) && deny(s, &(struct nl_wish){.verb = "admin"}, why);
@@ -278,11 +281,11 @@ static json_t *definition_of(Nodelink__V1__Schedule *schedule) {
     return definition;
 }
 
-// A request without an owner always makes the schedule the caller's, and is never the same.
-static bool is_same(const struct setting *s) {
+// Apart from the values of its secrets. A request without an owner always gets the current
+// defaults.
+static bool has_same_definition(const struct setting *s) {
     const Nodelink__V1__RunPlan *plan = s->request->schedule->plan;
-    if (s->request->owner == NULL || !keeps_owner(s) || !may(s->state, s->caller, "view", s->old) ||
-        has_new_data(plan->spec) || has_new_data(plan->check) || has_new_data(plan->verify)) {
+    if (s->request->owner == NULL || !keeps_owner(s) || !may(s->state, s->caller, "view", s->old)) {
         return false;
     }
     json_t *old = definition_of(s->old->schedule), *now = definition_of(s->request->schedule);
@@ -291,6 +294,34 @@ static bool is_same(const struct setting *s) {
     json_decref(old);
     json_decref(now);
     return same;
+}
+
+static bool is_same(const struct setting *s) {
+    const Nodelink__V1__RunPlan *plan = s->request->schedule->plan;
+    return !has_new_data(plan->spec) && !has_new_data(plan->check) && !has_new_data(plan->verify) &&
+           has_same_definition(s);
+}
+
+// A pause ends only on request. Before feature version 16, only KEEP preserves a hold.
+static Nodelink__V1__ScheduleSet__Pause pause_of(const struct setting *s) {
+    bool paused = s->old != NULL && s->old->paused && nl_state_is_safe(s->state);
+    if (paused && (s->request->pause == PAUSE(IF_UNCHANGED) ||
+                   (s->old->held && !nl_state_has_plans(s->state)))) {
+        return PAUSE(KEEP);
+    }
+    return s->request->pause;
+}
+
+// Stores a variant of the old schedule as it is, without defaults, and keeps its next time.
+static bool prepare_variant(const struct setting *s, Nodelink__V1__Schedule *schedule) {
+    Nodelink__V1__ScheduleSet m = NODELINK__V1__SCHEDULE_SET__INIT;
+    Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
+    m.schedule = schedule;
+    m.next_ms = s->old->next_ms;
+    m.pause = pause_of(s);
+    command.body_case = NODELINK__V1__COMMAND__BODY_SCHEDULE_SET;
+    command.schedule_set = &m;
+    return nl_prepared_set(s->ret, NULL, &command);
 }
 
 // Whoever resumes it, it runs with the permissions of its owner.
@@ -309,11 +340,19 @@ static bool may_resume(const struct setting *s) {
     return deny(s, &wish, text);
 }
 
+// The hold stays. The definition decides only whether the schedule is paused after it.
+static bool prepare_held(const struct setting *s) {
+    bool pause = pause_of(s) == PAUSE(PAUSE) && !s->old->paused_after_hold;
+    bool resume = pause_of(s) == PAUSE(RESUME) && s->old->paused_after_hold;
+    return (!pause && !resume) ||
+           (may_replace(s) && (pause || may_resume(s)) && prepare_variant(s, s->old->schedule));
+}
+
 static bool prepare_pause(const struct setting *s) {
     Nodelink__V1__ScheduleChange m = NODELINK__V1__SCHEDULE_CHANGE__INIT;
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
     uint64_t times[NL_SCHEDULE_TIMES] = {0};
-    bool pause = s->request->pause == PAUSE(PAUSE) && (!s->old->paused || s->old->held);
+    bool pause = s->request->pause == PAUSE(PAUSE) && !s->old->paused;
     bool resume = s->request->pause == PAUSE(RESUME) && s->old->paused;
     if (!pause && !resume) {
         return true;
@@ -330,6 +369,37 @@ static bool prepare_pause(const struct setting *s) {
     command.body_case = NODELINK__V1__COMMAND__BODY_SCHEDULE_CHANGE;
     command.schedule_change = &m;
     return nl_prepared_set(s->ret, NULL, &command);
+}
+
+// ---- new values for its secrets ----------------------------------------------
+
+static bool has_upload(const Spec *spec) {
+    return spec != NULL && spec->upload[0] != '\0';
+}
+
+// The verify command has its own copy of the secrets, which must not keep the old values.
+static bool only_rotates(const struct setting *s) {
+    const Nodelink__V1__RunPlan *plan = s->request->schedule->plan;
+    if (s->request->pause != PAUSE(IF_UNCHANGED) || has_upload(plan->spec) ||
+        has_upload(plan->verify) || has_new_data(plan->check) || !has_new_data(plan->spec) ||
+        !has_same_definition(s)) {
+        return false;
+    }
+    const Spec *verify = s->old->schedule->plan->verify;
+    return (verify != NULL && verify->secrets != NULL) == has_new_data(plan->verify);
+}
+
+static bool prepare_rotation(struct setting *s) {
+    const Nodelink__V1__RunPlan *plan = s->request->schedule->plan;
+    nl_plan_copy(s->old->schedule->plan, &s->asked);
+    s->asked.spec.secrets = plan->spec->secrets;
+    if (has_new_data(plan->verify)) {
+        s->asked.verify.secrets = plan->verify->secrets;
+    }
+    s->plan = s->asked.plan;
+    s->schedule = *s->old->schedule;
+    s->schedule.plan = &s->plan;
+    return schedule_ok(&s->schedule, s->problem) && may_set(s) && prepare_variant(s, &s->schedule);
 }
 
 // ---- a new definition --------------------------------------------------------
@@ -387,29 +457,6 @@ static bool complete(struct setting *s) {
     return true;
 }
 
-static json_t *completed_definition(Nodelink__V1__Schedule schedule) {
-    struct nl_plan_copy copy;
-    nl_plan_copy(schedule.plan, &copy);
-    nl_plan_complete(&copy.plan);
-    copy.verify.secrets = NULL;
-    schedule.plan = &copy.plan;
-    return definition_of(&schedule);
-}
-
-// Saving a paused schedule unchanged must not resume it, even if it gains defaults or its verify
-// command gets newly encrypted secrets. The state machine would see both as changes.
-static bool stays_paused(const struct setting *s, const Nodelink__V1__Schedule *schedule) {
-    if (s->request->pause != PAUSE(IF_UNCHANGED) || !keeps_owner(s) || !s->old->paused ||
-        !nl_state_is_safe(s->state)) {
-        return false;
-    }
-    json_t *old = completed_definition(*s->old->schedule), *now = completed_definition(*schedule);
-    bool same = json_equal(old, now) != 0;
-    json_decref(old);
-    json_decref(now);
-    return same;
-}
-
 static bool make_command(const struct setting *s, uint64_t next_ms) {
     Nodelink__V1__Schedule schedule = s->schedule;
     Nodelink__V1__ScheduleSet m = NODELINK__V1__SCHEDULE_SET__INIT;
@@ -424,7 +471,7 @@ static bool make_command(const struct setting *s, uint64_t next_ms) {
     schedule.plan = &signed_plan.plan;
     m.schedule = &schedule;
     m.next_ms = next_ms;
-    m.pause = stays_paused(s, &schedule) ? PAUSE(KEEP) : s->request->pause;
+    m.pause = pause_of(s);
     command.body_case = NODELINK__V1__COMMAND__BODY_SCHEDULE_SET;
     command.schedule_set = &m;
     return nl_prepared_set(s->ret, s->state, &command);
@@ -489,6 +536,13 @@ static bool prepare_definition(struct setting *s) {
            make_command(s, times[0]) && agents_ok(s);
 }
 
+static bool prepare(struct setting *s) {
+    if (is_same(s)) {
+        return s->old->held ? prepare_held(s) : prepare_pause(s);
+    }
+    return only_rotates(s) ? prepare_rotation(s) : prepare_definition(s);
+}
+
 bool nl_prepare_schedule(const struct nl_state *state, const struct nl_who *who, uint64_t now_ms,
                          const Nodelink__V1__SetScheduleRequest *request, struct nl_prepared *ret) {
     const Nodelink__V1__Schedule *schedule = request->schedule;
@@ -506,7 +560,7 @@ bool nl_prepare_schedule(const struct nl_state *state, const struct nl_who *who,
                         .old = nl_state_schedule(state, schedule->name),
                         .ret = ret,
                         .problem = &ret->problem};
-    bool ok = choose_owner(&s) && (is_same(&s) ? prepare_pause(&s) : prepare_definition(&s));
+    bool ok = choose_owner(&s) && prepare(&s);
     nl_rollout_close(&s.rollout);
     return ok;
 }

@@ -7,6 +7,7 @@
 #include "common/base/text.h"
 #include "common/config/timezone.h"
 #include "server/auth/auth.h"
+#include "server/control/config/edit.h"
 #include "server/control/config/prepare.h"
 #include "server/control/control.h"
 #include "server/control/runs.h"
@@ -69,6 +70,7 @@ static void reply_set(const struct nl_control_op *op, Nodelink__V1__ReplyHeader 
     }
     reply.header = header;
     reply.plan = preview;
+    reply.report = nl_edit_report(op);
     reply.paused = record.paused;
     reply.no_agents = op->user != NULL;
     reply.next_ms = times;
@@ -107,18 +109,38 @@ static bool all_know(struct nl_control_op *op, const Nodelink__V1__Command *comm
            nl_run_all_know(op, schedule->plan, extended);
 }
 
-static void propose_set(const struct nl_control_op *op, struct nl_prepared *prepared) {
+static void propose_set(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header,
+                        struct nl_prepared *prepared) {
     const Nodelink__V1__SetScheduleRequest *request = (const void *)op->request;
-    struct nl_control_op *write = nl_control_op_again(op);
+    struct nl_control_op *write = nl_edit_begin(op, header, prepared->command, set_done);
     if (write == NULL) {
         return;
     }
-    write->write_done = set_done;
     write->user = op->user;
     memcpy(write->role, prepared->role, sizeof write->role);
     nl_control_op_name(write, "schedule %s", request->schedule->name);
     if (all_know(write, prepared->command)) {
-        nl_control_write(write, prepared->command);
+        nl_edit_write(write, prepared->command);
+    }
+}
+
+static void finish_set(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header,
+                       struct nl_prepared *prepared) {
+    const Nodelink__V1__SetScheduleRequest *request = (const void *)op->request;
+    Nodelink__V1__ScheduleChange no_verb = NODELINK__V1__SCHEDULE_CHANGE__INIT;
+    Nodelink__V1__Command no_change = NODELINK__V1__COMMAND__INIT;
+    no_verb.name = request->schedule->name;
+    no_change.body_case = NODELINK__V1__COMMAND__BODY_SCHEDULE_CHANGE;
+    no_change.schedule_change = &no_verb;
+    if (!nl_edit_compare(op, prepared->command != NULL ? prepared->command : &no_change, NULL)) {
+        return;
+    }
+    if (prepared->command == NULL) {
+        reply_set(op, header, nl_state_schedule(state_of(op), request->schedule->name), NULL);
+    } else if (request->dry_run) {
+        reply_set(op, header, NULL, prepared->preview);
+    } else {
+        propose_set(op, header, prepared);
     }
 }
 
@@ -130,14 +152,10 @@ static void set_now(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header)
     bool ok = nl_prepare_schedule(state_of(op), &op->who, nl_cluster_wall_ms(server->cluster),
                                   request, &prepared);
     op->user = prepared.no_agents ? op->control : NULL;  // not NULL: no agent matches
-    if (!ok) {
-        nl_problem_fail(op, &prepared.problem);
-    } else if (prepared.command == NULL) {
-        reply_set(op, header, nl_state_schedule(state_of(op), request->schedule->name), NULL);
-    } else if (request->dry_run) {
-        reply_set(op, header, NULL, prepared.preview);
+    if (ok) {
+        finish_set(op, header, &prepared);
     } else {
-        propose_set(op, &prepared);
+        nl_problem_fail(op, &prepared.problem);
     }
     nl_prepared_close(&prepared);
 }

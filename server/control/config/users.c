@@ -11,7 +11,9 @@
 #include "common/proto/messages.h"
 #include "common/tls/join_token.h"
 #include "server/auth/auth.h"
+#include "server/control/config/edit.h"
 #include "server/control/config/prepare.h"
+#include "server/control/config/restrictions.h"
 #include "server/control/control.h"
 #include "server/jobs/selection.h"
 
@@ -298,11 +300,15 @@ static void change_done(struct nl_control_op *op, struct nl_outcome outcome,
     }
     struct nl_who who;
     nl_auth_caller(op->control->server, op->call, &who);
-    nl_log(NL_LOG_INFO, "control", "access changed", "what", op->what, "peer",
-           nl_rpc_call_peer(op->call), "by", who.user[0] != '\0' ? who.user : "(settings)", NULL);
+    if (!request->dry_run) {
+        nl_log(NL_LOG_INFO, "control", "access changed", "what", op->what, "peer",
+               nl_rpc_call_peer(op->call), "by", who.user[0] != '\0' ? who.user : "(settings)",
+               NULL);
+    }
     Nodelink__V1__ChangeAccessReply reply = NODELINK__V1__CHANGE_ACCESS_REPLY__INIT;
     reply.header = header;
     reply.existed = outcome.code == NL_OUTCOME_OK;
+    reply.report = nl_edit_report(op);
     if (request->remove_user[0] != '\0') {
         list_schedules_of(state_of(op), request->remove_user, &reply);
     }
@@ -338,22 +344,6 @@ static int count_changes(const Nodelink__V1__ChangeAccessRequest *request) {
            (request->link_user != NULL);
 }
 
-static bool restrictions_ok(const struct nl_state *state,
-                            const Nodelink__V1__ChangeAccessRequest *request,
-                            struct nl_problem *problem) {
-    const Nodelink__V1__Role *role = request->set_role;
-    const Nodelink__V1__AccessRecord *record = nl_state_access(state, NL_ACCESS_ROLE, role->name);
-    const Nodelink__V1__Role *old = record != NULL ? record->role : role;
-    bool runs = false;
-    for (size_t i = 0; i < role->n_verbs; i++) {
-        runs |= strcmp(role->verbs[i], "run") == 0;
-    }
-    return nl_restriction_ok(old->n_labels > 0, role->n_labels > 0, request->all_hosts, "hosts",
-                             "labels", problem) &&
-           nl_restriction_ok(runs && old->n_jobs + old->n_argv > 0, role->n_jobs + role->n_argv > 0,
-                             request->all_commands, "commands", "jobs or a command", problem);
-}
-
 bool nl_prepare_access(const struct nl_state *state,
                        const Nodelink__V1__ChangeAccessRequest *request, struct nl_prepared *ret) {
     Nodelink__V1__UserSet user_set = NODELINK__V1__USER_SET__INIT;
@@ -375,7 +365,7 @@ bool nl_prepare_access(const struct nl_state *state,
         command.body_case = NODELINK__V1__COMMAND__BODY_USER_SET;
         command.user_set = &user_set;
     } else if (request->set_role != NULL) {
-        if (!restrictions_ok(state, request, &ret->problem)) {
+        if (!nl_role_restrictions_ok(state, request, &ret->problem)) {
             return false;
         }
         role_set.role = request->set_role;
@@ -458,35 +448,28 @@ static bool prepare_with_issuer(const struct nl_server *server,
     return nl_prepare_access(nl_cluster_state(server->cluster), &request, ret);
 }
 
-static void propose_change(struct nl_control_op *op) {
+static void change_now(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__ChangeAccessRequest *request = (const void *)op->request;
     struct nl_prepared prepared = {0};
-    op->write_done = change_done;
-    name_change(op, request);
+    struct nl_control_op *write = NULL;
     if (!prepare_with_issuer(op->control->server, *request, &prepared)) {
-        nl_control_op_fail(op, prepared.problem.code, "%s", prepared.problem.text);
-    } else if (all_know(op, request)) {
-        nl_control_write(op, prepared.command);
+        nl_problem_fail(op, &prepared.problem);
+    } else if (nl_edit_compare(op, prepared.command, NULL)) {
+        write = nl_edit_begin(op, header, prepared.command, change_done);
+    }
+    if (write != NULL) {
+        name_change(write, request);
+        if (all_know(write, request)) {
+            nl_edit_write(write, prepared.command);
+        }
     }
     nl_prepared_close(&prepared);
 }
 
-static void propose_role(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
-    struct nl_control_op *write = nl_control_op_again(op);
-    (void)header;
-    if (write != NULL) {
-        propose_change(write);
-    }
-}
-
 void nl_control_change_access(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
-    const Nodelink__V1__ChangeAccessRequest *request = (const void *)message;
     struct nl_control_op *op = nl_control_op_new(user, call, message);
-    if (op != NULL && request->set_role != NULL) {
-        op->read_done = propose_role;  // it is compared with the stored role, which must be current
-        nl_control_read(op, NULL);
-    } else if (op != NULL) {
-        propose_change(op);
+    if (op != NULL) {
+        nl_edit_read(op, change_now);
     }
 }
 
@@ -597,36 +580,45 @@ static void invitation_done(struct nl_control_op *op, struct nl_outcome outcome,
     reply.expires_ms = outcome.value;
     reply.n_servers = server->addresses.count;
     reply.servers = server->addresses.list;
+    reply.report = nl_edit_report(op);
     nl_rpc_call_reply(op->call, &reply.base);
 }
 
-void nl_control_create_invitation(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
-    const Nodelink__V1__CreateInvitationRequest *request = (const void *)message;
-    struct nl_control_op *op = nl_control_op_new(user, call, message);
-    struct nl_join_token_parts parts;
-    uint8_t hash[NL_SHA256_LEN];
-    if (op == NULL) {
-        return;
-    }
-    op->what = "the invitation";
-    op->write_done = invitation_done;
-    if (!nl_control_all_know(op, NL_STATE_RULES_SAFE, "invitations") ||
-        !nl_control_new_pinned_secret(op, "invitation", "the user", &parts)) {
-        return;
-    }
-    nl_invitation_text(&parts, op->text);
-    nl_sha256_of(parts.secret, strlen(parts.secret), hash);
+static void invite_now(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+    const Nodelink__V1__CreateInvitationRequest *request = (const void *)op->request;
     Nodelink__V1__UserInvite m = NODELINK__V1__USER_INVITE__INIT;
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
+    struct nl_join_token_parts parts;
+    uint8_t hash[NL_SHA256_LEN];
     m.user = request->user;
     m.n_roles = request->n_roles;
     m.roles = request->roles;
+    command.body_case = NODELINK__V1__COMMAND__BODY_USER_INVITE;
+    command.user_invite = &m;
+    struct nl_control_op *write = nl_edit_compare(op, &command, NULL)
+                                      ? nl_edit_begin(op, header, &command, invitation_done)
+                                      : NULL;
+    if (write == NULL) {
+        return;
+    }
+    write->what = "the invitation";
+    if (!nl_control_all_know(write, NL_STATE_RULES_SAFE, "invitations") ||
+        !nl_control_new_pinned_secret(write, "invitation", "the user", &parts)) {
+        return;
+    }
+    nl_invitation_text(&parts, write->text);
+    nl_sha256_of(parts.secret, strlen(parts.secret), hash);
     m.new_user_id = nl_control_new_user_id();
     m.id = parts.id;
     m.secret_sha256 = (ProtobufCBinaryData){sizeof hash, hash};
     m.valid_ms = request->valid_ms != 0 ? request->valid_ms : INVITATION_DEFAULT_MS;
     m.token_valid_ms = request->token_valid_ms;
-    command.body_case = NODELINK__V1__COMMAND__BODY_USER_INVITE;
-    command.user_invite = &m;
-    nl_control_write(op, &command);
+    nl_edit_write(write, &command);
+}
+
+void nl_control_create_invitation(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+    struct nl_control_op *op = nl_control_op_new(user, call, message);
+    if (op != NULL) {
+        nl_edit_read(op, invite_now);
+    }
 }

@@ -3,7 +3,9 @@
 #include <string.h>
 
 #include "common/base/err.h"
+#include "common/proto/messages.h"
 #include "server/auth/auth.h"
+#include "server/control/config/edit.h"
 #include "server/control/control.h"
 #include "server/notify/notifier.h"
 #include "server/notify/targets.h"
@@ -18,7 +20,7 @@ static const struct nl_state *state_of(const struct nl_control_op *op) {
     return nl_cluster_state(op->control->server->cluster);
 }
 
-// The operation's `kept` is a reply or an id that waits for the outcome.
+// The operation's `kept` is an id that waits for the outcome.
 static void *keep(struct nl_control_op *op, size_t size) {
     op->kept = calloc(1, size);
     op->drop = free;
@@ -31,9 +33,21 @@ static void *keep(struct nl_control_op *op, size_t size) {
 
 // ---- set ---------------------------------------------------------------------
 
+static void reply_set(const struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+    Nodelink__V1__SetNotifyTargetReply reply = NODELINK__V1__SET_NOTIFY_TARGET_REPLY__INIT;
+    reply.header = header;
+    reply.report = nl_edit_report(op);
+    reply.existed = reply.report->existed;
+    reply.changed = reply.report->n_changes > 0;
+    for (size_t i = 0; i < reply.report->n_changes; i++) {
+        reply.url_changed |= strcmp(reply.report->changes[i]->field, "url") == 0;
+        reply.key_changed |= strcmp(reply.report->changes[i]->field, "key") == 0;
+    }
+    nl_rpc_call_reply(op->call, &reply.base);
+}
+
 static void set_done(struct nl_control_op *op, struct nl_outcome outcome,
                      Nodelink__V1__ReplyHeader *header) {
-    Nodelink__V1__SetNotifyTargetReply *reply = op->kept;
     if (outcome.code == NL_OUTCOME_LIMIT) {
         nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED,
                         "failed: %s: the limit of %d targets is reached; remove one", op->what,
@@ -42,49 +56,52 @@ static void set_done(struct nl_control_op *op, struct nl_outcome outcome,
         nl_control_fail(op->call, NL_RPC_INVALID_ARGUMENT, "%s is not valid, or larger than 64 KiB",
                         op->what);
     } else {
-        reply->header = header;
-        nl_rpc_call_reply(op->call, &reply->base);
+        reply_set(op, header);
     }
 }
 
-static void propose_set(struct nl_control_op *op, struct nl_target_change *change,
-                        const Nodelink__V1__SetNotifyTargetReply *reply) {
+static void finish_set(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header,
+                       struct nl_target_change *change) {
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
-    if (keep(op, sizeof *reply) == NULL) {
-        return;
+    const char *new_secrets[3] = {0};
+    size_t n = 0;
+    if (change->url_changed) {
+        new_secrets[n++] = "url";
     }
-    memcpy(op->kept, reply, sizeof *reply);
+    if (change->key_changed) {
+        new_secrets[n] = "key";
+    }
     change->target.set_by = op->who.user;
     command.body_case = NODELINK__V1__COMMAND__BODY_NOTIFY_TARGET_SET;
     command.notify_target_set = &change->set;
-    op->write_done = set_done;
-    nl_control_op_name(op, "target %s", change->target.name);
-    if (nl_control_all_know(op, NL_STATE_RULES_SAFE, FEATURE)) {
-        nl_control_write(op, &command);
+    if (!nl_edit_compare(op, &command, new_secrets)) {
+        return;
+    }
+    if (nl_message_has(op->request, "dry_run") || !change->changed) {
+        reply_set(op, header);
+        return;
+    }
+    struct nl_control_op *write = nl_edit_begin(op, header, &command, set_done);
+    if (write != NULL) {
+        nl_control_op_name(write, "target %s", change->target.name);
+        if (nl_control_all_know(write, NL_STATE_RULES_SAFE, FEATURE)) {
+            nl_edit_write(write, &command);
+        }
     }
 }
 
 static void set_now(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__SetNotifyTargetRequest *request = (const void *)op->request;
-    Nodelink__V1__SetNotifyTargetReply reply = NODELINK__V1__SET_NOTIFY_TARGET_REPLY__INIT;
     struct nl_target_change change;
-    struct nl_control_op *write;
     char why[NL_NOTIFY_WHY];
     int rv = nl_notify_prepare(state_of(op), nl_notifier_key(op->control->server->notifier),
                                request, &change, why);
-    reply.header = header;
-    reply.existed = change.existed;
-    reply.changed = change.changed;
-    reply.url_changed = change.url_changed;
-    reply.key_changed = change.key_changed;
     if (rv == NL_EINVAL) {
         nl_control_fail(op->call, NL_RPC_INVALID_ARGUMENT, "%s", why);
     } else if (rv != NL_OK) {
         nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
-    } else if (request->dry_run || !change.changed) {
-        nl_rpc_call_reply(op->call, &reply.base);
-    } else if ((write = nl_control_op_again(op)) != NULL) {
-        propose_set(write, &change, &reply);
+    } else {
+        finish_set(op, header, &change);
     }
     nl_target_change_close(&change);
 }

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "cluster/state/draft.h"
+#include "common/proto/revision.h"
 #include "tests/unit/state/fixture.h"
 
 #define PAUSE(name) NODELINK__V1__SCHEDULE_SET__PAUSE__##name
@@ -80,6 +81,7 @@ static void test_setting_a_schedule_can_keep_or_change_its_pause(void **state) {
     struct fx fx;
     (void)state;
     fx_open(&fx, NULL);
+    fx.rules = NL_STATE_RULES_SAFE;  // in that version, a definition can end a hold
     assert_string_equal(set(&fx, 1000, PAUSE(PAUSE)), "paused");
     assert_string_equal(set(&fx, 2000, PAUSE(KEEP)), "paused");
     assert_string_equal(set(&fx, 2000, PAUSE(IF_UNCHANGED)), "paused");
@@ -94,6 +96,50 @@ static void test_setting_a_schedule_can_keep_or_change_its_pause(void **state) {
     fx_open(&fx, NULL);
     fx.rules = NL_STATE_RULES_RUN_IDS;  // nodes of that version ignore the field
     assert_string_equal(set(&fx, 1000, PAUSE(PAUSE)), "running");
+    fx_close(&fx);
+}
+
+static void test_a_definition_decides_only_what_follows_a_hold(void **state) {
+    Nodelink__V1__HoldRelease release = NODELINK__V1__HOLD_RELEASE__INIT;
+    (void)state;
+    for (int last = PAUSE(IF_UNCHANGED); last <= PAUSE(RESUME); last++) {
+        struct fx fx;
+        fx_open(&fx, NULL);
+        assert_string_equal(set(&fx, 1000, PAUSE(KEEP)), "running");
+        assert_int_equal(nl_state_hold(fx.state), 0);
+        assert_string_equal(set(&fx, 2000, PAUSE(PAUSE)), "held");
+        assert_string_equal(set(&fx, 3000, (Nodelink__V1__ScheduleSet__Pause)last), "held");
+        fx_expect(fx_do(&fx, HOLD_RELEASE, &release), NL_OUTCOME_OK);
+        assert_string_equal(set(&fx, 3000, PAUSE(KEEP)),
+                            last == PAUSE(RESUME) ? "running" : "paused");
+        fx_check(fx.state);
+        fx_close(&fx);
+    }
+}
+
+static struct nl_outcome set_group_if(struct fx *fx, char *selection, char *revision) {
+    Nodelink__V1__GroupSet group = NODELINK__V1__GROUP_SET__INIT;
+    Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
+    group.name = "g";
+    group.selection = selection;
+    command.body_case = NODELINK__V1__COMMAND__BODY_GROUP_SET;
+    command.group_set = &group;
+    command.if_revision = revision;
+    return fx_apply(fx, &command);
+}
+
+static void test_a_command_applies_only_to_its_revision(void **state) {
+    char revision[NL_REVISION_SIZE];
+    struct fx fx;
+    (void)state;
+    fx_open(&fx, NULL);
+    fx_expect(set_group_if(&fx, "a", "none"), NL_OUTCOME_OK);
+    fx_expect(set_group_if(&fx, "b", "none"), NL_OUTCOME_STALE);
+    nl_revision(&nl_state_group(fx.state, "g")->base, revision);
+    assert_string_equal(revision, "65acf7ba331f4693");  // logs contain revisions
+    fx_expect(set_group_if(&fx, "c", revision), NL_OUTCOME_OK);
+    fx_expect(set_group_if(&fx, "d", revision), NL_OUTCOME_STALE);
+    assert_string_equal(nl_state_group(fx.state, "g")->selection, "c");
     fx_close(&fx);
 }
 
@@ -137,6 +183,8 @@ static void test_steps_have_the_field_numbers_of_commands(void **state) {
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_a_draft_has_its_own_records_and_the_current_agents),
+        cmocka_unit_test(test_a_definition_decides_only_what_follows_a_hold),
+        cmocka_unit_test(test_a_command_applies_only_to_its_revision),
         cmocka_unit_test(test_a_batch_applies_completely_or_not_at_all),
         cmocka_unit_test(test_steps_have_the_field_numbers_of_commands),
         cmocka_unit_test(test_setting_a_schedule_can_keep_or_change_its_pause),

@@ -1,0 +1,114 @@
+#include "common/json/changes.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/err.h"
+#include "common/proto/messages.h"
+
+typedef Nodelink__V1__EditReport Report;
+typedef Nodelink__V1__FieldChange FieldChange;
+
+// The depth is limited by that of the definitions' messages.
+static bool flatten(json_t *flat, const char *prefix, json_t *object) {
+    const char *key;
+    json_t *value;
+    json_object_foreach(object, key, value) {
+        char path[512];
+        snprintf(path, sizeof path, "%s%s%s", prefix, prefix[0] != '\0' ? "." : "", key);
+        bool ok = json_object_size(value) > 0 ? flatten(flat, path, value)
+                                              : json_object_set(flat, path, value) == 0;
+        if (!ok) {
+            return false;
+        }
+    }
+    return true;
+}
+
+json_t *nl_definition_flat(json_t *definition) {
+    json_t *flat = json_object();
+    if (flat != NULL && !flatten(flat, "", definition)) {
+        json_decref(flat);
+        return NULL;
+    }
+    return flat;
+}
+
+static bool set_text(char **field, const json_t *value) {
+    char *text = value != NULL ? json_dumps(value, JSON_ENCODE_ANY) : NULL;
+    if (text != NULL) {
+        *field = text;
+    }
+    return value == NULL || text != NULL;
+}
+
+// A NULL value is a field that is not set.
+static int add(Report *report, const char *field, const json_t *before, const json_t *after) {
+    FieldChange **changes =
+        realloc((void *)report->changes, (report->n_changes + 1) * sizeof(FieldChange *));
+    if (changes == NULL) {
+        return NL_ENOMEM;
+    }
+    report->changes = changes;
+    FieldChange *change = (void *)nl_message_new(&nodelink__v1__field_change__descriptor);
+    if (change == NULL) {
+        return NL_ENOMEM;
+    }
+    changes[report->n_changes++] = change;
+    change->field = strdup(field);
+    bool ok = change->field != NULL && set_text(&change->before, before) &&
+              set_text(&change->after, after);
+    return ok ? NL_OK : NL_ENOMEM;
+}
+
+int nl_report_add_secret(Report *report, const char *field) {
+    json_t *mark = json_string("(new secret)");
+    int rv = mark != NULL ? add(report, field, NULL, mark) : NL_ENOMEM;
+    if (rv == NL_OK) {
+        report->changes[report->n_changes - 1]->secret = true;
+    }
+    json_decref(mark);
+    return rv;
+}
+
+int nl_report_compare(Report *report, json_t *before, json_t *after) {
+    json_t *old = nl_definition_flat(before), *now = nl_definition_flat(after), *value;
+    const char *field;
+    int rv = old != NULL && now != NULL ? NL_OK : NL_ENOMEM;
+    json_object_foreach(old, field, value) {
+        if (rv == NL_OK && !json_equal(value, json_object_get(now, field))) {
+            rv = add(report, field, value, json_object_get(now, field));
+        }
+    }
+    json_object_foreach(now, field, value) {
+        if (rv == NL_OK && json_object_get(old, field) == NULL) {
+            rv = add(report, field, NULL, value);
+        }
+    }
+    json_decref(old);
+    json_decref(now);
+    return rv;
+}
+
+json_t *nl_json_report(json_t *object, const Report *report) {
+    if (report == NULL) {
+        return object;
+    }
+    const char *result = report->n_changes > 0 ? "changed" : "unchanged";
+    json_t *changes = json_array(), *notes = json_array();
+    for (size_t i = 0; i < report->n_changes; i++) {
+        const FieldChange *c = report->changes[i];
+        json_array_append_new(changes,
+                              json_pack("{s:s, s:o?, s:o?}", "field", c->field, "before",
+                                        json_loads(c->before, JSON_DECODE_ANY, NULL), "after",
+                                        json_loads(c->after, JSON_DECODE_ANY, NULL)));
+    }
+    for (size_t i = 0; i < report->n_notes; i++) {
+        json_array_append_new(notes, json_string(report->notes[i]));
+    }
+    json_object_set_new(object, "result", json_string(report->existed ? result : "created"));
+    json_object_set_new(object, "changes", changes);
+    json_object_set_new(object, "notes", notes);
+    return object;
+}

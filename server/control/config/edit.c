@@ -1,0 +1,193 @@
+#include "server/control/config/edit.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "cluster/state/draft.h"
+#include "cluster/state/edits.h"
+#include "common/base/clock.h"
+#include "common/base/err.h"
+#include "common/proto/messages.h"
+#include "common/proto/revision.h"
+#include "server/control/config/edit_report.h"
+
+enum { TURN_MS = 5 };
+
+typedef Nodelink__V1__Command Command;
+typedef Nodelink__V1__ReplyHeader Header;
+
+struct edit {
+    struct nl_draft *draft;  // of a dry run; or NULL
+    struct nl_edit_report made;
+    char revision[NL_REVISION_SIZE];  // of the object that was compared; empty: there is none
+    void (*read_done)(struct nl_control_op *op, Header *header);
+    bool is_scan;
+    nl_edit_done done;
+};
+
+static const struct nl_state *state_of(const struct nl_control_op *op) {
+    return nl_cluster_state(op->control->server->cluster);
+}
+
+static void drop(void *kept) {
+    struct edit *edit = kept;
+    nl_draft_free(edit->draft);
+    nl_rpc_message_free((ProtobufCMessage *)edit->made.report);
+    free(edit);
+}
+
+static struct edit *edit_of(struct nl_control_op *op) {
+    if (op->kept == NULL) {
+        op->kept = calloc(1, sizeof(struct edit));
+        op->drop = drop;
+    }
+    return op->kept;
+}
+
+static void no_memory(const struct nl_control_op *op) {
+    nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
+}
+
+// ---- reading -----------------------------------------------------------------
+
+static void copy_turn(struct nl_control_op *op, Header *header) {
+    struct edit *edit = op->kept;
+    uint64_t end_ms = nl_clock_mono_ms() + TURN_MS;
+    if (edit->draft == NULL) {
+        edit->draft = nl_draft_new(state_of(op));
+    }
+    int rv = edit->draft != NULL ? 1 : NL_ENOMEM;
+    while (rv > 0 && nl_clock_mono_ms() < end_ms) {
+        rv = nl_draft_copy(edit->draft, state_of(op));
+    }
+    if (rv > 0) {
+        op->again = true;
+    } else if (rv < 0) {
+        no_memory(op);
+    } else {
+        edit->read_done(op, header);
+    }
+}
+
+void nl_edit_read(struct nl_control_op *op, void (*read_done)(struct nl_control_op *op, Header *)) {
+    op->read_done = read_done;
+    if (nl_message_has(op->request, "dry_run")) {
+        struct edit *edit = edit_of(op);
+        if (edit == NULL) {
+            nl_control_op_fail(op, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
+            return;
+        }
+        edit->read_done = read_done;
+        op->read_done = copy_turn;
+        op->is_scan = true;
+    }
+    nl_control_read(op, NULL);
+}
+
+// ---- comparing ---------------------------------------------------------------
+
+static const char *wanted_revision(const ProtobufCMessage *request) {
+    const ProtobufCFieldDescriptor *field =
+        protobuf_c_message_descriptor_get_field_by_name(request->descriptor, "if_revision");
+    size_t n;
+    return field != NULL ? *(char *const *)nl_message_values(request, field, &n) : "";
+}
+
+// A request that changes nothing passes, so that it can be repeated after a lost reply.
+static bool revision_ok(const struct nl_control_op *op, const struct edit *edit) {
+    const Nodelink__V1__EditReport *report = edit->made.report;
+    const char *wanted = wanted_revision(op->request);
+    if (wanted[0] == '\0' || strcmp(wanted, edit->revision) == 0 ||
+        (report != NULL && report->n_changes == 0)) {
+        return true;
+    }
+    if (report == NULL) {
+        nl_control_fail(op->call, NL_RPC_INVALID_ARGUMENT,
+                        "if_revision applies only to a request that creates or replaces an object");
+    } else {
+        nl_control_fail(op->call, NL_RPC_ABORTED,
+                        "failed: %s %s was %s after it was read (its revision is now %s); nothing "
+                        "was changed. Read it again, then repeat the change",
+                        NL_KIND_INFO[edit->made.kind].name, edit->made.name,
+                        report->existed ? "changed" : "removed", edit->revision);
+    }
+    return false;
+}
+
+bool nl_edit_compare(struct nl_control_op *op, const Command *command,
+                     const char *const *new_secrets) {
+    struct edit *edit = edit_of(op);
+    if (edit == NULL ||
+        nl_edit_report_make(state_of(op), command, new_secrets, &edit->made) != NL_OK) {
+        no_memory(op);
+        return false;
+    }
+    if (edit->made.report != NULL) {
+        nl_revision(nl_state_edited(state_of(op), command), edit->revision);
+    }
+    return revision_ok(op, edit);
+}
+
+Nodelink__V1__EditReport *nl_edit_report(const struct nl_control_op *op) {
+    return ((const struct edit *)op->kept)->made.report;
+}
+
+// ---- writing -----------------------------------------------------------------
+
+static void written(struct nl_control_op *op, struct nl_outcome outcome, Header *header) {
+    const struct edit *edit = op->kept;
+    if (outcome.code != NL_OUTCOME_STALE) {
+        edit->done(op, outcome, header);
+        return;
+    }
+    if (op->control->server->cluster == NULL || nl_rpc_call_time_left_ms(op->call) == 0) {
+        nl_control_fail(op->call, NL_RPC_ABORTED,
+                        "failed: another request changed %s at the same time; try again", op->what);
+        return;
+    }
+    struct nl_control_op *again = nl_control_op_again(op);
+    if (again != NULL) {
+        again->read_done = edit->read_done;
+        again->is_scan = edit->is_scan;
+        nl_control_read(again, NULL);
+    }
+}
+
+static void try_on_draft(struct nl_control_op *op, Header *header, const Command *command) {
+    const struct edit *edit = op->kept;
+    struct nl_outcome outcome = {.code = NL_OUTCOME_INVALID};
+    if (nl_draft_apply(edit->draft, state_of(op), command, &outcome) == NL_ENOMEM) {
+        no_memory(op);
+    } else {
+        edit->done(op, outcome, header);
+    }
+}
+
+struct nl_control_op *nl_edit_begin(struct nl_control_op *op, Header *header,
+                                    const Command *command, nl_edit_done done) {
+    struct edit *edit = op->kept;
+    edit->done = done;
+    if (edit->draft != NULL) {
+        try_on_draft(op, header, command);
+        return NULL;
+    }
+    struct nl_control_op *write = nl_control_op_again(op);
+    if (write != NULL) {
+        edit->read_done = op->read_done;
+        edit->is_scan = op->is_scan;
+        write->kept = edit;
+        write->drop = drop;
+        write->write_done = written;
+        op->kept = NULL;
+    }
+    return write;
+}
+
+void nl_edit_write(struct nl_control_op *write, const Command *command) {
+    struct edit *edit = write->kept;
+    Command guarded = *command;
+    if (nl_cluster_rules(write->control->server->cluster, NULL) >= NL_STATE_RULES_PLANS) {
+        guarded.if_revision = edit->revision;
+    }
+    nl_control_write(write, &guarded);
+}

@@ -1,0 +1,186 @@
+#include "tools/edit/edit.h"
+
+#include <string.h>
+
+#include "common/base/err.h"
+#include "common/proto/messages.h"
+#include "common/proto/plan.h"
+#include "common/proto/revision.h"
+#include "tools/core/definitions.h"
+#include "tools/run/batches.h"
+
+typedef Nodelink__V1__ConfigChange Change;
+
+enum { EDIT_VERSION = 16 };
+
+int nl_edit_check_version(const struct nl_cli *cli) {
+    uint32_t version;
+    return nl_run_need_version(cli, NULL, EDIT_VERSION, "editing single fields", &version);
+}
+
+json_t *nl_edit_definition(enum nl_kind kind, const ProtobufCMessage *record) {
+    json_t *definition = nl_definition(kind, record);
+    json_object_del(definition, "paused");
+    return definition;
+}
+
+// Health checks took their user and environment from the command, and must follow its changes.
+static json_t *without_derived(const Nodelink__V1__ScheduleRecord *stored) {
+    Nodelink__V1__ScheduleRecord record = *stored;
+    Nodelink__V1__Schedule schedule = *stored->schedule;
+    struct nl_plan_copy copy;
+    nl_plan_copy(schedule.plan, &copy);
+    if (copy.spec.job[0] == '\0') {
+        nl_plan_clear_derived(&copy.plan);
+    }
+    schedule.plan = &copy.plan;
+    record.schedule = &schedule;
+    return nl_edit_definition(NL_KIND_SCHEDULE, &record.base);
+}
+
+int nl_edit_parse(const struct nl_cli *cli, enum nl_kind kind, json_t *definition,
+                  const char *revision, Change **ret) {
+    const char *name = json_string_value(json_object_get(definition, "name")), *method;
+    char why[512] = "";
+    int rv = nl_definition_parse(kind, definition, ret, why, sizeof why);
+    if (rv == NL_OK) {
+        rv = nl_request_set_options(nl_change_request(*ret, &method), false, revision);
+    }
+    Nodelink__V1__SetScheduleRequest *request = rv == NL_OK ? (*ret)->schedule : NULL;
+    if (request != NULL && request->owner == NULL) {
+        request->owner = (void *)nl_message_new(&nodelink__v1__schedule_owner__descriptor);
+        if (request->owner != NULL) {
+            request->owner->keep = true;
+        } else {
+            rv = NL_ENOMEM;
+        }
+    }
+    return rv == NL_OK
+               ? NL_EXIT_OK
+               : nl_cli_usage(cli, "%s %s: %s", NL_KIND_INFO[kind].name, nl_message_text(name),
+                              rv == NL_EINVAL ? why : "out of memory");
+}
+
+int nl_edit_seal(struct nl_cli *cli, struct nl_run_secrets *secrets, bool with_verify,
+                 Nodelink__V1__Schedule *schedule) {
+    const struct nl_run_plan of = {.secrets = secrets};
+    struct nl_run_sealed sealed = {0};
+    struct nl_plan_copy copy;
+    nl_plan_copy(schedule->plan, &copy);
+    struct nl_run_batches request = {.plan = copy.plan, .verify = copy.verify};
+    with_verify = with_verify && copy.plan.verify != NULL;
+    request.plan.verify = with_verify ? &request.verify : NULL;
+    int rc = nl_run_seal_schedule(cli, &of, schedule->selection, &request, &sealed);
+    request.plan.verify = with_verify ? &request.verify : copy.plan.verify;
+    ProtobufCMessage *plan = rc == NL_EXIT_OK ? nl_message_clone(&request.plan.base) : NULL;
+    if (plan != NULL) {
+        protobuf_c_message_free_unpacked(&schedule->plan->base, NULL);
+        schedule->plan = (void *)plan;
+    } else if (rc == NL_EXIT_OK) {
+        rc = nl_cli_usage(cli, "out of memory");
+    }
+    nl_run_sealed_close(&sealed);
+    return rc;
+}
+
+ProtobufCMessage *nl_edit_save(const struct nl_cli *cli, enum nl_kind kind, const char *name,
+                               const Change *change, bool dry_run, int *ret_exit) {
+    struct nl_client_call call = {.repeat = dry_run ? NL_CLIENT_READ : NL_CLIENT_IDEMPOTENT};
+    char what[300];
+    call.request = nl_change_request(change, &call.method);
+    (void)nl_request_set_options(call.request, dry_run, NULL);
+    snprintf(what, sizeof what, "change %s %s", NL_KIND_INFO[kind].name, name);
+    return nl_cli_call(cli, &call, what, ret_exit);
+}
+
+// ---- the command -------------------------------------------------------------
+
+static int add_secrets(struct nl_cli *cli, const struct nl_arg_list *given,
+                       Nodelink__V1__Schedule *schedule) {
+    struct nl_run_secrets *secrets = NULL;
+    int rc = nl_run_read_secrets(cli, given, false, &secrets);
+    const char *missing =
+        rc == NL_EXIT_OK ? nl_run_secret_missing(secrets, schedule->plan->spec->secrets) : NULL;
+    if (missing != NULL) {
+        rc = nl_cli_usage(cli,
+                          "the secrets of schedule %s are encrypted together; also give --secret "
+                          "%s=FILE, or drop the others with --unset spec.secrets",
+                          schedule->name, missing);
+    }
+    rc = rc == NL_EXIT_OK ? nl_edit_seal(cli, secrets, true, schedule) : rc;
+    nl_run_secrets_free(secrets);
+    return rc;
+}
+
+static int save(const struct nl_cli *cli, enum nl_kind kind, const char *name, const Change *change,
+                bool dry_run) {
+    int rc = NL_EXIT_OK;
+    ProtobufCMessage *reply = nl_edit_save(cli, kind, name, change, dry_run, &rc);
+    if (reply == NULL) {
+        return rc;
+    }
+    json_t *value = json_pack("{s:s, s:b}", "name", name, "dry_run", (int)dry_run);
+    if (kind == NL_KIND_SCHEDULE) {
+        bool no_agents = nl_message_has(reply, "no_agents");
+        json_object_set_new(value, "no_agents", json_boolean(no_agents));
+        if (no_agents) {
+            nl_cli_confirm(cli,
+                           "nodelink: warning: no agent that the owner may use matches '%s'; the "
+                           "schedule fails until one does",
+                           change->schedule->schedule->selection);
+        }
+    }
+    nl_definition_result(cli, kind, name, nl_reply_report(reply), dry_run, value);
+    nl_rpc_message_free(reply);
+    return rc;
+}
+
+static int edit(struct nl_cli *cli, enum nl_kind kind, const ProtobufCMessage *record,
+                const struct nl_edit_flag *flags, const struct nl_operands *operands,
+                const struct nl_edit_options *o) {
+    const struct nl_fields fields = {cli, kind, nl_definition_schema(kind),
+                                     kind == NL_KIND_SCHEDULE
+                                         ? without_derived((const void *)record)
+                                         : nl_edit_definition(kind, record)};
+    char revision[NL_REVISION_SIZE];
+    Change *change = NULL;
+    nl_revision(record, revision);
+    int rc = fields.schema != NULL && fields.definition != NULL
+                 ? nl_edit_apply_flags(&fields, flags, operands)
+                 : nl_cli_usage(cli, "out of memory");
+    if (rc == NL_EXIT_OK) {
+        rc = nl_edit_parse(cli, kind, fields.definition,
+                           o->if_revision != NULL ? o->if_revision : revision, &change);
+    }
+    if (change != NULL && rc == NL_EXIT_OK && o->secrets.count > 0) {
+        rc = add_secrets(cli, &o->secrets, change->schedule->schedule);
+    }
+    if (change != NULL && rc == NL_EXIT_OK) {
+        rc = save(cli, kind, nl_definition_name(kind, record), change, o->dry_run);
+    }
+    nl_change_free(change);
+    json_decref(fields.schema);
+    json_decref(fields.definition);
+    return rc;
+}
+
+int nl_edit_run(struct nl_cli *cli, enum nl_kind kind, const struct nl_edit_flag *flags,
+                const struct nl_operands *operands, const struct nl_edit_options *options) {
+    static const char *const NO_FIELDS[] = {"dry-run", "if-revision", NULL};
+    const ProtobufCMessage *record = NULL;
+    if (operands->command == NULL && nl_args_typed_beside(operands, NO_FIELDS) == NULL) {
+        return nl_cli_usage(cli, "name a field to change; see nodelink %s --help",
+                            cli->command->name);
+    }
+    if (options->if_revision != NULL && options->if_revision[0] == '\0') {
+        return nl_cli_usage(cli, "--if-revision: the value is empty");
+    }
+    int rc = nl_edit_check_version(cli);
+    ProtobufCMessage *reply =
+        rc == NL_EXIT_OK ? nl_definition_read(cli, kind, operands->items[0], &record, &rc) : NULL;
+    if (reply != NULL) {
+        rc = edit(cli, kind, record, flags, operands, options);
+    }
+    nl_rpc_message_free(reply);
+    return rc;
+}

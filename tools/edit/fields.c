@@ -1,0 +1,191 @@
+#include "tools/edit/fields.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/err.h"
+#include "tools/config/yaml_read.h"
+
+enum { PATH_SIZE = 256, DEPTH_MAX = 6 };
+
+struct path {
+    char text[PATH_SIZE];
+    const char *keys[DEPTH_MAX];  // point into `text`
+    size_t n;
+    json_t *schema;  // of the last key; borrowed
+};
+
+// False: the kind has no such field. The keys of a mapping such as `labels` may contain dots.
+static bool resolve(const struct nl_fields *fields, const char *text, struct path *ret) {
+    char *rest = ret->text;
+    ret->n = 0;
+    ret->schema = fields->schema;
+    if ((size_t)snprintf(ret->text, sizeof ret->text, "%s", text) >= sizeof ret->text) {
+        return false;
+    }
+    while (rest != NULL && ret->n < DEPTH_MAX && json_is_object(ret->schema)) {
+        json_t *properties = json_object_get(ret->schema, "properties");
+        const char *key = strsep(&rest, properties != NULL ? "." : "");
+        ret->keys[ret->n++] = key;
+        ret->schema = properties != NULL ? json_object_get(properties, key)
+                                         : json_object_get(ret->schema, "additionalProperties");
+    }
+    return rest == NULL && json_is_object(ret->schema);
+}
+
+static int resolve_writable(const struct nl_fields *fields, const char *text, struct path *ret) {
+    const char *kind = NL_KIND_INFO[fields->kind].name;
+    if (!resolve(fields, text, ret)) {
+        return nl_cli_usage(fields->cli,
+                            "a %s has no field '%s'; the manual's page \"Object definitions\" "
+                            "lists the fields",
+                            kind, text);
+    }
+    if (json_is_true(json_object_get(ret->schema, "readOnly")) || strcmp(text, "name") == 0) {
+        return nl_cli_usage(fields->cli, "the field %s of a %s cannot be changed", text, kind);
+    }
+    return NL_EXIT_OK;
+}
+
+// The value at the first `n` keys of the path; or NULL.
+static json_t *value_at(const struct nl_fields *fields, const struct path *path, size_t n) {
+    json_t *value = fields->definition;
+    for (size_t i = 0; i < n; i++) {
+        value = json_object_get(value, path->keys[i]);
+    }
+    return value;
+}
+
+json_t *nl_field_get(const struct nl_fields *fields, const char *path) {
+    struct path resolved;
+    return resolve(fields, path, &resolved) ? value_at(fields, &resolved, resolved.n) : NULL;
+}
+
+// ---- changing ----------------------------------------------------------------
+
+static void remove_alternatives(json_t *object, const char *key) {
+    static const char *const COMMANDS[] = {"cmd", "argv", "script", "job", NULL};
+    static const char *const TIMES[] = {"cron", "every_ms", "at_ms", NULL};
+    static const char *const PAUSES[] = {"pause_ms", "ask", NULL};
+    static const char *const *const GROUPS[] = {COMMANDS, TIMES, PAUSES};
+    if (nl_args_among(key, COMMANDS)) {
+        json_object_del(object, "input");  // of an uploaded script
+        if (json_object_get(object, "job") != NULL && strcmp(key, "job") != 0) {
+            json_object_del(object, "parameters");
+        }
+    }
+    if (strcmp(key, "owner") == 0) {
+        json_object_del(object, "owner_removed");
+    }
+    for (size_t i = 0; i < sizeof GROUPS / sizeof *GROUPS; i++) {
+        for (size_t k = 0; nl_args_among(key, GROUPS[i]) && GROUPS[i][k] != NULL; k++) {
+            json_object_del(object, GROUPS[i][k]);
+        }
+    }
+}
+
+static bool is_user_key(const struct path *path) {
+    const char *parent = path->n > 1 ? path->keys[path->n - 2] : "";
+    return strstr(parent, "labels") != NULL || strcmp(parent, "parameters") == 0;
+}
+
+int nl_field_put(const struct nl_fields *fields, const char *path, json_t *value) {
+    struct path resolved;
+    json_t *object = fields->definition;
+    int rc = value != NULL ? resolve_writable(fields, path, &resolved)
+                           : nl_cli_usage(fields->cli, "%s: the value is not UTF-8", path);
+    if (value == NULL || rc != NL_EXIT_OK) {
+        json_decref(value);
+        return rc;
+    }
+    for (size_t i = 0; i + 1 < resolved.n; i++) {
+        if (json_object_get(object, resolved.keys[i]) == NULL) {
+            json_object_set_new(object, resolved.keys[i], json_object());
+        }
+        object = json_object_get(object, resolved.keys[i]);
+    }
+    const char *key = resolved.keys[resolved.n - 1];
+    if (!is_user_key(&resolved) && !json_is_false(value) &&
+        !json_equal(value, json_object_get(object, key))) {
+        remove_alternatives(object, key);
+    }
+    return json_object_set_new(object, key, value) == 0
+               ? NL_EXIT_OK
+               : nl_cli_usage(fields->cli, "%s: the name is not UTF-8", path);
+}
+
+int nl_field_unset(const struct nl_fields *fields, const char *path) {
+    struct path resolved;
+    int rc = resolve_writable(fields, path, &resolved);
+    for (size_t n = rc == NL_EXIT_OK ? resolved.n : 0; n > 0; n--) {
+        json_t *parent = value_at(fields, &resolved, n - 1);
+        json_object_del(parent, resolved.keys[n - 1]);
+        if (json_object_size(parent) > 0) {
+            break;
+        }
+    }
+    return rc;
+}
+
+// ---- values ------------------------------------------------------------------
+
+static int on_list(void *user, const char *key) {
+    (void)user;
+    (void)key;
+    return NL_OK;
+}
+
+static int on_object(void *user, json_t *object, json_t *lines, struct nl_yaml_error *error) {
+    (void)lines;
+    (void)error;
+    *(json_t **)user = json_incref(json_object_iter_value(json_object_iter(object)));
+    return NL_OK;
+}
+
+// The reader takes a list of objects, and derives a number's unit from its key.
+static int set_yaml(const struct nl_fields *fields, const char *path, const struct path *resolved,
+                    const char *text) {
+    const char *key = resolved->keys[resolved->n - 1];
+    struct nl_yaml_error error = {0};
+    json_t *value = NULL;
+    char *document = NULL;
+    if (strpbrk(text, "\r\n") != NULL) {
+        return nl_cli_usage(fields->cli, "%s: write the value on one line", path);
+    }
+    const struct nl_yaml_handler handler = {
+        .schema =
+            json_pack("{s:{s:{s:s, s:{s:s, s:{s:O}}}}}", "properties", "list", "type", "array",
+                      "items", "type", "object", "properties", key, resolved->schema),
+        .list = on_list,
+        .object = on_object,
+        .user = (void *)&value};
+    int rv = NL_ENOMEM;
+    if (handler.schema != NULL && asprintf(&document, "list:\n- %s: %s\n", key, text) >= 0) {
+        rv = nl_yaml_read(document, &handler, &error);
+        free(document);
+    }
+    json_decref(handler.schema);
+    if (rv != NL_OK) {
+        json_decref(value);
+        return nl_cli_usage(fields->cli, "%s", rv == NL_EINVAL ? error.text : "out of memory");
+    }
+    return nl_field_put(fields, path, value);
+}
+
+int nl_field_set(const struct nl_fields *fields, const char *path, const char *text) {
+    struct path resolved;
+    int rc = resolve_writable(fields, path, &resolved);
+    if (rc != NL_EXIT_OK) {
+        return rc;
+    }
+    const char *type = json_string_value(json_object_get(resolved.schema, "type"));
+    if (type != NULL && strcmp(type, "string") != 0) {
+        return set_yaml(fields, path, &resolved, text);
+    }
+    if (json_is_true(json_object_get(resolved.schema, "writeOnly"))) {
+        return nl_cli_usage(fields->cli,
+                            "%s is a secret, and other users can see arguments; use --%s-file",
+                            path, path);
+    }
+    return nl_field_put(fields, path, json_string(text));
+}

@@ -1,0 +1,263 @@
+#include "tools/edit/flags.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/err.h"
+#include "common/base/fs.h"
+#include "tools/core/resources.h"
+#include "tools/run/run.h"
+
+enum { FILE_BYTES_MAX = 32768, PATH_SIZE = 320 };
+
+// One occurrence of a flag.
+struct use {
+    const struct nl_fields *fields;
+    const struct nl_edit_flag *flag;
+    char *text;  // a copy of the value, which may be split
+    bool first;
+};
+
+static int invalid(const struct use *u, const char *expected) {
+    return nl_cli_usage(u->fields->cli, "--%s: expected %s in UTF-8", u->flag->name, expected);
+}
+
+// ---- lists and mappings ------------------------------------------------------
+
+// A copy of the field's list, to be changed and put back.
+static json_t *list_of(const struct use *u) {
+    json_t *old = nl_field_get(u->fields, u->flag->path);
+    return old != NULL ? json_deep_copy(old) : json_array();
+}
+
+static bool add_words(json_t *list, char *text) {
+    for (const char *word; (word = strsep(&text, ",")) != NULL;) {
+        if (word[0] == '\0' || json_array_append_new(list, json_string(word)) != 0) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static int put_list(const struct use *u, json_t *list, bool ok, const char *expected) {
+    if (!ok) {
+        json_decref(list);
+        return invalid(u, expected);
+    }
+    return nl_field_put(u->fields, u->flag->path, list);
+}
+
+static int set_words(const struct use *u) {
+    json_t *list = u->first ? json_array() : list_of(u);
+    return put_list(u, list, add_words(list, u->text), "a list such as a,b");
+}
+
+static int set_pairs(const struct use *u, const char *separators) {
+    char *rest = u->text, *value, path[PATH_SIZE];
+    int rc = NL_EXIT_OK;
+    while (rc == NL_EXIT_OK && (value = strsep(&rest, separators)) != NULL) {
+        const char *key = strsep(&value, "=");
+        snprintf(path, sizeof path, "%s.%s", u->flag->path, key);
+        rc = key[0] != '\0' && value != NULL ? nl_field_put(u->fields, path, json_string(value))
+                                             : invalid(u, "KEY=VALUE");
+    }
+    return rc;
+}
+
+static int set_env(const struct use *u) {
+    size_t len = strcspn(u->text, "=");
+    if (len == 0 || u->text[len] != '=') {
+        return invalid(u, "KEY=VALUE");
+    }
+    json_t *list = list_of(u), *item = json_string(u->text);
+    size_t n = json_array_size(list), at = n;
+    for (size_t i = 0; i < n; i++) {  // of several with one key, the last counts
+        const char *old = json_string_value(json_array_get(list, i));
+        at = old != NULL && strncmp(old, u->text, len + 1) == 0 ? i : at;
+    }
+    int failed = at < n ? json_array_set_new(list, at, item) : json_array_append_new(list, item);
+    return put_list(u, list, failed == 0, "KEY=VALUE");
+}
+
+// Adds it if the list has none of this name. NULL: the name is not UTF-8.
+static json_t *find_parameter(json_t *list, const char *name) {
+    for (size_t i = 0; i < json_array_size(list); i++) {
+        const char *known = json_string_value(json_object_get(json_array_get(list, i), "name"));
+        if (known != NULL && strcmp(known, name) == 0) {
+            return json_array_get(list, i);
+        }
+    }
+    json_t *added = json_pack("{s:s}", "name", name);
+    return json_array_append_new(list, added) == 0 ? added : NULL;
+}
+
+static int set_parameter(const struct use *u) {
+    char *value = u->text;
+    json_t *list = list_of(u), *parameter = find_parameter(list, strsep(&value, "="));
+    if (u->flag->form == NL_FORM_CHOICES) {
+        json_t *choices = json_array();
+        bool ok = value != NULL && add_words(choices, value);
+        ok = json_object_set_new(parameter, "choices", choices) == 0 && ok;
+        return put_list(u, list, ok, "NAME=VALUE,VALUE");
+    }
+    json_t *fallback = value != NULL ? json_string(value) : json_null();
+    bool ok = json_object_set_new(parameter, "default", fallback) == 0;
+    return put_list(u, list, ok, "NAME or NAME=DEFAULT");
+}
+
+// ---- single values -----------------------------------------------------------
+
+static int set_name(const struct use *u) {
+    for (char *at = u->text; (at = strchr(at, '-')) != NULL;) {
+        *at = '_';
+    }
+    return nl_field_set(u->fields, u->flag->path, u->text);
+}
+
+static int set_number(const struct use *u) {
+    const char *zone = json_string_value(nl_field_get(u->fields, "timezone"));
+    uint64_t number = 0, unused = 0;
+    int rc = u->flag->form == NL_FORM_TIME
+                 ? nl_run_read_at(u->fields->cli, u->text, zone, &number)
+                 : nl_resources_read(u->fields->cli, NULL, u->text, &unused, &number);
+    return rc == NL_EXIT_OK
+               ? nl_field_put(u->fields, u->flag->path, json_integer((json_int_t)number))
+               : rc;
+}
+
+// The file's name is never printed: by mistake it may be the secret itself.
+static int set_from_file(const struct use *u) {
+    char *data = NULL;
+    size_t len = 0;
+    int rv =
+        nl_fs_read(strcmp(u->text, "-") == 0 ? "/dev/stdin" : u->text, FILE_BYTES_MAX, &data, &len);
+    if (rv != NL_OK) {
+        return nl_cli_usage(u->fields->cli,
+                            "--%s: cannot read the file (%s); give the name of a file, or -",
+                            u->flag->name, nl_strerror(rv));
+    }
+    int rc = len > 0 && strlen(data) == len
+                 ? nl_field_put(u->fields, u->flag->path, json_string(data))
+                 : invalid(u, "a file with text");
+    explicit_bzero(data, len);
+    free(data);
+    return rc;
+}
+
+static int apply_use(const struct use *u) {
+    switch (u->flag->form) {
+        case NL_FORM_TRUE:
+            return nl_field_put(u->fields, u->flag->path, json_true());
+        case NL_FORM_NAME:
+            return set_name(u);
+        case NL_FORM_WORDS:
+            return set_words(u);
+        case NL_FORM_LABELS:
+            return set_pairs(u, ",");
+        case NL_FORM_PAIR:
+            return set_pairs(u, "");
+        case NL_FORM_ENV:
+            return set_env(u);
+        case NL_FORM_PARAMETER:
+        case NL_FORM_CHOICES:
+            return set_parameter(u);
+        case NL_FORM_CPUS:
+        case NL_FORM_TIME:
+            return set_number(u);
+        case NL_FORM_FILE:
+            return set_from_file(u);
+        case NL_FORM_PAUSE:
+            if (strcmp(u->text, "ask") == 0) {
+                return nl_field_put(u->fields, "ask", json_true());
+            }
+            break;
+        case NL_FORM_VALUE:
+            break;
+    }
+    return nl_field_set(u->fields, u->flag->path, u->text);
+}
+
+// ---- the command line --------------------------------------------------------
+
+// An unset shell variable must not remove a setting.
+static int refuse_empty(const struct nl_fields *fields, const char *path) {
+    return nl_cli_usage(fields->cli, "%s: the value is empty; to remove the field, use --unset %s",
+                        path, path);
+}
+
+static int apply_set(const struct nl_fields *fields, char *text) {
+    const char *path = strsep(&text, "=");
+    if (text == NULL) {
+        return nl_cli_usage(fields->cli, "--set %s is not FIELD=VALUE", path);
+    }
+    return text[0] != '\0' ? nl_field_set(fields, path, text) : refuse_empty(fields, path);
+}
+
+// Times come in a second pass, because they depend on --timezone.
+static int apply_typed(const struct nl_fields *fields, const struct nl_edit_flag *flag,
+                       const struct nl_operands *operands, size_t index, bool times) {
+    const struct nl_arg_typed *typed = &operands->flags[index];
+    const struct nl_operands before = {.flags = operands->flags, .n_flags = index};
+    while (flag->name != NULL && strcmp(flag->name, typed->name) != 0) {
+        flag++;
+    }
+    const struct use use = {fields, flag, strdup(typed->value != NULL ? typed->value : "true"),
+                            !nl_args_was_typed(&before, typed->name)};
+    int rc = NL_EXIT_OK;
+    if (use.text == NULL) {
+        rc = nl_cli_usage(fields->cli, "out of memory");
+    } else if (strcmp(typed->name, "set") == 0 && !times) {
+        rc = apply_set(fields, use.text);
+    } else if (flag->name != NULL && (flag->form == NL_FORM_TIME) == times) {
+        rc = use.text[0] != '\0' ? apply_use(&use) : refuse_empty(fields, flag->path);
+    }
+    free(use.text);
+    return rc;
+}
+
+static int set_script(const struct nl_fields *fields, const char *path) {
+    struct nl_run_script script = {0};
+    int rc = nl_run_read_script(fields->cli, &script);
+    rc = rc == NL_EXIT_OK ? nl_field_put(fields, path, json_string(script.text)) : rc;
+    nl_run_script_close(&script);
+    return rc;
+}
+
+// As with `run`, a single word is a line for the shell, and "-" reads a script.
+static int set_command(const struct nl_fields *fields, const struct nl_operands *operands) {
+    bool in_spec = fields->kind == NL_KIND_SCHEDULE;
+    if (operands->n_command == 0 || operands->command[0][0] == '\0') {
+        return nl_cli_usage(fields->cli, "the command after -- is empty");
+    }
+    if (operands->n_command == 1 && fields->kind != NL_KIND_ROLE) {
+        if (strcmp(operands->command[0], "-") == 0) {
+            return set_script(fields, in_spec ? "spec.script" : "script");
+        }
+        return nl_field_put(fields, in_spec ? "spec.cmd" : "cmd",
+                            json_string(operands->command[0]));
+    }
+    json_t *argv = json_array();
+    for (size_t i = 0; argv != NULL && i < operands->n_command; i++) {
+        if (json_array_append_new(argv, json_string(operands->command[i])) != 0) {
+            json_decref(argv);
+            argv = NULL;
+        }
+    }
+    return nl_field_put(fields, in_spec ? "spec.argv" : "argv", argv);
+}
+
+int nl_edit_apply_flags(const struct nl_fields *fields, const struct nl_edit_flag *flags,
+                        const struct nl_operands *operands) {
+    int rc = NL_EXIT_OK;
+    for (size_t i = 0; rc == NL_EXIT_OK && i < operands->n_flags; i++) {
+        if (strcmp(operands->flags[i].name, "unset") == 0) {
+            rc = nl_field_unset(fields, operands->flags[i].value);
+        }
+    }
+    for (int pass = 0; pass < 2; pass++) {
+        for (size_t i = 0; rc == NL_EXIT_OK && i < operands->n_flags; i++) {
+            rc = apply_typed(fields, flags, operands, i, pass == 1);
+        }
+    }
+    return rc == NL_EXIT_OK && operands->command != NULL ? set_command(fields, operands) : rc;
+}

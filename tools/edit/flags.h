@@ -1,0 +1,35 @@
+// The flags of the `edit` commands. Each changes one field of a definition.
+#ifndef NODELINK_TOOLS_EDIT_FLAGS_H
+#define NODELINK_TOOLS_EDIT_FLAGS_H
+
+#include "tools/edit/fields.h"
+
+// How a flag's value becomes the field's.
+enum nl_flag_form {
+    NL_FORM_VALUE,      // as with --set
+    NL_FORM_TRUE,       // it takes none
+    NL_FORM_NAME,       // of an enumeration, with '-' for '_'
+    NL_FORM_WORDS,      // all occurrences, split at commas, replace the list
+    NL_FORM_LABELS,     // KEY=VALUE[,...]; other keys stay
+    NL_FORM_PAIR,       // one KEY=VALUE; other keys stay
+    NL_FORM_ENV,        // the same in a list
+    NL_FORM_PARAMETER,  // NAME[=DEFAULT]
+    NL_FORM_CHOICES,    // NAME=VALUE,...
+    NL_FORM_CPUS,
+    NL_FORM_PAUSE,  // a duration, or "ask"
+    NL_FORM_TIME,   // a duration from now, or a time in the schedule's zone
+    NL_FORM_FILE,   // the content of this file
+};
+
+struct nl_edit_flag {
+    const char *name;  // NULL ends a table
+    const char *path;
+    enum nl_flag_form form;
+};
+
+// Applies --unset, then the other flags in their order, then the command after `--`. Prints what is
+// wrong, and returns an exit code.
+int nl_edit_apply_flags(const struct nl_fields *fields, const struct nl_edit_flag *flags,
+                        const struct nl_operands *operands);
+
+#endif

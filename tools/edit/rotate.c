@@ -1,0 +1,291 @@
+// `nodelink secret rotate`: encrypts a new value for schedules, and changes nothing else.
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/json/changes.h"
+#include "common/proto/revision.h"
+#include "common/proto/users.h"
+#include "tools/cluster/node_change.h"
+#include "tools/core/commands.h"
+#include "tools/core/definitions.h"
+#include "tools/edit/edit.h"
+
+typedef Nodelink__V1__ScheduleRecord Record;
+
+struct options {
+    struct nl_arg_list schedules, others;
+    const char *owner;
+    bool dry_run, yes;
+};
+
+#define ARG(f) offsetof(struct options, f)
+static const struct nl_arg ARGS[] = {
+    {"schedule", 0, NL_ARG_LIST, ARG(schedules), "SCHEDULE", NULL, "Change this schedule"},
+    {"owner", 0, NL_ARG_STRING, ARG(owner), "USER", NULL,
+     "Change the schedules of this user that have the secret"},
+    {"secret", 0, NL_ARG_LIST, ARG(others), "NAME=FILE", NULL,
+     "The value of another secret of these schedules; a schedule's secrets are encrypted together"},
+    {"dry-run", 0, NL_ARG_BOOL, ARG(dry_run), NULL, NULL, "List the schedules and change nothing"},
+    {"yes", 'y', NL_ARG_BOOL, ARG(yes), NULL, NULL, "Do not ask for confirmation"},
+    {0},
+};
+
+struct step {
+    const Record *record;
+    Nodelink__V1__ConfigChange *change;  // owned
+};
+
+struct rotation {
+    struct nl_cli *cli;
+    const struct options *o;
+    const char *name;
+    struct nl_run_secrets *secrets;
+    struct step *steps;
+    size_t n;
+};
+
+static const struct nl_failure NOT_FOUND = {.code = "NOT_FOUND", .outcome = "failed"};
+
+static const Nodelink__V1__TaskSpec *spec_of(const Record *record) {
+    return record->schedule->plan->spec;
+}
+
+static bool contains(const char *const *texts, size_t n, const char *text) {
+    while (n > 0 && strcmp(texts[n - 1], text) != 0) {
+        n--;
+    }
+    return n > 0;
+}
+
+static int read_values(struct rotation *r, const char *file) {
+    const struct nl_arg_list *others = &r->o->others;
+    struct nl_arg_list all = {(const char **)calloc(others->count + 1, sizeof(char *)),
+                              others->count + 1};
+    char *first = NULL;
+    if (all.items == NULL || asprintf(&first, "%s=%s", r->name, file) < 0) {
+        free((void *)all.items);
+        return nl_cli_usage(r->cli, "out of memory");
+    }
+    all.items[0] = first;
+    for (size_t i = 0; i < others->count; i++) {
+        all.items[i + 1] = others->items[i];
+    }
+    int rc = nl_run_read_secrets(r->cli, &all, false, &r->secrets);
+    free(first);
+    free((void *)all.items);
+    return rc;
+}
+
+// ---- choosing ----------------------------------------------------------------
+
+static bool is_chosen(const struct rotation *r, const Record *record) {
+    const Nodelink__V1__TaskSpec *spec = spec_of(record);
+    const struct nl_arg_list *names = &r->o->schedules;
+    const char *owner = r->o->owner;
+    bool of_owner = owner == NULL ||
+                    (!record->owner_removed && (strcmp(spec->submitted_by, owner) == 0 ||
+                                                nl_user_names_match(spec->submitted_by, owner)));
+    return of_owner && spec->secrets != NULL &&
+           contains((const char *const *)spec->secrets->names, spec->secrets->n_names, r->name) &&
+           (names->count == 0 || contains(names->items, names->count, record->name));
+}
+
+static bool has_step(const struct rotation *r, const char *name) {
+    size_t n = r->n;
+    while (n > 0 && strcmp(r->steps[n - 1].record->name, name) != 0) {
+        n--;
+    }
+    return n > 0;
+}
+
+static int choose(struct rotation *r, const Nodelink__V1__ListSchedulesReply *all) {
+    const char *owner = r->o->owner != NULL ? r->o->owner : "";
+    const char *of = r->o->owner != NULL ? " of user " : "";
+    r->n = 0;
+    r->steps = calloc(all->n_schedules + 1, sizeof *r->steps);
+    if (r->steps == NULL) {
+        return nl_cli_usage(r->cli, "out of memory");
+    }
+    for (size_t i = 0; i < all->n_schedules; i++) {
+        if (is_chosen(r, all->schedules[i])) {
+            r->steps[r->n++].record = all->schedules[i];
+        }
+    }
+    for (size_t i = 0; i < r->o->schedules.count; i++) {
+        if (!has_step(r, r->o->schedules.items[i])) {
+            nl_cli_fail(r->cli, &NOT_FOUND,
+                        "there is no schedule %s%s%s with the secret %s; nothing was changed",
+                        r->o->schedules.items[i], of, owner, r->name);
+            return NL_EXIT_FAILED;
+        }
+    }
+    if (r->n == 0) {
+        nl_cli_fail(r->cli, &NOT_FOUND, "no schedule%s%s has the secret %s; nothing was changed",
+                    of, owner, r->name);
+    }
+    return r->n > 0 ? NL_EXIT_OK : NL_EXIT_FAILED;
+}
+
+// ---- checking ----------------------------------------------------------------
+
+static int prepare(const struct rotation *r, struct step *step) {
+    const Record *record = step->record;
+    const Nodelink__V1__TaskSpec *verify = record->schedule->plan->verify;
+    const char *missing = nl_run_secret_missing(r->secrets, spec_of(record)->secrets);
+    if (missing != NULL) {
+        return nl_cli_usage(r->cli,
+                            "schedule %s also has the secret %s, and they are encrypted together; "
+                            "add --secret %s=FILE. Nothing was changed",
+                            record->name, missing, missing);
+    }
+    struct nl_run_secrets *own = nl_run_secrets_pick(r->secrets, spec_of(record)->secrets);
+    json_t *definition = nl_edit_definition(NL_KIND_SCHEDULE, &record->base);
+    char revision[NL_REVISION_SIZE];
+    nl_revision(&record->base, revision);
+    int rc = own != NULL && definition != NULL
+                 ? nl_edit_parse(r->cli, NL_KIND_SCHEDULE, definition, revision, &step->change)
+                 : nl_cli_usage(r->cli, "out of memory");
+    if (rc == NL_EXIT_OK && step->change != NULL) {
+        rc = nl_edit_seal(r->cli, own, verify != NULL && verify->secrets != NULL,
+                          step->change->schedule->schedule);
+    }
+    json_decref(definition);
+    nl_run_secrets_free(own);
+    return rc;
+}
+
+static int check(const struct rotation *r, struct step *step) {
+    const char *name = step->record->name;
+    int rc = prepare(r, step);
+    ProtobufCMessage *reply =
+        rc == NL_EXIT_OK ? nl_edit_save(r->cli, NL_KIND_SCHEDULE, name, step->change, true, &rc)
+                         : NULL;
+    const Nodelink__V1__EditReport *report = reply != NULL ? nl_reply_report(reply) : NULL;
+    for (size_t i = 0; rc == NL_EXIT_OK && report != NULL && i < report->n_changes; i++) {
+        if (!report->changes[i]->secret) {
+            nl_cli_fail(r->cli,
+                        &(struct nl_failure){.code = "FAILED_PRECONDITION",
+                                             .outcome = "failed",
+                                             .next = "use nodelink schedule edit --secret"},
+                        "schedule %s: its field %s would change too; nothing was changed", name,
+                        report->changes[i]->field);
+            rc = NL_EXIT_FAILED;
+        }
+    }
+    nl_rpc_message_free(reply);
+    return rc == NL_EXIT_OK || rc == NL_EXIT_USAGE || rc == NL_EXIT_UNREACHABLE ? rc
+                                                                                : NL_EXIT_FAILED;
+}
+
+// ---- changing ----------------------------------------------------------------
+
+static json_t *step_json(const Record *record) {
+    return json_pack("{s:s, s:s, s:s, s:s}", "name", record->name, "owner",
+                     spec_of(record)->submitted_by, "selection", record->schedule->selection, "cmd",
+                     spec_of(record)->cmd);
+}
+
+static void print_steps(const struct rotation *r) {
+    static const char *const TITLES[] = {"SCHEDULE", "OWNER", "AGENTS", "COMMAND", NULL};
+    struct nl_table table;
+    nl_table_init(&table, TITLES);
+    for (size_t i = 0; i < r->n; i++) {
+        const Record *record = r->steps[i].record;
+        nl_table_add(&table, "%s", record->name);
+        nl_table_add(&table, "%s", spec_of(record)->submitted_by);
+        nl_table_add(&table, "%s", record->schedule->selection);
+        nl_table_add(&table, "%s", spec_of(record)->cmd);
+    }
+    nl_table_print(&table, stdout);
+    nl_table_close(&table);
+    fflush(stdout);
+}
+
+static bool is_confirmed(const struct rotation *r, int *ret_exit) {
+    const struct nl_node_options o = {.yes = r->o->yes, .dry_run = r->o->dry_run};
+    if (!nl_output_is_text(r->cli)) {
+        return true;
+    }
+    print_steps(r);
+    return nl_node_confirm(r->cli, &o,
+                           o.dry_run ? "These commands would be able to read the new value."
+                                     : "These commands will be able to read the new value.",
+                           0, ret_exit);
+}
+
+// Continues after a failure, because the old value may no longer work.
+static int save_all(const struct rotation *r) {
+    json_t *results = json_array();
+    size_t failed = 0;
+    for (size_t i = 0; i < r->n; i++) {
+        const Record *record = r->steps[i].record;
+        int rc = NL_EXIT_OK;
+        ProtobufCMessage *reply = nl_edit_save(r->cli, NL_KIND_SCHEDULE, record->name,
+                                               r->steps[i].change, r->o->dry_run, &rc);
+        const Nodelink__V1__EditReport *report = reply != NULL ? nl_reply_report(reply) : NULL;
+        json_t *result = nl_json_report(step_json(record), report);
+        if (reply != NULL) {
+            nl_definition_confirm(r->cli, NL_KIND_SCHEDULE, record->name, report, r->o->dry_run);
+        } else {
+            json_object_set_new(result, "result", json_string("unconfirmed"));
+            failed++;
+        }
+        json_array_append_new(results, result);
+        nl_rpc_message_free(reply);
+    }
+    nl_output_value(r->cli, json_pack("{s:s, s:b, s:o}", "secret", r->name, "dry_run",
+                                      (int)r->o->dry_run, "schedules", results));
+    if (failed > 0) {
+        nl_cli_confirm(r->cli, "%zu of %zu schedules may still have the old value; run this again.",
+                       failed, r->n);
+    }
+    return failed == 0 ? NL_EXIT_OK : NL_EXIT_FAILED;
+}
+
+static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+    Nodelink__V1__ListSchedulesRequest request = NODELINK__V1__LIST_SCHEDULES_REQUEST__INIT;
+    const struct nl_client_call call = {
+        .method = "ListSchedules", .request = &request.base, .repeat = NL_CLIENT_READ};
+    struct rotation r = {.cli = cli, .o = options, .name = operands->items[0]};
+    if (r.o->schedules.count == 0 && (r.o->owner == NULL || r.o->owner[0] == '\0')) {
+        return nl_cli_usage(cli,
+                            "give --schedule or --owner, because another user's schedule can have "
+                            "a secret with the same name");
+    }
+    int rc = read_values(&r, operands->items[1]);
+    rc = rc == NL_EXIT_OK ? nl_edit_check_version(cli) : rc;
+    ProtobufCMessage *all =
+        rc == NL_EXIT_OK ? nl_cli_call(cli, &call, "list schedules", &rc) : NULL;
+    rc = all != NULL ? choose(&r, (const void *)all) : rc;
+    for (size_t i = 0; rc == NL_EXIT_OK && i < r.n; i++) {
+        rc = check(&r, &r.steps[i]);
+    }
+    if (rc == NL_EXIT_OK && is_confirmed(&r, &rc)) {
+        rc = save_all(&r);
+    }
+    for (size_t i = 0; i < r.n; i++) {
+        nl_change_free(r.steps[i].change);
+    }
+    free(r.steps);
+    nl_rpc_message_free(all);
+    nl_run_secrets_free(r.secrets);
+    return rc;
+}
+
+const struct nl_command NL_CMD_SECRET_ROTATE = {
+    .name = "secret rotate",
+    .operands = "NAME FILE",
+    .summary = "Give schedules a new value of a secret",
+    .details =
+        "The value is encrypted for the agents that match each schedule now, including new ones. "
+        "Nothing else changes. All schedules are checked before the first one is changed, and one "
+        "that changes meanwhile is refused.\n",
+    .examples =
+        "nodelink secret rotate db new-password --owner backup-bot\n"
+        "nodelink secret rotate db new-password --schedule backup --schedule report\n",
+    .args = ARGS,
+    .options_size = sizeof(struct options),
+    .min = 2,
+    .max = 2,
+    .run = run,
+};
