@@ -70,6 +70,9 @@ int nl_apply_user_set(struct nl_apply *a, const Nodelink__V1__UserSet *m) {
     if (m->user == NULL) {
         return nl_apply_done(a, NL_OUTCOME_INVALID, 0);
     }
+    if (m->restore_sso && nl_state_links_users(a->state)) {
+        return nl_restore_sso_user(a, m);
+    }
     size_t missing = nl_missing_role(a->state, m->user->roles, m->user->n_roles);
     if (missing > 0) {
         return nl_apply_done(a, NL_OUTCOME_NOTHING, missing);

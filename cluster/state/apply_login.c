@@ -357,6 +357,28 @@ int nl_apply_sso_login(struct nl_apply *a, const Nodelink__V1__SsoLogin *m) {
     return rv == NL_OK && a->outcome.code == NL_OUTCOME_OK ? limit_sessions(state, &token) : rv;
 }
 
+// The user gets no token, and the next login replaces the groups.
+int nl_restore_sso_user(struct nl_apply *a, const Nodelink__V1__UserSet *m) {
+    char buffer[NL_STATE_USER_NAME_MAX + 1];
+    char *name = nl_stored_user_name(a->state, m->user->name, buffer);
+    const Record *old = nl_state_access(a->state, NL_ACCESS_USER, name);
+    Record record = NODELINK__V1__ACCESS_RECORD__INIT;
+    struct member member;
+    if (!is_right_user(a->state, name, old, m->user->identity)) {
+        return nl_apply_done(a, NL_OUTCOME_CONFLICT, 0);
+    }
+    if (old != NULL) {
+        return nl_apply_done(a, NL_OUTCOME_OK, 0);
+    }
+    if (!map_groups(a->state, m->user, NULL, &member)) {
+        return nl_apply_done(a, NL_OUTCOME_INVALID, 0);
+    }
+    member.user.name = name;
+    record.user = &member.user;
+    record.user_id = m->new_user_id;
+    return nl_access_store(a, NL_ACCESS_USER, name, &record, 0);
+}
+
 static bool is_session_of(const struct nl_state *state, const Token *token, const void *user) {
     (void)state;
     return token->kind == KIND(SSO) && strcmp(token->user, user) == 0;

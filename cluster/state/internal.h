@@ -541,6 +541,7 @@ int nl_access_make_room(struct nl_state *state, uint32_t n);
 typedef bool (*nl_token_filter)(const struct nl_state *state, const Nodelink__V1__UserToken *token,
                                 const void *argument);
 int nl_tokens_drop(struct nl_state *state, nl_token_filter matches, const void *argument);
+int nl_restore_sso_user(struct nl_apply *a, const Nodelink__V1__UserSet *m);
 int nl_invitations_drop(struct nl_state *state);  // all that were not redeemed
 
 // ---- rights.c ----

@@ -13,21 +13,57 @@ static const Nodelink__V1__User *next(const struct nl_state *state,
     return record != NULL ? record->user : NULL;
 }
 
+struct spellings {
+    const struct nl_state *state;
+    char name[NL_STATE_USER_NAME_MAX + 1];
+    const Nodelink__V1__User *found;
+    size_t n;
+};
+
+// Whether a user's name starts with the first `len` bytes of s->name, and is longer.
+static bool is_prefix(struct spellings *s, size_t len) {
+    char saved = s->name[len];
+    s->name[len] = '\0';
+    const Nodelink__V1__AccessRecord *record =
+        nl_state_access_next(s->state, NL_ACCESS_USER, s->name);
+    s->name[len] = saved;
+    return record != NULL && strncmp(record->user->name, s->name, len) == 0;
+}
+
+// Tries both cases of each letter from `at` on, as long as some user's name starts that way. This
+// avoids a scan of all users for each user that one command adds.
+// NOLINTNEXTLINE(misc-no-recursion): the depth is at most the length of a name
+static void find_spellings(struct spellings *s, size_t at) {
+    while (s->name[at] != '\0' && ((s->name[at] | 0x20) < 'a' || (s->name[at] | 0x20) > 'z')) {
+        at++;
+    }
+    if (s->name[at] == '\0') {
+        const Nodelink__V1__AccessRecord *record =
+            nl_state_access(s->state, NL_ACCESS_USER, s->name);
+        s->found = record != NULL ? record->user : s->found;
+        s->n += record != NULL;
+        return;
+    }
+    for (int i = 0; i < 2; i++) {
+        s->name[at] ^= 0x20;
+        if (s->name[at + 1] == '\0' || is_prefix(s, at + 1)) {
+            find_spellings(s, at + 1);
+        }
+    }
+}
+
 const Nodelink__V1__User *nl_state_find_user(const struct nl_state *state, const char *name,
                                              bool *ret_ambiguous) {
     const Nodelink__V1__AccessRecord *record = nl_state_access(state, NL_ACCESS_USER, name);
-    const Nodelink__V1__User *found = NULL, *user = NULL;
+    struct spellings s = {.state = state};
     *ret_ambiguous = false;
-    if (record != NULL || !nl_is_email_address(name)) {
+    if (record != NULL || !nl_is_email_address(name) || strlen(name) >= sizeof s.name) {
         return record != NULL ? record->user : NULL;
     }
-    while ((user = next(state, user)) != NULL) {
-        if (nl_user_names_match(user->name, name)) {
-            *ret_ambiguous = found != NULL;
-            found = user;
-        }
-    }
-    return *ret_ambiguous ? NULL : found;
+    snprintf(s.name, sizeof s.name, "%s", name);
+    find_spellings(&s, 0);
+    *ret_ambiguous = s.n > 1;
+    return *ret_ambiguous ? NULL : s.found;
 }
 
 const Nodelink__V1__User *nl_state_linked_user(const struct nl_state *state,

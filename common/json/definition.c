@@ -93,8 +93,18 @@ json_t *nl_definition(enum nl_kind kind, const ProtobufCMessage *record) {
     return object;
 }
 
+json_t *nl_definition_of_sso_user(const Nodelink__V1__User *user) {
+    json_t *object = json_pack("{s:s, s:[]}", "name", user->name, "sso_groups");
+    nl_json_put(object, "sso_groups", &user->base, "sso_groups");
+    nl_json_put(object, "identity", &user->base, "identity");
+    return object;
+}
+
 json_t *nl_definition_of_change(enum nl_kind kind, const Change *change) {
     const struct nl_kind_info *info = &NL_KIND_INFO[kind];
+    if (change->access != NULL && change->access->restore_sso) {
+        return nl_definition_of_sso_user(change->access->set_user);
+    }
     json_t *object = message_json(info, follow(&change->base, info->set_path));
     const Nodelink__V1__SetScheduleRequest *request = change->schedule;
     if (request != NULL && request->owner != NULL) {

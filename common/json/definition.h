@@ -77,6 +77,8 @@ int nl_definition_parse(enum nl_kind kind, json_t *object, Nodelink__V1__ConfigC
                         char *error_text, size_t error_size);
 // As nl_definition, for the result of nl_definition_parse.
 json_t *nl_definition_of_change(enum nl_kind kind, const Nodelink__V1__ConfigChange *change);
+// What a file needs to create a single sign-on user again (ChangeAccessRequest.restore_sso).
+json_t *nl_definition_of_sso_user(const Nodelink__V1__User *user);
 Nodelink__V1__ConfigChange *nl_definition_removal(enum nl_kind kind, const char *name);
 
 // The request inside a change, and the method that takes it; borrowed. NULL: it has none.

@@ -28,20 +28,23 @@ static const char SFTP_OF_OLDER_CLIENTS[] =
     "echo 'sftp-server is not installed on this host; install it (Debian: openssh-sftp-server), "
     "or use nodelink cp' >&2; exit 127";
 
+static bool runs_script(const Nodelink__V1__TaskSpec *spec, const char *script) {
+    return spec->builtin[0] == '\0' && spec->n_argv == 5 && strcmp(spec->argv[0], "/bin/sh") == 0 &&
+           strcmp(spec->argv[1], "-c") == 0 && strcmp(spec->argv[2], script) == 0;
+}
+
+const char *nl_ssh_program(const Nodelink__V1__TaskSpec *spec) {
+    return runs_script(spec, NL_SSH_LAUNCHER) ? spec->argv[4] : NULL;
+}
+
 char *nl_ssh_describe(const Nodelink__V1__TaskSpec *spec) {
+    const char *program = nl_ssh_program(spec);
     char *text = NULL;
-    if (spec->builtin[0] != '\0' || spec->n_argv != 5 || strcmp(spec->argv[0], "/bin/sh") != 0 ||
-        strcmp(spec->argv[1], "-c") != 0) {
-        return NULL;
-    }
-    const char *program = spec->argv[4];
-    if (strcmp(spec->argv[2], NL_SSH_SFTP) == 0 ||
-        strcmp(spec->argv[2], SFTP_OF_OLDER_CLIENTS) == 0) {
+    if (runs_script(spec, NL_SSH_SFTP) || runs_script(spec, SFTP_OF_OLDER_CLIENTS)) {
         return strdup("(ssh) sftp");
     }
-    bool known = strcmp(spec->argv[2], NL_SSH_LAUNCHER) == 0;
-    return known && asprintf(&text, "(ssh) %s%s[private command line]", program,
-                             program[0] != '\0' ? " " : "") >= 0
+    return program != NULL && asprintf(&text, "(ssh) %s%s[private command line]", program,
+                                       program[0] != '\0' ? " " : "") >= 0
                ? text
                : NULL;
 }

@@ -20,6 +20,9 @@ bool nl_task_hangs_up(const Nodelink__V1__TaskSpec *spec);
 extern const char NL_SSH_LAUNCHER[], NL_SSH_SFTP[];
 // How such a task is shown; owned. NULL: it is another task, or there is no memory.
 char *nl_ssh_describe(const Nodelink__V1__TaskSpec *spec);
+// The PROGRAM of a task with NL_SSH_LAUNCHER, which may be empty. NULL: it is another task.
+const char *nl_ssh_program(const Nodelink__V1__TaskSpec *spec);
+enum { NL_SSH_LINE_MAX = 120 * 1024 };  // bytes of a command line
 
 // The builtin that connects to argv[0]. It sends its standard input to that target unchanged. Its
 // output is a series of frames: a big-endian 32-bit length, then that many bytes from the target.

@@ -818,3 +818,70 @@ const char *nl_selector_next_name(struct nl_selector *c, const char *after) {
     }
     return next;
 }
+
+// ---- for an index ----------------------------------------------------------
+
+// Visits the labels from *at on that are alternatives to each other, and moves *at behind them.
+static size_t visit_key(const struct nl_selector *c, size_t *at, nl_selector_visit visit,
+                        void *user, bool choose) {
+    static const struct nl_selector_source ALL = {NL_SOURCE_PREFIX, "", 0, NULL};
+    const struct label *first = &c->labels[*at];
+    size_t size = 0;
+    for (; *at < c->n_labels && compare_labels(first, &c->labels[*at]) == 0; ++*at) {
+        const struct label *label = &c->labels[*at];
+        const struct nl_selector_source source = {NL_SOURCE_LABEL, label->key, strlen(label->key),
+                                                  label->value};
+        size += visit(user, label->fact != NULL ? &ALL : &source, choose);
+    }
+    return size;
+}
+
+// Every key must match, so the one with the fewest agents is enough. SIZE_MAX: there is no key.
+static size_t visit_rarest_key(const struct nl_selector *c, enum mode mode, nl_selector_visit visit,
+                               void *user, bool choose) {
+    size_t least = SIZE_MAX, rarest = 0;
+    for (size_t at = 0; at < c->n_labels;) {
+        size_t first = at, size = visit_key(c, &at, visit, user, false);
+        if (c->labels[first].mode == mode && size < least) {
+            least = size;
+            rarest = first;
+        }
+    }
+    return choose && least != SIZE_MAX ? visit_key(c, &rarest, visit, user, true) : least;
+}
+
+static size_t visit_added(struct nl_selector *c, nl_selector_visit visit, void *user, bool choose) {
+    struct nl_selector_source source = {NL_SOURCE_PREFIX, "", 0, NULL};
+    if (c->everybody) {
+        return visit(user, &source, choose);
+    }
+    size_t size = visit_rarest_key(c, ADD, visit, user, choose);
+    size = size != SIZE_MAX ? size : 0;
+    for (size_t i = 0; i < c->n_wilds; i++) {
+        source.text = c->wilds[i].text;
+        source.len = strcspn(source.text, "*?[");
+        size += c->wilds[i].mode == ADD ? visit(user, &source, choose) : 0;
+    }
+    for (size_t i = 0; i < c->n_names; i++) {
+        const char *id = c->names[i].id;
+        source = (struct nl_selector_source){NL_SOURCE_NAME, id, strlen(id), NULL};
+        size += c->names[i].mode == ADD ? visit(user, &source, choose) : 0;
+    }
+    for (size_t i = 0; i < c->n_groups; i++) {
+        const struct group *group = &c->groups[i];
+        size += group->mode == ADD ? nl_selector_sources(group->choose, visit, user, choose) : 0;
+    }
+    return size;
+}
+
+size_t nl_selector_sources(struct nl_selector *c, nl_selector_visit visit, void *user,
+                           bool choose) {
+    if (!c->sorted) {
+        sort(c);
+    }
+    size_t added = visit_added(c, visit, user, false);
+    if (visit_rarest_key(c, KEEP, visit, user, false) < added) {
+        return visit_rarest_key(c, KEEP, visit, user, choose);
+    }
+    return choose ? visit_added(c, visit, user, true) : added;
+}

@@ -95,6 +95,20 @@ bool nl_selector_only_names(const struct nl_selector *c);
 // The first name that sorts after this one, by strcmp; NULL: there is none. Borrowed.
 const char *nl_selector_next_name(struct nl_selector *c, const char *after);
 
+// A set of agents that an index can find without looking at the others.
+struct nl_selector_source {
+    enum { NL_SOURCE_NAME, NL_SOURCE_PREFIX, NL_SOURCE_LABEL } kind;
+    const char *text;  // the id, the start of the ids, or the label's key
+    size_t len;        // of `text`, which may continue
+    const char *value;
+};
+// Returns the number of agents in the source. `chosen`: they are candidates.
+typedef size_t (*nl_selector_visit)(void *user, const struct nl_selector_source *source,
+                                    bool chosen);
+// Finds small sources that together contain every agent that the selector takes, and returns the
+// sum of their sizes. With `choose`, it also visits each of them as chosen.
+size_t nl_selector_sources(struct nl_selector *c, nl_selector_visit visit, void *user, bool choose);
+
 // Compares ids in natural order: a2 before a10.
 int nl_selector_order(const char *a, const char *b);
 // Appends distinct ids, given in any order, as a selector: "web-[1-20],db". NL_OK, NL_ENOMEM.

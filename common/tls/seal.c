@@ -215,31 +215,30 @@ bool nl_sealed_ok(const void *sealed, size_t len) {
     return content == len - 2 - bytes && memcmp(data + 2 + bytes, TYPE, sizeof TYPE) == 0;
 }
 
-static bool is_recipient(CMS_RecipientInfo *info, X509 *cert) {
-    STACK_OF(CMS_RecipientEncryptedKey) *keys = CMS_RecipientInfo_kari_get0_reks(info);
-    for (int i = 0; i < sk_CMS_RecipientEncryptedKey_num(keys); i++) {
-        if (CMS_RecipientEncryptedKey_cert_cmp(sk_CMS_RecipientEncryptedKey_value(keys, i), cert) ==
-            0) {
-            return true;
-        }
+// A recipient is identified by its certificate's issuer and serial number, which is random. Parsing
+// the whole certificate would also decode its key, which is slow.
+bool nl_sealed_names(const void *sealed, size_t len, const char *certificate) {
+    BIO *in = BIO_new_mem_buf(certificate, -1);
+    char *name = NULL, *header = NULL;
+    unsigned char *der = NULL;
+    long der_len = 0, content = 0;
+    int tag = 0, tag_class = 0;
+    bool ok = in != NULL && PEM_read_bio(in, &name, &header, &der, &der_len) == 1;
+    const unsigned char *at = der, *start = der;
+    // Enter Certificate and TBSCertificate, skip the version, and stop at the serial number.
+    while (ok && (tag != V_ASN1_INTEGER || tag_class != V_ASN1_UNIVERSAL)) {
+        at += tag == V_ASN1_SEQUENCE ? 0 : content;
+        start = at;
+        ok = at < der + der_len &&
+             (ASN1_get_object(&at, &content, &tag, &tag_class, der + der_len - at) & 0x80) == 0;
     }
-    return false;
-}
-
-bool nl_sealed_for(const void *sealed, size_t len, const char *certificate) {
-    const unsigned char *at = sealed;
-    CMS_ContentInfo *cms =
-        nl_sealed_ok(sealed, len) ? d2i_CMS_ContentInfo(NULL, &at, (long)len) : NULL;
-    X509 *cert = cms != NULL ? nl_tls_parse_cert(certificate) : NULL;
-    STACK_OF(CMS_RecipientInfo) *infos = cert != NULL ? CMS_get0_RecipientInfos(cms) : NULL;
-    bool found = false;
-    for (int i = 0; !found && i < sk_CMS_RecipientInfo_num(infos); i++) {
-        found = is_recipient(sk_CMS_RecipientInfo_value(infos, i), cert);
-    }
-    X509_free(cert);
-    CMS_ContentInfo_free(cms);
+    ok = ok && len > 0 && memmem(sealed, len, start, (size_t)(at - start + content)) != NULL;
+    OPENSSL_free(name);
+    OPENSSL_free(header);
+    OPENSSL_free(der);
+    BIO_free(in);
     ERR_clear_error();
-    return found;
+    return ok;
 }
 
 // ---- open --------------------------------------------------------------------

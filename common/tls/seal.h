@@ -56,8 +56,9 @@ int nl_seal(char *const *certificates, size_t n, const uint8_t use[NL_SHA256_LEN
 // A cheap check that the data looks like the result of nl_seal. It proves nothing.
 bool nl_sealed_ok(const void *sealed, size_t len);
 
-// Whether it was sealed for this PEM certificate.
-bool nl_sealed_for(const void *sealed, size_t len, const char *certificate);
+// Whether the data names this PEM certificate as a recipient. It is cheap enough for thousands of
+// agents, and like nl_sealed_ok proves nothing.
+bool nl_sealed_names(const void *sealed, size_t len, const char *certificate);
 
 // Decrypted secrets, in memory that is excluded from core dumps and, if permitted, from swap.
 struct nl_opened {

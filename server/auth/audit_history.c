@@ -134,7 +134,12 @@ static void set_spec(const struct applied *a, const Nodelink__V1__TaskSpec *spec
     e->job = spec->job;
     e->user = spec->submitted_by;
     e->role = spec->submitted_as;
-    e->command = a->audit->server->settings->audit_commands ? nl_command_text(spec, owned) : NULL;
+    if (a->audit->server->settings->audit_commands) {
+        bool submits =
+            a->command->body_case == BODY(TASK_SUBMIT) && a->command->task_submit->spec == spec;
+        e->command =
+            submits ? nl_submit_text(a->command->task_submit, owned) : nl_command_text(spec, owned);
+    }
 }
 
 // ---- tasks -------------------------------------------------------------------

@@ -1,5 +1,6 @@
 #include "server/auth/command_text.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -81,4 +82,22 @@ const char *nl_command_text(const Nodelink__V1__TaskSpec *spec, char **owned) {
     bool is_builtin = builtin[0] != '\0';
     const char *text = join(&builtin, is_builtin ? 1 : 0, spec->argv, spec->n_argv, owned);
     return spec->upload[0] != '\0' && !is_builtin ? with_input(spec, owned) : text;
+}
+
+const char *nl_submit_text(const Nodelink__V1__TaskSubmit *submit, char **owned) {
+    const char *program = nl_ssh_program(submit->spec);
+    int len;
+    if (program == NULL || submit->ssh_line_bytes == 0) {
+        return nl_command_text(submit->spec, owned);
+    }
+    if (submit->ssh_line.len > 0) {
+        len = asprintf(owned, "(ssh) %.*s", (int)submit->ssh_line.len, submit->ssh_line.data);
+    } else if (submit->ssh_line_bytes == strlen(program)) {
+        len = asprintf(owned, "(ssh) %s", program);
+    } else {
+        len = asprintf(owned, "(ssh) %s%s[private command line of %" PRIu32 " bytes]", program,
+                       program[0] != '\0' ? " " : "", submit->ssh_line_bytes);
+    }
+    *owned = len >= 0 ? *owned : NULL;
+    return *owned;
 }

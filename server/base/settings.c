@@ -102,6 +102,9 @@ const struct nl_config_key nl_settings_keys[] = {
           "audit log.", 0, 0),
     PLAIN("audit-commands", BOOL, audit_commands, "true", "AUDIT_COMMANDS",
           "Include the commands of tasks in the audit log."),
+    PLAIN("audit-ssh-commands", BOOL, audit_ssh_commands, "false", "AUDIT_SSH_COMMANDS",
+          "Record the whole command line of `nodelink ssh` in the audit log, including any secrets "
+          "in it. Needs audit-commands."),
     PLAIN("tls-ca-file", STRING, tls_ca_file, NULL, "TLS_CA_FILE",
           "CA certificates (PEM) that verify the other nodes."),
     PLAIN("tls-cert-file", STRING, tls_cert_file, NULL, "TLS_CERT_FILE",
@@ -268,7 +271,7 @@ static const struct nl_config_section sections[] = {
 
 static const char *const reloadable[] = {
     "admin-token-sha256", "jwt-keys-file", "jwt-keys-url", "jwt-keys-ca-file", "jwt-keys-every",
-    "jwt-login-lifetime", "audit-max", "audit-commands",
+    "jwt-login-lifetime", "audit-max", "audit-commands", "audit-ssh-commands",
     "leaderless-grace", "rebalance-after", "node-down-after",
     "unreachable-after",
     "disconnect-grace", "leave-orphans", "record-sessions", "agent-ping-interval", "retention-time",

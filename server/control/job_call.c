@@ -7,6 +7,8 @@
 #include "common/base/text.h"
 #include "common/proto/messages.h"
 #include "server/auth/auth.h"
+#include "server/control/authorize.h"
+#include "server/jobs/job_access.h"
 #include "server/jobs/saved_job.h"
 #include "server/jobs/selection.h"
 
@@ -73,6 +75,12 @@ static void fill(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
         return;
     }
     nl_auth_caller(server, op->call, &op->who);
+    if (nl_job_is_hidden(state, &op->who, job, NULL, why)) {
+        const struct nl_wish wish = {.verb = "run", .agent = asked->agent_id, .spec = asked};
+        nl_authorize_note(server, op->call, &op->who, &wish, NULL, why);
+        nl_control_fail(op->call, NL_RPC_PERMISSION_DENIED, "%s", why);
+        return;
+    }
     int rv = nl_job_check_agents(state, &op->who, job, &asked->agent_id, 1, why);
     rv = rv == NL_OK ? nl_saved_job_fill(job, asked, &filled, why) : rv;
     ProtobufCMessage *request = rv == NL_OK ? with_spec(op->request, filled) : NULL;

@@ -21,6 +21,7 @@
 #include "server/control/runs.h"
 #include "server/control/stamp.h"
 #include "server/control/submit.h"
+#include "server/jobs/job_access.h"
 #include "server/jobs/rollout.h"
 #include "server/jobs/selection.h"
 #include "server/notify/targets.h"
@@ -429,6 +430,9 @@ static int use_selection(struct planning *p) {
 }
 
 static int find_agents(struct planning *p) {
+    if (nl_job_is_hidden(p->state, &p->who, p->job, NULL, p->why)) {
+        return NL_EPERM;
+    }
     if (p->request.selection[0] != '\0') {
         return use_selection(p);
     }

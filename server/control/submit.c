@@ -321,10 +321,32 @@ bool nl_submit_all_know(struct nl_control_op *op, const Nodelink__V1__TaskSpec *
            (spec->secrets == NULL || takes_secrets(op, spec->agent_id));
 }
 
-const char *nl_submit_command(const struct nl_server *server, const Nodelink__V1__TaskSpec *spec,
-                              char **owned) {
+// The command line enters the Raft log only if the setting asks for it. A line that cannot be the
+// task's is ignored.
+static void put_ssh_line(const struct nl_settings *settings,
+                         const Nodelink__V1__SubmitTaskRequest *request,
+                         Nodelink__V1__TaskSubmit *m) {
+    const ProtobufCBinaryData *line = &request->ssh_line;
+    const char *program = line->len > 0 ? nl_ssh_program(request->spec) : NULL;
+    if (program == NULL || line->len > NL_SSH_LINE_MAX || line->len < strlen(program) ||
+        memcmp(line->data, program, strlen(program)) != 0 ||
+        memchr(line->data, '\0', line->len) != NULL) {
+        return;
+    }
+    m->ssh_line_bytes = (uint32_t)line->len;
+    if (settings->audit_commands && settings->audit_ssh_commands) {
+        m->ssh_line = *line;
+    }
+}
+
+// The command for the audit log, or NULL. The caller frees *owned.
+static const char *audited_command(const struct nl_settings *settings,
+                                   const Nodelink__V1__SubmitTaskRequest *request, char **owned) {
+    Nodelink__V1__TaskSubmit m = NODELINK__V1__TASK_SUBMIT__INIT;
+    m.spec = request->spec;
+    put_ssh_line(settings, request, &m);
     *owned = NULL;
-    return server->settings->audit_commands ? nl_command_text(spec, owned) : NULL;
+    return settings->audit_commands ? nl_submit_text(&m, owned) : NULL;
 }
 
 // For the audit log, if the submit is refused or its outcome is unknown.
@@ -337,6 +359,7 @@ static void note(const struct nl_control_op *op, const char *why, const char *re
     if (op->who.kind == NL_WHO_NODE) {
         return;
     }
+    const char *command = audited_command(server->settings, request, &owned);
     nl_audit_note(nl_auth_audit(server->auth),
                   &(struct nl_audit_entry){.who = &op->who,
                                            .peer = nl_rpc_call_peer(op->call),
@@ -345,7 +368,7 @@ static void note(const struct nl_control_op *op, const char *why, const char *re
                                            .agent = spec->agent_id,
                                            .as_user = spec->as_user,
                                            .task = request->task_id,
-                                           .command = nl_submit_command(server, spec, &owned),
+                                           .command = command,
                                            .job = spec->job,
                                            .role = op->role,
                                            .why = why,
@@ -443,6 +466,7 @@ void nl_submit_propose(struct nl_control_op *op, const struct nl_who *who) {
     m.task_id = request->task_id;
     m.spec = &spec;
     m.request_id = nl_message_text(id);
+    put_ssh_line(op->control->server->settings, request, &m);
     spec.traceparent = nl_control_trace(op, request->task_id, request->spec);
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
     command.body_case = NODELINK__V1__COMMAND__BODY_TASK_SUBMIT;

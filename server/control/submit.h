@@ -17,9 +17,6 @@ bool nl_submit_all_know(struct nl_control_op *op, const Nodelink__V1__TaskSpec *
 bool nl_submit_allows(const struct nl_server *server, const struct nl_who *who, const char *agent,
                       const Nodelink__V1__TaskSpec *spec, const char **ret_role,
                       char why[NL_ACCESS_WHY]);
-// For the audit; *owned as of nl_command_text. NULL: it is not to be said.
-const char *nl_submit_command(const struct nl_server *server, const Nodelink__V1__TaskSpec *spec,
-                              char **owned);
 // The operation's request is a SubmitTaskRequest with a valid id and spec; goes on with write_done.
 // `who` submits it: what he may not is refused.
 void nl_submit_propose(struct nl_control_op *op, const struct nl_who *who);

@@ -11,6 +11,7 @@
 #include "common/base/err.h"
 #include "common/base/log.h"
 #include "common/proto/messages.h"
+#include "server/jobs/job_access.h"
 #include "server/jobs/rollout.h"
 #include "server/jobs/schedule_times.h"
 
@@ -111,7 +112,13 @@ static int put_plan(const struct nl_state *state, Nodelink__V1__RunPlan plan,
 // The plan for the command's agents, with the job as it is now. NL_EINVAL; NL_ENOMEM.
 static int plan_now(const struct nl_state *state, Nodelink__V1__Schedule schedule,
                     Nodelink__V1__ScheduleFire *m, char *error, size_t error_size) {
+    const struct nl_who owner = nl_schedule_owner(&schedule);
     struct nl_rollout rollout;
+    if (nl_job_is_hidden(state, &owner, nl_state_job(state, schedule.plan->spec->job), NULL,
+                         rollout.why)) {
+        snprintf(error, error_size, "%s", rollout.why);
+        return NL_EINVAL;
+    }
     int rv = nl_rollout_of_schedule(state, &schedule, m->agents, m->n_agents, &rollout);
     schedule.plan = &rollout.made.plan;
     if (rv == NL_EINVAL || rv == NL_EPERM) {

@@ -130,51 +130,78 @@ bool nl_schedule_check_ok(const struct nl_state *state, const Nodelink__V1__Sche
     return nl_access_allows(state, &who, &wish, NULL, NULL);
 }
 
-// `of_job` selects where the saved job may run; NULL: anywhere. An agent that matches only by
-// self-declared labels may be left out, and `untrusted` then gives the reason.
-static int collect(const struct nl_state *state, const Nodelink__V1__Schedule *schedule,
-                   struct nl_selector *choose, struct nl_selector *of_job, char ***ret,
-                   size_t *ret_n, char untrusted[NL_SELECTOR_TRUST_WHY]) {
-    const Nodelink__V1__TaskSpec *spec = schedule->plan->spec, *verify = schedule->plan->verify;
-    const struct nl_who who = nl_schedule_owner(schedule);
+struct search {
+    const struct nl_state *state;
+    const Nodelink__V1__RunPlan *plan;
+    struct nl_who owner;
+    struct nl_selector *choose;
+    struct nl_selector *of_job;  // where the saved job may run; NULL: on all agents
+    // Why an agent that matches only by its own labels was left out.
+    char untrusted[NL_SELECTOR_TRUST_WHY];
+};
+
+static bool is_usable(struct search *s, const struct nl_agent *agent) {
+    const Nodelink__V1__TaskSpec *spec = s->plan->spec, *verify = s->plan->verify;
+    const struct nl_wish wish = {.verb = nl_access_verb(spec), .agent = agent->id, .spec = spec};
+    return nl_selection_takes(s->choose, agent) &&
+           (s->of_job == NULL || nl_selection_takes(s->of_job, agent)) &&
+           nl_access_allows(s->state, &s->owner, &wish, NULL, NULL) &&
+           (verify == NULL || nl_owner_may_start(s->state, verify, agent->id, NULL)) &&
+           nl_selection_trusts(s->state, &s->owner, spec, s->choose, agent, s->untrusted) &&
+           nl_selection_trusts(s->state, &s->owner, spec, s->of_job, agent, s->untrusted);
+}
+
+static int search_all(struct search *s, char ***ret, size_t *ret_n) {
     const struct nl_agent *agent = NULL;
     int rv = NL_OK;
     while (rv == NL_OK &&
-           (agent = nl_state_agent_next(state, agent != NULL ? agent->id : NULL)) != NULL) {
-        const struct nl_wish wish = {
-            .verb = nl_access_verb(spec), .agent = agent->id, .spec = spec};
-        if (nl_selection_takes(choose, agent) &&
-            (of_job == NULL || nl_selection_takes(of_job, agent)) &&
-            nl_access_allows(state, &who, &wish, NULL, NULL) &&
-            (verify == NULL || nl_owner_may_start(state, verify, agent->id, NULL)) &&
-            nl_selection_trusts(state, &who, spec, choose, agent, untrusted) &&
-            nl_selection_trusts(state, &who, spec, of_job, agent, untrusted)) {
-            rv = nl_selection_add(ret, ret_n, agent->id);
+           (agent = nl_state_agent_next(s->state, agent != NULL ? agent->id : NULL)) != NULL) {
+        rv = is_usable(s, agent) ? nl_selection_add(ret, ret_n, agent->id) : NL_OK;
+    }
+    nl_selection_sort(*ret, *ret_n);
+    return rv;
+}
+
+static int search_index(struct search *s, const struct nl_host_index *index, char ***ret,
+                        size_t *ret_n) {
+    char **candidates = NULL;
+    size_t n = 0;
+    int rv = nl_host_index_find(index, s->choose, s->of_job, &candidates, &n);
+    for (size_t i = 0; rv == NL_OK && i < n; i++) {
+        const struct nl_agent *agent = nl_state_agent(s->state, candidates[i]);
+        if (agent != NULL && agent->connection != NL_AGENT_DELETED && is_usable(s, agent)) {
+            rv = nl_selection_add(ret, ret_n, candidates[i]);
         }
     }
+    free((void *)candidates);
     return rv;
 }
 
 int nl_schedule_agents(const struct nl_state *state, const Nodelink__V1__Schedule *schedule,
                        char ***ret, size_t *ret_n, char *error, size_t error_size) {
+    return nl_schedule_agents_in(state, NULL, schedule, ret, ret_n, error, error_size);
+}
+
+int nl_schedule_agents_in(const struct nl_state *state, const struct nl_host_index *index,
+                          const Nodelink__V1__Schedule *schedule, char ***ret, size_t *ret_n,
+                          char *error, size_t error_size) {
     const Nodelink__V1__JobSet *job = nl_state_job(state, schedule->plan->spec->job);
-    struct nl_selector *choose = NULL, *of_job = NULL;
+    struct search s = {
+        .state = state, .plan = schedule->plan, .owner = nl_schedule_owner(schedule)};
     *ret = NULL;
     *ret_n = 0;
-    int rv = nl_selection_read(state, schedule->selection, &choose, error, error_size);
+    int rv = nl_selection_read(state, schedule->selection, &s.choose, error, error_size);
     if (rv == NL_OK && job != NULL && job->selection[0] != '\0') {
-        rv = nl_selection_read(state, job->selection, &of_job, error, error_size);
+        rv = nl_selection_read(state, job->selection, &s.of_job, error, error_size);
     }
-    char untrusted[NL_SELECTOR_TRUST_WHY] = "";
-    rv = rv == NL_OK ? collect(state, schedule, choose, of_job, ret, ret_n, untrusted) : rv;
-    if (rv == NL_OK && *ret_n == 0 && untrusted[0] != '\0') {
-        snprintf(error, error_size, "%s", untrusted);
+    if (rv == NL_OK) {
+        rv = index != NULL ? search_index(&s, index, ret, ret_n) : search_all(&s, ret, ret_n);
+    }
+    if (rv == NL_OK && *ret_n == 0 && s.untrusted[0] != '\0') {
+        snprintf(error, error_size, "%s", s.untrusted);
         rv = NL_EINVAL;
     }
-    nl_selector_free(choose);
-    nl_selector_free(of_job);
-    if (rv == NL_OK) {
-        nl_selection_sort(*ret, *ret_n);
-    }
+    nl_selector_free(s.choose);
+    nl_selector_free(s.of_job);
     return rv;
 }

@@ -6,6 +6,7 @@
 
 #include "cluster/state/state.h"
 #include "server/auth/rbac.h"
+#include "server/jobs/host_index.h"
 
 // Sets *ret to the first due time after `after_ms`, or to 0 if there is none. NL_EINVAL with a
 // message: the schedule's times are invalid.
@@ -28,6 +29,10 @@ bool nl_schedule_catches_up(const struct nl_state *state,
 // owned, and the ids point into the state. NL_EINVAL with a message; NL_ENOMEM.
 int nl_schedule_agents(const struct nl_state *state, const Nodelink__V1__Schedule *schedule,
                        char ***ret, size_t *ret_n, char *error, size_t error_size);
+// The same with an index, or NULL. The ids then point into the index, and are sorted by strcmp.
+int nl_schedule_agents_in(const struct nl_state *state, const struct nl_host_index *index,
+                          const Nodelink__V1__Schedule *schedule, char ***ret, size_t *ret_n,
+                          char *error, size_t error_size);
 
 // Sets m->dropped to the hosts that the selector names, outside of groups, and that are not among
 // m->agents, which must still be in the order of nl_schedule_agents. The array is one owned block.

@@ -1,7 +1,12 @@
 """`apply` changes everything at once, and no edit removes a restriction by omission."""
 
+import json
+import os
+import pathlib
+
 import grpc
 import pytest
+from crash import Points
 from harness import Cluster, wait_for
 from http_client import Api
 from test_apply import HOURLY, Relay, apply, do, refused, send
@@ -9,7 +14,10 @@ from test_apply import HOURLY, Relay, apply, do, refused, send
 
 @pytest.fixture(scope="module")
 def c():
-    with Cluster(nodes=3, agents=1) as cluster:
+    cluster = Cluster(nodes=3, agents=1)
+    cluster.points = Points(cluster.dir / "failpoints")
+    cluster.env["NODELINK_FAILPOINT_DIR"] = str(cluster.points.dir)
+    with cluster:
         yield cluster
 
 
@@ -82,4 +90,47 @@ def test_a_failure_at_each_request_leaves_the_old_or_the_new_configuration(c, vi
         if len(calls) < step:
             break
     assert done.returncode == 0 and calls[-1] == "ApplyChanges"
+    c.verify()
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(os.environ.get("NL_FAILPOINTS") != "ON", reason="needs a build with failpoints")
+@pytest.mark.parametrize("victim", ["client", "leader"])
+@pytest.mark.parametrize("step", ["config.checked", "raft.append", "config.committed"])
+def test_a_kill_inside_the_write_leaves_the_old_or_the_new_configuration(
+        c: Cluster, step: str, victim: str, tmp_path: pathlib.Path) -> None:
+    """The leader stops after its check, while it writes its log, or before it replies."""
+    exports = {}
+    for n in (2, 1):
+        apply(c, version(n), "--prune")
+        exports[n] = do(c, "export")
+    leader, path = c.leader(), tmp_path / "new.yaml"
+    path.write_text(json.dumps(version(2)))
+    # Stopping after the check first makes the batch the next entry of the log.
+    c.points.arm("config.checked")
+    flags = ["--prune", "--addr", c.addr(leader), "--timeout", "10s"]
+    with c.spawn("apply", "-f", path, *flags) as client:
+        try:
+            c.points.wait("config.checked")
+            if step != "config.checked":
+                c.points.arm(step)
+                c.points.go_on("config.checked")
+                c.points.wait(step)
+            if victim == "client":
+                client.kill()
+            else:
+                c.kill(leader)
+        finally:
+            c.points.disarm()
+        if victim == "leader":
+            c.start(leader)
+        client.communicate()
+    c.wait_healthy()
+    is_new = client.returncode == 0 or step == "config.committed"
+    for name in c.names():
+        found = do(c, "export", "--addr", c.addr(name))
+        assert found in ([exports[2]] if is_new else exports.values())
+        is_new = found == exports[2]
+    apply(c, version(2), "--prune")
+    assert do(c, "export") == exports[2]
     c.verify()

@@ -113,6 +113,28 @@ static int report_problems(const struct nl_cli *cli, const struct nl_plan *plan,
     return rc;
 }
 
+static void add_effects(const struct nl_plan *plan,
+                        const Nodelink__V1__ListChangeProblemsReply *reply) {
+    for (size_t i = 0; i < reply->n_effects; i++) {
+        const Nodelink__V1__ChangeEffect *effect = reply->effects[i];
+        json_array_append_new(
+            plan->effects,
+            json_pack("{s:o, s:o, s:o}", "kind", nl_output_string(effect->kind), "name",
+                      nl_output_string(effect->name), "text", nl_output_string(effect->text)));
+    }
+    if (!reply->with_effects) {
+        json_array_append_new(plan->warnings,
+                              json_string("the node is too old to list the effects of the changes "
+                                          "on permissions, hosts and secrets"));
+    }
+    if (reply->effects_omitted + reply->warnings_omitted > 0) {
+        json_array_append_new(plan->warnings,
+                              json_sprintf("%u more warnings and %u more effects are not shown; "
+                                           "apply fewer files at once to see them",
+                                           reply->warnings_omitted, reply->effects_omitted));
+    }
+}
+
 static int check(const struct nl_plan *plan, struct nl_current *current,
                  const Nodelink__V1__ListChangeProblemsRequest *request) {
     const struct nl_client_call call = {
@@ -125,6 +147,7 @@ static int check(const struct nl_plan *plan, struct nl_current *current,
                           "the files first, without --prune");
     } else if (nl_current_call(current, call, &reply)) {
         rc = report_problems(current->cli, plan, (const void *)reply);
+        add_effects(plan, (const void *)reply);
     } else {
         if (current->error.code == NL_RPC_UNIMPLEMENTED) {
             snprintf(current->error.text, sizeof current->error.text,
@@ -171,6 +194,19 @@ static void print_warnings(const struct nl_plan *plan) {
     }
 }
 
+static void print_effects(const struct nl_plan *plan) {
+    for (size_t i = 0; i < json_array_size(plan->effects); i++) {
+        static const char *const PARTS[] = {"kind", "name", "text"};
+        const json_t *effect = json_array_get(plan->effects, i);
+        fputs(i == 0 ? "Effects:\n " : " ", stdout);
+        for (size_t k = 0; k < sizeof PARTS / sizeof *PARTS; k++) {
+            putchar(' ');
+            nl_print_escaped(stdout, json_string_value(json_object_get(effect, PARTS[k])), 0);
+        }
+        putchar('\n');
+    }
+}
+
 static void print_summary(const struct nl_plan *plan, bool dry_run) {
     size_t counts[ACTIONS] = {0}, left = 0, unknown = 0;
     for (size_t i = 0; i < plan->n; i++) {
@@ -214,8 +250,9 @@ static json_t *plan_json(const struct nl_plan *plan, bool dry_run) {
                       (json_int_t)(declared != NULL ? nl_declared_line(declared, "") : 0), "before",
                       step->before, "after", step->after));
     }
-    return json_pack("{s:b, s:o, s:I, s:O}", "dry_run", (int)dry_run, "changes", changes,
-                     "unchanged", (json_int_t)plan->unchanged, "warnings", plan->warnings);
+    return json_pack("{s:b, s:o, s:I, s:O, s:O}", "dry_run", (int)dry_run, "changes", changes,
+                     "unchanged", (json_int_t)plan->unchanged, "warnings", plan->warnings,
+                     "effects", plan->effects);
 }
 
 // ---- applying ----------------------------------------------------------------
@@ -293,6 +330,7 @@ static int carry_out(const struct nl_cli *cli, const struct nl_plan *plan,
                      struct nl_current *current, bool dry_run) {
     Nodelink__V1__ListChangeProblemsRequest request =
         NODELINK__V1__LIST_CHANGE_PROBLEMS_REQUEST__INIT;
+    request.with_effects = true;
     request.changes = calloc(plan->n + 1, sizeof(Nodelink__V1__ConfigChange *));
     if (request.changes == NULL) {
         return no_memory(cli);
@@ -315,6 +353,9 @@ static int carry_out(const struct nl_cli *cli, const struct nl_plan *plan,
         rc = apply(cli, plan, current, &request);
     }
     free((void *)request.changes);
+    if (nl_output_is_text(cli) && rc == NL_EXIT_OK) {
+        print_effects(plan);
+    }
     if (nl_output_is_text(cli)) {
         print_summary(plan, dry_run);
     } else {
@@ -356,6 +397,10 @@ const struct nl_command NL_CMD_APPLY = {
         "nothing changes, and the error names the file and line. Objects that are unchanged are "
         "not "
         "touched. A schedule keeps its owner and its pause unless the file sets them.\n"
+        "\n"
+        "The output lists the effects: the permissions that users gain, and the hosts that jobs "
+        "and schedules gain or lose. Warnings name the secrets that are deleted, the schedules "
+        "that can no longer run, and the files that are skipped.\n"
         "\n"
         "--prune never removes built-in roles or single sign-on users, and refuses to remove your "
         "own admin permission.\n",

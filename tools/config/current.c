@@ -62,6 +62,7 @@ void nl_current_close(struct nl_current *current) {
     for (int kind = 0; kind < NL_KINDS; kind++) {
         json_decref(current->objects[kind]);
     }
+    json_decref(current->sso_users);
     nl_rpc_message_free(current->listed);
     nl_client_free(current->client);
     free(current->user);
@@ -93,6 +94,12 @@ static int by_name(const void *a, const void *b) {
     return strcmp(((const struct entry *)a)->name, ((const struct entry *)b)->name);
 }
 
+static bool add_sso_user(struct nl_current *current, const Nodelink__V1__User *user) {
+    current->sso_users = current->sso_users != NULL ? current->sso_users : json_object();
+    return !user->sso || json_object_set_new(current->sso_users, user->name,
+                                             nl_definition_of_sso_user(user)) == 0;
+}
+
 bool nl_current_read(struct nl_current *current, enum nl_kind kind) {
     size_t n = 0;
     if (!list(current, &NL_KIND_INFO[kind])) {
@@ -110,7 +117,8 @@ bool nl_current_read(struct nl_current *current, enum nl_kind kind) {
     }
     for (size_t i = 0; ok && i < n; i++) {
         ok = json_object_set_new(current->objects[kind], entries[i].name,
-                                 nl_definition(kind, entries[i].record)) == 0;
+                                 nl_definition(kind, entries[i].record)) == 0 &&
+             (kind != NL_KIND_USER || add_sso_user(current, (const void *)entries[i].record));
     }
     free(entries);
     return ok || nl_current_no_memory(current);

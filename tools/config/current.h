@@ -13,6 +13,7 @@ struct nl_current {
     bool is_admin;
     uint32_t feature_version;
     json_t *objects[NL_KINDS];     // name -> definition, sorted by name; NULL: not read
+    json_t *sso_users;             // name -> nl_definition_of_sso_user; read with the users
     struct nl_client_error error;  // after a function has returned false
     ProtobufCMessage *listed;      // private: the last list, which may have several kinds
     const char *listed_by;
@@ -29,7 +30,7 @@ bool nl_current_no_memory(struct nl_current *current);  // sets current->error, 
 int nl_current_fail(const struct nl_current *current, const char *what);
 
 // Whether the cluster maintains this object itself: a built-in role, or a single sign-on user. It
-// is neither exported nor pruned.
+// is not pruned, and exported only if it is the owner of a schedule (sso_users.h).
 bool nl_is_automatic(enum nl_kind kind, const json_t *definition);
 
 #endif

@@ -61,6 +61,31 @@ static bool collect(struct nl_current *current, const bool *wanted, json_t *docu
     return true;
 }
 
+// Without their owners, the schedules of single sign-on users would not apply to a new cluster.
+static bool add_sso_owners(struct nl_current *current, json_t *document) {
+    json_t *users = json_object_get(document, "users"), *value;
+    const char *name;
+    if (users == NULL || json_object_size(current->sso_users) == 0) {
+        return true;
+    }
+    if (current->objects[NL_KIND_SCHEDULE] == NULL && !nl_current_read(current, NL_KIND_SCHEDULE)) {
+        return false;
+    }
+    json_t *owners = json_object();
+    bool ok = owners != NULL;
+    json_object_foreach(current->objects[NL_KIND_SCHEDULE], name, value) {
+        const char *owner = json_string_value(json_object_get(value, "owner"));
+        if (owner != NULL && json_object_get(value, "owner_removed") == NULL) {
+            ok = ok && json_object_set_new(owners, owner, json_true()) == 0;
+        }
+    }
+    json_object_foreach(current->sso_users, name, value) {
+        ok = ok && (json_object_get(owners, name) == NULL || json_array_append(users, value) == 0);
+    }
+    json_decref(owners);
+    return ok || nl_current_no_memory(current);
+}
+
 static bool print(const struct nl_cli *cli, struct nl_current *current, json_t *document) {
     if (nl_output_value(cli, json_incref(document))) {
         return true;
@@ -85,7 +110,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     json_t *document = json_object();
     if (!nl_current_open(&current, cli) ||
         !collect(&current, operands->count > 0 ? wanted : NULL, document) ||
-        !print(cli, &current, document)) {
+        !add_sso_owners(&current, document) || !print(cli, &current, document)) {
         rc = nl_current_fail(&current, "export the configuration");
     } else if (!current.is_admin) {
         nl_output_note(cli,
@@ -105,8 +130,8 @@ const struct nl_command NL_CMD_EXPORT = {
         "KIND is groups, jobs, targets, roles, users, mappings or schedules; the default is all. "
         "'nodelink apply' reads the output, and applying it to the same cluster changes nothing.\n"
         "\n"
-        "The output contains no tokens, secrets, built-in roles or single sign-on users. It does "
-        "contain commands and their environment variables.\n",
+        "The output contains no tokens, secrets or built-in roles, and only those single sign-on "
+        "users that own a schedule. It does contain commands and their environment variables.\n",
     .examples =
         "nodelink export > cluster.yaml\n"
         "nodelink export roles users\n",

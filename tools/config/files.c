@@ -14,6 +14,8 @@
 #include "common/config/textfile.h"
 #include "common/json/message.h"
 #include "common/proto/display.h"
+#include "tools/config/sso_users.h"
+#include "tools/core/cli.h"
 
 enum { FILE_BYTES_MAX = 16 << 20, VALUE_BYTES_MAX = 64 << 10, DEPTH_MAX = 16, KEY_SIZE = 64 };
 
@@ -43,6 +45,8 @@ void nl_files_close(struct nl_files *files) {
     nl_buf_close(&files->storage);
     json_decref(files->schema);
     json_decref(files->paths);
+    json_decref(files->skipped);
+    json_decref(files->referenced);
 }
 
 // The lists of the HTTP API are valid files, so their other keys are skipped.
@@ -57,6 +61,9 @@ static json_t *file_schema(void) {
             json_object_set(fields, REFERENCES[i].from_file, json_object_get(fields, "name"));
             json_object_set(fields, REFERENCES[i].from_variable, json_object_get(fields, "name"));
         }
+        if (kind == NL_KIND_USER) {
+            nl_sso_user_schema(fields);
+        }
         json_object_set_new(properties, NL_KIND_INFO[kind].list,
                             json_pack("{s:s, s:o}", "type", "array", "items", schema));
     }
@@ -66,16 +73,52 @@ static json_t *file_schema(void) {
     return nl_json_object_schema(properties);
 }
 
+// ---- files that are skipped --------------------------------------------------
+
+static int skip(struct nl_files *files, const char *path, const char *why) {
+    files->skipped = files->skipped != NULL ? files->skipped : json_object();
+    return json_object_set_new_nocheck(files->skipped, path, json_string(why)) == 0 ? NL_OK
+                                                                                    : NL_ENOMEM;
+}
+
+static void add_referenced(struct nl_files *files, const char *path) {
+    char real[PATH_MAX];
+    files->referenced = files->referenced != NULL ? files->referenced : json_object();
+    if (realpath(path, real) != NULL) {
+        json_object_set_new_nocheck(files->referenced, real, json_true());
+    }
+}
+
+void nl_files_warn_of_skipped(const struct nl_files *files, json_t *warnings) {
+    enum { SHOWN_MAX = 20 };
+    char real[PATH_MAX], text[PATH_MAX + 128];
+    const char *path;
+    json_t *why;
+    size_t n = 0;
+    json_object_foreach(files->skipped, path, why) {
+        bool used =
+            realpath(path, real) != NULL && json_object_get(files->referenced, real) != NULL;
+        if (!used && n++ < SHOWN_MAX) {
+            snprintf(text, sizeof text, "%s is skipped: %s", path, json_string_value(why));
+            json_array_append_new(warnings, nl_output_string(text));
+        }
+    }
+    if (n > SHOWN_MAX) {
+        json_array_append_new(warnings, json_sprintf("%zu more files are skipped", n - SHOWN_MAX));
+    }
+}
+
 // ---- values from files and the environment -----------------------------------
 
 // A relative path starts at the directory of the file that has it.
-static int read_value(const struct nl_files *files, const char *path, json_t **ret) {
+static int read_value(struct nl_files *files, const char *path, json_t **ret) {
     const char *slash = strrchr(files->file, '/');
     char full[PATH_MAX], *text = NULL;
     int directory_len = path[0] != '/' && slash != NULL ? (int)(slash + 1 - files->file) : 0;
     int len = snprintf(full, sizeof full, "%.*s%s", directory_len, files->file, path);
     int rv = len < (int)sizeof full ? nl_textfile_read(full, VALUE_BYTES_MAX, &text) : NL_ETOOBIG;
     if (rv == NL_OK) {
+        add_referenced(files, full);
         *ret = json_string(text);
         explicit_bzero(text, strlen(text));
         free(text);
@@ -156,7 +199,9 @@ static int parse_object(struct nl_files *files, json_t *object, const json_t *li
         return rv;
     }
     const char *name = json_string_value(json_object_get(object, "name"));
-    rv = nl_definition_parse(files->kind, object, ret, why, sizeof why);
+    rv = nl_is_sso_user_definition(files->kind, object)
+             ? nl_sso_user_parse(object, ret, why, sizeof why)
+             : nl_definition_parse(files->kind, object, ret, why, sizeof why);
     if (rv == NL_EINVAL) {
         snprintf(field, sizeof field, "%.*s", (int)strcspn(why, ": "), why);
         return nl_yaml_fail(&files->error, line_of(lines, field), "%s%s%.64s: %s", kind,
@@ -172,6 +217,7 @@ static int parse_object(struct nl_files *files, json_t *object, const json_t *li
 
 static int on_list(void *user, const char *key) {
     struct nl_files *files = user;
+    files->n_lists++;
     files->kind = NL_KIND_GROUP;
     while (strcmp(NL_KIND_INFO[files->kind].list, key) != 0) {
         files->kind++;
@@ -316,11 +362,21 @@ static int read_file(struct nl_files *files, const char *path) {
             files, name,
             rv == NL_ETOOBIG ? "the file is larger than 16 MiB; split it" : nl_strerror(rv));
     }
-    return nl_files_parse(files, name, data, len);
+    size_t lists = files->n_lists;
+    rv = nl_files_parse(files, name, data, len);
+    if (rv == NL_OK && files->n_lists == lists) {
+        return skip(files, name, "it has no list of objects");
+    }
+    if (!is_stdin) {
+        add_referenced(files, path);  // it may also be in a directory that skips it
+    }
+    return rv;
 }
 
-static int is_visible(const struct dirent *entry) {
-    return entry->d_name[0] != '.';
+// A name that starts with two dots is the parent, or Kubernetes' own copy of a volume's files.
+static int may_be_input(const struct dirent *entry) {
+    const char *name = entry->d_name;
+    return strcmp(name, ".") != 0 && strncmp(name, "..", 2) != 0 && strcmp(name, ".git") != 0;
 }
 
 static bool is_yaml(const char *name) {
@@ -340,13 +396,18 @@ static int read_entry(struct nl_files *files, const char *directory, const char 
     if (asprintf(&path, "%s%s%s", directory, has_slash ? "" : "/", name) < 0) {
         return NL_ENOMEM;
     }
-    if (stat(path, &st) != 0) {
+    if (name[0] == '.') {
+        bool holds_input = stat(path, &st) == 0 && (S_ISDIR(st.st_mode) || is_yaml(name));
+        rv = holds_input ? skip(files, path, "its name starts with a dot") : NL_OK;
+    } else if (stat(path, &st) != 0) {
         rv = fail_path(files, path, strerror(errno));
     } else if (S_ISDIR(st.st_mode)) {
         rv = read_directory(files, path, depth + 1);
     } else if (is_yaml(name)) {
         rv = S_ISREG(st.st_mode) ? read_file(files, path)
                                  : fail_path(files, path, "not a regular file");
+    } else {
+        rv = skip(files, path, "its name does not end in .yaml or .yml");
     }
     free(path);
     return rv;
@@ -359,7 +420,7 @@ static int read_directory(struct nl_files *files, const char *path, unsigned dep
                          "directories are nested more than 16 levels deep; look for a symbolic "
                          "link that forms a loop");
     }
-    int n = scandir(path, &entries, is_visible, alphasort);
+    int n = scandir(path, &entries, may_be_input, alphasort);
     int rv = n >= 0 ? NL_OK : fail_path(files, path, strerror(errno));
     for (int i = 0; i < n; i++) {
         rv = rv == NL_OK ? read_entry(files, path, entries[i]->d_name, depth) : rv;

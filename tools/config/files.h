@@ -24,6 +24,8 @@ struct nl_files {
     // Private.
     struct nl_buf storage;
     json_t *schema, *paths;
+    json_t *skipped, *referenced;  // path -> reason; the real paths of all files that were used
+    size_t n_lists;
     enum nl_kind kind;
 };
 void nl_files_close(struct nl_files *files);
@@ -33,6 +35,9 @@ void nl_files_close(struct nl_files *files);
 int nl_files_read(struct nl_files *files, const char *path);
 // The same for bytes in memory. Takes them; they must be followed by a NUL.
 int nl_files_parse(struct nl_files *files, const char *path, char *take_data, size_t len);
+
+// Appends a text to the array for each file that was found but contributed nothing.
+void nl_files_warn_of_skipped(const struct nl_files *files, json_t *warnings);
 
 // The line of the object's field, or of the object if it does not have that field.
 size_t nl_declared_line(const struct nl_declared *object, const char *field);

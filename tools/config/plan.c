@@ -8,6 +8,7 @@
 #include "common/proto/messages.h"
 #include "common/proto/plan.h"
 #include "common/proto/users.h"
+#include "tools/config/sso_users.h"
 
 #define PAUSE(name) NODELINK__V1__SCHEDULE_SET__PAUSE__##name
 
@@ -19,6 +20,7 @@ void nl_plan_close(struct nl_plan *plan) {
     }
     free(plan->steps);
     json_decref(plan->warnings);
+    json_decref(plan->effects);
 }
 
 // ---- objects in the files ----------------------------------------------------
@@ -27,6 +29,50 @@ static void inherit(json_t *after, const json_t *before, const char *key) {
     json_t *value = json_object_get(before, key);
     if (value != NULL) {
         json_object_set(after, key, value);
+    }
+}
+
+// The removed owner of the schedule, if the files create that user again; otherwise NULL. This is
+// the case after a mistaken --prune.
+static const char *returning_owner(const struct nl_step *step, const struct nl_files *files,
+                                   const struct nl_current *current) {
+    const char *owner = json_string_value(json_object_get(step->before, "owner"));
+    if (owner == NULL || json_object_get(step->before, "owner_removed") == NULL ||
+        json_object_get(current->objects[NL_KIND_USER], owner) != NULL) {
+        return NULL;
+    }
+    const json_t *index = json_object_get(files->names[NL_KIND_USER], owner);
+    return index != NULL && !nl_is_sso_user_change(files->objects[json_integer_value(index)].change)
+               ? owner
+               : NULL;
+}
+
+static bool restore_owner(struct nl_plan *plan, const struct nl_step *step,
+                          const struct nl_files *files, const struct nl_current *current) {
+    Nodelink__V1__SetScheduleRequest *request = step->change->schedule;
+    const char *owner = request->owner == NULL ? returning_owner(step, files, current) : NULL;
+    if (owner == NULL) {
+        return true;
+    }
+    request->owner = (void *)nl_message_new(&nodelink__v1__schedule_owner__descriptor);
+    if (request->owner == NULL || (request->owner->user = strdup(owner)) == NULL) {
+        return false;
+    }
+    inherit(step->after, step->before, "owner");
+    json_array_append_new(plan->warnings,
+                          json_sprintf("schedule %s will run again as user %s, who was removed and "
+                                       "is created again by the files",
+                                       step->name, owner));
+    return true;
+}
+
+static void warn_of_removed_owner(struct nl_plan *plan, const struct nl_step *step) {
+    const char *owner = json_string_value(json_object_get(step->after, "owner"));
+    if (owner != NULL && json_object_get(step->after, "owner_removed") != NULL) {
+        json_array_append_new(plan->warnings,
+                              json_sprintf("schedule %s is unchanged, but does not run: its owner, "
+                                           "user %s, was removed; name a user in the field owner",
+                                           step->name, owner));
     }
 }
 
@@ -121,7 +167,8 @@ static const char *stored_name(const struct nl_current *current, enum nl_kind ki
                                const char *name) {
     json_t *objects = current->objects[kind], *value;
     const char *key;
-    if (kind == NL_KIND_USER && json_object_get(objects, name) == NULL) {
+    if (kind == NL_KIND_USER && nl_is_email_address(name) &&
+        json_object_get(objects, name) == NULL) {
         json_object_foreach(objects, key, value) {
             if (nl_user_names_match(key, name)) {
                 return key;
@@ -138,6 +185,9 @@ static bool is_declared(const struct nl_files *files, const struct nl_current *c
     if (json_object_get(files->names[kind], name) != NULL) {
         return true;
     }
+    if (kind != NL_KIND_USER || !nl_is_email_address(name)) {
+        return false;
+    }
     json_object_foreach(files->names[kind], key, value) {
         if (nl_user_names_match(key, name) && strcmp(stored_name(current, kind, key), name) == 0) {
             return true;
@@ -151,7 +201,7 @@ static bool is_declared_once(const struct nl_declared *user, const struct nl_fil
                              struct nl_current *current) {
     json_t *value;
     const char *key;
-    if (user->kind != NL_KIND_USER ||
+    if (user->kind != NL_KIND_USER || !nl_is_email_address(user->name) ||
         json_object_get(current->objects[NL_KIND_USER], user->name) != NULL) {
         return true;
     }
@@ -168,7 +218,7 @@ static bool is_declared_once(const struct nl_declared *user, const struct nl_fil
 }
 
 static bool add_declared(struct nl_plan *plan, const struct nl_declared *object,
-                         struct nl_current *current) {
+                         const struct nl_files *files, struct nl_current *current) {
     struct nl_step *step = &plan->steps[plan->n++];
     const char *name = stored_name(current, object->kind, object->name);
     *step = (struct nl_step){
@@ -178,7 +228,9 @@ static bool add_declared(struct nl_plan *plan, const struct nl_declared *object,
         .before = json_incref(json_object_get(current->objects[object->kind], name)),
         .after = nl_definition_of_change(object->kind, object->change),
         .change = object->change};
-    if (step->after == NULL || (step->kind == NL_KIND_SCHEDULE && !keep_unstated(step, current))) {
+    if (step->after == NULL ||
+        (step->kind == NL_KIND_SCHEDULE &&
+         (!restore_owner(plan, step, files, current) || !keep_unstated(step, current)))) {
         return nl_current_no_memory(current);
     }
     if (name != object->name) {
@@ -194,6 +246,7 @@ static bool add_declared(struct nl_plan *plan, const struct nl_declared *object,
         expect_defaults(plan, step, current);
     }
     if (json_equal(step->before, step->after)) {
+        warn_of_removed_owner(plan, step);
         json_decref(step->before);
         json_decref(step->after);
         plan->n--;
@@ -205,6 +258,73 @@ static bool add_declared(struct nl_plan *plan, const struct nl_declared *object,
                                            step->name));
     }
     return true;
+}
+
+static bool owns_new_schedule(const char *user, const struct nl_files *files,
+                              const struct nl_current *current) {
+    for (size_t i = 0; i < files->n; i++) {
+        const Nodelink__V1__SetScheduleRequest *request = files->objects[i].change->schedule;
+        if (request != NULL && request->owner != NULL &&
+            nl_user_names_match(request->owner->user, user) &&
+            json_object_get(current->objects[NL_KIND_SCHEDULE], files->objects[i].name) == NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
+// The identity provider maintains such a user, so the files only create it, and only together with
+// a schedule. Applying old files therefore does not undo the removal of a user.
+static bool add_sso_user(struct nl_plan *plan, const struct nl_declared *user,
+                         const struct nl_files *files, struct nl_current *current) {
+    const char *name = stored_name(current, NL_KIND_USER, user->name);
+    bool exists = json_object_get(current->objects[NL_KIND_USER], name) != NULL;
+    bool needed = owns_new_schedule(name, files, current);
+    if (needed && !exists) {
+        return is_declared_once(user, files, current) && add_declared(plan, user, files, current);
+    }
+    json_t *declared = nl_definition_of_change(NL_KIND_USER, user->change);
+    const json_t *stored = json_object_get(current->sso_users, name);
+    const json_t *identity = json_object_get(declared, "identity");
+    const json_t *linked = json_object_get(stored, "identity");
+    bool is_other = identity != NULL && linked != NULL && !json_equal(identity, linked);
+    bool same = json_equal(declared, stored) != 0;
+    json_decref(declared);
+    if (is_other && needed) {
+        current->error = (struct nl_client_error){.code = NL_RPC_INVALID_ARGUMENT};
+        snprintf(current->error.text, sizeof current->error.text,
+                 "%.100s:%zu: user %.64s is linked to another identity in this cluster; correct "
+                 "the identity, or give the user's schedules another owner",
+                 user->file, nl_declared_line(user, "identity"), name);
+        return false;
+    }
+    if (!same) {
+        json_array_append_new(
+            plan->warnings,
+            json_sprintf("user %s is skipped: %s", name,
+                         exists ? "it exists, and sso_groups and identity apply only to a new user"
+                                : "a single sign-on user is created only with a new schedule"));
+    }
+    plan->unchanged += same;
+    return true;
+}
+
+// The roles of a single sign-on user come from the mappings, so it is created after them.
+static bool add_kind(struct nl_plan *plan, enum nl_kind kind, const struct nl_files *files,
+                     struct nl_current *current) {
+    bool ok = true;
+    for (size_t i = 0; ok && i < files->n; i++) {
+        const struct nl_declared *object = &files->objects[i];
+        if (object->kind == kind && !nl_is_sso_user_change(object->change)) {
+            ok = is_declared_once(object, files, current) &&
+                 add_declared(plan, object, files, current);
+        }
+    }
+    for (size_t i = 0; ok && kind == NL_KIND_MAPPING && i < files->n; i++) {
+        ok = !nl_is_sso_user_change(files->objects[i].change) ||
+             add_sso_user(plan, &files->objects[i], files, current);
+    }
+    return ok;
 }
 
 // ---- objects that are not in the files ---------------------------------------
@@ -302,18 +422,19 @@ bool nl_plan_make(struct nl_plan *plan, const struct nl_files *files, struct nl_
     }
     plan->steps = calloc(files->n + existing + 1, sizeof *plan->steps);
     plan->warnings = json_array();
-    bool ok = (plan->steps != NULL && plan->warnings != NULL) || nl_current_no_memory(current);
+    plan->effects = json_array();
+    bool ok = (plan->steps != NULL && plan->warnings != NULL && plan->effects != NULL) ||
+              nl_current_no_memory(current);
+    nl_files_warn_of_skipped(files, plan->warnings);
     // An object is created before those that refer to it, and removed after them.
-    for (int kind = 0; kind < NL_KINDS; kind++) {
-        for (size_t i = 0; ok && i < files->n; i++) {
-            ok = (int)files->objects[i].kind != kind ||
-                 (is_declared_once(&files->objects[i], files, current) &&
-                  add_declared(plan, &files->objects[i], current));
-        }
+    for (int kind = 0; ok && kind < NL_KINDS; kind++) {
+        ok = add_kind(plan, (enum nl_kind)kind, files, current);
     }
     for (int kind = NL_KINDS - 1; ok && prune && kind >= 0; kind--) {
         ok = add_removals(plan, (enum nl_kind)kind, files, current);
     }
-    order_jobs(plan);
+    if (ok) {
+        order_jobs(plan);
+    }
     return ok;
 }

@@ -21,6 +21,7 @@ struct nl_plan {
     struct nl_step *steps;  // in the order in which they are applied
     size_t n, unchanged;
     json_t *warnings;  // an array of strings
+    json_t *effects;   // an array of objects with kind, name and text; the node's check fills it
 };
 // Reads the kinds that the files have, and compares. false: see current->error.
 bool nl_plan_make(struct nl_plan *plan, const struct nl_files *files, struct nl_current *current,

@@ -717,6 +717,7 @@ static int start_submit(struct session *s) {
     nodelink__v1__submit_task_request__init(&s->submit);
     s->submit.task_id = (char *)s->task_id;
     s->submit.spec = &s->spec;
+    s->submit.ssh_line = s->plan->ssh_line;
     return nl_run_submit(s->client, &s->submit, s->plan->secrets, s->plan->options->patience_ms,
                          on_submitted, s);
 }

@@ -81,6 +81,7 @@ struct nl_run_plan {
     size_t (*read)(void *user, uint8_t *data, size_t size);
     void *read_user;
     ProtobufCBinaryData input_prefix;  // sent before the standard input
+    ProtobufCBinaryData ssh_line;      // for the audit log
     // It carries another program's connection: a hangup cancels it, and a cancel prints nothing.
     bool is_stream;
     bool hangs_up;  // `nodelink ssh`: it leaves with a hangup instead of a cancel, if the agent can

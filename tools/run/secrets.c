@@ -347,7 +347,7 @@ static bool add_if_without(struct nl_client *client, char *agent, const Protobuf
     if (reply == NULL) {
         return false;
     }
-    if (!nl_sealed_for(sealed->data, sealed->len, reply->agent->sealing_certificate)) {
+    if (!nl_sealed_names(sealed->data, sealed->len, reply->agent->sealing_certificate)) {
         json_array_append_new(hosts, json_string(agent));
     }
     nl_rpc_message_free(message);

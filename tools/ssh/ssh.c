@@ -16,7 +16,7 @@
 #include "tools/ssh/ssh_args.h"
 #include "tools/ssh/stream.h"
 
-enum { COMMAND_MAX = 120 * 1024, PROGRAM_MAX = 128 };
+enum { PROGRAM_MAX = 128 };
 
 // One line that `printf %b` turns back into the text.
 static int append_escaped(struct nl_buf *out, const char *text) {
@@ -78,7 +78,7 @@ static int run_stream(struct nl_cli *cli, struct nl_run_plan *plan, const struct
                     nl_message_text(a->subsystem ? NL_SSH_SFTP : NL_SSH_LAUNCHER),
                     nl_message_text("ssh"), program};
     struct nl_buf prefix;
-    nl_buf_init(&prefix, (size_t)2 * COMMAND_MAX);
+    nl_buf_init(&prefix, (size_t)2 * NL_SSH_LINE_MAX);
     snprintf(program, sizeof program, "%.*s", (int)len, line);
     int rv = a->subsystem ? NL_OK : append_exports(&prefix, a);
     rv = rv == NL_OK && !a->subsystem ? append_escaped(&prefix, line + len) : rv;
@@ -86,6 +86,7 @@ static int run_stream(struct nl_cli *cli, struct nl_run_plan *plan, const struct
     plan->spec.argv = argv;
     plan->spec.n_argv = sizeof argv / sizeof *argv;
     plan->input_prefix = (ProtobufCBinaryData){prefix.len, prefix.data};
+    plan->ssh_line = (ProtobufCBinaryData){strlen(line), (uint8_t *)nl_message_text(line)};
     int rc = NL_EXIT_SSH;
     if (rv == NL_OK) {
         rc = nl_stream_run(cli, plan, a->host, "ssh");
@@ -160,7 +161,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
         fprintf(stderr, "nodelink: warning: ignoring %s; see nodelink ssh --help\n", a.ignored);
     }
     struct nl_buf line;
-    nl_buf_init(&line, COMMAND_MAX);
+    nl_buf_init(&line, NL_SSH_LINE_MAX);
     int rv = NL_OK, rc = NL_EXIT_SSH;
     for (size_t i = 0; i < a.n_command && rv == NL_OK; i++) {
         rv = nl_buf_printf(&line, "%s%s", i > 0 ? " " : "", a.command[i]);
@@ -187,8 +188,9 @@ const struct nl_command NL_CMD_SSH = {
         "The host needs no sshd. USER is the host user, as in 'nodelink run --as'. Put nodelink's "
         "global flags before 'ssh', or set the NODELINK_* variables.\n"
         "\n"
-        "The command's arguments, input and output are private. The task and the audit log name "
-        "only the program.\n"
+        "The command's arguments, input and output are private. The task names only the program. "
+        "The audit log adds the length of the command line, or has all of it if the nodes set "
+        "audit-ssh-commands.\n"
         "\n"
         "Flags for keys, ciphers and connection sharing are not needed and are ignored. Flags for "
         "forwarding are refused. Other unsupported options cause a warning, which -q hides. A "

@@ -2,13 +2,21 @@
 //
 // Who administers the cluster sets them. Groups are shown to everybody who uses the cluster; a job
 // to who may run it, or may see everything; others hear what their roles lack.
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
+#include "common/base/clock.h"
+#include "common/base/err.h"
+#include "common/proto/messages.h"
 #include "common/proto/plan.h"
 #include "server/auth/auth.h"
 #include "server/control/config/edit.h"
 #include "server/control/config/prepare.h"
 #include "server/control/control.h"
+#include "server/jobs/job_access.h"
+
+enum { TURN_MS = 5 };
 
 typedef Nodelink__V1__JobSet Job;
 typedef Nodelink__V1__GroupSet Group;
@@ -112,25 +120,99 @@ void nl_control_set_group(struct nl_rpc_call *call, void *user, ProtobufCMessage
 
 // ---- list --------------------------------------------------------------------
 
-static bool shows(const struct nl_control_op *op, const Job *job, char why[NL_ACCESS_WHY]) {
+// The reply for a user who is limited to some hosts takes several turns of the loop.
+struct listing {
+    struct nl_host_index *index;  // of the user's hosts
+    bool indexed;
+    char last[NL_STATE_ACCESS_NAME_MAX + 1];  // the job that was checked last
+    // Copies, because a job may be replaced between two turns.
+    Job *jobs[NL_STATE_NAMED_MAX];
+    size_t n;
+};
+
+static void drop_listing(void *kept) {
+    struct listing *listing = kept;
+    for (size_t i = 0; i < listing->n; i++) {
+        nl_rpc_message_free(&listing->jobs[i]->base);
+    }
+    nl_host_index_free(listing->index);
+    free(listing);
+}
+
+static bool shows(const struct nl_control_op *op, const Job *job, const struct nl_host_index *index,
+                  char why[NL_ACCESS_WHY]) {
     Nodelink__V1__TaskSpec spec = *job->spec;
     const struct nl_wish sees = {.verb = "view", .agent = "", .about = &spec};
     const struct nl_wish runs = {.verb = "run", .spec = &spec};
     spec.job = job->name;
     spec.submitted_by = (char *)protobuf_c_empty_string;  // no user owns a job
     return nl_access_allows(state_of(op), &op->who, &sees, NULL, NULL) ||
-           nl_access_allows(state_of(op), &op->who, &runs, NULL, why);
+           (nl_access_allows(state_of(op), &op->who, &runs, NULL, why) &&
+            !nl_job_is_hidden(state_of(op), &op->who, job, index, why));
+}
+
+// 1: there is more to do; 0: the list is complete; NL_ENOMEM.
+static int list_next_job(const struct nl_control_op *op, struct listing *listing) {
+    if (!listing->indexed) {
+        int rv = nl_host_index_fill(listing->index, state_of(op), &op->who);
+        listing->indexed = rv == 0;
+        return rv < 0 ? rv : 1;
+    }
+    const Job *job = nl_state_job_next(state_of(op), listing->last);
+    if (job == NULL || listing->n == NL_STATE_NAMED_MAX) {
+        return 0;
+    }
+    snprintf(listing->last, sizeof listing->last, "%s", job->name);
+    if (shows(op, job, listing->index, NULL)) {
+        listing->jobs[listing->n] = (void *)nl_message_clone(&job->base);
+        if (listing->jobs[listing->n] == NULL) {
+            return NL_ENOMEM;
+        }
+        listing->n++;
+    }
+    return 1;
+}
+
+static void list_own_jobs(struct nl_control_op *op, Nodelink__V1__ListJobsReply *reply) {
+    uint64_t end_ms = nl_clock_mono_ms() + TURN_MS;
+    struct listing *listing = op->kept;
+    if (listing == NULL && (listing = calloc(1, sizeof *listing)) != NULL) {
+        listing->index = nl_host_index_new();
+        op->kept = listing;
+        op->drop = drop_listing;
+    }
+    int rv = listing != NULL && listing->index != NULL ? 1 : NL_ENOMEM;
+    while (rv > 0 && nl_clock_mono_ms() < end_ms) {
+        rv = list_next_job(op, listing);
+    }
+    if (rv < 0) {
+        nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
+    } else if (rv > 0) {
+        op->again = true;
+    } else {
+        reply->jobs = listing->jobs;
+        reply->n_jobs = listing->n;
+        nl_rpc_call_reply(op->call, &reply->base);
+    }
 }
 
 static void jobs_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+    static const Nodelink__V1__TaskSpec NOBODYS = NODELINK__V1__TASK_SPEC__INIT;
+    const struct nl_wish sees_all = {.verb = "view", .agent = "", .about = &NOBODYS};
     const Nodelink__V1__ListJobsRequest *request = (const void *)op->request;
     const Job *list[NL_STATE_NAMED_MAX], *job = NULL;
     Nodelink__V1__ListJobsReply reply = NODELINK__V1__LIST_JOBS_REPLY__INIT;
     char why[NL_ACCESS_WHY] = "";
+    reply.header = header;
     nl_auth_caller(op->control->server, op->call, &op->who);
+    if (request->name[0] == '\0' &&
+        !nl_access_allows(state_of(op), &op->who, &sees_all, NULL, NULL)) {
+        list_own_jobs(op, &reply);
+        return;
+    }
     while ((job = nl_state_job_next(state_of(op), job != NULL ? job->name : NULL)) != NULL) {
         bool wanted = request->name[0] == '\0' || strcmp(request->name, job->name) == 0;
-        if (wanted && shows(op, job, why)) {
+        if (wanted && shows(op, job, NULL, why)) {
             list[reply.n_jobs++] = job;
         }
     }
@@ -140,7 +222,6 @@ static void jobs_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *heade
                         denied ? why : "no job is called ", denied ? "" : request->name);
         return;
     }
-    reply.header = header;
     reply.jobs = (Job **)(uintptr_t)list;
     nl_rpc_call_reply(op->call, &reply.base);
 }

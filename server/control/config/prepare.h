@@ -4,6 +4,7 @@
 #ifndef NODELINK_SERVER_CONTROL_CONFIG_PREPARE_H
 #define NODELINK_SERVER_CONTROL_CONFIG_PREPARE_H
 
+#include "server/control/config/host_sets.h"
 #include "server/control/control.h"
 
 struct nl_problem {
@@ -30,6 +31,8 @@ struct nl_prepared {
     // For schedules.
     char role[NL_STATE_ACCESS_NAME_MAX + 1];  // the caller's, that allows the change
     bool no_agents;
+    bool is_over;                    // its only time has passed
+    struct nl_host_sets *host_sets;  // input: set if the change is one of a sequence
     Nodelink__V1__RunPlan *preview;  // owned; for a dry run, the plan of a run that starts now
 };
 void nl_prepared_close(struct nl_prepared *prepared);

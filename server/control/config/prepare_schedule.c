@@ -13,6 +13,7 @@
 #include "common/proto/messages.h"
 #include "server/control/config/prepare.h"
 #include "server/control/runs.h"
+#include "server/jobs/job_access.h"
 #include "server/jobs/rollout.h"
 #include "server/jobs/schedule_times.h"
 #include "server/notify/targets.h"
@@ -432,6 +433,15 @@ static bool keep_hidden(struct setting *s, const Nodelink__V1__RunPlan *old) {
            nl_spec_keep_hidden(&asked->verify, old->verify, s->problem);
 }
 
+// The stored schedule and its preview contain the job's command and environment.
+static bool may_read_job(const struct setting *s) {
+    const Nodelink__V1__JobSet *job = nl_state_job(s->state, s->request->schedule->plan->spec->job);
+    const struct nl_host_index *index = s->ret->host_sets != NULL ? s->ret->host_sets->index : NULL;
+    char why[NL_SAVED_JOB_WHY];
+    return !nl_job_is_hidden(s->state, s->caller, job, index, why) ||
+           deny(s, &(struct nl_wish){.verb = "run"}, why);
+}
+
 static bool complete(struct setting *s) {
     static const Nodelink__V1__RunPlan NONE = NODELINK__V1__RUN_PLAN__INIT;
     // Taking a schedule over does not give access to its script.
@@ -444,7 +454,7 @@ static bool complete(struct setting *s) {
         s->asked.plan.what = same ? old->what : s->schedule.selection;
     }
     const struct nl_rollout_request request = {.plan = &s->asked.plan, .who = &s->owner};
-    if (!keep_hidden(s, old) ||
+    if (!may_read_job(s) || !keep_hidden(s, old) ||
         !was_made(s, nl_rollout_make(s->state, &request, &s->rollout), &s->rollout, "spec")) {
         return false;
     }
@@ -500,6 +510,17 @@ static size_t keep_allowed(const struct setting *s, char **agents, size_t n) {
     return kept;
 }
 
+static bool shared_agents_ok(const struct setting *s) {
+    struct nl_host_set hosts;
+    if (nl_host_sets_get(s->ret->host_sets, s->state, s->ret->command->schedule_set->schedule,
+                         &hosts) != NL_OK) {
+        return nl_problem_no_memory(s->problem);
+    }
+    s->ret->no_agents = hosts.n == 0;
+    return hosts.error != NULL ? invalid(s->problem, "selection", hosts.error)
+                               : could_start(s, hosts.ids, hosts.n);
+}
+
 static bool agents_ok(const struct setting *s) {
     const Spec *check = s->plan.check;
     const struct nl_agent *agent = check != NULL ? nl_state_agent(s->state, check->agent_id) : NULL;
@@ -508,6 +529,9 @@ static bool agents_ok(const struct setting *s) {
     if (check != NULL && (agent == NULL || agent->connection == NL_AGENT_DELETED)) {
         return nl_problem_set(s->problem, NL_RPC_NOT_FOUND, "check", NL_RUN_NO_CHECK,
                               check->agent_id);
+    }
+    if (s->ret->host_sets != NULL && s->request->owner != NULL) {
+        return shared_agents_ok(s);
     }
     // A request that names no owner is accepted even if the caller's role reaches no agent yet.
     const Nodelink__V1__Schedule *schedule =
@@ -527,12 +551,21 @@ static bool notify_ok(const struct setting *s) {
            invalid(s->problem, "notify", why);
 }
 
+// Files and exports still contain a one-time schedule after it has run. A cluster that lacks it
+// stores it as finished.
+static bool is_over(const struct setting *s) {
+    uint64_t at_ms = s->request->schedule->at_ms;
+    return s->ret->host_sets != NULL && s->old == NULL && at_ms != 0 && at_ms <= s->now_ms &&
+           nl_state_has_plans(s->state);
+}
+
 static bool prepare_definition(struct setting *s) {
     Record fresh = NODELINK__V1__SCHEDULE_RECORD__INIT;
-    uint64_t times[NL_SCHEDULE_TIMES];
+    uint64_t times[NL_SCHEDULE_TIMES] = {0};
     fresh.schedule = &s->schedule;
+    s->ret->is_over = is_over(s);
     return complete(s) && schedule_ok(&s->schedule, s->problem) && may_set(s) && notify_ok(s) &&
-           nl_schedule_list_times(&fresh, s->now_ms, 0, times, s->problem) &&
+           (s->ret->is_over || nl_schedule_list_times(&fresh, s->now_ms, 0, times, s->problem)) &&
            make_command(s, times[0]) && agents_ok(s);
 }
 

@@ -1,7 +1,8 @@
 // ListChangeProblems: tries a sequence of changes on a draft of the state, a few milliseconds in
 // each turn of the loop. Then it looks for what the changes would break: jobs, targets and
-// schedules that work now, and would not afterwards. ApplyChanges does the same, and then proposes
-// all changes as one command.
+// schedules that work now, and would not afterwards. On request, it also lists the effects of the
+// changes (impact.h). ApplyChanges runs the same check, and then proposes all changes as one
+// command.
 #include <jansson.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -11,21 +12,24 @@
 #include "cluster/state/notify.h"
 #include "common/base/clock.h"
 #include "common/base/err.h"
+#include "common/base/failpoint.h"
+#include "common/base/text.h"
 #include "common/json/definition.h"
 #include "common/proto/messages.h"
 #include "server/auth/auth.h"
+#include "server/control/config/impact.h"
 #include "server/control/config/prepare.h"
 #include "server/jobs/saved_job.h"
 #include "server/jobs/selection.h"
 #include "server/notify/job.h"
 
-enum { TURN_MS = 5, PROBLEMS_MAX = 100, KEY_SIZE = NL_STATE_USER_NAME_MAX + 3 };
+enum { TURN_MS = 5, PROBLEMS_MAX = 100, EFFECTS_MAX = 4000, KEY_SIZE = NL_STATE_USER_NAME_MAX + 3 };
 #define NO_CHANGE UINT32_MAX
 
 typedef Nodelink__V1__ConfigChange Change;
 typedef Nodelink__V1__ScheduleRecord Record;
 
-enum phase { COPYING, CHANGES, JOBS, TARGETS, SCHEDULES, DONE };
+enum phase { COPYING, INDEXING, CHANGES, USERS, MAPPINGS, JOBS, TARGETS, SCHEDULES, DONE };
 
 struct trial {
     struct nl_draft *draft;
@@ -33,14 +37,20 @@ struct trial {
     enum phase phase;
     uint32_t change;  // the one that is tried
     // The records that were looked at last. The draft no longer changes then.
+    const Nodelink__V1__AccessRecord *access;
     const Nodelink__V1__JobSet *job;
     const Nodelink__V1__NotifyTargetRecord *target;
     const Record *schedule;
-    json_t *changed;  // "KIND:NAME" of groups, jobs and users -> index of the change
+    json_t *changed;  // "KIND:NAME" of changed objects -> index of the change
     bool affects_others, denied;
     size_t n, n_errors;
     Nodelink__V1__ChangeProblem problems[2 * PROBLEMS_MAX], *pointers[2 * PROBLEMS_MAX];
     Nodelink__V1__ConfigBatch batch;  // only ApplyChanges has steps
+    struct nl_host_index *index;
+    struct nl_impact impact;
+    bool with_effects;
+    Nodelink__V1__ChangeEffect *effects[EFFECTS_MAX];
+    uint32_t n_effects, effects_omitted, warnings_omitted;
     // For one turn.
     struct nl_control_op *op;
     const struct nl_state *live, *state;
@@ -54,6 +64,12 @@ static void drop(void *kept) {
     for (size_t i = 0; i < t->batch.n_steps; i++) {
         nl_rpc_message_free(&t->batch.steps[i]->base);
     }
+    for (size_t i = 0; i < t->n_effects; i++) {
+        nl_rpc_message_free(&t->effects[i]->base);
+    }
+    nl_host_sets_clear(&t->impact.hosts_before);
+    nl_host_sets_clear(&t->impact.hosts_after);
+    nl_host_index_free(t->index);
     free((void *)t->batch.steps);
     json_decref(t->changed);
     nl_draft_free(t->draft);
@@ -64,6 +80,7 @@ static void drop(void *kept) {
 static int report(struct trial *t, uint32_t change, const struct nl_problem *problem) {
     bool error = problem->code != NL_RPC_OK;
     if ((error ? t->n_errors : t->n - t->n_errors) == PROBLEMS_MAX) {
+        t->warnings_omitted += !error;
         return NL_OK;
     }
     Nodelink__V1__ChangeProblem *added = &t->problems[t->n];
@@ -81,6 +98,33 @@ static int report(struct trial *t, uint32_t change, const struct nl_problem *pro
         t->denied = true;
         nl_problem_note(t->op, problem);
     }
+    return NL_OK;
+}
+
+static int note_impact(void *user, bool warning, enum nl_kind kind, const char *name,
+                       const char *text) {
+    struct trial *t = user;
+    Nodelink__V1__ChangeEffect effect = NODELINK__V1__CHANGE_EFFECT__INIT;
+    char whole[NL_IMPACT_TEXT_SIZE];
+    if (warning) {
+        struct nl_problem problem;
+        nl_problem_set(&problem, NL_RPC_OK, NULL, "%s %s %s", NL_KIND_INFO[kind].name, name, text);
+        return report(t, NO_CHANGE, &problem);
+    }
+    if (t->n_effects == EFFECTS_MAX) {
+        t->effects_omitted++;
+        return NL_OK;
+    }
+    snprintf(whole, sizeof whole, "%s", text);
+    nl_text_utf8_mend(whole);  // where it was cut
+    effect.kind = nl_message_text(NL_KIND_INFO[kind].name);
+    effect.name = nl_message_text(name);
+    effect.text = whole;
+    t->effects[t->n_effects] = (void *)nl_message_clone(&effect.base);
+    if (t->effects[t->n_effects] == NULL) {
+        return NL_ENOMEM;
+    }
+    t->n_effects++;
     return NL_OK;
 }
 
@@ -149,9 +193,10 @@ static bool prepare(const struct trial *t, const Change *c, struct nl_prepared *
 static bool accepted(struct trial *t, const Change *c, struct nl_outcome outcome,
                      struct nl_problem *problem) {
     if (c->schedule != NULL || c->remove_schedule != NULL) {
-        return nl_schedule_accepted(
-            c->schedule != NULL ? c->schedule->schedule->name : c->remove_schedule->name, outcome,
-            problem);
+        const char *name =
+            c->schedule != NULL ? c->schedule->schedule->name : c->remove_schedule->name;
+        remember(t, NL_KIND_SCHEDULE, name);
+        return nl_schedule_accepted(name, outcome, problem);
     }
     if (c->target != NULL || c->remove_target != NULL) {
         return nl_target_accepted(
@@ -159,6 +204,7 @@ static bool accepted(struct trial *t, const Change *c, struct nl_outcome outcome
             problem);
     }
     t->affects_others = true;
+    nl_host_sets_clear(&t->impact.hosts_after);
     if (c->access != NULL) {
         const Nodelink__V1__User *user = c->access->set_user;
         remember(t, NL_KIND_USER, user != NULL ? user->name : c->access->remove_user);
@@ -178,6 +224,11 @@ static bool has_warning(const struct trial *t, const Change *c, struct nl_prepar
         if (nl_state_job(t->state, role->jobs[i]) == NULL) {
             return !nl_problem_set(warning, NL_RPC_OK, "jobs", "there is no job %s", role->jobs[i]);
         }
+    }
+    if (prepared->is_over) {
+        return !nl_problem_set(
+            warning, NL_RPC_OK, "at_ms",
+            "its time is in the past; it is stored as finished, and will not run");
     }
     return prepared->no_agents &&
            !nl_problem_set(warning, NL_RPC_OK, "selection",
@@ -204,8 +255,23 @@ static int add_step(struct trial *t, const Change *c, struct nl_prepared *prepar
     return NL_OK;
 }
 
+static int check_secrets(const struct trial *t, const Change *c) {
+    if (c->schedule != NULL || c->remove_schedule != NULL) {
+        return nl_impact_on_secrets(
+            &t->impact, NL_KIND_SCHEDULE,
+            c->schedule != NULL ? c->schedule->schedule->name : c->remove_schedule->name);
+    }
+    if (c->target != NULL || c->remove_target != NULL) {
+        return nl_impact_on_secrets(
+            &t->impact, NL_KIND_TARGET,
+            c->target != NULL ? c->target->target->name : c->remove_target->name);
+    }
+    return c->job != NULL ? nl_impact_on_secrets(&t->impact, NL_KIND_JOB, c->job->job->name)
+                          : NL_OK;
+}
+
 static int try_change(struct trial *t, const Change *c) {
-    struct nl_prepared prepared = {0};
+    struct nl_prepared prepared = {.host_sets = &t->impact.hosts_after};
     struct nl_outcome outcome = {.code = NL_OUTCOME_NOTHING};
     int rv = NL_OK;
     bool ok = prepare(t, c, &prepared);
@@ -224,6 +290,8 @@ static int try_change(struct trial *t, const Change *c) {
     }
     if (ok && prepared.command != NULL && t->batch.steps != NULL) {
         rv = add_step(t, c, &prepared, outcome);
+    } else if (ok && prepared.command != NULL && t->with_effects) {
+        rv = check_secrets(t, c);
     }
     if (rv != NL_ENOMEM) {
         rv = !ok || has_warning(t, c, &prepared) ? report(t, t->change, &prepared.problem) : NL_OK;
@@ -325,31 +393,79 @@ static int check_schedule(struct trial *t, const Record *record) {
 
 // ---- steps -------------------------------------------------------------------
 
+static bool wants_effects(const struct trial *t) {
+    return t->with_effects && t->n_errors == 0;
+}
+
+// Only administrators make changes that affect other objects, and they may see all of them.
+static enum phase phase_after_changes(const struct trial *t) {
+    if (t->affects_others && t->n_errors == 0) {
+        return t->with_effects ? USERS : JOBS;
+    }
+    return wants_effects(t) ? SCHEDULES : DONE;
+}
+
+static int next_access(struct trial *t, enum nl_access_kind kind, enum phase afterwards) {
+    t->access =
+        nl_state_access_next(t->state, kind, t->access != NULL ? nl_access_name(t->access) : NULL);
+    if (t->access == NULL) {
+        t->phase = afterwards;
+        return NL_OK;
+    }
+    return nl_impact_on_rights(&t->impact, t->access);
+}
+
+static int next_job(struct trial *t) {
+    t->job = nl_state_job_next(t->state, t->job != NULL ? t->job->name : NULL);
+    if (t->job == NULL) {
+        t->phase = TARGETS;
+        return NL_OK;
+    }
+    int rv = check_groups(t, "job", t->job->name, t->job->selection);
+    return rv == NL_OK && wants_effects(t) ? nl_impact_on_job(&t->impact, t->job) : rv;
+}
+
+static int next_schedule(struct trial *t) {
+    t->schedule = nl_state_schedule_next(t->state, t->schedule);
+    if (t->schedule == NULL) {
+        t->phase = DONE;
+        return NL_OK;
+    }
+    bool changed = change_of(t, NL_KIND_SCHEDULE, t->schedule->name) != NO_CHANGE;
+    int rv = t->affects_others ? check_schedule(t, t->schedule) : NL_OK;
+    if (rv == NL_OK && wants_effects(t) && (changed || t->affects_others)) {
+        rv = nl_impact_on_schedule(&t->impact, t->schedule, changed);
+    }
+    return rv;
+}
+
 static int step(struct trial *t) {
     const Nodelink__V1__ListChangeProblemsRequest *request = (const void *)t->op->request;
     int rv = NL_OK;
     if (t->phase == COPYING) {
         rv = nl_draft_copy(t->draft, t->live);
-        t->phase = rv == 0 ? CHANGES : COPYING;
+        t->phase = rv == 0 ? INDEXING : COPYING;
+    } else if (t->phase == INDEXING) {
+        rv = nl_host_index_fill(t->index, t->live, NULL);
+        t->phase = rv == 0 ? CHANGES : INDEXING;
     } else if (t->phase == CHANGES && t->change < request->n_changes) {
         rv = try_change(t, request->changes[t->change]);
         t->change++;
         t->phase = t->n_errors == PROBLEMS_MAX ? DONE : t->phase;
     } else if (t->phase == CHANGES) {
-        // Only administrators have made such changes, and they may see every job and schedule.
-        t->phase = t->affects_others && t->n_errors == 0 ? JOBS : DONE;
+        t->phase = phase_after_changes(t);
+    } else if (t->phase == USERS) {
+        rv = next_access(t, NL_ACCESS_USER, MAPPINGS);
+    } else if (t->phase == MAPPINGS) {
+        rv = next_access(t, NL_ACCESS_MAPPING, JOBS);
     } else if (t->phase == JOBS) {
-        t->job = nl_state_job_next(t->state, t->job != NULL ? t->job->name : NULL);
-        t->phase = t->job != NULL ? JOBS : TARGETS;
-        rv = t->job != NULL ? check_groups(t, "job", t->job->name, t->job->selection) : NL_OK;
+        rv = next_job(t);
     } else if (t->phase == TARGETS) {
         t->target = nl_state_target_next(t->state, t->target != NULL ? t->target->name : NULL);
         t->phase = t->target != NULL ? TARGETS : SCHEDULES;
         rv = t->target != NULL ? check_target(t, t->target->target) : NL_OK;
     } else {
-        t->schedule = nl_state_schedule_next(t->state, t->schedule);
-        t->phase = t->schedule != NULL ? SCHEDULES : DONE;
-        rv = t->schedule != NULL ? check_schedule(t, t->schedule) : NL_OK;
+        rv = next_schedule(t);
     }
     return rv < 0 ? rv : NL_OK;
 }
@@ -360,11 +476,17 @@ static void reply_problems(struct nl_control_op *op, Nodelink__V1__ReplyHeader *
     reply.header = header;
     reply.problems = t->pointers;
     reply.n_problems = t->n;
+    reply.warnings_omitted = t->warnings_omitted;
+    reply.with_effects = t->with_effects;
+    reply.effects = t->effects;
+    reply.n_effects = t->n_effects;
+    reply.effects_omitted = t->effects_omitted;
     nl_rpc_call_reply(op->call, &reply.base);
 }
 
 static void batch_done(struct nl_control_op *op, struct nl_outcome outcome,
                        Nodelink__V1__ReplyHeader *header) {
+    (void)NL_FAILPOINT("config.committed");
     if (outcome.code == NL_OUTCOME_OK) {
         reply_problems(op, header);
     } else {
@@ -389,6 +511,7 @@ static void propose_batch(struct nl_control_op *op) {
     write->write_done = batch_done;
     command.body_case = NODELINK__V1__COMMAND__BODY_CONFIG_BATCH;
     command.config_batch = &t->batch;
+    (void)NL_FAILPOINT("config.checked");
     nl_control_write(write, &command);
 }
 
@@ -402,6 +525,12 @@ static struct trial *begin(struct nl_control_op *op, const struct nl_state *live
     t->deadline_ms = nl_clock_mono_ms() + nl_control_timeout_ms(op->call);
     t->draft = nl_draft_new(live);
     t->changed = json_object();
+    t->index = nl_host_index_new();
+    t->with_effects = request->with_effects && !applies;
+    t->impact = (struct nl_impact){.hosts_before = {.index = t->index},
+                                   .hosts_after = {.index = t->index},
+                                   .note = note_impact,
+                                   .user = t};
     op->kept = t;
     op->drop = drop;
     nl_auth_caller(op->control->server, op->call, &op->who);
@@ -410,7 +539,7 @@ static struct trial *begin(struct nl_control_op *op, const struct nl_state *live
         (t->batch.steps = calloc(request->n_changes + 1, sizeof *t->batch.steps)) == NULL) {
         return NULL;
     }
-    return t->draft != NULL && t->changed != NULL ? t : NULL;
+    return t->draft != NULL && t->changed != NULL && t->index != NULL ? t : NULL;
 }
 
 static void take_turn(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header, bool applies) {
@@ -419,8 +548,8 @@ static void take_turn(struct nl_control_op *op, Nodelink__V1__ReplyHeader *heade
     uint64_t end_ms = nl_clock_mono_ms() + TURN_MS;
     int rv = t != NULL ? NL_OK : NL_ENOMEM;
     if (t != NULL) {
-        t->live = live;
-        t->state = nl_draft_state(t->draft, live);
+        t->impact.before = t->live = live;
+        t->impact.after = t->state = nl_draft_state(t->draft, live);
         do {
             rv = step(t);
         } while (rv == NL_OK && t->phase != DONE && nl_clock_mono_ms() < end_ms);

@@ -245,6 +245,11 @@ bool nl_access_accepted(const Nodelink__V1__ChangeAccessRequest *request, struct
     if (outcome.code == NL_OUTCOME_LIMIT) {
         return nl_problem_set(problem, NL_RPC_RESOURCE_EXHAUSTED, NULL, FULL, NL_STATE_ACCESS_MAX);
     }
+    if (request->restore_sso && outcome.code == NL_OUTCOME_CONFLICT) {
+        return nl_problem_set(problem, NL_RPC_FAILED_PRECONDITION, "identity",
+                              "failed: the cluster links this name or identity differently; see "
+                              "nodelink user list -o json, and correct the owner of the schedules");
+    }
     if (request->set_user != NULL) {
         return user_refused(request->set_user, outcome, problem);
     }
@@ -356,11 +361,16 @@ bool nl_prepare_access(const struct nl_state *state,
         return nl_problem_set(&ret->problem, NL_RPC_INVALID_ARGUMENT, NULL,
                               "the request must contain exactly one change");
     }
+    if (request->restore_sso && !nl_state_links_users(state)) {
+        return nl_problem_set(&ret->problem, NL_RPC_FAILED_PRECONDITION, NULL,
+                              "not all nodes can create a single sign-on user; upgrade them");
+    }
     if (request->set_user != NULL) {
         user.name = request->set_user->name;  // the other fields are not a client's to set
         user.n_roles = request->set_user->n_roles;
         user.roles = request->set_user->roles;
-        user_set.user = &user;
+        user_set.user = request->restore_sso ? request->set_user : &user;
+        user_set.restore_sso = request->restore_sso;
         user_set.new_user_id = nl_control_new_user_id();
         command.body_case = NODELINK__V1__COMMAND__BODY_USER_SET;
         command.user_set = &user_set;

@@ -77,6 +77,12 @@ static void each_agent_opens_what_was_sealed_for_it(void **state) {
         nl_opened_close(&opened);
     }
     assert_int_equal(nl_seal_open(keys[2], sealed, len, use, &opened), NL_ENOTFOUND);
+    for (int i = 0; i < 3; i++) {
+        char *certificate = nl_seal_certificate(keys[i]);
+        assert_int_equal(nl_sealed_names(sealed, len, certificate), i < 2);
+        free(certificate);
+    }
+    assert_false(nl_sealed_names(sealed, len, "no certificate"));
     free(sealed);
     free(large);
 }

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cluster/state/users.h"
 #include "common/base/err.h"
 #include "tests/unit/state/fixture.h"
 
@@ -300,15 +301,76 @@ static void users_are_linked_after_the_upgrade(void **state) {
     assert_false(has_token("t2"));
 }
 
+static void an_address_is_found_in_any_case(void **state) {
+    static const char *const ROWS[][2] = {{"ANN@X.ORG", "Ann@x.org"},
+                                          {"ann@x.or", "aNN@X.or"},
+                                          {"ANN@x.org1", "ann@X.org1"},
+                                          {"1A@X", "1a@x"},
+                                          {"ann@x.o", NULL},
+                                          {"ann@x.orgs", NULL},
+                                          {"BOB", NULL},
+                                          {"ann`x.org@y", NULL}};
+    char *names[] = {"Ann@x.org", "aNN@X.or", "ann@X.org1", "1a@x", "bob", "Ann@x.org@y"};
+    bool ambiguous;
+    (void)state;
+    for (size_t i = 0; i < sizeof names / sizeof *names; i++) {
+        fx_user(&fx, names[i], "viewer", i + 1);
+    }
+    for (size_t i = 0; i < sizeof ROWS / sizeof *ROWS; i++) {
+        assert_ptr_equal(nl_state_find_user(fx.state, ROWS[i][0], &ambiguous),
+                         ROWS[i][1] != NULL ? user(ROWS[i][1])->user : NULL);
+        assert_false(ambiguous);
+    }
+}
+
+static struct nl_outcome restore(char *name, struct list groups) {
+    Nodelink__V1__User restored = NODELINK__V1__USER__INIT;
+    Nodelink__V1__UserSet m = NODELINK__V1__USER_SET__INIT;
+    restored.name = name;
+    restored.n_sso_groups = groups.n;
+    restored.sso_groups = groups.items;
+    restored.identity = identity;
+    m.user = &restored;
+    m.new_user_id = fx.sequence + 1;
+    m.restore_sso = true;
+    return fx_do(&fx, USER_SET, &m);
+}
+
+static void a_restored_user_belongs_to_its_identity(void **state) {
+    (void)state;
+    fx_expect(map("ops", LIST("operator")), NL_OUTCOME_OK);
+    become("idp", "1");
+    fx_expect(restore("a@x", LIST("ops", "unmapped")), NL_OUTCOME_OK);
+    uint64_t id = user("a@x")->user_id;
+    fx_expect(restore("A@x", NONE), NL_OUTCOME_OK);
+    expect_roles("a@x", LIST("operator"));
+    fx_expect(restore("b@x", LIST("ops")), NL_OUTCOME_CONFLICT);
+    become("idp", "2");
+    fx_expect(restore("a@x", LIST("ops")), NL_OUTCOME_CONFLICT);
+    fx_expect(restore("", LIST("ops")), NL_OUTCOME_INVALID);
+    fx_expect(log_in("t1", "a@x", LIST("ops"), 1), NL_OUTCOME_BAD_TOKEN);
+    become("idp", "1");
+    fx_expect(log_in("t1", "a@x", LIST("ops"), 1), NL_OUTCOME_OK);
+    assert_true(id != 0 && user("a@x")->user_id == id);
+    fx_expect(map("ops", LIST("viewer")), NL_OUTCOME_OK);
+    expect_roles("a@x", LIST("viewer"));
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, open_state, close_state)
 
 int main(void) {
     const struct CMUnitTest tests[] = {
-        TEST(an_invitation_is_redeemed_once),     TEST(a_refused_invitation_changes_no_user),
-        TEST(a_restore_drops_open_invitations),   TEST(older_rules_refuse_all_of_it),
-        TEST(roles_follow_groups_and_mappings),   TEST(no_user_gets_too_many_roles),
-        TEST(expired_logins_make_room),           TEST(a_link_survives_every_other_change),
+        TEST(an_invitation_is_redeemed_once),
+        TEST(a_refused_invitation_changes_no_user),
+        TEST(a_restore_drops_open_invitations),
+        TEST(older_rules_refuse_all_of_it),
+        TEST(roles_follow_groups_and_mappings),
+        TEST(no_user_gets_too_many_roles),
+        TEST(expired_logins_make_room),
+        TEST(a_link_survives_every_other_change),
         TEST(users_are_linked_after_the_upgrade),
+        TEST(an_address_is_found_in_any_case),
+        TEST(a_restored_user_belongs_to_its_identity),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

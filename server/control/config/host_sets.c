@@ -1,0 +1,106 @@
+#include "server/control/config/host_sets.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/err.h"
+#include "common/proto/messages.h"
+#include "server/jobs/schedule_times.h"
+
+enum { BYTES_MAX = 16 << 20, ERROR_SIZE = 512 };
+
+typedef Nodelink__V1__TaskSpec Spec;
+
+static struct nl_host_set *set_at(const struct nl_host_sets *sets, size_t position) {
+    return (struct nl_host_set *)(void *)sets->sets.data + position;
+}
+
+static size_t count_sets(const struct nl_host_sets *sets) {
+    return sets->sets.len / sizeof(struct nl_host_set);
+}
+
+void nl_host_sets_clear(struct nl_host_sets *sets) {
+    for (size_t i = 0; i < count_sets(sets); i++) {
+        free((void *)set_at(sets, i)->ids);
+        free(set_at(sets, i)->error);
+    }
+    nl_buf_close(&sets->sets);
+    json_decref(sets->positions);
+    *sets = (struct nl_host_sets){.index = sets->index};
+}
+
+// The hosts on which the owner may start a spec depend only on the roles that allow it somewhere.
+static int append_roles(struct nl_buf *key, const struct nl_state *state, const Spec *spec) {
+    if (spec == NULL || nl_owner_may_start(state, spec, "", NULL)) {
+        return nl_buf_printf(key, "*;");
+    }
+    const Nodelink__V1__User *user = nl_state_owner(state, spec);
+    const struct nl_wish wish = {.verb = nl_access_verb(spec), .spec = spec};
+    int rv = NL_OK;
+    for (size_t i = 0; rv == NL_OK && user != NULL && i < user->n_roles; i++) {
+        const Nodelink__V1__Role *role = nl_state_role(state, user->roles[i]);
+        if (role != NULL && nl_role_lacks(state, role, &wish) == NL_LACK_NOTHING) {
+            rv = nl_buf_printf(key, "%s,", role->name);
+        }
+    }
+    return rv == NL_OK ? nl_buf_printf(key, ";") : rv;
+}
+
+// Everything about the schedule that nl_schedule_agents reads.
+static int make_key(struct nl_buf *key, const struct nl_state *state,
+                    const Nodelink__V1__Schedule *schedule) {
+    const Spec *spec = schedule->plan->spec;
+    const Nodelink__V1__JobSet *job = nl_state_job(state, spec->job);
+    Spec plain = *spec;
+    plain.job = nl_message_text(NULL);
+    const Spec *specs[] = {spec, &plain, schedule->plan->verify};
+    int rv = NL_OK;
+    for (size_t i = 0; rv == NL_OK && i < sizeof specs / sizeof(const Spec *); i++) {
+        rv = append_roles(key, state, specs[i]);
+    }
+    return rv != NL_OK ? rv
+                       : nl_buf_printf(key, "%d;%zu;%s%s", spec->secrets != NULL,
+                                       strlen(schedule->selection), schedule->selection,
+                                       job != NULL ? job->selection : "");
+}
+
+static int add_set(struct nl_host_sets *sets, const char *key, const struct nl_state *state,
+                   const Nodelink__V1__Schedule *schedule, struct nl_host_set *ret) {
+    char error[ERROR_SIZE];
+    *ret = (struct nl_host_set){0};
+    if (sets->positions == NULL || sets->bytes > BYTES_MAX) {
+        nl_host_sets_clear(sets);
+        sets->positions = json_object();
+    }
+    json_int_t position = (json_int_t)count_sets(sets);
+    int rv = nl_schedule_agents_in(state, sets->index, schedule, &ret->ids, &ret->n, error,
+                                   sizeof error);
+    if (rv == NL_EINVAL) {
+        ret->error = strdup(error);
+        rv = ret->error != NULL ? NL_OK : NL_ENOMEM;
+    }
+    if (rv != NL_OK || nl_buf_append(&sets->sets, ret, sizeof *ret) != NL_OK) {
+        free((void *)ret->ids);
+        free(ret->error);
+        return NL_ENOMEM;
+    }
+    sets->bytes += strlen(key) + ret->n * sizeof(char *);
+    return json_object_set_new_nocheck(sets->positions, key, json_integer(position)) == 0
+               ? NL_OK
+               : NL_ENOMEM;
+}
+
+int nl_host_sets_get(struct nl_host_sets *sets, const struct nl_state *state,
+                     const Nodelink__V1__Schedule *schedule, struct nl_host_set *ret) {
+    struct nl_buf key = {0};
+    int rv = make_key(&key, state, schedule);
+    const json_t *known =
+        rv == NL_OK ? json_object_get(sets->positions, (const char *)key.data) : NULL;
+    if (known != NULL) {
+        *ret = *set_at(sets, (size_t)json_integer_value(known));
+    } else if (rv == NL_OK) {
+        rv = add_set(sets, (const char *)key.data, state, schedule, ret);
+    }
+    nl_buf_close(&key);
+    return rv;
+}

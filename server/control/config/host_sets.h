@@ -1,0 +1,33 @@
+// Remembers the agents of schedules while a sequence of changes is checked. Schedules with the same
+// selectors and the same relevant roles share one result, so a thousand schedules for "*" look at
+// each agent once. Loop thread.
+#ifndef NODELINK_SERVER_CONTROL_CONFIG_HOST_SETS_H
+#define NODELINK_SERVER_CONTROL_CONFIG_HOST_SETS_H
+
+#include <jansson.h>
+
+#include "server/jobs/host_index.h"
+
+struct nl_host_set {
+    char **ids;  // sorted by strcmp; they point into the index
+    size_t n;
+    char *error;  // why the schedule has no agents; or NULL
+};
+
+// For one version of the groups and roles. Starts zeroed, except for the index.
+struct nl_host_sets {
+    const struct nl_host_index *index;
+    // Private.
+    json_t *positions;   // what a set depends on -> its position in `sets`
+    struct nl_buf sets;  // of struct nl_host_set
+    size_t bytes;
+};
+// Forgets all results. Call it after a change to groups or roles, and in the end.
+void nl_host_sets_clear(struct nl_host_sets *sets);
+
+// As nl_schedule_agents, for a schedule whose owner exists. *ret is valid until the next call.
+// NL_ENOMEM.
+int nl_host_sets_get(struct nl_host_sets *sets, const struct nl_state *state,
+                     const Nodelink__V1__Schedule *schedule, struct nl_host_set *ret);
+
+#endif

@@ -1,0 +1,307 @@
+// What changes do to the hosts of schedules and jobs, and to stored secrets.
+#include <stdio.h>
+#include <string.h>
+
+#include "cluster/state/notify.h"
+#include "common/base/err.h"
+#include "common/proto/messages.h"
+#include "common/term/columns.h"
+#include "common/tls/seal.h"
+#include "server/control/config/impact.h"
+#include "server/jobs/job_access.h"
+#include "server/jobs/rollout.h"
+#include "server/jobs/schedule_times.h"
+#include "server/jobs/selection.h"
+
+enum { NAMES_SHOWN = 10, NAMES_SIZE = 400 };
+
+typedef Nodelink__V1__Schedule Schedule;
+typedef Nodelink__V1__ScheduleRecord Record;
+typedef Nodelink__V1__TaskSpec Spec;
+
+// ---- lists of hosts ----------------------------------------------------------
+
+struct names {
+    char *first[NAMES_SHOWN];
+    size_t n;
+};
+
+static void add_name(struct names *names, char *name) {
+    if (names->n < NAMES_SHOWN) {
+        names->first[names->n] = name;
+    }
+    names->n++;
+}
+
+// "a1, a2, ..."
+static const char *join_names(struct names *names, char out[NAMES_SIZE]) {
+    size_t shown = names->n < NAMES_SHOWN ? names->n : NAMES_SHOWN;
+    nl_selection_sort(names->first, shown);
+    out[0] = '\0';
+    for (size_t i = 0; i < shown; i++) {
+        nl_text_append(out, NAMES_SIZE, i > 0 ? ", " : "");
+        nl_text_append(out, NAMES_SIZE, names->first[i]);
+    }
+    nl_text_append(out, NAMES_SIZE, shown < names->n ? ", ..." : "");
+    return out;
+}
+
+// Whether the sorted set contains the id. Ask in ascending order, with *at starting at 0.
+static bool contains(const struct nl_host_set *set, size_t *at, const char *id) {
+    while (*at < set->n && set->ids[*at] != id && strcmp(set->ids[*at], id) < 0) {
+        ++*at;
+    }
+    bool found = *at < set->n && set->ids[*at] == id;
+    *at += found;
+    return found;
+}
+
+// Reports the hosts of `of` that `other` lacks.
+static int note_difference(const struct nl_impact *impact, enum nl_kind kind, const char *name,
+                           const char *verb, const struct nl_host_set *of,
+                           const struct nl_host_set *other) {
+    char text[NL_IMPACT_TEXT_SIZE], list[NAMES_SIZE];
+    struct names names = {0};
+    for (size_t i = 0, at = 0; i < of->n; i++) {
+        if (other->n == 0 && names.n == NAMES_SHOWN) {
+            names.n = of->n;
+            break;
+        }
+        if (!contains(other, &at, of->ids[i])) {
+            add_name(&names, of->ids[i]);
+        }
+    }
+    if (names.n == 0) {
+        return NL_OK;
+    }
+    snprintf(text, sizeof text, "%s %zu host%s: %s", verb, names.n, names.n == 1 ? "" : "s",
+             join_names(&names, list));
+    return impact->note(impact->user, false, kind, name, text);
+}
+
+static int note_hosts(const struct nl_impact *impact, enum nl_kind kind, const char *name,
+                      const struct nl_host_set *before, const struct nl_host_set *after) {
+    if (before->n == after->n &&
+        (after->n == 0 || memcmp((const void *)before->ids, (const void *)after->ids,
+                                 after->n * sizeof(char *)) == 0)) {
+        return NL_OK;
+    }
+    int rv = note_difference(impact, kind, name, "gains", after, before);
+    return rv == NL_OK ? note_difference(impact, kind, name, "loses", before, after) : rv;
+}
+
+// ---- jobs --------------------------------------------------------------------
+
+static int hosts_of_job(struct nl_host_sets *sets, const struct nl_state *state,
+                        const Nodelink__V1__JobSet *job, struct nl_host_set *ret) {
+    Schedule schedule = NODELINK__V1__SCHEDULE__INIT;
+    Nodelink__V1__RunPlan plan = NODELINK__V1__RUN_PLAN__INIT;
+    Spec spec = NODELINK__V1__TASK_SPEC__INIT;
+    schedule.selection = nl_message_text(job->selection[0] != '\0' ? job->selection : "*");
+    schedule.plan = &plan;
+    plan.spec = &spec;
+    return nl_host_sets_get(sets, state, &schedule, ret);
+}
+
+int nl_impact_on_job(struct nl_impact *impact, const Nodelink__V1__JobSet *job) {
+    const Nodelink__V1__JobSet *old = nl_state_job(impact->before, job->name);
+    struct nl_host_set before, after;
+    if (old == NULL) {
+        return NL_OK;
+    }
+    int rv = hosts_of_job(&impact->hosts_before, impact->before, old, &before);
+    rv = rv == NL_OK ? hosts_of_job(&impact->hosts_after, impact->after, job, &after) : rv;
+    return rv == NL_OK ? note_hosts(impact, NL_KIND_JOB, job->name, &before, &after) : rv;
+}
+
+// ---- schedules ---------------------------------------------------------------
+
+// A schedule in one version of the configuration.
+struct version {
+    const struct nl_state *state;
+    const Schedule *schedule;  // NULL: it does not exist, is finished, or its owner may not run it
+    struct nl_host_set hosts;
+};
+
+static int read_version(struct nl_host_sets *sets, const struct nl_state *state,
+                        const Record *record, struct version *ret) {
+    *ret = (struct version){.state = state};
+    if (record == NULL || record->next_ms == 0 ||
+        !nl_owner_may_start(state, record->schedule->plan->spec, NULL, NULL)) {
+        return NL_OK;
+    }
+    ret->schedule = record->schedule;
+    return nl_host_sets_get(sets, state, ret->schedule, &ret->hosts);
+}
+
+// Applies the checks of a due time (server/jobs/runs.c). NL_EINVAL with `why`; NL_ENOMEM.
+static int check_start(const struct version *v, const struct nl_host_index *index,
+                       char why[NL_SAVED_JOB_WHY]) {
+    const struct nl_who owner = nl_schedule_owner(v->schedule);
+    Schedule planned = *v->schedule;
+    struct nl_rollout rollout;
+    if (v->hosts.n == 0) {
+        snprintf(why, NL_SAVED_JOB_WHY, "%s",
+                 v->hosts.error != NULL ? v->hosts.error
+                                        : "no agent matches, or none that its owner may use");
+        return NL_EINVAL;
+    }
+    if (nl_job_is_hidden(v->state, &owner, nl_state_job(v->state, planned.plan->spec->job), index,
+                         why)) {
+        return NL_EINVAL;
+    }
+    int rv = nl_rollout_of_schedule(v->state, v->schedule, v->hosts.ids, v->hosts.n, &rollout);
+    planned.plan = &rollout.made.plan;
+    if (rv == NL_EINVAL || rv == NL_EPERM) {
+        snprintf(why, NL_SAVED_JOB_WHY, "%s", rollout.why);
+        rv = NL_EINVAL;
+    } else if (rv == NL_OK && !nl_schedule_check_ok(v->state, &planned)) {
+        snprintf(why, NL_SAVED_JOB_WHY, "its owner may not run its check");
+        rv = NL_EINVAL;
+    }
+    nl_rollout_close(&rollout);
+    return rv;
+}
+
+static int warn_if_stopped(const struct nl_impact *impact, const struct version *before,
+                           const struct version *after, bool changed) {
+    const struct nl_host_index *index = impact->hosts_after.index;
+    char why[NL_SAVED_JOB_WHY], old_why[NL_SAVED_JOB_WHY], text[NL_IMPACT_TEXT_SIZE];
+    // Saving a schedule without hosts has its own warning.
+    int rv = changed && after->hosts.n == 0 ? NL_OK : check_start(after, index, why);
+    if (rv != NL_EINVAL) {
+        return rv;
+    }
+    if (!changed && (before->schedule == NULL || check_start(before, index, old_why) != NL_OK)) {
+        return NL_OK;
+    }
+    snprintf(text, sizeof text, "will not be able to run: %s", why);
+    return impact->note(impact->user, true, NL_KIND_SCHEDULE, after->schedule->name, text);
+}
+
+static bool can_decrypt(const struct nl_agent *agent, const Spec *spec) {
+    return spec == NULL || spec->secrets == NULL ||
+           (agent->sealing_certificate != NULL &&
+            nl_sealed_names(spec->secrets->sealed.data, spec->secrets->sealed.len,
+                            agent->sealing_certificate));
+}
+
+static int warn_of_missing_secrets(const struct nl_impact *impact, const struct version *before,
+                                   const struct version *after) {
+    const Nodelink__V1__RunPlan *plan = after->schedule->plan;
+    char text[NL_IMPACT_TEXT_SIZE], list[NAMES_SIZE];
+    struct names names = {0};
+    if (plan->spec->secrets == NULL && (plan->verify == NULL || plan->verify->secrets == NULL)) {
+        return NL_OK;
+    }
+    for (size_t i = 0, at = 0; i < after->hosts.n && names.n <= NAMES_SHOWN; i++) {
+        char *id = after->hosts.ids[i];
+        const struct nl_agent *agent =
+            contains(&before->hosts, &at, id) ? NULL : nl_state_agent(after->state, id);
+        if (agent != NULL &&
+            !(can_decrypt(agent, plan->spec) && can_decrypt(agent, plan->verify))) {
+            add_name(&names, id);
+        }
+    }
+    if (names.n == 0) {
+        return NL_OK;
+    }
+    snprintf(text, sizeof text,
+             "will fail on hosts that cannot decrypt its secrets: %s; set the secrets again after "
+             "this change",
+             join_names(&names, list));
+    return impact->note(impact->user, true, NL_KIND_SCHEDULE, after->schedule->name, text);
+}
+
+// Restoring a pruned group mapping, for example, gives its members no roles until they log in.
+static int warn_if_still_denied(const struct nl_impact *impact, const Record *record) {
+    const Spec *spec = record->schedule->plan->spec;
+    char why[NL_RIGHTS_WHY], text[NL_IMPACT_TEXT_SIZE];
+    if (record->next_ms == 0 || record->paused || nl_owner_was_removed(impact->after, spec) ||
+        nl_owner_may_start(impact->after, spec, NULL, why)) {
+        return NL_OK;
+    }
+    snprintf(text, sizeof text, "still cannot run: %s; see nodelink user list", why);
+    return impact->note(impact->user, true, NL_KIND_SCHEDULE, record->name, text);
+}
+
+int nl_impact_on_schedule(struct nl_impact *impact, const Record *record, bool changed) {
+    struct version before, after;
+    int rv = read_version(&impact->hosts_before, impact->before,
+                          nl_state_schedule(impact->before, record->name), &before);
+    rv = rv == NL_OK ? read_version(&impact->hosts_after, impact->after, record, &after) : rv;
+    if (rv == NL_OK) {
+        rv = note_hosts(impact, NL_KIND_SCHEDULE, record->name, &before.hosts, &after.hosts);
+    }
+    if (rv != NL_OK) {
+        return rv;
+    }
+    if (after.schedule == NULL) {
+        return before.schedule == NULL ? warn_if_still_denied(impact, record) : NL_OK;
+    }
+    rv = warn_if_stopped(impact, &before, &after, changed);
+    return rv == NL_OK ? warn_of_missing_secrets(impact, &before, &after) : rv;
+}
+
+// ---- secrets -----------------------------------------------------------------
+
+enum { SPECS = 3 };
+
+static void read_specs(const struct nl_state *state, enum nl_kind kind, const char *name,
+                       const Spec *ret[SPECS]) {
+    const Record *record = kind == NL_KIND_SCHEDULE ? nl_state_schedule(state, name) : NULL;
+    const Nodelink__V1__JobSet *job = kind == NL_KIND_JOB ? nl_state_job(state, name) : NULL;
+    ret[0] = ret[1] = ret[2] = NULL;
+    if (job != NULL) {
+        ret[0] = job->spec;
+    } else if (record != NULL) {
+        const Nodelink__V1__RunPlan *plan = record->schedule->plan;
+        ret[0] = plan->spec->job[0] == '\0' ? plan->spec : NULL;  // a job keeps its own secrets
+        ret[1] = plan->check;
+        ret[2] = plan->verify;
+    }
+}
+
+static size_t count_secrets(const Spec *spec) {
+    return spec != NULL && spec->secrets != NULL ? spec->secrets->n_names : 0;
+}
+
+static bool has_secret(const Spec *spec, const char *name) {
+    for (size_t i = 0; i < count_secrets(spec); i++) {
+        if (strcmp(spec->secrets->names[i], name) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool has_url(const struct nl_state *state, const char *name) {
+    const Nodelink__V1__NotifyTargetRecord *record = nl_state_target(state, name);
+    return record != NULL && record->sealed.len > 0;
+}
+
+int nl_impact_on_secrets(const struct nl_impact *impact, enum nl_kind kind, const char *name) {
+    char text[NL_IMPACT_TEXT_SIZE], list[NAMES_SIZE];
+    const Spec *before[SPECS], *after[SPECS];
+    struct names lost = {0};
+    if (kind == NL_KIND_TARGET && has_url(impact->before, name) && !has_url(impact->after, name)) {
+        return impact->note(impact->user, true, kind, name,
+                            "will lose its stored URL and key; an export does not contain them");
+    }
+    read_specs(impact->before, kind, name, before);
+    read_specs(impact->after, kind, name, after);
+    for (size_t i = 0; i < SPECS && lost.n == 0; i++) {
+        for (size_t k = 0; k < count_secrets(before[i]); k++) {
+            if (!has_secret(after[i], before[i]->secrets->names[k])) {
+                add_name(&lost, before[i]->secrets->names[k]);
+            }
+        }
+    }
+    if (lost.n == 0) {
+        return NL_OK;
+    }
+    snprintf(text, sizeof text,
+             "will lose its stored secrets: %s; applying the old files will not restore them",
+             join_names(&lost, list));
+    return impact->note(impact->user, true, kind, name, text);
+}

@@ -1,0 +1,106 @@
+#include "server/jobs/job_access.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "common/base/clock.h"
+#include "common/base/err.h"
+#include "common/proto/messages.h"
+#include "server/jobs/selection.h"
+
+// Whether some of the user's roles allow the wish, and each of them only through its labels. A role
+// that names the job or its command is an administrator's decision to share it.
+static bool depends_on_labels(const struct nl_state *state, const Nodelink__V1__User *user,
+                              const struct nl_wish *wish) {
+    bool allowed = false;
+    for (size_t i = 0; i < user->n_roles; i++) {
+        const Nodelink__V1__Role *role = nl_state_role(state, user->roles[i]);
+        if (role == NULL || nl_role_lacks(state, role, wish) != NL_LACK_NOTHING) {
+            continue;
+        }
+        if (role->n_labels == 0 || role->n_jobs > 0 || role->n_argv > 0) {
+            return false;
+        }
+        allowed = true;
+    }
+    return allowed;
+}
+
+// A host reports its own facts, so they may narrow a match but must not be its only reason.
+static bool matches_as_assigned(struct nl_selector *selector, const struct nl_agent *agent) {
+    struct nl_selector_agent host = {
+        .id = agent->id, .labels = agent->set_labels, .n_labels = agent->n_set_labels};
+    if (nl_selector_takes(selector, &host)) {
+        return true;
+    }
+    host.facts = agent->facts;
+    host.now_ms = nl_clock_wall_ms();
+    const struct nl_selector_agent anonymous = {
+        .id = "", .facts = host.facts, .now_ms = host.now_ms};
+    return nl_selector_takes(selector, &host) && !nl_selector_takes(selector, &anonymous);
+}
+
+struct search {
+    const struct nl_state *state;
+    const Nodelink__V1__User *user;
+    struct nl_wish wish;
+    struct nl_selector *selector;
+};
+
+static bool is_own_host(struct search *s, const struct nl_agent *agent) {
+    s->wish.agent = agent->id;
+    return nl_selection_takes(s->selector, agent) &&
+           nl_user_role_for(s->state, s->user, &s->wish) != NULL &&
+           matches_as_assigned(s->selector, agent);
+}
+
+static bool has_own_host(struct search *s, const struct nl_host_index *index) {
+    const struct nl_agent *agent = NULL;
+    char **ids = NULL;
+    size_t n = 0;
+    bool found = false;
+    if (index == NULL) {
+        while (!found &&
+               (agent = nl_state_agent_next(s->state, agent != NULL ? agent->id : NULL)) != NULL) {
+            found = is_own_host(s, agent);
+        }
+    } else if (nl_host_index_find(index, s->selector, NULL, &ids, &n) == NL_OK) {
+        for (size_t i = 0; !found && i < n; i++) {
+            agent = nl_state_agent(s->state, ids[i]);
+            found = agent != NULL && is_own_host(s, agent);
+        }
+    }
+    free((void *)ids);
+    return found;
+}
+
+bool nl_job_is_hidden(const struct nl_state *state, const struct nl_who *who,
+                      const Nodelink__V1__JobSet *job, const struct nl_host_index *index,
+                      char why[NL_SAVED_JOB_WHY]) {
+    const Nodelink__V1__AccessRecord *record =
+        who->kind == NL_WHO_USER ? nl_state_access(state, NL_ACCESS_USER, who->user) : NULL;
+    if (record == NULL || job == NULL || job->selection[0] == '\0') {
+        return false;
+    }
+    Nodelink__V1__TaskSpec spec = *job->spec;
+    spec.job = job->name;
+    spec.submitted_by = nl_message_text(NULL);
+    const struct nl_wish sees_all = {.verb = "view", .agent = "", .about = &spec};
+    struct search s = {state, record->user, {.verb = "run", .spec = &spec}, NULL};
+    if (nl_user_role_for(state, s.user, &sees_all) != NULL ||
+        !depends_on_labels(state, s.user, &s.wish)) {
+        return false;
+    }
+    char ignored[NL_SAVED_JOB_WHY];
+    bool found =
+        nl_selection_read(state, job->selection, &s.selector, ignored, sizeof ignored) == NL_OK &&
+        has_own_host(&s, index);
+    nl_selector_free(s.selector);
+    if (!found && why != NULL) {
+        snprintf(why, NL_SAVED_JOB_WHY,
+                 "not allowed: job %s is not for any host that %s may use; labels that a host "
+                 "declares itself do not count. Ask an administrator to add the job to your role",
+                 job->name, who->user);
+    }
+    return !found;
+}

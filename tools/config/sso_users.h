@@ -1,0 +1,16 @@
+// The single sign-on users that own schedules. A file lists them with `sso_groups` instead of
+// `roles`, so that its schedules apply to a cluster where their owners have not logged in yet.
+#ifndef NODELINK_TOOLS_CONFIG_SSO_USERS_H
+#define NODELINK_TOOLS_CONFIG_SSO_USERS_H
+
+#include "common/json/definition.h"
+
+// Adds their fields to the properties of a user's schema.
+void nl_sso_user_schema(json_t *properties);
+bool nl_is_sso_user_definition(enum nl_kind kind, const json_t *object);
+// As nl_definition_parse.
+int nl_sso_user_parse(json_t *object, Nodelink__V1__ConfigChange **ret, char *error_text,
+                      size_t error_size);
+bool nl_is_sso_user_change(const Nodelink__V1__ConfigChange *change);
+
+#endif
