@@ -3,7 +3,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/proto/messages.h"
 #include "server/jobs/selection.h"
@@ -26,20 +25,6 @@ static bool depends_on_labels(const struct nl_state *state, const Nodelink__V1__
     return allowed;
 }
 
-// A host reports its own facts, so they may narrow a match but must not be its only reason.
-static bool matches_as_assigned(struct nl_selector *selector, const struct nl_agent *agent) {
-    struct nl_selector_agent host = {
-        .id = agent->id, .labels = agent->set_labels, .n_labels = agent->n_set_labels};
-    if (nl_selector_takes(selector, &host)) {
-        return true;
-    }
-    host.facts = agent->facts;
-    host.now_ms = nl_clock_wall_ms();
-    const struct nl_selector_agent anonymous = {
-        .id = "", .facts = host.facts, .now_ms = host.now_ms};
-    return nl_selector_takes(selector, &host) && !nl_selector_takes(selector, &anonymous);
-}
-
 struct search {
     const struct nl_state *state;
     const Nodelink__V1__User *user;
@@ -47,11 +32,11 @@ struct search {
     struct nl_selector *selector;
 };
 
+// Labels that a host declares itself count: such a host receives the job's next run anyway.
 static bool is_own_host(struct search *s, const struct nl_agent *agent) {
     s->wish.agent = agent->id;
     return nl_selection_takes(s->selector, agent) &&
-           nl_user_role_for(s->state, s->user, &s->wish) != NULL &&
-           matches_as_assigned(s->selector, agent);
+           nl_user_role_for(s->state, s->user, &s->wish) != NULL;
 }
 
 static bool has_own_host(struct search *s, const struct nl_host_index *index) {
@@ -98,8 +83,8 @@ bool nl_job_is_hidden(const struct nl_state *state, const struct nl_who *who,
     nl_selector_free(s.selector);
     if (!found && why != NULL) {
         snprintf(why, NL_SAVED_JOB_WHY,
-                 "not allowed: job %s is not for any host that %s may use; labels that a host "
-                 "declares itself do not count. Ask an administrator to add the job to your role",
+                 "not allowed: job %s is not for any host that %s may use; ask an "
+                 "administrator to add the job to your role",
                  job->name, who->user);
     }
     return !found;

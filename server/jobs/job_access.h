@@ -7,8 +7,8 @@
 #include "server/jobs/saved_job.h"
 
 // Whether `who` may run the job only on hosts with certain labels, and the job's selector matches
-// none of those by name or by labels that the cluster assigned. It is false for a user who may not
-// run the job at all, and true without memory. `job`, `index` and `why` may be NULL.
+// none of those. It is false for a user who may not run the job at all, and true without memory.
+// `job`, `index` and `why` may be NULL.
 bool nl_job_is_hidden(const struct nl_state *state, const struct nl_who *who,
                       const Nodelink__V1__JobSet *job, const struct nl_host_index *index,
                       char why[NL_SAVED_JOB_WHY]);

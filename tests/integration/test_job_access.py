@@ -12,10 +12,10 @@ from test_apply import HOURLY, apply, do, login, send
 
 VALUE = "prod-only-value"
 # The user's host a1 has the assigned label env=stage, and declares role=db itself.
-HIDDEN = {"prod": "env=prod", "named": "a2", "declared": "role=db", "fact": ".cpus>=1",
-          "both": "env=stage,role=db", "excluded": "*,!env=stage", "nowhere": "env=none"}
+HIDDEN = {"prod": "env=prod", "named": "a2", "fact": ".cpus>=100000", "both": "env=prod,&role=db",
+          "excluded": "*,!env=stage", "nowhere": "env=none"}
 SHOWN = {"anywhere": "", "all": "*", "mine": "a1", "stage": "env=stage", "group": "@stage",
-         "narrowed": "env=stage,&.cpus>=1"}
+         "narrowed": "env=stage,&.cpus>=1", "declared": "role=db", "any-cpu": ".cpus>=1"}
 
 
 @pytest.fixture(scope="module")
@@ -76,8 +76,8 @@ def test_a_schedule_stops_when_its_job_moves_to_another_team(c: Cluster) -> None
     dev = login(c, "dev")
     do(c, "job", "set", "moving", "--on", "env=stage", "--", "true")
     apply(c, {"schedules": [dict(HOURLY, spec={"job": "moving"})]}, **dev)
-    do(c, "job", "set", "moving", "--on", "role=db", "--env", f"DSN={VALUE}", "--", "true")
-    assert "is not for any host" in c.nl("schedule", "run-now", "s", **dev).stderr
+    do(c, "job", "set", "moving", "--on", "env=prod", "--env", f"DSN={VALUE}", "--", "true")
+    assert "no run was started" in c.nl("schedule", "run-now", "s", **dev).stderr
     assert VALUE not in do(c, "export", **dev)
     do(c, "schedule", "remove", "s")
     do(c, "job", "remove", "moving")
