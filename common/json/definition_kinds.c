@@ -315,6 +315,11 @@ static int take_schedule(Change *change, json_t *rest, char *error_text, size_t 
         rv = rv == NL_OK ? take_schedule_field(change->schedule, key, value, error_text, error_size)
                          : rv;
     }
+    const Nodelink__V1__ScheduleOwner *owner = change->schedule->owner;
+    if (rv == NL_OK && owner != NULL && owner->keep && owner->user[0] == '\0') {
+        return nl_json_refuse(error_text, error_size,
+                              "owner_removed: it needs the field owner; add that or delete it");
+    }
     return rv == NL_OK && schedule->plan->spec == NULL
                ? nl_json_refuse(error_text, error_size,
                                 "spec: the command to run is missing; put cmd, argv, script or job "

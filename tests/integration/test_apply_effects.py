@@ -113,9 +113,9 @@ def test_schedules_that_can_no_longer_run(c: Cluster) -> None:
     for config, why in [({"groups": [group | {"selection": "env=prd"}]}, "no agent matches"),
                         ({"jobs": [job | {"selection": "a2"}]}, "no agent matches"),
                         ({"roles": [role | {"labels": {"rack": "r1"}}]}, "no agent matches"),
-                        ({"jobs": [job | {"batch_by": "rack"}]}, "agent a1 has no label 'rack'"),
-                        ({"jobs": [job | {"selection": "own=yes"}]}, "not allowed: job j is not")]:
+                        ({"jobs": [job | {"batch_by": "rack"}]}, "agent a1 has no label 'rack'")]:
         assert f"schedule s will not be able to run: {why}" in plan(c, config)[1]
+    assert plan(c, {"jobs": [job | {"selection": "own=yes"}]})[1] == ""
     assert plan(c, {"groups": [group | {"selection": "a2"}]})[1] == ""
 
 
@@ -160,6 +160,8 @@ def test_the_full_files_repair_a_mistaken_prune(c: Cluster) -> None:
     apply(c, schedules, **login(c, "ci"))
     apply(c, {"users": []}, "--prune")
     assert "schedule s is unchanged, but does not run" in plan(c, schedules)[1]
+    nameless = {"schedules": [dict(schedules["schedules"][0], owner_removed=True)]}
+    assert "owner_removed: it needs the field owner" in send(c, nameless).stderr
     assert apply(c, users | schedules) == ["create user ci", "update schedule s"]
     assert record(c, "s").schedule.plan.spec.submitted_by == "ci"
     assert run_now(c, "s") == "back\n"

@@ -82,6 +82,9 @@ static const void *record_after(const struct nl_state *state, const Command *c, 
             return c->role_set->role;
         case BODY(USER_SET):
             *ret_kind = NL_KIND_USER;
+            if (c->user_set->restore_sso && old != NULL) {
+                return old;  // restoring never changes an existing user
+            }
             return user_after(old, c->user_set->user->name, c->user_set->user->roles,
                               c->user_set->user->n_roles, &storage->user);
         case BODY(USER_INVITE):
