@@ -341,7 +341,9 @@ static void leave(struct sup_driver *d, struct sup_pipe *p) {
         sup_watch_set(d, &p->watch, 0);
         p->watch.fd = -1;
         sup_drainer_take(d, fd);
-        step(d, p, SUP_EV_EOF, NULL);
+        struct sup_event e = {
+            .type = SUP_EV_EOF, .task = p->io->task, .stream = p->stream, .flag = true};
+        sup_driver_step(d, &e);
     }
 }
 

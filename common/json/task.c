@@ -444,6 +444,11 @@ static void print_lost(FILE *out, const char *label, const void *record) {
     } else if (nl_output_was_lost(result_of(record))) {
         nl_field_print_line(out, label, "the end of the output, which the host could not store");
     }
+    // A completed task has no reason of its own.
+    const Nodelink__V1__Task *task = record;
+    if (nl_output_was_cut(result_of(record)) && task->reason[0] == '\0') {
+        nl_field_print_line(out, "", result_of(record)->reason);
+    }
 }
 
 static void print_left(FILE *out, const char *label, const void *record) {

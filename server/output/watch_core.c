@@ -291,7 +291,7 @@ void nl_watch_core_cut(struct nl_watch_core *w, struct nl_watch_gap *ret) {
         ret->to[i] = ret->from[i] + w->cut_bytes[i];
     }
     w->cut_told = true;
-    snprintf(w->why, sizeof w->why, "the agent could not write the output to its disk");
+    snprintf(w->why, sizeof w->why, "the host could not store it; see nodelink task show");
 }
 
 void nl_watch_core_rest(const struct nl_watch_core *w, struct nl_watch_gap *ret) {

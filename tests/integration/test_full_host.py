@@ -5,6 +5,7 @@ import pathlib
 import resource
 import shutil
 import signal
+import subprocess
 from collections.abc import Iterator
 
 import pytest
@@ -116,3 +117,27 @@ def test_output_that_fits_nowhere_fails_the_client(cluster: Cluster) -> None:
     assert cluster.task(task)["output_lost_bytes"] == missing
     assert f"{missing} bytes of output" in cluster.nl("task", "show", task).stdout
     assert "are gone" in cluster.nl("logs", task).stderr
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("private", [False, True])
+def test_a_blocked_background_writer_fails_the_client(cluster: Cluster, private: bool) -> None:
+    if not private:
+        fill(cluster)
+    task = new_id()
+    args = ["run", "a1", "--task-id", task, *(["--private"] if private else [])]
+    args += ["--", f"head -c {200 * MIB} /dev/zero & sleep 1"]
+    pipe = subprocess.PIPE
+    with subprocess.Popen(
+        [cluster.bin / "nodelink", *args],
+        env=cluster.env,
+        stdin=subprocess.DEVNULL,
+        stdout=pipe,
+        stderr=pipe,
+    ) as client:
+        record = cluster.wait_task(task)
+        stdout, stderr = client.communicate()
+    assert len(stdout) == record["stdout_bytes"] < 200 * MIB
+    assert client.returncode == 1 and b"its size is unknown" in stderr, stderr
+    assert record["output_lost"]
+    assert "a background process" in cluster.nl("task", "show", task).stdout

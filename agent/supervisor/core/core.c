@@ -353,7 +353,14 @@ static void end_drain(struct sup_core *c, struct sup_task *t) {
 }
 
 static void on_eof(struct sup_core *c, const struct sup_event *e) {
-    e->task->out[e->stream].eof = true;
+    struct sup_stream *s = &e->task->out[e->stream];
+    // The writer did not get the full drain time. Waiting for it could keep the task open forever.
+    if (e->flag && s->held_back && !s->cut) {
+        sup_note_cut(e->task, e->stream,
+                     "a background process wrote faster than its output was read; end the command "
+                     "with 'wait'");
+    }
+    s->eof = true;
     sup_note_eof(c, e->task, e->stream);
     sup_maybe_record(c, e->task);
 }

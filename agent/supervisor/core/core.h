@@ -120,6 +120,7 @@ struct sup_stream {
     bool eof;
     bool paused;  // the driver does not watch the pipe
     bool cut;     // bytes from here on are read and dropped; the result says so
+    bool held_back;  // it was paused after the main process had exited
 };
 
 // How the node wants a task's output to be kept (ShellOptions). Not journalled.
@@ -209,7 +210,7 @@ enum sup_event_type {
     SUP_EV_READABLE,        // task, stream
     SUP_EV_OUTPUT,         // task, stream, bytes: written to the spool; flag: nothing is left over;
                            // beside: bytes written there beside the output
-    SUP_EV_EOF,            // task, stream
+    SUP_EV_EOF,            // task, stream, flag: a background process still holds the pipe
     SUP_EV_SPOOL_FAILED,   // task, stream, text
     SUP_EV_OUTPUT_LOST,    // task, stream, bytes: could not be written, of one that never waits
     SUP_EV_DISK,           // bytes: free space; beside: how much of it the spool has to leave

@@ -81,6 +81,8 @@ void sup_count(struct sup_core *c, const struct sup_task *t);
 void sup_on_output_event(struct sup_core *c, const struct sup_event *e);
 void sup_on_release(struct sup_core *c, const struct sup_event *e);
 void sup_retry_spool(struct sup_core *c, struct sup_task *t);
+// Adds to the result that the stream lacks its end. Nodes and clients recognize the text.
+void sup_note_cut(struct sup_task *t, unsigned stream, const char *why);
 void sup_note_eof(struct sup_core *c, struct sup_task *t, unsigned stream);
 void sup_report_close(struct sup_core *c, struct sup_task *t);  // SUP_CLOSE_MS after that
 

@@ -172,6 +172,7 @@ static void on_readable(struct sup_core *c, const struct sup_event *e) {
     uint64_t room = find_room(c, t, e->stream);
     if (room == 0 || waits_for_client(t)) {
         s->paused = true;
+        s->held_back = t->exited;
         sup_push_stream(c, SUP_DO_PAUSE, t, e->stream, 0);
         return;
     }
@@ -201,12 +202,16 @@ static void on_output_lost(struct sup_core *c, const struct sup_event *e) {
     sup_drop_below(c, e->task, base);
 }
 
-static void cut(struct sup_core *c, struct sup_task *t, unsigned stream, const char *why) {
-    struct sup_stream *s = &t->out[stream];
+void sup_note_cut(struct sup_task *t, unsigned stream, const char *why) {
     char text[256];
     snprintf(text, sizeof text, "%s cut at byte %llu: %s", stream == 0 ? "stdout" : "stderr",
-             (unsigned long long)s->end, why);
+             (unsigned long long)t->out[stream].end, why);
     sup_note(&t->result, text);
+}
+
+static void cut(struct sup_core *c, struct sup_task *t, unsigned stream, const char *why) {
+    struct sup_stream *s = &t->out[stream];
+    sup_note_cut(t, stream, why);
     s->cut = true;
     s->stuck_since_ms = 0;
     sup_push_stream(c, SUP_DO_CUT, t, stream, 0);

@@ -137,6 +137,25 @@ static void a_filling_disk_takes_the_least_valuable_output_first(void **state) {
     }
 }
 
+static void a_background_writer_that_was_held_back_is_reported(void **state) {
+    static const struct {
+        uint64_t late_bytes;
+        bool still_open, cut;
+    } ROWS[] = {{99 * MIB, true, true}, {99 * MIB, false, false}, {MIB / 2, true, false}};
+    for (size_t i = 0; i < ROWS_OF(ROWS); i++) {
+        struct machine *m = roomy(state);
+        struct sup_task *t = stream(m, "t");
+        flood(m, t, 99 * MIB);
+        step(m, (struct sup_event){.type = SUP_EV_EXITED, .task = t});
+        flood(m, t, ROWS[i].late_bytes);
+        step(m, (struct sup_event){.type = SUP_EV_EOF, .task = t, .flag = ROWS[i].still_open});
+        step(m, (struct sup_event){.type = SUP_EV_EOF, .task = t, .stream = 1, .flag = true});
+        assert_int_equal(t->phase, SUP_RECORDING);
+        assert_int_equal(strstr(t->result.reason, "stdout cut at byte ") != NULL, ROWS[i].cut);
+        assert_null(strstr(t->result.reason, "stderr"));
+    }
+}
+
 int test_core_memory(void) {
     const struct CMUnitTest tests[] = {
         TEST(a_stream_keeps_only_unacknowledged_bytes),
@@ -144,6 +163,7 @@ int test_core_memory(void) {
         TEST(output_returns_to_a_disk_that_has_room),
         TEST(unread_output_on_a_full_disk_is_dropped_and_counted),
         TEST(a_filling_disk_takes_the_least_valuable_output_first),
+        TEST(a_background_writer_that_was_held_back_is_reported),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
