@@ -130,6 +130,9 @@ static int emit_task(struct sup_journal *fresh, const struct sup_task *t) {
     if (rv == NL_OK && t->pid != 0) {
         rv = append_started(fresh, t);
     }
+    if (rv == NL_OK && t->used_memory && t->phase < SUP_FINISHED) {
+        rv = append_bare(fresh, SUP_REC_DROPPED, t);
+    }
     if (rv == NL_OK && (t->out[0].base > 0 || t->out[1].base > 0)) {
         rv = append_dropped(fresh, t);
     }
@@ -463,6 +466,18 @@ int sup_record_bases(struct sup_driver *d, const struct sup_task *t) {
     }
     int rv = append_dropped(d->journal, t);
     return rv == NL_OK ? sup_journal_sync(d->journal) : rv;
+}
+
+// Not synced, like the output itself. If the append fails, the next rewrite adds the record.
+void sup_record_memory_use(struct sup_driver *d, struct sup_task *t) {
+    if (t->used_memory) {
+        return;
+    }
+    t->used_memory = true;
+    int rv = append_bare(d->journal, SUP_REC_DROPPED, t);
+    if (rv == NL_OK && (t->out[0].base > 0 || t->out[1].base > 0)) {
+        (void)append_dropped(d->journal, t);  // an older supervisor takes the last bases
+    }
 }
 
 static void do_drop(struct sup_driver *d, struct sup_task *t) {

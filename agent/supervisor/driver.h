@@ -194,6 +194,8 @@ void sup_commit_done(struct sup_driver *d);  // the syncer has returned d->commi
 void sup_commit_now(struct sup_driver *d);
 void sup_maintain_journal(struct sup_driver *d);
 int sup_record_bases(struct sup_driver *d, const struct sup_task *t);  // durably
+// Lets the next supervisor report that output in memory was lost with this one.
+void sup_record_memory_use(struct sup_driver *d, struct sup_task *t);
 void sup_reap(struct sup_driver *d);
 // Of /proc; one serves all kills of a turn, unless it is wanted anew. False: there is none.
 bool sup_take_picture(struct sup_driver *d, bool anew);

@@ -18,8 +18,10 @@ enum sup_record_type {
     SUP_REC_STARTED = 2,
     SUP_REC_RESULT = 3,  // durable before it is reported
     SUP_REC_FORGOTTEN = 4,
-    SUP_REC_SPENT = 5,    // its spool is gone
-    SUP_REC_DROPPED = 6,  // durable before the spool's oldest bytes are freed
+    SUP_REC_SPENT = 5,  // its spool is gone
+    // Durable before the spool's oldest bytes are freed. With both bases 0, it records that the
+    // task has had output in memory. Older supervisors can read that, unlike a new type.
+    SUP_REC_DROPPED = 6,
 };
 
 // `id` and the rest are valid during the call only.

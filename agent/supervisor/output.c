@@ -201,6 +201,7 @@ static int write_window(struct sup_driver *d, struct sup_pipe *p, const uint8_t 
         d->bulk_streams++;
         (void)fcntl(p->watch.fd, F_SETPIPE_SZ, BULK_PIPE_BYTES);
     }
+    sup_record_memory_use(d, io->task);
     int error = io->window.number == 0 ? sup_window_open(&io->window, d->windows_fd, io->task) : 0;
     return error != 0 ? error : sup_window_write(&io->window, p->stream, offset, data, len);
 }

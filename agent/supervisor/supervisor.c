@@ -139,6 +139,10 @@ static int replay(void *user, const struct sup_record *r) {
             t->phase = r->type == SUP_REC_SPENT ? SUP_SPENT : SUP_FORGOTTEN;
             return NL_OK;
         case SUP_REC_DROPPED:
+            if (r->base[0] == 0 && r->base[1] == 0) {
+                t->used_memory = true;
+                return NL_OK;
+            }
             t->out[0].base = r->base[0];
             t->out[1].base = r->base[1];
             return NL_OK;

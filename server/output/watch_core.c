@@ -289,6 +289,9 @@ void nl_watch_core_cut(struct nl_watch_core *w, struct nl_watch_gap *ret) {
     for (int i = 0; i < 2; i++) {
         ret->from[i] = w->totals_known ? w->total[i] : w->next[i];
         ret->to[i] = ret->from[i] + w->cut_bytes[i];
+        if (w->cut_bytes[i] == 0 && w->next[i] > ret->from[i]) {
+            ret->from[i] = ret->to[i] = w->next[i];  // delivered from a lost supervisor's memory
+        }
     }
     w->cut_told = true;
     snprintf(w->why, sizeof w->why, "the host could not store it; see nodelink task show");

@@ -141,3 +141,34 @@ def test_a_blocked_background_writer_fails_the_client(cluster: Cluster, private:
     assert client.returncode == 1 and b"its size is unknown" in stderr, stderr
     assert record["output_lost"]
     assert "a background process" in cluster.nl("task", "show", task).stdout
+
+
+@pytest.mark.slow
+def test_output_that_is_lost_with_the_supervisor_is_reported(
+    cluster: Cluster, tmp_path: pathlib.Path
+) -> None:
+    def start(*options: str, then: str = "") -> str:
+        task = cluster.submit("a1", f"seq 1000; {then} exec sleep 600", options=options)
+        wait_for("its output", lambda: cluster.nl("logs", task).stdout.endswith("1000\n"))
+        return str(task)
+
+    on_disk, private = start(), start("--private")
+    go = tmp_path / "go"
+    partly = start(then=f"until [ -e {go} ]; do sleep 0.1; done; seq 9000;")
+    fill(cluster)
+    in_memory = start()
+    go.touch()
+    wait_for("more output", lambda: cluster.nl("logs", partly).stdout.endswith("9000\n"))
+    stop_agent(cluster, signal.SIGKILL)
+    cluster.start("a1")
+    for task in (private, in_memory):
+        assert cluster.wait_task(task)["output_lost"]
+        assert "from byte 0 on is no longer available" in cluster.nl("logs", task).stderr
+        assert "from byte 9 on is no" in cluster.nl("logs", task, "--from", 9).stderr
+        assert Api(cluster, "n1").get(f"/v1/tasks/{task}/output").status == 410
+    assert cluster.wait_task(partly)["output_lost"]
+    tail = cluster.nl("logs", partly, "--tail", 1)
+    assert len(tail.stdout.split()) == 1 and "its size is unknown" in tail.stderr
+    assert not cluster.wait_task(on_disk)["output_lost"]
+    logs = cluster.nl("logs", on_disk)
+    assert (len(logs.stdout.split()), logs.stderr) == (1000, "")

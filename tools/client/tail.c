@@ -25,7 +25,7 @@ struct look {
     enum nl_stream which;
     uint64_t at, to;
     bool gap;   // the start of the piece is no longer available
-    bool lost;  // all output is lost, and its size is unknown
+    bool lost;  // the rest of the output is lost, and its size is unknown
     struct nl_buf piece;
 };
 
@@ -54,7 +54,7 @@ static void on_gap(void *user, enum nl_stream stream, uint64_t from, uint64_t to
     struct look *l = user;
     (void)reason;
     l->lost = l->lost || to == from;
-    if (stream == l->which) {
+    if (stream == l->which && l->at < l->to) {
         l->gap = true;
         l->at = to;
         nl_buf_clear(&l->piece);
@@ -148,7 +148,7 @@ bool nl_tail_find(struct nl_client *client, struct nl_follow_options *options, u
     how.offset[NL_STDOUT] = how.offset[NL_STDERR] = BEYOND;
     nl_buf_init(&l.piece, PIECE_BYTES_MAX);
     bool ok = look(client, &how, &l);
-    if (ok && l.lost) {
+    if (ok && l.lost && !l.counted) {
         return true;  // a read from the beginning reports the loss
     }
     if (ok && !l.counted) {

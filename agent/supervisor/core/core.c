@@ -658,6 +658,9 @@ static void recover_lost(struct sup_core *c, struct sup_task *t) {
     t->out[0].eof = t->out[1].eof = true;
     sup_note(&t->result, may_live ? "supervisor lost: its outcome is not known"
                                   : "supervisor lost: whether it started is not known");
+    if (t->used_memory) {
+        sup_note_cut(t, 0, "output in the supervisor's memory was lost");
+    }
     if (c->limits.leave_lost) {
         sup_maybe_record(c, t);
     } else {

@@ -118,8 +118,8 @@ struct sup_stream {
     uint64_t overshoot_end;   // set at exit: how far the bound may be exceeded
     uint64_t stuck_since_ms;  // 0: the spool can be written
     bool eof;
-    bool paused;  // the driver does not watch the pipe
-    bool cut;     // bytes from here on are read and dropped; the result says so
+    bool paused;     // the driver does not watch the pipe
+    bool cut;        // bytes from here on are read and dropped; the result says so
     bool held_back;  // it was paused after the main process had exited
 };
 
@@ -164,6 +164,7 @@ struct sup_task {
     uint64_t window;  // number of the memory window that holds its newest output; 0: none
     struct sup_output_policy policy;
     bool had_reader;
+    bool used_memory;           // some of its output has been in a window; journalled
     bool was_used_up;           // a client has acknowledged all of its final output before
     bool acknowledged;          // a client has confirmed the released offsets
     uint64_t disk_retry_ms;     // a write failed: the disk is not tried again before this time
