@@ -47,6 +47,14 @@ def test_the_command_line_reaches_a_shell_unchanged_and_stays_private(cluster, h
     assert_nothing_is_kept(cluster, secret.encode())
 
 
+def test_a_full_local_disk_is_reported(cluster) -> None:
+    with open("/dev/full", "wb") as full:
+        done = subprocess.run([cluster.bin / SSH, "-n", "a1", "echo lost"], env=cluster.env,
+                              stdout=full, stderr=subprocess.PIPE, timeout=60 * SLOW)
+    assert done.returncode == 255
+    assert done.stderr.count(b"can't write the output: No space left on device") == 1
+
+
 @pytest.mark.parametrize("arguments, code, said", [
     (["a1", "exit 126"], 126, ""),
     (["a1", "kill -9 $$"], 255, "signal 9"),

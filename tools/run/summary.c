@@ -60,7 +60,7 @@ void nl_run_many_table(const struct nl_run_many *m) {
     if (m->roll != NULL && nl_run_roll_verdict(m->roll, text_of_run, sizeof text_of_run) != NULL) {
         fprintf(stderr, "%s\n", text_of_run);
     }
-    if (m->plan->options->output_dir != NULL) {
+    if (m->plan->options->output_dir != NULL && !m->unwritten) {
         fprintf(stderr, "their output is in %s\n", m->plan->options->output_dir);
     }
     nl_table_close(&table);

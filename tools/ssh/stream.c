@@ -26,6 +26,7 @@ enum { MOVE_BYTES = 512 * 1024, MOVE_CHECK_MS = 20, MOVE_CHECKS_MAX = 100 };
 // blocking write would stop both, and deadlock a program that sends everything before it reads.
 struct stream {
     struct nl_run_transfer transfer;
+    const struct nl_cli *cli;
     struct nl_buf unwritten;
     const char *agent;
     struct nl_owner_search search;
@@ -78,6 +79,10 @@ static void flush(struct stream *s) {
             break;
         }
         s->failed = n < 0 && errno != EINTR;
+        if (s->failed && errno != EPIPE && errno != ECONNRESET) {
+            nl_cli_fail(s->cli, &(struct nl_failure){.code = "IO"}, "can't write the output: %s",
+                        strerror(errno));
+        }
         done += n > 0 ? (size_t)n : 0;
     }
     nl_buf_consume(&s->unwritten, s->failed ? s->unwritten.len : done);
@@ -200,6 +205,7 @@ int nl_stream_run(struct nl_cli *cli, struct nl_run_plan *plan, const char *agen
                   const char *kind) {
     struct stream s = {
         .transfer = {.write = on_output, .on_begin = on_begin, .on_end = on_end, .user = &s},
+        .cli = cli,
         .agent = agent,
         .framed = strcmp(plan->spec.builtin, NL_FORWARD_BUILTIN) == 0};
     s.transfer.on_close = s.framed ? NULL : on_close;
