@@ -383,6 +383,16 @@ static bool is_verified(const json_t *claims, const char *name) {
     return json_is_true(json_object_get(claims, name)) || text_is(claims, name, "true");
 }
 
+// Applies to the ID token and to the UserInfo response, whichever of them contains the address.
+static const char *verification_problem(const json_t *claims, const char *claim) {
+    if (strcmp(claim, "email") == 0 &&
+        (!is_verified(claims, "email_verified") || !is_verified(claims, "xms_edov"))) {
+        return "the token's e-mail address is not verified (email_verified, or xms_edov from "
+               "Entra); verify it with the identity provider";
+    }
+    return NULL;
+}
+
 static const char *take_user(const json_t *claims, const char *claim, struct nl_jwt *ret) {
     const char *user = json_string_value(json_object_get(claims, claim));
     if (user == NULL || user[0] == '\0') {
@@ -392,11 +402,6 @@ static const char *take_user(const json_t *claims, const char *claim, struct nl_
     if (strlen(user) >= NL_JWT_TEXT) {
         return "the user name in the token is longer than 255 bytes; set jwt-claim to another "
                "claim";
-    }
-    if (strcmp(claim, "email") == 0 &&
-        (!is_verified(claims, "email_verified") || !is_verified(claims, "xms_edov"))) {
-        return "the token's e-mail address is not verified (email_verified, or xms_edov from "
-               "Entra); verify it with the identity provider";
     }
     snprintf(ret->user, sizeof ret->user, "%s", user);
     return NULL;
@@ -445,7 +450,8 @@ static const char *claims_problem(const json_t *claims, const struct nl_jwt_rule
         return "the ID token's subject (sub) is not a string of at most 255 bytes";
     }
     bool later = rules->id_token && json_object_get(claims, rules->claim) == NULL;
-    return later ? NULL : take_user(claims, rules->claim, ret);
+    problem = later ? NULL : take_user(claims, rules->claim, ret);
+    return problem != NULL ? problem : verification_problem(claims, rules->claim);
 }
 
 // OpenID Connect Core 1.0, section 5.3.2: the access token may be somebody else's.
@@ -454,7 +460,8 @@ const char *nl_jwt_complete(struct nl_jwt *jwt, const json_t *userinfo, const ch
     if (userinfo != NULL && (subject == NULL || strcmp(subject, jwt->subject) != 0)) {
         return "the UserInfo response is about another person than the ID token (sub)";
     }
-    return jwt->user[0] != '\0' ? NULL : take_user(userinfo, claim, jwt);
+    const char *problem = jwt->user[0] != '\0' ? NULL : take_user(userinfo, claim, jwt);
+    return problem != NULL ? problem : verification_problem(userinfo, claim);
 }
 
 // ---- checking a token ----------------------------------------------------------------

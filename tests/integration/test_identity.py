@@ -95,6 +95,20 @@ def test_groups_from_userinfo(cluster: Cluster, provider: Provider, ann: Newcome
     assert not any(b"opaque" in data for data in contents_below(cluster.dir / "n1").values())
 
 
+@pytest.mark.parametrize("flag", ["email_verified", "xms_edov"])
+def test_an_unverified_address_is_refused_whichever_response_reports_it(
+        cluster: Cluster, provider: Provider, ann: Newcomer, flag: str) -> None:
+    subject, address = provider.claims["sub"], provider.claims["user"]
+    provider.claims = {"sub": subject, "user": address}
+    provider.userinfo = 200, {"sub": subject, "groups": ["ops"], flag: False}
+    fails(ann.paste(cluster.line), "not verified")
+    provider.claims = {"sub": subject, "user": ..., flag: False}
+    provider.userinfo = 200, {"sub": subject, "groups": ["ops"], "email": address}
+    fails(ann.paste(cluster.line), "not verified")
+    provider.claims[flag] = True
+    ok(ann.paste(cluster.line))
+
+
 @pytest.mark.slow
 def test_when_userinfo_is_not_asked(cluster: Cluster, provider: Provider, ann: Newcomer) -> None:
     del provider.claims["groups"]

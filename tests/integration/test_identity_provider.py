@@ -45,6 +45,8 @@ class Provider:
     def token(self, user="ann", lives=600, **claims):
         head = {"alg": "ES256", "kid": str(self.n)}
         body = {"iss": "https://id", "aud": "nodelink", "exp": time.time() + lives, "email": user}
+        if user is ...:  # no claim at all
+            del body["email"]
         parts = [b64(json.dumps(part).encode()) for part in (head, dict(body, **claims))]
         signature = self.key.sign(".".join(parts).encode(), ec.ECDSA(hashes.SHA256()))
         r, s = decode_dss_signature(signature)
