@@ -3,11 +3,22 @@
 // filter would slow down every submission.
 
 #include "cluster/state/internal.h"
+#include "common/proto/users.h"
 
 enum { STATE_BITS = 4, EXIT_BITS = 9, USER_AT = STATE_BITS + EXIT_BITS + 1, EXITED = 1 << 8 };
 
-// Part of the user name's hash. A task with different bits belongs to another user.
+// Part of the user name's hash. A task with different bits belongs to another user. The case of an
+// e-mail address is ignored, as in nl_user_names_match.
 static uint32_t user_bits(const char *user) {
+    char lower[NL_STATE_USER_NAME_MAX + 1];
+    if (nl_is_email_address(user)) {
+        size_t n = strnlen(user, sizeof lower - 1);
+        for (size_t i = 0; i < n; i++) {
+            lower[i] = (char)(user[i] >= 'A' && user[i] <= 'Z' ? user[i] - 'A' + 'a' : user[i]);
+        }
+        lower[n] = '\0';
+        user = lower;
+    }
     return nl_hash_id(user) >> USER_AT << USER_AT;
 }
 

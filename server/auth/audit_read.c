@@ -6,6 +6,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/err.h"
+#include "common/proto/users.h"
 #include "server/auth/audit_internal.h"
 
 #define ANSWER_MAX ((size_t)3 << 20)
@@ -179,9 +180,10 @@ static const char *owner_of(const struct nl_audit_reading *r, const struct line 
 
 static bool is_wanted(const struct nl_audit_reading *r, const struct line *l, const char *owner) {
     const struct nl_audit_query *q = &r->query;
+    char user[VALUE_SIZE];
     return number_of(l, "{\"time_ms\":") >= q->since_ms &&
-           (q->user[0] == '\0' || has_value(l, "\"user\":\"", q->user) ||
-            (owner != NULL && strcmp(owner, q->user) == 0)) &&
+           (q->user[0] == '\0' || nl_user_names_match(value_of(l, "\"user\":\"", user), q->user) ||
+            (owner != NULL && nl_user_names_match(owner, q->user))) &&
            (q->agent[0] == '\0' || has_agent(l, q->agent)) &&
            (q->all_nodes || has_value(l, "\"node\":\"", r->node)) &&
            (q->audit_reads || !has_value(l, "\"command\":\"", "ReadAudit") ||

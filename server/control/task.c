@@ -13,6 +13,7 @@
 #include "common/proto/labels.h"
 #include "common/proto/messages.h"
 #include "common/proto/streams.h"
+#include "common/proto/users.h"
 #include "server/auth/auth.h"
 #include "server/control/control.h"
 
@@ -136,7 +137,7 @@ static bool is_found(const Nodelink__V1__ListTasksRequest *request, const struct
     return strncmp(task->id, request->id_prefix, strlen(request->id_prefix)) == 0 &&
            (request->until_ms == 0 || task->created_ms < request->until_ms) &&
            (request->submitted_by[0] == '\0' ||
-            strcmp(request->submitted_by, spec->submitted_by) == 0) &&
+            nl_user_names_match(request->submitted_by, spec->submitted_by)) &&
            (request->run[0] == '\0' || strcmp(request->run, spec->run) == 0) &&
            (request->command[0] == '\0' || strstr(spec->cmd, request->command) != NULL) &&
            ended_with(request, task);

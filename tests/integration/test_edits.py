@@ -74,6 +74,22 @@ def test_editing_never_gains_the_rights_of_the_owner(c: Cluster) -> None:
     told(c, "job", "edit", "j", "--about", "x", code=1, **bob)
 
 
+def test_filters_ignore_the_case_of_an_address(c: Cluster) -> None:
+    tasks = {name: do(c, "run", "a1", "--detach", "--", "true", **operator(c, name)).strip()
+             for name in ("Cy@X.org", "Cy")}
+
+    def audited(name: str) -> list[str]:
+        return [line["task"] for line in c.json("audit", "--user", name) if "task" in line]
+
+    wait_for("the audit entry", lambda: audited("Cy"))
+    users = {"cy@x.ORG": "Cy@X.org", "Cy@X.org": "Cy@X.org", "Cy": "Cy", "cy": ""}
+    for name, user in users.items():
+        expected = [tasks[user]] if user else []
+        listed = Api(c, "n1").get(f"/v1/tasks?submitted_by={name}").json()["tasks"]
+        assert [task["id"] for task in listed] == expected
+        assert audited(name) == expected
+
+
 def test_an_uploaded_script_survives_edits(c: Cluster) -> None:
     script = "echo {}\n" + "# padding\n" * 20000
     add = ["schedule", "add", "s", "a1", "--every", "1h", "--", "-"]
