@@ -352,7 +352,8 @@ def check_row(x: Object, path: str, row: Row, front_end: Callable[[Fields], Any]
 
     def attempt(changes: Fields) -> tuple[Any, Fields]:
         reported, stored = x.attempt(start, lambda: front_end(changes))
-        assert isinstance(reported, str) or reported <= {path}, changes
+        deleted = {"key"} if changes.get("kind") == "slack" else set()
+        assert isinstance(reported, str) or reported <= {path} | deleted, changes
         return reported, stored
 
     if row.new:  # otherwise it is the empty value

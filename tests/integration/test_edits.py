@@ -13,6 +13,8 @@ from test_apply import EMPTY, HOURLY, Relay, apply, do, login, record, refused, 
 from test_backup import backup
 from test_hold import by_restore
 
+WEBHOOK = {"name": "t", "kind": "webhook", "url": "http://127.0.0.1:1/", "key": "whsec_" + 32 * "A"}
+
 
 @pytest.fixture(scope="module")
 def node() -> Iterator[Cluster]:
@@ -139,6 +141,20 @@ def test_edit_keeps_other_labels_and_parameters(c: Cluster) -> None:
     do(c, "job", "set", "j", "--choice", "p=1,2", "--param", "q", "--", "echo", "{p}", "{q}")
     assert changes(c, "job", "edit", "j", "--param", "p=2", "--choice", "q=3") == {"parameters": [
         {"name": "q", "choices": ["3"]}, {"name": "p", "default": "2", "choices": ["1", "2"]}]}
+
+
+def test_a_new_kind_of_target_reports_the_secrets_that_it_deletes(c: Cluster) -> None:
+    apply(c, {"jobs": [{"name": "j", "cmd": "true"}], "targets": [WEBHOOK]})
+    slack = {"name": "t", "kind": "slack", "url": WEBHOOK["url"]}
+    plan = c.nl("apply", "-f", "-", "--dry-run", input=json.dumps({"targets": [slack]}))
+    assert "target t will lose its stored signing key" in plan.stderr
+    assert "new secret" not in plan.stdout
+    to_job = ["notify", "add", "t", "--job", "j", "--on", "a1"]
+    job = {"kind": "job", "job": "j", "selection": "a1"}
+    assert changes(c, *to_job) == job | {"url": None, "key": None}
+    apply(c, {"targets": [WEBHOOK]})
+    assert changes(c, "notify", "edit", "t", "--kind", "slack") == {"kind": "slack", "key": None}
+    assert changes(c, *to_job) == job | {"url": None}
 
 
 def test_a_parameter_loses_its_choices_only_on_request(c: Cluster) -> None:

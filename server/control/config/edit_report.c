@@ -11,6 +11,7 @@
 #include "server/control/config/restrictions.h"
 
 #define BODY(name) NODELINK__V1__COMMAND__BODY_##name
+#define KIND(name) NODELINK__V1__NOTIFY_TARGET__KIND__##name
 #define PAUSE(name) NODELINK__V1__SCHEDULE_SET__PAUSE__##name
 #define VERB(name) NODELINK__V1__SCHEDULE_CHANGE__VERB__##name
 
@@ -133,6 +134,15 @@ static int compare_sealed(Report *report, enum nl_kind kind, const void *old, co
     return rv == NL_OK ? compare_secrets(report, "verify.secrets", a->verify, b->verify) : rv;
 }
 
+// A definition has no URL or key. Adds those that the new kind deletes to the old definition.
+static bool add_deleted_secrets(json_t *before, const Nodelink__V1__NotifyTargetRecord *old,
+                                const Nodelink__V1__NotifyTargetRecord *now) {
+    bool url = old->target->kind != KIND(JOB) && now->target->kind == KIND(JOB);
+    bool key = old->target->kind == KIND(WEBHOOK) && now->target->kind != KIND(WEBHOOK);
+    return (!url || json_object_set_new(before, "url", json_string("(secret)")) == 0) &&
+           (!key || json_object_set_new(before, "key", json_string("(secret)")) == 0);
+}
+
 // ---- the report --------------------------------------------------------------
 
 static int add_notes(Report *report, enum nl_kind kind, const void *now) {
@@ -163,7 +173,9 @@ static int add_notes(Report *report, enum nl_kind kind, const void *now) {
 static int compare(Report *report, enum nl_kind kind, const void *old, const void *now) {
     json_t *before = old != NULL ? nl_definition(kind, old) : json_object();
     json_t *after = nl_definition(kind, now);
-    int rv = before != NULL && after != NULL ? nl_report_compare(report, before, after) : NL_ENOMEM;
+    bool ok = before != NULL && after != NULL &&
+              (kind != NL_KIND_TARGET || old == NULL || add_deleted_secrets(before, old, now));
+    int rv = ok ? nl_report_compare(report, before, after) : NL_ENOMEM;
     json_decref(before);
     json_decref(after);
     report->existed = old != NULL;

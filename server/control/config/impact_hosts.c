@@ -280,6 +280,11 @@ static bool has_url(const struct nl_state *state, const char *name) {
     return record != NULL && record->sealed.len > 0;
 }
 
+static bool has_key(const struct nl_state *state, const char *name) {
+    const Nodelink__V1__NotifyTargetRecord *record = nl_state_target(state, name);
+    return record != NULL && record->target->kind == NODELINK__V1__NOTIFY_TARGET__KIND__WEBHOOK;
+}
+
 int nl_impact_on_secrets(const struct nl_impact *impact, enum nl_kind kind, const char *name) {
     char text[NL_IMPACT_TEXT_SIZE], list[NAMES_SIZE];
     const Spec *before[SPECS], *after[SPECS];
@@ -287,6 +292,10 @@ int nl_impact_on_secrets(const struct nl_impact *impact, enum nl_kind kind, cons
     if (kind == NL_KIND_TARGET && has_url(impact->before, name) && !has_url(impact->after, name)) {
         return impact->note(impact->user, true, kind, name,
                             "will lose its stored URL and key; an export does not contain them");
+    }
+    if (kind == NL_KIND_TARGET && has_key(impact->before, name) && !has_key(impact->after, name)) {
+        return impact->note(impact->user, true, kind, name,
+                            "will lose its stored signing key; an export does not contain it");
     }
     read_specs(impact->before, kind, name, before);
     read_specs(impact->after, kind, name, after);

@@ -40,8 +40,9 @@ static void reply_set(const struct nl_control_op *op, Nodelink__V1__ReplyHeader 
     reply.existed = reply.report->existed;
     reply.changed = reply.report->n_changes > 0;
     for (size_t i = 0; i < reply.report->n_changes; i++) {
-        reply.url_changed |= strcmp(reply.report->changes[i]->field, "url") == 0;
-        reply.key_changed |= strcmp(reply.report->changes[i]->field, "key") == 0;
+        const Nodelink__V1__FieldChange *change = reply.report->changes[i];
+        reply.url_changed |= change->secret && strcmp(change->field, "url") == 0;
+        reply.key_changed |= change->secret && strcmp(change->field, "key") == 0;
     }
     nl_rpc_call_reply(op->call, &reply.base);
 }
