@@ -157,6 +157,15 @@ def test_a_new_kind_of_target_reports_the_secrets_that_it_deletes(c: Cluster) ->
     assert changes(c, *to_job) == job | {"url": None}
 
 
+def test_job_edit_warns_about_what_it_breaks(c: Cluster) -> None:
+    apply(c, {"jobs": [{"name": "j", "cmd": "true"}],
+              "targets": [{"name": "t", "kind": "job", "job": "j", "selection": "a1"}],
+              "schedules": [dict(HOURLY, name="s", spec={"job": "j"})]})
+    assert "warning" not in told(c, "job", "edit", "j", "--about", "text")
+    assert "target t would fail" in told(c, "job", "edit", "j", "--lock", "l", "--dry-run")
+    assert "schedule s would fail" in told(c, "job", "edit", "j", "-p", "x", "--", "echo", "{x}")
+
+
 def test_a_parameter_loses_its_choices_only_on_request(c: Cluster) -> None:
     free = {"name": "j", "argv": ["echo", "{p}"], "parameters": [{"name": "p"}]}
     command = ["job", "set", "j", "--param", "p"]

@@ -14,9 +14,7 @@ static bool has_existed(const ProtobufCMessage *reply) {
     return *(const protobuf_c_boolean *)at != 0;
 }
 
-// What the change would break. NULL: unknown, for example because a node is too old to tell.
-static ProtobufCMessage *find_problems(const struct nl_cli *cli,
-                                       Nodelink__V1__ConfigChange *change) {
+ProtobufCMessage *nl_change_problems(const struct nl_cli *cli, Nodelink__V1__ConfigChange *change) {
     Nodelink__V1__ListChangeProblemsRequest request =
         NODELINK__V1__LIST_CHANGE_PROBLEMS_REQUEST__INIT;
     const struct nl_client_call call = {.method = "ListChangeProblems",
@@ -33,6 +31,15 @@ static ProtobufCMessage *find_problems(const struct nl_cli *cli,
         nl_client_free(client);
     }
     return reply;
+}
+
+void nl_change_warn(const ProtobufCMessage *problems, const char *kind, const char *name) {
+    const Nodelink__V1__ListChangeProblemsReply *found = (const void *)problems;
+    for (size_t i = 0; found != NULL && i < found->n_problems; i++) {
+        fprintf(stderr, "nodelink: warning: %s %s: ", kind, name);
+        nl_print_escaped(stderr, found->problems[i]->text, 0);
+        fputc('\n', stderr);
+    }
 }
 
 static int remove_and_report(const struct nl_cli *cli, const struct nl_removal *r) {
@@ -73,13 +80,10 @@ static int remove_and_report(const struct nl_cli *cli, const struct nl_removal *
 }
 
 int nl_remove(const struct nl_cli *cli, const struct nl_removal *r) {
-    ProtobufCMessage *message = r->change != NULL ? find_problems(cli, r->change) : NULL;
-    const Nodelink__V1__ListChangeProblemsReply *found = (const void *)message;
+    ProtobufCMessage *message = r->change != NULL ? nl_change_problems(cli, r->change) : NULL;
     int rc = remove_and_report(cli, r);
-    for (size_t i = 0; rc == NL_EXIT_OK && found != NULL && i < found->n_problems; i++) {
-        fprintf(stderr, "nodelink: warning: %s %s: ", r->kind, r->name);
-        nl_print_escaped(stderr, found->problems[i]->text, 0);
-        fputc('\n', stderr);
+    if (rc == NL_EXIT_OK) {
+        nl_change_warn(message, r->kind, r->name);
     }
     nl_rpc_message_free(message);
     return rc;

@@ -19,6 +19,11 @@ struct nl_removal {
 // Deletes the object and prints the result. A missing object is an error.
 int nl_remove(const struct nl_cli *cli, const struct nl_removal *removal);
 
+// What the change would break. Owned. NULL: unknown, for example because a node is too old to tell.
+ProtobufCMessage *nl_change_problems(const struct nl_cli *cli, Nodelink__V1__ConfigChange *change);
+// Prints the result of nl_change_problems as warnings about the object. Accepts NULL.
+void nl_change_warn(const ProtobufCMessage *problems, const char *kind, const char *name);
+
 // Returns the id of a token, given the id or the whole token ("nlu_ID_SECRET", "nlj_ID_...",
 // "nli_ID_...").
 // Truncates `text` after the id, so that the secret is never printed.

@@ -7,6 +7,7 @@
 #include "common/proto/plan.h"
 #include "common/proto/revision.h"
 #include "tools/core/definitions.h"
+#include "tools/core/remove.h"
 #include "tools/run/batches.h"
 
 typedef Nodelink__V1__ConfigChange Change;
@@ -156,7 +157,13 @@ static int edit(struct nl_cli *cli, enum nl_kind kind, const ProtobufCMessage *r
         rc = add_secrets(cli, &o->secrets, change->schedule->schedule);
     }
     if (change != NULL && rc == NL_EXIT_OK) {
-        rc = save(cli, kind, nl_definition_name(kind, record), change, o->dry_run);
+        const char *name = nl_definition_name(kind, record);
+        ProtobufCMessage *problems = kind == NL_KIND_JOB ? nl_change_problems(cli, change) : NULL;
+        rc = save(cli, kind, name, change, o->dry_run);
+        if (rc == NL_EXIT_OK) {
+            nl_change_warn(problems, NL_KIND_INFO[kind].name, name);
+        }
+        nl_rpc_message_free(problems);
     }
     nl_change_free(change);
     json_decref(fields.schema);
