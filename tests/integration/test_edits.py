@@ -157,6 +157,11 @@ def test_a_new_kind_of_target_reports_the_secrets_that_it_deletes(c: Cluster) ->
     assert changes(c, *to_job) == job | {"url": None}
 
 
+def test_unset_reports_that_a_secret_stays(c: Cluster) -> None:
+    apply(c, {"targets": [WEBHOOK]})
+    assert "does not delete the stored key" in told(c, "notify", "edit", "t", "--unset", "key")
+
+
 def test_job_edit_warns_about_what_it_breaks(c: Cluster) -> None:
     apply(c, {"jobs": [{"name": "j", "cmd": "true"}],
               "targets": [{"name": "t", "kind": "job", "job": "j", "selection": "a1"}],

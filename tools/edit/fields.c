@@ -117,6 +117,13 @@ int nl_field_put(const struct nl_fields *fields, const char *path, json_t *value
 int nl_field_unset(const struct nl_fields *fields, const char *path) {
     struct path resolved;
     int rc = resolve_writable(fields, path, &resolved);
+    if (rc == NL_EXIT_OK && fields->kind == NL_KIND_TARGET &&
+        json_is_true(json_object_get(resolved.schema, "writeOnly"))) {
+        nl_cli_confirm(fields->cli,
+                       "nodelink: warning: --unset does not delete the stored %s; replace it with "
+                       "--%s-file, or change the kind",
+                       path, path);
+    }
     for (size_t n = rc == NL_EXIT_OK ? resolved.n : 0; n > 0; n--) {
         json_t *parent = value_at(fields, &resolved, n - 1);
         json_object_del(parent, resolved.keys[n - 1]);
