@@ -52,6 +52,7 @@ def test_a_reused_address(cluster: Cluster, provider: Provider, ann: Newcomer) -
     assert ann.json("login")["user"] == name
 
     ok(cluster.nl("user", "unlink", name))
+    wait_for("the audit entry", lambda: f"{name} unlink" in cluster.nl("audit").stdout)
     provider.claims.update(user=name, sub=first)
     assert ann.json("login")["roles"] == ["admin"]
     assert sso.user_of(cluster, provider)["identity"] == identity

@@ -274,7 +274,9 @@ static void add_what(struct nl_table *table, json_t *line) {
     }
     if (strcmp(verb, "admin") == 0 || strcmp(verb, "join") == 0) {
         bool removes = strcmp(text_of(line, "event"), "access_remove") == 0;
-        nl_buf_printf(&text, "%s", removes ? " remove" : "");
+        bool unlinks = strcmp(text_of(line, "event"), "user_link") == 0 &&
+                       json_object_get(json_object_get(line, "args"), "identity") == NULL;
+        nl_buf_printf(&text, "%s%s", removes ? " remove" : "", unlinks ? " unlink" : "");
         if (json_object_get(line, "args") != NULL) {
             add_args(&text, "", json_object_get(line, "args"), false);
         }
