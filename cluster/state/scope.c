@@ -49,6 +49,10 @@ static struct nl_selector *parse(const struct nl_state *of, const char *text) {
         nl_selector_kept_groups(entry->selector, find_group, state);
         rv = nl_selector_add(entry->selector, text, &ignored);
     }
+    // With --all, --label or --hosts-from, a run's selector may only exclude or narrow.
+    if (rv == NL_OK && !nl_selector_adds(entry->selector)) {
+        nl_selector_everybody(entry->selector);
+    }
     if (rv == NL_ENOMEM) {
         scopes->no_memory = true;
         clear_entry(entry);

@@ -47,6 +47,22 @@ def test_a_rollout_and_its_retry_leave_out_a_relabelled_host(
     assert [path.name for path in tmp_path.iterdir()] == ["a1"]
 
 
+@pytest.mark.parametrize("selector", [
+    "--all !role=db", "--all &role=scratch", "--label role=scratch !a9*",
+    "--hosts-from - !role=db"])
+def test_a_selector_that_only_narrows_is_checked_again(
+        fleet: Cluster, tmp_path: pathlib.Path, selector: str) -> None:
+    do(fleet, "agent", "label", "a1,a2", "role=scratch")
+    run = fleet.nl("run", *selector.split(), "--batch", "1", "--pause", "ask", "--detach", "--",
+                   f"touch {tmp_path}/$NODELINK_AGENT_ID", input="a1\na2\n").stdout.strip()
+    wait_for("the pause", lambda: fleet.json("run", "show", run)["state"] == "paused")
+    do(fleet, "agent", "label", "a2", "role=db")
+    do(fleet, "run", "resume", run)
+    assert fleet.nl("run", "follow", run).returncode != 0
+    assert "no longer matches" in failures(fleet, run)["a2"]
+    assert [path.name for path in tmp_path.iterdir()] == ["a1"]
+
+
 def test_a_schedule_reports_named_hosts_that_it_cannot_use(
         fleet: Cluster, tmp_path: pathlib.Path) -> None:
     with Receiver() as receiver:
