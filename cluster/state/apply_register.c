@@ -142,7 +142,8 @@ static int reassign(struct nl_apply *a, uint32_t slot, enum nl_task_state to, ui
     struct nl_task_rec *rec = nl_task_at(a->state, slot);
     char why[NL_RIGHTS_WHY];
     if (rec->task.state == NL_TASK_PENDING && to == NL_TASK_DISPATCHED &&
-        !nl_may_start(a->state, rec->task.spec, rec->task.spec->agent_id, why)) {
+        !(nl_may_start(a->state, rec->task.spec, rec->task.spec->agent_id, why) &&
+          nl_keyed_task_may_start(a->state, &rec->task, why))) {
         return nl_task_move(a, slot, NL_TASK_FAILED, why);
     }
     int rv = nl_task_edit(a->state, slot, &rec);

@@ -194,7 +194,8 @@ int nl_attempt_over(struct nl_apply *a, uint32_t slot, const struct nl_attempt_e
     const struct nl_agent *agent = &nl_agent_get(a->state, task->spec->agent_id)->agent;
     enum nl_task_state next = next_state(a->state, task, agent, end->retry_on);
     char why[NL_RIGHTS_WHY];
-    if (next != 0 && !nl_may_start(a->state, task->spec, agent->id, why)) {
+    if (next != 0 && !(nl_may_start(a->state, task->spec, agent->id, why) &&
+                       nl_keyed_task_may_start(a->state, task, why))) {
         return end_without_retry(a, slot, end, why);
     }
     return next != 0 ? begin(a, slot, end, next, agent->epoch) : end_task(a, slot, end);

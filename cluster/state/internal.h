@@ -556,6 +556,10 @@ bool nl_may_start(const struct nl_state *state, const Nodelink__V1__TaskSpec *sp
 // ---- scope.c ----
 
 void nl_scopes_clear(struct nl_scopes *scopes);
+// As nl_host_may_start, for a task with an idempotency key, whose spec names no run. It may start
+// unless every run that waits for it refuses its host. True for all other tasks.
+bool nl_keyed_task_may_start(const struct nl_state *state, const struct nl_task *task,
+                             char why[NL_RIGHTS_WHY]);
 
 // ---- failures.c ----
 

@@ -194,5 +194,5 @@ bool nl_may_start(const struct nl_state *state, const Nodelink__V1__TaskSpec *sp
 bool nl_task_may_start(const struct nl_state *state, const struct nl_task *task,
                        char why[NL_RIGHTS_WHY]) {
     return nl_owner_may_start(state, task->spec, task->spec->agent_id, why) &&
-           nl_host_may_start(state, task->spec, why);
+           nl_host_may_start(state, task->spec, why) && nl_keyed_task_may_start(state, task, why);
 }

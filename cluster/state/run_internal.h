@@ -24,6 +24,9 @@ int nl_run_start_follow_up(struct nl_apply *a, struct nl_run_rec *rec);
 // The task that decided the result of host `i`; NULL: there was none, or it was pruned.
 const struct nl_task *nl_run_host_task(const struct nl_state *state, const struct nl_run *run,
                                        uint32_t i);
+// The place at which the run waits for this task with an idempotency key; 0: it does not.
+uint32_t nl_run_keyed_place(const struct nl_state *state, const struct nl_run *run,
+                            const struct nl_task *task);
 
 // ---- scope.c ----
 

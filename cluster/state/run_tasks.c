@@ -211,8 +211,7 @@ static int ended_at(struct nl_apply *a, const struct nl_run *run, uint32_t place
                         : host_task_ended(a, rec, place - 1, task);
 }
 
-// The place at which the run waits for this task; 0: it does not.
-static uint32_t keyed_place(const struct nl_state *state, const struct nl_run *run,
+uint32_t nl_run_keyed_place(const struct nl_state *state, const struct nl_run *run,
                             const struct nl_task *task) {
     for (uint32_t i = 0; key_of(run)[0] != '\0' && i < run->begun; i++) {
         if (run->marks[i] == NL_RUN_BEGUN &&
@@ -234,7 +233,7 @@ uint64_t nl_task_origin_ms(const struct nl_state *state, const struct nl_task *t
     if (run == NULL && nl_is_keyed_task_id(task->id)) {
         do {
             run = nl_state_run_open_next(state, run);
-        } while (run != NULL && keyed_place(state, run, task) == 0);
+        } while (run != NULL && nl_run_keyed_place(state, run, task) == 0);
     } else if (task->spec->run_place == 0) {
         run = NULL;  // a check between batches must use the current state
     }
@@ -252,7 +251,7 @@ int nl_runs_task_ended(struct nl_apply *a, const struct nl_task *task) {
     run = nl_is_keyed_task_id(task->id) ? nl_state_run_open_next(a->state, NULL) : NULL;
     while (rv == NL_OK && run != NULL) {
         const struct nl_run *next = nl_state_run_open_next(a->state, run);
-        uint32_t place = keyed_place(a->state, run, task);
+        uint32_t place = nl_run_keyed_place(a->state, run, task);
         rv = place != 0 ? ended_at(a, run, place, task) : NL_OK;
         single = single && place == 0;
         run = next;

@@ -8,6 +8,7 @@
 #include "cluster/state/planted.h"
 #include "cluster/state/run_internal.h"
 #include "common/proto/run_marks.h"
+#include "common/proto/runs.h"
 #include "common/selector/selector.h"
 
 typedef Nodelink__V1__TaskSpec Spec;
@@ -161,6 +162,14 @@ Nodelink__V1__RunDetail nl_host_problem(const struct nl_state *state, const stru
     return in_job && in_run ? DETAIL(NONE) : DETAIL(OUT_OF_SCOPE);
 }
 
+static bool allows(Nodelink__V1__RunDetail problem, char why[NL_RIGHTS_WHY]) {
+    if (problem != DETAIL(NONE) && why != NULL) {
+        snprintf(why, NL_RIGHTS_WHY, "%s",
+                 nl_run_mark_note(NODELINK__V1__RUN_MARK__RUN_UNREACHED, problem));
+    }
+    return problem == DETAIL(NONE);
+}
+
 bool nl_host_may_start(const struct nl_state *state, const Spec *spec, char why[NL_RIGHTS_WHY]) {
     if ((spec->run[0] == '\0' && spec->job[0] == '\0') ||
         NL_PLANTED_DEFECT("waiting-task-unchecked")) {
@@ -168,11 +177,24 @@ bool nl_host_may_start(const struct nl_state *state, const Spec *spec, char why[
     }
     Nodelink__V1__RunDetail problem = nl_host_problem(state, nl_state_run(state, spec->run),
                                                       spec->run_place, spec, spec->agent_id);
-    if (problem != DETAIL(NONE) && why != NULL) {
-        snprintf(why, NL_RIGHTS_WHY, "%s",
-                 nl_run_mark_note(NODELINK__V1__RUN_MARK__RUN_UNREACHED, problem));
+    return allows(problem, why);
+}
+
+bool nl_keyed_task_may_start(const struct nl_state *state, const struct nl_task *task,
+                             char why[NL_RIGHTS_WHY]) {
+    Nodelink__V1__RunDetail problem = DETAIL(NONE);
+    const struct nl_run *run = NULL;
+    while (nl_is_keyed_task_id(task->id) && (run = nl_state_run_open_next(state, run)) != NULL) {
+        uint32_t place = nl_run_keyed_place(state, run, task);
+        if (place == 0) {
+            continue;
+        }
+        problem = nl_host_problem(state, run, place, task->spec, task->spec->agent_id);
+        if (problem == DETAIL(NONE)) {
+            break;
+        }
     }
-    return problem == DETAIL(NONE);
+    return allows(problem, why);
 }
 
 Nodelink__V1__RunDetail nl_dropped_detail(const struct nl_state *state,

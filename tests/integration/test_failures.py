@@ -63,6 +63,20 @@ def test_a_selector_that_only_narrows_is_checked_again(
     assert [path.name for path in tmp_path.iterdir()] == ["a1"]
 
 
+def test_a_task_with_an_idempotency_key_is_checked_again(
+        fleet: Cluster, tmp_path: pathlib.Path) -> None:
+    do(fleet, "agent", "label", "a1,a2", "role=scratch")
+    do(fleet, "agent", "pause", "a2")
+    do(fleet, "run", "role=scratch", "--idempotency-key", new_id("key"), "--detach", "--",
+       f"touch {tmp_path}/$NODELINK_AGENT_ID")
+    run = fleet.json("run", "list")[0]["id"]
+    do(fleet, "agent", "label", "a2", "role=db")
+    do(fleet, "agent", "resume", "a2")
+    assert fleet.nl("run", "follow", run).returncode != 0
+    assert "no longer matches" in failures(fleet, run)["a2"]
+    assert [path.name for path in tmp_path.iterdir()] == ["a1"]
+
+
 def test_a_schedule_reports_named_hosts_that_it_cannot_use(
         fleet: Cluster, tmp_path: pathlib.Path) -> None:
     with Receiver() as receiver:
