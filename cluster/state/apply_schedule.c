@@ -223,13 +223,19 @@ static int make_way(struct nl_apply *a, const Record *of, const char **ret_why) 
     const struct nl_run *last =
         of->last_run[0] != '\0' ? nl_state_run(a->state, of->last_run) : NULL;
     *ret_why = NULL;
-    if (last == NULL || last->finished_ms != 0 || skips_hosts(a->state, of) ||
+    if (last == NULL || last->finished_ms != 0) {
+        last = nl_schedule_open_retry(a->state, of->name);
+    }
+    if (last == NULL || skips_hosts(a->state, of) ||
         of->schedule->overlap == NODELINK__V1__SCHEDULE__OVERLAP__ALLOW) {
         return NL_OK;
     }
     if (of->schedule->overlap != NODELINK__V1__SCHEDULE__OVERLAP__REPLACE) {
         *ret_why = nl_state_is_safe(a->state) ? "the previous run was still active"
                                               : "the run before was still going on";
+        if (strcmp(last->id, of->last_run) != 0) {
+            *ret_why = "a retry of an earlier run was still active";
+        }
         return NL_OK;
     }
     struct nl_run_rec *rec;

@@ -139,6 +139,58 @@ static bool repeats(const Plan *plan, const struct host *hosts, const struct nl_
     return false;
 }
 
+// ---- retries of a schedule's runs --------------------------------------------
+
+const char *nl_run_schedule_name(const struct nl_state *state, const Plan *plan) {
+    for (int n = 0; n < LINKS_MAX && plan->schedule[0] == '\0' && nl_state_has_plans(state); n++) {
+        const struct nl_run *earlier = nl_state_run(state, plan->retry_of);
+        if (earlier == NULL) {
+            break;
+        }
+        plan = earlier->plan;
+    }
+    return plan->schedule;
+}
+
+Nodelink__V1__Schedule__Overlap nl_run_overlap(const struct nl_state *state, const Plan *plan) {
+    const Nodelink__V1__ScheduleRecord *record =
+        nl_state_schedule(state, nl_run_schedule_name(state, plan));
+    return record != NULL ? record->schedule->overlap : NODELINK__V1__SCHEDULE__OVERLAP__ALLOW;
+}
+
+const struct nl_run *nl_schedule_open_retry(const struct nl_state *state, const char *name) {
+    const struct nl_run *run = NULL;
+    while ((run = nl_state_run_open_next(state, run)) != NULL) {
+        if (run->plan->schedule[0] == '\0' &&
+            strcmp(nl_run_schedule_name(state, run->plan), name) == 0) {
+            break;
+        }
+    }
+    return run;
+}
+
+// With SKIP_HOST, the retry starts and skips the busy hosts.
+static bool overlaps(const struct nl_state *state, const Plan *retry,
+                     char why[NL_RUN_OBSTACLE_WHY]) {
+    Nodelink__V1__Schedule__Overlap overlap = nl_run_overlap(state, retry);
+    const char *name = nl_run_schedule_name(state, retry);
+    const struct nl_run *run = NULL;
+    if (overlap == NODELINK__V1__SCHEDULE__OVERLAP__ALLOW ||
+        overlap == NODELINK__V1__SCHEDULE__OVERLAP__SKIP_HOST) {
+        return false;
+    }
+    while ((run = nl_state_run_open_next(state, run)) != NULL) {
+        if (strcmp(nl_run_schedule_name(state, run->plan), name) == 0) {
+            snprintf(why, NL_RUN_OBSTACLE_WHY,
+                     "schedule %s allows no overlap, and run %s is still active; wait for that "
+                     "run, or cancel it",
+                     name, run->id);
+            return true;
+        }
+    }
+    return false;
+}
+
 // ---- locks -------------------------------------------------------------------
 
 static bool is_locked(const struct nl_state *state, const char *lock,
@@ -171,6 +223,9 @@ int nl_run_obstacle(const struct nl_state *state, const Plan *plan, enum nl_outc
     }
     while (*ret == NL_OUTCOME_OK && (retry = next_retry(state, retried, retry)) != NULL) {
         *ret = repeats(plan, hosts, retry, why) ? NL_OUTCOME_RETRIED : NL_OUTCOME_OK;
+    }
+    if (*ret == NL_OUTCOME_OK && overlaps(state, plan, why)) {
+        *ret = NL_OUTCOME_RETRIED;
     }
     free(hosts);
     return NL_OK;

@@ -1,4 +1,4 @@
-// Constraints between runs: locks and chains of retries.
+// Constraints between runs: locks, chains of retries, and retries of a schedule's runs.
 //
 // An open run holds its lock; there is no separate lock record. A chain is a run with its retries
 // and their retries. Only one run of a chain is open at a time, and runs are pruned in the order of
@@ -17,6 +17,15 @@ void nl_run_root(const struct nl_state *state, const struct nl_run *run,
 int nl_run_latest_marks(const struct nl_state *state, const struct nl_run *run, uint8_t *marks);
 // Fills `marks` so that a retry of `run` selects exactly the hosts of `retry`. NL_ENOMEM.
 int nl_run_marks_of_retry(const struct nl_run *run, const struct nl_run *retry, uint8_t *marks);
+
+// The name of the schedule that started this run, or a run that it retries; empty: there is none.
+// Borrowed.
+const char *nl_run_schedule_name(const struct nl_state *state, const Nodelink__V1__RunPlan *plan);
+// The overlap policy of that schedule; ALLOW if there is none.
+Nodelink__V1__Schedule__Overlap nl_run_overlap(const struct nl_state *state,
+                                               const Nodelink__V1__RunPlan *plan);
+// An open retry of one of the schedule's runs, or NULL.
+const struct nl_run *nl_schedule_open_retry(const struct nl_state *state, const char *name);
 
 // Whether a run with this plan may start now. *ret is NL_OUTCOME_OK, or NL_OUTCOME_LOCKED or
 // NL_OUTCOME_RETRIED with a reason in `why`. NL_ENOMEM.

@@ -8,6 +8,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "cluster/state/run_guards.h"
 #include "cluster/state/run_internal.h"
 #include "common/proto/runs.h"
 
@@ -320,12 +321,20 @@ static int submit(struct nl_apply *a, const struct nl_run *run, uint32_t place,
     return rv;
 }
 
+// A retry of a schedule's run follows the schedule's current policy.
+static bool skips_busy(const struct nl_state *state, const Nodelink__V1__RunPlan *plan) {
+    return plan->skip_busy ||
+           (plan->schedule[0] == '\0' &&
+            nl_run_overlap(state, plan) == NODELINK__V1__SCHEDULE__OVERLAP__SKIP_HOST);
+}
+
 static bool is_busy(const struct nl_state *state, const struct nl_run *run,
                     const struct nl_agent *agent) {
+    const char *schedule = nl_run_schedule_name(state, run->plan);
     const struct nl_task *task = NULL;
     while ((task = nl_state_agent_task_next(state, agent, task)) != NULL) {
         const struct nl_run *other = nl_task_run(state, task);
-        if (other != NULL && strcmp(other->plan->schedule, run->plan->schedule) == 0) {
+        if (other != NULL && strcmp(nl_run_schedule_name(state, other->plan), schedule) == 0) {
             return true;
         }
     }
@@ -353,7 +362,7 @@ static enum nl_run_mark hindrance(const struct nl_state *state, const struct nl_
     if (agent == NULL || agent->connection == NL_AGENT_DELETED || run->details == NULL) {
         return NL_RUN_WAITING;
     }
-    if (run->plan->skip_busy && is_busy(state, run, agent)) {
+    if (skips_busy(state, run->plan) && is_busy(state, run, agent)) {
         *ret = DETAIL(BUSY);
         return NL_RUN_SKIPPED;
     }

@@ -266,18 +266,31 @@ static struct watched_run *add_run(struct world *w) {
     return r;
 }
 
+// The schedule that started the first run of a chain; empty: none.
+static const char *schedule_of(const struct world *w, const struct watched_run *root) {
+    const struct nl_run *run = root != NULL ? nl_state_run(w->fx.state, root->id) : NULL;
+    return run != NULL ? run->plan->schedule : "";
+}
+
 // `stale`: its hosts were chosen without a look at other retries.
 static void submit_run(struct world *w, Plan *plan, const struct watched_run *root, bool stale) {
     Nodelink__V1__RunCreate m = NODELINK__V1__RUN_CREATE__INIT;
     struct watched_run *r = add_run(w);
     const struct nl_run *open = NULL;
+    const Nodelink__V1__ScheduleRecord *record =
+        nl_state_schedule(w->fx.state, schedule_of(w, root));
+    bool exclusive =
+        record != NULL && (record->schedule->overlap == NODELINK__V1__SCHEDULE__OVERLAP__FORBID ||
+                           record->schedule->overlap == NODELINK__V1__SCHEDULE__OVERLAP__REPLACE);
     bool locked = false, retried = stale;
     if (r == NULL) {
         return;
     }
     while ((open = nl_state_run_open_next(w->fx.state, open)) != NULL) {
         locked = locked || (plan->lock[0] != '\0' && open->plan->lock[0] != '\0');
-        retried = retried || watched(w, open->id)->root == root;
+        const struct watched_run *other = watched(w, open->id)->root;
+        retried = retried || other == root ||
+                  (exclusive && strcmp(schedule_of(w, other), record->name) == 0);
     }
     r->root = root != NULL ? root : r;
     m.run_id = r->id;

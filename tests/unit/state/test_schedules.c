@@ -170,6 +170,66 @@ static void test_what_a_run_that_goes_on_means(void **state) {
     }
 }
 
+static struct nl_outcome retry(struct fx *fx, const char *id, const char *of) {
+    Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
+    Nodelink__V1__RunPlan plan = NODELINK__V1__RUN_PLAN__INIT;
+    Nodelink__V1__RunCreate m = NODELINK__V1__RUN_CREATE__INIT;
+    spec.cmd = (char *)"backup";
+    plan.spec = &spec;
+    plan.agents = (char *[]){(char *)"a1"};
+    plan.n_agents = 1;
+    plan.retry_of = (char *)(uintptr_t)of;
+    m.run_id = (char *)(uintptr_t)id;
+    m.plan = &plan;
+    return fx_do(fx, RUN_CREATE, &m);
+}
+
+static void fail_task(struct fx *fx, const char *task) {
+    fx_expect(fx_finish(fx, task, "a1", 1, NODELINK__V1__TASK_RESULT__KIND__EXITED, 1),
+              NL_OUTCOME_OK);
+}
+
+// Leaves a failed run of the schedule, and its failed retry "first".
+static void open_with_failures(struct fx *fx, Nodelink__V1__Schedule__Overlap overlap) {
+    fx_open(fx, NULL);
+    fx_agent(fx, "a1");
+    fx_expect(set(fx, overlap), NL_OUTCOME_OK);
+    fx_expect(fire(fx, fire_at(fx, FIRST)), NL_OUTCOME_OK);
+    fail_task(fx, "nightly-10-1");
+    fx_expect(retry(fx, "first", "nightly-10"), NL_OUTCOME_OK);
+    fail_task(fx, "first-1");
+}
+
+static void test_retries_follow_the_overlap_policy(void **state) {
+    (void)state;
+    const struct {
+        Nodelink__V1__Schedule__Overlap overlap;
+        bool refused, both_start, cancelled;
+    } cases[] = {
+        {NODELINK__V1__SCHEDULE__OVERLAP__FORBID, true, false, false},
+        {NODELINK__V1__SCHEDULE__OVERLAP__ALLOW, false, true, false},
+        {NODELINK__V1__SCHEDULE__OVERLAP__REPLACE, true, false, true},
+        {NODELINK__V1__SCHEDULE__OVERLAP__SKIP_HOST, false, false, false},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        struct fx fx;
+        open_with_failures(&fx, cases[i].overlap);
+        fx_expect(fire(&fx, fire_at(&fx, FIRST + MINUTE)), NL_OUTCOME_OK);
+        fx_expect(retry(&fx, "second", "first"),
+                  cases[i].refused ? NL_OUTCOME_RETRIED : NL_OUTCOME_OK);
+        assert_int_equal(nl_state_task(fx.state, "second-1") != NULL, cases[i].both_start);
+        fx_close(&fx);
+
+        open_with_failures(&fx, cases[i].overlap);
+        fx_expect(retry(&fx, "second", "first"), NL_OUTCOME_OK);
+        fx_expect(fire(&fx, fire_at(&fx, FIRST + MINUTE)), NL_OUTCOME_OK);
+        assert_int_equal(nl_state_task(fx.state, "nightly-11-1") != NULL,
+                         cases[i].both_start || cases[i].cancelled);
+        assert_int_equal(nl_state_task(fx.state, "second-1")->cancel_requested, cases[i].cancelled);
+        fx_close(&fx);
+    }
+}
+
 static void test_paused_it_fires_not(void **state) {
     (void)state;
     struct fx fx;
@@ -387,6 +447,7 @@ int main(void) {
         cmocka_unit_test(test_a_time_fires_once),
         cmocka_unit_test(test_the_latest_results_are_kept),
         cmocka_unit_test(test_what_a_run_that_goes_on_means),
+        cmocka_unit_test(test_retries_follow_the_overlap_policy),
         cmocka_unit_test(test_paused_it_fires_not),
         cmocka_unit_test(test_nobody_to_run_on_is_said),
         cmocka_unit_test(test_one_time_needs_nodes_that_know_it),
