@@ -17,6 +17,9 @@ int nl_run_mark(struct nl_state *state, struct nl_run_rec *rec, uint32_t i, enum
 
 // ---- run_tasks.c ----
 
+// Whether a deadline of the whole run has passed.
+bool nl_run_is_late(const struct nl_run *run, uint64_t now_ms);
+int nl_run_stop_late(struct nl_state *state, struct nl_run_rec *rec);
 int nl_run_start_host(struct nl_apply *a, struct nl_run_rec *rec);
 int nl_run_start_check(struct nl_apply *a, struct nl_run_rec *rec);
 // Creates one task that waits for a reboot or verifies a host.

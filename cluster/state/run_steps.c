@@ -16,7 +16,15 @@
 // Steps of one run per command, which take a few milliseconds. RunStep performs the rest.
 enum { STEPS_MAX = 256 };
 
-enum step { STEP_NONE, STEP_BEGIN, STEP_CANCEL, STEP_FOLLOW_UP, STEP_CHECK, STEP_BATCH };
+enum step {
+    STEP_NONE,
+    STEP_BEGIN,
+    STEP_CANCEL,
+    STEP_FOLLOW_UP,
+    STEP_CHECK,
+    STEP_BATCH,
+    STEP_EXPIRE
+};
 
 static uint32_t agents_of(const struct nl_run *run) {
     return (uint32_t)run->plan->n_agents;
@@ -56,6 +64,13 @@ static enum step next_step(const struct nl_run *run, uint64_t now_ms) {
     // Even in a paused or stopped run: the command has run on that host, and its result is open.
     if (run->follow_ups > 0) {
         return STEP_FOLLOW_UP;
+    }
+    // Otherwise the run would keep its lock, and report nothing, until its pause ends.
+    bool pauses =
+        run->state == NL_RUN_PAUSED || (run->state == NL_RUN_GOES && run->resume_ms > now_ms);
+    if (pauses && run->scope != NULL && run->begun < agents_of(run) &&
+        nl_run_is_late(run, now_ms)) {
+        return STEP_EXPIRE;
     }
     bool goes =
         run->state == NL_RUN_GOES || (run->state == NL_RUN_CANCELLED && run->finished_ms == 0 &&
@@ -206,6 +221,8 @@ static int take_step(struct nl_apply *a, struct nl_run_rec *rec, enum step step)
             return cancel_one(a, rec);
         case STEP_CHECK:
             return nl_run_start_check(a, rec);
+        case STEP_EXPIRE:
+            return nl_run_stop_late(a->state, rec);
         case STEP_FOLLOW_UP:
             return nl_run_start_follow_up(a, rec);
         default:

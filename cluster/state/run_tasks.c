@@ -416,14 +416,15 @@ static Spec command_of(const struct nl_run *run, uint32_t i, Nodelink__V1__Secre
     return spec;
 }
 
-// Stops the run if it may start no more hosts.
-static int stop_if_late(struct nl_state *state, struct nl_run_rec *rec, bool *ret) {
-    uint64_t start = start_deadline(&rec->run), finish = finish_deadline(&rec->run);
-    *ret = rec->run.details != NULL &&
-           ((start != 0 && start <= state->clock_ms) || (finish != 0 && finish <= state->clock_ms));
-    return *ret ? nl_run_stop(state, rec, NL_RUN_STOPPED,
-                              "its deadline passed before the command had started on all agents")
-                : NL_OK;
+bool nl_run_is_late(const struct nl_run *run, uint64_t now_ms) {
+    uint64_t start = start_deadline(run), finish = finish_deadline(run);
+    return run->details != NULL &&
+           ((start != 0 && start <= now_ms) || (finish != 0 && finish <= now_ms));
+}
+
+int nl_run_stop_late(struct nl_state *state, struct nl_run_rec *rec) {
+    return nl_run_stop(state, rec, NL_RUN_STOPPED,
+                       "its deadline passed before the command had started on all agents");
 }
 
 int nl_run_start_host(struct nl_apply *a, struct nl_run_rec *rec) {
@@ -431,14 +432,12 @@ int nl_run_start_host(struct nl_apply *a, struct nl_run_rec *rec) {
     Nodelink__V1__RunDetail detail;
     Nodelink__V1__Secrets secrets;
     struct nl_outcome outcome;
-    bool late;
-    int rv = stop_if_late(a->state, rec, &late);
-    if (late) {
-        return rv;
+    if (nl_run_is_late(&rec->run, a->state->clock_ms)) {
+        return nl_run_stop_late(a->state, rec);
     }
     uint32_t i = run->begun++;
     bool denied;
-    rv = stop_if_denied(a->state, rec, run->plan->spec, run->plan->agents[i], &denied);
+    int rv = stop_if_denied(a->state, rec, run->plan->spec, run->plan->agents[i], &denied);
     if (denied) {
         return rv == NL_OK ? nl_run_mark(a->state, rec, i, NL_RUN_UNREACHED, DETAIL(DENIED)) : rv;
     }
@@ -464,13 +463,11 @@ int nl_run_start_check(struct nl_apply *a, struct nl_run_rec *rec) {
     Spec spec = *rec->run.plan->check;
     const struct nl_agent *agent = nl_state_agent(a->state, spec.agent_id);
     struct nl_outcome outcome;
-    bool late;
-    int rv = stop_if_late(a->state, rec, &late);
-    if (late) {
-        return rv;
+    if (nl_run_is_late(&rec->run, a->state->clock_ms)) {
+        return nl_run_stop_late(a->state, rec);
     }
     bool denied;
-    rv = stop_if_denied(a->state, rec, &spec, spec.agent_id, &denied);
+    int rv = stop_if_denied(a->state, rec, &spec, spec.agent_id, &denied);
     if (denied) {
         return rv;
     }

@@ -94,6 +94,28 @@ static void test_a_run_of_earlier_rules_keeps_them(void **state) {
     fx_close(&fx);
 }
 
+static void test_a_deadline_ends_a_pause(void **state) {
+    Nodelink__V1__TaskSpec spec = SPEC;
+    (void)state;
+    spec.start_within_ms = 5000;
+    for (int ask = 0; ask < 2; ask++) {
+        Plan plan = PLAN;
+        plan.spec = &spec;
+        plan.batches = CANARY_THEN_ALL;
+        plan.n_batches = 2;
+        plan.ask = ask;
+        plan.pause_ms = ask ? 0 : 60000;
+        open_fleet(&fx, 2);
+        create(&fx, "r", &plan, 2);
+        finish("r-1", KIND(EXITED), 0);
+        fx_expect(step(&fx, "r"), NL_OUTCOME_NOTHING);
+        fx.time_ms += 5000;
+        fx_expect(step(&fx, "r"), NL_OUTCOME_OK);
+        expect(&fx, "r", "+.", NL_RUN_STOPPED, true);
+        fx_close(&fx);
+    }
+}
+
 // ---- verify, reboot ----------------------------------------------------------
 
 static void test_verification_is_retried_and_can_be_cancelled(void **state) {
@@ -260,6 +282,7 @@ int main(void) {
         cmocka_unit_test(test_every_end_of_a_canary),
         cmocka_unit_test(test_hosts_where_nothing_ran_give_up_their_place),
         cmocka_unit_test(test_a_run_of_earlier_rules_keeps_them),
+        cmocka_unit_test(test_a_deadline_ends_a_pause),
         cmocka_unit_test(test_verification_is_retried_and_can_be_cancelled),
         cmocka_unit_test(test_which_ends_are_a_shutdown),
         cmocka_unit_test(test_only_another_boot_id_counts),
