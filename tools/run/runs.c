@@ -258,7 +258,9 @@ static int change(struct nl_cli *cli, const char *id, Nodelink__V1__RunChange__V
     int rc = NL_EXIT_OK;
     request.run_id = (char *)(uintptr_t)id;
     request.verb = verb;
-    request.reason = (char *)(uintptr_t)what;
+    if (verb != NODELINK__V1__RUN_CHANGE__VERB__RESUME) {
+        request.reason = (char *)(uintptr_t)what;
+    }
     struct nl_client_call call = {
         .method = "ChangeRun", .request = &request.base, .repeat = NL_CLIENT_IDEMPOTENT};
     ProtobufCMessage *message = nl_cli_call(cli, &call, "change the run", &rc);
