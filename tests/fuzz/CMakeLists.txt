@@ -29,7 +29,10 @@ if(TARGET nl_tools)
 endif()
 nl_fuzz_target(fuzz_mux SOURCES fuzz_mux.c LINK nl_mux CORPUS corpus/mux)
 if(TARGET nl_tree)
-    nl_fuzz_target(fuzz_tree SOURCES fuzz_tree.c LINK nl_tree nl_base CORPUS corpus/tree)
+    nl_fuzz_target(fuzz_tree SOURCES fuzz_tree.c tree_stream.c LINK nl_tree nl_base
+        CORPUS corpus/tree)
+    nl_fuzz_target(fuzz_plain SOURCES fuzz_plain.c tree_stream.c LINK nl_tree nl_base
+        CORPUS corpus/plain)
 endif()
 if(TARGET nl_docker_op)
     nl_fuzz_target(fuzz_docker SOURCES fuzz_docker.c LINK nl_docker_op nl_base
@@ -40,6 +43,9 @@ if(TARGET nl_http)
         nl::microhttpd CORPUS corpus/http_target)
 endif()
 if(TARGET nl_server)
+    nl_fuzz_target(fuzz_text SOURCES fuzz_text.c LINK nl_server nl_tools CORPUS corpus/text)
+    nl_fuzz_target(fuzz_audit_file SOURCES fuzz_audit_file.c LINK nl_server
+        CORPUS corpus/audit_file)
     nl_fuzz_target(fuzz_jwt SOURCES fuzz_jwt.c LINK nl_server CORPUS corpus/jwt)
     nl_fuzz_target(fuzz_http_spec SOURCES fuzz_http_spec.c LINK nl_server CORPUS corpus/http_spec)
     nl_fuzz_target(fuzz_agent_stream
@@ -52,7 +58,7 @@ if(TARGET nl_server)
     set(server ${PROJECT_SOURCE_DIR}/server)
     set(unpack ${PROJECT_SOURCE_DIR}/common/rpc/unpack.c)
     file(GLOB control CONFIGURE_DEPENDS ${server}/control/*.c ${server}/control/config/*.c
-        ${server}/control/notify/*.c ${server}/auth/*.c ${server}/jobs/*.c)
+        ${server}/control/notify/*.c ${server}/auth/*.c ${server}/jobs/*.c ${server}/login/*.c)
     list(FILTER control EXCLUDE
         REGEX "/control/(authenticate|backup|input|peer_service|upload|watch)\\.c$")
     set(others base/defer.c base/download.c base/refusals.c base/scans.c base/topics.c

@@ -5,8 +5,10 @@
 // Input: requests, each a byte for the method, a byte for deadline and credentials, a length (u16)
 // and the bytes. Bit 7 of the second byte: they are metadata instead; bit 6: a stream's request;
 // bit 5: a member of the cluster is still of an earlier version; bit 4: any method, by somebody who
-// may only look, so nothing is proposed.
+// may only look, so nothing is proposed. Bits 4 and 6 together: the bytes start with the name of a
+// method of the control, login or join service and a NUL, and an administrator calls it.
 
+#include <nodelink/v1/join.pb-c.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -19,7 +21,9 @@
 #include "server/auth/issuer.h"
 #include "server/control/control.h"
 #include "server/control/input.h"
+#include "server/control/join_service.h"
 #include "server/control/upload.h"
+#include "server/login/service.h"
 #include "server/node/backups.h"
 #include "server/node/node_life.h"
 #include "server/node/sharing.h"
@@ -372,6 +376,46 @@ static void request_of_viewer(struct nl_server *server, unsigned method, const u
     fuzz_require(server->control->operations == 0, "an operation ends with its answer");
 }
 
+// NULL: there is no unary method with this name.
+static const struct nl_rpc_method *find_method(const char *name,
+                                               const ProtobufCMessageDescriptor **ret_input) {
+    static const struct {
+        const ProtobufCServiceDescriptor *descriptor;
+        const struct nl_rpc_method *methods;
+    } services[] = {{&nodelink__v1__control_service__descriptor, nl_control_methods},
+                    {&nodelink__v1__login_service__descriptor, nl_login_methods},
+                    {&nodelink__v1__join_service__descriptor, nl_join_methods}};
+    for (size_t i = 0; i < sizeof services / sizeof services[0]; i++) {
+        for (const struct nl_rpc_method *m = services[i].methods; m->name != NULL; m++) {
+            if (m->request != NULL && strcmp(m->name, name) == 0) {
+                *ret_input =
+                    protobuf_c_service_descriptor_get_method_by_name(services[i].descriptor, name)
+                        ->input;
+                return m;
+            }
+        }
+    }
+    return NULL;
+}
+
+static void request_by_name(struct nl_server *server, const uint8_t *data, size_t len) {
+    struct nl_rpc_call call = {.keys = {"authorization"},
+                               .values = {"Bearer " TOKEN},
+                               .peer = "ipv4:127.0.0.1:1",
+                               .time_left_ms = 1000};
+    const ProtobufCMessageDescriptor *input = NULL;
+    ProtobufCMessage *message = NULL;
+    size_t skip = strnlen((const char *)data, len) + 1;
+    const struct nl_rpc_method *m = skip <= len ? find_method((const char *)data, &input) : NULL;
+    if (m == NULL || nl_rpc_unpack(input, data + skip, len - skip, 4 << 20, &message) != NL_OK) {
+        return;
+    }
+    m->request(&call, server, message);
+    turn(server);
+    fake_call_check(&call);
+    fuzz_require(server->control->operations == 0, "an operation ends with its answer");
+}
+
 // Whoever waits for the end of this task is told.
 static void end_task(const struct nl_task *task) {
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
@@ -459,6 +503,26 @@ static void prepare_viewer(void) {
     fuzz_require(apply(&command).code == NL_OUTCOME_OK, "it was used");
 }
 
+// A join token and an invitation, both with the viewer's secret.
+static void prepare_credentials(void) {
+    uint8_t hash[NL_SHA256_LEN];
+    Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
+    Nodelink__V1__JoinTokenCreate join = NODELINK__V1__JOIN_TOKEN_CREATE__INIT;
+    Nodelink__V1__UserInvite invite = NODELINK__V1__USER_INVITE__INIT;
+    nl_sha256_of(VIEWER_SECRET, strlen(VIEWER_SECRET), hash);
+    join.id = invite.id = (char *)"cccccccccccccccccccccccccc";
+    join.secret_sha256 = invite.secret_sha256 = (ProtobufCBinaryData){sizeof hash, hash};
+    join.valid_ms = invite.valid_ms = 86400000;
+    join.uses = 2;
+    command.body_case = NODELINK__V1__COMMAND__BODY_JOIN_TOKEN_CREATE;
+    command.join_token_create = &join;
+    fuzz_require(apply(&command).code == NL_OUTCOME_OK, "a join token");
+    invite.user = (char *)"viewer";
+    command.body_case = NODELINK__V1__COMMAND__BODY_USER_INVITE;
+    command.user_invite = &invite;
+    fuzz_require(apply(&command).code == NL_OUTCOME_OK, "an invitation");
+}
+
 // An agent that is connected, one that never was, and one task.
 static void prepare(void) {
     uint8_t hash[NL_SHA256_LEN] = {1};
@@ -490,6 +554,8 @@ static void run(struct nl_server *server, const uint8_t *data, size_t size) {
         common_rules = (data[1] & 0x20) != 0 ? NL_STATE_RULES_UNSAID : NL_STATE_RULES;
         if ((data[1] & 0x80) != 0) {
             credentials(server, data + 4, len);
+        } else if ((data[1] & 0x50) == 0x50) {
+            request_by_name(server, data + 4, len);
         } else if ((data[1] & 0x10) != 0) {
             request_of_viewer(server, data[0], data + 4, len);
         } else if ((data[1] & 0x40) != 0) {
@@ -509,6 +575,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     struct nl_settings settings = {
         .node_name = (char *)"n1", .admin_hashes = admin, .n_admin_hashes = 1};
     uv_loop_t loop;
+    settings.cluster_name = (char *)"fuzz";
     struct nl_server server = {.settings = &settings, .loop = &loop, .sharing = nl_sharing_new()};
     settings.reader_timeout_ms = 1000;
     // Handlers look at it to see whether the node is closing; nothing of it is used.
@@ -530,6 +597,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
                  "memory");
     prepare();
     prepare_viewer();
+    prepare_credentials();
     run(&server, data, size);
     check_state();
     nl_auth_free(server.auth);

@@ -2,6 +2,7 @@
 // folder, no temporary file stays, and what came whole can be read as a stream again.
 
 #include <assert.h>
+#include <fnmatch.h>
 #include <ftw.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -12,13 +13,13 @@
 #include <unistd.h>
 
 #include "common/base/err.h"
-#include "common/tree/entry.h"
 #include "common/tree/sink.h"
 #include "common/tree/source.h"
+#include "tests/fuzz/tree_stream.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-enum { STREAM_MAX = 64 * 1024, HOLE_MAX = 0xfffff, RANDOM_LEN = 26 };
+enum { RANDOM_LEN = 26 };
 
 static char scratch[64], target[80];
 
@@ -44,11 +45,15 @@ static void on_note(void *user, const char *text) {
 }
 
 static size_t n_found;
+static const char *const REQUESTED[] = {"/src/a", "/src/*.log"};
+static bool is_fetch;  // only what matches REQUESTED may be written
 
 static int look(const char *path, const struct stat *st, int type, struct FTW *at) {
     (void)st;
     (void)type;
-    (void)at;
+    const char *name = path + at->base;
+    assert(!is_fetch || at->level != 2 || strcmp(name, "a") == 0 ||
+           fnmatch("*.log", name, FNM_PERIOD) == 0);
     n_found += strncmp(path, target, strlen(target)) != 0;
     const char *temporary = strstr(path, ".nodelink-");
     assert(temporary == NULL || strlen(temporary) != strlen(".nodelink-") + RANDOM_LEN);
@@ -60,29 +65,6 @@ static int erase(const char *path, const struct stat *st, int type, struct FTW *
     (void)type;
     (void)at;
     return remove(path);
-}
-
-// Input: for each record its type, the length of its payload, the payload. Sizes and offsets stay
-// small: a hole of 2^60 bytes is allowed, and takes as long.
-static size_t build(uint8_t *out, const uint8_t *data, size_t size) {
-    size_t len = NL_TREE_MAGIC_LEN;
-    memcpy(out, NL_TREE_MAGIC, NL_TREE_MAGIC_LEN);
-    while (size >= 2) {
-        size_t body = data[1] < size - 2 ? data[1] : size - 2;
-        if (len + NL_TREE_HEAD_LEN + body > STREAM_MAX) {
-            break;
-        }
-        uint8_t *payload = out + len + NL_TREE_HEAD_LEN;
-        nl_tree_put_head(out + len, (enum nl_tree_type)data[0], body);
-        memcpy(payload, data + 2, body);
-        if (body >= 8 && (data[0] == NL_TREE_BYTES || data[0] == NL_TREE_END)) {
-            nl_tree_put_u64(payload, nl_tree_get_u64(payload) & HOLE_MAX);
-        }
-        len += NL_TREE_HEAD_LEN + body;
-        data += 2 + body;
-        size -= 2 + body;
-    }
-    return len;
 }
 
 static void read_back(void) {
@@ -99,25 +81,28 @@ static void read_back(void) {
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
-    static uint8_t stream[STREAM_MAX];
+    static uint8_t stream[FUZZ_STREAM_MAX];
     struct nl_tree_totals totals;
     char error[600];
     if (scratch[0] == '\0') {
         make_scratch();
     }
     bool preserve = size > 0 && (data[0] & 1) != 0;
+    is_fetch = size > 0 && (data[0] & 2) != 0;
     if (mkdir(target, 0700) != 0) {
         abort();
     }
     struct nl_tree_sink_options o = {.target = target,
                                      .preserve = preserve,
+                                     .requested = is_fetch ? REQUESTED : NULL,
+                                     .n_requested = is_fetch ? 2 : 0,
                                      .uid = (uid_t)-1,
                                      .gid = (gid_t)-1,
                                      .out_fd = -1,
                                      .on_note = on_note};
     struct nl_tree_sink *sink = nl_tree_sink_new(&o, error, sizeof error);
     assert(sink != NULL);
-    size_t len = size > 0 ? build(stream, data + 1, size - 1) : 0;
+    size_t len = size > 0 ? fuzz_tree_stream(stream, data + 1, size - 1) : 0;
     size_t first = size > 0 ? data[0] * len / 256 : 0;
     int rv = nl_tree_sink_write(sink, stream, first);
     rv = rv == NL_OK ? nl_tree_sink_write(sink, stream + first, len - first) : rv;
