@@ -27,7 +27,7 @@ static const char *find_home(const char *operand, size_t len) {
         snprintf(name, sizeof name, "%.*s", (int)(len - 1), operand + 1);
         const struct passwd *user = len == 1 ? getpwuid(geteuid()) : getpwnam(name);
         if (user == NULL) {
-            report(operand, "no such user on this host; write ./~ for a name that starts with ~");
+            report(operand, NL_TREE_NO_USER "; write ./~ for a name that starts with ~");
             return NULL;
         }
         home = user->pw_dir;

@@ -15,8 +15,8 @@ Nodelink__V1__OutputAck nl_output_ack(const uint64_t offset[2]) {
 
 bool nl_output_was_cut(const Nodelink__V1__TaskResult *result) {
     return result != NULL && (result->stdout_cut_bytes > 0 || result->stderr_cut_bytes > 0 ||
-                              strstr(result->reason, "stdout cut at byte ") != NULL ||
-                              strstr(result->reason, "stderr cut at byte ") != NULL);
+                              strstr(result->reason, "stdout" NL_OUTPUT_CUT_AT) != NULL ||
+                              strstr(result->reason, "stderr" NL_OUTPUT_CUT_AT) != NULL);
 }
 
 bool nl_output_was_lost(const Nodelink__V1__TaskResult *result) {

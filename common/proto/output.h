@@ -10,6 +10,10 @@
 // the acknowledgement of a smaller rest, because the cluster stores it with the result.
 #define NL_OUTPUT_ACK_BYTES (32u * 1024u)
 
+// Follows "stdout" or "stderr" in a result's reason. It is the only sign of a cut that an older
+// agent gives, so the text must not change.
+#define NL_OUTPUT_CUT_AT " cut at byte "
+
 // Whether the output is for one client only: private tasks and downloads.
 bool nl_output_is_streamed(const Nodelink__V1__TaskSpec *spec);
 Nodelink__V1__OutputAck nl_output_ack(const uint64_t offset[2]);

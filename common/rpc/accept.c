@@ -140,7 +140,8 @@ void nl_rpc_accept_on_loop(struct nl_rpc_call *call, bool ended) {
     if (is_stranger(call)) {
         nl_rpc_call_finish(
             call, NL_RPC_UNAUTHENTICATED,
-            "this server requires a client certificate: set NODELINK_CLIENT_CERT and "
+            "this server requires " NL_RPC_CERTIFICATE_NEEDED
+            ": set NODELINK_CLIENT_CERT and "
             "NODELINK_CLIENT_KEY for nodelink, or tls-cert-file and tls-key-file for an agent");
         return;
     }

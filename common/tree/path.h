@@ -21,6 +21,11 @@ bool nl_tree_is_flag_refusal(const char *message, size_t len);
     "the agent is too old for this copy; upgrade it, or use full paths without ~, wildcards " \
     "and a final /."
 
+// Parts of the agent's error messages from which a node derives an HTTP status. Released agents
+// send them too, so they must not change.
+#define NL_TREE_NO_USER "no such user on this host"
+#define NL_TREE_NO_SPACE " bytes, and the disk has "
+
 // The length of a leading "~" or "~user"; 0 if there is none.
 size_t nl_tree_path_home_len(const char *path);
 // Whether the last component is "." or "..".

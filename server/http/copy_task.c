@@ -346,13 +346,13 @@ void nl_copy_task_refuse(const struct nl_copy_task *c, struct nl_http_request *r
         unsigned status;
     } kinds[] = {{"No such file or directory", "NOT_FOUND", 404},
                  {"Not a directory", "NOT_FOUND", 404},
-                 {"no such user on this host", "NOT_FOUND", 404},
+                 {NL_TREE_NO_USER, "NOT_FOUND", 404},
                  {"Permission denied", "PERMISSION_DENIED", 403},
                  {"Operation not permitted", "PERMISSION_DENIED", 403},
                  {"Read-only file system", "PERMISSION_DENIED", 403},
                  {"No space left on device", "RESOURCE_EXHAUSTED", 507},
                  {"Disk quota exceeded", "RESOURCE_EXHAUSTED", 507},
-                 {" bytes, and the disk has ", "RESOURCE_EXHAUSTED", 507},
+                 {NL_TREE_NO_SPACE, "RESOURCE_EXHAUSTED", 507},
                  {"", "FAILED_PRECONDITION", 409}};
     size_t i = 0;
     text = nl_tree_is_flag_refusal(text, strlen(text)) ? NL_TREE_TOO_OLD : text;

@@ -32,7 +32,7 @@ static int revoke_token(struct nl_cli *cli, bool force, bool *ret_revoked) {
     ProtobufCMessage *reply = nl_login_call(cli, "Logout", &request.base, &error);
     // A node that requires a client certificate has not looked at the token.
     *ret_revoked = reply != NULL || (error.code == NL_RPC_UNAUTHENTICATED &&
-                                     strstr(error.text, "client certificate") == NULL);
+                                     strstr(error.text, NL_RPC_CERTIFICATE_NEEDED) == NULL);
     nl_rpc_message_free(reply);
     if (*ret_revoked || force) {
         return NL_EXIT_OK;

@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "agent/supervisor/core/internal.h"
+#include "common/proto/output.h"
 
 // Two windows, two send queues, and some to spare.
 enum { ON_THE_WAY_BYTES = 16 << 20, SMALL_BOUND_BYTES = 64 << 20 };
@@ -204,7 +205,7 @@ static void on_output_lost(struct sup_core *c, const struct sup_event *e) {
 
 void sup_note_cut(struct sup_task *t, unsigned stream, const char *why) {
     char text[256];
-    snprintf(text, sizeof text, "%s cut at byte %llu: %s", stream == 0 ? "stdout" : "stderr",
+    snprintf(text, sizeof text, "%s" NL_OUTPUT_CUT_AT "%llu: %s", stream == 0 ? "stdout" : "stderr",
              (unsigned long long)t->out[stream].end, why);
     sup_note(&t->result, text);
 }
