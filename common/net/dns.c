@@ -44,6 +44,7 @@ struct name {
     bool slow;             // the last lookup was too slow to wait for the next one
     bool warned;           // since the last quick answer
     uint64_t started_ms, ended_ms;
+    char turn[NL_DNS_IP_SIZE];  // the address of the last connection attempt
 };
 
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
@@ -446,4 +447,26 @@ void nl_dns_confirm(const char *host, uint64_t id) {
         save_changes();
     }
     unlock();
+}
+
+void nl_dns_note_turn(const char *host, const char *ip) {
+    lock();
+    struct name *n = entry_of(host);
+    if (n != NULL) {
+        snprintf(n->turn, sizeof n->turn, "%s", ip);
+    }
+    unlock();
+}
+
+unsigned nl_dns_next_turn(const char *host, const struct nl_dns_result *result) {
+    unsigned next = 0;
+    lock();
+    const struct name *n = entry_of(host);
+    for (unsigned i = 0; n != NULL && i + 1 < result->count; i++) {
+        if (strcmp(result->ips[i], n->turn) == 0) {
+            next = i + 1;
+        }
+    }
+    unlock();
+    return next;
 }

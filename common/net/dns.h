@@ -40,6 +40,10 @@ void nl_dns_prefetch(const char *address, bool refresh);
 // Records that the expected peer answered at an address of the result with this id. A later DNS
 // answer replaces these addresses only when it is confirmed too.
 void nl_dns_confirm(const char *host, uint64_t id);
+// Records the address of a connection attempt.
+void nl_dns_note_turn(const char *host, const char *ip);
+// Returns the index of the address that follows the recorded one in the result, or 0.
+unsigned nl_dns_next_turn(const char *host, const struct nl_dns_result *result);
 
 // Reads the file dns.cache in `dir`. Errors and invalid lines are ignored. Blocking.
 void nl_dns_cache_load(const char *dir);

@@ -6,11 +6,15 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/base/clock.h"
 #include "common/config/config.h"
 #include "common/net/dns.h"
 #include "common/net/proxy.h"
+#include "common/net/race.h"
 #include "common/rpc/internal.h"
 #include "common/rpc/interpose/connect_options.h"
+
+enum { RACE_AGAIN_MS = 3000 };  // the time that the winner of a race has for its handshake
 
 struct nl_rpc_channel {  // loop only
     struct nl_rpc *rpc;
@@ -20,6 +24,8 @@ struct nl_rpc_channel {  // loop only
     uint16_t port;
     char *addresses;  // of `host`, as a gRPC target; NULL until it is resolved
     uint64_t addresses_id;
+    struct nl_race *race;      // between the addresses, while calls wait for it; or NULL
+    uint64_t next_race_ms;     // unless the addresses change
     bool confirmed;            // a server has answered at `addresses`
     uv_timer_t *lookup_timer;  // polls the lookup while calls wait for it; NULL until needed
     size_t n_waiting;          // calls without a core
@@ -95,20 +101,22 @@ static void renew_core(struct nl_rpc_channel *channel) {
 
 // Points the channel at the addresses. A gRPC target has one address family, so IPv4 addresses in a
 // mixed list are written as IPv4-mapped; gRPC opens an IPv4 socket for them if it has to.
-static bool use_addresses(struct nl_rpc_channel *channel, const struct nl_dns_result *found) {
+static bool use_addresses(struct nl_rpc_channel *channel, const struct nl_dns_result *found,
+                          unsigned first) {
     char text[NL_DNS_ADDRESSES_MAX * (NL_DNS_IP_SIZE + 16)];
-    if (channel->core != NULL && channel->addresses_id == found->id) {
-        return true;
-    }
     bool ipv6 = false;
     for (unsigned i = 0; i < found->count; i++) {
         ipv6 |= found->list[i].ai_family == AF_INET6;
     }
     size_t len = (size_t)snprintf(text, sizeof text, "%s", ipv6 ? "ipv6" : "ipv4");
-    for (unsigned i = 0; i < found->count; i++) {
+    for (unsigned n = 0; n < found->count; n++) {
+        unsigned i = (first + n) % found->count;
         const char *bracket = found->list[i].ai_family == AF_INET6 ? "[" : "[::ffff:";
-        len += (size_t)snprintf(text + len, sizeof text - len, "%c%s%s%s:%u", i == 0 ? ':' : ',',
+        len += (size_t)snprintf(text + len, sizeof text - len, "%c%s%s%s:%u", n == 0 ? ':' : ',',
                                 ipv6 ? bracket : "", found->ips[i], ipv6 ? "]" : "", channel->port);
+    }
+    if (channel->core != NULL && strcmp(channel->addresses, text) == 0) {
+        return true;
     }
     char *addresses = strdup(text);
     if (addresses == NULL) {
@@ -138,6 +146,7 @@ static void channel_close(struct nl_rpc_channel *channel) {
     if (channel->core != NULL) {
         grpc_channel_destroy(channel->core);
     }
+    nl_race_free(channel->race);
     nl_rpc_tls_close(channel->tls);
     free(channel->server_name);
     free(channel->addresses);
@@ -180,7 +189,7 @@ static int channel_init(struct nl_rpc_channel *channel, const char *target,
     if (channel->host == NULL) {
         channel->core = make_core(channel);
     } else if (nl_dns_poll(channel->host, channel->port, &found) == NL_DNS_FOUND &&
-               !use_addresses(channel, &found)) {
+               !use_addresses(channel, &found, 0)) {
         return NL_ENOMEM;
     }
     return NL_OK;
@@ -396,13 +405,46 @@ static bool poll_later(struct nl_rpc_channel *channel, uint32_t ms) {
     return uv_timer_start(channel->lookup_timer, on_lookup_timer, ms, 0) == 0;
 }
 
+static void end_race(struct nl_rpc_channel *channel) {
+    nl_race_free(channel->race);
+    channel->race = NULL;
+}
+
+// Points the channel at the addresses in `found`. If there are several, calls wait for a race.
+static enum nl_dns_status choose_address(struct nl_rpc_channel *channel,
+                                         struct nl_dns_result *found) {
+    bool is_new = channel->core == NULL || channel->addresses_id != found->id;
+    if (channel->race == NULL && found->count > 1 &&
+        (is_new || nl_clock_mono_ms() >= channel->next_race_ms)) {
+        channel->race = nl_race_new(channel->host, channel->port);
+    }
+    if (channel->race == NULL) {
+        return !is_new || use_addresses(channel, found, 0) ? NL_DNS_FOUND : NL_DNS_FAILED;
+    }
+    if (!nl_race_poll(channel->race)) {
+        found->poll_ms = channel->race->poll_ms;
+        snprintf(found->error, sizeof found->error, "failed to connect to all addresses in time");
+        return NL_DNS_PENDING;
+    }
+    bool ok = use_addresses(channel, &channel->race->found, channel->race->first);
+    channel->next_race_ms = nl_clock_mono_ms() + RACE_AGAIN_MS;
+    end_race(channel);
+    return ok ? NL_DNS_FOUND : NL_DNS_FAILED;
+}
+
 // The name may have a new address by now, so a channel without a connection resolves it again.
 static enum nl_dns_status resolve(struct nl_rpc_channel *channel, struct nl_dns_result *found) {
     if (channel->host == NULL || nl_rpc_channel_is_connected(channel)) {
         return NL_DNS_FOUND;
     }
     enum nl_dns_status status = nl_dns_poll(channel->host, channel->port, found);
-    if ((status == NL_DNS_FOUND && !use_addresses(channel, found)) ||
+    if (status == NL_DNS_FAILED) {
+        return status;
+    }
+    if (status == NL_DNS_FOUND) {
+        status = choose_address(channel, found);
+    }
+    if (status == NL_DNS_FAILED ||
         (status == NL_DNS_PENDING && !poll_later(channel, found->poll_ms))) {
         snprintf(found->error, sizeof found->error, NL_DNS_FAILED_TEXT ": out of memory");
         return NL_DNS_FAILED;
@@ -414,6 +456,9 @@ static enum nl_dns_status resolve(struct nl_rpc_channel *channel, struct nl_dns_
 static void start_waiting_calls(struct nl_rpc_channel *channel) {
     struct nl_dns_result found;
     enum nl_dns_status status = resolve(channel, &found);
+    if (status != NL_DNS_PENDING) {
+        end_race(channel);
+    }
     struct nl_rpc_call **link = &channel->calls;  // the newest call is first
     for (size_t left = channel->n_waiting; left > 0; link = &(*link)->channel_next) {
         left -= (*link)->core == NULL;
@@ -436,6 +481,8 @@ static void on_lookup_timer(uv_timer_t *timer) {
     struct nl_rpc_channel *channel = timer->data;
     if (channel->n_waiting > 0) {
         start_waiting_calls(channel);
+    } else {
+        end_race(channel);
     }
 }
 

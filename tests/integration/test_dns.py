@@ -149,6 +149,28 @@ def test_a_running_agent_follows_a_node_to_its_new_address(dns, nodes, delay):
         socket.create_connection(("127.0.0.1", int(port)))
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("trouble", ["drops packets", "accepts and is silent"])
+def test_the_first_address_of_a_name_does_not_work(
+    dns: NameServers, nodes: NamedNodes, trouble: str
+) -> None:
+    """The resolver sorts ::1 before 127.0.0.1, where the node listens."""
+    port = int(nodes.address("n1").split(":")[1])
+    with socket.socket(socket.AF_INET6) as listener, socket.socket(socket.AF_INET6) as filler:
+        listener.bind(("::1", port))
+        listener.listen(0 if trouble == "drops packets" else 100)
+        filler.connect(("::1", port))  # a full backlog drops further attempts
+        nodes.agent.terminate()
+        nodes.agent.wait(20 * SLOW)
+        dns.records["n1"] = ["::1", "127.0.0.1"]
+        log = nodes.root / "restarted-agent.log"
+        with open(log, "w") as out:
+            nodes.agent = subprocess.Popen(nodes.agent.args, stdout=out, stderr=out)
+        wait_for("the agent connects", lambda: "link: connected" in log.read_text(), 20)
+        if trouble == "drops packets":
+            assert nodes.ok("run", "a1", "--", "echo works") == "works\n"
+
+
 @pytest.mark.parametrize("cause", ["no such host", "no answer from the name servers"])
 @pytest.mark.parametrize("command", [["status"], ["agent", "list"]], ids=["status", "list"])
 def test_errors_name_dns(dns, tmp_path, command, cause):
