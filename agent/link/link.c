@@ -444,6 +444,12 @@ static void on_stream_writable(void *user) {
     }
 }
 
+// The cluster may have dropped the old CA since the last regular check.
+static void on_tls_problem(void *user) {
+    struct link *l = user;
+    nl_link_renewal_look(&l->renewal);
+}
+
 static void on_sup_up(void *user) {
     (void)NL_FAILPOINT("link.start.attached");
     struct nl_link_event event = {.type = NL_LINK_SUP_UP};
@@ -751,6 +757,7 @@ static void make_handles(struct link *l) {
                                           .on_writable = on_stream_writable,
                                           .on_idle = on_streams_idle,
                                           .user = l};
+    l->streams.inquiry = (struct nl_link_tls_inquiry){.on_tls_problem = on_tls_problem, .user = l};
     nl_link_streams_init(&l->streams, &l->loop);
     l->renewal.settings = &l->settings;
     l->renewal.self_exe = l->self_exe;

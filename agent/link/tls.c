@@ -89,6 +89,9 @@ static void after_work(uv_work_t *work, int status) {
                q->answer.is_proxy ? "connection through the proxy failed"
                                   : "TLS connection to a server failed",
                "server", q->address, "reason", q->answer.why, "next", q->answer.next, NULL);
+        if (!q->answer.is_proxy && inquiry->on_tls_problem != NULL) {
+            inquiry->on_tls_problem(inquiry->user);
+        }
     }
     free_question(q);
     inquiry->q = NULL;

@@ -15,6 +15,8 @@
 int nl_link_tls_check(const struct nl_link_settings *settings, struct nl_config_error *error);
 
 struct nl_link_tls_inquiry {
+    void (*on_tls_problem)(void *user);  // called after a problem with TLS is logged; or NULL
+    void *user;
     uv_work_t work;
     bool busy;
     uint64_t next_ms;           // earliest next diagnosis; repeated attempts fail in the same way

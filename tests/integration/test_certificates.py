@@ -10,6 +10,7 @@ import select
 import signal
 import ssl
 import subprocess
+import time
 
 import pytest
 from cryptography import x509
@@ -209,6 +210,24 @@ def test_all_are_replaced_and_nothing_is_dropped(cluster, hosts, tmp_path):
         cluster.healthy()
     wait_for("agents", lambda: all(runs_a_task(cluster, h.name) for h in hosts))
     assert cluster.nodelink("task", "cancel", task).returncode == 0
+
+
+def test_a_refused_agent_renews_at_once(cluster: Certified, hosts: list[Host]) -> None:
+    """The old CA is dropped between two of the agent's regular checks, as after a leak."""
+    time.sleep(5 * SLOW)  # the first check, up to 4 s after the start, logs nothing
+    begun = cluster.cert("rotate-ca", "--dir", cluster.directory, "--again")
+    assert begun.returncode == 0, begun.stderr
+    cluster.issue_admin("--replace")
+    dropped = cluster.cert("rotate-ca", "--dir", cluster.directory, "--overlap", "0s")
+    assert "Only the new CA is trusted." in dropped.stdout, dropped.stdout + dropped.stderr
+    for name in HOSTS:
+        cluster.kill(name)
+    for name in HOSTS:
+        cluster.start(name)
+    cluster.healthy()
+    new = ({"CN = prod CA 2"}, "CN = prod CA 2")
+    wait_for("new certificates", lambda: [issuers(h) for h in hosts] == [new] * 2, 60)
+    wait_for("agents", lambda: all(runs_a_task(cluster, h.name) for h in hosts), 60)
 
 
 def test_who_was_away_comes_back(cluster, hosts, tmp_path):
