@@ -69,7 +69,7 @@ static void ended(struct nl_link_renewal *r, int64_t status) {
     const char *cert = r->settings->tls_cert_file, *file = cert != NULL ? cert : "none";
     uv_close((uv_handle_t *)&r->process, on_closed);
     if (status == 0) {
-        nl_log(NL_LOG_INFO, "link", "certificate renewed", "file", file, NULL);
+        nl_log(NL_LOG_INFO, "link", "certificate renewed or CA updated", "file", file, NULL);
     } else if (status != NL_LINK_RENEWAL_NOTHING && !r->closing) {
         nl_log(NL_LOG_WARN, "link", "certificate not renewed; will retry", "file", file, "by_hand",
                "nodelink-agent renew", NULL);
