@@ -63,6 +63,7 @@ static struct nl_outcome apply(Nodelink__V1__Command *command) {
     struct nl_outcome outcome = {0};
     command->proposer = 1;
     command->boot = 1;
+    command->rules = common_rules;
     command->sequence = ++sequence;
     command->ack_below = sequence;
     command->time_ms = 1000 + sequence;
@@ -327,9 +328,10 @@ static void credentials(struct nl_server *server, const uint8_t *data, size_t le
 }
 
 static void turn(struct nl_server *server) {
-    give_answers();
-    while (uv_run(server->loop, UV_RUN_NOWAIT) != 0) {
-    }
+    do {
+        give_answers();
+    } while (uv_run(server->loop, UV_RUN_NOWAIT) != 0 || answer.proposed != NULL ||
+             answer.read != NULL);
 }
 
 static void request(struct nl_server *server, unsigned method, unsigned time, const uint8_t *data,
@@ -583,6 +585,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     nl_log_init(NL_LOG_OFF, NL_LOG_TEXT, "fuzz");
     nl_sha256_of(TOKEN, strlen(TOKEN), admin[0]);
     sequence = 0;
+    common_rules = NL_STATE_RULES;
     topics = server.task_topics = nl_topics_new();
     fuzz_require(topics != NULL && uv_loop_init(&loop) == 0, "memory");
     nl_defer_init(&server.defer, &loop);
