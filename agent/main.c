@@ -9,6 +9,7 @@
 #include "agent/join/join.h"
 #include "agent/link/link.h"
 #include "agent/link/tls.h"
+#include "agent/supervisor/client.h"
 #include "agent/supervisor/drain.h"
 #include "agent/supervisor/input_guard.h"
 #include "agent/supervisor/recording.h"
@@ -203,9 +204,12 @@ static int run_supervisor(int argc, char **argv) {
         return usage_error(error.text);
     }
     start_log(s.log_level, s.log_format, "nodelink-supervisor");
+    char fingerprint[NL_SUP_FINGERPRINT_SIZE];
+    nl_sup_fingerprint(argv, fingerprint);
     const struct nl_supervisor_options options = {
         .state_dir = s.state_dir,
         .agent_id = s.agent_id,
+        .fingerprint = fingerprint,
         .kill_grace_ms = s.kill_grace_ms,
         .spool_task_bytes_max = s.spool_task_bytes_max,
         .spool_total_bytes_max = s.spool_total_bytes_max,

@@ -56,6 +56,7 @@ struct link {
     char *self_exe;        // owned
     char *supervisor_log;  // owned; NULL: stderr
     char **supervisor_args;
+    char fingerprint[NL_SUP_FINGERPRINT_SIZE];
     struct utsname os;
     char os_text[200];
     struct nl_link_facts facts;
@@ -467,7 +468,9 @@ static void on_sup_message(void *user, const Nodelink__V1__FromSupervisor *messa
 
 static void on_sup_down(void *user, const char *why) {
     struct link *l = user;
-    if (l->sup.may_start) {
+    if (nl_link_core_replacing(l->core)) {
+        nl_link_sup_expect_exit(&l->sup);
+    } else if (l->sup.may_start) {
         nl_log(NL_LOG_WARN, MODULE, "lost the supervisor", "reason", why, NULL);
     }
     struct nl_link_event event = {.type = NL_LINK_SUP_DOWN};
@@ -646,6 +649,7 @@ static int prepare_supervisor(struct link *l) {
         (!to_stderr && l->supervisor_log == NULL)) {
         return start_error("can't start", nl_strerror(NL_ENOMEM));
     }
+    nl_sup_fingerprint(l->supervisor_args + 1, l->fingerprint);
     return 0;
 }
 
@@ -698,6 +702,7 @@ static struct nl_link_core_options core_options(struct link *l) {
         .os = l->os_text,
         .host_boot_id = l->boot_id,
         .facts = &l->facts.message,
+        .fingerprint = l->fingerprint,
         .pid = getpid(),
         .capacity = capacity_of(s),
         .labels = {s->labels.items, s->labels.count},

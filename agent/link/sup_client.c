@@ -142,11 +142,18 @@ static void start_if_gone(struct nl_link_sup *sup) {
     }
     sup->start_not_before_ms = now + START_PAUSE_MS;
     int rv = start_again(sup);
-    if (nl_log_allow(&sup->limit, now, 5, 60000, &suppressed)) {
+    bool expected = rv == NL_OK && sup->exit_expected;
+    sup->exit_expected = false;
+    if (!expected && nl_log_allow(&sup->limit, now, 5, 60000, &suppressed)) {
         nl_log(rv == NL_OK ? NL_LOG_WARN : NL_LOG_ERROR, "link",
                "no supervisor was running; started one", "result", nl_strerror(rv), NULL);
     }
     sup->retry_ms = RETRY_MS_MIN;
+}
+
+void nl_link_sup_expect_exit(struct nl_link_sup *sup) {
+    sup->exit_expected = true;
+    sup->start_not_before_ms = 0;
 }
 
 // It holds its directory, and can't be reached: a person has to look.

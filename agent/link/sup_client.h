@@ -40,6 +40,7 @@ struct nl_link_sup {
     uv_timer_t retry_timer;
     uint64_t retry_ms;
     bool may_start;  // false from stop on: a supervisor that ends is left so
+    bool exit_expected;
     uint64_t start_not_before_ms;
     uint64_t down_since_ms;
     const char *drop_why;
@@ -55,6 +56,8 @@ void nl_link_sup_connect(struct nl_link_sup *sup);
 int nl_link_sup_send(struct nl_link_sup *sup, const Nodelink__V1__ToSupervisor *message);
 // Closes the connection and begins another one; on_down comes later in the loop's turn.
 void nl_link_sup_drop(struct nl_link_sup *sup, const char *why);
+// The supervisor exits on request: its successor is started without a pause or a warning.
+void nl_link_sup_expect_exit(struct nl_link_sup *sup);
 // What was sent is written out as far as the socket takes it. No callback comes afterwards.
 void nl_link_sup_close(struct nl_link_sup *sup);
 

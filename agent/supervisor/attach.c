@@ -1,4 +1,5 @@
 #include <errno.h>
+#include <nodelink/version.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/epoll.h>
@@ -275,6 +276,8 @@ static int on_attach(struct sup_driver *d, struct sup_conn *conn,
     attached.tasks = count_reported(d);
     attached.journal_id = d->journal_id;
     attached.sealing_certificate = d->secrets.certificate;
+    attached.program_version = (char *)NL_VERSION;
+    attached.fingerprint = (char *)d->options->fingerprint;
     m.body_case = NODELINK__V1__FROM_SUPERVISOR__BODY_ATTACHED;
     m.attached = &attached;
     sup_send_to_link(d, &m);

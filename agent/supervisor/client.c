@@ -14,6 +14,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
 
@@ -303,4 +304,19 @@ uint32_t nl_supervisor_fits(uint32_t tasks_max) {
     uint64_t hard = files.rlim_max;
     uint64_t fit = hard > OWN_FILES + TASK_FILES ? (hard - OWN_FILES) / TASK_FILES : 1;
     return fit < tasks_max ? (uint32_t)fit : tasks_max;
+}
+
+// The inode is enough: the file of a running program cannot be written, and its number is not
+// reused.
+void nl_sup_fingerprint(char *const args[], char ret[NL_SUP_FINGERPRINT_SIZE]) {
+    struct stat program = {0};
+    uint8_t chain[2 * NL_SHA256_LEN];
+    (void)stat("/proc/self/exe", &program);
+    const uint64_t file[] = {program.st_dev, program.st_ino};
+    nl_sha256_of(file, sizeof file, chain);
+    for (; *args != NULL; args++) {
+        nl_sha256_of(*args, strlen(*args), chain + NL_SHA256_LEN);
+        nl_sha256_of(chain, sizeof chain, chain);
+    }
+    nl_hex_encode(chain, NL_SHA256_LEN, ret);
 }

@@ -66,6 +66,12 @@ ssize_t nl_sup_receive(int socket, void *data, size_t len, int flags, int *ret_f
 int nl_supervisor_spawn(const char *self_exe, char *const args[], const char *log_file,
                         pid_t *ret_pid);
 
+// Identifies this process's program file together with a supervisor's arguments, which begin with
+// "supervisor" and end with NULL. A supervisor whose fingerprint differs from the one that a link
+// computes has another program or other settings.
+enum { NL_SUP_FINGERPRINT_SIZE = 65 };
+void nl_sup_fingerprint(char *const args[], char ret[NL_SUP_FINGERPRINT_SIZE]);
+
 // How many of so many tasks a supervisor under this process's limit of open files takes at once:
 // one more could start, and then have nowhere to put its output.
 uint32_t nl_supervisor_fits(uint32_t tasks_max);

@@ -12,6 +12,7 @@
 struct nl_supervisor_options {
     const char *state_dir;           // made if missing, mode 0700
     const char *agent_id;            // for NODELINK_AGENT_ID; NULL: not set in the tasks
+    const char *fingerprint;         // nl_sup_fingerprint of this process; NULL: none
     uint64_t kill_grace_ms;          // between TERM and KILL unless the task says [10 s]
     uint64_t drain_ms;               // wait for the pipes' end after the main process exited [2 s]
     uint64_t spool_task_bytes_max;   // per task, both streams together [1 GiB]

@@ -2,6 +2,7 @@
 
 #include "cluster/state/internal.h"
 #include "cluster/state/notify_internal.h"
+#include "common/proto/facts.h"
 
 static struct nl_agent_rec *as_agent(struct nl_rec *rec) {
     return NL_CONTAINER(rec, struct nl_agent_rec, head);
@@ -139,7 +140,9 @@ int nl_agent_set_facts(struct nl_state *state, struct nl_agent *agent,
         Nodelink__V1__HostFacts known = *facts;
         known.base.n_unknown_fields = 0;
         known.base.unknown_fields = NULL;
-        known.disk_low = known.disk_low && nl_state_stores_disk_low(state);
+        if (!nl_state_stores_agent_status(state)) {
+            nl_facts_clear_status(&known);
+        }
         copy = nl_message_compact(&known.base);
         if (copy == NULL) {
             return NL_ENOMEM;
@@ -150,17 +153,17 @@ int nl_agent_set_facts(struct nl_state *state, struct nl_agent *agent,
     return NL_OK;
 }
 
-bool nl_state_stores_disk_low(const struct nl_state *state) {
+bool nl_state_stores_agent_status(const struct nl_state *state) {
     return state->globals.rules >= NL_STATE_RULES_PLANS;
 }
 
-const struct nl_agent *nl_state_disk_low_next(const struct nl_state *state,
+const struct nl_agent *nl_state_troubled_next(const struct nl_state *state,
                                               const struct nl_agent *after) {
     const struct nl_agent *a = after;
     do {
         a = nl_state_agent_next(state, a != NULL ? a->id : NULL);
-    } while (a != NULL &&
-             (a->connection != NL_AGENT_CONNECTED || a->facts == NULL || !a->facts->disk_low));
+    } while (a != NULL && (a->connection != NL_AGENT_CONNECTED || a->facts == NULL ||
+                           (!a->facts->disk_low && a->facts->config_error[0] == '\0')));
     return a;
 }
 

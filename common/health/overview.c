@@ -626,18 +626,20 @@ static void note_shared(struct nl_overview *o) {
     }
 }
 
-static void note_disk_low(struct nl_overview *o) {
+// `ids` are the first `n` of `total` hosts.
+static void note_hosts(struct nl_overview *o, const char *what, uint32_t total, char *const *ids,
+                       size_t n, const char *next) {
     char names[200] = "";
-    size_t n = o->view->n_disk_low_agents;
     for (size_t i = 0; i < n; i++) {
         nl_text_append(names, sizeof names, i == 0 ? " (" : ", ");
-        nl_text_append(names, sizeof names, o->view->disk_low_agents[i]);
+        nl_text_append(names, sizeof names, ids[i]);
     }
     if (n > 0) {
-        nl_text_append(names, sizeof names, n < o->view->fleet->agents_disk_low ? ", ...)" : ")");
+        nl_text_append(names, sizeof names, n < total ? ", ...)" : ")");
     }
-    note(o, "Hosts that are low on disk space: %u%s. Next: free space with nodelink shell HOST",
-         o->view->fleet->agents_disk_low, names);
+    if (total > 0) {
+        note(o, "Hosts that %s: %u%s. Next: %s", what, total, names, next);
+    }
 }
 
 static void note_fleet(struct nl_overview *o) {
@@ -649,9 +651,11 @@ static void note_fleet(struct nl_overview *o) {
         note(o, "%u agents unreachable, %u lost. Next: nodelink agent list shows which, and why",
              fleet->agents_unreachable, fleet->agents_lost);
     }
-    if (fleet->agents_disk_low > 0) {
-        note_disk_low(o);
-    }
+    note_hosts(o, "are low on disk space", fleet->agents_disk_low, o->view->disk_low_agents,
+               o->view->n_disk_low_agents, "free space with nodelink shell HOST");
+    note_hosts(o, "rejected their configuration file", fleet->agents_config_error,
+               o->view->config_error_agents, o->view->n_config_error_agents,
+               "nodelink agent show HOST gives the cause");
     if (fleet->schedules_failing > 0) {
         note(o, "Schedules that are failing or late: %u. Next: nodelink schedule list",
              fleet->schedules_failing);

@@ -7,6 +7,7 @@
 #include "common/json/facts.h"
 #include "common/json/fields.h"
 #include "common/json/view.h"
+#include "common/proto/facts.h"
 #include "common/proto/labels.h"
 #include "common/term/columns.h"
 
@@ -118,6 +119,36 @@ static void print_disk(FILE *out, const char *label, const void *record) {
     }
 }
 
+static const Nodelink__V1__HostFacts *reported(const Agent *agent) {
+    static const Nodelink__V1__HostFacts NONE = NODELINK__V1__HOST_FACTS__INIT;
+    return agent->facts != NULL ? agent->facts : &NONE;
+}
+
+static json_t *supervisor_version(const void *record) {
+    return json_string(reported(record)->supervisor_version);
+}
+
+static json_t *restart_pending(const void *record) {
+    return json_boolean(reported(record)->restart_pending);
+}
+
+static void print_restart(FILE *out, const char *label, const void *record) {
+    if (reported(record)->restart_pending) {
+        nl_field_print_line(out, label, "pending; the supervisor is replaced when no task runs");
+    }
+}
+
+static json_t *config_error(const void *record) {
+    return json_string(reported(record)->config_error);
+}
+
+static void print_config_error(FILE *out, const char *label, const void *record) {
+    char text[NL_FACT_CONFIG_ERROR_MAX + 64];
+    const char *error = reported(record)->config_error;
+    snprintf(text, sizeof text, "rejected; the last working one is in use: %s", error);
+    nl_field_print_line(out, label, error[0] != '\0' ? text : "");
+}
+
 static void print_capacity(FILE *out, const char *label, const void *record) {
     const Agent *agent = record;
     if (agent->capacity > 0) {
@@ -185,6 +216,12 @@ const struct nl_field nl_agent_fields[] = {
          "\"address\"]}}",
      .label = "shared", .print = print_shared},
     {"version", NL_FIELD_TEXT, AT(version), .label = "version"},
+    {"supervisor_version", .value = supervisor_version, .schema = NL_SCHEMA_TEXT,
+     .label = "supervisor"},
+    {"restart_pending", .value = restart_pending, .schema = NL_SCHEMA_BOOL, .label = "restart",
+     .print = print_restart},
+    {"config_error", .value = config_error, .schema = NL_SCHEMA_TEXT, .label = "config",
+     .print = print_config_error},
     {"facts", .value = facts, .schema = NL_SCHEMA_FACTS, .label = "os", .print = print_facts},
     {"disk_low", .value = disk_low, .schema = NL_SCHEMA_BOOL, .label = "disk", .print = print_disk},
     {"labels", .value = labels, .schema = NL_SCHEMA_LABELS, .label = "labels",

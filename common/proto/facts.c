@@ -10,6 +10,18 @@ bool nl_facts_ok(const Nodelink__V1__HostFacts *facts) {
            (strlen(facts->os) <= NL_FACT_TEXT_MAX &&
             strlen(facts->os_version) <= NL_FACT_TEXT_MAX &&
             strlen(facts->kernel) <= NL_FACT_TEXT_MAX && strlen(facts->arch) <= NL_FACT_TEXT_MAX &&
+            strlen(facts->supervisor_version) <= NL_FACT_TEXT_MAX &&
+            strlen(facts->config_error) <= NL_FACT_CONFIG_ERROR_MAX &&
             facts->memory_bytes <= NL_FACT_MEMORY_MAX && facts->boot_ms <= NL_FACT_BOOT_MS_MAX &&
             protobuf_c_message_get_packed_size(&facts->base) <= PACKED_MAX);
+}
+
+bool nl_facts_have_status(const Nodelink__V1__HostFacts *facts) {
+    return facts != NULL && (facts->disk_low || facts->supervisor_version[0] != '\0' ||
+                             facts->restart_pending || facts->config_error[0] != '\0');
+}
+
+void nl_facts_clear_status(Nodelink__V1__HostFacts *facts) {
+    facts->disk_low = facts->restart_pending = false;
+    facts->supervisor_version = facts->config_error = (char *)protobuf_c_empty_string;
 }

@@ -10,15 +10,31 @@
 #define DIGITS "0123456789"
 #define LETTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
 
-enum fact { OS, OS_VERSION, KERNEL, ARCH, CPUS, MEMORY, UPTIME, N_FACTS };
+enum fact {
+    OS,
+    OS_VERSION,
+    KERNEL,
+    ARCH,
+    CPUS,
+    MEMORY,
+    UPTIME,
+    VERSION,
+    SUPERVISOR_VERSION,
+    N_FACTS
+};
 
 static const struct {
     const char *name, *example;
 } FACTS[N_FACTS] = {
-    [OS] = {"os", "=debian"},       [OS_VERSION] = {"os_version", ">=22.04"},
-    [KERNEL] = {"kernel", "<5.10"}, [ARCH] = {"arch", "=x86_64"},
-    [CPUS] = {"cpus", ">=8"},       [MEMORY] = {"memory", ">=15G"},
+    [OS] = {"os", "=debian"},
+    [OS_VERSION] = {"os_version", ">=22.04"},
+    [KERNEL] = {"kernel", "<5.10"},
+    [ARCH] = {"arch", "=x86_64"},
+    [CPUS] = {"cpus", ">=8"},
+    [MEMORY] = {"memory", ">=15G"},
     [UPTIME] = {"uptime", ">30d"},
+    [VERSION] = {"version", "<0.2"},
+    [SUPERVISOR_VERSION] = {"supervisor_version", "<0.2"},
 };
 
 static const char *const OPERATORS[] = {
@@ -72,6 +88,8 @@ static const char *parse_value(struct nl_fact_term *term) {
             return equal ? NULL : "can only be compared with =";
         case OS_VERSION:
         case KERNEL:
+        case VERSION:
+        case SUPERVISOR_VERSION:
             if (has_wildcard(term->text)) {
                 return equal ? NULL : "can have a wildcard only after =";
             }
@@ -123,7 +141,7 @@ int nl_fact_parse(const char *text, size_t len, struct nl_fact_term *ret, char *
     if (ret->fact == N_FACTS) {
         snprintf(error, error_size,
                  "unknown host fact; valid facts are .os, .os_version, .kernel, .arch, .cpus, "
-                 ".memory and .uptime");
+                 ".memory, .uptime, .version and .supervisor_version");
         return NL_EINVAL;
     }
     const char *problem = parse_comparison(text + at, len - at, ret), *name = FACTS[ret->fact].name;
@@ -228,9 +246,22 @@ static bool number_matches(const struct nl_fact_term *term, uint64_t number) {
     return accepts(term, (number > term->number) - (number < term->number));
 }
 
-bool nl_fact_matches(const struct nl_fact_term *term, const Nodelink__V1__HostFacts *facts,
-                     uint64_t now_ms) {
+bool nl_fact_is_known(const struct nl_fact_term *term, const struct nl_selector_agent *agent) {
+    if (term->fact == VERSION) {
+        return agent->version != NULL && agent->version[0] != '\0';
+    }
+    return agent->facts != NULL &&
+           (term->fact != SUPERVISOR_VERSION || agent->facts->supervisor_version[0] != '\0');
+}
+
+bool nl_fact_matches(const struct nl_fact_term *term, const struct nl_selector_agent *agent) {
+    const Nodelink__V1__HostFacts *facts = agent->facts;
+    uint64_t now_ms = agent->now_ms;
     switch (term->fact) {
+        case VERSION:
+            return version_matches(term, agent->version);
+        case SUPERVISOR_VERSION:
+            return version_matches(term, facts->supervisor_version);
         case OS:
             return facts->os[0] != '\0' && glob(term->text, facts->os);
         case OS_VERSION:

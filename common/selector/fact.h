@@ -6,6 +6,7 @@
 #include <stdint.h>
 
 #include "common/proto/facts.h"
+#include "common/selector/selector.h"
 
 // An operator is the set of comparison results that it accepts.
 enum { NL_FACT_LESS = 1, NL_FACT_EQUAL = 2, NL_FACT_GREATER = 4 };
@@ -23,9 +24,10 @@ bool nl_fact_is_term(const char *text, size_t len);
 // NL_EINVAL with a message.
 int nl_fact_parse(const char *text, size_t len, struct nl_fact_term *ret, char *error,
                   size_t error_size);
-// A value that the host does not provide matches no term. `now_ms` is the wall clock.
-bool nl_fact_matches(const struct nl_fact_term *term, const Nodelink__V1__HostFacts *facts,
-                     uint64_t now_ms);
+// False if the agent has never connected, or is too old to report this fact.
+bool nl_fact_is_known(const struct nl_fact_term *term, const struct nl_selector_agent *agent);
+// Only for a known fact. A value that the host does not provide matches no term.
+bool nl_fact_matches(const struct nl_fact_term *term, const struct nl_selector_agent *agent);
 void nl_fact_format(const struct nl_fact_term *term, char *out, size_t size);
 
 #endif

@@ -539,11 +539,10 @@ static enum guess guess_for(enum mode mode, enum guess guess) {
 
 static bool ask_label(struct label *label, const struct nl_selector_agent *agent,
                       enum guess guess) {
-    if (label->fact != NULL && agent->facts == NULL) {
+    if (label->fact != NULL && !nl_fact_is_known(label->fact, agent)) {
         return guess_for(label->mode, guess) == IN_FAVOR;
     }
-    bool fits = label->fact != NULL ? nl_fact_matches(label->fact, agent->facts, agent->now_ms)
-                                    : has_label(agent, label);
+    bool fits = label->fact != NULL ? nl_fact_matches(label->fact, agent) : has_label(agent, label);
     label->seen = label->seen || fits;
     return fits;
 }
@@ -595,8 +594,7 @@ bool nl_selector_takes(struct nl_selector *c, const struct nl_selector_agent *ag
 }
 
 bool nl_selector_lacks_facts(struct nl_selector *c, const struct nl_selector_agent *agent) {
-    return c->uses_facts && agent->facts == NULL && takes(c, agent, IN_FAVOR) &&
-           !takes(c, agent, AGAINST);
+    return c->uses_facts && takes(c, agent, IN_FAVOR) && !takes(c, agent, AGAINST);
 }
 
 // ---- unmatched terms -------------------------------------------------------

@@ -39,6 +39,7 @@ struct nl_selector_agent {
     bool retired;                          // out of service: matches only its exact name
     const Nodelink__V1__HostFacts *facts;  // NULL: not known
     uint64_t now_ms;                       // wall clock, for its uptime
+    const char *version;                   // of its link process; NULL or "": not known
 };
 
 // Whether the text is a selector rather than a single id.

@@ -44,6 +44,7 @@ bool nl_selector_trusts(struct nl_selector *c, const struct nl_selector_agent *a
                         char why[NL_SELECTOR_TRUST_WHY]) {
     struct nl_selector_agent labelled = *agent;
     labelled.facts = NULL;
+    labelled.version = NULL;
     struct nl_selector_agent trusted = labelled;
     trusted.labels = assigned;
     trusted.n_labels = n_assigned;

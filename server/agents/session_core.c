@@ -9,6 +9,7 @@
 
 #include "cluster/state/rights.h"
 #include "common/base/err.h"
+#include "common/proto/facts.h"
 #include "common/proto/task_features.h"
 #include "server/agents/session_reconcile.h"
 #include "server/agents/session_reports.h"
@@ -505,8 +506,8 @@ bool nl_session_core_unsaid(const struct nl_session_core *core, const struct nl_
     const struct nl_agent *agent = nl_state_agent(state, core->config.agent_id);
     return agent != NULL && agent->epoch == core->epoch &&
            ((core->takes_secrets && agent->sealing_certificate == NULL) ||
-            (core->disk_low && nl_state_stores_disk_low(state) && agent->facts != NULL &&
-             !agent->facts->disk_low) ||
+            (core->has_status && nl_state_stores_agent_status(state) && agent->facts != NULL &&
+             !nl_facts_have_status(agent->facts)) ||
             (nl_state_is_safe(state) && ((core->has_boot_id && agent->host_boot_id == NULL) ||
                                          (core->has_facts && agent->facts == NULL))));
 }

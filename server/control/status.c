@@ -20,7 +20,7 @@
 #include "server/node/node_life.h"
 #include "server/node/sharing.h"
 
-enum { SHARED_MAX = 3, DISK_LOW_MAX = 5, SOON_S = 30 * 86400 };
+enum { SHARED_MAX = 3, TROUBLED_MAX = 5, SOON_S = 30 * 86400 };
 
 // The kernel answers from memory, so this blocks nobody. 0: not known.
 static uint64_t resident_bytes(void) {
@@ -171,18 +171,30 @@ static char *setting_digests(struct nl_server *server, const struct nl_rpc_call 
     return nl_settings_list(server->settings, NL_SETTINGS_DIGESTS);
 }
 
-static void fill_disk_low(struct nl_server *server, const struct nl_rpc_call *call,
-                          char *ids[DISK_LOW_MAX], Nodelink__V1__GetStatusReply *ret) {
+struct troubled {
+    char *disk_low[TROUBLED_MAX], *config_error[TROUBLED_MAX];
+};
+
+static void fill_troubled(struct nl_server *server, const struct nl_rpc_call *call,
+                          struct troubled *ids, Nodelink__V1__GetStatusReply *ret) {
     const struct nl_state *state = nl_cluster_state(server->cluster);
     const struct nl_agent *agent = NULL;
     struct nl_who who;
     nl_auth_caller(server, call, &who);
-    ret->disk_low_agents = ids;
-    while ((agent = nl_state_disk_low_next(state, agent)) != NULL) {
-        ret->fleet->agents_disk_low++;
-        if (ret->n_disk_low_agents < DISK_LOW_MAX &&
+    ret->disk_low_agents = ids->disk_low;
+    ret->config_error_agents = ids->config_error;
+    while ((agent = nl_state_troubled_next(state, agent)) != NULL) {
+        bool disk_low = agent->facts->disk_low;
+        bool config_error = agent->facts->config_error[0] != '\0';
+        ret->fleet->agents_disk_low += disk_low;
+        ret->fleet->agents_config_error += config_error;
+        if (disk_low && ret->n_disk_low_agents < TROUBLED_MAX &&
             nl_access_shows(state, &who, agent->id, NULL)) {
-            ids[ret->n_disk_low_agents++] = nl_message_text(agent->id);
+            ids->disk_low[ret->n_disk_low_agents++] = nl_message_text(agent->id);
+        }
+        if (config_error && ret->n_config_error_agents < TROUBLED_MAX &&
+            nl_access_shows(state, &who, agent->id, NULL)) {
+            ids->config_error[ret->n_config_error_agents++] = nl_message_text(agent->id);
         }
     }
 }
@@ -209,8 +221,8 @@ void nl_control_status(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
     reply.header = &header;
     reply.state_hash = (ProtobufCBinaryData){sizeof hash, hash};
     reply.fleet = &fleet;
-    char *disk_low[DISK_LOW_MAX];
-    fill_disk_low(server, call, disk_low, &reply);
+    struct troubled troubled;
+    fill_troubled(server, call, &troubled, &reply);
     reply.n_members = nl_control_fill_members(server, records, pointers);
     reply.members = pointers;
     char *digests = setting_digests(server, call);

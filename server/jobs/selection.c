@@ -59,8 +59,10 @@ int nl_selection_of_group(const char *text, struct nl_selector **ret, char *erro
 
 static struct nl_selector_agent describe(const struct nl_selector *selector,
                                          const struct nl_agent *agent) {
-    struct nl_selector_agent asked = {
-        .id = agent->id, .retired = agent->tokens == 0, .facts = agent->facts};
+    struct nl_selector_agent asked = {.id = agent->id,
+                                      .retired = agent->tokens == 0,
+                                      .facts = agent->facts,
+                                      .version = agent->version};
     asked.now_ms = nl_selector_uses_facts(selector) ? nl_clock_wall_ms() : 0;
     asked.labels = nl_agent_labels(agent, &asked.n_labels);
     return asked;

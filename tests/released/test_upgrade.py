@@ -17,6 +17,7 @@ import pytest
 
 import released
 from harness import BIN, ROOT, SLOW, Cluster, Evidence, alive, has_local_tls, wait_for
+from test_supervisor_restart import check_replacement
 
 RELEASES = [os.environ["NL_RELEASE"]] if os.environ.get("NL_RELEASE") else released.releases()
 AGENTS = ("a1", "a2", "a3")
@@ -213,6 +214,18 @@ def test_plans_between_versions(old):
         cluster.verify()
 
 
+def test_released_supervisor_is_replaced(old: pathlib.Path, tmp_path: pathlib.Path) -> None:
+    """The released agent also works again afterwards, with the new supervisor's journal."""
+    cluster = Cluster(nodes=1, agents=1, tls=has_local_tls(old))
+    with cluster:
+        restart(cluster, "a1", old)
+        cluster.bin = BIN
+        assert cluster.nl("run", ".version<0.2", "--dry-run").stdout == "a1\n"
+        assert check_replacement(cluster, tmp_path, BIN) == "0.1.0"
+        restart(cluster, "a1", old)
+        wait_for("a task", lambda: cluster.nl("run", "a1", "--", "true").returncode == 0)
+
+
 def half_closed_run(cluster, bins, agent):
     """Starts a command that closes its output and then copies its input to standard error."""
     command = [bins / "nodelink", "run", "-i", agent, "--", "printf 1; exec >&-; cat >&2"]
@@ -237,6 +250,8 @@ def test_facts_streams_and_forwarding_between_versions(old):
     cluster = Cluster(nodes=2, sets=["rebalance-after=1s"])
     cluster.bin = old
     with cluster:
+        busy = cluster.submit("a1", "sleep 3600")  # an idle supervisor would be replaced
+        cluster.wait_task(busy, states={"running"})
         cluster.kill("a1")
         cluster.bin = BIN
         cluster.start("a1")

@@ -199,13 +199,15 @@ const struct nl_command NL_CMD_AGENT_LIST = {
         "  web-[01-20]  A range\n"
         "  db*          A pattern; * matches any text and ? one character\n"
         "  role=web     Agents with this label\n"
-        "  .cpus>=8     A host fact: .os, .os_version, .kernel, .arch, .cpus, .memory or .uptime\n"
+        "  .cpus>=8     A host fact: .os, .os_version, .kernel, .arch, .cpus, .memory, .uptime, "
+        ".version or .supervisor_version\n"
         "  @web         The agents of a group\n"
         "  !TERM        Exclude these agents\n"
         "  &TERM        Keep only these agents\n"
         "\n"
-        "The NOTE column shows why an agent is paused or disconnected. -o ansible prints a dynamic "
-        "inventory for Ansible, with a group for each label.\n",
+        "VERSION is the version of the agent's link process. The NOTE column shows why an agent is "
+        "paused or disconnected, a pending restart of its supervisor, and a rejected configuration "
+        "file. -o ansible prints a dynamic inventory for Ansible, with a group for each label.\n",
     .examples =
         "nodelink agent list\n"
         "nodelink agent list 'role=web,&zone=eu,!web-07'\n"

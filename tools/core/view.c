@@ -30,8 +30,26 @@ void nl_task_row(struct nl_table *table, const Nodelink__V1__Task *task) {
     nl_table_add(table, "%s", fits);
 }
 
-const char *const NL_AGENT_TITLES[] = {"AGENT", "STATE",   "NODE",   "EPOCH", "SINCE",
-                                       "TASKS", "VERSION", "LABELS", "NOTE",  NULL};
+const char *const NL_AGENT_TITLES[] = {"AGENT",   "STATE",      "NODE",   "EPOCH", "SINCE", "TASKS",
+                                       "VERSION", "SUPERVISOR", "LABELS", "NOTE",  NULL};
+
+static void add_note(char *text, size_t size, const char *note) {
+    nl_text_append(text, size, text[0] != '\0' && note[0] != '\0' ? "; " : "");
+    nl_text_append(text, size, note);
+}
+
+static void add_agent_note(struct nl_table *table, const Nodelink__V1__Agent *agent) {
+    char text[4096];
+    snprintf(text, sizeof text, "%s%s", agent->paused[0] != '\0' ? "paused: " : "", agent->paused);
+    add_note(text, sizeof text, agent->disconnect_reason);
+    if (agent->facts != NULL && agent->facts->restart_pending) {
+        add_note(text, sizeof text, "restart pending");
+    }
+    if (agent->facts != NULL && agent->facts->config_error[0] != '\0') {
+        add_note(text, sizeof text, "configuration rejected");
+    }
+    nl_table_add(table, "%s", text);
+}
 
 void nl_agent_row(struct nl_table *table, const Nodelink__V1__Agent *agent) {
     char text[512];
@@ -42,12 +60,10 @@ void nl_agent_row(struct nl_table *table, const Nodelink__V1__Agent *agent) {
     nl_table_add(table, "%s", nl_format_time(text, nl_agent_since_ms(agent)));
     nl_table_add(table, "%u", agent->tasks_running);
     nl_table_add(table, "%s", agent->version);
+    nl_table_add(table, "%s", agent->facts != NULL ? agent->facts->supervisor_version : "");
     nl_agent_labels_text(agent, text, sizeof text);
     nl_table_add(table, "%s", text);
-    bool paused = agent->paused[0] != '\0';
-    nl_table_add(table, "%s%s%s%s", paused ? "paused: " : "", agent->paused,
-                 paused && agent->disconnect_reason[0] != '\0' ? "; " : "",
-                 agent->disconnect_reason);
+    add_agent_note(table, agent);
 }
 
 void nl_stale_label(const struct nl_cli *cli, bool stale) {

@@ -280,7 +280,8 @@ static int add_agent(void *user, const Nodelink__V1__Agent *agent) {
                                             .n_labels = agent->n_labels,
                                             .retired = !agent->has_token,
                                             .facts = agent->facts,
-                                            .now_ms = nl_clock_wall_ms()};
+                                            .now_ms = nl_clock_wall_ms(),
+                                            .version = agent->version};
     if (!nl_selector_takes(s->choose, &asked)) {
         if (nl_selector_lacks_facts(s->choose, &asked) && s->n_without_facts++ == 0) {
             snprintf(s->without_facts, sizeof s->without_facts, "%s", agent->id);

@@ -326,6 +326,7 @@ int nl_link_core_step(struct nl_link_core *core, uint64_t now_ms, const struct n
         nl_link_conn_tick(core);
         nl_link_standby_tick(core);
         nl_link_sup_tick(core);
+        nl_link_replace_if_idle(core);
         if (core->housekeep_ms != 0 && core->housekeep_ms <= now_ms) {
             housekeep(core);
         }
@@ -379,4 +380,8 @@ uint32_t nl_link_core_tasks(const struct nl_link_core *core) {
 
 bool nl_link_core_attached(const struct nl_link_core *core) {
     return core->sup_attached;
+}
+
+bool nl_link_core_replacing(const struct nl_link_core *core) {
+    return core->sup_leaving;
 }

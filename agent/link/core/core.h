@@ -47,6 +47,8 @@ struct nl_link_core_options {
     const char *os;
     const char *host_boot_id;        // the kernel's; NULL or "": not known
     Nodelink__V1__HostFacts *facts;  // borrowed, and read for each Hello; or NULL
+    // Borrowed. A supervisor with another one is replaced when it is idle. NULL: never.
+    const char *fingerprint;
     int32_t pid;                     // of this process, for the supervisor's log
     uint32_t capacity;               // 0: no limit
     struct nl_link_strings labels;   // "key=value"
@@ -233,6 +235,7 @@ uint64_t nl_link_core_epoch(const struct nl_link_core *core);
 const struct nl_link_newest *nl_link_core_newest(const struct nl_link_core *core);
 // Tasks that run, or whose result is not acknowledged.
 uint32_t nl_link_core_tasks(const struct nl_link_core *core);
-bool nl_link_core_attached(const struct nl_link_core *core);  // the supervisor has said its tasks
+bool nl_link_core_attached(const struct nl_link_core *core);   // the supervisor has said its tasks
+bool nl_link_core_replacing(const struct nl_link_core *core);  // it was told to exit for that
 
 #endif

@@ -6,6 +6,7 @@
 #include "agent/link/core/core.h"
 #include "agent/link/core/subs.h"
 #include "agent/link/core/tasks.h"
+#include "common/proto/facts.h"
 #include "common/proto/labels.h"
 
 struct nl_link_conn {
@@ -89,7 +90,10 @@ struct nl_link_core {
     char *boot_id, *journal_id;  // owned; NULL before the first attach
     char *sealing_certificate;   // the same
     uint32_t sup_version;        // of its protocol
-    bool inputs;                 // somebody on `main` opened one
+    char sup_program_version[NL_FACT_TEXT_MAX + 1];
+    bool sup_outdated;  // it has another program or other settings than this link would give it
+    bool sup_leaving;   // and was told to exit; it counts as not attached, so new tasks wait
+    bool inputs;        // somebody on `main` opened one
 
     uint64_t now_ms, random;  // of the step
     bool no_memory;
@@ -214,6 +218,12 @@ void nl_link_sup_forget(struct nl_link_core *core, struct nl_link_task *task);
 void nl_link_sup_stop(struct nl_link_core *core, bool kill_tasks);
 // Tells it which bytes nobody needs any more, if that changed enough to be worth a message.
 void nl_link_sup_release(struct nl_link_core *core, struct nl_link_task *task);
+
+// ---- replacing an outdated supervisor: replace.c ----------------------
+
+// Call it before `boot_id` is updated.
+void nl_link_replace_attached(struct nl_link_core *core, const Nodelink__V1__SupAttached *message);
+void nl_link_replace_if_idle(struct nl_link_core *core);
 
 // ---- what servers are told: report.c ----------------------------------
 

@@ -105,7 +105,13 @@ void nl_link_report_hello(struct nl_link_core *core, struct nl_link_conn *conn) 
         h.message.hostname = (char *)core->options.hostname;
         h.message.os = (char *)core->options.os;
         h.message.host_boot_id = (char *)core->options.host_boot_id;
-        h.message.facts = core->options.facts;
+        Nodelink__V1__HostFacts facts;
+        if (core->options.facts != NULL) {
+            facts = *core->options.facts;
+            facts.supervisor_version = core->sup_program_version;
+            facts.restart_pending = core->sup_outdated;
+            h.message.facts = &facts;
+        }
         h.message.beats = true;
         nl_task_declare_features(&h.message);
         h.message.n_labels = core->labels.count;

@@ -113,7 +113,7 @@ static const char *secrets_problem(const struct nl_link_core *core,
     bool sealed = options != NULL && options->sealed_secrets.len > 0;
     if (sealed && core->sup_attached && core->sealing_certificate[0] == '\0') {
         return "the agent was upgraded, but its old supervisor does not support secrets; "
-               "restart the agent while it runs no task";
+               "try again after the host's running tasks have ended";
     }
     return NULL;
 }

@@ -56,7 +56,7 @@ void nl_link_sup_run(struct nl_link_core *core, struct nl_link_task *task) {
         char why[256];
         snprintf(why, sizeof why,
                  "the agent was upgraded, but its old supervisor does not support %s; "
-                 "restart the agent while it runs no task",
+                 "try again after the host's running tasks have ended",
                  missing->what);
         nl_link_finish_locally(core, task, NODELINK__V1__TASK_RESULT__KIND__NOT_STARTED, why);
         return;
@@ -387,6 +387,7 @@ static void attached_message(struct nl_link_core *core, const Nodelink__V1__SupA
     bool other_key = core->sealing_certificate != NULL &&
                      strcmp(core->sealing_certificate, message->sealing_certificate) != 0;
     core->sup_version = message->version;
+    nl_link_replace_attached(core, message);
     replace(core, &core->boot_id, message->boot_id);
     replace(core, &core->journal_id, message->journal_id);
     replace(core, &core->sealing_certificate, message->sealing_certificate);
@@ -530,7 +531,7 @@ void nl_link_sup_event(struct nl_link_core *core, const struct nl_link_event *ev
     }
     if (event->type == NL_LINK_SUP_DOWN) {
         nl_link_inputs_away(core);
-        core->sup_up = core->sup_attached = core->sup_too_old = false;
+        core->sup_up = core->sup_attached = core->sup_too_old = core->sup_leaving = false;
         core->attach_by_ms = core->sup_word_by_ms = UINT64_MAX;
         core->sup_due = 0;
         if (core->sup_back_by_ms == UINT64_MAX && !core->sup_gone) {
@@ -538,7 +539,7 @@ void nl_link_sup_event(struct nl_link_core *core, const struct nl_link_event *ev
         }
         return;
     }
-    if (core->sup_too_old) {
+    if (core->sup_too_old || core->sup_leaving) {
         return;
     }
     core->sup_heard = true;

@@ -153,6 +153,19 @@ function warnings(a) {
   return [
     a.disk_low &&
       h("div", { class: "note warn" }, "The disk is nearly full. Little task output is kept."),
+    a.restart_pending &&
+      h(
+        "div",
+        { class: "note warn" },
+        "Restart pending. The agent replaces its supervisor when no task is running.",
+      ),
+    a.config_error &&
+      h(
+        "div",
+        { class: "note warn" },
+        "The agent rejected its configuration file and uses the last working one: ",
+        a.config_error,
+      ),
     a.paused &&
       h(
         "div",
@@ -231,6 +244,7 @@ export async function agent(page) {
             (a.capacity ? `; at most ${a.capacity} at once` : ""),
         ],
         ["Version", a.version],
+        ["Supervisor version", a.supervisor_version],
       ]),
     ]);
   }

@@ -17,9 +17,10 @@
 #define GIB (UINT64_C(1) << 30)
 #define DAY_MS UINT64_C(86400000)
 #define NOW_MS (1000 * DAY_MS)
-#define FACTS(...)                                                                         \
-    &(Nodelink__V1__HostFacts) {                                                           \
-        PROTOBUF_C_MESSAGE_INIT(&nodelink__v1__host_facts__descriptor), __VA_ARGS__, false \
+#define FACTS(supervisor, ...)                                                              \
+    &(Nodelink__V1__HostFacts) {                                                            \
+        PROTOBUF_C_MESSAGE_INIT(&nodelink__v1__host_facts__descriptor), __VA_ARGS__, false, \
+            supervisor, false, ""                                                           \
     }
 
 static Nodelink__V1__Label web = {PROTOBUF_C_MESSAGE_INIT(&nodelink__v1__label__descriptor), "role",
@@ -29,14 +30,18 @@ static Nodelink__V1__Label *labels[] = {&web};
 // `bare` provides no value, and `old` reports no facts at all.
 static const struct nl_selector_agent FLEET[] = {
     {"deb", labels, 1, false,
-     FACTS("debian", "12", "6.1.0-18-amd64", "x86_64", 8, 15 * GIB + 1, NOW_MS - 40 * DAY_MS),
-     NOW_MS},
+     FACTS("0.1.0", "debian", "12", "6.1.0-18-amd64", "x86_64", 8, 15 * GIB + 1,
+           NOW_MS - 40 * DAY_MS),
+     NOW_MS, "0.2.0+abc1234"},
     {"ubu", labels, 1, false,
-     FACTS("ubuntu", "22.04", "6.10.2-generic", "aarch64", 16, 4 * GIB, NOW_MS + 5), NOW_MS},
+     FACTS("0.10.0+0de1234", "ubuntu", "22.04", "6.10.2-generic", "aarch64", 16, 4 * GIB,
+           NOW_MS + 5),
+     NOW_MS, "0.10.0+0de1234"},
     {"el", NULL, 0, false,
-     FACTS("rhel", "9.4", "4.18.0-553.el8_10", "x86_64", 2, GIB / 2, NOW_MS - DAY_MS), NOW_MS},
-    {"bare", NULL, 0, false, FACTS("", "", "", "", 0, 0, 0), NOW_MS},
-    {"old", labels, 1, false, NULL, NOW_MS},
+     FACTS("", "rhel", "9.4", "4.18.0-553.el8_10", "x86_64", 2, GIB / 2, NOW_MS - DAY_MS), NOW_MS,
+     "0.1.0"},
+    {"bare", NULL, 0, false, FACTS("", "", "", "", "", 0, 0, 0), NOW_MS, ""},
+    {"old", labels, 1, false, NULL, NOW_MS, "0.1.0"},
 };
 
 static const char *find_group(void *unused, const char *name) {
@@ -54,52 +59,60 @@ static struct nl_selector *parse(const char *text) {
 }
 
 // "?" marks an agent that is left out only because its facts are not known.
+static const char *const SELECTIONS[][2] = {
+    {".os=debian", "deb ?old"},
+    {".os=Debian,.os = ubuntu", "deb ubu ?old"},
+    {".os=*", "deb ubu el ?old"},
+    {".os=*e?", "el ?old"},
+    {".os=deb", "?old"},
+    {".arch=amd64", "deb el ?old"},
+    {".arch=arm64", "ubu ?old"},
+    {".arch=a*", "ubu ?old"},
+    {".os_version=9", "el ?old"},
+    {".os_version=12.0", "deb ?old"},
+    {".os_version>9", "deb ubu ?old"},
+    {".os_version>=22.04", "ubu ?old"},
+    {".os_version<9.10", "el ?old"},
+    {".kernel=6.1", "deb ?old"},
+    {".kernel=6.1*", "deb ubu ?old"},
+    {".kernel=*.el8*", "el ?old"},
+    {".kernel>6.1", "ubu ?old"},
+    {".kernel<=6.1", "deb el ?old"},
+    {".kernel<6.1.0-100", "deb el ?old"},
+    {".kernel=6.1.0-18-AMD64", "deb ?old"},
+    {".kernel<99999999999999999999999", "deb ubu el ?old"},
+    {".cpus=8,.cpus=2", "deb el ?old"},
+    {".cpus>=8", "deb ubu ?old"},
+    {".cpus<10", "deb el ?old"},
+    {".cpus>2,.cpus<16", "deb ?old"},
+    {"*,&.cpus>2,&.cpus<16", "deb ?old"},
+    {"*,!.cpus<4,!.cpus>8", "deb bare ?old"},
+    {".memory>15G", "deb ?old"},
+    {".memory<=512MiB", "el ?old"},
+    {".uptime>30d", "deb ?old"},
+    {".uptime<1h", "ubu ?old"},
+    {".version<0.2", "el ?bare old"},
+    {".version>0.2", "ubu ?bare"},
+    {".version=0.2.0+abc1234", "deb ?bare"},
+    {".version=0.2.0+abc1235", "?bare"},
+    {"*,!.version=*+0de1234", "deb el ?bare old"},
+    {".supervisor_version<0.2", "deb ?el ?bare ?old"},
+    {"*,!.supervisor_version=0.1", "ubu ?el ?bare ?old"},
+    {"role=web,.arch=x86_64", "deb ?old"},
+    {"role=db,.arch=x86_64", ""},
+    {"old,.os=rhel", "el old"},
+    {".os=rhel,!old", "el"},
+    {"role=web,!.os=debian", "ubu ?old"},
+    {"@debian", "deb ?old"},
+    {"*,!@debian", "ubu el bare ?old"},
+    {"@others", "ubu el bare ?old"},
+    {"*,!@others", "deb ?old"},
+};
+
 static void terms_select(void **state) {
-    static const char *const ROWS[][2] = {
-        {".os=debian", "deb ?old"},
-        {".os=Debian,.os = ubuntu", "deb ubu ?old"},
-        {".os=*", "deb ubu el ?old"},
-        {".os=*e?", "el ?old"},
-        {".os=deb", "?old"},
-        {".arch=amd64", "deb el ?old"},
-        {".arch=arm64", "ubu ?old"},
-        {".arch=a*", "ubu ?old"},
-        {".os_version=9", "el ?old"},
-        {".os_version=12.0", "deb ?old"},
-        {".os_version>9", "deb ubu ?old"},
-        {".os_version>=22.04", "ubu ?old"},
-        {".os_version<9.10", "el ?old"},
-        {".kernel=6.1", "deb ?old"},
-        {".kernel=6.1*", "deb ubu ?old"},
-        {".kernel=*.el8*", "el ?old"},
-        {".kernel>6.1", "ubu ?old"},
-        {".kernel<=6.1", "deb el ?old"},
-        {".kernel<6.1.0-100", "deb el ?old"},
-        {".kernel=6.1.0-18-AMD64", "deb ?old"},
-        {".kernel<99999999999999999999999", "deb ubu el ?old"},
-        {".cpus=8,.cpus=2", "deb el ?old"},
-        {".cpus>=8", "deb ubu ?old"},
-        {".cpus<10", "deb el ?old"},
-        {".cpus>2,.cpus<16", "deb ?old"},
-        {"*,&.cpus>2,&.cpus<16", "deb ?old"},
-        {"*,!.cpus<4,!.cpus>8", "deb bare ?old"},
-        {".memory>15G", "deb ?old"},
-        {".memory<=512MiB", "el ?old"},
-        {".uptime>30d", "deb ?old"},
-        {".uptime<1h", "ubu ?old"},
-        {"role=web,.arch=x86_64", "deb ?old"},
-        {"role=db,.arch=x86_64", ""},
-        {"old,.os=rhel", "el old"},
-        {".os=rhel,!old", "el"},
-        {"role=web,!.os=debian", "ubu ?old"},
-        {"@debian", "deb ?old"},
-        {"*,!@debian", "ubu el bare ?old"},
-        {"@others", "ubu el bare ?old"},
-        {"*,!@others", "deb ?old"},
-    };
     (void)state;
-    for (size_t i = 0; i < COUNT(ROWS); i++) {
-        struct nl_selector *c = parse(ROWS[i][0]);
+    for (size_t i = 0; i < COUNT(SELECTIONS); i++) {
+        struct nl_selector *c = parse(SELECTIONS[i][0]);
         Nodelink__V1__Selector *message = nl_selector_export(c);
         struct nl_selector *on_node = nl_selector_import(message);
         char found[64] = "";
@@ -112,8 +125,8 @@ static void terms_select(void **state) {
                 nl_text_append(found, sizeof found, FLEET[k].id);
             }
         }
-        if (strcmp(found + (found[0] != '\0'), ROWS[i][1]) != 0) {
-            fail_msg("%s selects '%s', not '%s'", ROWS[i][0], found, ROWS[i][1]);
+        if (strcmp(found + (found[0] != '\0'), SELECTIONS[i][1]) != 0) {
+            fail_msg("%s selects '%s', not '%s'", SELECTIONS[i][0], found, SELECTIONS[i][1]);
         }
         free(message);
         nl_selector_free(on_node);

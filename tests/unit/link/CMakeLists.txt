@@ -7,6 +7,7 @@ nl_unit_test(test_link_silence SOURCES test_silence.c fixture.c LINK nl_link_cor
 nl_unit_test(test_link_standby SOURCES test_standby.c fixture.c LINK nl_link_core)
 nl_unit_test(test_link_input SOURCES test_input.c fixture.c LINK nl_link_core)
 nl_unit_test(test_link_attach SOURCES test_attach.c fixture.c LINK nl_link_core)
+nl_unit_test(test_link_replace SOURCES test_replace.c fixture.c LINK nl_link_core)
 nl_unit_test(test_link_limits SOURCES test_limits.c fixture.c LINK nl_link_core)
 target_link_options(test_link_limits PRIVATE ${NL_WRAP_MALLOC})
 nl_unit_test(test_link_output SOURCES test_output.c fixture.c LINK nl_link_core)

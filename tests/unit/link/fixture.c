@@ -45,6 +45,10 @@ static void say_hello(struct fixture *f, const Nodelink__V1__Hello *hello) {
     for (size_t i = 0; i < hello->n_labels; i++) {
         say(f, " %s:%s", hello->labels[i]->key, hello->labels[i]->value);
     }
+    if (hello->facts != NULL) {
+        say(f, " supervisor=%s%s", hello->facts->supervisor_version,
+            hello->facts->restart_pending ? " pending" : "");
+    }
 }
 
 static void say_end(struct fixture *f, const Nodelink__V1__OutputEnd *end) {
@@ -359,7 +363,8 @@ void fx_attach_to(struct fixture *f, uint32_t version, uint32_t tasks) {
     Nodelink__V1__SupAttached attached = NODELINK__V1__SUP_ATTACHED__INIT;
     attached.version = version;
     attached.pid = 7;
-    attached.boot_id = "boot";
+    attached.boot_id = f->boot_id != NULL ? (char *)f->boot_id : "boot";
+    attached.program_version = attached.fingerprint = f->build != NULL ? (char *)f->build : "";
     attached.journal_id = f->journal_id != NULL ? (char *)f->journal_id : "journal";
     attached.sealing_certificate = f->certificate != NULL ? (char *)f->certificate : "";
     attached.tasks = tasks;

@@ -25,6 +25,8 @@ struct fixture {
     uint64_t tail_base, tail_end;  // of stdout, where the last response's tail is; equal: none
     const char *journal_id;        // of the supervisor; NULL: "journal"
     const char *certificate;       // its sealing certificate; NULL: none
+    const char *boot_id;           // NULL: "boot"
+    const char *build;             // its version and fingerprint; NULL: it reports neither
     // The last of the last step, or NULL; the core's, until the next step.
     const struct nl_link_action *sent, *logged;
     bool quiet;  // keeps no transcript
