@@ -97,7 +97,9 @@ static void warn_of_tls(const struct nl_link_settings *settings) {
 static int run_link(int argc, char **argv) {
     struct nl_link_settings settings;
     struct nl_config_error error;
-    int rv = nl_link_settings_load(&settings, NULL, argc, argv, &error);
+    struct nl_link_config config = {0};
+    int rv = nl_link_config_load(&config, &settings, NULL, argc, argv, &error);
+    const struct nl_config_error rejected = error;
     if (rv == NL_OK) {
         rv = nl_proxy_use(settings.proxy, settings.proxy_password_file, error.text,
                           sizeof error.text);
@@ -108,14 +110,19 @@ static int run_link(int argc, char **argv) {
     }
     if (rv != NL_OK) {
         nl_link_settings_close(&settings);
+        nl_link_config_close(&config);
         return usage_error(error.text);
     }
     start_log(settings.log_level, settings.log_format, "nodelink-agent");
     if (settings.origins.note[0] != '\0') {
         nl_log(NL_LOG_WARN, "settings", settings.origins.note, NULL);
     }
+    if (config.error[0] != '\0') {
+        nl_log(NL_LOG_ERROR, "settings", "configuration rejected; using the last working one",
+               "reason", rejected.text, "using", settings.origins.file, NULL);
+    }
     warn_of_tls(&settings);
-    rv = nl_link_run(&settings, argc, argv);
+    rv = nl_link_run(&settings, &config, argc, argv);
     (void)NL_FAILPOINT("link.start.ended");  // what is open now nobody has closed
     return rv;
 }

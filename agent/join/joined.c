@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "agent/link/config_file.h"
 #include "agent/link/state_dir.h"
 #include "common/base/err.h"
 #include "common/base/fs.h"
@@ -54,9 +55,12 @@ static int open_host(struct nl_joined *host, const char *by_hand) {
     if (nl_join_files_open(host->dir, &host->files) != NL_OK) {
         return nl_join_fail(1, "no memory");
     }
-    if (nl_link_settings_load(&host->settings, host->files.conf, 1, no_flags, &error) != NL_OK ||
-        nl_proxy_use(host->settings.proxy, host->settings.proxy_password_file, error.text,
-                     sizeof error.text) != NL_OK) {
+    // The certificate must also be renewed while the agent runs on its last working configuration.
+    struct nl_link_config config = {0};
+    int rv = nl_link_config_load(&config, &host->settings, host->files.conf, 1, no_flags, &error);
+    nl_link_config_close(&config);
+    if (rv != NL_OK || nl_proxy_use(host->settings.proxy, host->settings.proxy_password_file,
+                                    error.text, sizeof error.text) != NL_OK) {
         return nl_join_fail(1, "%s. Is this host an agent?", error.text);
     }
     return strcmp(host->settings.token_file, host->files.token) == 0

@@ -51,6 +51,7 @@ static const int SIGNALS[] = {SIGTERM, SIGINT, SIGQUIT, SIGHUP};
 
 struct link {
     struct nl_link_settings settings;
+    struct nl_link_config config;
     int argc;
     char **argv;
     char *self_exe;        // owned
@@ -233,6 +234,7 @@ static void answer_closed(struct answers *a, uint64_t call, int code) {
 static void collect_facts(struct link *l) {
     nl_link_facts_collect(&l->facts);
     l->facts.message.disk_low = l->disk_low;
+    l->facts.message.config_error = l->config.error;
 }
 
 static void do_connect(struct link *l, const struct nl_link_action *action, struct answers *a) {
@@ -367,6 +369,9 @@ static void step(struct link *l, struct nl_link_event *event) {
         execute(l, &actions.items[i], &a);
     }
     l->stepping = false;
+    if (nl_link_core_settings_work(l->core)) {
+        nl_link_config_save(&l->config, l->dir.path);
+    }
     if (output && !l->ending) {
         uv_idle_start(&l->pump, on_pump);
     }
@@ -496,16 +501,21 @@ static void on_space_timer(uv_timer_t *timer) {
     }
 }
 
-// What can change without a new process: servers, labels, token and TLS files, log level.
-static void reload(struct link *l) {
+static void swap_lists(struct nl_config_list *a, struct nl_config_list *b) {
+    struct nl_config_list first = *a;
+    *a = *b;
+    *b = first;
+}
+
+// What can change without a new process: servers, labels, token and TLS files, log level. Returns
+// whether the configuration error has changed.
+static bool reload(struct link *l) {
     struct nl_link_settings fresh;
     struct nl_config_error error;
     struct nl_config_list servers = {0};
-    int rv = nl_link_settings_load(&fresh, NULL, l->argc, l->argv, &error);
-    if (rv == NL_OK && strcmp(fresh.agent_id, l->settings.agent_id) != 0) {
-        snprintf(error.text, sizeof error.text, "agent-id: can't change while the agent runs");
-        rv = NL_EINVAL;
-    }
+    const struct nl_link_config before = l->config;
+    int rv = nl_link_config_reload(&l->config, &l->settings, &fresh, l->argc, l->argv, &error);
+    bool error_changed = strcmp(before.error, l->config.error) != 0;
     if (rv == NL_OK) {
         rv = nl_link_server_list(&fresh, &servers, &error);
     }
@@ -513,8 +523,11 @@ static void reload(struct link *l) {
         nl_link_settings_close(&fresh);
         nl_log(NL_LOG_ERROR, MODULE, "settings not reloaded; keeping the previous ones", "reason",
                error.text, NULL);
-        return;
+        return error_changed;
     }
+    // The core borrows these two lists, which a reload does not change.
+    swap_lists(&fresh.task_users, &l->settings.task_users);
+    swap_lists(&fresh.forward_targets, &l->settings.forward_targets);
     nl_link_settings_close(&l->settings);
     l->settings = fresh;
     l->http.agent_id = l->traces.agent_id = l->settings.agent_id;
@@ -527,12 +540,15 @@ static void reload(struct link *l) {
     step(l, &event);
     nl_link_server_list_close(&servers);
     nl_log(NL_LOG_INFO, MODULE, "settings reloaded", NULL);
+    return error_changed;
 }
 
 static void on_signal(uv_signal_t *handle, int number) {
     struct link *l = handle->data;
     if (number == SIGHUP) {
-        reload(l);
+        if (reload(l)) {
+            step(l, &(struct nl_link_event){.type = NL_LINK_FACTS});
+        }
         nl_link_renewal_look(&l->renewal);
         return;
     }
@@ -841,7 +857,8 @@ static int run(struct link *l) {
     return status;
 }
 
-int nl_link_run(struct nl_link_settings *settings, int argc, char **argv) {
+int nl_link_run(struct nl_link_settings *settings, const struct nl_link_config *config, int argc,
+                char **argv) {
     struct link *l = calloc(1, sizeof *l);
     if (l == NULL) {
         nl_link_settings_close(settings);
@@ -849,6 +866,7 @@ int nl_link_run(struct nl_link_settings *settings, int argc, char **argv) {
     }
     l->settings = *settings;
     memset(settings, 0, sizeof *settings);
+    l->config = *config;
     l->argc = argc;
     l->argv = argv;
     l->dir.lock_fd = -1;
@@ -860,6 +878,7 @@ int nl_link_run(struct nl_link_settings *settings, int argc, char **argv) {
     free(l->supervisor_log);
     free(l->self_exe);
     nl_link_settings_close(&l->settings);
+    nl_link_config_close(&l->config);
     free(l);
     return status;
 }

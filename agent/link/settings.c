@@ -31,7 +31,7 @@ static const struct nl_config_key KEYS[] = {
     {KEY("label", NL_CONFIG_LIST, labels, NULL, "LABELS",
          "Labels for selectors, each as KEY=VALUE."),
      .for_people = true},
-    {KEY("state-dir", NL_CONFIG_STRING, state_dir, "/var/lib/nodelink-agent", "STATE_DIR",
+    {KEY("state-dir", NL_CONFIG_STRING, state_dir, NL_LINK_STATE_DIR, "STATE_DIR",
          "Directory for the task journal, task output and the supervisor's socket. Each agent "
          "needs its own."),
      .keeps_data = true},
@@ -354,7 +354,7 @@ int nl_link_settings_load(struct nl_link_settings *ret, const char *file, int ar
     memset(ret, 0, sizeof *ret);
     int argi = 0;
     if (file == NULL) {
-        file = nl_config_file_arg(argc, argv, "NODELINK_AGENT_CONFIG");
+        file = nl_config_file_arg(argc, argv, NL_LINK_CONFIG_ENV);
     }
     int rv = nl_config_load(KEYS, ret, file, argc, argv, &argi, &ret->origins, error);
     if (rv != NL_OK) {

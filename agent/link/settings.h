@@ -9,6 +9,9 @@
 #include "common/config/config.h"
 #include "common/trace/config.h"
 
+#define NL_LINK_STATE_DIR "/var/lib/nodelink-agent"
+#define NL_LINK_CONFIG_ENV "NODELINK_AGENT_CONFIG"
+
 struct nl_link_settings {
     char *agent_id;
     char *token_file;

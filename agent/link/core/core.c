@@ -366,6 +366,10 @@ enum nl_link_state nl_link_core_state(const struct nl_link_core *core) {
     return core->main.state;
 }
 
+bool nl_link_core_settings_work(const struct nl_link_core *core) {
+    return core->stable && !core->main.outdated;
+}
+
 const struct nl_link_newest *nl_link_core_newest(const struct nl_link_core *core) {
     return &core->newest;
 }

@@ -230,6 +230,8 @@ enum nl_link_state {
     NL_LINK_STOCK,
 };
 enum nl_link_state nl_link_core_state(const struct nl_link_core *core);
+// A connection that began after the settings were last read has lasted for stable_ms.
+bool nl_link_core_settings_work(const struct nl_link_core *core);
 bool nl_link_core_has_standby(const struct nl_link_core *core);
 uint64_t nl_link_core_epoch(const struct nl_link_core *core);
 const struct nl_link_newest *nl_link_core_newest(const struct nl_link_core *core);

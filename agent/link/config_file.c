@@ -1,0 +1,208 @@
+#include "agent/link/config_file.h"
+
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "agent/link/tls.h"
+#include "common/base/err.h"
+#include "common/base/fs.h"
+#include "common/base/log.h"
+#include "common/base/text.h"
+#include "common/config/textfile.h"
+
+// tools/upgrade/upgrade.sh also knows the name, and that the header is one line.
+#define COPY "%s/last-working.conf"
+#define HEADER "# Last working copy of %s\n"
+
+enum { FILE_BYTES_MAX = 1024 * 1024 };
+
+// The text as it would be saved; NULL: there is none, or reading it would consume it.
+static char *read_with_header(const char *file) {
+    char *text = NULL, *copy = NULL;
+    if (file != NULL && !nl_fs_is_special(file) &&
+        nl_textfile_read(file, FILE_BYTES_MAX, &text) == NL_OK &&
+        asprintf(&copy, HEADER "%s", file, text) < 0) {
+        copy = NULL;
+    }
+    free(text);
+    return copy;
+}
+
+// *ret_text is NULL if the file changed meanwhile, because then nobody knows what was loaded.
+static int load(struct nl_link_settings *ret, const char *file, int argc, char **argv,
+                char **ret_text, struct nl_config_error *error) {
+    char *before = read_with_header(file);
+    int rv = nl_link_settings_load(ret, file, argc, argv, error);
+    *ret_text = read_with_header(file);
+    if (before == NULL || (*ret_text != NULL && strcmp(before, *ret_text) != 0)) {
+        free(*ret_text);
+        *ret_text = NULL;
+    }
+    free(before);
+    return rv;
+}
+
+// A misspelled path passes the other checks, because the files may be created later.
+static int check_files(const struct nl_link_settings *s, struct nl_config_error *error) {
+    if (access(s->token_file, R_OK) != 0) {
+        return nl_config_refuse(&s->origins, error, "token-file", "can't read %s", s->token_file);
+    }
+    return nl_link_tls_check(s, error);
+}
+
+// Anyone who may see the agent can read this text, so a quoted value is left out: it may be a
+// secret that was pasted into the file.
+static void set_error(struct nl_link_config *config, const char *text) {
+    const char *open = strstr(text, " '"), *close = strrchr(text, '\'');
+    if (open != NULL) {
+        snprintf(config->error, sizeof config->error, "%.*s '...'%s", (int)(open - text), text,
+                 close > open + 1 ? close + 1 : "");
+    } else {
+        snprintf(config->error, sizeof config->error, "%.*s", NL_FACT_CONFIG_ERROR_MAX, text);
+    }
+    nl_text_utf8_mend(config->error);
+}
+
+// ---- the copy --------------------------------------------------------------
+
+struct search {
+    const char *file;
+    int argc;
+    char **argv;
+    struct nl_link_settings found;
+};
+
+// `dir` is only a guess, so the copy must be this user's, and belong to this file.
+static bool is_copy_of(const char *path, const char *file) {
+    struct stat st;
+    char *text = NULL, header[PATH_MAX + sizeof HEADER];
+    size_t len;
+    snprintf(header, sizeof header, HEADER, file);
+    bool ok = lstat(path, &st) == 0 && S_ISREG(st.st_mode) && st.st_uid == geteuid() &&
+              nl_fs_is_private(&st) && nl_fs_read(path, FILE_BYTES_MAX, &text, &len) == NL_OK &&
+              strncmp(text, header, strlen(header)) == 0;
+    free(text);
+    return ok;
+}
+
+static bool try_dir(struct search *s, const char *dir) {
+    char path[PATH_MAX];
+    struct nl_config_error error;
+    if (dir == NULL || snprintf(path, sizeof path, COPY, dir) >= PATH_MAX ||
+        !is_copy_of(path, s->file)) {
+        return false;
+    }
+    if (nl_link_settings_load(&s->found, path, s->argc, s->argv, &error) == NL_OK &&
+        strcmp(s->found.state_dir, dir) == 0 && check_files(&s->found, &error) == NL_OK) {
+        return true;
+    }
+    nl_link_settings_close(&s->found);
+    return false;
+}
+
+// The mistake may be in the key `state-dir` itself, so every value in the file is tried.
+static bool try_values(struct search *s, char *text) {
+    bool found = false;
+    for (char *line; !found && (line = strsep(&text, "\n")) != NULL;) {
+        char *value = line + strcspn(line, "=: \t");
+        value = strchr(line, '=') != NULL ? strchr(line, '=') : value;
+        value += strspn(value, "=: \t\"'");
+        char *comment = strstr(value, " #");
+        size_t len = comment != NULL ? (size_t)(comment - value) : strlen(value);
+        while (len > 0 && strchr(" \t\"'", value[len - 1]) != NULL) {
+            len--;
+        }
+        value[len] = '\0';
+        found = len > 0 && try_dir(s, value);
+    }
+    return found;
+}
+
+static bool find_copy(struct search *s, char *text) {
+    for (int i = 1; i < s->argc; i++) {
+        const char *equals = strchr(s->argv[i], '=');
+        if (try_dir(s, equals != NULL ? equals + 1 : s->argv[i])) {
+            return true;
+        }
+    }
+    return try_dir(s, getenv("NODELINK_AGENT_STATE_DIR")) || try_values(s, text) ||
+           try_dir(s, NL_LINK_STATE_DIR);
+}
+
+void nl_link_config_save(struct nl_link_config *config, const char *state_dir) {
+    char path[PATH_MAX], *old = NULL;
+    size_t len;
+    if (config->unsaved == NULL) {
+        return;
+    }
+    snprintf(path, sizeof path, COPY, state_dir);
+    if (nl_fs_read(path, FILE_BYTES_MAX, &old, &len) != NL_OK ||
+        strcmp(old, config->unsaved) != 0) {
+        int rv = nl_fs_write_atomic(path, config->unsaved, strlen(config->unsaved), 0600);
+        if (rv != NL_OK) {
+            nl_log(NL_LOG_WARN, "settings", "can't save the last working configuration", "path",
+                   path, "reason", nl_strerror(rv), NULL);
+        }
+    }
+    free(old);
+    nl_link_config_close(config);
+}
+
+// ---- loading ---------------------------------------------------------------
+
+int nl_link_config_load(struct nl_link_config *config, struct nl_link_settings *ret,
+                        const char *file, int argc, char **argv, struct nl_config_error *error) {
+    file = file != NULL ? file : nl_config_file_arg(argc, argv, NL_LINK_CONFIG_ENV);
+    char *text = NULL;
+    int rv = load(ret, file, argc, argv, &text, error);
+    bool usable = rv == NL_OK && check_files(ret, error) == NL_OK;
+    struct search search = {.file = file, .argc = argc, .argv = argv};
+    // Whoever deletes the file does not want the agent to start.
+    if (!usable && file != NULL && access(file, F_OK) == 0) {
+        char *values = text != NULL ? strdup(text) : NULL;
+        bool found = find_copy(&search, values);
+        free(values);
+        if (found) {
+            free(text);
+            nl_link_settings_close(ret);
+            *ret = search.found;
+            set_error(config, error->text);
+            return NL_OK;
+        }
+    }
+    config->unsaved = text;
+    return rv;
+}
+
+int nl_link_config_reload(struct nl_link_config *config, const struct nl_link_settings *current,
+                          struct nl_link_settings *ret, int argc, char **argv,
+                          struct nl_config_error *error) {
+    struct nl_config_error ignored;
+    char *text = NULL;
+    int rv =
+        load(ret, nl_config_file_arg(argc, argv, NL_LINK_CONFIG_ENV), argc, argv, &text, error);
+    if (rv == NL_OK && strcmp(ret->agent_id, current->agent_id) != 0) {
+        snprintf(error->text, sizeof error->text, "agent-id: can't change while the agent runs");
+        rv = NL_EINVAL;
+    }
+    if (rv == NL_OK && check_files(current, &ignored) == NL_OK) {
+        rv = check_files(ret, error);
+    }
+    if (rv != NL_OK) {
+        free(text);
+        set_error(config, error->text);
+        return rv;
+    }
+    free(config->unsaved);
+    *config = (struct nl_link_config){.unsaved = text};
+    return NL_OK;
+}
+
+void nl_link_config_close(struct nl_link_config *config) {
+    free(config->unsaved);
+    config->unsaved = NULL;
+}

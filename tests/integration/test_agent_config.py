@@ -1,0 +1,133 @@
+"""A mistake in the agent's configuration file is reported, and does not lock the host out."""
+
+import os
+import pathlib
+import signal
+import subprocess
+from collections.abc import Iterator
+
+import pytest
+
+from harness import BIN, SLOW, Cluster, new_id, wait_for
+from http_client import Api
+
+
+class Host:
+    """An agent that starts from a configuration file."""
+
+    def __init__(self, cluster: Cluster, directory: pathlib.Path) -> None:
+        self.cluster, self.id = cluster, new_id("h")
+        self.file, self.log = directory / "agent.conf", directory / "agent.log"
+        self.state, token = cluster.dir / self.id[:12], directory / "token"
+        self.copy = self.state / "last-working.conf"
+        assert cluster.nl("agent", "token", "create", self.id, "--out", token).returncode == 0
+        self.good = (
+            f"agent-id = {self.id}\nservers = {cluster.addr('n1')}\ntoken-file = {token}\n"
+            f'tls-ca-file = {cluster.ca}\nstate-dir = "{self.state}"  # a comment\n'
+            "stable-after = 100ms\nsupervisor-idle-exit = 5s\ntask-users = root\n"
+        )
+        self.file.write_text(self.good)
+        self.start()
+        wait_for("the copy", self.copy.exists)
+
+    def start(self) -> None:
+        with self.log.open("a") as log:
+            command = [BIN / "nodelink-agent", "--config", self.file]
+            self.process = subprocess.Popen(command, stderr=log, env={"HOME": str(self.state)})
+
+    def stop(self) -> None:
+        self.process.terminate()
+        self.process.wait(30 * SLOW)
+
+    def restart_with(self, text: str) -> None:
+        epoch = self.shown()["epoch"]
+        self.stop()
+        self.file.write_text(text)
+        self.start()
+        wait_for("a new connection", lambda: self.shown()["epoch"] > epoch)
+
+    def reload_with(self, text: str) -> None:
+        self.file.write_text(text)
+        self.process.send_signal(signal.SIGHUP)
+
+    def shown(self) -> dict:
+        return self.cluster.json("agent", "show", self.id)
+
+    def run(self, *flags: str) -> subprocess.CompletedProcess:
+        return self.cluster.nl("run", self.id, *flags, "--", "true")
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[Cluster]:
+    with Cluster(nodes=1, agents=1) as started:
+        yield started
+
+
+@pytest.fixture
+def host(cluster: Cluster, tmp_path: pathlib.Path) -> Iterator[Host]:
+    started = Host(cluster, tmp_path)
+    yield started
+    started.stop()
+    print(started.log.read_text())
+    wait_for("the supervisor exits", lambda: not (started.state / "supervisor.pid").exists())
+    wait_for("its deletion", lambda: cluster.nl("agent", "delete", started.id).returncode == 0)
+
+
+def test_rejected_reload_is_visible_until_it_is_fixed(cluster: Cluster, host: Host) -> None:
+    host.reload_with(host.good + "spool-kept = 7d\n")
+    error = wait_for("the error", lambda: host.shown()["config_error"])
+    assert error == f"{host.file}:9: spool-kept: no such setting; see --help"
+    assert "configuration rejected" in cluster.nl("agent", "list", host.id).stdout
+    assert f"rejected their configuration file: 1 ({host.id})" in cluster.nl("status").stdout
+    assert b"\nnodelink_agents_config_error 1\n" in Api(cluster, "n1").get("/metrics").body
+    assert host.run().returncode == 0
+
+    host.reload_with(host.good + "label = fixed=yes\n")
+    wait_for("the fix", lambda: host.shown()["labels"] == {"fixed": "yes"})
+    assert host.shown()["config_error"] == "" and "rejected" not in cluster.nl("status").stdout
+    wait_for("the new copy", lambda: "fixed=yes" in host.copy.read_text())
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="--as needs root")
+def test_restrictions_outlast_a_reload(host: Host) -> None:
+    host.reload_with(host.good + "label = reloaded=yes\n")
+    wait_for("the reload", lambda: host.shown()["labels"])
+    assert host.run("--as", "root").returncode == 0
+    assert "task-users" in host.run("--as", "nobody").stderr
+
+
+def test_start_uses_the_last_working_file(host: Host) -> None:
+    assert host.copy.stat().st_mode & 0o777 == 0o600
+    saved = host.copy.read_text()
+    mistakes = {
+        "statedir: no such setting": host.good.replace("state-dir", "statedir"),
+        "tls-ca-file": host.good.replace("ca.pem", "ca.pen"),
+        "token-file: can't read": host.good.replace("/token\n", "/tokn\n"),
+        ":9: '...' is not of the form key = value": host.good + "pasted'secret\n",
+    }
+    for error, text in mistakes.items():
+        host.restart_with(text)
+        assert error in host.shown()["config_error"]
+        assert host.run().returncode == 0
+    assert host.copy.read_text() == saved
+
+    host.restart_with(host.good + "docker = off\n")  # a valid file wins
+    assert host.shown()["config_error"] == ""
+    wait_for("the new copy", lambda: "docker = off" in host.copy.read_text())
+
+
+def test_copy_is_used_only_for_its_own_file(host: Host) -> None:
+    def exit_code() -> int:
+        host.start()
+        return host.process.wait(30 * SLOW)
+
+    host.stop()
+    own = host.file
+    own.unlink()
+    assert exit_code() == 2
+    host.file = own.with_name("other.conf")
+    host.file.write_text(host.good + "typo = 1\n")
+    assert exit_code() == 2
+    host.file = host.file.rename(own)
+    host.copy.chmod(0o666)
+    assert exit_code() == 2
