@@ -30,6 +30,7 @@ struct nl_copy {
     size_t n_paths;
     const char *target;  // without its agent
     bool literal;        // the sources are not patterns, because the agent is too old for those
+    bool report_only_failure;  // of a copy to many agents that is a step of another command
     // For a copy from agents. In a copy to agents, each agent looks up the user itself.
     bool set_mode;
     mode_t mode;

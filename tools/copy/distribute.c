@@ -111,6 +111,12 @@ static void report(const struct nl_run_many *m, bool ok) {
     }
 }
 
+static void report_failure(const struct nl_run_many *m, bool ok) {
+    if (!ok) {
+        report(m, ok);
+    }
+}
+
 // ---- progress --------------------------------------------------------------
 
 // Uses the progress that the agents report. A failed copy counts as complete.
@@ -171,7 +177,7 @@ int nl_copy_to_many(struct nl_cli *cli, const struct nl_copy *copy,
                                .chosen = chosen,
                                .no_wait = o->wait_for_agent_ms == 0,
                                .parallel_given = true,
-                               .report = report,
+                               .report = copy->report_only_failure ? report_failure : report,
                                .progress = add_progress};
     struct nl_uploaded *given = NULL;
     int rc = nl_copy_check(cli, copy);

@@ -24,7 +24,7 @@
     DO(DOCKER_EVENTS) \
     DO(AGENT_LIST) DO(AGENT_SHOW) DO(AGENT_TOKEN_CREATE) DO(AGENT_TOKEN_REVOKE) \
     DO(AGENT_JOIN_TOKEN) DO(AGENT_JOIN_TOKEN_LIST) DO(AGENT_JOIN_TOKEN_REVOKE) DO(AGENT_DELETE) \
-    DO(AGENT_LABEL) DO(AGENT_PAUSE) DO(AGENT_RESUME) \
+    DO(AGENT_LABEL) DO(AGENT_PAUSE) DO(AGENT_RESUME) DO(AGENT_UPGRADE) \
     DO(GROUP_SET) DO(GROUP_EDIT) DO(GROUP_LIST) DO(GROUP_SHOW) DO(GROUP_REMOVE) \
     DO(NODE_LIST) DO(NODE_ADD) DO(NODE_REMOVE) DO(NODE_REPLACE) DO(NODE_MOVE) DO(NODE_LEAD) \
     DO(LOGIN) DO(LOGOUT) DO(USER_INVITE) DO(USER_ADD) DO(USER_LIST) DO(USER_REMOVE) \
@@ -63,7 +63,7 @@
     {NULL, "forward", NULL}, \
     {NULL, "docker", "Manage containers and images"}, \
     {"Manage hosts and the cluster", "status", NULL}, \
-    {NULL, "agent", "Add, list, label, pause and delete agents"}, \
+    {NULL, "agent", "Add, list, label, upgrade and delete agents"}, \
     {NULL, "group", "Manage named groups of agents"}, \
     {NULL, "node", "Add, replace, remove and upgrade nodes"}, \
     {NULL, "cluster", "List and choose configured clusters; verify replicas"}, \

@@ -1,0 +1,212 @@
+// `nodelink agent upgrade`: copies a package and upgrade.sh to the hosts, and runs that script as a
+// rollout with a canary.
+#include <errno.h>
+#include <inttypes.h>
+#include <limits.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "common/base/crypto.h"
+#include "common/base/err.h"
+#include "common/base/fs.h"
+#include "tools/copy/copy.h"
+#include "tools/core/commands.h"
+#include "tools/run/batches.h"
+#include "tools/upgrade/upgrade_script.h"
+
+// The agent's unit creates the parent, which only root can enter.
+#define HOST_DIR "/var/lib/nodelink-agent/upgrade/"
+#define SCRIPT "upgrade.sh"
+
+enum {
+    PACKAGE_BYTES_MAX = 1 << 30,
+    RESTORE_MS_MIN = 5000,
+    RESTORE_MS_MAX = 3600000,
+    VERIFY_EXTRA_MS = 30000,
+    COPY_PARALLEL = 32,
+    COMMAND_SIZE = 256,
+};
+
+struct options {
+    struct nl_run_options run;
+    uint64_t restore_ms;
+};
+
+static const struct nl_arg ARGS[] = {
+    {"label", 'l', NL_ARG_LIST, NL_RUN_OPTION(labels), "KEY=VALUE", NULL,
+     "Upgrade only agents with this label"},
+    {"all", 0, NL_ARG_BOOL, NL_RUN_OPTION(all), NULL, NULL, "Upgrade every agent"},
+    NL_HOSTS_FROM_ARG(struct nl_run_options),
+    NL_RUN_DRY_RUN_ARG,
+    {"batch", 0, NL_ARG_STRING, NL_RUN_OPTION(batch), "LIST", "1,10%",
+     "Batch sizes; the last one repeats"},
+    {"pause", 0, NL_ARG_STRING, NL_RUN_OPTION(pause), "DURATION", NULL,
+     "Pause between batches; 'ask' waits for 'nodelink run resume'"},
+    {"stop-after", 0, NL_ARG_STRING, NL_RUN_OPTION(stop_after), "N or P%", "1",
+     "Start no more hosts after this many failures"},
+    {"restore-after", 0, NL_ARG_DURATION, offsetof(struct options, restore_ms), "DURATION", "2m",
+     "A host restores its old agent if the new one has not connected after this long"},
+    NL_RUN_PATIENCE_ARG,
+    {0},
+};
+
+struct package {
+    const char *name;  // on the hosts; it tells the script the format
+    char path[PATH_MAX];
+    char sha256[2 * NL_SHA256_LEN + 1];
+};
+
+static const char *name_for(const char *data, size_t len) {
+    static const char *const FORMATS[][2] = {{"!<arch>\ndebian-binary", "package.deb"},
+                                             {"\xed\xab\xee\xdb", "package.rpm"},
+                                             {"\x1f\x8b", "package.tar.gz"}};
+    for (size_t i = 0; i < sizeof FORMATS / sizeof *FORMATS; i++) {
+        size_t n = strlen(FORMATS[i][0]);
+        if (len >= n && memcmp(data, FORMATS[i][0], n) == 0) {
+            return FORMATS[i][1];
+        }
+    }
+    return NULL;
+}
+
+static int read_package(const struct nl_cli *cli, const char *path, struct package *ret) {
+    char *data = NULL;
+    size_t len = 0;
+    uint8_t digest[NL_SHA256_LEN];
+    if (realpath(path, ret->path) == NULL) {
+        return nl_cli_usage(cli, "can't read the package %s: %s", path, strerror(errno));
+    }
+    if (nl_fs_is_special(path)) {
+        return nl_cli_usage(cli, "the package %s is not a regular file", path);
+    }
+    int rv = nl_fs_read(path, PACKAGE_BYTES_MAX, &data, &len);
+    if (rv != NL_OK) {
+        return nl_cli_usage(cli, "can't read the package %s: %s", path, nl_strerror(rv));
+    }
+    ret->name = name_for(data, len);
+    nl_sha256_of(data, len, digest);
+    nl_hex_encode(digest, sizeof digest, ret->sha256);
+    free(data);
+    if (ret->name == NULL) {
+        return nl_cli_usage(cli, "%s is not a .deb, .rpm or .tar.gz package of the agent", path);
+    }
+    return NL_EXIT_OK;
+}
+
+static int copy_files(struct nl_cli *cli, char *paths[2], const struct nl_selected *chosen,
+                      uint64_t patience_ms) {
+    const struct nl_copy_options options = {.parallel = COPY_PARALLEL, .patience_ms = patience_ms};
+    const struct nl_copy copy = {.options = &options,
+                                 .put = true,
+                                 .paths = paths,
+                                 .n_paths = 2,
+                                 .target = HOST_DIR,
+                                 .report_only_failure = true};
+    int rc = nl_copy_to_many(cli, &copy, chosen);
+    if (rc != NL_EXIT_OK) {
+        nl_output_note(cli,
+                       "nodelink: no agent was upgraded, because the package did not reach every "
+                       "host; fix the cause, or exclude those hosts with !NAME\n");
+    }
+    return rc;
+}
+
+// A temporary directory gives both files the names that they have on the hosts.
+static int distribute(struct nl_cli *cli, const struct package *package,
+                      const struct nl_selected *chosen, uint64_t patience_ms) {
+    const char *tmp = getenv("TMPDIR");
+    char dir[PATH_MAX], script[PATH_MAX + 32], link[PATH_MAX + 32];
+    snprintf(dir, sizeof dir, "%s/nodelink-upgrade-XXXXXX",
+             tmp != NULL && tmp[0] != '\0' ? tmp : "/tmp");
+    bool created = mkdtemp(dir) != NULL;
+    snprintf(script, sizeof script, "%s/" SCRIPT, dir);
+    snprintf(link, sizeof link, "%s/%s", dir, package->name);
+    int rc = NL_EXIT_FAILED;
+    if (created && symlink(package->path, link) == 0 &&
+        nl_fs_write_atomic(script, nl_upgrade_script, strlen(nl_upgrade_script), 0600) == NL_OK) {
+        rc = copy_files(cli, (char *[]){script, link}, chosen, patience_ms);
+    } else {
+        nl_cli_fail(cli, &(struct nl_failure){.code = "INTERNAL", .outcome = "failed"},
+                    "can't write to the temporary directory %s; set TMPDIR to another one", dir);
+    }
+    if (created) {
+        unlink(script);
+        unlink(link);
+        rmdir(dir);
+    }
+    return rc;
+}
+
+static int roll_out(struct nl_cli *cli, struct nl_run_plan *plan, const struct package *package) {
+    struct nl_selected chosen;
+    int rc = nl_select_single(cli, &plan->who, &chosen);
+    plan->chosen = &chosen;
+    if (rc == NL_EXIT_OK && plan->options->dry_run) {
+        rc = nl_run_preview(cli, plan, &chosen);
+    } else if (rc == NL_EXIT_OK) {
+        rc = distribute(cli, package, &chosen, plan->options->patience_ms);
+        rc = rc == NL_EXIT_OK ? nl_run_many(cli, plan) : rc;
+    }
+    plan->chosen = NULL;
+    nl_selected_close(&chosen);
+    return rc;
+}
+
+static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+    const struct options *o = options;
+    struct package package;
+    if (operands->count == 1 && !o->run.all && o->run.labels.count == 0 &&
+        o->run.hosts_from == NULL) {
+        return nl_cli_usage(cli, "no agents given; add a selector, --label or --all");
+    }
+    if (o->restore_ms < RESTORE_MS_MIN || o->restore_ms > RESTORE_MS_MAX) {
+        return nl_cli_usage(cli, "--restore-after must be between 5s and 1h");
+    }
+    int rc = read_package(cli, operands->items[0], &package);
+    if (rc != NL_EXIT_OK) {
+        return rc;
+    }
+    char start[COMMAND_SIZE], confirm[COMMAND_SIZE];
+    snprintf(start, sizeof start, "sh " HOST_DIR SCRIPT " start %s %s %" PRIu64, package.name,
+             package.sha256, o->restore_ms / 1000);
+    snprintf(confirm, sizeof confirm, "sh " HOST_DIR SCRIPT " confirm %s %s", package.name,
+             package.sha256);
+    struct nl_run_options rollout = o->run;
+    rollout.attempts = 1;
+    rollout.verify = confirm;
+    rollout.rules.verify_ms = o->restore_ms + VERIFY_EXTRA_MS;
+    struct nl_run_plan plan = {.options = &rollout,
+                               .spec = NODELINK__V1__TASK_SPEC__INIT,
+                               .who = {.selection = operands->count > 1 ? operands->items[1] : NULL,
+                                       .labels = &rollout.labels,
+                                       .hosts_from = rollout.hosts_from,
+                                       .all = rollout.all}};
+    plan.spec.cmd = start;
+    struct nl_run_batches batches;
+    rc = nl_run_read_batches(cli, &plan, &batches);  // reports a mistake before the copy
+    return rc == NL_EXIT_OK ? roll_out(cli, &plan, &package) : rc;
+}
+
+const struct nl_command NL_CMD_AGENT_UPGRADE = {
+    .name = "agent upgrade",
+    .operands = "FILE [AGENTS]",
+    .summary = "Install a new version of the agent, starting with a canary",
+    .details =
+        "FILE is the agent's .deb, .rpm or .tar.gz package. It is copied to all selected hosts and "
+        "then installed in batches. Running tasks continue. The agents must run as root under "
+        "systemd.\n"
+        "\n"
+        "A host counts as done when the new agent has connected and run a command. Otherwise the "
+        "host restores its old program and configuration by itself, and the rollout stops.\n"
+        "\n"
+        "The exit codes are those of 'nodelink run'.\n",
+    .examples =
+        "nodelink agent upgrade nodelink-agent.deb --all\n"
+        "nodelink agent upgrade nodelink-agent.rpm '.os=rocky,.version<0.2' --batch 1,5\n",
+    .args = ARGS,
+    .options_size = sizeof(struct options),
+    .min = 1,
+    .max = 2,
+    .run = run,
+};
