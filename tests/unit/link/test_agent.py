@@ -395,7 +395,8 @@ def test_hup_reads_the_settings_again(tmp_path, cleanup):
     config.write_text("nonsense = 1\n")
     agent.process.send_signal(signal.SIGHUP)
     wait_for("the refusal", lambda: "settings not reloaded" in agent.log())
-    assert not stream.ended
+    hello = nodes[1].wait_stream(1).hello  # reports the error, with the previous settings
+    assert hello.labels[0].value == "2" and "nonsense: no such setting" in hello.facts.config_error
 
 
 # ---- servers ---------------------------------------------------------------
