@@ -362,35 +362,55 @@ static int start(const struct join *j, const char *agent) {
     return 0;
 }
 
-// Asks the nodes that the command names, with the CA and the token that the agent uses.
-static int check_membership(const struct join *j, const struct nl_link_settings *s) {
-    const struct nl_rpc_tls tls = {.ca_file = s->tls_ca_file, .server_name = s->tls_server_name};
+// Connects as the agent does, with its CA, certificate and token.
+static int check_agent(const struct join *j, const struct nl_joined *host, const char *advice) {
     Nodelink__V1__CheckAgentRequest request = NODELINK__V1__CHECK_AGENT_REQUEST__INIT;
-    struct nl_joined host = {.settings = *s};
+    const char *agent = host->settings.agent_id;
     struct nl_rpc_answer answer;
-    for (; host.n_servers < j->n_servers && host.n_servers < NL_LINK_SERVERS_MAX;
-         host.n_servers++) {
-        host.servers[host.n_servers] = j->servers[host.n_servers];
-    }
-    if (nl_proxy_use(s->proxy, s->proxy_password_file, answer.text, sizeof answer.text) != NL_OK) {
-        return nl_join_fail(1, "%s: %s", j->files.conf, answer.text);
-    }
-    while (!nl_joined_ask(&host, &tls, "CheckAgent", &request.base, &answer) &&
+    while (!nl_joined_ask_as_agent(host, "CheckAgent", &request.base, &answer) &&
            may_retry(j, &answer)) {
     }
     nl_rpc_message_free(answer.reply);
     if (answer.code == NL_RPC_UNIMPLEMENTED) {
         return nl_join_fail(0, "warning: the nodes are too old to check the token of agent %s",
-                            s->agent_id);
+                            agent);
     }
     if (answer.code != NL_RPC_OK) {
         return nl_join_fail(1,
-                            "this host is configured as the agent %s, but cannot connect: %s. If "
-                            "the agent was deleted or belongs to another cluster, run "
-                            "`nodelink-agent leave`, then join again",
-                            s->agent_id, answer.text);
+                            "this host is configured as the agent %s, but cannot connect: %s. %s",
+                            agent, answer.text, advice);
     }
     return 0;
+}
+
+// Asks the nodes that the command names, and then those that the agent would use, if they differ.
+static int check_membership(const struct join *j, const struct nl_link_settings *s) {
+    struct nl_joined named = {.settings = *s}, own = {.settings = *s};
+    char error[600];
+    for (; named.n_servers < j->n_servers && named.n_servers < NL_LINK_SERVERS_MAX;
+         named.n_servers++) {
+        named.servers[named.n_servers] = j->servers[named.n_servers];
+    }
+    if (nl_proxy_use(s->proxy, s->proxy_password_file, error, sizeof error) != NL_OK) {
+        return nl_join_fail(1, "%s: %s", j->files.conf, error);
+    }
+    int rc = nl_joined_find_servers(&own);
+    size_t shared = 0;
+    for (size_t i = 0; i < own.n_servers; i++) {
+        shared += is_named(j, own.servers[i]);
+    }
+    if (rc == 0) {
+        rc = check_agent(j, &named,
+                         "If the agent was deleted or belongs to another cluster, run "
+                         "`nodelink-agent leave`, then join again");
+    }
+    if (rc == 0 && shared < j->n_servers) {
+        rc = check_agent(j, &own,
+                         "The nodes that this command names accept the agent, so add them to the "
+                         "setting `servers` in its configuration file");
+    }
+    nl_link_servers_close(&own.known);
+    return rc;
 }
 
 // Handles a host that already has a configuration file, written by `join` or by hand.

@@ -16,7 +16,7 @@
 
 // The configured addresses may be outdated, so also use those that the agent has cached. The node
 // that it last connected to comes first.
-static int find_servers(struct nl_joined *host) {
+int nl_joined_find_servers(struct nl_joined *host) {
     const struct nl_link_settings *s = &host->settings;
     const struct nl_link_dir dir = {.path = s->state_dir, .lock_fd = -1};
     struct nl_link_cache cache = {0};
@@ -60,7 +60,7 @@ static int open_host(struct nl_joined *host, const char *by_hand) {
         return nl_join_fail(1, "%s. Is this host an agent?", error.text);
     }
     return strcmp(host->settings.token_file, host->files.token) == 0
-               ? find_servers(host)
+               ? nl_joined_find_servers(host)
                : nl_join_fail(1, "%s was not written by `nodelink-agent join`: %s %s",
                               host->files.conf, by_hand, host->settings.agent_id);
 }
@@ -111,5 +111,22 @@ bool nl_joined_ask(const struct nl_joined *host, const struct nl_rpc_tls *tls, c
     bool ok = nl_rpc_first_reply(&call, ret);
     explicit_bzero(token, strlen(token));
     free(token);
+    return ok;
+}
+
+bool nl_joined_ask_as_agent(const struct nl_joined *host, const char *method,
+                            const ProtobufCMessage *request, struct nl_rpc_answer *ret) {
+    const struct nl_link_settings *s = &host->settings;
+    const struct nl_rpc_tls tls = {.ca_file = s->tls_ca_file,
+                                   .cert_file = s->tls_cert_file,
+                                   .key_file = s->tls_key_file,
+                                   .server_name = s->tls_server_name};
+    const struct nl_rpc_tls bare = {.ca_file = tls.ca_file, .server_name = tls.server_name};
+    bool ok = nl_joined_ask(host, &tls, method, request, ret);
+    // An expired certificate is rejected. Nodes that sign certificates need none for these calls.
+    if (!ok && ret->code == NL_RPC_UNAVAILABLE && s->tls_cert_file != NULL) {
+        nl_rpc_message_free(ret->reply);
+        ok = nl_joined_ask(host, &bare, method, request, ret);
+    }
     return ok;
 }

@@ -17,20 +17,10 @@ static const char HELP[] =
 // Runs first, so that the agent keeps working if the cluster refuses (it has unfinished tasks).
 static int tell_cluster(const struct nl_joined *host) {
     const struct nl_link_settings *s = &host->settings;
-    const struct nl_rpc_tls tls = {.ca_file = s->tls_ca_file,
-                                   .cert_file = s->tls_cert_file,
-                                   .key_file = s->tls_key_file,
-                                   .server_name = s->tls_server_name};
     Nodelink__V1__LeaveRequest request = NODELINK__V1__LEAVE_REQUEST__INIT;
     struct nl_rpc_answer answer;
-    bool ok = nl_joined_ask(host, &tls, "Leave", &request.base, &answer);
+    bool ok = nl_joined_ask_as_agent(host, "Leave", &request.base, &answer);
     nl_rpc_message_free(answer.reply);
-    // An expired certificate is rejected. Nodes that sign certificates need none for this call.
-    if (!ok && answer.code == NL_RPC_UNAVAILABLE && s->tls_cert_file != NULL) {
-        const struct nl_rpc_tls bare = {.ca_file = tls.ca_file, .server_name = tls.server_name};
-        ok = nl_joined_ask(host, &bare, "Leave", &request.base, &answer);
-        nl_rpc_message_free(answer.reply);
-    }
     return ok ? 0 : nl_join_fail(1, "agent %s was not removed: %s", s->agent_id, answer.text);
 }
 
