@@ -23,6 +23,9 @@ static int forget(struct nl_state *state, struct nl_agent *agent, uint32_t rules
     agent->n_set_labels = agent->n_all_labels = 0;
     nl_release(state, agent->facts);
     agent->facts = NULL;
+    nl_release(state, agent->join_token);
+    agent->join_token = NULL;
+    agent->ephemeral_ms = agent->join_arrival = agent->boot_arrival = 0;
     memset(agent->token_sha256, 0, sizeof agent->token_sha256);
     agent->tokens = 0;
     agent->held = false;
@@ -38,20 +41,9 @@ static int forget(struct nl_state *state, struct nl_agent *agent, uint32_t rules
     return rv;
 }
 
-int nl_apply_delete(struct nl_apply *a, const Nodelink__V1__AgentDelete *m) {
-    struct nl_agent_rec *rec = nl_agent_present(a->state, m->agent_id);
-    if (rec == NULL) {
-        return nl_apply_done(a, NL_OUTCOME_NO_AGENT, 0);
-    }
-    if (m->token_sha256.len > 0 && (m->token_sha256.len != sizeof rec->agent.token_sha256[0] ||
-                                    !nl_agent_has_token(&rec->agent, m->token_sha256.data))) {
-        return nl_apply_done(a, NL_OUTCOME_BAD_TOKEN, 0);
-    }
-    bool connected = rec->agent.connection == NL_AGENT_CONNECTED;
-    if ((connected && !m->connected) || (rec->agent.tasks_active > 0 && !m->busy)) {
-        return nl_apply_done(a, NL_OUTCOME_CONFLICT, rec->agent.tasks_active);
-    }
+int nl_agent_delete(struct nl_apply *a, struct nl_agent_rec *rec) {
     uint32_t slot = rec->head.slot;
+    bool connected = rec->agent.connection == NL_AGENT_CONNECTED;
     int rv = connected ? nl_agent_disconnect(a, slot, REASON) : NL_OK;
     rv = rv == NL_OK ? end_tasks(a, slot) : rv;
     rv = rv == NL_OK ? nl_agent_edit(a->state, slot, &rec) : rv;
@@ -64,7 +56,28 @@ int nl_apply_delete(struct nl_apply *a, const Nodelink__V1__AgentDelete *m) {
         nl_agent_commit(a, rec, old);
         rv = nl_gone_push(a->state, rec);
     }
-    rv = rv == NL_OK ? nl_gone_sweep(a->state) : rv;
+    return rv == NL_OK ? nl_gone_sweep(a->state) : rv;
+}
+
+int nl_apply_delete(struct nl_apply *a, const Nodelink__V1__AgentDelete *m) {
+    struct nl_agent_rec *rec = nl_agent_present(a->state, m->agent_id);
+    if (rec == NULL) {
+        return nl_apply_done(a, NL_OUTCOME_NO_AGENT, 0);
+    }
+    if (m->expired_serial != 0 &&
+        (rec->agent.serial != m->expired_serial || rec->agent.epoch != m->expired_epoch ||
+         rec->agent.paused != NULL)) {
+        return nl_apply_done(a, NL_OUTCOME_NOTHING, 0);
+    }
+    if (m->token_sha256.len > 0 && (m->token_sha256.len != sizeof rec->agent.token_sha256[0] ||
+                                    !nl_agent_has_token(&rec->agent, m->token_sha256.data))) {
+        return nl_apply_done(a, NL_OUTCOME_BAD_TOKEN, 0);
+    }
+    bool connected = rec->agent.connection == NL_AGENT_CONNECTED;
+    if ((connected && !m->connected) || (rec->agent.tasks_active > 0 && !m->busy)) {
+        return nl_apply_done(a, NL_OUTCOME_CONFLICT, rec->agent.tasks_active);
+    }
+    int rv = nl_agent_delete(a, rec);
     return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_OK, 0) : rv;
 }
 

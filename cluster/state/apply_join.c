@@ -29,7 +29,7 @@ static int drop_old_tokens(struct nl_state *state) {
 static bool create_ok(const Nodelink__V1__JoinTokenCreate *m) {
     return nl_text_id_ok(m->id) && m->secret_sha256.len == SHA256 && m->uses > 0 &&
            m->uses <= USES_MAX && m->valid_ms > 0 && m->valid_ms <= VALID_MAX_MS &&
-           m->n_labels <= NL_STATE_LABELS_MAX;
+           m->n_labels <= NL_STATE_LABELS_MAX && m->ephemeral_ms <= NL_STATE_EPHEMERAL_MAX_MS;
 }
 
 int nl_apply_join_token_create(struct nl_apply *a, const Nodelink__V1__JoinTokenCreate *m) {
@@ -56,6 +56,7 @@ int nl_apply_join_token_create(struct nl_apply *a, const Nodelink__V1__JoinToken
     rec->token.n_labels = m->n_labels;
     memcpy(rec->token.secret_sha256, m->secret_sha256.data, SHA256);
     rec->token.uses_max = m->uses;
+    rec->token.ephemeral_ms = nl_state_has_plans(state) ? m->ephemeral_ms : 0;
     rec->token.created_ms = state->clock_ms;
     rec->token.expires_ms = state->clock_ms + m->valid_ms;
     nl_join_token_commit(state, rec);
@@ -76,19 +77,28 @@ int nl_apply_join_token_revoke(struct nl_apply *a, const Nodelink__V1__JoinToken
 struct place {
     char id[NL_STATE_ID_MAX + 1];
     uint32_t number;           // the suffix in NAME-number; 1: plain NAME
-    struct nl_agent_rec *rec;  // this host's agent; NULL: the name is free
+    struct nl_agent_rec *rec;  // this host's agent; NULL: it has none
 };
+
+// A host replaces a lost ephemeral agent of its own join token. One that has not connected since
+// it joined is not lost but starting, and a paused one is expected back.
+static bool is_replaceable(const struct nl_agent *agent, const Nodelink__V1__AgentJoin *m) {
+    return agent->join_token != NULL && strcmp(agent->join_token, m->token_id) == 0 &&
+           agent->connection == NL_AGENT_LOST && agent->paused == NULL && !nl_agent_is_new(agent);
+}
+
+// Sets the id for the place's number. False: the host cannot have that name.
+static bool name_place(const Nodelink__V1__AgentJoin *m, struct place *place) {
+    int n = place->number == 1
+                ? snprintf(place->id, sizeof place->id, "%s", m->agent_id)
+                : snprintf(place->id, sizeof place->id, "%s-%u", m->agent_id, place->number);
+    return (place->number == 1 || !m->exact) && n >= 0 && (size_t)n < sizeof place->id;
+}
 
 // Finds the host's existing agent or the first free name. False: the name is taken or too long.
 static bool find_place(const struct nl_state *state, const Nodelink__V1__AgentJoin *m,
                        struct place *ret) {
-    for (ret->number = 1; ret->number == 1 || !m->exact; ret->number++) {
-        int n = ret->number == 1
-                    ? snprintf(ret->id, sizeof ret->id, "%s", m->agent_id)
-                    : snprintf(ret->id, sizeof ret->id, "%s-%u", m->agent_id, ret->number);
-        if (n < 0 || (size_t)n >= sizeof ret->id) {
-            return false;
-        }
+    for (ret->number = 1; name_place(m, ret); ret->number++) {
         ret->rec = nl_agent_present(state, ret->id);
         if (ret->rec == NULL || nl_agent_has_token(&ret->rec->agent, m->token_sha256.data)) {
             return true;
@@ -97,10 +107,24 @@ static bool find_place(const struct nl_state *state, const Nodelink__V1__AgentJo
     return false;
 }
 
+// Finds the first name before the free one whose agent this host can replace.
+static bool find_replaceable(const struct nl_state *state, const Nodelink__V1__AgentJoin *m,
+                             struct place *ret) {
+    for (ret->number = 1; name_place(m, ret); ret->number++) {
+        ret->rec = nl_agent_present(state, ret->id);
+        if (ret->rec == NULL || is_replaceable(&ret->rec->agent, m)) {
+            return ret->rec != NULL;
+        }
+    }
+    return false;
+}
+
+// Deletes place->rec first, if there is one.
 static int join_anew(struct nl_apply *a, struct place *place, struct nl_join_token_rec *token,
                      const Nodelink__V1__AgentJoin *m) {
     enum nl_agent_connection old;
-    int rv = nl_join_token_edit(a->state, token->head.slot, &token);
+    int rv = place->rec != NULL ? nl_agent_delete(a, place->rec) : NL_OK;
+    rv = rv == NL_OK ? nl_join_token_edit(a->state, token->head.slot, &token) : rv;
     rv = rv == NL_OK ? nl_agent_create(a->state, place->id, &place->rec, &old) : rv;
     if (rv != NL_OK || place->rec == NULL) {
         return rv;
@@ -109,6 +133,10 @@ static int join_anew(struct nl_apply *a, struct place *place, struct nl_join_tok
     rv = nl_labels_compact(token->token.labels, token->token.n_labels, &agent->set_labels);
     agent->n_set_labels = rv == NL_OK ? token->token.n_labels : 0;
     rv = rv == NL_OK ? nl_agent_join_labels(a->state, agent) : rv;
+    agent->ephemeral_ms = token->token.ephemeral_ms;
+    if (rv == NL_OK && agent->ephemeral_ms != 0) {
+        rv = nl_text_replace(a->state, &agent->join_token, token->id);
+    }
     if (rv != NL_OK) {
         return rv;
     }
@@ -121,7 +149,7 @@ static int join_anew(struct nl_apply *a, struct place *place, struct nl_join_tok
 
 int nl_apply_join(struct nl_apply *a, const Nodelink__V1__AgentJoin *m) {
     struct nl_join_token_rec *token = nl_join_token_get(a->state, m->token_id);
-    struct place place;
+    struct place place, replaced;
     if (!nl_text_id_ok(m->agent_id) || m->token_sha256.len != SHA256) {
         return nl_apply_done(a, NL_OUTCOME_INVALID, 0);
     }
@@ -129,12 +157,15 @@ int nl_apply_join(struct nl_apply *a, const Nodelink__V1__AgentJoin *m) {
         memcmp(token->token.secret_sha256, m->secret_sha256.data, SHA256) != 0) {
         return nl_apply_done(a, NL_OUTCOME_BAD_TOKEN, 0);
     }
-    if (!find_place(a->state, m, &place)) {
-        return nl_apply_done(a, NL_OUTCOME_CONFLICT, 0);
-    }
+    bool placed = find_place(a->state, m, &place);
     // A host may repeat its join even if the token is no longer valid.
-    if (place.rec != NULL) {
+    if (placed && place.rec != NULL) {
         return nl_apply_done(a, NL_OUTCOME_EXISTED, place.number);
+    }
+    if (token->token.ephemeral_ms != 0 && find_replaceable(a->state, m, &replaced)) {
+        place = replaced;
+    } else if (!placed) {
+        return nl_apply_done(a, NL_OUTCOME_CONFLICT, 0);
     }
     if (token->token.expires_ms <= a->state->clock_ms) {
         return nl_apply_done(a, NL_OUTCOME_TOO_LATE, 0);

@@ -277,7 +277,7 @@ static bool is_other_instance(const struct nl_agent *agent, const Nodelink__V1__
 }
 
 static int connect_agent(struct nl_apply *a, uint32_t slot, const Nodelink__V1__AgentRegister *m,
-                         uint64_t *ret_epoch) {
+                         bool rebooted, uint64_t *ret_epoch) {
     struct nl_agent_rec *rec;
     int rv = nl_agent_edit(a->state, slot, &rec);
     if (rv == NL_OK) {
@@ -290,6 +290,7 @@ static int connect_agent(struct nl_apply *a, uint32_t slot, const Nodelink__V1__
     struct nl_agent *agent = &rec->agent;
     enum nl_agent_connection old = agent->connection;
     a->old_owner = agent->owner;
+    nl_agent_arrive(a->state, agent, rebooted);
     agent->epoch = epoch_after(a, agent, m);
     agent->connection = NL_AGENT_CONNECTED;
     agent->owner = m->node;
@@ -339,7 +340,7 @@ int nl_apply_register(struct nl_apply *a, const Nodelink__V1__AgentRegister *m) 
     uint32_t slot = rec->head.slot;
     uint64_t epoch = 0;
     int rv = same_journal ? nl_revert_check(a, slot, m) : NL_OK;
-    rv = rv == NL_OK ? connect_agent(a, slot, m, &epoch) : rv;
+    rv = rv == NL_OK ? connect_agent(a, slot, m, rebooted, &epoch) : rv;
     if (rv == NL_OK) {
         rv = settle_tasks(a, slot, epoch, m, same_journal, rebooted);
     }

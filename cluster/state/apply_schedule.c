@@ -21,6 +21,9 @@ enum { ON_TIME_MS = 1000 };
 
 uint64_t nl_schedule_key(const void *message) {
     const Record *m = message;
+    if (!m->paused && m->schedule != NULL && nl_schedule_is_trigger(m->schedule)) {
+        return NL_TRIGGER_KEY;
+    }
     return m->paused || m->next_ms == 0 ? UINT64_MAX : m->replan ? 0 : m->next_ms;
 }
 
@@ -52,10 +55,13 @@ static bool plan_ok(const Nodelink__V1__RunPlan *of) {
 }
 
 bool nl_schedule_ok(const struct nl_state *state, const void *record) {
-    (void)state;
     const Record *m = record;
     const Nodelink__V1__Schedule *s = m->schedule;
     int ways = s != NULL ? (s->cron[0] != '\0') + (s->every_ms != 0) + (s->at_ms != 0) : 0;
+    if (s != NULL && nl_schedule_is_trigger(s)) {
+        bool known = (unsigned)s->when <= NODELINK__V1__SCHEDULE__WHEN__BOOT;
+        ways = known && nl_state_has_plans(state) ? ways + 1 : 0;
+    }
     return s != NULL && strcmp(m->name, s->name) == 0 && nl_text_id_ok(s->name) &&
            strlen(s->name) <= NL_STATE_ACCESS_NAME_MAX && s->selection[0] != '\0' && ways == 1 &&
            s->plan != NULL && plan_ok(s->plan) && m->n_fired_ms % 2 == 0 &&
@@ -63,7 +69,9 @@ bool nl_schedule_ok(const struct nl_state *state, const void *record) {
 }
 
 int nl_schedule_put(struct nl_state *state, const Record *record) {
-    return nl_note_put(state, &state->schedules, &record->base, nl_schedule_key(record));
+    Record armed = *record;
+    nl_trigger_arm(state, &armed);
+    return nl_note_put(state, &state->schedules, &armed.base, nl_schedule_key(&armed));
 }
 
 int nl_schedules_change(struct nl_state *state,
@@ -92,7 +100,7 @@ static int put_missed(struct nl_apply *a, const Record *record, uint64_t due_ms)
 
 static bool same_times(const Nodelink__V1__Schedule *a, const Nodelink__V1__Schedule *b) {
     return strcmp(a->cron, b->cron) == 0 && strcmp(a->timezone, b->timezone) == 0 &&
-           a->every_ms == b->every_ms && a->at_ms == b->at_ms;
+           a->every_ms == b->every_ms && a->at_ms == b->at_ms && a->when == b->when;
 }
 
 // Returns 1, 0 or NL_ENOMEM. Sealed secrets and upload ids are not compared, because they differ
@@ -224,6 +232,7 @@ static int make_way(struct nl_apply *a, const Record *of, const char **ret_why) 
         of->last_run[0] != '\0' ? nl_state_run(a->state, of->last_run) : NULL;
     *ret_why = NULL;
     if (last == NULL || last->finished_ms != 0 || skips_hosts(a->state, of) ||
+        nl_schedule_is_trigger(of->schedule) ||
         of->schedule->overlap == NODELINK__V1__SCHEDULE__OVERLAP__ALLOW) {
         return NL_OK;
     }
@@ -248,6 +257,8 @@ static int begin(struct nl_apply *a, const Record *of, const Nodelink__V1__Sched
     plan.schedule = of->name;
     plan.planned_ms = m->planned_ms;
     plan.spec = m->spec != NULL ? m->spec : plan.spec;
+    // A host often boots while it is paused for maintenance, and there is no later run for it.
+    plan.wait_paused = plan.wait_paused || m->arrivals_until != 0;
     if (nl_state_is_safe(a->state)) {
         plan.firing = of->firings + 1;
         plan.skip_busy = skips_hosts(a->state, of);
@@ -296,27 +307,15 @@ static void count_firing(const struct nl_state *state, const Nodelink__V1__Sched
         nl_schedule_fail(record, record->firings, record->last_reason);
     }
     bool on_time = m->next_ms > m->planned_ms && state->clock_ms - m->planned_ms < ON_TIME_MS;
-    if (!NL_PLANTED_DEFECT("fires-again-after-rewind")) {
+    if (m->arrivals_until == 0 && !NL_PLANTED_DEFECT("fires-again-after-rewind")) {
         nl_schedule_add_fired(record, m->planned_ms, on_time ? m->next_ms : m->planned_ms + 1,
                               fired);
     }
 }
 
-int nl_apply_schedule_fire(struct nl_apply *a, const Nodelink__V1__ScheduleFire *m) {
-    const Record *old = nl_state_schedule(a->state, m->name);
+static int fire(struct nl_apply *a, const Record *old, const Nodelink__V1__ScheduleFire *m) {
     const char *why = m->reason;
     uint64_t fired[NL_SCHEDULE_FIRED_MAX + 2];
-    if (old == NULL) {
-        return nl_apply_done(a, NL_OUTCOME_NO_TASK, 0);
-    }
-    bool due = old->version == m->version && !old->paused && old->next_ms == m->planned_ms &&
-               old->replan == (m->replan && nl_state_is_safe(a->state));
-    if (!m->now && !due && !NL_PLANTED_DEFECT("time-fires-again")) {
-        return nl_apply_done(a, NL_OUTCOME_NOTHING, 0);
-    }
-    if (!m->now && (old->replan || nl_schedule_fired_until(old, m->planned_ms) != 0) && due) {
-        return replan(a, old, m->next_ms, old->replan ? m->reason : "");
-    }
     if (m->now && nl_state_run(a->state, m->run_id) != NULL) {
         return nl_apply_done(a, NL_OUTCOME_EXISTED, 0);
     }
@@ -344,4 +343,44 @@ int nl_apply_schedule_fire(struct nl_apply *a, const Nodelink__V1__ScheduleFire 
     }
     bool missed = !begun && !m->now && nl_state_is_safe(a->state);
     return missed ? put_missed(a, &record, m->planned_ms) : put(a, &record, begun);
+}
+
+// Applies only to the arrivals that come next. While the run's lock is taken, they wait.
+static int fire_trigger(struct nl_apply *a, const Record *old,
+                        const Nodelink__V1__ScheduleFire *m) {
+    enum nl_outcome_code code = NL_OUTCOME_OK;
+    char why[NL_RUN_OBSTACLE_WHY];
+    if (!nl_schedule_is_trigger(old->schedule) || old->version != m->version || old->paused ||
+        old->arrival != m->arrivals_after || m->arrivals_until <= old->arrival ||
+        m->arrivals_until > nl_state_last_arrival(a->state)) {
+        return nl_apply_done(a, NL_OUTCOME_NOTHING, 0);
+    }
+    const Nodelink__V1__RunPlan *plan = m->plan != NULL ? m->plan : old->schedule->plan;
+    int rv = m->run_id[0] != '\0' ? nl_run_obstacle(a->state, plan, &code, why) : NL_OK;
+    if (rv != NL_OK || code == NL_OUTCOME_LOCKED) {
+        return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_NOTHING, 0) : rv;
+    }
+    Record record = *old;
+    record.arrival = m->arrivals_until;
+    record.arrival_ms = a->state->clock_ms;
+    return m->replan ? put(a, &record, 0) : fire(a, &record, m);
+}
+
+int nl_apply_schedule_fire(struct nl_apply *a, const Nodelink__V1__ScheduleFire *m) {
+    const Record *old = nl_state_schedule(a->state, m->name);
+    if (old == NULL) {
+        return nl_apply_done(a, NL_OUTCOME_NO_TASK, 0);
+    }
+    if (!m->now && (m->arrivals_until != 0 || nl_schedule_is_trigger(old->schedule))) {
+        return fire_trigger(a, old, m);
+    }
+    bool due = old->version == m->version && !old->paused && old->next_ms == m->planned_ms &&
+               old->replan == (m->replan && nl_state_is_safe(a->state));
+    if (!m->now && !due && !NL_PLANTED_DEFECT("time-fires-again")) {
+        return nl_apply_done(a, NL_OUTCOME_NOTHING, 0);
+    }
+    if (!m->now && (old->replan || nl_schedule_fired_until(old, m->planned_ms) != 0) && due) {
+        return replan(a, old, m->next_ms, old->replan ? m->reason : "");
+    }
+    return fire(a, old, m);
 }

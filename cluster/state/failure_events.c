@@ -108,7 +108,8 @@ static int record_rest(struct nl_state *state, const struct nl_run *run, enum nl
         return NL_ENOMEM;
     }
     for (uint32_t i = 0; i < run->plan->n_agents; i++) {
-        if (run->marks[i] == mark && !nl_run_host_failed(run, i)) {
+        bool gone = run->details != NULL && run->details[i] == DETAIL(GONE);
+        if (run->marks[i] == mark && !nl_run_host_failed(run, i) && !gone) {
             ids[n++] = run->plan->agents[i];
         }
     }
@@ -139,6 +140,10 @@ int nl_record_run_end(struct nl_state *state, const struct nl_run *run) {
     }
     if (run->state == NL_RUN_CANCELLED && !has_failures(run)) {
         return record != NULL ? nl_record_schedule(state, record->schedule, why) : NL_OK;
+    }
+    if (record != NULL && run->n[NL_RUN_SKIPPED] == run->plan->n_agents &&
+        nl_run_paused(run) == 0) {
+        return nl_record_schedule(state, record->schedule, why);
     }
     int rv = record_rest(state, run, NL_RUN_SKIPPED);
     enum nl_run_mark rest = run->state == NL_RUN_CANCELLED ? NL_RUN_TAKEN_BACK : NL_RUN_WAITING;

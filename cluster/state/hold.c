@@ -6,6 +6,7 @@
 #include "cluster/state/internal.h"
 #include "cluster/state/notify_internal.h"
 #include "common/proto/messages.h"
+#include "common/proto/runs.h"
 
 typedef Nodelink__V1__ScheduleRecord Record;
 
@@ -151,7 +152,7 @@ static int set_runs(struct nl_state *state, bool held) {
 
 static bool hold_schedule(const struct nl_state *state, Record *record) {
     (void)state;
-    if (record->paused || record->next_ms == 0) {
+    if (record->paused || nl_schedule_is_over(record)) {
         return false;
     }
     record->paused = record->held = true;

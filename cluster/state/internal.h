@@ -201,6 +201,7 @@ struct nl_globals {
     uint64_t restored_ms, reverted_ms;
     // From NL_STATE_RULES_PLANS on; see SnapshotHeader.
     uint64_t failure_sequence, failures_complete_ms, failures_start_ms, last_serial;
+    uint64_t last_arrival;
 };
 
 // Parsed selectors (scope.c). Only a cache: no result depends on its contents.
@@ -499,6 +500,18 @@ void nl_agent_add_token(struct nl_agent *agent, const uint8_t sha256[32]);
 // A new agent, or one that was deleted and comes back. old: 0 or NL_AGENT_DELETED.
 int nl_agent_create(struct nl_state *state, const char *id, struct nl_agent_rec **ret,
                     enum nl_agent_connection *ret_old);
+// Its unfinished tasks fail. `rec` is no longer valid afterwards.
+int nl_agent_delete(struct nl_apply *a, struct nl_agent_rec *rec);
+
+// ---- triggers.c ----
+
+#define NL_TRIGGER_KEY (UINT64_MAX - 1)  // the sort key of the schedules of nl_state_trigger_next
+// Whether it has not connected since it was created.
+bool nl_agent_is_new(const struct nl_agent *agent);
+// Part of a registration, before the epoch rises.
+void nl_agent_arrive(struct nl_state *state, struct nl_agent *agent, bool rebooted);
+// Before a schedule is stored: one that is new or was paused waits only for later arrivals.
+void nl_trigger_arm(const struct nl_state *state, Nodelink__V1__ScheduleRecord *record);
 
 // ---- gone.c ----
 

@@ -37,6 +37,10 @@ enum {
 #define NL_NOTIFY_AGENT_RECOVERED "agent.recovered"
 #define NL_NOTIFY_NODE_LOST "node.lost"
 #define NL_NOTIFY_NODE_RECOVERED "node.recovered"
+#define NL_NOTIFY_BACKUP_FAILED "backup.failed"
+#define NL_NOTIFY_BACKUP_RECOVERED "backup.recovered"
+#define NL_NOTIFY_CERTIFICATE_EXPIRING "certificate.expiring"
+#define NL_NOTIFY_CERTIFICATE_RENEWED "certificate.renewed"
 #define NL_NOTIFY_TEST "test"
 
 // A notification is on one of its target's lists. Its key is "TARGET/" followed by the letter of

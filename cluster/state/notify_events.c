@@ -74,6 +74,7 @@ static const char *const DETAIL_CAUSES[] = {
     [DETAIL(REPLACED)] = "host replaced",
     [DETAIL(OUT_OF_SCOPE)] = "outside the selector",
     [DETAIL(NOT_VERIFIED)] = "paused before verification",
+    [DETAIL(GONE)] = "host gone",
 };
 
 // The task's own reason is not used, because it can quote the command.
@@ -220,9 +221,9 @@ int nl_notify_run_ended(struct nl_state *state, const struct nl_run *run) {
     }
     bool failed = nl_run_problem(run, why);
     // The hosts of a retry have not succeeded yet, so skipping one of them is no recovery.
-    if (!failed && run->plan->retry_of[0] != '\0' && run->n[NL_RUN_SKIPPED] > 0) {
+    if (!failed && run->plan->retry_of[0] != '\0' && nl_run_paused(run) > 0) {
         snprintf(why, sizeof why, "run %s skipped %" PRIu32 " of %zu agents that are paused",
-                 run->id, run->n[NL_RUN_SKIPPED], run->plan->n_agents);
+                 run->id, nl_run_paused(run), run->plan->n_agents);
         failed = true;
     }
     event.type = nl_message_text(failed ? NL_NOTIFY_RUN_FAILED : NL_NOTIFY_RUN_RECOVERED);
@@ -282,7 +283,9 @@ static int add_agent(struct nl_state *state, Target *target, const struct nl_age
 
 int nl_notify_agent(struct nl_state *state, struct nl_agent *agent) {
     // A paused agent is under maintenance. It is reported if it is still lost when it is resumed.
-    bool lost = agent->connection == NL_AGENT_LOST && agent->paused == NULL;
+    // Ephemeral agents are expected to disappear.
+    bool lost =
+        agent->connection == NL_AGENT_LOST && agent->paused == NULL && agent->ephemeral_ms == 0;
     bool back = agent->connection == NL_AGENT_CONNECTED;
     agent->loss_reported = agent->loss_reported && agent->connection != NL_AGENT_DELETED;
     if (agent->loss_reported ? !back : !lost) {
@@ -338,6 +341,24 @@ int nl_notify_node(struct nl_state *state, const struct nl_node *node, enum nl_n
         if (old != NULL && old->target->watch_nodes && node->name != NULL) {
             Target target = *old;
             rv = add_node(state, &target, node->name, change);
+        }
+    }
+    return rv;
+}
+
+int nl_notify_node_health(struct nl_state *state, const struct nl_node *node, const char *type,
+                          const char *reason) {
+    Notification event = NODELINK__V1__NOTIFICATION__INIT;
+    int rv = NL_OK;
+    event.type = nl_message_text(type);
+    event.node = nl_message_text(node->name);
+    event.reason = nl_message_text(reason);
+    for (uint32_t slot = 1; rv == NL_OK && slot < state->notify_targets.next_slot; slot++) {
+        const Target *old = target_at(state, slot);
+        if (old != NULL && old->target->watch_nodes) {
+            Target target = *old;
+            rv = nl_notify_add(state, &target, &event);
+            rv = rv == NL_OK ? nl_target_put(state, &target) : rv;
         }
     }
     return rv;

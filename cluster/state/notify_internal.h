@@ -52,6 +52,9 @@ int nl_notify_run_open(struct nl_state *state, const struct nl_run *run, bool st
 int nl_notify_agent(struct nl_state *state, struct nl_agent *agent);
 enum nl_node_change { NL_NODE_LOST, NL_NODE_RECOVERED, NL_NODE_REMOVED };
 int nl_notify_node(struct nl_state *state, const struct nl_node *node, enum nl_node_change change);
+// An event about the node's backups or certificates.
+int nl_notify_node_health(struct nl_state *state, const struct nl_node *node, const char *type,
+                          const char *reason);
 
 // ---- apply_notify.c ----
 

@@ -20,6 +20,7 @@ void nl_globals_to_message(const struct nl_globals *globals, Nodelink__V1__Snaps
     out->failures_complete_ms = globals->failures_complete_ms;
     out->failures_start_ms = globals->failures_start_ms;
     out->last_serial = globals->last_serial;
+    out->last_arrival = globals->last_arrival;
 }
 
 const ProtobufCMessage *nl_node_message(const void *record, struct nl_record_message *message) {
@@ -33,6 +34,8 @@ const ProtobufCMessage *nl_node_message(const void *record, struct nl_record_mes
     out->up = node->up;
     out->version = text_or_empty(node->version);
     out->changed_ms = node->changed_ms;
+    out->backup_failing = node->backup_failing;
+    out->certificate_days = node->certificate_days;
     return &out->base;
 }
 
@@ -50,6 +53,7 @@ const ProtobufCMessage *nl_join_token_message(const void *record,
     out->uses = token->uses;
     out->expires_ms = token->expires_ms;
     out->created_ms = token->created_ms;
+    out->ephemeral_ms = token->ephemeral_ms;
     return &out->base;
 }
 
@@ -84,6 +88,9 @@ const ProtobufCMessage *nl_agent_message(const void *record, struct nl_record_me
     out->reverted_ms = agent->reverted_ms;
     out->held = agent->held;
     out->serial = agent->serial;
+    out->join_token = text_or_empty(agent->join_token);
+    out->join_arrival = agent->join_arrival;
+    out->boot_arrival = agent->boot_arrival;
     out->loss_reported = agent->loss_reported;
     out->paused = text_or_empty(agent->paused);
     out->sealing_certificate = text_or_empty(agent->sealing_certificate);

@@ -102,6 +102,8 @@ int nl_node_load(const struct nl_reader *r, const void *record) {
     rec->node.boot = m->boot;
     rec->node.up = m->up;
     rec->node.changed_ms = m->changed_ms;
+    rec->node.backup_failing = m->backup_failing;
+    rec->node.certificate_days = m->certificate_days;
     nl_rehash_record(state, r->table, &rec->head);
     return NL_OK;
 }
@@ -145,6 +147,7 @@ int nl_join_token_load(const struct nl_reader *r, const void *record) {
     rec->token.uses = m->uses;
     rec->token.expires_ms = m->expires_ms;
     rec->token.created_ms = m->created_ms;
+    rec->token.ephemeral_ms = m->ephemeral_ms;
     nl_join_token_commit(state, rec);
     return NL_OK;
 }
@@ -182,6 +185,7 @@ static int load_agent_texts(struct nl_state *state, struct nl_agent *agent,
     COPY(disconnect_reason)
     COPY(paused)
     COPY(host_boot_id)
+    COPY(join_token)
     COPY(sealing_certificate)
 #undef COPY
     return rv == NL_OK ? nl_agent_set_facts(state, agent, m->facts) : rv;
@@ -228,6 +232,8 @@ int nl_agent_load(const struct nl_reader *r, const void *record) {
     agent->loss_reported = m->loss_reported;
     agent->first_order = m->first_order;
     agent->serial = m->serial;
+    agent->join_arrival = m->join_arrival;
+    agent->boot_arrival = m->boot_arrival;
     nl_agent_count(state, agent, 0);
     nl_rehash_record(state, r->table, &rec->head);
     return agent->connection == NL_AGENT_DELETED ? nl_gone_push(state, rec) : NL_OK;
@@ -537,6 +543,7 @@ static int read_body(struct nl_reader *r, const Nodelink__V1__SnapshotHeader *he
                                             .failures_complete_ms = header->failures_complete_ms,
                                             .failures_start_ms = header->failures_start_ms,
                                             .last_serial = header->last_serial,
+                                            .last_arrival = header->last_arrival,
                                             .tails_bytes_max = header->tails_bytes_max,
                                             .tasks_complete_ms = header->tasks_complete_ms,
                                             .tails_complete_ms = header->tails_complete_ms};

@@ -29,6 +29,11 @@ const struct nl_task *nl_run_host_task(const struct nl_state *state, const struc
 
 // The scope of a run that the current command creates. Borrows from the plan, command and state.
 Nodelink__V1__RunScope nl_run_scope(const struct nl_apply *a, const Nodelink__V1__RunPlan *plan);
+// Fills RunScope.ephemeral, which starts empty. The caller frees its data. NL_ENOMEM.
+int nl_scope_mark_ephemeral(const struct nl_state *state, const Nodelink__V1__RunPlan *plan,
+                            ProtobufCBinaryData *ret);
+// Whether host `i` was ephemeral when the run was created, and is now away, deleted or replaced.
+bool nl_host_is_gone(const struct nl_state *state, const struct nl_run *run, uint32_t i);
 // Why `spec` must not start on this agent: REPLACED or OUT_OF_SCOPE; NONE: it may. `place` is as in
 // TaskSpec.run_place, and `run` may be NULL.
 Nodelink__V1__RunDetail nl_host_problem(const struct nl_state *state, const struct nl_run *run,

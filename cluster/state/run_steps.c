@@ -103,6 +103,10 @@ static bool is_blocked(const struct nl_run *run, uint32_t failures, uint32_t max
 int nl_run_mark(struct nl_state *state, struct nl_run_rec *rec, uint32_t i, enum nl_run_mark to,
                 Nodelink__V1__RunDetail detail) {
     struct nl_run *run = &rec->run;
+    if (to == NL_RUN_UNREACHED && detail != DETAIL(DENIED) && nl_host_is_gone(state, run, i)) {
+        to = NL_RUN_SKIPPED;
+        detail = DETAIL(GONE);
+    }
     run->n[run->marks[i]]--;
     run->marks[i] = (uint8_t)to;
     run->n[to]++;
@@ -348,8 +352,10 @@ int nl_run_create(struct nl_apply *a, const char *id, const Nodelink__V1__RunPla
     progress.details.data = marks;
     Nodelink__V1__RunScope scope = nl_run_scope(a, plan);
     progress.scope = nl_state_has_plans(state) ? &scope : NULL;
-    struct nl_run_rec *rec;
-    rv = nl_run_add(state, &record, &rec);
+    struct nl_run_rec *rec = NULL;
+    rv = nl_scope_mark_ephemeral(state, plan, &scope.ephemeral);
+    rv = rv == NL_OK ? nl_run_add(state, &record, &rec) : rv;
+    free(scope.ephemeral.data);
     free(marks);
     if (rv == NL_OK) {
         next_batch(state, &rec->run);

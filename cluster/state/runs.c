@@ -107,7 +107,8 @@ static bool fill_details(struct nl_run *run, const ProtobufCBinaryData *details)
     for (uint32_t i = 0; i < details->len; i++) {
         uint8_t detail = run->details[i] = details->data[i];
         bool phase = detail >= DETAIL(REBOOTED) && detail <= DETAIL(VERIFYING);
-        if (detail > DETAIL(NOT_VERIFIED) || (phase && run->marks[i] != NL_RUN_BEGUN) ||
+        bool known = detail <= DETAIL(NOT_VERIFIED) || detail == DETAIL(GONE);
+        if (!known || (phase && run->marks[i] != NL_RUN_BEGUN) ||
             (detail == DETAIL(VERIFY_DUE) && run->plan->verify == NULL)) {
             return false;
         }
@@ -298,4 +299,12 @@ uint64_t nl_state_oldest_run_ms(const struct nl_state *state) {
 uint32_t nl_run_failures(const struct nl_run *run) {
     return run->n[NL_RUN_FAILED] + run->n[NL_RUN_TIMED_OUT] + run->n[NL_RUN_LOST] +
            run->n[NL_RUN_UNREACHED];
+}
+
+uint32_t nl_run_paused(const struct nl_run *run) {
+    uint32_t n = run->n[NL_RUN_SKIPPED];
+    for (uint32_t i = 0; n > 0 && run->details != NULL && i < run->begun; i++) {
+        n -= run->details[i] == DETAIL(GONE);
+    }
+    return n;
 }

@@ -72,7 +72,8 @@ bool nl_run_problem(const struct nl_run *run, char out[NL_SCHEDULE_WHY]) {
                  "run %s could not use %" PRIu32 " of the agents that the schedule names", run->id,
                  nl_run_dropped(run));
     } else if (run->n[NL_RUN_SUCCEEDED] == 0) {
-        snprintf(out, NL_SCHEDULE_WHY, "run %s ran nowhere: all its agents are paused", run->id);
+        snprintf(out, NL_SCHEDULE_WHY, "run %s ran nowhere: all its agents are paused%s", run->id,
+                 nl_run_paused(run) < n ? " or gone" : "");
     } else {
         return false;
     }

@@ -1,7 +1,8 @@
 // The rule for hosts, applied whenever work starts: the agent must be the host that the run was
 // created for, and must still match the selectors of the run and of its saved job.
 //
-// Terms about host facts count as matching. They change by themselves, or by the command.
+// Terms about host facts and agent states count as matching. They change by themselves, or by the
+// command.
 
 #include <stdio.h>
 
@@ -122,6 +123,56 @@ Nodelink__V1__RunScope nl_run_scope(const struct nl_apply *a, const Nodelink__V1
     return scope;
 }
 
+static bool was_ephemeral(const struct nl_run *run, size_t i) {
+    return run->scope != NULL && i / 8 < run->scope->ephemeral.len &&
+           (run->scope->ephemeral.data[i / 8] >> i % 8 & 1) != 0;
+}
+
+static int by_name(const void *a, const void *b) {
+    return strcmp(*(char *const *)a, *(char *const *)b);
+}
+
+// Returns the sorted names of the run's ephemeral hosts (owned), or NULL if there is no memory.
+static char **ephemeral_names(const struct nl_run *run, size_t *ret_n) {
+    char **names = calloc(run->plan->n_agents, sizeof *names);
+    for (size_t i = 0; names != NULL && i < run->plan->n_agents; i++) {
+        if (was_ephemeral(run, i)) {
+            names[(*ret_n)++] = run->plan->agents[i];
+        }
+    }
+    if (names != NULL) {
+        qsort((void *)names, *ret_n, sizeof *names, by_name);
+    }
+    return names;
+}
+
+// A retry may name hosts that have been deleted, of which only the retried run knows.
+int nl_scope_mark_ephemeral(const struct nl_state *state, const Nodelink__V1__RunPlan *plan,
+                            ProtobufCBinaryData *ret) {
+    const struct nl_run *retried = nl_state_run(state, plan->retry_of);
+    size_t n_earlier = 0;
+    char **earlier = retried != NULL ? ephemeral_names(retried, &n_earlier) : NULL;
+    int rv = retried != NULL && earlier == NULL ? NL_ENOMEM : NL_OK;
+    for (size_t i = 0; rv == NL_OK && i < plan->n_agents; i++) {
+        const struct nl_agent_rec *rec = nl_agent_present(state, plan->agents[i]);
+        bool ephemeral = rec != NULL && rec->agent.ephemeral_ms != 0;
+        if (rec == NULL && earlier != NULL) {
+            ephemeral = bsearch((const void *)&plan->agents[i], (const void *)earlier, n_earlier,
+                                sizeof *earlier, by_name) != NULL;
+        }
+        if (ephemeral && ret->data == NULL) {
+            ret->len = (plan->n_agents + 7) / 8;
+            ret->data = calloc(1, ret->len);
+            rv = ret->data != NULL ? NL_OK : NL_ENOMEM;
+        }
+        if (ephemeral && rv == NL_OK) {
+            ret->data[i / 8] |= (uint8_t)(1U << i % 8);
+        }
+    }
+    free((void *)earlier);
+    return rv;
+}
+
 // ---- each start --------------------------------------------------------------
 
 // A run's check may be on any host. The command may change its own host's labels, and that host
@@ -155,6 +206,15 @@ Nodelink__V1__RunDetail nl_host_problem(const struct nl_state *state, const stru
     bool in_run = matches(state, scope->selector, spec, &rec->agent) ||
                   NL_PLANTED_DEFECT("run-scope-unchecked");
     return in_job && in_run ? DETAIL(NONE) : DETAIL(OUT_OF_SCOPE);
+}
+
+bool nl_host_is_gone(const struct nl_state *state, const struct nl_run *run, uint32_t i) {
+    if (!was_ephemeral(run, i)) {
+        return false;
+    }
+    const struct nl_agent *agent = nl_state_agent(state, run->plan->agents[i]);
+    return agent == NULL || agent->connection != NL_AGENT_CONNECTED ||
+           agent->serial > run->scope->last_serial;
 }
 
 bool nl_host_may_start(const struct nl_state *state, const Spec *spec, char why[NL_RIGHTS_WHY]) {

@@ -68,6 +68,7 @@ enum nl_agent_connection {
 #define NL_STATE_RULES_PLANS 16u    // the first with run locks, host checks and failure records
 #define NL_STATE_LABELS_MAX 64u     // that the cluster sets for an agent
 #define NL_STATE_JOIN_TOKENS_MAX 1000u
+#define NL_STATE_EPHEMERAL_MAX_MS (30u * (uint64_t)86400000u)
 #define NL_STATE_ACCESS_MAX 10000u  // users, roles, users' tokens and group mappings together
 #define NL_STATE_ACCESS_NAME_MAX 64u
 #define NL_STATE_USER_NAME_MAX 255u  // the longest subject of OpenID Connect
@@ -164,6 +165,11 @@ struct nl_agent {
     uint64_t reverted_ms;   // when it last reported work that the cluster had lost; 0: never
     bool held;              // its work from before reverted_ms is on hold
     bool counted_held;      // is among counts.agents_held; derived
+    uint64_t ephemeral_ms;  // it is deleted after it has been lost this long; 0: never
+    char *join_token;       // the id of the token with which an ephemeral agent joined; or NULL
+    // Arrivals are numbered across the cluster: its first connection, and its first one in the
+    // host's current boot. 0: there was none since NL_STATE_RULES_PLANS.
+    uint64_t join_arrival, boot_arrival;
 };
 // The labels that count. Borrowed.
 Nodelink__V1__Label **nl_agent_labels(const struct nl_agent *agent, size_t *ret_n);
@@ -171,7 +177,7 @@ Nodelink__V1__Label **nl_agent_labels(const struct nl_agent *agent, size_t *ret_
 // clang-format off
 #define NL_AGENT_NUMBERS(DO) \
     DO(epoch) DO(capacity) DO(extended) DO(created_ms) DO(connected_ms) DO(disconnected_ms) \
-    DO(tasks_submitted) DO(tasks_finished)
+    DO(tasks_submitted) DO(tasks_finished) DO(ephemeral_ms)
 // clang-format on
 // What an agent says of itself, in task.proto's Hello, too, and in command.proto's AgentRegister.
 #define NL_AGENT_TEXTS(DO) DO(version) DO(boot_id) DO(journal_id) DO(hostname)
@@ -184,6 +190,7 @@ struct nl_join_token {
     size_t n_labels;
     uint32_t uses_max, uses;
     uint64_t expires_ms, created_ms;
+    uint64_t ephemeral_ms;  // of agents that join by it
 };
 
 // The same on many agents. The numbers of the next two are stored in snapshots, and are those of
@@ -204,7 +211,7 @@ enum nl_run_mark {
     NL_RUN_TAKEN_BACK = 5,  // the task was cancelled
     NL_RUN_LOST = 6,        // it may have run: nobody knows
     NL_RUN_UNREACHED = 7,   // certainly not: the agent is away, deleted, or takes no more tasks
-    NL_RUN_SKIPPED = 8,     // nor here: the agent is paused; no failure
+    NL_RUN_SKIPPED = 8,     // nor here: the agent is paused, or ephemeral and gone; no failure
     NL_RUN_MARKS = 9,
 };
 struct nl_run {
@@ -240,6 +247,8 @@ struct nl_node {
     uint64_t boot;
     bool up;
     uint64_t changed_ms;
+    bool backup_failing;  // this and the next: as in its last NodeReport
+    uint32_t certificate_days;
 };
 
 bool nl_task_is_terminal(enum nl_task_state state);
@@ -480,12 +489,21 @@ uint64_t nl_state_oldest_run_ms(const struct nl_state *state);
 bool nl_run_waits(const struct nl_run *run, uint64_t now_ms);
 // Agents on which it did not go well, so far.
 uint32_t nl_run_failures(const struct nl_run *run);
+// Agents that were skipped, without the ephemeral ones that are gone.
+uint32_t nl_run_paused(const struct nl_run *run);
 
 const Nodelink__V1__ScheduleRecord *nl_state_schedule(const struct nl_state *state,
                                                       const char *name);
 // By next_ms; those that are paused or never come again are last. NULL begins / ends.
 const Nodelink__V1__ScheduleRecord *nl_state_schedule_next(
     const struct nl_state *state, const Nodelink__V1__ScheduleRecord *after);
+
+// The schedules that wait for hosts to join or boot and are not paused. NULL begins / ends.
+const Nodelink__V1__ScheduleRecord *nl_state_trigger_next(
+    const struct nl_state *state, const Nodelink__V1__ScheduleRecord *after);
+uint64_t nl_state_last_arrival(const struct nl_state *state);
+// Whether the agent has joined or booted, as the schedule asks, since it last handled arrivals.
+bool nl_schedule_awaits(const Nodelink__V1__ScheduleRecord *record, const struct nl_agent *agent);
 
 // If this due time was used before the clock was set back: the end of that stretch. Otherwise 0.
 uint64_t nl_schedule_fired_until(const Nodelink__V1__ScheduleRecord *record, uint64_t time_ms);

@@ -118,6 +118,15 @@ static void print_disk(FILE *out, const char *label, const void *record) {
     }
 }
 
+static void print_ephemeral(FILE *out, const char *label, const void *record) {
+    const Agent *agent = record;
+    char text[32];
+    if (agent->ephemeral_ms != 0) {
+        nl_text_duration(text, agent->ephemeral_ms);
+        fprintf(out, "%-10s deleted after being lost for %s\n", label, text);
+    }
+}
+
 static void print_capacity(FILE *out, const char *label, const void *record) {
     const Agent *agent = record;
     if (agent->capacity > 0) {
@@ -176,6 +185,8 @@ const struct nl_field nl_agent_fields[] = {
     {"disconnected_ms", NL_FIELD_U64, .at = AT(disconnected_ms)},
     {"disconnect_reason", NL_FIELD_TEXT, AT(disconnect_reason), .label = "away"},
     {"paused", NL_FIELD_TEXT, AT(paused), .label = "paused"},
+    {"ephemeral_ms", NL_FIELD_U64, AT(ephemeral_ms), .label = "ephemeral",
+     .print = print_ephemeral},
     {"hostname", NL_FIELD_TEXT, AT(hostname), .label = "hostname"},
     {"address", NL_FIELD_TEXT, AT(address), .label = "address"},
     {"shared_by", .value = shared_by,

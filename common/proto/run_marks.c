@@ -26,8 +26,9 @@ const char *nl_run_mark_note(Nodelink__V1__RunMark mark, Nodelink__V1__RunDetail
         [DETAIL(REPLACED)] = "another host took the agent's name after the run was created",
         [DETAIL(OUT_OF_SCOPE)] = "the host no longer matches the selector of the run or its job",
         [DETAIL(NOT_VERIFIED)] = "not verified: the agent was paused",
+        [DETAIL(GONE)] = "skipped: the ephemeral host is gone",
     };
-    if (detail != DETAIL(NONE) && (size_t)detail < sizeof NOTES / sizeof *NOTES) {
+    if ((size_t)detail < sizeof NOTES / sizeof *NOTES && NOTES[detail] != NULL) {
         return NOTES[detail];
     }
     if (mark == MARK(UNREACHED)) {

@@ -98,6 +98,20 @@ bool nl_secrets_alike(const Nodelink__V1__Secrets *a, const Nodelink__V1__Secret
     return same;
 }
 
+bool nl_schedule_is_trigger(const Nodelink__V1__Schedule *schedule) {
+    return schedule->when != NODELINK__V1__SCHEDULE__WHEN__TIME;
+}
+
+bool nl_schedule_is_over(const Record *record) {
+    return record->next_ms == 0 &&
+           (record->schedule == NULL || !nl_schedule_is_trigger(record->schedule));
+}
+
+const char *nl_schedule_when_name(const Nodelink__V1__Schedule *schedule) {
+    static const char *const NAMES[] = {"time", "join", "boot"};
+    return (size_t)schedule->when < sizeof NAMES / sizeof *NAMES ? NAMES[schedule->when] : "?";
+}
+
 enum nl_schedule_health nl_schedule_health(const Record *record, uint64_t now_ms) {
     if (record->paused) {
         return record->held ? NL_SCHEDULE_HELD : NL_SCHEDULE_PAUSED;
@@ -110,7 +124,7 @@ enum nl_schedule_health nl_schedule_health(const Record *record, uint64_t now_ms
         return NL_SCHEDULE_FAILING;
     }
     return record->firings > record->judged         ? NL_SCHEDULE_RUNNING
-           : record->next_ms == 0                   ? NL_SCHEDULE_DONE
+           : nl_schedule_is_over(record)            ? NL_SCHEDULE_DONE
            : record->judged == record->first_firing ? NL_SCHEDULE_NEW
                                                     : NL_SCHEDULE_OK;
 }

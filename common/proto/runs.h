@@ -62,4 +62,10 @@ const char *nl_schedule_health_reason(const Nodelink__V1__ScheduleRecord *record
 // "succeeded", "failed", or "" before the first result.
 const char *nl_schedule_last_result(const Nodelink__V1__ScheduleRecord *record);
 
+// Whether it starts runs when hosts join or boot, instead of at set times.
+bool nl_schedule_is_trigger(const Nodelink__V1__Schedule *schedule);
+// Whether it will never start a run again by itself.
+bool nl_schedule_is_over(const Nodelink__V1__ScheduleRecord *record);
+const char *nl_schedule_when_name(const Nodelink__V1__Schedule *schedule);  // "boot"
+
 #endif

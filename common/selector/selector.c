@@ -6,67 +6,9 @@
 
 #include "common/base/err.h"
 #include "common/base/text.h"
-#include "common/selector/fact.h"
-#include "common/selector/pattern.h"
-
-// A plain term adds agents, '&' keeps only those that match, and '!' excludes them.
-enum mode { ADD, KEEP, DROP };
+#include "common/selector/internal.h"
 
 enum { KEY_MAX = 64, PATTERN_MAX = 512, GROUP_MAX = 128 };
-
-// One name that a term expands to.
-struct name {
-    size_t at;       // offset in `storage`, from which `id` is set later
-    const char *id;  // points into `storage`
-    size_t term;     // the term that it comes from
-    enum mode mode;
-    bool seen, optional;
-};
-
-struct wild {
-    char *text;  // owned, without its sign
-    struct nl_pattern pattern;
-    enum mode mode;
-    bool seen;
-};
-
-// A label, or a term about a host fact. Terms with the same mode and key are alternatives.
-struct label {
-    char *key;                  // owned
-    const char *value;          // in the same allocation as `key`
-    struct nl_fact_term *fact;  // owned; NULL: it is a label
-    enum mode mode;
-    bool seen;
-    bool given_apart;  // added by nl_selector_narrow, not parsed from text
-};
-
-struct group {
-    char *name;                  // owned, with its @
-    struct nl_selector *choose;  // owned
-    enum mode mode;
-    bool seen, kept;
-};
-
-struct finder {
-    nl_selector_find find;
-    void *user;
-};
-
-struct nl_selector {
-    struct nl_buf storage;  // NUL-terminated ids
-    struct name *names;     // owned, as are the other two; sorted once `sorted` is true
-    struct wild *wilds;
-    struct label *labels;
-    struct group *groups;
-    size_t n_names, n_wilds, n_labels, n_groups;
-    size_t names_room;
-    size_t terms;                  // number of terms parsed
-    size_t keep_terms, last_keep;  // '&' terms with names: their count and the last one
-    bool everybody, sorted;
-    bool is_group, uses_facts;
-    struct nl_buf texts, limits;  // the original texts, each NUL-terminated
-    struct finder given, kept;
-};
 
 struct nl_selector *nl_selector_new(void) {
     return calloc(1, sizeof(struct nl_selector));
@@ -256,6 +198,32 @@ static int read_fact(struct nl_selector *c, const struct term *t, struct nl_sele
     return NL_OK;
 }
 
+// As with facts, states are alternatives, and every comparison must match. NL_ENOTFOUND: the term
+// is not about an agent's state.
+static int read_presence(struct nl_selector *c, const struct term *t,
+                         struct nl_selector_error *error) {
+    struct nl_presence_term term;
+    int rv = nl_presence_parse(t->text + t->at, t->len, &term, error->text, sizeof error->text);
+    if (rv != NL_OK) {
+        return rv == NL_EINVAL ? wrong(error, t->at, error->text) : rv;
+    }
+    if (!has_room(c, t->at, error)) {
+        return NL_EINVAL;
+    }
+    size_t key_len = term.kind == NL_TERM_OFFLINE ? t->len : strlen(".state");
+    struct label *label = add_slow((void **)&c->labels, &c->n_labels, sizeof *label);
+    if (label == NULL || (label->key = strndup(t->text + t->at, key_len)) == NULL) {
+        return NL_ENOMEM;
+    }
+    label->presence = term;
+    label->mode = t->mode;
+    label->seen = true;  // it is normal that no agent is in some state
+    c->sorted = false;
+    c->uses_presence = true;
+    c->includes_gone = c->includes_gone || t->mode != DROP;
+    return NL_OK;
+}
+
 static int read_id(struct nl_selector *c, const struct term *t, struct nl_selector_error *error) {
     struct nl_pattern pattern;
     const char *text = t->text + t->at;
@@ -338,6 +306,8 @@ static int add_group(struct nl_selector *c, const struct term *t, const char *te
     nl_selector_inside_group(group->choose);
     int rv = *text != '\0' ? nl_selector_add(group->choose, text, error) : NL_OK;
     c->uses_facts = c->uses_facts || group->choose->uses_facts;
+    c->uses_presence = c->uses_presence || group->choose->uses_presence;
+    c->includes_gone = c->includes_gone || (t->mode != DROP && group->choose->includes_gone);
     if (rv == NL_EINVAL) {
         char why[sizeof error->text];
         snprintf(why, sizeof why, "%s", error->text);
@@ -385,7 +355,8 @@ static int read_term(struct nl_selector *c, struct term *t, struct nl_selector_e
     }
     c->terms++;
     if (nl_fact_is_term(t->text + t->at, t->len)) {
-        return read_fact(c, t, error);
+        int rv = read_presence(c, t, error);
+        return rv == NL_ENOTFOUND ? read_fact(c, t, error) : rv;
     }
     return memchr(t->text + t->at, '=', t->len) != NULL ? read_label(c, t, error)
                                                         : read_id(c, t, error);
@@ -452,6 +423,10 @@ bool nl_selector_adds(const struct nl_selector *c) {
 
 bool nl_selector_uses_facts(const struct nl_selector *c) {
     return c->uses_facts;
+}
+
+bool nl_selector_uses_presence(const struct nl_selector *c) {
+    return c->uses_presence;
 }
 
 // ---- matching --------------------------------------------------------------
@@ -548,15 +523,27 @@ static bool ask_label(struct label *label, const struct nl_selector_agent *agent
     return fits;
 }
 
+// `excluding`: the selector is that of a group after "!".
+static bool ask_presence(const struct label *label, const struct nl_selector_agent *agent,
+                         bool excluding) {
+    if (agent->presence.connection == 0) {
+        return (label->mode == DROP) == excluding;
+    }
+    return nl_presence_matches(&label->presence, &agent->presence, agent->now_ms);
+}
+
 // Labels are sorted by mode and key. For each key, one of them must match.
 static void ask_labels(struct nl_selector *c, const struct nl_selector_agent *agent,
-                       enum guess guess, struct opinion *o) {
+                       enum guess guess, bool excluding, struct opinion *o) {
     bool any = false, all = true;
     for (size_t i = 0, end; i < c->n_labels; i = end) {
         const struct label *first = &c->labels[i];
         bool one = false;
         for (end = i; end < c->n_labels && compare_labels(first, &c->labels[end]) == 0; end++) {
-            one = ask_label(&c->labels[end], agent, guess) || one;
+            struct label *label = &c->labels[end];
+            bool fits = label->presence.kind != NL_TERM_NONE ? ask_presence(label, agent, excluding)
+                                                             : ask_label(label, agent, guess);
+            one = one || fits;
         }
         if (first->mode == ADD) {
             any = true;
@@ -568,7 +555,8 @@ static void ask_labels(struct nl_selector *c, const struct nl_selector_agent *ag
     say(o, ADD, any && all && !agent->retired);
 }
 
-static bool takes(struct nl_selector *c, const struct nl_selector_agent *agent, enum guess guess) {
+static bool ask(struct nl_selector *c, const struct nl_selector_agent *agent, enum guess guess,
+                bool excluding) {
     struct opinion o = {.added = c->everybody && !agent->retired};
     ask_names(c, agent->id, &o);  // also sorts the labels
     for (size_t i = 0; i < c->n_wilds; i++) {
@@ -577,17 +565,28 @@ static bool takes(struct nl_selector *c, const struct nl_selector_agent *agent, 
         wild->seen = wild->seen || fits;
         say(&o, wild->mode, fits && (wild->mode != ADD || !agent->retired));
     }
-    ask_labels(c, agent, guess, &o);
+    ask_labels(c, agent, guess, excluding, &o);
     for (size_t i = 0; i < c->n_groups; i++) {
         struct group *group = &c->groups[i];
-        bool fits = takes(group->choose, agent, AGAINST);
+        bool fits = ask(group->choose, agent, AGAINST, group->mode == DROP);
         group->seen = group->seen || fits;
         if (!fits && guess_for(group->mode, guess) == IN_FAVOR) {
-            fits = nl_selector_lacks_facts(group->choose, agent);
+            fits = group->choose->uses_facts &&
+                   ask(group->choose, agent, IN_FAVOR, group->mode == DROP);
         }
         say(&o, group->mode, fits);
     }
     return o.added && !o.dropped && !o.unkept && o.kept == c->keep_terms;
+}
+
+static bool takes(struct nl_selector *c, const struct nl_selector_agent *agent, enum guess guess) {
+    if (c->includes_gone || !nl_presence_is_gone(&agent->presence)) {
+        return ask(c, agent, guess, false);
+    }
+    // A group after "!" must still be able to exclude it, so it is asked as it is, too.
+    struct nl_selector_agent gone = *agent;
+    gone.retired = true;
+    return ask(c, agent, guess, false) && ask(c, &gone, guess, false);
 }
 
 bool nl_selector_takes(struct nl_selector *c, const struct nl_selector_agent *agent) {
@@ -651,119 +650,6 @@ bool nl_selector_idle(const struct nl_selector *c, size_t *state, char *out, siz
 }
 
 // ---- on behalf of a client -------------------------------------------------
-
-// A node parses the selector again for each page of its reply, on its event loop.
-enum { REMOTE_NAMES_MAX = 10000, REMOTE_BYTES_MAX = 256 * 1024 };
-
-static bool is_small(const struct nl_selector *c) {
-    size_t names = c->n_names, slow = c->n_wilds + c->n_labels;
-    for (size_t i = 0; i < c->n_groups; i++) {
-        const struct nl_selector *group = c->groups[i].choose;
-        names += group->n_names;
-        slow += group->n_wilds + group->n_labels;
-    }
-    return names <= REMOTE_NAMES_MAX && slow <= NL_SELECTOR_TERMS_MAX;
-}
-
-// Counts the texts in the buffer, and points `out` to them unless it is NULL.
-static size_t split(const struct nl_buf *texts, char **out) {
-    size_t n = 0;
-    for (size_t at = 0; at < texts->len; at += strlen((char *)texts->data + at) + 1, n++) {
-        if (out != NULL) {
-            out[n] = (char *)texts->data + at;
-        }
-    }
-    return n;
-}
-
-struct exported {
-    Nodelink__V1__Selector message;
-    Nodelink__V1__Label labels[NL_SELECTOR_TERMS_MAX], *label_list[NL_SELECTOR_TERMS_MAX];
-    Nodelink__V1__GroupSet groups[NL_SELECTOR_TERMS_MAX], *group_list[NL_SELECTOR_TERMS_MAX];
-    char *texts[];
-};
-
-Nodelink__V1__Selector *nl_selector_export(const struct nl_selector *c) {
-    size_t n_texts = split(&c->texts, NULL) + split(&c->limits, NULL);
-    struct exported *e = is_small(c) ? malloc(sizeof *e + n_texts * sizeof *e->texts) : NULL;
-    if (e == NULL) {
-        return NULL;
-    }
-    Nodelink__V1__Selector *m = &e->message;
-    nodelink__v1__selector__init(m);
-    m->all = c->everybody;
-    m->texts = e->texts;
-    m->n_texts = split(&c->texts, m->texts);
-    m->limits = e->texts + m->n_texts;
-    m->n_limits = split(&c->limits, m->limits);
-    m->labels = e->label_list;
-    for (size_t i = 0; i < c->n_labels; i++) {
-        if (c->labels[i].given_apart) {
-            Nodelink__V1__Label *label = m->labels[m->n_labels++] = &e->labels[i];
-            nodelink__v1__label__init(label);
-            label->key = c->labels[i].key;
-            label->value = (char *)(uintptr_t)c->labels[i].value;
-        }
-    }
-    m->groups = e->group_list;
-    for (size_t i = 0; i < c->n_groups; i++) {
-        Nodelink__V1__GroupSet *group = m->groups[m->n_groups++] = &e->groups[i];
-        nodelink__v1__group_set__init(group);
-        group->name = c->groups[i].name + 1;
-        split(&c->groups[i].choose->texts, &group->selection);  // it has one text, or none
-    }
-    if (protobuf_c_message_get_packed_size(&m->base) > REMOTE_BYTES_MAX) {
-        free(e);
-        return NULL;
-    }
-    return m;
-}
-
-struct import {
-    const Nodelink__V1__Selector *message;
-    struct nl_selector *c;
-};
-
-static const char *find_imported(void *user, const char *name) {
-    const struct import *import = user;
-    const Nodelink__V1__Selector *m = import->message;
-    bool has_space = is_small(import->c);
-    for (size_t i = 0; has_space && i < m->n_groups; i++) {
-        if (strcmp(m->groups[i]->name, name) == 0) {
-            return m->groups[i]->selection;
-        }
-    }
-    return NULL;
-}
-
-struct nl_selector *nl_selector_import(const Nodelink__V1__Selector *m) {
-    bool fits = protobuf_c_message_get_packed_size(&m->base) <= REMOTE_BYTES_MAX &&
-                m->n_labels <= NL_SELECTOR_TERMS_MAX && m->n_groups <= NL_SELECTOR_TERMS_MAX;
-    struct nl_selector *c = fits ? nl_selector_new() : NULL;
-    struct import import = {m, c};
-    struct nl_selector_error error;
-    if (c == NULL) {
-        return NULL;
-    }
-    int rv = NL_OK;
-    c->everybody = m->all;
-    nl_selector_groups(c, find_imported, &import);
-    for (size_t i = 0; rv == NL_OK && i < m->n_texts; i++) {
-        rv = nl_selector_add(c, m->texts[i], &error);
-    }
-    nl_selector_groups(c, NULL, NULL);
-    for (size_t i = 0; rv == NL_OK && i < m->n_limits; i++) {
-        rv = nl_selector_limit(c, m->limits[i], &error);
-    }
-    for (size_t i = 0; rv == NL_OK && i < m->n_labels; i++) {
-        rv = nl_selector_narrow(c, m->labels[i]->key, m->labels[i]->value);
-    }
-    if (rv != NL_OK || !is_small(c)) {
-        nl_selector_free(c);
-        return NULL;
-    }
-    return c;
-}
 
 // How many patterns, labels and groups have matched an agent so far.
 static size_t count_seen(const struct nl_selector *c) {

@@ -9,6 +9,10 @@
 // A term about a host fact (fact.h) combines like a label, except that every plain or "&" term with
 // < or > must match. An agent without facts is selected only if its facts could not change that.
 //
+// Terms about an agent's state (presence.h) combine in the same way, but never exclude an agent
+// whose state the caller leaves out. An ephemeral agent that is gone counts as retired, unless the
+// selector has such a term without "!".
+//
 // Call nl_selector_takes once for each agent. After that, the selector also knows which names match
 // no agent. Not thread-safe.
 #ifndef NODELINK_COMMON_SELECTOR_SELECTOR_H
@@ -19,6 +23,7 @@
 #include <stddef.h>
 
 #include "common/base/buf.h"
+#include "common/selector/presence.h"
 
 enum {
     NL_SELECTOR_NAMES_MAX = 100000,  // total names that ranges expand to
@@ -39,6 +44,7 @@ struct nl_selector_agent {
     bool retired;                          // out of service: matches only its exact name
     const Nodelink__V1__HostFacts *facts;  // NULL: not known
     uint64_t now_ms;                       // wall clock, for its uptime
+    struct nl_presence presence;
 };
 
 // Whether the text is a selector rather than a single id.
@@ -69,6 +75,8 @@ void nl_selector_everybody(struct nl_selector *c);
 bool nl_selector_adds(const struct nl_selector *c);
 // Whether any term, also inside a group, is about a host fact.
 bool nl_selector_uses_facts(const struct nl_selector *c);
+// The same for terms about an agent's state.
+bool nl_selector_uses_presence(const struct nl_selector *c);
 
 // Whether the agent matches.
 bool nl_selector_takes(struct nl_selector *c, const struct nl_selector_agent *agent);

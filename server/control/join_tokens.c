@@ -34,6 +34,7 @@ static void create_done(struct nl_control_op *op, struct nl_outcome outcome,
     reply.id = parts.id;
     reply.token = op->text;
     reply.expires_ms = outcome.value;
+    reply.ephemeral_ms = ((const Nodelink__V1__CreateJoinTokenRequest *)op->request)->ephemeral_ms;
     nl_rpc_call_reply(op->call, &reply.base);
 }
 
@@ -77,7 +78,15 @@ void nl_control_create_join_token(struct nl_rpc_call *call, void *user, Protobuf
     }
     op->what = "the join token";
     op->write_done = create_done;
+    if (request->ephemeral_ms > NL_STATE_EPHEMERAL_MAX_MS) {
+        nl_control_op_fail(op, NL_RPC_INVALID_ARGUMENT,
+                           "the join token is not valid: ephemeral agents can be kept for at most "
+                           "30 days");
+        return;
+    }
     if (!nl_control_all_know(op, NL_STATE_RULES_JOIN, "join tokens") ||
+        (request->ephemeral_ms != 0 &&
+         !nl_control_all_know(op, NL_STATE_RULES_PLANS, "ephemeral join tokens")) ||
         !nl_control_new_pinned_secret(op, "join token", "hosts", &parts)) {
         return;
     }
@@ -88,6 +97,7 @@ void nl_control_create_join_token(struct nl_rpc_call *call, void *user, Protobuf
     m.secret_sha256 = (ProtobufCBinaryData){sizeof hash, hash};
     m.n_labels = request->n_labels;
     m.labels = request->labels;
+    m.ephemeral_ms = request->ephemeral_ms;
     m.uses = request->uses != 0 ? request->uses : USES_DEFAULT;
     m.valid_ms = request->valid_ms != 0 ? request->valid_ms : VALID_DEFAULT_MS;
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
@@ -115,6 +125,7 @@ static void list_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *heade
             record->uses = token->uses;
             record->expires_ms = token->expires_ms;
             record->created_ms = token->created_ms;
+            record->ephemeral_ms = token->ephemeral_ms;
             list[reply.n_tokens++] = record;
         }
         reply.header = header;

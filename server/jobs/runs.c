@@ -7,10 +7,12 @@
 #include <time.h>
 
 #include "cluster/state/rights.h"
+#include "cluster/state/run_guards.h"
 #include "common/base/clock.h"
 #include "common/base/err.h"
 #include "common/base/log.h"
 #include "common/proto/messages.h"
+#include "common/proto/runs.h"
 #include "server/jobs/job_access.h"
 #include "server/jobs/rollout.h"
 #include "server/jobs/schedule_times.h"
@@ -23,7 +25,8 @@ enum {
     SURE_MS = 1000,   // how long that must last, to hear the other clocks again
     LINES = 20,
     LINES_PERIOD_MS = 1000,
-    WAITED_MS = 60000,  // a time due this long before no_room_since_ms counts as waiting
+    ARRIVALS_MS = 1000,  // hosts that join or boot within this time share a run
+    WAITED_MS = 60000,   // a time due this long before no_room_since_ms counts as waiting
 };
 
 struct nl_runs {
@@ -219,9 +222,61 @@ int nl_runs_command(struct nl_server *server, const Nodelink__V1__ScheduleRecord
     return NL_OK;
 }
 
+static bool awaits_any(const struct nl_state *state, const Nodelink__V1__ScheduleRecord *record) {
+    const struct nl_agent *agent = nl_state_agent_next(state, NULL);
+    while (agent != NULL && !nl_schedule_awaits(record, agent)) {
+        agent = nl_state_agent_next(state, agent->id);
+    }
+    return agent != NULL;
+}
+
+// NL_EAGAIN while another run holds the lock; NL_ENOMEM.
+static int check_lock(const struct nl_state *state, const Nodelink__V1__RunPlan *plan) {
+    enum nl_outcome_code code;
+    char why[NL_RUN_OBSTACLE_WHY];
+    int rv = nl_run_obstacle(state, plan, &code, why);
+    return rv == NL_OK && code == NL_OUTCOME_LOCKED ? NL_EAGAIN : rv;
+}
+
+// As nl_runs_command, for the hosts that have joined or booted. NL_EAGAIN: they have to wait.
+static int trigger_command(const struct nl_server *server,
+                           const Nodelink__V1__ScheduleRecord *record,
+                           Nodelink__V1__ScheduleFire *m, char *error, size_t error_size) {
+    const struct nl_state *state = nl_cluster_state(server->cluster);
+    const Nodelink__V1__RunPlan *plan = record->schedule->plan;
+    nodelink__v1__schedule_fire__init(m);
+    int rv = check_lock(state, plan);
+    if (rv == NL_OK && awaits_any(state, record)) {
+        rv = check_command(state, plan->spec, error, error_size);
+        rv = rv == NL_OK
+                 ? nl_schedule_arrivals(state, record, &m->agents, &m->n_agents, error, error_size)
+                 : rv;
+    }
+    if (rv == NL_OK && m->n_agents > 0) {
+        rv = plan_now(state, *record->schedule, m, error, error_size);
+        rv = rv == NL_OK && m->plan != NULL ? check_lock(state, m->plan) : rv;
+        rv = rv == NL_OK ? room_for(server, m->spec != NULL ? m->spec : plan->spec, m->n_agents,
+                                    error, error_size)
+                         : rv;
+    }
+    if (rv != NL_OK && rv != NL_EINVAL) {
+        nl_runs_command_close(m);
+        return rv;
+    }
+    m->name = record->name;
+    m->version = record->version;
+    m->planned_ms = nl_cluster_wall_ms(server->cluster);
+    m->arrivals_after = record->arrival;
+    m->arrivals_until = nl_state_last_arrival(state);
+    m->replan = rv == NL_OK && m->n_agents == 0;
+    m->reason = nl_message_text(rv == NL_EINVAL ? error : NULL);
+    return NL_OK;
+}
+
 // The id is deterministic, so every leader proposes the same one.
-static void make_run_id(const Nodelink__V1__ScheduleRecord *record, char out[NL_STATE_ID_MAX]) {
-    time_t at = (time_t)(record->next_ms / 1000);
+static void make_run_id(const Nodelink__V1__ScheduleRecord *record, uint64_t due_ms,
+                        char out[NL_STATE_ID_MAX]) {
+    time_t at = (time_t)(due_ms / 1000);
     struct tm tm;
     char text[32];
     strftime(text, sizeof text, "%Y%m%dT%H%M%SZ", gmtime_r(&at, &tm));
@@ -233,7 +288,9 @@ static void fire(struct nl_runs *runs, const Nodelink__V1__ScheduleRecord *recor
     Nodelink__V1__ScheduleFire m;
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
     char error[512] = "", id[NL_STATE_ID_MAX];
-    int rv = nl_runs_command(runs->server, record, NULL, &m, error, sizeof error);
+    int rv = nl_schedule_is_trigger(record->schedule)
+                 ? trigger_command(runs->server, record, &m, error, sizeof error)
+                 : nl_runs_command(runs->server, record, NULL, &m, error, sizeof error);
     runs->waits = runs->waits || rv == NL_EFULL;
     if (rv == NL_EINVAL || rv == NL_EFULL) {
         nl_log_limited(
@@ -244,7 +301,7 @@ static void fire(struct nl_runs *runs, const Nodelink__V1__ScheduleRecord *recor
     if (rv != NL_OK) {
         return;
     }
-    make_run_id(record, id);
+    make_run_id(record, m.planned_ms, id);
     m.run_id = m.reason[0] == '\0' && !m.replan ? id : m.run_id;
     command.body_case = NODELINK__V1__COMMAND__BODY_SCHEDULE_FIRE;
     command.schedule_fire = &m;
@@ -270,6 +327,26 @@ static void fire_all(struct nl_runs *runs, uint64_t now_ms) {
     runs->no_room_since_ms = !runs->waits                  ? 0
                              : runs->no_room_since_ms == 0 ? now_ms
                                                            : runs->no_room_since_ms;
+}
+
+static void fire_triggers(struct nl_runs *runs, uint64_t now_ms) {
+    const struct nl_state *state = nl_cluster_state(runs->server->cluster);
+    const Nodelink__V1__ScheduleRecord *record = NULL;
+    uint64_t begun = nl_clock_mono_ms();
+    while ((record = nl_state_trigger_next(state, record)) != NULL &&
+           runs->in_flight < IN_FLIGHT_MAX) {
+        uint64_t apart_ms =
+            now_ms > record->arrival_ms ? now_ms - record->arrival_ms : record->arrival_ms - now_ms;
+        if (record->arrival == nl_state_last_arrival(state) || apart_ms < ARRIVALS_MS) {
+            continue;
+        }
+        uint32_t before = runs->in_flight;
+        fire(runs, record);
+        // A schedule that has to wait must not end the turn, or it would block the later ones.
+        if (runs->in_flight > before && nl_clock_mono_ms() - begun >= TURN_MS) {
+            break;
+        }
+    }
 }
 
 // ---- time and changes --------------------------------------------------------
@@ -305,6 +382,7 @@ static void look(struct nl_runs *runs) {
         nl_cluster_rules(cluster, NULL) >= NL_STATE_RULES_RUNS && !rewind_clock(runs, now_ms)) {
         go_on(runs, now_ms);
         fire_all(runs, now_ms);
+        fire_triggers(runs, now_ms);
     }
 }
 

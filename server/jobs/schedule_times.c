@@ -136,6 +136,7 @@ struct search {
     struct nl_who owner;
     struct nl_selector *choose;
     struct nl_selector *of_job;  // where the saved job may run; NULL: on all agents
+    const Record *trigger;       // only the agents that it awaits; or NULL
     // Why an agent that matches only by its own labels was left out.
     char untrusted[NL_SELECTOR_TRUST_WHY];
 };
@@ -143,7 +144,8 @@ struct search {
 static bool is_usable(struct search *s, const struct nl_agent *agent) {
     const Nodelink__V1__TaskSpec *spec = s->plan->spec, *verify = s->plan->verify;
     const struct nl_wish wish = {.verb = nl_access_verb(spec), .agent = agent->id, .spec = spec};
-    return nl_selection_takes(s->choose, agent) &&
+    return (s->trigger == NULL || nl_schedule_awaits(s->trigger, agent)) &&
+           nl_selection_takes(s->choose, agent) &&
            (s->of_job == NULL || nl_selection_takes(s->of_job, agent)) &&
            nl_access_allows(s->state, &s->owner, &wish, NULL, NULL) &&
            (verify == NULL || nl_owner_may_start(s->state, verify, agent->id, NULL)) &&
@@ -177,17 +179,14 @@ static int search_index(struct search *s, const struct nl_host_index *index, cha
     return rv;
 }
 
-int nl_schedule_agents(const struct nl_state *state, const Nodelink__V1__Schedule *schedule,
-                       char ***ret, size_t *ret_n, char *error, size_t error_size) {
-    return nl_schedule_agents_in(state, NULL, schedule, ret, ret_n, error, error_size);
-}
-
-int nl_schedule_agents_in(const struct nl_state *state, const struct nl_host_index *index,
-                          const Nodelink__V1__Schedule *schedule, char ***ret, size_t *ret_n,
-                          char *error, size_t error_size) {
+static int find_agents(const struct nl_state *state, const struct nl_host_index *index,
+                       const Record *trigger, const Nodelink__V1__Schedule *schedule, char ***ret,
+                       size_t *ret_n, char *error, size_t error_size) {
     const Nodelink__V1__JobSet *job = nl_state_job(state, schedule->plan->spec->job);
-    struct search s = {
-        .state = state, .plan = schedule->plan, .owner = nl_schedule_owner(schedule)};
+    struct search s = {.state = state,
+                       .plan = schedule->plan,
+                       .owner = nl_schedule_owner(schedule),
+                       .trigger = trigger};
     *ret = NULL;
     *ret_n = 0;
     int rv = nl_selection_read(state, schedule->selection, &s.choose, error, error_size);
@@ -204,4 +203,20 @@ int nl_schedule_agents_in(const struct nl_state *state, const struct nl_host_ind
     nl_selector_free(s.choose);
     nl_selector_free(s.of_job);
     return rv;
+}
+
+int nl_schedule_agents(const struct nl_state *state, const Nodelink__V1__Schedule *schedule,
+                       char ***ret, size_t *ret_n, char *error, size_t error_size) {
+    return nl_schedule_agents_in(state, NULL, schedule, ret, ret_n, error, error_size);
+}
+
+int nl_schedule_agents_in(const struct nl_state *state, const struct nl_host_index *index,
+                          const Nodelink__V1__Schedule *schedule, char ***ret, size_t *ret_n,
+                          char *error, size_t error_size) {
+    return find_agents(state, index, NULL, schedule, ret, ret_n, error, error_size);
+}
+
+int nl_schedule_arrivals(const struct nl_state *state, const Record *record, char ***ret,
+                         size_t *ret_n, char *error, size_t error_size) {
+    return find_agents(state, NULL, record, record->schedule, ret, ret_n, error, error_size);
 }

@@ -33,6 +33,9 @@ int nl_schedule_agents(const struct nl_state *state, const Nodelink__V1__Schedul
 int nl_schedule_agents_in(const struct nl_state *state, const struct nl_host_index *index,
                           const Nodelink__V1__Schedule *schedule, char ***ret, size_t *ret_n,
                           char *error, size_t error_size);
+// As nl_schedule_agents, but only those that have joined or booted (nl_schedule_awaits).
+int nl_schedule_arrivals(const struct nl_state *state, const Nodelink__V1__ScheduleRecord *record,
+                         char ***ret, size_t *ret_n, char *error, size_t error_size);
 
 // Sets m->dropped to the hosts that the selector names, outside of groups, and that are not among
 // m->agents, which must still be in the order of nl_schedule_agents. The array is one owned block.

@@ -11,7 +11,8 @@ static const char *find_group(void *user, const char *name) {
     return group != NULL ? group->selection : NULL;
 }
 
-static int read_text(struct nl_selector *choose, const char *text, bool has_facts,
+// `state` is NULL if the selector is only validated.
+static int read_text(struct nl_selector *choose, const char *text, const struct nl_state *state,
                      struct nl_selector **ret, char *error, size_t error_size) {
     struct nl_selector_error why;
     int rv = choose == NULL ? NL_ENOMEM : nl_selector_add(choose, text, &why);
@@ -24,10 +25,18 @@ static int read_text(struct nl_selector *choose, const char *text, bool has_fact
             "agents '%.200s': the selector only excludes agents; add a term that includes some",
             text);
         rv = NL_EINVAL;
-    } else if (rv == NL_OK && nl_selector_uses_facts(choose) && !has_facts) {
+    } else if (rv == NL_OK && nl_selector_uses_facts(choose) && state != NULL &&
+               !nl_state_is_safe(state)) {
         snprintf(error, error_size,
                  "agents '%.200s': some nodes are too old to select by host facts; upgrade all "
                  "nodes first",
+                 text);
+        rv = NL_EINVAL;
+    } else if (rv == NL_OK && nl_selector_uses_presence(choose) && state != NULL &&
+               !nl_state_has_plans(state)) {
+        snprintf(error, error_size,
+                 "agents '%.200s': some nodes are too old to select by .state or .offline; upgrade "
+                 "all nodes first",
                  text);
         rv = NL_EINVAL;
     }
@@ -45,7 +54,7 @@ int nl_selection_read(const struct nl_state *state, const char *text, struct nl_
     if (choose != NULL) {
         nl_selector_kept_groups(choose, find_group, (void *)(uintptr_t)state);
     }
-    return read_text(choose, text, nl_state_is_safe(state), ret, error, error_size);
+    return read_text(choose, text, state, ret, error, error_size);
 }
 
 int nl_selection_of_group(const char *text, struct nl_selector **ret, char *error,
@@ -54,14 +63,21 @@ int nl_selection_of_group(const char *text, struct nl_selector **ret, char *erro
     if (choose != NULL) {
         nl_selector_inside_group(choose);
     }
-    return read_text(choose, text, true, ret, error, error_size);
+    return read_text(choose, text, NULL, ret, error, error_size);
 }
 
 static struct nl_selector_agent describe(const struct nl_selector *selector,
                                          const struct nl_agent *agent) {
     struct nl_selector_agent asked = {
         .id = agent->id, .retired = agent->tokens == 0, .facts = agent->facts};
-    asked.now_ms = nl_selector_uses_facts(selector) ? nl_clock_wall_ms() : 0;
+    bool timed = nl_selector_uses_facts(selector) || nl_selector_uses_presence(selector);
+    asked.now_ms = timed ? nl_clock_wall_ms() : 0;
+    asked.presence =
+        (struct nl_presence){.connection = (Nodelink__V1__AgentConnection)agent->connection,
+                             .paused = agent->paused != NULL,
+                             .ephemeral = agent->ephemeral_ms != 0,
+                             .created_ms = agent->created_ms,
+                             .disconnected_ms = agent->disconnected_ms};
     asked.labels = nl_agent_labels(agent, &asked.n_labels);
     return asked;
 }

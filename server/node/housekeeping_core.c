@@ -13,13 +13,13 @@
 enum { AGAIN_MS = 1000, PRUNE_MAX = 250, PART_OF_FAILED = 10 };
 enum { SPARED_MS_MAX = 600000 };
 
-enum kind { AGENT_UNREACHABLE, AGENT_LOST, TASK_WAITED, TASK_DEADLINE, TASK_SILENT };
+enum kind { AGENT_UNREACHABLE, AGENT_LOST, AGENT_EXPIRED, TASK_WAITED, TASK_DEADLINE, TASK_SILENT };
 
 struct due {
     uint64_t at_ms, first_at_ms;
     enum kind kind;
-    uint64_t epoch;  // of the agent
-    size_t place;    // in the heap
+    uint64_t epoch, serial;  // of the agent
+    size_t place;            // in the heap
     UT_hash_handle hh;
     char id[];
 };
@@ -119,7 +119,7 @@ static struct due *push(struct nl_housekeeper *hk, uint64_t at_ms, enum kind kin
 }
 
 static bool is_of_agent(const struct due *due) {
-    return due->kind == AGENT_UNREACHABLE || due->kind == AGENT_LOST;
+    return due->kind == AGENT_UNREACHABLE || due->kind == AGENT_LOST || due->kind == AGENT_EXPIRED;
 }
 
 static void drop(struct nl_housekeeper *hk, struct due *due) {
@@ -140,7 +140,12 @@ static void drop(struct nl_housekeeper *hk, struct due *due) {
 
 static int push_agent(struct nl_housekeeper *hk, uint64_t at_ms, enum kind kind,
                       const struct nl_agent *agent) {
-    return push(hk, at_ms, kind, agent->id, agent->epoch) != NULL ? NL_OK : NL_ENOMEM;
+    struct due *due = push(hk, at_ms, kind, agent->id, agent->epoch);
+    if (due == NULL) {
+        return NL_ENOMEM;
+    }
+    due->serial = agent->serial;
+    return NL_OK;
 }
 
 static int push_task(struct nl_housekeeper *hk, uint64_t at_ms, enum kind kind,
@@ -166,6 +171,14 @@ static int watch_agent(struct nl_housekeeper *hk, uint64_t now,
         rv = push_agent(hk, lost_at, AGENT_LOST, agent);
     }
     return rv;
+}
+
+static int watch_ephemeral(struct nl_housekeeper *hk, uint64_t lost_at_ms,
+                           const struct nl_agent *agent) {
+    bool gone = agent->connection == NL_AGENT_LOST || agent->connection == NL_AGENT_NEVER_CONNECTED;
+    return gone && agent->ephemeral_ms != 0
+               ? push_agent(hk, lost_at_ms + agent->ephemeral_ms, AGENT_EXPIRED, agent)
+               : NL_OK;
 }
 
 static uint64_t later(uint64_t now, uint64_t ms) {
@@ -205,6 +218,7 @@ int nl_housekeeper_lead(struct nl_housekeeper *hk, uint64_t now_ms,
     const struct nl_agent *agent = nl_state_agent_next(state, NULL);
     for (; rv == NL_OK && agent != NULL; agent = nl_state_agent_next(state, agent->id)) {
         rv = watch_agent(hk, now_ms, times, agent);
+        rv = rv == NL_OK ? watch_ephemeral(hk, now_ms + times->disconnect_grace_ms, agent) : rv;
         const struct nl_task *task = NULL;
         while (rv == NL_OK && (task = nl_state_agent_task_next(state, agent, task)) != NULL) {
             rv = watch_task(hk, now_ms, times, task);
@@ -217,7 +231,13 @@ int nl_housekeeper_on_agent(struct nl_housekeeper *hk, uint64_t now_ms,
                             const struct nl_housekeeping_times *times, const struct nl_agent *agent,
                             enum nl_agent_connection old) {
     bool left = agent->connection == NL_AGENT_DISCONNECTED && old != NL_AGENT_DISCONNECTED;
-    return hk->leading && left ? watch_agent(hk, now_ms, times, agent) : NL_OK;
+    if (!hk->leading || agent->connection == old) {
+        return NL_OK;
+    }
+    // A host that has just joined gets the grace period to connect.
+    bool joined = old == 0 || old == NL_AGENT_DELETED;
+    return left ? watch_agent(hk, now_ms, times, agent)
+                : watch_ephemeral(hk, now_ms + (joined ? times->disconnect_grace_ms : 0), agent);
 }
 
 int nl_housekeeper_on_task(struct nl_housekeeper *hk, uint64_t now_ms,
@@ -242,9 +262,30 @@ void nl_housekeeper_on_backlog(struct nl_housekeeper *hk, uint64_t now_ms,
 
 // ---- judgements ------------------------------------------------------------
 
+static bool judge_ephemeral(const struct due *due, const struct nl_agent *agent,
+                            struct nl_judgement *ret) {
+    if (agent == NULL || agent->ephemeral_ms == 0 || agent->serial != due->serial ||
+        agent->epoch != due->epoch) {
+        return false;
+    }
+    nodelink__v1__agent_delete__init(&ret->body.deletion);
+    ret->body.deletion.agent_id = agent->id;
+    ret->body.deletion.busy = true;
+    ret->body.deletion.expired_serial = agent->serial;
+    ret->body.deletion.expired_epoch = agent->epoch;
+    ret->command.body_case = NODELINK__V1__COMMAND__BODY_AGENT_DELETE;
+    ret->command.agent_delete = &ret->body.deletion;
+    ret->agent_id = agent->id;
+    ret->what = "ephemeral agent expired";
+    return true;
+}
+
 static bool judge_agent(const struct due *due, const struct nl_state *state,
                         struct nl_judgement *ret) {
     const struct nl_agent *agent = nl_state_agent(state, due->id);
+    if (due->kind == AGENT_EXPIRED) {
+        return judge_ephemeral(due, agent, ret);
+    }
     bool lost = due->kind == AGENT_LOST;
     if (agent == NULL || agent->epoch != due->epoch ||
         !(agent->connection == NL_AGENT_DISCONNECTED ||
@@ -295,19 +336,28 @@ static bool judge_task(const struct due *due, const struct nl_state *state,
 }
 
 static uint64_t spared_until(const struct nl_housekeeper *hk, const struct due *due) {
-    if (due->kind != AGENT_LOST && due->kind != TASK_SILENT) {
+    if (due->kind != AGENT_LOST && due->kind != AGENT_EXPIRED && due->kind != TASK_SILENT) {
         return 0;
     }
     uint64_t latest = later(due->first_at_ms, SPARED_MS_MAX);
     return hk->spare_until_ms < latest ? hk->spare_until_ms : latest;
 }
 
+// A paused agent is kept, and expires when it is resumed.
+static bool is_kept(const struct due *due, const struct nl_state *state) {
+    const struct nl_agent *agent =
+        due->kind == AGENT_EXPIRED ? nl_state_agent(state, due->id) : NULL;
+    return agent != NULL && agent->serial == due->serial && agent->epoch == due->epoch &&
+           agent->paused != NULL;
+}
+
 bool nl_housekeeper_next(struct nl_housekeeper *hk, uint64_t now_ms, const struct nl_state *state,
                          struct nl_judgement *ret) {
     while (hk->count > 0 && hk->heap[0]->at_ms <= now_ms) {
         struct due *due = hk->heap[0];
-        if (spared_until(hk, due) > now_ms) {
-            due->at_ms = spared_until(hk, due);
+        uint64_t until_ms = is_kept(due, state) ? now_ms + AGAIN_MS : spared_until(hk, due);
+        if (until_ms > now_ms) {
+            due->at_ms = until_ms;
             sift_down(hk, 0);
             continue;
         }

@@ -48,6 +48,7 @@ struct nl_judgement {
     Nodelink__V1__Command command;
     union {
         Nodelink__V1__AgentTimeout timeout;
+        Nodelink__V1__AgentDelete deletion;
         Nodelink__V1__TaskExpire expire;
     } body;
     const char *agent_id, *task_id;  // for the log; NULL

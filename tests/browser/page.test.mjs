@@ -270,6 +270,18 @@ test("sets a schedule, runs it now, removes it; the activity has it", async () =
   await page.getByText("SetSchedule nightly").first().waitFor();
 });
 
+test("creates a schedule that runs at boot", async () => {
+  const page = await tab("#/schedules/new");
+  await page.getByLabel("Name", { exact: true }).fill("mount");
+  await page.getByLabel(/^Start/).selectOption("boot");
+  await page.getByLabel("Time zone").waitFor({ state: "hidden" });
+  await page.getByLabel("Target agents").fill("a4");
+  await page.getByLabel("Command (runs in /bin/sh)").fill("true");
+  await page.getByRole("button", { name: "Save schedule" }).click();
+  await page.getByText("on boot").waitFor();
+  nl(["schedule", "remove", "mount"]);
+});
+
 test("shows that a schedule is failing, and why", async () => {
   nl(["schedule", "add", "broken", "--every", "1s", "role=nobody", "--", "true"]);
   try {

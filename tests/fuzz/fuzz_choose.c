@@ -49,8 +49,9 @@ static void ask(const char *text) {
         return;
     }
     for (size_t i = 0; i < sizeof ids / sizeof ids[0]; i++) {
-        struct nl_selector_agent agent = {ids[i], labels, i % 2, i == 3, i < 2 ? &facts : NULL,
-                                          5000};
+        struct nl_selector_agent agent = {
+            ids[i], labels, i % 2, i == 3, i < 2 ? &facts : NULL, 5000, .presence = {0}};
+        agent.presence.connection = (Nodelink__V1__AgentConnection)(i % 6);
         bool taken = nl_selector_takes(c, &agent);
         require(!taken || nl_selector_adds(c));
         require(taken == nl_selector_takes(c, &agent));

@@ -194,6 +194,7 @@ KINDS = {
             "timezone": Row("UTC+1", "UTC+2", CRON),
             "every_ms": required(36000000, 72000000),
             "at_ms": required(FUTURE_MS, FUTURE_MS + 1000, {"every_ms": OMIT}),
+            "when": required("join", "boot", {"every_ms": OMIT}),
             "selection": required("a2", "a*"),
             "missed": Row("skip", "all"),
             "overlap": Row("allow", "skip_host"),

@@ -3,6 +3,7 @@
 
 #include "common/base/err.h"
 #include "common/base/text.h"
+#include "common/config/value.h"
 #include "common/json/view.h"
 #include "common/proto/labels.h"
 #include "common/term/columns.h"
@@ -13,6 +14,7 @@
 struct options {
     struct nl_arg_list labels;
     uint64_t uses, expires_ms;
+    const char *ephemeral;
 };
 
 #define ARG(f) offsetof(struct options, f)
@@ -22,6 +24,9 @@ static const struct nl_arg CREATE_ARGS[] = {
     {"uses", 0, NL_ARG_U64, ARG(uses), "N", "1", "Number of hosts that can join with the token"},
     {"expires", 0, NL_ARG_DURATION, ARG(expires_ms), "DURATION", "1h",
      "How long the token is valid"},
+    {"ephemeral", 0, NL_ARG_STRING, ARG(ephemeral), "DURATION", NULL,
+     "For hosts that come and go: skip their agents while they are lost, and delete them after "
+     "this time"},
     {0},
 };
 static const struct nl_arg NO_ARGS[] = {{0}};
@@ -32,6 +37,11 @@ static int create(struct nl_cli *cli, const struct options *o, const struct nl_l
     Nodelink__V1__CreateJoinTokenRequest request = NODELINK__V1__CREATE_JOIN_TOKEN_REQUEST__INIT;
     request.uses = (uint32_t)o->uses;
     request.valid_ms = o->expires_ms;
+    if (o->ephemeral != NULL &&
+        (nl_parse_duration_ms(o->ephemeral, &request.ephemeral_ms) != NL_OK ||
+         request.ephemeral_ms == 0)) {
+        return nl_cli_usage(cli, "--ephemeral needs a duration greater than 0, such as 30m");
+    }
     request.n_labels = labels->count;
     request.labels = labels->pointers;
     struct nl_client_call call = {
@@ -39,9 +49,17 @@ static int create(struct nl_cli *cli, const struct options *o, const struct nl_l
     int rc = NL_EXIT_OK;
     ProtobufCMessage *message = nl_cli_call(cli, &call, "create a join token", &rc);
     const Nodelink__V1__CreateJoinTokenReply *reply = (const void *)message;
-    if (reply != NULL &&
-        !nl_output_value(cli, json_pack("{s:s, s:s, s:I}", "id", reply->id, "token", reply->token,
-                                        "expires_ms", (json_int_t)reply->expires_ms))) {
+    if (reply != NULL && reply->ephemeral_ms != request.ephemeral_ms) {
+        static const struct nl_failure too_old = {.code = "FAILED_PRECONDITION",
+                                                  .outcome = "failed"};
+        nl_cli_fail(cli, &too_old,
+                    "the node is too old for --ephemeral; upgrade all nodes. Join token %s was "
+                    "created, but is not shown and cannot be used",
+                    reply->id);
+        rc = NL_EXIT_FAILED;
+    } else if (reply != NULL && !nl_output_value(cli, json_pack("{s:s, s:s, s:I}", "id", reply->id,
+                                                                "token", reply->token, "expires_ms",
+                                                                (json_int_t)reply->expires_ms))) {
         puts(reply->token);
         nl_cli_confirm(cli, "Created join token %s. It is shown only once.", reply->id);
     }
@@ -67,14 +85,15 @@ static int run_create(struct nl_cli *cli, const struct nl_operands *operands, co
 // ---- list ----------------------------------------------------------------------
 
 static json_t *to_json(const Nodelink__V1__JoinToken *token) {
-    return json_pack("{s:s, s:o, s:i, s:i, s:I, s:I}", "id", token->id, "labels",
+    return json_pack("{s:s, s:o, s:i, s:i, s:I, s:I, s:I}", "id", token->id, "labels",
                      nl_json_labels(token->labels, token->n_labels), "uses", (int)token->uses,
                      "uses_max", (int)token->uses_max, "expires_ms", (json_int_t)token->expires_ms,
-                     "created_ms", (json_int_t)token->created_ms);
+                     "created_ms", (json_int_t)token->created_ms, "ephemeral_ms",
+                     (json_int_t)token->ephemeral_ms);
 }
 
 static void add_row(struct nl_table *table, const Nodelink__V1__JoinToken *token) {
-    char expires[32], labels[512];
+    char expires[32], labels[512], ephemeral[32] = "-";
     const Nodelink__V1__Agent as_agent = {.n_labels = token->n_labels, .labels = token->labels};
     nl_text_time(expires, token->expires_ms);
     nl_agent_labels_text(&as_agent, labels, sizeof labels);
@@ -82,9 +101,13 @@ static void add_row(struct nl_table *table, const Nodelink__V1__JoinToken *token
     nl_table_add(table, "%" PRIu32 " of %" PRIu32, token->uses, token->uses_max);
     nl_table_add(table, "%s", expires);
     nl_table_add(table, "%s", labels);
+    if (token->ephemeral_ms != 0) {
+        nl_text_duration(ephemeral, token->ephemeral_ms);
+    }
+    nl_table_add(table, "%s", ephemeral);
 }
 
-static const char *const TITLES[] = {"ID", "USED", "EXPIRES", "LABELS", NULL};
+static const char *const TITLES[] = {"ID", "USED", "EXPIRES", "LABELS", "EPHEMERAL", NULL};
 
 static void print_list(const struct nl_cli *cli, const Nodelink__V1__ListJoinTokensReply *reply) {
     struct nl_table table;

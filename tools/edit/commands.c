@@ -69,6 +69,7 @@
     F("timezone", 0, ONE, "NAME", "timezone", VALUE) \
     F("every", 0, ONE, "DURATION", "every_ms", VALUE) \
     F("at", 0, ONE, "WHEN", "at_ms", TIME) \
+    F("when", 0, ONE, "join|boot", "when", NAME) \
     F("missed", 0, ONE, "once|skip|all", "missed", NAME) \
     F("overlap", 0, ONE, "forbid|allow|replace|skip-host", "overlap", NAME) \
     ON_FLAG(F) \

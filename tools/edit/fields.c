@@ -65,7 +65,7 @@ json_t *nl_field_get(const struct nl_fields *fields, const char *path) {
 
 static void remove_alternatives(json_t *object, const char *key) {
     static const char *const COMMANDS[] = {"cmd", "argv", "script", "job", NULL};
-    static const char *const TIMES[] = {"cron", "every_ms", "at_ms", NULL};
+    static const char *const TIMES[] = {"cron", "every_ms", "at_ms", "when", NULL};
     static const char *const PAUSES[] = {"pause_ms", "ask", NULL};
     static const char *const *const GROUPS[] = {COMMANDS, TIMES, PAUSES};
     if (nl_args_among(key, COMMANDS)) {

@@ -182,7 +182,8 @@ static int add_schedules(struct report *r) {
     for (size_t i = 0; reply != NULL && i < reply->n_schedules; i++) {
         const Nodelink__V1__ScheduleRecord *record = reply->schedules[i];
         enum nl_schedule_health health = nl_schedule_health(record, reply->now_ms);
-        bool over = record->next_ms == 0 && record->last_ms != 0 && record->last_ms < r->since_ms;
+        bool over =
+            nl_schedule_is_over(record) && record->last_ms != 0 && record->last_ms < r->since_ms;
         const char *reason = nl_schedule_health_reason(record, reply->now_ms);
         const char *recorded = json_string_value(json_object_get(r->explained, record->name));
         if (health >= NL_SCHEDULE_LATE && !over &&

@@ -23,7 +23,7 @@
 
 struct options {
     struct nl_run_options run;  // must be first; the flags of `run` that apply here
-    const char *cron, *timezone, *at, *missed, *overlap, *job, *owner;
+    const char *cron, *timezone, *at, *when, *missed, *overlap, *job, *owner;
     struct nl_arg_list parameters;
     uint64_t every_ms;
 };
@@ -39,6 +39,8 @@ static const struct nl_arg ADD_ARGS[] = {
     {"every", 0, NL_ARG_DURATION, ARG(every_ms), "DURATION", NULL, "Run at this interval"},
     {"at", 0, NL_ARG_STRING, ARG(at), "WHEN", NULL,
      "Run once, after this duration or at this time (2026-11-24T06:00:00Z)"},
+    {"when", 0, NL_ARG_STRING, ARG(when), "join|boot", NULL,
+     "Run on each host once when it first connects (join), or also after each reboot (boot)"},
     {"missed", 0, NL_ARG_STRING, ARG(missed), "once|skip|all", NULL,
      "What to do about times missed while the cluster was down: one run for all (once, the "
      "default), none (skip), or one for each, in order (all)"},
@@ -74,6 +76,7 @@ static const struct nl_arg ADD_ARGS[] = {
 };
 
 // Indexed by the protocol's enum values.
+static const char *const WHEN[] = {"time", "join", "boot", NULL};
 static const char *const MISSED[] = {"once", "skip", "all", NULL};
 static const char *const OVERLAP[] = {"forbid", "allow", "replace", "skip-host", NULL};
 
@@ -123,8 +126,9 @@ int nl_run_read_at(const struct nl_cli *cli, const char *at, const char *zone, u
 
 static int read_times(const struct nl_cli *cli, const struct options *o,
                       Nodelink__V1__Schedule *ret) {
-    if ((o->cron != NULL) + (o->every_ms != 0) + (o->at != NULL) != 1) {
-        return nl_cli_usage(cli, "give exactly one of --cron '0 2 * * *', --every 1h or --at 10m");
+    if ((o->cron != NULL) + (o->every_ms != 0) + (o->at != NULL) + (o->when != NULL) != 1) {
+        return nl_cli_usage(
+            cli, "give exactly one of --cron '0 2 * * *', --every 1h, --at 10m or --when boot");
     }
     if (nl_run_read_at(cli, o->at, o->timezone, &ret->at_ms) != NL_EXIT_OK) {
         return NL_EXIT_USAGE;
@@ -132,6 +136,7 @@ static int read_times(const struct nl_cli *cli, const struct options *o,
     ret->cron = (char *)(uintptr_t)(o->cron != NULL ? o->cron : "");
     ret->timezone = (char *)(uintptr_t)(o->timezone != NULL ? o->timezone : "");
     ret->every_ms = o->every_ms;
+    ret->when = (Nodelink__V1__Schedule__When)choice(o->when, WHEN);
     ret->missed = (Nodelink__V1__Schedule__Missed)choice(o->missed, MISSED);
     ret->overlap = (Nodelink__V1__Schedule__Overlap)choice(o->overlap, OVERLAP);
     return NL_EXIT_OK;
@@ -201,6 +206,7 @@ static int read_job(const struct nl_cli *cli, const struct options *o,
                                        "timezone",
                                        "every",
                                        "at",
+                                       "when",
                                        "missed",
                                        "overlap",
                                        "label",
@@ -284,7 +290,9 @@ static const char *const TITLES[] = {"NAME",   "WHEN",    "NEXT",   "LAST RUN", 
 
 static const char *when(const Nodelink__V1__Schedule *s, char out[128]) {
     char every[32];
-    if (s->at_ms != 0) {
+    if (nl_schedule_is_trigger(s)) {
+        snprintf(out, 128, "on %s", nl_schedule_when_name(s));
+    } else if (s->at_ms != 0) {
         snprintf(out, 128, "once, %s", nl_format_time(every, s->at_ms));
     } else if (s->cron[0] == '\0') {
         nl_text_duration(every, s->every_ms);
@@ -337,10 +345,12 @@ static void print_schedule(const Nodelink__V1__ScheduleRecord *r, uint64_t now_m
     printf("skipped times %llu\n", (unsigned long long)r->left_out);
     nl_run_print_field(stdout, "when", when(r->schedule, text));
     nl_run_print_field(stdout, "next", next_time(r, text));
-    nl_run_print_field(stdout, "missed",
-                       MISSED[r->schedule->missed % (sizeof MISSED / sizeof *MISSED - 1)]);
-    nl_run_print_field(stdout, "overlap",
-                       OVERLAP[r->schedule->overlap % (sizeof OVERLAP / sizeof *OVERLAP - 1)]);
+    if (!nl_schedule_is_trigger(r->schedule)) {
+        nl_run_print_field(stdout, "missed",
+                           MISSED[r->schedule->missed % (sizeof MISSED / sizeof *MISSED - 1)]);
+        nl_run_print_field(stdout, "overlap",
+                           OVERLAP[r->schedule->overlap % (sizeof OVERLAP / sizeof *OVERLAP - 1)]);
+    }
     nl_run_print_field(stdout, "agents", r->schedule->selection);
     nl_run_print_field(stdout, "owner", r->schedule->plan->spec->submitted_by);
     nl_run_print_plan(stdout, r->schedule->plan);

@@ -278,6 +278,7 @@ static int add_agent(void *user, const Nodelink__V1__Agent *agent) {
     const struct nl_selector_agent asked = {.id = agent->id,
                                             .labels = agent->labels,
                                             .n_labels = agent->n_labels,
+                                            .presence = nl_presence_of(agent),
                                             .retired = !agent->has_token,
                                             .facts = agent->facts,
                                             .now_ms = nl_clock_wall_ms()};

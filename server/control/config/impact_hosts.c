@@ -5,6 +5,7 @@
 #include "cluster/state/notify.h"
 #include "common/base/err.h"
 #include "common/proto/messages.h"
+#include "common/proto/runs.h"
 #include "common/term/columns.h"
 #include "common/tls/seal.h"
 #include "server/control/config/impact.h"
@@ -126,7 +127,7 @@ struct version {
 static int read_version(struct nl_host_sets *sets, const struct nl_state *state,
                         const Record *record, struct version *ret) {
     *ret = (struct version){.state = state};
-    if (record == NULL || record->next_ms == 0 ||
+    if (record == NULL || nl_schedule_is_over(record) ||
         !nl_owner_may_start(state, record->schedule->plan->spec, NULL, NULL)) {
         return NL_OK;
     }
@@ -217,7 +218,8 @@ static int warn_of_missing_secrets(const struct nl_impact *impact, const struct 
 static int warn_if_still_denied(const struct nl_impact *impact, const Record *record) {
     const Spec *spec = record->schedule->plan->spec;
     char why[NL_RIGHTS_WHY], text[NL_IMPACT_TEXT_SIZE];
-    if (record->next_ms == 0 || record->paused || nl_owner_was_removed(impact->after, spec) ||
+    if (nl_schedule_is_over(record) || record->paused ||
+        nl_owner_was_removed(impact->after, spec) ||
         nl_owner_may_start(impact->after, spec, NULL, why)) {
         return NL_OK;
     }

@@ -11,6 +11,7 @@
 #include "common/json/definition.h"
 #include "common/json/plan.h"
 #include "common/proto/messages.h"
+#include "common/proto/runs.h"
 #include "server/control/config/prepare.h"
 #include "server/control/runs.h"
 #include "server/jobs/job_access.h"
@@ -54,6 +55,9 @@ bool nl_schedule_list_times(const Record *record, uint64_t now_ms, uint64_t firs
     const Nodelink__V1__Schedule *schedule = record->schedule;
     char error[512];
     memset(ret, 0, NL_SCHEDULE_TIMES * sizeof *ret);
+    if (nl_schedule_is_trigger(schedule)) {
+        return true;
+    }
     ret[0] = first_ms;
     for (int i = first_ms != 0; i < NL_SCHEDULE_TIMES && (i == 0 || ret[i - 1] != 0); i++) {
         if (nl_schedule_next(record, i > 0 ? ret[i - 1] : now_ms, &ret[i], error, sizeof error) !=
@@ -70,6 +74,29 @@ bool nl_schedule_list_times(const Record *record, uint64_t now_ms, uint64_t firs
 
 // ---- validity ----------------------------------------------------------------
 
+static bool trigger_ok(const Nodelink__V1__Schedule *s, struct nl_problem *problem) {
+    bool join = s->when == NODELINK__V1__SCHEDULE__WHEN__JOIN;
+    if (!join && s->when != NODELINK__V1__SCHEDULE__WHEN__BOOT) {
+        return invalid(problem, "when", "when: unknown value; use join or boot");
+    }
+    if (s->timezone[0] != '\0' || s->missed != NODELINK__V1__SCHEDULE__MISSED__ONCE ||
+        (s->overlap != NODELINK__V1__SCHEDULE__OVERLAP__FORBID &&
+         s->overlap != NODELINK__V1__SCHEDULE__OVERLAP__ALLOW)) {
+        return invalid(problem, "when",
+                       "timezone, missed and overlap do not apply with 'when', which leaves out no "
+                       "host; remove them. To start one run at a time, use a lock");
+    }
+    if (!join && s->plan->reboot) {
+        return invalid(problem, "reboot",
+                       "a schedule that runs at boot cannot reboot the host, because it would "
+                       "start itself again; use when 'join'");
+    }
+    return !join || s->plan->spec->secrets == NULL ||
+           invalid(problem, "when",
+                   "a schedule that runs at join cannot have secrets, because they are encrypted "
+                   "only for hosts that have already joined");
+}
+
 static bool schedule_ok(const Nodelink__V1__Schedule *s, struct nl_problem *problem) {
     if (!nl_text_id_ok(s->name) || strlen(s->name) > NL_STATE_ACCESS_NAME_MAX) {
         return invalid(problem, "name",
@@ -79,8 +106,8 @@ static bool schedule_ok(const Nodelink__V1__Schedule *s, struct nl_problem *prob
         return invalid(problem, "every_ms", "every_ms must be between one second and ten years");
     }
     const char *text =
-        (s->cron[0] != '\0') + (s->every_ms != 0) + (s->at_ms != 0) != 1
-            ? "give exactly one of cron, every_ms and at_ms"
+        (s->cron[0] != '\0') + (s->every_ms != 0) + (s->at_ms != 0) + nl_schedule_is_trigger(s) != 1
+            ? "give exactly one of cron, every_ms, at_ms and when"
         : s->selection[0] == '\0'                                 ? "selection is missing"
         : s->overlap > NODELINK__V1__SCHEDULE__OVERLAP__SKIP_HOST ? "overlap: unknown value"
         : s->plan->task_key[0] != '\0' ? "plan.task_key: a schedule with it would run only once"
@@ -88,6 +115,9 @@ static bool schedule_ok(const Nodelink__V1__Schedule *s, struct nl_problem *prob
                                        : nl_run_plan_problem(s->plan);
     if (text != NULL) {
         return invalid(problem, NULL, text);
+    }
+    if (nl_schedule_is_trigger(s) && !trigger_ok(s, problem)) {
+        return false;
     }
     if (s->plan->lock[0] != '\0' && s->overlap == NODELINK__V1__SCHEDULE__OVERLAP__REPLACE) {
         return invalid(problem, "overlap",
@@ -516,7 +546,7 @@ static bool shared_agents_ok(const struct setting *s) {
                          &hosts) != NL_OK) {
         return nl_problem_no_memory(s->problem);
     }
-    s->ret->no_agents = hosts.n == 0;
+    s->ret->no_agents = hosts.n == 0 && !nl_schedule_is_trigger(&s->schedule);
     return hosts.error != NULL ? invalid(s->problem, "selection", hosts.error)
                                : could_start(s, hosts.ids, hosts.n);
 }
@@ -541,7 +571,7 @@ static bool agents_ok(const struct setting *s) {
         rv == NL_OK || invalid(s->problem, "selection", rv == NL_EINVAL ? error : nl_strerror(rv));
     ok = ok && could_start(s, agents, keep_allowed(s, agents, n));
     free((void *)agents);
-    s->ret->no_agents = n == 0;
+    s->ret->no_agents = n == 0 && !nl_schedule_is_trigger(&s->schedule);
     return ok;
 }
 

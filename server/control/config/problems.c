@@ -16,6 +16,7 @@
 #include "common/base/text.h"
 #include "common/json/definition.h"
 #include "common/proto/messages.h"
+#include "common/proto/runs.h"
 #include "server/auth/auth.h"
 #include "server/control/config/impact.h"
 #include "server/control/config/prepare.h"
@@ -369,7 +370,7 @@ static int check_schedule(struct trial *t, const Record *record) {
     uint32_t job = change_of(t, NL_KIND_JOB, spec->job);
     struct nl_problem problem;
     char why[NL_SAVED_JOB_WHY], owner_why[NL_RIGHTS_WHY];
-    if (record->next_ms == 0) {
+    if (nl_schedule_is_over(record)) {
         return NL_OK;  // it never runs again
     }
     int rv = check_groups(t, "schedule", record->name, record->schedule->selection);

@@ -6,6 +6,7 @@
 #include "common/base/err.h"
 #include "common/base/text.h"
 #include "common/config/timezone.h"
+#include "common/proto/runs.h"
 #include "server/auth/auth.h"
 #include "server/control/config/edit.h"
 #include "server/control/config/prepare.h"
@@ -106,6 +107,8 @@ static bool all_know(struct nl_control_op *op, const Nodelink__V1__Command *comm
     return nl_control_all_know(op, NL_STATE_RULES_RUNS, "schedules") &&
            (schedule->at_ms == 0 ||
             nl_control_all_know(op, NL_STATE_RULES_HOSTS, "schedules for one time")) &&
+           (!nl_schedule_is_trigger(schedule) ||
+            nl_control_all_know(op, NL_STATE_RULES_PLANS, "schedules for join and boot")) &&
            nl_run_all_know(op, schedule->plan, extended);
 }
 

@@ -9,6 +9,7 @@
 #include "common/base/err.h"
 #include "common/base/log.h"
 #include "common/proto/messages.h"
+#include "common/proto/runs.h"
 #include "common/tls/join_token.h"
 #include "server/auth/auth.h"
 #include "server/control/config/edit.h"
@@ -286,7 +287,7 @@ static void list_schedules_of(const struct nl_state *state, const char *user,
     int rv = NL_OK;
     while (rv == NL_OK && (record = nl_state_schedule_next(state, record)) != NULL) {
         const Nodelink__V1__TaskSpec *spec = record->schedule->plan->spec;
-        if (record->next_ms != 0 && nl_user_names_match(spec->submitted_by, user) &&
+        if (!nl_schedule_is_over(record) && nl_user_names_match(spec->submitted_by, user) &&
             nl_owner_was_removed(state, spec)) {
             rv = nl_selection_add(&reply->stopped_schedules, &reply->n_stopped_schedules,
                                   record->name);

@@ -14,8 +14,11 @@ const TYPING_MS = 300;
 const POLL_MS = 5000; // a due time that starts no run sends no event
 
 /** @param {any} s */
-const timesOf = (s) =>
-  s.at_ms ? "once" : (s.cron ? `${s.cron} ${s.timezone}` : `every ${span(s.every_ms)}`);
+function timesOf(s) {
+  if (s.when === "join" || s.when === "boot") return `on ${s.when}`;
+  if (s.at_ms) return "once";
+  return s.cron ? `${s.cron} ${s.timezone}` : `every ${span(s.every_ms)}`;
+}
 
 /** `health` is missing if the node runs an earlier version. @param {any} s */
 function healthOf({ health, last_reason }) {
@@ -261,6 +264,21 @@ export async function newSchedule(page) {
     name: "zone",
     value: Intl.DateTimeFormat().resolvedOptions().timeZone || "UTC",
   });
+  const start = h(
+    "select",
+    { name: "when" },
+    h("option", { value: "time" }, "At set times"),
+    h("option", { value: "join" }, "When a host joins"),
+    h("option", { value: "boot" }, "When a host joins or boots"),
+  );
+  const times = [
+    h("div", {}, h("label", {}, "Cron expression (minute hour day month weekday)", cron), next),
+    h("label", {}, "Time zone", zone),
+  ];
+  start.addEventListener("change", () => {
+    cron.required = start.value === "time";
+    for (const field of times) field.hidden = !cron.required;
+  });
   const command = h("textarea", {
     name: "command",
     rows: "4",
@@ -270,8 +288,9 @@ export async function newSchedule(page) {
   const put = (/** @type {string} */ query, /** @type {string} */ cmd) =>
     ask("PUT", `/v1/schedules/${encodeURIComponent(name.value.trim() || "new")}${query}`, {
       body: {
-        cron: cron.value.trim(),
-        timezone: zone.value.trim(),
+        ...(start.value === "time"
+          ? { cron: cron.value.trim(), timezone: zone.value.trim() }
+          : { when: start.value }),
         selection: on.input.value.trim() || "*",
         spec: { cmd },
       },
@@ -332,8 +351,8 @@ export async function newSchedule(page) {
         "form",
         { class: "stack", onsubmit: save },
         h("label", {}, "Name", name),
-        h("div", {}, h("label", {}, "Cron expression (minute hour day month weekday)", cron), next),
-        h("label", {}, "Time zone", zone),
+        h("label", {}, "Start", start),
+        ...times,
         on.node,
         h("label", {}, "Command (runs in /bin/sh)", command),
         h("div", {}, h("button", { class: "main" }, "Save schedule")),

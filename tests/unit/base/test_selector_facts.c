@@ -30,13 +30,15 @@ static Nodelink__V1__Label *labels[] = {&web};
 static const struct nl_selector_agent FLEET[] = {
     {"deb", labels, 1, false,
      FACTS("debian", "12", "6.1.0-18-amd64", "x86_64", 8, 15 * GIB + 1, NOW_MS - 40 * DAY_MS),
-     NOW_MS},
+     NOW_MS, .presence = {0}},
     {"ubu", labels, 1, false,
-     FACTS("ubuntu", "22.04", "6.10.2-generic", "aarch64", 16, 4 * GIB, NOW_MS + 5), NOW_MS},
+     FACTS("ubuntu", "22.04", "6.10.2-generic", "aarch64", 16, 4 * GIB, NOW_MS + 5), NOW_MS,
+     .presence = {0}},
     {"el", NULL, 0, false,
-     FACTS("rhel", "9.4", "4.18.0-553.el8_10", "x86_64", 2, GIB / 2, NOW_MS - DAY_MS), NOW_MS},
-    {"bare", NULL, 0, false, FACTS("", "", "", "", 0, 0, 0), NOW_MS},
-    {"old", labels, 1, false, NULL, NOW_MS},
+     FACTS("rhel", "9.4", "4.18.0-553.el8_10", "x86_64", 2, GIB / 2, NOW_MS - DAY_MS), NOW_MS,
+     .presence = {0}},
+    {"bare", NULL, 0, false, FACTS("", "", "", "", 0, 0, 0), NOW_MS, .presence = {0}},
+    {"old", labels, 1, false, NULL, NOW_MS, .presence = {0}},
 };
 
 static const char *find_group(void *unused, const char *name) {

@@ -8,6 +8,7 @@ nl_unit_test(test_state_specs SOURCES test_specs.c LINK nl_state_fixture)
 nl_unit_test(test_state_retention SOURCES test_retention.c LINK nl_state_fixture)
 nl_unit_test(test_spec_shown SOURCES test_spec_shown.c LINK nl_messages)
 nl_unit_test(test_state_join SOURCES test_join.c LINK nl_state_fixture)
+nl_unit_test(test_state_ephemeral SOURCES test_ephemeral.c run_fixture.c LINK nl_state_fixture)
 nl_unit_test(test_state_facts SOURCES test_facts.c LINK nl_state_fixture)
 nl_unit_test(test_state_access SOURCES test_access.c LINK nl_state_fixture)
 nl_unit_test(test_state_login SOURCES test_login.c LINK nl_state_fixture)
@@ -17,6 +18,8 @@ nl_unit_test(test_state_run_hosts SOURCES test_run_hosts.c run_fixture.c LINK nl
 nl_unit_test(test_state_run_model SOURCES test_run_model.c run_fixture.c LINK nl_state_fixture
     TIMEOUT 300)
 nl_unit_test(test_state_schedules SOURCES test_schedules.c LINK nl_state_fixture)
+nl_unit_test(test_state_triggers SOURCES test_triggers.c run_fixture.c LINK nl_state_fixture
+    nl_messages)
 nl_unit_test(test_state_named SOURCES test_named.c LINK nl_state_fixture)
 nl_unit_test(test_state_notify SOURCES test_notify.c LINK nl_state_fixture)
 nl_unit_test(test_state_failures SOURCES test_failures.c run_fixture.c LINK nl_state_fixture)

@@ -1,0 +1,54 @@
+// Schedules that start a run when hosts join or boot.
+//
+// Each such arrival gets the next number, which is stored with its agent. A schedule stores the
+// last number that it has handled, and the command that starts a run advances it. So each arrival
+// is handled once, without a queue and whatever retention removes.
+
+#include "cluster/state/internal.h"
+#include "common/proto/runs.h"
+
+typedef Nodelink__V1__ScheduleRecord Record;
+
+bool nl_agent_is_new(const struct nl_agent *agent) {
+    // An agent without a serial number may have connected before arrivals were counted.
+    return agent->join_arrival == 0 && (agent->epoch == 0 || agent->serial != 0);
+}
+
+void nl_agent_arrive(struct nl_state *state, struct nl_agent *agent, bool rebooted) {
+    bool joins = nl_agent_is_new(agent);
+    if (nl_state_has_plans(state) && (joins || rebooted)) {
+        agent->boot_arrival = ++state->globals.last_arrival;
+        agent->join_arrival = joins ? agent->boot_arrival : agent->join_arrival;
+    }
+}
+
+uint64_t nl_state_last_arrival(const struct nl_state *state) {
+    return state->globals.last_arrival;
+}
+
+bool nl_schedule_awaits(const Record *record, const struct nl_agent *agent) {
+    bool boot = record->schedule->when == NODELINK__V1__SCHEDULE__WHEN__BOOT;
+    return (boot ? agent->boot_arrival : agent->join_arrival) > record->arrival;
+}
+
+void nl_trigger_arm(const struct nl_state *state, Record *record) {
+    if (!nl_schedule_is_trigger(record->schedule)) {
+        return;
+    }
+    const Record *old = nl_state_schedule(state, record->name);
+    if (old == NULL || old->paused || old->schedule->when != record->schedule->when) {
+        record->arrival = state->globals.last_arrival;
+    }
+    record->next_ms = 0;
+    record->replan = false;
+}
+
+const Record *nl_state_trigger_next(const struct nl_state *state, const Record *after) {
+    const struct nl_table *table = &state->schedules;
+    uint32_t slot = nl_order_above(table, NL_ORDER_ALL, table->root, NL_TRIGGER_KEY,
+                                   after != NULL ? after->name : NULL);
+    const Record *record =
+        slot != NL_SLOT_NONE ? (const Record *)nl_note_at(table, slot)->message : NULL;
+    return record != NULL && nl_schedule_is_trigger(record->schedule) && !record->paused ? record
+                                                                                         : NULL;
+}

@@ -1,0 +1,119 @@
+// Converts a selector to and from the message with which a client sends it to a node.
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/err.h"
+#include "common/selector/internal.h"
+
+// A node parses the selector again for each page of its reply, on its event loop.
+enum { REMOTE_NAMES_MAX = 10000, REMOTE_BYTES_MAX = 256 * 1024 };
+
+static bool is_small(const struct nl_selector *c) {
+    size_t names = c->n_names, slow = c->n_wilds + c->n_labels;
+    for (size_t i = 0; i < c->n_groups; i++) {
+        const struct nl_selector *group = c->groups[i].choose;
+        names += group->n_names;
+        slow += group->n_wilds + group->n_labels;
+    }
+    return names <= REMOTE_NAMES_MAX && slow <= NL_SELECTOR_TERMS_MAX;
+}
+
+// Counts the texts in the buffer, and points `out` to them unless it is NULL.
+static size_t split(const struct nl_buf *texts, char **out) {
+    size_t n = 0;
+    for (size_t at = 0; at < texts->len; at += strlen((char *)texts->data + at) + 1, n++) {
+        if (out != NULL) {
+            out[n] = (char *)texts->data + at;
+        }
+    }
+    return n;
+}
+
+struct exported {
+    Nodelink__V1__Selector message;
+    Nodelink__V1__Label labels[NL_SELECTOR_TERMS_MAX], *label_list[NL_SELECTOR_TERMS_MAX];
+    Nodelink__V1__GroupSet groups[NL_SELECTOR_TERMS_MAX], *group_list[NL_SELECTOR_TERMS_MAX];
+    char *texts[];
+};
+
+Nodelink__V1__Selector *nl_selector_export(const struct nl_selector *c) {
+    size_t n_texts = split(&c->texts, NULL) + split(&c->limits, NULL);
+    struct exported *e = is_small(c) ? malloc(sizeof *e + n_texts * sizeof *e->texts) : NULL;
+    if (e == NULL) {
+        return NULL;
+    }
+    Nodelink__V1__Selector *m = &e->message;
+    nodelink__v1__selector__init(m);
+    m->all = c->everybody;
+    m->texts = e->texts;
+    m->n_texts = split(&c->texts, m->texts);
+    m->limits = e->texts + m->n_texts;
+    m->n_limits = split(&c->limits, m->limits);
+    m->labels = e->label_list;
+    for (size_t i = 0; i < c->n_labels; i++) {
+        if (c->labels[i].given_apart) {
+            Nodelink__V1__Label *label = m->labels[m->n_labels++] = &e->labels[i];
+            nodelink__v1__label__init(label);
+            label->key = c->labels[i].key;
+            label->value = (char *)(uintptr_t)c->labels[i].value;
+        }
+    }
+    m->groups = e->group_list;
+    for (size_t i = 0; i < c->n_groups; i++) {
+        Nodelink__V1__GroupSet *group = m->groups[m->n_groups++] = &e->groups[i];
+        nodelink__v1__group_set__init(group);
+        group->name = c->groups[i].name + 1;
+        split(&c->groups[i].choose->texts, &group->selection);  // it has one text, or none
+    }
+    if (protobuf_c_message_get_packed_size(&m->base) > REMOTE_BYTES_MAX) {
+        free(e);
+        return NULL;
+    }
+    return m;
+}
+
+struct import {
+    const Nodelink__V1__Selector *message;
+    struct nl_selector *c;
+};
+
+static const char *find_imported(void *user, const char *name) {
+    const struct import *import = user;
+    const Nodelink__V1__Selector *m = import->message;
+    bool has_space = is_small(import->c);
+    for (size_t i = 0; has_space && i < m->n_groups; i++) {
+        if (strcmp(m->groups[i]->name, name) == 0) {
+            return m->groups[i]->selection;
+        }
+    }
+    return NULL;
+}
+
+struct nl_selector *nl_selector_import(const Nodelink__V1__Selector *m) {
+    bool fits = protobuf_c_message_get_packed_size(&m->base) <= REMOTE_BYTES_MAX &&
+                m->n_labels <= NL_SELECTOR_TERMS_MAX && m->n_groups <= NL_SELECTOR_TERMS_MAX;
+    struct nl_selector *c = fits ? nl_selector_new() : NULL;
+    struct import import = {m, c};
+    struct nl_selector_error error;
+    if (c == NULL) {
+        return NULL;
+    }
+    int rv = NL_OK;
+    c->everybody = m->all;
+    nl_selector_groups(c, find_imported, &import);
+    for (size_t i = 0; rv == NL_OK && i < m->n_texts; i++) {
+        rv = nl_selector_add(c, m->texts[i], &error);
+    }
+    nl_selector_groups(c, NULL, NULL);
+    for (size_t i = 0; rv == NL_OK && i < m->n_limits; i++) {
+        rv = nl_selector_limit(c, m->limits[i], &error);
+    }
+    for (size_t i = 0; rv == NL_OK && i < m->n_labels; i++) {
+        rv = nl_selector_narrow(c, m->labels[i]->key, m->labels[i]->value);
+    }
+    if (rv != NL_OK || !is_small(c)) {
+        nl_selector_free(c);
+        return NULL;
+    }
+    return c;
+}
