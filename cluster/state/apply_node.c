@@ -1,4 +1,4 @@
-// NodeUp, NodeDown, NodeRemove.
+// NodeUp, NodeDown, NodeRemove, NodeReport.
 
 #include "cluster/state/internal.h"
 #include "cluster/state/notify_internal.h"
@@ -87,4 +87,29 @@ int nl_apply_node_remove(struct nl_apply *a, const Nodelink__V1__NodeRemove *m) 
     }
     rv = rv == NL_OK ? nl_dedup_retire(a->state, m->node) : rv;
     return rv == NL_OK ? nl_apply_done(a, known ? NL_OUTCOME_OK : NL_OUTCOME_NOTHING, 0) : rv;
+}
+
+int nl_apply_node_report(struct nl_apply *a, const Nodelink__V1__NodeReport *m) {
+    struct nl_node_rec *rec;
+    if (nl_state_node(a->state, m->node) == NULL || !nl_state_has_plans(a->state)) {
+        return nl_apply_done(a, NL_OUTCOME_NOTHING, 0);
+    }
+    int rv = nl_node_edit(a->state, m->node, &rec);
+    if (rv != NL_OK) {
+        return rv;
+    }
+    struct nl_node *node = &rec->node;
+    if (m->backup_failing != node->backup_failing) {
+        const char *type = m->backup_failing ? NL_NOTIFY_BACKUP_FAILED : NL_NOTIFY_BACKUP_RECOVERED;
+        rv = nl_notify_node_health(a->state, node, type, m->backup_text);
+    }
+    if (rv == NL_OK && m->certificate_days != node->certificate_days) {
+        const char *type = m->certificate_days != 0 ? NL_NOTIFY_CERTIFICATE_EXPIRING
+                                                    : NL_NOTIFY_CERTIFICATE_RENEWED;
+        rv = nl_notify_node_health(a->state, node, type, m->certificate_text);
+    }
+    node->backup_failing = m->backup_failing;
+    node->certificate_days = m->certificate_days;
+    nl_rehash_record(a->state, &a->state->nodes, &rec->head);  // it neither went up nor down
+    return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_OK, 0) : rv;
 }

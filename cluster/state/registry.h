@@ -85,6 +85,7 @@ struct nl_apply;
     DO(NODE_UP, node_up, NodeUp, nl_apply_node_up) \
     DO(NODE_DOWN, node_down, NodeDown, nl_apply_node_down) \
     DO(NODE_REMOVE, node_remove, NodeRemove, nl_apply_node_remove) \
+    DO(NODE_REPORT, node_report, NodeReport, nl_apply_node_report) \
     DO(AGENT_TOKEN_CREATE, agent_token_create, AgentTokenCreate, nl_apply_token_create) \
     DO(AGENT_TOKEN_REVOKE, agent_token_revoke, AgentTokenRevoke, nl_apply_token_revoke) \
     DO(JOIN_TOKEN_CREATE, join_token_create, JoinTokenCreate, nl_apply_join_token_create) \

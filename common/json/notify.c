@@ -215,6 +215,9 @@ static int put_summary(struct nl_buf *out, const Notification *n) {
                              n->agent_count == 1 ? "agent is" : "agents are",
                              lost ? "lost" : "connected again");
     }
+    if (n->node[0] != '\0' && !is_type(n, "node.lost") && !is_type(n, "node.recovered")) {
+        return nl_buf_printf(out, "Node %s: %s", n->node, n->reason);
+    }
     if (n->node[0] != '\0') {
         return nl_buf_printf(out, "Node %s is %s", n->node, lost ? "down" : "up again");
     }

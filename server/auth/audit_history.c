@@ -30,6 +30,7 @@ static bool is_routine(const Nodelink__V1__Command *command) {
         case BODY(NOOP):
         case BODY(NODE_UP):
         case BODY(NODE_DOWN):
+        case BODY(NODE_REPORT):
         case BODY(AGENT_REGISTER):
         case BODY(AGENT_DISCONNECT):
         case BODY(AGENT_TIMEOUT):

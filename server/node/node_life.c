@@ -11,6 +11,7 @@
 #include "common/proto/messages.h"
 #include "server/agents/sessions.h"
 #include "server/agents/standbys.h"
+#include "server/node/health_report.h"
 
 enum { TICK_MS = 100, NODE_UP_RETRY_MS = 500, MOVE_GRACE_MS = 2000 };
 
@@ -21,6 +22,7 @@ struct nl_node_life {
     uv_timer_t timer;
     bool proposing, was_ready, sent_away;
     uint64_t next_try_ms;
+    struct nl_health_report report;
     int serving_tasks, serving_control;  // last said health, -1: nothing yet
     char for_agents[NL_SERVING_TEXT + 32];
 };
@@ -200,6 +202,9 @@ static void on_timer(uv_timer_t *timer) {
     check_leader(life, &status, why);
     update_health(life, why == NULL);
     nl_standbys_tick(life->server);
+    if (why == NULL && !life->server->draining) {
+        nl_health_report_tick(&life->report, life->server, now);
+    }
     if (up && !life->was_ready) {
         life->was_ready = true;
         life->on_ready(life->user);

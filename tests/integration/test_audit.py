@@ -15,7 +15,7 @@ from test_identity_provider import Provider
 INTERNAL = {
     "noop", "node_up", "node_down", "agent_register", "agent_disconnect", "agent_timeout",
     "task_start", "task_finish", "task_unknown", "task_expire", "task_prune", "user_token_use",
-    "run_step", "node_remove", "clock_rewind", "notify_attempt",
+    "run_step", "node_remove", "clock_rewind", "notify_attempt", "node_report",
 }
 # Methods outside ControlService. The caller's token is not their credential.
 SERVICES = {"Join": "join", "RedeemInvitation": "login", "ExchangeIdToken": "login"}

@@ -403,7 +403,7 @@ static const struct nl_arg ADD_ARGS[] = {
     {"label", 'l', NL_ARG_LIST, ARG(labels), "KEY=VALUE", NULL,
      "With --watch-agents, report only agents with this label"},
     {"watch-nodes", 0, NL_ARG_BOOL, ARG(watch_nodes), NULL, NULL,
-     "Report nodes that are down, and their return"},
+     "Report nodes that are down, failing backups and certificates that expire soon"},
     {"group-wait", 0, NL_ARG_DURATION, ARG(group_wait_ms), "DURATION", "",
      "How long to collect lost agents into one message, and to wait for a node that is down "
      "(default: 10s)"},

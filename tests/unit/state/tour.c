@@ -29,6 +29,7 @@ static void hosts(struct fx *fx) {
         (ProtobufCBinaryData){sizeof secret, secret};
     token.uses = 2;
     token.valid_ms = 1000;
+    token.ephemeral_ms = 1000;
     token.labels = set.labels = labels;
     token.n_labels = set.n_labels = 1;
     for (size_t i = 0; i < 4; i++) {
@@ -224,6 +225,11 @@ static void notifications(struct fx *fx) {
     OK(fx_node_up(fx, 9, 1));
     OK(fx_node_down(fx, 9, 1));
     OK(fx_node_up(fx, 9, 2));
+    Nodelink__V1__NodeReport report = NODELINK__V1__NODE_REPORT__INIT;
+    report.node = 9;
+    report.backup_failing = true;
+    report.certificate_days = 7;
+    OK(fx_do(fx, NODE_REPORT, &report));
     change.verb = NODELINK__V1__NOTIFY_TARGET_CHANGE__VERB__REMOVE;
     OK(fx_do(fx, NOTIFY_TARGET_CHANGE, &change));
     attempt(fx, NODELINK__V1__NOTIFY_ATTEMPT__STEP__GONE);
