@@ -7,7 +7,7 @@
 #       A program in build/<preset>/bin.
 #   nl_carry_libraries(<name>)
 #       This program needs the C library only: gRPC, OpenSSL and the like are in it.
-#   nl_static_program(<name> [HTTP_SERVER])
+#   nl_static_program(<name> [HTTP_SERVER] [NODE])
 #       Links the program again, fully static. See common/static/CMakeLists.txt.
 #   nl_unit_test(<name> SOURCES <c files> [LINK <targets>] [TIMEOUT <seconds>] [LABELS <labels>]
 #                [ENV <KEY=VALUE>...])

@@ -26,4 +26,5 @@ nl_library(nl_server
     PRIVATE_LINK nl::curl nl::glib nl::zlib)
 
 nl_executable(nodelinkd SOURCES main.c LINK nl_server nl_accept_guard)
+nl_static_program(nodelinkd HTTP_SERVER NODE)
 install(TARGETS nodelinkd RUNTIME COMPONENT nodelinkd)

@@ -4,7 +4,9 @@ nl_library(nl_http_lazy_load SOURCES lazy_load.c)
 target_link_options(nl_http_lazy_load INTERFACE -Wl,--export-dynamic-symbol=MHD_queue_response
     -Wl,--export-dynamic-symbol=epoll_wait)
 add_library(nl_dep_mhd INTERFACE)
-nl_link_dependency(mhd nl_http_lazy_load nl::microhttpd nl::gnutls)
+# A static program contains the libraries; see common/static.
+nl_link_dependency(mhd "$<$<NOT:$<BOOL:$<TARGET_PROPERTY:NL_STATIC>>>:nl_http_lazy_load>"
+    nl::microhttpd nl::gnutls)
 
 nl_library(nl_http
     SOURCES body.c errors.c listen.c request.c server.c stream.c preauth.c target.c tls.c

@@ -44,16 +44,19 @@ static void set_defaults(CURL *easy) {
     curl_easy_setopt(easy, CURLOPT_CAINFO, find_ca_bundle());
 }
 
-static CURL *easy_init(void) {
-    CURL *easy = curl_easy_init();
+CURL *__real_curl_easy_init(void);
+void __real_curl_easy_reset(CURL *easy);
+
+CURL *__wrap_curl_easy_init(void) {
+    CURL *easy = __real_curl_easy_init();
     if (easy != NULL) {
         set_defaults(easy);
     }
     return easy;
 }
 
-static void easy_reset(CURL *easy) {
-    curl_easy_reset(easy);
+void __wrap_curl_easy_reset(CURL *easy) {
+    __real_curl_easy_reset(easy);
     set_defaults(easy);
 }
 
@@ -75,9 +78,9 @@ static const struct {
     {RTLD_NEXT, "MHD_queue_response", nl_static_mhd_queue_response},
     {&libcurl, "curl_easy_cleanup", (function)curl_easy_cleanup},
     {&libcurl, "curl_easy_getinfo", (function)curl_easy_getinfo},
-    {&libcurl, "curl_easy_init", (function)easy_init},
+    {&libcurl, "curl_easy_init", (function)__wrap_curl_easy_init},
     {&libcurl, "curl_easy_perform", (function)curl_easy_perform},
-    {&libcurl, "curl_easy_reset", (function)easy_reset},
+    {&libcurl, "curl_easy_reset", (function)__wrap_curl_easy_reset},
     {&libcurl, "curl_easy_setopt", (function)curl_easy_setopt},
     {&libcurl, "curl_slist_append", (function)curl_slist_append},
     {&libcurl, "curl_slist_free_all", (function)curl_slist_free_all},

@@ -1,23 +1,29 @@
 """The archives and RPM packages of the static programs, on hosts that are not Debian."""
 
 import contextlib
+import json
 import os
 import pathlib
 import re
 import shutil
+import ssl
+import urllib.request
 
 import pytest
 from collector import Collector
-from harness import BIN, ROOT, Cluster, new_id, wait_for
+from harness import BIN, RAFT_FLAGS, ROOT, SLOW, Cluster, new_id, wait_for
 from machine import Machine, impossible
 from oidc_provider import CLIENT, Provider
-from ports import free_port
+from ports import free_port, free_ports
 from static_programs import (
     PROGRAMS, STATIC, Root, check_metrics_endpoint, link, name_server, old_glibc, output,
     query_rpm, roots_impossible)
 from test_interpose import OVERRIDES
 from test_join import cluster  # noqa: F401: a fixture
 from test_package import SEARCHED, fill
+from test_setup import HOSTS
+from test_tls import make_ca, make_cert
+from webhooks import Receiver
 
 NAMES = ("nodelink", "nodelink-agent")
 AGENT = ["nodelink-agent", "--config", "/etc/nodelink/agent.conf"]
@@ -68,7 +74,7 @@ def packages(tmp_path_factory):
     directory = tmp_path_factory.mktemp("packages")
     printed = output(ROOT / "scripts/package", "--format", "tar,rpm", "--dir", directory,
                      "--build", BIN.parent, env={**os.environ, "COMPRESSION": "gzip"})
-    keys = [(name, kind) for name in NAMES for kind in ("tar", "rpm")]
+    keys = [(name, kind) for name in NAMES for kind in ("tar", "rpm")] + [("nodelinkd", "tar")]
     return dict(zip(keys, printed.splitlines(), strict=True))
 
 
@@ -134,7 +140,7 @@ def trace(monkeypatch):
 # ---- the programs --------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("program", PROGRAMS)
+@pytest.mark.parametrize("program", [*PROGRAMS, "nodelinkd"])
 def test_static_and_position_independent(packages, program):
     headers = output("readelf", "--wide", "--program-headers", "--dynamic", STATIC / program)
     assert "INTERP" not in headers and "NEEDED" not in headers
@@ -149,7 +155,7 @@ def overrides(program):
     return {name for name, source in zip(found, sources) if "common/rpc/interpose/" in source}
 
 
-@pytest.mark.parametrize("program", NAMES)
+@pytest.mark.parametrize("program", [*NAMES, "nodelinkd"])
 def test_libc_overrides_are_linked(packages, program):
     assert overrides(STATIC / program) == overrides(BIN / program) >= {"connect"}
 
@@ -261,6 +267,74 @@ def test_single_sign_on(root, tmp_path):
             env = {"HOME": "/tmp", "BROWSER": ""}
             root.run("sh", "-c", login, env=env)
             assert root.run("nodelink", "whoami", env=env) == "ann@example.org (operator)\n"
+
+
+# ---- nodes ---------------------------------------------------------------------------
+
+
+def set_up_nodes(root: Root, base_port: int) -> None:
+    """Follows the tutorial inside the root, with other ports."""
+    root.write("/etc/passwd", "root:x:0:0::/tmp:/bin/sh\n")
+    nodes = [word for name, host in HOSTS.items() for word in ("--node", f"{name}={host}")]
+    root.run("nodelinkd", "init", "--name", "prod", *nodes, "--dir", "/prod", env={"HOME": "/tmp"})
+    for name in HOSTS:
+        root.run("nodelinkd", "setup", f"/prod/{name}.node", "--dir", f"/{name}/etc",
+                 "--data-dir", f"/{name}/data", "--user", "root")
+    for conf in [*root.path.glob("n?/etc/nodelinkd.conf"), *root.path.rglob("cluster.conf")]:
+        conf.write_text(
+            re.sub(r":700([012])\b", lambda m: f":{base_port + int(m[1])}", conf.read_text()))
+
+
+def test_three_nodes_in_a_root_with_only_busybox(packages: dict, root: Root,
+                                                 tmp_path: pathlib.Path) -> None:
+    def nl(*args: str) -> str:
+        return str(root.run("nodelink", *args, env={"HOME": "/tmp"}))
+
+    output("tar", "-C", root.path / "usr/local", "-xzf", packages["nodelinkd", "tar"])
+    assert not list(root.path.rglob("*.so*"))
+    unit = (root.path / "usr/local/lib/systemd/system/nodelinkd.service").read_text()
+    assert "ExecStart=/usr/local/bin/nodelinkd " in unit
+    notices = (root.path / "usr/local/share/doc/nodelinkd/copyright").read_text()
+    assert all(name in notices for name in ("libraft", "libgnutls28-dev", "libglib2.0-dev"))
+    port = free_ports(3)
+    set_up_nodes(root, port)
+    make_ca(tmp_path, "ca")
+    make_cert(tmp_path, "hook")
+    root.write("/etc/pki/tls/certs/ca-bundle.crt", (tmp_path / "ca.pem").read_text())
+    hook_tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    hook_tls.load_cert_chain(tmp_path / "hook.pem", tmp_path / "hook.key")
+    with contextlib.ExitStack() as stack, Receiver(hook_tls) as receiver:
+        for name in HOSTS:
+            stack.enter_context(
+                root.running("nodelinkd", "--config", f"/{name}/etc/nodelinkd.conf", *RAFT_FLAGS))
+        nl("status", "--wait", "healthy", "--timeout", f"{30 * SLOW}s")
+        root.run("nodelink-agent", "join", f"{HOSTS['n2']}:{port}", "--name", "a1", "--token",
+                 nl("agent", "join-token").strip())
+        stack.enter_context(root.running(*AGENT))
+        assert nl("run", "a1", "--wait-for-agent", "1m", "--", "echo", "hello") == "hello\n"
+
+        trust = ssl.create_default_context(cafile=root.path / "prod/ca.pem")
+        browser = urllib.request.build_opener(
+            urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=trust))
+        token = (root.path / "prod/admin.token").read_text().strip()
+        browser.addheaders = [("Authorization", f"Bearer {token}")]
+        for host in HOSTS.values():
+            url = f"https://{host}:{port + 2}"
+            assert b"<title>nodelink" in browser.open(url, timeout=30 * SLOW).read()
+            listed = json.load(browser.open(f"{url}/v1/agents", timeout=30 * SLOW))
+            assert [agent["id"] for agent in listed["agents"]] == ["a1"]
+
+        root.write("/tmp/url", receiver.url, 0o600)
+        root.write("/tmp/key", receiver.key, 0o600)
+        nl("notify", "add", "hook", "--kind", "webhook", "--url-file", "/tmp/url", "--key-file",
+           "/tmp/key")
+        (root.path / "usr/share/zoneinfo/Asia").mkdir(parents=True)
+        shutil.copy("/usr/share/zoneinfo/Asia/Tokyo", root.path / "usr/share/zoneinfo/Asia")
+        added = nl("schedule", "add", "s", "a1", "--cron", "0 9 1 1 *", "--timezone", "Asia/Tokyo",
+                   "--notify", "hook", "-o", "json", "--", "false")
+        assert json.loads(added)["next_ms"][0] % 86400000 == 0
+        nl("schedule", "run-now", "s")
+        assert receiver.types(1) == ["schedule.failed"]
 
 
 # ---- packages ------------------------------------------------------------------------
