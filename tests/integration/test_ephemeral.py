@@ -156,13 +156,16 @@ def test_a_lost_host_is_deleted_and_can_join_again(c: Cluster, start: Start) -> 
     kept.vanish()
     wait_state(c, "kept", "lost")
     host.vanish()
+    c.kill("n1")  # a new leader must find the agent that is lost already
+    c.start("n1")
+    c.wait_healthy(agents=["a1"])
     wait_state(c, "brief", None)
     assert c.json("agent", "show", "kept")["state"] == "lost"
     do(c, "agent", "resume", "kept")
     wait_state(c, "kept", None)
     lines = c.json("audit")
     assert ("cluster", "brief") in [
-        (line["actor"], line.get("agent")) for line in lines if line["event"] == "agent_delete"]
+        (x.get("actor"), x.get("agent")) for x in lines if x["event"] == "agent_delete"]
 
     assert host.join(pool, "brief").returncode == 1
     assert host.program("leave").returncode == 0
