@@ -6,6 +6,7 @@
 #include "cluster/state/internal.h"
 #include "cluster/state/planted.h"
 #include "common/base/text.h"
+#include "common/proto/runs.h"
 
 typedef Nodelink__V1__RunPlan Plan;
 
@@ -155,7 +156,11 @@ const char *nl_run_schedule_name(const struct nl_state *state, const Plan *plan)
 Nodelink__V1__Schedule__Overlap nl_run_overlap(const struct nl_state *state, const Plan *plan) {
     const Nodelink__V1__ScheduleRecord *record =
         nl_state_schedule(state, nl_run_schedule_name(state, plan));
-    return record != NULL ? record->schedule->overlap : NODELINK__V1__SCHEDULE__OVERLAP__ALLOW;
+    // The runs of a schedule for new hosts or boots are independent of each other.
+    if (record == NULL || nl_schedule_is_trigger(record->schedule)) {
+        return NODELINK__V1__SCHEDULE__OVERLAP__ALLOW;
+    }
+    return record->schedule->overlap;
 }
 
 const struct nl_run *nl_schedule_open_retry(const struct nl_state *state, const char *name) {

@@ -141,7 +141,7 @@ int nl_fact_parse(const char *text, size_t len, struct nl_fact_term *ret, char *
     if (ret->fact == N_FACTS) {
         snprintf(error, error_size,
                  "unknown host fact; valid facts are .os, .os_version, .kernel, .arch, .cpus, "
-                 ".memory, .uptime, .version and .supervisor_version");
+                 ".memory, .uptime, .version, .supervisor_version, .state and .offline");
         return NL_EINVAL;
     }
     const char *problem = parse_comparison(text + at, len - at, ret), *name = FACTS[ret->fact].name;

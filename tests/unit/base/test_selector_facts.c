@@ -32,16 +32,16 @@ static const struct nl_selector_agent FLEET[] = {
     {"deb", labels, 1, false,
      FACTS("0.1.0", "debian", "12", "6.1.0-18-amd64", "x86_64", 8, 15 * GIB + 1,
            NOW_MS - 40 * DAY_MS),
-     NOW_MS, "0.2.0+abc1234"},
+     NOW_MS, "0.2.0+abc1234", .presence = {0}},
     {"ubu", labels, 1, false,
      FACTS("0.10.0+0de1234", "ubuntu", "22.04", "6.10.2-generic", "aarch64", 16, 4 * GIB,
            NOW_MS + 5),
-     NOW_MS, "0.10.0+0de1234"},
+     NOW_MS, "0.10.0+0de1234", .presence = {0}},
     {"el", NULL, 0, false,
      FACTS("", "rhel", "9.4", "4.18.0-553.el8_10", "x86_64", 2, GIB / 2, NOW_MS - DAY_MS), NOW_MS,
-     "0.1.0"},
-    {"bare", NULL, 0, false, FACTS("", "", "", "", "", 0, 0, 0), NOW_MS, ""},
-    {"old", labels, 1, false, NULL, NOW_MS, "0.1.0"},
+     "0.1.0", .presence = {0}},
+    {"bare", NULL, 0, false, FACTS("", "", "", "", "", 0, 0, 0), NOW_MS, "", .presence = {0}},
+    {"old", labels, 1, false, NULL, NOW_MS, "0.1.0", .presence = {0}},
 };
 
 static const char *find_group(void *unused, const char *name) {
