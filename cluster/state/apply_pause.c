@@ -3,8 +3,14 @@
 #include "cluster/state/internal.h"
 #include "cluster/state/planted.h"
 
-bool nl_agent_takes(const struct nl_agent *agent) {
-    return agent->connection == NL_AGENT_CONNECTED && agent->paused == NULL;
+bool nl_pause_blocks(const struct nl_state *state, const struct nl_agent *agent,
+                     const Nodelink__V1__TaskSpec *spec) {
+    return agent->paused != NULL && !(spec->allow_paused && nl_state_has_plans(state));
+}
+
+bool nl_agent_takes(const struct nl_state *state, const struct nl_agent *agent,
+                    const Nodelink__V1__TaskSpec *spec) {
+    return agent->connection == NL_AGENT_CONNECTED && !nl_pause_blocks(state, agent, spec);
 }
 
 static bool run_is_cancelled(const struct nl_state *state, const struct nl_task *task) {
@@ -28,7 +34,7 @@ bool nl_agent_has_boot_id(const struct nl_agent *agent, const char *boot_id) {
 bool nl_task_may_dispatch(const struct nl_state *state, const struct nl_agent *agent,
                           const struct nl_task *task) {
     // A host that was paused during its reboot has still come back.
-    bool takes = nl_agent_takes(agent) ||
+    bool takes = nl_agent_takes(state, agent, task->spec) ||
                  (agent->connection == NL_AGENT_CONNECTED && nl_state_has_plans(state) &&
                   nl_task_is_probe(state, task) && !NL_PLANTED_DEFECT("pause-hides-reboot"));
     return takes && !is_barred(state, agent, task);
@@ -83,10 +89,10 @@ int nl_apply_pause(struct nl_apply *a, const Nodelink__V1__AgentPause *m) {
         return rv;
     }
     nl_agent_commit(a, rec, rec->agent.connection);
-    if (nl_agent_takes(&rec->agent)) {
-        rv = send_waiting(a, rec->head.slot, &rec->agent);
-    } else if (rec->agent.paused != NULL) {
+    if (rec->agent.paused != NULL) {
         rv = skip_waiting(a, rec->head.slot);
+    } else if (rec->agent.connection == NL_AGENT_CONNECTED) {
+        rv = send_waiting(a, rec->head.slot, &rec->agent);
     }
     bool changed = was != (m->reason[0] != '\0');
     return rv == NL_OK ? nl_apply_done(a, NL_OUTCOME_OK, changed) : rv;

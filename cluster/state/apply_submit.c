@@ -39,14 +39,14 @@ static bool too_late(const struct nl_state *state, const Nodelink__V1__TaskSpec 
 }
 
 // The state a new task of the agent begins in; 0: it can't be taken.
-static enum nl_task_state first_state(const struct nl_agent *agent,
+static enum nl_task_state first_state(const struct nl_state *state, const struct nl_agent *agent,
                                       const Nodelink__V1__TaskSpec *spec) {
     bool offline = agent->tokens == 0 || agent->connection == NL_AGENT_NEVER_CONNECTED ||
                    agent->connection == NL_AGENT_LOST;
     if (offline) {
         return spec->wait_for_agent_ms > 0 ? NL_TASK_PENDING : 0;
     }
-    return nl_agent_takes(agent) && !nl_agent_has_boot_id(agent, spec->after_boot_id)
+    return nl_agent_takes(state, agent, spec) && !nl_agent_has_boot_id(agent, spec->after_boot_id)
                ? NL_TASK_DISPATCHED
                : NL_TASK_PENDING;
 }
@@ -135,7 +135,7 @@ int nl_task_submit(struct nl_apply *a, const Nodelink__V1__TaskSubmit *m, struct
     if (too_late(a->state, m->spec)) {
         return done(ret, NL_OUTCOME_TOO_LATE, 0);
     }
-    enum nl_task_state first = first_state(&agent->agent, m->spec);
+    enum nl_task_state first = first_state(a->state, &agent->agent, m->spec);
     if (first == 0) {
         return done(ret, NL_OUTCOME_AGENT_OFFLINE, 0);
     }

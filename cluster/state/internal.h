@@ -796,8 +796,12 @@ void nl_emit_run(struct nl_apply *a, const struct nl_run *run);
 
 // ---- apply_*.c ----
 
-// Whether a task may be sent to it now.
-bool nl_agent_takes(const struct nl_agent *agent);
+// Whether the agent is paused, and the spec does not override that.
+bool nl_pause_blocks(const struct nl_state *state, const struct nl_agent *agent,
+                     const Nodelink__V1__TaskSpec *spec);
+// Whether a task with this spec may be sent to the agent now.
+bool nl_agent_takes(const struct nl_state *state, const struct nl_agent *agent,
+                    const Nodelink__V1__TaskSpec *spec);
 bool nl_agent_has_boot_id(const struct nl_agent *agent, const char *boot_id);
 // Before a registration is applied: puts work on hold if it shows that the state was reverted.
 int nl_revert_check(struct nl_apply *a, uint32_t agent_slot, const Nodelink__V1__AgentRegister *m);

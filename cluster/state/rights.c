@@ -111,8 +111,18 @@ static bool may_run(const Nodelink__V1__Role *role, const Nodelink__V1__TaskSpec
            (spec->job[0] != '\0' && has_job(role, spec->job));
 }
 
+// Only a role that could also resume the agent may ignore its pause.
+static bool may_override_pause(const struct nl_state *state, const Nodelink__V1__Role *role,
+                               const Nodelink__V1__TaskSpec *spec) {
+    return spec == NULL || !spec->allow_paused || (state != NULL && !nl_state_has_plans(state)) ||
+           strcmp(role->verbs[role->n_verbs - 1], "admin") == 0;
+}
+
 enum nl_lack nl_role_lacks(const struct nl_state *state, const Nodelink__V1__Role *role,
                            const struct nl_wish *wish) {
+    if (has_verb(role, wish) && !may_override_pause(state, role, wish->spec)) {
+        return NL_LACK_PAUSE_OVERRIDE;
+    }
     return !has_verb(role, wish)                          ? NL_LACK_VERB
            : !on_agent(state, role, wish)                 ? NL_LACK_AGENT
            : !as_host_user(role, nl_wish_host_user(wish)) ? NL_LACK_HOST_USER

@@ -33,7 +33,8 @@ enum nl_lack {
     NL_LACK_AGENT,
     NL_LACK_HOST_USER,
     NL_LACK_TARGET,
-    NL_LACK_COMMAND
+    NL_LACK_COMMAND,
+    NL_LACK_PAUSE_OVERRIDE
 };
 enum nl_lack nl_role_lacks(const struct nl_state *state, const Nodelink__V1__Role *role,
                            const struct nl_wish *wish);

@@ -171,7 +171,7 @@ static int host_task_ended(struct nl_apply *a, struct nl_run_rec *rec, uint32_t 
                                DETAIL(NONE));
         }
         if (!booting && never_started && rec->run.scope != NULL &&
-            nl_state_agent(state, task->spec->agent_id)->paused != NULL) {
+            nl_pause_blocks(state, nl_state_agent(state, task->spec->agent_id), task->spec)) {
             return nl_run_mark(state, rec, i, NL_RUN_FAILED, DETAIL(NOT_VERIFIED));
         }
         return nl_run_mark(state, rec, i, NL_RUN_FAILED,
@@ -347,7 +347,7 @@ static enum nl_run_mark hindrance(const struct nl_state *state, const struct nl_
         (*ret = nl_host_problem(state, run, i + 1, run->plan->spec, agent->id)) != DETAIL(NONE)) {
         return NL_RUN_UNREACHED;
     }
-    if (agent != NULL && agent->paused != NULL &&
+    if (agent != NULL && nl_pause_blocks(state, agent, run->plan->spec) &&
         !(run->details != NULL && run->plan->wait_paused)) {
         return NL_RUN_SKIPPED;
     }
@@ -471,7 +471,7 @@ int nl_run_start_check(struct nl_apply *a, struct nl_run_rec *rec) {
                            "another host took the name of the agent of its check");
     }
     if (rec->run.details != NULL) {
-        if (agent != NULL && agent->paused != NULL) {
+        if (agent != NULL && nl_pause_blocks(a->state, agent, &spec)) {
             return nl_run_stop(a->state, rec, NL_RUN_STOPPED, "the agent of its check is paused");
         }
         // A deadline rather than a timeout: it also covers the wait for a free slot on the agent.
@@ -560,6 +560,7 @@ bool nl_run_skips_paused(const struct nl_state *state, const struct nl_task *tas
     uint32_t place = task->spec->run_place;
     // The command has run there, so a probe or verify command waits until its time limit.
     return run != NULL && run->details != NULL && !run->plan->wait_paused &&
+           !(task->spec->allow_paused && nl_state_has_plans(state)) &&
            (place == 0 || (detail_of(run, place - 1) != DETAIL(BOOTING) &&
                            detail_of(run, place - 1) != DETAIL(VERIFYING)));
 }

@@ -67,6 +67,9 @@ static Nodelink__V1__TaskSpec *rest_of(const struct nl_apply *a,
         rest.private_output = false;
         rest.submitter_id = 0;
     }
+    if (!nl_state_has_plans(a->state)) {  // likewise
+        rest.allow_paused = false;
+    }
     if (protobuf_c_message_get_packed_size(&rest.base) > NL_SPEC_SMALL) {
         rest.n_labels = 0;
     }

@@ -23,7 +23,8 @@ static bool has_field(enum nl_spec_kind kind, const struct nl_task_field *field)
         [NL_SPEC_CHECK] = {"job", "job_parameters"},
         [NL_SPEC_OF_RUN] = {"agent_id"},
         [NL_SPEC_OF_JOB] = {"agent_id", "job", "job_parameters", "docker", "input", "terminal",
-                            "unattended_ms", "builtin", "start_by_ms", "finish_by_ms"},
+                            "unattended_ms", "builtin", "start_by_ms", "finish_by_ms",
+                            "allow_paused"},
     };
     for (const char *const *name = LEFT_OUT[kind]; *name != NULL; name++) {
         if (strcmp(*name, field->name) == 0) {

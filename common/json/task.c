@@ -262,6 +262,11 @@ static json_t *private_output(const void *record) {
     return spec != NULL ? json_boolean(spec->private_output) : NULL;
 }
 
+static json_t *allow_paused(const void *record) {
+    const Nodelink__V1__TaskSpec *spec = ((const Task *)record)->spec;
+    return spec != NULL ? json_boolean(spec->allow_paused) : NULL;
+}
+
 static json_t *timeout_ms(const void *record) {
     const Nodelink__V1__TaskSpec *spec = ((const Task *)record)->spec;
     return spec != NULL ? json_integer((json_int_t)spec->timeout_ms) : NULL;
@@ -295,6 +300,12 @@ static void print_private(FILE *out, const char *label, const void *record) {
     const Nodelink__V1__TaskSpec *spec = ((const Task *)record)->spec;
     bool is = spec != NULL && spec->private_output;
     nl_field_print_line(out, label, is ? "yes: only the submitter can read the output" : NULL);
+}
+
+static void print_allow_paused(FILE *out, const char *label, const void *record) {
+    const Nodelink__V1__TaskSpec *spec = ((const Task *)record)->spec;
+    bool is = spec != NULL && spec->allow_paused;
+    nl_field_print_line(out, label, is ? "starts even if the agent is paused" : NULL);
 }
 
 static void print_cancel(FILE *out, const char *label, const void *record) {
@@ -553,6 +564,8 @@ const struct nl_field nl_task_fields[] = {
     {"terminal", .value = terminal, .schema = NL_SCHEMA_BOOL},
     {"private", .value = private_output, .schema = NL_SCHEMA_BOOL, .label = "private",
      .print = print_private},
+    {"allow_paused", .value = allow_paused, .schema = NL_SCHEMA_BOOL, .label = "override",
+     .print = print_allow_paused},
     {"timeout_ms", .value = timeout_ms, .schema = NL_SCHEMA_COUNT},
     {"labels", .value = labels, .schema = NL_SCHEMA_LABELS, .label = "label",
      .print = print_labels},

@@ -94,7 +94,8 @@ void nl_plan_copy(const Plan *plan, struct nl_plan_copy *ret) {
 
 // ---- defaults ----------------------------------------------------------------
 
-static const char *const DERIVED[] = {"as_user", "working_dir", "env", "private_output", NULL};
+static const char *const DERIVED[] = {"as_user",        "working_dir",  "env",
+                                      "private_output", "allow_paused", NULL};
 
 static bool is_command(const Spec *spec) {
     return spec != NULL && spec->docker == NULL && spec->builtin[0] == '\0';

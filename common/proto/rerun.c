@@ -13,6 +13,7 @@ void nl_job_ask(Nodelink__V1__TaskSpec *spec) {
         nodelink__v1__task_spec__init(spec);
         spec->agent_id = old.agent_id;
         spec->private_output = old.private_output;
+        spec->allow_paused = old.allow_paused;
         spec->job = old.job;
         spec->job_parameters = old.job_parameters;
         spec->n_job_parameters = old.n_job_parameters;
@@ -26,6 +27,7 @@ static void ask_again(const Nodelink__V1__TaskSpec *spec, Nodelink__V1__TaskSpec
     ret->submitter_id = 0;
     // Absolute deadlines applied only to the original task.
     ret->start_by_ms = ret->finish_by_ms = 0;
+    ret->allow_paused = false;  // each request must ask for the override itself
     nl_job_ask(ret);
 }
 

@@ -10,6 +10,7 @@ static const Feature HOST = {"--as and resource limits", 13, "hosts", 4};
 // A supervisor shows its support by having a key, not by its version.
 static const Feature SECRETS = {"secrets", 13, "sealing_certificate", 0};
 static const Feature PRIVATE = {"private tasks", 15, NULL, 0};
+static const Feature PAUSED = {"tasks on paused agents", 16, NULL, 0};
 
 const struct nl_task_field NL_TASK_FIELDS[] = {
     {"agent_id", "agent", false, NULL},
@@ -39,6 +40,7 @@ const struct nl_task_field NL_TASK_FIELDS[] = {
     {"bounds", "bounds", true, &HOST},
     {"secrets", "secrets", false, &SECRETS},
     {"private_output", "private", true, &PRIVATE},
+    {"allow_paused", "allow_paused", false, &PAUSED},
     // A node that does not know jobs refuses the request, because it has no command.
     {"job", "job", false, NULL},
     {"job_parameters", "parameters", false, NULL},

@@ -71,6 +71,8 @@ static void add_lack(char why[NL_ACCESS_WHY], const struct nl_state *state,
         add(why, "lacks the host's user %s", nl_wish_host_user(wish));
     } else if (lack == NL_LACK_TARGET) {
         add(why, "does not allow the target %s", wish->spec->argv[0]);
+    } else if (lack == NL_LACK_PAUSE_OVERRIDE) {
+        add(why, "lacks admin, which is needed to override the pause of an agent");
     } else {
         add_argv(why, role);
     }

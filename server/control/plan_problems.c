@@ -101,6 +101,17 @@ const char *nl_run_plan_problem(const Nodelink__V1__RunPlan *plan) {
                : NULL;
 }
 
+static bool allows_paused(const Nodelink__V1__TaskSpec *spec) {
+    return spec != NULL && spec->allow_paused;
+}
+
+const char *nl_saved_plan_problem(const Nodelink__V1__RunPlan *plan) {
+    if (allows_paused(plan->spec) || allows_paused(plan->check) || allows_paused(plan->verify)) {
+        return NL_PROBLEM_SAVED_OVERRIDE;
+    }
+    return nl_run_plan_problem(plan);
+}
+
 static int by_name(const void *a, const void *b) {
     return strcmp(*(char *const *)a, *(char *const *)b);
 }

@@ -7,6 +7,10 @@
 
 // Returns an error message for the plan, ignoring its agents, or NULL. `plan` may be NULL.
 const char *nl_run_plan_problem(const Nodelink__V1__RunPlan *plan);
+// The same for the plan of a schedule or a saved job.
+const char *nl_saved_plan_problem(const Nodelink__V1__RunPlan *plan);
+#define NL_PROBLEM_SAVED_OVERRIDE \
+    "allow_paused cannot be saved in a job or schedule; set it for a single task or run"
 const char *nl_run_agents_problem(const Nodelink__V1__RunPlan *plan);
 // Whether the agent of the plan's check, if any, exists. Reliable only on an up-to-date node.
 bool nl_run_knows_check(const struct nl_server *server, const Nodelink__V1__RunPlan *plan);

@@ -185,7 +185,7 @@ static bool says_no_more(const Nodelink__V1__TaskSpec *asked) {
     rest.n_job_parameters = rest.n_labels = 0;
     rest.run_place = 0;
     rest.submitter_id = 0;
-    rest.private_output = false;
+    rest.private_output = rest.allow_paused = false;
     rest.timeout_ms = rest.kill_grace_ms = rest.wait_for_agent_ms = 0;
     rest.start_by_ms = rest.start_within_ms = rest.finish_by_ms = rest.finish_within_ms = 0;
     return protobuf_c_message_get_packed_size(&rest.base) == 0;
@@ -281,6 +281,7 @@ static void take_over(const Nodelink__V1__TaskSpec *asked, Nodelink__V1__TaskSpe
     spec->n_job_parameters = asked->n_job_parameters;
     spec->traceparent = asked->traceparent;
     spec->private_output = spec->private_output || asked->private_output;
+    spec->allow_paused = asked->allow_paused;
     if (asked->n_labels > 0) {
         spec->labels = asked->labels;
         spec->n_labels = asked->n_labels;

@@ -277,7 +277,7 @@ static bool judge_task(const struct due *due, const struct nl_state *state,
     nodelink__v1__task_expire__init(&ret->body.expire);
     ret->body.expire.task_id = task->id;
     ret->body.expire.version = task->version;
-    bool paused = agent != NULL && agent->paused != NULL;
+    bool paused = agent != NULL && agent->paused != NULL && !task->spec->allow_paused;
     ret->body.expire.reason =
         nl_message_text(silent       ? "the agent did not report the outcome"
                         : task->held ? "its time limit passed while it was on hold"

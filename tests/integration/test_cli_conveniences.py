@@ -140,7 +140,8 @@ def test_the_advice_for_an_unavailable_agent_works(cluster, tmp_path, args):
     try:
         refused = cluster.nl(*args, input="")
         assert refused.returncode != 0
-        assert set(re.findall(r"--[a-z-]+", refused.stderr)) == {"--wait-for-agent"}, refused
+        advised = set(re.findall(r"--[a-z-]+", refused.stderr))
+        assert advised == {"--wait-for-agent", "--allow-paused"}, refused
         end = args.index("--") if "--" in args else len(args)
         args[end:end] = ["--wait-for-agent", "1m"]
         waiting = cluster.spawn(*args)

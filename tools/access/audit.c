@@ -260,6 +260,14 @@ static void add_args(struct nl_buf *out, const char *name, json_t *value, bool i
     }
 }
 
+// The spec is the arguments of a run's task, or a part of those of a submit or a run.
+static bool overrides_pause(const json_t *line) {
+    const json_t *args = json_object_get(line, "args");
+    const json_t *plan = json_object_get(args, "plan");
+    const json_t *spec = json_object_get(plan != NULL ? plan : args, "spec");
+    return json_is_true(json_object_get(spec != NULL ? spec : args, "allow_paused"));
+}
+
 static void add_what(struct nl_table *table, json_t *line) {
     static const char *const ORIGINS[] = {"step", "schedule", "run", "token_of"};
     const char *verb = text_of(line, "verb");
@@ -286,7 +294,7 @@ static void add_what(struct nl_table *table, json_t *line) {
     }
     nl_buf_append(&text, "", 1);
     nl_text_fit(what, sizeof what, text.data != NULL ? (const char *)text.data : "", WHAT_COLUMNS);
-    nl_table_add(table, "%s", what);
+    nl_table_add(table, "%s%s", what, overrides_pause(line) ? " [allow-paused]" : "");
     nl_buf_close(&text);
 }
 

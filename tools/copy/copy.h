@@ -10,7 +10,7 @@
 #include "tools/select/select.h"
 
 struct nl_copy_options {
-    bool all, preserve;
+    bool all, preserve, allow_paused;
     bool recursive;  // has no effect
     const char *mode, *owner, *as_user;
     uint64_t parallel;

@@ -39,6 +39,7 @@ static const struct nl_arg ARGS[] = {
      "Start no more copies after this many have failed on their agents"},
     {"wait-for-agent", 0, NL_ARG_DURATION, ARG(wait_for_agent_ms), "DURATION", "0s",
      "How long to wait for a disconnected agent. A single agent that is paused is waited for too"},
+    NL_RUN_ALLOW_PAUSED_ARG(ARG(allow_paused)),
     {"patience", 0, NL_ARG_DURATION, ARG(patience_ms), "DURATION", "1m",
      "Give up if no node responds for this long"},
     {0},
@@ -154,6 +155,14 @@ static int check_batches(const struct nl_cli *cli, const struct nl_copy_options 
     return nl_run_read_batches(cli, &(struct nl_run_plan){.options = &options}, &batches);
 }
 
+// An older node would ignore --allow-paused.
+static int check_nodes(const struct nl_cli *cli, const struct nl_copy_options *o) {
+    const struct nl_run_options options = nl_copy_run_options(o);
+    struct nl_run_plan plan = {.options = &options, .spec = NODELINK__V1__TASK_SPEC__INIT};
+    plan.spec.allow_paused = o->allow_paused;
+    return nl_run_check_features(cli, &plan);
+}
+
 static int copy_many(struct nl_cli *cli, const struct nl_copy *copy, enum side side,
                      const struct nl_wanted *who) {
     struct nl_selected chosen;
@@ -189,6 +198,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     int rc = sort_out(cli, &copy, items, n, side, &agent);
     rc = rc == NL_EXIT_OK ? check_batches(cli, o, side) : rc;
     rc = rc == NL_EXIT_OK ? read_asked(cli, &copy) : rc;
+    rc = rc == NL_EXIT_OK ? check_nodes(cli, o) : rc;
     if (rc != NL_EXIT_OK) {
         return rc;
     }

@@ -176,8 +176,11 @@ static void on_submitted(void *user, const struct nl_client_error *error,
     const Nodelink__V1__SubmitTaskReply *reply = (const Nodelink__V1__SubmitTaskReply *)message;
     if (error == NULL && slot->spec.wait_for_agent_ms == 0 &&
         reply->state == NODELINK__V1__TASK_STATE__TASK_PENDING) {
-        slot->back = (struct nl_run_take_back){
-            .task_id = slot->task_id, .agent = slot->spec.agent_id, .done = follow, .user = slot};
+        slot->back = (struct nl_run_take_back){.task_id = slot->task_id,
+                                               .agent = slot->spec.agent_id,
+                                               .allow_paused = slot->spec.allow_paused,
+                                               .done = follow,
+                                               .user = slot};
         nl_run_take_back(slot->session->client, &slot->back);
     } else {
         follow(slot, error);

@@ -5,6 +5,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/err.h"
+#include "common/proto/messages.h"
 #include "common/term/escape.h"
 
 enum {
@@ -13,6 +14,8 @@ enum {
     LOOK_MS_MAX = 60000,
     ASK_MS = 5000,
 };
+
+#define OVERRIDE_HINT "an administrator can add --allow-paused to run, shell, cp or ssh"
 
 // "12 s", "3 min", "5 h".
 static const char *in_words(char out[32], uint64_t ms) {
@@ -72,13 +75,39 @@ static void say(struct nl_run_disconnected *a, const Nodelink__V1__Agent *agent)
     }
 }
 
+static void print_paused(const Nodelink__V1__Agent *agent) {
+    fprintf(stderr, "nodelink: %s is paused (", agent->id);
+    nl_print_escaped(stderr, agent->paused, 0);
+    fputs("): the task waits until it is resumed; " OVERRIDE_HINT "\n", stderr);
+}
+
 static void say_paused(struct nl_run_disconnected *a, const Nodelink__V1__Agent *agent) {
     if (a->before != NULL) {
         a->before(a->user);
     }
-    fprintf(stderr, "nodelink: %s is paused (", a->agent);
-    nl_print_escaped(stderr, agent->paused, 0);
-    fputs("): the task waits until it is resumed\n", stderr);
+    print_paused(agent);
+}
+
+void nl_run_report_pause(struct nl_client *client, const char *agent) {
+    Nodelink__V1__GetAgentRequest request = NODELINK__V1__GET_AGENT_REQUEST__INIT;
+    Nodelink__V1__ReadOptions read = NODELINK__V1__READ_OPTIONS__INIT;
+    request.agent_id = nl_message_text(agent);
+    request.read = &read;
+    read.stale = true;
+    const struct nl_client_call call = {.method = "GetAgent",
+                                        .request = &request.base,
+                                        .min_index = &read.min_index,
+                                        .repeat = NL_CLIENT_READ,
+                                        .timeout_ms = ASK_MS};
+    struct nl_client_error error;
+    ProtobufCMessage *message = NULL;
+    if (nl_client_wait(client, &call, &message, &error)) {
+        const Nodelink__V1__Agent *found = ((const Nodelink__V1__GetAgentReply *)message)->agent;
+        if (found != NULL && found->paused[0] != '\0') {
+            print_paused(found);
+        }
+        nl_rpc_message_free(message);
+    }
 }
 
 static void look_in(struct nl_run_disconnected *a, uint64_t ms);
@@ -92,7 +121,7 @@ static void on_agent(void *user, const struct nl_client_error *error, ProtobufCM
         nl_rpc_message_free(message);
         return;
     }
-    if (agent != NULL && agent->paused[0] != '\0') {
+    if (agent != NULL && agent->paused[0] != '\0' && !a->spec->allow_paused) {
         say_paused(a, agent);
         nl_run_disconnected_over(a);
         nl_rpc_message_free(message);
@@ -166,11 +195,13 @@ static void on_asked(void *user, const struct nl_client_error *error, ProtobufCM
     const Nodelink__V1__GetAgentReply *reply = (const Nodelink__V1__GetAgentReply *)message;
     const char *paused = error == NULL && reply->agent != NULL ? reply->agent->paused : "";
     struct nl_client_error told = {.code = NL_RPC_FAILED_PRECONDITION};
-    bool is_paused = paused[0] != '\0';
+    bool is_paused = paused[0] != '\0' && !b->allow_paused;
+    snprintf(told.next, sizeof told.next, "%s", is_paused ? OVERRIDE_HINT : "");
     snprintf(
         told.text, sizeof told.text,
         "agent %s is %s%.400s%s; nothing was run. Use --wait-for-agent if the task may start later",
-        b->agent, is_paused ? "paused (" : "not connected now", paused, is_paused ? ")" : "");
+        b->agent, is_paused ? "paused (" : "not connected now", is_paused ? paused : "",
+        is_paused ? ")" : "");
     nl_rpc_message_free(message);
     b->done(b->user, &told);
 }
@@ -212,7 +243,8 @@ void nl_run_take_back(struct nl_client *client, struct nl_run_take_back *b) {
     b->client = client;
     nodelink__v1__cancel_task_request__init(&b->request);
     b->request.task_id = (char *)b->task_id;
-    b->request.reason = (char *)"its agent was not connected, and the task was set not to wait";
+    b->request.reason =
+        (char *)"its agent was paused or not connected, and the task was set not to wait";
     struct nl_client_call call = {
         .method = "CancelTask",
         .request = &b->request.base,

@@ -31,11 +31,15 @@ void nl_run_disconnected_task(struct nl_run_disconnected *away, Nodelink__V1__Ta
 // Stops watching. Also allowed if watching never started.
 void nl_run_disconnected_over(struct nl_run_disconnected *away);
 
+// For a pending task that nobody follows: reports on stderr if its agent is paused. Runs the loop.
+void nl_run_report_pause(struct nl_client *client, const char *agent);
+
 // For --wait-for-agent 0s: cancels a task that was accepted for a disconnected agent. `done` is
 // called once. `error` reports that the task was refused, or that it may still run. It is NULL if
 // the agent connected just in time and has the task.
 struct nl_run_take_back {
     const char *task_id, *agent;
+    bool allow_paused;  // of the task
     void (*done)(void *user, const struct nl_client_error *error);
     void *user;
 

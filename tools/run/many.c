@@ -404,8 +404,11 @@ static void on_submitted(void *user, const struct nl_client_error *error,
     // One that was there before waits for somebody else.
     if (job->many->plan->no_wait && !reply->existed &&
         reply->state == NODELINK__V1__TASK_STATE__TASK_PENDING) {
-        job->back = (struct nl_run_take_back){
-            .task_id = job->task_id, .agent = job->agent, .done = on_taken_back, .user = job};
+        job->back = (struct nl_run_take_back){.task_id = job->task_id,
+                                              .agent = job->agent,
+                                              .allow_paused = job->spec.allow_paused,
+                                              .done = on_taken_back,
+                                              .user = job};
         nl_run_take_back(job->many->client, &job->back);
     } else {
         go_on(job);

@@ -702,8 +702,11 @@ static void on_submitted(void *user, const struct nl_client_error *error,
     // One that was there before waits for somebody else.
     if (s->plan->no_wait && !reply->existed &&
         reply->state == NODELINK__V1__TASK_STATE__TASK_PENDING) {
-        s->back = (struct nl_run_take_back){
-            .task_id = s->task_id, .agent = s->agent, .done = on_taken_back, .user = s};
+        s->back = (struct nl_run_take_back){.task_id = s->task_id,
+                                            .agent = s->agent,
+                                            .allow_paused = s->spec.allow_paused,
+                                            .done = on_taken_back,
+                                            .user = s};
         nl_run_take_back(s->client, &s->back);
     } else {
         go_on(s);
@@ -765,6 +768,10 @@ int nl_run_one(struct nl_cli *cli, const struct nl_run_plan *plan, const char *a
     uv_close((uv_handle_t *)&s.linger, NULL);
     end_transfer(&s);
     nl_run_disconnected_over(&s.away);
+    if (s.accepted && plan->options->detach && !plan->spec.allow_paused &&
+        s.state == NODELINK__V1__TASK_STATE__TASK_PENDING && nl_output_is_text(cli)) {
+        nl_run_report_pause(s.client, agent);
+    }
     if (s.no_agent && nl_output_is_text(cli)) {
         nl_agents_suggest(s.client, agent);
     }

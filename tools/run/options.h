@@ -20,7 +20,7 @@ struct nl_run_options {
     const char *retry_on, *retry_delay, *retry_delay_max;
     const char *wait_for_agent, *start_by, *finish_by;
     const char *task_id, *idempotency_key;
-    bool detach, dry_run, private_output;
+    bool detach, dry_run, private_output, allow_paused;
     uint64_t patience_ms;
     // Input and terminal.
     bool interactive, tty, no_input;
@@ -77,6 +77,10 @@ struct nl_run_options {
 #define NL_RUN_WAIT_UNTIL_LOST_ARG \
     NL_RUN_WAIT_ARG(NULL, " (default: until it counts as lost, about a minute)")
 
+#define NL_RUN_ALLOW_PAUSED_ARG(at) \
+    {"allow-paused", 0, NL_ARG_BOOL, (at), NULL, NULL, \
+     "Work on a paused agent too; needs the admin permission"}
+
 // For commands that submit work and follow it.
 #define NL_RUN_DETACH_ARG \
     {"detach", 'd', NL_ARG_BOOL, NL_RUN_OPTION(detach), NULL, NULL, \
@@ -101,6 +105,7 @@ struct nl_run_options {
      "Only you can read the output, and the cluster stores none of it"}, \
     NL_RUN_TIMEOUT_ARG, \
     NL_RUN_WAIT_UNTIL_LOST_ARG, \
+    NL_RUN_ALLOW_PAUSED_ARG(NL_RUN_OPTION(allow_paused)), \
     {"start-by", 0, NL_ARG_STRING, NL_RUN_OPTION(start_by), "WHEN", NULL, \
      "Do not start the command after this time, or this long after the run was submitted"}, \
     {"finish-by", 0, NL_ARG_STRING, NL_RUN_OPTION(finish_by), "WHEN", NULL, \

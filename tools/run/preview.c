@@ -13,7 +13,7 @@ static void print_reply(const Nodelink__V1__CreateRunReply *reply) {
     nl_run_print_preview(plan);
     for (size_t i = 0; i < plan->n_agents && i < reply->paused.len && i < reply->connections.len;
          i++) {
-        if (reply->paused.data[i] != 0) {
+        if (reply->paused.data[i] != 0 && !plan->spec->allow_paused) {
             nl_run_print_field(stderr, "paused", plan->agents[i]);
         } else if (reply->connections.data[i] != NODELINK__V1__AGENT_CONNECTION__AGENT_CONNECTED) {
             nl_run_print_field(stderr, "not connected", plan->agents[i]);

@@ -105,11 +105,23 @@ static void inherit_command(Spec *spec, const Spec *old) {
 }
 
 // Flags that do not affect the command.
-static const char *const OF_THE_RUN[] = {
-    NL_RUN_ROLLOUT_FLAGS, "retry-failed", "retry-unknown", "detach",
-    "idempotency-key",    "secret",       "private",       "dry-run",
-    "parallel",           "no-prefix",    "gather",        "diff",
-    "output-dir",         "patience",     "no-input",      NULL};
+static const char *const OF_THE_RUN[] = {NL_RUN_ROLLOUT_FLAGS,
+                                         "retry-failed",
+                                         "retry-unknown",
+                                         "detach",
+                                         "idempotency-key",
+                                         "secret",
+                                         "private",
+                                         "dry-run",
+                                         "parallel",
+                                         "no-prefix",
+                                         "gather",
+                                         "diff",
+                                         "output-dir",
+                                         "patience",
+                                         "no-input",
+                                         "allow-paused",
+                                         NULL};
 
 static int check_kept(const struct nl_cli *cli, const struct nl_run_options *o,
                       const struct nl_operands *operands, const Spec *old) {

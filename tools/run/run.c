@@ -166,6 +166,7 @@ int nl_run_set_process(const struct nl_cli *cli, struct nl_run_plan *plan) {
     plan->spec.env = (char **)o->env.items;
     plan->spec.n_env = o->env.count;
     plan->spec.private_output = o->private_output;
+    plan->spec.allow_paused = o->allow_paused;
     int rc = nl_run_wait(cli, plan);
     rc = rc == NL_EXIT_OK ? nl_run_set_host(cli, plan) : rc;
     return rc == NL_EXIT_OK ? nl_run_check_features(cli, plan) : rc;

@@ -29,8 +29,13 @@ int nl_run_set_terminal(const struct nl_cli *cli, struct nl_run_plan *plan) {
 }
 
 static const struct nl_arg ARGS[] = {
-    NL_RUN_TERMINAL_ARGS,      NL_RUN_KEEP_ARG,  NL_RUN_PROCESS_ARGS,
-    NL_RUN_WAIT_ARG("0s", ""), NL_RUN_HOST_ARGS, {0},
+    NL_RUN_TERMINAL_ARGS,
+    NL_RUN_KEEP_ARG,
+    NL_RUN_PROCESS_ARGS,
+    NL_RUN_WAIT_ARG("0s", ""),
+    NL_RUN_ALLOW_PAUSED_ARG(NL_RUN_OPTION(allow_paused)),
+    NL_RUN_HOST_ARGS,
+    {0},
 };
 
 static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {

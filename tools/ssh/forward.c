@@ -15,6 +15,7 @@ enum { TUNNEL_KEEP_MS = 60000 };
 struct options {
     struct nl_arg_list local;
     const char *stdio, *as_user;
+    bool allow_paused;
 };
 
 #define ARG(f) offsetof(struct options, f)
@@ -24,6 +25,7 @@ static const struct nl_arg ARGS[] = {
     {"stdio", 0, NL_ARG_STRING, ARG(stdio), "TARGET", NULL,
      "Connect standard input and output to TARGET, as ssh's ProxyCommand needs"},
     NL_RUN_AS_ARG(ARG(as_user)),
+    NL_RUN_ALLOW_PAUSED_ARG(ARG(allow_paused)),
     {0},
 };
 
@@ -33,6 +35,7 @@ static int forward_stdio(struct nl_cli *cli, const struct options *given, const 
     struct nl_run_plan plan = {.options = &o, .spec = NODELINK__V1__TASK_SPEC__INIT};
     char *argv[] = {nl_message_text(target)};
     o.spec.as_user = (char *)(uintptr_t)given->as_user;
+    o.allow_paused = given->allow_paused;
     plan.spec.builtin = nl_message_text(NL_FORWARD_BUILTIN);
     plan.spec.argv = argv;
     plan.spec.n_argv = 1;
@@ -86,6 +89,7 @@ static int forward_ports(struct nl_cli *cli, const struct options *o, const char
     struct nl_run_plan plan = {.options = &options, .spec = NODELINK__V1__TASK_SPEC__INIT};
     options.keep_ms = TUNNEL_KEEP_MS;
     options.spec.as_user = (char *)(uintptr_t)o->as_user;
+    options.allow_paused = o->allow_paused;
     plan.spec.agent_id = nl_message_text(agent);
     plan.spec.builtin = nl_message_text(NL_FORWARD_BUILTIN);
     if (!nl_stream_prepare(cli, &plan, "forward")) {

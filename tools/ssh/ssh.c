@@ -115,6 +115,7 @@ static int run_line(struct nl_cli *cli, struct nl_ssh_args *a, const char *line)
     struct nl_run_plan plan = {
         .options = &o, .spec = NODELINK__V1__TASK_SPEC__INIT, .hangs_up = true};
     o.spec.as_user = a->user[0] != '\0' ? a->user : NULL;
+    o.allow_paused = a->allow_paused;
     if (a->subsystem && strcmp(line, "sftp") != 0) {
         nl_cli_usage(cli, "-s: the only subsystem is sftp");
         return NL_EXIT_SSH;
@@ -195,6 +196,8 @@ const struct nl_command NL_CMD_SSH = {
         "Flags for keys, ciphers and connection sharing are not needed and are ignored. Flags for "
         "forwarding are refused. Other unsupported options cause a warning, which -q hides. A "
         "terminal is allocated only if standard input and output are terminals.\n"
+        "\n"
+        "An administrator reaches a paused agent with --allow-paused or -o AllowPaused=yes.\n"
         "\n"
         "The exit code is that of the command, or 255 if nodelink failed.\n",
     .examples =

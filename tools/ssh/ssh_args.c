@@ -95,6 +95,8 @@ static bool take_option(struct nl_ssh_args *a, const char *text, char *error) {
         a->no_terminal = strcasecmp(value, "no") == 0;
     } else if (is_key(text, len, "StdinNull")) {
         a->no_input |= strcasecmp(value, "yes") == 0;
+    } else if (is_key(text, len, "AllowPaused")) {
+        a->allow_paused |= strcasecmp(value, "yes") == 0;
     } else if (is_key(text, len, "LogLevel")) {
         a->quiet |= strcasecmp(value, "quiet") == 0 || strcasecmp(value, "fatal") == 0 ||
                     strcasecmp(value, "error") == 0;
@@ -175,6 +177,8 @@ bool nl_ssh_parse(int argc, char **argv, struct nl_ssh_args *ret, char error[NL_
         bool ok = true;
         if (flags && strcmp(argv[at], "--") == 0) {
             flags = false;
+        } else if (flags && strcmp(argv[at], "--allow-paused") == 0) {
+            ret->allow_paused = true;
         } else if (flags && argv[at][0] == '-' && argv[at][1] != '\0') {
             ok = take_word(ret, argc, argv, &at, error);
         } else if (ret->host[0] == '\0') {

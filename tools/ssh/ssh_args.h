@@ -17,6 +17,7 @@ struct nl_ssh_args {
     bool terminal, no_terminal, no_input, subsystem;  // -t, -T, -n, -s
     bool print_config, print_version;                 // -G, -V
     bool quiet;                                       // -q
+    bool allow_paused;                                // --allow-paused, or -o AllowPaused=yes
     const char *escape;                               // -e; or NULL
     char ignored[NL_SSH_ERROR_SIZE];  // the options that deserve a warning, without their values
 };

@@ -169,6 +169,9 @@ static bool job_ok(const Nodelink__V1__JobSet *job, struct nl_problem *problem) 
     const Spec *spec = job->spec;
     const char *text = nl_submit_spec_problem(spec);
     char why[NL_SAVED_JOB_WHY];
+    if (text == NULL && spec->allow_paused) {
+        text = NL_PROBLEM_SAVED_OVERRIDE;
+    }
     if (text == NULL) {
         text = spec->agent_id[0] != '\0' || spec->job[0] != '\0' || spec->n_job_parameters > 0
                    ? "a saved job cannot specify an agent or another job"
@@ -205,7 +208,7 @@ static bool rules_ok(const struct nl_state *state, const Nodelink__V1__JobSet *j
     nl_plan_complete(&copy.plan);
     const char *text =
         is_plain(&copy.check) && is_plain(&copy.verify)
-            ? nl_run_plan_problem(&copy.plan)
+            ? nl_saved_plan_problem(&copy.plan)
             : "the health checks of a job cannot be jobs, read input or have secrets";
     if (text != NULL) {
         return nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, NULL, "%s", text);

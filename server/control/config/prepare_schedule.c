@@ -85,7 +85,7 @@ static bool schedule_ok(const Nodelink__V1__Schedule *s, struct nl_problem *prob
         : s->overlap > NODELINK__V1__SCHEDULE__OVERLAP__SKIP_HOST ? "overlap: unknown value"
         : s->plan->task_key[0] != '\0' ? "plan.task_key: a schedule with it would run only once"
         : s->plan->n_agents > 0        ? "plan.agents cannot be set in a schedule; use selection"
-                                       : nl_run_plan_problem(s->plan);
+                                       : nl_saved_plan_problem(s->plan);
     if (text != NULL) {
         return invalid(problem, NULL, text);
     }

@@ -37,7 +37,7 @@ static const char *const NOT_DEFINED[] = {
     "spec.agent_id", "verify.agent_id", ".terminal", "plan.agents", "check.job",
     "check.job_parameters", "job.spec.job", "job.spec.job_parameters", "job.spec.docker",
     "job.spec.input", "job.spec.unattended_ms", "job.spec.builtin", "job.spec.start_by_ms",
-    "job.spec.finish_by_ms"};
+    "job.spec.finish_by_ms", ".allow_paused"};
 
 struct walk {
     enum nl_kind kind;

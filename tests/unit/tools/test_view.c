@@ -383,7 +383,8 @@ static void check_full_json(Nodelink__V1__Task *task) {
         "'reason':'why','stdout_bytes':20,'stderr_bytes':21,'started_ms':20000,"
         "'finished_ms':20500},'cmd':'','held':false,'spec_trimmed':false,'argv':['make','all'],"
         "'working_dir':'/"
-        "srv','as_user':'','bounds':null,'terminal':false,'private':false,'timeout_ms':5,'labels':{"
+        "srv','as_user':'','bounds':null,'terminal':false,'private':false,'allow_paused':false,'"
+        "timeout_ms':5,'labels':{"
         "},"
         "'secrets':[],"
         "'submitted_by':'','submitted_as':'','job':'','run':''}");
