@@ -13,10 +13,19 @@ typedef Nodelink__V1__TaskSpec Spec;
 
 enum { WRAPPER_WORDS = 4, DIGEST_DIGITS = 16, SIZE_DIGITS_MAX = 20 };
 
+static bool starts_with_wrapper(char *const *argv, size_t n, const char *line) {
+    return n > WRAPPER_WORDS && strcmp(argv[0], "/bin/sh") == 0 && strcmp(argv[1], "-c") == 0 &&
+           strcmp(argv[2], line) == 0 && strcmp(argv[3], "script") == 0;
+}
+
 static bool is_wrapped(const Spec *spec, const char *line) {
-    return spec->builtin[0] == '\0' && spec->n_argv > WRAPPER_WORDS &&
-           strcmp(spec->argv[0], "/bin/sh") == 0 && strcmp(spec->argv[1], "-c") == 0 &&
-           strcmp(spec->argv[2], line) == 0 && strcmp(spec->argv[3], "script") == 0;
+    return spec->builtin[0] == '\0' && starts_with_wrapper(spec->argv, spec->n_argv, line);
+}
+
+// Whether NL_SCRIPT_WITH_ARGUMENTS follows this many words of argv.
+static bool has_arguments(const Spec *spec, size_t skipped) {
+    return starts_with_wrapper(spec->argv + skipped, spec->n_argv - skipped,
+                               NL_SCRIPT_WITH_ARGUMENTS);
 }
 
 const char *nl_spec_script_argument(const Spec *spec) {
@@ -73,15 +82,28 @@ static size_t count_wrapper_words(const Spec *spec) {
     return is_wrapped(spec, NL_SCRIPT_FROM_INPUT) ? WRAPPER_WORDS : 0;
 }
 
+// "(script run by /bin/bash /dev/fd/3 one two) TEXT". Owned; NULL: no memory.
+static char *describe_with_arguments(const Spec *spec, const char *script) {
+    size_t skipped = 2 * WRAPPER_WORDS + 1;
+    char *words = nl_text_shell_join(spec->argv + skipped, spec->n_argv - skipped), *text = NULL;
+    int len = words != NULL ? asprintf(&text, "(script run by %s) %s", words, script) : -1;
+    free(words);
+    return len >= 0 ? text : NULL;
+}
+
 // Owned; NULL: no memory. An uploaded script keeps its note, which tells two scripts apart.
 static char *describe(const Spec *spec) {
     char *ssh = nl_ssh_describe(spec);
     if (ssh != NULL) {
         return ssh;
     }
+    if (is_wrapped(spec, NL_SCRIPT_FROM_ARGUMENT) && has_arguments(spec, WRAPPER_WORDS + 1)) {
+        return describe_with_arguments(spec, spec->argv[WRAPPER_WORDS]);
+    }
     size_t wrapper = spec->upload[0] != '\0' ? count_wrapper_words(spec) : 0;
     int note = wrapper > 0 ? (int)script_note(spec->cmd) : 0;
     size_t skipped = note > 0 ? wrapper : 0;
+    skipped += note > 0 && has_arguments(spec, skipped) ? WRAPPER_WORDS : 0;
     char *words = nl_text_shell_join(spec->argv + skipped, spec->n_argv - skipped), *text = NULL;
     if (words == NULL || (note == 0 && spec->builtin[0] == '\0')) {
         return words;

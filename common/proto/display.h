@@ -23,6 +23,13 @@
     "[ $n = \"$1\" ] && [ \"${h%% *}\" = \"$2\" ] || "                                       \
     "{ echo 'nodelink: the script arrived incomplete or damaged and was not run' >&2; "      \
     "exit 126; }; shift 2; exec \"$@\" /dev/fd/3 </dev/null 4<&- 5<&- 6>&-"
+// Those lines append the file after all other words. For a script with arguments, this line takes
+// the place of the interpreter. It drops the appended word:
+//   ... /bin/sh -c NL_SCRIPT_WITH_ARGUMENTS script INTERPRETER [ARGUMENT] NL_SCRIPT_FILE ARGS...
+#define NL_SCRIPT_WITH_ARGUMENTS                        \
+    "nl_n=$#; for nl_a; do shift; nl_n=$((nl_n - 1)); " \
+    "[ $nl_n = 0 ] || set -- \"$@\" \"$nl_a\"; done; exec \"$@\""
+#define NL_SCRIPT_FILE "/dev/fd/3"
 
 // The longest script that is passed as an argument. Linux takes no argument over 128 KiB.
 enum { NL_SCRIPT_ARGUMENT_MAX = 120 << 10 };

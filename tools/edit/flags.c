@@ -215,35 +215,44 @@ static int apply_typed(const struct nl_fields *fields, const struct nl_edit_flag
     return rc;
 }
 
-static int set_script(const struct nl_fields *fields, const char *path) {
+static int set_argv(const struct nl_fields *fields, char *const *words, size_t n) {
+    json_t *argv = json_array();
+    for (size_t i = 0; argv != NULL && i < n; i++) {
+        if (json_array_append_new(argv, json_string(words[i])) != 0) {
+            json_decref(argv);
+            argv = NULL;
+        }
+    }
+    return nl_field_put(fields, fields->kind == NL_KIND_SCHEDULE ? "spec.argv" : "argv", argv);
+}
+
+// The field `script` has no place for arguments, so a script with arguments is stored as argv.
+static int set_script(const struct nl_fields *fields, char *const *arguments, size_t n) {
+    const char *path = fields->kind == NL_KIND_SCHEDULE ? "spec.script" : "script";
     struct nl_run_script script = {0};
-    int rc = nl_run_read_script(fields->cli, &script);
-    rc = rc == NL_EXIT_OK ? nl_field_put(fields, path, json_string(script.text)) : rc;
+    int rc = nl_run_read_script(fields->cli, arguments, n, &script);
+    if (rc == NL_EXIT_OK && (n == 0 || script.large)) {  // the field refuses a large script
+        rc = nl_field_put(fields, path, json_string(script.text));
+    } else if (rc == NL_EXIT_OK) {
+        rc = set_argv(fields, script.argv, script.n_argv);
+    }
     nl_run_script_close(&script);
     return rc;
 }
 
 // As with `run`, a single word is a line for the shell, and "-" reads a script.
 static int set_command(const struct nl_fields *fields, const struct nl_operands *operands) {
-    bool in_spec = fields->kind == NL_KIND_SCHEDULE;
     if (operands->n_command == 0 || operands->command[0][0] == '\0') {
         return nl_cli_usage(fields->cli, "the command after -- is empty");
     }
-    if (operands->n_command == 1 && fields->kind != NL_KIND_ROLE) {
-        if (strcmp(operands->command[0], "-") == 0) {
-            return set_script(fields, in_spec ? "spec.script" : "script");
-        }
-        return nl_field_put(fields, in_spec ? "spec.cmd" : "cmd",
+    if (fields->kind != NL_KIND_ROLE && strcmp(operands->command[0], "-") == 0) {
+        return set_script(fields, operands->command + 1, operands->n_command - 1);
+    }
+    if (fields->kind != NL_KIND_ROLE && operands->n_command == 1) {
+        return nl_field_put(fields, fields->kind == NL_KIND_SCHEDULE ? "spec.cmd" : "cmd",
                             json_string(operands->command[0]));
     }
-    json_t *argv = json_array();
-    for (size_t i = 0; argv != NULL && i < operands->n_command; i++) {
-        if (json_array_append_new(argv, json_string(operands->command[i])) != 0) {
-            json_decref(argv);
-            argv = NULL;
-        }
-    }
-    return nl_field_put(fields, in_spec ? "spec.argv" : "argv", argv);
+    return set_argv(fields, operands->command, operands->n_command);
 }
 
 int nl_edit_apply_flags(const struct nl_fields *fields, const struct nl_edit_flag *flags,

@@ -86,6 +86,36 @@ static int check_text(const struct nl_cli *cli, const char *what, const char *te
     return NL_EXIT_OK;
 }
 
+static int set_script(struct nl_cli *cli, struct nl_run_plan *plan, char *const *arguments,
+                      size_t n_arguments) {
+    struct nl_run_script *s = &plan->script;
+    if (plan->who.hosts_from != NULL && strcmp(plan->who.hosts_from, "-") == 0) {
+        return nl_cli_usage(cli,
+                            "standard input can supply either the agents or the script, not both");
+    }
+    for (size_t i = 0; i < n_arguments; i++) {
+        if (check_text(cli, "an argument of the script", arguments[i]) != NL_EXIT_OK) {
+            return NL_EXIT_USAGE;
+        }
+    }
+    if (nl_run_read_script(cli, arguments, n_arguments, s) != NL_EXIT_OK) {
+        return NL_EXIT_USAGE;
+    }
+    plan->cmd = strdup(s->large ? s->what : s->text);
+    plan->spec.argv = s->argv;
+    plan->spec.n_argv = s->n_argv;
+    if (s->large && (plan->options->tty || plan->options->attempts > 1)) {
+        return nl_cli_usage(
+            cli, "with %s, a script is limited to 120 KiB; copy it with nodelink cp, then run it",
+            plan->options->tty ? "-t" : "--attempts");
+    }
+    if (s->large) {  // what -i would pass on has ended with the script
+        plan->spec.input = true;
+        plan->spec.unattended_ms = 0;
+    }
+    return NL_EXIT_OK;
+}
+
 static int set_command(struct nl_cli *cli, struct nl_run_plan *plan,
                        const struct nl_operands *operands, size_t script_operand) {
     if (plan->spec.job[0] != '\0') {
@@ -93,32 +123,16 @@ static int set_command(struct nl_cli *cli, struct nl_run_plan *plan,
     }
     bool bare_dash =
         operands->count > script_operand && strcmp(operands->items[script_operand], "-") == 0;
-    bool script = bare_dash || (operands->n_command == 1 && strcmp(operands->command[0], "-") == 0);
+    bool dash = operands->n_command > 0 && strcmp(operands->command[0], "-") == 0;
     if (operands->count > script_operand && !bare_dash) {
         return nl_cli_usage(cli, "unexpected '%s'; put -- before the command to run",
                             operands->items[script_operand]);
     }
-    if (script) {
-        struct nl_run_script *s = &plan->script;
-        if (plan->who.hosts_from != NULL && strcmp(plan->who.hosts_from, "-") == 0) {
-            return nl_cli_usage(
-                cli, "standard input can supply either the agents or the script, not both");
-        }
-        if (nl_run_read_script(cli, s) != NL_EXIT_OK) {
+    if (bare_dash || dash) {
+        size_t dashes = dash ? 1 : 0;
+        char *const *arguments = operands->n_command > 0 ? operands->command + dashes : NULL;
+        if (set_script(cli, plan, arguments, operands->n_command - dashes) != NL_EXIT_OK) {
             return NL_EXIT_USAGE;
-        }
-        plan->cmd = strdup(s->large ? s->what : s->text);
-        plan->spec.argv = s->argv;
-        plan->spec.n_argv = s->n_argv;
-        if (s->large && (plan->options->tty || plan->options->attempts > 1)) {
-            return nl_cli_usage(
-                cli,
-                "with %s, a script is limited to 120 KiB; copy it with nodelink cp, then run it",
-                plan->options->tty ? "-t" : "--attempts");
-        }
-        if (s->large) {  // what -i would pass on has ended with the script
-            plan->spec.input = true;
-            plan->spec.unattended_ms = 0;
         }
     } else if (operands->n_command == 0 || *operands->command[0] == '\0') {
         return nl_cli_usage(cli,
@@ -398,6 +412,7 @@ const struct nl_command NL_CMD_RUN = {
         "\n"
         "One argument after -- is passed to /bin/sh -c. Several arguments are executed directly. "
         "'-' reads a script from standard input and runs it with the interpreter in its #! line. "
+        "Words after '-' are its arguments. "
         "The command gets no other input unless you use -i.\n"
         "\n"
         "Ctrl-C or SIGTERM cancels the work and waits for it to end. A second one exits at once. "

@@ -13,14 +13,13 @@
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/proto/display.h"
+#include "common/proto/messages.h"
 
 enum {
     SCRIPT_BYTES_MAX = 64 << 20,
     READ_BYTES = 16 << 10,
+    OWN_WORDS_MAX = 13,  // of add_interpreter
 };
-
-static char from_file[] = NL_SCRIPT_FROM_ARGUMENT;
-static char from_input[] = NL_SCRIPT_FROM_VERIFIED_INPUT;
 
 // Returns NULL or an error message. A partly read script must never be run.
 static const char *read_input(struct nl_buf *text) {
@@ -66,35 +65,65 @@ static bool strip_returns(char *text) {
     return found;
 }
 
-// Extracts the #! line, as in "#! /usr/bin/env -S python3 -u": a program and one optional argument.
-static void split_first_line(struct nl_run_script *s) {
-    const char *at;
-    size_t len = nl_script_interpreter(s->text, &at);
-    s->interpreter = len > 0 ? strndup(at, len) : NULL;
+static void add_word(struct nl_run_script *s, const char *word) {
+    s->argv[s->n_argv++] = nl_message_text(word);
 }
 
-static void set_argv(struct nl_run_script *s) {
-    if (s->interpreter == NULL && s->large) {
-        s->interpreter = strdup("/bin/sh");
-    }
-    if (s->interpreter == NULL || (!s->large && strcmp(s->interpreter, "/bin/sh") == 0)) {
-        return;  // /bin/sh runs the text by default
-    }
+static void add_shell_line(struct nl_run_script *s, const char *line) {
+    add_word(s, "/bin/sh");
+    add_word(s, "-c");
+    add_word(s, line);
+    add_word(s, "script");
+}
+
+// Adds the words that store the script in a file and start its interpreter. A #! line has a program
+// and one optional argument, as in "#! /usr/bin/env -S python3 -u".
+static void add_interpreter(struct nl_run_script *s, bool has_arguments) {
     char *argument = s->interpreter + strcspn(s->interpreter, " \t");
-    char *const argv[] = {"/bin/sh", "-c", s->large ? from_input : from_file, "script"};
-    memcpy(s->argv, argv, sizeof argv);
-    s->n_argv = sizeof argv / sizeof argv[0];
+    add_shell_line(s, s->large ? NL_SCRIPT_FROM_VERIFIED_INPUT : NL_SCRIPT_FROM_ARGUMENT);
     if (s->large) {
-        s->argv[s->n_argv++] = s->size;
-        s->argv[s->n_argv++] = s->sha256;
+        add_word(s, s->size);
+        add_word(s, s->sha256);
     } else {
-        s->argv[s->n_argv++] = s->text;
+        add_word(s, s->text);
     }
-    s->argv[s->n_argv++] = s->interpreter;
+    if (has_arguments) {
+        add_shell_line(s, NL_SCRIPT_WITH_ARGUMENTS);
+    }
+    add_word(s, s->interpreter);
     if (*argument != '\0') {
         *argument++ = '\0';
-        s->argv[s->n_argv++] = argument + strspn(argument, " \t");
+        add_word(s, argument + strspn(argument, " \t"));
     }
+    if (has_arguments) {
+        add_word(s, NL_SCRIPT_FILE);
+    }
+}
+
+static int set_argv(struct nl_run_script *s, char *const *arguments, size_t n_arguments) {
+    const char *at;
+    size_t len = nl_script_interpreter(s->text, &at);
+    s->interpreter = len > 0 ? strndup(at, len) : strdup("/bin/sh");
+    if (s->interpreter == NULL) {
+        return NL_ENOMEM;
+    }
+    bool needs_file = s->large || strcmp(s->interpreter, "/bin/sh") != 0;
+    if (!needs_file && n_arguments == 0) {
+        return NL_OK;  // /bin/sh runs the text by default
+    }
+    s->argv = calloc(OWN_WORDS_MAX + n_arguments + 1, sizeof *s->argv);
+    if (s->argv == NULL) {
+        return NL_ENOMEM;
+    }
+    if (needs_file) {
+        add_interpreter(s, n_arguments > 0);
+    } else {
+        add_shell_line(s, s->text);
+    }
+    for (size_t i = 0; i < n_arguments; i++) {
+        add_word(s, arguments[i]);
+    }
+    return NL_OK;
 }
 
 // The description includes the digest, so a repeated submission matches only for the same script.
@@ -112,7 +141,7 @@ static void describe(struct nl_run_script *s) {
     snprintf(s->what, sizeof s->what, "(script of %zu bytes, SHA-256 %.16s)", s->len, s->sha256);
 }
 
-void nl_run_take_script(char *take_text, struct nl_run_script *ret, bool *ret_mended) {
+static void take_script(char *take_text, struct nl_run_script *ret, bool *ret_mended) {
     static const char mark[] = "\xef\xbb\xbf";
     *ret = (struct nl_run_script){.text = take_text};
     if (strncmp(take_text, mark, sizeof mark - 1) == 0) {
@@ -124,8 +153,6 @@ void nl_run_take_script(char *take_text, struct nl_run_script *ret, bool *ret_me
     if (ret->large) {
         describe(ret);
     }
-    split_first_line(ret);
-    set_argv(ret);
 }
 
 static int begin(void *user) {
@@ -150,7 +177,8 @@ int nl_run_give_script(struct nl_cli *cli, struct nl_run_script *script, uint64_
     return nl_upload_send(cli, &source, patience_ms, &script->given);
 }
 
-int nl_run_read_script(const struct nl_cli *cli, struct nl_run_script *ret) {
+int nl_run_read_script(const struct nl_cli *cli, char *const *arguments, size_t n_arguments,
+                       struct nl_run_script *ret) {
     struct nl_buf text;
     bool mended = false;
     nl_buf_init(&text, SCRIPT_BYTES_MAX + 1);
@@ -162,16 +190,18 @@ int nl_run_read_script(const struct nl_cli *cli, struct nl_run_script *ret) {
         nl_buf_close(&text);
         return nl_cli_usage(cli, "standard input: %s", problem);
     }
-    nl_run_take_script((char *)text.data, ret, &mended);
+    take_script((char *)text.data, ret, &mended);
     if (mended) {
         fputs("nodelink: the script has Windows line endings; they were converted\n", stderr);
     }
-    return NL_EXIT_OK;
+    return set_argv(ret, arguments, n_arguments) == NL_OK ? NL_EXIT_OK
+                                                          : nl_cli_usage(cli, "out of memory");
 }
 
 void nl_run_script_close(struct nl_run_script *script) {
     nl_uploaded_free(script->given);
     free(script->text);
+    free(script->argv);
     free(script->interpreter);
     *script = (struct nl_run_script){0};
 }

@@ -1,4 +1,4 @@
-// `run AGENT -- -`: runs the script on standard input with the interpreter of its #! line.
+// `run AGENT -- - [ARGS]`: runs the script on standard input with the interpreter of its #! line.
 #ifndef NODELINK_TOOLS_RUN_SCRIPT_H
 #define NODELINK_TOOLS_RUN_SCRIPT_H
 
@@ -11,8 +11,8 @@
 
 struct nl_run_script {
     char *text;         // owned
-    char *interpreter;  // owned; NULL: /bin/sh -c takes the text
-    char *argv[10];     // the command to execute; points into this struct; NULL-terminated
+    char *interpreter;  // owned; or NULL
+    char **argv;        // owned array: the command to execute; NULL: /bin/sh -c takes the text
     size_t n_argv;
     bool large;  // the text is sent as standard input, and `what` is displayed
     char what[72];
@@ -21,11 +21,10 @@ struct nl_run_script {
     struct nl_uploaded *given;  // owned
 };
 
-// Returns NL_EXIT_OK, or NL_EXIT_USAGE after printing an error. Close *ret in every case.
-int nl_run_read_script(const struct nl_cli *cli, struct nl_run_script *ret);
-// The same for a text in memory, of which it takes ownership. Removes a byte order mark and Windows
-// line endings. *ret_mended tells whether there were such line endings.
-void nl_run_take_script(char *take_text, struct nl_run_script *ret, bool *ret_mended);
+// Removes a byte order mark and Windows line endings. `arguments` must outlive *ret. Returns
+// NL_EXIT_OK, or NL_EXIT_USAGE after printing an error. Close *ret in every case.
+int nl_run_read_script(const struct nl_cli *cli, char *const *arguments, size_t n_arguments,
+                       struct nl_run_script *ret);
 // Uploads a large script for TaskSpec.upload. Prints errors and returns an exit code.
 int nl_run_give_script(struct nl_cli *cli, struct nl_run_script *script, uint64_t patience_ms);
 void nl_run_script_close(struct nl_run_script *script);

@@ -1,0 +1,51 @@
+"""Arguments for a script on standard input."""
+
+from collections.abc import Iterator
+
+import pytest
+from harness import Cluster
+
+ARGUMENTS = ["two words", "", "-x", "$(id) *", "/dev/fd/3"]
+SHELL = 'printf "[%s]" "$@"\n'
+PYTHON = "import sys; print(*(f'[{a}]' for a in sys.argv[1:]), sep='', end='')\n"
+PADDING = "# padding\n" * 13000
+SCRIPTS = {
+    "no interpreter": SHELL,
+    "sh": "#!/bin/sh\n" + SHELL,
+    "bash": "#!/bin/bash\n" + SHELL,
+    "interpreter with an option": "#!/usr/bin/python3 -u\n" + PYTHON,
+    "large": SHELL + PADDING,
+    "large with an option": "#!/usr/bin/python3 -u\n" + PYTHON + PADDING,
+}
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[Cluster]:
+    with Cluster(nodes=1, agents=1) as c:
+        yield c
+
+
+@pytest.mark.parametrize("name", SCRIPTS)
+def test_the_arguments_arrive_unchanged(cluster: Cluster, name: str) -> None:
+    done = cluster.nl("run", "a1", "--", "-", *ARGUMENTS, input=SCRIPTS[name])
+    assert (done.returncode, done.stdout) == (0, "".join(f"[{a}]" for a in ARGUMENTS)), done
+    shown = cluster.json("task", "list", "-n", "1")[0]["cmd"]
+    assert "'two words'" in shown and "mktemp" not in shown and "nl_n" not in shown
+
+
+def test_the_dash_may_precede_the_separator(cluster: Cluster) -> None:
+    assert cluster.nl("run", "a1", "-", "--", "one", input=SHELL).stdout == "[one]"
+
+
+@pytest.mark.parametrize("name", ["sh", "bash"])
+def test_a_job_passes_a_parameter_as_an_argument_but_not_as_code(
+        cluster: Cluster, name: str) -> None:
+    save = ["job", "set", name, "--param", "p", "--", "-", "{p}"]
+    refused = cluster.nl(*save, input=SCRIPTS[name] + "echo {p}\n")
+    assert refused.returncode == 1 and "parameter" in refused.stderr, refused
+    assert cluster.nl(*save, input=SCRIPTS[name]).returncode == 0
+    assert cluster.nl("job", "run", name, "a1", "p=a; b").stdout == "[a; b]"
+    edit = ["job", "edit", name, "--", "-", "new", "{p}"]
+    assert cluster.nl(*edit, input=SCRIPTS[name]).returncode == 0
+    assert cluster.nl(*edit, input=SCRIPTS["large"]).returncode != 0
+    assert cluster.nl("job", "run", name, "a1", "p=x").stdout == "[new][x]"
