@@ -166,7 +166,8 @@ static void offer_value(struct line *l) {
         offer_list(l, "", "notify list");
     } else if (strcmp(name, "agent") == 0 && strcmp(value, "AGENTS") != 0) {
         offer_placeholder(l, "AGENT");
-    } else if (strcmp(name, "state") == 0 && is_named(l, "task list")) {
+    } else if (strcmp(name, "state") == 0 &&
+               (is_named(l, "task list") || is_named(l, "task cancel"))) {
         offer_names(l, nl_task_state_names);
     } else if (strcmp(name, "state") == 0 && is_named(l, "agent list")) {
         offer_names(l, nl_connection_names);

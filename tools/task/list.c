@@ -1,45 +1,19 @@
 #include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
 
-#include "common/base/clock.h"
-#include "common/base/err.h"
-#include "common/config/value.h"
-#include "common/selector/selector.h"
 #include "tools/core/commands.h"
 #include "tools/core/view.h"
-#include "tools/select/select.h"
-
-enum { PAGE = 500, STATES_MAX = 16, EXITS_MAX = 32 };
+#include "tools/task/search.h"
 
 struct options {
-    const char *agent;
-    struct nl_arg_list states, labels, exits;
-    const char *since, *until, *by, *command, *run;
+    struct nl_task_filter filter;
     uint64_t limit;
     bool stale;
 };
 
 static const struct nl_arg ARGS[] = {
-    {"agent", 'a', NL_ARG_STRING, offsetof(struct options, agent), "AGENTS", NULL,
-     "Show only tasks on these agents"},
-    {"state", 's', NL_ARG_LIST, offsetof(struct options, states), "STATE", NULL,
-     "Show only tasks in this state: pending, dispatched, running, unknown, completed, failed, "
-     "timed_out, cancelled"},
-    {"label", 'l', NL_ARG_LIST, offsetof(struct options, labels), "KEY=VALUE", NULL,
-     "Show only tasks with this label"},
-    {"since", 0, NL_ARG_STRING, offsetof(struct options, since), "WHEN", NULL,
-     "Show only tasks submitted since this time, or this long ago"},
-    {"until", 0, NL_ARG_STRING, offsetof(struct options, until), "WHEN", NULL,
-     "Show only tasks submitted before this time, or this long ago"},
-    {"by", 0, NL_ARG_STRING, offsetof(struct options, by), "USER", NULL,
-     "Show only tasks submitted by this user"},
-    {"command", 'c', NL_ARG_STRING, offsetof(struct options, command), "TEXT", NULL,
-     "Show only tasks whose command contains this text"},
-    {"exit", 0, NL_ARG_LIST, offsetof(struct options, exits), "CODE", NULL,
+    NL_TASK_FILTER_ARGS("Show only", NL_TASK_STATES),
+    {"exit", 0, NL_ARG_LIST, NL_TASK_FILTER(exits), "CODE", NULL,
      "Show only tasks that ended with this exit code"},
-    {"run", 0, NL_ARG_STRING, offsetof(struct options, run), "RUN", NULL,
-     "Show only the tasks of this run"},
     {"limit", 'n', NL_ARG_U64, offsetof(struct options, limit), "N", "100",
      "Show at most N tasks; 0 shows all"},
     NL_STALE_ARG(struct options),
@@ -50,46 +24,18 @@ struct listing {
     const struct nl_cli *cli;
     uint64_t count;
     struct nl_table table;
-    uint64_t left;
-    const Nodelink__V1__ListTasksRequest *request;
-    // What a node can't look for: several agents, or one of several values of a label.
-    struct nl_selector *choose;  // owned; or NULL
-    struct nl_selected agents;   // none: any
 };
 
-static int by_order(const void *a, const void *b) {
-    return nl_selector_order(*(char *const *)a, *(char *const *)b);
-}
-
-static bool is_wanted(struct listing *to, const Nodelink__V1__Task *task) {
-    const Nodelink__V1__TaskSpec *spec = task->spec;
-    if (spec == NULL) {
-        return true;
-    }
-    if (to->agents.n > 0 && bsearch(&spec->agent_id, to->agents.ids, to->agents.n,
-                                    sizeof *to->agents.ids, by_order) == NULL) {
-        return false;
-    }
-    const struct nl_selector_agent asked = {
-        .id = spec->agent_id, .labels = spec->labels, .n_labels = spec->n_labels};
-    // Nodes of an earlier version look at no labels.
-    return to->choose != NULL ? nl_selector_takes(to->choose, &asked)
-                              : nl_labels_match(spec->labels, spec->n_labels, to->request->labels,
-                                                to->request->n_labels);
-}
-
-// Printed at once: there may be more than fit into memory. false: no memory.
-static bool print_page(struct listing *to, const Nodelink__V1__ListTasksReply *reply) {
+// Printed at once: there may be more than fit into memory.
+static bool print_page(void *user, Nodelink__V1__Task *const *tasks, size_t n,
+                       const Nodelink__V1__ReplyHeader *header) {
+    struct listing *to = user;
     bool ok = true;
-    for (size_t i = 0; ok && i < reply->n_tasks && to->left > 0; i++) {
-        if (!is_wanted(to, reply->tasks[i])) {
-            continue;
-        }
-        to->left--;
+    for (size_t i = 0; ok && i < n; i++) {
         if (!nl_output_is_text(to->cli)) {
-            ok = nl_output_print_item(nl_json_task(reply->tasks[i], reply->header), &to->count);
+            ok = nl_output_print_item(nl_json_task(tasks[i], header), &to->count);
         } else {
-            nl_task_row(&to->table, reply->tasks[i]);
+            nl_task_row(&to->table, tasks[i]);
         }
     }
     if (to->table.n_cells > 0) {
@@ -98,166 +44,24 @@ static bool print_page(struct listing *to, const Nodelink__V1__ListTasksReply *r
     return ok && !to->table.failed;
 }
 
-static bool out_of_memory(struct nl_client_error *ret_error) {
-    *ret_error = (struct nl_client_error){.code = NL_RPC_INTERNAL, .text = "out of memory"};
-    return false;
-}
-
-// All pages. false: *ret_error says why.
-static bool walk(struct nl_client *client, Nodelink__V1__ListTasksRequest *request,
-                 const struct nl_client_call *call, struct listing *to,
-                 struct nl_client_error *ret_error) {
-    char *token = NULL;
-    bool ok = true;
-    bool more = true;
-    while (ok && more) {
-        ProtobufCMessage *message = NULL;
-        bool all = to->choose == NULL && to->agents.n == 0;
-        request->limit = all && to->left < PAGE ? (uint32_t)to->left : PAGE;
-        request->page_token = token != NULL ? token : (char *)"";
-        ok = nl_client_wait(client, call, &message, ret_error);
-        if (ok) {
-            const Nodelink__V1__ListTasksReply *reply =
-                (const Nodelink__V1__ListTasksReply *)message;
-            bool printed = print_page(to, reply);
-            free(token);
-            token = strdup(reply->next_page_token);
-            ok = (printed && token != NULL) || out_of_memory(ret_error);
-            more = to->left > 0 && ok && *token != '\0' && !ferror(stdout);
-        }
-        nl_rpc_message_free(message);
-    }
-    free(token);
-    return ok;
-}
-
-static int parse_states(const struct nl_cli *cli, const struct nl_arg_list *names,
-                        Nodelink__V1__TaskState *states) {
-    for (size_t i = 0; i < names->count && i < STATES_MAX; i++) {
-        states[i] = nl_parse_task_state(names->items[i]);
-        if (states[i] == NODELINK__V1__TASK_STATE__TASK_STATE_UNSPECIFIED) {
-            return nl_cli_usage(cli, "--state %s: %s", names->items[i], ARGS[1].help);
-        }
-    }
-    return NL_EXIT_OK;
-}
-
-static int print_all(struct nl_cli *cli, struct nl_client *client,
-                     Nodelink__V1__ListTasksRequest *request, struct listing *to) {
-    struct nl_client_error error;
-    nl_table_init(&to->table, NL_TASK_TITLES);
-    struct nl_client_call call = {
-        .method = "ListTasks",
-        .request = &request->base,
-        .min_index = &request->read->min_index,
-        .repeat = NL_CLIENT_READ,
-        .timeout_ms = cli->timeout_ms,
-    };
-    bool ok = walk(client, request, &call, to, &error);
-    if (!ok) {
-        nl_cli_fail_call(cli, &error, "list tasks");
-    } else if (!nl_output_is_text(cli)) {
-        nl_output_end_items(to->count);
-    } else {
-        nl_table_flush(&to->table, stdout);  // the titles, if there is none
-        nl_stale_label(cli, request->read->stale);
-    }
-    nl_table_close(&to->table);
-    return ok ? NL_EXIT_OK : error.unreachable ? NL_EXIT_UNREACHABLE : NL_EXIT_FAILED;
-}
-
-// One of several values of a label: this side looks at all of them.
-static int narrow(struct listing *to, Nodelink__V1__ListTasksRequest *request) {
-    to->choose = nl_selector_new();
-    int rv = to->choose != NULL ? NL_OK : NL_ENOMEM;
-    for (size_t i = 0; rv == NL_OK && i < request->n_labels; i++) {
-        rv = nl_selector_narrow(to->choose, request->labels[i]->key, request->labels[i]->value);
-    }
-    if (rv == NL_OK) {
-        nl_selector_everybody(to->choose);
-        request->n_labels = 0;
-    }
-    return rv;
-}
-
-static int list(struct nl_cli *cli, Nodelink__V1__ListTasksRequest *request,
-                const struct options *o, const struct nl_labels *labels) {
-    struct listing to = {
-        .cli = cli, .left = o->limit > 0 ? o->limit : UINT64_MAX, .request = request};
-    struct nl_client *client = nl_cli_client(cli);
-    int rc = client != NULL ? NL_EXIT_OK : NL_EXIT_FAILED;
-    if (rc == NL_EXIT_OK && nl_selector_is_expression(request->agent_id)) {
-        const struct nl_wanted wanted = {.selection = request->agent_id, .stale = o->stale};
-        rc = nl_selected_exit(&to.agents, nl_select_agents(cli, client, &wanted, &to.agents));
-        request->agent_id = to.agents.n == 1 ? to.agents.ids[0] : (char *)"";
-    }
-    if (rc == NL_EXIT_OK && !nl_select_one_each(labels) && narrow(&to, request) != NL_OK) {
-        rc = nl_cli_usage(cli, "out of memory");
-    }
-    rc = rc == NL_EXIT_OK ? print_all(cli, client, request, &to) : rc;
-    nl_selector_free(to.choose);
-    nl_selected_close(&to.agents);
-    nl_client_free(client);
-    return rc;
-}
-
-static int parse_exits(const struct nl_cli *cli, const struct nl_arg_list *texts, int32_t *codes) {
-    for (size_t i = 0; i < texts->count && i < EXITS_MAX; i++) {
-        uint64_t code;
-        if (nl_parse_u64(texts->items[i], &code) != NL_OK || code > 255) {
-            return nl_cli_usage(cli, "--exit %s: must be between 0 and 255", texts->items[i]);
-        }
-        codes[i] = (int32_t)code;
-    }
-    return texts->count <= EXITS_MAX ? NL_EXIT_OK
-                                     : nl_cli_usage(cli, "too many --exit: at most %d", EXITS_MAX);
-}
-
-static int parse_search(const struct nl_cli *cli, const struct options *o,
-                        Nodelink__V1__ListTasksRequest *request, int32_t *codes) {
-    request->submitted_by = (char *)(uintptr_t)(o->by != NULL ? o->by : "");
-    request->command = (char *)(uintptr_t)(o->command != NULL ? o->command : "");
-    request->run = (char *)(uintptr_t)(o->run != NULL ? o->run : "");
-    request->exit_codes = codes;
-    request->n_exit_codes = o->exits.count;
-    int rc = nl_cli_parse_when(cli, "since", o->since, &request->since_ms);
-    rc = rc == NL_EXIT_OK ? nl_cli_parse_when(cli, "until", o->until, &request->until_ms) : rc;
-    return rc == NL_EXIT_OK ? parse_exits(cli, &o->exits, codes) : rc;
-}
-
 static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     const struct options *o = options;
-    int32_t codes[EXITS_MAX];
-    Nodelink__V1__TaskState states[STATES_MAX];
-    Nodelink__V1__ListTasksRequest request = NODELINK__V1__LIST_TASKS_REQUEST__INIT;
-    Nodelink__V1__ReadOptions read = NODELINK__V1__READ_OPTIONS__INIT;
+    struct listing to = {.cli = cli};
     (void)operands;
-    if (o->states.count > STATES_MAX) {
-        return nl_cli_usage(cli, "too many --state: at most %d", STATES_MAX);
+    nl_table_init(&to.table, NL_TASK_TITLES);
+    int rc = nl_task_search(cli, &(struct nl_task_search){.filter = &o->filter,
+                                                          .limit = o->limit,
+                                                          .stale = o->stale,
+                                                          .brief = nl_output_is_text(cli),
+                                                          .each = print_page,
+                                                          .user = &to});
+    if (rc == NL_EXIT_OK && !nl_output_is_text(cli)) {
+        nl_output_end_items(to.count);
+    } else if (rc == NL_EXIT_OK) {
+        nl_table_flush(&to.table, stdout);  // the titles, if there is none
+        nl_stale_label(cli, o->stale);
     }
-    if (parse_states(cli, &o->states, states) != NL_EXIT_OK) {
-        return NL_EXIT_USAGE;
-    }
-    if (parse_search(cli, o, &request, codes) != NL_EXIT_OK) {
-        return NL_EXIT_USAGE;
-    }
-    request.read = &read;
-    request.brief = nl_output_is_text(cli);
-    read.stale = o->stale;
-    request.agent_id = o->agent != NULL ? (char *)o->agent : (char *)"";
-    request.states = states;
-    request.n_states = o->states.count;
-    struct nl_labels labels;
-    const char *bad = "";
-    int rc = NL_EXIT_USAGE;
-    if (nl_labels_parse(o->labels.items, o->labels.count, &labels, &bad) == NL_OK) {
-        request.labels = labels.pointers;
-        request.n_labels = labels.count;
-        rc = list(cli, &request, o, &labels);
-    } else {
-        nl_cli_usage(cli, "--label %s is not KEY=VALUE", bad);
-    }
-    nl_labels_close(&labels);
+    nl_table_close(&to.table);
     return rc;
 }
 

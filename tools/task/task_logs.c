@@ -27,11 +27,19 @@ struct options {
     bool stale;
 };
 
+// clang-format off
+#define TAIL_ARG \
+    {"tail", 'n', NL_ARG_STRING, offsetof(struct options, tail), "N", NULL, \
+     "Print only the last N lines of each stream; with -f, also the lines that follow"}
+#define PATIENCE_ARG \
+    {"patience", 0, NL_ARG_DURATION, offsetof(struct options, patience_ms), "DURATION", "30s", \
+     "Give up if no node responds for this long"}
+// clang-format on
+
 static const struct nl_arg ARGS[] = {
     {"follow", 'f', NL_ARG_BOOL, offsetof(struct options, follow), NULL, NULL,
      "Keep printing until the task ends, then exit with its exit code"},
-    {"tail", 'n', NL_ARG_STRING, offsetof(struct options, tail), "N", NULL,
-     "Print only the last N lines of each stream; with -f, also the lines that follow"},
+    TAIL_ARG,
     {"from", 0, NL_ARG_U64, offsetof(struct options, from), "OFFSET", NULL,
      "Skip this many bytes of both streams"},
     {"stdout-from", 0, NL_ARG_U64, offsetof(struct options, stdout_from), "OFFSET", NULL,
@@ -40,9 +48,16 @@ static const struct nl_arg ARGS[] = {
      "Skip this many bytes of stderr"},
     {"attempt", 0, NL_ARG_U64, offsetof(struct options, attempt), "N", NULL,
      "Print only this attempt (default: the current or last attempt, and any later ones)"},
-    {"patience", 0, NL_ARG_DURATION, offsetof(struct options, patience_ms), "DURATION", "30s",
-     "Give up if no node responds for this long"},
+    PATIENCE_ARG,
     NL_STALE_ARG(struct options),
+    {0},
+};
+
+static const struct nl_arg SCHEDULE_ARGS[] = {
+    {"follow", 'f', NL_ARG_BOOL, offsetof(struct options, follow), NULL, NULL,
+     "Keep printing until the run ends, then exit with 1 if it failed"},
+    TAIL_ARG,
+    PATIENCE_ARG,
     {0},
 };
 
@@ -349,6 +364,78 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     nl_client_free(r.client);
     return rc;
 }
+
+// ---- schedules ---------------------------------------------------------------
+
+static int read_latest_run(struct reader *r, const Nodelink__V1__ScheduleRecord *schedule) {
+    struct session s = {.id = schedule->last_run,
+                        .follow = r->options->follow,
+                        .error = {.code = NL_RPC_NOT_FOUND},
+                        .exit_code = NL_EXIT_FAILED};
+    char next[NEXT_MAX];
+    if (schedule->last_reason[0] != '\0') {
+        nl_cli_confirm(r->cli, "nodelink: the latest due time started no run: %s",
+                       schedule->last_reason);
+    }
+    if (s.id[0] == '\0') {
+        snprintf(next, sizeof next, "nodelink schedule run-now %s", schedule->name);
+        nl_cli_fail(r->cli,
+                    &(struct nl_failure){.code = "NOT_FOUND", .outcome = "failed", .next = next},
+                    "schedule %s has not started a run yet", schedule->name);
+        return NL_EXIT_FAILED;
+    }
+    nl_cli_confirm(r->cli, "nodelink: the latest run of schedule %s is %s", schedule->name, s.id);
+    snprintf(s.error.text, sizeof s.error.text,
+             "the record of run %s has expired, or you may not view it", s.id);
+    r->client = nl_cli_client(r->cli);
+    if (r->client == NULL) {
+        return NL_EXIT_FAILED;
+    }
+    nl_client_use_large_windows(r->client);
+    int rc = read_run(r, &s);
+    nl_client_free(r->client);
+    return rc;
+}
+
+static int run_schedule(struct nl_cli *cli, const struct nl_operands *operands,
+                        const void *options) {
+    struct reader r = {.cli = cli, .options = options};
+    Nodelink__V1__ListSchedulesRequest request = NODELINK__V1__LIST_SCHEDULES_REQUEST__INIT;
+    Nodelink__V1__ReadOptions read = NODELINK__V1__READ_OPTIONS__INIT;
+    request.read = &read;
+    request.name = operands->items[0];
+    const struct nl_client_call call = {.method = "ListSchedules",
+                                        .request = &request.base,
+                                        .min_index = &read.min_index,
+                                        .repeat = NL_CLIENT_READ};
+    int rc = check(cli, r.options, &r.lines);
+    if (rc == NL_EXIT_OK && request.name[0] == '\0') {  // it would select every schedule
+        rc = nl_cli_usage(cli, "the name of the schedule is empty");
+    }
+    ProtobufCMessage *message =
+        rc == NL_EXIT_OK ? nl_cli_call(cli, &call, "read the schedule", &rc) : NULL;
+    const Nodelink__V1__ListSchedulesReply *reply = (const void *)message;
+    if (reply != NULL && reply->n_schedules > 0) {
+        rc = read_latest_run(&r, reply->schedules[0]);
+    }
+    nl_rpc_message_free(message);
+    return rc;
+}
+
+const struct nl_command NL_CMD_SCHEDULE_LOGS = {
+    .name = "schedule logs",
+    .operands = "NAME",
+    .summary = "Print the output of a schedule's latest run",
+    .details =
+        "The output is that of 'nodelink logs RUN'. For earlier runs, see 'nodelink run list "
+        "--schedule NAME'.\n",
+    .examples = "nodelink schedule logs backup --tail 20\n",
+    .args = SCHEDULE_ARGS,
+    .options_size = sizeof(struct options),
+    .min = 1,
+    .max = 1,
+    .run = run_schedule,
+};
 
 const struct nl_command NL_CMD_TASK_LOGS = {
     .name = "task logs",
