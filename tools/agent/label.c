@@ -82,12 +82,11 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
         int rv = nl_labels_parse(set, n_set, &labels, &bad);
         request.n_labels = labels.count;
         request.labels = labels.pointers;
-        rc =
-            rv == NL_OK
-                ? label(cli, &request, ((const struct options *)options)->dry_run)
-                : nl_cli_usage(
-                      cli, "invalid label '%s'; use KEY=VALUE to set a label or KEY- to remove one",
-                      bad);
+        rc = rv == NL_OK ? label(cli, &request, ((const struct options *)options)->dry_run)
+                         : nl_cli_usage(cli,
+                                        "invalid label '%s'; use KEY=VALUE to set a label or KEY- "
+                                        "to remove one, and commas between agents",
+                                        bad);
         nl_labels_close(&labels);
     }
     free(set);

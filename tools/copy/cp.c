@@ -8,6 +8,7 @@
 #include "common/tree/path.h"
 #include "tools/copy/copy.h"
 #include "tools/core/commands.h"
+#include "tools/core/hints.h"
 #include "tools/run/batches.h"
 
 enum { PARALLEL_MAX = 200 };
@@ -196,6 +197,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
                             "standard output works with only one agent; name a directory instead");
     }
     int rc = sort_out(cli, &copy, items, n, side, &agent);
+    rc = rc == NL_EXIT_OK && side == SEVERAL ? nl_hint_check_user_at_host(cli, agent) : rc;
     rc = rc == NL_EXIT_OK ? check_batches(cli, o, side) : rc;
     rc = rc == NL_EXIT_OK ? read_asked(cli, &copy) : rc;
     rc = rc == NL_EXIT_OK ? check_nodes(cli, o) : rc;

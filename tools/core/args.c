@@ -5,6 +5,7 @@
 
 #include "common/base/err.h"
 #include "common/config/config.h"
+#include "tools/core/hints.h"
 
 enum { NAMES_MAX = 128, WORD_MAX = 64 };
 
@@ -181,8 +182,8 @@ static void unknown_flag(const struct nl_arg_set *sets, const char *name, size_t
                          size_t error_size) {
     const char *names[NAMES_MAX + 1] = {"help"};
     size_t n = 1;
-    for (; sets->args != NULL; sets++) {
-        for (const struct nl_arg *arg = sets->args; arg->name != NULL && n < NAMES_MAX; arg++) {
+    for (const struct nl_arg_set *set = sets; set->args != NULL; set++) {
+        for (const struct nl_arg *arg = set->args; arg->name != NULL && n < NAMES_MAX; arg++) {
             if (arg->type != NL_ARG_REFUSED) {
                 names[n++] = arg->name;
             }
@@ -190,8 +191,11 @@ static void unknown_flag(const struct nl_arg_set *sets, const char *name, size_t
     }
     char word[WORD_MAX];
     snprintf(word, sizeof word, "%.*s", (int)(len < sizeof word ? len : sizeof word - 1), name);
+    const char *ours = nl_hint_for_flag(sets, word);
     const char *nearest = nl_args_nearest(word, names);
-    if (nearest != NULL) {
+    if (ours != NULL) {
+        snprintf(error, error_size, "unknown flag --%s; use %s", word, ours);
+    } else if (nearest != NULL) {
         snprintf(error, error_size, "unknown flag --%s; did you mean --%s?", word, nearest);
     } else {
         snprintf(error, error_size, "unknown flag --%s", word);
@@ -290,8 +294,11 @@ static int parse_letters(const struct nl_arg_set *sets, struct words *w) {
         const struct nl_arg_set *set = sets;
         const struct nl_arg *arg = find(&set, letter, 1, true);
         if (arg == NULL) {
+            const char *ours = nl_hint_for_flag(sets, text + 1);
             snprintf(w->error, w->error_size,
-                     "unknown flag %s; put the flags of the remote command after --", text);
+                     "unknown flag %s; %s%s%sput the flags of the remote command after --", text,
+                     ours != NULL ? "use " : "", ours != NULL ? ours : "",
+                     ours != NULL ? ", or " : "");
             return NL_EINVAL;
         }
         rc = take_value(set, arg, letter[1] != '\0' ? letter + 1 : NULL, w);

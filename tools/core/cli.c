@@ -20,6 +20,7 @@
 #include "tools/core/complete.h"
 #include "tools/core/env_typos.h"
 #include "tools/core/help.h"
+#include "tools/core/hints.h"
 #include "tools/core/lookup.h"
 #include "tools/core/resolve.h"
 #include "tools/core/target.h"
@@ -167,6 +168,13 @@ void nl_cli_fail_call(const struct nl_cli *cli, const struct nl_client_error *er
         .next = advice(error),
         .request = cli->target.request_id[0] != '\0' ? cli->target.request_id : NULL,
     };
+    struct nl_other_kind other;
+    if (error->code == NL_RPC_NOT_FOUND && cli->id != NULL &&
+        strstr(error->text, cli->id) != NULL && nl_find_other_kind(cli, &other)) {
+        failure.next = other.next;
+        nl_cli_fail(cli, &failure, "failed: %s", other.text);
+        return;
+    }
     nl_cli_fail(cli, &failure, "%s: %s: %s", unknown ? "unknown" : "failed", what, error->text);
 }
 
@@ -232,6 +240,10 @@ static int no_command(const struct nl_cli *cli, int argc, char **argv) {
         return NL_EXIT_OK;
     }
     const char *blank = words > 0 ? " " : "";
+    const char *ours = nl_hint_for_command(argc, argv);
+    if (ours != NULL) {
+        return nl_cli_usage(cli, "unknown command '%s%s%s'; use: %s", group, blank, next, ours);
+    }
     const char *meant = nl_lookup_suggestion(argc, argv);
     if (meant != NULL) {
         return nl_cli_usage(cli, "unknown command '%s%s%s'; did you mean '%s'?", group, blank, next,
@@ -245,6 +257,9 @@ static int no_command(const struct nl_cli *cli, int argc, char **argv) {
 
 static int check_operands(const struct nl_cli *cli, const struct nl_command *command,
                           const struct nl_operands *operands) {
+    if (nl_hint_check_operands(cli, operands) != NL_EXIT_OK) {
+        return NL_EXIT_USAGE;
+    }
     if (operands->command != NULL && !command->takes_command) {
         return nl_cli_usage(cli, "nodelink %s takes no command after --", command->name);
     }
@@ -254,9 +269,11 @@ static int check_operands(const struct nl_cli *cli, const struct nl_command *com
                             needs_command ? " -- CMD [ARGS]" : "");
     }
     if (operands->count > command->max) {
-        return nl_cli_usage(cli, "nodelink %s: unexpected '%s'%s", command->name,
-                            operands->items[command->max],
-                            command->takes_command ? "; put -- before the command to run" : "");
+        const char *extra = operands->items[command->max];
+        if (command->takes_command && operands->command == NULL) {
+            return nl_cli_usage(cli, "unexpected '%s'; put -- before the command to run", extra);
+        }
+        return nl_cli_usage(cli, "unexpected '%s'; see nodelink %s --help", extra, command->name);
     }
     return NL_EXIT_OK;
 }
@@ -266,7 +283,7 @@ static void settle_globals(struct nl_cli *cli) {
 }
 
 // A command takes an id either as its first operand or as the value of a flag.
-static int expand_ids(const struct nl_cli *cli, const struct nl_operands *operands, void *options,
+static int expand_ids(struct nl_cli *cli, const struct nl_operands *operands, void *options,
                       char full_id[NL_ID_SIZE]) {
     const struct nl_arg *stale_flag = nl_args_find(cli->command->args, "stale");
     bool stale = stale_flag != NULL && *(bool *)((char *)options + stale_flag->offset);
@@ -274,13 +291,16 @@ static int expand_ids(const struct nl_cli *cli, const struct nl_operands *operan
         unsigned kinds = arg->type == NL_ARG_STRING ? nl_id_kinds(arg->value) : 0;
         const char **value = (void *)((char *)options + arg->offset);
         if (kinds != 0 && *value != NULL) {
-            return nl_resolve_id(cli, kinds, stale, value, full_id);
+            int rc = nl_resolve_id(cli, kinds, stale, value, full_id);
+            cli->id = *value;
+            cli->id_kinds = kinds;
+            return rc;
         }
     }
     const char *id = operands->items[0];
-    int rc = id != NULL
-                 ? nl_resolve_id(cli, nl_id_kinds(cli->command->operands), stale, &id, full_id)
-                 : NL_EXIT_OK;
+    cli->id_kinds = nl_id_kinds(cli->command->operands);
+    int rc = id != NULL ? nl_resolve_id(cli, cli->id_kinds, stale, &id, full_id) : NL_EXIT_OK;
+    cli->id = id;
     if (id == full_id) {
         operands->items[0] = full_id;
     }
@@ -317,7 +337,9 @@ static int run_parsed(struct nl_cli *cli, const struct nl_command *command,
         rc = nl_target_load(cli);
         rc = rc == NL_EXIT_OK ? expand_ids(cli, operands, options, full_id) : rc;
     }
-    return rc != NL_EXIT_OK ? rc : command->run(cli, operands, options);
+    rc = rc == NL_EXIT_OK ? command->run(cli, operands, options) : rc;
+    cli->id = NULL;
+    return rc;
 }
 
 static int run_command(struct nl_cli *cli, const struct nl_command *command, int argc,

@@ -38,6 +38,9 @@ struct nl_cli {
     bool insecure;
     bool help;
     const struct nl_command *command;  // the one that is running
+    // The id that the command was given (or NULL), and the kinds that it accepts (resolve.h).
+    const char *id;
+    unsigned id_kinds;
     // Made from the flags and the environment.
     bool color;                      // stdout is a terminal and NO_COLOR is not set
     bool one_node;                   // --addr named exactly one: speak to that node only

@@ -174,28 +174,41 @@ static bool search(struct search *s, unsigned kinds) {
            ((kinds & NL_ID_JOIN_TOKEN) == 0 || search_join_tokens(s));
 }
 
+// Returns how many ids `typed` abbreviates; 0 also if it is an id, or if the cluster can't tell.
+static size_t find_matches(const struct nl_cli *cli, unsigned kinds, bool stale, const char *typed,
+                           struct search *s) {
+    size_t given = random_len(typed);
+    if (kinds == 0 || given < NL_PREFIX_MIN || given >= RANDOM_LEN) {
+        return 0;
+    }
+    *s = (struct search){.client = nl_client_new(&cli->target),
+                         .timeout_ms = cli->timeout_ms,
+                         .read = NODELINK__V1__READ_OPTIONS__INIT,
+                         .typed = typed};
+    s->read.stale = stale;
+    bool complete = s->client != NULL && search(s, kinds);
+    nl_client_free(s->client);
+    return complete && !s->exact ? s->n_found : 0;
+}
+
 int nl_resolve_id(const struct nl_cli *cli, unsigned kinds, bool stale, const char **id,
                   char out[NL_ID_SIZE]) {
-    size_t given = random_len(*id);
-    if (kinds == 0 || given < NL_PREFIX_MIN || given >= RANDOM_LEN) {
-        return NL_EXIT_OK;
-    }
-    struct search s = {.client = nl_client_new(&cli->target),
-                       .timeout_ms = cli->timeout_ms,
-                       .read = NODELINK__V1__READ_OPTIONS__INIT,
-                       .typed = *id};
-    s.read.stale = stale;
-    bool complete = s.client != NULL && search(&s, kinds);
-    nl_client_free(s.client);
-    if (!complete || s.exact || s.n_found == 0) {
-        return NL_EXIT_OK;
-    }
-    if (s.n_found > 1) {
+    struct search s;
+    size_t n = find_matches(cli, kinds, stale, *id, &s);
+    if (n > 1) {
         return nl_cli_usage(cli, "'%s' is ambiguous: it matches %zu ids (%s, %s%s%s%s)", s.typed,
                             s.n_found, s.found[0], s.found[1], s.n_found > 2 ? ", " : "",
                             s.found[2], s.n_found > SHOWN_MAX ? ", ..." : "");
     }
-    memcpy(out, s.found[0], NL_ID_SIZE);
-    *id = out;
+    if (n == 1) {
+        *id = memcpy(out, s.found[0], NL_ID_SIZE);
+    }
     return NL_EXIT_OK;
+}
+
+void nl_expand_id(const struct nl_cli *cli, unsigned kinds, const char **id, char out[NL_ID_SIZE]) {
+    struct search s;
+    if (find_matches(cli, kinds, false, *id, &s) == 1) {
+        *id = memcpy(out, s.found[0], NL_ID_SIZE);
+    }
 }

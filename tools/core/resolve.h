@@ -31,4 +31,14 @@ bool nl_id_abbreviates(const char *typed, const char *id);
 int nl_resolve_id(const struct nl_cli *cli, unsigned kinds, bool stale, const char **id,
                   char out[NL_ID_SIZE]);
 
+// The same, but an ambiguous *id stays, and nothing is reported.
+void nl_expand_id(const struct nl_cli *cli, unsigned kinds, const char **id, char out[NL_ID_SIZE]);
+
+// For a cli->id that was not found: asks whether it names a task, run, schedule or agent instead.
+// If so, *ret has the error and the command that the user probably wants.
+struct nl_other_kind {
+    char text[2 * NL_ID_SIZE], next[2 * NL_ID_SIZE];
+};
+bool nl_find_other_kind(const struct nl_cli *cli, struct nl_other_kind *ret);
+
 #endif

@@ -91,6 +91,10 @@ void nl_agents_suggest(struct nl_client *client, const char *name) {
     struct guess guess = {.name = name};
     struct nl_client_error error;
     const struct nl_agents_query query = {.timeout_ms = SUGGEST_MS, .stale = true};
+    if (strcmp(name, "all") == 0) {
+        fputs("nodelink: to select every agent, use --all or the selector '*'\n", stderr);
+        return;
+    }
     (void)nl_agents_each(client, &query, compare, &guess, &error);
     if (guess.nearest != NULL) {
         fprintf(stderr, "nodelink: did you mean %s?\n", guess.nearest);

@@ -53,6 +53,14 @@ static const char *outcome_name(Nodelink__V1__CancelTaskReply__Outcome outcome) 
     }
 }
 
+// A copy of `cli` whose errors explain an id of the wrong kind.
+static struct nl_cli about_task(const struct nl_cli *cli, const char *id) {
+    struct nl_cli copy = *cli;
+    copy.id = id;
+    copy.id_kinds = NL_ID_TASK;
+    return copy;
+}
+
 static char *reason_of(const struct options *o) {
     char *reason = nl_message_text(o->reason);
     nl_text_utf8_mend(reason);
@@ -92,7 +100,8 @@ static int cancel_one(const struct nl_cli *cli, const char *id, const struct opt
     struct nl_client_call call = {
         .method = "CancelTask", .request = &request.base, .repeat = NL_CLIENT_IDEMPOTENT};
     snprintf(what, sizeof what, "cancel task %s", request.task_id);
-    ProtobufCMessage *reply = nl_cli_call(cli, &call, what, &rc);
+    const struct nl_cli about = about_task(cli, id);
+    ProtobufCMessage *reply = nl_cli_call(&about, &call, what, &rc);
     if (reply != NULL) {
         rc = print(cli, request.task_id, (const Nodelink__V1__CancelTaskReply *)reply);
     }
@@ -124,7 +133,8 @@ static void count_error(struct batch *b, const char *id, const struct nl_client_
     char what[256];
     if (b->failed + b->unknown < ERRORS_SHOWN_MAX) {
         snprintf(what, sizeof what, "cancel task %s", id);
-        nl_cli_fail_call(b->cli, error, what);
+        const struct nl_cli about = about_task(b->cli, id);
+        nl_cli_fail_call(&about, error, what);
     }
     if (!nl_output_is_text(b->cli)) {
         nl_output_print_item(

@@ -1,0 +1,44 @@
+"""Hints that need a cluster, and the names that tables show."""
+
+import json
+import pathlib
+from collections.abc import Iterator
+
+import pytest
+from harness import Cluster
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[Cluster]:
+    with Cluster(nodes=1, agents=1) as c:
+        yield c
+
+
+def test_an_id_of_the_wrong_kind_is_named(cluster: Cluster) -> None:
+    task = cluster.submit("a1", "true")
+    run = cluster.submit("a1", "sleep 600", options=["--batch", "1"])
+    assert cluster.nl("schedule", "add", "yearly", "a1", "--cron", "0 2 1 6 *", "--", "id").stdout
+    for args, code, problem, instead in [
+        (["task", "cancel", run], 1, f"{run} is a run, not a task", f"run cancel {run}"),
+        (["task", "cancel", run[:7]], 1, f"{run} is a run", f"run cancel {run}"),
+        (["task", "cancel", "missing", run], 1, f"{run} is a run", f"run cancel {run}"),
+        (["task", "show", run], 1, "is a run", f"run show {run}"),
+        (["task", "rerun", run], 125, "is a run", f"run --retry-failed {run}"),
+        (["run", "cancel", task], 1, "is a task, not a run", f"task cancel {task}"),
+        (["run", "--retry-failed", task], 125, "is a task", f"task rerun {task}"),
+        (["logs", "yearly"], 1, "is a schedule, not a task or a run", "schedule logs yearly"),
+        (["run", "pause", "a1"], 1, "a1 is an agent", "agent pause a1"),
+    ]:
+        done = cluster.nl(*args)
+        assert done.returncode == code and problem in done.stderr, done
+        assert f"next: nodelink {instead}\n" in done.stderr, done
+    error = json.loads(cluster.nl("task", "show", run, "-o", "json").stderr)
+    assert (error["code"], error["next"]) == ("NOT_FOUND", f"nodelink run show {run}")
+    assert "never submitted" in cluster.nl("task", "show", "missing").stderr
+    assert cluster.json("run", "show", run)["state"] == "running"
+    assert cluster.nl("run", "cancel", run).returncode == 0
+
+
+def test_a_backup_can_still_be_named_like_a_verb(cluster: Cluster, tmp_path: pathlib.Path) -> None:
+    assert cluster.nl("backup", tmp_path / "list").returncode == 0
+    assert (tmp_path / "list").stat().st_size > 0

@@ -1,0 +1,213 @@
+#include "tools/core/hints.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#include "common/base/text.h"
+#include "common/selector/selector.h"
+
+enum { TEXT_MAX = 256 };
+
+// Whether `word` is in a list that is separated by blanks.
+static bool is_listed(const char *list, const char *word) {
+    size_t len = strlen(word);
+    while (*list != '\0') {
+        size_t n = strcspn(list, " ");
+        if (n == len && strncmp(list, word, len) == 0) {
+            return true;
+        }
+        list += n + (list[n] == ' ');
+    }
+    return false;
+}
+
+// ---- commands ----------------------------------------------------------------
+
+// The first match wins. Without `second`, any further words match.
+static const struct {
+    const char *first, *second, *ours;
+} COMMANDS[] = {
+    {"agent agents node host hosts", "drain cordon disable", "nodelink agent pause AGENTS"},
+    {"agent agents node host hosts", "uncordon undrain enable", "nodelink agent resume AGENTS"},
+    {"agent host hosts", "add create join", "nodelink agent join-token"},
+    {"agent host hosts", "describe info status show", "nodelink agent show AGENTS"},
+    {"agent host hosts", "tag label", "nodelink agent label AGENTS KEY=VALUE"},
+    {"host hosts", "pause", "nodelink agent pause AGENTS"},
+    {"host hosts", "resume", "nodelink agent resume AGENTS"},
+    {"host hosts", "remove delete rm", "nodelink agent delete AGENTS"},
+    {"get list ls", "task tasks pods", "nodelink task list"},
+    {"get list ls", "run runs rollouts deployments", "nodelink run list"},
+    {"get list ls", "job jobs", "nodelink job list"},
+    {"get list ls", "schedule schedules cronjobs", "nodelink schedule list"},
+    {"get list ls", "user users", "nodelink user list"},
+    {"get list ls", "role roles", "nodelink role list"},
+    {"host hosts inventory ping get list ls", NULL, "nodelink agent list"},
+    {"describe show", "task pod", "nodelink task show TASK"},
+    {"describe show", "job", "nodelink job show NAME"},
+    {"describe show", "schedule cronjob", "nodelink schedule show NAME"},
+    {"describe show", NULL, "nodelink agent show AGENTS"},
+    {"drain cordon pause", NULL, "nodelink agent pause AGENTS"},
+    {"uncordon undrain resume", NULL, "nodelink agent resume AGENTS"},
+    {"label", NULL, "nodelink agent label AGENTS KEY=VALUE"},
+    {"exec execute command", NULL, "nodelink run AGENTS -- COMMAND"},
+    {"script", NULL, "nodelink run AGENTS -- - < SCRIPT"},
+    {"rollout", "status", "nodelink run show RUN"},
+    {"rollout", "history list", "nodelink run list"},
+    {"rollout deploy", NULL, "nodelink run AGENTS --batch 1,25% -- COMMAND"},
+    {"copy scp put upload", NULL, "nodelink cp FILE AGENT:PATH"},
+    {"fetch download", NULL, "nodelink cp AGENT:PATH FILE"},
+    {"port-forward tunnel", NULL, "nodelink forward AGENT -L PORT:HOST:PORT"},
+    {"task", "kill stop", "nodelink task cancel TASK"},
+    {"task", "describe status", "nodelink task show TASK"},
+    {"task", "retry", "nodelink task rerun TASK"},
+    {"cancel kill stop", NULL, "nodelink task cancel TASK"},
+    {"ps history", NULL, "nodelink task list"},
+    {"schedule", "disable suspend", "nodelink schedule pause NAME"},
+    {"schedule", "enable", "nodelink schedule resume NAME"},
+    {"schedule", "run trigger start", "nodelink schedule run-now NAME"},
+    {"schedule", "history runs", "nodelink run list --schedule NAME"},
+    {"cron cronjob crontab", "add create",
+     "nodelink schedule add NAME AGENTS --cron EXPRESSION -- COMMAND"},
+    {"cron cronjob cronjobs crontab schedules", NULL, "nodelink schedule list"},
+    {"runs", NULL, "nodelink run list"},
+    {"jobs", NULL, "nodelink job list"},
+    {"health cluster-info", NULL, "nodelink status"},
+    {"diff", NULL, "nodelink apply -f FILE --dry-run"},
+    {"snapshot", NULL, "nodelink backup FILE"},
+    {"restore", NULL, "nodelink backup --help"},
+};
+
+const char *nl_hint_for_command(int argc, char **argv) {
+    for (size_t i = 0; argc > 0 && i < sizeof COMMANDS / sizeof COMMANDS[0]; i++) {
+        const char *second = COMMANDS[i].second;
+        if (is_listed(COMMANDS[i].first, argv[0]) &&
+            (second == NULL || (argc > 1 && is_listed(second, argv[1])))) {
+            return COMMANDS[i].ours;
+        }
+    }
+    return NULL;
+}
+
+// ---- flags -------------------------------------------------------------------
+
+// The first row whose `needs` is a flag of the command wins.
+static const struct {
+    const char *theirs, *needs, *ours;
+} FLAGS[] = {
+    {"json format", "output", "-o json"},
+    {"serial rolling batch-size", "batch", "--batch SIZES"},
+    {"forks concurrency f", "parallel", "--parallel N"},
+    {"max-fail max-fail-percentage fail-fast", "stop-after", "--stop-after N"},
+    {"user become become-user sudo login u", "as", "--as USER"},
+    {"user u", "by", "--by USER"},
+    {"chdir workdir w", "cwd", "--cwd DIR"},
+    {"inventory i", "hosts-from", "--hosts-from FILE"},
+    {"limit host hosts", "hosts-from", "a selector, such as 'web-1,web-2', without a flag"},
+    {"host hosts", "agent", "--agent"},
+    {"selector", "label", "--label KEY=VALUE"},
+    {"check list-hosts C", "dry-run", "--dry-run"},
+    {"background async", "detach", "--detach"},
+    {"retries", "attempts", "--attempts N"},
+    {"status", "state", "--state STATE"},
+    {"stdin", "interactive", "-i"},
+    {"force", "allow-paused", "--allow-paused for a paused agent"},
+    {"context", "cluster", "--cluster NAME"},
+    {"server", "addr", "--addr HOST:PORT"},
+};
+
+const char *nl_hint_for_flag(const struct nl_arg_set *sets, const char *flag) {
+    for (size_t i = 0; i < sizeof FLAGS / sizeof FLAGS[0]; i++) {
+        for (const struct nl_arg_set *set = sets; set->args != NULL; set++) {
+            const struct nl_arg *ours = nl_args_find(set->args, FLAGS[i].needs);
+            if (ours != NULL && ours->type != NL_ARG_REFUSED && is_listed(FLAGS[i].theirs, flag)) {
+                return FLAGS[i].ours;
+            }
+        }
+    }
+    return NULL;
+}
+
+// ---- operands ----------------------------------------------------------------
+
+// `backup list` must not create a file named "list".
+static int check_new_path(const struct nl_cli *cli, const struct nl_operands *operands) {
+    const char *name = cli->command->name, *word = operands->items[0];
+    if (!is_listed("FILE [DIR]", cli->command->operands) ||
+        !is_listed("list ls show status verify create restore delete remove rm help", word)) {
+        return NL_EXIT_OK;
+    }
+    return nl_cli_usage(cli,
+                        "'%s' is not a subcommand of '%s', which takes the path to write; see "
+                        "nodelink %s --help, or use ./%s for a path with that name",
+                        word, name, name, word);
+}
+
+int nl_hint_check_user_at_host(const struct nl_cli *cli, const char *operand) {
+    char user[TEXT_MAX];
+    const char *at = strchr(operand, '@');
+    if (at == NULL || nl_args_find(cli->command->args, "as") == NULL) {
+        return NL_EXIT_OK;
+    }
+    snprintf(user, sizeof user, "%.*s", (int)(at - operand), operand);
+    if (!nl_text_id_ok(user) || strchr(user, ':') != NULL || !nl_text_id_ok(at + 1)) {
+        return NL_EXIT_OK;
+    }
+    return nl_cli_usage(cli, "'%s' is not an agent; name the agent %s, and add --as %s", operand,
+                        at + 1, user);
+}
+
+static int report_several(const struct nl_cli *cli, char *const *names, size_t n) {
+    char joined[TEXT_MAX] = "";
+    for (size_t i = 0; i < n; i++) {
+        size_t len = strlen(joined);
+        snprintf(joined + len, sizeof joined - len, "%s%s", i > 0 ? "," : "", names[i]);
+    }
+    return nl_cli_usage(cli, "unexpected '%s'; separate several agents with commas, as in '%s'",
+                        names[1], strlen(joined) + 1 < sizeof joined ? joined : "web-1,web-2");
+}
+
+// For a command whose last operand names agents. `names` starts at that operand.
+static int check_agents(const struct nl_cli *cli, const struct nl_operands *operands, bool several,
+                        char *const *names, size_t n) {
+    const struct nl_command *command = cli->command;
+    if (nl_hint_check_user_at_host(cli, names[0]) != NL_EXIT_OK) {
+        return NL_EXIT_USAGE;
+    }
+    // Without --, further words are more likely the command to run.
+    bool more = n > 1 && strcmp(names[1], "-") != 0 &&
+                (!command->takes_command || operands->command != NULL);
+    if (several) {
+        return more ? report_several(cli, names, n) : NL_EXIT_OK;
+    }
+    if (strcmp(command->name, "shell") == 0 &&
+        (more || operands->command != NULL || nl_selector_is_expression(names[0]))) {
+        return nl_cli_usage(cli,
+                            "shell takes one agent and no command; for a command or several "
+                            "agents, use nodelink run AGENTS -- COMMAND");
+    }
+    return more ? nl_cli_usage(cli, "unexpected '%s'; %s takes only one agent", names[1],
+                               command->name)
+                : NL_EXIT_OK;
+}
+
+int nl_hint_check_operands(const struct nl_cli *cli, const struct nl_operands *operands) {
+    const struct nl_command *command = cli->command;
+    const char *last = command->operands;
+    size_t place = 0;
+    if (operands->count == 0) {
+        return NL_EXIT_OK;
+    }
+    if (command->max == 0 && nl_args_find(command->args, "agent") != NULL) {
+        return nl_cli_usage(cli, "unexpected '%s'; to select an agent, use --agent %s",
+                            operands->items[0], operands->items[0]);
+    }
+    for (; strchr(last, ' ') != NULL; place++) {
+        last = strchr(last, ' ') + 1;
+    }
+    bool several = is_listed("AGENTS [AGENTS]", last);
+    if (place < operands->count && (several || is_listed("AGENT [AGENT]", last))) {
+        return check_agents(cli, operands, several, operands->items + place,
+                            operands->count - place);
+    }
+    return check_new_path(cli, operands);
+}

@@ -1,0 +1,97 @@
+// Explains an id of the wrong kind, such as a run's id in `task cancel`.
+#include <nodelink/v1/control.pb-c.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "common/proto/messages.h"
+#include "tools/core/resolve.h"
+
+enum { ASK_MS = 2000 };
+
+enum kind { TASK, RUN, SCHEDULE, AGENT, N_KINDS };
+static const char *const NOUNS[N_KINDS] = {"a task", "a run", "a schedule", "an agent"};
+
+// The equivalent of a command for each kind. The last row is for all other commands.
+static const struct {
+    const char *commands[4];
+    const char *instead[N_KINDS];
+} EQUIVALENTS[] = {
+    {{"task cancel", "run cancel", "session kill"},
+     {"task cancel", "run cancel", "run list --schedule", "task list --agent"}},
+    {{"task logs", "run follow"}, {"logs -f", "run follow", "schedule logs", "task list --agent"}},
+    {{"task rerun", "run"},
+     {"task rerun", "run --retry-failed", "schedule run-now", "task list --agent"}},
+    {{"attach"}, {"attach", "run follow", "schedule logs", "session list"}},
+    {{"run pause"}, {"task show", "run pause", "schedule pause", "agent pause"}},
+    {{"run resume"}, {"task show", "run resume", "schedule resume", "agent resume"}},
+    {{NULL}, {"task show", "run show", "schedule show", "agent show"}},
+};
+
+static const char *equivalent(const char *command, enum kind kind) {
+    size_t i = 0;
+    while (EQUIVALENTS[i].commands[0] != NULL && !nl_args_among(command, EQUIVALENTS[i].commands)) {
+        i++;
+    }
+    return EQUIVALENTS[i].instead[kind];
+}
+
+static bool exists(struct nl_client *client, enum kind kind, const char *id) {
+    Nodelink__V1__GetTaskRequest task = NODELINK__V1__GET_TASK_REQUEST__INIT;
+    Nodelink__V1__GetRunRequest run = NODELINK__V1__GET_RUN_REQUEST__INIT;
+    Nodelink__V1__ListSchedulesRequest schedule = NODELINK__V1__LIST_SCHEDULES_REQUEST__INIT;
+    Nodelink__V1__ListAgentsRequest agents = NODELINK__V1__LIST_AGENTS_REQUEST__INIT;
+    // Unlike GetAgent, a list does not put a refusal into the audit log.
+    task.task_id = run.run_id = schedule.name = agents.selection = nl_message_text(id);
+    run.brief = true;
+    agents.limit = 1;
+    const struct nl_client_call calls[N_KINDS] = {
+        {.method = "GetTask", .request = &task.base},
+        {.method = "GetRun", .request = &run.base},
+        {.method = "ListSchedules", .request = &schedule.base},
+        {.method = "ListAgents", .request = &agents.base},
+    };
+    struct nl_client_call call = calls[kind];
+    call.repeat = NL_CLIENT_READ;
+    call.timeout_ms = ASK_MS;
+    struct nl_client_error error;
+    ProtobufCMessage *reply = NULL;
+    if (!nl_client_wait(client, &call, &reply, &error)) {
+        return false;
+    }
+    bool found = true;
+    if (kind == SCHEDULE) {
+        found = ((const Nodelink__V1__ListSchedulesReply *)reply)->n_schedules > 0;
+    } else if (kind == AGENT) {
+        const Nodelink__V1__ListAgentsReply *list = (const Nodelink__V1__ListAgentsReply *)reply;
+        found = list->n_agents > 0 && strcmp(list->agents[0]->id, id) == 0;
+    }
+    nl_rpc_message_free(reply);
+    return found;
+}
+
+bool nl_find_other_kind(const struct nl_cli *cli, struct nl_other_kind *ret) {
+    static const unsigned ID_KINDS[N_KINDS] = {NL_ID_TASK, NL_ID_RUN};
+    bool wants_task = (cli->id_kinds & NL_ID_TASK) != 0,
+         wants_run = (cli->id_kinds & NL_ID_RUN) != 0;
+    const char *id = cli->id;
+    char full_id[NL_ID_SIZE];
+    if ((!wants_task && !wants_run) || id[0] == '\0') {
+        return false;
+    }
+    nl_expand_id(cli, (NL_ID_TASK | NL_ID_RUN) & ~cli->id_kinds, &id, full_id);
+    struct nl_client *client = nl_client_new(&cli->target);
+    enum kind kind = TASK;
+    while (client != NULL && kind < N_KINDS &&
+           ((cli->id_kinds & ID_KINDS[kind]) != 0 || !exists(client, kind, id))) {
+        kind++;
+    }
+    bool found = client != NULL && kind < N_KINDS;
+    nl_client_free(client);
+    if (found) {
+        snprintf(ret->text, sizeof ret->text, "%s is %s, not %s%s", id, NOUNS[kind],
+                 NOUNS[wants_task ? TASK : RUN], wants_task && wants_run ? " or a run" : "");
+        snprintf(ret->next, sizeof ret->next, "nodelink %s %s",
+                 equivalent(cli->command->name, kind), id);
+    }
+    return found;
+}
