@@ -292,7 +292,9 @@ static void print_command(FILE *out, const char *label, const void *record) {
         correct != NULL) {
         text = correct;
     }
-    nl_field_print_line(out, label, task->spec_trimmed ? "(no longer kept)" : text);
+    char readable[NL_READABLE_CMD_SIZE];
+    nl_field_print_line(out, label,
+                        task->spec_trimmed ? "(no longer kept)" : nl_readable_cmd(text, readable));
     free(correct);
 }
 

@@ -135,3 +135,48 @@ int nl_spec_correct_cmd(const Spec *spec, char **ret) {
     }
     return NL_OK;
 }
+
+// ---- copies ------------------------------------------------------------------
+
+// The length of a flag that only controls the transfer, with its value and a blank; otherwise 0.
+static size_t transfer_flag_len(const char *text) {
+    static const char *const PLAIN[] = {"--size ",   "--tell ", "--many ",
+                                        "--expand ", "--glob ", "--single "};
+    static const char *const WITH_VALUE[] = {"--sums ", "--key ", "--from "};
+    for (size_t i = 0; i < sizeof PLAIN / sizeof *PLAIN; i++) {
+        if (behind(text, PLAIN[i]) != NULL) {
+            return strlen(PLAIN[i]);
+        }
+    }
+    for (size_t i = 0; i < sizeof WITH_VALUE / sizeof *WITH_VALUE; i++) {
+        const char *value = behind(text, WITH_VALUE[i]);
+        if (value != NULL) {
+            const char *end = value + strspn(value, "0123456789abcdef:");
+            return *end == ' ' || *end == '\0' ? (size_t)(end - text) + (*end == ' ') : 0;
+        }
+    }
+    return 0;
+}
+
+const char *nl_readable_cmd(const char *cmd, char out[NL_READABLE_CMD_SIZE]) {
+    const char *from = behind(cmd, "(send) "),
+               *rest = from != NULL ? from : behind(cmd, "(receive) ");
+    // A shell line with this start is a syntax error, so no real command can pose as a copy.
+    if (behind(rest, "--") == NULL ||
+        strlen(cmd) + sizeof "copy from host" > NL_READABLE_CMD_SIZE) {
+        return cmd;
+    }
+    char *to = stpcpy(out, from != NULL ? "(copy from host) " : "(copy to host) ");
+    while (*rest != '\0' && behind(rest, "-- ") == NULL) {
+        size_t len = transfer_flag_len(rest);
+        if (len == 0) {
+            len = strcspn(rest, " ");
+            len += rest[len] == ' ';
+            to = mempcpy(to, rest, len);
+        }
+        rest += len;
+    }
+    const char *paths = *rest != '\0' ? rest + strlen("-- ") : rest;
+    memcpy(to, paths, strlen(paths) + 1);
+    return out;
+}

@@ -44,4 +44,9 @@ const char *nl_spec_script_argument(const Nodelink__V1__TaskSpec *spec);
 // already. NL_ENOMEM.
 int nl_spec_correct_cmd(const Nodelink__V1__TaskSpec *spec, char **ret);
 
+// For people: rewrites the `cmd` of a copy, such as "(send) --size -- /x", as "(copy from host) /x"
+// in `out`. Returns `out`, or `cmd` itself for any other command.
+enum { NL_READABLE_CMD_SIZE = 4096 };
+const char *nl_readable_cmd(const char *cmd, char out[NL_READABLE_CMD_SIZE]);
+
 #endif

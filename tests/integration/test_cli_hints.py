@@ -42,3 +42,18 @@ def test_an_id_of_the_wrong_kind_is_named(cluster: Cluster) -> None:
 def test_a_backup_can_still_be_named_like_a_verb(cluster: Cluster, tmp_path: pathlib.Path) -> None:
     assert cluster.nl("backup", tmp_path / "list").returncode == 0
     assert (tmp_path / "list").stat().st_size > 0
+
+
+def test_tables_show_no_internal_names(cluster: Cluster, tmp_path: pathlib.Path) -> None:
+    assert cluster.nl("cp", "--mode", "0600", __file__, f"a*:{tmp_path}/f").returncode == 0
+    assert cluster.nl("cp", "a1:/missing", tmp_path).returncode == 1
+    task = cluster.json("task", "list", "-n", "1")[0]
+    run = cluster.json("run", "list")[0]["id"]
+    assert task["cmd"] == "(send) --size -- /missing"
+    put, get = "(copy to host) --mode 0600 /", "(copy from host) /missing"
+    for args, wanted in [(["task", "list"], [put, get]), (["task", "show", task["id"]], [get]),
+                         (["run", "list"], [put]), (["run", "show", run], [put]),
+                         (["failures"], [get]), (["audit"], [put, get, "(admin-token)"])]:
+        text = cluster.nl(*args).stdout
+        assert all(part in text for part in wanted), text
+        assert not any(part in text for part in ("--size", "--sums", "(send)", "(settings)")), text

@@ -5,6 +5,7 @@
 #include "common/base/buf.h"
 #include "common/base/clock.h"
 #include "common/base/text.h"
+#include "common/proto/display.h"
 #include "common/term/columns.h"
 #include "tools/access/access.h"
 #include "tools/core/commands.h"
@@ -268,13 +269,22 @@ static bool overrides_pause(const json_t *line) {
     return json_is_true(json_object_get(spec != NULL ? spec : args, "allow_paused"));
 }
 
+// The log stores a copy as "send ARGUMENTS" or "receive ARGUMENTS".
+static void add_command(struct nl_buf *out, const char *verb, const char *command) {
+    char cmd[NL_READABLE_CMD_SIZE], readable[NL_READABLE_CMD_SIZE];
+    int len = (int)strcspn(command, " ");
+    bool is_copy = strcmp(verb, "get") == 0 || strcmp(verb, "put") == 0;
+    snprintf(cmd, sizeof cmd, "(%.*s)%s", len, command, command + len);
+    nl_buf_printf(out, "%s", is_copy && nl_readable_cmd(cmd, readable) != cmd ? readable : command);
+}
+
 static void add_what(struct nl_table *table, json_t *line) {
     static const char *const ORIGINS[] = {"step", "schedule", "run", "token_of"};
     const char *verb = text_of(line, "verb");
     char what[4 * WHAT_COLUMNS + 4];
     struct nl_buf text;
     nl_buf_init(&text, 0);
-    nl_buf_printf(&text, "%s", text_of(line, "command"));
+    add_command(&text, verb, text_of(line, "command"));
     if (json_object_get(line, "count") != NULL) {
         nl_buf_printf(&text, "%" JSON_INTEGER_FORMAT " more refusals", number_of(line, "count"));
     } else if (text.len == 0) {
@@ -325,7 +335,7 @@ static void print_table(json_t *lines) {
         if (user[0] != '\0') {
             nl_table_add(&table, "%s", user);
         } else {
-            nl_table_add(&table, "(%s)", actor[0] != '\0' ? actor : "settings");
+            nl_table_add(&table, "(%s)", actor[0] != '\0' ? actor : "admin-token");
         }
         nl_table_add(&table, "%s", text_of(line, "from"));
         nl_table_add(&table, "%s", text_of(line, "verb"));

@@ -2,6 +2,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "common/proto/display.h"
 #include "tools/core/commands.h"
 #include "tools/core/format.h"
 
@@ -84,7 +85,8 @@ static void print_table(const Reply *reply, const json_t *untracked) {
         nl_table_add(&table, "%s", work->kind);
         nl_table_add(&table, "%s", work->id);
         nl_table_add(&table, "%s", work->agents);
-        nl_table_add(&table, "%s", work->cmd);
+        char readable[NL_READABLE_CMD_SIZE];
+        nl_table_add(&table, "%s", nl_readable_cmd(work->cmd, readable));
     }
     for (size_t i = 0; i < json_array_size(untracked); i++) {
         const json_t *task = json_array_get(untracked, i);

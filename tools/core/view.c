@@ -7,6 +7,7 @@
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/text.h"
+#include "common/proto/display.h"
 #include "common/term/columns.h"
 
 // ---- tables ----------------------------------------------------------------
@@ -26,7 +27,8 @@ void nl_task_row(struct nl_table *table, const Nodelink__V1__Task *task) {
     nl_table_add(table, "%s", nl_result_exit_text(text, task->has_result ? task->result : NULL));
     nl_table_add(table, "%s", nl_format_time(text, task->created_ms));
     nl_table_add(table, "%s", nl_format_age(text, nl_task_ran_ms(task)));
-    nl_text_fit(fits, sizeof fits, cmd, CMD_COLUMNS);
+    char readable[NL_READABLE_CMD_SIZE];
+    nl_text_fit(fits, sizeof fits, nl_readable_cmd(cmd, readable), CMD_COLUMNS);
     nl_table_add(table, "%s", fits);
 }
 

@@ -9,6 +9,7 @@
 #include "common/base/text.h"
 #include "common/config/value.h"
 #include "common/json/message.h"
+#include "common/proto/display.h"
 #include "common/proto/messages.h"
 #include "common/proto/plan.h"
 #include "common/proto/runs.h"
@@ -319,8 +320,9 @@ static void print_plain_rules(FILE *out, const Nodelink__V1__RunPlan *plan) {
 
 void nl_run_print_plan(FILE *out, const Nodelink__V1__RunPlan *plan) {
     const Nodelink__V1__TaskSpec *spec = plan->spec;
+    char readable[NL_READABLE_CMD_SIZE];
     nl_run_print_field(out, "job", spec->job);
-    nl_run_print_field(out, "command", spec->cmd);
+    nl_run_print_field(out, "command", nl_readable_cmd(spec->cmd, readable));
     nl_run_print_field(out, "as user", spec->as_user);
     nl_run_print_field(out, "override", spec->allow_paused ? "starts on paused agents too" : "");
     nl_run_print_field(out, "directory", spec->working_dir);

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/proto/display.h"
 #include "common/proto/runs.h"
 #include "common/term/columns.h"
 #include "tools/core/commands.h"
@@ -339,7 +340,9 @@ static int print_rows(const struct report *r) {
         for (size_t k = 0; k < sizeof KEYS / sizeof *KEYS; k++) {
             nl_table_add(&table, "%s", text_of(rows[i], KEYS[k]));
         }
-        nl_text_fit(text, sizeof text, text_of(rows[i], "cmd"), COMMAND_COLUMNS);
+        char readable[NL_READABLE_CMD_SIZE];
+        nl_text_fit(text, sizeof text, nl_readable_cmd(text_of(rows[i], "cmd"), readable),
+                    COMMAND_COLUMNS);
         nl_table_add(&table, "%s", text);
         nl_table_add(&table, "%s", text_of(rows[i], "reason"));
     }

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "common/json/view.h"
+#include "common/proto/display.h"
 #include "common/proto/messages.h"
 #include "common/term/columns.h"
 #include "tools/core/commands.h"
@@ -99,7 +100,9 @@ static void add_row(struct nl_table *table, const Run *run) {
     for (size_t i = 0; i < run->n_counts; i++) {
         all += run->counts[i];
     }
-    nl_text_fit(command, sizeof command, run->plan->spec->cmd, COMMAND_COLUMNS);
+    char readable[NL_READABLE_CMD_SIZE];
+    nl_text_fit(command, sizeof command, nl_readable_cmd(run->plan->spec->cmd, readable),
+                COMMAND_COLUMNS);
     nl_table_add(table, "%s", run->id);
     nl_table_add(table, "%s%s", nl_run_state_name(run), run->held ? " (on hold)" : "");
     nl_table_add(table, "%u", all);
