@@ -5,6 +5,7 @@
 #include "common/base/buf.h"
 #include "common/base/clock.h"
 #include "common/base/text.h"
+#include "common/proto/display.h"
 #include "common/term/columns.h"
 #include "tools/access/access.h"
 #include "tools/core/commands.h"
@@ -260,13 +261,30 @@ static void add_args(struct nl_buf *out, const char *name, json_t *value, bool i
     }
 }
 
+// The spec is the arguments of a run's task, or a part of those of a submit or a run.
+static bool overrides_pause(const json_t *line) {
+    const json_t *args = json_object_get(line, "args");
+    const json_t *plan = json_object_get(args, "plan");
+    const json_t *spec = json_object_get(plan != NULL ? plan : args, "spec");
+    return json_is_true(json_object_get(spec != NULL ? spec : args, "allow_paused"));
+}
+
+// The log stores a copy as "send ARGUMENTS" or "receive ARGUMENTS".
+static void add_command(struct nl_buf *out, const char *verb, const char *command) {
+    char cmd[NL_READABLE_CMD_SIZE], readable[NL_READABLE_CMD_SIZE];
+    int len = (int)strcspn(command, " ");
+    bool is_copy = strcmp(verb, "get") == 0 || strcmp(verb, "put") == 0;
+    snprintf(cmd, sizeof cmd, "(%.*s)%s", len, command, command + len);
+    nl_buf_printf(out, "%s", is_copy && nl_readable_cmd(cmd, readable) != cmd ? readable : command);
+}
+
 static void add_what(struct nl_table *table, json_t *line) {
     static const char *const ORIGINS[] = {"step", "schedule", "run", "token_of"};
     const char *verb = text_of(line, "verb");
     char what[4 * WHAT_COLUMNS + 4];
     struct nl_buf text;
     nl_buf_init(&text, 0);
-    nl_buf_printf(&text, "%s", text_of(line, "command"));
+    add_command(&text, verb, text_of(line, "command"));
     if (json_object_get(line, "count") != NULL) {
         nl_buf_printf(&text, "%" JSON_INTEGER_FORMAT " more refusals", number_of(line, "count"));
     } else if (text.len == 0) {
@@ -288,7 +306,7 @@ static void add_what(struct nl_table *table, json_t *line) {
     }
     nl_buf_append(&text, "", 1);
     nl_text_fit(what, sizeof what, text.data != NULL ? (const char *)text.data : "", WHAT_COLUMNS);
-    nl_table_add(table, "%s", what);
+    nl_table_add(table, "%s%s", what, overrides_pause(line) ? " [allow-paused]" : "");
     nl_buf_close(&text);
 }
 
@@ -319,7 +337,7 @@ static void print_table(json_t *lines) {
         if (user[0] != '\0') {
             nl_table_add(&table, "%s", user);
         } else {
-            nl_table_add(&table, "(%s)", actor[0] != '\0' ? actor : "settings");
+            nl_table_add(&table, "(%s)", actor[0] != '\0' ? actor : "admin-token");
         }
         nl_table_add(&table, "%s", text_of(line, "from"));
         nl_table_add(&table, "%s", text_of(line, "verb"));
