@@ -407,7 +407,7 @@ def test_joins_with_a_full_disk(nodes):
         nodes.set_up("n2", said["file"])
         disk.leave(3 * MIB)
         nodes.start("n2")
-        assert nodes.ends("n2") == 3
+        assert nodes.ends("n2") == 4  # the unit restarts it
         assert "not enough space" in nodes.log("n2")
         wait_for("the others say so", lambda: "check its log" in nodes.ok("node", "list"))
         disk.clear()
