@@ -84,6 +84,7 @@ static void tell_word(struct sup_driver *d, const struct sup_stdin *s, uint64_t 
         word->others.record_lacks = (char *)(uintptr_t)describe_lack(s->io, lack);
     }
     word->taken.hangs_up = s->io->task->hangs_up;
+    word->taken.output_end = s->who.terminal ? s->io->task->out[0].end + 1 : 0;
     tell(d, stream, &word->taken);
 }
 

@@ -31,6 +31,7 @@ struct nl_input_stream {
     enum place place;
     uint64_t taken, limit;
     bool backpressure;
+    uint64_t output_end;   // as in InputTaken, when the current call was opened
     uint32_t opened;       // number of calls; unaccepted input is resent after each
     struct nl_buf others;  // JSON: the other attached clients
     char message[256];
@@ -67,7 +68,10 @@ static int on_message(void *user, const ProtobufCMessage *message) {
     struct nl_input_stream *t = user;
     const Nodelink__V1__InputTaken *taken = (const void *)message;
     if (taken->end == NODELINK__V1__INPUT_TAKEN__END__OPEN) {
-        t->opened += t->place != OPEN;
+        if (t->place != OPEN) {
+            t->opened++;
+            t->output_end = taken->output_end;
+        }
         t->taken = taken->taken;
         t->limit = taken->limit;
         t->backpressure = taken->backpressure;
@@ -183,6 +187,9 @@ int nl_input_stream_notify(const struct nl_input_stream *t, struct nl_buf *out) 
         places[t->place], t->taken, t->limit, t->opened, t->backpressure ? "true" : "false",
         (int)t->others.len, t->others.len > 0 ? (const char *)t->others.data : "");
     rv = rv == NL_OK ? nl_json_append_text(out, t->message) : rv;
+    if (rv == NL_OK && t->output_end > 0) {
+        rv = nl_buf_printf(out, ",\"output_offset\":%" PRIu64, t->output_end - 1);
+    }
     return rv == NL_OK ? nl_buf_append(out, "}", 1) : rv;
 }
 

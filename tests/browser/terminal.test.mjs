@@ -1,7 +1,7 @@
 // A terminal on the page, on a real host.
 
 import assert from "node:assert/strict";
-import { writeFileSync } from "node:fs";
+import { readFileSync, writeFileSync } from "node:fs";
 import { after, test } from "node:test";
 import { barriers, browser, cluster, local, nl, tab } from "./browser.mjs";
 
@@ -137,4 +137,46 @@ test("another one looks at the same session", async () => {
   const sessions = JSON.parse(nl(["session", "list", "-o", "json"]));
   assert.ok(sessions.some((s) => page.url().endsWith(s.id)));
   assert.ok(cluster.token);
+});
+
+test("answers only new queries, and is read-only for others", { timeout: 120000 }, async () => {
+  const [script, typed, go] = ["asks.sh", "typed", "go"].map((name) => `${cluster.dir}/${name}`);
+  writeFileSync(
+    script,
+    `stty raw -echo; printf '\\033[5nFIRST'; head -c 4 >/dev/null; printf ' ANSWERED'
+     (until [ -e ${go} ]; do sleep 0.1; done; printf '\\033[5n SECOND') &
+     exec cat >${typed}`,
+  );
+  const owner = await shell("a1");
+  await owner.keyboard.type(`exec sh ${script}\n`);
+  await screen(owner, /FIRST ANSWERED/);
+  const hash = new URL(owner.url()).hash;
+
+  nl(["user", "add", "colleague", "--role", "operator"]);
+  const page = await tab(hash, { token: nl(["token", "create", "--user", "colleague"]) });
+  await screen(page, /FIRST ANSWERED/);
+  await owner.getByText("also attached: colleague (web) (read-only)").waitFor();
+  await page.getByRole("region", { name: "Screen" }).click();
+  await page.keyboard.type("ignored");
+  assert.deepEqual(await barriers(page), []);
+  await owner.context().close();
+  await page.getByText("also attached").waitFor({ state: "detached" });
+
+  // On a slow link the old query arrives long after the page has attached.
+  await page.route(/\/events\?writer=/, async (route) => {
+    await new Promise((resolve) => setTimeout(resolve, 1500));
+    await route.continue();
+  });
+  const resized = page.waitForRequest(/\/input\?.*columns=/); // sent once the page is attached
+  await page.getByRole("button", { name: "Type in this session" }).click();
+  await Promise.all([screen(page, /FIRST ANSWERED/), resized]);
+  await page.keyboard.type("a");
+  writeFileSync(go, "");
+  await screen(page, /SECOND/);
+  await page.keyboard.type("z");
+  while (!readFileSync(typed, "utf8").endsWith("z")) await page.waitForTimeout(100);
+  assert.equal(readFileSync(typed, "utf8"), "a\x1b[0nz");
+  assert.deepEqual(page.problems, []);
+  nl(["task", "cancel", hash.split("/").pop()]);
+  await page.context().close();
 });

@@ -181,18 +181,19 @@ export async function task(page) {
   /** The whole record, after a change. */
   const reload = async () => show(await get(path, page.signal));
 
-  async function listen() {
+  /** @param {any} text  the output or the terminal @param {AbortSignal} signal */
+  async function listen(text, signal) {
     const cursor = text.begin(current);
     try {
       const from = `${path}/events${text.query}`;
-      for await (const e of events(from, cursor, page.signal, text.live, text.visits)) {
+      for await (const e of events(from, cursor, signal, text.live, text.visits)) {
         if (e.event === "task" || e.event === "end") show(e.data);
         else if (e.event === "state") await reload();
         else text.add(e);
       }
       text.ended();
     } catch (error) {
-      if (!page.signal.aborted) text.failed(error);
+      if (!signal.aborted) text.failed(error);
     }
   }
   await reload();
@@ -203,12 +204,22 @@ export async function task(page) {
     };
     scheduleOf(current.run, page.signal).then(found, () => {}); // the link to the run remains
   }
-  const text = current.terminal ? terminal(path, current) : output(`${path}/output`, id);
   const section = h("div");
-  const read = () => {
+  const joined = new AbortController();
+  function join() {
+    joined.abort();
+    const text = terminal(path, current, null);
     fill(section, text.node);
-    listen();
-  };
+    text.focus();
+    listen(text, page.signal);
+  }
+  function read() {
+    const text = current.terminal
+      ? terminal(path, current, current.submitted_by === userName() ? null : join)
+      : output(`${path}/output`, id);
+    fill(section, text.node);
+    listen(text, AbortSignal.any([page.signal, joined.signal]));
+  }
   if (current.private) {
     // Reading deletes the output, so follow only the task's state until the user asks for more.
     fill(section, privateNote(current, read));

@@ -1,7 +1,7 @@
 // The terminal of a task: what it shows, as text on the page, and the keys that go there.
 
 import { ask, newId } from "./api.js";
-import { errorNote, fill, h, now, place, shown } from "./dom.js";
+import { errorNote, fill, h, place, shown } from "./dom.js";
 import { codeOf } from "./keys.js";
 import { WHEEL_DOWN, WHEEL_UP, mouseReport } from "./mouse.js";
 import { pieceOf, saveButton, spanOf, tailOf } from "./output.js";
@@ -13,9 +13,11 @@ const KEPT = 2000; // lines above the screen
 const ELEMENTS_KEPT = 50000; // in those lines
 const WHEEL_STEPS_MAX = 10; // for one event
 const PAINT_MS = 30;
-const REPLAY_MS = 1000; // what a program asked before that has its answer from others
 const VISITS_MS = 240000; // of a hidden tab: the shell ends when nobody was there for 10 minutes
 const BRACKETS = ["\x1b[200~", "\x1b[201~"];
+
+/** The session that this page has just started. No other terminal has answered its queries. */
+let justStarted = "";
 
 /** The size of one character in pixels. @param {Element} text  a `pre` of terminals */
 function cellSize(text) {
@@ -47,7 +49,8 @@ export function shellButton(agent, said) {
     text.remove();
     const body = { agent, id: newId("web"), cmd: "(login shell)", terminal };
     try {
-      location.hash = place("tasks", (await ask("POST", "/v1/tasks", { body })).id);
+      justStarted = (await ask("POST", "/v1/tasks", { body })).id;
+      location.hash = place("tasks", justStarted);
     } catch (error) {
       fill(said, errorNote(error));
     }
@@ -140,11 +143,22 @@ function forwardMouse(text, screen, firstRow, say) {
   });
 }
 
-/** As `output` of output.js. @param {string} path @param {any} task */
-export function terminal(path, task) {
+/**
+ * As `output` of output.js.
+ * @param {string} path @param {any} task
+ * @param {(() => void) | null} join  makes the terminal read-only; called when the user wants to type
+ */
+export function terminal(path, task, join) {
   const writer = newId("web");
   const keys = typing(path, writer);
-  const types = may("run") && !task.finished_ms;
+  const attaches = may("shell") && !task.finished_ms;
+  const types = attaches && !join;
+  const readOnly = h(
+    "div",
+    { class: "note", hidden: types || task.finished_ms > 0 },
+    `Read-only: this session belongs to ${task.submitted_by || "the administrator"}. `,
+    attaches && h("button", { onclick: join }, "Type in this session"),
+  );
   const said = h("span", { class: "soft", role: "status" });
   const others = h("span", { class: "soft" });
   const text = h("pre", {
@@ -169,7 +183,14 @@ export function terminal(path, task) {
   /** The number of elements in each line above the screen. @type {number[]} */
   const sizes = [];
   let painting = 0;
-  let answers = false;
+  // Programs send queries to their terminal. An answer to an old query would reach whatever reads
+  // the input now, so only the output from this offset on is answered.
+  let answersFrom = types && justStarted === task.id ? 0 : Infinity;
+  let answers = false; // while output from that offset is written
+  let call = ""; // the attachment that the offset belongs to
+  /** The other clients that can type. @type {string[]} */
+  let writers = [];
+  justStarted = "";
   let over = false;
   let from = "";
 
@@ -263,6 +284,13 @@ export function terminal(path, task) {
   /** @param {any} data */
   function heard(data) {
     keys.told(data, from);
+    if (types && data.state === "open" && call !== `${from} ${data.opened}`) {
+      // An older agent reports no offset.
+      if (call || answersFrom !== 0) answersFrom = data.output_offset ?? Infinity;
+      call = `${from} ${data.opened}`;
+    }
+    if (data.state !== "open" && call) answersFrom = Infinity;
+    writers = data.others.flatMap((/** @type {any} */ o) => (o.watches ? [] : [o.who]));
     const names = data.others.map(
       (/** @type {any} */ o) => o.who + (o.watches ? " (read-only)" : ""),
     );
@@ -270,6 +298,22 @@ export function terminal(path, task) {
     if (data.state === "away") fill(said, "the agent is reconnecting \u2026");
     else if (data.state === "open") fill(said, "live");
     else if (data.message) fill(said, data.message);
+  }
+
+  /** A second answer would count as typed. Real terminals always answer; of pages, the active one. */
+  const hasTurn = () =>
+    writers.length === 0 ||
+    (writers.every((who) => who.endsWith("(web)")) &&
+      document.hasFocus() &&
+      document.activeElement === input);
+
+  /** @param {Uint8Array} piece @param {number} offset */
+  function write(piece, offset) {
+    const old = Math.max(0, Math.min(piece.length, answersFrom - offset));
+    screen.write(decoder.decode(piece.subarray(0, old), { stream: true }));
+    answers = hasTurn();
+    screen.write(decoder.decode(piece.subarray(old), { stream: true }));
+    answers = false;
   }
 
   return {
@@ -284,6 +328,7 @@ export function terminal(path, task) {
         others,
         h("div", { class: "right" }, save),
       ),
+      readOnly,
       h("div", { class: "screen" }, text, types && input),
     ),
     /** @param {any} e */
@@ -293,23 +338,22 @@ export function terminal(path, task) {
         if (data.stream && types) keys.resize(screen.columns, screen.rows, true);
       } else {
         const piece = pieceOf(data);
-        screen.write(decoder.decode(piece, { stream: true }));
-        keys.shown(data.offset + piece.length);
+        write(piece, data.offset);
+        if (types) keys.shown(data.offset + piece.length);
         due();
       }
     },
-    /** @param {any} record */
-    begin(record) {
-      const fresh = now() - record.created_ms < 5000;
-      setTimeout(() => (answers = types), fresh ? 0 : REPLAY_MS);
-      return tailOf(record);
-    },
-    query: types ? `?writer=${writer}` : "",
+    begin: tailOf,
+    query: attaches ? `?writer=${writer}&watch=${!types}` : "",
+    focus: () => input.focus(),
     visits: types ? VISITS_MS : 0,
     /** @param {boolean} live @param {string} node */
     live(live, node) {
       from = node;
-      if (!live) keys.lost();
+      if (!live) {
+        keys.lost();
+        [answersFrom, call] = [Infinity, ""];
+      }
       fill(said, live ? "live" : "reconnecting \u2026");
     },
     ended() {
@@ -317,6 +361,7 @@ export function terminal(path, task) {
       screen.mouse.tracking = 0;
       watcher.disconnect();
       input.remove();
+      readOnly.remove();
       clearTimeout(painting);
       paint();
       fill(others);
