@@ -37,12 +37,22 @@ void nl_audit_on_history(struct nl_audit *audit, const struct nl_state *state,
 
 // ---- reading -----------------------------------------------------------------
 
+// The position of a line in the log. It is the same on every node.
+struct nl_audit_key {
+    uint64_t time_ms, index;
+    char id[72];
+};
+// Parses "TIME_MS.INDEX.ID". False: the text has another form.
+bool nl_audit_key_parse(const char *text, struct nl_audit_key *ret);
+
 struct nl_audit_query {
     char user[NL_STATE_USER_NAME_MAX + 1], agent[NL_STATE_ID_MAX + 1];  // "": all
-    uint64_t since_ms;
-    uint32_t limit;    // return at most this many lines, the newest ones
-    bool all_nodes;    // false: only the lines that name this node
-    bool audit_reads;  // include reads of the audit log
+    uint64_t since_ms, until_ms;  // until_ms is exclusive; 0: no limit
+    struct nl_audit_key before;   // only older lines; time_ms 0: no limit
+    uint32_t limit;               // return at most this many lines, the newest ones
+    bool all_nodes;               // false: only the lines that name this node
+    bool audit_reads;             // include reads of the audit log
+    bool without_run_tasks;       // leave out the tasks that runs have created
 };
 
 struct nl_audit_gap {

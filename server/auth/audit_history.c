@@ -450,6 +450,9 @@ static void advance(struct nl_audit *audit, uint64_t index, uint64_t time_ms) {
 static void on_snapshot(struct nl_audit *audit, const struct nl_state *state) {
     struct nl_audit_position *position = &audit->pending.position;
     uint64_t index = nl_state_index(state), time_ms = nl_state_clock_ms(state);
+    if (time_ms <= NL_AUDIT_START_MS) {
+        return;
+    }
     // Entries without commands raise the index but not the time.
     if ((time_ms > position->latest_ms && time_ms > position->time_ms) ||
         (index > position->index && time_ms != position->time_ms)) {

@@ -9,6 +9,9 @@
 
 // ---- files (audit_files.c): blocking; one thread at a time ----------------------
 
+// The state's clock before its first command. No line can be missing up to this time.
+enum { NL_AUDIT_START_MS = 1 };
+
 // The numbers are stored.
 enum nl_audit_gap_cause { NL_AUDIT_GAP_SNAPSHOT, NL_AUDIT_GAP_UNWRITTEN, NL_AUDIT_GAP_OFF };
 

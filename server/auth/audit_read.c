@@ -10,10 +10,14 @@
 
 #define ANSWER_MAX ((size_t)3 << 20)
 enum { LINES_MAX = 10000, VALUE_SIZE = NL_STATE_USER_NAME_MAX + 1 };
+// Lines of other nodes are written a little late. A larger step back is a corrected clock.
+enum { LATE_MS = 60000 };
 
 struct item {
     char *line;  // owned, with its newline
-    uint64_t time_ms, index, order;
+    struct nl_audit_key key;
+    uint64_t order;
+    bool ends_answer;  // older lines of its kind were dropped
 };
 
 // The last matching lines of one kind. Line number n is at n % limit.
@@ -90,6 +94,58 @@ static uint64_t number_of(const struct line *l, const char *start) {
     return at != NULL ? strtoull(at, NULL, 10) : 0;
 }
 
+// ---- order -------------------------------------------------------------------
+
+bool nl_audit_key_parse(const char *text, struct nl_audit_key *ret) {
+    uint64_t *const numbers[] = {&ret->time_ms, &ret->index};
+    for (size_t i = 0; i < 2; i++) {
+        size_t len = strspn(text, "0123456789");
+        if (len == 0 || len > 19 || text[len] != '.') {
+            return false;
+        }
+        *numbers[i] = strtoull(text, NULL, 10);
+        text += len + 1;
+    }
+    return ret->time_ms > 0 &&
+           (size_t)snprintf(ret->id, sizeof ret->id, "%s", text) < sizeof ret->id;
+}
+
+static struct nl_audit_key key_of(const struct line *l) {
+    struct nl_audit_key key = {number_of(l, "{\"time_ms\":"), number_of(l, "\"index\":"), ""};
+    char id[VALUE_SIZE];
+    snprintf(key.id, sizeof key.id, "%.*s", (int)sizeof key.id - 1, value_of(l, "\"id\":\"", id));
+    return key;
+}
+
+// IDs are numbers separated by hyphens. The web UI merges the nodes' answers in the same order.
+static int compare_ids(const char *a, const char *b) {
+    while (*a != '\0' || *b != '\0') {
+        size_t left = strcspn(a, "-"), right = strcspn(b, "-");
+        int order = left == right ? memcmp(a, b, left) : (left > right) - (left < right);
+        if (order != 0) {
+            return order;
+        }
+        a += left + (a[left] == '-');
+        b += right + (b[right] == '-');
+    }
+    return 0;
+}
+
+static int compare_keys(const struct nl_audit_key *a, const struct nl_audit_key *b) {
+    if (a->time_ms != b->time_ms) {
+        return a->time_ms < b->time_ms ? -1 : 1;
+    }
+    if (a->index != b->index) {
+        return a->index < b->index ? -1 : 1;
+    }
+    return compare_ids(a->id, b->id);
+}
+
+// Whether a line belongs before one that was written earlier.
+static bool is_late(const struct nl_audit_key *key, const struct nl_audit_key *earlier) {
+    return compare_keys(key, earlier) < 0 && earlier->time_ms - key->time_ms < LATE_MS;
+}
+
 // ---- collecting --------------------------------------------------------------
 
 static struct line line_of(const char *text, size_t len) {
@@ -128,15 +184,21 @@ static void extend(struct nl_audit_reading *r, struct ring *ring, struct item *i
     ring->bytes += len;
 }
 
-// NULL: no memory.
+// NULL: the line is too old for the answer, or there is no memory.
 static struct item *keep(struct nl_audit_reading *r, struct ring *ring, const struct line *l) {
+    const struct nl_audit_key key = key_of(l);
+    bool at_limit = ring->first > 0 || ring->next == r->query.limit;
+    if (at_limit && ring->next > ring->first &&
+        is_late(&key, &ring->items[ring->first % r->query.limit].key)) {
+        r->answer.truncated = true;
+        return NULL;
+    }
     while (ring->next > ring->first &&
            (ring->next - ring->first == r->query.limit || ring->bytes + l->len > ANSWER_MAX)) {
         drop_first(r, ring);
     }
     struct item *item = &ring->items[ring->next % r->query.limit];
-    *item = (struct item){strdup(l->text), number_of(l, "{\"time_ms\":"),
-                          number_of(l, "\"index\":"), r->order++};
+    *item = (struct item){.line = strdup(l->text), .key = key, .order = r->order++};
     if (item->line == NULL) {
         r->failed = true;
         return NULL;
@@ -144,6 +206,35 @@ static struct item *keep(struct nl_audit_reading *r, struct ring *ring, const st
     ring->bytes += l->len;
     ring->next++;
     return item;
+}
+
+// Line `from` of the changes is now line `to`.
+static void renumber(struct nl_audit_reading *r, const struct item *item, uint64_t from,
+                     uint64_t to) {
+    const struct line l = line_of(item->line, strlen(item->line));
+    char task[VALUE_SIZE];
+    json_t *number = json_object_get(r->open_tasks, value_of(&l, "\"task\":\"", task));
+    if (number != NULL && (uint64_t)json_integer_value(number) == from) {
+        json_integer_set(number, (json_int_t)to);
+    }
+}
+
+// Moves the last line to its place, so that the ring always drops its oldest line and the next page
+// skips none.
+static void settle(struct nl_audit_reading *r, struct ring *ring) {
+    uint64_t last = ring->next - 1, n = last;
+    const struct item item = ring->items[last % r->query.limit];
+    bool changes = ring == &r->rings[NL_AUDIT_CHANGES];
+    for (; n > ring->first && is_late(&item.key, &ring->items[(n - 1) % r->query.limit].key); n--) {
+        ring->items[n % r->query.limit] = ring->items[(n - 1) % r->query.limit];
+        if (changes) {
+            renumber(r, &ring->items[n % r->query.limit], n - 1, n);
+        }
+    }
+    ring->items[n % r->query.limit] = item;
+    if (changes && n != last) {
+        renumber(r, &item, last, n);
+    }
 }
 
 static void add_outcome(struct nl_audit_reading *r, const struct line *end) {
@@ -179,7 +270,11 @@ static const char *owner_of(const struct nl_audit_reading *r, const struct line 
 
 static bool is_wanted(const struct nl_audit_reading *r, const struct line *l, const char *owner) {
     const struct nl_audit_query *q = &r->query;
-    return number_of(l, "{\"time_ms\":") >= q->since_ms &&
+    const struct nl_audit_key key = key_of(l);
+    return key.time_ms >= q->since_ms && (q->until_ms == 0 || key.time_ms < q->until_ms) &&
+           (q->before.time_ms == 0 || compare_keys(&key, &q->before) < 0) &&
+           (!q->without_run_tasks || !is_event(l, "task_create") ||
+            find(l, "\"run\":\"") == NULL) &&
            (q->user[0] == '\0' || has_value(l, "\"user\":\"", q->user) ||
             (owner != NULL && strcmp(owner, q->user) == 0)) &&
            (q->agent[0] == '\0' || has_agent(l, q->agent)) &&
@@ -211,6 +306,9 @@ static void take_line(struct nl_audit_reading *r, int kind, const struct line *l
                                     json_integer((json_int_t)ring->next - 1)) != 0) {
         r->failed = true;
     }
+    if (item != NULL) {
+        settle(r, ring);
+    }
 }
 
 static void read_file(struct nl_audit_reading *r, int kind, FILE *file) {
@@ -233,22 +331,24 @@ static void read_file(struct nl_audit_reading *r, int kind, FILE *file) {
 // Sorts empty slots first.
 static int compare(const void *a, const void *b) {
     const struct item *x = a, *y = b;
-    const uint64_t left[] = {x->line != NULL, x->time_ms, x->index, x->order};
-    const uint64_t right[] = {y->line != NULL, y->time_ms, y->index, y->order};
-    for (size_t i = 0; i < sizeof left / sizeof left[0]; i++) {
-        if (left[i] != right[i]) {
-            return left[i] < right[i] ? -1 : 1;
-        }
+    if (x->line == NULL || y->line == NULL) {
+        return (x->line != NULL) - (y->line != NULL);
     }
-    return 0;
+    int order = compare_keys(&x->key, &y->key);
+    return order != 0 ? order : (x->order > y->order) - (x->order < y->order);
 }
 
 static void merge(struct nl_audit_reading *r) {
     size_t n = (size_t)NL_AUDIT_KINDS * r->query.limit, from = n, bytes = 0;
+    for (size_t kind = 0; kind < NL_AUDIT_KINDS; kind++) {
+        struct ring *ring = &r->rings[kind];
+        ring->items[ring->first % r->query.limit].ends_answer = ring->first > 0;
+    }
     qsort(r->items, n, sizeof *r->items, compare);
     for (; from > 0 && r->items[from - 1].line != NULL; from--) {
         bytes += strlen(r->items[from - 1].line);
-        if (n - from == r->query.limit || bytes > ANSWER_MAX) {
+        if (n - from == r->query.limit || bytes > ANSWER_MAX ||
+            (from < n && r->items[from].ends_answer)) {
             r->answer.truncated = true;
             break;
         }
@@ -328,7 +428,9 @@ void nl_audit_readings_open(struct nl_audit_reading *list, const struct nl_audit
 }
 
 static void add_gap(struct nl_audit_reading *r, struct nl_audit_gap gap) {
-    if (gap.to_ms > 0 && gap.to_ms >= r->query.since_ms) {
+    // Earlier versions stored a gap for the empty state of a new cluster.
+    if (gap.to_ms > NL_AUDIT_START_MS && gap.to_ms >= r->query.since_ms &&
+        (r->query.until_ms == 0 || gap.from_ms < r->query.until_ms)) {
         gap.from_ms = gap.from_ms > r->query.since_ms ? gap.from_ms : r->query.since_ms;
         r->answer.gaps[r->answer.n_gaps++] = gap;
     }

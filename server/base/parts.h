@@ -73,6 +73,8 @@ struct nl_server {
     struct nl_readiness *readiness;
     const struct nl_rpc_service *services;         // owned
     const struct nl_rpc_service *control_service;  // of them: also for calls from within
+    const struct nl_rpc_service *login_service;    // the same
+    struct nl_browser_codes *browser_codes;        // owned; NULL until the first code
     struct nl_addresses addresses;                 // of all nodes; follows the members
     uint64_t started_ms;                           // monotonic
     struct nl_figures figures;

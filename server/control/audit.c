@@ -55,9 +55,17 @@ void nl_control_audit(struct nl_rpc_call *call, void *user, ProtobufCMessage *me
     struct nl_server *server = user;
     struct nl_audit *audit = nl_auth_audit(server->auth);
     struct nl_audit_query query = {.since_ms = request->since_ms,
+                                   .until_ms = request->until_ms,
+                                   .without_run_tasks = request->without_run_tasks,
                                    .limit = request->limit,
                                    .all_nodes = request->all_nodes,
                                    .audit_reads = request->audit_reads};
+    if (request->before[0] != '\0' && !nl_audit_key_parse(request->before, &query.before)) {
+        nl_control_fail(call, NL_RPC_INVALID_ARGUMENT,
+                        "the page is not valid; use next_page from the previous reply");
+        nl_rpc_message_free(message);
+        return;
+    }
     struct asked *asked = malloc(sizeof *asked);
     snprintf(query.user, sizeof query.user, "%s", request->user);
     snprintf(query.agent, sizeof query.agent, "%s", request->agent_id);

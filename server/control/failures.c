@@ -44,7 +44,8 @@ static void list_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *heade
     nl_auth_caller(server, op->call, &op->who);
     // Times are out of order where the clock was set back, so an old record does not end the list.
     for (; (failure = nl_state_failure_before(state, before)) != NULL; before = failure->sequence) {
-        if (failure->time_ms < request->since_ms || !is_shown(state, &op->who, failure)) {
+        bool too_new = request->until_ms != 0 && failure->time_ms >= request->until_ms;
+        if (failure->time_ms < request->since_ms || too_new || !is_shown(state, &op->who, failure)) {
             continue;
         }
         if (reply.n_failures == limit || reply.n_failures == LIST_MAX) {

@@ -670,6 +670,7 @@ static bool is_wanted(const Nodelink__V1__ListRunsRequest *request, const struct
            (request->retry_of[0] == '\0' || any_retry ||
             strcmp(request->retry_of, retry_of) == 0) &&
            (!request->failed || nl_run_has_failed(&record)) &&
+           (request->until_ms == 0 || run->created_ms < request->until_ms) &&
            nl_run_is_since(&record, request->since_ms);
 }
 

@@ -67,6 +67,14 @@ static json_t *gaps_of(const Nodelink__V1__ReadAuditReply *reply) {
     return gaps;
 }
 
+// The page before the oldest line of a reply.
+static json_t *next_page(const json_t *oldest) {
+    return json_sprintf("%" JSON_INTEGER_FORMAT ".%" JSON_INTEGER_FORMAT ".%s",
+                        json_integer_value(json_object_get(oldest, "time_ms")),
+                        json_integer_value(json_object_get(oldest, "index")),
+                        nl_message_text(json_string_value(json_object_get(oldest, "id"))));
+}
+
 static void read_lines(struct nl_http_request *request, const ProtobufCMessage *message) {
     const Nodelink__V1__ReadAuditReply *reply = (const void *)message;
     const char *at = (const char *)reply->lines.data, *end = at + reply->lines.len;
@@ -80,25 +88,31 @@ static void read_lines(struct nl_http_request *request, const ProtobufCMessage *
         }
         at += newline != NULL ? len + 1 : len;
     }
+    const json_t *oldest = reply->truncated ? json_array_get(lines, 0) : NULL;
     nl_http_reply_json(request, 200, reply->header,
-                       json_pack("{s:o, s:o, s:b}", "lines", lines, "gaps", gaps_of(reply),
-                                 "truncated", (int)reply->truncated));
+                       json_pack("{s:o, s:o, s:b, s:o}", "lines", lines, "gaps", gaps_of(reply),
+                                 "truncated", (int)reply->truncated, "next_page",
+                                 oldest != NULL ? next_page(oldest) : json_string("")));
 }
 
 void nl_http_audit(struct nl_http_request *request, void *user) {
-    static const char *const known[] = {"user",  "agent",       "since_ms", "limit",
-                                        "local", "audit-reads", NULL};
-    bool local = false, audit_reads = false;
+    static const char *const known[] = {"user",  "agent",       "since_ms", "until_ms", "limit", "page",
+                                        "local", "audit-reads", "run-tasks", NULL};
+    bool local = false, audit_reads = false, run_tasks = true;
     Nodelink__V1__ReadAuditRequest m = NODELINK__V1__READ_AUDIT_REQUEST__INIT;
     m.user = nl_message_text(nl_http_request_query(request, "user"));
     m.agent_id = nl_message_text(nl_http_request_query(request, "agent"));
+    m.before = nl_message_text(nl_http_request_query(request, "page"));
     if (nl_http_query_known(request, known) &&
         nl_http_query_u64(request, "since_ms", &m.since_ms) &&
+        nl_http_query_u64(request, "until_ms", &m.until_ms) &&
+        nl_http_query_bool(request, "run-tasks", &run_tasks) &&
         nl_http_query_bool(request, "local", &local) &&
         nl_http_query_bool(request, "audit-reads", &audit_reads) &&
         nl_http_query_limit(request, &m.limit)) {
         m.all_nodes = !local;
         m.audit_reads = audit_reads;
+        m.without_run_tasks = !run_tasks;
         m.limit = m.limit == 0 ? LINES_DEFAULT : m.limit < LINES_MAX ? m.limit : LINES_MAX;
         nl_http_call(request, user, "ReadAudit", &m.base, read_lines);
     }

@@ -22,14 +22,15 @@ static void listed(struct nl_http_request *request, const ProtobufCMessage *mess
 }
 
 void nl_http_failures_list(struct nl_http_request *request, void *user) {
-    static const char *const known[] = {"since_ms", "limit", "page", "min-index", "stale", NULL};
+    static const char *const known[] = {"since_ms", "until_ms", "limit", "page", "min-index", "stale", NULL};
     Nodelink__V1__ReadOptions read;
     Nodelink__V1__ListFailuresRequest m = NODELINK__V1__LIST_FAILURES_REQUEST__INIT;
     m.read = &read;
     m.page_token = nl_message_text(nl_http_request_query(request, "page"));
     if (nl_http_query_known(request, known) && nl_http_query_read(request, &read) &&
         nl_http_query_limit(request, &m.limit) &&
-        nl_http_query_u64(request, "since_ms", &m.since_ms)) {
+        nl_http_query_u64(request, "since_ms", &m.since_ms) &&
+        nl_http_query_u64(request, "until_ms", &m.until_ms)) {
         nl_http_call(request, user, "ListFailures", &m.base, listed);
     }
 }

@@ -27,7 +27,7 @@ static void listed(struct nl_http_request *request, const ProtobufCMessage *mess
 }
 
 void nl_http_runs_list(struct nl_http_request *request, void *user) {
-    static const char *const known[] = {"schedule", "failed",    "since_ms", "retry_of", "limit",
+    static const char *const known[] = {"schedule", "failed",    "since_ms", "until_ms", "retry_of", "limit",
                                         "page",     "min-index", "stale",    NULL};
     bool failed = false;
     Nodelink__V1__ReadOptions read;
@@ -38,7 +38,8 @@ void nl_http_runs_list(struct nl_http_request *request, void *user) {
     m.page_token = nl_message_text(nl_http_request_query(request, "page"));
     if (nl_http_query_known(request, known) && nl_http_query_read(request, &read) &&
         nl_http_query_limit(request, &m.limit) && nl_http_query_bool(request, "failed", &failed) &&
-        nl_http_query_u64(request, "since_ms", &m.since_ms)) {
+        nl_http_query_u64(request, "since_ms", &m.since_ms) &&
+        nl_http_query_u64(request, "until_ms", &m.until_ms)) {
         m.failed = failed;
         nl_http_call(request, user, "ListRuns", &m.base, listed);
     }

@@ -2,16 +2,19 @@
 // not refresh by itself, because reading the log is recorded too.
 
 import { getFromAll } from "./api.js";
-import { badge, count, errorNote, fill, h, place, when } from "./dom.js";
+import { badge, count, errorNote, fill, h, hostList, place, when } from "./dom.js";
 import { latest } from "./live.js";
-import { search } from "./search.js";
+import { TIME_RANGE, pager, parameters, search } from "./search.js";
 import { table } from "./table.js";
 
-const LINES = 200;
+const DETAILS = 500; // characters
 
 /** @param {any} l  a record */
 const detailsOf = (l) =>
-  [l.command || l.task, l.args && JSON.stringify(l.args)].filter(Boolean).join(" ");
+  [l.command || l.task, l.args && JSON.stringify(l.args)]
+    .filter(Boolean)
+    .join(" ")
+    .slice(0, DETAILS);
 
 /** @param {any} l  a record */
 function outcomeOf(l) {
@@ -22,14 +25,30 @@ function outcomeOf(l) {
   return l.result || "allowed";
 }
 
-/** Each record once; a copy with the task's outcome wins. @param {any[]} replies */
+/** Sorts as the nodes sort records. @param {string} page  TIME_MS.INDEX.ID */
+const sortKey = (page) =>
+  page
+    .split(/[.-]/)
+    .map((part) => part.padStart(20))
+    .join("");
+const keyOf = (/** @type {any} */ l) => sortKey(`${l.time_ms}.${l.index ?? 0}.${l.id ?? ""}`);
+
+/**
+ * Each record once, newest first; a copy with the task's outcome wins. The page ends where the
+ * first reply was cut, because that node may have older records that the others lack.
+ * @param {any[]} replies
+ */
 function merged(replies) {
+  const next = replies.reduce(
+    (newest, { next_page: page = "" }) => (sortKey(page) > sortKey(newest) ? page : newest),
+    "",
+  );
   const records = new Map();
   for (const l of replies.flatMap((r) => r.lines)) {
     const key = l.id ?? JSON.stringify(l); // earlier versions write no id
-    if (!records.get(key)?.outcome) records.set(key, l);
+    if (keyOf(l) >= sortKey(next) && !records.get(key)?.outcome) records.set(key, l);
   }
-  return [...records.values()].sort((a, b) => b.time_ms - a.time_ms);
+  return { lines: [...records.values()].sort((a, b) => (keyOf(a) < keyOf(b) ? 1 : -1)), next };
 }
 
 /** @param {any[]} replies @param {number} failed */
@@ -76,7 +95,9 @@ export async function activity(page) {
       {
         name: "Agent",
         of: (l) =>
-          l.agent ? h("a", { href: place("agents", l.agent) }, l.agent) : l.agents || "\u2013",
+          l.agent
+            ? h("a", { href: place("agents", l.agent) }, l.agent)
+            : hostList(l.agents || "\u2013"),
       },
       { name: "Outcome", of: outcomeOf },
       { name: "Source", look: "wide", of: (l) => l.from || "\u2013" },
@@ -87,17 +108,18 @@ export async function activity(page) {
   const form = search(page, [
     { key: "user", name: "User" },
     { key: "agent", name: "Agent" },
+    { key: "run-tasks", name: "Tasks of runs", choices: { "": "Show", false: "Hide" } },
+    ...TIME_RANGE,
   ]);
+  const more = h("div", { class: "more" });
 
   const refresh = latest(
-    () => {
-      const query = new URLSearchParams([...page.query, ["limit", String(LINES)]]);
-      return getFromAll("/v1/audit?" + query, page.signal);
-    },
+    () => getFromAll("/v1/audit?" + parameters(page.query), page.signal),
     ({ replies, failed }) => {
-      const newest = merged(replies).slice(0, LINES);
-      rows.show(newest);
-      form.counted(newest.length, newest.length === LINES, "record");
+      const { lines, next } = merged(replies);
+      rows.show(lines);
+      form.counted(lines.length, replies.some((r) => r.truncated), "record");
+      fill(more, pager(page, next, "Newest", "Older"));
       fill(said, warnings(replies, failed));
     },
   );
@@ -115,6 +137,7 @@ export async function activity(page) {
       said,
       form.node,
       rows.node,
+      more,
     ],
     update: async () => {
       form.read();

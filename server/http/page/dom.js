@@ -219,6 +219,20 @@ export function someOf(names, total = names.length) {
   return [names.map((name, i) => [i > 0 && ", ", name]), rest > 0 && ` and ${whole(rest)} more`];
 }
 
+const HOSTS_NAMED = 3;
+/** A list of names or a selector. A long one is folded. @param {string} text  with commas */
+export function hostList(text) {
+  const names = text.split(/,(?![^[]*\])/); // a[1,2] is one pattern
+  if (names.length <= 2 * HOSTS_NAMED) return text;
+  const all = h("div", { class: "names", tabindex: "0" });
+  return h(
+    "details",
+    { class: "folded", ontoggle: () => fill(all, names.join(", ")) },
+    h("summary", {}, someOf(names.slice(0, HOSTS_NAMED), names.length)),
+    all,
+  );
+}
+
 /** @param {any} error */
 export function errorNote(error) {
   const message = error.message.replace(/\.$/, "");

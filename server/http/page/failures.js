@@ -1,10 +1,12 @@
 // The overview's lists of what needs attention: schedules, runs, tasks and notifications.
+// #/failures : all failure records.
 
 import { get } from "./api.js";
-import { badge, count, duration, errorNote, fill, h, now, place, when } from "./dom.js";
-import { latest } from "./live.js";
+import { badge, count, duration, errorNote, fill, h, hostList, now, place, when } from "./dom.js";
+import { keepFresh, latest } from "./live.js";
 import { RUN_COLUMNS, runBadge, summary } from "./runs.js";
 import { SCHEDULE_COLUMNS } from "./schedules.js";
+import { TIME_RANGE, pager, parameters, search } from "./search.js";
 import { table } from "./table.js";
 import { taskColumns } from "./tasks.js";
 
@@ -94,13 +96,19 @@ const TARGET_COLUMNS = [
   },
 ];
 
+/** @type {Record<string, string>} */
+const VIEW_OF = { run: "runs", task: "tasks", schedule: "schedule" };
+const sourceOf = (/** @type {any} */ { kind, id }) =>
+  VIEW_OF[kind] ? h("a", { class: "inline", href: place(VIEW_OF[kind], id) }, id) : id;
+const bySequence = (/** @type {any} */ f) => `${f.sequence}`;
+
 /** @type {import("./table.js").Column[]} */
 const RECORD_COLUMNS = [
-  { name: "Hosts", look: "lead", of: (f) => h("b", {}, f.agents) },
+  { name: "Hosts", of: (f) => hostList(f.agents) },
   { name: "Result", look: "tight", of: (f) => badge(f.result) },
-  { name: "Command", look: "clip", of: (f) => h("code", {}, f.cmd) },
+  { name: "Command", look: "clip", of: (f) => h("code", { title: f.cmd }, f.cmd) },
   { name: "Reason", look: "prose", of: (f) => f.reason },
-  { name: "Part of", labelled: true, of: (f) => `${f.kind} ${f.id}` },
+  { name: "Part of", labelled: true, of: (f) => [f.kind, " ", sourceOf(f)] },
   { name: "Time", look: "tight", labelled: true, of: (f) => when(f.time_ms) },
 ];
 
@@ -131,7 +139,8 @@ export function failures(signal, status) {
   );
   const allTasks = place("tasks", { state: ["failed", "timed_out"], since: "24h" });
   const tasks = section("Other failed tasks", taskColumns({}), allTasks);
-  const records = section("Other recorded failures", RECORD_COLUMNS, "", (f) => `${f.sequence}`);
+  const allRecords = place("failures", { since: "24h" });
+  const records = section("Other recorded failures", RECORD_COLUMNS, allRecords, bySequence);
   const targets = section("Failed notifications", TARGET_COLUMNS, "", byName);
   const remark = h("div");
 
@@ -187,5 +196,39 @@ export function failures(signal, status) {
   return {
     node: h("div", {}, remark, runs.node, unhealthy.node, tasks.node, records.node, targets.node),
     refresh: latest(read, show),
+  };
+}
+
+/** @type {import("./main.js").View} */
+export async function failureList(page) {
+  const rows = table("Failures", RECORD_COLUMNS, () => "No failures are recorded.", bySequence);
+  const form = search(page, TIME_RANGE);
+  const more = h("div", { class: "more" });
+  const kept = h("div");
+  const refresh = latest(
+    () => get("/v1/failures?" + parameters(page.query), page.signal),
+    ({ failures: list, next_page: next, complete_after_ms: complete }) => {
+      const cut = complete > Number(parameters(page.query).get("since_ms"));
+      rows.show(list);
+      form.counted(list.length, next !== "", "failure");
+      fill(more, pager(page, next, "Newest", "Older"));
+      fill(kept, cut && h("p", { class: "soft" }, "May be incomplete up to ", when(complete), "."));
+    },
+  );
+  await refresh();
+  keepFresh(page.signal, refresh, ({ data }) => /failed|timed_out/.test(data.state));
+  return {
+    title: "Failures",
+    body: [
+      h("div", { class: "head" }, h("h1", { tabindex: "-1" }, "Failures")),
+      form.node,
+      kept,
+      rows.node,
+      more,
+    ],
+    update: async () => {
+      form.read();
+      await refresh();
+    },
   };
 }

@@ -2,7 +2,7 @@
 
 import { Refusal, get } from "./api.js";
 import { runForm } from "./begin.js";
-import { h, place } from "./dom.js";
+import { h, hostList, place } from "./dom.js";
 import { table } from "./table.js";
 import { commandOf } from "./tasks.js";
 import { may } from "./who.js";
@@ -23,7 +23,7 @@ export async function jobs(page) {
         look: "clip",
         of: (j) => h("span", { class: "mono", title: commandOf(j) }, commandOf(j)),
       },
-      { name: "Agents", look: "wide", of: (j) => j.selection || "any agent" },
+      { name: "Agents", look: "wide", of: (j) => hostList(j.selection || "any agent") },
     ],
     () => [
       "No saved jobs are available to you. An administrator can create one with ",

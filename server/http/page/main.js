@@ -15,6 +15,7 @@ import {
 } from "./api.js";
 import { begin } from "./begin.js";
 import { errorNote, fill, h, place, shown } from "./dom.js";
+import { failureList } from "./failures.js";
 import { hold } from "./hold.js";
 import { job, jobs } from "./jobs.js";
 import { startLive, stopLive } from "./live.js";
@@ -48,6 +49,7 @@ const VIEWS = [
   ["agents", "Agents", agents, agent],
   ["tasks", "Tasks", tasks, task],
   ["runs", "Runs", runs, run],
+  ["failures", "Failures", failureList],
   ["jobs", "Jobs", jobs, job],
   ["schedules", "Schedules", schedules, newSchedule],
   ["activity", "Audit log", activity],

@@ -11,6 +11,7 @@ import {
   fill,
   follow,
   h,
+  hostList,
   place,
   when,
 } from "./dom.js";
@@ -48,7 +49,7 @@ function details(r) {
   const long = r.cmd.length > TITLE;
   return fields([
     ["Command", long ? h("code", {}, r.cmd) : ""],
-    ["Selector", `${r.selection || "a list of agents"} (${count(hostCount(r), "host")})`],
+    ["Selector", [hostList(r.selection || "a list of agents"), ` (${count(hostCount(r), "host")})`]],
     ["Duration", r.finished_ms ? duration(r.finished_ms - r.created_ms) : elapsed(r.created_ms)],
     ["Current batch", r.batch > 1 && !r.finished_ms ? r.batch : ""],
     ...planFields(r.plan, hostCount(r)),

@@ -3,11 +3,10 @@
 import { get } from "./api.js";
 import { badge, fill, h, place, when, whole } from "./dom.js";
 import { keepFresh, latest } from "./live.js";
-import { pager, search } from "./search.js";
+import { TIME_RANGE, pager, parameters, search } from "./search.js";
 import { table } from "./table.js";
 import { may } from "./who.js";
 
-const PAGE = 100;
 /** The states of hosts. Those that need attention come first. */
 export const ORDER = [
   "failed",
@@ -67,13 +66,11 @@ export async function runs(page) {
   const form = search(page, [
     { key: "failed", name: "Result", choices: { "": "Any", true: "Failed" } },
     { key: "schedule", name: "Schedule" },
+    ...TIME_RANGE,
   ]);
   const more = h("div", { class: "more" });
   const refresh = latest(
-    () => {
-      const query = new URLSearchParams([...page.query, ["limit", String(PAGE)]]);
-      return get("/v1/runs?" + query, page.signal);
-    },
+    () => get("/v1/runs?" + parameters(page.query), page.signal),
     (reply) => {
       rows.show(reply.runs);
       fill(more, pager(page, reply.next_page, "Newest", "Older"));

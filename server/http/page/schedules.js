@@ -2,7 +2,19 @@
 
 import { ask, get, newId } from "./api.js";
 import { selection } from "./begin.js";
-import { badge, confirmed, count, errorNote, fields, fill, follow, h, place, when } from "./dom.js";
+import {
+  badge,
+  confirmed,
+  count,
+  errorNote,
+  fields,
+  fill,
+  follow,
+  h,
+  hostList,
+  place,
+  when,
+} from "./dom.js";
 import { holdNote } from "./hold.js";
 import { keepFresh, latest } from "./live.js";
 import { span } from "./plan.js";
@@ -169,7 +181,7 @@ export async function schedule(page) {
         ["Warning", s.warning],
         ["Results", strip(s) || ""],
         ["Command", h("code", {}, s.cmd)],
-        ["Agents", s.selection],
+        ["Agents", hostList(s.selection)],
         ["Times", h("span", { class: "mono" }, timesOf(s))],
         ["Next run", nextOf(s)],
         ["Last run", s.last_run && h("a", { href: place("runs", s.last_run) }, s.last_run)],

@@ -1,6 +1,6 @@
 // Filters: what is in them stands in the address, so that a view can be kept and passed on.
 
-import { count, fill, h, place } from "./dom.js";
+import { count, fill, h, now, place } from "./dom.js";
 
 const TYPING_MS = 250;
 
@@ -27,6 +27,53 @@ function options(filter, values) {
 /** @type {Filter} */
 export const LABEL = { key: "label", name: "Label", hint: "key=value", pattern: "[^=]+=.*" };
 
+const HOUR_MS = 3600000;
+/** @type {Record<string, number>} */
+const HOURS = { "1h": 1, "24h": 24, "7d": 7 * 24, "30d": 30 * 24 };
+const TIME = "datetime-local";
+/** @type {Filter[]} */
+export const TIME_RANGE = [
+  {
+    key: "since",
+    name: "Period",
+    choices: {
+      "": "Any time",
+      "1h": "Last hour",
+      "24h": "Last 24 hours",
+      "7d": "Last 7 days",
+      "30d": "Last 30 days",
+    },
+  },
+  { key: "from", name: "From", type: TIME },
+  { key: "until", name: "Until", type: TIME },
+];
+
+/** The filters of the address as parameters of the API. @param {URLSearchParams} query */
+export function parameters(query, limit = 100) {
+  const to = new URLSearchParams([...query, ["limit", String(limit)]]);
+  for (const { key } of TIME_RANGE) to.delete(key);
+  const hours = HOURS[query.get("since") ?? ""];
+  const time = (/** @type {string} */ key) => Date.parse(query.get(key) ?? "");
+  const recent = hours ? Math.floor((now() - hours * HOUR_MS) / 1000) * 1000 : 0;
+  const since = Math.max(time("from") || 0, recent);
+  if (since > 0) to.set("since_ms", String(since));
+  if (!Number.isNaN(time("until"))) to.set("until_ms", String(Math.max(1, time("until"))));
+  return to;
+}
+
+// The address has times in UTC, so that a link means the same period in every time zone.
+/** @param {Filter} filter @param {string} value  of its field */
+function toAddress({ type }, value) {
+  return type === TIME && value ? new Date(value).toISOString().replace(":00.000Z", "Z") : value;
+}
+/** @param {Filter} filter @param {string} value  in the address */
+function toField({ type }, value) {
+  if (type !== TIME) return value;
+  const date = new Date(value);
+  const local = date.getTime() - date.getTimezoneOffset() * 60000;
+  return Number.isNaN(local) ? "" : new Date(local).toISOString().slice(0, 16);
+}
+
 /**
  * @param {import("./main.js").Page} page @param {Filter[]} filters
  */
@@ -39,6 +86,7 @@ export function search(page, filters) {
       placeholder: f.hint,
       title: f.pattern && f.hint,
       pattern: f.pattern,
+      max: f.type === TIME && "9999-12-31T00:00",
       autocomplete: "off",
       spellcheck: f.choices ? null : "false",
     }),
@@ -49,7 +97,7 @@ export function search(page, filters) {
     const query = Object.fromEntries(
       filters.map((f, i) => [
         f.key,
-        f.choices ? inputs[i].value.split(" ") : inputs[i].value.trim(),
+        f.choices ? inputs[i].value.split(" ") : toAddress(f, inputs[i].value.trim()),
       ]),
     );
     location.replace(place(...page.path, query));
@@ -63,7 +111,8 @@ export function search(page, filters) {
   function read() {
     filters.forEach((f, i) => {
       if (f.choices) fill(inputs[i], options(f, page.query.getAll(f.key)));
-      else if (inputs[i] !== document.activeElement) inputs[i].value = page.query.get(f.key) || "";
+      else if (inputs[i] !== document.activeElement)
+        inputs[i].value = toField(f, page.query.get(f.key) || "");
     });
   }
   read();
@@ -103,8 +152,7 @@ export function pager(page, next, first, on) {
     const query = Object.fromEntries([...page.query.keys()].map((k) => [k, page.query.getAll(k)]));
     return place(...page.path, { ...query, page: at });
   };
-  return [
-    page.query.has("page") && h("a", { class: "button", href: to("") }, first),
-    next && h("a", { class: "button", href: to(next) }, on),
-  ];
+  const link = (/** @type {string} */ at, /** @type {string} */ text) =>
+    h("a", { class: "button", href: to(at), onclick: () => scrollTo(0, 0) }, text);
+  return [page.query.has("page") && link("", first), next && link(next, on)];
 }

@@ -1,13 +1,11 @@
 // #/tasks : tasks, filtered by the nodes.
 
 import { get } from "./api.js";
-import { badge, duration, elapsed, fill, h, now, place, when } from "./dom.js";
+import { badge, duration, elapsed, fill, h, place, when } from "./dom.js";
 import { keepFresh, latest } from "./live.js";
-import { LABEL, pager, search } from "./search.js";
+import { LABEL, TIME_RANGE, pager, parameters, search } from "./search.js";
 import { table } from "./table.js";
 
-const PAGE = 100;
-const SPANS = { "1h": 3600000, "24h": 86400000, "7d": 7 * 86400000, "30d": 30 * 86400000 };
 export const ENDED = ["completed", "failed", "timed_out", "cancelled"];
 
 /** "exit 3", "signal 9": how it ended. @param {any} t */
@@ -75,14 +73,10 @@ const STATES = {
 
 /** The words of the address as those of the API. @param {URLSearchParams} query */
 function request(query) {
-  const to = new URLSearchParams({ brief: "true", limit: String(PAGE) });
-  for (const [key, value] of query) {
-    const span = SPANS[/** @type {keyof typeof SPANS} */ (value)];
-    if (key === "since" && span)
-      to.set("since_ms", String(Math.floor((now() - span) / 1000) * 1000));
-    else if (key === "by") to.set("submitted_by", value);
-    else if (key !== "since") to.append(key, value);
-  }
+  const to = parameters(query);
+  to.set("brief", "true");
+  if (to.has("by")) to.set("submitted_by", to.get("by") ?? "");
+  to.delete("by");
   return "/v1/tasks?" + to;
 }
 
@@ -97,21 +91,11 @@ export async function tasks(page) {
   const form = search(page, [
     { key: "command", name: "Command contains", type: "search" },
     { key: "state", name: "State", choices: STATES },
-    {
-      key: "since",
-      name: "Submitted",
-      choices: {
-        "": "Any time",
-        "1h": "Last hour",
-        "24h": "Last 24 hours",
-        "7d": "Last 7 days",
-        "30d": "Last 30 days",
-      },
-    },
     { key: "agent", name: "Agent" },
     { key: "by", name: "Submitted by" },
     { key: "run", name: "Run ID" },
     LABEL,
+    ...TIME_RANGE,
   ]);
 
   const refresh = latest(
