@@ -257,6 +257,7 @@ static int make_services(struct nl_server *server) {
     memcpy(services, list, sizeof list);
     server->services = services;
     server->control_service = &services[1];
+    server->login_service = &services[4];
     return NL_OK;
 }
 

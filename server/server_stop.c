@@ -16,6 +16,7 @@
 #include "server/http/readiness.h"
 #include "server/http/sse.h"
 #include "server/jobs/runs.h"
+#include "server/login/service.h"
 #include "server/node/backups.h"
 #include "server/node/balance.h"
 #include "server/node/housekeeping.h"
@@ -80,6 +81,7 @@ static void free_parts(struct nl_server *server) {
     nl_feeds_free(server->feeds);
     nl_control_free(server->control);
     nl_issuer_free(server->issuer);
+    nl_browser_codes_free(server->browser_codes);
     nl_takeovers_free(server->takeovers);
     nl_sessions_close(server->sessions);
     free(server->standbys);

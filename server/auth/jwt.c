@@ -516,6 +516,15 @@ static const json_t *find_claim(const json_t *claims, const char *name) {
     return value;
 }
 
+bool nl_jwt_has_nonce(const char *token, const char *nonce) {
+    const char *text = strchr(token, '.') + 1;
+    json_t *claims = object_of(text, strcspn(text, "."));
+    const char *found = json_string_value(json_object_get(claims, "nonce"));
+    bool same = found != NULL && strcmp(found, nonce) == 0;
+    json_decref(claims);
+    return same;
+}
+
 enum nl_jwt_groups nl_jwt_groups(const char *token, const json_t *userinfo, const char *claim,
                                  void (*each)(void *user, const char *group), void *user) {
     const char *text = strchr(token, '.') + 1;

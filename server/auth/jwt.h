@@ -40,6 +40,9 @@ const char *nl_jwt_check(const struct nl_jwt_keys *keys, const struct nl_jwt_rul
 // it if the token named none. Returns NULL, or the reason for a refusal.
 const char *nl_jwt_complete(struct nl_jwt *jwt, const json_t *userinfo, const char *claim);
 
+// For a token that nl_jwt_check has accepted.
+bool nl_jwt_has_nonce(const char *token, const char *nonce);
+
 enum nl_jwt_groups {
     NL_JWT_GROUPS_ABSENT,
     NL_JWT_GROUPS_LISTED,

@@ -184,6 +184,16 @@ struct nl_download *nl_download_with_token(const char *url, const char *ca_file,
                         SET(HTTPAUTH, CURLAUTH_BEARER) && SET(XOAUTH2_BEARER, token));
 }
 
+struct nl_download *nl_download_with_form(const char *url, const char *ca_file, size_t bytes_max,
+                                          const char *form) {
+    struct nl_download *d = create(bytes_max);
+    if (d == NULL) {
+        return NULL;
+    }
+    return start(d, set_request(d, url) && set_trust(d, url, ca_file) && SET(FOLLOWLOCATION, 0L) &&
+                        SET(COPYPOSTFIELDS, form));
+}
+
 static bool set_post(struct nl_download *d, const struct nl_download_post *post) {
     struct curl_blob ca = {(void *)(uintptr_t)post->ca, strlen(post->ca), CURL_BLOB_COPY};
     // Without this line, libcurl may wait for "100 Continue" before it sends the body.

@@ -18,6 +18,9 @@ struct nl_download *nl_download_begin(const char *url, const char *ca_file, size
 // The same with a bearer token, which must be printable ASCII. Redirects are not followed.
 struct nl_download *nl_download_with_token(const char *url, const char *ca_file, size_t bytes_max,
                                            const char *token);
+// The same as a POST of a form, which is copied. Redirects are not followed.
+struct nl_download *nl_download_with_form(const char *url, const char *ca_file, size_t bytes_max,
+                                          const char *form);
 // Becomes true within ten seconds.
 bool nl_download_is_over(const struct nl_download *download);
 // Call once the download is over. Returns NULL and sets *ret on success, or returns an error

@@ -59,8 +59,8 @@ const struct nl_config_key nl_settings_keys[] = {
           "Origin whose web pages may call the HTTP API (CORS), or * for any origin. By default "
           "no other origin is allowed."),
     PLAIN("http-public-url", STRING, http_public_url, NULL, "HTTP_PUBLIC_URL",
-          "URL at which users open the web UI, for links in notifications. By default, links "
-          "point to this node's own HTTP address."),
+          "URL at which users open the web UI, for the links in notifications and for signing in. "
+          "By default, links point to this node's own HTTP address."),
     WORDS("admin-token-sha256", admin_hashes_text, "ADMIN_TOKEN_SHA256",
           "SHA-256 hashes, in hex, of the admin tokens. An admin token has every permission. At "
           "least one is required."),

@@ -45,7 +45,8 @@ static void list_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *heade
     // Times are out of order where the clock was set back, so an old record does not end the list.
     for (; (failure = nl_state_failure_before(state, before)) != NULL; before = failure->sequence) {
         bool too_new = request->until_ms != 0 && failure->time_ms >= request->until_ms;
-        if (failure->time_ms < request->since_ms || too_new || !is_shown(state, &op->who, failure)) {
+        if (failure->time_ms < request->since_ms || too_new ||
+            !is_shown(state, &op->who, failure)) {
             continue;
         }
         if (reply.n_failures == limit || reply.n_failures == LIST_MAX) {

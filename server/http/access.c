@@ -20,6 +20,21 @@ static json_t *texts(char *const *list, size_t n) {
     return array;
 }
 
+// Whether the roles allow saved jobs, but no other command.
+static bool runs_only_jobs(const Nodelink__V1__WhoAmIReply *reply) {
+    bool jobs = false;
+    for (size_t i = 0; i < reply->n_roles; i++) {
+        const Nodelink__V1__Role *role = reply->roles[i];
+        for (size_t k = 0; role->n_jobs == 0 && k < role->n_verbs; k++) {
+            if (strcmp(role->verbs[k], "run") == 0 || strcmp(role->verbs[k], "admin") == 0) {
+                return false;
+            }
+        }
+        jobs = jobs || role->n_jobs > 0;
+    }
+    return jobs;
+}
+
 static void told(struct nl_http_request *request, const ProtobufCMessage *message) {
     const Nodelink__V1__WhoAmIReply *reply = (const void *)message;
     json_t *roles = json_array();
@@ -30,6 +45,7 @@ static void told(struct nl_http_request *request, const ProtobufCMessage *messag
         json_pack("{s:s, s:s, s:o, s:o, s:o}", "user", reply->user, "token", reply->token, "roles",
                   roles, "may", texts(reply->verbs, reply->n_verbs), "may_everywhere",
                   texts(reply->verbs_everywhere, reply->n_verbs_everywhere));
+    json_object_set_new(object, "only_jobs", json_boolean(runs_only_jobs(reply)));
     if (nl_http_request_query(request, "verb") != NULL) {
         json_t *answer = json_pack("{s:b, s:s, s:s}", "allowed", (int)reply->allowed, "role",
                                    reply->role, "why", reply->why);
@@ -96,8 +112,8 @@ static void read_lines(struct nl_http_request *request, const ProtobufCMessage *
 }
 
 void nl_http_audit(struct nl_http_request *request, void *user) {
-    static const char *const known[] = {"user",  "agent",       "since_ms", "until_ms", "limit", "page",
-                                        "local", "audit-reads", "run-tasks", NULL};
+    static const char *const known[] = {"user", "agent", "since_ms",    "until_ms",  "limit",
+                                        "page", "local", "audit-reads", "run-tasks", NULL};
     bool local = false, audit_reads = false, run_tasks = true;
     Nodelink__V1__ReadAuditRequest m = NODELINK__V1__READ_AUDIT_REQUEST__INIT;
     m.user = nl_message_text(nl_http_request_query(request, "user"));

@@ -13,6 +13,7 @@
 #include "server/http/call.h"
 #include "server/http/definitions.h"
 #include "server/http/input_stream.h"
+#include "server/http/login.h"
 #include "server/http/notify.h"
 #include "server/http/openapi.h"
 #include "server/http/page.h"
@@ -76,6 +77,7 @@ static const struct nl_http_route routes[] = {
     {"GET", "/v1/hold", nl_http_hold_list, 0},
     {"POST", "/v1/hold/release", nl_http_hold_release, 0},
     {"GET", "/v1/whoami", nl_http_whoami, 0},
+    {"POST", "/v1/logout", nl_http_logout, 0},
     {"GET", "/v1/audit", nl_http_audit, 0},
     {"GET", "/v1/jobs", nl_http_definitions_list, NL_HTTP_KIND(JOB)},
     {"GET", "/v1/jobs/{name}", nl_http_definitions_show, NL_HTTP_KIND(JOB)},
@@ -106,6 +108,11 @@ static const struct nl_http_route routes[] = {
     {"DELETE", "/v1/nodes/{name}", nl_http_nodes_remove, 0},
     {"POST", "/v1/nodes/{name}/lead", nl_http_nodes_lead, 0},
     {"GET", "/", nl_http_page, NL_HTTP_PUBLIC},
+    {"GET", "/v1/login", nl_http_login_info, NL_HTTP_PUBLIC},
+    {"POST", "/v1/login/invitation", nl_http_login_invitation, NL_HTTP_PUBLIC},
+    {"POST", "/v1/login/sso/begin", nl_http_login_sso_begin, NL_HTTP_PUBLIC},
+    {"POST", "/v1/login/sso", nl_http_login_sso, NL_HTTP_PUBLIC},
+    {"POST", "/v1/login/code", nl_http_login_code, NL_HTTP_PUBLIC},
     {"GET", "/v1/openapi.json", openapi, NL_HTTP_PUBLIC},
     {"GET", "/healthz", nl_health_healthz, NL_HTTP_PUBLIC},
     {"GET", "/readyz", nl_health_readyz, NL_HTTP_PUBLIC},

@@ -1,6 +1,7 @@
 #include "server/http/call.h"
 
 #include <inttypes.h>
+#include <nodelink/v1/login.pb-c.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -74,8 +75,10 @@ static void fail_later(struct nl_http_request *request, const struct nl_rpc_stat
         snprintf(seconds, sizeof seconds, "%" PRIu64, retry_ms > 0 ? (retry_ms + 999) / 1000 : 1);
         nl_http_set_header(request, "Retry-After", seconds);
     }
+    bool needs_no_token = status->code == NL_RPC_UNAUTHENTICATED &&
+                          (nl_http_request_flags(request) & NL_HTTP_PUBLIC) != 0;
     nl_http_fail(request, http_status(status->code), nl_rpc_code_name(status->code),
-                 hint_of(status), "%s", status->message);
+                 needs_no_token ? "" : hint_of(status), "%s", status->message);
 }
 
 void nl_http_fail_status(struct nl_http_request *request, const struct nl_rpc_status *status) {
@@ -182,8 +185,12 @@ int nl_http_start(struct nl_http_request *request, struct nl_server *server, con
     if (trace != NULL) {
         *++next = (struct nl_rpc_metadata){NL_METADATA_TRACEPARENT, trace};
     }
+    bool logs_in = protobuf_c_service_descriptor_get_method_by_name(
+                       &nodelink__v1__login_service__descriptor, method) != NULL;
+    const struct nl_rpc_service *service =
+        logs_in ? server->login_service : server->control_service;
     struct nl_rpc_local_options options = {.metadata = metadata,
-                                           .service = server->control_service,
+                                           .service = service,
                                            .method = method,
                                            .peer = nl_http_request_peer(request),
                                            .timeout_ms = CALL_TIMEOUT_MS};

@@ -22,7 +22,8 @@ static void listed(struct nl_http_request *request, const ProtobufCMessage *mess
 }
 
 void nl_http_failures_list(struct nl_http_request *request, void *user) {
-    static const char *const known[] = {"since_ms", "until_ms", "limit", "page", "min-index", "stale", NULL};
+    static const char *const known[] = {"since_ms",  "until_ms", "limit", "page",
+                                        "min-index", "stale",    NULL};
     Nodelink__V1__ReadOptions read;
     Nodelink__V1__ListFailuresRequest m = NODELINK__V1__LIST_FAILURES_REQUEST__INIT;
     m.read = &read;

@@ -27,8 +27,8 @@ static void listed(struct nl_http_request *request, const ProtobufCMessage *mess
 }
 
 void nl_http_runs_list(struct nl_http_request *request, void *user) {
-    static const char *const known[] = {"schedule", "failed",    "since_ms", "until_ms", "retry_of", "limit",
-                                        "page",     "min-index", "stale",    NULL};
+    static const char *const known[] = {"schedule", "failed", "since_ms",  "until_ms", "retry_of",
+                                        "limit",    "page",   "min-index", "stale",    NULL};
     bool failed = false;
     Nodelink__V1__ReadOptions read;
     Nodelink__V1__ListRunsRequest m = NODELINK__V1__LIST_RUNS_REQUEST__INIT;

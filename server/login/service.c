@@ -44,6 +44,26 @@ void nl_login_catch_up(struct nl_control_op *op, void (*then)(struct nl_control_
     }
 }
 
+void nl_login_answer(struct nl_control_op *op,
+                     void (*answer)(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header)) {
+    Nodelink__V1__ReadOptions local = NODELINK__V1__READ_OPTIONS__INIT;
+    local.stale = true;
+    op->read_done = answer;
+    nl_control_read(op, &local);
+}
+
+bool nl_login_has_provider(struct nl_control_op *op) {
+    const struct nl_settings *settings = op->control->server->settings;
+    if (settings->jwt_client_id != NULL) {
+        return true;
+    }
+    // Another node may have the setting already.
+    nl_control_op_fail(op, NL_RPC_UNAVAILABLE,
+                       "failed: node %s is not configured for single sign-on (jwt-client-id)",
+                       settings->node_name);
+    return false;
+}
+
 void nl_login_refuse(struct nl_control_op *op, const char *id, const char *why) {
     struct nl_who who = {.kind = NL_WHO_NOBODY, .why = why};
     snprintf(who.token, sizeof who.token, "%s", nl_text_id_ok(id) ? id : "");
@@ -181,5 +201,8 @@ const struct nl_rpc_method nl_login_methods[] = {
     {"RedeemInvitation", NL_RPC_UNARY, nl_login_redeem, NULL},
     {"ExchangeIdToken", NL_RPC_UNARY, nl_login_exchange, NULL},
     {"Logout", NL_RPC_UNARY, logout, NULL},
+    {"BeginSignOn", NL_RPC_UNARY, nl_login_begin_sign_on, NULL},
+    {"CreateBrowserCode", NL_RPC_UNARY, nl_login_create_code, NULL},
+    {"RedeemBrowserCode", NL_RPC_UNARY, nl_login_redeem_code, NULL},
     {NULL, NL_RPC_UNARY, NULL, NULL},
 };

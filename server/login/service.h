@@ -11,7 +11,36 @@ extern const struct nl_rpc_method nl_login_methods[];  // `user` of each is the 
 
 void nl_login_redeem(struct nl_rpc_call *call, void *user, ProtobufCMessage *message);
 void nl_login_exchange(struct nl_rpc_call *call, void *user, ProtobufCMessage *message);
+void nl_login_begin_sign_on(struct nl_rpc_call *call, void *user, ProtobufCMessage *message);
+void nl_login_create_code(struct nl_rpc_call *call, void *user, ProtobufCMessage *message);
+void nl_login_redeem_code(struct nl_rpc_call *call, void *user, ProtobufCMessage *message);
+void nl_browser_codes_free(struct nl_browser_codes *codes);  // NULL is allowed
 
+// Fails the operation unless this node is configured for single sign-on.
+bool nl_login_has_provider(struct nl_control_op *op);
+// Redeems the authorization code of an ExchangeIdTokenRequest, and stores the provider's tokens in
+// the request. Then calls nl_login_verify, or fails the operation.
+void nl_login_fetch_tokens(struct nl_control_op *op);
+// Continues an ExchangeIdTokenRequest that has its ID token.
+void nl_login_verify(struct nl_control_op *op);
+// Whether the request's verified ID token belongs to the login of its authorization code.
+bool nl_login_code_matches(const Nodelink__V1__ExchangeIdTokenRequest *request);
+
+struct nl_provider_request {
+    const char *endpoint;  // its name in the discovery document
+    const char *title;     // its name in errors
+    const char *reason;    // the start of an error; or NULL
+    // At most one of these. Without both, the result is the endpoint's address as a JSON string.
+    const char *access_token;  // for a GET; the result is NULL if there is no such endpoint
+    char *form;                // for a POST; owned
+    void (*then)(struct nl_control_op *op, json_t *result);  // takes the result
+};
+// Calls `then` with the provider's response, or fails the operation.
+void nl_login_ask_provider(struct nl_control_op *op, const struct nl_provider_request *r);
+
+// Calls `answer`, which must end the call, and frees the operation. It needs no quorum.
+void nl_login_answer(struct nl_control_op *op,
+                     void (*answer)(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header));
 // Calls `then` with the operation once this node is up to date, or fails the operation.
 void nl_login_catch_up(struct nl_control_op *op, void (*then)(struct nl_control_op *op));
 // Asks the provider's UserInfo endpoint and calls `then`, or fails the operation. `then` takes the

@@ -263,21 +263,10 @@ static void on_verified(struct nl_control_op *op, const struct nl_jwt *jwt) {
     }
 }
 
-void nl_login_exchange(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
-    const Nodelink__V1__ExchangeIdTokenRequest *request = (const void *)message;
-    struct nl_server *server = user;
-    struct nl_control_op *op = nl_control_op_new(server, call, message);
+void nl_login_verify(struct nl_control_op *op) {
+    const Nodelink__V1__ExchangeIdTokenRequest *request = (const void *)op->request;
+    struct nl_server *server = op->control->server;
     struct nl_jwt jwt;
-    if (op == NULL) {
-        return;
-    }
-    if (server->settings->jwt_client_id == NULL) {
-        // Another node may have the setting already.
-        nl_control_op_fail(op, NL_RPC_UNAVAILABLE,
-                           "failed: node %s is not configured for single sign-on (jwt-client-id)",
-                           server->settings->node_name);
-        return;
-    }
     const char *why =
         nl_jwks_check_id_token(nl_auth_provider_keys(server->auth), server->settings,
                                request->id_token, nl_cluster_wall_ms(server->cluster), &jwt);
@@ -285,7 +274,22 @@ void nl_login_exchange(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
         nl_control_op_fail(op, NL_RPC_UNAVAILABLE, "%s", why);
     } else if (why != NULL) {
         nl_login_refuse(op, "", why);
+    } else if (request->code != NULL && !nl_login_code_matches(request)) {
+        nl_login_refuse(op, "", "the ID token belongs to another login (wrong nonce)");
     } else {
         on_verified(op, &jwt);
+    }
+}
+
+void nl_login_exchange(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+    const Nodelink__V1__ExchangeIdTokenRequest *request = (const void *)message;
+    struct nl_control_op *op = nl_control_op_new(user, call, message);
+    if (op == NULL || !nl_login_has_provider(op)) {
+        return;
+    }
+    if (request->code != NULL) {
+        nl_login_fetch_tokens(op);
+    } else {
+        nl_login_verify(op);
     }
 }

@@ -10,6 +10,7 @@
 #include "common/base/failpoint.h"
 #include "common/base/log.h"
 #include "common/base/text.h"
+#include "server/base/web_url.h"
 #include "server/notify/job.h"
 #include "server/notify/post.h"
 
@@ -118,24 +119,19 @@ static void add_task(struct nl_notifier *notifier, struct attempt *attempt, cons
 
 // The page of the web UI for this event; "": there is none.
 static void make_link(const struct nl_server *server, const Notification *n, char out[LINK_SIZE]) {
-    const char *base = server->settings->http_public_url;
-    uint64_t id = nl_cluster_id(server->cluster);
-    const struct nl_cluster_peer_status *self = nl_cluster_peer_next(server->cluster, id - 1);
-    if (base == NULL) {
-        base = self != NULL ? self->http_url : "";
-    }
+    char base[NL_WEB_URL_SIZE];
+    nl_web_url(server, base);
     out[0] = '\0';
     if (base[0] == '\0' || (n->run[0] == '\0' && n->schedule[0] == '\0') ||
         !nl_state_has_plans(nl_cluster_state(server->cluster))) {
         return;
     }
-    const char *slash = base[strlen(base) - 1] == '/' ? "" : "/";
     if (n->n_others > 0) {
-        snprintf(out, LINK_SIZE, "%s%s", base, slash);
+        snprintf(out, LINK_SIZE, "%s/", base);
     } else if (n->run[0] != '\0') {
-        snprintf(out, LINK_SIZE, "%s%s#/runs/%s", base, slash, n->run);
+        snprintf(out, LINK_SIZE, "%s/#/runs/%s", base, n->run);
     } else {
-        snprintf(out, LINK_SIZE, "%s%s#/schedule/%s", base, slash, n->schedule);
+        snprintf(out, LINK_SIZE, "%s/#/schedule/%s", base, n->schedule);
     }
     nl_text_utf8_mend(out);
 }

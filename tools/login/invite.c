@@ -12,7 +12,7 @@
 struct options {
     struct nl_arg_list roles;
     uint64_t expires_ms, token_expires_ms;
-    bool sso;
+    bool sso, web;
 };
 
 #define ARG(f) offsetof(struct options, f)
@@ -23,6 +23,8 @@ static const struct nl_arg ARGS[] = {
      "How long the invitation is valid"},
     {"token-expires", 0, NL_ARG_DURATION, ARG(token_expires_ms), "DURATION", NULL,
      "How long the user stays logged in (default: until the token is revoked)"},
+    {"web", 0, NL_ARG_BOOL, ARG(web), NULL, NULL,
+     "Print a link to the web UI instead, for a user who works in the browser"},
     {"sso", 0, NL_ARG_BOOL, ARG(sso), NULL, NULL,
      "Print the single sign-on command instead; it is the same for everyone and holds no secret"},
     {0},
@@ -74,7 +76,20 @@ static int print_single_sign_on(const struct nl_cli *cli) {
     return rc;
 }
 
-static int invite(const struct nl_cli *cli, const Nodelink__V1__CreateInvitationRequest *request) {
+// As print_command.
+static int print_link(const struct nl_cli *cli, json_t *json,
+                      const Nodelink__V1__CreateInvitationReply *reply) {
+    json_t *link = json_sprintf("%s/#/login?invite=%s", reply->web_url, reply->code);
+    if (json_object_set_new(json, "link", link) != 0) {
+        json_decref(json);
+        return NL_EXIT_FAILED;
+    }
+    nl_output_result(cli, json, "%s/#/login?invite=%s\n", reply->web_url, reply->code);
+    return NL_EXIT_OK;
+}
+
+static int invite(const struct nl_cli *cli, const Nodelink__V1__CreateInvitationRequest *request,
+                  bool web) {
     const struct nl_client_call call = {
         .method = "CreateInvitation", .request = &request->base, .repeat = NL_CLIENT_ONCE};
     char what[300], expires[32];
@@ -89,11 +104,19 @@ static int invite(const struct nl_cli *cli, const Nodelink__V1__CreateInvitation
     if (reply->report != NULL) {
         nl_definition_confirm(cli, NL_KIND_USER, request->user, reply->report, false);
     }
-    rc = print_command(cli, nl_json_report(json, reply->report), reply->servers, reply->n_servers,
-                       (char *)"--invite", reply->code);
+    bool link = web && reply->web_url[0] != '\0';
+    json = nl_json_report(json, reply->report);
+    rc = link ? print_link(cli, json, reply)
+              : print_command(cli, json, reply->servers, reply->n_servers, (char *)"--invite",
+                              reply->code);
     nl_text_time(expires, reply->expires_ms);
-    nl_cli_confirm(cli, "Send this command to %s. It works once, until %s.", request->user,
-                   expires);
+    nl_cli_confirm(cli, "Send this %s to %s. It works once, until %s.", link ? "link" : "command",
+                   request->user, expires);
+    if (web && !link) {
+        nl_cli_confirm(cli,
+                       "There is no link, because the node reports no web UI (http-listen). The "
+                       "sign-in form of any node's web UI accepts this command too.");
+    }
     nl_rpc_message_free(&reply->base);
     return rc;
 }
@@ -106,7 +129,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     if (o->sso) {
         return operands->count == 0 && nl_args_typed_beside(operands, WITH_SSO) == NULL
                    ? print_single_sign_on(cli)
-                   : nl_cli_usage(cli, "--sso takes no user name, roles or lifetime");
+                   : nl_cli_usage(cli, "--sso takes no user name, roles or lifetime, and no --web");
     }
     if (operands->count == 0) {
         return nl_cli_usage(cli, "name the user to invite, or use --sso");
@@ -121,7 +144,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
         request.roles = roles.items;
         request.valid_ms = o->expires_ms;
         request.token_valid_ms = o->token_expires_ms;
-        rc = invite(cli, &request);
+        rc = invite(cli, &request, o->web);
     }
     nl_access_words_close(&roles);
     return rc;
@@ -130,7 +153,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
 const struct nl_command NL_CMD_USER_INVITE = {
     .name = "user invite",
     .operands = "[NAME]",
-    .summary = "Print a command with which a user logs in",
+    .summary = "Print a command or a link with which a user logs in",
     .details =
         "The command contains the node addresses, the fingerprint of the cluster's CA and a secret "
         "that works once. Anyone who runs it first becomes this user, so send it privately.\n"
@@ -138,6 +161,7 @@ const struct nl_command NL_CMD_USER_INVITE = {
         "'nodelink token list' shows invitations, and 'nodelink token revoke' withdraws one.\n",
     .examples =
         "nodelink user invite ann --role operator\n"
+        "nodelink user invite bob --role deployer --web\n"
         "# Another machine of an existing user\n"
         "nodelink user invite ann --expires 1h --token-expires 90d\n"
         "nodelink user invite --sso\n",

@@ -1,6 +1,5 @@
 #include "tools/login/oidc.h"
 
-#include <openssl/evp.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -25,33 +24,12 @@ const char *nl_oidc_text(const json_t *object, const char *name) {
     return text != NULL ? text : "";
 }
 
-// ---- base64url and PKCE --------------------------------------------------------
+// ---- ID tokens -----------------------------------------------------------------
 
 static void replace_all(char *text, char from, char to) {
     while ((text = strchr(text, from)) != NULL) {
         *text++ = to;
     }
-}
-
-static void encode(const uint8_t bytes[NL_SHA256_LEN], char ret[NL_OIDC_RANDOM_SIZE]) {
-    unsigned char padded[NL_OIDC_RANDOM_SIZE + 1];
-    EVP_EncodeBlock(padded, bytes, NL_SHA256_LEN);
-    memcpy(ret, padded, NL_OIDC_RANDOM_SIZE - 1);
-    ret[NL_OIDC_RANDOM_SIZE - 1] = '\0';
-    replace_all(ret, '+', '-');
-    replace_all(ret, '/', '_');
-}
-
-void nl_oidc_random(char ret[NL_OIDC_RANDOM_SIZE]) {
-    uint8_t bytes[NL_SHA256_LEN];
-    nl_random_bytes(bytes, sizeof bytes);
-    encode(bytes, ret);
-}
-
-void nl_oidc_challenge(const char *verifier, char ret[NL_OIDC_RANDOM_SIZE]) {
-    uint8_t hash[NL_SHA256_LEN];
-    nl_sha256_of(verifier, strlen(verifier), hash);
-    encode(hash, ret);
 }
 
 // NULL: it is not a JWT.
@@ -75,22 +53,6 @@ static json_t *claims_of(const char *token) {
 }
 
 // ---- requests ------------------------------------------------------------------
-
-char *nl_oidc_form(const char *const *fields) {
-    struct nl_buf form;
-    int rv = NL_OK;
-    nl_buf_init(&form, 0);
-    for (; rv == NL_OK && fields[0] != NULL; fields += 2) {
-        if (fields[1] != NULL && fields[1][0] != '\0') {
-            rv = nl_form_add(&form, fields[0], fields[1]);
-        }
-    }
-    if (rv != NL_OK) {
-        nl_buf_close(&form);
-        return NULL;
-    }
-    return (char *)form.data;
-}
 
 static char *form_with_client(const struct nl_oidc *oidc, const char *const *fields) {
     const char *const client[] = {"client_id", oidc->provider->client_id, "client_secret",

@@ -8,9 +8,10 @@
 #include <stdbool.h>
 
 #include "common/base/buf.h"
+#include "common/net/oauth.h"
 #include "common/net/url.h"
 
-enum { NL_OIDC_ERROR_SIZE = 1024, NL_OIDC_RANDOM_SIZE = 44 };
+enum { NL_OIDC_ERROR_SIZE = 1024 };
 enum nl_oidc_flow { NL_OIDC_ANY, NL_OIDC_BROWSER, NL_OIDC_DEVICE };
 
 // Returns the ID token (owned), whose signature is not verified. NULL: `error` gives the reason.
@@ -34,13 +35,8 @@ char *nl_oidc_device_flow(struct nl_oidc *oidc, bool *ret_started);
 
 bool nl_oidc_has_browser(void);  // judging by the environment
 void nl_oidc_fail(struct nl_oidc *oidc, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
-void nl_oidc_random(char ret[NL_OIDC_RANDOM_SIZE]);  // 256 bits in base64url
-void nl_oidc_challenge(const char *verifier, char ret[NL_OIDC_RANDOM_SIZE]);
 // The URL of this name in the discovery document. NULL with an error: it is missing or unsafe.
 const char *nl_oidc_endpoint(struct nl_oidc *oidc, const char *name);
-// `fields` holds names and values, and ends with NULL. A field whose value is NULL or "" is left
-// out. Returns the form (owned); NULL: no memory.
-char *nl_oidc_form(const char *const *fields);
 
 struct nl_oidc_reply {
     long status;   // 0: there was no response
@@ -61,6 +57,11 @@ char *nl_oidc_id_token(struct nl_oidc *oidc, const json_t *reply, const char *no
 // 0 with the reason in `why`.
 long nl_provider_http(const char *url, const char *form, struct nl_buf *body, char *why,
                       size_t why_size);
+
+// ---- oidc_browser.c ----
+
+// Starts the user's browser without waiting for it. False: the program could not be started.
+bool nl_open_browser(char *url);
 
 // ---- callback.c ----
 

@@ -21,9 +21,8 @@ struct browser {
     char state[NL_OIDC_RANDOM_SIZE], nonce[NL_OIDC_RANDOM_SIZE];
 };
 
-// The browser gets its own session, so that it outlives this command and a Ctrl-C. A failure is not
-// reported, because the URL is printed too.
-static void open_browser(char *url) {
+// The browser gets its own session, so that it outlives this command and a Ctrl-C.
+bool nl_open_browser(char *url) {
     const char *chosen = nl_environment("BROWSER");
     char *program = chosen != NULL ? strndup(chosen, strcspn(chosen, ":")) : strdup("xdg-open");
     char *const argv[] = {program, url, NULL};
@@ -40,12 +39,12 @@ static void open_browser(char *url) {
     posix_spawnattr_init(&attributes);
     posix_spawnattr_setsigdefault(&attributes, &signals);
     posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSID | POSIX_SPAWN_SETSIGDEF);
-    if (program != NULL) {
-        (void)posix_spawnp(&pid, program, &files, &attributes, argv, environ);
-    }
+    bool started =
+        program != NULL && posix_spawnp(&pid, program, &files, &attributes, argv, environ) == 0;
     posix_spawnattr_destroy(&attributes);
     posix_spawn_file_actions_destroy(&files);
     free(program);
+    return started;
 }
 
 static bool send_user_to_provider(const struct browser *b) {
@@ -69,7 +68,7 @@ static bool send_user_to_provider(const struct browser *b) {
     if (ok) {
         fprintf(stderr, "To log in, open this page in a browser on this machine:\n  %s\n", url);
         if (nl_oidc_has_browser()) {
-            open_browser(url);
+            (void)nl_open_browser(url);  // the URL is printed too
         } else {
             fprintf(stderr, "From another machine, first forward port %u to this one (ssh -L).\n",
                     b->redirect.port);

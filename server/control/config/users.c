@@ -11,6 +11,7 @@
 #include "common/proto/messages.h"
 #include "common/tls/join_token.h"
 #include "server/auth/auth.h"
+#include "server/base/web_url.h"
 #include "server/control/config/edit.h"
 #include "server/control/config/prepare.h"
 #include "server/control/config/restrictions.h"
@@ -583,10 +584,12 @@ static void invitation_done(struct nl_control_op *op, struct nl_outcome outcome,
     }
     nl_log(NL_LOG_INFO, "control", "invitation created", "user", request->user, "id", parts.id,
            "peer", nl_rpc_call_peer(op->call), NULL);
+    char web_url[NL_WEB_URL_SIZE];
     Nodelink__V1__CreateInvitationReply reply = NODELINK__V1__CREATE_INVITATION_REPLY__INIT;
     reply.header = header;
     reply.id = parts.id;
     reply.code = op->text;
+    reply.web_url = nl_web_url(server, web_url);
     reply.expires_ms = outcome.value;
     reply.n_servers = server->addresses.count;
     reply.servers = server->addresses.list;

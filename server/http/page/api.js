@@ -1,5 +1,6 @@
-// The API of the nodes. The token is in memory and in this tab's sessionStorage, and goes out in a
-// header only. When a node doesn't answer, the next one is asked.
+// The API of the nodes. The token is in this tab's sessionStorage, and is sent only in a header.
+// An invitation cannot be repeated, so its token is in localStorage too.
+// When a node doesn't answer, the next one is asked.
 
 import { isNodeUrl, learnTime } from "./dom.js";
 
@@ -48,7 +49,11 @@ function noteTrouble(error, from = troubleNode) {
   tellTrouble(trouble, from);
 }
 
-const session = { token: sessionStorage.getItem("token") || "" };
+const kept = sessionStorage.getItem("token") ? null : localStorage.getItem("token");
+const session = {
+  token: kept || sessionStorage.getItem("token") || "",
+  login: kept ? "invitation" : sessionStorage.getItem("login") || "",
+};
 /** Where the nodes are; the first is the one that gave this page. @type {string[]} */
 let nodes = [""];
 let at = 0;
@@ -71,14 +76,21 @@ export const token = () => session.token;
 /** The node that is asked now; "": the one that gave the page. */
 export const node = () => nodes[at];
 
-/** @param {string} text */
-export function signIn(text) {
-  session.token = text;
+/** How this browser created its token: "invitation" or "sso". "": it was created elsewhere. */
+export const loginKind = () => session.login;
+
+/** @param {string} text @param {string} [login]  see loginKind */
+export function signIn(text, login = "") {
+  Object.assign(session, { token: text, login });
   sessionStorage.setItem("token", text);
+  sessionStorage.setItem("login", login);
+  if (login === "invitation") localStorage.setItem("token", text);
 }
 export function signOut() {
-  session.token = "";
+  if (localStorage.getItem("token") === session.token) localStorage.removeItem("token");
+  Object.assign(session, { token: "", login: "" });
   sessionStorage.removeItem("token");
+  sessionStorage.removeItem("login");
 }
 
 /** Addresses that the cluster tells of its nodes. @param {string[]} urls */

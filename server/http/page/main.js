@@ -7,6 +7,7 @@ import {
   ask,
   hasToken,
   learnNodes,
+  loginKind,
   onTrouble,
   probeNodes,
   signIn,
@@ -19,13 +20,21 @@ import { failureList } from "./failures.js";
 import { hold } from "./hold.js";
 import { job, jobs } from "./jobs.js";
 import { startLive, stopLive } from "./live.js";
+import {
+  finishSignOn,
+  invitationForm,
+  logOut,
+  redeemCode,
+  returnsFromProvider,
+  signInForm,
+} from "./login.js";
 import { overview } from "./overview.js";
 import { run } from "./run.js";
 import { runs } from "./runs.js";
 import { newSchedule, schedule, schedules } from "./schedules.js";
 import { task } from "./task.js";
 import { tasks } from "./tasks.js";
-import { learnWho, may, permissionsChanged, userName } from "./who.js";
+import { learnWho, may, onlyJobs, permissionsChanged, userName } from "./who.js";
 
 /**
  * What a view gets. `path` and `query` are those of the address, behind `#/`.
@@ -76,88 +85,105 @@ let current = null;
 const tabs = new BroadcastChannel("tabs");
 tabs.onmessage = ({ data }) => {
   if (data.asks && hasToken()) {
-    tabs.postMessage({ token: token() });
-  } else if (data.token && !hasToken()) {
-    signIn(data.token);
+    tabs.postMessage({ token: token(), login: loginKind() });
+  } else if (data.token && !hasToken() && !loggingIn()) {
+    signIn(data.token, data.login);
     begun();
   }
   if (data.gone && data.gone === token()) leave();
 };
 
-/** @param {string} [text]  the token, if it is new here */
-async function start(text) {
-  if (text) signIn(text);
+/** @param {boolean} [fresh]  the user has just signed in */
+async function start(fresh) {
   const cluster = ask("GET", "/v1/cluster", { early: true });
   const known = Promise.all([learnWho(), cluster]);
   afterThese(known);
   // One who has just signed in may not be let in.
-  const early = !text && EARLY.includes(address().path[0]) && show(known);
+  const early = !fresh && EARLY.includes(address().path[0]) && show(known);
   if (early) early.catch(() => {}); // it is `known` that failed
   learnNodes((await known)[1].nodes.map((/** @type {any} */ n) => n.http_url));
   probeNodes();
   startLive();
+  if (fresh && onlyJobs() && address().path[0] === "") history.replaceState(null, "", "#/jobs");
   await (early || show());
 }
 
-const begun = () =>
-  start().catch((error) => (error.status === 401 ? leave(error) : showError(error)));
+const begun = (fresh = false) =>
+  start(fresh).catch((error) => (error.status === 401 ? leave(error) : showError(error)));
 
-/** @param {any} [error]  why */
-function leave(error) {
-  signOut();
+function closeView() {
   stopLive();
   current?.leave.abort();
   current = null;
+}
+
+/** @param {any} [error]  why */
+function leave(error) {
+  if (error && loginKind())
+    error.hint =
+      loginKind() === "sso" ? "sign in again" : "ask an administrator for a new invitation";
+  signOut();
+  closeView();
   showHeader();
   showSignIn(error);
 }
 
-/** @param {any} [error] */
-function showSignIn(error) {
-  const input = h("input", {
-    type: "password",
-    name: "token",
-    autocomplete: "off",
-    required: true,
+async function out() {
+  const gone = token();
+  let problem = null;
+  try {
+    if (!(await logOut())) return;
+  } catch (/** @type {any} */ error) {
+    const text = `You are signed out, but the token was not revoked: ${error.message}`;
+    if (error.status !== 401) problem = new Error(text);
+  }
+  tabs.postMessage({ gone });
+  signOut();
+  leave(problem);
+}
+
+/** Whether the address holds a credential. */
+const loggingIn = () => address().path[0] === "login" || returnsFromProvider();
+const forgetLink = () => loggingIn() && history.replaceState(null, "", location.pathname + "#/");
+
+/** @type {import("./login.js").Done} */
+function loggedIn(text, login) {
+  forgetLink();
+  signIn(text, login);
+  return begun(true);
+}
+
+/** @param {string} text */
+async function tryToken(text) {
+  signIn(text);
+  await start(true).catch((error) => {
+    signOut();
+    throw error;
   });
-  const said = h("div", {}, error && errorNote(error));
-  const enter = (/** @type {Event} */ e) => {
-    e.preventDefault();
-    start(input.value.trim()).catch((problem) => {
-      signOut();
-      fill(said, errorNote(problem));
-      input.select();
-    });
-  };
+}
+
+/** @param {HTMLElement} form */
+function showForm(form) {
   document.title = "Sign in \u2013 nodelink";
   fill(trouble);
-  fill(
-    main,
-    h(
-      "form",
-      { class: "stack", onsubmit: enter },
-      h("h1", { tabindex: "-1" }, "Sign in"),
-      said,
-      h("label", {}, "Token", input),
-      h("div", {}, h("button", { class: "main" }, "Sign in")),
-      h(
-        "p",
-        { class: "soft" },
-        "Use the same token as the ",
-        h("code", {}, "nodelink"),
-        " command: ",
-        h("code", {}, "$NODELINK_TOKEN"),
-        ", the output of ",
-        h("code", {}, "nodelink token create"),
-        ", or, after ",
-        h("code", {}, "nodelink login"),
-        ", the contents of ",
-        h("code", {}, "~/.config/nodelink/clusters/NAME/login.token"),
-        ". The browser keeps the token until you sign out or close its tabs.",
-      ),
-    ),
-  );
-  input.focus();
+  fill(main, form);
+  /** @type {HTMLElement | null} */ (form.querySelector("[autofocus]"))?.focus();
+}
+
+/** @param {any} [error] */
+const showSignIn = (error) => showForm(signInForm(error, loggedIn, tryToken));
+
+/** Uses the credential in the address. */
+function logIn() {
+  const { query } = address();
+  const [invitation, code] = [query.get("invite"), query.get("code")];
+  closeView();
+  fill(header, h("div", {}, homeLink()));
+  if (invitation) return showForm(invitationForm(invitation, loggedIn));
+  fill(main, h("h1", { tabindex: "-1" }, "Signing in\u2026"));
+  if (returnsFromProvider()) return finishSignOn(loggedIn).catch(showSignIn);
+  forgetLink();
+  return code ? redeemCode(code, loggedIn).catch(showSignIn) : showSignIn();
 }
 
 onTrouble((error, node) => {
@@ -193,19 +219,17 @@ function address() {
   return { path: path.split("/").map(part), query: new URLSearchParams(query) };
 }
 
+const homeLink = () => h("a", { class: "name", href: "#/" }, "nodelink");
+
 function showHeader() {
   const at = address().path[0].replace(/^(run|schedule)$/, "$1s");
   const links = VIEWS.filter(([path, name]) => name && (!NEEDS[path] || may(NEEDS[path])));
-  const out = () => {
-    tabs.postMessage({ gone: token() });
-    leave();
-  };
   fill(
     header,
     h(
       "div",
       {},
-      h("a", { class: "name", href: "#/" }, "nodelink"),
+      homeLink(),
       hasToken() && [
         h(
           "nav",
@@ -296,7 +320,12 @@ async function followPermissions() {
 }
 
 document.getElementById("skip")?.addEventListener("click", () => main.focus());
-addEventListener("hashchange", () => current && show());
+addEventListener("hashchange", () => {
+  if (loggingIn()) logIn();
+  else if (current) show();
+  else if (hasToken()) begun();
+  else showSignIn();
+});
 addEventListener("hashchange", followPermissions);
 addEventListener("focus", followPermissions);
 addEventListener("keydown", (e) => {
@@ -309,7 +338,9 @@ addEventListener("keydown", (e) => {
 });
 
 showHeader();
-if (hasToken()) {
+if (loggingIn()) {
+  logIn();
+} else if (hasToken()) {
   begun();
 } else {
   tabs.postMessage({ asks: true });

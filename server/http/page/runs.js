@@ -5,7 +5,7 @@ import { badge, fill, h, place, when, whole } from "./dom.js";
 import { keepFresh, latest } from "./live.js";
 import { TIME_RANGE, pager, parameters, search } from "./search.js";
 import { table } from "./table.js";
-import { may } from "./who.js";
+import { may, onlyJobs } from "./who.js";
 
 /** The states of hosts. Those that need attention come first. */
 export const ORDER = [
@@ -55,8 +55,11 @@ export const RUN_COLUMNS = [
   },
 ];
 
-export const runButton = (/** @type {string} */ on, text = "Run a command\u2026") =>
-  may("run") && h("a", { class: "button main", href: place("run", { on }) }, text);
+/** @param {string} on  a selector */
+export function runButton(on, text = "Run a command\u2026") {
+  if (onlyJobs()) return h("a", { class: "button main", href: place("jobs") }, "Run a job\u2026");
+  return may("run") && h("a", { class: "button main", href: place("run", { on }) }, text);
+}
 
 /** @type {import("./main.js").View} */
 export async function runs(page) {

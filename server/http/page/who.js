@@ -3,7 +3,7 @@
 
 import { ask, token } from "./api.js";
 
-/** @type {{user: string, may: string[] | null}} */
+/** @type {{user: string, may: string[] | null, only_jobs?: boolean}} */
 let who = { user: "", may: [] };
 
 export async function learnWho() {
@@ -17,14 +17,16 @@ export async function learnWho() {
 
 /** Reads the permissions again, and returns whether they have changed. */
 export async function permissionsChanged() {
-  const [before, askedWith] = [String(who.may), token()];
+  const [before, askedWith] = [String([who.may, who.only_jobs]), token()];
   const now = await ask("GET", "/v1/whoami?stale=true").catch(() => null);
   if (!now || token() !== askedWith) return false;
   who = now;
-  return String(who.may) !== before;
+  return String([who.may, who.only_jobs]) !== before;
 }
 
 /** "": a token of the nodes' settings, which has no name. */
 export const userName = () => who.user;
 /** @param {string} verb  run, cancel, admin, ... */
 export const may = (verb) => who.may === null || who.may.includes(verb);
+/** The user may run saved jobs, but no other command. */
+export const onlyJobs = () => who.only_jobs === true;

@@ -1,0 +1,46 @@
+#include "common/net/oauth.h"
+
+#include <openssl/evp.h>
+#include <string.h>
+
+#include "common/base/crypto.h"
+#include "common/base/err.h"
+#include "common/net/url.h"
+
+static void encode(const uint8_t bytes[NL_SHA256_LEN], char ret[NL_OIDC_RANDOM_SIZE]) {
+    unsigned char padded[NL_OIDC_RANDOM_SIZE + 1];
+    EVP_EncodeBlock(padded, bytes, NL_SHA256_LEN);
+    memcpy(ret, padded, NL_OIDC_RANDOM_SIZE - 1);
+    ret[NL_OIDC_RANDOM_SIZE - 1] = '\0';
+    for (char *c = ret; (c = strpbrk(c, "+/")) != NULL; c++) {
+        *c = *c == '+' ? '-' : '_';
+    }
+}
+
+void nl_oidc_random(char ret[NL_OIDC_RANDOM_SIZE]) {
+    uint8_t bytes[NL_SHA256_LEN];
+    nl_random_bytes(bytes, sizeof bytes);
+    encode(bytes, ret);
+}
+
+void nl_oidc_challenge(const char *verifier, char ret[NL_OIDC_RANDOM_SIZE]) {
+    uint8_t hash[NL_SHA256_LEN];
+    nl_sha256_of(verifier, strlen(verifier), hash);
+    encode(hash, ret);
+}
+
+char *nl_oidc_form(const char *const *fields) {
+    struct nl_buf form;
+    int rv = NL_OK;
+    nl_buf_init(&form, 0);
+    for (; rv == NL_OK && fields[0] != NULL; fields += 2) {
+        if (fields[1] != NULL && fields[1][0] != '\0') {
+            rv = nl_form_add(&form, fields[0], fields[1]);
+        }
+    }
+    if (rv != NL_OK) {
+        nl_buf_close(&form);
+        return NULL;
+    }
+    return (char *)form.data;
+}

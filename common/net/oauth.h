@@ -1,0 +1,14 @@
+// The parts of an OAuth request that the client and the nodes share: PKCE (RFC 7636) and forms.
+// Any thread.
+#ifndef NODELINK_COMMON_NET_OAUTH_H
+#define NODELINK_COMMON_NET_OAUTH_H
+
+enum { NL_OIDC_RANDOM_SIZE = 44 };
+
+void nl_oidc_random(char ret[NL_OIDC_RANDOM_SIZE]);  // 256 bits in base64url
+void nl_oidc_challenge(const char *verifier, char ret[NL_OIDC_RANDOM_SIZE]);
+// `fields` holds names and values, and ends with NULL. A field whose value is NULL or "" is left
+// out. Returns the form (owned); NULL: no memory.
+char *nl_oidc_form(const char *const *fields);
+
+#endif

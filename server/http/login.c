@@ -1,0 +1,179 @@
+// Credentials are in the bodies of these requests, so that no proxy logs them.
+#include "server/http/login.h"
+
+#include <nodelink/v1/login.pb-c.h>
+#include <stdarg.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/err.h"
+#include "common/tls/join_token.h"
+#include "server/http/call.h"
+#include "server/http/spec.h"
+
+#define TOKEN_NAME ((char *)"browser")
+enum { SECRET_LEN = NL_JOIN_TOKEN_PART - 1, BODY_MAX = 16384 };
+
+// Takes the object.
+static void reply_with(struct nl_http_request *request, json_t *object) {
+    char *text = object != NULL ? json_dumps(object, JSON_COMPACT) : NULL;
+    json_decref(object);
+    if (text == NULL) {
+        nl_http_no_memory(request);
+        return;
+    }
+    nl_http_reply(request, 200, "application/json", text, strlen(text));
+    explicit_bzero(text, strlen(text));
+    free(text);
+}
+
+// False: the request is answered.
+static bool admit(struct nl_http_request *request, struct nl_server *server) {
+    static const char *const known[] = {NULL};
+    if (server->cluster == NULL) {
+        nl_http_fail(request, 503, "UNAVAILABLE", "ask another node", "this node is not running");
+        return false;
+    }
+    return nl_http_limit(request, server, NL_LIMIT_READS, NULL) &&
+           nl_http_query_known(request, known);
+}
+
+// Returns the body (owned), after unpacking it with json_unpack. NULL: the request is answered.
+static json_t *read_body(struct nl_http_request *request, struct nl_server *server,
+                         const char *format, ...) {
+    char why[256] = "the body of a login can have at most 16 KiB";
+    size_t len = 0;
+    const char *text = nl_http_request_body(request, &len);
+    if (!admit(request, server)) {
+        return NULL;
+    }
+    json_t *body = len <= BODY_MAX ? nl_http_body_parse(text, len, why, sizeof why) : NULL;
+    if (body == NULL) {
+        nl_http_refuse(request, "%s", why);
+        return NULL;
+    }
+    json_error_t error;
+    va_list args;
+    va_start(args, format);
+    int rv = json_vunpack_ex(body, &error, JSON_STRICT, format, args);
+    va_end(args);
+    if (rv != 0) {
+        nl_http_refuse(request, "the body has wrong fields: %s", error.text);
+        json_decref(body);
+        return NULL;
+    }
+    return body;
+}
+
+// The client chooses the secret of its token, so that it can repeat a request.
+static bool hash_secret(struct nl_http_request *request, const char *secret,
+                        uint8_t ret[NL_SHA256_LEN]) {
+    size_t len = strspn(secret, "abcdefghijklmnopqrstuvwxyz234567");
+    if (len != SECRET_LEN || secret[len] != '\0') {
+        nl_http_refuse(request, "secret must be %d random characters from a-z and 2-7", SECRET_LEN);
+        return false;
+    }
+    nl_sha256_of(secret, len, ret);
+    return true;
+}
+
+static void logged_in(struct nl_http_request *request, const ProtobufCMessage *message) {
+    const Nodelink__V1__LoginReply *reply = (const void *)message;
+    reply_with(request, json_pack("{s:s, s:s, s:I}", "user", reply->user, "token_id",
+                                  reply->token_id, "expires_ms", (json_int_t)reply->expires_ms));
+}
+
+// ---- routes ------------------------------------------------------------------
+
+static void informed(struct nl_http_request *request, const ProtobufCMessage *message) {
+    const Nodelink__V1__GetLoginInfoReply *reply = (const void *)message;
+    reply_with(request, json_pack("{s:s, s:b}", "cluster", reply->cluster, "single_sign_on",
+                                  (int)(reply->provider != NULL)));
+}
+
+void nl_http_login_info(struct nl_http_request *request, void *user) {
+    Nodelink__V1__GetLoginInfoRequest m = NODELINK__V1__GET_LOGIN_INFO_REQUEST__INIT;
+    if (admit(request, user)) {
+        nl_http_call(request, user, "GetLoginInfo", &m.base, informed);
+    }
+}
+
+void nl_http_login_invitation(struct nl_http_request *request, void *user) {
+    Nodelink__V1__RedeemInvitationRequest m = NODELINK__V1__REDEEM_INVITATION_REQUEST__INIT;
+    struct nl_join_token_parts parts;
+    uint8_t hash[NL_SHA256_LEN];
+    const char *code = "", *secret = "";
+    json_t *body = read_body(request, user, "{s:s, s:s}", "code", &code, "secret", &secret);
+    if (body == NULL) {
+        return;
+    }
+    if (nl_invitation_parse(code, &parts) != NL_OK) {
+        nl_http_refuse(request, "the invitation is incomplete or malformed; copy all of it");
+    } else if (hash_secret(request, secret, hash)) {
+        m.id = parts.id;
+        m.secret = parts.secret;
+        m.token_sha256 = (ProtobufCBinaryData){sizeof hash, hash};
+        m.token_name = TOKEN_NAME;
+        nl_http_call(request, user, "RedeemInvitation", &m.base, logged_in);
+    }
+    json_decref(body);
+}
+
+static void begun(struct nl_http_request *request, const ProtobufCMessage *message) {
+    const Nodelink__V1__BeginSignOnReply *reply = (const void *)message;
+    reply_with(request, json_pack("{s:s, s:s, s:s}", "url", reply->url, "state", reply->state,
+                                  "verifier", reply->verifier));
+}
+
+void nl_http_login_sso_begin(struct nl_http_request *request, void *user) {
+    Nodelink__V1__BeginSignOnRequest m = NODELINK__V1__BEGIN_SIGN_ON_REQUEST__INIT;
+    json_t *body = read_body(request, user, "{s:s}", "redirect_uri", &m.redirect_uri);
+    if (body != NULL) {
+        nl_http_call(request, user, "BeginSignOn", &m.base, begun);
+    }
+    json_decref(body);
+}
+
+void nl_http_login_sso(struct nl_http_request *request, void *user) {
+    Nodelink__V1__ExchangeIdTokenRequest m = NODELINK__V1__EXCHANGE_ID_TOKEN_REQUEST__INIT;
+    Nodelink__V1__AuthorizationCode code = NODELINK__V1__AUTHORIZATION_CODE__INIT;
+    uint8_t hash[NL_SHA256_LEN];
+    const char *secret = "";
+    json_t *body = read_body(request, user, "{s:s, s:s, s:s, s?s, s:s}", "code", &code.code,
+                             "verifier", &code.verifier, "redirect_uri", &code.redirect_uri,
+                             "issuer", &code.issuer, "secret", &secret);
+    if (body != NULL && hash_secret(request, secret, hash)) {
+        m.code = &code;
+        m.token_sha256 = (ProtobufCBinaryData){sizeof hash, hash};
+        m.token_name = TOKEN_NAME;
+        nl_http_call(request, user, "ExchangeIdToken", &m.base, logged_in);
+    }
+    json_decref(body);
+}
+
+static void redeemed(struct nl_http_request *request, const ProtobufCMessage *message) {
+    const Nodelink__V1__RedeemBrowserCodeReply *reply = (const void *)message;
+    reply_with(request, json_pack("{s:s}", "token", reply->token));
+}
+
+void nl_http_login_code(struct nl_http_request *request, void *user) {
+    Nodelink__V1__RedeemBrowserCodeRequest m = NODELINK__V1__REDEEM_BROWSER_CODE_REQUEST__INIT;
+    json_t *body = read_body(request, user, "{s:s}", "code", &m.code);
+    if (body != NULL) {
+        nl_http_call(request, user, "RedeemBrowserCode", &m.base, redeemed);
+    }
+    json_decref(body);
+}
+
+static void logged_out(struct nl_http_request *request, const ProtobufCMessage *message) {
+    const Nodelink__V1__LogoutReply *reply = (const void *)message;
+    reply_with(request, json_pack("{s:b}", "existed", (int)reply->existed));
+}
+
+void nl_http_logout(struct nl_http_request *request, void *user) {
+    static const char *const known[] = {NULL};
+    Nodelink__V1__LogoutRequest m = NODELINK__V1__LOGOUT_REQUEST__INIT;
+    if (nl_http_query_known(request, known)) {
+        nl_http_call(request, user, "Logout", &m.base, logged_out);
+    }
+}

@@ -1,0 +1,172 @@
+// Signs in: with single sign-on, an invitation, the code of `nodelink ui`, or a token.
+
+import { ask, loginKind } from "./api.js";
+import { confirmed, errorNote, fill, h } from "./dom.js";
+
+const INVITATION = /nli_\w+/;
+const CODE_TRIES = 6; // behind a load balancer, until a request reaches the code's node
+
+/**
+ * Receives the new token and its kind (see loginKind).
+ * @typedef {(token: string, login: string) => Promise<void>} Done
+ */
+
+/** @param {string} path @param {any} body @param {string} hint  if the credential is refused */
+const post = (path, body, hint) =>
+  ask("POST", "/v1/login/" + path, { body, early: true }).catch((error) => {
+    if ([400, 401].includes(error.status)) error.hint = hint;
+    throw error;
+  });
+
+const newSecret = () =>
+  [...crypto.getRandomValues(new Uint8Array(26))]
+    .map((byte) => "abcdefghijklmnopqrstuvwxyz234567"[byte % 32])
+    .join("");
+
+/** @param {string} code @param {Done} done */
+async function redeemInvitation(code, done) {
+  // A used invitation is accepted again with the same secret, so an interrupted login can finish.
+  const id = code.split("_")[1];
+  const pending = `pending ${id}`;
+  const [, keptId, keptSecret] = (localStorage.getItem("token") ?? "").split("_");
+  const secret = (keptId === id && keptSecret) || localStorage.getItem(pending) || newSecret();
+  localStorage.setItem(pending, secret);
+  const hint = "ask an administrator for a new invitation";
+  const reply = await post("invitation", { code, secret }, hint).catch((error) => {
+    if ([400, 401].includes(error.status)) localStorage.removeItem(pending);
+    throw error;
+  });
+  const signedIn = done(`nlu_${reply.token_id}_${secret}`, "invitation");
+  localStorage.removeItem(pending);
+  await signedIn;
+}
+
+/** @param {string} code @param {Done} done */
+export async function redeemCode(code, done) {
+  for (let tries = 1; ; tries++) {
+    try {
+      return await done((await post("code", { code }, "run nodelink ui again")).token, "");
+    } catch (/** @type {any} */ error) {
+      if (error.status !== 503 || tries === CODE_TRIES) throw error;
+    }
+  }
+}
+
+// ---- single sign-on ----------------------------------------------------------
+
+const redirectUri = () => location.origin + location.pathname;
+const SSO_HINT = "sign in again, or show this message to an administrator";
+
+async function beginSignOn() {
+  const { url, state, verifier } = await post("sso/begin", { redirect_uri: redirectUri() }, "");
+  sessionStorage.setItem("sign-on", JSON.stringify({ state, verifier, hash: location.hash }));
+  location.assign(url);
+}
+
+/** Whether the identity provider has sent the browser here. */
+export const returnsFromProvider = () => new URLSearchParams(location.search).has("state");
+
+/** @param {Done} done */
+export async function finishSignOn(done) {
+  const query = new URLSearchParams(location.search);
+  const { state, verifier, hash = "" } = JSON.parse(sessionStorage.getItem("sign-on") ?? "{}");
+  sessionStorage.removeItem("sign-on");
+  history.replaceState(null, "", location.pathname + hash);
+  const fail = (/** @type {string} */ text) => Object.assign(new Error(text), { hint: SSO_HINT });
+  if (query.get("state") !== state) throw fail("This sign-in was not started in this tab");
+  if (query.has("error")) {
+    const why = [query.get("error"), query.get("error_description")].filter(Boolean).join(": ");
+    throw fail(`The identity provider refused the sign-in: ${why}`);
+  }
+  const secret = newSecret();
+  const [code, issuer] = [query.get("code") ?? "", query.get("iss") ?? ""];
+  const body = { code, issuer, verifier, secret, redirect_uri: redirectUri() };
+  await done(`nlu_${(await post("sso", body, SSO_HINT)).token_id}_${secret}`, "sso");
+}
+
+// ---- forms -------------------------------------------------------------------
+
+/** Runs one action at a time, and shows its error. @param {HTMLElement} said */
+function submitter(said) {
+  let busy = false;
+  return (/** @type {() => Promise<void>} */ action) => async (/** @type {Event} */ e) => {
+    e.preventDefault();
+    if (busy) return;
+    busy = true;
+    await action().catch((error) => fill(said, errorNote(error)));
+    busy = false;
+  };
+}
+
+/**
+ * A click is needed, so that a program that previews links does not use the invitation.
+ * @param {string} code @param {Done} done
+ */
+export function invitationForm(code, done) {
+  const said = h("div");
+  return h(
+    "form",
+    { class: "stack", onsubmit: submitter(said)(() => redeemInvitation(code, done)) },
+    h("h1", { tabindex: "-1" }, "You are invited to nodelink"),
+    said,
+    h(
+      "p",
+      {},
+      "The invitation works once. This browser then stays signed in until you sign out, so use ",
+      "your own device and no private window.",
+    ),
+    h("div", {}, h("button", { class: "main", autofocus: true }, "Accept the invitation")),
+  );
+}
+
+/** @param {any} error @param {Done} done @param {(token: string) => Promise<void>} tryToken */
+export function signInForm(error, done, tryToken) {
+  const input = h("input", {
+    type: "password",
+    name: "token",
+    autocomplete: "off",
+    required: true,
+    autofocus: true,
+  });
+  const said = h("div", {}, error && errorNote(error));
+  const submit = submitter(said);
+  const button = h("button", { class: "main" }, "Sign in");
+  const sso = h("div", { hidden: true });
+  const offerSignOn = (/** @type {any} */ info) => {
+    if (!info.single_sign_on) return;
+    const onclick = submit(beginSignOn);
+    fill(sso, h("button", { class: "main", type: "button", onclick }, "Use single sign-on"));
+    [sso.hidden, button.className] = [false, ""];
+  };
+  ask("GET", "/v1/login", { early: true }).then(offerSignOn, () => {}); // tokens still work
+  function enter() {
+    const [text, invitation] = [input.value.trim(), INVITATION.exec(input.value)];
+    input.select();
+    return invitation ? redeemInvitation(invitation[0], done) : tryToken(text);
+  }
+  return h(
+    "form",
+    { class: "stack", onsubmit: submit(enter) },
+    h("h1", { tabindex: "-1" }, "Sign in"),
+    said,
+    sso,
+    h("label", {}, "Token or invitation", input),
+    h("div", {}, button),
+    h(
+      "p",
+      { class: "soft" },
+      "If you use the command line, run ",
+      h("code", {}, "nodelink ui"),
+      " to open this page signed in. Otherwise, ask an administrator for an invitation link.",
+    ),
+  );
+}
+
+/** Revokes a token that this browser has created. False: the user wants to stay signed in. */
+export async function logOut() {
+  const text = "You will need a new invitation to sign in again.";
+  if (loginKind() === "invitation" && !(await confirmed("Sign out?", text, "Sign out")))
+    return false;
+  if (loginKind()) await ask("POST", "/v1/logout");
+  return true;
+}

@@ -1,0 +1,191 @@
+// Requests to the identity provider. Their responses are not signed, so the node has to make them
+// itself, and takes the addresses only from the configured issuer's discovery document.
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "common/base/clock.h"
+#include "common/proto/messages.h"
+#include "server/base/download.h"
+#include "server/login/service.h"
+
+enum { POLL_MS = 10, LOOKUPS_MAX = 32, RESPONSE_BYTES_MAX = 256 * 1024, ACCESS_TOKEN_MAX = 32768 };
+
+struct lookup {
+    uv_timer_t timer;
+    struct nl_control_op *op;
+    const struct nl_settings *settings;
+    struct nl_provider_request request;
+    struct nl_download *download;
+    bool discovered;
+    uint64_t deadline_ms;
+};
+
+// Each has a thread. Callers that have shown no credential yet get only half of them.
+static unsigned lookups, anonymous_lookups;
+
+static void on_closed(uv_handle_t *handle) {
+    free(handle->data);
+}
+
+static void end(struct lookup *l) {
+    lookups--;
+    anonymous_lookups -= l->request.access_token == NULL;
+    free(l->request.form);
+    nl_download_free(l->download);
+    uv_close((uv_handle_t *)&l->timer, on_closed);
+}
+
+static void fail(struct lookup *l, const char *why) {
+    nl_control_op_fail(
+        l->op, NL_RPC_FAILED_PRECONDITION,
+        "failed: %snode %s cannot use the %s of %s: %s. Log in again, or show this message to an "
+        "administrator",
+        nl_message_text(l->request.reason), l->settings->node_name,
+        l->discovered ? l->request.title : "discovery document", l->settings->jwt_issuer, why);
+    end(l);
+}
+
+// Ends the lookup if the address is not safe.
+static bool check_url(struct lookup *l, const char *url) {
+    // A provider on the network must not send the node to a port on its own machine without TLS.
+    bool downgrade =
+        strncmp(l->settings->jwt_issuer, "https:", 6) == 0 && strncmp(url, "https:", 6) != 0;
+    if (downgrade || nl_download_url_problem(url) != NULL) {
+        fail(l, "its address is not of the form https://HOST/PATH");
+        return false;
+    }
+    return true;
+}
+
+static void request(struct lookup *l, const char *url) {
+    const char *ca_file = l->settings->jwt_keys_ca_file;
+    const struct nl_provider_request *r = &l->request;
+    nl_download_free(l->download);
+    if (!l->discovered) {
+        l->download = nl_download_begin(url, ca_file, RESPONSE_BYTES_MAX);
+    } else if (r->form != NULL) {
+        l->download = nl_download_with_form(url, ca_file, RESPONSE_BYTES_MAX, r->form);
+    } else {
+        l->download = nl_download_with_token(url, ca_file, RESPONSE_BYTES_MAX, r->access_token);
+    }
+    if (l->download == NULL) {
+        fail(l, "the node is out of memory");
+    }
+}
+
+static void finish(struct lookup *l, json_t *result) {
+    l->request.then(l->op, result);
+    end(l);
+}
+
+static void on_discovered(struct lookup *l, json_t *endpoint) {
+    const struct nl_provider_request *r = &l->request;
+    l->discovered = true;
+    if (!json_is_string(endpoint) && r->access_token != NULL) {
+        finish(l, NULL);
+    } else if (!json_is_string(endpoint)) {
+        fail(l, "the discovery document does not name it");
+    } else if (!check_url(l, json_string_value(endpoint))) {
+        return;
+    } else if (r->form == NULL && r->access_token == NULL) {
+        finish(l, json_incref(endpoint));
+    } else {
+        request(l, json_string_value(endpoint));
+    }
+}
+
+// `why`: the request has failed.
+static void on_response(struct lookup *l, json_t *object, const char *why) {
+    const char *issuer = nl_message_text(json_string_value(json_object_get(object, "issuer")));
+    const char *error = json_string_value(json_object_get(object, "error"));
+    char text[400];
+    if (l->discovered && l->request.form != NULL && error != NULL) {
+        const char *details = json_string_value(json_object_get(object, "error_description"));
+        snprintf(text, sizeof text, "it refused the request: %.64s%s%.300s", error,
+                 details != NULL ? ": " : "", nl_message_text(details));
+        fail(l, text);
+    } else if (why != NULL) {
+        fail(l, why);
+    } else if (!json_is_object(object)) {
+        fail(l, "the response is not a JSON object (signed responses are not supported)");
+    } else if (l->discovered) {
+        finish(l, json_incref(object));
+    } else if (strcmp(issuer, l->settings->jwt_issuer) != 0) {
+        fail(l, "its issuer differs from jwt-issuer");
+    } else {
+        on_discovered(l, json_object_get(object, l->request.endpoint));
+    }
+    json_decref(object);
+}
+
+static void on_timer(uv_timer_t *timer) {
+    struct lookup *l = timer->data;
+    const char *text, *why;
+    size_t len;
+    if (l->op->control->server->draining || l->op->control->server->cluster == NULL) {
+        nl_control_op_fail(l->op, NL_RPC_UNAVAILABLE, "failed: this node is stopping; try another");
+        end(l);
+    } else if (nl_download_is_over(l->download)) {
+        why = nl_download_result(l->download, &text, &len);
+        on_response(l, json_loadb(text, len, JSON_REJECT_DUPLICATES, NULL), why);
+    } else if (nl_clock_mono_ms() >= l->deadline_ms) {
+        fail(l, "it did not answer in time");
+    }
+}
+
+static bool fits_in_header(const char *token) {
+    size_t len = 0;
+    while (token[len] >= ' ' && token[len] <= '~') {
+        len++;
+    }
+    return token[len] == '\0' && len <= ACCESS_TOKEN_MAX;
+}
+
+void nl_login_ask_provider(struct nl_control_op *op, const struct nl_provider_request *r) {
+    const struct nl_server *server = op->control->server;
+    const char *issuer = server->settings->jwt_issuer;
+    int len = (int)strlen(issuer);
+    char url[4096];
+    bool anonymous = r->access_token == NULL;
+    bool room = lookups < LOOKUPS_MAX && (!anonymous || anonymous_lookups < LOOKUPS_MAX / 2);
+    struct lookup *l = room ? malloc(sizeof *l) : NULL;
+    if (l == NULL) {
+        free(r->form);
+        nl_control_op_fail(
+            op, NL_RPC_UNAVAILABLE,
+            "failed: too many logins are waiting for the identity provider; try again");
+        return;
+    }
+    lookups++;
+    anonymous_lookups += anonymous;
+    *l = (struct lookup){.op = op,
+                         .settings = server->settings,
+                         .request = *r,
+                         .deadline_ms = nl_clock_mono_ms() + nl_control_timeout_ms(op->call)};
+    uv_timer_init(server->loop, &l->timer);
+    l->timer.data = l;
+    uv_timer_start(&l->timer, on_timer, POLL_MS, POLL_MS);
+    len -= len > 0 && issuer[len - 1] == '/';
+    snprintf(url, sizeof url, "%.*s/.well-known/openid-configuration", len, issuer);
+    if (check_url(l, url)) {
+        request(l, url);
+    }
+}
+
+void nl_login_userinfo(struct nl_control_op *op, const char *access_token,
+                       void (*then)(struct nl_control_op *op, json_t *claims)) {
+    if (!fits_in_header(access_token)) {
+        nl_control_op_fail(op, NL_RPC_INVALID_ARGUMENT,
+                           "the access token must be printable ASCII of at most %d bytes",
+                           ACCESS_TOKEN_MAX);
+        return;
+    }
+    const struct nl_provider_request r = {
+        .endpoint = "userinfo_endpoint",
+        .title = "UserInfo endpoint",
+        .reason = "the ID token lacks the user name or the groups, and ",
+        .access_token = access_token,
+        .then = then};
+    nl_login_ask_provider(op, &r);
+}

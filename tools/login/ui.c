@@ -1,0 +1,78 @@
+// `ui`: opens the web UI, signed in as the caller.
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "tools/core/commands.h"
+#include "tools/login/login.h"
+#include "tools/login/oidc.h"
+
+struct options {
+    bool print;
+};
+
+static const struct nl_arg ARGS[] = {
+    {"print", 0, NL_ARG_BOOL, offsetof(struct options, print), NULL, NULL,
+     "Print the link instead of opening a browser (default without a display or $BROWSER)"},
+    {0},
+};
+
+static int open_link(const struct nl_cli *cli, const Nodelink__V1__CreateBrowserCodeReply *reply,
+                     bool print) {
+    char *link = NULL;
+    if (asprintf(&link, "%s/#/login?code=%s", reply->web_url, reply->code) < 0) {
+        return nl_login_fail(cli, "INTERNAL", NULL, "out of memory");
+    }
+    json_t *json = json_pack("{s:s, s:I}", "link", link, "valid_ms", (json_int_t)reply->valid_ms);
+    struct nl_url url;
+    if (nl_output_value(cli, json)) {
+        // A script opens the link itself.
+    } else if (!print && nl_oidc_has_browser() && nl_url_parse(reply->web_url, &url) &&
+               nl_open_browser(link)) {
+        nl_cli_confirm(cli, "Opening %s in your browser. If nothing appears, add --print.",
+                       reply->web_url);
+    } else {
+        nl_output_result(cli, json_object(), "%s\n", link);
+        nl_cli_confirm(cli, "Open this link within %u seconds. It works once, and signs in as you.",
+                       (unsigned)(reply->valid_ms / 1000));
+    }
+    free(link);
+    return NL_EXIT_OK;
+}
+
+static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+    const struct options *o = options;
+    Nodelink__V1__CreateBrowserCodeRequest request =
+        NODELINK__V1__CREATE_BROWSER_CODE_REQUEST__INIT;
+    struct nl_client_error error;
+    (void)operands;
+    Nodelink__V1__CreateBrowserCodeReply *reply =
+        (void *)nl_login_call(cli, "CreateBrowserCode", &request.base, &error);
+    if (reply == NULL) {
+        if (error.code == NL_RPC_UNIMPLEMENTED) {
+            snprintf(error.next, sizeof error.next,
+                     "upgrade the nodes, or open the address that 'nodelink status' shows");
+        }
+        return nl_login_call_failed(cli, &error, "open the web UI");
+    }
+    int rc = open_link(cli, reply, o->print);
+    nl_rpc_message_free(&reply->base);
+    return rc;
+}
+
+const struct nl_command NL_CMD_UI = {
+    .name = "ui",
+    .operands = "",
+    .summary = "Open the web UI in your browser, signed in as you",
+    .details =
+        "The link contains a code that works once and expires after two minutes. The browser "
+        "exchanges it for your token.\n"
+        "\n"
+        "Other users of this machine can see the link in the browser's command line. On a shared "
+        "machine, use --print.\n",
+    .examples =
+        "nodelink ui\n"
+        "nodelink ui --print\n",
+    .args = ARGS,
+    .options_size = sizeof(struct options),
+    .run = run,
+};
