@@ -3,6 +3,7 @@
 
 #include "common/proto/messages.h"
 #include "server/auth/audit.h"
+#include "server/control/config/restrictions.h"
 #include "server/http/api.h"
 #include "server/http/call.h"
 
@@ -25,10 +26,9 @@ static bool runs_only_jobs(const Nodelink__V1__WhoAmIReply *reply) {
     bool jobs = false;
     for (size_t i = 0; i < reply->n_roles; i++) {
         const Nodelink__V1__Role *role = reply->roles[i];
-        for (size_t k = 0; role->n_jobs == 0 && k < role->n_verbs; k++) {
-            if (strcmp(role->verbs[k], "run") == 0 || strcmp(role->verbs[k], "admin") == 0) {
-                return false;
-            }
+        if (role->n_jobs == 0 &&
+            (nl_role_has_verb(role, "run") || nl_role_has_verb(role, "admin"))) {
+            return false;
         }
         jobs = jobs || role->n_jobs > 0;
     }

@@ -1,4 +1,4 @@
-// Agents over HTTP: list, show.
+// Agents over HTTP: list, show, pause and resume.
 #include <string.h>
 
 #include "common/json/view.h"
@@ -82,5 +82,37 @@ void nl_http_agents_show(struct nl_http_request *request, void *user) {
     m.agent_id = nl_message_text(nl_http_request_param(request, 0));
     if (nl_http_query_known(request, known) && nl_http_query_read(request, &read)) {
         nl_http_call(request, user, "GetAgent", &m.base, shown);
+    }
+}
+
+static void changed(struct nl_http_request *request, const ProtobufCMessage *message) {
+    const Nodelink__V1__PauseAgentReply *reply = (const void *)message;
+    nl_http_reply_json(
+        request, 200, reply->header,
+        json_pack("{s:s, s:b, s:I}", "id", nl_http_request_param(request, 0), "changed",
+                  (int)reply->changed, "tasks_running", (json_int_t)reply->tasks_running));
+}
+
+// An empty reason resumes the agent.
+static void set_pause(struct nl_http_request *request, struct nl_server *server,
+                      const char *reason) {
+    Nodelink__V1__PauseAgentRequest m = NODELINK__V1__PAUSE_AGENT_REQUEST__INIT;
+    m.agent_id = nl_message_text(nl_http_request_param(request, 0));
+    m.reason = nl_message_text(reason);
+    nl_http_call(request, server, "PauseAgent", &m.base, changed);
+}
+
+void nl_http_agents_pause(struct nl_http_request *request, void *user) {
+    static const char *const known[] = {"reason", NULL};
+    const char *reason = nl_http_request_query(request, "reason");
+    if (nl_http_query_known(request, known)) {
+        set_pause(request, user, reason != NULL && reason[0] != '\0' ? reason : "maintenance");
+    }
+}
+
+void nl_http_agents_resume(struct nl_http_request *request, void *user) {
+    static const char *const known[] = {NULL};
+    if (nl_http_query_known(request, known)) {
+        set_pause(request, user, "");
     }
 }

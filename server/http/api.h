@@ -26,6 +26,8 @@ void nl_http_cluster_show(struct nl_http_request *request, void *user);
 // agents.c
 void nl_http_agents_list(struct nl_http_request *request, void *user);
 void nl_http_agents_show(struct nl_http_request *request, void *user);
+void nl_http_agents_pause(struct nl_http_request *request, void *user);
+void nl_http_agents_resume(struct nl_http_request *request, void *user);
 // failures.c
 void nl_http_failures_list(struct nl_http_request *request, void *user);
 // runs.c, schedules.c
@@ -33,6 +35,7 @@ void nl_http_runs_list(struct nl_http_request *request, void *user);
 void nl_http_runs_show(struct nl_http_request *request, void *user);
 void nl_http_runs_begin(struct nl_http_request *request, void *user);
 void nl_http_runs_results(struct nl_http_request *request, void *user);
+void nl_http_runs_batches(struct nl_http_request *request, void *user);
 void nl_http_runs_retry(struct nl_http_request *request, void *user);
 void nl_http_runs_pause(struct nl_http_request *request, void *user);
 void nl_http_runs_resume(struct nl_http_request *request, void *user);

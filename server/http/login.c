@@ -12,7 +12,7 @@
 #include "server/http/spec.h"
 
 #define TOKEN_NAME ((char *)"browser")
-enum { SECRET_LEN = NL_JOIN_TOKEN_PART - 1, BODY_MAX = 16384 };
+enum { SECRET_LEN = NL_JOIN_TOKEN_PART - 1 };
 
 // Takes the object.
 static void reply_with(struct nl_http_request *request, json_t *object) {
@@ -41,13 +41,13 @@ static bool admit(struct nl_http_request *request, struct nl_server *server) {
 // Returns the body (owned), after unpacking it with json_unpack. NULL: the request is answered.
 static json_t *read_body(struct nl_http_request *request, struct nl_server *server,
                          const char *format, ...) {
-    char why[256] = "the body of a login can have at most 16 KiB";
+    char why[256];
     size_t len = 0;
     const char *text = nl_http_request_body(request, &len);
     if (!admit(request, server)) {
         return NULL;
     }
-    json_t *body = len <= BODY_MAX ? nl_http_body_parse(text, len, why, sizeof why) : NULL;
+    json_t *body = nl_http_body_parse(text, len, why, sizeof why);
     if (body == NULL) {
         nl_http_refuse(request, "%s", why);
         return NULL;

@@ -52,16 +52,35 @@ static void shown(struct nl_http_request *request, struct nl_server *server,
     nl_http_reply_json(request, 200, reply->header, nl_json_run(reply->run));
 }
 
+// False: the request is answered.
+static bool find_caller(struct nl_http_request *request, const struct nl_server *server,
+                        struct nl_who *ret) {
+    if (server->cluster == NULL) {
+        nl_http_fail_status(request,
+                            &(struct nl_rpc_status){NL_RPC_UNAVAILABLE, "this node is stopping"});
+        return false;
+    }
+    nl_auth_who(server, nl_http_token(request), ret);
+    return true;
+}
+
+static void batched(struct nl_http_request *request, struct nl_server *server,
+                    const ProtobufCMessage *message) {
+    const Nodelink__V1__GetRunReply *reply = (const void *)message;
+    struct nl_who who;
+    if (find_caller(request, server, &who)) {
+        json_t *batches = nl_run_batches(nl_cluster_state(server->cluster), &who, reply->run);
+        nl_http_reply_json(request, 200, reply->header, json_pack("{s:o}", "batches", batches));
+    }
+}
+
 static void grouped(struct nl_http_request *request, struct nl_server *server,
                     const ProtobufCMessage *message) {
     const Nodelink__V1__GetRunReply *reply = (const void *)message;
     struct nl_who who;
-    if (server->cluster == NULL) {
-        nl_http_fail_status(request,
-                            &(struct nl_rpc_status){NL_RPC_UNAVAILABLE, "this node is stopping"});
+    if (!find_caller(request, server, &who)) {
         return;
     }
-    nl_auth_who(server, nl_http_token(request), &who);
     Nodelink__V1__Run summary = *reply->run;
     summary.marks.len = 0;  // leaves out `hosts`
     json_t *object = nl_json_run(&summary);
@@ -91,6 +110,10 @@ void nl_http_runs_show(struct nl_http_request *request, void *user) {
 
 void nl_http_runs_results(struct nl_http_request *request, void *user) {
     get_run(request, user, grouped);
+}
+
+void nl_http_runs_batches(struct nl_http_request *request, void *user) {
+    get_run(request, user, batched);
 }
 
 // ---- create ------------------------------------------------------------------

@@ -230,3 +230,43 @@ json_t *nl_run_groups(const struct nl_state *state, const struct nl_who *who,
     free(groups);
     return list;
 }
+
+// ---- batches -----------------------------------------------------------------
+
+// The state keeps only the current batch, so this repeats the steps of cluster/state/run_steps.c.
+static uint32_t end_of_batch(const Nodelink__V1__Run *run, uint32_t start, uint32_t *stage) {
+    uint32_t end = nl_run_batch_end(run->plan, *stage, start);
+    uint32_t limit = nl_run_group_end(run->plan, start);
+    bool adapts = run->details.len > 0, widens = !adapts;
+    for (uint32_t i = start; i < end; i++) {
+        uint8_t mark = run->marks.data[i];
+        end += adapts && (mark == MARK(SKIPPED) || mark == MARK(UNREACHED)) && end < limit;
+        widens = widens || mark == MARK(SUCCEEDED) || mark == MARK(BEGUN) || mark == MARK(WAITING);
+    }
+    *stage += widens;
+    return end;
+}
+
+static json_t *host_json(const struct nl_state *state, const struct nl_who *who,
+                         const Nodelink__V1__Run *run, size_t i) {
+    const struct nl_task *task = task_of(state, who, run, i);
+    uint8_t mark = run->marks.data[i];
+    return json_pack("{s:s, s:s, s:s, s:s?}", "agent", run->plan->agents[i], "state",
+                     mark < NL_RUN_MARK_NAMES ? nl_run_mark_names[mark] : "?", "note",
+                     nl_run_host_note(run, i), "task", task != NULL ? task->id : NULL);
+}
+
+json_t *nl_run_batches(const struct nl_state *state, const struct nl_who *who,
+                       const Nodelink__V1__Run *run) {
+    size_t n = run->marks.len == run->plan->n_agents ? run->marks.len : 0;
+    json_t *batches = json_array();
+    for (uint32_t i = 0, stage = 0; i < n;) {
+        uint32_t end = end_of_batch(run, i, &stage);
+        json_t *hosts = json_array();
+        do {
+            json_array_append_new(hosts, host_json(state, who, run, i));
+        } while (++i < end);
+        json_array_append_new(batches, hosts);
+    }
+    return batches;
+}

@@ -1,5 +1,5 @@
-// Groups the hosts of a run by result and output, so that a client reads each output only once.
-// Loop thread.
+// Groups the hosts of a run by batch, or by result and output so that a client reads each output
+// only once. Loop thread.
 #ifndef NODELINK_SERVER_JOBS_RUN_GROUPS_H
 #define NODELINK_SERVER_JOBS_RUN_GROUPS_H
 
@@ -13,5 +13,10 @@
 // that `who` may not see are treated as pruned. NULL: no memory.
 json_t *nl_run_groups(const struct nl_state *state, const struct nl_who *who,
                       const Nodelink__V1__Run *run);
+
+// The `batches` of GET /v1/runs/{id}/batches. For batches that have not finished, it assumes that
+// all hosts succeed. NULL: no memory.
+json_t *nl_run_batches(const struct nl_state *state, const struct nl_who *who,
+                       const Nodelink__V1__Run *run);
 
 #endif

@@ -8,6 +8,7 @@
 
 #include "common/base/clock.h"
 #include "common/base/crypto.h"
+#include "common/proto/names.h"
 #include "server/auth/auth.h"
 #include "server/auth/jwks.h"
 #include "server/base/web_url.h"

@@ -7,7 +7,7 @@ import { chromium } from "playwright-core";
 
 export const cluster = JSON.parse(process.env.NL_PAGE);
 const axe = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
-const SECONDS = 20; // for what should be there soon
+const SECONDS = 7 * process.env.NL_SLOW; // for what should be there soon
 
 /** `nodelink`; what it prints. A command's exit code other than 0 is no error with `any`. */
 export function nl(args, { any = false } = {}) {
@@ -82,4 +82,20 @@ export async function barriers(page, rules) {
     rules,
   );
   return violations.map((v) => `${v.id}: ${v.nodes.map((n) => n.html.slice(0, 120)).join(" | ")}`);
+}
+
+/** What is wrong with the view in light, in dark and on a phone. It also takes pictures. */
+export async function flaws(page, name) {
+  const size = page.viewportSize();
+  const found = await barriers(page);
+  await picture(page, name);
+  await page.emulateMedia({ colorScheme: "dark" });
+  await page.setViewportSize({ width: 360, height: 700 });
+  found.push(...(await barriers(page, ["color-contrast", "target-size"])));
+  await picture(page, `${name}-phone`);
+  const wide = await page.evaluate(() => document.documentElement.scrollWidth - innerWidth);
+  if (wide > 0) found.push(`${wide} pixels too wide`);
+  await page.emulateMedia({ colorScheme: "light" });
+  await page.setViewportSize(size);
+  return [...found, ...page.problems].map((text) => `${name}: ${text}`);
 }

@@ -56,6 +56,7 @@ const VIEWS = {
   tasks: ["#/tasks", "Tasks"],
   task: [() => `#/tasks/${failed}`, "Output"],
   runs: ["#/runs", "Runs"],
+  failures: ["#/failures", "Failures"],
   begin: ["#/run?on=a1", "Run a command"],
   jobs: ["#/jobs", "Jobs"],
   job: ["#/jobs/greet", "Run greet"],

@@ -7,14 +7,20 @@ import pathlib
 import signal
 import subprocess
 import sys
+import tempfile
 
 sys.path.append(str(pathlib.Path(__file__).resolve().parent.parent / "integration"))
 os.environ.setdefault("NL_SLOW", "3")  # as in tests/integration/conftest.py
 
 from harness import BIN, Cluster  # noqa: E402
+from oidc_provider import Provider  # noqa: E402
 
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))  # not without an end of the cluster
-with Cluster(nodes=3, agents=4) as cluster:
+folder = tempfile.TemporaryDirectory()
+provider = Provider(pathlib.Path(folder.name))
+provider.claims = {"user": "sam@example.org", "groups": ["release"]}
+sets = [*provider.settings(), f"jwt-keys-ca-file={provider.ca}"]
+with folder, Cluster(nodes=3, agents=4, sets=sets) as cluster:
     cluster.wait_healthy()
     about = {
         "nodes": {n: cluster.node(n)["url"] for n in cluster.names()},

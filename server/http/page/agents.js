@@ -1,13 +1,14 @@
 // #/agents : the hosts, filtered by the nodes. #/agents/ID : one of them.
 
-import { get } from "./api.js";
-import { badge, bytes, errorNote, fields, fill, follow, h, place, when } from "./dom.js";
+import { ask, get } from "./api.js";
+import { badge, bytes, confirmed, errorNote, fields, fill, follow, h, place, when } from "./dom.js";
 import { keepFresh, latest } from "./live.js";
 import { LABEL, pager, search } from "./search.js";
 import { runButton } from "./runs.js";
 import { table } from "./table.js";
 import { shellButton } from "./terminal.js";
 import { taskColumns } from "./tasks.js";
+import { may } from "./who.js";
 
 const PAGE = 100;
 const TASKS = 50;
@@ -179,6 +180,27 @@ function warnings(a) {
   ];
 }
 
+/** @param {any} a @param {HTMLElement} said  for errors @param {() => Promise<void>} refresh */
+function pauseButton(a, said, refresh) {
+  const path = `/v1/agents/${encodeURIComponent(a.id)}`;
+  async function pause() {
+    const reason = h("input", { value: "maintenance", autocomplete: "off" });
+    const text = [
+      h("p", {}, "Running tasks continue. New tasks wait, and runs skip this host."),
+      h("div", { class: "stack" }, h("label", {}, "Reason", reason)),
+    ];
+    if (await confirmed(`Pause ${a.id}?`, text, "Pause the host"))
+      await ask("POST", `${path}/pause?reason=${encodeURIComponent(reason.value.trim())}`);
+  }
+  function onclick() {
+    fill(said);
+    (a.paused ? ask("POST", `${path}/resume`) : pause())
+      .then(refresh)
+      .catch((error) => fill(said, errorNote(error)));
+  }
+  return may("admin") && h("button", { onclick }, a.paused ? "Resume" : "Pause\u2026");
+}
+
 /** @type {import("./main.js").View} */
 export async function agent(page) {
   const id = page.path[1];
@@ -215,7 +237,13 @@ export async function agent(page) {
         { class: "head" },
         h("h1", { tabindex: "-1" }, a.id),
         badge(a.state),
-        h("div", { class: "actions" }, shellButton(a.id, said), runButton(a.id)),
+        h(
+          "div",
+          { class: "actions" },
+          pauseButton(a, said, refresh),
+          shellButton(a.id, said),
+          runButton(a.id),
+        ),
       ),
       warnings(a),
       fields([

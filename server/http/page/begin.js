@@ -7,6 +7,7 @@ import { planText } from "./plan.js";
 
 const NAMED = 8;
 const TYPING_MS = 250;
+const PLAN_MS = 600;
 
 /** What a selection stands for now. @param {string} on @param {AbortSignal} [signal] */
 async function chosen(on, signal) {
@@ -50,7 +51,7 @@ export function selection(signal, value = "") {
 }
 
 /** "1, 10%, 50%" as the API takes it. @param {string} text */
-const batchesOf = (text) =>
+export const batchesOf = (text) =>
   text
     .split(",")
     .map((t) => t.trim())
@@ -63,7 +64,8 @@ const batchesOf = (text) =>
  * @property {any} fields  where it is typed
  * @property {() => any} spec  as the API takes it
  * @property {string} [timeout]  what holds if none is given
- * @property {string} [rules]  the hint for empty rollout fields
+ * @property {string} [rules]  the hint for empty rollout fields; the form then shows its plan
+ * @property {any} [actions]  buttons beside the title
  * @property {string} [only]  the agents that it is for
  */
 
@@ -93,7 +95,7 @@ async function agreed(body) {
  * An optional field. Its hint is not a placeholder, which would look like a default value.
  * @param {string} name @param {HTMLInputElement} input @param {string} hint
  */
-function optional(name, input, hint) {
+export function optional(name, input, hint) {
   const id = `hint-${input.name}`;
   input.setAttribute("aria-describedby", id);
   return h("div", {}, h("label", {}, name, input), h("span", { class: "soft", id }, hint));
@@ -108,15 +110,34 @@ export function runForm(page, work) {
   const stop = h("input", { name: "stop", autocomplete: "off" });
   const timeout = h("input", { name: "timeout", type: "number", min: "1" });
 
+  const request = () => ({
+    id,
+    selection: on.input.value.trim(),
+    spec: { ...work.spec(), ...(timeout.value && { timeout_ms: Number(timeout.value) * 1000 }) },
+    ...(batches.value.trim() && { batches: batchesOf(batches.value) }),
+    ...(stop.value.trim() && { stop_after: stop.value.trim() }),
+  });
+
+  const plan = h("div");
+  const showPlan = latest(
+    async () => {
+      if (!form.checkValidity()) return h("span", { class: "soft" }, "Fill in the fields above.");
+      const sent = { body: request(), signal: page.signal };
+      return ask("POST", "/v1/runs?dry-run=true", sent).then(planText, (error) =>
+        h("div", { class: "note warn" }, error.message),
+      );
+    },
+    (text) => fill(plan, text),
+  );
+  let timer = 0;
+  function oninput() {
+    clearTimeout(timer);
+    if (work.rules) timer = setTimeout(showPlan, PLAN_MS);
+  }
+
   async function start(/** @type {Event} */ e) {
     e.preventDefault();
-    const body = {
-      id,
-      selection: on.input.value.trim(),
-      spec: { ...work.spec(), ...(timeout.value && { timeout_ms: Number(timeout.value) * 1000 }) },
-      ...(batches.value.trim() && { batches: batchesOf(batches.value) }),
-      ...(stop.value.trim() && { stop_after: stop.value.trim() }),
-    };
+    const body = request();
     try {
       fill(said);
       if (!(await agreed(body))) return;
@@ -127,30 +148,42 @@ export function runForm(page, work) {
       said.scrollIntoView({ block: "nearest" });
     }
   }
+  const rules = [
+    optional(
+      "Batch sizes",
+      batches,
+      work.rules ??
+        "If empty, all hosts start at once. Enter sizes such as 1, 10%, 50% for a rollout.",
+    ),
+    optional(
+      "Stop after this many failures",
+      stop,
+      work.rules ?? "If empty, the run continues however many hosts fail.",
+    ),
+    optional("Timeout in seconds", timeout, `If empty, ${work.timeout ?? "there is none"}.`),
+  ];
+  const form = h(
+    "form",
+    { class: "stack", onsubmit: start, oninput },
+    on.node,
+    work.fields,
+    work.rules
+      ? [
+          h(
+            "details",
+            {},
+            h("summary", {}, "Change the rules for this run"),
+            h("div", { class: "stack" }, rules),
+          ),
+          h("div", {}, h("h2", {}, "Plan"), plan),
+        ]
+      : rules,
+    h("div", {}, h("button", { class: "main" }, "Preview\u2026")),
+  );
+  if (work.rules) showPlan();
+  const actions = h("div", { class: "actions" }, work.actions);
   return {
     title: work.title,
-    body: [
-      h("div", { class: "head" }, h("h1", { tabindex: "-1" }, work.title)),
-      said,
-      h(
-        "form",
-        { class: "stack", onsubmit: start },
-        on.node,
-        work.fields,
-        optional(
-          "Batch sizes",
-          batches,
-          work.rules ??
-            "If empty, all hosts start at once. Enter sizes such as 1, 10%, 50% for a rollout.",
-        ),
-        optional(
-          "Stop after this many failures",
-          stop,
-          work.rules ?? "If empty, the run continues however many hosts fail.",
-        ),
-        optional("Timeout in seconds", timeout, `If empty, ${work.timeout ?? "there is none"}.`),
-        h("div", {}, h("button", { class: "main" }, "Preview\u2026")),
-      ),
-    ],
+    body: [h("div", { class: "head" }, h("h1", { tabindex: "-1" }, work.title), actions), said, form],
   };
 }

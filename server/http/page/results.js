@@ -13,7 +13,7 @@ const READ_MS = 20000;
 
 /** @type {Record<string, string>} */
 const INSTEAD_OF_OUTPUT = {
-  running: "Select a host to follow its output.",
+  running: "Select a host to open its task.",
   private: "The output is private. Only its submitter can read it, once, by selecting a host.",
   pruned: "The task records and their output are no longer kept.",
   unknown: "The agent reported no result. The command may have run, so check the host.",

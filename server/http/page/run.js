@@ -19,6 +19,7 @@ import { holdNote } from "./hold.js";
 import { keepFresh } from "./live.js";
 import { planFields, planText } from "./plan.js";
 import { results } from "./results.js";
+import { rollout } from "./rollout.js";
 import { runBadge, scheduleLink, summary } from "./runs.js";
 import { table } from "./table.js";
 import { taskColumns } from "./tasks.js";
@@ -101,6 +102,7 @@ export async function run(page) {
   const retryId = newId("web"); // repeating the request after an error starts no second run
   const [top, said, more] = [h("div"), h("div"), h("div")];
   const groups = results(page.signal);
+  const progress = rollout(path, page.signal);
   /** @type {any} */
   let current = null;
   /** @type {any[]} */
@@ -190,6 +192,7 @@ export async function run(page) {
     ]);
     follow(more, r, () => details(r));
     groups.show(reply);
+    await progress.show(reply);
   }
   try {
     await refresh();
@@ -206,6 +209,7 @@ export async function run(page) {
     body: [
       top,
       said,
+      progress.node,
       h(
         "div",
         { class: "bar" },

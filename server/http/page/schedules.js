@@ -1,4 +1,5 @@
 // #/schedules : all schedules. #/schedule/NAME : one of them. #/schedules/new : the form for one.
+// #/schedule/NAME/edit : its editor.
 
 import { ask, get, newId } from "./api.js";
 import { selection } from "./begin.js";
@@ -15,6 +16,7 @@ import {
   place,
   when,
 } from "./dom.js";
+import { changesText, editSchedule } from "./edit.js";
 import { holdNote } from "./hold.js";
 import { keepFresh, latest } from "./live.js";
 import { span } from "./plan.js";
@@ -148,6 +150,8 @@ function buttons(s, said, done, look) {
 /** @type {import("./main.js").View} */
 export async function schedule(page) {
   const name = page.path[1];
+  if (page.path[2] === "edit") return editSchedule(page);
+  const edit = () => h("a", { class: "button", href: place("schedule", name, "edit") }, "Edit");
   const [top, said] = [h("div"), h("div")];
   const rows = table(
     "Recent results",
@@ -173,7 +177,7 @@ export async function schedule(page) {
         "div",
         { class: "head" },
         h("h1", { tabindex: "-1" }, `Schedule ${name}`),
-        h("div", { class: "actions" }, buttons(s, said, done)),
+        h("div", { class: "actions" }, may("run") && edit(), buttons(s, said, done)),
       ),
       s.health?.state === "held" && holdNote("This schedule is"),
       fields([
@@ -324,7 +328,10 @@ export async function newSchedule(page) {
         known.some((/** @type {any} */ s) => s.name === name.value.trim()) &&
         !(await confirmed(
           `Replace ${name.value.trim()}?`,
-          "A schedule with this name already exists.",
+          [
+            h("p", {}, "A schedule with this name already exists."),
+            changesText(await put("?dry-run=true", command.value)),
+          ],
           "Replace schedule",
         ))
       )

@@ -1,0 +1,179 @@
+// A colleague who has only a browser: signing in, a canary deployment, and routine changes.
+
+import assert from "node:assert/strict";
+import { rmSync, writeFileSync } from "node:fs";
+import { after, test } from "node:test";
+import { browser, cluster, flaws, nl, tab } from "./browser.mjs";
+
+after(() => browser.close());
+
+const json = (...args) => JSON.parse(nl([...args, "-o", "json"]));
+const button = (page, name) => page.getByRole("button", { name });
+const heading = (page, name) => page.getByRole("heading", { name, exact: true });
+const GO = `${cluster.dir}/go`;
+
+nl([
+  ...["job", "set", "deploy", "--on", "a*", "--about", "Deploy a version", "--param", "version"],
+  ...["--batch", "1,2", "--pause", "ask", "--lock", "web", "--verify", "true", "--", "sh", "-c"],
+  ...[`echo "installing $1"; until [ -e ${GO} ]; do sleep 0.2; done`, "sh", "{version}"],
+]);
+nl(["role", "add", "deployer", "--verb", "run", "--job", "deploy"]);
+nl(["role", "map", "release", "--role", "deployer"]);
+
+/** A tab without a token. `seen` collects all addresses that it shows or requests. */
+async function stranger(link, context) {
+  const { origin, hash } = new URL(link);
+  const page = await tab(hash, { url: origin, token: "", context });
+  page.seen = [];
+  page.on("request", (request) => page.seen.push(request.url()));
+  page.on("framenavigated", (frame) => page.seen.push(frame.url()));
+  return page;
+}
+const tokenOf = (page) => page.evaluate(() => sessionStorage.getItem("token"));
+const accepted = async (token) =>
+  (await fetch(`${cluster.nodes.n1}/v1/whoami`, { headers: { Authorization: `Bearer ${token}` } }))
+    .ok;
+
+async function deploy(page, user, check = async () => {}) {
+  rmSync(GO, { force: true });
+  await heading(page, "Jobs").waitFor();
+  await page.getByRole("link", { name: "deploy" }).click();
+  await page.getByText("Wait until resumed").waitFor();
+  await page.getByLabel("version").fill("1.4");
+  await page.getByText("3 batches of 1, 2 and 1 hosts").waitFor();
+  await check("job");
+  await button(page, "Preview").click();
+  await button(page, "Run on 4 hosts").click();
+
+  const live = page.getByRole("region", { name: "Live output (a1)" });
+  await live.getByText("installing 1.4").waitFor();
+  assert.deepEqual(await page.locator(".chips").allTextContents(), ["a1", "a2a3", "a4"]);
+  await button(page, "a1: running").waitFor();
+  await check("canary");
+  writeFileSync(GO, "");
+  for (const host of ["a1", "a3"]) {
+    await button(page, `${host}: succeeded`).waitFor();
+    await page.getByText("waits to be resumed").waitFor();
+    await button(page, "Resume").click();
+  }
+  await page.locator(".head").getByText("completed").waitFor();
+  const [run] = json("run", "list");
+  assert.deepEqual([run.submitted_by, run.agents.succeeded], [user, 4]);
+  const secret = (await tokenOf(page)).split("_")[2];
+  assert.ok(page.seen.length > 0 && !page.seen.some((url) => url.includes(secret)));
+  assert.deepEqual(page.problems, []);
+}
+
+test("from an invitation link to a finished canary deployment", async () => {
+  const link = nl(["user", "invite", "ivy", "--role", "deployer", "--web"]);
+  const context = await browser.newContext();
+  const page = await stranger(link, context);
+  await button(page, "Accept the invitation").waitFor();
+  const found = await flaws(page, "invitation");
+  await button(page, "Accept the invitation").click();
+  await deploy(page, "ivy", async (name) => found.push(...(await flaws(page, name))));
+  assert.deepEqual(found, []);
+  const token = await tokenOf(page);
+  await page.close();
+
+  const nextDay = await stranger(new URL(link).origin, context);
+  await nextDay.getByRole("link", { name: "Run a job" }).waitFor();
+  await heading(nextDay, "Nodes").waitFor();
+  await button(nextDay, "Sign out").click();
+  await nextDay.getByRole("dialog").getByRole("button", { name: "Sign out" }).click();
+  await nextDay.getByLabel("Token").fill(link);
+  assert.equal(await nextDay.evaluate(() => localStorage.length + sessionStorage.length), 0);
+  assert.equal(await accepted(token), false);
+  await nextDay.keyboard.press("Enter");
+  await nextDay.getByRole("alert").getByText(/invitation is not known.*new invitation/).waitFor();
+
+  await nextDay.getByLabel("Token").fill(nl(["user", "invite", "ivy"])); // the whole command
+  await nextDay.keyboard.press("Enter");
+  await heading(nextDay, "Jobs").waitFor();
+  await context.close();
+});
+
+test("from single sign-on to a finished canary deployment", async () => {
+  const page = await stranger(cluster.nodes.n2);
+  await page.goto(`${cluster.nodes.n2}/?code=x&state=other`);
+  await page.getByRole("alert").getByText("was not started in this tab").waitFor();
+  await button(page, "Use single sign-on").waitFor();
+  assert.deepEqual(await flaws(page, "sign-in"), []);
+  await button(page, "Use single sign-on").click();
+  await deploy(page, "sam@example.org");
+  assert.equal(new URL(page.url()).search, "");
+  const token = await tokenOf(page);
+  await button(page, "Sign out").click();
+  await heading(page, "Sign in").waitFor();
+  assert.equal(await accepted(token), false);
+  await page.context().close();
+});
+
+test("the link of nodelink ui works once", async () => {
+  const link = nl(["ui", "--print"]);
+  const page = await stranger(link);
+  await heading(page, "Nodes").waitFor();
+  assert.equal(new URL(page.url()).hash, "#/");
+  await button(page, "Sign out").click();
+  await heading(page, "Sign in").waitFor();
+  assert.equal(await accepted(cluster.token), true); // the command line still uses it
+  await page.goto(link);
+  await page.getByRole("alert").getByText(/already used.*run nodelink ui again/).waitFor();
+  await page.context().close();
+});
+
+test("pauses a host, and edits a job and a schedule after showing the differences", async () => {
+  const page = await tab("#/agents/a4");
+  const dialog = page.getByRole("dialog");
+  await button(page, "Pause").click();
+  await page.getByLabel("Reason").fill("new disk");
+  await button(page, "Pause the host").click();
+  await page.getByText("Paused: new disk").waitFor();
+  await button(page, "Resume").click();
+  await button(page, "Pause").waitFor();
+  assert.ok(!json("agent", "show", "a4").paused);
+
+  nl(["job", "set", "tidy", "--on", "a1", "--env", "A=b", "--batch", "1", "--", "echo", "one two"]);
+  await page.goto(`${cluster.nodes.n1}/#/jobs/tidy`);
+  await page.getByRole("link", { name: "Edit" }).click();
+  await button(page, "Review").click();
+  await page.getByText("Nothing has changed").waitFor();
+  await page.getByLabel("Command").fill("echo\nthree four");
+  await page.getByLabel("Allowed agents").fill("");
+  await page.getByLabel("Stop after").fill("10%");
+  await page.getByLabel("Batch sizes").fill("1, 50%");
+  const found = await flaws(page, "edit");
+  await button(page, "Review").click();
+  await dialog.filter({ hasText: /one two.*three four[^]*allowed on all hosts/ }).waitFor();
+  assert.deepEqual([...found, ...(await flaws(page, "differences"))], []);
+  assert.equal(json("job", "show", "tidy").selection, "a1");
+  await button(page, "Save").click();
+  await heading(page, "Run tidy").waitFor();
+  const { argv, env, selection, batches, stop_after } = json("job", "show", "tidy");
+  assert.deepEqual(
+    [argv, env, selection, batches, stop_after],
+    [["echo", "three four"], ["A=b"], "", [1, "50%"], "10%"],
+  );
+
+  nl(["schedule", "add", "early", "a1", "--cron", "0 2 * * *", "--job", "tidy"]);
+  nl(["schedule", "pause", "early"]);
+  await page.goto(`${cluster.nodes.n1}/#/schedule/early`);
+  await page.getByRole("link", { name: "Edit" }).click();
+  await page.getByLabel("Cron expression").fill("0 3 * * *");
+  await button(page, "Review").click();
+  await dialog.filter({ hasText: /0 2 \* \* \*.*0 3 \* \* \*/ }).waitFor();
+  assert.deepEqual(await dialog.locator("dt").allTextContents(), ["cron"]);
+  nl(["schedule", "edit", "early", "--set", "selection=a2"]); // by somebody else
+  await button(page, "Save").click();
+  await page.getByRole("alert").waitFor();
+  await page.reload();
+  await page.getByLabel("Cron expression").fill("0 3 * * *");
+  await button(page, "Review").click();
+  await button(page, "Save").click();
+  await heading(page, "Schedule early").waitFor();
+  const saved = json("schedule", "show", "early");
+  assert.deepEqual([saved.cron, saved.selection, saved.paused], ["0 3 * * *", "a2", true]);
+  nl(["schedule", "remove", "early"]);
+  assert.deepEqual(page.problems, []);
+  await page.context().close();
+});
