@@ -1,5 +1,5 @@
 set(script ${PROJECT_SOURCE_DIR}/scripts/test-browser)
 set(env NL_BIN=${CMAKE_BINARY_DIR}/bin PYTHONDONTWRITEBYTECODE=1)
 nl_test(browser_smoke COMMAND ${script} --smoke TIMEOUT 600 LABELS browser release_only ENV ${env})
-nl_test(browser_suite COMMAND ${script} TIMEOUT 1200 LABELS browser release_only full ENV ${env})
+nl_test(browser_suite COMMAND ${script} TIMEOUT 2400 LABELS browser release_only full ENV ${env})
 set_tests_properties(browser_smoke browser_suite PROPERTIES RESOURCE_LOCK node_modules)

@@ -49,6 +49,7 @@ async function deploy(page, user, check = async () => {}) {
   await live.getByText("installing 1.4").waitFor();
   assert.deepEqual(await page.locator(".chips").allTextContents(), ["a1", "a2a3", "a4"]);
   await button(page, "a1: running").waitFor();
+  await button(page, "Cancel").waitFor();
   await check("canary");
   writeFileSync(GO, "");
   for (const host of ["a1", "a3"]) {

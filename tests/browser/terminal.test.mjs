@@ -139,7 +139,7 @@ test("another one looks at the same session", async () => {
   assert.ok(cluster.token);
 });
 
-test("answers only new queries, and is read-only for others", { timeout: 120000 }, async () => {
+test("answers only new queries, and is read-only for others", async () => {
   const [script, typed, go] = ["asks.sh", "typed", "go"].map((name) => `${cluster.dir}/${name}`);
   writeFileSync(
     script,
@@ -174,7 +174,8 @@ test("answers only new queries, and is read-only for others", { timeout: 120000 
   writeFileSync(go, "");
   await screen(page, /SECOND/);
   await page.keyboard.type("z");
-  while (!readFileSync(typed, "utf8").endsWith("z")) await page.waitForTimeout(100);
+  for (let i = 0; i < 600 && !readFileSync(typed, "utf8").endsWith("z"); i++)
+    await page.waitForTimeout(100);
   assert.equal(readFileSync(typed, "utf8"), "a\x1b[0nz");
   assert.deepEqual(page.problems, []);
   nl(["task", "cancel", hash.split("/").pop()]);

@@ -23,7 +23,7 @@ import { rollout } from "./rollout.js";
 import { runBadge, scheduleLink, summary } from "./runs.js";
 import { table } from "./table.js";
 import { taskColumns } from "./tasks.js";
-import { may } from "./who.js";
+import { may, mayCancel } from "./who.js";
 
 const ASK_MS = 3000;
 const TITLE = 200; // characters
@@ -157,7 +157,7 @@ export async function run(page) {
     if (!r.finished_ms)
       return [
         may("run") && h("button", { onclick: change(verb) }, label),
-        may("cancel") &&
+        mayCancel(r) &&
           h("button", { class: "danger", onclick: change("cancel") }, "Cancel\u2026"),
       ];
     if (r.agents.succeeded === hostCount(r)) return null;

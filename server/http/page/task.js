@@ -8,7 +8,7 @@ import { keepFresh } from "./live.js";
 import { output } from "./output.js";
 import { scheduleLink } from "./runs.js";
 import { terminal } from "./terminal.js";
-import { may, userName } from "./who.js";
+import { may, mayCancel, userName } from "./who.js";
 import { commandOf, ENDED, outcome, took } from "./tasks.js";
 
 const TITLE = 200; // characters
@@ -150,7 +150,7 @@ export async function task(page) {
     current = { ...t, index };
     const ended = ENDED.includes(t.state);
     const repeatable = may("run") && !t.terminal && !t.spec_trimmed;
-    const button = !(ended ? repeatable : may("cancel"))
+    const button = !(ended ? repeatable : mayCancel(t))
       ? null
       : ended
         ? h("button", { class: "main", onclick: again }, "Run again\u2026")

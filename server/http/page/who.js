@@ -30,3 +30,5 @@ export const userName = () => who.user;
 export const may = (verb) => who.may === null || who.may.includes(verb);
 /** The user may run saved jobs, but no other command. */
 export const onlyJobs = () => who.only_jobs === true;
+/** Users can always cancel their own work. @param {any} work  a task or a run */
+export const mayCancel = (work) => may("cancel") || work.submitted_by === who.user;
