@@ -1,33 +1,55 @@
 // The views with thousands of simulated agents.
 
 import assert from "node:assert/strict";
-import { after, test } from "node:test";
+import { spawn } from "node:child_process";
+import { after, before, test } from "node:test";
+import { setTimeout } from "node:timers/promises";
 import { browser, flaws, otherCluster, tab } from "./browser.mjs";
 
 const AGENTS = Number(process.env.NL_FLEET ?? 5000);
+const GROUP = 500; // agents that connect together
 const ROW_MAX = 200; // pixels
 
 const fleet = otherCluster("fleet", "--nodes", "1", "--agents", "1");
+let bench;
 after(async () => {
-  await browser.close();
+  bench?.kill("SIGKILL");
   fleet.local("down");
+  await browser.close();
 });
 
-// The simulated agents leave again, so runs do not reach them.
-fleet.sh(`
-  nodelink bench agents --agents ${AGENTS} --rate 500 --hold 1 --no-standby --timeout 2m
-  nodelink job set deploy --on '*' --batch 1,10%,50% -- true
-  nodelink schedule add nightly --all --cron '0 2 * * *' --job deploy
-`);
-async function start(body) {
+async function ask(path, body) {
   const headers = { Authorization: `Bearer ${fleet.token}` };
-  const options = { method: "POST", headers, body: JSON.stringify(body) };
-  const reply = await fetch(`${fleet.url}/v1/runs`, options);
-  assert.equal(reply.status, 201, await reply.text());
+  const options = { method: body ? "POST" : "GET", headers, body: JSON.stringify(body) };
+  const reply = await fetch(fleet.url + path, options);
+  assert.ok(reply.ok, `${path}: ${reply.status}`);
+  return reply.json();
 }
-await start({ id: "gone", selection: "bench-*", spec: { cmd: "uptime" }, no_wait: true });
-await start({ id: "rolling", selection: "*", spec: { job: "deploy" }, ask: true });
-await start({ id: "wide", selection: "bench-*", spec: { cmd: "df" }, batches: [150] });
+
+/** The previous group disconnects. It is killed, because it would otherwise revoke its tokens. */
+async function connect(group) {
+  bench?.kill("SIGKILL");
+  const flags = `--agents ${GROUP} --group ${group} --hold 1h --no-standby --timeout 2m`;
+  const script = `. "$0/env"; exec nodelink bench agents ${flags}`;
+  bench = spawn("sh", ["-c", script, fleet.dir], { stdio: "ignore" });
+  const connected = `/v1/agents?search=bench-${group}-&state=connected&count=true&limit=1`;
+  while ((await ask(connected)).total < GROUP) {
+    assert.equal(bench.exitCode, null, "the simulated agents could not connect");
+    await setTimeout(500);
+  }
+}
+
+before(async () => {
+  for (let n = GROUP; n < AGENTS; n += GROUP) await connect(`away${n}`);
+  await connect("app");
+  fleet.sh(`
+    nodelink job set deploy --on '*' --batch 1,5%,50% -- true
+    nodelink schedule add nightly --all --cron '0 2 * * *' --job deploy
+  `);
+  await ask("/v1/runs", { id: "gone", selection: "*", spec: { cmd: "uptime" }, no_wait: true });
+  while (!(await ask("/v1/runs/gone/results")).finished_ms) await setTimeout(500);
+  await ask("/v1/runs", { id: "rolling", selection: "*", spec: { job: "deploy" }, ask: true });
+});
 
 const open = (hash) => tab(hash, { url: fleet.url, token: fleet.token });
 

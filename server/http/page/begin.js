@@ -184,6 +184,10 @@ export function runForm(page, work) {
   const actions = h("div", { class: "actions" }, work.actions);
   return {
     title: work.title,
-    body: [h("div", { class: "head" }, h("h1", { tabindex: "-1" }, work.title), actions), said, form],
+    body: [
+      h("div", { class: "head" }, h("h1", { tabindex: "-1" }, work.title), actions),
+      said,
+      form,
+    ],
   };
 }

@@ -43,7 +43,8 @@ function drawRow({ first, last, hosts }, run, only, select) {
   const agents = {};
   for (const { state } of hosts) agents[state] = (agents[state] ?? 0) + 1;
   const text = summary({ ...run, agents });
-  const name = first === last ? `Batch ${whole(first)}` : `Batches ${whole(first)} to ${whole(last)}`;
+  const name =
+    first === last ? `Batch ${whole(first)}` : `Batches ${whole(first)} to ${whole(last)}`;
   const chip = (/** @type {any} */ host) => {
     const title = describe(host, run);
     const common = { class: `host ${host.state}`, title };
@@ -64,14 +65,16 @@ function drawRow({ first, last, hosts }, run, only, select) {
         .sort((a, b) => ORDER.indexOf(a.state) - ORDER.indexOf(b.state))
         .slice(0, NOTABLE_MAX)
     : hosts;
-  const map = { class: hosts.length > DENSE ? "map dense" : "map", role: "img", "aria-label": text };
+  const look = hosts.length > DENSE ? "map dense" : "map";
+  const map = large && h("div", { class: look, role: "img", "aria-label": text }, hosts.map(cell));
+  const title = h("b", {}, only ? count(hosts.length, "host") : name);
   return [
-    h("div", {}, h("b", {}, only ? count(hosts.length, "host") : name), h("div", { class: "soft" }, text)),
-    h("div", {}, large && h("div", map, hosts.map(cell)), h("div", { class: "chips" }, named.map(chip))),
+    h("div", {}, title, h("div", { class: "soft" }, text)),
+    h("div", {}, map, h("div", { class: "chips" }, named.map(chip))),
   ];
 }
 
-/** Follows one task at a time, because browsers open few connections. @param {AbortSignal} signal */
+/** Follows only one task, because browsers open few connections. @param {AbortSignal} signal */
 function liveOutput(signal) {
   const node = h("div");
   let stop = new AbortController();
@@ -150,7 +153,8 @@ export function rollout(path, signal) {
     while (grid.children.length > rows.length) grid.lastChild.remove();
     rows.forEach((row, i) => {
       const element = grid.children[i] ?? grid.appendChild(h("div", { class: "batch" }));
-      follow(element, [row, run.finished_ms], () => drawRow(row, run, batches.length === 1, select));
+      const draw = () => drawRow(row, run, batches.length === 1, select);
+      follow(element, [row, run.finished_ms], draw);
     });
     node.hidden = hosts.length <= (run.finished_ms && !pinned ? 1 : 0);
     watch(hosts, run.finished_ms > 0);

@@ -14,6 +14,7 @@ import {
   hostList,
   place,
   when,
+  whole,
 } from "./dom.js";
 import { holdNote } from "./hold.js";
 import { keepFresh } from "./live.js";
@@ -50,7 +51,8 @@ function details(r) {
   const long = r.cmd.length > TITLE;
   return fields([
     ["Command", long ? h("code", {}, r.cmd) : ""],
-    ["Selector", [hostList(r.selection || "a list of agents"), ` (${count(hostCount(r), "host")})`]],
+    ["Selector", hostList(r.selection || "a list of agents")],
+    ["Hosts", whole(hostCount(r))],
     ["Duration", r.finished_ms ? duration(r.finished_ms - r.created_ms) : elapsed(r.created_ms)],
     ["Current batch", r.batch > 1 && !r.finished_ms ? r.batch : ""],
     ...planFields(r.plan, hostCount(r)),

@@ -146,7 +146,7 @@ function forwardMouse(text, screen, firstRow, say) {
 /**
  * As `output` of output.js.
  * @param {string} path @param {any} task
- * @param {(() => void) | null} join  makes the terminal read-only; called when the user wants to type
+ * @param {(() => void) | null} join  makes it read-only; called when the user wants to type
  */
 export function terminal(path, task, join) {
   const writer = newId("web");
@@ -300,7 +300,8 @@ export function terminal(path, task, join) {
     else if (data.message) fill(said, data.message);
   }
 
-  /** A second answer would count as typed. Real terminals always answer; of pages, the active one. */
+  // A second answer would count as typed. A real terminal always answers. If only pages are
+  // attached, the one with the keyboard focus does.
   const hasTurn = () =>
     writers.length === 0 ||
     (writers.every((who) => who.endsWith("(web)")) &&
