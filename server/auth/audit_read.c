@@ -187,9 +187,8 @@ static void extend(struct nl_audit_reading *r, struct ring *ring, struct item *i
 // NULL: the line is too old for the answer, or there is no memory.
 static struct item *keep(struct nl_audit_reading *r, struct ring *ring, const struct line *l) {
     const struct nl_audit_key key = key_of(l);
-    bool at_limit = ring->first > 0 || ring->next == r->query.limit;
-    if (at_limit && ring->next > ring->first &&
-        is_late(&key, &ring->items[ring->first % r->query.limit].key)) {
+    bool at_limit = ring->next > ring->first && (ring->first > 0 || ring->next >= r->query.limit);
+    if (at_limit && is_late(&key, &ring->items[ring->first % r->query.limit].key)) {
         r->answer.truncated = true;
         return NULL;
     }

@@ -90,6 +90,8 @@ test("fleet: the audit log has pages and a time range", async () => {
   await page.getByRole("link", { name: "Newest" }).waitFor();
   const second = await links();
   assert.ok(first.length > 0 && second.length > 0 && !second.some((l) => first.includes(l)));
+  await page.getByLabel("Tasks of runs").selectOption("Hide");
+  await page.getByText(`and ${(AGENTS - 2).toLocaleString("en")} more`).first().waitFor();
   await page.getByLabel("Until").fill("2020-01-01T00:00");
   await page.getByText("No records match").waitFor();
   assert.ok(!page.url().includes("page="));

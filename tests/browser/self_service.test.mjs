@@ -178,3 +178,42 @@ test("pauses a host, and edits a job and a schedule after showing the difference
   assert.deepEqual(page.problems, []);
   await page.context().close();
 });
+
+test("an edit changes only its field, whatever the kind of command", async () => {
+  const put = (path, body) =>
+    fetch(`${cluster.nodes.n1}/v1/${path}`, {
+      method: "PUT",
+      headers: { Authorization: `Bearer ${cluster.token}` },
+      body: JSON.stringify(body),
+    }).then(async (reply) => assert.ok(reply.ok, await reply.text()));
+  const parameters = [{ name: "v", default: "1", choices: ["1", "2"] }];
+  await put("jobs/script", { script: "#!/bin/bash\necho 1\n" });
+  await put("jobs/line", { cmd: "echo 1", verify: { cmd: "true" } });
+  await put("jobs/odd", { argv: ["printf", "a\nb", "", "{v}"], parameters });
+  nl(["user", "add", "olga", "--role", "operator"]);
+  const often = { every_ms: 3600000, selection: "a1", owner: "olga", spec: { cmd: "echo 1" } };
+  await put("schedules/often", often);
+  const page = await tab("#/jobs");
+  for (const [path, label, text, field] of [
+    ["jobs/script", "Command", "#!/bin/bash\necho 2\n", "script"],
+    ["jobs/line", "Command", "echo 2", "cmd"],
+    ["jobs/line", "Health check", "false", "verify.cmd"],
+    ["jobs/odd", "Choices of v", "", "parameters"],
+    ["jobs/odd", "Command", '["printf", "a\\nc", "{v}"]', "argv"],
+    ["schedule/often", "Command", "echo 2", "spec.cmd"],
+    ["schedule/often", "Interval", "7200", "every_ms"],
+  ]) {
+    await page.goto(`${cluster.nodes.n1}/#/${path}/edit`);
+    await heading(page, `Edit ${path.replace(/s?\//, " ")}`).waitFor();
+    await page.getByLabel(label).fill(text);
+    await button(page, "Review").click();
+    const [dialog, alert] = [page.getByRole("dialog"), page.getByRole("alert")];
+    await dialog.or(alert).waitFor();
+    assert.deepEqual(await alert.or(dialog.locator("dt")).allTextContents(), [field]);
+    await button(page, "Save").click();
+    await page.getByRole("link", { name: "Edit" }).waitFor();
+  }
+  assert.equal(json("schedule", "show", "often").submitted_by, "olga");
+  nl(["schedule", "remove", "often"]);
+  await page.context().close();
+});

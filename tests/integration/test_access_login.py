@@ -10,6 +10,7 @@ from test_access import STRANGERS
 from test_identity_provider import Provider
 
 OK, OUT = grpc.StatusCode.OK, grpc.StatusCode.UNAUTHENTICATED
+INVALID = grpc.StatusCode.INVALID_ARGUMENT
 HASH = bytes(32)
 # Method: a request without a valid invitation or ID token, and how it ends for strangers and users.
 # No token, not even an administrator's, can replace the credential in the request.
@@ -19,6 +20,9 @@ METHODS = {
         lambda token: dict(zip(("id", "secret"), token.split("_")[1:]), token_sha256=HASH),
         OUT, OUT),
     "ExchangeIdToken": (lambda token: {"id_token": token, "token_sha256": HASH}, OUT, OUT),
+    "BeginSignOn": (lambda token: {"redirect_uri": ""}, INVALID, INVALID),
+    "CreateBrowserCode": (lambda token: {}, OUT, OK),
+    "RedeemBrowserCode": (lambda token: {"code": token}, OUT, OUT),
     "Logout": (lambda token: {}, OUT, OK),
 }
 

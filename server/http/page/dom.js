@@ -223,12 +223,14 @@ const HOSTS_NAMED = 3;
 /** A list of names or a selector. A long one is folded. @param {string} text  with commas */
 export function hostList(text) {
   const names = text.split(/,(?![^[]*\])/); // a[1,2] is one pattern
+  const cut = /^\[cut: (\d+) more\]$/.exec(names[names.length - 1]); // by the audit log
+  const total = names.length + (cut ? Number(cut[1]) - 1 : 0);
   if (names.length <= 2 * HOSTS_NAMED) return text;
   const all = h("div", { class: "names", tabindex: "0" });
   return h(
     "details",
     { class: "folded", ontoggle: () => fill(all, names.join(", ")) },
-    h("summary", {}, someOf(names.slice(0, HOSTS_NAMED), names.length)),
+    h("summary", {}, someOf(names.slice(0, HOSTS_NAMED), total)),
     all,
   );
 }

@@ -38,7 +38,7 @@ const describe = (host, run) =>
   `${host.agent}: ${hostState(host.state, run)}${host.note && ` (${host.note})`}`;
 
 /** @param {Row} row @param {any} run @param {boolean} only @param {(host: any) => void} select */
-function drawRow({ first, last, hosts }, run, only, select) {
+function drawRow({ first, last, hosts, phase }, run, only, select) {
   /** @type {Record<string, number>} */
   const agents = {};
   for (const { state } of hosts) agents[state] = (agents[state] ?? 0) + 1;
@@ -66,7 +66,8 @@ function drawRow({ first, last, hosts }, run, only, select) {
         .slice(0, NOTABLE_MAX)
     : hosts;
   const look = hosts.length > DENSE ? "map dense" : "map";
-  const map = large && h("div", { class: look, role: "img", "aria-label": text }, hosts.map(cell));
+  const mapped = large && phase !== "later"; // an empty map would only push the output down
+  const map = mapped && h("div", { class: look, role: "img", "aria-label": text }, hosts.map(cell));
   const title = h("b", {}, only ? count(hosts.length, "host") : name);
   return [
     h("div", {}, title, h("div", { class: "soft" }, text)),
