@@ -27,8 +27,8 @@ static void listed(struct nl_http_request *request, const ProtobufCMessage *mess
 }
 
 void nl_http_runs_list(struct nl_http_request *request, void *user) {
-    static const char *const known[] = {"schedule", "failed",    "since_ms", "retry_of", "limit",
-                                        "page",     "min-index", "stale",    NULL};
+    static const char *const known[] = {"schedule", "failed", "since_ms",  "until_ms", "retry_of",
+                                        "limit",    "page",   "min-index", "stale",    NULL};
     bool failed = false;
     Nodelink__V1__ReadOptions read;
     Nodelink__V1__ListRunsRequest m = NODELINK__V1__LIST_RUNS_REQUEST__INIT;
@@ -38,7 +38,8 @@ void nl_http_runs_list(struct nl_http_request *request, void *user) {
     m.page_token = nl_message_text(nl_http_request_query(request, "page"));
     if (nl_http_query_known(request, known) && nl_http_query_read(request, &read) &&
         nl_http_query_limit(request, &m.limit) && nl_http_query_bool(request, "failed", &failed) &&
-        nl_http_query_u64(request, "since_ms", &m.since_ms)) {
+        nl_http_query_u64(request, "since_ms", &m.since_ms) &&
+        nl_http_query_u64(request, "until_ms", &m.until_ms)) {
         m.failed = failed;
         nl_http_call(request, user, "ListRuns", &m.base, listed);
     }
@@ -51,16 +52,35 @@ static void shown(struct nl_http_request *request, struct nl_server *server,
     nl_http_reply_json(request, 200, reply->header, nl_json_run(reply->run));
 }
 
+// False: the request is answered.
+static bool find_caller(struct nl_http_request *request, const struct nl_server *server,
+                        struct nl_who *ret) {
+    if (server->cluster == NULL) {
+        nl_http_fail_status(request,
+                            &(struct nl_rpc_status){NL_RPC_UNAVAILABLE, "this node is stopping"});
+        return false;
+    }
+    nl_auth_who(server, nl_http_token(request), ret);
+    return true;
+}
+
+static void batched(struct nl_http_request *request, struct nl_server *server,
+                    const ProtobufCMessage *message) {
+    const Nodelink__V1__GetRunReply *reply = (const void *)message;
+    struct nl_who who;
+    if (find_caller(request, server, &who)) {
+        json_t *batches = nl_run_batches(nl_cluster_state(server->cluster), &who, reply->run);
+        nl_http_reply_json(request, 200, reply->header, json_pack("{s:o}", "batches", batches));
+    }
+}
+
 static void grouped(struct nl_http_request *request, struct nl_server *server,
                     const ProtobufCMessage *message) {
     const Nodelink__V1__GetRunReply *reply = (const void *)message;
     struct nl_who who;
-    if (server->cluster == NULL) {
-        nl_http_fail_status(request,
-                            &(struct nl_rpc_status){NL_RPC_UNAVAILABLE, "this node is stopping"});
+    if (!find_caller(request, server, &who)) {
         return;
     }
-    nl_auth_who(server, nl_http_token(request), &who);
     Nodelink__V1__Run summary = *reply->run;
     summary.marks.len = 0;  // leaves out `hosts`
     json_t *object = nl_json_run(&summary);
@@ -90,6 +110,10 @@ void nl_http_runs_show(struct nl_http_request *request, void *user) {
 
 void nl_http_runs_results(struct nl_http_request *request, void *user) {
     get_run(request, user, grouped);
+}
+
+void nl_http_runs_batches(struct nl_http_request *request, void *user) {
+    get_run(request, user, batched);
 }
 
 // ---- create ------------------------------------------------------------------

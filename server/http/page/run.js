@@ -11,17 +11,20 @@ import {
   fill,
   follow,
   h,
+  hostList,
   place,
   when,
+  whole,
 } from "./dom.js";
 import { holdNote } from "./hold.js";
 import { keepFresh } from "./live.js";
 import { planFields, planText } from "./plan.js";
 import { results } from "./results.js";
+import { rollout } from "./rollout.js";
 import { runBadge, scheduleLink, summary } from "./runs.js";
 import { table } from "./table.js";
 import { taskColumns } from "./tasks.js";
-import { may } from "./who.js";
+import { may, mayCancel } from "./who.js";
 
 const ASK_MS = 3000;
 const TITLE = 200; // characters
@@ -48,7 +51,8 @@ function details(r) {
   const long = r.cmd.length > TITLE;
   return fields([
     ["Command", long ? h("code", {}, r.cmd) : ""],
-    ["Selector", `${r.selection || "a list of agents"} (${count(hostCount(r), "host")})`],
+    ["Selector", hostList(r.selection || "a list of agents")],
+    ["Hosts", whole(hostCount(r))],
     ["Duration", r.finished_ms ? duration(r.finished_ms - r.created_ms) : elapsed(r.created_ms)],
     ["Current batch", r.batch > 1 && !r.finished_ms ? r.batch : ""],
     ...planFields(r.plan, hostCount(r)),
@@ -100,6 +104,7 @@ export async function run(page) {
   const retryId = newId("web"); // repeating the request after an error starts no second run
   const [top, said, more] = [h("div"), h("div"), h("div")];
   const groups = results(page.signal);
+  const progress = rollout(path, page.signal);
   /** @type {any} */
   let current = null;
   /** @type {any[]} */
@@ -154,7 +159,7 @@ export async function run(page) {
     if (!r.finished_ms)
       return [
         may("run") && h("button", { onclick: change(verb) }, label),
-        may("cancel") &&
+        mayCancel(r) &&
           h("button", { class: "danger", onclick: change("cancel") }, "Cancel\u2026"),
       ];
     if (r.agents.succeeded === hostCount(r)) return null;
@@ -189,6 +194,7 @@ export async function run(page) {
     ]);
     follow(more, r, () => details(r));
     groups.show(reply);
+    await progress.show(reply);
   }
   try {
     await refresh();
@@ -205,6 +211,7 @@ export async function run(page) {
     body: [
       top,
       said,
+      progress.node,
       h(
         "div",
         { class: "bar" },
