@@ -62,7 +62,7 @@ if(TARGET nl_server)
     list(FILTER control EXCLUDE
         REGEX "/control/(authenticate|backup|input|peer_service|upload|watch)\\.c$")
     set(others base/catch_up.c base/defer.c base/download.c base/refusals.c base/scans.c
-        base/topics.c node/sharing.c node/traces.c notify/job.c notify/secrets.c notify/targets.c
+        base/topics.c base/web_url.c node/sharing.c node/traces.c notify/job.c notify/secrets.c notify/targets.c
         base/settings.c base/shared_settings.c output/ends_core.c uploads/id.c)
     list(TRANSFORM others PREPEND ${server}/)
     nl_fuzz_target(fuzz_control
