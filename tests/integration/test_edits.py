@@ -300,6 +300,27 @@ def test_a_host_without_a_copy_is_shown_with_that_cause(c: Cluster, tmp_path: pa
     assert run_now(c, "s", agent=2) == "new"
 
 
+def test_can_gives_the_same_answer_as_job_run(c: Cluster) -> None:
+    do(c, "agent", "label", "a1", "team=web")
+    jobs = {"anywhere": {}, "elsewhere": {"selection": "a2"}, "as": {"as_user": "nobody"}}
+    apply(c, {"jobs": [{"name": name, "argv": ["echo", name], **x} for name, x in jobs.items()],
+              "roles": [{"name": "web", "verbs": ["run"], "labels": {"team": "web"}},
+                        {"name": "jobs", "verbs": ["run"], "jobs": [*jobs, "missing"]},
+                        {"name": "argv", "verbs": ["run"], "argv": ["echo", "anywhere"]}],
+              "users": [{"name": name, "roles": [name]} for name in ("web", "jobs", "argv")]})
+    for user in "web", "jobs", "argv":
+        token = login(c, user)
+        for job in *jobs, "missing":
+            can = c.nl("can", "run", "a1", "--job", job, **token)
+            run = c.nl("job", "run", job, "a1", **token)
+            expected = (0, 0) if job == "anywhere" else (1, 125)
+            assert (can.returncode, run.returncode) == expected, (user, job, can, run)
+            assert user != "web" or "a2" not in can.stdout  # the selector of a hidden job
+    assert "not for a1" in c.nl("can", "run", "a1", "--job", "elsewhere").stdout
+    do(c, "can", "run", "--job", "elsewhere")
+    do(c, "agent", "label", "a1", "team-")
+
+
 def test_no_definition_ends_a_hold(tmp_path: pathlib.Path) -> None:
     cases = {"same": {}, "changed": {"selection": "a1"}, "resumed": {"paused": False},
              "both": {"selection": "a1", "paused": False}, "paused": {"paused": True},

@@ -1,6 +1,7 @@
 // ControlService: users, their roles and tokens. Only the SHA-256 of a token's secret goes into the
 // log.
 #include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -8,6 +9,7 @@
 #include "common/base/crypto.h"
 #include "common/base/err.h"
 #include "common/base/log.h"
+#include "common/base/text.h"
 #include "common/proto/messages.h"
 #include "common/proto/runs.h"
 #include "common/tls/join_token.h"
@@ -17,6 +19,8 @@
 #include "server/control/config/prepare.h"
 #include "server/control/config/restrictions.h"
 #include "server/control/control.h"
+#include "server/control/job_call.h"
+#include "server/jobs/job_access.h"
 #include "server/jobs/selection.h"
 
 enum { VERBS_MAX = 32, INVITATION_DEFAULT_MS = 86400000 };
@@ -27,6 +31,21 @@ static const struct nl_state *state_of(const struct nl_control_op *op) {
 
 // ---- who am I ------------------------------------------------------------------
 
+// The checks that a submission of the job must pass in addition to those of the roles.
+static bool job_allows(const struct nl_state *state, const struct nl_who *who,
+                       const Nodelink__V1__WhoAmIRequest *request, char why[NL_ACCESS_WHY]) {
+    const Nodelink__V1__JobSet *job = nl_state_job(state, request->job);
+    if (job == NULL) {
+        snprintf(why, NL_ACCESS_WHY, "no job is called %.64s; see nodelink job list", request->job);
+        nl_text_utf8_mend(why);  // truncation may have split a character
+        return false;
+    }
+    size_t n_agents = request->agent_id[0] != '\0' ? 1 : 0;
+    snprintf(why, NL_ACCESS_WHY, "this node is out of memory");
+    return !nl_job_is_hidden(state, who, job, NULL, why) &&
+           nl_job_check_agents(state, who, job, &request->agent_id, n_agents, why) == NL_OK;
+}
+
 static void answer_wish(struct nl_control_op *op, const struct nl_who *who,
                         Nodelink__V1__WhoAmIReply *reply, char why[NL_ACCESS_WHY]) {
     const Nodelink__V1__WhoAmIRequest *request = (const void *)op->request;
@@ -35,11 +54,18 @@ static void answer_wish(struct nl_control_op *op, const struct nl_who *who,
     const char *role = NULL;
     spec.n_argv = request->n_argv;
     spec.argv = request->argv;
+    bool runs_job = request->job[0] != '\0' && strcmp(request->verb, "run") == 0;
+    const Nodelink__V1__JobSet *job = runs_job ? nl_state_job(state_of(op), request->job) : NULL;
+    if (job != NULL) {
+        spec = *job->spec;
+        wish.host_user = request->host_user[0] != '\0' ? request->host_user : NULL;
+    }
     spec.job = request->job;
     wish.spec = request->n_argv > 0 || request->job[0] != '\0' ? &spec : NULL;
     wish.agent = request->agent_id[0] != '\0' ? request->agent_id : NULL;
-    reply->allowed = nl_access_allows(state_of(op), who, &wish, &role, why);
-    reply->role = nl_message_text(role);
+    reply->allowed = nl_access_allows(state_of(op), who, &wish, &role, why) &&
+                     (!runs_job || job_allows(state_of(op), who, request, why));
+    reply->role = nl_message_text(reply->allowed ? role : NULL);
     reply->why = nl_message_text(reply->allowed ? NULL : why);
 }
 
