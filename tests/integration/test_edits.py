@@ -321,6 +321,24 @@ def test_can_gives_the_same_answer_as_job_run(c: Cluster) -> None:
     do(c, "agent", "label", "a1", "team-")
 
 
+def test_no_old_secret_stays_in_a_health_check(c: Cluster) -> None:
+    for name in "edited", "applied":
+        do(c, "schedule", "add", name, "a1", "--every", "1h", "--secret", "db=-",
+           "--verify", 'grep -q new "$NODELINK_SECRETS/db"', "--", "echo ran", input="old")
+    assert changes(c, "schedule", "edit", "edited", "--unset", "spec.secrets") == {
+        "spec.secrets.names": None, "verify.secrets.names": None}
+
+    files = c.json("export", "schedules")
+    del files["schedules"][0]["spec"]["secrets"]
+    assert apply(c, files) == ["update schedule applied"]
+    next_ms = record(c, "applied").next_ms
+    do(c, "secret", "rotate", "db", "-", "--schedule", "applied", input="new")
+    assert c.json("export", "schedules") == files and record(c, "applied").next_ms == next_ms
+    assert run_now(c, "applied") == "ran\n"
+    wait_for("a passed health check",
+             lambda: c.json("schedule", "show", "applied")["health"]["last_success_ms"])
+
+
 def test_no_definition_ends_a_hold(tmp_path: pathlib.Path) -> None:
     cases = {"same": {}, "changed": {"selection": "a1"}, "resumed": {"paused": False},
              "both": {"selection": "a1", "paused": False}, "paused": {"paused": True},

@@ -113,6 +113,15 @@ static int add_secrets(struct nl_cli *cli, const struct nl_arg_list *given,
     return rc;
 }
 
+// The verify command has its own copy of the command's secrets, which is removed with them.
+static void follow_removed_secrets(const struct nl_fields *fields,
+                                   const Nodelink__V1__ScheduleRecord *stored) {
+    if (stored->schedule->plan->spec->secrets != NULL &&
+        json_array_size(nl_field_get(fields, "spec.secrets.names")) == 0) {
+        json_object_del(nl_field_get(fields, "verify"), "secrets");
+    }
+}
+
 static int save(const struct nl_cli *cli, enum nl_kind kind, const char *name, const Change *change,
                 bool dry_run) {
     int rc = NL_EXIT_OK;
@@ -149,6 +158,9 @@ static int edit(struct nl_cli *cli, enum nl_kind kind, const ProtobufCMessage *r
     int rc = fields.schema != NULL && fields.definition != NULL
                  ? nl_edit_apply_flags(&fields, flags, operands)
                  : nl_cli_usage(cli, "out of memory");
+    if (rc == NL_EXIT_OK && kind == NL_KIND_SCHEDULE) {
+        follow_removed_secrets(&fields, (const void *)record);
+    }
     if (rc == NL_EXIT_OK) {
         rc = nl_edit_parse(cli, kind, fields.definition,
                            o->if_revision != NULL ? o->if_revision : revision, &change);

@@ -57,6 +57,21 @@ static bool contains(const char *const *texts, size_t n, const char *text) {
     return n > 0;
 }
 
+static bool has_secret(const Nodelink__V1__TaskSpec *spec, const char *name) {
+    return spec != NULL && spec->secrets != NULL &&
+           contains((const char *const *)spec->secrets->names, spec->secrets->n_names, name);
+}
+
+// Of a chosen schedule. If its command has none, they are those of its health check.
+static const Nodelink__V1__Secrets *secrets_of(const Record *record) {
+    const Nodelink__V1__RunPlan *plan = record->schedule->plan;
+    if (plan->spec->secrets != NULL) {
+        return plan->spec->secrets;
+    }
+    return plan->verify != NULL && plan->verify->secrets != NULL ? plan->verify->secrets
+                                                                 : plan->check->secrets;
+}
+
 static int read_values(struct rotation *r, const char *file) {
     const struct nl_arg_list *others = &r->o->others;
     struct nl_arg_list all = {(const char **)calloc(others->count + 1, sizeof(char *)),
@@ -85,8 +100,10 @@ static bool is_chosen(const struct rotation *r, const Record *record) {
     bool of_owner = owner == NULL ||
                     (!record->owner_removed && (strcmp(spec->submitted_by, owner) == 0 ||
                                                 nl_user_names_match(spec->submitted_by, owner)));
-    return of_owner && spec->secrets != NULL &&
-           contains((const char *const *)spec->secrets->names, spec->secrets->n_names, r->name) &&
+    const Nodelink__V1__RunPlan *plan = record->schedule->plan;
+    bool uses = has_secret(spec, r->name) || has_secret(plan->verify, r->name) ||
+                has_secret(plan->check, r->name);
+    return of_owner && uses &&
            (names->count == 0 || contains(names->items, names->count, record->name));
 }
 
@@ -131,14 +148,20 @@ static int choose(struct rotation *r, const Nodelink__V1__ListSchedulesReply *al
 static int prepare(const struct rotation *r, struct step *step) {
     const Record *record = step->record;
     const Nodelink__V1__TaskSpec *verify = record->schedule->plan->verify;
-    const char *missing = nl_run_secret_missing(r->secrets, spec_of(record)->secrets);
+    if (has_secret(record->schedule->plan->check, r->name)) {
+        return nl_cli_usage(r->cli,
+                            "schedule %s has the secret %s in its check, which this command cannot "
+                            "change; save the schedule again through the API. Nothing was changed",
+                            record->name, r->name);
+    }
+    const char *missing = nl_run_secret_missing(r->secrets, secrets_of(record));
     if (missing != NULL) {
         return nl_cli_usage(r->cli,
                             "schedule %s also has the secret %s, and they are encrypted together; "
                             "add --secret %s=FILE. Nothing was changed",
                             record->name, missing, missing);
     }
-    struct nl_run_secrets *own = nl_run_secrets_pick(r->secrets, spec_of(record)->secrets);
+    struct nl_run_secrets *own = nl_run_secrets_pick(r->secrets, secrets_of(record));
     json_t *definition = nl_edit_definition(NL_KIND_SCHEDULE, &record->base);
     char revision[NL_REVISION_SIZE];
     nl_revision(&record->base, revision);
@@ -148,6 +171,11 @@ static int prepare(const struct rotation *r, struct step *step) {
     if (rc == NL_EXIT_OK && step->change != NULL) {
         rc = nl_edit_seal(r->cli, own, verify != NULL && verify->secrets != NULL,
                           step->change->schedule->schedule);
+    }
+    if (rc == NL_EXIT_OK && step->change != NULL && spec_of(record)->secrets == NULL) {
+        Nodelink__V1__TaskSpec *command = step->change->schedule->schedule->plan->spec;
+        protobuf_c_message_free_unpacked(&command->secrets->base, NULL);  // only verify has them
+        command->secrets = NULL;
     }
     json_decref(definition);
     nl_run_secrets_free(own);
