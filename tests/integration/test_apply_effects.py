@@ -230,3 +230,12 @@ def test_the_schedule_of_a_single_sign_on_user_moves_to_a_new_cluster(
         # Old files do not undo the removal of a user.
         do(c, "user", "remove", "ann")
         assert "there is no user ann" in refused(c, export)
+        # Nor do they give the schedule to another person who has the name now.
+        apply(c, {"mappings": [{"name": "ops", "roles": ["operator"]}]})
+        sign_in(c, "ann")
+        do(c, "user", "link", "ann", "--subject", "successor")
+        assert "another identity" in refused(c, export, code=1)
+        do(c, "user", "add", "ann", "--role", "operator")
+        assert "another identity" in refused(c, export, code=1)
+        do(c, "user", "link", "ann", "--subject", "ann")
+        assert apply(c, export) == ["update schedule s"]

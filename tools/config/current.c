@@ -63,6 +63,7 @@ void nl_current_close(struct nl_current *current) {
         json_decref(current->objects[kind]);
     }
     json_decref(current->sso_users);
+    json_decref(current->identities);
     nl_rpc_message_free(current->listed);
     nl_client_free(current->client);
     free(current->user);
@@ -96,8 +97,15 @@ static int by_name(const void *a, const void *b) {
 
 static bool add_sso_user(struct nl_current *current, const Nodelink__V1__User *user) {
     current->sso_users = current->sso_users != NULL ? current->sso_users : json_object();
-    return !user->sso || json_object_set_new(current->sso_users, user->name,
-                                             nl_definition_of_sso_user(user)) == 0;
+    current->identities = current->identities != NULL ? current->identities : json_object();
+    json_t *definition = nl_definition_of_sso_user(user);
+    json_t *identity = json_object_get(definition, "identity");
+    bool ok =
+        definition != NULL &&
+        (identity == NULL || json_object_set(current->identities, user->name, identity) == 0) &&
+        (!user->sso || json_object_set(current->sso_users, user->name, definition) == 0);
+    json_decref(definition);
+    return ok;
 }
 
 bool nl_current_read(struct nl_current *current, enum nl_kind kind) {

@@ -14,6 +14,7 @@ struct nl_current {
     uint32_t feature_version;
     json_t *objects[NL_KINDS];     // name -> definition, sorted by name; NULL: not read
     json_t *sso_users;             // name -> nl_definition_of_sso_user; read with the users
+    json_t *identities;            // name -> identity, of every linked user
     struct nl_client_error error;  // after a function has returned false
     ProtobufCMessage *listed;      // private: the last list, which may have several kinds
     const char *listed_by;

@@ -260,13 +260,24 @@ static bool add_declared(struct nl_plan *plan, const struct nl_declared *object,
     return true;
 }
 
-static bool owns_new_schedule(const char *user, const struct nl_files *files,
-                              const struct nl_current *current) {
+static bool is_owned_by(const json_t *schedule, const char *user) {
+    const char *owner = json_string_value(json_object_get(schedule, "owner"));
+    return owner != NULL && nl_user_names_match(owner, user) &&
+           json_object_get(schedule, "owner_removed") == NULL;
+}
+
+// Whether the files make the user the owner of a schedule that it does not own yet.
+static bool gains_schedule(const char *user, bool only_new, const struct nl_files *files,
+                           const struct nl_current *current) {
     for (size_t i = 0; i < files->n; i++) {
         const Nodelink__V1__SetScheduleRequest *request = files->objects[i].change->schedule;
-        if (request != NULL && request->owner != NULL &&
-            nl_user_names_match(request->owner->user, user) &&
-            json_object_get(current->objects[NL_KIND_SCHEDULE], files->objects[i].name) == NULL) {
+        if (request == NULL || request->owner == NULL ||
+            !nl_user_names_match(request->owner->user, user)) {
+            continue;
+        }
+        const json_t *stored =
+            json_object_get(current->objects[NL_KIND_SCHEDULE], files->objects[i].name);
+        if (stored == NULL || (!only_new && !is_owned_by(stored, user))) {
             return true;
         }
     }
@@ -279,18 +290,17 @@ static bool add_sso_user(struct nl_plan *plan, const struct nl_declared *user,
                          const struct nl_files *files, struct nl_current *current) {
     const char *name = stored_name(current, NL_KIND_USER, user->name);
     bool exists = json_object_get(current->objects[NL_KIND_USER], name) != NULL;
-    bool needed = owns_new_schedule(name, files, current);
-    if (needed && !exists) {
+    if (!exists && gains_schedule(name, true, files, current)) {
         return is_declared_once(user, files, current) && add_declared(plan, user, files, current);
     }
     json_t *declared = nl_definition_of_change(NL_KIND_USER, user->change);
     const json_t *stored = json_object_get(current->sso_users, name);
     const json_t *identity = json_object_get(declared, "identity");
-    const json_t *linked = json_object_get(stored, "identity");
+    const json_t *linked = json_object_get(current->identities, name);
     bool is_other = identity != NULL && linked != NULL && !json_equal(identity, linked);
     bool same = json_equal(declared, stored) != 0;
     json_decref(declared);
-    if (is_other && needed) {
+    if (is_other && gains_schedule(name, false, files, current)) {
         current->error = (struct nl_client_error){.code = NL_RPC_INVALID_ARGUMENT};
         snprintf(current->error.text, sizeof current->error.text,
                  "%.100s:%zu: user %.64s is linked to another identity in this cluster; correct "
