@@ -263,6 +263,7 @@ def test_rotation_changes_only_the_secret(c: Cluster, tmp_path: pathlib.Path) ->
     assert "--schedule or --owner" in told(c, *rotate, code=2)
     assert "--secret x=FILE" in told(c, *rotate, "--owner", "ann", code=2)
     assert "no schedule nosuch" in told(c, *rotate, "--schedule", "nosuch", code=1)
+    assert "has the secret x;" in told(c, *rotate, "--schedule", "one", *other, code=2)
     both = ["--schedule", "bobs", "--schedule", "one"]
     assert "administrator" in told(c, *rotate, *both, code=1, **bob)
     assert "two" in do(c, *rotate, "--owner", "ann", *other, "--dry-run")

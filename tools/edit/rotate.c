@@ -145,6 +145,31 @@ static int choose(struct rotation *r, const Nodelink__V1__ListSchedulesReply *al
 
 // ---- checking ----------------------------------------------------------------
 
+static bool is_used(const struct rotation *r, const char *name) {
+    size_t n = r->n;
+    while (n > 0 && !has_secret(spec_of(r->steps[n - 1].record), name) &&
+           !has_secret(r->steps[n - 1].record->schedule->plan->verify, name)) {
+        n--;
+    }
+    return n > 0;
+}
+
+// A misspelled name would leave the intended secret unchanged.
+static int check_other_names(const struct rotation *r) {
+    for (size_t i = 0; i < r->o->others.count; i++) {
+        const char *item = r->o->others.items[i];
+        char name[256];
+        snprintf(name, sizeof name, "%.*s", (int)strcspn(item, "="), item);
+        if (!is_used(r, name)) {
+            return nl_cli_usage(r->cli,
+                                "none of the chosen schedules has the secret %s; correct or remove "
+                                "that --secret. Nothing was changed",
+                                name);
+        }
+    }
+    return NL_EXIT_OK;
+}
+
 static int prepare(const struct rotation *r, struct step *step) {
     const Record *record = step->record;
     const Nodelink__V1__TaskSpec *verify = record->schedule->plan->verify;
@@ -285,6 +310,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     ProtobufCMessage *all =
         rc == NL_EXIT_OK ? nl_cli_call(cli, &call, "list schedules", &rc) : NULL;
     rc = all != NULL ? choose(&r, (const void *)all) : rc;
+    rc = rc == NL_EXIT_OK ? check_other_names(&r) : rc;
     for (size_t i = 0; rc == NL_EXIT_OK && i < r.n; i++) {
         rc = check(&r, &r.steps[i]);
     }
