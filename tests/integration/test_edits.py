@@ -340,6 +340,19 @@ def test_no_old_secret_stays_in_a_health_check(c: Cluster) -> None:
              lambda: c.json("schedule", "show", "applied")["health"]["last_success_ms"])
 
 
+def test_losing_the_own_admin_permission_is_reported(c: Cluster) -> None:
+    config = {"roles": [{"name": "r", "verbs": ["admin"]}],
+              "users": [{"name": "ann", "roles": ["r"]}]}
+    apply(c, config)
+    ann = login(c, "ann")
+    assert "warning" not in told(c, "user", "edit", "ann", "--role", "r,viewer", **ann)
+    for args in (["user", "edit", "ann", "--role", "viewer"],
+                 ["user", "add", "ann", "--role", "viewer"],
+                 ["role", "edit", "r", "--verb", "view"], ["role", "add", "r", "--verb", "view"]):
+        apply(c, config)
+        assert "you no longer have the admin permission" in told(c, *args, **ann)
+
+
 def test_no_definition_ends_a_hold(tmp_path: pathlib.Path) -> None:
     cases = {"same": {}, "changed": {"selection": "a1"}, "resumed": {"paused": False},
              "both": {"selection": "a1", "paused": False}, "paused": {"paused": True},

@@ -7,7 +7,7 @@
 #include "common/term/columns.h"
 #include "common/term/escape.h"
 
-enum { VALUE_COLUMNS = 160 };
+enum { VALUE_COLUMNS = 160, WARNING_TIMEOUT_MS = 2000 };
 
 const struct nl_arg NL_DEFINITION_ARGS[] = {
     {"definition", 0, NL_ARG_BOOL, 0, NULL, NULL, "Print all stored fields and the revision"},
@@ -113,9 +113,36 @@ void nl_definition_confirm(const struct nl_cli *cli, enum nl_kind kind, const ch
     }
 }
 
+// The caller has just changed a user, a role or a mapping, and so had the permission before.
+static void warn_of_lost_admin(const struct nl_cli *cli) {
+    Nodelink__V1__WhoAmIRequest request = NODELINK__V1__WHO_AM_IREQUEST__INIT;
+    const struct nl_client_call call = {.method = "WhoAmI",
+                                        .request = &request.base,
+                                        .repeat = NL_CLIENT_READ,
+                                        .timeout_ms = WARNING_TIMEOUT_MS};
+    struct nl_client *client = nl_client_new(&cli->target);
+    struct nl_client_error ignored;
+    ProtobufCMessage *reply = NULL;
+    request.verb = nl_message_text("admin");
+    if (client != NULL && nl_client_wait(client, &call, &reply, &ignored)) {
+        if (!((const Nodelink__V1__WhoAmIReply *)(const void *)reply)->allowed) {
+            fputs(
+                "nodelink: warning: you no longer have the admin permission; to undo this, ask "
+                "another administrator or use the admin token\n",
+                stderr);
+        }
+        nl_rpc_message_free(reply);
+    }
+    nl_client_free(client);
+}
+
 void nl_definition_result(const struct nl_cli *cli, enum nl_kind kind, const char *name,
                           const Nodelink__V1__EditReport *report, bool dry_run, json_t *value) {
     if (!nl_output_value(cli, nl_json_report(value, report))) {
         nl_definition_confirm(cli, kind, name, report, dry_run);
+    }
+    bool of_access = kind == NL_KIND_USER || kind == NL_KIND_ROLE || kind == NL_KIND_MAPPING;
+    if (of_access && !dry_run && report != NULL && report->existed && report->n_changes > 0) {
+        warn_of_lost_admin(cli);
     }
 }
