@@ -353,6 +353,17 @@ def test_losing_the_own_admin_permission_is_reported(c: Cluster) -> None:
         assert "you no longer have the admin permission" in told(c, *args, **ann)
 
 
+def test_schedule_edit_reports_flags_that_do_not_work_as_expected(c: Cluster) -> None:
+    do(c, "schedule", "add", "s", "a1", "--every", "1h", "--secret", "db=-", "--", "id", input="x")
+    edit = ["schedule", "edit", "s"]
+    assert "only one of" in told(c, *edit, "--every", "2h", "--cron", "* * * * *", code=2)
+    assert "use --owner USER" in told(c, *edit, "--unset", "owner")
+    assert "use --set paused=false" in told(c, *edit, "--unset", "paused")
+    moved = told(c, *edit, "--on", "a1,a2")
+    assert "a2 has no copy" in moved and "a1 has no copy" not in moved
+    assert "no copy" not in told(c, *edit, "--on", "a2", "--secret", "db=-", input="x")
+
+
 def test_no_definition_ends_a_hold(tmp_path: pathlib.Path) -> None:
     cases = {"same": {}, "changed": {"selection": "a1"}, "resumed": {"paused": False},
              "both": {"selection": "a1", "paused": False}, "paused": {"paused": True},

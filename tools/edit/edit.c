@@ -145,6 +145,25 @@ static int save(const struct nl_cli *cli, enum nl_kind kind, const char *name, c
     return rc;
 }
 
+// The stored secrets are encrypted only for the hosts that matched when they were set.
+static void warn_of_hosts_without_secrets(const struct nl_cli *cli,
+                                          const Nodelink__V1__ScheduleRecord *stored,
+                                          const Nodelink__V1__Schedule *edited) {
+    Nodelink__V1__Schedule moved = *stored->schedule;
+    if (moved.plan->spec->secrets == NULL || edited->plan->spec->secrets == NULL ||
+        strcmp(moved.selection, edited->selection) == 0) {
+        return;
+    }
+    moved.selection = edited->selection;
+    json_t *hosts = nl_run_hosts_without_secrets(cli, &moved);
+    for (size_t i = 0; i < json_array_size(hosts); i++) {
+        nl_cli_confirm(
+            cli, "nodelink: warning: %s has no copy of the secrets; use nodelink secret rotate",
+            json_string_value(json_array_get(hosts, i)));
+    }
+    json_decref(hosts);
+}
+
 static int edit(struct nl_cli *cli, enum nl_kind kind, const ProtobufCMessage *record,
                 const struct nl_edit_flag *flags, const struct nl_operands *operands,
                 const struct nl_edit_options *o) {
@@ -175,6 +194,9 @@ static int edit(struct nl_cli *cli, enum nl_kind kind, const ProtobufCMessage *r
         if (rc == NL_EXIT_OK) {
             nl_change_warn(problems, NL_KIND_INFO[kind].name, name);
         }
+        if (rc == NL_EXIT_OK && kind == NL_KIND_SCHEDULE && o->secrets.count == 0) {
+            warn_of_hosts_without_secrets(cli, (const void *)record, change->schedule->schedule);
+        }
         nl_rpc_message_free(problems);
     }
     nl_change_free(change);
@@ -190,6 +212,11 @@ int nl_edit_run(struct nl_cli *cli, enum nl_kind kind, const struct nl_edit_flag
     if (operands->command == NULL && nl_args_typed_beside(operands, NO_FIELDS) == NULL) {
         return nl_cli_usage(cli, "name a field to change; see nodelink %s --help",
                             cli->command->name);
+    }
+    if (nl_args_was_typed(operands, "cron") + nl_args_was_typed(operands, "every") +
+            nl_args_was_typed(operands, "at") >
+        1) {
+        return nl_cli_usage(cli, "give only one of --cron, --every and --at");
     }
     if (options->if_revision != NULL && options->if_revision[0] == '\0') {
         return nl_cli_usage(cli, "--if-revision: the value is empty");

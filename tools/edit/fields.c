@@ -124,6 +124,12 @@ int nl_field_unset(const struct nl_fields *fields, const char *path) {
                        "--%s-file, or change the kind",
                        path, path);
     }
+    if (rc == NL_EXIT_OK && fields->kind == NL_KIND_SCHEDULE &&
+        (strcmp(path, "owner") == 0 || strcmp(path, "paused") == 0)) {
+        nl_cli_confirm(fields->cli,
+                       "nodelink: warning: --unset does not change the field %s; use %s", path,
+                       strcmp(path, "owner") == 0 ? "--owner USER" : "--set paused=false");
+    }
     for (size_t n = rc == NL_EXIT_OK ? resolved.n : 0; n > 0; n--) {
         json_t *parent = value_at(fields, &resolved, n - 1);
         json_object_del(parent, resolved.keys[n - 1]);
