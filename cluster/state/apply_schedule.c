@@ -226,29 +226,66 @@ static bool skips_hosts(const struct nl_state *state, const Record *of) {
            of->schedule->overlap == NODELINK__V1__SCHEDULE__OVERLAP__SKIP_HOST;
 }
 
-// Applies the overlap policy. *ret_why is NULL if a run may start. REPLACE ends the previous run.
-static int make_way(struct nl_apply *a, const Record *of, const char **ret_why) {
+static int replace_run(struct nl_apply *a, const struct nl_run *run) {
+    struct nl_run_rec *rec;
+    int rv = nl_run_edit(a->state, nl_table_find(&a->state->runs, run->id), &rec);
+    return rv == NL_OK ? nl_run_cancel(a, rec, "replaced by the next run") : rv;
+}
+
+// Why an open run other than the latest prevents a new run; or NULL. REPLACE does not cancel the
+// runs of a removed schedule with the same name, because they may belong to another user.
+static const char *earlier_obstacle(const struct nl_state *state, const Record *of, bool replaces,
+                                    char why[NL_RUN_OBSTACLE_WHY]) {
+    const struct nl_run *run = NULL;
+    while ((run = nl_schedule_open_next(state, of->name, run)) != NULL) {
+        bool inherited = run->created_ms < of->created_ms && strcmp(run->id, of->last_run) != 0;
+        if (replaces && !inherited) {
+            continue;
+        }
+        if (run->plan->schedule[0] == '\0') {
+            return "a retry of an earlier run was still active";
+        }
+        snprintf(why, NL_RUN_OBSTACLE_WHY, "the earlier run %s was still active", run->id);
+        return why;
+    }
+    return NULL;
+}
+
+static int replace_all(struct nl_apply *a, const Record *of) {
+    const struct nl_run *run = NULL;
+    int rv = NL_OK;
+    while (rv == NL_OK && (run = nl_schedule_open_next(a->state, of->name, run)) != NULL) {
+        if (run->state != NL_RUN_CANCELLED) {
+            rv = replace_run(a, run);
+            run = NULL;  // the edit may have moved its record
+        }
+    }
+    return rv;
+}
+
+// Applies the overlap policy. *ret_why is NULL if a run may start, and may point to `obstacle`.
+// Before the feature version with plans, only the latest run counts.
+static int make_way(struct nl_apply *a, const Record *of, char obstacle[NL_RUN_OBSTACLE_WHY],
+                    const char **ret_why) {
     const struct nl_run *last =
         of->last_run[0] != '\0' ? nl_state_run(a->state, of->last_run) : NULL;
+    bool last_open = last != NULL && last->finished_ms == 0;
+    bool replaces = of->schedule->overlap == NODELINK__V1__SCHEDULE__OVERLAP__REPLACE;
     *ret_why = NULL;
-    if (last == NULL || last->finished_ms != 0) {
-        last = nl_schedule_open_retry(a->state, of->name);
-    }
-    if (last == NULL || skips_hosts(a->state, of) || nl_schedule_is_trigger(of->schedule) ||
+    if (skips_hosts(a->state, of) || nl_schedule_is_trigger(of->schedule) ||
         of->schedule->overlap == NODELINK__V1__SCHEDULE__OVERLAP__ALLOW) {
         return NL_OK;
     }
-    if (of->schedule->overlap != NODELINK__V1__SCHEDULE__OVERLAP__REPLACE) {
+    if (last_open && !replaces) {
         *ret_why = nl_state_is_safe(a->state) ? "the previous run was still active"
                                               : "the run before was still going on";
-        if (strcmp(last->id, of->last_run) != 0) {
-            *ret_why = "a retry of an earlier run was still active";
-        }
         return NL_OK;
     }
-    struct nl_run_rec *rec;
-    int rv = nl_run_edit(a->state, nl_table_find(&a->state->runs, last->id), &rec);
-    return rv == NL_OK ? nl_run_cancel(a, rec, "replaced by the next run") : rv;
+    if (!nl_state_has_plans(a->state)) {
+        return last_open ? replace_run(a, last) : NL_OK;
+    }
+    *ret_why = earlier_obstacle(a->state, of, replaces, obstacle);
+    return *ret_why == NULL ? replace_all(a, of) : NL_OK;
 }
 
 static int begin(struct nl_apply *a, const Record *of, const Nodelink__V1__ScheduleFire *m,
@@ -268,7 +305,7 @@ static int begin(struct nl_apply *a, const Record *of, const Nodelink__V1__Sched
         plan.firing = of->firings + 1;
         plan.skip_busy = skips_hosts(a->state, of);
     }
-    int rv = make_way(a, of, ret_why);
+    int rv = make_way(a, of, obstacle, ret_why);
     if (rv == NL_OK && *ret_why == NULL && nl_run_plan_ok(&plan) && nl_text_id_ok(m->run_id)) {
         snprintf(run_id, NL_STATE_ID_MAX + 1, "%s", m->run_id);
         if (!m->now && nl_state_is_safe(a->state)) {

@@ -163,11 +163,11 @@ Nodelink__V1__Schedule__Overlap nl_run_overlap(const struct nl_state *state, con
     return record->schedule->overlap;
 }
 
-const struct nl_run *nl_schedule_open_retry(const struct nl_state *state, const char *name) {
-    const struct nl_run *run = NULL;
+const struct nl_run *nl_schedule_open_next(const struct nl_state *state, const char *name,
+                                           const struct nl_run *after) {
+    const struct nl_run *run = after;
     while ((run = nl_state_run_open_next(state, run)) != NULL) {
-        if (run->plan->schedule[0] == '\0' &&
-            strcmp(nl_run_schedule_name(state, run->plan), name) == 0) {
+        if (strcmp(nl_run_schedule_name(state, run->plan), name) == 0) {
             break;
         }
     }
@@ -179,21 +179,18 @@ static bool overlaps(const struct nl_state *state, const Plan *retry,
                      char why[NL_RUN_OBSTACLE_WHY]) {
     Nodelink__V1__Schedule__Overlap overlap = nl_run_overlap(state, retry);
     const char *name = nl_run_schedule_name(state, retry);
-    const struct nl_run *run = NULL;
     if (overlap == NODELINK__V1__SCHEDULE__OVERLAP__ALLOW ||
         overlap == NODELINK__V1__SCHEDULE__OVERLAP__SKIP_HOST) {
         return false;
     }
-    while ((run = nl_state_run_open_next(state, run)) != NULL) {
-        if (strcmp(nl_run_schedule_name(state, run->plan), name) == 0) {
-            snprintf(why, NL_RUN_OBSTACLE_WHY,
-                     "schedule %s allows no overlap, and run %s is still active; wait for that "
-                     "run, or cancel it",
-                     name, run->id);
-            return true;
-        }
+    const struct nl_run *run = nl_schedule_open_next(state, name, NULL);
+    if (run != NULL) {
+        snprintf(why, NL_RUN_OBSTACLE_WHY,
+                 "schedule %s allows no overlap, and run %s is still active; wait for that "
+                 "run, or cancel it",
+                 name, run->id);
     }
-    return false;
+    return run != NULL;
 }
 
 // ---- locks -------------------------------------------------------------------

@@ -24,8 +24,10 @@ const char *nl_run_schedule_name(const struct nl_state *state, const Nodelink__V
 // The overlap policy of that schedule; ALLOW if there is none.
 Nodelink__V1__Schedule__Overlap nl_run_overlap(const struct nl_state *state,
                                                const Nodelink__V1__RunPlan *plan);
-// An open retry of one of the schedule's runs, or NULL.
-const struct nl_run *nl_schedule_open_retry(const struct nl_state *state, const char *name);
+// The next open run or retry of a schedule with this name, even if that schedule was removed.
+// `after` is NULL for the first. Returns NULL at the end.
+const struct nl_run *nl_schedule_open_next(const struct nl_state *state, const char *name,
+                                           const struct nl_run *after);
 
 // Whether a run with this plan may start now. *ret is NL_OUTCOME_OK, or NL_OUTCOME_LOCKED or
 // NL_OUTCOME_RETRIED with a reason in `why`. NL_ENOMEM.

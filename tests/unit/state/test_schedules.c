@@ -230,6 +230,60 @@ static void test_retries_follow_the_overlap_policy(void **state) {
     }
 }
 
+// Leaves two open runs of the schedule, and a later one that has ended.
+static void open_with_earlier_runs(struct fx *fx) {
+    fx_open(fx, NULL);
+    fx_agent(fx, "a1");
+    fx_expect(set(fx, NODELINK__V1__SCHEDULE__OVERLAP__ALLOW), NL_OUTCOME_OK);
+    for (uint64_t i = 0; i < 3; i++) {
+        fx_expect(fire(fx, fire_at(fx, FIRST + i * MINUTE)), NL_OUTCOME_OK);
+    }
+    end(fx, "nightly-12-1");
+}
+
+static void test_a_changed_policy_covers_all_open_runs(void **state) {
+    (void)state;
+    for (int replaces = 0; replaces <= 1; replaces++) {
+        struct fx fx;
+        open_with_earlier_runs(&fx);
+        fx_expect(set(&fx, replaces ? NODELINK__V1__SCHEDULE__OVERLAP__REPLACE
+                                    : NODELINK__V1__SCHEDULE__OVERLAP__FORBID),
+                  NL_OUTCOME_OK);
+        fx_expect(fire(&fx, fire_at(&fx, FIRST + 3 * MINUTE)), NL_OUTCOME_OK);
+        assert_int_equal(nl_state_run(fx.state, "nightly-13") != NULL, replaces);
+        assert_int_equal(nl_state_task(fx.state, "nightly-10-1")->cancel_requested, replaces);
+        assert_int_equal(nl_state_task(fx.state, "nightly-11-1")->cancel_requested, replaces);
+        fx_close(&fx);
+    }
+}
+
+static void test_a_new_schedule_waits_for_the_runs_of_a_removed_one(void **state) {
+    (void)state;
+    const Nodelink__V1__Schedule__Overlap policies[] = {NODELINK__V1__SCHEDULE__OVERLAP__FORBID,
+                                                        NODELINK__V1__SCHEDULE__OVERLAP__REPLACE};
+    for (size_t i = 0; i < sizeof policies / sizeof *policies; i++) {
+        struct fx fx;
+        open_with_earlier_runs(&fx);
+        end(&fx, "nightly-10-1");
+        fx.time_ms += 1;
+        fx_expect(change(&fx, NODELINK__V1__SCHEDULE_CHANGE__VERB__REMOVE, 0), NL_OUTCOME_OK);
+        fx_expect(set(&fx, policies[i]), NL_OUTCOME_OK);
+        Nodelink__V1__ScheduleFire m = fire_at(&fx, FIRST);
+        m.run_id = (char *)"refused";
+        fx_expect(fire(&fx, m), NL_OUTCOME_OK);
+        assert_null(nl_state_run(fx.state, "refused"));
+        assert_string_equal(record_of(&fx)->last_reason,
+                            "the earlier run nightly-11 was still active");
+        assert_false(nl_state_task(fx.state, "nightly-11-1")->cancel_requested);
+        end(&fx, "nightly-11-1");
+        m = fire_at(&fx, FIRST + MINUTE);
+        m.run_id = (char *)"started";
+        fx_expect(fire(&fx, m), NL_OUTCOME_OK);
+        assert_non_null(nl_state_run(fx.state, "started"));
+        fx_close(&fx);
+    }
+}
+
 static void test_paused_it_fires_not(void **state) {
     (void)state;
     struct fx fx;
@@ -448,6 +502,8 @@ int main(void) {
         cmocka_unit_test(test_the_latest_results_are_kept),
         cmocka_unit_test(test_what_a_run_that_goes_on_means),
         cmocka_unit_test(test_retries_follow_the_overlap_policy),
+        cmocka_unit_test(test_a_changed_policy_covers_all_open_runs),
+        cmocka_unit_test(test_a_new_schedule_waits_for_the_runs_of_a_removed_one),
         cmocka_unit_test(test_paused_it_fires_not),
         cmocka_unit_test(test_nobody_to_run_on_is_said),
         cmocka_unit_test(test_one_time_needs_nodes_that_know_it),
