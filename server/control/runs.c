@@ -448,6 +448,26 @@ static int find_agents(struct planning *p) {
     return nl_job_check_agents(p->state, &p->who, p->job, p->plan.agents, p->plan.n_agents, p->why);
 }
 
+// An older client builds a retry from the fields that it knows, and so drops the newer rules.
+static int check_rules_kept(struct planning *p) {
+    const struct nl_run *retried = nl_state_run(p->state, p->plan.retry_of);
+    if (retried == NULL || p->request.with_plan) {
+        return NL_OK;
+    }
+    for (const struct nl_plan_field *f = NL_PLAN_FIELDS; f->name != NULL; f++) {
+        if (nl_plan_is_rule(f) && f->version >= NL_PLAN_VERSION &&
+            nl_message_has(&retried->plan->base, f->name) &&
+            !nl_message_has(&p->rollout.made.plan.base, f->name)) {
+            snprintf(p->why, sizeof p->why,
+                     "run %s has the rule '%s', which this client would drop; upgrade nodelink, "
+                     "or set with_plan in the request",
+                     retried->id, f->api_name);
+            return NL_EINVAL;
+        }
+    }
+    return NL_OK;
+}
+
 static int make_plan(struct planning *p) {
     const struct nl_rollout_request request = {
         .plan = &p->plan, .who = &p->who, .existing = p->existing};
@@ -462,7 +482,8 @@ static int make_plan(struct planning *p) {
         return rv;
     }
     p->request.plan = &p->rollout.made.plan;
-    return note_problem(p, nl_run_plan_problem(p->request.plan));
+    rv = check_rules_kept(p);
+    return rv == NL_OK ? note_problem(p, nl_run_plan_problem(p->request.plan)) : rv;
 }
 
 static void plan_and_begin(struct nl_server *server, struct nl_rpc_call *call,

@@ -155,7 +155,7 @@ static void create(struct nl_http_request *request, struct nl_server *server,
     bool dry_run = false;
     if (nl_http_query_bool(request, "dry-run", &dry_run)) {
         m->dry_run = dry_run;
-        m->with_plan = m->plan->spec->job[0] != '\0';
+        m->with_plan = m->plan->spec->job[0] != '\0' || m->plan->retry_of[0] != '\0';
         nl_http_call(request, server, "CreateRun", &m->base, dry_run ? previewed : begun);
     }
 }

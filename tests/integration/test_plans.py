@@ -7,9 +7,10 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+import grpc
 import pytest
 
-from harness import Cluster, new_id, wait_for
+from harness import Cluster, new_id, stubs, wait_for
 from http_client import Api
 from test_http_on_call import ok, results, retry, stored_plan
 from test_rollouts import run, until
@@ -314,3 +315,15 @@ def test_the_checks_of_a_retry_follow_its_command(fleet: Cluster, api: Api) -> N
     _, again, _ = run(fleet, "--retry-failed", first["id"], "-e", "A=2", "--cwd", "/usr")
     plan = stored_plan(fleet, again["run"])
     assert (plan.verify.env, plan.verify.working_dir, plan.wait_paused) == (["A=2"], "/", True)
+
+
+@pytest.mark.parametrize("flag, field", [("--lock", "lock"), ("--batch-by", "batch_by")])
+def test_an_older_client_cannot_drop_rules_in_a_retry(fleet: Cluster, api: Api, flag: str,
+                                                      field: str) -> None:
+    _, first, _ = run(fleet, "a1", flag, "rack", "--", "false")
+    plan = {"agents": ["a1"], "spec": {"cmd": "false"}, "retry_of": first["run"]}
+    control, channel = fleet.stub("n1")
+    with channel, pytest.raises(grpc.RpcError, match=f"'{field}', which this client would drop"):
+        control.CreateRun(stubs()["control"].CreateRunRequest(plan=plan))
+    results(api, api.ask("POST", "/v1/runs", plan).json()["id"])
+    ok(fleet, "run", "--retry-failed", first["run"], flag, "", "--", "true")
