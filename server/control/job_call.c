@@ -14,34 +14,59 @@
 
 typedef Nodelink__V1__TaskSpec Spec;
 
-// Refuses, by name, agents that the job is not for. Unknown agents are reported by the submission.
-int nl_job_check_agents(const struct nl_state *state, const struct nl_who *who,
-                        const Nodelink__V1__JobSet *job, char *const *agents, size_t n,
-                        char why[NL_SAVED_JOB_WHY]) {
-    struct nl_selector *choose;
+// Unknown agents are reported by the submission.
+static bool is_for(const struct nl_state *state, const struct nl_who *who,
+                   const Nodelink__V1__JobSet *job, struct nl_selector *choose, const char *id,
+                   char why[NL_SAVED_JOB_WHY]) {
+    const struct nl_agent *agent = nl_state_agent(state, id);
     char untrusted[NL_SELECTOR_TRUST_WHY];
     Spec spec = *job->spec;
     spec.job = job->name;
+    if (agent != NULL && !nl_selection_takes(choose, agent)) {
+        snprintf(why, NL_SAVED_JOB_WHY, "not allowed: job %s is for agents '%.200s', not for %s",
+                 job->name, job->selection, agent->id);
+        return false;
+    }
+    if (agent != NULL && !nl_selection_trusts(state, who, &spec, choose, agent, untrusted)) {
+        snprintf(why, NL_SAVED_JOB_WHY, "not allowed: %.490s", untrusted);
+        nl_text_utf8_mend(why);  // truncation may have split a character
+        return false;
+    }
+    return true;
+}
+
+// Finds the first agent for which is_for() returns `wanted`. *ret is `n` if there is none.
+static int find_agent(const struct nl_state *state, const struct nl_who *who,
+                      const Nodelink__V1__JobSet *job, char *const *agents, size_t n, bool wanted,
+                      size_t *ret, char why[NL_SAVED_JOB_WHY]) {
+    struct nl_selector *choose;
+    *ret = 0;
     if (job->selection[0] == '\0') {
+        *ret = wanted ? 0 : n;
         return NL_OK;
     }
     int rv = nl_selection_read(state, job->selection, &choose, why, NL_SAVED_JOB_WHY);
-    for (size_t i = 0; rv == NL_OK && i < n; i++) {
-        const struct nl_agent *agent = nl_state_agent(state, agents[i]);
-        if (agent != NULL && !nl_selection_takes(choose, agent)) {
-            snprintf(why, NL_SAVED_JOB_WHY,
-                     "not allowed: job %s is for agents '%.200s', not for %s", job->name,
-                     job->selection, agent->id);
-            rv = NL_EPERM;
-        } else if (agent != NULL &&
-                   !nl_selection_trusts(state, who, &spec, choose, agent, untrusted)) {
-            snprintf(why, NL_SAVED_JOB_WHY, "not allowed: %.490s", untrusted);
-            nl_text_utf8_mend(why);  // truncation may have split a character
-            rv = NL_EPERM;
-        }
+    while (rv == NL_OK && *ret < n &&
+           is_for(state, who, job, choose, agents[*ret], why) != wanted) {
+        ++*ret;
     }
     nl_selector_free(choose);
     return rv;
+}
+
+int nl_job_check_agents(const struct nl_state *state, const struct nl_who *who,
+                        const Nodelink__V1__JobSet *job, char *const *agents, size_t n,
+                        char why[NL_SAVED_JOB_WHY]) {
+    size_t refused;
+    int rv = find_agent(state, who, job, agents, n, false, &refused, why);
+    return rv == NL_OK && refused < n ? NL_EPERM : rv;
+}
+
+int nl_job_first_agent(const struct nl_state *state, const struct nl_who *who,
+                       const Nodelink__V1__JobSet *job, char *const *agents, size_t n, size_t *ret,
+                       char why[NL_SAVED_JOB_WHY]) {
+    int rv = find_agent(state, who, job, agents, n, true, ret, why);
+    return rv == NL_OK && *ret == n ? NL_EPERM : rv;
 }
 
 // Returns an owned copy of the request with this spec. NULL: no memory.

@@ -9,6 +9,11 @@
 int nl_job_check_agents(const struct nl_state *state, const struct nl_who *who,
                         const Nodelink__V1__JobSet *job, char *const *agents, size_t n,
                         char why[NL_SAVED_JOB_WHY]);
+// The index of the first of these agents that the job may run on. Fails in the same way if there is
+// none.
+int nl_job_first_agent(const struct nl_state *state, const struct nl_who *who,
+                       const Nodelink__V1__JobSet *job, char *const *agents, size_t n, size_t *ret,
+                       char why[NL_SAVED_JOB_WHY]);
 
 // Handles a SubmitTaskRequest whose spec names a job. Once this node has caught up, fills in the
 // job's command and calls `serve` as for any other request. On failure, ends the call. After this

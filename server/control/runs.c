@@ -429,6 +429,29 @@ static int use_selection(struct planning *p) {
     return rv;
 }
 
+// In such a retry, a host that has left the job fails at its start, and the other hosts still run.
+static bool retries_job(const struct planning *p) {
+    const struct nl_run *retried = nl_state_run(p->state, p->plan.retry_of);
+    return p->job != NULL && retried != NULL && p->request.selection[0] == '\0' &&
+           strcmp(retried->plan->spec->job, p->job->name) == 0 && nl_state_has_plans(p->state);
+}
+
+// The host of a check is not tested at its start, so the default must be a host of the job.
+static int check_job_retry(struct planning *p) {
+    Nodelink__V1__RunPlan *plan = &p->rollout.made.plan;
+    const Nodelink__V1__TaskSpec *check = p->plan.check;
+    size_t first;
+    if (check == NULL && p->job->rollout != NULL) {
+        check = p->job->rollout->check;
+    }
+    int rv =
+        nl_job_first_agent(p->state, &p->who, p->job, plan->agents, plan->n_agents, &first, p->why);
+    if (rv == NL_OK && check != NULL && check->agent_id[0] == '\0') {
+        plan->check->agent_id = plan->agents[first];
+    }
+    return rv;
+}
+
 static int find_agents(struct planning *p) {
     if (nl_job_is_hidden(p->state, &p->who, p->job, NULL, p->why)) {
         return NL_EPERM;
@@ -444,6 +467,9 @@ static int find_agents(struct planning *p) {
         return note_problem(p,
                             "the job has rollout rules, which this client cannot follow; upgrade "
                             "nodelink, or set with_plan in the request");
+    }
+    if (retries_job(p)) {
+        return NL_OK;
     }
     return nl_job_check_agents(p->state, &p->who, p->job, p->plan.agents, p->plan.n_agents, p->why);
 }
@@ -483,6 +509,7 @@ static int make_plan(struct planning *p) {
     }
     p->request.plan = &p->rollout.made.plan;
     rv = check_rules_kept(p);
+    rv = rv == NL_OK && retries_job(p) ? check_job_retry(p) : rv;
     return rv == NL_OK ? note_problem(p, nl_run_plan_problem(p->request.plan)) : rv;
 }
 

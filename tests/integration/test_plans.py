@@ -327,3 +327,17 @@ def test_an_older_client_cannot_drop_rules_in_a_retry(fleet: Cluster, api: Api, 
         control.CreateRun(stubs()["control"].CreateRunRequest(plan=plan))
     results(api, api.ask("POST", "/v1/runs", plan).json()["id"])
     ok(fleet, "run", "--retry-failed", first["run"], flag, "", "--", "true")
+
+
+def test_a_retry_fails_only_on_the_host_that_left_the_job(fleet: Cluster, tmp_path: Path) -> None:
+    note = "echo $NODELINK_AGENT_ID >>"
+    ok(fleet, "job", "set", "narrowed", "--on", "a[1-3]", "--batch", 1, "--cwd", tmp_path,
+       "--check", f"{note}checked", "--", "false")
+    env = job_only(fleet, "narrowed")
+    first = json.loads(fleet.nl("job", "run", "narrowed", "-o", "json", env=env).stdout)["run"]
+    (tmp_path / "checked").unlink()
+    ok(fleet, "job", "edit", "narrowed", "--on", "a2,a3", "--", f"{note}ran")
+    assert "no longer matches" in refused(fleet, "run", "--retry-failed", first, env=env)
+    assert (tmp_path / "ran").read_text().split() == ["a2", "a3"]
+    assert set((tmp_path / "checked").read_text().split()) == {"a2"}
+    assert "not for a1" in refused(fleet, "run", "--retry-failed", first, env=env)
