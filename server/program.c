@@ -9,6 +9,7 @@
 #include <string.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "common/base/err.h"
@@ -453,13 +454,33 @@ static void on_ready(void *user) {
     }
 }
 
+// libraft reports most failed writes as a plain I/O error, so the file system is asked.
+static bool is_disk_full(const char *dir) {
+    enum { BYTES_MIN = 64 << 20, INODES_MIN = 8 };
+    struct statvfs fs;
+    if (statvfs(dir, &fs) != 0) {
+        return false;
+    }
+    return (uint64_t)fs.f_bavail * fs.f_frsize < BYTES_MIN ||
+           (fs.f_files != 0 && fs.f_favail < INODES_MIN);
+}
+
+static int exit_code_of_open(const struct nl_program *p, int rv) {
+    if (rv == NL_ECLOSED) {
+        return NL_EXIT_USAGE;  // the node was removed, so a restart cannot succeed
+    }
+    if ((rv == NL_EIO || rv == NL_EFULL) && is_disk_full(p->settings.data_dir)) {
+        return NL_EXIT_TEMPORARY;
+    }
+    return NL_EXIT_FAILURE;
+}
+
 int nl_program_open(struct nl_program *p) {
     char text[NL_SERVER_TEXT_MAX];
     int rv = nl_server_open(&p->loop, &p->settings, p->secret, on_ready, p, &p->server, text,
                             sizeof text);
     if (rv != NL_OK) {
-        // A service that is started again and again would never get further with such a directory.
-        return complain(rv == NL_ECLOSED ? NL_EXIT_USAGE : NL_EXIT_FAILURE, text);
+        return complain(exit_code_of_open(p, rv), text);
     }
     log_listening(&p->settings);
     nl_log(NL_LOG_INFO, "node", "serving", "version", NL_VERSION, "cluster",

@@ -9,7 +9,8 @@ enum {
     NL_EXIT_OK = 0,
     NL_EXIT_FAILURE = 1,  // port in use, foreign or corrupt directory
     NL_EXIT_USAGE = 2,    // command line or configuration
-    // 3 and 4: see on_fatal in server.c
+    // A running node exits with 3 or 4: see on_fatal in server.c.
+    NL_EXIT_TEMPORARY = 4,  // a problem that may pass, such as a full disk
 };
 
 struct nl_program {

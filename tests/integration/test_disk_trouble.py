@@ -9,6 +9,7 @@ import pytest
 
 from harness import Cluster, adopted
 from test_guards import FAILS, HANGS, Inject, SmallDisk, back_to_health, needs_mount
+from test_start import config_of, start
 
 UNIT = pathlib.Path(__file__).parents[2] / "deploy" / "nodelinkd.service.in"
 
@@ -44,3 +45,19 @@ def test_backup_on_a_full_disk(tmp_path: pathlib.Path, monkeypatch: pytest.Monke
             disk.leave(32 << 20)  # too little for writes, but enough for a backup
             r = cluster.nl("backup", tmp_path / "backup")
             assert r.returncode == 0, r.stderr
+
+
+@needs_mount
+@pytest.mark.slow
+def test_start_on_a_full_disk(tmp_path: pathlib.Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "disk").mkdir()
+    with SmallDisk(tmp_path / "disk") as disk:
+        monkeypatch.setattr(tempfile, "tempdir", str(disk.dir))
+        with Cluster(nodes=1, agents=0) as cluster:
+            cluster.kill("n1")
+            disk.leave(0)
+            r = start("--config", config_of(cluster, "n1"))
+            disk.clear()
+            assert r.returncode == 4 and "stopped at once" not in r.stderr, r.stderr
+            cluster.start("n1")
+            cluster.wait_healthy()
