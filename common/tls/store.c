@@ -63,7 +63,9 @@ int nl_tls_store_put(const char *path, const char *pem, char *text, size_t size)
     }
     int rv = nl_fs_mkdirs(store, 0700);
     rv = rv == NL_OK ? nl_fs_write_atomic(stored, pem, strlen(pem), 0600) : rv;
-    if (rv != NL_OK) {
+    if (rv == NL_EFULL) {
+        snprintf(text, size, "can't write to %s: the disk is full. Free some space", store);
+    } else if (rv != NL_OK) {
         snprintf(text, size,
                  "can't write to %s: %s. Create that directory, owned by the node's user", store,
                  nl_strerror(rv));
