@@ -2,10 +2,11 @@
 
 import pathlib
 import shutil
+import subprocess
 
 import pytest
 
-from harness import Cluster, Evidence, alive, wait_for
+from harness import SLOW, Cluster, Evidence, alive, wait_for
 from test_guards import log_of, others
 from test_runs import show, wait_run
 from test_start import data_dir
@@ -95,3 +96,25 @@ def test_follower_catches_up() -> None:
         cluster.verify()
         assert "a node lost entries" in log_of(cluster, leader)
         assert cluster.json("hold", "list")["count"] == 0
+
+
+@pytest.mark.slow
+def test_waiting_client_reports_the_hold(tmp_path: pathlib.Path) -> None:
+    errors = tmp_path / "stderr"
+    with Cluster(nodes=1, agents=1) as cluster, errors.open("w") as stderr:
+        snapshot(cluster, "n1")
+        cluster.wait_task(cluster.submit("a1", "true"))
+        cluster.kill("a1")
+        revert(cluster, "n1")
+        client = subprocess.Popen(
+            [cluster.bin / "nodelink", "run", "a1", "--wait-for-agent", "1h", "--", "true"],
+            env=cluster.env, stdin=subprocess.DEVNULL, stderr=stderr)
+        try:
+            wait_for("the task waits", lambda: cluster.json("task", "list"))
+            cluster.start("a1")
+            wait_for("the client reports it", lambda: "is on hold" in errors.read_text())
+            cluster.json("hold", "release")
+            assert client.wait(timeout=30 * SLOW) == 0
+        finally:
+            client.kill()
+            client.wait()

@@ -173,8 +173,23 @@ void nl_run_disconnected_watch(struct nl_run_disconnected *a, Nodelink__V1__Task
     look_in(a, state == NODELINK__V1__TASK_STATE__TASK_PENDING ? 0 : LOOK_MS);
 }
 
-void nl_run_disconnected_task(struct nl_run_disconnected *a, Nodelink__V1__TaskState state) {
-    if (state > NODELINK__V1__TASK_STATE__TASK_DISPATCHED) {
+static void report_hold(struct nl_run_disconnected *a) {
+    if (a->before != NULL) {
+        a->before(a->user);
+    }
+    fprintf(stderr,
+            "nodelink: the task on %s is on hold after a restore or a revert of the nodes; it "
+            "waits until an administrator releases it (see nodelink hold list)\n",
+            a->agent);
+}
+
+void nl_run_disconnected_task(struct nl_run_disconnected *a, const Nodelink__V1__Task *task) {
+    bool held = task->held && task->state == NODELINK__V1__TASK_STATE__TASK_PENDING;
+    if (held && !a->held && a->agent != NULL) {
+        report_hold(a);
+    }
+    a->held = held;
+    if (task->state > NODELINK__V1__TASK_STATE__TASK_DISPATCHED) {
         nl_run_disconnected_over(a);
     }
 }

@@ -21,13 +21,14 @@ struct nl_run_disconnected {
 
     uv_timer_t timer;
     uint64_t since_ms, pause_ms;
-    bool open, asking, over;
+    bool open, asking, over, held;
     Nodelink__V1__GetAgentRequest request;
     Nodelink__V1__ReadOptions read;
 };
-// Call the first when the task is accepted, and the second whenever its state changes.
+// Call the first when the task is accepted, and the second whenever the task changes. The second
+// also reports a task that is on hold.
 void nl_run_disconnected_watch(struct nl_run_disconnected *away, Nodelink__V1__TaskState state);
-void nl_run_disconnected_task(struct nl_run_disconnected *away, Nodelink__V1__TaskState state);
+void nl_run_disconnected_task(struct nl_run_disconnected *away, const Nodelink__V1__Task *task);
 // Stops watching. Also allowed if watching never started.
 void nl_run_disconnected_over(struct nl_run_disconnected *away);
 

@@ -147,7 +147,7 @@ static void on_attempt(void *user, uint32_t attempt) {
 static void on_task(void *user, const Nodelink__V1__Task *task) {
     struct nl_run_job *job = user;
     snprintf(job->state, sizeof job->state, "%s", nl_format_task_state(task->state));
-    nl_run_disconnected_task(&job->away, task->state);
+    nl_run_disconnected_task(&job->away, task);
 }
 
 // ---- jobs ------------------------------------------------------------------

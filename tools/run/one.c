@@ -426,7 +426,7 @@ static void on_task(void *user, const Nodelink__V1__Task *task) {
     struct session *s = user;
     bool news = task->state != s->state;
     s->state = task->state;
-    nl_run_disconnected_task(&s->away, task->state);
+    nl_run_disconnected_task(&s->away, task);
     if (news && task->state == NODELINK__V1__TASK_STATE__TASK_UNKNOWN && remarks(s)) {
         nl_console_say(s->console, "agent %s is unreachable; waiting for news of task %s", s->agent,
                        s->task_id);
