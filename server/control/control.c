@@ -269,7 +269,15 @@ static void on_applied(void *user, int result, uint64_t index, uint64_t term) {
     (void)term;
     struct nl_control_op *op = user;
     bool closing = op->control->server->cluster == NULL;
-    if (result != NL_OK || closing) {
+    if (result == NL_ETIMEOUT && !closing && !op->stale) {
+        // A leader has confirmed that this node is up to date, so the cluster has a quorum.
+        nl_control_op_fail(op, NL_RPC_UNAVAILABLE,
+                           "failed: this client has seen newer data than the cluster has (index "
+                           "%" PRIu64
+                           "); if the nodes were reverted or restored, see nodelink "
+                           "hold list",
+                           op->min_index);
+    } else if (result != NL_OK || closing) {
         read_failed(op, closing ? NL_ECANCELED : result);
     } else {
         read_in_turn(op);

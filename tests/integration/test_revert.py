@@ -118,3 +118,20 @@ def test_waiting_client_reports_the_hold(tmp_path: pathlib.Path) -> None:
         finally:
             client.kill()
             client.wait()
+
+
+@pytest.mark.slow
+def test_client_that_saw_lost_data_names_the_revert() -> None:
+    with Cluster(nodes=1, agents=1) as cluster:
+        snapshot(cluster, "n1")
+        for _ in range(20):  # more entries than the reverted node writes by itself
+            cluster.wait_task(cluster.submit("a1", "true"))
+        client = cluster.spawn("run", "a1", "--", "echo started; sleep 600", bufsize=0)
+        try:
+            assert client.stdout.readline() == b"started\n"
+            revert(cluster, "n1")
+            stderr = client.communicate(timeout=90 * SLOW)[1].decode()
+        finally:
+            client.kill()
+        assert client.returncode == 127, stderr
+        assert "reverted or restored" in stderr and "no quorum" not in stderr, stderr

@@ -43,6 +43,7 @@ struct nl_follow {
     uint64_t acked;               // the sum of both offsets
     bool stopping;
     bool moving;      // the stream was cancelled by nl_follow_move
+    bool leaving;     // the stream was cancelled after a failed check, whose error is in `error`
     bool paused;      // the current stream
     bool ended;       // the event with `end` came
     bool checking;    // a check's reply is awaited
@@ -280,7 +281,9 @@ static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_
         end(f, NULL);
         return;
     }
-    nl_client_read_status(status, f->address, false, &f->error);
+    if (!f->leaving || status->code != NL_RPC_CANCELLED) {
+        nl_client_read_status(status, f->address, false, &f->error);
+    }
     if (status->code == NL_RPC_OK) {
         snprintf(f->error.text, sizeof f->error.text, "%s closed the stream before the task ended",
                  f->address);
@@ -337,7 +340,7 @@ static int start_call(struct nl_follow *f, struct nl_rpc_channel *channel) {
 static void open_stream(struct nl_follow *f) {
     struct nl_rpc_channel *channel = nl_client_channel(f->client);
     snprintf(f->address, sizeof f->address, "%s", nl_client_address(f->client));
-    f->heard = f->paused = f->moving = false;
+    f->heard = f->paused = f->moving = f->leaving = false;
     f->received = f->reported = 0;
     int rc = channel != NULL ? start_call(f, channel) : NL_ENOMEM;
     if (rc != NL_OK) {
@@ -377,6 +380,11 @@ static void on_checked(void *user, const struct nl_client_error *error, Protobuf
     if (f->over) {
         finish_if_idle(f);
     } else if (bad && f->call != NULL) {
+        if (error != NULL) {
+            f->leaving = true;
+            f->error = (struct nl_client_error){.code = NL_RPC_CANCELLED};
+            snprintf(f->error.text, sizeof f->error.text, "%s", error->text);
+        }
         nl_rpc_call_cancel(f->call);
     } else if (!bad) {
         f->last_word_ms = nl_clock_mono_ms();
