@@ -35,8 +35,17 @@ class Reader:
     resumes: bool = True  # by itself, if its node dies or disconnects it
     decode: Callable[[bytes], bytes] = bytes
     data: bytes = b""
+    broken: str = ""  # an HTTP response was aborted before the reader stopped
+
+    def begin(self, size: int) -> None:
+        try:
+            self.data = self.stream.read(size)
+        except (http.client.HTTPException, ConnectionError) as error:
+            self.broken = repr(error)
 
     def finish(self) -> str:
+        if self.broken:
+            return self.broken
         try:
             self.data = self.decode(self.data + self.stream.read())
         except (http.client.HTTPException, ConnectionError, EOFError) as error:
@@ -114,7 +123,7 @@ class Trial(contextlib.ExitStack):
         self.readers["run --all"].decode = lambda text: b"".join(
             line.rsplit(b" ", 1)[-1] for line in text.splitlines(keepends=True))
         for reader in self.readers.values():
-            reader.data = reader.stream.read(self.random.randrange(1, MIB))
+            reader.begin(self.random.randrange(1, MIB))
 
     def check(self, must_be_exact: Callable[[Reader], bool] = lambda reader: True) -> set[str]:
         """Returns the readers that were told of missing output."""
