@@ -26,6 +26,9 @@ foreach(file IN LISTS files)
     if(short STREQUAL "build")  # compiles the whole product beside the other tests
         set_tests_properties(integration_build PROPERTIES TIMEOUT 3600 PROCESSORS 3)
     endif()
+    if(short STREQUAL "edit_fields")  # starts the client more than 10,000 times
+        set_tests_properties(integration_edit_fields PROPERTIES TIMEOUT 7200)
+    endif()
     if(short MATCHES "^docker")  # each starts an engine
         set_tests_properties(integration_${short} PROPERTIES RESOURCE_LOCK docker)
     endif()
