@@ -76,6 +76,7 @@ def command_rows(at: str, needs: Fields, guarded: bool) -> dict[str, Row | Speci
             "docker": Row({"pull": {"image": "a"}}, {"pull": {"image": "b"}},
                           needs | {at + "cmd": OMIT, at + "timeout_ms": 9000}, "refused"),
             "input": Special(True),
+            "allow_paused": Special(True),
             "terminal": Special({"columns": 80}),
             "unattended_ms": Special(1000),
             "builtin": Special("receive"),
