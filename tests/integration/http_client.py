@@ -1,10 +1,12 @@
 """The HTTP API for tests: requests, raw bytes, and readers of server-sent events that move on."""
 
 import base64
+import contextlib
 import http.client
 import json
 import pathlib
 import socket
+import ssl
 import threading
 import time
 
@@ -63,12 +65,14 @@ class Api:
     def raw(self, data, timeout=10):
         """Sends bytes as they are, reads until the server closes."""
         with self.socket(timeout) as s:
-            s.sendall(data)
+            # The server may answer and close before it has read everything.
+            with contextlib.suppress(ConnectionError, ssl.SSLEOFError):
+                s.sendall(data)
             out = b""
             try:
                 while piece := s.recv(65536):
                     out += piece
-            except ConnectionResetError:
+            except (ConnectionResetError, ssl.SSLEOFError):
                 pass  # of one who sent more than was read
         return out
 
