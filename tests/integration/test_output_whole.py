@@ -39,7 +39,7 @@ class Reader:
 
     def begin(self, size: int) -> None:
         try:
-            self.data = self.stream.read(size)
+            self.data += self.stream.read(size)
         except (http.client.HTTPException, ConnectionError) as error:
             self.broken = repr(error)
 
@@ -106,7 +106,12 @@ class Trial(contextlib.ExitStack):
 
     def start_readers(self) -> None:
         cat = ("cat", self.file)
-        tasks = [self.cluster.submit("a1", *cat) for _ in range(3)]
+        # An agent that is short of space drops output that has no reader yet. These tasks therefore
+        # stop after their first line, until their readers have received it.
+        gate = self.cluster.dir / new_id("gate")
+        gated = (f"head -n 1 {self.file}; until [ -e {gate} ]; do sleep 0.1; done; "
+                 f"exec tail -n +2 {self.file}")
+        tasks = [self.cluster.submit("a1", gated) for _ in range(3)]
         self.readers = {
             "run": self.client("run", "a1", "--", *cat),
             "run --private": self.client("run", "a1", "--private", "--", *cat),
@@ -122,6 +127,9 @@ class Trial(contextlib.ExitStack):
         self.readers["HTTP events"].decode = output_of_events
         self.readers["run --all"].decode = lambda text: b"".join(
             line.rsplit(b" ", 1)[-1] for line in text.splitlines(keepends=True))
+        for name in ("logs", "HTTP output", "HTTP events"):
+            self.readers[name].begin(self.data.index(b"\n"))
+        gate.touch()
         for reader in self.readers.values():
             reader.begin(self.random.randrange(1, MIB))
 
