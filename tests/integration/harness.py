@@ -27,7 +27,7 @@ sys.path.append(str(HERE.parent))
 
 from ports import free_ports  # noqa: E402
 
-# An idle Python channel reads its socket only at this interval. With the default of 5 s, it can miss
+# An idle Python channel reads its socket only at this interval. At the default of 5 s, it can miss
 # the 3 s in which a node expects the answer to a keepalive ping, and its next call then fails.
 os.environ.setdefault("GRPC_CLIENT_CHANNEL_BACKUP_POLL_INTERVAL_MS", "500")
 
