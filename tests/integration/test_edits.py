@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from harness import Cluster, wait_for
+from harness import Cluster, stubs, wait_for
 from http_client import Api
 from test_apply import EMPTY, HOURLY, Relay, apply, do, login, record, refused, run_now
 from test_backup import backup
@@ -340,6 +340,18 @@ def test_no_old_secret_stays_in_a_health_check(c: Cluster) -> None:
              lambda: c.json("schedule", "show", "applied")["health"]["last_success_ms"])
 
 
+def test_rotation_refuses_a_health_check_with_other_secrets(c: Cluster) -> None:
+    do(c, "schedule", "add", "s", "a1", "--every", "1h", "--secret", "db=-", "--verify", "true",
+       "--", "true", input="old")
+    schedule = record(c, "s").schedule
+    schedule.plan.verify.secrets.names[:] = ["probe"]
+    c.control("n1").SetExtendedSchedule(stubs()["control"].SetScheduleRequest(schedule=schedule))
+    assert record(c, "s").schedule.plan.verify.secrets.names == ["probe"]
+    rotate = ["secret", "rotate", "db", "-", "--schedule", "s"]
+    assert "verify.secrets.names would change too" in told(c, *rotate, input="new", code=1)
+    assert record(c, "s").schedule.plan.verify.secrets.names == ["probe"]
+
+
 def test_losing_the_own_admin_permission_is_reported(c: Cluster) -> None:
     config = {"roles": [{"name": "r", "verbs": ["admin"]}],
               "users": [{"name": "ann", "roles": ["r"]}]}
@@ -356,7 +368,11 @@ def test_losing_the_own_admin_permission_is_reported(c: Cluster) -> None:
 def test_schedule_edit_reports_flags_that_do_not_work_as_expected(c: Cluster) -> None:
     do(c, "schedule", "add", "s", "a1", "--every", "1h", "--secret", "db=-", "--", "id", input="x")
     edit = ["schedule", "edit", "s"]
-    assert "only one of" in told(c, *edit, "--every", "2h", "--cron", "* * * * *", code=2)
+    for both in (["--every", "2h", "--cron", "* * * * *"], ["--every", "1h", "--when", "boot"],
+                 ["--cron", "* * * * *", "--set", "when=boot"],
+                 ["--set", "spec.cmd=date", "--", "id", "-u"],
+                 ["--batch", "1", "--set", "pause_ms=1000", "--set", "ask=true"]):
+        assert "only one of" in told(c, *edit, *both, code=2), both
     assert "use --owner USER" in told(c, *edit, "--unset", "owner")
     assert "use --set paused=false" in told(c, *edit, "--unset", "paused")
     moved = told(c, *edit, "--on", "a1,a2")

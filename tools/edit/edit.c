@@ -170,11 +170,12 @@ static int edit(struct nl_cli *cli, enum nl_kind kind, const ProtobufCMessage *r
     const struct nl_fields fields = {cli, kind, nl_definition_schema(kind),
                                      kind == NL_KIND_SCHEDULE
                                          ? without_derived((const void *)record)
-                                         : nl_edit_definition(kind, record)};
+                                         : nl_edit_definition(kind, record),
+                                     json_object()};
     char revision[NL_REVISION_SIZE];
     Change *change = NULL;
     nl_revision(record, revision);
-    int rc = fields.schema != NULL && fields.definition != NULL
+    int rc = fields.schema != NULL && fields.definition != NULL && fields.given != NULL
                  ? nl_edit_apply_flags(&fields, flags, operands)
                  : nl_cli_usage(cli, "out of memory");
     if (rc == NL_EXIT_OK && kind == NL_KIND_SCHEDULE) {
@@ -200,6 +201,7 @@ static int edit(struct nl_cli *cli, enum nl_kind kind, const ProtobufCMessage *r
         nl_rpc_message_free(problems);
     }
     nl_change_free(change);
+    json_decref(fields.given);
     json_decref(fields.schema);
     json_decref(fields.definition);
     return rc;
@@ -212,11 +214,6 @@ int nl_edit_run(struct nl_cli *cli, enum nl_kind kind, const struct nl_edit_flag
     if (operands->command == NULL && nl_args_typed_beside(operands, NO_FIELDS) == NULL) {
         return nl_cli_usage(cli, "name a field to change; see nodelink %s --help",
                             cli->command->name);
-    }
-    if (nl_args_was_typed(operands, "cron") + nl_args_was_typed(operands, "every") +
-            nl_args_was_typed(operands, "at") >
-        1) {
-        return nl_cli_usage(cli, "give only one of --cron, --every and --at");
     }
     if (options->if_revision != NULL && options->if_revision[0] == '\0') {
         return nl_cli_usage(cli, "--if-revision: the value is empty");

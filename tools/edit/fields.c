@@ -1,5 +1,6 @@
 #include "tools/edit/fields.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -63,7 +64,9 @@ json_t *nl_field_get(const struct nl_fields *fields, const char *path) {
 
 // ---- changing ----------------------------------------------------------------
 
-static void remove_alternatives(json_t *object, const char *key) {
+// `path` ends in `key`. Refuses to remove a field that the same command line has set.
+static int remove_alternatives(const struct nl_fields *fields, json_t *object, const char *path,
+                               const char *key) {
     static const char *const COMMANDS[] = {"cmd", "argv", "script", "job", NULL};
     static const char *const TIMES[] = {"cron", "every_ms", "at_ms", "when", NULL};
     static const char *const PAUSES[] = {"pause_ms", "ask", NULL};
@@ -79,9 +82,17 @@ static void remove_alternatives(json_t *object, const char *key) {
     }
     for (size_t i = 0; i < sizeof GROUPS / sizeof *GROUPS; i++) {
         for (size_t k = 0; nl_args_among(key, GROUPS[i]) && GROUPS[i][k] != NULL; k++) {
+            char other[256];
+            snprintf(other, sizeof other, "%.*s%s", (int)(strlen(path) - strlen(key)), path,
+                     GROUPS[i][k]);
+            if (strcmp(other, path) != 0 && json_object_get(fields->given, other) != NULL) {
+                return nl_cli_usage(fields->cli, "give only one of the fields %s and %s", other,
+                                    path);
+            }
             json_object_del(object, GROUPS[i][k]);
         }
     }
+    return NL_EXIT_OK;
 }
 
 static bool is_user_key(const struct path *path) {
@@ -107,7 +118,14 @@ int nl_field_put(const struct nl_fields *fields, const char *path, json_t *value
     const char *key = resolved.keys[resolved.n - 1];
     if (!is_user_key(&resolved) && !json_is_false(value) &&
         !json_equal(value, json_object_get(object, key))) {
-        remove_alternatives(object, key);
+        rc = remove_alternatives(fields, object, path, key);
+    }
+    if (rc != NL_EXIT_OK) {
+        json_decref(value);
+        return rc;
+    }
+    if (!json_is_false(value)) {
+        json_object_set_new(fields->given, path, json_true());
     }
     return json_object_set_new(object, key, value) == 0
                ? NL_EXIT_OK

@@ -9,13 +9,14 @@ struct nl_fields {
     const struct nl_cli *cli;
     enum nl_kind kind;
     json_t *schema, *definition;  // borrowed
+    json_t *given;                // borrowed; an object whose keys are the paths set so far
 };
 
 // Borrowed; NULL: it is not set.
 json_t *nl_field_get(const struct nl_fields *fields, const char *path);
 
 // These print what is wrong, and return an exit code. Setting a field removes its alternatives:
-// `cron` replaces `every_ms`, for example.
+// `cron` replaces `every_ms`, for example. Setting both is refused.
 
 // Takes `value`. NULL stands for text that is not UTF-8.
 int nl_field_put(const struct nl_fields *fields, const char *path, json_t *value);
