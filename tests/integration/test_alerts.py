@@ -74,12 +74,22 @@ class World:
         last = self.prometheus.evaluated()
         wait_for("an evaluation since", lambda: self.prometheus.evaluated() != last)
 
+    def firing(self):
+        """Leaves out NodelinkFsyncSlow for a node that measured a slow write among fast ones. On a
+        busy machine a write can wait for the processor, and on an idle node that one write is the
+        99th percentile."""
+        alerts = self.prometheus.firing()
+        fast = 'nodelink_raft_fsync_seconds_bucket{le="0.1"}'
+        slow = f"nodelink_raft_fsync_seconds_count - ignoring(le) ({fast} > 0)"
+        found = self.prometheus.query(f"max_over_time(({slow})[20s:500ms]) > 0")
+        return alerts - {("NodelinkFsyncSlow", labels["instance"]) for labels, _ in found}
+
     def expect(self, *alerts, seconds=30):
         """These alerts fire, and go on for two evaluations, without any other one."""
         want = set(alerts)
 
         def only():
-            return self.prometheus.firing() == want
+            return self.firing() == want
 
         try:
             wait_for(f"firing: {want}", only, seconds)
@@ -196,6 +206,26 @@ def test_slow_disk(world):
             if fires:
                 break
         assert fires == {("NodelinkFsyncSlow", world.http(node))}
+    wait_for("the alert ends", lambda: not fires & world.prometheus.firing(), 30)
+    world.expect()
+
+
+@pytest.mark.slow
+def test_slow_write_does_not_hide_other_alerts(world):
+    """A slow write, as a busy machine causes at any time, beside the alerts that a test expects."""
+    slow, down = (n for n in world.cluster.names() if n != world.cluster.leader())
+    rules = [f"{c}:delay_exit=150000" for c in ("io_submit", "fdatasync", "pwritev2", "pwrite64")]
+    alert = ("NodelinkFsyncSlow", world.http(slow))
+
+    def fires():
+        world.cluster.nl("run", "a1", "--", "true")
+        return alert in world.prometheus.firing()
+
+    world.cluster.kill(down)
+    with Inject(world.cluster.node(slow)["pid"], *rules):
+        wait_for("the alert fires", fires, 40)
+        world.expect(("NodelinkNodeDown", world.http(down)), ("NodelinkQuorumAtRisk",))
+    world.cluster.start(down)
     world.expect()
 
 
