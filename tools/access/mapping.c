@@ -1,4 +1,5 @@
-// `role map`, `role unmap` and `role mappings`: the roles that single sign-on groups grant.
+// The commands `role map`, `role unmap` and `role mappings`, which manage the roles that single
+// sign-on groups grant.
 #include <stdio.h>
 
 #include "tools/access/access.h"
@@ -16,7 +17,7 @@ static const struct nl_arg MAP_ARGS[] = {
 };
 static const struct nl_arg NO_ARGS[] = {{0}};
 
-static json_t *to_json(const Nodelink__V1__GroupMapping *mapping) {
+static json_t *mapping_to_json(const Nodelink__V1__GroupMapping *mapping) {
     return json_pack("{s:o, s:o}", "group", nl_output_string(mapping->group), "roles",
                      nl_access_texts(mapping->roles, mapping->n_roles));
 }
@@ -31,7 +32,7 @@ static int set_mapping(const struct nl_cli *cli, char *group, const struct nl_ac
     mapping.n_roles = roles->count;
     mapping.roles = roles->items;
     request.set_mapping = &mapping;
-    return nl_access_save(cli, &request, NL_KIND_MAPPING, group, to_json(&mapping));
+    return nl_access_save(cli, &request, NL_KIND_MAPPING, group, mapping_to_json(&mapping));
 }
 
 static int run_map(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
@@ -80,7 +81,7 @@ static int run_list(struct nl_cli *cli, const struct nl_operands *operands, cons
     if (reply != NULL && !nl_output_is_text(cli)) {
         json_t *list = json_array();
         for (size_t i = 0; i < reply->n_mappings; i++) {
-            json_array_append_new(list, to_json(reply->mappings[i]));
+            json_array_append_new(list, mapping_to_json(reply->mappings[i]));
         }
         nl_output_print(list);
     } else if (reply != NULL) {

@@ -36,7 +36,7 @@ static const struct nl_arg ADD_ARGS[] = {
 };
 static const struct nl_arg NO_ARGS[] = {{0}};
 
-static int add(struct nl_cli *cli, const struct nl_operands *operands, const struct options *o,
+static int add_role(struct nl_cli *cli, const struct nl_operands *operands, const struct options *o,
                const struct nl_access_words *verbs, const struct nl_access_words *host_users,
                const struct nl_access_words *jobs, const struct nl_labels *labels) {
     Nodelink__V1__ChangeAccessRequest request = NODELINK__V1__CHANGE_ACCESS_REQUEST__INIT;
@@ -74,7 +74,7 @@ static int run_add(struct nl_cli *cli, const struct nl_operands *operands, const
     if (nl_access_split(&o->verbs, &verbs) && nl_access_split(&o->host_users, &host_users) &&
         nl_access_split(&o->jobs, &jobs)) {
         rc = nl_labels_parse_lists(o->labels.items, o->labels.count, &labels, &bad) == NL_OK
-                 ? add(cli, operands, o, &verbs, &host_users, &jobs, &labels)
+                 ? add_role(cli, operands, o, &verbs, &host_users, &jobs, &labels)
                  : nl_cli_usage(cli, "--label %s is not KEY=VALUE", bad);
         nl_labels_close(&labels);
     }
@@ -89,7 +89,7 @@ static int run_add(struct nl_cli *cli, const struct nl_operands *operands, const
 static const char *const TITLES[] = {"ROLE",    "VERBS", "AGENTS",  "AS",
                                      "COMMAND", "JOBS",  "FORWARD", NULL};
 
-static json_t *to_json(const Nodelink__V1__Role *role) {
+static json_t *role_to_json(const Nodelink__V1__Role *role) {
     return json_pack("{s:s, s:o, s:o, s:o, s:o, s:o, s:o}", "role", role->name, "verbs",
                      nl_access_texts(role->verbs, role->n_verbs), "labels",
                      nl_json_labels(role->labels, role->n_labels), "host_users",
@@ -125,7 +125,7 @@ static int run_list(struct nl_cli *cli, const struct nl_operands *operands, cons
     if (reply != NULL && !nl_output_is_text(cli)) {
         json_t *list = json_array();
         for (size_t i = 0; i < reply->n_roles; i++) {
-            json_array_append_new(list, to_json(reply->roles[i]));
+            json_array_append_new(list, role_to_json(reply->roles[i]));
         }
         nl_output_print(list);
     } else if (reply != NULL) {

@@ -51,7 +51,7 @@ static int run_create(struct nl_cli *cli, const struct nl_operands *operands, co
 
 static const char *const TITLES[] = {"ID", "USER", "NAME", "USED", "EXPIRES", "KIND", NULL};
 
-static const char *kind_of(const Nodelink__V1__UserToken *token) {
+static const char *token_kind_name(const Nodelink__V1__UserToken *token) {
     switch (token->kind) {
         case NODELINK__V1__USER_TOKEN__KIND__INVITATION:
             return "invitation";
@@ -71,7 +71,7 @@ static void print_json(const Nodelink__V1__ListAccessReply *reply) {
         json_array_append_new(
             list, json_pack("{s:s, s:s, s:s, s:I, s:I, s:s}", "id", token->id, "user", token->user,
                             "name", token->name, "used_ms", (json_int_t)token->used_ms,
-                            "expires_ms", (json_int_t)token->expires_ms, "kind", kind_of(token)));
+                            "expires_ms", (json_int_t)token->expires_ms, "kind", token_kind_name(token)));
     }
     nl_output_print(list);
 }
@@ -96,7 +96,7 @@ static int run_list(struct nl_cli *cli, const struct nl_operands *operands, cons
             nl_table_add(&table, "%s", token->name);
             nl_table_add(&table, "%s", token->used_ms != 0 ? used : "never");
             nl_table_add(&table, "%s", token->expires_ms != 0 ? expires : "never");
-            nl_table_add(&table, "%s", kind_of(token));
+            nl_table_add(&table, "%s", token_kind_name(token));
         }
         nl_table_print(&table, stdout);
         nl_table_close(&table);

@@ -98,7 +98,7 @@ static json_t *identity_json(const Nodelink__V1__Identity *identity) {
 
 static const char *const TITLES[] = {"USER", "ROLES", "TOKENS", "SSO-GROUPS", NULL};
 
-static int tokens_of(const Nodelink__V1__ListAccessReply *reply, const char *user) {
+static int count_user_tokens(const Nodelink__V1__ListAccessReply *reply, const char *user) {
     int n = 0;
     for (size_t i = 0; i < reply->n_tokens; i++) {
         n += strcmp(reply->tokens[i]->user, user) == 0 &&
@@ -114,7 +114,7 @@ static void print_json(const Nodelink__V1__ListAccessReply *reply) {
         json_array_append_new(
             list, json_pack("{s:s, s:o, s:i, s:b, s:o, s:o}", "user", user->name, "roles",
                             nl_access_texts(user->roles, user->n_roles), "tokens",
-                            tokens_of(reply, user->name), "sso", (int)user->sso, "sso_groups",
+                            count_user_tokens(reply, user->name), "sso", (int)user->sso, "sso_groups",
                             nl_access_texts(user->sso_groups, user->n_sso_groups), "identity",
                             identity_json(user->identity)));
     }
@@ -137,7 +137,7 @@ static int run_list(struct nl_cli *cli, const struct nl_operands *operands, cons
             nl_access_join(user->roles, user->n_roles, ",", roles, sizeof roles);
             nl_table_add(&table, "%s", user->name);
             nl_table_add(&table, "%s", roles);
-            nl_table_add(&table, "%d", tokens_of(reply, user->name));
+            nl_table_add(&table, "%d", count_user_tokens(reply, user->name));
             nl_access_join(user->sso_groups, user->n_sso_groups, ",", roles, sizeof roles);
             nl_table_add(&table, "%s", roles);
         }

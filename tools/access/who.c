@@ -17,7 +17,7 @@ static const struct nl_arg CAN_ARGS[] = {
 };
 static const struct nl_arg NO_ARGS[] = {{0}};
 
-static Nodelink__V1__WhoAmIReply *ask(const struct nl_cli *cli,
+static Nodelink__V1__WhoAmIReply *call_who_am_i(const struct nl_cli *cli,
                                       Nodelink__V1__WhoAmIRequest *request, int *ret_exit) {
     Nodelink__V1__ReadOptions read = NODELINK__V1__READ_OPTIONS__INIT;
     request->read = &read;
@@ -28,13 +28,13 @@ static Nodelink__V1__WhoAmIReply *ask(const struct nl_cli *cli,
     return (void *)nl_cli_call(cli, &call, "identify the current user", ret_exit);
 }
 
-static int run_who(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_whoami(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     Nodelink__V1__WhoAmIRequest request = NODELINK__V1__WHO_AM_IREQUEST__INIT;
     int rc = NL_EXIT_OK;
     char roles[1024];
     (void)operands;
     (void)options;
-    Nodelink__V1__WhoAmIReply *reply = ask(cli, &request, &rc);
+    Nodelink__V1__WhoAmIReply *reply = call_who_am_i(cli, &request, &rc);
     if (reply != NULL && !nl_output_is_text(cli)) {
         json_t *list = json_array();
         for (size_t i = 0; i < reply->n_roles; i++) {
@@ -69,7 +69,7 @@ static void print_answer(const struct nl_cli *cli, const Nodelink__V1__WhoAmIRep
     }
 }
 
-static int run_can(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_permission_check(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     const struct options *o = options;
     Nodelink__V1__WhoAmIRequest request = NODELINK__V1__WHO_AM_IREQUEST__INIT;
     int rc = NL_EXIT_OK;
@@ -79,7 +79,7 @@ static int run_can(struct nl_cli *cli, const struct nl_operands *operands, const
     request.job = o->job != NULL ? (char *)(uintptr_t)o->job : request.job;
     request.n_argv = operands->n_command;
     request.argv = operands->command;
-    Nodelink__V1__WhoAmIReply *reply = ask(cli, &request, &rc);
+    Nodelink__V1__WhoAmIReply *reply = call_who_am_i(cli, &request, &rc);
     if (reply != NULL) {
         print_answer(cli, reply);
         rc = reply->allowed ? NL_EXIT_OK : NL_EXIT_FAILED;
@@ -94,7 +94,7 @@ const struct nl_command NL_CMD_WHOAMI = {
     .summary = "Show your user name and roles",
     .examples = "nodelink whoami\n",
     .args = NO_ARGS,
-    .run = run_who,
+    .run = run_whoami,
 };
 
 const struct nl_command NL_CMD_CAN = {
@@ -115,5 +115,5 @@ const struct nl_command NL_CMD_CAN = {
     .min = 1,
     .max = 2,
     .takes_command = true,
-    .run = run_can,
+    .run = run_permission_check,
 };

@@ -1,4 +1,4 @@
-// Agents as the JSON that an Ansible inventory script prints for --list.
+// Formats agents as the JSON that an Ansible inventory script prints for --list.
 #ifndef NODELINK_TOOLS_AGENT_ANSIBLE_H
 #define NODELINK_TOOLS_AGENT_ANSIBLE_H
 

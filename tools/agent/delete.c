@@ -18,7 +18,7 @@ static const struct nl_arg ARGS[] = {
     {0},
 };
 
-static int delete_one(struct nl_cli *cli, const char *agent, bool force) {
+static int delete_agent(struct nl_cli *cli, const char *agent, bool force) {
     Nodelink__V1__DeleteAgentRequest request = NODELINK__V1__DELETE_AGENT_REQUEST__INIT;
     struct nl_client_call call = {
         .method = "DeleteAgent", .request = &request.base, .repeat = NL_CLIENT_ONCE};
@@ -36,12 +36,12 @@ static int delete_one(struct nl_cli *cli, const char *agent, bool force) {
     return rc;
 }
 
-static int delete_chosen(struct nl_cli *cli, const char *agent, void *user) {
-    return delete_one(cli, agent, ((const struct options *)user)->force);
+static int delete_selected_agent(struct nl_cli *cli, const char *agent, void *user) {
+    return delete_agent(cli, agent, ((const struct options *)user)->force);
 }
 
 // Combines the operands into one selector, so nothing is deleted unless all of them exist.
-static int delete_several(struct nl_cli *cli, const struct nl_operands *operands,
+static int delete_several_agents(struct nl_cli *cli, const struct nl_operands *operands,
                           struct options options) {
     struct nl_buf text = {0};
     int rv = NL_OK;
@@ -50,23 +50,23 @@ static int delete_several(struct nl_cli *cli, const struct nl_operands *operands
     }
     rv = rv == NL_OK ? nl_buf_append(&text, "", 1) : rv;
     const struct nl_wanted wanted = {.selection = (const char *)text.data};
-    int rc = rv == NL_OK ? nl_select_each(cli, &wanted, options.dry_run, delete_chosen, &options)
+    int rc = rv == NL_OK ? nl_select_each(cli, &wanted, options.dry_run, delete_selected_agent, &options)
                          : nl_cli_usage(cli, "out of memory");
     nl_buf_close(&text);
     return rc;
 }
 
-static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_agent_delete(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     int rc = NL_EXIT_OK;
     bool several = ((const struct options *)options)->dry_run;
     for (size_t i = 0; i < operands->count; i++) {
         several = several || nl_selector_is_expression(operands->items[i]);
     }
     if (several) {
-        return delete_several(cli, operands, *(const struct options *)options);
+        return delete_several_agents(cli, operands, *(const struct options *)options);
     }
     for (size_t i = 0; i < operands->count; i++) {
-        int rv = delete_one(cli, operands->items[i], ((const struct options *)options)->force);
+        int rv = delete_agent(cli, operands->items[i], ((const struct options *)options)->force);
         rc = rc == NL_EXIT_OK ? rv : rc;
     }
     return rc;
@@ -85,5 +85,5 @@ const struct nl_command NL_CMD_AGENT_DELETE = {
     .options_size = sizeof(struct options),
     .min = 1,
     .max = 1000,
-    .run = run,
+    .run = run_agent_delete,
 };

@@ -33,7 +33,7 @@ static const struct nl_arg NO_ARGS[] = {{0}};
 
 // ---- create --------------------------------------------------------------------
 
-static int create(struct nl_cli *cli, const struct options *o, const struct nl_labels *labels) {
+static int create_join_token(struct nl_cli *cli, const struct options *o, const struct nl_labels *labels) {
     Nodelink__V1__CreateJoinTokenRequest request = NODELINK__V1__CREATE_JOIN_TOKEN_REQUEST__INIT;
     request.uses = (uint32_t)o->uses;
     request.valid_ms = o->expires_ms;
@@ -76,7 +76,7 @@ static int run_create(struct nl_cli *cli, const struct nl_operands *operands, co
         return nl_cli_usage(cli, "--uses and --expires must be greater than 0");
     }
     int rc = nl_labels_parse_lists(o->labels.items, o->labels.count, &labels, &bad) == NL_OK
-                 ? create(cli, o, &labels)
+                 ? create_join_token(cli, o, &labels)
                  : nl_cli_usage(cli, "--label %s is not KEY=VALUE", bad);
     nl_labels_close(&labels);
     return rc;
@@ -84,7 +84,7 @@ static int run_create(struct nl_cli *cli, const struct nl_operands *operands, co
 
 // ---- list ----------------------------------------------------------------------
 
-static json_t *to_json(const Nodelink__V1__JoinToken *token) {
+static json_t *join_token_to_json(const Nodelink__V1__JoinToken *token) {
     return json_pack("{s:s, s:o, s:i, s:i, s:I, s:I, s:I}", "id", token->id, "labels",
                      nl_json_labels(token->labels, token->n_labels), "uses", (int)token->uses,
                      "uses_max", (int)token->uses_max, "expires_ms", (json_int_t)token->expires_ms,
@@ -114,7 +114,7 @@ static void print_list(const struct nl_cli *cli, const Nodelink__V1__ListJoinTok
     if (!nl_output_is_text(cli)) {
         json_t *list = json_array();
         for (size_t i = 0; i < reply->n_tokens; i++) {
-            json_array_append_new(list, to_json(reply->tokens[i]));
+            json_array_append_new(list, join_token_to_json(reply->tokens[i]));
         }
         nl_output_print(list);
         return;

@@ -32,16 +32,16 @@ static int send_request(struct nl_cli *cli, const Nodelink__V1__LabelAgentReques
     return rc;
 }
 
-static int label_chosen(struct nl_cli *cli, const char *agent, void *user) {
+static int label_selected_agent(struct nl_cli *cli, const char *agent, void *user) {
     Nodelink__V1__LabelAgentRequest request = *(const Nodelink__V1__LabelAgentRequest *)user;
     request.agent_id = (char *)(uintptr_t)agent;
     return send_request(cli, &request);
 }
 
-static int label(struct nl_cli *cli, Nodelink__V1__LabelAgentRequest *request, bool dry_run) {
+static int label_agents(struct nl_cli *cli, Nodelink__V1__LabelAgentRequest *request, bool dry_run) {
     const struct nl_wanted wanted = {.selection = request->agent_id};
     return dry_run || nl_selector_is_expression(request->agent_id)
-               ? nl_select_each(cli, &wanted, dry_run, label_chosen, request)
+               ? nl_select_each(cli, &wanted, dry_run, label_selected_agent, request)
                : send_request(cli, request);
 }
 
@@ -56,8 +56,8 @@ static void warn_if_list(const struct nl_cli *cli, const char *text) {
     }
 }
 
-// KEY=VALUE sets, KEY- removes.
-static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+// An operand KEY=VALUE sets a label, and an operand KEY- removes one.
+static int run_agent_label(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     Nodelink__V1__LabelAgentRequest request = NODELINK__V1__LABEL_AGENT_REQUEST__INIT;
     const char **set = calloc(operands->count, sizeof *set);
     char **removed = calloc(operands->count, sizeof *removed);
@@ -82,7 +82,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
         int rv = nl_labels_parse(set, n_set, &labels, &bad);
         request.n_labels = labels.count;
         request.labels = labels.pointers;
-        rc = rv == NL_OK ? label(cli, &request, ((const struct options *)options)->dry_run)
+        rc = rv == NL_OK ? label_agents(cli, &request, ((const struct options *)options)->dry_run)
                          : nl_cli_usage(cli,
                                         "invalid label '%s'; use KEY=VALUE to set a label or KEY- "
                                         "to remove one, and commas between agents",
@@ -109,5 +109,5 @@ const struct nl_command NL_CMD_AGENT_LABEL = {
     .options_size = sizeof(struct options),
     .min = 2,
     .max = 65,
-    .run = run,
+    .run = run_agent_label,
 };

@@ -13,7 +13,8 @@
 
 #define STATES "connected, disconnected, unreachable, lost, never_connected, paused"
 
-// A pause is independent of the connection state, whose numbers start at 1.
+// Bit 0 of the state filter selects paused agents. It is free because the connection states are
+// numbered from 1.
 enum { PAUSED_BIT = 1 };
 
 struct options {
@@ -40,12 +41,12 @@ struct listing {
     bool stale;
     uint64_t left;
     unsigned states;             // PAUSED_BIT, and a bit for each connection state; 0: any
-    struct nl_selector *choose;  // unless a node does it; or NULL
+    struct nl_selector *choose;  // client-side filter; NULL if the node filters
     struct nl_table table;
     struct nl_buf warnings;  // lines
 };
 
-static int warn_if_shared(struct nl_buf *to, const Nodelink__V1__Agent *agent) {
+static int warn_if_identity_shared(struct nl_buf *to, const Nodelink__V1__Agent *agent) {
     char text[NL_SHARED_TEXT];
     nl_agent_shared_text(agent, text);
     if (text[0] == '\0') {
@@ -82,7 +83,7 @@ static bool has_state(unsigned states, const Nodelink__V1__Agent *agent) {
            (agent->paused[0] != '\0' && (states & PAUSED_BIT) != 0);
 }
 
-static int add(void *user, const Nodelink__V1__Agent *agent) {
+static int add_agent(void *user, const Nodelink__V1__Agent *agent) {
     struct listing *to = user;
     const struct nl_selector_agent asked = {
         .id = agent->id, .labels = agent->labels, .n_labels = agent->n_labels};
@@ -100,10 +101,10 @@ static int add(void *user, const Nodelink__V1__Agent *agent) {
         return json_array_append_new(to->json, object) == 0 ? NL_OK : NL_ENOMEM;
     }
     nl_agent_row(&to->table, agent);
-    return warn_if_shared(&to->warnings, agent);
+    return warn_if_identity_shared(&to->warnings, agent);
 }
 
-static void print(const struct nl_cli *cli, struct listing *to) {
+static void print_listing(const struct nl_cli *cli, struct listing *to) {
     if (to->ansible != NULL) {
         nl_output_print(json_incref(to->ansible));
         return;
@@ -120,8 +121,8 @@ static void print(const struct nl_cli *cli, struct listing *to) {
     nl_stale_label(cli, to->stale);
 }
 
-// All of them, or those with the labels: there may be none.
-static int list_all(struct nl_cli *cli, struct nl_client *client, const struct options *o,
+// Lists all agents, or those that match --label. An empty result is not an error.
+static int list_agents(struct nl_cli *cli, struct nl_client *client, const struct options *o,
                     struct listing *to) {
     struct nl_labels labels;
     struct nl_client_error error;
@@ -140,7 +141,7 @@ static int list_all(struct nl_cli *cli, struct nl_client *client, const struct o
                                           .limit = one_each && to->states == 0 ? o->limit : 0,
                                           .timeout_ms = cli->timeout_ms,
                                           .stale = o->stale};
-    if (rc == NL_EXIT_OK && !nl_agents_each(client, &query, add, to, &error)) {
+    if (rc == NL_EXIT_OK && !nl_agents_each(client, &query, add_agent, to, &error)) {
         nl_cli_fail_call(cli, &error, "list agents");
         rc = error.unreachable ? NL_EXIT_UNREACHABLE : NL_EXIT_FAILED;
     }
@@ -149,7 +150,7 @@ static int list_all(struct nl_cli *cli, struct nl_client *client, const struct o
     return rc;
 }
 
-static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_agent_list(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     const struct options *o = options;
     unsigned states = 0;
     if (parse_states(cli, &o->states, &states) != NL_EXIT_OK) {
@@ -169,15 +170,15 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
                                          .labels = &o->labels,
                                          .hosts_from = o->hosts_from,
                                          .stale = o->stale,
-                                         .each = add,
+                                         .each = add_agent,
                                          .user = &to};
         rc = nl_selected_exit(&chosen, nl_select_agents(cli, client, &wanted, &chosen));
         nl_selected_close(&chosen);
     } else if (client != NULL) {
-        rc = list_all(cli, client, o, &to);
+        rc = list_agents(cli, client, o, &to);
     }
     if (rc == NL_EXIT_OK) {
-        print(cli, &to);
+        print_listing(cli, &to);
     }
     json_decref(to.json);
     json_decref(to.ansible);
@@ -216,5 +217,5 @@ const struct nl_command NL_CMD_AGENT_LIST = {
     .options_size = sizeof(struct options),
     .max = 1,
     .has_ansible_output = true,
-    .run = run,
+    .run = run_agent_list,
 };

@@ -22,8 +22,8 @@ static const struct nl_arg RESUME_ARGS[] = {
     {0},
 };
 
-// An empty `reason` resumes the agent.
-static int change(struct nl_cli *cli, const char *agent, void *user) {
+// Pauses the agent. `user` points to the reason, and an empty reason resumes the agent.
+static int pause_or_resume_agent(struct nl_cli *cli, const char *agent, void *user) {
     Nodelink__V1__PauseAgentRequest request = NODELINK__V1__PAUSE_AGENT_REQUEST__INIT;
     char what[256];
     int rc = NL_EXIT_OK;
@@ -53,12 +53,12 @@ static int run_pause(struct nl_cli *cli, const struct nl_operands *operands, con
     if (o->reason[0] == '\0') {
         return nl_cli_usage(cli, "--reason must not be empty");
     }
-    return nl_select_each(cli, &wanted, o->dry_run, change, (void *)(uintptr_t)o->reason);
+    return nl_select_each(cli, &wanted, o->dry_run, pause_or_resume_agent, (void *)(uintptr_t)o->reason);
 }
 
 static int run_resume(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     const struct nl_wanted wanted = {.selection = operands->items[0]};
-    return nl_select_each(cli, &wanted, ((const struct options *)options)->dry_run, change,
+    return nl_select_each(cli, &wanted, ((const struct options *)options)->dry_run, pause_or_resume_agent,
                           (void *)(uintptr_t) "");
 }
 

@@ -22,16 +22,16 @@ struct server {
     const char *address;
     char *host;
     uint16_t port;
-    struct nl_dns_result found;  // the proxy, if there is one
-    unsigned current;            // in `found`; changes when a connection fails
-    X509 *verified;              // its latest certificate
+    struct nl_dns_result found;  // IP addresses of the server, or of the proxy if one is used
+    unsigned current;            // index into `found`; changes when a connection fails
+    X509 *verified;              // the server's most recently verified certificate
 };
 
 struct nl_dialer {
     struct nl_dial_events events;
     SSL_CTX *tls;  // NULL: plaintext
     const char *server_name;
-    uv_prepare_t flusher;  // writes once in each turn of the loop
+    uv_prepare_t flusher;  // flushes the connections once per event loop iteration
     struct nl_dial *unflushed;
     size_t n_servers;
     struct server servers[];
@@ -44,41 +44,43 @@ struct nl_dial {
     struct server *server;
     void *user;
     enum phase phase;
-    int fd, polled;  // the events that `poll` waits for
-    unsigned ip;     // in server->found
+    int fd, polled;  // `polled` holds the events that `poll` waits for
+    unsigned ip;     // index into server->found
     bool answered;
     uint32_t reply_tail;  // the last four bytes from the proxy
     uv_poll_t poll;
     SSL *ssl;
     struct nl_h2 h2;
-    struct nl_dial *prev, *next;  // in `unflushed`, unless prev is NULL
+    // links in the dialer's `unflushed` list; prev is NULL if not listed
+    struct nl_dial *prev, *next;
 };
 
 static void on_poll(uv_poll_t *poll, int status, int events);
 
-static void fail(struct nl_dial *d, const char *why) {
+static void fail_connection(struct nl_dial *d, const char *why) {
     d->dialer->events.ended(d->user, why);
 }
 
-static void wait_for(struct nl_dial *d, int events) {
+static void set_poll_events(struct nl_dial *d, int events) {
     if (events != d->polled) {
         d->polled = events;
         uv_poll_start(&d->poll, events, on_poll);
     }
 }
 
-// After a read, write or handshake that returned `result` and made no progress: waits or fails.
-static void stall(struct nl_dial *d, int result, bool writing) {
+// Handles a read, write or handshake that returned `result` without progress. Either waits for the
+// socket or fails the connection.
+static void wait_or_fail(struct nl_dial *d, int result, bool writing) {
     int error = d->ssl != NULL ? SSL_get_error(d->ssl, result) : SSL_ERROR_SYSCALL;
     if (d->ssl == NULL && result < 0 && errno == EAGAIN) {
         error = writing ? SSL_ERROR_WANT_WRITE : SSL_ERROR_WANT_READ;
     }
     if (error == SSL_ERROR_WANT_WRITE) {
-        wait_for(d, UV_READABLE | UV_WRITABLE);
+        set_poll_events(d, UV_READABLE | UV_WRITABLE);
     } else if (error != SSL_ERROR_WANT_READ) {
         const char *why = error == SSL_ERROR_SSL ? ERR_reason_error_string(ERR_peek_error()) : NULL;
         ERR_clear_error();
-        fail(d, why != NULL ? why : "the connection was closed");
+        fail_connection(d, why != NULL ? why : "the connection was closed");
     }
 }
 
@@ -93,7 +95,7 @@ static void set_unflushed(struct nl_dial *d, bool unflushed) {
     }
 }
 
-static void flush(struct nl_dial *d) {
+static void flush_connection(struct nl_dial *d) {
     struct nl_h2_bytes *out = &d->h2.out;
     set_unflushed(d, false);
     if (d->phase != OPEN) {
@@ -105,21 +107,21 @@ static void flush(struct nl_dial *d) {
         int n = d->ssl != NULL ? SSL_write(d->ssl, out->data + out->start, (int)len)
                                : (int)send(d->fd, out->data + out->start, len, MSG_NOSIGNAL);
         if (n <= 0) {
-            stall(d, n, true);
+            wait_or_fail(d, n, true);
             return;
         }
         out->start += (size_t)n;
     }
-    wait_for(d, UV_READABLE);
+    set_poll_events(d, UV_READABLE);
 }
 
 static void flush_all(struct nl_dialer *dialer) {
     while (dialer->unflushed != NULL) {
-        flush(dialer->unflushed);
+        flush_connection(dialer->unflushed);
     }
 }
 
-static void on_turn(uv_prepare_t *flusher) {
+static void on_loop_iteration(uv_prepare_t *flusher) {
     ERR_clear_error();
     flush_all(flusher->data);
 }
@@ -136,7 +138,7 @@ void nl_dial_half_close(struct nl_dial *d) {
 
 // ---- reading ---------------------------------------------------------------
 
-static void on_end(struct nl_dial *d) {
+static void on_stream_end(struct nl_dial *d) {
     char code[4], message[200], why[256];
     uint64_t number = 0;
     nl_h2_header(&d->h2, "grpc-status", code, sizeof code);
@@ -145,21 +147,21 @@ static void on_end(struct nl_dial *d) {
         number = NL_RPC_UNKNOWN;
     }
     snprintf(why, sizeof why, "%s: %s", nl_rpc_code_name((enum nl_rpc_code)number), message);
-    fail(d, d->h2.error != NULL ? d->h2.error : why);
+    fail_connection(d, d->h2.error != NULL ? d->h2.error : why);
 }
 
 static void on_message(struct nl_dial *d, ProtobufCBinaryData data) {
     ProtobufCMessage *message = NULL;
     if (nl_rpc_unpack(&nodelink__v1__task_request__descriptor, data.data, data.len,
                       UNPACKED_BYTES_MAX, &message) != NL_OK) {
-        fail(d, "a message of the node cannot be decoded");
+        fail_connection(d, "a message of the node cannot be decoded");
         return;
     }
     d->dialer->events.message(d->user, (const void *)message);
     nl_rpc_message_free(message);
 }
 
-static void deliver(struct nl_dial *d) {
+static void dispatch_h2_events(struct nl_dial *d) {
     ProtobufCBinaryData data;
     enum nl_h2_event event;
     while (d->phase == OPEN && (event = nl_h2_next(&d->h2, &data)) != NL_H2_NOTHING) {
@@ -168,30 +170,30 @@ static void deliver(struct nl_dial *d) {
         } else if (event == NL_H2_MESSAGE) {
             on_message(d, data);
         } else {
-            on_end(d);
+            on_stream_end(d);
         }
     }
 }
 
-static void note_answer(struct nl_dial *d) {
+static void report_first_response(struct nl_dial *d) {
     if (!d->answered) {
         d->answered = true;
         d->dialer->events.handshake(d->user);
     }
 }
 
-static void receive(struct nl_dial *d) {
+static void read_connection(struct nl_dial *d) {
     char buffer[READ_BYTES];
     do {
         int n = d->ssl != NULL ? SSL_read(d->ssl, buffer, sizeof buffer)
                                : (int)recv(d->fd, buffer, sizeof buffer, 0);
         if (n <= 0) {
-            stall(d, n, false);
+            wait_or_fail(d, n, false);
             return;
         }
-        note_answer(d);
+        report_first_response(d);
         nl_h2_feed(&d->h2, buffer, (size_t)n);
-        deliver(d);
+        dispatch_h2_events(d);
     } while (d->phase == OPEN && d->ssl != NULL && SSL_has_pending(d->ssl));
 }
 
@@ -207,7 +209,7 @@ bool nl_dial_header_is(const struct nl_dial *d, const char *name, const char *va
 // ---- connecting ------------------------------------------------------------
 
 // Verifies each server's certificate once. Every handshake still proves possession of its key.
-static int verify(X509_STORE_CTX *store, void *user) {
+static int verify_certificate(X509_STORE_CTX *store, void *user) {
     (void)user;
     SSL *ssl = X509_STORE_CTX_get_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx());
     struct server *server = SSL_get_app_data(ssl);
@@ -223,7 +225,7 @@ static int verify(X509_STORE_CTX *store, void *user) {
     return 1;
 }
 
-static bool expect_name(SSL *ssl, const char *name) {
+static bool set_expected_peer_name(SSL *ssl, const char *name) {
     if (nl_dns_is_ip(name)) {
         return X509_VERIFY_PARAM_set1_ip_asc(SSL_get0_param(ssl), name) == 1;
     }
@@ -235,21 +237,21 @@ static void start_session(struct nl_dial *d) {
     d->phase = d->dialer->tls != NULL ? HANDSHAKING : OPEN;
     if (d->phase == HANDSHAKING &&
         ((d->ssl = SSL_new(d->dialer->tls)) == NULL || SSL_set_fd(d->ssl, d->fd) != 1 ||
-         SSL_set_app_data(d->ssl, d->server) != 1 || !expect_name(d->ssl, name))) {
-        fail(d, "cannot start a TLS session");
+         SSL_set_app_data(d->ssl, d->server) != 1 || !set_expected_peer_name(d->ssl, name))) {
+        fail_connection(d, "cannot start a TLS session");
     }
 }
 
-static void shake_hands(struct nl_dial *d) {
+static void continue_tls_handshake(struct nl_dial *d) {
     int result = SSL_connect(d->ssl);
-    wait_for(d, UV_READABLE);
+    set_poll_events(d, UV_READABLE);
     if (BIO_number_read(SSL_get_rbio(d->ssl)) > 0) {
-        note_answer(d);
+        report_first_response(d);
     }
     if (result == 1) {
         d->phase = OPEN;
     } else {
-        stall(d, result, false);
+        wait_or_fail(d, result, false);
     }
 }
 
@@ -260,7 +262,7 @@ static void skip_proxy_reply(struct nl_dial *d) {
         uint8_t byte;
         int n = (int)recv(d->fd, &byte, 1, 0);
         if (n <= 0) {
-            stall(d, n, false);
+            wait_or_fail(d, n, false);
             return;
         }
         d->reply_tail = d->reply_tail << 8 | byte;
@@ -269,17 +271,17 @@ static void skip_proxy_reply(struct nl_dial *d) {
 }
 
 static void on_connected(struct nl_dial *d) {
-    wait_for(d, UV_READABLE);
+    set_poll_events(d, UV_READABLE);
     if (nl_proxy_address() == NULL) {
         start_session(d);
     } else if (nl_proxy_request(d->fd, d->server->host, d->server->port)) {
         d->phase = TUNNELING;
     } else {
-        fail(d, "the proxy closed the connection");
+        fail_connection(d, "the proxy closed the connection");
     }
 }
 
-static void advance(struct nl_dial *d) {
+static void advance_connection(struct nl_dial *d) {
     if (d->phase == CONNECTING) {
         on_connected(d);
     }
@@ -287,12 +289,12 @@ static void advance(struct nl_dial *d) {
         skip_proxy_reply(d);
     }
     if (d->phase == HANDSHAKING) {
-        shake_hands(d);
+        continue_tls_handshake(d);
     }
     if (d->phase == OPEN) {
-        receive(d);
+        read_connection(d);
     }
-    flush(d);
+    flush_connection(d);
 }
 
 static void on_poll(uv_poll_t *poll, int status, int events) {
@@ -302,9 +304,9 @@ static void on_poll(uv_poll_t *poll, int status, int events) {
     if (status < 0) {
         int error = 0;
         getsockopt(d->fd, SOL_SOCKET, SO_ERROR, &error, &(socklen_t){sizeof error});
-        fail(d, strerror(error != 0 ? error : ECONNRESET));
+        fail_connection(d, strerror(error != 0 ? error : ECONNRESET));
     } else {
-        advance(d);
+        advance_connection(d);
     }
     flush_all(d->dialer);
 }
@@ -355,7 +357,7 @@ struct nl_dial *nl_dial_open(struct nl_dialer *dialer, size_t address, uint32_t 
     d->poll.data = d;
     nl_h2_open(&d->h2, dialer->tls != NULL, server->address, "/nodelink.v1.TaskService/StreamTasks",
                metadata);
-    wait_for(d, UV_WRITABLE);
+    set_poll_events(d, UV_WRITABLE);
     return d;
 }
 
@@ -389,7 +391,7 @@ static bool load_tls(struct nl_dialer *dialer, const struct nl_rpc_tls *tls, cha
     }
     SSL_CTX *context = dialer->tls = SSL_CTX_new(TLS_client_method());
     bool ok = context != NULL && nl_tls_load(context, nl_tls_files_pem(files), &bad) &&
-              SSL_CTX_set1_groups_list(context, "P-256") == 1 &&  // as gRPC does
+              SSL_CTX_set1_groups_list(context, "P-256") == 1 &&  // the same curve as gRPC uses
               SSL_CTX_set_alpn_protos(context, (const uint8_t *)"\2h2", 3) == 0;
     nl_tls_files_close(files);
     if (!ok) {
@@ -398,7 +400,7 @@ static bool load_tls(struct nl_dialer *dialer, const struct nl_rpc_tls *tls, cha
     }
     dialer->server_name = tls->server_name;
     SSL_CTX_set_verify(context, SSL_VERIFY_PEER, NULL);
-    SSL_CTX_set_cert_verify_callback(context, verify, NULL);
+    SSL_CTX_set_cert_verify_callback(context, verify_certificate, NULL);
     SSL_CTX_set_read_ahead(context, 1);
     SSL_CTX_set_options(context, SSL_OP_IGNORE_UNEXPECTED_EOF);
     SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS | SSL_MODE_ENABLE_PARTIAL_WRITE |
@@ -406,8 +408,9 @@ static bool load_tls(struct nl_dialer *dialer, const struct nl_rpc_tls *tls, cha
     return true;
 }
 
-// A failure is reported when an agent tries the address, because the other addresses may work.
-static void resolve(struct server *server, const char *address) {
+// Resolves the address. An error is only stored here, because the other addresses may work. It is
+// reported when an agent tries this address.
+static void resolve_server(struct server *server, const char *address) {
     const char *first_hop = nl_proxy_address() != NULL ? nl_proxy_address() : address;
     char *host = NULL;
     uint16_t port;
@@ -430,7 +433,7 @@ struct nl_dialer *nl_dialer_new(struct nl_bench *bench, const struct nl_dial_eve
         dialer->events = *events;
         uv_prepare_init(bench->loop, &dialer->flusher);
         dialer->flusher.data = dialer;
-        uv_prepare_start(&dialer->flusher, on_turn);
+        uv_prepare_start(&dialer->flusher, on_loop_iteration);
     }
     if (dialer == NULL ||
         (target->tls.ca_file != NULL && !load_tls(dialer, &target->tls, why, sizeof why))) {
@@ -440,7 +443,7 @@ struct nl_dialer *nl_dialer_new(struct nl_bench *bench, const struct nl_dial_eve
         return NULL;
     }
     for (; dialer->n_servers < target->n_addresses; dialer->n_servers++) {
-        resolve(&dialer->servers[dialer->n_servers], target->addresses[dialer->n_servers]);
+        resolve_server(&dialer->servers[dialer->n_servers], target->addresses[dialer->n_servers]);
     }
     return dialer;
 }

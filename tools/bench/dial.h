@@ -13,7 +13,8 @@
 struct nl_dialer;
 struct nl_dial;
 
-// Called from the loop, never from a function below. Each may close the connection.
+// Only the event loop calls these callbacks, never the functions in this header. Each callback may
+// close the connection.
 struct nl_dial_events {
     void (*handshake)(void *user);  // the server has started to answer
     void (*headers)(void *user);
@@ -21,21 +22,23 @@ struct nl_dial_events {
     void (*ended)(void *user, const char *why);  // must close the connection
 };
 
-// Reads the TLS files and resolves the addresses of the benchmark's target. Blocking. NULL: the
-// failure was printed.
+// Reads the TLS files and resolves the addresses of the benchmark's target. May block. On failure,
+// prints an error and returns NULL.
 struct nl_dialer *nl_dialer_new(struct nl_bench *bench, const struct nl_dial_events *events);
-void nl_dialer_free(struct nl_dialer *dialer);  // after its connections; NULL is allowed
+// Close the dialer's connections first. Accepts NULL.
+void nl_dialer_free(struct nl_dialer *dialer);
 
-// `address` is an index into the target's addresses. `source` is an IPv4 address in host order. One
-// in 127.0.0.0/8 is used only for such a target. NULL: *ret_why is the reason.
+// Opens a connection. `address` is an index into the target's addresses. `source` is the local IPv4
+// address in host order; a loopback source is used only for a loopback target. On failure, returns
+// NULL and sets *ret_why.
 struct nl_dial *nl_dial_open(struct nl_dialer *dialer, size_t address, uint32_t source,
                              const struct nl_rpc_metadata *metadata, void *user,
                              const char **ret_why);
-void nl_dial_close(struct nl_dial *dial);  // no event follows; NULL is allowed
+void nl_dial_close(struct nl_dial *dial);  // No callback runs afterwards. Accepts NULL.
 int nl_dial_send(struct nl_dial *dial,
-                 const Nodelink__V1__TaskResponse *response);  // as nl_h2_send
+                 const Nodelink__V1__TaskResponse *response);  // same results as nl_h2_send
 void nl_dial_half_close(struct nl_dial *dial);
-bool nl_dial_is_connected(const struct nl_dial *dial);  // TCP, TLS and HTTP/2
+bool nl_dial_is_connected(const struct nl_dial *dial);  // true once TCP, TLS and HTTP/2 are set up
 bool nl_dial_header_is(const struct nl_dial *dial, const char *name, const char *value);
 
 #endif

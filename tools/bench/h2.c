@@ -27,14 +27,14 @@ static const char MALFORMED[] = "the server does not speak HTTP/2; check the TLS
 
 // ---- buffers ---------------------------------------------------------------
 
-static size_t length(const struct nl_h2_bytes *b) {
+static size_t buffered_length(const struct nl_h2_bytes *b) {
     return b->end - b->start;
 }
 
-// Appends `len` bytes for the caller to fill. NULL: the stream has failed.
-static uint8_t *extend(struct nl_h2 *h, struct nl_h2_bytes *b, size_t len) {
+// Appends `len` bytes for the caller to fill. Returns NULL if the stream has failed.
+static uint8_t *extend_buffer(struct nl_h2 *h, struct nl_h2_bytes *b, size_t len) {
     if (b->start > 0 && b->end + len > b->size) {
-        memmove(b->data, b->data + b->start, length(b));
+        memmove(b->data, b->data + b->start, buffered_length(b));
         b->end -= b->start;
         b->start = 0;
     }
@@ -52,20 +52,20 @@ static uint8_t *extend(struct nl_h2 *h, struct nl_h2_bytes *b, size_t len) {
     return b->data + b->end - len;
 }
 
-static void append(struct nl_h2 *h, struct nl_h2_bytes *b, const void *data, size_t len) {
-    uint8_t *to = len > 0 ? extend(h, b, len) : NULL;
+static void append_bytes(struct nl_h2 *h, struct nl_h2_bytes *b, const void *data, size_t len) {
+    uint8_t *to = len > 0 ? extend_buffer(h, b, len) : NULL;
     if (to != NULL) {
         memcpy(to, data, len);
     }
 }
 
-static void put_number(uint8_t *to, size_t bytes, size_t value) {
+static void write_big_endian(uint8_t *to, size_t bytes, size_t value) {
     for (; bytes > 0; value >>= 8) {
         to[--bytes] = (uint8_t)value;
     }
 }
 
-static uint32_t number_at(const uint8_t *from, size_t bytes) {
+static uint32_t read_big_endian(const uint8_t *from, size_t bytes) {
     uint32_t value = 0;
     for (size_t i = 0; i < bytes; i++) {
         value = value << 8 | from[i];
@@ -75,7 +75,7 @@ static uint32_t number_at(const uint8_t *from, size_t bytes) {
 
 // ---- header blocks (RFC 7541) ----------------------------------------------
 
-static void put_string(struct nl_h2 *h, const char *text) {
+static void encode_hpack_string(struct nl_h2 *h, const char *text) {
     size_t len = strlen(text), n = 1;
     uint8_t head[12] = {(uint8_t)MIN(len, 127)};
     if (len >= 127) {
@@ -85,32 +85,32 @@ static void put_string(struct nl_h2 *h, const char *text) {
         }
         head[n++] = (uint8_t)rest;
     }
-    append(h, &h->headers, head, n);
-    append(h, &h->headers, text, len);
+    append_bytes(h, &h->headers, head, n);
+    append_bytes(h, &h->headers, text, len);
 }
 
-static void put_fields(struct nl_h2 *h, const struct nl_rpc_metadata *fields) {
+static void encode_header_fields(struct nl_h2 *h, const struct nl_rpc_metadata *fields) {
     for (; fields->key != NULL; fields++) {
-        append(h, &h->headers, "", 1);  // a literal with a new name, not indexed
-        put_string(h, fields->key);
-        put_string(h, fields->value);
+        append_bytes(h, &h->headers, "", 1);  // a literal with a new name, not indexed
+        encode_hpack_string(h, fields->key);
+        encode_hpack_string(h, fields->value);
     }
 }
 
-static size_t take_integer(struct nl_h2_bytes *b, unsigned mask) {
-    size_t value = length(b) > 0 ? b->data[b->start++] & mask : 0;
+static size_t decode_hpack_integer(struct nl_h2_bytes *b, unsigned mask) {
+    size_t value = buffered_length(b) > 0 ? b->data[b->start++] & mask : 0;
     bool more = value == mask;
-    for (unsigned shift = 0; more && length(b) > 0 && shift < 28; shift += 7) {
+    for (unsigned shift = 0; more && buffered_length(b) > 0 && shift < 28; shift += 7) {
         more = b->data[b->start] >= 128;
         value += (size_t)(b->data[b->start++] & 127) << shift;
     }
     return value;
 }
 
-static void take_string(struct nl_h2_bytes *b, char *out, size_t size) {
-    bool huffman = length(b) > 0 && b->data[b->start] >= 128;
-    size_t len = take_integer(b, 127);
-    len = MIN(len, length(b));
+static void decode_hpack_string(struct nl_h2_bytes *b, char *out, size_t size) {
+    bool huffman = buffered_length(b) > 0 && b->data[b->start] >= 128;
+    size_t len = decode_hpack_integer(b, 127);
+    len = MIN(len, buffered_length(b));
     size_t kept = huffman ? 0 : MIN(len, size - 1);
     memcpy(out, b->data + b->start, kept);
     out[kept] = '\0';
@@ -119,17 +119,17 @@ static void take_string(struct nl_h2_bytes *b, char *out, size_t size) {
 
 bool nl_h2_header(const struct nl_h2 *h, const char *name, char *out, size_t size) {
     struct nl_h2_bytes b = h->headers;
-    while (length(&b) > 0) {
+    while (buffered_length(&b) > 0) {
         uint8_t kind = b.data[b.start];
         char key[64] = "";
         if (kind >= 128 || kind >> 5 == 1) {  // an indexed field, or a new table size
-            take_integer(&b, kind >= 128 ? 127 : 31);
+            decode_hpack_integer(&b, kind >= 128 ? 127 : 31);
             continue;
         }
-        if (take_integer(&b, kind >= 64 ? 63 : 15) == 0) {
-            take_string(&b, key, sizeof key);
+        if (decode_hpack_integer(&b, kind >= 64 ? 63 : 15) == 0) {
+            decode_hpack_string(&b, key, sizeof key);
         }
-        take_string(&b, out, size);
+        decode_hpack_string(&b, out, size);
         if (strcmp(key, name) == 0) {
             return true;
         }
@@ -140,18 +140,18 @@ bool nl_h2_header(const struct nl_h2 *h, const char *name, char *out, size_t siz
 
 // ---- sending ---------------------------------------------------------------
 
-static void put_frame(struct nl_h2 *h, uint8_t type, uint8_t flags, uint8_t stream,
+static void queue_frame(struct nl_h2 *h, uint8_t type, uint8_t flags, uint8_t stream,
                       const void *body, size_t len) {
     uint8_t head[FRAME_HEAD] = {[3] = type, [4] = flags, [8] = stream};
-    put_number(head, 3, len);
-    append(h, &h->out, head, sizeof head);
-    append(h, &h->out, body, len);
+    write_big_endian(head, 3, len);
+    append_bytes(h, &h->out, head, sizeof head);
+    append_bytes(h, &h->out, body, len);
 }
 
-static void grant(struct nl_h2 *h, uint8_t stream, uint32_t bytes) {
+static void queue_window_update(struct nl_h2 *h, uint8_t stream, uint32_t bytes) {
     uint8_t body[4];
-    put_number(body, sizeof body, bytes);
-    put_frame(h, WINDOW_UPDATE, 0, stream, body, sizeof body);
+    write_big_endian(body, sizeof body, bytes);
+    queue_frame(h, WINDOW_UPDATE, 0, stream, body, sizeof body);
 }
 
 void nl_h2_open(struct nl_h2 *h, bool tls, const char *authority, const char *path,
@@ -169,13 +169,13 @@ void nl_h2_open(struct nl_h2 *h, bool tls, const char *authority, const char *pa
     *h = (struct nl_h2){.connection_window = DEFAULT_WINDOW,
                         .stream_window = DEFAULT_WINDOW,
                         .initial_window = DEFAULT_WINDOW};
-    put_number(&settings[0][2], 4, WINDOW);
-    append(h, &h->out, PREFACE, strlen(PREFACE));
-    put_frame(h, SETTINGS, 0, 0, settings, sizeof settings);
-    grant(h, 0, WINDOW);
-    put_fields(h, fields);
-    put_fields(h, metadata);
-    put_frame(h, HEADERS, END_HEADERS, STREAM, h->headers.data, h->headers.end);
+    write_big_endian(&settings[0][2], 4, WINDOW);
+    append_bytes(h, &h->out, PREFACE, strlen(PREFACE));
+    queue_frame(h, SETTINGS, 0, 0, settings, sizeof settings);
+    queue_window_update(h, 0, WINDOW);
+    encode_header_fields(h, fields);
+    encode_header_fields(h, metadata);
+    queue_frame(h, HEADERS, END_HEADERS, STREAM, h->headers.data, h->headers.end);
     h->headers.end = 0;
 }
 
@@ -188,31 +188,31 @@ void nl_h2_close(struct nl_h2 *h) {
 }
 
 int nl_h2_send(struct nl_h2 *h, const ProtobufCMessage *message) {
-    if (length(&h->unsent) + length(&h->out) >= UNSENT_MAX) {
+    if (buffered_length(&h->unsent) + buffered_length(&h->out) >= UNSENT_MAX) {
         return NL_EFULL;
     }
     size_t len = protobuf_c_message_get_packed_size(message);
-    uint8_t *to = h->closing ? NULL : extend(h, &h->unsent, MESSAGE_HEAD + len);
+    uint8_t *to = h->closing ? NULL : extend_buffer(h, &h->unsent, MESSAGE_HEAD + len);
     if (to == NULL) {
         return NL_ECLOSED;
     }
-    put_number(to, MESSAGE_HEAD, len);
+    write_big_endian(to, MESSAGE_HEAD, len);
     protobuf_c_message_pack(message, to + MESSAGE_HEAD);
     return NL_OK;
 }
 
 void nl_h2_half_close(struct nl_h2 *h) {
-    if (!h->closing && length(&h->unsent) == 0) {
-        put_frame(h, DATA, END_STREAM, STREAM, NULL, 0);
+    if (!h->closing && buffered_length(&h->unsent) == 0) {
+        queue_frame(h, DATA, END_STREAM, STREAM, NULL, 0);
     }
     h->closing = true;
 }
 
 void nl_h2_pump(struct nl_h2 *h) {
-    while (length(&h->unsent) > 0 && h->connection_window > 0 && h->stream_window > 0) {
+    while (buffered_length(&h->unsent) > 0 && h->connection_window > 0 && h->stream_window > 0) {
         size_t window = (size_t)MIN(h->connection_window, h->stream_window);
-        size_t left = length(&h->unsent), len = MIN(left, MIN(window, FRAME_MAX));
-        put_frame(h, DATA, h->closing && len == left ? END_STREAM : 0, STREAM,
+        size_t left = buffered_length(&h->unsent), len = MIN(left, MIN(window, FRAME_MAX));
+        queue_frame(h, DATA, h->closing && len == left ? END_STREAM : 0, STREAM,
                   h->unsent.data + h->unsent.start, len);
         h->unsent.start += len;
         h->connection_window -= (int64_t)len;
@@ -223,18 +223,18 @@ void nl_h2_pump(struct nl_h2 *h) {
 // ---- receiving -------------------------------------------------------------
 
 void nl_h2_feed(struct nl_h2 *h, const void *data, size_t len) {
-    append(h, &h->in, data, len);
+    append_bytes(h, &h->in, data, len);
 }
 
 static void on_settings(struct nl_h2 *h, const uint8_t *body, size_t len) {
     for (; len >= SETTING_BYTES; body += SETTING_BYTES, len -= SETTING_BYTES) {
-        if (number_at(body, 2) == INITIAL_WINDOW_SIZE) {
-            h->stream_window += number_at(body + 2, 4) - h->initial_window;
-            h->initial_window = number_at(body + 2, 4);
+        if (read_big_endian(body, 2) == INITIAL_WINDOW_SIZE) {
+            h->stream_window += read_big_endian(body + 2, 4) - h->initial_window;
+            h->initial_window = read_big_endian(body + 2, 4);
         }
     }
     h->has_settings = true;
-    put_frame(h, SETTINGS, ACK, 0, NULL, 0);
+    queue_frame(h, SETTINGS, ACK, 0, NULL, 0);
 }
 
 static void append_payload(struct nl_h2 *h, struct nl_h2_bytes *to, unsigned flags,
@@ -245,7 +245,7 @@ static void append_payload(struct nl_h2 *h, struct nl_h2_bytes *to, unsigned fla
     if (before + after > len) {
         h->error = MALFORMED;
     } else {
-        append(h, to, body + before, len - before - after);
+        append_bytes(h, to, body + before, len - before - after);
     }
 }
 
@@ -253,8 +253,8 @@ static void on_data(struct nl_h2 *h, uint8_t flags, const uint8_t *body, uint32_
     append_payload(h, &h->messages, flags & PADDED, body, len);
     h->unacknowledged += len;
     if (h->unacknowledged >= WINDOW / 2) {
-        grant(h, 0, h->unacknowledged);
-        grant(h, STREAM, h->unacknowledged);
+        queue_window_update(h, 0, h->unacknowledged);
+        queue_window_update(h, STREAM, h->unacknowledged);
         h->unacknowledged = 0;
     }
     if ((flags & END_STREAM) != 0) {
@@ -262,7 +262,7 @@ static void on_data(struct nl_h2 *h, uint8_t flags, const uint8_t *body, uint32_
     }
 }
 
-// True: the frame completes a header block.
+// Handles one frame. Returns true if the frame completes a header block.
 static bool on_frame(struct nl_h2 *h, const uint8_t *head, uint32_t len) {
     const uint8_t type = head[3], flags = head[4], *body = head + FRAME_HEAD;
     if (type == DATA) {
@@ -272,27 +272,27 @@ static bool on_frame(struct nl_h2 *h, const uint8_t *head, uint32_t len) {
         h->has_trailers = (flags & END_STREAM) != 0;
         append_payload(h, &h->headers, flags, body, len);
     } else if (type == CONTINUATION) {
-        append(h, &h->headers, body, len);
+        append_bytes(h, &h->headers, body, len);
     } else if (type == RST_STREAM) {
         h->error = "the server reset the stream";
     } else if (type == SETTINGS && (flags & ACK) == 0) {
         on_settings(h, body, len);
     } else if (type == PING && (flags & ACK) == 0) {
-        put_frame(h, PING, ACK, 0, body, len);
+        queue_frame(h, PING, ACK, 0, body, len);
     } else if (type == WINDOW_UPDATE && len == 4) {
-        int64_t *window = number_at(head + 5, 4) == 0 ? &h->connection_window : &h->stream_window;
-        *window += number_at(body, 4) & INT32_MAX;
+        int64_t *window = read_big_endian(head + 5, 4) == 0 ? &h->connection_window : &h->stream_window;
+        *window += read_big_endian(body, 4) & INT32_MAX;
     }
     return (type == HEADERS || type == CONTINUATION) && (flags & END_HEADERS) != 0;
 }
 
-static bool take_message(struct nl_h2_bytes *b, ProtobufCBinaryData *ret) {
-    if (length(b) < MESSAGE_HEAD) {
+static bool extract_grpc_message(struct nl_h2_bytes *b, ProtobufCBinaryData *ret) {
+    if (buffered_length(b) < MESSAGE_HEAD) {
         return false;
     }
-    *ret = (ProtobufCBinaryData){number_at(b->data + b->start + 1, 4),
+    *ret = (ProtobufCBinaryData){read_big_endian(b->data + b->start + 1, 4),
                                  b->data + b->start + MESSAGE_HEAD};
-    if (length(b) - MESSAGE_HEAD < ret->len) {
+    if (buffered_length(b) - MESSAGE_HEAD < ret->len) {
         return false;
     }
     b->start += MESSAGE_HEAD + ret->len;
@@ -301,19 +301,19 @@ static bool take_message(struct nl_h2_bytes *b, ProtobufCBinaryData *ret) {
 
 enum nl_h2_event nl_h2_next(struct nl_h2 *h, ProtobufCBinaryData *ret_message) {
     while (h->error == NULL) {
-        if (take_message(&h->messages, ret_message)) {
+        if (extract_grpc_message(&h->messages, ret_message)) {
             return NL_H2_MESSAGE;
         }
-        if (length(&h->in) < FRAME_HEAD) {
+        if (buffered_length(&h->in) < FRAME_HEAD) {
             return NL_H2_NOTHING;
         }
         const uint8_t *head = h->in.data + h->in.start;
-        uint32_t len = number_at(head, 3);
+        uint32_t len = read_big_endian(head, 3);
         if (len > FRAME_MAX) {
             h->error = MALFORMED;
             break;
         }
-        if (length(&h->in) < FRAME_HEAD + len) {
+        if (buffered_length(&h->in) < FRAME_HEAD + len) {
             return NL_H2_NOTHING;
         }
         h->in.start += FRAME_HEAD + len;

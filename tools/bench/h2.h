@@ -1,4 +1,5 @@
-// The client side of an HTTP/2 connection (RFC 9113) that carries exactly one gRPC stream. Pure.
+// The client side of an HTTP/2 connection (RFC 9113) that carries exactly one gRPC stream. This
+// module does no I/O.
 //
 // It turns off the server's header table and does not decode Huffman strings. Nodes send none, but
 // the response headers of a proxy that terminates HTTP/2 may therefore appear to be missing.
@@ -15,7 +16,7 @@ struct nl_h2_bytes {
 struct nl_h2 {
     struct nl_h2_bytes out;  // for the caller to write to the connection
     struct nl_h2_bytes in, unsent, messages, headers;
-    int64_t connection_window, stream_window, initial_window;  // for sending
+    int64_t connection_window, stream_window, initial_window;  // flow control for sending
     uint32_t unacknowledged;  // bytes received since the last WINDOW_UPDATE
     bool has_settings;        // the server has answered
     bool closing, has_trailers;
@@ -27,16 +28,18 @@ enum nl_h2_event { NL_H2_NOTHING, NL_H2_HEADERS, NL_H2_MESSAGE, NL_H2_END };
 void nl_h2_open(struct nl_h2 *h, bool tls, const char *authority, const char *path,
                 const struct nl_rpc_metadata *metadata);
 void nl_h2_close(struct nl_h2 *h);
-// NL_OK, NL_EFULL (1 MiB is waiting) or NL_ECLOSED.
+// Queues a message. Returns NL_OK, NL_EFULL if 1 MiB is already queued, or NL_ECLOSED.
 int nl_h2_send(struct nl_h2 *h, const ProtobufCMessage *message);
 void nl_h2_half_close(struct nl_h2 *h);
-// Moves as much of the sent messages to `out` as flow control allows.
+// Moves as much queued message data to `out` as flow control allows.
 void nl_h2_pump(struct nl_h2 *h);
 
 void nl_h2_feed(struct nl_h2 *h, const void *data, size_t len);
-// Call it until NOTHING or END. A message is valid until the next call.
+// Returns the next event. Call it until it returns NL_H2_NOTHING or NL_H2_END. *ret_message is
+// valid until the next call.
 enum nl_h2_event nl_h2_next(struct nl_h2 *h, ProtobufCBinaryData *ret_message);
-// Copies a value from the latest headers or trailers. False, and "": there is none.
+// Copies a value from the latest headers or trailers. If there is no such header, writes "" and
+// returns false.
 bool nl_h2_header(const struct nl_h2 *h, const char *name, char *out, size_t size);
 
 #endif

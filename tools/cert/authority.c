@@ -19,12 +19,12 @@ enum { PATH_SIZE = 4096, FILE_BYTES_MAX = 1 << 20, VOUCHERS_MAX = 4 };
 
 static const char END[] = "-----END CERTIFICATE-----\n";
 
-static const char *path_of(const struct nl_authority *a, const char *name, char path[PATH_SIZE]) {
+static const char *build_ca_path(const struct nl_authority *a, const char *name, char path[PATH_SIZE]) {
     snprintf(path, PATH_SIZE, "%s/%s", a->dir, name);
     return path;
 }
 
-static int say(int rv, const char *path, char *text, size_t size) {
+static int format_path_error(int rv, const char *path, char *text, size_t size) {
     if (rv != NL_OK) {
         snprintf(text, size, "%s: %s", path, nl_strerror(rv));
     }
@@ -34,33 +34,34 @@ static int say(int rv, const char *path, char *text, size_t size) {
 static int write_file(const struct nl_authority *a, const char *name, const char *content,
                       mode_t mode, char *text, size_t size) {
     char path[PATH_SIZE];
-    path_of(a, name, path);
-    return say(nl_fs_write_atomic(path, content, strlen(content), mode), path, text, size);
+    build_ca_path(a, name, path);
+    return format_path_error(nl_fs_write_atomic(path, content, strlen(content), mode), path, text, size);
 }
 
-// A missing file is not an error, because an earlier run has moved it.
-static int move(const struct nl_authority *a, const char *from, const char *to, char *text,
+// Renames a file in the CA directory. A missing file is not an error, because an earlier run may
+// have renamed it already.
+static int rename_ca_file(const struct nl_authority *a, const char *from, const char *to, char *text,
                 size_t size) {
     char old[PATH_SIZE], new[PATH_SIZE];
-    path_of(a, to, new);
-    int rv = nl_outfile_rename(path_of(a, from, old), new);
-    return say(rv == NL_ENOTFOUND ? NL_OK : rv, rv == NL_EEXIST ? new : old, text, size);
+    build_ca_path(a, to, new);
+    int rv = nl_outfile_rename(build_ca_path(a, from, old), new);
+    return format_path_error(rv == NL_ENOTFOUND ? NL_OK : rv, rv == NL_EEXIST ? new : old, text, size);
 }
 
 // ---- open ------------------------------------------------------------------------
 
-// A new CA is committed once the old one is saved as ca-old. After that, only its files need
-// renaming.
-static int finish(const struct nl_authority *a, char *text, size_t size) {
-    int rv = move(a, "ca-new.key", "ca.key", text, size);
-    rv = rv == NL_OK ? move(a, "ca-new.pem", "ca.pem", text, size) : rv;
-    return rv == NL_OK ? say(nl_fs_sync_dir(a->dir), a->dir, text, size) : rv;
+// Renames the ca-new files to ca.key and ca.pem. This is the only step of a CA replacement that
+// remains after the old CA has been saved as ca-old.
+static int install_new_ca_files(const struct nl_authority *a, char *text, size_t size) {
+    int rv = rename_ca_file(a, "ca-new.key", "ca.key", text, size);
+    rv = rv == NL_OK ? rename_ca_file(a, "ca-new.pem", "ca.pem", text, size) : rv;
+    return rv == NL_OK ? format_path_error(nl_fs_sync_dir(a->dir), a->dir, text, size) : rv;
 }
 
-static int read_pair(struct nl_authority *a, char *text, size_t size) {
+static int read_ca_pair(struct nl_authority *a, char *text, size_t size) {
     char cert[PATH_SIZE], key[PATH_SIZE];
     struct nl_tls_files *files = NULL;
-    int rv = nl_tls_files_open(NULL, path_of(a, "ca.pem", cert), path_of(a, "ca.key", key), &files,
+    int rv = nl_tls_files_open(NULL, build_ca_path(a, "ca.pem", cert), build_ca_path(a, "ca.key", key), &files,
                                text, size);
     if (rv != NL_OK) {
         return rv;
@@ -76,12 +77,12 @@ static int read_pair(struct nl_authority *a, char *text, size_t size) {
     return a->own != NULL && a->ca.key != NULL ? NL_OK : NL_ENOMEM;
 }
 
-static void read_old(struct nl_authority *a) {
+static void read_old_ca(struct nl_authority *a) {
     char path[PATH_SIZE], *pem = NULL;
     size_t len;
     free(a->old);
     a->old = NULL;
-    if (nl_fs_read(path_of(a, "ca-old.pem", path), FILE_BYTES_MAX, &pem, &len) == NL_OK) {
+    if (nl_fs_read(build_ca_path(a, "ca-old.pem", path), FILE_BYTES_MAX, &pem, &len) == NL_OK) {
         a->old = nl_tls_certs_of(pem);
         free(pem);
     }
@@ -93,9 +94,9 @@ int nl_authority_open(char *dir, struct nl_authority *ret, char *text, size_t si
         snprintf(text, size, "no memory");
         return NL_ENOMEM;
     }
-    read_old(ret);
-    int rv = ret->old != NULL ? finish(ret, text, size) : NL_OK;
-    return rv == NL_OK ? read_pair(ret, text, size) : rv;
+    read_old_ca(ret);
+    int rv = ret->old != NULL ? install_new_ca_files(ret, text, size) : NL_OK;
+    return rv == NL_OK ? read_ca_pair(ret, text, size) : rv;
 }
 
 void nl_authority_close(struct nl_authority *a) {
@@ -108,8 +109,9 @@ void nl_authority_close(struct nl_authority *a) {
 
 // ---- rotation ----------------------------------------------------------------------
 
-// "prod CA", "prod CA 2", "prod CA 3". Two CAs with the same name would be confused.
-static void name_next(const char *own, char name[NL_TLS_NAME_MAX + 1]) {
+// Derives the next CA's name: "prod CA" becomes "prod CA 2", then "prod CA 3". Two CAs with the
+// same name could be mistaken for each other.
+static void derive_next_ca_name(const char *own, char name[NL_TLS_NAME_MAX + 1]) {
     char old[NL_TLS_NAME_MAX + 1] = "";
     X509 *cert = nl_tls_parse_cert(own);
     if (cert != NULL) {
@@ -125,8 +127,9 @@ static void name_next(const char *own, char name[NL_TLS_NAME_MAX + 1]) {
              n > 0 ? n + 1 : 2);
 }
 
-// Limits the number of cross-certificates, because nodes send them on every connection.
-static char *last_ones(const char *key) {
+// Returns the newest cross-certificates in the key file. Their number is limited because nodes send
+// them on every connection.
+static char *newest_cross_certs(const char *key) {
     char *certs = nl_tls_certs_of(key), *end = certs;
     for (int i = 0; end != NULL && i < VOUCHERS_MAX - 1; i++) {
         char *next = strstr(end, END);
@@ -139,11 +142,11 @@ static char *last_ones(const char *key) {
 }
 
 // Creates the contents of the next CA's key file and certificate file.
-static int make_next(const struct nl_authority *a, struct nl_tls_pair *ret, char *text,
+static int generate_next_ca(const struct nl_authority *a, struct nl_tls_pair *ret, char *text,
                      size_t size) {
-    char name[NL_TLS_NAME_MAX + 1], *cross = NULL, *before = last_ones(a->ca.key);
+    char name[NL_TLS_NAME_MAX + 1], *cross = NULL, *before = newest_cross_certs(a->ca.key);
     struct nl_tls_pair new = {0};
-    name_next(a->own, name);
+    derive_next_ca_name(a->own, name);
     const struct nl_tls_order order = {.name = name, .is_ca = true, .days = NL_NODE_CA_DAYS};
     int rv = nl_tls_generate(&order, NULL, &new, text, size);
     rv = rv == NL_OK ? nl_tls_cross(new.cert, &a->ca, &cross, text, size) : rv;
@@ -160,16 +163,16 @@ static int make_next(const struct nl_authority *a, struct nl_tls_pair *ret, char
 
 int nl_authority_replace(struct nl_authority *a, char *text, size_t size) {
     struct nl_tls_pair next = {0};
-    int rv = make_next(a, &next, text, size);
+    int rv = generate_next_ca(a, &next, text, size);
     rv = rv == NL_OK ? write_file(a, "ca-new.key", next.key, 0600, text, size) : rv;
     rv = rv == NL_OK ? write_file(a, "ca-new.pem", next.cert, 0644, text, size) : rv;
     rv = rv == NL_OK ? write_file(a, "ca-old.key", a->ca.key, 0600, text, size) : rv;
     rv = rv == NL_OK ? write_file(a, "ca-old.pem", a->ca.cert, 0644, text, size) : rv;
-    rv = rv == NL_OK ? finish(a, text, size) : rv;
+    rv = rv == NL_OK ? install_new_ca_files(a, text, size) : rv;
     nl_tls_pair_free(&next);
     if (rv == NL_OK) {
-        read_old(a);
-        rv = read_pair(a, text, size);
+        read_old_ca(a);
+        rv = read_ca_pair(a, text, size);
     }
     return rv;
 }
@@ -178,8 +181,9 @@ int nl_authority_forget(struct nl_authority *a, char *text, size_t size) {
     char path[PATH_SIZE];
     int rv = write_file(a, "ca.pem", a->own, 0644, text, size);
     if (rv == NL_OK) {
-        unlink(path_of(a, "ca-old.key", path));
-        unlink(path_of(a, "ca-old.pem", path));  // last, so that an interrupted call is repeated
+        unlink(build_ca_path(a, "ca-old.key", path));
+        // deleted last, so that an interrupted cleanup is repeated
+        unlink(build_ca_path(a, "ca-old.pem", path));
         free(a->old);
         a->old = NULL;
     }

@@ -12,7 +12,7 @@
 
 struct nl_authority {
     char *dir;
-    struct nl_tls_pair ca;  // as in the files
+    struct nl_tls_pair ca;  // the contents of ca.pem and ca.key
     char *own;              // the CA's own certificate, PEM
     char *old;              // the previous CA's certificates; NULL: no rotation in progress
 };

@@ -1,4 +1,4 @@
-// What the subcommands of `cert` share.
+// Helpers that the subcommands of `nodelink cert` share.
 #ifndef NODELINK_TOOLS_CERT_CERT_H
 #define NODELINK_TOOLS_CERT_CERT_H
 

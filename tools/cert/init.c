@@ -15,7 +15,7 @@ static const struct nl_arg ARGS[] = {
     {0},
 };
 
-static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_cert_init(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     static const struct nl_failure IO = {.code = "IO", .outcome = "failed"};
     const struct options *o = options;
     const char *dir = operands->count > 0 ? operands->items[0] : ".";
@@ -52,5 +52,5 @@ const struct nl_command NL_CMD_CERT_INIT = {
     .options_size = sizeof(struct options),
     .max = 1,
     .local = true,
-    .run = run,
+    .run = run_cert_init,
 };

@@ -26,7 +26,7 @@ static const struct nl_arg ARGS[] = {
     {0},
 };
 
-static int issue(const struct nl_cli *cli, const struct nl_tls_order *order,
+static int issue_certificate(const struct nl_cli *cli, const struct nl_tls_order *order,
                  const struct options *o, const struct nl_cert_paths *paths) {
     static const struct nl_failure CA = {
         .code = "INVALID", .outcome = "failed", .next = "create a CA with `nodelink cert init`"};
@@ -43,7 +43,7 @@ static int issue(const struct nl_cli *cli, const struct nl_tls_order *order,
     return rc;
 }
 
-static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_cert_issue(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     const struct options *o = options;
     const char *name = operands->items[0];
     size_t n = operands->count - 1;
@@ -74,7 +74,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
                                        .days = (uint32_t)o->days};
     rc = nl_cert_paths_open(cli, o->dir, name, o->replace, &paths);
     if (rc == NL_EXIT_OK) {
-        rc = issue(cli, &order, o, &paths);
+        rc = issue_certificate(cli, &order, o, &paths);
     }
     nl_cert_paths_close(&paths);
     free(hosts);
@@ -102,5 +102,5 @@ const struct nl_command NL_CMD_CERT_ISSUE = {
     .min = 1,
     .max = 64,
     .local = true,
-    .run = run,
+    .run = run_cert_issue,
 };

@@ -8,7 +8,7 @@
 #include "common/tls/renew.h"
 #include "tools/cluster/node_change.h"
 
-static bool call(const struct nl_cli *cli, struct nl_cert_node *node,
+static bool call_certify(const struct nl_cli *cli, struct nl_cert_node *node,
                  const Nodelink__V1__CertifyRequest *request) {
     const struct nl_client_call call = {.method = "Certify",
                                         .request = &request->base,
@@ -47,7 +47,7 @@ int nl_cert_nodes_open(const struct nl_cli *cli, struct nl_cert_nodes *ret) {
         struct nl_cert_node *node = &ret->list[ret->n++];
         node->name = strdup(status->members[i]->name);
         node->address = strdup(status->members[i]->grpc_address);
-        (void)call(cli, node, &request);
+        (void)call_certify(cli, node, &request);
     }
     nl_rpc_message_free(&status->base);
     return rc;
@@ -67,7 +67,7 @@ void nl_cert_nodes_close(struct nl_cert_nodes *nodes) {
 }
 
 // The node reports its own certificates, so renew only those that this CA has issued.
-static bool sign(struct nl_cert_node *node, const char *old, const struct nl_tls_pair *ca,
+static bool renew_certificate(struct nl_cert_node *node, const char *old, const struct nl_tls_pair *ca,
                  const char *known, char **ret) {
     if (old[0] == '\0') {
         return true;
@@ -90,13 +90,13 @@ bool nl_cert_node_give(const struct nl_cli *cli, struct nl_cert_node *node,
         snprintf(node->why, sizeof node->why, "it does not use TLS");
         ok = false;
     }
-    ok = ok && sign(node, node->has->certificate, ca, known, &certificate) &&
-         sign(node, node->has->issuer, ca, known, &issuer);
+    ok = ok && renew_certificate(node, node->has->certificate, ca, known, &certificate) &&
+         renew_certificate(node, node->has->issuer, ca, known, &issuer);
     if (ok) {
         request.ca = (char *)(uintptr_t)trust;
         request.certificate = certificate != NULL ? certificate : request.certificate;
         request.issuer = issuer != NULL ? issuer : request.issuer;
-        ok = call(cli, node, &request);
+        ok = call_certify(cli, node, &request);
     }
     free(certificate);
     free(issuer);

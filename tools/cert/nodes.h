@@ -9,7 +9,7 @@
 
 struct nl_cert_node {
     char *name, *address;
-    Nodelink__V1__CertifyReply *has;  // its certificates; NULL: see `why`
+    Nodelink__V1__CertifyReply *has;  // the node's certificates; if NULL, `why` has the reason
     char why[800];
 };
 struct nl_cert_nodes {

@@ -49,7 +49,7 @@ struct job {
     struct nl_authority authority;
 };
 
-static int fail(const struct job *j, const char *next, const char *text) {
+static int report_failure(const struct job *j, const char *next, const char *text) {
     nl_cli_fail(j->cli, &(struct nl_failure){.code = "FAILED", .outcome = "failed", .next = next},
                 "%s", text);
     return NL_EXIT_FAILED;
@@ -65,7 +65,7 @@ static int open_job(struct nl_cli *cli, const struct options *o, struct job *ret
     char *dir = nl_node_secrets_dir(o->node.dir, ret->nodes.cluster);
     return nl_authority_open(dir, &ret->authority, text, sizeof text) == NL_OK
                ? NL_EXIT_OK
-               : fail(ret, "set --dir to the directory that `nodelinkd init` created", text);
+               : report_failure(ret, "set --dir to the directory that `nodelinkd init` created", text);
 }
 
 static void close_job(struct job *j) {
@@ -75,8 +75,9 @@ static void close_job(struct job *j) {
 
 // ---- a node's trusted CAs ----------------------------------------------------------
 
-// Returns `list` without the certificates in `which` (owned). Both come from nl_tls_certs_of.
-static char *without(const char *list, const char *which) {
+// Returns a copy of `list` without the certificates in `which`; the caller frees it. Both arguments
+// must come from nl_tls_certs_of.
+static char *remove_certs(const char *list, const char *which) {
     static const char END[] = "-----END CERTIFICATE-----\n";
     char *text = calloc(1, strlen(list) + 1), *to = text;
     for (const char *end; text != NULL && (end = strstr(list, END)) != NULL;) {
@@ -92,8 +93,8 @@ static char *without(const char *list, const char *which) {
     return text;
 }
 
-static char *with(const char *list, const char *more) {
-    char *rest = without(list, more), *text = NULL;
+static char *prepend_certs(const char *list, const char *more) {
+    char *rest = remove_certs(list, more), *text = NULL;
     if (rest == NULL || asprintf(&text, "%s%s", more, rest) < 0) {
         text = NULL;
     }
@@ -103,21 +104,21 @@ static char *with(const char *list, const char *more) {
 
 // ---- progress ----------------------------------------------------------------------
 
-static bool has_moved(const struct job *j, const struct nl_cert_node *node) {
+static bool uses_new_ca(const struct job *j, const struct nl_cert_node *node) {
     const char *own = j->authority.own;
     return node->has != NULL && strstr(node->has->ca, own) != NULL &&
            nl_tls_is_issued_by(node->has->certificate, own) &&
            (node->has->issuer[0] == '\0' || nl_tls_is_issued_by(node->has->issuer, own));
 }
 
-static bool trusts_old(const struct job *j, const struct nl_cert_node *node) {
-    char *rest = node->has != NULL ? without(node->has->ca, j->authority.old) : NULL;
+static bool trusts_old_ca(const struct job *j, const struct nl_cert_node *node) {
+    char *rest = node->has != NULL ? remove_certs(node->has->ca, j->authority.old) : NULL;
     bool does = rest == NULL || strlen(rest) != strlen(node->has->ca);
     free(rest);
     return does;
 }
 
-static size_t count(const struct job *j,
+static size_t count_nodes(const struct job *j,
                     bool (*is)(const struct job *, const struct nl_cert_node *)) {
     size_t n = 0;
     for (size_t i = 0; i < j->nodes.n; i++) {
@@ -126,8 +127,8 @@ static size_t count(const struct job *j,
     return n;
 }
 
-// When the last node got its certificate, in seconds.
-static uint64_t moved_s(const struct job *j) {
+// Returns the time at which the last node received its certificate, in Unix seconds.
+static uint64_t last_cert_update_s(const struct job *j) {
     uint64_t last_s = 0, now_s = nl_clock_wall_ms() / 1000;
     for (size_t i = 0; i < j->nodes.n; i++) {
         const struct nl_cert_node *node = &j->nodes.list[i];
@@ -141,13 +142,13 @@ static uint64_t moved_s(const struct job *j) {
     return last_s + NL_TLS_CLOCKS_DIFFER_S;
 }
 
-static void date(uint64_t at_s, char text[32]) {
+static void format_date(uint64_t at_s, char text[32]) {
     time_t at = (time_t)at_s;
     struct tm tm;
     strftime(text, 32, "%Y-%m-%d %H:%M UTC", gmtime_r(&at, &tm));
 }
 
-static uint64_t end_of(const char *cert) {
+static uint64_t cert_expiry_s(const char *cert) {
     uint64_t from_s, until_s = 0;
     (void)nl_tls_turn_times(cert, nl_clock_wall_ms() / 1000, &from_s, &until_s);
     return until_s;
@@ -155,40 +156,41 @@ static uint64_t end_of(const char *cert) {
 
 // ---- the nodes -----------------------------------------------------------------------
 
-static void say_node(const struct job *j, const struct nl_cert_node *node, bool ok) {
+static void print_node_result(const struct job *j, const struct nl_cert_node *node, bool ok) {
     char until[32];
     if (ok && nl_output_is_text(j->cli)) {
-        date(end_of(node->has->certificate), until);
+        format_date(cert_expiry_s(node->has->certificate), until);
         printf("%s has certificates until %s\n", node->name, until);
     } else if (!ok) {
         fprintf(stderr, "%s has no new certificates: %s\n", node->name, node->why);
     }
 }
 
-// With `drop`, the nodes stop trusting the old CA. Returns how many nodes were not updated.
-static size_t give_all(struct job *j, bool drop) {
+// Sends new certificates to all nodes. With `drop`, the nodes also stop trusting the old CA.
+// Returns the number of nodes that were not updated.
+static size_t update_all_nodes(struct job *j, bool drop) {
     const struct nl_authority *a = &j->authority;
     const struct nl_tls_pair alone = {.cert = a->own, .key = a->ca.key};
     size_t missing = 0;
     for (size_t i = 0; i < j->nodes.n; i++) {
         struct nl_cert_node *node = &j->nodes.list[i];
         const char *has = node->has != NULL ? node->has->ca : "";
-        char *trust = drop ? without(has, a->old) : with(has, a->own);
+        char *trust = drop ? remove_certs(has, a->old) : prepend_certs(has, a->own);
         bool ok = trust != NULL &&
                   nl_cert_node_give(j->cli, node, drop ? &alone : &a->ca, a->ca.cert, trust);
-        say_node(j, node, ok);
+        print_node_result(j, node, ok);
         missing += !ok;
         free(trust);
     }
     return missing;
 }
 
-static int end(const struct job *j, size_t missing, const char *step, const char *next) {
+static int report_step_result(const struct job *j, size_t missing, const char *step, const char *next) {
     char text[200];
     if (missing > 0) {
         snprintf(text, sizeof text, "%zu of %zu nodes have no new certificates yet", missing,
                  j->nodes.n);
-        return fail(j, "fix the problems listed above, then run the same command again", text);
+        return report_failure(j, "fix the problems listed above, then run the same command again", text);
     }
     if (!nl_output_is_text(j->cli)) {
         nl_output_print(json_pack("{s:s, s:s}", "done", step, "next", next));
@@ -200,7 +202,7 @@ static int end(const struct job *j, size_t missing, const char *step, const char
 
 // ---- renew ---------------------------------------------------------------------------
 
-static int renew(struct job *j) {
+static int renew_node_certs(struct job *j) {
     char plan[300];
     int rc = NL_EXIT_OK;
     snprintf(plan, sizeof plan,
@@ -208,13 +210,13 @@ static int renew(struct job *j) {
              "Open connections are not interrupted.",
              j->nodes.n, j->authority.dir);
     return nl_node_confirm(j->cli, &j->options->node, plan, 0, &rc)
-               ? end(j, give_all(j, false), "renewed", "")
+               ? report_step_result(j, update_all_nodes(j, false), "renewed", "")
                : rc;
 }
 
 // ---- rotate-ca -------------------------------------------------------------------------
 
-static int begin(struct job *j) {
+static int create_new_ca(struct job *j) {
     static const char PLAN[] =
         "This creates a new CA, cross-signed by the old one, so that agents and clients that know "
         "only the old CA can still connect. Each node gets certificates from the new CA and trusts "
@@ -229,7 +231,7 @@ static int begin(struct job *j) {
                  "the CA in %.400s was not replaced: it is less than a month old, and no rotation "
                  "is in progress",
                  j->authority.dir);
-        return fail(j, "to replace it anyway, for example because its key has leaked, add --again",
+        return report_failure(j, "to replace it anyway, for example because its key has leaked, add --again",
                     text);
     }
     if (!nl_node_confirm(j->cli, &j->options->node, PLAN, 0, &rc)) {
@@ -237,33 +239,33 @@ static int begin(struct job *j) {
     }
     return nl_authority_replace(&j->authority, text, sizeof text) == NL_OK
                ? NL_EXIT_OK
-               : fail(j, "the nodes are unchanged", text);
+               : report_failure(j, "the nodes are unchanged", text);
 }
 
-static int move_nodes(struct job *j) {
+static int switch_nodes_to_new_ca(struct job *j) {
     char next[500], until[32], from[32];
-    size_t missing = give_all(j, false);
-    date(nl_clock_wall_ms() / 1000 + j->options->overlap_ms / 1000, from);
-    date(end_of(j->authority.old), until);
+    size_t missing = update_all_nodes(j, false);
+    format_date(nl_clock_wall_ms() / 1000 + j->options->overlap_ms / 1000, from);
+    format_date(cert_expiry_s(j->authority.old), until);
     snprintf(next, sizeof next,
              "Both CAs are trusted. After %s, run the command again without --again to drop the "
              "old CA. Join tokens created before this first step then stop working. Agents that "
              "are offline until then can reconnect until %s.",
              from, until);
-    return end(j, missing, "moved", next);
+    return report_step_result(j, missing, "moved", next);
 }
 
-static int drop_old(struct job *j) {
+static int retire_old_ca(struct job *j) {
     static const char PLAN[] =
         "All nodes have certificates from the new CA. They will now reject certificates signed by "
         "the old CA. First replace the certificates that you issued to agents and clients "
         "(nodelink cert issue --replace). Agents that joined with a token, and clients without a "
         "certificate, need no change. Join tokens created before the first step stop working.";
     char text[600];
-    uint64_t at_s = moved_s(j) + j->options->overlap_ms / 1000;
+    uint64_t at_s = last_cert_update_s(j) + j->options->overlap_ms / 1000;
     int rc = NL_EXIT_OK;
-    if (count(j, trusts_old) == j->nodes.n && nl_clock_wall_ms() / 1000 < at_s) {
-        date(at_s, text);
+    if (count_nodes(j, trusts_old_ca) == j->nodes.n && nl_clock_wall_ms() / 1000 < at_s) {
+        format_date(at_s, text);
         printf(
             "All nodes have certificates from the new CA, and both CAs are trusted until %s. Run "
             "the same command again after that, or skip the wait with --overlap 0s.\n",
@@ -273,32 +275,32 @@ static int drop_old(struct job *j) {
     if (!nl_node_confirm(j->cli, &j->options->node, PLAN, 0, &rc)) {
         return rc;
     }
-    size_t missing = give_all(j, true);
+    size_t missing = update_all_nodes(j, true);
     if (missing == 0 && nl_authority_forget(&j->authority, text, sizeof text) != NL_OK) {
-        return fail(j, "run the same command again", text);
+        return report_failure(j, "run the same command again", text);
     }
-    return end(
+    return report_step_result(
         j, missing, "dropped",
         "Only the new CA is trusted. Join tokens created before the first step no longer work; "
         "create new ones with `nodelink agent join-token`.");
 }
 
-static int rotate(struct job *j) {
+static int rotate_ca(struct job *j) {
     int rc = NL_EXIT_OK;
     if (j->authority.old == NULL) {
-        rc = begin(j);
-        return rc == NL_EXIT_OK && j->authority.old != NULL ? move_nodes(j) : rc;
+        rc = create_new_ca(j);
+        return rc == NL_EXIT_OK && j->authority.old != NULL ? switch_nodes_to_new_ca(j) : rc;
     }
-    size_t moved = count(j, has_moved);
+    size_t moved = count_nodes(j, uses_new_ca);
     nl_output_note(
         j->cli,
         "A CA rotation is in progress: %zu of %zu nodes have certificates from the new CA.\n",
         moved, j->nodes.n);
     if (moved == j->nodes.n) {
-        return drop_old(j);
+        return retire_old_ca(j);
     }
     return nl_node_confirm(j->cli, &j->options->node, "The remaining nodes get theirs now.", 0, &rc)
-               ? move_nodes(j)
+               ? switch_nodes_to_new_ca(j)
                : rc;
 }
 
@@ -308,7 +310,7 @@ static int run_renew(struct nl_cli *cli, const struct nl_operands *operands, con
     struct job j;
     (void)operands;
     int rc = open_job(cli, options, &j);
-    rc = rc == NL_EXIT_OK ? renew(&j) : rc;
+    rc = rc == NL_EXIT_OK ? renew_node_certs(&j) : rc;
     close_job(&j);
     return rc;
 }
@@ -317,7 +319,7 @@ static int run_rotate(struct nl_cli *cli, const struct nl_operands *operands, co
     struct job j;
     (void)operands;
     int rc = open_job(cli, options, &j);
-    rc = rc == NL_EXIT_OK ? rotate(&j) : rc;
+    rc = rc == NL_EXIT_OK ? rotate_ca(&j) : rc;
     close_job(&j);
     return rc;
 }

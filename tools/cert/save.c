@@ -7,7 +7,7 @@
 #include "common/base/fs.h"
 #include "tools/cert/cert.h"
 
-static char *path_of(const char *dir, const char *name, const char *end) {
+static char *build_output_path(const char *dir, const char *name, const char *end) {
     char *path = NULL;
     bool here = strcmp(dir, ".") == 0;
     return asprintf(&path, "%s%s%s%s", here ? "" : dir, here ? "" : "/", name, end) >= 0 ? path
@@ -30,8 +30,8 @@ int nl_cert_paths_open(const struct nl_cli *cli, const char *dir, const char *na
         .next =
             "choose another name or directory, or renew the certificate with `nodelink cert issue "
             "--replace`"};
-    ret->cert = path_of(dir, name, ".pem");
-    ret->key = path_of(dir, name, ".key");
+    ret->cert = build_output_path(dir, name, ".pem");
+    ret->key = build_output_path(dir, name, ".key");
     if (ret->cert == NULL || ret->key == NULL) {
         nl_cli_fail(cli, &MEMORY, "no memory");
         return NL_EXIT_FAILED;
@@ -52,7 +52,7 @@ void nl_cert_paths_close(struct nl_cert_paths *paths) {
 }
 
 // Writes the key first, so that a reader that finds the certificate also finds its key.
-static int save(const struct nl_cli *cli, const struct nl_tls_pair *pair,
+static int save_key_and_cert(const struct nl_cli *cli, const struct nl_tls_pair *pair,
                 const struct nl_cert_paths *paths) {
     static const struct nl_failure IO = {.code = "IO", .outcome = "failed"};
     int rv = nl_fs_write_atomic(paths->key, pair->key, strlen(pair->key), 0600);
@@ -77,7 +77,7 @@ int nl_cert_make(const struct nl_cli *cli, const struct nl_tls_order *order,
         nl_cli_fail(cli, &INVALID, "no certificate was created: %s", text);
         return NL_EXIT_FAILED;
     }
-    int rc = save(cli, &pair, paths);
+    int rc = save_key_and_cert(cli, &pair, paths);
     nl_tls_pair_free(&pair);
     if (rc == NL_EXIT_OK) {
         nl_output_result(cli,

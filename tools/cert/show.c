@@ -21,7 +21,7 @@ enum { NAME_SIZE = 256 };
 static const struct nl_arg ARGS[] = {{0}};
 static const char *const TITLES[] = {"FILE", "NAME", "HOSTS", "VALID UNTIL", "ISSUER", NULL};
 
-static json_t *hosts_of(const X509 *cert) {
+static json_t *alt_names_to_json(const X509 *cert) {
     GENERAL_NAMES *names = X509_get_ext_d2i(cert, NID_subject_alt_name, NULL, NULL);
     json_t *hosts = json_array();
     char text[NL_TLS_HOST_SIZE];
@@ -34,8 +34,9 @@ static json_t *hosts_of(const X509 *cert) {
     return hosts;
 }
 
-// Text and JSON output are both made from this object, so they agree.
-static json_t *view(const char *path, X509 *cert) {
+// Describes a certificate as JSON. The text output is made from the same object, so both formats
+// agree.
+static json_t *cert_to_json(const char *path, X509 *cert) {
     char name[NAME_SIZE], issuer[NAME_SIZE], from[NL_TLS_DATE_SIZE], until[NL_TLS_DATE_SIZE];
     char problem[NL_TLS_DATE_SIZE + 64] = "";
     nl_tls_name_text(X509_get_subject_name(cert), name, sizeof name);
@@ -44,12 +45,12 @@ static json_t *view(const char *path, X509 *cert) {
     return json_pack("{s:o, s:s, s:s, s:b, s:b, s:o, s:s, s:s, s:b}", "file",
                      nl_output_string(path), "name", name, "issuer", issuer, "ca",
                      X509_check_ca(cert) != 0, "clients_only", nl_tls_clients_only(cert), "hosts",
-                     hosts_of(cert), "valid_from",
+                     alt_names_to_json(cert), "valid_from",
                      nl_tls_date_text(X509_get0_notBefore(cert), from), "valid_until",
                      nl_tls_date_text(X509_get0_notAfter(cert), until), "valid_now", !bad);
 }
 
-static const char *text_of(const json_t *object, const char *name) {
+static const char *get_string_field(const json_t *object, const char *name) {
     return json_string_value(json_object_get(object, name));
 }
 
@@ -62,8 +63,8 @@ static void add_row(struct nl_table *table, const json_t *cert) {
                  json_string_value(host));
         used += strlen(hosts + used);
     }
-    nl_table_add(table, "%s", text_of(cert, "file"));
-    nl_table_add(table, "%s", text_of(cert, "name"));
+    nl_table_add(table, "%s", get_string_field(cert, "file"));
+    nl_table_add(table, "%s", get_string_field(cert, "name"));
     bool ca = json_is_true(json_object_get(cert, "ca"));
     bool clients = json_is_true(json_object_get(cert, "clients_only"));
     nl_table_add(table, "%s",
@@ -71,9 +72,9 @@ static void add_row(struct nl_table *table, const json_t *cert) {
                  : ca          ? "(a CA)"
                  : used > 0    ? hosts
                                : "-");
-    nl_table_add(table, "%s%s", text_of(cert, "valid_until"),
+    nl_table_add(table, "%s%s", get_string_field(cert, "valid_until"),
                  json_is_true(json_object_get(cert, "valid_now")) ? "" : " (not valid now)");
-    nl_table_add(table, "%s", text_of(cert, "issuer"));
+    nl_table_add(table, "%s", get_string_field(cert, "issuer"));
 }
 
 // Adds every certificate in the text and returns their number.
@@ -82,7 +83,7 @@ static size_t add_certs(const char *path, const char *data, size_t len, json_t *
     size_t n = 0;
     X509 *cert;
     while (bio != NULL && (cert = PEM_read_bio_X509(bio, NULL, NULL, NULL)) != NULL) {
-        json_array_append_new(certs, view(path, cert));
+        json_array_append_new(certs, cert_to_json(path, cert));
         X509_free(cert);
         n++;
     }
@@ -107,11 +108,11 @@ static int read_file(const struct nl_cli *cli, const char *path, json_t *certs) 
     return rc;
 }
 
-// Adds the first certificate in the text. A node has a series of them, so show when the last one
-// expires.
-static void add_first(const char *what, const char *pem, json_t *certs) {
+// Adds the first certificate in `pem`. A node holds a series of certificates, so the expiry date
+// shown is that of the last one.
+static void add_first_cert(const char *what, const char *pem, json_t *certs) {
     X509 *cert = nl_tls_parse_cert(pem);
-    json_t *object = cert != NULL ? view(what, cert) : NULL;
+    json_t *object = cert != NULL ? cert_to_json(what, cert) : NULL;
     uint64_t from_s, until_s;
     char text[NL_TLS_DATE_SIZE];
     ASN1_TIME *end = NULL;
@@ -125,7 +126,7 @@ static void add_first(const char *what, const char *pem, json_t *certs) {
     X509_free(cert);
 }
 
-static void add_node(const struct nl_cli *cli, const struct nl_cert_node *node, json_t *certs) {
+static void add_node_certs(const struct nl_cli *cli, const struct nl_cert_node *node, json_t *certs) {
     static const struct nl_failure UNREACHABLE = {.code = "UNAVAILABLE", .outcome = "failed"};
     const char *const names[] = {"node", "CA", "issuer"};
     char what[300];
@@ -139,29 +140,29 @@ static void add_node(const struct nl_cli *cli, const struct nl_cert_node *node, 
         if (i == 1) {
             add_certs(what, texts[i], strlen(texts[i]), certs);
         } else if (texts[i][0] != '\0') {
-            add_first(what, texts[i], certs);
+            add_first_cert(what, texts[i], certs);
         }
     }
 }
 
 // Adds the certificates of all nodes.
-static int ask_nodes(struct nl_cli *cli, json_t *certs) {
+static int collect_node_certs(struct nl_cli *cli, json_t *certs) {
     struct nl_cert_nodes nodes = {0};
     int rc = nl_target_load(cli);
     rc = rc == NL_EXIT_OK ? nl_cert_nodes_open(cli, &nodes) : rc;
     for (size_t i = 0; i < nodes.n; i++) {
-        add_node(cli, &nodes.list[i], certs);
+        add_node_certs(cli, &nodes.list[i], certs);
         rc = nodes.list[i].has == NULL ? NL_EXIT_FAILED : rc;
     }
     nl_cert_nodes_close(&nodes);
     return rc;
 }
 
-static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_cert_show(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     json_t *certs = json_array(), *cert;
     struct nl_table table;
     size_t i;
-    int rc = operands->count == 0 ? ask_nodes(cli, certs) : NL_EXIT_OK;
+    int rc = operands->count == 0 ? collect_node_certs(cli, certs) : NL_EXIT_OK;
     (void)options;
     for (i = 0; i < operands->count; i++) {
         int one = read_file(cli, operands->items[i], certs);
@@ -194,5 +195,5 @@ const struct nl_command NL_CMD_CERT_SHOW = {
     .args = ARGS,
     .max = 1000,
     .local = true,
-    .run = run,
+    .run = run_cert_show,
 };

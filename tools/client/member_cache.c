@@ -94,7 +94,7 @@ void nl_member_cache_save(const struct nl_member_cache *learned,
     nl_buf_close(&text);
 }
 
-static bool is_of_entry(const struct nl_member_cache *learned, const char *file) {
+static bool is_in_context_dir(const struct nl_member_cache *learned, const char *file) {
     const char *end = strrchr(learned->path, '/');
     size_t len = end != NULL ? (size_t)(end - learned->path) + 1 : 0;
     return len > 0 && strncmp(file, learned->path, len) == 0 && strchr(file + len, '/') == NULL;
@@ -104,7 +104,7 @@ void nl_member_cache_trust(const struct nl_member_cache *learned, const char *ca
                            const char *address) {
     char *mine = NULL, ignored[200];
     size_t len;
-    if (ca_file == NULL || learned->path == NULL || !is_of_entry(learned, ca_file) ||
+    if (ca_file == NULL || learned->path == NULL || !is_in_context_dir(learned, ca_file) ||
         nl_fs_read(ca_file, TEXT_MAX, &mine, &len) != NL_OK) {
         return;
     }

@@ -1,6 +1,6 @@
 // Caches a named cluster's node addresses in the file `members` of its context (common/contexts),
 // so that the client finds the cluster after all configured nodes have been replaced. The cache is
-// only a hint, so read and write errors are ignored. Blocking, any thread.
+// only a hint, so read and write errors are ignored. The functions block and may run on any thread.
 #ifndef NODELINK_TOOLS_CLIENT_MEMBER_CACHE_H
 #define NODELINK_TOOLS_CLIENT_MEMBER_CACHE_H
 
@@ -14,7 +14,7 @@ struct nl_member_cache {
     bool first;       // no configured address answered, so try the cached ones first
 };
 
-// `folder` is the context's folder.
+// Loads the cache from `folder`, the directory of the cluster's context.
 void nl_member_cache_load(const char *folder, struct nl_member_cache *ret);
 void nl_member_cache_close(struct nl_member_cache *learned);
 // Whether to refresh the cache: after a day, or after a minute if a node was unreachable

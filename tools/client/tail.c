@@ -7,21 +7,22 @@
 #include "common/base/err.h"
 
 enum {
-    PIECE_BYTES = 60 << 10,  // first read; for an ended task, the cluster stores this much
+    // size of the first read; the cluster stores this much of a finished task's output
+    PIECE_BYTES = 60 << 10,
     PIECE_BYTES_MAX = 4 << 20,
     PIECE_GROWS = 8,
 };
 static const uint64_t BEYOND = (uint64_t)1 << 62;  // an offset past any output
 
-// One read of the output that exists now.
-struct look {
+// The state of one read of a task's existing output. The read does not wait for new output.
+struct read_output_range {
     struct nl_follow *stream;
     bool over, failed;
     struct nl_client_error error;
     uint32_t attempt;
     bool counted;
     uint64_t total[NL_N_STREAMS];
-    // The requested piece of one stream, up to `to`.
+    // The stream to read, and the byte range [at, to) that is still to be read.
     enum nl_stream which;
     uint64_t at, to;
     bool gap;   // the start of the piece is no longer available
@@ -35,7 +36,7 @@ static void on_task(void *user, const Nodelink__V1__Task *task) {
 }
 
 static void on_output(void *user, enum nl_stream stream, const uint8_t *data, size_t len) {
-    struct look *l = user;
+    struct read_output_range *l = user;
     if (stream != l->which || l->at >= l->to) {
         return;
     }
@@ -51,7 +52,7 @@ static void on_output(void *user, enum nl_stream stream, const uint8_t *data, si
 
 static void on_gap(void *user, enum nl_stream stream, uint64_t from, uint64_t to,
                    const char *reason) {
-    struct look *l = user;
+    struct read_output_range *l = user;
     (void)reason;
     l->lost = l->lost || to == from;
     if (stream == l->which && l->at < l->to) {
@@ -62,7 +63,7 @@ static void on_gap(void *user, enum nl_stream stream, uint64_t from, uint64_t to
 }
 
 static void on_totals(void *user, uint32_t attempt, const uint64_t bytes[NL_N_STREAMS]) {
-    struct look *l = user;
+    struct read_output_range *l = user;
     l->counted = true;
     l->attempt = attempt;
     memcpy(l->total, bytes, sizeof l->total);
@@ -70,7 +71,7 @@ static void on_totals(void *user, uint32_t attempt, const uint64_t bytes[NL_N_ST
 
 static void on_end(void *user, const struct nl_client_error *error,
                    const Nodelink__V1__Task *task) {
-    struct look *l = user;
+    struct read_output_range *l = user;
     (void)task;
     bool have_it = l->to > 0 && l->at >= l->to;  // the read was stopped on purpose
     l->over = true;
@@ -80,8 +81,8 @@ static void on_end(void *user, const struct nl_client_error *error,
     }
 }
 
-static bool look(struct nl_client *client, const struct nl_follow_options *options,
-                 struct look *l) {
+static bool read_output_range(struct nl_client *client, const struct nl_follow_options *options,
+                 struct read_output_range *l) {
     static const struct nl_follow_events EVENTS = {.on_task = on_task,
                                                    .on_output = on_output,
                                                    .on_gap = on_gap,
@@ -99,9 +100,9 @@ static bool look(struct nl_client *client, const struct nl_follow_options *optio
     return !l->failed;
 }
 
-// Returns the index at which the last *lines lines of the piece start. If it has too few, returns
-// -1 and subtracts those found from *lines. `last`: the piece is the end of the output.
-static ptrdiff_t line_begin(const struct nl_buf *piece, bool last, uint64_t *lines) {
+// Returns the index at which the last *lines lines of `piece` start. If it has too few lines,
+// returns -1 and subtracts their number from *lines. `last` means that the piece ends the output.
+static ptrdiff_t find_last_lines(const struct nl_buf *piece, bool last, uint64_t *lines) {
     size_t end = piece->len;
     if (last && end > 0 && piece->data[end - 1] == '\n') {
         end--;  // a final newline does not start another line
@@ -116,7 +117,7 @@ static ptrdiff_t line_begin(const struct nl_buf *piece, bool last, uint64_t *lin
     return -1;
 }
 
-static bool find(struct nl_client *client, const struct nl_follow_options *how, struct look *l,
+static bool find_tail_offset(struct nl_client *client, const struct nl_follow_options *how, struct read_output_range *l,
                  uint64_t lines, uint64_t *ret_offset) {
     struct nl_follow_options options = *how;
     uint64_t end = l->total[l->which], size = PIECE_BYTES;
@@ -127,13 +128,13 @@ static bool find(struct nl_client *client, const struct nl_follow_options *how, 
         options.offset[l->which] = l->at = from;
         l->to = to;
         nl_buf_clear(&l->piece);
-        if (!look(client, &options, l)) {
+        if (!read_output_range(client, &options, l)) {
             return false;
         }
-        ptrdiff_t begin = line_begin(&l->piece, to == end, &lines);
+        ptrdiff_t begin = find_last_lines(&l->piece, to == end, &lines);
         *ret_offset = begin >= 0 ? to - l->piece.len + (uint64_t)begin : from;
         if (begin >= 0 || l->gap || l->at < to) {
-            return true;  // a read from there reports any gap
+            return true;  // the caller's read from this offset reports any gap
         }
         size = size * PIECE_GROWS < PIECE_BYTES_MAX ? size * PIECE_GROWS : PIECE_BYTES_MAX;
     }
@@ -142,14 +143,14 @@ static bool find(struct nl_client *client, const struct nl_follow_options *how, 
 
 bool nl_tail_find(struct nl_client *client, struct nl_follow_options *options, uint64_t lines,
                   struct nl_client_error *ret_error) {
-    struct look l = {.which = NL_N_STREAMS};
+    struct read_output_range l = {.which = NL_N_STREAMS};
     struct nl_follow_options how = *options;
     how.no_follow = how.only_attempt = true;
     how.offset[NL_STDOUT] = how.offset[NL_STDERR] = BEYOND;
     nl_buf_init(&l.piece, PIECE_BYTES_MAX);
-    bool ok = look(client, &how, &l);
+    bool ok = read_output_range(client, &how, &l);
     if (ok && l.lost && !l.counted) {
-        return true;  // a read from the beginning reports the loss
+        return true;  // the caller reads from the start, which reports the lost output
     }
     if (ok && !l.counted) {
         ok = false;
@@ -160,7 +161,7 @@ bool nl_tail_find(struct nl_client *client, struct nl_follow_options *options, u
     options->attempt = how.attempt = ok ? l.attempt : options->attempt;
     for (int i = 0; ok && i < NL_N_STREAMS; i++) {
         l.which = (enum nl_stream)i;
-        ok = find(client, &how, &l, lines, &options->offset[i]);
+        ok = find_tail_offset(client, &how, &l, lines, &options->offset[i]);
     }
     nl_buf_close(&l.piece);
     if (!ok) {

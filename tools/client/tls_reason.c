@@ -11,7 +11,7 @@ static const struct nl_tls_terms TERMS = {.ca = "NODELINK_CACERT",
                                           .cert = "NODELINK_CLIENT_CERT and NODELINK_CLIENT_KEY",
                                           .plain = "--insecure"};
 
-static bool ask(const struct nl_client_target *target, const char *address,
+static bool diagnose_address(const struct nl_client_target *target, const char *address,
                 struct nl_client_error *error) {
     const struct nl_tls_diagnose question = {
         .address = address,
@@ -37,11 +37,11 @@ void nl_tls_reason_add(const struct nl_client_target *target, const char *only,
                        struct nl_client_error *error) {
     uint64_t end_ms = nl_clock_mono_ms() + ALL_MS - ASK_MS;
     if (only != NULL) {
-        ask(target, only, error);
+        diagnose_address(target, only, error);
         return;
     }
     for (size_t i = 0; i < target->n_addresses && nl_clock_mono_ms() <= end_ms; i++) {
-        if (ask(target, target->addresses[i], error)) {
+        if (diagnose_address(target, target->addresses[i], error)) {
             return;
         }
     }

@@ -15,7 +15,8 @@
 
 enum {
     BACKOFF_MS = 300,
-    LOOK_MS = 500,  // a node with a quorum starts sooner, unless the state is large
+    // delay before checking for a quorum; data normally arrives sooner, unless the state is large
+    LOOK_MS = 500,
     ASK_MS = 2000,
 };
 
@@ -41,10 +42,10 @@ struct backup {
     Nodelink__V1__GetStatusRequest ask;
     char why[200];      // the likely reason why no data arrives
     uint64_t until_ms;  // deadline for retries
-    uint64_t end_ms;    // of --timeout; 0: none
+    uint64_t end_ms;    // deadline from --timeout; 0: none
     uint64_t bytes;
-    struct nl_sha256 *sha256;    // of everything except `end`
-    uint8_t end[NL_SHA256_LEN];  // the last bytes received; finally the file's digest
+    struct nl_sha256 *sha256;    // hash of all received bytes except those in `end`
+    uint8_t end[NL_SHA256_LEN];  // the last bytes received; a complete backup ends with its digest
     size_t end_len;
     bool over, remarked;
     bool write_failed;
@@ -53,8 +54,8 @@ struct backup {
 
 // ---- incoming data ---------------------------------------------------------
 
-static void hash(struct backup *b, const uint8_t *data, size_t len) {
-    size_t keep = len < NL_SHA256_LEN ? len : NL_SHA256_LEN;  // trailing bytes of `data`
+static void hash_received_data(struct backup *b, const uint8_t *data, size_t len) {
+    size_t keep = len < NL_SHA256_LEN ? len : NL_SHA256_LEN;  // bytes of `data` that go into b->end
     size_t old = b->end_len + keep > NL_SHA256_LEN ? b->end_len + keep - NL_SHA256_LEN : 0;
     nl_sha256_update(b->sha256, b->end, old);
     memmove(b->end, b->end + old, b->end_len - old);
@@ -71,13 +72,13 @@ static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
         b->write_failed = true;
         nl_rpc_call_cancel(call);
     }
-    hash(b, data.data, data.len);
+    hash_received_data(b, data.data, data.len);
     b->bytes += data.len;
     b->why[0] = '\0';
     nl_rpc_message_free(message);
 }
 
-static bool is_whole(const struct backup *b) {
+static bool is_backup_intact(const struct backup *b) {
     uint8_t digest[NL_SHA256_LEN];
     if (b->sha256 == NULL) {
         return false;
@@ -86,13 +87,13 @@ static bool is_whole(const struct backup *b) {
     return b->end_len == sizeof digest && memcmp(digest, b->end, sizeof digest) == 0;
 }
 
-static bool may_help(const struct backup *b, enum nl_rpc_code code) {
+static bool should_retry(const struct backup *b, enum nl_rpc_code code) {
     return (code == NL_RPC_UNAVAILABLE || code == NL_RPC_CANCELLED || code == NL_RPC_INTERNAL ||
             code == NL_RPC_UNKNOWN) &&
            (!b->out.direct || b->bytes == 0) && nl_clock_mono_ms() < b->until_ms;
 }
 
-static void remark(struct backup *b, const struct nl_client_error *error) {
+static void print_retry_notice(struct backup *b, const struct nl_client_error *error) {
     uint64_t now = nl_clock_mono_ms();
     if (!b->remarked && !b->over && nl_output_is_text(b->cli) && now < b->until_ms) {
         nl_client_remark(error, b->until_ms - now);
@@ -107,13 +108,14 @@ static void on_status(void *user, const struct nl_client_error *error, ProtobufC
         struct nl_client_error none = {.code = NL_RPC_UNAVAILABLE};
         snprintf(b->why, sizeof b->why, "node %s has no quorum", reply->name);
         snprintf(none.text, sizeof none.text, "%s", b->why);
-        remark(b, &none);
+        print_retry_notice(b, &none);
     }
     nl_rpc_message_free(message);
 }
 
-// Checks the node's status, because a node without a quorum waits for one before it refuses.
-static void on_look(uv_timer_t *timer) {
+// Asks whether the node has a quorum, to explain the delay. A node without a quorum waits for one
+// before it refuses the backup.
+static void on_quorum_check_timer(uv_timer_t *timer) {
     struct backup *b = timer->data;
     struct nl_client_call call = {.method = "GetStatus",
                                   .request = &b->ask.base,
@@ -141,9 +143,9 @@ static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_
     if (status->code == NL_RPC_DEADLINE_EXCEEDED && b->why[0] != '\0') {
         snprintf(b->error.text, sizeof b->error.text, "%s", b->why);
     }
-    if (may_help(b, status->code)) {
+    if (should_retry(b, status->code)) {
         if (!b->error.unreachable) {
-            remark(b, &b->error);
+            print_retry_notice(b, &b->error);
         }
         nl_client_next(b->client, b->address);
         uv_timer_again(&b->retry);
@@ -154,7 +156,7 @@ static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_
 
 // ---- the call --------------------------------------------------------------
 
-static void begin(uv_timer_t *timer) {
+static void start_backup_call(uv_timer_t *timer) {
     static const struct nl_rpc_handler handler = {.on_message = on_message, .on_closed = on_closed};
     struct backup *b = timer->data;
     struct nl_rpc_channel *channel = nl_client_channel(b->client);
@@ -181,16 +183,16 @@ static void begin(uv_timer_t *timer) {
     }
     nl_rpc_call_send(b->call, &request.base);
     nl_rpc_call_half_close(b->call);
-    uv_timer_start(&b->look, on_look, LOOK_MS, 0);
+    uv_timer_start(&b->look, on_quorum_check_timer, LOOK_MS, 0);
 }
 
-static void receive(struct backup *b) {
+static void receive_backup(struct backup *b) {
     uv_loop_t *loop = nl_client_loop(b->client);
     uv_timer_init(loop, &b->retry);
     uv_timer_init(loop, &b->look);
     b->retry.data = b->look.data = b;
     nodelink__v1__get_status_request__init(&b->ask);
-    uv_timer_start(&b->retry, begin, 0, BACKOFF_MS);
+    uv_timer_start(&b->retry, start_backup_call, 0, BACKOFF_MS);
     while (!b->over) {
         uv_run(loop, UV_RUN_ONCE);
     }
@@ -201,34 +203,35 @@ static void receive(struct backup *b) {
 
 // ---- the file --------------------------------------------------------------
 
-// A backup contains token hashes and the commands and environments of tasks.
+// Opens the output. A backup is sensitive: it contains token hashes and the commands and
+// environments of tasks.
 static int open_file(struct backup *b) {
     static const struct nl_outfile_options options = {.kind = NL_OUTFILE_NAMED};
     return b->path != NULL ? nl_outfile_open(&b->out, AT_FDCWD, b->path, &options)
                            : nl_outfile_open_stdout(&b->out);
 }
 
-static int fail_file(const struct backup *b) {
+static int report_file_error(const struct backup *b) {
     nl_cli_fail(b->cli, &(struct nl_failure){.code = "IO", .outcome = "failed"}, "%s: %s",
                 b->path != NULL ? b->path : "standard output", nl_outfile_problem(&b->out));
     return NL_EXIT_FAILED;
 }
 
-static int finish(struct backup *b) {
+static int verify_and_commit_backup(struct backup *b) {
     if (b->write_failed) {
-        return fail_file(b);
+        return report_file_error(b);
     }
-    if (b->error.text[0] != '\0' && !is_whole(b)) {
+    if (b->error.text[0] != '\0' && !is_backup_intact(b)) {
         nl_cli_fail_call(b->cli, &b->error, "create a backup");
         return b->error.unreachable ? NL_EXIT_UNREACHABLE : NL_EXIT_FAILED;
     }
-    if (!is_whole(b)) {
+    if (!is_backup_intact(b)) {
         nl_cli_fail(b->cli, &(struct nl_failure){.code = "DATA_LOSS", .outcome = "failed"},
                     "the received backup is damaged (its SHA-256 does not match); try again");
         return NL_EXIT_FAILED;
     }
     if (nl_outfile_commit(&b->out) != NL_OK) {
-        return fail_file(b);
+        return report_file_error(b);
     }
     if (b->path == NULL || nl_outfile_is_stdout(b->path)) {
         return NL_EXIT_OK;
@@ -242,7 +245,7 @@ static int finish(struct backup *b) {
     return NL_EXIT_OK;
 }
 
-static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_backup(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     const struct options *o = options;
     const char *path = operands->items[0];
     bool sooner = cli->timeout_ms != 0 && cli->timeout_ms < o->patience_ms;
@@ -257,9 +260,9 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     }
     int rv = open_file(&b);
     if (rv == NL_OK) {
-        receive(&b);
+        receive_backup(&b);
     }
-    int rc = rv == NL_OK ? finish(&b) : fail_file(&b);
+    int rc = rv == NL_OK ? verify_and_commit_backup(&b) : report_file_error(&b);
     nl_outfile_close(&b.out);
     nl_client_free(b.client);
     nl_sha256_free(b.sha256);
@@ -284,5 +287,5 @@ const struct nl_command NL_CMD_BACKUP = {
     .options_size = sizeof(struct options),
     .min = 1,
     .max = 1,
-    .run = run,
+    .run = run_backup,
 };

@@ -1,4 +1,4 @@
-// `nodelink hold`: work that a restore or recovery put on hold.
+// `nodelink hold`: lists and releases the work that a restore or recovery put on hold.
 #include <inttypes.h>
 #include <string.h>
 
@@ -10,8 +10,8 @@ typedef Nodelink__V1__HoldReply Reply;
 
 static const struct nl_arg NO_ARGS[] = {{0}};
 
-// `only`: the address of one node; or NULL.
-static Reply *ask(struct nl_client *client, const struct nl_cli *cli, const char *only,
+// Lists the work on hold. `only` is the address of the node to ask, or NULL for any node.
+static Reply *call_list_hold(struct nl_client *client, const struct nl_cli *cli, const char *only,
                   struct nl_client_error *error) {
     Nodelink__V1__ListHoldRequest request = NODELINK__V1__LIST_HOLD_REQUEST__INIT;
     Nodelink__V1__ReadOptions read = NODELINK__V1__READ_OPTIONS__INIT;
@@ -26,15 +26,16 @@ static Reply *ask(struct nl_client *client, const struct nl_cli *cli, const char
     return nl_client_wait(client, &call, &reply, error) ? (Reply *)reply : NULL;
 }
 
-static void add_untracked(json_t *list, const Reply *reply) {
+static void add_untracked_tasks(json_t *list, const Reply *reply) {
     for (size_t i = 0; i < reply->n_untracked; i++) {
         json_array_append_new(list, json_pack("{s:s, s:s}", "id", reply->untracked[i]->id, "agent",
                                               reply->untracked[i]->agent_id));
     }
 }
 
-// Each node knows the untracked tasks of its own agents only. A node that is down has no agents.
-static json_t *find_untracked(struct nl_client *client, const struct nl_cli *cli,
+// Asks every node for untracked tasks, because each node knows only those of its own agents. A node
+// that is down has no agents and can be skipped.
+static json_t *collect_untracked_tasks(struct nl_client *client, const struct nl_cli *cli,
                               const Reply *first) {
     Nodelink__V1__GetStatusRequest request = NODELINK__V1__GET_STATUS_REQUEST__INIT;
     struct nl_client_call call = {
@@ -42,7 +43,7 @@ static json_t *find_untracked(struct nl_client *client, const struct nl_cli *cli
     struct nl_client_error error;
     ProtobufCMessage *message = NULL;
     json_t *list = json_array();
-    add_untracked(list, first);
+    add_untracked_tasks(list, first);
     bool complete = nl_client_wait(client, &call, &message, &error);
     const Nodelink__V1__GetStatusReply *status = (const void *)message;
     for (size_t i = 0; status != NULL && i < status->n_members; i++) {
@@ -50,10 +51,10 @@ static json_t *find_untracked(struct nl_client *client, const struct nl_cli *cli
         if (!member->up || strcmp(member->name, first->header->node) == 0) {
             continue;
         }
-        Reply *reply = ask(client, cli, member->grpc_address, &error);
+        Reply *reply = call_list_hold(client, cli, member->grpc_address, &error);
         complete = complete && reply != NULL;
         if (reply != NULL) {
-            add_untracked(list, reply);
+            add_untracked_tasks(list, reply);
             nl_rpc_message_free(&reply->base);
         }
     }
@@ -114,13 +115,13 @@ static int run_list(struct nl_cli *cli, const struct nl_operands *operands, cons
     if (client == NULL) {
         return NL_EXIT_FAILED;
     }
-    Reply *reply = ask(client, cli, NULL, &error);
+    Reply *reply = call_list_hold(client, cli, NULL, &error);
     if (reply == NULL) {
         nl_cli_fail_call(cli, &error, "list the work on hold");
         nl_client_free(client);
         return error.unreachable ? NL_EXIT_UNREACHABLE : NL_EXIT_FAILED;
     }
-    json_t *untracked = find_untracked(client, cli, reply);
+    json_t *untracked = collect_untracked_tasks(client, cli, reply);
     if (!nl_output_is_text(cli)) {
         print_json(reply, untracked);
     } else {

@@ -18,7 +18,7 @@ static json_t *path_json(const char *path) {
     return path != NULL ? nl_output_string(path) : json_null();
 }
 
-static void add(const struct nl_cli *cli, struct list *list, const char *name, bool usual) {
+static void add_cluster_entry(const struct nl_cli *cli, struct list *list, const char *name, bool usual) {
     struct nl_context known;
     char error[600];
     if (nl_context_read(name, &known, error, sizeof error) != NL_OK) {
@@ -43,7 +43,7 @@ static void add(const struct nl_cli *cli, struct list *list, const char *name, b
     nl_context_close(&known);
 }
 
-static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_cluster_list(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     static const char *const TITLES[] = {"NAME", "USUAL", "TLS", "ADDRESSES", NULL};
     struct list list = {.json = json_array()};
     struct nl_config_list names;
@@ -62,7 +62,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     }
     nl_table_init(&list.table, TITLES);
     for (size_t i = 0; i < names.count; i++) {
-        add(cli, &list, names.items[i], usual != NULL && strcmp(usual, names.items[i]) == 0);
+        add_cluster_entry(cli, &list, names.items[i], usual != NULL && strcmp(usual, names.items[i]) == 0);
     }
     if (!nl_output_value(cli, json_incref(list.json))) {
         nl_table_sort(&list.table);
@@ -98,5 +98,5 @@ const struct nl_command NL_CMD_CLUSTER_LIST = {
         "nodelink status --cluster prod\n",
     .args = ARGS,
     .local = true,
-    .run = run,
+    .run = run_cluster_list,
 };

@@ -15,16 +15,16 @@ struct job {
     const struct nl_cli *cli;
     const struct nl_node_options *o;
     Nodelink__V1__GetStatusReply *status;
-    const char *replaces;  // or NULL
+    const char *replaces;  // name of the node to replace, or NULL
     bool moves;
     char *name;  // owned
     struct nl_node_address place;
     char *raft, *grpc, *http;  // owned
     struct nl_node_secrets secrets;
-    char *path;  // of the file
+    char *path;  // path of the node file
 };
 
-static int no_memory(const struct job *j) {
+static int report_no_memory(const struct job *j) {
     nl_cli_fail(j->cli, &(struct nl_failure){.code = "NO_MEMORY", .outcome = "failed"},
                 "no memory");
     return NL_EXIT_FAILED;
@@ -32,11 +32,11 @@ static int no_memory(const struct job *j) {
 
 // ---- arguments -----------------------------------------------------------------------
 
-static int take_place(struct job *j, const char *text) {
+static int parse_name_and_address(struct job *j, const char *text) {
     const char *host = strchr(text, '=');
     j->name = host != NULL ? strndup(text, (size_t)(host - text)) : strdup(text);
     if (j->name == NULL) {
-        return no_memory(j);
+        return report_no_memory(j);
     }
     if (host == NULL || !nl_text_id_ok(j->name) ||
         nl_node_address_parse(host + 1, &j->place) != NL_OK) {
@@ -51,10 +51,10 @@ static int take_place(struct job *j, const char *text) {
     j->http = j->place.http != 0 ? nl_node_address_address(&j->place, j->place.http) : NULL;
     return j->raft != NULL && j->grpc != NULL && (j->http != NULL || j->place.http == 0)
                ? NL_EXIT_OK
-               : no_memory(j);
+               : report_no_memory(j);
 }
 
-static void say_plan(const struct job *j, char *out, size_t size) {
+static void format_plan(const struct job *j, char *out, size_t size) {
     const char *cluster = j->status->cluster;
     if (j->moves) {
         snprintf(out, size,
@@ -82,8 +82,9 @@ static bool shares_address(const struct job *j, const Nodelink__V1__Member *m) {
            strcmp(m->raft_address, j->grpc) == 0 || strcmp(m->grpc_address, j->raft) == 0;
 }
 
-// Whether the member's replacement has taken its address, which means that it is gone.
-static bool is_succeeded(const Nodelink__V1__ChangeNodeReply *reply,
+// Returns true if the member's replacement uses the same address, which means that the old member
+// no longer runs.
+static bool is_address_taken_over(const Nodelink__V1__ChangeNodeReply *reply,
                          const Nodelink__V1__Member *member) {
     for (size_t i = 0; i < reply->n_members; i++) {
         const Nodelink__V1__Member *m = reply->members[i];
@@ -95,9 +96,9 @@ static bool is_succeeded(const Nodelink__V1__ChangeNodeReply *reply,
     return false;
 }
 
-// Builds the `members` setting, which must not repeat an address: the node itself and the nodes
-// that it contacts first.
-static char *members_of(const struct job *j, const Nodelink__V1__ChangeNodeReply *reply) {
+// Builds the `members` setting, which lists the node itself and the nodes that it contacts first.
+// The setting must not repeat an address.
+static char *build_members_setting(const struct job *j, const Nodelink__V1__ChangeNodeReply *reply) {
     char *text = NULL;
     size_t size;
     FILE *out = open_memstream(&text, &size);
@@ -107,7 +108,7 @@ static char *members_of(const struct job *j, const Nodelink__V1__ChangeNodeReply
     fprintf(out, "%s/%" PRIu64 "/%s/%s", j->name, reply->id, j->raft, j->grpc);
     for (size_t i = 0; i < reply->n_members; i++) {
         const Nodelink__V1__Member *m = reply->members[i];
-        if (m->id != reply->id && !shares_address(j, m) && !is_succeeded(reply, m)) {
+        if (m->id != reply->id && !shares_address(j, m) && !is_address_taken_over(reply, m)) {
             fprintf(out, ", %s/%" PRIu64 "/%s/%s", m->name, m->id, m->raft_address,
                     m->grpc_address);
         }
@@ -115,8 +116,9 @@ static char *members_of(const struct job *j, const Nodelink__V1__ChangeNodeReply
     return fclose(out) == 0 ? text : NULL;
 }
 
-// A moving node's configuration may contain its old listen addresses, so override them.
-static char *settings_of(const struct job *j) {
+// Builds the settings for the node file. When a node moves, they override its listen addresses,
+// because its configuration may contain the old ones.
+static char *build_settings(const struct job *j) {
     const char *more = j->secrets.settings != NULL ? j->secrets.settings : "";
     char *text = NULL;
     size_t size;
@@ -134,9 +136,9 @@ static char *settings_of(const struct job *j) {
     return fclose(out) == 0 ? text : NULL;
 }
 
-static int write_file(struct job *j, const Nodelink__V1__ChangeNodeReply *reply) {
+static int write_node_file(struct job *j, const Nodelink__V1__ChangeNodeReply *reply) {
     struct nl_node_secrets *s = &j->secrets;
-    char *members = members_of(j, reply), *settings = settings_of(j);
+    char *members = build_members_setting(j, reply), *settings = build_settings(j);
     const struct nl_node_file file = {.id = reply->id,
                                       .joins = !j->moves,
                                       .moves = j->moves,
@@ -171,7 +173,7 @@ static int write_file(struct job *j, const Nodelink__V1__ChangeNodeReply *reply)
 
 // ---- next steps ------------------------------------------------------------------------
 
-static void say_next(const struct job *j, const Nodelink__V1__ChangeNodeReply *reply) {
+static void print_next_steps(const struct job *j, const Nodelink__V1__ChangeNodeReply *reply) {
     const char *slash = strrchr(j->path, '/');
     if (!nl_output_is_text(j->cli)) {
         char command[200];
@@ -188,9 +190,10 @@ static void say_next(const struct job *j, const Nodelink__V1__ChangeNodeReply *r
     fflush(stdout);
 }
 
-// A user who replaces a running node wants to know when the old machine can be removed. A script
-// must set up the new node first, so it waits only on request.
-static bool waits(const struct job *j) {
+// Decides whether to wait for the new node. An interactive user who replaces a running node wants
+// to know when the old machine can be removed. A script must first set up the new node, so it waits
+// only with --wait.
+static bool should_wait_for_node(const struct job *j) {
     const Nodelink__V1__Member *old =
         j->replaces != NULL ? nl_node_named(j->status, j->replaces) : NULL;
     bool attended =
@@ -203,23 +206,23 @@ static bool waits(const struct job *j) {
     return j->o->wait;
 }
 
-static int do_it(struct job *j, Nodelink__V1__ChangeNodeRequest *request) {
+static int apply_node_change(struct job *j, Nodelink__V1__ChangeNodeRequest *request) {
     int rc = NL_EXIT_OK;
     Nodelink__V1__ChangeNodeReply *reply = nl_node_change(j->cli, j->o, request, &rc);
     if (reply == NULL) {
         return rc;
     }
     nl_node_follow(j->cli, j->status, reply);
-    rc = write_file(j, reply);
+    rc = write_node_file(j, reply);
     if (rc == NL_EXIT_OK) {
-        say_next(j, reply);
-        rc = waits(j) ? nl_node_wait_voter(j->cli, j->o, reply->id) : rc;
+        print_next_steps(j, reply);
+        rc = should_wait_for_node(j) ? nl_node_wait_voter(j->cli, j->o, reply->id) : rc;
     }
     nl_rpc_message_free(&reply->base);
     return rc;
 }
 
-// Takes the leader's shared settings, and appends them to the plan.
+// Fetches the shared settings from the leader, and appends them to the text in `plan`.
 static int inherit_settings(struct job *j, Nodelink__V1__ChangeNodeRequest request, char *plan,
                             size_t size) {
     struct nl_node_options options = *j->o;
@@ -258,7 +261,7 @@ static int inherit_settings(struct job *j, Nodelink__V1__ChangeNodeRequest reque
     return rc;
 }
 
-static int go(struct job *j) {
+static int confirm_and_apply_change(struct job *j) {
     Nodelink__V1__ChangeNodeRequest request = NODELINK__V1__CHANGE_NODE_REQUEST__INIT;
     char plan[8000] = "";
     uint8_t proof[NL_SHA256_LEN];
@@ -271,7 +274,7 @@ static int go(struct job *j) {
     if (rv != NL_OK || asprintf(&j->path, "%s/%s.node", j->secrets.dir, j->name) < 0) {
         j->path = NULL;
         return rv != NL_OK ? nl_cli_usage(j->cli, "%s: %s", j->secrets.dir, nl_strerror(rv))
-                           : no_memory(j);
+                           : report_no_memory(j);
     }
     request.verb = j->moves ? NODELINK__V1__CHANGE_NODE_REQUEST__VERB__MOVE
                             : NODELINK__V1__CHANGE_NODE_REQUEST__VERB__ADD;
@@ -281,20 +284,20 @@ static int go(struct job *j) {
     request.replaces = (char *)(uintptr_t)(j->replaces != NULL ? j->replaces : "");
     nl_node_secret_proof(j->secrets.secret, proof);
     request.secret_proof = (ProtobufCBinaryData){sizeof proof, proof};
-    say_plan(j, plan, sizeof plan);
+    format_plan(j, plan, sizeof plan);
     rc = inherit_settings(j, request, plan, sizeof plan);
     if (rc != NL_EXIT_OK) {
         return rc;
     }
-    return nl_node_agree(j->cli, j->o, &request, plan, &rc) ? do_it(j, &request) : rc;
+    return nl_node_agree(j->cli, j->o, &request, plan, &rc) ? apply_node_change(j, &request) : rc;
 }
 
-static int run_job(struct nl_cli *cli, const struct nl_node_options *o, const char *place,
+static int run_node_change(struct nl_cli *cli, const struct nl_node_options *o, const char *place,
                    const char *replaces, bool moves) {
     struct job j = {.cli = cli, .o = o, .replaces = replaces, .moves = moves};
-    int rc = take_place(&j, place);
+    int rc = parse_name_and_address(&j, place);
     j.status = rc == NL_EXIT_OK ? nl_node_status(cli, &rc) : NULL;
-    rc = j.status != NULL ? go(&j) : rc;
+    rc = j.status != NULL ? confirm_and_apply_change(&j) : rc;
     if (j.status != NULL) {
         nl_rpc_message_free(&j.status->base);
     }
@@ -311,16 +314,16 @@ static int run_job(struct nl_cli *cli, const struct nl_node_options *o, const ch
 // ---- the commands ------------------------------------------------------------------------
 
 static int run_add(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
-    return run_job(cli, options, operands->items[0], NULL, false);
+    return run_node_change(cli, options, operands->items[0], NULL, false);
 }
 
 static int run_replace(struct nl_cli *cli, const struct nl_operands *operands,
                        const void *options) {
-    return run_job(cli, options, operands->items[1], operands->items[0], false);
+    return run_node_change(cli, options, operands->items[1], operands->items[0], false);
 }
 
 static int run_move(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
-    return run_job(cli, options, operands->items[0], NULL, true);
+    return run_node_change(cli, options, operands->items[0], NULL, true);
 }
 
 const struct nl_command NL_CMD_NODE_ADD = {

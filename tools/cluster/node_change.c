@@ -74,7 +74,7 @@ static bool is_voter(const Nodelink__V1__Member *member) {
     return strcmp(member->role, NL_MEMBER_ROLE_VOTER) == 0;
 }
 
-static unsigned voters_after(const Nodelink__V1__ChangeNodeRequest *request,
+static unsigned count_voters_after_change(const Nodelink__V1__ChangeNodeRequest *request,
                              const Nodelink__V1__ChangeNodeReply *reply) {
     unsigned n = request->verb == NODELINK__V1__CHANGE_NODE_REQUEST__VERB__ADD ? 1 : 0;
     for (size_t i = 0; i < reply->n_members; i++) {
@@ -85,21 +85,21 @@ static unsigned voters_after(const Nodelink__V1__ChangeNodeRequest *request,
     return n;
 }
 
-static bool asks(const struct nl_cli *cli, const struct nl_node_options *o) {
+static bool needs_confirmation(const struct nl_cli *cli, const struct nl_node_options *o) {
     return !o->yes && nl_output_is_text(cli) && isatty(STDIN_FILENO) == 1 &&
            isatty(STDERR_FILENO) == 1;
 }
 
-static bool is_wanted(void) {
+static bool prompt_for_confirmation(void) {
     char answer[16] = "";
     fputs("Go on? [y/N] ", stderr);
     fflush(stderr);
     return fgets(answer, sizeof answer, stdin) != NULL && (answer[0] == 'y' || answer[0] == 'Y');
 }
 
-// `even` is the resulting number of voters if it deserves a warning, else 0. With JSON output, the
-// plan is printed only for a dry run.
-static void say(const struct nl_cli *cli, const struct nl_node_options *o, const char *plan,
+// Prints the plan. `even` is the resulting number of voters if that is even and needs a warning,
+// otherwise 0. With JSON output, only a dry run prints the plan.
+static void print_plan(const struct nl_cli *cli, const struct nl_node_options *o, const char *plan,
                 unsigned even) {
     if (!nl_output_is_text(cli)) {
         if (o->dry_run) {
@@ -124,19 +124,19 @@ bool nl_node_agree(const struct nl_cli *cli, const struct nl_node_options *o,
     if (reply == NULL) {
         return false;
     }
-    unsigned even = reply->even ? voters_after(request, reply) : 0;
+    unsigned even = reply->even ? count_voters_after_change(request, reply) : 0;
     nl_rpc_message_free(&reply->base);
     return nl_node_confirm(cli, o, plan, even, ret_exit);
 }
 
 bool nl_node_confirm(const struct nl_cli *cli, const struct nl_node_options *o, const char *plan,
                      unsigned even, int *ret_exit) {
-    say(cli, o, plan, even);
+    print_plan(cli, o, plan, even);
     *ret_exit = NL_EXIT_OK;
     if (o->dry_run) {
         return false;
     }
-    if (asks(cli, o) && !is_wanted()) {
+    if (needs_confirmation(cli, o) && !prompt_for_confirmation()) {
         fputs("Nothing was done.\n", stderr);
         *ret_exit = NL_EXIT_FAILED;
         return false;
@@ -189,7 +189,7 @@ Nodelink__V1__ChangeNodeReply *nl_node_change(const struct nl_cli *cli,
 
 // ---- after the change ----------------------------------------------------------------
 
-static bool is_of_node(const Nodelink__V1__GetStatusReply *status, const char *address) {
+static bool is_member_address(const Nodelink__V1__GetStatusReply *status, const char *address) {
     for (size_t i = 0; i < status->n_members; i++) {
         if (strcmp(status->members[i]->grpc_address, address) == 0) {
             return true;
@@ -198,15 +198,16 @@ static bool is_of_node(const Nodelink__V1__GetStatusReply *status, const char *a
     return false;
 }
 
-// Contexts that use a load balancer, or names that only this host knows, are left unchanged.
-static bool may_follow(const struct nl_cli *cli, const Nodelink__V1__GetStatusReply *before) {
+// Returns true if the user's context may be updated with the new node addresses. A context that
+// uses a load balancer, or names that only this host knows, must stay unchanged.
+static bool can_update_context(const struct nl_cli *cli, const Nodelink__V1__GetStatusReply *before) {
     struct nl_client_target known = {0};
     char error[300];
     bool may = false;
     if (cli->known.dir != NULL &&
         nl_client_parse_addresses(cli->known.addresses, &known, error, sizeof error) == NL_OK) {
         for (size_t i = 0; i < known.n_addresses; i++) {
-            may = may || is_of_node(before, known.addresses[i]);
+            may = may || is_member_address(before, known.addresses[i]);
         }
     }
     nl_client_target_close(&known);
@@ -222,8 +223,9 @@ static bool is_replaced(const Nodelink__V1__ChangeNodeReply *reply, uint64_t id)
     return false;
 }
 
-// Leaves out a node that is being replaced, unless it is the only existing one.
-static char *addresses_of(const Nodelink__V1__ChangeNodeReply *reply) {
+// Returns the members' gRPC addresses, separated by commas. Omits a node that is being replaced,
+// unless it is the only existing node.
+static char *join_member_addresses(const Nodelink__V1__ChangeNodeReply *reply) {
     char *text = NULL;
     size_t size, n = 0;
     FILE *out = open_memstream(&text, &size);
@@ -238,14 +240,14 @@ static char *addresses_of(const Nodelink__V1__ChangeNodeReply *reply) {
 
 void nl_node_follow(const struct nl_cli *cli, const Nodelink__V1__GetStatusReply *before,
                     const Nodelink__V1__ChangeNodeReply *after) {
-    char *addresses = after->n_members > 0 && may_follow(cli, before) ? addresses_of(after) : NULL;
+    char *addresses = after->n_members > 0 && can_update_context(cli, before) ? join_member_addresses(after) : NULL;
     if (addresses != NULL) {
         (void)nl_context_set_addresses(&cli->known, addresses);
     }
     free(addresses);
 }
 
-static const Nodelink__V1__Member *with_id(const Nodelink__V1__GetStatusReply *status,
+static const Nodelink__V1__Member *find_member_by_id(const Nodelink__V1__GetStatusReply *status,
                                            uint64_t id) {
     for (size_t i = 0; status != NULL && i < status->n_members; i++) {
         if (status->members[i]->id == id) {
@@ -255,7 +257,7 @@ static const Nodelink__V1__Member *with_id(const Nodelink__V1__GetStatusReply *s
     return NULL;
 }
 
-static const char *progress_of(const Nodelink__V1__Member *member) {
+static const char *describe_join_progress(const Nodelink__V1__Member *member) {
     return member == NULL                                      ? "is not known to this node yet"
            : strcmp(member->role, NL_MEMBER_ROLE_SPARE) == 0   ? "has not been started yet"
            : strcmp(member->role, NL_MEMBER_ROLE_LEARNER) == 0 ? "is receiving the log"
@@ -270,8 +272,8 @@ int nl_node_wait_voter(const struct nl_cli *cli, const struct nl_node_options *o
     for (;;) {
         int rc = NL_EXIT_OK;
         Nodelink__V1__GetStatusReply *status = nl_node_status(cli, &rc);
-        const Nodelink__V1__Member *member = with_id(status, id);
-        const char *progress = progress_of(member);
+        const Nodelink__V1__Member *member = find_member_by_id(status, id);
+        const char *progress = describe_join_progress(member);
         if (member != NULL && progress != said && nl_output_is_text(cli)) {
             fprintf(stderr, "%s %s\n", member->name, progress != NULL ? progress : "is a voter");
             said = progress;

@@ -1,6 +1,6 @@
-// Helpers for the commands that change the members. They print the plan, ask for confirmation on a
-// terminal and make the change. Each prints its errors, and returns an exit code or NULL with
-// *ret_exit set.
+// Helpers for the commands that change the cluster's membership. They print the plan, ask for
+// confirmation on a terminal and make the change. Each prints its errors, and returns an exit code
+// or NULL with *ret_exit set.
 #ifndef NODELINK_TOOLS_CLUSTER_NODE_CHANGE_H
 #define NODELINK_TOOLS_CLUSTER_NODE_CHANGE_H
 
@@ -18,7 +18,7 @@ struct nl_node_options {
 };
 extern const struct nl_arg NL_NODE_ARGS[], NL_NODE_FILE_ARGS[];
 
-// The cluster as one node sees it.
+// Returns the cluster's status as seen by one node.
 Nodelink__V1__GetStatusReply *nl_node_status(const struct nl_cli *cli, int *ret_exit);
 // Returns the member with this name (borrowed), or NULL. If there are two, returns the newer one,
 // which replaces the other.
@@ -26,10 +26,11 @@ const Nodelink__V1__Member *nl_node_named(const Nodelink__V1__GetStatusReply *st
                                           const char *name);
 
 // Checks that the cluster would accept the change, prints `plan` and any warnings, and asks for
-// confirmation. false: the command must end with *ret_exit.
+// confirmation. Returns false if the command must exit with *ret_exit.
 bool nl_node_agree(const struct nl_cli *cli, const struct nl_node_options *options,
                    Nodelink__V1__ChangeNodeRequest *request, const char *plan, int *ret_exit);
-// Only prints the plan and asks for confirmation. For other kinds of change, pass 0 as `even`.
+// Like nl_node_agree, but without the check. `even` is an even number of voters to warn about, or 0
+// for no warning.
 bool nl_node_confirm(const struct nl_cli *cli, const struct nl_node_options *options,
                      const char *plan, unsigned even, int *ret_exit);
 Nodelink__V1__ChangeNodeReply *nl_node_change(const struct nl_cli *cli,

@@ -11,10 +11,11 @@ static const struct nl_arg ARGS[] = {{0}};
 static const char *const TITLES[] = {"NAME", "ID",   "ROLE", "UP", "SEEN",
                                      "RAFT", "GRPC", "NOTE", NULL};
 
-// No other node notices if a joining node falls silent, for example on a full disk.
+// A joining node that has been silent this long is shown as not responding. No other node notices
+// if it stops, for example because its disk is full.
 enum { SILENT_MS = 5000 };
 
-static void add_note(struct nl_table *table, const Nodelink__V1__GetStatusReply *status,
+static void add_note_cell(struct nl_table *table, const Nodelink__V1__GetStatusReply *status,
                      const Nodelink__V1__Member *m) {
     for (size_t i = 0; m->replaces != 0 && i < status->n_members; i++) {
         if (status->members[i]->id == m->replaces) {
@@ -31,7 +32,7 @@ static void add_note(struct nl_table *table, const Nodelink__V1__GetStatusReply 
                          : "");
 }
 
-static void print(const Nodelink__V1__GetStatusReply *status) {
+static void print_members(const Nodelink__V1__GetStatusReply *status) {
     struct nl_table table;
     char age[32];
     nl_table_init(&table, TITLES);
@@ -44,13 +45,13 @@ static void print(const Nodelink__V1__GetStatusReply *status) {
         nl_table_add(&table, "%s", nl_format_age(age, m->last_seen_ms));
         nl_table_add(&table, "%s", m->raft_address);
         nl_table_add(&table, "%s", m->grpc_address);
-        add_note(&table, status, m);
+        add_note_cell(&table, status, m);
     }
     nl_table_print(&table, stdout);
     nl_table_close(&table);
 }
 
-static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_node_list(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     int rc = NL_EXIT_OK;
     (void)operands;
     (void)options;
@@ -60,7 +61,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     }
     if (!nl_output_value(cli,
                          nl_json_members(status->members, status->n_members, status->leader_id))) {
-        print(status);
+        print_members(status);
     }
     nl_rpc_message_free(&status->base);
     return rc;
@@ -80,5 +81,5 @@ const struct nl_command NL_CMD_NODE_LIST = {
         "  spare    Was added but has not started yet\n",
     .examples = "nodelink node list\n",
     .args = ARGS,
-    .run = run,
+    .run = run_node_list,
 };

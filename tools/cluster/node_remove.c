@@ -9,7 +9,7 @@
 
 enum { STOP_MS = 30000, ASK_MS = 1000, AGAIN_MS = 200 };
 
-static int unknown(const struct nl_cli *cli, const Nodelink__V1__GetStatusReply *status,
+static int report_unknown_node(const struct nl_cli *cli, const Nodelink__V1__GetStatusReply *status,
                    const char *name) {
     char names[700] = "";
     size_t at = 0;
@@ -26,7 +26,7 @@ static int unknown(const struct nl_cli *cli, const Nodelink__V1__GetStatusReply 
 // ---- remove ------------------------------------------------------------------------
 
 // Waits for the node to hand over its agents and stop. Its machine may then be switched off.
-static bool has_stopped(const struct nl_cli *cli, const char *address, uint64_t timeout_ms) {
+static bool wait_until_stopped(const struct nl_cli *cli, const char *address, uint64_t timeout_ms) {
     Nodelink__V1__GetStatusRequest request = NODELINK__V1__GET_STATUS_REQUEST__INIT;
     uint64_t deadline = nl_clock_mono_ms() + (timeout_ms != 0 ? timeout_ms : STOP_MS);
     struct nl_client *client = nl_cli_client(cli);
@@ -50,9 +50,9 @@ static bool has_stopped(const struct nl_cli *cli, const char *address, uint64_t 
     return stopped;
 }
 
-static int removed(const struct nl_cli *cli, const struct nl_node_options *o,
+static int report_removal(const struct nl_cli *cli, const struct nl_node_options *o,
                    const Nodelink__V1__Member *member, const char *address) {
-    bool stopped = !member->up || has_stopped(cli, address, o->timeout_ms);
+    bool stopped = !member->up || wait_until_stopped(cli, address, o->timeout_ms);
     nl_output_result(
         cli,
         json_pack("{s:s, s:I, s:b, s:b}", "node", member->name, "id", (json_int_t)member->id,
@@ -62,7 +62,7 @@ static int removed(const struct nl_cli *cli, const struct nl_node_options *o,
     return NL_EXIT_OK;
 }
 
-static int take_away(const struct nl_cli *cli, const struct nl_node_options *o,
+static int remove_member(const struct nl_cli *cli, const struct nl_node_options *o,
                      const Nodelink__V1__GetStatusReply *status,
                      const Nodelink__V1__Member *member) {
     Nodelink__V1__ChangeNodeRequest request = NODELINK__V1__CHANGE_NODE_REQUEST__INIT;
@@ -86,7 +86,7 @@ static int take_away(const struct nl_cli *cli, const struct nl_node_options *o,
     }
     nl_node_follow(cli, status, reply);
     nl_rpc_message_free(&reply->base);
-    return removed(cli, o, member, member->grpc_address);
+    return report_removal(cli, o, member, member->grpc_address);
 }
 
 static int run_remove(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
@@ -96,8 +96,8 @@ static int run_remove(struct nl_cli *cli, const struct nl_operands *operands, co
         return rc;
     }
     const Nodelink__V1__Member *member = nl_node_named(status, operands->items[0]);
-    rc = member != NULL ? take_away(cli, options, status, member)
-                        : unknown(cli, status, operands->items[0]);
+    rc = member != NULL ? remove_member(cli, options, status, member)
+                        : report_unknown_node(cli, status, operands->items[0]);
     nl_rpc_message_free(&status->base);
     return rc;
 }
@@ -120,7 +120,7 @@ const struct nl_command NL_CMD_NODE_REMOVE = {
 
 // ---- lead --------------------------------------------------------------------------
 
-static int give_lead(const struct nl_cli *cli, const struct nl_node_options *o,
+static int transfer_leadership(const struct nl_cli *cli, const struct nl_node_options *o,
                      const Nodelink__V1__Member *member) {
     Nodelink__V1__ChangeNodeRequest request = NODELINK__V1__CHANGE_NODE_REQUEST__INIT;
     char plan[400];
@@ -153,7 +153,7 @@ static int run_lead(struct nl_cli *cli, const struct nl_operands *operands, cons
     }
     const Nodelink__V1__Member *member = nl_node_named(status, operands->items[0]);
     rc =
-        member != NULL ? give_lead(cli, options, member) : unknown(cli, status, operands->items[0]);
+        member != NULL ? transfer_leadership(cli, options, member) : report_unknown_node(cli, status, operands->items[0]);
     nl_rpc_message_free(&status->base);
     return rc;
 }

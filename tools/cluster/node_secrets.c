@@ -13,13 +13,13 @@
 #include "common/contexts/conf.h"
 #include "common/tls/tls_files.h"
 
-static int fail(const struct nl_cli *cli, const char *next, const char *text) {
+static int report_invalid_input(const struct nl_cli *cli, const char *next, const char *text) {
     nl_cli_fail(cli, &(struct nl_failure){.code = "INVALID", .outcome = "failed", .next = next},
                 "nothing was done: %s", text);
     return NL_EXIT_FAILED;
 }
 
-static char *in_dir(const struct nl_node_secrets *s, const char *name) {
+static char *build_secrets_path(const struct nl_node_secrets *s, const char *name) {
     char *path = NULL;
     return asprintf(&path, "%s/%s", s->dir, name) >= 0 ? path : NULL;
 }
@@ -33,9 +33,9 @@ char *nl_node_secrets_dir(const char *dir, const char *cluster) {
 // ---- the cluster secret ------------------------------------------------------------
 
 // Reads the secret from a node file. Any node file of this cluster contains it.
-static char *of_node_file(const struct nl_node_secrets *s, const char *name, const char *cluster) {
+static char *read_secret_from_node_file(const struct nl_node_secrets *s, const char *name, const char *cluster) {
     struct nl_node_file file;
-    char *path = in_dir(s, name), *secret = NULL;
+    char *path = build_secrets_path(s, name), *secret = NULL;
     if (path != NULL && nl_node_file_read(path, &file) == NL_OK) {
         if (strcmp(file.cluster, cluster) == 0) {
             secret = file.secret;
@@ -47,13 +47,13 @@ static char *of_node_file(const struct nl_node_secrets *s, const char *name, con
     return secret;
 }
 
-static char *of_dir(const struct nl_node_secrets *s, const char *cluster) {
+static char *find_secret_in_dir(const struct nl_node_secrets *s, const char *cluster) {
     DIR *dir = opendir(s->dir);
     char *secret = NULL;
     for (struct dirent *e; dir != NULL && secret == NULL && (e = readdir(dir)) != NULL;) {
         size_t len = strlen(e->d_name);
         if (len > 5 && strcmp(e->d_name + len - 5, ".node") == 0) {
-            secret = of_node_file(s, e->d_name, cluster);
+            secret = read_secret_from_node_file(s, e->d_name, cluster);
         }
     }
     if (dir != NULL) {
@@ -66,12 +66,12 @@ static int find_secret(const struct nl_cli *cli, const struct nl_node_options *o
                        const char *cluster, struct nl_node_secrets *s) {
     char text[600];
     if (o->secret_file == NULL) {
-        s->secret = of_dir(s, cluster);
+        s->secret = find_secret_in_dir(s, cluster);
         snprintf(text, sizeof text, "no node file in %s contains the secret of cluster %s", s->dir,
                  cluster);
         return s->secret != NULL
                    ? NL_EXIT_OK
-                   : fail(cli,
+                   : report_invalid_input(cli,
                           "set --dir to the directory that `nodelinkd init` created, or "
                           "--secret-file to a copy of any node's cluster-secret-file",
                           text);
@@ -84,12 +84,12 @@ static int find_secret(const struct nl_cli *cli, const struct nl_node_options *o
 
 // ---- TLS -----------------------------------------------------------------------------
 
-static int take_pair(const struct nl_cli *cli, const struct nl_node_options *o, const char *ca,
+static int load_cert_and_key(const struct nl_cli *cli, const struct nl_node_options *o, const char *ca,
                      struct nl_node_secrets *s) {
     struct nl_tls_files *files = NULL;
     char text[400];
     if (nl_tls_files_open(ca, o->cert, o->key, &files, text, sizeof text) != NL_OK) {
-        return fail(cli, NULL, text);
+        return report_invalid_input(cli, NULL, text);
     }
     struct nl_tls_pem pem = nl_tls_files_pem(files);
     s->ca = strdup(pem.ca);
@@ -98,12 +98,12 @@ static int take_pair(const struct nl_cli *cli, const struct nl_node_options *o, 
     return NL_EXIT_OK;
 }
 
-static int make_pair(const struct nl_cli *cli, const char *ca, const char *ca_key, const char *name,
+static int generate_cert_and_key(const struct nl_cli *cli, const char *ca, const char *ca_key, const char *name,
                      const char *host, struct nl_node_secrets *s) {
     struct nl_tls_files *files = NULL;
     char text[400];
     if (nl_tls_files_open(NULL, ca, ca_key, &files, text, sizeof text) != NL_OK) {
-        return fail(cli,
+        return report_invalid_input(cli,
                     "set --dir to the directory that `nodelinkd init` created, use another CA with "
                     "--ca and --ca-key, or use an existing certificate with --cert and --key",
                     text);
@@ -114,10 +114,10 @@ static int make_pair(const struct nl_cli *cli, const char *ca, const char *ca_ke
     int rv = nl_node_keys_make(name, host, &authority, &s->keys, text, sizeof text);
     s->ca = strdup(pem.cert);
     nl_tls_files_close(files);
-    return rv == NL_OK ? NL_EXIT_OK : fail(cli, NULL, text);
+    return rv == NL_OK ? NL_EXIT_OK : report_invalid_input(cli, NULL, text);
 }
 
-static int find_tls(const struct nl_cli *cli, const struct nl_node_options *o, const char *name,
+static int prepare_tls_keys(const struct nl_cli *cli, const struct nl_node_options *o, const char *name,
                     const char *host, struct nl_node_secrets *s) {
     if (cli->target.tls.ca_file == NULL) {
         return NL_EXIT_OK;
@@ -125,11 +125,11 @@ static int find_tls(const struct nl_cli *cli, const struct nl_node_options *o, c
     if ((o->cert == NULL) != (o->key == NULL)) {
         return nl_cli_usage(cli, "--cert and --key must be used together");
     }
-    char *ca = o->ca != NULL ? strdup(o->ca) : in_dir(s, "ca.pem");
-    char *ca_key = o->ca_key != NULL ? strdup(o->ca_key) : in_dir(s, "ca.key");
-    int rc = ca == NULL || ca_key == NULL ? fail(cli, NULL, "no memory")
-             : o->cert != NULL            ? take_pair(cli, o, ca, s)
-                                          : make_pair(cli, ca, ca_key, name, host, s);
+    char *ca = o->ca != NULL ? strdup(o->ca) : build_secrets_path(s, "ca.pem");
+    char *ca_key = o->ca_key != NULL ? strdup(o->ca_key) : build_secrets_path(s, "ca.key");
+    int rc = ca == NULL || ca_key == NULL ? report_invalid_input(cli, NULL, "no memory")
+             : o->cert != NULL            ? load_cert_and_key(cli, o, ca, s)
+                                          : generate_cert_and_key(cli, ca, ca_key, name, host, s);
     free(ca);
     free(ca_key);
     return rc;
@@ -137,7 +137,7 @@ static int find_tls(const struct nl_cli *cli, const struct nl_node_options *o, c
 
 // ---- all secrets -----------------------------------------------------------------------
 
-static int take_settings(const struct nl_cli *cli, const struct nl_arg_list *sets,
+static int parse_set_options(const struct nl_cli *cli, const struct nl_arg_list *sets,
                          struct nl_node_secrets *s) {
     size_t size;
     int rc = NL_EXIT_OK;
@@ -153,7 +153,7 @@ static int take_settings(const struct nl_cli *cli, const struct nl_arg_list *set
             fprintf(out, "%.*s = %s\n", (int)(equals - item), item, equals + 1);
         }
     }
-    return out != NULL && fclose(out) == 0 ? rc : fail(cli, NULL, "no memory");
+    return out != NULL && fclose(out) == 0 ? rc : report_invalid_input(cli, NULL, "no memory");
 }
 
 int nl_node_secrets_open(const struct nl_cli *cli, const struct nl_node_options *o,
@@ -161,11 +161,11 @@ int nl_node_secrets_open(const struct nl_cli *cli, const struct nl_node_options 
                          struct nl_node_secrets *ret) {
     *ret = (struct nl_node_secrets){.dir = nl_node_secrets_dir(o->dir, cluster)};
     if (ret->dir == NULL) {
-        return fail(cli, NULL, "no memory");
+        return report_invalid_input(cli, NULL, "no memory");
     }
-    int rc = take_settings(cli, &o->sets, ret);
+    int rc = parse_set_options(cli, &o->sets, ret);
     rc = rc == NL_EXIT_OK ? find_secret(cli, o, cluster, ret) : rc;
-    return rc == NL_EXIT_OK ? find_tls(cli, o, name, host, ret) : rc;
+    return rc == NL_EXIT_OK ? prepare_tls_keys(cli, o, name, host, ret) : rc;
 }
 
 int nl_node_secrets_inherit(const struct nl_cli *cli, struct nl_node_secrets *s, const char *shared,
@@ -173,7 +173,7 @@ int nl_node_secrets_inherit(const struct nl_cli *cli, struct nl_node_secrets *s,
     const char *token = cli->target.token != NULL ? cli->target.token : "";
     char *merged = nl_conf_with(shared, s->settings != NULL ? s->settings : "");
     if (merged == NULL) {
-        return fail(cli, NULL, "no memory");
+        return report_invalid_input(cli, NULL, "no memory");
     }
     s->admin_sha256 = nl_conf_text(merged, "admin-token-sha256");
     if (all) {
@@ -183,7 +183,7 @@ int nl_node_secrets_inherit(const struct nl_cli *cli, struct nl_node_secrets *s,
         free(merged);
     }
     if (s->admin_sha256 == NULL && nl_token_is_personal(token)) {
-        return fail(
+        return report_invalid_input(
             cli,
             "use the admin token, or --set admin-token-sha256=HASH from a node's configuration",
             "the nodes are too old to pass on the admin token's hash");
@@ -195,7 +195,7 @@ int nl_node_secrets_inherit(const struct nl_cli *cli, struct nl_node_secrets *s,
         nl_hex_encode(hash, sizeof hash, hex);
         s->admin_sha256 = strdup(hex);
     }
-    return s->admin_sha256 != NULL ? NL_EXIT_OK : fail(cli, NULL, "no memory");
+    return s->admin_sha256 != NULL ? NL_EXIT_OK : report_invalid_input(cli, NULL, "no memory");
 }
 
 void nl_node_secrets_close(struct nl_node_secrets *s) {

@@ -17,15 +17,16 @@ struct nl_node_secrets {
 };
 
 // Returns the directory that `nodelinkd init` created for the cluster: `dir`, or the default if
-// that is NULL. Owned.
+// `dir` is NULL. The caller frees the result.
 char *nl_node_secrets_dir(const char *dir, const char *cluster);
 // Collects the secrets for the node `name` at `host`. Prints errors and returns an exit code. Close
 // *ret in every case.
 int nl_node_secrets_open(const struct nl_cli *cli, const struct nl_node_options *options,
                          const char *cluster, const char *name, const char *host,
                          struct nl_node_secrets *ret);
-// Takes the admin token hashes from the cluster's shared settings, and with `all` the other lines
-// too. --set overrides them. `shared` is empty if the node is too old to send it. Exit code.
+// Copies the admin token hashes from the cluster's shared settings, and with `all` the other
+// settings too. --set overrides them. `shared` is empty if the node is too old to send it. Returns
+// an exit code.
 int nl_node_secrets_inherit(const struct nl_cli *cli, struct nl_node_secrets *secrets,
                             const char *shared, bool all);
 void nl_node_secrets_close(struct nl_node_secrets *secrets);

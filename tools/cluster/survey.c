@@ -4,8 +4,9 @@
 
 #include "common/base/clock.h"
 
-// This client may be unable to resolve or reach the address that the node advertises.
-static const char *answering_address(const struct nl_survey *survey) {
+// Returns the address at which the node behind the overview answered. The address that the node
+// advertises may be unreachable from this client.
+static const char *find_responding_address(const struct nl_survey *survey) {
     for (size_t i = 0; i < survey->probes.count; i++) {
         if (survey->probes.items[i].reply == survey->overview.view) {
             return survey->probes.items[i].address;
@@ -14,8 +15,9 @@ static const char *answering_address(const struct nl_survey *survey) {
     return NULL;
 }
 
-// Only a linearizable read proves that the node that claims to lead still does.
-static void prove(struct nl_client *client, struct nl_survey *survey, uint64_t timeout_ms) {
+// Confirms the leader with a linearizable read, because a node that claims to be the leader may
+// have been replaced.
+static void check_linearizable_read(struct nl_client *client, struct nl_survey *survey, uint64_t timeout_ms) {
     struct nl_overview *o = &survey->overview;
     Nodelink__V1__ListAgentsRequest request = NODELINK__V1__LIST_AGENTS_REQUEST__INIT;
     struct nl_client_error error;
@@ -29,7 +31,7 @@ static void prove(struct nl_client *client, struct nl_survey *survey, uint64_t t
         .request = &request.base,
         .repeat = NL_CLIENT_READ,
         .timeout_ms = timeout_ms,
-        .only = answering_address(survey),
+        .only = find_responding_address(survey),
     };
     o->linearizable = nl_client_wait(client, &call, &reply, &error);
     if (!o->linearizable) {
@@ -42,7 +44,7 @@ int nl_survey(const struct nl_cli *cli, struct nl_client *client, uint64_t timeo
               struct nl_survey *ret) {
     int rc = nl_probes_run(client, &cli->target, !cli->one_node, timeout_ms, &ret->probes);
     nl_overview_make(&ret->probes, cli->one_node, &ret->overview);
-    prove(client, ret, timeout_ms);
+    check_linearizable_read(client, ret, timeout_ms);
     ret->overview.now_ms = nl_clock_wall_ms();
     return rc;
 }

@@ -12,7 +12,8 @@ struct nl_survey {
     struct nl_overview overview;  // borrows from the probes
 };
 
-// NL_ENOMEM: not all nodes were queried. Close *ret even after an error.
+// Queries all nodes. Returns NL_ENOMEM if it could not query them all. Close *ret even after an
+// error.
 int nl_survey(const struct nl_cli *cli, struct nl_client *client, uint64_t timeout_ms,
               struct nl_survey *ret);
 // When no node answered, prints each node's error on stderr.

@@ -7,9 +7,9 @@
 
 typedef Nodelink__V1__GetStatusReply Reply;
 
-static void because(struct nl_upgrade *u, const char *fmt, ...)
+static void add_wait_reason(struct nl_upgrade *u, const char *fmt, ...)
     __attribute__((format(printf, 2, 3)));
-static void because(struct nl_upgrade *u, const char *fmt, ...) {
+static void add_wait_reason(struct nl_upgrade *u, const char *fmt, ...) {
     char *text = u->texts[u->n_reasons < NL_NODES_MAX + 2 ? u->n_reasons : NL_NODES_MAX + 1];
     va_list args;
     va_start(args, fmt);
@@ -20,21 +20,21 @@ static void because(struct nl_upgrade *u, const char *fmt, ...) {
 
 // ---- whether to restart --------------------------------------------------------
 
-static void look_at_quorum(const struct nl_overview *o, struct nl_upgrade *u) {
+static void check_quorum_margin(const struct nl_overview *o, struct nl_upgrade *u) {
     size_t needed = o->voters / 2 + 1;
     if (o->health != NL_NO_QUORUM && o->voters_ok <= needed) {
-        because(u,
+        add_wait_reason(u,
                 "%zu of %zu voters are healthy and %zu are needed: restarting one would block "
                 "writes until it is back",
                 o->voters_ok, o->voters, needed);
     }
 }
 
-static void look_at_lag(const struct nl_overview *o, uint64_t committed, struct nl_upgrade *u) {
+static void check_node_lag(const struct nl_overview *o, uint64_t committed, struct nl_upgrade *u) {
     for (size_t i = 0; i < o->n_nodes; i++) {
         const Reply *reply = o->nodes[i].reply;
         if (reply != NULL && reply->applied < committed) {
-            because(u, "%s lags behind by %" PRIu64 " entries. Next: wait until it has caught up",
+            add_wait_reason(u, "%s lags behind by %" PRIu64 " entries. Next: wait until it has caught up",
                     o->nodes[i].name, committed - reply->applied);
         }
     }
@@ -42,32 +42,34 @@ static void look_at_lag(const struct nl_overview *o, uint64_t committed, struct 
 
 // ---- which node ----------------------------------------------------------------
 
-// The feature version comes first, because two different builds may have the same version string.
-static int compare(const Reply *a, const Reply *b) {
+// Compares the feature versions first, because two different builds may have the same version
+// string.
+static int compare_versions(const Reply *a, const Reply *b) {
     return a->rules != b->rules ? (a->rules > b->rules) - (a->rules < b->rules)
                                 : strverscmp(a->version, b->version);
 }
 
-static const Reply *newest(const struct nl_overview *o, bool *ret_mixed) {
+static const Reply *find_newest_version(const struct nl_overview *o, bool *ret_mixed) {
     const Reply *best = NULL;
     *ret_mixed = false;
     for (size_t i = 0; i < o->n_nodes; i++) {
         const Reply *reply = o->nodes[i].reply;
-        int order = reply != NULL && best != NULL ? compare(reply, best) : 0;
+        int order = reply != NULL && best != NULL ? compare_versions(reply, best) : 0;
         *ret_mixed = *ret_mixed || order != 0;
         best = reply != NULL && (best == NULL || order > 0) ? reply : best;
     }
     return best;
 }
 
-// Chooses among the nodes without the newest version or, if all versions are equal, among those not
-// restarted recently. The leader comes last, because each transfer of leadership pauses writes.
-static const struct nl_node_view *choose(const struct nl_overview *o, bool *ret_mixed) {
-    const Reply *best = newest(o, ret_mixed);
+// Chooses the next node to restart: one with an outdated version or, if all versions are equal, one
+// that has not restarted recently. The leader comes last, because each transfer of leadership
+// pauses writes.
+static const struct nl_node_view *choose_next_node(const struct nl_overview *o, bool *ret_mixed) {
+    const Reply *best = find_newest_version(o, ret_mixed);
     const struct nl_node_view *leader = NULL, *follower = NULL;
     for (size_t i = 0; i < o->n_nodes; i++) {
         const struct nl_node_view *node = &o->nodes[i];
-        if (node->reply == NULL || (*ret_mixed && compare(node->reply, best) == 0)) {
+        if (node->reply == NULL || (*ret_mixed && compare_versions(node->reply, best) == 0)) {
             continue;
         }
         if (node->id == o->leader_id) {
@@ -83,14 +85,14 @@ static const struct nl_node_view *choose(const struct nl_overview *o, bool *ret_
 
 void nl_upgrade_judge(const struct nl_overview *o, uint64_t committed, struct nl_upgrade *ret) {
     *ret = (struct nl_upgrade){0};
-    look_at_quorum(o, ret);
-    look_at_lag(o, committed, ret);
+    check_quorum_margin(o, ret);
+    check_node_lag(o, committed, ret);
     for (size_t i = 0; i < o->n_node_notes; i++) {
         ret->reasons[ret->n_reasons++] = o->notes[i];
     }
     if (!o->linearizable && ret->n_reasons == 0) {
-        because(ret, "the leader could not confirm its leadership. Next: try again in a moment");
+        add_wait_reason(ret, "the leader could not confirm its leadership. Next: try again in a moment");
     }
-    const struct nl_node_view *next = choose(o, &ret->mixed);
+    const struct nl_node_view *next = choose_next_node(o, &ret->mixed);
     ret->next = ret->n_reasons == 0 ? next : NULL;
 }

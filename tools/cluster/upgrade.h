@@ -1,16 +1,17 @@
-// Decides whether the next node may be restarted now, and which one. Pure: no calls, no clock.
+// Decides whether a node may be restarted now for an upgrade, and which node is next. This module
+// makes no RPC calls and reads no clock.
 #ifndef NODELINK_TOOLS_CLUSTER_UPGRADE_H
 #define NODELINK_TOOLS_CLUSTER_UPGRADE_H
 
 #include "tools/cluster/overview.h"
 
-// Borrows from the overview.
+// The result of the check. Its pointers refer to the overview, which must outlive it.
 struct nl_upgrade {
     const struct nl_node_view *next;  // the node to restart; NULL: wait
     const char *reasons[NL_NOTES_MAX + NL_NODES_MAX + 2];
     size_t n_reasons;
-    char texts[NL_NODES_MAX + 2][300];  // storage for the reasons that are not notes
-    bool mixed;                         // nodes are of different versions
+    char texts[NL_NODES_MAX + 2][300];  // storage for `reasons` other than the overview's notes
+    bool mixed;                         // the nodes run different versions
 };
 
 // `committed` is the leader's commit index a moment earlier. A node that has applied less is

@@ -5,8 +5,8 @@
 #include "tools/core/commands.h"
 #include "tools/core/format.h"
 
-// The pause between the two surveys. A node that has not caught up with the first by then is
-// lagging.
+// The check queries all nodes twice, with this pause in between. A node is lagging if it has not
+// applied the commit index of the first query by the second.
 enum { CATCH_UP_MS = 500 };
 
 static const struct nl_arg ARGS[] = {{0}};
@@ -73,7 +73,7 @@ static void print_text(const struct nl_overview *o, const struct nl_upgrade *u) 
     }
 }
 
-static int judge(const struct nl_cli *cli, const struct nl_survey *l, uint64_t committed) {
+static int evaluate_and_report(const struct nl_cli *cli, const struct nl_survey *l, uint64_t committed) {
     struct nl_upgrade upgrade;
     nl_upgrade_judge(&l->overview, committed, &upgrade);
     if (!nl_output_is_text(cli)) {
@@ -84,7 +84,7 @@ static int judge(const struct nl_cli *cli, const struct nl_survey *l, uint64_t c
     return upgrade.next != NULL ? NL_EXIT_OK : NL_EXIT_FAILED;
 }
 
-static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_upgrade_check(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     struct nl_client *client = nl_cli_client(cli);
     struct nl_survey l;
     (void)operands;
@@ -103,7 +103,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     }
     int rc = NL_EXIT_UNREACHABLE;
     if (l.overview.health != NL_UNREACHABLE) {
-        rc = judge(cli, &l, committed);
+        rc = evaluate_and_report(cli, &l, committed);
     } else {
         nl_survey_report_unreachable(cli, &l);
     }
@@ -123,5 +123,5 @@ const struct nl_command NL_CMD_NODE_UPGRADE_CHECK = {
         "The exit code is 0 for yes, 1 for no, and 3 if no node is reachable.\n",
     .examples = "nodelink node upgrade-check\n",
     .args = ARGS,
-    .run = run,
+    .run = run_upgrade_check,
 };

@@ -13,7 +13,7 @@ static void warn_of_overrides(const struct nl_cli *cli) {
     }
 }
 
-static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_cluster_use(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     const char *name = operands->items[0];
     struct nl_context context;
     char error[600];
@@ -47,5 +47,5 @@ const struct nl_command NL_CMD_CLUSTER_USE = {
     .min = 1,
     .max = 1,
     .local = true,
-    .run = run,
+    .run = run_cluster_use,
 };

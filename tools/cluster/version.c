@@ -20,12 +20,12 @@ static const struct nl_arg ARGS[] = {
 };
 static const char *const TITLES[] = {"NODE", "ADDRESS", "VERSION", "FEATURE-VERSION", NULL};
 
-static void add_node(const struct nl_probes *probes, const struct nl_probe *probe,
+static void add_node_version(const struct nl_probes *probes, const struct nl_probe *probe,
                      struct nl_table *table, json_t *list) {
     const Nodelink__V1__GetStatusReply *reply = probe->reply;
     const Nodelink__V1__Member *member = nl_probes_member_at(probes, probe->address);
     if (reply == NULL && member == NULL) {
-        return;  // the address of a removed node
+        return;  // skip the address of a node that was removed
     }
     const char *name = reply != NULL ? reply->name : member->name;
     nl_table_add(table, "%s", name);
@@ -42,7 +42,7 @@ static void add_node(const struct nl_probes *probes, const struct nl_probe *prob
                         reply != NULL ? json_integer(reply->rules) : NULL));
 }
 
-static int ask_nodes(struct nl_cli *cli, struct nl_table *table, json_t *list) {
+static int collect_node_versions(struct nl_cli *cli, struct nl_table *table, json_t *list) {
     struct nl_client *client = nl_cli_client(cli);
     struct nl_probes probes;
     int rc = NL_EXIT_OK;
@@ -52,7 +52,7 @@ static int ask_nodes(struct nl_cli *cli, struct nl_table *table, json_t *list) {
     nl_probes_run(client, &cli->target, !cli->one_node,
                   cli->timeout_ms != 0 ? cli->timeout_ms : PROBE_MS, &probes);
     for (size_t i = 0; i < probes.count; i++) {
-        add_node(&probes, &probes.items[i], table, list);
+        add_node_version(&probes, &probes.items[i], table, list);
     }
     if (nl_probes_newest(&probes) == NULL) {
         rc = NL_EXIT_FAILED;
@@ -66,7 +66,7 @@ static int ask_nodes(struct nl_cli *cli, struct nl_table *table, json_t *list) {
     return rc;
 }
 
-static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_version(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     const struct options *o = options;
     json_t *nodes = json_array();
     struct nl_table table;
@@ -78,7 +78,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     }
     if (!o->client) {
         rc = nl_target_load(cli);
-        rc = rc == NL_EXIT_OK ? ask_nodes(cli, &table, nodes) : rc;
+        rc = rc == NL_EXIT_OK ? collect_node_versions(cli, &table, nodes) : rc;
     }
     if (!nl_output_is_text(cli)) {
         nl_output_print(json_pack("{s:s, s:O}", "client", NL_VERSION, "nodes", nodes));
@@ -106,5 +106,5 @@ const struct nl_command NL_CMD_VERSION = {
     .args = ARGS,
     .options_size = sizeof(struct options),
     .local = true,
-    .run = run,
+    .run = run_version,
 };
