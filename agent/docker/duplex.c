@@ -17,7 +17,7 @@ enum { CONNECT_S = 10, NOT_HTTP = 599 };
 // ---- setup and cleanup -----------------------------------------------------
 
 // Waits up to CONNECT_S if the engine is too busy to accept the connection.
-static int connect_to(int fd, const struct sockaddr_un *address) {
+static int connect_with_timeout(int fd, const struct sockaddr_un *address) {
     struct timeval patience = {.tv_sec = CONNECT_S};
     return setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &patience, sizeof patience) == 0
                ? connect(fd, (const struct sockaddr *)address, sizeof *address)
@@ -31,7 +31,7 @@ int dk_duplex_connect(const char *path) {
     }
     memcpy(address.sun_path, path, strlen(path));
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    if (fd >= 0 && connect_to(fd, &address) == 0) {
+    if (fd >= 0 && connect_with_timeout(fd, &address) == 0) {
         return fd;
     }
     int rv = nl_err_from_errno(errno);
@@ -41,7 +41,7 @@ int dk_duplex_connect(const char *path) {
     return rv;
 }
 
-static void dont_block(int fd) {
+static void set_nonblocking(int fd) {
     fcntl(fd, F_SETFL, fcntl(fd, F_GETFL) | O_NONBLOCK);
 }
 
@@ -51,8 +51,8 @@ bool dk_duplex_begin(struct dk_duplex *x, int fd, int in, const char *path, cons
     x->shut = false;
     x->status = 0;
     x->head = x->at = 0;
-    dont_block(fd);
-    dont_block(in);
+    set_nonblocking(fd);
+    set_nonblocking(in);
     int n = snprintf((char *)x->out, sizeof x->out,
                      "POST %s HTTP/1.1\r\nHost: docker\r\nContent-Type: application/json\r\n"
                      "Connection: Upgrade\r\nUpgrade: tcp\r\nContent-Length: %zu\r\n\r\n%s",
@@ -74,7 +74,7 @@ bool dk_duplex_accepted(const struct dk_duplex *x) {
 
 // ---- to the engine ---------------------------------------------------------
 
-static void send_some(struct dk_duplex *x) {
+static void send_buffered_input(struct dk_duplex *x) {
     while (x->at < x->len) {
         ssize_t n = send(x->fd, x->out + x->at, x->len - x->at, MSG_NOSIGNAL);
         if (n < 0 && errno == EINTR) {
@@ -93,21 +93,22 @@ static void send_some(struct dk_duplex *x) {
     x->at = x->len = 0;
 }
 
-static bool takes_input(const struct dk_duplex *x) {
+static bool can_read_input(const struct dk_duplex *x) {
     return dk_duplex_accepted(x) && x->len == 0 && x->in >= 0;
 }
 
-static void pass_input(struct dk_duplex *x) {
-    send_some(x);
-    if (takes_input(x)) {
+static void forward_input(struct dk_duplex *x) {
+    send_buffered_input(x);
+    if (can_read_input(x)) {
         ssize_t n = read(x->in, x->out, sizeof x->out);
         x->len = n > 0 ? (size_t)n : 0;
         if (n == 0 || (n < 0 && errno != EAGAIN && errno != EINTR)) {
             x->in = -1;
         }
-        send_some(x);
+        send_buffered_input(x);
     }
-    bool over = x->in < 0 || x->status >= 300;  // the engine keeps a refused connection open
+    // The input also ends after a refusal, because the engine keeps a refused connection open.
+    bool over = x->in < 0 || x->status >= 300;
     if (over && !x->shut && x->len == 0) {
         x->shut = true;
         shutdown(x->fd, SHUT_WR);
@@ -116,7 +117,7 @@ static void pass_input(struct dk_duplex *x) {
 
 // ---- from the engine -------------------------------------------------------
 
-static int status_of(const char *head) {
+static int parse_http_status(const char *head) {
     static const char VERSION[] = "HTTP/1.";
     long status = strncmp(head, VERSION, sizeof VERSION - 1) == 0
                       ? strtol(head + sizeof VERSION, NULL, 10)
@@ -125,7 +126,7 @@ static int status_of(const char *head) {
 }
 
 // Returns how many bytes of `data` belong to the response header.
-static size_t take_head(struct dk_duplex *x, const uint8_t *data, size_t len) {
+static size_t consume_response_header(struct dk_duplex *x, const uint8_t *data, size_t len) {
     static const char END[] = "\r\n\r\n";
     size_t n = 0, end = sizeof END - 1;
     while (x->status == 0 && n < len) {
@@ -133,7 +134,7 @@ static size_t take_head(struct dk_duplex *x, const uint8_t *data, size_t len) {
         bool whole = x->head >= end && memcmp(x->head_text + x->head - end, END, end) == 0;
         if (whole || x->head == sizeof x->head_text) {
             x->head_text[x->head - 1] = '\0';
-            x->status = whole ? status_of(x->head_text) : NOT_HTTP;
+            x->status = whole ? parse_http_status(x->head_text) : NOT_HTTP;
         }
     }
     return n;
@@ -141,15 +142,15 @@ static size_t take_head(struct dk_duplex *x, const uint8_t *data, size_t len) {
 
 bool dk_duplex_turn(struct dk_duplex *x, bool room, dk_duplex_take take, void *user) {
     uint8_t data[DK_DUPLEX_PIECE];
-    pass_input(x);
+    forward_input(x);
     ssize_t n = room ? recv(x->fd, data, sizeof data, 0) : 1;
     if (!room || (n < 0 && (errno == EAGAIN || errno == EINTR))) {
         return true;
     }
-    if (n <= 0) {  // includes a reset, which means that the engine left input unread
+    if (n <= 0) {  // A reset also ends the connection. It means that the engine left input unread.
         return false;
     }
-    size_t head = take_head(x, data, (size_t)n);
+    size_t head = consume_response_header(x, data, (size_t)n);
     if (head < (size_t)n) {
         take(user, data + head, (size_t)n - head);
     }
@@ -162,7 +163,7 @@ size_t dk_duplex_wants(const struct dk_duplex *x, bool room, struct pollfd out[D
     if (x->fd >= 0 && events != 0) {
         out[n++] = (struct pollfd){.fd = x->fd, .events = events};
     }
-    if (x->fd >= 0 && takes_input(x)) {
+    if (x->fd >= 0 && can_read_input(x)) {
         out[n++] = (struct pollfd){.fd = x->in, .events = POLLIN};
     }
     return n;

@@ -31,12 +31,14 @@ typedef void (*dk_duplex_take)(void *user, const uint8_t *data, size_t len);
 
 // Returns a socket connected to the engine, or a negative NL_E* code.
 int dk_duplex_connect(const char *path);
-// Takes `fd`, borrows `in`; both become non-blocking. False: the request is too long.
+// Starts the request. Takes ownership of `fd`, borrows `in` and makes both non-blocking. Returns
+// false if the request is too long.
 bool dk_duplex_begin(struct dk_duplex *x, int fd, int in, const char *path, const char *body);
 void dk_duplex_close(struct dk_duplex *x);  // safe to call twice
 
 bool dk_duplex_accepted(const struct dk_duplex *x);
-// Fills `out` for poll() and returns the count. room: the caller can accept more output.
+// Fills `out` for poll() and returns the number of entries. Set `room` if the caller can accept
+// more output.
 size_t dk_duplex_wants(const struct dk_duplex *x, bool room, struct pollfd out[DK_DUPLEX_FDS]);
 // Transfers the available data without blocking. Returns false once the connection has ended.
 bool dk_duplex_turn(struct dk_duplex *x, bool room, dk_duplex_take take, void *user);

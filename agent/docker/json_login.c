@@ -13,7 +13,7 @@
 
 static const char TOKEN_USER[] = "<token>";  // user name for an identity token
 
-static const char *text_of(json_t *object, const char *key) {
+static const char *get_string_field(json_t *object, const char *key) {
     const char *text = json_string_value(json_object_get(object, key));
     return text != NULL ? text : "";
 }
@@ -21,7 +21,7 @@ static const char *text_of(json_t *object, const char *key) {
 // ---- base64 ----------------------------------------------------------------
 
 // The caller frees the result. Returns NULL if the text is not valid base64.
-static char *decode(const char *text) {
+static char *decode_base64(const char *text) {
     static const char DIGITS[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     char *out = malloc(strlen(text) + 1);
     unsigned word = 0, bits = 0;
@@ -46,7 +46,7 @@ static char *decode(const char *text) {
 }
 
 // Encodes `value` as URL-safe base64 and takes ownership of it.
-static char *encode(json_t *value) {
+static char *encode_json_base64(json_t *value) {
     char *json = json_dumps(value, JSON_COMPACT), *out = NULL;
     struct nl_buf text;
     nl_buf_init(&text, 0);
@@ -73,7 +73,7 @@ struct secrets {
     const char *user, *password, *identity_token, *registry_token;
 };
 
-static int make_header(const char *registry, const struct secrets *s, char **ret) {
+static int make_auth_header(const char *registry, const struct secrets *s, char **ret) {
     const struct {
         const char *key, *value;
     } fields[] = {{"username", s->user},
@@ -93,14 +93,15 @@ static int make_header(const char *registry, const struct secrets *s, char **ret
         return NL_ENOTFOUND;
     }
     json_object_set_new(auth, "serveraddress", json_string(registry));
-    *ret = encode(auth);
+    *ret = encode_json_base64(auth);
     return *ret != NULL ? NL_OK : NL_ENOMEM;
 }
 
 // ---- config.json -----------------------------------------------------------
 
-// Old Docker clients use "https://HOST/v1/" as the key; current ones use HOST.
-static json_t *entry_of(json_t *auths, const char *registry) {
+// Returns the entry of `registry`. Old Docker clients use "https://HOST/v1/" as its key, and
+// current ones use HOST.
+static json_t *find_registry_entry(json_t *auths, const char *registry) {
     json_t *entry = json_object_get(auths, registry), *value;
     const char *key;
     json_object_foreach(auths, key, value) {
@@ -113,23 +114,23 @@ static json_t *entry_of(json_t *auths, const char *registry) {
     return entry;
 }
 
-static int from_entry(json_t *entry, const char *registry, char **ret) {
-    const char *auth = text_of(entry, "auth");
-    char *pair = decode(auth), *colon = pair != NULL ? strchr(pair, ':') : NULL;
+static int parse_credentials_entry(json_t *entry, const char *registry, char **ret) {
+    const char *auth = get_string_field(entry, "auth");
+    char *pair = decode_base64(auth), *colon = pair != NULL ? strchr(pair, ':') : NULL;
     if (auth[0] != '\0' && (colon == NULL || colon == pair)) {
         free(pair);
         return NL_ECORRUPT;
     }
-    struct secrets s = {.user = text_of(entry, "username"),
-                        .password = text_of(entry, "password"),
-                        .identity_token = text_of(entry, "identitytoken"),
-                        .registry_token = text_of(entry, "registrytoken")};
+    struct secrets s = {.user = get_string_field(entry, "username"),
+                        .password = get_string_field(entry, "password"),
+                        .identity_token = get_string_field(entry, "identitytoken"),
+                        .registry_token = get_string_field(entry, "registrytoken")};
     if (colon != NULL) {
         *colon = '\0';
         s.user = pair;
         s.password = colon + 1;
     }
-    int rv = make_header(registry, &s, ret);
+    int rv = make_auth_header(registry, &s, ret);
     free(pair);
     return rv;
 }
@@ -138,7 +139,7 @@ int dk_json_login(const char *config, size_t len, const char *registry, struct d
     *ret = (struct dk_login){0};
     json_t *value = json_loadb(config, len, 0, NULL);
     json_t *own = json_object_get(json_object_get(value, "credHelpers"), registry);
-    const char *helper = own != NULL ? json_string_value(own) : text_of(value, "credsStore");
+    const char *helper = own != NULL ? json_string_value(own) : get_string_field(value, "credsStore");
     int rv = NL_OK;
     if (!json_is_object(value) || helper == NULL || strchr(helper, '/') != NULL ||
         strlen(helper) >= sizeof ret->helper) {
@@ -147,7 +148,7 @@ int dk_json_login(const char *config, size_t len, const char *registry, struct d
         snprintf(ret->helper, sizeof ret->helper, "%s", helper);
     } else {
         rv =
-            from_entry(entry_of(json_object_get(value, "auths"), registry), registry, &ret->header);
+            parse_credentials_entry(find_registry_entry(json_object_get(value, "auths"), registry), registry, &ret->header);
     }
     json_decref(value);
     return rv;
@@ -155,13 +156,13 @@ int dk_json_login(const char *config, size_t len, const char *registry, struct d
 
 int dk_json_helper_login(const uint8_t *answer, size_t len, const char *registry, char **ret) {
     json_t *value = len > 0 ? json_loadb((const char *)answer, len, 0, NULL) : NULL;
-    const char *user = text_of(value, "Username"), *secret = text_of(value, "Secret");
+    const char *user = get_string_field(value, "Username"), *secret = get_string_field(value, "Secret");
     bool token = strcmp(user, TOKEN_USER) == 0;
     struct secrets s = {.user = token ? "" : user,
                         .password = token ? "" : secret,
                         .identity_token = token ? secret : "",
                         .registry_token = ""};
-    int rv = json_is_object(value) ? make_header(registry, &s, ret) : NL_ECORRUPT;
+    int rv = json_is_object(value) ? make_auth_header(registry, &s, ret) : NL_ECORRUPT;
     json_decref(value);
     return rv;
 }

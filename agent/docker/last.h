@@ -15,7 +15,8 @@ struct dk_last {
     size_t len;                       // `data` holds this many bytes before `end`
     uint8_t data[2 * DK_LAST_BYTES];  // at least DK_LAST_BYTES, if the stream is that long
 };
-// `data` is the tail of the output that was already forwarded. It may be empty.
+// Initializes `last` for a stream of `end` bytes. `data` is the tail of the output that was already
+// forwarded, and may be empty.
 void dk_last_init(struct dk_last *last, uint64_t end, const uint8_t *data, size_t len);
 void dk_last_add(struct dk_last *last, const uint8_t *data, size_t len);
 
@@ -30,7 +31,8 @@ struct dk_place {
 };
 void dk_place_feed(struct dk_place *place, const struct dk_last *last, const uint8_t *data,
                    size_t len);
-// Call after reading the log up to the timestamp of the last forwarded byte.
+// Returns whether the container's log is whole, behind or truncated. Call this after reading the
+// log up to the timestamp of the last forwarded byte.
 enum dk_log dk_place_is(const struct dk_place *place, const struct dk_last *last);
 
 #endif

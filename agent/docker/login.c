@@ -19,7 +19,7 @@
 enum {
     CONFIG_BYTES_MAX = 4 << 20,
     ANSWER_BYTES_MAX = 1 << 20,
-    NO_PROGRAM = 127,  // the exit code that shells use
+    NO_PROGRAM = 127,  // the exit code that shells use for "command not found"
     LOOK_MS = 5,
 };
 
@@ -38,7 +38,7 @@ static bool wait_readable(int fd, const struct limits *limits) {
     return poll(fds, 2, left) > 0 && fds[1].revents == 0;
 }
 
-static bool wait_end(pid_t pid, const struct limits *limits, int *ret_status) {
+static bool wait_for_exit(pid_t pid, const struct limits *limits, int *ret_status) {
     struct pollfd stop = {.fd = limits->stop_fd, .events = POLLIN};
     while (waitpid(pid, ret_status, WNOHANG) == 0) {
         if (poll(&stop, 1, LOOK_MS) != 0 || nl_clock_mono_ms() >= limits->until_ms) {
@@ -48,8 +48,9 @@ static bool wait_end(pid_t pid, const struct limits *limits, int *ret_status) {
     return true;
 }
 
-// Executes the helper. Its standard error is discarded because the content is unknown.
-static void become(const char *program, int in, int out) {
+// Executes the credential helper. Its standard error is discarded because it could contain
+// anything.
+static void exec_helper(const char *program, int in, int out) {
     sigset_t none;
     sigemptyset(&none);
     sigprocmask(SIG_SETMASK, &none, NULL);
@@ -65,15 +66,15 @@ static void become(const char *program, int in, int out) {
 
 // Starts the helper and sends it the registry name. Returns its pid, or -1. *ret_out is its
 // standard output.
-static pid_t start(const char *program, const char *registry, int *ret_out) {
+static pid_t start_helper(const char *program, const char *registry, int *ret_out) {
     int in[2] = {-1, -1}, out[2] = {-1, -1};
     bool ok = pipe2(in, O_CLOEXEC) == 0 && pipe2(out, O_CLOEXEC) == 0;
     pid_t pid = ok ? fork() : -1;
     if (pid == 0) {
-        become(program, in[0], out[1]);
+        exec_helper(program, in[0], out[1]);
     }
     if (pid > 0 && write(in[1], registry, strlen(registry)) < 0) {
-        kill(pid, SIGKILL);  // otherwise it would keep waiting for the name
+        kill(pid, SIGKILL);  // otherwise the helper would keep waiting for the registry name
     }
     close(in[0]);
     close(in[1]);
@@ -82,8 +83,8 @@ static pid_t start(const char *program, const char *registry, int *ret_out) {
     return pid;
 }
 
-// Collects the helper's output and wait status. NL_ETIMEOUT: the helper was killed.
-static int listen_to(pid_t pid, int fd, const struct limits *limits, struct nl_buf *answer,
+// Collects the helper's output and wait status. Returns NL_ETIMEOUT if the helper had to be killed.
+static int collect_helper_output(pid_t pid, int fd, const struct limits *limits, struct nl_buf *answer,
                      int *ret_status) {
     uint8_t piece[4096];
     ssize_t n = 1;
@@ -91,24 +92,24 @@ static int listen_to(pid_t pid, int fd, const struct limits *limits, struct nl_b
         n = read(fd, piece, sizeof piece);
         n = n > 0 && nl_buf_append(answer, piece, (size_t)n) != NL_OK ? -1 : n;
     }
-    if (n == 0 && wait_end(pid, limits, ret_status)) {
+    if (n == 0 && wait_for_exit(pid, limits, ret_status)) {
         return NL_OK;
     }
     kill(-pid, SIGKILL);
-    kill(pid, SIGKILL);  // in case it has not created its process group yet
+    kill(pid, SIGKILL);  // in case the helper has not created its process group yet
     waitpid(pid, ret_status, 0);
     return n < 0 ? NL_OK : NL_ETIMEOUT;
 }
 
-static char *ask_helper(const char *name, const char *registry, const struct limits *limits,
+static char *get_helper_credentials(const char *name, const char *registry, const struct limits *limits,
                         char why[DK_WHY_SIZE]) {
     char program[96], *header = NULL;
     struct nl_buf answer;
     int fd = -1, status = 0;
     nl_buf_init(&answer, ANSWER_BYTES_MAX);
     snprintf(program, sizeof program, "docker-credential-%s", name);
-    pid_t pid = start(program, registry, &fd);
-    int rv = pid > 0 ? listen_to(pid, fd, limits, &answer, &status) : NL_ENOMEM;
+    pid_t pid = start_helper(program, registry, &fd);
+    int rv = pid > 0 ? collect_helper_output(pid, fd, limits, &answer, &status) : NL_ENOMEM;
     if (rv == NL_ETIMEOUT) {
         snprintf(why, DK_WHY_SIZE, "%s did not answer in time", program);
     } else if (rv != NL_OK || (WIFEXITED(status) && WEXITSTATUS(status) == NO_PROGRAM)) {
@@ -124,7 +125,7 @@ static char *ask_helper(const char *name, const char *registry, const struct lim
 
 // ---- config.json -----------------------------------------------------------
 
-static void config_path(char *out, size_t size) {
+static void get_docker_config_path(char *out, size_t size) {
     const char *dir = getenv("DOCKER_CONFIG"), *home = getenv("HOME");
     if (dir != NULL && dir[0] != '\0') {
         snprintf(out, size, "%s/config.json", dir);
@@ -134,7 +135,7 @@ static void config_path(char *out, size_t size) {
 }
 
 // As in Docker's client, DOCKER_AUTH_CONFIG overrides the file and is ignored if it is invalid.
-static char *login_of_env(const char *registry) {
+static char *get_env_credentials(const char *registry) {
     const char *config = getenv("DOCKER_AUTH_CONFIG");
     struct dk_login login = {0};
     if (config != NULL) {
@@ -148,10 +149,10 @@ char *dk_login(const char *registry, uint64_t wait_ms, int stop_fd, char why[DK_
     struct dk_login login = {0};
     char path[4096], *config = NULL;
     size_t len = 0;
-    config_path(path, sizeof path);
+    get_docker_config_path(path, sizeof path);
     int rv = nl_fs_read(path, CONFIG_BYTES_MAX, &config, &len);
     why[0] = '\0';
-    login.header = login_of_env(registry);
+    login.header = get_env_credentials(registry);
     if (login.header != NULL) {
         free(config);
         return login.header;
@@ -161,7 +162,7 @@ char *dk_login(const char *registry, uint64_t wait_ms, int stop_fd, char why[DK_
     }
     free(config);
     if (rv == NL_OK && login.helper[0] != '\0') {
-        return ask_helper(login.helper, registry, &limits, why);
+        return get_helper_credentials(login.helper, registry, &limits, why);
     }
     if (rv == NL_ENOTFOUND) {
         snprintf(why, DK_WHY_SIZE, "%.80s has no login for %.80s; run docker login", path,

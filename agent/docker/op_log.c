@@ -4,7 +4,8 @@
 
 #include "agent/docker/op_internal.h"
 
-// Skips output that was already forwarded: by length if the log is complete, otherwise by time.
+// Requests the container's log. Output that was already forwarded is skipped by length if the log
+// is complete, and otherwise by time.
 static void read_log(struct dk_op *op, bool follow) {
     op->step = follow ? STEP_FOLLOW : STEP_FINAL;
     dk_request(op, DK_STREAM, DK_SINK_MUX, "GET", NULL,
@@ -18,14 +19,15 @@ static void read_log(struct dk_op *op, bool follow) {
 
 void dk_find_rest(struct dk_op *op, bool follow) {
     op->gap = true;
-    // With any kind of log, a killed engine loses the output that it had not logged yet.
+    // With any kind of log, an engine that was killed loses the output that it had not logged yet,
+    // so the log must then be measured first.
     if ((!op->container.log_bounded && !op->engine_lost) || op->log_cut) {
         read_log(op, follow);
         return;
     }
     op->step = STEP_MEASURE;
     op->follow = follow;
-    // Do not count later output, which would hide a truncation.
+    // Measure the log only up to the last forwarded byte. Later output would hide a truncation.
     dk_request(op, DK_STREAM, DK_SINK_COUNT, "GET", NULL,
                "/containers/%s/logs?stdout=1&stderr=1&follow=0", op->id);
     dk_until_last(op);
@@ -33,13 +35,14 @@ void dk_find_rest(struct dk_op *op, bool follow) {
 
 bool dk_measured(struct dk_op *op, const struct dk_event *e) {
     op->log_closed = e->status >= 400;
-    // A line that is not logged yet will still arrive, unless the engine died.
+    // A log that lacks the last line counts as truncated only if the engine died. Otherwise the
+    // line will still arrive.
     op->log_cut =
         !op->log_closed && (e->log == DK_LOG_CUT || (e->log == DK_LOG_BEHIND && op->engine_lost));
     if (!op->log_closed) {
         read_log(op, op->follow);
     } else if (op->follow) {
-        // Only future output is available.
+        // The log cannot be read, so attach to the container to receive at least its future output.
         op->step = STEP_FOLLOW;
         dk_request(op, DK_STREAM, DK_SINK_MUX, "POST", NULL,
                    "/containers/%s/attach?stream=1&stdout=1&stderr=1", op->id);

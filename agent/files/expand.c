@@ -12,14 +12,15 @@
 #include "common/tree/path.h"
 #include "common/tree/request.h"
 
-static bool report(const char *operand, const char *problem) {
+static bool report_error(const char *operand, const char *problem) {
     fprintf(stderr, "%s: %s\n", operand, problem);
     return false;
 }
 
 // ---- home directories ------------------------------------------------------
 
-// The directory for the first `len` characters of `operand`; borrowed. As in a shell, "~" is $HOME.
+// Returns the home directory (borrowed) named by the first `len` characters of `operand`, such as
+// "~bob". As in a shell, "~" is $HOME.
 static const char *find_home(const char *operand, size_t len) {
     char name[256];
     const char *home = len == 1 ? getenv("HOME") : NULL;
@@ -27,20 +28,21 @@ static const char *find_home(const char *operand, size_t len) {
         snprintf(name, sizeof name, "%.*s", (int)(len - 1), operand + 1);
         const struct passwd *user = len == 1 ? getpwuid(geteuid()) : getpwnam(name);
         if (user == NULL) {
-            report(operand, NL_TREE_NO_USER "; write ./~ for a name that starts with ~");
+            report_error(operand, NL_TREE_NO_USER "; write ./~ for a name that starts with ~");
             return NULL;
         }
         home = user->pw_dir;
     }
     if (*home != '/') {
-        report(operand, "the user has no home directory; use an absolute path");
+        report_error(operand, "the user has no home directory; use an absolute path");
         return NULL;
     }
     return home;
 }
 
-// Returns `directory` and `rest` joined; owned. For a pattern, the directory's name is escaped.
-static char *join(const char *directory, const char *rest, bool as_pattern) {
+// Joins `directory` and `rest` into a path that the caller frees. With `as_pattern`, glob
+// characters in `directory` are escaped.
+static char *join_path(const char *directory, const char *rest, bool as_pattern) {
     size_t rest_size = strlen(rest) + 1;
     char *path = malloc(2 * strlen(directory) + rest_size), *at = path;
     if (path == NULL) {
@@ -67,19 +69,20 @@ bool nl_files_expand_target(const char *operand, const struct nl_files_path_flag
     if (home == NULL) {
         return false;
     }
-    // With "/.", a missing home directory is an error. It is neither created nor used as a name.
+    // Append "/." to a bare home directory, so that a missing one is an error. Otherwise the copy
+    // would create it or use it as a file name.
     const char *rest = len > 0 && is_only_slashes(operand + len) ? "/." : operand + len;
     return snprintf(out, PATH_MAX, "%s%s", home, rest) < PATH_MAX ||
-           report(operand, strerror(ENAMETOOLONG));
+           report_error(operand, strerror(ENAMETOOLONG));
 }
 
 // ---- sources ---------------------------------------------------------------
 
 // Takes ownership of `path`, which is NULL after a failed allocation.
-static bool add(struct nl_files_paths *paths, const char *operand, char *path) {
+static bool append_path(struct nl_files_paths *paths, const char *operand, char *path) {
     if (path != NULL && paths->n == NL_TREE_REQUEST_NAMES_MAX) {
         free(path);
-        return report(operand, "too many files match; copy their directory instead");
+        return report_error(operand, "too many files match; copy their directory instead");
     }
     if (path != NULL && paths->n == paths->capacity) {
         size_t capacity = 2 * paths->capacity + 16;
@@ -91,23 +94,24 @@ static bool add(struct nl_files_paths *paths, const char *operand, char *path) {
     }
     if (path == NULL || paths->n == paths->capacity) {
         free(path);
-        return report(operand, "out of memory");
+        return report_error(operand, "out of memory");
     }
     paths->items[paths->n++] = path;
     return true;
 }
 
-static bool add_matches(struct nl_files_paths *paths, const char *operand, const char *home,
+static bool add_glob_matches(struct nl_files_paths *paths, const char *operand, const char *home,
                         const char *rest) {
     glob_t found = {0};
-    char *pattern = join(home, rest, true);
+    char *pattern = join_path(home, rest, true);
     int rc = pattern != NULL ? glob(pattern, 0, NULL, &found) : GLOB_NOSPACE;
-    bool ok = rc != GLOB_NOSPACE || report(operand, "out of memory");
+    bool ok = rc != GLOB_NOSPACE || report_error(operand, "out of memory");
     for (size_t i = 0; ok && rc == 0 && i < found.gl_pathc; i++) {
         const char *match = found.gl_pathv[i];
-        // ".*" also matches "." and "..", which nobody means. "-" would be standard input.
+        // Skip "." and "..", which the pattern ".*" matches unintentionally. A file named "-"
+        // becomes "./-", so that it is not taken for standard input.
         if (!nl_tree_path_is_contents(match) || nl_tree_path_is_contents(rest)) {
-            ok = add(paths, operand, join(strcmp(match, "-") == 0 ? "./" : "", match, false));
+            ok = append_path(paths, operand, join_path(strcmp(match, "-") == 0 ? "./" : "", match, false));
         }
     }
     globfree(&found);
@@ -115,15 +119,17 @@ static bool add_matches(struct nl_files_paths *paths, const char *operand, const
     return ok;
 }
 
-// An older client does not accept NL_TREE_CONTENTS. It expects the directory's real name.
-static char *literal_source(const char *operand) {
+// Replaces an operand that means "the contents of this directory" with the directory's real path,
+// because older clients do not accept NL_TREE_CONTENTS.
+static char *resolve_literal_source(const char *operand) {
     char *real = nl_tree_path_is_contents(operand) ? realpath(operand, NULL) : NULL;
     return real != NULL ? real : strdup(operand);
 }
 
-// A file named report[1].pdf is meant as it is written, even if report1.pdf exists.
-static bool exists(const char *home, const char *rest) {
-    char *path = join(home, rest, false);
+// Returns true if the path exists literally. An existing report[1].pdf is then not treated as a
+// pattern, even if report1.pdf also exists.
+static bool literal_path_exists(const char *home, const char *rest) {
+    char *path = join_path(home, rest, false);
     bool found = path != NULL && faccessat(AT_FDCWD, path, F_OK, AT_SYMLINK_NOFOLLOW) == 0;
     free(path);
     return found;
@@ -141,12 +147,12 @@ static bool add_source(struct nl_files_paths *paths, const char *operand,
     } else if (flags->expand && *operand == '\0') {
         rest = ".";
     }
-    if (flags->glob && nl_tree_path_is_pattern(rest) && !exists(home, rest) &&
-        !add_matches(paths, operand, home, rest)) {
+    if (flags->glob && nl_tree_path_is_pattern(rest) && !literal_path_exists(home, rest) &&
+        !add_glob_matches(paths, operand, home, rest)) {
         return false;
     }
     return paths->n > before ||
-           add(paths, operand, flags->expand ? join(home, rest, false) : literal_source(operand));
+           append_path(paths, operand, flags->expand ? join_path(home, rest, false) : resolve_literal_source(operand));
 }
 
 static bool add_sources(struct nl_files_paths *paths, char *const *operands, size_t n,

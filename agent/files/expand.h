@@ -1,5 +1,5 @@
-// Turns the paths of a copy into paths on this host: home directories and patterns. The flags and
-// the spellings are defined in common/tree/path.h.
+// Expands home directories and patterns in the paths of a file copy. common/tree/path.h defines the
+// flags and the path syntax.
 #ifndef NODELINK_AGENT_FILES_EXPAND_H
 #define NODELINK_AGENT_FILES_EXPAND_H
 
@@ -12,15 +12,16 @@ struct nl_files_path_flags {
 };
 
 struct nl_files_paths {
-    char **items;  // owned, with its strings
+    char **items;  // the array and its strings are owned
     size_t n, capacity;
 };
 
-// false: the reason was printed on stderr.
+// Expands the target path of a copy. On failure, prints the reason on stderr and returns false.
 bool nl_files_expand_target(const char *operand, const struct nl_files_path_flags *flags,
                             char out[PATH_MAX]);
 
-// A pattern that matches nothing stays as it is. false: the reason was printed on stderr.
+// Expands the source paths of a copy. A pattern that matches nothing stays unchanged. On failure,
+// prints the reason on stderr and returns false.
 bool nl_files_expand_sources(char *const *operands, size_t n,
                              const struct nl_files_path_flags *flags, struct nl_files_paths *ret);
 void nl_files_paths_close(struct nl_files_paths *paths);

@@ -24,7 +24,8 @@
 
 enum {
     PIECE = 256 * 1024 + 64,
-    PIPE_BYTES = 1 << 20,  // so that the two sides do not wait for each other on every piece
+    // The pipe is large so that its writer and reader do not wait for each other on every piece.
+    PIPE_BYTES = 1 << 20,
     COUNT_MS = 300,        // time limit for calculating the total size
     LAST_NS = 200 * 1000 * 1000,
     SUMS_BYTES_MAX = 12 * 1024,  // clients keep 16 KiB per agent when they address many agents
@@ -43,11 +44,11 @@ static struct nl_buf sum_list;     // JSON objects with the digests of files
 static struct nl_buf change_list;  // JSON strings with the first paths that a dry run would change
 static bool change_list_full;
 
-// Not freed: the process handles one copy.
+// The command-line flags. Their strings are never freed, because the process handles only one copy.
 static struct flags {
     bool many, preserve, size, dry_run;
     bool tell;      // report progress
-    char *stream;   // repeated in the result; or NULL
+    char *stream;   // stream id to repeat in the result; or NULL
     uint64_t sums;  // list the digests of this many files
     char *mode, *owner, *key, *from;
     struct nl_files_path_flags paths;
@@ -76,7 +77,7 @@ static const struct nl_config_key SEND_FLAGS[] = {
     FLAG("single", BOOL, paths.single), {.key = NULL},
 };
 
-// Returns the index of the first operand, which must follow "--". 0: the flags are invalid.
+// Returns the index of the first operand, which must follow "--", or 0 if the flags are invalid.
 static int parse_flags(const struct nl_config_key *keys, int argc, char **argv) {
     struct nl_config_error error;
     int operand = 0;
@@ -84,16 +85,17 @@ static int parse_flags(const struct nl_config_key *keys, int argc, char **argv) 
     return rv == NL_OK && operand < argc && strcmp(argv[operand - 1], "--") == 0 ? operand : 0;
 }
 
-static int complain(const char *what, const char *why) {
+static int report_error(const char *what, const char *why) {
     fprintf(stderr, "%s: %s\n", what, why);
     return EXIT_FAILED;
 }
 
 // ---- receive ---------------------------------------------------------------
 
-// Interrupts the blocking read, after which incomplete files are removed. After SIGUSR1 they are
-// kept: the process that repeats this signal until we exit resumes the copy.
-static void on_stop(int number) {
+// The signal interrupts the blocking read, and incomplete files are then removed. After SIGUSR1
+// they are kept for the sender of the signal, which repeats it until this process exits and then
+// resumes the copy.
+static void on_stop_signal(int number) {
     stopped = number;
 }
 
@@ -107,7 +109,7 @@ static void on_sender_note(void *user, const char *text) {
     fprintf(stderr, "on the sending host: %s\n", text);
 }
 
-static void on_file(void *user, const char *name, const uint8_t sha256[NL_SHA256_LEN]) {
+static void on_file_digest(void *user, const char *name, const uint8_t sha256[NL_SHA256_LEN]) {
     (void)user;
     char hex[2 * NL_SHA256_LEN + 1];
     size_t before = sum_list.len;
@@ -123,7 +125,7 @@ static void on_file(void *user, const char *name, const uint8_t sha256[NL_SHA256
     flags.sums -= flags.sums > 0 ? 1 : 0;
 }
 
-static void on_change(void *user, const char *path) {
+static void on_dry_run_change(void *user, const char *path) {
     (void)user;
     size_t before = change_list.len;
     if (change_list_full || (before > 0 && nl_buf_append(&change_list, ",", 1) != NL_OK) ||
@@ -133,13 +135,13 @@ static void on_change(void *user, const char *path) {
     }
 }
 
-static void on_answer(void *user, const char *answer) {
+static void on_compare_answer(void *user, const char *answer) {
     (void)user;
     printf("{\"same\":\"%s\"}\n", answer);
     fflush(stdout);
 }
 
-static void tell(const struct nl_tree_sink *sink) {
+static void report_progress(const struct nl_tree_sink *sink) {
     struct nl_tree_totals totals;
     uint64_t size = nl_tree_sink_size(sink);
     nl_tree_sink_totals(sink, &totals);
@@ -150,13 +152,13 @@ static void tell(const struct nl_tree_sink *sink) {
     }
 }
 
-// Returns an exit code.
-static int take_flags(int argc, char **argv, struct nl_tree_sink_options *o) {
+// Parses the flags of `receive` into `o`. Returns an exit code.
+static int parse_receive_options(int argc, char **argv, struct nl_tree_sink_options *o) {
     if (argc < 2 || parse_flags(RECEIVE_FLAGS, argc, argv) != argc - 1 ||
         (flags.stream != NULL && !nl_text_id_ok(flags.stream)) ||
         (flags.key != NULL &&
          (strlen(flags.key) != NL_TREE_KEY_LEN || !nl_text_id_ok(flags.key)))) {
-        complain("receive", "give flags, -- and one target");
+        report_error("receive", "give flags, -- and one target");
         return EXIT_USAGE;
     }
     if (flags.mode != NULL && !nl_tree_parse_mode(flags.mode, &o->mode)) {
@@ -176,38 +178,40 @@ static int take_flags(int argc, char **argv, struct nl_tree_sink_options *o) {
     o->preserve = flags.preserve;
     o->set_mode = flags.mode != NULL;
     o->dry_run = flags.dry_run;
-    o->on_change = flags.dry_run ? on_change : NULL;
+    o->on_change = flags.dry_run ? on_dry_run_change : NULL;
     o->answer_max = flags.dry_run ? DRY_RUN_ANSWER_MAX : 0;
     o->key = flags.key;
-    o->take_over = flags.key != NULL;  // the key's holder knows the earlier client is dead
+    // A client that passes the key knows that the earlier client of this copy is dead.
+    o->take_over = flags.key != NULL;
     return 0;
 }
 
-// After a takeover, first reads the data still in transit, so that it need not be sent again.
-static bool is_over(void) {
+// Returns true once another process has asked to take over the copy (SIGUSR1) and no more input
+// arrives. Data still in transit is read first, so that it need not be sent again.
+static bool is_takeover_ready(void) {
     struct pollfd in = {.fd = STDIN_FILENO, .events = POLLIN};
-    sigset_t asked;  // SIGUSR1 is sent repeatedly
+    sigset_t asked;  // blocked during the wait, because SIGUSR1 is sent repeatedly
     sigemptyset(&asked);
     sigaddset(&asked, SIGUSR1);
     return stopped == SIGUSR1 && ppoll(&in, 1, &(struct timespec){.tv_nsec = LAST_NS}, &asked) == 0;
 }
 
-// Called while existing files are hashed.
-static bool on_busy(void *user) {
+// Called while existing files are hashed. Returns false to stop after a signal.
+static bool on_hashing_progress(void *user) {
     (void)user;
     return stopped == 0;
 }
 
-static int leave(struct nl_tree_sink *sink) {
+static int yield_to_takeover(struct nl_tree_sink *sink) {
     nl_tree_sink_leave(sink);
-    return complain("left",
+    return report_error("left",
                     "the same copy was started again and continues from the data already here");
 }
 
-static int take_all(struct nl_tree_sink *sink) {
+static int receive_all_input(struct nl_tree_sink *sink) {
     for (;;) {
-        if (is_over()) {
-            return leave(sink);
+        if (is_takeover_ready()) {
+            return yield_to_takeover(sink);
         }
         bool reads = stopped == 0 || stopped == SIGUSR1;
         ssize_t n = reads ? read(STDIN_FILENO, piece, sizeof piece) : 0;
@@ -215,21 +219,21 @@ static int take_all(struct nl_tree_sink *sink) {
             continue;
         }
         if (n <= 0) {
-            return n < 0 ? complain("standard input", strerror(errno)) : 0;
+            return n < 0 ? report_error("standard input", strerror(errno)) : 0;
         }
         if (nl_tree_sink_write(sink, piece, (size_t)n) != NL_OK) {
             if (stopped == SIGUSR1) {
-                return leave(sink);
+                return yield_to_takeover(sink);
             }
-            complain("failed", nl_tree_sink_error(sink));
+            report_error("failed", nl_tree_sink_error(sink));
             return nl_tree_sink_is_stale(sink) ? EXIT_STALE : EXIT_FAILED;
         }
-        tell(sink);
+        report_progress(sink);
     }
 }
 
-// The client waits for this line, which tells it where to start sending.
-static void print_place(const struct nl_tree_sink *sink) {
+// Prints the position at which the copy resumes. The client waits for this line before it sends.
+static void print_resume_position(const struct nl_tree_sink *sink) {
     char text[NL_TREE_PLACE_TEXT_MAX] = "";
     const struct nl_tree_place *place = nl_tree_sink_place(sink);
     if (place != NULL) {
@@ -267,32 +271,33 @@ int nl_files_receive(int argc, char **argv) {
                                      .out_fd = -1,
                                      .on_note = on_note,
                                      .on_sender_note = on_sender_note,
-                                     .on_file = on_file,
-                                     .on_answer = on_answer,
-                                     .on_busy = on_busy};
+                                     .on_file = on_file_digest,
+                                     .on_answer = on_compare_answer,
+                                     .on_busy = on_hashing_progress};
     struct nl_tree_totals totals;
     char error[600];
     nl_buf_init(&sum_list, SUMS_BYTES_MAX);
     nl_buf_init(&change_list, CHANGES_BYTES_MAX);
-    int rc = take_flags(argc, argv, &o);
+    int rc = parse_receive_options(argc, argv, &o);
     if (rc != 0) {
         return rc;
     }
-    struct sigaction action = {.sa_handler = on_stop};  // no SA_RESTART
+    // Omit SA_RESTART, so that a signal interrupts the blocking read.
+    struct sigaction action = {.sa_handler = on_stop_signal};
     sigaction(SIGTERM, &action, NULL);
     sigaction(SIGINT, &action, NULL);
     sigaction(SIGUSR1, &action, NULL);
     fcntl(STDIN_FILENO, F_SETPIPE_SZ, PIPE_BYTES);  // may fail if the user's pipe quota is used up
     struct nl_tree_sink *sink = nl_tree_sink_new(&o, error, sizeof error);
     if (sink == NULL) {
-        return complain("failed", error);
+        return report_error("failed", error);
     }
     if (o.key != NULL) {
-        print_place(sink);
+        print_resume_position(sink);
     }
-    rc = take_all(sink);
+    rc = receive_all_input(sink);
     if (rc == 0 && nl_tree_sink_end(sink, &totals) != NL_OK) {
-        rc = complain("failed", nl_tree_sink_error(sink));
+        rc = report_error("failed", nl_tree_sink_error(sink));
     } else if (rc == 0) {
         print_totals(&totals);
         rc = totals.notes > 0 ? EXIT_FAILED : 0;
@@ -315,7 +320,7 @@ static bool write_all(const uint8_t *data, size_t len) {
     return true;
 }
 
-// Returns the client's next line, which is valid until the next call. NULL: there is none.
+// Returns the client's next line, which is valid until the next call, or NULL if there is none.
 static const char *read_line(void *user) {
     static char line[NL_TREE_ANSWER_MAX + 2];
     (void)user;
@@ -326,8 +331,9 @@ static const char *read_line(void *user) {
     return end != NULL ? line : NULL;
 }
 
-// A client that passes --from has some of the files. An older one closes the input at once.
-static void take_request(struct nl_tree_source *source) {
+// Reads what the client requests. A client that passes --from already has some of the files. An
+// older client sends no request and closes the input at once.
+static void read_client_request(struct nl_tree_source *source) {
     const char *request = flags.from != NULL ? read_line(NULL) : NULL;
     if (request != NULL && strcmp(request, NL_TREE_REQUEST_COMPARE) == 0) {
         nl_tree_source_compare(source, read_line, NULL);
@@ -342,7 +348,7 @@ int nl_files_send(int argc, char **argv) {
     uint64_t size = 0;
     int operand = parse_flags(SEND_FLAGS, argc, argv);
     if (operand == 0 || (flags.from != NULL && !nl_tree_place_parse(flags.from, &from))) {
-        complain("send", "give -- and what to copy");
+        report_error("send", "give -- and what to copy");
         return EXIT_USAGE;
     }
     struct nl_files_paths expanded;
@@ -354,13 +360,13 @@ int nl_files_send(int argc, char **argv) {
     size_t n = expanded.n;
     if (nl_tree_source_new(paths, n, &source) != NL_OK) {
         nl_files_paths_close(&expanded);
-        return complain("failed", "out of memory");
+        return report_error("failed", "out of memory");
     }
     if (flags.size && nl_tree_count(paths, n, COUNT_MS, &size)) {
         nl_tree_source_tell_size(source, size);
     }
     nl_tree_source_go_on(source, &from);
-    take_request(source);
+    read_client_request(source);
     size_t len;
     bool written = true;
     while (written && (len = nl_tree_source_read(source, piece, sizeof piece)) > 0) {
@@ -368,10 +374,10 @@ int nl_files_send(int argc, char **argv) {
     }
     struct nl_tree_progress progress;
     nl_tree_source_progress(source, &progress);
-    int rc = written ? 0 : complain("standard output", strerror(errno));
+    int rc = written ? 0 : report_error("standard output", strerror(errno));
     nl_tree_source_free(source);
     nl_files_paths_close(&expanded);
-    // --size comes from `nodelink cp`, which fails if anything was left out, so its task and run
-    // must fail too. The HTTP API passes the notes on and needs a task that succeeds.
+    // Only `nodelink cp` passes --size. It fails if any file was skipped, so its task and run must
+    // fail too. The HTTP API forwards the warnings instead and needs the task to succeed.
     return rc == 0 && flags.size && progress.notes > 0 ? EXIT_FAILED : rc;
 }

@@ -26,7 +26,7 @@ struct connection {
     int fd;
 };
 
-static _Noreturn void fail(const char *target, const char *doing) {
+static _Noreturn void exit_with_error(const char *target, const char *doing) {
     fprintf(stderr, "cannot %s %s: %s\n", doing, target,
             errno != 0 ? strerror(errno) : "the host name was not found");
     _exit(1);
@@ -62,11 +62,11 @@ static int connect_tcp(const char *target) {
     return fd;
 }
 
-static int connect_to(const char *target) {
+static int connect_to_target(const char *target) {
     return target[0] == '/' ? connect_unix(target) : connect_tcp(target);
 }
 
-static ssize_t read_some(int fd, char *data) {
+static ssize_t read_chunk(int fd, char *data) {
     ssize_t n;
     do {
         n = read(fd, data, PIECE);
@@ -88,45 +88,48 @@ static bool write_all(int fd, const char *data, size_t len) {
 
 // ---- one connection --------------------------------------------------------
 
-// Returns NULL, or the connection with errno set. A target that answers and closes without reading
-// everything makes the write fail, and its answer must still reach the client.
-static void *to_target(void *user) {
+// The thread that copies standard input to the target. Returns NULL, or non-NULL if a write failed.
+// It does not exit on failure: a target may answer and close without reading everything, and its
+// answer must still reach the client.
+static void *copy_to_target(void *user) {
     static char data[PIECE];
     static int error;
     const struct connection *c = user;
     ssize_t n;
-    while ((n = read_some(STDIN_FILENO, data)) > 0 && write_all(c->fd, data, (size_t)n)) {
+    while ((n = read_chunk(STDIN_FILENO, data)) > 0 && write_all(c->fd, data, (size_t)n)) {
     }
     if (n < 0) {
-        fail(c->target, "read the data for");
+        exit_with_error(c->target, "read the data for");
     }
     error = errno;
     shutdown(c->fd, SHUT_WR);
     return n == 0 ? NULL : &error;
 }
 
-static void from_target(const struct connection *c) {
+static void copy_from_target(const struct connection *c) {
     static char frame[NL_FORWARD_HEADER + PIECE];
     ssize_t n;
     do {
-        n = read_some(c->fd, frame + NL_FORWARD_HEADER);
+        n = read_chunk(c->fd, frame + NL_FORWARD_HEADER);
         if (n < 0) {
-            fail(c->target, "read from");
+            exit_with_error(c->target, "read from");
         }
         uint32_t len = htonl((uint32_t)n);
         memcpy(frame, &len, sizeof len);
         if (!write_all(STDOUT_FILENO, frame, NL_FORWARD_HEADER + (size_t)n)) {
-            fail(c->target, "pass on the data from");
+            exit_with_error(c->target, "pass on the data from");
         }
     } while (n > 0);
 }
 
 // ---- a tunnel --------------------------------------------------------------
 
-// Threads resolve the name and connect. Their number also limits the burst that the target sees.
+// The number of threads that resolve the target's name and connect to it. This also limits how many
+// connection attempts the target sees at once.
 #define CONNECT_THREADS "16"
 enum { QUEUED_MS_MAX = 120000 };
-// The client's last connection can be delayed, for example by a node failure.
+// A tunnel admits new connections for longer than the client opens them, because the client's last
+// connection can be delayed, for example by a node failure.
 enum { ADMIT_MS = NL_MUX_ADMIT_MS + 120000 };
 
 struct tunnel {
@@ -146,18 +149,18 @@ struct attempt {
 static void try_to_connect(uv_work_t *work) {
     struct attempt *a = work->data;
     errno = ETIMEDOUT;
-    a->fd = nl_clock_mono_ms() - a->queued_ms < QUEUED_MS_MAX ? connect_to(a->tunnel->target) : -1;
+    a->fd = nl_clock_mono_ms() - a->queued_ms < QUEUED_MS_MAX ? connect_to_target(a->tunnel->target) : -1;
     a->error = errno != 0 ? errno : NL_MUX_UNKNOWN_HOST;
 }
 
-static void on_tried(uv_work_t *work, int status) {
+static void on_connect_finished(uv_work_t *work, int status) {
     struct attempt *a = work->data;
     (void)status;
     nl_mux_connected(a->tunnel->mux, a->id, a->fd, a->error);
     free(a);
 }
 
-static void on_open(void *user, uint16_t id) {
+static void on_open_request(void *user, uint16_t id) {
     const struct tunnel *t = user;
     uint64_t now = nl_clock_mono_ms();
     bool late = now - t->started_ms > ADMIT_MS;
@@ -167,44 +170,46 @@ static void on_open(void *user, uint16_t id) {
         return;
     }
     *a = (struct attempt){.work.data = a, .tunnel = t, .queued_ms = now, .id = id};
-    uv_queue_work(uv_default_loop(), &a->work, try_to_connect, on_tried);
+    uv_queue_work(uv_default_loop(), &a->work, try_to_connect, on_connect_finished);
 }
 
-// Blocking is the backpressure here: the client never waits for a socket before it reads on.
-static void to_client(void *user, const uint8_t *data, size_t len) {
+// This write may block, which provides backpressure. That is safe because the client never waits
+// for one of its sockets before it continues to read.
+static void send_to_client(void *user, const uint8_t *data, size_t len) {
     const struct tunnel *t = user;
     if (!write_all(STDOUT_FILENO, (const char *)data, len)) {
-        fail(t->target, "pass on the data from");
+        exit_with_error(t->target, "pass on the data from");
     }
 }
 
-// The exit resets the connections that are still open.
-static void from_client(uv_poll_t *handle, int status, int events) {
+// Reads the client's data from standard input. When the process exits here, all connections that
+// are still open are reset.
+static void on_client_readable(uv_poll_t *handle, int status, int events) {
     static char data[PIECE];
     const struct tunnel *t = handle->data;
     (void)status;
     (void)events;
-    ssize_t n = read_some(STDIN_FILENO, data);
+    ssize_t n = read_chunk(STDIN_FILENO, data);
     if (n == 0 && nl_mux_count(t->mux) == 0) {
         _exit(0);
     }
     if (n < 0 ? errno != EAGAIN : n == 0 || !nl_mux_receive(t->mux, (uint8_t *)data, (size_t)n)) {
         errno = n < 0 ? errno : EPROTO;
-        fail(t->target, "read the data for");
+        exit_with_error(t->target, "read the data for");
     }
 }
 
 static _Noreturn void run_tunnel(const char *target) {
-    static const struct nl_mux_events events = {.send = to_client, .on_open = on_open};
+    static const struct nl_mux_events events = {.send = send_to_client, .on_open = on_open_request};
     struct tunnel t = {.target = target, .started_ms = nl_clock_mono_ms()};
     uv_poll_t input = {.data = &t};
     setenv("UV_THREADPOOL_SIZE", CONNECT_THREADS, 1);
     uv_loop_t *loop = uv_default_loop();
     t.mux = loop != NULL ? nl_mux_new(loop, NL_MUX_AGENT, &events, &t) : NULL;
     if (t.mux == NULL || uv_poll_init(loop, &input, STDIN_FILENO) != 0) {
-        fail(target, "forward data to");
+        exit_with_error(target, "forward data to");
     }
-    uv_poll_start(&input, UV_READABLE, from_client);
+    uv_poll_start(&input, UV_READABLE, on_client_readable);
     for (;;) {
         nl_mux_flush(t.mux);
         uv_run(loop, UV_RUN_ONCE);
@@ -221,23 +226,23 @@ int nl_connect_main(int argc, char **argv) {
         run_tunnel(argv[1]);
     }
     struct connection c = {.target = argv[1]};
-    c.fd = connect_to(c.target);
+    c.fd = connect_to_target(c.target);
     if (c.fd < 0) {
-        fail(c.target, "connect to");
+        exit_with_error(c.target, "connect to");
     }
     // If this process fails or is killed, the target must see a reset and not a complete stream.
     setsockopt(c.fd, SOL_SOCKET, SO_LINGER, &(struct linger){1, 0}, sizeof(struct linger));
     pthread_t thread;
     void *error = NULL;
-    if (nl_thread_start(&thread, to_target, &c) != NL_OK) {
+    if (nl_thread_start(&thread, copy_to_target, &c) != NL_OK) {
         errno = ENOMEM;
-        fail(c.target, "forward data to");
+        exit_with_error(c.target, "forward data to");
     }
-    from_target(&c);
+    copy_from_target(&c);
     pthread_join(thread, &error);
     if (error != NULL) {
         errno = *(const int *)error;
-        fail(c.target, "write to");
+        exit_with_error(c.target, "write to");
     }
     setsockopt(c.fd, SOL_SOCKET, SO_LINGER, &(struct linger){0, 0}, sizeof(struct linger));
     return 0;

@@ -1,4 +1,5 @@
-// `nodelink-agent connect TARGET [multiplex]`: forwarded connections (common/proto/streams.h).
+// `nodelink-agent connect TARGET [multiplex]` relays forwarded connections between its standard
+// streams and TARGET. See common/proto/streams.h.
 #ifndef NODELINK_AGENT_FORWARD_CONNECT_H
 #define NODELINK_AGENT_FORWARD_CONNECT_H
 

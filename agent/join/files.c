@@ -63,7 +63,7 @@ int nl_join_files_token(const struct nl_join_files *files, char **ret) {
     return NL_OK;
 }
 
-static int new_key(const char *path, char **ret) {
+static int create_key_file(const char *path, char **ret) {
     char *key = nl_tls_key_new();
     int rv = key != NULL ? nl_fs_write_atomic(path, key, strlen(key), 0600) : NL_ENOMEM;
     if (rv != NL_OK) {
@@ -79,7 +79,7 @@ int nl_join_files_request(const struct nl_join_files *files, char **ret) {
     size_t len = 0;
     mode_t mode = 0;
     int rv = nl_fs_read_private(files->key, KEY_BYTES_MAX, &key, &len, &mode);
-    rv = rv == NL_ENOTFOUND ? new_key(files->key, &key) : rv;
+    rv = rv == NL_ENOTFOUND ? create_key_file(files->key, &key) : rv;
     if (rv != NL_OK) {
         return nl_join_fail(1, "%s: %s", files->key, nl_fs_secret_problem(files->key, rv));
     }
@@ -92,7 +92,7 @@ int nl_join_files_request(const struct nl_join_files *files, char **ret) {
 }
 
 void nl_join_files_remove(const struct nl_join_files *files) {
-    unlink(files->conf);  // first, because it marks the host as joined
+    unlink(files->conf);  // removed first, because this file marks the host as joined
     unlink(files->token);
     unlink(files->ca);
     unlink(files->cert);

@@ -72,7 +72,7 @@ static const struct nl_config_key KEYS[] = {
 
 // ---- arguments -----------------------------------------------------------------
 
-static int take_servers(struct join *j, const char *list) {
+static int parse_server_list(struct join *j, const char *list) {
     char *copy = strdup(list), *rest = copy, *word;
     int rc = copy != NULL ? 0 : nl_join_fail(1, "no memory");
     while (rc == 0 && (word = strsep(&rest, ", ")) != NULL) {
@@ -94,7 +94,7 @@ static int take_servers(struct join *j, const char *list) {
                : rc;
 }
 
-static int take_token(struct join *j) {
+static int read_join_token(struct join *j) {
     char *text = NULL, line[NL_JOIN_TOKEN_SIZE + 8] = "";
     if (j->token_file != NULL && strcmp(j->token_file, "-") == 0) {
         char *raw = fgets(line, sizeof line, stdin) != NULL ? strdup(line) : NULL;
@@ -125,8 +125,9 @@ static int take_token(struct join *j) {
                                       "with nlj_ and have 57 or 122 characters");
 }
 
-// Defaults to the host name, with '-' replacing characters that an agent name cannot contain.
-static int take_name(struct join *j) {
+// Validates or chooses the agent name. The default is the host name, with '-' in place of
+// characters that an agent name cannot contain.
+static int choose_agent_name(struct join *j) {
     if (j->name != NULL) {
         return nl_text_id_ok(j->name)
                    ? 0
@@ -148,7 +149,7 @@ static int take_name(struct join *j) {
 }
 
 // The path of the password file goes into the agent's configuration, so it must be absolute.
-static int take_proxy(const struct join *j) {
+static int configure_proxy(const struct join *j) {
     char error[600];
     if (j->proxy_password_file != NULL && j->proxy_password_file[0] != '/') {
         return nl_join_fail(2, "--proxy-password-file must be an absolute path");
@@ -177,7 +178,7 @@ static bool may_retry(const struct join *j, const struct nl_rpc_answer *answer) 
            wait_to_retry(j, answer->text);
 }
 
-static bool fetch_root(struct join *j, char *all, size_t size) {
+static bool fetch_ca_from_any_server(struct join *j, char *all, size_t size) {
     char why[400] = "";
     all[0] = '\0';
     for (size_t i = 0; i < j->n_servers; i++) {
@@ -191,13 +192,14 @@ static bool fetch_root(struct join *j, char *all, size_t size) {
     return false;
 }
 
-// The token pins the CA. A server with another CA never sees the token.
-static int learn_root(struct join *j) {
+// Fetches the cluster's CA certificate, which the join token pins. A server with another CA
+// therefore never sees the token.
+static int obtain_pinned_ca(struct join *j) {
     char all[1600];
     if (!j->token.tls) {
         return 0;
     }
-    while (!fetch_root(j, all, sizeof all)) {
+    while (!fetch_ca_from_any_server(j, all, sizeof all)) {
         if (!wait_to_retry(j, all)) {
             return nl_join_fail(1, "this host did not join: %s", all);
         }
@@ -207,7 +209,8 @@ static int learn_root(struct join *j) {
                        : nl_join_fail(1, "%s: can't be written: %s", j->files.ca, nl_strerror(rv));
 }
 
-// Stores the key and token before the request, so that a retry counts as the same agent.
+// Stores the agent's key and token before the join request is sent, so that a retry counts as the
+// same agent.
 static int make_credentials(struct join *j) {
     int rv = nl_join_files_token(&j->files, &j->secret);
     if (rv != NL_OK) {
@@ -216,7 +219,7 @@ static int make_credentials(struct join *j) {
     return j->token.tls ? nl_join_files_request(&j->files, &j->request) : 0;
 }
 
-static Nodelink__V1__JoinReply *ask(const struct join *j) {
+static Nodelink__V1__JoinReply *send_join_request(const struct join *j) {
     uint8_t hash[NL_SHA256_LEN];
     const struct nl_rpc_tls tls = {.ca_file = j->files.ca,
                                    .server_name = j->root.any_node ? NL_TLS_ANY_NODE : NULL};
@@ -246,9 +249,9 @@ static Nodelink__V1__JoinReply *ask(const struct join *j) {
     return (Nodelink__V1__JoinReply *)answer.reply;
 }
 
-// The node that accepted the join may not sign certificates, so ask the others. If no node signs,
-// the host gets no certificate.
-static void ask_others(const struct join *j, Nodelink__V1__JoinReply *joined) {
+// The node that accepted the join might be unable to sign certificates, so ask the other nodes. If
+// no node signs, the host gets no certificate.
+static void request_cert_from_others(const struct join *j, Nodelink__V1__JoinReply *joined) {
     const struct nl_rpc_tls tls = {.ca_file = j->files.ca,
                                    .server_name = j->root.any_node ? NL_TLS_ANY_NODE : NULL};
     const struct nl_rpc_metadata metadata[] = {{NL_METADATA_AGENT_ID, joined->agent_id},
@@ -275,7 +278,7 @@ static void ask_others(const struct join *j, Nodelink__V1__JoinReply *joined) {
 
 // ---- the host ------------------------------------------------------------------
 
-static bool is_named(const struct join *j, const char *server) {
+static bool is_listed_server(const struct join *j, const char *server) {
     for (size_t i = 0; i < j->n_servers; i++) {
         if (strcmp(j->servers[i], server) == 0) {
             return true;
@@ -296,7 +299,7 @@ static void print_settings(FILE *out, const struct join *j, const Nodelink__V1__
         fprintf(out, "%s%s", i > 0 ? ", " : "", j->servers[i]);
     }
     for (size_t i = 0; i < reply->n_servers; i++) {
-        if (!is_named(j, reply->servers[i])) {
+        if (!is_listed_server(j, reply->servers[i])) {
             fprintf(out, ", %s", reply->servers[i]);
         }
     }
@@ -318,7 +321,7 @@ static void print_settings(FILE *out, const struct join *j, const Nodelink__V1__
     }
 }
 
-// Deletes the unused key if no node signed a certificate.
+// Writes the agent's certificate. If no node signed one, deletes the unused key instead.
 static int write_certificate(const struct join *j, const Nodelink__V1__JoinReply *reply) {
     const char *pem = reply->certificate;
     if (pem[0] == '\0') {
@@ -346,7 +349,7 @@ static int write_settings(const struct join *j, const Nodelink__V1__JoinReply *r
                : nl_join_fail(1, "%s: can't be written: %s", j->files.conf, nl_strerror(rv));
 }
 
-static int start(const struct join *j, const char *agent) {
+static int start_agent_service(const struct join *j, const char *agent) {
     const struct nl_unit unit = {.name = "nodelink-agent.service",
                                  .conf = j->files.conf,
                                  .what = "agent",
@@ -362,7 +365,8 @@ static int start(const struct join *j, const char *agent) {
     return 0;
 }
 
-// Connects as the agent does, with its CA, certificate and token.
+// Checks that the cluster accepts the agent, by connecting with the agent's CA, certificate and
+// token.
 static int check_agent(const struct join *j, const struct nl_joined *host, const char *advice) {
     Nodelink__V1__CheckAgentRequest request = NODELINK__V1__CHECK_AGENT_REQUEST__INIT;
     const char *agent = host->settings.agent_id;
@@ -383,7 +387,8 @@ static int check_agent(const struct join *j, const struct nl_joined *host, const
     return 0;
 }
 
-// Asks the nodes that the command names, and then those that the agent would use, if they differ.
+// Checks that the agent is a member of the cluster. Asks the nodes on the command line, and then
+// the nodes that the agent would use, if they differ.
 static int check_membership(const struct join *j, const struct nl_link_settings *s) {
     struct nl_joined named = {.settings = *s}, own = {.settings = *s};
     char error[600];
@@ -397,7 +402,7 @@ static int check_membership(const struct join *j, const struct nl_link_settings 
     int rc = nl_joined_find_servers(&own);
     size_t shared = 0;
     for (size_t i = 0; i < own.n_servers; i++) {
-        shared += is_named(j, own.servers[i]);
+        shared += is_listed_server(j, own.servers[i]);
     }
     if (rc == 0) {
         rc = check_agent(j, &named,
@@ -414,7 +419,7 @@ static int check_membership(const struct join *j, const struct nl_link_settings 
 }
 
 // Handles a host that already has a configuration file, written by `join` or by hand.
-static int had_joined(const struct join *j) {
+static int handle_existing_config(const struct join *j) {
     struct nl_link_settings settings;
     struct nl_config_error error;
     char *no_flags[] = {(char *)(uintptr_t) "nodelink-agent", NULL};
@@ -428,41 +433,41 @@ static int had_joined(const struct join *j) {
                           j->files.conf, settings.agent_id);
     } else if ((rc = check_membership(j, &settings)) == 0) {
         printf("this host is already the agent %s; nothing was changed\n", settings.agent_id);
-        rc = start(j, settings.agent_id);
+        rc = start_agent_service(j, settings.agent_id);
     }
     nl_link_settings_close(&settings);
     return rc;
 }
 
-static int join(struct join *j) {
+static int join_cluster(struct join *j) {
     int rv = nl_fs_mkdirs_for_service(j->dir, 0755);
     rv = rv == NL_OK ? nl_join_files_open(j->dir, &j->files) : rv;
     if (rv != NL_OK) {
         return nl_join_fail(1, "%s: can't be created: %s", j->dir, nl_strerror(rv));
     }
     if (access(j->files.conf, F_OK) == 0) {
-        return had_joined(j);
+        return handle_existing_config(j);
     }
     int rc = make_credentials(j);
-    rc = rc == 0 ? learn_root(j) : rc;
-    Nodelink__V1__JoinReply *reply = rc == 0 ? ask(j) : NULL;
+    rc = rc == 0 ? obtain_pinned_ca(j) : rc;
+    Nodelink__V1__JoinReply *reply = rc == 0 ? send_join_request(j) : NULL;
     if (reply == NULL) {
         return 1;
     }
     if (j->request != NULL && reply->certificate[0] == '\0') {
-        ask_others(j, reply);
+        request_cert_from_others(j, reply);
     }
     rc = write_certificate(j, reply);
     rc = rc == 0 ? write_settings(j, reply) : rc;
     if (rc == 0) {
         printf("this host is the agent %s of the cluster %s\n", reply->agent_id, reply->cluster);
-        rc = start(j, reply->agent_id);
+        rc = start_agent_service(j, reply->agent_id);
     }
     nl_rpc_message_free(&reply->base);
     return rc;
 }
 
-static void close_all(struct join *j) {
+static void free_join_state(struct join *j) {
     for (size_t i = 0; i < j->n_servers; i++) {
         free(j->servers[i]);
     }
@@ -503,11 +508,11 @@ int nl_join_main(int argc, char **argv) {
         : argi < argc - 1
             ? nl_join_fail(2, "unexpected argument '%s'; see nodelink-agent join --help",
                            argv[argi + 1])
-            : take_servers(&j, argv[1]);
-    rc = rc == 0 ? take_token(&j) : rc;
-    rc = rc == 0 ? take_name(&j) : rc;
-    rc = rc == 0 ? take_proxy(&j) : rc;
-    rc = rc == 0 ? join(&j) : rc;
-    close_all(&j);
+            : parse_server_list(&j, argv[1]);
+    rc = rc == 0 ? read_join_token(&j) : rc;
+    rc = rc == 0 ? choose_agent_name(&j) : rc;
+    rc = rc == 0 ? configure_proxy(&j) : rc;
+    rc = rc == 0 ? join_cluster(&j) : rc;
+    free_join_state(&j);
     return rc;
 }

@@ -15,8 +15,8 @@
 #include "common/net/proxy.h"
 #include "common/proto/names.h"
 
-// The configured addresses may be outdated, so also use those that the agent has cached. The node
-// that it last connected to comes first.
+// The configured node addresses may be outdated, so also use the addresses that the agent has
+// cached. The node that the agent last connected to comes first.
 int nl_joined_find_servers(struct nl_joined *host) {
     const struct nl_link_settings *s = &host->settings;
     const struct nl_link_dir dir = {.path = s->state_dir, .lock_fd = -1};
@@ -49,13 +49,14 @@ int nl_joined_find_servers(struct nl_joined *host) {
     return rv == NL_OK ? 0 : nl_join_fail(1, "no memory");
 }
 
-static int open_host(struct nl_joined *host, const char *by_hand) {
+static int load_host_config(struct nl_joined *host, const char *by_hand) {
     struct nl_config_error error;
     char *no_flags[] = {(char *)(uintptr_t) "nodelink-agent", NULL};
     if (nl_join_files_open(host->dir, &host->files) != NL_OK) {
         return nl_join_fail(1, "no memory");
     }
-    // The certificate must also be renewed while the agent runs on its last working configuration.
+    // Load the configuration as the agent does, because the certificate must also be renewed while
+    // the agent runs on its last working configuration.
     struct nl_link_config config = {0};
     int rv = nl_link_config_load(&config, &host->settings, host->files.conf, 1, no_flags, &error);
     nl_link_config_close(&config);
@@ -83,7 +84,7 @@ int nl_joined_main(int argc, char **argv, const struct nl_config_key *flags, con
     int rc = nl_config_load(flags, &host, NULL, argc, argv, &argi, NULL, &error) != NL_OK
                  ? nl_join_fail(2, "%s", error.text)
              : argi < argc ? nl_join_fail(2, "unexpected argument '%s'; see --help", argv[argi])
-                           : open_host(&host, by_hand);
+                           : load_host_config(&host, by_hand);
     rc = rc == 0 ? run(&host) : rc;
     nl_link_servers_close(&host.known);
     nl_link_settings_close(&host.settings);
@@ -127,7 +128,8 @@ bool nl_joined_ask_as_agent(const struct nl_joined *host, const char *method,
                                    .server_name = s->tls_server_name};
     const struct nl_rpc_tls bare = {.ca_file = tls.ca_file, .server_name = tls.server_name};
     bool ok = nl_joined_ask(host, &tls, method, request, ret);
-    // An expired certificate is rejected. Nodes that sign certificates need none for these calls.
+    // Retry without the client certificate, which may have been rejected as expired. Nodes that
+    // sign certificates do not require one for these calls.
     if (!ok && ret->code == NL_RPC_UNAVAILABLE && s->tls_cert_file != NULL) {
         nl_rpc_message_free(ret->reply);
         ok = nl_joined_ask(host, &bare, method, request, ret);

@@ -35,7 +35,7 @@ int nl_joined_main(int argc, char **argv, const struct nl_config_key *flags, con
 // Calls `method` with the agent's token. Returns the same as nl_rpc_first_reply.
 bool nl_joined_ask(const struct nl_joined *host, const struct nl_rpc_tls *tls, const char *method,
                    const ProtobufCMessage *request, struct nl_rpc_answer *ret);
-// The same with the agent's TLS settings, including its certificate.
+// Like nl_joined_ask, but uses the agent's TLS settings, including its certificate.
 bool nl_joined_ask_as_agent(const struct nl_joined *host, const char *method,
                             const ProtobufCMessage *request, struct nl_rpc_answer *ret);
 // Fills `servers` from `settings`. Returns an exit code. The caller closes `known`.

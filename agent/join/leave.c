@@ -14,8 +14,9 @@ static const char HELP[] =
     "Example:\n"
     "  nodelink-agent leave\n\n";
 
-// Runs first, so that the agent keeps working if the cluster refuses (it has unfinished tasks).
-static int tell_cluster(const struct nl_joined *host) {
+// Asks the cluster to remove the agent. This step runs first, so that the agent keeps working if
+// the cluster refuses because the agent has unfinished tasks.
+static int send_leave_request(const struct nl_joined *host) {
     const struct nl_link_settings *s = &host->settings;
     Nodelink__V1__LeaveRequest request = NODELINK__V1__LEAVE_REQUEST__INIT;
     struct nl_rpc_answer answer;
@@ -41,8 +42,8 @@ static int stop_agent(const struct nl_joined *host) {
     return 0;
 }
 
-static int leave(struct nl_joined *host) {
-    int rc = tell_cluster(host);
+static int leave_cluster(struct nl_joined *host) {
+    int rc = send_leave_request(host);
     rc = rc == 0 ? stop_agent(host) : rc;
     if (rc == 0) {
         nl_join_files_remove(&host->files);
@@ -55,5 +56,5 @@ static int leave(struct nl_joined *host) {
 int nl_leave_main(int argc, char **argv) {
     static const struct nl_config_key FLAGS[] = {NL_JOINED_DIR, {.key = NULL}};
     return nl_joined_main(argc, argv, FLAGS, HELP,
-                          "stop the agent, then delete it: nodelink agent delete", leave);
+                          "stop the agent, then delete it: nodelink agent delete", leave_cluster);
 }

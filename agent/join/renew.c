@@ -26,7 +26,7 @@ static const char HELP[] =
     "  nodelink-agent renew --if-due\n\n";
 
 // Requests a new certificate without presenting the current one, which may have expired.
-static int ask(const struct nl_joined *host, const char *csr, struct nl_rpc_answer *ret) {
+static int request_certificate(const struct nl_joined *host, const char *csr, struct nl_rpc_answer *ret) {
     const struct nl_rpc_tls tls = {.ca_file = host->settings.tls_ca_file,
                                    .server_name = host->settings.tls_server_name};
     Nodelink__V1__RenewRequest request = NODELINK__V1__RENEW_REQUEST__INIT;
@@ -37,8 +37,9 @@ static int ask(const struct nl_joined *host, const char *csr, struct nl_rpc_answ
                               host->settings.agent_id, ret->text);
 }
 
-// For a host that joined when no node signed certificates.
-static int add_settings(const struct nl_joined *host) {
+// Adds the certificate and key paths to the configuration file. They are missing if the host joined
+// when no node signed certificates.
+static int add_cert_settings(const struct nl_joined *host) {
     char *old = NULL, *text = NULL;
     size_t len = 0;
     int rv = nl_fs_read(host->files.conf, FILE_BYTES_MAX, &old, &len);
@@ -59,8 +60,9 @@ static bool is_valid_now(const char *pem) {
     return nl_tls_turn_times(pem, now_s, &from_s, &until_s) && from_s <= now_s && now_s < until_s;
 }
 
-// True if only the old certificate is valid now. The signing node's clock may be wrong.
-static bool is_worse(const struct nl_joined *host, const char *certificate) {
+// Returns true if the old certificate is valid now but the new one is not. This happens if the
+// signing node's clock is wrong.
+static bool is_worse_than_current(const struct nl_joined *host, const char *certificate) {
     char *old = NULL;
     size_t len;
     bool is = !is_valid_now(certificate) &&
@@ -70,10 +72,11 @@ static bool is_worse(const struct nl_joined *host, const char *certificate) {
     return is;
 }
 
-// The key is unchanged and one file is replaced atomically, so key and certificate always match.
-static int take(const struct nl_joined *host, const char *certificate) {
+// Installs the new certificate. The key is unchanged and the certificate file is replaced
+// atomically, so the two always match.
+static int install_certificate(const struct nl_joined *host, const char *certificate) {
     const char *bad = host->files.cert;
-    if (is_worse(host, certificate)) {
+    if (is_worse_than_current(host, certificate)) {
         return nl_join_fail(
             1,
             "agent %s keeps its old certificate, because the new one is not valid at the current "
@@ -84,7 +87,7 @@ static int take(const struct nl_joined *host, const char *certificate) {
     bool is_first = host->settings.tls_cert_file == NULL;
     if (rv == NL_OK && is_first) {
         bad = host->files.conf;
-        rv = add_settings(host);
+        rv = add_cert_settings(host);
     }
     if (rv != NL_OK) {
         return nl_join_fail(1, "%s: can't be written: %s", bad, nl_strerror(rv));
@@ -107,9 +110,9 @@ static int renew_certificate(struct nl_joined *host) {
     if (rc != 0) {
         return rc;
     }
-    rc = ask(host, csr, &answer);
+    rc = request_certificate(host, csr, &answer);
     if (rc == 0) {
-        rc = take(host, ((Nodelink__V1__RenewReply *)answer.reply)->certificate);
+        rc = install_certificate(host, ((Nodelink__V1__RenewReply *)answer.reply)->certificate);
     }
     nl_rpc_message_free(answer.reply);
     free(csr);
@@ -119,14 +122,14 @@ static int renew_certificate(struct nl_joined *host) {
 // ---- the cluster's CA ------------------------------------------------------------
 
 struct trust {
-    char *mine;       // owned; NULL: `join` did not write the CA file
-    char *next;       // owned; NULL: no CA change is known
+    char *mine;       // the current CA file's text, owned; NULL: `join` did not write that file
+    char *next;       // the new CA file's text, owned; NULL: no CA change is known
     char alone[500];  // why no node could be reached; or ""
 };
 
 // Returns the certificates presented by the first node that answers (owned), or NULL with `why`
 // set. The starting node varies, to spread the load.
-static char *shown_by_nodes(const struct nl_joined *host, char *why, size_t size) {
+static char *fetch_node_certificates(const struct nl_joined *host, char *why, size_t size) {
     char text[200], *shown = NULL;
     size_t n = host->n_servers, first = (size_t)(nl_clock_mono_ms() % (n > 0 ? n : 1));
     for (size_t i = 0; shown == NULL && i < n; i++) {
@@ -139,7 +142,7 @@ static char *shown_by_nodes(const struct nl_joined *host, char *why, size_t size
     return shown;
 }
 
-static void look_at_trust(const struct nl_joined *host, struct trust *ret) {
+static void check_for_ca_change(const struct nl_joined *host, struct trust *ret) {
     size_t len;
     const char *file = host->settings.tls_ca_file;
     *ret = (struct trust){0};
@@ -147,7 +150,7 @@ static void look_at_trust(const struct nl_joined *host, struct trust *ret) {
         nl_fs_read(file, FILE_BYTES_MAX, &ret->mine, &len) != NL_OK) {
         return;
     }
-    char *shown = shown_by_nodes(host, ret->alone, sizeof ret->alone);
+    char *shown = fetch_node_certificates(host, ret->alone, sizeof ret->alone);
     if (shown != NULL) {
         ret->alone[0] = '\0';
         ret->next = nl_tls_cross_sign_next(ret->mine, shown);
@@ -155,12 +158,12 @@ static void look_at_trust(const struct nl_joined *host, struct trust *ret) {
     free(shown);
 }
 
-static bool has_own_certificate(const struct nl_joined *host) {
+static bool uses_join_certificate(const struct nl_joined *host) {
     const char *file = host->settings.tls_cert_file;
     return file != NULL && strcmp(file, host->files.cert) == 0;
 }
 
-static bool is_outdated(const struct nl_joined *host, const struct trust *t) {
+static bool is_signed_by_old_ca(const struct nl_joined *host, const struct trust *t) {
     char *cert = NULL;
     size_t len;
     bool is = t->mine != NULL &&
@@ -173,10 +176,10 @@ static bool is_outdated(const struct nl_joined *host, const struct trust *t) {
 // ---- certificate and CA ----------------------------------------------------------
 
 // Renews the certificate first, because the old CA file is needed to identify its issuer.
-static int renew_both(struct nl_joined *host, const struct trust *t) {
+static int renew_certificate_and_ca(struct nl_joined *host, const struct trust *t) {
     bool wanted =
-        !host->if_due || (has_own_certificate(host) &&
-                          (is_outdated(host, t) || nl_link_renewal_due_in(host->files.cert) == 0));
+        !host->if_due || (uses_join_certificate(host) &&
+                          (is_signed_by_old_ca(host, t) || nl_link_renewal_due_in(host->files.cert) == 0));
     int rc = wanted ? renew_certificate(host) : 0;
     if (rc != 0 || (wanted && t->next == NULL)) {
         return rc;
@@ -194,14 +197,14 @@ static int renew_both(struct nl_joined *host, const struct trust *t) {
                : nl_join_fail(1, "%s: can't be written: %s", host->files.ca, nl_strerror(rv));
 }
 
-static int renew(struct nl_joined *host) {
+static int run_renew_command(struct nl_joined *host) {
     struct trust trust;
     if (host->settings.insecure) {
         return nl_join_fail(1, "agent %s runs without TLS and needs no certificate",
                             host->settings.agent_id);
     }
-    look_at_trust(host, &trust);
-    int rc = renew_both(host, &trust);
+    check_for_ca_change(host, &trust);
+    int rc = renew_certificate_and_ca(host, &trust);
     free(trust.next);
     free(trust.mine);
     return rc;
@@ -216,5 +219,5 @@ int nl_renew_main(int argc, char **argv) {
         {.key = NULL}};
     return nl_joined_main(argc, argv, FLAGS, HELP,
                           "issue its certificate with the cluster's CA: nodelink cert issue",
-                          renew);
+                          run_renew_command);
 }

@@ -14,13 +14,14 @@
 #include "common/base/text.h"
 #include "common/config/textfile.h"
 
-// tools/upgrade/upgrade.sh also knows the name, and that the header is one line.
+// tools/upgrade/upgrade.sh depends on this file name and on the header being one line long.
 #define COPY "%s/last-working.conf"
 #define HEADER "# Last working copy of %s\n"
 
 enum { FILE_BYTES_MAX = 1024 * 1024 };
 
-// The text as it would be saved; NULL: there is none, or reading it would consume it.
+// Returns the file's text with the header of the saved copy. Returns NULL if the file cannot be
+// read, or if reading would consume it (a pipe, for example).
 static char *read_with_header(const char *file) {
     char *text = NULL, *copy = NULL;
     if (file != NULL && !nl_fs_is_special(file) &&
@@ -32,8 +33,9 @@ static char *read_with_header(const char *file) {
     return copy;
 }
 
-// *ret_text is NULL if the file changed meanwhile, because then nobody knows what was loaded.
-static int load(struct nl_link_settings *ret, const char *file, int argc, char **argv,
+// Loads the settings and returns the file's text in *ret_text. The text is NULL if the file changed
+// while it was loaded, because the loaded version is then unknown.
+static int load_settings_and_text(struct nl_link_settings *ret, const char *file, int argc, char **argv,
                 char **ret_text, struct nl_config_error *error) {
     char *before = read_with_header(file);
     int rv = nl_link_settings_load(ret, file, argc, argv, error);
@@ -46,17 +48,18 @@ static int load(struct nl_link_settings *ret, const char *file, int argc, char *
     return rv;
 }
 
-// A misspelled path passes the other checks, because the files may be created later.
-static int check_files(const struct nl_link_settings *s, struct nl_config_error *error) {
+// Checks that the token and TLS files are usable. The other checks accept a misspelled path,
+// because the files may be created later.
+static int check_credential_files(const struct nl_link_settings *s, struct nl_config_error *error) {
     if (access(s->token_file, R_OK) != 0) {
         return nl_config_refuse(&s->origins, error, "token-file", "can't read %s", s->token_file);
     }
     return nl_link_tls_check(s, error);
 }
 
-// Anyone who may see the agent can read this text, so a quoted value is left out: it may be a
-// secret that was pasted into the file.
-static void set_error(struct nl_link_config *config, const char *text) {
+// Stores the error that is reported to the cluster. Anyone who may see the agent can read it, so a
+// quoted value is omitted: it may be a secret that was pasted into the file.
+static void set_redacted_error(struct nl_link_config *config, const char *text) {
     const char *open = strstr(text, " '"), *close = strrchr(text, '\'');
     if (open != NULL) {
         snprintf(config->error, sizeof config->error, "%.*s '...'%s", (int)(open - text), text,
@@ -76,8 +79,9 @@ struct search {
     struct nl_link_settings found;
 };
 
-// `dir` is only a guess, so the copy must be this user's, and belong to this file.
-static bool is_copy_of(const char *path, const char *file) {
+// Returns true if `path` belongs to this user and is the saved copy of `file`. The check is needed
+// because the state directory was only guessed.
+static bool is_saved_copy_of(const char *path, const char *file) {
     struct stat st;
     char *text = NULL, header[PATH_MAX + sizeof HEADER];
     size_t len;
@@ -89,23 +93,24 @@ static bool is_copy_of(const char *path, const char *file) {
     return ok;
 }
 
-static bool try_dir(struct search *s, const char *dir) {
+static bool try_saved_copy_in_dir(struct search *s, const char *dir) {
     char path[PATH_MAX];
     struct nl_config_error error;
     if (dir == NULL || snprintf(path, sizeof path, COPY, dir) >= PATH_MAX ||
-        !is_copy_of(path, s->file)) {
+        !is_saved_copy_of(path, s->file)) {
         return false;
     }
     if (nl_link_settings_load(&s->found, path, s->argc, s->argv, &error) == NL_OK &&
-        strcmp(s->found.state_dir, dir) == 0 && check_files(&s->found, &error) == NL_OK) {
+        strcmp(s->found.state_dir, dir) == 0 && check_credential_files(&s->found, &error) == NL_OK) {
         return true;
     }
     nl_link_settings_close(&s->found);
     return false;
 }
 
-// The mistake may be in the key `state-dir` itself, so every value in the file is tried.
-static bool try_values(struct search *s, char *text) {
+// Tries every value in the configuration file as the state directory, because the file's mistake
+// may be in the key `state-dir` itself.
+static bool try_values_as_state_dir(struct search *s, char *text) {
     bool found = false;
     for (char *line; !found && (line = strsep(&text, "\n")) != NULL;) {
         char *value = line + strcspn(line, "=: \t");
@@ -117,20 +122,20 @@ static bool try_values(struct search *s, char *text) {
             len--;
         }
         value[len] = '\0';
-        found = len > 0 && try_dir(s, value);
+        found = len > 0 && try_saved_copy_in_dir(s, value);
     }
     return found;
 }
 
-static bool find_copy(struct search *s, char *text) {
+static bool find_saved_copy(struct search *s, char *text) {
     for (int i = 1; i < s->argc; i++) {
         const char *equals = strchr(s->argv[i], '=');
-        if (try_dir(s, equals != NULL ? equals + 1 : s->argv[i])) {
+        if (try_saved_copy_in_dir(s, equals != NULL ? equals + 1 : s->argv[i])) {
             return true;
         }
     }
-    return try_dir(s, getenv("NODELINK_AGENT_STATE_DIR")) || try_values(s, text) ||
-           try_dir(s, NL_LINK_STATE_DIR);
+    return try_saved_copy_in_dir(s, getenv("NODELINK_AGENT_STATE_DIR")) || try_values_as_state_dir(s, text) ||
+           try_saved_copy_in_dir(s, NL_LINK_STATE_DIR);
 }
 
 void nl_link_config_save(struct nl_link_config *config, const char *state_dir) {
@@ -158,19 +163,20 @@ int nl_link_config_load(struct nl_link_config *config, struct nl_link_settings *
                         const char *file, int argc, char **argv, struct nl_config_error *error) {
     file = file != NULL ? file : nl_config_file_arg(argc, argv, NL_LINK_CONFIG_ENV);
     char *text = NULL;
-    int rv = load(ret, file, argc, argv, &text, error);
-    bool usable = rv == NL_OK && check_files(ret, error) == NL_OK;
+    int rv = load_settings_and_text(ret, file, argc, argv, &text, error);
+    bool usable = rv == NL_OK && check_credential_files(ret, error) == NL_OK;
     struct search search = {.file = file, .argc = argc, .argv = argv};
-    // Whoever deletes the file does not want the agent to start.
+    // Fall back to the saved copy only if the file exists. A deleted file means that the agent
+    // should not start.
     if (!usable && file != NULL && access(file, F_OK) == 0) {
         char *values = text != NULL ? strdup(text) : NULL;
-        bool found = find_copy(&search, values);
+        bool found = find_saved_copy(&search, values);
         free(values);
         if (found) {
             free(text);
             nl_link_settings_close(ret);
             *ret = search.found;
-            set_error(config, error->text);
+            set_redacted_error(config, error->text);
             return NL_OK;
         }
     }
@@ -184,17 +190,17 @@ int nl_link_config_reload(struct nl_link_config *config, const struct nl_link_se
     struct nl_config_error ignored;
     char *text = NULL;
     int rv =
-        load(ret, nl_config_file_arg(argc, argv, NL_LINK_CONFIG_ENV), argc, argv, &text, error);
+        load_settings_and_text(ret, nl_config_file_arg(argc, argv, NL_LINK_CONFIG_ENV), argc, argv, &text, error);
     if (rv == NL_OK && strcmp(ret->agent_id, current->agent_id) != 0) {
         snprintf(error->text, sizeof error->text, "agent-id: can't change while the agent runs");
         rv = NL_EINVAL;
     }
-    if (rv == NL_OK && check_files(current, &ignored) == NL_OK) {
-        rv = check_files(ret, error);
+    if (rv == NL_OK && check_credential_files(current, &ignored) == NL_OK) {
+        rv = check_credential_files(ret, error);
     }
     if (rv != NL_OK) {
         free(text);
-        set_error(config, error->text);
+        set_redacted_error(config, error->text);
         return rv;
     }
     free(config->unsaved);

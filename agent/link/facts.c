@@ -15,7 +15,7 @@
 
 enum { OS_RELEASE_MAX = 64 * 1024 };
 
-// The value is one word of a shell, without expansions (os-release(5)).
+// Removes the quoting from a value, which is one shell word without expansions (os-release(5)).
 static void unquote(const char *at, char ret[NL_FACT_TEXT_MAX + 1]) {
     char quote = '\0';
     size_t len = 0;
@@ -48,7 +48,7 @@ void nl_os_release_value(const char *text, const char *name, char ret[NL_FACT_TE
     nl_text_utf8_mend(ret);
 }
 
-static void read_os(struct nl_link_facts *facts) {
+static void read_os_release(struct nl_link_facts *facts) {
     static const char *const PATHS[] = {"/etc/os-release", "/usr/lib/os-release"};
     for (size_t i = 0; i < sizeof PATHS / sizeof *PATHS; i++) {
         char *text = NULL;
@@ -66,7 +66,7 @@ static void read_os(struct nl_link_facts *facts) {
     }
 }
 
-static void read_kernel(struct nl_link_facts *facts) {
+static void read_kernel_info(struct nl_link_facts *facts) {
     struct utsname names;
     if (uname(&names) == 0) {
         snprintf(facts->kernel, sizeof facts->kernel, "%s", names.release);
@@ -76,7 +76,7 @@ static void read_kernel(struct nl_link_facts *facts) {
     }
 }
 
-static uint64_t boot_ms(void) {
+static uint64_t get_boot_time_ms(void) {
     struct timespec up;
     if (clock_gettime(CLOCK_BOOTTIME, &up) != 0) {
         return 0;
@@ -88,8 +88,8 @@ static uint64_t boot_ms(void) {
 
 void nl_link_facts_collect(struct nl_link_facts *ret) {
     *ret = (struct nl_link_facts){.message = NODELINK__V1__HOST_FACTS__INIT};
-    read_os(ret);
-    read_kernel(ret);
+    read_os_release(ret);
+    read_kernel_info(ret);
     struct sysinfo info;
     uint64_t memory = sysinfo(&info) == 0 ? (uint64_t)info.totalram * info.mem_unit : 0;
     long cpus = sysconf(_SC_NPROCESSORS_ONLN);
@@ -99,5 +99,5 @@ void nl_link_facts_collect(struct nl_link_facts *ret) {
     ret->message.arch = ret->arch;
     ret->message.cpus = cpus > 0 ? (uint32_t)cpus : 0;
     ret->message.memory_bytes = memory <= NL_FACT_MEMORY_MAX ? memory : 0;
-    ret->message.boot_ms = boot_ms();
+    ret->message.boot_ms = get_boot_time_ms();
 }

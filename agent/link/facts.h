@@ -10,7 +10,7 @@ struct nl_link_facts {
     char kernel[NL_FACT_TEXT_MAX + 1], arch[NL_FACT_TEXT_MAX + 1];
 };
 
-// Reads one small file. The result always passes nl_facts_ok.
+// Collects the facts, reading only one small file. The result always passes nl_facts_ok.
 void nl_link_facts_collect(struct nl_link_facts *ret);
 // The value of a variable in the text of an os-release file, as valid UTF-8; "" if it is not set.
 void nl_os_release_value(const char *text, const char *name, char ret[NL_FACT_TEXT_MAX + 1]);

@@ -35,7 +35,7 @@ static const char *read_pair(const char *text, const char *separators, struct pa
     return separated && !nested ? end + gap : NULL;
 }
 
-// The separators that divide the whole text into pairs, or NULL.
+// Returns the set of separators that divides the whole text into KEY=VALUE pairs, or NULL.
 static const char *find_separators(const char *text) {
     static const char *const CHOICES[] = {BLANKS ";", ";"};
     for (size_t i = 0; i < sizeof CHOICES / sizeof CHOICES[0]; i++) {
@@ -51,7 +51,7 @@ static const char *find_separators(const char *text) {
     return NULL;
 }
 
-static int add(struct nl_config_list *list, char *take_item) {
+static int append_label(struct nl_config_list *list, char *take_item) {
     char **items =
         take_item != NULL ? realloc(list->items, (list->count + 1) * sizeof *items) : NULL;
     if (items == NULL) {
@@ -63,7 +63,7 @@ static int add(struct nl_config_list *list, char *take_item) {
     return NL_OK;
 }
 
-static int add_pairs(struct nl_config_list *list, const char *text, const char *separators) {
+static int append_label_pairs(struct nl_config_list *list, const char *text, const char *separators) {
     int rv = NL_OK;
     while (rv == NL_OK && text != NULL && *text != '\0') {
         struct pair pair;
@@ -72,7 +72,7 @@ static int add_pairs(struct nl_config_list *list, const char *text, const char *
         rv = asprintf(&item, "%.*s=%.*s", (int)pair.key_len, pair.key, (int)pair.value_len,
                       pair.value) < 0
                  ? NL_ENOMEM
-                 : add(list, item);
+                 : append_label(list, item);
     }
     return rv;
 }
@@ -87,7 +87,7 @@ int nl_link_labels_split(struct nl_config_list *labels, const char **ret_doubtfu
     int rv = NL_OK;
     for (size_t i = 0; rv == NL_OK && i < labels->count; i++) {
         const char *text = labels->items[i], *separators = find_separators(text);
-        rv = separators != NULL ? add_pairs(&split, text, separators) : add(&split, strdup(text));
+        rv = separators != NULL ? append_label_pairs(&split, text, separators) : append_label(&split, strdup(text));
         if (rv == NL_OK && separators == NULL && resembles_list(text)) {
             doubtful = split.items[split.count - 1];
         }

@@ -13,12 +13,12 @@
 struct nl_link_renewal {
     const struct nl_link_settings *settings;  // borrowed, may change
     const char *self_exe;                     // borrowed
-    uv_timer_t timer;                         // until the next check
+    uv_timer_t timer;                         // fires at the next check
     uv_process_t process;
     bool runs, closing;
 };
 
-// Set `settings` and `self_exe` first.
+// Starts the periodic renewal checks. Set `settings` and `self_exe` first.
 void nl_link_renewal_start(struct nl_link_renewal *renewal, uv_loop_t *loop);
 void nl_link_renewal_look(struct nl_link_renewal *renewal);  // schedules an early check
 // Stops a renewal in progress. The loop can then exit.

@@ -31,14 +31,14 @@ int nl_link_tls_check(const struct nl_link_settings *s, struct nl_config_error *
 
 // ---- connections -----------------------------------------------------------
 
-// Holds copies, because the settings may change during the diagnosis.
+// One TLS diagnosis. It holds copies of the settings, because they may change while it runs.
 struct nl_tls_question {
     char *address, *ca_file, *cert_file, *key_file, *server_name;
     bool found;
     struct nl_tls_diagnosis answer;
 };
 
-static void free_question(struct nl_tls_question *q) {
+static void free_diagnosis(struct nl_tls_question *q) {
     if (q != NULL) {
         free(q->address);
         free(q->ca_file);
@@ -49,24 +49,24 @@ static void free_question(struct nl_tls_question *q) {
     }
 }
 
-static bool copy(char **to, const char *text) {
+static bool copy_optional_string(char **to, const char *text) {
     *to = text != NULL ? strdup(text) : NULL;
     return text == NULL || *to != NULL;
 }
 
-static struct nl_tls_question *new_question(const struct nl_link_settings *s, const char *address) {
+static struct nl_tls_question *new_diagnosis(const struct nl_link_settings *s, const char *address) {
     struct nl_tls_question *q = calloc(1, sizeof *q);
     if (q != NULL &&
-        !(copy(&q->address, address) && copy(&q->ca_file, s->tls_ca_file) &&
-          copy(&q->cert_file, s->tls_cert_file) && copy(&q->key_file, s->tls_key_file) &&
-          copy(&q->server_name, s->tls_server_name))) {
-        free_question(q);
+        !(copy_optional_string(&q->address, address) && copy_optional_string(&q->ca_file, s->tls_ca_file) &&
+          copy_optional_string(&q->cert_file, s->tls_cert_file) && copy_optional_string(&q->key_file, s->tls_key_file) &&
+          copy_optional_string(&q->server_name, s->tls_server_name))) {
+        free_diagnosis(q);
         return NULL;
     }
     return q;
 }
 
-static void work(uv_work_t *work) {
+static void run_diagnosis(uv_work_t *work) {
     struct nl_link_tls_inquiry *inquiry = work->data;
     struct nl_tls_question *q = inquiry->q;
     const struct nl_tls_diagnose ask = {
@@ -81,7 +81,7 @@ static void work(uv_work_t *work) {
     q->found = nl_tls_diagnose(&ask, &q->answer);
 }
 
-static void after_work(uv_work_t *work, int status) {
+static void on_diagnosis_done(uv_work_t *work, int status) {
     struct nl_link_tls_inquiry *inquiry = work->data;
     struct nl_tls_question *q = inquiry->q;
     if (status == 0 && q->found) {
@@ -93,7 +93,7 @@ static void after_work(uv_work_t *work, int status) {
             inquiry->on_tls_problem(inquiry->user);
         }
     }
-    free_question(q);
+    free_diagnosis(q);
     inquiry->q = NULL;
     inquiry->busy = false;
 }
@@ -105,12 +105,12 @@ void nl_link_tls_inquire(struct nl_link_tls_inquiry *inquiry, uv_loop_t *loop,
         return;
     }
     inquiry->next_ms = now + PAUSE_MS;
-    inquiry->q = new_question(settings, address);
+    inquiry->q = new_diagnosis(settings, address);
     inquiry->work.data = inquiry;
     inquiry->busy =
-        inquiry->q != NULL && uv_queue_work(loop, &inquiry->work, work, after_work) == 0;
+        inquiry->q != NULL && uv_queue_work(loop, &inquiry->work, run_diagnosis, on_diagnosis_done) == 0;
     if (!inquiry->busy) {
-        free_question(inquiry->q);
+        free_diagnosis(inquiry->q);
         inquiry->q = NULL;
     }
 }

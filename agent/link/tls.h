@@ -10,8 +10,9 @@
 
 #include "agent/link/settings.h"
 
-// Checks the TLS files with small blocking reads. NL_OK: they are usable or not configured, and
-// error->text is "" or a warning. Otherwise error->text names the setting, the file and the cause.
+// Checks the TLS files with small blocking reads. Returns NL_OK if they are usable or not
+// configured, and error->text is then "" or a warning. Otherwise error->text names the setting, the
+// file and the cause.
 int nl_link_tls_check(const struct nl_link_settings *settings, struct nl_config_error *error);
 
 struct nl_link_tls_inquiry {
@@ -19,7 +20,8 @@ struct nl_link_tls_inquiry {
     void *user;
     uv_work_t work;
     bool busy;
-    uint64_t next_ms;           // earliest next diagnosis; repeated attempts fail in the same way
+    // The earliest time of the next diagnosis. Repeating it sooner would give the same result.
+    uint64_t next_ms;
     struct nl_tls_question *q;  // the diagnosis in progress; owned
 };
 

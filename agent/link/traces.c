@@ -23,13 +23,13 @@ int nl_link_traces_open(struct nl_link_traces *t, const struct nl_otlp_settings 
     return nl_exporter_new(settings, &source, &t->exporter);
 }
 
-static void forget(struct nl_link_traces *t, struct nl_link_traced *task) {
+static void remove_traced_task(struct nl_link_traces *t, struct nl_link_traced *task) {
     HASH_DEL(t->tasks, task);
     free(task);
 }
 
 // NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
-static struct nl_link_traced *find(const struct nl_link_traces *t, const char *task_id) {
+static struct nl_link_traced *find_traced_task(const struct nl_link_traces *t, const char *task_id) {
     struct nl_link_traced *found = NULL;
     HASH_FIND_STR(t->tasks, task_id, found);
     return found;
@@ -38,14 +38,14 @@ static struct nl_link_traced *find(const struct nl_link_traces *t, const char *t
 void nl_link_traces_close(struct nl_link_traces *t) {
     struct nl_link_traced *task, *next;
     HASH_ITER (hh, t->tasks, task, next) {
-        forget(t, task);
+        remove_traced_task(t, task);
     }
     nl_exporter_close(t->exporter, CLOSE_GRACE_MS);
     t->exporter = NULL;
 }
 
 // Returns the traceparent in the task's environment, or NULL.
-static const char *trace_of(const Nodelink__V1__TaskRequest *request) {
+static const char *get_traceparent(const Nodelink__V1__TaskRequest *request) {
     static const char NAME[] = "TRACEPARENT=";
     const Nodelink__V1__ShellExecute *shell =
         request->task_case == NODELINK__V1__TASK_REQUEST__TASK_SHELL_EXECUTE
@@ -62,12 +62,13 @@ static const char *trace_of(const Nodelink__V1__TaskRequest *request) {
 // NOLINTNEXTLINE(readability-function-size): uthash's macros are counted, too
 void nl_link_traces_on_request(struct nl_link_traces *t, const Nodelink__V1__TaskRequest *request) {
     struct nl_trace trace;
-    if (t->exporter == NULL || !nl_traceparent_parse(trace_of(request), &trace) || !trace.sampled) {
+    if (t->exporter == NULL || !nl_traceparent_parse(get_traceparent(request), &trace) || !trace.sampled) {
         return;
     }
-    struct nl_link_traced *task = find(t, request->task_id);
+    struct nl_link_traced *task = find_traced_task(t, request->task_id);
     if (task == NULL && HASH_COUNT(t->tasks) >= TASKS_MAX) {
-        forget(t, t->tasks);  // drop the oldest: refused tasks never report an end
+        // Drop the oldest entry. Refused tasks never report an end, so their entries accumulate.
+        remove_traced_task(t, t->tasks);
     }
     size_t size = strlen(request->task_id) + 1;
     if (task == NULL && (task = calloc(1, sizeof *task + size)) != NULL) {
@@ -80,7 +81,7 @@ void nl_link_traces_on_request(struct nl_link_traces *t, const Nodelink__V1__Tas
     }
 }
 
-static void put(const struct nl_link_traces *t, const struct nl_link_traced *task,
+static void export_task_span(const struct nl_link_traces *t, const struct nl_link_traced *task,
                 const Nodelink__V1__SupTask *ended) {
     const Nodelink__V1__TaskResult *result = ended->result;
     bool exited = result->kind == NODELINK__V1__TASK_RESULT__KIND__EXITED && result->signal == 0;
@@ -110,12 +111,12 @@ static void put(const struct nl_link_traces *t, const struct nl_link_traced *tas
 }
 
 void nl_link_traces_on_task(struct nl_link_traces *t, const Nodelink__V1__SupTask *ended) {
-    struct nl_link_traced *task = t->exporter != NULL ? find(t, ended->task_id) : NULL;
+    struct nl_link_traced *task = t->exporter != NULL ? find_traced_task(t, ended->task_id) : NULL;
     if (task == NULL || ended->result == NULL || ended->attempt != task->attempt) {
         return;
     }
     if (ended->result->started_ms != 0 && ended->result->finished_ms >= ended->result->started_ms) {
-        put(t, task, ended);
+        export_task_span(t, task, ended);
     }
-    forget(t, task);
+    remove_traced_task(t, task);
 }

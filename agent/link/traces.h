@@ -17,7 +17,7 @@ struct nl_link_traces {
     struct nl_link_traced *tasks;  // running tasks; uthash
 };
 
-// NL_OK, also if tracing is off; NL_ENOMEM.
+// Returns NL_OK, even if tracing is off, or NL_ENOMEM.
 int nl_link_traces_open(struct nl_link_traces *traces, const struct nl_otlp_settings *settings,
                         const char *agent_id);
 void nl_link_traces_close(struct nl_link_traces *traces);

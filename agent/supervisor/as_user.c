@@ -6,8 +6,9 @@
 #include "agent/supervisor/driver.h"
 #include "common/base/err.h"
 
-// Rebuilds everything that depends on the user: environment, directory and login shell.
-static int make_spec(const struct sup_driver *d, struct sup_io *io, struct sup_found *found) {
+// Rebuilds the parts of the process spec that depend on the user: environment, directory and login
+// shell.
+static int rebuild_spec_for_user(const struct sup_driver *d, struct sup_io *io, struct sup_found *found) {
     const struct sup_spec_context context = {.agent_id = d->options->agent_id,
                                              .journal_id = d->journal_id,
                                              .state_dir = d->options->state_dir,
@@ -24,25 +25,25 @@ static int make_spec(const struct sup_driver *d, struct sup_io *io, struct sup_f
     return rv;
 }
 
-static void go_on(struct sup_driver *d, struct sup_io *io, struct sup_found *found) {
+static void continue_after_lookup(struct sup_driver *d, struct sup_io *io, struct sup_found *found) {
     struct sup_task *t = io->task;
     io->lookup = NULL;
     if (t == NULL || !t->looking) {
-        return;  // it was cancelled, or took too long
+        return;  // the task was cancelled, or the lookup took too long
     }
-    if (found->user == NULL || make_spec(d, io, found) != NL_OK) {
+    if (found->user == NULL || rebuild_spec_for_user(d, io, found) != NL_OK) {
         sup_step_not_started(d, t, found->reason, false);
     } else {
         sup_start_process(d, t);
     }
 }
 
-static void found_ready(struct sup_driver *d, struct sup_watch *w, uint32_t events) {
+static void on_lookups_ready(struct sup_driver *d, struct sup_watch *w, uint32_t events) {
     struct sup_found found;
     (void)w;
     (void)events;
     while (sup_lookups_take(d->lookups, &found)) {
-        go_on(d, found.owner, &found);
+        continue_after_lookup(d, found.owner, &found);
         nl_task_user_free(found.user);
     }
 }
@@ -50,7 +51,7 @@ static void found_ready(struct sup_driver *d, struct sup_watch *w, uint32_t even
 static int open_lookups(struct sup_driver *d) {
     int rv = d->lookups == NULL ? sup_lookups_new(&d->lookups) : NL_OK;
     if (rv == NL_OK && d->found.events == 0) {
-        d->found = (struct sup_watch){.ready = found_ready, .fd = sup_lookups_fd(d->lookups)};
+        d->found = (struct sup_watch){.ready = on_lookups_ready, .fd = sup_lookups_fd(d->lookups)};
         rv = sup_watch_set(d, &d->found, EPOLLIN);
     }
     return rv;

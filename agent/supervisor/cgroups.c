@@ -21,8 +21,9 @@ enum { PATH_SIZE = 4096, NAME_SIZE = 256, TEXT_SIZE = 4096, MOVES = 3, PERIOD_US
 
 // ---- files -----------------------------------------------------------------
 
-// Uses a single write, because the kernel treats each write as a command. Returns an errno.
-static int put(int dir, const char *name, const char *text) {
+// Writes a cgroup file with a single write, because the kernel treats each write as one command.
+// Returns 0 or an errno.
+static int write_cgroup_file(int dir, const char *name, const char *text) {
     int fd = openat(dir, name, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);  // O_CREAT is for tests
     if (fd < 0) {
         return errno;
@@ -32,7 +33,7 @@ static int put(int dir, const char *name, const char *text) {
     return error;
 }
 
-static bool get(int dir, const char *name, char text[TEXT_SIZE]) {
+static bool read_cgroup_file(int dir, const char *name, char text[TEXT_SIZE]) {
     int fd = openat(dir, name, O_RDONLY | O_CLOEXEC);
     ssize_t n = fd >= 0 ? read(fd, text, TEXT_SIZE - 1) : -1;
     if (fd >= 0) {
@@ -42,8 +43,9 @@ static bool get(int dir, const char *name, char text[TEXT_SIZE]) {
     return n >= 0;
 }
 
-// The name is unambiguous because task ids cannot contain '+'.
-static void name_group(char name[NAME_SIZE], const char *key, unsigned number) {
+// Formats the cgroup name as the prefix, the task key and an optional "+NUMBER". This is
+// unambiguous because task ids cannot contain '+'.
+static void format_group_name(char name[NAME_SIZE], const char *key, unsigned number) {
     int len = snprintf(name, NAME_SIZE, PREFIX "%s", key);
     if (number > 0) {
         snprintf(name + len, NAME_SIZE - (size_t)len, "+%u", number);
@@ -52,14 +54,15 @@ static void name_group(char name[NAME_SIZE], const char *key, unsigned number) {
 
 static int open_group(const struct sup_cgroups *g, const char *key, unsigned number) {
     char name[NAME_SIZE];
-    name_group(name, key, number);
+    format_group_name(name, key, number);
     return g->fd < 0 ? -1 : openat(g->fd, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 }
 
 // ---- the parent group ------------------------------------------------------
 
-// Restarting the agent does not move its supervisor to another group.
-static void say_next_step(char reason[256], const char *why) {
+// The advice includes killing the supervisor, because restarting the agent does not move the
+// supervisor to another cgroup.
+static void explain_missing_delegation(char reason[256], const char *why) {
     snprintf(reason, 256,
              "the agent can't create control groups under its own (%.40s): set "
              "DelegateSubgroup=agent in its unit (systemd 254) or task-group in its configuration, "
@@ -81,10 +84,10 @@ static bool is_delegated(const char *path) {
 }
 
 // Finds the parent of the supervisor's own group. On failure, returns false and fills `reason`.
-static bool find(char path[PATH_SIZE], char reason[256]) {
+static bool find_parent_group(char path[PATH_SIZE], char reason[256]) {
     const char *mount = is_cgroup2("/sys/fs/cgroup") ? "/sys/fs/cgroup" : "/sys/fs/cgroup/unified";
     char text[TEXT_SIZE];
-    const char *own = get(AT_FDCWD, "/proc/self/cgroup", text) ? strstr(text, "0::/") : NULL;
+    const char *own = read_cgroup_file(AT_FDCWD, "/proc/self/cgroup", text) ? strstr(text, "0::/") : NULL;
     if (own == NULL || !is_cgroup2(mount)) {
         snprintf(reason, 256,
                  "resource limits need control groups (cgroup v2), which this host does not have");
@@ -96,12 +99,12 @@ static bool find(char path[PATH_SIZE], char reason[256]) {
     if (!whole && is_delegated(path)) {
         return true;
     }
-    say_next_step(reason, "it is not delegated");
+    explain_missing_delegation(reason, "it is not delegated");
     return false;
 }
 
 // Removes the groups of ended tasks once their background processes have exited.
-static void sweep(struct sup_cgroups *g) {
+static void remove_empty_groups(struct sup_cgroups *g) {
     int fd = openat(g->fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     DIR *dir = fd >= 0 ? fdopendir(fd) : NULL;
     const struct dirent *e;
@@ -120,7 +123,7 @@ static void sweep(struct sup_cgroups *g) {
 void sup_cgroups_open(struct sup_cgroups *g, const char *path, bool plain) {
     char found[PATH_SIZE];
     *g = (struct sup_cgroups){.fd = -1, .path = path, .plain = plain};
-    if (path == NULL && !find(found, g->reason)) {
+    if (path == NULL && !find_parent_group(found, g->reason)) {
         return;
     }
     path = path != NULL ? path : found;
@@ -136,7 +139,7 @@ void sup_cgroups_open(struct sup_cgroups *g, const char *path, bool plain) {
                  strerror(errno));
         return;
     }
-    sweep(g);
+    remove_empty_groups(g);
 }
 
 void sup_cgroups_close(struct sup_cgroups *g) {
@@ -146,26 +149,27 @@ void sup_cgroups_close(struct sup_cgroups *g) {
     }
 }
 
-// The parent group must be empty before it can have controlled subgroups. It may still contain an
-// earlier supervisor or a process that keeps the group alive.
-static void move_all(const struct sup_cgroups *g) {
+// Moves all processes from the parent group to the subgroup "others". The parent must be empty
+// before it can enable controllers, but it may still contain an earlier supervisor or a process
+// that keeps the group alive.
+static void vacate_parent_group(const struct sup_cgroups *g) {
     char text[TEXT_SIZE], *rest = text;
     mkdirat(g->fd, "others", 0755);
-    if (!get(g->fd, "cgroup.procs", text)) {
+    if (!read_cgroup_file(g->fd, "cgroup.procs", text)) {
         return;
     }
     for (char *pid = strsep(&rest, "\n"); pid != NULL && *pid != '\0'; pid = strsep(&rest, "\n")) {
-        put(g->fd, "others/cgroup.procs", pid);
+        write_cgroup_file(g->fd, "others/cgroup.procs", pid);
     }
 }
 
-static int enable(const struct sup_cgroups *g, const char *controller, char reason[256]) {
+static int enable_controller(const struct sup_cgroups *g, const char *controller, char reason[256]) {
     char word[32];
     snprintf(word, sizeof word, "+%s", controller);
-    int error = put(g->fd, "cgroup.subtree_control", word);
+    int error = write_cgroup_file(g->fd, "cgroup.subtree_control", word);
     for (int i = 0; i < MOVES && error == EBUSY; i++) {
-        move_all(g);
-        error = put(g->fd, "cgroup.subtree_control", word);
+        vacate_parent_group(g);
+        error = write_cgroup_file(g->fd, "cgroup.subtree_control", word);
     }
     if (error == ENOENT || error == EINVAL) {
         snprintf(reason, 256,
@@ -174,52 +178,53 @@ static int enable(const struct sup_cgroups *g, const char *controller, char reas
                  "omit this limit",
                  controller);
     } else if (error != 0) {
-        say_next_step(reason, strerror(error));
+        explain_missing_delegation(reason, strerror(error));
     }
     return error;
 }
 
 // ---- a task's group --------------------------------------------------------
 
-static int fail(const char *what, int error, char reason[256]) {
+static int report_limit_error(const char *what, int error, char reason[256]) {
     snprintf(reason, 256, "the task's resource limits can't be set (%s): %s", what,
              strerror(error));
     return nl_err_from_errno(error);
 }
 
-static int bound(const struct sup_cgroups *g, int group, const char *controller, const char *file,
+static int set_limit(const struct sup_cgroups *g, int group, const char *controller, const char *file,
                  const char *value, char reason[256]) {
-    int error = enable(g, controller, reason);
+    int error = enable_controller(g, controller, reason);
     if (error != 0) {
         return nl_err_from_errno(error);
     }
-    error = put(group, file, value);
-    return error != 0 ? fail(file, error, reason) : NL_OK;
+    error = write_cgroup_file(group, file, value);
+    return error != 0 ? report_limit_error(file, error, reason) : NL_OK;
 }
 
-static int set_all(const struct sup_cgroups *g, int group, const struct sup_bounds *b,
+static int set_all_limits(const struct sup_cgroups *g, int group, const struct sup_bounds *b,
                    char reason[256]) {
     char text[64];
     int rv = NL_OK;
     if (b->memory_bytes > 0) {
         snprintf(text, sizeof text, "%" PRIu64, b->memory_bytes);
-        rv = bound(g, group, "memory", "memory.max", text, reason);
-        put(group, "memory.swap.max", "0");   // missing on hosts without swap
-        put(group, "memory.oom.group", "1");  // an OOM kill ends all processes of the task
+        rv = set_limit(g, group, "memory", "memory.max", text, reason);
+        write_cgroup_file(group, "memory.swap.max", "0");   // this file is missing on hosts without swap
+        write_cgroup_file(group, "memory.oom.group", "1");  // an OOM kill ends all processes of the task
     }
     if (rv == NL_OK && b->cpu_millis > 0) {
         snprintf(text, sizeof text, "%" PRIu64 " %d", b->cpu_millis * PERIOD_US / 1000, PERIOD_US);
-        rv = bound(g, group, "cpu", "cpu.max", text, reason);
+        rv = set_limit(g, group, "cpu", "cpu.max", text, reason);
     }
     if (rv == NL_OK && b->processes > 0) {
         snprintf(text, sizeof text, "%" PRIu32, b->processes);
-        rv = bound(g, group, "pids", "pids.max", text, reason);
+        rv = set_limit(g, group, "pids", "pids.max", text, reason);
     }
     return rv;
 }
 
-// Reopens the parent group if it was created or recreated after it was opened. Returns an errno.
-static int make_folder(struct sup_cgroups *g, const char *name) {
+// Creates a task's cgroup directory. Reopens the parent group first if that was created or
+// recreated since it was opened. Returns 0 or an errno.
+static int create_group_dir(struct sup_cgroups *g, const char *name) {
     int error = g->fd < 0 ? ENOENT : mkdirat(g->fd, name, 0755) != 0 ? errno : 0;
     if (error == ENOENT || error == ENODEV) {
         sup_cgroups_close(g);
@@ -234,13 +239,13 @@ int sup_cgroup_make(struct sup_cgroups *g, const char *key, const struct sup_bou
     char name[NAME_SIZE];
     unsigned number = 0;
     if (g->fd >= 0 && g->left) {
-        sweep(g);
+        remove_empty_groups(g);
     }
-    name_group(name, key, number);
-    int error = make_folder(g, name);
+    format_group_name(name, key, number);
+    int error = create_group_dir(g, name);
     while (error == EEXIST) {
-        name_group(name, key, ++number);
-        error = make_folder(g, name);
+        format_group_name(name, key, ++number);
+        error = create_group_dir(g, name);
     }
     *ret_number = number;
     if (g->fd < 0) {
@@ -248,13 +253,13 @@ int sup_cgroup_make(struct sup_cgroups *g, const char *key, const struct sup_bou
         return NL_ENOTFOUND;
     }
     if (error != 0) {
-        return fail("mkdir", error, reason);
+        return report_limit_error("mkdir", error, reason);
     }
     int group = open_group(g, key, number);
-    int rv = group < 0 ? fail("open", errno, reason) : set_all(g, group, bounds, reason);
+    int rv = group < 0 ? report_limit_error("open", errno, reason) : set_all_limits(g, group, bounds, reason);
     if (rv == NL_OK) {
         *ret_fd = openat(group, "cgroup.procs", O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
-        rv = *ret_fd < 0 ? fail("cgroup.procs", errno, reason) : NL_OK;
+        rv = *ret_fd < 0 ? report_limit_error("cgroup.procs", errno, reason) : NL_OK;
     }
     if (group >= 0) {
         close(group);
@@ -265,20 +270,20 @@ int sup_cgroup_make(struct sup_cgroups *g, const char *key, const struct sup_bou
     return rv;
 }
 
-// Needs Linux 5.14. The supervisor also signals each process individually.
+// cgroup.kill needs Linux 5.14, so the supervisor also signals each process individually.
 void sup_cgroup_kill(const struct sup_cgroups *g, const char *key, unsigned number) {
     int group = open_group(g, key, number);
     if (group >= 0) {
-        put(group, "cgroup.kill", "1");
+        write_cgroup_file(group, "cgroup.kill", "1");
         close(group);
     }
 }
 
 // Reads one counter from a file such as "oom 2\noom_kill 1\n".
-static uint64_t count_of(int group, const char *file, const char *name) {
+static uint64_t read_event_counter(int group, const char *file, const char *name) {
     char text[TEXT_SIZE], *rest = text;
     size_t len = strlen(name);
-    get(group, file, text);
+    read_cgroup_file(group, file, text);
     for (const char *line = strsep(&rest, "\n"); line != NULL; line = strsep(&rest, "\n")) {
         if (strncmp(line, name, len) == 0 && line[len] == ' ') {
             return strtoull(line + len, NULL, 10);
@@ -294,9 +299,9 @@ bool sup_cgroup_verdict(const struct sup_cgroups *g, const char *key, unsigned n
         return false;
     }
     char most[TEXT_SIZE], size_text[32];
-    bool memory = count_of(group, "memory.events", "oom_kill") > 0;
-    bool processes = !memory && count_of(group, "pids.events", "max") > 0;
-    get(group, memory ? "memory.max" : "pids.max", most);
+    bool memory = read_event_counter(group, "memory.events", "oom_kill") > 0;
+    bool processes = !memory && read_event_counter(group, "pids.events", "max") > 0;
+    read_cgroup_file(group, memory ? "memory.max" : "pids.max", most);
     most[strcspn(most, "\n")] = '\0';
     if (memory) {
         nl_text_bytes(size_text, strtoull(most, NULL, 10));
@@ -310,7 +315,7 @@ bool sup_cgroup_verdict(const struct sup_cgroups *g, const char *key, unsigned n
 
 void sup_cgroup_end(struct sup_cgroups *g, const char *key, unsigned number) {
     char name[NAME_SIZE];
-    name_group(name, key, number);
+    format_group_name(name, key, number);
     if (g->fd >= 0 && unlinkat(g->fd, name, AT_REMOVEDIR) != 0 && errno != ENOENT) {
         g->left = true;
     }

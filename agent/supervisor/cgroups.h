@@ -1,5 +1,6 @@
 // Resource limits for tasks. Each task with limits gets a control group (cgroup v2) under a parent
-// group delegated to the agent. Supervisor's thread; cgroup files never wait for a disk.
+// group delegated to the agent. Call these functions on the supervisor's thread; cgroup files never
+// wait for a disk.
 //
 // The parent group cannot contain processes, so the agent must run in a subgroup. Otherwise a
 // restart of its unit would fail, because systemd starts the process in the group the unit names.
@@ -23,8 +24,8 @@ struct sup_cgroups {
     bool plain;
 };
 
-// `path` (borrowed) is the parent group. NULL means the parent of the supervisor's own group, if it
-// is delegated. `plain` is for tests: `path` is an ordinary folder.
+// Opens the parent group at `path` (borrowed). NULL selects the parent of the supervisor's own
+// group, if that is delegated. Tests set `plain` to use an ordinary directory as `path`.
 void sup_cgroups_open(struct sup_cgroups *g, const char *path, bool plain);
 void sup_cgroups_close(struct sup_cgroups *g);
 

@@ -1,4 +1,5 @@
-// Relays task input and its acknowledgments. The supervisor consumes it and tracks the writers.
+// Relays task input and its acknowledgments between the node and the supervisor. The supervisor
+// consumes the input and tracks the clients that write it.
 #include "agent/link/core/internal.h"
 
 void nl_link_input(struct nl_link_core *core, struct nl_link_conn *conn,
@@ -8,7 +9,7 @@ void nl_link_input(struct nl_link_core *core, struct nl_link_conn *conn,
         nl_link_do_input(core, conn, request);
         return;
     }
-    // The request is repeated when the writer reconnects.
+    // Without a supervisor, drop all but open requests. The writer repeats them when it reconnects.
     if (request->control_case != NODELINK__V1__TASK_REQUEST__CONTROL_INPUT_OPEN) {
         return;
     }

@@ -1,6 +1,6 @@
-// Connects to several servers in parallel. If a transport is not up soon, another attempt starts,
-// and the first to answer wins. An address that drops packets costs half a second, not a full
-// timeout.
+// Connects to several servers in parallel. If a connection is not established soon, another attempt
+// starts, and the first to answer wins. An address that drops packets therefore costs half a
+// second, not a full timeout.
 //
 // The newest attempt is in `main` or `spare`. Older ones are `rivals`, each with its own timeout.
 // They have sent nothing yet, so abandoning one does not affect its server.
@@ -11,17 +11,17 @@
 
 enum { LATE_MS = 500 };
 
-static void clear(struct nl_link_conn *conn) {
+static void clear_connection(struct nl_link_conn *conn) {
     free(conn->address);
     memset(conn, 0, sizeof *conn);
 }
 
 // Returns the slot for the stream that is being opened.
-static struct nl_link_conn *place(struct nl_link_core *core) {
+static struct nl_link_conn *get_opening_slot(struct nl_link_core *core) {
     return nl_link_conn_serving(core) != NULL ? &core->spare : &core->main;
 }
 
-static struct nl_link_conn *rival_in(struct nl_link_core *core, bool used) {
+static struct nl_link_conn *find_rival_slot(struct nl_link_core *core, bool used) {
     for (size_t i = 0; i < NL_LINK_RIVALS_MAX; i++) {
         if ((core->rivals[i].state != NL_LINK_NONE) == used) {
             return &core->rivals[i];
@@ -39,16 +39,16 @@ void nl_link_race_tick(struct nl_link_core *core) {
         return;
     }
     core->look_at_ms = 0;
-    struct nl_link_conn *conn = place(core);
+    struct nl_link_conn *conn = get_opening_slot(core);
     if (conn->state == NL_LINK_CONNECTING && nl_link_conn_next_server(core) != NULL &&
-        rival_in(core, false) != NULL) {
+        find_rival_slot(core, false) != NULL) {
         nl_link_do(core, NL_LINK_LOOK, conn->call);
     }
 }
 
 void nl_link_race_late(struct nl_link_core *core, struct nl_link_conn *conn) {
-    struct nl_link_conn *rival = rival_in(core, false);
-    if (conn != place(core) || conn->state != NL_LINK_CONNECTING || rival == NULL ||
+    struct nl_link_conn *rival = find_rival_slot(core, false);
+    if (conn != get_opening_slot(core) || conn->state != NL_LINK_CONNECTING || rival == NULL ||
         nl_link_conn_next_server(core) == NULL) {
         return;
     }
@@ -59,20 +59,20 @@ void nl_link_race_late(struct nl_link_core *core, struct nl_link_conn *conn) {
 
 void nl_link_race_end(struct nl_link_core *core) {
     struct nl_link_conn *rival;
-    while ((rival = rival_in(core, true)) != NULL) {
+    while ((rival = find_rival_slot(core, true)) != NULL) {
         nl_link_do(core, NL_LINK_CANCEL, rival->call);
-        clear(rival);
+        clear_connection(rival);
     }
     core->look_at_ms = 0;
 }
 
 struct nl_link_conn *nl_link_race_won(struct nl_link_core *core, struct nl_link_conn *conn) {
     if (conn != &core->main && conn != &core->spare) {
-        struct nl_link_conn winner = *conn, *to = place(core);
+        struct nl_link_conn winner = *conn, *to = get_opening_slot(core);
         memset(conn, 0, sizeof *conn);
         if (to->state != NL_LINK_NONE) {
             nl_link_do(core, NL_LINK_CANCEL, to->call);
-            clear(to);
+            clear_connection(to);
         }
         *to = winner;
         conn = to;
@@ -82,7 +82,7 @@ struct nl_link_conn *nl_link_race_won(struct nl_link_core *core, struct nl_link_
 }
 
 bool nl_link_race_goes_on(struct nl_link_core *core) {
-    struct nl_link_conn *to = place(core), *rival = rival_in(core, true);
+    struct nl_link_conn *to = get_opening_slot(core), *rival = find_rival_slot(core, true);
     if (to->state != NL_LINK_NONE) {
         core->look_at_ms = core->now_ms + LATE_MS;  // another attempt can start
         return true;

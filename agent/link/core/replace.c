@@ -1,13 +1,13 @@
-// Replaces a supervisor that has an old program or old settings, at its first idle moment. This
-// needs only SupStop, which every released supervisor obeys. The driver starts the successor, as it
-// does whenever no supervisor is running.
+// Replaces a supervisor that runs an old program or old settings, as soon as it is idle. This needs
+// only SupStop, which every released supervisor obeys. The driver starts the new supervisor, as it
+// does whenever none is running.
 #include <stdio.h>
 #include <string.h>
 
 #include "agent/link/core/internal.h"
 #include "common/base/text.h"
 
-// Supervisors that report no version are from the releases that all had this one.
+// All releases whose supervisor reports no version had this version number.
 #define UNREPORTED_VERSION "0.1.0"
 
 void nl_link_replace_attached(struct nl_link_core *core, const Nodelink__V1__SupAttached *message) {
@@ -15,8 +15,9 @@ void nl_link_replace_attached(struct nl_link_core *core, const Nodelink__V1__Sup
     if (!first && strcmp(core->boot_id, message->boot_id) == 0) {
         return;
     }
-    // Only the first one can be outdated, because this link has started all later ones. If the
-    // program file has changed since, replacing them would never end.
+    // Only the first supervisor can be outdated, because this link process started all later ones.
+    // Replacing those would loop forever if the program file has changed since the link process
+    // started.
     const char *wanted = core->options.fingerprint;
     bool outdated = first && wanted != NULL && strcmp(wanted, message->fingerprint) != 0;
     char version[sizeof core->sup_program_version];
@@ -30,7 +31,8 @@ void nl_link_replace_attached(struct nl_link_core *core, const Nodelink__V1__Sup
     memcpy(core->sup_program_version, version, sizeof version);
 }
 
-// Results and output on disk outlive the supervisor, but a memory window does not.
+// Returns true if a task is unfinished or its output is being read from memory. Results and output
+// on disk outlive the supervisor, but output in memory does not.
 static bool any_needs_supervisor(const struct nl_link_task_list *list) {
     const struct nl_link_task *task;
     TAILQ_FOREACH(task, list, in_order) {
@@ -52,5 +54,6 @@ void nl_link_replace_if_idle(struct nl_link_core *core) {
     core->sup_attached = false;
     core->sup_leaving = true;
     core->sup_word_by_ms = UINT64_MAX;
-    core->attach_by_ms = core->now_ms + core->options.attach_ms;  // then it is attached again
+    // If the supervisor has not stopped by this deadline, the link process attaches to it again.
+    core->attach_by_ms = core->now_ms + core->options.attach_ms;
 }

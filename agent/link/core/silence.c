@@ -1,41 +1,42 @@
-// Whether the node is still there.
+// Detects a node that has stopped responding.
 //
-// One that gives beats (Welcome.beat_ms) says something at least so often, an empty message if
-// there is nothing else. Of one that doesn't the agent asks for a word, and three ping intervals
-// without any are too many.
+// A node that sends heartbeats (Welcome.beat_ms) sends at least one message per heartbeat interval,
+// if necessary an empty one. The agent pings any other node, and disconnects after three ping
+// intervals without a message.
 //
-// In both cases ping times without a word are counted, not time: after a pause of this process one
-// is missed, not many, and what waits in the socket is read before the next is counted.
+// In both cases the agent counts missed timer intervals, not elapsed time. A pause of this process
+// therefore counts as one miss, and data waiting in the socket is read before the next miss is
+// counted.
 //
-// But a node that hears nothing for three intervals gives the stream up, and what it still wants it
-// says on the next one. A process that stood still for so long finds the old requests first, and
-// their tasks may have been declared lost and begun again: it leaves the stream unread. After a
-// shorter pause they count, less the time that they may have waited.
+// A node closes a stream that is silent for three intervals, and repeats on the next stream the
+// requests that still apply. After a pause of that length, the agent drops the stream unread: it
+// holds old requests whose tasks may have been declared lost and started again. After a shorter
+// pause the requests remain valid, but the time that they may have waited is deducted.
 #include "agent/link/core/internal.h"
 
 enum {
     PING_MS_MIN = 100,
     PING_MS_DEFAULT = 10000,
     MISSED_PINGS_MAX = 3,
-    NODE_WAITS_PINGS = 3,  // server/agents/session_core.c, on_silence
-    PAUSE_MS = 250,        // a timer so late was not only busy
-    OPENING_MS = 1000,     // how often a stream that is not up yet looks for a pause
-    // With beats: asked when one is late by 5 steps, then with each step; left after 4 of these.
-    // Together 2.25 s: a node whose loop is busy for 2 s stays, and of lost packets each question
-    // makes TCP find out sooner.
+    NODE_WAITS_PINGS = 3,  // the node's limit; see on_silence in server/agents/session_core.c
+    PAUSE_MS = 250,        // a timer this late means that the process was paused, not busy
+    OPENING_MS = 1000,     // interval of the check for a pause while a stream is opening
+    // When a heartbeat is LATE_STEPS steps late, the agent pings once per step, and disconnects
+    // after ASKED_MAX unanswered pings. The total of 2.25 s tolerates a node whose loop is busy
+    // for 2 s. Each ping also helps TCP to detect lost packets sooner.
     STEP_MS = 250,
     LATE_STEPS = 5,
     ASKED_MAX = 4,
-    // A line that takes longer for one message, or a cluster that is too slow for all of its
-    // agents, would be left again and again: each time the steps are twice as long, up to what
-    // three pings at the default interval take.
+    // The step doubles after each disconnect for silence, at most this many times, which gives
+    // about three default ping intervals. Otherwise the agent would disconnect repeatedly from a
+    // slow network or an overloaded cluster.
     SILENCES_MAX = 3,
-    // Every third one costs no more packets than none: gRPC's flow control sends something at every
-    // second one that is not answered, and takes the chance to say it with an answer.
+    // The agent answers every third heartbeat. This costs no extra packets: gRPC's flow control
+    // sends one for every second unanswered heartbeat anyway, and can combine it with the answer.
     BEATS_PER_ANSWER = 3,
 };
 
-static uint64_t step_ms(const struct nl_link_core *core) {
+static uint64_t get_ping_step_ms(const struct nl_link_core *core) {
     unsigned n = core->silences < SILENCES_MAX ? core->silences : SILENCES_MAX;
     return (uint64_t)STEP_MS << n;
 }
@@ -65,15 +66,17 @@ void nl_link_silence_opening(struct nl_link_core *core, struct nl_link_conn *con
     conn->ping_at_ms = core->now_ms + OPENING_MS;
 }
 
-// After a pause, when the node may have heard nothing for so long.
-static bool goes_on(struct nl_link_core *core, struct nl_link_conn *conn, uint64_t silent_ms) {
+// Handles a pause of this process, during which the node may have received nothing for `silent_ms`.
+// Drops the connection and returns false if the node's timeout has passed.
+static bool resume_after_pause(struct nl_link_core *core, struct nl_link_conn *conn, uint64_t silent_ms) {
     if (silent_ms >= NODE_WAITS_PINGS * conn->ping_ms) {
         nl_link_standby_reset(core);  // a suspended host may wake up on another network
         nl_link_conn_drop(core, conn,
                           "this process was stalled for longer than the node's timeout");
         return false;
     }
-    nl_link_ping(core, conn);  // what is behind its answer has not waited
+    // Messages that arrive after the answer to this ping were not delayed by the pause.
+    nl_link_ping(core, conn);
     return true;
 }
 
@@ -85,9 +88,10 @@ void nl_link_silence_awake(struct nl_link_core *core, struct nl_link_conn *conn)
     uint64_t late_ms = core->now_ms - conn->ping_at_ms;
     conn->behind_ms = late_ms > conn->behind_ms ? late_ms : conn->behind_ms;
     if (opens) {
-        nl_link_silence_opening(core, conn);  // its Welcome says how long the node waits
+        // The node's timeout is unknown until its Welcome arrives, so keep waiting.
+        nl_link_silence_opening(core, conn);
     } else {
-        (void)goes_on(core, conn, core->now_ms - conn->said_at_ms);
+        (void)resume_after_pause(core, conn, core->now_ms - conn->said_at_ms);
     }
 }
 
@@ -104,13 +108,14 @@ void nl_link_silence_heard(struct nl_link_core *core, struct nl_link_conn *conn)
     }
     if (conn->beat_ms != 0) {
         conn->missed = 0;
-        conn->ping_at_ms = core->now_ms + conn->beat_ms + LATE_STEPS * step_ms(core);
+        conn->ping_at_ms = core->now_ms + conn->beat_ms + LATE_STEPS * get_ping_step_ms(core);
     }
 }
 
 bool nl_link_silence_begin(struct nl_link_core *core, struct nl_link_conn *conn) {
-    // It counts from its Welcome on, which waited here for no longer than the pause.
-    if (conn->behind_ms != 0 && !goes_on(core, conn, conn->behind_ms + OPENING_MS)) {
+    // The node's timeout starts with its Welcome, which waited in the socket no longer than the
+    // pause.
+    if (conn->behind_ms != 0 && !resume_after_pause(core, conn, conn->behind_ms + OPENING_MS)) {
         return false;
     }
     conn->ping_at_ms = core->now_ms + conn->ping_ms;
@@ -119,7 +124,7 @@ bool nl_link_silence_begin(struct nl_link_core *core, struct nl_link_conn *conn)
 }
 
 void nl_link_silence_beat(struct nl_link_core *core, struct nl_link_conn *conn) {
-    // What comes behind it was sent so much later than what came before.
+    // Messages after this heartbeat were sent one interval later, so they waited that much less.
     conn->behind_ms -= conn->behind_ms < conn->beat_ms ? conn->behind_ms : conn->beat_ms;
     conn->beats = conn->sent ? 1 : conn->beats + 1;
     conn->sent = false;
@@ -129,7 +134,7 @@ void nl_link_silence_beat(struct nl_link_core *core, struct nl_link_conn *conn) 
     }
 }
 
-static void beat_is_late(struct nl_link_core *core, struct nl_link_conn *conn) {
+static void on_late_heartbeat(struct nl_link_core *core, struct nl_link_conn *conn) {
     if (conn->missed == ASKED_MAX) {
         core->silences++;
         nl_link_conn_drop(core, conn, "the node does not respond");
@@ -137,12 +142,12 @@ static void beat_is_late(struct nl_link_core *core, struct nl_link_conn *conn) {
     }
     conn->missed++;
     nl_link_ping(core, conn);
-    conn->ping_at_ms = core->now_ms + step_ms(core);
+    conn->ping_at_ms = core->now_ms + get_ping_step_ms(core);
 }
 
 void nl_link_silence_tick(struct nl_link_core *core, struct nl_link_conn *conn) {
     if (conn->beat_ms != 0) {
-        beat_is_late(core, conn);
+        on_late_heartbeat(core, conn);
         return;
     }
     conn->missed = conn->heard ? 0 : conn->missed + 1;

@@ -6,11 +6,13 @@
 #include "agent/link/core/internal.h"
 
 enum {
-    CONNECT_MS = 30000,  // nothing waits for it, and a cancelled handshake is wasted work
+    // Generous, because nothing waits for the standby and a cancelled handshake is wasted work.
+    CONNECT_MS = 30000,
     PING_MS = 20000,     // below the usual idle timeouts of proxies
     ANSWER_MS = 750,     // a standby whose ping is unanswered for longer is not used
     NEXT_ADDRESS_MS = 500,
-    ROUND_MIN = 3,  // attempts: a load balancer may choose the agent's own node
+    // Minimum attempts per round, because a load balancer may choose the agent's current node.
+    ROUND_MIN = 3,
     DOUBLINGS_MAX = 10,
     WAIT_MS_MAX = 600000,
 };
@@ -19,13 +21,14 @@ bool nl_link_core_has_standby(const struct nl_link_core *core) {
     return core->standby.conn.state == NL_LINK_UP;
 }
 
-static bool is_wanted(const struct nl_link_core *core) {
+static bool is_standby_wanted(const struct nl_link_core *core) {
     return core->options.standby && core->standby.within_ms != 0 && !core->stopping &&
            core->main.state == NL_LINK_UP && !core->main.draining;
 }
 
-// The delay before each round spreads a fleet's handshakes. It doubles after a failed round.
-static void schedule(struct nl_link_core *core) {
+// Schedules the next attempt. The delay before each round of attempts spreads the handshakes of
+// many agents over time, and doubles after a failed round.
+static void schedule_next_attempt(struct nl_link_core *core) {
     struct nl_link_standby *s = &core->standby;
     size_t round = core->servers.count > ROUND_MIN ? core->servers.count : ROUND_MIN;
     uint64_t wait_ms = NEXT_ADDRESS_MS;
@@ -37,12 +40,12 @@ static void schedule(struct nl_link_core *core) {
     s->due_ms = core->now_ms + wait_ms - core->random % (wait_ms / 2 + 1);
 }
 
-static void forget(struct nl_link_core *core) {
+static void clear_and_reschedule(struct nl_link_core *core) {
     struct nl_link_standby *s = &core->standby;
     free(s->conn.address);
     memset(&s->conn, 0, sizeof s->conn);
     s->pinged = s->checked = false;
-    schedule(core);
+    schedule_next_attempt(core);
 }
 
 void nl_link_standby_reset(struct nl_link_core *core) {
@@ -50,11 +53,12 @@ void nl_link_standby_reset(struct nl_link_core *core) {
         nl_link_do(core, NL_LINK_CANCEL, core->standby.conn.call);
     }
     core->standby.failures = 0;
-    forget(core);
+    clear_and_reschedule(core);
 }
 
-// A node loses all its standbys at once, so an established one is replaced after the full delay.
-static void ended(struct nl_link_core *core, const char *why) {
+// A failing node loses the standby connections of all its agents at once. An established standby is
+// therefore replaced only after the full delay, which spreads the new handshakes.
+static void on_standby_ended(struct nl_link_core *core, const char *why) {
     struct nl_link_standby *s = &core->standby;
     if (s->conn.state == NL_LINK_UP) {
         nl_link_log_conn(core, NL_LOG_INFO, "standby connection closed", &s->conn, why);
@@ -64,24 +68,24 @@ static void ended(struct nl_link_core *core, const char *why) {
                          "no standby connection", &s->conn, why);
         s->failures++;
     }
-    forget(core);
+    clear_and_reschedule(core);
 }
 
-static void give_up(struct nl_link_core *core, const char *why) {
+static void cancel_standby(struct nl_link_core *core, const char *why) {
     nl_link_do(core, NL_LINK_CANCEL, core->standby.conn.call);
-    ended(core, why);
+    on_standby_ended(core, why);
 }
 
 // ---- what nodes send -------------------------------------------------------
 
-static bool is_on_owner(const struct nl_link_standby *s) {
+static bool is_on_owner_node(const struct nl_link_standby *s) {
     return s->node != NULL && s->owner != NULL && strcmp(s->node, s->owner) == 0;
 }
 
 void nl_link_standby_offer(struct nl_link_core *core, uint64_t within_ms) {
     struct nl_link_standby *s = &core->standby;
     s->within_ms = within_ms < WAIT_MS_MAX ? within_ms : WAIT_MS_MAX;
-    if (within_ms == 0 || s->conn.state != NL_LINK_UP || is_on_owner(s)) {
+    if (within_ms == 0 || s->conn.state != NL_LINK_UP || is_on_owner_node(s)) {
         nl_link_standby_reset(core);
     }
 }
@@ -92,19 +96,19 @@ void nl_link_standby_welcome(struct nl_link_core *core, const Nodelink__V1__Welc
     nl_link_standby_offer(core, welcome->standby_within_ms);
 }
 
-static void headers(struct nl_link_core *core, const struct nl_link_event *event) {
+static void on_standby_headers(struct nl_link_core *core, const struct nl_link_event *event) {
     struct nl_link_standby *s = &core->standby;
     if (!event->headers.extended) {
-        return;  // a refusal follows, with its reason
+        return;  // the node's refusal follows, with its reason
     }
     if (!event->headers.standby || event->headers.node == NULL) {
-        give_up(core, "the node does not support standby connections");
+        cancel_standby(core, "the node does not support standby connections");
         return;
     }
     free(s->node);
     s->node = nl_link_strdup(core, event->headers.node);
-    if (is_on_owner(s)) {
-        give_up(core, "the address leads to the agent's own node");
+    if (is_on_owner_node(s)) {
+        cancel_standby(core, "the address leads to the agent's own node");
         return;
     }
     s->conn.state = NL_LINK_UP;
@@ -115,9 +119,9 @@ static void headers(struct nl_link_core *core, const struct nl_link_event *event
 void nl_link_standby_event(struct nl_link_core *core, const struct nl_link_event *event) {
     struct nl_link_standby *s = &core->standby;
     if (event->type == NL_LINK_CALL_HEADERS) {
-        headers(core, event);
+        on_standby_headers(core, event);
     } else if (event->type == NL_LINK_CALL_CLOSED) {
-        ended(core, event->closed.message);
+        on_standby_ended(core, event->closed.message);
     } else if (event->type == NL_LINK_CALL_MESSAGE &&
                event->request->control_case == NODELINK__V1__TASK_REQUEST__CONTROL_PONG &&
                event->request->pong->nonce == s->conn.ping_nonce) {
@@ -127,7 +131,7 @@ void nl_link_standby_event(struct nl_link_core *core, const struct nl_link_event
 
 // ---- time ------------------------------------------------------------------
 
-static void attempt(struct nl_link_core *core) {
+static void connect_standby(struct nl_link_core *core) {
     struct nl_link_standby *s = &core->standby;
     const char *address =
         nl_link_servers_pick_standby(&core->servers, core->main.address, s->failures);
@@ -140,8 +144,8 @@ static void attempt(struct nl_link_core *core) {
     }
 }
 
-// If the owner node falls silent, the fault may be in the agent's own network. The standby then has
-// to answer a ping before the agent relies on it.
+// Pings the standby. If the agent's main node falls silent, the fault may be in the agent's own
+// network, so the standby must then answer a ping before the agent relies on it.
 static void keep_alive(struct nl_link_core *core, bool due) {
     struct nl_link_standby *s = &core->standby;
     bool silent = core->main.missed > 0;
@@ -158,17 +162,17 @@ void nl_link_standby_tick(struct nl_link_core *core) {
     bool due = nl_link_standby_deadline_ms(core) <= core->now_ms;
     if (s->conn.state == NL_LINK_NONE) {
         if (due) {
-            attempt(core);
+            connect_standby(core);
         }
     } else if (due && (s->conn.state == NL_LINK_CONNECTING || s->pinged)) {
-        give_up(core, "the node does not respond");
+        cancel_standby(core, "the node does not respond");
     } else if (s->conn.state == NL_LINK_UP) {
         keep_alive(core, due);
     }
 }
 
 uint64_t nl_link_standby_deadline_ms(const struct nl_link_core *core) {
-    bool idle = core->standby.conn.state == NL_LINK_NONE && !is_wanted(core);
+    bool idle = core->standby.conn.state == NL_LINK_NONE && !is_standby_wanted(core);
     return idle ? UINT64_MAX : core->standby.due_ms;
 }
 
@@ -187,8 +191,8 @@ bool nl_link_standby_usable(const struct nl_link_core *core) {
     return core->main.state == NL_LINK_NONE || core->main.draining;
 }
 
-// The address does not count as tried. If the takeover fails, a new connection to it may succeed,
-// for example with a newer token.
+// Turns the standby into the connection `conn`. Its address is not marked as tried: if the takeover
+// fails, a new connection to that address may succeed, for example with a newer token.
 void nl_link_standby_take_over(struct nl_link_core *core, struct nl_link_conn *conn) {
     struct nl_link_standby *s = &core->standby;
     *conn = (struct nl_link_conn){.state = NL_LINK_CONNECTING,
@@ -196,7 +200,7 @@ void nl_link_standby_take_over(struct nl_link_core *core, struct nl_link_conn *c
                                   .address = s->conn.address,
                                   .outdated = true};
     s->conn.address = NULL;
-    forget(core);
+    clear_and_reschedule(core);
     nl_link_log_conn(core, NL_LOG_INFO, "switching to the standby connection", conn, NULL);
     nl_link_do(core, NL_LINK_TAKE_OVER, conn->call);
 }

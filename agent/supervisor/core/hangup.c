@@ -1,26 +1,27 @@
-// What happens to a task with standard input when its client leaves.
+// Handles a task with standard input whose client disconnects.
 //
-// Most tasks are cancelled. A task of `nodelink ssh` only loses its pipes or its terminal, and
-// runs until its main process exits. Its result is CANCELLED with any exit code, because nobody
-// received the rest of its output.
+// Most such tasks are cancelled. A task of `nodelink ssh` only loses its pipes or its terminal, and
+// runs until its main process exits. Its result is CANCELLED regardless of the exit code, because
+// nobody received the rest of its output.
 #include <stdio.h>
 
 #include "agent/supervisor/core/internal.h"
 #include "common/base/text.h"
 
-// A terminal (never_waits) closes when its session leader exits.
-static bool waits_for_writers(const struct sup_task *t) {
+// Returns true while processes still hold the task's output pipes open. Terminals (never_waits) are
+// excluded, because a terminal closes when its session leader exits.
+static bool waits_for_output_eof(const struct sup_task *t) {
     return t->hangs_up && !t->never_waits && !(t->out[0].eof && t->out[1].eof);
 }
 
 bool sup_is_undecided(const struct sup_task *t) {
-    return t->why == SUP_WHY_NONE && (!t->exited || waits_for_writers(t));
+    return t->why == SUP_WHY_NONE && (!t->exited || waits_for_output_eof(t));
 }
 
 void sup_on_attended(struct sup_core *c, struct sup_task *t, bool attended) {
     t->attended = attended;
     t->timers.alone_at = 0;
-    if (!attended && (t->phase < SUP_DRAINING || waits_for_writers(t))) {
+    if (!attended && (t->phase < SUP_DRAINING || waits_for_output_eof(t))) {
         sup_set_timer(c, &t->timers.alone_at, t->unattended_ms);
     }
 }

@@ -14,7 +14,7 @@ void sup_input_tell_all(struct sup_input *in) {
     }
 }
 
-static struct sup_writer *find_id(struct sup_input *in, const char *id) {
+static struct sup_writer *find_writer_by_id(struct sup_input *in, const char *id) {
     for (size_t i = 0; i < in->n; i++) {
         if (strcmp(in->writers[i].id, id) == 0) {
             return &in->writers[i];
@@ -23,8 +23,8 @@ static struct sup_writer *find_id(struct sup_input *in, const char *id) {
     return NULL;
 }
 
-// Returns a free slot, or that of the writer that left first.
-static struct sup_writer *find_place(struct sup_input *in) {
+// Returns a free writer slot, or else the slot of the writer that detached first.
+static struct sup_writer *find_writer_slot(struct sup_input *in) {
     if (in->n < SUP_WRITERS_MAX) {
         return &in->writers[in->n++];
     }
@@ -39,7 +39,7 @@ static struct sup_writer *find_place(struct sup_input *in) {
 }
 
 // A pipe allows only one writer, because the data of two would be interleaved.
-static bool pipe_is_taken(const struct sup_input *in) {
+static bool has_pipe_writer(const struct sup_input *in) {
     for (size_t i = 0; i < in->n; i++) {
         if (!in->writers[i].watch) {
             return !in->terminal;
@@ -50,13 +50,13 @@ static bool pipe_is_taken(const struct sup_input *in) {
 
 struct sup_writer *sup_input_open(struct sup_input *in, uint64_t stream,
                                   const Nodelink__V1__InputOpen *open, const char **ret_why) {
-    struct sup_writer *w = find_id(in, open->writer);
-    if (w == NULL && !open->watch && pipe_is_taken(in)) {
+    struct sup_writer *w = find_writer_by_id(in, open->writer);
+    if (w == NULL && !open->watch && has_pipe_writer(in)) {
         *ret_why = "another client is using its standard input";
         return NULL;
     }
     if (w == NULL) {
-        w = find_place(in);
+        w = find_writer_slot(in);
         if (w == NULL) {
             *ret_why = "the limit of 16 attached clients is reached";
             return NULL;
@@ -163,7 +163,7 @@ void sup_input_allow_output(struct sup_writer *w, uint64_t limit) {
     }
 }
 
-static void ignore_by(struct sup_writer *w, uint64_t at) {
+static void limit_wait_for_writer(struct sup_writer *w, uint64_t at) {
     w->ignore_at = w->ignore_at == 0 || at < w->ignore_at ? at : w->ignore_at;
 }
 
@@ -178,9 +178,9 @@ uint64_t sup_input_output_limit(struct sup_input *in, uint64_t now_ms, uint64_t 
     for (size_t i = 0; in->terminal && i < in->n; i++) {
         struct sup_writer *w = &in->writers[i];
         if (w->stream == 0) {
-            ignore_by(w, now_ms + SUP_OUTPUT_LEFT_MS);
+            limit_wait_for_writer(w, now_ms + SUP_OUTPUT_LEFT_MS);
         } else if (w->output_limit != 0 && end >= w->output_limit) {
-            ignore_by(w, now_ms + SUP_OUTPUT_STALL_MS);
+            limit_wait_for_writer(w, now_ms + SUP_OUTPUT_STALL_MS);
         }
         bool ignored = w->watch || (w->ignore_at != 0 && now_ms >= w->ignore_at);
         if (!ignored && (chosen == NULL || has_priority(w, chosen))) {
@@ -193,7 +193,7 @@ uint64_t sup_input_output_limit(struct sup_input *in, uint64_t now_ms, uint64_t 
 
 // ---- reports to writers ----------------------------------------------------
 
-static void add_others(struct sup_input *in, const struct sup_writer *w,
+static void list_other_writers(struct sup_input *in, const struct sup_writer *w,
                        struct sup_input_word *ret) {
     nodelink__v1__input_writers__init(&ret->others);
     ret->taken.others = &ret->others;
@@ -212,7 +212,7 @@ static void add_others(struct sup_input *in, const struct sup_writer *w,
 
 void sup_input_look(struct sup_input *in, uint64_t now_ms, struct sup_input_word *ret) {
     nodelink__v1__input_taken__init(&ret->taken);
-    add_others(in, NULL, ret);
+    list_other_writers(in, NULL, ret);
     ret->taken.end = NODELINK__V1__INPUT_TAKEN__END__CLOSED;
     ret->others.alone_ms = in->alone_at != 0 ? now_ms - in->alone_at + 1 : 0;
     size_t n = 0;
@@ -240,7 +240,7 @@ bool sup_input_next(struct sup_input *in, size_t room, struct sup_input_word *re
         ret->taken.end = in->closed ? NODELINK__V1__INPUT_TAKEN__END__CLOSED
                                     : NODELINK__V1__INPUT_TAKEN__END__OPEN;
         if (w->writers_due) {
-            add_others(in, w, ret);
+            list_other_writers(in, w, ret);
         }
         w->due = w->writers_due = false;
         w->due_at = 0;
