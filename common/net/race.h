@@ -14,13 +14,13 @@ struct nl_race {
     const char *host;  // borrowed
     struct nl_dns_result found;
     unsigned first;    // index into `found`; after the race, the address to use first
-    uint32_t poll_ms;  // when to poll again
+    uint32_t poll_ms;  // delay until the next nl_race_poll call
     unsigned started;
-    int fds[NL_DNS_ADDRESSES_MAX];  // in the order of their start; -1 after a failure
-    uint64_t started_ms;            // of the last attempt
+    int fds[NL_DNS_ADDRESSES_MAX];  // sockets in start order; -1 after a failure
+    uint64_t started_ms;            // when the latest connection attempt started
 };
 
-// Returns NULL if the name has no address now, or without memory.
+// Starts a race. Returns NULL if the name currently has no address or if memory runs out.
 struct nl_race *nl_race_new(const char *host, uint16_t port);
 // Returns true when an address has accepted a connection, or all were refused or stayed silent.
 bool nl_race_poll(struct nl_race *race);

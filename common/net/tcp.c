@@ -12,7 +12,7 @@
 #include <sys/time.h>
 #include <unistd.h>
 
-// Since Linux 6.15; older kernels refuse them.
+// These socket options exist since Linux 6.15. Older kernels reject them.
 #ifndef TCP_RTO_MAX_MS
 #define TCP_RTO_MAX_MS 44
 #endif
@@ -21,41 +21,42 @@
 #endif
 
 enum {
-    // More than the time a message takes, which the kernel adds. The other side holds
-    // acknowledgements back for less.
+    // The minimum retransmission timeout. The kernel adds it to the round-trip time. The peer
+    // delays its acknowledgements for less than this.
     RTO_US = 25000,
-    RTO_MS_MAX = 1000,  // the least that the kernel takes
+    RTO_MS_MAX = 1000,  // the lowest maximum timeout that the kernel accepts
 
     LOOK_MS = 500,
-    SENT_MIN = 10,    // fewer packets say nothing
-    LOSS_SHARE = 20,  // one in so many
+    SENT_MIN = 10,    // fewer packets are too few to estimate the loss rate
+    LOSS_SHARE = 20,  // a path is lossy if one in this many packets is retransmitted
     LOSSLESS_MS = 10000,
-    FAR_US = 40000,  // a round trip of more than that, and of ten times the shortest
+    // Latency has risen if the round-trip time exceeds both this and ten times its minimum.
+    FAR_US = 40000,
 };
 
-static void set(int fd, int option, int value) {
+static void set_tcp_option(int fd, int option, int value) {
     setsockopt(fd, IPPROTO_TCP, option, &value, sizeof value);
 }
 
-// TCP waits 200 ms before it sends a packet again, then twice as long each time, and what follows
-// waits with it: with one packet in five lost, up to ten seconds.
+// By default, TCP waits 200 ms before it retransmits a packet and doubles the wait each time. All
+// later data waits too, for up to ten seconds at 20% packet loss.
 void nl_tcp_repeat_soon(int fd) {
-    set(fd, TCP_THIN_LINEAR_TIMEOUTS, 1);
-    set(fd, TCP_RTO_MIN_US, RTO_US);
-    set(fd, TCP_RTO_MAX_MS, RTO_MS_MAX);
+    set_tcp_option(fd, TCP_THIN_LINEAR_TIMEOUTS, 1);
+    set_tcp_option(fd, TCP_RTO_MIN_US, RTO_US);
+    set_tcp_option(fd, TCP_RTO_MAX_MS, RTO_MS_MAX);
 }
 
 void nl_tcp_keep_alive(int fd, int idle_s) {
     const int on = 1;
     setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof on);
-    set(fd, TCP_KEEPIDLE, idle_s);
-    set(fd, TCP_KEEPINTVL, idle_s / 3);
-    set(fd, TCP_KEEPCNT, 3);
+    set_tcp_option(fd, TCP_KEEPIDLE, idle_s);
+    set_tcp_option(fd, TCP_KEEPINTVL, idle_s / 3);
+    set_tcp_option(fd, TCP_KEEPCNT, 3);
 }
 
-// ---- the control of congestion -----------------------------------------------
+// ---- congestion control ------------------------------------------------------
 
-static uint32_t behind_ms(const struct nl_tcp_count *now) {
+static uint32_t estimate_ack_delay_ms(const struct nl_tcp_count *now) {
     uint64_t ms = now->round_trip_us / 1000;
     if (now->waiting > 0) {
         ms += (uint64_t)now->waiting * 1000 / (now->bytes_per_s > 0 ? now->bytes_per_s : 1);
@@ -64,10 +65,10 @@ static uint32_t behind_ms(const struct nl_tcp_count *now) {
 }
 
 void nl_tcp_judge(struct nl_tcp_path *path, const struct nl_tcp_count *now, uint64_t now_ms) {
-    path->behind_ms = behind_ms(now);
+    path->behind_ms = estimate_ack_delay_ms(now);
     uint32_t sent = now->sent - path->sent, repeated = now->repeated - path->repeated;
     bool far = now->round_trip_us > FAR_US && now->round_trip_us / 10 > now->shortest_us;
-    bool steady = now->deviation_us < now->round_trip_us / 16;  // not so in a queue
+    bool steady = now->deviation_us < now->round_trip_us / 16;  // queueing would make it vary
     if (sent >= SENT_MIN && repeated >= sent / LOSS_SHARE && repeated > 0) {
         path->way = NL_TCP_LOSSY;
     } else if (far && steady && repeated == 0) {
@@ -84,7 +85,7 @@ void nl_tcp_judge(struct nl_tcp_path *path, const struct nl_tcp_count *now, uint
     }
 }
 
-static bool take_control(int fd, const char *name) {
+static bool set_congestion_control(int fd, const char *name) {
     return setsockopt(fd, IPPROTO_TCP, TCP_CONGESTION, name, (socklen_t)strlen(name)) == 0;
 }
 
@@ -111,8 +112,8 @@ void nl_tcp_suit(int fd, struct nl_tcp_path *path, uint64_t now_ms) {
     nl_tcp_judge(path, &now, now_ms);
     if (path->way != before) {
         const char *const controls[] = {path->usual, "bbr", "cubic"};
-        if (!take_control(fd, controls[path->way]) && path->way == NL_TCP_LONGER) {
-            take_control(fd, "reno");  // every system has it
+        if (!set_congestion_control(fd, controls[path->way]) && path->way == NL_TCP_LONGER) {
+            set_congestion_control(fd, "reno");  // Linux always provides reno
         }
     }
 }
@@ -128,7 +129,7 @@ int nl_tcp_connect(const char *host, uint16_t port, uint32_t timeout_ms) {
     }
     for (const struct addrinfo *to = found.list; to != NULL && fd < 0; to = to->ai_next) {
         fd = socket(to->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
-        // Linux ends connect() by the time-out for sending, too (socket(7)).
+        // On Linux, the send timeout also limits connect() (see socket(7)).
         if (fd >= 0 && (setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof limit) != 0 ||
                         setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit) != 0 ||
                         connect(fd, to->ai_addr, to->ai_addrlen) != 0)) {

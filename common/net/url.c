@@ -19,7 +19,7 @@ static bool is_printable(const char *text) {
     return true;
 }
 
-// Returns 0 if the text does not start with a host.
+// Returns the length of the host name or bracketed IPv6 address at `at`, or 0 if there is none.
 static size_t host_length(const char *at) {
     if (*at != '[') {
         return strspn(at, ALPHANUMERIC "._-");
@@ -76,7 +76,7 @@ int nl_form_add(struct nl_buf *form, const char *name, const char *value) {
     return rv;
 }
 
-static char *decode(const char *text, size_t len) {
+static char *decode_form_value(const char *text, size_t len) {
     char *value = calloc(1, len + 1), *to = value;
     for (size_t i = 0; value != NULL && i < len; i++) {
         uint8_t byte = (uint8_t)(text[i] == '+' ? ' ' : text[i]);
@@ -99,7 +99,7 @@ char *nl_form_get(const char *form, const char *name) {
     while (*form != '\0') {
         size_t len = strcspn(form, "&");
         if (len > name_len && strncmp(form, name, name_len) == 0 && form[name_len] == '=') {
-            return decode(form + name_len + 1, len - name_len - 1);
+            return decode_form_value(form + name_len + 1, len - name_len - 1);
         }
         form += len + (form[len] == '&');
     }

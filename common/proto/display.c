@@ -22,8 +22,8 @@ static bool is_wrapped(const Spec *spec, const char *line) {
     return spec->builtin[0] == '\0' && starts_with_wrapper(spec->argv, spec->n_argv, line);
 }
 
-// Whether NL_SCRIPT_WITH_ARGUMENTS follows this many words of argv.
-static bool has_arguments(const Spec *spec, size_t skipped) {
+// Returns whether the NL_SCRIPT_WITH_ARGUMENTS wrapper starts at argv[skipped].
+static bool has_arguments_wrapper(const Spec *spec, size_t skipped) {
     return starts_with_wrapper(spec->argv + skipped, spec->n_argv - skipped,
                                NL_SCRIPT_WITH_ARGUMENTS);
 }
@@ -33,13 +33,13 @@ const char *nl_spec_script_argument(const Spec *spec) {
 }
 
 // Returns the text after `prefix`, or NULL if `text` is NULL or does not start with it.
-static const char *behind(const char *text, const char *prefix) {
+static const char *skip_prefix(const char *text, const char *prefix) {
     size_t len = strlen(prefix);
     return text != NULL && strncmp(text, prefix, len) == 0 ? text + len : NULL;
 }
 
 size_t nl_script_interpreter(const char *script, const char **ret) {
-    const char *at = behind(script, "#!");
+    const char *at = skip_prefix(script, "#!");
     *ret = at != NULL ? at + strspn(at, " \t") : "";
     size_t len = strcspn(*ret, "\n");
     while (len > 0 && ((*ret)[len - 1] == ' ' || (*ret)[len - 1] == '\t')) {
@@ -48,33 +48,35 @@ size_t nl_script_interpreter(const char *script, const char **ret) {
     return len;
 }
 
-// `cmd` is the script, and its #! line names exactly the program that runs it.
-static bool shows_script(const Spec *spec) {
+// Returns whether spec->cmd is the script that runs, and its #! line names exactly the interpreter
+// in argv.
+static bool cmd_shows_script(const Spec *spec) {
     if (!is_wrapped(spec, NL_SCRIPT_FROM_ARGUMENT) || spec->n_argv < WRAPPER_WORDS + 2 ||
         spec->n_argv > WRAPPER_WORDS + 3 || strcmp(spec->cmd, spec->argv[WRAPPER_WORDS]) != 0) {
         return false;
     }
-    const char *at = behind(spec->cmd, "#!");
+    const char *at = skip_prefix(spec->cmd, "#!");
     for (size_t i = WRAPPER_WORDS + 1; at != NULL && i < spec->n_argv; i++) {
         size_t blanks = strspn(at, " \t");
         bool apart = blanks > 0 || i == WRAPPER_WORDS + 1;
-        at = apart && strchr(spec->argv[i], '\n') == NULL ? behind(at + blanks, spec->argv[i])
+        at = apart && strchr(spec->argv[i], '\n') == NULL ? skip_prefix(at + blanks, spec->argv[i])
                                                           : NULL;
     }
     return at != NULL && strcspn(at, "\n") == strspn(at, " \t");
 }
 
-// The length of "(script of N bytes, SHA-256 HEX)" at the start of the text; 0: it is not there.
-static size_t script_note(const char *text) {
-    const char *at = behind(text, "(script of ");
+// Returns the length of the note "(script of N bytes, SHA-256 HEX)" at the start of `text`, or 0 if
+// there is no such note.
+static size_t script_note_len(const char *text) {
+    const char *at = skip_prefix(text, "(script of ");
     size_t digits = at != NULL ? strspn(at, "0123456789") : 0;
-    at = digits > 0 && digits <= SIZE_DIGITS_MAX ? behind(at + digits, " bytes, SHA-256 ") : NULL;
+    at = digits > 0 && digits <= SIZE_DIGITS_MAX ? skip_prefix(at + digits, " bytes, SHA-256 ") : NULL;
     bool ok = at != NULL && strspn(at, "0123456789abcdef") == DIGEST_DIGITS;
-    at = ok ? behind(at + DIGEST_DIGITS, ")") : NULL;
+    at = ok ? skip_prefix(at + DIGEST_DIGITS, ")") : NULL;
     return at != NULL ? (size_t)(at - text) : 0;
 }
 
-// The number of leading words of argv that only hand an uploaded script to its interpreter.
+// Counts the leading argv elements that only pass an uploaded script to its interpreter.
 static size_t count_wrapper_words(const Spec *spec) {
     if (is_wrapped(spec, NL_SCRIPT_FROM_VERIFIED_INPUT) && spec->n_argv > WRAPPER_WORDS + 2) {
         return WRAPPER_WORDS + 2;
@@ -82,7 +84,8 @@ static size_t count_wrapper_words(const Spec *spec) {
     return is_wrapped(spec, NL_SCRIPT_FROM_INPUT) ? WRAPPER_WORDS : 0;
 }
 
-// "(script run by /bin/bash /dev/fd/3 one two) TEXT". Owned; NULL: no memory.
+// Returns a text such as "(script run by /bin/bash /dev/fd/3 one two) TEXT", which the caller
+// frees, or NULL if memory runs out.
 static char *describe_with_arguments(const Spec *spec, const char *script) {
     size_t skipped = 2 * WRAPPER_WORDS + 1;
     char *words = nl_text_shell_join(spec->argv + skipped, spec->n_argv - skipped), *text = NULL;
@@ -91,19 +94,20 @@ static char *describe_with_arguments(const Spec *spec, const char *script) {
     return len >= 0 ? text : NULL;
 }
 
-// Owned; NULL: no memory. An uploaded script keeps its note, which tells two scripts apart.
-static char *describe(const Spec *spec) {
+// Returns a description of what the spec runs (the caller frees it), or NULL if memory runs out.
+// For an uploaded script, it keeps the size and digest, which tell two scripts apart.
+static char *describe_command(const Spec *spec) {
     char *ssh = nl_ssh_describe(spec);
     if (ssh != NULL) {
         return ssh;
     }
-    if (is_wrapped(spec, NL_SCRIPT_FROM_ARGUMENT) && has_arguments(spec, WRAPPER_WORDS + 1)) {
+    if (is_wrapped(spec, NL_SCRIPT_FROM_ARGUMENT) && has_arguments_wrapper(spec, WRAPPER_WORDS + 1)) {
         return describe_with_arguments(spec, spec->argv[WRAPPER_WORDS]);
     }
     size_t wrapper = spec->upload[0] != '\0' ? count_wrapper_words(spec) : 0;
-    int note = wrapper > 0 ? (int)script_note(spec->cmd) : 0;
+    int note = wrapper > 0 ? (int)script_note_len(spec->cmd) : 0;
     size_t skipped = note > 0 ? wrapper : 0;
-    skipped += note > 0 && has_arguments(spec, skipped) ? WRAPPER_WORDS : 0;
+    skipped += note > 0 && has_arguments_wrapper(spec, skipped) ? WRAPPER_WORDS : 0;
     char *words = nl_text_shell_join(spec->argv + skipped, spec->n_argv - skipped), *text = NULL;
     if (words == NULL || (note == 0 && spec->builtin[0] == '\0')) {
         return words;
@@ -119,12 +123,12 @@ static char *describe(const Spec *spec) {
 int nl_spec_correct_cmd(const Spec *spec, char **ret) {
     bool login = spec->terminal != NULL && spec->terminal->login;
     *ret = NULL;
-    if (spec->docker != NULL || (!login && (spec->n_argv == 0 || shows_script(spec)))) {
+    if (spec->docker != NULL || (!login && (spec->n_argv == 0 || cmd_shows_script(spec)))) {
         return NL_OK;
     }
     char *text = login                                     ? strdup("(login shell)")
                  : strcmp(spec->builtin, "recording") == 0 ? strdup("(recording of a session)")
-                                                           : describe(spec);
+                                                           : describe_command(spec);
     if (text == NULL) {
         return NL_ENOMEM;
     }
@@ -138,18 +142,19 @@ int nl_spec_correct_cmd(const Spec *spec, char **ret) {
 
 // ---- copies ------------------------------------------------------------------
 
-// The length of a flag that only controls the transfer, with its value and a blank; otherwise 0.
+// If `text` starts with a flag that only controls the transfer, returns the flag's length including
+// its value and the following space. Otherwise returns 0.
 static size_t transfer_flag_len(const char *text) {
     static const char *const PLAIN[] = {"--size ",   "--tell ", "--many ",
                                         "--expand ", "--glob ", "--single "};
     static const char *const WITH_VALUE[] = {"--sums ", "--key ", "--from "};
     for (size_t i = 0; i < sizeof PLAIN / sizeof *PLAIN; i++) {
-        if (behind(text, PLAIN[i]) != NULL) {
+        if (skip_prefix(text, PLAIN[i]) != NULL) {
             return strlen(PLAIN[i]);
         }
     }
     for (size_t i = 0; i < sizeof WITH_VALUE / sizeof *WITH_VALUE; i++) {
-        const char *value = behind(text, WITH_VALUE[i]);
+        const char *value = skip_prefix(text, WITH_VALUE[i]);
         if (value != NULL) {
             const char *end = value + strspn(value, "0123456789abcdef:");
             return *end == ' ' || *end == '\0' ? (size_t)(end - text) + (*end == ' ') : 0;
@@ -159,15 +164,16 @@ static size_t transfer_flag_len(const char *text) {
 }
 
 const char *nl_readable_cmd(const char *cmd, char out[NL_READABLE_CMD_SIZE]) {
-    const char *from = behind(cmd, "(send) "),
-               *rest = from != NULL ? from : behind(cmd, "(receive) ");
-    // A shell line with this start is a syntax error, so no real command can pose as a copy.
-    if (behind(rest, "--") == NULL ||
+    const char *from = skip_prefix(cmd, "(send) "),
+               *rest = from != NULL ? from : skip_prefix(cmd, "(receive) ");
+    // A shell command that starts with "(send) --" or "(receive) --" is a syntax error, so no real
+    // command can pose as a file copy.
+    if (skip_prefix(rest, "--") == NULL ||
         strlen(cmd) + sizeof "copy from host" > NL_READABLE_CMD_SIZE) {
         return cmd;
     }
     char *to = stpcpy(out, from != NULL ? "(copy from host) " : "(copy to host) ");
-    while (*rest != '\0' && behind(rest, "-- ") == NULL) {
+    while (*rest != '\0' && skip_prefix(rest, "-- ") == NULL) {
         size_t len = transfer_flag_len(rest);
         if (len == 0) {
             len = strcspn(rest, " ");

@@ -1,5 +1,5 @@
-// A spec with `argv` runs that, and its `cmd` is only displayed. These functions keep the two in
-// agreement. Pure; any thread.
+// If a task spec has `argv`, the agent runs `argv`, and `cmd` is only displayed. These functions
+// keep `cmd` consistent with `argv`. Pure; any thread.
 #ifndef NODELINK_COMMON_PROTO_DISPLAY_H
 #define NODELINK_COMMON_PROTO_DISPLAY_H
 
@@ -33,19 +33,19 @@
 
 // The longest script that is passed as an argument. Linux takes no argument over 128 KiB.
 enum { NL_SCRIPT_ARGUMENT_MAX = 120 << 10 };
-// What follows "#!" in the first line of a script, without the blanks around it. Returns its
-// length, or 0 if the script names no interpreter.
+// Points *ret at the text after "#!" in the script's first line, without surrounding spaces.
+// Returns the length of that text, or 0 if the script names no interpreter.
 size_t nl_script_interpreter(const char *script, const char **ret);
 
-// The argument that holds the text of a script (NL_SCRIPT_FROM_ARGUMENT), or NULL.
+// Returns the argument that holds the script's text (see NL_SCRIPT_FROM_ARGUMENT), or NULL.
 const char *nl_spec_script_argument(const Nodelink__V1__TaskSpec *spec);
 
-// Sets *ret to the text that describes what the spec runs (owned), or to NULL if spec->cmd does so
-// already. NL_ENOMEM.
+// Sets *ret to a description of what the spec runs (the caller frees it), or to NULL if spec->cmd
+// is already accurate. Can fail with NL_ENOMEM.
 int nl_spec_correct_cmd(const Nodelink__V1__TaskSpec *spec, char **ret);
 
-// For people: rewrites the `cmd` of a copy, such as "(send) --size -- /x", as "(copy from host) /x"
-// in `out`. Returns `out`, or `cmd` itself for any other command.
+// Rewrites the `cmd` of a file copy for display, for example "(send) --size -- /x" as "(copy from
+// host) /x". Returns `out`, or `cmd` itself for any other command.
 enum { NL_READABLE_CMD_SIZE = 4096 };
 const char *nl_readable_cmd(const char *cmd, char out[NL_READABLE_CMD_SIZE]);
 

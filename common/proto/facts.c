@@ -2,7 +2,8 @@
 
 #include <string.h>
 
-// It leaves room for the fields of later versions, which nodes pass on but do not store.
+// The size limit of encoded host facts. It leaves room for fields of later versions, which nodes
+// pass on but do not store.
 enum { PACKED_MAX = 1024 };
 
 bool nl_facts_ok(const Nodelink__V1__HostFacts *facts) {

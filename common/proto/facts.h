@@ -7,13 +7,15 @@
 #include <stdbool.h>
 
 enum { NL_FACT_TEXT_MAX = 64, NL_FACT_CONFIG_ERROR_MAX = 400 };
-// Both are exact in every JSON parser, and the time is before the year 10000.
+// These limits keep both numbers exact in every JSON parser, and keep the boot time before the year
+// 10000.
 #define NL_FACT_MEMORY_MAX (UINT64_C(1) << 53)
 #define NL_FACT_BOOT_MS_MAX UINT64_C(253402300799999)
 
 // Whether the facts are within their limits. NULL is allowed.
 bool nl_facts_ok(const Nodelink__V1__HostFacts *facts);
-// Whether any field is set that the cluster stores only from feature version 16 on.
+// Returns whether the facts contain a field that the cluster stores only from feature version 16
+// on.
 bool nl_facts_have_status(const Nodelink__V1__HostFacts *facts);
 void nl_facts_clear_status(Nodelink__V1__HostFacts *facts);
 

@@ -6,7 +6,7 @@
 #include "common/base/err.h"
 #include "common/base/text.h"
 
-static int parse_one(const char *text, size_t len, Nodelink__V1__Label *label, char **storage) {
+static int parse_label(const char *text, size_t len, Nodelink__V1__Label *label, char **storage) {
     const char *equals = memchr(text, '=', len);
     if (equals == NULL || equals == text) {
         return NL_EINVAL;
@@ -23,7 +23,7 @@ static int parse_one(const char *text, size_t len, Nodelink__V1__Label *label, c
     return NL_OK;
 }
 
-static int make_room(struct nl_labels *labels, size_t n) {
+static int allocate_labels(struct nl_labels *labels, size_t n) {
     *labels = (struct nl_labels){.list = calloc(n + 1, sizeof *labels->list),
                                  .pointers = calloc(n + 1, sizeof *labels->pointers),
                                  .storage = calloc(n + 1, sizeof *labels->storage)};
@@ -31,9 +31,9 @@ static int make_room(struct nl_labels *labels, size_t n) {
     return made ? NL_OK : NL_ENOMEM;
 }
 
-static int add(struct nl_labels *labels, const char *text, size_t len) {
+static int add_label(struct nl_labels *labels, const char *text, size_t len) {
     size_t i = labels->count;
-    int rv = parse_one(text, len, &labels->list[i], &labels->storage[i]);
+    int rv = parse_label(text, len, &labels->list[i], &labels->storage[i]);
     if (rv == NL_OK) {
         labels->pointers[i] = &labels->list[i];
         labels->count++;
@@ -43,10 +43,10 @@ static int add(struct nl_labels *labels, const char *text, size_t len) {
 
 int nl_labels_parse(const char *const *texts, size_t n, struct nl_labels *ret,
                     const char **ret_bad) {
-    int rv = make_room(ret, n);
+    int rv = allocate_labels(ret, n);
     for (size_t i = 0; rv == NL_OK && i < n; i++) {
         *ret_bad = texts[i];
-        rv = add(ret, texts[i], strlen(texts[i]));
+        rv = add_label(ret, texts[i], strlen(texts[i]));
     }
     return rv;
 }
@@ -59,13 +59,13 @@ int nl_labels_parse_lists(const char *const *texts, size_t n, struct nl_labels *
             most++;
         }
     }
-    int rv = make_room(ret, most);
+    int rv = allocate_labels(ret, most);
     for (size_t i = 0; rv == NL_OK && i < n; i++) {
         const char *at = texts[i];
         *ret_bad = texts[i];
         for (bool more = true; rv == NL_OK && more; at++) {
             size_t len = strcspn(at, ",");
-            rv = add(ret, at, len);
+            rv = add_label(ret, at, len);
             at += len;
             more = *at == ',';
         }

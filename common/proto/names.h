@@ -1,34 +1,35 @@
-// Names of the protocol: of its enumerations, the same in every interface, log and label; of the
-// members' roles; of the metadata of calls.
+// Names used in the protocol: enumeration values (the same in every interface, log and label), the
+// roles of cluster members, and gRPC metadata keys.
 #ifndef NODELINK_COMMON_PROTO_NAMES_H
 #define NODELINK_COMMON_PROTO_NAMES_H
 
-// By the number less one: "pending" ... "cancelled"; "never_connected" ... "lost". Ended by NULL.
+// NULL-terminated lists of state names, indexed by the enum value minus one: "pending" ...
+// "cancelled" for tasks, and "never_connected" ... "lost" for agents.
 extern const char *const nl_task_state_names[];
 extern const char *const nl_connection_names[];
 
-// NULL: no such number.
+// Returns the name of an enum value, or NULL if the value is out of range.
 const char *nl_name_of(const char *const *names, int number);
-// Letters' case doesn't matter. 0: no such name.
+// Returns the enum value of a name, ignoring case, or 0 if the name is unknown.
 int nl_number_of(const char *const *names, const char *name);
 
-// What a member of the cluster is to Raft (`Member.role`).
+// The Raft roles of a cluster member (`Member.role`).
 #define NL_MEMBER_ROLE_VOTER "voter"
-#define NL_MEMBER_ROLE_LEARNER "learner"  // gets the log, has no vote yet
-#define NL_MEMBER_ROLE_SPARE "spare"      // was added, and its machine has not come
+#define NL_MEMBER_ROLE_LEARNER "learner"  // receives the log but cannot vote yet
+#define NL_MEMBER_ROLE_SPARE "spare"      // added, but its node has not joined yet
 
-// Metadata of calls. Proxies drop names with underscores, released nodes and agents know no others
-// for the first two: common/rpc sends these with hyphens, too, and takes either. New names have
-// hyphens only.
+// gRPC metadata keys. Proxies drop keys with underscores, but released nodes and agents know the
+// first two keys only in that form. common/rpc therefore also sends them with hyphens, and accepts
+// both forms. New keys must use hyphens only.
 #define NL_METADATA_AGENT_ID "agent_id"
 #define NL_METADATA_AGENT_TOKEN "agent_token"
-#define NL_METADATA_AUTHORIZATION "authorization"     // of a client: "Bearer TOKEN"
-#define NL_METADATA_REQUEST_ID "nodelink-request-id"  // of a client, for logs
-#define NL_METADATA_TRACEPARENT "traceparent"         // of a client: W3C Trace Context
-#define NL_METADATA_PROTOCOL "nodelink-protocol"      // of agent and node: "1" with the extensions
-#define NL_METADATA_NODE "nodelink-node"              // the node's name, for its agents
-#define NL_METADATA_STANDBY "nodelink-standby"        // of agent and node: "1" on a standby
-#define NL_METADATA_PEER "nodelink-peer"              // of a node, for the others: its id
+#define NL_METADATA_AUTHORIZATION "authorization"     // from clients: "Bearer TOKEN"
+#define NL_METADATA_REQUEST_ID "nodelink-request-id"  // from clients, for logs
+#define NL_METADATA_TRACEPARENT "traceparent"         // from clients: W3C Trace Context
+#define NL_METADATA_PROTOCOL "nodelink-protocol"      // "1": agent or node has the extensions
+#define NL_METADATA_NODE "nodelink-node"              // the node's name, sent to its agents
+#define NL_METADATA_STANDBY "nodelink-standby"        // "1" on an agent's standby connection
+#define NL_METADATA_PEER "nodelink-peer"              // the node's id, sent to other nodes
 #define NL_METADATA_PEER_AUTH "nodelink-peer-auth"
 
 #endif

@@ -6,20 +6,22 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-// A client acknowledges this much output promptly. Unless the output is streamed, nobody waits for
-// the acknowledgement of a smaller rest, because the cluster stores it with the result.
+// A client acknowledges output promptly once it has received this many bytes. Unless the output is
+// streamed, nothing waits for a smaller remainder to be acknowledged, because the cluster stores
+// the remainder with the result.
 #define NL_OUTPUT_ACK_BYTES (32u * 1024u)
 
-// Follows "stdout" or "stderr" in a result's reason. It is the only sign of a cut that an older
-// agent gives, so the text must not change.
+// This text follows "stdout" or "stderr" in a result's reason. It is the only way in which an older
+// agent reports truncated output, so it must not change.
 #define NL_OUTPUT_CUT_AT " cut at byte "
 
 // Whether the output is for one client only: private tasks and downloads.
 bool nl_output_is_streamed(const Nodelink__V1__TaskSpec *spec);
 Nodelink__V1__OutputAck nl_output_ack(const uint64_t offset[2]);
 
-// These accept NULL. Cut: the command wrote more than the result's totals. Lost: it was cut, or
-// older output was dropped unread. An older agent does not count the bytes.
+// Output was cut if the command wrote more than the totals in the result. Output was lost if it was
+// cut or if older output was dropped unread. An older agent does not count the lost bytes. `result`
+// may be NULL.
 bool nl_output_was_cut(const Nodelink__V1__TaskResult *result);
 bool nl_output_was_lost(const Nodelink__V1__TaskResult *result);
 uint64_t nl_output_lost_bytes(const Nodelink__V1__TaskResult *result);

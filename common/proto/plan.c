@@ -97,12 +97,12 @@ void nl_plan_copy(const Plan *plan, struct nl_plan_copy *ret) {
 static const char *const DERIVED[] = {"as_user",        "working_dir",  "env",
                                       "private_output", "allow_paused", NULL};
 
-static bool is_command(const Spec *spec) {
+static bool is_plain_command(const Spec *spec) {
     return spec != NULL && spec->docker == NULL && spec->builtin[0] == '\0';
 }
 
-static void derive(Spec *check, const Spec *command) {
-    for (const char *const *name = DERIVED; is_command(check) && *name != NULL; name++) {
+static void inherit_command_settings(Spec *check, const Spec *command) {
+    for (const char *const *name = DERIVED; is_plain_command(check) && *name != NULL; name++) {
         if (!nl_message_has(&check->base, *name)) {
             nl_message_copy_field(&check->base, &command->base, *name);
         }
@@ -125,13 +125,13 @@ void nl_plan_complete(Plan *plan) {
     if (plan->check != NULL && plan->check->agent_id[0] == '\0' && plan->n_agents > 0) {
         plan->check->agent_id = plan->agents[0];
     }
-    derive(plan->check, plan->spec);
-    derive(plan->verify, plan->spec);
+    inherit_command_settings(plan->check, plan->spec);
+    inherit_command_settings(plan->verify, plan->spec);
 }
 
-static void clear_derived(Spec *check, const Spec *command) {
+static void clear_inherited_settings(Spec *check, const Spec *command) {
     static const Spec NONE = NODELINK__V1__TASK_SPEC__INIT;
-    for (const char *const *name = DERIVED; is_command(check) && *name != NULL; name++) {
+    for (const char *const *name = DERIVED; is_plain_command(check) && *name != NULL; name++) {
         if (nl_message_same_field(&check->base, &command->base, *name)) {
             nl_message_copy_field(&check->base, &NONE.base, *name);
         }
@@ -139,12 +139,12 @@ static void clear_derived(Spec *check, const Spec *command) {
 }
 
 void nl_plan_clear_derived(Plan *plan) {
-    clear_derived(plan->check, plan->spec);
-    clear_derived(plan->verify, plan->spec);
+    clear_inherited_settings(plan->check, plan->spec);
+    clear_inherited_settings(plan->verify, plan->spec);
 }
 
-static bool lacks_user(const Spec *check, const Spec *command) {
-    return is_command(check) && check->as_user[0] == '\0' && command->as_user[0] != '\0';
+static bool check_lacks_user(const Spec *check, const Spec *command) {
+    return is_plain_command(check) && check->as_user[0] == '\0' && command->as_user[0] != '\0';
 }
 
 const char *nl_schedule_warning(const Nodelink__V1__Schedule *schedule) {
@@ -158,7 +158,7 @@ const char *nl_schedule_warning(const Nodelink__V1__Schedule *schedule) {
     if (plan->failures_max == 0 && (plan->verify != NULL || plan->reboot)) {
         return "an unhealthy host does not stop the rollout; set stop_after";
     }
-    if (lacks_user(plan->verify, plan->spec) || lacks_user(plan->check, plan->spec)) {
+    if (check_lacks_user(plan->verify, plan->spec) || check_lacks_user(plan->check, plan->spec)) {
         return "a health check runs as the agent's user, not as the command's; set its as_user";
     }
     return NULL;

@@ -20,7 +20,7 @@ void nl_job_ask(Nodelink__V1__TaskSpec *spec) {
     }
 }
 
-static void ask_again(const Nodelink__V1__TaskSpec *spec, Nodelink__V1__TaskSpec *ret) {
+static void copy_spec_for_rerun(const Nodelink__V1__TaskSpec *spec, Nodelink__V1__TaskSpec *ret) {
     *ret = *spec;
     ret->submitted_by = ret->submitted_as = ret->run = (char *)protobuf_c_empty_string;
     ret->run_place = 0;
@@ -43,14 +43,14 @@ const char *nl_task_rerun(const Nodelink__V1__Task *task, Nodelink__V1__TaskSpec
     if (task->spec_trimmed) {
         return "it ended too long ago, and its command is no longer stored";
     }
-    // Only the original task had this input.
+    // Input is not stored, so a new task could not receive it.
     if (spec->input || spec->terminal != NULL || spec->builtin[0] != '\0') {
         return "it used a terminal or standard input, which can't be replayed";
     }
     if (spec->job[0] != '\0' && is_health_check(task)) {
         return "it is a health check of a saved job, and runs only as a part of that job";
     }
-    ask_again(spec, ret);
+    copy_spec_for_rerun(spec, ret);
     return NULL;
 }
 
@@ -66,12 +66,12 @@ const char *nl_run_retry_problem(const Nodelink__V1__Run *run) {
 }
 
 // A host with an unknown outcome may have run the command, so it is retried only on request.
-static bool is_included(uint8_t mark, bool unknown_too) {
+static bool should_retry_host(uint8_t mark, bool unknown_too) {
     return mark != NODELINK__V1__RUN_MARK__RUN_SUCCEEDED &&
            (mark != NODELINK__V1__RUN_MARK__RUN_LOST || unknown_too);
 }
 
-static bool is_from_job(const Nodelink__V1__RunPlan *plan, const char *name) {
+static bool is_field_from_job(const Nodelink__V1__RunPlan *plan, const char *name) {
     for (size_t i = 0; i < plan->n_from_job; i++) {
         if (strcmp(plan->from_job[i], name) == 0) {
             return true;
@@ -80,20 +80,21 @@ static bool is_from_job(const Nodelink__V1__RunPlan *plan, const char *name) {
     return false;
 }
 
-// The request without what the node has added: it derives the checks and reads the job again.
+// Reconstructs the original request by removing what the node added to the plan. For the retry, the
+// node derives the health checks and reads the saved job again.
 static void recover_request(const Nodelink__V1__RunPlan *old, bool same_command,
                             struct nl_plan_copy *ret) {
     Nodelink__V1__RunPlan plan = NODELINK__V1__RUN_PLAN__INIT;
     char *none = nl_message_text(NULL);
     plan.spec = old->spec;
     for (const struct nl_plan_field *f = NL_PLAN_FIELDS; f->name != NULL; f++) {
-        if (nl_plan_is_rule(f) && !(same_command && is_from_job(old, f->name))) {
+        if (nl_plan_is_rule(f) && !(same_command && is_field_from_job(old, f->name))) {
             nl_message_copy_field(&plan.base, &old->base, f->name);
         }
     }
     nl_plan_copy(&plan, ret);
     nl_plan_clear_derived(&ret->plan);
-    ask_again(old->spec, &ret->spec);
+    copy_spec_for_rerun(old->spec, &ret->spec);
     ret->spec.traceparent = ret->check.traceparent = ret->verify.traceparent = none;
     ret->check.job = ret->verify.job = none;
 }
@@ -121,7 +122,7 @@ int nl_run_retry_open(const Nodelink__V1__Run *run, bool unknown_too, bool same_
     plan->verify_sealed = old->verify_sealed;
     plan->n_verify_sealed = grouped ? old->n_verify_sealed : 0;
     for (size_t i = 0; i < old->n_agents && i < run->marks.len; i++) {
-        if (!is_included(run->marks.data[i], unknown_too)) {
+        if (!should_retry_host(run->marks.data[i], unknown_too)) {
             continue;
         }
         plan->agents[plan->n_agents++] = old->agents[i];

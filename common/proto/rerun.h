@@ -17,17 +17,18 @@ void nl_job_ask(Nodelink__V1__TaskSpec *spec);
 
 // ---- retrying a run ----------------------------------------------------------
 
-// Why the run cannot be retried, as the rest of a sentence that starts with "run ID"; or NULL.
+// Returns why the run cannot be retried, worded to follow "run ID", or NULL if it can be.
 const char *nl_run_retry_problem(const Nodelink__V1__Run *run);
 
-// The plan of a retry that changes no setting. It borrows from the run and points into itself.
+// The plan of a retry that changes no setting. It borrows from the run and contains pointers to its
+// own members.
 struct nl_run_retry {
     struct nl_plan_copy request;  // may have no agents
     Nodelink__V1__Notify notify;
 };
-// `run` was read with GetRunRequest.for_retry. Without `same_command`, the caller replaces the
-// command, so the rules that came from a saved job become the request's own.
-// NL_ENOMEM. To be closed in every case.
+// Builds the retry of `run`, which was read with GetRunRequest.for_retry. If `same_command` is
+// false, the caller replaces the command, so rules from a saved job become part of the request.
+// Close *ret even after an error (NL_ENOMEM).
 int nl_run_retry_open(const Nodelink__V1__Run *run, bool unknown_too, bool same_command,
                       struct nl_run_retry *ret);
 void nl_run_retry_close(struct nl_run_retry *retry);

@@ -7,8 +7,9 @@
 
 enum { NL_REVISION_SIZE = 17 };
 
-// `record` is the message that the kind's List method returns. For NULL, the revision is "none".
-// The state machine compares revisions, so the result for a stored record must never change.
+// Computes the revision of `record`, which is a message as a List method returns it. For NULL, the
+// revision is "none". The state machine compares revisions, so the result for a stored record must
+// never change.
 void nl_revision(const ProtobufCMessage *record, char out[NL_REVISION_SIZE]);
 
 #endif

@@ -1,5 +1,5 @@
-// Names for the result of a run on one host. Pure. Failure records store them, so a change needs a
-// new feature version.
+// Names for the result of a run on one host. The cluster stores these names in failure records, so
+// changing one needs a new feature version. Pure.
 #ifndef NODELINK_COMMON_PROTO_RUN_MARKS_H
 #define NODELINK_COMMON_PROTO_RUN_MARKS_H
 
@@ -7,7 +7,7 @@
 
 enum { NL_RUN_MARK_NAMES = 9 };
 extern const char *const nl_run_mark_names[];  // by RunMark, ended by NULL
-// The phase or the cause; "": only the host's task can tell.
+// Returns a note on the host's phase or the cause of its result, or "" if only its task can tell.
 const char *nl_run_mark_note(Nodelink__V1__RunMark mark, Nodelink__V1__RunDetail detail);
 
 #endif

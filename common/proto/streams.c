@@ -14,7 +14,7 @@ const char NL_SSH_LAUNCHER[] =
     "[ -z \"$e\" ] || eval \"$(printf %b \"$e\")\"; [ -n \"$1$c\" ] || exec \"$SHELL\"; "
     "[ -z \"$c\" ] || c=$(printf %b \"$c\"); exec \"$SHELL\" -c \"$1$c\"";
 
-// As with sshd, the account's shell starts the server, so a restricted shell can refuse it.
+// As with sshd, the account's shell starts sftp-server, so a restricted shell can deny SFTP access.
 const char NL_SSH_SFTP[] =
     "cd \"$HOME\" 2>/dev/null; case $SHELL in ''|*/nologin|*/false) SHELL=/bin/sh; esac; "
     "for p in /usr/lib/openssh /usr/libexec/openssh /usr/lib/ssh /usr/libexec; do "
@@ -69,7 +69,7 @@ bool nl_task_hangs_up(const Nodelink__V1__TaskSpec *spec) {
     return false;
 }
 
-static bool path_ok(const char *path) {
+static bool is_valid_socket_path(const char *path) {
     size_t len = 0;
     while ((unsigned char)path[len] >= ' ' && path[len] != 0x7f) {
         len++;
@@ -77,13 +77,13 @@ static bool path_ok(const char *path) {
     return path[len] == '\0' && len > 1 && len <= SOCKET_PATH_MAX;
 }
 
-// Without leading zeros, so that each port has one spelling.
-static bool port_ok(const char *text) {
+// Rejects leading zeros, so that each port has only one spelling.
+static bool is_valid_port(const char *text) {
     uint64_t port = 0;
     return text[0] != '0' && nl_parse_u64(text, &port) == NL_OK && port <= PORT_MAX;
 }
 
-static bool host_ok(const char *host, size_t len) {
+static bool is_valid_host(const char *host, size_t len) {
     if (host[0] == '[') {
         return len > 3 && len <= HOST_MAX && host[len - 1] == ']' &&
                strspn(host + 1, "0123456789abcdefABCDEF:.") == len - 2;
@@ -95,8 +95,8 @@ static bool host_ok(const char *host, size_t len) {
 bool nl_forward_target_ok(const char *target) {
     const char *colon = strrchr(target, ':');
     return target[0] == '/'
-               ? path_ok(target)
-               : colon != NULL && host_ok(target, (size_t)(colon - target)) && port_ok(colon + 1);
+               ? is_valid_socket_path(target)
+               : colon != NULL && is_valid_host(target, (size_t)(colon - target)) && is_valid_port(colon + 1);
 }
 
 bool nl_forward_arguments_ok(char *const *argv, size_t n) {
@@ -112,11 +112,11 @@ bool nl_forward_pattern_ok(const char *pattern) {
     }
     const char *host = strncmp(pattern, "*.", 2) == 0 ? pattern + 1 : pattern;
     return (strncmp(pattern, "*:", 2) == 0 ? colon == pattern + 1
-                                           : host_ok(host, (size_t)(colon - host))) &&
-           (strcmp(colon, ":*") == 0 || port_ok(colon + 1));
+                                           : is_valid_host(host, (size_t)(colon - host))) &&
+           (strcmp(colon, ":*") == 0 || is_valid_port(colon + 1));
 }
 
-static bool same_ascii(const char *a, const char *b, size_t len) {
+static bool equals_ignoring_case(const char *a, const char *b, size_t len) {
     for (size_t i = 0; i < len; i++) {
         bool letter = (a[i] | 0x20) >= 'a' && (a[i] | 0x20) <= 'z';
         if (letter ? (a[i] | 0x20) != (b[i] | 0x20) : a[i] != b[i]) {
@@ -134,10 +134,10 @@ static bool matches_address(const char *pattern, const char *target) {
     bool suffix = pattern[0] == '*';
     size_t wanted_len = (size_t)(wanted_port - pattern) - suffix, len = (size_t)(port - target);
     return (suffix ? len > wanted_len : len == wanted_len) &&
-           same_ascii(pattern + suffix, port - wanted_len, wanted_len);
+           equals_ignoring_case(pattern + suffix, port - wanted_len, wanted_len);
 }
 
-static bool matches(const char *pattern, const char *target) {
+static bool matches_target(const char *pattern, const char *target) {
     if (strcmp(pattern, "*") == 0 || pattern[0] == '/' || target[0] == '/') {
         return strcmp(pattern, "*") == 0 || strcmp(pattern, target) == 0;
     }
@@ -152,9 +152,9 @@ bool nl_forward_allows(char *const *patterns, size_t n, const char *target) {
         return false;
     }
     for (size_t i = 0; i < n; i++) {
-        if (matches(patterns[i], target)) {
+        if (matches_target(patterns[i], target)) {
             return true;
         }
     }
-    return n == 0 && matches("loopback", target);
+    return n == 0 && matches_target("loopback", target);
 }

@@ -8,7 +8,8 @@
 
 #define NL_STREAM_LABEL "stream"  // its value is "ssh" or "forward"
 bool nl_task_is_stream(const Nodelink__V1__TaskSpec *spec);
-// Whether it is a stream or terminal session of `nodelink ssh` (ShellOptions.hangs_up).
+// Returns whether the task is a stream or terminal session of `nodelink ssh` (see
+// ShellOptions.hangs_up).
 bool nl_task_hangs_up(const Nodelink__V1__TaskSpec *spec);
 
 // The tasks of `nodelink ssh` run `/bin/sh -c SCRIPT ssh PROGRAM` with one of these scripts.
@@ -18,16 +19,18 @@ bool nl_task_hangs_up(const Nodelink__V1__TaskSpec *spec);
 // input supply the variables and the rest of the command line. `read` takes no byte beyond them,
 // and fails if they are incomplete.
 extern const char NL_SSH_LAUNCHER[], NL_SSH_SFTP[];
-// How such a task is shown; owned. NULL: it is another task, or there is no memory.
+// Returns the display text of a `nodelink ssh` task, which the caller frees. Returns NULL for any
+// other task, or if memory runs out.
 char *nl_ssh_describe(const Nodelink__V1__TaskSpec *spec);
-// The PROGRAM of a task with NL_SSH_LAUNCHER, which may be empty. NULL: it is another task.
+// Returns the PROGRAM argument (possibly empty) of a task that runs NL_SSH_LAUNCHER, or NULL for
+// any other task.
 const char *nl_ssh_program(const Nodelink__V1__TaskSpec *spec);
 enum { NL_SSH_LINE_MAX = 120 * 1024 };  // bytes of a command line
 
-// The builtin that connects to argv[0]. It sends its standard input to that target unchanged. Its
+// The builtin that connects to the target in argv[0] and sends it the standard input unchanged. Its
 // output is a series of frames: a big-endian 32-bit length, then that many bytes from the target.
-// An empty frame means that the target has closed its direction. Closing the output could not say
-// that reliably: the output of a killed process closes too, and that must become a reset.
+// An empty frame means that the target has finished sending. Closing the output would be ambiguous,
+// because it also closes when the process is killed, which must reset the connection.
 #define NL_FORWARD_BUILTIN "connect"
 enum { NL_FORWARD_HEADER = 4 };
 // With this as argv[1], the builtin carries many connections instead (common/forward). Older nodes
@@ -41,7 +44,8 @@ bool nl_forward_target_ok(const char *target);
 // A pattern is a target in which HOST may be * or *.DOMAIN and PORT may be *. The pattern
 // "loopback" matches all ports of localhost, 127.0.0.1 and [::1], and "*" matches every target.
 bool nl_forward_pattern_ok(const char *pattern);
-// Compares the text only: names are not resolved. No patterns means "loopback".
+// Returns whether a pattern allows forwarding to `target`. Only the text is compared, and names are
+// not resolved. An empty list of patterns means "loopback".
 bool nl_forward_allows(char *const *patterns, size_t n, const char *target);
 
 #endif

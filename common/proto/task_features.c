@@ -7,7 +7,7 @@ typedef struct nl_task_feature Feature;
 static const Feature DOCKER = {"Docker operations", 2, NULL, 0};
 static const Feature INPUT = {"standard input, terminals and copies", 10, "input", 3};
 static const Feature HOST = {"--as and resource limits", 13, "hosts", 4};
-// A supervisor shows its support by having a key, not by its version.
+// A supervisor supports secrets if it has a sealing key, whatever its version.
 static const Feature SECRETS = {"secrets", 13, "sealing_certificate", 0};
 static const Feature PRIVATE = {"private tasks", 15, NULL, 0};
 static const Feature PAUSED = {"tasks on paused agents", 16, NULL, 0};
@@ -44,7 +44,7 @@ const struct nl_task_field NL_TASK_FIELDS[] = {
     // A node that does not know jobs refuses the request, because it has no command.
     {"job", "job", false, NULL},
     {"job_parameters", "parameters", false, NULL},
-    // The cluster sets these.
+    // The cluster sets the following fields, so requests cannot contain them.
     {"submitted_by", NULL, false, NULL},
     {"submitted_as", NULL, false, NULL},
     {"submitter_id", NULL, false, NULL},
@@ -56,7 +56,7 @@ const struct nl_task_field NL_TASK_FIELDS[] = {
 };
 _Static_assert(sizeof NL_TASK_FIELDS / sizeof *NL_TASK_FIELDS <= 64, "one bit for each field");
 
-static uint64_t bit_of(const struct nl_task_field *field) {
+static uint64_t field_bit(const struct nl_task_field *field) {
     return UINT64_C(1) << (field - NL_TASK_FIELDS);
 }
 
@@ -76,7 +76,7 @@ const Feature *nl_task_unsupported_by_agent(const Nodelink__V1__TaskSpec *spec,
                                             uint64_t agent_features) {
     for (const struct nl_task_field *f = NL_TASK_FIELDS; f->name != NULL; f++) {
         if (f->feature != NULL && f->feature->hello_field != NULL &&
-            (agent_features & bit_of(f)) == 0 && nl_message_has(&spec->base, f->name)) {
+            (agent_features & field_bit(f)) == 0 && nl_message_has(&spec->base, f->name)) {
             return f->feature;
         }
     }
@@ -112,7 +112,7 @@ uint64_t nl_task_agent_features(const Nodelink__V1__Hello *hello) {
     for (const struct nl_task_field *f = NL_TASK_FIELDS; f->name != NULL; f++) {
         if (f->feature != NULL && f->feature->hello_field != NULL &&
             nl_message_has(&hello->base, f->feature->hello_field)) {
-            features |= bit_of(f);
+            features |= field_bit(f);
         }
     }
     return features;

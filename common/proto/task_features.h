@@ -13,7 +13,7 @@
 struct nl_task_feature {
     const char *what;             // for messages: "... does not support <what>"
     uint32_t node_version;        // the feature version that all nodes must have reached
-    const char *hello_field;      // set in the Hello of agents that support it; NULL: all do
+    const char *hello_field;      // the Hello flag that declares support; NULL: all agents have it
     uint32_t supervisor_version;  // the protocol version that the supervisor must have; 0: any
 };
 
@@ -36,7 +36,8 @@ const struct nl_task_feature *nl_task_unsupported_by_supervisor(
 
 // Sets the flag of every feature in an agent's Hello.
 void nl_task_declare_features(Nodelink__V1__Hello *hello);
-// What a Hello declares, as a bit set that is meaningful only inside this process.
+// Returns the features that an agent's Hello declares, as a bit set that is meaningful only inside
+// this process.
 uint64_t nl_task_agent_features(const Nodelink__V1__Hello *hello);
 
 // Copies the fields marked is_option. `options` borrows from `spec`.

@@ -1,6 +1,6 @@
 #include "common/proto/task_times.h"
 
-enum { SKEW_MS = 5000 };  // an agent's clock may be this far behind and still count as right
+enum { SKEW_MS = 5000 };  // how far an agent's clock may lag and still be trusted
 
 uint64_t nl_timing_start(uint64_t reported_ms, uint64_t earliest_ms, uint64_t latest_ms) {
     if (reported_ms == 0 || reported_ms > latest_ms || reported_ms + SKEW_MS < earliest_ms) {
@@ -9,7 +9,7 @@ uint64_t nl_timing_start(uint64_t reported_ms, uint64_t earliest_ms, uint64_t la
     return reported_ms > earliest_ms ? reported_ms : earliest_ms;
 }
 
-// The agent's stamps give the duration even if its clock is wrong.
+// The difference between the agent's timestamps is the correct duration even if its clock is wrong.
 void nl_timing_ran(const Nodelink__V1__TaskResult *result, uint64_t dispatched_ms,
                    uint64_t *started_ms, uint64_t *finished_ms) {
     if (result == NULL || result->started_ms == 0 || result->finished_ms < result->started_ms ||

@@ -7,13 +7,13 @@ bool nl_is_email_address(const char *name) {
     return at != NULL && at != name && at[1] != '\0' && strpbrk(name, "|:/") == NULL;
 }
 
-static int lower(char c) {
+static int to_ascii_lower(char c) {
     return c >= 'A' && c <= 'Z' ? c - 'A' + 'a' : c;
 }
 
 bool nl_user_names_match(const char *a, const char *b) {
     size_t i = 0;
-    while (a[i] != '\0' && lower(a[i]) == lower(b[i])) {
+    while (a[i] != '\0' && to_ascii_lower(a[i]) == to_ascii_lower(b[i])) {
         i++;
     }
     return a[i] == b[i] && (nl_is_email_address(a) || strcmp(a, b) == 0);

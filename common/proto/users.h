@@ -5,11 +5,11 @@
 #include <nodelink/v1/command.pb-c.h>
 #include <stdbool.h>
 
-// Subjects such as "auth0|a@b" are not addresses.
+// Identity provider subjects such as "auth0|a@b" do not count as e-mail addresses.
 bool nl_is_email_address(const char *name);
 // E-mail addresses are compared without case, and all other names exactly.
 bool nl_user_names_match(const char *a, const char *b);
-// NULL matches nothing.
+// Returns false if either identity is NULL.
 bool nl_identities_match(const Nodelink__V1__Identity *a, const Nodelink__V1__Identity *b);
 
 #endif

@@ -13,8 +13,9 @@ struct asking {
     bool done;
 };
 
-// A server that does not know the method is older, and another server may know it.
-static bool is_final(enum nl_rpc_code code) {
+// Returns false if the next server should be tried. UNIMPLEMENTED comes from an older server, and
+// another server may know the method.
+static bool is_final_status(enum nl_rpc_code code) {
     return code != NL_RPC_UNAVAILABLE && code != NL_RPC_DEADLINE_EXCEEDED &&
            code != NL_RPC_UNIMPLEMENTED;
 }
@@ -23,13 +24,13 @@ static void on_reply(void *user, const struct nl_rpc_status *status, ProtobufCMe
     struct asking *a = user;
     a->answer->reply = reply;
     a->answer->code = status->code;
-    bool refused = is_final(status->code);
+    bool refused = is_final_status(status->code);
     snprintf(a->answer->text, sizeof a->answer->text, "%.280s%s%.700s", refused ? "" : a->server,
              refused ? "" : ": ", status->message);
     a->done = true;
 }
 
-static void ask_one(uv_loop_t *loop, struct nl_rpc *rpc, const struct nl_rpc_first_reply *ask,
+static void call_one_server(uv_loop_t *loop, struct nl_rpc *rpc, const struct nl_rpc_first_reply *ask,
                     const char *server, struct nl_rpc_answer *answer) {
     const struct nl_rpc_channel_options options = {.tls = ask->tls};
     const struct nl_rpc_call_options call = {.metadata = ask->metadata, .timeout_ms = TRY_MS};
@@ -63,8 +64,8 @@ bool nl_rpc_first_reply(const struct nl_rpc_first_reply *ask, struct nl_rpc_answ
         return false;
     }
     if (nl_rpc_new(&loop, &rpc) == NL_OK) {
-        for (size_t i = 0; i < ask->n_servers && !is_final(ret->code); i++) {
-            ask_one(&loop, rpc, ask, ask->servers[i], ret);
+        for (size_t i = 0; i < ask->n_servers && !is_final_status(ret->code); i++) {
+            call_one_server(&loop, rpc, ask, ask->servers[i], ret);
         }
         bool closed = false;
         nl_rpc_close(rpc, on_closed, &closed);

@@ -17,7 +17,7 @@ struct output {
 };
 
 // Grows the buffer to at most one byte over the limit, which is enough to detect an overflow.
-static int grow(struct output *out) {
+static int grow_output(struct output *out) {
     if (out->len > out->max) {
         return NL_ETOOBIG;
     }
@@ -37,7 +37,7 @@ static int inflate_slice(z_stream *z, const grpc_slice *slice, struct output *ou
     z->next_in = (Bytef *)(uintptr_t)GRPC_SLICE_START_PTR(*slice);
     z->avail_in = (uInt)GRPC_SLICE_LENGTH(*slice);
     while (!*ended) {
-        int error = out->len == out->room ? grow(out) : NL_OK;
+        int error = out->len == out->room ? grow_output(out) : NL_OK;
         if (error != NL_OK) {
             return error;
         }

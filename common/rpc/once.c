@@ -26,11 +26,11 @@ struct call {
     grpc_slice message;
 };
 
-static gpr_timespec in_ms(int64_t ms) {
+static gpr_timespec deadline_after_ms(int64_t ms) {
     return gpr_time_add(gpr_now(GPR_CLOCK_MONOTONIC), gpr_time_from_millis(ms, GPR_TIMESPAN));
 }
 
-// A NULL path is no error. Otherwise a failure is described in `result`.
+// Reads a PEM file, or does nothing if `path` is NULL. On failure, puts the error in `result`.
 static bool read_pem(const char *path, char **ret, struct nl_rpc_once_result *result) {
     size_t len;
     int rv = path != NULL ? nl_fs_read(path, PEM_BYTES_MAX, ret, &len) : NL_OK;
@@ -40,8 +40,9 @@ static bool read_pem(const char *path, char **ret, struct nl_rpc_once_result *re
     return rv == NL_OK;
 }
 
-// gRPC finds the system CAs but ignores SSL_CERT_FILE. Returns NULL if a file is unreadable.
-static grpc_channel_credentials *credentials_of(const struct nl_rpc_once *once,
+// gRPC finds the system CAs but ignores SSL_CERT_FILE, so this function reads that file itself.
+// Returns NULL if a file is unreadable.
+static grpc_channel_credentials *create_credentials(const struct nl_rpc_once *once,
                                                 struct nl_rpc_once_result *result) {
     grpc_channel_credentials *credentials = NULL;
     char *roots = NULL, *cert = NULL, *key = NULL;
@@ -81,11 +82,12 @@ static void open_call(struct call *c, const struct nl_rpc_once *once,
     c->channel = grpc_channel_create(once->address, credentials, &args);
     c->core = grpc_channel_create_call(c->channel, NULL, GRPC_PROPAGATE_DEFAULTS, c->queue,
                                        grpc_slice_from_static_string(once->method), NULL,
-                                       in_ms(once->timeout_ms), NULL);
+                                       deadline_after_ms(once->timeout_ms), NULL);
 }
 
-// The slices are copies, because gRPC may still hold them after the call has ended.
-static bool start(struct call *c, const struct nl_rpc_once *once) {
+// Starts the call. The request and metadata are copied, because gRPC may still hold the slices
+// after the call has ended.
+static bool start_call(struct call *c, const struct nl_rpc_once *once) {
     c->sent = calloc(once->n_headers + 1, sizeof *c->sent);
     if (c->sent == NULL) {
         return false;
@@ -112,34 +114,35 @@ static bool start(struct call *c, const struct nl_rpc_once *once) {
     return grpc_call_start_batch(c->core, ops, sizeof ops / sizeof ops[0], c, NULL) == GRPC_CALL_OK;
 }
 
-// Returns at the call's deadline at the latest.
-static void wait(const struct call *c, const struct nl_rpc_once *once) {
-    while (grpc_completion_queue_next(c->queue, in_ms(LOOK_MS), NULL).type == GRPC_QUEUE_TIMEOUT) {
+// Blocks until the call ends, which happens at its deadline at the latest.
+static void wait_for_call(const struct call *c, const struct nl_rpc_once *once) {
+    while (grpc_completion_queue_next(c->queue, deadline_after_ms(LOOK_MS), NULL).type == GRPC_QUEUE_TIMEOUT) {
         if (once->is_over != NULL && once->is_over(once->user)) {
             grpc_call_cancel(c->core, NULL);
         }
     }
 }
 
-// Without memory the buffer stays empty; the status code alone decides the outcome.
-static void append(struct nl_buf *to, grpc_slice slice) {
+// If memory runs out, the buffer stays empty. That is safe, because only the status code decides
+// the outcome.
+static void append_slice(struct nl_buf *to, grpc_slice slice) {
     if (!GRPC_SLICE_IS_EMPTY(slice)) {
         (void)nl_buf_append(to, GRPC_SLICE_START_PTR(slice), GRPC_SLICE_LENGTH(slice));
     }
 }
 
-static void take_result(const struct call *c, struct nl_rpc_once_result *ret) {
+static void copy_call_result(const struct call *c, struct nl_rpc_once_result *ret) {
     grpc_byte_buffer_reader reader;
     ret->code = (enum nl_rpc_code)c->code;
-    append(&ret->message, c->message);
+    append_slice(&ret->message, c->message);
     for (size_t i = 0; i < c->tail.count; i++) {
         if (grpc_slice_str_cmp(c->tail.metadata[i].key, "grpc-status-details-bin") == 0) {
-            append(&ret->details, c->tail.metadata[i].value);
+            append_slice(&ret->details, c->tail.metadata[i].value);
         }
     }
     if (c->answer != NULL && grpc_byte_buffer_reader_init(&reader, c->answer)) {
         grpc_slice all = grpc_byte_buffer_reader_readall(&reader);
-        append(&ret->response, all);
+        append_slice(&ret->response, all);
         grpc_slice_unref(all);
         grpc_byte_buffer_reader_destroy(&reader);
     }
@@ -169,16 +172,16 @@ void nl_rpc_once(const struct nl_rpc_once *once, struct nl_rpc_once_result *ret)
     struct call c = {.code = GRPC_STATUS_INTERNAL, .message = grpc_empty_slice()};
     *ret = (struct nl_rpc_once_result){.code = NL_RPC_UNAVAILABLE};
     grpc_init();
-    grpc_channel_credentials *credentials = credentials_of(once, ret);
+    grpc_channel_credentials *credentials = create_credentials(once, ret);
     if (credentials != NULL) {
         grpc_metadata_array_init(&c.head);
         grpc_metadata_array_init(&c.tail);
         open_call(&c, once, credentials);
         grpc_channel_credentials_release(credentials);
-        if (start(&c, once)) {
-            wait(&c, once);
+        if (start_call(&c, once)) {
+            wait_for_call(&c, once);
         }
-        take_result(&c, ret);
+        copy_call_result(&c, ret);
         close_call(&c);
     }
     grpc_shutdown();

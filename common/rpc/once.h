@@ -17,7 +17,7 @@ struct nl_rpc_once {
     bool tls, gzip;
     const char *ca_file;                       // NULL: the CAs of SSL_CERT_FILE, or the system's
     const char *cert_file, *key_file;          // for mutual TLS; or both NULL
-    const char *const *names, *const *values;  // of metadata; they must be valid for gRPC
+    const char *const *names, *const *values;  // metadata headers; must be valid for gRPC
     size_t n_headers;
     const struct nl_buf *request;
     uint32_t timeout_ms;
@@ -27,7 +27,7 @@ struct nl_rpc_once {
 
 struct nl_rpc_once_result {
     enum nl_rpc_code code;
-    struct nl_buf message;  // of the status; not terminated
+    struct nl_buf message;  // the status message, not NUL-terminated
     struct nl_buf details;  // an encoded google.rpc.Status; or empty
     struct nl_buf response;
 };

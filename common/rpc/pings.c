@@ -19,10 +19,10 @@ struct addresses {
 };
 
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
-static struct addresses peers;    // [lock] as in gRPC's log, until their call ends
-static struct addresses targets;  // [lock] as passed to channels
+static struct addresses peers;    // [lock] peers named in gRPC's log, until their call ends
+static struct addresses targets;  // [lock] the addresses as passed to channels
 
-static char *find(struct addresses *a, const char *address) {
+static char *find_address(struct addresses *a, const char *address) {
     for (size_t i = 0; i < KEPT; i++) {
         if (strcmp(a->list[i], address) == 0) {
             return a->list[i];
@@ -31,7 +31,7 @@ static char *find(struct addresses *a, const char *address) {
     return NULL;
 }
 
-static void add(struct addresses *a, const char *address, size_t len) {
+static void add_address(struct addresses *a, const char *address, size_t len) {
     if (len > 0 && len < ADDRESS_SIZE) {
         snprintf(a->list[a->next++ % KEPT], ADDRESS_SIZE, "%.*s", (int)len, address);
     }
@@ -41,7 +41,7 @@ void nl_rpc_pings_read_log(const char *line) {
     const char *end = strstr(line, ": Received a GOAWAY");
     if (end != NULL && strstr(end, "too_many_pings") != NULL) {
         pthread_mutex_lock(&mutex);
-        add(&peers, line, (size_t)(end - line));
+        add_address(&peers, line, (size_t)(end - line));
         pthread_mutex_unlock(&mutex);
     }
 }
@@ -49,13 +49,13 @@ void nl_rpc_pings_read_log(const char *line) {
 void nl_rpc_pings_call_ended(grpc_call *core, const char *target) {
     char *peer = grpc_call_get_peer(core);
     pthread_mutex_lock(&mutex);
-    char *found = peer[0] != '\0' ? find(&peers, peer) : NULL;
-    bool is_new = found != NULL && find(&targets, target) == NULL;
+    char *found = peer[0] != '\0' ? find_address(&peers, peer) : NULL;
+    bool is_new = found != NULL && find_address(&targets, target) == NULL;
     if (found != NULL) {
         found[0] = '\0';
     }
     if (is_new) {
-        add(&targets, target, strlen(target));
+        add_address(&targets, target, strlen(target));
     }
     pthread_mutex_unlock(&mutex);
     gpr_free(peer);
@@ -68,7 +68,7 @@ void nl_rpc_pings_call_ended(grpc_call *core, const char *target) {
 
 bool nl_rpc_pings_are_minded(const char *target) {
     pthread_mutex_lock(&mutex);
-    bool minded = find(&targets, target) != NULL;
+    bool minded = find_address(&targets, target) != NULL;
     pthread_mutex_unlock(&mutex);
     return minded;
 }

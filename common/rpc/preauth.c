@@ -29,7 +29,7 @@ void nl_rpc_awaited_remove(struct nl_rpc_call *call) {
     }
 }
 
-static void on_look(uv_timer_t *timer) {
+static void on_timeout_check(uv_timer_t *timer) {
     struct nl_rpc_server *server = timer->data;
     uint32_t timeout_ms = server->request_timeout_ms;
     struct nl_rpc_call *call;
@@ -46,7 +46,7 @@ static void on_look(uv_timer_t *timer) {
 
 // ---- read rate limit -----------------------------------------------------------
 
-static void on_tick(uv_timer_t *timer) {
+static void on_rate_limit_tick(uv_timer_t *timer) {
     struct nl_rpc_server *server = timer->data;
     bool queued = !server->destroyed && nl_accept_guard_tick(server->guard);
     if (server->destroyed || (!nl_preauth_guard_tick(server->strangers) && !queued)) {
@@ -54,10 +54,10 @@ static void on_tick(uv_timer_t *timer) {
     }
 }
 
-static void on_wait(uv_async_t *async) {
+static void on_connection_paused(uv_async_t *async) {
     struct nl_rpc_server *server = async->data;
     if (!server->destroyed && !uv_is_active((uv_handle_t *)&server->ticks_timer)) {
-        uv_timer_start(&server->ticks_timer, on_tick, NL_PREAUTH_TICK_MS, NL_PREAUTH_TICK_MS);
+        uv_timer_start(&server->ticks_timer, on_rate_limit_tick, NL_PREAUTH_TICK_MS, NL_PREAUTH_TICK_MS);
     }
 }
 
@@ -65,11 +65,11 @@ void nl_rpc_strangers_start(struct nl_rpc_server *server, uint32_t request_timeo
     uint32_t timeout_ms = request_timeout_ms != 0 ? request_timeout_ms : REQUEST_TIMEOUT_MS;
     uv_loop_t *loop = server->rpc->loop;
     server->request_timeout_ms = timeout_ms;
-    uv_async_init(loop, &server->ticks_async, on_wait);
+    uv_async_init(loop, &server->ticks_async, on_connection_paused);
     uv_timer_init(loop, &server->ticks_timer);
     uv_timer_init(loop, &server->awaited_timer);
     server->ticks_async.data = server->ticks_timer.data = server->awaited_timer.data = server;
-    uv_timer_start(&server->awaited_timer, on_look, timeout_ms / LOOKS + 1, timeout_ms / LOOKS + 1);
+    uv_timer_start(&server->awaited_timer, on_timeout_check, timeout_ms / LOOKS + 1, timeout_ms / LOOKS + 1);
     if (server->strangers != NULL) {
         nl_preauth_guard_start(server->strangers, &server->ticks_async);
     }

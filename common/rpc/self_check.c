@@ -12,23 +12,23 @@
 struct nl_rpc_check {
     struct nl_rpc_server *server;  // NULL: the server is stopping
     struct nl_rpc_channel *channel;
-    uint64_t handshakes;  // count before the check
+    uint64_t handshakes;  // the server's TLS handshake count before the check
     void (*done)(void *user, const struct nl_rpc_status *status);
     void *user;
 };
 
 // The server may reject its own certificate as a client certificate. That still counts as a
 // response.
-static bool has_refused_us(const struct nl_rpc_check *check, const struct nl_rpc_status *status) {
+static bool was_certificate_rejected(const struct nl_rpc_check *check, const struct nl_rpc_status *status) {
     const struct nl_rpc_server *server = check->server;
     return status->code == NL_RPC_UNAVAILABLE && server != NULL && server->tls != NULL &&
            nl_rpc_tls_handshakes(server->tls) > check->handshakes;
 }
 
-static void on_answer(void *user, const struct nl_rpc_status *status, ProtobufCMessage *reply) {
+static void on_health_reply(void *user, const struct nl_rpc_status *status, ProtobufCMessage *reply) {
     static const struct nl_rpc_status ok = {NL_RPC_OK, ""};
     struct nl_rpc_check *check = user;
-    bool refused = has_refused_us(check, status);
+    bool refused = was_certificate_rejected(check, status);
     nl_rpc_message_free(reply);
     nl_rpc_check_forget(check->server);
     check->done(check->user, refused ? &ok : status);
@@ -43,8 +43,8 @@ void nl_rpc_check_forget(struct nl_rpc_server *server) {
     }
 }
 
-// Uses loopback for a server that listens on all addresses.
-static char *target_of(const char *address) {
+// Returns the address to call. It is loopback if the server listens on all addresses.
+static char *make_self_target(const char *address) {
     char *host = NULL, *target = NULL;
     uint16_t port;
     if (nl_parse_address(address, &host, &port) != NL_OK) {
@@ -56,7 +56,7 @@ static char *target_of(const char *address) {
     return n < 0 ? NULL : any ? target : strdup(address);
 }
 
-static int start(struct nl_rpc_check *check, const char *target, uint64_t timeout_ms,
+static int start_health_call(struct nl_rpc_check *check, const char *target, uint64_t timeout_ms,
                  struct nl_rpc_call **ret_call) {
     struct nl_rpc_server *server = check->server;
     Grpc__Health__V1__HealthCheckRequest request = GRPC__HEALTH__V1__HEALTH_CHECK_REQUEST__INIT;
@@ -67,7 +67,7 @@ static int start(struct nl_rpc_check *check, const char *target, uint64_t timeou
     }
     check->handshakes = server->tls != NULL ? nl_rpc_tls_handshakes(server->tls) : 0;
     return nl_rpc_unary(check->channel, &grpc__health__v1__health__descriptor, "Check", &options,
-                        &request.base, on_answer, check, ret_call);
+                        &request.base, on_health_reply, check, ret_call);
 }
 
 int nl_rpc_server_check(struct nl_rpc_server *server, const char *address, uint64_t timeout_ms,
@@ -76,12 +76,12 @@ int nl_rpc_server_check(struct nl_rpc_server *server, const char *address, uint6
     if (server->stopping || server->check != NULL) {
         return NL_EBUSY;
     }
-    char *target = target_of(address);
+    char *target = make_self_target(address);
     struct nl_rpc_check *check = calloc(1, sizeof *check);
     int rv = NL_ENOMEM;
     if (target != NULL && check != NULL) {
         *check = (struct nl_rpc_check){.server = server, .done = done, .user = user};
-        rv = start(check, target, timeout_ms, ret_call);
+        rv = start_health_call(check, target, timeout_ms, ret_call);
     }
     free(target);
     if (rv == NL_OK) {

@@ -47,7 +47,7 @@ static const char *const OPERATORS[] = {
 
 // ---- parsing ---------------------------------------------------------------
 
-static size_t span(const char *text, size_t len, const char *accept) {
+static size_t count_leading_chars(const char *text, size_t len, const char *accept) {
     size_t n = 0;
     while (n < len && strchr(accept, text[n]) != NULL) {
         n++;
@@ -67,7 +67,7 @@ bool nl_fact_is_term(const char *text, size_t len) {
     return len > 0 && text[0] == '.' && find_operator(text, len) < len;
 }
 
-static bool is(const char *word, const char *text, size_t len) {
+static bool text_equals(const char *word, const char *text, size_t len) {
     return word != NULL && strlen(word) == len && memcmp(word, text, len) == 0;
 }
 
@@ -110,17 +110,17 @@ static const char *parse_value(struct nl_fact_term *term) {
     }
 }
 
-// `text` starts at the operator.
+// Parses the operator at the start of `text` and the value after it. Returns an error text or NULL.
 static const char *parse_comparison(const char *text, size_t len, struct nl_fact_term *term) {
-    size_t at = span(text, len, "=<>!");
+    size_t at = count_leading_chars(text, len, "=<>!");
     for (unsigned i = 0; i < sizeof OPERATORS / sizeof *OPERATORS; i++) {
-        term->accepts = is(OPERATORS[i], text, at) ? i : term->accepts;
+        term->accepts = text_equals(OPERATORS[i], text, at) ? i : term->accepts;
     }
     if (term->accepts == 0) {
-        return is("!=", text, at) ? "has no operator !=; to exclude agents, put ! before the term"
+        return text_equals("!=", text, at) ? "has no operator !=; to exclude agents, put ! before the term"
                                   : "needs one of the operators =, <, <=, > and >=";
     }
-    at += span(text + at, len - at, " ");
+    at += count_leading_chars(text + at, len - at, " ");
     if (at == len || len - at > NL_FACT_TEXT_MAX) {
         return "needs a value of 1 to 64 characters";
     }
@@ -135,7 +135,7 @@ int nl_fact_parse(const char *text, size_t len, struct nl_fact_term *ret, char *
         name_end--;
     }
     *ret = (struct nl_fact_term){0};
-    while (ret->fact < N_FACTS && !is(FACTS[ret->fact].name, text + 1, name_end - 1)) {
+    while (ret->fact < N_FACTS && !text_equals(FACTS[ret->fact].name, text + 1, name_end - 1)) {
         ret->fact++;
     }
     if (ret->fact == N_FACTS) {
@@ -158,18 +158,19 @@ void nl_fact_format(const struct nl_fact_term *term, char *out, size_t size) {
 
 // ---- matching --------------------------------------------------------------
 
-static int lower(char c) {
+static int to_ascii_lower(char c) {
     return c >= 'A' && c <= 'Z' ? c - 'A' + 'a' : (unsigned char)c;
 }
 
-// Ignores case. Only the last * is ever retried, so the time is bounded by the two lengths.
-static bool glob(const char *pattern, const char *text) {
+// Matches `text` against a pattern with * and ?, ignoring case. Only the last * is ever retried, so
+// the time is bounded by the product of the two lengths.
+static bool matches_glob(const char *pattern, const char *text) {
     const char *after_star = NULL, *retry = NULL;
     while (*text != '\0') {
         if (*pattern == '*') {
             after_star = ++pattern;
             retry = text;
-        } else if (*pattern == '?' || lower(*pattern) == lower(*text)) {
+        } else if (*pattern == '?' || to_ascii_lower(*pattern) == to_ascii_lower(*text)) {
             pattern++;
             text++;
         } else if (after_star != NULL) {
@@ -182,15 +183,15 @@ static bool glob(const char *pattern, const char *text) {
     return pattern[strspn(pattern, "*")] == '\0';
 }
 
-// A run of digits without its leading zeros, or a run of letters. After the end of a version, all
-// parts are the number 0.
+// One part of a version: a run of digits without leading zeros, or a run of letters. Parts past the
+// end of a version count as the number 0.
 struct part {
     const char *text;
     size_t len;
     bool is_number;
 };
 
-static struct part next_part(const char **at) {
+static struct part next_version_part(const char **at) {
     *at += strcspn(*at, DIGITS LETTERS);
     struct part part = {.is_number = strspn(*at, LETTERS) == 0};
     part.text = *at + strspn(*at, "0");
@@ -199,13 +200,13 @@ static struct part next_part(const char **at) {
     return part;
 }
 
-static int compare_parts(struct part a, struct part b) {
+static int compare_version_parts(struct part a, struct part b) {
     if (a.is_number != b.is_number) {
         return a.is_number ? 1 : -1;
     }
     int by_length = (a.len > b.len) - (a.len < b.len), order = a.is_number ? by_length : 0;
     for (size_t i = 0; order == 0 && i < a.len && i < b.len; i++) {
-        order = lower(a.text[i]) - lower(b.text[i]);
+        order = to_ascii_lower(a.text[i]) - to_ascii_lower(b.text[i]);
     }
     return order != 0 ? order : by_length;
 }
@@ -214,23 +215,23 @@ static int compare_parts(struct part a, struct part b) {
 static int compare_versions(const char *version, const char *wanted) {
     int order = 0;
     while (order == 0 && strpbrk(wanted, DIGITS LETTERS) != NULL) {
-        struct part part = next_part(&version);
-        order = compare_parts(part, next_part(&wanted));
+        struct part part = next_version_part(&version);
+        order = compare_version_parts(part, next_version_part(&wanted));
     }
     return order;
 }
 
-static bool accepts(const struct nl_fact_term *term, int order) {
+static bool operator_accepts(const struct nl_fact_term *term, int order) {
     unsigned found = order < 0 ? NL_FACT_LESS : order > 0 ? NL_FACT_GREATER : NL_FACT_EQUAL;
     return (term->accepts & found) != 0;
 }
 
 static bool version_matches(const struct nl_fact_term *term, const char *version) {
     if (has_wildcard(term->text)) {
-        return version[0] != '\0' && glob(term->text, version);
+        return version[0] != '\0' && matches_glob(term->text, version);
     }
     return strpbrk(version, DIGITS LETTERS) != NULL &&
-           accepts(term, compare_versions(version, term->text));
+           operator_accepts(term, compare_versions(version, term->text));
 }
 
 // Debian, Docker and Go have their own names for the two common architectures.
@@ -239,11 +240,11 @@ static bool arch_matches(const struct nl_fact_term *term, const char *arch) {
                         : strcmp(arch, "aarch64") == 0 ? "arm64"
                                                        : arch;
     return arch[0] != '\0' &&
-           (glob(term->text, arch) || (!has_wildcard(term->text) && glob(term->text, alias)));
+           (matches_glob(term->text, arch) || (!has_wildcard(term->text) && matches_glob(term->text, alias)));
 }
 
 static bool number_matches(const struct nl_fact_term *term, uint64_t number) {
-    return accepts(term, (number > term->number) - (number < term->number));
+    return operator_accepts(term, (number > term->number) - (number < term->number));
 }
 
 bool nl_fact_is_known(const struct nl_fact_term *term, const struct nl_selector_agent *agent) {
@@ -263,7 +264,7 @@ bool nl_fact_matches(const struct nl_fact_term *term, const struct nl_selector_a
         case SUPERVISOR_VERSION:
             return version_matches(term, facts->supervisor_version);
         case OS:
-            return facts->os[0] != '\0' && glob(term->text, facts->os);
+            return facts->os[0] != '\0' && matches_glob(term->text, facts->os);
         case OS_VERSION:
             return version_matches(term, facts->os_version);
         case KERNEL:

@@ -15,7 +15,7 @@ enum {
     LONG_QUEUE = 64,
     QUEUE_MAX = 16384,
     QUEUE_BYTES_MAX = 48 << 20,
-    UNREAD_BYTES_MAX = 16 << 10,  // more than a caller sends before it hears from the server
+    UNREAD_BYTES_MAX = 16 << 10,  // more than a client sends before the server's first reply
     BATCH = 256,                  // connections examined or closed in one call
     NEWEST_FIRST_MS = 250,        // an agent tries a second node after 500 ms
     BACKLOG_MS = 1000,
@@ -24,11 +24,11 @@ enum {
 
 struct nl_accepted {
     struct nl_accepted *prev, *next;
-    struct nl_accept_lane *lane;  // NULL: silent
+    struct nl_accept_lane *lane;  // NULL until the client has sent data
     const void *key;
     int fd, unread;
     bool priority;
-    uint64_t since_ms;  // in its current list
+    uint64_t since_ms;  // when the connection entered its current list
     socklen_t len;
     struct sockaddr_storage address;
 };
@@ -38,15 +38,16 @@ void nl_accept_queue_open(struct nl_accept_queue *queue) {
     queue->epoll = fd > 0 ? fd : 0;
 }
 
-// Bypasses the override of epoll_ctl, which would mistake this registration for gRPC's.
-static bool watch(const struct nl_accept_queue *queue, int op, struct nl_accepted *x) {
+// Calls epoll_ctl as a raw system call, because our override would mistake this registration for
+// one of gRPC's.
+static bool update_epoll(const struct nl_accept_queue *queue, int op, struct nl_accepted *x) {
     struct epoll_event event = {.events = EPOLLIN | EPOLLRDHUP | EPOLLET, .data.ptr = x};
     return queue->epoll != 0 && syscall(SYS_epoll_ctl, queue->epoll, op, x->fd, &event) == 0;
 }
 
 // ---- lanes -----------------------------------------------------------------
 
-static struct nl_accept_lane *lane_of(struct nl_accept_queue *queue, const void *key) {
+static struct nl_accept_lane *find_or_add_lane(struct nl_accept_queue *queue, const void *key) {
     struct nl_accept_lane *lane;
     LL_SEARCH_SCALAR(queue->lanes, lane, key, key);
     if (lane == NULL && key != NULL && (lane = calloc(1, sizeof *lane)) != NULL) {
@@ -58,18 +59,19 @@ static struct nl_accept_lane *lane_of(struct nl_accept_queue *queue, const void 
 
 static void enter_lane(struct nl_accept_queue *queue, struct nl_accepted *x, uint64_t now_ms) {
     DL_DELETE(queue->silent, x);
-    x->lane = lane_of(queue, x->key);
+    x->lane = find_or_add_lane(queue, x->key);
     x->priority = nl_tls_hooks_asks_priority(x->fd);
     x->since_ms = now_ms;
     DL_APPEND(x->lane->waiting[x->priority], x);
 }
 
-// Returns its descriptor. Frees its lane if that becomes empty.
-static int take_out(struct nl_accept_queue *queue, struct nl_accepted *x) {
+// Removes the connection from the queue and returns its descriptor. Frees its lane if the lane
+// becomes empty.
+static int remove_connection(struct nl_accept_queue *queue, struct nl_accepted *x) {
     struct nl_accept_lane *lane = x->lane;
     struct nl_accepted **list = lane != NULL ? &lane->waiting[x->priority] : &queue->silent;
     int fd = x->fd;
-    watch(queue, EPOLL_CTL_DEL, x);
+    update_epoll(queue, EPOLL_CTL_DEL, x);
     DL_DELETE(*list, x);
     queue->n--;
     queue->unread_bytes -= (size_t)x->unread;
@@ -82,7 +84,7 @@ static int take_out(struct nl_accept_queue *queue, struct nl_accepted *x) {
     return fd;
 }
 
-static void count_unread(struct nl_accept_queue *queue, struct nl_accepted *x) {
+static void update_unread_bytes(struct nl_accept_queue *queue, struct nl_accepted *x) {
     queue->unread_bytes -= (size_t)x->unread;
     (void)ioctl(x->fd, FIONREAD, &x->unread);
     queue->unread_bytes += (size_t)x->unread;
@@ -99,8 +101,8 @@ bool nl_accept_queue_push(struct nl_accept_queue *queue, int fd,
         .key = lane, .fd = fd, .since_ms = now_ms, .len = len, .address = *address};
     DL_APPEND(queue->silent, x);
     queue->n++;
-    count_unread(queue, x);
-    if (!watch(queue, EPOLL_CTL_ADD, x) || x->unread > 0) {
+    update_unread_bytes(queue, x);
+    if (!update_epoll(queue, EPOLL_CTL_ADD, x) || x->unread > 0) {
         enter_lane(queue, x, now_ms);
     }
     return true;
@@ -108,7 +110,7 @@ bool nl_accept_queue_push(struct nl_accept_queue *queue, int fd,
 
 // ---- whose turn it is ------------------------------------------------------
 
-static bool may_come(const struct nl_accept_queue *queue, const struct nl_accepted *x) {
+static bool may_admit(const struct nl_accept_queue *queue, const struct nl_accepted *x) {
     enum nl_accept_kind kind = x->priority ? NL_ACCEPT_PRIORITY : NL_ACCEPT_NORMAL;
     return queue->may_come == NULL || queue->may_come(queue->user, x->fd, x->key != NULL,
                                                       x->lane != NULL ? kind : NL_ACCEPT_SILENT);
@@ -123,10 +125,10 @@ static struct nl_accepted *admit_from_list(struct nl_accept_queue *queue,
         queue->backlog_ms = now_ms;
     }
     struct nl_accepted *x = now_ms - oldest->since_ms >= NEWEST_FIRST_MS ? oldest->prev : oldest;
-    return may_come(queue, x) ? x : NULL;
+    return may_admit(queue, x) ? x : NULL;
 }
 
-static struct nl_accepted *admit_from(struct nl_accept_queue *queue, struct nl_accept_lane *lane,
+static struct nl_accepted *admit_from_lane(struct nl_accept_queue *queue, struct nl_accept_lane *lane,
                                       uint64_t now_ms) {
     struct nl_accepted *x = admit_from_list(queue, lane->waiting[!lane->served_priority], now_ms);
     if (x == NULL) {
@@ -141,7 +143,7 @@ static struct nl_accepted *admit_from(struct nl_accept_queue *queue, struct nl_a
 
 static struct nl_accepted *admit_from_lanes(struct nl_accept_queue *queue, uint64_t now_ms) {
     for (struct nl_accept_lane *lane = queue->lanes; lane != NULL; lane = lane->next) {
-        struct nl_accepted *x = admit_from(queue, lane, now_ms);
+        struct nl_accepted *x = admit_from_lane(queue, lane, now_ms);
         if (x != NULL) {
             DL_DELETE(queue->lanes, lane);
             DL_APPEND(queue->lanes, lane);
@@ -154,19 +156,20 @@ static struct nl_accepted *admit_from_lanes(struct nl_accept_queue *queue, uint6
 static struct nl_accepted *admit_next(struct nl_accept_queue *queue, uint64_t now_ms) {
     struct nl_accepted *x = queue->served_shared ? admit_from_lanes(queue, now_ms) : NULL;
     if (x == NULL) {
-        x = admit_from(queue, &queue->shared, now_ms);
+        x = admit_from_lane(queue, &queue->shared, now_ms);
     }
     if (x == NULL && !queue->served_shared) {
         x = admit_from_lanes(queue, now_ms);
     }
-    if (x == NULL && queue->silent != NULL && may_come(queue, queue->silent)) {
+    if (x == NULL && queue->silent != NULL && may_admit(queue, queue->silent)) {
         x = queue->silent;
     }
     return x;
 }
 
-// A caller may also close its half of the connection right after a request, and still be served.
-static bool has_given_up(const struct nl_accept_queue *queue, const struct nl_accepted *x,
+// A client may close its half of the connection right after a request and still expect a reply. A
+// hang-up therefore counts only if the queue is long or the connection has waited for a while.
+static bool has_client_given_up(const struct nl_accept_queue *queue, const struct nl_accepted *x,
                          uint64_t now_ms) {
     struct pollfd p = {.fd = x->fd, .events = POLLRDHUP};
     return (queue->n > LONG_QUEUE || now_ms - x->since_ms >= NEWEST_FIRST_MS) &&
@@ -176,8 +179,8 @@ static bool has_given_up(const struct nl_accept_queue *queue, const struct nl_ac
 int nl_accept_queue_pop(struct nl_accept_queue *queue, struct sockaddr *address, socklen_t *len,
                         uint64_t now_ms) {
     struct nl_accepted *x = admit_next(queue, now_ms);
-    for (int i = 0; i < BATCH && x != NULL && has_given_up(queue, x, now_ms); i++) {
-        close(take_out(queue, x));
+    for (int i = 0; i < BATCH && x != NULL && has_client_given_up(queue, x, now_ms); i++) {
+        close(remove_connection(queue, x));
         x = admit_next(queue, now_ms);
     }
     if (x == NULL) {
@@ -187,17 +190,18 @@ int nl_accept_queue_pop(struct nl_accept_queue *queue, struct sockaddr *address,
         memcpy(address, &x->address, x->len < *len ? x->len : *len);
         *len = x->len;
     }
-    return take_out(queue, x);
+    return remove_connection(queue, x);
 }
 
 // ---- connections that will not be served -----------------------------------
 
-// The first bytes of a caller with priority must not wait behind thousands of other events.
+// Polls the newest silent connections directly, so that the first bytes of a client with priority
+// do not wait behind thousands of other events.
 static void check_newest_silent(struct nl_accept_queue *queue, uint64_t now_ms) {
     struct nl_accepted *x = queue->silent != NULL ? queue->silent->prev : NULL;
     for (int i = 0; i < BATCH && x != NULL; i++) {
         struct nl_accepted *older = x != queue->silent ? x->prev : NULL;
-        count_unread(queue, x);
+        update_unread_bytes(queue, x);
         if (x->unread > 0) {
             enter_lane(queue, x, now_ms);
         }
@@ -210,9 +214,9 @@ void nl_accept_queue_sweep(struct nl_accept_queue *queue, uint64_t now_ms) {
     int n = queue->epoll != 0 && queue->n > 0 ? epoll_wait(queue->epoll, events, BATCH, 0) : 0;
     for (int i = 0; i < n; i++) {
         struct nl_accepted *x = events[i].data.ptr;
-        count_unread(queue, x);
-        if (has_given_up(queue, x, now_ms) || (x->key != NULL && x->unread > UNREAD_BYTES_MAX)) {
-            close(take_out(queue, x));
+        update_unread_bytes(queue, x);
+        if (has_client_given_up(queue, x, now_ms) || (x->key != NULL && x->unread > UNREAD_BYTES_MAX)) {
+            close(remove_connection(queue, x));
         } else if (x->lane == NULL) {
             enter_lane(queue, x, now_ms);
         }
@@ -223,7 +227,7 @@ void nl_accept_queue_sweep(struct nl_accept_queue *queue, uint64_t now_ms) {
     while (n++ < BATCH && queue->silent != NULL &&
            // NOLINTNEXTLINE(clang-analyzer-unix.Malloc): it cannot tell which list holds an entry
            now_ms - queue->silent->since_ms >= SILENT_MS_MAX) {
-        close(take_out(queue, queue->silent));
+        close(remove_connection(queue, queue->silent));
     }
 }
 
@@ -231,7 +235,8 @@ bool nl_accept_queue_overflows(const struct nl_accept_queue *queue) {
     return queue->n > QUEUE_MAX || queue->unread_bytes > QUEUE_BYTES_MAX;
 }
 
-// Closes the oldest, preferably of an address with many connections. -1: the queue is empty.
+// Closes the oldest connection, preferably one from an address with many connections. Returns the
+// closed descriptor, or -1 if the queue is empty.
 static int close_least_useful(struct nl_accept_queue *queue) {
     const struct nl_accept_lane *lane = queue->lanes != NULL ? queue->lanes : &queue->shared;
     struct nl_accepted *candidates[] = {queue->silent, lane->waiting[0], lane->waiting[1]};
@@ -245,7 +250,7 @@ static int close_least_useful(struct nl_accept_queue *queue) {
         return -1;
     }
     // NOLINTNEXTLINE(clang-analyzer-unix.Malloc): it cannot tell which list holds an entry
-    int fd = take_out(queue, x);
+    int fd = remove_connection(queue, x);
     close(fd);
     return fd;
 }

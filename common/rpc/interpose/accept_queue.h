@@ -26,15 +26,15 @@ struct nl_accept_lane {
     struct nl_accept_lane *prev, *next;
     const void *key;
     struct nl_accepted *waiting[2];  // without and with priority; oldest first
-    bool served_priority;            // in its last turn
+    bool served_priority;            // the lane's last turn went to a priority connection
 };
 
 // Zero it before use.
 struct nl_accept_queue {
-    struct nl_accepted *silent;    // oldest first
+    struct nl_accepted *silent;    // connections that have sent nothing, oldest first
     struct nl_accept_lane shared;  // for addresses with few connections
-    struct nl_accept_lane *lanes;  // the next one first; none is empty
-    bool served_shared;            // in the last turn
+    struct nl_accept_lane *lanes;  // non-empty lanes, in serving order
+    bool served_shared;            // the last turn went to the shared lane
     size_t n, unread_bytes;
     int epoll;            // reports data and hang-ups of waiting connections; 0: not open
     uint64_t backlog_ms;  // when a caller was last seen to wait for long; 0: never
@@ -50,15 +50,17 @@ void nl_accept_queue_open(struct nl_accept_queue *queue);
 bool nl_accept_queue_push(struct nl_accept_queue *queue, int fd,
                           const struct sockaddr_storage *address, socklen_t len, const void *lane,
                           uint64_t now_ms);
-// Returns a descriptor and its address like accept(2). -1: none is waiting or admitted.
+// Returns the next connection and its address like accept(2), or -1 if no connection is waiting or
+// may be admitted.
 int nl_accept_queue_pop(struct nl_accept_queue *queue, struct sockaddr *address, socklen_t *len,
                         uint64_t now_ms);
-// Notices new data. Closes connections whose peers have left, stay silent or fill kernel buffers.
+// Checks the waiting connections for new data. Closes those whose peers have disconnected, stay
+// silent or fill the kernel's buffers.
 void nl_accept_queue_sweep(struct nl_accept_queue *queue, uint64_t now_ms);
-// Whether it holds too many connections, or too much data in the kernel's buffers.
+// Returns whether the queue holds too many connections, or too much data in the kernel's buffers.
 bool nl_accept_queue_overflows(const struct nl_accept_queue *queue);
-// Closes the connection that is least likely to be served, and returns the descriptor that it had.
-// -1: the queue is short, so all will be served soon.
+// Closes the connection that is least likely to be served, and returns its former descriptor.
+// Returns -1 if the queue is so short that all connections will be served soon.
 int nl_accept_queue_shed(struct nl_accept_queue *queue);
 // Closes all waiting connections.
 void nl_accept_queue_close(struct nl_accept_queue *queue);

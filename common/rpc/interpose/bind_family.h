@@ -5,7 +5,7 @@
 
 #include <stdbool.h>
 
-// While on, this thread cannot bind [::], as on a host without IPv6.
+// While `on` is true, binding to [::] fails in the calling thread, as on a host without IPv6.
 void nl_rpc_bind_ipv4_only(bool on);
 
 #endif

@@ -9,7 +9,7 @@ enum { DEFAULT_CAPACITY = 17 * 1024 };  // a whole TLS record
 
 // One BIO of a pair, with the bytes that were written to it and that its peer has not read yet.
 struct half {
-    struct half *peer;  // NULL: freed
+    struct half *peer;  // NULL once the other half has been freed
     char *data;         // NULL while `len` is 0
     size_t start, len, capacity;
 };
@@ -87,7 +87,7 @@ static int destroy_half(BIO *bio) {
     return 1;
 }
 
-static void make_method(void) {
+static void create_bio_method(void) {
     method = BIO_meth_new(BIO_TYPE_BIO, "nodelink BIO pair");
     if (method != NULL) {
         BIO_meth_set_write(method, write_half);
@@ -99,7 +99,7 @@ static void make_method(void) {
 
 static BIO *new_half(size_t capacity) {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
-    pthread_once(&once, make_method);
+    pthread_once(&once, create_bio_method);
     struct half *own = calloc(1, sizeof *own);
     BIO *bio = own != NULL && method != NULL ? BIO_new(method) : NULL;
     if (bio == NULL) {

@@ -6,7 +6,8 @@
 #include <openssl/bio.h>
 #include <stdbool.h>
 
-// NULL is allowed. Calling this also makes the linker include the override.
+// Returns whether `bio` (which may be NULL) is half of such a pair. Calling this function also
+// makes the linker include the override.
 bool nl_bio_is_pair(const BIO *bio);
 
 #endif

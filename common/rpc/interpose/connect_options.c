@@ -6,7 +6,8 @@
 
 #include "common/net/tcp.h"
 
-// Longer than gRPC's ping interval, so it adds no traffic where gRPC pings.
+// The TCP keepalive time is longer than gRPC's ping interval, so keepalive adds no traffic on
+// connections that gRPC pings.
 #define KEEPALIVE_S 15
 
 void nl_connect_options_link(void) {}

@@ -36,8 +36,9 @@ bool nl_epoll_rearm(struct nl_polled *polled) {
            real_epoll_ctl(polled->epoll, EPOLL_CTL_MOD, polled->fd, &polled->event) == 0;
 }
 
-// gRPC identifies a descriptor only by the event's data (its ev_epoll1_linux.cc), and that memory
-// stays valid after the descriptor is closed.
+// gRPC identifies a descriptor only by the epoll event's data (see its ev_epoll1_linux.cc), so an
+// eventfd with the same data acts as an alias. The memory that the data points to stays valid after
+// the descriptor is closed.
 int nl_poll_bell(const struct nl_polled *polled) {
     int bell = polled->is ? eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK) : -1;
     struct epoll_event event = {.events = EPOLLIN | EPOLLET, .data = polled->event.data};

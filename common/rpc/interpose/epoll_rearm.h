@@ -19,7 +19,7 @@ struct nl_polled {
 // Records up to `size` descriptors that this thread registers from now on, which is how listeners
 // are found. NULL stops recording. Unauthenticated connections are always recorded.
 void nl_poll_note(struct nl_polled *list, size_t size);
-// Makes epoll report any pending data to gRPC again. False: that is not possible.
+// Makes epoll report the descriptor's pending data to gRPC again. Returns false if it cannot.
 bool nl_epoll_rearm(struct nl_polled *polled);
 // Returns a descriptor that is polled as an alias of `polled`. Each nl_poll_ring then makes gRPC
 // check the original, even if nothing is pending. -1: no memory or no descriptor.

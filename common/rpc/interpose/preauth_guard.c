@@ -19,18 +19,21 @@
 #include "common/net/preauth.h"
 #include "common/rpc/interpose/epoll_rearm.h"
 
-// Bytes read from one connection per turn. That is the headers of a few calls, each of which costs
-// as much as many bytes of message data.
+// Bytes read from one connection per turn. The limit fits the headers of only a few calls, because
+// a call costs far more to process than the same amount of message data.
 #define TURN_BYTES 2048
 // Reading stops while this many calls wait for authentication, so that the loop has time for other
 // work. It resumes when half are left.
 #define UNJUDGED_MAX 64
-// Bytes read per tick (12 MiB/s). Beyond that, connections that have sent unusually much must wait.
+// Bytes read per tick (12 MiB/s). Once this budget is spent, connections that have sent unusually
+// much data wait for the next tick.
 #define TICK_BYTES (128u << 10)
-// While throttled: connections without priority that pass at once, and the interval after those.
+// While the server is throttled, it admits THROTTLE_BURST connections without priority at once, and
+// then one every THROTTLE_EVERY_MS.
 #define THROTTLE_BURST 50
 #define THROTTLE_EVERY_MS 40
-// Higher descriptors share marks, which only costs an extra hash lookup.
+// The size of the `marks` table. Higher descriptors share an entry, which only costs an extra hash
+// lookup.
 #define MARKS 65536
 
 struct guarded {
@@ -45,7 +48,7 @@ struct nl_preauth_guard {
     struct nl_preauth strangers;
     atomic_uint count;
     unsigned unjudged;        // calls that await authentication
-    struct guarded *waiting;  // for fewer such calls, or for the next tick
+    struct guarded *waiting;  // connections waiting for fewer such calls or for the next tick
     uint64_t tick_ms;         // start of the current tick
     size_t tick_bytes;
     uv_async_t *waits;  // NULL: not started
@@ -59,17 +62,17 @@ static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 static struct nl_preauth_guard *guards;
 static atomic_ushort marks[MARKS];  // unauthenticated connections by descriptor
 
-static atomic_ushort *mark_of(int fd) {
+static atomic_ushort *mark_for_fd(int fd) {
     return &marks[(unsigned)fd % MARKS];
 }
 
-static bool may_be_stranger(int fd) {
-    return fd >= 0 && atomic_load_explicit(mark_of(fd), memory_order_relaxed) != 0;
+static bool may_be_unauthenticated(int fd) {
+    return fd >= 0 && atomic_load_explicit(mark_for_fd(fd), memory_order_relaxed) != 0;
 }
 
 // ---- peer addresses ----------------------------------------------------------
 
-static bool peer_of_text(const char *text, struct nl_preauth_peer *ret) {
+static bool parse_peer_address(const char *text, struct nl_preauth_peer *ret) {
     char host[INET6_ADDRSTRLEN + 1];
     const char *colon = strrchr(text, ':');
     uint64_t port;
@@ -86,7 +89,7 @@ static bool peer_of_text(const char *text, struct nl_preauth_peer *ret) {
     return inet_pton(AF_INET6, host, &ret->address) == 1;
 }
 
-static bool peer_of_socket(int fd, struct nl_preauth_peer *ret) {
+static bool get_socket_peer(int fd, struct nl_preauth_peer *ret) {
     struct sockaddr_storage from = {.ss_family = AF_UNSPEC};
     socklen_t len = sizeof from;
     return getpeername(fd, (struct sockaddr *)&from, &len) == 0 &&
@@ -95,41 +98,42 @@ static bool peer_of_socket(int fd, struct nl_preauth_peer *ret) {
 
 // ---- closing connections -------------------------------------------------------
 
-static struct guarded *guarded(struct nl_preauth_conn *x) {
+static struct guarded *as_guarded(struct nl_preauth_conn *x) {
     return (void *)((char *)x - offsetof(struct guarded, stranger));
 }
 
-static bool is_unread(const struct nl_preauth_conn *x) {
+static bool has_unread_data(const struct nl_preauth_conn *x) {
     int bytes = 0;
     return ioctl(x->fd, FIONREAD, &bytes) == 0 && bytes > 0;
 }
 
-static void shut(const struct nl_preauth_conn *x) {
+static void shut_down_connection(const struct nl_preauth_conn *x) {
     shutdown(x->fd, SHUT_RDWR);
 }
 
-// The mutex is held. Logging is deferred until it is released.
-static void shut_for_room(struct nl_preauth_guard *guard, const struct nl_preauth_conn *x,
+// Closes a connection to stay within the limits. The caller holds the mutex and logs `report` after
+// releasing it.
+static void evict_connection(struct nl_preauth_guard *guard, const struct nl_preauth_conn *x,
                           struct nl_preauth_report *report) {
-    shut(x);
+    shut_down_connection(x);
     guard->closed++;
     nl_preauth_note(&guard->strangers, x, report);
 }
 
-static void make_room(struct nl_preauth_guard *guard, struct nl_preauth_report *report) {
+static void evict_over_budget(struct nl_preauth_guard *guard, struct nl_preauth_report *report) {
     uint64_t now = nl_clock_mono_ms();
     struct nl_preauth_conn *x;
     while ((x = nl_preauth_shut(&guard->strangers, now)) != NULL) {
-        shut_for_room(guard, x, report);
+        evict_connection(guard, x, report);
     }
 }
 
-static void tell(const struct nl_preauth_report *report) {
+static void log_evictions(const struct nl_preauth_report *report) {
     nl_preauth_tell(report, "grpc");
 }
 
-// The mutex is held.
-static void wait_for_loop(struct nl_preauth_guard *guard, struct guarded *x) {
+// Stops reading from the connection until the event loop resumes it. The caller holds the mutex.
+static void pause_connection(struct nl_preauth_guard *guard, struct guarded *x) {
     if (!x->waits) {
         x->waits = true;
         if (guard->waiting == NULL && guard->waits != NULL) {
@@ -139,8 +143,8 @@ static void wait_for_loop(struct nl_preauth_guard *guard, struct guarded *x) {
     }
 }
 
-// The mutex is held.
-static void resume(struct nl_preauth_guard *guard, struct guarded *x) {
+// Lets gRPC read from a paused connection again. The caller holds the mutex.
+static void resume_connection(struct nl_preauth_guard *guard, struct guarded *x) {
     if (x->waits) {
         x->waits = false;
         DL_DELETE2(guard->waiting, x, wait_prev, wait_next);
@@ -148,26 +152,27 @@ static void resume(struct nl_preauth_guard *guard, struct guarded *x) {
     }
 }
 
-// The mutex is held. Resumes only as many connections as one tick can serve.
-static void resume_some(struct nl_preauth_guard *guard) {
+// Resumes only as many connections as one tick can serve. The caller holds the mutex.
+static void resume_paused_batch(struct nl_preauth_guard *guard) {
     for (size_t i = 0; i < TICK_BYTES / TURN_BYTES && guard->waiting != NULL; i++) {
-        resume(guard, guard->waiting);
+        resume_connection(guard, guard->waiting);
     }
 }
 
-// The mutex is held. NULL is allowed.
-static void forget(struct nl_preauth_guard *guard, struct nl_preauth_conn *x) {
+// Stops tracking the connection, which may be NULL. The caller holds the mutex.
+static void untrack_connection(struct nl_preauth_guard *guard, struct nl_preauth_conn *x) {
     if (x != NULL) {
-        atomic_fetch_sub(mark_of(x->fd), 1);
+        atomic_fetch_sub(mark_for_fd(x->fd), 1);
         atomic_fetch_sub(&guard->count, 1);
-        resume(guard, guarded(x));
+        resume_connection(guard, as_guarded(x));
         nl_preauth_remove(&guard->strangers, x);
-        free(guarded(x));
+        free(as_guarded(x));
     }
 }
 
-// The mutex is held.
-static struct nl_preauth_conn *find(int fd, struct nl_preauth_guard **ret_guard) {
+// Finds the unauthenticated connection with this descriptor, and its guard. The caller holds the
+// mutex.
+static struct nl_preauth_conn *find_connection(int fd, struct nl_preauth_guard **ret_guard) {
     struct nl_preauth_guard *guard;
     DL_FOREACH (guards, guard) {
         struct nl_preauth_conn *x = nl_preauth_at(&guard->strangers, fd);
@@ -186,7 +191,7 @@ enum turn { TURN_READ, TURN_LATER, TURN_OVER };
 // gRPC reads from a connection for as long as data arrives, and does nothing else meanwhile.
 // Unauthenticated connections therefore take turns: recvmsg reports no data, gRPC serves the
 // others, and epoll is rearmed to report the connection again.
-static bool has_to_wait(struct nl_preauth_guard *guard, const struct nl_preauth_conn *x) {
+static bool must_pause_reading(struct nl_preauth_guard *guard, const struct nl_preauth_conn *x) {
     if (guard->tick_bytes >= TICK_BYTES && guard->waits != NULL && nl_preauth_is_large(x)) {
         uint64_t now = nl_clock_mono_ms();
         if (now - guard->tick_ms < NL_PREAUTH_TICK_MS) {
@@ -198,41 +203,41 @@ static bool has_to_wait(struct nl_preauth_guard *guard, const struct nl_preauth_
     return guard->unjudged >= UNJUDGED_MAX;
 }
 
-static enum turn turn_of(int fd) {
+static enum turn decide_read_turn(int fd) {
     struct nl_preauth_guard *guard;
     enum turn turn = TURN_READ;
     pthread_mutex_lock(&mutex);
-    struct nl_preauth_conn *x = find(fd, &guard);
-    if (x != NULL && x->shut) {  // end it at once, even if data is pending
+    struct nl_preauth_conn *x = find_connection(fd, &guard);
+    if (x != NULL && x->shut) {  // report end of file even if data is pending
         turn = TURN_OVER;
-    } else if (x != NULL && guarded(x)->polled.is && has_to_wait(guard, x)) {
-        wait_for_loop(guard, guarded(x));
+    } else if (x != NULL && as_guarded(x)->polled.is && must_pause_reading(guard, x)) {
+        pause_connection(guard, as_guarded(x));
         turn = TURN_LATER;
-    } else if (x != NULL && guarded(x)->turn_bytes >= TURN_BYTES) {
-        guarded(x)->turn_bytes = 0;
-        turn = nl_epoll_rearm(&guarded(x)->polled) ? TURN_LATER : TURN_READ;
+    } else if (x != NULL && as_guarded(x)->turn_bytes >= TURN_BYTES) {
+        as_guarded(x)->turn_bytes = 0;
+        turn = nl_epoll_rearm(&as_guarded(x)->polled) ? TURN_LATER : TURN_READ;
     }
     pthread_mutex_unlock(&mutex);
     return turn;
 }
 
-static void received(int fd, size_t bytes) {
+static void count_received_bytes(int fd, size_t bytes) {
     struct nl_preauth_guard *guard;
     struct nl_preauth_report report = {.closed = 0};
     pthread_mutex_lock(&mutex);
-    struct nl_preauth_conn *x = find(fd, &guard);
+    struct nl_preauth_conn *x = find_connection(fd, &guard);
     if (x != NULL) {
-        guarded(x)->turn_bytes += bytes;
+        as_guarded(x)->turn_bytes += bytes;
         guard->tick_bytes += bytes;
         nl_preauth_received(&guard->strangers, x, bytes, nl_clock_mono_ms());
-        make_room(guard, &report);
+        evict_over_budget(guard, &report);
     }
     pthread_mutex_unlock(&mutex);
-    tell(&report);
+    log_evictions(&report);
 }
 
-static ssize_t recvmsg_of_stranger(int fd, struct msghdr *message, int flags) {
-    enum turn turn = turn_of(fd);
+static ssize_t recvmsg_unauthenticated(int fd, struct msghdr *message, int flags) {
+    enum turn turn = decide_read_turn(fd);
     if (turn == TURN_OVER) {
         return 0;
     }
@@ -249,36 +254,36 @@ static ssize_t recvmsg_of_stranger(int fd, struct msghdr *message, int flags) {
     message->msg_iovlen = count;
     first->iov_len = room;
     if (n > 0) {
-        received(fd, (size_t)n);
+        count_received_bytes(fd, (size_t)n);
     }
     errno = error;
     return n;
 }
 
 __attribute__((visibility("default"))) ssize_t recvmsg(int fd, struct msghdr *message, int flags) {
-    return may_be_stranger(fd) && message->msg_iovlen > 0
-               ? recvmsg_of_stranger(fd, message, flags)
+    return may_be_unauthenticated(fd) && message->msg_iovlen > 0
+               ? recvmsg_unauthenticated(fd, message, flags)
                : (ssize_t)syscall(SYS_recvmsg, fd, message, flags);
 }
 
 __attribute__((visibility("default"))) int close(int fd) {
-    if (may_be_stranger(fd)) {
+    if (may_be_unauthenticated(fd)) {
         struct nl_preauth_guard *guard = NULL;
         pthread_mutex_lock(&mutex);
-        struct nl_preauth_conn *x = find(fd, &guard);
-        forget(guard, x);
+        struct nl_preauth_conn *x = find_connection(fd, &guard);
+        untrack_connection(guard, x);
         pthread_mutex_unlock(&mutex);
     }
     return (int)syscall(SYS_close, fd);
 }
 
 void nl_preauth_guard_polled(int fd, const struct nl_polled *polled) {
-    if (may_be_stranger(fd)) {
+    if (may_be_unauthenticated(fd)) {
         struct nl_preauth_guard *guard;
         pthread_mutex_lock(&mutex);
-        struct nl_preauth_conn *x = find(fd, &guard);
+        struct nl_preauth_conn *x = find_connection(fd, &guard);
         if (x != NULL) {
-            guarded(x)->polled = *polled;
+            as_guarded(x)->polled = *polled;
         }
         pthread_mutex_unlock(&mutex);
     }
@@ -291,7 +296,7 @@ struct nl_preauth_guard *nl_preauth_guard_new(size_t bytes_max, size_t connectio
     if (guard != NULL) {
         guard->strangers.bytes_max = bytes_max;
         guard->strangers.connection_bytes = connection_bytes;
-        guard->strangers.is_unread = is_unread;
+        guard->strangers.is_unread = has_unread_data;
         guard->strangers.has_queue = true;
         pthread_mutex_lock(&mutex);
         DL_APPEND(guards, guard);
@@ -306,7 +311,7 @@ void nl_preauth_guard_free(struct nl_preauth_guard *guard) {
     }
     pthread_mutex_lock(&mutex);
     while (guard->strangers.by_fd != NULL) {
-        forget(guard, guard->strangers.by_fd);
+        untrack_connection(guard, guard->strangers.by_fd);
     }
     DL_DELETE(guards, guard);
     pthread_mutex_unlock(&mutex);
@@ -322,7 +327,7 @@ void nl_preauth_guard_start(struct nl_preauth_guard *guard, uv_async_t *waits) {
 bool nl_preauth_guard_tick(struct nl_preauth_guard *guard) {
     pthread_mutex_lock(&mutex);
     if (guard->unjudged <= UNJUDGED_MAX / 2) {
-        resume_some(guard);
+        resume_paused_batch(guard);
     }
     bool more = guard->waiting != NULL;
     pthread_mutex_unlock(&mutex);
@@ -331,30 +336,28 @@ bool nl_preauth_guard_tick(struct nl_preauth_guard *guard) {
 
 void nl_preauth_guard_close_idle(struct nl_preauth_guard *guard, uint64_t idle_ms) {
     pthread_mutex_lock(&mutex);
-    nl_preauth_shut_idle(&guard->strangers, nl_clock_mono_ms(), idle_ms, shut);
+    nl_preauth_shut_idle(&guard->strangers, nl_clock_mono_ms(), idle_ms, shut_down_connection);
     pthread_mutex_unlock(&mutex);
 }
 
 bool nl_preauth_guard_accepted(struct nl_preauth_guard *guard, int fd, const void **ret_lane) {
     struct nl_preauth_peer peer;
     struct nl_preauth_report report = {.closed = 0};
-    if (!peer_of_socket(fd, &peer)) {
+    if (!get_socket_peer(fd, &peer)) {
         return true;
     }
     struct guarded *x = calloc(1, sizeof *x);
     pthread_mutex_lock(&mutex);
-    forget(guard, nl_preauth_at(&guard->strangers, fd));  // its close was not noticed
-    // An older connection from the same peer was abandoned, or goes to another local address and
-    // would escape the limits.
+    untrack_connection(guard, nl_preauth_at(&guard->strangers, fd));  // drop a stale entry for this fd
     struct nl_preauth_conn *older = nl_preauth_from(&guard->strangers, &peer);
     if (older != NULL) {
-        shut(older);
-        forget(guard, older);
+        shut_down_connection(older);
+        untrack_connection(guard, older);
     }
     bool refused = nl_preauth_flood(&guard->strangers, &peer, nl_clock_mono_ms());
     if (x != NULL && !refused &&
         nl_preauth_add(&guard->strangers, &x->stranger, fd, &peer, nl_clock_mono_ms())) {
-        atomic_fetch_add(mark_of(fd), 1);
+        atomic_fetch_add(mark_for_fd(fd), 1);
         atomic_fetch_add(&guard->count, 1);
         *ret_lane = nl_preauth_is_of_many(&x->stranger) ? x->stranger.host : NULL;
     } else {
@@ -365,12 +368,12 @@ bool nl_preauth_guard_accepted(struct nl_preauth_guard *guard, int fd, const voi
         nl_preauth_note(&guard->strangers, &(struct nl_preauth_conn){.peer = peer}, &report);
     }
     pthread_mutex_unlock(&mutex);
-    tell(&report);
+    log_evictions(&report);
     return !refused;
 }
 
-// The mutex is held.
-static bool find_room(struct nl_preauth_guard *guard, const struct nl_preauth_conn *x, bool of_many,
+// Closes other connections until `x` can be admitted, if possible. The caller holds the mutex.
+static bool evict_to_admit(struct nl_preauth_guard *guard, const struct nl_preauth_conn *x, bool of_many,
                       struct nl_preauth_report *report) {
     struct nl_preauth *s = &guard->strangers;
     uint64_t now = nl_clock_mono_ms();
@@ -379,7 +382,7 @@ static bool find_room(struct nl_preauth_guard *guard, const struct nl_preauth_co
         if (other == NULL) {
             return nl_preauth_may_overdraw(s, x, of_many, now);
         }
-        shut_for_room(guard, other, report);
+        evict_connection(guard, other, report);
     }
     return true;
 }
@@ -390,10 +393,10 @@ void nl_preauth_guard_admit_now(struct nl_preauth_guard *guard, int fd) {
     struct nl_preauth_conn *x = nl_preauth_at(&guard->strangers, fd);
     if (x != NULL) {
         nl_preauth_admit(&guard->strangers, x, nl_clock_mono_ms());
-        make_room(guard, &report);
+        evict_over_budget(guard, &report);
     }
     pthread_mutex_unlock(&mutex);
-    tell(&report);
+    log_evictions(&report);
 }
 
 void nl_preauth_guard_throttle(struct nl_preauth_guard *guard, bool throttled) {
@@ -402,7 +405,7 @@ void nl_preauth_guard_throttle(struct nl_preauth_guard *guard, bool throttled) {
     pthread_mutex_unlock(&mutex);
 }
 
-// The mutex is held.
+// Returns whether the rate limit admits a connection of this kind now. The caller holds the mutex.
 static bool passes_throttle(struct nl_preauth_guard *guard, enum nl_accept_kind kind) {
     uint64_t now = nl_clock_mono_ms();
     if (!guard->throttled || kind == NL_ACCEPT_PRIORITY) {
@@ -424,7 +427,7 @@ bool nl_preauth_guard_admit(void *user, int fd, bool of_many, enum nl_accept_kin
     bool silent = kind == NL_ACCEPT_SILENT, admitted = x == NULL || guard->waits == NULL;
     if (!admitted && passes_throttle(guard, kind)) {
         admitted =
-            silent ? nl_preauth_is_quiet(&guard->strangers) : find_room(guard, x, of_many, &report);
+            silent ? nl_preauth_is_quiet(&guard->strangers) : evict_to_admit(guard, x, of_many, &report);
     }
     if (!admitted) {
         uv_async_send(guard->waits);
@@ -432,7 +435,7 @@ bool nl_preauth_guard_admit(void *user, int fd, bool of_many, enum nl_accept_kin
         x->early = silent;
     }
     pthread_mutex_unlock(&mutex);
-    tell(&report);
+    log_evictions(&report);
     if (admitted) {
         nl_preauth_guard_admit_now(guard, fd);
     }
@@ -443,7 +446,7 @@ uint64_t nl_preauth_guard_call(struct nl_preauth_guard *guard, const char *peer)
     struct nl_preauth_peer key;
     struct nl_preauth_report report = {.closed = 0};
     uint64_t id = 0;
-    if (!peer_of_text(peer, &key)) {
+    if (!parse_peer_address(peer, &key)) {
         return 0;
     }
     pthread_mutex_lock(&mutex);
@@ -452,10 +455,10 @@ uint64_t nl_preauth_guard_call(struct nl_preauth_guard *guard, const char *peer)
         id = x->id;
         guard->unjudged++;
         nl_preauth_call_begins(&guard->strangers, x);
-        make_room(guard, &report);
+        evict_over_budget(guard, &report);
     }
     pthread_mutex_unlock(&mutex);
-    tell(&report);
+    log_evictions(&report);
     return id;
 }
 
@@ -467,7 +470,7 @@ void nl_preauth_guard_judged(struct nl_preauth_guard *guard) {
     pthread_mutex_lock(&mutex);
     guard->unjudged--;
     if (guard->unjudged == UNJUDGED_MAX / 2) {
-        resume_some(guard);
+        resume_paused_batch(guard);
     }
     pthread_mutex_unlock(&mutex);
 }
@@ -476,7 +479,7 @@ void nl_preauth_guard_call_over(struct nl_preauth_guard *guard, const char *peer
     struct nl_preauth_peer key;
     pthread_mutex_lock(&mutex);
     struct nl_preauth_conn *x =
-        peer_of_text(peer, &key) ? nl_preauth_from(&guard->strangers, &key) : NULL;
+        parse_peer_address(peer, &key) ? nl_preauth_from(&guard->strangers, &key) : NULL;
     if (x != NULL && x->id == id) {
         nl_preauth_call_ends(&guard->strangers, x, nl_clock_mono_ms());
     }
@@ -486,8 +489,8 @@ void nl_preauth_guard_call_over(struct nl_preauth_guard *guard, const char *peer
 void nl_preauth_guard_known(struct nl_preauth_guard *guard, const char *peer) {
     struct nl_preauth_peer key;
     pthread_mutex_lock(&mutex);
-    if (peer_of_text(peer, &key)) {
-        forget(guard, nl_preauth_from(&guard->strangers, &key));
+    if (parse_peer_address(peer, &key)) {
+        untrack_connection(guard, nl_preauth_from(&guard->strangers, &key));
     }
     pthread_mutex_unlock(&mutex);
 }

@@ -29,23 +29,24 @@
 struct nl_polled;  // epoll_rearm.h
 struct nl_preauth_guard;
 
-// One for each server. `connection_bytes` is the cost of a connection. NULL: no memory.
+// Creates the guard of one server. `connection_bytes` is the memory charged for each connection.
+// Returns NULL if memory runs out.
 struct nl_preauth_guard *nl_preauth_guard_new(size_t bytes_max, size_t connection_bytes);
 void nl_preauth_guard_free(struct nl_preauth_guard *guard);  // NULL is allowed
 // Call it once. `waits` is signalled when a connection has to wait for a tick.
 void nl_preauth_guard_start(struct nl_preauth_guard *guard, uv_async_t *waits);
-// Call it every NL_PREAUTH_TICK_MS for as long as it returns true.
+// Resumes waiting connections. Call it every NL_PREAUTH_TICK_MS for as long as it returns true.
 bool nl_preauth_guard_tick(struct nl_preauth_guard *guard);
 // Closes the connections that have had no call for `idle_ms`.
 void nl_preauth_guard_close_idle(struct nl_preauth_guard *guard, uint64_t idle_ms);
-// Registers an accepted connection. False: close it, because its address opens too many. *ret_lane
-// is the argument for nl_accept_queue_push.
+// Registers an accepted connection. Returns false if its address opens too many connections; the
+// caller must then close it. *ret_lane is the `lane` argument for nl_accept_queue_push.
 bool nl_preauth_guard_accepted(struct nl_preauth_guard *guard, int fd, const void **ret_lane);
 // The `may_come` callback of nl_accept_queue. False: ask again at the next tick.
 bool nl_preauth_guard_admit(void *guard, int fd, bool of_many, enum nl_accept_kind kind);
-// See nl_rpc_server_throttle.
+// Turns the rate limit for new connections on or off. See nl_rpc_server_throttle.
 void nl_preauth_guard_throttle(struct nl_preauth_guard *guard, bool throttled);
-// For a listener without a queue.
+// Admits a connection immediately. Use it for a listener that has no accept queue.
 void nl_preauth_guard_admit_now(struct nl_preauth_guard *guard, int fd);
 // Called by epoll_rearm.c when gRPC starts to poll the connection.
 void nl_preauth_guard_polled(int fd, const struct nl_polled *polled);
@@ -57,7 +58,7 @@ bool nl_preauth_guard_any(const struct nl_preauth_guard *guard);
 uint64_t nl_preauth_guard_call(struct nl_preauth_guard *guard, const char *peer);
 void nl_preauth_guard_judged(struct nl_preauth_guard *guard);
 void nl_preauth_guard_call_over(struct nl_preauth_guard *guard, const char *peer, uint64_t id);
-// The connection has authenticated, so it is no longer limited.
+// Marks the connection from `peer` as authenticated, which removes its limits.
 void nl_preauth_guard_known(struct nl_preauth_guard *guard, const char *peer);
 // The number of connections closed so far.
 uint64_t nl_preauth_guard_closed(const struct nl_preauth_guard *guard);

@@ -16,7 +16,7 @@ enum {
 static atomic_bool asks_priority;
 
 // Only gRPC connects OpenSSL to the network through a BIO pair.
-static bool is_of_grpc(const SSL *ssl) {
+static bool is_grpc_connection(const SSL *ssl) {
     return nl_bio_is_pair(SSL_get_rbio(ssl));
 }
 
@@ -24,7 +24,7 @@ static bool is_of_grpc(const SSL *ssl) {
 static int on_client_hello(SSL *ssl, int *alert, void *user) {
     (void)alert;
     (void)user;
-    if (is_of_grpc(ssl)) {
+    if (is_grpc_connection(ssl)) {
         SSL_set_mode(ssl, SSL_MODE_RELEASE_BUFFERS);
         SSL_set_num_tickets(ssl, 0);
     }
@@ -32,14 +32,14 @@ static int on_client_hello(SSL *ssl, int *alert, void *user) {
 }
 
 // NOLINTNEXTLINE(readability-non-const-parameter): OpenSSL defines the signature
-static int add_priority(SSL *ssl, unsigned type, const unsigned char **out, size_t *len, int *alert,
+static int add_priority_extension(SSL *ssl, unsigned type, const unsigned char **out, size_t *len, int *alert,
                         void *user) {
     (void)type;
     (void)alert;
     (void)user;
     *out = (const unsigned char *)NL_TLS_PRIORITY_TEXT;
     *len = strlen(NL_TLS_PRIORITY_TEXT);
-    return is_of_grpc(ssl);
+    return is_grpc_connection(ssl);
 }
 
 static void on_new_context(void *context, void *value, CRYPTO_EX_DATA *data, int index, long number,
@@ -51,18 +51,18 @@ static void on_new_context(void *context, void *value, CRYPTO_EX_DATA *data, int
     (void)user;
     SSL_CTX_set_client_hello_cb(context, on_client_hello, NULL);
     if (atomic_load(&asks_priority)) {
-        SSL_CTX_add_client_custom_ext(context, PRIORITY_EXTENSION, add_priority, NULL, NULL, NULL,
+        SSL_CTX_add_client_custom_ext(context, PRIORITY_EXTENSION, add_priority_extension, NULL, NULL, NULL,
                                       NULL);
     }
 }
 
-static void install(void) {
+static void install_context_hook(void) {
     SSL_CTX_get_ex_new_index(0, NULL, on_new_context, NULL, NULL);
 }
 
 void nl_tls_hooks_install(void) {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
-    pthread_once(&once, install);
+    pthread_once(&once, install_context_hook);
 }
 
 void nl_tls_hooks_ask_priority(void) {

@@ -14,7 +14,7 @@
 
 #define NL_TLS_PRIORITY_TEXT "nodelink-priority"
 
-// Affects the contexts that are created afterwards. Further calls do nothing.
+// Installs the hook for all TLS contexts that are created afterwards. Further calls do nothing.
 void nl_tls_hooks_install(void);
 // From now on, all gRPC connections that this process opens ask for priority.
 void nl_tls_hooks_ask_priority(void);
