@@ -17,9 +17,9 @@ struct backup {
     struct nl_sha256 *sha256;
     uv_fs_t read;
     bool busy;   // waiting for the snapshot or a read
-    bool last;   // the piece is the digest
-    int fd;      // -1: none yet
-    int64_t at;  // in the snapshot
+    bool last;   // `piece` holds the final digest
+    int fd;      // the snapshot file; -1 until it is open
+    int64_t at;  // read offset in the snapshot
     uint8_t *piece;
     size_t len;  // bytes of `piece` to send
 };
@@ -46,19 +46,19 @@ static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_
 
 // ---- pieces ----------------------------------------------------------------
 
-static void read_next(struct backup *b);
+static void read_next_piece(struct backup *b);
 
 static void send_piece(struct backup *b) {
     Nodelink__V1__BackupPiece message = NODELINK__V1__BACKUP_PIECE__INIT;
     message.data = (ProtobufCBinaryData){b->len, b->piece};
     if (b->len == 0 || nl_rpc_call_send(b->call, &message.base) != NL_OK) {
-        return;  // wait for room or for the end of the call
+        return;  // on_writable retries, unless the call ends first
     }
     b->len = 0;
     if (b->last) {
         nl_rpc_call_finish(b->call, NL_RPC_OK, "");
     } else {
-        read_next(b);
+        read_next_piece(b);
     }
 }
 
@@ -93,7 +93,7 @@ static void on_read(uv_fs_t *req) {
     send_piece(b);
 }
 
-static void read_next(struct backup *b) {
+static void read_next_piece(struct backup *b) {
     uv_buf_t buf = uv_buf_init((char *)b->piece, PIECE);
     b->read.data = b;
     b->busy = uv_fs_read(b->server->loop, &b->read, b->fd, &buf, 1, b->at, on_read) == 0;
@@ -101,7 +101,7 @@ static void read_next(struct backup *b) {
 
 // ---- the header --------------------------------------------------------------
 
-static bool make_head(struct backup *b, const struct nl_cluster_backup *from) {
+static bool make_backup_header(struct backup *b, const struct nl_cluster_backup *from) {
     b->len = nl_backup_head(b->server, from, (char *)b->piece, PIECE);
     nl_sha256_update(b->sha256, b->piece, b->len);
     return b->len > 0;
@@ -117,7 +117,7 @@ static void on_snapshot(void *user, int result, const struct nl_cluster_backup *
         nl_control_fail(b->call, NL_RPC_UNAVAILABLE,
                         "failed: node %s can't create a backup now (%s); try another node",
                         b->server->settings->node_name, nl_cluster_backup_error(result));
-    } else if (make_head(b, from)) {
+    } else if (make_backup_header(b, from)) {
         send_piece(b);
     } else {
         nl_control_fail(b->call, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");

@@ -17,14 +17,15 @@
 
 enum { FILE_BYTES_MAX = 1 << 20, FILES = 3, CA = 0, CERT, ISSUER };
 
-// The files are in write order, which keeps them consistent after a crash at any point.
+// This node's certificate files. They are listed in the order in which they are written, which
+// keeps them consistent after a crash at any point.
 struct set {
     const char *path[FILES];  // from the settings; NULL: not used
     char *pem[FILES];         // owned
-    bool came[FILES];         // the current one was received through the cluster
+    bool came[FILES];         // the file's certificate was installed through the cluster
 };
 
-static void open_set(const struct nl_settings *s, struct set *ret) {
+static void load_cert_set(const struct nl_settings *s, struct set *ret) {
     *ret = (struct set){.path = {s->tls_ca_file, s->tls_cert_file, s->tls_issuer_cert_file}};
     for (int i = 0; i < FILES; i++) {
         char stored[NL_TLS_STORED_SIZE], *text = NULL;
@@ -39,14 +40,14 @@ static void open_set(const struct nl_settings *s, struct set *ret) {
     }
 }
 
-static void close_set(struct set *set) {
+static void free_cert_set(struct set *set) {
     for (int i = 0; i < FILES; i++) {
         free(set->pem[i]);
     }
 }
 
 // Returns why the new certificates are refused, or NULL.
-static const char *problem_of(const struct set *set, const char *const new[FILES]) {
+static const char *validate_new_certs(const struct set *set, const char *const new[FILES]) {
     const char *ca = new[CA][0] != '\0' ? new[CA] : set->pem[CA];
     const char *cert = new[CERT][0] != '\0' ? new[CERT] : set->pem[CERT];
     for (int i = 0; i < FILES; i++) {
@@ -64,7 +65,7 @@ static const char *problem_of(const struct set *set, const char *const new[FILES
                : NULL;
 }
 
-static int put(const struct set *set, const char *const new[FILES], char *text, size_t size) {
+static int store_new_certs(const struct set *set, const char *const new[FILES], char *text, size_t size) {
     int rv = NL_OK;
     for (int i = 0; rv == NL_OK && i < FILES; i++) {
         rv = new[i][0] != '\0' ? nl_tls_store_put(set->path[i], new[i], text, size) : NL_OK;
@@ -72,14 +73,15 @@ static int put(const struct set *set, const char *const new[FILES], char *text, 
     return rv;
 }
 
-// New connections read the files themselves. This updates the components that cache them.
-static int reload(struct nl_server *server, char *text, size_t size) {
+// Reloads the certificates in the components that cache them. Other components read the files for
+// each new connection.
+static int reload_certs(struct nl_server *server, char *text, size_t size) {
     int rv = nl_issuer_reload(server->issuer, text, size);
     return rv == NL_OK ? nl_cluster_reload_tls(server->cluster, text, size) : rv;
 }
 
 // Restores the previous certificates, because a node cannot start with unusable ones.
-static void take_back(struct nl_server *server, const struct set *set,
+static void restore_old_certs(struct nl_server *server, const struct set *set,
                       const char *const new[FILES]) {
     char text[600];
     for (int i = FILES - 1; i >= 0; i--) {
@@ -89,17 +91,17 @@ static void take_back(struct nl_server *server, const struct set *set,
             nl_tls_store_drop(set->path[i]);
         }
     }
-    reload(server, text, sizeof text);
+    reload_certs(server, text, sizeof text);
 }
 
-static bool take(struct nl_server *server, struct nl_rpc_call *call, const struct set *set,
+static bool install_new_certs(struct nl_server *server, struct nl_rpc_call *call, const struct set *set,
                  const char *const new[FILES]) {
     char text[600];
-    const char *why = problem_of(set, new);
+    const char *why = validate_new_certs(set, new);
     if (why == NULL &&
-        (put(set, new, text, sizeof text) != NL_OK || reload(server, text, sizeof text) != NL_OK)) {
+        (store_new_certs(set, new, text, sizeof text) != NL_OK || reload_certs(server, text, sizeof text) != NL_OK)) {
         why = text;
-        take_back(server, set, new);
+        restore_old_certs(server, set, new);
     }
     if (why != NULL) {
         nl_control_fail(call, NL_RPC_FAILED_PRECONDITION,
@@ -112,19 +114,19 @@ static bool take(struct nl_server *server, struct nl_rpc_call *call, const struc
     return true;
 }
 
-static char *text_of(const struct set *set, int file) {
+static char *pem_or_empty(const struct set *set, int file) {
     return set->pem[file] != NULL ? set->pem[file] : nl_message_text("");
 }
 
-static void reply_with(struct nl_server *server, struct nl_rpc_call *call, const struct set *set) {
+static void reply_with_certs(struct nl_server *server, struct nl_rpc_call *call, const struct set *set) {
     Nodelink__V1__CertifyReply reply = NODELINK__V1__CERTIFY_REPLY__INIT;
     Nodelink__V1__ReplyHeader header;
     nl_control_header(server, &header);
     header.stale = true;
     reply.header = &header;
-    reply.ca = text_of(set, CA);
-    reply.certificate = text_of(set, CERT);
-    reply.issuer = text_of(set, ISSUER);
+    reply.ca = pem_or_empty(set, CA);
+    reply.certificate = pem_or_empty(set, CERT);
+    reply.issuer = pem_or_empty(set, ISSUER);
     nl_rpc_call_reply(call, &reply.base);
 }
 
@@ -134,14 +136,14 @@ void nl_control_certify(struct nl_rpc_call *call, void *user, ProtobufCMessage *
     const char *const new[FILES] = {request->ca, request->certificate, request->issuer};
     bool changes = new[CA][0] != '\0' || new[CERT][0] != '\0' || new[ISSUER][0] != '\0';
     struct set set;
-    open_set(server->settings, &set);
-    if (!changes || take(server, call, &set, new)) {
+    load_cert_set(server->settings, &set);
+    if (!changes || install_new_certs(server, call, &set, new)) {
         if (changes) {
-            close_set(&set);
-            open_set(server->settings, &set);
+            free_cert_set(&set);
+            load_cert_set(server->settings, &set);
         }
-        reply_with(server, call, &set);
+        reply_with_certs(server, call, &set);
     }
-    close_set(&set);
+    free_cert_set(&set);
     nl_rpc_message_free(message);
 }

@@ -13,8 +13,9 @@ typedef Nodelink__V1__Failure Failure;
 
 enum { LIST_DEFAULT = 100, LIST_MAX = 1000 };
 
-// The labels of an agent do not apply to a deleted host that had the same name.
-static bool is_shown(const struct nl_state *state, const struct nl_who *who,
+// Returns whether `who` may see the failure. An agent's labels do not apply to the failures of a
+// deleted host that had the same name.
+static bool is_failure_visible(const struct nl_state *state, const struct nl_who *who,
                      const Failure *failure) {
     const struct nl_agent *agent =
         failure->one_host ? nl_state_agent(state, failure->agents) : NULL;
@@ -27,7 +28,7 @@ static bool is_shown(const struct nl_state *state, const struct nl_who *who,
     return nl_access_allows(state, who, &wish, NULL, NULL);
 }
 
-static void list_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+static void reply_failure_list(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__ListFailuresRequest *request = (const void *)op->request;
     const struct nl_server *server = op->control->server;
     const struct nl_state *state = nl_cluster_state(server->cluster);
@@ -42,11 +43,12 @@ static void list_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *heade
         return;
     }
     nl_auth_caller(server, op->call, &op->who);
-    // Times are out of order where the clock was set back, so an old record does not end the list.
+    // Do not stop at the first record that is too old, because times are out of order if the clock
+    // was set back.
     for (; (failure = nl_state_failure_before(state, before)) != NULL; before = failure->sequence) {
         bool too_new = request->until_ms != 0 && failure->time_ms >= request->until_ms;
         if (failure->time_ms < request->since_ms || too_new ||
-            !is_shown(state, &op->who, failure)) {
+            !is_failure_visible(state, &op->who, failure)) {
             continue;
         }
         if (reply.n_failures == limit || reply.n_failures == LIST_MAX) {
@@ -67,7 +69,7 @@ void nl_control_list_failures(struct nl_rpc_call *call, void *user, ProtobufCMes
     const Nodelink__V1__ListFailuresRequest *request = (const void *)message;
     struct nl_control_op *op = nl_control_op_new(user, call, message);
     if (op != NULL) {
-        op->read_done = list_done;
+        op->read_done = reply_failure_list;
         op->is_scan = true;
         nl_control_read(op, request->read);
     }

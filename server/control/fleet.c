@@ -60,7 +60,7 @@ void nl_control_delete(struct nl_control_op *op, Nodelink__V1__AgentDelete *m) {
     }
 }
 
-static void delete_done(struct nl_control_op *op, struct nl_outcome outcome,
+static void on_agent_deleted(struct nl_control_op *op, struct nl_outcome outcome,
                         Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__DeleteAgentRequest *request = (const void *)op->request;
     if (nl_control_deleted(op, request->agent_id, outcome)) {
@@ -79,7 +79,7 @@ void nl_control_delete_agent(struct nl_rpc_call *call, void *user, ProtobufCMess
     struct nl_control_op *op = nl_control_op_new(user, call, message);
     if (op != NULL) {
         nl_control_op_name(op, "the deletion of agent %s", request->agent_id);
-        op->write_done = delete_done;
+        op->write_done = on_agent_deleted;
         Nodelink__V1__AgentDelete m = NODELINK__V1__AGENT_DELETE__INIT;
         m.agent_id = request->agent_id;
         m.connected = m.busy = request->force;
@@ -89,7 +89,7 @@ void nl_control_delete_agent(struct nl_rpc_call *call, void *user, ProtobufCMess
 
 // ---- labels ------------------------------------------------------------------
 
-static void label_done(struct nl_control_op *op, struct nl_outcome outcome,
+static void on_labels_written(struct nl_control_op *op, struct nl_outcome outcome,
                        Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__LabelAgentRequest *request = (const void *)op->request;
     if (outcome.code == NL_OUTCOME_NO_AGENT) {
@@ -120,7 +120,7 @@ void nl_control_label_agent(struct nl_rpc_call *call, void *user, ProtobufCMessa
         return;
     }
     nl_control_op_name(op, "the labels of agent %s", request->agent_id);
-    op->write_done = label_done;
+    op->write_done = on_labels_written;
     Nodelink__V1__AgentLabel m = NODELINK__V1__AGENT_LABEL__INIT;
     m.agent_id = request->agent_id;
     m.n_labels = request->n_labels;
@@ -135,7 +135,7 @@ void nl_control_label_agent(struct nl_rpc_call *call, void *user, ProtobufCMessa
 
 // ---- pause -------------------------------------------------------------------
 
-static void pause_done(struct nl_control_op *op, struct nl_outcome outcome,
+static void on_pause_written(struct nl_control_op *op, struct nl_outcome outcome,
                        Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__PauseAgentRequest *request = (const void *)op->request;
     const struct nl_state *state = nl_cluster_state(op->control->server->cluster);
@@ -168,7 +168,7 @@ void nl_control_pause_agent(struct nl_rpc_call *call, void *user, ProtobufCMessa
         return;
     }
     nl_control_op_name(op, "the pause of agent %s", request->agent_id);
-    op->write_done = pause_done;
+    op->write_done = on_pause_written;
     Nodelink__V1__AgentPause m = NODELINK__V1__AGENT_PAUSE__INIT;
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
     m.agent_id = request->agent_id;

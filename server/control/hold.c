@@ -17,7 +17,7 @@ struct listing {
     char commands[LISTED_MAX][COMMAND_MAX];
 };
 
-static void add_held(void *user, const char *kind, const char *id, const char *agents,
+static void add_held_item(void *user, const char *kind, const char *id, const char *agents,
                      const Nodelink__V1__TaskSpec *spec) {
     struct listing *l = user;
     size_t n = l->reply.n_held;
@@ -36,7 +36,7 @@ static void add_held(void *user, const char *kind, const char *id, const char *a
     }
 }
 
-static void add_untracked(void *user, const char *task_id, const char *agent_id) {
+static void add_untracked_task(void *user, const char *task_id, const char *agent_id) {
     struct listing *l = user;
     size_t n = l->reply.n_untracked;
     if (n == LISTED_MAX) {
@@ -49,7 +49,7 @@ static void add_untracked(void *user, const char *task_id, const char *agent_id)
     task->agent_id = nl_message_text(agent_id);
 }
 
-static void list_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+static void reply_hold_list(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     struct nl_server *server = op->control->server;
     struct listing *l = calloc(1, sizeof *l);
     if (l == NULL) {
@@ -60,8 +60,8 @@ static void list_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *heade
     l->reply.header = header;
     l->reply.held = l->held_list;
     l->reply.untracked = l->untracked_list;
-    l->reply.count = nl_state_held(nl_cluster_state(server->cluster), add_held, l);
-    nl_sessions_untracked(server->sessions, add_untracked, l);
+    l->reply.count = nl_state_held(nl_cluster_state(server->cluster), add_held_item, l);
+    nl_sessions_untracked(server->sessions, add_untracked_task, l);
     nl_rpc_call_reply(op->call, &l->reply.base);
     free(l);
 }
@@ -70,13 +70,13 @@ void nl_control_list_hold(struct nl_rpc_call *call, void *user, ProtobufCMessage
     const Nodelink__V1__ListHoldRequest *request = (const void *)message;
     struct nl_control_op *op = nl_control_op_new(user, call, message);
     if (op != NULL) {
-        op->read_done = list_done;
+        op->read_done = reply_hold_list;
         op->is_scan = true;
         nl_control_read(op, request->read);
     }
 }
 
-static void release_done(struct nl_control_op *op, struct nl_outcome outcome,
+static void on_hold_released(struct nl_control_op *op, struct nl_outcome outcome,
                          Nodelink__V1__ReplyHeader *header) {
     Nodelink__V1__HoldReply reply = NODELINK__V1__HOLD_REPLY__INIT;
     reply.header = header;
@@ -95,7 +95,7 @@ void nl_control_release_hold(struct nl_rpc_call *call, void *user, ProtobufCMess
         return;
     }
     nl_control_op_name(op, "the release of the hold");
-    op->write_done = release_done;
+    op->write_done = on_hold_released;
     command.body_case = NODELINK__V1__COMMAND__BODY_HOLD_RELEASE;
     command.hold_release = &m;
     nl_control_write(op, &command);

@@ -17,53 +17,53 @@ typedef Nodelink__V1__Command Command;
 typedef Nodelink__V1__ReplyHeader Header;
 
 struct edit {
-    struct nl_draft *draft;  // of a dry run; or NULL
+    struct nl_draft *draft;  // scratch copy of the state for a dry run, or NULL
     struct nl_edit_report made;
-    char revision[NL_REVISION_SIZE];  // of the object that was compared; empty: there is none
+    char revision[NL_REVISION_SIZE];  // of the compared object; empty if it does not exist
     void (*read_done)(struct nl_control_op *op, Header *header);
     bool is_scan;
     nl_edit_done done;
 };
 
-static const struct nl_state *state_of(const struct nl_control_op *op) {
+static const struct nl_state *cluster_state(const struct nl_control_op *op) {
     return nl_cluster_state(op->control->server->cluster);
 }
 
-static void drop(void *kept) {
+static void free_edit(void *kept) {
     struct edit *edit = kept;
     nl_draft_free(edit->draft);
     nl_rpc_message_free((ProtobufCMessage *)edit->made.report);
     free(edit);
 }
 
-static struct edit *edit_of(struct nl_control_op *op) {
+static struct edit *get_or_create_edit(struct nl_control_op *op) {
     if (op->kept == NULL) {
         op->kept = calloc(1, sizeof(struct edit));
-        op->drop = drop;
+        op->drop = free_edit;
     }
     return op->kept;
 }
 
-static void no_memory(const struct nl_control_op *op) {
+static void fail_out_of_memory(const struct nl_control_op *op) {
     nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
 }
 
 // ---- reading -----------------------------------------------------------------
 
-static void copy_turn(struct nl_control_op *op, Header *header) {
+static void continue_state_copy(struct nl_control_op *op, Header *header) {
     struct edit *edit = op->kept;
     uint64_t end_ms = nl_clock_mono_ms() + TURN_MS;
     if (edit->draft == NULL) {
-        edit->draft = nl_draft_new(state_of(op));
+        edit->draft = nl_draft_new(cluster_state(op));
     }
     int rv = edit->draft != NULL ? 1 : NL_ENOMEM;
     while (rv > 0 && nl_clock_mono_ms() < end_ms) {
-        rv = nl_draft_copy(edit->draft, state_of(op));
+        rv = nl_draft_copy(edit->draft, cluster_state(op));
     }
     if (rv > 0) {
         op->again = true;
     } else if (rv < 0) {
-        no_memory(op);
+        fail_out_of_memory(op);
     } else {
         edit->read_done(op, header);
     }
@@ -72,13 +72,13 @@ static void copy_turn(struct nl_control_op *op, Header *header) {
 void nl_edit_read(struct nl_control_op *op, void (*read_done)(struct nl_control_op *op, Header *)) {
     op->read_done = read_done;
     if (nl_message_has(op->request, "dry_run")) {
-        struct edit *edit = edit_of(op);
+        struct edit *edit = get_or_create_edit(op);
         if (edit == NULL) {
             nl_control_op_fail(op, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
             return;
         }
         edit->read_done = read_done;
-        op->read_done = copy_turn;
+        op->read_done = continue_state_copy;
         op->is_scan = true;
     }
     nl_control_read(op, NULL);
@@ -93,7 +93,8 @@ static const char *wanted_revision(const ProtobufCMessage *request) {
     return field != NULL ? *(char *const *)nl_message_values(request, field, &n) : "";
 }
 
-// A request that changes nothing passes, so that it can be repeated after a lost reply.
+// Checks the request's `if_revision`. A request that changes nothing always passes, so that a
+// client can repeat it after a lost reply.
 static bool revision_ok(const struct nl_control_op *op, const struct edit *edit) {
     const Nodelink__V1__EditReport *report = edit->made.report;
     const char *wanted = wanted_revision(op->request);
@@ -116,14 +117,14 @@ static bool revision_ok(const struct nl_control_op *op, const struct edit *edit)
 
 bool nl_edit_compare(struct nl_control_op *op, const Command *command,
                      const char *const *new_secrets) {
-    struct edit *edit = edit_of(op);
+    struct edit *edit = get_or_create_edit(op);
     if (edit == NULL ||
-        nl_edit_report_make(state_of(op), command, new_secrets, &edit->made) != NL_OK) {
-        no_memory(op);
+        nl_edit_report_make(cluster_state(op), command, new_secrets, &edit->made) != NL_OK) {
+        fail_out_of_memory(op);
         return false;
     }
     if (edit->made.report != NULL) {
-        nl_revision(nl_state_edited(state_of(op), command), edit->revision);
+        nl_revision(nl_state_edited(cluster_state(op), command), edit->revision);
     }
     return revision_ok(op, edit);
 }
@@ -134,7 +135,7 @@ Nodelink__V1__EditReport *nl_edit_report(const struct nl_control_op *op) {
 
 // ---- writing -----------------------------------------------------------------
 
-static void written(struct nl_control_op *op, struct nl_outcome outcome, Header *header) {
+static void on_edit_written(struct nl_control_op *op, struct nl_outcome outcome, Header *header) {
     const struct edit *edit = op->kept;
     if (outcome.code != NL_OUTCOME_STALE) {
         edit->done(op, outcome, header);
@@ -153,11 +154,11 @@ static void written(struct nl_control_op *op, struct nl_outcome outcome, Header 
     }
 }
 
-static void try_on_draft(struct nl_control_op *op, Header *header, const Command *command) {
+static void apply_dry_run(struct nl_control_op *op, Header *header, const Command *command) {
     const struct edit *edit = op->kept;
     struct nl_outcome outcome = {.code = NL_OUTCOME_INVALID};
-    if (nl_draft_apply(edit->draft, state_of(op), command, &outcome) == NL_ENOMEM) {
-        no_memory(op);
+    if (nl_draft_apply(edit->draft, cluster_state(op), command, &outcome) == NL_ENOMEM) {
+        fail_out_of_memory(op);
     } else {
         edit->done(op, outcome, header);
     }
@@ -168,7 +169,7 @@ struct nl_control_op *nl_edit_begin(struct nl_control_op *op, Header *header,
     struct edit *edit = op->kept;
     edit->done = done;
     if (edit->draft != NULL) {
-        try_on_draft(op, header, command);
+        apply_dry_run(op, header, command);
         return NULL;
     }
     struct nl_control_op *write = nl_control_op_again(op);
@@ -176,8 +177,8 @@ struct nl_control_op *nl_edit_begin(struct nl_control_op *op, Header *header,
         edit->read_done = op->read_done;
         edit->is_scan = op->is_scan;
         write->kept = edit;
-        write->drop = drop;
-        write->write_done = written;
+        write->drop = free_edit;
+        write->write_done = on_edit_written;
         op->kept = NULL;
     }
     return write;

@@ -30,7 +30,7 @@ union storage {
     Schedule schedule;
 };
 
-static const void *user_after(const Nodelink__V1__User *old, char *name, char **roles,
+static const void *user_after_command(const Nodelink__V1__User *old, char *name, char **roles,
                               size_t n_roles, Nodelink__V1__User *ret) {
     nodelink__v1__user__init(ret);
     ret->name = old != NULL ? old->name : name;
@@ -39,7 +39,7 @@ static const void *user_after(const Nodelink__V1__User *old, char *name, char **
     return ret;
 }
 
-static const void *schedule_after(const struct nl_state *state, const Command *c,
+static const void *schedule_after_command(const struct nl_state *state, const Command *c,
                                   const Schedule *old, Schedule *ret) {
     if (c->body_case == BODY(SCHEDULE_CHANGE)) {
         if (old == NULL) {
@@ -63,8 +63,9 @@ static const void *schedule_after(const struct nl_state *state, const Command *c
     return ret;
 }
 
-// NULL: the command is a removal, or is about something else.
-static const void *record_after(const struct nl_state *state, const Command *c, const void *old,
+// Returns the record that the command would store, or NULL if the command removes an object or sets
+// no definition.
+static const void *record_after_command(const struct nl_state *state, const Command *c, const void *old,
                                 union storage *storage, enum nl_kind *ret_kind) {
     switch (c->body_case) {
         case BODY(GROUP_SET):
@@ -86,12 +87,12 @@ static const void *record_after(const struct nl_state *state, const Command *c, 
             if (c->user_set->restore_sso && old != NULL) {
                 return old;  // restoring never changes an existing user
             }
-            return user_after(old, c->user_set->user->name, c->user_set->user->roles,
+            return user_after_command(old, c->user_set->user->name, c->user_set->user->roles,
                               c->user_set->user->n_roles, &storage->user);
         case BODY(USER_INVITE):
             *ret_kind = NL_KIND_USER;
             return c->user_invite->n_roles > 0
-                       ? user_after(old, c->user_invite->user, c->user_invite->roles,
+                       ? user_after_command(old, c->user_invite->user, c->user_invite->roles,
                                     c->user_invite->n_roles, &storage->user)
                        : NULL;
         case BODY(GROUP_MAPPING_SET):
@@ -101,7 +102,7 @@ static const void *record_after(const struct nl_state *state, const Command *c, 
         case BODY(SCHEDULE_SET):
         case BODY(SCHEDULE_CHANGE):
             *ret_kind = NL_KIND_SCHEDULE;
-            return schedule_after(state, c, old, &storage->schedule);
+            return schedule_after_command(state, c, old, &storage->schedule);
         default:
             return NULL;
     }
@@ -109,10 +110,11 @@ static const void *record_after(const struct nl_state *state, const Command *c, 
 
 // ---- secrets -----------------------------------------------------------------
 
-// Encrypting the same values again gives other bytes, so it counts as a change.
+// Reports a change if the encrypted secrets differ. Encrypting the same values again produces
+// different bytes, so that also counts as a change.
 static int compare_secrets(Report *report, const char *field, const Spec *old, const Spec *now) {
     if (old == NULL || old->secrets == NULL || now == NULL || now->secrets == NULL) {
-        return NL_OK;  // the names show the change
+        return NL_OK;  // the list of secret names already shows the change
     }
     const ProtobufCBinaryData *a = &old->secrets->sealed, *b = &now->secrets->sealed;
     bool same = a->len == b->len && (a->len == 0 || memcmp(a->data, b->data, a->len) == 0);
@@ -134,7 +136,8 @@ static int compare_sealed(Report *report, enum nl_kind kind, const void *old, co
     return rv == NL_OK ? compare_secrets(report, "verify.secrets", a->verify, b->verify) : rv;
 }
 
-// A definition has no URL or key. Adds those that the new kind deletes to the old definition.
+// Definitions omit a target's URL and key. If the target's new kind deletes them, adds placeholders
+// to the old definition so that the report shows the deletion.
 static bool add_deleted_secrets(json_t *before, const Nodelink__V1__NotifyTargetRecord *old,
                                 const Nodelink__V1__NotifyTargetRecord *now) {
     bool url = old->target->kind != KIND(JOB) && now->target->kind == KIND(JOB);
@@ -170,7 +173,7 @@ static int add_notes(Report *report, enum nl_kind kind, const void *now) {
     return report->notes != NULL ? NL_OK : NL_ENOMEM;
 }
 
-static int compare(Report *report, enum nl_kind kind, const void *old, const void *now) {
+static int compare_definitions(Report *report, enum nl_kind kind, const void *old, const void *now) {
     json_t *before = old != NULL ? nl_definition(kind, old) : json_object();
     json_t *after = nl_definition(kind, now);
     bool ok = before != NULL && after != NULL &&
@@ -191,13 +194,13 @@ int nl_edit_report_make(const struct nl_state *state, const Command *command,
         nl_state_schedule_view(state, (const void *)old, &view);
         old = &view.record.base;
     }
-    const ProtobufCMessage *now = record_after(state, command, old, &storage, &ret->kind);
+    const ProtobufCMessage *now = record_after_command(state, command, old, &storage, &ret->kind);
     if (now == NULL) {
         return NL_OK;
     }
     ret->name = nl_definition_name(ret->kind, now);
     ret->report = (void *)nl_message_new(&nodelink__v1__edit_report__descriptor);
-    int rv = ret->report != NULL ? compare(ret->report, ret->kind, old, now) : NL_ENOMEM;
+    int rv = ret->report != NULL ? compare_definitions(ret->report, ret->kind, old, now) : NL_ENOMEM;
     for (; rv == NL_OK && new_secrets != NULL && *new_secrets != NULL; new_secrets++) {
         rv = nl_report_add_secret(ret->report, *new_secrets);
     }

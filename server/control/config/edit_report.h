@@ -1,4 +1,5 @@
-// Compares the object that a command would store with the one that it replaces. Pure.
+// Compares the object that a command would store with the object that it replaces. Has no side
+// effects.
 #ifndef NODELINK_SERVER_CONTROL_CONFIG_EDIT_REPORT_H
 #define NODELINK_SERVER_CONTROL_CONFIG_EDIT_REPORT_H
 
@@ -6,12 +7,13 @@
 #include "common/json/definition.h"
 
 struct nl_edit_report {
-    Nodelink__V1__EditReport *report;  // owned, also after an error; NULL: it sets no definition
+    // Owned, even after an error. NULL if the command sets no definition.
+    Nodelink__V1__EditReport *report;
     enum nl_kind kind;
     const char *name;  // borrowed from the state or the command
 };
 
-// For `new_secrets`, see nl_edit_compare. NL_ENOMEM.
+// Builds the report for `command`. For `new_secrets`, see nl_edit_compare. May return NL_ENOMEM.
 int nl_edit_report_make(const struct nl_state *state, const Nodelink__V1__Command *command,
                         const char *const *new_secrets, struct nl_edit_report *ret);
 

@@ -11,7 +11,7 @@ enum { BYTES_MAX = 16 << 20, ERROR_SIZE = 512 };
 
 typedef Nodelink__V1__TaskSpec Spec;
 
-static struct nl_host_set *set_at(const struct nl_host_sets *sets, size_t position) {
+static struct nl_host_set *host_set_at(const struct nl_host_sets *sets, size_t position) {
     return (struct nl_host_set *)(void *)sets->sets.data + position;
 }
 
@@ -21,15 +21,16 @@ static size_t count_sets(const struct nl_host_sets *sets) {
 
 void nl_host_sets_clear(struct nl_host_sets *sets) {
     for (size_t i = 0; i < count_sets(sets); i++) {
-        free((void *)set_at(sets, i)->ids);
-        free(set_at(sets, i)->error);
+        free((void *)host_set_at(sets, i)->ids);
+        free(host_set_at(sets, i)->error);
     }
     nl_buf_close(&sets->sets);
     json_decref(sets->positions);
     *sets = (struct nl_host_sets){.index = sets->index};
 }
 
-// The hosts on which the owner may start a spec depend only on the roles that allow it somewhere.
+// Appends to the cache key the owner's roles that allow the spec on at least one host. Only those
+// roles determine the hosts on which the owner may start the spec.
 static int append_roles(struct nl_buf *key, const struct nl_state *state, const Spec *spec) {
     if (spec == NULL || nl_owner_may_start(state, spec, "", NULL)) {
         return nl_buf_printf(key, "*;");
@@ -46,8 +47,8 @@ static int append_roles(struct nl_buf *key, const struct nl_state *state, const 
     return rv == NL_OK ? nl_buf_printf(key, ";") : rv;
 }
 
-// Everything about the schedule that nl_schedule_agents reads.
-static int make_key(struct nl_buf *key, const struct nl_state *state,
+// Builds a cache key from every part of the schedule that nl_schedule_agents reads.
+static int make_cache_key(struct nl_buf *key, const struct nl_state *state,
                     const Nodelink__V1__Schedule *schedule) {
     const Spec *spec = schedule->plan->spec;
     const Nodelink__V1__JobSet *job = nl_state_job(state, spec->job);
@@ -64,7 +65,7 @@ static int make_key(struct nl_buf *key, const struct nl_state *state,
                                        job != NULL ? job->selection : "");
 }
 
-static int add_set(struct nl_host_sets *sets, const char *key, const struct nl_state *state,
+static int add_host_set(struct nl_host_sets *sets, const char *key, const struct nl_state *state,
                    const Nodelink__V1__Schedule *schedule, struct nl_host_set *ret) {
     char error[ERROR_SIZE];
     *ret = (struct nl_host_set){0};
@@ -93,13 +94,13 @@ static int add_set(struct nl_host_sets *sets, const char *key, const struct nl_s
 int nl_host_sets_get(struct nl_host_sets *sets, const struct nl_state *state,
                      const Nodelink__V1__Schedule *schedule, struct nl_host_set *ret) {
     struct nl_buf key = {0};
-    int rv = make_key(&key, state, schedule);
+    int rv = make_cache_key(&key, state, schedule);
     const json_t *known =
         rv == NL_OK ? json_object_get(sets->positions, (const char *)key.data) : NULL;
     if (known != NULL) {
-        *ret = *set_at(sets, (size_t)json_integer_value(known));
+        *ret = *host_set_at(sets, (size_t)json_integer_value(known));
     } else if (rv == NL_OK) {
-        rv = add_set(sets, (const char *)key.data, state, schedule, ret);
+        rv = add_host_set(sets, (const char *)key.data, state, schedule, ret);
     }
     nl_buf_close(&key);
     return rv;

@@ -9,24 +9,25 @@
 #include "server/jobs/host_index.h"
 
 struct nl_host_set {
-    char **ids;  // sorted by strcmp; they point into the index
+    char **ids;  // sorted by strcmp; the strings belong to the host index
     size_t n;
     char *error;  // why the schedule has no agents; or NULL
 };
 
-// For one version of the groups and roles. Starts zeroed, except for the index.
+// A cache that is valid for one version of the groups and roles. Initialize every field except
+// `index` to zero.
 struct nl_host_sets {
     const struct nl_host_index *index;
     // Private.
-    json_t *positions;   // what a set depends on -> its position in `sets`
-    struct nl_buf sets;  // of struct nl_host_set
+    json_t *positions;   // cache key -> position in `sets`
+    struct nl_buf sets;  // array of struct nl_host_set
     size_t bytes;
 };
-// Forgets all results. Call it after a change to groups or roles, and in the end.
+// Clears the cache. Call this after a change to groups or roles, and to free the cache after use.
 void nl_host_sets_clear(struct nl_host_sets *sets);
 
-// As nl_schedule_agents, for a schedule whose owner exists. *ret is valid until the next call.
-// NL_ENOMEM.
+// A cached version of nl_schedule_agents, for a schedule whose owner exists. *ret is valid until
+// the next call. May return NL_ENOMEM.
 int nl_host_sets_get(struct nl_host_sets *sets, const struct nl_state *state,
                      const Nodelink__V1__Schedule *schedule, struct nl_host_set *ret);
 

@@ -1,5 +1,5 @@
-// Compares the configuration before and after a sequence of changes, and describes what their text
-// does not show. Loop thread.
+// Compares the configuration before and after a sequence of changes, and describes the indirect
+// effects, such as hosts that a schedule gains. Loop thread.
 #ifndef NODELINK_SERVER_CONTROL_CONFIG_IMPACT_H
 #define NODELINK_SERVER_CONTROL_CONFIG_IMPACT_H
 
@@ -11,24 +11,24 @@ enum { NL_IMPACT_TEXT_SIZE = 640 };
 struct nl_impact {
     const struct nl_state *before, *after;
     struct nl_host_sets hosts_before, hosts_after;
-    // The text continues "KIND NAME ". A warning is about something that breaks or is lost.
-    // NL_ENOMEM.
+    // Receives one effect. `text` is the rest of a sentence that starts with "KIND NAME ".
+    // `warning` means that something breaks or is lost. May return NL_ENOMEM.
     int (*note)(void *user, bool warning, enum nl_kind kind, const char *name, const char *text);
     void *user;
 };
 
-// Each of these is about one object of impact->after. NL_ENOMEM.
+// Each function below reports the effects on one object of impact->after, and may return NL_ENOMEM.
 
-// The hosts that a schedule gains or loses, and whether it can still run. `changed`: the schedule
-// itself was saved, and has passed the checks for that.
+// Reports the hosts that a schedule gains or loses, and whether it can still run. `changed` means
+// that the schedule itself was saved and has passed validation.
 int nl_impact_on_schedule(struct nl_impact *impact, const Nodelink__V1__ScheduleRecord *record,
                           bool changed);
-// The hosts on which an existing job may newly run, or may no longer run.
+// Reports the hosts that an existing job gains or loses.
 int nl_impact_on_job(struct nl_impact *impact, const Nodelink__V1__JobSet *job);
-// The permissions that a user, or the members of a mapped group, gain.
+// Reports the permissions that a user, or the members of a mapped group, gain.
 int nl_impact_on_rights(const struct nl_impact *impact, const Nodelink__V1__AccessRecord *record);
 
-// The stored secrets that are deleted by the change or removal of this object. NL_ENOMEM.
+// Reports the stored secrets that changing or removing this object deletes. May return NL_ENOMEM.
 int nl_impact_on_secrets(const struct nl_impact *impact, enum nl_kind kind, const char *name);
 
 #endif

@@ -1,4 +1,4 @@
-// What changes do to the hosts of schedules and jobs, and to stored secrets.
+// Reports how configuration changes affect the hosts of schedules and jobs, and stored secrets.
 #include <stdio.h>
 #include <string.h>
 
@@ -34,7 +34,7 @@ static void add_name(struct names *names, char *name) {
     names->n++;
 }
 
-// "a1, a2, ..."
+// Formats the first few names as a sorted list, such as "a1, a2, ...".
 static const char *join_names(struct names *names, char out[NAMES_SIZE]) {
     size_t shown = names->n < NAMES_SHOWN ? names->n : NAMES_SHOWN;
     nl_selection_sort(names->first, shown);
@@ -47,8 +47,9 @@ static const char *join_names(struct names *names, char out[NAMES_SIZE]) {
     return out;
 }
 
-// Whether the sorted set contains the id. Ask in ascending order, with *at starting at 0.
-static bool contains(const struct nl_host_set *set, size_t *at, const char *id) {
+// Returns whether the sorted set contains `id`. *at is a cursor that starts at 0, so the caller
+// must look up ids in ascending order.
+static bool host_set_contains(const struct nl_host_set *set, size_t *at, const char *id) {
     while (*at < set->n && set->ids[*at] != id && strcmp(set->ids[*at], id) < 0) {
         ++*at;
     }
@@ -57,8 +58,8 @@ static bool contains(const struct nl_host_set *set, size_t *at, const char *id) 
     return found;
 }
 
-// Reports the hosts of `of` that `other` lacks.
-static int note_difference(const struct nl_impact *impact, enum nl_kind kind, const char *name,
+// Reports the hosts that are in the set `of` but not in the set `other`.
+static int report_host_difference(const struct nl_impact *impact, enum nl_kind kind, const char *name,
                            const char *verb, const struct nl_host_set *of,
                            const struct nl_host_set *other) {
     char text[NL_IMPACT_TEXT_SIZE], list[NAMES_SIZE];
@@ -68,7 +69,7 @@ static int note_difference(const struct nl_impact *impact, enum nl_kind kind, co
             names.n = of->n;
             break;
         }
-        if (!contains(other, &at, of->ids[i])) {
+        if (!host_set_contains(other, &at, of->ids[i])) {
             add_name(&names, of->ids[i]);
         }
     }
@@ -80,15 +81,15 @@ static int note_difference(const struct nl_impact *impact, enum nl_kind kind, co
     return impact->note(impact->user, false, kind, name, text);
 }
 
-static int note_hosts(const struct nl_impact *impact, enum nl_kind kind, const char *name,
+static int report_host_changes(const struct nl_impact *impact, enum nl_kind kind, const char *name,
                       const struct nl_host_set *before, const struct nl_host_set *after) {
     if (before->n == after->n &&
         (after->n == 0 || memcmp((const void *)before->ids, (const void *)after->ids,
                                  after->n * sizeof(char *)) == 0)) {
         return NL_OK;
     }
-    int rv = note_difference(impact, kind, name, "gains", after, before);
-    return rv == NL_OK ? note_difference(impact, kind, name, "loses", before, after) : rv;
+    int rv = report_host_difference(impact, kind, name, "gains", after, before);
+    return rv == NL_OK ? report_host_difference(impact, kind, name, "loses", before, after) : rv;
 }
 
 // ---- jobs --------------------------------------------------------------------
@@ -112,7 +113,7 @@ int nl_impact_on_job(struct nl_impact *impact, const Nodelink__V1__JobSet *job) 
     }
     int rv = hosts_of_job(&impact->hosts_before, impact->before, old, &before);
     rv = rv == NL_OK ? hosts_of_job(&impact->hosts_after, impact->after, job, &after) : rv;
-    return rv == NL_OK ? note_hosts(impact, NL_KIND_JOB, job->name, &before, &after) : rv;
+    return rv == NL_OK ? report_host_changes(impact, NL_KIND_JOB, job->name, &before, &after) : rv;
 }
 
 // ---- schedules ---------------------------------------------------------------
@@ -124,7 +125,7 @@ struct version {
     struct nl_host_set hosts;
 };
 
-static int read_version(struct nl_host_sets *sets, const struct nl_state *state,
+static int load_schedule_version(struct nl_host_sets *sets, const struct nl_state *state,
                         const Record *record, struct version *ret) {
     *ret = (struct version){.state = state};
     if (record == NULL || nl_schedule_is_over(record) ||
@@ -135,8 +136,9 @@ static int read_version(struct nl_host_sets *sets, const struct nl_state *state,
     return nl_host_sets_get(sets, state, ret->schedule, &ret->hosts);
 }
 
-// Applies the checks of a due time (server/jobs/runs.c). NL_EINVAL with `why`; NL_ENOMEM.
-static int check_start(const struct version *v, const struct nl_host_index *index,
+// Checks whether the schedule could start a run, as server/jobs/runs.c does when it is due. Returns
+// NL_EINVAL with the reason in `why`, or NL_ENOMEM.
+static int check_schedule_can_start(const struct version *v, const struct nl_host_index *index,
                        char why[NL_SAVED_JOB_WHY]) {
     const struct nl_who owner = nl_schedule_owner(v->schedule);
     Schedule planned = *v->schedule;
@@ -168,12 +170,12 @@ static int warn_if_stopped(const struct nl_impact *impact, const struct version 
                            const struct version *after, bool changed) {
     const struct nl_host_index *index = impact->hosts_after.index;
     char why[NL_SAVED_JOB_WHY], old_why[NL_SAVED_JOB_WHY], text[NL_IMPACT_TEXT_SIZE];
-    // Saving a schedule without hosts has its own warning.
-    int rv = changed && after->hosts.n == 0 ? NL_OK : check_start(after, index, why);
+    // Skip a changed schedule that matches no hosts, because saving it already produces a warning.
+    int rv = changed && after->hosts.n == 0 ? NL_OK : check_schedule_can_start(after, index, why);
     if (rv != NL_EINVAL) {
         return rv;
     }
-    if (!changed && (before->schedule == NULL || check_start(before, index, old_why) != NL_OK)) {
+    if (!changed && (before->schedule == NULL || check_schedule_can_start(before, index, old_why) != NL_OK)) {
         return NL_OK;
     }
     snprintf(text, sizeof text, "will not be able to run: %s", why);
@@ -198,7 +200,7 @@ static int warn_of_missing_secrets(const struct nl_impact *impact, const struct 
     for (size_t i = 0, at = 0; i < after->hosts.n && names.n <= NAMES_SHOWN; i++) {
         char *id = after->hosts.ids[i];
         const struct nl_agent *agent =
-            contains(&before->hosts, &at, id) ? NULL : nl_state_agent(after->state, id);
+            host_set_contains(&before->hosts, &at, id) ? NULL : nl_state_agent(after->state, id);
         if (agent != NULL &&
             !(can_decrypt(agent, plan->spec) && can_decrypt(agent, plan->verify))) {
             add_name(&names, id);
@@ -214,7 +216,8 @@ static int warn_of_missing_secrets(const struct nl_impact *impact, const struct 
     return impact->note(impact->user, true, NL_KIND_SCHEDULE, after->schedule->name, text);
 }
 
-// Restoring a pruned group mapping, for example, gives its members no roles until they log in.
+// Warns if the schedule's owner still lacks permission after the changes. For example, restoring a
+// pruned group mapping gives its members no roles until they log in.
 static int warn_if_still_denied(const struct nl_impact *impact, const Record *record) {
     const Spec *spec = record->schedule->plan->spec;
     char why[NL_RIGHTS_WHY], text[NL_IMPACT_TEXT_SIZE];
@@ -229,11 +232,11 @@ static int warn_if_still_denied(const struct nl_impact *impact, const Record *re
 
 int nl_impact_on_schedule(struct nl_impact *impact, const Record *record, bool changed) {
     struct version before, after;
-    int rv = read_version(&impact->hosts_before, impact->before,
+    int rv = load_schedule_version(&impact->hosts_before, impact->before,
                           nl_state_schedule(impact->before, record->name), &before);
-    rv = rv == NL_OK ? read_version(&impact->hosts_after, impact->after, record, &after) : rv;
+    rv = rv == NL_OK ? load_schedule_version(&impact->hosts_after, impact->after, record, &after) : rv;
     if (rv == NL_OK) {
-        rv = note_hosts(impact, NL_KIND_SCHEDULE, record->name, &before.hosts, &after.hosts);
+        rv = report_host_changes(impact, NL_KIND_SCHEDULE, record->name, &before.hosts, &after.hosts);
     }
     if (rv != NL_OK) {
         return rv;
@@ -249,7 +252,7 @@ int nl_impact_on_schedule(struct nl_impact *impact, const Record *record, bool c
 
 enum { SPECS = 3 };
 
-static void read_specs(const struct nl_state *state, enum nl_kind kind, const char *name,
+static void get_specs_with_secrets(const struct nl_state *state, enum nl_kind kind, const char *name,
                        const Spec *ret[SPECS]) {
     const Record *record = kind == NL_KIND_SCHEDULE ? nl_state_schedule(state, name) : NULL;
     const Nodelink__V1__JobSet *job = kind == NL_KIND_JOB ? nl_state_job(state, name) : NULL;
@@ -277,12 +280,12 @@ static bool has_secret(const Spec *spec, const char *name) {
     return false;
 }
 
-static bool has_url(const struct nl_state *state, const char *name) {
+static bool target_has_url(const struct nl_state *state, const char *name) {
     const Nodelink__V1__NotifyTargetRecord *record = nl_state_target(state, name);
     return record != NULL && record->sealed.len > 0;
 }
 
-static bool has_key(const struct nl_state *state, const char *name) {
+static bool target_has_key(const struct nl_state *state, const char *name) {
     const Nodelink__V1__NotifyTargetRecord *record = nl_state_target(state, name);
     return record != NULL && record->target->kind == NODELINK__V1__NOTIFY_TARGET__KIND__WEBHOOK;
 }
@@ -291,16 +294,16 @@ int nl_impact_on_secrets(const struct nl_impact *impact, enum nl_kind kind, cons
     char text[NL_IMPACT_TEXT_SIZE], list[NAMES_SIZE];
     const Spec *before[SPECS], *after[SPECS];
     struct names lost = {0};
-    if (kind == NL_KIND_TARGET && has_url(impact->before, name) && !has_url(impact->after, name)) {
+    if (kind == NL_KIND_TARGET && target_has_url(impact->before, name) && !target_has_url(impact->after, name)) {
         return impact->note(impact->user, true, kind, name,
                             "will lose its stored URL and key; an export does not contain them");
     }
-    if (kind == NL_KIND_TARGET && has_key(impact->before, name) && !has_key(impact->after, name)) {
+    if (kind == NL_KIND_TARGET && target_has_key(impact->before, name) && !target_has_key(impact->after, name)) {
         return impact->note(impact->user, true, kind, name,
                             "will lose its stored signing key; an export does not contain it");
     }
-    read_specs(impact->before, kind, name, before);
-    read_specs(impact->after, kind, name, after);
+    get_specs_with_secrets(impact->before, kind, name, before);
+    get_specs_with_secrets(impact->after, kind, name, after);
     for (size_t i = 0; i < SPECS && lost.n == 0; i++) {
         for (size_t k = 0; k < count_secrets(before[i]); k++) {
             if (!has_secret(after[i], before[i]->secrets->names[k])) {

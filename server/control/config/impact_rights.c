@@ -1,5 +1,5 @@
-// The permissions that users and mapped groups gain. A permission counts as gained unless one of
-// the earlier roles alone allowed everything that it allows now.
+// Reports the permissions that users and mapped groups gain. A permission counts as gained unless a
+// single earlier role already allowed everything that the permission now allows.
 #include <string.h>
 
 #include "common/base/err.h"
@@ -15,7 +15,7 @@ struct texts {
 };
 #define TEXTS(message, field) ((struct texts){(message)->field, (message)->n_##field})
 
-static bool contains(struct texts list, const char *text) {
+static bool list_contains(struct texts list, const char *text) {
     for (size_t i = 0; i < list.n; i++) {
         if (strcmp(list.items[i], text) == 0) {
             return true;
@@ -26,7 +26,7 @@ static bool contains(struct texts list, const char *text) {
 
 static bool contains_all(struct texts list, struct texts wanted) {
     for (size_t i = 0; i < wanted.n; i++) {
-        if (!contains(list, wanted.items[i])) {
+        if (!list_contains(list, wanted.items[i])) {
             return false;
         }
     }
@@ -36,11 +36,12 @@ static bool contains_all(struct texts list, struct texts wanted) {
 // ---- comparing roles ---------------------------------------------------------
 
 static bool is_admin(const Role *role) {
-    return contains(TEXTS(role, verbs), "admin");
+    return list_contains(TEXTS(role, verbs), "admin");
 }
 
-// Most permissions include `view`, so the rule of the state machine decides.
-static bool grants(const Role *role, const char *verb) {
+// Returns whether the role grants the permission. Most permissions imply `view`, so this asks the
+// state machine instead of searching the role's list.
+static bool role_grants(const Role *role, const char *verb) {
     static const Nodelink__V1__TaskSpec NOBODYS = NODELINK__V1__TASK_SPEC__INIT;
     const struct nl_wish wish = {.verb = verb, .about = &NOBODYS};
     return nl_role_lacks(NULL, role, &wish) == NL_LACK_NOTHING;  // no agent, so no state is read
@@ -58,44 +59,44 @@ static bool covers_commands(const Role *old, const Role *role) {
 
 static bool covers_targets(const Role *old, const Role *role) {
     const struct texts allowed = TEXTS(old, forward_targets);
-    if (is_admin(old) || contains(allowed, "*")) {
+    if (is_admin(old) || list_contains(allowed, "*")) {
         return true;
     }
     if (role->n_forward_targets == 0) {
-        return !is_admin(role) && (allowed.n == 0 || contains(allowed, "loopback"));
+        return !is_admin(role) && (allowed.n == 0 || list_contains(allowed, "loopback"));
     }
     return contains_all(allowed, TEXTS(role, forward_targets));
 }
 
 static bool covers_host_users(const Role *old, const Role *role) {
-    return is_admin(old) || contains(TEXTS(old, host_users), "*") ||
+    return is_admin(old) || list_contains(TEXTS(old, host_users), "*") ||
            (!is_admin(role) && contains_all(TEXTS(old, host_users), TEXTS(role, host_users)));
 }
 
-static bool covers(const Role *old, const Role *role, const char *verb) {
+static bool covers_permission(const Role *old, const Role *role, const char *verb) {
     static char *const WITHOUT_HOST_USER[] = {(char *)"view", (char *)"output", (char *)"cancel"};
     const struct texts without = {WITHOUT_HOST_USER, sizeof WITHOUT_HOST_USER / sizeof(char *)};
-    return grants(old, verb) &&
+    return role_grants(old, verb) &&
            nl_labels_match(role->labels, role->n_labels, old->labels, old->n_labels) &&
-           (contains(without, verb) || covers_host_users(old, role)) &&
+           (list_contains(without, verb) || covers_host_users(old, role)) &&
            (strcmp(verb, "run") != 0 || covers_commands(old, role)) &&
            (strcmp(verb, "forward") != 0 || covers_targets(old, role));
 }
 
-static bool is_gained(const struct nl_state *before, struct texts old_roles, const Role *role,
+static bool is_permission_gained(const struct nl_state *before, struct texts old_roles, const Role *role,
                       const char *verb) {
     for (size_t i = 0; i < old_roles.n; i++) {
         const Role *old = nl_state_role(before, old_roles.items[i]);
-        if (old != NULL && covers(old, role, verb)) {
+        if (old != NULL && covers_permission(old, role, verb)) {
             return false;
         }
     }
-    return grants(role, verb);
+    return role_grants(role, verb);
 }
 
 // ---- describing them ---------------------------------------------------------
 
-static void append(char text[NL_IMPACT_TEXT_SIZE], const char *first, const char *second) {
+static void append_two_strings(char text[NL_IMPACT_TEXT_SIZE], const char *first, const char *second) {
     nl_text_append(text, NL_IMPACT_TEXT_SIZE, first);
     nl_text_append(text, NL_IMPACT_TEXT_SIZE, second);
 }
@@ -103,28 +104,28 @@ static void append(char text[NL_IMPACT_TEXT_SIZE], const char *first, const char
 static void append_list(char text[NL_IMPACT_TEXT_SIZE], const char *title, struct texts list,
                         const char *separator) {
     for (size_t i = 0; i < list.n; i++) {
-        append(text, i == 0 ? title : separator, list.items[i]);
+        append_two_strings(text, i == 0 ? title : separator, list.items[i]);
     }
 }
 
 static void append_scope(char text[NL_IMPACT_TEXT_SIZE], const Role *role) {
-    append(text, role->n_labels == 0 ? " on all hosts" : " on hosts with ", "");
+    append_two_strings(text, role->n_labels == 0 ? " on all hosts" : " on hosts with ", "");
     for (size_t i = 0; i < role->n_labels; i++) {
-        append(text, i > 0 ? "," : "", role->labels[i]->key);
-        append(text, "=", role->labels[i]->value);
+        append_two_strings(text, i > 0 ? "," : "", role->labels[i]->key);
+        append_two_strings(text, "=", role->labels[i]->value);
     }
-    append(text, " (role ", role->name);
-    if (role->n_jobs + role->n_argv == 0 && grants(role, "run")) {
-        append(text, "; any command", "");
+    append_two_strings(text, " (role ", role->name);
+    if (role->n_jobs + role->n_argv == 0 && role_grants(role, "run")) {
+        append_two_strings(text, "; any command", "");
     }
     append_list(text, "; jobs ", TEXTS(role, jobs), ", ");
     append_list(text, "; command ", TEXTS(role, argv), " ");
     append_list(text, "; also as ", TEXTS(role, host_users), ", ");
     append_list(text, "; forwards to ", TEXTS(role, forward_targets), ", ");
-    append(text, ")", "");
+    append_two_strings(text, ")", "");
 }
 
-static struct texts roles_of(const Nodelink__V1__AccessRecord *record) {
+static struct texts roles_of_record(const Nodelink__V1__AccessRecord *record) {
     if (record == NULL) {
         return (struct texts){0};
     }
@@ -134,16 +135,16 @@ static struct texts roles_of(const Nodelink__V1__AccessRecord *record) {
 int nl_impact_on_rights(const struct nl_impact *impact, const Nodelink__V1__AccessRecord *record) {
     bool is_user = record->user != NULL;
     const char *name = nl_access_name(record);
-    const struct texts roles = roles_of(record);
-    const struct texts old_roles = roles_of(
+    const struct texts roles = roles_of_record(record);
+    const struct texts old_roles = roles_of_record(
         nl_state_access(impact->before, is_user ? NL_ACCESS_USER : NL_ACCESS_MAPPING, name));
     int rv = NL_OK;
     for (size_t i = 0; rv == NL_OK && i < roles.n; i++) {
         const Role *role = nl_state_role(impact->after, roles.items[i]);
         char text[NL_IMPACT_TEXT_SIZE] = "";
         for (size_t k = 0; role != NULL && nl_role_verb(k) != NULL; k++) {
-            if (is_gained(impact->before, old_roles, role, nl_role_verb(k))) {
-                append(text, text[0] == '\0' ? "gains " : ", ", nl_role_verb(k));
+            if (is_permission_gained(impact->before, old_roles, role, nl_role_verb(k))) {
+                append_two_strings(text, text[0] == '\0' ? "gains " : ", ", nl_role_verb(k));
             }
         }
         if (role != NULL && text[0] != '\0') {

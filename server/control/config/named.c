@@ -1,7 +1,7 @@
 // ControlService: saved jobs and groups of agents.
 //
-// Who administers the cluster sets them. Groups are shown to everybody who uses the cluster; a job
-// to who may run it, or may see everything; others hear what their roles lack.
+// Administrators set both. Every user can see groups. A job is visible to users who may run it or
+// may view everything. Other users are told which permission they lack.
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -21,11 +21,11 @@ enum { TURN_MS = 5 };
 typedef Nodelink__V1__JobSet Job;
 typedef Nodelink__V1__GroupSet Group;
 
-static const struct nl_state *state_of(const struct nl_control_op *op) {
+static const struct nl_state *cluster_state(const struct nl_control_op *op) {
     return nl_cluster_state(op->control->server->cluster);
 }
 
-static void propose(struct nl_control_op *op, struct nl_prepared *prepared, const char *what) {
+static void propose_if_supported(struct nl_control_op *op, struct nl_prepared *prepared, const char *what) {
     if (nl_control_all_know(op, NL_STATE_RULES_HOSTS, what)) {
         nl_edit_write(op, prepared->command);
     }
@@ -33,7 +33,7 @@ static void propose(struct nl_control_op *op, struct nl_prepared *prepared, cons
 
 // ---- set: jobs ---------------------------------------------------------------
 
-static void job_done(struct nl_control_op *op, struct nl_outcome outcome,
+static void on_job_written(struct nl_control_op *op, struct nl_outcome outcome,
                      Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__SetJobRequest *request = (const void *)op->request;
     Nodelink__V1__SetJobReply reply = NODELINK__V1__SET_JOB_REPLY__INIT;
@@ -48,22 +48,22 @@ static void job_done(struct nl_control_op *op, struct nl_outcome outcome,
     nl_rpc_call_reply(op->call, &reply.base);
 }
 
-// Its agents may be groups, so this node has to be up to date.
-static void set_job_now(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+// Runs after this node has caught up, because the job's selector may refer to groups.
+static void prepare_and_set_job(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__SetJobRequest *request = (const void *)op->request;
     struct nl_prepared prepared = {0};
     struct nl_control_op *write = NULL;
-    if (!nl_prepare_job(state_of(op), &op->who, request, &prepared)) {
+    if (!nl_prepare_job(cluster_state(op), &op->who, request, &prepared)) {
         nl_problem_fail(op, &prepared.problem);
     } else if (nl_edit_compare(op, prepared.command, NULL)) {
-        write = nl_edit_begin(op, header, prepared.command, job_done);
+        write = nl_edit_begin(op, header, prepared.command, on_job_written);
     }
     if (write != NULL) {
         nl_control_op_name(write, "job %s", request->job->name);
         const Nodelink__V1__RunPlan *rules = prepared.command->job_set->rollout;
         if (rules == NULL || nl_control_all_know(write, nl_job_rules_version(rules),
                                                  "rollout rules in saved jobs")) {
-            propose(write, &prepared, "saved jobs");
+            propose_if_supported(write, &prepared, "saved jobs");
         }
     }
     nl_prepared_close(&prepared);
@@ -73,13 +73,13 @@ void nl_control_set_job(struct nl_rpc_call *call, void *user, ProtobufCMessage *
     struct nl_control_op *op = nl_control_op_new(user, call, message);
     if (op != NULL) {
         nl_auth_caller(user, call, &op->who);
-        nl_edit_read(op, set_job_now);
+        nl_edit_read(op, prepare_and_set_job);
     }
 }
 
 // ---- set: groups -------------------------------------------------------------
 
-static void group_done(struct nl_control_op *op, struct nl_outcome outcome,
+static void on_group_written(struct nl_control_op *op, struct nl_outcome outcome,
                        Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__SetGroupRequest *request = (const void *)op->request;
     Nodelink__V1__SetGroupReply reply = NODELINK__V1__SET_GROUP_REPLY__INIT;
@@ -94,18 +94,18 @@ static void group_done(struct nl_control_op *op, struct nl_outcome outcome,
     nl_rpc_call_reply(op->call, &reply.base);
 }
 
-static void set_group_now(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+static void prepare_and_set_group(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__SetGroupRequest *request = (const void *)op->request;
     struct nl_prepared prepared = {0};
     struct nl_control_op *write = NULL;
     if (!nl_prepare_group(&op->who, request, &prepared)) {
         nl_problem_fail(op, &prepared.problem);
     } else if (nl_edit_compare(op, prepared.command, NULL)) {
-        write = nl_edit_begin(op, header, prepared.command, group_done);
+        write = nl_edit_begin(op, header, prepared.command, on_group_written);
     }
     if (write != NULL) {
         nl_control_op_name(write, "group %s", request->group->name);
-        propose(write, &prepared, "groups");
+        propose_if_supported(write, &prepared, "groups");
     }
     nl_prepared_close(&prepared);
 }
@@ -114,15 +114,16 @@ void nl_control_set_group(struct nl_rpc_call *call, void *user, ProtobufCMessage
     struct nl_control_op *op = nl_control_op_new(user, call, message);
     if (op != NULL) {
         nl_auth_caller(user, call, &op->who);
-        nl_edit_read(op, set_group_now);
+        nl_edit_read(op, prepare_and_set_group);
     }
 }
 
 // ---- list --------------------------------------------------------------------
 
-// The reply for a user who is limited to some hosts takes several turns of the loop.
+// Progress of a job listing for a user who is limited to some hosts. Building such a reply takes
+// several event loop iterations.
 struct listing {
-    struct nl_host_index *index;  // of the user's hosts
+    struct nl_host_index *index;  // the hosts that the user can access
     bool indexed;
     char last[NL_STATE_ACCESS_NAME_MAX + 1];  // the job that was checked last
     // Copies, because a job may be replaced between two turns.
@@ -130,7 +131,7 @@ struct listing {
     size_t n;
 };
 
-static void drop_listing(void *kept) {
+static void free_listing(void *kept) {
     struct listing *listing = kept;
     for (size_t i = 0; i < listing->n; i++) {
         nl_rpc_message_free(&listing->jobs[i]->base);
@@ -139,31 +140,32 @@ static void drop_listing(void *kept) {
     free(listing);
 }
 
-static bool shows(const struct nl_control_op *op, const Job *job, const struct nl_host_index *index,
+static bool is_job_visible(const struct nl_control_op *op, const Job *job, const struct nl_host_index *index,
                   char why[NL_ACCESS_WHY]) {
     Nodelink__V1__TaskSpec spec = *job->spec;
     const struct nl_wish sees = {.verb = "view", .agent = "", .about = &spec};
     const struct nl_wish runs = {.verb = "run", .spec = &spec};
     spec.job = job->name;
     spec.submitted_by = (char *)protobuf_c_empty_string;  // no user owns a job
-    return nl_access_allows(state_of(op), &op->who, &sees, NULL, NULL) ||
-           (nl_access_allows(state_of(op), &op->who, &runs, NULL, why) &&
-            !nl_job_is_hidden(state_of(op), &op->who, job, index, why));
+    return nl_access_allows(cluster_state(op), &op->who, &sees, NULL, NULL) ||
+           (nl_access_allows(cluster_state(op), &op->who, &runs, NULL, why) &&
+            !nl_job_is_hidden(cluster_state(op), &op->who, job, index, why));
 }
 
-// 1: there is more to do; 0: the list is complete; NL_ENOMEM.
+// Performs one step of the listing. Returns 1 if there is more to do, 0 if the list is complete, or
+// NL_ENOMEM.
 static int list_next_job(const struct nl_control_op *op, struct listing *listing) {
     if (!listing->indexed) {
-        int rv = nl_host_index_fill(listing->index, state_of(op), &op->who);
+        int rv = nl_host_index_fill(listing->index, cluster_state(op), &op->who);
         listing->indexed = rv == 0;
         return rv < 0 ? rv : 1;
     }
-    const Job *job = nl_state_job_next(state_of(op), listing->last);
+    const Job *job = nl_state_job_next(cluster_state(op), listing->last);
     if (job == NULL || listing->n == NL_STATE_NAMED_MAX) {
         return 0;
     }
     snprintf(listing->last, sizeof listing->last, "%s", job->name);
-    if (shows(op, job, listing->index, NULL)) {
+    if (is_job_visible(op, job, listing->index, NULL)) {
         listing->jobs[listing->n] = (void *)nl_message_clone(&job->base);
         if (listing->jobs[listing->n] == NULL) {
             return NL_ENOMEM;
@@ -173,13 +175,13 @@ static int list_next_job(const struct nl_control_op *op, struct listing *listing
     return 1;
 }
 
-static void list_own_jobs(struct nl_control_op *op, Nodelink__V1__ListJobsReply *reply) {
+static void list_visible_jobs(struct nl_control_op *op, Nodelink__V1__ListJobsReply *reply) {
     uint64_t end_ms = nl_clock_mono_ms() + TURN_MS;
     struct listing *listing = op->kept;
     if (listing == NULL && (listing = calloc(1, sizeof *listing)) != NULL) {
         listing->index = nl_host_index_new();
         op->kept = listing;
-        op->drop = drop_listing;
+        op->drop = free_listing;
     }
     int rv = listing != NULL && listing->index != NULL ? 1 : NL_ENOMEM;
     while (rv > 0 && nl_clock_mono_ms() < end_ms) {
@@ -196,7 +198,7 @@ static void list_own_jobs(struct nl_control_op *op, Nodelink__V1__ListJobsReply 
     }
 }
 
-static void jobs_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+static void reply_job_list(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     static const Nodelink__V1__TaskSpec NOBODYS = NODELINK__V1__TASK_SPEC__INIT;
     const struct nl_wish sees_all = {.verb = "view", .agent = "", .about = &NOBODYS};
     const Nodelink__V1__ListJobsRequest *request = (const void *)op->request;
@@ -206,13 +208,13 @@ static void jobs_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *heade
     reply.header = header;
     nl_auth_caller(op->control->server, op->call, &op->who);
     if (request->name[0] == '\0' &&
-        !nl_access_allows(state_of(op), &op->who, &sees_all, NULL, NULL)) {
-        list_own_jobs(op, &reply);
+        !nl_access_allows(cluster_state(op), &op->who, &sees_all, NULL, NULL)) {
+        list_visible_jobs(op, &reply);
         return;
     }
-    while ((job = nl_state_job_next(state_of(op), job != NULL ? job->name : NULL)) != NULL) {
+    while ((job = nl_state_job_next(cluster_state(op), job != NULL ? job->name : NULL)) != NULL) {
         bool wanted = request->name[0] == '\0' || strcmp(request->name, job->name) == 0;
-        if (wanted && shows(op, job, NULL, why)) {
+        if (wanted && is_job_visible(op, job, NULL, why)) {
             list[reply.n_jobs++] = job;
         }
     }
@@ -230,17 +232,17 @@ void nl_control_list_jobs(struct nl_rpc_call *call, void *user, ProtobufCMessage
     const Nodelink__V1__ListJobsRequest *request = (const void *)message;
     struct nl_control_op *op = nl_control_op_new(user, call, message);
     if (op != NULL) {
-        op->read_done = jobs_done;
+        op->read_done = reply_job_list;
         op->is_scan = true;
         nl_control_read(op, request->read);
     }
 }
 
-static void groups_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+static void reply_group_list(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__ListGroupsRequest *request = (const void *)op->request;
     const Group *list[NL_STATE_NAMED_MAX], *group = NULL;
     Nodelink__V1__ListGroupsReply reply = NODELINK__V1__LIST_GROUPS_REPLY__INIT;
-    while ((group = nl_state_group_next(state_of(op), group != NULL ? group->name : NULL)) !=
+    while ((group = nl_state_group_next(cluster_state(op), group != NULL ? group->name : NULL)) !=
            NULL) {
         if (request->name[0] == '\0' || strcmp(request->name, group->name) == 0) {
             list[reply.n_groups++] = group;
@@ -259,7 +261,7 @@ void nl_control_list_groups(struct nl_rpc_call *call, void *user, ProtobufCMessa
     const Nodelink__V1__ListGroupsRequest *request = (const void *)message;
     struct nl_control_op *op = nl_control_op_new(user, call, message);
     if (op != NULL) {
-        op->read_done = groups_done;
+        op->read_done = reply_group_list;
         op->is_scan = true;
         nl_control_read(op, request->read);
     }

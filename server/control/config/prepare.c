@@ -1,4 +1,4 @@
-// What all kinds share, and groups and saved jobs.
+// Prepares the commands that set groups and saved jobs, and provides helpers for all object kinds.
 #include "server/control/config/prepare.h"
 
 #include <stdarg.h>
@@ -29,7 +29,7 @@ bool nl_problem_set(struct nl_problem *problem, enum nl_rpc_code code, const cha
     va_start(args, fmt);
     vsnprintf(problem->text, sizeof problem->text, fmt, args);
     va_end(args);
-    nl_text_utf8_mend(problem->text);  // where it was cut
+    nl_text_utf8_mend(problem->text);  // truncation may have split a character
     return false;
 }
 
@@ -81,7 +81,7 @@ bool nl_is_admin(const struct nl_state *state, const struct nl_who *who, const c
 
 // ---- secrets and uploaded scripts --------------------------------------------
 
-static bool same_texts(char *const *a, size_t n_a, char *const *b, size_t n_b) {
+static bool string_lists_equal(char *const *a, size_t n_a, char *const *b, size_t n_b) {
     size_t same = 0;
     while (n_a == n_b && same < n_a && strcmp(a[same], b[same]) == 0) {
         same++;
@@ -89,11 +89,12 @@ static bool same_texts(char *const *a, size_t n_a, char *const *b, size_t n_b) {
     return n_a == n_b && same == n_a;
 }
 
-// Secrets are sealed for one command (common/tls/seal.h).
+// Returns whether two specs run the same command. This matters because secrets are encrypted for
+// one specific command (common/tls/seal.h).
 static bool same_command(const Spec *a, const Spec *b) {
-    return same_texts(a->argv, a->n_argv, b->argv, b->n_argv) &&
+    return string_lists_equal(a->argv, a->n_argv, b->argv, b->n_argv) &&
            (a->n_argv > 0 || strcmp(a->cmd, b->cmd) == 0) &&
-           same_texts(a->env, a->n_env, b->env, b->n_env) &&
+           string_lists_equal(a->env, a->n_env, b->env, b->n_env) &&
            strcmp(a->working_dir, b->working_dir) == 0 && strcmp(a->as_user, b->as_user) == 0 &&
            a->input == b->input;
 }
@@ -101,7 +102,7 @@ static bool same_command(const Spec *a, const Spec *b) {
 bool nl_spec_keep_hidden(Spec *spec, const Spec *old, struct nl_problem *problem) {
     if (spec->input && spec->upload[0] == '\0' && spec->builtin[0] == '\0' && spec->n_argv > 0) {
         if (old == NULL || old->upload[0] == '\0' ||
-            !same_texts(spec->argv, spec->n_argv, old->argv, old->n_argv)) {
+            !string_lists_equal(spec->argv, spec->n_argv, old->argv, old->n_argv)) {
             return nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, "spec",
                                   "a run cannot have a terminal or standard input, and the cluster "
                                   "has no uploaded script for this command; upload a script of "
@@ -131,15 +132,16 @@ bool nl_spec_keep_hidden(Spec *spec, const Spec *old, struct nl_problem *problem
 
 // ---- groups and saved jobs ---------------------------------------------------
 
-static bool name_ok(const char *name, struct nl_problem *problem) {
+static bool validate_name(const char *name, struct nl_problem *problem) {
     return (nl_text_id_ok(name) && strlen(name) <= NL_STATE_ACCESS_NAME_MAX) ||
            nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, "name",
                           "'%.64s': a name must have 1 to 64 characters from A-Z a-z 0-9 . _ : -",
                           name);
 }
 
-// Without a state, the selector is that of a group. An empty one is valid.
-static bool selection_ok(const struct nl_state *state, const char *text,
+// Validates a selector. A NULL `state` means that the selector defines a group. An empty selector
+// is valid.
+static bool validate_selector(const struct nl_state *state, const char *text,
                          struct nl_problem *problem) {
     struct nl_selector *selector = NULL;
     char error[NL_SAVED_JOB_WHY];
@@ -161,11 +163,11 @@ bool nl_prepare_group(const struct nl_who *who, const Nodelink__V1__SetGroupRequ
     group.set_by = nl_message_text(who->user);
     command.body_case = NODELINK__V1__COMMAND__BODY_GROUP_SET;
     command.group_set = &group;
-    return selection_ok(NULL, group.selection, &ret->problem) &&
-           name_ok(group.name, &ret->problem) && nl_prepared_set(ret, NULL, &command);
+    return validate_selector(NULL, group.selection, &ret->problem) &&
+           validate_name(group.name, &ret->problem) && nl_prepared_set(ret, NULL, &command);
 }
 
-static bool job_ok(const Nodelink__V1__JobSet *job, struct nl_problem *problem) {
+static bool validate_job(const Nodelink__V1__JobSet *job, struct nl_problem *problem) {
     const Spec *spec = job->spec;
     const char *text = nl_submit_spec_problem(spec);
     char why[NL_SAVED_JOB_WHY];
@@ -187,11 +189,11 @@ static bool job_ok(const Nodelink__V1__JobSet *job, struct nl_problem *problem) 
            nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, "parameters", "%s", why);
 }
 
-static bool is_plain(const Spec *check) {
+static bool is_plain_health_check(const Spec *check) {
     return check->job[0] == '\0' && !check->input && check->secrets == NULL;
 }
 
-static bool rules_ok(const struct nl_state *state, const Nodelink__V1__JobSet *job,
+static bool validate_rollout_rules(const struct nl_state *state, const Nodelink__V1__JobSet *job,
                      struct nl_problem *problem) {
     char *anyone[] = {(char *)"agent"}, why[NL_NOTIFY_WHY];
     struct nl_plan_copy copy;
@@ -207,7 +209,7 @@ static bool rules_ok(const struct nl_state *state, const Nodelink__V1__JobSet *j
     copy.plan.n_agents = 1;
     nl_plan_complete(&copy.plan);
     const char *text =
-        is_plain(&copy.check) && is_plain(&copy.verify)
+        is_plain_health_check(&copy.check) && is_plain_health_check(&copy.verify)
             ? nl_saved_plan_problem(&copy.plan)
             : "the health checks of a job cannot be jobs, read input or have secrets";
     if (text != NULL) {
@@ -231,9 +233,9 @@ bool nl_prepare_job(const struct nl_state *state, const struct nl_who *who,
         job.spec = &spec;
         bool kept =
             spec.input || nl_spec_keep_hidden(&spec, old != NULL ? old->spec : NULL, &ret->problem);
-        if (!kept || !job_ok(&job, &ret->problem) ||
+        if (!kept || !validate_job(&job, &ret->problem) ||
             !nl_job_restrictions_ok(state, request, &ret->problem) ||
-            (job.rollout != NULL && !rules_ok(state, &job, &ret->problem))) {
+            (job.rollout != NULL && !validate_rollout_rules(state, &job, &ret->problem))) {
             return false;
         }
     }
@@ -241,7 +243,7 @@ bool nl_prepare_job(const struct nl_state *state, const struct nl_who *who,
     job.set_by = nl_message_text(who->user);
     command.body_case = NODELINK__V1__COMMAND__BODY_JOB_SET;
     command.job_set = &job;
-    return name_ok(job.name, &ret->problem) && selection_ok(state, job.selection, &ret->problem) &&
+    return validate_name(job.name, &ret->problem) && validate_selector(state, job.selection, &ret->problem) &&
            nl_prepared_set(ret, state, &command);
 }
 

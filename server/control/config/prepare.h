@@ -1,6 +1,7 @@
-// Turns a request that changes the configuration into a command for the log, and explains the
-// command's outcome. The handlers of these requests use it with the node's state, and
-// ListChangeProblems with a draft, so both refuse the same requests with the same messages.
+// Turns a request that changes the configuration into a Raft log command, and explains the
+// command's outcome. The request handlers use this code with the node's state, and
+// ListChangeProblems uses it with a scratch copy, so both refuse the same requests with the same
+// messages.
 #ifndef NODELINK_SERVER_CONTROL_CONFIG_PREPARE_H
 #define NODELINK_SERVER_CONTROL_CONFIG_PREPARE_H
 
@@ -9,39 +10,40 @@
 
 struct nl_problem {
     enum nl_rpc_code code;
-    const char *field;  // of the object's JSON form; or NULL
+    const char *field;  // the offending field in the object's JSON form, or NULL
     char text[1024];
-    // For the audit log, if a permission is missing.
+    // If a permission is missing, these fields describe it for the audit log.
     const char *verb;
     char agent[NL_STATE_ID_MAX + 1], as_user[257];
 };
-// Returns false.
+// Fills in `problem` and always returns false, so that a failed check can return the result.
 bool nl_problem_set(struct nl_problem *problem, enum nl_rpc_code code, const char *field,
                     const char *fmt, ...) __attribute__((format(printf, 4, 5)));
 bool nl_problem_no_memory(struct nl_problem *problem);  // returns false
 // Records a missing permission in the audit log and the metrics.
 void nl_problem_note(const struct nl_control_op *op, const struct nl_problem *problem);
-// The same, and ends the call. The operation stays.
+// Calls nl_problem_note and fails the call with the problem. Does not end the operation.
 void nl_problem_fail(const struct nl_control_op *op, const struct nl_problem *problem);
 
-// Starts zeroed, and is closed in every case.
+// The result of preparing a request. Initialize it to zero, and always call nl_prepared_close.
 struct nl_prepared {
     Nodelink__V1__Command *command;  // owned; NULL: there is nothing to change
     struct nl_problem problem;
-    // For schedules.
-    char role[NL_STATE_ACCESS_NAME_MAX + 1];  // the caller's, that allows the change
+    // The remaining fields are used only for schedules.
+    char role[NL_STATE_ACCESS_NAME_MAX + 1];  // the caller's role that allows the change
     bool no_agents;
-    bool is_over;                    // its only time has passed
+    bool is_over;                    // a one-time schedule whose time has passed
     struct nl_host_sets *host_sets;  // input: set if the change is one of a sequence
     Nodelink__V1__RunPlan *preview;  // owned; for a dry run, the plan of a run that starts now
 };
 void nl_prepared_close(struct nl_prepared *prepared);
-// Stores a copy of the command. With a state, its specs are stamped (stamp.h).
+// Stores a copy of the command. If `state` is not NULL, also fills in the spec fields that the node
+// controls (stamp.h).
 bool nl_prepared_set(struct nl_prepared *prepared, const struct nl_state *state,
                      const Nodelink__V1__Command *command);
 
-// These return false with ret->problem. Only those for schedules check permissions: the others are
-// for administrators.
+// On failure, these functions return false and set ret->problem. Only the schedule functions check
+// permissions, because only administrators can make the other requests.
 bool nl_prepare_group(const struct nl_who *who, const Nodelink__V1__SetGroupRequest *request,
                       struct nl_prepared *ret);
 bool nl_prepare_job(const struct nl_state *state, const struct nl_who *who,
@@ -55,7 +57,7 @@ bool nl_prepare_target_removal(char *name, struct nl_prepared *ret);
 bool nl_prepare_schedule(const struct nl_state *state, const struct nl_who *who, uint64_t now_ms,
                          const Nodelink__V1__SetScheduleRequest *request, struct nl_prepared *ret);
 
-// Whether the outcome of the command is a success.
+// These functions return whether the command's outcome is a success. If not, they set *problem.
 bool nl_named_accepted(const char *kind, const char *name, struct nl_outcome outcome,
                        struct nl_problem *problem);
 bool nl_access_accepted(const Nodelink__V1__ChangeAccessRequest *request, struct nl_outcome outcome,
@@ -66,17 +68,18 @@ bool nl_schedule_accepted(const char *name, struct nl_outcome outcome, struct nl
 
 bool nl_is_admin(const struct nl_state *state, const struct nl_who *who, const char **ret_role);
 
-// A definition names its secrets and its uploaded script, but does not contain them. Takes them
-// from `old` (or NULL) into `spec`, which then borrows from it.
+// A definition names its secrets and its uploaded script, but does not contain them. This function
+// fills them into `spec` from `old`, which may be NULL. `spec` then borrows from `old`.
 bool nl_spec_keep_hidden(Nodelink__V1__TaskSpec *spec, const Nodelink__V1__TaskSpec *old,
                          struct nl_problem *problem);
 
-// The schedule, if `who` may pause and remove it; otherwise NULL.
+// Returns the schedule if `who` may pause and remove it. Otherwise sets *problem and returns NULL.
 const Nodelink__V1__ScheduleRecord *nl_schedule_to_change(const struct nl_state *state,
                                                           const struct nl_who *who,
                                                           const char *name,
                                                           struct nl_problem *problem);
-// Its next times from `first_ms` on (0: after `now_ms`). Unused places are 0. false: there is none.
+// nl_schedule_list_times lists the schedule's next due times, starting with `first_ms`, or after
+// `now_ms` if `first_ms` is 0. Unused entries are 0. It returns false if the schedule is never due.
 enum { NL_SCHEDULE_TIMES = 5 };
 bool nl_schedule_list_times(const Nodelink__V1__ScheduleRecord *record, uint64_t now_ms,
                             uint64_t first_ms, uint64_t ret[NL_SCHEDULE_TIMES],

@@ -1,4 +1,4 @@
-// Validates a schedule, decides whose it is, and checks the permissions of the caller and the
+// Validates a schedule, determines its owner, and checks the permissions of the caller and the
 // owner.
 #include <stdio.h>
 #include <stdlib.h>
@@ -35,7 +35,7 @@ struct setting {
     const Record *old;  // or NULL
     struct nl_who owner;
     char owner_role[NL_STATE_ACCESS_NAME_MAX + 1];
-    // A shallow copy of the request's schedule, which is completed.
+    // A shallow copy of the request's schedule, in which the missing fields are filled in.
     Nodelink__V1__Schedule schedule;
     struct nl_plan_copy asked;
     struct nl_rollout rollout;
@@ -44,7 +44,7 @@ struct setting {
     struct nl_problem *problem;
 };
 
-static bool invalid(struct nl_problem *problem, const char *field, const char *text) {
+static bool set_invalid_argument(struct nl_problem *problem, const char *field, const char *text) {
     return nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, field, "%s", text);
 }
 
@@ -62,11 +62,11 @@ bool nl_schedule_list_times(const Record *record, uint64_t now_ms, uint64_t firs
     for (int i = first_ms != 0; i < NL_SCHEDULE_TIMES && (i == 0 || ret[i - 1] != 0); i++) {
         if (nl_schedule_next(record, i > 0 ? ret[i - 1] : now_ms, &ret[i], error, sizeof error) !=
             NL_OK) {
-            return invalid(problem, "cron", error);
+            return set_invalid_argument(problem, "cron", error);
         }
     }
     if (ret[0] == 0 && schedule->at_ms != 0) {
-        return invalid(problem, "at_ms", "at_ms: that time is in the past");
+        return set_invalid_argument(problem, "at_ms", "at_ms: that time is in the past");
     }
     return ret[0] != 0 || nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, "cron",
                                          "'%s' never comes", schedule->cron);
@@ -74,36 +74,36 @@ bool nl_schedule_list_times(const Record *record, uint64_t now_ms, uint64_t firs
 
 // ---- validity ----------------------------------------------------------------
 
-static bool trigger_ok(const Nodelink__V1__Schedule *s, struct nl_problem *problem) {
+static bool validate_trigger(const Nodelink__V1__Schedule *s, struct nl_problem *problem) {
     bool join = s->when == NODELINK__V1__SCHEDULE__WHEN__JOIN;
     if (!join && s->when != NODELINK__V1__SCHEDULE__WHEN__BOOT) {
-        return invalid(problem, "when", "when: unknown value; use join or boot");
+        return set_invalid_argument(problem, "when", "when: unknown value; use join or boot");
     }
     if (s->timezone[0] != '\0' || s->missed != NODELINK__V1__SCHEDULE__MISSED__ONCE ||
         (s->overlap != NODELINK__V1__SCHEDULE__OVERLAP__FORBID &&
          s->overlap != NODELINK__V1__SCHEDULE__OVERLAP__ALLOW)) {
-        return invalid(problem, "when",
+        return set_invalid_argument(problem, "when",
                        "timezone, missed and overlap do not apply with 'when', which leaves out no "
                        "host; remove them. To start one run at a time, use a lock");
     }
     if (!join && s->plan->reboot) {
-        return invalid(problem, "reboot",
+        return set_invalid_argument(problem, "reboot",
                        "a schedule that runs at boot cannot reboot the host, because it would "
                        "start itself again; use when 'join'");
     }
     return !join || s->plan->spec->secrets == NULL ||
-           invalid(problem, "when",
+           set_invalid_argument(problem, "when",
                    "a schedule that runs at join cannot have secrets, because they are encrypted "
                    "only for hosts that have already joined");
 }
 
-static bool schedule_ok(const Nodelink__V1__Schedule *s, struct nl_problem *problem) {
+static bool validate_schedule(const Nodelink__V1__Schedule *s, struct nl_problem *problem) {
     if (!nl_text_id_ok(s->name) || strlen(s->name) > NL_STATE_ACCESS_NAME_MAX) {
-        return invalid(problem, "name",
+        return set_invalid_argument(problem, "name",
                        "name must have 1 to 64 characters from A-Z a-z 0-9 . _ : -");
     }
     if (s->every_ms != 0 && (s->every_ms < EVERY_MS_MIN || s->every_ms > EVERY_MS_MAX)) {
-        return invalid(problem, "every_ms", "every_ms must be between one second and ten years");
+        return set_invalid_argument(problem, "every_ms", "every_ms must be between one second and ten years");
     }
     const char *text =
         (s->cron[0] != '\0') + (s->every_ms != 0) + (s->at_ms != 0) + nl_schedule_is_trigger(s) != 1
@@ -114,13 +114,13 @@ static bool schedule_ok(const Nodelink__V1__Schedule *s, struct nl_problem *prob
         : s->plan->n_agents > 0        ? "plan.agents cannot be set in a schedule; use selection"
                                        : nl_saved_plan_problem(s->plan);
     if (text != NULL) {
-        return invalid(problem, NULL, text);
+        return set_invalid_argument(problem, NULL, text);
     }
-    if (nl_schedule_is_trigger(s) && !trigger_ok(s, problem)) {
+    if (nl_schedule_is_trigger(s) && !validate_trigger(s, problem)) {
         return false;
     }
     if (s->plan->lock[0] != '\0' && s->overlap == NODELINK__V1__SCHEDULE__OVERLAP__REPLACE) {
-        return invalid(problem, "overlap",
+        return set_invalid_argument(problem, "overlap",
                        "overlap 'replace' cannot be combined with a lock, which the cancelled run "
                        "holds until its tasks have ended; use 'forbid'");
     }
@@ -131,7 +131,8 @@ static bool schedule_ok(const Nodelink__V1__Schedule *s, struct nl_problem *prob
                           s->timezone);
 }
 
-// A schedule takes the job as it is when a time has come, so it has nothing to add to it.
+// A schedule uses the job's definition as of each due time, so its spec must not add settings to
+// the job.
 static bool adds_nothing_to_job(const Spec *spec, struct nl_problem *problem) {
     const Spec least = nl_saved_job_asked(spec);
     return protobuf_c_message_get_packed_size(&spec->base) ==
@@ -143,7 +144,7 @@ static bool adds_nothing_to_job(const Spec *spec, struct nl_problem *problem) {
 
 // ---- permissions -------------------------------------------------------------
 
-static bool may(const struct nl_state *state, const struct nl_who *who, const char *verb,
+static bool has_schedule_permission(const struct nl_state *state, const struct nl_who *who, const char *verb,
                 const Record *record) {
     const struct nl_wish wish = {.verb = verb, .agent = "", .about = record->schedule->plan->spec};
     return nl_access_allows(state, who, &wish, NULL, NULL);
@@ -152,11 +153,11 @@ static bool may(const struct nl_state *state, const struct nl_who *who, const ch
 const Record *nl_schedule_to_change(const struct nl_state *state, const struct nl_who *who,
                                     const char *name, struct nl_problem *problem) {
     const Record *record = nl_state_schedule(state, name);
-    if (record == NULL || !may(state, who, "view", record)) {
+    if (record == NULL || !has_schedule_permission(state, who, "view", record)) {
         nl_problem_set(problem, NL_RPC_NOT_FOUND, "name", "no schedule is called %s", name);
         return NULL;
     }
-    if (!may(state, who, "cancel", record)) {
+    if (!has_schedule_permission(state, who, "cancel", record)) {
         nl_problem_set(problem, NL_RPC_PERMISSION_DENIED, "name",
                        "not allowed: schedule %s belongs to another user", name);
         return NULL;
@@ -164,8 +165,8 @@ const Record *nl_schedule_to_change(const struct nl_state *state, const struct n
     return record;
 }
 
-static bool may_replace(const struct setting *s) {
-    if (s->old != NULL && !may(s->state, s->caller, "view", s->old)) {
+static bool may_replace_schedule(const struct setting *s) {
+    if (s->old != NULL && !has_schedule_permission(s->state, s->caller, "view", s->old)) {
         return nl_problem_set(s->problem, NL_RPC_NOT_FOUND, "name",
                               "no schedule is called %s among those that you may see, but another "
                               "user has taken the name; choose another one",
@@ -175,11 +176,11 @@ static bool may_replace(const struct setting *s) {
            nl_schedule_to_change(s->state, s->caller, s->old->name, s->problem) != NULL;
 }
 
-static bool is_callers(const struct setting *s) {
+static bool is_owned_by_caller(const struct setting *s) {
     return strcmp(s->owner.user, s->caller->user) == 0;
 }
 
-static bool deny(const struct setting *s, const struct nl_wish *wish, const char *why) {
+static bool set_permission_denied(const struct setting *s, const struct nl_wish *wish, const char *why) {
     nl_problem_set(s->problem, NL_RPC_PERMISSION_DENIED, NULL, "%s", why);
     s->problem->verb = wish->verb;
     snprintf(s->problem->agent, sizeof s->problem->agent, "%s", nl_message_text(wish->agent));
@@ -188,7 +189,7 @@ static bool deny(const struct setting *s, const struct nl_wish *wish, const char
 }
 
 // Whether `who` may run all commands of the plan on `where` (NULL: on any agent; "": on all).
-static bool may_run(const struct setting *s, const struct nl_who *who,
+static bool may_run_plan(const struct setting *s, const struct nl_who *who,
                     const Nodelink__V1__RunPlan *plan, const char *where, const char **ret_role) {
     const Spec *specs[] = {plan->check, plan->verify, plan->spec};
     char why[NL_ACCESS_WHY];
@@ -201,13 +202,13 @@ static bool may_run(const struct setting *s, const struct nl_who *who,
                                      .agent = spec == plan->check ? spec->agent_id : where,
                                      .spec = spec};
         if (!nl_access_allows(s->state, who, &wish, ret_role, why)) {
-            return deny(s, &wish, why);
+            return set_permission_denied(s, &wish, why);
         }
     }
     return true;
 }
 
-// Only its own user may use a new upload.
+// Checks the plan's new uploads. Only the user who uploaded a file may use it.
 static bool may_use_uploads(const struct setting *s) {
     const Nodelink__V1__RunPlan *plan = s->request->schedule->plan;
     const Spec *specs[] = {plan->check, plan->verify, plan->spec};
@@ -218,7 +219,7 @@ static bool may_use_uploads(const struct setting *s) {
             !nl_upload_is_of(spec->upload, s->caller->user)) {
             snprintf(why, sizeof why, "not allowed: upload %s belongs to another user",
                      spec->upload);
-            return deny(s, &(struct nl_wish){.verb = nl_access_verb(spec), .spec = spec}, why);
+            return set_permission_denied(s, &(struct nl_wish){.verb = nl_access_verb(spec), .spec = spec}, why);
         }
     }
     return true;
@@ -230,13 +231,15 @@ static bool had_removed_owner(const struct setting *s) {
     return s->old != NULL && nl_owner_was_removed(s->state, s->old->schedule->plan->spec);
 }
 
-// As opposed to the user who has that name now.
+// Returns whether the request refers to the removed owner, rather than to a current user with the
+// same name.
 static bool means_removed_owner(const struct setting *s) {
     const Nodelink__V1__ScheduleOwner *asked = s->request->owner;
     return asked != NULL && asked->keep && (asked->user[0] != '\0' || had_removed_owner(s));
 }
 
-// A request that does not mention the owner takes over only the schedule of a removed user.
+// Determines the schedule's owner. If the request does not mention one, an existing schedule keeps
+// its owner, unless that user was removed. In that case the caller becomes the owner.
 static bool choose_owner(struct setting *s) {
     const Nodelink__V1__ScheduleOwner *asked = s->request->owner;
     const char *name = s->caller->user;
@@ -253,10 +256,11 @@ static bool choose_owner(struct setting *s) {
     s->owner = (struct nl_who){.kind = name[0] != '\0' ? NL_WHO_USER : NL_WHO_SETTINGS};
     snprintf(s->owner.user, sizeof s->owner.user, "%s", name);
     return strlen(name) < sizeof s->owner.user ||
-           invalid(s->problem, "owner", "owner: a user's name has at most 255 characters");
+           set_invalid_argument(s->problem, "owner", "owner: a user's name has at most 255 characters");
 }
 
-// A user who has the name of a removed owner is a new owner.
+// Returns whether the owner is unchanged. A new user with the name of a removed owner counts as a
+// different owner.
 static bool keeps_owner(const struct setting *s) {
     return s->old != NULL && had_removed_owner(s) == means_removed_owner(s) &&
            strcmp(s->old->schedule->plan->spec->submitted_by, s->owner.user) == 0;
@@ -277,34 +281,34 @@ static bool owner_exists(const struct setting *s) {
                           "owner: there is no user %s", s->owner.user);
 }
 
-static bool may_set(struct setting *s) {
+static bool may_set_schedule(struct setting *s) {
     const char *role = NULL, *own_role = NULL;
-    if (!is_callers(s) && !nl_is_admin(s->state, s->caller, &own_role)) {
+    if (!is_owned_by_caller(s) && !nl_is_admin(s->state, s->caller, &own_role)) {
         char why[NL_ACCESS_WHY];
         snprintf(why, sizeof why,
                  "not allowed: only an administrator can save a schedule that runs as %s%s; to "
                  "make it yours, set its owner to %s (--owner)",
                  s->owner.kind == NL_WHO_USER ? "user " : "the admin token", s->owner.user,
                  s->caller->user);
-        return may_replace(s) && deny(s, &(struct nl_wish){.verb = "admin"}, why);
+        return may_replace_schedule(s) && set_permission_denied(s, &(struct nl_wish){.verb = "admin"}, why);
     }
-    if (!owner_exists(s) || !may_run(s, &s->owner, &s->plan, NULL, &role) || !may_use_uploads(s)) {
+    if (!owner_exists(s) || !may_run_plan(s, &s->owner, &s->plan, NULL, &role) || !may_use_uploads(s)) {
         return false;
     }
     snprintf(s->owner_role, sizeof s->owner_role, "%s", nl_message_text(role));
     snprintf(s->ret->role, sizeof s->ret->role, "%s",
-             nl_message_text(is_callers(s) ? role : own_role));
-    return may_replace(s);
+             nl_message_text(is_owned_by_caller(s) ? role : own_role));
+    return may_replace_schedule(s);
 }
 
 // ---- a schedule whose definition stays ---------------------------------------
 
-static bool has_new_data(const Spec *spec) {
+static bool has_new_upload_or_secrets(const Spec *spec) {
     return spec != NULL &&
            (spec->upload[0] != '\0' || (spec->secrets != NULL && spec->secrets->sealed.len > 0));
 }
 
-static json_t *definition_of(Nodelink__V1__Schedule *schedule) {
+static json_t *schedule_to_json(Nodelink__V1__Schedule *schedule) {
     Record record = NODELINK__V1__SCHEDULE_RECORD__INIT;
     record.schedule = schedule;
     json_t *definition = nl_definition(NL_KIND_SCHEDULE, &record.base);
@@ -312,14 +316,14 @@ static json_t *definition_of(Nodelink__V1__Schedule *schedule) {
     return definition;
 }
 
-// Apart from the values of its secrets. A request without an owner always gets the current
-// defaults.
+// Returns whether the request matches the stored definition, ignoring the values of secrets. A
+// request without an owner never matches, so it always gets the current defaults.
 static bool has_same_definition(const struct setting *s) {
     const Nodelink__V1__RunPlan *plan = s->request->schedule->plan;
-    if (s->request->owner == NULL || !keeps_owner(s) || !may(s->state, s->caller, "view", s->old)) {
+    if (s->request->owner == NULL || !keeps_owner(s) || !has_schedule_permission(s->state, s->caller, "view", s->old)) {
         return false;
     }
-    json_t *old = definition_of(s->old->schedule), *now = definition_of(s->request->schedule);
+    json_t *old = schedule_to_json(s->old->schedule), *now = schedule_to_json(s->request->schedule);
     nl_json_plan_as_stored(now, plan, old);
     bool same = json_equal(old, now) != 0;
     json_decref(old);
@@ -327,14 +331,15 @@ static bool has_same_definition(const struct setting *s) {
     return same;
 }
 
-static bool is_same(const struct setting *s) {
+static bool is_schedule_unchanged(const struct setting *s) {
     const Nodelink__V1__RunPlan *plan = s->request->schedule->plan;
-    return !has_new_data(plan->spec) && !has_new_data(plan->check) && !has_new_data(plan->verify) &&
+    return !has_new_upload_or_secrets(plan->spec) && !has_new_upload_or_secrets(plan->check) && !has_new_upload_or_secrets(plan->verify) &&
            has_same_definition(s);
 }
 
-// A pause ends only on request. Before feature version 16, only KEEP preserves a hold.
-static Nodelink__V1__ScheduleSet__Pause pause_of(const struct setting *s) {
+// Chooses the command's pause action. A paused schedule resumes only if the request asks for that.
+// Before feature version 16, only KEEP preserves a hold.
+static Nodelink__V1__ScheduleSet__Pause choose_pause_action(const struct setting *s) {
     bool paused = s->old != NULL && s->old->paused && nl_state_is_safe(s->state);
     if (paused && (s->request->pause == PAUSE(IF_UNCHANGED) ||
                    (s->old->held && !nl_state_has_plans(s->state)))) {
@@ -343,24 +348,26 @@ static Nodelink__V1__ScheduleSet__Pause pause_of(const struct setting *s) {
     return s->request->pause;
 }
 
-// Stores a variant of the old schedule as it is, without defaults, and keeps its next time.
+// Prepares a command that stores a variant of the old schedule, without applying defaults or
+// changing the next due time.
 static bool prepare_variant(const struct setting *s, Nodelink__V1__Schedule *schedule) {
     Nodelink__V1__ScheduleSet m = NODELINK__V1__SCHEDULE_SET__INIT;
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
     m.schedule = schedule;
     m.next_ms = s->old->next_ms;
-    m.pause = pause_of(s);
+    m.pause = choose_pause_action(s);
     command.body_case = NODELINK__V1__COMMAND__BODY_SCHEDULE_SET;
     command.schedule_set = &m;
     return nl_prepared_set(s->ret, NULL, &command);
 }
 
-// Whoever resumes it, it runs with the permissions of its owner.
+// Checks that the caller may resume the schedule. The schedule runs with its owner's permissions,
+// regardless of who resumes it.
 static bool may_resume(const struct setting *s) {
     const Nodelink__V1__RunPlan *plan = s->old->schedule->plan;
     const struct nl_wish wish = {.verb = nl_access_verb(plan->spec), .about = plan->spec};
     char why[NL_RIGHTS_WHY], text[NL_ACCESS_WHY];
-    if (!nl_access_owns(s->state, s->caller, &wish) && !may_run(s, s->caller, plan, "", NULL)) {
+    if (!nl_access_owns(s->state, s->caller, &wish) && !may_run_plan(s, s->caller, plan, "", NULL)) {
         return false;
     }
     if (nl_owner_may_start(s->state, plan->spec, NULL, why) &&
@@ -368,15 +375,16 @@ static bool may_resume(const struct setting *s) {
         return true;
     }
     snprintf(text, sizeof text, "not allowed: %s; give the schedule another owner", why);
-    return deny(s, &wish, text);
+    return set_permission_denied(s, &wish, text);
 }
 
-// The hold stays. The definition decides only whether the schedule is paused after it.
-static bool prepare_held(const struct setting *s) {
-    bool pause = pause_of(s) == PAUSE(PAUSE) && !s->old->paused_after_hold;
-    bool resume = pause_of(s) == PAUSE(RESUME) && s->old->paused_after_hold;
+// Handles a schedule that is on hold after a restore or recovery. The hold remains, and the request
+// decides only whether the schedule is paused after the hold is released.
+static bool prepare_held_schedule(const struct setting *s) {
+    bool pause = choose_pause_action(s) == PAUSE(PAUSE) && !s->old->paused_after_hold;
+    bool resume = choose_pause_action(s) == PAUSE(RESUME) && s->old->paused_after_hold;
     return (!pause && !resume) ||
-           (may_replace(s) && (pause || may_resume(s)) && prepare_variant(s, s->old->schedule));
+           (may_replace_schedule(s) && (pause || may_resume(s)) && prepare_variant(s, s->old->schedule));
 }
 
 static bool prepare_pause(const struct setting *s) {
@@ -388,7 +396,7 @@ static bool prepare_pause(const struct setting *s) {
     if (!pause && !resume) {
         return true;
     }
-    if (!may_replace(s) ||
+    if (!may_replace_schedule(s) ||
         (resume &&
          (!may_resume(s) || !nl_schedule_list_times(s->old, s->now_ms, 0, times, s->problem)))) {
         return false;
@@ -408,53 +416,54 @@ static bool has_upload(const Spec *spec) {
     return spec != NULL && spec->upload[0] != '\0';
 }
 
-// The verify command has its own copy of the secrets, which must not keep the old values.
-static bool only_rotates(const struct setting *s) {
+// Returns whether the request only replaces the values of secrets. If the verify command has its
+// own copy of the secrets, the request must replace that copy too.
+static bool only_rotates_secrets(const struct setting *s) {
     const Nodelink__V1__RunPlan *plan = s->request->schedule->plan;
     if (s->request->pause != PAUSE(IF_UNCHANGED) || has_upload(plan->spec) ||
-        has_upload(plan->verify) || has_new_data(plan->check) || !has_new_data(plan->spec) ||
+        has_upload(plan->verify) || has_new_upload_or_secrets(plan->check) || !has_new_upload_or_secrets(plan->spec) ||
         !has_same_definition(s)) {
         return false;
     }
     const Spec *verify = s->old->schedule->plan->verify;
-    return (verify != NULL && verify->secrets != NULL) == has_new_data(plan->verify);
+    return (verify != NULL && verify->secrets != NULL) == has_new_upload_or_secrets(plan->verify);
 }
 
-static bool prepare_rotation(struct setting *s) {
+static bool prepare_secret_rotation(struct setting *s) {
     const Nodelink__V1__RunPlan *plan = s->request->schedule->plan;
     nl_plan_copy(s->old->schedule->plan, &s->asked);
     s->asked.spec.secrets = plan->spec->secrets;
-    if (has_new_data(plan->verify)) {
+    if (has_new_upload_or_secrets(plan->verify)) {
         s->asked.verify.secrets = plan->verify->secrets;
     }
     s->plan = s->asked.plan;
     s->schedule = *s->old->schedule;
     s->schedule.plan = &s->plan;
-    return schedule_ok(&s->schedule, s->problem) && may_set(s) && prepare_variant(s, &s->schedule);
+    return validate_schedule(&s->schedule, s->problem) && may_set_schedule(s) && prepare_variant(s, &s->schedule);
 }
 
 // ---- a new definition --------------------------------------------------------
 
-// Reports the result of nl_rollout_make.
-static bool was_made(const struct setting *s, int rv, const struct nl_rollout *rollout,
+// Converts the result of nl_rollout_make into s->problem. Returns true on success.
+static bool check_rollout_result(const struct setting *s, int rv, const struct nl_rollout *rollout,
                      const char *field) {
     if (rv == NL_EPERM) {
-        return deny(s, &(struct nl_wish){.verb = "run"}, rollout->why);
+        return set_permission_denied(s, &(struct nl_wish){.verb = "run"}, rollout->why);
     }
     if (rv == NL_EINVAL) {
-        return invalid(s->problem, field, rollout->why);
+        return set_invalid_argument(s->problem, field, rollout->why);
     }
     return rv == NL_OK || nl_problem_no_memory(s->problem);
 }
 
-static bool keep_hidden(struct setting *s, const Nodelink__V1__RunPlan *old) {
+static bool keep_secrets_and_scripts(struct setting *s, const Nodelink__V1__RunPlan *old) {
     struct nl_plan_copy *asked = &s->asked;
     bool of_job = asked->spec.job[0] != '\0';
     if (!of_job) {
         nl_plan_complete(&asked->plan);  // secrets are bound to the derived settings
     }
     if (asked->plan.verify != NULL && asked->verify.secrets == NULL &&
-        !has_new_data(&asked->spec) && old->verify != NULL && old->verify->secrets != NULL) {
+        !has_new_upload_or_secrets(&asked->spec) && old->verify != NULL && old->verify->secrets != NULL) {
         asked->verify.secrets = asked->spec.secrets;
     }
     return (of_job ? adds_nothing_to_job(&asked->spec, s->problem)
@@ -463,18 +472,19 @@ static bool keep_hidden(struct setting *s, const Nodelink__V1__RunPlan *old) {
            nl_spec_keep_hidden(&asked->verify, old->verify, s->problem);
 }
 
-// The stored schedule and its preview contain the job's command and environment.
+// Checks that the caller may see the job, because the stored schedule and its preview contain the
+// job's command and environment.
 static bool may_read_job(const struct setting *s) {
     const Nodelink__V1__JobSet *job = nl_state_job(s->state, s->request->schedule->plan->spec->job);
     const struct nl_host_index *index = s->ret->host_sets != NULL ? s->ret->host_sets->index : NULL;
     char why[NL_SAVED_JOB_WHY];
     return !nl_job_is_hidden(s->state, s->caller, job, index, why) ||
-           deny(s, &(struct nl_wish){.verb = "run"}, why);
+           set_permission_denied(s, &(struct nl_wish){.verb = "run"}, why);
 }
 
-static bool complete(struct setting *s) {
+static bool complete_schedule(struct setting *s) {
     static const Nodelink__V1__RunPlan NONE = NODELINK__V1__RUN_PLAN__INIT;
-    // Taking a schedule over does not give access to its script.
+    // A non-administrator who takes over a schedule must not gain access to its stored script.
     bool keeps = keeps_owner(s) || (s->old != NULL && nl_is_admin(s->state, s->caller, NULL));
     const Nodelink__V1__RunPlan *old = keeps ? s->old->schedule->plan : &NONE;
     s->schedule = *s->request->schedule;
@@ -484,8 +494,8 @@ static bool complete(struct setting *s) {
         s->asked.plan.what = same ? old->what : s->schedule.selection;
     }
     const struct nl_rollout_request request = {.plan = &s->asked.plan, .who = &s->owner};
-    if (!may_read_job(s) || !keep_hidden(s, old) ||
-        !was_made(s, nl_rollout_make(s->state, &request, &s->rollout), &s->rollout, "spec")) {
+    if (!may_read_job(s) || !keep_secrets_and_scripts(s, old) ||
+        !check_rollout_result(s, nl_rollout_make(s->state, &request, &s->rollout), &s->rollout, "spec")) {
         return false;
     }
     s->plan = s->rollout.made.plan;
@@ -506,19 +516,19 @@ static bool make_command(const struct setting *s, uint64_t next_ms) {
     Nodelink__V1__RunPlan plan = schedule.deferred_defaults ? s->rollout.asked : s->plan;
     plan.spec = s->plan.spec;
     memcpy(as_owner.role, s->owner_role, sizeof as_owner.role);
-    // With a trace, each of its runs would be a part of this call.
+    // Store no trace context. Otherwise every run of the schedule would join this call's trace.
     nl_run_sign(&as_owner, &plan, nl_message_text(NULL), &signed_plan);
     schedule.plan = &signed_plan.plan;
     m.schedule = &schedule;
     m.next_ms = next_ms;
-    m.pause = pause_of(s);
+    m.pause = choose_pause_action(s);
     command.body_case = NODELINK__V1__COMMAND__BODY_SCHEDULE_SET;
     command.schedule_set = &m;
     return nl_prepared_set(s->ret, s->state, &command);
 }
 
 // Whether the schedule could start a run on these agents now.
-static bool could_start(const struct setting *s, char **agents, size_t n) {
+static bool could_start_run(const struct setting *s, char **agents, size_t n) {
     struct nl_rollout rollout;
     int rv = nl_rollout_of_schedule(s->state, s->ret->command->schedule_set->schedule, agents, n,
                                     &rollout);
@@ -527,10 +537,10 @@ static bool could_start(const struct setting *s, char **agents, size_t n) {
         rv = s->ret->preview != NULL ? NL_OK : NL_ENOMEM;
     }
     nl_rollout_close(&rollout);
-    return was_made(s, rv, &rollout, NULL);
+    return check_rollout_result(s, rv, &rollout, NULL);
 }
 
-static size_t keep_allowed(const struct setting *s, char **agents, size_t n) {
+static size_t filter_allowed_agents(const struct setting *s, char **agents, size_t n) {
     const Spec *spec = s->ret->command->schedule_set->schedule->plan->spec;
     size_t kept = 0;
     for (size_t i = 0; i < n; i++) {
@@ -540,18 +550,18 @@ static size_t keep_allowed(const struct setting *s, char **agents, size_t n) {
     return kept;
 }
 
-static bool shared_agents_ok(const struct setting *s) {
+static bool validate_cached_agents(const struct setting *s) {
     struct nl_host_set hosts;
     if (nl_host_sets_get(s->ret->host_sets, s->state, s->ret->command->schedule_set->schedule,
                          &hosts) != NL_OK) {
         return nl_problem_no_memory(s->problem);
     }
     s->ret->no_agents = hosts.n == 0 && !nl_schedule_is_trigger(&s->schedule);
-    return hosts.error != NULL ? invalid(s->problem, "selection", hosts.error)
-                               : could_start(s, hosts.ids, hosts.n);
+    return hosts.error != NULL ? set_invalid_argument(s->problem, "selection", hosts.error)
+                               : could_start_run(s, hosts.ids, hosts.n);
 }
 
-static bool agents_ok(const struct setting *s) {
+static bool validate_agents(const struct setting *s) {
     const Spec *check = s->plan.check;
     const struct nl_agent *agent = check != NULL ? nl_state_agent(s->state, check->agent_id) : NULL;
     char error[512], **agents;
@@ -561,29 +571,29 @@ static bool agents_ok(const struct setting *s) {
                               check->agent_id);
     }
     if (s->ret->host_sets != NULL && s->request->owner != NULL) {
-        return shared_agents_ok(s);
+        return validate_cached_agents(s);
     }
     // A request that names no owner is accepted even if the caller's role reaches no agent yet.
     const Nodelink__V1__Schedule *schedule =
         s->request->owner != NULL ? s->ret->command->schedule_set->schedule : &s->schedule;
     int rv = nl_schedule_agents(s->state, schedule, &agents, &n, error, sizeof error);
     bool ok =
-        rv == NL_OK || invalid(s->problem, "selection", rv == NL_EINVAL ? error : nl_strerror(rv));
-    ok = ok && could_start(s, agents, keep_allowed(s, agents, n));
+        rv == NL_OK || set_invalid_argument(s->problem, "selection", rv == NL_EINVAL ? error : nl_strerror(rv));
+    ok = ok && could_start_run(s, agents, filter_allowed_agents(s, agents, n));
     free((void *)agents);
     s->ret->no_agents = n == 0 && !nl_schedule_is_trigger(&s->schedule);
     return ok;
 }
 
-static bool notify_ok(const struct setting *s) {
+static bool validate_notify_settings(const struct setting *s) {
     char why[NL_NOTIFY_WHY];
     return nl_notify_settings_ok(s->state, s->plan.notify, why) ||
-           invalid(s->problem, "notify", why);
+           set_invalid_argument(s->problem, "notify", why);
 }
 
-// Files and exports still contain a one-time schedule after it has run. A cluster that lacks it
-// stores it as finished.
-static bool is_over(const struct setting *s) {
+// Returns whether the request creates a one-time schedule whose time has passed. Configuration
+// files and exports still contain such schedules, so the cluster stores them as finished.
+static bool is_past_one_time_schedule(const struct setting *s) {
     uint64_t at_ms = s->request->schedule->at_ms;
     return s->ret->host_sets != NULL && s->old == NULL && at_ms != 0 && at_ms <= s->now_ms &&
            nl_state_has_plans(s->state);
@@ -593,28 +603,28 @@ static bool prepare_definition(struct setting *s) {
     Record fresh = NODELINK__V1__SCHEDULE_RECORD__INIT;
     uint64_t times[NL_SCHEDULE_TIMES] = {0};
     fresh.schedule = &s->schedule;
-    s->ret->is_over = is_over(s);
-    return complete(s) && schedule_ok(&s->schedule, s->problem) && may_set(s) && notify_ok(s) &&
+    s->ret->is_over = is_past_one_time_schedule(s);
+    return complete_schedule(s) && validate_schedule(&s->schedule, s->problem) && may_set_schedule(s) && validate_notify_settings(s) &&
            (s->ret->is_over || nl_schedule_list_times(&fresh, s->now_ms, 0, times, s->problem)) &&
-           make_command(s, times[0]) && agents_ok(s);
+           make_command(s, times[0]) && validate_agents(s);
 }
 
-static bool prepare(struct setting *s) {
-    if (is_same(s)) {
-        return s->old->held ? prepare_held(s) : prepare_pause(s);
+static bool prepare_schedule_command(struct setting *s) {
+    if (is_schedule_unchanged(s)) {
+        return s->old->held ? prepare_held_schedule(s) : prepare_pause(s);
     }
-    return only_rotates(s) ? prepare_rotation(s) : prepare_definition(s);
+    return only_rotates_secrets(s) ? prepare_secret_rotation(s) : prepare_definition(s);
 }
 
 bool nl_prepare_schedule(const struct nl_state *state, const struct nl_who *who, uint64_t now_ms,
                          const Nodelink__V1__SetScheduleRequest *request, struct nl_prepared *ret) {
     const Nodelink__V1__Schedule *schedule = request->schedule;
     if (schedule == NULL || schedule->plan == NULL || schedule->plan->spec == NULL) {
-        return invalid(&ret->problem, NULL,
+        return set_invalid_argument(&ret->problem, NULL,
                        schedule == NULL ? "schedule is missing" : "plan.spec is missing");
     }
     if ((unsigned)request->pause > PAUSE(RESUME)) {
-        return invalid(&ret->problem, NULL, "pause: unknown value");
+        return set_invalid_argument(&ret->problem, NULL, "pause: unknown value");
     }
     struct setting s = {.state = state,
                         .caller = who,
@@ -623,7 +633,7 @@ bool nl_prepare_schedule(const struct nl_state *state, const struct nl_who *who,
                         .old = nl_state_schedule(state, schedule->name),
                         .ret = ret,
                         .problem = &ret->problem};
-    bool ok = choose_owner(&s) && prepare(&s);
+    bool ok = choose_owner(&s) && prepare_schedule_command(&s);
     nl_rollout_close(&s.rollout);
     return ok;
 }

@@ -1,4 +1,5 @@
-// Notification targets in a sequence of changes. server/notify/targets.h does the validation.
+// Prepares changes to notification targets as part of a sequence of configuration changes.
+// server/notify/targets.h does the validation.
 #include "common/base/err.h"
 #include "server/control/config/prepare.h"
 #include "server/notify/notifier.h"

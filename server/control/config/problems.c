@@ -1,7 +1,7 @@
-// ListChangeProblems: tries a sequence of changes on a draft of the state, a few milliseconds in
-// each turn of the loop. Then it looks for what the changes would break: jobs, targets and
-// schedules that work now, and would not afterwards. On request, it also lists the effects of the
-// changes (impact.h). ApplyChanges runs the same check, and then proposes all changes as one
+// ListChangeProblems tests a sequence of changes on a scratch copy of the state (the draft),
+// working for a few milliseconds in each event loop iteration. It then looks for jobs, targets and
+// schedules that work now but that the changes would break. On request, it also lists the effects
+// of the changes (impact.h). ApplyChanges runs the same check, and then proposes all changes as one
 // command.
 #include <jansson.h>
 #include <stdio.h>
@@ -34,7 +34,7 @@ enum phase { COPYING, INDEXING, CHANGES, USERS, MAPPINGS, JOBS, TARGETS, SCHEDUL
 
 struct trial {
     struct nl_draft *draft;
-    uint64_t deadline_ms;  // monotonic; other scans wait until this one ends
+    uint64_t deadline_ms;  // monotonic; other long reads wait until this check ends
     enum phase phase;
     uint32_t change;  // the one that is tried
     // The records that were looked at last. The draft no longer changes then.
@@ -52,12 +52,12 @@ struct trial {
     bool with_effects;
     Nodelink__V1__ChangeEffect *effects[EFFECTS_MAX];
     uint32_t n_effects, effects_omitted, warnings_omitted;
-    // For one turn.
+    // These fields are valid only during the current event loop iteration.
     struct nl_control_op *op;
     const struct nl_state *live, *state;
 };
 
-static void drop(void *kept) {
+static void free_trial(void *kept) {
     struct trial *t = kept;
     for (size_t i = 0; i < t->n; i++) {
         free(t->problems[i].text);
@@ -77,8 +77,9 @@ static void drop(void *kept) {
     free(t);
 }
 
-// A problem with the code NL_RPC_OK is a warning. NL_ENOMEM.
-static int report(struct trial *t, uint32_t change, const struct nl_problem *problem) {
+// Adds a problem to the reply. A problem with the code NL_RPC_OK is a warning. May return
+// NL_ENOMEM.
+static int add_problem(struct trial *t, uint32_t change, const struct nl_problem *problem) {
     bool error = problem->code != NL_RPC_OK;
     if ((error ? t->n_errors : t->n - t->n_errors) == PROBLEMS_MAX) {
         t->warnings_omitted += !error;
@@ -102,7 +103,7 @@ static int report(struct trial *t, uint32_t change, const struct nl_problem *pro
     return NL_OK;
 }
 
-static int note_impact(void *user, bool warning, enum nl_kind kind, const char *name,
+static int record_effect(void *user, bool warning, enum nl_kind kind, const char *name,
                        const char *text) {
     struct trial *t = user;
     Nodelink__V1__ChangeEffect effect = NODELINK__V1__CHANGE_EFFECT__INIT;
@@ -110,14 +111,14 @@ static int note_impact(void *user, bool warning, enum nl_kind kind, const char *
     if (warning) {
         struct nl_problem problem;
         nl_problem_set(&problem, NL_RPC_OK, NULL, "%s %s %s", NL_KIND_INFO[kind].name, name, text);
-        return report(t, NO_CHANGE, &problem);
+        return add_problem(t, NO_CHANGE, &problem);
     }
     if (t->n_effects == EFFECTS_MAX) {
         t->effects_omitted++;
         return NL_OK;
     }
     snprintf(whole, sizeof whole, "%s", text);
-    nl_text_utf8_mend(whole);  // where it was cut
+    nl_text_utf8_mend(whole);  // truncation may have split a character
     effect.kind = nl_message_text(NL_KIND_INFO[kind].name);
     effect.name = nl_message_text(name);
     effect.text = whole;
@@ -129,13 +130,13 @@ static int note_impact(void *user, bool warning, enum nl_kind kind, const char *
     return NL_OK;
 }
 
-static void remember(struct trial *t, enum nl_kind kind, const char *name) {
+static void record_changed_object(struct trial *t, enum nl_kind kind, const char *name) {
     char key[KEY_SIZE];
     snprintf(key, sizeof key, "%c:%s", 'a' + (int)kind, name);
     json_object_set_new(t->changed, key, json_integer(t->change));
 }
 
-static uint32_t change_of(const struct trial *t, enum nl_kind kind, const char *name) {
+static uint32_t find_change_index(const struct trial *t, enum nl_kind kind, const char *name) {
     char key[KEY_SIZE];
     snprintf(key, sizeof key, "%c:%s", 'a' + (int)kind, name);
     const json_t *index = json_object_get(t->changed, key);
@@ -154,13 +155,13 @@ static bool prepare_removal(const struct trial *t,
     command.body_case = NODELINK__V1__COMMAND__BODY_SCHEDULE_CHANGE;
     command.schedule_change = &m;
     if (t->batch.steps != NULL && nl_state_schedule(t->state, m.name) == NULL) {
-        return true;  // a repeated request finds nothing if the first one succeeded
+        return true;  // a repeated request may already have removed the schedule
     }
     return nl_schedule_to_change(t->state, &t->op->who, m.name, &ret->problem) != NULL &&
            nl_prepared_set(ret, NULL, &command);
 }
 
-static bool prepare(const struct trial *t, const Change *c, struct nl_prepared *ret) {
+static bool prepare_change(const struct trial *t, const Change *c, struct nl_prepared *ret) {
     const struct nl_who *who = &t->op->who;
     char why[NL_ACCESS_WHY];
     int requests = (c->group != NULL) + (c->job != NULL) + (c->access != NULL) +
@@ -191,12 +192,12 @@ static bool prepare(const struct trial *t, const Change *c, struct nl_prepared *
                                : nl_prepare_target_removal(c->remove_target->name, ret);
 }
 
-static bool accepted(struct trial *t, const Change *c, struct nl_outcome outcome,
+static bool is_change_accepted(struct trial *t, const Change *c, struct nl_outcome outcome,
                      struct nl_problem *problem) {
     if (c->schedule != NULL || c->remove_schedule != NULL) {
         const char *name =
             c->schedule != NULL ? c->schedule->schedule->name : c->remove_schedule->name;
-        remember(t, NL_KIND_SCHEDULE, name);
+        record_changed_object(t, NL_KIND_SCHEDULE, name);
         return nl_schedule_accepted(name, outcome, problem);
     }
     if (c->target != NULL || c->remove_target != NULL) {
@@ -208,16 +209,17 @@ static bool accepted(struct trial *t, const Change *c, struct nl_outcome outcome
     nl_host_sets_clear(&t->impact.hosts_after);
     if (c->access != NULL) {
         const Nodelink__V1__User *user = c->access->set_user;
-        remember(t, NL_KIND_USER, user != NULL ? user->name : c->access->remove_user);
+        record_changed_object(t, NL_KIND_USER, user != NULL ? user->name : c->access->remove_user);
         return nl_access_accepted(c->access, outcome, problem);
     }
     enum nl_kind kind = c->group != NULL ? NL_KIND_GROUP : NL_KIND_JOB;
     const char *name = c->group != NULL ? c->group->group->name : c->job->job->name;
-    remember(t, kind, name);
+    record_changed_object(t, kind, name);
     return nl_named_accepted(NL_KIND_INFO[kind].name, name, outcome, problem);
 }
 
-// Valid, but probably not what was meant.
+// Returns whether a valid change is probably a mistake, and stores the warning in
+// prepared->problem.
 static bool has_warning(const struct trial *t, const Change *c, struct nl_prepared *prepared) {
     const Nodelink__V1__Role *role = c->access != NULL ? c->access->set_role : NULL;
     struct nl_problem *warning = &prepared->problem;
@@ -237,7 +239,7 @@ static bool has_warning(const struct trial *t, const Change *c, struct nl_prepar
                            "fails until it does");
 }
 
-static int add_step(struct trial *t, const Change *c, struct nl_prepared *prepared,
+static int add_batch_step(struct trial *t, const Change *c, struct nl_prepared *prepared,
                     struct nl_outcome outcome) {
     Nodelink__V1__ConfigStep step = NODELINK__V1__CONFIG_STEP__INIT;
     const char *method = NULL;
@@ -245,7 +247,7 @@ static int add_step(struct trial *t, const Change *c, struct nl_prepared *prepar
     step.method = nl_message_text(method);
     step.role = prepared->role;
     step.no_change = outcome.code == NL_OUTCOME_NOTHING;
-    // The reverse of nl_config_step_command.
+    // Convert the command into a batch step. nl_config_step_command does the reverse.
     step.body_case = (Nodelink__V1__ConfigStep__BodyCase)prepared->command->body_case;
     step.user_set = prepared->command->user_set;
     t->batch.steps[t->batch.n_steps] = (void *)nl_message_clone(&step.base);
@@ -256,7 +258,7 @@ static int add_step(struct trial *t, const Change *c, struct nl_prepared *prepar
     return NL_OK;
 }
 
-static int check_secrets(const struct trial *t, const Change *c) {
+static int report_deleted_secrets(const struct trial *t, const Change *c) {
     if (c->schedule != NULL || c->remove_schedule != NULL) {
         return nl_impact_on_secrets(
             &t->impact, NL_KIND_SCHEDULE,
@@ -275,10 +277,10 @@ static int try_change(struct trial *t, const Change *c) {
     struct nl_prepared prepared = {.host_sets = &t->impact.hosts_after};
     struct nl_outcome outcome = {.code = NL_OUTCOME_NOTHING};
     int rv = NL_OK;
-    bool ok = prepare(t, c, &prepared);
+    bool ok = prepare_change(t, c, &prepared);
     if (ok && prepared.command != NULL) {
         rv = nl_draft_apply(t->draft, t->live, prepared.command, &outcome);
-        ok = rv == NL_OK ? accepted(t, c, outcome, &prepared.problem)
+        ok = rv == NL_OK ? is_change_accepted(t, c, outcome, &prepared.problem)
                          : nl_problem_set(&prepared.problem, NL_RPC_INVALID_ARGUMENT, NULL,
                                           "too large or not valid");
     }
@@ -290,12 +292,12 @@ static int try_change(struct trial *t, const Change *c) {
         t->phase = DONE;
     }
     if (ok && prepared.command != NULL && t->batch.steps != NULL) {
-        rv = add_step(t, c, &prepared, outcome);
+        rv = add_batch_step(t, c, &prepared, outcome);
     } else if (ok && prepared.command != NULL && t->with_effects) {
-        rv = check_secrets(t, c);
+        rv = report_deleted_secrets(t, c);
     }
     if (rv != NL_ENOMEM) {
-        rv = !ok || has_warning(t, c, &prepared) ? report(t, t->change, &prepared.problem) : NL_OK;
+        rv = !ok || has_warning(t, c, &prepared) ? add_problem(t, t->change, &prepared.problem) : NL_OK;
     }
     nl_prepared_close(&prepared);
     return rv;
@@ -305,19 +307,19 @@ static int try_change(struct trial *t, const Change *c) {
 
 struct lookup {
     const struct trial *trial;
-    uint32_t removal;  // of a group that the selector names
+    uint32_t removal;  // index of the change that removes a group named in the selector
 };
 
 static const char *find_group(void *user, const char *name) {
     struct lookup *lookup = user;
     const Nodelink__V1__GroupSet *group = nl_state_group(lookup->trial->state, name);
     if (group == NULL) {
-        lookup->removal = change_of(lookup->trial, NL_KIND_GROUP, name);
+        lookup->removal = find_change_index(lookup->trial, NL_KIND_GROUP, name);
     }
     return group != NULL ? group->selection : NULL;
 }
 
-static int check_groups(struct trial *t, const char *kind, const char *name, const char *text) {
+static int check_selector_groups(struct trial *t, const char *kind, const char *name, const char *text) {
     struct lookup lookup = {t, NO_CHANGE};
     struct nl_selector_error ignored;
     struct nl_problem problem;
@@ -336,24 +338,24 @@ static int check_groups(struct trial *t, const char *kind, const char *name, con
     }
     nl_problem_set(&problem, NL_RPC_FAILED_PRECONDITION, NULL,
                    "%s %s still uses it; change or remove that %s too", kind, name, kind);
-    return report(t, lookup.removal, &problem);
+    return add_problem(t, lookup.removal, &problem);
 }
 
 static int check_target(struct trial *t, const Nodelink__V1__NotifyTarget *target) {
-    uint32_t job = change_of(t, NL_KIND_JOB, target->job);
+    uint32_t job = find_change_index(t, NL_KIND_JOB, target->job);
     struct nl_problem problem;
     char why[NL_NOTIFY_JOB_WHY];
-    int rv = check_groups(t, "target", target->name, target->selection);
+    int rv = check_selector_groups(t, "target", target->name, target->selection);
     if (rv != NL_OK || job == NO_CHANGE || nl_notify_job_check(t->live, target, why) != NL_OK ||
         nl_notify_job_check(t->state, target, why) != NL_EINVAL) {
         return rv;
     }
     nl_problem_set(&problem, NL_RPC_FAILED_PRECONDITION, NULL,
                    "target %s would fail: %s; change or remove that target too", target->name, why);
-    return report(t, job, &problem);
+    return add_problem(t, job, &problem);
 }
 
-static bool job_fits(const struct nl_state *state, const Nodelink__V1__TaskSpec *spec,
+static bool spec_matches_job(const struct nl_state *state, const Nodelink__V1__TaskSpec *spec,
                      char why[NL_SAVED_JOB_WHY]) {
     const Nodelink__V1__JobSet *job = nl_state_job(state, spec->job);
     Nodelink__V1__TaskSpec asked = nl_saved_job_asked(spec), *filled = NULL;
@@ -367,19 +369,19 @@ static bool job_fits(const struct nl_state *state, const Nodelink__V1__TaskSpec 
 
 static int check_schedule(struct trial *t, const Record *record) {
     const Nodelink__V1__TaskSpec *spec = record->schedule->plan->spec;
-    uint32_t job = change_of(t, NL_KIND_JOB, spec->job);
+    uint32_t job = find_change_index(t, NL_KIND_JOB, spec->job);
     struct nl_problem problem;
     char why[NL_SAVED_JOB_WHY], owner_why[NL_RIGHTS_WHY];
     if (nl_schedule_is_over(record)) {
-        return NL_OK;  // it never runs again
+        return NL_OK;  // a finished schedule never runs again
     }
-    int rv = check_groups(t, "schedule", record->name, record->schedule->selection);
-    if (rv == NL_OK && job != NO_CHANGE && job_fits(t->live, spec, why) &&
-        !job_fits(t->state, spec, why)) {
+    int rv = check_selector_groups(t, "schedule", record->name, record->schedule->selection);
+    if (rv == NL_OK && job != NO_CHANGE && spec_matches_job(t->live, spec, why) &&
+        !spec_matches_job(t->state, spec, why)) {
         nl_problem_set(&problem, NL_RPC_FAILED_PRECONDITION, NULL,
                        "schedule %s would fail: %s; change or remove that schedule too",
                        record->name, why);
-        rv = report(t, job, &problem);
+        rv = add_problem(t, job, &problem);
     }
     // Only a warning: a schedule must not prevent taking someone's access away.
     if (rv == NL_OK && nl_owner_may_start(t->live, spec, NULL, NULL) &&
@@ -387,7 +389,7 @@ static int check_schedule(struct trial *t, const Record *record) {
         nl_problem_set(&problem, NL_RPC_OK, NULL,
                        "schedule %s will stop: %s; give the schedule another owner", record->name,
                        owner_why);
-        rv = report(t, change_of(t, NL_KIND_USER, spec->submitted_by), &problem);
+        rv = add_problem(t, find_change_index(t, NL_KIND_USER, spec->submitted_by), &problem);
     }
     return rv;
 }
@@ -398,7 +400,8 @@ static bool wants_effects(const struct trial *t) {
     return t->with_effects && t->n_errors == 0;
 }
 
-// Only administrators make changes that affect other objects, and they may see all of them.
+// Chooses the phase that follows the changes. Only administrators make changes that affect other
+// objects, and they may see all objects, so those phases need no permission checks.
 static enum phase phase_after_changes(const struct trial *t) {
     if (t->affects_others && t->n_errors == 0) {
         return t->with_effects ? USERS : JOBS;
@@ -406,7 +409,7 @@ static enum phase phase_after_changes(const struct trial *t) {
     return wants_effects(t) ? SCHEDULES : DONE;
 }
 
-static int next_access(struct trial *t, enum nl_access_kind kind, enum phase afterwards) {
+static int check_next_access_record(struct trial *t, enum nl_access_kind kind, enum phase afterwards) {
     t->access =
         nl_state_access_next(t->state, kind, t->access != NULL ? nl_access_name(t->access) : NULL);
     if (t->access == NULL) {
@@ -416,23 +419,23 @@ static int next_access(struct trial *t, enum nl_access_kind kind, enum phase aft
     return nl_impact_on_rights(&t->impact, t->access);
 }
 
-static int next_job(struct trial *t) {
+static int check_next_job(struct trial *t) {
     t->job = nl_state_job_next(t->state, t->job != NULL ? t->job->name : NULL);
     if (t->job == NULL) {
         t->phase = TARGETS;
         return NL_OK;
     }
-    int rv = check_groups(t, "job", t->job->name, t->job->selection);
+    int rv = check_selector_groups(t, "job", t->job->name, t->job->selection);
     return rv == NL_OK && wants_effects(t) ? nl_impact_on_job(&t->impact, t->job) : rv;
 }
 
-static int next_schedule(struct trial *t) {
+static int check_next_schedule(struct trial *t) {
     t->schedule = nl_state_schedule_next(t->state, t->schedule);
     if (t->schedule == NULL) {
         t->phase = DONE;
         return NL_OK;
     }
-    bool changed = change_of(t, NL_KIND_SCHEDULE, t->schedule->name) != NO_CHANGE;
+    bool changed = find_change_index(t, NL_KIND_SCHEDULE, t->schedule->name) != NO_CHANGE;
     int rv = t->affects_others ? check_schedule(t, t->schedule) : NL_OK;
     if (rv == NL_OK && wants_effects(t) && (changed || t->affects_others)) {
         rv = nl_impact_on_schedule(&t->impact, t->schedule, changed);
@@ -440,7 +443,7 @@ static int next_schedule(struct trial *t) {
     return rv;
 }
 
-static int step(struct trial *t) {
+static int advance_trial(struct trial *t) {
     const Nodelink__V1__ListChangeProblemsRequest *request = (const void *)t->op->request;
     int rv = NL_OK;
     if (t->phase == COPYING) {
@@ -456,17 +459,17 @@ static int step(struct trial *t) {
     } else if (t->phase == CHANGES) {
         t->phase = phase_after_changes(t);
     } else if (t->phase == USERS) {
-        rv = next_access(t, NL_ACCESS_USER, MAPPINGS);
+        rv = check_next_access_record(t, NL_ACCESS_USER, MAPPINGS);
     } else if (t->phase == MAPPINGS) {
-        rv = next_access(t, NL_ACCESS_MAPPING, JOBS);
+        rv = check_next_access_record(t, NL_ACCESS_MAPPING, JOBS);
     } else if (t->phase == JOBS) {
-        rv = next_job(t);
+        rv = check_next_job(t);
     } else if (t->phase == TARGETS) {
         t->target = nl_state_target_next(t->state, t->target != NULL ? t->target->name : NULL);
         t->phase = t->target != NULL ? TARGETS : SCHEDULES;
         rv = t->target != NULL ? check_target(t, t->target->target) : NL_OK;
     } else {
-        rv = next_schedule(t);
+        rv = check_next_schedule(t);
     }
     return rv < 0 ? rv : NL_OK;
 }
@@ -485,7 +488,7 @@ static void reply_problems(struct nl_control_op *op, Nodelink__V1__ReplyHeader *
     nl_rpc_call_reply(op->call, &reply.base);
 }
 
-static void batch_done(struct nl_control_op *op, struct nl_outcome outcome,
+static void on_batch_written(struct nl_control_op *op, struct nl_outcome outcome,
                        Nodelink__V1__ReplyHeader *header) {
     (void)NL_FAILPOINT("config.committed");
     if (outcome.code == NL_OUTCOME_OK) {
@@ -507,16 +510,16 @@ static void propose_batch(struct nl_control_op *op) {
     t->draft = NULL;
     op->kept = NULL;
     write->kept = t;
-    write->drop = drop;
+    write->drop = free_trial;
     write->what = op->what;
-    write->write_done = batch_done;
+    write->write_done = on_batch_written;
     command.body_case = NODELINK__V1__COMMAND__BODY_CONFIG_BATCH;
     command.config_batch = &t->batch;
     (void)NL_FAILPOINT("config.checked");
     nl_control_write(write, &command);
 }
 
-static struct trial *begin(struct nl_control_op *op, const struct nl_state *live, bool applies) {
+static struct trial *start_trial(struct nl_control_op *op, const struct nl_state *live, bool applies) {
     const Nodelink__V1__ListChangeProblemsRequest *request = (const void *)op->request;
     struct trial *t = calloc(1, sizeof *t);
     if (t == NULL) {
@@ -530,10 +533,10 @@ static struct trial *begin(struct nl_control_op *op, const struct nl_state *live
     t->with_effects = request->with_effects && !applies;
     t->impact = (struct nl_impact){.hosts_before = {.index = t->index},
                                    .hosts_after = {.index = t->index},
-                                   .note = note_impact,
+                                   .note = record_effect,
                                    .user = t};
     op->kept = t;
-    op->drop = drop;
+    op->drop = free_trial;
     nl_auth_caller(op->control->server, op->call, &op->who);
     nodelink__v1__config_batch__init(&t->batch);
     if (applies &&
@@ -543,16 +546,16 @@ static struct trial *begin(struct nl_control_op *op, const struct nl_state *live
     return t->draft != NULL && t->changed != NULL && t->index != NULL ? t : NULL;
 }
 
-static void take_turn(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header, bool applies) {
+static void run_trial_slice(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header, bool applies) {
     const struct nl_state *live = nl_cluster_state(op->control->server->cluster);
-    struct trial *t = op->kept != NULL ? op->kept : begin(op, live, applies);
+    struct trial *t = op->kept != NULL ? op->kept : start_trial(op, live, applies);
     uint64_t end_ms = nl_clock_mono_ms() + TURN_MS;
     int rv = t != NULL ? NL_OK : NL_ENOMEM;
     if (t != NULL) {
         t->impact.before = t->live = live;
         t->impact.after = t->state = nl_draft_state(t->draft, live);
         do {
-            rv = step(t);
+            rv = advance_trial(t);
         } while (rv == NL_OK && t->phase != DONE && nl_clock_mono_ms() < end_ms);
     }
     if (rv != NL_OK) {
@@ -577,14 +580,14 @@ static void take_turn(struct nl_control_op *op, Nodelink__V1__ReplyHeader *heade
     }
 }
 
-static void check_turn(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
-    take_turn(op, header, false);
+static void continue_check_changes(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+    run_trial_slice(op, header, false);
 }
 
-static void apply_turn(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+static void continue_apply_changes(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     uint64_t oldest = 0;
     if (nl_cluster_rules(op->control->server->cluster, &oldest) >= NL_STATE_RULES_PLANS) {
-        take_turn(op, header, true);
+        run_trial_slice(op, header, true);
     } else {
         nl_control_fail(op->call, NL_RPC_UNIMPLEMENTED,
                         "failed: not all nodes can apply changes at once; upgrade them");
@@ -595,7 +598,7 @@ void nl_control_apply_changes(struct nl_rpc_call *call, void *user, ProtobufCMes
     struct nl_control_op *op = nl_control_op_new(user, call, message);
     if (op != NULL) {
         op->what = "the changes";
-        op->read_done = apply_turn;
+        op->read_done = continue_apply_changes;
         op->is_scan = true;
         nl_control_read(op, NULL);
     }
@@ -608,9 +611,9 @@ void nl_control_list_problems(struct nl_rpc_call *call, void *user, ProtobufCMes
         return;
     }
     op->what = "the changes";
-    op->read_done = check_turn;
+    op->read_done = continue_check_changes;
     op->is_scan = true;
-    // The draft follows this version's rules, so every node must.
+    // The check uses this node's feature version, so every node must support that version.
     if (nl_control_all_know(op, NL_STATE_RULES_SAFE, "configuration files")) {
         nl_control_read(op, request->read);
     }

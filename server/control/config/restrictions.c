@@ -22,25 +22,25 @@ static const struct confirmation AS_AGENT_USER = {"as_agent_user", "as-agent-use
 static const struct confirmation SHARED_OUTPUT = {"shared_output", "shared-output",
                                                   "show its output to other users"};
 
-static bool refuse(const struct confirmation *c, const char *fields, struct nl_problem *problem) {
+static bool require_confirmation(const struct confirmation *c, const char *fields, struct nl_problem *problem) {
     return nl_problem_set(problem, NL_RPC_FAILED_PRECONDITION, NULL,
                           "without %s, it would %s; if you want that, add --%s or the field %s: "
                           "true",
                           fields, c->effect, c->flag, c->field);
 }
 
-static bool kept(bool had, bool has, bool confirmed, const struct confirmation *c,
+static bool check_restriction_kept(bool had, bool has, bool confirmed, const struct confirmation *c,
                  const char *fields, struct nl_problem *problem) {
     if (has && confirmed) {
         return nl_problem_set(problem, NL_RPC_INVALID_ARGUMENT, NULL,
                               "%s cannot be combined with %s", c->field, fields);
     }
-    return !had || has || confirmed || refuse(c, fields, problem);
+    return !had || has || confirmed || require_confirmation(c, fields, problem);
 }
 
 // ---- roles -------------------------------------------------------------------
 
-static bool contains(char *const *texts, size_t n, const char *text) {
+static bool list_contains(char *const *texts, size_t n, const char *text) {
     while (n > 0 && strcmp(texts[n - 1], text) != 0) {
         n--;
     }
@@ -48,14 +48,15 @@ static bool contains(char *const *texts, size_t n, const char *text) {
 }
 
 bool nl_role_has_verb(const Role *role, const char *verb) {
-    return contains(role->verbs, role->n_verbs, verb);
+    return list_contains(role->verbs, role->n_verbs, verb);
 }
 
-// No targets means "loopback", which the request can also name.
-static bool targets_kept(const Role *old, const Role *role, struct nl_problem *problem) {
+// Checks that a role does not gain loopback access by accident. An empty list of forward targets
+// means "loopback", which the request can also name explicitly.
+static bool check_forward_targets_kept(const Role *old, const Role *role, struct nl_problem *problem) {
     bool had_loopback = old->n_forward_targets == 0 ||
-                        contains(old->forward_targets, old->n_forward_targets, "loopback") ||
-                        contains(old->forward_targets, old->n_forward_targets, "*");
+                        list_contains(old->forward_targets, old->n_forward_targets, "loopback") ||
+                        list_contains(old->forward_targets, old->n_forward_targets, "*");
     return had_loopback || role->n_forward_targets > 0 || !nl_role_has_verb(role, "forward") ||
            nl_problem_set(problem, NL_RPC_FAILED_PRECONDITION, NULL,
                           "without forward targets, it would allow all loopback ports; if you want "
@@ -70,16 +71,16 @@ bool nl_role_restrictions_ok(const struct nl_state *state,
     const Nodelink__V1__AccessRecord *record = nl_state_access(state, NL_ACCESS_ROLE, role->name);
     const Role *old = record != NULL ? record->role : role;
     bool limited = nl_role_has_verb(role, "run") && old->n_jobs + old->n_argv > 0;
-    return kept(old->n_labels > 0, role->n_labels > 0, request->all_hosts, &ALL_HOSTS, "labels",
+    return check_restriction_kept(old->n_labels > 0, role->n_labels > 0, request->all_hosts, &ALL_HOSTS, "labels",
                 problem) &&
-           kept(limited, role->n_jobs + role->n_argv > 0, request->all_commands, &ALL_COMMANDS,
+           check_restriction_kept(limited, role->n_jobs + role->n_argv > 0, request->all_commands, &ALL_COMMANDS,
                 "jobs or a command", problem) &&
-           targets_kept(old, role, problem);
+           check_forward_targets_kept(old, role, problem);
 }
 
 // ---- jobs --------------------------------------------------------------------
 
-static bool choices_kept(const Job *old, const Job *job, struct nl_problem *problem) {
+static bool check_choices_kept(const Job *old, const Job *job, struct nl_problem *problem) {
     for (size_t i = 0; i < job->n_parameters; i++) {
         const Nodelink__V1__JobParameter *p = job->parameters[i];
         for (size_t k = 0; p->n_choices == 0 && k < old->n_parameters; k++) {
@@ -87,31 +88,31 @@ static bool choices_kept(const Job *old, const Job *job, struct nl_problem *prob
                 strcmp(old->parameters[k]->name, p->name) == 0) {
                 char fields[128];
                 snprintf(fields, sizeof fields, "choices for parameter %.64s", p->name);
-                return refuse(&ALL_VALUES, fields, problem);
+                return require_confirmation(&ALL_VALUES, fields, problem);
             }
         }
     }
     return true;
 }
 
-// The job's commands, with the settings that its health checks take from the main one.
-static void complete(const Job *job, struct nl_plan_copy *ret) {
+// Builds the job's plan, in which the health checks inherit settings from the main command.
+static void build_job_plan(const Job *job, struct nl_plan_copy *ret) {
     static const Nodelink__V1__RunPlan NONE = NODELINK__V1__RUN_PLAN__INIT;
     nl_plan_copy(job->rollout != NULL ? job->rollout : &NONE, ret);
     ret->plan.spec = job->spec;
     nl_plan_complete(&ret->plan);
 }
 
-static bool check_kept(const Spec *old, const Spec *check,
+static bool check_health_check_limits(const Spec *old, const Spec *check,
                        const Nodelink__V1__SetJobRequest *request, struct nl_problem *problem) {
     if (old == NULL || check == NULL) {
         return true;
     }
     if (old->as_user[0] != '\0' && check->as_user[0] == '\0' && !request->as_agent_user) {
-        return refuse(&AS_AGENT_USER, "as_user in its health check", problem);
+        return require_confirmation(&AS_AGENT_USER, "as_user in its health check", problem);
     }
     return !old->private_output || check->private_output || request->shared_output ||
-           refuse(&SHARED_OUTPUT, "private in its health check", problem);
+           require_confirmation(&SHARED_OUTPUT, "private in its health check", problem);
 }
 
 bool nl_job_restrictions_ok(const struct nl_state *state,
@@ -120,15 +121,15 @@ bool nl_job_restrictions_ok(const struct nl_state *state,
     const Job *job = request->job, *stored = nl_state_job(state, job->name);
     const Job *old = stored != NULL ? stored : job;
     struct nl_plan_copy before, after;
-    complete(old, &before);
-    complete(job, &after);
-    return kept(old->selection[0] != '\0', job->selection[0] != '\0', request->all_hosts,
+    build_job_plan(old, &before);
+    build_job_plan(job, &after);
+    return check_restriction_kept(old->selection[0] != '\0', job->selection[0] != '\0', request->all_hosts,
                 &ALL_HOSTS, "a selection", problem) &&
-           kept(old->spec->as_user[0] != '\0', job->spec->as_user[0] != '\0',
+           check_restriction_kept(old->spec->as_user[0] != '\0', job->spec->as_user[0] != '\0',
                 request->as_agent_user, &AS_AGENT_USER, "as_user", problem) &&
-           kept(old->spec->private_output, job->spec->private_output, request->shared_output,
+           check_restriction_kept(old->spec->private_output, job->spec->private_output, request->shared_output,
                 &SHARED_OUTPUT, "private", problem) &&
-           (request->all_values || choices_kept(old, job, problem)) &&
-           check_kept(before.plan.check, after.plan.check, request, problem) &&
-           check_kept(before.plan.verify, after.plan.verify, request, problem);
+           (request->all_values || check_choices_kept(old, job, problem)) &&
+           check_health_check_limits(before.plan.check, after.plan.check, request, problem) &&
+           check_health_check_limits(before.plan.verify, after.plan.verify, request, problem);
 }

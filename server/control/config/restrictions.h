@@ -1,11 +1,13 @@
-// An empty restriction allows more, so replacing a role or a job without it needs an explicit field
-// in the request. Pure.
+// Omitting a restriction grants more access. A request that replaces a role or a job and drops a
+// restriction must therefore confirm that in an explicit field. These functions have no side
+// effects.
 #ifndef NODELINK_SERVER_CONTROL_CONFIG_RESTRICTIONS_H
 #define NODELINK_SERVER_CONTROL_CONFIG_RESTRICTIONS_H
 
 #include "server/control/config/prepare.h"
 
-// These return false with *problem. The request has a role, or a job with a command.
+// On failure, these functions return false and set *problem. The request must contain a role, or a
+// job with a command.
 bool nl_role_restrictions_ok(const struct nl_state *state,
                              const Nodelink__V1__ChangeAccessRequest *request,
                              struct nl_problem *problem);

@@ -1,5 +1,5 @@
-// ControlService: schedules. Who has set one may see, change and end it; others need the right on
-// all agents.
+// ControlService: schedules. A schedule's owner may view, change and remove it. Other users need
+// the corresponding permission on all agents.
 #include <stdlib.h>
 #include <string.h>
 
@@ -14,35 +14,36 @@
 #include "server/control/runs.h"
 #include "server/jobs/runs.h"
 
-// With the recent results of all, a reply with 20,000 schedules would be too large.
+// Limits how many schedules are listed with their recent results. With results for all of 20,000
+// schedules, the reply would be too large.
 enum { WITH_RESULTS_MAX = 500 };
 
 typedef Nodelink__V1__ScheduleRecord Record;
 
-static bool may(struct nl_control_op *op, const char *verb, const Record *record) {
+static bool has_schedule_permission(struct nl_control_op *op, const char *verb, const Record *record) {
     const struct nl_server *server = op->control->server;
     const struct nl_wish wish = {.verb = verb, .agent = "", .about = record->schedule->plan->spec};
     nl_auth_caller(server, op->call, &op->who);
     return nl_access_allows(nl_cluster_state(server->cluster), &op->who, &wish, NULL, NULL);
 }
 
-static const struct nl_state *state_of(const struct nl_control_op *op) {
+static const struct nl_state *cluster_state(const struct nl_control_op *op) {
     return nl_cluster_state(op->control->server->cluster);
 }
 
-// The record, if the caller may change it; else the call is ended.
-static const Record *find(struct nl_control_op *op, const char *name) {
+// Returns the schedule if the caller may change it. Otherwise ends the call and returns NULL.
+static const Record *find_schedule_to_change(struct nl_control_op *op, const char *name) {
     struct nl_problem problem;
     nl_auth_caller(op->control->server, op->call, &op->who);
-    const Record *record = nl_schedule_to_change(state_of(op), &op->who, name, &problem);
+    const Record *record = nl_schedule_to_change(cluster_state(op), &op->who, name, &problem);
     if (record == NULL) {
         nl_problem_fail(op, &problem);
     }
     return record;
 }
 
-// As nl_schedule_list_times. false: the call is ended.
-static bool times_of(const struct nl_control_op *op, const Record *record, uint64_t first_ms,
+// Wraps nl_schedule_list_times. On failure, ends the call and returns false.
+static bool list_due_times(const struct nl_control_op *op, const Record *record, uint64_t first_ms,
                      uint64_t ret[NL_SCHEDULE_TIMES]) {
     struct nl_problem problem;
     bool ok = nl_schedule_list_times(record, nl_cluster_wall_ms(op->control->server->cluster),
@@ -56,7 +57,7 @@ static bool times_of(const struct nl_control_op *op, const Record *record, uint6
 // ---- set ---------------------------------------------------------------------
 
 // `stored` is NULL for a schedule that was not saved.
-static void reply_set(const struct nl_control_op *op, Nodelink__V1__ReplyHeader *header,
+static void reply_set_schedule(const struct nl_control_op *op, Nodelink__V1__ReplyHeader *header,
                       const Record *stored, Nodelink__V1__RunPlan *preview) {
     const Nodelink__V1__SetScheduleRequest *request = (const void *)op->request;
     Nodelink__V1__SetScheduleReply reply = NODELINK__V1__SET_SCHEDULE_REPLY__INIT;
@@ -64,9 +65,9 @@ static void reply_set(const struct nl_control_op *op, Nodelink__V1__ReplyHeader 
     uint64_t times[NL_SCHEDULE_TIMES];
     record = stored != NULL ? *stored : record;
     record.schedule = request->schedule;
-    // Once may have been a moment ago.
+    // Start the list at `at_ms`, because the time of a one-time schedule may have just passed.
     uint64_t at_ms = request->schedule->at_ms;
-    if (!times_of(op, &record, at_ms != 0 ? at_ms : record.paused ? 0 : record.next_ms, times)) {
+    if (!list_due_times(op, &record, at_ms != 0 ? at_ms : record.paused ? 0 : record.next_ms, times)) {
         return;
     }
     reply.header = header;
@@ -81,19 +82,19 @@ static void reply_set(const struct nl_control_op *op, Nodelink__V1__ReplyHeader 
     nl_rpc_call_reply(op->call, &reply.base);
 }
 
-static void set_done(struct nl_control_op *op, struct nl_outcome outcome,
+static void on_schedule_written(struct nl_control_op *op, struct nl_outcome outcome,
                      Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__SetScheduleRequest *request = (const void *)op->request;
     struct nl_problem problem;
     if (nl_schedule_accepted(request->schedule->name, outcome, &problem)) {
-        reply_set(op, header, nl_state_schedule(state_of(op), request->schedule->name), NULL);
+        reply_set_schedule(op, header, nl_state_schedule(cluster_state(op), request->schedule->name), NULL);
     } else {
         nl_problem_fail(op, &problem);
     }
 }
 
-// Whether all nodes support the command. If not, the operation is over.
-static bool all_know(struct nl_control_op *op, const Nodelink__V1__Command *command) {
+// Returns whether all nodes support the command. If not, ends the operation.
+static bool all_nodes_support(struct nl_control_op *op, const Nodelink__V1__Command *command) {
     if (command->body_case != NODELINK__V1__COMMAND__BODY_SCHEDULE_SET) {
         return true;
     }
@@ -112,22 +113,22 @@ static bool all_know(struct nl_control_op *op, const Nodelink__V1__Command *comm
            nl_run_all_know(op, schedule->plan, extended);
 }
 
-static void propose_set(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header,
+static void propose_set_schedule(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header,
                         struct nl_prepared *prepared) {
     const Nodelink__V1__SetScheduleRequest *request = (const void *)op->request;
-    struct nl_control_op *write = nl_edit_begin(op, header, prepared->command, set_done);
+    struct nl_control_op *write = nl_edit_begin(op, header, prepared->command, on_schedule_written);
     if (write == NULL) {
         return;
     }
     write->user = op->user;
     memcpy(write->role, prepared->role, sizeof write->role);
     nl_control_op_name(write, "schedule %s", request->schedule->name);
-    if (all_know(write, prepared->command)) {
+    if (all_nodes_support(write, prepared->command)) {
         nl_edit_write(write, prepared->command);
     }
 }
 
-static void finish_set(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header,
+static void preview_or_save_schedule(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header,
                        struct nl_prepared *prepared) {
     const Nodelink__V1__SetScheduleRequest *request = (const void *)op->request;
     Nodelink__V1__ScheduleChange no_verb = NODELINK__V1__SCHEDULE_CHANGE__INIT;
@@ -139,24 +140,24 @@ static void finish_set(struct nl_control_op *op, Nodelink__V1__ReplyHeader *head
         return;
     }
     if (prepared->command == NULL) {
-        reply_set(op, header, nl_state_schedule(state_of(op), request->schedule->name), NULL);
+        reply_set_schedule(op, header, nl_state_schedule(cluster_state(op), request->schedule->name), NULL);
     } else if (request->dry_run) {
-        reply_set(op, header, NULL, prepared->preview);
+        reply_set_schedule(op, header, NULL, prepared->preview);
     } else {
-        propose_set(op, header, prepared);
+        propose_set_schedule(op, header, prepared);
     }
 }
 
-static void set_now(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+static void prepare_and_set_schedule(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__SetScheduleRequest *request = (const void *)op->request;
     const struct nl_server *server = op->control->server;
     struct nl_prepared prepared = {0};
     nl_auth_caller(server, op->call, &op->who);
-    bool ok = nl_prepare_schedule(state_of(op), &op->who, nl_cluster_wall_ms(server->cluster),
+    bool ok = nl_prepare_schedule(cluster_state(op), &op->who, nl_cluster_wall_ms(server->cluster),
                                   request, &prepared);
     op->user = prepared.no_agents ? op->control : NULL;  // not NULL: no agent matches
     if (ok) {
-        finish_set(op, header, &prepared);
+        preview_or_save_schedule(op, header, &prepared);
     } else {
         nl_problem_fail(op, &prepared.problem);
     }
@@ -166,7 +167,7 @@ static void set_now(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header)
 void nl_control_set_schedule(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
     struct nl_control_op *op = nl_control_op_new(user, call, message);
     if (op != NULL) {
-        op->read_done = set_now;
+        op->read_done = prepare_and_set_schedule;
         op->is_scan = true;
         nl_control_read(op, NULL);
     }
@@ -174,7 +175,7 @@ void nl_control_set_schedule(struct nl_rpc_call *call, void *user, ProtobufCMess
 
 // ---- list --------------------------------------------------------------------
 
-static void list_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+static void reply_schedule_list(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__ListSchedulesRequest *request = (const void *)op->request;
     const struct nl_state *state = nl_cluster_state(op->control->server->cluster);
     Record **list = calloc(NL_STATE_SCHEDULES_MAX, sizeof(Record *));
@@ -184,7 +185,7 @@ static void list_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *heade
     bool room = list != NULL && views != NULL;
     while (room && (record = nl_state_schedule_next(state, record)) != NULL) {
         bool wanted = request->name[0] == '\0' || strcmp(request->name, record->name) == 0;
-        if (wanted && may(op, "view", record)) {
+        if (wanted && has_schedule_permission(op, "view", record)) {
             struct nl_schedule_view *view = &views[reply.n_schedules];
             nl_state_schedule_view(state, record, view);
             view->record.n_results = reply.n_schedules < WITH_RESULTS_MAX ? record->n_results : 0;
@@ -209,7 +210,7 @@ void nl_control_list_schedules(struct nl_rpc_call *call, void *user, ProtobufCMe
     const Nodelink__V1__ListSchedulesRequest *request = (const void *)message;
     struct nl_control_op *op = nl_control_op_new(user, call, message);
     if (op != NULL) {
-        op->read_done = list_done;
+        op->read_done = reply_schedule_list;
         op->is_scan = true;
         nl_control_read(op, request->read);
     }
@@ -230,7 +231,7 @@ static void reply_changed(struct nl_control_op *op, Nodelink__V1__ReplyHeader *h
     nl_rpc_call_reply(op->call, &reply.base);
 }
 
-static void change_done(struct nl_control_op *op, struct nl_outcome outcome,
+static void on_change_written(struct nl_control_op *op, struct nl_outcome outcome,
                         Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__ChangeScheduleRequest *request = (const void *)op->request;
     const Record *record =
@@ -258,7 +259,7 @@ static void propose_change(struct nl_control_op *op, uint64_t next_ms) {
     nl_control_write(op, &command);
 }
 
-// A run of it, now.
+// Proposes an immediate run of the schedule.
 static void propose_run(struct nl_control_op *op, const Record *record) {
     const Nodelink__V1__ChangeScheduleRequest *request = (const void *)op->request;
     Nodelink__V1__ScheduleFire m = NODELINK__V1__SCHEDULE_FIRE__INIT;
@@ -276,24 +277,25 @@ static void propose_run(struct nl_control_op *op, const Record *record) {
     nl_runs_command_close(&m);
 }
 
-static void change_now(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+static void change_schedule(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__ChangeScheduleRequest *request = (const void *)op->request;
-    const Record *record = find(op, request->name);
+    const Record *record = find_schedule_to_change(op, request->name);
     uint64_t times[NL_SCHEDULE_TIMES] = {0};
     bool resume =
         request->run_id[0] == '\0' && request->verb == NODELINK__V1__SCHEDULE_CHANGE__VERB__RESUME;
     (void)header;
-    // Pausing and removing it is like ending a task; this is not.
+    // Pausing or removing a schedule needs only the `cancel` permission. Resuming it or starting a
+    // run executes commands, so those need a further permission check.
     if (record == NULL ||
         ((resume || request->run_id[0] != '\0') && !nl_run_may_go_on(op, record->schedule->plan)) ||
-        (resume && !times_of(op, record, 0, times))) {
+        (resume && !list_due_times(op, record, 0, times))) {
         return;
     }
     struct nl_control_op *write = nl_control_op_again(op);
     if (write == NULL) {
         return;
     }
-    write->write_done = change_done;
+    write->write_done = on_change_written;
     nl_control_op_name(write, "schedule %s", request->name);
     if (request->run_id[0] != '\0') {
         propose_run(write, record);
@@ -315,7 +317,7 @@ void nl_control_change_schedule(struct nl_rpc_call *call, void *user, ProtobufCM
     }
     struct nl_control_op *op = nl_control_op_new(user, call, message);
     if (op != NULL) {
-        op->read_done = change_now;
+        op->read_done = change_schedule;
         op->is_scan = true;
         nl_control_read(op, NULL);
     }

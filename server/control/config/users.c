@@ -1,5 +1,5 @@
-// ControlService: users, their roles and tokens. Only the SHA-256 of a token's secret goes into the
-// log.
+// ControlService: users, their roles and tokens. Only the SHA-256 of a token's secret is written to
+// the Raft log.
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -25,13 +25,13 @@
 
 enum { VERBS_MAX = 32, INVITATION_DEFAULT_MS = 86400000 };
 
-static const struct nl_state *state_of(const struct nl_control_op *op) {
+static const struct nl_state *cluster_state(const struct nl_control_op *op) {
     return nl_cluster_state(op->control->server->cluster);
 }
 
 // ---- who am I ------------------------------------------------------------------
 
-// The checks that a submission of the job must pass in addition to those of the roles.
+// Applies the job's own checks, which a submission must pass in addition to the role checks.
 static bool job_allows(const struct nl_state *state, const struct nl_who *who,
                        const Nodelink__V1__WhoAmIRequest *request, char why[NL_ACCESS_WHY]) {
     const Nodelink__V1__JobSet *job = nl_state_job(state, request->job);
@@ -46,7 +46,7 @@ static bool job_allows(const struct nl_state *state, const struct nl_who *who,
            nl_job_check_agents(state, who, job, &request->agent_id, n_agents, why) == NL_OK;
 }
 
-static void answer_wish(struct nl_control_op *op, const struct nl_who *who,
+static void answer_permission_query(struct nl_control_op *op, const struct nl_who *who,
                         Nodelink__V1__WhoAmIReply *reply, char why[NL_ACCESS_WHY]) {
     const Nodelink__V1__WhoAmIRequest *request = (const void *)op->request;
     Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
@@ -55,7 +55,7 @@ static void answer_wish(struct nl_control_op *op, const struct nl_who *who,
     spec.n_argv = request->n_argv;
     spec.argv = request->argv;
     bool runs_job = request->job[0] != '\0' && strcmp(request->verb, "run") == 0;
-    const Nodelink__V1__JobSet *job = runs_job ? nl_state_job(state_of(op), request->job) : NULL;
+    const Nodelink__V1__JobSet *job = runs_job ? nl_state_job(cluster_state(op), request->job) : NULL;
     if (job != NULL) {
         spec = *job->spec;
         wish.host_user = request->host_user[0] != '\0' ? request->host_user : NULL;
@@ -63,26 +63,27 @@ static void answer_wish(struct nl_control_op *op, const struct nl_who *who,
     spec.job = request->job;
     wish.spec = request->n_argv > 0 || request->job[0] != '\0' ? &spec : NULL;
     wish.agent = request->agent_id[0] != '\0' ? request->agent_id : NULL;
-    reply->allowed = nl_access_allows(state_of(op), who, &wish, &role, why) &&
-                     (!runs_job || job_allows(state_of(op), who, request, why));
+    reply->allowed = nl_access_allows(cluster_state(op), who, &wish, &role, why) &&
+                     (!runs_job || job_allows(cluster_state(op), who, request, why));
     reply->role = nl_message_text(reply->allowed ? role : NULL);
     reply->why = nl_message_text(reply->allowed ? NULL : why);
 }
 
-// `agent`: NULL: on any; "": on all.
-static size_t verbs_on(struct nl_control_op *op, const struct nl_who *who, const char *agent,
+// Lists the permissions that `who` has on `agent`. NULL means on any agent, and "" means on all
+// agents.
+static size_t list_permissions_on_agent(struct nl_control_op *op, const struct nl_who *who, const char *agent,
                        char *ret[VERBS_MAX]) {
     size_t n = 0;
     for (size_t i = 0; nl_role_verb(i) != NULL && n < VERBS_MAX; i++) {
         const struct nl_wish wish = {.verb = nl_role_verb(i), .agent = agent};
-        if (nl_access_allows(state_of(op), who, &wish, NULL, NULL)) {
+        if (nl_access_allows(cluster_state(op), who, &wish, NULL, NULL)) {
             ret[n++] = nl_message_text(wish.verb);
         }
     }
     return n;
 }
 
-static void who_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+static void reply_who_am_i(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__WhoAmIRequest *request = (const void *)op->request;
     Nodelink__V1__WhoAmIReply reply = NODELINK__V1__WHO_AM_IREPLY__INIT;
     Nodelink__V1__Role *roles[32];
@@ -91,10 +92,10 @@ static void who_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header
     char why[NL_ACCESS_WHY];
     nl_auth_caller(op->control->server, op->call, &who);
     const Nodelink__V1__AccessRecord *record =
-        nl_state_access(state_of(op), NL_ACCESS_USER, who.user);
+        nl_state_access(cluster_state(op), NL_ACCESS_USER, who.user);
     for (size_t i = 0; record != NULL && i < record->user->n_roles && i < 32; i++) {
         roles[reply.n_roles++] =
-            (void *)(uintptr_t)nl_state_role(state_of(op), record->user->roles[i]);
+            (void *)(uintptr_t)nl_state_role(cluster_state(op), record->user->roles[i]);
     }
     reply.header = header;
     reply.user = who.user;
@@ -102,16 +103,16 @@ static void who_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header
     reply.roles = roles;
     reply.feature_version = nl_cluster_rules(op->control->server->cluster, NULL);
     reply.verbs = verbs;
-    reply.n_verbs = verbs_on(op, &who, NULL, verbs);
+    reply.n_verbs = list_permissions_on_agent(op, &who, NULL, verbs);
     reply.verbs_everywhere = everywhere;
-    reply.n_verbs_everywhere = verbs_on(op, &who, "", everywhere);
+    reply.n_verbs_everywhere = list_permissions_on_agent(op, &who, "", everywhere);
     if (request->verb[0] != '\0') {
-        answer_wish(op, &who, &reply, why);
+        answer_permission_query(op, &who, &reply, why);
     }
     nl_rpc_call_reply(op->call, &reply.base);
 }
 
-static bool verb_ok(struct nl_rpc_call *call, const char *verb) {
+static bool validate_permission_name(struct nl_rpc_call *call, const char *verb) {
     const char *known = verb[0] == '\0' ? verb : nl_role_verb(0);
     for (size_t i = 0; known != NULL && strcmp(known, verb) != 0; i++) {
         known = nl_role_verb(i);
@@ -126,21 +127,22 @@ static bool verb_ok(struct nl_rpc_call *call, const char *verb) {
 
 void nl_control_who_am_i(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
     const Nodelink__V1__WhoAmIRequest *request = (const void *)message;
-    if (!verb_ok(call, request->verb)) {
+    if (!validate_permission_name(call, request->verb)) {
         nl_rpc_message_free(message);
         return;
     }
     struct nl_control_op *op = nl_control_op_new(user, call, message);
     if (op != NULL) {
-        op->read_done = who_done;
+        op->read_done = reply_who_am_i;
         nl_control_read(op, request->read);
     }
 }
 
 // ---- list ----------------------------------------------------------------------
 
-// All of a kind: what the records say of it (role, user, token or mapping). NULL: no memory.
-static void *collect(const struct nl_state *state, enum nl_access_kind kind, size_t *ret_n) {
+// Returns an array of all roles, users, tokens or mappings, depending on `kind`. Returns NULL if
+// out of memory.
+static void *collect_access_records(const struct nl_state *state, enum nl_access_kind kind, size_t *ret_n) {
     void **list = malloc((NL_STATE_ACCESS_MAX + 4) * sizeof *list);
     const Nodelink__V1__AccessRecord *record = NULL;
     const char *after = NULL;
@@ -160,8 +162,8 @@ static void *collect(const struct nl_state *state, enum nl_access_kind kind, siz
     return list;
 }
 
-// Of tokens copies without the hashes.
-static Nodelink__V1__UserToken *without_hashes(Nodelink__V1__UserToken **tokens, size_t n) {
+// Returns copies of the tokens with their secret hashes removed.
+static Nodelink__V1__UserToken *copy_tokens_without_hashes(Nodelink__V1__UserToken **tokens, size_t n) {
     Nodelink__V1__UserToken *copies = malloc((n + 1) * sizeof *copies);
     for (size_t i = 0; copies != NULL && i < n; i++) {
         copies[i] = *tokens[i];
@@ -171,18 +173,18 @@ static Nodelink__V1__UserToken *without_hashes(Nodelink__V1__UserToken **tokens,
     return copies;
 }
 
-static void list_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+static void reply_access_list(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     Nodelink__V1__ListAccessReply reply = NODELINK__V1__LIST_ACCESS_REPLY__INIT;
-    const struct nl_state *state = state_of(op);
+    const struct nl_state *state = cluster_state(op);
     Nodelink__V1__UserToken *copies = NULL;
     reply.header = header;
-    reply.users = collect(state, NL_ACCESS_USER, &reply.n_users);
-    reply.roles = collect(state, NL_ACCESS_ROLE, &reply.n_roles);
-    reply.tokens = collect(state, NL_ACCESS_TOKEN, &reply.n_tokens);
-    reply.mappings = collect(state, NL_ACCESS_MAPPING, &reply.n_mappings);
+    reply.users = collect_access_records(state, NL_ACCESS_USER, &reply.n_users);
+    reply.roles = collect_access_records(state, NL_ACCESS_ROLE, &reply.n_roles);
+    reply.tokens = collect_access_records(state, NL_ACCESS_TOKEN, &reply.n_tokens);
+    reply.mappings = collect_access_records(state, NL_ACCESS_MAPPING, &reply.n_mappings);
     if (reply.users != NULL && reply.roles != NULL && reply.tokens != NULL &&
         reply.mappings != NULL) {
-        copies = without_hashes(reply.tokens, reply.n_tokens);
+        copies = copy_tokens_without_hashes(reply.tokens, reply.n_tokens);
     }
     if (copies != NULL) {
         nl_rpc_call_reply(op->call, &reply.base);
@@ -199,7 +201,7 @@ static void list_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *heade
 void nl_control_list_access(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
     struct nl_control_op *op = nl_control_op_new(user, call, message);
     if (op != NULL) {
-        op->read_done = list_done;
+        op->read_done = reply_access_list;
         op->is_scan = true;
         nl_control_read(op, ((const Nodelink__V1__ListAccessRequest *)(const void *)message)->read);
     }
@@ -210,15 +212,15 @@ void nl_control_list_access(struct nl_rpc_call *call, void *user, ProtobufCMessa
 #define NAMES "1 to 64 characters from A-Z a-z 0-9 . _ : @ -, not starting with - or ."
 #define FULL "failed: the limit of %u users, roles and tokens is reached; remove some"
 
-static bool no_role(const char *role, struct nl_problem *problem) {
+static bool set_unknown_role_problem(const char *role, struct nl_problem *problem) {
     return nl_problem_set(problem, NL_RPC_NOT_FOUND, "roles",
                           "failed: there is no role %s; nothing was changed", role);
 }
 
-static bool user_refused(const Nodelink__V1__User *user, struct nl_outcome outcome,
+static bool explain_user_refusal(const Nodelink__V1__User *user, struct nl_outcome outcome,
                          struct nl_problem *problem) {
     if (outcome.code == NL_OUTCOME_NOTHING && outcome.value - 1 < user->n_roles) {
-        return no_role(user->roles[outcome.value - 1], problem);
+        return set_unknown_role_problem(user->roles[outcome.value - 1], problem);
     }
     return nl_problem_set(
         problem, NL_RPC_INVALID_ARGUMENT, NULL,
@@ -228,10 +230,10 @@ static bool user_refused(const Nodelink__V1__User *user, struct nl_outcome outco
         user->name);
 }
 
-static bool mapping_refused(const Nodelink__V1__GroupMapping *mapping, struct nl_outcome outcome,
+static bool explain_mapping_refusal(const Nodelink__V1__GroupMapping *mapping, struct nl_outcome outcome,
                             struct nl_problem *problem) {
     if (outcome.code == NL_OUTCOME_NOTHING && outcome.value - 1 < mapping->n_roles) {
-        return no_role(mapping->roles[outcome.value - 1], problem);
+        return set_unknown_role_problem(mapping->roles[outcome.value - 1], problem);
     }
     if (outcome.code == NL_OUTCOME_CONFLICT) {
         return nl_problem_set(problem, NL_RPC_FAILED_PRECONDITION, "roles",
@@ -244,7 +246,7 @@ static bool mapping_refused(const Nodelink__V1__GroupMapping *mapping, struct nl
                           "without control characters, and a group has 1 to 16 roles, each once");
 }
 
-static bool link_refused(const Nodelink__V1__UserLink *link, struct nl_outcome outcome,
+static bool explain_link_refusal(const Nodelink__V1__UserLink *link, struct nl_outcome outcome,
                          struct nl_problem *problem) {
     if (outcome.code == NL_OUTCOME_NOTHING) {
         return nl_problem_set(problem, NL_RPC_NOT_FOUND, NULL, "failed: there is no user %s",
@@ -263,7 +265,7 @@ static bool link_refused(const Nodelink__V1__UserLink *link, struct nl_outcome o
 bool nl_access_accepted(const Nodelink__V1__ChangeAccessRequest *request, struct nl_outcome outcome,
                         struct nl_problem *problem) {
     if (request->link_user != NULL && outcome.code != NL_OUTCOME_OK) {
-        return link_refused(request->link_user, outcome, problem);
+        return explain_link_refusal(request->link_user, outcome, problem);
     }
     bool removes = request->set_user == NULL && request->set_role == NULL &&
                    (request->set_mapping == NULL || request->set_mapping->n_roles == 0);
@@ -279,10 +281,10 @@ bool nl_access_accepted(const Nodelink__V1__ChangeAccessRequest *request, struct
                               "nodelink user list -o json, and correct the owner of the schedules");
     }
     if (request->set_user != NULL) {
-        return user_refused(request->set_user, outcome, problem);
+        return explain_user_refusal(request->set_user, outcome, problem);
     }
     if (request->set_mapping != NULL) {
-        return mapping_refused(request->set_mapping, outcome, problem);
+        return explain_mapping_refusal(request->set_mapping, outcome, problem);
     }
     if (request->set_role != NULL) {
         return nl_problem_set(
@@ -307,8 +309,9 @@ bool nl_access_accepted(const Nodelink__V1__ChangeAccessRequest *request, struct
                           request->remove_role, outcome.value);
 }
 
-// The names point into the state, and the array is owned. Without memory the list is incomplete.
-static void list_schedules_of(const struct nl_state *state, const char *user,
+// Adds the names of the user's schedules to the reply. The caller frees the array, and the names
+// point into the state. If memory runs out, the list is incomplete.
+static void list_user_schedules(const struct nl_state *state, const char *user,
                               Nodelink__V1__ChangeAccessReply *reply) {
     const Nodelink__V1__ScheduleRecord *record = NULL;
     int rv = NL_OK;
@@ -323,7 +326,7 @@ static void list_schedules_of(const struct nl_state *state, const char *user,
     nl_selection_sort(reply->stopped_schedules, reply->n_stopped_schedules);
 }
 
-static void change_done(struct nl_control_op *op, struct nl_outcome outcome,
+static void on_access_written(struct nl_control_op *op, struct nl_outcome outcome,
                         Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__ChangeAccessRequest *request = (const void *)op->request;
     struct nl_problem problem;
@@ -343,13 +346,13 @@ static void change_done(struct nl_control_op *op, struct nl_outcome outcome,
     reply.existed = outcome.code == NL_OUTCOME_OK;
     reply.report = nl_edit_report(op);
     if (request->remove_user[0] != '\0') {
-        list_schedules_of(state_of(op), request->remove_user, &reply);
+        list_user_schedules(cluster_state(op), request->remove_user, &reply);
     }
     nl_rpc_call_reply(op->call, &reply.base);
     free(reply.stopped_schedules);
 }
 
-static size_t verb_number(const char *verb) {
+static size_t permission_index(const char *verb) {
     size_t n = 0;
     while (nl_role_verb(n) != NULL && strcmp(nl_role_verb(n), verb) != 0) {
         n++;
@@ -358,7 +361,7 @@ static size_t verb_number(const char *verb) {
 }
 
 static int compare_verbs(const void *a, const void *b) {
-    size_t x = verb_number(*(char *const *)a), y = verb_number(*(char *const *)b);
+    size_t x = permission_index(*(char *const *)a), y = permission_index(*(char *const *)b);
     return (x > y) - (x < y);
 }
 
@@ -394,7 +397,7 @@ bool nl_prepare_access(const struct nl_state *state,
                               "not all nodes can create a single sign-on user; upgrade them");
     }
     if (request->set_user != NULL) {
-        user.name = request->set_user->name;  // the other fields are not a client's to set
+        user.name = request->set_user->name;  // clients may not set the other fields
         user.n_roles = request->set_user->n_roles;
         user.roles = request->set_user->roles;
         user_set.user = request->restore_sso ? request->set_user : &user;
@@ -429,7 +432,7 @@ bool nl_prepare_access(const struct nl_state *state,
     return nl_prepared_set(ret, NULL, &command);
 }
 
-static void name_change(struct nl_control_op *op,
+static void set_operation_name(struct nl_control_op *op,
                         const Nodelink__V1__ChangeAccessRequest *request) {
     if (request->set_user != NULL) {
         nl_control_op_name(op, "user %s", request->set_user->name);
@@ -448,8 +451,8 @@ static void name_change(struct nl_control_op *op,
     }
 }
 
-// Whether all nodes support the change. If not, the operation is over.
-static bool all_know(struct nl_control_op *op, const Nodelink__V1__ChangeAccessRequest *request) {
+// Returns whether all nodes support the change. If not, ends the operation.
+static bool all_nodes_support(struct nl_control_op *op, const Nodelink__V1__ChangeAccessRequest *request) {
     const Nodelink__V1__Role *role = request->set_role;
     if (request->link_user != NULL) {
         return nl_control_all_know(op, NL_STATE_RULES_PLANS, "linked identities");
@@ -486,18 +489,18 @@ static bool prepare_with_issuer(const struct nl_server *server,
     return nl_prepare_access(nl_cluster_state(server->cluster), &request, ret);
 }
 
-static void change_now(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+static void change_access(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__ChangeAccessRequest *request = (const void *)op->request;
     struct nl_prepared prepared = {0};
     struct nl_control_op *write = NULL;
     if (!prepare_with_issuer(op->control->server, *request, &prepared)) {
         nl_problem_fail(op, &prepared.problem);
     } else if (nl_edit_compare(op, prepared.command, NULL)) {
-        write = nl_edit_begin(op, header, prepared.command, change_done);
+        write = nl_edit_begin(op, header, prepared.command, on_access_written);
     }
     if (write != NULL) {
-        name_change(write, request);
-        if (all_know(write, request)) {
+        set_operation_name(write, request);
+        if (all_nodes_support(write, request)) {
             nl_edit_write(write, prepared.command);
         }
     }
@@ -507,13 +510,13 @@ static void change_now(struct nl_control_op *op, Nodelink__V1__ReplyHeader *head
 void nl_control_change_access(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
     struct nl_control_op *op = nl_control_op_new(user, call, message);
     if (op != NULL) {
-        nl_edit_read(op, change_now);
+        nl_edit_read(op, change_access);
     }
 }
 
 // ---- tokens --------------------------------------------------------------------
 
-static void token_done(struct nl_control_op *op, struct nl_outcome outcome,
+static void on_token_created(struct nl_control_op *op, struct nl_outcome outcome,
                        Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__CreateUserTokenRequest *request = (const void *)op->request;
     char id[NL_USER_TOKEN_PART];
@@ -555,7 +558,7 @@ void nl_control_create_user_token(struct nl_rpc_call *call, void *user, Protobuf
     nl_random_id(id);
     nl_random_id(secret);
     op->what = "the user's new token";
-    op->write_done = token_done;
+    op->write_done = on_token_created;
     op->text = malloc(NL_USER_TOKEN_SIZE);
     if (op->text == NULL) {
         nl_control_op_fail(op, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
@@ -579,7 +582,7 @@ void nl_control_create_user_token(struct nl_rpc_call *call, void *user, Protobuf
 
 // ---- invitations ---------------------------------------------------------------
 
-static void invitation_refused(struct nl_control_op *op, struct nl_outcome outcome) {
+static void fail_invitation(struct nl_control_op *op, struct nl_outcome outcome) {
     const Nodelink__V1__CreateInvitationRequest *request = (const void *)op->request;
     const Nodelink__V1__User user = {
         .name = request->user, .n_roles = request->n_roles, .roles = request->roles};
@@ -595,18 +598,18 @@ static void invitation_refused(struct nl_control_op *op, struct nl_outcome outco
                         "the invitation is not valid: the longest lifetime is ten years");
     } else {
         struct nl_problem problem;
-        user_refused(&user, outcome, &problem);
+        explain_user_refusal(&user, outcome, &problem);
         nl_problem_fail(op, &problem);
     }
 }
 
-static void invitation_done(struct nl_control_op *op, struct nl_outcome outcome,
+static void on_invitation_created(struct nl_control_op *op, struct nl_outcome outcome,
                             Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__CreateInvitationRequest *request = (const void *)op->request;
     const struct nl_server *server = op->control->server;
     struct nl_join_token_parts parts;
     if (outcome.code != NL_OUTCOME_OK || nl_invitation_parse(op->text, &parts) != NL_OK) {
-        invitation_refused(op, outcome);
+        fail_invitation(op, outcome);
         return;
     }
     nl_log(NL_LOG_INFO, "control", "invitation created", "user", request->user, "id", parts.id,
@@ -624,7 +627,7 @@ static void invitation_done(struct nl_control_op *op, struct nl_outcome outcome,
     nl_rpc_call_reply(op->call, &reply.base);
 }
 
-static void invite_now(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+static void propose_invitation(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__CreateInvitationRequest *request = (const void *)op->request;
     Nodelink__V1__UserInvite m = NODELINK__V1__USER_INVITE__INIT;
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
@@ -636,7 +639,7 @@ static void invite_now(struct nl_control_op *op, Nodelink__V1__ReplyHeader *head
     command.body_case = NODELINK__V1__COMMAND__BODY_USER_INVITE;
     command.user_invite = &m;
     struct nl_control_op *write = nl_edit_compare(op, &command, NULL)
-                                      ? nl_edit_begin(op, header, &command, invitation_done)
+                                      ? nl_edit_begin(op, header, &command, on_invitation_created)
                                       : NULL;
     if (write == NULL) {
         return;
@@ -659,6 +662,6 @@ static void invite_now(struct nl_control_op *op, Nodelink__V1__ReplyHeader *head
 void nl_control_create_invitation(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
     struct nl_control_op *op = nl_control_op_new(user, call, message);
     if (op != NULL) {
-        nl_edit_read(op, invite_now);
+        nl_edit_read(op, propose_invitation);
     }
 }
