@@ -6,13 +6,14 @@
 #include "common/base/err.h"
 #include "common/selector/selector.h"
 
-enum { RUNS = 4, DIGITS_MAX = 18 };  // numbers in an id to consider, from the right
+// RUNS is how many of the numbers in an id, counted from the right, are tried for folding.
+enum { RUNS = 4, DIGITS_MAX = 18 };
 
 static bool is_digit(char c) {
     return c >= '0' && c <= '9';
 }
 
-static size_t digits(const char *text) {
+static size_t count_digits(const char *text) {
     size_t n = 0;
     while (is_digit(text[n])) {
         n++;
@@ -34,7 +35,7 @@ static int compare_numbers(const char *a, size_t a_len, const char *b, size_t b_
 int nl_selector_order(const char *a, const char *b) {
     const char *x = a, *y = b;
     while (*x != '\0' && *y != '\0') {
-        size_t x_len = digits(x), y_len = digits(y);
+        size_t x_len = count_digits(x), y_len = count_digits(y);
         int order = x_len > 0 && y_len > 0 ? compare_numbers(x, x_len, y, y_len) : *x - *y;
         if (order != 0) {
             return order;
@@ -50,11 +51,11 @@ int nl_selector_order(const char *a, const char *b) {
 // An id, and the position of the number that may vary within a group.
 struct item {
     const char *id;
-    size_t at, len;  // len 0: no such number
+    size_t at, len;  // len is 0 if the id has no such number
 };
 
-// Finds the `run`th number from the right.
-static struct item locate(const char *id, size_t run) {
+// Finds the number at position `run` in the id, counted from the right.
+static struct item locate_number(const char *id, size_t run) {
     size_t end = strlen(id);
     for (;; run--) {
         while (end > 0 && !is_digit(id[end - 1])) {
@@ -72,8 +73,8 @@ static struct item locate(const char *id, size_t run) {
     }
 }
 
-// Compares the text around the number. Ids without a number come first.
-static int compare_around(const struct item *a, const struct item *b) {
+// Compares two ids by the text before and after their numbers. Ids without a number come first.
+static int compare_surrounding_text(const struct item *a, const struct item *b) {
     if (a->len == 0 || b->len == 0) {
         return a->len > 0 ? 1 : b->len > 0 ? -1 : strcmp(a->id, b->id);
     }
@@ -85,31 +86,33 @@ static int compare_around(const struct item *a, const struct item *b) {
     return order != 0 ? order : strcmp(a->id + a->at + a->len, b->id + b->at + b->len);
 }
 
-// Breaks ties by length and value, so that 8 9 10 are adjacent, as are 08 09 10.
+// Orders ids by the text around the number, then by the number's length and value, so that 8 9 10
+// are adjacent, as are 08 09 10.
 static int compare_items(const void *left, const void *right) {
     const struct item *a = left, *b = right;
-    int order = compare_around(a, b);
+    int order = compare_surrounding_text(a, b);
     if (order == 0 && a->len != b->len) {
         order = a->len < b->len ? -1 : 1;
     }
     return order != 0 ? order : strncmp(a->id + a->at, b->id + b->at, a->len);
 }
 
-// Sorts the items by the number at `run`; returns how many groups that makes.
-static size_t arrange(struct item *items, size_t n, size_t run) {
+// Sorts the ids so that those that differ only in the number at position `run` form a group.
+// Returns the number of groups.
+static size_t sort_into_groups(struct item *items, size_t n, size_t run) {
     size_t groups = n > 0;
     for (size_t i = 0; i < n; i++) {
-        items[i] = locate(items[i].id, run);
+        items[i] = locate_number(items[i].id, run);
     }
     qsort(items, n, sizeof *items, compare_items);
     for (size_t i = 1; i < n; i++) {
-        groups += items[i].len == 0 || compare_around(&items[i - 1], &items[i]) != 0;
+        groups += items[i].len == 0 || compare_surrounding_text(&items[i - 1], &items[i]) != 0;
     }
     return groups;
 }
 
 // Whether b is the successor of a with the same padding: 9 and 10, or 09 and 10, but not 9 and 010.
-static bool follows(const struct item *a, const struct item *b, bool padded) {
+static bool is_successor(const struct item *a, const struct item *b, bool padded) {
     const char *x = a->id + a->at, *y = b->id + b->at;
     unsigned long long value = strtoull(x, NULL, 10), next = strtoull(y, NULL, 10);
     bool zeros = b->len > 1 && *y == '0';
@@ -122,7 +125,7 @@ static int fold_numbers(const struct item *items, size_t n, struct nl_buf *out) 
     for (size_t i = 0, end; rv == NL_OK && i < n; i = end) {
         const struct item *first = &items[i];
         bool padded = first->len > 1 && first->id[first->at] == '0';
-        for (end = i + 1; end < n && follows(&items[end - 1], &items[end], padded);) {
+        for (end = i + 1; end < n && is_successor(&items[end - 1], &items[end], padded);) {
             end++;
         }
         const struct item *last = &items[end - 1];
@@ -154,16 +157,16 @@ int nl_selector_fold(const char *const *ids, size_t n, struct nl_buf *out) {
         items[i].id = ids[i];
     }
     for (size_t run = 0; rv == NL_OK && run < RUNS && fewest > 1; run++) {
-        size_t groups = arrange(items, n, run);
+        size_t groups = sort_into_groups(items, n, run);
         best = groups < fewest ? run : best;
         fewest = groups < fewest ? groups : fewest;
     }
     if (rv == NL_OK) {
-        arrange(items, n, best);
+        sort_into_groups(items, n, best);
     }
     for (size_t i = 0, end; rv == NL_OK && i < n; i = end) {
         for (end = i + 1; end < n && items[i].len > 0 && items[end].len > 0 &&
-                          compare_around(&items[i], &items[end]) == 0;) {
+                          compare_surrounding_text(&items[i], &items[end]) == 0;) {
             end++;
         }
         rv = i > 0 ? nl_buf_append(out, ",", 1) : NL_OK;

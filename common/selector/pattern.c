@@ -28,8 +28,8 @@ static bool is_id_character(char c) {
     return is_digit(c) || is_letter(c) || (c != '\0' && strchr("._:-", c) != NULL);
 }
 
-// The next character; NUL: the end.
-static char peek(const struct reader *r) {
+// Returns the next character without consuming it, or NUL at the end of the text.
+static char peek_char(const struct reader *r) {
     char next = '\0';
     if (r->at < r->len) {
         next = r->text[r->at];
@@ -39,8 +39,8 @@ static char peek(const struct reader *r) {
 
 // ---- reading ---------------------------------------------------------------
 
-// Appends a zeroed element. NULL: no memory.
-static void *grow(void **array, size_t *n, size_t size) {
+// Appends a zeroed element to the array and returns it, or NULL if memory runs out.
+static void *append_element(void **array, size_t *n, size_t size) {
     // Double the capacity, because a bracket may list thousands of numbers.
     if ((*n & (*n - 1)) == 0) {
         void *larger = realloc(*array, (*n == 0 ? 1 : 2 * *n) * size);
@@ -55,11 +55,11 @@ static void *grow(void **array, size_t *n, size_t size) {
 }
 
 // Reads a number or a letter. *ret_len is its length in characters.
-static int read_value(struct reader *r, uint64_t *ret, size_t *ret_len) {
+static int read_range_value(struct reader *r, uint64_t *ret, size_t *ret_len) {
     size_t begin = r->at;
-    bool letter = is_letter(peek(r));
+    bool letter = is_letter(peek_char(r));
     *ret = 0;
-    while (letter ? is_letter(peek(r)) : is_digit(peek(r))) {
+    while (letter ? is_letter(peek_char(r)) : is_digit(peek_char(r))) {
         char c = r->text[r->at++];
         *ret = letter ? (unsigned char)c : *ret * 10 + (uint64_t)(c - '0');
     }
@@ -96,20 +96,20 @@ static int check_range(struct reader *r, const char *from, size_t from_len, cons
     return NL_EINVAL;
 }
 
-// "7", "1-9", "01-20", "1-9/4".
+// Parses one range inside brackets, such as "7", "1-9", "01-20" or "1-9/4".
 static int read_range(struct reader *r, struct nl_range *range) {
     const char *from = r->text + r->at, *to = from;
     size_t begin = r->at, from_len, to_len, step_len;
-    int rv = read_value(r, &range->from, &from_len);
+    int rv = read_range_value(r, &range->from, &from_len);
     range->to = range->from;
     range->step = 1;
     to_len = from_len;
-    if (rv == NL_OK && peek(r) == '-') {
+    if (rv == NL_OK && peek_char(r) == '-') {
         to = r->text + ++r->at;
-        rv = read_value(r, &range->to, &to_len);
-        if (rv == NL_OK && peek(r) == '/') {
+        rv = read_range_value(r, &range->to, &to_len);
+        if (rv == NL_OK && peek_char(r) == '/') {
             r->at++;
-            rv = read_value(r, &range->step, &step_len);
+            rv = read_range_value(r, &range->step, &step_len);
             if (rv == NL_OK && (range->step == 0 || !is_digit(r->text[r->at - 1]))) {
                 r->at -= step_len;
                 snprintf(r->error, r->error_size, "expected a step after /, as in [1-9/4]");
@@ -127,18 +127,18 @@ static int read_range(struct reader *r, struct nl_range *range) {
     return rv;
 }
 
-static int read_set(struct reader *r, struct nl_pattern *p, struct nl_part *part) {
+static int read_bracket_set(struct reader *r, struct nl_pattern *p, struct nl_part *part) {
     size_t begin = r->at++;
     part->first = p->n_ranges;
     do {
-        struct nl_range *range = grow((void **)&p->ranges, &p->n_ranges, sizeof *p->ranges);
+        struct nl_range *range = append_element((void **)&p->ranges, &p->n_ranges, sizeof *p->ranges);
         int rv = range != NULL ? read_range(r, range) : NL_ENOMEM;
         if (rv != NL_OK) {
             return rv;
         }
-    } while (peek(r) == ',' && r->at++ < r->len);
+    } while (peek_char(r) == ',' && r->at++ < r->len);
     part->n = p->n_ranges - part->first;
-    if (peek(r) != ']') {
+    if (peek_char(r) != ']') {
         bool open = r->at == r->len;
         snprintf(
             r->error, r->error_size,
@@ -150,14 +150,14 @@ static int read_set(struct reader *r, struct nl_pattern *p, struct nl_part *part
     return NL_OK;
 }
 
-static int read_text(struct reader *r, struct nl_part *part) {
+static int read_literal_text(struct reader *r, struct nl_part *part) {
     part->text = r->text + r->at;
-    while (is_id_character(peek(r))) {
+    while (is_id_character(peek_char(r))) {
         r->at++;
     }
     part->len = (size_t)(r->text + r->at - part->text);
     if (part->len == 0) {
-        char c = peek(r);
+        char c = peek_char(r);
         bool shown = c > ' ' && c < 0x7f;
         snprintf(r->error, r->error_size, "%s%.1s%s is not allowed in an agent id",
                  shown ? "'" : "", shown ? &c : "",
@@ -175,7 +175,7 @@ int nl_pattern_parse(const char *text, size_t len, struct nl_pattern *ret, size_
     int rv = NL_OK;
     *ret = (struct nl_pattern){0};
     while (rv == NL_OK && r.at < len) {
-        struct nl_part *part = grow((void **)&ret->parts, &ret->n_parts, sizeof *ret->parts);
+        struct nl_part *part = append_element((void **)&ret->parts, &ret->n_parts, sizeof *ret->parts);
         if (part == NULL) {
             return NL_ENOMEM;
         }
@@ -186,9 +186,9 @@ int nl_pattern_parse(const char *text, size_t len, struct nl_pattern *ret, size_
             r.at++;
         } else if (c == '[') {
             part->kind = NL_PART_SET;
-            rv = read_set(&r, ret, part);
+            rv = read_bracket_set(&r, ret, part);
         } else {
-            rv = read_text(&r, part);
+            rv = read_literal_text(&r, part);
         }
     }
     *ret_at = r.at;
@@ -215,7 +215,8 @@ static bool in_range(const struct nl_range *range, const char *text, size_t len,
            (value - range->from) % range->step == 0;
 }
 
-// Marks every position at which a match of the set that starts at `at` can end.
+// Matches the bracketed set against the id from position `at`, and marks in `ends` every position
+// at which a match can end.
 static void match_set(const struct nl_pattern *p, const struct nl_part *part, const char *id,
                       size_t at, bool *ends) {
     uint64_t value = 0;
@@ -234,9 +235,9 @@ static void match_set(const struct nl_pattern *p, const struct nl_part *part, co
     }
 }
 
-// Given the positions in the id that the earlier parts can reach, computes those that this part
-// can.
-static void step(const struct nl_pattern *p, const struct nl_part *part, const char *id, size_t len,
+// Matches one part of the pattern. `from` marks the positions in the id at which the previous parts
+// can end. The function marks in `to` the positions at which this part can end.
+static void match_part(const struct nl_pattern *p, const struct nl_part *part, const char *id, size_t len,
                  const bool *from, bool *to) {
     const bool *first = memchr(from, true, len + 1);
     for (size_t at = (size_t)(first - from); at <= len; at++) {
@@ -265,21 +266,21 @@ bool nl_pattern_matches(const struct nl_pattern *p, const char *id) {
             return false;
         }
         memset(reach[!now], 0, len + 2);
-        step(p, &p->parts[i], id, len, reach[now], reach[!now]);
+        match_part(p, &p->parts[i], id, len, reach[now], reach[!now]);
     }
     return reach[now][len];
 }
 
 // ---- expanding to names ----------------------------------------------------
 
-static uint64_t range_count(const struct nl_range *range) {
+static uint64_t count_range_values(const struct nl_range *range) {
     return (range->to - range->from) / range->step + 1;
 }
 
-static uint64_t set_count(const struct nl_pattern *p, const struct nl_part *part) {
+static uint64_t count_set_values(const struct nl_pattern *p, const struct nl_part *part) {
     uint64_t n = 0;
     for (size_t i = 0; i < part->n && n < SIZE_MAX / 4; i++) {
-        n += range_count(&p->ranges[part->first + i]);
+        n += count_range_values(&p->ranges[part->first + i]);
     }
     return n;
 }
@@ -287,7 +288,7 @@ static uint64_t set_count(const struct nl_pattern *p, const struct nl_part *part
 size_t nl_pattern_count(const struct nl_pattern *p) {
     size_t n = 1;
     for (size_t i = 0; i < p->n_parts; i++) {
-        uint64_t more = p->parts[i].kind == NL_PART_SET ? set_count(p, &p->parts[i]) : 1;
+        uint64_t more = p->parts[i].kind == NL_PART_SET ? count_set_values(p, &p->parts[i]) : 1;
         if (more == 0 || more > SIZE_MAX / n) {
             return SIZE_MAX;
         }
@@ -303,19 +304,19 @@ struct writer {
     char name[ID_MAX + 1];
 };
 
-static int write_from(struct writer *w, size_t i, size_t len);
+static int expand_from_part(struct writer *w, size_t i, size_t len);
 
-static int write_value(struct writer *w, size_t i, size_t len, const struct nl_range *range,
+static int expand_range_value(struct writer *w, size_t i, size_t len, const struct nl_range *range,
                        uint64_t value) {
     size_t room = sizeof w->name - len;
     int n = range->letters ? snprintf(w->name + len, room, "%c", (char)value)
                            : snprintf(w->name + len, room, "%0*" PRIu64, range->width, value);
-    return n > 0 && (size_t)n < room ? write_from(w, i + 1, len + (size_t)n) : NL_ETOOBIG;
+    return n > 0 && (size_t)n < room ? expand_from_part(w, i + 1, len + (size_t)n) : NL_ETOOBIG;
 }
 
-// Appends part `i` to a name of `len` characters. Each part adds at least one character, so the
-// maximum name length bounds the recursion.
-static int write_from(struct writer *w, size_t i, size_t len) {
+// Appends part `i` and all later parts to a name of `len` characters, and reports each complete
+// name. Each part adds at least one character, so the maximum name length bounds the recursion.
+static int expand_from_part(struct writer *w, size_t i, size_t len) {
     int rv = NL_OK;
     if (i == w->pattern->n_parts) {
         return w->each(w->user, w->name);
@@ -327,12 +328,12 @@ static int write_from(struct writer *w, size_t i, size_t len) {
         }
         memcpy(w->name + len, part->text, part->len);
         w->name[len + part->len] = '\0';
-        return write_from(w, i + 1, len + part->len);
+        return expand_from_part(w, i + 1, len + part->len);
     }
     for (size_t k = 0; rv == NL_OK && k < part->n; k++) {
         const struct nl_range *range = &w->pattern->ranges[part->first + k];
-        for (uint64_t n = 0; rv == NL_OK && n < range_count(range); n++) {
-            rv = write_value(w, i, len, range, range->from + n * range->step);
+        for (uint64_t n = 0; rv == NL_OK && n < count_range_values(range); n++) {
+            rv = expand_range_value(w, i, len, range, range->from + n * range->step);
         }
     }
     return rv;
@@ -341,5 +342,5 @@ static int write_from(struct writer *w, size_t i, size_t len) {
 int nl_pattern_names(const struct nl_pattern *p, int (*each)(void *user, const char *name),
                      void *user) {
     struct writer w = {.pattern = p, .each = each, .user = user};
-    return write_from(&w, 0, 0);
+    return expand_from_part(&w, 0, 0);
 }

@@ -8,7 +8,7 @@
 
 enum nl_part_kind { NL_PART_TEXT, NL_PART_ONE, NL_PART_ANY, NL_PART_SET };
 
-// [1-3], or [a-c], for which the numbers are character codes.
+// A range such as [1-3] or [a-c]. For letters, `from` and `to` are character codes.
 struct nl_range {
     uint64_t from, to, step;
     uint8_t width;  // the number of digits if there are leading zeros; otherwise 0
@@ -29,7 +29,8 @@ struct nl_pattern {
     bool wild;  // contains * or ?, so it cannot be expanded to names
 };
 
-// Borrows `text`. Close *ret even after an error. NL_EINVAL: *ret_at is the offset of the error.
+// Parses a pattern, which borrows `text`. Close *ret even after an error. On NL_EINVAL, *ret_at is
+// the offset of the error.
 int nl_pattern_parse(const char *text, size_t len, struct nl_pattern *ret, size_t *ret_at,
                      char *error, size_t error_size);
 void nl_pattern_close(struct nl_pattern *p);
@@ -38,8 +39,8 @@ bool nl_pattern_matches(const struct nl_pattern *p, const char *id);
 
 // The number of names that a pattern without wildcards expands to; SIZE_MAX on overflow.
 size_t nl_pattern_count(const struct nl_pattern *p);
-// Calls each(user, name) for those names. Stops at the first result other than NL_OK and returns
-// it. NL_ETOOBIG: a name is too long for an id.
+// Calls each(user, name) for every name that the pattern expands to. Stops at the first result
+// other than NL_OK and returns it. Returns NL_ETOOBIG if a name is too long for an id.
 int nl_pattern_names(const struct nl_pattern *p, int (*each)(void *user, const char *name),
                      void *user);
 

@@ -31,7 +31,7 @@ static const char *skip_blanks(const char *text) {
 }
 
 // Returns the operator that follows the name, or NULL if the term has another name.
-static const char *after_name(const char *term, const char *name) {
+static const char *skip_term_name(const char *term, const char *name) {
     if (strncmp(term, name, strlen(name)) != 0) {
         return NULL;
     }
@@ -61,7 +61,7 @@ int nl_presence_parse(const char *text, size_t len, struct nl_presence_term *ret
                       size_t error_size) {
     char term[96];
     snprintf(term, sizeof term, "%.*s", (int)len, text);
-    const char *state = after_name(term, ".state"), *offline = after_name(term, ".offline");
+    const char *state = skip_term_name(term, ".state"), *offline = skip_term_name(term, ".offline");
     bool whole = len < sizeof term;
     *ret = (struct nl_presence_term){0};
     if (state != NULL && !(whole && parse_state(state, ret))) {
@@ -80,13 +80,14 @@ int nl_presence_parse(const char *text, size_t len, struct nl_presence_term *ret
 
 // ---- matching --------------------------------------------------------------
 
-// An agent that has not connected yet is offline since its creation.
-static uint64_t offline_ms(const struct nl_presence *p, uint64_t now_ms) {
+// Returns how long the agent has been offline. An agent that has never connected counts from its
+// creation.
+static uint64_t offline_duration_ms(const struct nl_presence *p, uint64_t now_ms) {
     uint64_t since_ms = p->disconnected_ms > p->created_ms ? p->disconnected_ms : p->created_ms;
     if (p->connection == CONNECTION(CONNECTED)) {
         return 0;
     }
-    return now_ms > since_ms ? now_ms - since_ms : 1;  // the clocks may differ
+    return now_ms > since_ms ? now_ms - since_ms : 1;  // the cluster's clock may be ahead
 }
 
 bool nl_presence_matches(const struct nl_presence_term *term, const struct nl_presence *presence,
@@ -97,6 +98,6 @@ bool nl_presence_matches(const struct nl_presence_term *term, const struct nl_pr
     if (term->kind == NL_TERM_CONNECTION) {
         return presence->connection == term->connection;
     }
-    uint64_t ms = offline_ms(presence, now_ms);
+    uint64_t ms = offline_duration_ms(presence, now_ms);
     return ms == term->offline_ms ? term->inclusive : (ms > term->offline_ms) == term->longer;
 }

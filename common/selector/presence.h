@@ -22,10 +22,11 @@ struct nl_presence_term {
 };
 
 struct nl_presence nl_presence_of(const Nodelink__V1__Agent *agent);
-// Whether it is an ephemeral agent that is lost or has not connected yet.
+// Returns whether the agent is ephemeral and is either lost or has not connected yet.
 bool nl_presence_is_gone(const struct nl_presence *presence);
 
-// NL_ENOTFOUND: the text is another kind of term. NL_EINVAL with a message.
+// Parses a .state or .offline term. Returns NL_ENOTFOUND for any other kind of term, and NL_EINVAL
+// with a message in `error` for an invalid one.
 int nl_presence_parse(const char *text, size_t len, struct nl_presence_term *ret, char *error,
                       size_t error_size);
 // `now_ms` is the wall clock.

@@ -5,10 +5,11 @@
 #include "common/base/err.h"
 #include "common/selector/internal.h"
 
-// A node parses the selector again for each page of its reply, on its event loop.
+// These limits keep a selector small, because a node parses it again on its event loop for each
+// page of the reply.
 enum { REMOTE_NAMES_MAX = 10000, REMOTE_BYTES_MAX = 256 * 1024 };
 
-static bool is_small(const struct nl_selector *c) {
+static bool is_within_remote_limits(const struct nl_selector *c) {
     size_t names = c->n_names, slow = c->n_wilds + c->n_labels;
     for (size_t i = 0; i < c->n_groups; i++) {
         const struct nl_selector *group = c->groups[i].choose;
@@ -18,8 +19,9 @@ static bool is_small(const struct nl_selector *c) {
     return names <= REMOTE_NAMES_MAX && slow <= NL_SELECTOR_TERMS_MAX;
 }
 
-// Counts the texts in the buffer, and points `out` to them unless it is NULL.
-static size_t split(const struct nl_buf *texts, char **out) {
+// Counts the NUL-terminated strings in the buffer. Stores pointers to them in `out` unless it is
+// NULL.
+static size_t split_strings(const struct nl_buf *texts, char **out) {
     size_t n = 0;
     for (size_t at = 0; at < texts->len; at += strlen((char *)texts->data + at) + 1, n++) {
         if (out != NULL) {
@@ -37,8 +39,8 @@ struct exported {
 };
 
 Nodelink__V1__Selector *nl_selector_export(const struct nl_selector *c) {
-    size_t n_texts = split(&c->texts, NULL) + split(&c->limits, NULL);
-    struct exported *e = is_small(c) ? malloc(sizeof *e + n_texts * sizeof *e->texts) : NULL;
+    size_t n_texts = split_strings(&c->texts, NULL) + split_strings(&c->limits, NULL);
+    struct exported *e = is_within_remote_limits(c) ? malloc(sizeof *e + n_texts * sizeof *e->texts) : NULL;
     if (e == NULL) {
         return NULL;
     }
@@ -46,9 +48,9 @@ Nodelink__V1__Selector *nl_selector_export(const struct nl_selector *c) {
     nodelink__v1__selector__init(m);
     m->all = c->everybody;
     m->texts = e->texts;
-    m->n_texts = split(&c->texts, m->texts);
+    m->n_texts = split_strings(&c->texts, m->texts);
     m->limits = e->texts + m->n_texts;
-    m->n_limits = split(&c->limits, m->limits);
+    m->n_limits = split_strings(&c->limits, m->limits);
     m->labels = e->label_list;
     for (size_t i = 0; i < c->n_labels; i++) {
         if (c->labels[i].given_apart) {
@@ -63,7 +65,7 @@ Nodelink__V1__Selector *nl_selector_export(const struct nl_selector *c) {
         Nodelink__V1__GroupSet *group = m->groups[m->n_groups++] = &e->groups[i];
         nodelink__v1__group_set__init(group);
         group->name = c->groups[i].name + 1;
-        split(&c->groups[i].choose->texts, &group->selection);  // it has one text, or none
+        split_strings(&c->groups[i].choose->texts, &group->selection);  // a group has at most one text
     }
     if (protobuf_c_message_get_packed_size(&m->base) > REMOTE_BYTES_MAX) {
         free(e);
@@ -77,10 +79,10 @@ struct import {
     struct nl_selector *c;
 };
 
-static const char *find_imported(void *user, const char *name) {
+static const char *find_imported_group(void *user, const char *name) {
     const struct import *import = user;
     const Nodelink__V1__Selector *m = import->message;
-    bool has_space = is_small(import->c);
+    bool has_space = is_within_remote_limits(import->c);
     for (size_t i = 0; has_space && i < m->n_groups; i++) {
         if (strcmp(m->groups[i]->name, name) == 0) {
             return m->groups[i]->selection;
@@ -100,7 +102,7 @@ struct nl_selector *nl_selector_import(const Nodelink__V1__Selector *m) {
     }
     int rv = NL_OK;
     c->everybody = m->all;
-    nl_selector_groups(c, find_imported, &import);
+    nl_selector_groups(c, find_imported_group, &import);
     for (size_t i = 0; rv == NL_OK && i < m->n_texts; i++) {
         rv = nl_selector_add(c, m->texts[i], &error);
     }
@@ -111,7 +113,7 @@ struct nl_selector *nl_selector_import(const Nodelink__V1__Selector *m) {
     for (size_t i = 0; rv == NL_OK && i < m->n_labels; i++) {
         rv = nl_selector_narrow(c, m->labels[i]->key, m->labels[i]->value);
     }
-    if (rv != NL_OK || !is_small(c)) {
+    if (rv != NL_OK || !is_within_remote_limits(c)) {
         nl_selector_free(c);
         return NULL;
     }

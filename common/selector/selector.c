@@ -46,15 +46,15 @@ bool nl_selector_is_expression(const char *text) {
 
 // ---- reading ---------------------------------------------------------------
 
-// One term: text + at, without blanks around it.
+// One term of a selector: the `len` bytes at text + at, without surrounding whitespace.
 struct term {
     const char *text;
     size_t at, len;
     enum mode mode;
-    bool optional;  // its names need not exist
+    bool optional;  // the agents that the term names need not exist
 };
 
-static int wrong(struct nl_selector_error *error, size_t at, const char *text) {
+static int set_parse_error(struct nl_selector_error *error, size_t at, const char *text) {
     error->at = at;
     if (text != error->text) {
         snprintf(error->text, sizeof error->text, "%s", text);
@@ -79,7 +79,7 @@ static int add_name(void *user, const char *id) {
     return rv;
 }
 
-// NL_EINVAL: too many names.
+// Adds every name that the pattern expands to. Returns NL_EINVAL if there are too many names.
 static int add_names(struct nl_selector *c, const struct nl_pattern *pattern,
                      const struct term *t) {
     size_t before = c->n_names;
@@ -99,8 +99,9 @@ static int add_names(struct nl_selector *c, const struct nl_pattern *pattern,
     return rv;
 }
 
-// Appends a zeroed term of a kind that must be tested against every agent.
-static void *add_slow(void **array, size_t *n, size_t size) {
+// Appends a zeroed element to the array of wildcards, labels or groups. These terms are slow
+// because each must be tested against every agent.
+static void *append_slow_term(void **array, size_t *n, size_t size) {
     void *larger = realloc(*array, (*n + 1) * size);
     if (larger != NULL) {
         *array = larger;
@@ -109,14 +110,14 @@ static void *add_slow(void **array, size_t *n, size_t size) {
     return larger != NULL ? (char *)larger + (*n)++ * size : NULL;
 }
 
-static int add_wild(struct nl_selector *c, const struct term *t, struct nl_pattern *pattern) {
-    struct wild *wild = add_slow((void **)&c->wilds, &c->n_wilds, sizeof *wild);
+static int add_wildcard_term(struct nl_selector *c, const struct term *t, struct nl_pattern *pattern) {
+    struct wild *wild = append_slow_term((void **)&c->wilds, &c->n_wilds, sizeof *wild);
     size_t at;
     char error[1];
     if (wild == NULL) {
         return NL_ENOMEM;
     }
-    // Parse it again from an owned copy, because the pattern borrows its text.
+    // Parse the pattern again from an owned copy of the term, because a pattern borrows its text.
     wild->mode = t->mode;
     wild->text = strndup(t->text + t->at, t->len);
     nl_pattern_close(pattern);
@@ -126,7 +127,7 @@ static int add_wild(struct nl_selector *c, const struct term *t, struct nl_patte
 }
 
 static int add_label(struct nl_selector *c, const char *text, size_t len, enum mode mode) {
-    struct label *label = add_slow((void **)&c->labels, &c->n_labels, sizeof *label);
+    struct label *label = append_slow_term((void **)&c->labels, &c->n_labels, sizeof *label);
     if (label == NULL || (label->key = strndup(text, len)) == NULL) {
         return NL_ENOMEM;
     }
@@ -138,14 +139,14 @@ static int add_label(struct nl_selector *c, const char *text, size_t len, enum m
     return NL_OK;
 }
 
-// Whether another pattern, label or group is within the limit.
-static bool has_room(const struct nl_selector *c, size_t at, struct nl_selector_error *error) {
+// Returns whether the limit allows one more pattern, label or group. If not, fills in `error`.
+static bool check_term_limit(const struct nl_selector *c, size_t at, struct nl_selector_error *error) {
     bool room = c->n_wilds + c->n_labels + c->n_groups < NL_SELECTOR_TERMS_MAX;
     if (!room) {
         snprintf(error->text, sizeof error->text,
                  "the selector has more than %d patterns, labels and groups",
                  NL_SELECTOR_TERMS_MAX);
-        wrong(error, at, error->text);
+        set_parse_error(error, at, error->text);
     }
     return room;
 }
@@ -159,34 +160,35 @@ static int read_label(struct nl_selector *c, const struct term *t,
     if (key_len > 1 && key_len <= KEY_MAX && key[key_len - 1] == '!') {
         snprintf(error->text, sizeof error->text, "to exclude agents with a label, write !%.*s%.*s",
                  (int)key_len - 1, text, (int)(t->len - key_len), text + key_len);
-        return wrong(error, t->at + key_len - 1, error->text);
+        return set_parse_error(error, t->at + key_len - 1, error->text);
     }
     if (key_len > 1 && key_len <= KEY_MAX && strchr("<>", key[key_len - 1]) != NULL) {
-        return wrong(error, t->at + key_len - 1,
+        return set_parse_error(error, t->at + key_len - 1,
                      "only host facts can be compared; their names start with a dot: .cpus>=8");
     }
     if (key_len > KEY_MAX || !nl_text_label_ok(key, "")) {
-        return wrong(error, t->at, "invalid label key; expected KEY=VALUE");
+        return set_parse_error(error, t->at, "invalid label key; expected KEY=VALUE");
     }
-    return has_room(c, t->at, error) ? add_label(c, text, t->len, t->mode) : NL_EINVAL;
+    return check_term_limit(c, t->at, error) ? add_label(c, text, t->len, t->mode) : NL_EINVAL;
 }
 
-// The key of a term with = is the fact's name. A comparison has its whole text as its key, because
-// comparisons are never alternatives: ".cpus>=4,.cpus<=8" is a range.
+// Adds a fact term as a label. Labels with the same key are alternatives, so a term with = uses the
+// fact's name as its key. A comparison uses its whole text, because every comparison must match:
+// ".cpus>=4,.cpus<=8" is a range.
 static int read_fact(struct nl_selector *c, const struct term *t, struct nl_selector_error *error) {
     struct nl_fact_term term;
     char key[2 * NL_FACT_TEXT_MAX];
     if (nl_fact_parse(t->text + t->at, t->len, &term, error->text, sizeof error->text) != NL_OK) {
-        return wrong(error, t->at, error->text);
+        return set_parse_error(error, t->at, error->text);
     }
-    if (!has_room(c, t->at, error)) {
+    if (!check_term_limit(c, t->at, error)) {
         return NL_EINVAL;
     }
     nl_fact_format(&term, key, sizeof key);
     if (term.accepts == NL_FACT_EQUAL) {
         key[strcspn(key, "=")] = '\0';
     }
-    struct label *label = add_slow((void **)&c->labels, &c->n_labels, sizeof *label);
+    struct label *label = append_slow_term((void **)&c->labels, &c->n_labels, sizeof *label);
     if (label == NULL || (label->key = strdup(key)) == NULL ||
         (label->fact = malloc(sizeof term)) == NULL) {
         return NL_ENOMEM;
@@ -205,37 +207,37 @@ static int read_presence(struct nl_selector *c, const struct term *t,
     struct nl_presence_term term;
     int rv = nl_presence_parse(t->text + t->at, t->len, &term, error->text, sizeof error->text);
     if (rv != NL_OK) {
-        return rv == NL_EINVAL ? wrong(error, t->at, error->text) : rv;
+        return rv == NL_EINVAL ? set_parse_error(error, t->at, error->text) : rv;
     }
-    if (!has_room(c, t->at, error)) {
+    if (!check_term_limit(c, t->at, error)) {
         return NL_EINVAL;
     }
     size_t key_len = term.kind == NL_TERM_OFFLINE ? t->len : strlen(".state");
-    struct label *label = add_slow((void **)&c->labels, &c->n_labels, sizeof *label);
+    struct label *label = append_slow_term((void **)&c->labels, &c->n_labels, sizeof *label);
     if (label == NULL || (label->key = strndup(t->text + t->at, key_len)) == NULL) {
         return NL_ENOMEM;
     }
     label->presence = term;
     label->mode = t->mode;
-    label->seen = true;  // it is normal that no agent is in some state
+    label->seen = true;  // do not warn if no agent is in this state
     c->sorted = false;
     c->uses_presence = true;
     c->includes_gone = c->includes_gone || t->mode != DROP;
     return NL_OK;
 }
 
-static int read_id(struct nl_selector *c, const struct term *t, struct nl_selector_error *error) {
+static int read_id_pattern(struct nl_selector *c, const struct term *t, struct nl_selector_error *error) {
     struct nl_pattern pattern;
     const char *text = t->text + t->at;
     size_t at = 0;
     int rv = nl_pattern_parse(text, t->len, &pattern, &at, error->text, sizeof error->text);
     if (rv == NL_EINVAL) {
-        rv = wrong(error, t->at + at, error->text);
+        rv = set_parse_error(error, t->at + at, error->text);
     } else if (rv == NL_OK && (*text == '-' || *text == '.')) {
-        rv = wrong(error, t->at, "an agent id cannot start with this character");
+        rv = set_parse_error(error, t->at, "an agent id cannot start with this character");
     } else if (rv == NL_OK && pattern.wild) {
-        rv = t->len > PATTERN_MAX        ? wrong(error, t->at, "this pattern is too long")
-             : has_room(c, t->at, error) ? add_wild(c, t, &pattern)
+        rv = t->len > PATTERN_MAX        ? set_parse_error(error, t->at, "this pattern is too long")
+             : check_term_limit(c, t->at, error) ? add_wildcard_term(c, t, &pattern)
                                          : NL_EINVAL;
     } else if (rv == NL_OK) {
         rv = add_names(c, &pattern, t);
@@ -243,9 +245,9 @@ static int read_id(struct nl_selector *c, const struct term *t, struct nl_select
             snprintf(error->text, sizeof error->text,
                      "the selector has more than %d names; use * to match any number of agents",
                      NL_SELECTOR_NAMES_MAX);
-            rv = wrong(error, t->at, error->text);
+            rv = set_parse_error(error, t->at, error->text);
         } else if (rv == NL_ETOOBIG) {
-            rv = wrong(error, t->at, "an id has at most 128 characters");
+            rv = set_parse_error(error, t->at, "an id has at most 128 characters");
         }
     }
     nl_pattern_close(&pattern);
@@ -273,8 +275,8 @@ static struct term next_term(const char *text, size_t *at) {
     return (struct term){.text = text, .at = begin, .len = end - begin};
 }
 
-// The whole list counts as one term.
-static int add_list(struct nl_selector *c, const char *names, enum mode mode, bool optional,
+// Adds a comma-separated list of names. The whole list counts as one term.
+static int add_name_list(struct nl_selector *c, const char *names, enum mode mode, bool optional,
                     struct nl_selector_error *error) {
     int rv = NL_OK;
     c->terms++;
@@ -282,12 +284,13 @@ static int add_list(struct nl_selector *c, const char *names, enum mode mode, bo
         struct term t = next_term(names, &at);
         t.mode = mode;
         t.optional = optional;
-        rv = t.len > 0 ? read_id(c, &t, error) : NL_OK;
+        rv = t.len > 0 ? read_id_pattern(c, &t, error) : NL_OK;
     }
     return rv;
 }
 
-// Returns the group's selector, or NULL if there is none. *ret_kept: it is stored in the cluster.
+// Returns the selector text of the named group, or NULL if there is no such group. *ret_kept tells
+// whether the group is stored in the cluster.
 static const char *find_group(const struct nl_selector *c, const char *name, bool *ret_kept) {
     const char *text = c->given.find != NULL ? c->given.find(c->given.user, name) : NULL;
     *ret_kept = text == NULL;
@@ -296,7 +299,7 @@ static const char *find_group(const struct nl_selector *c, const char *name, boo
 
 static int add_group(struct nl_selector *c, const struct term *t, const char *text, bool kept,
                      struct nl_selector_error *error) {
-    struct group *group = add_slow((void **)&c->groups, &c->n_groups, sizeof *group);
+    struct group *group = append_slow_term((void **)&c->groups, &c->n_groups, sizeof *group);
     if (group == NULL || (group->name = strndup(t->text + t->at, t->len)) == NULL ||
         (group->choose = nl_selector_new()) == NULL) {
         return NL_ENOMEM;
@@ -312,7 +315,7 @@ static int add_group(struct nl_selector *c, const struct term *t, const char *te
         char why[sizeof error->text];
         snprintf(why, sizeof why, "%s", error->text);
         snprintf(error->text, sizeof error->text, "group %s: %.200s", group->name, why);
-        rv = wrong(error, t->at, error->text);
+        rv = set_parse_error(error, t->at, error->text);
     }
     return rv;
 }
@@ -323,19 +326,19 @@ static int read_group(struct nl_selector *c, const struct term *t,
     bool kept;
     snprintf(name, sizeof name, "%.*s", (int)t->len - 1, t->text + t->at + 1);
     if (c->is_group) {
-        return wrong(error, t->at, "a group cannot contain other groups");
+        return set_parse_error(error, t->at, "a group cannot contain other groups");
     }
     if (c->given.find == NULL && c->kept.find == NULL) {
-        return wrong(
+        return set_parse_error(
             error, t->at,
             "groups (@NAME) are not available here; give the agents a label and write KEY=VALUE");
     }
     const char *text = t->len - 1 <= GROUP_MAX ? find_group(c, name, &kept) : NULL;
     if (text == NULL) {
         snprintf(error->text, sizeof error->text, "there is no group %s", name);
-        return wrong(error, t->at, error->text);
+        return set_parse_error(error, t->at, error->text);
     }
-    return has_room(c, t->at, error) ? add_group(c, t, text, kept, error) : NL_EINVAL;
+    return check_term_limit(c, t->at, error) ? add_group(c, t, text, kept, error) : NL_EINVAL;
 }
 
 static int read_term(struct nl_selector *c, struct term *t, struct nl_selector_error *error) {
@@ -348,7 +351,7 @@ static int read_term(struct nl_selector *c, struct term *t, struct nl_selector_e
         } while (t->len > 0 && t->text[t->at] == ' ');
     }
     if (t->len == 0) {
-        return wrong(error, t->at, "a name is missing here");
+        return set_parse_error(error, t->at, "a name is missing here");
     }
     if (t->text[t->at] == '@') {
         return read_group(c, t, error);
@@ -359,7 +362,7 @@ static int read_term(struct nl_selector *c, struct term *t, struct nl_selector_e
         return rv == NL_ENOTFOUND ? read_fact(c, t, error) : rv;
     }
     return memchr(t->text + t->at, '=', t->len) != NULL ? read_label(c, t, error)
-                                                        : read_id(c, t, error);
+                                                        : read_id_pattern(c, t, error);
 }
 
 int nl_selector_add(struct nl_selector *c, const char *text, struct nl_selector_error *ret_error) {
@@ -374,7 +377,7 @@ int nl_selector_add(struct nl_selector *c, const char *text, struct nl_selector_
 int nl_selector_limit(struct nl_selector *c, const char *names,
                       struct nl_selector_error *ret_error) {
     int rv = nl_buf_append(&c->limits, names, strlen(names) + 1);
-    return rv == NL_OK ? add_list(c, names, KEEP, true, ret_error) : rv;
+    return rv == NL_OK ? add_name_list(c, names, KEEP, true, ret_error) : rv;
 }
 
 void nl_selector_groups(struct nl_selector *c, nl_selector_find find, void *user) {
@@ -442,7 +445,7 @@ static int compare_labels(const void *left, const void *right) {
     return a->mode != b->mode ? (int)a->mode - (int)b->mode : strcmp(a->key, b->key);
 }
 
-static void sort(struct nl_selector *c) {
+static void sort_names_and_labels(struct nl_selector *c) {
     for (size_t i = 0; i < c->n_names; i++) {
         c->names[i].id = (const char *)c->storage.data + c->names[i].at;
     }
@@ -462,17 +465,17 @@ struct opinion {
     bool unkept;  // another kind of '&' term does not match
 };
 
-static void say(struct opinion *o, enum mode mode, bool fits) {
+static void record_term_result(struct opinion *o, enum mode mode, bool fits) {
     o->added = o->added || (mode == ADD && fits);
     o->dropped = o->dropped || (mode == DROP && fits);
     o->unkept = o->unkept || (mode == KEEP && !fits);
 }
 
-// The position of the first name that does not sort before `id`.
+// Returns the index of the first name that does not sort before `id`.
 static size_t find_name(struct nl_selector *c, const char *id) {
     size_t from = 0, to = c->n_names;
     if (!c->sorted) {
-        sort(c);
+        sort_names_and_labels(c);
     }
     while (from < to) {
         size_t middle = from + (to - from) / 2;
@@ -483,12 +486,12 @@ static size_t find_name(struct nl_selector *c, const char *id) {
     return from;
 }
 
-static void ask_names(struct nl_selector *c, const char *id, struct opinion *o) {
+static void evaluate_names(struct nl_selector *c, const char *id, struct opinion *o) {
     size_t from = find_name(c, id), last = 0;
     for (; from < c->n_names && strcmp(c->names[from].id, id) == 0; from++) {
         struct name *name = &c->names[from];
         name->seen = true;
-        say(o, name->mode, true);
+        record_term_result(o, name->mode, true);
         o->kept += name->mode == KEEP && name->term != last;  // terms count from 1
         last = name->term;
     }
@@ -504,26 +507,27 @@ static bool has_label(const struct nl_selector_agent *agent, const struct label 
     return false;
 }
 
-// How terms about the facts of an agent that has none are answered: so that the agent is left out
-// if possible, or so that it is selected if possible.
+// Decides how a fact term is evaluated when the agent's fact is unknown. AGAINST assumes the result
+// that excludes the agent, and IN_FAVOR assumes the result that selects it.
 enum guess { AGAINST, IN_FAVOR };
 
-static enum guess guess_for(enum mode mode, enum guess guess) {
+static enum guess guess_for_mode(enum mode mode, enum guess guess) {
     return (mode == DROP) == (guess == AGAINST) ? IN_FAVOR : AGAINST;
 }
 
-static bool ask_label(struct label *label, const struct nl_selector_agent *agent,
+static bool evaluate_label(struct label *label, const struct nl_selector_agent *agent,
                       enum guess guess) {
     if (label->fact != NULL && !nl_fact_is_known(label->fact, agent)) {
-        return guess_for(label->mode, guess) == IN_FAVOR;
+        return guess_for_mode(label->mode, guess) == IN_FAVOR;
     }
     bool fits = label->fact != NULL ? nl_fact_matches(label->fact, agent) : has_label(agent, label);
     label->seen = label->seen || fits;
     return fits;
 }
 
-// `excluding`: the selector is that of a group after "!".
-static bool ask_presence(const struct label *label, const struct nl_selector_agent *agent,
+// Evaluates a term about the agent's state. `excluding` is true inside a group that follows "!". An
+// unknown state never excludes the agent.
+static bool evaluate_presence(const struct label *label, const struct nl_selector_agent *agent,
                          bool excluding) {
     if (agent->presence.connection == 0) {
         return (label->mode == DROP) == excluding;
@@ -531,8 +535,9 @@ static bool ask_presence(const struct label *label, const struct nl_selector_age
     return nl_presence_matches(&label->presence, &agent->presence, agent->now_ms);
 }
 
-// Labels are sorted by mode and key. For each key, one of them must match.
-static void ask_labels(struct nl_selector *c, const struct nl_selector_agent *agent,
+// Evaluates the label terms, which are sorted by mode and key. For each key, at least one label
+// must match.
+static void evaluate_labels(struct nl_selector *c, const struct nl_selector_agent *agent,
                        enum guess guess, bool excluding, struct opinion *o) {
     bool any = false, all = true;
     for (size_t i = 0, end; i < c->n_labels; i = end) {
@@ -540,60 +545,61 @@ static void ask_labels(struct nl_selector *c, const struct nl_selector_agent *ag
         bool one = false;
         for (end = i; end < c->n_labels && compare_labels(first, &c->labels[end]) == 0; end++) {
             struct label *label = &c->labels[end];
-            bool fits = label->presence.kind != NL_TERM_NONE ? ask_presence(label, agent, excluding)
-                                                             : ask_label(label, agent, guess);
+            bool fits = label->presence.kind != NL_TERM_NONE ? evaluate_presence(label, agent, excluding)
+                                                             : evaluate_label(label, agent, guess);
             one = one || fits;
         }
         if (first->mode == ADD) {
             any = true;
             all = all && one;
         } else {
-            say(o, first->mode, one);
+            record_term_result(o, first->mode, one);
         }
     }
-    say(o, ADD, any && all && !agent->retired);
+    record_term_result(o, ADD, any && all && !agent->retired);
 }
 
-static bool ask(struct nl_selector *c, const struct nl_selector_agent *agent, enum guess guess,
+static bool evaluate_selector(struct nl_selector *c, const struct nl_selector_agent *agent, enum guess guess,
                 bool excluding) {
     struct opinion o = {.added = c->everybody && !agent->retired};
-    ask_names(c, agent->id, &o);  // also sorts the labels
+    evaluate_names(c, agent->id, &o);  // also sorts the labels
     for (size_t i = 0; i < c->n_wilds; i++) {
         struct wild *wild = &c->wilds[i];
         bool fits = nl_pattern_matches(&wild->pattern, agent->id);
         wild->seen = wild->seen || fits;
-        say(&o, wild->mode, fits && (wild->mode != ADD || !agent->retired));
+        record_term_result(&o, wild->mode, fits && (wild->mode != ADD || !agent->retired));
     }
-    ask_labels(c, agent, guess, excluding, &o);
+    evaluate_labels(c, agent, guess, excluding, &o);
     for (size_t i = 0; i < c->n_groups; i++) {
         struct group *group = &c->groups[i];
-        bool fits = ask(group->choose, agent, AGAINST, group->mode == DROP);
+        bool fits = evaluate_selector(group->choose, agent, AGAINST, group->mode == DROP);
         group->seen = group->seen || fits;
-        if (!fits && guess_for(group->mode, guess) == IN_FAVOR) {
+        if (!fits && guess_for_mode(group->mode, guess) == IN_FAVOR) {
             fits = group->choose->uses_facts &&
-                   ask(group->choose, agent, IN_FAVOR, group->mode == DROP);
+                   evaluate_selector(group->choose, agent, IN_FAVOR, group->mode == DROP);
         }
-        say(&o, group->mode, fits);
+        record_term_result(&o, group->mode, fits);
     }
     return o.added && !o.dropped && !o.unkept && o.kept == c->keep_terms;
 }
 
-static bool takes(struct nl_selector *c, const struct nl_selector_agent *agent, enum guess guess) {
+static bool selects_agent(struct nl_selector *c, const struct nl_selector_agent *agent, enum guess guess) {
     if (c->includes_gone || !nl_presence_is_gone(&agent->presence)) {
-        return ask(c, agent, guess, false);
+        return evaluate_selector(c, agent, guess, false);
     }
-    // A group after "!" must still be able to exclude it, so it is asked as it is, too.
+    // The agent counts as retired, but a group after "!" must still be able to exclude it. So the
+    // selector must match both its real form and its retired form.
     struct nl_selector_agent gone = *agent;
     gone.retired = true;
-    return ask(c, agent, guess, false) && ask(c, &gone, guess, false);
+    return evaluate_selector(c, agent, guess, false) && evaluate_selector(c, &gone, guess, false);
 }
 
 bool nl_selector_takes(struct nl_selector *c, const struct nl_selector_agent *agent) {
-    return takes(c, agent, AGAINST);
+    return selects_agent(c, agent, AGAINST);
 }
 
 bool nl_selector_lacks_facts(struct nl_selector *c, const struct nl_selector_agent *agent) {
-    return c->uses_facts && takes(c, agent, IN_FAVOR) && !takes(c, agent, AGAINST);
+    return c->uses_facts && selects_agent(c, agent, IN_FAVOR) && !selects_agent(c, agent, AGAINST);
 }
 
 // ---- unmatched terms -------------------------------------------------------
@@ -603,7 +609,7 @@ size_t nl_selector_unknown(struct nl_selector *c, const char **ret_name) {
     size_t n = 0;
     *ret_name = NULL;
     if (!c->sorted) {  // no agent has been tested
-        sort(c);
+        sort_names_and_labels(c);
     }
     for (size_t i = 0; i < c->n_names; i++) {
         const struct name *name = &c->names[i];
@@ -650,7 +656,7 @@ bool nl_selector_idle(const struct nl_selector *c, size_t *state, char *out, siz
 // ---- on behalf of a client -------------------------------------------------
 
 // How many patterns, labels and groups have matched an agent so far.
-static size_t count_seen(const struct nl_selector *c) {
+static size_t count_matched_terms(const struct nl_selector *c) {
     size_t n = 0;
     for (size_t i = 0; i < c->n_wilds; i++) {
         n += c->wilds[i].seen;
@@ -664,21 +670,21 @@ static size_t count_seen(const struct nl_selector *c) {
     return n;
 }
 
-// Whether a term names this id, which is then reported if no agent has it.
-static bool is_named(struct nl_selector *c, const char *id) {
+// Returns whether a term requires an agent with this id, so that its absence would be reported.
+static bool is_required_name(struct nl_selector *c, const char *id) {
     bool named = false;
     for (size_t i = find_name(c, id); i < c->n_names && strcmp(c->names[i].id, id) == 0; i++) {
         named = named || !c->names[i].optional;
     }
     for (size_t i = 0; !named && i < c->n_groups; i++) {
-        named = is_named(c->groups[i].choose, id);
+        named = is_required_name(c->groups[i].choose, id);
     }
     return named;
 }
 
 bool nl_selector_needs(struct nl_selector *c, const struct nl_selector_agent *agent) {
-    size_t seen = count_seen(c);
-    return nl_selector_takes(c, agent) || count_seen(c) != seen || is_named(c, agent->id) ||
+    size_t seen = count_matched_terms(c);
+    return nl_selector_takes(c, agent) || count_matched_terms(c) != seen || is_required_name(c, agent->id) ||
            nl_selector_lacks_facts(c, agent);
 }
 
@@ -705,8 +711,9 @@ const char *nl_selector_next_name(struct nl_selector *c, const char *after) {
 
 // ---- for an index ----------------------------------------------------------
 
-// Visits the labels from *at on that are alternatives to each other, and moves *at behind them.
-static size_t visit_key(const struct nl_selector *c, size_t *at, nl_selector_visit visit,
+// Visits the labels that start at index *at and are alternatives to each other, and advances *at
+// past them.
+static size_t visit_label_key(const struct nl_selector *c, size_t *at, nl_selector_visit visit,
                         void *user, bool choose) {
     static const struct nl_selector_source ALL = {NL_SOURCE_PREFIX, "", 0, NULL};
     const struct label *first = &c->labels[*at];
@@ -720,21 +727,22 @@ static size_t visit_key(const struct nl_selector *c, size_t *at, nl_selector_vis
     return size;
 }
 
-// Every key must match, so the one with the fewest agents is enough. SIZE_MAX: there is no key.
+// Visits the label key that matches the fewest agents, which is enough because every key must
+// match. Returns the number of those agents, or SIZE_MAX if there is no key.
 static size_t visit_rarest_key(const struct nl_selector *c, enum mode mode, nl_selector_visit visit,
                                void *user, bool choose) {
     size_t least = SIZE_MAX, rarest = 0;
     for (size_t at = 0; at < c->n_labels;) {
-        size_t first = at, size = visit_key(c, &at, visit, user, false);
+        size_t first = at, size = visit_label_key(c, &at, visit, user, false);
         if (c->labels[first].mode == mode && size < least) {
             least = size;
             rarest = first;
         }
     }
-    return choose && least != SIZE_MAX ? visit_key(c, &rarest, visit, user, true) : least;
+    return choose && least != SIZE_MAX ? visit_label_key(c, &rarest, visit, user, true) : least;
 }
 
-static size_t visit_added(struct nl_selector *c, nl_selector_visit visit, void *user, bool choose) {
+static size_t visit_adding_terms(struct nl_selector *c, nl_selector_visit visit, void *user, bool choose) {
     struct nl_selector_source source = {NL_SOURCE_PREFIX, "", 0, NULL};
     if (c->everybody) {
         return visit(user, &source, choose);
@@ -761,11 +769,11 @@ static size_t visit_added(struct nl_selector *c, nl_selector_visit visit, void *
 size_t nl_selector_sources(struct nl_selector *c, nl_selector_visit visit, void *user,
                            bool choose) {
     if (!c->sorted) {
-        sort(c);
+        sort_names_and_labels(c);
     }
-    size_t added = visit_added(c, visit, user, false);
+    size_t added = visit_adding_terms(c, visit, user, false);
     if (visit_rarest_key(c, KEEP, visit, user, false) < added) {
         return visit_rarest_key(c, KEEP, visit, user, choose);
     }
-    return choose ? visit_added(c, visit, user, true) : added;
+    return choose ? visit_adding_terms(c, visit, user, true) : added;
 }

@@ -43,8 +43,8 @@ struct nl_selector_agent {
     size_t n_labels;
     bool retired;                          // out of service: matches only its exact name
     const Nodelink__V1__HostFacts *facts;  // NULL: not known
-    uint64_t now_ms;                       // wall clock, for its uptime
-    const char *version;                   // of its link process; NULL or "": not known
+    uint64_t now_ms;                       // wall clock time, to compute the host's uptime
+    const char *version;                   // the link process's version; NULL or "": unknown
     struct nl_presence presence;
 };
 
@@ -54,21 +54,23 @@ bool nl_selector_is_expression(const char *text);
 struct nl_selector *nl_selector_new(void);  // NULL: no memory
 void nl_selector_free(struct nl_selector *c);
 
-// Adds the terms of `text`; several calls build one selector. NL_EINVAL with *ret_error; NL_ENOMEM.
+// Adds the terms in `text`. Several calls build one selector. Fails with NL_EINVAL, which fills in
+// *ret_error, or with NL_ENOMEM.
 int nl_selector_add(struct nl_selector *c, const char *text, struct nl_selector_error *ret_error);
 // Returns the selector of the group "@NAME": "" if it is empty, NULL if there is no such group. The
 // text is read before the next call. Without this callback, groups are refused.
 typedef const char *(*nl_selector_find)(void *user, const char *name);
 void nl_selector_groups(struct nl_selector *c, nl_selector_find find, void *user);
-// The same for groups stored in the cluster, which are looked up second. They may still name agents
-// that have been deleted.
+// Like nl_selector_groups, but for the groups stored in the cluster, which are looked up second.
+// These groups may still name agents that have been deleted.
 void nl_selector_kept_groups(struct nl_selector *c, nl_selector_find find, void *user);
 // Marks the selector as a group's definition, which cannot contain other groups.
 void nl_selector_inside_group(struct nl_selector *c);
-// Restricts the result to these comma-separated names, which need not exist. Errors as above.
+// Restricts the result to these comma-separated names, which need not exist. Errors are as for
+// nl_selector_add.
 int nl_selector_limit(struct nl_selector *c, const char *names,
                       struct nl_selector_error *ret_error);
-// Adds the term "&KEY=VALUE". NL_ENOMEM.
+// Adds the term "&KEY=VALUE". Can fail with NL_ENOMEM.
 int nl_selector_narrow(struct nl_selector *c, const char *key, const char *value);
 // Adds every agent that is in service, like "*".
 void nl_selector_everybody(struct nl_selector *c);
@@ -76,17 +78,18 @@ void nl_selector_everybody(struct nl_selector *c);
 bool nl_selector_adds(const struct nl_selector *c);
 // Whether any term, also inside a group, is about a host fact.
 bool nl_selector_uses_facts(const struct nl_selector *c);
-// The same for terms about an agent's state.
+// Returns whether any term, including those inside groups, is about an agent's state.
 bool nl_selector_uses_presence(const struct nl_selector *c);
 
 // Whether the agent matches.
 bool nl_selector_takes(struct nl_selector *c, const struct nl_selector_agent *agent);
-// Whether the agent does not match only because its facts are not known.
+// Returns whether the agent fails to match only because its facts are unknown.
 bool nl_selector_lacks_facts(struct nl_selector *c, const struct nl_selector_agent *agent);
 
 // Call after testing all agents. Returns how many names matched no agent, and one of them.
 size_t nl_selector_unknown(struct nl_selector *c, const char **ret_name);
-// Iterates over the terms that matched no agent, except names. *state starts at 0. False: done.
+// Writes the next term that matched no agent to `out`, skipping exact names. Start with *state at
+// 0. Returns false when there are no more.
 bool nl_selector_idle(const struct nl_selector *c, size_t *state, char *out, size_t size);
 
 // A client can send its selector to a node, which then lists only the agents that matter for it.
@@ -94,33 +97,37 @@ bool nl_selector_idle(const struct nl_selector *c, size_t *state, char *out, siz
 // *ret borrows from `c` and is freed with free(). NULL: the selector is so large that listing all
 // agents is cheaper, or there is no memory.
 Nodelink__V1__Selector *nl_selector_export(const struct nl_selector *c);
-// NULL: it is invalid or too large, or there is no memory.
+// Builds a selector from a client's message. Returns NULL if the message is invalid or too large,
+// or if memory runs out.
 struct nl_selector *nl_selector_import(const Nodelink__V1__Selector *message);
-// As nl_selector_takes, but also true for an agent that lacks facts, or without which
-// nl_selector_unknown or nl_selector_idle could give another answer.
+// Returns whether a client needs this agent to evaluate the selector itself: the agent matches,
+// lacks facts, or could change the result of nl_selector_unknown or nl_selector_idle.
 bool nl_selector_needs(struct nl_selector *c, const struct nl_selector_agent *agent);
 // Whether nl_selector_needs can be true only for the ids that nl_selector_next_name gives.
 bool nl_selector_only_names(const struct nl_selector *c);
-// The first name that sorts after this one, by strcmp; NULL: there is none. Borrowed.
+// Returns the selector's first name that sorts after `after` by strcmp (borrowed), or NULL if there
+// is none.
 const char *nl_selector_next_name(struct nl_selector *c, const char *after);
 
 // A set of agents that an index can find without looking at the others.
 struct nl_selector_source {
     enum { NL_SOURCE_NAME, NL_SOURCE_PREFIX, NL_SOURCE_LABEL } kind;
     const char *text;  // the id, the start of the ids, or the label's key
-    size_t len;        // of `text`, which may continue
+    size_t len;        // the length of `text`, which need not end with a NUL
     const char *value;
 };
-// Returns the number of agents in the source. `chosen`: they are candidates.
+// Returns the number of agents in the source. If `chosen` is true, those agents are candidates for
+// the selector.
 typedef size_t (*nl_selector_visit)(void *user, const struct nl_selector_source *source,
                                     bool chosen);
-// Finds small sources that together contain every agent that the selector takes, and returns the
-// sum of their sizes. With `choose`, it also visits each of them as chosen.
+// Finds small sources that together contain every agent that the selector matches, and returns the
+// sum of their sizes. If `choose` is true, also calls `visit` for each of them with `chosen` set.
 size_t nl_selector_sources(struct nl_selector *c, nl_selector_visit visit, void *user, bool choose);
 
 // Compares ids in natural order: a2 before a10.
 int nl_selector_order(const char *a, const char *b);
-// Appends distinct ids, given in any order, as a selector: "web-[1-20],db". NL_OK, NL_ENOMEM.
+// Appends a compact selector such as "web-[1-20],db" for distinct ids, given in any order. Returns
+// NL_OK or NL_ENOMEM.
 int nl_selector_fold(const char *const *ids, size_t n, struct nl_buf *out);
 
 #endif

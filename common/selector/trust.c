@@ -8,8 +8,9 @@
 #include "common/proto/labels.h"
 #include "common/term/columns.h"
 
-// Appends the self-declared labels without which the selector does not match, quoted for a shell.
-static void append_needed(struct nl_selector *c, const struct nl_selector_agent *agent,
+// Appends to `why` the self-declared labels that the agent needs in order to match the selector,
+// quoted for a shell.
+static void append_needed_labels(struct nl_selector *c, const struct nl_selector_agent *agent,
                           Nodelink__V1__Label *const *assigned, size_t n_assigned,
                           char why[NL_SELECTOR_TRUST_WHY]) {
     Nodelink__V1__Label **kept = calloc(agent->n_labels + 1, sizeof(Nodelink__V1__Label *));
@@ -64,7 +65,7 @@ bool nl_selector_trusts(struct nl_selector *c, const struct nl_selector_agent *a
              "the cluster assigned. Exclude the agent, or if you trust it, have an administrator "
              "run: nodelink agent label %s",
              agent->id, what, agent->id);
-    append_needed(c, &labelled, assigned, n_assigned, why);
+    append_needed_labels(c, &labelled, assigned, n_assigned, why);
     nl_text_utf8_mend(why);  // truncation may have split a character
     return false;
 }

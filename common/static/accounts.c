@@ -23,11 +23,12 @@ enum {
 
 struct answer {
     int error;   // an errno value, or 0
-    char *text;  // owned. Empty: no such entry. NULL: an error, or the host has no getent.
+    // Owned. Empty if there is no such entry. NULL after an error, or if the host has no getent.
+    char *text;
 };
 
-// PATH is not searched, because it can come from a task. Only the output counts: the supervisor
-// reaps every child of its process, so the exit code can be lost.
+// Runs getent from a fixed path, because PATH can come from a task. The exit code is ignored,
+// because the supervisor reaps every child of its process and the code can be lost.
 static struct answer run_getent(const char *database, const char *key) {
     static const char *const PROGRAMS[] = {"/usr/bin/getent", "/bin/getent",
                                            "/run/current-system/sw/bin/getent"};
@@ -51,20 +52,21 @@ static struct answer run_getent(const char *database, const char *key) {
 
 struct query {
     const char *database;  // "passwd" or "group"
-    const char *name;      // NULL: by `id`
+    const char *name;      // NULL: look up `id` instead
     id_t id;
 };
 
-// getent would take some names for an option or for an id. Only the files can have those.
-static bool is_plain_name(const char *name) {
+// Returns false for a name that getent would mistake for an option or a numeric id. Such names are
+// looked up only in the local files.
+static bool is_safe_getent_key(const char *name) {
     char *end = NULL;
     (void)strtoul(name, &end, 10);
     return name[0] != '-' && *end != '\0' && strlen(name) < KEY_SIZE;
 }
 
-static struct answer ask(const struct query *query) {
+static struct answer query_getent(const struct query *query) {
     if (query->name != NULL) {
-        return is_plain_name(query->name) ? run_getent(query->database, query->name)
+        return is_safe_getent_key(query->name) ? run_getent(query->database, query->name)
                                           : (struct answer){.text = NULL};
     }
     char id[16];
@@ -72,9 +74,9 @@ static struct answer ask(const struct query *query) {
     return run_getent(query->database, id);
 }
 
-// The result is borrowed until the next call. Errors are kept too, so that a directory service
-// that hangs does not delay every file of a copy.
-static const struct answer *ask_cached(const struct query *query) {
+// Returns getent's answer, which is valid until the next call. Errors are cached too, so that a
+// hanging directory service does not delay every file of a copy.
+static const struct answer *query_getent_cached(const struct query *query) {
     static struct cached {
         char key[KEY_SIZE + 16];
         uint64_t expires_ms;
@@ -95,7 +97,7 @@ static const struct answer *ask_cached(const struct query *query) {
         oldest = c->expires_ms < oldest->expires_ms ? c : oldest;
     }
     free(oldest->answer.text);
-    oldest->answer = ask(query);
+    oldest->answer = query_getent(query);
     oldest->expires_ms = nl_clock_mono_ms() + CACHE_MS;
     memcpy(oldest->key, key, sizeof key);
     return &oldest->answer;
@@ -103,8 +105,8 @@ static const struct answer *ask_cached(const struct query *query) {
 
 // ---- entries ---------------------------------------------------------------
 
-// Opens the answer, or the local file if there is none. Both have the same format. Without a
-// stream, errno is the error, or 0 if there are no entries.
+// Opens getent's output as a stream, or the local file if getent gave no answer. Both have the same
+// format. If the result is NULL, errno is the error, or 0 if there are no entries.
 static FILE *open_entries(const struct answer *answer, const char *path) {
     if (answer->error != 0 || (answer->text != NULL && answer->text[0] == '\0')) {
         errno = answer->error;
@@ -117,14 +119,15 @@ static FILE *open_entries(const struct answer *answer, const char *path) {
 }
 
 // "+name" and "-name" are NIS directives, whose empty id would be read as 0.
-static bool is_directive(const char *name) {
+static bool is_nis_directive(const char *name) {
     return name[0] == '+' || name[0] == '-';
 }
 
-// getent has already selected the entry, and may spell the name differently (SSSD, winbind).
-static bool matches(const struct query *query, const struct answer *answer, const char *name,
+// Returns whether an entry matches the query. An entry from getent is not compared, because getent
+// has already selected it and may spell the name differently (SSSD, winbind).
+static bool entry_matches_query(const struct query *query, const struct answer *answer, const char *name,
                     id_t id) {
-    if (is_directive(name)) {
+    if (is_nis_directive(name)) {
         return false;
     }
     return query->name == NULL ? id == query->id
@@ -140,7 +143,7 @@ static int read_user(const struct query *query, const struct answer *answer, str
     }
     int error;
     while ((error = fgetpwent_r(entries, entry, text, size, ret)) == 0 &&
-           !matches(query, answer, entry->pw_name, entry->pw_uid)) {
+           !entry_matches_query(query, answer, entry->pw_name, entry->pw_uid)) {
     }
     fclose(entries);
     *ret = error == 0 ? entry : NULL;
@@ -149,7 +152,7 @@ static int read_user(const struct query *query, const struct answer *answer, str
 
 static int find_user(const struct query *query, struct passwd *entry, char *text, size_t size,
                      struct passwd **ret) {
-    struct answer answer = ask(query);
+    struct answer answer = query_getent(query);
     int error = read_user(query, &answer, entry, text, size, ret);
     free(answer.text);
     return error;
@@ -163,7 +166,8 @@ int nl_static_getpwnam_r(const char *name, struct passwd *entry, char *text, siz
 int nl_static_getpwuid_r(uid_t uid, struct passwd *entry, char *text, size_t size,
                          struct passwd **ret) {
     const struct query query = {.database = "passwd", .id = uid};
-    // An agent that runs as root must start while the directory service hangs.
+    // Look up root in /etc/passwd first, so that an agent that runs as root can start while the
+    // directory service hangs.
     if (uid == 0 && read_user(&query, &(struct answer){0}, entry, text, size, ret) == 0 &&
         *ret != NULL) {
         return 0;
@@ -175,7 +179,7 @@ static struct passwd *find_user_cached(const struct query *query) {
     static struct passwd entry;
     static char text[16384];
     struct passwd *found = NULL;
-    errno = read_user(query, ask_cached(query), &entry, text, sizeof text, &found);
+    errno = read_user(query, query_getent_cached(query), &entry, text, sizeof text, &found);
     return found;
 }
 
@@ -188,14 +192,14 @@ struct passwd *nl_static_getpwuid(uid_t uid) {
 }
 
 static struct group *find_group_cached(const struct query *query) {
-    const struct answer *answer = ask_cached(query);
+    const struct answer *answer = query_getent_cached(query);
     FILE *entries = open_entries(answer, "/etc/group");
     if (entries == NULL) {
         return NULL;
     }
     struct group *found;
     while ((found = fgetgrent(entries)) != NULL &&
-           !matches(query, answer, found->gr_name, found->gr_gid)) {
+           !entry_matches_query(query, answer, found->gr_name, found->gr_gid)) {
     }
     fclose(entries);
     errno = 0;
@@ -217,7 +221,7 @@ struct group_list {
     int room, count;  // `count` can exceed `room`
 };
 
-static void append(struct group_list *list, gid_t gid) {
+static void append_group_id(struct group_list *list, gid_t gid) {
     if (list->count > 0 && gid == list->primary) {
         return;
     }
@@ -227,7 +231,8 @@ static void append(struct group_list *list, gid_t gid) {
     list->count++;
 }
 
-// The line is the name, which can contain spaces, and then the ids.
+// Parses a line of `getent initgroups`: the user name, which can contain spaces, and then the group
+// ids.
 static int parse_groups(const char *user, const char *line, struct group_list *list) {
     size_t len = strlen(user);
     if (strncmp(line, user, len) != 0 || (line[len] != ' ' && line[len] != '\n')) {
@@ -239,7 +244,7 @@ static int parse_groups(const char *user, const char *line, struct group_list *l
         if (*at < '0' || *at > '9' || gid >= UINT32_MAX) {
             return EIO;
         }
-        append(list, (gid_t)gid);
+        append_group_id(list, (gid_t)gid);
         at = end;
     }
     return 0;
@@ -250,10 +255,10 @@ static bool is_member(const char *user, const struct group *group) {
     while (*member != NULL && strcmp(*member, user) != 0) {
         member++;
     }
-    return *member != NULL && !is_directive(group->gr_name);
+    return *member != NULL && !is_nis_directive(group->gr_name);
 }
 
-static int read_groups(const char *user, struct group_list *list) {
+static int read_local_groups(const char *user, struct group_list *list) {
     FILE *entries = open_entries(&(struct answer){0}, "/etc/group");
     if (entries == NULL) {
         return errno;
@@ -268,7 +273,7 @@ static int read_groups(const char *user, struct group_list *list) {
         error = text != NULL ? 0 : ENOMEM;
         while (error == 0 && (error = fgetgrent_r(entries, &entry, text, size, &found)) == 0) {
             if (is_member(user, &entry)) {
-                append(list, entry.gr_gid);
+                append_group_id(list, entry.gr_gid);
             }
         }
     }
@@ -281,11 +286,12 @@ int nl_static_getgrouplist(const char *user, gid_t gid, gid_t *groups, int *coun
     struct group_list list = {.primary = gid, .groups = groups, .room = *count};
     struct answer answer = user[0] != '-' ? run_getent("initgroups", user) : (struct answer){0};
     int error = answer.error;
-    append(&list, gid);
+    append_group_id(&list, gid);
     if (error == 0) {
-        // glibc's getent always prints the name. musl's does not know this database.
+        // glibc's getent always prints the user name. musl's getent has no initgroups database and
+        // prints nothing, so fall back to /etc/group.
         bool answered = answer.text != NULL && answer.text[0] != '\0';
-        error = answered ? parse_groups(user, answer.text, &list) : read_groups(user, &list);
+        error = answered ? parse_groups(user, answer.text, &list) : read_local_groups(user, &list);
     }
     free(answer.text);
     *count = error == 0 ? list.count : 0;

@@ -13,7 +13,7 @@
 
 #define NL_REPLACES(name) __asm__("__wrap_" #name)
 
-// Any thread. These ask the host each time.
+// These functions query the host on every call. Any thread.
 int nl_static_getpwnam_r(const char *name, struct passwd *entry, char *text, size_t size,
                          struct passwd **ret) NL_REPLACES(getpwnam_r);
 int nl_static_getpwuid_r(uid_t uid, struct passwd *entry, char *text, size_t size,
@@ -22,7 +22,8 @@ int nl_static_getpwuid_r(uid_t uid, struct passwd *entry, char *text, size_t siz
 int nl_static_getgrouplist(const char *user, gid_t gid, gid_t *groups, int *count)
     NL_REPLACES(getgrouplist);
 
-// One thread only. A copy calls these for each file, so they keep recent answers for a minute.
+// Call these from one thread only. A file copy calls them for each file, so they cache recent
+// answers for a minute.
 struct passwd *nl_static_getpwnam(const char *name) NL_REPLACES(getpwnam);
 struct passwd *nl_static_getpwuid(uid_t uid) NL_REPLACES(getpwuid);
 struct group *nl_static_getgrnam(const char *name) NL_REPLACES(getgrnam);

@@ -13,13 +13,14 @@
 __attribute__((constructor(101))) static void ignore_host_modules(void) {
     // The host's openssl.cnf is for the host's OpenSSL, and can name providers and engines.
     OPENSSL_init_crypto(OPENSSL_INIT_NO_LOAD_CONFIG | OPENSSL_INIT_NO_ATEXIT, NULL);
-    // These two are built into glibc, and nsswitch.conf need not list them.
+    // Resolve hosts only with "files" and "dns". Both are built into glibc, and the host's
+    // nsswitch.conf might not list them.
     __nss_configure_lookup("hosts", "files dns");
 }
 
 // ---- libcurl ---------------------------------------------------------------
 
-// libcurl knows only the path of the distribution that built it.
+// Finds the host's CA bundle. libcurl knows only the path used by the distribution that built it.
 static const char *find_ca_bundle(void) {
     static const char *const PATHS[] = {
         "/etc/ssl/certs/ca-certificates.crt",  // Debian, Ubuntu, Alpine, Arch
@@ -36,8 +37,9 @@ static const char *find_ca_bundle(void) {
     return NULL;
 }
 
-// The libraries for other protocols are not linked; see omitted.c.
-static void set_defaults(CURL *easy) {
+// Restricts libcurl to HTTP/1.1 and HTTPS, because the libraries for other protocols are not linked
+// (see omitted.c).
+static void set_curl_defaults(CURL *easy) {
     curl_easy_setopt(easy, CURLOPT_PROTOCOLS_STR, "http,https");
     curl_easy_setopt(easy, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
     curl_easy_setopt(easy, CURLOPT_SSL_ENABLE_ALPN, 0L);  // so no server can choose HTTP/2
@@ -50,25 +52,25 @@ void __real_curl_easy_reset(CURL *easy);
 CURL *__wrap_curl_easy_init(void) {
     CURL *easy = __real_curl_easy_init();
     if (easy != NULL) {
-        set_defaults(easy);
+        set_curl_defaults(easy);
     }
     return easy;
 }
 
 void __wrap_curl_easy_reset(CURL *easy) {
     __real_curl_easy_reset(easy);
-    set_defaults(easy);
+    set_curl_defaults(easy);
 }
 
 // ---- dlopen and dlsym ------------------------------------------------------
 
 typedef void (*function)(void);
 
-// The original of the function that common/http/errors.c overrides; see prepare-libmicrohttpd.
-// It is NULL in a program without an HTTP server.
+// libmicrohttpd's original MHD_queue_response, which common/http/errors.c overrides (see
+// prepare-libmicrohttpd). It is NULL in a program without an HTTP server.
 void nl_static_mhd_queue_response(void) __attribute__((weak));
 
-static char libcurl;  // its address is the handle
+static char libcurl;  // its address serves as the dlopen handle for libcurl
 
 static const struct {
     const void *handle;

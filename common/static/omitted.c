@@ -9,7 +9,7 @@ _Noreturn void nl_static_omitted(const char *name) {
     abort();
 }
 
-// libcurl initializes this library even if it never uses it.
+// libcurl initializes libssh2 even if it never uses SSH.
 int libssh2_init(int flags) {
     (void)flags;
     return 0;

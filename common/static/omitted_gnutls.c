@@ -1,7 +1,8 @@
-// As omitted.c, for the programs that also leave out GnuTLS and libidn2: all but the node.
+// More stubs like those in omitted.c, for GnuTLS and libidn2. All static programs except the node
+// leave out these two libraries.
 #include <stddef.h>
 
-// libmicrohttpd initializes this library even if it never uses it.
+// libmicrohttpd initializes GnuTLS even if it never uses TLS.
 int gnutls_global_init(void) {
     return 0;
 }

@@ -13,7 +13,7 @@
 
 enum { ASK_MS = 10000, START_MS = 60000, TEXT_MAX = 64 << 10 };
 
-static int run(const char *const *argv, uint32_t timeout_ms, char **ret, int *ret_exit) {
+static int run_and_capture(const char *const *argv, uint32_t timeout_ms, char **ret, int *ret_exit) {
     size_t len = 0;
     const struct nl_child child = {
         .argv = argv, .timeout_ms = timeout_ms, .output_max = TEXT_MAX, .errors_too = true};
@@ -31,8 +31,9 @@ static bool has_line(const char *text, const char *line) {
     return false;
 }
 
-// A drop-in may select another configuration file, and then the service is not ours.
-static bool starts_with(const char *text, const char *conf) {
+// Returns whether the service's ExecStart line names the configuration file `conf`. A drop-in may
+// select another file, and then the service belongs to another installation.
+static bool exec_start_uses_conf(const char *text, const char *conf) {
     const char *line = strstr(text, "ExecStart="), *end = line != NULL ? strchr(line, '\n') : NULL;
     const char *at = line != NULL ? strstr(line, conf) : NULL;
     return at != NULL && (end == NULL || at < end) && strchr(" ;\n", at[strlen(conf)]) != NULL;
@@ -43,12 +44,12 @@ enum nl_unit_state nl_unit_state(const struct nl_unit *unit) {
                                 unit->name, NULL};
     char *text = NULL;
     int code = 0;
-    // The same test as sd_booted(3).
+    // Check whether systemd is running, in the same way as sd_booted(3).
     if (access("/run/systemd/system", F_OK) != 0) {
         return NL_UNIT_NONE;
     }
-    bool there = run(show, ASK_MS, &text, &code) == NL_OK && code == 0 && text != NULL &&
-                 has_line(text, "LoadState=loaded") && starts_with(text, unit->conf);
+    bool there = run_and_capture(show, ASK_MS, &text, &code) == NL_OK && code == 0 && text != NULL &&
+                 has_line(text, "LoadState=loaded") && exec_start_uses_conf(text, unit->conf);
     bool runs = there &&
                 (has_line(text, "ActiveState=active") || has_line(text, "ActiveState=activating") ||
                  has_line(text, "ActiveState=reloading"));
@@ -56,7 +57,7 @@ enum nl_unit_state nl_unit_state(const struct nl_unit *unit) {
     return !there ? NL_UNIT_NONE : runs ? NL_UNIT_RUNS : NL_UNIT_THERE;
 }
 
-static void print(char *text) {
+static void print_command_output(char *text) {
     size_t len = strlen(text);
     while (len > 0 && text[len - 1] == '\n') {
         text[--len] = '\0';
@@ -69,7 +70,7 @@ static void print(char *text) {
 }
 
 // Prints the last log lines that the service itself wrote after `since_ms`.
-static void print_log(const struct nl_unit *unit, uint64_t since_ms) {
+static void print_service_log(const struct nl_unit *unit, uint64_t since_ms) {
     static const char *const SYNC[] = {"journalctl", "--sync", NULL};
     char since[40], of[128], *text = NULL;
     int code = 0;
@@ -78,10 +79,10 @@ static void print_log(const struct nl_unit *unit, uint64_t since_ms) {
     const char *const log[] = {"journalctl",   "--quiet",   "--no-pager",
                                "--output=cat", "--lines=8", since,
                                "--all",        of,          NULL};
-    (void)run(SYNC, ASK_MS, &text, &code);
+    (void)run_and_capture(SYNC, ASK_MS, &text, &code);
     free(text);
-    if (run(log, ASK_MS, &text, &code) == NL_OK && code == 0 && text != NULL) {
-        print(text);
+    if (run_and_capture(log, ASK_MS, &text, &code) == NL_OK && code == 0 && text != NULL) {
+        print_command_output(text);
     }
     free(text);
 }
@@ -92,7 +93,7 @@ int nl_unit_start(const struct nl_unit *unit) {
     uint64_t began_ms = nl_clock_wall_ms();
     char *text = NULL;
     int code = 0;
-    int rv = run(start, START_MS, &text, &code);
+    int rv = run_and_capture(start, START_MS, &text, &code);
     if (rv == NL_OK && code == 0) {
         printf("%s %s is running and enabled at boot (%s)\n", unit->what, unit->called, unit->name);
         free(text);
@@ -102,10 +103,10 @@ int nl_unit_start(const struct nl_unit *unit) {
             rv == NL_ETIMEOUT ? "isn't up after a minute" : "could not be started",
             rv == NL_OK || rv == NL_ETIMEOUT ? ":" : ": no systemctl");
     if (text != NULL) {
-        print(text);
+        print_command_output(text);
     }
     free(text);
-    print_log(unit, began_ms);
+    print_service_log(unit, began_ms);
     fprintf(stderr, "next: fix the problem, then repeat the command (full log: journalctl -u %s)\n",
             unit->name);
     return 1;
@@ -116,11 +117,11 @@ int nl_unit_stop(const struct nl_unit *unit) {
                                 "--now",     unit->name,          NULL};
     char *text = NULL;
     int code = 0;
-    int rv = run(stop, START_MS, &text, &code);
+    int rv = run_and_capture(stop, START_MS, &text, &code);
     bool ok = rv == NL_OK && code == 0;
     if (!ok) {
         fprintf(stderr, "%s: %s could not be stopped:\n", unit->program, unit->name);
-        print(text != NULL ? text : (char[]){""});
+        print_command_output(text != NULL ? text : (char[]){""});
     }
     free(text);
     return ok ? 0 : 1;

@@ -18,7 +18,7 @@ int nl_cast_header(struct nl_buf *out, const struct nl_cast_header *h) {
     return rv == NL_OK ? nl_buf_printf(out, "}}\n") : rv;
 }
 
-static int put_event(struct nl_buf *out, uint64_t ms, char kind, const void *data, size_t len) {
+static int append_event(struct nl_buf *out, uint64_t ms, char kind, const void *data, size_t len) {
     int rv =
         nl_buf_printf(out, "[%" PRIu64 ".%03u, \"%c\", ", ms / 1000, (unsigned)(ms % 1000), kind);
     rv = rv == NL_OK ? nl_json_append_bytes(out, data, len) : rv;
@@ -28,15 +28,15 @@ static int put_event(struct nl_buf *out, uint64_t ms, char kind, const void *dat
 int nl_cast_resize(struct nl_buf *out, uint64_t ms, uint32_t columns, uint32_t rows) {
     char text[32];
     int n = snprintf(text, sizeof text, "%" PRIu32 "x%" PRIu32, columns, rows);
-    return put_event(out, ms, 'r', text, (size_t)n);
+    return append_event(out, ms, 'r', text, (size_t)n);
 }
 
 int nl_cast_remark(struct nl_buf *out, uint64_t ms, const char *text) {
-    return put_event(out, ms, 'm', text, strlen(text));
+    return append_event(out, ms, 'm', text, strlen(text));
 }
 
 // Returns the length of an incomplete UTF-8 character at the end of the data.
-static size_t unfinished(const uint8_t *data, size_t len) {
+static size_t incomplete_utf8_len(const uint8_t *data, size_t len) {
     for (size_t back = 1; back <= 3 && back <= len; back++) {
         uint8_t byte = data[len - back];
         size_t whole = byte >= 0xf8   ? 1  // not a valid first byte
@@ -58,12 +58,12 @@ int nl_cast_output(struct nl_buf *out, struct nl_cast_text *t, uint64_t ms, cons
     int rv = nl_buf_append(&all, t->rest, t->n_rest);
     rv = rv == NL_OK ? nl_buf_append(&all, data, len) : rv;
     if (rv == NL_OK) {
-        t->n_rest = unfinished(all.data, all.len);
+        t->n_rest = incomplete_utf8_len(all.data, all.len);
         all.len -= t->n_rest;
         if (t->n_rest > 0) {
             memcpy(t->rest, all.data + all.len, t->n_rest);
         }
-        rv = all.len > 0 ? put_event(out, ms, 'o', all.data, all.len) : NL_OK;
+        rv = all.len > 0 ? append_event(out, ms, 'o', all.data, all.len) : NL_OK;
     }
     nl_buf_close(&all);
     return rv;
@@ -72,5 +72,5 @@ int nl_cast_output(struct nl_buf *out, struct nl_cast_text *t, uint64_t ms, cons
 int nl_cast_output_end(struct nl_buf *out, struct nl_cast_text *t, uint64_t ms) {
     size_t n = t->n_rest;
     t->n_rest = 0;
-    return n > 0 ? put_event(out, ms, 'o', t->rest, n) : NL_OK;
+    return n > 0 ? append_event(out, ms, 'o', t->rest, n) : NL_OK;
 }

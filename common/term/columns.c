@@ -16,13 +16,13 @@ enum { MARK_LEN = sizeof MARK - 1 };
 static locale_t utf8;
 static pthread_once_t once = PTHREAD_ONCE_INIT;
 
-static void make_locale(void) {
+static void create_utf8_locale(void) {
     utf8 = newlocale(LC_CTYPE_MASK, "C.UTF-8", (locale_t)0);
 }
 
 // Returns the length of the UTF-8 character at `text`, or 0 if there is none. Unlike mbrtowc, this
 // needs no locale.
-static size_t decode(const char *text, wchar_t *ret) {
+static size_t decode_utf8(const char *text, wchar_t *ret) {
     uint32_t c = (uint8_t)text[0];
     size_t len = c < 0x80 ? 1 : c < 0xe0 ? 2 : c < 0xf0 ? 3 : 4;
     if (strnlen(text, len) < len || !nl_text_utf8_ok(text, len)) {
@@ -36,11 +36,12 @@ static size_t decode(const char *text, wchar_t *ret) {
     return len;
 }
 
-// Returns the bytes of the character at `text`, or 0 at the end. An invalid byte takes one column,
-// and so does every character if the locale is missing.
-static size_t next(const char *text, size_t *ret_columns) {
+// Returns the length in bytes of the character at `text` (0 at the end), and its width in
+// *ret_columns. An invalid byte takes one column, and so does every character if the locale is
+// missing.
+static size_t measure_next_char(const char *text, size_t *ret_columns) {
     wchar_t c = 0;
-    size_t len = decode(text, &c);
+    size_t len = decode_utf8(text, &c);
     *ret_columns = 1;
     if (len == 0) {
         return *text != '\0';
@@ -50,15 +51,15 @@ static size_t next(const char *text, size_t *ret_columns) {
     return len;
 }
 
-static locale_t enter(void) {
-    pthread_once(&once, make_locale);
+static locale_t use_utf8_locale(void) {
+    pthread_once(&once, create_utf8_locale);
     return uselocale(utf8);
 }
 
 size_t nl_text_columns(const char *text) {
-    locale_t before = enter();
+    locale_t before = use_utf8_locale();
     size_t sum = 0, columns = 0;
-    for (size_t len; (len = next(text, &columns)) > 0; text += len) {
+    for (size_t len; (len = measure_next_char(text, &columns)) > 0; text += len) {
         sum += columns;
     }
     uselocale(before);
@@ -66,9 +67,9 @@ size_t nl_text_columns(const char *text) {
 }
 
 // Returns the length of the longest prefix of whole characters that fits both limits.
-static size_t fitting(const char *text, size_t bytes, size_t columns) {
+static size_t fitting_prefix_len(const char *text, size_t bytes, size_t columns) {
     size_t at = 0, used = 0, wide = 0;
-    for (size_t len; (len = next(text + at, &wide)) > 0; at += len) {
+    for (size_t len; (len = measure_next_char(text + at, &wide)) > 0; at += len) {
         if (at + len > bytes || used + wide > columns) {
             break;
         }
@@ -78,11 +79,11 @@ static size_t fitting(const char *text, size_t bytes, size_t columns) {
 }
 
 void nl_text_fit(char *out, size_t size, const char *text, size_t columns) {
-    locale_t before = enter();
-    size_t len = fitting(text, size - 1, columns);
+    locale_t before = use_utf8_locale();
+    size_t len = fitting_prefix_len(text, size - 1, columns);
     bool cut = text[len] != '\0';
     if (cut) {
-        len = fitting(text, size - 1 - MARK_LEN, columns);
+        len = fitting_prefix_len(text, size - 1 - MARK_LEN, columns);
     }
     uselocale(before);
     memmove(out, text, len);
@@ -95,12 +96,12 @@ void nl_text_append(char *text, size_t size, const char *more) {
         memcpy(text + len, more, strlen(more) + 1);
         return;
     }
-    locale_t before = enter();
+    locale_t before = use_utf8_locale();
     size_t room = size - 1 - MARK_LEN;
     if (len > room) {
-        len = fitting(text, room, SIZE_MAX);
+        len = fitting_prefix_len(text, room, SIZE_MAX);
     }
-    size_t fits = fitting(more, room - len, SIZE_MAX);
+    size_t fits = fitting_prefix_len(more, room - len, SIZE_MAX);
     uselocale(before);
     memcpy(text + len, more, fits);
     memcpy(text + len + fits, MARK, MARK_LEN + 1);

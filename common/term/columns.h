@@ -5,7 +5,8 @@
 
 #include <stddef.h>
 
-// Wide characters take two columns, combining ones none.
+// Returns the display width of the text. Wide characters take two columns, and combining characters
+// take none.
 size_t nl_text_columns(const char *text);
 // Copies as much of `text` as fits in `columns`. `out` has `size` bytes.
 void nl_text_fit(char *out, size_t size, const char *text, size_t columns);

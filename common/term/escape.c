@@ -6,7 +6,7 @@
 #include <string.h>
 
 // Returns the code point of the UTF-8 sequence at `s` if it must be escaped, else 0.
-static unsigned harmful(const unsigned char *s, size_t *ret_len) {
+static unsigned unsafe_code_point(const unsigned char *s, size_t *ret_len) {
     *ret_len = 1;
     if (s[0] < 0x20 || s[0] == 0x7f) {
         return s[0];
@@ -29,7 +29,7 @@ static unsigned harmful(const unsigned char *s, size_t *ret_len) {
     return turns ? c : 0;
 }
 
-static int spell(char to[8], unsigned c) {
+static int format_escape(char to[8], unsigned c) {
     if (c == '\n' || c == '\t') {
         return snprintf(to, 8, "\\%c", c == '\n' ? 'n' : 't');
     }
@@ -37,13 +37,13 @@ static int spell(char to[8], unsigned c) {
 }
 
 // Writes the next character or its escape (at most 6 characters) to `out`, and advances *at.
-static int piece(const char **at, bool lines, char out[8]) {
+static int escape_next_char(const char **at, bool lines, char out[8]) {
     size_t len = 1;
-    unsigned c = harmful((const unsigned char *)*at, &len);
+    unsigned c = unsafe_code_point((const unsigned char *)*at, &len);
     int n = 1;
     out[0] = **at;
     if ((c != 0 || **at == '\0') && !(lines && (c == '\n' || c == '\t'))) {
-        n = spell(out, c);
+        n = format_escape(out, c);
     }
     *at += len;
     return n;
@@ -53,7 +53,7 @@ char *nl_text_escaped(const char *text) {
     char *copy = malloc(strlen(text) * 6 + 8);
     char *to = copy;
     while (copy != NULL && *text != '\0') {
-        to += piece(&text, false, to);
+        to += escape_next_char(&text, false, to);
     }
     if (copy != NULL) {
         *to = '\0';
@@ -64,7 +64,7 @@ char *nl_text_escaped(const char *text) {
 void nl_print_escaped(FILE *out, const char *text, int indent) {
     char shown[8];
     while (*text != '\0') {
-        fwrite(shown, 1, (size_t)piece(&text, true, shown), out);
+        fwrite(shown, 1, (size_t)escape_next_char(&text, true, shown), out);
         if (shown[0] == '\n' && *text != '\0') {
             fprintf(out, "%*s", indent, "");
         }

@@ -6,7 +6,8 @@
 
 #include <stdio.h>
 
-// Returns a single line, with "\n" and "\t" escaped too. Owned; NULL: no memory.
+// Returns the text as a single line, with "\n" and "\t" escaped too. The caller frees it. Returns
+// NULL if memory runs out.
 char *nl_text_escaped(const char *text);
 // Keeps line breaks, but indents the lines after the first so that they cannot pass as other text.
 void nl_print_escaped(FILE *out, const char *text, int indent);

@@ -17,11 +17,11 @@
 #include "common/tls/load.h"
 #include "common/tls/store.h"
 
-static bool is_root(X509 *cert) {
+static bool is_root_ca(X509 *cert) {
     return X509_check_ca(cert) != 0 && X509_self_signed(cert, 1) == 1;
 }
 
-static bool sha256_of(const X509 *cert, uint8_t ret[NL_SHA256_LEN]) {
+static bool hash_certificate(const X509 *cert, uint8_t ret[NL_SHA256_LEN]) {
     unsigned n = 0;
     return X509_digest(cert, EVP_sha256(), ret, &n) == 1 && n == NL_SHA256_LEN;
 }
@@ -35,7 +35,7 @@ int nl_tls_ca_pin_sha256(const char *cert_file, uint8_t ret[NL_SHA256_LEN]) {
     int rv = NL_ENOTFOUND;
     X509 *cert;
     while (rv != NL_OK && (cert = PEM_read_X509(file, NULL, NULL, NULL)) != NULL) {
-        rv = is_root(cert) && sha256_of(cert, ret) ? NL_OK : rv;
+        rv = is_root_ca(cert) && hash_certificate(cert, ret) ? NL_OK : rv;
         X509_free(cert);
     }
     fclose(file);
@@ -53,20 +53,20 @@ static char *to_pem(X509 *cert) {
     return nl_tls_take_text(out);
 }
 
-static X509 *find_root(const STACK_OF(X509) * chain, const uint8_t sha256[NL_SHA256_LEN]) {
+static X509 *find_root_by_hash(const STACK_OF(X509) * chain, const uint8_t sha256[NL_SHA256_LEN]) {
     uint8_t found[NL_SHA256_LEN];
     for (int i = 0; i < sk_X509_num(chain); i++) {
         X509 *cert = sk_X509_value(chain, i);
-        if (is_root(cert) && sha256_of(cert, found) && memcmp(found, sha256, sizeof found) == 0) {
+        if (is_root_ca(cert) && hash_certificate(cert, found) && memcmp(found, sha256, sizeof found) == 0) {
             return cert;
         }
     }
     return NULL;
 }
 
-// Checks that the certificate chains to `root`. The handshake has already proved possession of its
-// key.
-static bool is_from(X509 *root, X509 *cert, STACK_OF(X509) * chain) {
+// Returns whether `cert` chains to `root`. The TLS handshake has already proved that the node holds
+// the key of `cert`.
+static bool chains_to_root(X509 *root, X509 *cert, STACK_OF(X509) * chain) {
     X509_STORE *store = X509_STORE_new();
     X509_STORE_CTX *ctx = X509_STORE_CTX_new();
     bool ok = store != NULL && ctx != NULL && X509_STORE_add_cert(store, root) == 1 &&
@@ -83,7 +83,7 @@ struct wanted {
     struct nl_tls_ca_pin *ret;
 };
 
-static bool names_host(X509 *cert, const char *address) {
+static bool is_valid_for_host(X509 *cert, const char *address) {
     char *host = NULL;
     uint16_t port;
     bool names =
@@ -93,12 +93,12 @@ static bool names_host(X509 *cert, const char *address) {
     return names;
 }
 
-static bool take_root(const SSL *ssl, void *user, char *text, size_t size) {
+static bool extract_pinned_root(const SSL *ssl, void *user, char *text, size_t size) {
     const struct wanted *wanted = user;
     struct nl_tls_ca_pin *ret = wanted->ret;
     STACK_OF(X509) *chain = SSL_get_peer_cert_chain(ssl);
-    X509 *cert = SSL_get0_peer_certificate(ssl), *root = find_root(chain, wanted->sha256);
-    if (root == NULL || !is_from(root, cert, chain)) {
+    X509 *cert = SSL_get0_peer_certificate(ssl), *root = find_root_by_hash(chain, wanted->sha256);
+    if (root == NULL || !chains_to_root(root, cert, chain)) {
         ret->other_ca = true;
         snprintf(text, size,
                  "is not a node of the cluster that issued the token: its certificate is from "
@@ -106,16 +106,17 @@ static bool take_root(const SSL *ssl, void *user, char *text, size_t size) {
         return false;
     }
     ret->any_node = X509_check_host(cert, NL_TLS_ANY_NODE, 0, 0, NULL) == 1;
-    ret->names_host = names_host(cert, wanted->address);
+    ret->names_host = is_valid_for_host(cert, wanted->address);
     ret->pem = to_pem(root);
     snprintf(text, size, "no memory");
     return ret->pem != NULL;
 }
 
-// Handles a node's certificates. On failure, `text` gives the reason, worded to follow the address.
+// A callback that processes the certificates that a node presented. On failure, it writes the
+// reason to `text`, worded to follow the node's address.
 typedef bool (*take_fn)(const SSL *ssl, void *user, char *text, size_t size);
 
-static bool shake_hands(int fd, take_fn take, void *user, char *text, size_t size) {
+static bool perform_handshake(int fd, take_fn take, void *user, char *text, size_t size) {
     static const unsigned char h2[] = "\x02h2";
     SSL_CTX *ctx = SSL_CTX_new(TLS_client_method());
     SSL *ssl = ctx != NULL ? SSL_new(ctx) : NULL;
@@ -132,7 +133,7 @@ static bool shake_hands(int fd, take_fn take, void *user, char *text, size_t siz
     return ok;
 }
 
-static bool ask(const char *address, uint32_t timeout_ms, take_fn take, void *user, char *text,
+static bool fetch_certificates(const char *address, uint32_t timeout_ms, take_fn take, void *user, char *text,
                 size_t size) {
     char *host = NULL;
     uint16_t port = 0;
@@ -147,7 +148,7 @@ static bool ask(const char *address, uint32_t timeout_ms, take_fn take, void *us
         snprintf(text, size, "can't be reached%s%s", why[0] != '\0' ? ": " : "", why);
         return false;
     }
-    bool ok = shake_hands(fd, take, user, text, size);
+    bool ok = perform_handshake(fd, take, user, text, size);
     close(fd);
     return ok;
 }
@@ -156,12 +157,12 @@ bool nl_tls_ca_pin_fetch(const char *address, const uint8_t sha256[NL_SHA256_LEN
                          uint32_t timeout_ms, struct nl_tls_ca_pin *ret, char *text, size_t size) {
     struct wanted wanted = {address, sha256, ret};
     *ret = (struct nl_tls_ca_pin){0};
-    return ask(address, timeout_ms, take_root, &wanted, text, size);
+    return fetch_certificates(address, timeout_ms, extract_pinned_root, &wanted, text, size);
 }
 
 // ---- a node's whole chain ------------------------------------------------------
 
-static bool take_all(const SSL *ssl, void *user, char *text, size_t size) {
+static bool extract_chain_pem(const SSL *ssl, void *user, char *text, size_t size) {
     STACK_OF(X509) *chain = SSL_get_peer_cert_chain(ssl);
     BIO *out = BIO_new(BIO_s_mem());
     for (int i = 0; out != NULL && i < sk_X509_num(chain); i++) {
@@ -175,6 +176,6 @@ static bool take_all(const SSL *ssl, void *user, char *text, size_t size) {
 
 char *nl_tls_ca_pin_shown(const char *address, uint32_t timeout_ms, char *text, size_t size) {
     char *shown = NULL;
-    (void)ask(address, timeout_ms, take_all, &shown, text, size);
+    (void)fetch_certificates(address, timeout_ms, extract_chain_pem, &shown, text, size);
     return shown;
 }

@@ -13,11 +13,11 @@ struct lists {
     STACK_OF(X509) * mine, *shown, *next;
 };
 
-static bool is_root(X509 *cert) {
+static bool is_root_ca(X509 *cert) {
     return X509_check_ca(cert) != 0 && X509_self_signed(cert, 1) == 1;
 }
 
-static bool has(STACK_OF(X509) * certs, const X509 *cert) {
+static bool contains_certificate(STACK_OF(X509) * certs, const X509 *cert) {
     for (int i = 0; i < sk_X509_num(certs); i++) {
         if (X509_cmp(sk_X509_value(certs, i), cert) == 0) {
             return true;
@@ -26,7 +26,7 @@ static bool has(STACK_OF(X509) * certs, const X509 *cert) {
     return false;
 }
 
-static char *pem_of(STACK_OF(X509) * certs) {
+static char *certificates_to_pem(STACK_OF(X509) * certs) {
     BIO *out = BIO_new(BIO_s_mem());
     for (int i = 0; out != NULL && i < sk_X509_num(certs); i++) {
         PEM_write_bio_X509(out, sk_X509_value(certs, i));
@@ -35,9 +35,9 @@ static char *pem_of(STACK_OF(X509) * certs) {
 }
 
 // Whether a trusted CA signed `cross`, directly or through other certificates in the chain.
-static bool is_signed(const struct lists *l, X509 *cross) {
-    STACK_OF(X509) *way = sk_X509_dup(l->shown);  // borrows them
-    char *pem = way != NULL && sk_X509_unshift(way, cross) > 0 ? pem_of(way) : NULL;
+static bool is_signed_by_trusted_ca(const struct lists *l, X509 *cross) {
+    STACK_OF(X509) *way = sk_X509_dup(l->shown);  // borrows the certificates
+    char *pem = way != NULL && sk_X509_unshift(way, cross) > 0 ? certificates_to_pem(way) : NULL;
     bool is = pem != NULL && nl_tls_is_issued_by(pem, l->trusted);
     free(pem);
     sk_X509_free(way);
@@ -45,20 +45,20 @@ static bool is_signed(const struct lists *l, X509 *cross) {
 }
 
 // Whether a trusted CA has cross-signed the name and key of this new root.
-static bool is_introduced(const struct lists *l, const X509 *root) {
+static bool is_cross_signed(const struct lists *l, const X509 *root) {
     for (int i = 0; i < sk_X509_num(l->shown); i++) {
         X509 *cert = sk_X509_value(l->shown, i);
         if (X509_check_ca(cert) != 0 && X509_self_signed(cert, 0) != 1 &&
             X509_NAME_cmp(X509_get_subject_name(cert), X509_get_subject_name(root)) == 0 &&
             EVP_PKEY_eq(X509_get0_pubkey(cert), X509_get0_pubkey(root)) == 1 &&
-            is_signed(l, cert)) {
+            is_signed_by_trusted_ca(l, cert)) {
             return true;
         }
     }
     return false;
 }
 
-static X509 *newest(STACK_OF(X509) * certs) {
+static X509 *find_newest_certificate(STACK_OF(X509) * certs) {
     X509 *best = sk_X509_value(certs, 0);
     for (int i = 1; i < sk_X509_num(certs); i++) {
         X509 *cert = sk_X509_value(certs, i);
@@ -69,19 +69,20 @@ static X509 *newest(STACK_OF(X509) * certs) {
     return best;
 }
 
-// A node may be outdated, so keep the trusted CAs that are newer than any that it presents.
-static bool choose(const struct lists *l) {
+// Fills l->next with the CAs to trust from now on. The node may be outdated, so trusted CAs that
+// are newer than all those it presents are kept.
+static bool choose_trusted_cas(const struct lists *l) {
     for (int i = 0; i < sk_X509_num(l->shown); i++) {
         X509 *cert = sk_X509_value(l->shown, i);
-        if (is_root(cert) && (has(l->mine, cert) || is_introduced(l, cert)) &&
+        if (is_root_ca(cert) && (contains_certificate(l->mine, cert) || is_cross_signed(l, cert)) &&
             sk_X509_push(l->next, cert) <= 0) {
             return false;
         }
     }
-    const X509 *last = newest(l->next);
+    const X509 *last = find_newest_certificate(l->next);
     for (int i = 0; last != NULL && i < sk_X509_num(l->mine); i++) {
         X509 *cert = sk_X509_value(l->mine, i);
-        if (!has(l->next, cert) &&
+        if (!contains_certificate(l->next, cert) &&
             ASN1_TIME_compare(X509_get0_notBefore(cert), X509_get0_notBefore(last)) > 0 &&
             sk_X509_push(l->next, cert) <= 0) {
             return false;
@@ -90,10 +91,10 @@ static bool choose(const struct lists *l) {
     return last != NULL;
 }
 
-static bool same(STACK_OF(X509) * a, STACK_OF(X509) * b) {
+static bool are_same_certificates(STACK_OF(X509) * a, STACK_OF(X509) * b) {
     bool all = sk_X509_num(a) == sk_X509_num(b);
     for (int i = 0; all && i < sk_X509_num(a); i++) {
-        all = has(b, sk_X509_value(a, i));
+        all = contains_certificate(b, sk_X509_value(a, i));
     }
     return all;
 }
@@ -102,9 +103,9 @@ char *nl_tls_cross_sign_next(const char *mine, const char *shown) {
     const struct lists l = {mine, sk_X509_new_null(), sk_X509_new_null(), sk_X509_new_null()};
     char *next = NULL;
     if (l.mine != NULL && l.shown != NULL && l.next != NULL && nl_tls_read_certs(mine, l.mine) &&
-        nl_tls_read_certs(shown, l.shown) && nl_tls_is_issued_by(shown, mine) && choose(&l) &&
-        !same(l.next, l.mine)) {
-        next = pem_of(l.next);
+        nl_tls_read_certs(shown, l.shown) && nl_tls_is_issued_by(shown, mine) && choose_trusted_cas(&l) &&
+        !are_same_certificates(l.next, l.mine)) {
+        next = certificates_to_pem(l.next);
     }
     sk_X509_free(l.next);  // the elements are borrowed
     sk_X509_pop_free(l.mine, X509_free);
@@ -120,7 +121,7 @@ bool nl_tls_cross_sign_allows(const char *mine, const char *shown, const char *n
               nl_tls_read_certs(next, l.next);
     for (int i = 0; ok && i < sk_X509_num(l.next); i++) {
         const X509 *cert = sk_X509_value(l.next, i);
-        ok = has(l.mine, cert) || is_introduced(&l, cert);
+        ok = contains_certificate(l.mine, cert) || is_cross_signed(&l, cert);
     }
     sk_X509_pop_free(l.next, X509_free);
     sk_X509_pop_free(l.mine, X509_free);
@@ -133,8 +134,8 @@ bool nl_tls_cross_sign_outdates(const char *mine, const char *next, const char *
     STACK_OF(X509) *roots = sk_X509_new_null(), *one = sk_X509_new_null();
     char *last = NULL;
     if (roots != NULL && one != NULL && nl_tls_read_certs(next, roots) &&
-        sk_X509_push(one, newest(roots)) > 0) {
-        last = pem_of(one);
+        sk_X509_push(one, find_newest_certificate(roots)) > 0) {
+        last = certificates_to_pem(one);
     }
     bool is = last != NULL && nl_tls_is_issued_by(cert, mine) && !nl_tls_is_issued_by(cert, last);
     free(last);

@@ -5,10 +5,12 @@
 
 #include <stdbool.h>
 
-// Returns the CAs to trust (PEM, owned), given the trusted ones and a node's chain
-// (nl_tls_ca_pin_shown). Older CAs that the chain omits are dropped. NULL: keep `mine` unchanged.
+// Returns the CAs to trust (PEM, owned), given the currently trusted CAs `mine` and a node's chain
+// `shown` (see nl_tls_ca_pin_shown). Older CAs that the chain omits are dropped. Returns NULL if
+// `mine` should stay unchanged.
 char *nl_tls_cross_sign_next(const char *mine, const char *shown);
-// Whether every CA in `next` is in `mine`, or is cross-signed by one of those in `shown`.
+// Returns whether every CA in `next` is either in `mine`, or is cross-signed by a CA in `mine`
+// through a certificate in `shown`.
 bool nl_tls_cross_sign_allows(const char *mine, const char *shown, const char *next);
 // Whether `cert` was issued by a CA in `mine`, but not by the newest CA in `next`.
 bool nl_tls_cross_sign_outdates(const char *mine, const char *next, const char *cert);

@@ -15,7 +15,7 @@
 enum {
     RSA_BITS_MIN = 2048,
     RSA_BITS_MAX = 4096,
-    EXPONENT_BITS_MAX = 32,  // a large one makes each check slow
+    EXPONENT_BITS_MAX = 32,  // a large RSA exponent makes signature checks slow
     DER_SEQUENCE = 0x30,
 };
 
@@ -49,7 +49,7 @@ char *nl_tls_request_new(const char *key_pem) {
 
 // ---- requests --------------------------------------------------------------
 
-static X509_REQ *parse(const struct nl_tls_request *request) {
+static X509_REQ *parse_signing_request(const struct nl_tls_request *request) {
     const unsigned char *at = request->data;
     if (request->len > 0 && at[0] == DER_SEQUENCE) {
         return d2i_X509_REQ(NULL, &at, (long)request->len);
@@ -70,7 +70,7 @@ static bool is_p256(const EVP_PKEY *key) {
            strcmp(group, SN_X9_62_prime256v1) == 0;
 }
 
-static bool is_fair_rsa(const EVP_PKEY *key) {
+static bool is_acceptable_rsa_key(const EVP_PKEY *key) {
     int bits = EVP_PKEY_get_bits(key);
     BIGNUM *exponent = NULL;
     bool ok = bits >= RSA_BITS_MIN && bits <= RSA_BITS_MAX &&
@@ -80,13 +80,13 @@ static bool is_fair_rsa(const EVP_PKEY *key) {
     return ok;
 }
 
-static const char *problem_of(X509_REQ *parsed, EVP_PKEY *key) {
+static const char *find_request_problem(X509_REQ *parsed, EVP_PKEY *key) {
     if (parsed == NULL) {
         return "is not PKCS #10 in PEM or DER format";
     }
     bool is_fair = key != NULL &&
                    (EVP_PKEY_is_a(key, "EC") ? is_p256(key)
-                                             : EVP_PKEY_is_a(key, "RSA") == 1 && is_fair_rsa(key));
+                                             : EVP_PKEY_is_a(key, "RSA") == 1 && is_acceptable_rsa_key(key));
     return !is_fair ? "has a key that is neither EC P-256 nor RSA of 2048 to 4096 bits"
            : X509_REQ_verify(parsed, key) != 1 ? "is not signed with its own key"
                                                : NULL;
@@ -97,9 +97,9 @@ EVP_PKEY *nl_tls_request_key(const struct nl_tls_request *request, char *text, s
         snprintf(text, size, "has %zu bytes, more than %d", request->len, NL_TLS_REQUEST_MAX);
         return NULL;
     }
-    X509_REQ *parsed = parse(request);
+    X509_REQ *parsed = parse_signing_request(request);
     EVP_PKEY *key = parsed != NULL ? X509_REQ_get_pubkey(parsed) : NULL;
-    const char *why = problem_of(parsed, key);
+    const char *why = find_request_problem(parsed, key);
     if (why != NULL) {
         snprintf(text, size, "%s", why);
         EVP_PKEY_free(key);
@@ -118,7 +118,7 @@ bool nl_tls_request_ok(const struct nl_tls_request *request, char *text, size_t 
 
 // ---- the issuer ------------------------------------------------------------
 
-static const char *issuer_problem(const char *pem) {
+static const char *find_issuer_problem(const char *pem) {
     X509 *cert = nl_tls_parse_cert(pem);
     bool ca = X509_check_ca(cert) != 0, clients = nl_tls_clients_only(cert);
     bool ec = EVP_PKEY_is_a(X509_get0_pubkey(cert), "EC");
@@ -134,7 +134,7 @@ int nl_tls_issuer_open(const char *cert_file, const char *key_file, struct nl_tl
                        char *text, size_t size) {
     struct nl_tls_files *files = NULL;
     int rv = nl_tls_files_open(NULL, cert_file, key_file, &files, text, size);
-    const char *why = rv == NL_OK ? issuer_problem(nl_tls_files_pem(files).cert) : NULL;
+    const char *why = rv == NL_OK ? find_issuer_problem(nl_tls_files_pem(files).cert) : NULL;
     if (why != NULL) {
         snprintf(text, size, "%s %s; create an issuer with: nodelink cert issue NAME --issuer",
                  cert_file, why);
@@ -154,7 +154,8 @@ int nl_tls_issue(const struct nl_tls_files *issuer, const struct nl_tls_request 
     const struct nl_tls_pair ca = {.cert = (char *)(uintptr_t)pem.cert,
                                    .key = (char *)(uintptr_t)pem.key};
     char name[NL_TLS_NAME_MAX + 1], uri[160];
-    // The space keeps the name from being a valid host name. The full id is in the URI.
+    // The space keeps the common name from being a valid host name. The name may be truncated, so
+    // the URI holds the full agent id.
     snprintf(name, sizeof name, "agent %.58s", agent_id);
     snprintf(uri, sizeof uri, "urn:nodelink:agent:%.128s", agent_id);
     const struct nl_tls_order order = {.name = name,

@@ -12,7 +12,7 @@
 
 // ---- on the host -----------------------------------------------------------
 
-// PEM, owned; NULL: no memory.
+// Returns a new private key as PEM, which the caller frees, or NULL if memory runs out.
 char *nl_tls_key_new(void);
 char *nl_tls_request_new(const char *key);  // also NULL if `key` is invalid
 
@@ -20,7 +20,7 @@ char *nl_tls_request_new(const char *key);  // also NULL if `key` is invalid
 
 #define NL_TLS_REQUEST_MAX 8192  // bytes
 
-// DER or PEM; borrowed.
+// A certificate signing request in DER or PEM format. The data is borrowed.
 struct nl_tls_request {
     const void *data;
     size_t len;
@@ -36,8 +36,9 @@ bool nl_tls_request_ok(const struct nl_tls_request *request, char *text, size_t 
 // fast. Errors as for nl_tls_files_open.
 int nl_tls_issuer_open(const char *cert_file, const char *key_file, struct nl_tls_files **ret,
                        char *text, size_t size);
-// Sets *ret to the agent's certificate followed by the issuer's (PEM, owned). `now_s` is as in
-// nl_tls_order. NL_EINVAL with a message, NL_ENOMEM.
+// Issues an agent's certificate. Sets *ret to that certificate followed by the issuer's (PEM,
+// owned). `now_s` is as in nl_tls_order. Fails with NL_EINVAL and a message in `text`, or with
+// NL_ENOMEM.
 int nl_tls_issue(const struct nl_tls_files *issuer, const struct nl_tls_request *request,
                  const char *agent_id, uint32_t days, uint64_t now_s, char **ret, char *text,
                  size_t size);

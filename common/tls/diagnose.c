@@ -30,11 +30,11 @@ struct asking {
     uint64_t deadline_ms;
     int fd;
     SSL *ssl;
-    bool found;        // answer is complete
+    bool found;        // the diagnosis in `answer` is complete
     bool cert_wanted;  // the peer asked for a client certificate
 };
 
-static bool found(struct asking *a, const char *next) {
+static bool finish_diagnosis(struct asking *a, const char *next) {
     snprintf(a->answer->next, sizeof a->answer->next, "%s", next);
     a->found = true;
     return true;
@@ -42,13 +42,13 @@ static bool found(struct asking *a, const char *next) {
 
 // ---- connection ------------------------------------------------------------
 
-static bool wait_for(const struct asking *a, short events) {
+static bool wait_for_socket(const struct asking *a, short events) {
     struct pollfd poll_fd = {.fd = a->fd, .events = events};
     uint64_t now = nl_clock_mono_ms();
     return now < a->deadline_ms && poll(&poll_fd, 1, (int)(a->deadline_ms - now)) == 1;
 }
 
-static bool connect_one(struct asking *a, const struct addrinfo *to) {
+static bool connect_to_address(struct asking *a, const struct addrinfo *to) {
     int error = 0;
     socklen_t len = sizeof error;
     a->fd = socket(to->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
@@ -56,7 +56,7 @@ static bool connect_one(struct asking *a, const struct addrinfo *to) {
         return false;
     }
     bool ok = connect(a->fd, to->ai_addr, to->ai_addrlen) == 0 ||
-              (errno == EINPROGRESS && wait_for(a, POLLOUT) &&
+              (errno == EINPROGRESS && wait_for_socket(a, POLLOUT) &&
                getsockopt(a->fd, SOL_SOCKET, SO_ERROR, &error, &len) == 0 && error == 0);
     if (!ok) {
         close(a->fd);
@@ -72,12 +72,12 @@ static bool connect_through_proxy(struct asking *a, const char *host, uint16_t p
         (void)fcntl(a->fd, F_SETFL, O_NONBLOCK);
     } else if (a->answer->why[0] != '\0') {
         a->answer->is_proxy = true;
-        found(a, "check the proxy setting, its password file and the proxy's access rules");
+        finish_diagnosis(a, "check the proxy setting, its password file and the proxy's access rules");
     }
     return a->fd >= 0;
 }
 
-static bool connect_to(struct asking *a, const char *host, uint16_t port) {
+static bool connect_to_host(struct asking *a, const char *host, uint16_t port) {
     if (nl_proxy_address() != NULL) {
         return connect_through_proxy(a, host, port);
     }
@@ -88,19 +88,19 @@ static bool connect_to(struct asking *a, const char *host, uint16_t port) {
     }
     a->deadline_ms = nl_clock_mono_ms() + a->ask->timeout_ms;
     for (const struct addrinfo *to = found.list; to != NULL && !ok; to = to->ai_next) {
-        ok = connect_one(a, to);
+        ok = connect_to_address(a, to);
     }
     return ok;
 }
 
 // Repeats `step` until it no longer needs to wait. Returns the result of SSL_get_error.
-static int repeat(struct asking *a, int (*step)(SSL *ssl)) {
+static int run_ssl_step(struct asking *a, int (*step)(SSL *ssl)) {
     for (;;) {
         ERR_clear_error();
         int rv = step(a->ssl);
         int error = rv == 1 ? SSL_ERROR_NONE : SSL_get_error(a->ssl, rv);
-        if ((error != SSL_ERROR_WANT_READ || !wait_for(a, POLLIN)) &&
-            (error != SSL_ERROR_WANT_WRITE || !wait_for(a, POLLOUT))) {
+        if ((error != SSL_ERROR_WANT_READ || !wait_for_socket(a, POLLIN)) &&
+            (error != SSL_ERROR_WANT_WRITE || !wait_for_socket(a, POLLOUT))) {
             return error;
         }
     }
@@ -113,7 +113,7 @@ static int read_byte(SSL *ssl) {
 
 // ---- problems with the peer's certificate ------------------------------------
 
-static const char *next_of_verdict(const struct asking *a, long code, char *text, size_t size) {
+static const char *advice_for_verify_error(const struct asking *a, long code, char *text, size_t size) {
     switch (code) {
         case X509_V_ERR_HOSTNAME_MISMATCH:
         case X509_V_ERR_IP_ADDRESS_MISMATCH:
@@ -133,7 +133,7 @@ static const char *next_of_verdict(const struct asking *a, long code, char *text
     }
 }
 
-static int on_verified(int ok, X509_STORE_CTX *store) {
+static int on_verify_certificate(int ok, X509_STORE_CTX *store) {
     SSL *ssl = X509_STORE_CTX_get_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx());
     struct asking *a = SSL_get_app_data(ssl);
     if (ok == 1 || a->ask->ca_file == NULL) {
@@ -147,13 +147,13 @@ static int on_verified(int ok, X509_STORE_CTX *store) {
     char text[sizeof a->answer->why - 32], next[sizeof a->answer->next];
     nl_tls_verdict_text(&verdict, text, sizeof text);
     snprintf(a->answer->why, sizeof a->answer->why, "its certificate %s", text);
-    found(a, next_of_verdict(a, verdict.code, next, sizeof next));
+    finish_diagnosis(a, advice_for_verify_error(a, verdict.code, next, sizeof next));
     return 0;
 }
 
 // ---- problems with our certificate -------------------------------------------
 
-static int on_cert_wanted(SSL *ssl, void *user) {
+static int on_client_cert_request(SSL *ssl, void *user) {
     struct asking *a = user;
     (void)ssl;
     a->cert_wanted = true;
@@ -162,7 +162,7 @@ static int on_cert_wanted(SSL *ssl, void *user) {
 
 // Whether the peer's list of accepted CAs has an issuer of our certificate or its chain. The peer
 // need not send a list.
-static bool is_issuer_taken(const struct asking *a, const X509 *cert) {
+static bool is_issuer_accepted(const struct asking *a, const X509 *cert) {
     const STACK_OF(X509_NAME) *names = SSL_get0_peer_CA_list(a->ssl);
     STACK_OF(X509) *chain = NULL;
     SSL_get0_chain_certs(a->ssl, &chain);
@@ -180,8 +180,9 @@ static bool is_issuer_taken(const struct asking *a, const X509 *cert) {
     return n == 0;
 }
 
-// gRPC's server closes the connection without an alert, so infer the reason from local information.
-static bool refused(struct asking *a) {
+// Explains why the peer rejected our certificate. A gRPC server closes the connection without a TLS
+// alert, so the reason is inferred from local information.
+static bool diagnose_rejected_cert(struct asking *a) {
     struct nl_tls_diagnosis *answer = a->answer;
     const char *file = a->ask->cert_file;
     const X509 *cert = SSL_get_certificate(a->ssl);
@@ -190,41 +191,41 @@ static bool refused(struct asking *a) {
         snprintf(answer->why, sizeof answer->why,
                  "it requires a client certificate, and none is configured");
         snprintf(text, sizeof text, "specify one with %s", a->ask->terms->cert);
-        return found(a, text);
+        return finish_diagnosis(a, text);
     }
     if (nl_tls_date_problem(cert, text, sizeof text)) {
         snprintf(answer->why, sizeof answer->why, "it refuses the client certificate %s, which %s",
                  file, text);
-        return found(a, "issue a new client certificate");
+        return finish_diagnosis(a, "issue a new client certificate");
     }
-    if (!is_issuer_taken(a, cert)) {
+    if (!is_issuer_accepted(a, cert)) {
         nl_tls_name_text(X509_get_issuer_name(cert), text, sizeof text);
         snprintf(answer->why, sizeof answer->why,
                  "it refuses the client certificate %s, which is not from a CA that it trusts "
                  "(issuer: %s)",
                  file, text);
-        return found(a,
+        return finish_diagnosis(a,
                      "use a client certificate from this cluster's CA, with any intermediate "
                      "certificate appended to the file");
     }
     snprintf(answer->why, sizeof answer->why, "it refuses the client certificate %s", file);
-    return found(a,
+    return finish_diagnosis(a,
                  "check the clocks of both hosts, and that the node's tls-ca-file contains the "
                  "certificate's CA");
 }
 
 // ---- the handshake -----------------------------------------------------------
 
-static bool is_plain(void) {
+static bool is_plaintext_peer_error(void) {
     unsigned long code = ERR_peek_last_error();
     int reason = ERR_GET_LIB(code) == ERR_LIB_SSL ? ERR_GET_REASON(code) : 0;
     return reason == SSL_R_WRONG_VERSION_NUMBER || reason == SSL_R_PACKET_LENGTH_TOO_LONG ||
            reason == SSL_R_HTTP_REQUEST || reason == SSL_R_RECORD_LENGTH_MISMATCH;
 }
 
-static bool shake_hands(struct asking *a) {
+static bool diagnose_handshake(struct asking *a) {
     char next[200];
-    int error = repeat(a, SSL_connect);
+    int error = run_ssl_step(a, SSL_connect);
     if (a->found) {
         return true;
     }
@@ -236,26 +237,26 @@ static bool shake_hands(struct asking *a) {
         snprintf(next, sizeof next,
                  "specify the CA certificate of this cluster with %s, and remove %s",
                  a->ask->terms->ca, a->ask->terms->plain);
-        return found(a, next);
+        return finish_diagnosis(a, next);
     }
-    if (error == SSL_ERROR_SSL && is_plain()) {
+    if (error == SSL_ERROR_SSL && is_plaintext_peer_error()) {
         snprintf(a->answer->why, sizeof a->answer->why, "it does not use TLS, but this side does");
         snprintf(next, sizeof next,
                  "check that this is the port of the node's grpc-address; then configure tls-* on "
                  "the node, or use %s here",
                  a->ask->terms->plain);
-        return found(a, next);
+        return finish_diagnosis(a, next);
     }
     // In TLS 1.3, the peer checks our certificate after our side of the handshake is complete.
     if (error == SSL_ERROR_NONE) {
-        error = repeat(a, read_byte);
+        error = run_ssl_step(a, read_byte);
     }
     bool over =
         error == SSL_ERROR_SSL || error == SSL_ERROR_SYSCALL || error == SSL_ERROR_ZERO_RETURN;
-    return over && a->cert_wanted && refused(a);
+    return over && a->cert_wanted && diagnose_rejected_cert(a);
 }
 
-static bool expect_host(SSL *ssl, const char *host) {
+static bool set_expected_host(SSL *ssl, const char *host) {
     unsigned char address[sizeof(struct in6_addr)];
     bool is_address =
         inet_pton(AF_INET, host, address) == 1 || inet_pton(AF_INET6, host, address) == 1;
@@ -263,20 +264,21 @@ static bool expect_host(SSL *ssl, const char *host) {
                       : SSL_set1_host(ssl, host) == 1 && SSL_set_tlsext_host_name(ssl, host) == 1;
 }
 
-static bool ask_with(struct asking *a, SSL_CTX *ssl) {
+static bool diagnose_with_context(struct asking *a, SSL_CTX *ssl) {
     static const unsigned char h2[] = "\x02h2";
-    SSL_CTX_set_verify(ssl, SSL_VERIFY_PEER, on_verified);
-    SSL_CTX_set_cert_cb(ssl, on_cert_wanted, a);
+    SSL_CTX_set_verify(ssl, SSL_VERIFY_PEER, on_verify_certificate);
+    SSL_CTX_set_cert_cb(ssl, on_client_cert_request, a);
     SSL_CTX_set_alpn_protos(ssl, h2, sizeof h2 - 1);
     a->ssl = SSL_new(ssl);
     bool ok = a->ssl != NULL && SSL_set_app_data(a->ssl, a) == 1 &&
-              SSL_set_fd(a->ssl, a->fd) == 1 && expect_host(a->ssl, a->host) && shake_hands(a);
+              SSL_set_fd(a->ssl, a->fd) == 1 && set_expected_host(a->ssl, a->host) && diagnose_handshake(a);
     SSL_free(a->ssl);
     return ok;
 }
 
-// Loads the current files. If they are unusable, that is the diagnosis.
-static SSL_CTX *load(struct asking *a) {
+// Creates a TLS context from the current files. If a file is unusable, records that as the
+// diagnosis.
+static SSL_CTX *load_tls_context(struct asking *a) {
     const struct nl_tls_diagnose *ask = a->ask;
     struct nl_tls_files *files = NULL;
     enum nl_tls_file bad;
@@ -292,7 +294,7 @@ static SSL_CTX *load(struct asking *a) {
             snprintf(a->answer->why, sizeof a->answer->why, "%s can't be used for TLS: %s",
                      nl_tls_files_path(files, bad), why != NULL ? why : "no memory");
         }
-        found(a, "fix or replace the file");
+        finish_diagnosis(a, "fix or replace the file");
         SSL_CTX_free(ssl);
         ssl = NULL;
     }
@@ -309,9 +311,9 @@ bool nl_tls_diagnose(const struct nl_tls_diagnose *ask, struct nl_tls_diagnosis 
         return false;
     }
     a.host = ask->server_name != NULL ? ask->server_name : host;
-    SSL_CTX *ssl = load(&a);
-    if (ssl != NULL && connect_to(&a, host, port)) {
-        ask_with(&a, ssl);
+    SSL_CTX *ssl = load_tls_context(&a);
+    if (ssl != NULL && connect_to_host(&a, host, port)) {
+        diagnose_with_context(&a, ssl);
         close(a.fd);
     }
     SSL_CTX_free(ssl);

@@ -15,15 +15,15 @@ struct nl_tls_terms {
 
 struct nl_tls_diagnose {
     const char *address;                         // HOST:PORT
-    const char *ca_file, *cert_file, *key_file;  // ca_file NULL: the caller does not use TLS
-    const char *server_name;                     // verified instead of HOST; or NULL
+    const char *ca_file, *cert_file, *key_file;  // ca_file is NULL if TLS is not used
+    const char *server_name;                     // the name to verify instead of HOST, or NULL
     const struct nl_tls_terms *terms;
     uint32_t timeout_ms;  // in total, excluding name resolution
 };
 
 struct nl_tls_diagnosis {
     char why[400];   // "its certificate expired on ...", where "it" is the peer
-    char next[300];  // what to do
+    char next[300];  // the recommended next step for the user
     bool is_proxy;   // the HTTP proxy failed, so TLS was not tried
 };
 

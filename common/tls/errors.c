@@ -14,12 +14,13 @@ enum { NAMES_SIZE = 128 };
 
 // ---- files -----------------------------------------------------------------
 
-static bool has(const char *data, size_t len, const char *words) {
+static bool contains_text(const char *data, size_t len, const char *words) {
     return memmem(data, len, words, strlen(words)) != NULL;
 }
 
-// Returns NULL if the data is text or has an unknown format.
-static const char *binary_problem(const char *data, size_t len, bool is_key) {
+// Returns an error text for a file in a binary format (DER or PKCS #12), or NULL if the data is
+// text or has an unknown format.
+static const char *explain_binary_format(const char *data, size_t len, bool is_key) {
     const unsigned char *at = (const unsigned char *)data;
     PKCS12 *bundle = d2i_PKCS12(NULL, &at, (long)len);
     at = (const unsigned char *)data;
@@ -46,23 +47,23 @@ static const char *binary_problem(const char *data, size_t len, bool is_key) {
     return problem;
 }
 
-static const char *key_problem(const char *data, size_t len) {
-    if (has(data, len, "BEGIN ENCRYPTED PRIVATE KEY") || has(data, len, "4,ENCRYPTED")) {
+static const char *explain_invalid_key(const char *data, size_t len) {
+    if (contains_text(data, len, "BEGIN ENCRYPTED PRIVATE KEY") || contains_text(data, len, "4,ENCRYPTED")) {
         return "is encrypted, which is not supported; decrypt it: openssl pkey -in OLD -out NEW";
     }
-    if (has(data, len, "PRIVATE KEY-----")) {
+    if (contains_text(data, len, "PRIVATE KEY-----")) {
         return "holds a damaged private key; copy it again";
     }
-    return has(data, len, "BEGIN CERTIFICATE")
+    return contains_text(data, len, "BEGIN CERTIFICATE")
                ? "holds no PEM private key but a certificate; specify the key file"
                : "holds no PEM private key; expected -----BEGIN PRIVATE KEY-----";
 }
 
-static const char *cert_problem(const char *data, size_t len) {
-    if (has(data, len, "BEGIN CERTIFICATE-") || has(data, len, "BEGIN TRUSTED CERTIFICATE-")) {
+static const char *explain_invalid_cert(const char *data, size_t len) {
+    if (contains_text(data, len, "BEGIN CERTIFICATE-") || contains_text(data, len, "BEGIN TRUSTED CERTIFICATE-")) {
         return "holds a damaged certificate; copy it again";
     }
-    return has(data, len, "PRIVATE KEY-----")
+    return contains_text(data, len, "PRIVATE KEY-----")
                ? "holds no PEM certificate but a private key; specify the certificate file"
                : "holds no PEM certificate; expected -----BEGIN CERTIFICATE-----";
 }
@@ -76,8 +77,8 @@ const char *nl_tls_content_problem(const char *data, size_t len, bool is_key) {
                      (at[0] == '-' && at[1] == 0) || (at[0] == 0 && at[1] == '-'))) {
         return "is encoded as UTF-16; save it as plain text (ASCII)";
     }
-    const char *problem = binary_problem(data, len, is_key);
-    return problem != NULL ? problem : is_key ? key_problem(data, len) : cert_problem(data, len);
+    const char *problem = explain_binary_format(data, len, is_key);
+    return problem != NULL ? problem : is_key ? explain_invalid_key(data, len) : explain_invalid_cert(data, len);
 }
 
 // ---- certificates ----------------------------------------------------------
@@ -85,7 +86,7 @@ const char *nl_tls_content_problem(const char *data, size_t len, bool is_key) {
 void nl_tls_name_text(const X509_NAME *name, char *text, size_t size) {
     BIO *bio = BIO_new(BIO_s_mem());
     size_t n = 0;
-    // Escapes control characters, and everything that is not ASCII.
+    // These flags escape control characters and everything that is not ASCII.
     if (bio != NULL && X509_NAME_print_ex(bio, name, 0, XN_FLAG_ONELINE) >= 0) {
         BIO_read_ex(bio, text, size - 1, &n);
     }
@@ -117,7 +118,7 @@ bool nl_tls_date_problem(const X509 *cert, char *text, size_t size) {
 }
 
 // The name is untrusted, so replace unprintable characters.
-static void set_host(char text[NL_TLS_HOST_SIZE], const void *name, int len) {
+static void copy_printable_host(char text[NL_TLS_HOST_SIZE], const void *name, int len) {
     snprintf(text, NL_TLS_HOST_SIZE, "%.*s", len, (const char *)name);
     for (char *c = text; *c != '\0'; c++) {
         if (*c < ' ' || *c > '~') {
@@ -129,7 +130,7 @@ static void set_host(char text[NL_TLS_HOST_SIZE], const void *name, int len) {
 bool nl_tls_host_text(const GENERAL_NAME *name, char text[NL_TLS_HOST_SIZE]) {
     char address[INET6_ADDRSTRLEN];
     if (name->type == GEN_DNS) {
-        set_host(text, ASN1_STRING_get0_data(name->d.dNSName), ASN1_STRING_length(name->d.dNSName));
+        copy_printable_host(text, ASN1_STRING_get0_data(name->d.dNSName), ASN1_STRING_length(name->d.dNSName));
         return true;
     }
     if (name->type != GEN_IPADD) {
@@ -141,12 +142,13 @@ bool nl_tls_host_text(const GENERAL_NAME *name, char text[NL_TLS_HOST_SIZE]) {
                   sizeof address) == NULL) {
         return false;
     }
-    set_host(text, address, (int)strlen(address));
+    copy_printable_host(text, address, (int)strlen(address));
     return true;
 }
 
-// The hosts that a certificate names; "" if none.
-static void hosts_text(const X509 *cert, char *text, size_t size) {
+// Writes the host names and addresses in a certificate as a comma-separated list, or "" if there
+// are none.
+static void format_cert_hosts(const X509 *cert, char *text, size_t size) {
     GENERAL_NAMES *names = X509_get_ext_d2i(cert, NID_subject_alt_name, NULL, NULL);
     char host[NL_TLS_HOST_SIZE];
     size_t used = 0;
@@ -154,13 +156,13 @@ static void hosts_text(const X509 *cert, char *text, size_t size) {
     for (int i = 0; i < sk_GENERAL_NAME_num(names); i++) {
         if (nl_tls_host_text(sk_GENERAL_NAME_value(names, i), host)) {
             int n = snprintf(text + used, size - used, "%s%s", used > 0 ? ", " : "", host);
-            used = n > 0 && (size_t)n < size - used ? used + (size_t)n : size - 1;  // it is full
+            used = n > 0 && (size_t)n < size - used ? used + (size_t)n : size - 1;  // or truncated
         }
     }
     GENERAL_NAMES_free(names);
 }
 
-static void date_verdict(const struct nl_tls_verdict *v, char *text, size_t size) {
+static void explain_date_error(const struct nl_tls_verdict *v, char *text, size_t size) {
     char problem[NL_TLS_DATE_SIZE + 64], name[NAMES_SIZE];
     if (v->cert == NULL || !nl_tls_date_problem(v->cert, problem, sizeof problem)) {
         snprintf(text, size, "is refused: %s", X509_verify_cert_error_string(v->code));
@@ -191,14 +193,14 @@ void nl_tls_verdict_text(const struct nl_tls_verdict *v, char *text, size_t size
         case X509_V_ERR_HOSTNAME_MISMATCH:
         case X509_V_ERR_IP_ADDRESS_MISMATCH:
             if (v->cert != NULL) {
-                hosts_text(v->cert, names, sizeof names);
+                format_cert_hosts(v->cert, names, sizeof names);
             }
             snprintf(text, size, "does not name %s%s%s", v->wanted, *names != '\0' ? ", only " : "",
                      names);
             break;
         case X509_V_ERR_CERT_HAS_EXPIRED:
         case X509_V_ERR_CERT_NOT_YET_VALID:
-            date_verdict(v, text, size);
+            explain_date_error(v, text, size);
             break;
         case X509_V_ERR_INVALID_PURPOSE:
             snprintf(

@@ -14,20 +14,21 @@ struct nl_tls_verdict {
     long code;           // X509_V_ERR_*
     int depth;           // 0: the certificate itself; otherwise its position in the chain
     const X509 *cert;    // the certificate that failed; NULL: unknown
-    const char *ca;      // the user's name for the source of the trusted CAs
+    const char *ca;      // how messages refer to the source of the trusted CAs
     const char *wanted;  // the host name that the certificate must contain
 };
 // Explains why a certificate was rejected, worded to follow "its certificate".
 void nl_tls_verdict_text(const struct nl_tls_verdict *verdict, char *text, size_t size);
 #define NL_TLS_DATE_SIZE 32
-// "2026-12-21 06:00 UTC"
+// Formats a certificate date like "2026-12-21 06:00 UTC".
 const char *nl_tls_date_text(const ASN1_TIME *at, char text[NL_TLS_DATE_SIZE]);
 #define NL_TLS_HOST_SIZE 256
 // Formats a host name or address from a certificate. False: `name` is of another type.
 bool nl_tls_host_text(const GENERAL_NAME *name, char text[NL_TLS_HOST_SIZE]);
-// "expired on DATE" or "is not valid before DATE ...". False: the dates are valid.
+// Writes "expired on DATE" or "is not valid before DATE ..." to `text`. Returns false if the
+// certificate is currently valid.
 bool nl_tls_date_problem(const X509 *cert, char *text, size_t size);
-// "CN = NAME", without control characters.
+// Formats a subject or issuer like "CN = NAME", without control characters.
 void nl_tls_name_text(const X509_NAME *name, char *text, size_t size);
 
 #endif

@@ -21,7 +21,7 @@ enum {
 
 struct maker {
     const struct nl_tls_order *order;
-    struct nl_tls_signer ca;  // empty: self-signed
+    struct nl_tls_signer ca;  // empty for a self-signed certificate
     const struct nl_tls_pair *ca_pem;
     EVP_PKEY *key;
     X509 *cert;
@@ -52,8 +52,8 @@ static int read_ca(struct maker *m, const struct nl_tls_pair *ca) {
 
 // ---- the certificate ---------------------------------------------------------
 
-// The certificate never outlives its CA.
-static bool set_dates(const struct maker *m) {
+// Sets the validity period. The certificate never expires later than its CA.
+static bool set_validity_period(const struct maker *m) {
     ASN1_TIME *end = X509_getm_notAfter(m->cert), *start = X509_getm_notBefore(m->cert);
     time_t now = m->order->now_s != 0 ? (time_t)m->order->now_s : time(NULL);
     if (X509_time_adj_ex(start, 0, -NL_TLS_CLOCKS_DIFFER_S, &now) == NULL ||
@@ -64,7 +64,7 @@ static bool set_dates(const struct maker *m) {
     return ASN1_TIME_compare(end, last) <= 0 || X509_set1_notAfter(m->cert, last) == 1;
 }
 
-static bool set_names(const struct maker *m) {
+static bool set_subject_and_issuer(const struct maker *m) {
     X509_NAME *name = X509_get_subject_name(m->cert);
     const unsigned char *text = (const unsigned char *)m->order->name;
     return X509_NAME_add_entry_by_NID(name, NID_commonName, MBSTRING_UTF8, text, -1, -1, 0) == 1 &&
@@ -78,7 +78,7 @@ static bool add_extension(const struct maker *m, int nid, const char *value) {
 
 // Certificates are valid for servers and clients unless clients_only is set. A CA's restriction
 // also applies to what it signs.
-static bool add_uses(const struct maker *m) {
+static bool add_usage_extensions(const struct maker *m) {
     bool ca = m->order->is_ca, clients = m->order->clients_only;
     bool has_id = m->ca.cert != NULL && X509_get0_subject_key_id(m->ca.cert) != NULL;
     return add_extension(m, NID_basic_constraints,
@@ -102,8 +102,9 @@ static bool is_host_name(const char *host) {
                len;
 }
 
-// NULL: no memory. Avoids OpenSSL's "DNS:a,DNS:b" syntax, because the host is user input.
-static GENERAL_NAME *name_of(const char *host) {
+// Converts a host name or IP address to a subject alternative name, or returns NULL if memory runs
+// out. It avoids OpenSSL's "DNS:a,DNS:b" syntax, because the host is user input.
+static GENERAL_NAME *make_host_alt_name(const char *host) {
     ASN1_OCTET_STRING *address = a2i_IPADDRESS(host);
     GENERAL_NAME *name = GENERAL_NAME_new();
     ASN1_IA5STRING *text = address == NULL ? ASN1_IA5STRING_new() : NULL;
@@ -121,7 +122,7 @@ static GENERAL_NAME *name_of(const char *host) {
     return NULL;
 }
 
-static GENERAL_NAME *uri_name(const char *uri) {
+static GENERAL_NAME *make_uri_alt_name(const char *uri) {
     ASN1_IA5STRING *text = ASN1_IA5STRING_new();
     GENERAL_NAME *name = GENERAL_NAME_new();
     if (name != NULL && text != NULL && ASN1_STRING_set(text, uri, -1) == 1) {
@@ -133,8 +134,8 @@ static GENERAL_NAME *uri_name(const char *uri) {
     return NULL;
 }
 
-// Takes ownership of `name`. False: no memory.
-static bool push(GENERAL_NAMES *names, GENERAL_NAME *name) {
+// Appends `name` to the list and takes ownership of it. Returns false if memory runs out.
+static bool append_alt_name(GENERAL_NAMES *names, GENERAL_NAME *name) {
     if (name != NULL && sk_GENERAL_NAME_push(names, name) > 0) {
         return true;
     }
@@ -142,20 +143,20 @@ static bool push(GENERAL_NAMES *names, GENERAL_NAME *name) {
     return false;
 }
 
-static bool add_hosts(const struct maker *m) {
+static bool add_alt_names(const struct maker *m) {
     GENERAL_NAMES *names = GENERAL_NAMES_new();
     bool ok = names != NULL;
     for (size_t i = 0; ok && i < m->order->n_hosts; i++) {
-        ok = push(names, name_of(m->order->hosts[i]));
+        ok = append_alt_name(names, make_host_alt_name(m->order->hosts[i]));
     }
-    ok = ok && (m->order->uri == NULL || push(names, uri_name(m->order->uri)));
+    ok = ok && (m->order->uri == NULL || append_alt_name(names, make_uri_alt_name(m->order->uri)));
     ok = ok && (sk_GENERAL_NAME_num(names) == 0 ||
                 X509_add1_ext_i2d(m->cert, NID_subject_alt_name, names, 0, 0) == 1);
     GENERAL_NAMES_free(names);
     return ok;
 }
 
-static int check_order(const struct maker *m) {
+static int validate_cert_order(const struct maker *m) {
     const struct nl_tls_order *order = m->order;
     size_t len = strlen(order->name);
     if (len == 0 || len > NL_TLS_NAME_MAX) {
@@ -189,7 +190,7 @@ static bool write_key(const struct maker *m, struct nl_tls_pair *ret) {
     return ok && ret->key != NULL;
 }
 
-static int sign(const struct maker *m, struct nl_tls_pair *ret) {
+static int sign_certificate(const struct maker *m, struct nl_tls_pair *ret) {
     BIO *cert = BIO_new(BIO_s_mem());
     bool ok = cert != NULL && nl_tls_sign(m->cert, m->ca.key != NULL ? m->ca.key : m->key) &&
               PEM_write_bio_X509(cert, m->cert) == 1 &&
@@ -202,7 +203,7 @@ static int sign(const struct maker *m, struct nl_tls_pair *ret) {
     return NL_OK;
 }
 
-static int take_key(struct maker *m) {
+static int obtain_subject_key(struct maker *m) {
     if (m->order->request == NULL) {
         m->key = EVP_EC_gen("P-256");
         return m->key != NULL ? NL_OK : NL_ENOMEM;
@@ -211,11 +212,11 @@ static int take_key(struct maker *m) {
     return m->key != NULL ? NL_OK : NL_EINVAL;
 }
 
-static int make(struct maker *m, struct nl_tls_pair *ret) {
+static int build_certificate(struct maker *m, struct nl_tls_pair *ret) {
     m->cert = X509_new();
-    bool ok = m->cert != NULL && X509_set_version(m->cert, X509_VERSION_3) == 1 && set_dates(m) &&
-              set_names(m) && X509_set_pubkey(m->cert, m->key) == 1 && add_uses(m) && add_hosts(m);
-    return ok ? sign(m, ret) : NL_ENOMEM;
+    bool ok = m->cert != NULL && X509_set_version(m->cert, X509_VERSION_3) == 1 && set_validity_period(m) &&
+              set_subject_and_issuer(m) && X509_set_pubkey(m->cert, m->key) == 1 && add_usage_extensions(m) && add_alt_names(m);
+    return ok ? sign_certificate(m, ret) : NL_ENOMEM;
 }
 
 int nl_tls_generate(const struct nl_tls_order *order, const struct nl_tls_pair *ca,
@@ -223,13 +224,13 @@ int nl_tls_generate(const struct nl_tls_order *order, const struct nl_tls_pair *
     struct maker m = {.order = order, .text = error_text, .text_size = error_size};
     *ret = (struct nl_tls_pair){0};
     snprintf(error_text, error_size, "no memory");
-    int rv = check_order(&m);
+    int rv = validate_cert_order(&m);
     if (rv == NL_OK && ca != NULL) {
         rv = read_ca(&m, ca);
     }
-    rv = rv == NL_OK ? take_key(&m) : rv;
+    rv = rv == NL_OK ? obtain_subject_key(&m) : rv;
     if (rv == NL_OK) {
-        rv = make(&m, ret);
+        rv = build_certificate(&m, ret);
     }
     nl_tls_signer_close(&m.ca);
     X509_free(m.cert);

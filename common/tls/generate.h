@@ -11,7 +11,7 @@
 #define NL_TLS_NAME_MAX 64  // bytes (RFC 5280, ub-common-name)
 #define NL_TLS_DAYS_MAX 36500
 
-// PEM; owned.
+// A certificate and its private key, as owned PEM texts.
 struct nl_tls_pair {
     char *cert, *key;
 };
@@ -30,10 +30,12 @@ struct nl_tls_order {
     uint64_t now_s;  // wall clock time from which `days` count; 0: this host's clock
     const struct nl_tls_request *request;  // supplies the public key; NULL: generate a key
 };
-// Signs with `ca`, or self-signs if that is NULL. The CA's chain follows the certificate. It
-// includes the root only for servers, from which joining hosts obtain it (ca_pin.h). ret->key is
-// not set for a request. NL_EINVAL with a message: a name, a host, the request or the CA is
-// invalid. NL_EPERM with a message: the CA may not sign another CA. NL_ENOMEM.
+// Generates a certificate signed by `ca`, or a self-signed one if `ca` is NULL. The CA's chain
+// follows the certificate. The chain includes the root only for servers, from which joining hosts
+// obtain it (ca_pin.h). ret->key is not set if the order has a signing request.
+//
+// Returns NL_EINVAL with a message if a name, a host, the request or the CA is invalid, NL_EPERM
+// with a message if the CA may not sign another CA, or NL_ENOMEM.
 int nl_tls_generate(const struct nl_tls_order *order, const struct nl_tls_pair *ca,
                     struct nl_tls_pair *ret, char *error_text, size_t error_size);
 

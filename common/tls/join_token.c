@@ -7,7 +7,7 @@
 
 static const char JOIN[] = "nlj_", INVITATION[] = "nli_";
 
-static void format(const char *prefix, const struct nl_join_token_parts *parts,
+static void format_token(const char *prefix, const struct nl_join_token_parts *parts,
                    char out[NL_JOIN_TOKEN_SIZE]) {
     char ca[2 * NL_SHA256_LEN + 1] = "";
     if (parts->tls) {
@@ -18,7 +18,7 @@ static void format(const char *prefix, const struct nl_join_token_parts *parts,
 }
 
 // Copies the part up to the next '_' or the end, and advances *at past it.
-static bool take(const char **at, char out[NL_JOIN_TOKEN_PART]) {
+static bool read_token_part(const char **at, char out[NL_JOIN_TOKEN_PART]) {
     size_t n = strspn(*at, "abcdefghijklmnopqrstuvwxyz0123456789");
     if (n != NL_JOIN_TOKEN_PART - 1 || ((*at)[n] != '_' && (*at)[n] != '\0')) {
         return false;
@@ -29,11 +29,11 @@ static bool take(const char **at, char out[NL_JOIN_TOKEN_PART]) {
     return true;
 }
 
-static int parse(const char *prefix, const char *text, struct nl_join_token_parts *ret) {
+static int parse_token(const char *prefix, const char *text, struct nl_join_token_parts *ret) {
     const char *at = text + strnlen(text, strlen(prefix));
     *ret = (struct nl_join_token_parts){0};
-    if (strncmp(text, prefix, strlen(prefix)) != 0 || !take(&at, ret->id) || *at == '\0' ||
-        !take(&at, ret->secret)) {
+    if (strncmp(text, prefix, strlen(prefix)) != 0 || !read_token_part(&at, ret->id) || *at == '\0' ||
+        !read_token_part(&at, ret->secret)) {
         return NL_EINVAL;
     }
     ret->tls = at[-1] == '_';
@@ -41,17 +41,17 @@ static int parse(const char *prefix, const char *text, struct nl_join_token_part
 }
 
 void nl_join_token_text(const struct nl_join_token_parts *parts, char out[NL_JOIN_TOKEN_SIZE]) {
-    format(JOIN, parts, out);
+    format_token(JOIN, parts, out);
 }
 
 int nl_join_token_parse(const char *text, struct nl_join_token_parts *ret) {
-    return parse(JOIN, text, ret);
+    return parse_token(JOIN, text, ret);
 }
 
 void nl_invitation_text(const struct nl_join_token_parts *parts, char out[NL_JOIN_TOKEN_SIZE]) {
-    format(INVITATION, parts, out);
+    format_token(INVITATION, parts, out);
 }
 
 int nl_invitation_parse(const char *text, struct nl_join_token_parts *ret) {
-    return parse(INVITATION, text, ret);
+    return parse_token(INVITATION, text, ret);
 }

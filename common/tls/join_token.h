@@ -18,10 +18,10 @@ struct nl_join_token_parts {
 };
 
 void nl_join_token_text(const struct nl_join_token_parts *parts, char out[NL_JOIN_TOKEN_SIZE]);
-// NL_EINVAL: not a join token, or an incomplete one.
+// Returns NL_EINVAL if the text is not a complete join token.
 int nl_join_token_parse(const char *text, struct nl_join_token_parts *ret);
 
-// The code that invites a user has the same parts, and starts with "nli_".
+// An invitation code for a user has the same parts as a join token, but starts with "nli_".
 void nl_invitation_text(const struct nl_join_token_parts *parts, char out[NL_JOIN_TOKEN_SIZE]);
 int nl_invitation_parse(const char *text, struct nl_join_token_parts *ret);
 

@@ -9,7 +9,7 @@
 
 #include "common/tls/errors.h"
 
-static int no_password(char *out, int size, int writing, void *user) {
+static int refuse_password_prompt(char *out, int size, int writing, void *user) {
     (void)out;
     (void)size;
     (void)writing;
@@ -19,14 +19,14 @@ static int no_password(char *out, int size, int writing, void *user) {
 
 X509 *nl_tls_parse_cert(const char *pem) {
     BIO *bio = BIO_new_mem_buf(pem, -1);
-    X509 *cert = bio != NULL ? PEM_read_bio_X509(bio, NULL, no_password, NULL) : NULL;
+    X509 *cert = bio != NULL ? PEM_read_bio_X509(bio, NULL, refuse_password_prompt, NULL) : NULL;
     BIO_free(bio);
     return cert;
 }
 
 EVP_PKEY *nl_tls_parse_key(const char *pem) {
     BIO *bio = BIO_new_mem_buf(pem, -1);
-    EVP_PKEY *key = bio != NULL ? PEM_read_bio_PrivateKey(bio, NULL, no_password, NULL) : NULL;
+    EVP_PKEY *key = bio != NULL ? PEM_read_bio_PrivateKey(bio, NULL, refuse_password_prompt, NULL) : NULL;
     BIO_free(bio);
     return key;
 }
@@ -61,12 +61,13 @@ char *nl_tls_take_text(BIO *written) {
         memcpy(text, data, (size_t)len);  // the data is not NUL-terminated
         text[len] = '\0';
     }
-    BIO_free(written);  // wipes it
+    BIO_free(written);  // also wipes the BIO's memory
     return text;
 }
 
-// The first certificate is ours. The others form the chain to the CA.
-static bool use_chain(SSL_CTX *ssl, BIO *bio) {
+// Loads a PEM chain into the context. The first certificate is our own, and the others lead to the
+// CA.
+static bool load_cert_chain(SSL_CTX *ssl, BIO *bio) {
     X509 *cert = nl_tls_next_cert(bio);
     bool ok = cert != NULL && SSL_CTX_use_certificate(ssl, cert) == 1;
     X509_free(cert);
@@ -79,14 +80,14 @@ static bool use_chain(SSL_CTX *ssl, BIO *bio) {
     return ok;
 }
 
-static bool use_key(SSL_CTX *ssl, BIO *bio) {
+static bool load_private_key(SSL_CTX *ssl, BIO *bio) {
     EVP_PKEY *key = PEM_read_bio_PrivateKey(bio, NULL, NULL, (void *)(uintptr_t) "");
     bool ok = key != NULL && SSL_CTX_use_PrivateKey(ssl, key) == 1;
     EVP_PKEY_free(key);
     return ok && SSL_CTX_check_private_key(ssl) == 1;
 }
 
-static bool use_ca(SSL_CTX *ssl, BIO *bio) {
+static bool load_trusted_cas(SSL_CTX *ssl, BIO *bio) {
     X509_STORE *store = SSL_CTX_get_cert_store(ssl);
     unsigned n = 0;
     for (X509 *cert; (cert = nl_tls_next_cert(bio)) != NULL; n++) {
@@ -99,7 +100,7 @@ static bool use_ca(SSL_CTX *ssl, BIO *bio) {
     return n > 0;
 }
 
-static bool use(SSL_CTX *ssl, const char *pem, bool (*how)(SSL_CTX *ssl, BIO *bio)) {
+static bool load_pem_with(SSL_CTX *ssl, const char *pem, bool (*how)(SSL_CTX *ssl, BIO *bio)) {
     BIO *bio = BIO_new_mem_buf(pem, -1);
     bool ok = bio != NULL && how(ssl, bio);
     BIO_free(bio);
@@ -108,20 +109,20 @@ static bool use(SSL_CTX *ssl, const char *pem, bool (*how)(SSL_CTX *ssl, BIO *bi
 
 bool nl_tls_load(SSL_CTX *ssl, struct nl_tls_pem pem, enum nl_tls_file *ret_bad) {
     *ret_bad = NL_TLS_CA;
-    if (pem.ca != NULL && !use(ssl, pem.ca, use_ca)) {
+    if (pem.ca != NULL && !load_pem_with(ssl, pem.ca, load_trusted_cas)) {
         return false;
     }
     *ret_bad = NL_TLS_CERT;
-    if (pem.cert != NULL && !use(ssl, pem.cert, use_chain)) {
+    if (pem.cert != NULL && !load_pem_with(ssl, pem.cert, load_cert_chain)) {
         return false;
     }
     *ret_bad = NL_TLS_KEY;
-    return pem.key == NULL || use(ssl, pem.key, use_key);
+    return pem.key == NULL || load_pem_with(ssl, pem.key, load_private_key);
 }
 
 // ---- checking as a peer would ------------------------------------------------
 
-static bool verify(SSL_CTX *ssl, X509_STORE_CTX *store, const char *ca, char *text, size_t size) {
+static bool verify_own_certificate(SSL_CTX *ssl, X509_STORE_CTX *store, const char *ca, char *text, size_t size) {
     STACK_OF(X509) *chain = NULL;
     SSL_CTX_get0_chain_certs(ssl, &chain);
     if (X509_STORE_CTX_init(store, SSL_CTX_get_cert_store(ssl), SSL_CTX_get0_certificate(ssl),
@@ -144,7 +145,7 @@ bool nl_tls_doubt(struct nl_tls_pem pem, const char *ca, char *text, size_t size
     bool doubtful = false;
     if (ssl != NULL && store != NULL && nl_tls_load(ssl, pem, &bad)) {
         // Without CAs, only the dates can be checked.
-        doubtful = pem.ca != NULL ? !verify(ssl, store, ca, text, size)
+        doubtful = pem.ca != NULL ? !verify_own_certificate(ssl, store, ca, text, size)
                                   : nl_tls_date_problem(SSL_CTX_get0_certificate(ssl), text, size);
     }
     X509_STORE_CTX_free(store);
@@ -153,7 +154,7 @@ bool nl_tls_doubt(struct nl_tls_pem pem, const char *ca, char *text, size_t size
     return doubtful;
 }
 
-static bool verify_client(X509_STORE *store, STACK_OF(X509) * chain) {
+static bool verify_client_chain(X509_STORE *store, STACK_OF(X509) * chain) {
     X509_STORE_CTX *ctx = X509_STORE_CTX_new();
     bool ok = ctx != NULL && X509_STORE_CTX_init(ctx, store, sk_X509_value(chain, 0), chain) == 1 &&
               X509_STORE_CTX_set_default(ctx, "ssl_client") == 1 && X509_verify_cert(ctx) == 1;
@@ -175,7 +176,7 @@ bool nl_tls_client_ok(const char *ca, const struct nl_tls_der *certs, size_t n) 
             X509_free(cert);
         }
     }
-    ok = ok && verify_client(SSL_CTX_get_cert_store(ssl), chain);
+    ok = ok && verify_client_chain(SSL_CTX_get_cert_store(ssl), chain);
     sk_X509_pop_free(chain, X509_free);
     SSL_CTX_free(ssl);
     ERR_clear_error();
