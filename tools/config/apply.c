@@ -33,11 +33,11 @@ static const struct nl_arg ARGS[] = {
 enum action { CREATE, UPDATE, REMOVE, ACTIONS };
 static const char *const ACTION_NAMES[] = {"create", "update", "remove"};
 
-static enum action action_of(const struct nl_step *step) {
+static enum action get_step_action(const struct nl_step *step) {
     return step->before == NULL ? CREATE : step->after != NULL ? UPDATE : REMOVE;
 }
 
-static int no_memory(const struct nl_cli *cli) {
+static int report_no_memory(const struct nl_cli *cli) {
     nl_cli_fail(cli, &(struct nl_failure){.code = "INTERNAL", .outcome = "failed"},
                 "out of memory");
     return NL_EXIT_FAILED;
@@ -60,7 +60,7 @@ static int read_files(const struct nl_cli *cli, const struct options *o, struct 
     } else if (rv == NL_EINVAL) {
         nl_cli_fail(cli, &INVALID, "%s: %s", files->file, files->error.text);
     } else if (rv != NL_OK) {
-        return no_memory(cli);
+        return report_no_memory(cli);
     } else if (!has_list) {
         nl_cli_fail(cli, &INVALID, "%s: the input is empty; nodelink export shows the format",
                     o->paths.items[0]);
@@ -68,7 +68,7 @@ static int read_files(const struct nl_cli *cli, const struct options *o, struct 
     return rv == NL_OK && has_list ? NL_EXIT_OK : NL_EXIT_USAGE;
 }
 
-// "FILE:LINE: job backup: TEXT".
+// Formats a problem as "FILE:LINE: job backup: TEXT".
 static void describe_problem(const struct nl_plan *plan, const Nodelink__V1__ChangeProblem *problem,
                              char out[MESSAGE_SIZE]) {
     static const char FAILED[] = "failed: ";
@@ -135,7 +135,7 @@ static void add_effects(const struct nl_plan *plan,
     }
 }
 
-static int check(const struct nl_plan *plan, struct nl_current *current,
+static int validate_changes(const struct nl_plan *plan, struct nl_current *current,
                  const Nodelink__V1__ListChangeProblemsRequest *request) {
     const struct nl_client_call call = {
         .method = "ListChangeProblems", .request = &request->base, .repeat = NL_CLIENT_READ};
@@ -164,7 +164,7 @@ static int check(const struct nl_plan *plan, struct nl_current *current,
 // ---- output ------------------------------------------------------------------
 
 static void print_step(const char *prefix, const struct nl_step *step, bool done, bool with_place) {
-    printf("%s%s%s %s ", prefix, ACTION_NAMES[action_of(step)], done ? "d" : "",
+    printf("%s%s%s %s ", prefix, ACTION_NAMES[get_step_action(step)], done ? "d" : "",
            NL_KIND_INFO[step->kind].name);
     nl_print_escaped(stdout, step->name, 0);
     if (with_place && step->declared != NULL) {
@@ -183,7 +183,7 @@ static int print_diff(const struct nl_cli *cli, const struct nl_step *step) {
                                              : NL_ENOMEM;
     free(before);
     free(after);
-    return rv == NL_OK ? NL_EXIT_OK : no_memory(cli);
+    return rv == NL_OK ? NL_EXIT_OK : report_no_memory(cli);
 }
 
 static void print_warnings(const struct nl_plan *plan) {
@@ -212,7 +212,7 @@ static void print_summary(const struct nl_plan *plan, bool dry_run) {
     for (size_t i = 0; i < plan->n; i++) {
         const struct nl_step *step = &plan->steps[i];
         if (dry_run || step->result == NL_STEP_APPLIED) {
-            counts[action_of(step)]++;
+            counts[get_step_action(step)]++;
             continue;
         }
         print_step(step->result == NL_STEP_UNKNOWN ? "outcome unknown: " : "not applied: ", step,
@@ -245,7 +245,7 @@ static json_t *plan_json(const struct nl_plan *plan, bool dry_run) {
             changes,
             json_pack("{s:s, s:s, s:s, s:s, s:o, s:I, s:O?, s:O?}", "kind",
                       NL_KIND_INFO[step->kind].name, "name", step->name, "action",
-                      ACTION_NAMES[action_of(step)], "result", RESULTS[step->result], "file",
+                      ACTION_NAMES[get_step_action(step)], "result", RESULTS[step->result], "file",
                       nl_output_string(declared != NULL ? declared->file : ""), "line",
                       (json_int_t)(declared != NULL ? nl_declared_line(declared, "") : 0), "before",
                       step->before, "after", step->after));
@@ -260,7 +260,8 @@ static json_t *plan_json(const struct nl_plan *plan, bool dry_run) {
 static bool apply_step(struct nl_step *step, struct nl_current *current) {
     struct nl_client_call call = {.repeat = NL_CLIENT_IDEMPOTENT};
     call.request = nl_change_request(step->change, &call.method);
-    // A repeated removal finds nothing if the first try has succeeded.
+    // A retried removal fails with NOT_FOUND if the first attempt succeeded, so that counts as
+    // success.
     bool ok = nl_current_call(current, call, NULL) ||
               (step->change->remove_schedule != NULL && current->error.code == NL_RPC_NOT_FOUND);
     step->result = ok                                            ? NL_STEP_APPLIED
@@ -269,8 +270,8 @@ static bool apply_step(struct nl_step *step, struct nl_current *current) {
     return ok;
 }
 
-static int fail_write(struct nl_current *current, const char *what) {
-    // The node's answer is about the last try only.
+static int report_write_failure(struct nl_current *current, const char *what) {
+    // Replace the node's error text, because it describes only the last attempt.
     if (current->error.outcome == NL_CLIENT_UNKNOWN) {
         snprintf(current->error.text, sizeof current->error.text,
                  "the request was sent, but the cluster has not confirmed it; see nodelink status");
@@ -279,20 +280,21 @@ static int fail_write(struct nl_current *current, const char *what) {
     return NL_EXIT_FAILED;
 }
 
-// For older nodes. Stops at the first failure, because later changes may depend on that one.
-static int apply_each(const struct nl_cli *cli, const struct nl_plan *plan,
+// Applies the changes one by one, for nodes that lack ApplyChanges. Stops at the first failure,
+// because later changes may depend on the failed one.
+static int apply_steps_one_by_one(const struct nl_cli *cli, const struct nl_plan *plan,
                       struct nl_current *current) {
     for (size_t i = 0; i < plan->n; i++) {
         struct nl_step *step = &plan->steps[i];
         if (!apply_step(step, current)) {
             char what[512];
-            snprintf(what, sizeof what, "%s %s %s", ACTION_NAMES[action_of(step)],
+            snprintf(what, sizeof what, "%s %s %s", ACTION_NAMES[get_step_action(step)],
                      NL_KIND_INFO[step->kind].name, step->name);
             snprintf(current->error.next, sizeof current->error.next,
                      "%zu of %zu changes were applied before this one; run the same command again "
                      "to apply the rest",
                      i, plan->n);
-            return fail_write(current, what);
+            return report_write_failure(current, what);
         }
         if (nl_output_is_text(cli)) {
             print_step("", step, true, false);
@@ -301,15 +303,16 @@ static int apply_each(const struct nl_cli *cli, const struct nl_plan *plan,
     return NL_EXIT_OK;
 }
 
-static int apply(const struct nl_cli *cli, const struct nl_plan *plan, struct nl_current *current,
+static int apply_changes(const struct nl_cli *cli, const struct nl_plan *plan, struct nl_current *current,
                  const Nodelink__V1__ListChangeProblemsRequest *request) {
     const struct nl_client_call call = {
         .method = "ApplyChanges", .request = &request->base, .repeat = NL_CLIENT_IDEMPOTENT};
     bool ok = nl_current_call(current, call, NULL);
     if (!ok && current->error.code == NL_RPC_UNIMPLEMENTED) {
-        return apply_each(cli, plan, current);
+        return apply_steps_one_by_one(cli, plan, current);
     }
-    // The request that got in between may have been an earlier try of this one.
+    // ABORTED means that a concurrent request changed the objects. That request may have been an
+    // earlier attempt of this one, so the outcome is unknown.
     bool unknown = !ok && (current->error.outcome == NL_CLIENT_UNKNOWN ||
                            current->error.code == NL_RPC_ABORTED);
     for (size_t i = 0; i < plan->n && (ok || unknown); i++) {
@@ -323,22 +326,22 @@ static int apply(const struct nl_cli *cli, const struct nl_plan *plan, struct nl
     }
     snprintf(current->error.next, sizeof current->error.next, "%s; run the same command again",
              unknown ? "either all changes were applied or none" : "nothing was changed");
-    return fail_write(current, "apply the changes");
+    return report_write_failure(current, "apply the changes");
 }
 
-static int carry_out(const struct nl_cli *cli, const struct nl_plan *plan,
+static int execute_plan(const struct nl_cli *cli, const struct nl_plan *plan,
                      struct nl_current *current, bool dry_run) {
     Nodelink__V1__ListChangeProblemsRequest request =
         NODELINK__V1__LIST_CHANGE_PROBLEMS_REQUEST__INIT;
     request.with_effects = true;
     request.changes = calloc(plan->n + 1, sizeof(Nodelink__V1__ConfigChange *));
     if (request.changes == NULL) {
-        return no_memory(cli);
+        return report_no_memory(cli);
     }
     for (; request.n_changes < plan->n; request.n_changes++) {
         request.changes[request.n_changes] = plan->steps[request.n_changes].change;
     }
-    int rc = plan->n > 0 ? check(plan, current, &request) : NL_EXIT_OK;
+    int rc = plan->n > 0 ? validate_changes(plan, current, &request) : NL_EXIT_OK;
     if (rc != NL_EXIT_OK) {
         free((void *)request.changes);
         return rc;
@@ -350,7 +353,7 @@ static int carry_out(const struct nl_cli *cli, const struct nl_plan *plan,
         rc = print_diff(cli, &plan->steps[i]);
     }
     if (!dry_run && plan->n > 0) {
-        rc = apply(cli, plan, current, &request);
+        rc = apply_changes(cli, plan, current, &request);
     }
     free((void *)request.changes);
     if (nl_output_is_text(cli) && rc == NL_EXIT_OK) {
@@ -364,7 +367,7 @@ static int carry_out(const struct nl_cli *cli, const struct nl_plan *plan,
     return rc;
 }
 
-static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_apply(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     const struct options *o = options;
     struct nl_files files = {0};
     struct nl_current current = {0};
@@ -376,7 +379,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     int rc = read_files(cli, o, &files);
     if (rc == NL_EXIT_OK) {
         rc = nl_current_open(&current, cli) && nl_plan_make(&plan, &files, &current, o->prune)
-                 ? carry_out(cli, &plan, &current, o->dry_run)
+                 ? execute_plan(cli, &plan, &current, o->dry_run)
                  : nl_current_fail(&current, "read the cluster's configuration");
     }
     nl_plan_close(&plan);
@@ -409,5 +412,5 @@ const struct nl_command NL_CMD_APPLY = {
         "nodelink apply -f config/ --prune\n",
     .args = ARGS,
     .options_size = sizeof(struct options),
-    .run = run,
+    .run = run_apply,
 };

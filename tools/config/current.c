@@ -69,8 +69,9 @@ void nl_current_close(struct nl_current *current) {
     free(current->user);
 }
 
-// Without read options, a node confirms with the leader that it is up to date.
-static bool list(struct nl_current *current, const struct nl_kind_info *info) {
+// Fetches the list that contains this kind of object. The request has no read options, so the node
+// confirms with the leader that its data is current.
+static bool fetch_object_list(struct nl_current *current, const struct nl_kind_info *info) {
     if (current->listed != NULL && strcmp(current->listed_by, info->list_method) == 0) {
         return true;
     }
@@ -91,7 +92,7 @@ struct entry {
     const ProtobufCMessage *record;
 };
 
-static int by_name(const void *a, const void *b) {
+static int compare_entry_names(const void *a, const void *b) {
     return strcmp(((const struct entry *)a)->name, ((const struct entry *)b)->name);
 }
 
@@ -110,7 +111,7 @@ static bool add_sso_user(struct nl_current *current, const Nodelink__V1__User *u
 
 bool nl_current_read(struct nl_current *current, enum nl_kind kind) {
     size_t n = 0;
-    if (!list(current, &NL_KIND_INFO[kind])) {
+    if (!fetch_object_list(current, &NL_KIND_INFO[kind])) {
         return false;
     }
     ProtobufCMessage *const *records = nl_definition_records(kind, current->listed, &n);
@@ -121,7 +122,7 @@ bool nl_current_read(struct nl_current *current, enum nl_kind kind) {
         entries[i] = (struct entry){nl_definition_name(kind, records[i]), records[i]};
     }
     if (ok) {
-        qsort(entries, n, sizeof *entries, by_name);
+        qsort(entries, n, sizeof *entries, compare_entry_names);
     }
     for (size_t i = 0; ok && i < n; i++) {
         ok = json_object_set_new(current->objects[kind], entries[i].name,

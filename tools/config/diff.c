@@ -6,7 +6,8 @@
 
 #include "common/base/err.h"
 
-// Beyond CELLS_MAX pairs of lines, the part that differs is shown as replaced as a whole.
+// If the differing part has more than CELLS_MAX pairs of lines to compare, the diff shows all of it
+// as replaced.
 enum { CONTEXT = 3, CELLS_MAX = 4 << 20 };
 
 struct line {
@@ -23,26 +24,26 @@ static size_t count_lines(const char *text) {
     return n;
 }
 
-static void split(const char *text, char mark, struct line *lines, size_t n) {
+static void split_lines(const char *text, char mark, struct line *lines, size_t n) {
     for (size_t i = 0; i < n; i++) {
         lines[i] = (struct line){text, strcspn(text, "\n"), mark};
         text += lines[i].len + 1;
     }
 }
 
-static bool same(const struct line *a, const struct line *b) {
+static bool lines_equal(const struct line *a, const struct line *b) {
     return a->len == b->len && memcmp(a->text, b->text, a->len) == 0;
 }
 
-// Cell (i, k) is the length of the longest common subsequence of a[i...] and b[k...]. Owned; NULL:
-// too large.
-static uint16_t *common_lengths(const struct line *a, size_t n, const struct line *b, size_t m) {
+// Returns a table in which cell (i, k) is the length of the longest common subsequence of a[i...]
+// and b[k...]. The caller frees it. Returns NULL if the table would be too large.
+static uint16_t *build_lcs_table(const struct line *a, size_t n, const struct line *b, size_t m) {
     uint16_t *cells =
         n + 1 <= CELLS_MAX / (m + 1) ? calloc((n + 1) * (m + 1), sizeof *cells) : NULL;
     for (size_t i = n; cells != NULL && i-- > 0;) {
         uint16_t *row = cells + i * (m + 1), *below = row + m + 1;
         for (size_t k = m; k-- > 0;) {
-            row[k] = same(&a[i], &b[k])      ? (uint16_t)(below[k + 1] + 1)
+            row[k] = lines_equal(&a[i], &b[k])      ? (uint16_t)(below[k + 1] + 1)
                      : below[k] > row[k + 1] ? below[k]
                                              : row[k + 1];
         }
@@ -50,13 +51,13 @@ static uint16_t *common_lengths(const struct line *a, size_t n, const struct lin
     return cells;
 }
 
-// Returns the number of lines in `out`.
-static size_t align(const struct line *a, size_t n, const struct line *b, size_t m,
+// Merges `a` and `b` into `out` in the order of the diff. Returns the number of lines written.
+static size_t align_lines(const struct line *a, size_t n, const struct line *b, size_t m,
                     struct line *out) {
-    uint16_t *cells = common_lengths(a, n, b, m);
+    uint16_t *cells = build_lcs_table(a, n, b, m);
     size_t i = 0, k = 0, len = 0;
     while (i < n || k < m) {
-        if (i < n && k < m && same(&a[i], &b[k])) {
+        if (i < n && k < m && lines_equal(&a[i], &b[k])) {
             out[len++] = (struct line){a[i].text, a[i].len, ' '};
             i++;
             k++;
@@ -105,15 +106,15 @@ int nl_diff_print(FILE *out, const char *before, const char *after, bool color) 
         return NL_ENOMEM;
     }
     struct line *b = a + n, *merged = b + m;
-    split(before, '-', a, n);
-    split(after, '+', b, m);
-    for (; head < n && head < m && same(&a[head], &b[head]); head++) {
+    split_lines(before, '-', a, n);
+    split_lines(after, '+', b, m);
+    for (; head < n && head < m && lines_equal(&a[head], &b[head]); head++) {
         merged[head] = (struct line){a[head].text, a[head].len, ' '};
     }
-    while (head + tail < n && head + tail < m && same(&a[n - 1 - tail], &b[m - 1 - tail])) {
+    while (head + tail < n && head + tail < m && lines_equal(&a[n - 1 - tail], &b[m - 1 - tail])) {
         tail++;
     }
-    size_t len = head + align(a + head, n - head - tail, b + head, m - head - tail, merged + head);
+    size_t len = head + align_lines(a + head, n - head - tail, b + head, m - head - tail, merged + head);
     for (size_t i = n - tail; i < n; i++) {
         merged[len++] = (struct line){a[i].text, a[i].len, ' '};
     }

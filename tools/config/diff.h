@@ -5,8 +5,8 @@
 #include <stdbool.h>
 #include <stdio.h>
 
-// Prints removed lines behind "-", added lines behind "+", and up to three unchanged lines around
-// them. Every line of both texts ends with '\n'. NL_ENOMEM.
+// Prints removed lines with the prefix "-", added lines with "+", and up to three unchanged lines
+// around them. Every line of both texts must end with '\n'. Can fail with NL_ENOMEM.
 int nl_diff_print(FILE *out, const char *before, const char *after, bool color);
 
 #endif

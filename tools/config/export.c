@@ -28,7 +28,7 @@ static int choose_kinds(const struct nl_cli *cli, const struct nl_operands *oper
     return NL_EXIT_OK;
 }
 
-static json_t *list_of(enum nl_kind kind, json_t *objects) {
+static json_t *build_export_list(enum nl_kind kind, json_t *objects) {
     json_t *list = json_array(), *definition;
     const char *name;
     json_object_foreach(objects, name, definition) {
@@ -40,9 +40,10 @@ static json_t *list_of(enum nl_kind kind, json_t *objects) {
     return list;
 }
 
-// Without `wanted`, it leaves out what the caller may not read and what the node does not have.
-// There is no list of such a kind then, so applying the result with --prune leaves it alone.
-static bool collect(struct nl_current *current, const bool *wanted, json_t *document) {
+// Adds the `wanted` kinds to the document. If `wanted` is NULL, adds all kinds except those that
+// the caller may not read or the node does not support. An omitted kind has no list, so `apply
+// --prune` does not remove its objects.
+static bool collect_objects(struct nl_current *current, const bool *wanted, json_t *document) {
     for (int i = 0; i < NL_KINDS; i++) {
         enum nl_kind kind = (enum nl_kind)i;
         bool for_admins = strcmp(NL_KIND_INFO[kind].list_method, "ListAccess") == 0;
@@ -54,14 +55,15 @@ static bool collect(struct nl_current *current, const bool *wanted, json_t *docu
                 return false;
             }
         } else if (json_object_set_new(document, NL_KIND_INFO[kind].list,
-                                       list_of(kind, current->objects[kind])) != 0) {
+                                       build_export_list(kind, current->objects[kind])) != 0) {
             return nl_current_no_memory(current);
         }
     }
     return true;
 }
 
-// Without their owners, the schedules of single sign-on users would not apply to a new cluster.
+// Adds the single sign-on users that own schedules. Without them, those schedules could not be
+// applied to a new cluster.
 static bool add_sso_owners(struct nl_current *current, json_t *document) {
     json_t *users = json_object_get(document, "users"), *value;
     const char *name;
@@ -86,7 +88,7 @@ static bool add_sso_owners(struct nl_current *current, json_t *document) {
     return ok || nl_current_no_memory(current);
 }
 
-static bool print(const struct nl_cli *cli, struct nl_current *current, json_t *document) {
+static bool print_document(const struct nl_cli *cli, struct nl_current *current, json_t *document) {
     if (nl_output_value(cli, json_incref(document))) {
         return true;
     }
@@ -99,7 +101,7 @@ static bool print(const struct nl_cli *cli, struct nl_current *current, json_t *
     return true;
 }
 
-static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_export(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     bool wanted[NL_KINDS] = {false};
     struct nl_current current;
     (void)options;
@@ -109,8 +111,8 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     }
     json_t *document = json_object();
     if (!nl_current_open(&current, cli) ||
-        !collect(&current, operands->count > 0 ? wanted : NULL, document) ||
-        !add_sso_owners(&current, document) || !print(cli, &current, document)) {
+        !collect_objects(&current, operands->count > 0 ? wanted : NULL, document) ||
+        !add_sso_owners(&current, document) || !print_document(cli, &current, document)) {
         rc = nl_current_fail(&current, "export the configuration");
     } else if (!current.is_admin) {
         nl_output_note(cli,
@@ -137,5 +139,5 @@ const struct nl_command NL_CMD_EXPORT = {
         "nodelink export roles users\n",
     .args = NO_ARGS,
     .max = NL_KINDS,
-    .run = run,
+    .run = run_export,
 };

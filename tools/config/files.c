@@ -19,19 +19,20 @@
 
 enum { FILE_BYTES_MAX = 16 << 20, VALUE_BYTES_MAX = 64 << 10, DEPTH_MAX = 16, KEY_SIZE = 64 };
 
-// Fields of a target that a file can take from elsewhere, so that no secret has to be in git.
+// Fields of a notification target that can be read from another file or an environment variable, so
+// that no secret has to be stored in git.
 static const struct {
     const char *key, *from_file, *from_variable;
 } REFERENCES[] = {
     {"url", "url_file", "url_env"}, {"key", "key_file", "key_env"}, {"ca", "ca_file", "ca_env"}};
 
-static size_t line_of(const json_t *lines, const char *field) {
+static size_t get_field_line(const json_t *lines, const char *field) {
     const json_t *line = json_object_get(lines, field);
     return (size_t)json_integer_value(line != NULL ? line : json_object_get(lines, ""));
 }
 
 size_t nl_declared_line(const struct nl_declared *object, const char *field) {
-    return line_of(object->lines, field);
+    return get_field_line(object->lines, field);
 }
 
 void nl_files_close(struct nl_files *files) {
@@ -49,7 +50,8 @@ void nl_files_close(struct nl_files *files) {
     json_decref(files->referenced);
 }
 
-// The lists of the HTTP API are valid files, so their other keys are skipped.
+// Builds the schema of a configuration file. A list reply of the HTTP API is also a valid file, so
+// the schema ignores its metadata keys.
 static json_t *file_schema(void) {
     static const char *const SKIPPED[] = {"index", "term", "node", "stale"};
     json_t *properties = json_object();
@@ -75,13 +77,13 @@ static json_t *file_schema(void) {
 
 // ---- files that are skipped --------------------------------------------------
 
-static int skip(struct nl_files *files, const char *path, const char *why) {
+static int record_skipped_file(struct nl_files *files, const char *path, const char *why) {
     files->skipped = files->skipped != NULL ? files->skipped : json_object();
     return json_object_set_new_nocheck(files->skipped, path, json_string(why)) == 0 ? NL_OK
                                                                                     : NL_ENOMEM;
 }
 
-static void add_referenced(struct nl_files *files, const char *path) {
+static void record_used_file(struct nl_files *files, const char *path) {
     char real[PATH_MAX];
     files->referenced = files->referenced != NULL ? files->referenced : json_object();
     if (realpath(path, real) != NULL) {
@@ -110,15 +112,16 @@ void nl_files_warn_of_skipped(const struct nl_files *files, json_t *warnings) {
 
 // ---- values from files and the environment -----------------------------------
 
-// A relative path starts at the directory of the file that has it.
-static int read_value(struct nl_files *files, const char *path, json_t **ret) {
+// Reads a field's value from the file `path`. A relative path is resolved against the directory of
+// the configuration file.
+static int read_value_file(struct nl_files *files, const char *path, json_t **ret) {
     const char *slash = strrchr(files->file, '/');
     char full[PATH_MAX], *text = NULL;
     int directory_len = path[0] != '/' && slash != NULL ? (int)(slash + 1 - files->file) : 0;
     int len = snprintf(full, sizeof full, "%.*s%s", directory_len, files->file, path);
     int rv = len < (int)sizeof full ? nl_textfile_read(full, VALUE_BYTES_MAX, &text) : NL_ETOOBIG;
     if (rv == NL_OK) {
-        add_referenced(files, full);
+        record_used_file(files, full);
         *ret = json_string(text);
         explicit_bzero(text, strlen(text));
         free(text);
@@ -132,7 +135,7 @@ static int resolve_reference(struct nl_files *files, json_t *object, const json_
     const char *path = json_string_value(json_object_get(object, REFERENCES[i].from_file));
     const char *variable = json_string_value(json_object_get(object, REFERENCES[i].from_variable));
     const char *used = path != NULL ? REFERENCES[i].from_file : REFERENCES[i].from_variable;
-    size_t line = line_of(lines, used);
+    size_t line = get_field_line(lines, used);
     json_t *value = NULL;
     if (path == NULL && variable == NULL) {
         return NL_OK;
@@ -141,13 +144,14 @@ static int resolve_reference(struct nl_files *files, json_t *object, const json_
         return nl_yaml_fail(&files->error, line, "give only one of %s, %s_file and %s_env", key,
                             key, key);
     }
-    int rv = files->sandboxed ? NL_EPERM : path != NULL ? read_value(files, path, &value) : NL_OK;
+    int rv = files->sandboxed ? NL_EPERM : path != NULL ? read_value_file(files, path, &value) : NL_OK;
     if (rv != NL_OK) {
         return nl_yaml_fail(&files->error, line, "%s: cannot read the file that it names: %s", used,
                             nl_strerror(rv));
     }
     value = path != NULL ? value : json_string(getenv(variable));
-    // An empty secret would keep the stored one, and hide the mistake.
+    // Reject an empty value. The cluster would keep the stored secret, which would hide the
+    // mistake.
     if (json_string_length(value) == 0) {
         json_decref(value);
         return nl_yaml_fail(&files->error, line, "%s: the %s", used,
@@ -160,8 +164,9 @@ static int resolve_reference(struct nl_files *files, json_t *object, const json_
 
 // ---- objects -----------------------------------------------------------------
 
-// The cluster would ignore this `cmd`. Its author probably took argv for its arguments.
-static bool has_two_commands(const Nodelink__V1__TaskSpec *spec) {
+// Returns true if the spec has both `argv` and a different `cmd`. The cluster would ignore `cmd`,
+// although the author probably meant `argv` as its arguments.
+static bool has_cmd_argv_conflict(const Nodelink__V1__TaskSpec *spec) {
     char *shown = NULL;
     if (spec == NULL || spec->n_argv == 0 || spec->cmd[0] == '\0' || spec->input) {
         return false;
@@ -171,9 +176,9 @@ static bool has_two_commands(const Nodelink__V1__TaskSpec *spec) {
     return differs;
 }
 
-// The field with two commands, or NULL.
-static const char *find_two_commands(const Nodelink__V1__ConfigChange *change) {
-    if (change->job != NULL && has_two_commands(change->job->job->spec)) {
+// Returns the name of the field that has both `cmd` and a conflicting `argv`, or NULL.
+static const char *find_cmd_argv_conflict(const Nodelink__V1__ConfigChange *change) {
+    if (change->job != NULL && has_cmd_argv_conflict(change->job->job->spec)) {
         return "cmd";
     }
     const Nodelink__V1__RunPlan *plan = change->job != NULL ? change->job->job->rollout : NULL;
@@ -181,9 +186,9 @@ static const char *find_two_commands(const Nodelink__V1__ConfigChange *change) {
         plan = change->schedule->schedule->plan;
     }
     return plan == NULL                     ? NULL
-           : has_two_commands(plan->spec)   ? "spec"
-           : has_two_commands(plan->check)  ? "check"
-           : has_two_commands(plan->verify) ? "verify"
+           : has_cmd_argv_conflict(plan->spec)   ? "spec"
+           : has_cmd_argv_conflict(plan->check)  ? "check"
+           : has_cmd_argv_conflict(plan->verify) ? "verify"
                                             : NULL;
 }
 
@@ -204,12 +209,12 @@ static int parse_object(struct nl_files *files, json_t *object, const json_t *li
              : nl_definition_parse(files->kind, object, ret, why, sizeof why);
     if (rv == NL_EINVAL) {
         snprintf(field, sizeof field, "%.*s", (int)strcspn(why, ": "), why);
-        return nl_yaml_fail(&files->error, line_of(lines, field), "%s%s%.64s: %s", kind,
+        return nl_yaml_fail(&files->error, get_field_line(lines, field), "%s%s%.64s: %s", kind,
                             name != NULL ? " " : "", name != NULL ? name : "", why);
     }
-    const char *twice = rv == NL_OK ? find_two_commands(*ret) : NULL;
+    const char *twice = rv == NL_OK ? find_cmd_argv_conflict(*ret) : NULL;
     return twice == NULL ? rv
-                         : nl_yaml_fail(&files->error, line_of(lines, twice),
+                         : nl_yaml_fail(&files->error, get_field_line(lines, twice),
                                         "%s %.64s: cmd and argv are different commands; keep one "
                                         "(argv includes the program)",
                                         kind, name);
@@ -254,7 +259,7 @@ static int add_object(struct nl_files *files, struct nl_declared *object, const 
 static int on_object(void *user, json_t *object, json_t *lines, struct nl_yaml_error *error) {
     struct nl_files *files = user;
     struct nl_declared declared = {.kind = files->kind, .file = files->file, .lines = lines};
-    (void)error;  // it is files->error
+    (void)error;  // `error` points to files->error
     int rv = parse_object(files, object, lines, &declared.change);
     if (rv == NL_OK) {
         rv = add_object(files, &declared, json_string_value(json_object_get(object, "name")));
@@ -267,8 +272,8 @@ static int on_object(void *user, json_t *object, json_t *lines, struct nl_yaml_e
 
 // ---- files and directories ---------------------------------------------------
 
-// Keeps a copy of the path for messages.
-static int set_file(struct nl_files *files, const char *path) {
+// Sets the current file for error messages, and keeps a copy of its path.
+static int set_current_file(struct nl_files *files, const char *path) {
     json_t *copy = json_string_nocheck(path);
     files->paths = files->paths != NULL ? files->paths : json_array();
     if (json_array_append_new(files->paths, copy) != 0) {
@@ -278,8 +283,9 @@ static int set_file(struct nl_files *files, const char *path) {
     return NL_OK;
 }
 
-// JSON escapes a character beyond U+FFFF as a surrogate pair, which libyaml refuses. In valid JSON,
-// every backslash is inside a string, so the pairs can be replaced with YAML's escape in place.
+// JSON escapes a character beyond U+FFFF as a surrogate pair, which libyaml rejects. This replaces
+// each pair in place with YAML's escape. That is safe because valid JSON has backslashes only
+// inside strings.
 static void join_surrogates(char *text) {
     enum { HALF = 6, JOINED = 10 };
     json_t *json = strcasestr(text, "\\ud") != NULL ? json_loads(text, 0, NULL) : NULL;
@@ -316,7 +322,7 @@ int nl_files_parse(struct nl_files *files, const char *path, char *take_data, si
     char *text = NULL;
     int rv = nl_textfile_clean(take_data, len, &text);
     files->schema = files->schema != NULL ? files->schema : file_schema();
-    if (set_file(files, path) != NL_OK || files->schema == NULL) {
+    if (set_current_file(files, path) != NL_OK || files->schema == NULL) {
         rv = NL_ENOMEM;
     } else if (rv == NL_EINVAL) {
         nl_yaml_fail(&files->error, 0, "not a text file; save it as UTF-8");
@@ -329,8 +335,8 @@ int nl_files_parse(struct nl_files *files, const char *path, char *take_data, si
     return rv;
 }
 
-static int fail_path(struct nl_files *files, const char *path, const char *why) {
-    return set_file(files, path) == NL_OK ? nl_yaml_fail(&files->error, 0, "%s", why) : NL_ENOMEM;
+static int set_path_error(struct nl_files *files, const char *path, const char *why) {
+    return set_current_file(files, path) == NL_OK ? nl_yaml_fail(&files->error, 0, "%s", why) : NL_ENOMEM;
 }
 
 static int read_stdin(char **ret, size_t *ret_len) {
@@ -358,22 +364,23 @@ static int read_file(struct nl_files *files, const char *path) {
     size_t len = 0;
     int rv = is_stdin ? read_stdin(&data, &len) : nl_fs_read(path, FILE_BYTES_MAX, &data, &len);
     if (rv != NL_OK) {
-        return fail_path(
+        return set_path_error(
             files, name,
             rv == NL_ETOOBIG ? "the file is larger than 16 MiB; split it" : nl_strerror(rv));
     }
     size_t lists = files->n_lists;
     rv = nl_files_parse(files, name, data, len);
     if (rv == NL_OK && files->n_lists == lists) {
-        return skip(files, name, "it has no list of objects");
+        return record_skipped_file(files, name, "it has no list of objects");
     }
     if (!is_stdin) {
-        add_referenced(files, path);  // it may also be in a directory that skips it
+        record_used_file(files, path);  // no warning if a directory scan also skips this file
     }
     return rv;
 }
 
-// A name that starts with two dots is the parent, or Kubernetes' own copy of a volume's files.
+// Filters out ".", ".git" and names that start with "..". Those are the parent directory and
+// Kubernetes' internal copy of a volume's files.
 static int may_be_input(const struct dirent *entry) {
     const char *name = entry->d_name;
     return strcmp(name, ".") != 0 && strncmp(name, "..", 2) != 0 && strcmp(name, ".git") != 0;
@@ -386,7 +393,8 @@ static bool is_yaml(const char *name) {
 
 static int read_directory(struct nl_files *files, const char *path, unsigned depth);
 
-// Whatever cannot be read is an error: with --prune, skipping it would remove its objects.
+// Reads one directory entry. An unreadable entry is an error, because skipping it would make
+// --prune remove its objects.
 static int read_entry(struct nl_files *files, const char *directory, const char *name,
                       unsigned depth) {
     char *path = NULL;
@@ -398,16 +406,16 @@ static int read_entry(struct nl_files *files, const char *directory, const char 
     }
     if (name[0] == '.') {
         bool holds_input = stat(path, &st) == 0 && (S_ISDIR(st.st_mode) || is_yaml(name));
-        rv = holds_input ? skip(files, path, "its name starts with a dot") : NL_OK;
+        rv = holds_input ? record_skipped_file(files, path, "its name starts with a dot") : NL_OK;
     } else if (stat(path, &st) != 0) {
-        rv = fail_path(files, path, strerror(errno));
+        rv = set_path_error(files, path, strerror(errno));
     } else if (S_ISDIR(st.st_mode)) {
         rv = read_directory(files, path, depth + 1);
     } else if (is_yaml(name)) {
         rv = S_ISREG(st.st_mode) ? read_file(files, path)
-                                 : fail_path(files, path, "not a regular file");
+                                 : set_path_error(files, path, "not a regular file");
     } else {
-        rv = skip(files, path, "its name does not end in .yaml or .yml");
+        rv = record_skipped_file(files, path, "its name does not end in .yaml or .yml");
     }
     free(path);
     return rv;
@@ -416,12 +424,12 @@ static int read_entry(struct nl_files *files, const char *directory, const char 
 static int read_directory(struct nl_files *files, const char *path, unsigned depth) {
     struct dirent **entries = NULL;
     if (depth > DEPTH_MAX) {
-        return fail_path(files, path,
+        return set_path_error(files, path,
                          "directories are nested more than 16 levels deep; look for a symbolic "
                          "link that forms a loop");
     }
     int n = scandir(path, &entries, may_be_input, alphasort);
-    int rv = n >= 0 ? NL_OK : fail_path(files, path, strerror(errno));
+    int rv = n >= 0 ? NL_OK : set_path_error(files, path, strerror(errno));
     for (int i = 0; i < n; i++) {
         rv = rv == NL_OK ? read_entry(files, path, entries[i]->d_name, depth) : rv;
         free(entries[i]);
@@ -438,6 +446,6 @@ int nl_files_read(struct nl_files *files, const char *path) {
     }
     int rv = read_directory(files, path, 0);
     return rv == NL_OK && json_array_size(files->paths) == before
-               ? fail_path(files, path, "the directory has no file named *.yaml or *.yml")
+               ? set_path_error(files, path, "the directory has no file named *.yaml or *.yml")
                : rv;
 }

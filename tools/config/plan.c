@@ -25,16 +25,16 @@ void nl_plan_close(struct nl_plan *plan) {
 
 // ---- objects in the files ----------------------------------------------------
 
-static void inherit(json_t *after, const json_t *before, const char *key) {
+static void inherit_field(json_t *after, const json_t *before, const char *key) {
     json_t *value = json_object_get(before, key);
     if (value != NULL) {
         json_object_set(after, key, value);
     }
 }
 
-// The removed owner of the schedule, if the files create that user again; otherwise NULL. This is
-// the case after a mistaken --prune.
-static const char *returning_owner(const struct nl_step *step, const struct nl_files *files,
+// Returns the schedule's removed owner if the files create that user again, for example after a
+// mistaken --prune. Otherwise returns NULL.
+static const char *find_recreated_owner(const struct nl_step *step, const struct nl_files *files,
                                    const struct nl_current *current) {
     const char *owner = json_string_value(json_object_get(step->before, "owner"));
     if (owner == NULL || json_object_get(step->before, "owner_removed") == NULL ||
@@ -50,7 +50,7 @@ static const char *returning_owner(const struct nl_step *step, const struct nl_f
 static bool restore_owner(struct nl_plan *plan, const struct nl_step *step,
                           const struct nl_files *files, const struct nl_current *current) {
     Nodelink__V1__SetScheduleRequest *request = step->change->schedule;
-    const char *owner = request->owner == NULL ? returning_owner(step, files, current) : NULL;
+    const char *owner = request->owner == NULL ? find_recreated_owner(step, files, current) : NULL;
     if (owner == NULL) {
         return true;
     }
@@ -58,7 +58,7 @@ static bool restore_owner(struct nl_plan *plan, const struct nl_step *step,
     if (request->owner == NULL || (request->owner->user = strdup(owner)) == NULL) {
         return false;
     }
-    inherit(step->after, step->before, "owner");
+    inherit_field(step->after, step->before, "owner");
     json_array_append_new(plan->warnings,
                           json_sprintf("schedule %s will run again as user %s, who was removed and "
                                        "is created again by the files",
@@ -76,8 +76,8 @@ static void warn_of_removed_owner(struct nl_plan *plan, const struct nl_step *st
     }
 }
 
-// The owner and the pause of a schedule stay as they are unless the file sets them.
-static bool keep_unstated(const struct nl_step *step, const struct nl_current *current) {
+// Keeps a schedule's current owner and paused state, unless the file sets them.
+static bool keep_owner_and_pause(const struct nl_step *step, const struct nl_current *current) {
     Nodelink__V1__SetScheduleRequest *request = step->change->schedule;
     if (request->owner == NULL) {
         request->owner = (void *)nl_message_new(&nodelink__v1__schedule_owner__descriptor);
@@ -85,8 +85,8 @@ static bool keep_unstated(const struct nl_step *step, const struct nl_current *c
             return false;
         }
         request->owner->keep = true;
-        inherit(step->after, step->before, "owner");
-        inherit(step->after, step->before, "owner_removed");
+        inherit_field(step->after, step->before, "owner");
+        inherit_field(step->after, step->before, "owner_removed");
         if (step->before == NULL && current->user[0] != '\0') {
             json_object_set_new(step->after, "owner", json_string(current->user));
         }
@@ -94,17 +94,18 @@ static bool keep_unstated(const struct nl_step *step, const struct nl_current *c
     const char *owner = json_string_value(json_object_get(step->before, "owner"));
     if (owner != NULL && nl_user_names_match(owner, request->owner->user) &&
         json_object_get(current->objects[NL_KIND_USER], request->owner->user) == NULL) {
-        inherit(step->after, step->before, "owner");
+        inherit_field(step->after, step->before, "owner");
     }
     if (request->pause == PAUSE(IF_UNCHANGED)) {
         request->pause = PAUSE(KEEP);
-        inherit(step->after, step->before, "paused");
+        inherit_field(step->after, step->before, "paused");
     }
     return true;
 }
 
-// A target's URL and key cannot be read back, so a node compares them. If it refuses the request,
-// they count as new, and the check of all changes reports the problem with its line.
+// Asks a node whether a notification target's URL or key has changed, because the client cannot
+// read them back. If the node refuses the request, both count as new, and the later validation
+// reports the problem with its line number.
 static bool mark_new_secrets(const struct nl_step *step, struct nl_current *current) {
     Nodelink__V1__SetNotifyTargetRequest request = *step->change->target;
     bool new_url = request.url.len > 0, new_key = request.key.len > 0;
@@ -131,7 +132,8 @@ static bool mark_new_secrets(const struct nl_step *step, struct nl_current *curr
     return true;
 }
 
-// An older node would store rollout options that it does not know, and ignore them.
+// Checks that the cluster supports the step's rollout options. An older node would store unknown
+// options and ignore them.
 static bool is_supported(const struct nl_step *step, struct nl_current *current) {
     uint32_t version = 0;
     if (step->kind == NL_KIND_SCHEDULE) {
@@ -150,8 +152,9 @@ static bool is_supported(const struct nl_step *step, struct nl_current *current)
     return false;
 }
 
-// Shows the defaults that the cluster adds, and warns about a schedule that stays without them.
-static void expect_defaults(struct nl_plan *plan, const struct nl_step *step,
+// Adds the cluster's defaults to the planned schedule, so that the diff shows them. If the schedule
+// is stored without them, adds any warning about it.
+static void add_cluster_defaults(struct nl_plan *plan, const struct nl_step *step,
                             const struct nl_current *current) {
     const Nodelink__V1__Schedule *schedule = step->change->schedule->schedule;
     const char *warning = nl_schedule_warning(schedule);
@@ -162,8 +165,9 @@ static void expect_defaults(struct nl_plan *plan, const struct nl_step *step,
     }
 }
 
-// The name of the existing object that a declaration changes, or else `name`.
-static const char *stored_name(const struct nl_current *current, enum nl_kind kind,
+// Returns the stored name of the existing object that matches `name`, or `name` itself if there is
+// none.
+static const char *find_stored_name(const struct nl_current *current, enum nl_kind kind,
                                const char *name) {
     json_t *objects = current->objects[kind], *value;
     const char *key;
@@ -189,14 +193,15 @@ static bool is_declared(const struct nl_files *files, const struct nl_current *c
         return false;
     }
     json_object_foreach(files->names[kind], key, value) {
-        if (nl_user_names_match(key, name) && strcmp(stored_name(current, kind, key), name) == 0) {
+        if (nl_user_names_match(key, name) && strcmp(find_stored_name(current, kind, key), name) == 0) {
             return true;
         }
     }
     return false;
 }
 
-// Two spellings of one e-mail address would overwrite each other, unless both users exist already.
+// Rejects two spellings of the same e-mail address, because one user would overwrite the other.
+// They are allowed if both users already exist.
 static bool is_declared_once(const struct nl_declared *user, const struct nl_files *files,
                              struct nl_current *current) {
     json_t *value;
@@ -217,10 +222,10 @@ static bool is_declared_once(const struct nl_declared *user, const struct nl_fil
     return true;
 }
 
-static bool add_declared(struct nl_plan *plan, const struct nl_declared *object,
+static bool plan_declared_object(struct nl_plan *plan, const struct nl_declared *object,
                          const struct nl_files *files, struct nl_current *current) {
     struct nl_step *step = &plan->steps[plan->n++];
-    const char *name = stored_name(current, object->kind, object->name);
+    const char *name = find_stored_name(current, object->kind, object->name);
     *step = (struct nl_step){
         .kind = object->kind,
         .name = name,
@@ -230,11 +235,11 @@ static bool add_declared(struct nl_plan *plan, const struct nl_declared *object,
         .change = object->change};
     if (step->after == NULL ||
         (step->kind == NL_KIND_SCHEDULE &&
-         (!restore_owner(plan, step, files, current) || !keep_unstated(step, current)))) {
+         (!restore_owner(plan, step, files, current) || !keep_owner_and_pause(step, current)))) {
         return nl_current_no_memory(current);
     }
     if (name != object->name) {
-        inherit(step->after, step->before, "name");
+        inherit_field(step->after, step->before, "name");
     }
     if (step->kind == NL_KIND_TARGET && !mark_new_secrets(step, current)) {
         return false;
@@ -243,7 +248,7 @@ static bool add_declared(struct nl_plan *plan, const struct nl_declared *object,
         return false;
     }
     if (step->kind == NL_KIND_SCHEDULE) {
-        expect_defaults(plan, step, current);
+        add_cluster_defaults(plan, step, current);
     }
     if (json_equal(step->before, step->after)) {
         warn_of_removed_owner(plan, step);
@@ -284,14 +289,15 @@ static bool gains_schedule(const char *user, bool only_new, const struct nl_file
     return false;
 }
 
-// The identity provider maintains such a user, so the files only create it, and only together with
-// a schedule. Applying old files therefore does not undo the removal of a user.
+// Plans a single sign-on user. The identity provider maintains such a user, so the files can only
+// create it, and only together with a schedule that it owns. Applying old files therefore does not
+// restore a removed user.
 static bool add_sso_user(struct nl_plan *plan, const struct nl_declared *user,
                          const struct nl_files *files, struct nl_current *current) {
-    const char *name = stored_name(current, NL_KIND_USER, user->name);
+    const char *name = find_stored_name(current, NL_KIND_USER, user->name);
     bool exists = json_object_get(current->objects[NL_KIND_USER], name) != NULL;
     if (!exists && gains_schedule(name, true, files, current)) {
-        return is_declared_once(user, files, current) && add_declared(plan, user, files, current);
+        return is_declared_once(user, files, current) && plan_declared_object(plan, user, files, current);
     }
     json_t *declared = nl_definition_of_change(NL_KIND_USER, user->change);
     const json_t *stored = json_object_get(current->sso_users, name);
@@ -319,15 +325,16 @@ static bool add_sso_user(struct nl_plan *plan, const struct nl_declared *user,
     return true;
 }
 
-// The roles of a single sign-on user come from the mappings, so it is created after them.
-static bool add_kind(struct nl_plan *plan, enum nl_kind kind, const struct nl_files *files,
+// Plans the declared objects of one kind. Single sign-on users are created after the group
+// mappings, because their roles come from those.
+static bool plan_objects_of_kind(struct nl_plan *plan, enum nl_kind kind, const struct nl_files *files,
                      struct nl_current *current) {
     bool ok = true;
     for (size_t i = 0; ok && i < files->n; i++) {
         const struct nl_declared *object = &files->objects[i];
         if (object->kind == kind && !nl_is_sso_user_change(object->change)) {
             ok = is_declared_once(object, files, current) &&
-                 add_declared(plan, object, files, current);
+                 plan_declared_object(plan, object, files, current);
         }
     }
     for (size_t i = 0; ok && kind == NL_KIND_MAPPING && i < files->n; i++) {
@@ -339,7 +346,7 @@ static bool add_kind(struct nl_plan *plan, enum nl_kind kind, const struct nl_fi
 
 // ---- objects that are not in the files ---------------------------------------
 
-static bool is_of_another_user(const json_t *definition, const struct nl_current *current) {
+static bool is_owned_by_other_user(const json_t *definition, const struct nl_current *current) {
     const char *owner = json_string_value(json_object_get(definition, "owner"));
     return strcmp(nl_message_text(owner), current->user) != 0;
 }
@@ -354,7 +361,7 @@ static bool add_removals(struct nl_plan *plan, enum nl_kind kind, const struct n
             continue;
         }
         if (files->names[kind] == NULL || (kind == NL_KIND_SCHEDULE && !current->is_admin &&
-                                           is_of_another_user(definition, current))) {
+                                           is_owned_by_other_user(definition, current))) {
             kept++;
             continue;
         }
@@ -384,8 +391,9 @@ static bool add_removals(struct nl_plan *plan, enum nl_kind kind, const struct n
 
 // ---- the plan ----------------------------------------------------------------
 
-// A kind that no file has is read only for the warning that it is not pruned.
-static bool read_kinds(const struct nl_files *files, struct nl_current *current, bool prune,
+// Reads the cluster's objects of each kind in the files. With --prune, also reads the other kinds,
+// but only to warn that they are not pruned.
+static bool read_current_objects(const struct nl_files *files, struct nl_current *current, bool prune,
                        size_t *ret_count) {
     for (int kind = 0; kind < NL_KINDS; kind++) {
         bool needed = files->names[kind] != NULL;
@@ -404,9 +412,10 @@ static bool is_notifying_job(const struct nl_step *step) {
            json_object_get(step->declared != NULL ? step->after : step->before, "notify") != NULL;
 }
 
-// A target can run a job, and another job can notify that target. Such a job is therefore saved
-// after the targets, and removed before them.
-static bool is_too_early(const struct nl_step *step, const struct nl_step *next) {
+// Returns true if `step` must move after `next`. A notification target can run a job, and another
+// job can notify that target. A job that notifies is therefore saved after the targets and removed
+// before them.
+static bool is_out_of_order(const struct nl_step *step, const struct nl_step *next) {
     const struct nl_step *job = step->declared != NULL ? step : next;
     const struct nl_step *other = step->declared != NULL ? next : step;
     return (step->declared != NULL) == (next->declared != NULL) && is_notifying_job(job) &&
@@ -416,7 +425,7 @@ static bool is_too_early(const struct nl_step *step, const struct nl_step *next)
 
 static void order_jobs(struct nl_plan *plan) {
     for (size_t i = 1; i < plan->n; i++) {
-        for (size_t k = i; k > 0 && is_too_early(&plan->steps[k - 1], &plan->steps[k]); k--) {
+        for (size_t k = i; k > 0 && is_out_of_order(&plan->steps[k - 1], &plan->steps[k]); k--) {
             struct nl_step step = plan->steps[k];
             plan->steps[k] = plan->steps[k - 1];
             plan->steps[k - 1] = step;
@@ -427,7 +436,7 @@ static void order_jobs(struct nl_plan *plan) {
 bool nl_plan_make(struct nl_plan *plan, const struct nl_files *files, struct nl_current *current,
                   bool prune) {
     size_t existing = 0;
-    if (!read_kinds(files, current, prune, &existing)) {
+    if (!read_current_objects(files, current, prune, &existing)) {
         return false;
     }
     plan->steps = calloc(files->n + existing + 1, sizeof *plan->steps);
@@ -438,7 +447,7 @@ bool nl_plan_make(struct nl_plan *plan, const struct nl_files *files, struct nl_
     nl_files_warn_of_skipped(files, plan->warnings);
     // An object is created before those that refer to it, and removed after them.
     for (int kind = 0; ok && kind < NL_KINDS; kind++) {
-        ok = add_kind(plan, (enum nl_kind)kind, files, current);
+        ok = plan_objects_of_kind(plan, (enum nl_kind)kind, files, current);
     }
     for (int kind = NL_KINDS - 1; ok && prune && kind >= 0; kind--) {
         ok = add_removals(plan, (enum nl_kind)kind, files, current);

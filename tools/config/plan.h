@@ -1,4 +1,4 @@
-// The changes that make a cluster match the files.
+// Computes the changes that make a cluster match the configuration files.
 #ifndef NODELINK_TOOLS_CONFIG_PLAN_H
 #define NODELINK_TOOLS_CONFIG_PLAN_H
 
@@ -10,20 +10,22 @@ enum nl_step_result { NL_STEP_NOT_APPLIED, NL_STEP_APPLIED, NL_STEP_FAILED, NL_S
 struct nl_step {
     enum nl_kind kind;
     const char *name;
-    const struct nl_declared *declared;  // NULL: a removal
-    json_t *before, *after;              // definitions, owned; NULL: it does not exist
-    Nodelink__V1__ConfigChange *change;  // owned only by a removal
+    const struct nl_declared *declared;  // NULL if the step removes an object
+    json_t *before, *after;              // owned definitions; NULL: no such object
+    Nodelink__V1__ConfigChange *change;  // owned if the step is a removal, otherwise borrowed
     enum nl_step_result result;
 };
 
-// Starts zeroed, and is closed in every case. Borrows from the files and from `current`.
+// Zero-initialize this struct, and close it even after an error. It points into the files and
+// `current`, which must outlive it.
 struct nl_plan {
     struct nl_step *steps;  // in the order in which they are applied
     size_t n, unchanged;
     json_t *warnings;  // an array of strings
-    json_t *effects;   // an array of objects with kind, name and text; the node's check fills it
+    json_t *effects;   // array of {kind, name, text}, filled when a node validates the changes
 };
-// Reads the kinds that the files have, and compares. false: see current->error.
+// Reads the cluster's objects of the kinds in the files, and plans the differences. On failure,
+// returns false and sets current->error.
 bool nl_plan_make(struct nl_plan *plan, const struct nl_files *files, struct nl_current *current,
                   bool prune);
 void nl_plan_close(struct nl_plan *plan);

@@ -6,13 +6,13 @@
 #include "common/json/message.h"
 #include "common/proto/messages.h"
 
-static const ProtobufCFieldDescriptor *member_of(const char *name) {
+static const ProtobufCFieldDescriptor *find_user_field(const char *name) {
     return protobuf_c_message_descriptor_get_field_by_name(&nodelink__v1__user__descriptor, name);
 }
 
 void nl_sso_user_schema(json_t *properties) {
-    json_object_set_new(properties, "sso_groups", nl_json_schema(member_of("sso_groups")));
-    json_object_set_new(properties, "identity", nl_json_schema(member_of("identity")));
+    json_object_set_new(properties, "sso_groups", nl_json_schema(find_user_field("sso_groups")));
+    json_object_set_new(properties, "identity", nl_json_schema(find_user_field("identity")));
 }
 
 bool nl_is_sso_user_definition(enum nl_kind kind, const json_t *object) {
@@ -23,7 +23,7 @@ bool nl_is_sso_user_change(const Nodelink__V1__ConfigChange *change) {
     return change->access != NULL && change->access->restore_sso;
 }
 
-static int take_user(Nodelink__V1__User *user, json_t *object, char *error_text,
+static int parse_user_fields(Nodelink__V1__User *user, json_t *object, char *error_text,
                      size_t error_size) {
     const char *key;
     json_t *value;
@@ -34,7 +34,7 @@ static int take_user(Nodelink__V1__User *user, json_t *object, char *error_text,
                                   "%.64s cannot be combined with sso_groups; remove one of them",
                                   key);
         }
-        int rv = nl_json_take(&user->base, member_of(key), key, value, error_text, error_size);
+        int rv = nl_json_take(&user->base, find_user_field(key), key, value, error_text, error_size);
         if (rv != NL_OK) {
             return rv;
         }
@@ -56,7 +56,7 @@ int nl_sso_user_parse(json_t *object, Nodelink__V1__ConfigChange **ret, char *er
         change->access->restore_sso = true;
         change->access->set_user = (void *)nl_message_new(&nodelink__v1__user__descriptor);
         if (change->access->set_user != NULL) {
-            rv = take_user(change->access->set_user, object, error_text, error_size);
+            rv = parse_user_fields(change->access->set_user, object, error_text, error_size);
         }
     }
     if (rv != NL_OK) {

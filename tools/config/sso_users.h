@@ -5,10 +5,10 @@
 
 #include "common/json/definition.h"
 
-// Adds their fields to the properties of a user's schema.
+// Adds the fields of a single sign-on user to the `properties` of the user schema.
 void nl_sso_user_schema(json_t *properties);
 bool nl_is_sso_user_definition(enum nl_kind kind, const json_t *object);
-// As nl_definition_parse.
+// Parses a single sign-on user. The arguments and results are those of nl_definition_parse.
 int nl_sso_user_parse(json_t *object, Nodelink__V1__ConfigChange **ret, char *error_text,
                       size_t error_size);
 bool nl_is_sso_user_change(const Nodelink__V1__ConfigChange *change);

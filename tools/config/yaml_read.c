@@ -1,5 +1,6 @@
-// This builds its own tree from libyaml's events. libyaml's loader has no depth limit, allows
-// aliases that contain themselves, and hides the tag "!", which would cut the start off a command.
+// This file builds its own tree from libyaml's events instead of using libyaml's loader. That
+// loader has no depth limit and allows recursive aliases. It also hides the tag "!", so a command
+// that starts with "!" would silently lose its start.
 #include "tools/config/yaml_read.h"
 
 #include <stdarg.h>
@@ -16,17 +17,17 @@
 #include "common/config/value.h"
 #include "tools/core/args.h"
 
-// A few aliases can stand for many nodes, so the limits count what they expand to.
+// A few YAML aliases can expand to many nodes, so these limits apply after expansion.
 enum { DEPTH_MAX = 32, NODES_MAX = 1000000, TEXT_BYTES_MAX = 64 << 20, NAMES_MAX = 64 };
 
 enum type { SCALAR, LIST, MAPPING };
 
-// The children of a mapping are its keys and values in turn. An alias is a copy of its anchor's
-// node, which is complete by then, so there are no cycles.
+// A node of the YAML tree. The children of a mapping alternate between keys and values. An alias is
+// a copy of its anchor's completed node, so the tree has no cycles.
 struct node {
     enum type type;
     size_t line;
-    size_t child, next;  // indexes; 0: none
+    size_t child, next;  // indexes of the first child and next sibling; 0: none
     size_t text;         // offset in reader.texts
     bool plain;          // not quoted and without a tag
 };
@@ -45,7 +46,7 @@ int nl_yaml_fail(struct nl_yaml_error *error, size_t line, const char *fmt, ...)
     va_start(args, fmt);
     vsnprintf(error->text, sizeof error->text, fmt, args);
     va_end(args);
-    nl_text_utf8_mend(error->text);  // where it was cut
+    nl_text_utf8_mend(error->text);  // truncation may have split a UTF-8 character
     error->line = line;
     return NL_EINVAL;
 }
@@ -54,7 +55,7 @@ static struct node *node_at(const struct reader *r, size_t index) {
     return index != 0 ? (struct node *)(void *)r->nodes.data + index - 1 : NULL;
 }
 
-static const char *text_of(const struct reader *r, const struct node *node) {
+static const char *get_scalar_text(const struct reader *r, const struct node *node) {
     return node->type == SCALAR ? (const char *)r->texts.data + node->text : "";
 }
 
@@ -62,7 +63,7 @@ static const char *text_of(const struct reader *r, const struct node *node) {
 
 #define QUOTE_HINT "put quotes around a value that starts with one of @ * & ! % ` or contains ': '"
 
-static int syntax_error(const struct reader *r) {
+static int report_syntax_error(const struct reader *r) {
     const yaml_parser_t *p = &r->parser;
     const char *problem = p->problem != NULL ? p->problem : "syntax error";
     if (p->error == YAML_MEMORY_ERROR) {
@@ -76,7 +77,8 @@ static int syntax_error(const struct reader *r) {
         return nl_yaml_fail(r->error, line, "invalid YAML: %s; save the file as UTF-8 text",
                             problem);
     }
-    // An unclosed quote or bracket is noticed later than it starts.
+    // The parser detects an unclosed quote or bracket on a later line, so also report where it
+    // starts.
     char start[64] = "";
     if (p->context != NULL && p->context_mark.line != p->problem_mark.line) {
         snprintf(start, sizeof start, " (in the part that starts on line %zu)",
@@ -89,7 +91,7 @@ static int syntax_error(const struct reader *r) {
 }
 
 static int next_event(struct reader *r, yaml_event_t *ret) {
-    return yaml_parser_parse(&r->parser, ret) != 0 ? NL_OK : syntax_error(r);
+    return yaml_parser_parse(&r->parser, ret) != 0 ? NL_OK : report_syntax_error(r);
 }
 
 static int add_node(struct reader *r, struct node node, size_t *ret) {
@@ -181,8 +183,8 @@ static int add_value(struct reader *r, const yaml_event_t *event, unsigned depth
 
 // ---- mappings ----------------------------------------------------------------
 
-static int count_visit(struct reader *r, const struct node *node) {
-    r->text_bytes += strlen(text_of(r, node));
+static int check_expansion_limits(struct reader *r, const struct node *node) {
+    r->text_bytes += strlen(get_scalar_text(r, node));
     if (++r->visits > NODES_MAX || r->text_bytes > TEXT_BYTES_MAX) {
         return nl_yaml_fail(r->error, node->line,
                             "the file is too large once its aliases are expanded; split it");
@@ -191,12 +193,13 @@ static int count_visit(struct reader *r, const struct node *node) {
 }
 
 static bool is_merge_key(const struct reader *r, const struct node *key) {
-    return key->plain && strcmp(text_of(r, key), "<<") == 0;
+    return key->plain && strcmp(get_scalar_text(r, key), "<<") == 0;
 }
 
 static int list_keys(struct reader *r, const struct node *mapping, unsigned depth, json_t *keys);
 
-// `source` is a mapping, or a list of mappings of which the first takes precedence.
+// Implements the YAML merge key "<<". `source` is a mapping, or a list of mappings in which earlier
+// ones take precedence.
 static int merge_keys(struct reader *r, const struct node *source, unsigned depth, json_t *keys) {
     const struct node *item = source->type == LIST ? node_at(r, source->child) : source;
     int rv = NL_OK;
@@ -218,11 +221,11 @@ static int merge_keys(struct reader *r, const struct node *source, unsigned dept
 // Fills the empty object `keys` with the index of each key's node.
 static int list_keys(struct reader *r, const struct node *mapping, unsigned depth, json_t *keys) {
     const struct node *merge = NULL;
-    int rv = count_visit(r, mapping);
+    int rv = check_expansion_limits(r, mapping);
     for (size_t at = mapping->child; rv == NL_OK && at != 0;
          at = node_at(r, node_at(r, at)->next)->next) {
         const struct node *key = node_at(r, at);
-        const json_t *twin = json_object_get(keys, text_of(r, key));
+        const json_t *twin = json_object_get(keys, get_scalar_text(r, key));
         const struct node *first = is_merge_key(r, key) ? merge
                                    : twin != NULL ? node_at(r, (size_t)json_integer_value(twin))
                                                   : NULL;
@@ -231,12 +234,12 @@ static int list_keys(struct reader *r, const struct node *mapping, unsigned dept
         }
         if (first != NULL) {
             return nl_yaml_fail(r->error, key->line, "'%.64s' is already set on line %zu",
-                                text_of(r, key), first->line);
+                                get_scalar_text(r, key), first->line);
         }
-        rv = count_visit(r, key);
+        rv = check_expansion_limits(r, key);
         if (is_merge_key(r, key)) {
             merge = key;
-        } else if (json_object_set_new(keys, text_of(r, key), json_integer((json_int_t)at)) != 0) {
+        } else if (json_object_set_new(keys, get_scalar_text(r, key), json_integer((json_int_t)at)) != 0) {
             rv = NL_ENOMEM;
         }
     }
@@ -247,8 +250,8 @@ static bool is_read_only(const json_t *schema) {
     return json_is_true(json_object_get(schema, "readOnly"));
 }
 
-static int unknown_key(const struct reader *r, const struct node *key, json_t *properties) {
-    const char *names[NAMES_MAX + 1] = {0}, *name, *text = text_of(r, key);
+static int report_unknown_key(const struct reader *r, const struct node *key, json_t *properties) {
+    const char *names[NAMES_MAX + 1] = {0}, *name, *text = get_scalar_text(r, key);
     char all[400] = "", with_unit[80];
     size_t n = 0;
     json_t *schema;
@@ -270,7 +273,7 @@ static int unknown_key(const struct reader *r, const struct node *key, json_t *p
 
 // ---- nodes to JSON -----------------------------------------------------------
 
-static bool allows(const json_t *schema, const char *type) {
+static bool schema_allows_type(const json_t *schema, const char *type) {
     const json_t *types = json_object_get(schema, "type");
     for (size_t i = 0; i < json_array_size(types); i++) {
         if (strcmp(json_string_value(json_array_get(types, i)), type) == 0) {
@@ -281,15 +284,15 @@ static bool allows(const json_t *schema, const char *type) {
 }
 
 static bool is_null(const struct reader *r, const struct node *node) {
-    const char *text = text_of(r, node);
+    const char *text = get_scalar_text(r, node);
     return node->plain && (text[0] == '\0' || strcmp(text, "~") == 0 || strcmp(text, "null") == 0 ||
                            strcmp(text, "Null") == 0 || strcmp(text, "NULL") == 0);
 }
 
-static int to_text(const struct reader *r, const struct node *node, const char *name,
+static int convert_string(const struct reader *r, const struct node *node, const char *name,
                    const json_t *schema, json_t **ret) {
     const json_t *choices = json_object_get(schema, "enum");
-    const char *text = text_of(r, node);
+    const char *text = get_scalar_text(r, node);
     char all[256] = "";
     bool known = choices == NULL;
     for (size_t i = 0; i < json_array_size(choices); i++) {
@@ -311,11 +314,11 @@ static bool ends_with(const char *text, const char *end) {
     return len >= end_len && strcmp(text + len - end_len, end) == 0;
 }
 
-// A field in milliseconds or bytes also takes a value with a unit. YAML 1.1 reads 010 as eight and
-// YAML 1.2 as ten, so leading zeros are refused.
-static int to_number(const struct reader *r, const struct node *node, const char *name,
+// Parses a number. A field in milliseconds or bytes also accepts a unit. Leading zeros are
+// rejected, because YAML 1.1 reads 010 as eight and YAML 1.2 as ten.
+static int convert_number(const struct reader *r, const struct node *node, const char *name,
                      json_t **ret) {
-    const char *text = text_of(r, node);
+    const char *text = get_scalar_text(r, node);
     size_t len = strlen(text);
     bool is_time = strcmp(name, "at_ms") == 0 || ends_with(name, "_by_ms");
     bool is_duration = !is_time && ends_with(name, "_ms"), is_size = ends_with(name, "_bytes");
@@ -339,14 +342,14 @@ static int to_number(const struct reader *r, const struct node *node, const char
     return NL_OK;
 }
 
-static int to_scalar(const struct reader *r, const struct node *node, const char *name,
+static int convert_scalar(const struct reader *r, const struct node *node, const char *name,
                      const json_t *schema, json_t **ret) {
-    const char *text = text_of(r, node);
-    if (allows(schema, "string")) {
-        return to_text(r, node, name, schema, ret);
+    const char *text = get_scalar_text(r, node);
+    if (schema_allows_type(schema, "string")) {
+        return convert_string(r, node, name, schema, ret);
     }
-    if (allows(schema, "integer")) {
-        return to_number(r, node, name, ret);
+    if (schema_allows_type(schema, "integer")) {
+        return convert_number(r, node, name, ret);
     }
     if (strcasecmp(text, "true") != 0 && strcasecmp(text, "false") != 0) {
         return nl_yaml_fail(r->error, node->line, "%s: '%.64s' is neither true nor false", name,
@@ -360,7 +363,7 @@ static int to_scalar(const struct reader *r, const struct node *node, const char
 // would mean "all agents" in one field and "remove everything" in another.
 static int check_shape(struct reader *r, const struct node *node, const char *name,
                        const json_t *schema) {
-    enum type wanted = allows(schema, "object") ? MAPPING : allows(schema, "array") ? LIST : SCALAR;
+    enum type wanted = schema_allows_type(schema, "object") ? MAPPING : schema_allows_type(schema, "array") ? LIST : SCALAR;
     if (is_null(r, node)) {
         return nl_yaml_fail(r->error, node->line, "%s has no value; remove it, or write %s", name,
                             wanted == MAPPING ? "{} for an empty mapping"
@@ -374,13 +377,14 @@ static int check_shape(struct reader *r, const struct node *node, const char *na
                                              : "a single value; put quotes around text that starts "
                                                "with [ or {, or contains ': '");
     }
-    return count_visit(r, node);
+    return check_expansion_limits(r, node);
 }
 
-static int convert(struct reader *r, const struct node *node, const char *name, json_t *schema,
+static int convert_node(struct reader *r, const struct node *node, const char *name, json_t *schema,
                    json_t **ret);
 
-// `lines` may be NULL.
+// Converts a YAML mapping into `object`. Records each key's line number in `lines`, unless that is
+// NULL.
 static int fill_object(struct reader *r, const struct node *node, json_t *schema, json_t *object,
                        json_t *lines) {
     json_t *properties = json_object_get(schema, "properties"), *keys = json_object(), *index;
@@ -394,8 +398,8 @@ static int fill_object(struct reader *r, const struct node *node, json_t *schema
         if (rv != NL_OK || is_read_only(of_value)) {
             continue;
         }
-        rv = of_value != NULL ? convert(r, node_at(r, key->next), name, of_value, &value)
-                              : unknown_key(r, key, properties);
+        rv = of_value != NULL ? convert_node(r, node_at(r, key->next), name, of_value, &value)
+                              : report_unknown_key(r, key, properties);
         rv = rv == NL_OK && json_object_set(object, name, value) != 0 ? NL_ENOMEM : rv;
         json_decref(value);
         json_object_set_new(lines, name, json_integer((json_int_t)key->line));
@@ -404,16 +408,17 @@ static int fill_object(struct reader *r, const struct node *node, json_t *schema
     return rv;
 }
 
-// *ret is the caller's, also after an error. The depth is limited by that of the schema.
-static int convert(struct reader *r, const struct node *node, const char *name, json_t *schema,
+// Converts a YAML node to JSON. The caller owns *ret, even after an error. The schema's depth
+// limits the recursion.
+static int convert_node(struct reader *r, const struct node *node, const char *name, json_t *schema,
                    json_t **ret) {
-    if (is_null(r, node) && text_of(r, node)[0] != '\0' && allows(schema, "null")) {
+    if (is_null(r, node) && get_scalar_text(r, node)[0] != '\0' && schema_allows_type(schema, "null")) {
         *ret = json_null();
         return NL_OK;
     }
     int rv = check_shape(r, node, name, schema);
     if (rv != NL_OK || node->type == SCALAR) {
-        return rv == NL_OK ? to_scalar(r, node, name, schema, ret) : rv;
+        return rv == NL_OK ? convert_scalar(r, node, name, schema, ret) : rv;
     }
     if (node->type == MAPPING) {
         *ret = json_object();
@@ -423,7 +428,7 @@ static int convert(struct reader *r, const struct node *node, const char *name, 
     for (node = node_at(r, node->child); rv == NL_OK && node != NULL;
          node = node_at(r, node->next)) {
         json_t *item = NULL;
-        rv = convert(r, node, name, json_object_get(schema, "items"), &item);
+        rv = convert_node(r, node, name, json_object_get(schema, "items"), &item);
         rv = rv == NL_OK && json_array_append(*ret, item) != 0 ? NL_ENOMEM : rv;
         json_decref(item);
     }
@@ -467,7 +472,7 @@ static int read_root(struct reader *r, const struct nl_yaml_handler *handler,
         json_t *schema = json_object_get(properties, name);
         if (rv == NL_OK && strncmp(name, "x-", 2) != 0 && !is_read_only(schema)) {
             rv = schema != NULL ? read_list(r, handler, name, node_at(r, key->next), schema)
-                                : unknown_key(r, key, properties);
+                                : report_unknown_key(r, key, properties);
         }
     }
     json_decref(keys);

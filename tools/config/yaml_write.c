@@ -1,4 +1,5 @@
-// libyaml's emitter knows no types: it would leave `no` and `010` without quotes.
+// This file does not use libyaml's emitter, which ignores types and would leave strings such as
+// `no` and `010` unquoted.
 #include "tools/config/yaml_write.h"
 
 #include <stdbool.h>
@@ -14,7 +15,8 @@ enum { INDENT = 2, ONE_LINE_BYTES_MAX = 60 };
 
 // ---- text --------------------------------------------------------------------
 
-// The character at *at, which moves behind it. jansson's strings are valid UTF-8.
+// Decodes the character at *at and advances *at. No validation is needed, because jansson's strings
+// are valid UTF-8.
 static uint32_t next_character(const char **at) {
     const uint8_t *bytes = (const uint8_t *)*at;
     unsigned len = bytes[0] < 0x80 ? 1 : bytes[0] < 0xe0 ? 2 : bytes[0] < 0xf0 ? 3 : 4;
@@ -26,8 +28,9 @@ static uint32_t next_character(const char **at) {
     return c;
 }
 
-// Controls, the no-break space (which nl_textfile_clean replaces), line separators, invisible
-// characters, direction marks, the byte order mark, and what YAML forbids.
+// Returns true for control characters, the no-break space (which nl_textfile_clean replaces), line
+// separators, invisible characters, direction marks, the byte order mark, and characters that YAML
+// forbids.
 static bool needs_escape(uint32_t c) {
     return c < 0x20 || (c >= 0x7f && c <= 0xa0) || c == 0x61c || (c >= 0x200b && c <= 0x200f) ||
            (c >= 0x2028 && c <= 0x202e) || (c >= 0x2060 && c <= 0x2069) || c == 0xfeff ||
@@ -44,8 +47,9 @@ static bool has_escapes(const char *text, const char *allowed) {
     return false;
 }
 
-// Numbers, dates and YAML's indicators do not start with a letter or a slash.
-static bool is_plain(const char *text) {
+// Returns true if the text needs no quotes. It must start with a letter or a slash, so that it
+// cannot be read as a number, a date or YAML syntax.
+static bool needs_no_quotes(const char *text) {
     static const char *const SPECIAL[] = {"y",   "n",    "yes",   "no",  "on",
                                           "off", "true", "false", "null"};
     size_t len = strlen(text);
@@ -77,15 +81,16 @@ static void write_quoted(FILE *out, const char *text) {
 }
 
 static void write_text(FILE *out, const char *text) {
-    if (is_plain(text)) {
+    if (needs_no_quotes(text)) {
         fputs(text, out);
     } else {
         write_quoted(out, text);
     }
 }
 
-// Editors remove blanks at the ends of lines, and blanks at the start would need an indicator.
-static bool fits_block(const char *text) {
+// Returns true if the text can be written as a YAML block scalar. Editors would remove whitespace
+// at the end of a line, and leading whitespace would need an indentation indicator.
+static bool can_use_block_scalar(const char *text) {
     size_t len = strlen(text);
     return strchr(text, '\n') != NULL && !has_escapes(text, "\n\t") &&
            strchr(" \t\n", text[0]) == NULL && strstr(text, " \n") == NULL &&
@@ -104,7 +109,7 @@ static void write_block(FILE *out, const char *text, int indent) {
 
 // ---- values ------------------------------------------------------------------
 
-static bool fits_line(const json_t *value) {
+static bool fits_on_one_line(const json_t *value) {
     size_t bytes = 0;
     for (size_t i = 0; i < json_array_size(value); i++) {
         const json_t *item = json_array_get(value, i);
@@ -133,12 +138,13 @@ static void write_inline(FILE *out, const json_t *value) {
 
 static void write_entries(FILE *out, json_t *object, int indent, bool line_started);
 
-// Behind "KEY:" or "-". `indent` is that of the value's own lines.
+// Writes the value that follows "KEY:" or "-". `indent` is the indentation of the value's own
+// lines.
 static void write_value(FILE *out, json_t *value, int indent, bool is_item) {
-    if (json_is_string(value) && fits_block(json_string_value(value))) {
+    if (json_is_string(value) && can_use_block_scalar(json_string_value(value))) {
         fputc(' ', out);
         write_block(out, json_string_value(value), indent);
-    } else if (fits_line(value)) {
+    } else if (fits_on_one_line(value)) {
         fputc(' ', out);
         write_inline(out, value);
         fputc('\n', out);

@@ -1,11 +1,12 @@
 // Writes JSON as YAML that every YAML 1.1 and 1.2 parser reads as the same values. Characters that
-// could control a terminal are escaped. Pure.
+// could control a terminal are escaped. This module does no I/O.
 #ifndef NODELINK_TOOLS_CONFIG_YAML_WRITE_H
 #define NODELINK_TOOLS_CONFIG_YAML_WRITE_H
 
 #include <jansson.h>
 
-// The entries of an object, in lines that each end with '\n'. Owned; NULL: no memory.
+// Returns the object's entries as YAML lines that each end with '\n', or NULL if out of memory. The
+// caller frees the result.
 char *nl_yaml_write(json_t *object);
 
 #endif

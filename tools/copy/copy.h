@@ -1,4 +1,4 @@
-// `nodelink cp`: the parsed request, and the ways to carry it out.
+// The parsed request of `nodelink cp`, and the functions that execute it.
 #ifndef NODELINK_TOOLS_COPY_COPY_H
 #define NODELINK_TOOLS_COPY_COPY_H
 
@@ -16,7 +16,7 @@ struct nl_copy_options {
     uint64_t parallel;
     const char *batch, *pause, *stop_after;
     uint64_t patience_ms;
-    uint64_t wait_for_agent_ms;  // 0: a disconnected agent fails at once
+    uint64_t wait_for_agent_ms;  // 0: fail immediately if the agent is disconnected
     struct nl_arg_list labels;
     const char *hosts_from;
     bool dry_run;
@@ -24,14 +24,13 @@ struct nl_copy_options {
 
 struct nl_copy {
     const struct nl_copy_options *options;
-    const struct nl_operands *typed;  // the command line, for its flags
-    bool put;                         // to agents; otherwise from them
-    char **paths;                     // the sources, without their agent
+    const struct nl_operands *typed;  // the parsed command line, including its flags
+    bool put;                         // true: copy to agents; false: copy from agents
+    char **paths;                     // the source paths, without the "AGENT:" prefix
     size_t n_paths;
-    const char *target;  // without its agent
-    bool literal;        // the sources are not patterns, because the agent is too old for those
-    bool report_only_failure;  // of a copy to many agents that is a step of another command
-    // For a copy from agents. In a copy to agents, each agent looks up the user itself.
+    const char *target;  // the target path, without the "AGENT:" prefix
+    bool literal;        // do not expand patterns in the sources, because the agent is too old
+    bool report_only_failure;  // set if a copy to many agents is a step of another command
     bool set_mode;
     mode_t mode;
     uid_t uid;  // -1: not requested
@@ -41,8 +40,8 @@ struct nl_copy {
 // If this variable is set, a copy with -o json prints its progress on standard output.
 #define NL_COPY_TELL "NODELINK_CP_TELL"
 
-// In the environment of a fetch from one agent: the task that a run has started for it. The fetch
-// reads that task's output instead of submitting a task.
+// When a run copies from many agents, this variable gives each child process the ID of its agent's
+// task. The child reads that task's output instead of submitting a task.
 #define NL_COPY_TASK "NODELINK_CP_TASK"
 
 #define NL_COPY_SUMS "100"  // the number of files per agent whose digests are listed
@@ -53,27 +52,30 @@ void nl_copy_print_sums(const json_t *result);
 
 // Adds the columns CHANGED and UNCHANGED of an agent's result, which may be NULL.
 void nl_copy_add_counts(struct nl_table *table, const json_t *result);
-// An older agent reports no counts, because it replaces every file. This adds them to its result.
+// Adds the counts of changed and unchanged files to the result of an older agent, which reports
+// none because it replaces every file.
 void nl_copy_complete_counts(json_t *result);
 
-// The options of the run that copies to or from several agents.
+// Returns the options for the run that copies to or from several agents.
 struct nl_run_options nl_copy_run_options(const struct nl_copy_options *options);
 
-// Exit code.
+// These functions perform the copy and return an exit code.
 int nl_copy_one(struct nl_cli *cli, const struct nl_copy *copy, const char *agent);
 int nl_copy_to_many(struct nl_cli *cli, const struct nl_copy *copy,
                     const struct nl_selected *chosen);
 int nl_copy_from_many(struct nl_cli *cli, const struct nl_copy *copy,
                       const struct nl_selected *chosen);
 
-// `many`: a fetch would give each agent a directory of its own. Returns the exit code.
+// Reports what the copy would change. `many` means that a copy from agents would use a separate
+// directory for each agent. Returns an exit code.
 int nl_copy_dry_run(struct nl_cli *cli, const struct nl_copy *copy,
                     const struct nl_selected *agents, bool many);
-// The result of a dry run on one agent. `reason`: why the agent could not be asked, or NULL.
+// Builds the result of a dry run on one agent. `reason` explains why the agent could not be asked,
+// or is NULL.
 json_t *nl_copy_dry_run_check(const char *agent, json_t *totals, bool succeeded,
                               const char *reason);
-// The dry runs of a fetch append one such result for each agent to `list`, if they return
-// NL_EXIT_OK.
+// These functions do a dry run of a copy from agents. If they return NL_EXIT_OK, they have appended
+// one result for each agent to `list`.
 int nl_copy_check_from_one(struct nl_cli *cli, const struct nl_copy *copy, const char *agent,
                            json_t *list);
 int nl_copy_check_from_many(struct nl_cli *cli, const struct nl_copy *copy,

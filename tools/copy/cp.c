@@ -46,15 +46,16 @@ static const struct nl_arg ARGS[] = {
     {0},
 };
 
-// How the agents' side is written.
+// The syntax with which an operand names its agents.
 enum side {
     ONE,      // AGENT:PATH
     SEVERAL,  // AGENTS:PATH, as 'web-[1-3]:/srv/'
     FLAGS,    // :PATH, with the agents selected by flags
 };
 
-// Finds the colon between agents and path. An agent id may also contain colons. NULL: a local path.
-static char *find_colon(char *text, enum side side) {
+// Returns the colon that separates the agents from the path, or NULL for a local path. An agent ID
+// may also contain colons.
+static char *find_path_separator(char *text, enum side side) {
     size_t head = strcspn(text, "/~");
     bool before_root = head > 0 && text[head] != '\0' && text[head - 1] == ':';
     char *colon = before_root ? text + head - 1 : memchr(text, ':', strcspn(text, "/"));
@@ -69,17 +70,17 @@ static char *find_colon(char *text, enum side side) {
     return fits ? colon : NULL;
 }
 
-static bool has_side(char **items, size_t n, enum side side) {
+static bool has_remote_operand(char **items, size_t n, enum side side) {
     bool found = false;
     for (size_t i = 0; !found && i < n; i++) {
-        found = find_colon(items[i], side) != NULL;
+        found = find_path_separator(items[i], side) != NULL;
     }
     return found;
 }
 
-// Splits the operand at that colon and returns the path. NULL: a local path.
-static char *split(char *text, enum side side, const char **ret_agent) {
-    char *colon = find_colon(text, side);
+// Splits the operand into agents and path, and returns the path. Returns NULL for a local path.
+static char *split_remote_operand(char *text, enum side side, const char **ret_agent) {
+    char *colon = find_path_separator(text, side);
     if (colon == NULL) {
         return NULL;
     }
@@ -88,17 +89,18 @@ static char *split(char *text, enum side side, const char **ret_agent) {
     return colon + 1;
 }
 
-// All sources are on one side, the target on the other.
-static int sort_out(const struct nl_cli *cli, struct nl_copy *copy, char **items, size_t n,
+// Divides the operands into sources and target. Either all sources are remote and the target is
+// local, or the reverse.
+static int parse_sources_and_target(const struct nl_cli *cli, struct nl_copy *copy, char **items, size_t n,
                     enum side side, const char **ret_agent) {
-    char *target = split(items[n - 1], side, ret_agent);
+    char *target = split_remote_operand(items[n - 1], side, ret_agent);
     copy->paths = items;
     copy->n_paths = n - 1;
     copy->put = target != NULL;
     copy->target = target != NULL ? target : items[n - 1];
     for (size_t i = 0; i + 1 < n; i++) {
         const char *agent = NULL;
-        char *path = split(items[i], side, &agent);
+        char *path = split_remote_operand(items[i], side, &agent);
         if ((path != NULL) == copy->put) {
             return nl_cli_usage(
                 cli, "%s%s", copy->put ? "copying between two agents is not supported; " : "",
@@ -119,8 +121,8 @@ static int sort_out(const struct nl_cli *cli, struct nl_copy *copy, char **items
     return NL_EXIT_OK;
 }
 
-// Validates the options before anything starts.
-static int read_asked(const struct nl_cli *cli, struct nl_copy *copy) {
+// Parses and validates --mode and --owner before the copy starts.
+static int parse_mode_and_owner(const struct nl_cli *cli, struct nl_copy *copy) {
     const struct nl_copy_options *o = copy->options;
     copy->set_mode = o->mode != NULL;
     if (o->mode != NULL && !nl_tree_parse_mode(o->mode, &copy->mode)) {
@@ -143,7 +145,7 @@ struct nl_run_options nl_copy_run_options(const struct nl_copy_options *o) {
                                    .stop_after = o->stop_after};
 }
 
-// Reports a mistake before anything is uploaded.
+// Validates the batch options, so that a mistake is reported before any upload.
 static int check_batches(const struct nl_cli *cli, const struct nl_copy_options *o,
                          enum side side) {
     const struct nl_run_options options = nl_copy_run_options(o);
@@ -156,8 +158,8 @@ static int check_batches(const struct nl_cli *cli, const struct nl_copy_options 
     return nl_run_read_batches(cli, &(struct nl_run_plan){.options = &options}, &batches);
 }
 
-// An older node would ignore --allow-paused.
-static int check_nodes(const struct nl_cli *cli, const struct nl_copy_options *o) {
+// Checks that the nodes support the options. An older node would ignore --allow-paused.
+static int check_node_features(const struct nl_cli *cli, const struct nl_copy_options *o) {
     const struct nl_run_options options = nl_copy_run_options(o);
     struct nl_run_plan plan = {.options = &options, .spec = NODELINK__V1__TASK_SPEC__INIT};
     plan.spec.allow_paused = o->allow_paused;
@@ -177,7 +179,7 @@ static int copy_many(struct nl_cli *cli, const struct nl_copy *copy, enum side s
     return rc;
 }
 
-static int run(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
+static int run_cp(struct nl_cli *cli, const struct nl_operands *operands, const void *options) {
     const struct nl_copy_options *o = options;
     struct nl_copy copy = {.options = o, .typed = operands, .uid = (uid_t)-1, .gid = (gid_t)-1};
     const char *agent = NULL;
@@ -186,7 +188,7 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
     bool flags = o->all || o->labels.count > 0 || o->hosts_from != NULL;
     // An operand that could be a local path is a selector only if no other operand is remote.
     enum side side = flags ? FLAGS : ONE;
-    if (!has_side(items, n, side) && has_side(items, n, SEVERAL)) {
+    if (!has_remote_operand(items, n, side) && has_remote_operand(items, n, SEVERAL)) {
         side = SEVERAL;
     }
     if (o->parallel == 0 || o->parallel > PARALLEL_MAX) {
@@ -196,11 +198,11 @@ static int run(struct nl_cli *cli, const struct nl_operands *operands, const voi
         return nl_cli_usage(cli,
                             "standard output works with only one agent; name a directory instead");
     }
-    int rc = sort_out(cli, &copy, items, n, side, &agent);
+    int rc = parse_sources_and_target(cli, &copy, items, n, side, &agent);
     rc = rc == NL_EXIT_OK && side == SEVERAL ? nl_hint_check_user_at_host(cli, agent) : rc;
     rc = rc == NL_EXIT_OK ? check_batches(cli, o, side) : rc;
-    rc = rc == NL_EXIT_OK ? read_asked(cli, &copy) : rc;
-    rc = rc == NL_EXIT_OK ? check_nodes(cli, o) : rc;
+    rc = rc == NL_EXIT_OK ? parse_mode_and_owner(cli, &copy) : rc;
+    rc = rc == NL_EXIT_OK ? check_node_features(cli, o) : rc;
     if (rc != NL_EXIT_OK) {
         return rc;
     }
@@ -258,5 +260,5 @@ const struct nl_command NL_CMD_CP = {
     .options_size = sizeof(struct nl_copy_options),
     .min = 2,
     .max = 10000,
-    .run = run,
+    .run = run_cp,
 };

@@ -20,7 +20,7 @@ enum { OWN_FLAGS = 3 };
 // ---- the result ------------------------------------------------------------
 
 // Returns the agent's result, or NULL if its copy did not complete.
-static json_t *result_of(const struct nl_run_job *job) {
+static json_t *parse_agent_result(const struct nl_run_job *job) {
     const struct nl_buf *said = &job->said[NL_STDOUT];
     struct nl_copy_state state;
     size_t told = nl_copy_progress_told((const char *)said->data, said->len, &state);
@@ -33,18 +33,18 @@ static json_t *result_of(const struct nl_run_job *job) {
     return result;
 }
 
-// Why the copy failed on this agent; NULL: there is nothing to add.
-static const char *reason_of(const struct nl_run_job *job) {
+// Returns the reason why the copy failed on this agent, or NULL if none is known.
+static const char *get_failure_reason(const struct nl_run_job *job) {
     const struct nl_buf *errors = &job->said[NL_STDERR];
     return nl_tree_is_flag_refusal((const char *)errors->data, errors->len) ? NL_TREE_TOO_OLD
                                                                             : job->why;
 }
 
 // The digests are the same for all agents, so print them once.
-static void print_sums(const struct nl_run_many *m) {
+static void print_digests(const struct nl_run_many *m) {
     json_t *result = NULL;
     for (size_t i = 0; result == NULL && i < m->n; i++) {
-        result = result_of(&m->jobs[i]);
+        result = parse_agent_result(&m->jobs[i]);
     }
     nl_copy_print_sums(result);
     json_decref(result);
@@ -57,7 +57,7 @@ static void print_table(const struct nl_run_many *m) {
     nl_table_init(&table, TITLES);
     for (size_t i = 0; i < m->n; i++) {
         const struct nl_run_job *job = &m->jobs[i];
-        json_t *result = result_of(job);
+        json_t *result = parse_agent_result(job);
         char size[32], took[32];
         nl_format_size(size, (uint64_t)json_integer_value(json_object_get(result, "bytes")));
         nl_text_duration(took, job->took_ms);
@@ -68,12 +68,12 @@ static void print_table(const struct nl_run_many *m) {
         nl_table_add(&table, "%s", result != NULL ? size : "-");
         nl_table_add(&table, "%s", job->done ? took : "-");
         nl_copy_add_counts(&table, result);
-        nl_table_add(&table, "%s", reason_of(job) != NULL ? reason_of(job) : "");
+        nl_table_add(&table, "%s", get_failure_reason(job) != NULL ? get_failure_reason(job) : "");
         json_decref(result);
     }
     nl_table_print(&table, stderr);
     fprintf(stderr, "%zu of %zu copied", m->done - m->failed, m->n);
-    print_sums(m);
+    print_digests(m);
     nl_table_close(&table);
 }
 
@@ -82,15 +82,15 @@ static void print_json(const struct nl_run_many *m) {
     for (size_t i = 0; i < m->n; i++) {
         const struct nl_run_job *job = &m->jobs[i];
         const struct nl_buf *complaints = &job->said[NL_STDERR];
-        json_t *copy = result_of(job);
+        json_t *copy = parse_agent_result(job);
         copy = copy != NULL ? copy : json_object();
         json_object_set_new(copy, "agent", json_string(job->agent));
         json_object_set_new(copy, "task", job->accepted ? json_string(job->task_id) : json_null());
         json_object_set_new(copy, "outcome",
                             json_string(job->done ? job->verdict.outcome : "not_started"));
         json_object_set_new(copy, "exit", json_integer(job->verdict.exit_code));
-        if (reason_of(job) != NULL) {
-            json_object_set_new(copy, "reason", json_string(reason_of(job)));
+        if (get_failure_reason(job) != NULL) {
+            json_object_set_new(copy, "reason", json_string(get_failure_reason(job)));
         }
         if (complaints->len > 0) {
             json_object_set_new(copy, "stderr",
@@ -102,7 +102,7 @@ static void print_json(const struct nl_run_many *m) {
                               "failed", (json_int_t)(m->n - m->done + m->failed), "copies", list));
 }
 
-static void report(const struct nl_run_many *m, bool ok) {
+static void report_results(const struct nl_run_many *m, bool ok) {
     (void)ok;
     if (!nl_output_is_text(m->cli)) {
         print_json(m);
@@ -113,15 +113,15 @@ static void report(const struct nl_run_many *m, bool ok) {
 
 static void report_failure(const struct nl_run_many *m, bool ok) {
     if (!ok) {
-        report(m, ok);
+        report_results(m, ok);
     }
 }
 
 // ---- progress --------------------------------------------------------------
 
-// Uses the progress that the agents report. A failed copy counts as complete.
-static void add_progress(const struct nl_run_many *m, char *out, size_t size) {
-    static struct nl_copy_progress rate;  // a process makes only one copy
+// Formats the total progress from the agents' reports. A failed copy counts as complete.
+static void format_total_progress(const struct nl_run_many *m, char *out, size_t size) {
+    static struct nl_copy_progress rate;  // static is safe: a process runs only one copy
     struct nl_copy_state all = {.phase = ""};
     uint64_t each = 0;
     for (size_t i = 0; i < m->n; i++) {
@@ -141,8 +141,9 @@ static void add_progress(const struct nl_run_many *m, char *out, size_t size) {
 
 // ---- the tasks -------------------------------------------------------------
 
-// Adds the flags that control the agent's reports. Task lists do not show them.
-static char **add_flags(const struct nl_copy_task *task) {
+// Returns the task's argv with the internal flags that make the agent report progress and digests.
+// Task lists do not show these flags.
+static char **add_report_flags(const struct nl_copy_task *task) {
     static const char *const own[OWN_FLAGS] = {"--tell", "--sums", "16"};
     char **argv = calloc(task->spec.n_argv + OWN_FLAGS, sizeof *argv);
     if (argv != NULL) {
@@ -155,7 +156,7 @@ static char **add_flags(const struct nl_copy_task *task) {
 static int copy_to_all(struct nl_cli *cli, struct nl_run_plan *plan, const struct nl_copy *copy,
                        const char *upload) {
     struct nl_copy_task task;
-    char **argv = nl_copy_task_init(&task, copy) == NL_OK ? add_flags(&task) : NULL;
+    char **argv = nl_copy_task_init(&task, copy) == NL_OK ? add_report_flags(&task) : NULL;
     int rc = NL_EXIT_FAILED;
     if (argv != NULL) {
         plan->spec = task.spec;
@@ -177,8 +178,8 @@ int nl_copy_to_many(struct nl_cli *cli, const struct nl_copy *copy,
                                .chosen = chosen,
                                .no_wait = o->wait_for_agent_ms == 0,
                                .parallel_given = true,
-                               .report = copy->report_only_failure ? report_failure : report,
-                               .progress = add_progress};
+                               .report = copy->report_only_failure ? report_failure : report_results,
+                               .progress = format_total_progress};
     struct nl_uploaded *given = NULL;
     int rc = nl_copy_check(cli, copy);
     if (rc == NL_EXIT_OK) {

@@ -1,4 +1,4 @@
-// `nodelink cp --dry-run`: what a copy would change, for each agent.
+// `nodelink cp --dry-run`: reports what a copy would change on each agent.
 #include <inttypes.h>
 #include <signal.h>
 #include <stdio.h>
@@ -13,12 +13,12 @@
 #include "tools/copy/upload.h"
 #include "tools/core/format.h"
 
-static const char *text_of(const json_t *check, const char *key) {
+static const char *get_string_field(const json_t *check, const char *key) {
     const char *text = json_string_value(json_object_get(check, key));
     return text != NULL ? text : "";
 }
 
-static int64_t number_of(const json_t *check, const char *key) {
+static int64_t get_integer_field(const json_t *check, const char *key) {
     return json_integer_value(json_object_get(check, key));
 }
 
@@ -80,8 +80,8 @@ static int check_agents(struct nl_cli *cli, const struct nl_copy *copy,
 
 // ---- the report ------------------------------------------------------------
 
-static void print_line(const json_t *check, const char *prefix, const char *text) {
-    fprintf(stderr, "%s | %s", text_of(check, "agent"), prefix);
+static void print_agent_line(const json_t *check, const char *prefix, const char *text) {
+    fprintf(stderr, "%s | %s", get_string_field(check, "agent"), prefix);
     char *escaped = nl_text_escaped(text);
     fprintf(stderr, "%s\n", escaped != NULL ? escaped : "");
     free(escaped);
@@ -91,17 +91,17 @@ static void print_details(const json_t *check) {
     const json_t *changes = json_object_get(check, "changes"), *path;
     size_t i;
     json_array_foreach(changes, i, path) {
-        print_line(check, "would change ", json_is_string(path) ? json_string_value(path) : "");
+        print_agent_line(check, "would change ", json_is_string(path) ? json_string_value(path) : "");
     }
-    int64_t more = number_of(check, "changed") + number_of(check, "changed_folders") -
+    int64_t more = get_integer_field(check, "changed") + get_integer_field(check, "changed_folders") -
                    (int64_t)json_array_size(changes);
     if (more > 0) {
-        fprintf(stderr, "%s | would change %" PRId64 " more\n", text_of(check, "agent"), more);
+        fprintf(stderr, "%s | would change %" PRId64 " more\n", get_string_field(check, "agent"), more);
     }
-    char *errors = strdup(text_of(check, "stderr")), *rest = errors;
+    char *errors = strdup(get_string_field(check, "stderr")), *rest = errors;
     for (const char *line; (line = strsep(&rest, "\n")) != NULL;) {
         if (*line != '\0') {
-            print_line(check, "", line);
+            print_agent_line(check, "", line);
         }
     }
     free(errors);
@@ -114,30 +114,30 @@ static void print_table(const json_t *list) {
     size_t i;
     nl_table_init(&table, TITLES);
     json_array_foreach(list, i, check) {
-        const char *outcome = text_of(check, "outcome");
-        bool changes = number_of(check, "changed") + number_of(check, "changed_folders") > 0;
+        const char *outcome = get_string_field(check, "outcome");
+        bool changes = get_integer_field(check, "changed") + get_integer_field(check, "changed_folders") > 0;
         print_details(check);
-        nl_table_add(&table, "%s", text_of(check, "agent"));
+        nl_table_add(&table, "%s", get_string_field(check, "agent"));
         nl_table_add(&table, strcmp(outcome, "not_checked") == 0 ? "not checked"
                              : strcmp(outcome, "checked") != 0   ? "would fail"
                              : changes                           ? "would change"
                                                                  : "up to date");
         nl_copy_add_counts(&table, check);
-        nl_table_add(&table, "%s", text_of(check, "reason"));
+        nl_table_add(&table, "%s", get_string_field(check, "reason"));
     }
     nl_table_print(&table, stderr);
     nl_table_close(&table);
 }
 
-// Standard output has only the names of the agents, as for every command with --dry-run.
-static int report(const struct nl_cli *cli, const struct nl_selected *agents, json_t *list) {
+// Prints the results. As with every --dry-run, standard output lists only the agents' names.
+static int report_dry_run(const struct nl_cli *cli, const struct nl_selected *agents, json_t *list) {
     const json_t *check;
     size_t i;
     bool failed = false;
     json_t *ids = json_array();
     json_array_foreach(list, i, check) {
-        failed = failed || strcmp(text_of(check, "outcome"), "failed") == 0;
-        json_array_append_new(ids, json_string(text_of(check, "agent")));
+        failed = failed || strcmp(get_string_field(check, "outcome"), "failed") == 0;
+        json_array_append_new(ids, json_string(get_string_field(check, "agent")));
     }
     if (!nl_output_value(cli, json_pack("{s:s, s:O, s:O}", "outcome", "dry_run", "agents", ids,
                                         "copies", list))) {
@@ -154,7 +154,7 @@ int nl_copy_dry_run(struct nl_cli *cli, const struct nl_copy *copy,
     int rc = copy->put ? check_agents(cli, copy, agents, list)
              : many    ? nl_copy_check_from_many(cli, copy, agents, list)
                        : nl_copy_check_from_one(cli, copy, agents->ids[0], list);
-    rc = rc == NL_EXIT_OK ? report(cli, agents, list) : rc;
+    rc = rc == NL_EXIT_OK ? report_dry_run(cli, agents, list) : rc;
     json_decref(list);
     return rc;
 }

@@ -8,8 +8,8 @@
 // The key is equal for the same command, user and machine. It does not depend on file contents,
 // because both sides check those themselves.
 void nl_copy_key(const struct nl_copy *copy, const char *agent, char out[NL_TREE_KEY_LEN + 1]);
-// Locks the key until the returned descriptor is closed or this process exits. -1: another process
-// holds it.
+// Locks the key until the returned descriptor is closed or this process exits. Returns -1 if
+// another process holds the lock.
 int nl_copy_hold(const char *key);
 
 #endif

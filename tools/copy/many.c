@@ -1,6 +1,6 @@
-// A copy from many agents. A run starts the task that sends the files on each agent. For each task
-// a child process of this program reads the output and writes the files, so a slow agent or a slow
-// write delays no other.
+// Copies files from many agents. A run starts a task on each agent that sends the files. For each
+// task, a child process reads the output and writes the files, so a slow agent or a slow write does
+// not delay the others.
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -25,13 +25,14 @@ enum {
     SAID_MAX = 1 << 20,
     ARGS_MAX = 24,
     OWN_FLAGS_MAX = 3,
-    // How long a task with a full spool waits for its reader, which may be busy with other agents.
+    // How long a task waits for its reader when its output spool is full. The client may be busy
+    // with other agents.
     UNATTENDED_MS = 60 * 60 * 1000,
 };
 
 struct job {
     struct many *many;
-    struct nl_run_job *run_job;  // while its process runs
+    struct nl_run_job *run_job;  // set while the child process runs
     char *agent, *target;        // owned
     char **from;                 // owned, with its strings
     uv_process_t process;
@@ -41,8 +42,8 @@ struct job {
     uint64_t took_ms;
     unsigned open;  // open libuv handles
     int exit_code;
-    bool alone;      // it has its own task outside the run
-    bool has_files;  // its directory exists
+    bool alone;      // the copy uses its own task instead of one from the run
+    bool has_files;  // the agent's local target directory already exists
     bool done;
 };
 
@@ -54,19 +55,20 @@ struct many {
     struct job *jobs;
     size_t n;
     struct job **pass;  // owned; the jobs of the current pass, in the order of its agents
-    bool reported;      // the current pass got as far as its results
+    bool reported;      // the current pass has reported its results
     struct nl_copy_progress rate;
 };
 
-static struct job *job_of(const struct nl_run_job *run_job) {
+static struct job *find_copy_job(const struct nl_run_job *run_job) {
     const struct many *m = run_job->many->plan->worker->user;
     return m->pass[run_job - run_job->many->jobs];
 }
 
 // ---- one process -----------------------------------------------------------
 
-// Estimates the size of copies that have not started from the others.
-static void add_progress(const struct nl_run_many *run, char *out, size_t size) {
+// Formats the total progress. A copy that has not started is assumed to have the average size of
+// the others.
+static void format_total_progress(const struct nl_run_many *run, char *out, size_t size) {
     struct many *m = run->plan->worker->user;
     struct nl_copy_state all = {.phase = ""};
     size_t known = 0;
@@ -85,7 +87,7 @@ static void add_progress(const struct nl_run_many *run, char *out, size_t size) 
 }
 
 // Prints each line of the process's stderr, prefixed with the agent's name.
-static void print_complaints(struct job *job) {
+static void print_child_stderr(struct job *job) {
     nl_run_many_clear(job->run_job->many);
     char *rest = (char *)job->complained.data, *line;
     while ((line = strsep(&rest, "\n")) != NULL && (*line != '\0' || rest != NULL)) {
@@ -102,14 +104,14 @@ static void on_handle_closed(uv_handle_t *handle) {
     }
     job->told.bytes = job->told.size;
     if (job->complained.len > 0 && nl_buf_append(&job->complained, "", 1) == NL_OK) {
-        print_complaints(job);
+        print_child_stderr(job);
     }
     nl_run_job_end(
         job->run_job,
         (struct nl_verdict){job->exit_code == 0 ? "completed" : "failed", job->exit_code}, NULL);
 }
 
-static void on_ended(uv_process_t *process, int64_t status, int signal) {
+static void on_child_exit(uv_process_t *process, int64_t status, int signal) {
     struct job *job = process->data;
     job->exit_code = signal != 0 ? 128 + signal : (int)status;
     uv_close((uv_handle_t *)process, on_handle_closed);
@@ -134,7 +136,7 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buf) {
     }
 }
 
-static size_t global_args(const struct nl_cli *cli, char **args) {
+static size_t add_global_flags(const struct nl_cli *cli, char **args) {
     const struct {
         const char *flag, *value;
     } given[] = {{"--addr", cli->address_flag},
@@ -154,7 +156,7 @@ static size_t global_args(const struct nl_cli *cli, char **args) {
 }
 
 // Copies this command's flags as typed, except for those that select agents.
-static int make_flags(struct many *m) {
+static int build_child_flags(struct many *m) {
     static const char *const OURS[] = {"all",   "label", "hosts-from", "parallel",
                                        "batch", "pause", "stop-after", NULL};
     const struct nl_operands *typed = m->copy->typed;
@@ -175,8 +177,9 @@ static int make_flags(struct many *m) {
     return m->flags != NULL ? NL_OK : NL_ENOMEM;
 }
 
-// Returns a copy of the environment with two more entries; only the array is owned.
-static char **environment_with(char *first, char *second) {
+// Returns a copy of the environment with two more entries. The caller frees the array, but not its
+// strings.
+static char **extend_environment(char *first, char *second) {
     size_t n = 0;
     while (environ[n] != NULL) {
         n++;
@@ -190,7 +193,7 @@ static char **environment_with(char *first, char *second) {
     return env;
 }
 
-static int spawn(struct job *job, uv_loop_t *loop, char **env) {
+static int spawn_child(struct job *job, uv_loop_t *loop, char **env) {
     struct many *m = job->many;
     const struct nl_copy *copy = m->copy;
     char **args = calloc(copy->n_paths + m->n_flags + ARGS_MAX, sizeof *args);
@@ -200,7 +203,7 @@ static int spawn(struct job *job, uv_loop_t *loop, char **env) {
     const char *const first[] = {"nodelink", "cp", "-o", "json"};
     size_t n = sizeof first / sizeof first[0];
     memcpy(args, first, sizeof first);
-    n += global_args(m->cli, args + n);
+    n += add_global_flags(m->cli, args + n);
     memcpy(args + n, m->flags, m->n_flags * sizeof *args);
     n += m->n_flags;
     for (size_t i = 0; i < copy->n_paths; i++) {
@@ -214,7 +217,7 @@ static int spawn(struct job *job, uv_loop_t *loop, char **env) {
         {.flags = UV_IGNORE},
         {.flags = UV_CREATE_PIPE | UV_WRITABLE_PIPE, .data.stream = (uv_stream_t *)&job->out},
         {.flags = UV_CREATE_PIPE | UV_WRITABLE_PIPE, .data.stream = (uv_stream_t *)&job->err}};
-    uv_process_options_t options = {.exit_cb = on_ended,
+    uv_process_options_t options = {.exit_cb = on_child_exit,
                                     .file = "/proc/self/exe",
                                     .args = args,
                                     .env = env,
@@ -240,20 +243,20 @@ static int spawn(struct job *job, uv_loop_t *loop, char **env) {
 
 static int start_job(struct nl_run_job *run_job) {
     static char tell[] = NL_COPY_TELL "=1";
-    struct job *job = job_of(run_job);
+    struct job *job = find_copy_job(run_job);
     char task[sizeof NL_COPY_TASK + 2 * (size_t)NL_TASK_ID_SIZE];
     snprintf(task, sizeof task, NL_COPY_TASK "=%s",
              run_job->task_id != NULL ? run_job->task_id : "");
-    char **env = environment_with(tell, run_job->task_id != NULL ? task : NULL);
+    char **env = extend_environment(tell, run_job->task_id != NULL ? task : NULL);
     job->run_job = run_job;
-    int rv = env != NULL ? spawn(job, nl_client_loop(run_job->many->client), env) : NL_ENOMEM;
+    int rv = env != NULL ? spawn_child(job, nl_client_loop(run_job->many->client), env) : NL_ENOMEM;
     free(env);
     return rv;
 }
 
-// On SIGTERM the process cancels its task and removes incomplete files.
+// Stops the child process. On SIGTERM, it cancels its task and removes incomplete files.
 static void stop_job(struct nl_run_job *run_job, bool at_once) {
-    struct job *job = job_of(run_job);
+    struct job *job = find_copy_job(run_job);
     if (job->open > 0 && uv_is_active((uv_handle_t *)&job->process)) {
         uv_process_kill(&job->process, at_once ? SIGKILL : SIGTERM);
     }
@@ -269,7 +272,7 @@ static bool was_interrupted(const struct job *job, const struct nl_copy *copy) {
     return nl_tree_part_exists(job->target, key);
 }
 
-static int fill(struct job *job, const struct nl_copy *copy) {
+static int init_job(struct job *job, const struct nl_copy *copy) {
     nl_buf_init(&job->said, SAID_MAX);
     nl_buf_init(&job->complained, SAID_MAX);
     job->from = calloc(copy->n_paths, sizeof *job->from);
@@ -292,12 +295,12 @@ static int fill(struct job *job, const struct nl_copy *copy) {
 static int add_jobs(struct many *m, const struct nl_selected *chosen) {
     m->jobs = calloc(chosen->n, sizeof *m->jobs);
     m->pass = calloc(chosen->n, sizeof(struct job *));
-    int rv = m->jobs != NULL && m->pass != NULL ? make_flags(m) : NL_ENOMEM;
+    int rv = m->jobs != NULL && m->pass != NULL ? build_child_flags(m) : NL_ENOMEM;
     for (size_t i = 0; rv == NL_OK && i < chosen->n; i++) {
         struct job *job = &m->jobs[m->n++];
         job->many = m;
         job->agent = strdup(chosen->ids[i]);
-        rv = job->agent != NULL ? fill(job, m->copy) : NL_ENOMEM;
+        rv = job->agent != NULL ? init_job(job, m->copy) : NL_ENOMEM;
     }
     return rv == NL_OK ? NL_EXIT_OK : nl_cli_usage(m->cli, "out of memory");
 }
@@ -377,8 +380,9 @@ static void free_jobs(struct many *m) {
 
 // ---- the run ---------------------------------------------------------------
 
-// Also reports the agents for which the run started no task.
-static void collect(const struct nl_run_many *run, bool ok) {
+// Stores the run's result in each job and prints its errors, including those of agents for which
+// the run started no task.
+static void collect_results(const struct nl_run_many *run, bool ok) {
     struct many *m = run->plan->worker->user;
     (void)ok;
     m->reported = true;
@@ -396,8 +400,9 @@ static void collect(const struct nl_run_many *run, bool ok) {
     }
 }
 
-// With --from, an agent waits for its reader to ask for a comparison (agent/files/README.md).
-static size_t put_own_flags(const struct many *m, char **argv, char place[NL_TREE_PLACE_TEXT_MAX]) {
+// Adds the internal flags to argv. With --from, the agent waits for the client's request to compare
+// existing files (see agent/files/README.md).
+static size_t add_internal_flags(const struct many *m, char **argv, char place[NL_TREE_PLACE_TEXT_MAX]) {
     static char size_flag[] = "--size", from_flag[] = "--from";
     size_t n = 0;
     bool has_files = false;
@@ -413,7 +418,7 @@ static size_t put_own_flags(const struct many *m, char **argv, char place[NL_TRE
     return n;
 }
 
-static int follow(struct many *m, const struct nl_selected *agents, bool alone) {
+static int run_copy_tasks(struct many *m, const struct nl_selected *agents, bool alone) {
     char place[NL_TREE_PLACE_TEXT_MAX];
     const struct nl_run_worker worker = {
         .start = start_job, .stop = stop_job, .user = m, .without_run = alone};
@@ -423,14 +428,14 @@ static int follow(struct many *m, const struct nl_selected *agents, bool alone) 
                                .no_wait = m->copy->options->wait_for_agent_ms == 0,
                                .parallel_given = true,
                                .worker = &worker,
-                               .report = collect,
-                               .progress = add_progress};
+                               .report = collect_results,
+                               .progress = format_total_progress};
     struct nl_copy_task task;
     int rc = NL_EXIT_FAILED;
     int rv = nl_copy_task_init(&task, m->copy);
     char **argv = rv == NL_OK ? calloc(task.spec.n_argv + OWN_FLAGS_MAX, sizeof *argv) : NULL;
     if (argv != NULL) {
-        size_t n = put_own_flags(m, argv, place);
+        size_t n = add_internal_flags(m, argv, place);
         memcpy(argv + n, task.argv, task.spec.n_argv * sizeof *argv);
         plan.spec = task.spec;
         plan.spec.argv = argv;
@@ -443,9 +448,9 @@ static int follow(struct many *m, const struct nl_selected *agents, bool alone) 
     return rc;
 }
 
-// All tasks of a run have the same arguments, but an interrupted copy must tell its agent where to
-// resume. So those copies are completed first, each with its own task, and the run does the rest.
-// Returns NL_EXIT_OK unless the pass could not start.
+// Runs one of two passes. The first (`alone`) completes interrupted copies, each with its own task,
+// because each must tell its agent where to resume. The second uses a run, whose tasks all have the
+// same arguments. Returns NL_EXIT_OK unless the pass could not start.
 static int run_pass(struct many *m, bool alone) {
     struct nl_selected agents = {.ids = calloc(m->n + 1, sizeof(char *))};
     if (agents.ids == NULL) {
@@ -458,7 +463,7 @@ static int run_pass(struct many *m, bool alone) {
         }
     }
     m->reported = false;
-    int rc = agents.n > 0 ? follow(m, &agents, alone) : NL_EXIT_OK;
+    int rc = agents.n > 0 ? run_copy_tasks(m, &agents, alone) : NL_EXIT_OK;
     free(agents.ids);
     return m->reported ? NL_EXIT_OK : rc;
 }

@@ -9,19 +9,20 @@
 
 enum { NL_COPY_MESSAGE_MAX = 8192 };  // a longer line is split
 
-// The standard error of the agent's task. Zero-initialize it and set `agent`.
+// Buffers the standard error of the agent's task. Zero-initialize it and set `agent`.
 struct nl_copy_messages {
     const char *agent;
-    bool will_retry;  // that refusal is not printed
+    bool will_retry;  // do not print the error if the agent rejects a flag
     bool too_old;     // the agent refused a flag, and copied nothing
     char line[NL_COPY_MESSAGE_MAX + 1];
     size_t len;
 };
 
-// `agent` is NULL for a message about this machine. Control characters are escaped.
+// Prints a message with its control characters escaped. `agent` is NULL for a message about this
+// machine.
 void nl_copy_print_message(const char *agent, const char *text);
 
-// Prints each line when it is complete.
+// Buffers the data and prints each complete line.
 void nl_copy_messages_add(struct nl_copy_messages *m, const uint8_t *data, size_t len);
 // Prints an incomplete last line.
 void nl_copy_messages_flush(struct nl_copy_messages *m);

@@ -1,6 +1,6 @@
-// A copy to or from one agent: a task that reads or writes a stream of files. The receiving side
-// reports what it has, from an interrupted copy or as identical files, and the sender leaves that
-// out.
+// Copies files to one agent (a put) or from one agent (a get), with a task that reads or writes a
+// stream of files. The receiver reports the data that it already has, from an interrupted copy or
+// in identical files, and the sender skips that data.
 #include <inttypes.h>
 #include <signal.h>
 #include <stdatomic.h>
@@ -30,11 +30,12 @@
 #include "tools/terminal/console.h"
 
 enum {
-    LOST_MS = 60 * 1000,    // extra time before a fetch without a client ends
+    LOST_MS = 60 * 1000,    // extra time for which a get's task waits for a lost client
     COUNT_MS = 300,         // time limit for calculating the total size
-    ASKED_MIN = 256 << 10,  // for less, resending is faster than asking the agent
+    // below this size, resending is faster than asking the agent what it has
+    ASKED_MIN = 256 << 10,
     SAID_MAX = 2 * NL_TREE_ANSWER_MAX,
-    CHANGES_BYTES_MAX = 32 * 1024,  // of the paths that a dry run lists
+    CHANGES_BYTES_MAX = 32 * 1024,  // limit on the paths that a dry run lists
     OWN_MAX = 5,
     SUMS_MAX = 100,  // files whose digests are listed
     EXIT_STALE = 3,  // the agent's exit code if the data of an interrupted copy has changed
@@ -42,11 +43,11 @@ enum {
 
 // Shared between the loop and the thread that produces the task's standard input.
 struct reader {
-    uv_mutex_t mutex;  // of `messages` and `over`
+    uv_mutex_t mutex;  // protects `messages` and `over`
     uv_cond_t changed;
-    struct nl_buf messages;  // lines for the thread, which empties it
+    struct nl_buf messages;  // lines queued for the reader thread
     bool over;               // the copy has ended
-    struct nl_buf taken;     // used only by the thread, as is `begun`
+    struct nl_buf taken;     // only the reader thread uses `taken` and `begun`
     bool begun;
     atomic_uint_fast64_t bytes, sent;
     atomic_bool hashing, comparing, ended;
@@ -56,10 +57,10 @@ struct transfer {
     struct nl_cli *cli;
     const struct nl_copy *copy;
     const char *agent;
-    const char *task_id;            // of a fetch that a run has started; else NULL
-    struct nl_tree_source *source;  // of a put
-    struct nl_tree_sink *sink;      // of a get
-    struct nl_outfile stream;       // of a get whose target is a device or FIFO; else fd is -1
+    const char *task_id;            // for a get: the task that a run started, or NULL
+    struct nl_tree_source *source;  // for a put: reads the local files
+    struct nl_tree_sink *sink;      // for a get: writes the local files
+    struct nl_outfile stream;       // for a get into a device or FIFO; otherwise fd is -1
     struct nl_copy_messages messages;
     struct nl_run_transfer run;
     struct reader reader;
@@ -67,26 +68,27 @@ struct transfer {
     char title[160];
     char key[NL_TREE_KEY_LEN + 1];  // "": an earlier copy cannot be resumed
     int hold;                       // lock on the key, or -1
-    json_t *sums;                   // of a get: digests of the first files
-    json_t *changes;                // of a dry run: the first paths that would change; else NULL
+    json_t *sums;                   // for a get: digests of the first files
+    // for a dry run: the first paths that would change; otherwise NULL
+    json_t *changes;
     size_t changes_bytes;
-    bool has_request;    // of a get: the agent is asked to compare, or to send only digests
-    struct nl_buf said;  // of a put: the incomplete line of the agent's program
+    bool has_request;    // for a get: the agent is asked to compare files or send only digests
+    struct nl_buf said;  // for a put: the incomplete last line of the task's output
     bool greeted;
     json_t *result;
-    uint64_t size;      // of a put, if it is known
-    uint64_t received;  // of a get, including metadata
+    uint64_t size;      // for a put: the total size, if known
+    uint64_t received;  // for a get: bytes received, including metadata
     bool hashing;       // the sink is hashing existing files
     bool broken;        // the sink has failed, and that was reported
 };
 
-static bool is_dash(const char *path) {
+static bool is_stdio_path(const char *path) {
     return strcmp(path, "-") == 0;
 }
 
-static bool has_dash(const struct nl_copy *copy) {
+static bool has_stdio_source(const struct nl_copy *copy) {
     for (size_t i = 0; i < copy->n_paths; i++) {
-        if (is_dash(copy->paths[i])) {
+        if (is_stdio_path(copy->paths[i])) {
             return true;
         }
     }
@@ -95,8 +97,9 @@ static bool has_dash(const struct nl_copy *copy) {
 
 // ---- messages for the thread that reads ------------------------------------
 
-// A message that does not fit ends the input, so the copy fails instead of waiting.
-static void post(struct transfer *t, const char *text, const char *end) {
+// Queues a message for the reader thread. If `text` is NULL or does not fit, the task's input ends,
+// so that the copy fails instead of hanging.
+static void post_to_reader(struct transfer *t, const char *text, const char *end) {
     struct reader *r = &t->reader;
     uv_mutex_lock(&r->mutex);
     r->over = r->over || text == NULL || nl_buf_printf(&r->messages, "%s%s", text, end) != NL_OK;
@@ -104,7 +107,7 @@ static void post(struct transfer *t, const char *text, const char *end) {
     uv_mutex_unlock(&r->mutex);
 }
 
-// Moves the posted messages to `taken`. false: the copy has ended.
+// Waits for queued messages and moves them to `taken`. Returns false if the copy has ended.
 static bool wait_for_messages(struct reader *r) {
     uv_mutex_lock(&r->mutex);
     while (r->messages.len == 0 && !r->over) {
@@ -119,7 +122,8 @@ static bool wait_for_messages(struct reader *r) {
 
 // ---- a put: the source -----------------------------------------------------
 
-// Returns the agent's next line, which is valid until the next call. NULL: the copy has ended.
+// Waits for the agent's next line, which is valid until the next call. Returns NULL if the copy has
+// ended.
 static const char *await_line(void *user) {
     struct reader *r = &((struct transfer *)user)->reader;
     if (!wait_for_messages(r)) {
@@ -129,8 +133,9 @@ static const char *await_line(void *user) {
     return (const char *)r->taken.data;
 }
 
-// With a key, the agent first reports what it has. An older agent does not offer to compare.
-static bool take_greeting(struct transfer *t) {
+// Reads the agent's first line in a resumable copy. It tells where to resume and whether the agent
+// can compare files, which older agents cannot.
+static bool read_agent_greeting(struct transfer *t) {
     struct nl_tree_place place;
     const char *line = await_line(t);
     json_t *greeting = line != NULL ? json_loads(line, 0, NULL) : NULL;
@@ -144,11 +149,11 @@ static bool take_greeting(struct transfer *t) {
     return line != NULL;
 }
 
-// Runs on the reader thread.
+// Produces the task's standard input from the local files. Runs on the reader thread.
 static size_t read_source(void *user, uint8_t *data, size_t size) {
     struct transfer *t = user;
     struct nl_tree_progress at;
-    if (!t->reader.begun && t->key[0] != '\0' && !take_greeting(t)) {
+    if (!t->reader.begun && t->key[0] != '\0' && !read_agent_greeting(t)) {
         return 0;
     }
     t->reader.begun = true;
@@ -162,14 +167,14 @@ static size_t read_source(void *user, uint8_t *data, size_t size) {
     return len;
 }
 
-static void take_line(struct transfer *t, const char *line) {
+static void handle_agent_line(struct transfer *t, const char *line) {
     json_t *object = json_loads(line, 0, NULL);
     const char *answer = json_string_value(json_object_get(object, "same"));
     if (t->key[0] != '\0' && !t->greeted) {
         t->greeted = true;
-        post(t, line, "\n");
+        post_to_reader(t, line, "\n");
     } else if (answer != NULL) {
-        post(t, answer, "\n");
+        post_to_reader(t, answer, "\n");
     } else {
         json_decref(t->result);
         t->result = json_incref(object);
@@ -177,14 +182,15 @@ static void take_line(struct transfer *t, const char *line) {
     json_decref(object);
 }
 
-// The standard output of the agent's program: lines of JSON, of which the last is the result.
-static int take_said(void *user, const uint8_t *data, size_t len) {
+// Handles the standard output of the agent's task. It consists of JSON lines, and the last one is
+// the result.
+static int handle_agent_stdout(void *user, const uint8_t *data, size_t len) {
     struct transfer *t = user;
     int rv = nl_buf_append(&t->said, data, len);
     for (uint8_t *end;
          t->said.len > 0 && (end = memchr(t->said.data, '\n', t->said.len)) != NULL;) {
         *end = '\0';
-        take_line(t, (const char *)t->said.data);
+        handle_agent_line(t, (const char *)t->said.data);
         nl_buf_consume(&t->said, (size_t)(end - t->said.data) + 1);
     }
     return rv;
@@ -192,7 +198,8 @@ static int take_said(void *user, const uint8_t *data, size_t len) {
 
 // ---- a get: the sink -------------------------------------------------------
 
-// Runs on the reader thread. Supplies the request and the answers for the agent's program.
+// Produces the task's standard input for a get: the request and the comparison answers. Runs on the
+// reader thread.
 static size_t read_requests(void *user, uint8_t *data, size_t size) {
     struct transfer *t = user;
     struct nl_buf *taken = &t->reader.taken;
@@ -206,7 +213,7 @@ static size_t read_requests(void *user, uint8_t *data, size_t size) {
 }
 
 static void on_answer(void *user, const char *answer) {
-    post(user, answer, "\n");
+    post_to_reader(user, answer, "\n");
 }
 
 static void on_change(void *user, const char *path) {
@@ -217,12 +224,12 @@ static void on_change(void *user, const char *path) {
     }
 }
 
-static void on_sender_note(void *user, const char *text) {
+static void on_sender_warning(void *user, const char *text) {
     const struct transfer *t = user;
     nl_copy_print_message(t->agent, text);
 }
 
-static void on_note(void *user, const char *text) {
+static void on_local_warning(void *user, const char *text) {
     (void)user;
     nl_copy_print_message(NULL, text);
 }
@@ -235,7 +242,7 @@ static int write_sink(void *user, const uint8_t *data, size_t len) {
     if (rv != NL_OK && !t->broken) {
         t->broken = true;
         if (nl_interrupt_count() == 0) {
-            on_note(NULL, nl_tree_sink_error(t->sink));
+            on_local_warning(NULL, nl_tree_sink_error(t->sink));
         }
     }
     return rv;
@@ -251,8 +258,9 @@ static void on_file(void *user, const char *name, const uint8_t sha256[NL_SHA256
     }
 }
 
-// The event loop is blocked while the sink hashes.
-static bool on_busy(void *user) {
+// Redraws the progress line and checks for Ctrl-C while the sink hashes files, because hashing
+// blocks the event loop.
+static bool on_sink_hashing(void *user) {
     struct transfer *t = user;
     t->hashing = true;
     nl_copy_progress_draw(&t->progress);
@@ -261,7 +269,7 @@ static bool on_busy(void *user) {
 
 // ---- progress --------------------------------------------------------------
 
-static void look(void *user, struct nl_copy_state *ret) {
+static void get_progress_state(void *user, struct nl_copy_state *ret) {
     static const char WAITING[] = "waiting for node or agent";
     struct transfer *t = user;
     if (t->sink != NULL) {
@@ -273,7 +281,7 @@ static void look(void *user, struct nl_copy_state *ret) {
         ret->phase = t->hashing ? "hashing local files" : t->received == 0 ? WAITING : "";
         return;
     }
-    // Bytes read but not yet delivered, including metadata.
+    // Do not count the bytes, including metadata, that were read but not yet delivered.
     uint64_t under_way = nl_console_under_way(t->run.console);
     uint64_t sent = atomic_load(&t->reader.sent);
     under_way = under_way < sent ? under_way : sent;
@@ -287,10 +295,10 @@ static void look(void *user, struct nl_copy_state *ret) {
                                                                        : "";
 }
 
-static void on_begin(void *user, uv_loop_t *loop) {
+static void on_transfer_start(void *user, uv_loop_t *loop) {
     struct transfer *t = user;
-    // Do not draw over a terminal that shows the file or that the user types into.
-    bool typed = t->copy->put && has_dash(t->copy) && isatty(STDIN_FILENO) == 1;
+    // Do not draw the progress line on a terminal that shows the file or that the user types into.
+    bool typed = t->copy->put && has_stdio_source(t->copy) && isatty(STDIN_FILENO) == 1;
     bool shown = t->stream.fd >= 0 && isatty(t->stream.fd) == 1;
     t->progress.tell = !nl_output_is_text(t->cli) && getenv(NL_COPY_TELL) != NULL;
     if (t->progress.tell || (nl_output_is_text(t->cli) && !typed && !shown)) {
@@ -308,20 +316,20 @@ static void write_stderr(void *user, const uint8_t *data, size_t len) {
     nl_copy_messages_add(&t->messages, data, len);
 }
 
-static void on_end(void *user) {
+static void on_transfer_end(void *user) {
     struct transfer *t = user;
     nl_copy_progress_close(&t->progress);
     nl_copy_messages_flush(&t->messages);
-    post(t, NULL, NULL);
+    post_to_reader(t, NULL, NULL);
 }
 
 // ---- the two sides ---------------------------------------------------------
 
-// Decides whether the copy can resume. It cannot for a pipe, which cannot be reread, or while an
-// identical copy is running.
-static void choose_key(struct transfer *t) {
+// Sets the key that makes the copy resumable. There is no key for a pipe, which cannot be reread,
+// or while an identical copy is running.
+static void set_resume_key(struct transfer *t) {
     const struct nl_copy *copy = t->copy;
-    if (has_dash(copy)) {
+    if (has_stdio_source(copy)) {
         return;
     }
     const char *const *paths = (const char *const *)copy->paths;
@@ -342,22 +350,24 @@ static int open_source(struct transfer *t) {
     if (nl_copy_check(t->cli, copy) != NL_EXIT_OK) {
         return NL_EXIT_FAILED;
     }
-    t->run.write = take_said;
-    choose_key(t);
+    t->run.write = handle_agent_stdout;
+    set_resume_key(t);
     int rv = nl_tree_source_new((const char *const *)copy->paths, copy->n_paths, &t->source);
     return rv == NL_OK ? NL_EXIT_OK : NL_EXIT_FAILED;
 }
 
-// A device, a FIFO or /dev/stdout receives the file's bytes, as standard output does for "-".
+// Opens the target as a stream if it is "-", /dev/stdout, a device or a FIFO. Such a target
+// receives the file's bytes directly.
 static int open_stream(struct transfer *t) {
     const char *target = t->copy->target;
     struct stat st;
-    bool is_stream = is_dash(target) || (t->copy->options->dry_run && stat(target, &st) == 0 &&
+    bool is_stream = is_stdio_path(target) || (t->copy->options->dry_run && stat(target, &st) == 0 &&
                                          !S_ISREG(st.st_mode) && !S_ISDIR(st.st_mode));
     if (t->copy->options->dry_run && !is_stream) {
         return NL_EXIT_OK;
     }
-    // A dry run opens no device or FIFO, and it writes nothing to the stream that it gets instead.
+    // A dry run must not open a device or FIFO. It opens standard output instead, and writes
+    // nothing to it.
     int rv =
         is_stream ? nl_outfile_open_stdout(&t->stream) : nl_outfile_open_stream(&t->stream, target);
     if (rv != NL_OK && rv != NL_ENOTFOUND) {
@@ -384,12 +394,12 @@ static int open_sink(struct transfer *t) {
         .out_fd = t->stream.fd,
         .dry_run = copy->options->dry_run,
         .key = t->key,
-        .on_sender_note = on_sender_note,
+        .on_sender_note = on_sender_warning,
         .on_change = copy->options->dry_run ? on_change : NULL,
         .on_answer = on_answer,
-        .on_note = on_note,
+        .on_note = on_local_warning,
         .on_file = on_file,
-        .on_busy = on_busy,
+        .on_busy = on_sink_hashing,
         .user = t,
     };
     nl_copy_key(copy, t->agent, t->key);
@@ -403,19 +413,19 @@ static int open_sink(struct transfer *t) {
     }
     t->has_request = options.dry_run || nl_tree_sink_has_files(t->sink);
     if (t->has_request) {
-        post(t, options.dry_run ? NL_TREE_REQUEST_DIGESTS : NL_TREE_REQUEST_COMPARE, "\n");
+        post_to_reader(t, options.dry_run ? NL_TREE_REQUEST_DIGESTS : NL_TREE_REQUEST_COMPARE, "\n");
     }
     return NL_EXIT_OK;
 }
 
-static int open_side(struct transfer *t) {
+static int open_source_or_sink(struct transfer *t) {
     snprintf(t->title, sizeof t->title, "%s %s", t->copy->put ? "to" : "from", t->agent);
     t->progress.title = t->title;
-    t->progress.look = look;
+    t->progress.look = get_progress_state;
     t->progress.user = t->run.user = t;
-    t->run.on_begin = on_begin;
+    t->run.on_begin = on_transfer_start;
     t->run.on_message = on_message;
-    t->run.on_end = on_end;
+    t->run.on_end = on_transfer_end;
     t->run.write_stderr = write_stderr;
     t->messages.agent = t->agent;
     if (t->copy->put) {
@@ -428,7 +438,7 @@ static int open_side(struct transfer *t) {
 
 // Adds at most OWN_MAX internal flags, which task lists do not show. `place` must live as long as
 // argv.
-static size_t own_flags(const struct transfer *t, char **argv, char place[NL_TREE_PLACE_TEXT_MAX]) {
+static size_t add_internal_flags(const struct transfer *t, char **argv, char place[NL_TREE_PLACE_TEXT_MAX]) {
     const struct nl_tree_place *there = t->sink != NULL ? nl_tree_sink_place(t->sink) : NULL;
     size_t n = 0;
     if (t->sink != NULL) {
@@ -441,7 +451,8 @@ static size_t own_flags(const struct transfer *t, char **argv, char place[NL_TRE
         argv[n++] = (char *)(uintptr_t) "--key";
         argv[n++] = (char *)(uintptr_t)t->key;
     }
-    // An empty place makes the agent read the request. An older agent accepts it and sends all.
+    // --from with an empty position makes the agent read the request. An older agent accepts the
+    // flag and sends everything.
     if (there != NULL || t->has_request) {
         nl_tree_place_print(there != NULL ? there : &(struct nl_tree_place){0}, place);
         argv[n++] = (char *)(uintptr_t) "--from";
@@ -450,7 +461,7 @@ static size_t own_flags(const struct transfer *t, char **argv, char place[NL_TRE
     return n;
 }
 
-// Exit code of the task.
+// Submits and follows the copy task. Returns its exit code.
 static int run_task(struct transfer *t) {
     char place[NL_TREE_PLACE_TEXT_MAX];
     const struct nl_copy *copy = t->copy;
@@ -467,13 +478,13 @@ static int run_task(struct transfer *t) {
     int rv = nl_copy_task_init(&task, copy);
     char **argv = rv == NL_OK ? calloc(task.spec.n_argv + OWN_MAX, sizeof *argv) : NULL;
     if (argv != NULL) {
-        size_t n = own_flags(t, argv, place);
+        size_t n = add_internal_flags(t, argv, place);
         memcpy(argv + n, task.argv, task.spec.n_argv * sizeof *argv);
         plan.spec = task.spec;
         plan.spec.argv = argv;
         plan.spec.n_argv += n;
-        // A put's task stays so that the same command can resume it. A get's progress is stored
-        // here, so its task can end sooner.
+        // The task of a put keeps waiting, so that the same command can resume it. A get stores its
+        // progress locally, so its task can end sooner.
         if (!copy->put) {
             plan.spec.unattended_ms = options.patience_ms + LOST_MS;
         }
@@ -488,24 +499,25 @@ static int run_task(struct transfer *t) {
 
 // ---- the result ------------------------------------------------------------
 
-// A closed terminal or unreachable nodes do not mean that the user wants the partial copy removed.
-static bool was_lost(int rc) {
+// Returns true if the copy ended because the terminal closed or the nodes were unreachable. The
+// user did not cancel, so the partial copy is kept.
+static bool was_disconnected(int rc) {
     bool left = nl_interrupt_count() > 0 && nl_interrupt_exit(NL_EXIT_OK) != 128 + SIGHUP;
     return rc == NL_EXIT_UNKNOWN && !left;
 }
 
-static json_t *result_of(struct transfer *t, int *rc) {
+static json_t *finish_and_get_result(struct transfer *t, int *rc) {
     struct nl_tree_totals totals;
     if (t->sink == NULL) {
         nl_copy_complete_counts(t->result);
         return json_incref(t->result);
     }
-    if (was_lost(*rc)) {
+    if (was_disconnected(*rc)) {
         nl_tree_sink_leave(t->sink);
     }
     if (nl_tree_sink_end(t->sink, &totals) != NL_OK && *rc == NL_EXIT_OK) {
-        if (!t->broken) {  // else write_sink has reported it
-            on_note(NULL, nl_tree_sink_error(t->sink));
+        if (!t->broken) {  // otherwise write_sink has already reported the error
+            on_local_warning(NULL, nl_tree_sink_error(t->sink));
         }
         *rc = NL_EXIT_FAILED;
     }
@@ -524,7 +536,7 @@ static json_t *result_of(struct transfer *t, int *rc) {
                      (json_int_t)totals.changed_folders, "sums", sums, "changes", t->changes);
 }
 
-static void print_line(const struct transfer *t, json_t *result, uint64_t ms) {
+static void print_summary_line(const struct transfer *t, json_t *result, uint64_t ms) {
     char size[32], took[32];
     json_int_t files = json_integer_value(json_object_get(result, "files"));
     json_int_t bytes = json_integer_value(json_object_get(result, "bytes"));
@@ -553,7 +565,7 @@ static void print_result(const struct transfer *t, json_t *result, int rc, uint6
         return;
     }
     if (json_is_object(result) && isatty(STDERR_FILENO) == 1) {
-        print_line(t, result, ms);
+        print_summary_line(t, result, ms);
     }
     json_decref(result);
 }
@@ -576,7 +588,7 @@ static void close_transfer(struct transfer *t) {
     free(t);
 }
 
-// NULL: no memory.
+// Returns NULL if out of memory.
 static struct transfer *new_transfer(struct nl_cli *cli, const struct nl_copy *copy,
                                      const char *agent) {
     struct transfer *t = calloc(1, sizeof *t);
@@ -595,8 +607,9 @@ static struct transfer *new_transfer(struct nl_cli *cli, const struct nl_copy *c
     return t;
 }
 
-// A released agent knows no patterns, but it can still send a file whose name looks like one.
-static bool can_be_literal(const struct nl_copy *copy) {
+// Returns true if a get can be retried with its patterns taken literally. An older agent does not
+// support patterns, but it can send a file whose name looks like one.
+static bool can_retry_as_literal(const struct nl_copy *copy) {
     bool has_pattern = false;
     for (size_t i = 0; !copy->put && i < copy->n_paths; i++) {
         if (nl_tree_path_needs_expansion(copy->paths[i])) {
@@ -616,14 +629,14 @@ static int copy_once(struct nl_cli *cli, struct nl_copy *copy, const char *agent
         return NL_EXIT_FAILED;
     }
     t->task_id = !copy->put && ret_again != NULL ? getenv(NL_COPY_TASK) : NULL;
-    int rc = open_side(t);
-    t->messages.will_retry = ret_again != NULL && t->task_id == NULL && can_be_literal(copy);
+    int rc = open_source_or_sink(t);
+    t->messages.will_retry = ret_again != NULL && t->task_id == NULL && can_retry_as_literal(copy);
     if (rc == NL_EXIT_OK) {
         rc = run_task(t);
         copy->literal = copy->literal || (t->messages.will_retry && t->messages.too_old);
         bool stale = t->sink != NULL ? nl_tree_sink_is_stale(t->sink)
                                      : t->key[0] != '\0' && rc == EXIT_STALE;
-        json_t *result = result_of(t, &rc);
+        json_t *result = finish_and_get_result(t, &rc);
         if ((stale || copy->literal) && ret_again != NULL && nl_interrupt_count() == 0) {
             *ret_again = true;
             json_decref(result);
@@ -649,10 +662,10 @@ int nl_copy_one(struct nl_cli *cli, const struct nl_copy *copy, const char *agen
 int nl_copy_check_from_one(struct nl_cli *cli, const struct nl_copy *copy, const char *agent,
                            json_t *list) {
     struct transfer *t = new_transfer(cli, copy, agent);
-    int rc = t != NULL ? open_side(t) : NL_EXIT_FAILED;
+    int rc = t != NULL ? open_source_or_sink(t) : NL_EXIT_FAILED;
     if (rc == NL_EXIT_OK) {
         rc = run_task(t);
-        json_t *result = result_of(t, &rc);
+        json_t *result = finish_and_get_result(t, &rc);
         bool asked = t->broken || rc == NL_EXIT_OK || rc == NL_EXIT_FAILED;
         json_array_append_new(list,
                               nl_copy_dry_run_check(agent, result, rc == NL_EXIT_OK,

@@ -23,7 +23,8 @@ enum {
     ONE_BY_ONE_MAX = 8,
 };
 
-// One agent's task: submitted, followed, and cancelled if the probe stops first.
+// The state of one agent's task. The task is submitted and followed, and it is cancelled if the
+// probe stops first.
 struct slot {
     struct session *session;
     bool busy;
@@ -49,7 +50,7 @@ struct session {
     int rv;
 };
 
-static void stop(struct session *s, int rv) {
+static void stop_probe(struct session *s, int rv) {
     if (s->stopped) {
         return;
     }
@@ -62,14 +63,14 @@ static void stop(struct session *s, int rv) {
     }
 }
 
-static void release(struct slot *slot) {
+static void release_slot(struct slot *slot) {
     nl_buf_close(&slot->output[NL_STDOUT]);
     nl_buf_close(&slot->output[NL_STDERR]);
     slot->busy = false;
     slot->session->n_busy--;
 }
 
-static void deliver(struct slot *slot, const char *reason, bool succeeded) {
+static void deliver_result(struct slot *slot, const char *reason, bool succeeded) {
     struct session *s = slot->session;
     struct nl_buf *out = &slot->output[NL_STDOUT], *err = &slot->output[NL_STDERR];
     uint64_t now = nl_clock_mono_ms();
@@ -87,22 +88,22 @@ static void deliver(struct slot *slot, const char *reason, bool succeeded) {
     s->slowest_ms = now - slot->started_ms > s->slowest_ms ? now - slot->started_ms : s->slowest_ms;
     s->deadline_ms = now + STRAGGLER_MS + STRAGGLER_FACTOR * s->slowest_ms;
     if (!s->stopped && !s->probe->on_result(s->probe->user, &result)) {
-        stop(s, NL_OK);
+        stop_probe(s, NL_OK);
     }
     json_decref(result.output);
     free(errors);
-    release(slot);
+    release_slot(slot);
 }
 
 // ---- one task --------------------------------------------------------------
 
 static void on_cancelled(void *user, const struct nl_client_error *error, ProtobufCMessage *reply) {
-    (void)error;  // the task changes nothing, and it ends by itself
+    (void)error;  // a failed cancel is harmless: the task writes nothing and ends by itself
     nl_rpc_message_free(reply);
-    release(user);
+    release_slot(user);
 }
 
-static void cancel(struct slot *slot) {
+static void cancel_task(struct slot *slot) {
     nodelink__v1__cancel_task_request__init(&slot->cancel);
     slot->cancel.task_id = slot->task_id;
     slot->cancel.reason = (char *)"its result is no longer needed";
@@ -111,7 +112,7 @@ static void cancel(struct slot *slot) {
                                   .repeat = NL_CLIENT_IDEMPOTENT,
                                   .timeout_ms = CANCEL_MS};
     if (nl_client_start(slot->session->client, &call, on_cancelled, slot) != NL_OK) {
-        release(slot);
+        release_slot(slot);
     }
 }
 
@@ -125,7 +126,7 @@ static void on_output(void *user, enum nl_stream stream, const uint8_t *data, si
     nl_buf_append(to, data, len < OUTPUT_MAX - to->len ? len : OUTPUT_MAX - to->len);
 }
 
-// Without a part of its output, an answer is not valid JSON.
+// Replaces missing output with a line break, so that the incomplete answer does not parse as JSON.
 static void on_gap(void *user, enum nl_stream stream, uint64_t from, uint64_t to,
                    const char *reason) {
     (void)from;
@@ -139,19 +140,19 @@ static void on_end(void *user, const struct nl_client_error *error,
     struct slot *slot = user;
     slot->follow = NULL;
     if (error != NULL && slot->session->stopped) {
-        cancel(slot);
+        cancel_task(slot);
     } else if (error != NULL || task == NULL) {
-        deliver(slot, error != NULL ? error->text : "the task was not found", false);
+        deliver_result(slot, error != NULL ? error->text : "the task was not found", false);
     } else {
         bool exited = task->has_result && task->result != NULL &&
                       task->result->kind == NODELINK__V1__TASK_RESULT__KIND__EXITED;
         const char *reason = task->reason[0] != '\0' ? task->reason : "the task did not finish";
-        deliver(slot, exited ? NULL : reason,
+        deliver_result(slot, exited ? NULL : reason,
                 task->state == NODELINK__V1__TASK_STATE__TASK_COMPLETED);
     }
 }
 
-static void follow(void *user, const struct nl_client_error *error) {
+static void follow_task(void *user, const struct nl_client_error *error) {
     static const struct nl_follow_events events = {
         .on_task = on_task, .on_output = on_output, .on_gap = on_gap, .on_end = on_end};
     struct slot *slot = user;
@@ -162,11 +163,11 @@ static void follow(void *user, const struct nl_client_error *error) {
                                               .attempt = 1,
                                               .patience_ms = s->probe->copy->options->patience_ms};
     if (error != NULL) {
-        deliver(slot, error->text, false);
+        deliver_result(slot, error->text, false);
     } else if (s->stopped) {
-        cancel(slot);
+        cancel_task(slot);
     } else if (nl_follow_start(s->client, &options, &events, slot, &slot->follow) != NL_OK) {
-        deliver(slot, "out of memory", false);
+        deliver_result(slot, "out of memory", false);
     }
 }
 
@@ -183,12 +184,12 @@ static void on_submitted(void *user, const struct nl_client_error *error,
                                                .user = slot};
         nl_run_take_back(slot->session->client, &slot->back);
     } else {
-        follow(slot, error);
+        follow_task(slot, error);
     }
     nl_rpc_message_free(message);
 }
 
-static void start(struct session *s, struct slot *slot) {
+static void submit_next_task(struct session *s, struct slot *slot) {
     *slot = (struct slot){.session = s,
                           .busy = true,
                           .index = s->next++,
@@ -202,13 +203,13 @@ static void start(struct session *s, struct slot *slot) {
     slot->submit.spec = &slot->spec;
     if (nl_run_submit(s->client, &slot->submit, NULL, s->probe->copy->options->patience_ms,
                       on_submitted, slot) != NL_OK) {
-        deliver(slot, "out of memory", false);
+        deliver_result(slot, "out of memory", false);
     }
 }
 
 // ---- all tasks -------------------------------------------------------------
 
-static bool has_more(const struct session *s) {
+static bool has_more_agents(const struct session *s) {
     return !s->stopped && s->next < s->probe->agents->n;
 }
 
@@ -216,28 +217,28 @@ static void on_tick(uv_timer_t *timer) {
     struct session *s = timer->data;
     s->width += s->width < s->n_slots && s->width < ONE_BY_ONE_MAX ? 1 : 0;
     if (s->probe->first_result_ms > 0 && nl_clock_mono_ms() > s->deadline_ms) {
-        stop(s, NL_ETIMEOUT);
+        stop_probe(s, NL_ETIMEOUT);
     }
 }
 
 static void on_interrupt(void *user, unsigned count) {
     struct session *s = user;
     (void)count;
-    stop(s, NL_ECANCELED);
+    stop_probe(s, NL_ECANCELED);
     s->rv = NL_ECANCELED;
 }
 
-static void run(struct session *s) {
+static void run_probe_loop(struct session *s) {
     uv_loop_t *loop = nl_client_loop(s->client);
     uv_timer_t timer = {0};
     bool watching = nl_interrupt_watch(loop, on_interrupt, s) == NL_OK;
     uv_timer_init(loop, &timer);
     timer.data = s;
     uv_timer_start(&timer, on_tick, TICK_MS, TICK_MS);
-    while (has_more(s) || s->n_busy > 0) {
-        for (size_t i = 0; i < s->width && has_more(s); i++) {
+    while (has_more_agents(s) || s->n_busy > 0) {
+        for (size_t i = 0; i < s->width && has_more_agents(s); i++) {
             if (!s->slots[i].busy) {
-                start(s, &s->slots[i]);
+                submit_next_task(s, &s->slots[i]);
             }
         }
         uv_run(loop, UV_RUN_ONCE);
@@ -270,7 +271,7 @@ int nl_copy_probe(struct nl_cli *cli, const struct nl_copy_probe *probe) {
         if (probe->first_result_ms > 0) {
             s.task.spec.wait_for_agent_ms = 0;
         }
-        run(&s);
+        run_probe_loop(&s);
         nl_client_free(s.client);
     }
     if (s.rv == NL_ECANCELED) {

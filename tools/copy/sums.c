@@ -1,4 +1,4 @@
-// The digests and counts in the result of a copy.
+// Handles the digests and file counts in the result of a copy.
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -12,7 +12,7 @@
 
 enum { ARGV_MAX = 12 };
 
-static bool any_source(const struct nl_copy *copy, bool (*test)(const char *path)) {
+static bool any_source_matches(const struct nl_copy *copy, bool (*test)(const char *path)) {
     for (size_t i = 0; i < copy->n_paths; i++) {
         if (test(copy->paths[i])) {
             return true;
@@ -21,7 +21,8 @@ static bool any_source(const struct nl_copy *copy, bool (*test)(const char *path
     return false;
 }
 
-// Whether a fetch can store several files. A target that ends with a slash is created.
+// Returns true if the local target is a directory, which can hold several files. A missing target
+// that ends with a slash counts, because it will be created.
 static bool is_directory(const char *target) {
     struct stat st;
     size_t len = strlen(target);
@@ -29,11 +30,11 @@ static bool is_directory(const char *target) {
            (strcmp(target, "-") != 0 && stat(target, &st) == 0 && S_ISDIR(st.st_mode));
 }
 
-static size_t put_argv(const struct nl_copy *copy, char **argv) {
+static size_t build_put_argv(const struct nl_copy *copy, char **argv) {
     const struct nl_copy_options *o = copy->options;
     size_t n = 0;
     bool expand =
-        nl_tree_path_home_len(copy->target) > 0 || any_source(copy, nl_tree_path_is_contents);
+        nl_tree_path_home_len(copy->target) > 0 || any_source_matches(copy, nl_tree_path_is_contents);
     const struct {
         bool wanted;
         const char *flag, *value;
@@ -55,10 +56,10 @@ static size_t put_argv(const struct nl_copy *copy, char **argv) {
     return n;
 }
 
-static size_t get_argv(const struct nl_copy *copy, char **argv) {
+static size_t build_get_argv(const struct nl_copy *copy, char **argv) {
     size_t n = 0;
-    bool glob = !copy->literal && any_source(copy, nl_tree_path_is_pattern);
-    if (any_source(copy, nl_tree_path_needs_expansion)) {
+    bool glob = !copy->literal && any_source_matches(copy, nl_tree_path_is_pattern);
+    if (any_source_matches(copy, nl_tree_path_needs_expansion)) {
         argv[n++] = (char *)(uintptr_t)NL_TREE_FLAG_EXPAND;
     }
     if (glob) {
@@ -78,7 +79,7 @@ int nl_copy_task_init(struct nl_copy_task *task, const struct nl_copy *copy) {
     if (task->argv == NULL) {
         return NL_ENOMEM;
     }
-    size_t n = copy->put ? put_argv(copy, task->argv) : get_argv(copy, task->argv);
+    size_t n = copy->put ? build_put_argv(copy, task->argv) : build_get_argv(copy, task->argv);
     char *words = nl_text_shell_join(task->argv, n);
     if (words == NULL ||
         asprintf(&task->cmd, "(%s) %s", copy->put ? "receive" : "send", words) < 0) {

@@ -13,7 +13,7 @@ struct nl_copy_task {
     char **argv, *cmd;            // owned
 };
 
-// NL_ENOMEM. To be closed in every case.
+// Can fail with NL_ENOMEM. Close the task even after an error.
 int nl_copy_task_init(struct nl_copy_task *task, const struct nl_copy *copy);
 void nl_copy_task_close(struct nl_copy_task *task);
 // Checks that the sources of a copy to agents exist. If not, prints an error and returns
