@@ -21,9 +21,10 @@ enum { DATA_BYTES_MAX = 256 * 1024, TEXT_MAX = 64, USER_SHOWN_MAX = 48, READ_MS 
 struct input {
     struct nl_inputs *owner;
     struct nl_rpc_call *call;             // a reference; NULL after the call has ended
-    Nodelink__V1__InputRequest *request;  // owned; the first message, later one that waits for room
-    struct nl_agent_input *here;          // to the agent's stream on this node, or NULL
-    struct nl_rpc_call *there;            // to the owner node: a reference, or NULL
+    // Owned. Holds the first message, and later a message that is waiting for buffer space.
+    Nodelink__V1__InputRequest *request;
+    struct nl_agent_input *here;          // input to an agent on this node, or NULL
+    struct nl_rpc_call *there;            // call to the agent's node: a reference, or NULL
     bool from_peer, opened, half_closed, finished;
     const char *verb;  // the required permission; NULL: not known yet
     char task_id[NL_STATE_ID_MAX + 1];
@@ -57,7 +58,7 @@ size_t nl_inputs_count(const struct nl_inputs *inputs) {
 
 // ---- end -------------------------------------------------------------------
 
-static void let_go(struct input *i) {
+static void close_upstream(struct input *i) {
     nl_window_close(&i->window);
     nl_agent_input_close(i->here);
     i->here = NULL;
@@ -79,10 +80,10 @@ static void free_if_idle(struct input *i) {
     }
 }
 
-static void finish(struct input *i, enum nl_rpc_code code, const char *text) {
+static void finish_input(struct input *i, enum nl_rpc_code code, const char *text) {
     if (!i->finished) {
         i->finished = true;
-        let_go(i);
+        close_upstream(i);
         if (code == NL_RPC_OK || code == NL_RPC_ABORTED) {
             nl_rpc_call_finish(i->call, code, text);  // not worth logging
         } else {
@@ -93,56 +94,59 @@ static void finish(struct input *i, enum nl_rpc_code code, const char *text) {
 
 // ---- progress --------------------------------------------------------------
 
-// Whether the task ended while its input was in transit. Its agent may have forgotten it since.
-static bool has_ended(const struct input *i) {
+// Returns whether the task has ended. If it ended while its input was in transit, the agent may no
+// longer know the task.
+static bool has_task_ended(const struct input *i) {
     const struct nl_cluster *cluster = i->owner->server->cluster;
     const struct nl_task *task =
         cluster != NULL ? nl_state_task(nl_cluster_state(cluster), i->task_id) : NULL;
     return task != NULL && nl_task_is_terminal(task->state);
 }
 
-// This node buffers what the client sends until the agent has it.
-static void restrict_limit(struct input *i, Nodelink__V1__InputTaken *taken) {
+// Limits how much the client may send, because this node buffers the data until the agent has
+// received it.
+static void limit_send_window(struct input *i, Nodelink__V1__InputTaken *taken) {
     if (taken->end == NODELINK__V1__INPUT_TAKEN__END__OPEN) {
         taken->limit = nl_window_restrict(&i->window, &i->owner->server->windows, taken->taken,
                                           taken->limit, nl_clock_mono_ms());
     }
 }
 
-static void on_taken(void *user, const Nodelink__V1__InputTaken *taken) {
+static void on_input_acknowledged(void *user, const Nodelink__V1__InputTaken *taken) {
     struct input *i = user;
     Nodelink__V1__InputTaken copy = *taken;
     copy.sub = 0;
-    restrict_limit(i, &copy);
-    if (taken->end == NODELINK__V1__INPUT_TAKEN__END__REFUSED && has_ended(i)) {
+    limit_send_window(i, &copy);
+    if (taken->end == NODELINK__V1__INPUT_TAKEN__END__REFUSED && has_task_ended(i)) {
         copy.end = NODELINK__V1__INPUT_TAKEN__END__CLOSED;
     }
     if (nl_rpc_call_send(i->call, &copy.base) != NL_OK) {
-        finish(i, NL_RPC_RESOURCE_EXHAUSTED,
+        finish_input(i, NL_RPC_RESOURCE_EXHAUSTED,
                "failed: the client is not reading the replies on its input stream");
         return;
     }
     switch (copy.end) {
         case NODELINK__V1__INPUT_TAKEN__END__CLOSED:
-            finish(i, NL_RPC_OK, "");
+            finish_input(i, NL_RPC_OK, "");
             return;
         case NODELINK__V1__INPUT_TAKEN__END__REFUSED:
-            finish(i, NL_RPC_FAILED_PRECONDITION, taken->message);
+            finish_input(i, NL_RPC_FAILED_PRECONDITION, taken->message);
             return;
         case NODELINK__V1__INPUT_TAKEN__END__AWAY:
-            finish(i, NL_RPC_ABORTED, taken->message);  // no fault of this node
+            // the agent disconnected; this node is not at fault
+            finish_input(i, NL_RPC_ABORTED, taken->message);
             return;
         default:
             break;
     }
     if (i->half_closed && taken->taken >= i->sent && i->request == NULL) {
-        finish(i, NL_RPC_OK, "");
+        finish_input(i, NL_RPC_OK, "");
     }
 }
 
 // ---- data from the client --------------------------------------------------
 
-static int pass_on(struct input *i, const Nodelink__V1__InputRequest *request) {
+static int forward_input(struct input *i, const Nodelink__V1__InputRequest *request) {
     const Nodelink__V1__InputData *data = request->data;
     int rv = i->here != NULL ? nl_agent_input_send(i->here, data)
                              : nl_rpc_call_send(i->there, &request->base);
@@ -153,13 +157,13 @@ static int pass_on(struct input *i, const Nodelink__V1__InputRequest *request) {
 }
 
 // Sends the waiting message, then resumes reading from the client.
-static void on_room(void *user) {
+static void on_upstream_writable(void *user) {
     struct input *i = user;
     if (i->finished || !i->opened) {
         return;
     }
     if (i->request != NULL) {
-        if (pass_on(i, i->request) == NL_EFULL) {
+        if (forward_input(i, i->request) == NL_EFULL) {
             return;
         }
         nl_rpc_message_free(&i->request->base);
@@ -168,13 +172,13 @@ static void on_room(void *user) {
     nl_rpc_call_resume(i->call);
 }
 
-static void take_data(struct input *i, Nodelink__V1__InputRequest *request) {
+static void handle_client_data(struct input *i, Nodelink__V1__InputRequest *request) {
     const Nodelink__V1__InputData *data = request->data;
     if (data == NULL || data->data.len > DATA_BYTES_MAX) {
-        finish(
+        finish_input(
             i, NL_RPC_INVALID_ARGUMENT,
             data == NULL ? "a request without data" : "data must be at most 256 KiB per request");
-    } else if (pass_on(i, request) == NL_EFULL) {
+    } else if (forward_input(i, request) == NL_EFULL) {
         i->request = request;
         nl_rpc_call_pause(i->call);
         return;
@@ -184,42 +188,43 @@ static void take_data(struct input *i, Nodelink__V1__InputRequest *request) {
 
 // ---- the other node --------------------------------------------------------
 
-static void there_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+static void on_peer_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
     (void)call;
     struct input *i = user;
     Nodelink__V1__InputTaken *taken = (void *)message;
-    restrict_limit(i, taken);
-    // The reason for an end follows in the call's status.
+    limit_send_window(i, taken);
+    // If the other node ends the input with an error, the reason arrives later in the call's
+    // status.
     if (nl_rpc_call_send(i->call, message) != NL_OK) {
-        finish(i, NL_RPC_RESOURCE_EXHAUSTED,
+        finish_input(i, NL_RPC_RESOURCE_EXHAUSTED,
                "failed: the client is not reading the replies on its input stream");
     } else if (taken->end == NODELINK__V1__INPUT_TAKEN__END__CLOSED) {
-        finish(i, NL_RPC_OK, "");
+        finish_input(i, NL_RPC_OK, "");
     }
     nl_rpc_message_free(message);
 }
 
-static void there_writable(struct nl_rpc_call *call, void *user) {
+static void on_peer_writable(struct nl_rpc_call *call, void *user) {
     (void)call;
-    on_room(user);
+    on_upstream_writable(user);
 }
 
-static void there_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_status *status) {
+static void on_peer_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_status *status) {
     struct input *i = user;
     i->there = NULL;
     if (status->code == NL_RPC_UNIMPLEMENTED) {
-        finish(i, NL_RPC_FAILED_PRECONDITION,
+        finish_input(i, NL_RPC_FAILED_PRECONDITION,
                "the agent's node does not support standard input: upgrade it");
     } else {
-        finish(i, status->code == NL_RPC_UNAVAILABLE ? NL_RPC_ABORTED : status->code,
+        finish_input(i, status->code == NL_RPC_UNAVAILABLE ? NL_RPC_ABORTED : status->code,
                status->message);
     }
     nl_rpc_call_unref(call);
 }
 
-static int open_there(struct input *i, uint64_t node) {
+static int open_peer_input(struct input *i, uint64_t node) {
     static const struct nl_rpc_handler handler = {
-        .on_message = there_message, .on_writable = there_writable, .on_closed = there_closed};
+        .on_message = on_peer_message, .on_writable = on_peer_writable, .on_closed = on_peer_closed};
     struct nl_cluster *cluster = i->owner->server->cluster;
     struct nl_rpc_channel *channel = nl_cluster_peer_channel(cluster, node);
     if (channel == NULL) {
@@ -239,8 +244,8 @@ static int open_there(struct input *i, uint64_t node) {
 
 // ---- opening ---------------------------------------------------------------
 
-static int open_here(struct input *i, const struct nl_agent *agent) {
-    static const struct nl_agent_input_events events = {.on_taken = on_taken, .on_room = on_room};
+static int open_local_input(struct input *i, const struct nl_agent *agent) {
+    static const struct nl_agent_input_events events = {.on_taken = on_input_acknowledged, .on_room = on_upstream_writable};
     struct nl_session *session =
         nl_sessions_find(i->owner->server->sessions, agent->id, agent->epoch);
     const Nodelink__V1__InputOpen *open = i->request->open;
@@ -248,8 +253,9 @@ static int open_here(struct input *i, const struct nl_agent *agent) {
                            : nl_agent_input_open(&session->inputs, open, &events, i, &i->here);
 }
 
-// The name that other clients see: the authenticated user, then what the client calls itself.
-static void name_caller(const struct input *i, const char *client, char out[TEXT_MAX + 1]) {
+// Builds the name that other clients see: the authenticated user, followed by the name that the
+// client supplied.
+static void format_caller_name(const struct input *i, const char *client, char out[TEXT_MAX + 1]) {
     struct nl_who who;
     nl_auth_caller(i->owner->server, i->call, &who);
     const char *user = who.user[0] != '\0' ? who.user : "administrator";
@@ -274,17 +280,17 @@ static void connect_to_task(struct input *i, const struct nl_task *task) {
     }
     char *client = i->request->open->who, caller[TEXT_MAX + 1];
     if (!i->from_peer) {
-        name_caller(i, client, caller);
+        format_caller_name(i, client, caller);
         i->request->open->who = caller;
     }
     if (connected && agent->owner == nl_cluster_id(server->cluster)) {
-        rv = open_here(i, agent);
+        rv = open_local_input(i, agent);
     } else if (connected && !i->from_peer) {
-        rv = open_there(i, agent->owner);
+        rv = open_peer_input(i, agent->owner);
     }
     i->request->open->who = client;
     if (rv != NL_OK) {
-        finish(i, NL_RPC_ABORTED, "failed: the task's agent is not connected now; try again");
+        finish_input(i, NL_RPC_ABORTED, "failed: the task's agent is not connected now; try again");
         return;
     }
     i->opened = true;
@@ -295,7 +301,7 @@ static void connect_to_task(struct input *i, const struct nl_task *task) {
 }
 
 // Writing needs the permission to run the task as its host user. Watching needs only `output`.
-static struct nl_wish wish_of(const char *verb, const struct nl_task *task) {
+static struct nl_wish make_access_request(const char *verb, const struct nl_task *task) {
     return (struct nl_wish){.verb = verb,
                             .agent = task->spec->agent_id,
                             .task = task,
@@ -303,13 +309,13 @@ static struct nl_wish wish_of(const char *verb, const struct nl_task *task) {
 }
 
 // Returns false after refusing the call.
-static bool is_allowed(struct input *i, const struct nl_task *task) {
+static bool authorize_input(struct input *i, const struct nl_task *task) {
     struct nl_server *server = i->owner->server;
     const Nodelink__V1__InputOpen *open = i->request->open;
     struct nl_who who;
     char why[NL_ACCESS_WHY];
     i->verb = open->watch || open->look_at != 0 ? "output" : nl_access_verb(task->spec);
-    const struct nl_wish wish = wish_of(i->verb, task);
+    const struct nl_wish wish = make_access_request(i->verb, task);
     nl_auth_caller(server, i->call, &who);
     const char *role;
     if (nl_access_allows(nl_cluster_state(server->cluster), &who, &wish, &role, why)) {
@@ -320,7 +326,7 @@ static bool is_allowed(struct input *i, const struct nl_task *task) {
     }
     nl_authorize_note(server, i->call, &who, &wish, NULL, why);
     nl_figures_reject(&server->figures, NL_REJECT_DENIED);
-    finish(i, NL_RPC_PERMISSION_DENIED, why);
+    finish_input(i, NL_RPC_PERMISSION_DENIED, why);
     return false;
 }
 
@@ -328,50 +334,50 @@ static bool takes_input(const struct nl_task *task) {
     return task->spec->input || task->spec->terminal != NULL;
 }
 
-// `sure`: this node has just caught up.
-static void look(struct input *i, bool sure);
+// `sure` means that this node has just caught up, so its state is current.
+static void look_up_task(struct input *i, bool sure);
 
-static void on_read(void *user, int result, uint64_t index, uint64_t term) {
+static void on_caught_up(void *user, int result, uint64_t index, uint64_t term) {
     (void)index;
     (void)term;
     struct input *i = user;
     i->looking--;
     if (i->call != NULL && !i->finished && i->owner->server->cluster != NULL) {
         if (result == NL_OK) {
-            look(i, true);
+            look_up_task(i, true);
         } else {
-            finish(i, NL_RPC_UNAVAILABLE, "failed: this node has no quorum; try another");
+            finish_input(i, NL_RPC_UNAVAILABLE, "failed: this node has no quorum; try another");
         }
     }
     free_if_idle(i);
 }
 
-static void look(struct input *i, bool sure) {
+static void look_up_task(struct input *i, bool sure) {
     struct nl_cluster *cluster = i->owner->server->cluster;
     const char *id = i->request->open->task_id;
     const struct nl_task *task = nl_state_task(nl_cluster_state(cluster), id);
-    if (task == NULL && !sure && nl_cluster_read(cluster, READ_MS, on_read, i) == NL_OK) {
+    if (task == NULL && !sure && nl_cluster_read(cluster, READ_MS, on_caught_up, i) == NL_OK) {
         i->looking++;
     } else if (task == NULL) {
-        finish(i, sure ? NL_RPC_NOT_FOUND : NL_RPC_UNAVAILABLE,
+        finish_input(i, sure ? NL_RPC_NOT_FOUND : NL_RPC_UNAVAILABLE,
                sure ? "no such task (never submitted, or pruned after its retention time)"
                     : "failed: this node is too busy; try another");
-    } else if (!is_allowed(i, task)) {
+    } else if (!authorize_input(i, task)) {
         return;
     } else if (!takes_input(task)) {
-        finish(i, NL_RPC_FAILED_PRECONDITION,
+        finish_input(i, NL_RPC_FAILED_PRECONDITION,
                "the task was started without a standard input (run -i, or -it)");
     } else if (nl_task_is_terminal(task->state)) {
         Nodelink__V1__InputTaken taken = NODELINK__V1__INPUT_TAKEN__INIT;
         taken.end = NODELINK__V1__INPUT_TAKEN__END__CLOSED;
         taken.message = nl_message_text("the task has ended");
-        on_taken(i, &taken);
+        on_input_acknowledged(i, &taken);
     } else {
         connect_to_task(i, task);
     }
 }
 
-static const char *open_problem(const Nodelink__V1__InputOpen *open) {
+static const char *validate_open_request(const Nodelink__V1__InputOpen *open) {
     if (open == NULL) {
         return "the first request must contain `open`";
     }
@@ -385,15 +391,15 @@ static const char *open_problem(const Nodelink__V1__InputOpen *open) {
     return strlen(open->who) > TEXT_MAX ? "who must be at most 64 bytes" : NULL;
 }
 
-static void begin(struct input *i, Nodelink__V1__InputRequest *request) {
-    const char *problem = open_problem(request->open);
+static void handle_open_request(struct input *i, Nodelink__V1__InputRequest *request) {
+    const char *problem = validate_open_request(request->open);
     i->request = request;
     if (problem != NULL) {
-        finish(i, NL_RPC_INVALID_ARGUMENT, problem);
+        finish_input(i, NL_RPC_INVALID_ARGUMENT, problem);
         return;
     }
     nl_rpc_call_pause(i->call);
-    look(i, false);
+    look_up_task(i, false);
 }
 
 // ---- the call --------------------------------------------------------------
@@ -404,9 +410,9 @@ static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
     if (i->finished) {
         nl_rpc_message_free(message);
     } else if (!i->opened) {
-        begin(i, (void *)message);
+        handle_open_request(i, (void *)message);
     } else {
-        take_data(i, (void *)message);
+        handle_client_data(i, (void *)message);
     }
 }
 
@@ -423,13 +429,13 @@ static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_
     (void)status;
     struct input *i = user;
     i->finished = true;
-    let_go(i);
+    close_upstream(i);
     i->call = NULL;
     nl_rpc_call_unref(call);
     free_if_idle(i);
 }
 
-static void start(struct nl_rpc_call *call, struct nl_server *server, bool from_peer) {
+static void start_input_call(struct nl_rpc_call *call, struct nl_server *server, bool from_peer) {
     static const struct nl_rpc_handler handler = {
         .on_message = on_message, .on_half_close = on_half_close, .on_closed = on_closed};
     struct nl_inputs *inputs = server->control->inputs;
@@ -451,23 +457,23 @@ static void start(struct nl_rpc_call *call, struct nl_server *server, bool from_
 }
 
 void nl_control_input(struct nl_rpc_call *call, void *user) {
-    start(call, user, false);
+    start_input_call(call, user, false);
 }
 
 void nl_peer_input(struct nl_rpc_call *call, void *user) {
-    start(call, user, true);
+    start_input_call(call, user, true);
 }
 
 void nl_inputs_end(struct nl_inputs *inputs, const char *text) {
     struct input *i;
     DL_FOREACH (inputs->all, i) {
         if (i->call != NULL) {
-            finish(i, NL_RPC_UNAVAILABLE, text);
+            finish_input(i, NL_RPC_UNAVAILABLE, text);
         }
     }
 }
 
-static bool may_stay(const struct input *i) {
+static bool is_still_authorized(const struct input *i) {
     const struct nl_server *server = i->owner->server;
     const struct nl_task *task = i->opened && server->cluster != NULL
                                      ? nl_state_task(nl_cluster_state(server->cluster), i->task_id)
@@ -475,15 +481,15 @@ static bool may_stay(const struct input *i) {
     if (task == NULL) {
         return nl_auth_client_may_stay(server, i->call);
     }
-    const struct nl_wish wish = wish_of(i->verb, task);
+    const struct nl_wish wish = make_access_request(i->verb, task);
     return nl_authorize_stream(server, i->call, &wish);
 }
 
 void nl_inputs_recheck(struct nl_inputs *inputs) {
     struct input *i;
     DL_FOREACH (inputs->all, i) {
-        if (i->call != NULL && !i->from_peer && !may_stay(i)) {
-            finish(i, NL_RPC_UNAUTHENTICATED,
+        if (i->call != NULL && !i->from_peer && !is_still_authorized(i)) {
+            finish_input(i, NL_RPC_UNAUTHENTICATED,
                    "failed: the token is no longer valid, or a role of its user has changed");
         }
     }

@@ -14,7 +14,7 @@ void nl_inputs_free(struct nl_inputs *inputs);              // no input may be o
 size_t nl_inputs_count(const struct nl_inputs *inputs);
 // Ends all inputs. Clients resume on another node.
 void nl_inputs_end(struct nl_inputs *inputs, const char *text);
-void nl_inputs_recheck(struct nl_inputs *inputs);  // ends those that are no longer authorized
+void nl_inputs_recheck(struct nl_inputs *inputs);  // ends inputs that are no longer authorized
 
 void nl_control_input(struct nl_rpc_call *call, void *user);  // ControlService.SendInput
 void nl_peer_input(struct nl_rpc_call *call, void *user);     // PeerService.SendInput

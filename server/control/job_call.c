@@ -14,8 +14,9 @@
 
 typedef Nodelink__V1__TaskSpec Spec;
 
-// Unknown agents are reported by the submission.
-static bool is_for(const struct nl_state *state, const struct nl_who *who,
+// Returns whether the job may run on the agent `id`. Unknown agents pass, because the submission
+// reports them later.
+static bool job_allows_agent(const struct nl_state *state, const struct nl_who *who,
                    const Nodelink__V1__JobSet *job, struct nl_selector *choose, const char *id,
                    char why[NL_SAVED_JOB_WHY]) {
     const struct nl_agent *agent = nl_state_agent(state, id);
@@ -35,7 +36,8 @@ static bool is_for(const struct nl_state *state, const struct nl_who *who,
     return true;
 }
 
-// Finds the first agent for which is_for() returns `wanted`. *ret is `n` if there is none.
+// Finds the first agent for which job_allows_agent() returns `wanted`. *ret is `n` if there is
+// none.
 static int find_agent(const struct nl_state *state, const struct nl_who *who,
                       const Nodelink__V1__JobSet *job, char *const *agents, size_t n, bool wanted,
                       size_t *ret, char why[NL_SAVED_JOB_WHY]) {
@@ -47,7 +49,7 @@ static int find_agent(const struct nl_state *state, const struct nl_who *who,
     }
     int rv = nl_selection_read(state, job->selection, &choose, why, NL_SAVED_JOB_WHY);
     while (rv == NL_OK && *ret < n &&
-           is_for(state, who, job, choose, agents[*ret], why) != wanted) {
+           job_allows_agent(state, who, job, choose, agents[*ret], why) != wanted) {
         ++*ret;
     }
     nl_selector_free(choose);
@@ -70,7 +72,7 @@ int nl_job_first_agent(const struct nl_state *state, const struct nl_who *who,
 }
 
 // Returns an owned copy of the request with this spec. NULL: no memory.
-static ProtobufCMessage *with_spec(ProtobufCMessage *message, Spec *spec) {
+static ProtobufCMessage *clone_request_with_spec(ProtobufCMessage *message, Spec *spec) {
     Spec **place = &((Nodelink__V1__SubmitTaskRequest *)(void *)message)->spec, *asked = *place;
     *place = spec;
     ProtobufCMessage *copy = nl_message_clone(message);
@@ -78,7 +80,7 @@ static ProtobufCMessage *with_spec(ProtobufCMessage *message, Spec *spec) {
     return copy;
 }
 
-static void fill(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+static void fill_in_job_command(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     struct nl_server *server = op->control->server;
     const struct nl_state *state = nl_cluster_state(server->cluster);
     const nl_job_serve *serve = op->user;
@@ -108,7 +110,7 @@ static void fill(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     }
     int rv = nl_job_check_agents(state, &op->who, job, &asked->agent_id, 1, why);
     rv = rv == NL_OK ? nl_saved_job_fill(job, asked, &filled, why) : rv;
-    ProtobufCMessage *request = rv == NL_OK ? with_spec(op->request, filled) : NULL;
+    ProtobufCMessage *request = rv == NL_OK ? clone_request_with_spec(op->request, filled) : NULL;
     if (filled != NULL) {
         protobuf_c_message_free_unpacked(&filled->base, NULL);
     }
@@ -128,7 +130,7 @@ void nl_job_call(struct nl_rpc_call *call, struct nl_server *server, ProtobufCMe
     struct nl_control_op *op = nl_control_op_new(server, call, message);
     if (op != NULL) {
         op->user = (void *)(uintptr_t)serve;
-        op->read_done = fill;
+        op->read_done = fill_in_job_command;
         nl_control_read(op, NULL);
     }
 }

@@ -5,12 +5,13 @@
 #include "server/control/control.h"
 #include "server/jobs/saved_job.h"
 
-// Whether the job may run on these agents. NL_EPERM or NL_EINVAL with `why`; NL_ENOMEM.
+// Checks that the job may run on these agents. Returns NL_EPERM or NL_EINVAL with the reason in
+// `why`, or NL_ENOMEM.
 int nl_job_check_agents(const struct nl_state *state, const struct nl_who *who,
                         const Nodelink__V1__JobSet *job, char *const *agents, size_t n,
                         char why[NL_SAVED_JOB_WHY]);
-// The index of the first of these agents that the job may run on. Fails in the same way if there is
-// none.
+// Sets *ret to the index of the first of these agents that the job may run on. If there is none,
+// fails like nl_job_check_agents.
 int nl_job_first_agent(const struct nl_state *state, const struct nl_who *who,
                        const Nodelink__V1__JobSet *job, char *const *agents, size_t n, size_t *ret,
                        char why[NL_SAVED_JOB_WHY]);

@@ -1,7 +1,7 @@
 #include "server/control/join_service.h"
 
 #include <inttypes.h>
-#include <nodelink/v1/join.pb-c.h>
+#include <nodelink/v1/handle_join.pb-c.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -23,7 +23,7 @@ static const char SHUT[] =
 
 // Validates the certificate request before anything is changed. On failure, fails the call, ends
 // the operation and returns false.
-static bool csr_ok(struct nl_control_op *op, const ProtobufCBinaryData *csr) {
+static bool validate_csr(struct nl_control_op *op, const ProtobufCBinaryData *csr) {
     const struct nl_tls_request request = {csr->data, csr->len};
     char text[200];
     if (nl_tls_request_ok(&request, text, sizeof text)) {
@@ -35,7 +35,7 @@ static bool csr_ok(struct nl_control_op *op, const ProtobufCBinaryData *csr) {
 
 // Returns the PEM certificate (owned), or NULL after ending the call. Agents try the next node
 // after UNAVAILABLE, because it may be able to sign.
-static char *sign(const struct nl_control_op *op, const ProtobufCBinaryData *csr,
+static char *sign_agent_cert(const struct nl_control_op *op, const ProtobufCBinaryData *csr,
                   const char *agent_id) {
     const struct nl_server *server = op->control->server;
     const struct nl_tls_request request = {csr->data, csr->len};
@@ -58,7 +58,7 @@ static char *sign(const struct nl_control_op *op, const ProtobufCBinaryData *csr
 
 // ---- join --------------------------------------------------------------------
 
-static void join_refused(struct nl_control_op *op, struct nl_outcome outcome) {
+static void fail_join(struct nl_control_op *op, struct nl_outcome outcome) {
     const Nodelink__V1__JoinRequest *request = (const void *)op->request;
     switch (outcome.code) {
         case NL_OUTCOME_BAD_TOKEN:
@@ -102,20 +102,20 @@ static bool wants_certificate(const struct nl_control_op *op) {
     return request->csr.len > 0 && nl_issuer_signs(op->control->server->issuer);
 }
 
-static void join_done(struct nl_control_op *op, struct nl_outcome outcome,
+static void on_join_written(struct nl_control_op *op, struct nl_outcome outcome,
                       Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__JoinRequest *request = (const void *)op->request;
     const struct nl_server *server = op->control->server;
     char id[NL_STATE_ID_MAX + 1], *certificate = NULL;
     (void)header;
     if (outcome.code != NL_OUTCOME_OK && outcome.code != NL_OUTCOME_EXISTED) {
-        join_refused(op, outcome);
+        fail_join(op, outcome);
         return;
     }
     snprintf(id, sizeof id, outcome.value > 1 ? "%s-%" PRIu64 : "%s", request->name, outcome.value);
     nl_log(NL_LOG_INFO, "control", "host joined", "agent", id, "token", request->token_id, "peer",
            nl_rpc_call_peer(op->call), NULL);
-    if (wants_certificate(op) && (certificate = sign(op, &request->csr, id)) == NULL) {
+    if (wants_certificate(op) && (certificate = sign_agent_cert(op, &request->csr, id)) == NULL) {
         return;
     }
     Nodelink__V1__JoinReply reply = NODELINK__V1__JOIN_REPLY__INIT;
@@ -130,7 +130,7 @@ static void join_done(struct nl_control_op *op, struct nl_outcome outcome,
     free(certificate);
 }
 
-static void join(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+static void handle_join(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
     const Nodelink__V1__JoinRequest *request = (const void *)message;
     struct nl_server *server = user;
     uint8_t hash[NL_SHA256_LEN];
@@ -146,11 +146,11 @@ static void join(struct nl_rpc_call *call, void *user, ProtobufCMessage *message
     if (op == NULL) {
         return;
     }
-    if (wants_certificate(op) && !csr_ok(op, &request->csr)) {
+    if (wants_certificate(op) && !validate_csr(op, &request->csr)) {
         return;
     }
     op->what = "the host";
-    op->write_done = join_done;
+    op->write_done = on_join_written;
     nl_sha256_of(request->secret, strlen(request->secret), hash);
     Nodelink__V1__AgentJoin m = NODELINK__V1__AGENT_JOIN__INIT;
     m.token_id = request->token_id;
@@ -170,7 +170,7 @@ static void join(struct nl_rpc_call *call, void *user, ProtobufCMessage *message
 
 // Creates an operation with the agent's id in op->text. Checks only the form of the credential.
 // Returns NULL after ending the call.
-static struct nl_control_op *op_of_agent(struct nl_rpc_call *call, struct nl_server *server,
+static struct nl_control_op *new_agent_operation(struct nl_rpc_call *call, struct nl_server *server,
                                          ProtobufCMessage *message,
                                          uint8_t ret_token_sha256[NL_SHA256_LEN]) {
     const char *id = nl_rpc_call_metadata(call, NL_METADATA_AGENT_ID);
@@ -199,7 +199,7 @@ static struct nl_control_op *op_of_agent(struct nl_rpc_call *call, struct nl_ser
 
 // ---- leave -------------------------------------------------------------------
 
-static void leave_done(struct nl_control_op *op, struct nl_outcome outcome,
+static void on_leave_written(struct nl_control_op *op, struct nl_outcome outcome,
                        Nodelink__V1__ReplyHeader *header) {
     (void)header;
     if (outcome.code == NL_OUTCOME_BAD_TOKEN) {
@@ -210,7 +210,8 @@ static void leave_done(struct nl_control_op *op, struct nl_outcome outcome,
                         op->text);
         return;
     }
-    // An unknown agent is a success: this is a retry, or it was deleted from elsewhere.
+    // Treat an unknown agent as a success: either this is a retry, or someone else deleted the
+    // agent.
     if (outcome.code == NL_OUTCOME_NO_AGENT || nl_control_deleted(op, op->text, outcome)) {
         Nodelink__V1__LeaveReply reply = NODELINK__V1__LEAVE_REPLY__INIT;
         nl_rpc_call_reply(op->call, &reply.base);
@@ -218,13 +219,13 @@ static void leave_done(struct nl_control_op *op, struct nl_outcome outcome,
 }
 
 // The token is checked when the log entry is applied, because this node may lag behind.
-static void leave(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+static void handle_leave(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
     uint8_t hash[NL_SHA256_LEN];
-    struct nl_control_op *op = op_of_agent(call, user, message, hash);
+    struct nl_control_op *op = new_agent_operation(call, user, message, hash);
     if (op == NULL) {
         return;
     }
-    op->write_done = leave_done;
+    op->write_done = on_leave_written;
     Nodelink__V1__AgentDelete m = NODELINK__V1__AGENT_DELETE__INIT;
     m.agent_id = op->text;
     m.connected = true;
@@ -235,7 +236,7 @@ static void leave(struct nl_rpc_call *call, void *user, ProtobufCMessage *messag
 // ---- renew -------------------------------------------------------------------
 
 // Fails the call unless the token is valid.
-static bool agent_token_ok(struct nl_control_op *op) {
+static bool verify_agent_token(struct nl_control_op *op) {
     const struct nl_server *server = op->control->server;
     const char *token = nl_rpc_call_metadata(op->call, NL_METADATA_AGENT_TOKEN);
     uint8_t hash[NL_SHA256_LEN];
@@ -249,31 +250,31 @@ static bool agent_token_ok(struct nl_control_op *op) {
     return true;
 }
 
-static void check_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+static void reply_check_agent(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     Nodelink__V1__CheckAgentReply reply = NODELINK__V1__CHECK_AGENT_REPLY__INIT;
     (void)header;
-    if (agent_token_ok(op)) {
+    if (verify_agent_token(op)) {
         nl_rpc_call_reply(op->call, &reply.base);
     }
 }
 
-static void check_agent(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+static void handle_check_agent(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
     uint8_t hash[NL_SHA256_LEN];
-    struct nl_control_op *op = op_of_agent(call, user, message, hash);
+    struct nl_control_op *op = new_agent_operation(call, user, message, hash);
     if (op != NULL) {
-        op->read_done = check_done;
+        op->read_done = reply_check_agent;
         nl_control_read(op, NULL);
     }
 }
 
-static void renew_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+static void reply_renewed_cert(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__RenewRequest *request = (const void *)op->request;
     (void)header;
-    if (!agent_token_ok(op)) {
+    if (!verify_agent_token(op)) {
         return;
     }
     Nodelink__V1__RenewReply reply = NODELINK__V1__RENEW_REPLY__INIT;
-    char *certificate = sign(op, &request->csr, op->text);
+    char *certificate = sign_agent_cert(op, &request->csr, op->text);
     if (certificate != NULL) {
         reply.certificate = certificate;
         nl_rpc_call_reply(op->call, &reply.base);
@@ -281,28 +282,28 @@ static void renew_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *head
     }
 }
 
-static void renew(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+static void handle_renew(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
     const Nodelink__V1__RenewRequest *request = (const void *)message;
     const struct nl_server *server = user;
     uint8_t hash[NL_SHA256_LEN];
-    struct nl_control_op *op = op_of_agent(call, user, message, hash);
+    struct nl_control_op *op = new_agent_operation(call, user, message, hash);
     if (op == NULL) {
         return;
     }
     if (!nl_issuer_signs(server->issuer)) {
-        nl_control_op_fail(op, NL_RPC_UNAVAILABLE,  // as in sign()
+        nl_control_op_fail(op, NL_RPC_UNAVAILABLE,  // see sign_agent_cert()
                            "node %s issues no certificates: it has no tls-issuer-cert-file",
                            server->settings->node_name);
-    } else if (csr_ok(op, &request->csr)) {
-        op->read_done = renew_done;
+    } else if (validate_csr(op, &request->csr)) {
+        op->read_done = reply_renewed_cert;
         nl_control_read(op, NULL);
     }
 }
 
 const struct nl_rpc_method nl_join_methods[] = {
-    {"Join", NL_RPC_UNARY, join, NULL},
-    {"Leave", NL_RPC_UNARY, leave, NULL},
-    {"CheckAgent", NL_RPC_UNARY, check_agent, NULL},
-    {"Renew", NL_RPC_UNARY, renew, NULL},
+    {"Join", NL_RPC_UNARY, handle_join, NULL},
+    {"Leave", NL_RPC_UNARY, handle_leave, NULL},
+    {"CheckAgent", NL_RPC_UNARY, handle_check_agent, NULL},
+    {"Renew", NL_RPC_UNARY, handle_renew, NULL},
     {NULL, NL_RPC_UNARY, NULL, NULL},
 };

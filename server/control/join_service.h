@@ -5,6 +5,6 @@
 
 #include "common/rpc/rpc.h"
 
-extern const struct nl_rpc_method nl_join_methods[];  // `user` of each is the nl_server
+extern const struct nl_rpc_method nl_join_methods[];  // each method's `user` is the nl_server
 
 #endif

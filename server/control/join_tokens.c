@@ -11,7 +11,7 @@
 
 enum { USES_DEFAULT = 1, VALID_DEFAULT_MS = 3600000 };
 
-static void create_done(struct nl_control_op *op, struct nl_outcome outcome,
+static void on_join_token_created(struct nl_control_op *op, struct nl_outcome outcome,
                         Nodelink__V1__ReplyHeader *header) {
     struct nl_join_token_parts parts;
     if (outcome.code == NL_OUTCOME_LIMIT) {
@@ -77,7 +77,7 @@ void nl_control_create_join_token(struct nl_rpc_call *call, void *user, Protobuf
         return;
     }
     op->what = "the join token";
-    op->write_done = create_done;
+    op->write_done = on_join_token_created;
     if (request->ephemeral_ms > NL_STATE_EPHEMERAL_MAX_MS) {
         nl_control_op_fail(op, NL_RPC_INVALID_ARGUMENT,
                            "the join token is not valid: ephemeral agents can be kept for at most "
@@ -108,7 +108,7 @@ void nl_control_create_join_token(struct nl_rpc_call *call, void *user, Protobuf
 
 // ---- list --------------------------------------------------------------------
 
-static void list_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+static void reply_join_token_list(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     const struct nl_state *state = nl_cluster_state(op->control->server->cluster);
     Nodelink__V1__JoinToken *records = calloc(NL_STATE_JOIN_TOKENS_MAX, sizeof *records);
     Nodelink__V1__JoinToken **list = calloc(NL_STATE_JOIN_TOKENS_MAX, sizeof *list);
@@ -142,14 +142,14 @@ void nl_control_list_join_tokens(struct nl_rpc_call *call, void *user, ProtobufC
     const Nodelink__V1__ListJoinTokensRequest *request = (const void *)message;
     struct nl_control_op *op = nl_control_op_new(user, call, message);
     if (op != NULL) {
-        op->read_done = list_done;
+        op->read_done = reply_join_token_list;
         nl_control_read(op, request->read);
     }
 }
 
 // ---- revoke ------------------------------------------------------------------
 
-static void revoke_done(struct nl_control_op *op, struct nl_outcome outcome,
+static void on_join_token_revoked(struct nl_control_op *op, struct nl_outcome outcome,
                         Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__RevokeJoinTokenRequest *request = (const void *)op->request;
     Nodelink__V1__RevokeJoinTokenReply reply = NODELINK__V1__REVOKE_JOIN_TOKEN_REPLY__INIT;
@@ -171,7 +171,7 @@ void nl_control_revoke_join_token(struct nl_rpc_call *call, void *user, Protobuf
         return;
     }
     op->what = "the join token";
-    op->write_done = revoke_done;
+    op->write_done = on_join_token_revoked;
     Nodelink__V1__JoinTokenRevoke m = NODELINK__V1__JOIN_TOKEN_REVOKE__INIT;
     m.id = request->id;
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;

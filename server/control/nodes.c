@@ -22,14 +22,15 @@ enum { TIMEOUT_MS = 30000, TIMEOUT_MS_MAX = 60000, HEARD_MS = 2000, NAMES_SIZE =
 
 // ---- finding nodes -------------------------------------------------------------
 
-static const struct nl_cluster_peer_status *by_id(struct nl_server *server, uint64_t id) {
+static const struct nl_cluster_peer_status *find_node_by_id(struct nl_server *server, uint64_t id) {
     const struct nl_cluster_peer_status *peer =
         id > 0 ? nl_cluster_peer_next(server->cluster, id - 1) : NULL;
     return peer != NULL && peer->id == id ? peer : NULL;
 }
 
-// Returns the id for this name, or 0. If two nodes have it, `goes` selects the one being replaced.
-static uint64_t id_of(struct nl_server *server, const char *name, bool goes) {
+// Returns the id of the node with this name, or 0. If two nodes have the name, `goes` selects the
+// node that is being replaced instead of its replacement.
+static uint64_t find_node_id(struct nl_server *server, const char *name, bool goes) {
     const struct nl_cluster_peer_status *peer = nl_cluster_peer_next(server->cluster, 0);
     uint64_t id = 0;
     for (; peer != NULL; peer = nl_cluster_peer_next(server->cluster, peer->id)) {
@@ -40,7 +41,7 @@ static uint64_t id_of(struct nl_server *server, const char *name, bool goes) {
     return id;
 }
 
-static void fail_unknown(struct nl_server *server, struct nl_rpc_call *call, const char *name) {
+static void fail_unknown_node(struct nl_server *server, struct nl_rpc_call *call, const char *name) {
     const struct nl_cluster_peer_status *peer = nl_cluster_peer_next(server->cluster, 0);
     char names[NAMES_SIZE] = "";
     size_t at = 0;
@@ -57,11 +58,12 @@ static void fail_unknown(struct nl_server *server, struct nl_rpc_call *call, con
 
 enum asker {
     CLIENT,
-    CLIENT_WITH_SECRET,  // writes a node file, and gets the shared settings for it
+    // a client that writes the node's configuration file and needs the shared settings
+    CLIENT_WITH_SECRET,
     PEER,
 };
 
-static enum asker asker_of(const Nodelink__V1__ChangeNodeRequest *r) {
+static enum asker requester_kind(const Nodelink__V1__ChangeNodeRequest *r) {
     return r->secret_proof.len > 0 ? CLIENT_WITH_SECRET : CLIENT;
 }
 
@@ -74,7 +76,7 @@ struct change {
     enum asker asker;
 };
 
-static void reply_peer(const struct change *c, const struct nl_cluster_changed *changed) {
+static void reply_to_peer(const struct change *c, const struct nl_cluster_changed *changed) {
     Nodelink__V1__MemberChanged reply = NODELINK__V1__MEMBER_CHANGED__INIT;
     reply.result = NODELINK__V1__MEMBER_CHANGED__RESULT__DONE;
     reply.id = changed->id;
@@ -83,8 +85,9 @@ static void reply_peer(const struct change *c, const struct nl_cluster_changed *
     nl_rpc_call_reply(c->call, &reply.base);
 }
 
-// A removed node's own member list may still include it.
-static size_t leave_out(uint64_t id, Nodelink__V1__Member **members, size_t n) {
+// Removes node `id` from `members` and returns the new count. A removed node may still appear in
+// its own member list.
+static size_t remove_member_from_list(uint64_t id, Nodelink__V1__Member **members, size_t n) {
     size_t left = 0;
     for (size_t i = 0; i < n; i++) {
         if (members[i]->id != id) {
@@ -94,7 +97,7 @@ static size_t leave_out(uint64_t id, Nodelink__V1__Member **members, size_t n) {
     return left;
 }
 
-static void reply_client(const struct change *c, const struct nl_cluster_changed *changed) {
+static void reply_to_client(const struct change *c, const struct nl_cluster_changed *changed) {
     struct nl_server *server = c->control->server;
     Nodelink__V1__Member records[NL_CONTROL_MEMBERS_MAX], *pointers[NL_CONTROL_MEMBERS_MAX];
     Nodelink__V1__ChangeNodeReply reply = NODELINK__V1__CHANGE_NODE_REPLY__INIT;
@@ -106,7 +109,7 @@ static void reply_client(const struct change *c, const struct nl_cluster_changed
     reply.incarnation = nl_message_text(changed->incarnation);
     reply.n_members = nl_control_fill_members(server, records, pointers);
     if (c->verb == NL_CLUSTER_REMOVE && !c->dry) {
-        reply.n_members = leave_out(changed->id, pointers, reply.n_members);
+        reply.n_members = remove_member_from_list(changed->id, pointers, reply.n_members);
     }
     reply.members = pointers;
     if (c->asker != CLIENT_WITH_SECRET) {
@@ -124,7 +127,7 @@ static void reply_client(const struct change *c, const struct nl_cluster_changed
     free(reply.local_settings);
 }
 
-static void log_done(const struct change *c, uint64_t id) {
+static void log_membership_change(const struct change *c, uint64_t id) {
     static const char *const events[] = {[NL_CLUSTER_ADD] = "node added",
                                          [NL_CLUSTER_REMOVE] = "node removed",
                                          [NL_CLUSTER_MOVE] = "node addresses changed",
@@ -135,17 +138,17 @@ static void log_done(const struct change *c, uint64_t id) {
     }
 }
 
-static void on_changed(void *user, int result, const struct nl_cluster_changed *changed) {
+static void on_membership_changed(void *user, int result, const struct nl_cluster_changed *changed) {
     struct change *c = user;
     if (c->control->server->cluster == NULL || result == NL_ECANCELED) {
         nl_control_fail(c->call, NL_RPC_UNAVAILABLE,
                         "unknown: node %s: this node is stopping; ask another node", c->name);
     } else if (result == NL_OK) {
-        log_done(c, changed->id);
+        log_membership_change(c, changed->id);
         if (c->asker == PEER) {
-            reply_peer(c, changed);
+            reply_to_peer(c, changed);
         } else {
-            reply_client(c, changed);
+            reply_to_client(c, changed);
         }
     } else if (result == NL_EINVAL) {
         nl_control_fail(c->call, NL_RPC_FAILED_PRECONDITION, "failed: %s", changed->why);
@@ -160,7 +163,7 @@ static void on_changed(void *user, int result, const struct nl_cluster_changed *
     free(c);
 }
 
-static uint64_t time_for(const struct nl_rpc_call *call, uint64_t wanted_ms) {
+static uint64_t choose_change_timeout(const struct nl_rpc_call *call, uint64_t wanted_ms) {
     uint64_t limit = wanted_ms == 0               ? TIMEOUT_MS
                      : wanted_ms < TIMEOUT_MS_MAX ? wanted_ms
                                                   : TIMEOUT_MS_MAX;
@@ -169,8 +172,9 @@ static uint64_t time_for(const struct nl_rpc_call *call, uint64_t wanted_ms) {
     return left < limit ? left : limit;
 }
 
-// Becomes responsible for ending the call. `name` is for messages.
-static void begin(struct nl_server *server, struct nl_rpc_call *call, const char *name,
+// Starts a membership change and becomes responsible for ending the call. `name` is used in
+// messages.
+static void start_membership_change(struct nl_server *server, struct nl_rpc_call *call, const char *name,
                   const struct nl_cluster_change *wanted, uint64_t timeout_ms, enum asker asker) {
     struct change *c = calloc(1, sizeof *c);
     int rv = NL_ENOMEM;
@@ -181,7 +185,7 @@ static void begin(struct nl_server *server, struct nl_rpc_call *call, const char
                              .dry = wanted->dry,
                              .asker = asker};
         snprintf(c->name, sizeof c->name, "%s", name);
-        rv = nl_cluster_change(server->cluster, wanted, time_for(call, timeout_ms), on_changed, c);
+        rv = nl_cluster_change(server->cluster, wanted, choose_change_timeout(call, timeout_ms), on_membership_changed, c);
     }
     if (rv != NL_OK) {
         free(c);
@@ -196,7 +200,7 @@ static void begin(struct nl_server *server, struct nl_rpc_call *call, const char
 
 // ---- ControlService --------------------------------------------------------------
 
-static bool address_ok(struct nl_rpc_call *call, const char *what, const char *address) {
+static bool validate_address(struct nl_rpc_call *call, const char *what, const char *address) {
     char *host = NULL;
     uint16_t port = 0;
     bool ok = nl_parse_address(address, &host, &port) == NL_OK && port != 0;
@@ -208,8 +212,8 @@ static bool address_ok(struct nl_rpc_call *call, const char *what, const char *a
     return ok;
 }
 
-static bool addresses_ok(struct nl_rpc_call *call, const char *raft, const char *grpc) {
-    if (!address_ok(call, "raft_address", raft) || !address_ok(call, "grpc_address", grpc)) {
+static bool validate_addresses(struct nl_rpc_call *call, const char *raft, const char *grpc) {
+    if (!validate_address(call, "raft_address", raft) || !validate_address(call, "grpc_address", grpc)) {
         return false;
     }
     if (strcmp(raft, grpc) == 0) {
@@ -221,11 +225,11 @@ static bool addresses_ok(struct nl_rpc_call *call, const char *raft, const char 
     return true;
 }
 
-// A running node cannot replace itself. A dead one can be replaced by another machine with the same
-// name and addresses.
-static bool is_itself(struct nl_server *server, const Nodelink__V1__ChangeNodeRequest *r,
+// Returns whether a running node would replace itself, which is not allowed. A dead node can be
+// replaced by another machine with the same name and addresses.
+static bool is_replacing_itself(struct nl_server *server, const Nodelink__V1__ChangeNodeRequest *r,
                       uint64_t replaced) {
-    const struct nl_cluster_peer_status *old = by_id(server, replaced);
+    const struct nl_cluster_peer_status *old = find_node_by_id(server, replaced);
     return old != NULL && strcmp(old->name, r->node) == 0 &&
            strcmp(old->raft_address, r->raft_address) == 0 &&
            strcmp(old->grpc_address, r->grpc_address) == 0 && old->last_seen_ms < HEARD_MS;
@@ -236,28 +240,28 @@ static void add_node(struct nl_server *server, struct nl_rpc_call *call,
     struct nl_cluster_change wanted = {
         .verb = NL_CLUSTER_ADD,
         .member = {0, r->node, r->raft_address, r->grpc_address},
-        .replaces = *r->replaces != '\0' ? id_of(server, r->replaces, true) : 0,
+        .replaces = *r->replaces != '\0' ? find_node_id(server, r->replaces, true) : 0,
         .dry = r->dry_run};
-    if (!addresses_ok(call, r->raft_address, r->grpc_address)) {
+    if (!validate_addresses(call, r->raft_address, r->grpc_address)) {
         return;
     }
     if (*r->replaces != '\0' && wanted.replaces == 0) {
-        fail_unknown(server, call, r->replaces);
-    } else if (wanted.replaces != 0 && is_itself(server, r, wanted.replaces)) {
+        fail_unknown_node(server, call, r->replaces);
+    } else if (wanted.replaces != 0 && is_replacing_itself(server, r, wanted.replaces)) {
         nl_control_fail(
             call, NL_RPC_FAILED_PRECONDITION,
             "failed: %s is running at these addresses; stop it first, or choose other addresses",
             r->node);
     } else {
-        begin(server, call, r->node, &wanted, r->timeout_ms, asker_of(r));
+        start_membership_change(server, call, r->node, &wanted, r->timeout_ms, requester_kind(r));
     }
 }
 
 static void change_node(struct nl_server *server, struct nl_rpc_call *call,
                         const Nodelink__V1__ChangeNodeRequest *r) {
-    const struct nl_cluster_peer_status *peer = by_id(server, id_of(server, r->node, false));
+    const struct nl_cluster_peer_status *peer = find_node_by_id(server, find_node_id(server, r->node, false));
     if (peer == NULL) {
-        fail_unknown(server, call, r->node);
+        fail_unknown_node(server, call, r->node);
         return;
     }
     // Copy the addresses, because the status buffer is shared.
@@ -272,13 +276,14 @@ static void change_node(struct nl_server *server, struct nl_rpc_call *call,
                                                                            : NL_CLUSTER_LEAD,
         .member = {peer->id, r->node, raft, grpc},
         .dry = r->dry_run};
-    if (wanted.verb != NL_CLUSTER_MOVE || addresses_ok(call, raft, grpc)) {
-        begin(server, call, r->node, &wanted, r->timeout_ms, asker_of(r));
+    if (wanted.verb != NL_CLUSTER_MOVE || validate_addresses(call, raft, grpc)) {
+        start_membership_change(server, call, r->node, &wanted, r->timeout_ms, requester_kind(r));
     }
 }
 
-// This node now knows every member that existed when the request arrived.
-static void read_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+// Runs after this node has caught up, so it knows every member that existed when the request
+// arrived.
+static void dispatch_node_change(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__ChangeNodeRequest *request = (const void *)op->request;
     const ProtobufCBinaryData *proof = &request->secret_proof;
     (void)header;
@@ -309,25 +314,25 @@ void nl_control_change_node(struct nl_rpc_call *call, void *user, ProtobufCMessa
     }
     struct nl_control_op *op = nl_control_op_new(user, call, message);
     if (op != NULL) {
-        op->read_done = read_done;
+        op->read_done = dispatch_node_change;
         nl_control_read(op, NULL);
     }
 }
 
 // ---- PeerService -----------------------------------------------------------------
 
-static bool is_return(const Nodelink__V1__MemberChange *change) {
+static bool is_rejoin_request(const Nodelink__V1__MemberChange *change) {
     const Nodelink__V1__PeerMember *m = change->member;
     return change->verb == NODELINK__V1__MEMBER_CHANGE__VERB__ADD && change->replaces != 0 &&
            m != NULL && nl_text_id_ok(m->name);
 }
 
 // A node that lost its disk requests its own replacement. Its configuration may have an old id.
-static void come_back(struct nl_server *server, struct nl_rpc_call *call,
+static void handle_rejoin(struct nl_server *server, struct nl_rpc_call *call,
                       const Nodelink__V1__MemberChange *change) {
     const Nodelink__V1__PeerMember *m = change->member;
-    const struct nl_cluster_peer_status *old = by_id(server, change->replaces);
-    old = old != NULL ? old : by_id(server, id_of(server, m->name, true));
+    const struct nl_cluster_peer_status *old = find_node_by_id(server, change->replaces);
+    old = old != NULL ? old : find_node_by_id(server, find_node_id(server, m->name, true));
     if (old == NULL) {
         nl_control_fail(
             call, NL_RPC_FAILED_PRECONDITION,
@@ -344,17 +349,17 @@ static void come_back(struct nl_server *server, struct nl_rpc_call *call,
             .member = {0, m->name, m->raft_address, m->grpc_address},
             .replaces = old->id,
             .dry = change->dry};
-        begin(server, call, m->name, &wanted, 0, PEER);
+        start_membership_change(server, call, m->name, &wanted, 0, PEER);
     }
 }
 
 void nl_peer_change_member(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
     const Nodelink__V1__MemberChange *change = (const void *)message;
-    if (!is_return(change)) {
+    if (!is_rejoin_request(change)) {
         nl_control_fail(call, NL_RPC_INVALID_ARGUMENT,
                         "this call is only for a node that lost its data and rejoins as itself");
-    } else if (addresses_ok(call, change->member->raft_address, change->member->grpc_address)) {
-        come_back(user, call, change);
+    } else if (validate_addresses(call, change->member->raft_address, change->member->grpc_address)) {
+        handle_rejoin(user, call, change);
     }
     nl_rpc_message_free(message);
 }

@@ -9,7 +9,7 @@
 
 enum { FOLLOW_UP_MS_MAX = 86400000 };
 
-static const char *task_problem(const Nodelink__V1__TaskSpec *spec) {
+static const char *validate_task_spec(const Nodelink__V1__TaskSpec *spec) {
     const char *problem = nl_submit_spec_problem(spec);
     return problem != NULL ? problem
            : strcmp(spec->builtin, "recording") == 0
@@ -20,13 +20,13 @@ static const char *task_problem(const Nodelink__V1__TaskSpec *spec) {
                : NULL;
 }
 
-static const char *count_problem(uint32_t count) {
+static const char *validate_agent_count(uint32_t count) {
     uint32_t percent = count & ~NL_STATE_PERCENT;
     bool ok = (count & NL_STATE_PERCENT) == 0 ? count > 0 : percent > 0 && percent <= 100;
     return ok ? NULL : "batches and failures_max must be a number of agents, or 1 to 100 percent";
 }
 
-static const char *verify_problem(const Nodelink__V1__RunPlan *plan) {
+static const char *validate_verify_settings(const Nodelink__V1__RunPlan *plan) {
     const Nodelink__V1__TaskSpec *verify = plan->verify;
     if (plan->verify_ms > FOLLOW_UP_MS_MAX || plan->reboot_ms > FOLLOW_UP_MS_MAX) {
         return "verify_ms, reboot_ms: at most a day";
@@ -40,10 +40,10 @@ static const char *verify_problem(const Nodelink__V1__RunPlan *plan) {
     if (verify != NULL && (verify->input || verify->attempts > 1)) {
         return "verify cannot read input or set its own attempts";
     }
-    return verify != NULL ? task_problem(verify) : NULL;
+    return verify != NULL ? validate_task_spec(verify) : NULL;
 }
 
-static const char *sealed_problem(const Nodelink__V1__RunPlan *plan) {
+static const char *validate_sealed_secrets(const Nodelink__V1__RunPlan *plan) {
     if (plan->n_sealed == 0 && plan->n_sealed_group == 0 && plan->n_verify_sealed == 0) {
         return NULL;
     }
@@ -66,33 +66,33 @@ static bool is_name_or_empty(const char *text) {
     return text[0] == '\0' || (nl_text_id_ok(text) && strlen(text) <= NL_STATE_ACCESS_NAME_MAX);
 }
 
-static const char *extension_problem(const Nodelink__V1__RunPlan *plan) {
+static const char *validate_plan_extensions(const Nodelink__V1__RunPlan *plan) {
     if (!is_name_or_empty(plan->lock) || !is_name_or_empty(plan->batch_by)) {
         return "lock and batch_by must have at most 64 characters from A-Z a-z 0-9 . _ : -";
     }
-    const char *problem = verify_problem(plan);
+    const char *problem = validate_verify_settings(plan);
     if (problem == NULL && plan->task_key[0] != '\0' && (plan->verify != NULL || plan->reboot)) {
         problem = "task_key cannot be combined with verify or reboot";
     }
-    return problem != NULL ? problem : sealed_problem(plan);
+    return problem != NULL ? problem : validate_sealed_secrets(plan);
 }
 
 const char *nl_run_plan_problem(const Nodelink__V1__RunPlan *plan) {
     if (plan == NULL || plan->spec == NULL) {
         return "plan.spec is missing";
     }
-    const char *problem = task_problem(plan->spec);
-    problem = problem == NULL ? extension_problem(plan) : problem;
+    const char *problem = validate_task_spec(plan->spec);
+    problem = problem == NULL ? validate_plan_extensions(plan) : problem;
     if (problem == NULL && plan->check != NULL) {
         problem = nl_text_id_ok(plan->check->agent_id)
-                      ? task_problem(plan->check)
+                      ? validate_task_spec(plan->check)
                       : "the check must name the agent that it runs on";
     }
     for (size_t i = 0; problem == NULL && i < plan->n_batches; i++) {
-        problem = count_problem(plan->batches[i]);
+        problem = validate_agent_count(plan->batches[i]);
     }
     if (problem == NULL && plan->failures_max != 0) {
-        problem = count_problem(plan->failures_max);
+        problem = validate_agent_count(plan->failures_max);
     }
     return problem != NULL                              ? problem
            : plan->n_batches > NL_STATE_RUN_BATCHES_MAX ? "batches: at most 1000 sizes"
@@ -112,7 +112,7 @@ const char *nl_saved_plan_problem(const Nodelink__V1__RunPlan *plan) {
     return nl_run_plan_problem(plan);
 }
 
-static int by_name(const void *a, const void *b) {
+static int compare_names(const void *a, const void *b) {
     return strcmp(*(char *const *)a, *(char *const *)b);
 }
 
@@ -125,7 +125,7 @@ const char *nl_run_agents_problem(const Nodelink__V1__RunPlan *plan) {
         return problem != NULL ? problem : "this node is out of memory";
     }
     memcpy(sorted, plan->agents, plan->n_agents * sizeof *sorted);
-    qsort(sorted, plan->n_agents, sizeof *sorted, by_name);
+    qsort(sorted, plan->n_agents, sizeof *sorted, compare_names);
     for (size_t i = 0; problem == NULL && i < plan->n_agents; i++) {
         problem = !nl_text_id_ok(sorted[i])                        ? "an agent's name is not valid"
                   : i > 0 && strcmp(sorted[i], sorted[i - 1]) == 0 ? "an agent is named twice"

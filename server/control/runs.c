@@ -37,7 +37,7 @@ enum {
 void nl_run_fill(const struct nl_run *run, Nodelink__V1__Run *ret) {
     nodelink__v1__run__init(ret);
     ret->id = run->id;
-    // Older clients do not know about holds.
+    // Report a held run as paused, because older clients do not know about holds.
     ret->state = (Nodelink__V1__RunState)(run->held && run->state == NL_RUN_GOES ? NL_RUN_PAUSED
                                                                                  : run->state);
     ret->held = run->held;
@@ -54,7 +54,7 @@ void nl_run_fill(const struct nl_run *run, Nodelink__V1__Run *ret) {
         (ProtobufCBinaryData){run->details != NULL ? run->plan->n_agents : 0, run->details};
 }
 
-static bool may(const struct nl_server *server, struct nl_rpc_call *call, const char *verb,
+static bool has_run_permission(const struct nl_server *server, struct nl_rpc_call *call, const char *verb,
                 const struct nl_run *run) {
     const struct nl_wish wish = {.verb = verb, .agent = "", .about = run->plan->spec};
     struct nl_who who;
@@ -64,7 +64,7 @@ static bool may(const struct nl_server *server, struct nl_rpc_call *call, const 
 
 // ---- creating a run ----------------------------------------------------------
 
-static bool is_allowed_on(struct nl_control_op *op, const char *agent,
+static bool authorize_on_agent(struct nl_control_op *op, const char *agent,
                           const Nodelink__V1__TaskSpec *spec, bool is_check) {
     const struct nl_server *server = op->control->server;
     const char *role = NULL;
@@ -87,16 +87,16 @@ static bool is_allowed_on(struct nl_control_op *op, const char *agent,
     return true;
 }
 
-// Checks the permissions on every agent, including that of the check. A refusal fails the call and
-// ends the operation.
-static bool is_allowed(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan) {
+// Checks the caller's permissions on every agent, including the agent that runs the health check. A
+// refusal fails the call and ends the operation.
+static bool authorize_plan(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan) {
     for (size_t i = 0; i < plan->n_agents; i++) {
-        if (!is_allowed_on(op, plan->agents[i], plan->verify, true) ||
-            !is_allowed_on(op, plan->agents[i], plan->spec, false)) {
+        if (!authorize_on_agent(op, plan->agents[i], plan->verify, true) ||
+            !authorize_on_agent(op, plan->agents[i], plan->spec, false)) {
             return false;
         }
     }
-    return plan->check == NULL || is_allowed_on(op, plan->check->agent_id, plan->check, true);
+    return plan->check == NULL || authorize_on_agent(op, plan->check->agent_id, plan->check, true);
 }
 
 bool nl_run_all_know(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan, bool extended) {
@@ -131,8 +131,9 @@ bool nl_run_knows_check(const struct nl_server *server, const Nodelink__V1__RunP
     return plan->check == NULL || (agent != NULL && agent->connection != NL_AGENT_DELETED);
 }
 
-// Whether the caller may run the plan on all agents, and its check. If not, ends the call.
-static bool may_do(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan) {
+// Returns whether the caller may run the plan on all agents, and may run its health check. If not,
+// ends the call.
+static bool may_run_on_all_agents(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan) {
     struct nl_server *server = op->control->server;
     const Nodelink__V1__TaskSpec *specs[] = {plan->check, plan->verify, plan->spec};
     nl_auth_caller(server, op->call, &op->who);
@@ -163,10 +164,10 @@ bool nl_run_may_go_on(struct nl_control_op *op, const Nodelink__V1__RunPlan *pla
     const struct nl_wish wish = {.verb = nl_access_verb(plan->spec), .about = plan->spec};
     char why[NL_RIGHTS_WHY];
     nl_auth_caller(server, op->call, &op->who);
-    if (!nl_access_owns(state, &op->who, &wish) && !may_do(op, plan)) {
+    if (!nl_access_owns(state, &op->who, &wish) && !may_run_on_all_agents(op, plan)) {
         return false;
     }
-    // Whoever resumes it, it runs with the rights of its owner.
+    // The run uses its owner's permissions, regardless of who resumes it, so check those too.
     if (nl_owner_may_start(state, plan->spec, NULL, why) &&
         (plan->verify == NULL || nl_owner_may_start(state, plan->verify, NULL, why))) {
         return true;
@@ -178,7 +179,7 @@ bool nl_run_may_go_on(struct nl_control_op *op, const Nodelink__V1__RunPlan *pla
     return false;
 }
 
-static void refuse_id(struct nl_control_op *op, bool is_of_a_run) {
+static void fail_id_in_use(struct nl_control_op *op, bool is_of_a_run) {
     const Nodelink__V1__CreateRunRequest *request = (const void *)op->request;
     const struct nl_state *state = nl_cluster_state(op->control->server->cluster);
     const struct nl_task *taken =
@@ -194,8 +195,8 @@ static void refuse_id(struct nl_control_op *op, bool is_of_a_run) {
                     op->what, taken->id);
 }
 
-// Why another run prevents the requested one; otherwise `fallback`.
-static char *obstacle(const struct nl_control_op *op, const char *fallback,
+// Returns the reason why another run blocks the requested run, or `fallback` if none does.
+static char *describe_blocking_run(const struct nl_control_op *op, const char *fallback,
                       char why[NL_RUN_OBSTACLE_WHY]) {
     const Nodelink__V1__CreateRunRequest *request = (const void *)op->request;
     const struct nl_state *state = nl_cluster_state(op->control->server->cluster);
@@ -205,7 +206,7 @@ static char *obstacle(const struct nl_control_op *op, const char *fallback,
     return found ? why : nl_message_text(fallback);
 }
 
-static void create_done(struct nl_control_op *op, struct nl_outcome outcome,
+static void on_run_created(struct nl_control_op *op, struct nl_outcome outcome,
                         Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__CreateRunRequest *request = (const void *)op->request;
     const struct nl_run *run =
@@ -218,13 +219,13 @@ static void create_done(struct nl_control_op *op, struct nl_outcome outcome,
                                           .existed = outcome.code == NL_OUTCOME_EXISTED,
                                           .outcome = nl_outcome_name(outcome.code)});
     if (outcome.code == NL_OUTCOME_CONFLICT) {
-        refuse_id(op, run != NULL);
+        fail_id_in_use(op, run != NULL);
         return;
     }
     if (outcome.code == NL_OUTCOME_LOCKED || outcome.code == NL_OUTCOME_RETRIED) {
         char why[NL_RUN_OBSTACLE_WHY];
         nl_control_fail(op->call, NL_RPC_FAILED_PRECONDITION, "failed: nothing was started: %s",
-                        obstacle(op, nl_outcome_name(outcome.code), why));
+                        describe_blocking_run(op, nl_outcome_name(outcome.code), why));
         return;
     }
     if ((outcome.code != NL_OUTCOME_OK && outcome.code != NL_OUTCOME_EXISTED) || run == NULL) {
@@ -244,7 +245,7 @@ static void create_done(struct nl_control_op *op, struct nl_outcome outcome,
     nl_rpc_call_reply(op->call, &reply.base);
 }
 
-static void propose(struct nl_control_op *op) {
+static void propose_run(struct nl_control_op *op) {
     Nodelink__V1__CreateRunRequest *request = (void *)op->request;
     Nodelink__V1__RunCreate m = NODELINK__V1__RUN_CREATE__INIT;
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
@@ -258,7 +259,7 @@ static void propose(struct nl_control_op *op) {
     nl_control_write_stamped(op, &command);
 }
 
-static void dry_run_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+static void reply_dry_run(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__CreateRunRequest *request = (const void *)op->request;
     const struct nl_state *state = nl_cluster_state(op->control->server->cluster);
     Nodelink__V1__CreateRunReply reply = NODELINK__V1__CREATE_RUN_REPLY__INIT;
@@ -278,7 +279,7 @@ static void dry_run_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *he
         }
     }
     char why[NL_RUN_OBSTACLE_WHY];
-    reply.obstacle = obstacle(op, "", why);
+    reply.obstacle = describe_blocking_run(op, "", why);
     run.id = request->run_id;
     run.plan = request->plan;
     reply.header = header;
@@ -292,15 +293,16 @@ static void dry_run_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *he
 static void propose_or_preview(struct nl_control_op *op) {
     const Nodelink__V1__CreateRunRequest *request = (const void *)op->request;
     if (request->dry_run) {
-        op->read_done = dry_run_done;
+        op->read_done = reply_dry_run;
         nl_control_read(op, NULL);
     } else {
-        propose(op);
+        propose_run(op);
     }
 }
 
-// Adds a random id if there is none. As with a task, the reply and the audit log need one.
-static ProtobufCMessage *with_id(ProtobufCMessage *message) {
+// Adds a random run id if the request has none. As with a task, the reply and the audit log need an
+// id.
+static ProtobufCMessage *ensure_run_id(ProtobufCMessage *message) {
     Nodelink__V1__CreateRunRequest *request = (void *)message;
     if (request->run_id[0] != '\0') {
         return message;
@@ -316,7 +318,7 @@ static ProtobufCMessage *with_id(ProtobufCMessage *message) {
 }
 
 // Takes ownership of the request.
-static void begin(struct nl_server *server, struct nl_rpc_call *call, ProtobufCMessage *owned) {
+static void start_run_creation(struct nl_server *server, struct nl_rpc_call *call, ProtobufCMessage *owned) {
     const Nodelink__V1__CreateRunRequest *request = (const void *)owned;
     struct nl_control_op *op = nl_control_op_new(server, call, owned);
     if (op == NULL) {
@@ -325,12 +327,12 @@ static void begin(struct nl_server *server, struct nl_rpc_call *call, ProtobufCM
     const Nodelink__V1__RunPlan *plan = request->plan;
     nl_auth_caller(server, call, &op->who);
     nl_control_op_name(op, "run %s on %zu agents", request->run_id, plan->n_agents);
-    op->write_done = create_done;
+    op->write_done = on_run_created;
     uint64_t bytes = plan->n_agents * protobuf_c_message_get_packed_size(&plan->spec->base);
     // A repeated request is the same run, even if the check's agent has been deleted since.
     bool known = nl_run_knows_check(server, plan) ||
                  nl_state_run(nl_cluster_state(server->cluster), request->run_id) != NULL;
-    if (!is_allowed(op, plan)) {
+    if (!authorize_plan(op, plan)) {
         return;
     }
     char why[NL_NOTIFY_WHY];
@@ -397,19 +399,19 @@ struct planning {
     struct nl_who who;
     const struct nl_run *existing;           // or NULL
     const Nodelink__V1__JobSet *job;         // or NULL
-    Nodelink__V1__CreateRunRequest request;  // shallow copies, which are completed
+    Nodelink__V1__CreateRunRequest request;  // shallow copies that planning fills in
     Nodelink__V1__RunPlan plan;
     char **selected;  // owned
     struct nl_rollout rollout;
     char why[NL_SELECTOR_TRUST_WHY + NL_SAVED_JOB_WHY];
 };
 
-static int note_problem(struct planning *p, const char *problem) {
+static int set_planning_error(struct planning *p, const char *problem) {
     snprintf(p->why, sizeof p->why, "%s", nl_message_text(problem));
     return problem != NULL ? NL_EINVAL : NL_OK;
 }
 
-static int use_selection(struct planning *p) {
+static int resolve_selector(struct planning *p) {
     Nodelink__V1__TaskSpec spec = *(p->job != NULL ? p->job->spec : p->plan.spec);
     char error[NL_SELECTOR_TRUST_WHY] = "";
     spec.job = p->plan.spec->job;
@@ -429,14 +431,16 @@ static int use_selection(struct planning *p) {
     return rv;
 }
 
-// In such a retry, a host that has left the job fails at its start, and the other hosts still run.
+// Returns whether the request retries a run of the same job. In such a retry, a host that the job
+// no longer covers fails when its task starts, and the other hosts still run.
 static bool retries_job(const struct planning *p) {
     const struct nl_run *retried = nl_state_run(p->state, p->plan.retry_of);
     return p->job != NULL && retried != NULL && p->request.selection[0] == '\0' &&
            strcmp(retried->plan->spec->job, p->job->name) == 0 && nl_state_has_plans(p->state);
 }
 
-// The host of a check is not tested at its start, so the default must be a host of the job.
+// Chooses a default health check host that the job covers, because that host is not validated again
+// when the check starts.
 static int check_job_retry(struct planning *p) {
     Nodelink__V1__RunPlan *plan = &p->rollout.made.plan;
     const Nodelink__V1__TaskSpec *check = p->plan.check;
@@ -457,14 +461,15 @@ static int find_agents(struct planning *p) {
         return NL_EPERM;
     }
     if (p->request.selection[0] != '\0') {
-        return use_selection(p);
+        return resolve_selector(p);
     }
     if (p->job == NULL) {
         return NL_OK;
     }
-    // Such a client would report results for the wrong hosts, or before they are verified.
+    // A client that does not set `with_plan` would report results for the wrong hosts, or before
+    // they are verified.
     if (p->job->rollout != NULL && !p->request.with_plan) {
-        return note_problem(p,
+        return set_planning_error(p,
                             "the job has rollout rules, which this client cannot follow; upgrade "
                             "nodelink, or set with_plan in the request");
     }
@@ -474,7 +479,8 @@ static int find_agents(struct planning *p) {
     return nl_job_check_agents(p->state, &p->who, p->job, p->plan.agents, p->plan.n_agents, p->why);
 }
 
-// An older client builds a retry from the fields that it knows, and so drops the newer rules.
+// Refuses a retry that would lose rollout rules. An older client builds a retry from the fields
+// that it knows, and so drops the newer rules.
 static int check_rules_kept(struct planning *p) {
     const struct nl_run *retried = nl_state_run(p->state, p->plan.retry_of);
     if (retried == NULL || p->request.with_plan) {
@@ -498,22 +504,22 @@ static int make_plan(struct planning *p) {
     const struct nl_rollout_request request = {
         .plan = &p->plan, .who = &p->who, .existing = p->existing};
     int rv = find_agents(p);
-    rv = rv == NL_OK ? note_problem(p, nl_run_agents_problem(&p->plan)) : rv;
+    rv = rv == NL_OK ? set_planning_error(p, nl_run_agents_problem(&p->plan)) : rv;
     if (rv != NL_OK) {
         return rv;
     }
     rv = nl_rollout_make(p->state, &request, &p->rollout);
     if (rv != NL_OK) {
-        note_problem(p, p->rollout.why);
+        set_planning_error(p, p->rollout.why);
         return rv;
     }
     p->request.plan = &p->rollout.made.plan;
     rv = check_rules_kept(p);
     rv = rv == NL_OK && retries_job(p) ? check_job_retry(p) : rv;
-    return rv == NL_OK ? note_problem(p, nl_run_plan_problem(p->request.plan)) : rv;
+    return rv == NL_OK ? set_planning_error(p, nl_run_plan_problem(p->request.plan)) : rv;
 }
 
-static void plan_and_begin(struct nl_server *server, struct nl_rpc_call *call,
+static void plan_and_create_run(struct nl_server *server, struct nl_rpc_call *call,
                            const Nodelink__V1__CreateRunRequest *request) {
     const struct nl_state *state = nl_cluster_state(server->cluster);
     struct planning p = {.state = state,
@@ -527,7 +533,7 @@ static void plan_and_begin(struct nl_server *server, struct nl_rpc_call *call,
     nl_rollout_close(&p.rollout);
     free((void *)p.selected);
     if (copy != NULL) {
-        begin(server, call, copy);
+        start_run_creation(server, call, copy);
     } else if (rv == NL_EPERM) {
         const struct nl_wish wish = {.verb = nl_access_verb(p.plan.spec), .spec = p.plan.spec};
         nl_authorize_note(server, call, &p.who, &wish, NULL, p.why);
@@ -539,12 +545,12 @@ static void plan_and_begin(struct nl_server *server, struct nl_rpc_call *call,
     }
 }
 
-static void plan_now(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+static void plan_after_catch_up(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     (void)header;
-    plan_and_begin(op->control->server, op->call, (const void *)op->request);
+    plan_and_create_run(op->control->server, op->call, (const void *)op->request);
 }
 
-static const char *request_problem(const Nodelink__V1__CreateRunRequest *request) {
+static const char *validate_create_request(const Nodelink__V1__CreateRunRequest *request) {
     if (request->plan == NULL || request->plan->spec == NULL) {
         return "plan.spec is missing";
     }
@@ -557,30 +563,30 @@ static const char *request_problem(const Nodelink__V1__CreateRunRequest *request
 }
 
 // Whether the plan depends on the state, so that this node has to be up to date first.
-static bool reads_state(const Nodelink__V1__CreateRunRequest *request) {
+static bool plan_depends_on_state(const Nodelink__V1__CreateRunRequest *request) {
     const Nodelink__V1__RunPlan *plan = request->plan;
     return request->selection[0] != '\0' || plan->spec->job[0] != '\0' || plan->check != NULL ||
            plan->notify != NULL || plan->batch_by[0] != '\0' || plan->retry_of[0] != '\0';
 }
 
 void nl_control_create_run(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
-    ProtobufCMessage *owned = with_id(message);
+    ProtobufCMessage *owned = ensure_run_id(message);
     const Nodelink__V1__CreateRunRequest *request = (const void *)owned;
     if (owned == NULL) {
         nl_control_fail(call, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
         return;
     }
-    const char *problem = request_problem(request);
+    const char *problem = validate_create_request(request);
     if (problem != NULL) {
         nl_control_fail(call, NL_RPC_INVALID_ARGUMENT, "%s", problem);
         nl_rpc_message_free(owned);
-    } else if (!reads_state(request)) {
-        plan_and_begin(user, call, request);
+    } else if (!plan_depends_on_state(request)) {
+        plan_and_create_run(user, call, request);
         nl_rpc_message_free(owned);
     } else {
         struct nl_control_op *op = nl_control_op_new(user, call, owned);
         if (op != NULL) {
-            op->read_done = plan_now;
+            op->read_done = plan_after_catch_up;
             op->is_scan = request->selection[0] != '\0';
             nl_control_read(op, NULL);
         }
@@ -589,13 +595,13 @@ void nl_control_create_run(struct nl_rpc_call *call, void *user, ProtobufCMessag
 
 // ---- one run -----------------------------------------------------------------
 
-static const struct nl_run *find(const struct nl_control_op *op, const char *id, const char *verb) {
+static const struct nl_run *find_permitted_run(const struct nl_control_op *op, const char *id, const char *verb) {
     const struct nl_server *server = op->control->server;
     const struct nl_run *run = nl_state_run(nl_cluster_state(server->cluster), id);
-    if (run != NULL && may(server, op->call, verb, run)) {
+    if (run != NULL && has_run_permission(server, op->call, verb, run)) {
         return run;
     }
-    if (run != NULL && may(server, op->call, "view", run)) {
+    if (run != NULL && has_run_permission(server, op->call, "view", run)) {
         nl_control_fail(op->call, NL_RPC_PERMISSION_DENIED,
                         "not allowed: run %s belongs to another user, and none of your roles may "
                         "%s on all agents",
@@ -609,8 +615,9 @@ static const struct nl_run *find(const struct nl_control_op *op, const char *id,
     return NULL;
 }
 
-// The marks from which a client chooses the hosts of a retry. Owned; NULL: no memory.
-static uint8_t *retry_marks(const struct nl_state *state, const struct nl_run *run,
+// Returns one status byte for each host of the run, from which a client chooses the hosts to retry.
+// The caller frees the array. Returns NULL if out of memory.
+static uint8_t *build_retry_marks(const struct nl_state *state, const struct nl_run *run,
                             const char *retry_id, uint32_t counts[NL_RUN_MARKS]) {
     const struct nl_run *retry = nl_state_run(state, retry_id);
     bool repeated = retry != NULL && strcmp(retry->plan->retry_of, run->id) == 0;
@@ -630,9 +637,9 @@ static uint8_t *retry_marks(const struct nl_state *state, const struct nl_run *r
     return marks;
 }
 
-static void get_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+static void reply_run(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__GetRunRequest *request = (const void *)op->request;
-    const struct nl_run *run = find(op, request->run_id, "view");
+    const struct nl_run *run = find_permitted_run(op, request->run_id, "view");
     if (run == NULL) {
         return;
     }
@@ -645,7 +652,7 @@ static void get_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header
     uint32_t counts[NL_RUN_MARKS] = {0};
     uint8_t *marks = NULL;
     if (request->for_retry) {
-        record.marks.data = marks = retry_marks(nl_cluster_state(op->control->server->cluster), run,
+        record.marks.data = marks = build_retry_marks(nl_cluster_state(op->control->server->cluster), run,
                                                 request->retry_id, counts);
         record.counts = counts;
     }
@@ -662,7 +669,7 @@ void nl_control_get_run(struct nl_rpc_call *call, void *user, ProtobufCMessage *
     struct nl_control_op *op = nl_control_op_new(user, call, message);
     if (op != NULL) {
         op->is_scan = request->for_retry;
-        op->read_done = get_done;
+        op->read_done = reply_run;
         nl_control_read(op, request->read);
     }
 }
@@ -676,7 +683,7 @@ struct brief {
     Nodelink__V1__TaskSpec spec;
 };
 
-static void fill_brief(const struct nl_run *run, struct brief *ret) {
+static void fill_run_summary(const struct nl_run *run, struct brief *ret) {
     nl_run_fill(run, &ret->run);
     nodelink__v1__run_plan__init(&ret->plan);
     nodelink__v1__task_spec__init(&ret->spec);
@@ -691,7 +698,7 @@ static void fill_brief(const struct nl_run *run, struct brief *ret) {
     ret->spec.submitted_by = run->plan->spec->submitted_by;
 }
 
-static bool first_of_page(const struct nl_state *state, const char *token,
+static bool find_page_start(const struct nl_state *state, const char *token,
                           const struct nl_run **ret) {
     char digits[24] = "";
     const char *dot = strchr(token, '.');
@@ -709,7 +716,7 @@ static bool first_of_page(const struct nl_state *state, const char *token,
     return ok;
 }
 
-static bool is_wanted(const Nodelink__V1__ListRunsRequest *request, const struct nl_run *run) {
+static bool matches_list_filter(const Nodelink__V1__ListRunsRequest *request, const struct nl_run *run) {
     const char *retry_of = run->plan->retry_of;
     bool any_retry = strcmp(request->retry_of, "*") == 0 && retry_of[0] != '\0';
     Nodelink__V1__Run record;
@@ -722,13 +729,13 @@ static bool is_wanted(const Nodelink__V1__ListRunsRequest *request, const struct
            nl_run_is_since(&record, request->since_ms);
 }
 
-static void list_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+static void reply_run_list(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__ListRunsRequest *request = (const void *)op->request;
     const struct nl_server *server = op->control->server;
     const struct nl_state *state = nl_cluster_state(server->cluster);
     size_t limit = request->limit == 0 ? LIST_DEFAULT : request->limit, n = 0;
     const struct nl_run *run = NULL, *last = NULL;
-    if (!first_of_page(state, request->page_token, &run)) {
+    if (!find_page_start(state, request->page_token, &run)) {
         nl_control_fail(op->call, NL_RPC_INVALID_ARGUMENT,
                         "page_token is not valid; use the one from the previous reply");
         return;
@@ -738,8 +745,8 @@ static void list_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *heade
     Nodelink__V1__Run **pointers = calloc(limit, sizeof(Nodelink__V1__Run *));
     for (; records != NULL && pointers != NULL && run != NULL && n < limit;
          run = nl_state_run_next_older(state, run)) {
-        if (is_wanted(request, run) && may(server, op->call, "view", run)) {
-            fill_brief(run, &records[n]);
+        if (matches_list_filter(request, run) && has_run_permission(server, op->call, "view", run)) {
+            fill_run_summary(run, &records[n]);
             pointers[n] = &records[n].run;
             n++;
         }
@@ -767,7 +774,7 @@ void nl_control_list_runs(struct nl_rpc_call *call, void *user, ProtobufCMessage
     const Nodelink__V1__ListRunsRequest *request = (const void *)message;
     struct nl_control_op *op = nl_control_op_new(user, call, message);
     if (op != NULL) {
-        op->read_done = list_done;
+        op->read_done = reply_run_list;
         op->is_scan = true;
         nl_control_read(op, request->read);
     }
@@ -775,7 +782,7 @@ void nl_control_list_runs(struct nl_rpc_call *call, void *user, ProtobufCMessage
 
 // ---- changes -----------------------------------------------------------------
 
-static void change_done(struct nl_control_op *op, struct nl_outcome outcome,
+static void on_run_changed(struct nl_control_op *op, struct nl_outcome outcome,
                         Nodelink__V1__ReplyHeader *header) {
     if (outcome.code == NL_OUTCOME_NO_TASK) {
         nl_control_fail(op->call, NL_RPC_NOT_FOUND, "%s: there is no such run", op->what);
@@ -794,9 +801,9 @@ static void change_done(struct nl_control_op *op, struct nl_outcome outcome,
 }
 
 // Runs after this node has caught up, because only then is the run's owner known.
-static void change_now(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+static void change_run(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     Nodelink__V1__ChangeRunRequest *request = (void *)op->request;
-    const struct nl_run *run = find(op, request->run_id, "cancel");
+    const struct nl_run *run = find_permitted_run(op, request->run_id, "cancel");
     (void)header;
     nl_auth_caller(op->control->server, op->call, &op->who);
     if (run == NULL || (request->verb == NODELINK__V1__RUN_CHANGE__VERB__RESUME &&
@@ -809,7 +816,7 @@ static void change_now(struct nl_control_op *op, Nodelink__V1__ReplyHeader *head
     }
     request = (void *)write->request;
     nl_control_op_name(write, "change of run %s", request->run_id);
-    write->write_done = change_done;
+    write->write_done = on_run_changed;
     Nodelink__V1__RunChange m = NODELINK__V1__RUN_CHANGE__INIT;
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
     m.run_id = request->run_id;
@@ -833,7 +840,7 @@ void nl_control_change_run(struct nl_rpc_call *call, void *user, ProtobufCMessag
     }
     struct nl_control_op *op = nl_control_op_new(user, call, message);
     if (op != NULL) {
-        op->read_done = change_now;
+        op->read_done = change_run;
         nl_control_read(op, NULL);
     }
 }

@@ -7,12 +7,13 @@
 
 // Returns an error message for the plan, ignoring its agents, or NULL. `plan` may be NULL.
 const char *nl_run_plan_problem(const Nodelink__V1__RunPlan *plan);
-// The same for the plan of a schedule or a saved job.
+// Like nl_run_plan_problem, for the plan of a schedule or a saved job.
 const char *nl_saved_plan_problem(const Nodelink__V1__RunPlan *plan);
 #define NL_PROBLEM_SAVED_OVERRIDE \
     "allow_paused cannot be saved in a job or schedule; set it for a single task or run"
 const char *nl_run_agents_problem(const Nodelink__V1__RunPlan *plan);
-// Whether the agent of the plan's check, if any, exists. Reliable only on an up-to-date node.
+// Returns whether the agent that runs the plan's health check exists, or true if there is no check.
+// The result is reliable only on an up-to-date node.
 bool nl_run_knows_check(const struct nl_server *server, const Nodelink__V1__RunPlan *plan);
 #define NL_RUN_NO_CHECK "failed: no agent is called %s, for the check; nothing was done"
 // Whether all nodes support the plan's features. `extended` requires at least feature version 15.
@@ -21,10 +22,11 @@ bool nl_run_all_know(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan
 // Copies the plan for storage, with the caller as submitter. Borrows from `plan` and `op`.
 void nl_run_sign(const struct nl_control_op *op, const Nodelink__V1__RunPlan *plan, char *trace,
                  struct nl_plan_copy *ret);
-// Borrows from the run. Does not fill in the plan.
+// Fills in the API record of a run, except for its plan. The record borrows from `run`.
 void nl_run_fill(const struct nl_run *run, Nodelink__V1__Run *ret);
 
-// Whether the caller may resume it. It runs with the permissions of the user who started it.
+// Returns whether the caller may resume the run or schedule with this plan. The plan runs with the
+// permissions of the user who started it.
 bool nl_run_may_go_on(struct nl_control_op *op, const Nodelink__V1__RunPlan *plan);
 
 #endif

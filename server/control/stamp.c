@@ -16,11 +16,12 @@ enum { CMD_SIZE = 4096 };
 
 struct stamp {
     const struct nl_state *state;
-    // A repeated request keeps the `cmd` that it was first stored with, so that it is the same one.
+    // A repeated request keeps the `cmd` that it was first stored with, so that it is still
+    // recognized as a repeat.
     const char *stored_cmd;  // or NULL
 };
 
-static const char *stored_cmd(const struct nl_state *state, const Nodelink__V1__Command *command) {
+static const char *find_stored_cmd(const struct nl_state *state, const Nodelink__V1__Command *command) {
     if (command->body_case == NODELINK__V1__COMMAND__BODY_TASK_SUBMIT) {
         const struct nl_task *task = nl_state_task(state, command->task_submit->task_id);
         return task != NULL && !nl_task_spec_trimmed(task) ? task->spec->cmd : NULL;
@@ -31,7 +32,8 @@ static const char *stored_cmd(const struct nl_state *state, const Nodelink__V1__
     return run != NULL ? run->plan->spec->cmd : NULL;
 }
 
-// *ret_cmd: the new spec->cmd, owned; or NULL. NL_ENOMEM.
+// Sets the spec fields that the node controls. *ret_cmd is the new spec->cmd, which the caller
+// frees, or NULL if `cmd` is unchanged. May return NL_ENOMEM.
 static int stamp_spec(const struct stamp *stamp, Spec *spec, char **ret_cmd) {
     const Nodelink__V1__AccessRecord *user =
         nl_state_access(stamp->state, NL_ACCESS_USER, spec->submitted_by);
@@ -48,8 +50,9 @@ static int stamp_spec(const struct stamp *stamp, Spec *spec, char **ret_cmd) {
     return rv;
 }
 
-// Every spec inside a message that owns its parts. No message has a list of specs.
-static int stamp_all(const struct stamp *stamp, ProtobufCMessage *message) {
+// Calls stamp_spec on every spec inside `message`, which must own its parts. Repeated fields are
+// skipped, because no message has a list of specs.
+static int stamp_nested_specs(const struct stamp *stamp, ProtobufCMessage *message) {
     if (message->descriptor == &nodelink__v1__task_spec__descriptor) {
         Spec *spec = (Spec *)(void *)message;
         char *old = spec->cmd, *cmd;
@@ -71,17 +74,18 @@ static int stamp_all(const struct stamp *stamp, ProtobufCMessage *message) {
             chosen == field->id) {
             memcpy((void *)&inner, (char *)message + field->offset, sizeof(ProtobufCMessage *));
         }
-        rv = inner != NULL ? stamp_all(stamp, inner) : NL_OK;
+        rv = inner != NULL ? stamp_nested_specs(stamp, inner) : NL_OK;
     }
     return rv;
 }
 
 int nl_control_stamp(const struct nl_state *state, Nodelink__V1__Command *command) {
-    return stamp_all(&(struct stamp){state, stored_cmd(state, command)}, &command->base);
+    return stamp_nested_specs(&(struct stamp){state, find_stored_cmd(state, command)}, &command->base);
 }
 
-// Submits are frequent, so they are not cloned.
-static int write_task(struct nl_control_op *op, const struct stamp *stamp,
+// Writes a task submission using shallow copies. Submissions are frequent, so this avoids a full
+// clone.
+static int write_stamped_task(struct nl_control_op *op, const struct stamp *stamp,
                       const Nodelink__V1__Command *of) {
     Nodelink__V1__Command command = *of;
     Nodelink__V1__TaskSubmit m = *of->task_submit;
@@ -97,13 +101,13 @@ static int write_task(struct nl_control_op *op, const struct stamp *stamp,
     return rv;
 }
 
-static int write_clone(struct nl_control_op *op, const struct stamp *stamp,
+static int write_stamped_clone(struct nl_control_op *op, const struct stamp *stamp,
                        const Nodelink__V1__Command *of) {
     ProtobufCMessage *command = nl_message_clone(&of->base);
     if (command == NULL) {
         return NL_ENOMEM;
     }
-    int rv = stamp_all(stamp, command);
+    int rv = stamp_nested_specs(stamp, command);
     if (rv == NL_OK) {
         nl_control_write(op, (Nodelink__V1__Command *)(void *)command);
     }
@@ -118,10 +122,10 @@ void nl_control_write_stamped(struct nl_control_op *op, Nodelink__V1__Command *c
         return;
     }
     const struct nl_state *state = nl_cluster_state(cluster);
-    const struct stamp stamp = {state, stored_cmd(state, command)};
+    const struct stamp stamp = {state, find_stored_cmd(state, command)};
     int rv = command->body_case == NODELINK__V1__COMMAND__BODY_TASK_SUBMIT
-                 ? write_task(op, &stamp, command)
-                 : write_clone(op, &stamp, command);
+                 ? write_stamped_task(op, &stamp, command)
+                 : write_stamped_clone(op, &stamp, command);
     if (rv != NL_OK) {
         nl_control_op_fail(op, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
     }

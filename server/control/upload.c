@@ -15,11 +15,14 @@
 
 enum {
     GIVERS_MAX = 256,
-    COPY_WAIT_MS = 10000,  // without progress of the second copy; then reply without it
+    // If the copy on another node makes no progress for this long, reply without waiting for it.
+    COPY_WAIT_MS = 10000,
     SOON_MS = 20,
-    LEFT_WAIT_MS = 5000,  // for the previous writer's call to end
-    KEPT_STEP = 1 << 20,  // interval of progress reports
-    AHEAD_MAX = 4 << 20,  // lead over the other node; sent again if this node fails
+    LEFT_WAIT_MS = 5000,  // time to wait for the previous writer's call to end
+    KEPT_STEP = 1 << 20,  // bytes between progress reports
+    // The maximum number of bytes that the other node may lag behind. The client resends these
+    // bytes if this node fails.
+    AHEAD_MAX = 4 << 20,
 };
 
 // States: started -> receiving -> complete (-> copied to another node) -> replied -> ended
@@ -28,19 +31,19 @@ struct giver {
     struct nl_rpc_call *call;  // a reference
     struct nl_upload *upload;  // NULL: nothing received yet
     char user[NL_STATE_USER_NAME_MAX + 1];
-    // Set for a resumable upload; otherwise "".
+    // These fields are set for a resumable upload, and are empty otherwise.
     char key[NL_UPLOAD_KEY_LEN + 1], id[NL_UPLOAD_ID_SIZE];
     uint64_t left_until_ms;
     struct nl_rpc_call *copy;  // KeepUpload at another node, or NULL
     uint64_t asked;            // the last node asked for a copy; 0: none
     uint64_t kept;             // bytes that the other node has
     uint64_t kept_told;
-    struct nl_window window;  // open once a client that obeys limits has an upload
+    struct nl_window window;  // flow control; open only for a client that obeys limits
     uint64_t limit_told;
     bool obeys_limit;
     bool copied;   // also true if no node can take a copy
     bool stalled;  // the other node is stalled, so the client does not wait for it
-    bool writing;  // to this node's disk
+    bool writing;  // a write to this node's disk is in progress
     bool complete, told, finished;
     uv_timer_t timer;
     struct giver *prev, *next;
@@ -70,7 +73,7 @@ size_t nl_givers_count(const struct nl_givers *givers) {
 
 // ---- end -------------------------------------------------------------------
 
-static void finish(struct giver *g, enum nl_rpc_code code, const char *text) {
+static void fail_upload(struct giver *g, enum nl_rpc_code code, const char *text) {
     if (!g->finished) {
         g->finished = true;
         nl_control_fail(g->call, code, "%s", text);
@@ -107,7 +110,7 @@ static void on_closed(struct nl_rpc_call *call, void *user, const struct nl_rpc_
 
 // ---- the answer ------------------------------------------------------------
 
-static void reply(struct giver *g, const Nodelink__V1__UploadReply *what) {
+static void send_upload_reply(struct giver *g, const Nodelink__V1__UploadReply *what) {
     Nodelink__V1__ReplyHeader header;
     Nodelink__V1__UploadReply reply = NODELINK__V1__UPLOAD_REPLY__INIT;
     nl_control_header(g->owner->server, &header);
@@ -128,41 +131,42 @@ static void open_window(struct giver *g) {
     }
 }
 
-static void raise_limit(struct giver *g) {
+static void raise_send_limit(struct giver *g) {
     if (g->finished || g->window.budget == NULL) {
         return;
     }
     uint64_t limit = nl_window_advance(&g->window, nl_upload_size(g->upload), nl_clock_mono_ms());
     if (limit - g->limit_told >= NL_WINDOW_STEP) {
-        reply(g, &(Nodelink__V1__UploadReply){.whole = false});
+        send_upload_reply(g, &(Nodelink__V1__UploadReply){.whole = false});
     }
 }
 
-static void tell(struct giver *g) {
+static void report_upload_complete(struct giver *g) {
     if (g->finished || g->told || !g->complete) {
         return;
     }
     g->told = true;
     uv_timer_stop(&g->timer);
-    reply(g, &(Nodelink__V1__UploadReply){.whole = true});
+    send_upload_reply(g, &(Nodelink__V1__UploadReply){.whole = true});
 }
 
 // Reports the stored offset, so that a client that cannot reread its input can drop its buffer.
-static void tell_kept(struct giver *g) {
+static void report_stored_offset(struct giver *g) {
     if (g->finished || g->key[0] == '\0' || g->complete) {
         return;
     }
     uint64_t kept = g->copied || g->stalled ? nl_upload_size(g->upload) : g->kept;
     if (kept >= g->kept_told + KEPT_STEP) {
         g->kept_told = kept;
-        reply(g, &(Nodelink__V1__UploadReply){.kept = kept});
+        send_upload_reply(g, &(Nodelink__V1__UploadReply){.kept = kept});
     }
 }
 
-static void claim(struct giver *g);
+static void resume_or_create_upload(struct giver *g);
 
-// For a resumable upload, the client also waits for the other node.
-static void take_more(struct giver *g) {
+// Resumes reading from the client, unless a disk write is in progress or the other node's copy of a
+// resumable upload lags too far behind.
+static void resume_client_if_ready(struct giver *g) {
     bool ahead = nl_upload_size(g->upload) > g->kept + AHEAD_MAX;
     bool waits = g->key[0] != '\0' && ahead && !g->copied && !g->stalled;
     if (!waits && !g->writing) {
@@ -176,27 +180,27 @@ static void on_timer(uv_timer_t *timer) {
         return;
     }
     if (g->upload == NULL) {
-        claim(g);
+        resume_or_create_upload(g);
     } else if (g->complete) {
-        tell(g);
+        report_upload_complete(g);
     } else {  // a nearly complete copy is waiting for the client, not stalled
         g->stalled = nl_upload_size(g->upload) >= g->kept + 2 * KEPT_STEP;
-        tell_kept(g);
-        take_more(g);
+        report_stored_offset(g);
+        resume_client_if_ready(g);
         uv_timer_start(&g->timer, on_timer, COPY_WAIT_MS, 0);
     }
 }
 
 // ---- the copy at another node ----------------------------------------------
 
-static void ask_for_copy(struct giver *g);
+static void request_copy(struct giver *g);
 
 static void wait_for_copy(struct giver *g) {
     g->stalled = false;
     uv_timer_start(&g->timer, on_timer, g->copied && g->complete ? 0 : COPY_WAIT_MS, 0);
 }
 
-static void on_piece(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+static void on_copy_progress(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
     struct giver *g = user;
     const Nodelink__V1__UploadPiece *piece = (const void *)message;
     (void)call;
@@ -205,8 +209,8 @@ static void on_piece(struct nl_rpc_call *call, void *user, ProtobufCMessage *mes
     nl_rpc_message_free(message);
     if (g->call != NULL && !g->finished) {
         wait_for_copy(g);
-        tell_kept(g);
-        take_more(g);
+        report_stored_offset(g);
+        resume_client_if_ready(g);
     }
 }
 
@@ -219,12 +223,12 @@ static void on_copy_closed(struct nl_rpc_call *call, void *user,
     if (g->call == NULL) {
         free_if_idle(g);
     } else if (!g->copied) {
-        ask_for_copy(g);
+        request_copy(g);
     }
 }
 
-static bool ask(struct giver *g, uint64_t node) {
-    static const struct nl_rpc_handler handler = {.on_message = on_piece,
+static bool request_copy_from_node(struct giver *g, uint64_t node) {
+    static const struct nl_rpc_handler handler = {.on_message = on_copy_progress,
                                                   .on_closed = on_copy_closed};
     struct nl_cluster *cluster = g->owner->server->cluster;
     struct nl_rpc_channel *channel = nl_cluster_peer_channel(cluster, node);
@@ -243,7 +247,7 @@ static bool ask(struct giver *g, uint64_t node) {
 }
 
 // Asks each reachable node in turn to keep a copy, so that the upload survives this node's failure.
-static void ask_for_copy(struct giver *g) {
+static void request_copy(struct giver *g) {
     struct nl_cluster *cluster = g->owner->server->cluster;
     const struct nl_cluster_peer_status *peer =
         cluster != NULL ? nl_cluster_peer_next(cluster, g->asked) : NULL;
@@ -251,47 +255,47 @@ static void ask_for_copy(struct giver *g) {
         bool answers =
             peer->id != nl_cluster_id(cluster) && peer->unreached_ms == 0 && !peer->retires;
         g->asked = peer->id;
-        if (answers && ask(g, g->asked)) {
+        if (answers && request_copy_from_node(g, g->asked)) {
             return;
         }
     }
     g->copied = true;
-    tell_kept(g);
-    take_more(g);
-    tell(g);
+    report_stored_offset(g);
+    resume_client_if_ready(g);
+    report_upload_complete(g);
 }
 
 // ---- the upload --------------------------------------------------------------
 
-static bool begin(struct giver *g) {
+static bool create_upload(struct giver *g) {
     char error[256];
     const char *key = g->key[0] != '\0' ? g->key : NULL;
     if (nl_upload_begin(g->owner->server->uploads, g->user, key, &g->upload, error, sizeof error) !=
         NL_OK) {
         char text[300];
         snprintf(text, sizeof text, "failed: %s", error);
-        finish(g, NL_RPC_UNAVAILABLE, text);
+        fail_upload(g, NL_RPC_UNAVAILABLE, text);
         return false;
     }
     return true;
 }
 
-static void copy_it(struct giver *g) {
-    ask_for_copy(g);
+static void start_replication(struct giver *g) {
+    request_copy(g);
     wait_for_copy(g);
 }
 
 static bool begin_without_key(struct giver *g) {
-    bool begun = begin(g);
+    bool begun = create_upload(g);
     if (begun) {
         open_window(g);
-        copy_it(g);
+        start_replication(g);
     }
     return begun;
 }
 
 // Takes over the interrupted upload, or starts a new one.
-static void claim(struct giver *g) {
+static void resume_or_create_upload(struct giver *g) {
     uint64_t now = nl_clock_mono_ms();
     int rv = g->left_until_ms != 0 ? nl_upload_take_over(g->owner->server->uploads, g->user, g->key,
                                                          g->id, &g->upload)
@@ -300,11 +304,11 @@ static void claim(struct giver *g) {
         uv_timer_start(&g->timer, on_timer, SOON_MS, 0);
         return;
     }
-    if (rv == NL_OK || begin(g)) {
+    if (rv == NL_OK || create_upload(g)) {
         open_window(g);
-        reply(g, &(Nodelink__V1__UploadReply){.sum = nl_upload_sum(g->upload)});
-        copy_it(g);
-        take_more(g);
+        send_upload_reply(g, &(Nodelink__V1__UploadReply){.sum = nl_upload_sum(g->upload)});
+        start_replication(g);
+        resume_client_if_ready(g);
     }
 }
 
@@ -312,7 +316,7 @@ static void begin_with_key(struct giver *g, const Nodelink__V1__UploadRequest *r
     if (strlen(request->key) != NL_UPLOAD_KEY_LEN ||
         strspn(request->key, "0123456789abcdefghijklmnopqrstuvwxyz") != NL_UPLOAD_KEY_LEN ||
         strlen(request->id) >= sizeof g->id || request->data.len > 0) {
-        finish(g, NL_RPC_INVALID_ARGUMENT,
+        fail_upload(g, NL_RPC_INVALID_ARGUMENT,
                "key must be 26 digits or lowercase letters, sent in a first message without data");
         return;
     }
@@ -320,7 +324,7 @@ static void begin_with_key(struct giver *g, const Nodelink__V1__UploadRequest *r
     snprintf(g->id, sizeof g->id, "%s", request->id);
     g->left_until_ms = request->anew ? 0 : nl_clock_mono_ms() + LEFT_WAIT_MS;
     nl_rpc_call_pause(g->call);
-    claim(g);
+    resume_or_create_upload(g);
 }
 
 // ---- incoming data ---------------------------------------------------------
@@ -331,13 +335,13 @@ static void on_written(void *user, int rv) {
     if (rv != NL_OK) {
         char text[300];
         snprintf(text, sizeof text, "failed: %s", nl_upload_error(g->upload));
-        finish(g, NL_RPC_RESOURCE_EXHAUSTED, text);
+        fail_upload(g, NL_RPC_RESOURCE_EXHAUSTED, text);
     } else {
         if (g->stalled || g->copied) {
-            tell_kept(g);
+            report_stored_offset(g);
         }
-        raise_limit(g);
-        take_more(g);
+        raise_send_limit(g);
+        resume_client_if_ready(g);
     }
 }
 
@@ -357,14 +361,14 @@ static void on_message(struct nl_rpc_call *call, void *user, ProtobufCMessage *m
         return;
     }
     if (nl_upload_is_finished(g->upload)) {
-        finish(g, NL_RPC_INVALID_ARGUMENT, "data: the upload is already complete");
+        fail_upload(g, NL_RPC_INVALID_ARGUMENT, "data: the upload is already complete");
     } else if (data.len > NL_UPLOAD_PIECE_MAX) {
-        finish(g, NL_RPC_INVALID_ARGUMENT, "data: at most 256 KiB at a time");
+        fail_upload(g, NL_RPC_INVALID_ARGUMENT, "data: at most 256 KiB at a time");
     } else if (nl_upload_write(g->upload, data.data, data.len, on_written, g) == NL_OK) {
         g->writing = true;
         nl_rpc_call_pause(call);
     } else {
-        finish(g, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
+        fail_upload(g, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
     }
     nl_rpc_message_free(message);
 }
@@ -381,7 +385,7 @@ static void on_half_close(struct nl_rpc_call *call, void *user) {
 }
 
 // Uploads are the input of tasks, so the caller needs `run` or `put`. False: the call was refused.
-static bool is_allowed(struct nl_server *server, struct nl_rpc_call *call,
+static bool authorize_upload(struct nl_server *server, struct nl_rpc_call *call,
                        const struct nl_who *who) {
     const struct nl_wish run = {.verb = "run"}, put = {.verb = "put"};
     return nl_access_allows(nl_cluster_state(server->cluster), who, &run, NULL, NULL) ||
@@ -395,7 +399,7 @@ void nl_control_upload(struct nl_rpc_call *call, void *user) {
     struct nl_givers *givers = server->control->givers;
     struct nl_who who;
     nl_auth_caller(server, call, &who);
-    if (!is_allowed(server, call, &who)) {
+    if (!authorize_upload(server, call, &who)) {
         return;
     }
     bool full = givers->count >= GIVERS_MAX;
@@ -420,7 +424,7 @@ void nl_givers_end(struct nl_givers *givers, const char *text) {
     struct giver *g;
     DL_FOREACH (givers->all, g) {
         if (g->call != NULL) {
-            finish(g, NL_RPC_UNAVAILABLE, text);
+            fail_upload(g, NL_RPC_UNAVAILABLE, text);
         }
     }
 }
@@ -429,7 +433,7 @@ void nl_givers_recheck(struct nl_givers *givers) {
     struct giver *g;
     DL_FOREACH (givers->all, g) {
         if (g->call != NULL && !nl_auth_client_may_stay(givers->server, g->call)) {
-            finish(g, NL_RPC_UNAUTHENTICATED, "failed: the token is no longer valid");
+            fail_upload(g, NL_RPC_UNAUTHENTICATED, "failed: the token is no longer valid");
         }
     }
 }
@@ -440,15 +444,15 @@ struct reading {
     struct nl_server *server;
     struct nl_rpc_call *call;         // a reference
     struct nl_upload_reader *reader;  // NULL before the first request
-    uint64_t offset, limit;           // limit 0: none
+    uint64_t offset, limit;           // a limit of 0 means no limit
     bool whole;                       // this node keeps a copy and reports only its progress
     bool at_limit;
 };
 
-static void go_on(struct reading *r) {
+static void read_next_piece(struct reading *r) {
     r->at_limit = !r->whole && r->limit != 0 && r->offset >= r->limit;
     if (r->whole) {
-        // Wait for the last byte of the next step.
+        // Read only the last byte of the next KEPT_STEP bytes, to learn when they have all arrived.
         nl_upload_read(r->reader, r->offset + KEPT_STEP - 1, 1);
     } else if (!r->at_limit) {
         nl_upload_read(r->reader, r->offset, NL_UPLOAD_PIECE_MAX);
@@ -468,19 +472,19 @@ static void on_data(void *user, const uint8_t *data, size_t len, bool end) {
         if (end) {
             nl_rpc_call_finish(r->call, NL_RPC_OK, "");
         } else {
-            go_on(r);
+            read_next_piece(r);
         }
-    } else if (nl_rpc_call_send(r->call, &piece.base) == NL_OK) {  // otherwise it is read again
+    } else if (nl_rpc_call_send(r->call, &piece.base) == NL_OK) {  // on failure, reread later
         r->offset += len;
         if (end) {
             nl_rpc_call_finish(r->call, NL_RPC_OK, "");
         } else {
-            go_on(r);
+            read_next_piece(r);
         }
     }
 }
 
-static void on_broken(void *user, const char *why) {
+static void on_upload_broken(void *user, const char *why) {
     struct reading *r = user;
     nl_rpc_call_finish(r->call, NL_RPC_ABORTED, why);
 }
@@ -489,11 +493,11 @@ static void on_writable(struct nl_rpc_call *call, void *user) {
     (void)call;
     struct reading *r = user;
     if (!r->whole) {
-        go_on(r);
+        read_next_piece(r);
     }
 }
 
-static void reading_closed(struct nl_rpc_call *call, void *user,
+static void on_reading_closed(struct nl_rpc_call *call, void *user,
                            const struct nl_rpc_status *status) {
     struct reading *r = user;
     (void)status;
@@ -503,7 +507,7 @@ static void reading_closed(struct nl_rpc_call *call, void *user,
 }
 
 static void open_reading(struct reading *r, const Nodelink__V1__UploadRange *range) {
-    static const struct nl_upload_events events = {.on_data = on_data, .on_broken = on_broken};
+    static const struct nl_upload_events events = {.on_data = on_data, .on_broken = on_upload_broken};
     int rv = nl_upload_open(r->server->uploads, range->id, !r->whole, &events, r, &r->reader);
     if (rv == NL_ENOTFOUND) {
         nl_rpc_call_finish(r->call, NL_RPC_NOT_FOUND, "it isn't here");
@@ -511,11 +515,11 @@ static void open_reading(struct reading *r, const Nodelink__V1__UploadRange *ran
         nl_rpc_call_finish(r->call, NL_RPC_RESOURCE_EXHAUSTED, "can't create a file for it");
     } else {
         r->offset = range->offset;
-        go_on(r);
+        read_next_piece(r);
     }
 }
 
-static void on_range(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
+static void on_range_request(struct nl_rpc_call *call, void *user, ProtobufCMessage *message) {
     (void)call;
     struct reading *r = user;
     const Nodelink__V1__UploadRange *range = (const void *)message;
@@ -523,25 +527,26 @@ static void on_range(struct nl_rpc_call *call, void *user, ProtobufCMessage *mes
     if (r->reader == NULL) {
         open_reading(r, range);
     } else if (r->at_limit) {
-        go_on(r);
+        read_next_piece(r);
     }
     nl_rpc_message_free(message);
 }
 
-static void on_last_range(struct nl_rpc_call *call, void *user) {
+static void on_reader_half_close(struct nl_rpc_call *call, void *user) {
     const struct reading *r = user;
     if (r->reader == NULL) {
         nl_rpc_call_finish(call, NL_RPC_INVALID_ARGUMENT, "the call had no request");
     }
 }
 
-// NULL: the call was ended.
+// Sets up a call in which another node reads or copies an upload. Returns NULL after ending the
+// call.
 static struct reading *start_reading(struct nl_rpc_call *call, struct nl_server *server,
                                      bool whole) {
-    static const struct nl_rpc_handler handler = {.on_message = on_range,
-                                                  .on_half_close = on_last_range,
+    static const struct nl_rpc_handler handler = {.on_message = on_range_request,
+                                                  .on_half_close = on_reader_half_close,
                                                   .on_writable = on_writable,
-                                                  .on_closed = reading_closed};
+                                                  .on_closed = on_reading_closed};
     struct reading *r = calloc(1, sizeof *r);
     if (r == NULL) {
         nl_rpc_call_finish(call, NL_RPC_RESOURCE_EXHAUSTED, "out of memory");

@@ -13,7 +13,7 @@ enum { LINES_DEFAULT = 100, LINES_MAX = 1000 };
 
 // ---- who am I ------------------------------------------------------------------
 
-static json_t *texts(char *const *list, size_t n) {
+static json_t *strings_to_json(char *const *list, size_t n) {
     json_t *array = json_array();
     for (size_t i = 0; i < n; i++) {
         json_array_append_new(array, json_string(list[i]));
@@ -35,7 +35,7 @@ static bool runs_only_jobs(const Nodelink__V1__WhoAmIReply *reply) {
     return jobs;
 }
 
-static void told(struct nl_http_request *request, const ProtobufCMessage *message) {
+static void render_who_am_i(struct nl_http_request *request, const ProtobufCMessage *message) {
     const Nodelink__V1__WhoAmIReply *reply = (const void *)message;
     json_t *roles = json_array();
     for (size_t i = 0; i < reply->n_roles; i++) {
@@ -43,8 +43,8 @@ static void told(struct nl_http_request *request, const ProtobufCMessage *messag
     }
     json_t *object =
         json_pack("{s:s, s:s, s:o, s:o, s:o}", "user", reply->user, "token", reply->token, "roles",
-                  roles, "may", texts(reply->verbs, reply->n_verbs), "may_everywhere",
-                  texts(reply->verbs_everywhere, reply->n_verbs_everywhere));
+                  roles, "may", strings_to_json(reply->verbs, reply->n_verbs), "may_everywhere",
+                  strings_to_json(reply->verbs_everywhere, reply->n_verbs_everywhere));
     json_object_set_new(object, "only_jobs", json_boolean(runs_only_jobs(reply)));
     if (nl_http_request_query(request, "verb") != NULL) {
         json_t *answer = json_pack("{s:b, s:s, s:s}", "allowed", (int)reply->allowed, "role",
@@ -64,13 +64,13 @@ void nl_http_whoami(struct nl_http_request *request, void *user) {
     m.agent_id = nl_message_text(nl_http_request_query(request, "agent"));
     m.host_user = nl_message_text(nl_http_request_query(request, "as"));
     if (nl_http_query_known(request, known) && nl_http_query_read(request, &read)) {
-        nl_http_call(request, user, "WhoAmI", &m.base, told);
+        nl_http_call(request, user, "WhoAmI", &m.base, render_who_am_i);
     }
 }
 
 // ---- the audit -----------------------------------------------------------------
 
-static json_t *gaps_of(const Nodelink__V1__ReadAuditReply *reply) {
+static json_t *audit_gaps_to_json(const Nodelink__V1__ReadAuditReply *reply) {
     static const char *const KINDS[NL_AUDIT_KINDS] = {"changes", "reads", "refusals"};
     json_t *gaps = json_array();
     for (size_t i = 0; i < reply->n_gaps; i++) {
@@ -83,15 +83,15 @@ static json_t *gaps_of(const Nodelink__V1__ReadAuditReply *reply) {
     return gaps;
 }
 
-// The page before the oldest line of a reply.
-static json_t *next_page(const json_t *oldest) {
+// Returns the token for the next page, which continues before the oldest audit line of this reply.
+static json_t *make_next_page_token(const json_t *oldest) {
     return json_sprintf("%" JSON_INTEGER_FORMAT ".%" JSON_INTEGER_FORMAT ".%s",
                         json_integer_value(json_object_get(oldest, "time_ms")),
                         json_integer_value(json_object_get(oldest, "index")),
                         nl_message_text(json_string_value(json_object_get(oldest, "id"))));
 }
 
-static void read_lines(struct nl_http_request *request, const ProtobufCMessage *message) {
+static void render_audit_lines(struct nl_http_request *request, const ProtobufCMessage *message) {
     const Nodelink__V1__ReadAuditReply *reply = (const void *)message;
     const char *at = (const char *)reply->lines.data, *end = at + reply->lines.len;
     json_t *lines = json_array();
@@ -106,9 +106,9 @@ static void read_lines(struct nl_http_request *request, const ProtobufCMessage *
     }
     const json_t *oldest = reply->truncated ? json_array_get(lines, 0) : NULL;
     nl_http_reply_json(request, 200, reply->header,
-                       json_pack("{s:o, s:o, s:b, s:o}", "lines", lines, "gaps", gaps_of(reply),
+                       json_pack("{s:o, s:o, s:b, s:o}", "lines", lines, "gaps", audit_gaps_to_json(reply),
                                  "truncated", (int)reply->truncated, "next_page",
-                                 oldest != NULL ? next_page(oldest) : json_string("")));
+                                 oldest != NULL ? make_next_page_token(oldest) : json_string("")));
 }
 
 void nl_http_audit(struct nl_http_request *request, void *user) {
@@ -130,6 +130,6 @@ void nl_http_audit(struct nl_http_request *request, void *user) {
         m.audit_reads = audit_reads;
         m.without_run_tasks = !run_tasks;
         m.limit = m.limit == 0 ? LINES_DEFAULT : m.limit < LINES_MAX ? m.limit : LINES_MAX;
-        nl_http_call(request, user, "ReadAudit", &m.base, read_lines);
+        nl_http_call(request, user, "ReadAudit", &m.base, render_audit_lines);
     }
 }

@@ -9,7 +9,7 @@
 
 enum { STATES_MAX = 16 };
 
-static void listed(struct nl_http_request *request, const ProtobufCMessage *message) {
+static void render_agent_list(struct nl_http_request *request, const ProtobufCMessage *message) {
     const Nodelink__V1__ListAgentsReply *reply = (const void *)message;
     json_t *agents = json_array();
     for (size_t i = 0; i < reply->n_agents; i++) {
@@ -22,7 +22,7 @@ static void listed(struct nl_http_request *request, const ProtobufCMessage *mess
     nl_http_reply_json(request, 200, reply->header, object);
 }
 
-static bool query_states(struct nl_http_request *request, Nodelink__V1__AgentConnection *states,
+static bool parse_state_filter(struct nl_http_request *request, Nodelink__V1__AgentConnection *states,
                          size_t *ret_n) {
     const char *key, *value;
     for (size_t i = 0; nl_http_request_query_at(request, i, &key, &value); i++) {
@@ -56,20 +56,20 @@ void nl_http_agents_list(struct nl_http_request *request, void *user) {
     m.search = nl_message_text(nl_http_request_query(request, "search"));
     if (nl_http_query_known(request, known) && nl_http_query_read(request, &read) &&
         nl_http_query_limit(request, &m.limit) && nl_http_query_bool(request, "count", &count) &&
-        query_states(request, states, &m.n_states) && nl_http_query_labels(request, &labels)) {
+        parse_state_filter(request, states, &m.n_states) && nl_http_query_labels(request, &labels)) {
         m.count = count;
         m.n_labels = labels.count;
         m.labels = labels.pointers;
-        nl_http_call(request, user, "ListAgents", &m.base, listed);
+        nl_http_call(request, user, "ListAgents", &m.base, render_agent_list);
     }
     nl_labels_close(&labels);
 }
 
-static void shown(struct nl_http_request *request, const ProtobufCMessage *message) {
+static void render_agent(struct nl_http_request *request, const ProtobufCMessage *message) {
     const Nodelink__V1__GetAgentReply *reply = (const void *)message;
     json_t *object = nl_json_agent(reply->agent);
-    // An agent's "node" is its owner. Nest it so that it does not clash with the reply's own
-    // "node".
+    // An agent's "node" field names the node that it is connected to. Nest the agent so that this
+    // field does not clash with the reply's own "node".
     json_t *wrapped = json_pack("{s:o}", "agent", object);
     nl_http_reply_json(request, 200, reply->header, wrapped);
 }
@@ -81,11 +81,11 @@ void nl_http_agents_show(struct nl_http_request *request, void *user) {
     m.read = &read;
     m.agent_id = nl_message_text(nl_http_request_param(request, 0));
     if (nl_http_query_known(request, known) && nl_http_query_read(request, &read)) {
-        nl_http_call(request, user, "GetAgent", &m.base, shown);
+        nl_http_call(request, user, "GetAgent", &m.base, render_agent);
     }
 }
 
-static void changed(struct nl_http_request *request, const ProtobufCMessage *message) {
+static void render_pause_result(struct nl_http_request *request, const ProtobufCMessage *message) {
     const Nodelink__V1__PauseAgentReply *reply = (const void *)message;
     nl_http_reply_json(
         request, 200, reply->header,
@@ -99,7 +99,7 @@ static void set_pause(struct nl_http_request *request, struct nl_server *server,
     Nodelink__V1__PauseAgentRequest m = NODELINK__V1__PAUSE_AGENT_REQUEST__INIT;
     m.agent_id = nl_message_text(nl_http_request_param(request, 0));
     m.reason = nl_message_text(reason);
-    nl_http_call(request, server, "PauseAgent", &m.base, changed);
+    nl_http_call(request, server, "PauseAgent", &m.base, render_pause_result);
 }
 
 void nl_http_agents_pause(struct nl_http_request *request, void *user) {

@@ -29,8 +29,10 @@ struct nl_copy_task {
     char *id, *agent;  // owned
     enum phase phase;
     struct nl_rpc_call *call;       // the current phase's call: a reference; NULL: ended
-    struct nl_rpc_call *attending;  // the input call that attends the task: a reference, or NULL
-    uv_timer_t again;               // attends again after the agent has moved
+    // An input call that keeps the task alive by showing that a client is attached. A reference, or
+    // NULL.
+    struct nl_rpc_call *attending;
+    uv_timer_t again;               // reopens `attending` after the agent has moved
     bool attend, existed, offline;
     bool submitted;     // the cluster has accepted the task
     bool left, cancel;  // nl_copy_task_leave was called during the submission
@@ -77,8 +79,9 @@ static int start_call(struct nl_server *server, const char *method, const Protob
                         : NL_ENOMEM;
 }
 
-// If the cancel fails, the task still ends after it has been unattended for a while.
-static void end_task(struct nl_server *server, const char *id) {
+// Cancels the task. If the cancel fails, the task still ends after it has had no attached client
+// for a while.
+static void cancel_task(struct nl_server *server, const char *id) {
     static const struct nl_rpc_local_events events = {ignore_message, on_cancelled};
     Nodelink__V1__CancelTaskRequest m = NODELINK__V1__CANCEL_TASK_REQUEST__INIT;
     struct nl_rpc_call **call = calloc(1, sizeof *call);
@@ -90,7 +93,7 @@ static void end_task(struct nl_server *server, const char *id) {
     }
 }
 
-static void drop_call(struct nl_rpc_call **call) {
+static void cancel_and_release_call(struct nl_rpc_call **call) {
     if (*call != NULL) {
         nl_rpc_call_cancel(*call);
         nl_rpc_call_unref(*call);
@@ -105,9 +108,9 @@ static void on_timer_closed(uv_handle_t *handle) {
     free(c);
 }
 
-static void dispose(struct nl_copy_task *c) {
+static void destroy_copy_task(struct nl_copy_task *c) {
     if (c->cancel && c->submitted) {
-        end_task(c->server, c->id);
+        cancel_task(c->server, c->id);
     }
     nl_http_request_unref(c->request);
     uv_close((uv_handle_t *)&c->again, on_timer_closed);
@@ -120,46 +123,46 @@ void nl_copy_task_leave(struct nl_copy_task *c, bool cancel) {
     c->left = true;
     c->cancel = cancel;
     uv_timer_stop(&c->again);
-    drop_call(&c->attending);
-    if (c->phase != SUBMITTING || c->call == NULL) {  // else a task may yet be created
-        drop_call(&c->call);
-        dispose(c);
+    cancel_and_release_call(&c->attending);
+    if (c->phase != SUBMITTING || c->call == NULL) {  // a pending submit may yet create a task
+        cancel_and_release_call(&c->call);
+        destroy_copy_task(c);
     }
 }
 
 // ---- attending the task ----------------------------------------------------
 
-static void attend(struct nl_copy_task *c);
+static void attach_to_task(struct nl_copy_task *c);
 
-static void on_again(uv_timer_t *timer) {
-    attend(timer->data);
+static void on_reattach_timer(uv_timer_t *timer) {
+    attach_to_task(timer->data);
 }
 
-static void on_not_attended(void *user, const struct nl_rpc_status *status) {
+static void on_detached(void *user, const struct nl_rpc_status *status) {
     struct nl_copy_task *c = user;
     nl_rpc_call_unref(c->attending);
     c->attending = NULL;
-    if (status->code != NL_RPC_OK) {  // OK: the task reads no more
-        uv_timer_start(&c->again, on_again, ATTEND_AGAIN_MS, 0);
+    if (status->code != NL_RPC_OK) {  // OK means that the task reads no more input
+        uv_timer_start(&c->again, on_reattach_timer, ATTEND_AGAIN_MS, 0);
     }
 }
 
-static void attend(struct nl_copy_task *c) {
-    static const struct nl_rpc_local_events events = {ignore_message, on_not_attended};
+static void attach_to_task(struct nl_copy_task *c) {
+    static const struct nl_rpc_local_events events = {ignore_message, on_detached};
     Nodelink__V1__InputRequest m = NODELINK__V1__INPUT_REQUEST__INIT;
     Nodelink__V1__InputOpen open = NODELINK__V1__INPUT_OPEN__INIT;
     open.task_id = c->id;
-    open.writer = c->id;  // the only one
+    open.writer = c->id;  // this is the task's only writer
     open.who = nl_message_text("http");
     m.open = &open;
     if (start_call(c->server, "SendInput", &m.base, &events, c, &c->attending) != NL_OK) {
-        uv_timer_start(&c->again, on_again, ATTEND_AGAIN_MS, 0);
+        uv_timer_start(&c->again, on_reattach_timer, ATTEND_AGAIN_MS, 0);
     }
 }
 
 // ---- output ----------------------------------------------------------------
 
-static void note_errors(struct nl_copy_task *c, const ProtobufCBinaryData *bytes) {
+static void collect_stderr(struct nl_copy_task *c, const ProtobufCBinaryData *bytes) {
     size_t room = sizeof c->errors - 1 - c->n_errors;
     size_t n = bytes->len < room ? bytes->len : room;
     if (n > 0) {
@@ -168,7 +171,7 @@ static void note_errors(struct nl_copy_task *c, const ProtobufCBinaryData *bytes
     }
 }
 
-static void end(struct nl_copy_task *c, enum nl_rpc_code code, const char *text) {
+static void report_end(struct nl_copy_task *c, enum nl_rpc_code code, const char *text) {
     struct nl_rpc_status status = {code, text};
     nl_text_utf8_mend(c->errors);
     for (size_t n = strlen(c->errors); n > 0 && c->errors[n - 1] == '\n'; n--) {
@@ -177,15 +180,15 @@ static void end(struct nl_copy_task *c, enum nl_rpc_code code, const char *text)
     c->events->on_end(c->user, &status);
 }
 
-static int on_event(void *user, const ProtobufCMessage *message) {
+static int on_watch_event(void *user, const ProtobufCMessage *message) {
     struct nl_copy_task *c = user;
     const Nodelink__V1__WatchTaskEvent *event = (const void *)message;
     const ProtobufCBinaryData *bytes = &event->stdout;
-    note_errors(c, &event->stderr);
+    collect_stderr(c, &event->stderr);
     if (event->gap != NULL &&
         (event->gap->stdout_to > event->gap->stdout_from || nl_gap_is_rest(event->gap))) {
-        drop_call(&c->call);
-        end(c, NL_RPC_DATA_LOSS, event->gap->reason);
+        cancel_and_release_call(&c->call);
+        report_end(c, NL_RPC_DATA_LOSS, event->gap->reason);
         return NL_ECLOSED;
     }
     if (bytes->len == 0 || event->stdout_offset + bytes->len < c->taken) {
@@ -201,7 +204,7 @@ static void on_watch_end(void *user, const struct nl_rpc_status *status) {
     struct nl_copy_task *c = user;
     nl_rpc_call_unref(c->call);
     c->call = NULL;
-    end(c, status->code, status->message);
+    report_end(c, status->code, status->message);
 }
 
 void nl_copy_task_writable(struct nl_copy_task *c) {
@@ -212,9 +215,9 @@ void nl_copy_task_writable(struct nl_copy_task *c) {
 
 // ---- submit ----------------------------------------------------------------
 
-// This node has applied the submit, so it has the task.
-static void follow(struct nl_copy_task *c) {
-    static const struct nl_rpc_local_events events = {on_event, on_watch_end};
+// Starts watching the task. This node has applied the submission, so the task is in its state.
+static void watch_task(struct nl_copy_task *c) {
+    static const struct nl_rpc_local_events events = {on_watch_event, on_watch_end};
     Nodelink__V1__WatchTaskRequest m = NODELINK__V1__WATCH_TASK_REQUEST__INIT;
     m.task_id = c->id;
     Nodelink__V1__OutputAck ack = NODELINK__V1__OUTPUT_ACK__INIT;
@@ -223,10 +226,10 @@ static void follow(struct nl_copy_task *c) {
     m.stale = true;
     c->phase = FOLLOWED;
     if (c->attend) {
-        attend(c);
+        attach_to_task(c);
     }
     if (start_call(c->server, "WatchTask", &m.base, &events, c, &c->call) != NL_OK) {
-        end(c, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
+        report_end(c, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
     }
 }
 
@@ -243,11 +246,11 @@ static void on_submit_end(void *user, const struct nl_rpc_status *status) {
     nl_rpc_call_unref(c->call);
     c->call = NULL;
     if (c->left) {
-        dispose(c);
+        destroy_copy_task(c);
     } else if (status->code == NL_RPC_OK) {
-        follow(c);
+        watch_task(c);
     } else {
-        end(c, status->code, status->message);
+        report_end(c, status->code, status->message);
     }
 }
 
@@ -265,13 +268,13 @@ void nl_copy_task_submit(struct nl_copy_task *c, const Nodelink__V1__TaskSpec *s
     c->phase = SUBMITTING;
     if (nl_http_start(c->request, c->server, "SubmitTask", &m.base, &events, c, &c->call) !=
         NL_OK) {
-        end(c, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
+        report_end(c, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
     }
 }
 
 // ---- its agent -------------------------------------------------------------
 
-static int on_agent(void *user, const ProtobufCMessage *message) {
+static int on_agent_reply(void *user, const ProtobufCMessage *message) {
     struct nl_copy_task *c = user;
     const Nodelink__V1__Agent *agent =
         ((const Nodelink__V1__GetAgentReply *)(const void *)message)->agent;
@@ -281,19 +284,19 @@ static int on_agent(void *user, const ProtobufCMessage *message) {
     return NL_OK;
 }
 
-// Fails early, before a client uploads gigabytes or waits in vain. The submission has the last
-// word.
-static void on_look_end(void *user, const struct nl_rpc_status *status) {
+// Checks the result of the agent lookup, to fail before a client uploads gigabytes or waits in
+// vain. The submission still makes the final decision.
+static void on_agent_lookup_end(void *user, const struct nl_rpc_status *status) {
     struct nl_copy_task *c = user;
     char text[256];
     nl_rpc_call_unref(c->call);
     c->call = NULL;
     c->phase = READY;
     if (status->code != NL_RPC_OK) {
-        end(c, status->code, status->message);
+        report_end(c, status->code, status->message);
     } else if (c->offline && nl_copy_task_record(c) == NULL) {
         snprintf(text, sizeof text, "agent %s is offline; nothing was stored", c->agent);
-        end(c, NL_RPC_FAILED_PRECONDITION, text);
+        report_end(c, NL_RPC_FAILED_PRECONDITION, text);
     } else {
         c->events->on_ready(c->user);
     }
@@ -302,7 +305,7 @@ static void on_look_end(void *user, const struct nl_rpc_status *status) {
 int nl_copy_task_new(struct nl_server *server, struct nl_http_request *request, const char *agent,
                      const char *id, const struct nl_copy_task_events *events, void *user,
                      struct nl_copy_task **ret) {
-    static const struct nl_rpc_local_events look_events = {on_agent, on_look_end};
+    static const struct nl_rpc_local_events look_events = {on_agent_reply, on_agent_lookup_end};
     Nodelink__V1__GetAgentRequest m = NODELINK__V1__GET_AGENT_REQUEST__INIT;
     char made[27];
     nl_random_id(made);
@@ -321,7 +324,7 @@ int nl_copy_task_new(struct nl_server *server, struct nl_http_request *request, 
     if (c->id == NULL || c->agent == NULL ||
         nl_http_start(request, server, "GetAgent", &m.base, &look_events, c, &c->call) != NL_OK) {
         *ret = NULL;
-        dispose(c);
+        destroy_copy_task(c);
         return NL_ENOMEM;
     }
     return NL_OK;
@@ -338,7 +341,8 @@ char *nl_copy_task_command(const char *builtin, char *const *argv, size_t n) {
 
 // ---- refusals --------------------------------------------------------------
 
-// Matches the C library's error texts, which the agent always prints in English.
+// Chooses the HTTP status by matching the C library's error texts, which the agent always prints in
+// English.
 void nl_copy_task_refuse(const struct nl_copy_task *c, struct nl_http_request *request,
                          const char *text) {
     static const struct {
@@ -363,7 +367,7 @@ void nl_copy_task_refuse(const struct nl_copy_task *c, struct nl_http_request *r
 }
 
 // Returns why the task did not succeed. *ret_unknown: it may have succeeded after all.
-static const char *reason_of(const struct nl_copy_task *c, const struct nl_task *task,
+static const char *describe_task_failure(const struct nl_copy_task *c, const struct nl_task *task,
                              bool *ret_unknown) {
     const Nodelink__V1__TaskResult *result = task->result;
     bool lost = result != NULL && result->kind == NODELINK__V1__TASK_RESULT__KIND__LOST;
@@ -389,7 +393,7 @@ bool nl_copy_task_succeeded(const struct nl_copy_task *c, struct nl_http_request
     if (task != NULL && task->state == NL_TASK_COMPLETED) {
         return true;
     }
-    const char *reason = task != NULL ? reason_of(c, task, &unknown) : "it was pruned";
+    const char *reason = task != NULL ? describe_task_failure(c, task, &unknown) : "it was pruned";
     if (unknown || task == NULL) {
         nl_http_fail(request, 500, "INTERNAL", "check the task, or repeat it",
                      "unknown: task %s: %s", c->id, reason);

@@ -15,13 +15,13 @@
 struct nl_copy_task;
 
 struct nl_copy_task_events {
-    // The agent is available, or the task was submitted earlier.
+    // Called when the agent is available, or if the task was submitted earlier.
     void (*on_ready)(void *user);
     // Delivers standard output. Return NL_OK if all was consumed, or NL_EFULL with *ret_taken set.
     // The rest is delivered again after nl_copy_task_writable.
     int (*on_output)(void *user, const uint8_t *data, size_t len, size_t *ret_taken);
-    // The last event. OK: the task has ended and all its output was delivered. Otherwise it was not
-    // submitted, or can no longer be followed.
+    // The last event. An OK status means that the task has ended and all its output was delivered.
+    // Any other status means that the task was not submitted or can no longer be followed.
     void (*on_end)(void *user, const struct nl_rpc_status *status);
 };
 
@@ -38,17 +38,19 @@ void nl_copy_task_writable(struct nl_copy_task *task);
 // Frees the object. With `cancel`, also cancels the task. NULL is allowed.
 void nl_copy_task_leave(struct nl_copy_task *task, bool cancel);
 
-// Parses format=file (the default) or format=tree. false: the request was refused.
+// Parses format=file (the default) or format=tree. Returns false after refusing the request.
 bool nl_http_take_format(struct nl_http_request *request, bool *ret_tree);
-// A path is absolute or starts with ~. false: the request was refused.
+// Checks that the path is absolute or starts with ~. Returns false after refusing the request.
 bool nl_http_check_path(struct nl_http_request *request, const char *path);
-// For lists: "(send) -- /etc/hosts". Owned by the caller; NULL: no memory.
+// Formats the command for task lists, such as "(send) -- /etc/hosts". The caller frees the result.
+// Returns NULL if out of memory.
 char *nl_copy_task_command(const char *builtin, char *const *argv, size_t n);
 
 const char *nl_copy_task_id(const struct nl_copy_task *task);
 // Returns the task's record in the replicated state, or NULL.
 const struct nl_task *nl_copy_task_record(const struct nl_copy_task *task);
-bool nl_copy_task_existed(const struct nl_copy_task *task);  // before this submit
+// Returns whether the task already existed before this submission.
+bool nl_copy_task_existed(const struct nl_copy_task *task);
 
 // Refuses the request with the agent's message about a file. `text` determines the HTTP status.
 void nl_copy_task_refuse(const struct nl_copy_task *task, struct nl_http_request *request,

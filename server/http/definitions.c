@@ -12,62 +12,62 @@
 #include "server/http/call.h"
 #include "server/http/spec.h"
 
-static enum nl_kind kind_of(const struct nl_http_request *request) {
+static enum nl_kind request_object_kind(const struct nl_http_request *request) {
     return (enum nl_kind)(nl_http_request_flags(request) >> NL_HTTP_KIND_SHIFT);
 }
 
-// The member with this name; NULL: the message has none.
-static void *member(const ProtobufCMessage *message, const char *name) {
+// Returns a pointer to the message's field with this name, or NULL if there is no such field.
+static void *find_message_field(const ProtobufCMessage *message, const char *name) {
     const ProtobufCFieldDescriptor *field =
         protobuf_c_message_descriptor_get_field_by_name(message->descriptor, name);
     return field != NULL ? (char *)(uintptr_t)message + field->offset : NULL;
 }
 
-static const Nodelink__V1__ReplyHeader *header_of(const ProtobufCMessage *reply) {
-    return *(Nodelink__V1__ReplyHeader **)member(reply, "header");
+static const Nodelink__V1__ReplyHeader *reply_header(const ProtobufCMessage *reply) {
+    return *(Nodelink__V1__ReplyHeader **)find_message_field(reply, "header");
 }
 
-static void not_found(struct nl_http_request *request) {
+static void fail_not_found(struct nl_http_request *request) {
     nl_http_fail(request, 404, "NOT_FOUND", "", "no %s is called %s",
-                 NL_KIND_INFO[kind_of(request)].name, nl_http_request_param(request, 0));
+                 NL_KIND_INFO[request_object_kind(request)].name, nl_http_request_param(request, 0));
 }
 
 // ---- list, show --------------------------------------------------------------
 
-static json_t *record_json(enum nl_kind kind, const ProtobufCMessage *record) {
+static json_t *record_to_json(enum nl_kind kind, const ProtobufCMessage *record) {
     return kind == NL_KIND_JOB     ? nl_json_job((const void *)record)
            : kind == NL_KIND_GROUP ? nl_json_group((const void *)record)
                                    : nl_definition_complete(kind, record, json_object());
 }
 
-static void listed(struct nl_http_request *request, const ProtobufCMessage *reply) {
-    enum nl_kind kind = kind_of(request);
+static void render_definition_list(struct nl_http_request *request, const ProtobufCMessage *reply) {
+    enum nl_kind kind = request_object_kind(request);
     size_t n = 0;
     ProtobufCMessage *const *records = nl_definition_records(kind, reply, &n);
     json_t *list = json_array();
     for (size_t i = 0; i < n; i++) {
-        json_array_append_new(list, record_json(kind, records[i]));
+        json_array_append_new(list, record_to_json(kind, records[i]));
     }
-    nl_http_reply_json(request, 200, header_of(reply),
+    nl_http_reply_json(request, 200, reply_header(reply),
                        json_pack("{s:o}", NL_KIND_INFO[kind].list, list));
 }
 
-static void shown(struct nl_http_request *request, const ProtobufCMessage *reply) {
-    enum nl_kind kind = kind_of(request);
+static void render_definition(struct nl_http_request *request, const ProtobufCMessage *reply) {
+    enum nl_kind kind = request_object_kind(request);
     const ProtobufCMessage *found =
         nl_definition_find(kind, reply, nl_http_request_param(request, 0));
     if (found != NULL) {
-        nl_http_reply_json(request, 200, header_of(reply),
-                           nl_definition_add_revision(found, record_json(kind, found)));
+        nl_http_reply_json(request, 200, reply_header(reply),
+                           nl_definition_add_revision(found, record_to_json(kind, found)));
     } else {
-        not_found(request);
+        fail_not_found(request);
     }
 }
 
-static void list(struct nl_http_request *request, struct nl_server *server, const char *name,
+static void call_list_method(struct nl_http_request *request, struct nl_server *server, const char *name,
                  nl_http_render render) {
     static const char *const known[] = {"min-index", "stale", NULL};
-    const struct nl_kind_info *info = &NL_KIND_INFO[kind_of(request)];
+    const struct nl_kind_info *info = &NL_KIND_INFO[request_object_kind(request)];
     Nodelink__V1__ReadOptions read;
     if (!nl_http_query_known(request, known) || !nl_http_query_read(request, &read)) {
         return;
@@ -77,21 +77,21 @@ static void list(struct nl_http_request *request, struct nl_server *server, cons
         nl_http_no_memory(request);
         return;
     }
-    char **filter = member(m, "name");
+    char **filter = find_message_field(m, "name");
     if (filter != NULL) {
         *filter = nl_message_text(name);
     }
-    *(Nodelink__V1__ReadOptions **)member(m, "read") = &read;
+    *(Nodelink__V1__ReadOptions **)find_message_field(m, "read") = &read;
     nl_http_call(request, server, info->list_method, m, render);
     free(m);
 }
 
 void nl_http_definitions_list(struct nl_http_request *request, void *user) {
-    list(request, user, NULL, listed);
+    call_list_method(request, user, NULL, render_definition_list);
 }
 
 void nl_http_definitions_show(struct nl_http_request *request, void *user) {
-    list(request, user, nl_http_request_param(request, 0), shown);
+    call_list_method(request, user, nl_http_request_param(request, 0), render_definition);
 }
 
 // ---- set, remove -------------------------------------------------------------
@@ -117,7 +117,7 @@ Nodelink__V1__ConfigChange *nl_http_definition_take(struct nl_http_request *requ
     return change;
 }
 
-// Takes the change.
+// Sends the change to ControlService. Takes ownership of `change`.
 static void send_change(struct nl_http_request *request, struct nl_server *server,
                         Nodelink__V1__ConfigChange *change, nl_http_render render) {
     const char *method = NULL;
@@ -126,9 +126,9 @@ static void send_change(struct nl_http_request *request, struct nl_server *serve
     nl_change_free(change);
 }
 
-static void was_set(struct nl_http_request *request, const ProtobufCMessage *reply) {
+static void render_set_result(struct nl_http_request *request, const ProtobufCMessage *reply) {
     json_t *object = json_pack("{s:s}", "name", nl_http_request_param(request, 0));
-    nl_http_reply_json(request, 200, header_of(reply),
+    nl_http_reply_json(request, 200, reply_header(reply),
                        nl_json_report(object, nl_reply_report(reply)));
 }
 
@@ -148,10 +148,10 @@ bool nl_http_definition_options(struct nl_http_request *request, const ProtobufC
 }
 
 void nl_http_definitions_set(struct nl_http_request *request, void *user) {
-    Nodelink__V1__ConfigChange *change = nl_http_definition_take(request, kind_of(request));
+    Nodelink__V1__ConfigChange *change = nl_http_definition_take(request, request_object_kind(request));
     const char *method;
     if (change != NULL && nl_http_definition_options(request, nl_change_request(change, &method))) {
-        send_change(request, user, change, was_set);
+        send_change(request, user, change, render_set_result);
     } else {
         nl_change_free(change);
     }
@@ -159,14 +159,14 @@ void nl_http_definitions_set(struct nl_http_request *request, void *user) {
 
 static const char *const NO_QUERY[] = {NULL};
 
-static void was_removed(struct nl_http_request *request, const ProtobufCMessage *reply) {
+static void render_remove_result(struct nl_http_request *request, const ProtobufCMessage *reply) {
     if (!nl_message_has(reply, "existed")) {
-        not_found(request);
+        fail_not_found(request);
         return;
     }
     json_t *object = json_pack("{s:s}", "name", nl_http_request_param(request, 0));
     nl_json_put(object, "stopped_schedules", reply, "stopped_schedules");
-    nl_http_reply_json(request, 200, header_of(reply), object);
+    nl_http_reply_json(request, 200, reply_header(reply), object);
 }
 
 void nl_http_definitions_remove(struct nl_http_request *request, void *user) {
@@ -174,9 +174,9 @@ void nl_http_definitions_remove(struct nl_http_request *request, void *user) {
         return;
     }
     Nodelink__V1__ConfigChange *change =
-        nl_definition_removal(kind_of(request), nl_http_request_param(request, 0));
+        nl_definition_removal(request_object_kind(request), nl_http_request_param(request, 0));
     if (change != NULL) {
-        send_change(request, user, change, was_removed);
+        send_change(request, user, change, render_remove_result);
     } else {
         nl_http_no_memory(request);
     }

@@ -14,11 +14,12 @@ void nl_http_definitions_show(struct nl_http_request *request, void *user);
 void nl_http_definitions_set(struct nl_http_request *request, void *user);
 void nl_http_definitions_remove(struct nl_http_request *request, void *user);
 
-// The change that the body describes, for the name in the path. NULL: the request is refused.
+// Parses the request body into a change to the object named in the path. Returns NULL after
+// refusing the request.
 Nodelink__V1__ConfigChange *nl_http_definition_take(struct nl_http_request *request,
                                                     enum nl_kind kind);
-// Copies ?dry-run and ?if-revision into the message, which owns its parts. False: the request is
-// refused.
+// Copies ?dry-run and ?if-revision into the message, which must own its parts. Returns false after
+// refusing the request.
 bool nl_http_definition_options(struct nl_http_request *request, const ProtobufCMessage *message);
 
 #endif

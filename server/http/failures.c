@@ -3,7 +3,7 @@
 #include "server/http/api.h"
 #include "server/http/call.h"
 
-static void listed(struct nl_http_request *request, const ProtobufCMessage *message) {
+static void render_failure_list(struct nl_http_request *request, const ProtobufCMessage *message) {
     const Nodelink__V1__ListFailuresReply *reply = (const void *)message;
     json_t *failures = json_array();
     for (size_t i = 0; i < reply->n_failures; i++) {
@@ -32,6 +32,6 @@ void nl_http_failures_list(struct nl_http_request *request, void *user) {
         nl_http_query_limit(request, &m.limit) &&
         nl_http_query_u64(request, "since_ms", &m.since_ms) &&
         nl_http_query_u64(request, "until_ms", &m.until_ms)) {
-        nl_http_call(request, user, "ListFailures", &m.base, listed);
+        nl_http_call(request, user, "ListFailures", &m.base, render_failure_list);
     }
 }

@@ -23,25 +23,25 @@ struct fetch {
     struct nl_copy_task *task;        // NULL: ended
     struct nl_plain *plain;           // NULL: the client wants the raw stream
     struct nl_buf held;               // buffered until the headers are sent
-    char *argv[ARGV_MAX];             // of the task; the strings belong to the request
+    char *argv[ARGV_MAX];             // the task's arguments; the request owns the strings
     size_t n_argv;
-    bool begun;  // the response has started, so on_closed frees this
+    bool begun;  // the response has started, so on_closed frees this struct
 };
 
-static void let_go(struct fetch *f, bool cancel) {
+static void release_task(struct fetch *f, bool cancel) {
     nl_copy_task_leave(f->task, cancel);
     f->task = NULL;
 }
 
 static void fetch_free(struct fetch *f) {
-    let_go(f, true);
+    release_task(f, true);
     nl_plain_free(f->plain);
     nl_buf_close(&f->held);
     nl_http_request_unref(f->request);
     free(f);
 }
 
-static void on_gone(struct nl_http_request *request, void *user) {
+static void on_client_gone(struct nl_http_request *request, void *user) {
     (void)request;
     fetch_free(user);
 }
@@ -61,7 +61,7 @@ static void on_closed(struct nl_http_request *request, void *user) {
     fetch_free(user);
 }
 
-static void begin(struct fetch *f) {
+static void start_response(struct fetch *f) {
     static const struct nl_http_stream_events events = {on_writable, on_closed};
     f->begun = true;
     nl_http_set_header(f->request, "Nodelink-Task", nl_copy_task_id(f->task));
@@ -73,13 +73,13 @@ static void begin(struct fetch *f) {
     nl_buf_close(&f->held);
 }
 
-static bool pass_on(void *user, const void *data, size_t len) {
+static bool buffer_or_send(void *user, const void *data, size_t len) {
     struct fetch *f = user;
     if (!f->begun && f->held.len + len <= HELD_MAX && nl_buf_append(&f->held, data, len) == NL_OK) {
         return true;
     }
     if (!f->begun) {
-        begin(f);
+        start_response(f);
     }
     int rv = nl_http_stream_write(f->request, data, len);
     if (rv == NL_ENOMEM) {
@@ -89,7 +89,7 @@ static bool pass_on(void *user, const void *data, size_t len) {
 }
 
 // All data has arrived. If the response has not started, the buffer is the whole body.
-static void finish(struct fetch *f) {
+static void finish_response(struct fetch *f) {
     char hex[2 * NL_SHA256_LEN + 1] = "";
     if (f->plain != NULL) {
         nl_hex_encode(nl_plain_sha256(f->plain), NL_SHA256_LEN, hex);
@@ -99,7 +99,7 @@ static void finish(struct fetch *f) {
             nl_http_stream_trailer(f->request, "Nodelink-Sha256", hex);
         }
         nl_http_stream_end(f->request);
-        let_go(f, false);
+        release_task(f, false);
         return;
     }
     nl_http_set_header(f->request, "Nodelink-Task", nl_copy_task_id(f->task));
@@ -107,23 +107,23 @@ static void finish(struct fetch *f) {
         nl_http_set_header(f->request, "Nodelink-Sha256", hex);
     }
     nl_http_reply(f->request, 200, "application/octet-stream", f->held.data, f->held.len);
-    let_go(f, false);
+    release_task(f, false);
     fetch_free(f);
 }
 
 // ---- errors ----------------------------------------------------------------
 
 // Once the headers are sent, an error can be reported only by aborting the connection.
-static bool broke_off(struct fetch *f) {
+static bool abort_if_response_started(struct fetch *f) {
     if (f->begun) {
         nl_http_stream_break(f->request);
-        let_go(f, true);
+        release_task(f, true);
     }
     return f->begun;
 }
 
-static void refuse(struct fetch *f, enum nl_plain_found found, const char *text) {
-    if (broke_off(f)) {
+static void fail_download(struct fetch *f, enum nl_plain_found found, const char *text) {
+    if (abort_if_response_started(f)) {
         return;
     }
     if (found == NL_PLAIN_FOLDER) {
@@ -134,17 +134,17 @@ static void refuse(struct fetch *f, enum nl_plain_found found, const char *text)
         nl_http_fail(f->request, 502, "DATA_LOSS", "try again", "what the agent sent: %s", text);
     } else {
         nl_copy_task_refuse(f->task, f->request, text);
-        let_go(f, false);  // the task has no more output
+        release_task(f, false);  // the task has no more output
     }
     fetch_free(f);
 }
 
 // ---- the task --------------------------------------------------------------
 
-static int pass_stream(struct fetch *f, const uint8_t *data, size_t len, size_t *ret_taken) {
+static int forward_raw_stream(struct fetch *f, const uint8_t *data, size_t len, size_t *ret_taken) {
     for (size_t n; *ret_taken < len; *ret_taken += n) {
         n = len - *ret_taken < PIECE ? len - *ret_taken : PIECE;
-        if (!pass_on(f, data + *ret_taken, n)) {
+        if (!buffer_or_send(f, data + *ret_taken, n)) {
             return NL_EFULL;
         }
     }
@@ -154,29 +154,29 @@ static int pass_stream(struct fetch *f, const uint8_t *data, size_t len, size_t 
 static int on_output(void *user, const uint8_t *data, size_t len, size_t *ret_taken) {
     struct fetch *f = user;
     if (f->plain == NULL) {
-        return pass_stream(f, data, len, ret_taken);
+        return forward_raw_stream(f, data, len, ret_taken);
     }
     enum nl_plain_found found = nl_plain_take(f->plain, data, len, ret_taken);
     if (found == NL_PLAIN_WHOLE) {
-        finish(f);
+        finish_response(f);
     } else if (found != NL_PLAIN_MORE && found != NL_PLAIN_FULL) {
-        refuse(f, found, nl_plain_text(f->plain));
+        fail_download(f, found, nl_plain_text(f->plain));
     }
     return found == NL_PLAIN_FULL ? NL_EFULL : NL_OK;
 }
 
-static bool none(void *user, const void *data, size_t len) {
+static bool reject_data(void *user, const void *data, size_t len) {
     (void)user;
     (void)data;
     (void)len;
     return true;
 }
 
-// For a stream that ended before the response started: returns a parser that has the reason why the
-// stream is empty, or NULL if it is not empty.
-static struct nl_plain *why_nothing(const struct fetch *f) {
+// Explains an empty stream that ended before the response started. Returns a parser that holds the
+// reason, or NULL if the stream is not empty.
+static struct nl_plain *explain_empty_stream(const struct fetch *f) {
     size_t taken = 0;
-    struct nl_plain *p = nl_plain_new(none, NULL);
+    struct nl_plain *p = nl_plain_new(reject_data, NULL);
     if (p != NULL && nl_plain_take(p, f->held.data, f->held.len, &taken) != NL_PLAIN_LEFT_OUT) {
         nl_plain_free(p);
         return NULL;
@@ -188,13 +188,13 @@ static void on_end(void *user, const struct nl_rpc_status *status) {
     struct fetch *f = user;
     const struct nl_task *task = nl_copy_task_record(f->task);
     bool complete = status->code == NL_RPC_OK && task != NULL && task->state == NL_TASK_COMPLETED;
-    struct nl_plain *nothing = complete && f->plain == NULL && !f->begun ? why_nothing(f) : NULL;
+    struct nl_plain *nothing = complete && f->plain == NULL && !f->begun ? explain_empty_stream(f) : NULL;
     if (nothing != NULL) {
-        refuse(f, NL_PLAIN_LEFT_OUT, nl_plain_text(nothing));
+        fail_download(f, NL_PLAIN_LEFT_OUT, nl_plain_text(nothing));
         nl_plain_free(nothing);
     } else if (complete && f->plain == NULL) {
-        finish(f);
-    } else if (!broke_off(f)) {
+        finish_response(f);
+    } else if (!abort_if_response_started(f)) {
         if (nl_copy_task_succeeded(f->task, f->request, status)) {
             nl_copy_task_refuse(f->task, f->request, "the file was not received completely");
         }
@@ -216,7 +216,7 @@ static void on_ready(void *user) {
 
 // ---- the request -----------------------------------------------------------
 
-static bool any_path(const struct nl_http_request *request, bool (*test)(const char *path)) {
+static bool any_path_matches(const struct nl_http_request *request, bool (*test)(const char *path)) {
     const char *key, *value;
     for (size_t i = 0; nl_http_request_query_at(request, i, &key, &value); i++) {
         if (strcmp(key, "path") == 0 && test(value)) {
@@ -226,15 +226,15 @@ static bool any_path(const struct nl_http_request *request, bool (*test)(const c
     return false;
 }
 
-// The argv of the task; false: the request was refused. format=file names exactly one file, so its
-// path is never a pattern.
-static bool take_paths(struct fetch *f, struct nl_http_request *request) {
+// Builds the task's argv from the `path` parameters. Returns false after refusing the request.
+// format=file names exactly one file, so its path is never a pattern.
+static bool parse_paths(struct fetch *f, struct nl_http_request *request) {
     const char *key, *value;
     size_t n = 0, n_paths = 0;
-    if (any_path(request, nl_tree_path_needs_expansion)) {
+    if (any_path_matches(request, nl_tree_path_needs_expansion)) {
         f->argv[n++] = (char *)(uintptr_t)NL_TREE_FLAG_EXPAND;
     }
-    if (f->plain == NULL && any_path(request, nl_tree_path_is_pattern)) {
+    if (f->plain == NULL && any_path_matches(request, nl_tree_path_is_pattern)) {
         f->argv[n++] = (char *)(uintptr_t)NL_TREE_FLAG_GLOB;
     }
     f->argv[n++] = (char *)(uintptr_t) "--";
@@ -281,7 +281,7 @@ static struct fetch *fetch_new(struct nl_http_request *request, bool tree) {
         return NULL;
     }
     nl_buf_init(&f->held, 0);
-    f->plain = tree ? NULL : nl_plain_new(pass_on, f);
+    f->plain = tree ? NULL : nl_plain_new(buffer_or_send, f);
     if (!tree && f->plain == NULL) {
         free(f);
         return NULL;
@@ -303,11 +303,11 @@ void nl_http_files_get(struct nl_http_request *request, void *user) {
         nl_http_no_memory(request);
         return;
     }
-    if (!take_paths(f, request)) {
+    if (!parse_paths(f, request)) {
         fetch_free(f);
         return;
     }
-    nl_http_on_gone(request, on_gone, f);
+    nl_http_on_gone(request, on_client_gone, f);
     if (nl_copy_task_new(user, request, nl_http_request_param(request, 0), NULL, &events, f,
                          &f->task) != NL_OK) {
         nl_http_no_memory(request);

@@ -1,5 +1,5 @@
-// ControlService: the stored notifications. They name any user's runs and any agent, so the caller
-// must be allowed to view everything.
+// ControlService: lists the stored notifications. They can mention any user's runs and any agent,
+// so the caller must be allowed to view everything.
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -14,14 +14,15 @@ typedef Nodelink__V1__ListNotificationsRequest Request;
 
 enum { LIST_DEFAULT = 100, LIST_MAX = 1000 };
 
-// The newest `limit` matches so far. It is sorted and cut whenever it is full.
+// The newest `limit` matching notifications so far. Whenever the list fills up, it is sorted and
+// truncated to `limit`.
 struct newest {
     const Notification *list[2 * LIST_MAX];
     size_t n, limit;
     uint32_t total;
 };
 
-static int by_age(const void *left, const void *right) {
+static int compare_newest_first(const void *left, const void *right) {
     const Notification *a = *(const Notification *const *)left;
     const Notification *b = *(const Notification *const *)right;
     return a->created_ms != b->created_ms ? (a->created_ms > b->created_ms ? -1 : 1)
@@ -29,13 +30,13 @@ static int by_age(const void *left, const void *right) {
                                           : strcmp(a->target, b->target);
 }
 
-static void cut(struct newest *found) {
-    qsort(found->list, found->n, sizeof(const Notification *), by_age);
+static void sort_and_truncate(struct newest *found) {
+    qsort(found->list, found->n, sizeof(const Notification *), compare_newest_first);
     found->n = found->n < found->limit ? found->n : found->limit;
 }
 
-static void search(const struct nl_state *state, const Request *request, struct newest *found) {
-    char prefix[NL_STATE_ACCESS_NAME_MAX + 2];  // of the keys that can match
+static void search_notifications(const struct nl_state *state, const Request *request, struct newest *found) {
+    char prefix[NL_STATE_ACCESS_NAME_MAX + 2];  // common prefix of the keys that can match
     snprintf(prefix, sizeof prefix, "%s%s", request->target, request->target[0] != '\0' ? "/" : "");
     const Notification *n = nl_state_notification_next(state, prefix);
     for (; n != NULL && strncmp(n->key, prefix, strlen(prefix)) == 0;
@@ -47,13 +48,13 @@ static void search(const struct nl_state *state, const Request *request, struct 
         found->total++;
         found->list[found->n++] = n;
         if (found->n == 2 * found->limit) {
-            cut(found);
+            sort_and_truncate(found);
         }
     }
-    cut(found);
+    sort_and_truncate(found);
 }
 
-static void list_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+static void reply_notification_list(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     static const Nodelink__V1__TaskSpec NOBODYS = NODELINK__V1__TASK_SPEC__INIT;
     const struct nl_wish wish = {.verb = "view", .agent = "", .about = &NOBODYS};
     const Request *request = (const void *)op->request;
@@ -72,7 +73,7 @@ static void list_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *heade
                         request->target);
         return;
     }
-    search(state, request, &found);
+    search_notifications(state, request, &found);
     reply.header = header;
     reply.notifications = (Notification **)(uintptr_t)found.list;
     reply.n_notifications = found.n;
@@ -85,7 +86,7 @@ void nl_control_list_notifications(struct nl_rpc_call *call, void *user,
     const Request *request = (const void *)message;
     struct nl_control_op *op = nl_control_op_new(user, call, message);
     if (op != NULL) {
-        op->read_done = list_done;
+        op->read_done = reply_notification_list;
         op->is_scan = true;
         nl_control_read(op, request->read);
     }

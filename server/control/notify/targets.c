@@ -16,12 +16,13 @@ typedef Nodelink__V1__NotifyTargetRecord Record;
 
 static const char FEATURE[] = "notifications";
 
-static const struct nl_state *state_of(const struct nl_control_op *op) {
+static const struct nl_state *cluster_state(const struct nl_control_op *op) {
     return nl_cluster_state(op->control->server->cluster);
 }
 
-// The operation's `kept` is an id that waits for the outcome.
-static void *keep(struct nl_control_op *op, size_t size) {
+// Allocates op->kept, which holds an id until the command's outcome is known. If out of memory,
+// fails the operation and returns NULL.
+static void *alloc_operation_data(struct nl_control_op *op, size_t size) {
     op->kept = calloc(1, size);
     op->drop = free;
     if (op->kept == NULL) {
@@ -33,7 +34,7 @@ static void *keep(struct nl_control_op *op, size_t size) {
 
 // ---- set ---------------------------------------------------------------------
 
-static void reply_set(const struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+static void reply_set_target(const struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     Nodelink__V1__SetNotifyTargetReply reply = NODELINK__V1__SET_NOTIFY_TARGET_REPLY__INIT;
     reply.header = header;
     reply.report = nl_edit_report(op);
@@ -47,7 +48,7 @@ static void reply_set(const struct nl_control_op *op, Nodelink__V1__ReplyHeader 
     nl_rpc_call_reply(op->call, &reply.base);
 }
 
-static void set_done(struct nl_control_op *op, struct nl_outcome outcome,
+static void on_target_written(struct nl_control_op *op, struct nl_outcome outcome,
                      Nodelink__V1__ReplyHeader *header) {
     if (outcome.code == NL_OUTCOME_LIMIT) {
         nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED,
@@ -57,11 +58,11 @@ static void set_done(struct nl_control_op *op, struct nl_outcome outcome,
         nl_control_fail(op->call, NL_RPC_INVALID_ARGUMENT, "%s is not valid, or larger than 64 KiB",
                         op->what);
     } else {
-        reply_set(op, header);
+        reply_set_target(op, header);
     }
 }
 
-static void finish_set(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header,
+static void preview_or_save_target(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header,
                        struct nl_target_change *change) {
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
     const char *new_secrets[3] = {0};
@@ -79,10 +80,10 @@ static void finish_set(struct nl_control_op *op, Nodelink__V1__ReplyHeader *head
         return;
     }
     if (nl_message_has(op->request, "dry_run") || !change->changed) {
-        reply_set(op, header);
+        reply_set_target(op, header);
         return;
     }
-    struct nl_control_op *write = nl_edit_begin(op, header, &command, set_done);
+    struct nl_control_op *write = nl_edit_begin(op, header, &command, on_target_written);
     if (write != NULL) {
         nl_control_op_name(write, "target %s", change->target.name);
         if (nl_control_all_know(write, NL_STATE_RULES_SAFE, FEATURE)) {
@@ -91,18 +92,18 @@ static void finish_set(struct nl_control_op *op, Nodelink__V1__ReplyHeader *head
     }
 }
 
-static void set_now(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+static void prepare_and_set_target(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__SetNotifyTargetRequest *request = (const void *)op->request;
     struct nl_target_change change;
     char why[NL_NOTIFY_WHY];
-    int rv = nl_notify_prepare(state_of(op), nl_notifier_key(op->control->server->notifier),
+    int rv = nl_notify_prepare(cluster_state(op), nl_notifier_key(op->control->server->notifier),
                                request, &change, why);
     if (rv == NL_EINVAL) {
         nl_control_fail(op->call, NL_RPC_INVALID_ARGUMENT, "%s", why);
     } else if (rv != NL_OK) {
         nl_control_fail(op->call, NL_RPC_RESOURCE_EXHAUSTED, "failed: this node is out of memory");
     } else {
-        finish_set(op, header, &change);
+        preview_or_save_target(op, header, &change);
     }
     nl_target_change_close(&change);
 }
@@ -111,14 +112,14 @@ void nl_control_set_notify_target(struct nl_rpc_call *call, void *user, Protobuf
     struct nl_control_op *op = nl_control_op_new(user, call, message);
     if (op != NULL) {
         nl_auth_caller(user, call, &op->who);
-        op->read_done = set_now;
+        op->read_done = prepare_and_set_target;
         nl_control_read(op, NULL);
     }
 }
 
 // ---- remove, test, retry, clear ----------------------------------------------
 
-static void change_done(struct nl_control_op *op, struct nl_outcome outcome,
+static void on_change_written(struct nl_control_op *op, struct nl_outcome outcome,
                         Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__ChangeNotifyTargetRequest *request = (const void *)op->request;
     Nodelink__V1__ChangeNotifyTargetReply reply = NODELINK__V1__CHANGE_NOTIFY_TARGET_REPLY__INIT;
@@ -127,7 +128,7 @@ static void change_done(struct nl_control_op *op, struct nl_outcome outcome,
     reply.count = (uint32_t)outcome.value;
     reply.id = op->kept;
     if (outcome.code == NL_OUTCOME_CONFLICT) {
-        const char *kind, *user = nl_state_target_user(state_of(op), request->name, &kind);
+        const char *kind, *user = nl_state_target_user(cluster_state(op), request->name, &kind);
         nl_control_fail(op->call, NL_RPC_FAILED_PRECONDITION,
                         "failed: %s is used by %s %s; change or remove the %s first", op->what,
                         kind, user != NULL ? user : "(since changed)", kind);
@@ -158,7 +159,7 @@ void nl_control_change_notify_target(struct nl_rpc_call *call, void *user,
         return;
     }
     struct nl_control_op *op = nl_control_op_new(user, call, message);
-    if (op == NULL || (m.test_id = keep(op, sizeof PREFIX + 26)) == NULL) {
+    if (op == NULL || (m.test_id = alloc_operation_data(op, sizeof PREFIX + 26)) == NULL) {
         return;
     }
     if (request->verb == VERB(TEST)) {
@@ -169,7 +170,7 @@ void nl_control_change_notify_target(struct nl_rpc_call *call, void *user,
     m.verb = request->verb;
     command.body_case = NODELINK__V1__COMMAND__BODY_NOTIFY_TARGET_CHANGE;
     command.notify_target_change = &m;
-    op->write_done = change_done;
+    op->write_done = on_change_written;
     nl_control_op_name(op, "target %s", request->name);
     if (nl_control_all_know(op, NL_STATE_RULES_SAFE, FEATURE)) {
         nl_control_write(op, &command);
@@ -178,13 +179,13 @@ void nl_control_change_notify_target(struct nl_rpc_call *call, void *user,
 
 // ---- list --------------------------------------------------------------------
 
-static void list_done(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
+static void reply_target_list(struct nl_control_op *op, Nodelink__V1__ReplyHeader *header) {
     const Nodelink__V1__ListNotifyTargetsRequest *request = (const void *)op->request;
     Nodelink__V1__ListNotifyTargetsReply reply = NODELINK__V1__LIST_NOTIFY_TARGETS_REPLY__INIT;
     Record copies[NL_NOTIFY_TARGETS_MAX], *list[NL_NOTIFY_TARGETS_MAX];
-    const Record *record = nl_state_target_next(state_of(op), NULL);
+    const Record *record = nl_state_target_next(cluster_state(op), NULL);
     for (; record != NULL && reply.n_targets < NL_NOTIFY_TARGETS_MAX;
-         record = nl_state_target_next(state_of(op), record->name)) {
+         record = nl_state_target_next(cluster_state(op), record->name)) {
         if (request->name[0] == '\0' || strcmp(request->name, record->name) == 0) {
             Record *copy = list[reply.n_targets] = &copies[reply.n_targets];
             *copy = *record;
@@ -208,7 +209,7 @@ void nl_control_list_notify_targets(struct nl_rpc_call *call, void *user,
     const Nodelink__V1__ListNotifyTargetsRequest *request = (const void *)message;
     struct nl_control_op *op = nl_control_op_new(user, call, message);
     if (op != NULL) {
-        op->read_done = list_done;
+        op->read_done = reply_target_list;
         nl_control_read(op, request->read);
     }
 }
