@@ -1,4 +1,4 @@
-"""`nodelink cp` to and from several agents is a run in the cluster."""
+"""`nodelink cp` to or from several agents is managed by the cluster as a run."""
 
 import json
 import os

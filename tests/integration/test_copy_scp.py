@@ -194,7 +194,7 @@ def describe(path):
 
 
 def snapshot(world):
-    """Both sides, so that a change outside the target is found too."""
+    """Describes the local and remote files, so that a change outside the target is found too."""
     found = {}
     for side in (world.local, world.home):
         for folder, directories, files in os.walk(side):
@@ -249,7 +249,8 @@ def differs(name, condition):
 
 
 def first_matches(case, root):
-    """Only tells files from directories and one from several, so Python's patterns suffice."""
+    """Expands the first source. Python's glob suffices, because callers only need to tell files
+    from directories and one match from several."""
     first = case.sources[0].replace("[[:alpha:]]", "[a-z]")
     return [root / name for name in glob.glob(first, root_dir=root) or [first]]
 
@@ -261,7 +262,7 @@ def loses_meaning_when_resolved(case, source):
 
 
 def run_scp(world, case):
-    """Returns whether nodelink must succeed. The files are left as nodelink must leave them."""
+    """Runs scp to produce the expected files. Returns whether nodelink must succeed."""
     source_root, target_root = world.reset(case)
     sources, target, path = list(case.sources), case.target, target_root / case.target
     first, *others = first_matches(case, source_root)

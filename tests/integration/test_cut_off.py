@@ -1,5 +1,5 @@
-"""Nodes that others hear only in part: who serves goes on, who can't says so and gives its agents
-away, and nobody is sent there."""
+"""Partial network partitions. A node that can still serve continues. A node that cannot serve
+reports it and hands over its agents, and no agent is redirected to it."""
 
 import json
 import time
@@ -10,7 +10,7 @@ import partition
 from harness import SLOW, new_id, wait_for
 from http_client import Api
 
-LOOKS = 3 * 2  # s: the nodes count their agents every two
+LOOKS = 3 * 2  # seconds; nodes compare their agent counts every 2 s
 
 
 @pytest.fixture
@@ -28,19 +28,20 @@ def net_cluster():
 
 
 def ready(cluster, name):
-    """(status, what its quorum check says)"""
+    """Returns the HTTP status of /readyz and the result of its quorum check."""
     reply = Api(cluster, name).get("/readyz")
     return reply.status, reply.json()["checks"]["quorum"]
 
 
 def status(cluster):
-    """Its exit code and what it says; it must not wait for a node that is cut off."""
+    """Returns the exit code and JSON of `nodelink status`, which must not wait for a cut-off
+    node."""
     r = cluster.nl("status", "-o", "json", "--timeout", "1h")
     return r.returncode, json.loads(r.stdout)
 
 
 def wait_note(cluster, health, *words):
-    """Until this exit code comes with a note that has these words."""
+    """Waits until `nodelink status` exits with `health` and prints a note with all `words`."""
 
     def said():
         code, s = status(cluster)
@@ -82,7 +83,8 @@ def test_writes_and_reads_go_on_without_grpc(net_cluster):
 
 @pytest.mark.parametrize("cut", ["raft", "to the leader"])
 def test_node_that_cant_serve_gives_its_agents_away(net_cluster, cut):
-    """Raft is blocked, gRPC isn't; or it hears the leader, and nothing that it asks gets there."""
+    """Either Raft is blocked while gRPC works, or the node receives from the leader but its own
+    requests do not arrive."""
     cluster, net = net_cluster
     leader, followers = leader_and_followers(cluster)
     name = followers[0]
@@ -95,11 +97,12 @@ def test_node_that_cant_serve_gives_its_agents_away(net_cluster, cut):
     wait_for("it says that it isn't ready", lambda: ready(cluster, name)[0] == 503)
     wait_for("and why", lambda: cause in ready(cluster, name)[1])
     wait_note(cluster, 1, f"{name} ", cause)
-    # All may have gone to one node at first: then it asks one of them to move on.
+    # If all agents moved to the same node, that node asks one of them to move again.
     others = {leader, followers[1]}
     wait_for("they are with both others", lambda: set(cluster.owners().values()) == others)
     before = asked_to_move(cluster)
-    time.sleep(LOOKS * SLOW)  # time itself: a count after which nobody is asked leaves no trace
+    # A fixed sleep is needed, because a rebalancing check that moves no agent leaves no trace.
+    time.sleep(LOOKS * SLOW)
     assert asked_to_move(cluster) == before
     net.heal()
     cluster.wait_healthy()
@@ -107,7 +110,7 @@ def test_node_that_cant_serve_gives_its_agents_away(net_cluster, cut):
 
 
 def test_all_nodes_apart(net_cluster):
-    """Each of them answers, and none hears another."""
+    """Every node answers clients, but no node can reach another node."""
     cluster, net = net_cluster
     names = cluster.names()
     net.cut(*[(a, b) for a in names for b in names if a != b])

@@ -29,7 +29,7 @@ def section():
 
 
 class Fleet:
-    """Three agents of the web and one database; their services and kernels are told here."""
+    """Three web agents and one database agent, with simulated services and kernels."""
 
     def __init__(self, cluster, directory):
         self.cluster, self.journal = cluster, directory / "journal"
@@ -37,7 +37,7 @@ class Fleet:
         self.typed = []
 
     def type(self, start):
-        """The one line of the section that begins so."""
+        """Runs the one command in the guide's section that begins with `start`."""
         line, = (text for text in section() if text.startswith(start))
         self.typed.append(line)
         command = line
@@ -117,7 +117,7 @@ def test_at_night_and_in_maintenance(fleet):
 
 
 def test_a_job_for_a_colleague(fleet):
-    """Who may run it and nothing else does, on the agents that it is for."""
+    """A user who may run only this job can run it on the job's agents."""
     done = fleet.type("nodelink job set")
     assert done.returncode == 0, done.stderr
     for command in (["role", "add", "backups", "--verb", "run", "--job", "backup"],

@@ -1,4 +1,4 @@
-"""`nodelink debug`: one file for a bug report, however ill the cluster is, without secrets."""
+"""`nodelink debug` writes one archive without secrets, even if the cluster is unhealthy."""
 
 import json
 import os
@@ -15,7 +15,7 @@ FOLDER = "nodelink-debug/"
 
 
 def unpack(path):
-    """{name: text}; also what tar thinks of it."""
+    """Checks that tar accepts the archive, and returns {file name: text}."""
     assert path.stat().st_mode & 0o777 == 0o600
     subprocess.run(["tar", "-tzf", path], check=True, capture_output=True)
     with tarfile.open(path) as tar:
@@ -29,7 +29,7 @@ def run(program, *args, **kw):
 
 @pytest.fixture
 def host(tmp_path):
-    """Where a node and an agent are set up, with secrets in every place; nothing runs."""
+    """A host with a configured but stopped node and agent, and secrets wherever they can occur."""
     env = {n: v for n, v in os.environ.items() if not n.startswith("NODELINK_")}
     env |= {"XDG_CONFIG_HOME": str(tmp_path / "config")}
     node = ["--node", "n1=127.0.0.1", "--dir", tmp_path / "prod"]
@@ -70,7 +70,7 @@ def test_no_secret_is_in_it(host):
     for canary in canaries:
         assert not [n for n, text in files.items() if canary in text], canary
         assert canary not in r.stderr
-    # What helps is there all the same.
+    # The archive still contains the information that helps with diagnosis.
     assert f"data-dir = {home}/data\n" in files["host/1-nodelinkd.conf"]
     assert f"token-file = {home}/etc/agent.token\n" in files["host/2-agent.conf"]
     assert "addresses = 127.0.0.1:" in files["client/cluster.conf"]

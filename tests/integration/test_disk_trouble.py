@@ -1,4 +1,4 @@
-"""P11: temporary disk trouble needs no operator."""
+"""Guarantee P11 (disk faults): the cluster recovers from temporary faults without an operator."""
 
 import contextlib
 import pathlib

@@ -1,4 +1,4 @@
-"""Standard input and terminals for commands in containers: as for commands on the agent's host."""
+"""Standard input and terminals work in containers as they do on the agent's host."""
 
 import os
 import signal
@@ -41,7 +41,8 @@ def exec_with(cluster, input, *args):
 
 
 def shell(cluster, *flags, **kw):
-    """A shell in the container, its session, and the mark of its processes on this host."""
+    """Starts a shell in the container. Returns its terminal, its task ID, and an environment entry
+    that identifies its processes."""
     task = new_id()
     mark = f"MARK={task}"
     terminal = Terminal(cluster, "docker", "exec", "-it", "--task-id", task, "-e", mark, *flags,
@@ -52,7 +53,8 @@ def shell(cluster, *flags, **kw):
 
 
 def test_standard_input(cluster):
-    """Byte-exact to a real end of file, streams apart, exit code; without -i nothing is read."""
+    """Input arrives byte-exact and ends with EOF, and stdout and stderr stay separate. Without -i,
+    no input is read."""
     data = os.urandom(3_000_000)
     r = exec_with(cluster, data, "-i", "a1", BOX, "--", "sh", "-c", "cat; echo no >&2; exit 3")
     assert (r.returncode, sha256(r.stdout), r.stderr) == (3, sha256(data), b"no\n")
@@ -65,7 +67,7 @@ def test_standard_input(cluster):
 
 
 def test_standard_input_through_a_kill(cluster):
-    """The node through which the agent hears of it dies in the middle of a pipe."""
+    """The agent's node is killed while data is being piped to the command."""
     block = os.urandom(8 << 20)
     p = subprocess.Popen([BIN / "nodelink", "docker", "exec", "-i", "a1", BOX, "--", "sha256sum"],
                          env=cluster.env, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
@@ -80,7 +82,8 @@ def test_standard_input_through_a_kill(cluster):
 
 
 def test_terminal(cluster):
-    """Its size at first and later, keys as they are typed, exit code; this one is given back."""
+    """Checks the initial size, resizing, keystrokes, the exit code and the restored local
+    terminal."""
     terminal, task, _ = shell(cluster, rows=33, columns=111)
     with terminal:
         wait_for("its size", lambda: terminal.ask("stty size") == "33 111")
@@ -90,7 +93,7 @@ def test_terminal(cluster):
         # The echo of the line comes before the program runs, so wait for the program's own output.
         terminal.type("sh -c 'echo sl\"\"eeping; exec sleep 300'\r")
         terminal.wait("sleeping\r\n")
-        terminal.type("\x03")  # of the program there, not of the session
+        terminal.type("\x03")  # Ctrl-C interrupts the remote program, not the session
         assert terminal.ask("echo $?") == "130"
         terminal.type("stty raw -echo; echo g''o; head -c 3 | tail -c 2; stty sane\r")
         start = terminal.wait("go")
@@ -105,7 +108,7 @@ def test_terminal(cluster):
 
 
 def test_a_session_outlives_its_client_and_the_link(cluster):
-    """Another client goes on with the same shell, through any node; a kill ends it in there."""
+    """Another client can resume the shell through any node. A kill ends it inside the container."""
     terminal, task, mark = shell(cluster)
     with terminal:
         terminal.type("here=kept\r")
@@ -128,7 +131,7 @@ def test_a_session_outlives_its_client_and_the_link(cluster):
 
 
 def test_a_program_draws_anew(cluster):
-    """Who attaches sees the screen: the program hears of a change of size though there is none."""
+    """Attaching sends SIGWINCH even if the size is unchanged, so the program redraws its screen."""
     task = new_id()
     script = """until test "$(stty size)" = "40 100"; do sleep 0.1; done
         trap 'stty size' WINCH; echo on; while true; do sleep 0.1; done"""
@@ -142,7 +145,7 @@ def test_a_program_draws_anew(cluster):
 
 
 def test_nothing_is_left_without_the_supervisor(cluster):
-    """Nobody can type to it any more: it ends, as a command on the host does."""
+    """Without the supervisor the shell cannot get input, so it ends like a command on the host."""
     terminal, task, mark = shell(cluster)
     with terminal:
         assert len(processes_with(mark)) == 1
@@ -154,7 +157,7 @@ def test_nothing_is_left_without_the_supervisor(cluster):
 
 
 def test_refusals(cluster):
-    """What has no input says so, on the command line and by a node."""
+    """Both the CLI and the node refuse input for operations that do not support it."""
     r = cluster.nl("docker", "run", "a1", IMAGE, "-i", "--", "cat")
     assert r.returncode == 2 and "docker exec" in r.stderr
     r = cluster.nl("docker", "exec", "a1", BOX, "--record", "/tmp/x", "--", "true")

@@ -20,7 +20,7 @@ def set_election_timeout(cluster: Cluster, name: str, timeout: str) -> None:
 
 @pytest.mark.parametrize("tls", [True, pytest.param(False, marks=pytest.mark.slow)])
 def test_killed_leader_is_replaced_before_the_timeout(tls: bool) -> None:
-    """P10. With this timeout, a regular election would start after 100 s."""
+    """Guarantee P10 (bounded failover). With this timeout, a regular election would take 100 s."""
     with Cluster(agents=0, tls=tls) as cluster:
         leader = cluster.leader()
         for name in sorted(set(cluster.names()) - {leader}):

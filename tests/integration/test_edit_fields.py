@@ -24,10 +24,12 @@ FUTURE_MS = 4102444800000
 class Row:
     old: Any
     new: Any
-    needs: Fields = dataclasses.field(default_factory=dict)  # OMIT removes a field of the base
+    # Other fields that this field requires. The value OMIT removes a field of the base object.
+    needs: Fields = dataclasses.field(default_factory=dict)
     omitted: str = "removed"  # or "refused", or "kept"
     new_needs: Fields = dataclasses.field(default_factory=dict)
-    confirmation: Fields = dataclasses.field(default_factory=dict)  # needed to omit it
+    # The fields that confirm the removal of this field.
+    confirmation: Fields = dataclasses.field(default_factory=dict)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -44,7 +46,8 @@ def required(old: Any, new: Any, needs: Fields | None = None) -> Row:
 
 
 def command_rows(at: str, needs: Fields, guarded: bool) -> dict[str, Row | Special]:
-    """`guarded`: the command belongs to a job, which other users run."""
+    """Returns the rows for a command's fields. `guarded` means that the command belongs to a job,
+    which other users run."""
     alone = needs | {at + "cmd": OMIT, at + "timeout_ms": 9000}
     retries = needs | {at + "attempts": 3}
     as_agent, shared = ({"as_agent_user": True}, {"shared_output": True}) if guarded else ({}, {})
@@ -166,7 +169,7 @@ KINDS = {
             "kind": Row("webhook", "slack", omitted="refused", new_needs={"key": OMIT}),
             "url": Row("https://127.0.0.1:1/a", "https://127.0.0.1:1/b", omitted="kept"),
             "key": Row(KEY, KEY.replace("A", "B"), omitted="kept"),
-            "ca": Row("CA", "CA\n"),  # see with_ca
+            "ca": Row("CA", "CA\n"),  # with_ca() substitutes a real certificate
             "job": required("j1", "j2", JOB_TARGET),
             "selection": required("a1", "a2", JOB_TARGET),
             "watch_agents": Row(True, False),
@@ -253,7 +256,7 @@ def differences(before: Fields, after: Fields) -> set[str]:
 
 
 def whole(path: str) -> str:
-    """The row of a reported field."""
+    """Maps a reported field path to the name of its row in the test table."""
     keys = path.split(".")
     return ".".join(keys[:min((i + 1 for i, k in enumerate(keys) if k in WHOLE), default=None)])
 
@@ -275,7 +278,8 @@ def test_every_field_has_a_row(c: Cluster, kind: str) -> None:
 
 
 class Object:
-    """The object `x` of one kind. A front end returns the reported fields, or the refusal."""
+    """The object named `x` of one kind. Each edit method (flags, YAML, HTTP) returns the fields
+    reported as changed, or the refusal message."""
 
     def __init__(self, cluster: Cluster, kind: str) -> None:
         self.c, self.list, self.kind = cluster, kind, KINDS[kind]
@@ -337,7 +341,7 @@ class Object:
         return {whole(change["field"]) for change in reply.json()["changes"]}
 
     def attempt(self, start: Fields, edit: Callable[[], set[str] | str]) -> tuple[Any, Fields]:
-        """Checks that the report is true. Returns it, and the stored fields."""
+        """Applies an edit and verifies its report. Returns the report and the stored fields."""
         before = self.reset(start)
         reported = edit()
         after = self.read()
@@ -358,7 +362,7 @@ def check_row(x: Object, path: str, row: Row, front_end: Callable[[Fields], Any]
         assert isinstance(reported, str) or reported <= {path} | deleted, changes
         return reported, stored
 
-    if row.new:  # otherwise it is the empty value
+    if row.new:  # an empty `new` is covered by the empty-value case
         reported, stored = attempt({path: row.new} | row.new_needs)
         assert path in reported and not isinstance(reported, str), reported
         assert stored.get(path) == (None if path in SECRETS else row.new)
@@ -412,7 +416,7 @@ def test_a_field_is_changed_emptied_and_omitted(c: Cluster, kind: str, path: str
         row = with_ca(c, row) if path == "ca" else row
         for front_end in (x.flags, x.yaml, x.http):
             check_row(x, path, row, front_end)
-        # `add` and `set` without the field. They also leave out what it needs.
+        # Run `add` or `set` without the field, which also omits the fields that it requires.
         reported, _ = x.attempt(x.kind.base | row.needs | {path: row.old}, x.replace)
         assert isinstance(reported, str) == bool(row.confirmation and not row.needs) or (
             isinstance(reported, str) and "needs a URL" in reported), reported

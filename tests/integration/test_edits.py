@@ -35,7 +35,7 @@ def told(c: Cluster, *args: Any, code: int = 0, **options: Any) -> str:
 
 
 def changes(c: Cluster, *args: Any, **options: Any) -> dict[str, Any]:
-    """The new value of each reported field."""
+    """Runs the command and returns the new value of each field that it reports as changed."""
     reply = json.loads(do(c, "-o", "json", *args, **options))
     return {change["field"]: change["after"] for change in reply["changes"]}
 
@@ -196,7 +196,7 @@ def test_an_edit_is_refused_if_the_object_changed_after_it_was_read(c: Cluster) 
     assert (shown["about"], shown.get("working_dir")) == ("theirs", None)
     edit = ["job", "edit", "j", "--cwd", "/", "--if-revision", shown["revision"]]
     assert changes(c, *edit) == {"working_dir": "/"}
-    assert changes(c, *edit) == {}  # as after a lost reply
+    assert changes(c, *edit) == {}  # a repeat, as after a lost reply, changes nothing
 
 
 @pytest.mark.parametrize("route, one, two", [
@@ -316,7 +316,8 @@ def test_can_gives_the_same_answer_as_job_run(c: Cluster) -> None:
             run = c.nl("job", "run", job, "a1", **token)
             expected = (0, 0) if job == "anywhere" else (1, 125)
             assert (can.returncode, run.returncode) == expected, (user, job, can, run)
-            assert user != "web" or "a2" not in can.stdout  # the selector of a hidden job
+            # A hidden job's selector must not be revealed.
+            assert user != "web" or "a2" not in can.stdout
     assert "not for a1" in c.nl("can", "run", "a1", "--job", "elsewhere").stdout
     do(c, "can", "run", "--job", "elsewhere")
     do(c, "agent", "label", "a1", "team-")

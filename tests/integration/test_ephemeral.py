@@ -56,7 +56,7 @@ def wait_state(cluster: Cluster, name: str, state: str | None) -> None:
 
 
 def selected(cluster: Cluster, selector: str) -> list[str]:
-    """The client and the node must agree."""
+    """Returns the agents that match the selector, and checks that the CLI and HTTP API agree."""
     found = [agent["id"] for agent in cluster.json("agent", "list", selector)]
     quoted = "".join(f"%{byte:02x}" for byte in selector.encode())
     listed = Api(cluster, "n1").get(f"/v1/agents?selection={quoted}").json()["agents"]
@@ -69,7 +69,7 @@ def token(cluster: Cluster, *flags: str) -> str:
 
 
 def runs(cluster: Cluster, schedule: str, count: int) -> list[dict[str, Any]]:
-    """Waits until that many runs have ended. Oldest first."""
+    """Waits until `count` runs of the schedule have ended, and returns them oldest first."""
     def ended() -> list[dict[str, Any]]:
         found = cluster.json("run", "list", "--schedule", schedule)
         return found if len(found) >= count and all(r["finished_ms"] for r in found) else []
@@ -253,7 +253,7 @@ def test_a_schedule_runs_once_for_each_boot_across_leaders() -> None:
         power_off(cluster, "a1")
         boot(cluster, "a1")
         assert [marks(run) for run in runs(cluster, "up", 1)] == [{"a1": "succeeded"}]
-        cluster.kill(cluster.leader())  # its agents reconnect, which is no boot
+        cluster.kill(cluster.leader())  # a reconnect must not count as a boot
         power_off(cluster, "a2")
         boot(cluster, "a2")
         assert [marks(run) for run in runs(cluster, "up", 2)[1:]] == [{"a2": "succeeded"}]

@@ -122,7 +122,7 @@ def test_facts_attract_no_secrets_and_grant_no_rights(cluster):
 
 
 def test_each_registration_replaces_the_facts(cluster, extra):
-    """As after a reboot into another kernel, and after a downgrade of the agent."""
+    """Facts change after a reboot into another kernel, and vanish after an agent downgrade."""
     for reported in (facts(), facts(kernel="1.0", cpus=2, boot_ms=1000), None, facts()):
         connect(extra, reported)
         assert cluster.json("agent", "show", "extra")["facts"] == reported

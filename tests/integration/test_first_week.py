@@ -1,4 +1,4 @@
-"""What people type, pipe and save in their first week: the right result, or the cause by name."""
+"""Commands that new users typically try either work or report the cause of the failure."""
 
 import contextlib
 import hashlib
@@ -38,7 +38,8 @@ def nl(cluster, *args, text=None, env=None, **kw):
 
 
 def test_a_task_has_the_world_of_a_login(small):
-    """Under systemd the agent has none of these; what it has been given on purpose stays."""
+    """Tasks get HOME, USER and LOGNAME although systemd does not set them for the agent. A variable
+    that was set explicitly is kept."""
     user = pwd.getpwuid(os.geteuid())
     systemd = Cluster(nodes=1, agents=1)
     for name in ("HOME", "USER", "LOGNAME"):
@@ -78,7 +79,7 @@ def test_input_that_nobody_read_is_said(small):
 
 @contextlib.contextmanager
 def agent_after(cluster, agent_id, prelude, *flags):
-    """The agent, started anew by a program that does this first."""
+    """Restarts the agent from a Python wrapper that first executes `prelude`."""
     agent = cluster.agent(agent_id)
     argv = pathlib.Path(f"/proc/{agent['pid']}/cmdline").read_bytes().split(b"\0")[:-1]
     for pid in (agent["pid"], agent["supervisor_pid"]):
@@ -91,20 +92,20 @@ def agent_after(cluster, agent_id, prelude, *flags):
     try:
         yield
     finally:
-        again.send_signal(signal.SIGQUIT)  # its supervisor goes, too
+        again.send_signal(signal.SIGQUIT)  # SIGQUIT also stops the supervisor
         again.wait(20 * SLOW)
         cluster.start(agent_id)
 
 
 def test_an_agent_whose_parent_ignored_its_children(small):
-    """The ends of its tasks were never told."""
+    """Regression test: with an inherited, ignored SIGCHLD, task exits were never reported."""
     with agent_after(small, "a3", "signal.signal(signal.SIGCHLD, signal.SIG_IGN)"):
         assert nl(small, "run", "a3", "--", "exit 7").returncode == 7
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root gives a host its name")
 def test_names_and_labels_of_another_character_set(small):
-    """Nodes take UTF-8 alone, and an agent that they refuse is of no use to anybody."""
+    """Nodes accept only UTF-8, and a host name in another encoding must not lock the agent out."""
     clone_newuts = 0x04000000
     named = (
         f"assert ctypes.CDLL(None).unshare({clone_newuts}) == 0; "
@@ -125,7 +126,8 @@ def test_names_and_labels_of_another_character_set(small):
 
 
 def leave_writer(cluster, agent, folder):
-    """When it is let go it writes more than a pipe holds, then notes that it lives."""
+    """Leaves a background process that waits for the file `go`, writes more than a pipe holds, and
+    then creates the file `done`."""
     task, go, done = new_id("left"), folder / "go", folder / "done"
     writes = f"head -c 5000000 /dev/zero; head -c 5000000 /dev/zero >&2; touch {done}"
     command = f"(until [ -e {go} ]; do sleep 0.05; done; {writes}) & echo started"
@@ -139,7 +141,7 @@ def supervisor_of(cluster, agent):
 
 
 def reader_under(supervisor):
-    """Who reads what the tasks of this supervisor left."""
+    """Returns the PID of the nodelink-drain process, which reads background output, or 0."""
     command = ["pgrep", "-P", str(supervisor), "-x", "nodelink-drain"]
     return int(subprocess.run(command, capture_output=True).stdout or 0)
 
@@ -148,7 +150,7 @@ def test_what_is_left_in_the_background_writes_on(small, tmp_path):
     task, go, done = leave_writer(small, "a1", tmp_path)
     reader = wait_for("it is read", lambda: reader_under(supervisor_of(small, "a1")))
     left = small.task(task)["processes_left"]
-    assert left in (1, 2)  # the shell, and mostly its sleep
+    assert left in (1, 2)  # the shell, and usually its sleep child
     assert f"\nleft       {left} process".encode() in nl(small, "task", "show", task).stdout
     go.touch()
     wait_for("it wrote all", done.exists)
@@ -165,7 +167,7 @@ def test_a_command_that_leaves_nothing(small):
 
 @pytest.mark.parametrize("how", ["upgrade", "idle"])
 def test_what_is_left_outlives_the_agent(small, tmp_path, how):
-    """An upgrade ends both of the agent's processes; a supervisor alone ends after a while."""
+    """An upgrade stops both agent processes. A supervisor without a link exits after a delay."""
     _, go, done = leave_writer(small, "a2", tmp_path)
     link, supervisor = small.agent("a2")["pid"], supervisor_of(small, "a2")
     reader = wait_for("it is read", lambda: reader_under(supervisor))
@@ -306,7 +308,7 @@ def test_names_in_the_environment_that_are_nearly_right(small, tmp_path):
 
 
 def test_every_module_of_the_log_can_be_named():
-    """What is logged under a name that isn't in the table can't be turned on or off."""
+    """Every logged module must be in the module table, or its log level cannot be configured."""
     root = pathlib.Path(__file__).resolve().parents[2]
     call = re.compile(r'\bnl_log(?:_limited)?\([^";]*NL_LOG_[A-Z]+,\s*"([a-z]+)",')
     used = {
@@ -321,7 +323,7 @@ def test_every_module_of_the_log_can_be_named():
 
 
 def test_a_token_whose_hash_was_made_with_a_newline(small):
-    """`echo TOKEN | sha256sum`, as everybody does."""
+    """Users commonly hash a token with `echo TOKEN | sha256sum`, which includes a newline."""
     conf = small.dir / "n1" / "nodelinkd.conf"
     old = conf.read_text()
     key = "admin-token-sha256 = "

@@ -1,4 +1,4 @@
-"""The command line in people's first week: who is away, the end of a log, labels, many agents."""
+"""CLI behavior that new users meet: disconnected agents, log endings, labels and many agents."""
 
 import json
 import os
@@ -21,7 +21,7 @@ def small():
 
 @pytest.fixture
 def away(small):
-    """a3 without its link for longer than a move to another node takes."""
+    """Keeps a3 disconnected for longer than a move to another node takes."""
     small.kill("a3")
 
     def gone():
@@ -47,7 +47,7 @@ def test_an_agent_that_is_away_is_said_at_once(small, away):
     small.start(away)
     out, err = run.communicate(timeout=30 * SLOW)
     assert (run.returncode, out, err) == (0, b"back\n", b"")
-    # Nor is anything said of one that is there.
+    # The CLI prints no notice for a connected agent.
     r = small.nl("run", away, "--", "sleep 0.1")
     assert (r.returncode, r.stderr) == (0, "")
 
@@ -62,7 +62,7 @@ def test_not_waiting_for_an_agent(small, away):
     r = small.nl("run", "--all", "--wait-for-agent", "0s", "--", "echo here", timeout=10)
     assert sorted(r.stdout.splitlines()) == ["a1 | here", "a2 | here"], r
     assert r.returncode == 1 and "not reached: the agent is not connected" in r.stderr, r
-    # One that waits already is somebody's, and goes on waiting.
+    # Resubmitting a pending task with --wait-for-agent 0s must leave that task pending.
     waiting = small.submit(away, "true")
     again = ["run", away, "--wait-for-agent", "0s", "--task-id", waiting, "-d", "--", "true"]
     assert small.nl(*again, timeout=10).returncode == 0
@@ -143,7 +143,7 @@ def test_nothing_of_what_was_there_before(small):
 
 
 def test_both_streams_in_the_order_of_writing(small):
-    """Also for who comes later: all of it is there before it is read."""
+    """The order also holds for a reader that starts after all output has been written."""
     pairs = "for i in 1 2 3 4; do echo out$i; sleep 0.1; echo err$i >&2; sleep 0.1; done"
     task = small.submit("a1", f"{pairs}; sleep 600")
     wait_for("it has written", lambda: "err4" in small.nl("logs", task).stderr)
@@ -185,7 +185,7 @@ def test_agents_chosen_by_two_labels(small):
 
 
 def on_terminal(cluster, *args):
-    """What the command writes to a terminal as its standard output."""
+    """Runs nodelink with a terminal as its standard output, and returns what it prints."""
     ours, theirs = pty.openpty()
     command = [BIN / "nodelink", *args]
     run = subprocess.Popen(command, env=cluster.env, stdin=subprocess.DEVNULL, stdout=theirs,
@@ -195,7 +195,7 @@ def on_terminal(cluster, *args):
     try:
         while piece := os.read(ours, 65536):
             text += piece
-    except OSError:  # the end of a terminal
+    except OSError:  # a terminal reports EOF as an error
         pass
     os.close(ours)
     assert run.wait(20 * SLOW) == 0

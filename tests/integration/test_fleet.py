@@ -1,9 +1,8 @@
-"""From bare machines to a cluster with TLS and fifty hosts: ten commands, then one line a host. And
-the packages of all machines upgraded under load.
+"""Builds a TLS cluster on bare machines with ten commands, and joins fifty hosts with one command
+each. Then upgrades the packages of all machines under load.
 
-The nodes' machines have a systemd each (machine.py) and are on one switch, a network namespace. The
-fifty hosts are directories; their agents run on the switch.
-"""
+Each node's machine runs its own systemd (machine.py) and is attached to one switch, which is a
+network namespace. The fifty hosts are directories, and their agents run in that namespace."""
 
 import collections
 import concurrent.futures
@@ -24,7 +23,7 @@ pytestmark = pytest.mark.skipif(impossible() != "", reason=impossible())
 
 NODES = {"n1": "10.66.0.1", "n2": "10.66.0.2", "n3": "10.66.0.3"}
 HOSTS = 50
-HOME = {"HOME": "/run/operator"}  # of whom nothing is there yet
+HOME = {"HOME": "/run/operator"}  # an operator without any client configuration
 
 
 class Switch:
@@ -65,7 +64,7 @@ class Switch:
 
 @pytest.fixture(scope="module")
 def cluster(packages, tmp_path_factory):  # noqa: F811
-    """The switch, the machines by name, and how many commands made a cluster of them."""
+    """Provides the switch, the machines by name, and the number of commands that setup took."""
     root = tmp_path_factory.mktemp("machines")
     with contextlib.ExitStack() as stack:
         switch = stack.enter_context(Switch())
@@ -80,7 +79,7 @@ def cluster(packages, tmp_path_factory):  # noqa: F811
 
 
 def make_cluster(machines):
-    """What an operator types, in ten commands."""
+    """Sets up the cluster with the ten commands that an operator would type."""
     first, typed = machines["n1"], 0
     for machine in machines.values():
         dpkg(machine, "--install", "/packages/nodelinkd.deb", "/packages/nodelink.deb")
@@ -100,7 +99,7 @@ def make_cluster(machines):
 
 
 def join(switch, token, directory):
-    """One line on a host; then its service starts the agent."""
+    """Runs `nodelink-agent join` for a host, then starts the agent as its service would."""
     dirs = ["--dir", directory / "etc", "--state-dir", directory / "state", "--no-start"]
     line = [BIN / "nodelink-agent", "join", "10.66.0.1,10.66.0.2", "--token", token, *dirs]
     joined = subprocess.run(switch.command(*line), capture_output=True, text=True)
@@ -146,7 +145,7 @@ RATE = 50
 
 
 def join_as_service(machine, token):
-    """One line, and the agent runs, now and after the next boot."""
+    """Joins with one command, and checks that the agent's service is running and enabled."""
     dpkg(machine, "--install", "/packages/nodelink-agent.deb")
     joined = machine.run("nodelink-agent", "join", "10.66.0.1,10.66.0.2", "--token", token)
     unit = machine.unit("nodelink-agent")
@@ -163,7 +162,7 @@ def begin_load(switch, first, agents):
 
 
 def upgrade_all(nodes):
-    """In the order that the cluster says, as docs/guides/upgrades.md has it."""
+    """Upgrades the nodes in the order given by `node upgrade-check` (docs/guides/upgrades.md)."""
     done = []
 
     def following():
@@ -178,7 +177,7 @@ def upgrade_all(nodes):
 
 
 def test_packages_are_upgraded_under_load(cluster, packages, tmp_path):  # noqa: F811
-    """Nothing lost, nothing twice, nothing wrong."""
+    """During the upgrade, no task is lost, runs twice or returns a wrong result."""
     switch, nodes, _ = cluster
     made = nodes["n1"].run("nodelink", "agent", "join-token", "--uses", "3", env=HOME)
     agents = [join_as_service(machine, made.stdout.strip()) for machine in nodes.values()]

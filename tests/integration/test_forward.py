@@ -83,7 +83,7 @@ def test_a_failure_resets_both_ends(cluster):
 
 @contextlib.contextmanager
 def pairs(cluster, **more):
-    """The context's value opens a forwarded connection and returns both of its ends."""
+    """Yields a function that opens a forwarded connection and returns both of its ends."""
     with socket.create_server(("127.0.0.1", 0)) as server, contextlib.ExitStack() as stack:
         def pair():
             near = stack.enter_context(connect(address))

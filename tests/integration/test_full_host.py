@@ -1,4 +1,5 @@
-"""P11: a host with a full disk can be repaired, and task output does not fill it."""
+"""Guarantee P11 (disk faults): a host with a full disk can be repaired, and task output does not
+fill the disk."""
 
 import os
 import pathlib
@@ -37,7 +38,7 @@ def test_repair_after_restarts(cluster: Cluster, tmp_path: pathlib.Path) -> None
     for how in (signal.SIGTERM, signal.SIGKILL):
         fill(cluster)
         stop_agent(cluster, how)
-        junk = fill(cluster)  # takes whatever the agent has released
+        junk = fill(cluster)  # also use up the space that the agent released
         cluster.start("a1")
         fill(cluster)
         done = cluster.nl("run", "a1", "--", evidence.command(how.name, "echo ok"))

@@ -18,14 +18,16 @@ from newcomer import Newcomer, fails, finish, ok, words
 ROOT = pathlib.Path(__file__).resolve().parents[2] / ".deps/glewlwyd"
 PROGRAM, MODULES = ROOT / "usr/bin/glewlwyd", ROOT / "usr/lib/glewlwyd"
 SCHEMA = ROOT / "usr/share/dbconfig-common/data/glewlwyd/install/sqlite3"
-CLIENT, PASSWORD = "nodelink", "password"  # the schema gives its administrator this one too
+# The schema also gives glewlwyd's administrator this password.
+CLIENT, PASSWORD = "nodelink", "password"
 
 pytestmark = pytest.mark.skipif(
     not PROGRAM.exists(), reason="glewlwyd is missing (scripts/bootstrap sso unpacks it)")
 
 
 class Session:
-    """A person who is signed in at the provider. It makes the calls of the provider's web pages."""
+    """A user signed in at the provider. Makes the API calls that the provider's pages would
+    make."""
 
     def __init__(self, port, name):
         self.port, self.cookie = port, ""
@@ -95,7 +97,7 @@ def plugin(issuer):
 class Glewlwyd:
     def __init__(self, port):
         self.port, self.issuer = port, f"http://127.0.0.1:{port}/api/oidc"
-        # It compares the port of a redirect URI too, so that must be fixed.
+        # glewlwyd also compares the port of a redirect URI, so the port must be fixed.
         self.redirect_uri = f"http://127.0.0.1:{port + 1}/callback"
         self.admin = wait_for("glewlwyd", self.connect)
         fields = {"groups": {"multiple": True, "read": True, "write": True}}

@@ -1,4 +1,4 @@
-"""Groups: agents by a name, wherever agents are chosen."""
+"""A group is a named set of agents that can be used wherever a selector is accepted."""
 
 import pytest
 

@@ -68,7 +68,7 @@ def test_old_work_waits_and_newer_work_lives(go_back, nodes, evidence, tmp_path)
         for run in (kept, dropped):
             assert cluster.wait_task(f"{run}-1")["state"] == "completed"
             assert show(cluster, run)["held"]
-        # New work is not held, and this takes longer than the schedule's interval.
+        # New work is not held. This command also outlasts the schedule's interval.
         assert cluster.nl("run", "--all", "--", "sleep 1.5").returncode == 0
         assert evidence.starts() == before and alive(evidence.pid("newer"))
         assert cluster.task(waiting)["held"]
@@ -111,8 +111,8 @@ def test_the_audit_log_says_that_a_restore_lost_its_past(tmp_path):
     with Cluster(nodes=1, agents=1) as cluster:
         assert cluster.nl("run", "a1", "--", "true").returncode == 0
         backup(cluster, tmp_path / "backup")
-        # Reading writes the buffered entries. A kill right after the backup's snapshot would lose
-        # them, and the node would rightly report a gap.
+        # Reading the audit log flushes its buffered entries. A kill right after the backup's
+        # snapshot would lose them, and the node would correctly report a gap.
         assert cluster.nl("audit").returncode == 0
         cluster.kill("n1")
         cluster.start("n1")

@@ -1,4 +1,4 @@
-"""What the HTTP API takes, next to gRPC, and how /v1/openapi.json describes it."""
+"""The HTTP API accepts the same fields as gRPC, and /v1/openapi.json describes them."""
 
 import pytest
 from google.protobuf import json_format
@@ -9,7 +9,7 @@ from http_client import Api, Description
 
 @pytest.fixture(scope="module")
 def api(tmp_path_factory):
-    # What the Docker operations here would do is not for any engine.
+    # Use a Docker socket that does not exist, so that no real engine runs these operations.
     nowhere = tmp_path_factory.mktemp("docker") / "none"
     with Cluster(nodes=1, agents=1, agent_sets=[f"docker-socket={nowhere}"]) as cluster:
         api = Api(cluster, "n1")
@@ -37,7 +37,7 @@ OVER_GRPC_ONLY = {
     "nodelink.v1.TaskSpec.run_place": "the state says it",
 }
 
-# Together these have every other field. As in JSON; each value is another one than the default.
+# Together, these JSON bodies set every remaining request field to a non-default value.
 LIMITS = {
     "labels": {"a": "b"},
     "timeout_ms": 60000,
@@ -108,7 +108,7 @@ SUBMITS = [
 
 
 def as_protobuf(body):
-    """Labels and names of enumerations as protobuf's own JSON has them."""
+    """Converts labels and enum names in an HTTP body to protobuf's JSON format."""
     if not isinstance(body, dict):
         return body
     changed = {k: as_protobuf(v) for k, v in body.items()}
@@ -139,7 +139,7 @@ def fields_in(message):
 
 
 def test_http_takes_what_grpc_takes(api):
-    """Submitted in both ways it is the same request, with every field that there is."""
+    """HTTP and gRPC submits produce the same request, for every field."""
     request_type = stubs()["control"].SubmitTaskRequest
     seen = set(OVER_GRPC_ONLY)
     for body in SUBMITS:
@@ -190,7 +190,7 @@ def test_tasks_with_a_terminal(api):
 
 
 def parts_of(value, name="$"):
-    """Every object in it, with where it is."""
+    """Yields every nested JSON object together with its path."""
     if isinstance(value, dict):
         yield name, value
     for key, item in value.items() if isinstance(value, dict) else enumerate(value):
@@ -199,7 +199,7 @@ def parts_of(value, name="$"):
 
 
 def test_the_description_is_fit_for_generators(api):
-    """What `redocly lint` and generators of clients ask for, in short."""
+    """Checks the main requirements of `redocly lint` and of client generators."""
     description = Description.of(api)
     document = description.document
     assert [server["url"] for server in document["servers"]] == ["/"]
@@ -222,7 +222,7 @@ def test_the_description_is_fit_for_generators(api):
 
 
 def test_health_answers_are_described(api):
-    """Field by field; each reply is held against it."""
+    """The health replies have field-level schemas, against which each reply is validated."""
     description = Description.of(api)
     for path, field in (("/healthz", "status"), ("/readyz", "checks"), ("/v1/health", "uptime")):
         answer = description.response(description.operation("GET", path), 200)

@@ -1,4 +1,4 @@
-"""Files of agents over HTTP: there whole or not at all, in both directions."""
+"""File uploads and downloads over HTTP either complete or fail visibly."""
 
 import http.client
 import os
@@ -15,7 +15,7 @@ from http_client import Api
 
 @pytest.fixture(scope="module")
 def cluster():
-    # So that a task that reads a large file waits for who reads the reply.
+    # A small spool makes a task that reads a large file wait for the HTTP client.
     with Cluster(nodes=3, agents=3, agent_sets=["spool-task-max=4MiB"]) as c:
         c.kill("a3")
         yield c
@@ -23,7 +23,7 @@ def cluster():
 
 @pytest.fixture
 def offline(cluster):
-    """An agent that is away for longer than one that only moves to another node."""
+    """An agent that has been disconnected for longer than a move to another node takes."""
     ask = stubs()["control"].GetAgentRequest(agent_id="a3")
     wait_for("a3 is away", lambda: cluster.control("n1").GetAgent(ask).agent.away_ms > 3000)
     return "a3"
@@ -36,7 +36,7 @@ def api(cluster):
 
 @pytest.fixture
 def there(tmp_path):
-    """A folder on the agents' host, which is this one."""
+    """A folder on the agents' host, which is the machine that runs the test."""
     folder = tmp_path / "there"
     folder.mkdir()
     return folder
@@ -49,7 +49,7 @@ def files(agent, *paths, **query):
 
 @pytest.mark.parametrize("size", [0, 5, 70_000, 30_000_000])
 def test_there_and_back(cluster, there, size):
-    """Through every node, also those that don't have the agent's stream."""
+    """Transfers work through every node, including nodes that the agent is not connected to."""
     data = os.urandom(size)
     for name in cluster.names() if size < 1_000_000 else cluster.names()[:1]:
         api = Api(cluster, name)
@@ -90,7 +90,7 @@ def test_mode_owner_and_what_is_replaced(api, there):
 
 
 def test_again_under_the_same_id(api, there):
-    """A client that lost the answer asks again: the same task, the same answer."""
+    """A client that lost the reply repeats the request, and gets the same task and reply."""
     task = new_id("put")
     first = api.ask("PUT", files("a1", there / "file", id=task), b"once")
     assert first.status == 201 and first.json()["id"] == task
@@ -132,7 +132,7 @@ def test_what_is_wrong_is_said(api, there, offline):
         reply = api.ask(method, path, b"body" if method == "PUT" else None)
         assert (reply.status, text in reply.json()["error"]["message"]) == (status, True), (
             path, reply.body)
-    # Who looks for an answer only when all is sent finds it.
+    # A client that reads the reply only after sending the whole body still receives it.
     assert api.ask("PUT", files("nobody", f"{here}/x"), bytes(30_000_000)).status == 404
     part = api.ask("PUT", files("a1", f"{here}/x"), b"b", {"Content-Range": "bytes 1-1/2"})
     assert part.status == 400
@@ -150,7 +150,7 @@ def test_folders_as_a_stream(api, there):
 
 
 def test_a_stream_becomes_folders(api, there):
-    """What one host has goes to another, with modes and times; again under its id: once."""
+    """A directory tree is copied with its modes and times. A repeat with the same ID runs once."""
     (there / "a/b").mkdir(parents=True)
     for name in ("one", "two"):
         (there / "a/b" / name).write_text(name)
@@ -177,7 +177,7 @@ def test_a_stream_becomes_folders(api, there):
 
 
 def head_of_put(api, path, size, *more):
-    """A request whose body the test sends by itself."""
+    """Sends only the headers of a PUT request, and returns the socket for sending the body."""
     s = api.socket()
     lines = [f"PUT {path} HTTP/1.1", "Host: x", f"Authorization: Bearer {api.token}",
              f"Content-Length: {size}", *more]
@@ -186,7 +186,7 @@ def head_of_put(api, path, size, *more):
 
 
 def test_refused_before_the_body(cluster, there, offline):
-    """Who asks first, as curl does, sends nothing for nothing."""
+    """A client that sends `Expect: 100-continue`, as curl does, is refused before it uploads."""
     api, stranger = Api(cluster, "n1"), Api(cluster, "n1", token="wrong")
     for who, agent, status in ((stranger, "a1", 401), (api, "nobody", 404), (api, offline, 409)):
         path = files(agent, there / "file")
@@ -206,7 +206,7 @@ def connections(api):
 
 
 def test_a_body_that_breaks_off(cluster, api, there):
-    """There is no file, and no task that waits for the rest."""
+    """An aborted upload leaves no new file, and no task that waits for the remaining data."""
     (there / "file").write_text("old")
     before = {t["id"] for t in cluster.json("task", "list")}
     with head_of_put(api, files("a1", there / "file"), 10_000_000) as s:
@@ -219,7 +219,7 @@ def test_a_body_that_breaks_off(cluster, api, there):
 
 
 def test_a_reader_that_goes_away(cluster, api, there):
-    """The task ends."""
+    """The download task ends when its HTTP client disconnects."""
     (there / "large").write_bytes(bytes(80_000_000))
     connection = api.connect(20)
     connection.request("GET", files("a1", there / "large"), headers=api.headers())
@@ -233,7 +233,8 @@ def test_a_reader_that_goes_away(cluster, api, there):
 
 
 def test_a_file_that_shrinks_is_not_whole(cluster, api, there):
-    """Whatever a client makes of the end of a connection: it is told that this is none."""
+    """The client must see an error, even if it treats a closed connection as the end of the
+    body."""
     for more in ({}, {"Connection": "close"}):
         (there / "log").write_bytes(bytes(80_000_000))
         connection = api.connect(20)
@@ -247,7 +248,7 @@ def test_a_file_that_shrinks_is_not_whole(cluster, api, there):
 
 
 def test_no_room_on_the_node(there):
-    """It says so at once, to who still sends, too."""
+    """The node reports the lack of space immediately, even to a client that is still sending."""
     with Cluster(nodes=1, agents=1, sets=["uploads-max=4MiB"]) as cluster:
         api = Api(cluster, "n1")
         path = files("a1", there / "file")
@@ -260,7 +261,7 @@ def test_no_room_on_the_node(there):
 
 
 def test_many_at_once(cluster, there):
-    """Each file is its own."""
+    """Concurrent transfers do not mix up their data."""
     replies = {}
 
     def one(i):
@@ -279,8 +280,8 @@ def test_many_at_once(cluster, there):
 
 
 def test_a_node_that_stops(cluster, there):
-    """Whatever it is asked for just then: it ends, and nothing is half there. The last test here:
-    the node stays away."""
+    """A node shuts down during transfers and leaves no partial file. This test must be last,
+    because the node stays stopped."""
     (there / "large").write_bytes(bytes(80_000_000))
     api = Api(cluster, "n2")
     reader = api.connect(20)

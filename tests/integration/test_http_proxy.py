@@ -78,7 +78,7 @@ def client_env(cluster, proxy, **variables):
         "NODELINK_TOKEN": (cluster.directory / "admin.token").read_text().strip(),
         "NODELINK_PROXY": proxy.url,
         "NODELINK_PROXY_PASSWORD_FILE": str(proxy.password),
-        "no_proxy": ",".join(HOSTS.values()),  # must not bypass the setting
+        "no_proxy": ",".join(HOSTS.values()),  # no_proxy must not override the proxy setting
     }
     return {**os.environ, **cluster.client_files, **env, **variables}
 

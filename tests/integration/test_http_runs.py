@@ -1,4 +1,4 @@
-"""Runs, schedules, agents that are looked for, and who the caller is, over HTTP."""
+"""The HTTP routes for runs, schedules, agent searches and the caller's identity."""
 
 import pytest
 
@@ -40,7 +40,7 @@ def test_a_run_over_a_selection(shared, api):
     shown = over(api, run)
     assert (shown["state"], shown["selection"]) == ("completed", "a[1-3],!a2")
     assert shown["hosts"] == [{"agent": a, "state": "succeeded", "note": ""} for a in ("a1", "a3")]
-    # The same names and values as the command line's.
+    # The HTTP reply has the same field names and values as the CLI's JSON output.
     seen = shared.json("run", "show", run)
     assert seen == {k: v for k, v in shown.items() if k in seen}
     assert run in [r["id"] for r in Api(shared, "n2").get("/v1/runs").json()["runs"]]

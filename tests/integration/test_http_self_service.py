@@ -83,7 +83,7 @@ def test_the_code_of_nodelink_ui(cluster: Cluster, tmp_path: pathlib.Path) -> No
     token = ok(cluster.nl("token", "create", "--user", "uma"))
     uma = {"NODELINK_TOKEN": token}
     codes = [ok(cluster.nl("ui", "--print", env=uma)).split("code=")[1] for _ in range(5)]
-    login(cluster, "code", {"code": codes[0]}, 401)  # replaced by the fifth
+    login(cluster, "code", {"code": codes[0]}, 401)  # the fifth code replaced the first
     assert login(cluster, "code", {"code": codes[1]}) == {"token": token}
     assert "already used" in login(cluster, "code", {"code": codes[1]}, 401)
     assert "node that created it" in login(cluster, "code", {"code": f"nlb_99_{SECRET}"}, 503)
@@ -157,7 +157,7 @@ def run_to_end(api: Api, cmd: str, **rules: Any) -> str:
 
 
 def test_pages_of_the_audit_log_have_every_record_once(api: Api) -> None:
-    run_to_end(api, "true")  # its tasks have the same time and index
+    run_to_end(api, "true")  # creates audit records with the same time and index
     until = f"/v1/audit?until_ms={int(time.time() * 1000)}"
     whole = api.get(f"{until}&limit=1000").json()
     assert (whole["gaps"], whole["next_page"]) == ([], "")

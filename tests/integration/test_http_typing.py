@@ -1,4 +1,4 @@
-"""Typing into a task over HTTP: each key once and in order, through any node."""
+"""Input sent to a task over HTTP arrives exactly once and in order, through any node."""
 
 import threading
 
@@ -28,12 +28,12 @@ class Typist(Follower):
         super().__init__(cluster, f"/v1/tasks/{task}/events?writer={self.writer}{flags}")
 
     def input(self):
-        """What was heard last of its input."""
+        """Returns the data of the latest `input` event, or None."""
         told = [data for event, _, data in list(self.events) if event == "input"]
         return told[-1] if told else None
 
     def send(self, **query):
-        """What is left to say, in one piece. False: not now."""
+        """Sends the pending input in one request. Returns False if it must be retried later."""
         told = self.input()
         if told is None or told["state"] != "open":
             return False

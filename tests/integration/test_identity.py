@@ -89,7 +89,8 @@ def test_groups_from_userinfo(cluster: Cluster, provider: Provider, ann: Newcome
         ((503, b""), "status 503"),
     ):
         fails(ann.nl("login"), message)
-    assert ok(ann.nl("whoami")).endswith("(operator)")  # a failed lookup is no demotion
+    # A failed UserInfo lookup must not remove the user's roles.
+    assert ok(ann.nl("whoami")).endswith("(operator)")
     provider.userinfo = 200, {"sub": subject}
     fails(ann.nl("login"), "no claim 'groups'")
     fails(ann.nl("whoami"), "revoked")

@@ -1,4 +1,4 @@
-"""People who come with a token of an identity provider (JWT)."""
+"""Authentication with a token (JWT) from an identity provider."""
 
 import base64
 import http.server
@@ -25,7 +25,7 @@ def b64(data):
 
 
 class Provider:
-    """Signs with one key after the other, and publishes the newest."""
+    """A fake identity provider that rotates its signing key and publishes the newest one."""
 
     def __init__(self, folder):
         self.file = folder / "jwks.json"
@@ -108,14 +108,15 @@ def test_only_addresses_are_compared_without_case(cluster, provider):
     assert whoami(cluster, provider.token("Ann@Example.ORG")).stdout.startswith("ann@example.org ")
     for name in ("Kim@example.org", "KIM@example.org", "okta|Lee@x", "Max"):
         assert cluster.nl("user", "add", name, "--role", "viewer").returncode == 0
-    for name in ("KIM@example.org", "kim@example.org"):  # adding KIM changed Kim
+    # Names are case-insensitive, so adding KIM updated the existing user Kim.
+    for name in ("KIM@example.org", "kim@example.org"):
         assert whoami(cluster, provider.token(name)).stdout.startswith("Kim@")
     for name in ("okta|lee@x", "max"):
         assert "is not a user" in whoami(cluster, provider.token(name)).stderr
 
 
 def test_a_token_with_200_groups_is_accepted(cluster, provider):
-    """The most that Entra puts into a token."""
+    """Microsoft Entra puts at most 200 groups into a token."""
     token = provider.token("ann@example.org", groups=["0" * 36] * 200, other="x" * 2900)
     assert 14500 < len(token) <= 15000
     assert whoami(cluster, token).returncode == 0
@@ -206,7 +207,7 @@ def test_keys_are_read_again(cluster, provider):
     control, channel = cluster.stub("n1", token=old)
     who = stubs()["control"].WhoAmIRequest()
     assert control.WhoAmI(who).user == "ann@example.org"
-    provider.file.write_text("{")  # no keys: those that are known stay
+    provider.file.write_text("{")  # an invalid file must not discard the loaded keys
     wait_for("the node says so", lambda: "keeping the previous ones" in cluster.logs())
     assert control.WhoAmI(who).user == "ann@example.org"
     provider.rotate()
@@ -252,7 +253,7 @@ class Site(http.server.ThreadingHTTPServer):
         self.socket = context.wrap_socket(self.socket, server_side=True)
 
     def handle_error(self, *_):
-        """The node hangs up on what it refuses."""
+        """Ignores connection errors, because the node disconnects when it rejects a response."""
 
     def cluster(self, *sets, trusted=True):
         url = f"jwt-keys-url=https://127.0.0.1:{self.server_port}/keys"
@@ -276,7 +277,7 @@ def whoami(cluster, token):
 
 
 def assert_no_keys(cluster, token):
-    """Not 401, at which the page forgets the token."""
+    """Expects 503, because a 401 would make the web UI discard the token."""
     reply = Api(cluster, "n1", token).get("/v1/agents")
     assert reply.status == 503
     assert "not loaded the identity provider's keys" in reply.json()["error"]["message"]

@@ -1,4 +1,4 @@
-"""A host becomes an agent with one line, and is none any more with another one."""
+"""A host joins the cluster as an agent with one command, and leaves with another."""
 
 import concurrent.futures
 import json
@@ -65,7 +65,7 @@ class Cluster(Nodes):
         return made.stdout.strip()
 
     def tokens(self):
-        """{id: what the list has of it}"""
+        """Returns the listed join tokens by ID."""
         found = self.nodelink("agent", "join-token", "list", "-o", "json")
         return {t["id"]: t for t in json.loads(found.stdout)}
 
@@ -117,7 +117,7 @@ def test_one_line_makes_an_agent(cluster, hosts):
     assert {p.stat().st_mode & 0o077 for p in host.root.glob("etc/agent.*")} == {0}
     host.start()
     wait_for("a task", lambda: cluster.nodelink("run", "web-1", "--", "true").returncode == 0)
-    # What the cluster says counts more than what the host says of itself.
+    # Labels assigned in the cluster override the labels that the host declares.
     assert cluster.agents()["web-1"]["labels"] == {"role": "web", "zone": "eu"}
     assert cluster.nodelink("agent", "label", "web-1", "role-", "rack=7").returncode == 0
     labels = {"role": "db", "zone": "eu", "rack": "7"}
@@ -150,7 +150,7 @@ def test_it_leaves(cluster, hosts):
 
 
 def test_it_does_not_leave_with_a_revoked_token(cluster, hosts):
-    """The cluster would still have it, and the host no way to say so."""
+    """Otherwise the agent would stay registered, and the host could no longer remove it."""
     host = hosts("stays")
     assert host.join(cluster.token()).returncode == 0
     assert cluster.nodelink("agent", "token", "revoke", "stays").returncode == 0
@@ -182,7 +182,7 @@ def test_racing_hosts_of_one_name(cluster, tmp_path):
 
 
 def test_the_same_line_after_a_kill(cluster, hosts):
-    """Whenever the host dies, it is one agent in the end."""
+    """Repeating a join that was killed at any point results in exactly one agent."""
     host, token = hosts("edge"), cluster.token()
     begun = time.monotonic()
     assert hosts("whole").join(cluster.token()).returncode == 0
@@ -192,7 +192,8 @@ def test_the_same_line_after_a_kill(cluster, hosts):
             [BIN / "nodelink-agent", *map(str, host.command(token))], stdout=subprocess.DEVNULL
         )
         try:
-            joining.wait(whole * part / 9)  # not a guess: each moment of it is one to die at
+            # The timeout spreads the kills over the whole duration of a join.
+            joining.wait(whole * part / 9)
         except subprocess.TimeoutExpired:
             joining.kill()
             joining.wait()
@@ -209,7 +210,7 @@ def test_the_same_line_after_a_kill(cluster, hosts):
 
 @pytest.mark.parametrize("which", ["asked", "leader"])
 def test_the_same_line_after_a_node_died(cluster, hosts, which):
-    """Whenever it dies under a join, there is one agent in the end, and one use of the token."""
+    """If a node dies at any point of a join, a repeat yields one agent and uses the token once."""
     begun = time.monotonic()
     assert hosts(f"{which}-lives").join(cluster.token()).returncode == 0
     whole = time.monotonic() - begun
@@ -222,7 +223,8 @@ def test_the_same_line_after_a_node_died(cluster, hosts, which):
         line = [BIN / "nodelink-agent", *map(str, host.command(token, server=servers))]
         joining = subprocess.Popen(line, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE)
         try:
-            joining.wait(whole * (part + 1) / 4)  # each moment of it is one to die at
+            # The timeout spreads the kills over the duration of a join.
+            joining.wait(whole * (part + 1) / 4)
         except subprocess.TimeoutExpired:
             pass
         cluster.kill(dies)

@@ -1,4 +1,4 @@
-"""Hosts that join get certificates, also where nodes want one of everybody (`tls-client-auth`)."""
+"""Joining hosts get certificates, even if the nodes require mutual TLS (`tls-client-auth`)."""
 
 import contextlib
 import datetime
@@ -23,7 +23,7 @@ from test_tls import openssl
 
 
 class Strict(Cluster):
-    """Nodes want a certificate of everybody but of who joins."""
+    """A cluster whose nodes require a client certificate for everything except joining."""
 
     def start(self, name):
         conf = self.directory / name / "etc/nodelinkd.conf"
@@ -32,7 +32,7 @@ class Strict(Cluster):
         super().start(name)
 
     def issue(self, name, *more):
-        """By the cluster's CA, in the directory of `init`."""
+        """Issues a certificate from the cluster's CA into the directory that `init` created."""
         ca = ["--ca", self.directory / "ca.pem", "--ca-key", self.directory / "ca.key"]
         made = run("nodelink", "cert", "issue", name, "--dir", self.directory, *ca, *more)
         assert made.returncode == 0, made.stderr
@@ -99,7 +99,7 @@ def test_one_line_is_enough(cluster, host):
 
 
 def expire(cluster, host):
-    """Gives it a certificate for the same key that ended yesterday."""
+    """Gives the host a certificate for the same key that expired yesterday."""
     etc, issuer = host.root / "etc", cluster.directory / "n2/etc/issuer"
     openssl("req", "-new", "-key", etc / "agent.key", "-subj", "/CN=agent", "-out", etc / "csr")
     signer = ["-CA", f"{issuer}.pem", "-CAkey", f"{issuer}.key", "-set_serial", "7"]
@@ -119,7 +119,7 @@ def test_it_is_renewed_by_hand(cluster, host):
     assert got.returncode == 0 and "agent web-1 has a new certificate" in got.stdout, got.stderr
     assert shown(etc / "agent.pem")[0]["valid_now"]
     assert ((etc / "agent.key").read_text(), host.conf.read_text()) == (key, conf)
-    # Its token is what it needs, and that can be revoked.
+    # Renewal requires the agent's token, so revoking the token prevents it.
     assert cluster.nodelink("agent", "token", "revoke", "web-1").returncode == 0
     before = (etc / "agent.pem").read_text()
     got = run("nodelink-agent", "renew", "--dir", etc)
@@ -135,7 +135,7 @@ def test_it_leaves_with_one_that_has_expired(cluster, host):
 
 
 def test_the_agent_renews_it(cluster, host):
-    """No node lets it in with the old one."""
+    """The agent renews its expired certificate, which no node accepts."""
     assert host.join(cluster.token()).returncode == 0
     expire(cluster, host)
     host.start()
@@ -145,7 +145,7 @@ def test_the_agent_renews_it(cluster, host):
 
 
 def test_it_asks_where_the_agent_connects(cluster, host):
-    """The nodes were replaced since it joined: its settings name none that there is."""
+    """The nodes were replaced after the join, so the agent's configuration names no live node."""
     assert host.join(cluster.token()).returncode == 0
     host.start()
     wait_for("a task", lambda: runs_a_task(cluster, "web-1"))
@@ -167,7 +167,8 @@ def test_it_asks_where_the_agent_connects(cluster, host):
 
 
 def give(cluster, host, since, left):
-    """A certificate of a node's issuer for the host's key, valid since so many seconds ago."""
+    """Gives the host a certificate from a node's issuer that became valid `since` seconds ago and
+    expires in `left` seconds."""
     etc, issuer = host.root / "etc", cluster.directory / "n2/etc/issuer"
     read = x509.load_pem_x509_certificate
     old = read((etc / "agent.pem").read_bytes())
@@ -187,7 +188,8 @@ def give(cluster, host, since, left):
 
 
 def test_one_that_counts_is_kept(cluster, host, tmp_path):
-    """What it gets is no better by its own clock, which is a year ahead."""
+    """The host keeps its valid certificate if its clock, a year ahead, makes the new one
+    useless."""
     assert host.join(cluster.token()).returncode == 0
     give(cluster, host, 60, 500 * 86400)
     before = (host.root / "etc/agent.pem").read_bytes()
@@ -199,7 +201,7 @@ def test_one_that_counts_is_kept(cluster, host, tmp_path):
 
 
 def test_at_two_thirds_of_its_life(cluster, host):
-    """Not before, and also if agent and nodes are killed meanwhile. The stream stays."""
+    """Renewal does not happen earlier, and does not interrupt the agent's connection."""
     assert host.join(cluster.token()).returncode == 0
     pem = host.root / "etc/agent.pem"
     host.start()
@@ -207,19 +209,20 @@ def test_at_two_thirds_of_its_life(cluster, host):
     epoch = cluster.agents()["web-1"]["epoch"]
     give(cluster, host, 0, 30)
     given, begun = pem.read_bytes(), time.monotonic()
-    host.agent.send_signal(signal.SIGHUP)  # it looks at it
+    host.agent.send_signal(signal.SIGHUP)  # makes the agent reread the certificate
     wait_for("a new one", lambda: pem.read_bytes() != given, 40)
     assert 18 < time.monotonic() - begun
     assert cluster.agents()["web-1"]["epoch"] == epoch
 
 
 def test_killed_while_it_renews(cluster, host):
-    """At each moment of it: the agent, and the node that it may ask."""
+    """Kills the renewing process, and a node that it may contact, at various points of a
+    renewal."""
     assert host.join(cluster.token()).returncode == 0
     for part in range(8):
         give(cluster, host, 60, 0 if part % 2 else 10)
         renewing = subprocess.Popen([BIN / "nodelink-agent", "renew", "--dir", host.root / "etc"])
-        time.sleep(0.02 * part)  # not a guess: each moment of it is one to die at
+        time.sleep(0.02 * part)  # spreads the kills over the duration of a renewal
         renewing.kill()
         renewing.wait()
         if part % 4 == 3:
@@ -236,7 +239,7 @@ def test_killed_while_it_renews(cluster, host):
 
 
 def test_tokens_name_the_ca_that_was_read_last(cluster):
-    """On SIGHUP, not while somebody waits for a token."""
+    """A node rereads its CA certificate on SIGHUP, not while it creates a join token."""
     pem = cluster.directory / "n1/etc/node.pem"
     whole = pem.read_text()
     token = ["agent", "join-token", "--addr", cluster.address("n1")]
@@ -268,7 +271,7 @@ def channel(cluster, node="n1", **files):
 
 
 def answer(cluster, path, request=b"", metadata=(), **files):
-    """Code and text of a unary call."""
+    """Makes a unary gRPC call and returns its status code and message."""
     with channel(cluster, **files) as c:
         try:
             c.unary_unary(path)(request, timeout=20 * SLOW, metadata=metadata)
@@ -278,7 +281,7 @@ def answer(cluster, path, request=b"", metadata=(), **files):
 
 
 def test_all_others_still_need_one(cluster):
-    """P14: a token alone is not enough, but for joining."""
+    """Guarantee P14 (access needs a valid credential): only joining works without a certificate."""
     token = (cluster.directory / "admin.token").read_text().strip()
     metadata = (("authorization", f"Bearer {token}"),)
     paths = [
@@ -304,7 +307,7 @@ def test_all_others_still_need_one(cluster):
 
 
 def requests(tmp_path):
-    """What is no good request, and why."""
+    """Produces invalid certificate signing requests, each with the reason for its rejection."""
     for name, kind in (("weak", "rsa:1024"), ("good", "rsa:2048")):
         key = ["-keyout", tmp_path / f"{name}.key", "-nodes"]
         openssl("req", "-newkey", kind, *key, "-subj", "/CN=x", "-out", tmp_path / name)
@@ -334,7 +337,7 @@ def test_bad_requests_are_refused_at_once(cluster, tmp_path):
 
 
 def test_what_nodes_sign_with_makes_no_node(cluster):
-    """Somebody has the issuer's key of a node, the cluster's secret, and the place of n3."""
+    """A node's issuer key, the cluster secret and n3's address do not suffice to impersonate n3."""
     etc = cluster.directory / "n3/etc"
     issuer = ["--ca", etc / "issuer.pem", "--ca-key", etc / "issuer.key", "--dir", etc]
     made = run("nodelink", "cert", "issue", "thief", HOSTS["n3"], *issuer)
@@ -347,8 +350,9 @@ def test_what_nodes_sign_with_makes_no_node(cluster):
     try:
         cluster.start("n3")
         for words in (
-            "its certificate is a client certificate, not a node certificate",  # it connects
-            "its certificate is not valid for this purpose",  # the others do
+            # Logged when the impostor connects to n1.
+            "its certificate is a client certificate, not a node certificate",
+            "its certificate is not valid for this purpose",  # when n1 connects to the impostor
             "its certificate is an agent's or a client's, not a node's",  # PeerService
         ):
             wait_for(words, lambda: words in cluster.log("n1")[seen:])
@@ -363,7 +367,7 @@ def test_what_nodes_sign_with_makes_no_node(cluster):
 
 
 def test_a_node_keeps_what_it_can_use(cluster):
-    """It takes no certificates when its key can't be read; then it starts with those of before."""
+    """A node with an unusable key file refuses new certificates, and restarts with the old ones."""
     key = cluster.directory / "n3/etc/node.key"
     key.chmod(0o644)
     renewed = cluster.nodelink("cert", "renew", "--dir", cluster.directory)
@@ -381,8 +385,8 @@ def test_a_node_keeps_what_it_can_use(cluster):
 
 
 def test_a_cluster_that_has_no_issuer_yet(tmp_path):
-    """Its nodes were set up by files of an earlier version. Hosts join without certificates, and
-    get them when the nodes can sign."""
+    """The nodes were set up from an earlier version's files. Hosts join without certificates, and
+    get them once the nodes can sign."""
     made = init(tmp_path / "prod", env={**os.environ, "XDG_CONFIG_HOME": str(tmp_path)})
     assert made.returncode == 0, made.stderr
     for name in HOSTS:
@@ -405,7 +409,7 @@ def test_a_cluster_that_has_no_issuer_yet(tmp_path):
         assert got.returncode == 1 and "has no tls-issuer-cert-file" in got.stderr, got.stderr
 
         ca = ["--ca", nodes.directory / "ca.pem", "--ca-key", nodes.directory / "ca.key"]
-        etc = nodes.directory / "n2/etc"  # not the first one that is asked
+        etc = nodes.directory / "n2/etc"  # n2 is not the first node that hosts contact
         made = run("nodelink", "cert", "issue", "n2-issuer", "--issuer", "--dir", etc, *ca)
         assert made.returncode == 0, made.stderr
         text = run("nodelink", "cert", "show", etc / "n2-issuer.pem").stdout
@@ -418,7 +422,7 @@ def test_a_cluster_that_has_no_issuer_yet(tmp_path):
         wait_for("a certificate", lambda: run(*renew).returncode == 0)
         assert "tls-cert-file = " in host.conf.read_text()
         late = Host(nodes, tmp_path, "late-1")
-        assert late.join(nodes.token()).returncode == 0  # at n1, which signs none
+        assert late.join(nodes.token()).returncode == 0  # contacts n1, which cannot sign
         assert "tls-cert-file = " in late.conf.read_text()
         host.start()
         wait_for("a task", lambda: runs_a_task(nodes, "old-1"))

@@ -1,4 +1,4 @@
-"""How often one may ask a node: refusals say which limit it is and when to come again."""
+"""Rate limits: a refusal names the limit and says when to retry."""
 
 import os
 import pathlib
@@ -23,7 +23,7 @@ def settings(**changed):
 
 
 class Limited:
-    """One node; ann and bob may do anything, but not too often."""
+    """A one-node cluster where ann and bob have all permissions but are rate limited."""
 
     def __init__(self, cluster):
         self.cluster = cluster
@@ -33,7 +33,7 @@ class Limited:
         self.tokens = {name: self.user(name) for name in ("ann", "bob")}
 
     def set(self, **changed):
-        """A reload is enough."""
+        """Changes the limits and reloads the node's configuration without a restart."""
         loaded = self.reloads()
         self.config.write_text(self.plain + "\n" + settings(**changed))
         os.kill(self.cluster.node("n1")["pid"], signal.SIGHUP)
@@ -62,7 +62,7 @@ def limited():
 
 
 def until_refused(ask, most=200):
-    """The first refusal, and what was answered before."""
+    """Repeats `ask` until status 429. Returns the number of earlier replies and the refusal."""
     for n in range(most):
         reply = ask()
         if reply.status == 429:
@@ -83,15 +83,16 @@ def test_over_http(limited):
     for word in ("limit-submits", "n1", "user ann", "submit 2 tasks", "nothing was done"):
         assert word in error["message"], error
     assert limited.refusals("submits") > before
-    # Nobody else has to wait, and what ends something never has to.
+    # The limit affects neither other users nor requests that cancel work.
     assert submit(limited.api("bob")).status == 201
     assert limited.api("ann").ask("DELETE", "/v1/tasks/none").status == 404
-    assert submit(Api(limited.cluster, "n1")).status == 201  # a token of the settings
+    # Tokens from the configuration file are exempt.
+    assert submit(Api(limited.cluster, "n1")).status == 201
     wait_for("the next one", lambda: submit(limited.api("ann")).status == 201, every=0.2)
 
 
 def test_over_grpc(limited):
-    """As gRFC A6 says it, so that any client's retry policy goes by it."""
+    """Refusals follow gRFC A6, so the retry policy of any gRPC client honors the delay."""
     control, channel = limited.cluster.stub("n1", token=limited.tokens["bob"])
     request = stubs()["control"].GetAgentRequest(agent_id="a1")
     with channel, pytest.raises(grpc.RpcError) as error:
@@ -152,7 +153,7 @@ def test_a_stream_of_submits_is_slowed(limited):
     with channel:
         replies = list(control.SubmitTasks(iter(requests)))
     assert [r.code for r in replies] == [0] * 8
-    assert time.monotonic() - begin > 2  # two at once, then two a second
+    assert time.monotonic() - begin > 2  # a burst of two, then two per second
 
 
 def test_streams(limited):
@@ -173,7 +174,7 @@ def test_an_agent_is_spared(limited):
 
 
 def test_an_agent_that_connects_too_often_comes_back(limited):
-    """Its reports are free: a task that ends meanwhile is told all the same."""
+    """Task reports are not rate limited, so a task that ends in the meantime is still reported."""
     limited.set(agent_connections=1)
     before = limited.refusals("connections")
     go = limited.cluster.dir / "go"

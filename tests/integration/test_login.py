@@ -45,7 +45,7 @@ def test_from_nothing_to_a_first_command(cluster, ann):
     token = ann.token()
     assert ann.token_file().stat().st_mode & 0o777 == 0o600
 
-    ok(ann.paste(line))  # the same line again changes nothing
+    ok(ann.paste(line))  # repeating the command changes nothing
     assert ann.token() == token and not list(ann.config.glob("pending/*"))
     fails(Newcomer(ann.home / "other").paste(line), "already used")
 
@@ -141,13 +141,14 @@ def test_a_dead_leader_stops_neither_login_nor_logout(cluster, ann):
 
 @pytest.mark.slow
 def test_an_address_that_the_certificate_does_not_name(cluster, ann):
-    """As behind a load balancer or a tunnel."""
+    """Login works through an address such as that of a load balancer or a tunnel."""
     with Proxy(cluster.addr("n1")) as tunnel:
         address = tunnel.address.replace("127.0.0.1", "[::ffff:127.0.0.1]")
         ok(ann.nl("login", address, "--invite", invite(cluster, "fay")["code"]))
         assert ok(ann.nl("whoami", "--addr", address)) == "fay (operator)"
         tunnel.cut()
-    assert ok(ann.nl("whoami")) == "fay (operator)"  # at the nodes' own addresses
+    # Without the tunnel, the client uses the nodes' own addresses.
+    assert ok(ann.nl("whoami")) == "fay (operator)"
 
 
 @pytest.mark.slow
@@ -185,7 +186,7 @@ def test_a_node_needs_no_address_or_ca(cluster, tmp_path):
 
 
 def lose_the_answers(cluster):
-    """A node that passes logins on, and fails before it can answer them."""
+    """Starts a fake node that forwards logins and then fails before it can reply."""
     channel = cluster.channel("n1")
     real = stubs()["login_grpc"].LoginServiceStub(channel)
 
@@ -216,7 +217,7 @@ def test_unknown_outcome_restore_and_an_unreachable_cluster(ann, tmp_path):
         assert kinds(cluster, "ann") == ["login"]
         ok(ann.paste(made["command"]))
 
-        # The backup has Bob's invitation as unused.
+        # In the backup, Bob's invitation is still unused.
         file = backup(cluster, tmp_path / "backup")
         bob = Newcomer(tmp_path / "bob")
         ok(bob.paste(later["command"]))
@@ -245,7 +246,7 @@ def test_client_certificates_a_proxy_and_a_new_ca(tmp_path):
         try:
             ok(ann.paste(first, **nodes.client_files, NODELINK_PROXY=proxy.url,
                          NODELINK_PROXY_PASSWORD_FILE=str(proxy.password)))
-            assert ok(ann.nl("whoami")) == "ann (viewer)"  # without the variables
+            assert ok(ann.nl("whoami")) == "ann (viewer)"  # works without the proxy variables
         finally:
             proxy.stop()
         fails(ann.nl("whoami"), "proxy", code=3)

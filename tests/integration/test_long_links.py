@@ -90,4 +90,4 @@ def test_without_a_budget(tmp_path):
             r = cluster.nl("cp", "--addr", link.address, "--all", "-", f":{tmp_path}/copy",
                            input=data, text=False)
             assert r.returncode == 0 and (tmp_path / "copy").read_bytes() == data, r.stderr
-            assert link.peak["up"] < 0.6 * MIB  # the window, and one message
+            assert link.peak["up"] < 0.6 * MIB  # the window plus one message

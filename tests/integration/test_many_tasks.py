@@ -1,5 +1,4 @@
-"""Many tasks, and large ones, stay cheap: what nodes keep of requests, what lists carry, what the
-command line needs for them."""
+"""Many or large tasks stay cheap: stored requests, list replies and CLI memory are bounded."""
 
 import json
 import re
@@ -16,7 +15,7 @@ MIB = 1024 * 1024
 
 @pytest.fixture(scope="module")
 def small():
-    """A cluster that keeps 1 MiB of requests, and an agent `away` that never comes."""
+    """A cluster that stores 1 MiB of requests, with an agent `away` that never connects."""
     with Cluster(agents=1, sets=["specs-max=1MiB"]) as c:
         assert c.nl("agent", "token", "create", "away").returncode == 0
         yield c
@@ -29,7 +28,7 @@ def request(task_id, agent, cmd):
 
 
 def submit_all(control, requests):
-    """On a stream; the answers, by task."""
+    """Submits the requests on one stream, and returns the replies by task ID."""
     answers = {}
     for reply in control.SubmitTasks(iter(requests), timeout=240):
         answers[reply.task_id] = reply
@@ -37,8 +36,8 @@ def submit_all(control, requests):
 
 
 def test_unfinished_tasks_have_a_bound(small):
-    """What would be beyond it is refused with numbers, and nothing else changes; when a task has
-    ended there is room again."""
+    """A request that exceeds specs-max is refused with the sizes and changes nothing. Space becomes
+    available again when a task ends."""
     wait = ["--wait-for-agent", "10m"]
     tasks = [small.submit("away", f": {i} {LARGE}", options=wait) for i in range(10)]
     args = ["run", "away", "--detach", *wait, "--task-id"]
@@ -50,7 +49,7 @@ def test_unfinished_tasks_have_a_bound(small):
     api = Api(small, "n2")
     body = {"agent": "away", "cmd": LARGE, "wait_for_agent_ms": 1000}
     assert api.ask("POST", "/v1/tasks", body).status == 429
-    # The same request again stores nothing, and a small one has room.
+    # A repeated request needs no space, and a small request still fits.
     m = stubs()["control"]
     known = small.control("n3").GetTask(m.GetTaskRequest(task_id=tasks[0])).task
     again = m.SubmitTaskRequest(task_id=tasks[0], spec=known.spec)
@@ -63,7 +62,7 @@ def test_unfinished_tasks_have_a_bound(small):
 
 
 def test_requests_of_ended_tasks_go_first(small):
-    """The oldest large ones are trimmed; their tasks stay, and so do their ids."""
+    """The oldest large requests are trimmed, but their tasks and task IDs are kept."""
     control = small.control("n1")
     requests = [request(f"ended-{i}", "a1", f": {i} {LARGE}") for i in range(15)]
     for r in requests:
@@ -91,7 +90,7 @@ def test_requests_of_ended_tasks_go_first(small):
 
 
 def test_a_brief_list_carries_no_requests(small):
-    """What the table shows is the same; the bytes are few."""
+    """A brief list has everything that the CLI's table shows, in far fewer bytes."""
     control = small.control("n1")
     control.SubmitTask(request("brief", "away", "echo \u00e4" + "\u00e4" * 50_000))
     m = stubs()["control"]
@@ -111,12 +110,12 @@ def test_a_brief_list_carries_no_requests(small):
 
 def peak_mib(process):
     with open(f"/proc/{process.pid}/status") as f:
-        found = re.search(r"VmHWM:\s+(\d+)", f.read())  # a zombie has none
+        found = re.search(r"VmHWM:\s+(\d+)", f.read())  # absent for a zombie
     return int(found[1]) / 1024 if found else 0
 
 
 def read_all(process):
-    """Its output, and the most memory that it had until the last piece was read."""
+    """Returns the output of the process and its peak memory use in MiB."""
     out, peak = [], 0
     while piece := process.stdout.read1(65536):
         out.append(piece)
@@ -126,7 +125,7 @@ def read_all(process):
 
 
 def test_a_list_of_any_length_takes_little_memory():
-    """5,000 tasks of 8 KB: the list comes out as it is read, in both forms."""
+    """The CLI streams a list of 5,000 tasks of 8 KB each, both as JSON and as a table."""
     count = 5000
     with Cluster(nodes=1, agents=1) as c:
         assert c.nl("agent", "token", "create", "away").returncode == 0
@@ -145,7 +144,7 @@ def test_a_list_of_any_length_takes_little_memory():
         lines = out.decode().splitlines()
         assert len(lines) == count + 1 and lines[0].startswith("TASK")
         assert peak < least + 20, (peak, least)
-        if not SANITIZED:  # whose shadow memory takes terabytes of address space
+        if not SANITIZED:  # sanitizers reserve terabytes of address space
             r = limited(c, 200_000, "task", "list", "-n", 0)
             assert r.returncode == 0 and len(r.stdout.splitlines()) == count + 1, r.stderr
             r = limited(c, 80_000, "task", "list", "-n", 0)
@@ -153,6 +152,6 @@ def test_a_list_of_any_length_takes_little_memory():
 
 
 def limited(cluster, kib, *args):
-    """The command line with so much address space."""
+    """Runs nodelink with its address space limited to `kib` KiB."""
     command = ["sh", "-c", f'ulimit -v {kib}; exec "$0" "$@"', BIN / "nodelink", *map(str, args)]
     return subprocess.run(command, env=cluster.env, capture_output=True, text=True, timeout=60)
