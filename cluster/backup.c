@@ -25,7 +25,7 @@ struct nl_backup_waiter {
 
 // Opens the newest of the two snapshots that libraft keeps. For the file names, see
 // UV__SNAPSHOT_TEMPLATE in libraft's uv.h.
-static int open_newest(const char *path, struct nl_cluster_backup *ret) {
+static int open_newest_snapshot(const char *path, struct nl_cluster_backup *ret) {
     char best[NAME_MAX + 1] = "";
     DIR *dir = opendir(path);
     for (struct dirent *e; dir != NULL && (e = readdir(dir)) != NULL;) {
@@ -45,19 +45,20 @@ static int open_newest(const char *path, struct nl_cluster_backup *ret) {
     return fd;
 }
 
-static void answer(struct nl_backup_waiter *w) {
+static void deliver_backup(struct nl_backup_waiter *w) {
     struct nl_cluster *cluster = w->cluster;
     struct nl_cluster_backup backup = {.index = w->index,
                                        .current_term = cluster->info.term,
                                        .incarnation = cluster->dir.incarnation};
     DL_DELETE(cluster->backups, w);
-    backup.fd = open_newest(cluster->dir.raft_path, &backup);
+    backup.fd = open_newest_snapshot(cluster->dir.raft_path, &backup);
     w->done(w->user, backup.fd >= 0 ? NL_OK : NL_EIO, &backup);
     free(w);
 }
 
-// A snapshot that does not fit would be retried until the watchdog stops the node.
-static void start(struct nl_backup_waiter *w) {
+// Requests a snapshot, but only if it fits on the disk. A snapshot that does not fit would be
+// retried until the watchdog stops the node.
+static void request_snapshot(struct nl_backup_waiter *w) {
     struct nl_cluster *cluster = w->cluster;
     if (cluster->disk_free_bytes < nl_raft_snapshot_space(cluster->raft)) {
         DL_DELETE(cluster->backups, w);
@@ -74,9 +75,9 @@ void nl_backup_tick(struct nl_cluster *cluster) {
     uint64_t stored = cluster->backups != NULL ? nl_raft_snapshot_index(cluster->raft) : 0;
     DL_FOREACH_SAFE (cluster->backups, w, next) {
         if (stored >= w->index) {
-            answer(w);
+            deliver_backup(w);
         } else if (!w->started && cluster->statfs_at_ms != 0 && !cluster->statfs_under_way) {
-            start(w);
+            request_snapshot(w);
         }
     }
 }
@@ -90,11 +91,12 @@ void nl_backup_close(struct nl_cluster *cluster) {
     }
 }
 
-static void on_read(void *user, int result, uint64_t index, uint64_t term) {
+static void on_read_index(void *user, int result, uint64_t index, uint64_t term) {
     struct nl_backup_waiter *w = user;
     (void)term;
     if (result != NL_OK || w->cluster->closing) {
-        result = result == NL_EFULL ? NL_EAGAIN : result;  // a queue, not the disk
+        // Here NL_EFULL means a full queue, not a full disk.
+        result = result == NL_EFULL ? NL_EAGAIN : result;
         w->done(w->user, result != NL_OK ? result : NL_ECANCELED, NULL);
         free(w);
         return;
@@ -110,7 +112,7 @@ int nl_cluster_backup(struct nl_cluster *cluster, nl_backup_cb done, void *user)
         return NL_ENOMEM;
     }
     *w = (struct nl_backup_waiter){.cluster = cluster, .done = done, .user = user};
-    int rv = nl_cluster_read(cluster, READ_MS, on_read, w);
+    int rv = nl_cluster_read(cluster, READ_MS, on_read_index, w);
     if (rv != NL_OK) {
         free(w);
     }

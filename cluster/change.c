@@ -32,9 +32,10 @@ struct view {
     char names[NL_CLUSTER_MEMBERS_MAX][32];
 };
 
-// Until the first membership change, names and gRPC addresses come from the configuration file.
-// That may omit a node that is gone for good. It gets a generated name so that it can be removed.
-static void complete(const struct nl_cluster *cluster, char name[32], struct nl_members_one *m) {
+// Fills in a member's name and gRPC address, which come from the configuration file until the first
+// membership change. The file may omit a permanently lost node, which gets a generated name so that
+// it can be removed.
+static void fill_member_names(const struct nl_cluster *cluster, char name[32], struct nl_members_one *m) {
     const struct nl_cluster_member *known = nl_cluster_member_of(cluster, m->id);
     if (m->grpc_address != NULL) {
         return;
@@ -45,16 +46,17 @@ static void complete(const struct nl_cluster *cluster, char name[32], struct nl_
     m->grpc_address = known != NULL ? known->grpc_address : m->raft_address;
 }
 
-// Whether a change was requested recently. Only replies after that time show that a member is
-// alive.
-static bool is_wanted(const struct nl_cluster *cluster, uint64_t now_ms) {
+// Returns true if a membership change was requested recently. Only replies after that request show
+// that a member is alive.
+static bool is_change_requested(const struct nl_cluster *cluster, uint64_t now_ms) {
     return cluster->change_wanted_ms != 0 &&
            now_ms <= cluster->change_wanted_ms + cluster->election_timeout_ms;
 }
 
 // Fills in a member's health. A moved member still sends from its old address until it restarts,
-// but cannot hear us. So also require a reply on the new peer link, which sets clock_known.
-static void judge(struct nl_cluster *cluster, uint64_t now_ms, uint64_t last,
+// but receives nothing from this node. So also require a reply on the new peer link, which sets
+// clock_known.
+static void assess_member_health(struct nl_cluster *cluster, uint64_t now_ms, uint64_t last,
                   struct nl_members_one *m) {
     const struct nl_link *link = nl_link_of(cluster, m->id);
     const struct nl_node *node = nl_state_node(cluster->state, m->id);
@@ -65,27 +67,28 @@ static void judge(struct nl_cluster *cluster, uint64_t now_ms, uint64_t last,
         m->id == cluster->id || (link != NULL && link->clock_known && seen != 0 &&
                                  now_ms <= seen + 2 * (uint64_t)cluster->election_timeout_ms);
     m->unsure =
-        m->id != cluster->id && (!is_wanted(cluster, now_ms) || seen <= cluster->change_wanted_ms);
-    // The node may already have part of the log, if the change that added it was lost with a
-    // leader. It then does not wait for admission, and its Raft instance knows only the members of
-    // that time.
+        m->id != cluster->id && (!is_change_requested(cluster, now_ms) || seen <= cluster->change_wanted_ms);
+    // Recent Raft traffic also counts as joining. A node may already have part of the log if the
+    // change that added it was lost with a leader. It then does not wait for admission, and its
+    // Raft instance knows only the members of that time.
     m->joins = (link != NULL && link->pinged_ms != 0 && now_ms < link->pinged_ms + ANSWERS_MS) ||
                (seen != 0 && now_ms < seen + ANSWERS_MS);
-    // In a short log every member is close, but one that stored nothing must not get a vote.
+    // In a short log every member looks nearly up to date, but a member that has stored nothing
+    // must not become a voter.
     m->behind = m->id == cluster->id ? 0
                 : match == 0         ? NL_MEMBERS_BEHIND_ALL
                 : last > match       ? last - match
                                      : 0;
 }
 
-static uint64_t highest(uint64_t id, const struct nl_members_one *m) {
+static uint64_t max_member_id(uint64_t id, const struct nl_members_one *m) {
     id = m->id > id ? m->id : id;
     return m->last_id > id ? m->last_id : id;
 }
 
-static bool look(struct nl_cluster *cluster, struct view *ret) {
+static bool build_member_view(struct nl_cluster *cluster, struct view *ret) {
     struct nl_raft_servers *s = &ret->servers;
-    struct nl_raft_info info;  // current; cluster->info is what was last reported
+    struct nl_raft_info info;  // read now, because cluster->info holds the last reported values
     uint64_t now_ms = nl_clock_mono_ms();
     if (nl_raft_servers(cluster->raft, s) != NL_OK || s->n > NL_CLUSTER_MEMBERS_MAX) {
         nl_raft_servers_free(s);
@@ -101,22 +104,22 @@ static bool look(struct nl_cluster *cluster, struct view *ret) {
                                    .rules = NL_STATE_RULES_MEMBERS,
                                    .entry_committed = nl_raft_leads_firmly(cluster->raft)};
     for (size_t i = 0; i < s->n; i++) {
-        complete(cluster, ret->names[i], &s->list[i]);
-        judge(cluster, now_ms, info.last, &s->list[i]);
-        ret->now.last_id = highest(ret->now.last_id, &s->list[i]);
+        fill_member_names(cluster, ret->names[i], &s->list[i]);
+        assess_member_health(cluster, now_ms, info.last, &s->list[i]);
+        ret->now.last_id = max_member_id(ret->now.last_id, &s->list[i]);
     }
     return true;
 }
 
 // ---- a step --------------------------------------------------------------------
 
-// The next evaluation sees the result.
-static void on_ended(void *user, int result) {
+// The result is ignored, because the next evaluation of the members sees it.
+static void on_transfer_ended(void *user, int result) {
     (void)user, (void)result;
 }
 
 // Builds the configuration that results from `step`. Returns the number of members.
-static size_t make_list(const struct view *view, const struct nl_members_step *step,
+static size_t build_new_member_list(const struct view *view, const struct nl_members_step *step,
                         const struct nl_members_one *wished, struct nl_members_one *list) {
     size_t n = 0;
     for (size_t i = 0; i < view->now.n; i++) {
@@ -141,18 +144,18 @@ static size_t make_list(const struct view *view, const struct nl_members_step *s
     // The initial ids may be far above the last log index. Only last_id then shows that an id was
     // used, because its member may have been removed.
     if (n > 0 && view->now.last_id > view->last) {
-        list[0].last_id = highest(view->now.last_id, &list[n - 1]);
+        list[0].last_id = max_member_id(view->now.last_id, &list[n - 1]);
     }
     return n;
 }
 
-static int do_step(struct nl_cluster *cluster, struct view *view,
+static int perform_change_step(struct nl_cluster *cluster, struct view *view,
                    const struct nl_members_step *step, const struct nl_members_one *wished) {
     struct nl_members_one list[NL_CLUSTER_MEMBERS_MAX + 1];
     if (step->action == NL_MEMBERS_DO_TRANSFER) {
-        return nl_raft_transfer(cluster->raft, step->id, on_ended, cluster);
+        return nl_raft_transfer(cluster->raft, step->id, on_transfer_ended, cluster);
     }
-    int rv = nl_raft_change(cluster->raft, list, make_list(view, step, wished, list));
+    int rv = nl_raft_change(cluster->raft, list, build_new_member_list(view, step, wished, list));
     cluster->change_wanted_ms = 0;
     // The only voter has moved itself. The others cannot reach it until it restarts, so it must not
     // promote any of them.
@@ -162,7 +165,7 @@ static int do_step(struct nl_cluster *cluster, struct view *view,
     return rv;
 }
 
-static const char *name_of(const struct view *view, uint64_t id, char text[32]) {
+static const char *get_member_name(const struct view *view, uint64_t id, char text[32]) {
     for (size_t i = 0; i < view->now.n; i++) {
         if (view->now.list[i].id == id) {
             return view->now.list[i].name;
@@ -183,41 +186,42 @@ static void log_step(const struct view *view, const struct nl_members_step *step
         [NL_MEMBERS_DO_REMOVE] = "a node is removed"};
     char text[32];
     const char *name =
-        step->action == NL_MEMBERS_DO_SPARE ? wished->name : name_of(view, step->id, text);
+        step->action == NL_MEMBERS_DO_SPARE ? wished->name : get_member_name(view, step->id, text);
     nl_log(NL_LOG_INFO, "cluster", events[step->action], "node", name, "id", nl_log_u64(step->id).s,
            NULL);
 }
 
-// Triggers what the step waits for, if the leader can. A leader may not start a change until an
-// entry of its own term is committed, and an idle leader writes none by itself.
-static void prepare(struct nl_cluster *cluster, const struct nl_members_step *step) {
+// If the step must wait, triggers the event that it waits for, where the leader can. A leader may
+// not start a change until an entry of its own term is committed, and an idle leader writes none by
+// itself.
+static void trigger_awaited_event(struct nl_cluster *cluster, const struct nl_members_step *step) {
     uint64_t now_ms = nl_clock_mono_ms();
     if (step->action != NL_MEMBERS_WAIT) {
         return;
     }
     if (step->reason == NL_MEMBERS_NEW_LEADER) {
-        (void)nl_raft_barrier(cluster->raft, on_ended, cluster);
-    } else if (step->reason == NL_MEMBERS_UNSURE && !is_wanted(cluster, now_ms)) {
+        (void)nl_raft_barrier(cluster->raft, on_transfer_ended, cluster);
+    } else if (step->reason == NL_MEMBERS_UNSURE && !is_change_requested(cluster, now_ms)) {
         cluster->change_wanted_ms = now_ms;
     }
 }
 
 // ---- requests to the leader ------------------------------------------------------
 
-static void say_why(struct nl_cluster *cluster, const struct view *view,
+static void set_reply_reason(struct nl_cluster *cluster, const struct view *view,
                     const struct nl_members_step *step, Nodelink__V1__MemberChanged *ret) {
     char text[32];
     snprintf(cluster->change_why, sizeof cluster->change_why, "%s %s",
-             name_of(view, step->id, text), nl_members_reason_text(step->reason));
+             get_member_name(view, step->id, text), nl_members_reason_text(step->reason));
     ret->why = cluster->change_why;
 }
 
-static void say_again(Nodelink__V1__MemberChanged *ret, const char *why) {
+static void set_reply_retry(Nodelink__V1__MemberChanged *ret, const char *why) {
     ret->result = NODELINK__V1__MEMBER_CHANGED__RESULT__AGAIN;
     ret->why = (char *)(uintptr_t)why;
 }
 
-static bool wish_of(const Nodelink__V1__MemberChange *change, struct nl_members_wish *ret) {
+static bool parse_change_request(const Nodelink__V1__MemberChange *change, struct nl_members_wish *ret) {
     const Nodelink__V1__PeerMember *m = change->member;
     if (m == NULL || change->verb < NODELINK__V1__MEMBER_CHANGE__VERB__ADD ||
         change->verb > NODELINK__V1__MEMBER_CHANGE__VERB__LEAD) {
@@ -237,7 +241,7 @@ _Static_assert((int)NL_MEMBERS_ADD == 0 && (int)NL_MEMBERS_LEAD == 3 &&
                        NODELINK__V1__MEMBER_CHANGE__VERB__ADD + 3,
                "the verbs have the same order");
 
-static void answer(struct nl_cluster *cluster, struct view *view,
+static void answer_change_request(struct nl_cluster *cluster, struct view *view,
                    const struct nl_members_wish *wish, bool dry, Nodelink__V1__MemberChanged *ret) {
     struct nl_members_step step = nl_members_next(&view->now, wish);
     ret->id = step.id;
@@ -246,22 +250,22 @@ static void answer(struct nl_cluster *cluster, struct view *view,
         ret->result = NODELINK__V1__MEMBER_CHANGED__RESULT__DONE;
         // Do not report success yet: the current configuration may still be rolled back.
         if (view->now.changing && !dry) {
-            say_again(ret, "");
+            set_reply_retry(ret, "");
         }
     } else if (step.action == NL_MEMBERS_REFUSE) {
         ret->result = NODELINK__V1__MEMBER_CHANGED__RESULT__REFUSED;
-        say_why(cluster, view, &step, ret);
+        set_reply_reason(cluster, view, &step, ret);
     } else if (step.action == NL_MEMBERS_WAIT) {
-        say_again(ret, "");
-        say_why(cluster, view, &step, ret);
-        prepare(cluster, &step);
+        set_reply_retry(ret, "");
+        set_reply_reason(cluster, view, &step, ret);
+        trigger_awaited_event(cluster, &step);
     } else if (dry) {
         ret->result = NODELINK__V1__MEMBER_CHANGED__RESULT__DONE;
     } else {
-        if (do_step(cluster, view, &step, &wish->member) == NL_OK) {
+        if (perform_change_step(cluster, view, &step, &wish->member) == NL_OK) {
             log_step(view, &step, &wish->member);
         }
-        say_again(ret, "");
+        set_reply_retry(ret, "");
     }
 }
 
@@ -271,33 +275,33 @@ void nl_change_step(struct nl_cluster *cluster, const Nodelink__V1__MemberChange
     struct view view;
     nodelink__v1__member_changed__init(ret);
     ret->incarnation = cluster->dir.incarnation;
-    if (!wish_of(change, &wish)) {
+    if (!parse_change_request(change, &wish)) {
         ret->result = NODELINK__V1__MEMBER_CHANGED__RESULT__REFUSED;
         ret->why = (char *)(uintptr_t) "the leader doesn't know this change; upgrade it first";
         return;
     }
-    if (cluster->info.role != NL_RAFT_LEADER || !look(cluster, &view)) {
-        say_again(ret, "leadership is changing");
+    if (cluster->info.role != NL_RAFT_LEADER || !build_member_view(cluster, &view)) {
+        set_reply_retry(ret, "leadership is changing");
         return;
     }
-    answer(cluster, &view, &wish, change->dry, ret);
+    answer_change_request(cluster, &view, &wish, change->dry, ret);
     nl_raft_servers_free(&view.servers);
 }
 
 // ---- automatic steps of the leader --------------------------------------------------
 
-static void on_forgotten(void *user, int result, struct nl_outcome outcome, uint64_t index,
+static void on_node_record_removed(void *user, int result, struct nl_outcome outcome, uint64_t index,
                          uint64_t term) {
     struct nl_cluster *cluster = user;
     (void)result, (void)outcome, (void)index, (void)term;
     cluster->forgetting = false;
 }
 
-// A removed node stays in the replicated state until this proposal is applied.
-static void forget_removed(struct nl_cluster *cluster, const struct view *view) {
+// Proposes to delete a removed node's record from the replicated state.
+static void delete_removed_node_record(struct nl_cluster *cluster, const struct view *view) {
     const struct nl_node *node = nl_state_node_next(cluster->state, 0);
     char text[32];
-    while (node != NULL && name_of(view, node->id, text) != text) {
+    while (node != NULL && get_member_name(view, node->id, text) != text) {
         node = nl_state_node_next(cluster->state, node->id);
     }
     if (node == NULL || cluster->forgetting || view->now.changing || !view->servers.named ||
@@ -310,23 +314,23 @@ static void forget_removed(struct nl_cluster *cluster, const struct view *view) 
     command.body_case = NODELINK__V1__COMMAND__BODY_NODE_REMOVE;
     command.node_remove = &remove;
     cluster->forgetting =
-        nl_cluster_propose(cluster, &command, FORGET_MS, on_forgotten, cluster) == NL_OK;
+        nl_cluster_propose(cluster, &command, FORGET_MS, on_node_record_removed, cluster) == NL_OK;
 }
 
-static void tend(struct nl_cluster *cluster, uint64_t now_ms) {
+static void run_automatic_step(struct nl_cluster *cluster, uint64_t now_ms) {
     struct view view;
     if (now_ms < cluster->tend_at_ms || cluster->info.role != NL_RAFT_LEADER ||
-        !cluster->boot_counted || !look(cluster, &view)) {
+        !cluster->boot_counted || !build_member_view(cluster, &view)) {
         return;
     }
     cluster->tend_at_ms = now_ms + TEND_MS;
     static const struct nl_members_one nobody = {0};  // these steps never add or move a member
     struct nl_members_step step = nl_members_tend(&view.now);
-    if (step.action >= NL_MEMBERS_DO_TRANSFER && do_step(cluster, &view, &step, &nobody) == NL_OK) {
+    if (step.action >= NL_MEMBERS_DO_TRANSFER && perform_change_step(cluster, &view, &step, &nobody) == NL_OK) {
         log_step(&view, &step, &nobody);
     }
-    prepare(cluster, &step);
-    forget_removed(cluster, &view);
+    trigger_awaited_event(cluster, &step);
+    delete_removed_node_record(cluster, &view);
     nl_raft_servers_free(&view.servers);
 }
 
@@ -348,12 +352,12 @@ uint64_t nl_change_replaces(struct nl_cluster *cluster, uint64_t id) {
 struct nl_change {
     uint64_t id;
     enum nl_cluster_verb verb;
-    struct nl_cluster_member *member;  // own copy
+    struct nl_cluster_member *member;  // an owned copy
     uint64_t replaces;
     bool dry;
     bool even;               // a step warned of an even number of voters
     bool asked;              // a reply is pending
-    uint64_t members_index;  // of the member list known at the start
+    uint64_t members_index;  // log index of the member list known at the start
     uint64_t at_ms, deadline_ms;
     char why[256];
     nl_change_cb done;
@@ -361,7 +365,7 @@ struct nl_change {
     struct nl_change *prev, *next;
 };
 
-static void finish(struct nl_cluster *cluster, struct nl_change *change, int result,
+static void finish_change(struct nl_cluster *cluster, struct nl_change *change, int result,
                    const Nodelink__V1__MemberChanged *changed) {
     struct nl_cluster_changed answer = {
         .id = changed != NULL ? changed->id : 0,
@@ -375,7 +379,7 @@ static void finish(struct nl_cluster *cluster, struct nl_change *change, int res
     free(change);
 }
 
-static void take_answer(struct nl_cluster *cluster, struct nl_change *change,
+static void handle_leader_reply(struct nl_cluster *cluster, struct nl_change *change,
                         const Nodelink__V1__MemberChanged *changed) {
     change->asked = false;
     change->at_ms = nl_clock_mono_ms() + STEP_MS;
@@ -384,9 +388,9 @@ static void take_answer(struct nl_cluster *cluster, struct nl_change *change,
     }
     change->even = change->even || changed->even;
     if (changed->result == NODELINK__V1__MEMBER_CHANGED__RESULT__DONE) {
-        finish(cluster, change, NL_OK, changed);
+        finish_change(cluster, change, NL_OK, changed);
     } else if (changed->result == NODELINK__V1__MEMBER_CHANGED__RESULT__REFUSED) {
-        finish(cluster, change, NL_EINVAL, changed);
+        finish_change(cluster, change, NL_EINVAL, changed);
     } else {
         snprintf(change->why, sizeof change->why, "%s", changed->why);
     }
@@ -397,11 +401,11 @@ void nl_change_answered(struct nl_cluster *cluster, uint64_t change_id,
     struct nl_change *change;
     DL_SEARCH_SCALAR(cluster->changes, change, id, change_id);
     if (change != NULL) {
-        take_answer(cluster, change, changed);
+        handle_leader_reply(cluster, change, changed);
     }
 }
 
-static void ask(struct nl_cluster *cluster, struct nl_change *change, uint64_t now_ms) {
+static void ask_leader_for_step(struct nl_cluster *cluster, struct nl_change *change, uint64_t now_ms) {
     Nodelink__V1__MemberChange message = NODELINK__V1__MEMBER_CHANGE__INIT;
     Nodelink__V1__PeerMember member = NODELINK__V1__PEER_MEMBER__INIT;
     member.id = change->member->id;
@@ -416,7 +420,7 @@ static void ask(struct nl_cluster *cluster, struct nl_change *change, uint64_t n
     if (cluster->info.role == NL_RAFT_LEADER) {
         Nodelink__V1__MemberChanged changed;
         nl_change_step(cluster, &message, &changed);
-        take_answer(cluster, change, &changed);
+        handle_leader_reply(cluster, change, &changed);
         return;
     }
     struct nl_link *link = nl_link_of(cluster, cluster->info.leader);
@@ -427,9 +431,10 @@ static void ask(struct nl_cluster *cluster, struct nl_change *change, uint64_t n
     change->asked = nl_link_change(link, &message, change->id);
 }
 
-// The only voter remains leader while it moves. Once this node knows the new address, it cannot
-// reach the leader until that restarts, and the restart waits for this reply.
-static bool has_moved(const struct nl_cluster *cluster, const struct nl_change *change) {
+// Returns true if the member list shows that the requested move is committed. The only voter
+// remains leader while it moves, and this node cannot reach it until it restarts. That restart
+// waits for our reply, so the reply cannot wait for the leader.
+static bool is_move_committed(const struct nl_cluster *cluster, const struct nl_change *change) {
     const struct nl_cluster_member *now = nl_cluster_member_of(cluster, change->member->id);
     return change->verb == NL_CLUSTER_MOVE && !change->dry && cluster->members_settled &&
            cluster->members_index > change->members_index && now != NULL &&
@@ -440,21 +445,21 @@ static bool has_moved(const struct nl_cluster *cluster, const struct nl_change *
 static void changes_tick(struct nl_cluster *cluster, uint64_t now_ms) {
     struct nl_change *change, *next;
     DL_FOREACH_SAFE (cluster->changes, change, next) {
-        if (has_moved(cluster, change)) {
+        if (is_move_committed(cluster, change)) {
             Nodelink__V1__MemberChanged changed = NODELINK__V1__MEMBER_CHANGED__INIT;
             changed.id = change->member->id;
             changed.incarnation = cluster->dir.incarnation;
-            finish(cluster, change, NL_OK, &changed);
+            finish_change(cluster, change, NL_OK, &changed);
         } else if (now_ms >= change->deadline_ms) {
-            finish(cluster, change, NL_ETIMEOUT, NULL);
+            finish_change(cluster, change, NL_ETIMEOUT, NULL);
         } else if (!change->asked && now_ms >= change->at_ms) {
-            ask(cluster, change, now_ms);
+            ask_leader_for_step(cluster, change, now_ms);
         }
     }
 }
 
 void nl_change_tick(struct nl_cluster *cluster, uint64_t now_ms) {
-    tend(cluster, now_ms);
+    run_automatic_step(cluster, now_ms);
     changes_tick(cluster, now_ms);
 }
 
@@ -464,14 +469,14 @@ void nl_change_left(struct nl_cluster *cluster) {
         if (change->verb == NL_CLUSTER_REMOVE && change->member->id == cluster->id) {
             Nodelink__V1__MemberChanged changed = NODELINK__V1__MEMBER_CHANGED__INIT;
             changed.id = cluster->id;
-            finish(cluster, change, NL_OK, &changed);
+            finish_change(cluster, change, NL_OK, &changed);
         }
     }
 }
 
 void nl_change_close(struct nl_cluster *cluster) {
     while (cluster->changes != NULL) {
-        finish(cluster, cluster->changes, NL_ECANCELED, NULL);
+        finish_change(cluster, cluster->changes, NL_ECANCELED, NULL);
     }
 }
 

@@ -15,9 +15,9 @@ bool nl_join_waits(const struct nl_cluster *cluster) {
 }
 
 // A node may join if it has never run and is not a voter, because then it has never voted. Founding
-// members are voters from the start; others must run to become one. A new leader knows this only
-// after it has applied an entry of its own term. The node must also have acknowledged nothing to
-// this leader, or libraft would abort this process.
+// members are voters from the start, and other members must run to become voters. A new leader can
+// tell only after it has applied an entry of its own term. The node must also have acknowledged
+// nothing to this leader, or libraft would abort this process.
 bool nl_join_may(const struct nl_cluster *cluster, uint64_t id) {
     struct nl_raft_info info;
     const char *role = nl_raft_member_role(cluster->raft, id);
@@ -27,9 +27,9 @@ bool nl_join_may(const struct nl_cluster *cluster, uint64_t id) {
            nl_state_node(cluster->state, id) == NULL;
 }
 
-// The cluster no longer accepts anything from this node. Fail waiting requests now, so that they do
-// not delay the stop and can be retried on another node.
-static void leave(struct nl_cluster *cluster) {
+// This node was removed, so the cluster accepts nothing more from it. Fail waiting requests now, so
+// that they do not delay the shutdown and can be retried on another node.
+static void handle_own_removal(struct nl_cluster *cluster) {
     if (!cluster->removed && cluster->events.on_removed != NULL) {
         cluster->removed = true;
         nl_change_left(cluster);
@@ -42,10 +42,11 @@ static void leave(struct nl_cluster *cluster) {
 void nl_join_hear(struct nl_link *link, const Nodelink__V1__PeerReply *reply) {
     struct nl_cluster *cluster = link->cluster;
     if (reply->removed && !cluster->closing) {
-        leave(cluster);
+        handle_own_removal(cluster);
         return;
     }
-    // A leader without followers may have outdated information about this node.
+    // Do not accept admission from a leader that is cut off from its followers, because its
+    // information about this node may be outdated.
     if (cluster->joins && !cluster->admitted && reply->leader == link->member->id &&
         !reply->cut_off && reply->may_join) {
         cluster->admitted = true;

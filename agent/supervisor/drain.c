@@ -16,21 +16,23 @@ enum { READ_BYTES = 64 * 1024, EVENTS_MAX = 64, FROM_FD = STDIN_FILENO };
 
 struct drain {
     int epoll_fd;
-    bool open;  // the supervisor may send more
+    bool open;  // the supervisor may send more pipes
     uint32_t pipes, taken, told;
 };
 
-static bool watch(const struct drain *s, int fd) {
+static bool add_to_epoll(const struct drain *s, int fd) {
     struct epoll_event e = {.events = EPOLLIN, .data.fd = fd};
     return epoll_ctl(s->epoll_fd, EPOLL_CTL_ADD, fd, &e) == 0;
 }
 
-static void take_pipe(struct drain *s) {
+static void receive_pipe(struct drain *s) {
     char text;
     int fd = -1;
     ssize_t n = nl_sup_receive(FROM_FD, &text, 1, 0, &fd);
     if (n < 0) {
-        return;  // also once if the supervisor died with our reply unread; more may be queued
+        // Keep receiving after an error, because more pipes may be queued. One error occurs if the
+        // supervisor died without reading our reply.
+        return;
     }
     if (n == 0) {
         s->open = false;
@@ -38,14 +40,14 @@ static void take_pipe(struct drain *s) {
         return;
     }
     s->taken++;
-    if (fd >= 0 && watch(s, fd)) {
+    if (fd >= 0 && add_to_epoll(s, fd)) {
         s->pipes++;
     } else if (fd >= 0) {
         close(fd);
     }
 }
 
-static void read_pipe(struct drain *s, int fd) {
+static void discard_pipe_data(struct drain *s, int fd) {
     static char nowhere[READ_BYTES];
     ssize_t n = read(fd, nowhere, sizeof nowhere);
     if (n == 0 || (n < 0 && errno != EAGAIN && errno != EINTR)) {
@@ -54,14 +56,14 @@ static void read_pipe(struct drain *s, int fd) {
     }
 }
 
-static void turn(struct drain *s) {
+static void handle_events(struct drain *s) {
     struct epoll_event events[EVENTS_MAX];
     int n = epoll_wait(s->epoll_fd, events, EVENTS_MAX, -1);
     for (int i = 0; i < n; i++) {
         if (events[i].data.fd == FROM_FD) {
-            take_pipe(s);
+            receive_pipe(s);
         } else {
-            read_pipe(s, events[i].data.fd);
+            discard_pipe_data(s, events[i].data.fd);
         }
     }
     if (s->open && s->pipes == 0 && s->told != s->taken &&
@@ -70,8 +72,9 @@ static void turn(struct drain *s) {
     }
 }
 
-// Exits only when its pipes have no writers. Stopping the agent or host signals those, too.
-static void prepare(void) {
+// Ignores stop signals, so that this process exits only when its pipes have no writers. Stopping
+// the agent or the host signals those writers too.
+static void set_up_drain_process(void) {
     static const int ignored[] = {SIGHUP, SIGINT, SIGQUIT, SIGTERM};
     for (size_t i = 0; i < sizeof ignored / sizeof *ignored; i++) {
         signal(ignored[i], SIG_IGN);
@@ -86,12 +89,12 @@ static void prepare(void) {
 
 int nl_drain_main(void) {
     struct drain s = {.epoll_fd = epoll_create1(EPOLL_CLOEXEC), .open = true};
-    prepare();
-    if (s.epoll_fd < 0 || !watch(&s, FROM_FD)) {
+    set_up_drain_process();
+    if (s.epoll_fd < 0 || !add_to_epoll(&s, FROM_FD)) {
         return 1;
     }
     while (s.open || s.pipes > 0) {
-        turn(&s);
+        handle_events(&s);
     }
     return 0;
 }

@@ -15,8 +15,8 @@
 enum { OWN_FILES = 16, CLOSE_WAIT_MS = 5000 };
 
 struct sup_drainer {
-    struct sup_watch socket;  // fd -1: no process, or it was released
-    struct sup_watch exec;    // open until exec succeeds
+    struct sup_watch socket;  // fd is -1 if no drain process runs or it was released
+    struct sup_watch exec;    // pipe that reports exec errors; open until exec succeeds
     struct sup_spec *spec;    // lives as long as `exec`
     pid_t pid;                // the most recently started process
     uint32_t handed;          // pipes sent to that process
@@ -25,15 +25,15 @@ struct sup_drainer {
     struct nl_log_limit log;
 };
 
-static void complain(struct sup_driver *d, const char *why) {
+static void log_drain_failure(struct sup_driver *d, const char *why) {
     nl_log_limited(&d->drainer->log, d->now_ms, 5, 10000, NL_LOG_WARN, "supervisor",
                    "the output of background processes left by tasks is not read; they will end on "
                    "their next write",
                    "error", why, NULL);
 }
 
-// Used when no process can take the queued pipes.
-static void close_waiting(struct sup_drainer *r) {
+// Closes the queued pipes when no drain process can take them.
+static void close_queued_pipes(struct sup_drainer *r) {
     while (r->count > 0) {
         close(r->waiting[--r->count]);
     }
@@ -42,7 +42,7 @@ static void close_waiting(struct sup_drainer *r) {
 // ---- starting the process ----------------------------------------------------
 
 // Returns 0 if exec has no result yet, 1 if the process runs, or -1 with `reason` set.
-static int read_exec(struct sup_driver *d, char reason[256]) {
+static int read_exec_status(struct sup_driver *d, char reason[256]) {
     struct sup_drainer *r = d->drainer;
     uint8_t status[SUP_STATUS_LEN];
     ssize_t n = read(r->exec.fd, status, sizeof status);
@@ -51,7 +51,7 @@ static int read_exec(struct sup_driver *d, char reason[256]) {
     }
     if (n == (ssize_t)sizeof status) {
         sup_spawn_explain(r->spec, status, reason);
-        return -1;  // the child reads the spec until the pipe closes
+        return -1;  // keep the spec, because the child reads it until the pipe closes
     }
     sup_watch_close(d, &r->exec);
     sup_spec_free(r->spec);
@@ -59,18 +59,18 @@ static int read_exec(struct sup_driver *d, char reason[256]) {
     return 1;
 }
 
-static void exec_ready(struct sup_driver *d, struct sup_watch *w, uint32_t events) {
+static void on_exec_status_ready(struct sup_driver *d, struct sup_watch *w, uint32_t events) {
     char reason[256];
     (void)w;
     (void)events;
-    if (read_exec(d, reason) < 0) {
-        complain(d, reason);
+    if (read_exec_status(d, reason) < 0) {
+        log_drain_failure(d, reason);
         sup_watch_close(d, &d->drainer->socket);
-        close_waiting(d->drainer);
+        close_queued_pipes(d->drainer);
     }
 }
 
-static char **list_of(const char *first, const char *second) {
+static char **make_string_list(const char *first, const char *second) {
     char **list = calloc(3, sizeof *list);
     if (list != NULL && first != NULL) {
         list[0] = strdup(first);
@@ -79,16 +79,16 @@ static char **list_of(const char *first, const char *second) {
     return list;
 }
 
-static struct sup_spec *spec_of(const char *program, int in_fd) {
+static struct sup_spec *make_drain_spec(const char *program, int in_fd) {
     struct sup_spec *spec = sup_spec_empty();
     if (spec == NULL) {
         return NULL;
     }
     spec->in_fd = in_fd;
     spec->outlives = true;
-    spec->argv = list_of("nodelink-agent", "drain");
-    spec->envp = list_of(NULL, NULL);
-    spec->candidates = list_of(program, NULL);
+    spec->argv = make_string_list("nodelink-agent", "drain");
+    spec->envp = make_string_list(NULL, NULL);
+    spec->candidates = make_string_list(program, NULL);
     spec->working_dir = strdup("/");
     if (spec->argv == NULL || spec->argv[0] == NULL || spec->argv[1] == NULL ||
         spec->envp == NULL || spec->candidates == NULL || spec->candidates[0] == NULL ||
@@ -99,12 +99,12 @@ static struct sup_spec *spec_of(const char *program, int in_fd) {
     return spec;
 }
 
-static void socket_ready(struct sup_driver *d, struct sup_watch *w, uint32_t events);
+static void on_socket_ready(struct sup_driver *d, struct sup_watch *w, uint32_t events);
 
-static int spawn(struct sup_driver *d, int in_fd, char reason[256]) {
+static int spawn_drain_process(struct sup_driver *d, int in_fd, char reason[256]) {
     struct sup_drainer *r = d->drainer;
     struct sup_spawned s;
-    r->spec = spec_of(d->options->drainer, in_fd);
+    r->spec = make_drain_spec(d->options->drainer, in_fd);
     if (r->spec == NULL) {
         return NL_ENOMEM;
     }
@@ -117,11 +117,11 @@ static int spawn(struct sup_driver *d, int in_fd, char reason[256]) {
     r->pid = s.pid;
     close(s.out_fds[0]);
     close(s.out_fds[1]);
-    r->exec = (struct sup_watch){.ready = exec_ready, .fd = s.status_fd};
+    r->exec = (struct sup_watch){.ready = on_exec_status_ready, .fd = s.status_fd};
     return sup_watch_set(d, &r->exec, EPOLLIN);
 }
 
-static int start(struct sup_driver *d, char reason[256]) {
+static int start_drain_process(struct sup_driver *d, char reason[256]) {
     struct sup_drainer *r = d->drainer;
     int fds[2];
     snprintf(reason, 256, "out of memory");
@@ -133,10 +133,10 @@ static int start(struct sup_driver *d, char reason[256]) {
         snprintf(reason, 256, "can't make a socket: %s", strerror(errno));
         return NL_EIO;
     }
-    int rv = spawn(d, fds[1], reason);
+    int rv = spawn_drain_process(d, fds[1], reason);
     close(fds[1]);
     r->handed = 0;
-    r->socket = (struct sup_watch){.ready = socket_ready, .fd = fds[0]};
+    r->socket = (struct sup_watch){.ready = on_socket_ready, .fd = fds[0]};
     if (rv == NL_OK) {
         rv = sup_watch_set(d, &r->socket, EPOLLIN);
     }
@@ -148,26 +148,27 @@ static int start(struct sup_driver *d, char reason[256]) {
 
 // ---- handing over pipes ------------------------------------------------------
 
-// True if the process has reached its open file limit. Further pipes need another process.
-static bool is_full(const struct sup_driver *d) {
+// Returns true if the drain process has reached its open file limit. Further pipes need another
+// process.
+static bool is_at_file_limit(const struct sup_driver *d) {
     const struct sup_drainer *r = d->drainer;
     return r->spec == NULL && r->handed + OWN_FILES >= d->spawn_base.nofile.rlim_max;
 }
 
-static bool is_dead(int sys_errno) {
+static bool is_disconnect_error(int sys_errno) {
     return sys_errno == EPIPE || sys_errno == ECONNRESET || sys_errno == ENOTCONN;
 }
 
-static void hand_over(struct sup_driver *d) {
+static void send_queued_pipes(struct sup_driver *d) {
     struct sup_drainer *r = d->drainer;
     char reason[256];
     while (r->count > 0) {
-        if (r->socket.fd >= 0 && is_full(d)) {
+        if (r->socket.fd >= 0 && is_at_file_limit(d)) {
             sup_watch_close(d, &r->socket);
         }
-        if (r->socket.fd < 0 && start(d, reason) != NL_OK) {
-            complain(d, reason);
-            close_waiting(r);
+        if (r->socket.fd < 0 && start_drain_process(d, reason) != NL_OK) {
+            log_drain_failure(d, reason);
+            close_queued_pipes(r);
             return;
         }
         int fd = r->waiting[r->count - 1];
@@ -176,9 +177,9 @@ static void hand_over(struct sup_driver *d) {
             break;
         }
         if (failed != 0) {
-            complain(d, strerror(failed));
+            log_drain_failure(d, strerror(failed));
         }
-        if (is_dead(failed)) {
+        if (is_disconnect_error(failed)) {
             sup_watch_close(d, &r->socket);
             continue;
         }
@@ -189,8 +190,9 @@ static void hand_over(struct sup_driver *d) {
     sup_watch_set(d, &r->socket, EPOLLIN | (r->count > 0 ? EPOLLOUT : 0));
 }
 
-// The process has either died or drained all its pipes, in which case it is released.
-static void socket_ready(struct sup_driver *d, struct sup_watch *w, uint32_t events) {
+// The socket is readable when the drain process has died, or when it has drained all its pipes and
+// can be released.
+static void on_socket_ready(struct sup_driver *d, struct sup_watch *w, uint32_t events) {
     struct sup_drainer *r = d->drainer;
     char reason[256] = "its process has died";
     uint32_t taken = 0;
@@ -200,15 +202,15 @@ static void socket_ready(struct sup_driver *d, struct sup_watch *w, uint32_t eve
         return;
     }
     if (n == 0 || (n < 0 && errno != EAGAIN && errno != EINTR)) {
-        bool never_ran = r->exec.fd >= 0 && read_exec(d, reason) < 0;
-        complain(d, reason);
+        bool never_ran = r->exec.fd >= 0 && read_exec_status(d, reason) < 0;
+        log_drain_failure(d, reason);
         sup_watch_close(d, w);
         if (never_ran) {
-            close_waiting(r);
+            close_queued_pipes(r);
         }
     }
     if (r->count > 0 && (w->fd < 0 || (events & EPOLLOUT) != 0)) {
-        hand_over(d);
+        send_queued_pipes(d);
     }
 }
 
@@ -226,7 +228,7 @@ void sup_drainer_take(struct sup_driver *d, int fd) {
         size_t cap = r->cap == 0 ? 16 : r->cap * 2;
         int *waiting = realloc(r->waiting, cap * sizeof *waiting);
         if (waiting == NULL) {
-            complain(d, "out of memory");
+            log_drain_failure(d, "out of memory");
             close(fd);
             return;
         }
@@ -234,7 +236,7 @@ void sup_drainer_take(struct sup_driver *d, int fd) {
         r->cap = cap;
     }
     r->waiting[r->count++] = fd;
-    hand_over(d);
+    send_queued_pipes(d);
 }
 
 pid_t sup_drainer_pid(const struct sup_driver *d) {
@@ -243,7 +245,7 @@ pid_t sup_drainer_pid(const struct sup_driver *d) {
 
 // ---- supervisor exit ---------------------------------------------------------
 
-static bool wait_for(int fd, short events) {
+static bool wait_for_events(int fd, short events) {
     struct pollfd p = {.fd = fd, .events = events};
     return poll(&p, 1, CLOSE_WAIT_MS) > 0;
 }
@@ -254,16 +256,16 @@ void sup_drainer_close(struct sup_driver *d) {
     if (r == NULL) {
         return;
     }
-    while (r->exec.fd >= 0 && wait_for(r->exec.fd, POLLIN) && read_exec(d, reason) == 0) {
+    while (r->exec.fd >= 0 && wait_for_events(r->exec.fd, POLLIN) && read_exec_status(d, reason) == 0) {
     }
-    while (r->count > 0 && r->socket.fd >= 0 && wait_for(r->socket.fd, POLLOUT)) {
+    while (r->count > 0 && r->socket.fd >= 0 && wait_for_events(r->socket.fd, POLLOUT)) {
         size_t before = r->count;
-        hand_over(d);
+        send_queued_pipes(d);
         if (r->count == before) {
             break;
         }
     }
-    close_waiting(r);
+    close_queued_pipes(r);
     sup_watch_close(d, &r->socket);
     sup_watch_close(d, &r->exec);  // a remaining spec is kept: the child may still read it
     free(r->waiting);

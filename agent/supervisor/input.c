@@ -1,4 +1,4 @@
-// The standard input of tasks that have one: from the link to a pipe or a terminal.
+// Passes the standard input of tasks from the link process to a pipe or a terminal.
 #include <errno.h>
 #include <poll.h>
 #include <signal.h>
@@ -23,7 +23,7 @@ struct sup_stdin {
     struct sup_input who;
     struct nl_buf waits;  // accepted input; unwritten from offset `at`
     size_t at;
-    bool truncated;             // bytes were lost here, so the task must not see end of file
+    bool truncated;             // input was lost, so the task must not see end of file
     struct nl_modes modes;      // terminal modes
     uint64_t other_size_until;  // end of a temporary resize that forces a redraw; 0: none
     TAILQ_ENTRY(sup_stdin) all;
@@ -32,14 +32,14 @@ struct sup_stdin {
 // ---- reports to writers ----------------------------------------------------
 
 // Returns how much more a writer may send: this task's share of the window, minus buffered input.
-static size_t room_of(const struct sup_driver *d, const struct sup_stdin *s) {
+static size_t get_send_credit(const struct sup_driver *d, const struct sup_stdin *s) {
     size_t window = SUP_INPUT_WINDOW_MAX / (d->attended > 0 ? d->attended : 1);
     size_t held = s->waits.len - s->at;
     window = window > SUP_INPUT_WINDOW_MIN ? window : SUP_INPUT_WINDOW_MIN;
     return window > held ? window - held : 0;
 }
 
-static void tell(struct sup_driver *d, uint64_t stream, Nodelink__V1__InputTaken *taken) {
+static void send_input_report(struct sup_driver *d, uint64_t stream, Nodelink__V1__InputTaken *taken) {
     Nodelink__V1__FromSupervisor m = NODELINK__V1__FROM_SUPERVISOR__INIT;
     Nodelink__V1__SupInputTaken input = NODELINK__V1__SUP_INPUT_TAKEN__INIT;
     input.stream = stream;
@@ -55,15 +55,15 @@ static void end_writer(struct sup_driver *d, uint64_t stream, uint64_t sub,
     taken.sub = sub;
     taken.end = end;
     taken.message = (char *)(uintptr_t)why;
-    tell(d, stream, &taken);
+    send_input_report(d, stream, &taken);
 }
 
-static void refuse(struct sup_driver *d, uint64_t stream, uint64_t sub, const char *why) {
+static void refuse_writer(struct sup_driver *d, uint64_t stream, uint64_t sub, const char *why) {
     end_writer(d, stream, sub, NODELINK__V1__INPUT_TAKEN__END__REFUSED, why);
 }
 
-// Describes what is missing from the recording, and why. "": nothing.
-static const char *describe_lack(const struct sup_io *io, char text[LACK_SIZE]) {
+// Describes what is missing from the session recording, and why. Returns "" if nothing is missing.
+static const char *describe_recording_gap(const struct sup_io *io, char text[LACK_SIZE]) {
     text[0] = '\0';
     if (io->times == NULL) {
         return text;
@@ -76,29 +76,30 @@ static const char *describe_lack(const struct sup_io *io, char text[LACK_SIZE]) 
     return text;
 }
 
-static void tell_word(struct sup_driver *d, const struct sup_stdin *s, uint64_t stream,
+static void send_writer_status(struct sup_driver *d, const struct sup_stdin *s, uint64_t stream,
                       struct sup_input_word *word) {
     char lack[LACK_SIZE];
     if (word->taken.others != NULL) {
         word->others.recorded = s->io->times != NULL;
-        word->others.record_lacks = (char *)(uintptr_t)describe_lack(s->io, lack);
+        word->others.record_lacks = (char *)(uintptr_t)describe_recording_gap(s->io, lack);
     }
     word->taken.hangs_up = s->io->task->hangs_up;
     word->taken.output_end = s->who.terminal ? s->io->task->out[0].end + 1 : 0;
-    tell(d, stream, &word->taken);
+    send_input_report(d, stream, &word->taken);
 }
 
 void sup_pack_inputs(struct sup_driver *d) {
     struct sup_stdin *s;
     struct sup_input_word word;
     TAILQ_FOREACH(s, &d->stdins, all) {
-        while (sup_link_has_room(d) && sup_input_next(&s->who, room_of(d, s), &word)) {
-            tell_word(d, s, word.stream, &word);
+        while (sup_link_has_room(d) && sup_input_next(&s->who, get_send_credit(d, s), &word)) {
+            send_writer_status(d, s, word.stream, &word);
         }
     }
 }
 
-// Returns when to call it again; 0: not before the next event.
+// Limits the terminal's output to what its client can accept. Returns when to call this again, or 0
+// if not before the next event.
 static uint64_t apply_backpressure(struct sup_driver *d, struct sup_stdin *s) {
     struct sup_task *t = s->io->task;
     uint64_t at = 0;
@@ -110,7 +111,7 @@ static uint64_t apply_backpressure(struct sup_driver *d, struct sup_stdin *s) {
     return at;
 }
 
-static uint64_t earlier(uint64_t a, uint64_t b) {
+static uint64_t earlier_deadline(uint64_t a, uint64_t b) {
     return a == 0 || (b != 0 && b < a) ? b : a;
 }
 
@@ -118,15 +119,15 @@ int sup_tick_inputs(struct sup_driver *d) {
     struct sup_stdin *s;
     uint64_t next = 0;
     TAILQ_FOREACH(s, &d->stdins, all) {
-        next = earlier(next, sup_input_tick(&s->who, d->now_ms));
-        next = earlier(next, apply_backpressure(d, s));
+        next = earlier_deadline(next, sup_input_tick(&s->who, d->now_ms));
+        next = earlier_deadline(next, apply_backpressure(d, s));
     }
     return next != 0 ? (int)(next - d->now_ms) : -1;
 }
 
 void sup_check_recording(struct sup_io *io) {
     char lack[LACK_SIZE];
-    if (!io->lacks_told && describe_lack(io, lack)[0] != '\0') {
+    if (!io->lacks_told && describe_recording_gap(io, lack)[0] != '\0') {
         io->lacks_told = true;
         nl_log(NL_LOG_ERROR, "supervisor", "the recording of a session is incomplete", "task",
                io->task->id, "lacks", lack, NULL);
@@ -136,54 +137,54 @@ void sup_check_recording(struct sup_io *io) {
 
 // ---- writing ---------------------------------------------------------------
 
-static void close_end(struct sup_driver *d, struct sup_stdin *s) {
+static void close_write_end(struct sup_driver *d, struct sup_stdin *s) {
     sup_watch_close(d, &s->watch);
     nl_buf_close(&s->waits);
     s->at = 0;
 }
 
-// Whether this input gets a share of the common window. Closed inputs are kept for as long as the
-// task's output, so they must not count.
-static bool has_part(const struct sup_stdin *s) {
+// Returns true if this input gets a share of the input window that all tasks use. Closed inputs
+// must not count, because they are kept for as long as the task's output.
+static bool has_window_share(const struct sup_stdin *s) {
     return !s->who.closed && sup_input_is_attended(&s->who);
 }
 
-static void step_attended(struct sup_driver *d, const struct sup_stdin *s, bool attended) {
+static void report_attended(struct sup_driver *d, const struct sup_stdin *s, bool attended) {
     struct sup_event e = {.type = SUP_EV_ATTENDED, .task = s->io->task, .flag = attended};
     sup_driver_step(d, &e);
 }
 
-// Nothing reads the input any more. The task continues, and its writers are notified. They will not
-// return, so the task no longer needs a client to be attached.
+// Notifies the writers that nothing reads the input any more. The task continues. The writers will
+// not return, so the task no longer needs an attached client.
 static void dismiss_writers(struct sup_driver *d, struct sup_stdin *s) {
-    d->attended -= has_part(s);
+    d->attended -= has_window_share(s);
     s->who.closed = true;
     sup_input_all_due(&s->who);
-    step_attended(d, s, true);
+    report_attended(d, s, true);
 }
 
-static void broken(struct sup_driver *d, struct sup_stdin *s) {
-    close_end(d, s);
+static void on_broken_pipe(struct sup_driver *d, struct sup_stdin *s) {
+    close_write_end(d, s);
     dismiss_writers(d, s);
 }
 
 static void kill_task(const struct sup_task *t) {
     if (t->pid > 0 && !t->exited && kill(-t->pid, SIGKILL) != 0) {
-        kill(t->pid, SIGKILL);  // it has not created its process group yet
+        kill(t->pid, SIGKILL);  // the task has not created its process group yet
     }
 }
 
-// The supervisor is out of memory and cannot pass the input on.
+// Kills a task whose input the supervisor cannot pass on because it is out of memory.
 static void truncate_input(struct sup_driver *d, struct sup_stdin *s) {
     nl_log(NL_LOG_ERROR, "supervisor", "cannot pass on the input of a task; killing the task",
            "task", s->io->task->id, NULL);
     s->truncated = true;
     kill_task(s->io->task);
-    broken(d, s);
+    on_broken_pipe(d, s);
 }
 
 // Returns the number of bytes written. May also return 0 because the pipe broke.
-static size_t write_some(struct sup_driver *d, struct sup_stdin *s, const uint8_t *data,
+static size_t write_to_task(struct sup_driver *d, struct sup_stdin *s, const uint8_t *data,
                          size_t len) {
     size_t done = 0;
     while (done < len && s->watch.fd >= 0) {
@@ -192,10 +193,11 @@ static size_t write_some(struct sup_driver *d, struct sup_stdin *s, const uint8_
             continue;
         }
         if (n < 0 && errno != EAGAIN && s->io->task->hangs_up) {
-            // The client stays attached so that it can hang up. Its credit runs out.
+            // Close only the pipe. The client stays attached so that it can hang up, and stops
+            // sending when its flow-control credit runs out.
             sup_watch_close(d, &s->watch);
         } else if (n < 0 && errno != EAGAIN) {
-            broken(d, s);
+            on_broken_pipe(d, s);
             return 0;
         }
         if (n <= 0) {
@@ -206,33 +208,33 @@ static size_t write_some(struct sup_driver *d, struct sup_stdin *s, const uint8_
     return done;
 }
 
-static void flush(struct sup_driver *d, struct sup_stdin *s) {
+static void flush_buffered_input(struct sup_driver *d, struct sup_stdin *s) {
     if (s->watch.fd < 0) {
         return;
     }
-    s->at += write_some(d, s, s->waits.data + s->at, s->waits.len - s->at);
+    s->at += write_to_task(d, s, s->waits.data + s->at, s->waits.len - s->at);
     bool all = s->at == s->waits.len;
     if (all) {
         s->at = 0;
         nl_buf_clear(&s->waits);
     }
     if (all && s->who.ended) {
-        close_end(d, s);  // the task sees end of file
+        close_write_end(d, s);  // the task sees end of file
         sup_input_guard_release(&s->io->guard);
     } else if (s->watch.fd >= 0 && sup_watch_set(d, &s->watch, all ? 0 : EPOLLOUT) != NL_OK) {
         truncate_input(d, s);
     }
-    sup_input_has_room(&s->who, room_of(d, s));
+    sup_input_has_room(&s->who, get_send_credit(d, s));
 }
 
-static void ready(struct sup_driver *d, struct sup_watch *w, uint32_t events) {
+static void on_stdin_writable(struct sup_driver *d, struct sup_watch *w, uint32_t events) {
     (void)events;
-    flush(d, CONTAINER(w, struct sup_stdin, watch));
+    flush_buffered_input(d, CONTAINER(w, struct sup_stdin, watch));
 }
 
 // Appends to the buffered input. Written bytes are dropped only when they exceed the unwritten
 // ones, so that each byte is moved once on average.
-static void keep(struct sup_driver *d, struct sup_stdin *s, const uint8_t *data, size_t len) {
+static void buffer_input(struct sup_driver *d, struct sup_stdin *s, const uint8_t *data, size_t len) {
     if (s->at > s->waits.len / 2) {
         nl_buf_consume(&s->waits, s->at);
         s->at = 0;
@@ -242,7 +244,7 @@ static void keep(struct sup_driver *d, struct sup_stdin *s, const uint8_t *data,
     }
 }
 
-static void take(struct sup_driver *d, struct sup_stdin *s, const uint8_t *data, size_t len) {
+static void deliver_input(struct sup_driver *d, struct sup_stdin *s, const uint8_t *data, size_t len) {
     bool waits = s->at < s->waits.len;
     if (waits && s->who.terminal && s->watch.fd >= 0) {
         size_t done = sup_terminal_interrupt(s->watch.fd, data, len);
@@ -254,17 +256,17 @@ static void take(struct sup_driver *d, struct sup_stdin *s, const uint8_t *data,
             len -= done;
         }
     }
-    size_t done = waits || s->watch.fd < 0 ? 0 : write_some(d, s, data, len);
+    size_t done = waits || s->watch.fd < 0 ? 0 : write_to_task(d, s, data, len);
     if (done < len && !s->who.closed) {
-        keep(d, s, data + done, len - done);
+        buffer_input(d, s, data + done, len - done);
     }
-    flush(d, s);
+    flush_buffered_input(d, s);
 }
 
 // ---- from the link ---------------------------------------------------------
 
 // Tracks whether a client is attached, which determines how long the task may keep running.
-static void attend(struct sup_driver *d, struct sup_stdin *s, bool before) {
+static void update_attended(struct sup_driver *d, struct sup_stdin *s, bool before) {
     bool now = sup_input_is_attended(&s->who);
     if (now == before) {
         return;
@@ -272,7 +274,7 @@ static void attend(struct sup_driver *d, struct sup_stdin *s, bool before) {
     s->who.alone_at = now ? 0 : d->now_ms;
     if (!s->who.closed) {
         d->attended = now ? d->attended + 1 : d->attended - 1;
-        step_attended(d, s, now);
+        report_attended(d, s, now);
     }
 }
 
@@ -281,11 +283,11 @@ void sup_inputs_leave(struct sup_driver *d) {
     TAILQ_FOREACH(s, &d->stdins, all) {
         bool before = sup_input_is_attended(&s->who);
         sup_input_leave_all(&s->who);
-        attend(d, s, before);
+        update_attended(d, s, before);
     }
 }
 
-static void on_open(struct sup_driver *d, uint64_t stream, const Nodelink__V1__InputOpen *open) {
+static void on_input_open(struct sup_driver *d, uint64_t stream, const Nodelink__V1__InputOpen *open) {
     uint32_t attempt = open->look_at != 0 ? open->look_at : open->attempt;
     struct sup_task *t = sup_core_find(d->core, open->task_id, attempt);
     struct sup_io *io = t != NULL ? t->io : NULL;
@@ -296,11 +298,11 @@ static void on_open(struct sup_driver *d, uint64_t stream, const Nodelink__V1__I
         return;
     }
     if (io == NULL || t->phase >= SUP_RECORDING) {
-        refuse(d, stream, open->sub, "the task has ended or never reached this agent");
+        refuse_writer(d, stream, open->sub, "the task has ended or never reached this agent");
         return;
     }
     if (io->input == NULL) {
-        refuse(d, stream, open->sub, "the task was started without a standard input");
+        refuse_writer(d, stream, open->sub, "the task was started without a standard input");
         return;
     }
     if (open->look_at != 0) {
@@ -310,18 +312,19 @@ static void on_open(struct sup_driver *d, uint64_t stream, const Nodelink__V1__I
         word.others.modes.len = nl_modes_restore(&io->input->modes, modes);
         word.others.modes.data = (uint8_t *)modes;
         word.taken.sub = open->sub;
-        tell_word(d, io->input, stream, &word);
+        send_writer_status(d, io->input, stream, &word);
         return;
     }
     bool before = sup_input_is_attended(&io->input->who);
     if (sup_input_open(&io->input->who, stream, open, &why) == NULL) {
-        refuse(d, stream, open->sub, why);
+        refuse_writer(d, stream, open->sub, why);
     }
-    attend(d, io->input, before);
+    update_attended(d, io->input, before);
 }
 
-// Tries the most recently used input first, which usually matches.
-static struct sup_writer *find(struct sup_driver *d, uint64_t stream, uint64_t sub,
+// Finds the writer with this stream and subscription. Tries the most recently used input first,
+// which usually matches.
+static struct sup_writer *find_writer(struct sup_driver *d, uint64_t stream, uint64_t sub,
                                struct sup_stdin **ret) {
     struct sup_writer *w =
         d->last_stdin != NULL ? sup_input_find(&d->last_stdin->who, stream, sub) : NULL;
@@ -341,7 +344,7 @@ static struct sup_writer *find(struct sup_driver *d, uint64_t stream, uint64_t s
 }
 
 // Programs redraw when the size changes, so `redraw` briefly makes the terminal one row smaller.
-static void set_size(struct sup_driver *d, struct sup_stdin *s, bool redraw) {
+static void resize_terminal(struct sup_driver *d, struct sup_stdin *s, bool redraw) {
     const struct sup_io *io = s->io;
     uint16_t rows = s->who.rows;
     uint16_t other = rows > 1 ? (uint16_t)(rows - 1) : 2;
@@ -379,12 +382,12 @@ int sup_end_redraws(struct sup_driver *d) {
     return wait;
 }
 
-// A shared terminal stays open for the other clients that can type.
+// Detaches a client that hung up. A shared terminal stays open for the other clients that can type.
 static void on_hang_up(struct sup_driver *d, struct sup_stdin *s, struct sup_writer *w) {
     bool last = !w->watch;
     end_writer(d, w->stream, w->sub, NODELINK__V1__INPUT_TAKEN__END__CLOSED, "");
     sup_input_leave(&s->who, w);
-    attend(d, s, true);
+    update_attended(d, s, true);
     for (size_t i = 0; i < s->who.n; i++) {
         last = last && (s->who.writers[i].stream == 0 || s->who.writers[i].watch);
     }
@@ -393,9 +396,9 @@ static void on_hang_up(struct sup_driver *d, struct sup_stdin *s, struct sup_wri
     }
 }
 
-static void on_data(struct sup_driver *d, uint64_t stream, const Nodelink__V1__InputData *data) {
+static void on_input_data(struct sup_driver *d, uint64_t stream, const Nodelink__V1__InputData *data) {
     struct sup_stdin *s = NULL;
-    struct sup_writer *w = find(d, stream, data->sub, &s);
+    struct sup_writer *w = find_writer(d, stream, data->sub, &s);
     size_t skip = 0, len = 0;
     if (w == NULL) {
         return;  // the writer was refused or has left
@@ -411,40 +414,40 @@ static void on_data(struct sup_driver *d, uint64_t stream, const Nodelink__V1__I
     bool redraw = data->size != NULL && data->size->redraw && !w->watch;
     bool resized = sup_input_resize(&s->who, w, data->size);
     if ((resized || redraw) && s->watch.fd >= 0) {
-        set_size(d, s, redraw);
+        resize_terminal(d, s, redraw);
     }
     const char *wrong = sup_input_take(&s->who, w, d->now_ms, data, &skip, &len);
     if (wrong != NULL) {
         bool before = sup_input_is_attended(&s->who);
-        refuse(d, stream, data->sub, wrong);
+        refuse_writer(d, stream, data->sub, wrong);
         sup_input_leave(&s->who, w);
-        attend(d, s, before);
+        update_attended(d, s, before);
     } else if (len > 0 || s->who.ended) {
         w->typed_at = len > 0 ? d->now_ms : w->typed_at;
         end_redraw(d, s);  // the typed command may query the size
-        take(d, s, data->data.data + skip, len);
+        deliver_input(d, s, data->data.data + skip, len);
     }
 }
 
-static void on_close(struct sup_driver *d, uint64_t stream, uint64_t sub) {
+static void on_input_close(struct sup_driver *d, uint64_t stream, uint64_t sub) {
     struct sup_stdin *s = NULL;
-    struct sup_writer *w = find(d, stream, sub, &s);
+    struct sup_writer *w = find_writer(d, stream, sub, &s);
     if (w != NULL) {
         sup_input_leave(&s->who, w);
-        attend(d, s, true);
+        update_attended(d, s, true);
     }
 }
 
 void sup_on_input(struct sup_driver *d, const Nodelink__V1__SupInput *m) {
     switch (m->what_case) {
         case NODELINK__V1__SUP_INPUT__WHAT_OPEN:
-            on_open(d, m->stream, m->open);
+            on_input_open(d, m->stream, m->open);
             break;
         case NODELINK__V1__SUP_INPUT__WHAT_DATA:
-            on_data(d, m->stream, m->data);
+            on_input_data(d, m->stream, m->data);
             break;
         case NODELINK__V1__SUP_INPUT__WHAT_CLOSE:
-            on_close(d, m->stream, m->close->sub);
+            on_input_close(d, m->stream, m->close->sub);
             break;
         default:
             sup_inputs_leave(d);
@@ -468,7 +471,7 @@ int sup_stdin_new(struct sup_driver *d, struct sup_io *io) {
     if (s == NULL) {
         return NL_ENOMEM;
     }
-    s->watch = (struct sup_watch){.ready = ready, .fd = -1};
+    s->watch = (struct sup_watch){.ready = on_stdin_writable, .fd = -1};
     s->io = io;
     s->who.terminal = io->spec->terminal != NULL;
     s->who.alone_at = d->now_ms;
@@ -499,20 +502,21 @@ void sup_stdin_started(struct sup_driver *d, struct sup_io *io, int fd) {
     }
     io->input->watch.fd = fd;
     if (io->input->who.columns != 0) {
-        set_size(d, io->input, false);
+        resize_terminal(d, io->input, false);
     }
-    flush(d, io->input);
+    flush_buffered_input(d, io->input);
 }
 
 void sup_stdin_end(struct sup_driver *d, struct sup_io *io) {
     sup_input_guard_disarm(&io->guard);
     if (io->input != NULL && (!io->input->who.closed || io->task->hung_up)) {
-        broken(d, io->input);
+        on_broken_pipe(d, io->input);
     }
 }
 
-// Complete input is still delivered. Incomplete input must not get an end of file (P22), so the
-// guard keeps its pipe open, and SIGHUP ends the processes that would wait for it.
+// Complete input is still delivered. Guarantee P22 (truncated input is never treated as complete):
+// incomplete input must not get an end of file. The guard therefore keeps the pipe open, and SIGHUP
+// ends the processes that would wait for it.
 void sup_stdin_hang_up(struct sup_driver *d, struct sup_io *io) {
     struct sup_stdin *s = io->input;
     struct pollfd pipe = {.fd = s->watch.fd};
@@ -525,7 +529,7 @@ void sup_stdin_hang_up(struct sup_driver *d, struct sup_io *io) {
         kill(-io->task->pid, SIGHUP);
     }
     sup_input_guard_disarm(&io->guard);
-    broken(d, s);
+    on_broken_pipe(d, s);
 }
 
 void sup_stdin_free(struct sup_driver *d, struct sup_io *io) {
@@ -534,10 +538,10 @@ void sup_stdin_free(struct sup_driver *d, struct sup_io *io) {
         return;
     }
     io->input = NULL;
-    d->attended -= has_part(s);
+    d->attended -= has_window_share(s);
     d->redraws -= s->other_size_until != 0;
     d->last_stdin = d->last_stdin == s ? NULL : d->last_stdin;
     TAILQ_REMOVE(&d->stdins, s, all);
-    close_end(d, s);
+    close_write_end(d, s);
     free(s);
 }

@@ -4,7 +4,7 @@
 #include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
-#include <spawn.h>
+#include <spawn_guard.h>
 #include <stdbool.h>
 #include <sys/prctl.h>
 #include <sys/signalfd.h>
@@ -24,7 +24,8 @@ struct target {
 
 // ---- the guard process -----------------------------------------------------
 
-// A group outlives its leader, and the kernel does not reuse the number while the group exists.
+// Kills the task's process group unless its leader's pid was reused. A missing leader is safe,
+// because the kernel does not reuse the number while the group exists.
 static void kill_group(const struct target *target) {
     uint64_t start = sup_proc_start((pid_t)target->leader);
     if (start == 0 || start == target->leader_start) {
@@ -34,7 +35,7 @@ static void kill_group(const struct target *target) {
 
 int nl_input_guard_main(void) {
     struct target target = {0};
-    sigset_t signals;  // blocked since the spawn
+    sigset_t signals;  // these signals have been blocked since the guard was spawned
     sigemptyset(&signals);
     sigaddset(&signals, DISARM_SIGNAL);
     sigaddset(&signals, PARENT_DIED_SIGNAL);
@@ -62,7 +63,7 @@ int nl_input_guard_main(void) {
 
 // The guard gets its own session and blocks all signals: it must survive whatever stops the agent.
 // Returns 0 or an errno value.
-static int spawn(const char *program, int target_fd, int write_fd, pid_t *ret) {
+static int spawn_guard(const char *program, int target_fd, int write_fd, pid_t *ret) {
     static char name[] = "nodelink-agent", command[] = "input-guard";
     char *const argv[] = {name, command, NULL}, *const envp[] = {NULL};
     posix_spawn_file_actions_t files;
@@ -87,7 +88,7 @@ int sup_input_guard_start(struct sup_input_guard *guard, const char *program, in
     if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, fds) != 0) {
         return -1;
     }
-    int error = spawn(program, fds[1], write_fd, &pid);
+    int error = spawn_guard(program, fds[1], write_fd, &pid);
     close(fds[1]);
     if (error != 0) {
         close(fds[0]);
@@ -109,17 +110,18 @@ void sup_input_guard_arm(struct sup_input_guard *guard, pid_t leader, uint64_t l
     }
 }
 
-// A guard exits when the pipe has no reader left, and its pid may then be reused.
-static void send_signal(const struct sup_input_guard *guard, int number) {
+// Signals the guard after checking its start time. A guard exits when the pipe has no reader left,
+// and its pid may then be reused.
+static void signal_guard(const struct sup_input_guard *guard, int number) {
     if (guard->pid != 0 && sup_proc_start(guard->pid) == guard->start) {
         kill(guard->pid, number);
     }
 }
 
 void sup_input_guard_release(const struct sup_input_guard *guard) {
-    send_signal(guard, SIGKILL);
+    signal_guard(guard, SIGKILL);
 }
 
 void sup_input_guard_disarm(const struct sup_input_guard *guard) {
-    send_signal(guard, DISARM_SIGNAL);
+    signal_guard(guard, DISARM_SIGNAL);
 }

@@ -14,8 +14,8 @@
 
 struct sup_input_guard {
     pid_t pid;       // 0: none was started
-    uint64_t start;  // of that process, since its pid may be reused
-    int target_fd;   // between sup_input_guard_start and sup_input_guard_arm
+    uint64_t start;  // start time of the guard process, since its pid may be reused
+    int target_fd;   // open between sup_input_guard_start and sup_input_guard_arm
 };
 
 // The guard process. Call it with the signal mask that the process started with. Returns its exit
@@ -27,10 +27,10 @@ int nl_input_guard_main(void);
 int sup_input_guard_start(struct sup_input_guard *guard, const char *program, int write_fd);
 // Names the leader of the process group to kill. With 0 the guard only keeps the pipe open.
 void sup_input_guard_arm(struct sup_input_guard *guard, pid_t leader, uint64_t leader_start);
-// The input is complete: the guard ends, so that the task can see end of file.
+// Ends the guard once the input is complete, so that the task can see end of file.
 void sup_input_guard_release(const struct sup_input_guard *guard);
-// The task ended before its input did. The guard will kill nothing, and it keeps the pipe open for
-// as long as a background process can read from it.
+// Call this if the task ended before its input did. The guard will kill nothing, but keeps the pipe
+// open for as long as a background process can read from it.
 void sup_input_guard_disarm(const struct sup_input_guard *guard);
 
 #endif

@@ -17,7 +17,7 @@ enum { THREADS_MAX = 8 };
 
 struct sup_lookup {
     char *name;
-    struct sup_found found;  // owner NULL: dropped
+    struct sup_found found;  // found.owner is NULL if the lookup was cancelled
     STAILQ_ENTRY(sup_lookup) queue;
 };
 STAILQ_HEAD(lookup_queue, sup_lookup);
@@ -44,7 +44,7 @@ static void free_queue(struct lookup_queue *queue) {
     }
 }
 
-static void free_all(struct sup_lookups *l) {
+static void free_lookups(struct sup_lookups *l) {
     free_queue(&l->waiting);
     free_queue(&l->done);
     pthread_mutex_destroy(&l->lock);
@@ -52,8 +52,9 @@ static void free_all(struct sup_lookups *l) {
     free(l);
 }
 
-// The eventfd counter cannot overflow: it grows by one for each queued result.
-static void tell(const struct sup_lookups *l) {
+// Wakes the supervisor's thread. The eventfd counter cannot overflow, because it grows by only one
+// for each queued result.
+static void signal_result_ready(const struct sup_lookups *l) {
     const uint64_t one = 1;
     ssize_t n;
     do {
@@ -61,7 +62,7 @@ static void tell(const struct sup_lookups *l) {
     } while (n < 0 && errno == EINTR);
 }
 
-static void *run(void *user) {
+static void *run_lookup_worker(void *user) {
     struct sup_lookups *l = user;
     struct sup_lookup *lookup;
     pthread_mutex_lock(&l->lock);
@@ -74,13 +75,13 @@ static void *run(void *user) {
             pthread_mutex_lock(&l->lock);
         }
         STAILQ_INSERT_TAIL(&l->done, lookup, queue);
-        tell(l);
+        signal_result_ready(l);
     }
     l->threads--;
     bool last = l->closed && l->threads == 0;
     pthread_mutex_unlock(&l->lock);
     if (last) {
-        free_all(l);
+        free_lookups(l);
     }
     return NULL;
 }
@@ -88,7 +89,7 @@ static void *run(void *user) {
 // The caller holds the lock.
 static void start_thread(struct sup_lookups *l) {
     pthread_t thread;
-    if (l->threads < THREADS_MAX && nl_thread_start(&thread, run, l) == NL_OK) {
+    if (l->threads < THREADS_MAX && nl_thread_start(&thread, run_lookup_worker, l) == NL_OK) {
         pthread_detach(thread);
         l->threads++;
     }
@@ -120,7 +121,7 @@ void sup_lookups_free(struct sup_lookups *l) {
     bool last = l->threads == 0;
     pthread_mutex_unlock(&l->lock);
     if (last) {
-        free_all(l);
+        free_lookups(l);
     }
 }
 

@@ -11,7 +11,7 @@
 struct sup_lookups;
 struct sup_lookup;
 
-// NL_ENOMEM, NL_EIO (no event descriptor).
+// Returns NL_OK, NL_ENOMEM, or NL_EIO if the event descriptor cannot be created.
 int sup_lookups_new(struct sup_lookups **ret);
 void sup_lookups_free(struct sup_lookups *l);  // NULL is allowed
 // Returns a borrowed descriptor that is readable when sup_lookups_take has a result.

@@ -9,8 +9,8 @@
 #include "agent/supervisor/proc_table.h"
 
 enum orphans {
-    NONE,   // no child can be this task's
-    KNOWN,  // the snapshot has all children that may be this task's
+    NONE,   // no child of the supervisor can belong to this task
+    KNOWN,  // the process snapshot has every child that may belong to this task
     NEW,    // some children are not in the snapshot
 };
 
@@ -21,7 +21,7 @@ void sup_tree_reaped(struct sup_tree *tree, pid_t pid) {
     }
 }
 
-static enum orphans look_at(const struct sup_tree *tree, pid_t pid, const struct sup_task *task) {
+static enum orphans classify_child(const struct sup_tree *tree, pid_t pid, const struct sup_task *task) {
     const struct sup_proc *p = sup_proc_table_find(&tree->now, pid);
     if (sup_core_find_pid(tree->core, pid) != NULL) {
         return NONE;  // the main process of another task
@@ -32,7 +32,8 @@ static enum orphans look_at(const struct sup_tree *tree, pid_t pid, const struct
     return p->task == task ? KNOWN : NONE;
 }
 
-// Looks only at the children's pids. Most tasks leave nothing, and a snapshot is expensive.
+// Checks only the pids of the supervisor's children, because most tasks leave no process behind and
+// a snapshot of all processes is expensive.
 static enum orphans find_orphans(struct sup_tree *tree, const struct sup_task *task) {
     char path[64], *at = tree->text, *end = NULL;
     enum orphans found = NONE;
@@ -41,7 +42,7 @@ static enum orphans find_orphans(struct sup_tree *tree, const struct sup_task *t
         return NEW;  // the kernel does not provide this file
     }
     for (long pid = strtol(at, &end, 10); end != at; pid = strtol(at, &end, 10)) {
-        enum orphans one = look_at(tree, (pid_t)pid, task);
+        enum orphans one = classify_child(tree, (pid_t)pid, task);
         found = one > found ? one : found;
         at = end;
     }
@@ -49,7 +50,7 @@ static enum orphans find_orphans(struct sup_tree *tree, const struct sup_task *t
 }
 
 // Whether only this task can have started the processes that are new since the last snapshot.
-static bool is_alone(const struct sup_core *core, const struct sup_task *task) {
+static bool is_only_active_task(const struct sup_core *core, const struct sup_task *task) {
     for (const struct sup_task *t = sup_core_walk(core, NULL); t != NULL;
          t = sup_core_walk(core, t)) {
         if (t != task && t->phase >= SUP_STARTING && t->phase <= SUP_RECORDING) {
@@ -59,9 +60,10 @@ static bool is_alone(const struct sup_core *core, const struct sup_task *task) {
     return true;
 }
 
-// A daemon with its own session and environment (service, sudo) cannot be traced to its task. This
-// guess is good enough for counting it, but not for killing it.
-static bool is_stray(const struct sup_driver *d, const struct sup_proc *p,
+// Guesses whether `p` is a daemon that the task left behind. A daemon with its own session and
+// environment (service, sudo) cannot be traced to its task. The guess is good enough for counting
+// the process, but not for killing it.
+static bool is_likely_task_daemon(const struct sup_driver *d, const struct sup_proc *p,
                      const struct sup_task *task) {
     const struct sup_tree *tree = d->tree;
     pid_t self = getpid();
@@ -77,8 +79,9 @@ static bool is_stray(const struct sup_driver *d, const struct sup_proc *p,
            p->pid != sup_drainer_pid(d);
 }
 
-// False for an exiting process. It closes its files first, which may be what ended the task.
-static bool goes_on(const struct sup_proc *p) {
+// Returns false for a process that has exited or is exiting. An exiting process closes its files
+// first, which may be what ended the task.
+static bool is_still_running(const struct sup_proc *p) {
     struct sup_proc now;
     return sup_proc_read(p->pid, &now) && now.start == p->start && sup_proc_lives(&now) &&
            !now.ending;
@@ -91,10 +94,10 @@ uint32_t sup_count_left(struct sup_driver *d, const struct sup_task *t) {
         return 0;
     }
     uint32_t n = 0;
-    bool alone = is_alone(d->core, t);
+    bool alone = is_only_active_task(d->core, t);
     for (size_t i = 0; i < d->tree->now.count; i++) {
         const struct sup_proc *p = &d->tree->now.procs[i];
-        n += (p->task == t || (alone && is_stray(d, p, t))) && goes_on(p);
+        n += (p->task == t || (alone && is_likely_task_daemon(d, p, t))) && is_still_running(p);
     }
     return n;
 }

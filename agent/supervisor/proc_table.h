@@ -31,7 +31,7 @@ struct sup_tree {
 
 // Reads a file and appends a NUL. Returns the length, or a negative value on error.
 ssize_t sup_proc_file(const char *path, char *out, size_t size);
-// False: no such process.
+// Reads a process's status from /proc. Returns false if there is no such process.
 bool sup_proc_read(pid_t pid, struct sup_proc *ret);
 bool sup_proc_lives(const struct sup_proc *p);  // not a zombie
 struct sup_proc *sup_proc_table_find(const struct sup_proc_table *picture,

@@ -28,7 +28,7 @@ struct cast {
     struct nl_buf lines;  // formatted but not written yet
 };
 
-static int complain(const char *what, const char *why) {
+static int report_error(const char *what, const char *why) {
     fprintf(stderr, "%s%s%s\n", what, why != NULL ? ": " : "", why != NULL ? why : "");
     return EXIT_FAILED;
 }
@@ -36,7 +36,7 @@ static int complain(const char *what, const char *why) {
 static bool write_lines(struct cast *c, int made) {
     bool ok = made == NL_OK && fwrite(c->lines.data, 1, c->lines.len, stdout) == c->lines.len;
     if (!ok) {
-        complain("the recording can't be written",
+        report_error("the recording can't be written",
                  made != NL_OK ? nl_strerror(made) : strerror(errno));
     }
     nl_buf_clear(&c->lines);
@@ -47,20 +47,20 @@ static bool write_lines(struct cast *c, int made) {
 
 // Returns the offset below which the spool has dropped output. Call it after reading the output, to
 // confirm that the bytes were valid (client.h).
-static uint64_t read_base(const struct cast *c) {
+static uint64_t read_dropped_offset(const struct cast *c) {
     uint64_t base[2] = {0, 0};
     return pread(c->base, base, sizeof base, 0) == (ssize_t)sizeof base ? base[0] : 0;
 }
 
-static void skip(struct cast *c, uint64_t upto) {
+static void skip_missing_output(struct cast *c, uint64_t upto) {
     c->gone += upto - c->at;
     c->at = upto;
     c->gap = true;
     c->text.n_rest = 0;
 }
 
-// Writes a notice that is visible during playback.
-static bool put_gap(struct cast *c) {
+// Writes a notice about missing output that is visible during playback.
+static bool write_gap_notice(struct cast *c) {
     char text[128];
     int n = snprintf(text, sizeof text,
                      "\r\n\x1b[0m[nodelink: %" PRIu64 " bytes before this are gone]\r\n", c->gone);
@@ -68,22 +68,22 @@ static bool put_gap(struct cast *c) {
     return write_lines(c, nl_cast_output(&c->lines, &c->text, c->ms, (uint8_t *)text, (size_t)n));
 }
 
-static bool put_output(struct cast *c, uint64_t upto) {
+static bool write_output_events(struct cast *c, uint64_t upto) {
     static uint8_t piece[PIECE];
     while (c->at < upto) {
         size_t want = upto - c->at < PIECE ? (size_t)(upto - c->at) : PIECE;
         ssize_t n = pread(c->output, piece, want, (off_t)c->at);
-        uint64_t base = read_base(c);
+        uint64_t base = read_dropped_offset(c);
         if (base > c->at) {
-            skip(c, base < upto ? base : upto);
+            skip_missing_output(c, base < upto ? base : upto);
             continue;
         }
         if (n <= 0) {
-            complain("the session's output can't be read",
+            report_error("the session's output can't be read",
                      n < 0 ? strerror(errno) : "it ends early");
             return false;
         }
-        if ((c->gap && !put_gap(c)) ||
+        if ((c->gap && !write_gap_notice(c)) ||
             !write_lines(c, nl_cast_output(&c->lines, &c->text, c->ms, piece, (size_t)n))) {
             return false;
         }
@@ -95,7 +95,7 @@ static bool put_output(struct cast *c, uint64_t upto) {
 // ---- times -----------------------------------------------------------------
 
 // Parses "MS OFFSET", optionally followed by " KIND TEXT". Skips invalid lines.
-static bool take_line(struct cast *c, char *line) {
+static bool process_timing_line(struct cast *c, char *line) {
     char *rest = NULL;
     unsigned columns = 0, rows = 0;
     uint64_t ms = strtoull(line, &rest, 10);
@@ -103,7 +103,7 @@ static bool take_line(struct cast *c, char *line) {
     if (offset < c->at || offset > c->end || ms < c->ms) {
         return true;
     }
-    if (!put_output(c, offset)) {
+    if (!write_output_events(c, offset)) {
         return false;
     }
     c->ms = ms;
@@ -113,21 +113,21 @@ static bool take_line(struct cast *c, char *line) {
     return strncmp(rest, " m ", 3) != 0 || write_lines(c, nl_cast_remark(&c->lines, ms, rest + 3));
 }
 
-static bool put_all(struct cast *c) {
+static bool write_recording(struct cast *c) {
     char *line = NULL;
     size_t size = 0;
     ssize_t len = getline(&line, &size, c->times);
     bool ok = len > 0 && line[len - 1] == '\n' && fwrite(line, 1, (size_t)len, stdout) > 0;
     if (!ok) {
-        complain("the session's recording has no header", NULL);
+        report_error("the session's recording has no header", NULL);
     }
     while (ok && (len = getline(&line, &size, c->times)) > 0 && line[len - 1] == '\n') {
         line[len - 1] = '\0';
-        ok = take_line(c, line);
+        ok = process_timing_line(c, line);
     }
     free(line);
-    ok = ok && put_output(c, c->end);
-    ok = ok && (!c->gap || put_gap(c));
+    ok = ok && write_output_events(c, c->end);
+    ok = ok && (!c->gap || write_gap_notice(c));
     return ok && write_lines(c, nl_cast_output_end(&c->lines, &c->text, c->ms));
 }
 
@@ -137,42 +137,42 @@ static int open_at(int dir, const char *name) {
     return openat(dir, name, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
 }
 
-static int refuse(const char *task, const char *why) {
+static int report_session_error(const char *task, const char *why) {
     fprintf(stderr, "session %s %s\n", task, why);
     return EXIT_FAILED;
 }
 
-static int open_files(struct cast *c, int dir, const char *task) {
+static int open_recording_files(struct cast *c, int dir, const char *task) {
     struct stat st;
     c->output = open_at(dir, "stdout");
     if (c->output < 0 || fstat(c->output, &st) != 0) {
-        return complain("the session's output", strerror(errno));
+        return report_error("the session's output", strerror(errno));
     }
     c->end = (uint64_t)st.st_size;
     int times = open_at(dir, NL_SUP_TIMES_FILE);
     c->times = times >= 0 ? fdopen(times, "r") : NULL;
     if (c->times == NULL) {
-        return refuse(
+        return report_session_error(
             task,
             c->end == 0
                 ? "has produced no output yet"
                 : "was not recorded; set record-sessions on the nodes to record future sessions");
     }
     c->base = open_at(dir, NL_SUP_BASE_FILE);
-    return c->base >= 0 ? 0 : complain("the session's recording", strerror(errno));
+    return c->base >= 0 ? 0 : report_error("the session's recording", strerror(errno));
 }
 
-static int make_cast(int dir, const char *task) {
+static int print_asciicast(int dir, const char *task) {
     struct cast c = {0};
-    int rc = open_files(&c, dir, task);
+    int rc = open_recording_files(&c, dir, task);
     if (rc != 0) {
         return rc;
     }
-    if (!put_all(&c)) {
+    if (!write_recording(&c)) {
         return EXIT_FAILED;
     }
     if (fflush(stdout) != 0) {
-        return complain("the recording can't be written", strerror(errno));
+        return report_error("the recording can't be written", strerror(errno));
     }
     nl_buf_close(&c.lines);
     if (c.gone > 0) {
@@ -194,8 +194,8 @@ int nl_recording_main(int argc, char **argv) {
     snprintf(path, sizeof path, "%s/spool/%s.%s", argv[0], argv[1], argv[2]);
     int dir = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
     if (dir < 0) {
-        return errno == ENOENT ? refuse(argv[1], "has no recording here, or it was deleted")
-                               : complain(path, strerror(errno));
+        return errno == ENOENT ? report_session_error(argv[1], "has no recording here, or it was deleted")
+                               : report_error(path, strerror(errno));
     }
-    return make_cast(dir, argv[1]);
+    return print_asciicast(dir, argv[1]);
 }

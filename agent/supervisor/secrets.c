@@ -20,7 +20,7 @@ enum { KEY_BYTES_MAX = 8192, DEPTH_MAX = 32 };
 
 // ---- the key -----------------------------------------------------------------
 
-static void complain(const char *what, const char *path, const char *why) {
+static void log_secrets_error(const char *what, const char *path, const char *why) {
     nl_log(NL_LOG_ERROR, "supervisor", what, "path", path, "error", why, NULL);
 }
 
@@ -37,7 +37,7 @@ static char *new_certificate(const char *path) {
     char *certificate = rv == NL_OK ? nl_seal_certificate(key) : NULL;
     free_key(key);
     if (certificate == NULL) {
-        complain("the key for secrets can't be created: tasks with secrets are refused", path,
+        log_secrets_error("the key for secrets can't be created: tasks with secrets are refused", path,
                  nl_strerror(rv == NL_OK ? NL_ENOMEM : rv));
     }
     return certificate;
@@ -56,7 +56,7 @@ static char *load_certificate(const char *path) {
         return new_certificate(path);
     }
     if (rv != NL_OK) {
-        complain("the key for secrets can't be read: tasks with secrets are refused", path,
+        log_secrets_error("the key for secrets can't be read: tasks with secrets are refused", path,
                  rv == NL_EPERM ? "its mode or owner is wrong: use chmod 600 and chown"
                                 : nl_strerror(rv));
         return NULL;
@@ -64,7 +64,7 @@ static char *load_certificate(const char *path) {
     char *certificate = nl_seal_certificate(key);
     free_key(key);
     if (certificate == NULL) {
-        complain(
+        log_secrets_error(
             "the key for secrets is damaged; creating a new one; secrets sealed for the old key "
             "are lost",
             path, nl_strerror(NL_ECORRUPT));
@@ -79,8 +79,8 @@ static bool is_memory(const struct statfs *fs) {
     return fs->f_type == TMPFS_MAGIC || fs->f_type == RAMFS_MAGIC;
 }
 
-// Never follows symbolic links, because the task may have created them.
-static void remove_all(int parent, const char *name, int depth) {
+// Removes a directory tree. Never follows symbolic links, because the task may have created them.
+static void remove_tree(int parent, const char *name, int depth) {
     if (unlinkat(parent, name, 0) == 0 || errno == ENOENT || depth > DEPTH_MAX) {
         return;
     }
@@ -94,7 +94,7 @@ static void remove_all(int parent, const char *name, int depth) {
     }
     for (struct dirent *e; dir != NULL && (e = readdir(dir)) != NULL;) {
         if (strcmp(e->d_name, ".") != 0 && strcmp(e->d_name, "..") != 0) {
-            remove_all(fd, e->d_name, depth + 1);
+            remove_tree(fd, e->d_name, depth + 1);
         }
     }
     if (dir != NULL) {
@@ -103,9 +103,9 @@ static void remove_all(int parent, const char *name, int depth) {
     unlinkat(parent, name, AT_REMOVEDIR);
 }
 
-// The name depends only on the state directory's path, so leftover files are found even after that
-// directory is recreated.
-static void name_root(const char *base, const char *state_dir, char *out, size_t size) {
+// Builds the path of the secrets directory. It depends only on the state directory's path, so
+// leftover files are found even after the state directory is recreated.
+static void format_secrets_root(const char *base, const char *state_dir, char *out, size_t size) {
     uint8_t digest[NL_SHA256_LEN];
     char hex[17], *path = realpath(state_dir, NULL);
     const char *text = path != NULL ? path : state_dir;
@@ -115,17 +115,18 @@ static void name_root(const char *base, const char *state_dir, char *out, size_t
     snprintf(out, size, "%s/nodelink-secrets-%s", base, hex);
 }
 
-// Prefers /run, because the system deletes a user's files in /dev/shm at logout.
-static void find_root(const char *state_dir, char *out, size_t size) {
+// Chooses an in-memory file system for secrets. Prefers /run, because the system deletes a user's
+// files in /dev/shm at logout.
+static void find_secrets_root(const char *state_dir, char *out, size_t size) {
     static const char *const BASES[] = {"/run", "/dev/shm"};
     char path[64];
     out[0] = '\0';
     for (size_t i = 0; i < sizeof BASES / sizeof BASES[0]; i++) {
         struct statfs fs;
         struct stat st;
-        name_root(BASES[i], state_dir, path, sizeof path);
+        format_secrets_root(BASES[i], state_dir, path, sizeof path);
         if (lstat(path, &st) == 0 && st.st_uid == geteuid()) {
-            remove_all(AT_FDCWD, path, 0);
+            remove_tree(AT_FDCWD, path, 0);
         }
         if (out[0] == '\0' && statfs(BASES[i], &fs) == 0 && is_memory(&fs) &&
             access(BASES[i], W_OK) == 0) {
@@ -136,7 +137,7 @@ static void find_root(const char *state_dir, char *out, size_t size) {
 
 void sup_secrets_open(const char *state_dir, struct sup_secrets *ret) {
     *ret = (struct sup_secrets){.root_fd = -1};
-    find_root(state_dir, ret->root, sizeof ret->root);
+    find_secrets_root(state_dir, ret->root, sizeof ret->root);
     if (asprintf(&ret->key_path, "%s/secrets.key", state_dir) < 0) {
         ret->key_path = NULL;
         return;
@@ -155,7 +156,7 @@ void sup_secrets_close(struct sup_secrets *secrets) {
 }
 
 // Mode 0711 lets users reach their own directory but not list the others.
-static int open_root(struct sup_secrets *secrets) {
+static int open_secrets_root(struct sup_secrets *secrets) {
     struct statfs fs;
     struct stat st;
     if (mkdir(secrets->root, 0711) != 0 && errno != EEXIST) {
@@ -176,7 +177,7 @@ static int open_root(struct sup_secrets *secrets) {
     return 0;
 }
 
-static int write_file(int dir, const struct nl_secret *secret, uid_t user, gid_t group) {
+static int write_secret_file(int dir, const struct nl_secret *secret, uid_t user, gid_t group) {
     int fd = openat(dir, secret->name, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, 0400);
     if (fd < 0) {
         return -1;
@@ -196,22 +197,23 @@ static int write_file(int dir, const struct nl_secret *secret, uid_t user, gid_t
     return rv;
 }
 
-static int write_files(struct sup_secrets *secrets, const char *key, struct nl_opened *opened,
+static int write_secret_files(struct sup_secrets *secrets, const char *key, struct nl_opened *opened,
                        uid_t user, gid_t group) {
     struct nl_secret secret;
-    if (secrets->root_fd < 0 && open_root(secrets) != 0) {
+    if (secrets->root_fd < 0 && open_secrets_root(secrets) != 0) {
         return -1;
     }
-    remove_all(secrets->root_fd, key, 0);  // task ids can be reused
+    remove_tree(secrets->root_fd, key, 0);  // task ids can be reused
     if (mkdirat(secrets->root_fd, key, 0700) != 0) {
         return -1;
     }
     int dir = openat(secrets->root_fd, key, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
     int rv = dir >= 0 ? 0 : -1;
     while (rv == 0 && nl_opened_next(opened, &secret)) {
-        rv = write_file(dir, &secret, user, group);
+        rv = write_secret_file(dir, &secret, user, group);
     }
-    rv = rv == 0 ? fchown(dir, user, group) : rv;  // last, as it gives the user control
+    // Change the owner last, because that gives the user control of the directory.
+    rv = rv == 0 ? fchown(dir, user, group) : rv;
     int kept = errno;
     if (dir >= 0) {
         close(dir);
@@ -220,7 +222,7 @@ static int write_files(struct sup_secrets *secrets, const char *key, struct nl_o
     return rv;
 }
 
-static int open_sealed(const struct sup_secrets *secrets, const struct sup_sealed *sealed,
+static int decrypt_secrets(const struct sup_secrets *secrets, const struct sup_sealed *sealed,
                        struct nl_opened *ret, char reason[256]) {
     char *key = NULL;
     int rv = read_key(secrets->key_path, &key);
@@ -254,11 +256,11 @@ static int open_sealed(const struct sup_secrets *secrets, const struct sup_seale
 int sup_secrets_write(struct sup_secrets *secrets, const char *key, const struct sup_sealed *sealed,
                       uid_t user, gid_t group, char reason[256]) {
     struct nl_opened opened;
-    int rv = open_sealed(secrets, sealed, &opened, reason);
+    int rv = decrypt_secrets(secrets, sealed, &opened, reason);
     if (rv != NL_OK) {
         return rv;
     }
-    if (write_files(secrets, key, &opened, user, group) != 0) {
+    if (write_secret_files(secrets, key, &opened, user, group) != 0) {
         rv = nl_err_from_errno(errno);
         snprintf(reason, 256, "its secrets can't be written to %s: %s", secrets->root,
                  strerror(errno));
@@ -271,8 +273,8 @@ void sup_secrets_remove(const struct sup_secrets *secrets, const char *key) {
     if (secrets->root_fd < 0) {
         return;
     }
-    remove_all(secrets->root_fd, key, 0);
+    remove_tree(secrets->root_fd, key, 0);
     if (faccessat(secrets->root_fd, key, F_OK, AT_SYMLINK_NOFOLLOW) == 0) {
-        complain("secrets of a task that ended can't be removed", secrets->root, key);
+        log_secrets_error("secrets of a task that ended can't be removed", secrets->root, key);
     }
 }

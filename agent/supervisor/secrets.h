@@ -29,7 +29,8 @@ struct sup_sealed {
 void sup_secrets_open(const char *state_dir, struct sup_secrets *ret);
 void sup_secrets_close(struct sup_secrets *secrets);
 
-// On failure, `reason` gives the cause and the next step. Call sup_secrets_remove in either case.
+// Decrypts a task's secrets into files. On failure, `reason` gives the cause and the next step.
+// Call sup_secrets_remove after both success and failure.
 int sup_secrets_write(struct sup_secrets *secrets, const char *key, const struct sup_sealed *sealed,
                       uid_t user, gid_t group, char reason[256]);
 void sup_secrets_remove(const struct sup_secrets *secrets, const char *key);

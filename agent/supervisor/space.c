@@ -11,7 +11,7 @@ enum {
     RESERVE_MIN = 64 << 20,
     RESERVE_MAX = 256 << 20,
     INODES_MIN = 32,
-    PLACEHOLDERS = 3,  // the socket, the pid file and its temporary name
+    PLACEHOLDERS = 3,  // one each for the socket, the pid file and its temporary file
 };
 
 struct sup_space sup_space_measure(const char *state_dir) {
@@ -24,12 +24,13 @@ struct sup_space sup_space_measure(const char *state_dir) {
     if (share > RESERVE_MIN) {
         space.reserve = share < RESERVE_MAX ? share : RESERVE_MAX;
     }
-    bool has_inodes = fs.f_files == 0 || fs.f_favail >= INODES_MIN;  // 0: there is no limit
+    // f_files is 0 if the file system does not limit inodes.
+    bool has_inodes = fs.f_files == 0 || fs.f_favail >= INODES_MIN;
     space.free = has_inodes ? (uint64_t)fs.f_bavail * fs.f_frsize : 0;
     return space;
 }
 
-static const char *placeholder(char path[PATH_MAX], const char *state_dir, int i) {
+static const char *format_placeholder_path(char path[PATH_MAX], const char *state_dir, int i) {
     snprintf(path, PATH_MAX, "%s/reserved.%d", state_dir, i);
     return path;
 }
@@ -37,7 +38,7 @@ static const char *placeholder(char path[PATH_MAX], const char *state_dir, int i
 void sup_placeholders_create(const char *state_dir) {
     char path[PATH_MAX];
     for (int i = 0; i < PLACEHOLDERS; i++) {
-        int fd = open(placeholder(path, state_dir, i), O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC,
+        int fd = open(format_placeholder_path(path, state_dir, i), O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC,
                       0600);
         if (fd >= 0) {
             (void)posix_fallocate(fd, 0, 1);
@@ -49,6 +50,6 @@ void sup_placeholders_create(const char *state_dir) {
 void sup_placeholders_release(const char *state_dir) {
     char path[PATH_MAX];
     for (int i = 0; i < PLACEHOLDERS; i++) {
-        unlink(placeholder(path, state_dir, i));
+        unlink(format_placeholder_path(path, state_dir, i));
     }
 }

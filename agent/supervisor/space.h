@@ -12,7 +12,7 @@ struct sup_space {
 struct sup_space sup_space_measure(const char *state_dir);
 
 // Placeholder files hold the inodes and blocks that a supervisor needs to start on a full disk.
-void sup_placeholders_create(const char *state_dir);  // as many as fit
+void sup_placeholders_create(const char *state_dir);  // creates as many as fit
 void sup_placeholders_release(const char *state_dir);
 
 #endif

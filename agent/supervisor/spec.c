@@ -65,7 +65,7 @@ static char **copy_strings(char *const *from, size_t n) {
 }
 
 // Returns the passwd entry of the agent's user. Cached, because the lookup may use the network.
-static const struct passwd *own_user(void) {
+static const struct passwd *get_agent_passwd(void) {
     static struct passwd entry, *found;
     static char text[4096], none[] = "", root[] = "/", shell[] = "/bin/sh";
     if (found == NULL && getpwuid_r(geteuid(), &entry, text, sizeof text, &found) == 0 &&
@@ -80,24 +80,24 @@ static const struct passwd *own_user(void) {
 }
 
 void sup_spec_read_own_user(void) {
-    own_user();
+    get_agent_passwd();
 }
 
 struct login {
     const char *name, *home, *shell;  // name NULL: unknown user
 };
 
-static struct login login_of(const struct sup_spec_context *context) {
+static struct login get_login_info(const struct sup_spec_context *context) {
     const struct nl_task_user *user = context->user;
     if (user != NULL) {
         return (struct login){user->name, user->home, user->shell};
     }
-    const struct passwd *own = own_user();
+    const struct passwd *own = get_agent_passwd();
     return (struct login){own->pw_name[0] != '\0' ? own->pw_name : NULL, own->pw_dir,
                           own->pw_shell};
 }
 
-static bool is_login(const Nodelink__V1__SupRun *run) {
+static bool is_login_shell(const Nodelink__V1__SupRun *run) {
     const Nodelink__V1__ShellOptions *options = run->options;
     return options != NULL && options->terminal != NULL && options->terminal->login;
 }
@@ -142,8 +142,8 @@ static int build_argv(const Nodelink__V1__SupRun *run, const struct sup_spec_con
                       struct sup_spec *spec, char reason[256]) {
     const Nodelink__V1__ShellOptions *options = run->options;
     const char *cmd = run->shell != NULL ? run->shell->cmd : "";
-    if (is_login(run)) {
-        spec->argv = login_argv(login_of(context).shell);
+    if (is_login_shell(run)) {
+        spec->argv = login_argv(get_login_info(context).shell);
     } else if (is_builtin(run)) {
         spec->argv = builtin_argv(options, context);
     } else if (options != NULL && options->n_argv > 0) {
@@ -163,7 +163,7 @@ static int build_argv(const Nodelink__V1__SupRun *run, const struct sup_spec_con
     return spec->argv != NULL ? NL_OK : NL_ENOMEM;
 }
 
-// Replaces an entry of the same name. `list` has room.
+// Adds a NAME=VALUE entry, replacing any entry of the same name. `list` must have room for it.
 static int put_env(char **list, size_t *count, const char *entry) {
     size_t name_len = strcspn(entry, "=") + 1;
     char *copy = strdup(entry);
@@ -198,7 +198,7 @@ __attribute__((format(printf, 3, 4))) static int put_env_format(char **list, siz
 
 // Copies the supervisor's variables. For another user, copies only the host-wide ones.
 static int put_base_env(char **list, size_t *count, const struct sup_spec_context *context) {
-    const struct login user = login_of(context);
+    const struct login user = get_login_info(context);
     const struct {
         const char *name, *fallback;
         bool of_host;
@@ -227,8 +227,9 @@ static bool has_secrets(const Nodelink__V1__SupRun *run) {
     return run->shell != NULL && run->options != NULL && run->options->sealed_secrets.len > 0;
 }
 
-// These variables are set last, so a request cannot pass its processes off as another task's.
-static int put_marks(char **list, size_t *count, const Nodelink__V1__SupRun *run,
+// Sets the variables that identify the task. They are set last, so that a request cannot override
+// them and disguise its processes as another task's.
+static int put_task_identity_env(char **list, size_t *count, const Nodelink__V1__SupRun *run,
                      const struct sup_spec_context *context) {
     int rv = put_env_format(list, count, "NODELINK_TASK_ID=%s", run->task_id);
     if (rv == NL_OK) {
@@ -240,7 +241,7 @@ static int put_marks(char **list, size_t *count, const Nodelink__V1__SupRun *run
     if (rv == NL_OK && context->agent_id != NULL) {
         rv = put_env_format(list, count, "NODELINK_AGENT_ID=%s", context->agent_id);
     }
-    if (rv == NL_OK && has_secrets(run)) {  // same form as sup_task.key
+    if (rv == NL_OK && has_secrets(run)) {  // the directory name has the form of sup_task.key
         rv = put_env_format(list, count, "NODELINK_SECRETS=%s/%s.%u", context->secrets_root,
                             run->task_id, run->attempt);
     }
@@ -282,7 +283,7 @@ static int build_env(const Nodelink__V1__SupRun *run, const struct sup_spec_cont
         }
         rv = put_env(spec->envp, &count, entry);
     }
-    return rv == NL_OK ? put_marks(spec->envp, &count, run, context) : rv;
+    return rv == NL_OK ? put_task_identity_env(spec->envp, &count, run, context) : rv;
 }
 
 static const char *find_env(char *const *envp, const char *name) {
@@ -295,8 +296,8 @@ static const char *find_env(char *const *envp, const char *name) {
     return NULL;
 }
 
-// The search along PATH is prepared here: execvp is not async-signal-safe.
-static int build_candidates(struct sup_spec *spec, const char *program) {
+// Lists the paths to try along PATH before the fork, because execvp is not async-signal-safe.
+static int build_exec_candidates(struct sup_spec *spec, const char *program) {
     const char *path = find_env(spec->envp, "PATH");
     bool search = strchr(program, '/') == NULL && path != NULL && path[0] != '\0';
     size_t n = 1;
@@ -328,7 +329,7 @@ bool sup_wants_user(const Nodelink__V1__ShellOptions *options) {
     return options != NULL && options->as_user[0] != '\0';
 }
 
-static uint16_t cells(uint32_t n, uint16_t fallback) {
+static uint16_t clamp_terminal_size(uint32_t n, uint16_t fallback) {
     return n == 0 ? fallback : (uint16_t)(n < UINT16_MAX ? n : UINT16_MAX);
 }
 
@@ -340,8 +341,8 @@ static int build_input(const Nodelink__V1__SupRun *run, struct sup_spec *spec) {
     }
     struct sup_size *size = malloc(sizeof *size);
     if (size != NULL) {
-        *size = (struct sup_size){.columns = cells(terminal->columns, 80),
-                                  .rows = cells(terminal->rows, 24),
+        *size = (struct sup_size){.columns = clamp_terminal_size(terminal->columns, 80),
+                                  .rows = clamp_terminal_size(terminal->rows, 24),
                                   .record = run->options->record};
         snprintf(size->term, sizeof size->term, "%s", terminal->term);
     }
@@ -349,7 +350,7 @@ static int build_input(const Nodelink__V1__SupRun *run, struct sup_spec *spec) {
     return size != NULL ? NL_OK : NL_ENOMEM;
 }
 
-static int build_bounds(const Nodelink__V1__SupRun *run, struct sup_spec *spec) {
+static int build_resource_limits(const Nodelink__V1__SupRun *run, struct sup_spec *spec) {
     const Nodelink__V1__Bounds *given = run->options != NULL ? run->options->bounds : NULL;
     if (given == NULL) {
         return NL_OK;
@@ -364,13 +365,14 @@ static int build_bounds(const Nodelink__V1__SupRun *run, struct sup_spec *spec) 
     return NL_OK;
 }
 
-// Defaults to the home directory, because another user may have no access to the supervisor's.
-static int build_dir(const Nodelink__V1__SupRun *run, const struct sup_spec_context *context,
+// Chooses the working directory. It defaults to the home directory, because another user may have
+// no access to the supervisor's working directory.
+static int build_working_dir(const Nodelink__V1__SupRun *run, const struct sup_spec_context *context,
                      struct sup_spec *spec) {
     const char *dir = run->shell != NULL ? run->shell->working_dir : "";
     spec->builtin = is_builtin(run) && strcmp(run->options->builtin, NL_FORWARD_BUILTIN) != 0;
-    spec->any_dir = dir[0] == '\0' && (is_login(run) || is_builtin(run) || context->user != NULL);
-    dir = spec->any_dir ? login_of(context).home : dir;
+    spec->any_dir = dir[0] == '\0' && (is_login_shell(run) || is_builtin(run) || context->user != NULL);
+    dir = spec->any_dir ? get_login_info(context).home : dir;
     if (dir[0] == '\0') {
         return NL_OK;
     }
@@ -390,7 +392,8 @@ static Nodelink__V1__SupRun *copy_request(const Nodelink__V1__SupRun *run) {
     return copy;
 }
 
-// The client sealed the secrets for one use. This derives the use from what will actually run.
+// The client encrypted the secrets for one specific command. Derive that command's digest from what
+// will actually run, so that no other command can use the secrets.
 static int build_secrets(const Nodelink__V1__SupRun *run, const struct sup_spec_context *context,
                          struct sup_spec *spec, char reason[256]) {
     if (!has_secrets(run)) {
@@ -435,18 +438,18 @@ int sup_spec_new(const Nodelink__V1__SupRun *run, const struct sup_spec_context 
     }
     if (rv == NL_OK) {
         // /proc/self/exe works even after an upgrade has replaced the file.
-        rv = build_candidates(spec, is_login(run)     ? login_of(context).shell
+        rv = build_exec_candidates(spec, is_login_shell(run)     ? get_login_info(context).shell
                                     : is_builtin(run) ? "/proc/self/exe"
                                                       : spec->argv[0]);
     }
     if (rv == NL_OK) {
-        rv = build_dir(run, context, spec);
+        rv = build_working_dir(run, context, spec);
     }
     if (rv == NL_OK) {
         rv = build_input(run, spec);
     }
     if (rv == NL_OK) {
-        rv = build_bounds(run, spec);
+        rv = build_resource_limits(run, spec);
     }
     if (rv == NL_OK) {
         rv = build_secrets(run, context, spec, reason);

@@ -62,7 +62,7 @@ void sup_times_free(struct sup_times *t) {
     }
 }
 
-static bool fail(struct sup_times *t, int sys_errno, uint64_t ms) {
+static bool record_write_error(struct sup_times *t, int sys_errno, uint64_t ms) {
     if (t->error == 0) {
         t->error = sys_errno;
         t->error_ms = ms;
@@ -72,19 +72,19 @@ static bool fail(struct sup_times *t, int sys_errno, uint64_t ms) {
 }
 
 // Appends all of `text` or nothing. The next append overwrites a partial write.
-static bool append(struct sup_times *t, uint64_t ms, const struct nl_buf *text) {
+static bool append_text(struct sup_times *t, uint64_t ms, const struct nl_buf *text) {
     errno = ENOSPC;
     ssize_t n = NL_FAILPOINT("spool.during_times")
                     ? 0
                     : pwrite(t->fd, text->data, text->len, (off_t)t->end);
     if (n != (ssize_t)text->len) {
-        return fail(t, n < 0 ? errno : ENOSPC, ms);
+        return record_write_error(t, n < 0 ? errno : ENOSPC, ms);
     }
     t->end += text->len;
     return true;
 }
 
-static bool make_file(struct sup_times *t, int spool_fd, const char *key, uint64_t ms) {
+static bool create_times_file(struct sup_times *t, int spool_fd, const char *key, uint64_t ms) {
     char path[SUP_KEY_SIZE + 16];
     struct nl_buf text;
     const struct nl_cast_header header = {.columns = t->size.columns,
@@ -95,9 +95,9 @@ static bool make_file(struct sup_times *t, int spool_fd, const char *key, uint64
     nl_buf_init(&text, 0);
     snprintf(path, sizeof path, "%s/" NL_SUP_TIMES_FILE, key);
     t->fd = openat(spool_fd, path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0600);
-    bool ok = t->fd >= 0 || fail(t, errno, ms);
-    ok = ok && (nl_cast_header(&text, &header) == NL_OK || fail(t, ENOMEM, ms));
-    ok = ok && append(t, ms, &text);
+    bool ok = t->fd >= 0 || record_write_error(t, errno, ms);
+    ok = ok && (nl_cast_header(&text, &header) == NL_OK || record_write_error(t, ENOMEM, ms));
+    ok = ok && append_text(t, ms, &text);
     if (!ok && t->fd >= 0) {
         close(t->fd);
         t->fd = -1;
@@ -106,7 +106,7 @@ static bool make_file(struct sup_times *t, int spool_fd, const char *key, uint64
     return ok;
 }
 
-static void say(struct sup_times *t, uint64_t ms, uint64_t offset, const char *what) {
+static void append_timing_line(struct sup_times *t, uint64_t ms, uint64_t offset, const char *what) {
     struct nl_buf text;
     int rv = NL_OK;
     nl_buf_init(&text, 0);
@@ -117,8 +117,8 @@ static void say(struct sup_times *t, uint64_t ms, uint64_t offset, const char *w
     }
     rv = rv == NL_OK ? nl_buf_printf(&text, "%" PRIu64 " %" PRIu64 "%s\n", ms, offset, what) : rv;
     if (rv != NL_OK) {
-        fail(t, ENOMEM, ms);
-    } else if (append(t, ms, &text)) {
+        record_write_error(t, ENOMEM, ms);
+    } else if (append_text(t, ms, &text)) {
         t->error = 0;
         t->last_ms = ms;
     }
@@ -129,9 +129,9 @@ size_t sup_times_output(struct sup_times *t, int spool_fd, const char *key, uint
                         uint64_t offset) {
     uint64_t ms = now_ms - t->begun_ms;
     bool first = t->fd < 0;
-    bool there = !first || make_file(t, spool_fd, key, ms);
+    bool there = !first || create_times_file(t, spool_fd, key, ms);
     if (there && (first || t->error != 0 || ms >= t->last_ms + TOGETHER_MS)) {
-        say(t, ms, offset, "");
+        append_timing_line(t, ms, offset, "");
     }
     uint64_t added = t->end - t->told;
     t->told = t->end;
@@ -146,16 +146,16 @@ void sup_times_resize(struct sup_times *t, uint64_t now_ms, uint64_t offset, uin
     t->size.rows = rows;
     if (t->fd >= 0 && !same) {  // otherwise the header has the size
         snprintf(what, sizeof what, " r %ux%u", columns, rows);
-        say(t, now_ms - t->begun_ms, offset, what);
+        append_timing_line(t, now_ms - t->begun_ms, offset, what);
     }
 }
 
 void sup_times_interrupt(struct sup_times *t, uint64_t now_ms, uint64_t offset) {
     uint64_t ms = now_ms - t->begun_ms;
     if (t->fd >= 0 && t->error == 0) {
-        say(t, ms, offset, " m the disk is full; later output may be missing");
+        append_timing_line(t, ms, offset, " m the disk is full; later output may be missing");
     }
-    fail(t, ENOSPC, ms);
+    record_write_error(t, ENOSPC, ms);
 }
 
 void sup_times_lost(struct sup_times *t, int sys_errno) {

@@ -22,8 +22,9 @@ void nl_task_user_free(struct nl_task_user *user) {
     }
 }
 
-// *text (owned) holds the entry's strings. Returns an errno; 0 with *ret NULL means no such user.
-static int read_entry(const char *name, struct passwd *entry, char **text, struct passwd **ret) {
+// Looks up a passwd entry, whose strings are stored in *text (owned). Returns 0 or an errno. If the
+// user does not exist, returns 0 with *ret NULL.
+static int read_passwd_entry(const char *name, struct passwd *entry, char **text, struct passwd **ret) {
     int error = ERANGE;
     *text = NULL;
     *ret = NULL;
@@ -61,7 +62,7 @@ static int read_groups(struct nl_task_user *user) {
     return E2BIG;
 }
 
-static int fill(const struct passwd *entry, struct nl_task_user *user) {
+static int fill_user_from_passwd(const struct passwd *entry, struct nl_task_user *user) {
     user->uid = entry->pw_uid;
     user->gid = entry->pw_gid;
     user->name = strdup(entry->pw_name);
@@ -74,11 +75,11 @@ static int fill(const struct passwd *entry, struct nl_task_user *user) {
 int nl_task_user_find(const char *name, struct nl_task_user **ret, char reason[256]) {
     struct passwd entry, *found;
     char *text;
-    int error = read_entry(name, &entry, &text, &found);
+    int error = read_passwd_entry(name, &entry, &text, &found);
     struct nl_task_user *user = found != NULL ? calloc(1, sizeof *user) : NULL;
     *ret = NULL;
     if (found != NULL) {
-        error = user != NULL ? fill(&entry, user) : ENOMEM;
+        error = user != NULL ? fill_user_from_passwd(&entry, user) : ENOMEM;
     }
     free(text);
     if (error == 0 && user != NULL) {

@@ -11,22 +11,22 @@
 
 enum {
     PAGE = 64 * 1024,  // a multiple of every page size
-    RING = 12 << 20,   // part of the protocol with the link process
+    RING = 12 << 20,   // ring size; part of the protocol with the link process
     REGION = PAGE + 2 * RING,
 };
 _Static_assert(RING >= SUP_WINDOW_BYTES_MAX + 3 * SUP_OVERSHOOT_BYTES, "room for a task's end");
 
-static uint64_t position(const struct sup_window *w, unsigned stream, uint64_t offset) {
+static uint64_t ring_file_offset(const struct sup_window *w, unsigned stream, uint64_t offset) {
     return w->number * REGION + PAGE + (uint64_t)stream * RING + offset % RING;
 }
 
-// How much of `len` comes before the ring wraps around.
-static size_t first_part(uint64_t offset, size_t len) {
+// Returns how many of the `len` bytes at `offset` come before the ring wraps around.
+static size_t bytes_before_wrap(uint64_t offset, size_t len) {
     size_t room = RING - offset % RING;
     return len < room ? len : room;
 }
 
-static void punch(const struct sup_window *w, uint64_t at, size_t len) {
+static void punch_hole(const struct sup_window *w, uint64_t at, size_t len) {
     if (len > 0) {
         (void)fallocate(w->fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, (off_t)at, (off_t)len);
     }
@@ -38,13 +38,13 @@ static int write_header(const struct sup_window *w) {
     return error;
 }
 
-static uint64_t lowest(const struct sup_window *w, unsigned stream) {
+static uint64_t oldest_stored_offset(const struct sup_window *w, unsigned stream) {
     const struct sup_window_header *h = &w->header;
     return h->base[stream] > h->from[stream] ? h->base[stream] : h->from[stream];
 }
 
 int sup_windows_create(void) {
-    struct rlimit size;  // it applies to the offsets of a memory file, too
+    struct rlimit size;  // RLIMIT_FSIZE also limits the offsets in a memory file
     bool unlimited = getrlimit(RLIMIT_FSIZE, &size) == 0 && size.rlim_cur == RLIM_INFINITY;
     return unlimited ? memfd_create("nodelink-output", MFD_CLOEXEC) : -1;
 }
@@ -63,13 +63,13 @@ int sup_window_open(struct sup_window *w, int fd, const struct sup_task *t) {
 
 int sup_window_write(const struct sup_window *w, unsigned stream, uint64_t offset, const void *data,
                      size_t len) {
-    if (offset + len - lowest(w, stream) > RING - PAGE) {
+    if (offset + len - oldest_stored_offset(w, stream) > RING - PAGE) {
         return ENOBUFS;
     }
     int error = 0;
-    size_t n = first_part(offset, len);
-    if (sup_spool_write(w->fd, position(w, stream, offset), data, n, &error) == n) {
-        sup_spool_write(w->fd, position(w, stream, 0), (const char *)data + n, len - n, &error);
+    size_t n = bytes_before_wrap(offset, len);
+    if (sup_spool_write(w->fd, ring_file_offset(w, stream, offset), data, n, &error) == n) {
+        sup_spool_write(w->fd, ring_file_offset(w, stream, 0), (const char *)data + n, len - n, &error);
     }
     return error;
 }
@@ -77,8 +77,8 @@ int sup_window_write(const struct sup_window *w, unsigned stream, uint64_t offse
 int sup_window_read(const struct sup_window *w, unsigned stream, uint64_t offset, void *data,
                     size_t len) {
     for (size_t done = 0; done < len;) {
-        ssize_t n = pread(w->fd, (char *)data + done, first_part(offset + done, len - done),
-                          (off_t)position(w, stream, offset + done));
+        ssize_t n = pread(w->fd, (char *)data + done, bytes_before_wrap(offset + done, len - done),
+                          (off_t)ring_file_offset(w, stream, offset + done));
         if (n <= 0) {
             return n < 0 ? errno : EIO;
         }
@@ -96,19 +96,20 @@ void sup_window_trim(struct sup_window *w, const struct sup_task *t, bool keep_p
     if (write_header(w) != 0 || keep_pages) {
         return;
     }
-    // The unused part of a ring reaches from the newest byte around to the oldest.
+    // Free the unused part of each ring, which extends from the newest byte around to the oldest.
     for (unsigned i = 0; i < 2; i++) {
         uint64_t from = (t->out[i].end + PAGE - 1) / PAGE * PAGE;
-        size_t len = lowest(w, i) / PAGE * PAGE + RING - from, n = first_part(from, len);
-        punch(w, position(w, i, from), n);
-        punch(w, position(w, i, 0), len - n);
+        size_t len = oldest_stored_offset(w, i) / PAGE * PAGE + RING - from, n = bytes_before_wrap(from, len);
+        punch_hole(w, ring_file_offset(w, i, from), n);
+        punch_hole(w, ring_file_offset(w, i, 0), len - n);
     }
 }
 
 void sup_window_close(struct sup_window *w) {
     if (w->number != 0) {
-        punch(w, w->number * REGION, PAGE);  // the header first
-        punch(w, position(w, 0, 0), REGION - PAGE);
+        // free the header first, so that readers see the window close
+        punch_hole(w, w->number * REGION, PAGE);
+        punch_hole(w, ring_file_offset(w, 0, 0), REGION - PAGE);
         w->number = 0;
     }
 }

@@ -12,7 +12,8 @@
 
 #include "agent/supervisor/core/core.h"
 
-// Written before bytes are freed, so a reader checks it after reading them.
+// The supervisor updates this header before it frees bytes. A reader therefore checks the header
+// after reading, to confirm that the bytes were still valid.
 struct sup_window_header {
     uint64_t from[2];  // earlier output is in the spool files
     uint64_t base[2];  // earlier output was dropped
@@ -20,12 +21,12 @@ struct sup_window_header {
 };
 
 struct sup_window {
-    int fd;           // of the memory file; borrowed
+    int fd;           // descriptor of the memory file; borrowed
     uint64_t number;  // 0: closed
     struct sup_window_header header;
 };
 
-// The memory file, or -1 if this process cannot have one.
+// Creates the memory file and returns its descriptor, or -1 if this process cannot have one.
 int sup_windows_create(void);
 
 // These return 0 or an errno.
@@ -34,11 +35,14 @@ int sup_window_write(const struct sup_window *w, unsigned stream, uint64_t offse
                      size_t len);
 int sup_window_read(const struct sup_window *w, unsigned stream, uint64_t offset, void *data,
                     size_t len);
-// Raises the bases to the task's. With keep_pages, the memory stays allocated for new output.
+// Drops the output below the task's base offsets. With keep_pages, the memory stays allocated for
+// new output.
 void sup_window_trim(struct sup_window *w, const struct sup_task *t, bool keep_pages);
-void sup_window_close(struct sup_window *w);  // frees its memory; a closed one is allowed
+// Frees the window's memory. The window may already be closed.
+void sup_window_close(struct sup_window *w);
 
-// For a reader: loads the header of w->number. False: the task no longer has this window.
+// Loads the header of window w->number for a reader. Returns false if the task no longer has this
+// window.
 bool sup_window_load(struct sup_window *w, const char *key);
 
 #endif

@@ -19,10 +19,11 @@ enum {
     // Keystrokes are acknowledged with a delay, so that the reply does not travel ahead of their
     // echo.
     SUP_KEYS_BYTES_MAX = 64,
-    SUP_PIPE_TOLD_BYTES = 4096,  // short writes to a pipe share one reply for this many bytes
+    // Short writes to a pipe are acknowledged together, once per this many bytes.
+    SUP_PIPE_TOLD_BYTES = 4096,
     SUP_KEYS_TOLD_MS = 200,
-    // How long a terminal waits for a client that takes no output, and for one that has left and
-    // may be moving to another node.
+    // How long a terminal's output waits for a client that reads nothing, and for a client that has
+    // disconnected and may be moving to another node.
     SUP_OUTPUT_STALL_MS = 10000,
     SUP_OUTPUT_LEFT_MS = 2000,
 };
@@ -33,16 +34,18 @@ struct sup_writer {
     bool watch;
     uint64_t stream, sub;  // the attachment; stream 0: detached
     uint64_t taken;
-    uint64_t limit;       // offset up to which it may send; never lowered
+    uint64_t limit;       // offset up to which the writer may send; never lowered
     uint64_t turn;        // order of last activity; the lowest is evicted first
     uint64_t typed_at;    // time of its last input; 0: never
-    uint64_t size_count;  // sequence number of its newest size; 0: none
+    uint64_t size_count;  // sequence number of the writer's latest terminal size; 0: none
     uint16_t columns, rows;
     bool due;               // a progress report is due
     bool writers_due;       // the report must list the other writers
     uint64_t due_at;        // when to acknowledge its keystrokes; 0: none pending
-    uint64_t output_limit;  // it can take the terminal's output up to here; 0: any amount
-    uint64_t ignore_at;     // from then on the terminal does not wait for it; 0: no deadline
+    // The offset up to which this client accepts terminal output; 0: no limit.
+    uint64_t output_limit;
+    // The time after which the terminal stops waiting for this client; 0: no deadline.
+    uint64_t ignore_at;
 };
 
 struct sup_input {
@@ -53,7 +56,7 @@ struct sup_input {
     bool ended;     // the writer has sent end of file
     bool closed;    // the task accepts no more input
     uint16_t columns, rows;
-    uint64_t alone_at;  // when the last writer left; 0: one is attached
+    uint64_t alone_at;  // when the last writer detached; 0: a writer is attached
 };
 
 // Attaches a writer. On failure, returns NULL and sets *ret_why.
@@ -68,16 +71,17 @@ bool sup_input_is_attended(const struct sup_input *in);
 // Accepts the new part of `data`: *ret_len bytes from *ret_skip. Returns NULL or an error message.
 const char *sup_input_take(struct sup_input *in, struct sup_writer *w, uint64_t now_ms,
                            const Nodelink__V1__InputData *data, size_t *ret_skip, size_t *ret_len);
-// Returns true if the terminal must be resized. It follows the writer that last typed or resized.
+// Records a writer's terminal size, and returns true if the terminal must be resized. The terminal
+// uses the size of the writer that last typed or resized.
 bool sup_input_resize(struct sup_input *in, struct sup_writer *w,
                       const Nodelink__V1__TerminalSize *size);
 
-// Backpressure. A terminal waits for the client that typed last, so that this client sees the
-// effect of its keys soon. It never waits for a watcher, and only for a while for a client that
-// has stalled or left.
+// Sets how much output the writer accepts (backpressure). A terminal waits for the client that
+// typed last, so that this client soon sees the effect of its keys. It never waits for a watcher,
+// and waits only briefly for a client that has stalled or left.
 void sup_input_allow_output(struct sup_writer *w, uint64_t limit);
-// The offset at which reading the terminal pauses; 0: none. `end`: its output so far. Call it
-// again at *ret_at, unless that is 0.
+// Returns the offset at which reading the terminal pauses, or 0 for no limit. `end` is the length
+// of the output so far. Call this again at *ret_at, unless that is 0.
 uint64_t sup_input_output_limit(struct sup_input *in, uint64_t now_ms, uint64_t end,
                                 uint64_t *ret_at);
 

@@ -1,13 +1,15 @@
-// How long the output of finished tasks stays, and which output is deleted first. Part of the core.
+// Decides how long the output of finished tasks is kept, and which output is deleted first. Part of
+// the supervisor core.
 #include "agent/supervisor/core/internal.h"
 #include "common/proto/output.h"
 
 enum {
-    SLACK_BYTES = 8 << 20,   // freed beyond the need, so that the next read does not need more
+    // Extra space to free, so that the next read does not trigger another cleanup.
+    SLACK_BYTES = 8 << 20,
     SMALL_BYTES = 1 << 20,   // deleting less does not help a full disk
     TAIL_BYTES = 256 << 10,  // the result may carry this much of the newest output
     CANCELLED_STREAM_MS = 60000,
-    SPILL_MS = 30000,  // for a reader to arrive before finished output leaves the memory
+    SPILL_MS = 30000,  // How long a finished task's output stays in memory, waiting for a reader.
 };
 
 // Retention priority of stored output. The lowest is deleted first.
@@ -52,23 +54,23 @@ bool sup_has_failed(const struct sup_task *t) {
     return r->kind == SUP_KIND_EXITED ? r->exit_code != 0 : r->kind != SUP_KIND_CANCELLED;
 }
 
-static uint64_t unreleased(const struct sup_task *t) {
+static uint64_t count_unreleased_bytes(const struct sup_task *t) {
     return sup_excess(t->out[0].end, t->out[0].released) +
            sup_excess(t->out[1].end, t->out[1].released);
 }
 
-static uint64_t age_ms(const struct sup_core *c, const struct sup_task *t) {
+static uint64_t ms_since_finished(const struct sup_core *c, const struct sup_task *t) {
     return sup_excess(c->wall, t->result.finished_wall_ms);
 }
 
 bool sup_is_used_up(const struct sup_task *t) {
     if (t->discard && t->was_used_up) {
-        return true;  // a later reader has left again
+        return true;  // the output was already read completely; a later reader does not change that
     }
-    return (t->discard || t->policy.streamed) && t->acknowledged && unreleased(t) == 0;
+    return (t->discard || t->policy.streamed) && t->acknowledged && count_unreleased_bytes(t) == 0;
 }
 
-static uint64_t keep_ms(const struct sup_core *c, const struct sup_task *t) {
+static uint64_t get_retention_ms(const struct sup_core *c, const struct sup_task *t) {
     uint64_t usual = c->limits.keep_ms;
     if (sup_is_used_up(t) || (t->policy.streamed && t->hung_up)) {
         return sup_min(usual, SUP_DISCARD_MS);
@@ -79,31 +81,32 @@ static uint64_t keep_ms(const struct sup_core *c, const struct sup_task *t) {
     if (t->discard) {
         return sup_min(usual, SUP_READER_AWAY_MS);
     }
-    return sup_max(usual, sup_excess(t->result.keep_failed_ms, age_ms(c, t)));
+    return sup_max(usual, sup_excess(t->result.keep_failed_ms, ms_since_finished(c, t)));
 }
 
 void sup_keep_spool(struct sup_core *c, struct sup_task *t) {
-    sup_set_timer(c, &t->timers.keep_at, keep_ms(c, t));
+    sup_set_timer(c, &t->timers.keep_at, get_retention_ms(c, t));
 }
 
 // ---- space -----------------------------------------------------------------
 
-static enum worth worth_of(const struct sup_core *c, const struct sup_task *t) {
-    bool unread = t->policy.streamed ? unreleased(t) > 0
-                                     : t->had_reader && unreleased(t) >= NL_OUTPUT_ACK_BYTES;
-    if (unread && age_ms(c, t) < SUP_READER_AWAY_MS) {
+static enum worth get_retention_priority(const struct sup_core *c, const struct sup_task *t) {
+    bool unread = t->policy.streamed ? count_unreleased_bytes(t) > 0
+                                     : t->had_reader && count_unreleased_bytes(t) >= NL_OUTPUT_ACK_BYTES;
+    if (unread && ms_since_finished(c, t) < SUP_READER_AWAY_MS) {
         return AWAITED;
     }
     return t->result.keep_failed_ms > 0 ? FAILED : ORDINARY;
 }
 
-// Deletes spools of at least `bytes_min`, oldest first, until all hold less than `target`.
+// Deletes spools with priority `worth` and at least `bytes_min` bytes, oldest first, until the
+// total stored output is below `target`.
 static void delete_spools(struct sup_core *c, enum worth worth, uint64_t bytes_min,
                           uint64_t target) {
     struct sup_task *t = TAILQ_FIRST(&c->forgotten);
     while (t != NULL && c->held >= target) {
         struct sup_task *next = TAILQ_NEXT(t, shelf);
-        if (sup_held_by(t) >= bytes_min && worth_of(c, t) == worth) {
+        if (sup_held_by(t) >= bytes_min && get_retention_priority(c, t) == worth) {
             sup_spend(c, t);
         }
         t = next;
@@ -116,7 +119,7 @@ void sup_relieve_total(struct sup_core *c) {
     }
 }
 
-static void drop_delivered(struct sup_core *c, struct sup_task *t) {
+static void drop_delivered_output(struct sup_core *c, struct sup_task *t) {
     uint64_t base[2], gain = 0;
     for (unsigned i = 0; i < 2; i++) {
         const struct sup_stream *s = &t->out[i];
@@ -129,7 +132,8 @@ static void drop_delivered(struct sup_core *c, struct sup_task *t) {
     }
 }
 
-// Output that a reader is waiting for stays, because new output can use memory instead.
+// Frees disk space by deleting stored output. Output that a reader is waiting for is kept, because
+// new output can use memory instead.
 void sup_relieve_disk(struct sup_core *c) {
     if (c->held < c->disk_max || c->held == 0) {
         return;
@@ -138,7 +142,7 @@ void sup_relieve_disk(struct sup_core *c) {
     struct sup_task *t;
     TAILQ_FOREACH(t, &c->tasks, order) {
         if (c->held >= target && t->result.keep_failed_ms == 0 && !t->policy.recorded) {
-            drop_delivered(c, t);
+            drop_delivered_output(c, t);
         }
     }
     // Small outputs are deleted only if that can restore the reserve.
@@ -148,15 +152,15 @@ void sup_relieve_disk(struct sup_core *c) {
     delete_spools(c, FAILED, SMALL_BYTES, c->disk_max + SMALL_BYTES);
 }
 
-// Finished tasks must leave memory for the running ones.
-static void relieve_memory(struct sup_core *c) {
+// Frees memory held by the output of finished tasks, so that running tasks have enough.
+static void free_finished_memory(struct sup_core *c) {
     uint64_t memory = c->memory;
     for (enum worth worth = ORDINARY; worth <= AWAITED; worth++) {
         uint64_t target = worth == AWAITED ? 2 * SUP_MEMORY_BYTES : SUP_MEMORY_BYTES / 2;
         struct sup_task *t = TAILQ_FIRST(&c->forgotten);
         while (t != NULL && memory > target) {
             struct sup_task *next = TAILQ_NEXT(t, shelf);
-            if (t->window != 0 && worth_of(c, t) == worth) {
+            if (t->window != 0 && get_retention_priority(c, t) == worth) {
                 memory -= sup_memory_of(t);
                 if (!sup_spill(c, t)) {
                     sup_spend(c, t);
@@ -167,13 +171,14 @@ static void relieve_memory(struct sup_core *c) {
     }
 }
 
-// Output with a higher priority may occupy up to half of the slots.
-static void relieve_count(struct sup_core *c) {
+// Deletes the output of one finished task when too many are kept. High-priority output is spared as
+// long as it occupies at most half of the slots.
+static void evict_one_spool(struct sup_core *c) {
     struct sup_task *t = TAILQ_FIRST(&c->forgotten);
-    for (unsigned i = 0; i < SUP_FORGOTTEN_MAX / 2 && worth_of(c, t) != ORDINARY; i++) {
+    for (unsigned i = 0; i < SUP_FORGOTTEN_MAX / 2 && get_retention_priority(c, t) != ORDINARY; i++) {
         t = TAILQ_NEXT(t, shelf);
     }
-    sup_spend(c, worth_of(c, t) == ORDINARY ? t : TAILQ_FIRST(&c->forgotten));
+    sup_spend(c, get_retention_priority(c, t) == ORDINARY ? t : TAILQ_FIRST(&c->forgotten));
 }
 
 void sup_on_forget(struct sup_core *c, const struct sup_event *e) {
@@ -186,7 +191,7 @@ void sup_on_forget(struct sup_core *c, const struct sup_event *e) {
         return;
     }
     if (t->window != 0) {
-        relieve_memory(c);
+        free_finished_memory(c);
         sup_set_timer(c, &t->timers.window_at, SPILL_MS);
     }
     t->phase = SUP_FORGOTTEN;
@@ -195,6 +200,6 @@ void sup_on_forget(struct sup_core *c, const struct sup_event *e) {
     sup_push(c, SUP_DO_JOURNAL_FORGOTTEN, t);
     sup_resume_waiting(c);
     if (c->forgotten_count > SUP_FORGOTTEN_MAX) {
-        relieve_count(c);
+        evict_one_spool(c);
     }
 }

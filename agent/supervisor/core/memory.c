@@ -1,12 +1,13 @@
-// Output in memory windows: how large a window is, what leaves it, and when it moves to the disk.
-// Part of the core.
+// Manages task output that is held in memory windows: the size of a window, which bytes are
+// dropped, and when the output moves to disk. Part of the supervisor core.
 #include "agent/supervisor/core/internal.h"
 
 enum {
-    // A node without acknowledgements can leave this much unreleased although it has read it all.
+    // A node that sends no acknowledgements can leave this many bytes unreleased after reading
+    // them.
     UNCONFIRMED_BYTES = 3 << 19,
     TRIM_BYTES = 1 << 20,
-    BLOCKED_MS = 1000,  // between checks whether a blocked task can continue
+    BLOCKED_MS = 1000,  // interval for checking whether a blocked task can continue
     DISK_RETRY_MS = 5000,
     DETACHED_MS = 3000,  // longer than a failover
 };
@@ -36,7 +37,8 @@ void sup_use_window(struct sup_core *c, struct sup_task *t) {
     }
 }
 
-// Every task gets a minimum, so stalled streams slow others down but never block them.
+// Returns how much output the task may hold in memory. Every task gets a minimum, so stalled
+// streams slow others down but never block them.
 static uint64_t window_size(const struct sup_core *c, const struct sup_task *t) {
     uint64_t share = sup_excess(SUP_MEMORY_BYTES, c->memory - sup_memory_of(t)) / 4;
     uint64_t least = SUP_WINDOW_BYTES_MIN;
@@ -48,8 +50,9 @@ static uint64_t released_in_window(const struct sup_stream *s) {
     return sup_excess(sup_min(s->released, s->end), window_base(s));
 }
 
-// Drops released bytes, or with `unread` any bytes, except for the newest `keep` of them.
-static void trim(struct sup_core *c, struct sup_task *t, uint64_t keep, bool unread) {
+// Drops bytes that the reader has released, or any bytes if `unread` is set. The newest `keep` of
+// those bytes stay.
+static void trim_window(struct sup_core *c, struct sup_task *t, uint64_t keep, bool unread) {
     uint64_t can[2], base[2];
     for (unsigned i = 0; i < 2; i++) {
         const struct sup_stream *s = &t->out[i];
@@ -62,7 +65,8 @@ static void trim(struct sup_core *c, struct sup_task *t, uint64_t keep, bool unr
     sup_drop_below(c, t, base);
 }
 
-// ssh, forward and downloads. Such a task is cancelled if its client stays away.
+// Returns true for ssh, port forwarding and download tasks, which are cancelled if their client
+// stays disconnected.
 static bool needs_client(const struct sup_task *t) {
     return t->policy.streamed && t->unattended_ms > 0;
 }
@@ -75,13 +79,16 @@ static bool belongs_in_memory(const struct sup_core *c, const struct sup_task *t
         return true;
     }
     if (t->had_reader && !t->acknowledged) {
-        return false;  // only the disk holds enough for such a reader to survive a failover
+        // A reader that sends no acknowledgements needs the disk, because only the disk holds
+        // enough output for it to resume after a failover.
+        return false;
     }
     if (needs_client(t) && t->policy.is_private) {
         return true;
     }
     if (needs_client(t) && t->phase < SUP_FINISHED) {
-        // A download whose client was killed should finish, and not wait for it.
+        // Move the output to disk once the client has been gone for DETACHED_MS, so that a download
+        // whose client was killed can finish.
         uint64_t alone_at = t->timers.alone_at;
         return alone_at == 0 || c->now + t->unattended_ms < alone_at + DETACHED_MS;
     }
@@ -103,7 +110,8 @@ bool sup_spill(struct sup_core *c, struct sup_task *t) {
     return true;
 }
 
-// A reader that is still behind continues with the next supervisor.
+// Moves output from memory to disk, so that a reader that is still behind can continue with the
+// next supervisor.
 void sup_spill_all(struct sup_core *c) {
     struct sup_task *t;
     TAILQ_FOREACH(t, &c->tasks, order) {
@@ -119,8 +127,9 @@ void sup_spill_all(struct sup_core *c) {
     }
 }
 
-// An unattended command must not hang on a full disk, since it may be the one that cleans up.
-static bool has_starved(const struct sup_core *c, struct sup_task *t) {
+// Returns true if a task without a reader has waited too long for disk space. Its output is then
+// dropped: the command must not hang, because it may be the one that cleans up the disk.
+static bool has_waited_too_long(const struct sup_core *c, struct sup_task *t) {
     if (!t->no_reader || disk_has_room(c, t)) {
         return false;
     }
@@ -139,9 +148,9 @@ uint64_t sup_window_room(struct sup_core *c, struct sup_task *t) {
     if (sup_spill(c, t)) {
         return 0;
     }
-    trim(c, t, t->acknowledged ? size / 4 : size - UNCONFIRMED_BYTES, false);
-    if (sup_memory_of(t) >= size && !needs_client(t) && (sup_may_lose(c, t) || has_starved(c, t))) {
-        trim(c, t, size / 2, true);
+    trim_window(c, t, t->acknowledged ? size / 4 : size - UNCONFIRMED_BYTES, false);
+    if (sup_memory_of(t) >= size && !needs_client(t) && (sup_may_lose(c, t) || has_waited_too_long(c, t))) {
+        trim_window(c, t, size / 2, true);
     }
     if (sup_memory_of(t) >= size && t->timers.window_at == 0) {
         sup_set_timer(c, &t->timers.window_at, BLOCKED_MS);
@@ -157,7 +166,7 @@ void sup_window_released(struct sup_core *c, struct sup_task *t) {
     bool read_once = t->policy.streamed && (needs_client(t) || t->phase < SUP_FINISHED);
     if (t->window != 0 && t->acknowledged && read_once &&
         released_in_window(&t->out[0]) + released_in_window(&t->out[1]) >= TRIM_BYTES) {
-        trim(c, t, 0, false);
+        trim_window(c, t, 0, false);
     }
 }
 
