@@ -1,4 +1,4 @@
-"""All nodes are replaced one after another; those who talk to the cluster find it all the same."""
+"""Agents and clients still find the cluster after all its nodes have been replaced one by one."""
 
 import contextlib
 import os
@@ -22,7 +22,7 @@ RELEASED = ROOT / "tests/released/5ce8d33/proto"
 
 
 class Growing:
-    """A cluster that gets other nodes than those of `nodelink local up`."""
+    """A cluster that can add nodes beyond those created by `nodelink local up`."""
 
     def __init__(self, **made):
         self.cluster = cluster = Cluster(sets=["drain-timeout=1s"], **made).__enter__()
@@ -35,12 +35,12 @@ class Growing:
         return Control(stub, self.cluster.env["NODELINK_TOKEN"])
 
     def members(self, name):
-        """As this node sees them: {name: member}"""
+        """Returns {name: member} as seen by the given node."""
         status = self.control(name).GetStatus(C.GetStatusRequest(), wait_for_ready=True)
         return {m.name: m for m in status.members}
 
     def add(self, name, asked, rpc=None, **fields):
-        """The new node runs and has a vote."""
+        """Adds and starts a new node, and waits until it is a voter."""
         first = free_ports(3)
         raft, free, http = (f"127.0.0.1:{port}" for port in range(first, first + 3))
         rpc = rpc or free
@@ -52,7 +52,7 @@ class Growing:
         wait_for(f"{name} votes", lambda: self.members(name)[name].role == "voter", 60)
 
     def start(self, name, made, addresses, known):
-        """As its host would: it knows one node, its own number, and that it joins."""
+        """Starts a new node that knows only one member, its own ID, and that it is joining."""
         raft, rpc, http = addresses
         home = self.cluster.dir / name
         data = home / "data"
@@ -81,7 +81,7 @@ class Growing:
             self.processes[name] = subprocess.Popen(args, stdout=log, stderr=log)
 
     def replace(self, old, new, asked):
-        """The old one ends by itself."""
+        """Replaces a node, and waits until the old node's process exits by itself."""
         pid = self.cluster.node(old)["pid"]
         self.add(new, asked, replaces=old)
         wait_for(f"{old} is removed", lambda: old not in self.members(new), 60)
@@ -102,13 +102,13 @@ class Growing:
 
 
 def cached(cluster):
-    """The nodes that the agent keeps on its disk."""
+    """Returns the node addresses that the agent has cached on its disk."""
     (path,) = files_below(cluster.dir / "a1", "servers.cache")
     return {line[7:] for line in path.read_text().splitlines() if line.startswith("server ")}
 
 
 class Client:
-    """Of a user whose settings name the first three nodes."""
+    """A CLI user whose configuration names only the three original nodes."""
 
     def __init__(self, cluster, home):
         self.cluster, self.env = cluster, {"XDG_CONFIG_HOME": str(home)}
@@ -124,7 +124,7 @@ class Client:
         return self.cluster.nl("--cluster", "prod", *args, env=self.env)
 
     def tomorrow(self):
-        """What it learned is a day old."""
+        """Makes the client's member cache more than a day old."""
         then = time.time() - 25 * 3600
         os.utime(self.entry / "members", (then, then))
 
@@ -144,7 +144,7 @@ def replace_all(growing, home):
     assert client.run("task", "list").returncode == 0
     assert client.learned() == set(at.values())
 
-    # An agent that stays where it is hears of a new node, and of one that went.
+    # An agent learns of added and removed nodes without reconnecting.
     epoch = cluster.json("agent", "show", "a1")["epoch"]
     owner = cluster.owner("a1")
     gone, asked = [n for n in cluster.names() if n != owner]
@@ -162,7 +162,7 @@ def replace_all(growing, home):
     assert client.run("task", "list").returncode == 0
     assert client.learned() == set(at.values())
 
-    # Now the last node that agent and user were told of is replaced, and the agent is away.
+    # Replace the last node in the agent's and client's configuration while the agent is down.
     cluster.kill("a1")
     growing.replace(owner, "n6", "n4")
     r = client.run("status")
@@ -176,7 +176,7 @@ def replace_all(growing, home):
 
 
 class Listener(JournalAgent):
-    """Keeps what nobody asked for."""
+    """A fake agent that records the Pong messages that the node sends unprompted."""
 
     news = ()
 
@@ -197,7 +197,7 @@ def read_as_released(request):
 
 
 def test_agents_that_know_nothing_of_it():
-    """One of an earlier version sees an empty Pong, as those before it; a stock agent nothing."""
+    """An older agent sees a member update as an empty Pong, and a stock agent receives nothing."""
     with Growing(nodes=1, agents=0) as growing:
         cluster = growing.cluster
         earlier, stock = Listener(cluster, "e1").join("n1"), StockAgent(cluster, "s1", "n1")
@@ -207,7 +207,7 @@ def test_agents_that_know_nothing_of_it():
         assert [list(r.pong.servers) for r in news] == [list(growing.addresses.values())]
         assert read_as_released(news[0]) == ["agent_id", "epoch", "pong", "60", "60", "61"]
         assert not stock.requests
-        # Both go on, on the same streams.
+        # Both agents still run tasks on their original streams.
         cluster.submit("e1", "true", options=["--task-id", "t1"])
         wait_for("it has its task", lambda: earlier.starts == ["t1"])
         task = cluster.submit("s1", "exit 3")
@@ -220,7 +220,7 @@ def test_agents_that_know_nothing_of_it():
 
 @pytest.mark.skipif(bool(impossible()), reason=f"no mount namespace here: {impossible()}")
 def test_client_whose_name_leads_elsewhere(tmp_path):
-    """It follows a command while its only address, a name, becomes another host's."""
+    """The client follows a command while its only address, a DNS name, moves to another host."""
     with Growing(nodes=1, agents=1) as growing:
         cluster, name, go = growing.cluster, Name(tmp_path), tmp_path / "go"
         port = cluster.addr("n1").rsplit(":", 1)[1]
@@ -242,6 +242,6 @@ def test_client_whose_name_leads_elsewhere(tmp_path):
         growing.control("n2").ChangeNode(CHANGE(verb=CHANGE.REMOVE, node="n1"), timeout=60)
         wait_for("n1 ends", lambda: not alive(pid), 60)
         go.touch()
-        # Not only when gRPC would look it up again by itself, after 30 s.
+        # The client must resolve the name again sooner than gRPC would by itself (30 s).
         assert client.communicate(timeout=15 * SLOW)[0] == "two\n"
         assert client.returncode == 0

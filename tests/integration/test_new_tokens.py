@@ -1,5 +1,5 @@
-"""A token that a node doesn't know may be newer than its state: it is called wrong only by a node
-that is up to date, whatever else comes from the same address."""
+"""An unknown token may be newer than a node's state. A node therefore rejects a token only once it
+is up to date, regardless of other requests from the same address."""
 
 import contextlib
 import json
@@ -37,7 +37,7 @@ def stopped(cluster, *names):
 
 
 def behind(cluster):
-    """A follower that has seen many wrong tokens from here, and another node."""
+    """Returns a follower that has seen many wrong tokens from this address, and another node."""
     cluster.wait_healthy()
     leader = cluster.leader()
     name = next(n for n in cluster.names() if n != leader)
@@ -66,7 +66,7 @@ def test_over_grpc(cluster):
 
 @pytest.mark.parametrize("method", ["SubmitTask", "SubmitTasks"])
 def test_on_a_connection_without_a_credential_so_far(cluster, method):
-    """Its request is not read until the token is known."""
+    """The node does not read the request body until it has validated the token."""
     name, other = behind(cluster)
     channel = cluster.channel(name, [("grpc.use_local_subchannel_pool", 1)])
     call = getattr(stubs()["control_grpc"].ControlServiceStub(channel), method)
@@ -102,7 +102,7 @@ def test_over_http(cluster, tmp_path, method, path, body, status):
 
 
 def test_wrong_ones_write_little_to_the_log(cluster):
-    """Each turn of catching up is an entry."""
+    """Each catch-up check for an unknown token costs one Raft log entry."""
     api, stranger = Api(cluster, "n1"), Api(cluster, "n1", WRONG)
     before, begin = api.get("/v1/agents?stale=true").json()["index"], time.monotonic()
     for _ in range(50):

@@ -1,5 +1,5 @@
-"""Nodes are added, removed, replaced and moved while an agent is connected and tasks run. The hosts
-are directories, the ports are the test's."""
+"""Nodes are added, removed, replaced and moved while an agent is connected and tasks run. Each host
+is simulated by a directory and free local ports."""
 
 import json
 import os
@@ -21,7 +21,7 @@ QUICK = ["--set", "node-down-after=1s", "--set", "rebalance-after=1s"]
 
 
 class Nodes:
-    """A cluster that `nodelinkd init` begins with one node, n1, and an agent."""
+    """A cluster that `nodelinkd init` creates with one node, n1, and an agent."""
 
     def __init__(self, root, names=("n1",)):
         self.root, self.directory, self.running, self.agent = root, root / "prod", {}, None
@@ -40,7 +40,7 @@ class Nodes:
     # ---- hosts
 
     def place(self, name):
-        """A new one."""
+        """Allocates and returns a new address with three free ports for the node."""
         first = free_ports(3)
         self.places[name] = f"127.0.0.1:{first + 1}:{first}:{first + 2}"
         return self.places[name]
@@ -74,7 +74,7 @@ class Nodes:
         self.running.pop(name).wait()
 
     def ends(self, name):
-        """By itself, as one that was removed does."""
+        """Waits for the node to exit by itself, as after its removal. Returns its exit code."""
         return self.running.pop(name).wait(30 * SLOW)
 
     def log(self, name):
@@ -102,7 +102,7 @@ class Nodes:
         return {n["name"]: n for n in self.json("node", "list")}
 
     def add(self, name, *more):
-        """Its machine does what the command line says."""
+        """Runs `nodelink node add`, then sets up the node as the command's output instructs."""
         place = self.places.get(name) or self.place(name)
         said = self.json("node", "add", f"{name}={place}", "--dir", self.directory, *QUICK, *more)
         self.join(name, said)
@@ -124,7 +124,7 @@ class Nodes:
         wait_for(f"{name} has a vote", is_voter, every=0.2)
 
     def start_agent(self):
-        """It knows all places that were chosen."""
+        """Starts an agent that knows all node addresses allocated so far."""
         token = self.ok("agent", "join-token").strip()
         servers = ",".join(map(self.address, self.places))
         etc, state = self.root / "a1/etc", self.root / "a1/state"
@@ -154,8 +154,8 @@ def nodes(tmp_path):
 
 
 def test_grows_and_shrinks(nodes, tmp_path):
-    """1 -> 3 -> 5 -> 3 nodes, at the end without the one that began it all. A task runs through it,
-    and others begin and end."""
+    """Resizes the cluster 1 -> 3 -> 5 -> 3 and removes the original node. One task runs throughout,
+    and others start and finish."""
     for name in ["n2", "n3", "n4", "n5"]:
         nodes.place(name)
     nodes.start_agent()
@@ -180,7 +180,7 @@ def test_grows_and_shrinks(nodes, tmp_path):
     assert nodes.ok("logs", "-f", task) == "through\n"
     assert set(evidence.starts().values()) == {1} and len(evidence.starts()) == 7
     nodes.ok("cluster", "verify")
-    # One that was removed stays away, until its host becomes a new node.
+    # A removed node refuses to start until its host is set up as a new node.
     nodes.start("n1")
     assert nodes.ends("n1") != 0 and "was removed from the cluster" in nodes.log("n1")
     said = nodes.json("node", "add", f"n1={nodes.places['n1']}", "--dir", nodes.directory)
@@ -192,7 +192,8 @@ def test_grows_and_shrinks(nodes, tmp_path):
 
 
 def test_replaces(nodes):
-    """A dead node by another machine; a living one, which leads, by one of the same name."""
+    """Replaces a dead node with another machine, and the live leader with a node of the same
+    name."""
     nodes.add("n2")
     nodes.add("n3")
     old = nodes.list()["n3"]["id"]
@@ -214,7 +215,8 @@ def test_replaces(nodes):
 
 
 def test_a_backup_of_replaced_nodes(nodes):
-    """Settings have the members of the day when their node came; the backup has the last ones."""
+    """A node's configuration lists the members when it joined, but a backup lists the latest
+    ones."""
     nodes.add("n2")
     nodes.add("n3")
     nodes.kill("n3")
@@ -258,7 +260,8 @@ def test_a_new_machine_with_the_old_name_and_address(nodes):
         stderr=subprocess.PIPE, stdin=subprocess.DEVNULL, text=True)
     assert waiting.stdout.readline().startswith("On 127.0.0.1, with its own file")
     assert waiting.poll() is None
-    nodes.add("n4")  # while two members have one address, which its settings may name once
+    # Two members share an address now, but n4's configuration may list it only once.
+    nodes.add("n4")
     nodes.set_up("n3")
     nodes.start("n3")
     _, said = waiting.communicate(timeout=60 * SLOW)
@@ -267,7 +270,7 @@ def test_a_new_machine_with_the_old_name_and_address(nodes):
 
 
 def test_moves(nodes):
-    """It keeps its data and what people have set; only the addresses are new."""
+    """A moved node keeps its data and custom settings. Only its addresses change."""
     nodes.add("n2")
     nodes.add("n3")
     with open(nodes.conf("n2"), "a") as conf:
@@ -277,7 +280,7 @@ def test_moves(nodes):
     said = nodes.json("node", "move", f"n2={nodes.place('n2')}", "--dir", nodes.directory)
     assert said["id"] == id and nodes.list()["n2"]["grpc_address"] == nodes.address("n2")
     assert "n2 is running; stop it" in nodes.set_up("n2", said["file"], code=1)
-    for _ in range(2):  # also when it is started again where it was
+    for _ in range(2):  # the second pass restarts the node at its old address
         wait_for("its log says why nobody connects to it",
                  lambda: "this node was moved" in nodes.log("n2"))
         nodes.kill("n2")
@@ -297,7 +300,7 @@ def test_moves(nodes):
 
 
 def test_says_what_it_will_do(nodes):
-    """And does nothing without a yes, nor what would harm."""
+    """The command prints its plan, requires confirmation, and refuses harmful changes."""
     place = f"n2={nodes.place('n2')}"
     said = nodes.nodelink("node", "add", place, "--dir", nodes.directory, "--dry-run")
     assert said.returncode == 0 and "will join prod" in said.stderr and said.stdout == ""
@@ -322,7 +325,8 @@ def test_says_what_it_will_do(nodes):
     more = ["--dir", nodes.directory, "--ca-key", nodes.directory / "elsewhere"]
     first = nodes.json("node", "add", place, *more)
     again = nodes.json("node", "add", place, *more)
-    assert first["even"] and again == dict(first, even=False)  # the same change
+    # The repeated command reports the same change.
+    assert first["even"] and again == dict(first, even=False)
     assert nodes.list()["n2"]["role"] == "spare"
     assert "no vote" in nodes.refused("node", "lead", "n2")
     nodes.ok("node", "remove", "n2")
@@ -348,7 +352,7 @@ def test_asks_on_a_terminal(nodes):
 
 
 def test_certificates_made_by_hand(nodes):
-    """And a secret from another node: nothing of the folder of `init` is needed."""
+    """With its own certificates and another node's secret, a node needs no files from `init`."""
     d, ca = nodes.root / "own", nodes.directory
     made = ["--ca", ca / "ca.pem", "--ca-key", ca / "ca.key", "--dir", d]
     d.mkdir()
@@ -386,7 +390,7 @@ def test_without_tls(tmp_path):
 
 
 class Http:
-    """What http_client.Api wants to know of a cluster."""
+    """Adapts `Nodes` to the cluster interface that http_client.Api expects."""
 
     def __init__(self, nodes):
         self.nodes = nodes
@@ -400,14 +404,14 @@ class Http:
 
 @needs_mount
 def test_joins_with_a_full_disk(nodes):
-    """Nobody misses it: who looks is told where the reason stands. With room it goes on."""
+    """A joining node with a full disk exits and logs why. It joins once space is available."""
     said = nodes.json("node", "add", f"n2={nodes.place('n2')}", "--dir", nodes.directory, *QUICK)
     nodes.data("n2").mkdir(parents=True)
     with SmallDisk(nodes.data("n2"), 96) as disk:
         nodes.set_up("n2", said["file"])
         disk.leave(3 * MIB)
         nodes.start("n2")
-        assert nodes.ends("n2") == 4  # the unit restarts it
+        assert nodes.ends("n2") == 4  # systemd would restart the node
         assert "not enough space" in nodes.log("n2")
         wait_for("the others say so", lambda: "check its log" in nodes.ok("node", "list"))
         disk.clear()
@@ -417,7 +421,7 @@ def test_joins_with_a_full_disk(nodes):
 
 
 def test_over_http(nodes):
-    """Every reply is held against the description."""
+    """Manages nodes over HTTP, and validates every reply against the OpenAPI description."""
     api = Api(Http(nodes), "n1")
 
     def names():
@@ -456,14 +460,14 @@ def rejoin(nodes, name, code=0, *more):
 
 
 def lose_disk(nodes, name):
-    """A new one has a new file system."""
+    """Kills the node and replaces its data directory with an empty file system."""
     nodes.kill(name)
     shutil.rmtree(nodes.data(name))
     (nodes.data(name) / "lost+found").mkdir(parents=True)
 
 
 def test_lost_disk(nodes):
-    """It comes back with one command on its own host, more than once."""
+    """A node that lost its disk rejoins with one command on its host, and can do so repeatedly."""
     nodes.add("n2")
     nodes.add("n3")
     ids = [nodes.list()["n3"]["id"]]
@@ -482,7 +486,7 @@ def test_lost_disk(nodes):
         nodes.wait_voter("n3", ids[-1])
         assert len(nodes.list()) == 3
     nodes.ok("cluster", "verify")
-    # A backup says who the members are, and is no way back under the old id any more.
+    # A backup lists the members, but cannot bring a node back under its old ID.
     lose_disk(nodes, "n3")
     backup = nodes.root / "backup"
     nodes.ok("backup", backup)
@@ -495,7 +499,7 @@ def test_lost_disk(nodes):
 
 
 def test_lost_disk_when_all_others_were_replaced(nodes):
-    """The settings name nobody who is still there. What is said then is all that it takes."""
+    """The configuration names no current member. The error message explains how to rejoin."""
     for name in ["n2", "n3", "n4"]:
         nodes.add(name)
     lose_disk(nodes, "n2")
@@ -511,7 +515,7 @@ def test_lost_disk_when_all_others_were_replaced(nodes):
 
 
 def test_lost_disk_of_a_restored_cluster(nodes):
-    """The node doesn't know any more that its cluster was restored."""
+    """After losing its disk, the node no longer knows that its cluster was restored."""
     backup = nodes.root / "backup"
     nodes.ok("backup", backup)
     lose_disk(nodes, "n1")

@@ -1,5 +1,5 @@
-"""`nodelinkd rejoin`, and `setup` with the file of `nodelink node move`, under a real systemd
-(machine.py): the service is stopped and started as it has to be."""
+"""Under a real systemd (machine.py), `nodelinkd rejoin` and `nodelinkd setup` (with a file from
+`nodelink node move`) stop and start the service as needed."""
 
 import pytest
 from harness import wait_for
@@ -12,7 +12,7 @@ pytestmark = pytest.mark.skipif(impossible() != "", reason=impossible())
 
 
 def start_beside(machine, name):
-    """Another node on the same machine, without a service."""
+    """Starts another node on the same machine, without a systemd service."""
     dirs = ["--dir", f"/etc/{name}", "--data-dir", f"/var/lib/{name}", "--user", "root"]
     made = run(machine, "nodelinkd", "setup", f"/root/prod/{name}.node", *dirs)
     assert made.returncode == 0, made.stderr
@@ -31,7 +31,7 @@ def test_comes_back_and_moves(machine):
         start_beside(machine, name)
     assert set_up(machine).returncode == 0 and is_healthy(machine)
 
-    # The service tries again and again to start the node; that must not be in the way.
+    # systemd keeps restarting the failing node, which must not interfere with `rejoin`.
     machine.run("sh", "-c", "rm -r /var/lib/nodelinkd/*")
     machine.run("systemctl", "kill", "--signal=KILL", "nodelinkd")
     wait_for("it doesn't start any more", lambda: machine.unit("nodelinkd")["NRestarts"] != "0")

@@ -9,7 +9,7 @@ from harness import Evidence, alive, new_id, wait_for
 from test_notify import YEARLY, add_webhook, do, wait_status
 from webhooks import Receiver
 
-# In the order in which a message passes them. The names with a dot are failpoints.
+# The delivery steps of a notification, in order. The names with a dot are failpoints.
 STEPS = ["running", "notify.before_start", "notify.before_send", "request", "notify.before_result",
          "backoff"]
 

@@ -1,4 +1,4 @@
-"""The agent and the client work on Linux 4.18. A seccomp filter makes every later call fail."""
+"""The agent and client work on Linux 4.18. A seccomp filter makes all newer system calls fail."""
 
 import ctypes
 import errno
@@ -20,7 +20,7 @@ FAIL, ALLOW = 0x00050000, 0x7FFF0000
 
 
 def forbid_new_calls():
-    """Applies to this thread and to the processes that it starts."""
+    """Installs the seccomp filter for this thread and the processes that it starts."""
     steps = [(LOAD, 0, 0, 0), (JUMP_IF_AT_LEAST, 0, 1, FIRST_NEW_CALL),
              (RETURN, 0, 0, FAIL | errno.ENOSYS), (RETURN, 0, 0, ALLOW)]
     code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in steps))
@@ -80,12 +80,12 @@ def open_files(pid):
 
 @pytest.mark.parametrize("heir", ["link", "supervisor"])
 def test_inherited_descriptors_are_not_passed_on(cluster, tmp_path, heir):
-    """The link does not pass them to the supervisor, and the supervisor not to a task."""
+    """Inherited descriptors pass neither from link process to supervisor, nor on to a task."""
     token, state, leak = tmp_path / "token", tmp_path / "state", tmp_path / "leak"
     assert cluster.nl("agent", "token", "create", heir, "--out", token).returncode == 0
     state.mkdir(0o700)
     common = [f"--agent-id={heir}", f"--state-dir={state}"]
-    # More than fit into one read of /proc/self/fd.
+    # Open more descriptors than one read of /proc/self/fd returns.
     fds = [os.open(leak, os.O_CREAT | os.O_RDONLY) for _ in range(200)]
     if heir == "supervisor":
         supervisor = cluster.popen(BIN / "nodelink-agent", "supervisor", *common, pass_fds=fds)

@@ -7,7 +7,8 @@ from harness import Cluster, wait_for
 from http_client import Api
 
 OPEN_FILES = 400
-AGENTS_MAX = 175  # a quarter each for files and HTTP, and an eighth of the rest for clients
+# What remains after a quarter each for files and HTTP, and an eighth of the rest for clients.
+AGENTS_MAX = 175
 
 
 def test_too_many_agents_leave_room_for_files_and_clients():

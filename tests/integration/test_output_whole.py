@@ -1,8 +1,8 @@
-"""P5: every way to read output, crossed with faults. The bytes are exact, or the reader is told.
+"""Guarantee P5 (output is byte-exact): tests every way to read output against every fault. Each
+reader gets the exact bytes or a report of the loss.
 
-All readers stop at a random offset, the fault happens, and they continue. NL_SEED selects the data,
-the offsets and the nodes.
-"""
+All readers pause at a random offset, the fault happens, and they continue. NL_SEED selects the
+data, the offsets and the nodes."""
 
 import base64
 import contextlib
@@ -31,8 +31,8 @@ SEED = int(os.environ.get("NL_SEED", 1))
 @dataclasses.dataclass
 class Reader:
     stream: BinaryIO
-    complaint: Callable[[], str]  # after the end: what it was told, or ""
-    resumes: bool = True  # by itself, if its node dies or disconnects it
+    complaint: Callable[[], str]  # returns the reader's error or warning, or ""
+    resumes: bool = True  # reconnects by itself if its node dies or disconnects it
     decode: Callable[[bytes], bytes] = bytes
     data: bytes = b""
     broken: str = ""  # an HTTP response was aborted before the reader stopped
@@ -71,7 +71,8 @@ class Trial(contextlib.ExitStack):
         self.readers: dict[str, Reader] = {}
 
     def client(self, *args: object, fails: bool = True) -> Reader:
-        """`fails`: a warning alone does not count, because the client ran the command."""
+        """Starts a CLI reader. With `fails`, lost output must cause a failure and not just a
+        warning, because this client ran the command."""
         nodes = self.cluster.names()
         addresses = map(self.cluster.addr, self.random.sample(nodes, len(nodes)))
         process = self.enter_context(subprocess.Popen(
@@ -180,7 +181,8 @@ def test_killed_node(cluster: Cluster, full: bool) -> None:
         trial.callback(cluster.wait_healthy)
         trial.callback(cluster.start, node)
         trial.check(lambda reader: reader.resumes)
-    for kind, name, _ in cluster.open_work():  # of the HTTP readers that lost their node
+    # Cancel the tasks of the HTTP readers that lost their node.
+    for kind, name, _ in cluster.open_work():
         cluster.nl(kind, "cancel", name)
 
 
@@ -190,7 +192,8 @@ def test_stalled_reader() -> None:
         with Trial(cluster, "stall", 6 * MIB) as trial:
             trial.start_readers()
             wait_for("disconnected readers", lambda: "reader cut off" in cluster.logs(1000))
-            # Private output that was read later than theirs was sent has already been deleted.
+            # Wait until a later task's private output is deleted, so that the readers' older
+            # private output is deleted too.
             task = new_id()
             cluster.nl("run", "a1", "--private", "--task-id", task, "--", "echo hello")
             wait_for("its deletion", lambda: cluster.nl("logs", task, "--from", 1).stderr, every=11)

@@ -1,4 +1,4 @@
-"""The Debian packages of scripts/package: what is in them, and their life on a machine."""
+"""The Debian packages built by scripts/package: their contents, installation and removal."""
 
 import hashlib
 import json
@@ -52,7 +52,7 @@ def output(*argv, **kw):
 
 @pytest.fixture(scope="module")
 def packages(tmp_path_factory):
-    """{name: file}, made of the programs that are there."""
+    """Builds the packages from the existing binaries, and returns {name: file}."""
     directory = tmp_path_factory.mktemp("packages")
     command = [ROOT / "scripts/package", "--format", "deb", "--dir", directory]
     command += ["--build", BIN.parent]
@@ -90,7 +90,7 @@ def test_lintian(packages):
 
 
 def test_agent_without_libmicrohttpd(tmp_path):
-    """Only its page with metrics needs the library; this one can't be loaded."""
+    """The agent needs libmicrohttpd only for its metrics page. The test supplies a broken copy."""
     (tmp_path / "libmicrohttpd.so.12").touch()
     (tmp_path / "token").touch(0o600)
     (tmp_path / "token").write_text("t")
@@ -110,7 +110,7 @@ def test_agent_without_libmicrohttpd(tmp_path):
 
 
 def with_version(package, version, directory):
-    """The same package, later."""
+    """Returns a copy of the package with a different version number."""
     tree = directory / "tree"
     output("dpkg-deb", "-R", package, tree)
     control = tree / "DEBIAN/control"
@@ -122,7 +122,7 @@ def with_version(package, version, directory):
 
 
 def opaque(tree, name):
-    """Of this machine's files in that directory, the other one sees none."""
+    """Creates an opaque overlay directory, which hides the host's files from the test machine."""
     (tree / name).mkdir(parents=True)
     os.setxattr(tree / name, "trusted.overlay.opaque", b"y")
 
@@ -131,14 +131,15 @@ SEARCHED = ("etc/systemd/system", "usr/lib/systemd/system")
 
 
 def fill(tree, packages):
-    """What a machine has above this one's files: no services, and the packages in /packages."""
+    """Fills the test machine's overlay: hides the host's services and adds /packages."""
     tree.chmod(0o755)
     for name in (*SEARCHED, "var/lib/systemd/deb-systemd-helper-enabled"):
         opaque(tree, name)
     for name in ("units", "usr/sbin", "packages"):
         (tree / name).mkdir()
     policy = tree / "usr/sbin/policy-rc.d"
-    policy.write_text("#!/bin/sh\n")  # services may start there, whatever this machine's says
+    # Allow services to start in the test machine, whatever the host's policy is.
+    policy.write_text("#!/bin/sh\n")
     policy.chmod(0o755)
     for name, file in packages.items():
         shutil.copy(file, tree / f"packages/{name}.deb")
@@ -158,7 +159,7 @@ def machine(packages, tmp_path_factory):
 
 
 def dpkg(machine, action, *names):
-    """Without the triggers of man-db, which take longer than all else."""
+    """Runs dpkg without triggers, because those of man-db take longer than everything else."""
     env = {"DEBIAN_FRONTEND": "noninteractive"}
     options = ("--no-triggers", "--force-unsafe-io")
     return machine.run("dpkg", *options, action, *names, env=env).stderr
@@ -181,7 +182,7 @@ echo "${COMPREPLY[@]}"
 
 
 def complete(machine, *words):
-    """What bash offers for the last word; without a cluster nothing, and no message."""
+    """Returns bash's completions for the last word, and checks that no error is printed."""
     r = machine.run("bash", "-c", COMPLETE, "-", *words, env={"NODELINK_TOKEN": TOKEN})
     assert r.stderr == ""
     return r.stdout.split()
@@ -192,7 +193,7 @@ def active(machine, unit):
 
 
 def start(machine):
-    """Node and agent, with settings such as their own programs make."""
+    """Configures and starts a node and an agent, with settings like those that setup writes."""
     etc = machine.path("/etc/nodelink")
     etc.mkdir()
     (etc / "nodelinkd.conf").write_text(NODE)
@@ -206,7 +207,7 @@ def start(machine):
 
 
 def start_task(machine, name):
-    """Runs until /tmp/NAME.end is there; its process."""
+    """Starts a task that runs until /tmp/NAME.end exists, and returns its PID."""
     command = f"echo $$ >/tmp/{name}; until [ -e /tmp/{name}.end ]; do sleep 0.1; done; echo $$"
     nl(machine, "run", "a1", "--wait-for-agent", "30s", "--task-id", name, "-d", "--", command)
     path = machine.path(f"/tmp/{name}")
@@ -214,7 +215,7 @@ def start_task(machine, name):
 
 
 def end_task(machine, name):
-    """What it says, after all that happened to it."""
+    """Lets a task from start_task() finish, and returns its output."""
     machine.path(f"/tmp/{name}.end").touch()
 
     def ended():
@@ -225,12 +226,13 @@ def end_task(machine, name):
 
 
 def test_life(machine):
-    """Installed, set up, upgraded, removed, installed again, purged."""
+    """The packages are installed, set up, upgraded, removed, reinstalled and purged."""
     install(machine, *NAMES)
     for unit in UNITS:
         state = machine.unit(unit)
         assert (state["ActiveState"], state["UnitFileState"]) == ("inactive", "enabled")
-        machine.run("systemctl", "start", unit)  # as at boot: no failure without settings
+        # As at boot, starting an unconfigured service must not fail.
+        machine.run("systemctl", "start", unit)
         assert active(machine, unit) == "inactive"
     assert complete(machine, "task", "show", "") == []
 
@@ -250,7 +252,8 @@ def test_life(machine):
 
     machine.run("systemctl", "stop", "nodelinkd")
     install(machine, "nodelinkd-later")
-    assert active(machine, "nodelinkd") == "inactive"  # somebody had a reason
+    # An upgrade must not start a service that the operator stopped.
+    assert active(machine, "nodelinkd") == "inactive"
     machine.run("systemctl", "start", "nodelinkd")
     nl(machine, "status", "--wait", "healthy")
 

@@ -1,4 +1,4 @@
-"""The web page as the nodes serve it; what it does in a browser: tests/browser."""
+"""How the nodes serve the web UI. tests/browser covers its behavior in a browser."""
 
 import base64
 import gzip
@@ -24,7 +24,7 @@ def test_only_its_own_script_may_run(shared):
 
 
 def test_nodes_let_each_others_pages_read(shared):
-    """And nobody else's; a page of a stranger gets no answer that it could read."""
+    """CORS allows requests from the web UI of the other nodes, and from no other origin."""
     urls = {name: shared.node(name)["url"] for name in shared.names()}
 
     def known(api):

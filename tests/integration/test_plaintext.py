@@ -28,7 +28,7 @@ def test_http_and_login(plain: Cluster, tmp_path: pathlib.Path) -> None:
 
 
 def test_garbage_reaches_the_parsers(plain: Cluster) -> None:
-    """With TLS, the handshake already rejects it."""
+    """With TLS, the handshake rejects garbage before it can reach the protocol parsers."""
     test_bad_input.test_garbage_on_the_ports(plain)
 
 

@@ -1,4 +1,4 @@
-"""One plan for every front end: defaults, previews, rules of jobs, locks and chains of retries."""
+"""Flags, YAML and HTTP yield the same run plan: defaults, previews, job rules, locks, retries."""
 
 import json
 import os
@@ -61,7 +61,7 @@ def lines(text: str) -> set[str]:
 
 
 def generate(seed: int) -> tuple[list[Any], dict[str, Any], dict[str, Any]]:
-    """One request as flags, and as the JSON of its command and of its rules."""
+    """Generates a random request as CLI flags, and as the JSON of its command and of its rules."""
     rng = random.Random(seed)
     flags: list[Any] = []
     spec: dict[str, Any] = {"cmd": "false"}
@@ -115,7 +115,8 @@ SEEDS = [1, 2, 3, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range
 def test_every_front_end_stores_the_same_plan(fleet: Cluster, api: Api, seed: int) -> None:
     flags, spec, rules = generate(seed)
     when = {"cron": "@yearly", "selection": "*"}
-    for job in ("yaml", "flags"):  # those of an earlier seed may have restrictions
+    # Delete the jobs of an earlier seed, because they may have restrictions.
+    for job in ("yaml", "flags"):
         api.ask("DELETE", f"/v1/jobs/{job}")
     files = {"jobs": [{"name": "yaml", **spec, **rules}],
              "schedules": [{"name": "yaml", **when, "spec": spec, **rules},

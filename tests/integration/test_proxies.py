@@ -16,7 +16,7 @@ from test_tls import NODES, TlsCluster, make_cert
 
 PAGE = ROOT / "docs/guides/proxies.md"
 PROXY_OF = {"a1": "nginx", "a2": "haproxy"}
-# Around the page's lines: what a Debian package brings along.
+# The base configuration that a Debian package would provide around the guide's snippets.
 NGINX = """daemon off;
 master_process off;
 pid {dir}/nginx.pid;
@@ -41,7 +41,7 @@ def program(name):
 
 
 class Proxied(TlsCluster):
-    """Each agent comes through its proxy; what a test asks, through the one that it names."""
+    """Each agent connects through its own proxy, and each test request through the named proxy."""
 
     def __init__(self):
         super().__init__()
@@ -59,7 +59,7 @@ class Proxied(TlsCluster):
             f.write((self.dir / "proxy.key").read_text())
 
     def lines(self, proxy):
-        """Those of the page, with the addresses and the directory of this cluster."""
+        """Returns the guide's proxy configuration with this cluster's addresses and directory."""
         text = re.search(rf"```{proxy}\n(.*?)```", PAGE.read_text(), re.S)[1]
         here = f"127.0.0.1:{self.proxies[proxy]}"
         places = {"/etc/nodelink/": f"{self.dir}/", "listen 443": f"listen {here}"}
@@ -117,12 +117,12 @@ def cluster():
 def test_agent_client_and_events(cluster, agent, proxy):
     address = cluster.servers(agent)
     cluster.wait_log(agent, "connected", address)
-    # More than nginx takes as one request by default, there and back.
+    # Transfer more data than nginx accepts in one request by default.
     command = "head -c 3000000 /dev/zero; echo err >&2; exit 3"
     r = cluster.nl("run", agent, "--addr", address, "--", command, check=False)
     assert (r.returncode, r.stdout, r.stderr[:4]) == (3, "\0" * 3000000, "err\n")
 
-    # What a command says is there while it runs.
+    # The proxy must deliver output while the command is still running.
     api, go = cluster.api(proxy), cluster.dir / f"go-{agent}"
     command = f"echo one; until [ -e {go} ]; do sleep 0.05; done; echo two"
     task = api.ask("POST", "/v1/tasks", {"agent": agent, "cmd": command}).json()["id"]
@@ -139,7 +139,8 @@ def test_agent_client_and_events(cluster, agent, proxy):
 
 
 def test_a_node_stops_behind_a_balancer(cluster):
-    """HAProxy goes around it before it refuses anything. Last: it leaves the node stopping."""
+    """HAProxy routes around a stopping node before the node refuses requests. This test must be
+    last, because it leaves the node stopping."""
     api = cluster.api("haproxy")
 
     def others_only():

@@ -1,4 +1,4 @@
-"""`nodelinkd recover`: most nodes are lost for good, and the cluster goes on with what one has."""
+"""`nodelinkd recover` rebuilds the cluster from one node's data after most nodes are lost."""
 
 import json
 import os
@@ -30,20 +30,20 @@ def run_some(cluster, first, last):
 
 
 def ended(cluster, last):
-    """All of t0 to t<last>, with the right output."""
+    """Checks that the first `last` tasks (t0, t1, ...) completed with the right output."""
     for i in range(last):
         assert cluster.wait_task(f"t{i}")["state"] == "completed"
         assert cluster.nl("task", "logs", f"t{i}").stdout == f"{i}\n"
 
 
 def line_for(said, flag):
-    """The printed command that goes on with the next host."""
+    """Returns the --others value from the command that `recover` printed for the next host."""
     return re.search(rf"nodelinkd recover {flag}--config \S+ --others (\S+)", said).group(1)
 
 
 def test_two_of_three_are_lost(tmp_path):
-    """Every acknowledged task is there, one that ran meanwhile ran once, and a directory from
-    before stays out."""
+    """Recovery keeps every acknowledged task and does not restart a running one. A data directory
+    from before the recovery cannot rejoin."""
     with Cluster(agents=2) as cluster:
         run_some(cluster, 0, 8)
         evidence, go = Evidence(tmp_path), tmp_path / "go"
@@ -70,7 +70,7 @@ def test_two_of_three_are_lost(tmp_path):
         said = recover(cluster, survivor, "--yes")
         old = re.search(r"old files are in (\S+);", said).group(1)
         assert os.path.exists(f"{old}/identity") and "nodelinkd rejoin" in said
-        for again in range(2):  # a second start, too
+        for again in range(2):  # a second start must work too
             cluster.start(survivor)
             wait_for("the agents are back", lambda: cluster.owners().keys() == {"a1", "a2"}, 60)
             ended(cluster, 8 + again)
@@ -101,12 +101,12 @@ def test_two_of_three_are_lost(tmp_path):
         wait_for("all have a vote", lambda: [n["role"] for n in cluster.json("node", "list")] ==
                  ["voter"] * 3, 60)
         cluster.wait_healthy(60)
-        cluster.kill(survivor)  # the others have everything
+        cluster.kill(survivor)  # the other nodes must now have all the data
         ended(cluster, 11)
 
 
 def test_the_newest_of_several():
-    """Two of five are left. The line that one prints makes the next one name the right node."""
+    """Two of five nodes survive. Given the command that one prints, the other names the newest."""
     with Cluster(nodes=5, agents=1) as cluster:
         run_some(cluster, 0, 2)
         leader = cluster.leader()
@@ -115,7 +115,7 @@ def test_the_newest_of_several():
         run_some(cluster, 2, 4)
         for name in [*lost, leader]:
             cluster.kill(name)
-        # In either order.
+        # The result is the same whichever survivor is examined first.
         line = line_for(recover(cluster, older, "--dry-run"), "--dry-run ")
         said = recover(cluster, leader, "--dry-run", "--others", line)
         assert f"on {leader}:" in said and line_for(said, "").startswith(line + ",")
@@ -124,7 +124,7 @@ def test_the_newest_of_several():
         assert f"{leader} has the newer log" in said and f"on {leader}:" in said
         assert f"{leader} has the newer log" in recover(cluster, older, "--yes", "--others", line,
                                                         code=1)
-        # With a third one there is nothing to recover.
+        # With a third survivor there is a quorum, so recovery is refused.
         line = line_for(said, "--dry-run ")
         said = recover(cluster, lost[0], "--dry-run", "--others", line)
         assert "3 of 5 voters survive" in said and "start them all" in said
@@ -140,7 +140,7 @@ def test_the_newest_of_several():
 
 
 def test_asks_on_a_terminal():
-    """And where root asks for it, the files stay those of the node's user."""
+    """`recover` asks for confirmation. Run as root, it keeps the files owned by the node's user."""
     with Cluster(agents=0) as cluster:
         names = cluster.names()
         for name in names:
@@ -191,7 +191,8 @@ def test_what_is_damaged_is_refused():
 
 @needs_mount
 def test_disk_full():
-    """The old directory stays as it was, and with room it goes on."""
+    """On a full disk, `recover` leaves the old directory intact. It succeeds once there is
+    space."""
     with Cluster(agents=1) as cluster:
         run_some(cluster, 0, 3)
         name = cluster.leader()

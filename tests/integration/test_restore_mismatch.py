@@ -12,7 +12,7 @@ from test_start import data_dir
 
 @pytest.fixture
 def stopped(tmp_path):
-    """A cluster without data, and two of its backups."""
+    """Provides a stopped cluster without data, and an older and a newer backup of it."""
     with Cluster(agents=0) as cluster:
         old = backup(cluster, tmp_path / "old")
         add_users(cluster, "before", 8)
@@ -45,7 +45,8 @@ def test_other_backup_is_refused(stopped):
     cluster, old, new = stopped
     printed = restore(cluster, "n1", old).split("--incarnation ")[1].split()[0]
     stored = stored_incarnation(cluster, "n1")
-    assert printed != stored  # an earlier version stores the printed one, and must not fit in
+    # Earlier versions store the printed incarnation, and such a node must not match.
+    assert printed != stored
     for node, given in (("n2", printed), ("n3", stored)):
         assert "is not the backup" in restore(cluster, node, new, "--incarnation", given, code=1)
         assert not identity(cluster, node).exists()
@@ -62,7 +63,8 @@ def test_chosen_incarnation_and_diverged_log(stopped):
     cluster.kill("n3")
     add_users(cluster, "after", 15)
 
-    # Earlier versions let such a node in. It has to stop with the reason instead of crashing.
+    # Earlier versions admitted a node restored from another backup. That node must stop with an
+    # explanation instead of crashing.
     path = identity(cluster, "n3")
     path.write_text(path.read_text().replace(stored_incarnation(cluster, "n3"),
                                              stored_incarnation(cluster, "n1")))

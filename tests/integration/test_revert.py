@@ -1,4 +1,5 @@
-"""P21: nodes that are reverted to a snapshot of their disks repeat no work, and catch up."""
+"""Guarantee P21 (a restore starts nothing by itself): nodes that are reverted to a disk snapshot
+repeat no work, and catch up."""
 
 import pathlib
 import shutil
@@ -45,7 +46,7 @@ def test_rollout_is_held_and_not_repeated(evidence: Evidence, tmp_path: pathlib.
         snapshot(cluster, "n1")
         cluster.start("a1")
         wait_for("the last step runs", lambda: "a3" in evidence.starts())
-        cluster.kill("a2")  # its evidence must be on its disk
+        cluster.kill("a2")  # a2's record of having run the task must survive a restart
         revert(cluster, "n1")
         cluster.start("a2")
         wait_for("all report it", lambda: held(cluster, "agent") == {"a1", "a2", "a3"})

@@ -1,4 +1,4 @@
-"""Rollouts where they meet paused agents, retries, lost quorum, pruning, deadlines and reboots."""
+"""Rollouts combined with paused agents, retries, lost quorum, pruning, deadlines and reboots."""
 
 import json
 import os
@@ -39,7 +39,7 @@ def pause(fleet):
 
 
 def run(cluster, *args):
-    """(exit code, the JSON report, {agent: its entry})"""
+    """Runs `nodelink run`. Returns the exit code, the JSON report and its tasks by agent."""
     done = cluster.nl("run", "-o", "json", *args)
     report = json.loads(done.stdout)
     return done.returncode, report, {task["agent"]: task for task in report["tasks"]}
@@ -91,7 +91,7 @@ def test_a_key_names_the_task_on_each_agent_across_runs(fleet, journal, tmp_path
     code, _, tasks = run(fleet, "--all", *args)
     assert code == 0 and tasks["a1"]["id"] == first
     assert fleet.nl("run", "a4", *args).returncode == 0
-    assert journal.begun() == set(FLEET)  # each once
+    assert journal.begun() == set(FLEET)  # each agent started exactly once
     code, _, tasks = run(fleet, "a[1-2]", *args[:-1], "echo other")
     assert code == 125 and "already has this id or key" in tasks["a1"]["note"]
 
@@ -107,7 +107,8 @@ def test_a_detached_run_queues_for_a_paused_agent(fleet, journal, pause):
 
 @pytest.mark.slow
 def test_secrets_for_more_agents_than_one_group(tmp_path):
-    """Two agents of different groups fail at first, and are retried without the secret."""
+    """Secrets are sealed per group of agents. Two agents in different groups fail at first, and are
+    retried without supplying the secret again."""
     secret, fixed = tmp_path / "secret", tmp_path / "fixed"
     secret.write_text("value")
     command = ('grep -q value "$NODELINK_SECRETS/k" && '
@@ -261,7 +262,7 @@ def boot(cluster, agent):
 
 
 def test_a_rolling_reboot(journal, tmp_path):
-    """On a1 the command exits before the reboot, on a2 the reboot ends it."""
+    """On a1 the command exits before the reboot. On a2 the reboot terminates the command."""
     with Cluster(nodes=1, agents=3) as cluster:
         command = journal.command(f'[ "$NODELINK_AGENT_ID" = a1 ] || {until(tmp_path / "end")}')
         client = cluster.spawn("run", "a[1-2]", "--reboot", "--verify", "true", "--", command)

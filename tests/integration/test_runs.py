@@ -1,4 +1,4 @@
-"""Runs over many agents: batches, when they stop, and that they need nobody to go on."""
+"""Runs on many agents: batches, stop conditions, and progress without a connected client."""
 
 import contextlib
 import json
@@ -21,7 +21,7 @@ def cluster():
 
 
 class Journal:
-    """What the commands themselves say: when they began and ended, on which agent."""
+    """A file in which the test commands record when and on which agent they start and end."""
 
     def __init__(self, directory):
         self.file = directory / "journal"
@@ -37,7 +37,7 @@ class Journal:
 
     def begun(self):
         names = [line.split()[2] for line in self.file.read_text().splitlines() if "begin" in line]
-        assert len(names) == len(set(names)), names  # each once
+        assert len(names) == len(set(names)), names  # no agent started twice
         return set(names)
 
 
@@ -55,7 +55,7 @@ def states(cluster, run):
 
 
 def wait_run(cluster, run, state):
-    """Until it is over, or paused; then it has to be in this state."""
+    """Waits until the run has ended or paused, and checks that it is in `state`."""
     ends = {"completed", "failed", "stopped", "cancelled", "paused"}
     seen = wait_for("it ends", lambda: (r := show(cluster, run))["state"] in ends and r)
     assert seen["state"] == state, seen
@@ -91,7 +91,7 @@ def test_the_first_failure_stops_it(cluster, journal):
         "a3": "waiting",
         "a4": "waiting",
     }
-    # Again only where it has not succeeded; without a command it is the same one.
+    # A retry selects only agents that did not succeed, and defaults to the original command.
     journal.file.write_text("")
     again = cluster.nl("run", "--retry-failed", run, "--dry-run")
     assert again.stdout.split() == ["a2", "a3", "a4"]
@@ -101,7 +101,8 @@ def test_the_first_failure_stops_it(cluster, journal):
 
 
 def test_the_same_key_is_the_same_run(cluster, journal, tmp_path):
-    """Typed again it is followed; another one is told, and secrets are sealed anew each time."""
+    """Repeating a command with the same key follows the existing run, although its secrets are
+    sealed again. A different command with that key is refused."""
     (tmp_path / "pw").write_text("open sesame")
     args = ["run", "a[1-2]", "--idempotency-key", new_id("key"), "--batch", "1,100%",
             "--secret", f"pw={tmp_path / 'pw'}"]
@@ -163,7 +164,7 @@ def test_a_check_between_batches(cluster, journal, tmp_path):
 
 
 def test_a_rollout_that_restarts_the_agents(cluster, journal):
-    """As an upgrade of their package does, from within the task."""
+    """The task restarts its own agent, as a package upgrade does."""
     words = [f"{BIN}/nodelink local {verb} $NODELINK_AGENT_ID --dir {cluster.dir}"
              for verb in ("kill", "start")]
     before = {name: cluster.agent(name)["pid"] for name in FLEET}
@@ -176,7 +177,7 @@ def test_a_rollout_that_restarts_the_agents(cluster, journal):
 
 
 def test_who_is_away_is_a_group_of_its_own(cluster, journal):
-    """Not reached is not failed, and certainly not run."""
+    """Disconnected agents are reported as not reached, separately from failures and successes."""
     for name in ("a9", "a10"):
         token = cluster.nl("agent", "token", "create", name)
         assert token.returncode == 0
@@ -225,7 +226,7 @@ def test_ctrl_c_before_the_cluster_has_answered(cluster, journal, flags):
         slow.rate = None
         said = process.communicate()[0].decode()
     run = cluster.json("run", "list", "-n", "1")[0]["id"]
-    if flags and run in said:  # this test was slower than the answer
+    if flags and run in said:  # the node's reply arrived before the test's interrupt
         assert cluster.nl("run", "cancel", run).returncode == 0
     else:
         assert process.returncode == 1
@@ -234,7 +235,7 @@ def test_ctrl_c_before_the_cluster_has_answered(cluster, journal, flags):
 
 
 def test_it_goes_on_without_client_leader_and_owner(cluster, journal):
-    """kill -9 of all of them in the middle: each host once, the batches in order."""
+    """After SIGKILL of the client, leader and agent's node, each host still runs once, in order."""
     client = cluster.spawn("run", ALL, "--batch", "1,2", "--", journal.command("sleep 0.5"))
     wait_for("the second batch", lambda: len(journal.begun()) >= 2)
     run = cluster.json("run", "list", "-n", "1")[0]["id"]
@@ -394,7 +395,7 @@ def test_a_schedule_that_makes_no_sense(cluster, args, why):
 
 
 def test_once(cluster, tmp_path):
-    """At a time that is told, and never again."""
+    """A schedule with --at fires once at the given time."""
     add = ["schedule", "add", "once", "a1", "--at"]
     done = cluster.nl(*add, "2020-01-01T00:00:00Z", "--", "true")
     assert done.returncode != 0 and "in the past" in done.stderr, done.stderr
@@ -408,7 +409,7 @@ def test_once(cluster, tmp_path):
 
 
 def test_each_time_fires_once_whoever_leads(cluster, tmp_path):
-    """The leader is killed again and again; the commands' own journal tells."""
+    """The leader is killed repeatedly, and a journal written by the commands shows each firing."""
     journal = tmp_path / "beats"
     journal.touch()
     add = ["schedule", "add", "tick", "a1", "--every", "1s", "--overlap", "allow"]

@@ -1,4 +1,4 @@
-"""A schedule that does not do its work is visibly failing; missed times and clock jumps."""
+"""Schedule health: failures are visible, and missed times and clock jumps are handled."""
 
 import struct
 
@@ -226,7 +226,7 @@ def test_the_cluster_recovers_when_all_clocks_return(tmp_path):
         clocks.shift(30 * 24 * HOUR)
         wait_health(cluster, "daily", "ok")
         cluster.nl("schedule", "add", "young", "a1", "--every", "1h", "--", "true")
-        # The next attempt is still ahead when the clocks return.
+        # This task's next attempt is still in the future when the clocks are set back.
         go = tmp_path / "go"
         retried = cluster.submit("a2", f"[ -e {go} ]",
                                  options=["--attempts", "100", "--retry-delay-max", "1s"])
@@ -240,7 +240,7 @@ def test_the_cluster_recovers_when_all_clocks_return(tmp_path):
                  lambda: cluster.json("schedule", "show", "often")["last_ms"] < due_ms - HOUR * 1000
                  and health(cluster, "often")["last_success_ms"] < due_ms)
         assert cluster.json("schedule", "show", "young")["next_ms"] < due_ms
-        # Tomorrow's time was used during the jump.
+        # The daily schedule already fired for tomorrow during the clock jump, so it skips that day.
         assert cluster.json("schedule", "show", "daily")["next_ms"] == due_ms + 24 * HOUR * 1000
         assert len(cluster.json("run", "list", "--schedule", "daily")) == 1
         cluster.verify()

@@ -1,4 +1,4 @@
-"""`run --secret`: the task has its values, and nothing and nobody else has."""
+"""`run --secret` makes the values available to the task and to nothing else."""
 
 import base64
 import json
@@ -15,14 +15,15 @@ HOLD = 'while [ ! -e "$GO" ]; do sleep 0.05; done'
 
 @pytest.fixture
 def value(tmp_path):
-    """(a text that is nowhere else, its file)"""
+    """Provides a unique secret text and the file that contains it."""
     text = f"hunter2-{new_id('x')}{new_id('y')}"
     (tmp_path / "value").write_text(text + "\n")
     return text, tmp_path / "value"
 
 
 def places_with(text, folder):
-    """Files below the folder, and processes, that have the text as it is, in hex or in base64."""
+    """Returns the files under `folder` and the processes that contain the text, whether plain, in
+    hex or in base64."""
     wanted = [text.encode(), text.encode().hex().encode()]
     wanted += [base64.b64encode(text.encode()[i:-3])[4:-4] for i in range(3)]
     files = [pathlib.Path(d, f) for d, _, names in os.walk(folder) for f in names]
@@ -40,7 +41,7 @@ def places_with(text, folder):
 
 
 def memory_has(pid, text):
-    """Whether a process has it where a core dump or a debugger would find it."""
+    """Returns whether a core dump or a debugger could find the text in the process's memory."""
     with open(f"/proc/{pid}/maps") as maps, open(f"/proc/{pid}/mem", "rb", 0) as memory:
         for line in maps:
             area, mode = line.split()[:2]
@@ -67,7 +68,8 @@ def kill_agent(cluster, agent):
 
 
 def held(cluster, agent, value, tmp_path, *options):
-    """A task that has its secret and waits. (its id, its directory, the file that lets it go)"""
+    """Starts a task with a secret that then waits. Returns its ID, its secrets directory, and the
+    file that releases it."""
     go, place = tmp_path / new_id("go"), tmp_path / new_id("place")
     command = f'echo "$NODELINK_SECRETS" > {place}.new; mv {place}.new {place}; GO={go}; {HOLD}'
     command += '; cat "$NODELINK_SECRETS/pw"'
@@ -77,7 +79,7 @@ def held(cluster, agent, value, tmp_path, *options):
 
 
 def test_the_command_reads_what_was_given(shared, tmp_path):
-    """Every byte, and only its user may."""
+    """The command reads each secret byte-exact, from files that only its user can access."""
     given = {"empty": b"", "zeros": b"a\0\0b\n", "large": os.urandom(64 * 1024 - 5)}
     options = []
     for name, data in given.items():
@@ -102,13 +104,13 @@ def test_it_is_nowhere_else(cluster, value, tmp_path):
     task, place, go = held(cluster, "a1", value, tmp_path)
     assert (place / "pw").read_text() == text + "\n"
     assert places_with(text, cluster.dir) == []
-    if not SANITIZED:  # whose allocator keeps freed memory
+    if not SANITIZED:  # a sanitizer's allocator keeps freed memory
         assert not memory_has(supervisor(cluster, "a1"), text)
     assert cluster.task(task)["secrets"] == ["pw"]
     shown = cluster.nl("task", "show", task).stdout
     assert "pw" in shown and text not in shown
     assert text not in cluster.nl("audit").stdout
-    # What says that the search would find it: this task prints it.
+    # Positive control: once the task prints the secret, the search must find it.
     go.touch()
     assert cluster.wait_task(task)["state"] == "completed"
     assert not place.exists()
@@ -116,7 +118,7 @@ def test_it_is_nowhere_else(cluster, value, tmp_path):
 
 
 def test_it_comes_through_crashes(cluster, value, tmp_path):
-    """The agent is away at first, its node dies, then the agent itself, then its supervisor."""
+    """The secret survives an agent that starts late and kills of its node, link and supervisor."""
     text, path = value
     kill_agent(cluster, "a1")
     options = ["--secret", f"pw={path}", "--wait-for-agent", "5m", "--attempts", "3"]
@@ -163,7 +165,7 @@ def test_a_schedule_has_it_each_time(shared, value, tmp_path):
 
 
 def test_the_same_task_again(shared, value):
-    """Under its id it is the same one, and rerun needs nobody to give the value again."""
+    """Resubmitting the same ID yields the same task, and a rerun does not need the secret again."""
     text, path = value
     task = new_id()
     args = ["run", "a1", "--task-id", task, "--secret", f"pw={path}", "--"]
@@ -176,7 +178,7 @@ def test_the_same_task_again(shared, value):
 
 
 def test_another_command_can_not_have_it(shared, value):
-    """Who may look at a task may not take its secrets into one of his own."""
+    """A user who can view a task cannot reuse its sealed secrets with another command."""
     m = stubs()["control"]
     control = shared.control(shared.names()[0])
     r = shared.nl("run", "a1", "--detach", "--secret", f"pw={value[1]}", "--", "true")
@@ -193,7 +195,7 @@ def test_another_command_can_not_have_it(shared, value):
 
 
 def test_over_http(shared, value):
-    """What was sealed by nodelink, as base64."""
+    """The HTTP API accepts secrets sealed by the CLI, encoded as base64."""
     http = Api(shared, shared.names()[0])
     r = shared.nl("run", "a1", "--detach", "--secret", f"pw={value[1]}", "--", "true")
     asked = stubs()["control"].GetTaskRequest(task_id=r.stdout.strip())
@@ -211,7 +213,8 @@ def test_over_http(shared, value):
 
 
 def test_a_role_for_one_command_gives_it_none(shared, value):
-    """What is in the files could make another command of it."""
+    """A role limited to one command cannot pass secrets, which could change what that command
+    does."""
     for args in (["role", "add", "only-id", "--verb", "run", "--verb", "output", "--", "id"],
                  ["user", "add", "bob", "--role", "only-id"]):
         r = shared.nl(*args)
@@ -223,7 +226,8 @@ def test_a_role_for_one_command_gives_it_none(shared, value):
 
 
 def test_a_new_key_says_what_to_do(cluster, value):
-    """The state directory was lost while the task waited."""
+    """The agent loses its secrets key while the task is pending. The error explains the next
+    step."""
     kill_agent(cluster, "a1")
     options = ["--secret", f"pw={value[1]}", "--wait-for-agent", "5m"]
     task = cluster.submit("a1", "true", options=options)

@@ -23,7 +23,7 @@ def cluster():
 
 
 def select(cluster, *args):
-    """The result of a dry run, and how many log entries it took."""
+    """Returns the result of a dry run, and the number of Raft log entries that it added."""
     control, request = cluster.control("n1"), stubs()["control"].GetStatusRequest()
     before = control.GetStatus(request).commit
     done = cluster.nl("run", "--dry-run", *args, "--", "true")

@@ -1,5 +1,5 @@
-"""Shells and commands in a terminal, and standard input: byte-exact through failovers, held by the
-agent, not by the client."""
+"""Terminal sessions and standard input stay byte-exact through failovers. The agent, not the
+client, keeps a session alive."""
 
 import os
 import re
@@ -21,7 +21,7 @@ def cluster():
 
 
 def shell(cluster, agent="a1", *args, **kw):
-    """A login shell whose prompt is known, and the id of its session."""
+    """Opens a login shell with a known prompt. Returns its terminal and session ID."""
     terminal = Terminal(cluster, "shell", agent, "--env", "PS1=$ ", *args, **kw)
     terminal.type("PS1='$ '; echo ready\r")
     terminal.wait("ready\r\n")
@@ -34,7 +34,7 @@ def restart(cluster, node):
 
 
 def test_shell(cluster):
-    """A login shell of the agent's user, in a terminal of the client's size and kind."""
+    """`nodelink shell` starts a login shell with the client's terminal size and type."""
     terminal, task = shell(cluster, rows=33, columns=111)
     with terminal:
         assert terminal.ask("stty size") == "33 111"
@@ -53,14 +53,14 @@ def test_shell(cluster):
 
 
 def test_size_is_there_from_the_start(cluster):
-    """Not a moment later: the first thing that a program does is to ask for it."""
+    """The size must be set before the program starts, because programs query it immediately."""
     with Terminal(cluster, "run", "-it", "a1", "--", "stty", "size", rows=17, columns=63) as t:
         assert t.end() == 0
         assert t.text == b"17 63\r\n"
 
 
 def test_output_through_a_kill(cluster):
-    """What a terminal shows is whole although the node that it comes through dies."""
+    """Terminal output is complete even if the node that relays it is killed."""
     want = "".join(f"{i}\r\n" for i in range(1, 200001)).encode()
     terminal = Terminal(cluster, "run", "-it", "a1", "--", "sh", "-c",
                         "seq 1 100000; sleep 1; seq 100001 200000")
@@ -75,7 +75,7 @@ def test_output_through_a_kill(cluster):
 
 
 def test_keys_through_kills(cluster):
-    """Each key once and in order, whichever node dies while it is typed."""
+    """Every keystroke arrives once and in order, whichever node is killed during typing."""
     terminal = Terminal(cluster, "run", "-it", "a1", "--", "sh", "-c",
                         "stty raw -echo; echo go; head -c 60000 | sha256sum")
     keys = "".join(f"{i:05}\r" for i in range(10000)).encode()
@@ -92,7 +92,7 @@ def test_keys_through_kills(cluster):
 
 
 def test_size_after_an_outage(cluster):
-    """The newest size counts, also if the window changed while nobody could be told."""
+    """The latest window size is applied, even if it changed while all nodes were unreachable."""
     terminal, task = shell(cluster)
     with terminal:
         for node in cluster.names():
@@ -108,7 +108,7 @@ def test_size_after_an_outage(cluster):
 
 @pytest.mark.parametrize("number", ["TERM", "HUP", "INT", "QUIT", "KILL"])
 def test_client_dies(cluster, number):
-    """The terminal is as before, the shell lives on, and another client finds it, anywhere."""
+    """A killed client restores its terminal. The shell survives, and another client can attach."""
     terminal, task = shell(cluster, "a2")
     with terminal:
         pid = terminal.ask("echo $$")
@@ -132,14 +132,14 @@ def test_client_dies(cluster, number):
 
 
 def test_several_clients(cluster):
-    """All see the same; who types is seen by all; who watches can't type."""
+    """All attached clients see the same output and each other's typing. Watchers cannot type."""
     first, task = shell(cluster, rows=30, columns=90)
     with first, Terminal(cluster, "attach", task, rows=20, columns=70) as second:
         first.wait("also attached:")
         second.type("\recho from-$((40 + 2))\r")
         first.wait("from-42\r\n")
         second.wait("from-42\r\n")
-        assert second.ask("stty size") == "20 70"  # the last to type
+        assert second.ask("stty size") == "20 70"  # The size follows the client that typed last.
         first.wait("<20 70>")
         assert first.ask("stty size") == "30 90"
         with Terminal(cluster, "attach", "--watch", task) as third:
@@ -155,7 +155,7 @@ def test_several_clients(cluster):
 
 
 def test_end_during_an_outage(cluster):
-    """The exit code is the command's, also if nobody could hear it at the time."""
+    """The client gets the command's exit code even if the command ended during an outage."""
     flag = cluster.dir / "go-on"
     terminal = Terminal(cluster, "run", "-it", "a1", "--", "sh", "-c",
                         f"echo here; while [ ! -e {flag} ]; do sleep 0.1; done; echo late; exit 7")
@@ -170,8 +170,8 @@ def test_end_during_an_outage(cluster):
 
 
 def test_background_job_and_hang_up(cluster):
-    """A job in the background doesn't hold the end up; a session without a client ends in time, and
-    takes everything with it."""
+    """A background job does not delay the end of a session. A session without a client ends after
+    --keep, together with all its processes."""
     terminal = Terminal(cluster, "run", "-it", "a1", "--", "sh", "-c", "sleep 300 & exit 3")
     with terminal:
         assert terminal.end(15) == 3
@@ -199,11 +199,11 @@ def test_escapes(cluster):
     with Terminal(cluster, "run", "-it", "--escape", "none", "a1", "--", "head", "-1") as terminal:
         terminal.type("~.\r")
         assert terminal.end() == 0
-        terminal.wait("~.\r\n~.\r\n")  # the echo, and what it read
+        terminal.wait("~.\r\n~.\r\n")  # the terminal's echo, then the program's output
 
 
 def test_modes_are_reset(cluster):
-    """A program that dies in the alternate screen leaves nothing of it behind."""
+    """The client resets the terminal modes that a killed full-screen program left enabled."""
     command = r"printf '\033[?1049h\033[?25l\033[?2004h\033[?1000h'; exec kill -9 $$"
     with Terminal(cluster, "run", "-it", "a1", "--", "sh", "-c", command) as terminal:
         assert terminal.end() == 137
@@ -241,7 +241,8 @@ def run_with(cluster, input, *args, **kw):
 
 @pytest.mark.parametrize("text", [b"", b"cat\nhello\n"])
 def test_a_shell_ends_with_its_input(cluster, text):
-    """Whatever its terminal forgets while the shell begins, or a command runs."""
+    """The shell exits at EOF, even if the terminal discards an EOF while the shell starts or runs a
+    command."""
     r = subprocess.run([BIN / "nodelink", "shell", "a1"], input=text, env=cluster.env,
                        capture_output=True, timeout=30 * SLOW)
     assert r.returncode == 0, r
@@ -249,7 +250,7 @@ def test_a_shell_ends_with_its_input(cluster, text):
 
 
 def test_standard_input(cluster):
-    """Byte-exact, with a real end of file; a command without -i reads nothing of it."""
+    """Input arrives byte-exact and ends with EOF. Without -i, the command gets no input."""
     data = os.urandom(3_000_000)
     r = run_with(cluster, data, "-i", "a1", "--", "sha256sum")
     assert r.stdout.decode().split()[0] == sha256(data), r.stderr
@@ -262,7 +263,8 @@ def test_standard_input(cluster):
 
 
 def test_input_that_cannot_be_read(cluster, tmp_path):
-    """An error is no end of the data: the command must not take a part for the whole."""
+    """A read error is not passed on as EOF, or the command would treat partial input as
+    complete."""
     folder = os.open("/", os.O_RDONLY)
     command = f"cat; touch {tmp_path}/whole"
     r = subprocess.run([BIN / "nodelink", "run", "-i", "a1", "--", command], stdin=folder,
@@ -273,7 +275,7 @@ def test_input_that_cannot_be_read(cluster, tmp_path):
 
 
 def test_standard_input_through_kills(cluster):
-    """A pipe that goes on while the owner of its agent dies: nothing is lost or comes twice."""
+    """Piped input is neither lost nor duplicated when the agent's node is killed."""
     block = os.urandom(1 << 20)
     task = new_id()
     p = subprocess.Popen(
@@ -293,7 +295,8 @@ def test_standard_input_through_kills(cluster):
 
 
 def test_end_of_a_pipeline(cluster, tmp_path):
-    """Ctrl-C ends the writer too: that is no end of the data, which would pass as whole."""
+    """Ctrl-C also kills the pipe's writer. The command must not see that as a normal end of
+    input."""
     command = f"touch {tmp_path}/began; cat >{tmp_path}/data; touch {tmp_path}/whole"
     client = subprocess.Popen([BIN / "nodelink", "run", "-i", "a1", "--", command],
                               env=cluster.env, stdin=subprocess.PIPE, stderr=subprocess.PIPE)
@@ -312,7 +315,7 @@ FILLING = "# filling\n" * 50000
 
 @pytest.mark.parametrize("first,says", [("", "sh"), ("#!/usr/bin/env -S python3 -u\n", "python3")])
 def test_a_large_script(cluster, first, says):
-    """One that is longer than an argument may be goes by standard input; it gets none itself."""
+    """A script too long for an argument is sent as standard input, and itself reads empty input."""
     last = {"sh": "wc -c; exit 4\n",
             "python3": "import sys; print(len(sys.stdin.read())); sys.exit(4)\n"}[says]
     for options in ([], ["-i"]):
@@ -321,7 +324,7 @@ def test_a_large_script(cluster, first, says):
 
 
 def test_a_large_script_on_several(cluster):
-    """The cluster gets it once, and needs its client no more."""
+    """The script is uploaded to the cluster once, and the run then continues without the client."""
     script = (FILLING + 'echo "here-$((40 + 2))"; exit 3\n').encode()
     r = run_with(cluster, script, "--all", "--", "-")
     assert sorted(r.stdout.decode().splitlines()) == [f"a{i} | here-42" for i in (1, 2, 3)]
@@ -333,7 +336,7 @@ def test_a_large_script_on_several(cluster):
 
 
 def test_a_large_script_again(cluster, tmp_path):
-    """Under the same id the same script is the same task, and another one is refused."""
+    """Reusing a task ID with the same script yields the same task. Another script is refused."""
     args = ["--task-id", new_id(), "a1", "--", "-"]
     script = (FILLING + f"echo once >>{tmp_path}/file; exit 3\n").encode()
     assert [run_with(cluster, script, *args).returncode for _ in range(2)] == [3, 3]
@@ -344,7 +347,7 @@ def test_a_large_script_again(cluster, tmp_path):
 
 
 def test_record(cluster, tmp_path):
-    """What was recorded plays again."""
+    """asciinema can play a file written by --record."""
     path = tmp_path / "session.cast"
     with Terminal(cluster, "run", "-it", "--record", path, "a1", "--", "echo", "an-old-hat") as t:
         assert t.end() == 0

@@ -1,5 +1,5 @@
-"""Sessions and standard input while the agent can't be reached: what is typed gets there once, the
-user hears of it, and an agent that is lost is no end of its command."""
+"""Sessions and standard input while the agent is unreachable. Input arrives exactly once, the user
+is notified, and a lost agent is not reported as a normal exit."""
 
 import os
 import subprocess
@@ -23,7 +23,7 @@ def restart(cluster, name):
 
 
 def test_keys_while_the_link_is_down(cluster):
-    """The agent's link dies by kill -9; what is typed before, meanwhile and after comes once."""
+    """Keys typed before, during and after a SIGKILL of the link process arrive exactly once."""
     terminal = Terminal(cluster, "run", "-it", "a1", "--", "sh", "-c",
                         "stty raw -echo; echo go; head -c 30000 | sha256sum")
     keys = "".join(f"{i:05}\r" for i in range(5000)).encode()
@@ -39,7 +39,8 @@ def test_keys_while_the_link_is_down(cluster):
 
 
 def test_a_pipe_while_the_link_is_down(cluster):
-    """run -i likewise: byte-exact, with its end."""
+    """Input for `run -i` arrives byte-exact and with its EOF although the link process is
+    killed."""
     data = os.urandom(6_000_000)
     client = subprocess.Popen([BIN / "nodelink", "run", "-i", "a1", "--", "sha256sum"],
                               env=cluster.env, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
@@ -53,7 +54,7 @@ def test_a_pipe_while_the_link_is_down(cluster):
 
 
 def test_it_says_so(cluster):
-    """On a line of its own: the client's node died; the agent is away, and back."""
+    """The client prints a separate line when its node dies and when the agent leaves or returns."""
     names = cluster.names()
     owner = cluster.owner("a1")
     others = [name for name in names if name != owner]
@@ -71,7 +72,7 @@ def test_it_says_so(cluster):
         cluster.kill(others[0])
         terminal.wait(f"continuing through {cluster.addr(others[1])}\r\n")
         terminal.type("three\r")
-        # The agent may have been at that node, too: then news of it can stand between the two.
+        # If the agent also used that node, a notice can appear between the echo and the output.
         terminal.wait("three\r\n", start=terminal.wait("three\r\n"))
         terminal.type("\x04")
         assert terminal.end() == 0
@@ -79,13 +80,14 @@ def test_it_says_so(cluster):
 
 
 def test_not_into_a_program_that_has_the_screen(cluster):
-    """There it would stand in the middle of a picture."""
+    """No notice is printed in the alternate screen, where it would corrupt the program's
+    display."""
     command = r"printf '\033[?1049h'; echo here; cat; printf '\033[?1049l'"
     with Terminal(cluster, "run", "-it", "a1", "--", "sh", "-c", command) as terminal:
         terminal.wait("here")
         cluster.kill("a1")
         wait_for("unreachable", lambda: "a1" not in cluster.owners())
-        time.sleep(2 * SLOW)  # time itself: nothing is said
+        time.sleep(2 * SLOW)  # a fixed sleep, to show that no notice appears
         restart(cluster, "a1")
         terminal.type("typed\r\x04")
         assert terminal.end() == 0
@@ -94,7 +96,7 @@ def test_not_into_a_program_that_has_the_screen(cluster):
 
 @pytest.mark.parametrize("command", [["run", "-it", "a3", "--", "cat"], ["shell", "a3"]])
 def test_a_lost_agent(cluster, command):
-    """Nobody knows how it ended: 127. When the agent is away before, nothing runs: 126."""
+    """Exit code 127 means an unknown outcome. If the agent was down before the start, it is 126."""
     with Terminal(cluster, *command) as terminal:
         terminal.wait_raw()
         terminal.type("\recho $((40 + 2))\r")

@@ -1,4 +1,4 @@
-"""A session's terminal waits for the client that types into it, and for nobody else."""
+"""A session's output is throttled only by the client that types into it."""
 
 import os
 import threading
@@ -10,7 +10,8 @@ from harness import Cluster, files_below, wait_for
 from terminal import Terminal
 
 KIB = 1024
-# The client's window, one read of the supervisor, and the buffer of the client's terminal.
+# How far output can run ahead of the screen: the client's flow control window, one read of the
+# supervisor, and the buffer of the client's terminal.
 AHEAD_MAX = (256 + 64 + 128) * KIB
 
 
@@ -21,7 +22,8 @@ def cluster():
 
 
 class SlowTerminal(Terminal):
-    """Shows at most 1 MB a second, and nothing while `reads` is clear."""
+    """A terminal that reads at most 1 MB per second, and nothing while the `reads` event is
+    clear."""
 
     def __init__(self, *args, **kw):
         self.reads = threading.Event()
@@ -86,7 +88,7 @@ def test_a_client_cannot_hold_a_session_for_good(cluster, tmp_path, fate):
         if fate == "dies":
             terminal.process.kill()
         wait_for("the end of the command", (tmp_path / "done").exists)
-        if fate == "stalls":  # and has lost nothing
+        if fate == "stalls":  # a stalled client must not lose any output
             terminal.reads.set()
             assert terminal.ask("echo back") == "back"
             assert terminal.text.count(0) == 2048 * KIB
@@ -95,7 +97,8 @@ def test_a_client_cannot_hold_a_session_for_good(cluster, tmp_path, fate):
 
 @pytest.mark.slow
 def test_an_attached_client_takes_over(cluster):
-    """Its window starts where it attaches, and its progress does not change the terminal's size."""
+    """The new client's flow control window starts at the offset where it attaches, and its
+    acknowledgments do not change the terminal's size."""
     first, task = shell(cluster, kind=Terminal, columns=90)
     with first:
         first.type("head -c 1M /dev/zero; seq 100; echo $((6 * 7))x\r")

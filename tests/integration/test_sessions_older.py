@@ -1,5 +1,5 @@
-"""A node of the released version leaves out what it doesn't know of a task, and runs the rest: a
-command that is to have a standard input, or to run as somebody else, must never get there."""
+"""A node of the released version ignores unknown task fields and runs the task anyway. The client
+must therefore never send it a task that needs standard input or another user."""
 
 import os
 import re
@@ -17,12 +17,13 @@ SERVICE = "nodelink.v1.ControlService"
 
 
 class Released(grpc.GenericRpcHandler):
-    """Has the methods of that version, notes which are called, and takes every task."""
+    """A fake node of the released version that records the calls and accepts every task."""
 
     def __init__(self):
         self.methods = set(re.findall(r"rpc (\w+)\(", PROTO.read_text()))
         self.called = []
-        stubs()  # generating them during a call would take longer than the client waits
+        # Generate the stubs now, because doing so during a call would exceed the client's timeout.
+        stubs()
 
     def service(self, details):
         method = details.method.rpartition("/")[2]
@@ -76,6 +77,6 @@ def test_it_gets_no_newer_task(node, command):
 
 
 def test_it_gets_others(node):
-    """Nothing else changes: what it knows it is asked for."""
+    """Tasks that use only features of the released version are still submitted to the old node."""
     r = run(node, "run", "-d", "a1", "--", "true")
     assert r.returncode == 0 and "SubmitTask" in node.called, r.stderr

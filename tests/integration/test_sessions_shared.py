@@ -1,4 +1,4 @@
-"""Who is at a session, and what the cluster keeps of it."""
+"""Shared sessions: the list of attached users, and session recordings."""
 
 import json
 import os
@@ -20,13 +20,13 @@ def cluster():
 
 
 def shell(cluster, agent="a1", *args, **kw):
-    """A shell without a profile, which may take its time, and the id of its session."""
+    """Opens a shell without a profile, which could be slow. Returns its terminal and session ID."""
     terminal = Terminal(cluster, "run", "-it", *args, agent, "--", "sh", **kw)
     return terminal, terminal.ask("echo $NODELINK_TASK_ID")
 
 
 def attached(cluster, task, *args):
-    """What `session list` says of it."""
+    """Returns the attached clients that `session list` reports for the task."""
     (found,) = [t["attached"] for t in cluster.json("session", "list", *args) if t["id"] == task]
     return found
 
@@ -37,7 +37,7 @@ def row(cluster, task):
 
 
 def recording(cluster, task, code=0):
-    """(header, events) of an asciicast: lines of JSON whose times never fall."""
+    """Returns the recording's asciicast header and events, and checks that times never decrease."""
     r = cluster.nl("session", "recording", task, text=False)
     assert r.returncode == code, r.stderr
     header, *events = [json.loads(line) for line in r.stdout.decode("utf-8").splitlines()]
@@ -52,7 +52,7 @@ def shown(events):
 
 
 def test_who_is_there(cluster):
-    """Each node can say who is at a session, whichever they came through, and what they do."""
+    """Every node lists a session's clients and their activity, whichever node they connected to."""
     names = cluster.names()
     before = time.monotonic()
     first, task = shell(cluster, "a1", "--addr", cluster.addr(names[0]))
@@ -83,7 +83,8 @@ def user(cluster, name, role):
 
 
 def test_users_are_named_and_refused(cluster):
-    """The node names the user, whichever node has the agent. A refusal is no unknown outcome."""
+    """Attached users are named even across nodes. A refusal is not reported as an unknown
+    outcome."""
     alice, victor = user(cluster, "alice", "admin"), user(cluster, "victor", "viewer")
     other = next(name for name in cluster.names() if name != cluster.owner("a1"))
     first, task = shell(cluster, "a1", "--addr", cluster.addr(other), env=alice)
@@ -102,7 +103,7 @@ def test_users_are_named_and_refused(cluster):
 
 
 def test_an_agent_that_does_not_answer(cluster):
-    """The list does not wait for it, and still has the answers of the other agents."""
+    """`session list` does not wait for a hung agent, and still shows the other agents' answers."""
     held, one = shell(cluster, "a1")
     other, two = shell(cluster, "a2")
     with held, other:
@@ -119,7 +120,8 @@ def test_an_agent_that_does_not_answer(cluster):
 
 
 def test_recording(cluster, tmp_path):
-    """It is whole although client, node and link die, holds no secret, and can be played."""
+    """The recording survives kills of the client, node and link process. It omits input that was
+    not echoed, and can be played."""
     terminal, task = shell(cluster, "a1", rows=33, columns=111)
     with terminal:
         terminal.wait("this session is recorded")
@@ -134,7 +136,7 @@ def test_recording(cluster, tmp_path):
         say_without_a_link(cluster, terminal, tmp_path / "go-on")
         terminal.type("printf 'half-\\303'; sleep 0.1; printf '\\244-whole\\n'\r")
         terminal.wait("half-\xe4-whole".encode())
-        _, events, _ = recording(cluster, task)  # of one that goes on
+        _, events, _ = recording(cluster, task)  # the session is still running
         assert "got-3\r\n" in shown(events)
         terminal.type("echo the-$((40 + 2))nd; exit 7\r")
         assert terminal.end() == 7
@@ -174,7 +176,7 @@ def play(cluster, folder, cast, text):
 
 
 def test_too_long_for_the_spool():
-    """The oldest output goes, and nobody can take the rest for the whole."""
+    """The oldest output is dropped, and the recording is clearly marked as incomplete."""
     with Cluster(nodes=1, agents=1, sets=["record-sessions=true"],
                  agent_sets=["spool-task-max=64KiB"]) as cluster:
         terminal, task = shell(cluster)
@@ -192,7 +194,7 @@ def test_too_long_for_the_spool():
 
 
 def test_without_the_setting():
-    """No session is recorded, and the command says what to do."""
+    """Without record-sessions nothing is recorded, and the error names that setting."""
     with Cluster(nodes=1, agents=1) as cluster:
         terminal, task = shell(cluster)
         with terminal:

@@ -1,5 +1,5 @@
-"""The user's terminal while a session is suspended, and when it is attached to: the modes that its
-program has set are given back, and set again."""
+"""The client resets the terminal modes of the remote program when it is suspended, and sets them
+again when it resumes or attaches."""
 
 import os
 import pathlib
@@ -10,7 +10,8 @@ import pytest
 from harness import BIN, Cluster, wait_for
 from terminal import Terminal
 
-# The whole screen, no cursor, brackets around what is pasted; drawn again when the size changes.
+# This program enables the alternate screen and bracketed paste, hides the cursor, and redraws when
+# the size changes.
 PROGRAM = r"""
 trap 'n=$((n + 1)); echo "drawn-$n $(stty size)"' WINCH
 printf '\033[?1049h\033[?25l\033[?2004h'
@@ -32,7 +33,7 @@ def child(pid):
 
 
 def asks_for_jobs(terminal, start):
-    """The shell tells it before the next prompt."""
+    """Presses Enter, and returns whether the shell has reported a stopped job since `start`."""
     terminal.type("\r")
     return b"Stopped" in terminal.text[start:]
 
@@ -43,7 +44,7 @@ def wait_all(terminal, texts, start):
 
 @pytest.mark.parametrize("how", ["key", "signal", "script"])
 def test_suspended(cluster, tmp_path, how):
-    """~^Z and fg in a shell with job control; TSTP from outside; within a script."""
+    """Suspends the client with ~^Z, with an external SIGTSTP, or inside a script, then runs fg."""
     program = tmp_path / "program"
     program.write_text(PROGRAM)
     line = f"{BIN}/nodelink run -it a1 -- sh {program}"
@@ -67,7 +68,8 @@ def test_suspended(cluster, tmp_path, how):
             assert terminal.is_restored()
             terminal.resize(rows, 70)
             start = len(terminal.text)
-            terminal.type("bg\r")  # it has nothing to do there, and leaves the terminal alone
+            # In the background, the client must stop again without touching the terminal.
+            terminal.type("bg\r")
             wait_for("stopped again", lambda: asks_for_jobs(terminal, start), every=0.1)
             assert terminal.is_restored()
             terminal.type("fg\r")
@@ -80,7 +82,7 @@ def test_suspended(cluster, tmp_path, how):
 
 
 def test_attached_to(cluster, tmp_path):
-    """What the program set long ago holds on the terminal of one who comes later."""
+    """A client that attaches later gets the terminal modes that the program set earlier."""
     program = tmp_path / "program"
     program.write_text(PROGRAM)
     with Terminal(cluster, "run", "-it", "a1", "--", "sh", program) as terminal:
@@ -90,7 +92,7 @@ def test_attached_to(cluster, tmp_path):
     (task,) = [t["id"] for t in cluster.json("session", "list")]
     with Terminal(cluster, "attach", task, rows=12, columns=60) as terminal:
         on = wait_all(terminal, ON, 0)
-        assert on < terminal.wait("ready\r\n")  # before anything is shown
+        assert on < terminal.wait("ready\r\n")  # the modes are set before any output
         terminal.wait("12 60\r\n", start=terminal.wait("drawn-"))
         terminal.type("\r~.")
         assert terminal.end() == 130
@@ -109,7 +111,7 @@ curses.wrapper(main)
 
 
 def test_a_picture_is_drawn_anew(cluster):
-    """Programs with curses send only what has changed, unless the size has."""
+    """Attaching must force a redraw, because curses redraws everything only after a resize."""
     with Terminal(cluster, "run", "-it", "a1", "--", "/usr/bin/python3", "-c", CURSES) as terminal:
         terminal.wait("the-picture")
         terminal.type("\r~d")

@@ -1,5 +1,5 @@
-"""From nothing to a cluster with TLS: `nodelinkd init`, then `nodelinkd setup` on each host. Here
-the hosts are directories, and the ports are the test's."""
+"""Creates a TLS cluster with `nodelinkd init`, then `nodelinkd setup` on each host. Each host is
+simulated by a directory and free local ports."""
 
 import getpass
 import json
@@ -19,7 +19,7 @@ HOSTS = {"n1": "127.0.0.1", "n2": "127.0.0.2", "n3": "127.0.0.3"}
 
 @pytest.fixture(autouse=True)
 def settings(tmp_path_factory, monkeypatch):
-    """Where this user's nodelink has its clusters."""
+    """Provides an empty configuration directory for the nodelink client."""
     home = tmp_path_factory.mktemp("home")
     monkeypatch.setenv("XDG_CONFIG_HOME", str(home))
     for name in [n for n in os.environ if n.startswith("NODELINK_")]:
@@ -44,7 +44,7 @@ def set_up(directory, name, *more):
 
 
 class Nodes:
-    """The nodes of a directory that init filled, each set up below it."""
+    """The nodes created by `nodelinkd init`, each set up in its own subdirectory."""
 
     def __init__(self, directory, settings):
         self.directory, self.running = directory, {}
@@ -98,14 +98,15 @@ def test_three_hosts_become_a_cluster(nodes):
     assert status.returncode == 0, status.stderr + status.stdout
     assert json.loads(status.stdout)["health"] == "healthy"
 
-    # The same line again changes nothing for a node that has data.
+    # Repeating `setup` changes nothing for a node that has data.
     before = (nodes.directory / "n3/data/identity").read_text()
     assert set_up(nodes.directory, "n3").returncode == 0
     assert (nodes.directory / "n3/data/identity").read_text() == before
 
-    # A node that lost its disk voted before: it must not begin anew.
+    # A node that lost its disk may have voted before, so it must not start from scratch.
     nodes.kill("n3")
-    conf = (nodes.directory / "n3/etc/nodelinkd.conf").read_text()  # changed since
+    # The test edited this file after the first setup.
+    conf = (nodes.directory / "n3/etc/nodelinkd.conf").read_text()
     assert set_up(nodes.directory, "n3").returncode == 0
     assert (nodes.directory / "n3/etc/nodelinkd.conf").read_text() == conf
     shutil.rmtree(nodes.directory / "n3/data")
@@ -140,7 +141,8 @@ def test_init_goes_on_after_a_crash_and_never_twice(tmp_path):
     again = init(d)
     assert again.returncode == 1 and "already contains the files of a cluster" in again.stderr
     assert (d / "n1.node").read_text() == secrets
-    (d / "admin.token").unlink()  # it ended before the last file, or that was moved away
+    # As if `init` was killed before it wrote its last file, or the file was moved away.
+    (d / "admin.token").unlink()
     ca = [(d / name).read_bytes() for name in ("ca.pem", "ca.key")]
     again = init(d)
     assert again.returncode == 0 and "has no admin.token" in again.stderr
@@ -160,7 +162,7 @@ def test_init_keeps_the_ca_whose_key_was_moved_away(tmp_path):
     again = init(d)
     assert again.returncode == 1 and "put it back" in again.stderr
     assert (d / "ca.pem").read_bytes() == ca and not (d / "ca.key").exists()
-    (d / "n1.node").unlink()  # it was cut off before the key
+    (d / "n1.node").unlink()  # as if `init` was killed before it wrote the key
     assert init(d).returncode == 0 and (d / "ca.key").exists()
 
 
@@ -182,12 +184,12 @@ int renameat(int from_dir, const char *from, int to_dir, const char *to) {
 
 
 def test_setup_killed_at_its_last_file(tmp_path):
-    """By root, for another user: the same line finishes it, and the node can read all."""
+    """Root repeats an interrupted `setup` for another user, who can then read all the files."""
     if os.geteuid() != 0:
         pytest.skip("needs root")
     d = tmp_path / "prod"
     assert init(d).returncode == 0
-    with tempfile.TemporaryDirectory() as host:  # other users get there
+    with tempfile.TemporaryDirectory() as host:  # unlike tmp_path, reachable by other users
         os.chmod(host, 0o755)
         dirs = ["--dir", f"{host}/etc", "--data-dir", f"{host}/data", "--user", "nobody"]
         line = ["nodelinkd", "setup", d / "n1.node", *dirs]
@@ -200,15 +202,15 @@ def test_setup_killed_at_its_last_file(tmp_path):
 
 
 def listed():
-    """Name -> what `nodelink cluster list` has of it."""
+    """Returns the entries of `nodelink cluster list` by name."""
     shown = run("nodelink", "cluster", "list", "-o", "json")
     assert shown.returncode == 0, shown.stderr
     return {c["name"]: c for c in json.loads(shown.stdout)}
 
 
 def test_init_adds_what_nodelink_knows(tmp_path, settings):
-    """An entry with copies of the files, made also if `init` was cut off before it; never in the
-    place of another cluster's."""
+    """`init` creates a client context with copies of the files, even when repeated after an
+    interruption. It never overwrites the context of another cluster."""
     assert init(tmp_path / "prod").returncode == 0
     entry = settings / "clusters/prod"
     assert {p.stat().st_mode & 0o777 for p in entry.iterdir()} == {0o600}
@@ -220,7 +222,7 @@ def test_init_adds_what_nodelink_knows(tmp_path, settings):
 
     second = init(tmp_path / "second")
     assert second.returncode == 0 and "--as OTHER-NAME" in second.stderr
-    assert "--token-file" in second.stdout  # how to go on without an entry
+    assert "--token-file" in second.stdout  # explains how to connect without a context
     assert (entry / "token").read_text() == token
     named = init(tmp_path / "second", "--as", "prod-2")
     assert named.returncode == 0 and "--cluster prod-2" in named.stdout, named.stderr
@@ -229,13 +231,13 @@ def test_init_adds_what_nodelink_knows(tmp_path, settings):
 
     unknown = run("nodelink", "status", "--cluster", "prd")
     assert unknown.returncode == 2 and "configured clusters are prod, prod-2" in unknown.stderr
-    # Whoever has no home gets his files all the same.
+    # Without a home directory, `init` still creates the cluster's files.
     homeless = init(tmp_path / "third", env={"PATH": os.environ["PATH"]})
     assert homeless.returncode == 0 and "--token-file" in homeless.stdout
 
 
 def test_init_with_a_ca_that_there_is(tmp_path):
-    """It signs the nodes' certificates; its key stays where it is."""
+    """An existing CA signs the nodes' certificates, and its key is not copied."""
     ca, key, d = tmp_path / "company.pem", tmp_path / "company.key", tmp_path / "prod"
     usage = ["-addext", "keyUsage=critical,keyCertSign,cRLSign"]
     made = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256"]

@@ -1,4 +1,5 @@
-"""`nodelinkd setup` under a real systemd (machine.py): it starts the node, whatever cut it off."""
+"""Under a real systemd (machine.py), `nodelinkd setup` starts the node, even after
+interruptions."""
 
 import json
 
@@ -16,7 +17,7 @@ JOURNAL = ["systemd-journald.service", "systemd-journald.socket", "systemd-journ
 
 @pytest.fixture
 def machine(tmp_path):
-    """With the node's address, a journal, and nothing of a node but its programs."""
+    """A machine with the node's IP address, a journal and the programs, but no configuration."""
     tree = tmp_path / "machine"
     tree.mkdir(0o755)
     install(tree)
@@ -50,7 +51,7 @@ def set_up(machine, *more):
 
 
 def is_healthy(machine):
-    """Asked as docs/guides/nodes.md has it."""
+    """Checks the cluster's health with the command from docs/guides/nodes.md."""
     status = run(machine, "nodelink", "status", "--wait", "healthy", "-o", "json")
     return status.returncode == 0 and json.loads(status.stdout)["health"] == "healthy"
 
@@ -61,7 +62,7 @@ def state(machine):
 
 
 def check_report(machine):
-    """`nodelink debug` has the node's settings and log, and no token that somebody logged."""
+    """Checks that `nodelink debug` includes the node's settings and log, but no logged token."""
     token = machine.path("/root/prod/admin.token").read_text()
     pid = machine.unit("nodelinkd")["MainPID"]
     line = f"printf 'MESSAGE=given: %s\\nOBJECT_PID={pid}\\n' {token} | logger --journald"
@@ -80,7 +81,7 @@ def test_setup_starts_the_node(machine):
     told = set_up(machine, "--no-start")
     assert told.returncode == 0 and "systemctl enable --now nodelinkd" in told.stdout, told
     assert state(machine) == ("disabled", "inactive")
-    # Whatever was done when it was cut off, the same line finishes it.
+    # Repeating `setup` completes it, wherever it was interrupted.
     for seconds in ("0.005", "0.02", "0.1", "0.3"):
         kill = ["timeout", "--signal=KILL", seconds]
         machine.run(*kill, f"{PREFIX}/bin/nodelinkd", "setup", "/root/prod/n1.node", check=False)
@@ -95,7 +96,8 @@ def test_setup_starts_the_node(machine):
 
 
 def test_setup_says_why_a_node_does_not_start(machine):
-    """But not that the others aren't there yet."""
+    """`setup` reports why the node cannot start. Other nodes that are still missing are no
+    error."""
     init(machine, "--node=n2=10.9.8.8", "--node=n3=10.9.8.9")
     machine.run("ip", "address", "del", f"{ADDRESS}/32", "dev", "lo")
     made = set_up(machine)

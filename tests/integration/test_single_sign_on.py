@@ -46,7 +46,7 @@ def cluster(running_provider):
 
 @pytest.fixture
 def ann(provider, tmp_path):
-    """Her browser is curl, and the provider signs her in without a question."""
+    """A new user whose browser is curl, and whom the provider signs in without a prompt."""
     browser = tmp_path / "browser"
     browser.write_text(f'#!/bin/sh\nexec curl -sL --cacert "{provider.ca}" "$1"\n')
     browser.chmod(0o755)
@@ -110,7 +110,7 @@ def test_roles_and_schedules_follow_the_groups(cluster, provider, ann):
     fails(fires(), "no longer allowed")
     ok(cluster.nl("role", "map", "dev", "--role", "runner"))
 
-    # She leaves the group. Her next login takes her roles and tokens away.
+    # The user leaves the group, so her next login removes her roles and tokens.
     provider.claims["groups"] = ["other"]
     fails(ann.nl("login"), "none of the user's groups is mapped")
     fails(ann.nl("whoami"), "revoked")
@@ -118,7 +118,7 @@ def test_roles_and_schedules_follow_the_groups(cluster, provider, ann):
     audit = cluster.json("audit", "--user", provider.claims["user"])
     assert "no group has a role" in [x.get("result") for x in audit if x.get("failed")]
 
-    # When she returns, the schedule is still hers.
+    # When the user rejoins the group, she still owns the schedule.
     provider.claims["groups"] = ["dev"]
     ok(ann.nl("login"))
     run_to_end()
@@ -126,7 +126,7 @@ def test_roles_and_schedules_follow_the_groups(cluster, provider, ann):
     fails(ann.nl("whoami"), "revoked")
     assert user_of(cluster, provider)["roles"] == []
 
-    # After her removal she comes back as a new user.
+    # A removed user who logs in again is a new user, and does not own the old schedule.
     ok(cluster.nl("user", "remove", provider.claims["user"]))
     provider.claims["groups"] = ["Site Ops"]
     ok(ann.nl("login"))
@@ -150,7 +150,7 @@ def test_users_that_an_administrator_added_keep_their_roles(cluster, provider, a
 
 @pytest.mark.slow
 def test_many_groups(cluster, provider, ann):
-    """Entra lists up to 200 groups, and beyond that only refers to them."""
+    """Microsoft Entra lists up to 200 groups in a token, and sends only a reference for more."""
     guids = [str(uuid.uuid4()) for _ in range(300)]
     provider.claims["groups"] = [*guids[:199], "Site Ops"]
     ok(ann.paste(cluster.line))
@@ -158,7 +158,8 @@ def test_many_groups(cluster, provider, ann):
     fails(ann.nl("login"), "more than 15000 bytes")
     provider.claims.update(groups=None, _claim_names={"groups": "src1"})
     fails(ann.nl("login"), "in too many")
-    assert ok(ann.nl("whoami")).endswith("(operator)")  # neither failure is a demotion
+    # Neither failed login removes the user's roles.
+    assert ok(ann.nl("whoami")).endswith("(operator)")
 
 
 # ---- the exchange -----------------------------------------------------------------
@@ -176,7 +177,8 @@ def test_an_id_token_is_exchanged_once(cluster, provider):
 
     with channel:
         token = provider.id_token(**provider.claims)
-        assert exchange(token, b"a") == exchange(token, b"a")  # after an unknown outcome
+        # A retry of the same exchange, as after a lost reply, gets the same result.
+        assert exchange(token, b"a") == exchange(token, b"a")
         with pytest.raises(grpc.RpcError, match="already used"):
             exchange(token, b"b")
         for _ in range(20):
@@ -230,7 +232,8 @@ def test_a_provider_that_is_broken_or_not_trusted(cluster, provider, ann):
 
 @pytest.mark.slow
 def test_other_requests_do_not_end_the_wait(cluster, provider, ann):
-    """Also: without a display, a provider that forbids the device flow leads to the browser."""
+    """Unrelated requests to the callback port do not end the login. Without a display, the client
+    still uses the browser flow if the provider forbids the device flow."""
     def get(url):
         command = ["curl", "-sL", "--cacert", provider.ca, "-w", "%{http_code}", url]
         return subprocess.run(command, env=ann.env, capture_output=True, text=True).stdout[-3:]
@@ -270,7 +273,7 @@ def test_device_flow_of_google_and_keycloak(cluster, provider, ann):
 
 @pytest.mark.slow
 def test_polling_slows_down(cluster, provider, ann):
-    """RFC 8628, section 3.5: after a failed connection, and by five seconds when told so."""
+    """Polling slows down after a failed connection, and by 5 s on `slow_down` (RFC 8628, 3.5)."""
     provider.polls = [None, (400, {"error": "slow_down"})]
     ok(ann.paste(cluster.line, "--device"))
     times = provider.poll_times

@@ -25,7 +25,7 @@ def cluster():
 
 
 def write_to(cluster, folder, name, target, stdout=subprocess.PIPE):
-    """Returns the bytes that the output must start with."""
+    """Runs the named command with `target` as its output file. Returns the expected first bytes."""
     (folder / "source").write_bytes(TEXT)
     (folder / "empty.conf").touch()
     words, start = COMMANDS[name]
@@ -49,7 +49,8 @@ def test_a_fifo_receives_the_output(cluster, tmp_path, name):
     reader = open(os.open(fifo, os.O_RDONLY | os.O_NONBLOCK), "rb")
     os.set_blocking(reader.fileno(), True)
     with reader, ThreadPoolExecutor(1) as pool:
-        with open(fifo, "wb"):  # so that the reader sees the end only after the command
+        # Keep the FIFO open, so that the reader sees EOF only after the command has ended.
+        with open(fifo, "wb"):
             received = pool.submit(reader.read)
             start = write_to(cluster, tmp_path, name, fifo)
         assert received.result().startswith(start)
