@@ -165,7 +165,7 @@ static int on_output(void *user, const uint8_t *data, size_t len, size_t *ret_ta
     return found == NL_PLAIN_FULL ? NL_EFULL : NL_OK;
 }
 
-static bool reject_data(void *user, const void *data, size_t len) {
+static bool discard_data(void *user, const void *data, size_t len) {
     (void)user;
     (void)data;
     (void)len;
@@ -176,7 +176,7 @@ static bool reject_data(void *user, const void *data, size_t len) {
 // reason, or NULL if the stream is not empty.
 static struct nl_plain *explain_empty_stream(const struct fetch *f) {
     size_t taken = 0;
-    struct nl_plain *p = nl_plain_new(reject_data, NULL);
+    struct nl_plain *p = nl_plain_new(discard_data, NULL);
     if (p != NULL && nl_plain_take(p, f->held.data, f->held.len, &taken) != NL_PLAIN_LEFT_OUT) {
         nl_plain_free(p);
         return NULL;

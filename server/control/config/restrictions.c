@@ -103,7 +103,7 @@ static void build_job_plan(const Job *job, struct nl_plan_copy *ret) {
     nl_plan_complete(&ret->plan);
 }
 
-static bool check_health_check_limits(const Spec *old, const Spec *check,
+static bool check_health_restrictions(const Spec *old, const Spec *check,
                        const Nodelink__V1__SetJobRequest *request, struct nl_problem *problem) {
     if (old == NULL || check == NULL) {
         return true;
@@ -130,6 +130,6 @@ bool nl_job_restrictions_ok(const struct nl_state *state,
            check_restriction_kept(old->spec->private_output, job->spec->private_output, request->shared_output,
                 &SHARED_OUTPUT, "private", problem) &&
            (request->all_values || check_choices_kept(old, job, problem)) &&
-           check_health_check_limits(before.plan.check, after.plan.check, request, problem) &&
-           check_health_check_limits(before.plan.verify, after.plan.verify, request, problem);
+           check_health_restrictions(before.plan.check, after.plan.check, request, problem) &&
+           check_health_restrictions(before.plan.verify, after.plan.verify, request, problem);
 }
