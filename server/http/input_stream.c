@@ -31,26 +31,27 @@ struct nl_input_stream {
     enum place place;
     uint64_t taken, limit;
     bool backpressure;
-    uint64_t output_end;   // as in InputTaken, when the current call was opened
-    uint32_t opened;       // number of calls; unaccepted input is resent after each
+    uint64_t output_end;   // InputTaken.output_end when the current call was opened
+    // Counts the calls opened so far. The client resends unaccepted input after each new call.
+    uint32_t opened;
     struct nl_buf others;  // JSON: the other attached clients
     char message[256];
     struct nl_input_stream *prev, *next;  // in the server's list
 };
 
-static const char *task_of(const struct nl_input_stream *t) {
+static const char *stream_task_id(const struct nl_input_stream *t) {
     return nl_http_request_param(t->request, 0);
 }
 
 // ---- reports from the agent ------------------------------------------------
 
-static void say(struct nl_input_stream *t, enum place place, const char *message) {
+static void set_state_and_notify(struct nl_input_stream *t, enum place place, const char *message) {
     t->place = place;
     snprintf(t->message, sizeof t->message, "%s", message != NULL ? message : "");
     t->on_news(t->user);
 }
 
-static void note_others(struct nl_input_stream *t, const Nodelink__V1__InputWriters *others) {
+static void record_other_writers(struct nl_input_stream *t, const Nodelink__V1__InputWriters *others) {
     int rv = NL_OK;
     t->others.len = 0;
     for (size_t i = 0; rv == NL_OK && i < others->n_writers; i++) {
@@ -76,24 +77,24 @@ static int on_message(void *user, const ProtobufCMessage *message) {
         t->limit = taken->limit;
         t->backpressure = taken->backpressure;
         if (taken->others != NULL) {
-            note_others(t, taken->others);
+            record_other_writers(t, taken->others);
         }
-        say(t, OPEN, NULL);
+        set_state_and_notify(t, OPEN, NULL);
     } else if (taken->end == NODELINK__V1__INPUT_TAKEN__END__CLOSED) {
-        say(t, CLOSED, taken->message);
+        set_state_and_notify(t, CLOSED, taken->message);
     }
     return NL_OK;
 }
 
 // ---- the call --------------------------------------------------------------
 
-static void begin(struct nl_input_stream *t);
+static void open_input_call(struct nl_input_stream *t);
 
-static void on_again(uv_timer_t *timer) {
-    begin(timer->data);
+static void on_reconnect_timer(uv_timer_t *timer) {
+    open_input_call(timer->data);
 }
 
-static bool is_final(enum nl_rpc_code code) {
+static bool is_final_status(enum nl_rpc_code code) {
     return code == NL_RPC_OK || code == NL_RPC_NOT_FOUND || code == NL_RPC_UNAUTHENTICATED ||
            code == NL_RPC_PERMISSION_DENIED || code == NL_RPC_INVALID_ARGUMENT ||
            code == NL_RPC_FAILED_PRECONDITION;
@@ -106,23 +107,23 @@ static void on_end(void *user, const struct nl_rpc_status *status) {
     if (t->place == CLOSED) {
         return;
     }
-    if (!is_final(status->code)) {
-        uv_timer_start(&t->again, on_again, AGAIN_MS, 0);
+    if (!is_final_status(status->code)) {
+        uv_timer_start(&t->again, on_reconnect_timer, AGAIN_MS, 0);
     }
-    say(t, is_final(status->code) ? CLOSED : AWAY, status->message);
+    set_state_and_notify(t, is_final_status(status->code) ? CLOSED : AWAY, status->message);
 }
 
-static void begin(struct nl_input_stream *t) {
+static void open_input_call(struct nl_input_stream *t) {
     static const struct nl_rpc_local_events events = {on_message, on_end};
     Nodelink__V1__InputRequest m = NODELINK__V1__INPUT_REQUEST__INIT;
     Nodelink__V1__InputOpen open = NODELINK__V1__INPUT_OPEN__INIT;
-    open.task_id = nl_message_text(task_of(t));
+    open.task_id = nl_message_text(stream_task_id(t));
     open.writer = t->writer;
     open.who = nl_message_text("web");
     open.watch = t->watches;
     m.open = &open;
     if (nl_http_start(t->request, t->server, "SendInput", &m.base, &events, t, &t->call) != NL_OK) {
-        uv_timer_start(&t->again, on_again, AGAIN_MS, 0);
+        uv_timer_start(&t->again, on_reconnect_timer, AGAIN_MS, 0);
     }
 }
 
@@ -155,7 +156,7 @@ int nl_input_stream_open(struct nl_server *server, struct nl_http_request *reque
     t->again.data = t;
     DL_APPEND(server->typists, t);
     // Start from a timer, because the caller's event stream has not started yet.
-    uv_timer_start(&t->again, on_again, 0, 0);
+    uv_timer_start(&t->again, on_reconnect_timer, 0, 0);
     *ret = t;
     return NL_OK;
 }
@@ -195,27 +196,28 @@ int nl_input_stream_notify(const struct nl_input_stream *t, struct nl_buf *out) 
 
 // ---- input requests ----------------------------------------------------------
 
-static bool is_his(const struct nl_input_stream *t, const struct nl_who *who) {
+static bool is_same_user(const struct nl_input_stream *t, const struct nl_who *who) {
     return t->who.kind == who->kind && t->who.of_settings == who->of_settings &&
            strcmp(t->who.user, who->user) == 0;
 }
 
-// Only the client knows its writer name, but still check that the caller is the same user.
-static struct nl_input_stream *find(struct nl_server *server, struct nl_http_request *request) {
+// Finds the input stream for the request's `writer`. Only the client knows that name, but this
+// still checks that the caller is the same user.
+static struct nl_input_stream *find_input_stream(struct nl_server *server, struct nl_http_request *request) {
     const char *writer = nl_http_request_query(request, "writer");
     struct nl_who who;
     struct nl_input_stream *t;
     nl_auth_who(server, nl_http_token(request), &who);
     DL_FOREACH (server->typists, t) {
-        if (writer != NULL && strcmp(t->writer, writer) == 0 && is_his(t, &who) &&
-            strcmp(task_of(t), nl_http_request_param(request, 0)) == 0) {
+        if (writer != NULL && strcmp(t->writer, writer) == 0 && is_same_user(t, &who) &&
+            strcmp(stream_task_id(t), nl_http_request_param(request, 0)) == 0) {
             return t;
         }
     }
     return NULL;
 }
 
-static bool read_piece(struct nl_http_request *request, Nodelink__V1__InputData *data,
+static bool parse_input_request(struct nl_http_request *request, Nodelink__V1__InputData *data,
                        Nodelink__V1__TerminalSize *size) {
     static const char *const known[] = {"writer", "offset", "end",          "columns", "rows",
                                         "size",   "redraw", "output_limit", NULL};
@@ -252,10 +254,10 @@ void nl_http_task_input(struct nl_http_request *request, void *user) {
     Nodelink__V1__InputData data = NODELINK__V1__INPUT_DATA__INIT;
     Nodelink__V1__TerminalSize size = NODELINK__V1__TERMINAL_SIZE__INIT;
     m.data = &data;
-    if (!read_piece(request, &data, &size)) {
+    if (!parse_input_request(request, &data, &size)) {
         return;
     }
-    struct nl_input_stream *t = find(user, request);
+    struct nl_input_stream *t = find_input_stream(user, request);
     if (t == NULL) {
         nl_http_fail(request, 404, "NOT_FOUND",
                      "first open /v1/tasks/{id}/events?writer=NAME on this node",

@@ -1,8 +1,9 @@
-// A client's input to a task over HTTP. The client follows the task's event stream, which reports
-// how much input was accepted, and sends each piece as a separate request to the same node.
+// Carries a client's input to a task over HTTP. The client follows the task's event stream, which
+// reports how much input was accepted, and sends each piece of input as a separate request to the
+// same node.
 //
-// Loop thread. It uses a SendInput call of ControlService, which is reopened when the agent moves
-// to another node. It ends with the event stream.
+// Loop thread. An input stream uses a ControlService.SendInput call, which it reopens when the
+// agent moves to another node. The input stream ends when the event stream ends.
 #ifndef NODELINK_SERVER_HTTP_INPUT_STREAM_H
 #define NODELINK_SERVER_HTTP_INPUT_STREAM_H
 

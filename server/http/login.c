@@ -1,4 +1,5 @@
-// Credentials are in the bodies of these requests, so that no proxy logs them.
+// HTTP login routes. Credentials are sent in request bodies instead of URLs, so that proxies do not
+// log them.
 #include "server/http/login.h"
 
 #include <nodelink/v1/login.pb-c.h>
@@ -14,8 +15,8 @@
 #define TOKEN_NAME ((char *)"browser")
 enum { SECRET_LEN = NL_JOIN_TOKEN_PART - 1 };
 
-// Takes the object.
-static void reply_with(struct nl_http_request *request, json_t *object) {
+// Sends `object` as the response, and takes ownership of it.
+static void send_json(struct nl_http_request *request, json_t *object) {
     char *text = object != NULL ? json_dumps(object, JSON_COMPACT) : NULL;
     json_decref(object);
     if (text == NULL) {
@@ -27,8 +28,9 @@ static void reply_with(struct nl_http_request *request, json_t *object) {
     free(text);
 }
 
-// False: the request is answered.
-static bool admit(struct nl_http_request *request, struct nl_server *server) {
+// Checks that the node is running, and applies the rate limit and query validation. Returns false
+// after sending an error response.
+static bool admit_login_request(struct nl_http_request *request, struct nl_server *server) {
     static const char *const known[] = {NULL};
     if (server->cluster == NULL) {
         nl_http_fail(request, 503, "UNAVAILABLE", "ask another node", "this node is not running");
@@ -38,13 +40,14 @@ static bool admit(struct nl_http_request *request, struct nl_server *server) {
            nl_http_query_known(request, known);
 }
 
-// Returns the body (owned), after unpacking it with json_unpack. NULL: the request is answered.
-static json_t *read_body(struct nl_http_request *request, struct nl_server *server,
+// Parses the body and unpacks it with json_unpack. The caller owns the result. Returns NULL after
+// sending an error response.
+static json_t *parse_json_body(struct nl_http_request *request, struct nl_server *server,
                          const char *format, ...) {
     char why[256];
     size_t len = 0;
     const char *text = nl_http_request_body(request, &len);
-    if (!admit(request, server)) {
+    if (!admit_login_request(request, server)) {
         return NULL;
     }
     json_t *body = nl_http_body_parse(text, len, why, sizeof why);
@@ -65,7 +68,8 @@ static json_t *read_body(struct nl_http_request *request, struct nl_server *serv
     return body;
 }
 
-// The client chooses the secret of its token, so that it can repeat a request.
+// Validates and hashes the new token's secret. The client chooses the secret, so that it can safely
+// repeat the request.
 static bool hash_secret(struct nl_http_request *request, const char *secret,
                         uint8_t ret[NL_SHA256_LEN]) {
     size_t len = strspn(secret, "abcdefghijklmnopqrstuvwxyz234567");
@@ -77,24 +81,24 @@ static bool hash_secret(struct nl_http_request *request, const char *secret,
     return true;
 }
 
-static void logged_in(struct nl_http_request *request, const ProtobufCMessage *message) {
+static void render_login(struct nl_http_request *request, const ProtobufCMessage *message) {
     const Nodelink__V1__LoginReply *reply = (const void *)message;
-    reply_with(request, json_pack("{s:s, s:s, s:I}", "user", reply->user, "token_id",
+    send_json(request, json_pack("{s:s, s:s, s:I}", "user", reply->user, "token_id",
                                   reply->token_id, "expires_ms", (json_int_t)reply->expires_ms));
 }
 
 // ---- routes ------------------------------------------------------------------
 
-static void informed(struct nl_http_request *request, const ProtobufCMessage *message) {
+static void render_login_info(struct nl_http_request *request, const ProtobufCMessage *message) {
     const Nodelink__V1__GetLoginInfoReply *reply = (const void *)message;
-    reply_with(request, json_pack("{s:s, s:b}", "cluster", reply->cluster, "single_sign_on",
+    send_json(request, json_pack("{s:s, s:b}", "cluster", reply->cluster, "single_sign_on",
                                   (int)(reply->provider != NULL)));
 }
 
 void nl_http_login_info(struct nl_http_request *request, void *user) {
     Nodelink__V1__GetLoginInfoRequest m = NODELINK__V1__GET_LOGIN_INFO_REQUEST__INIT;
-    if (admit(request, user)) {
-        nl_http_call(request, user, "GetLoginInfo", &m.base, informed);
+    if (admit_login_request(request, user)) {
+        nl_http_call(request, user, "GetLoginInfo", &m.base, render_login_info);
     }
 }
 
@@ -103,7 +107,7 @@ void nl_http_login_invitation(struct nl_http_request *request, void *user) {
     struct nl_join_token_parts parts;
     uint8_t hash[NL_SHA256_LEN];
     const char *code = "", *secret = "";
-    json_t *body = read_body(request, user, "{s:s, s:s}", "code", &code, "secret", &secret);
+    json_t *body = parse_json_body(request, user, "{s:s, s:s}", "code", &code, "secret", &secret);
     if (body == NULL) {
         return;
     }
@@ -114,22 +118,22 @@ void nl_http_login_invitation(struct nl_http_request *request, void *user) {
         m.secret = parts.secret;
         m.token_sha256 = (ProtobufCBinaryData){sizeof hash, hash};
         m.token_name = TOKEN_NAME;
-        nl_http_call(request, user, "RedeemInvitation", &m.base, logged_in);
+        nl_http_call(request, user, "RedeemInvitation", &m.base, render_login);
     }
     json_decref(body);
 }
 
-static void begun(struct nl_http_request *request, const ProtobufCMessage *message) {
+static void render_sign_on_start(struct nl_http_request *request, const ProtobufCMessage *message) {
     const Nodelink__V1__BeginSignOnReply *reply = (const void *)message;
-    reply_with(request, json_pack("{s:s, s:s, s:s}", "url", reply->url, "state", reply->state,
+    send_json(request, json_pack("{s:s, s:s, s:s}", "url", reply->url, "state", reply->state,
                                   "verifier", reply->verifier));
 }
 
 void nl_http_login_sso_begin(struct nl_http_request *request, void *user) {
     Nodelink__V1__BeginSignOnRequest m = NODELINK__V1__BEGIN_SIGN_ON_REQUEST__INIT;
-    json_t *body = read_body(request, user, "{s:s}", "redirect_uri", &m.redirect_uri);
+    json_t *body = parse_json_body(request, user, "{s:s}", "redirect_uri", &m.redirect_uri);
     if (body != NULL) {
-        nl_http_call(request, user, "BeginSignOn", &m.base, begun);
+        nl_http_call(request, user, "BeginSignOn", &m.base, render_sign_on_start);
     }
     json_decref(body);
 }
@@ -139,41 +143,41 @@ void nl_http_login_sso(struct nl_http_request *request, void *user) {
     Nodelink__V1__AuthorizationCode code = NODELINK__V1__AUTHORIZATION_CODE__INIT;
     uint8_t hash[NL_SHA256_LEN];
     const char *secret = "";
-    json_t *body = read_body(request, user, "{s:s, s:s, s:s, s?s, s:s}", "code", &code.code,
+    json_t *body = parse_json_body(request, user, "{s:s, s:s, s:s, s?s, s:s}", "code", &code.code,
                              "verifier", &code.verifier, "redirect_uri", &code.redirect_uri,
                              "issuer", &code.issuer, "secret", &secret);
     if (body != NULL && hash_secret(request, secret, hash)) {
         m.code = &code;
         m.token_sha256 = (ProtobufCBinaryData){sizeof hash, hash};
         m.token_name = TOKEN_NAME;
-        nl_http_call(request, user, "ExchangeIdToken", &m.base, logged_in);
+        nl_http_call(request, user, "ExchangeIdToken", &m.base, render_login);
     }
     json_decref(body);
 }
 
-static void redeemed(struct nl_http_request *request, const ProtobufCMessage *message) {
+static void render_redeemed_token(struct nl_http_request *request, const ProtobufCMessage *message) {
     const Nodelink__V1__RedeemBrowserCodeReply *reply = (const void *)message;
-    reply_with(request, json_pack("{s:s}", "token", reply->token));
+    send_json(request, json_pack("{s:s}", "token", reply->token));
 }
 
 void nl_http_login_code(struct nl_http_request *request, void *user) {
     Nodelink__V1__RedeemBrowserCodeRequest m = NODELINK__V1__REDEEM_BROWSER_CODE_REQUEST__INIT;
-    json_t *body = read_body(request, user, "{s:s}", "code", &m.code);
+    json_t *body = parse_json_body(request, user, "{s:s}", "code", &m.code);
     if (body != NULL) {
-        nl_http_call(request, user, "RedeemBrowserCode", &m.base, redeemed);
+        nl_http_call(request, user, "RedeemBrowserCode", &m.base, render_redeemed_token);
     }
     json_decref(body);
 }
 
-static void logged_out(struct nl_http_request *request, const ProtobufCMessage *message) {
+static void render_logout(struct nl_http_request *request, const ProtobufCMessage *message) {
     const Nodelink__V1__LogoutReply *reply = (const void *)message;
-    reply_with(request, json_pack("{s:b}", "existed", (int)reply->existed));
+    send_json(request, json_pack("{s:b}", "existed", (int)reply->existed));
 }
 
 void nl_http_logout(struct nl_http_request *request, void *user) {
     static const char *const known[] = {NULL};
     Nodelink__V1__LogoutRequest m = NODELINK__V1__LOGOUT_REQUEST__INIT;
     if (nl_http_query_known(request, known)) {
-        nl_http_call(request, user, "Logout", &m.base, logged_out);
+        nl_http_call(request, user, "Logout", &m.base, render_logout);
     }
 }

@@ -15,7 +15,7 @@ typedef Nodelink__V1__ChangeNotifyTargetReply Changed;
 
 // ---- list, show --------------------------------------------------------------
 
-static void listed(struct nl_http_request *request, const ProtobufCMessage *message) {
+static void render_target_list(struct nl_http_request *request, const ProtobufCMessage *message) {
     const Targets *reply = (const void *)message;
     json_t *targets = json_array();
     for (size_t i = 0; i < reply->n_targets; i++) {
@@ -24,14 +24,14 @@ static void listed(struct nl_http_request *request, const ProtobufCMessage *mess
     nl_http_reply_json(request, 200, reply->header, json_pack("{s:o}", "targets", targets));
 }
 
-static void shown(struct nl_http_request *request, const ProtobufCMessage *message) {
+static void render_target(struct nl_http_request *request, const ProtobufCMessage *message) {
     const Targets *reply = (const void *)message;
     nl_http_reply_json(request, 200, reply->header,
                        nl_definition_add_revision(&reply->targets[0]->base,
                                                   nl_json_notify_target(reply->targets[0])));
 }
 
-static void list(struct nl_http_request *request, struct nl_server *server, const char *name,
+static void call_list_targets(struct nl_http_request *request, struct nl_server *server, const char *name,
                  nl_http_render render) {
     static const char *const known[] = {"min-index", "stale", NULL};
     Nodelink__V1__ReadOptions read;
@@ -44,23 +44,24 @@ static void list(struct nl_http_request *request, struct nl_server *server, cons
 }
 
 void nl_http_targets_list(struct nl_http_request *request, void *user) {
-    list(request, user, NULL, listed);
+    call_list_targets(request, user, NULL, render_target_list);
 }
 
 void nl_http_targets_show(struct nl_http_request *request, void *user) {
-    list(request, user, nl_http_request_param(request, 0), shown);
+    call_list_targets(request, user, nl_http_request_param(request, 0), render_target);
 }
 
 // ---- set ---------------------------------------------------------------------
 
-static void was_set(struct nl_http_request *request, const ProtobufCMessage *message) {
+static void render_set_result(struct nl_http_request *request, const ProtobufCMessage *message) {
     const Nodelink__V1__SetNotifyTargetReply *reply = (const void *)message;
     nl_http_reply_json(request, 200, reply->header,
                        nl_json_notify_target_set(nl_http_request_param(request, 0), reply));
 }
 
-// The parser's own message is left out, because it quotes the body, which contains secrets.
-static int take_body(struct nl_http_request *request, Nodelink__V1__SetNotifyTargetRequest *m,
+// Parses the request body into `m`. Errors omit the JSON parser's own message, because it quotes
+// the body, which contains secrets.
+static int parse_target_body(struct nl_http_request *request, Nodelink__V1__SetNotifyTargetRequest *m,
                      char *why, size_t why_size) {
     json_error_t error = {.line = 1, .column = 1};
     size_t len = 0;
@@ -88,15 +89,15 @@ void nl_http_targets_set(struct nl_http_request *request, void *user) {
         return;
     }
     if (nl_http_definition_options(request, &m->base) &&
-        nl_http_taken(request, take_body(request, m, why, sizeof why), why)) {
-        nl_http_call(request, user, "SetNotifyTarget", &m->base, was_set);
+        nl_http_taken(request, parse_target_body(request, m, why, sizeof why), why)) {
+        nl_http_call(request, user, "SetNotifyTarget", &m->base, render_set_result);
     }
     protobuf_c_message_free_unpacked(&m->base, NULL);
 }
 
 // ---- change ------------------------------------------------------------------
 
-static void change(struct nl_http_request *request, struct nl_server *server,
+static void call_change_target(struct nl_http_request *request, struct nl_server *server,
                    Nodelink__V1__NotifyTargetChange__Verb verb, nl_http_render render) {
     static const char *const known[] = {NULL};
     Nodelink__V1__ChangeNotifyTargetRequest m = NODELINK__V1__CHANGE_NOTIFY_TARGET_REQUEST__INIT;
@@ -107,7 +108,7 @@ static void change(struct nl_http_request *request, struct nl_server *server,
     }
 }
 
-static void removed(struct nl_http_request *request, const ProtobufCMessage *message) {
+static void render_remove_result(struct nl_http_request *request, const ProtobufCMessage *message) {
     const Changed *reply = (const void *)message;
     const char *name = nl_http_request_param(request, 0);
     if (!reply->existed) {
@@ -118,14 +119,14 @@ static void removed(struct nl_http_request *request, const ProtobufCMessage *mes
     nl_http_reply_json(request, 200, reply->header, json_pack("{s:s}", "name", name));
 }
 
-static void queued(struct nl_http_request *request, const ProtobufCMessage *message) {
+static void render_test_queued(struct nl_http_request *request, const ProtobufCMessage *message) {
     const Changed *reply = (const void *)message;
     nl_http_reply_json(
         request, 200, reply->header,
         json_pack("{s:s, s:s}", "name", nl_http_request_param(request, 0), "id", reply->id));
 }
 
-static void counted(struct nl_http_request *request, const ProtobufCMessage *message) {
+static void render_affected_count(struct nl_http_request *request, const ProtobufCMessage *message) {
     const Changed *reply = (const void *)message;
     nl_http_reply_json(request, 200, reply->header,
                        json_pack("{s:s, s:I}", "name", nl_http_request_param(request, 0), "count",
@@ -133,24 +134,24 @@ static void counted(struct nl_http_request *request, const ProtobufCMessage *mes
 }
 
 void nl_http_targets_remove(struct nl_http_request *request, void *user) {
-    change(request, user, VERB(REMOVE), removed);
+    call_change_target(request, user, VERB(REMOVE), render_remove_result);
 }
 
 void nl_http_targets_test(struct nl_http_request *request, void *user) {
-    change(request, user, VERB(TEST), queued);
+    call_change_target(request, user, VERB(TEST), render_test_queued);
 }
 
 void nl_http_targets_retry(struct nl_http_request *request, void *user) {
-    change(request, user, VERB(RETRY), counted);
+    call_change_target(request, user, VERB(RETRY), render_affected_count);
 }
 
 void nl_http_targets_clear(struct nl_http_request *request, void *user) {
-    change(request, user, VERB(CLEAR), counted);
+    call_change_target(request, user, VERB(CLEAR), render_affected_count);
 }
 
 // ---- messages ----------------------------------------------------------------
 
-static void messages_listed(struct nl_http_request *request, const ProtobufCMessage *message) {
+static void render_notification_list(struct nl_http_request *request, const ProtobufCMessage *message) {
     const Nodelink__V1__ListNotificationsReply *reply = (const void *)message;
     json_t *messages = json_array();
     for (size_t i = 0; i < reply->n_notifications; i++) {
@@ -179,5 +180,5 @@ void nl_http_notifications_list(struct nl_http_request *request, void *user) {
         nl_http_refuse(request, "state: valid states are pending, delivered and failed");
         return;
     }
-    nl_http_call(request, user, "ListNotifications", &m.base, messages_listed);
+    nl_http_call(request, user, "ListNotifications", &m.base, render_notification_list);
 }

@@ -9,7 +9,7 @@
 #include "common/proto/names.h"
 #include "server/http/spec.h"
 
-static json_t *names_schema(const char *const *names) {
+static json_t *make_enum_schema(const char *const *names) {
     json_t *list = json_array();
     for (; *names != NULL; names++) {
         json_array_append_new(list, json_string(*names));
@@ -17,8 +17,9 @@ static json_t *names_schema(const char *const *names) {
     return json_pack("{s:s, s:o}", "type", "string", "enum", list);
 }
 
-// Whoever has to show a token may be told to come again later.
-static void add_too_many(json_t *paths) {
+// Adds a 429 (Too Many Requests) response to every operation that requires a token, because those
+// are rate limited.
+static void add_rate_limit_responses(json_t *paths) {
     const char *path, *method;
     json_t *item, *operation;
     json_object_foreach(paths, path, item) {
@@ -32,12 +33,13 @@ static void add_too_many(json_t *paths) {
     }
 }
 
-static json_t *properties_of(const json_t *schema) {
+static json_t *schema_properties(const json_t *schema) {
     return json_object_get(schema, "properties");
 }
 
-// The schemas in openapi.json have descriptions. They get the fields that they do not list.
-static void add_definitions(json_t *schemas) {
+// Adds the generated fields that the schemas in openapi.json do not list. Listed fields are kept,
+// because they have descriptions.
+static void add_definition_fields(json_t *schemas) {
     static const char *const NAMES[NL_KINDS] = {
         [NL_KIND_GROUP] = "GroupDefinition",     [NL_KIND_JOB] = "JobDefinition",
         [NL_KIND_ROLE] = "RoleDefinition",       [NL_KIND_USER] = "UserDefinition",
@@ -45,18 +47,18 @@ static void add_definitions(json_t *schemas) {
         [NL_KIND_TARGET] = "NotifyTargetRequest"};
     for (int kind = 0; kind < NL_KINDS; kind++) {
         json_t *generated = nl_definition_schema((enum nl_kind)kind);
-        json_object_update_missing(properties_of(json_object_get(schemas, NAMES[kind])),
-                                   properties_of(generated));
+        json_object_update_missing(schema_properties(json_object_get(schemas, NAMES[kind])),
+                                   schema_properties(generated));
         json_decref(generated);
     }
     json_t *plan = json_object();
     nl_json_plan_schema(plan, true);
-    json_object_update_missing(properties_of(json_object_get(schemas, "RunPlan")), plan);
+    json_object_update_missing(schema_properties(json_object_get(schemas, "RunPlan")), plan);
     nl_json_plan_schema(plan, false);
-    json_object_update_missing(properties_of(json_object_get(schemas, "RunRequest")), plan);
+    json_object_update_missing(schema_properties(json_object_get(schemas, "RunRequest")), plan);
     json_decref(plan);
-    json_object_update_missing(properties_of(json_object_get(schemas, "Schedule")),
-                               properties_of(json_object_get(schemas, "ScheduleRequest")));
+    json_object_update_missing(schema_properties(json_object_get(schemas, "Schedule")),
+                               schema_properties(json_object_get(schemas, "ScheduleRequest")));
 }
 
 const char *nl_openapi_text(void) {
@@ -66,15 +68,15 @@ const char *nl_openapi_text(void) {
     }
     json_t *document = json_loads(nl_openapi_json, 0, NULL);
     json_t *schemas = json_object_get(json_object_get(document, "components"), "schemas");
-    json_object_set_new(schemas, "TaskState", names_schema(nl_task_state_names));
-    json_object_set_new(schemas, "AgentState", names_schema(nl_connection_names));
+    json_object_set_new(schemas, "TaskState", make_enum_schema(nl_task_state_names));
+    json_object_set_new(schemas, "AgentState", make_enum_schema(nl_connection_names));
     json_object_set_new(schemas, "Task", nl_fields_schema(nl_task_fields));
     json_object_set_new(schemas, "Agent", nl_fields_schema(nl_agent_fields));
     json_object_set_new(schemas, "Submit", nl_http_submit_schema());
     json_object_set_new(schemas, "TaskOfRun", nl_json_spec_schema(NL_SPEC_OF_RUN));
     json_object_set_new(schemas, "Check", nl_json_spec_schema(NL_SPEC_CHECK));
-    add_definitions(schemas);
-    add_too_many(json_object_get(document, "paths"));
+    add_definition_fields(schemas);
+    add_rate_limit_responses(json_object_get(document, "paths"));
     text = json_dumps(document, JSON_COMPACT);
     json_decref(document);
     return text;

@@ -4,8 +4,8 @@
 
 extern const char nl_openapi_json[];  // openapi.json
 
-// As it is served: openapi.json with the schemas of tasks and agents, which are made from their
-// tables of fields. Made once; NULL: no memory.
+// Returns the document to serve: openapi.json plus the task and agent schemas, which are generated
+// from their field tables. The text is built once. Returns NULL if out of memory.
 const char *nl_openapi_text(void);
 
 #endif

@@ -10,8 +10,9 @@ extern const char nl_page_html[];  // page/page.html combined with the files nex
 
 void nl_http_page(struct nl_http_request *request, void *user);
 
-// If the node that served the web UI fails, the UI continues with the others. They therefore allow
-// cross-origin requests from it, with a token in a header as usual and never with cookies.
+// If the node that served the web UI fails, the UI continues with the other nodes. Nodes therefore
+// allow cross-origin requests from the UI. Such requests carry a token in a header as usual, and
+// never use cookies.
 
 // The URL of a node's web UI, from its settings: "https://host:port", or "" if there is none.
 #define NL_PAGE_URL_SIZE 300

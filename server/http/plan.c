@@ -8,7 +8,7 @@
 #include "common/proto/messages.h"
 #include "server/http/spec.h"
 
-static int take_field(const struct nl_plan_body *body, const char *key, json_t *value,
+static int parse_body_field(const struct nl_plan_body *body, const char *key, json_t *value,
                       char *error_text, size_t error_size) {
     for (size_t i = 0; body->fields[i][0] != NULL; i++) {
         if (strcmp(key, body->fields[i][0]) == 0) {
@@ -30,7 +30,7 @@ int nl_http_plan_parse(const char *text, size_t len, const struct nl_plan_body *
     *body->ret_plan = (void *)nl_message_new(&nodelink__v1__run_plan__descriptor);
     int rv = *body->ret_plan != NULL ? NL_OK : NL_ENOMEM;
     json_object_foreach(object, key, value) {
-        rv = rv == NL_OK ? take_field(body, key, value, error_text, error_size) : rv;
+        rv = rv == NL_OK ? parse_body_field(body, key, value, error_text, error_size) : rv;
     }
     if (rv == NL_OK && (*body->ret_plan)->spec == NULL) {
         rv = nl_json_refuse(error_text, error_size, "spec: the command to run is missing");

@@ -2,10 +2,11 @@
 // host.
 //
 // The body is first stored on this node's disk as a stream of files. Only a complete upload becomes
-// a task, so an aborted request leaves nothing behind. One piece is collected while the previous
-// one is written, and after that the client waits.
+// a task, so an aborted request leaves nothing behind. The node buffers one piece while it writes
+// the previous one, and makes the client wait if that buffer is full.
 //
-// If a task with the id already exists, nothing is written. The body must only be the same.
+// If a task with the id already exists, nothing is written. The node only checks that the body
+// matches what that task copied.
 #include <jansson.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -37,11 +38,11 @@ enum {
 struct put {
     struct nl_server *server;
     struct nl_http_request *request;               // a reference; owns the strings below
-    const char *agent, *path, *mode, *owner, *id;  // mode, owner, id: or NULL
+    const char *agent, *path, *mode, *owner, *id;  // mode, owner and id may be NULL
     bool tree, preserve;                           // the body is a stream of files
-    char sha256[2 * NL_SHA256_LEN + 1];            // of the body, when it has ended
+    char sha256[2 * NL_SHA256_LEN + 1];            // the body's digest, set once the body has ended
     struct nl_upload *upload;                      // a reference; NULL: the task already existed
-    char *old_upload;                              // of that task; owned
+    char *old_upload;                              // the existing task's upload id; owned
     uint8_t piece[PIECE_BYTES];
     size_t len, record;         // `record`: start of the content record being filled
     bool writing, ended, last;  // `last`: the piece being written is the final one
@@ -62,7 +63,7 @@ static void put_free(struct put *p) {
 }
 
 // If the upload was complete, its task continues without the client.
-static void on_gone(struct nl_http_request *request, void *user) {
+static void on_client_gone(struct nl_http_request *request, void *user) {
     (void)request;
     put_free(user);
 }
@@ -80,16 +81,16 @@ static int on_output(void *user, const uint8_t *data, size_t len, size_t *ret_ta
 }
 
 // Whether the task copied what the client just sent. An existing id could belong to another file.
-static bool is_same(const struct put *p, json_t *said) {
+static bool is_same_content(const struct put *p, json_t *said) {
     const char *there = json_string_value(json_object_get(said, p->tree ? "stream" : "sha256"));
     return there != NULL && strcmp(there, p->sha256) == 0;
 }
 
-static void reply(struct put *p) {
+static void send_put_response(struct put *p) {
     Nodelink__V1__ReplyHeader header;
     bool existed = nl_copy_task_existed(p->task);
     json_t *said = json_loadb(p->said, p->n_said, 0, NULL);
-    if (is_same(p, said)) {
+    if (is_same_content(p, said)) {
         json_t *object =
             json_pack("{s:s, s:b, s:s, s:s, s:O, s:O, s:s, s:O*}", "id", nl_copy_task_id(p->task),
                       "existed", (int)existed, "agent", p->agent, "path", p->path, "files",
@@ -110,22 +111,22 @@ static void on_end(void *user, const struct nl_rpc_status *status) {
         nl_http_set_header(p->request, "Nodelink-Task", nl_copy_task_id(p->task));
     }
     if (nl_copy_task_succeeded(p->task, p->request, status)) {
-        reply(p);
+        send_put_response(p);
     }
     put_free(p);
 }
 
 // ---- the task --------------------------------------------------------------
 
-// For "/a/b", returns "/a/.". The directory must then exist, and the name "b" must not be a
-// directory.
-static char *folder_of(const char *path) {
+// Returns the parent directory of a path: "/a/." for "/a/b". With that destination, the directory
+// must exist and "b" must not be a directory.
+static char *parent_directory(const char *path) {
     char *text = NULL;
     int len = (int)(strrchr(path, '/') - path);
     return asprintf(&text, "%.*s/.", len, path) >= 0 ? text : NULL;
 }
 
-static size_t put_argv(const struct put *p, char *folder, char **argv) {
+static size_t build_task_argv(const struct put *p, char *folder, char **argv) {
     size_t n = 0;
     if (nl_tree_path_home_len(p->path) > 0) {
         argv[n++] = (char *)(uintptr_t)NL_TREE_FLAG_EXPAND;
@@ -152,14 +153,14 @@ static size_t put_argv(const struct put *p, char *folder, char **argv) {
     return n;
 }
 
-static void submit(struct put *p) {
+static void submit_copy_task(struct put *p) {
     Nodelink__V1__TaskSpec spec = NODELINK__V1__TASK_SPEC__INIT;
     uint8_t sha256[NL_SHA256_LEN];
-    char *argv[ARGV_MAX], *folder = p->tree ? strdup(p->path) : folder_of(p->path);
+    char *argv[ARGV_MAX], *folder = p->tree ? strdup(p->path) : parent_directory(p->path);
     nl_sha256_peek(p->hash, sha256);
     nl_hex_encode(sha256, sizeof sha256, p->sha256);
     spec.argv = argv;
-    spec.n_argv = put_argv(p, (char *)(uintptr_t)p->path, argv);
+    spec.n_argv = build_task_argv(p, (char *)(uintptr_t)p->path, argv);
     char *cmd = nl_copy_task_command("receive", argv, spec.n_argv);
     if (folder == NULL || cmd == NULL) {
         nl_http_no_memory(p->request);
@@ -196,7 +197,7 @@ static void close_record(struct put *p) {
     nl_tree_put_u64(p->piece + p->record + NL_TREE_HEAD_LEN, p->size - len);
 }
 
-static void put_begin(struct put *p) {
+static void append_stream_header(struct put *p) {
     if (p->tree) {
         return;
     }
@@ -214,7 +215,7 @@ static void put_begin(struct put *p) {
     open_record(p);
 }
 
-static void put_end(struct put *p) {
+static void append_stream_trailer(struct put *p) {
     uint8_t *record = p->piece + p->len;
     nl_tree_put_head(record, NL_TREE_END, 8 + NL_SHA256_LEN);
     nl_tree_put_u64(record + NL_TREE_HEAD_LEN, p->size);
@@ -225,11 +226,11 @@ static void put_end(struct put *p) {
 
 // ---- to the disk -----------------------------------------------------------
 
-static size_t room(const struct put *p) {
+static size_t piece_space_left(const struct put *p) {
     return sizeof p->piece - TAIL - p->len;
 }
 
-static void refuse(struct put *p, int rv) {
+static void fail_upload(struct put *p, int rv) {
     if (rv == NL_ENOMEM) {
         nl_http_no_memory(p->request);
     } else {
@@ -245,22 +246,22 @@ static void on_written(void *user, int rv);
 // Writes a full piece or the last one, one at a time. Returns false if the upload has ended or `p`
 // was freed.
 static bool write_piece(struct put *p) {
-    if (p->writing || (room(p) > 0 && !p->ended)) {
+    if (p->writing || (piece_space_left(p) > 0 && !p->ended)) {
         return true;
     }
     close_record(p);
     if (p->ended && !p->tree) {
-        put_end(p);
+        append_stream_trailer(p);
     }
     p->last = p->ended;
-    if (p->len == 0) {  // a stream whose last piece was full
+    if (p->len == 0) {  // a stream that ended exactly on a piece boundary
         nl_upload_finish(p->upload);
-        submit(p);
+        submit_copy_task(p);
         return false;
     }
     int rv = nl_upload_write(p->upload, p->piece, p->len, on_written, p);
     if (rv != NL_OK) {
-        refuse(p, rv);
+        fail_upload(p, rv);
         return false;
     }
     p->writing = true;
@@ -273,16 +274,16 @@ static void on_written(void *user, int rv) {
     struct put *p = user;
     p->writing = false;
     if (rv != NL_OK) {
-        refuse(p, rv);
+        fail_upload(p, rv);
     } else if (p->last) {
         nl_upload_finish(p->upload);
-        submit(p);
+        submit_copy_task(p);
     } else if (write_piece(p)) {
         nl_http_body_resume(p->request);
     }
 }
 
-static size_t on_piece(struct nl_http_request *request, void *user, const void *data, size_t len) {
+static size_t on_body_data(struct nl_http_request *request, void *user, const void *data, size_t len) {
     struct put *p = user;
     (void)request;
     if (p->upload == NULL) {
@@ -290,8 +291,8 @@ static size_t on_piece(struct nl_http_request *request, void *user, const void *
         return len;
     }
     size_t taken = 0;
-    for (bool goes_on = true; goes_on && taken < len && room(p) > 0;) {
-        size_t n = len - taken < room(p) ? len - taken : room(p);
+    for (bool goes_on = true; goes_on && taken < len && piece_space_left(p) > 0;) {
+        size_t n = len - taken < piece_space_left(p) ? len - taken : piece_space_left(p);
         const uint8_t *from = (const uint8_t *)data + taken;
         memcpy(p->piece + p->len, from, n);
         nl_sha256_update(p->hash, from, n);
@@ -310,7 +311,7 @@ static void on_body_end(struct nl_http_request *request, void *user) {
     if (p->upload != NULL) {
         write_piece(p);
     } else {
-        submit(p);
+        submit_copy_task(p);
     }
 }
 
@@ -322,7 +323,7 @@ static bool open_upload(struct put *p) {
     nl_auth_who(p->server, nl_http_token(p->request), &who);
     int rv = nl_upload_begin(p->server->uploads, who.user, NULL, &p->upload, error, sizeof error);
     if (rv == NL_OK) {
-        put_begin(p);
+        append_stream_header(p);
     } else {
         nl_http_fail(p->request, 507, "RESOURCE_EXHAUSTED", "try another node", "failed: %s",
                      error);
@@ -331,7 +332,7 @@ static bool open_upload(struct put *p) {
 }
 
 static void on_ready(void *user) {
-    static const struct nl_http_body_events events = {on_piece, on_body_end};
+    static const struct nl_http_body_events events = {on_body_data, on_body_end};
     struct put *p = user;
     const struct nl_task *old = p->id != NULL ? nl_copy_task_record(p->task) : NULL;
     if (old != NULL && (p->old_upload = strdup(old->spec->upload)) == NULL) {
@@ -353,12 +354,12 @@ static size_t count_paths(const struct nl_http_request *request) {
     return count;
 }
 
-static bool ends_with_name(const char *path) {
+static bool ends_with_file_name(const char *path) {
     const char *slash = strrchr(path, '/');
     return slash != NULL && nl_tree_name_ok(slash + 1) && !nl_tree_path_is_contents(path);
 }
 
-static bool path_ok(struct nl_http_request *request, const char *path, bool tree) {
+static bool validate_path(struct nl_http_request *request, const char *path, bool tree) {
     if (count_paths(request) != 1) {
         nl_http_refuse(request, "path: give exactly one file");
         return false;
@@ -366,14 +367,14 @@ static bool path_ok(struct nl_http_request *request, const char *path, bool tree
     if (!nl_http_check_path(request, path)) {
         return false;
     }
-    if (!tree && !ends_with_name(path)) {
+    if (!tree && !ends_with_file_name(path)) {
         nl_http_refuse(request, "path: '%.200s' does not end with the name of a file", path);
         return false;
     }
     return true;
 }
 
-static bool mode_ok(struct nl_http_request *request, const char *mode) {
+static bool validate_mode(struct nl_http_request *request, const char *mode) {
     mode_t ignored;
     if (mode == NULL || nl_tree_parse_mode(mode, &ignored)) {
         return true;
@@ -382,7 +383,7 @@ static bool mode_ok(struct nl_http_request *request, const char *mode) {
     return false;
 }
 
-static bool take_format(struct put *p) {
+static bool parse_format(struct put *p) {
     if (!nl_http_take_format(p->request, &p->tree) ||
         !nl_http_query_bool(p->request, "preserve", &p->preserve)) {
         return false;
@@ -394,7 +395,7 @@ static bool take_format(struct put *p) {
     return true;
 }
 
-static bool parse(struct put *p) {
+static bool parse_put_request(struct put *p) {
     static const char *const known[] = {"path", "mode", "owner", "id", "format", "preserve", NULL};
     struct nl_http_request *request = p->request;
     const char *path = nl_http_request_query(request, "path");
@@ -403,8 +404,8 @@ static bool parse(struct put *p) {
     p->mode = nl_http_request_query(request, "mode");
     p->owner = nl_http_request_query(request, "owner");
     p->id = nl_http_request_query(request, "id");
-    if (!nl_http_query_known(request, known) || !take_format(p) ||
-        !path_ok(request, path, p->tree) || !mode_ok(request, p->mode)) {
+    if (!nl_http_query_known(request, known) || !parse_format(p) ||
+        !validate_path(request, path, p->tree) || !validate_mode(request, p->mode)) {
         return false;
     }
     if (p->id != NULL && !nl_text_id_ok(p->id)) {
@@ -432,11 +433,11 @@ void nl_http_files_put(struct nl_http_request *request, void *user) {
     p->server = user;
     p->request = request;
     nl_http_request_ref(request);
-    if (!parse(p)) {
+    if (!parse_put_request(p)) {
         put_free(p);
         return;
     }
-    nl_http_on_gone(request, on_gone, p);
+    nl_http_on_gone(request, on_client_gone, p);
     if (nl_copy_task_new(user, request, p->agent, p->id, &events, p, &p->task) != NL_OK) {
         nl_http_no_memory(request);
         put_free(p);

@@ -16,7 +16,7 @@ enum { PATH_MAX_LEN = 200 };
 
 // ---- list, show --------------------------------------------------------------
 
-static void listed(struct nl_http_request *request, const ProtobufCMessage *message) {
+static void render_run_list(struct nl_http_request *request, const ProtobufCMessage *message) {
     const Nodelink__V1__ListRunsReply *reply = (const void *)message;
     json_t *runs = json_array();
     for (size_t i = 0; i < reply->n_runs; i++) {
@@ -41,19 +41,19 @@ void nl_http_runs_list(struct nl_http_request *request, void *user) {
         nl_http_query_u64(request, "since_ms", &m.since_ms) &&
         nl_http_query_u64(request, "until_ms", &m.until_ms)) {
         m.failed = failed;
-        nl_http_call(request, user, "ListRuns", &m.base, listed);
+        nl_http_call(request, user, "ListRuns", &m.base, render_run_list);
     }
 }
 
-static void shown(struct nl_http_request *request, struct nl_server *server,
+static void render_run(struct nl_http_request *request, struct nl_server *server,
                   const ProtobufCMessage *message) {
     const Nodelink__V1__GetRunReply *reply = (const void *)message;
     (void)server;
     nl_http_reply_json(request, 200, reply->header, nl_json_run(reply->run));
 }
 
-// False: the request is answered.
-static bool find_caller(struct nl_http_request *request, const struct nl_server *server,
+// Identifies the caller. Returns false after sending an error response.
+static bool identify_caller(struct nl_http_request *request, const struct nl_server *server,
                         struct nl_who *ret) {
     if (server->cluster == NULL) {
         nl_http_fail_status(request,
@@ -64,21 +64,21 @@ static bool find_caller(struct nl_http_request *request, const struct nl_server 
     return true;
 }
 
-static void batched(struct nl_http_request *request, struct nl_server *server,
+static void render_run_batches(struct nl_http_request *request, struct nl_server *server,
                     const ProtobufCMessage *message) {
     const Nodelink__V1__GetRunReply *reply = (const void *)message;
     struct nl_who who;
-    if (find_caller(request, server, &who)) {
+    if (identify_caller(request, server, &who)) {
         json_t *batches = nl_run_batches(nl_cluster_state(server->cluster), &who, reply->run);
         nl_http_reply_json(request, 200, reply->header, json_pack("{s:o}", "batches", batches));
     }
 }
 
-static void grouped(struct nl_http_request *request, struct nl_server *server,
+static void render_run_results(struct nl_http_request *request, struct nl_server *server,
                     const ProtobufCMessage *message) {
     const Nodelink__V1__GetRunReply *reply = (const void *)message;
     struct nl_who who;
-    if (!find_caller(request, server, &who)) {
+    if (!identify_caller(request, server, &who)) {
         return;
     }
     Nodelink__V1__Run summary = *reply->run;
@@ -105,20 +105,20 @@ static void get_run(struct nl_http_request *request, struct nl_server *server, n
 }
 
 void nl_http_runs_show(struct nl_http_request *request, void *user) {
-    get_run(request, user, shown);
+    get_run(request, user, render_run);
 }
 
 void nl_http_runs_results(struct nl_http_request *request, void *user) {
-    get_run(request, user, grouped);
+    get_run(request, user, render_run_results);
 }
 
 void nl_http_runs_batches(struct nl_http_request *request, void *user) {
-    get_run(request, user, batched);
+    get_run(request, user, render_run_batches);
 }
 
 // ---- create ------------------------------------------------------------------
 
-static void begun(struct nl_http_request *request, const ProtobufCMessage *message) {
+static void render_created_run(struct nl_http_request *request, const ProtobufCMessage *message) {
     const Nodelink__V1__CreateRunReply *reply = (const void *)message;
     char path[PATH_MAX_LEN];
     uint32_t agents = 0;
@@ -133,7 +133,7 @@ static void begun(struct nl_http_request *request, const ProtobufCMessage *messa
                                  "agents", (json_int_t)agents));
 }
 
-static void previewed(struct nl_http_request *request, const ProtobufCMessage *message) {
+static void render_run_preview(struct nl_http_request *request, const ProtobufCMessage *message) {
     const Nodelink__V1__CreateRunReply *reply = (const void *)message;
     const Nodelink__V1__RunPlan *plan = reply->run->plan;
     json_t *hosts = json_array();
@@ -150,13 +150,13 @@ static void previewed(struct nl_http_request *request, const ProtobufCMessage *m
                                  nl_json_run_plan(plan), "obstacle", reply->obstacle));
 }
 
-static void create(struct nl_http_request *request, struct nl_server *server,
+static void call_create_run(struct nl_http_request *request, struct nl_server *server,
                    Nodelink__V1__CreateRunRequest *m) {
     bool dry_run = false;
     if (nl_http_query_bool(request, "dry-run", &dry_run)) {
         m->dry_run = dry_run;
         m->with_plan = m->plan->spec->job[0] != '\0' || m->plan->retry_of[0] != '\0';
-        nl_http_call(request, server, "CreateRun", &m->base, dry_run ? previewed : begun);
+        nl_http_call(request, server, "CreateRun", &m->base, dry_run ? render_run_preview : render_created_run);
     }
 }
 
@@ -176,7 +176,7 @@ void nl_http_runs_begin(struct nl_http_request *request, void *user) {
     const struct nl_plan_body body = {&m->base, fields, &m->plan};
     if (nl_http_query_known(request, known) &&
         nl_http_taken(request, nl_http_plan_parse(text, len, &body, why, sizeof why), why)) {
-        create(request, user, m);
+        call_create_run(request, user, m);
     }
     protobuf_c_message_free_unpacked(&m->base, NULL);
 }
@@ -199,7 +199,7 @@ static void refuse_empty_retry(struct nl_http_request *request, const Nodelink__
                  run->id, unknown, unknown == 1 ? "" : "s");
 }
 
-static void retry(struct nl_http_request *request, struct nl_server *server,
+static void create_retry_run(struct nl_http_request *request, struct nl_server *server,
                   const ProtobufCMessage *message) {
     const Nodelink__V1__Run *run = ((const Nodelink__V1__GetRunReply *)(const void *)message)->run;
     Nodelink__V1__CreateRunRequest m = NODELINK__V1__CREATE_RUN_REQUEST__INIT;
@@ -221,7 +221,7 @@ static void retry(struct nl_http_request *request, struct nl_server *server,
     } else {
         m.run_id = nl_message_text(nl_http_request_query(request, "id"));
         m.plan = &again.request.plan;
-        create(request, server, &m);
+        call_create_run(request, server, &m);
     }
     nl_run_retry_close(&again);
 }
@@ -233,13 +233,13 @@ void nl_http_runs_retry(struct nl_http_request *request, void *user) {
     m.for_retry = true;
     m.retry_id = nl_message_text(nl_http_request_query(request, "id"));
     if (nl_http_query_known(request, known)) {
-        nl_http_call_then(request, user, "GetRun", &m.base, retry);
+        nl_http_call_then(request, user, "GetRun", &m.base, create_retry_run);
     }
 }
 
 // ---- change ------------------------------------------------------------------
 
-static void changed(struct nl_http_request *request, const ProtobufCMessage *message) {
+static void render_run_change(struct nl_http_request *request, const ProtobufCMessage *message) {
     const Nodelink__V1__ChangeRunReply *reply = (const void *)message;
     Nodelink__V1__Run run = NODELINK__V1__RUN__INIT;
     run.state = reply->state;
@@ -248,7 +248,7 @@ static void changed(struct nl_http_request *request, const ProtobufCMessage *mes
                                  "state", nl_run_state_name(&run), "changed", (int)reply->changed));
 }
 
-static void change(struct nl_http_request *request, struct nl_server *server,
+static void call_change_run(struct nl_http_request *request, struct nl_server *server,
                    Nodelink__V1__RunChange__Verb verb) {
     static const char *const known[] = {"reason", NULL};
     Nodelink__V1__ChangeRunRequest m = NODELINK__V1__CHANGE_RUN_REQUEST__INIT;
@@ -256,18 +256,18 @@ static void change(struct nl_http_request *request, struct nl_server *server,
     m.reason = nl_message_text(nl_http_request_query(request, "reason"));
     m.verb = verb;
     if (nl_http_query_known(request, known)) {
-        nl_http_call(request, server, "ChangeRun", &m.base, changed);
+        nl_http_call(request, server, "ChangeRun", &m.base, render_run_change);
     }
 }
 
 void nl_http_runs_pause(struct nl_http_request *request, void *user) {
-    change(request, user, NODELINK__V1__RUN_CHANGE__VERB__PAUSE);
+    call_change_run(request, user, NODELINK__V1__RUN_CHANGE__VERB__PAUSE);
 }
 
 void nl_http_runs_resume(struct nl_http_request *request, void *user) {
-    change(request, user, NODELINK__V1__RUN_CHANGE__VERB__RESUME);
+    call_change_run(request, user, NODELINK__V1__RUN_CHANGE__VERB__RESUME);
 }
 
 void nl_http_runs_cancel(struct nl_http_request *request, void *user) {
-    change(request, user, NODELINK__V1__RUN_CHANGE__VERB__CANCEL);
+    call_change_run(request, user, NODELINK__V1__RUN_CHANGE__VERB__CANCEL);
 }

@@ -15,7 +15,7 @@ typedef Nodelink__V1__ListSchedulesReply List;
 
 // ---- list, show --------------------------------------------------------------
 
-static void listed(struct nl_http_request *request, const ProtobufCMessage *message) {
+static void render_schedule_list(struct nl_http_request *request, const ProtobufCMessage *message) {
     const List *reply = (const void *)message;
     json_t *schedules = json_array();
     for (size_t i = 0; i < reply->n_schedules; i++) {
@@ -24,7 +24,7 @@ static void listed(struct nl_http_request *request, const ProtobufCMessage *mess
     nl_http_reply_json(request, 200, reply->header, json_pack("{s:o}", "schedules", schedules));
 }
 
-static void shown(struct nl_http_request *request, const ProtobufCMessage *message) {
+static void render_schedule(struct nl_http_request *request, const ProtobufCMessage *message) {
     const List *reply = (const void *)message;
     nl_http_reply_json(
         request, 200, reply->header,
@@ -32,7 +32,7 @@ static void shown(struct nl_http_request *request, const ProtobufCMessage *messa
                                    nl_json_schedule(reply->schedules[0], reply->now_ms)));
 }
 
-static void list(struct nl_http_request *request, struct nl_server *server, const char *name,
+static void call_list_schedules(struct nl_http_request *request, struct nl_server *server, const char *name,
                  nl_http_render render) {
     static const char *const known[] = {"min-index", "stale", NULL};
     Nodelink__V1__ReadOptions read;
@@ -45,16 +45,16 @@ static void list(struct nl_http_request *request, struct nl_server *server, cons
 }
 
 void nl_http_schedules_list(struct nl_http_request *request, void *user) {
-    list(request, user, NULL, listed);
+    call_list_schedules(request, user, NULL, render_schedule_list);
 }
 
 void nl_http_schedules_show(struct nl_http_request *request, void *user) {
-    list(request, user, nl_http_request_param(request, 0), shown);
+    call_list_schedules(request, user, nl_http_request_param(request, 0), render_schedule);
 }
 
 // ---- set ---------------------------------------------------------------------
 
-static void was_set(struct nl_http_request *request, const ProtobufCMessage *message) {
+static void render_set_result(struct nl_http_request *request, const ProtobufCMessage *message) {
     const Nodelink__V1__SetScheduleReply *reply = (const void *)message;
     json_t *times = json_array();
     for (size_t i = 0; i < reply->n_next_ms; i++) {
@@ -69,14 +69,14 @@ static void was_set(struct nl_http_request *request, const ProtobufCMessage *mes
 void nl_http_schedules_set(struct nl_http_request *request, void *user) {
     Nodelink__V1__ConfigChange *change = nl_http_definition_take(request, NL_KIND_SCHEDULE);
     if (change != NULL && nl_http_definition_options(request, &change->schedule->base)) {
-        nl_http_call(request, user, "SetSchedule", &change->schedule->base, was_set);
+        nl_http_call(request, user, "SetSchedule", &change->schedule->base, render_set_result);
     }
     nl_change_free(change);
 }
 
 // ---- change ------------------------------------------------------------------
 
-static void changed(struct nl_http_request *request, const ProtobufCMessage *message) {
+static void render_schedule_change(struct nl_http_request *request, const ProtobufCMessage *message) {
     const Nodelink__V1__ChangeScheduleReply *reply = (const void *)message;
     nl_http_reply_json(
         request, 200, reply->header,
@@ -84,30 +84,30 @@ static void changed(struct nl_http_request *request, const ProtobufCMessage *mes
                   (int)reply->changed, "next_ms", (json_int_t)reply->next_ms));
 }
 
-static void change(struct nl_http_request *request, struct nl_server *server,
+static void call_change_schedule(struct nl_http_request *request, struct nl_server *server,
                    Nodelink__V1__ScheduleChange__Verb verb) {
     static const char *const known[] = {NULL};
     Nodelink__V1__ChangeScheduleRequest m = NODELINK__V1__CHANGE_SCHEDULE_REQUEST__INIT;
     m.name = nl_message_text(nl_http_request_param(request, 0));
     m.verb = verb;
     if (nl_http_query_known(request, known)) {
-        nl_http_call(request, server, "ChangeSchedule", &m.base, changed);
+        nl_http_call(request, server, "ChangeSchedule", &m.base, render_schedule_change);
     }
 }
 
 void nl_http_schedules_remove(struct nl_http_request *request, void *user) {
-    change(request, user, NODELINK__V1__SCHEDULE_CHANGE__VERB__REMOVE);
+    call_change_schedule(request, user, NODELINK__V1__SCHEDULE_CHANGE__VERB__REMOVE);
 }
 
 void nl_http_schedules_pause(struct nl_http_request *request, void *user) {
-    change(request, user, NODELINK__V1__SCHEDULE_CHANGE__VERB__PAUSE);
+    call_change_schedule(request, user, NODELINK__V1__SCHEDULE_CHANGE__VERB__PAUSE);
 }
 
 void nl_http_schedules_resume(struct nl_http_request *request, void *user) {
-    change(request, user, NODELINK__V1__SCHEDULE_CHANGE__VERB__RESUME);
+    call_change_schedule(request, user, NODELINK__V1__SCHEDULE_CHANGE__VERB__RESUME);
 }
 
-static void begun(struct nl_http_request *request, const ProtobufCMessage *message) {
+static void render_started_run(struct nl_http_request *request, const ProtobufCMessage *message) {
     const Nodelink__V1__ChangeScheduleReply *reply = (const void *)message;
     char path[PATH_MAX_LEN];
     snprintf(path, sizeof path, "/v1/runs/%s", reply->run_id);
@@ -126,6 +126,6 @@ void nl_http_schedules_run_now(struct nl_http_request *request, void *user) {
     m.name = nl_message_text(nl_http_request_param(request, 0));
     m.run_id = nl_message_text(id != NULL && id[0] != '\0' ? id : made);
     if (nl_http_query_known(request, known)) {
-        nl_http_call(request, user, "ChangeSchedule", &m.base, begun);
+        nl_http_call(request, user, "ChangeSchedule", &m.base, render_started_run);
     }
 }

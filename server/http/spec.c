@@ -10,13 +10,14 @@
 
 #define SUBMIT (&nodelink__v1__submit_task_request__descriptor)
 
-static const ProtobufCFieldDescriptor *id_member(void) {
+static const ProtobufCFieldDescriptor *task_id_field(void) {
     return protobuf_c_message_descriptor_get_field_by_name(SUBMIT, "task_id");
 }
 
 json_t *nl_http_body_parse(const char *text, size_t len, char *error_text, size_t error_size) {
     json_error_t error;
-    size_t mark = len >= 3 && memcmp(text, "\xef\xbb\xbf", 3) == 0 ? 3 : 0;  // as Windows saves it
+    // Skip a UTF-8 byte order mark, which Windows editors add.
+    size_t mark = len >= 3 && memcmp(text, "\xef\xbb\xbf", 3) == 0 ? 3 : 0;
     json_t *body = json_loadb(text + mark, len - mark, JSON_REJECT_DUPLICATES, &error);
     if (json_is_object(body)) {
         return body;
@@ -31,12 +32,12 @@ json_t *nl_http_body_parse(const char *text, size_t len, char *error_text, size_
     return NULL;
 }
 
-// The body has "id", and the fields of a spec.
-static int take_body(Nodelink__V1__SubmitTaskRequest *request, json_t *body, char *error_text,
+// Fills in the request from the body, which holds "id" and the fields of a task spec.
+static int parse_submit_body(Nodelink__V1__SubmitTaskRequest *request, json_t *body, char *error_text,
                      size_t error_size) {
     json_t *id = json_object_get(body, "id");
     int rv = id != NULL
-                 ? nl_json_take(&request->base, id_member(), "id", id, error_text, error_size)
+                 ? nl_json_take(&request->base, task_id_field(), "id", id, error_text, error_size)
                  : NL_OK;
     json_object_del(body, "id");
     return rv == NL_OK
@@ -52,7 +53,7 @@ int nl_http_spec_parse(const char *text, size_t len, Nodelink__V1__SubmitTaskReq
         return NL_EINVAL;
     }
     Nodelink__V1__SubmitTaskRequest *request = (void *)nl_message_new(SUBMIT);
-    int rv = request != NULL ? take_body(request, body, error_text, error_size) : NL_ENOMEM;
+    int rv = request != NULL ? parse_submit_body(request, body, error_text, error_size) : NL_ENOMEM;
     if (rv != NL_OK && request != NULL) {
         protobuf_c_message_free_unpacked(&request->base, NULL);
     }
@@ -63,6 +64,6 @@ int nl_http_spec_parse(const char *text, size_t len, Nodelink__V1__SubmitTaskReq
 
 json_t *nl_http_submit_schema(void) {
     json_t *schema = nl_json_spec_schema(NL_SPEC_SUBMIT);
-    json_object_set_new(json_object_get(schema, "properties"), "id", nl_json_schema(id_member()));
+    json_object_set_new(json_object_get(schema, "properties"), "id", nl_json_schema(task_id_field()));
     return schema;
 }

@@ -8,7 +8,8 @@
 #include "common/base/err.h"
 
 enum { MINUTE_S = 60, HOUR_S = 3600, DAY_S = 86400 };
-// February 29 may be nine years away, and decades if it must fall on a given weekday.
+// How many days to search for the next match. February 29 may be nine years away, and decades if it
+// must fall on a given weekday.
 enum { DAYS_MAX = 41 * 366 };
 
 // ---- parsing -----------------------------------------------------------------
@@ -16,7 +17,7 @@ enum { DAYS_MAX = 41 * 366 };
 struct field {
     const char *name;
     int min, max;
-    const char *const *names;  // of its values from `min` on; or NULL
+    const char *const *names;  // names of the values, starting at `min`; or NULL
 };
 
 static const char *const MONTHS[] = {"jan", "feb", "mar", "apr", "may", "jun", "jul",
@@ -32,7 +33,7 @@ static const struct field FIELDS[] = {
 enum { N_FIELDS = 5, FIELD_SIZE = 256, WEEKDAY = 4 };
 
 // Parses a number or a name. Returns -1 for anything else.
-static int read_value(const struct field *field, const char **at) {
+static int parse_value(const struct field *field, const char **at) {
     char *end;
     for (int i = 0; field->names != NULL && field->names[i] != NULL; i++) {
         if (strncasecmp(*at, field->names[i], 3) == 0) {
@@ -48,7 +49,7 @@ static int read_value(const struct field *field, const char **at) {
     return value >= field->min && value <= field->max ? (int)value : -1;
 }
 
-static bool read_step(const char **at, bool many, int *ret) {
+static bool parse_step(const char **at, bool many, int *ret) {
     char *end;
     *ret = 1;
     if (**at != '/') {
@@ -62,23 +63,23 @@ static bool read_step(const char **at, bool many, int *ret) {
 }
 
 // Parses "*", "1-5" or "3". The first two may have a step, such as "/2".
-static bool read_range(const struct field *field, const char **at, uint64_t *bits) {
+static bool parse_range(const struct field *field, const char **at, uint64_t *bits) {
     int first = field->min, last = field->max, step;
     bool many = true;
     if (**at == '*') {
         ++*at;
         last = field == &FIELDS[WEEKDAY] ? 6 : last;
     } else {
-        first = last = read_value(field, at);
+        first = last = parse_value(field, at);
         many = **at == '-';
         if (many) {
             ++*at;
-            last = read_value(field, at);
+            last = parse_value(field, at);
             // "fri-sun" ends on the next Sunday, but "sun-sun" is a single day.
             last = last == 0 && first > 0 && field == &FIELDS[WEEKDAY] ? 7 : last;
         }
     }
-    if (first < 0 || last < first || !read_step(at, many, &step)) {
+    if (first < 0 || last < first || !parse_step(at, many, &step)) {
         return false;
     }
     for (int i = first; i <= last; i += step) {
@@ -87,9 +88,9 @@ static bool read_range(const struct field *field, const char **at, uint64_t *bit
     return true;
 }
 
-static bool read_field(const struct field *field, const char *text, uint64_t *ret) {
+static bool parse_field(const struct field *field, const char *text, uint64_t *ret) {
     const char *at = text;
-    for (*ret = 0; read_range(field, &at, ret); at++) {
+    for (*ret = 0; parse_range(field, &at, ret); at++) {
         if (*at != ',') {
             return *at == '\0';
         }
@@ -97,7 +98,7 @@ static bool read_field(const struct field *field, const char *text, uint64_t *re
     return false;
 }
 
-static const char *in_full(const char *text) {
+static const char *expand_shorthand(const char *text) {
     static const char *const words[][2] = {{"@hourly", "0 * * * *"},   {"@daily", "0 0 * * *"},
                                            {"@midnight", "0 0 * * *"}, {"@weekly", "0 0 * * 0"},
                                            {"@monthly", "0 0 1 * *"},  {"@yearly", "0 0 1 1 *"},
@@ -110,13 +111,14 @@ static const char *in_full(const char *text) {
     return text;
 }
 
-static int refuse(char *error, size_t size, const char *what, const char *text) {
+static int set_parse_error(char *error, size_t size, const char *what, const char *text) {
     snprintf(error, size, "%s: '%.60s'", what, text);
     return NL_EINVAL;
 }
 
-// False unless the line has exactly N_FIELDS fields and each one fits.
-static bool split(const char *line, char fields[N_FIELDS][FIELD_SIZE]) {
+// Splits a cron expression into fields. Returns false unless there are exactly N_FIELDS fields and
+// each fits in its buffer.
+static bool split_fields(const char *line, char fields[N_FIELDS][FIELD_SIZE]) {
     static const char blanks[] = " \t\n\v\f\r";
     for (int i = 0; i < N_FIELDS; i++) {
         line += strspn(line, blanks);
@@ -133,21 +135,21 @@ static bool split(const char *line, char fields[N_FIELDS][FIELD_SIZE]) {
 int nl_cron_parse(const char *text, struct nl_cron *ret, char *error, size_t error_size) {
     char fields[N_FIELDS][FIELD_SIZE];
     uint64_t bits[N_FIELDS];
-    if (text[0] == '@' && in_full(text) == text) {
-        return refuse(error, error_size,
+    if (text[0] == '@' && expand_shorthand(text) == text) {
+        return set_parse_error(error, error_size,
                       "only @hourly, @daily, @weekly, @monthly and @yearly are supported", text);
     }
-    if (!split(in_full(text), fields)) {
-        return refuse(error, error_size,
+    if (!split_fields(expand_shorthand(text), fields)) {
+        return set_parse_error(error, error_size,
                       "a cron line has five fields: minute, hour, day of the month, month, day of "
                       "the week",
                       text);
     }
     for (int i = 0; i < N_FIELDS; i++) {
-        if (!read_field(&FIELDS[i], fields[i], &bits[i])) {
+        if (!parse_field(&FIELDS[i], fields[i], &bits[i])) {
             char what[64];
             snprintf(what, sizeof what, "not a valid %s", FIELDS[i].name);
-            return refuse(error, error_size, what, fields[i]);
+            return set_parse_error(error, error_size, what, fields[i]);
         }
     }
     uint64_t sunday = bits[WEEKDAY] >> 7;
@@ -170,9 +172,9 @@ static int64_t floor_div(int64_t a, int64_t b) {
     return a / b - (a % b < 0);
 }
 
-// Month and day of the month of a day since 1970 (H. Hinnant, "chrono-compatible low-level date
-// algorithms").
-static void civil(int64_t day, int *month, int *day_of_month) {
+// Converts a number of days since 1970 to a month and a day of the month (H. Hinnant,
+// "chrono-compatible low-level date algorithms").
+static void civil_from_days(int64_t day, int *month, int *day_of_month) {
     int64_t z = day + 719468, era = floor_div(z, 146097);
     int64_t doe = z - era * 146097;
     int64_t yoe = (doe - doe / 1460 + doe / 36524 - doe / 146096) / 365;
@@ -182,9 +184,9 @@ static void civil(int64_t day, int *month, int *day_of_month) {
     *month = (int)(mp < 10 ? mp + 3 : mp - 9);
 }
 
-static bool is_day(const struct nl_cron *c, int64_t day) {
+static bool is_matching_day(const struct nl_cron *c, int64_t day) {
     int month, day_of_month;
-    civil(day, &month, &day_of_month);
+    civil_from_days(day, &month, &day_of_month);
     bool by_month = (c->days >> day_of_month & 1) != 0;
     bool by_week = (c->weekdays >> (floor_div(day, 7) * -7 + day + 4) % 7 & 1) != 0;
     return (c->months >> month & 1) != 0 &&
@@ -198,27 +200,27 @@ struct clock {
     void *zone;
 };
 
-static int64_t local(const struct clock *k, int64_t utc_s) {
+static int64_t to_local_time(const struct clock *k, int64_t utc_s) {
     return utc_s + k->offset(k->zone, utc_s);
 }
 
 // Advances from `t` as far as possible without the local time passing `local_s`.
-static int64_t forward(const struct clock *k, int64_t t, int64_t local_s) {
+static int64_t advance_to_local_time(const struct clock *k, int64_t t, int64_t local_s) {
     int64_t u = local_s - k->offset(k->zone, t);
     int64_t v = local_s - k->offset(k->zone, u);
     u = v < u ? v : u;
     return u > t ? u : t + MINUTE_S;
 }
 
-static int64_t by_clock(const struct nl_cron *c, const struct clock *k, int64_t after_s) {
+static int64_t next_wildcard_time(const struct nl_cron *c, const struct clock *k, int64_t after_s) {
     int64_t t = floor_div(after_s, MINUTE_S) * MINUTE_S + MINUTE_S;
     while (t < after_s + (int64_t)DAYS_MAX * DAY_S) {
-        int64_t l = local(k, t), day = floor_div(l, DAY_S);
+        int64_t l = to_local_time(k, t), day = floor_div(l, DAY_S);
         int64_t hour = (l - day * DAY_S) / HOUR_S, minute = (l - day * DAY_S) % HOUR_S / MINUTE_S;
-        if (!is_day(c, day)) {
-            t = forward(k, t, (day + 1) * DAY_S);
+        if (!is_matching_day(c, day)) {
+            t = advance_to_local_time(k, t, (day + 1) * DAY_S);
         } else if ((c->hours >> hour & 1) == 0) {
-            t = forward(k, t, day * DAY_S + (hour + 1) * HOUR_S);
+            t = advance_to_local_time(k, t, day * DAY_S + (hour + 1) * HOUR_S);
         } else if ((c->minutes >> minute & 1) == 0) {
             t += MINUTE_S;
         } else {
@@ -231,7 +233,7 @@ static int64_t by_clock(const struct nl_cron *c, const struct clock *k, int64_t 
 // ---- expressions with fixed times --------------------------------------------
 
 // Returns the end of the daylight saving gap that skips this local time.
-static int64_t end_of_gap(const struct clock *k, int64_t local_s) {
+static int64_t end_of_dst_gap(const struct clock *k, int64_t local_s) {
     int64_t before = local_s - DAY_S, after = local_s + DAY_S;
     int32_t offset = k->offset(k->zone, before);
     while (after - before > 1) {
@@ -246,21 +248,21 @@ static int64_t end_of_gap(const struct clock *k, int64_t local_s) {
 }
 
 // Returns the first moment at which the clock shows this local time.
-static int64_t shown_first(const struct clock *k, int64_t local_s) {
+static int64_t local_to_earliest_utc(const struct clock *k, int64_t local_s) {
     int64_t u = local_s - k->offset(k->zone, local_s - DAY_S);
     int64_t v = local_s - k->offset(k->zone, local_s + DAY_S);
-    bool at_u = local(k, u) == local_s, at_v = local(k, v) == local_s;
-    return at_u && (!at_v || u < v) ? u : at_v ? v : end_of_gap(k, local_s);
+    bool at_u = to_local_time(k, u) == local_s, at_v = to_local_time(k, v) == local_s;
+    return at_u && (!at_v || u < v) ? u : at_v ? v : end_of_dst_gap(k, local_s);
 }
 
-static int64_t first_of_day(const struct nl_cron *c, const struct clock *k, int64_t day,
+static int64_t first_match_in_day(const struct nl_cron *c, const struct clock *k, int64_t day,
                             int64_t after_s) {
     for (int hour = 0; hour < 24; hour++) {
         for (int minute = 0; (c->hours >> hour & 1) != 0 && minute < 60; minute++) {
             if ((c->minutes >> minute & 1) == 0) {
                 continue;
             }
-            int64_t t = shown_first(k, day * DAY_S + hour * HOUR_S + minute * MINUTE_S);
+            int64_t t = local_to_earliest_utc(k, day * DAY_S + hour * HOUR_S + minute * MINUTE_S);
             if (t > after_s) {
                 return t;
             }
@@ -269,10 +271,10 @@ static int64_t first_of_day(const struct nl_cron *c, const struct clock *k, int6
     return 0;
 }
 
-static int64_t at_fixed_times(const struct nl_cron *c, const struct clock *k, int64_t after_s) {
-    int64_t first = floor_div(local(k, after_s), DAY_S) - 1;
+static int64_t next_fixed_time(const struct nl_cron *c, const struct clock *k, int64_t after_s) {
+    int64_t first = floor_div(to_local_time(k, after_s), DAY_S) - 1;
     for (int64_t day = first; day < first + DAYS_MAX; day++) {
-        int64_t t = is_day(c, day) ? first_of_day(c, k, day, after_s) : 0;
+        int64_t t = is_matching_day(c, day) ? first_match_in_day(c, k, day, after_s) : 0;
         if (t != 0) {
             return t;
         }
@@ -283,5 +285,5 @@ static int64_t at_fixed_times(const struct nl_cron *c, const struct clock *k, in
 int64_t nl_cron_next(const struct nl_cron *cron, nl_cron_offset offset, void *zone,
                      int64_t after_s) {
     const struct clock k = {offset, zone};
-    return cron->follows_clock ? by_clock(cron, &k, after_s) : at_fixed_times(cron, &k, after_s);
+    return cron->follows_clock ? next_wildcard_time(cron, &k, after_s) : next_fixed_time(cron, &k, after_s);
 }

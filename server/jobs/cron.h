@@ -1,8 +1,9 @@
 // Cron expressions, with cronie's rules. Either the day of the month or the weekday has to match,
-// unless one of them starts with *. A fixed time runs right after the hour skipped in spring, and
-// once in the hour repeated in autumn. An expression with * as hour or minute follows the clock.
+// unless one of them starts with *. When daylight saving time skips an hour, a fixed time in that
+// hour runs right after it. When an hour repeats, a fixed time runs once. An expression with * as
+// its hour or minute runs whenever the local clock matches.
 //
-// Pure, apart from the caller's time zone callback.
+// These functions have no side effects, apart from calling the caller's time zone callback.
 #ifndef NODELINK_SERVER_JOBS_CRON_H
 #define NODELINK_SERVER_JOBS_CRON_H
 
@@ -16,7 +17,7 @@ struct nl_cron {
     bool any_day, any_weekday, follows_clock;
 };
 
-// NL_EINVAL with a message.
+// Parses a cron expression. Returns NL_EINVAL with a message if it is invalid.
 int nl_cron_parse(const char *text, struct nl_cron *ret, char *error, size_t error_size);
 
 // Returns the zone's offset from UTC at that time, in seconds.

@@ -19,7 +19,7 @@ struct list {
 struct nl_host_index {
     struct list all;                 // owns the ids
     json_t *labels;                  // "KEY=VALUE" -> position in `lists`
-    struct nl_buf lists;             // of struct list
+    struct nl_buf lists;             // array of struct list
     char last[NL_STATE_ID_MAX + 1];  // the agent after which filling continues
 };
 
@@ -54,7 +54,7 @@ void nl_host_index_free(struct nl_host_index *index) {
 
 // ---- filling -----------------------------------------------------------------
 
-static int add_label(struct nl_host_index *index, const Nodelink__V1__Label *label, char *id) {
+static int index_label(struct nl_host_index *index, const Nodelink__V1__Label *label, char *id) {
     char text[LABEL_SIZE];
     snprintf(text, sizeof text, "%s=%s", label->key, label->value);
     const json_t *known = json_object_get(index->labels, text);
@@ -70,7 +70,7 @@ static int add_label(struct nl_host_index *index, const Nodelink__V1__Label *lab
     return repeated ? NL_OK : nl_selection_add(&list->ids, &list->n, id);
 }
 
-static int add_agent(struct nl_host_index *index, const struct nl_agent *agent) {
+static int index_agent(struct nl_host_index *index, const struct nl_agent *agent) {
     size_t n;
     Nodelink__V1__Label **labels = nl_agent_labels(agent, &n);
     char *id = strdup(agent->id);
@@ -80,7 +80,7 @@ static int add_agent(struct nl_host_index *index, const struct nl_agent *agent) 
     }
     int rv = NL_OK;
     for (size_t i = 0; rv == NL_OK && i < n; i++) {
-        rv = add_label(index, labels[i], id);
+        rv = index_label(index, labels[i], id);
     }
     return rv;
 }
@@ -94,7 +94,7 @@ int nl_host_index_fill(struct nl_host_index *index, const struct nl_state *state
         }
         snprintf(index->last, sizeof index->last, "%s", agent->id);
         if ((who == NULL || nl_access_shows(state, who, agent->id, NULL)) &&
-            add_agent(index, agent) != NL_OK) {
+            index_agent(index, agent) != NL_OK) {
             return NL_ENOMEM;
         }
     }
@@ -103,7 +103,8 @@ int nl_host_index_fill(struct nl_host_index *index, const struct nl_state *state
 
 // ---- finding -----------------------------------------------------------------
 
-// The number of ids whose first `len` bytes sort before the text, or with `also_equal` not after.
+// Counts the ids whose first `len` bytes sort before `text`. With `also_equal`, also counts those
+// whose first `len` bytes equal `text`.
 static size_t count_before(const struct list *all, const char *text, size_t len, bool also_equal) {
     size_t from = 0, to = all->n;
     while (from < to) {
@@ -118,7 +119,7 @@ static size_t count_before(const struct list *all, const char *text, size_t len,
     return from;
 }
 
-static struct list look_up(const struct nl_host_index *index,
+static struct list look_up_source(const struct nl_host_index *index,
                            const struct nl_selector_source *source) {
     if (source->kind == NL_SOURCE_LABEL) {
         char text[LABEL_SIZE];
@@ -127,7 +128,8 @@ static struct list look_up(const struct nl_host_index *index,
         return known != NULL ? *list_at(index, (size_t)json_integer_value(known))
                              : (struct list){0};
     }
-    size_t len = source->len + (source->kind == NL_SOURCE_NAME);  // a name includes its NUL
+    // an exact name match includes the NUL
+    size_t len = source->len + (source->kind == NL_SOURCE_NAME);
     size_t from = count_before(&index->all, source->text, len, false);
     size_t to = count_before(&index->all, source->text, len, true);
     return from < to ? (struct list){index->all.ids + from, to - from} : (struct list){0};
@@ -139,9 +141,9 @@ struct search {
     bool unsorted;
 };
 
-static size_t visit(void *user, const struct nl_selector_source *source, bool chosen) {
+static size_t collect_source_ids(void *user, const struct nl_selector_source *source, bool chosen) {
     struct search *search = user;
-    struct list list = look_up(search->index, source), *found = &search->found;
+    struct list list = look_up_source(search->index, source), *found = &search->found;
     if (chosen && list.n > 0) {
         search->unsorted |= found->n > 0 && strcmp(found->ids[found->n - 1], list.ids[0]) >= 0;
         memcpy((void *)(found->ids + found->n), (const void *)list.ids, list.n * sizeof(char *));
@@ -150,13 +152,13 @@ static size_t visit(void *user, const struct nl_selector_source *source, bool ch
     return list.n;
 }
 
-static int by_id(const void *a, const void *b) {
+static int compare_ids(const void *a, const void *b) {
     return strcmp(*(char *const *)a, *(char *const *)b);
 }
 
 static void sort_unique(struct list *list) {
     size_t kept = 0;
-    qsort((void *)list->ids, list->n, sizeof(char *), by_id);
+    qsort((void *)list->ids, list->n, sizeof(char *), compare_ids);
     for (size_t i = 0; i < list->n; i++) {
         if (kept == 0 || list->ids[kept - 1] != list->ids[i]) {
             list->ids[kept++] = list->ids[i];
@@ -168,8 +170,8 @@ static void sort_unique(struct list *list) {
 int nl_host_index_find(const struct nl_host_index *index, struct nl_selector *selector,
                        struct nl_selector *other, char ***ret, size_t *ret_n) {
     struct search search = {.index = index};
-    size_t size = nl_selector_sources(selector, visit, &search, false);
-    size_t other_size = other != NULL ? nl_selector_sources(other, visit, &search, false) : size;
+    size_t size = nl_selector_sources(selector, collect_source_ids, &search, false);
+    size_t other_size = other != NULL ? nl_selector_sources(other, collect_source_ids, &search, false) : size;
     if (other_size < size) {
         selector = other;
         size = other_size;
@@ -180,9 +182,9 @@ int nl_host_index_find(const struct nl_host_index *index, struct nl_selector *se
         return NL_ENOMEM;
     }
     if (takes_all) {
-        visit(&search, &(struct nl_selector_source){NL_SOURCE_PREFIX, "", 0, NULL}, true);
+        collect_source_ids(&search, &(struct nl_selector_source){NL_SOURCE_PREFIX, "", 0, NULL}, true);
     } else {
-        nl_selector_sources(selector, visit, &search, true);
+        nl_selector_sources(selector, collect_source_ids, &search, true);
     }
     if (search.unsorted) {
         sort_unique(&search.found);

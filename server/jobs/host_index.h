@@ -1,6 +1,6 @@
-// Finds the agents that a selector may take, by name, by the start of the name or by label. It is
-// for requests that evaluate many selectors. The index has its own copy of the names and labels, so
-// it stays valid while the state changes. Loop thread.
+// An index that finds the agents that a selector may match, by name, name prefix or label. It
+// speeds up requests that evaluate many selectors. The index has its own copy of the names and
+// labels, so it stays valid while the state changes. Loop thread.
 #ifndef NODELINK_SERVER_JOBS_HOST_INDEX_H
 #define NODELINK_SERVER_JOBS_HOST_INDEX_H
 
@@ -16,8 +16,9 @@ void nl_host_index_free(struct nl_host_index *index);  // NULL is allowed
 int nl_host_index_fill(struct nl_host_index *index, const struct nl_state *state,
                        const struct nl_who *who);
 
-// Lists candidates, which include all agents that both selectors take. `other` may be NULL. The
-// array is owned and sorted by strcmp, and its ids point into the index. NL_ENOMEM.
+// Lists candidate agents: a superset of the agents that match both selectors. `other` may be NULL.
+// The caller frees the array, which is sorted by strcmp and whose ids point into the index. May
+// return NL_ENOMEM.
 int nl_host_index_find(const struct nl_host_index *index, struct nl_selector *selector,
                        struct nl_selector *other, char ***ret, size_t *ret_n);
 

@@ -7,8 +7,9 @@
 #include "common/proto/messages.h"
 #include "server/jobs/selection.h"
 
-// Whether some of the user's roles allow the wish, and each of them only through its labels. A role
-// that names the job or its command is an administrator's decision to share it.
+// Returns whether at least one of the user's roles allows the request, and every such role does so
+// only through its host labels. A role that names the job or its command is an administrator's
+// decision to share the job.
 static bool depends_on_labels(const struct nl_state *state, const Nodelink__V1__User *user,
                               const struct nl_wish *wish) {
     bool allowed = false;
@@ -32,14 +33,15 @@ struct search {
     struct nl_selector *selector;
 };
 
-// Labels that a host declares itself count: such a host receives the job's next run anyway.
-static bool is_own_host(struct search *s, const struct nl_agent *agent) {
+// Returns whether the job's selector matches the agent and the user may run the job there. Labels
+// that a host declares itself count, because such a host receives the job's next run anyway.
+static bool is_usable_job_host(struct search *s, const struct nl_agent *agent) {
     s->wish.agent = agent->id;
     return nl_selection_takes(s->selector, agent) &&
            nl_user_role_for(s->state, s->user, &s->wish) != NULL;
 }
 
-static bool has_own_host(struct search *s, const struct nl_host_index *index) {
+static bool has_usable_job_host(struct search *s, const struct nl_host_index *index) {
     const struct nl_agent *agent = NULL;
     char **ids = NULL;
     size_t n = 0;
@@ -47,12 +49,12 @@ static bool has_own_host(struct search *s, const struct nl_host_index *index) {
     if (index == NULL) {
         while (!found &&
                (agent = nl_state_agent_next(s->state, agent != NULL ? agent->id : NULL)) != NULL) {
-            found = is_own_host(s, agent);
+            found = is_usable_job_host(s, agent);
         }
     } else if (nl_host_index_find(index, s->selector, NULL, &ids, &n) == NL_OK) {
         for (size_t i = 0; !found && i < n; i++) {
             agent = nl_state_agent(s->state, ids[i]);
-            found = agent != NULL && is_own_host(s, agent);
+            found = agent != NULL && is_usable_job_host(s, agent);
         }
     }
     free((void *)ids);
@@ -79,7 +81,7 @@ bool nl_job_is_hidden(const struct nl_state *state, const struct nl_who *who,
     char ignored[NL_SAVED_JOB_WHY];
     bool found =
         nl_selection_read(state, job->selection, &s.selector, ignored, sizeof ignored) == NL_OK &&
-        has_own_host(&s, index);
+        has_usable_job_host(&s, index);
     nl_selector_free(s.selector);
     if (!found && why != NULL) {
         snprintf(why, NL_SAVED_JOB_WHY,

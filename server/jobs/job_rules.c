@@ -11,7 +11,7 @@ typedef struct nl_plan_field Field;
 
 void nl_job_rules_inherit(const Plan *rules, Plan *plan) {
     Plan offered = *rules;
-    if (plan->ask || plan->pause_ms != 0) {  // two forms of one rule
+    if (plan->ask || plan->pause_ms != 0) {  // either setting overrides both of the job's settings
         offered.ask = false;
         offered.pause_ms = 0;
     }
@@ -24,33 +24,33 @@ void nl_job_rules_inherit(const Plan *rules, Plan *plan) {
     }
 }
 
-static uint64_t number_of(const Plan *plan, const Field *field) {
+static uint64_t numeric_field_value(const Plan *plan, const Field *field) {
     const ProtobufCFieldDescriptor *member = nl_plan_member(field);
     const void *value = (const char *)plan + member->offset;
     return member->type == PROTOBUF_C_TYPE_UINT64 ? *(const uint64_t *)value
                                                   : *(const uint32_t *)value;
 }
 
-// The last count of a list repeats.
-static size_t hosts_at(const uint32_t *counts, size_t n, size_t i, size_t n_agents) {
+// Returns the number of hosts for entry `i` of `counts`. The last entry repeats.
+static size_t host_count_at(const uint32_t *counts, size_t n, size_t i, size_t n_agents) {
     size_t hosts = nl_run_agents_in(counts[i < n ? i : n - 1], n_agents);
     return hosts < n_agents ? hosts : n_agents;
 }
 
-static bool has_no_more_hosts(const Plan *rules, const Plan *plan, const Field *field) {
+static bool counts_within_limits(const Plan *rules, const Plan *plan, const Field *field) {
     size_t n, n_limits;
     const uint32_t *counts = nl_message_values(&plan->base, nl_plan_member(field), &n);
     const uint32_t *limits = nl_message_values(&rules->base, nl_plan_member(field), &n_limits);
     for (size_t i = 0; i < n || i < n_limits; i++) {
-        if (hosts_at(counts, n, i, plan->n_agents) >
-            hosts_at(limits, n_limits, i, plan->n_agents)) {
+        if (host_count_at(counts, n, i, plan->n_agents) >
+            host_count_at(limits, n_limits, i, plan->n_agents)) {
             return false;
         }
     }
     return true;
 }
 
-static bool notifies_no_less(const Notify *rule, const Notify *notify) {
+static bool notifies_at_least_as_much(const Notify *rule, const Notify *notify) {
     bool found = true;
     for (size_t i = 0; found && i < rule->n_targets; i++) {
         found = false;
@@ -64,37 +64,37 @@ static bool notifies_no_less(const Notify *rule, const Notify *notify) {
            (!notify->once || rule->once) && (!notify->no_recovery || rule->no_recovery);
 }
 
-static bool keeps(const Plan *rules, const Plan *plan, const Field *field) {
+static bool plan_keeps_rule(const Plan *rules, const Plan *plan, const Field *field) {
     switch (field->kind) {
         case NL_PLAN_FIXED:
             return nl_message_same_field(&rules->base, &plan->base, field->name);
         case NL_PLAN_AT_MOST:
-            return number_of(plan, field) <= number_of(rules, field);
+            return numeric_field_value(plan, field) <= numeric_field_value(rules, field);
         case NL_PLAN_AT_LEAST:
-            return number_of(plan, field) >= number_of(rules, field);
+            return numeric_field_value(plan, field) >= numeric_field_value(rules, field);
         case NL_PLAN_HOSTS:
-            return has_no_more_hosts(rules, plan, field);
+            return counts_within_limits(rules, plan, field);
         case NL_PLAN_NOTIFY:
-            return notifies_no_less(rules->notify, plan->notify);
+            return notifies_at_least_as_much(rules->notify, plan->notify);
         default:
             return true;
     }
 }
 
 // Applies the defaults, which are as binding as explicit values.
-static Plan in_effect(const Plan *of) {
+static Plan plan_with_defaults(const Plan *of) {
     Plan plan = *of;
     nl_plan_default_limits(&plan);
     plan.verify_ms = plan.verify != NULL ? nl_run_verify_ms(&plan) : 0;
     plan.reboot_ms = plan.reboot ? nl_run_reboot_ms(&plan) : 0;
-    plan.pause_ms = plan.ask ? 0 : plan.pause_ms;  // the user could resume at once
+    plan.pause_ms = plan.ask ? 0 : plan.pause_ms;  // with `ask`, the user could resume at once
     return plan;
 }
 
 const char *nl_job_rules_loosened(const Plan *rules, const Plan *plan) {
-    const Plan limits = in_effect(rules), asked = in_effect(plan);
+    const Plan limits = plan_with_defaults(rules), asked = plan_with_defaults(plan);
     for (const Field *f = NL_PLAN_FIELDS; f->name != NULL; f++) {
-        if (nl_message_has(&limits.base, f->name) && !keeps(&limits, &asked, f)) {
+        if (nl_message_has(&limits.base, f->name) && !plan_keeps_rule(&limits, &asked, f)) {
             return f->api_name;
         }
     }

@@ -36,7 +36,7 @@ static void copy_owner(Spec *to, const Spec *from) {
     to->submitter_id = from->submitter_id;
 }
 
-static bool is_job_only(const struct nl_state *state, const struct nl_who *who, const Plan *plan) {
+static bool may_run_only_as_job(const struct nl_state *state, const struct nl_who *who, const Plan *plan) {
     bool only = nl_access_only_as_job(state, who, NULL, plan->spec);
     for (size_t i = 0; !only && i < plan->n_agents; i++) {
         only = nl_access_only_as_job(state, who, plan->agents[i], plan->spec);
@@ -44,7 +44,7 @@ static bool is_job_only(const struct nl_state *state, const struct nl_who *who, 
     return only;
 }
 
-static int take_rules(const struct nl_state *state, const Request *request,
+static int apply_job_rules(const struct nl_state *state, const Request *request,
                       const Nodelink__V1__JobSet *job, Plan *plan, struct nl_rollout *r) {
     plan->from_job = r->from_job = calloc(plan->base.descriptor->n_fields, sizeof(char *));
     if (r->from_job == NULL) {
@@ -52,7 +52,7 @@ static int take_rules(const struct nl_state *state, const Request *request,
     }
     nl_job_rules_inherit(job->rollout, plan);
     const char *rule = nl_job_rules_loosened(job->rollout, plan);
-    if (rule == NULL || !is_job_only(state, request->who, plan)) {
+    if (rule == NULL || !may_run_only_as_job(state, request->who, plan)) {
         return NL_OK;
     }
     return refuse(r, NL_EPERM,
@@ -61,7 +61,7 @@ static int take_rules(const struct nl_state *state, const Request *request,
                   request->who->user, job->name, rule, job->name);
 }
 
-static int take_job(const struct nl_state *state, const Request *request, struct nl_rollout *r) {
+static int resolve_saved_job(const struct nl_state *state, const Request *request, struct nl_rollout *r) {
     Plan plan = r->asked;
     const Nodelink__V1__JobSet *job = nl_state_job(state, plan.spec->job);
     if (job == NULL) {
@@ -71,7 +71,7 @@ static int take_job(const struct nl_state *state, const Request *request, struct
     int rv = nl_saved_job_fill(job, plan.spec, &r->job_spec, r->why);
     plan.spec = r->job_spec;
     if (rv == NL_OK && job->rollout != NULL) {
-        rv = take_rules(state, request, job, &plan, r);
+        rv = apply_job_rules(state, request, job, &plan, r);
     }
     nl_plan_copy(&plan, &r->made);
     copy_owner(&r->made.spec, r->asked.spec);
@@ -86,19 +86,20 @@ static int take_job(const struct nl_state *state, const Request *request, struct
 // ---- batches by label --------------------------------------------------------
 
 struct host {
-    char *value;  // of the label; empty: the agent does not exist
+    char *value;  // the label's value; empty if the agent does not exist
     size_t index;
 };
 
-static int by_value(const void *a, const void *b) {
+static int compare_label_values(const void *a, const void *b) {
     const struct host *x = a, *y = b;
     int order = (x->value[0] == '\0') - (y->value[0] == '\0');
     order = order != 0 ? order : nl_selector_order(x->value, y->value);
     return order != 0 ? order : (x->index > y->index) - (x->index < y->index);
 }
 
-// NULL: the agent lacks the label. A deleted agent must not prevent a retry on the others.
-static char *label_of(const struct nl_state *state, const struct nl_who *who, const char *id,
+// Returns the value of the agent's label, or NULL if the agent lacks the label. Returns "" for a
+// deleted or hidden agent, so that it does not prevent a retry on the other agents.
+static char *agent_label_value(const struct nl_state *state, const struct nl_who *who, const char *id,
                       const char *key) {
     const struct nl_agent *agent = nl_state_agent(state, id);
     size_t n;
@@ -115,7 +116,7 @@ static char *label_of(const struct nl_state *state, const struct nl_who *who, co
     return NULL;
 }
 
-static void put_in_order(struct nl_rollout *r, const struct host *hosts) {
+static void store_batch_groups(struct nl_rollout *r, const struct host *hosts) {
     Plan *plan = &r->made.plan;
     bool sealed = plan->n_sealed_group == plan->n_agents;
     for (size_t i = 0; i < plan->n_agents; i++) {
@@ -134,8 +135,9 @@ static void put_in_order(struct nl_rollout *r, const struct host *hosts) {
     plan->groups = r->group_list;
 }
 
-// A repeated request gives the same plan, even if labels have changed. `room` holds both lists.
-static bool reuse_order(Plan *plan, const struct nl_run *existing, char **room) {
+// Reuses the host order of an existing run, so that a repeated request produces the same plan even
+// if labels have changed. `room` is scratch space for both agent lists.
+static bool reuse_host_order(Plan *plan, const struct nl_run *existing, char **room) {
     const Plan *old = existing != NULL ? existing->plan : NULL;
     size_t n = plan->n_agents;
     if (old == NULL || old->n_agents != n || old->n_sealed_group != plan->n_sealed_group ||
@@ -162,7 +164,7 @@ static int sort_hosts(const struct nl_state *state, const Request *request, stru
                       struct nl_rollout *r) {
     const Plan *plan = &r->made.plan;
     for (size_t i = 0; i < plan->n_agents; i++) {
-        hosts[i] = (struct host){label_of(state, request->who, plan->agents[i], plan->batch_by), i};
+        hosts[i] = (struct host){agent_label_value(state, request->who, plan->agents[i], plan->batch_by), i};
         if (hosts[i].value == NULL) {
             return refuse(r, NL_EINVAL,
                           "agent %s has no label '%.64s' to batch by; set it with nodelink agent "
@@ -170,12 +172,12 @@ static int sort_hosts(const struct nl_state *state, const Request *request, stru
                           plan->agents[i], plan->batch_by);
         }
     }
-    qsort(hosts, plan->n_agents, sizeof *hosts, by_value);
-    put_in_order(r, hosts);
+    qsort(hosts, plan->n_agents, sizeof *hosts, compare_label_values);
+    store_batch_groups(r, hosts);
     return NL_OK;
 }
 
-static int group_hosts(const struct nl_state *state, const Request *request, struct nl_rollout *r) {
+static int group_hosts_by_label(const struct nl_state *state, const Request *request, struct nl_rollout *r) {
     size_t n = r->made.plan.n_agents;
     struct host *hosts = calloc(n, sizeof *hosts);
     int rv = NL_OK;
@@ -186,7 +188,7 @@ static int group_hosts(const struct nl_state *state, const Request *request, str
     if (hosts == NULL || r->agents == NULL || r->sealed_group == NULL || r->groups == NULL ||
         r->group_list == NULL) {
         rv = NL_ENOMEM;
-    } else if (!reuse_order(&r->made.plan, request->existing, r->agents)) {
+    } else if (!reuse_host_order(&r->made.plan, request->existing, r->agents)) {
         rv = sort_hosts(state, request, hosts, r);
     }
     free(hosts);
@@ -205,7 +207,8 @@ static int link_retry(const struct nl_state *state, const Request *request, stru
     if (retried == NULL || plan->n_agents == 0) {
         return NL_OK;
     }
-    // The results of a retry decide which hosts later retries leave out.
+    // The owner must be allowed to view the retried run, because this retry's results decide which
+    // hosts later retries of that run leave out.
     const struct nl_wish wish = {.verb = "view", .agent = "", .about = retried->plan->spec};
     if (!nl_access_allows(state, request->who, &wish, NULL, NULL)) {
         return refuse(r, NL_EPERM, "not allowed: run %s belongs to another user; remove retry_of",
@@ -236,9 +239,9 @@ int nl_rollout_make(const struct nl_state *state, const Request *request, struct
     if (ret->made.verify.job[0] != '\0') {
         return refuse(ret, NL_EINVAL, "verify cannot be a saved job");
     }
-    int rv = plan->spec->job[0] != '\0' ? take_job(state, request, ret) : NL_OK;
+    int rv = plan->spec->job[0] != '\0' ? resolve_saved_job(state, request, ret) : NL_OK;
     if (rv == NL_OK && plan->batch_by[0] != '\0' && plan->n_agents > 0) {
-        rv = group_hosts(state, request, ret);
+        rv = group_hosts_by_label(state, request, ret);
     }
     if (rv == NL_OK && !request->without_defaults) {
         nl_plan_complete(plan);

@@ -9,13 +9,15 @@
 #include "server/jobs/saved_job.h"
 
 struct nl_rollout_request {
-    const Nodelink__V1__RunPlan *plan;  // with a spec; without agents while a schedule is saved
+    const Nodelink__V1__RunPlan *plan;  // needs a spec; has no agents when saving a schedule
     const struct nl_who *who;           // the owner of the run
     const struct nl_run *existing;      // the run that has the requested id; or NULL
-    bool without_defaults;              // a stored schedule keeps its behavior
+    // apply no defaults, so that a stored schedule keeps its behavior
+    bool without_defaults;
 };
 
-// Borrows from the request and the state, and points into itself.
+// The result of nl_rollout_make. It borrows from the request and the state, and contains pointers
+// into itself, so do not copy it.
 struct nl_rollout {
     struct nl_plan_copy made;
     Nodelink__V1__RunPlan asked;  // the request without the fields that the cluster sets
@@ -31,7 +33,7 @@ struct nl_rollout {
 // its chain. NL_EINVAL or NL_EPERM with ret->why; NL_ENOMEM. Close *ret in every case.
 int nl_rollout_make(const struct nl_state *state, const struct nl_rollout_request *request,
                     struct nl_rollout *ret);
-// The same for a run of a stored schedule on these agents.
+// Like nl_rollout_make, for a run of a stored schedule on these agents.
 int nl_rollout_of_schedule(const struct nl_state *state, const Nodelink__V1__Schedule *schedule,
                            char **agents, size_t n_agents, struct nl_rollout *ret);
 void nl_rollout_close(struct nl_rollout *rollout);

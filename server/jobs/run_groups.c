@@ -12,7 +12,7 @@
 
 enum {
     GROUPS_MAX = 20,  // for each state; the remaining hosts of that state form one more group
-    HOSTS_MAX = 20,   // named in a group
+    HOSTS_MAX = 20,   // the most host names listed for one group
 };
 
 enum output {
@@ -41,7 +41,7 @@ struct group {
 
 // ---- hosts -------------------------------------------------------------------
 
-static const struct nl_task *task_of(const struct nl_state *state, const struct nl_who *who,
+static const struct nl_task *find_host_task(const struct nl_state *state, const struct nl_who *who,
                                      const Nodelink__V1__Run *run, size_t i) {
     const char *agent = run->plan->agents[i];
     Nodelink__V1__RunDetail detail = nl_run_host_detail(run, i);
@@ -61,7 +61,7 @@ static const struct nl_task *task_of(const struct nl_state *state, const struct 
     return ours && nl_access_shows(state, who, agent, task) ? task : NULL;
 }
 
-static enum output output_of(uint8_t mark, const struct nl_task *task) {
+static enum output classify_output(uint8_t mark, const struct nl_task *task) {
     if (mark == MARK(WAITING) || mark == MARK(UNREACHED) || mark == MARK(SKIPPED)) {
         return OUTPUT_NONE;
     }
@@ -80,12 +80,13 @@ static enum output output_of(uint8_t mark, const struct nl_task *task) {
     return task->result->stdout_bytes + task->result->stderr_bytes > 0 ? OUTPUT_SAME : OUTPUT_NONE;
 }
 
-// The result and the reason count only when the host is finished.
-static const Nodelink__V1__TaskResult *result_of(const struct host *host) {
+// Returns the task's result, or NULL while the host is still running. The same applies to the
+// reason below.
+static const Nodelink__V1__TaskResult *finished_result(const struct host *host) {
     return host->task != NULL && host->mark != MARK(BEGUN) ? host->task->result : NULL;
 }
 
-static const char *reason_of(const struct host *host) {
+static const char *finished_reason(const struct host *host) {
     return nl_message_text(host->task != NULL && host->mark != MARK(BEGUN) ? host->task->reason
                                                                            : NULL);
 }
@@ -96,7 +97,7 @@ static int compare_bytes(const ProtobufCBinaryData *a, const ProtobufCBinaryData
 }
 
 static int compare_results(const struct host *x, const struct host *y) {
-    const Nodelink__V1__TaskResult *a = result_of(x), *b = result_of(y);
+    const Nodelink__V1__TaskResult *a = finished_result(x), *b = finished_result(y);
     if (a == NULL || b == NULL) {
         return COMPARE(a != NULL, b != NULL);
     }
@@ -109,16 +110,16 @@ static int compare_results(const struct host *x, const struct host *y) {
     return order;
 }
 
-// 0: the hosts belong to the same group.
+// Orders hosts by their outcome. Returns 0 if both belong to the same group.
 static int compare_hosts(const struct host *a, const struct host *b) {
     int order = COMPARE(a->mark, b->mark);
     order = order != 0 ? order : COMPARE(a->detail, b->detail);
     order = order != 0 ? order : COMPARE(a->output, b->output);
     order = order != 0 ? order : compare_results(a, b);
-    return order != 0 ? order : strcmp(reason_of(a), reason_of(b));
+    return order != 0 ? order : strcmp(finished_reason(a), finished_reason(b));
 }
 
-static int by_group_and_place(const void *left, const void *right) {
+static int compare_group_then_position(const void *left, const void *right) {
     const struct host *a = left, *b = right;
     int order = compare_hosts(a, b);
     return order != 0 ? order : COMPARE(a->place, b->place);
@@ -126,15 +127,16 @@ static int by_group_and_place(const void *left, const void *right) {
 
 // ---- groups ------------------------------------------------------------------
 
-static int by_state_and_size(const void *left, const void *right) {
+static int compare_state_then_size(const void *left, const void *right) {
     const struct group *a = left, *b = right;
     int order = COMPARE(a->hosts->mark, b->hosts->mark);
     order = order != 0 ? order : COMPARE(b->n, a->n);
     return order != 0 ? order : COMPARE(a->hosts->place, b->hosts->place);
 }
 
-// The task to read the output from. A connected agent may have more of it than the cluster.
-static const char *sample_of(const struct nl_state *state, const struct group *group) {
+// Chooses the task from which to read the group's output. Prefers a connected agent, which may have
+// more of the output than the cluster.
+static const char *choose_sample_task(const struct nl_state *state, const struct group *group) {
     for (size_t i = 0; i < group->n; i++) {
         const struct nl_task *task = group->hosts[i].task;
         const struct nl_agent *agent = nl_state_agent(state, task->spec->agent_id);
@@ -154,11 +156,11 @@ static void add_hosts(json_t *list, const Nodelink__V1__Run *run, const struct g
     }
 }
 
-// Describes `n` groups of the same state as one.
-static json_t *groups_json(const struct nl_state *state, const Nodelink__V1__Run *run,
+// Returns one JSON object that merges `n` groups with the same state.
+static json_t *merged_groups_to_json(const struct nl_state *state, const Nodelink__V1__Run *run,
                            const struct group *groups, size_t n) {
     const struct host *first = groups->hosts;
-    const Nodelink__V1__TaskResult *result = n == 1 ? result_of(first) : NULL;
+    const Nodelink__V1__TaskResult *result = n == 1 ? finished_result(first) : NULL;
     enum output output = n == 1 ? first->output : OUTPUT_MIXED;
     json_t *hosts = json_array();
     size_t count = 0;
@@ -170,28 +172,28 @@ static json_t *groups_json(const struct nl_state *state, const Nodelink__V1__Run
         "{s:s, s:I, s:o, s:s, s:s, s:o, s:o, s:s, s:s?}", "state",
         first->mark < NL_RUN_MARK_NAMES ? nl_run_mark_names[first->mark] : "?", "count",
         (json_int_t)count, "hosts", hosts, "note",
-        n == 1 ? nl_run_host_note(run, first->place) : "", "reason", n == 1 ? reason_of(first) : "",
+        n == 1 ? nl_run_host_note(run, first->place) : "", "reason", n == 1 ? finished_reason(first) : "",
         "exit_code",
         nl_result_has_exit_code(result) ? json_integer(result->exit_code) : json_null(), "signal",
         result != NULL && result->signal != 0 ? json_integer(result->signal) : json_null(),
         "output", OUTPUT_NAMES[output], "task",
-        output == OUTPUT_SAME ? sample_of(state, groups) : NULL);
+        output == OUTPUT_SAME ? choose_sample_task(state, groups) : NULL);
 }
 
 static size_t make_groups(struct host *hosts, size_t n, struct group *groups) {
     size_t count = 0;
-    qsort(hosts, n, sizeof *hosts, by_group_and_place);
+    qsort(hosts, n, sizeof *hosts, compare_group_then_position);
     for (size_t i = 0; i < n; i++) {
         if (i == 0 || compare_hosts(&hosts[i - 1], &hosts[i]) != 0) {
             groups[count++].hosts = &hosts[i];
         }
         groups[count - 1].n++;
     }
-    qsort(groups, count, sizeof *groups, by_state_and_size);
+    qsort(groups, count, sizeof *groups, compare_state_then_size);
     return count;
 }
 
-static json_t *list_groups(const struct nl_state *state, const Nodelink__V1__Run *run,
+static json_t *group_list_to_json(const struct nl_state *state, const Nodelink__V1__Run *run,
                            const struct group *groups, size_t count) {
     json_t *list = json_array();
     for (size_t begin = 0, end = 0; begin < count; begin = end) {
@@ -200,10 +202,10 @@ static json_t *list_groups(const struct nl_state *state, const Nodelink__V1__Run
         }
         size_t rest = end - begin > GROUPS_MAX ? begin + GROUPS_MAX : end;
         for (size_t i = begin; i < rest; i++) {
-            json_array_append_new(list, groups_json(state, run, &groups[i], 1));
+            json_array_append_new(list, merged_groups_to_json(state, run, &groups[i], 1));
         }
         if (rest < end) {
-            json_array_append_new(list, groups_json(state, run, &groups[rest], end - rest));
+            json_array_append_new(list, merged_groups_to_json(state, run, &groups[rest], end - rest));
         }
     }
     return list;
@@ -217,14 +219,14 @@ json_t *nl_run_groups(const struct nl_state *state, const struct nl_who *who,
     json_t *list = NULL;
     if (hosts != NULL && groups != NULL) {
         for (size_t i = 0; i < n; i++) {
-            const struct nl_task *task = task_of(state, who, run, i);
+            const struct nl_task *task = find_host_task(state, who, run, i);
             hosts[i] = (struct host){.place = i,
                                      .mark = run->marks.data[i],
                                      .detail = (uint8_t)nl_run_host_detail(run, i),
-                                     .output = output_of(run->marks.data[i], task),
+                                     .output = classify_output(run->marks.data[i], task),
                                      .task = task};
         }
-        list = list_groups(state, run, groups, make_groups(hosts, n, groups));
+        list = group_list_to_json(state, run, groups, make_groups(hosts, n, groups));
     }
     free(hosts);
     free(groups);
@@ -233,7 +235,8 @@ json_t *nl_run_groups(const struct nl_state *state, const struct nl_who *who,
 
 // ---- batches -----------------------------------------------------------------
 
-// The state keeps only the current batch, so this repeats the steps of cluster/state/run_steps.c.
+// Returns the end of the batch that begins at `start`. The state keeps only the current batch, so
+// this repeats the calculation in cluster/state/run_steps.c.
 static uint32_t end_of_batch(const Nodelink__V1__Run *run, uint32_t start, uint32_t *stage) {
     uint32_t end = nl_run_batch_end(run->plan, *stage, start);
     uint32_t limit = nl_run_group_end(run->plan, start);
@@ -247,9 +250,9 @@ static uint32_t end_of_batch(const Nodelink__V1__Run *run, uint32_t start, uint3
     return end;
 }
 
-static json_t *host_json(const struct nl_state *state, const struct nl_who *who,
+static json_t *host_to_json(const struct nl_state *state, const struct nl_who *who,
                          const Nodelink__V1__Run *run, size_t i) {
-    const struct nl_task *task = task_of(state, who, run, i);
+    const struct nl_task *task = find_host_task(state, who, run, i);
     uint8_t mark = run->marks.data[i];
     return json_pack("{s:s, s:s, s:s, s:s?}", "agent", run->plan->agents[i], "state",
                      mark < NL_RUN_MARK_NAMES ? nl_run_mark_names[mark] : "?", "note",
@@ -264,7 +267,7 @@ json_t *nl_run_batches(const struct nl_state *state, const struct nl_who *who,
         uint32_t end = end_of_batch(run, i, &stage);
         json_t *hosts = json_array();
         do {
-            json_array_append_new(hosts, host_json(state, who, run, i));
+            json_array_append_new(hosts, host_to_json(state, who, run, i));
         } while (++i < end);
         json_array_append_new(batches, hosts);
     }

@@ -9,13 +9,13 @@
 #include "cluster/state/state.h"
 #include "server/auth/rbac.h"
 
-// The `groups` of GET /v1/runs/{id}/results. Its size does not depend on the number of hosts. Tasks
-// that `who` may not see are treated as pruned. NULL: no memory.
+// Builds the `groups` field of GET /v1/runs/{id}/results. Its size does not depend on the number of
+// hosts. Tasks that `who` may not see are treated as pruned. Returns NULL if out of memory.
 json_t *nl_run_groups(const struct nl_state *state, const struct nl_who *who,
                       const Nodelink__V1__Run *run);
 
-// The `batches` of GET /v1/runs/{id}/batches. For batches that have not finished, it assumes that
-// all hosts succeed. NULL: no memory.
+// Builds the `batches` field of GET /v1/runs/{id}/batches. For unfinished batches, assumes that all
+// hosts succeed. Returns NULL if out of memory.
 json_t *nl_run_batches(const struct nl_state *state, const struct nl_who *who,
                        const Nodelink__V1__Run *run);
 

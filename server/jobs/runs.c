@@ -22,18 +22,24 @@ enum {
     IN_FLIGHT_MAX = 64,
     TURN_MS = 5,      // loop time spent on schedules that are due together
     AHEAD_MS = 5000,  // state time may be ahead of the clocks by this much
-    SURE_MS = 1000,   // how long that must last, to hear the other clocks again
+    // The state's time must stay ahead for this long before it is set back, so that the other nodes
+    // can report their clocks again.
+    SURE_MS = 1000,
     LINES = 20,
     LINES_PERIOD_MS = 1000,
     ARRIVALS_MS = 1000,  // hosts that join or boot within this time share a run
-    WAITED_MS = 60000,   // a time due this long before no_room_since_ms counts as waiting
+    // A schedule that became due less than this long before no_room_since_ms counts as waiting for
+    // capacity, not as missed.
+    WAITED_MS = 60000,
 };
 
 struct nl_runs {
     struct nl_server *server;
     uv_timer_t timer;
     struct nl_defer_item again;
-    uint64_t no_room_since_ms;  // cluster time since which schedules wait for room; 0: none waits
+    // The cluster time since which schedules have been waiting for capacity, or 0 if none is
+    // waiting.
+    uint64_t no_room_since_ms;
     uint64_t ahead_since_ms;    // monotonic; 0: state time is not ahead
     uint32_t in_flight;
     bool leads, stopped, waits;  // waits: a schedule waits for room in this pass
@@ -55,7 +61,7 @@ static void on_proposed(void *user, int result, struct nl_outcome outcome, uint6
     }
 }
 
-static void step(struct nl_runs *runs, const struct nl_run *run) {
+static void propose_run_step(struct nl_runs *runs, const struct nl_run *run) {
     Nodelink__V1__RunStep m = NODELINK__V1__RUN_STEP__INIT;
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
     m.run_id = run->id;
@@ -65,21 +71,21 @@ static void step(struct nl_runs *runs, const struct nl_run *run) {
         nl_cluster_propose(runs->server->cluster, &command, 0, on_proposed, runs) == NL_OK;
 }
 
-static void go_on(struct nl_runs *runs, uint64_t now_ms) {
+static void advance_open_runs(struct nl_runs *runs, uint64_t now_ms) {
     const struct nl_state *state = nl_cluster_state(runs->server->cluster);
     const struct nl_run *run = nl_state_run_open_next(state, NULL);
     for (; run != NULL && runs->in_flight < IN_FLIGHT_MAX;
          run = nl_state_run_open_next(state, run)) {
         if (nl_run_waits(run, now_ms)) {
-            step(runs, run);
+            propose_run_step(runs, run);
         }
     }
 }
 
 // ---- schedules ---------------------------------------------------------------
 
-// NL_EINVAL if the job is gone, or the owner may no longer run the command.
-static int check_command(const struct nl_state *state, const Nodelink__V1__TaskSpec *spec,
+// Returns NL_EINVAL if the schedule's job was removed, or its owner may no longer run the command.
+static int check_scheduled_command(const struct nl_state *state, const Nodelink__V1__TaskSpec *spec,
                          char *error, size_t error_size) {
     char why[NL_RIGHTS_WHY] = "";
     if (!nl_owner_may_start(state, spec, NULL, why)) {
@@ -93,8 +99,9 @@ static int check_command(const struct nl_state *state, const Nodelink__V1__TaskS
     return NL_OK;
 }
 
-// Orders the command's agents, and adds what differs from the stored plan. NL_ENOMEM.
-static int put_plan(const struct nl_state *state, Nodelink__V1__RunPlan plan,
+// Copies the plan's agent order into the ScheduleFire command, and adds the parts that differ from
+// the stored plan. May return NL_ENOMEM.
+static int store_plan_in_command(const struct nl_state *state, Nodelink__V1__RunPlan plan,
                     Nodelink__V1__ScheduleFire *m) {
     memmove((void *)m->agents, (const void *)plan.agents, m->n_agents * sizeof *m->agents);
     plan.n_agents = 0;
@@ -112,8 +119,9 @@ static int put_plan(const struct nl_state *state, Nodelink__V1__RunPlan plan,
     return m->plan != NULL ? NL_OK : NL_ENOMEM;
 }
 
-// The plan for the command's agents, with the job as it is now. NL_EINVAL; NL_ENOMEM.
-static int plan_now(const struct nl_state *state, Nodelink__V1__Schedule schedule,
+// Builds the plan for the agents in `m`, using the job's current definition. May return NL_EINVAL
+// or NL_ENOMEM.
+static int build_current_plan(const struct nl_state *state, Nodelink__V1__Schedule schedule,
                     Nodelink__V1__ScheduleFire *m, char *error, size_t error_size) {
     const struct nl_who owner = nl_schedule_owner(&schedule);
     struct nl_rollout rollout;
@@ -131,15 +139,15 @@ static int plan_now(const struct nl_state *state, Nodelink__V1__Schedule schedul
         snprintf(error, error_size, "its owner may not run its check any more");
         rv = NL_EINVAL;
     } else if (rv == NL_OK) {
-        rv = put_plan(state, rollout.made.plan, m);
+        rv = store_plan_in_command(state, rollout.made.plan, m);
     }
     nl_rollout_close(&rollout);
     return rv;
 }
 
-// Checks room for the specs, which tasks keep until they end. NL_EFULL: no room now; NL_EINVAL:
-// they can never fit.
-static int room_for(const struct nl_server *server, const Nodelink__V1__TaskSpec *spec,
+// Checks that the run's task specs fit within `specs_max`. Each task keeps its spec until it ends.
+// Returns NL_EFULL if they do not fit now, or NL_EINVAL if they can never fit.
+static int check_spec_capacity(const struct nl_server *server, const Nodelink__V1__TaskSpec *spec,
                     size_t n_agents, char *error, size_t error_size) {
     struct nl_state_counts counts;
     uint64_t max = server->settings->specs_max;
@@ -166,8 +174,9 @@ void nl_runs_command_close(Nodelink__V1__ScheduleFire *m) {
     }
 }
 
-// A due time that has been waiting for room does not count as missed.
-static uint64_t judged_at(const struct nl_server *server,
+// Returns the time at which to evaluate the schedule. If the schedule has been waiting for
+// capacity, that is its due time, so that the run does not count as missed.
+static uint64_t evaluation_time_ms(const struct nl_server *server,
                           const Nodelink__V1__ScheduleRecord *record, uint64_t now_ms) {
     uint64_t since_ms = server->runs->no_room_since_ms;
     return since_ms != 0 && !record->replan && record->next_ms <= now_ms &&
@@ -183,23 +192,23 @@ int nl_runs_command(struct nl_server *server, const Nodelink__V1__ScheduleRecord
     uint64_t now_ms = nl_cluster_wall_ms(server->cluster);
     struct nl_due due = {0};
     nodelink__v1__schedule_fire__init(m);
-    int rv = run_id == NULL ? nl_schedule_judge(record, judged_at(server, record, now_ms), &due,
+    int rv = run_id == NULL ? nl_schedule_judge(record, evaluation_time_ms(server, record, now_ms), &due,
                                                 error, error_size)
                             : NL_OK;
     m->replan = run_id == NULL && record->replan;
     if (rv == NL_OK && due.reason == NULL && !m->replan) {
-        rv = check_command(state, record->schedule->plan->spec, error, error_size);
+        rv = check_scheduled_command(state, record->schedule->plan->spec, error, error_size);
         rv = rv == NL_OK ? nl_schedule_agents(state, record->schedule, &m->agents, &m->n_agents,
                                               error, error_size)
                          : rv;
         rv = rv == NL_OK ? nl_schedule_dropped(state, record->schedule, m) : rv;
         if (rv == NL_OK && m->n_agents > 0) {
-            rv = plan_now(state, *record->schedule, m, error, error_size);
+            rv = build_current_plan(state, *record->schedule, m, error, error_size);
         }
-        // A repeated request stores nothing.
+        // A repeated request creates no new run, so it needs no capacity check.
         bool begun = run_id != NULL && nl_state_run(state, run_id) != NULL;
         rv = rv == NL_OK && !begun
-                 ? room_for(server, m->spec != NULL ? m->spec : record->schedule->plan->spec,
+                 ? check_spec_capacity(server, m->spec != NULL ? m->spec : record->schedule->plan->spec,
                             m->n_agents, error, error_size)
                  : rv;
         due.reason = rv == NL_EINVAL && run_id == NULL ? error
@@ -222,7 +231,7 @@ int nl_runs_command(struct nl_server *server, const Nodelink__V1__ScheduleRecord
     return NL_OK;
 }
 
-static bool awaits_any(const struct nl_state *state, const Nodelink__V1__ScheduleRecord *record) {
+static bool has_newly_arrived_agent(const struct nl_state *state, const Nodelink__V1__ScheduleRecord *record) {
     const struct nl_agent *agent = nl_state_agent_next(state, NULL);
     while (agent != NULL && !nl_schedule_awaits(record, agent)) {
         agent = nl_state_agent_next(state, agent->id);
@@ -230,7 +239,7 @@ static bool awaits_any(const struct nl_state *state, const Nodelink__V1__Schedul
     return agent != NULL;
 }
 
-// NL_EAGAIN while another run holds the lock; NL_ENOMEM.
+// Returns NL_EAGAIN while another run holds the plan's lock. May return NL_ENOMEM.
 static int check_lock(const struct nl_state *state, const Nodelink__V1__RunPlan *plan) {
     enum nl_outcome_code code;
     char why[NL_RUN_OBSTACLE_WHY];
@@ -238,24 +247,25 @@ static int check_lock(const struct nl_state *state, const Nodelink__V1__RunPlan 
     return rv == NL_OK && code == NL_OUTCOME_LOCKED ? NL_EAGAIN : rv;
 }
 
-// As nl_runs_command, for the hosts that have joined or booted. NL_EAGAIN: they have to wait.
-static int trigger_command(const struct nl_server *server,
+// Like nl_runs_command, for the hosts that have joined or booted. Returns NL_EAGAIN if those hosts
+// have to wait.
+static int build_trigger_command(const struct nl_server *server,
                            const Nodelink__V1__ScheduleRecord *record,
                            Nodelink__V1__ScheduleFire *m, char *error, size_t error_size) {
     const struct nl_state *state = nl_cluster_state(server->cluster);
     const Nodelink__V1__RunPlan *plan = record->schedule->plan;
     nodelink__v1__schedule_fire__init(m);
     int rv = check_lock(state, plan);
-    if (rv == NL_OK && awaits_any(state, record)) {
-        rv = check_command(state, plan->spec, error, error_size);
+    if (rv == NL_OK && has_newly_arrived_agent(state, record)) {
+        rv = check_scheduled_command(state, plan->spec, error, error_size);
         rv = rv == NL_OK
                  ? nl_schedule_arrivals(state, record, &m->agents, &m->n_agents, error, error_size)
                  : rv;
     }
     if (rv == NL_OK && m->n_agents > 0) {
-        rv = plan_now(state, *record->schedule, m, error, error_size);
+        rv = build_current_plan(state, *record->schedule, m, error, error_size);
         rv = rv == NL_OK && m->plan != NULL ? check_lock(state, m->plan) : rv;
-        rv = rv == NL_OK ? room_for(server, m->spec != NULL ? m->spec : plan->spec, m->n_agents,
+        rv = rv == NL_OK ? check_spec_capacity(server, m->spec != NULL ? m->spec : plan->spec, m->n_agents,
                                     error, error_size)
                          : rv;
     }
@@ -283,13 +293,13 @@ static void make_run_id(const Nodelink__V1__ScheduleRecord *record, uint64_t due
     snprintf(out, NL_STATE_ID_MAX, "%s-%s", record->name, text);
 }
 
-static void fire(struct nl_runs *runs, const Nodelink__V1__ScheduleRecord *record) {
+static void fire_schedule(struct nl_runs *runs, const Nodelink__V1__ScheduleRecord *record) {
     static struct nl_log_limit limit;
     Nodelink__V1__ScheduleFire m;
     Nodelink__V1__Command command = NODELINK__V1__COMMAND__INIT;
     char error[512] = "", id[NL_STATE_ID_MAX];
     int rv = nl_schedule_is_trigger(record->schedule)
-                 ? trigger_command(runs->server, record, &m, error, sizeof error)
+                 ? build_trigger_command(runs->server, record, &m, error, sizeof error)
                  : nl_runs_command(runs->server, record, NULL, &m, error, sizeof error);
     runs->waits = runs->waits || rv == NL_EFULL;
     if (rv == NL_EINVAL || rv == NL_EFULL) {
@@ -310,8 +320,9 @@ static void fire(struct nl_runs *runs, const Nodelink__V1__ScheduleRecord *recor
     nl_runs_command_close(&m);
 }
 
-// Schedules that cannot fire stay due, and must not block the others.
-static void fire_all(struct nl_runs *runs, uint64_t now_ms) {
+// Fires the schedules that are due. A schedule that cannot fire stays due, and must not block the
+// others.
+static void fire_due_schedules(struct nl_runs *runs, uint64_t now_ms) {
     const struct nl_state *state = nl_cluster_state(runs->server->cluster);
     const Nodelink__V1__ScheduleRecord *record = nl_state_schedule_next(state, NULL);
     uint64_t begun = nl_clock_mono_ms();
@@ -320,7 +331,7 @@ static void fire_all(struct nl_runs *runs, uint64_t now_ms) {
            (record->replan || record->next_ms <= now_ms) && runs->in_flight < IN_FLIGHT_MAX &&
            nl_clock_mono_ms() - begun < TURN_MS) {
         if (!nl_schedule_catches_up(state, record, now_ms)) {
-            fire(runs, record);
+            fire_schedule(runs, record);
         }
         record = nl_state_schedule_next(state, record);
     }
@@ -341,8 +352,9 @@ static void fire_triggers(struct nl_runs *runs, uint64_t now_ms) {
             continue;
         }
         uint32_t before = runs->in_flight;
-        fire(runs, record);
-        // A schedule that has to wait must not end the turn, or it would block the later ones.
+        fire_schedule(runs, record);
+        // Only a schedule that fired may end this pass. Otherwise a waiting schedule would block
+        // the later ones.
         if (runs->in_flight > before && nl_clock_mono_ms() - begun >= TURN_MS) {
             break;
         }
@@ -351,8 +363,9 @@ static void fire_triggers(struct nl_runs *runs, uint64_t now_ms) {
 
 // ---- time and changes --------------------------------------------------------
 
-// State time only rises with the commands' stamps. After the clocks of a majority were ahead,
-// pauses and retries would wait until real time has caught up.
+// Proposes setting the state's time back if it is ahead of the nodes' clocks, and returns whether
+// it did. The state's time otherwise only increases, so after a majority's clocks were ahead,
+// pauses and retries would wait until real time caught up.
 static bool rewind_clock(struct nl_runs *runs, uint64_t now_ms) {
     struct nl_cluster *cluster = runs->server->cluster;
     Nodelink__V1__ClockRewind m = NODELINK__V1__CLOCK_REWIND__INIT;
@@ -375,23 +388,23 @@ static bool rewind_clock(struct nl_runs *runs, uint64_t now_ms) {
     return true;
 }
 
-static void look(struct nl_runs *runs) {
+static void process_runs_and_schedules(struct nl_runs *runs) {
     struct nl_cluster *cluster = runs->server->cluster;
     uint64_t now_ms = cluster != NULL ? nl_cluster_wall_ms(cluster) : 0;
     if (runs->leads && !runs->stopped && runs->in_flight == 0 && now_ms != 0 &&
         nl_cluster_rules(cluster, NULL) >= NL_STATE_RULES_RUNS && !rewind_clock(runs, now_ms)) {
-        go_on(runs, now_ms);
-        fire_all(runs, now_ms);
+        advance_open_runs(runs, now_ms);
+        fire_due_schedules(runs, now_ms);
         fire_triggers(runs, now_ms);
     }
 }
 
 static void on_timer(uv_timer_t *timer) {
-    look(timer->data);
+    process_runs_and_schedules(timer->data);
 }
 
-static void on_again(struct nl_defer_item *item) {
-    look(CONTAINER(item, struct nl_runs, again));
+static void on_deferred_pass(struct nl_defer_item *item) {
+    process_runs_and_schedules(CONTAINER(item, struct nl_runs, again));
 }
 
 void nl_runs_on_effect(struct nl_runs *runs, const struct nl_effect *effect) {
@@ -411,7 +424,7 @@ struct nl_runs *nl_runs_new(struct nl_server *server) {
     struct nl_runs *runs = calloc(1, sizeof *runs);
     if (runs != NULL) {
         runs->server = server;
-        runs->again.run = on_again;
+        runs->again.run = on_deferred_pass;
         uv_timer_init(server->loop, &runs->timer);
         runs->timer.data = runs;
     }
@@ -430,12 +443,12 @@ void nl_runs_stop(struct nl_runs *runs) {
     }
 }
 
-static void on_closed(uv_handle_t *handle) {
+static void on_timer_closed(uv_handle_t *handle) {
     free(handle->data);
 }
 
 void nl_runs_close(struct nl_runs *runs) {
     if (runs != NULL) {
-        uv_close((uv_handle_t *)&runs->timer, on_closed);
+        uv_close((uv_handle_t *)&runs->timer, on_timer_closed);
     }
 }

@@ -16,10 +16,10 @@ enum { PARAMETERS_MAX = 32, VALUE_MAX = 4096 };
 typedef Nodelink__V1__JobSet Job;
 typedef Nodelink__V1__JobParameter Parameter;
 
-static bool say(char why[NL_SAVED_JOB_WHY], const char *fmt, ...)
+static bool set_reason(char why[NL_SAVED_JOB_WHY], const char *fmt, ...)
     __attribute__((format(printf, 2, 3)));
 
-static bool say(char why[NL_SAVED_JOB_WHY], const char *fmt, ...) {
+static bool set_reason(char why[NL_SAVED_JOB_WHY], const char *fmt, ...) {
     va_list args;
     va_start(args, fmt);
     vsnprintf(why, NL_SAVED_JOB_WHY, fmt, args);
@@ -30,7 +30,7 @@ static bool say(char why[NL_SAVED_JOB_WHY], const char *fmt, ...) {
 
 // ---- arguments ---------------------------------------------------------------
 
-static const Parameter *find(const Job *job, const char *name, size_t len) {
+static const Parameter *find_parameter(const Job *job, const char *name, size_t len) {
     for (size_t i = 0; i < job->n_parameters; i++) {
         const char *known = job->parameters[i]->name;
         if (strlen(known) == len && memcmp(known, name, len) == 0) {
@@ -42,11 +42,11 @@ static const Parameter *find(const Job *job, const char *name, size_t len) {
 
 // Finds the first {NAME} parameter in the text, from *ret_at to before *ret_end. Other braces are
 // literal. Returns NULL if there is none.
-static const Parameter *next(const Job *job, const char *text, const char **ret_at,
+static const Parameter *find_next_placeholder(const Job *job, const char *text, const char **ret_at,
                              const char **ret_end) {
     for (const char *at = strchr(text, '{'); at != NULL; at = strchr(at + 1, '{')) {
         const char *end = strchr(at, '}');
-        const Parameter *found = end != NULL ? find(job, at + 1, (size_t)(end - at - 1)) : NULL;
+        const Parameter *found = end != NULL ? find_parameter(job, at + 1, (size_t)(end - at - 1)) : NULL;
         if (found != NULL) {
             *ret_at = at;
             *ret_end = end + 1;
@@ -56,22 +56,22 @@ static const Parameter *next(const Job *job, const char *text, const char **ret_
     return NULL;
 }
 
-static bool holds_any(const Job *job, const char *text) {
+static bool has_any_placeholder(const Job *job, const char *text) {
     const char *at, *end;
-    return next(job, text, &at, &end) != NULL;
+    return find_next_placeholder(job, text, &at, &end) != NULL;
 }
 
-static bool holds(const Job *job, const char *text, const Parameter *wanted) {
+static bool has_placeholder(const Job *job, const char *text, const Parameter *wanted) {
     const char *at, *end = text;
     const Parameter *found;
-    while ((found = next(job, end, &at, &end)) != NULL && found != wanted) {
+    while ((found = find_next_placeholder(job, end, &at, &end)) != NULL && found != wanted) {
     }
     return found != NULL;
 }
 
-static bool is_used(const Job *job, const Parameter *parameter) {
+static bool is_parameter_used(const Job *job, const Parameter *parameter) {
     for (size_t i = 0; i < job->spec->n_argv; i++) {
-        if (holds(job, job->spec->argv[i], parameter)) {
+        if (has_placeholder(job, job->spec->argv[i], parameter)) {
             return true;
         }
     }
@@ -90,7 +90,7 @@ static bool is_shell(const char *word) {
 }
 
 // Returns LINE if `sh -c LINE` appears anywhere in the arguments, else NULL.
-static const char *shell_line(const Nodelink__V1__TaskSpec *spec) {
+static const char *find_shell_command(const Nodelink__V1__TaskSpec *spec) {
     for (size_t i = 0; i < spec->n_argv; i++) {
         bool line = false;
         if (!is_shell(spec->argv[i])) {
@@ -118,56 +118,56 @@ static bool is_choice(const Parameter *p, const char *value) {
 }
 
 // Whether the script's interpreter would execute any text that a user gives for this parameter.
-static bool is_code(const Job *job, const Parameter *p) {
+static bool is_executed_as_code(const Job *job, const Parameter *p) {
     const char *script = nl_spec_script_argument(job->spec);
-    return script != NULL && p->n_choices == 0 && holds(job, script, p);
+    return script != NULL && p->n_choices == 0 && has_placeholder(job, script, p);
 }
 
-static bool parameter_ok(const Job *job, size_t i, char why[NL_SAVED_JOB_WHY]) {
+static bool validate_parameter(const Job *job, size_t i, char why[NL_SAVED_JOB_WHY]) {
     const Parameter *p = job->parameters[i];
     if (!nl_text_label_ok(p->name, "")) {
-        return say(
+        return set_reason(
             why, "parameter '%.64s': a name must have 1 to 64 characters from A-Z a-z 0-9 . _ : -",
             p->name);
     }
-    if (find(job, p->name, strlen(p->name)) != p) {
-        return say(why, "parameter %s is declared twice", p->name);
+    if (find_parameter(job, p->name, strlen(p->name)) != p) {
+        return set_reason(why, "parameter %s is declared twice", p->name);
     }
-    if (!is_used(job, p)) {
-        return say(why, "parameter %s is not used by the command: write {%s} in an argument",
+    if (!is_parameter_used(job, p)) {
+        return set_reason(why, "parameter %s is not used by the command: write {%s} in an argument",
                    p->name, p->name);
     }
     if (p->has_default && p->n_choices > 0 && !is_choice(p, p->default_value)) {
-        return say(why, "parameter %s: its default '%.64s' is not one of its choices", p->name,
+        return set_reason(why, "parameter %s: its default '%.64s' is not one of its choices", p->name,
                    p->default_value);
     }
-    if (p->n_choices == 0 && holds(job, job->spec->argv[0], p)) {
-        return say(why, "parameter %s selects the program to run, so it needs a list of choices",
+    if (p->n_choices == 0 && has_placeholder(job, job->spec->argv[0], p)) {
+        return set_reason(why, "parameter %s selects the program to run, so it needs a list of choices",
                    p->name);
     }
-    return !is_code(job, p) ||
-           say(why,
+    return !is_executed_as_code(job, p) ||
+           set_reason(why,
                "parameter %s: the script would execute its value; give it a list of choices, or "
                "pass it as an argument: bash -c 'ls \"$1\"' bash {NAME}",
                p->name);
 }
 
 bool nl_saved_job_ok(const Job *job, char why[NL_SAVED_JOB_WHY]) {
-    const char *line = shell_line(job->spec);
+    const char *line = find_shell_command(job->spec);
     if (job->n_parameters > PARAMETERS_MAX) {
-        return say(why, "a job has at most %d parameters", PARAMETERS_MAX);
+        return set_reason(why, "a job has at most %d parameters", PARAMETERS_MAX);
     }
     if (job->n_parameters > 0 && job->spec->n_argv == 0) {
-        return say(why,
+        return set_reason(why,
                    "a shell command line cannot have parameters: give the program and its "
                    "arguments separately");
     }
-    if (line != NULL && holds_any(job, line)) {
-        return say(
+    if (line != NULL && has_any_placeholder(job, line)) {
+        return set_reason(
             why, "a shell would execute the parameter's value: write sh -c 'ls \"$1\"' sh {NAME}");
     }
     for (size_t i = 0; i < job->n_parameters; i++) {
-        if (!parameter_ok(job, i, why)) {
+        if (!validate_parameter(job, i, why)) {
             return false;
         }
     }
@@ -178,7 +178,7 @@ bool nl_saved_job_ok(const Job *job, char why[NL_SAVED_JOB_WHY]) {
 
 // Whether the request sets only where, when and how long to run, and nothing that changes what
 // runs.
-static bool says_no_more(const Nodelink__V1__TaskSpec *asked) {
+static bool has_only_allowed_fields(const Nodelink__V1__TaskSpec *asked) {
     Nodelink__V1__TaskSpec rest = *asked;
     rest.agent_id = rest.job = rest.submitted_by = rest.submitted_as = rest.run = rest.traceparent =
         (char *)(uintptr_t) "";
@@ -191,7 +191,7 @@ static bool says_no_more(const Nodelink__V1__TaskSpec *asked) {
     return protobuf_c_message_get_packed_size(&rest.base) == 0;
 }
 
-static const char *value_of(const Parameter *p, const Nodelink__V1__TaskSpec *asked) {
+static const char *parameter_value(const Parameter *p, const Nodelink__V1__TaskSpec *asked) {
     for (size_t i = 0; i < asked->n_job_parameters; i++) {
         if (strcmp(asked->job_parameters[i]->key, p->name) == 0) {
             return asked->job_parameters[i]->value;
@@ -200,10 +200,10 @@ static const char *value_of(const Parameter *p, const Nodelink__V1__TaskSpec *as
     return p->has_default ? p->default_value : NULL;
 }
 
-static bool value_ok(const Job *job, const Parameter *p, const char *value,
+static bool validate_value(const Job *job, const Parameter *p, const char *value,
                      char why[NL_SAVED_JOB_WHY]) {
     if (value == NULL) {
-        return say(why, "job %s needs %s=VALUE", job->name, p->name);
+        return set_reason(why, "job %s needs %s=VALUE", job->name, p->name);
     }
     if (p->n_choices > 0 && !is_choice(p, value)) {
         size_t len = (size_t)snprintf(why, NL_SAVED_JOB_WHY, "job %s: %s must be one of", job->name,
@@ -215,52 +215,54 @@ static bool value_ok(const Job *job, const Parameter *p, const char *value,
         nl_text_utf8_mend(why);
         return false;
     }
-    // Earlier releases stored such jobs. The default is the administrator's own text.
-    if (is_code(job, p) && !(p->has_default && strcmp(value, p->default_value) == 0)) {
-        return say(why,
+    // Refuse a value that the script would execute. Earlier releases allowed saving such jobs. The
+    // default value is safe, because the administrator wrote it.
+    if (is_executed_as_code(job, p) && !(p->has_default && strcmp(value, p->default_value) == 0)) {
+        return set_reason(why,
                    "job %s: its script would execute the value of %s; ask an administrator to "
                    "save the job with a list of choices",
                    job->name, p->name);
     }
     return strlen(value) <= VALUE_MAX ||
-           say(why, "job %s: %s has more than %d bytes", job->name, p->name, VALUE_MAX);
+           set_reason(why, "job %s: %s has more than %d bytes", job->name, p->name, VALUE_MAX);
 }
 
-static bool values_ok(const Job *job, const Nodelink__V1__TaskSpec *asked,
+static bool validate_values(const Job *job, const Nodelink__V1__TaskSpec *asked,
                       char why[NL_SAVED_JOB_WHY]) {
     for (size_t i = 0; i < asked->n_job_parameters; i++) {
         const char *key = asked->job_parameters[i]->key;
-        if (find(job, key, strlen(key)) == NULL) {
-            return say(why, "job %s has no parameter %.64s", job->name, key);
+        if (find_parameter(job, key, strlen(key)) == NULL) {
+            return set_reason(why, "job %s has no parameter %.64s", job->name, key);
         }
         for (size_t k = 0; k < i; k++) {
             if (strcmp(asked->job_parameters[k]->key, key) == 0) {
-                return say(why, "job %s: %s is given twice", job->name, key);
+                return set_reason(why, "job %s: %s is given twice", job->name, key);
             }
         }
     }
     for (size_t i = 0; i < job->n_parameters; i++) {
         const Parameter *p = job->parameters[i];
-        if (!value_ok(job, p, value_of(p, asked), why)) {
+        if (!validate_value(job, p, parameter_value(p, asked), why)) {
             return false;
         }
     }
     return true;
 }
 
-// Substitutes the parameters into an argument (owned). NL_EINVAL: a value would make it an option.
-static int fill(const Job *job, const Nodelink__V1__TaskSpec *asked, const char *text, char **ret,
+// Substitutes the parameter values into one argument. The caller frees *ret. Returns NL_EINVAL if a
+// value would turn the argument into an option.
+static int substitute_parameters(const Job *job, const Nodelink__V1__TaskSpec *asked, const char *text, char **ret,
                 char why[NL_SAVED_JOB_WHY]) {
     struct nl_buf out = {0};
     const char *from = text, *at, *end;
     const Parameter *p;
     int rv = NL_OK;
-    while (rv == NL_OK && (p = next(job, from, &at, &end)) != NULL) {
-        const char *value = value_of(p, asked);
+    while (rv == NL_OK && (p = find_next_placeholder(job, from, &at, &end)) != NULL) {
+        const char *value = parameter_value(p, asked);
         bool trusted = p->n_choices > 0 || (p->has_default && strcmp(value, p->default_value) == 0);
         rv = nl_buf_append(&out, from, (size_t)(at - from));
         if (rv == NL_OK && out.len == 0 && value[0] == '-' && !trusted) {
-            say(why, "job %s: %s can't begin with '-': the command would treat it as an option",
+            set_reason(why, "job %s: %s can't begin with '-': the command would treat it as an option",
                 job->name, p->name);
             rv = NL_EINVAL;
         }
@@ -274,7 +276,7 @@ static int fill(const Job *job, const Nodelink__V1__TaskSpec *asked, const char 
 }
 
 // Copies the request's fields for where, when and how long to run.
-static void take_over(const Nodelink__V1__TaskSpec *asked, Nodelink__V1__TaskSpec *spec) {
+static void copy_request_fields(const Nodelink__V1__TaskSpec *asked, Nodelink__V1__TaskSpec *spec) {
     spec->agent_id = asked->agent_id;
     spec->job = asked->job;
     spec->job_parameters = asked->job_parameters;
@@ -300,16 +302,16 @@ static void take_over(const Nodelink__V1__TaskSpec *asked, Nodelink__V1__TaskSpe
     }
 }
 
-// 0 is no limit.
-static bool is_longer(uint64_t ms, uint64_t limit_ms) {
+// Returns whether the duration `ms` exceeds `limit_ms`. In both, 0 means unlimited.
+static bool exceeds_time_limit(uint64_t ms, uint64_t limit_ms) {
     return limit_ms != 0 && (ms == 0 || ms > limit_ms);
 }
 
 bool nl_saved_job_extended(const Job *job, const Nodelink__V1__TaskSpec *spec) {
     const Nodelink__V1__TaskSpec *saved = job->spec;
     bool limited = saved->timeout_ms != 0 || saved->finish_within_ms != 0;
-    return is_longer(spec->timeout_ms, saved->timeout_ms) ||
-           is_longer(spec->finish_within_ms, saved->finish_within_ms) ||
+    return exceeds_time_limit(spec->timeout_ms, saved->timeout_ms) ||
+           exceeds_time_limit(spec->finish_within_ms, saved->finish_within_ms) ||
            (limited && spec->kill_grace_ms > saved->kill_grace_ms);
 }
 
@@ -326,20 +328,20 @@ int nl_saved_job_fill(const Job *job, const Nodelink__V1__TaskSpec *asked,
     Nodelink__V1__TaskSpec spec = *job->spec;
     size_t n = spec.n_argv;
     *ret = NULL;
-    if (!says_no_more(asked)) {
-        say(why,
+    if (!has_only_allowed_fields(asked)) {
+        set_reason(why,
             "job %s defines the command; only agent, labels, times and parameters can be combined "
             "with it",
             job->name);
         return NL_EINVAL;
     }
-    if (!values_ok(job, asked, why)) {
+    if (!validate_values(job, asked, why)) {
         return NL_EINVAL;
     }
     char **argv = calloc(n + 1, sizeof *argv), *cmd = NULL;
     int rv = argv != NULL ? NL_OK : NL_ENOMEM;
     for (size_t i = 0; rv == NL_OK && i < n; i++) {
-        rv = fill(job, asked, spec.argv[i], &argv[i], why);
+        rv = substitute_parameters(job, asked, spec.argv[i], &argv[i], why);
     }
     if (rv == NL_OK && n > 0) {
         spec.argv = argv;
@@ -347,7 +349,7 @@ int nl_saved_job_fill(const Job *job, const Nodelink__V1__TaskSpec *asked,
         rv = cmd != NULL ? NL_OK : NL_ENOMEM;
     }
     if (rv == NL_OK) {
-        take_over(asked, &spec);
+        copy_request_fields(asked, &spec);
         *ret = (Nodelink__V1__TaskSpec *)nl_message_clone(&spec.base);
         rv = *ret != NULL ? NL_OK : NL_ENOMEM;
     }

@@ -15,7 +15,8 @@ enum { NL_SAVED_JOB_WHY = 512 };
 bool nl_saved_job_ok(const Nodelink__V1__JobSet *job, char why[NL_SAVED_JOB_WHY]);
 // Whether `spec`, made from this job, may run for longer than the job's own time limits allow.
 bool nl_saved_job_extended(const Nodelink__V1__JobSet *job, const Nodelink__V1__TaskSpec *spec);
-// Returns the request that produces `spec` again: the job's name and parameters. Borrows from it.
+// Returns the request that would produce `spec` again: the job's name and parameters. The result
+// borrows from `spec`.
 Nodelink__V1__TaskSpec nl_saved_job_asked(const Nodelink__V1__TaskSpec *spec);
 // Expands `asked`, which has a job's name and parameters but no command. *ret is owned
 // (nl_message_clone). NL_EINVAL: `why` gives the reason; NL_ENOMEM.

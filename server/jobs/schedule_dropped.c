@@ -12,14 +12,15 @@ struct dropped {
     char names[NL_FAILURE_DROPPED_MAX][NL_STATE_ID_MAX + 1];
 };
 
-// Groups are shared, so they may name other users' hosts and deleted ones.
-static const char *empty_group(void *user, const char *name) {
+// Treats every group as empty. Groups are shared, so they may name other users' hosts and deleted
+// hosts, which must not be reported as dropped.
+static const char *resolve_group_as_empty(void *user, const char *name) {
     (void)user;
     (void)name;
     return "";
 }
 
-static int by_order(const void *a, const void *b) {
+static int compare_natural_order(const void *a, const void *b) {
     return nl_selector_order(*(char *const *)a, *(char *const *)b);
 }
 
@@ -31,7 +32,7 @@ static bool is_selected(const struct nl_state *state, struct nl_selector *select
                                selector, &(struct nl_selector_agent){.id = name, .retired = true});
 }
 
-static int add(Nodelink__V1__ScheduleFire *m, const char *name) {
+static int add_dropped_host(Nodelink__V1__ScheduleFire *m, const char *name) {
     struct dropped *dropped = m->dropped != NULL ? (void *)m->dropped : malloc(sizeof *dropped);
     if (dropped == NULL) {
         return NL_ENOMEM;
@@ -52,7 +53,7 @@ int nl_schedule_dropped(const struct nl_state *state, const Nodelink__V1__Schedu
     if (named == NULL) {
         return NL_ENOMEM;
     }
-    nl_selector_groups(named, empty_group, NULL);
+    nl_selector_groups(named, resolve_group_as_empty, NULL);
     int rv = nl_selector_add(named, schedule->selection, &error);
     if (rv == NL_OK) {
         rv = nl_selection_read(state, schedule->selection, &whole, error.text, sizeof error.text);
@@ -60,8 +61,8 @@ int nl_schedule_dropped(const struct nl_state *state, const Nodelink__V1__Schedu
     const char *name = "";
     while (rv == NL_OK && (name = nl_selector_next_name(named, name)) != NULL) {
         bool used = m->n_agents > 0 &&
-                    bsearch(&name, m->agents, m->n_agents, sizeof *m->agents, by_order) != NULL;
-        rv = !used && is_selected(state, whole, name) ? add(m, name) : NL_OK;
+                    bsearch(&name, m->agents, m->n_agents, sizeof *m->agents, compare_natural_order) != NULL;
+        rv = !used && is_selected(state, whole, name) ? add_dropped_host(m, name) : NL_OK;
     }
     nl_selector_free(named);
     nl_selector_free(whole);

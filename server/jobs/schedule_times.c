@@ -13,7 +13,7 @@
 
 typedef Nodelink__V1__ScheduleRecord Record;
 
-static int next_time(const Nodelink__V1__Schedule *schedule, uint64_t after_ms, uint64_t *ret,
+static int next_due_time(const Nodelink__V1__Schedule *schedule, uint64_t after_ms, uint64_t *ret,
                      char *error, size_t error_size) {
     struct nl_cron cron;
     if (schedule->at_ms != 0) {
@@ -42,22 +42,22 @@ static int next_time(const Nodelink__V1__Schedule *schedule, uint64_t after_ms, 
 }
 
 // Returns the first time after `after_ms` that is a whole number of intervals from `anchor_ms`.
-static uint64_t next_of_interval(uint64_t anchor_ms, uint64_t every, uint64_t after_ms) {
+static uint64_t next_interval_time(uint64_t anchor_ms, uint64_t every, uint64_t after_ms) {
     return anchor_ms > after_ms ? anchor_ms - (anchor_ms - after_ms - 1) / every * every
                                 : anchor_ms + ((after_ms - anchor_ms) / every + 1) * every;
 }
 
 // Skips the times that already fired while the clocks were ahead.
-static int skip_fired(const Record *record, uint64_t *time_ms, char *error, size_t error_size) {
+static int skip_fired_times(const Record *record, uint64_t *time_ms, char *error, size_t error_size) {
     const Nodelink__V1__Schedule *schedule = record->schedule;
     uint64_t until_ms;
     int rv = NL_OK;
     while (rv == NL_OK && *time_ms != 0 &&
            (until_ms = nl_schedule_fired_until(record, *time_ms)) != 0) {
         if (schedule->every_ms != 0) {
-            *time_ms = next_of_interval(*time_ms, schedule->every_ms, until_ms - 1);
+            *time_ms = next_interval_time(*time_ms, schedule->every_ms, until_ms - 1);
         } else {
-            rv = next_time(schedule, until_ms - 1, time_ms, error, error_size);
+            rv = next_due_time(schedule, until_ms - 1, time_ms, error, error_size);
         }
     }
     return rv;
@@ -65,8 +65,8 @@ static int skip_fired(const Record *record, uint64_t *time_ms, char *error, size
 
 int nl_schedule_next(const Record *record, uint64_t after_ms, uint64_t *ret, char *error,
                      size_t error_size) {
-    int rv = next_time(record->schedule, after_ms, ret, error, error_size);
-    return rv == NL_OK ? skip_fired(record, ret, error, error_size) : rv;
+    int rv = next_due_time(record->schedule, after_ms, ret, error, error_size);
+    return rv == NL_OK ? skip_fired_times(record, ret, error, error_size) : rv;
 }
 
 int nl_schedule_judge(const Record *record, uint64_t now_ms, struct nl_due *ret, char *error,
@@ -90,8 +90,8 @@ int nl_schedule_judge(const Record *record, uint64_t now_ms, struct nl_due *ret,
     if (schedule->cron[0] != '\0') {
         return nl_schedule_next(record, after, &ret->next_ms, error, error_size);
     }
-    ret->next_ms = next_of_interval(record->next_ms, schedule->every_ms, after);
-    return skip_fired(record, &ret->next_ms, error, error_size);
+    ret->next_ms = next_interval_time(record->next_ms, schedule->every_ms, after);
+    return skip_fired_times(record, &ret->next_ms, error, error_size);
 }
 
 bool nl_schedule_catches_up(const struct nl_state *state, const Record *record, uint64_t now_ms) {
@@ -104,9 +104,10 @@ bool nl_schedule_catches_up(const struct nl_state *state, const Record *record, 
         last->finished_ms != 0 || last->created_ms < record->next_ms) {
         return false;
     }
-    // The other policies exist to get past a hung host: they apply after one period, as usual.
+    // FORBID always waits for the previous run. The other overlap policies exist to get past a hung
+    // host, so they wait for only one period and then apply as usual.
     return schedule->overlap == NODELINK__V1__SCHEDULE__OVERLAP__FORBID ||
-           (next_time(schedule, record->next_ms, &next_ms, error, sizeof error) == NL_OK &&
+           (next_due_time(schedule, record->next_ms, &next_ms, error, sizeof error) == NL_OK &&
             now_ms < last->created_ms + (next_ms - record->next_ms));
 }
 
@@ -141,7 +142,7 @@ struct search {
     char untrusted[NL_SELECTOR_TRUST_WHY];
 };
 
-static bool is_usable(struct search *s, const struct nl_agent *agent) {
+static bool is_usable_agent(struct search *s, const struct nl_agent *agent) {
     const Nodelink__V1__TaskSpec *spec = s->plan->spec, *verify = s->plan->verify;
     const struct nl_wish wish = {.verb = nl_access_verb(spec), .agent = agent->id, .spec = spec};
     return (s->trigger == NULL || nl_schedule_awaits(s->trigger, agent)) &&
@@ -153,12 +154,12 @@ static bool is_usable(struct search *s, const struct nl_agent *agent) {
            nl_selection_trusts(s->state, &s->owner, spec, s->of_job, agent, s->untrusted);
 }
 
-static int search_all(struct search *s, char ***ret, size_t *ret_n) {
+static int search_all_agents(struct search *s, char ***ret, size_t *ret_n) {
     const struct nl_agent *agent = NULL;
     int rv = NL_OK;
     while (rv == NL_OK &&
            (agent = nl_state_agent_next(s->state, agent != NULL ? agent->id : NULL)) != NULL) {
-        rv = is_usable(s, agent) ? nl_selection_add(ret, ret_n, agent->id) : NL_OK;
+        rv = is_usable_agent(s, agent) ? nl_selection_add(ret, ret_n, agent->id) : NL_OK;
     }
     nl_selection_sort(*ret, *ret_n);
     return rv;
@@ -171,7 +172,7 @@ static int search_index(struct search *s, const struct nl_host_index *index, cha
     int rv = nl_host_index_find(index, s->choose, s->of_job, &candidates, &n);
     for (size_t i = 0; rv == NL_OK && i < n; i++) {
         const struct nl_agent *agent = nl_state_agent(s->state, candidates[i]);
-        if (agent != NULL && agent->connection != NL_AGENT_DELETED && is_usable(s, agent)) {
+        if (agent != NULL && agent->connection != NL_AGENT_DELETED && is_usable_agent(s, agent)) {
             rv = nl_selection_add(ret, ret_n, candidates[i]);
         }
     }
@@ -194,7 +195,7 @@ static int find_agents(const struct nl_state *state, const struct nl_host_index 
         rv = nl_selection_read(state, job->selection, &s.of_job, error, error_size);
     }
     if (rv == NL_OK) {
-        rv = index != NULL ? search_index(&s, index, ret, ret_n) : search_all(&s, ret, ret_n);
+        rv = index != NULL ? search_index(&s, index, ret, ret_n) : search_all_agents(&s, ret, ret_n);
     }
     if (rv == NL_OK && *ret_n == 0 && s.untrusted[0] != '\0') {
         snprintf(error, error_size, "%s", s.untrusted);

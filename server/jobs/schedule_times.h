@@ -13,7 +13,8 @@
 int nl_schedule_next(const Nodelink__V1__ScheduleRecord *record, uint64_t after_ms, uint64_t *ret,
                      char *error, size_t error_size);
 
-// The decision for a due time, or the time at which a schedule with `replan` continues.
+// The decision for a due time: whether a run starts, and when the schedule is next due. For a
+// schedule with `replan` set, it gives the time at which the schedule continues.
 struct nl_due {
     uint64_t next_ms;    // the schedule's next due time
     const char *reason;  // why no run starts; NULL: a run starts
@@ -21,7 +22,8 @@ struct nl_due {
 int nl_schedule_judge(const Nodelink__V1__ScheduleRecord *record, uint64_t now_ms,
                       struct nl_due *ret, char *error, size_t error_size);
 
-// Whether its due time was missed, and waits for the run of the missed time before it to end.
+// Returns whether the schedule is catching up on a missed due time, and must first wait for the run
+// of the previous missed time to end.
 bool nl_schedule_catches_up(const struct nl_state *state,
                             const Nodelink__V1__ScheduleRecord *record, uint64_t now_ms);
 
@@ -29,22 +31,23 @@ bool nl_schedule_catches_up(const struct nl_state *state,
 // owned, and the ids point into the state. NL_EINVAL with a message; NL_ENOMEM.
 int nl_schedule_agents(const struct nl_state *state, const Nodelink__V1__Schedule *schedule,
                        char ***ret, size_t *ret_n, char *error, size_t error_size);
-// The same with an index, or NULL. The ids then point into the index, and are sorted by strcmp.
+// Like nl_schedule_agents, but uses `index` unless it is NULL. With an index, the ids point into
+// the index and are sorted by strcmp.
 int nl_schedule_agents_in(const struct nl_state *state, const struct nl_host_index *index,
                           const Nodelink__V1__Schedule *schedule, char ***ret, size_t *ret_n,
                           char *error, size_t error_size);
-// As nl_schedule_agents, but only those that have joined or booted (nl_schedule_awaits).
+// Like nl_schedule_agents, but lists only agents that have joined or booted (nl_schedule_awaits).
 int nl_schedule_arrivals(const struct nl_state *state, const Nodelink__V1__ScheduleRecord *record,
                          char ***ret, size_t *ret_n, char *error, size_t error_size);
 
-// Sets m->dropped to the hosts that the selector names, outside of groups, and that are not among
-// m->agents, which must still be in the order of nl_schedule_agents. The array is one owned block.
-// NL_ENOMEM.
+// Sets m->dropped to the hosts that the selector names directly, not through a group, but that are
+// missing from m->agents. m->agents must still be in the order of nl_schedule_agents. The caller
+// frees the array as one block. May return NL_ENOMEM.
 int nl_schedule_dropped(const struct nl_state *state, const Nodelink__V1__Schedule *schedule,
                         Nodelink__V1__ScheduleFire *m);
 
 struct nl_who nl_schedule_owner(const Nodelink__V1__Schedule *schedule);
-// Whether the schedule's owner may run its check.
+// Returns whether the schedule's owner may run its health check.
 bool nl_schedule_check_ok(const struct nl_state *state, const Nodelink__V1__Schedule *schedule);
 
 #endif

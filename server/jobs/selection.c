@@ -12,7 +12,7 @@ static const char *find_group(void *user, const char *name) {
 }
 
 // `state` is NULL if the selector is only validated.
-static int read_text(struct nl_selector *choose, const char *text, const struct nl_state *state,
+static int parse_selector(struct nl_selector *choose, const char *text, const struct nl_state *state,
                      struct nl_selector **ret, char *error, size_t error_size) {
     struct nl_selector_error why;
     int rv = choose == NULL ? NL_ENOMEM : nl_selector_add(choose, text, &why);
@@ -54,7 +54,7 @@ int nl_selection_read(const struct nl_state *state, const char *text, struct nl_
     if (choose != NULL) {
         nl_selector_kept_groups(choose, find_group, (void *)(uintptr_t)state);
     }
-    return read_text(choose, text, state, ret, error, error_size);
+    return parse_selector(choose, text, state, ret, error, error_size);
 }
 
 int nl_selection_of_group(const char *text, struct nl_selector **ret, char *error,
@@ -63,10 +63,10 @@ int nl_selection_of_group(const char *text, struct nl_selector **ret, char *erro
     if (choose != NULL) {
         nl_selector_inside_group(choose);
     }
-    return read_text(choose, text, NULL, ret, error, error_size);
+    return parse_selector(choose, text, NULL, ret, error, error_size);
 }
 
-static struct nl_selector_agent describe(const struct nl_selector *selector,
+static struct nl_selector_agent describe_agent(const struct nl_selector *selector,
                                          const struct nl_agent *agent) {
     struct nl_selector_agent asked = {.id = agent->id,
                                       .retired = agent->tokens == 0,
@@ -85,12 +85,12 @@ static struct nl_selector_agent describe(const struct nl_selector *selector,
 }
 
 bool nl_selection_takes(struct nl_selector *choose, const struct nl_agent *agent) {
-    const struct nl_selector_agent asked = describe(choose, agent);
+    const struct nl_selector_agent asked = describe_agent(choose, agent);
     return nl_selector_takes(choose, &asked);
 }
 
 bool nl_selection_needs(struct nl_selector *selector, const struct nl_agent *agent) {
-    const struct nl_selector_agent asked = describe(selector, agent);
+    const struct nl_selector_agent asked = describe_agent(selector, agent);
     return nl_selector_needs(selector, &asked);
 }
 
@@ -101,7 +101,7 @@ bool nl_selection_trusts(const struct nl_state *state, const struct nl_who *who,
         (spec->secrets == NULL && !nl_access_only_as_job(state, who, agent->id, spec))) {
         return true;
     }
-    const struct nl_selector_agent asked = describe(choose, agent);
+    const struct nl_selector_agent asked = describe_agent(choose, agent);
     return nl_selector_trusts(choose, &asked, agent->set_labels, agent->n_set_labels,
                               spec->secrets != NULL ? "secrets" : "jobs under a job-only role",
                               why);
@@ -119,12 +119,12 @@ int nl_selection_add(char ***list, size_t *n, char *id) {
     return NL_OK;
 }
 
-static int by_order(const void *a, const void *b) {
+static int compare_natural_order(const void *a, const void *b) {
     return nl_selector_order(*(char *const *)a, *(char *const *)b);
 }
 
 void nl_selection_sort(char **list, size_t n) {
     if (n > 0) {
-        qsort(list, n, sizeof *list, by_order);
+        qsort(list, n, sizeof *list, compare_natural_order);
     }
 }

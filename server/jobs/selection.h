@@ -11,17 +11,18 @@
 #include "common/selector/trust.h"
 #include "server/auth/rbac.h"
 
-// *ret is owned (nl_selector_free). NL_EINVAL with a message; NL_ENOMEM.
+// Parses a selector. Free *ret with nl_selector_free. Returns NL_EINVAL with a message, or
+// NL_ENOMEM.
 int nl_selection_read(const struct nl_state *state, const char *text, struct nl_selector **ret,
                       char *error, size_t error_size);
-// The same for a group's own selector, which cannot contain groups.
+// Like nl_selection_read, for a group's own selector, which cannot refer to other groups.
 int nl_selection_of_group(const char *text, struct nl_selector **ret, char *error,
                           size_t error_size);
 bool nl_selection_takes(struct nl_selector *choose, const struct nl_agent *agent);
 bool nl_selection_needs(struct nl_selector *selector, const struct nl_agent *agent);
-// For an agent that `choose` takes (NULL: no selector): whether `who` may send it this spec.
-// Secrets, and jobs under a job-only role, need a match by name or by labels that the cluster
-// assigned.
+// Returns whether `who` may send this spec to an agent that the selector `choose` matches. `choose`
+// may be NULL. Secrets, and jobs run under a job-only role, require a match by name or by labels
+// that the cluster assigned.
 bool nl_selection_trusts(const struct nl_state *state, const struct nl_who *who,
                          const Nodelink__V1__TaskSpec *spec, struct nl_selector *choose,
                          const struct nl_agent *agent, char why[NL_SELECTOR_TRUST_WHY]);

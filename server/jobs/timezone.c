@@ -9,7 +9,7 @@
 enum { NAME_MAX_BYTES = 64 };
 
 // Accepts only zone names, because GLib would also accept offsets, POSIX rules and paths.
-static int is_name(const char *name) {
+static int is_zone_name(const char *name) {
     size_t n = strspn(name, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_+-/");
     return name[n] == '\0' && n <= NAME_MAX_BYTES && name[0] >= 'A';
 }
@@ -19,7 +19,7 @@ struct nl_zone *nl_zone_open(const char *name) {
     if (name[0] == '\0' || nl_timezone_offset(name, &offset_s) == NL_OK) {
         return (struct nl_zone *)g_time_zone_new_offset(offset_s);
     }
-    return is_name(name) ? (struct nl_zone *)g_time_zone_new_identifier(name) : NULL;
+    return is_zone_name(name) ? (struct nl_zone *)g_time_zone_new_identifier(name) : NULL;
 }
 
 void nl_zone_close(struct nl_zone *zone) {
